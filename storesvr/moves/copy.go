@@ -18,24 +18,23 @@ import (
 const (
 	// importsMax limits the Import commands that one migration has in flight.
 	importsMax = 4
-	// releaseWait is how long one PartState request waits for the source Set's AllocSvrs to release
-	// their keys in a frozen range.
+	// releaseWait limits one long poll that waits for the AllocSvrs to stop serving the keys being
+	// migrated.
 	releaseWait   = time.Second
 	exportTimeout = 5 * time.Second
 )
 
-// chunkCopy holds the key range of one migration chunk, and a copy of its records.
 type chunkCopy struct {
 	part    sets.Part
 	r       sets.Range
 	records []state.KeyedRecord
 	// untouched is the counter value that the source Set assumes for keys that have no record.
 	untouched terms.Seq
-	// imported is true once the target has received the initial copy.
-	imported bool
-	// requestsFrom is the position in the source's request ID log at which copying continues.
+	imported  bool
+	// requestsFrom is the index of the next request ID to copy from the source Set's deduplication
+	// cache.
 	requestsFrom uint64
-	// The key count and checksum of the records, computed while the range was frozen.
+	// The key count and checksum of the records, computed after writes to them have stopped.
 	keys     uint64
 	checksum uint64
 }
@@ -52,9 +51,9 @@ func (e *DifferError) Error() string {
 		e.Range, e.SourceKeys, e.Source, e.TargetKeys, e.Target)
 }
 
-// copySlice reads records from the start of a key range up to an approximate limit, and returns
-// them as a chunk that ends at the last key position read. Several keys can share a position. Any
-// that were not read are still part of the chunk, and are copied once it is frozen.
+// copySlice reads the next migration chunk from the start of a key range, up to an approximate
+// number of records. The limit may fall between keys with the same hash. The unread ones still
+// belong to the chunk, and are copied in the final sync.
 func (v *mover) copySlice(left sets.Range, most int) (*chunkCopy, error) {
 	s := &chunkCopy{r: left}
 	q := &seqpb.ExportRequest{Range: left.Message(), Limit: uint32(min(most, exportMax))}
@@ -82,8 +81,6 @@ func (v *mover) copySlice(left sets.Range, most int) (*chunkCopy, error) {
 
 const noRecordLimit = math.MaxInt
 
-// copyOf returns the records of the migration's current chunk, and reads them from the source Set
-// if they are not cached.
 func (v *mover) copyOf(m *sets.Move) (*chunkCopy, error) {
 	if s := v.cur; s != nil && s.r == m.PartRange && s.part == m.Part {
 		return s, nil
@@ -97,8 +94,8 @@ func (v *mover) copyOf(m *sets.Move) (*chunkCopy, error) {
 	return s, nil
 }
 
-// importAll sends records to the target Set. If the open parameter is true, it sends a command even
-// when there are no records, because the first Import command creates the chunk in the target.
+// importAll sends records to the target Set. The open parameter forces an Import command even if
+// there are no records, because the first Import creates the migration chunk there.
 func (v *mover) importAll(s *chunkCopy, records []state.KeyedRecord, open bool) error {
 	send := func(chunk []state.KeyedRecord) error {
 		return v.command(v.to, state.Import{Move: v.id, Part: s.part, Range: s.r, From: v.from, Records: chunk, Untouched: s.untouched})
@@ -151,9 +148,8 @@ func (v *mover) awaitReleased(s *chunkCopy) error {
 	}
 }
 
-// syncAndCompare sends the target the records that have changed since the initial copy, and
-// verifies that both Sets have the same records. It must run after the range's keys have been
-// released.
+// syncAndCompare sends the target Set the records that changed after the initial copy, and verifies
+// that both Sets then match. The AllocSvrs must already have stopped serving these keys.
 func (v *mover) syncAndCompare(s *chunkCopy) error {
 	now, err := v.copySlice(s.r, noRecordLimit)
 	if err != nil {
@@ -168,7 +164,7 @@ func (v *mover) syncAndCompare(s *chunkCopy) error {
 		return err
 	}
 	var keys, checksum uint64
-	var begins terms.Seq // the target's counter value for keys without a record
+	var begins terms.Seq
 	for rep, err := range v.svc.pages(v.ctx, v.to, &seqpb.ExportRequest{Range: s.r.Message(), Limit: exportMax, Digests: true}) {
 		if err != nil {
 			return err
@@ -187,8 +183,8 @@ func (v *mover) syncAndCompare(s *chunkCopy) error {
 	return nil
 }
 
-// changedRecords returns the records in now that are missing from before or differ from it. Both
-// slices must be sorted by key.
+// changedRecords returns the records that were added or changed between two reads. Both slices must
+// be sorted by key.
 func changedRecords(before, now []state.KeyedRecord) []state.KeyedRecord {
 	var out []state.KeyedRecord
 	i := 0

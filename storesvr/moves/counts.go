@@ -13,7 +13,7 @@ type Counts struct {
 	// Parts and PartsAborted count the migration chunks that this node has completed and aborted as
 	// the coordinator.
 	Parts, PartsAborted atomic.Uint64
-	// Frozen is a histogram of the chunks' freeze durations, in seconds.
+	// Frozen is a histogram of how long each migration chunk's keys were unavailable, in seconds.
 	Frozen prometheus.Histogram
 }
 

@@ -35,7 +35,7 @@ func (d *driver) driveMoves() {
 		changed := d.svc.changed.Wait()
 		for _, m := range d.svc.runningMoves() {
 			if _, already := d.svc.driven.Load(m.ID); already {
-				continue // the migration already has a coordinating goroutine
+				continue
 			}
 			v := &mover{svc: d.svc, ctx: d.ctx, id: m.ID, from: m.From, to: m.To, prog: &progress{phase: "prepare", began: time.Now()},
 				log: d.log.With(zap.Uint64("move", uint64(m.ID)), zap.String("from", m.From), zap.String("to", m.To))}
@@ -62,8 +62,8 @@ func (svc *Service) runningMoves() (out []sets.Move) {
 	return out
 }
 
-// housekeeping keeps the directory Set's store addresses up to date in the Set map, and tells all
-// Sets to delete their state of finished migrations.
+// housekeeping periodically publishes this Set's store addresses, and tells all Sets to forget
+// finished migrations.
 func (d *driver) housekeeping() {
 	ended := map[string]sets.MoveID{}
 	for notify.Pause(d.ctx, homeEvery) {
@@ -102,14 +102,14 @@ type mover struct {
 	prog     *progress
 
 	cur *chunkCopy
-	// maybeSealed is true if the source Set may have sealed the current chunk. A sealed chunk stays
-	// frozen until the directory commits or aborts it.
+	// maybeSealed is true if the source Set may have promised to block writes to the current
+	// migration chunk until it is committed or aborted.
 	maybeSealed bool
-	// frozenAt is when this coordinator froze the current chunk, or zero if it did not.
+	// frozenAt is when this coordinator stopped writes to the current migration chunk, or zero if
+	// it did not.
 	frozenAt time.Time
-	// lastActivation is how long the target Set took to activate the previous chunk. A chunk's
-	// freeze duration is recorded before its activation, so this value is added as an estimate of
-	// the remaining time.
+	// lastActivation is how long the target Set took to start serving the previous migration chunk.
+	// It serves as an estimate for the current chunk, whose downtime is recorded before that step.
 	lastActivation time.Duration
 }
 
@@ -119,7 +119,7 @@ func (v *mover) run() {
 	counted := make(chan struct{})
 	go func() { defer close(counted); v.count(ctx) }()
 	defer func() { cancel(); <-counted }()
-	v.maybeSealed = true // a previous leader may have sealed the current chunk
+	v.maybeSealed = true
 	wait := moverPause
 	var failing time.Time
 	for v.ctx.Err() == nil {
@@ -167,8 +167,8 @@ func (v *mover) count(ctx context.Context) {
 	}
 }
 
-// pause waits for d, or until the migration's state changes. It returns false if the mover must
-// stop.
+// pause waits for the given time, or until the migration's state changes. It returns false on
+// shutdown.
 func (v *mover) pause(d time.Duration) bool {
 	before, _ := v.move()
 	t := time.NewTimer(d)
@@ -206,8 +206,6 @@ func (v *mover) step(m *sets.Move) (retry bool, err error) {
 	return false, nil
 }
 
-// open reads the next chunk's records from the source Set, and registers the chunk in the
-// directory.
 func (v *mover) open(m *sets.Move) error {
 	v.prog.state("copying")
 	s, err := v.copySlice(m.Left()[0], v.svc.cfg.PartKeys)
@@ -219,8 +217,6 @@ func (v *mover) open(m *sets.Move) error {
 	return v.commitInDirectory(state.OpenPart{Move: v.id, Part: s.part, Range: s.r})
 }
 
-// driveToCommit copies, freezes, seals and verifies the current chunk, and then commits it in the
-// directory.
 func (v *mover) driveToCommit(m *sets.Move) error {
 	s, err := v.copyOf(m)
 	if err != nil {
@@ -248,8 +244,8 @@ func (v *mover) driveToCommit(m *sets.Move) error {
 	if err := v.awaitReleased(s); err != nil {
 		return v.orAbort(s, err)
 	}
-	// Once the AllocSvrs have released their keys, the range's records cannot change. Sealing the
-	// chunk and comparing the two Sets' records can therefore run concurrently.
+	// The records cannot change once the AllocSvrs have stopped serving them, so these two steps
+	// can run concurrently.
 	err = both(
 		func() error { return v.seal(s) },
 		func() error { return v.syncAndCompare(s) },
@@ -275,7 +271,8 @@ func (v *mover) seal(s *chunkCopy) error {
 	return err
 }
 
-// finish tells both Sets that the chunk was committed, and ends the chunk.
+// finish tells both Sets that the migration chunk was committed, and then marks it as done in the
+// directory.
 func (v *mover) finish(m *sets.Move) error {
 	v.prog.state("committed")
 	began := time.Now()
@@ -302,7 +299,8 @@ func (v *mover) finish(m *sets.Move) error {
 	return v.commitInDirectory(state.EndPart{Move: v.id, Part: m.Part, NowMS: time.Now().UnixMilli()})
 }
 
-// undo tells both Sets that the chunk was aborted, and ends the chunk.
+// undo tells both Sets that the migration chunk was aborted, and then marks it as done in the
+// directory.
 func (v *mover) undo(m *sets.Move) error {
 	if m.State == sets.MoveAborting {
 		v.prog.state("aborting")
@@ -377,8 +375,8 @@ func (v *mover) commitInDirectory(c state.Command) error {
 	return err
 }
 
-// orAbort aborts the chunk if err means that it can never be committed. It returns any other error
-// unchanged, so that the step is retried.
+// orAbort aborts the migration chunk if the error is permanent. It returns any other error, so that
+// the step is retried.
 func (v *mover) orAbort(s *chunkCopy, err error) error {
 	if !isPermanent(err) {
 		return err
@@ -386,17 +384,17 @@ func (v *mover) orAbort(s *chunkCopy, err error) error {
 	return v.abort(s.part, err)
 }
 
-// abort aborts the open chunk in the directory, which allows the source to unfreeze it even if it
-// is sealed.
+// abort records in the directory that the migration chunk is aborted, so the source Set may serve
+// its keys again.
 func (v *mover) abort(p sets.Part, why error) error {
 	v.log.Warn("migration chunk aborted", zap.Uint32("part", uint32(p)), zap.Error(why))
 	v.prog.failed(why)
 	return v.commitInDirectory(state.AbortPart{Move: v.id, Part: p, Reason: validReason(why.Error())})
 }
 
-// validReason returns reason as valid UTF-8 of at most sets.ReasonBytesMax bytes. Protobuf strings
-// must be valid UTF-8, but the state machine truncates a longer reason at a byte offset, which
-// cannot change because replicas of all versions must agree. Stored reasons may thus be invalid too.
+// validReason makes an abort reason valid UTF-8, as Protobuf requires, and limits it to
+// sets.ReasonBytesMax bytes. Stored reasons need this too, because the state machine may truncate
+// one in mid-character. That truncation must stay, because replicas of all versions must agree.
 func validReason(reason string) string {
 	reason = strings.ToValidUTF8(reason, "?")
 	return strings.ToValidUTF8(reason[:min(len(reason), sets.ReasonBytesMax)], "")

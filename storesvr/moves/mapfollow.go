@@ -74,7 +74,7 @@ func (d *driver) pollDirectory() error {
 }
 
 // publishStores reports this Set's store addresses to the directory if they have changed. It does
-// nothing until the Set is in the map, or in a cluster with only one Set.
+// nothing if this Set is not registered there yet, or is the cluster's only Set.
 func (d *driver) publishStores() {
 	svc := d.svc
 	var home string

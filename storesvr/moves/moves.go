@@ -67,8 +67,7 @@ type Service struct {
 	counts  Counts
 
 	driven sync.Map
-	// setWaits and setCommands are semaphores that limit the concurrent long polls and commands
-	// from other Sets.
+	// These semaphores limit the concurrent long polls and commands from other Sets.
 	setWaits, setCommands chan struct{}
 }
 
@@ -93,9 +92,9 @@ func New(ctx context.Context, cfg Config, g *raftnode.Group, l *leader.Leader) *
 // Close ends the connections to other Sets.
 func (svc *Service) Close() { svc.others.Close() }
 
-// Duties returns the leader's background tasks. They resolve stalled chunks, delete the records of
-// migrated ranges, and either coordinate migrations (on the directory Set) or follow the Set map
-// (on any other Set).
+// Duties returns the leader's background tasks. One recovers stalled migrations, and one deletes
+// records that have migrated away. The third coordinates migrations on the directory Set, and polls
+// for Set map updates on any other Set.
 func (svc *Service) Duties() []leader.Duty {
 	duty := func(run func(*driver)) leader.Duty {
 		return func(ctx context.Context, log *zap.Logger) { run(&driver{svc: svc, ctx: ctx, log: log}) }

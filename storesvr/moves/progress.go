@@ -20,8 +20,8 @@ type progress struct {
 	phase  string
 	reason string
 	began  time.Time
-	// first is the number of keys that had already been migrated when this leader took over. They
-	// are excluded from the reported migration rate.
+	// The number of keys migrated before this leader took over. They do not count toward the
+	// reported migration rate.
 	first uint64
 	// total is the estimated number of keys in the migration, or 0 while it is unknown.
 	total uint64
@@ -77,7 +77,7 @@ func (svc *Service) moveStatus(m *sets.Move, spaces []terms.Space) *seqpb.MoveSt
 	}
 	if m.Over() {
 		if m.State == sets.MoveDone {
-			s.KeysTotal = m.Keys // the total of an aborted migration is unknown
+			s.KeysTotal = m.Keys
 		}
 		if d := m.EndedMS - m.StartedMS; d > 0 {
 			s.KeysPerSecond = float64(m.Keys) * 1000 / float64(d)
@@ -109,7 +109,6 @@ func (p *progress) addTo(m *sets.Move, s *seqpb.MoveStatus) {
 	if secs := time.Since(p.began).Seconds(); secs > 0 && m.Keys > p.first {
 		s.KeysPerSecond = float64(m.Keys-p.first) / secs
 	}
-	// A stalled or aborting migration has no estimated time to completion.
 	if s.KeysPerSecond > 0 && p.total > m.Keys && p.reason == "" && m.State == sets.MoveRunning {
 		s.EtaSeconds = float64(p.total-m.Keys) / s.KeysPerSecond
 	}

@@ -28,9 +28,9 @@ func (svc *Service) exportRequests(r sets.Range, from uint64) (*seqpb.ExportRepl
 	return rep, nil
 }
 
-// copyRequests copies the chunk's request IDs to the target Set, so that a retried request gets the
-// same numbers there. It runs once before the chunk is frozen, and again afterwards for the IDs
-// added meanwhile.
+// copyRequests copies recent request IDs to the migration's target Set, so that a retried request
+// gets the same numbers there. It runs once before writes are stopped, and again afterwards for the
+// IDs added meanwhile.
 func (v *mover) copyRequests(s *chunkCopy) error {
 	everExact := false
 	if err := v.svc.group.Read(func(st *state.State) {

@@ -20,8 +20,7 @@ const (
 	// that the coordinator may have failed, so the Set asks the directory whether the chunk was
 	// committed or aborted.
 	verdictAfter = 500 * time.Millisecond
-	// stepMin is the shortest delay before a deadline is checked again.
-	stepMin = time.Millisecond
+	stepMin      = time.Millisecond
 )
 
 type partID struct {
@@ -33,14 +32,14 @@ type partID struct {
 // pendingChunk is a migration chunk of this Set that is waiting for the coordinator's next step.
 type pendingChunk struct {
 	partID
-	// The frozen flag is set if this Set may unfreeze the chunk after a timeout, without asking the
-	// directory. The source flag is set if the chunk is migrating out of this Set.
+	// The frozen flag is set if this Set may abort the migration chunk on its own after a timeout.
+	// The source flag is set if the chunk is migrating out of this Set.
 	frozen, source bool
 }
 
-// resolveParts ensures that no migration chunk stalls forever. It unfreezes a chunk that has been
-// frozen for too long. For a chunk that is sealed or being imported, it asks the directory whether
-// to commit or abort. The timers are not replicated, so a new leader simply restarts them.
+// resolveParts recovers stalled migration chunks after a timeout. If this Set may still abort a
+// chunk on its own, it resumes serving the keys. Otherwise it asks the directory whether to commit
+// or abort. A new leader restarts the timers.
 func (d *driver) resolveParts() {
 	due := map[partID]time.Time{}
 	timer := time.NewTimer(time.Hour)
@@ -137,8 +136,9 @@ func verdictCommand(s pendingChunk, v string, p sets.Published) state.Command {
 		}
 		return state.Discard{Move: s.move, Part: s.part}
 	case sets.VerdictOver.String():
-		// The directory ends a chunk only after the source Set has acknowledged the outcome, so
-		// only the target Set can have work left.
+		// The directory no longer knows whether this migration chunk was committed or aborted. The
+		// source Set has already applied that decision, so only the target Set may still need to
+		// clean up.
 		if !s.source {
 			return state.Discard{Move: s.move, Part: s.part}
 		}
@@ -146,8 +146,8 @@ func verdictCommand(s pendingChunk, v string, p sets.Published) state.Command {
 	return nil
 }
 
-// installMap commits a Set map from the directory, so that this Set's map is at least as new. It
-// reports whether it succeeded.
+// installMap stores the directory's Set map in this Set unless it has a newer one, and reports
+// success.
 func (d *driver) installMap(p sets.Published) bool {
 	if d.svc.HasDirectory() {
 		return true

@@ -20,7 +20,6 @@ import (
 )
 
 const (
-	// setWaitMax limits how long another Set's long poll may wait.
 	setWaitMax = 30 * time.Second
 	// setWaitsMax limits the concurrent long polls. Further ones are rejected as busy.
 	setWaitsMax = 1024
@@ -31,8 +30,7 @@ const (
 	// on its size.
 	exportMax      = 16 << 10
 	exportBytesMax = 2 << 20
-	// countMax is the number of keys counted per request.
-	countMax = 64 << 10
+	countMax       = 64 << 10
 )
 
 var _ seqpb.Sets = (*Service)(nil)
@@ -149,9 +147,9 @@ func (svc *Service) readCommand(b []byte) (state.Command, *seqpb.Refusal) {
 	return nil, status.Invalid("a %T is not a command of a move", c)
 }
 
-// PartState returns the state of a migration in this Set. If the request sets a wait, it returns
-// once all AllocSvrs have released the frozen range or the wait has elapsed. If q.Local is set, it
-// describes only this store, which need not be the leader.
+// PartState returns the state of a migration in this Set. It can long-poll until all AllocSvrs have
+// stopped serving the migrating keys. If q.Local is set, it describes only this store, which need
+// not be the leader.
 func (svc *Service) PartState(ctx context.Context, q *seqpb.PartStateRequest) (*seqpb.PartStateReply, error) {
 	refuse := func(r *seqpb.Refusal) (*seqpb.PartStateReply, error) { return &seqpb.PartStateReply{Refusal: r}, nil }
 	if q.Local {
@@ -228,7 +226,7 @@ func partState(m *state.Meta, id sets.MoveID, rep *seqpb.PartStateReply) {
 	}
 }
 
-// Verdict returns the directory's commit or abort decision for a chunk.
+// Verdict reports whether the directory has committed or aborted a migration chunk.
 func (svc *Service) Verdict(ctx context.Context, q *seqpb.VerdictRequest) (*seqpb.VerdictReply, error) {
 	if r := svc.leader.Linearizable(ctx); r != nil {
 		return &seqpb.VerdictReply{Refusal: r}, nil
@@ -252,9 +250,8 @@ func (svc *Service) Verdict(ctx context.Context, q *seqpb.VerdictRequest) (*seqp
 	return rep, err
 }
 
-// Export returns a page of records for the target Set of a migration to import. The read is
-// linearizable. The records no longer change once the range is frozen and the AllocSvrs have
-// released its keys.
+// Export returns a page of records for a migration's target Set to import. The read is
+// linearizable. The records are final once all AllocSvrs have stopped serving the migrating keys.
 func (svc *Service) Export(ctx context.Context, q *seqpb.ExportRequest) (*seqpb.ExportReply, error) {
 	refuse := func(r *seqpb.Refusal) (*seqpb.ExportReply, error) { return &seqpb.ExportReply{Refusal: r}, nil }
 	r, after, err := exportRange(q)
@@ -301,7 +298,6 @@ func exportRange(q *seqpb.ExportRequest) (r sets.Range, after terms.Key, err err
 	return r, after, nil
 }
 
-// export reads one page of records from a consistent view, without blocking the state machine.
 func (svc *Service) export(ctx context.Context, r sets.Range, after terms.Key, limit int) (*seqpb.ExportReply, []state.KeyedRecord, error) {
 	page, err := svc.group.Scan(disk.Filter{Within: &r}, after, limit)
 	if err == nil {

@@ -24,7 +24,6 @@ const (
 	askTimeout = time.Second
 )
 
-// client calls the stores of any Set, including this one, and looks up their addresses.
 type client struct {
 	cfg    Config
 	group  *raftnode.Group
@@ -85,7 +84,6 @@ func (c *client) Addresses(set string) (addrs []string) {
 	return addrs
 }
 
-// ownStore implements Conn by calling this store directly.
 type ownStore struct{ *Service }
 
 func (ownStore) Close() error { return nil }
@@ -169,8 +167,8 @@ func (c *client) askStore(ctx context.Context, addr string, q *seqpb.PartStateRe
 	case err != nil:
 		return nil
 	case code == seqpb.RefusalCode_REFUSAL_NOT_LEADER:
-		// A follower of an older release rejects Local requests as "not leader", so report that
-		// store with migration protocol version 0.
+		// Followers running an older version reject this request as "not leader". Report them as
+		// having migration protocol version 0.
 		return &seqpb.PartStateReply{Store: addr}
 	case code != seqpb.RefusalCode_REFUSAL_NONE:
 		return nil

@@ -62,9 +62,9 @@ const (
 	diskBytesPerKey = 256
 )
 
-// checkMove verifies that both Sets have a quorum, and that the target's reachable stores support
-// the migration protocol and have enough disk space. To estimate the space, it counts keys for at
-// most moveCountMax. A dry run counts all keys.
+// checkMove verifies that a migration can start. Both Sets need a quorum. The target's reachable
+// stores must support the migration protocol and have enough disk space for the keys. Counting the
+// keys stops after moveCountMax, except in a dry run.
 func (svc *Service) checkMove(ctx context.Context, q *seqpb.SetMoveRequest, plan []sets.Range) (keys uint64, err error) {
 	from, err := svc.CheckQuorum(ctx, q.From, svc.Addresses(q.From))
 	if err != nil {
@@ -110,8 +110,8 @@ func (svc *Service) checkMove(ctx context.Context, q *seqpb.SetMoveRequest, plan
 	return keys, nil
 }
 
-// checkLost verifies an operator's claim that a migration's target Set is lost. It returns an error
-// if that Set still responds, or already owns the current chunk.
+// checkLost verifies an operator's claim that a migration's target Set is lost. It fails if that
+// Set still responds, or already owns the keys being transferred.
 func (svc *Service) checkLost(ctx context.Context, id sets.MoveID) error {
 	m, ok := svc.moveOf(id)
 	switch {
@@ -130,17 +130,16 @@ func committed(m *sets.Move) error {
 	return fmt.Errorf("move %d has given %s to set %q already, which alone knows its numbers: bring a majority of its stores back, or restore it from a backup", m.ID, m.PartRange, m.To)
 }
 
-// endWithoutTarget ends an aborted migration without waiting for the lost target Set to
-// acknowledge. This is safe because the Set map never assigned the chunk to the target, so the
-// target cannot serve it. If the target comes back, it learns from the directory that it must
-// discard the chunk.
+// endWithoutTarget ends an aborted migration without waiting for its lost target Set. This is safe
+// because the target never became the owner of the keys being transferred. If it comes back, the
+// directory tells it to discard them.
 func (svc *Service) endWithoutTarget(ctx context.Context, id sets.MoveID) error {
 	m, ok := svc.moveOf(id)
 	if !ok || m.Over() {
 		return nil
 	}
 	if m.PartState != sets.PartAborted {
-		// The chunk was committed between the check and the abort.
+		// The migration chunk was committed just before the abort took effect.
 		return status.Invalidf("%v", committed(&m))
 	}
 	rep, err := svc.commandSet(ctx, m.From, state.Thaw{Move: id, Part: m.Part, Forced: true})

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// sweepAfter is how long the Set's ranges must stay unchanged before records that have migrated
-	// away are deleted, so that the deletion does not compete with a migration.
+	// sweepAfter delays deleting the records that have migrated away until the Set's ranges have
+	// been stable for this long. The deletion then does not slow down a running migration.
 	sweepAfter = 5 * time.Second
 	// sweepPage is how many keys one Sweep command deletes, and sweepPause is the delay between
 	// commands.
@@ -101,7 +101,7 @@ func (d *driver) sweep(own []sets.Range) (swept int, err error) {
 				return swept, err
 			}
 			if rep.Refusal != state.OK {
-				return swept, nil // the ranges have changed, so sweepLoop starts over
+				return swept, nil // the Set's key ranges have changed, so the caller starts over
 			}
 			swept += len(page.Records)
 			if !notify.Pause(d.ctx, sweepPause) {

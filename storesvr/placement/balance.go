@@ -6,19 +6,17 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// usefulShare limits the weight of a moved section, as a fraction of the load difference between
-// its old and new owner. Moving a heavier section would only reverse the imbalance.
+// usefulShare caps the load of a section being moved, as a fraction of the load difference between
+// the two nodes. Moving more would only reverse the imbalance.
 const usefulShare = 0.9
 
-// keysPerSecond sets how long an imbalance must last before it is corrected: one extra second for
-// every keysPerSecond keys on the most loaded session. Moving a key is costly, because the new
-// owner must reserve a range for it.
+// keysPerSecond delays rebalancing by one second for every this many keys on the busiest node.
+// Moving a key is costly, because the new owner must reserve numbers for it.
 const keysPerSecond = 2000
 
-// balance moves sections from the most loaded to the least loaded session, with few moves. Only one
-// session at a time hands over sections that have keys. That session pauses between sections so
-// that the new owner can reserve ranges for the keys, and concurrent senders would leave it no time
-// to do so.
+// balance moves sections from the busiest node to the least busy one, with few moves. Only one node
+// at a time hands over sections that have keys. The receiver needs the pauses between handovers to
+// reserve numbers for those keys.
 func (p *plan) balance() {
 	if !p.heard || !p.uneven() || !p.worthBalancing() {
 		return
@@ -28,7 +26,7 @@ func (p *plan) balance() {
 		from, to := p.most(stuck), p.least()
 		gap := p.load[from] - p.load[to]
 		if from == 0 || from == to || gap <= p.limits.Fine*p.mean() || others && p.load[from] <= p.mean() {
-			return // the load is even enough, or the overloaded sessions must wait for another session's handovers
+			return // balanced enough, or another node's handovers must finish first
 		}
 		sec := p.closest(from, to, gap)
 		if sec < 0 {
@@ -47,8 +45,6 @@ func (p *plan) balance() {
 	}
 }
 
-// giver returns the session that is currently handing over a section with keys, or 0 if there is
-// none.
 func (p *plan) giver() terms.SessionID {
 	for i := range p.in.Sections {
 		if s := &p.in.Sections[i]; s.Moving && !s.idle() {
@@ -65,10 +61,9 @@ func Uneven(in Input) bool {
 	return p.heard && p.uneven()
 }
 
-// worthBalancing reports whether an imbalance has lasted long enough to justify moving keys, since
-// a short one may be a burst or a measurement artifact. The more keys there are, the longer it must
-// last. There is no wait if one session has far fewer sections, because that session has just
-// joined.
+// worthBalancing reports whether a load imbalance has lasted long enough to justify moving keys. A
+// short one may be just a burst. The wait grows with the number of keys. A node with far fewer
+// sections has just joined, and does not wait.
 func (p *plan) worthBalancing() bool {
 	from, to := p.most(nil), p.least()
 	if p.in.Force || p.in.Balancing || float64(p.count[to]) < (1-p.limits.Threshold)*float64(p.count[from]) {
@@ -102,8 +97,8 @@ func (p *plan) mean() float64 {
 	return sum / float64(max(n, 1))
 }
 
-// most returns the most loaded session, or 0 if there is none. It skips the given exceptions, and
-// draining or leaving sessions. Ties go to the lowest ID.
+// This method returns the busiest session, or 0 if there is none. It skips the given sessions, and
+// those being drained or stopped. Ties go to the lowest ID.
 func (p *plan) most(except map[terms.SessionID]bool) terms.SessionID {
 	var most terms.SessionID
 	for _, id := range p.eligible() {
@@ -114,13 +109,12 @@ func (p *plan) most(except map[terms.SessionID]bool) terms.SessionID {
 	return most
 }
 
-// closest picks the section whose move best evens out the load of two sessions, or returns -1 if no
-// move helps. It prefers the heaviest section that weighs at most half the difference, and
-// otherwise the lightest that still reduces it.
+// closest picks the section whose move best evens out the load of two nodes, or returns -1 if no
+// move helps. It prefers the largest load that is at most half their difference. Otherwise it picks
+// the smallest load that still helps.
 //
-// If the receiving session has fewer sections, it gets the first section within that half, so that
-// it ends up with a mix of busy and idle sections. Otherwise idle sections are never moved, because
-// that would not reduce any load.
+// Idle sections move only to a node that has fewer sections. Such a node gets the first section
+// that is small enough, so that it ends up with both busy and idle ones.
 func (p *plan) closest(from, to terms.SessionID, gap float64) int {
 	fewer := p.count[to] < p.count[from]-1
 	under, over := -1, -1
@@ -148,9 +142,8 @@ func (p *plan) closest(from, to terms.SessionID, gap float64) int {
 	return over
 }
 
-// cooling reports whether a section moved too recently to move again. Idle sections are exempt,
-// because they have no in-memory keys to lose. That lets a new cluster rebalance quickly as its
-// nodes join.
+// cooling reports whether a section moved too recently to move again. Idle sections are cheap to
+// move and are exempt, so a new cluster rebalances quickly as nodes join.
 func (p *plan) cooling(s *Section) bool {
 	return !p.in.Force && !s.idle() && s.MovedAt != 0 && p.in.Now < s.MovedAt+p.limits.CoolDown
 }

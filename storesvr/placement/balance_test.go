@@ -8,8 +8,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// A session pauses between handovers so that the new owner can reserve ranges for the keys. Several
-// sessions handing over at once would leave the new owner no time for that.
+// The receiving node needs the pauses between handovers to reserve numbers for its new keys.
+// Concurrent senders would leave no pauses.
 func TestOnlyOneSessionHandsOverKeysAtATime(t *testing.T) {
 	const sections = 900
 	c := newCluster(sections, 1, 2)
@@ -130,8 +130,8 @@ func (c *cluster) loadFirstSections(sections int) {
 	}
 }
 
-// A new cluster has keys only in its first sections, so those must be spread evenly however the
-// nodes join.
+// A new cluster has keys only in its first sections. Those must be spread evenly whether nodes join
+// together or one by one.
 func TestAdjacentSectionsAreSpreadAcrossNodes(t *testing.T) {
 	for nodes := 2; nodes <= 5; nodes++ {
 		for _, together := range []bool{true, false} {
@@ -180,7 +180,7 @@ func TestSectionsWithKeysMoveOnlyAfterSustainedImbalance(t *testing.T) {
 	c.settle(t)
 	for i := range c.in.Sections {
 		if s := &c.in.Sections[i]; s.Owner == 1 {
-			s.Rate, s.Keys = 10_000, 1000 // 50,000 keys in total
+			s.Rate, s.Keys = 10_000, 1000
 		}
 	}
 	if !Uneven(c.in) {
@@ -201,9 +201,8 @@ func TestSectionsWithKeysMoveOnlyAfterSustainedImbalance(t *testing.T) {
 	}
 }
 
-// When nodes restart in quick succession, the busy sections have moved too recently to move again.
-// Each restarted node must still get its share of sections at once, and its share of the load after
-// the cool-down.
+// After quick successive restarts, the busy sections have moved too recently to move again. A
+// restarted node must get idle sections at once, and busy ones after the cool-down.
 func TestRestartedNodesReceiveFairShareOfSectionsAndLoad(t *testing.T) {
 	for _, rate := range []float64{50, 5000} {
 		c := newCluster(1024, 1, 2, 3)

@@ -7,7 +7,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// cluster simulates a leader that carries out plans.
+// The cluster type simulates a leader that carries out the planned section moves.
 type cluster struct {
 	in    Input
 	moved []int // the number of owner changes of each section
@@ -42,8 +42,7 @@ func (c *cluster) lose(id terms.SessionID) {
 	}
 }
 
-// begin marks a plan's handovers as in progress. Assignments of unowned sections take effect
-// immediately.
+// begin starts the planned moves. A section that has no owner is assigned immediately.
 func (c *cluster) begin(moves []Move) {
 	for _, m := range moves {
 		s := &c.in.Sections[m.Section]

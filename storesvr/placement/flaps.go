@@ -8,8 +8,8 @@ const (
 	holdOffFirst = 10 * time.Second
 	holdOffMax   = 5 * time.Minute
 	flapWindow   = 10 * time.Minute
-	// flapNodesMax limits the number of tracked nodes. At the limit, the node whose last lease
-	// expiry is oldest is forgotten.
+	// flapNodesMax limits the number of tracked nodes. The node that failed least recently is
+	// evicted first.
 	flapNodesMax = 1024
 )
 

@@ -8,8 +8,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// A node is repeatedly lost and rejoins for 5 minutes. Its sections must be reassigned after each
-// loss, but it must soon stop receiving any.
+// A node fails and rejoins repeatedly for 5 minutes. It must soon stop receiving sections.
 func TestRepeatedlyFailingNodeCausesFewSectionMoves(t *testing.T) {
 	c := newCluster(1024, 1, 2, 3, 4)
 	c.settle(t)
@@ -46,7 +45,6 @@ func TestRepeatedlyFailingNodeCausesFewSectionMoves(t *testing.T) {
 	if worst := slices.Max(c.moved); worst > 6 {
 		t.Errorf("a section moved %d times", worst)
 	}
-	// Once the node stops flapping, it gets its share of sections.
 	c.in.Now += holdOffMax
 	c.session(flapping).HoldOff = flaps.HoldOff("d", c.in.Now)
 	c.settle(t)

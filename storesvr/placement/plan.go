@@ -31,8 +31,8 @@ type Session struct {
 	Contact Contact
 }
 
-// Contact describes how responsive a session is. A section assigned to a dead session is
-// unavailable until that session's lease expires.
+// Contact describes how responsive an AllocSvr is. Assigning a section to a dead one would make the
+// section unavailable until the lease expires.
 type Contact uint8
 
 const (
@@ -46,7 +46,8 @@ const (
 
 func (s *Session) eligible() bool { return !s.Draining && !s.Leaving }
 
-// rank orders sessions by suitability. Only the sessions with the lowest rank receive sections.
+// rank scores how suitable a node is for receiving sections; lower is better. Only the best-ranked
+// nodes receive any.
 func (s *Session) rank() int {
 	if s.Contact != Heard {
 		return heldOff + int(s.Contact)
@@ -57,16 +58,17 @@ func (s *Session) rank() int {
 	return 0
 }
 
-// heldOff is the rank of a session that is responsive but has recently failed repeatedly. Only
-// unresponsive sessions have a higher, and so worse, rank.
+// heldOff is the rank of a responsive node that has recently failed repeatedly. Only unresponsive
+// nodes rank worse.
 const heldOff = 1
 
-// Section is one section; its index in Input.Sections is its number.
+// Section describes one section's owner and load. Its index in Input.Sections is its ID.
 type Section struct {
 	// Owner is the owning session, or 0 if there is none. For an unowned section, Last is its
 	// previous owner, if known.
 	Owner, Last terms.SessionID
-	// Moving is true while a handover is in progress. To is its target, or 0 if it has none.
+	// Moving is true while the section is being handed over. To is the next owner, or 0 if there is
+	// none.
 	Moving bool
 	To     terms.SessionID
 	// Keys is the number of the section's keys in its owner's memory, and Rate is its allocations
@@ -102,8 +104,8 @@ type Limits struct {
 	Fine float64
 	// CoolDown is how long a section with keys is exempt from balancing after it has moved.
 	CoolDown time.Duration
-	// PatienceMin and PatienceMax bound how long an imbalance must last before balancing starts;
-	// see worthBalancing.
+	// PatienceMin and PatienceMax bound how long a load imbalance must last before rebalancing
+	// starts.
 	PatienceMin, PatienceMax time.Duration
 }
 
@@ -132,11 +134,12 @@ type Input struct {
 	Sessions []Session
 	Sections []Section
 	Limits   Limits
-	// Balancing means that balancing is in progress, so Limits.Fine applies instead of
-	// Limits.Threshold. Set it if the previous plan had Balance moves, and keep it set until those
-	// moves have finished.
+	// Balancing means that a rebalance is in progress, so it continues until the load difference is
+	// below Limits.Fine. The caller sets it until all Balance moves of the previous plan have
+	// finished.
 	Balancing bool
-	// UnevenFor is how long calls to Uneven have continuously returned true.
+	// UnevenFor is how long the load has been continuously imbalanced, according to the Uneven
+	// function.
 	UnevenFor time.Duration
 	// Force is set when an operator requests a rebalance, which ignores the threshold and the
 	// cool-down. The limit on concurrent moves still applies.
@@ -152,9 +155,10 @@ const (
 	Unowned Reason = iota + 1
 	// Empty is the reason for moving a section off an owner that is draining or leaving.
 	Empty
-	// Retarget redirects a handover in progress whose target can no longer take the section.
+	// Retarget is the reason for redirecting a handover whose recipient can no longer take the
+	// section.
 	Retarget
-	// Balance moves a section off an owner that has more load than others.
+	// Balance is the reason for moving a section off an overloaded owner.
 	Balance
 )
 
@@ -181,18 +185,17 @@ type plan struct {
 	in     *Input
 	limits Limits
 	byID   map[terms.SessionID]*Session
-	// load is each session's total section weight, as it will be once all moves have finished.
+	// Each session's total load, as it will be once all moves have finished.
 	load map[terms.SessionID]float64
 	// Each session's numbers of sections and keys, as they will be once all moves have finished.
 	count map[terms.SessionID]int
 	keys  map[terms.SessionID]uint64
-	// candidates lists the most suitable sessions to receive sections, in order of ID.
+	// The sessions best suited to receive sections, sorted by ID.
 	candidates []terms.SessionID
-	// heard is true if the sessions that may receive sections are responsive. Otherwise, sections
-	// that are being served stay with their owners.
-	heard  bool
-	stride int
-	// planned marks the sections for which this plan already has a move.
+	// This flag is set if a responsive node is available to receive sections. If not, sections stay
+	// with their current owners.
+	heard   bool
+	stride  int
 	planned []bool
 	// budget is how many more sections may start to move.
 	budget int
@@ -230,8 +233,6 @@ func newPlan(in *Input) *plan {
 	return p
 }
 
-// best returns the most suitable sessions to receive sections, and whether those sessions are
-// responsive.
 func (p *plan) best() (out []terms.SessionID, heard bool) {
 	lowest := math.MaxInt
 	for _, id := range p.eligible() {
@@ -265,8 +266,8 @@ func (p *plan) lastOrLeast(last terms.SessionID) terms.SessionID {
 	return p.least()
 }
 
-// least returns the least loaded session that may receive sections, or 0 if there is none. Ties go
-// to the lowest ID.
+// This method returns the least loaded session that may receive sections, or 0 if there is none.
+// Ties go to the lowest ID.
 func (p *plan) least() terms.SessionID {
 	var least terms.SessionID
 	for _, id := range p.candidates {
@@ -289,7 +290,6 @@ func (p *plan) move(sec int, to terms.SessionID, why Reason) {
 	p.moves = append(p.moves, Move{Section: terms.Section(sec), From: s.Owner, To: to, Reason: why})
 }
 
-// give adds a section to a session's totals, or subtracts it if sign is -1.
 func (p *plan) give(to terms.SessionID, s *Section, sign int) {
 	p.load[to] += float64(sign) * s.weight()
 	p.count[to] += sign
@@ -323,12 +323,12 @@ func (p *plan) assignUnowned() {
 	}
 }
 
-// retarget chooses a new target for each handover whose target has ended, has overdue heartbeats,
-// or is draining or leaving. These sections are already moving, so MovingMax does not apply. The
-// new target may be the current owner, which then gets the section back under a new epoch.
+// retarget redirects each handover whose recipient is gone, has overdue heartbeats, or is draining
+// or stopping. The limit on concurrent moves does not apply. The section may be assigned back to
+// its current owner.
 //
-// A disconnected target is kept, because it often reconnects quickly. If it is still disconnected
-// when the owner releases the section, the section becomes unowned.
+// A recipient that is merely disconnected is kept, because it often reconnects quickly. If it has
+// not when the handover completes, the section becomes unowned.
 func (p *plan) retarget() {
 	for _, sec := range p.selectSections(func(s *Section) bool { return s.Owner != 0 && s.Moving }) {
 		s := &p.in.Sections[sec]
@@ -342,8 +342,8 @@ func (p *plan) retarget() {
 	}
 }
 
-// empty moves sections off leaving nodes first, and then off draining nodes. A draining node keeps
-// serving until a responsive node can take over.
+// This method moves sections off stopping nodes first, and then off draining nodes. A draining node
+// keeps serving until a responsive node can take over.
 func (p *plan) empty() {
 	for _, leaving := range []bool{true, false} {
 		for _, sec := range p.selectSections(func(s *Section) bool {

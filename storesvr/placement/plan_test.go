@@ -214,8 +214,8 @@ func TestHandoversAreRetargetedWhenTargetMissesHeartbeats(t *testing.T) {
 	}
 }
 
-// For any cluster, the planned moves must be valid. Carrying them out must converge to a state with
-// an even load and with no section that is unowned or on a draining or leaving node.
+// For any cluster, the planned moves must be valid and must eventually even out the load. Every
+// section must end up on a node that is neither draining nor stopping.
 func TestPlanConvergesForRandomClusters(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := newCluster(rapid.IntRange(1, 120).Draw(t, "sections"))
@@ -282,7 +282,7 @@ func TestPlanConvergesForRandomClusters(t *testing.T) {
 				s.Owner = 0
 			}
 		}
-		for i := range c.in.Sessions { // assume that every session becomes responsive again
+		for i := range c.in.Sessions {
 			c.in.Sessions[i].Contact = Heard
 		}
 		c.settle(t)

@@ -21,9 +21,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// Backup returns a snapshot that includes everything applied before the call, and the time at which
-// that state was current. The snapshot is one of Raft's own files, so a slow or stuck reader does
-// not block applying or flushing.
+// Backup returns a snapshot of everything applied before the call, and the time at which that state
+// was current. The snapshot is read from a file, so a slow reader does not block the state machine.
 func (g *Group) Backup(ctx context.Context) (made time.Time, r io.ReadCloser, err error) {
 	made = time.Now()
 	if st := g.Status(); !st.Leads {
@@ -61,10 +60,9 @@ func (g *Group) proposeNoop(ctx context.Context) error {
 	return err
 }
 
-// Salvage writes a snapshot of a stopped node's state with its whole log applied, including entries
-// that may not have been committed. It leaves dir unchanged. The scratch directory must be empty
-// and have space for a copy of the state. Salvage returns the time at which the last entry was
-// written.
+// Salvage writes a snapshot of a stopped node's data, including log entries that may not have been
+// committed. It returns the time of the last entry. It leaves the data directory unchanged. The
+// scratch directory must be empty and have space for a copy of the state.
 func Salvage(dir, scratch string, w io.Writer) (made time.Time, err error) {
 	return withReplayed(dir, scratch, func(st *state.State, keys *disk.Store) error {
 		view, err := keys.Snapshot(st.Applied, &st.Meta)
@@ -93,8 +91,6 @@ func VerifyReplayed(dir string) (rep disk.Report, err error) {
 	return disk.VerifyState(scratch)
 }
 
-// withReplayed copies a stopped node's state to the scratch directory, applies the node's whole log
-// to the copy, and passes the result to the callback.
 func withReplayed(dir, scratch string, use func(*state.State, *disk.Store) error) (made time.Time, err error) {
 	lock, err := files.LockDir(dir)
 	if err != nil {

@@ -15,8 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 )
 
-// idleFSM ignores all entries. It needs no snapshot methods, because a benchmark run takes no
-// snapshot.
+// idleFSM ignores all entries. The benchmark takes no snapshots, so it has no snapshot methods.
 type idleFSM struct{ raft.FSM }
 
 func (idleFSM) Apply(*raft.Log) any { return nil }
@@ -49,9 +48,9 @@ func bareRaft(b *testing.B) *raft.Raft {
 	return nodes[0]
 }
 
-// BenchmarkBareRaft measures Raft alone, with no state machine, RPC or client, as a lower bound on
-// the cost of allocating for keys that are not in memory. Each simulated AllocSvr commits one batch
-// at a time, with its share of 64 callers' keys.
+// BenchmarkBareRaft measures Raft alone, with no state machine, RPC or client. That is the minimum
+// cost of allocating for a key that is not in memory. 64 keys are split among the simulated
+// AllocSvrs, each of which commits one batch at a time.
 func BenchmarkBareRaft(b *testing.B) {
 	const callers, bytesPerKey = 64, 24
 	lead := bareRaft(b)

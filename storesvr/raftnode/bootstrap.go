@@ -14,41 +14,37 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 )
 
-// A Set must be bootstrapped only once. If a majority of its stores could bootstrap it again on
-// empty disks, every counter would restart at 1 while another store still held the data.
+// A Set must be bootstrapped only once. Otherwise a majority of wiped stores could restart every
+// counter at 1 while another store still held the data.
 //
-// A node with an empty directory therefore starts Raft without members, does not vote, and polls
-// all initial members. Only when all of them report in the same round that they are empty does it
-// install them as the configuration. It may then vote, because no member holds data that this node
-// might have forgotten.
+// A node with an empty directory therefore polls all initial members before it votes. It bootstraps
+// only if all of them report being empty in the same round.
 //
-// No committed entry can be lost this way. Electing a leader requires a majority to have taken
-// these steps. At least one of that majority helped to commit the entry, was wiped since, and then
-// confirmed that no other member had any data either.
+// This cannot lose a committed entry. Any majority that elects a new leader includes a node that
+// once stored the entry. If that node was wiped, it has since confirmed that no other member has
+// data either.
 //
 // Members that were added later are not polled. If they are running, they contact this node within
 // one election, so the node waits that long.
 //
-// All initial members may bootstrap concurrently, because they write the same first entry. If some
-// elect a leader before the rest have polled, the rest learn that the Set exists and wait for the
-// leader to contact them.
+// All initial members may bootstrap concurrently, because they write the same first entry. A member
+// that finds the Set already running waits for the leader to contact it.
 
 const (
 	bootstrapIndex        = 1
 	bootstrapPollInterval = 100 * time.Millisecond
-	// pollsBeforeWarning is the number of polling rounds that pass without a warning, since nodes
-	// do not start at the same moment.
+	// pollsBeforeWarning delays the warning about unreachable members, since nodes do not all start
+	// at the same moment.
 	pollsBeforeWarning = 20
 	peerRetryInterval  = time.Second
-	// generationInterval is how often a running node writes a new generation token, by which peers
-	// detect a restart from an old copy of its data. A copy that is younger than this interval may
-	// go undetected.
+	// generationInterval is how often a node writes a new version marker (generation token) to its
+	// data directory. Peers use it to detect a restart from an old copy. A copy newer than this
+	// interval may go undetected.
 	generationInterval = time.Minute
 )
 
-// FoundClosed reports whether the Set must be bootstrapped as closed, so that it serves nothing
-// until it is restored. It is enough for one initial member to request this, because the others may
-// not know that backups of an earlier cluster exist.
+// FoundClosed reports whether a new Set must serve nothing until it is restored. A request from any
+// one initial member is enough, because the others may not know that backups exist.
 func (g *Group) FoundClosed() bool { return g.cfg.FoundClosed || g.host.peerWantsClosed.Load() }
 
 func (h *host) firstMembers() (c raft.Configuration) {
@@ -59,8 +55,8 @@ func (h *host) firstMembers() (c raft.Configuration) {
 	return c
 }
 
-// runPeerExchange bootstraps the Set if necessary, and then sends each new generation token to all
-// members.
+// runPeerExchange bootstraps the Set if necessary. It then keeps all members informed of the
+// current version of this node's data directory.
 func (h *host) runPeerExchange() {
 	if h.cfg.Bootstrap {
 		h.awaitBootstrap()
@@ -71,7 +67,7 @@ func (h *host) runPeerExchange() {
 		members := h.servers()
 		idle := h.idle()
 		if wasIdle && !idle {
-			clear(met) // resend the generation token, because peers ignored it before this node joined
+			clear(met) // repeat the handshakes, which peers did not record before this node joined
 		}
 		wasIdle = idle
 		missing := len(members) == 0 || idle

@@ -33,7 +33,7 @@ import (
 // divergence.
 
 const (
-	// Comparing comparePage keys every compareEvery covers ten million keys in less than two hours.
+	// At this rate, the stores compare ten million keys in less than two hours.
 	compareEvery = 10 * time.Second
 	comparePage  = 1 << 14
 	// compareAttempts is how many times a store requests its peers' digests, since the peers may
@@ -42,8 +42,7 @@ const (
 	comparePause    = time.Second
 )
 
-// page is a point-in-time view of consecutive keys, whose digest is computed later in the
-// background.
+// A page is a point-in-time view of consecutive keys. Its checksum is computed in the background.
 type page struct {
 	index uint64
 	after terms.Key
@@ -53,21 +52,21 @@ type page struct {
 
 type comparison struct {
 	*Group
-	// This channel holds at most one page whose digest is still to be computed. Only the goroutine
-	// that applies log entries sends to it.
+	// This channel holds at most one page of keys that awaits its checksum. Only the goroutine that
+	// applies log entries sends to it.
 	pages chan page
-	// next is the key after which the next page begins. Every store tracks it, because any store
-	// may be the leader by then.
+	// The next comparison starts after this key. Every store tracks it, in case it becomes the
+	// leader.
 	next terms.Key
 
-	// ended is set once the comparison goroutine has exited. Log entries may still be applied
+	// This flag is set once the comparison goroutine has exited. Log entries may still be applied
 	// afterwards.
 	ended atomic.Bool
 
 	mu  sync.Mutex
 	own *raftnet.PageDigest
-	// differ describes a disagreement between the stores in which no majority agreed. It is cleared
-	// after a full pass over the keys finds no such disagreement.
+	// This text describes a mismatch between the replicas in which no majority agreed. It is
+	// cleared after a full pass over the keys finds none.
 	differ string
 	// disputed is set if the current pass over the keys has found a page on which no majority of
 	// the stores agrees.
@@ -90,9 +89,8 @@ func (g *Group) Differ() string {
 	return g.compared.differ
 }
 
-// mark captures the page of keys that a Compare command specifies, before the next log entry is
-// applied. It skips the page if the previous one is still queued, as on a slow node or during log
-// replay.
+// This method captures a page of keys for comparison between the replicas, before the next log
+// entry is applied. It does nothing if the previous page is still queued, as during log replay.
 func (c *comparison) mark(index uint64, q state.Compare, st *state.State) {
 	if len(c.pages) > 0 {
 		return
@@ -103,7 +101,7 @@ func (c *comparison) mark(index uint64, q state.Compare, st *state.State) {
 	}
 }
 
-// drop discards the queued page, if any. An open page would prevent the state file from closing.
+// drop closes any queued page of keys, which would otherwise keep the state file from closing.
 func (c *comparison) drop() {
 	select {
 	case p := <-c.pages:
@@ -139,7 +137,7 @@ func (c *comparison) propose() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), compareEvery)
 	defer cancel()
-	// A failure is harmless, because the next tick proposes the page again.
+	// A failure is harmless, because the next tick retries.
 	_, _ = c.Propose(ctx, state.Compare{After: c.next, Limit: comparePage})
 }
 
@@ -176,7 +174,7 @@ func (c *comparison) compare(p page) {
 	}
 }
 
-// sum returns the digest of a page. The digest is 0 only if the page cannot be read.
+// sum returns the checksum of a page of keys, which is 0 only if the page cannot be read.
 func (c *comparison) sum(p *page) (sum uint64, next terms.Key, done bool, err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -219,9 +217,9 @@ func (c *comparison) comparePeers(own raftnet.PageDigest) (others []string, disp
 	return judge(own.Sum, sums, len(voters))
 }
 
-// judge compares this node's digest with those of the peers that replied. If a majority agrees on a
-// different digest, it returns those peers. The second result is true if a majority of the voters
-// replied but no digest has a majority.
+// judge compares this node's checksum with those of its peers. If a majority agrees on a different
+// checksum, it returns those peers. The second result is true if a majority replied but could not
+// agree.
 func judge(own uint64, sums map[string]uint64, voters int) (others []string, disputed bool) {
 	agree := map[uint64][]string{}
 	for id, sum := range sums {
@@ -252,8 +250,7 @@ func (e *DifferError) Error() string {
 
 func (e *DifferError) Unwrap() error { return e.Err }
 
-// Compared returns the index of the entry at which this store last compared its state, or 0 if it
-// has not yet.
+// Compared returns the log index at which this store last compared its state with its peers, or 0.
 func (g *Group) Compared() uint64 {
 	if own := g.compared.digest(); own != nil {
 		return own.Index

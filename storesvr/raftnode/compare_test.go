@@ -8,8 +8,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// An entry may still be applied after the comparison goroutine has exited. A page left open would
-// block closing the state file, and the process would never exit.
+// A replica comparison may open a view of the state file during shutdown. Left open, that view
+// would block closing the file, and the process would never exit.
 func TestComparisonPageCapturedDuringShutdownIsClosed(t *testing.T) {
 	st := durable.MemoryStorage()
 	g := &Group{calls: calls{leaving: make(chan struct{}), failure: notify.NewFailure()}, fsm: &fsm{keys: st.Keys}}

@@ -14,20 +14,18 @@ import (
 
 const (
 	// commitTimeout is how long an idle leader waits before it sends the commit index to its
-	// followers. Followers may apply the last commands up to twice this late. That is harmless
-	// because followers serve no clients, and more frequent messages would dominate an idle
-	// cluster's load.
+	// followers. They may lag by twice this long, which is harmless because they serve no clients.
+	// A shorter wait would add load to an idle cluster.
 	commitTimeout = 200 * time.Millisecond
-	// MaxAppendEntries limits one request to a lagging follower. Raft has no byte limit, and
-	// entries are whole batches. If a request could not be sent and synced within IOTimeout, the
-	// follower would never catch up. It also limits the proposals per log write, which rarely
-	// exceed one per AllocSvr.
+	// MaxAppendEntries limits the log entries in one replication request. Entries can be large, and
+	// a lagging follower never catches up if a request takes longer than IOTimeout. Raft also uses
+	// it to limit the proposals per log write.
 	MaxAppendEntries = 128
 	// EntryMax is the maximum size in bytes of an encoded command that a store accepts from another
 	// node, and therefore of one log entry.
 	EntryMax = 4 << 20
-	// quietTimeouts is how many Raft timeouts a wiped or stale node waits before it accepts a
-	// leader. A leader that needs this node for its quorum steps down within one timeout.
+	// quietTimeouts is how many Raft timeouts a node that has lost data waits before it follows a
+	// leader. By then, any leader that depended on this node for its quorum has stepped down.
 	quietTimeouts = 3
 	// quiesceMax is how long a stopping node waits for its in-flight Raft calls.
 	quiesceMax = 5 * time.Second
@@ -43,12 +41,12 @@ type Config struct {
 	ID, Cluster, Set string
 	// ClusterID, if not empty, is the cluster ID that the stored state must have.
 	ClusterID string
-	// Peers are the initial members. They form the Raft configuration only if Bootstrap is set and
-	// the directory is empty.
+	// Peers are the initial members. They are used to bootstrap only if Bootstrap is set and the
+	// data directory is empty.
 	Peers     []state.StoreNode
 	Bootstrap bool
-	// PeersAreAll declares that the Set never had members other than Peers. Bootstrap then skips
-	// waiting for such members to make contact.
+	// PeersAreAll declares that no member was ever added beyond the initial ones. Bootstrapping
+	// then need not wait to hear from added members.
 	PeersAreAll bool
 	// FoundClosed requests that a new Set serve nothing until it is restored or reopened. It takes
 	// effect even if another store bootstraps the Set.
@@ -58,7 +56,7 @@ type Config struct {
 	// SnapshotThreshold, TrailingLogs and SnapshotInterval are documented in storesvr.Config.
 	SnapshotThreshold, TrailingLogs uint64
 	SnapshotInterval                time.Duration
-	// Changed is signaled when the meta state may have changed.
+	// Changed is signaled when the Set's metadata may have changed.
 	Changed *notify.Signal
 	Logger  *zap.Logger
 	// Bugs is for fault-injection tests only.
@@ -85,8 +83,8 @@ func (g *Group) raftConfig() *raft.Config {
 	c.SnapshotThreshold = g.cfg.SnapshotThreshold
 	c.SnapshotInterval = g.cfg.SnapshotInterval
 	c.TrailingLogs = g.cfg.TrailingLogs
-	// Raft need not restore a snapshot at startup, because the state is persisted in state.db and
-	// catchUp has already restored any newer snapshot.
+	// The state is persisted in state.db, and any newer snapshot has already been restored, so Raft
+	// need not restore one.
 	c.NoSnapshotRestoreOnStart = true
 	c.NoLegacyTelemetry = true
 	c.NotifyCh = g.leads

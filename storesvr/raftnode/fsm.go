@@ -33,13 +33,12 @@ type fsm struct {
 	bugs     state.Bugs
 	want     disk.Identity
 	log      *zap.Logger
-	// fail is called with the error after which no more entries can be applied.
+	// This callback receives the fatal error that stops the state machine.
 	fail func(error)
 	// This callback runs when the Set's metadata may have changed.
 	changed func()
 	compare func(uint64, state.Compare, *state.State)
-	// fit makes the Raft log consistent with a newly installed snapshot. It is nil if there is no
-	// log.
+	// This optional callback makes the Raft log consistent with a newly installed snapshot.
 	fit func(*raft.SnapshotMeta) error
 	// This channel is closed when the node stops, which aborts any snapshot in progress.
 	leaving <-chan struct{}
@@ -55,8 +54,7 @@ type fsm struct {
 	mu sync.RWMutex
 	// st is the applied state. st.Applied is the index of its last command, and log replay skips
 	// entries up to that index.
-	st *state.State
-	// restores counts the snapshots that were installed from a leader.
+	st       *state.State
 	restores uint64
 	err      error
 }
@@ -161,8 +159,8 @@ func (f *fsm) apply(l *raft.Log) (rep state.Reply, visible bool, err error) {
 			"damaged; run the version that the other nodes run", l.Index, l.Term, derr))
 	}
 	g, founds := c.(state.Genesis)
-	// Check a Genesis command only before bootstrap. Afterwards the state machine rejects it
-	// anyway.
+	// Only the first bootstrap command needs checking, because the state machine rejects later
+	// ones.
 	if founds && f.st.Meta.Genesis.Sections == 0 {
 		if err := f.checkGenesis("the Genesis", &g); err != nil {
 			return rep, false, f.failed(err)
@@ -180,7 +178,7 @@ func (f *fsm) apply(l *raft.Log) (rep state.Reply, visible bool, err error) {
 	if q, ok := c.(state.Compare); ok && rep.Refusal == state.OK {
 		f.compare(l.Index, q, f.st)
 	}
-	// Commit may wait for the disk, so it runs without mu to let readers proceed.
+	// Commit may wait for the disk, so it runs without the lock to let readers proceed.
 	f.keys.Commit(l.Index, &f.st.Meta)
 	return rep, metaMayChange(c), nil
 }
@@ -236,13 +234,13 @@ func (f *fsm) Snapshot() (snap raft.FSMSnapshot, err error) {
 type fsmSnapshot struct {
 	fsm  *fsm
 	view durable.SnapshotView
-	// The applied index and the number of installed snapshots at the time when this snapshot was
-	// captured.
+	// The applied index, and the count of snapshots received from leaders, when this snapshot was
+	// started.
 	applied, restores uint64
 }
 
-// outdated returns an error if a leader's snapshot was installed after this snapshot was captured.
-// Raft would otherwise record this older snapshot as its latest, and lose track of the end of its
+// outdated returns an error if a newer snapshot arrived from the leader while this one was being
+// written. Raft would otherwise treat the older one as its latest, and lose track of the end of its
 // log.
 func (s *fsmSnapshot) outdated() error {
 	s.fsm.mu.RLock()
@@ -274,9 +272,9 @@ func (s *fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 
 func (s *fsmSnapshot) Release() { s.view.Close() }
 
-// Restore installs a snapshot from the leader, unless this node's state is already as new, and
-// makes the log consistent with the snapshot. A corrupt snapshot changes nothing. A disk failure,
-// or a snapshot from another cluster, stops the node.
+// Restore installs a snapshot from the leader, and makes the log consistent with it. A state that
+// is already up to date is kept. A corrupt snapshot changes nothing. A disk failure, or a snapshot
+// from another cluster, stops the node.
 func (f *fsm) Restore(r io.ReadCloser) (err error) {
 	defer f.failOnPanic(&err)
 	err = f.restore(r)
@@ -312,7 +310,7 @@ func (f *fsm) restore(r io.Reader) error {
 	if err := f.stopped(); err != nil {
 		return err
 	}
-	// Staging can take long, so it runs without mu to let readers proceed.
+	// Reading the snapshot can take long, so it runs without the lock to let readers proceed.
 	sum, swap, err := f.keys.Stage(r, func(applied uint64, meta *state.Meta) error {
 		if own := f.appliedIndex(); applied <= own {
 			return &alreadyAppliedError{snapshot: applied, applied: own}
@@ -332,7 +330,7 @@ func (f *fsm) restore(r io.Reader) error {
 	return nil
 }
 
-// install replaces the keys and the meta state atomically with respect to readers.
+// install replaces the keys and the metadata, so that readers never see a mix of old and new.
 func (f *fsm) install(sum *snapshots.Summary, swap func() error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -352,8 +350,8 @@ func (f *fsm) stopped() error {
 	return f.err
 }
 
-// checkGenesis returns an error if a Genesis belongs to another cluster or Set, or has another
-// bootstrap ID. The what parameter describes the Genesis's origin in the error message.
+// checkGenesis rejects a bootstrap record whose cluster, Set or bootstrap ID differs from this
+// node's. The string argument names the record's origin in the error.
 func (f *fsm) checkGenesis(what string, g *state.Genesis) error {
 	found := disk.Identity{Cluster: g.Cluster, Set: g.Set, Node: f.want.Node, ClusterID: g.ClusterID, Founding: g.Founding}
 	want, id := f.want, f.identity.Identity()

@@ -19,7 +19,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Group is this node's member of the Raft group.
+// Group represents this node's membership in the Raft group.
 type Group struct {
 	calls
 	st   durable.Storage
@@ -29,13 +29,12 @@ type Group struct {
 	// This transport wrapper keeps the node from voting until it has caught up.
 	newcomer *guard.Newcomer
 	host     *host
-	// introducer is nil if the transport has no connection handshake.
+	// This field is nil if the transport has no connection handshake.
 	introducer raftnet.Introducer
-	// waits holds the reason why the node cannot bootstrap its Set yet, or nil.
-	waits     atomic.Pointer[string]
-	compared  *comparison
-	leads     chan bool
-	pipelines *guard.Pipelines
+	waits      atomic.Pointer[string]
+	compared   *comparison
+	leads      chan bool
+	pipelines  *guard.Pipelines
 
 	leaveOnce sync.Once
 	leaveErr  error
@@ -48,7 +47,7 @@ type Page struct {
 	Records []disk.KeyRecord
 	Next    terms.Key
 	Done    bool
-	// Meta is the meta state as of the same entry as the records.
+	// Meta is the Set's metadata as of the same log entry as the records.
 	Meta state.Meta
 }
 
@@ -78,13 +77,13 @@ func (g *Group) Status() Status {
 	}
 }
 
-// Read runs f on the state between two applied entries. f must not retain references to the state.
-// It must not call any method of Group either, because a nested read lock deadlocks once an entry
-// is waiting to be applied.
+// Read runs a function on the state while no log entry is being applied. The function must not
+// retain references to the state. It must not call any method of Group either, because a nested
+// read lock can deadlock.
 func (g *Group) Read(f func(*state.State)) error { return g.fsm.read(f) }
 
-// Scan returns a page of the records that the filter selects, in key order. It does not block
-// applying.
+// Scan returns a page of the records that the filter selects, in key order. It does not block the
+// state machine.
 func (g *Group) Scan(f disk.Filter, after terms.Key, limit int) (Page, error) {
 	return g.fsm.scan(f, after, limit)
 }
@@ -105,9 +104,9 @@ func (g *Group) CatchUp(ctx context.Context) error {
 // so that it may vote in later elections.
 func (g *Group) join() error {
 	if !g.newcomer.CaughtUp.Load() {
-		// Contact the peers before recording the join. A peer that knows of an earlier data
-		// directory of this node revokes its right to vote on first contact, which would undo the
-		// join.
+		// Contact the peers first. A peer that remembers this node's previous data revokes the
+		// node's right to vote on first contact. That must happen before the right is granted
+		// below.
 		g.host.handshakeAll(g.servers())
 	}
 	if err := g.st.Identity.SaveIdentity(func(id *disk.Identity) { id.Joined = true }); err != nil {
@@ -118,8 +117,8 @@ func (g *Group) join() error {
 	return nil
 }
 
-// Joining reports whether the node is a recovering non-voter: it may have forgotten what it
-// acknowledged, and does not vote until it has caught up.
+// Joining reports whether the node may have lost data, and so does not vote until it has caught up
+// with a leader.
 func (g *Group) Joining() bool { return !g.newcomer.CaughtUp.Load() }
 
 // Waits returns the reason why a node with an empty directory cannot bootstrap its Set yet, or ""

@@ -11,11 +11,11 @@ import (
 // Growth returns this replica's measurement of how much the counters have increased.
 func (g *Group) Growth() growth.Reading { return g.fsm.meter.Read() }
 
-// Coverage describes the state that a backup taken now would contain, and reports whether the Set
-// is open. Pass true when starting a backup, so that later counter growth is measured from that
+// Coverage describes what a backup taken now would contain, and reports whether the Set is in
+// service. Pass true when starting a backup, so that later counter growth is measured from that
 // point.
 func (g *Group) Coverage(begin bool) (c state.Coverage, open bool) {
-	_ = g.Read(func(st *state.State) { // if the store has failed, the Set is reported as closed
+	_ = g.Read(func(st *state.State) { // a failed store reports the Set as out of service
 		if begin {
 			g.fsm.meter.Cut()
 		}

@@ -16,31 +16,31 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// host is this node's side of the handshake (the preamble) that starts every connection between
-// stores. It records what it learns about the peers.
+// The host type implements this node's side of the handshake that starts every connection between
+// stores.
 //
-// The handshake detects a node that was started from an old copy of its data, and so has forgotten
-// later acknowledgments and votes. A peer that has seen a newer generation token of that node
-// reports it before any vote or entry is exchanged. The node then does not vote until it has caught
-// up.
+// The handshake detects a node that was started from an old copy of its data directory. Peers
+// remember the newest version (generation token) of that directory, and report it before any Raft
+// traffic. A node that learns that it is stale does not vote until it has caught up.
 //
-// A stale node goes undetected if no running peer has seen a newer token, for example when all
-// stores are stale. In that case an AllocSvr that knows of later writes makes the Set stop serving.
+// This fails if no running peer has seen a newer version, for example when all stores were rolled
+// back. In that case an AllocSvr that knows of later writes makes the Set stop serving.
 type host struct {
 	*Group
 	// mu is held while a peer's handshake is processed, and while the node leaves the Raft group.
 	mu   sync.Mutex
 	left bool
-	// existingMembers holds the peers that have reported belonging to a Raft group already, which
-	// prevents this node from bootstrapping one. The values are explanations for the operator.
+	// existingMembers holds the peers that already belong to a Raft group. Any such peer prevents
+	// this node from bootstrapping. The values are explanations for the operator.
 	existingMembers map[string]string
 	// reportedAddrs holds the Raft addresses of members, as reported by other members.
 	reportedAddrs map[string]string
-	// peerWantsClosed is set once any peer's handshake has had the FoundClosed flag.
+	// peerWantsClosed is set once a peer has requested that a new Set serve nothing until it is
+	// restored.
 	peerWantsClosed atomic.Bool
 }
 
-// Preamble returns the preamble that this node sends to the peer with the given ID.
+// Preamble returns the handshake message to send to the peer with the given ID.
 func (h *host) Preamble(to string) raftnet.Preamble {
 	id := h.st.Identity.Identity()
 	return raftnet.Preamble{
@@ -70,7 +70,8 @@ func (h *host) founders() (texts []string) {
 // NodeAt returns the ID of the member with the given Raft address, or "".
 func (h *host) NodeAt(addr string) string { return h.nodeAt(raft.ServerAddress(addr)) }
 
-// Meet processes a peer's preamble, and returns an error if the connection must be rejected.
+// Meet processes a peer's handshake message, and returns an error if the connection must be
+// rejected.
 func (h *host) Meet(in raftnet.Preamble) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -124,8 +125,6 @@ func (h *host) noteMembership(in *raftnet.Preamble) {
 	}
 }
 
-// bootstrapBlockers returns the reasons why this node must not bootstrap: one for each contacted
-// peer that already belongs to a Raft group, even if that peer is not an initial member.
 func (h *host) bootstrapBlockers() []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -160,22 +159,21 @@ func (h *host) demoteStaleReplica(peer string, seen disk.Mark) error {
 	return err
 }
 
-// idle reports whether the node has neither joined the group nor accepted data from a leader. See
-// raftnet.Preamble.Idle.
+// idle reports whether the node has neither joined the Raft group nor accepted data from a leader.
 func (h *host) idle() bool {
 	id := h.st.Identity.Identity()
 	return !id.Joined && !id.Followed
 }
 
-// leave makes the node reject further handshakes, which write to the data directory, because
-// another process may soon own that directory.
+// leave rejects all further handshakes. They write to the data directory, which another process may
+// soon own.
 func (h *host) leave() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.left = true
 }
 
-// mark saves a new generation token in the node's data directory.
+// mark gives the data directory a new version, so that peers can recognize older copies of it.
 func (h *host) mark() error {
 	return h.st.Identity.SaveIdentity(func(id *disk.Identity) { id.Marks = id.Marks.Next() })
 }
@@ -189,25 +187,24 @@ func (h *host) handshake(s raft.Server) (raftnet.Preamble, error) {
 	return h.introducer.Visit(string(s.ID), string(s.Address))
 }
 
-// handshakeAll performs a handshake with every reachable member, and retries each once. The first
-// attempt fails if the member knows of an earlier data directory of this node. This node then
-// creates a newer generation token, which the retry delivers.
+// handshakeAll sends the version of this node's data directory to every reachable member. The first
+// attempt fails if the member remembers a newer version. This node then increases its version, and
+// retries once.
 func (h *host) handshakeAll(members []raft.Server) {
 	var wg sync.WaitGroup
 	for _, s := range h.others(members) {
 		wg.Go(func() {
 			if _, err := h.handshake(s); err != nil {
-				_, _ = h.handshake(s) // an unreachable member learns the new generation token later
+				_, _ = h.handshake(s) // an unreachable member is updated later
 			}
 		})
 	}
 	wg.Wait()
 }
 
-// follow is called before the node accepts data from a leader, which makes any earlier copy of its
-// data directory stale. It sends the node's new generation token to the leader, which must have the
-// token before it counts this node's acknowledgments. Other members get the token if they are
-// reachable.
+// follow runs before the node accepts data from a leader. It sends the new version of this node's
+// data directory to all reachable members, so that they can detect a later rollback. The leader
+// must have that version before it counts this node's acknowledgments.
 func (h *host) follow(leader raft.Server) error {
 	if err := h.st.Identity.SaveIdentity(func(id *disk.Identity) { id.Followed = true }); err != nil {
 		h.fail(err)
@@ -229,9 +226,9 @@ func (h *host) others(all []raft.Server) []raft.Server {
 	return slices.DeleteFunc(slices.Clone(all), func(s raft.Server) bool { return s.ID == raft.ServerID(h.cfg.ID) })
 }
 
-// Whereabouts returns the Raft addresses at which a node may be found, according to the Raft
-// configuration, the configured peers and other members. The second result is true if this node
-// accepts unknown peers, which it does only before it joins a group and has data to lose.
+// Whereabouts returns all known Raft addresses of a node. The second result is true if unknown
+// peers are accepted. That is so only until this node joins a Raft group, while it has no data to
+// lose.
 func (h *host) Whereabouts(node string) (at []string, open bool) {
 	members := h.servers()
 	for _, s := range members {

@@ -83,15 +83,15 @@ func (c *calls) change(ctx context.Context, f func() raft.IndexFuture) error {
 	})
 }
 
-// GenerationOf returns the newest generation token, which identifies a version of a data directory,
-// that this node has received from the given member.
+// GenerationOf returns a token for the newest version of a member's data directory that this node
+// has seen.
 func (g *Group) GenerationOf(id string) string {
 	seen := g.st.Identity.Identity().Seen[id]
 	return fmt.Sprint(seen.Number, " ", seen.ID)
 }
 
-// HasGeneration reports whether this node has caught up with a leader, and its data directory is at
-// least as new as the given result of GenerationOf. Releases up to 0.3.0 send an empty token.
+// HasGeneration reports whether this node has caught up with a leader, and has data at least as new
+// as the given token from GenerationOf. Versions up to 0.3.0 send an empty token.
 func (g *Group) HasGeneration(token string) bool {
 	var seen disk.Mark
 	_, _ = fmt.Sscan(token, &seen.Number, &seen.ID)

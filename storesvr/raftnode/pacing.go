@@ -12,8 +12,8 @@ const (
 	// applied. Without it, Raft would queue up to 128 requests of MaxAppendEntries entries each.
 	applyQueueBytes = 8 << 20
 	applyQueuePoll  = 2 * time.Millisecond
-	// snapshotKeysPerEntry delays the next snapshot by one log entry for every this many keys, so
-	// that the snapshot cost per entry stays constant as the state grows.
+	// snapshotKeysPerEntry spaces out snapshots as the state grows. The number of log entries
+	// between snapshots is at least the key count divided by this value.
 	snapshotKeysPerEntry = 256
 )
 
@@ -32,9 +32,8 @@ func (p pacedLog) StoreLogs(logs []*raft.Log) error {
 	return p.LogStore.StoreLogs(logs)
 }
 
-// overloaded reports whether this follower should pause accepting entries, because its unapplied
-// entries exceed about applyQueueBytes. It returns false if the leader has stopped responding,
-// because a paused follower could not vote in the election.
+// overloaded reports whether this follower has too many unapplied entries, and should pause
+// accepting more. It never pauses while the leader is unresponsive, because it may need to vote.
 func (g *Group) overloaded() bool {
 	l := g.fsm.applying.Load()
 	if l == nil || !g.logs.Running.Load() || g.raft.State() != raft.Follower {
@@ -44,8 +43,6 @@ func (g *Group) overloaded() bool {
 	return queued*uint64(len(l.Data)) > applyQueueBytes && time.Since(g.raft.LastContact()) < g.cfg.Timeout
 }
 
-// spaceSnapshots sets the number of log entries until the next snapshot in proportion to the number
-// of keys in the last one.
 func (g *Group) spaceSnapshots(keys uint64) {
 	if !g.logs.Running.Load() {
 		return

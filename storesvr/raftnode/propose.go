@@ -19,17 +19,14 @@ import (
 // The calls type wraps Raft's blocking methods, which take no context, so that they can be canceled
 // and are rejected once the node stops.
 type calls struct {
-	cfg      Config
-	raft     *raft.Raft
-	inFlight *notify.Gate
-	leaving  chan struct{}
-	failure  *notify.Failure
-	// transferTimeoutTerm is the last term in which a leadership transfer timed out.
+	cfg                 Config
+	raft                *raft.Raft
+	inFlight            *notify.Gate
+	leaving             chan struct{}
+	failure             *notify.Failure
 	transferTimeoutTerm atomic.Uint64
 	contact             *guard.Contacts
-	// clusterVersion returns the Set's cluster version, which limits the commands that may be
-	// proposed.
-	clusterVersion func() uint32
+	clusterVersion      func() uint32
 }
 
 const enqueueTimeout = time.Second
@@ -57,7 +54,8 @@ func (c *calls) Propose(ctx context.Context, cmd state.Command) (state.Reply, er
 	return c.ProposeEncoded(ctx, codec.EncodeCommand(nil, cmd))
 }
 
-// ProposeEncoded is like Propose for a command that is already validly encoded. It retains data.
+// ProposeEncoded is like Propose for a command that is already validly encoded. The caller must not
+// reuse the slice.
 func (c *calls) ProposeEncoded(ctx context.Context, data []byte) (state.Reply, error) {
 	if err := c.checkEnabled(data); err != nil {
 		return state.Reply{}, err

@@ -66,8 +66,8 @@ func TestNodeStopsIfIdentityCannotBeSavedDuringSnapshotRestore(t *testing.T) {
 	}
 }
 
-// The node has lost its state but kept its identity, and then hears from a leader with another
-// cluster ID or bootstrap ID.
+// The node has lost its data but kept its identity file. It then hears from the leader of a
+// different cluster.
 func TestStateMachineRejectsDataWithDifferentClusterOrBootstrapID(t *testing.T) {
 	genesis := func(id, founding string) state.Genesis {
 		return state.Genesis{Cluster: "c", ClusterID: id, Founding: founding, Set: "s1", Sections: 4, Spaces: terms.DefaultSpaces()}.OwningAll()

@@ -82,8 +82,8 @@ func (g *Group) start(tr raft.Transport) error {
 	return nil
 }
 
-// raftApplied returns the applied index. Once Raft is running, that includes entries that are not
-// commands.
+// raftApplied returns the index of the last applied log entry. Once Raft is running, its internal
+// entries count too.
 func (g *Group) raftApplied() uint64 {
 	applied := g.fsm.appliedIndex()
 	if g.logs.Running.Load() {
@@ -160,8 +160,8 @@ func (g *Group) restoreNewest(id string) error {
 	return g.fsm.Restore(r)
 }
 
-// term returns this node's current Raft term. Before Raft is running it returns the maximum value,
-// which disables the check for implausibly high terms; no peer is connected yet.
+// term returns this node's current Raft term. Until Raft is running it returns the maximum value,
+// so that no request's term is rejected as too high.
 func (g *Group) term() uint64 {
 	if !g.logs.Running.Load() {
 		return math.MaxUint64

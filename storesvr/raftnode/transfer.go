@@ -44,11 +44,9 @@ func (c *calls) TransferTo(ctx context.Context, id string) (err error) {
 
 // transfer makes one attempt to transfer leadership.
 //
-// Raft sends a catch-up request to the peer's replication goroutine through a channel of capacity
-// one. A transfer that times out leaves its request in the channel, and if the peer is down nothing
-// removes it. The next transfer in that term would block forever, even after leadership is lost,
-// and Raft rejects all proposals while a transfer is in progress. The channel is recreated in each
-// term, so no further transfer is attempted in a term in which one has timed out.
+// After an attempt times out, no other is made in the same term. This works around hashicorp/raft,
+// which leaves the timed-out request in a one-slot channel until the term ends. A second transfer
+// would block on that channel forever, and Raft rejects all proposals during a transfer.
 func (c *calls) transfer(ctx context.Context, start func() raft.Future) error {
 	term := c.raft.CurrentTerm()
 	if c.transferTimeoutTerm.Load() == term {

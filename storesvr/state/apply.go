@@ -14,9 +14,8 @@ const (
 	textBytesMax = 1 << 10
 )
 
-// Apply executes one command. The index is the command's Raft index, and increases from call to
-// call. A change that is visible to clients gets that index as its route version, or the next route
-// version if that is higher.
+// Apply executes one command at the given Raft index, which must increase from call to call. If the
+// command changes the routing, the route table's version increases to at least that index.
 func (s *State) Apply(index uint64, c Command) (rep Reply) {
 	rep.Refusal = RefusedNotFounded
 	if _, founds := c.(Genesis); founds || s.Meta.Genesis.Sections != 0 {
@@ -67,16 +66,16 @@ func validGenesis(g *Genesis) bool {
 		len(g.Founding) > textBytesMax || len(g.Key) > textBytesMax || len(g.Closed) > textBytesMax || g.Lease < 0 || g.Lease > maxLeaseDuration {
 		return false
 	}
-	// The cluster's first Set starts with all keys, and any later Set with none. The directory
-	// would not know of any other initial ownership.
+	// The cluster's first Set starts with all keys, and any later Set with none, because that is
+	// what the directory assumes.
 	if g.Directory {
 		return slices.Equal(g.Ranges, sets.WholeSpaces(g.Spaces))
 	}
 	if g.Closed == "" {
 		return len(g.Ranges) == 0
 	}
-	// The exception is a Set that replaces a lost one. It starts closed, with the lost Set's
-	// ranges.
+	// A Set that replaces a lost one starts with the lost Set's key ranges, and is out of service
+	// until it is restored.
 	return sets.IsNormal(g.Ranges) && !slices.ContainsFunc(g.Ranges, func(r sets.Range) bool { return !sets.CoverAll(sets.WholeSpaces(g.Spaces), r) })
 }
 
@@ -123,10 +122,9 @@ func (b Batch) apply(s *State, index uint64, rep *Reply) Refusal {
 		return refusal
 	}
 	results := make([]OpResult, len(b.Ops))
-	// The sections in which this batch has reported a counter value that contradicts the stored
-	// record (RefusedCur).
+	// The sections in which this batch reported a counter value that contradicts the stored one.
 	var doubtful map[terms.Section]bool
-	// The keys for which this batch has reported such a contradictory counter value.
+	// The keys for which this batch reported a counter value that contradicts the stored one.
 	var doubted []terms.Key
 	allocated := false
 	for i := range b.Ops {
@@ -184,7 +182,6 @@ func (b Batch) apply(s *State, index uint64, rep *Reply) Refusal {
 	return OK
 }
 
-// sectionOf returns the section that an op addresses, or false if the op is malformed.
 func (m *Meta) sectionOf(op *Op) (terms.Section, bool) {
 	switch op.Kind {
 	case OpExtend, OpReturn, OpAdvance, OpAlloc, OpAdvanceExact:
@@ -223,7 +220,7 @@ func (m *Meta) Clone() Meta {
 	if m.Directory != nil {
 		c.Directory = m.Directory.Clone()
 	}
-	// The entries of both migration maps are immutable, so a shallow copy is enough.
+	// Migration entries are immutable, so a shallow copy is enough.
 	c.Out, c.In = maps.Clone(m.Out), maps.Clone(m.In)
 	c.Requests = m.Requests.Clone()
 	return c

@@ -10,29 +10,30 @@ type Bugs struct {
 	SkipVerifyLeader bool
 	// SkipLeaderWait lets a new leader immediately expire the sessions that it has not heard from.
 	SkipLeaderWait bool
-	// SkipSeal commits a migration chunk before its source Set has promised to keep it frozen.
+	// SkipSeal commits a migration chunk while its source Set may still resume serving the keys.
 	SkipSeal bool
-	// ThawSealed makes a leader unfreeze a migration chunk that it has promised to keep frozen,
-	// without waiting for the directory to commit or abort it.
+	// ThawSealed makes a migration's source Set resume serving keys after a timeout, even if the
+	// directory may have reassigned them.
 	ThawSealed bool
 
 	// SkipEpochFence accepts ops for sections that the sender no longer owns.
 	SkipEpochFence bool
 	// SkipIncarnationFence accepts batches from an earlier incarnation of the session.
 	SkipIncarnationFence bool
-	// SkipBatchFence accepts delayed duplicates of batches, including releases.
+	// SkipBatchFence accepts delayed duplicates of batches.
 	SkipBatchFence bool
 	// ReuseEpoch assigns a section to its next owner without increasing the epoch.
 	ReuseEpoch bool
-	// IgnoreCleanMark treats every previous owner of a section as lost, even one that released the
-	// section cleanly.
+	// IgnoreCleanMark treats every previous owner of a section as crashed, even after an orderly
+	// handover.
 	IgnoreCleanMark bool
 
-	// ExtendWhileClosed allows range reservations in a closed Set.
+	// ExtendWhileClosed lets a Set reserve numbers while it is out of service.
 	ExtendWhileClosed bool
-	// CloseKeepsSessions keeps sessions and their sections when a Set closes.
+	// CloseKeepsSessions keeps sessions alive when a Set is taken out of service.
 	CloseKeepsSessions bool
-	// ForgetRaise reopens a Set without applying the restore margin.
+	// ForgetRaise returns a restored Set to service without adding the safety margin to its
+	// counters.
 	ForgetRaise bool
 	// ReuseFounding gives a Set the same IDs each time that it is bootstrapped.
 	ReuseFounding bool
@@ -49,14 +50,13 @@ type Bugs struct {
 	// ForgetLongLease assumes that a new lease duration also applies to the leases already granted.
 	ForgetLongLease bool
 
-	// ExtendOutsideRanges allows reservations and advances in ranges that are frozen or belong to
-	// another Set.
+	// ExtendOutsideRanges allows changes to keys that are being migrated or belong to another Set.
 	ExtendOutsideRanges bool
-	// ThawAfterSeal lets a migration's source Set unfreeze a range that it has promised to keep
-	// frozen.
+	// ThawAfterSeal lets a migration's source Set break its promise not to resume serving the
+	// migrating keys.
 	ThawAfterSeal bool
-	// SealWhileWaiting lets a migration chunk proceed before all AllocSvrs have released their keys
-	// in it.
+	// SealWhileWaiting lets a migration proceed while AllocSvrs may still be serving the migrating
+	// keys.
 	SealWhileWaiting bool
 	// ImportStalePart accepts late imports for an earlier migration chunk, or for a chunk that the
 	// Set already serves.
@@ -67,24 +67,24 @@ type Bugs struct {
 	// OverwriteFloors lets an imported record overwrite an existing record that has a higher
 	// counter value.
 	OverwriteFloors bool
-	// KeepLeftovers makes an import keep the outdated reservation in a record that was left behind
-	// by an earlier migration.
+	// KeepLeftovers makes an import keep a stale reservation from the last time that this Set owned
+	// the key.
 	KeepLeftovers bool
 	// SettleLeftovers records gaps for keys that have already migrated to another Set.
 	SettleLeftovers bool
-	// ForgetVacated records gaps in a migrating range when a session ends, even if the session had
-	// already released that range.
+	// ForgetVacated records gaps for migrating keys when a session ends, even if it had already
+	// reported their final values.
 	ForgetVacated bool
-	// SkipVacated fails to clear a lost session's reservations in a migrating range that the
-	// session had already released.
+	// SkipVacated keeps a crashed AllocSvr's reservations for migrating keys, although it had
+	// reported their final values.
 	SkipVacated bool
-	// ReopenKeepsFrozen lets a frozen migration chunk proceed after reopening the Set has increased
-	// its counters, so that the target's copy is too low.
+	// ReopenKeepsFrozen lets a migration continue after a restore has increased the source's
+	// counters, so the target's copy is too low.
 	ReopenKeepsFrozen bool
-	// RaiseImports applies the target Set's restore margins to imported records.
+	// RaiseImports wrongly adds the margins of the target Set's past restores to imported counters.
 	RaiseImports bool
-	// ForgetUntouched lets migrated keys that have no record start at 1, instead of above the
-	// source Set's restore margin.
+	// ForgetUntouched lets unused keys start at 1 after a migration, even if a restore made them
+	// start higher in the source Set.
 	ForgetUntouched bool
 	// SnapshotWithoutRequests leaves the request IDs of exact spaces out of snapshots.
 	SnapshotWithoutRequests bool

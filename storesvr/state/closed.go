@@ -6,17 +6,16 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Closing a Set skips this many session IDs, section epochs and route versions. If the stores were
-// rolled back, nodes and clients may already have seen higher values, and would ignore lower ones
-// as outdated.
+// Taking a Set out of service skips this many session IDs, section epochs and route versions. After
+// a rollback, nodes and clients may have seen higher values, and would ignore lower ones.
 const (
 	sessionsSkipped = 1 << 32
 	epochsSkipped   = 1_000_000
 	versionsSkipped = 1 << 32
 )
 
-// apply closes the Set and ends all sessions, so that no key can be reserved until the Set is
-// reopened. A Set that is already closed keeps its original reason.
+// apply takes the Set out of service and ends all sessions. If it is already out of service, the
+// original reason is kept.
 func (c Close) apply(s *State, index uint64, rep *Reply) Refusal {
 	if !validText(c.Reason) {
 		rep.Detail = "the reason is missing or too long"
@@ -41,8 +40,8 @@ func (c Close) apply(s *State, index uint64, rep *Reply) Refusal {
 	return OK
 }
 
-// apply opens the Set and adds the restore margin to every counter. It also unfreezes any frozen
-// migration chunk, because the target Set's copy of the chunk lacks the margin.
+// apply returns the Set to service, and adds a safety margin to every counter. It cancels any
+// frozen migration chunk, because the target Set's copy lacks the margin.
 func (c Reopen) apply(s *State, index uint64, rep *Reply) Refusal {
 	switch {
 	case s.Meta.Closed == "":
@@ -81,8 +80,8 @@ func (c Reopen) apply(s *State, index uint64, rep *Reply) Refusal {
 	return OK
 }
 
-// directoryVersionsSkipped exceeds the number of directory changes that a rollback can plausibly
-// lose.
+// directoryVersionsSkipped is more than the number of directory changes that a rollback could
+// plausibly lose.
 const directoryVersionsSkipped = 1 << 20
 
 // SkipDirectoryVersions increases the versions of the Set map and the user list past any that were
@@ -119,19 +118,18 @@ func (s *State) closeAsStale(index uint64, id terms.SessionID, acked terms.Batch
 	return RefusedOldStore
 }
 
-// A Set whose state may be older than the numbers it has issued is closed, and then reopened with a
-// restore margin that is added to every counter. The margin is applied lazily. Each record stores
-// the Set's total margin at the time it was written (Record.Raised), and any margin added since is
-// applied on access, as a gap. A key without a record starts at Meta.Untouched. Every read and
-// write of a record that this Set serves must therefore use the functions below.
+// After a data loss, a safety margin is added to every counter so that no number is issued twice.
+// This is done lazily. Each record stores the total margin that it already includes
+// (Record.Raised). The rest is added on access, and recorded as a gap. A key without a record
+// starts at Meta.Untouched. Every access to a record that this Set serves must therefore use the
+// functions below.
 
-// record returns a key's record with any pending restore margin added. It also returns the gap that
-// the margin creates, or zero if there is none. Neither is stored yet.
+// This method returns a key's record, with the counter increased by any restore margin not yet
+// applied to it. It also returns the numbers skipped as a result, if any. It stores nothing.
 func (s *State) record(k terms.Key) (rec Record, hole Gap) { return s.withMargin(s.Keys.Get(k)) }
 
-// withMargin adds any pending restore margin to a record, and also returns the resulting gap. A key
-// that an AllocSvr is serving never has a pending margin, because margins are added only while the
-// Set is closed and no key is reserved.
+// withMargin increases a record's counter by any restore margin not yet applied to it, and returns
+// the skipped numbers. Keys being served are never affected, because a restore ends all sessions.
 func (s *State) withMargin(rec Record, known bool) (Record, Gap) {
 	by := s.pendingMargin(&rec, known)
 	if by == 0 {
@@ -140,7 +138,7 @@ func (s *State) withMargin(rec Record, known bool) (Record, Gap) {
 	to := min(rec.Bound+by, terms.MaxSeq)
 	hole := Gap{From: rec.Floor + 1, To: to, Cause: CauseRestore, Epoch: rec.Epoch}
 	if to == rec.Floor {
-		hole = Gap{} // the counter was already at MaxSeq
+		hole = Gap{}
 	}
 	return Record{
 		Floor: to, Bound: to, Raised: s.Meta.Raised,
@@ -158,8 +156,8 @@ func (s *State) pendingMargin(rec *Record, known bool) terms.Seq {
 	return s.Meta.Raised - rec.Raised
 }
 
-// touch returns a key's record for a command that may change it. It first stores any pending
-// restore margin, which reads already include.
+// touch returns a key's record for modification. If a restore has increased the counter, it first
+// stores that increase.
 func (s *State) touch(k terms.Key) (rec Record) {
 	var known bool
 	if rec, known = s.Keys.Get(k); !known || rec.Raised != s.Meta.Raised {
@@ -179,13 +177,13 @@ func (s *State) storeMargin(k terms.Key, rec *Record, known bool) {
 	s.put(k, *rec)
 }
 
-// put stores a record, which must already include all restore margins.
+// put stores a record, whose counter must already include the increases from all restores.
 func (s *State) put(k terms.Key, rec Record) {
 	rec.Raised = s.Meta.Raised
 	s.Keys.Put(k, rec)
 }
 
-// Gaps returns a key's gaps, including the gap from a restore margin that is not stored yet. The
+// Gaps returns a key's gaps, including numbers skipped by a restore that are not stored yet. The
 // caller must not modify the slice.
 func (s *State) Gaps(k terms.Key) []Gap {
 	gaps := s.Keys.Gaps(k)

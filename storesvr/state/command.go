@@ -21,7 +21,7 @@ type Genesis struct {
 	Set       string
 	Sections  uint32
 	Spaces    []terms.Space
-	// Directory is set if this Set holds the cluster's directory, and so bootstraps the cluster.
+	// Directory is set for the cluster's first Set, which holds the map from key ranges to Sets.
 	Directory bool
 	// Ranges are the key ranges that the Set initially owns, sorted and merged. The directory Set
 	// owns all keys (see OwningAll). Any other Set owns none, unless it replaces a lost Set.
@@ -32,7 +32,7 @@ type Genesis struct {
 	// Key is the secret from which session credentials are derived (see Genesis.Pass). Only the
 	// stores know it.
 	Key string
-	// Closed, if not empty, makes the Set start closed and gives the reason.
+	// Closed, if not empty, is the reason why the Set starts out of service.
 	Closed string
 	// Lease is the initial lease duration, or 0 if it is unknown.
 	Lease time.Duration
@@ -52,38 +52,37 @@ type (
 	DropStore struct{ ID string }
 )
 
-// Register creates a new session with incarnation 1.
+// Register creates a new session for an AllocSvr. Its incarnation (restart counter) starts at 1.
 type Register struct {
 	Node, Addr, RedisAddr, HTTPAddr, Version string
 }
 
-// Resume continues a session after its process restarted or reconnected, and increments the
-// session's incarnation. All batches of earlier incarnations are rejected from then on.
+// Resume continues a session after its process restarted or reconnected. It increments the
+// session's incarnation (restart counter), so that batches sent earlier are rejected.
 //
-// Resume is rejected if the session is unknown or has expired. It is also rejected if an
-// incarnation later than the From field has had a batch applied, because the sender's memory is
-// then stale. A later incarnation without an applied batch only means that the reply to an earlier
-// Resume was lost.
+// Resume is rejected if the session is unknown or has expired. It is also rejected if a newer
+// incarnation than the sender's has already committed a batch, because the sender's memory is then
+// stale.
 type Resume struct {
 	Session                            terms.SessionID
 	From                               terms.Incarnation
 	Addr, RedisAddr, HTTPAddr, Version string
-	// Acked is the last batch for which the AllocSvr received a reply, and Sent is the last batch
-	// that it may have sent. Both are 0 if it does not report them. If the stores have applied a
-	// batch after Sent, the AllocSvr's memory is stale (RefusedOldArena). If they have not applied
-	// Acked, their own state is stale, and the Set closes (RefusedOldStore).
+	// Acked is the last batch for which the AllocSvr received a reply, and Sent is the last that it
+	// may have sent. Both are 0 if unknown. They reveal a rollback. If the stores have applied a
+	// later batch than the last one sent, the AllocSvr is stale (RefusedOldArena). If they lack an
+	// acknowledged batch, the stores are stale, and the Set stops serving (RefusedOldStore).
 	Acked, Sent terms.BatchSeq
 }
 
-// Expire ends a session whose lease has expired, and marks its sections as not cleanly released. It
-// is rejected if the session has resumed with a new incarnation in the meantime.
+// Expire ends a session whose lease has expired, so the numbers that it had reserved become gaps.
+// It is rejected if the session has resumed in the meantime.
 type Expire struct {
 	Session     terms.SessionID
 	Incarnation terms.Incarnation
 }
 
-// Leave announces that an AllocSvr is shutting down. If Done is set, it ends the session, and is
-// rejected while the session still owns a section. A later Resume command cancels the announcement.
+// Leave announces that an AllocSvr is shutting down. A later Resume command cancels that. If the
+// Done flag is set, the session ends, provided that it owns no section.
 type Leave struct {
 	Session     terms.SessionID
 	Incarnation terms.Incarnation
@@ -107,15 +106,15 @@ type SetDraining struct {
 	Draining bool
 }
 
-// Settle records the gaps left by a section owner that was lost in the given epoch. For each listed
-// key that is still reserved in that epoch, the reserved range becomes a gap.
+// Settle records a crashed owner's reserved numbers as gaps, for the listed keys. The owner is
+// identified by its section and ownership period (epoch).
 //
-// Done removes the epoch from SectionState.Unclean. The sender may set it only after scanning the
-// whole section since the epoch ended. One scan is enough, because no key can be reserved in an
-// ended epoch.
+// The Done flag marks the epoch as fully processed. The sender may set it only after scanning the
+// whole section since the epoch ended. One scan is enough, because the former owner can reserve
+// nothing more.
 //
-// Settle is rejected with RefusedHeld if the epoch has not ended, and with RefusedEpoch if it is
-// not listed as unclean.
+// The command is rejected with RefusedHeld if the epoch has not ended, and with RefusedEpoch if it
+// is not in SectionState.Unclean.
 type Settle struct {
 	Section terms.Section
 	Epoch   terms.Epoch
@@ -128,20 +127,18 @@ type Settle struct {
 // expire.
 type Close struct{ Reason string }
 
-// Reopen returns a closed Set to service, and adds Margin to every counter. Margin must exceed the
-// count of numbers that any key may have issued in the lost history. The proposer must first wait
-// until all leases granted before the Set closed have expired. Reopen is rejected with RefusedOpen
-// if the Set is open.
+// Reopen returns a Set to service after a data loss, and adds Margin to every counter. Margin must
+// exceed the amount by which any counter was rolled back. The caller must first wait for all
+// earlier leases to expire. A Set that is in service returns RefusedOpen.
 type Reopen struct {
 	Margin terms.Seq
-	// Restores lists the times of restores, to be recorded in Meta.Recovery. If it is not nil, the
-	// key returned by CutoverFence is exempt from the margin. It is a pointer so that Reopen stays
-	// comparable.
+	// Restores lists the times of restores, for Meta.Recovery. If it is not nil, the internal key
+	// that tracks a Redis cutover keeps its value. It is a pointer so that Reopen stays comparable.
 	Restores *[]int64 `since:"3"`
 }
 
-// SetLease changes the lease duration. SettleLease records that all leases now have the new
-// duration, and is rejected with RefusedLease if TTL is not the current duration.
+// SetLease changes the lease duration. SettleLease records that no lease with the old duration
+// remains. It is rejected with RefusedLease if the duration has changed again.
 type (
 	SetLease    struct{ TTL time.Duration }
 	SettleLease struct{ TTL time.Duration }
@@ -161,8 +158,8 @@ func (Compare) apply(*State, uint64, *Reply) Refusal { return OK }
 type Batch struct {
 	Session     terms.SessionID
 	Incarnation terms.Incarnation
-	// Seq increases with each batch of a session, even across incarnations. A batch whose Seq is
-	// not above the last applied one is a delayed duplicate, and is ignored.
+	// Seq increases with each batch of a session, even across restarts. A batch that does not
+	// exceed the last applied value is a delayed duplicate, and is ignored.
 	Seq terms.BatchSeq
 	// Acked is the last batch for which the sender received a reply, or 0 if unknown. See
 	// Resume.Acked.
@@ -174,32 +171,29 @@ type Batch struct {
 type OpKind uint8
 
 const (
-	// OpExtend reserves a range of numbers for a key, either its first in this epoch or a further
-	// one. It is the only way to obtain numbers in an ordinary space.
+	// OpExtend reserves a range of numbers for a key. It is the only way to obtain numbers, except
+	// in an exact space.
 	OpExtend OpKind = 1
-	// OpReturn releases the unused part of a key's reserved range. It sets the record's Floor and
-	// Bound to Op.Cur, and its Epoch to 0.
+	// OpReturn gives back the numbers that were reserved for a key but not issued. The stored
+	// counter becomes Op.Cur, the last issued number.
 	OpReturn OpKind = 2
-	// OpRelease gives up a section cleanly, and assigns it to Op.Next if that is set. The sender
-	// must already have released the section's keys with OpReturn, in this batch or an earlier one.
-	// If one of those operations in this batch failed with RefusedCur, OpRelease fails too, because
-	// that key's last number is then unknown.
+	// OpRelease gives up a section, and assigns it to Op.Next if that is set. The sender must first
+	// have reported each key's last issued number with OpReturn. If the stores rejected such a
+	// number in the same batch (RefusedCur), this operation fails too.
 	OpRelease OpKind = 3
-	// OpVacate reports that the session has stopped serving a frozen migration chunk. The sender
-	// must already have released all its keys in the chunk with OpReturn, in this batch or an
-	// earlier one. OpVacate covers all sections, so Op.Epoch is 0. It fails with RefusedOldPart
-	// unless the chunk is frozen or sealed, and with RefusedCur if releasing one of those keys in
-	// this batch did.
+	// OpVacate reports that the sender has stopped serving the keys of a migration chunk, in all
+	// sections. The sender must first have reported each key's last issued number with OpReturn. If
+	// the stores rejected such a number in the same batch (RefusedCur), this operation fails too.
+	// It fails with RefusedOldPart if the chunk is not currently frozen. Op.Epoch is 0.
 	OpVacate OpKind = 4
-	// OpAdvance increases a key's counter to Op.To, and never lowers it. If the sender has a
-	// reserved range for the key, the range is first released as by OpReturn. The skipped numbers
-	// are recorded as a gap and returned in the result, whose Floor is the key's value.
-	// RefusedLower means that the counter was already at or above Op.To; the range is still
-	// released. OpAdvance is allowed while the Set is closed.
+	// OpAdvance increases a key's counter to Op.To, and records the skipped numbers as a gap. The
+	// result holds the new value (Floor) and the gap. It fails with RefusedLower if the counter is
+	// already that high. In either case, the sender's unused reserved numbers are first given back.
+	// It is allowed while the Set is out of service.
 	OpAdvance OpKind = 5
-	// OpAlloc issues Op.Step numbers for a key in an exact space, at most once per request ID. The
-	// sender need not own the key's section, and Op.Epoch is 0. The issued numbers are (Floor,
-	// Bound] of the result.
+	// OpAlloc issues Op.Step numbers for a key in an exact space, at most once per request ID. Any
+	// AllocSvr may send it, with Op.Epoch 0. The issued numbers run from the result's Floor+1 to
+	// its Bound.
 	OpAlloc OpKind = 6
 	// OpAdvanceExact is like OpAdvance for a key in an exact space. The sender need not own the
 	// key's section, and Op.Epoch and Op.Cur are 0.
@@ -213,7 +207,7 @@ type Op struct {
 	// IfNone makes an advance fail with RefusedLower if any number may have been issued.
 	IfNone bool
 	// Issued makes an advance treat the skipped numbers as issued by another system, so that no gap
-	// is recorded. Such an advance also creates a missing key, even if its target is 0.
+	// is recorded. It also creates a missing key, even with the value 0.
 	Issued bool `since:"2"`
 	// IfAbsent makes an advance fail with RefusedLower if the key exists. It is used together with
 	// the Issued flag.
@@ -229,8 +223,8 @@ type Op struct {
 	Step terms.Seq
 	// To is the value to which an advance sets the counter.
 	To terms.Seq
-	// Next is the next owner of a released section, or 0 for none. The leader fills it in. A
-	// session that is not eligible for sections (see Assign) counts as none.
+	// Next is the session to which OpRelease hands the section, or 0 for none. The leader fills it
+	// in. A session that is unknown, draining or stopping counts as none.
 	Next terms.SessionID
 	// Move is the migration ID and Part is the chunk number, for OpVacate.
 	Move sets.MoveID
@@ -249,42 +243,40 @@ const ImportMax = 4096
 // SweepMax is the maximum number of keys in one Sweep.
 const SweepMax = 4096
 
-// AddSpace adds a space to the cluster. The ID in Space is ignored. Adding a space that already
-// exists has no effect.
+// AddSpace adds a key space to the cluster, unless it exists. The Space.ID field is ignored.
 type AddSpace struct{ Space terms.Space }
 
-// PutMap caches the directory's map if it is newer than the cached one. The directory Set holds the
-// original, and rejects PutMap with RefusedDirectory.
+// PutMap updates this Set's cached copy of the map from key ranges to Sets, if the given one is
+// newer. The directory Set holds the original, and rejects the command.
 type PutMap struct{ Published sets.Published }
 
 // These commands run on the source Set of a migration chunk. Each may arrive late, twice, or for a
 // chunk that this Set has never seen.
 type (
-	// Freeze stops reservations and advances in a key range, so that it can migrate. The Set then
-	// waits for every session that owns a section to release its keys in the range or to end (see
-	// Outgoing.Waiting).
+	// Freeze blocks changes to a key range, so that it can migrate. The Set then waits until every
+	// AllocSvr has stopped serving those keys or has lost its session (see Outgoing.Waiting).
 	Freeze struct {
 		Move  sets.MoveID
 		Part  sets.Part
 		Range sets.Range
 		To    string
 	}
-	// Thaw unfreezes a migration chunk, so that the source Set serves it again. Forced means that
-	// the directory has aborted the chunk, and also blocks a delayed Freeze command for it. If
-	// Forced is not set, a sealed chunk is rejected with RefusedSealed.
+	// Thaw makes the source Set serve a migration chunk's keys again. After a Seal command, it is
+	// accepted only with the Forced flag, which means that the directory has aborted the chunk.
+	// That flag also blocks a delayed Freeze command.
 	Thaw struct {
 		Move   sets.MoveID
 		Part   sets.Part
 		Forced bool
 	}
-	// Seal is the source Set's promise to keep a migration chunk frozen until the directory commits
-	// or aborts it.
+	// Seal is the source Set's promise not to serve a migration chunk's keys until the directory
+	// commits or aborts the chunk.
 	Seal struct {
 		Move sets.MoveID
 		Part sets.Part
 	}
-	// Drop removes a migrated range from the source Set. The newest known Set map, either the
-	// command's or the cached one, must assign the range to the target Set.
+	// Drop removes a migrated range from the source Set. It is accepted only if the newest known
+	// Set map assigns the range to the target Set.
 	Drop struct {
 		Move      sets.MoveID
 		Part      sets.Part
@@ -294,21 +286,21 @@ type (
 
 // These commands run on the target Set of a migration chunk.
 type (
-	// Import stores records of a range that is migrating into this Set. If a key already has a
-	// record, the one with the higher counter value is kept, together with its gaps. The first
-	// Import of a chunk creates the chunk, and may have no records.
+	// Import stores records that are migrating into this Set. If a key already has a record, the
+	// one with the higher counter value is kept. The first Import creates the migration chunk, and
+	// may be empty.
 	Import struct {
 		Move    sets.MoveID
 		Part    sets.Part
 		Range   sets.Range
 		From    string
 		Records []KeyedRecord
-		// Untouched is the counter value of keys that have no record in the source Set. It must be
-		// read no earlier than the final comparison of the two Sets' records.
+		// Untouched is the source Set's starting value for keys that have no record. It must be up
+		// to date as of the final comparison between the two Sets.
 		Untouched terms.Seq
 	}
-	// Activate makes the target Set the owner of a migrated range. The newest known Set map, either
-	// the command's or the cached one, must assign the range to this Set.
+	// Activate makes the target Set the owner of a migrated range. It is accepted only if the
+	// newest known Set map assigns the range to this Set.
 	Activate struct {
 		Move      sets.MoveID
 		Part      sets.Part
@@ -322,8 +314,8 @@ type (
 	}
 )
 
-// EndMove deletes the Set's state of all migrations with IDs up to the given one. That ID comes
-// from sets.Directory.EndedThrough, so it is not always the migration that ended last.
+// EndMove makes the Set forget all migrations with IDs up to the given one. All of them must have
+// ended (see sets.Directory.EndedThrough).
 type EndMove struct{ Move sets.MoveID }
 
 // Sweep deletes the records of keys that have migrated away. The whole command is rejected with
@@ -368,8 +360,8 @@ type (
 		Move  sets.MoveID
 		Part  sets.Part
 		NowMS int64
-		// Next, if set, is the range of the following chunk, which the command then starts. Only
-		// logs converted from store format 1 set it.
+		// Next, if set, starts the following migration chunk with this key range. It occurs only in
+		// logs converted from store format 1.
 		Next sets.Range `since:"2"`
 	}
 	AbortMove struct {

@@ -121,8 +121,6 @@ func startsWith(all, first []terms.Space) bool {
 	return len(all) >= len(first) && slices.EqualFunc(all[:len(first)], first, func(a, b terms.Space) bool { return a.Layout() == b.Layout() })
 }
 
-// cacheMap stores p if it is newer than the cached map. It does nothing in the directory Set, which
-// holds the original.
 func (m *Meta) cacheMap(index uint64, p sets.Published) {
 	if m.Directory == nil && p.Map.Version > m.Published.Map.Version {
 		m.Published = p
@@ -137,8 +135,8 @@ func (m *Meta) newest(p sets.Published) *sets.Published {
 	return &m.Published
 }
 
-// The directory Set holds the user list and the running Redis cutover, which the first four of
-// these commands change. Every other Set caches a copy, so that its nodes keep working while the
+// These commands manage the user list and the settings for migrating from Redis. The directory Set
+// holds the original. Every other Set caches a copy, so that its nodes keep working while the
 // directory is unreachable.
 type (
 	// PutUser adds a user. If the nodes have no shared secret yet, the Key field becomes that
@@ -148,9 +146,8 @@ type (
 		Key  string
 	}
 	DropUser struct{ Name string }
-	// BeginCutover starts a cutover from Redis, during which the AllocSvrs consult the old Redis
-	// server for some keys. If the nodes have no shared secret yet, the Key field becomes that
-	// secret.
+	// BeginCutover starts a live migration from Redis, during which the AllocSvrs consult Redis for
+	// some keys. If the nodes have no shared secret yet, the Key field becomes that secret.
 	BeginCutover struct {
 		Cutover access.Cutover
 		Key     string
@@ -326,6 +323,6 @@ func shortened(t string) string {
 	return t[:n] + dots
 }
 
-// CheckKeysOf returns an error if a user is restricted to an unknown space, or to a name prefix in
-// a space that has no names.
+// CheckKeysOf validates a user's key restrictions. The key space must exist, and a prefix is
+// allowed only for string keys.
 func (m *Meta) CheckKeysOf(u *access.User) error { return checkKeysOf(u, m.Spaces()) }

@@ -41,9 +41,9 @@ func (a arena) clone() arena {
 	return a
 }
 
-// restoreOldArena restarts an AllocSvr from an old copy of its shared memory. It uses only a copy
-// that predates an applied batch, because the state machine can detect only those. Other stale
-// copies are detected by the leader, which is not simulated here.
+// restoreOldArena restarts an AllocSvr from an old copy of its shared memory. The copy must be
+// older than a committed batch, or the state machine could not detect it. Newer copies are detected
+// by the leader, which is not simulated.
 func (w *world) restoreOldArena() {
 	if len(w.arenas) == 0 {
 		return
@@ -58,8 +58,8 @@ func (w *world) restoreOldArena() {
 	w.start(n)
 }
 
-// restoreOldStores rolls the stores back to an old copy of their state. The Set is then closed,
-// either by an AllocSvr that knows of a later batch or by the simulated operator.
+// restoreOldStores rolls the stores back to an old copy of their state. The Set is then taken out
+// of service, either because an AllocSvr notices the rollback or by the simulated operator.
 func (w *world) restoreOldStores() {
 	if len(w.stores) == 0 {
 		return
@@ -88,8 +88,8 @@ func (w *world) mayLose(numbers terms.Seq) {
 	}
 }
 
-// reopen expires the leases granted before the Set closed, and reopens the Set with a restore
-// margin that covers every issued number.
+// reopen expires all old leases, and returns the Set to service with every counter increased past
+// the numbers already issued.
 func (w *world) reopen() {
 	if w.s.Meta.Closed == "" {
 		return

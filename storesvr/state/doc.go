@@ -3,61 +3,52 @@
 // It is pure: it uses no clock, randomness, I/O or goroutines. Every replica that applies the same
 // commands in the same order holds the same state.
 //
-// For each key, every number ≤ Floor was issued or lies in a recorded gap, numbers in (Floor,
-// Bound] may have been issued, and no number above Bound was. Floor == Bound means that no range is
-// reserved.
+// Each key has two values, Floor and Bound. Every number up to Floor was issued or lies in a
+// recorded gap. The numbers above it, up to Bound, are reserved and may have been issued. No higher
+// number was.
 //
-// All fencing is in fence.go. An AllocSvr's command takes effect only if it comes from the
-// session's current incarnation, has a batch sequence number above the last applied one, and names
-// the current epoch of each section that it touches, which the session must own. Uniqueness (G1)
-// depends on this fence and on the bound being durable before a number is issued, never on a clock.
+// Stale commands are rejected in fence.go. An AllocSvr's batch must come from its current process,
+// and be newer than its last applied batch. It must also own each section that it touches, under
+// the current fencing token (epoch). Numbers are unique (G1) because of these checks, and because a
+// reservation is durable before it is used. No clock is involved.
 //
 // # Migration between Sets
 //
-// A Set acquires, reserves for or advances a key only if the key's position is in its Ranges and is
-// not frozen (admitKey). No two Sets do so at the same time:
-//   - The target gains a range only through Activate, which requires that the newest known map
-//     assigns the range to it. A Set drops a range in the same command that gives it the map that
-//     reassigns the range, so no older map can return the range to it.
-//   - The map changes only through CommitPart, which follows the seal of the same chunk. From the
-//     seal on, the source serves nothing in the range until AbortPart, which permanently rules out
-//     CommitPart, or until another chunk moves the range back.
-//   - While a chunk's records are being imported, the map assigns none of its range to the target
-//     unless the chunk was committed. So the target may discard the records when told that the
-//     chunk was aborted or has ended, and rejects Discard once it knows such a map. This also
-//     covers an abandoned target that returns after its migration was forgotten, and whose
-//     acknowledgment was never awaited.
-//   - Chunk numbers are never reused, and each side remembers the highest that it has seen. A late
-//     or repeated Freeze, Thaw, Seal, Import or Discard of an earlier chunk is rejected. That holds
-//     even for a chunk that ended before its first command arrived, because Thaw and Discard leave
-//     a tombstone. All commands of an ended migration (MovesEnded) are rejected.
+// A Set changes a key only if it owns the key's range and has not frozen it for migration
+// (admitKey). No two Sets do so at the same time:
+//   - The target gains a range only through Activate, which requires that the newest known Set map
+//     assigns the range to it. The source stores that map when it drops the range, so no older map
+//     can give the range back.
+//   - The map changes only through CommitPart. Before that, the source seals the chunk: it promises
+//     not to serve the range unless AbortPart permanently rules out the commit.
+//   - The map assigns an imported range to the target only if the chunk was committed. The target
+//     therefore rejects Discard once it knows such a map. Otherwise it may discard a chunk that was
+//     aborted or has ended, even if the directory has forgotten the migration.
+//   - Chunk numbers are never reused, and each side remembers the highest that it has seen. Late
+//     commands for an earlier chunk or an ended migration are rejected. Thaw and Discard leave a
+//     tombstone, in case they overtake the chunk's first command.
 //
 // The target also learns of every number that was issued:
-//   - A section's owner at the time of the freeze may know more than the stored record, so the seal
-//     waits until each such owner has released the range or its session has ended. Reassigning a
-//     section meanwhile changes nothing, because the next owner acquires no key in the range. A
-//     resumed session is either still awaited, or has released the whole range, as its arena
-//     records.
-//   - If an awaited session ends, its reservations in the range become gaps when the records are
-//     exported. That does not apply to a session that ends after releasing the range
-//     (Outgoing.Vacated). Its records stay at their floors, so the checksum that was compared
-//     remains valid.
-//   - After a session has released the range, a key release from it that reports anything new is
-//     rejected (RefusedCur), and once the range is dropped every release is rejected
-//     (RefusedRange). A release that arrives after the range has moved back finds a record marked
-//     Moved, and changes nothing.
-//   - Imports merge records by taking the higher floor. A key's floor never decreases in whichever
-//     Set owns it. Leftover copies in other Sets are no higher, because those Sets exported all
-//     that they knew and settle ignores keys that they do not own. The epochs and bounds of such
-//     copies are meaningless: a merge overwrites them, and the comparison before the seal detects
-//     any that it missed.
+//   - An AllocSvr may have issued numbers that the records do not show yet. The seal therefore
+//     waits until each AllocSvr that owned a section at the freeze has reported its final counters,
+//     or has lost its session. A later owner cannot reserve numbers in the range. A restarted
+//     AllocSvr knows from its shared memory whether it has reported.
+//   - If a session ends before it reports, its reserved numbers are exported as gaps. If it ends
+//     afterwards (Outgoing.Vacated), the records do not change, so their checksum stays valid.
+//   - Once a session has reported, any different counter value from it is rejected (RefusedCur).
+//     After the source drops the range, all reports are rejected (RefusedRange). If the range has
+//     moved back, they change nothing (Record.Moved).
+//   - An import keeps the record with the higher Floor. A record left behind in a former owner is
+//     never higher, because that Set exported all that it knew and no longer changes the key. The
+//     import clears any reservation in such a record, and the checksum comparison detects any that
+//     remain.
 //
 // # Stale data
 //
-// A Set that was started from an old copy of its data closes as soon as any session knows more than
-// the state does. When it is reopened with a restore margin, it continues above every number that
-// it may have issued (closed.go). It cannot know which ranges it has gained or lost since the copy
-// was made, so an operator must ensure that no range has two owners before reopening it.
+// A Set that was started from an old copy of its data stops serving as soon as an AllocSvr reveals
+// the rollback. An operator reopens it with a margin that increases every counter past the numbers
+// already issued (closed.go). The Set cannot know which ranges have migrated since the copy was
+// made, so the operator must first ensure that no range has two owners.
 //
 // This package does not decide who should own a section (storesvr/placement) or when a lease has
 // expired (internal/lease). It only records those decisions.

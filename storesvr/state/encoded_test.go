@@ -13,8 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// The metadata of every simulated state must survive encoding, and a truncated or padded encoding
-// must be rejected.
+// Truncated or padded encodings must also be rejected.
 func TestMetadataOfSimulatedClustersSurvivesEncodingAndDecoding(t *testing.T) {
 	testenv.Slow(t)
 	readsBack := func(t *rapid.T, m Meta) {

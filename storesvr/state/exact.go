@@ -10,22 +10,22 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/internal/requestlog"
 )
 
-// In an exact space the state machine issues the numbers itself (OpAlloc), for any session.
+// In an exact space, the state machine issues each number itself (OpAlloc).
 //
-// Switching a space needs no coordination between nodes, because the two modes exclude each other
-// for each key. OpExtend is rejected in an exact space. OpAlloc is rejected in an ordinary space,
-// and while the key's owner holds a reservation. The owner releases such a key when a client
-// requests it, or when the leader's scan finds it.
+// Switching a space to or from this mode needs no coordination between nodes, because a key can
+// never use both modes. OpExtend is rejected in an exact space. OpAlloc is rejected in any other
+// space, and while the key still has a reserved range. The owner gives that range back on the next
+// request for the key, or when the leader's scan finds it.
 
 type (
-	// SetExact switches a space between exact and ordinary. Only the directory Set accepts it.
+	// SetExact sets whether a key space commits each allocation. Only the directory Set accepts it.
 	SetExact struct {
 		Space string
 		Exact bool
 		NowMS int64
 	}
-	// FinishSwitch records that a space's switch to exact is complete in this Set, because none of
-	// its keys has a reserved range left.
+	// FinishSwitch records that this Set has finished switching a key space to exact mode: no key
+	// in it has reserved numbers left.
 	FinishSwitch struct {
 		Space      terms.SpaceID
 		SwitchedMS int64
@@ -35,7 +35,7 @@ type (
 	ImportRequests struct {
 		Move sets.MoveID
 		Part sets.Part
-		// SinceMS is the time (Unix ms) from which the source Set has every request ID.
+		// SinceMS is the start time (Unix ms) of the source Set's complete history of request IDs.
 		NowMS, SinceMS int64
 		// Entries are in the encoding of package requestlog.
 		Entries string
@@ -54,8 +54,8 @@ func (c FinishSwitch) apply(s *State, _ uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// Switching reports whether a space was switched to exact but may still have reserved ranges in
-// this Set.
+// Switching reports whether a key space is still switching to exact mode, so that some keys in this
+// Set may have reserved numbers left.
 func (m *Meta) Switching(sp terms.Space) bool { return sp.Exact && m.Switched[sp.ID] < sp.SwitchedMS }
 
 func (c ImportRequests) apply(s *State, _ uint64, _ *Reply) Refusal {
@@ -80,7 +80,7 @@ func (c ImportRequests) apply(s *State, _ uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// RequestsSinceMS is the time (Unix ms) from which the Set knows all request IDs of its exact spaces.
+// RequestsSinceMS returns the time (Unix ms) before which request IDs may have been forgotten.
 func (m *Meta) RequestsSinceMS() int64 {
 	since := max(m.Requests.SinceMS, m.Requests.NowMS-requestlog.Window.Milliseconds())
 	if n := len(m.Recovery.Restores); n > 0 {
@@ -109,8 +109,8 @@ func (m *Meta) Reserved(k terms.Key, rec Record) bool {
 	return rec.Epoch != 0 && m.held(k.Section(m.Genesis.Sections), rec.Epoch)
 }
 
-// admitExact returns a key's record if this Set serves the key, its space is exact, and no AllocSvr
-// has a reserved range for it.
+// admitExact returns a key's record if the stores may issue its numbers directly. This Set must
+// serve the key in exact mode, and no AllocSvr may hold a reservation for it.
 func (s *State) admitExact(k terms.Key) (Record, Refusal) {
 	if refusal := s.admitKey(k); refusal != OK {
 		return Record{}, refusal
@@ -125,9 +125,9 @@ func (s *State) admitExact(k terms.Key) (Record, Refusal) {
 	return rec, OK
 }
 
-// alloc issues numbers in an exact space, or returns the earlier result for a repeated request ID.
-// It looks up the ID before checking whether the key can be served, so a rejection by those checks
-// proves that no earlier attempt took numbers.
+// alloc issues numbers in an exact space. A repeated request ID gets its earlier result, even if
+// the key can no longer be served. Being rejected for that reason thus proves that no earlier
+// attempt succeeded.
 func (s *State) alloc(sec terms.Section, op *Op) OpResult {
 	if op.Step == 0 || op.Step > math.MaxUint32 {
 		return OpResult{Refusal: RefusedInvalid}
@@ -143,7 +143,7 @@ func (s *State) alloc(sec terms.Section, op *Op) OpResult {
 	if refusal != OK {
 		return OpResult{Refusal: refusal}
 	}
-	if s.Untouched != 0 { // record the gap from any restore margin that is not stored yet
+	if s.Untouched != 0 {
 		rec = s.touch(op.Key)
 	}
 	lost, last := rec.Bound > rec.Floor && s.lost(sec, op.Key, rec), rec.Floor
@@ -160,8 +160,7 @@ func (s *State) alloc(sec terms.Section, op *Op) OpResult {
 	if rec.HoleAtFloor {
 		res.HoleFrom, res.HoleTo, res.HoleCause = gapEndingAt(s.Keys.Gaps(op.Key), last)
 	}
-	// Set the Moved flag so that the key's last owner can still retry releasing it, in case the
-	// first reply was lost.
+	// The Moved flag lets the key's previous owner safely retry giving back its reserved numbers.
 	rec.HoleAtFloor, rec.Moved = false, true
 	s.put(op.Key, rec.releasedAt(res.Bound))
 	s.grew(op.Key, last, res.Bound, false)

@@ -25,7 +25,6 @@ func newOneOwner(t *testing.T) *oneOwner {
 	return w
 }
 
-// apply encodes and decodes a command before applying it, as the Raft log does.
 func (w *oneOwner) apply(c Command) Reply {
 	w.t.Helper()
 	c, err := codec.DecodeCommand(codec.EncodeCommand(nil, c))
@@ -101,7 +100,7 @@ func TestKeyCannotUseRangeReservationAndExactAllocationAtOnce(t *testing.T) {
 	w.expect(1, Op{Kind: OpExtend, Cur: 5, Step: 100}, OpResult{Refusal: RefusedKind, SectionEpoch: 1})
 	w.must(Op{Kind: OpReturn, Cur: 5})
 	w.expect(2, allocOp(1, 1), OpResult{Floor: 5, Bound: 6})
-	w.must(Op{Kind: OpReturn, Cur: 5}) // the owner retries releasing the key
+	w.must(Op{Kind: OpReturn, Cur: 5}) // the owner retries giving back its unused numbers
 
 	w.setExact(false)
 	w.expect(2, allocOp(1, 1), OpResult{Floor: 5, Bound: 6, Replayed: true})

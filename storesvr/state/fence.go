@@ -5,8 +5,6 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// session looks up a session, and rejects it if it does not exist or its incarnation differs from
-// the given one.
 func (m *Meta) session(id terms.SessionID, incarnation terms.Incarnation) (*SessionState, Refusal) {
 	ses, ok := m.Sessions[id]
 	if !ok {
@@ -18,9 +16,9 @@ func (m *Meta) session(id terms.SessionID, incarnation terms.Incarnation) (*Sess
 	return ses, OK
 }
 
-// admitBatch accepts a batch only if it comes from the session's current incarnation and is newer
-// than all applied batches. Otherwise a delayed batch could release a reserved range from which
-// numbers have been issued since, and those numbers would be issued again.
+// admitBatch rejects a batch that is older than one already applied, or was sent before the session
+// last resumed. Such a batch could give back reserved numbers that have been issued since, and they
+// would be issued again.
 func (s *State) admitBatch(b *Batch) Refusal {
 	ses, refusal := s.session(b.Session, b.Incarnation)
 	if refusal == RefusedSession || refusal == RefusedIncarnation && !s.Bugs.SkipIncarnationFence {
@@ -47,9 +45,9 @@ func (sec *SectionState) admit(session terms.SessionID, epoch terms.Epoch) Refus
 // Owns reports whether the key lies in one of this Set's ranges.
 func (m *Meta) Owns(k terms.Key) bool { return sets.Has(m.Ranges, k.Space, k.Position()) }
 
-// MaySpeak reports whether this Set may answer reads of the key's counter. It returns false once
-// the key's range is sealed for migration, because the target Set may already be serving the key.
-// It also returns false while the Set is closed, because its state may be stale.
+// MaySpeak reports whether this Set may answer reads of the key's counter. It may not in the last
+// phase of a migration, when the target Set may already be serving the key. It also may not while
+// it is out of service, because its state may be stale.
 func (m *Meta) MaySpeak(k terms.Key) bool {
 	if !m.Owns(k) || m.Closed != "" {
 		return false
@@ -58,8 +56,7 @@ func (m *Meta) MaySpeak(k terms.Key) bool {
 	return o == nil || o.Phase != OutSealed
 }
 
-// admitKey allows a key to be reserved or advanced only if this Set owns the key's range, and that
-// range is not frozen for migration.
+// admitKey allows changes to a key only if this Set owns it and has not frozen it for migration.
 func (m *Meta) admitKey(k terms.Key) Refusal {
 	switch {
 	case !m.Owns(k):

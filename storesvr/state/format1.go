@@ -15,8 +15,8 @@ func (c SetKey) apply(s *State, _ uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// Preload imports a migration's records ahead of the chunk that contains them. It occurs only in
-// logs converted from store format 1.
+// Preload imports a migration's records before their chunk starts. It occurs only in logs converted
+// from store format 1.
 type Preload struct {
 	Move    sets.MoveID
 	Range   sets.Range

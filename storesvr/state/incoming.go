@@ -14,8 +14,8 @@ const (
 	// InActive means that this Set became the range's owner. The range may have migrated again
 	// since.
 	InActive InPhase = 2
-	// InDiscarded means that the chunk was abandoned permanently, and its imported records are
-	// garbage.
+	// InDiscarded means that the migration chunk was aborted, and its imported records will never
+	// be served.
 	InDiscarded InPhase = 3
 )
 
@@ -27,7 +27,7 @@ func (p InPhase) String() string {
 type Incoming struct {
 	Move sets.MoveID
 	Part sets.Part
-	// Range and From are zero if the chunk was discarded before it was opened.
+	// Range and From are zero if the migration chunk was aborted before its first import arrived.
 	Range sets.Range
 	From  string
 	Phase InPhase
@@ -39,7 +39,7 @@ type Incoming struct {
 type Incomings map[sets.MoveID]*Incoming
 
 // inAt returns the incoming migration chunk that a command refers to, or nil if the chunk is new.
-// It rejects commands as outAt does.
+// It rejects commands that arrive out of order.
 func (s *State) inAt(move sets.MoveID, p sets.Part) (in *Incoming, refusal Refusal) {
 	if move == 0 || p == 0 {
 		return nil, RefusedInvalid
@@ -59,10 +59,10 @@ func (s *State) inAt(move sets.MoveID, p sets.Part) (in *Incoming, refusal Refus
 	return in, OK
 }
 
-// apply merges imported records into a range that this Set does not serve yet. If a key already has
-// a record, from a duplicate message or an earlier migration, the one with the higher Floor is kept
-// and any reservation is cleared. That is correct because Floor never decreases, and records with
-// the same Floor have the same gaps.
+// apply stores migrating records, which this Set does not serve yet. A key may already have a
+// record, from a duplicate message or an earlier migration. The one with the higher counter is
+// kept, without any reservation. This is correct because counters never decrease, and equal
+// counters have the same gaps.
 func (c Import) apply(s *State, _ uint64, _ *Reply) Refusal {
 	in, refusal := s.inAt(c.Move, c.Part)
 	switch {
@@ -102,8 +102,6 @@ func (all Incomings) overlap(r sets.Range) bool {
 	return false
 }
 
-// validImport reports whether all records lie in the range and are well formed, with no
-// reservation.
 func (m *Meta) validImport(r sets.Range, from string, records []KeyedRecord) bool {
 	if !validText(from) || from == m.Genesis.Set || len(records) > ImportMax || !m.inSpaces(r) {
 		return false
@@ -122,8 +120,8 @@ func (m *Meta) inSpaces(r sets.Range) bool {
 }
 
 // mergeRecord keeps the newer of an imported and an existing record, and reports whether anything
-// changed. It does not add this Set's restore margin, because the key was last served by the source
-// Set, whose margin is already included.
+// changed. Past restores of this Set do not increase the counter, because the source Set was
+// serving the key.
 func (s *State) mergeRecord(kr *KeyedRecord) bool {
 	old, known := s.Keys.Get(kr.Key)
 	next := kr.record()
@@ -131,8 +129,7 @@ func (s *State) mergeRecord(kr *KeyedRecord) bool {
 		next.Raised = s.Meta.Raised
 	}
 	if known && old.Floor >= next.Floor && !s.Bugs.OverwriteFloors {
-		// The existing record is at least as new as the imported one, so keep it and only clear its
-		// reservation.
+		// The existing record is at least as new, so only clear its reservation.
 		if s.Bugs.KeepLeftovers {
 			return false
 		}
@@ -181,8 +178,8 @@ func (c Activate) apply(s *State, index uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// apply abandons the import of a chunk that was aborted or has ended. It rejects a chunk whose
-// range the newest map assigns to this Set, because that chunk was committed.
+// apply abandons the import of a migration chunk. It refuses if the Set map already assigns the
+// keys to this Set, because the chunk was then committed.
 func (c Discard) apply(s *State, _ uint64, _ *Reply) Refusal {
 	in, refusal := s.inAt(c.Move, c.Part)
 	switch {

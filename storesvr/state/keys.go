@@ -39,7 +39,7 @@ func (s *State) extend(sec terms.Section, op *Op) OpResult {
 	return res
 }
 
-// acquired computes a key's record for the first range that its current owner reserves.
+// This method computes a key's record when a new owner first reserves numbers for it.
 func (s *State) acquired(sec terms.Section, rec Record, op *Op) (Record, Refusal) {
 	clean := s.endedClean(sec, rec.Epoch)
 	base := rec.Bound
@@ -63,8 +63,8 @@ func (s *State) acquired(sec terms.Section, rec Record, op *Op) (Record, Refusal
 	}, OK
 }
 
-// extendedRecord computes a key's record for a further range that the same owner reserves. Op.Cur
-// is 0 if the owner never received the reply to its first reservation.
+// extendedRecord computes a key's record when the same owner reserves more numbers. Op.Cur is 0 if
+// the owner missed the reply to its first reservation.
 func extendedRecord(rec Record, op *Op) (Record, Refusal) {
 	if op.Cur > rec.Bound {
 		return rec, RefusedCur
@@ -80,8 +80,8 @@ func extendedRecord(rec Record, op *Op) (Record, Refusal) {
 	return rec, OK
 }
 
-// releaseKey gives up the unused part of a key's reserved range, so that the counter continues
-// after the last issued number. It is the only operation that lowers a bound.
+// releaseKey gives back a key's reserved but unissued numbers, so that the counter continues
+// without a gap. No other operation lowers the key's upper bound.
 func (s *State) releaseKey(session terms.SessionID, op *Op) OpResult {
 	if !s.Owns(op.Key) && !s.Bugs.ExtendOutsideRanges {
 		return OpResult{Refusal: RefusedRange}
@@ -93,11 +93,11 @@ func (s *State) releaseKey(session terms.SessionID, op *Op) OpResult {
 	}
 	switch {
 	case rec.Epoch == 0 && last == rec.Floor:
-		// This is a retry of a release that was already applied.
+		// This is a retry of an operation that was already applied.
 		return OpResult{Floor: rec.Floor, Bound: rec.Bound}
 	case rec.Moved && last < rec.Floor:
-		// This is also a retry. The counter has since moved on through a migration, an import or an
-		// exact-space allocation.
+		// This is a late retry. A migration, an import or an exact-mode allocation has increased
+		// the counter since.
 		return OpResult{Floor: rec.Floor, Bound: rec.Bound}
 	case rec.Epoch != op.Epoch || last < rec.Floor || last > rec.Bound || last != rec.Floor && s.Out.hasReleasedRange(session, op.Key):
 		return OpResult{Refusal: RefusedCur, Floor: rec.Floor, Bound: rec.Bound}
@@ -110,10 +110,9 @@ func (s *State) releaseKey(session terms.SessionID, op *Op) OpResult {
 	return OpResult{Floor: last, Bound: last}
 }
 
-// onlyGapAbove reports whether the stored counter exceeds the owner's last issued number only
-// because of a gap. That is harmless: the owner has merely not learned of the gap, for example
-// because the reply to an advance was lost. Otherwise, a higher stored counter means that the owner
-// has forgotten numbers that it issued.
+// onlyGapAbove reports whether all numbers between the owner's last issued number and the stored
+// counter were skipped. If so, the owner has merely missed a reply. If not, it has forgotten
+// numbers that it issued.
 func onlyGapAbove(keys Keys, k terms.Key, rec Record, cur terms.Seq) bool {
 	if !rec.HoleAtFloor || cur >= rec.Floor {
 		return false
@@ -138,7 +137,7 @@ func (s *State) advance(session terms.SessionID, sec terms.Section, op *Op) OpRe
 	if rec.Epoch == op.Epoch || op.Cur != 0 {
 		back := *op
 		if op.Cur == 0 {
-			back.Cur = rec.Floor // the owner lost the reply to its first reservation, and issued nothing
+			back.Cur = rec.Floor // the owner missed the reply to its reservation, and issued nothing
 		}
 		if res := s.releaseKey(session, &back); res.Refusal != OK {
 			return res
@@ -171,14 +170,14 @@ func (s *State) Value(k terms.Key) terms.Seq {
 	return value
 }
 
-// lost reports whether the AllocSvr that reserved the key's range was lost without releasing it, so
-// that any number in the range may have been issued.
+// This method reports whether the key's owner crashed while it had numbers reserved. Any of them
+// may have been issued.
 func (s *State) lost(sec terms.Section, k terms.Key, rec Record) bool {
 	return !s.held(sec, rec.Epoch) && !s.endedClean(sec, rec.Epoch) && !s.Out.vacated(sec, rec.Epoch, k)
 }
 
-// endedClean reports whether the section's owner in the given past epoch released the section. If
-// so, Floor is the last issued number in each record of that epoch.
+// endedClean reports whether a past ownership period (epoch) of a section ended in an orderly
+// handover. If so, the records from that period hold the last issued numbers.
 func (s *State) endedClean(sec terms.Section, e terms.Epoch) bool {
 	if s.Bugs.IgnoreCleanMark {
 		return e == 0
@@ -186,8 +185,8 @@ func (s *State) endedClean(sec terms.Section, e terms.Epoch) bool {
 	return e == 0 || s.Clean(sec, e)
 }
 
-// declareLost records a lost owner's reservation, (Floor, Bound], as a gap. It returns the record
-// with Floor = Bound, which the caller must store.
+// declareLost records the numbers that a crashed owner had reserved as a gap. It returns the record
+// with the counter moved past them, which the caller must store.
 func (s *State) declareLost(sec terms.Section, k terms.Key, rec Record) Record {
 	declare(s.Keys, k, s.lossOf(sec, rec))
 	rec.Floor = rec.Bound
@@ -201,7 +200,7 @@ func (m *Meta) lossOf(sec terms.Section, rec Record) Gap {
 
 func declare(keys Keys, k terms.Key, g Gap) { keys.PutGaps(k, withGap(keys.Gaps(k), g)) }
 
-// withGap returns a copy of old with g appended. g must lie above all gaps in old.
+// withGap returns a copy of the list with one gap appended, which must lie above all the others.
 func withGap(old []Gap, g Gap) []Gap {
 	gaps := append(make([]Gap, 0, len(old)+1), old...)
 	if n := len(gaps); n > 0 && gaps[n-1].To+1 == g.From && gaps[n-1].Cause == g.Cause {
@@ -229,9 +228,9 @@ func dominantCause(a, b Cause) Cause {
 	return b
 }
 
-// gapEndingAt returns the run of adjacent gaps that ends at the given counter value, as one gap, or
-// zeros if there is none. Clients learn of a gap only with the next issued number, so they may not
-// have been told of any gap in the run.
+// gapEndingAt returns the gap that ends at the given counter value, or zeros if there is none.
+// Adjacent earlier gaps are included, because no number was issued between them and so no client
+// has been told of them.
 func gapEndingAt(gaps []Gap, floor terms.Seq) (from, to terms.Seq, cause Cause) {
 	for i := len(gaps) - 1; i >= 0; i-- {
 		g := gaps[i]

@@ -12,7 +12,7 @@ type LostNode struct{ Node, Addr string }
 // reuses node names. The oldest entry is dropped first.
 const lostMax = 1000
 
-// RemoveLost deletes a lost AllocSvr's entry and its drain flag.
+// RemoveLost removes an AllocSvr from the list of failed nodes, and cancels any drain of it.
 type RemoveLost struct{ Node string }
 
 func (c RemoveLost) apply(s *State, _ uint64, rep *Reply) Refusal {

@@ -35,8 +35,8 @@ func (w *moveWorld) startMove() {
 	}
 }
 
-// resolve fetches the directory's commit or abort decision for each chunk being imported, as a
-// target Set does after a timeout.
+// resolve simulates a migration's target Set that times out, and asks the directory whether to
+// commit or abort its imports.
 func (w *moveWorld) resolve(set string) {
 	s, d := w.sets[set], w.dir.Meta.Directory
 	for _, id := range slices.Sorted(maps.Keys(s.Meta.In)) {
@@ -196,22 +196,21 @@ func (w *moveWorld) driveOpen(m sets.Move) {
 		w.apply("a", AbortPart{Move: id, Part: p, Reason: "r"})
 	case len(o.Waiting) > 0 && !from.Bugs.SealWhileWaiting:
 	case o.Phase != OutSealed && w.intn(3) == 0:
-		// Sealing the chunk and comparing the two Sets' records run concurrently, so seal first in
-		// some runs.
+		// A real coordinator runs this step concurrently with comparing the records, so sometimes
+		// run it first.
 		w.post(m.From, Seal{Move: id, Part: p})
 	default:
 		src := w.export(m.From, r)
 		if w.digest(src) != w.digest(w.export(m.To, r)) || from.Meta.Untouched > to.Meta.Untouched && !to.Bugs.ForgetUntouched {
 			w.post(m.To, w.importOf(&m, src))
-			// A frozen range does not change, so the Sets must agree as soon as one import is
+			// Writes to these keys have stopped, so the Sets must agree as soon as one import is
 			// delivered.
 			if w.differs[chunkID{id, p}]++; w.differs[chunkID{id, p}] > 20 {
 				w.violated("part %d of move %d: the sets never agree: %+v and %+v", p, id, src, w.export(m.To, r))
 			}
 			return
 		}
-		// The coordinator may be slow, or die, after comparing the records and before sealing the
-		// chunk.
+		// The coordinator may stall or crash between comparing the records and committing them.
 		w.post(m.From, Seal{Move: id, Part: p})
 		if w.intn(8) == 0 {
 			w.die(m.From)

@@ -30,22 +30,19 @@ type moveWorld struct {
 	seen   map[terms.Key]*history
 	// highestRead is the highest value that any Set has reported for each key.
 	highestRead map[terms.Key]terms.Seq
-	// Simulated coordinator bugs. The early flag activates a chunk before it is committed. The lax
-	// flag compares only counter values between the Sets.
+	// Simulated coordinator bugs: serving migrated keys before the commit, and comparing only
+	// counter values between the Sets.
 	early, lax bool
-	// differs counts, for each migration chunk, how often the source's and the target's records did
-	// not match.
+	// The number of failed comparisons between source and target, for each migration chunk.
 	differs map[chunkID]int
 	moved   int
-	// The sum of all restore margins applied so far.
+	// The total amount that restores have added to the counters.
 	raised terms.Seq
-	// givenUp counts the migration chunks that ended without an acknowledgment from their target
-	// Set.
+	// The number of migrations that were aborted without an acknowledgment from the target Set.
 	givenUp int
-	// forgotten counts the pending imports whose migration was no longer in the directory's
-	// history.
+	// The number of unfinished imports whose migration the directory no longer remembered.
 	forgotten int
-	// listed holds the epochs of lost AllocSvrs for which the gaps of all keys have been recorded.
+	// The ownership periods of crashed AllocSvrs whose skipped numbers have all been recorded.
 	listed map[settling]bool
 	wrong  error
 }
@@ -241,8 +238,8 @@ func (w *moveWorld) serve(set string, k terms.Key) {
 	}
 }
 
-// touch reserves numbers for the keys in the range that the AllocSvr does not have in memory, and
-// simulates losing the replies.
+// touch reserves numbers for the range's keys that are not in memory. The AllocSvr never receives
+// the replies.
 func (w *moveWorld) touch(set string, r sets.Range) {
 	m := w.owners[set]
 	for _, k := range w.keys {
@@ -261,7 +258,7 @@ func (w *moveWorld) issued(set string, k terms.Key, c *cell) {
 	case n != h.last+1 && (c.holeTo != n-1 || c.holeFrom > h.last+1):
 		w.violated("key %v: %d after %d, and hole %d..%d does not declare it", k, n, h.last, c.holeFrom, c.holeTo)
 	case h.last == 0 && n-1 <= h.excusable+w.raised:
-		// A key's first number may skip the restore margins of all Sets that have owned it.
+		// A key's first number may be higher by the total that restores have added in all Sets.
 	case n-h.last-1 > h.excusable:
 		w.violated("key %v: set %s issues %d after %d, which loses more than the %d that faults excuse", k, set, n, h.last, h.excusable)
 	}
@@ -315,8 +312,8 @@ func (w *moveWorld) allowGap(set string, numbers terms.Seq) {
 	}
 }
 
-// vacate makes the Set's AllocSvr release its keys in each range that is frozen for migration.
-// Sometimes it repeats this for a range that it has already released.
+// vacate makes the Set's AllocSvr stop serving the migrating keys and report their final values.
+// Sometimes it reports twice.
 func (w *moveWorld) vacate(set string) {
 	s, m := w.sets[set], w.owners[set]
 	for _, id := range slices.Sorted(maps.Keys(s.Meta.Out)) {
@@ -354,8 +351,8 @@ func (w *moveWorld) die(set string) {
 	w.register(set)
 }
 
-// settleAll records the gaps left by lost AllocSvrs. A later call marks each of their epochs as
-// done.
+// settleAll records the numbers that crashed AllocSvrs had reserved as gaps. A later call marks
+// that work as complete.
 func (w *moveWorld) settleAll(set string) {
 	for sec := range terms.Section(moveSections) {
 		for _, e := range w.sets[set].Meta.Sections[sec].Unclean {
@@ -391,8 +388,8 @@ func (w *moveWorld) advance(set string) {
 
 func (w *moveWorld) sweep(set string) { w.apply(set, Sweep{Keys: w.keys[w.intn(len(w.keys)):][:1]}) }
 
-// thaw makes a source Set try to unfreeze its migration chunks before the directory has committed
-// or aborted them.
+// thaw makes a source Set try to resume serving migrating keys before the directory has decided to
+// commit or abort.
 func (w *moveWorld) thaw(set string) {
 	for _, id := range slices.Sorted(maps.Keys(w.sets[set].Meta.Out)) {
 		o := w.sets[set].Meta.Out[id]

@@ -18,22 +18,22 @@ type State struct {
 	Keys Keys
 	// Applied is the Raft index of the last applied command.
 	Applied uint64
-	// LostEpochs holds, for each section, the last epoch whose owner was lost. Unlike
-	// SectionState.Unclean, it keeps the epoch after its gaps are recorded. It is not replicated,
-	// and covers only what this node has applied since it started.
+	// LostEpochs holds each section's last ownership period (epoch) that ended without a handover.
+	// Entries remain after the resulting gaps are recorded. It is not replicated, and starts empty
+	// at each restart.
 	LostEpochs map[terms.Section]terms.Epoch
 	// Bugs disables safety mechanisms, for fault-injection tests only. It is not replicated. The
 	// zero value gives the correct behavior.
 	Bugs Bugs
-	// OnGrowth, if set, is called when a key's upper bound increases. Its jump argument is true for
-	// an advance or a restore margin, and false for a reservation or an allocation.
+	// OnGrowth, if set, is called when a key's upper bound increases. Its jump argument is false
+	// for normal traffic, and true for an explicit advance or a restore.
 	OnGrowth func(k terms.Key, by uint64, jump bool)
 }
 
 // New returns a state machine that rejects all commands until a Genesis command bootstraps it.
 func New(k Keys) *State { return &State{Keys: k, LostEpochs: map[terms.Section]terms.Epoch{}} }
 
-// Meta is all state that is not per key; it is small and kept whole in memory.
+// Meta is the Set's metadata: all state except the per-key records. It is small and kept in memory.
 type Meta struct {
 	Genesis  Genesis
 	Sections []SectionState
@@ -43,29 +43,28 @@ type Meta struct {
 	Stores      map[string]StoreNode
 	// Draining holds the names of the AllocSvrs that are being drained, which get no sections.
 	Draining map[string]bool
-	// RouteVersion is the version of the last change that clients can see. It is at least that
-	// change's Raft index.
+	// RouteVersion is the version of the route table that clients cache. It is at least the Raft
+	// index of the table's last change.
 	RouteVersion uint64
 
-	// Closed is the reason why the Set is closed, or empty if it is open.
+	// Closed is the reason why the Set is out of service, or empty if it is serving.
 	Closed string
-	// Raised is the sum of the restore margins of all Reopen commands. It only increases.
+	// Raised is the total safety margin that restores have added to every counter. It only
+	// increases.
 	Raised terms.Seq
-	// Untouched is the counter value of every key that has no record, and the numbers up to it
-	// count as a gap. It is the Set's total restore margin, or the higher total of a Set from which
-	// keys have migrated here.
+	// Untouched is the starting value of keys that have no record. The numbers up to it count as a
+	// gap. Restores increase it, and so does a migration from a Set with a higher value.
 	Untouched terms.Seq
-	// Lease is the duration of newly granted leases, and LeaseMax is the longest duration of any
-	// lease that may be outstanding. Lease ≤ LeaseMax. If the Set was bootstrapped without a
-	// duration, both are 0 until the first SetLease command, and the leader uses its configured
-	// duration.
+	// Lease is the duration of new leases. LeaseMax is the longest duration of any lease that may
+	// still be active, and is never less. Both are 0 until a duration is first recorded; the leader
+	// then uses its configured one.
 	Lease, LeaseMax time.Duration
 
-	// Ranges are the key ranges that this Set owns, sorted and merged. They, not the Set map,
-	// determine which keys it serves. The slice is never modified in place.
+	// Ranges are the key ranges that this Set owns, sorted and merged. This list, and not the
+	// cached Set map, determines which keys it serves. The slice is never modified in place.
 	Ranges []sets.Range
-	// Published is the newest known Set map, and is used for routing. Its version only increases.
-	// In the directory Set it equals the directory's map.
+	// Published is the newest known map from key ranges to Sets, and is used for routing. Its
+	// version only increases.
 	Published sets.Published
 	// Directory is nil except in the directory Set.
 	Directory *sets.Directory
@@ -86,8 +85,8 @@ type Meta struct {
 	Lost []LostNode `since:"2"`
 	// Recovery tracks counter growth, backups and restores.
 	Recovery Recovery `since:"3"`
-	// Switched identifies each space's last completed switch to exact mode, by the time (Unix ms)
-	// at which it began. The map is never modified in place.
+	// Switched holds, for each key space, the start time (Unix ms) of its last completed switch to
+	// exact mode. The map is never modified in place.
 	Switched map[terms.SpaceID]int64 `since:"4"`
 	// Requests is the deduplication cache of exact spaces. It is large, so the state file and
 	// snapshots store it separately from the other fields. Backups leave it out.
@@ -113,17 +112,17 @@ func (m *Meta) StoreAddresses() []string {
 	return out
 }
 
-// SectionState is the placement of one section.
+// SectionState records who owns one section.
 type SectionState struct {
 	// Owner is the session that may serve the section; 0 for none.
 	Owner terms.SessionID
-	// Epoch increases by one with each assignment, and is kept when the owner leaves.
+	// Epoch is the section's fencing token. It increases with each assignment.
 	Epoch terms.Epoch
-	// Unclean lists, in ascending order, the past epochs whose owner was lost and whose gaps are
-	// not all recorded yet. Any other past epoch counts as cleanly ended. The current epoch counts
-	// as past while the section has no owner.
+	// Unclean lists, in ascending order, the ownership periods (epochs) that ended without a
+	// handover. An entry is removed once the former owner's reserved numbers are all recorded as
+	// gaps.
 	Unclean []terms.Epoch
-	// Changed is the RouteVersion of the last change of Owner or Epoch.
+	// Changed is the route table version at which the section's owner or epoch last changed.
 	Changed uint64
 }
 
@@ -131,7 +130,8 @@ type SectionState struct {
 type SessionState struct {
 	ID          terms.SessionID
 	Incarnation terms.Incarnation
-	// Acted is the last incarnation from which a batch was applied, or 0. Acted ≤ Incarnation.
+	// Acted is the value of the session's restart counter (Incarnation) when its last batch was
+	// applied, or 0.
 	Acted terms.Incarnation
 	// LastBatch is the highest sequence number among the session's applied batches.
 	LastBatch terms.BatchSeq
@@ -142,7 +142,7 @@ type SessionState struct {
 	Version   string
 	// Leaving is set when the process has asked to stop. A leaving session gets no sections.
 	Leaving bool
-	// Changed is the RouteVersion of the last change that clients can see.
+	// Changed is the route table version at which this session last changed.
 	Changed uint64
 }
 
@@ -169,47 +169,43 @@ type Keys interface {
 
 // Record is the durable state of a key. The zero Record is a key that has never been used.
 type Record struct {
-	// Floor is the number up to which every number was issued or lies in a recorded gap. Floor ≤
-	// Bound.
+	// Floor is the last counter value known to the stores. Every number up to it was issued or lies
+	// in a recorded gap. It never exceeds Bound.
 	Floor terms.Seq
 	// Bound is the highest number that may have been issued.
 	Bound terms.Seq
-	// Epoch is the section epoch in which a range was last reserved for the key. It is 0 after the
-	// range is released or the counter is advanced, and then Floor == Bound.
+	// Epoch identifies the section ownership period in which numbers were last reserved for the
+	// key. It is 0 once the reservation is given up, and then Floor == Bound.
 	Epoch terms.Epoch
-	// Raised is the Set's total restore margin (Meta.Raised) at the time when the record was
-	// written. Any margin added since is applied when the record is accessed (closed.go). The two
-	// values are equal while an AllocSvr is serving the key.
+	// Raised is how much of the Set's total restore margin (Meta.Raised) this counter already
+	// includes. The rest is added when the record is accessed (closed.go).
 	Raised terms.Seq
-	// HoleAtFloor is set if the key's newest gap ends at Floor. Clients learn of a gap with the
-	// next issued number, so the next reservation must report this gap.
+	// HoleAtFloor is set if the key's newest gap ends at its counter value (Floor). Clients have
+	// not been told of that gap yet, so the next reservation must report it.
 	HoleAtFloor bool
-	// Moved is set if the counter was last set without a reservation: by a migration, an
-	// exact-space allocation, or an advance with Op.Issued. Epoch is then 0. While Moved is set, a
-	// former owner's attempt to release the key at a lower value is accepted as a harmless retry.
+	// Moved is set if the counter was last changed by a migration, an exact-mode allocation or an
+	// import. Epoch is then 0. A former owner that reports a lower final value is then only
+	// retrying, and gets no error.
 	Moved bool
 }
 
-// releasedAt returns a copy of the record with the given counter value and no reserved range. It
-// preserves all other fields.
 func (r Record) releasedAt(last terms.Seq) Record {
 	r.Floor, r.Bound, r.Epoch = last, last, 0
 	return r
 }
 
-// MostIssued returns the highest number that may have been issued for a record's key, plus any
-// restore margin that is not stored yet. Backups store this value.
+// MostIssued returns the highest number that may have been issued for a key, including any increase
+// from a restore. Backups store this value.
 func (m *Meta) MostIssued(rec Record) terms.Seq {
 	return min(rec.Bound+(m.Raised-rec.Raised), terms.MaxSeq)
 }
 
-// Gap is a recorded range of numbers, From..To inclusive, that may never have been issued. From ≤
-// To. Adjacent gaps with the same cause are combined, so that repeated losses of an unused key do
-// not push older gaps out of its list.
+// Gap is an inclusive, nonempty range of numbers that may never have been issued. Adjacent gaps
+// with the same cause are combined, so that repeated crashes do not fill an idle key's gap list.
 type Gap struct {
 	From, To terms.Seq
 	Cause    Cause
-	// Epoch is the section's epoch when the gap was recorded.
+	// Epoch is the section's ownership period in which the gap was recorded.
 	Epoch terms.Epoch
 	// Merged is set if several old gaps were combined to stay within GapsMax. The numbers between
 	// them were issued.
@@ -223,11 +219,11 @@ const GapsMax = 32
 type Cause uint8
 
 const (
-	// CauseMachineLoss means that an owner's lease expired before it released the key.
+	// CauseMachineLoss means that an AllocSvr's lease expired while it had the numbers reserved.
 	CauseMachineLoss Cause = 1
 	// CauseAdvance means that an operator or an import advanced the counter.
 	CauseAdvance Cause = 2
-	// CauseRestore means that the Set was reopened with a restore margin.
+	// CauseRestore means that the numbers were skipped as a safety margin after a data loss.
 	CauseRestore Cause = 3
 )
 
@@ -238,22 +234,22 @@ func (c Cause) String() string {
 // KeyedRecord is a key's record and gaps in the form in which they migrate between Sets.
 type KeyedRecord struct {
 	Key terms.Key
-	// Floor and Bound are equal if the exporting Set owns the key, because reservations are not
-	// exported.
+	// Floor is the counter value, and Bound is the end of any reserved range. They are equal if the
+	// exporting Set owns the key.
 	Floor, Bound terms.Seq
 	// Epoch is 0 if the exporting Set owns the key, because epochs are local to each Set.
 	Epoch terms.Epoch
 	Gaps  []Gap
 }
 
-// Effective returns a key's record in the form in which a migration exports it, with no reserved
-// range. It reads only the metadata of st.
+// Effective returns a key's record as a migration exports it, without any reservation. It reads
+// only the metadata of the given state.
 //
-// A range reserved by a lost AllocSvr is exported as a gap. If a live AllocSvr is serving the key,
-// the exported value is only a lower bound until all AllocSvrs have released the frozen range.
+// Numbers reserved by a crashed AllocSvr are exported as a gap. While an AllocSvr still serves the
+// key, the exported value may be too low.
 //
-// For a key that this Set does not own, the bound and epoch are kept. An outdated leftover record
-// therefore fails the comparison with the source Set.
+// If this Set does not own the key, any reservation is kept. A stale record left from an earlier
+// migration then fails the comparison with the source Set.
 func Effective(st *State, k terms.Key, rec Record, gaps []Gap) KeyedRecord {
 	rec, hole := st.withMargin(rec, true)
 	if hole.To != 0 {

@@ -12,12 +12,12 @@ import (
 type OutPhase uint8
 
 const (
-	// OutFrozen means that no key in the range can be reserved or advanced in this Set.
+	// OutFrozen means that this Set rejects changes to the migrating keys.
 	OutFrozen OutPhase = 1
-	// OutSealed means that the range stays frozen until the directory commits or aborts the chunk.
+	// OutSealed means that this Set has promised to reject changes to the migrating keys until the
+	// directory commits or aborts the chunk.
 	OutSealed OutPhase = 2
-	// OutThawed means that the chunk was abandoned permanently, and this Set serves the range
-	// again.
+	// OutThawed means that the migration chunk was aborted, and this Set serves its keys again.
 	OutThawed OutPhase = 3
 	// OutGone means that the range belongs to the target Set.
 	OutGone OutPhase = 4
@@ -31,17 +31,17 @@ func (p OutPhase) String() string {
 type Outgoing struct {
 	Move sets.MoveID
 	Part sets.Part
-	// Range and To are zero if the chunk was aborted before it was frozen.
+	// Range and To are zero if the migration chunk was aborted before its Freeze command arrived.
 	Range sets.Range
 	To    string
 	Phase OutPhase
-	// Waiting lists, in ascending order, the sessions that must still release their keys in the
-	// range. It starts with all sessions that own a section when the range is frozen, and a session
-	// that ends is removed. It must be empty before the chunk is sealed, and is empty in all later
-	// phases.
+	// Waiting lists, in ascending order, the sessions that may still be serving the migrating keys.
+	// It starts with all section owners. A session is removed when it reports its final counters or
+	// ends. The migration proceeds only once the list is empty.
 	Waiting []terms.SessionID
-	// Vacated lists the section epochs whose owner was lost after it had released its keys in this
-	// range. Those losses cause no gaps in the range. The list is sorted by section, then epoch.
+	// Vacated lists the sections whose owner crashed after reporting its final counters for the
+	// migrating keys. Such a crash causes no gaps for those keys. The list is sorted by section,
+	// then epoch.
 	Vacated []OwnedSection
 	// Frozen is the Raft index at which the range was frozen.
 	Frozen uint64
@@ -52,7 +52,7 @@ func (o *Outgoing) holds() bool { return o.Phase == OutFrozen || o.Phase == OutS
 // Outgoings holds the latest chunk of each migration out of this Set.
 type Outgoings map[sets.MoveID]*Outgoing
 
-// holding returns the frozen or sealed migration chunk that contains the key, or nil.
+// This method returns the migration chunk that currently blocks changes to the key, or nil.
 func (out Outgoings) holding(k terms.Key) *Outgoing {
 	for _, o := range out {
 		if o.holds() && o.Range.Contains(k.Space, k.Position()) {
@@ -188,7 +188,8 @@ func (c Drop) apply(s *State, index uint64, _ *Reply) Refusal {
 		m.cacheMap(index, c.Published)
 		return OK
 	case o.Phase == OutFrozen:
-		// The chunk is not sealed yet, so the directory cannot have committed it.
+		// The directory cannot have committed this migration chunk, because no Seal command has
+		// arrived.
 		return RefusedWaiting
 	case !sets.CoverAll(m.newest(c.Published).Map.Owned(o.To), o.Range):
 		return RefusedDirectory
@@ -200,8 +201,8 @@ func (c Drop) apply(s *State, index uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// vacateUnless applies an OpVacate. It rejects the operation if the chunk contains one of the given
-// keys, which this batch failed to release.
+// vacateUnless records that a session has stopped serving a migration chunk. It refuses if the
+// chunk contains one of the given keys, whose final values are in doubt.
 func (out Outgoings) vacateUnless(doubted []terms.Key, session terms.SessionID, op *Op) Refusal {
 	if o := out[op.Move]; o != nil {
 		for _, k := range doubted {
@@ -222,9 +223,8 @@ func (out Outgoings) vacate(session terms.SessionID, op *Op) Refusal {
 	return OK
 }
 
-// hasReleasedRange reports whether the key is in a frozen or sealed migration chunk in which the
-// session has no keys left to release. The stored record then shows every number that the session
-// issued.
+// hasReleasedRange reports whether the key is migrating and the session has already reported its
+// final counters. The stored record then shows every number that the session issued.
 func (out Outgoings) hasReleasedRange(session terms.SessionID, k terms.Key) bool {
 	o := out.holding(k)
 	if o == nil {
@@ -242,9 +242,8 @@ func (out Outgoings) stopWaiting(o *Outgoing, session terms.SessionID) {
 	}
 }
 
-// endWaiting updates the frozen and sealed migration chunks when a session ends. If the session had
-// not released its keys in a chunk, its reserved ranges there become gaps. Otherwise its epochs are
-// added to the chunk's Vacated list, which prevents those gaps.
+// endWaiting updates the outgoing migrations when a session ends. The numbers that it had reserved
+// for migrating keys become gaps, unless it had already reported its final counters.
 func (s *State) endWaiting(session terms.SessionID) {
 	for _, o := range s.Meta.Out {
 		if !o.holds() {
@@ -269,8 +268,8 @@ func compareSections(a, b OwnedSection) int {
 	return cmp.Or(cmp.Compare(a.Section, b.Section), cmp.Compare(a.Epoch, b.Epoch))
 }
 
-// vacated reports whether the key is in a frozen or sealed migration chunk that the section's owner
-// in the given epoch released before it was lost.
+// This method reports whether the key is migrating, and its owner reported its final counters
+// before crashing.
 func (out Outgoings) vacated(sec terms.Section, e terms.Epoch, k terms.Key) bool {
 	o := out.holding(k)
 	if o == nil {

@@ -23,8 +23,8 @@ type Recovery struct {
 	// Backup describes the newest backup that an operator has downloaded.
 	Backup Coverage
 	// Restores holds the times (Unix ms, ascending) of recent restores, which ID generators need.
-	// Floor is the counter value of unused keys (Meta.Untouched) after the last one. The slice is
-	// never changed in place.
+	// The slice is never changed in place. Floor is the starting value of unused keys after the
+	// last restore.
 	Restores []int64
 	Floor    terms.Seq
 }
@@ -33,13 +33,13 @@ type Recovery struct {
 type Coverage struct {
 	MadeMS      int64  `json:"made_ms"`
 	BootstrapID string `json:"bootstrap_id"`
-	// Growth and PeakRate are the total counter growth and its peak rate when the backup was made;
-	// see growth.Reading.
+	// Growth is how much the counters had increased when the backup was made, and PeakRate is their
+	// fastest rate of increase; see growth.Reading.
 	Growth   uint64    `json:"growth"`
 	PeakRate uint64    `json:"peak_rate"`
 	Floor    terms.Seq `json:"floor"`
-	// Ranges is a checksum of the Set's key ranges. In the directory Set it also covers when each
-	// space last switched between exact and ordinary. Users is the version of the user list.
+	// Ranges is a checksum of the Set's key ranges, and in the directory Set also of each space's
+	// last mode change. Users is the version of the user list.
 	Ranges uint32 `json:"ranges"`
 	Users  uint64 `json:"users"`
 }
@@ -74,8 +74,8 @@ func (c Coverage) Outdated(now Coverage) string {
 	case now.Floor > c.Floor:
 		return "a restore has advanced the counters"
 	case c.BootstrapID != now.BootstrapID && now.Growth == 0:
-		// Do not back up a newly bootstrapped Set that is still empty. That backup would supersede
-		// the backups of the lost Set that it replaces.
+		// Do not back up a new Set that is still empty. It may be replacing a lost Set, whose
+		// backups must remain the newest.
 		return ""
 	case c.BootstrapID != now.BootstrapID:
 		return "the newest one is from an earlier release or bootstrap"
@@ -89,13 +89,13 @@ func (c Coverage) Outdated(now Coverage) string {
 	return ""
 }
 
-// NoteRecovery updates Meta.Recovery.
+// NoteRecovery records counter growth and the latest backup in Meta.Recovery.
 type NoteRecovery struct {
 	Growth growth.Reading
 	// Backup is ignored if it is zero.
 	Backup Coverage
-	// NowMS is the current time. It is recorded as a restore time if unused keys start higher than
-	// at the last recorded restore, as can happen after a migration or an upgrade.
+	// NowMS is the current time in Unix milliseconds. It is recorded as a restore time if the
+	// counters show an unrecorded restore, as can happen after a migration or an upgrade.
 	NowMS int64
 }
 
@@ -120,9 +120,8 @@ func (m *Meta) addRestores(times []int64) {
 	m.Recovery.Restores, m.Recovery.Floor = all[max(0, len(all)-restoresKept):], m.Untouched
 }
 
-// RestoreUsers replaces the directory's user list and Redis cutover settings. It does so
-// atomically, because adding the first user turns authentication on. An existing shared secret of
-// the nodes is kept.
+// RestoreUsers replaces the user list and the Redis cutover settings, and keeps any existing shared
+// secret. Users cannot be restored one by one, because adding the first turns authentication on.
 type RestoreUsers struct{ Users access.Users }
 
 func (c RestoreUsers) apply(s *State, _ uint64, rep *Reply) Refusal {
@@ -133,9 +132,9 @@ func (c RestoreUsers) apply(s *State, _ uint64, rep *Reply) Refusal {
 	})
 }
 
-// CutoverFence returns the internal key that records a running cutover's latest switch between
-// Redis and this cluster, or the zero Key if no cutover is running. Its value is not a sequence
-// number, so it is exempt from restore margins and growth tracking.
+// CutoverFence returns the internal key that tracks whether Redis or this cluster serves during a
+// migration from Redis. It returns the zero Key if none is running. The key's value is not a
+// sequence number, so restores must not increase it.
 func (m *Meta) CutoverFence() (key terms.Key) {
 	if c := m.Users.Cutover; c != nil {
 		for _, space := range m.Spaces() {
@@ -147,8 +146,8 @@ func (m *Meta) CutoverFence() (key terms.Key) {
 	return key
 }
 
-// grew reports an increase of a key's bound to the OnGrowth callback. Increases in a closed Set are
-// ignored, because they come from loading a backup.
+// This method reports a counter increase to the OnGrowth callback. Increases while the Set is out
+// of service come from loading a backup, and are ignored.
 func (s *State) grew(k terms.Key, from, to terms.Seq, jump bool) {
 	if s.OnGrowth != nil && to > from && s.Closed == "" && (!jump || k != s.CutoverFence()) {
 		s.OnGrowth(k, uint64(to-from), jump)

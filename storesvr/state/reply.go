@@ -18,20 +18,21 @@ const (
 	RefusedFounded
 	// RefusedSession means that the session is unknown or has ended.
 	RefusedSession
-	// RefusedIncarnation means that the sender is not the session's current incarnation.
+	// RefusedIncarnation means that the request does not come from the session's current process or
+	// connection.
 	RefusedIncarnation
 	// RefusedOldBatch means that this batch or a later one has already been applied.
 	RefusedOldBatch
 	// RefusedNotOwner means that the sender does not own the section.
 	RefusedNotOwner
-	// RefusedEpoch means that the given epoch is not the section's current epoch.
+	// RefusedEpoch means that the request's fencing token (epoch) is not the section's current one.
 	RefusedEpoch
 	// RefusedCur means that the last issued number that the sender reports (Op.Cur) contradicts the
 	// stored record, so the sender's memory cannot be trusted.
 	RefusedCur
 	// RefusedExhausted means that the key has reached MaxSeq.
 	RefusedExhausted
-	// RefusedHeld means that an owner holds the key or section, and must release it first.
+	// RefusedHeld means that the key or section is still in use by an AllocSvr.
 	RefusedHeld
 	// RefusedLower means that the command would lower a counter.
 	RefusedLower
@@ -40,37 +41,37 @@ const (
 	// RefusedRange means that this Set does not own the key. For a migration command, it means that
 	// the command conflicts with the ranges that this Set owns or is migrating.
 	RefusedRange
-	// RefusedFrozen means that the key's range is frozen or sealed for a migration.
+	// RefusedFrozen means that the key cannot change because it is being migrated.
 	RefusedFrozen
-	// RefusedSealed means that the source Set has promised to keep the migration chunk frozen until
-	// the directory commits or aborts it.
+	// RefusedSealed means that the source Set may not resume serving a migration chunk until the
+	// directory commits or aborts it.
 	RefusedSealed
-	// RefusedThawed means that the migration chunk was unfrozen, and so can no longer be migrated.
+	// RefusedThawed means that the source Set has aborted the migration chunk, and serves its keys
+	// again.
 	RefusedThawed
-	// RefusedWaiting means that some sessions have not released their keys in the migration chunk
-	// yet.
+	// RefusedWaiting means that some AllocSvrs may still be serving the migrating keys.
 	RefusedWaiting
 	// RefusedOldPart means that the command does not address the migration's current chunk.
 	RefusedOldPart
 	// RefusedDirectory means that the directory rejected the command. Reply.Detail gives the
 	// reason.
 	RefusedDirectory
-	// RefusedClosed means that the Set is closed, and Reply.Detail gives the reason. RefusedOpen
-	// means that it is not closed.
+	// RefusedClosed means that the Set is out of service, and Reply.Detail gives the reason.
+	// RefusedOpen means that it is already in service.
 	RefusedClosed
 	RefusedOpen
 	// RefusedOldArena means that the AllocSvr's shared-memory file (its arena) is an outdated copy.
 	// The AllocSvr must discard it and start a new session.
 	RefusedOldArena
-	// RefusedOldStore means that the stores' state is stale, and the Set has therefore closed.
+	// RefusedOldStore means that the stores were rolled back to old data, so the Set has stopped
+	// serving.
 	RefusedOldStore
 	// RefusedLease means that the command's lease duration is no longer the current one.
 	RefusedLease
-	// RefusedKind means that the operation needs an exact space and the key's space is ordinary, or
-	// the reverse.
+	// RefusedKind means that the operation does not match the key space's mode (exact or ordinary).
 	RefusedKind
-	// RefusedCount means that the request ID was used with a different count. The original count is
-	// Bound − Floor.
+	// RefusedCount means that the request ID was used before with a different count. The result's
+	// Bound minus its Floor is the original count.
 	RefusedCount
 )
 
@@ -88,9 +89,9 @@ type Reply struct {
 	Results []OpResult
 	// Move is the ID of the new migration, in the reply to a StartMove command.
 	Move sets.MoveID
-	// Detail explains a rejection by the directory, or why the Set is closed.
+	// Detail explains a rejection by the directory, or why the Set is out of service.
 	Detail string
-	// RequestsSinceMS is the time (Unix ms) from which the Set remembers all request IDs. It is set
+	// RequestsSinceMS is the start time (Unix ms) of the Set's deduplication history. It is set
 	// only for a batch that contains an OpAlloc.
 	RequestsSinceMS int64 `since:"4"`
 	// Batches holds the reply to each batch of a Round command. These replies are encoded
@@ -107,18 +108,17 @@ type OwnedSection struct {
 // OpResult is the result of one op.
 type OpResult struct {
 	Refusal Refusal
-	// Floor and Bound are the key's stored values after the operation. After a key is released,
-	// both equal its last issued number, or the end of a gap that directly follows that number.
+	// Floor is the key's stored counter value after the operation, and Bound is the end of its
+	// reserved range. They are equal if no numbers are reserved.
 	Floor, Bound terms.Seq
-	// HoleFrom, HoleTo and HoleCause describe a gap that ends at Floor, which the owner must report
-	// to clients with the next number. HoleTo is 0 if there is none. Each reservation repeats the
-	// gap until the owner has issued a number above it. Adjacent gaps are reported as one, even if
-	// their causes differ.
+	// HoleFrom, HoleTo and HoleCause describe skipped numbers (a gap) that end at the key's counter
+	// value. The owner must report them to clients with the next number. HoleTo is 0 if there are
+	// none. Results repeat the gap until a higher number is issued. Adjacent gaps are reported as
+	// one.
 	HoleFrom, HoleTo terms.Seq
 	HoleCause        Cause
-	// SectionEpoch is the section's current epoch. It is set even if the operation is rejected,
-	// which helps a sender that missed an earlier reply. Releasing a section without a next owner
-	// does not change the epoch; a retry then gets RefusedNotOwner.
+	// SectionEpoch is the section's current fencing token. It is set even if the operation is
+	// rejected, for a sender that missed an earlier reply.
 	SectionEpoch terms.Epoch
 	// Existed reports whether the key already existed. It is set only for an advance with the
 	// Op.Issued flag.

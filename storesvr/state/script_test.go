@@ -37,7 +37,6 @@ func TestScriptedCommandsProduceExpectedReplies(t *testing.T) {
 
 func (sc *script) apply(c Command) Reply {
 	sc.index++
-	// Encode and decode the command, as the Raft log does.
 	c, err := codec.DecodeCommand(codec.EncodeCommand(nil, c))
 	if err != nil {
 		panic(err)
@@ -243,7 +242,7 @@ func (sc *script) key(k terms.Key) string {
 func (sc *script) section(sec terms.Section) string {
 	st := sc.s.Meta.Sections[sec]
 	var clean []terms.Epoch
-	for e := st.Epoch/EpochsSkipped*EpochsSkipped + 1; e <= st.Epoch; e++ { // omit the epochs that were skipped when the Set was closed
+	for e := st.Epoch/EpochsSkipped*EpochsSkipped + 1; e <= st.Epoch; e++ { // omit the epochs skipped when the Set went out of service
 		if sc.s.Clean(sec, e) {
 			clean = append(clean, e)
 		}

@@ -6,9 +6,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Clean reports whether a section's epoch has ended with no reserved range outstanding. If so,
-// Floor is the last issued number in each record of that epoch. It returns false for an epoch that
-// has not ended.
+// Clean reports whether an ownership period (epoch) of a section has ended with no reserved numbers
+// unaccounted for. If so, the records from that period hold their final counter values.
 func (m *Meta) Clean(sec terms.Section, e terms.Epoch) bool {
 	if int(sec) >= len(m.Sections) {
 		return false
@@ -43,8 +42,8 @@ func (s *State) give(index uint64, sec terms.Section, to terms.SessionID) {
 	s.sectionChanged(index, st)
 }
 
-// release records that a section's owner has given it up cleanly. The owner is then known to have
-// issued no number above any key's Floor, even for keys that it did not release individually.
+// release records that a section's owner has given it up in an orderly way. Every key's stored
+// counter is then final, even for keys that the owner did not report.
 func (s *State) release(index uint64, sec terms.Section, next terms.SessionID) {
 	st := &s.Meta.Sections[sec]
 	st.Owner = 0
@@ -54,7 +53,7 @@ func (s *State) release(index uint64, sec terms.Section, next terms.SessionID) {
 	}
 }
 
-// lose records that a section's owner was lost without releasing it, so that its reserved ranges
+// lose records that a section's owner disappeared without a handover, so that its reserved numbers
 // become gaps.
 func (s *State) lose(index uint64, sec terms.Section) {
 	st := &s.Meta.Sections[sec]
@@ -94,8 +93,9 @@ func (c Settle) apply(s *State, _ uint64, _ *Reply) Refusal {
 		switch {
 		case rec.Epoch != c.Epoch || rec.Floor == rec.Bound:
 		case s.Out.vacated(c.Section, c.Epoch, k) && !s.Bugs.SkipVacated:
-			// The owner released this migrating range before it was lost, so there is no gap. Clear
-			// the reservation now, because unfreezing the range would forget that fact.
+			// The owner reported this migrating key's final value before it crashed, so there is no
+			// gap. Clear the reservation now, because aborting the migration would forget the
+			// report.
 			s.put(k, rec.releasedAt(rec.Floor))
 		case !s.Out.vacated(c.Section, c.Epoch, k):
 			s.put(k, s.declareLost(c.Section, k, rec))

@@ -36,10 +36,9 @@ func (c Register) apply(s *State, index uint64, rep *Reply) Refusal {
 	return OK
 }
 
-// apply starts the session's next incarnation, which invalidates all in-flight batches of earlier
-// ones. The sender may name an outdated incarnation if no later one has had a batch applied,
-// because it then only missed the reply to an earlier Resume. Rejecting it would make the AllocSvr
-// lose all its sections after an ill-timed leader failure.
+// apply increments the session's restart counter (incarnation), which invalidates its in-flight
+// batches. It tolerates a sender that missed the reply to an earlier Resume command. Otherwise an
+// ill-timed leader failure would cost the AllocSvr all its sections.
 func (c Resume) apply(s *State, index uint64, rep *Reply) Refusal {
 	if !validText(c.Addr) {
 		return RefusedInvalid
@@ -77,7 +76,7 @@ func (c Expire) apply(s *State, index uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// end removes a session, and marks its sections as not cleanly released.
+// end removes a session. The numbers that it had reserved become gaps.
 func (s *State) end(index uint64, id terms.SessionID) {
 	s.endWaiting(id)
 	for i := range s.Meta.Sections {
@@ -126,12 +125,11 @@ func (m *Meta) Eligible(id terms.SessionID) bool {
 	return ok && !ses.Leaving && !m.Draining[ses.Node]
 }
 
-// maxLeaseDuration is the longest allowed lease, which is also how long a lost AllocSvr's sections
-// stay unavailable.
+// maxLeaseDuration limits the lease, and thus how long a crashed AllocSvr's keys stay unavailable.
 const maxLeaseDuration = 24 * time.Hour
 
-// apply sets the duration of future leases. Until SettleLease, LeaseMax keeps the longest duration
-// that may still be outstanding.
+// apply sets the duration of future leases. The recorded maximum does not decrease yet, because
+// longer leases may still be active.
 func (c SetLease) apply(s *State, _ uint64, rep *Reply) Refusal {
 	if c.TTL <= 0 || c.TTL > maxLeaseDuration {
 		rep.Detail = fmt.Sprintf("a lease of %v: the longest is %v", c.TTL, maxLeaseDuration)
@@ -154,9 +152,9 @@ func (c SettleLease) apply(s *State, _ uint64, _ *Reply) Refusal {
 
 const passBytes = 16
 
-// Pass returns the credential that a session presents with every request, so that no other caller
-// can act in its name. It is derived from the Set's key, so even a leader with stale data that has
-// no record of the session can verify it. It is nil in a Set without a key.
+// Pass returns the credential that authenticates a session's requests. It is derived from the Set's
+// secret, so a leader can verify it without any record of the session. It is nil if the Set has no
+// secret.
 func (g *Genesis) Pass(session terms.SessionID, node string) []byte {
 	if g.Key == "" {
 		return nil
@@ -170,8 +168,8 @@ func (g *Genesis) Shows(pass []byte, session terms.SessionID, node string) bool 
 }
 
 // Permit returns the credential that a section's owner presents to the next owner during a
-// handover. It is valid for one owner, section and epoch. It is derived from the next owner's
-// session credential, so both the leader and the next owner can compute it.
+// handover. It is valid for that handover only. The leader and the next owner can both derive it
+// from the next owner's session credential.
 func Permit(pass []byte, from terms.SessionID, sec terms.Section, epoch terms.Epoch) []byte {
 	if len(pass) == 0 {
 		return nil

@@ -8,8 +8,8 @@ import (
 	. "github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// An AllocSvr releases a range that is frozen for migration, and is then lost. The range is
-// unfrozen while the lost AllocSvr's gaps are being recorded. The key's value must not decrease.
+// An AllocSvr stops serving a migrating key, and then crashes. The migration is aborted while the
+// stores clean up after the crash. The key's value must not decrease.
 func TestCounterDoesNotDecreaseIfMigrationAbortsDuringGapRecording(t *testing.T) {
 	if valueDecreasesDuringSettle(t, Bugs{}) {
 		t.Error("the value went back")
@@ -47,8 +47,8 @@ func valueDecreasesDuringSettle(t *testing.T, bugs Bugs) (falls bool) {
 	return falls
 }
 
-// Reopening a Set adds a restore margin to a frozen migration chunk, but not to the target Set's
-// copy. If the migration continued, the target could issue numbers again that were already issued.
+// A restore increases the source Set's counters, but not the target Set's copy. If the migration
+// continued, the target could issue duplicate numbers.
 func TestReopeningSetCancelsFrozenMigrationChunk(t *testing.T) {
 	for _, bug := range []bool{false, true} {
 		s := New(NewMapKeys())

@@ -9,18 +9,17 @@ import (
 	. "github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// world is a single-threaded simulation of a small cluster. It has AllocSvrs that follow the
-// protocol, a network that delays, drops, duplicates and reorders batches, a leader that assigns
-// sections and expires sessions, and process and machine crashes. All randomness comes from the
-// intn function. It records every issued number, so that it can detect violations.
+// The world type is a single-threaded simulation of a small cluster. Its network delays, drops,
+// duplicates and reorders batches, and its processes and machines crash. It records every issued
+// number to detect violations. All randomness comes from the intn function.
 type world struct {
 	s      *State
 	index  uint64
 	intn   func(n int) int
 	nodes  []*node
 	flight []message
-	// A node times out waiting for its batch with probability 1/timeoutOdds per delivery step.
-	// Lower values put more batches in flight.
+	// A node's batch times out with probability 1/timeoutOdds per step. Lower values put more
+	// batches in flight.
 	timeoutOdds int
 	// Saved copies of the stores' and AllocSvrs' state, which may be restored later. The rewound
 	// flag is set once the stores have been rolled back.
@@ -29,8 +28,8 @@ type world struct {
 	arenas  []arenaCopy
 	seen    map[terms.Key]*history
 	keys    []terms.Key
-	// The wrong field holds the first violation of a guarantee. The alarm field holds the first
-	// rejection caused by an AllocSvr's memory contradicting the stores.
+	// The first violated guarantee, and the first case of an AllocSvr's memory contradicting the
+	// stores.
 	wrong, alarm error
 }
 
@@ -38,8 +37,7 @@ type world struct {
 type history struct {
 	issued map[terms.Seq]bool
 	last   terms.Seq
-	// excusable is the largest gap before the key's next number that the injected faults can
-	// explain.
+	// The most numbers that this key may skip next, given the faults injected so far.
 	excusable terms.Seq
 }
 
@@ -47,11 +45,11 @@ type history struct {
 type node struct {
 	name  string
 	alive bool
-	// leased is set while the node holds a lease and may serve. The leader expires only nodes
+	// This flag is set while the node holds a lease and may serve. The leader expires only nodes
 	// without one.
 	leased bool
 	seq    terms.BatchSeq
-	// awaits is the number of the batch whose reply the node is waiting for, or 0.
+	// The number of the batch whose reply the node is waiting for, or 0.
 	awaits terms.BatchSeq
 	arena  arena
 }
@@ -71,7 +69,7 @@ type message struct {
 	c    Command
 }
 
-// arena is the state that survives a process crash.
+// An arena models an AllocSvr's shared memory, which survives a process crash.
 type arena struct {
 	session     terms.SessionID
 	incarnation terms.Incarnation
@@ -88,8 +86,8 @@ type holding struct {
 
 type cell struct {
 	cur, max terms.Seq
-	// The closed flag is set while the key is being released. The wanted flag is set while the key
-	// needs a new range.
+	// The closed flag is set while the key may not issue numbers. The wanted flag is set while it
+	// needs more numbers reserved.
 	closed, wanted bool
 	// The target value of a pending advance, or 0 if there is none.
 	to               terms.Seq
@@ -212,8 +210,8 @@ func (w *world) serve(n *node, k terms.Key) {
 	c.holeFrom, c.holeTo = 0, 0
 }
 
-// issued records a newly issued number, and verifies that it is unique, in order, and preceded by
-// no unreported gap.
+// This method records a newly issued number. It verifies that the number is unique and in order,
+// and that any skipped numbers were reported.
 func (w *world) issued(k terms.Key, n, holeFrom, holeTo terms.Seq) {
 	h := w.seen[k]
 	switch {
@@ -245,7 +243,7 @@ func (w *world) send(n *node) {
 			ops = append(ops, Op{Kind: OpAdvance, Epoch: h.epoch, Key: k, Cur: c.cur, To: c.to, IfNone: w.intn(4) == 0})
 		case h.closed || c.closed && !c.wanted:
 			if c.max == 0 {
-				continue // the node has no reserved range to release
+				continue // nothing is reserved, so there is nothing to give back
 			}
 			ops = append(ops, Op{Kind: OpReturn, Epoch: h.epoch, Key: k, Cur: c.cur})
 		case c.wanted:
@@ -307,7 +305,7 @@ func (w *world) deliver() {
 }
 
 // sessionMatches models the leader's check that a session ID belongs to the node that uses it.
-// After old stores are restored, a forgotten session's ID may be assigned to another node.
+// After a rollback, the stores may assign the same ID to another node.
 func (w *world) sessionMatches(n *node) bool {
 	ses := w.s.Meta.Sessions[n.arena.session]
 	return ses == nil || ses.Node == n.name
@@ -321,7 +319,7 @@ func (w *world) answered(n *node, b Batch, reply Reply) {
 		n.arena, n.leased = arena{}, false
 		w.start(n)
 		return
-	case RefusedIncarnation: // a delayed Resume command has started a newer incarnation, so resume again
+	case RefusedIncarnation: // a delayed duplicate of a Resume command was applied, so resume again
 		w.resume(n)
 		return
 	default:
@@ -351,7 +349,7 @@ func (w *world) answered(n *node, b Batch, reply Reply) {
 		case op.Kind == OpExtend && !h.closed:
 			if c.closed {
 				c.to = 0
-				c.max = 0 // the key's previous range was released and must not be used
+				c.max = 0 // these numbers were given back and must not be issued
 			}
 			c.cur, c.max = max(c.cur, res.Floor), max(c.max, res.Bound)
 			c.closed, c.wanted = false, false
@@ -438,7 +436,7 @@ func (w *world) resume(n *node) bool {
 		return false
 	case RefusedIncarnation:
 		if w.rewound {
-			return false // the stores were rolled back to before this incarnation began
+			return false // the stores were rolled back to before the node last resumed
 		}
 		fallthrough
 	default:
@@ -530,8 +528,7 @@ func (w *world) operator() {
 	case 1:
 		w.apply(SetDraining{Node: w.nodes[w.intn(len(w.nodes))].name, Draining: w.intn(4) == 0})
 	case 2, 3:
-		// Simulate a read through the section's owner when it does not have the key in memory, and
-		// so asks the stores.
+		// Simulate a read of a key that its owner does not have in memory, which the stores answer.
 		n := w.nodes[w.intn(len(w.nodes))]
 		h := n.arena.sections[k.Section(worldSections)]
 		if !n.alive || !n.leased || h == nil || h.closed || n.arena.cells[k] != nil || !w.s.MaySpeak(k) {

@@ -16,9 +16,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// MemoryStorage returns in-memory storage that can be reused to restart a simulated node. A restart
-// loses only the key state, as if it had never been flushed, so the node restores the last snapshot
-// and replays the log.
+// MemoryStorage returns in-memory storage on which a simulated node can be restarted. A restart
+// loses only the per-key records, which the node rebuilds from the last snapshot and the log.
 func MemoryStorage() Storage {
 	log := &MemoryLog{InmemStore: raft.NewInmemStore()}
 	keys := NewMemoryKeys()
@@ -53,8 +52,8 @@ func (m *MemoryIdentity) SaveIdentity(learn func(*disk.Identity)) error {
 	return err
 }
 
-// MemoryLog is an in-memory log that persists the commit index with the next write, as raft.db
-// does.
+// MemoryLog is an in-memory Raft log. Like the on-disk log, it saves the commit index together with
+// the next write.
 type MemoryLog struct {
 	*raft.InmemStore
 	noted, committed atomic.Uint64
@@ -72,11 +71,11 @@ func (l *MemoryLog) Committed() uint64          { return l.committed.Load() }
 type MemoryKeys struct {
 	mu   sync.RWMutex
 	keys *state.MapKeys
-	// cuts counts the page views returned by the Cut method that are not closed yet.
+	// The number of read views that are still open.
 	cuts atomic.Int64
 }
 
-// close panics if a page view is still open, because closing a real state file would then block
+// close panics if a read view is still open, because closing a real state file would then block
 // forever.
 func (m *MemoryKeys) close() {
 	if n := m.cuts.Load(); n != 0 {

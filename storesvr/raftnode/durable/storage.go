@@ -34,13 +34,12 @@ type Storage struct {
 	Failed *notify.Failure
 }
 
-// Backend stores the per-key state and the meta state. Only the apply goroutine may call methods
-// other than Get, Gaps and Cut. A method without an error result panics with the error if it cannot
-// read or write.
+// Backend stores the per-key records and the Set's metadata. Get, Gaps and Cut may be called from
+// any goroutine, and the other methods only from the one that applies log entries. A method that
+// cannot return an error panics on an I/O failure.
 type Backend interface {
 	state.Keys
-	// Load returns the persisted meta state and its applied index, which is 0 if nothing was
-	// persisted.
+	// Load returns the persisted metadata and its log index, which is 0 if nothing was persisted.
 	Load() (applied uint64, meta *state.Meta, err error)
 	// Commit tells the backend that the current state reflects all log entries up to the given
 	// index.

@@ -9,8 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
-// silentPeerWait is how long entries are held back for an unresponsive peer before they are resent
-// anyway.
+// silentPeerWait is the longest delay before log entries are resent to an unresponsive peer.
 const silentPeerWait = time.Second
 
 // Contacts tracks which peers do not answer the leader's heartbeats.
@@ -61,9 +60,9 @@ func (c *Contacts) note(o raft.Observation) {
 	}
 }
 
-// heartbeat records whether a peer answered a heartbeat of the current term. Raft's own heartbeat
-// notifications are not used because they carry no term, so a late failure from an earlier term
-// could mark a healthy peer as unresponsive forever.
+// This method records whether a peer answered a heartbeat of the current term. Raft's own
+// notifications are unsuitable because they carry no term. A late failure from an old term could
+// mark a healthy peer as unresponsive forever.
 func (c *Contacts) heartbeat(id raft.ServerID, sent time.Time, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -87,9 +86,9 @@ func (c *Contacts) Since(id raft.ServerID) time.Duration {
 	return max(time.Since(at), time.Millisecond)
 }
 
-// await blocks until an unresponsive peer answers a heartbeat or silentPeerWait has passed, and
-// then returns true so that the caller retries. It returns false if the peer was not unresponsive,
-// or if the given channel is closed.
+// await blocks until an unresponsive peer answers a heartbeat, for at most silentPeerWait. It
+// returns true if the caller should retry, and false on shutdown or if there was nothing to wait
+// for.
 func (c *Contacts) await(id raft.ServerID, until <-chan struct{}) bool {
 	late := time.NewTimer(silentPeerWait)
 	defer late.Stop()

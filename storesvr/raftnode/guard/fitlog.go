@@ -6,16 +6,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// tail selects what fitLog does with the log entries that follow a snapshot, if the log conflicts
-// with that snapshot.
+// The tail type selects whether log entries that conflict with a snapshot are deleted or kept.
 type tail int
 
 const (
 	// dropTail deletes the conflicting entries. It is used before Raft starts.
 	dropTail tail = iota
-	// keepTail keeps the conflicting entries. It is used while Raft is running, because Raft caches
-	// the position of the last entry and expects the entries before it to exist. Raft truncates
-	// them itself when the leader sends a replacement.
+	// keepTail keeps the conflicting entries, because a running Raft caches its last index and
+	// expects them to exist. Raft truncates them itself when the leader sends replacements.
 	keepTail
 )
 
@@ -29,28 +27,24 @@ func (g *Log) Fit(snap *raft.SnapshotMeta) error {
 
 // fitLog ensures that the log contains the snapshot's last entry, with index S and term T:
 //
-//   - If the log already has that entry, nothing changes (§7 of the Raft paper), because later
-//     entries may have been committed with this node's acknowledgment.
-//   - If the log ends before S, all entries are deleted. Some may never have been committed, and
-//     this node would replicate them if it became leader.
-//   - If only the entry at S is missing, the later entries were stored after a snapshot and are
-//     kept.
+//   - If the log already has that entry, nothing changes (§7 of the Raft paper). Later entries may
+//     have been committed with this node's acknowledgment.
+//   - If the log ends before S, all entries are deleted. Some may be uncommitted, and this node
+//     would replicate them if it became leader.
+//   - If only the entry at S is missing, the later entries are kept. They were stored after the
+//     snapshot.
 //   - If the entry at S has another term, it and all later entries came from a deposed leader and
 //     were never committed.
 //
-// If the entry was not in the log, a placeholder is stored at S. It is never replicated, because a
-// leader sends only entries whose predecessor it has, and the placeholder is the first entry.
+// A missing entry at S is replaced by a placeholder. As the first entry in the log, it has no
+// predecessor and so is never replicated.
 //
-// With keepTail, the conflicting tail still determines this node's last index and term, (L, U), in
-// elections. That cannot change an outcome. Let c be the term in which S was committed. Every
-// leader of term c or later has S with term T, and so would this log if it came from such a leader;
-// hence U < c. The majority that committed S did not include this node, which had another entry
-// there, and all their logs have ended in term c or later ever since. So this node cannot be
-// elected, it grants its vote to any candidate that can be, and that majority rejects any candidate
-// that lacks S, however this node votes.
+// Keeping conflicting entries (keepTail) cannot change the result of an election. Their terms are
+// older than the term in which S was committed, since every leader from then on has S. The majority
+// that committed S therefore has newer logs than this node. It votes neither for this node nor for
+// any candidate that lacks S. This node in turn votes for any candidate that can win.
 //
-// The next start repairs a crash between two steps, because the snapshot is already stored and
-// fitLog runs again.
+// A crash in this function is safe, because it runs again at the next start.
 func fitLog(log raft.LogStore, snap *raft.SnapshotMeta, t tail) error {
 	first, err := log.FirstIndex()
 	if err != nil {
@@ -60,7 +54,7 @@ func fitLog(log raft.LogStore, snap *raft.SnapshotMeta, t tail) error {
 	if err != nil {
 		return err
 	}
-	keepFrom := snap.Index // entries before this index are deleted
+	keepFrom := snap.Index
 	switch {
 	case last == 0 || first == snap.Index+1:
 		return log.StoreLog(placeholderEntry(snap))
@@ -86,9 +80,9 @@ func fitLog(log raft.LogStore, snap *raft.SnapshotMeta, t tail) error {
 	return log.StoreLog(placeholderEntry(snap))
 }
 
-// placeholderEntry returns a log entry that stands in for the last entry covered by a snapshot. A
-// membership change is reconstructed exactly, because the first log entry is one, and it is the
-// only placeholder that a leader could replicate.
+// placeholderEntry returns a log entry that stands in for a snapshot's last entry. If that was a
+// membership change, it is rebuilt exactly. The entry at index 1 is such a change, and a leader may
+// replicate it.
 func placeholderEntry(snap *raft.SnapshotMeta) *raft.Log {
 	l := &raft.Log{Index: snap.Index, Term: snap.Term, Type: raft.LogNoop}
 	if snap.ConfigurationIndex == snap.Index {

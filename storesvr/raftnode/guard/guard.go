@@ -17,12 +17,11 @@ import (
 type Log struct {
 	raft.LogStore
 	Fail func(error)
-	// Running is set once Raft has started. Before that, errors are returned to the caller instead
-	// of ending its goroutine.
+	// Running is set once Raft has started. Until then, an I/O error is returned instead of ending
+	// the calling goroutine.
 	Running atomic.Bool
-	// broken is the error of the first failed write. Nothing is written after it, because the
-	// kernel may have dropped the data that it could not write, and a later successful write would
-	// depend on that data.
+	// This field holds the error of the first failed write. All later writes are rejected, because
+	// the kernel may have dropped data that they would depend on.
 	broken atomic.Pointer[error]
 	// Writing tracks how long the current StoreLogs call has been running.
 	Writing writeTimer
@@ -46,8 +45,8 @@ func halt(running *atomic.Bool, fail func(error), err error) {
 	}
 }
 
-// Watermark is implemented by logs that persist the commit index. After a crash, that index
-// identifies committed entries that the last flush of the state does not include.
+// Watermark is implemented by Raft logs that persist the commit index. After a crash, it shows
+// which entries are committed although they have not been applied again yet.
 type Watermark interface {
 	// NoteCommitted records that all entries up to index are committed. The index is persisted with
 	// the next entries.
@@ -92,13 +91,12 @@ func (g *Log) change(write func() error) error {
 	return err
 }
 
-// DeleteRange compacts old entries, or truncates a suffix that conflicts with a new leader's log.
-// It refuses to truncate committed entries. A leader that lacks them was elected by a quorum that
-// lost its data, and following it would fork the state.
+// DeleteRange compacts old entries, or truncates entries that conflict with a new leader's log. It
+// refuses to truncate committed entries. Only a leader elected by a quorum that lost its data would
+// request that.
 //
-// Compaction keeps the last entry of the range, so that the log has the snapshot's last entry
-// whenever it has a later one. A leader with a conflicting log searches for the last common entry,
-// and Raft looks for the snapshot's entry only in the log.
+// Compaction keeps the last entry of the range, which may be the last one in the snapshot. Raft
+// needs that entry in the log to find where its log matches the leader's.
 func (g *Log) DeleteRange(from, to uint64) error {
 	g.deleting.Lock()
 	defer g.deleting.Unlock()

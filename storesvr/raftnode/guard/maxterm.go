@@ -6,8 +6,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// maxTermJump is how far a request's term may be ahead of the node's own. Terms only increase, so a
-// group that adopted the maximum term could never hold another election. Sixteen million real
+// maxTermJump is how far a request's Raft term may be ahead of the node's own. Without a limit, one
+// bad request could exhaust the terms and prevent all future elections. Sixteen million real
 // elections would take years.
 const maxTermJump = 1 << 24
 

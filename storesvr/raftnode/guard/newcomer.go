@@ -11,24 +11,21 @@ import (
 	"go.uber.org/zap"
 )
 
-// Newcomer is a transport wrapper that keeps a wiped node or a stale replica a recovering non-voter
-// until it has caught up.
+// Newcomer is a transport wrapper that keeps a wiped or rolled-back node from voting until it has
+// caught up.
 //
-// Such a node has forgotten its acknowledgments and votes. If it participated at once, it could
-// form a quorum with a lagging node that lacks an entry that this node helped to commit, and a
-// number would be issued twice. Therefore, until it has caught up with a leader or bootstrapped the
-// group (raftnode/bootstrap.go):
+// Such a node has forgotten entries that it helped to commit. Together with a lagging node it could
+// elect a leader that lacks them, and numbers would be issued twice. Therefore, until it has caught
+// up or bootstrapped the group (raftnode/bootstrap.go):
 //
-//   - It neither votes nor stands for election, because a partly restored log must not win against
-//     an even older one.
-//   - It ignores all leaders during an initial quiet period, by the end of which any leader that
-//     needed this node for its quorum has stepped down.
+//   - It neither votes nor stands for election.
+//   - It ignores all leaders at first, until any leader that depended on it for a quorum has
+//     stepped down.
 //
-// The node has caught up when it holds the last entry of a leader's log, and that entry is from the
-// leader's own term. That leader was elected without this node, so its log has every committed
-// entry, and every entry of its term that this node ever acknowledged. A prefix of the log is not
-// enough, because later entries may have been committed with this node's acknowledgment. Catching
-// up is recorded on disk, and Newcomer then passes requests through.
+// The node has caught up when it holds a leader's last entry, and that entry is from the leader's
+// own term. That leader was elected without this node, so it has every committed entry. A part of
+// its log is not enough, because this node may have helped to commit the rest. Catching up is
+// recorded on disk, and Newcomer then passes all requests through.
 type Newcomer struct {
 	raft.Transport
 	log   *zap.Logger
@@ -52,13 +49,12 @@ type Newcomer struct {
 	mu        sync.Mutex
 	heartbeat func(raft.RPC)
 	since     time.Time
-	// leader is the last leader for which the follow callback succeeded.
-	leader raft.ServerID
+	leader    raft.ServerID
 }
 
 const (
-	// minFullBatch is a lower bound on MaxAppendEntries in every release. Raft fills each request
-	// up to that limit, so a request with fewer entries must include the leader's last entry.
+	// minFullBatch is at most the MaxAppendEntries of any seqsvr version. Raft fills each request
+	// up to that limit, so a smaller request must include the leader's last entry.
 	minFullBatch = 16
 )
 
@@ -79,10 +75,10 @@ func NewNewcomer(tr raft.Transport, quiet time.Duration, log *zap.Logger, term f
 	return n
 }
 
-// Consumer returns the channel from which Raft reads the admitted requests.
+// Consumer returns the channel from which Raft reads the requests that were not rejected.
 func (n *Newcomer) Consumer() <-chan raft.RPC { return n.out }
 
-// SetHeartbeatHandler stores Raft's heartbeat handler, which receives the admitted heartbeats.
+// SetHeartbeatHandler sets the handler for heartbeats that were not rejected.
 func (n *Newcomer) SetHeartbeatHandler(f func(raft.RPC)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -189,8 +185,6 @@ func (n *Newcomer) handleRPC(rpc raft.RPC) {
 	}
 }
 
-// followSender runs the follow callback if the request comes from a different leader than the
-// previous request.
 func (n *Newcomer) followSender(cmd any) error {
 	c, ok := cmd.(raft.WithRPCHeader)
 	if !ok {
@@ -237,8 +231,8 @@ func (n *Newcomer) Begin() {
 	n.CaughtUp.Store(false)
 }
 
-// IsQuiet reports whether the node is still in the initial period during which it ignores all
-// leaders.
+// IsQuiet reports whether the node still ignores all leaders, as it does for a short time after
+// losing data.
 func (n *Newcomer) IsQuiet() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()

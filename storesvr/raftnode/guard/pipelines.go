@@ -6,12 +6,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Pipelines tracks the leader's open replication pipelines.
+// Pipelines tracks the leader's open replication pipelines, so that a stopping node can close them.
 //
-// Raft reads a pipeline's responses in a goroutine that exits when a follower reports a newer term.
-// The sending goroutine may not notice in time, and then blocks forever. Only closing the pipeline
-// unblocks it, and Raft leaves that to the blocked goroutine. A stopping node waits for all of
-// Raft's goroutines, so it must close the pipelines itself.
+// When a follower reports a newer term, Raft stops reading that pipeline's responses. The sending
+// goroutine may then block until someone else closes the pipeline. Shutdown would wait for that
+// goroutine forever.
 type Pipelines struct {
 	mu     sync.Mutex
 	closed bool

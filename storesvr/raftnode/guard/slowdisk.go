@@ -32,10 +32,9 @@ func (w *writeTimer) elapsed() time.Duration {
 
 // Transport stops a leader from sending heartbeats while its disk is stuck.
 //
-// Raft writes its log in the same loop that verifies leadership and steps down, but sends
-// heartbeats from other goroutines. During a write that takes seconds, the node would remain leader
-// without acknowledging anything, until all owners' leases had expired. Without its heartbeats, the
-// other stores elect a healthy leader before the leases expire.
+// Raft sends heartbeats independently of its log writes. A leader with a stuck disk would therefore
+// stay leader without committing anything, and all AllocSvr leases would expire. Without
+// heartbeats, the other stores elect a healthy leader in time.
 type Transport struct {
 	raft.Transport
 	Log *writeTimer
@@ -83,8 +82,8 @@ func isHeartbeat(q *raft.AppendEntriesRequest) bool {
 	return q.PrevLogEntry == 0 && q.PrevLogTerm == 0 && len(q.Entries) == 0 && q.LeaderCommitIndex == 0
 }
 
-// AppendEntriesPipeline opens a pipeline that also stops sending when the leader is deposed or its
-// disk is stuck, because pipelined requests serve as heartbeats too.
+// AppendEntriesPipeline opens a pipeline that stops sending when the leader is deposed or its disk
+// is stuck. Followers would otherwise treat its requests as heartbeats.
 func (s *Transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
 	p, err := s.Transport.AppendEntriesPipeline(id, to)
 	if err != nil {

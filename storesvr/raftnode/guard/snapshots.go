@@ -10,17 +10,14 @@ import (
 
 // Snapshots wraps Raft's snapshot store to reject stale snapshots.
 //
-// Raft installs any snapshot that arrives, even a delayed or duplicated one that is older than its
-// state. Its applied index and membership would then go backward, and it would look for entries
-// that it has compacted. Snapshots rejects such a snapshot, so Raft returns an error to the leader
-// and nothing changes.
+// Raft installs any snapshot that arrives, even a delayed one that is older than its state. Its
+// applied index and membership would then go backward, and it would look for entries that it has
+// compacted.
 //
-// This cannot prevent a follower from catching up. A leader sends a snapshot only when its log has
-// no entry in common with the follower's. The follower's last applied entry is committed, so the
-// leader has it either in its log or in a snapshot that is at least as new. The follower has it in
-// its log or at the end of its own snapshot, so the leader's backward search stops there at the
-// latest. A snapshot at exactly the applied index is accepted, because the leader may have missed
-// the reply and resends until it gets one.
+// A follower can still always catch up. Its last applied entry is committed, so the leader has that
+// entry too. If the entry is in the leader's log, replication continues from there. Otherwise the
+// leader's snapshot is at least as new, and is accepted. A snapshot at exactly the applied index is
+// accepted because the leader resends it until it succeeds.
 type Snapshots struct {
 	raft.SnapshotStore
 	// Applied returns Raft's applied index.
@@ -36,9 +33,9 @@ func (e *StaleSnapshotError) Error() string {
 	return fmt.Sprintf("ignoring a stale snapshot at entry %d: this node is already at entry %d; no action is needed", e.Snapshot, e.Has)
 }
 
-// Create begins a snapshot, and rejects a stale one from a leader. A snapshot taken locally may be
-// behind the applied index. If it has the same index and term as the leader's last snapshot, it is
-// treated as the leader's and may be rejected; Raft then takes another later.
+// Create begins a snapshot. It rejects a leader's snapshot that is older than the applied state,
+// but allows a local one. A local snapshot with the same index and term as the leader's may be
+// rejected by mistake; Raft then retries later.
 func (g *Snapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, cindex uint64, tr raft.Transport) (raft.SnapshotSink, error) {
 	list, err := g.List()
 	if err != nil {

@@ -13,14 +13,13 @@ import (
 // to the member's known address, and asks it to confirm the connection. An impostor would have to
 // control that address.
 
-// callbackTimeout limits one callback. It must fit within the timeout of the handshake that waits
-// for it.
+// callbackTimeout limits connecting back to a peer to verify its identity. It must be shorter than
+// the handshake timeout.
 const callbackTimeout = time.Second
 
 // errCallbackOnly ends a connection that a peer opened only to verify this node's identity.
 var errCallbackOnly = errors.New("the connection was only an identity callback")
 
-// pendingNonces holds the nonces of this node's outgoing handshakes that are in progress.
 type pendingNonces map[string]bool
 
 // newNonce creates and registers the nonce of an outgoing handshake. The returned function
@@ -71,8 +70,8 @@ func (l *streamLayer) verifyCaller(h Host, caller *Preamble) error {
 	return nil
 }
 
-// callBack asks the node at addr to confirm that it opened the incoming connection that is being
-// verified.
+// callBack asks the node at the given address to confirm that it really opened an incoming
+// connection.
 func (l *streamLayer) callBack(h Host, addr string, caller *Preamble) error {
 	c, err := l.connect(addr, callbackTimeout)
 	if err != nil {

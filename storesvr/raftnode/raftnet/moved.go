@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-// Raft can change a member's recorded address only with a quorum, which is impossible once a
-// majority has moved. The transport therefore also tries the configured peer addresses, and those
-// that other members report. A node found at such an address must have the member's latest data
-// directory, so that a copy of the directory cannot vote too.
+// Raft needs a quorum to change a member's address, so it cannot recover if most members change
+// address at once. The transport therefore also tries the configured addresses, and those that
+// other members report. A node found there must have the member's latest data, so that a stale
+// clone cannot vote.
 
 // dialMember connects to a member at the address in the Raft configuration, or at any other address
 // known for it.

@@ -10,14 +10,13 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 )
 
-// A connection between StoreSvrs begins with a preamble from each side, the caller's first. Raft
-// traffic follows only if both sides accept, so data from another cluster or from an unrelated
-// client never reaches Raft's decoder.
+// A connection between StoreSvrs begins with a handshake message (preamble) from each side, the
+// caller's first. Raft traffic follows only if both sides accept. Data from another cluster or an
+// unrelated client thus never reaches Raft.
 const (
 	preambleMagic   = "SEQRAFT\n"
 	preambleVersion = 2
-	// preambleMax is the maximum size of a preamble's body, which follows the magic, version and
-	// length.
+	// preambleMax is the maximum size of a handshake message, excluding its fixed header.
 	preambleMax = 16 << 10
 	// TextMax is the maximum length of each configured name, ID and address in a handshake message.
 	TextMax = 255
@@ -37,25 +36,25 @@ type Preamble struct {
 	// Founders lists the initial members with which the sender would bootstrap the Set, in order.
 	// It is empty if the sender is not configured to bootstrap.
 	Founders []string `json:"founders,omitempty"`
-	// FoundClosed asks that a Set that is not bootstrapped yet start out closed. The sender sets it
-	// if it or one of its peers is configured that way.
+	// FoundClosed requests that a new Set serve nothing until it is restored. Nodes pass this
+	// request on to their peers until the Set is bootstrapped.
 	FoundClosed bool `json:"found_closed,omitempty"`
 	// Members maps the members that the sender knows to their Raft addresses.
 	Members map[string]string `json:"members,omitempty"`
-	// Call is a random nonce for this connection. Asks is set only when the sender calls back to
-	// verify a peer's identity, and holds the nonce that the peer must confirm as its own
-	// (caller.go).
+	// Call is a random nonce that identifies this connection. To verify the sender's identity, the
+	// recipient connects back and sends that nonce in the Asks field (caller.go).
 	Call string `json:"call,omitempty"`
 	Asks string `json:"asks,omitempty"`
-	// Marks are the generation tokens that identify successive versions of the sender's data
-	// directory. Seen is the latest such token that the sender has received from the recipient.
+	// Marks identifies recent versions of the sender's data directory. Seen is the newest version
+	// of the recipient's directory that the sender knows of. Together they reveal a node that was
+	// started from an old copy.
 	Marks disk.Marks `json:"marks,omitempty"`
 	Seen  disk.Mark  `json:"seen"`
-	// Page is the sender's digest of the most recently compared page of keys.
+	// Page is the checksum from the sender's latest consistency check between replicas.
 	Page *PageDigest `json:"page,omitempty"`
-	// Idle is set if the sender has not joined the Raft group or accepted data from a leader. Peers
-	// then do not record its generation tokens, so an operator can still put the sender's previous
-	// data directory back.
+	// Idle is set if the sender has neither joined the Raft group nor accepted data from a leader.
+	// Peers do not record the version of such a node's data directory, so an operator can still put
+	// its previous directory back.
 	Idle bool `json:"idle,omitempty"`
 	// MaxVersion is the highest cluster version that the sender's binary supports; 0 means 1.
 	MaxVersion uint32 `json:"max_version,omitempty"`
@@ -116,8 +115,8 @@ func readPreamble(r io.Reader) (p Preamble, err error) {
 	return p, json.Unmarshal(text, &p)
 }
 
-// Disagrees returns an error if a peer's preamble is incompatible with this node's preamble, p, for
-// example because it names another cluster.
+// Disagrees returns an error if a peer's handshake is incompatible with this node's, for example
+// because it names another cluster.
 func (p *Preamble) Disagrees(in *Preamble) error {
 	switch {
 	case in.Cluster != p.Cluster:
@@ -137,11 +136,12 @@ func (p *Preamble) Disagrees(in *Preamble) error {
 	return nil
 }
 
-// Host is the local node's side of the preamble exchange.
+// Host is the local node's side of the connection handshake.
 type Host interface {
-	// Preamble returns the preamble to send to the node with the given ID.
+	// Preamble returns the handshake message to send to the node with the given ID.
 	Preamble(to string) Preamble
-	// Meet processes a peer's preamble, and returns an error if the connection must be rejected.
+	// Meet processes a peer's handshake message, and returns an error if the connection must be
+	// rejected.
 	Meet(Preamble) error
 	// Whereabouts returns the Raft addresses at which a node may be found. The second result is
 	// true if connections from unknown nodes are accepted.
@@ -153,15 +153,14 @@ type Host interface {
 // Introducer is implemented by Raft transports that begin each connection with a Preamble
 // handshake.
 type Introducer interface {
-	// SetHost sets the Host that creates and checks preambles. No connection succeeds before it is
-	// called.
+	// SetHost sets the Host that handles handshakes. No connection succeeds before it is called.
 	SetHost(Host)
-	// Visit connects to a node, performs only the handshake, and returns the node's preamble.
+	// Visit connects to a node only to exchange handshake messages, and returns the node's message.
 	Visit(node, raftAddr string) (Preamble, error)
 }
 
-// Answer processes a caller's preamble and returns the host's reply, which includes the reason for
-// any rejection.
+// Answer processes a caller's handshake message and returns the reply, which includes the reason
+// for any rejection.
 func Answer(h Host, caller Preamble) (Preamble, error) {
 	err := h.Meet(caller)
 	p := h.Preamble(caller.Node)
@@ -173,8 +172,8 @@ func Answer(h Host, caller Preamble) (Preamble, error) {
 
 // PageDigest is a store's checksum of a page of keys.
 type PageDigest struct {
-	// Index is the Raft entry after which the page was captured.
+	// Index is the Raft log index at which the keys were read.
 	Index uint64 `json:"index"`
-	// Sum covers the page's records and the meta state. It is 0 if they cannot be read.
+	// Sum is the checksum of the keys' records and the Set's metadata, or 0 if they cannot be read.
 	Sum uint64 `json:"sum"`
 }

@@ -87,10 +87,10 @@ func (t *Transport) Close() error {
 	return err
 }
 
-// SetHost sets the Host that creates and checks preambles.
+// SetHost sets the Host that handles connection handshakes.
 func (t *Transport) SetHost(h Host) { t.layer.setHost(h) }
 
-// Visit exchanges preambles with a node.
+// Visit connects to a node only to exchange handshake messages, and returns the node's message.
 func (t *Transport) Visit(node, raftAddr string) (Preamble, error) {
 	c, p, err := t.layer.dialMember(node, raftAddr, handshakeTimeout)
 	if err == nil {
@@ -106,7 +106,7 @@ type streamLayer struct {
 	ln         net.Listener
 	advertised raft.ServerAddress
 	resolve    func(string) string
-	certs      *certs.Own // nil if TLS is disabled
+	certs      *certs.Own
 	log        *zap.Logger
 
 	ctx         context.Context
@@ -116,11 +116,10 @@ type streamLayer struct {
 	refused     connlimit.Tally
 	wg          sync.WaitGroup
 
-	mu    sync.Mutex
-	host  Host
-	open  map[net.Conn]bool
-	calls pendingNonces
-	// reached maps each node ID to the address at which the node last answered.
+	mu      sync.Mutex
+	host    Host
+	open    map[net.Conn]bool
+	calls   pendingNonces
 	reached map[string]string
 }
 
@@ -174,8 +173,6 @@ func (l *streamLayer) listen() {
 	}
 }
 
-// serveIncoming performs the handshake on an incoming connection, and then hands it to Raft or
-// closes it.
 func (l *streamLayer) serveIncoming(c net.Conn) {
 	guest := l.handshaking.Enter(c)
 	p, err := l.handshake(c)
@@ -223,15 +220,14 @@ func (l *streamLayer) handshake(c net.Conn) (Preamble, error) {
 	} else {
 		answer.Refused = refused.Error()
 	}
-	// Reply even to a rejected caller, to tell it why. Its valid handshake shows that it is a
-	// seqsvr node.
+	// Reply even to a rejected caller, so that it learns the reason.
 	if err := errors.Join(refused, send(c, &answer)); err != nil {
 		return p, err
 	}
 	return p, c.SetDeadline(time.Time{})
 }
 
-// receivePreamble reads the peer's preamble. With TLS, it checks that the peer's certificate names
+// receivePreamble reads the peer's handshake message. With TLS, the peer's certificate must name
 // the same node.
 func (l *streamLayer) receivePreamble(c net.Conn) (Preamble, error) {
 	p, err := readPreamble(c)

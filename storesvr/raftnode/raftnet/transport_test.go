@@ -64,7 +64,7 @@ func testLayerOf(t *testing.T, id, cluster, set string, own *certs.Own) *streamL
 	return l
 }
 
-// want sets the node ID that outgoing connections expect, whatever address they dial.
+// This helper sets the node ID that outgoing connections expect to reach.
 func (l *streamLayer) want(node string) {
 	h := l.host.(testHost)
 	h.wants = node
@@ -162,7 +162,7 @@ func TestStalledHandshakesTimeOutAndDoNotBlockPeers(t *testing.T) {
 		conns = append(conns, c)
 	}
 	eventually(t, 5*time.Second, "all slots are taken", func() bool { return l.handshaking.Len() == handshakesMax })
-	// A real peer can connect even though all slots are taken.
+	// A real peer can connect even though stalled handshakes have reached the limit.
 	peer := testLayer(t, "n2", "c", "s1")
 	c, err := peer.Dial(l.advertised, time.Second)
 	if err != nil {

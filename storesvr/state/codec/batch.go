@@ -9,8 +9,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// An op's first byte holds its kind in the low bits, and flags in the high bits. opFingerprint is
-// set if the key has a fingerprint.
+// An operation's first byte holds its kind in the low bits, and flags in the high bits.
+// opFingerprint is set if the key is a hash.
 const (
 	opKindMask    = 0x0f
 	opFingerprint = 0x10

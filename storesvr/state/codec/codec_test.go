@@ -16,8 +16,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// roundTrip checks that enc appends to its buffer, that the result decodes to v, and that a
-// truncated or padded encoding is rejected with a typed error.
+// roundTrip checks that a value survives encoding and decoding, and that the encoder appends to its
+// buffer. A truncated or padded encoding must be rejected with a typed error.
 func roundTrip[T any](t *rapid.T, v T, enc func([]byte, T) []byte, dec func([]byte) (T, error)) {
 	b := enc([]byte("prefix"), v)
 	if string(b[:6]) != "prefix" {

@@ -8,8 +8,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// tagBatch and tagRound are the tags (the second byte) of the two commands with hand-written
-// encodings.
+// tagBatch and tagRound are the type bytes of the two commands that have hand-written encodings.
 const tagBatch, tagRound = 1, 49
 
 // This table lists every command type by its tag, the second byte of its encoding. Tags are stored
@@ -102,8 +101,7 @@ func EncodeMeta(dst []byte, m *state.Meta) []byte {
 }
 
 // EncodeStoredMeta is like EncodeMeta, but for the state file. From cluster version 4 on, it always
-// uses the cluster version's format, even if no new field is set. An older binary then rejects the
-// file at startup.
+// writes the current cluster version's format, so that an older binary rejects the file at startup.
 func EncodeStoredMeta(dst []byte, m *state.Meta) []byte {
 	v := reflect.ValueOf(m).Elem()
 	version := versionOf(v)
@@ -120,7 +118,7 @@ func DecodeMeta(b []byte) (m state.Meta, err error) {
 		return m, err
 	}
 	if b[0] >= state.RoundVersion && b[0] > versionOf(reflect.ValueOf(m)) {
-		return DecodeMeta(EncodeMeta(nil, &m)) // re-encode in the oldest format that fits, so that unused fields decode as nil, as on other replicas
+		return DecodeMeta(EncodeMeta(nil, &m)) // normalize, so that unused fields are nil as on other replicas
 	}
 	if err := state.Check(&state.State{Meta: m}); err != nil {
 		return state.Meta{}, &pack.Error{What: "meta", Offset: len(b), Problem: err.Error()}

@@ -175,7 +175,6 @@ func leastBytes(t reflect.Type) (n int) {
 
 type reader struct {
 	*pack.Reader
-	// version is the format version of the input, which determines the fields that are present.
 	version byte
 }
 

@@ -63,8 +63,8 @@ var (
 // field's name and position in the type.
 type sampler struct {
 	version int
-	// layout lists the fields in order. Comparing it detects changes that the encoded sample would
-	// not show, such as two swapped booleans.
+	// The list of fields, in order. It reveals changes that the encoded sample would not, such as
+	// two swapped booleans.
 	layout []byte
 }
 

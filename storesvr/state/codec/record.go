@@ -9,7 +9,7 @@ import (
 const (
 	recordHoleAtFloor = 0x01
 	recordMoved       = 0x02
-	// recordRaised is set if the record's Raised field follows, and recordGaps if its gaps follow.
+	// These flags are set if the record's Raised field or its gaps, respectively, are encoded.
 	recordRaised = 0x04
 	recordGaps   = 0x08
 	gapBytesMin  = 5

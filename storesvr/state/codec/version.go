@@ -17,8 +17,8 @@ import (
 func commandSince(c state.Command) byte {
 	switch c := c.(type) {
 	case state.SetVersion:
-		// Encode the command with the version that it enables, so that an older binary cannot
-		// decode it and stops.
+		// Mark the command with the version that it enables. An older binary then fails to decode
+		// it, and stops.
 		return byte(max(2, c.Version))
 	case state.SetKey, state.Preload, state.RemoveLost:
 		return 2
@@ -32,9 +32,9 @@ func commandSince(c state.Command) byte {
 
 // schema caches the `since` struct tags of a type.
 type schema struct {
-	// since holds, for each field of a struct, the cluster version that introduced it.
+	// The cluster version that introduced each field of a struct.
 	since []byte
-	// newest is the highest version that any field needs, including nested fields.
+	// The highest cluster version that any field needs, including nested fields.
 	newest byte
 }
 
@@ -133,8 +133,8 @@ func resultsVersion(results []state.OpResult) byte {
 	return version
 }
 
-// unused reports whether v is zero. It treats nil and empty alike, because equal states must have
-// equal encodings.
+// This function reports whether a value is zero. It treats nil and empty alike, because equal
+// states must have equal encodings.
 func unused(v reflect.Value) bool {
 	if v.Kind() == reflect.Slice || v.Kind() == reflect.Map {
 		return v.Len() == 0
