@@ -62,8 +62,8 @@ func checkUpgrades(t *testing.T, kubeconfig string) {
 	awaitImages("2 1 1")
 	setReady("up-0", "True")
 
-	// The rollout stops at a pod that never becomes ready, and the next upgrade may replace that
-	// pod.
+	// A rollout stops at a pod that never becomes ready. A later upgrade must still be able to
+	// replace that pod.
 	succeeds("upgrade", "image.tag=3")
 	awaitImages("2 1 3")
 	succeeds("upgrade", "image.tag=4")

@@ -36,7 +36,6 @@ func listen(t *testing.T) net.Listener {
 type prometheus struct {
 	t    *testing.T
 	addr string
-	// The load function generates traffic before each query.
 	load func()
 }
 

@@ -16,8 +16,8 @@ import (
 	"github.com/seqsvr/seqsvr/node/config"
 )
 
-// checkConfig runs the steps of --check-config on a file's text and an environment. The file is for
-// seqsvr run unless its first line names another server.
+// checkConfig validates configuration text and environment variables as --check-config does. It
+// assumes a file for "seqsvr run", unless the first line names another server.
 func checkConfig(t *testing.T, text string, env map[string]string) {
 	t.Helper()
 	var c interface {
@@ -52,7 +52,8 @@ func checkConfig(t *testing.T, text string, env map[string]string) {
 	if err == nil {
 		err = c.Check(keys)
 	}
-	// The preflight of seqsvr run binds its ports, which other tests may be about to use.
+	// The startup checks of "seqsvr run" bind its ports. Use ephemeral ports to avoid conflicts
+	// with other tests.
 	for _, name := range listeners {
 		if err == nil {
 			err = flags.Set(name, "127.0.0.1:0")
@@ -69,9 +70,10 @@ func checkConfig(t *testing.T, text string, env map[string]string) {
 func TestConfigurationExamplesInTheManualAreValid(t *testing.T) {
 	block := regexp.MustCompile("(?s)```ya?ml\n(.*?)```")
 	inline := regexp.MustCompile("`([a-z_]+: [^`\n]+)`")
-	// These keys start a Kubernetes object, seqctl's output, and settings of other software.
+	// Examples that start with these keys are not seqsvr configuration: they are Kubernetes
+	// objects, seqctl output or settings of other software.
 	foreign := []string{"apiVersion", "error", "socket", "sync_interval"}
-	// A fragment is completed with a data directory and with the settings that its key requires.
+	// Partial examples need these additional settings to be valid.
 	required := map[string]string{
 		"join": "node: n1\nadvertise_host: 10.0.0.1\ninsecure: true\n",
 		"set":  "directory: [127.0.0.1:8110]\n",

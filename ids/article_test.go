@@ -67,8 +67,8 @@ func (a *article) next(currentMills, nodeID int64) int64 {
 	return (sec+secOffset)*10000000 + nodeID*1000000 + 200*allocOffset + 621355968000000000
 }
 
-// On inputs that the reference algorithm handles correctly, a process that does not share its node
-// number generates exactly the same IDs.
+// TimeSlots must generate the same IDs as the reference algorithm, given a single process and
+// inputs that the algorithm handles correctly.
 func TestTimeSlotsMatchReferenceAlgorithm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(48 * time.Hour)
@@ -77,7 +77,7 @@ func TestTimeSlotsMatchReferenceAlgorithm(t *testing.T) {
 		r := rand.New(rand.NewPCG(1, 2))
 		for i := range 300_000 {
 			message := noon.Add(time.Duration(r.Int64N(int64(time.Hour))))
-			if i%2 == 0 { // concentrate half of the messages in 20 distinct seconds, to make those overflow
+			if i%2 == 0 { // crowd half of the messages into 20 seconds, so that those seconds run out of IDs
 				message = noon.Add(time.Duration(r.IntN(20)) * time.Minute)
 			}
 			if got, want := must[int64](t)(g.Next(t.Context(), message)), a.next(message.UnixMilli(), 3); got != want {

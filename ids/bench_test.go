@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// BenchmarkTimeSlots compares TimeSlots with the reference algorithm. The "one second" case is the
-// worst one: all messages have the same time. It favors the reference algorithm, which skips work
-// and returns wrong IDs once 17 seconds are full.
+// BenchmarkTimeSlots compares TimeSlots with the reference algorithm. In the worst case, "one
+// second", all messages have the same timestamp. The reference algorithm is unfairly fast there,
+// because it starts returning wrong IDs after overflowing 17 seconds.
 func BenchmarkTimeSlots(b *testing.B) {
 	ctx := context.Background()
 	// Start several days in the past, so that the run does not exceed MessageAheadMax.

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// claims tracks a generator's in-flight counter requests. There is at most one per resource, and
-// all callers that need the resource wait for it. A request continues after its callers give up,
+// claims tracks a generator's background requests for resources, such as worker numbers or ID
+// ranges. Callers that need the same resource share one request. A request outlives its callers,
 // and is canceled when the generator is closed.
 type claims struct {
 	ctx    context.Context
@@ -25,8 +25,8 @@ type claim struct {
 	err error
 }
 
-// failureBackoff is how long a failed claim's error is reused for later claims of the same
-// resource, so that a counter that fails immediately is not called for every ID.
+// failureBackoff is how long the error of a failed request is cached. Without it, every ID would
+// cause another request to a failing counter.
 const failureBackoff = 100 * time.Millisecond
 
 func newClaims() *claims {

@@ -17,8 +17,8 @@ type clock struct {
 	initial int64
 }
 
-// jumpMax limits how far the clock may stay ahead after the system time jumps forward and is
-// corrected. Smaller corrections are ignored, so that IDs keep ascending.
+// jumpMax is the largest correction of a forward clock jump that is ignored to keep IDs ascending.
+// After a larger correction, the clock steps back.
 const jumpMax = int64(5 * time.Minute)
 
 func newClock() *clock {
@@ -32,7 +32,7 @@ func newClock() *clock {
 // now returns the time in Unix nanoseconds.
 func (c *clock) now() int64 {
 	for {
-		lead := c.lead.Load() // load this first, or an outdated time reading could look like a backward correction
+		lead := c.lead.Load() // load before reading the time, or a stale reading could look like the clock being set back
 		wall, elapsed := c.read()
 		if corrected := max(wall-elapsed, c.initial); lead-corrected > jumpMax {
 			c.lead.CompareAndSwap(lead, corrected)

@@ -11,33 +11,35 @@ import (
 // more than 16 processes can generate session IDs of one name.
 type SharingCounter interface {
 	Counter
-	// AllocShared returns a number of the key that is never issued by a call to Alloc. All callers
-	// should receive the same number for several minutes. Returning a different number wastes
-	// capacity but does not affect uniqueness.
+	// AllocShared returns a number that is reserved for a group of callers, so Alloc never issues
+	// it. All callers should receive the same number for several minutes. If they do not, capacity
+	// is wasted but IDs stay unique.
 	AllocShared(ctx context.Context, key string) (uint64, error)
 }
 
-// A lane is the part of a worker's sequence numbers that belongs to one process.
+// A lane is a process's worker number and the range of sequence numbers that it may use. Processes
+// that share a worker number get disjoint ranges.
 type lane struct {
 	worker      uint32
 	first, last int64
 }
 
-// sessionLanes gives, for each of the 16 worker numbers, how many processes may share it. The first
-// processes to start get a worker number to themselves. The pattern repeats because a restore makes
-// the lower eight unusable.
+// sessionLanes lists how many processes may share each of the 16 worker numbers. The first
+// processes to start do not have to share. Both halves are the same, because only the upper half is
+// usable just after a restore.
 var sessionLanes = &[16]uint32{
 	1, 1, 1, 1, 8, 32, 64, 128,
 	1, 1, 1, 1, 8, 32, 64, 128,
 }
 
-// takeLane claims a worker number, or a part of its sequence numbers if workers can be shared.
+// takeLane claims a worker number. If other processes may share it, takeLane claims only a subrange
+// of its sequence numbers.
 func (l *timeline) takeLane(ctx context.Context, workers pool) (lane, error) {
 	sequences := int64(1) << l.sequenceBits
 	counter, ok := workers.counter.(SharingCounter)
 	if !ok || l.lanes == nil {
-		// Always start at counter 0, because the handling of restores assumes that the lowest
-		// worker numbers are claimed first.
+		// Claim the lowest free worker number. After a restore, generators skip the lowest numbers
+		// because those are assumed to be in use.
 		worker, _, err := workers.take(ctx, new(uint32), 1)
 		return lane{worker, 0, sequences - 1}, err
 	}
@@ -51,9 +53,9 @@ func (l *timeline) takeLane(ctx context.Context, workers pool) (lane, error) {
 	return lane{}, ErrUsedUp
 }
 
-// join claims a part of one worker's sequence numbers. The pool must have one counter per worker.
-// The sharing processes first claim the whole worker as a group, so that a process that cannot
-// share sees it as taken.
+// join claims a subrange of one worker's sequence numbers for this process. It first marks the
+// worker number as taken, so that processes that do not support sharing avoid it. The pool must
+// have one counter per worker.
 func (p pool) join(ctx context.Context, counter SharingCounter, worker, lanes uint32) (i uint32, err error) {
 	key := p.key + "/" + strconv.Itoa(int(worker))
 	var number uint64

@@ -15,24 +15,24 @@ type Counter interface {
 	Alloc(ctx context.Context, key string, n uint32) (first uint64, err error)
 }
 
-// pool hands out each index (share) of a finite resource at most once, such as the worker numbers
-// of one minute. A process claims an index by allocating a number from one of the pool's counters.
-// There are several counters, so that a gap after a machine loss wastes only one counter's
-// remaining indexes.
+// pool hands out each index of a fixed range at most once, such as the worker numbers for one
+// minute. A process claims an index by allocating a number from a seqsvr counter. The range is
+// split over several counters, so that one counter skipping ahead after a machine loss wastes only
+// part of it.
 type pool struct {
 	counter Counter
 	// key is the prefix of the counters' keys, which end in /0, /1, and so on.
 	key string
-	// size is the total number of shares, a multiple of perCounter.
+	// size is the total number of indexes, a multiple of perCounter.
 	size, perCounter uint32
-	// earliestClaim is the earliest time at which any process may have claimed a share.
+	// earliestClaim is the earliest time at which any process may have claimed an index.
 	earliestClaim time.Time
-	// minute is the minute that a pool of time slots covers. It is zero in other pools.
+	// minute is the minute that the pool serves. It is set only for time-slot IDs.
 	minute time.Time
 }
 
-// take exclusively claims up to n consecutive indexes of the pool. The at parameter selects the
-// first counter to try, and is updated to the last one tried.
+// take claims up to n consecutive indexes for this process. It starts at counter number *at, and
+// updates *at to the last counter tried.
 func (p pool) take(ctx context.Context, at *uint32, n uint32) (first, count uint32, err error) {
 	counters := p.size / p.perCounter
 	for range counters {

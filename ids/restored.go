@@ -11,18 +11,18 @@ import (
 // keys start above a value called the floor, instead of at 1.
 type RestorableCounter interface {
 	Counter
-	// Floor returns the number above which an allocated key started, and the times of recent
-	// restores. The floor is the same for every caller, and is 0 for a key that started at 1.
+	// Floor returns the initial value of a key that is in use, and the times of recent restores.
+	// The initial value is the same for every caller. It is 0 if the key's first number was 1.
 	Floor(ctx context.Context, key string) (floor uint64, restores []time.Time, err error)
 }
 
-// claimLead is how long before a minute starts its IDs may be claimed: one minute of prefetching,
-// plus one for clock skew.
+// claimLead is how far in advance a generator may reserve IDs: one minute of prefetching, plus one
+// for clock skew.
 const claimLead = 2 * time.Minute
 
-// withheld returns how many of the pool's lowest indexes are unusable because a restore may have
-// forgotten that they were claimed. Indexes are claimed in ascending order, and each restore since
-// p.earliestClaim excludes the lower half of those that remain.
+// withheld returns how many of the pool's lowest indexes to skip, because a restore may have lost
+// the record that they are in use. Each restore since p.earliestClaim excludes the lower half of
+// the remaining indexes.
 func (p pool) withheld(restores []time.Time) uint32 {
 	usable := p.size
 	for _, at := range restores {
@@ -33,10 +33,9 @@ func (p pool) withheld(restores []time.Time) uint32 {
 	return p.size - usable
 }
 
-// slotsLostUntil returns the first minute whose time slots are usable after the given restores,
-// which must be in ascending order. Slots of earlier minutes may have been used before a restore,
-// so their messages get IDs in the returned minute. Each further restore therefore excludes at
-// least one more minute.
+// slotsLostUntil returns the first minute for which time-slot IDs are safe to generate after the
+// given restores, which must be sorted. Messages from earlier minutes also get IDs in that minute.
+// Another restore must therefore skip that minute too.
 func slotsLostUntil(restores []time.Time) (until time.Time) {
 	for _, at := range restores {
 		if at.After(until) {
@@ -47,25 +46,26 @@ func slotsLostUntil(restores []time.Time) (until time.Time) {
 	return until
 }
 
-// lostMinuteError reports that a restore has made all time slots before e.until unusable.
+// lostMinuteError reports that time-slot IDs for times before e.until are unavailable because of a
+// restore.
 type lostMinuteError struct{ until time.Time }
 
 func (e *lostMinuteError) Error() string {
 	return "a restore may have lost the claims on all times before " + e.until.UTC().Format(time.RFC3339)
 }
 
-// aboveFloor converts a number from a restored counter into the number that a counter starting at 1
-// would have returned. A result above p.perCounter means that the counter is exhausted. Indexes
-// that a restore made unusable are skipped by allocating them, so the conversion is the same even
-// for callers that know of different restores.
+// aboveFloor converts a number from a restored counter to a 1-based index, by subtracting the
+// counter's initial value. A result above p.perCounter means that the counter is exhausted. Indexes
+// that may have been used before the restore are allocated and discarded, so that all callers
+// subtract the same value.
 func (p pool) aboveFloor(ctx context.Context, key string, at uint32, number uint64, n uint32) (uint64, error) {
 	counter, ok := p.counter.(RestorableCounter)
 	if !ok || number <= uint64(p.perCounter) {
 		return number, nil
 	}
 	floor, restores, err := counter.Floor(ctx, key)
-	// If the counter restarted below p.perCounter, other callers have used its numbers without
-	// conversion, so this caller must do the same.
+	// If the counter's initial value is below p.perCounter, other callers have used its numbers
+	// directly as indexes. This caller must do the same to avoid collisions.
 	if err != nil || floor < uint64(p.perCounter) || floor >= number {
 		return number, err
 	}
@@ -91,8 +91,8 @@ func (p pool) aboveFloor(ctx context.Context, key string, at uint32, number uint
 	return number - floor, nil
 }
 
-// skipStepsMax is the number of steps into which a counter's range is divided when unusable indexes
-// are skipped after a restore.
+// skipStepsMax sets the step size for skipping indexes after a restore: a counter's range divided
+// by skipStepsMax.
 const skipStepsMax = 256
 
 func (p pool) workersUsedUp(ctx context.Context) error {
@@ -106,8 +106,8 @@ func (p pool) workersUsedUp(ctx context.Context) error {
 		p.size, ErrUsedUp, withheld, until.UTC().Format(time.RFC3339))
 }
 
-// restores returns the times of recent restores, or nil if they cannot be read. It queries a
-// separate probe key, because only keys created after a restore report those times.
+// restores returns the times of recent restores, or nil if they cannot be read. Only keys created
+// after a restore carry those times, so it queries a separate probe key.
 func (p pool) restores(ctx context.Context) (times []time.Time) {
 	if counter, ok := p.counter.(RestorableCounter); ok {
 		key := p.key + "/probe"

@@ -27,8 +27,7 @@ type segment struct {
 	// that time.
 	since time.Time
 	left  int64
-	// taken counts the IDs requested from this range. Once it exceeds the range's size, callers
-	// wait for the next range.
+	// taken counts the IDs requested from this range, and may exceed the range's size.
 	taken atomic.Int64
 	next  atomic.Pointer[segment]
 }
@@ -37,7 +36,7 @@ const (
 	segmentSizeMin = 10
 	// segmentSizeMax is well below the maximum count of one allocation request.
 	segmentSizeMax = 100_000
-	// segmentDuration is how long a range should last.
+	// segmentDuration is how long a range of IDs should last at the current request rate.
 	segmentDuration = 10 * time.Second
 )
 
@@ -52,7 +51,7 @@ func NewSegments(c Counter, name string) (*Segments, error) {
 	return g, nil
 }
 
-// SegmentKey returns the key of the counter behind the segment IDs of a name.
+// SegmentKey returns the key of the counter that the named segment ID generator uses.
 func SegmentKey(name string) (string, error) { return counterKey(name, "segment") }
 
 // AdvancingCounter is a Counter that can be advanced, which Segments.StartAbove requires.
@@ -132,8 +131,6 @@ func (g *Segments) fetch(s *segment) func(context.Context) error {
 	}
 }
 
-// nextSize returns the size of the next range, which is between a quarter and four times the size
-// of s.
 func (s *segment) nextSize(now time.Time) int64 {
 	if s.size == 0 {
 		return segmentSizeMin

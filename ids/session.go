@@ -23,8 +23,6 @@ const (
 )
 
 func sessionID(m moment, kind uint8, conversation uint32) SessionID {
-	// The upper 48 bits hold the time and 6 bits of the spin field. The lower 32 bits hold the
-	// rest.
 	spin := uint64(m.worker<<8 | m.sequence)
 	high := uint64(m.tick)<<6 | spin>>6
 	low := uint32(spin&0x3F)<<26 | uint32(kind)<<22 | conversation
@@ -47,7 +45,8 @@ func (id SessionID) Time() time.Time { return time.UnixMilli(int64(id.high() >> 
 
 func (id SessionID) spin() uint32 { return uint32(id.high()&0x3F)<<6 | id.low()>>26 }
 
-// Worker returns the worker number that the generating process held in the ID's minute.
+// Worker returns the worker number of the process that generated the ID. Worker numbers are
+// reassigned every minute.
 func (id SessionID) Worker() uint32 { return id.spin() >> 8 }
 
 // Sequence returns the number that distinguishes IDs of the same worker and millisecond.
@@ -124,13 +123,13 @@ func ConversationOf(name string) uint32 {
 	return (h.Sum32()>>22 ^ h.Sum32()) & MaxConversation
 }
 
-// Sessions generates session IDs. The format has 16 worker numbers, so 16 processes per minute can
-// generate IDs of one name, each at up to 256 IDs per millisecond. With a SharingCounter, such as
-// the one in package counter, up to 472 processes share that capacity.
+// Sessions generates session IDs. The format has 16 worker numbers, each good for 256 IDs per
+// millisecond. At most 16 processes can therefore use one generator name in the same minute. With a
+// SharingCounter, such as the one in package counter, up to 472 processes share that capacity.
 type Sessions struct{ line timeline }
 
-// NewSessions returns a session ID generator for the given name. Each generator claims one of the
-// minute's 16 worker numbers, or a lane of one.
+// NewSessions returns a session ID generator for the given name. Each minute, the generator claims
+// one of the 16 worker numbers, which it may share with other processes.
 func NewSessions(c Counter, name string) (*Sessions, error) {
 	key, err := counterKey(name, "session")
 	if err != nil {

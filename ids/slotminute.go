@@ -8,15 +8,15 @@ import (
 	"time"
 )
 
-// slotMinute holds the slot indexes that this process has claimed for one minute. Each second of
-// that minute uses the same indexes, in the order in which they were claimed. Claiming more indexes
-// replaces the slotMinute with an extended copy.
+// slotMinute holds this process's share of the time-slot IDs for one minute, as a list of indexes
+// within a second. All 60 seconds use the same list. To add indexes, the generator replaces the
+// slotMinute with an extended copy.
 type slotMinute struct {
 	number int64
 	// m.places is the total number of claimed indexes.
 	places uint32
 	runs   []placeRun
-	// m.at selects the pool counter that the last claim used.
+	// m.at identifies the counter that supplied the latest indexes.
 	at uint32
 	// full is set when the minute has no more indexes to claim.
 	full bool
@@ -26,10 +26,10 @@ type slotMinute struct {
 
 type placeRun struct{ first, count uint32 }
 
-// placesMin is the minimum number of slot indexes that one claim requests.
+// placesMin is the minimum number of IDs per second that a process reserves at a time.
 const placesMin = 10
 
-// place returns the slot index of the i-th ID in a second.
+// place returns the index within a second to use for this process's i-th ID of that second.
 func (m *slotMinute) place(i uint32) int64 {
 	for _, r := range m.runs {
 		if i < r.count {
@@ -55,7 +55,6 @@ func (g *TimeSlots) minute(number int64) *atomic.Pointer[slotMinute] {
 	return &g.minutes[uint64(number)%(reachSeconds/secondsPerMinute)]
 }
 
-// openMinute claims the first slot indexes of a minute, unless this process already has some.
 func (g *TimeSlots) openMinute(ctx context.Context, number int64) error {
 	m := g.minute(number).Load()
 	switch {
@@ -67,9 +66,9 @@ func (g *TimeSlots) openMinute(ctx context.Context, number int64) error {
 	return nil
 }
 
-// claim returns a function that claims more slot indexes for a minute. The seen parameter is the
-// number of indexes that the caller saw; if the minute has gained more since, the function does
-// nothing.
+// claim returns a function that reserves more IDs per second for a minute. The function does
+// nothing if the process already has more than the seen count, because another goroutine then got
+// there first.
 func (g *TimeSlots) claim(number int64, seen, wanted uint32) func(context.Context) error {
 	return func(ctx context.Context) error {
 		current := g.minute(number)

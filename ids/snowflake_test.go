@@ -114,8 +114,8 @@ func TestWorkerNumbersAreReusedEachMinuteWithoutDuplicateIDs(t *testing.T) {
 		seen := newSeen()
 		var processes []*Snowflake
 		for range 10 {
-			// The newest generator goes first and gets worker 0, which another generator held in
-			// the previous minute.
+			// The newest generator runs first, so it gets worker number 0. Another generator had
+			// that number in the previous minute.
 			processes = append([]*Snowflake{flakes(t, c, Twitter)}, processes...)
 			for _, g := range processes {
 				seen.add(t, must[int64](t)(g.Next(t.Context())))

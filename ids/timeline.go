@@ -14,24 +14,25 @@ import (
 // built. The triples are unique across processes, and ascending within a process.
 type timeline struct {
 	clock *clock
-	// epoch is tick 0, in nanoseconds since 1970; unit is a tick's length, in nanoseconds.
+	// Both fields are in nanoseconds: epoch is the Unix time of timestamp 0, and unit is the length
+	// of one timestamp tick.
 	epoch, unit int64
 	// ticks is the number of ticks that the layout can represent.
 	ticks        int64
 	sequenceBits uint8
 	workers      pool
-	// lanes holds the number of processes that may share each worker, or nil if workers are not
-	// shared. A slice would make the exported generator types incomparable.
+	// lanes holds how many processes may share each worker number, or nil if sharing is off. It is
+	// an array pointer because a slice would make the exported generator types incomparable.
 	lanes *[16]uint32
-	// scatter is a bit mask that limits the random first sequence number of each tick.
+	// scatter is the bit mask for the random sequence number at which each tick starts.
 	scatter int64
 
 	cursor atomic.Pointer[cursor]
 	claims *claims
 }
 
-// cursor is a timeline's current position. After a clock correction, a new cursor replaces it. The
-// new cursor claims its own worker numbers, so it cannot repeat an ID.
+// cursor tracks the last ID generated. It is replaced when the clock steps back. The new cursor
+// claims new worker numbers, so it cannot repeat an ID.
 type cursor struct {
 	// last is the last issued value of tick<<sequenceBits | sequence. It only increases.
 	last atomic.Int64
@@ -39,8 +40,8 @@ type cursor struct {
 	minute atomic.Pointer[ownedMinute]
 }
 
-// ownedMinute is a minute for which this process owns a worker number, or a part of that worker's
-// sequence numbers. It covers the ticks [from, to).
+// ownedMinute holds this process's worker number and sequence number range for one minute. The
+// minute covers the timestamps [from, to).
 type ownedMinute struct {
 	number, from, to int64
 	lane
@@ -112,11 +113,11 @@ func (l *timeline) next(ctx context.Context) (moment, error) {
 	}
 }
 
-// rewindMin is how far a cursor must be ahead of the clock to indicate a clock correction. No burst
-// of IDs can move a cursor that far ahead.
+// rewindMin is how far the last ID's timestamp must be ahead of the clock to show that the clock
+// stepped back. A burst of IDs never gets that far ahead.
 const rewindMin = 3 * time.Second
 
-// rewind replaces the cursor if a clock correction has left it far in the future, and reports
+// rewind resets the generator to the current time if the clock has stepped far back, and reports
 // whether it did.
 func (l *timeline) rewind(c *cursor, tick int64) bool {
 	if tick-l.now() <= int64(rewindMin)/l.unit {
@@ -126,8 +127,8 @@ func (l *timeline) rewind(c *cursor, tick int64) bool {
 	return true
 }
 
-// enter moves the cursor to the minute that contains tick, and claims that minute if it was not
-// prefetched.
+// enter switches to the minute that contains the given timestamp. It claims a worker number for
+// that minute unless one was prefetched.
 func (l *timeline) enter(ctx context.Context, c *cursor, from *ownedMinute, tick int64) error {
 	if tick >= l.ticks {
 		return l.outOfReach(tick)
@@ -151,8 +152,8 @@ func (l *timeline) enter(ctx context.Context, c *cursor, from *ownedMinute, tick
 	return nil
 }
 
-// claim returns a function that claims a worker number for a minute. The result is stored in
-// from.next, or in c.minute if there is no previous minute.
+// claim returns a function that claims a worker number for a minute and links it after the previous
+// minute, if any.
 func (l *timeline) claim(c *cursor, from *ownedMinute, number int64) func(context.Context) error {
 	return func(ctx context.Context) error {
 		m := &ownedMinute{number: number, from: number * l.perMinute(), to: min((number+1)*l.perMinute(), l.ticks)}

@@ -30,11 +30,11 @@ func timeSlotID(second, node, n int64) int64 {
 
 // TimeSlotParts holds the fields of a time-slot ID.
 type TimeSlotParts struct {
-	// Time is the ID's second. It is the message's second, or a later one if the message's second
-	// was full.
+	// Time is the message's time in whole seconds. It is later than that if the message's second
+	// had no IDs left.
 	Time time.Time
 	Node int
-	// N is the ID's slot index within its second.
+	// N is the ID's index among its node's 5000 IDs for that second.
 	N int
 }
 

@@ -37,16 +37,14 @@ func TestFullSecondOverflowsIntoNextSecond(t *testing.T) {
 		if id := must[int64](t)(g.Next(t.Context(), message)); id != base+10_000_000 {
 			t.Errorf("message 5001 has id B+%d, want the first of the next second", id-base)
 		}
-		// A second's own messages share its slots with the overflow from the previous second.
+		// The previous second's overflow has used this second's first ID.
 		if id := must[int64](t)(g.Next(t.Context(), message.Add(time.Second))); id != base+10_000_000+200 {
 			t.Errorf("the next second's first message has id B+%d, want the second place", id-base)
 		}
 	})
 }
 
-// The examples come from section 4 of "Message numbers from timestamps". 10:00:03 is second 36003
-// of the day, node 2 with n = 7 adds 2,000,000 + 7 × 200, and 10:00:00 points directly to 10:00:03
-// once the seconds in between are full.
+// The examples come from section 4 of the article "Message numbers from timestamps".
 func TestTimeSlotsMatchPublishedWorkedExamples(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Hour)
@@ -202,7 +200,7 @@ func TestNodeNumbersAreValidatedAndAssignedRoundRobin(t *testing.T) {
 	}
 }
 
-// A machine loss wastes the slots of only one of the minute's counters.
+// A machine loss exhausts only one of the several counters that supply a minute's IDs.
 func TestTimeSlotsRemainAvailableAfterMachineLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(24 * time.Hour)

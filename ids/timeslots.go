@@ -13,12 +13,11 @@ import (
 // seconds.
 type TimeSlots struct {
 	node int64
-	// g.places is the template for each minute's pool of slot indexes. The minute's number is
-	// appended to its key.
+	// g.places is the template from which each minute's pool of IDs is built, by appending the
+	// minute to the counter key.
 	places pool
-	// g.slots holds the state of each second, and g.minutes holds the slot indexes claimed for each
-	// minute. Both are ring buffers that span reachDays. An entry is overwritten only by a later
-	// time.
+	// g.slots has an entry per second, and g.minutes has an entry per minute. Both are ring buffers
+	// that span reachDays. An entry is overwritten only by one for a later time.
 	slots   *[reachSeconds]atomic.Uint64
 	minutes *[reachSeconds / secondsPerMinute]atomic.Pointer[slotMinute]
 	claims  *claims
@@ -26,8 +25,8 @@ type TimeSlots struct {
 	lost atomic.Pointer[lostMinuteError]
 }
 
-// A slot packs a second's state into 64 bits: its day (24 bits), the distance to the next second to
-// try once this one is full (20 bits), and the number of IDs issued (20 bits).
+// A slot packs the state of one second into 64 bits: its day (24 bits), how many seconds to skip
+// ahead once it has no IDs left (20 bits), and the number of IDs issued (20 bits).
 type slot uint64
 
 func newSlot(day int64) slot        { return slot(day << 40) }
@@ -45,11 +44,12 @@ const (
 	MessageAheadMax = 12 * time.Hour
 	// OverflowMax is how far an ID's time may lie after its message's time.
 	OverflowMax = 24 * time.Hour
-	// reachDays exceeds the sum of the three limits above, so that two valid times never share a
-	// slot.
+	// reachDays is the span of the ring buffers. It exceeds MessageAgeMax + MessageAheadMax +
+	// OverflowMax, so that two valid times never share an entry.
 	reachDays    = 10
 	reachSeconds = reachDays * secondsPerDay
-	// claimAhead is the second within a minute from which the next minute is prefetched.
+	// claimAhead is how many seconds into a minute the generator starts prefetching IDs for the
+	// next minute.
 	claimAhead = 30
 )
 
@@ -83,9 +83,9 @@ func NewTimeSlots(ctx context.Context, c Counter, name string, node int) (*TimeS
 func (g *TimeSlots) Node() int { return int(g.node) }
 
 // Next returns a new ID for a message with the given time. It returns ErrOutOfReach if the message
-// is too old or too far in the future, and ErrUsedUp if all seconds up to OverflowMax later are
-// full. After the cluster is restored, all seconds up to the end of the restore's minute count as
-// full.
+// is too old or too far in the future. It returns ErrUsedUp if no ID is left within OverflowMax of
+// that time. After a cluster restore, no IDs are left for times up to the end of the restore's
+// minute.
 func (g *TimeSlots) Next(ctx context.Context, message time.Time) (int64, error) {
 	own := message.Unix() + slotZone
 	second, hops := own, 0
@@ -136,8 +136,8 @@ func (g *TimeSlots) Next(ctx context.Context, message time.Time) (int64, error) 
 
 func (g *TimeSlots) slot(second int64) *atomic.Uint64 { return &g.slots[uint64(second)%reachSeconds] }
 
-// shorten records, in a full second's slot, the distance to a later second that has free IDs, so
-// that later calls skip the full seconds in between.
+// shorten links an exhausted second directly to a later second that has free IDs, so that later
+// calls skip the seconds in between.
 func (g *TimeSlots) shorten(own, second int64) {
 	place := g.slot(own)
 	s := slot(place.Load())
@@ -146,8 +146,8 @@ func (g *TimeSlots) shorten(own, second int64) {
 	}
 }
 
-// open initializes the slot of a second. It fails if the message's time is outside the accepted
-// range.
+// open prepares the generator to issue IDs for the given second. It fails if the message's time is
+// outside the accepted range.
 func (g *TimeSlots) open(ctx context.Context, own, second int64) error {
 	now := time.Now().Unix() + slotZone
 	if own < now-int64(MessageAgeMax/time.Second) || own > now+int64(MessageAheadMax/time.Second) {
@@ -177,8 +177,8 @@ func (g *TimeSlots) open(ctx context.Context, own, second int64) error {
 	}
 }
 
-// errSlotsReused means that the clock was set back by days, so the slots already belong to later
-// days.
+// errSlotsReused means that the clock was set back by days, so the ring buffer entries already
+// belong to later days.
 var errSlotsReused = fmt.Errorf("%w: its slots were reused for a later time while the clock was ahead: correct the clock and restart the process", ErrOutOfReach)
 
 func noSlot(second int64, err error) error {

@@ -32,7 +32,8 @@ const sections = 1024
 type Cluster struct {
 	fake  *fake.Cluster
 	ports []*port
-	// fails maps a key to the error kind that its calls fail with. It is guarded by fake.Change.
+	// fails holds the error kind to inject for each key. Access it only inside a fake.Change
+	// callback.
 	fails map[string]client.Kind
 
 	mu     sync.Mutex // guards the closed field and each port's connections
@@ -127,8 +128,8 @@ func (c *Cluster) Client(t testing.TB, opts ...client.Option) *client.Client {
 // and Addrs. A cluster created by Listen does not need it.
 func (c *Cluster) Transport() client.Transport { return memory{c} }
 
-// Move assigns a key, and all other keys of its section, to the node with the given zero-based
-// index. Clients follow the move without errors.
+// Move reassigns a key, and the other keys of its section (shard), to the node with the given
+// zero-based index. Clients switch to the new node without errors.
 func (c *Cluster) Move(key client.Key, node int) {
 	c.fake.Change(func() {
 		c.fake.Assign(c.fake.SectionOf(key.Space(), key.Text()), c.fake.Nodes[node])
@@ -145,9 +146,9 @@ func (c *Cluster) Skip(key client.Key, numbers uint64) {
 	})
 }
 
-// Fail makes all calls for a key fail with the given kind, such as client.KindBusy, until Heal is
-// called. Clients retry transient kinds, so those are returned only at the call's deadline. With
-// KindUnknownResult, numbers are allocated but not returned.
+// Fail makes all calls for a key fail with the given error kind until Heal is called. Clients retry
+// transient errors such as client.KindBusy until the call's deadline. With KindUnknownResult,
+// numbers are allocated but not returned.
 func (c *Cluster) Fail(key client.Key, with client.Kind) {
 	_ = c.fake.SectionOf(key.Space(), key.Text())
 	c.fake.Change(func() { c.fails[key.String()] = with })

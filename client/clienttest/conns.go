@@ -14,7 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// port serves one node over the frames protocol.
+// port is the server side of one fake node.
 type port struct {
 	c       *Cluster
 	service *frames.Service
@@ -81,7 +81,6 @@ func (m memory) Dial(addr string) (client.Conn, error) {
 	})}, nil
 }
 
-// conn adapts the result types of frames.Client to client.Conn.
 type conn struct{ *frames.Client }
 
 func (c conn) StartAlloc(deadline time.Time, q *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) client.Started {

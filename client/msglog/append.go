@@ -20,7 +20,6 @@ type Receipt struct {
 	Duplicate bool
 }
 
-// numbersMax limits how many sequence numbers one call to Append tries.
 const numbersMax = 16
 
 var (
@@ -67,8 +66,8 @@ func (l *Log) AppendWith(ctx context.Context, conversation, id string, body []by
 		numbersMax, conversation, number.First)
 }
 
-// store retries the insert until the message is stored or another row has its number. Drivers
-// report conflicts differently, so it queries the table to find out why an insert failed.
+// store retries the insert until it succeeds or the number is found to be taken. After a failure it
+// queries the table for the cause, because each SQL driver reports conflicts differently.
 func (l *Log) store(ctx context.Context, conversation, id string, body []byte, number *client.Result, with func(*sql.Tx, int64) error) (Receipt, error) {
 	seq := number.First
 	for start, failures := time.Now(), 0; ; {
@@ -101,8 +100,8 @@ func (l *Log) store(ctx context.Context, conversation, id string, body []byte, n
 	}
 }
 
-// insert tries to store a message in one transaction. The insert also succeeds for a number whose
-// row was purged, so the function then checks that the number is above the purged range.
+// insert tries to store a message in one transaction. It rejects a purged number explicitly,
+// because no row is left to cause a primary key conflict.
 func (l *Log) insert(ctx context.Context, conversation, id string, body []byte, seq int64, voidGap bool, with func(*sql.Tx, int64) error) error {
 	tx, err := l.db.BeginTx(ctx, &sql.TxOptions{Isolation: l.dialect.isolation})
 	if err != nil {

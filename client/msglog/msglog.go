@@ -1,13 +1,13 @@
-// Package msglog stores the messages of conversations in PostgreSQL, MySQL, MariaDB or SQLite,
-// numbered by seqsvr, so that a reader who follows a cursor misses none.
+// Package msglog stores chat messages in PostgreSQL, MySQL, MariaDB or SQLite, numbered by seqsvr.
+// A reader that follows a cursor misses no message.
 //
-// Allocating, inserting and reading "seq > N" loses messages, because 8 can commit before 7.
-// Here a reader stops at an absent number. After a grace period it inserts a void row under that
-// number, so a late writer conflicts on the primary key and takes a new one. Nothing ever appears
-// at or below a cursor that Read has returned, and clocks affect only the delay.
+// A plain "seq > N" query loses messages, because message 8 can commit before message 7. In this
+// package, a reader stops at an absent number. After a grace period it inserts a placeholder row
+// for that number. A late writer then gets a primary key conflict and allocates a new number. No
+// message ever appears at or below a cursor that Read has returned. Clocks affect only the delay.
 //
 // Any number of processes can share a table. Only appending needs seqsvr. Every method needs the
-// database's primary, and a failover that loses commits voids the guarantee.
+// database's primary, and a failover that loses commits breaks the guarantee.
 package msglog
 
 import (
@@ -24,18 +24,15 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 )
 
-// Each row covers the numbers from seq to last_seq. There are three kinds of row:
+// Each row covers the numbers from seq to last_seq:
 //
-//   - A message covers one number. So does a void row, a placeholder without a message_id.
-//   - A long gap is covered by fenceWidth consecutive void rows. The last one extends to the gap's
-//     end.
-//   - The row with seq 0 covers the purged numbers. Its last_seq, the last purged number, is called
-//     the floor.
+//   - A message covers one number. So does a placeholder (void row), which has no message_id.
+//   - A long gap gets fenceWidth consecutive placeholders. The last one covers the rest of the gap.
+//   - The row with seq 0 covers the purged numbers. Its last_seq is called the floor.
 //
-// The primary key alone cannot reject a late writer whose number lies inside an extended void row.
-// A writer may therefore commit only a number that is at most fenceWidth above the preceding row.
-// For a higher number, it must also insert the gap's void rows. Either way, it conflicts with the
-// void rows if they already exist.
+// Most numbers in a long gap have no row, so a late writer would get no primary key conflict. To
+// force one, a writer whose number is more than fenceWidth above the preceding row must also insert
+// the gap's placeholders. Any late writer thus conflicts with an existing placeholder.
 
 // fenceWidth is the number of placeholder rows at the start of a long gap. It is part of the stored
 // format, so all writers of a table must use the same value.
@@ -74,8 +71,8 @@ type Config struct {
 	Dialect Dialect
 	// Numbers is the SDK client. A process that does not append can leave it nil.
 	Numbers Allocator
-	// Space holds one key per conversation, which is the conversation's name or decimal uid. The
-	// default is "conv".
+	// Space is the seqsvr key space of the conversations' counters. Each key is a conversation's
+	// name or decimal uid. The default is "conv".
 	Space string
 	// Table stores the messages. Use one table per space. The default is "messages".
 	Table string
@@ -93,7 +90,7 @@ type Log struct {
 
 var tableName = regexp.MustCompile(`^[A-Za-z_]\w*(\.[A-Za-z_]\w*)?$`)
 
-// New returns a Log on a table that Schema has created. It does not contact the database.
+// New returns a Log for an existing table; see Log.Schema. It does not contact the database.
 func New(db *sql.DB, cfg Config) (*Log, error) {
 	cfg.Space, cfg.Table, cfg.Grace = cmp.Or(cfg.Space, "conv"), cmp.Or(cfg.Table, "messages"), cmp.Or(cfg.Grace, time.Second)
 	d, ok := dialects[cfg.Dialect]
@@ -140,8 +137,8 @@ type querier interface {
 	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
 }
 
-// covered returns the highest number covered by the rows that start at or before seq, and the last
-// purged number.
+// covered returns where the last row at or before seq ends (its last_seq), and the last purged
+// number.
 func (l *Log) covered(ctx context.Context, q querier, conversation string, seq int64) (last, floor int64, err error) {
 	err = q.QueryRowContext(ctx, l.sql(`SELECT
 		COALESCE((SELECT last_seq FROM $T WHERE conversation = ? AND seq <= ? ORDER BY seq DESC LIMIT 1), 0),

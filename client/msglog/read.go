@@ -60,7 +60,6 @@ type row struct {
 // noBody is an SQL expression for an empty body, which avoids transferring the real one.
 const noBody = "SUBSTR(body, 1, 0)"
 
-// read implements Read. The body parameter is the SQL expression to select as each message's body.
 func (l *Log) read(ctx context.Context, conversation string, cursor int64, limit int, body string) (Page, error) {
 	page := Page{Cursor: cursor}
 	start, awaited := time.Now(), int64(0)
@@ -82,8 +81,8 @@ func (l *Log) read(ctx context.Context, conversation string, cursor int64, limit
 		case rows[0].Seq > awaited:
 			start, awaited = time.Now(), rows[len(rows)-1].Seq
 		}
-		// The grace period for absent numbers starts at the next row's timestamp, so old gaps cause
-		// no wait. That timestamp may be in the future, so a local timer also limits the wait.
+		// Measure the grace period from the next row's timestamp, so that old gaps cause no wait. A
+		// local timer also limits the wait, in case that timestamp is in the future.
 		var overdue []int64
 		last := page.Cursor
 		for _, r := range rows {
@@ -145,8 +144,8 @@ func (l *Log) rows(ctx context.Context, conversation string, cursor int64, limit
 	return all, found.Err()
 }
 
-// Unread counts the stored messages after each conversation's read position, so gaps and abandoned
-// numbers never count. It takes time in proportion to the result.
+// Unread counts the stored messages after each conversation's read position. Unused numbers are not
+// counted. The cost is proportional to the number of unread messages.
 func (l *Log) Unread(ctx context.Context, read map[string]int64) (map[string]int64, error) {
 	const perQuery = 100
 	unread := make(map[string]int64, len(read))
@@ -177,8 +176,8 @@ func (l *Log) Purge(ctx context.Context, conversation string, through int64) err
 }
 
 func (l *Log) purge(ctx context.Context, conversation string, through int64) (err error) {
-	// Reading inserts placeholder rows for absent numbers, so that no late writer can commit inside
-	// the purged range.
+	// Read the range first, which fills absent numbers with placeholder rows. A late writer then
+	// cannot commit inside the purged range.
 	var page Page
 	for more := true; more && page.Cursor < through; more = len(page.Messages) > 0 {
 		if page, err = l.read(ctx, conversation, page.Cursor, MaxLimit, noBody); err != nil {

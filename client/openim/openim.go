@@ -21,9 +21,9 @@ type Sequences struct {
 	mins   MinSeqs
 }
 
-// MinSeqs stores the lowest readable number of each conversation. Pass OpenIM's
-// redis.NewSeqConversationCacheRedis: its min_seq cache is shared by all OpenIM services, so a
-// change invalidates it everywhere. Its MongoDB store also works, at one query per read.
+// MinSeqs stores the lowest readable number of each conversation. Use the result of OpenIM's
+// redis.NewSeqConversationCacheRedis, so that all OpenIM services see a change. OpenIM's MongoDB
+// store also works, but costs one query per read.
 type MinSeqs interface {
 	GetMinSeq(ctx context.Context, conversationID string) (int64, error)
 	SetMinSeq(ctx context.Context, conversationID string, seq int64) error
@@ -34,8 +34,9 @@ func New(c *client.Client, space string, mins MinSeqs) *Sequences {
 	return &Sequences{client: c, space: space, mins: mins}
 }
 
-// Malloc allocates the next size numbers of a conversation, and returns the number before them: for
-// a result n, they are n+1 to n+size. A size of 0 only reads the counter.
+// Malloc allocates a block of consecutive numbers for a conversation, and returns the number just
+// before the block. If it returns n, the block is n+1 to n+size. A size of 0 only reads the
+// counter.
 func (s *Sequences) Malloc(ctx context.Context, conversationID string, size int64) (int64, error) {
 	if size == 0 {
 		return s.GetMaxSeq(ctx, conversationID)

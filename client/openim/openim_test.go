@@ -106,7 +106,7 @@ func TestImportedConversationContinuesAfterSetMaxSeq(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, s := sequences(t)
 		ctx := t.Context()
-		for _, to := range []int64{1000, 1000, 10} { // the repeated and the lower value must have no effect
+		for _, to := range []int64{1000, 1000, 10} { // only the first call changes the counter
 			if err := s.SetMaxSeq(ctx, "si_old", to); err != nil {
 				t.Fatal(err)
 			}

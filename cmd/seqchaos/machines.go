@@ -17,7 +17,6 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-// machines implements faults.Machines for a cluster in a sandbox.
 type machines struct {
 	faults.Cluster
 	*sandbox.Network
@@ -80,8 +79,8 @@ func (m *machines) FillDisk(ctx context.Context, node string) (func() error, err
 	return free, nil
 }
 
-// writeUntilFull allocates for new keys until a store logs a failed write. The regular
-// load writes too little to use up the space that the store has preallocated.
+// writeUntilFull allocates numbers for new keys until a store logs a failed write. The regular test
+// load is too small to fill the store's preallocated files.
 func (m *machines) writeUntilFull(ctx context.Context, logPath string, offset int64) error {
 	c, err := client.Dial(ctx, m.processes.Addrs())
 	if err != nil {

@@ -22,8 +22,8 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-// The sandbox and simulator stages each need their own process. seqchaos re-executes itself with
-// the same arguments and with stageEnv set, and then reads the history that the child saved.
+// The sandboxed run and the simulation each need their own process. seqchaos starts a copy of
+// itself with stageEnv set, and then reads the history that the copy saved.
 const (
 	stageEnv       = "SEQCHAOS_STAGE"
 	stageSandbox   = "sandbox"
@@ -117,8 +117,8 @@ func (f *runFlags) spawn(ctx context.Context, stage, dir string, attr *syscall.S
 	return history.Load(filepath.Join(dir, historyFile))
 }
 
-// simulate injects clock drift and jumps, together with faults that make leases expire, and
-// exits the process. The simulator's virtual time is only available under package testing.
+// simulate runs the cluster simulator with clock faults, partitions and pauses, and then exits the
+// process. It runs as a Go test, because virtual time is available only in tests.
 func (f *runFlags) simulate() {
 	test := func(t *testing.T) {
 		o := sim.Options{

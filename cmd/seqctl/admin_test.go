@@ -226,7 +226,6 @@ func TestWatchPrintsChangesUntilInterrupted(t *testing.T) {
 	}
 }
 
-// lines is a writer that sends each write to a channel, so that a test can wait for output.
 type lines struct{ c chan string }
 
 func newLines() lines { return lines{make(chan string, 10)} }

@@ -74,7 +74,6 @@ func TestSuccessfulKeysArePrintedWhenOthersFail(t *testing.T) {
 	}
 }
 
-// usageErrors lists invalid command lines, each with a required part of its error message.
 var usageErrors = []struct {
 	args []string
 	says string

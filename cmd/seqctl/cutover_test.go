@@ -60,8 +60,6 @@ func (r *cutoverRig) fails(line, reason string) {
 	}
 }
 
-// expectReply runs a Redis command, and checks that its value equals the expected text or that its
-// error contains that text.
 func (r *cutoverRig) expectReply(c *redis.Client, command, want string) {
 	r.t.Helper()
 	var args []any
@@ -380,7 +378,7 @@ func TestCutoverFromRedisWithAPrivateCA(t *testing.T) {
 
 	r.succeeds("here")
 	awaitReply(t, r.port.Options().Addr, "GET seq:a", "58")
-	// The nodes must deregister even though their pooled connections are dead.
+	// The nodes must still deregister from Redis after their connections to it are killed.
 	if err := old.ClientKillByFilter(t.Context(), "TYPE", "normal").Err(); err != nil {
 		t.Fatal(err)
 	}

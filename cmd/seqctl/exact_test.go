@@ -96,8 +96,8 @@ func TestSwitchingExactModeUnderLoadCausesNoGapsOrErrors(t *testing.T) {
 
 func TestExactRequestIDsSurviveRestartsMigrationsAndModeSwitches(t *testing.T) {
 	c := startExact(t, cluster.Options{Sets: 2, Stores: 1, Allocs: 1})
-	// Use more request IDs than fit in one chunk, so that both full and partial chunks are stored
-	// and migrated.
+	// Request IDs are stored and migrated in fixed-size chunks. Use enough IDs for both a full
+	// chunk and a partial one.
 	requests := make([]client.Request, 1500)
 	for i := range requests {
 		requests[i] = client.Request{Key: client.Name("conv", fmt.Sprint(i)), N: 2, RequestID: [16]byte{1}}

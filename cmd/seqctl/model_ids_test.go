@@ -17,8 +17,8 @@ type modelGenerator struct {
 	close func()
 }
 
-// replaceGenerators simulates a new application process. It starts new ID generators and also keeps
-// using the old ones, whose reserved ID ranges the cluster may have forgotten.
+// replaceGenerators simulates a new application process by starting new ID generators. The old
+// generators stay in use, to detect IDs that the cluster hands out twice.
 func (m *model) replaceGenerators() {
 	sdk, err := client.Dial(m.ctx, m.cluster.Addrs(), client.WithBudget(modelTimeout), client.WithTokenSource(func() string { return *m.generatorToken.Load() }))
 	m.must(err)
@@ -55,8 +55,8 @@ func (m *model) closeGenerators(all []modelGenerator) {
 	}
 }
 
-// burstIDs generates many IDs of one kind. It omits time-slot IDs, which stay unique across a
-// restore only if at most half of each second's IDs were used.
+// burstIDs generates many IDs of one kind. It never picks time-slot IDs, because a burst of them is
+// not guaranteed to stay unique across a restore.
 func (m *model) burstIDs() {
 	kind := rapid.IntRange(0, 2).Draw(m.t, "kind")
 	m.checkIDs(m.generators[kind:kind+1], 20_000)

@@ -15,12 +15,12 @@ import (
 
 type modelKey struct {
 	space, name string
-	// high is the highest number that was issued or seeded.
+	// high is the highest number that was issued or imported.
 	high int64
-	// k.seeded is how many numbers were imported as already issued, and so must count as unread.
-	// k.saved is its value at the newest backup.
+	// k.seeded counts the imported numbers, which unread counts must include. k.saved is the value
+	// of k.seeded when the newest backup was taken.
 	seeded, saved int64
-	// k.known is true if the counter is known to equal k.high. It is false from a recovery until
+	// k.known is true if the real counter must equal k.high. A disaster recovery clears it until
 	// the next allocation.
 	known bool
 }
@@ -32,11 +32,10 @@ type modelRequest struct {
 	id     uuid.UUID
 	sent   time.Time
 	result client.Result
-	// earlier holds the results that this request got before it dropped out of the deduplication
-	// cache.
+	// earlier holds this request's previous results, from before the server forgot its request ID.
 	earlier []int64
-	// committed is true if a retry must be deduplicated: the key's space has been in exact mode
-	// since the request, and no data was lost.
+	// committed is true if the request ID is stored durably, so that a retry must return the same
+	// numbers. Leaving exact mode or losing data clears it.
 	committed bool
 }
 
@@ -71,7 +70,7 @@ func (m *model) allocateFrom(k *modelKey, count int64) {
 }
 
 // retry repeats the last allocation with the same request ID. It must get the same numbers, unless
-// the reply shows that the request is older than the deduplication cache.
+// the request has expired from the deduplication cache.
 func (m *model) retry() {
 	q := m.request
 	if q == nil {
@@ -125,7 +124,8 @@ func (m *model) addSpace() {
 	m.eventually(func() error { _, err := m.sdk.Current(m.ctx, k.key()); return err })
 }
 
-// switchSpace changes the kind of a space between two allocations, which must be consecutive.
+// switchSpace toggles a space's exact mode between two allocations, and checks that their numbers
+// are consecutive.
 func (m *model) switchSpace() {
 	k := m.drawKey()
 	m.allocateFrom(k, 1)
@@ -138,7 +138,8 @@ func (m *model) switchSpace() {
 	}
 }
 
-// forgetPositions is called when a recovery may have advanced counters and lost request IDs.
+// forgetPositions relaxes the model's expectations after a recovery, which may have advanced
+// counters and lost request IDs.
 func (m *model) forgetPositions() {
 	for _, k := range m.keys {
 		k.known = false

@@ -157,7 +157,6 @@ func (m *model) backUpIfAdvised() {
 	}
 }
 
-// traffic makes a few random calls, to run between a backup and a disaster.
 func (m *model) traffic() {
 	for range rapid.IntRange(1, 3).Draw(m.t, "calls") {
 		[]func(){m.allocate, m.advance, m.burstIDs}[rapid.IntRange(0, 2).Draw(m.t, "call")]()
@@ -199,7 +198,7 @@ func (m *model) restore() {
 func (m *model) restoreInPlace() {
 	m.backUpIfAdvised()
 	if rapid.Bool().Draw(m.t, "switch") {
-		m.switchSpace() // the restore must keep the space's new mode
+		m.switchSpace() // the restore must not undo this mode change
 	}
 	if m.disasters == 2 || rapid.Bool().Draw(m.t, "stay open") {
 		m.runRestore("")
@@ -211,7 +210,8 @@ func (m *model) restoreInPlace() {
 	m.replaceGenerators()
 }
 
-// reopen rolls one Set's store back to a disk image while its AllocSvrs keep running.
+// reopen tests recovery from a store that was rolled back to an old disk image while its AllocSvrs
+// kept running.
 func (m *model) reopen() {
 	m.beginDisaster()
 	k, image, taken := m.drawKey(), m.path("image"), time.Now()
@@ -219,7 +219,7 @@ func (m *model) reopen() {
 	m.must(m.cluster.RestartStores(m.ctx, set, func(dir string) error { return os.CopyFS(image, os.DirFS(dir)) }))
 	m.awaitOpen()
 	m.traffic()
-	m.allocateFrom(k, 100_000) // makes the owner contact the store, which will then detect its rollback
+	m.allocateFrom(k, 100_000) // forces a write, so that the store detects its rollback
 	m.must(m.cluster.RestartStores(m.ctx, set, func(dir string) error {
 		return errors.Join(os.RemoveAll(dir), os.CopyFS(dir, os.DirFS(image)))
 	}))

@@ -60,7 +60,8 @@ func TestModel(t *testing.T) {
 		} {
 			actions[name] = func(*rapid.T) { action(); ran[name]++ }
 		}
-		// Start with some features in use, so that early disasters exercise them too.
+		// Turn on some features first, so that even the first disaster recovery has to preserve
+		// them.
 		for _, name := range []string{"seed", "add space", "switch", "move", "user", "cutover", "cutover"} {
 			if rapid.Bool().Draw(rt, name) && (name != "cutover" || old != nil) {
 				actions[name](rt)
@@ -103,7 +104,6 @@ type model struct {
 	disasters int
 }
 
-// modelTimeout bounds every wait. Nothing is expected to take nearly as long.
 const modelTimeout = 30 * time.Second
 
 func newModel(t *rapid.T, dir string, old *redis.Client) *model {
@@ -221,7 +221,6 @@ func (m *model) seqctl(format string, args ...any) string {
 	return out
 }
 
-// awaitStatus waits until every Set has a leader and an owner for each section, and satisfies want.
 func (m *model) awaitStatus(want func(*answers.Set) bool) (st answers.Status) {
 	m.t.Helper()
 	m.eventually(func() error {

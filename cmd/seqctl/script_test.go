@@ -25,9 +25,9 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, rpctest.IgnoreKitex()...)
 }
 
-// replies lists the scripted replies of each method, in order. The last reply repeats, and a method
-// without replies never answers. A reply to Drain is a []*seqpb.DrainProgress, in which nil makes
-// the stream hang.
+// replies lists the fake server's replies for each method, in order. The last reply repeats. A
+// method without replies never answers. For the Drain stream, a reply is a slice of messages, and a
+// nil message makes the stream hang.
 type replies map[string][]any
 
 // script is a fake admin server, for replies that are hard to provoke from a real cluster.
@@ -106,7 +106,6 @@ func (s *script) Drain(q *seqpb.DrainRequest, stream seqpb.Admin_DrainServer) er
 
 func (s *script) Backup(*seqpb.BackupRequest, seqpb.Admin_BackupServer) error { return nil }
 
-// ctl runs seqctl against a server, or against the default server if server is "".
 func ctl(server string, args ...string) (code int, stdout, stderr string) {
 	return ctlUntil(context.Background(), server, args...)
 }

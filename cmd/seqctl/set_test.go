@@ -35,8 +35,6 @@ func moveAt(state string, keys uint64) *seqpb.MoveStatus {
 	return m
 }
 
-// migrationReplies returns fake replies for a migration: the first status answers SetMove, and the
-// others answer successive polls.
 func migrationReplies(began *seqpb.MoveStatus, then ...*seqpb.MoveStatus) replies {
 	r := replies{"SetMove": {&seqpb.SetMoveReply{Move: began}}}
 	for _, m := range then {
@@ -206,7 +204,6 @@ func TestLostForwardedReplyIsRetriedOnlyIfIdempotent(t *testing.T) {
 	}
 }
 
-// A leaderless directory must not be reported as a version mismatch.
 func TestLeaderlessDirectoryIsReportedAsRetryable(t *testing.T) {
 	err := app.Explain(&rpc.Error{Answered: true, Code: seqpb.Code_CODE_NOT_READY, Text: "no leader"}, app.AdminCall{})
 	if text := err.Error(); strings.Contains(text, "version") || !strings.Contains(text, "try again") {

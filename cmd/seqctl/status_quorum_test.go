@@ -23,7 +23,7 @@ func TestStatusLeadsWithLostQuorum(t *testing.T) {
 			}
 			c.Store(1).Kill()
 			c.Store(2).Kill()
-			// The remaining store takes a moment to detect the loss.
+			// The surviving store takes a moment to notice that it has lost the quorum.
 			for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(50 * time.Millisecond) {
 				_, out, errs := ctl(server, "status")
 				_, problems, _ := strings.Cut(out, "\n")

@@ -70,8 +70,8 @@ func (w *watching) want(key string, current int64) {
 	}
 }
 
-// provokeMissedValues advances a key faster than the output is read, until the command prints a
-// line with the given text. It returns that line.
+// provokeMissedValues makes the watch command miss updates, by advancing a key faster than the
+// output is read. It returns the first output line that contains the given text.
 func (w *watching) provokeMissedValues(cl *client.Client, key client.Key, says string) (missed string) {
 	w.t.Helper()
 	for n := int64(1e9); missed == ""; {

@@ -166,7 +166,8 @@ func runDev(ctx context.Context, f devFlags, stdout, stderr io.Writer) (err erro
 	if _, used, _ := disk.LoadIdentity(dir); used {
 		return fmt.Errorf("%s belongs to seqsvr run or storesvr: use that command, or choose another --data", dir)
 	}
-	// A temporary cluster keeps its arenas in its directory, so that they are deleted with it.
+	// A temporary cluster keeps its arena (memory-mapped) files in its own directory, so that they
+	// are deleted with that directory.
 	var arenas func(string) string
 	if f.data != "" {
 		if m := newShm(shmDir, dir); m != nil {
@@ -198,8 +199,8 @@ func runDev(ctx context.Context, f devFlags, stdout, stderr io.Writer) (err erro
 		case serr := <-stopped:
 			err = errors.Join(err, serr)
 		case <-second.Done():
-			// A forced exit loses nothing, because the data directory and the arenas outlive the
-			// process.
+			// A forced exit loses nothing, because the data directory and the shared memory outlive
+			// the process.
 			err = errors.Join(err, cli.ErrForced)
 		}
 	}()

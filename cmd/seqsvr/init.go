@@ -25,8 +25,8 @@ const maxInitNodes = 9
 
 type initPlan struct {
 	out, data, cluster string
-	// p.set names an additional Set to create, and p.directory then lists the nodes of the
-	// cluster's first Set. Both are empty for the first Set.
+	// When a Set is added to an existing cluster, p.set is its name and p.directory lists the nodes
+	// of the first Set. Otherwise both are empty.
 	set         string
 	directory   []nodeaddr.Addr
 	join, hosts []string

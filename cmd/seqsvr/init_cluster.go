@@ -23,8 +23,8 @@ var serverLine = regexp.MustCompile(`(?m)^export SEQ_SERVER=['"]?([^'"\s]+)['"]?
 
 func (p *initPlan) envPath() string { return filepath.Join(p.out, adminDir, "env") }
 
-// findDirectory reads the addresses of the first Set from admin/env when the nodes belong to
-// another Set.
+// findDirectory reads the first Set's addresses from the admin/env file. They are needed only when
+// another Set is added.
 func (p *initPlan) findDirectory() error {
 	if p.set == firstSet && len(p.join) > 0 {
 		p.set = ""

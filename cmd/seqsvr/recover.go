@@ -104,8 +104,8 @@ func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 		if err := plan.Build(empty); err != nil {
 			return err
 		}
-		// Write the journal before the new data is committed, so that the journal covers every
-		// number that the recovered Set issues.
+		// Record this recovery in the journal before the new data is committed, so that no number
+		// is issued without that record.
 		journal.Put(restores.Entry{TimeMS: now, Cluster: g.Cluster, TargetID: g.ClusterID, Margin: assumed.Margin, Reopened: true})
 		if err := journal.Write(); err != nil {
 			fmt.Fprintf(out, "warning: the restore journal was not written, so restoring an earlier backup can repeat numbers and IDs: %v\n", err)
@@ -119,7 +119,8 @@ func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 	return !r.noStart, nil
 }
 
-// claimDirectory checks that the node is stopped, and that it can read what this user writes.
+// claimDirectory checks that the node is stopped, and that the current user owns the data
+// directory.
 func (r *recovery) claimDirectory() error {
 	dir := r.Store.Data
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -187,8 +188,8 @@ func readBackup(path string) (*backup.Summary, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	// The data's age normally comes from its last log entry. A node that has not run since a
-	// recovery has no such entry, so use the time of that recovery.
+	// If the node has not run since an earlier recovery, it has no log entry to date its data. Use
+	// the time of that recovery instead.
 	if times := s.Meta.Recovery.Restores; len(times) > 0 && time.UnixMilli(slices.Max(times)).After(s.Made) {
 		s.Made = time.UnixMilli(slices.Max(times)).UTC()
 	}
@@ -207,8 +208,8 @@ func (r *recovery) chooseMargin(source *backup.Summary) (restores.Assumption, er
 	return restores.Estimate(source.PeakRate(), age), err
 }
 
-// journalPaths returns one file path in each backup directory. A restore journal is kept next to
-// each of these paths.
+// journalPaths returns a file path in each backup directory, to locate that directory's restore
+// journal.
 func (r *recovery) journalPaths() (paths []string) {
 	if r.backup != "" {
 		paths = append(paths, r.backup)
@@ -219,9 +220,9 @@ func (r *recovery) journalPaths() (paths []string) {
 	return paths
 }
 
-// newestBootstrapID returns the Set's newest known bootstrap ID, from the backup or the data
-// directory. The recovered Set's ID must supersede it, even if the clock was set back after an
-// earlier recovery.
+// newestBootstrapID returns the newer of the bootstrap IDs in the backup and the data directory.
+// The recovered Set needs an even newer ID. The current time alone cannot ensure that, because the
+// clock may have been set back.
 func (r *recovery) newestBootstrapID(source *backup.Summary) string {
 	old := cmp.Or(source.Meta.Genesis.Founding, source.Meta.Genesis.ClusterID)
 	if id, _, _ := disk.LoadIdentity(r.Store.Data); status.Supersedes(id.Founding, old) {

@@ -19,12 +19,11 @@ import (
 
 const (
 	// askTimeout bounds the wait for stores that are presumed dead.
-	askTimeout = 2 * time.Second
-	// multiSetRemedy is the advice given when the data's key ranges may be out of date.
+	askTimeout     = 2 * time.Second
 	multiSetRemedy = `use newer data, or follow "Rebuild a cluster of several Sets" in docs/operate/recovery.md`
 )
 
-// checkCluster refuses a recovery after which two groups would serve the same keys.
+// checkCluster refuses the recovery if it would leave two Raft groups serving the same keys.
 func (r *recovery) checkCluster(ctx context.Context, out io.Writer, m *state.Meta) error {
 	own, err := r.Alloc.Security.Open(r.Alloc.Cluster, r.Alloc.Node, zap.NewNop())
 	if err != nil {
@@ -73,8 +72,8 @@ func (r *recovery) checkLeaderless(ctx context.Context, dialer rpc.Dialer, m *st
 	return nil
 }
 
-// checkRanges compares the ranges that another Set owns now with those recorded in the data to
-// recover.
+// checkRanges asks another Set which key ranges it owns now, and compares them with those in the
+// data being recovered.
 func checkRanges(ctx context.Context, out io.Writer, dialer rpc.Dialer, m *state.Meta, info sets.SetInfo) error {
 	replies := askAll(ctx, info.Stores, func(ctx context.Context, addr string) (*seqpb.StatusReply, error) {
 		conn, err := dialer.Admin(addr)

@@ -25,7 +25,8 @@ const (
 	// storeStopTimeout is the time left for the store to stop if the AllocSvr uses all of
 	// stop_timeout.
 	storeStopTimeout = 10 * time.Second
-	// configVariable is the default of --config, so that run and health find the same file.
+	// configVariable is the environment variable that supplies the default of --config for both
+	// "seqsvr run" and "seqsvr health".
 	configVariable = "SEQ_CONFIG"
 )
 

@@ -14,17 +14,17 @@ import (
 const (
 	shmDir    = "/dev/shm"
 	shmPrefix = "seqsvr-dev-"
-	// noteSuffix is the extension of a marker file in shared memory. The file holds the path of the
-	// data directory that a cluster's arenas belong to.
+	// noteSuffix is the extension of a marker file that records which data directory a cluster's
+	// shared-memory files belong to.
 	noteSuffix = ".dir"
 )
 
-// shm locates the arenas of a persistent dev cluster in shared memory. Their names are derived from
-// the cluster's data directory.
+// shm locates the shared-memory files (arenas) of a persistent dev cluster. Their names are derived
+// from the cluster's data directory.
 type shm struct{ folder, base, note string }
 
-// newShm returns nil if the machine has no writable shared memory. The arenas are then kept in the
-// cluster's directory.
+// newShm returns nil if the machine has no writable shared memory. The cluster then uses its own
+// directory instead.
 func newShm(folder, dir string) *shm {
 	if unix.Access(folder, unix.W_OK) != nil {
 		return nil
@@ -36,8 +36,8 @@ func newShm(folder, dir string) *shm {
 
 func (s *shm) arena(node string) string { return fmt.Sprintf("%s-%s.arena", s.base, node) }
 
-// begin writes the marker file for a data directory. It also removes arenas that killed processes
-// left behind, if their data directory has since been deleted or emptied.
+// begin records that this cluster's shared-memory files belong to dir. It also removes leftover
+// files of clusters whose data directories were deleted or emptied.
 func (s *shm) begin(dir string) error {
 	notes, err := filepath.Glob(filepath.Join(s.folder, shmPrefix+"*"+noteSuffix))
 	if err != nil {
@@ -53,13 +53,13 @@ func (s *shm) begin(dir string) error {
 		}
 	}
 	if files, err := os.ReadDir(dir); err == nil && len(files) == 0 {
-		// An empty directory means a new cluster, which must not use the previous cluster's arenas.
+		// An empty data directory means a new cluster, which must not use the previous cluster's
+		// shared memory.
 		removeArenas(s.note)
 	}
 	return os.WriteFile(s.note, []byte(dir), 0o600)
 }
 
-// end removes the marker file if a clean stop has removed all arenas.
 func (s *shm) end() {
 	if left, err := filepath.Glob(s.base + "-*.arena"); err == nil && len(left) == 0 {
 		_ = os.Remove(s.note)

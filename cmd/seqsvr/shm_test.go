@@ -22,7 +22,7 @@ func TestArenasOfDeletedDirectoriesAreRemoved(t *testing.T) {
 		if err := os.WriteFile(arenas[dir], nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		s.end() // the arena still exists, so the marker file is kept
+		s.end()
 	}
 	if err := os.Remove(gone); err != nil {
 		t.Fatal(err)

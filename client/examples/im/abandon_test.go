@@ -11,8 +11,6 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 )
 
-// pickyStore is a Store that rejects the body of the test's second message, and counts the rows
-// read.
 type pickyStore struct {
 	*Memory
 	refusal error
@@ -32,8 +30,8 @@ func (s *pickyStore) Range(ctx context.Context, conv string, after int64, limit 
 	return page, err
 }
 
-// sequential remembers the ID of the last draft passed to Begin, and gives it to the fake sequence
-// service as the request ID.
+// sequential is a test adapter that uses the most recent draft's ID as the request ID of each
+// allocation.
 type sequential struct {
 	*numbers
 	Store

@@ -7,33 +7,28 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 )
 
-// Chain tracks which numbers of one conversation a device has accounted for. It does no I/O, and is
-// not safe for concurrent use.
+// Chain tracks which messages of one conversation a device has received, and why the other sequence
+// numbers have no message. It does no I/O, and is not safe for concurrent use.
 type Chain struct {
-	// A number is accounted for once its message, or the reason that it has none, is known. All
-	// numbers <= c.done are accounted for. The c.above map holds the higher ones that are, and
-	// never contains c.done+1.
+	// A number is resolved once its message has arrived or is known not to exist. All numbers <=
+	// c.done are resolved. The c.above map holds the resolved numbers above c.done+1.
 	done  int64
 	above map[int64]link
-	// c.top is the highest number of any message seen. Every lower number was issued or lies in a
-	// gap. c.told is the highest counter value that the service has reported, which may be the end
-	// of a gap that is not recorded yet.
+	// c.top is the highest sequence number of any message received. c.told is the highest counter
+	// value that seqsvr has reported, which may lie in a gap that is not recorded yet.
 	top, told int64
 	// blanks holds the numbers that are known to have no message, as ascending, disjoint ranges.
 	blanks []Blank
-	// strays holds the Message.Stray ranges seen so far. Each may contain a number that was issued
-	// but never used.
+	// strays holds the ranges in which a sender may have allocated a number but never used it (see
+	// Message.Stray).
 	strays []Span
 }
 
-// link records what a message proves about the preceding number.
+// link records whether the number just before a message is known to have been issued.
 type link uint8
 
 const (
-	// linkNone means that the preceding number may not have been issued, for example because it
-	// lies in a gap.
 	linkNone link = iota
-	// linkPrev means that the preceding number was issued.
 	linkPrev
 )
 
@@ -73,7 +68,8 @@ func (c *Chain) Top() int64 { return c.top }
 // Tell records the conversation's last number, as reported by the service.
 func (c *Chain) Tell(current int64) { c.told = max(c.told, current) }
 
-// StartAfter marks every number <= floor that has no message yet as Purged.
+// StartAfter treats the history up to the given number as deleted. Numbers in it whose messages
+// have not arrived are marked as Purged.
 func (c *Chain) StartAfter(floor int64) {
 	c.Tell(floor)
 	for _, open := range c.Open() {
@@ -81,7 +77,8 @@ func (c *Chain) StartAfter(floor int64) {
 	}
 }
 
-// Add records a message, and reports whether it is new and not void.
+// Add records a message, and reports whether to show it: it is neither a duplicate nor a
+// placeholder.
 func (c *Chain) Add(m Message) (fresh bool) {
 	switch _, known := c.above[m.Seq]; {
 	case m.Seq <= c.done || known:
@@ -146,7 +143,8 @@ func (c *Chain) Open() (open []Span) {
 	return open
 }
 
-// Evidence is the input to Judge. The caller must gather its fields in the order listed.
+// Evidence is what the Judge method needs to decide whether absent messages were lost. The caller
+// must gather the fields in the order listed.
 type Evidence struct {
 	// Upto is the highest number up to which all senders have finished storing their messages. The
 	// caller must have read the store after they finished.
@@ -157,11 +155,11 @@ type Evidence struct {
 	Gaps []client.Gap
 }
 
-// Judge decides why each number that Open returns has no message, and returns the numbers whose
-// messages were lost.
+// Judge determines why each absent message is absent, and returns the numbers of the messages that
+// were lost.
 //
-// A number above the highest message seen stays undecided unless it lies in a recorded gap, because
-// the next message may still report a gap that contains it.
+// Numbers above the highest message received stay undecided unless they lie in a recorded gap. The
+// next message may still report them as a gap.
 func (c *Chain) Judge(e Evidence) (missing []Span) {
 	for _, open := range c.Open() {
 		if open = open.intersect(Span{1, e.Upto}); open.Len() < 1 {
@@ -179,8 +177,8 @@ func (c *Chain) Judge(e Evidence) (missing []Span) {
 			}
 			missing = append(missing, c.classifyIssued(Span{from, hole.From - 1})...)
 			from = hole.To + 1
-			// A message without a gap before it proves that the preceding number was issued, even
-			// if that number lies in a recorded gap.
+			// The next message reports no gap, so the last number of this recorded gap was in fact
+			// issued.
 			if l, ok := c.above[from]; ok && l == linkPrev {
 				c.fill(Span{hole.From, hole.To - 1}, Declared)
 				missing = append(missing, c.classifyIssued(Span{hole.To, hole.To})...)
@@ -195,11 +193,10 @@ func (c *Chain) Judge(e Evidence) (missing []Span) {
 	return missing
 }
 
-// classifyIssued marks numbers that were issued but have no message as Stray or Missing, and
-// returns the Missing ones.
+// classifyIssued marks issued numbers that have no message as either possibly unused (Stray) or
+// lost (Missing). It returns the lost ones.
 func (c *Chain) classifyIssued(s Span) (missing []Span) {
 	for s.Len() > 0 {
-		// Find the longest prefix of s in which all numbers have the same classification.
 		part, why := s, Missing
 		for _, st := range c.strays {
 			if st.has(part.From) {
@@ -236,8 +233,8 @@ func (c *Chain) blank(s Span, why Why) {
 	c.blanks = slices.Insert(c.blanks, i, Blank{s, why})
 }
 
-// unblank removes n from the numbers without a message, because its message arrived late. A number
-// that the sender marked as unused is not removed.
+// unblank removes n from the list of absent numbers when its message arrives late. Numbers that the
+// sender marked as unused stay in the list.
 func (c *Chain) unblank(n int64) bool {
 	i := slices.IndexFunc(c.blanks, func(b Blank) bool { return b.has(n) && b.Why != Void })
 	if i < 0 {

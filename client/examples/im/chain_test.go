@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 )
 
-// trueHistory is the actual history of a conversation, against which a Chain is checked.
+// trueHistory records what really happened in a simulated conversation.
 type trueHistory struct {
 	stored []Message
 	lost   map[int64]Message // messages that the store acknowledged and then lost
@@ -38,8 +38,8 @@ func drawHistory(t *rapid.T) *trueHistory {
 			next, floor, hole = to+1, to, &client.Hole{From: from, To: to}
 			continue
 		case "nobody", "nobody, and lost":
-			// The first attempt's number stays unused. The retry takes the next number, and its
-			// message may be lost too.
+			// Simulate a lost reply: the first attempt's number stays unused, and the retry takes
+			// the next number.
 			l.unused[next] = true
 			m.Stray = &Span{max(1, next-rapid.Int64Range(0, 3).Draw(t, "stray from")), next}
 			m.Seq, m.Prev, m.Hole = next+1, next, nil

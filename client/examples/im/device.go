@@ -35,9 +35,9 @@ type conversationState struct {
 	// syncing is held while the conversation is read from the store.
 	syncing sync.Mutex
 	chain   Chain
-	// Before the device reports absent messages as lost, it waits for the drafts that could still
-	// supply them. The awaited field lists those drafts, and upto is the highest number being
-	// checked, or 0 if no check is in progress.
+	// The awaited field lists the unfinished sends that must end before an absent message can be
+	// declared lost. The upto field is the highest number being checked for loss, or 0 if no check
+	// is in progress.
 	upto    int64
 	awaited []ID
 }
@@ -110,8 +110,8 @@ func (d *Device) syncUpTo(ctx context.Context, conv string, current int64) error
 	return nil
 }
 
-// catchUp reads the missing messages from the store. If some are still absent after the pending
-// drafts have finished, it determines whether they were lost.
+// catchUp reads the messages that the device lacks from the store. If some are still absent after
+// all pending sends have finished, it determines whether they were lost.
 func (d *Device) catchUp(ctx context.Context, conv string, f *conversationState) error {
 	f.syncing.Lock()
 	defer f.syncing.Unlock()
@@ -119,8 +119,8 @@ func (d *Device) catchUp(ctx context.Context, conv string, f *conversationState)
 		return err
 	}
 	if f.upto == 0 {
-		// A sender records its draft before it takes a number, so Pending lists every unfinished
-		// draft whose number the device has seen.
+		// A sender records a draft before it allocates a number. The pending drafts therefore
+		// include every unfinished message up to this number.
 		d.mu.Lock()
 		upto := max(f.chain.top, f.chain.told)
 		d.mu.Unlock()
@@ -166,7 +166,6 @@ func (d *Device) catchUp(ctx context.Context, conv string, f *conversationState)
 	return nil
 }
 
-// read fetches the messages that the device lacks, and reports whether any are still absent.
 func (d *Device) read(ctx context.Context, conv string, f *conversationState) (open bool, err error) {
 	d.mu.Lock()
 	last := max(f.chain.done, f.chain.top)
@@ -209,7 +208,7 @@ func (d *Device) readSpan(ctx context.Context, conv string, f *conversationState
 	return nil
 }
 
-// StartAfter skips the messages with numbers <= floor, such as those from before a member joined.
+// StartAfter skips the messages up to the given number, such as those from before a member joined.
 // They are neither read nor reported as missing. With a PurgingStore, purged history is skipped
 // automatically.
 func (d *Device) StartAfter(conv string, floor int64) {
@@ -270,7 +269,6 @@ func (d *Device) Follow(ctx context.Context, convs ...string) error {
 	}
 }
 
-// staleConversations holds the conversations that need to be read, with their last numbers.
 type staleConversations struct {
 	mu sync.Mutex
 	of map[string]int64
@@ -300,7 +298,8 @@ func (f *staleConversations) any() bool {
 	return len(f.of) > 0
 }
 
-// Behind returns how many numbers of a conversation are not accounted for yet.
+// Behind returns how many of a conversation's numbers have neither a received message nor a known
+// reason for having none.
 func (d *Device) Behind(conv string) (n int64) {
 	f := d.conv(conv)
 	d.mu.Lock()

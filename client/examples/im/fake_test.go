@@ -68,8 +68,8 @@ func (s *numbers) Alloc(ctx context.Context, key client.Key, _ ...client.CallOpt
 	return r, nil
 }
 
-// loseMachine clears the deduplication cache, skips n numbers of the key, and records a gap that
-// ends at the last skipped number.
+// loseMachine simulates the loss of a server: it clears the deduplication cache, skips n numbers of
+// the key, and records the gap.
 func (s *numbers) loseMachine(key client.Key, from, n int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

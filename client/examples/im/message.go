@@ -28,8 +28,8 @@ type Message struct {
 	// Hole is the gap that ends at Prev; its numbers may never have been issued. It is almost
 	// always nil.
 	Hole *client.Hole
-	// Stray is a range in which an earlier attempt for this message may have taken a number that is
-	// now unused. It is almost always nil.
+	// Stray is a range that may contain an unused number. An earlier attempt to send this message
+	// may have allocated that number and lost the reply. Stray is almost always nil.
 	Stray *Span
 	// Void marks a number that will never have a message. From and Body are then empty.
 	Void bool
@@ -54,5 +54,5 @@ func (s Span) intersect(o Span) Span { return Span{max(s.From, o.From), min(s.To
 // Space is the space that holds the conversations' counters. Every cluster has it by default.
 const Space = "conv"
 
-// Key is the key of a conversation.
+// Key returns the seqsvr key of a conversation's counter.
 func Key(conv string) client.Key { return client.Name(Space, conv) }

@@ -26,15 +26,13 @@ type Sender struct {
 	// Push, if not nil, is called with each stored message, to deliver it to online devices. A
 	// failed delivery is harmless, because devices detect and fetch missed messages.
 	Push func(Message)
-	// Skew is the maximum difference between the message store's clock (Begun.At) and the
-	// AllocSvrs' clocks; 0 means 1 s. If it is too small, unused numbers can be reported as lost
-	// messages. If it is too large, more numbers are treated as possibly unused after a machine
-	// loss.
+	// Skew is the maximum clock difference between the message store and the AllocSvrs; 0 means 1
+	// s. If it is too small, unused numbers can be reported as lost messages. If it is too large,
+	// some lost messages may be mistaken for unused numbers after a machine loss.
 	Skew time.Duration
 }
 
 const (
-	// convBytesMax is the maximum length of a key's name.
 	convBytesMax = 128
 	defaultSkew  = time.Second
 	retryFirst   = 20 * time.Millisecond
@@ -50,7 +48,8 @@ func (s *Sender) Send(ctx context.Context, d Draft) (Message, error) {
 	return s.finish(ctx, d, s.attempt)
 }
 
-// ErrAbandoned reports a draft that was given up. To send its text after all, use a new ID.
+// ErrAbandoned reports that a draft was abandoned and will never be stored. To send the same text
+// again, use a new ID.
 var ErrAbandoned = errors.New("abandoned")
 
 // Abandon gives up a draft that Send could not finish. It stores an empty placeholder
@@ -128,8 +127,8 @@ func (s *Sender) number(ctx context.Context, d Draft, begun Begun) (Message, err
 	if skew == 0 {
 		skew = defaultSkew
 	}
-	// The draft was tried before, and the owner's deduplication cache does not reach back to the
-	// first attempt. An earlier attempt may therefore have taken a number that is now unused.
+	// This is a retry, and the server may have forgotten the first attempt's request ID. That
+	// attempt may have allocated a number that is now unused.
 	tried := begun.Again || r.Repeated
 	if tried && !r.Replayed && r.WindowSince.After(begun.At.Add(-skew)) && begun.Last < m.Prev {
 		m.Stray = &Span{begun.Last + 1, m.Prev}
@@ -137,8 +136,8 @@ func (s *Sender) number(ctx context.Context, d Draft, begun Begun) (Message, err
 	return m, nil
 }
 
-// Resume finishes the drafts of processes that died. No other process may be sending them. It tries
-// all drafts in each pass, so that one failing draft does not block the rest.
+// Resume finishes sending the drafts that dead processes left behind. No other process may be
+// sending those drafts. One failing draft does not block the rest.
 func (s *Sender) Resume(ctx context.Context) error {
 	drafts, err := s.Store.Pending(ctx, "")
 	if err != nil {

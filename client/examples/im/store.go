@@ -13,13 +13,15 @@ type Store interface {
 	// Begin records that a draft is being sent, before the draft gets a number. Repeated calls
 	// return the first call's record.
 	Begin(ctx context.Context, d Draft) (Begun, error)
-	// Put atomically stores a message under its number and ends its draft. If the ID is already
-	// stored under another number, Put stores a void message under this number. It returns the
-	// message stored under the ID, and is idempotent. If the number holds a different ID, the error
-	// is a *TakenError. If the message can never be stored, the error wraps ErrRejected, and Put
-	// must accept a void message in its place.
+	// Put atomically stores a message under its number and deletes its draft. It is idempotent, and
+	// returns the message stored under the ID. If the ID already has another number, Put stores a
+	// placeholder (Message.Void) under the new number.
+	//
+	// If the number belongs to a different ID, the error is a *TakenError. If the message can never
+	// be stored, the error wraps ErrRejected, and Put must accept a placeholder instead.
 	Put(ctx context.Context, m Message) (Message, error)
-	// Range reads at most limit messages with numbers above after, ascending.
+	// Range returns at most limit messages whose numbers exceed the after parameter, in ascending
+	// order.
 	Range(ctx context.Context, conv string, after int64, limit int) ([]Message, error)
 	// Pending returns the unfinished drafts of a conversation, or of all conversations if conv is
 	// "". A later Range must see every message that Put stored before Pending returned.
@@ -29,15 +31,15 @@ type Store interface {
 // PurgingStore is a Store that deletes old messages.
 type PurgingStore interface {
 	Store
-	// Floor returns the number up to which a conversation was purged, or 0. It must be
-	// raised before the messages are deleted, or in the same transaction.
+	// Floor returns the number up to which a conversation was purged, or 0. The store must update
+	// this value before it deletes the messages, or in the same transaction.
 	Floor(ctx context.Context, conv string) (int64, error)
 }
 
-// ErrRejected is wrapped by an error of Store.Put that no retry can fix, such as for an oversized body.
+// ErrRejected marks a permanent failure of Store.Put, such as an oversized body.
 var ErrRejected = errors.New("the store rejects this message")
 
-// Begun is the state of a draft.
+// Begun is the state of a draft, as returned by Store.Begin.
 type Begun struct {
 	// At is when the draft began, and Last is the conversation's last stored number at that time.
 	At   time.Time

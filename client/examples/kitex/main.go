@@ -37,8 +37,8 @@ func run(out io.Writer, server, token string) error {
 	if token != "" {
 		ctx = metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+token)
 	}
-	// The clients in this repository default to gRPC. If you generate your own Ids client, it needs
-	// WithTransportProtocol.
+	// This repository's generated clients use gRPC by default. An Ids client that you generate
+	// yourself needs the WithTransportProtocol option.
 	options := []client.Option{client.WithHostPorts(server), client.WithTransportProtocol(transport.GRPC)}
 
 	seqClient, err := seq.NewClient("seqsvr", options...)

@@ -35,7 +35,6 @@ var seed = flag.Uint64("seed", 1, "seed of the fault test")
 
 const grace = 50 * time.Millisecond
 
-// tables lists the tables that the test writes concurrently. Each uses a space of the same name.
 var tables = []struct {
 	name, kind string
 	spaceFlags []string
@@ -114,8 +113,8 @@ func serveApp(config string) error {
 		}
 		allocator := &afterAlloc{Client: numbers, fault: func(seq int64) {
 			dieAt("killed before the insert")
-			// Stall until a reader has marked the number as unused. A reader does so only if a
-			// later message exists, so the wait has a timeout.
+			// Delay the insert until a reader has marked the number as unused. The wait has a
+			// timeout, because that happens only if a later message exists.
 			for start := time.Now(); fault == "late" && time.Since(start) < 10*grace; {
 				voided := db.QueryRow(fmt.Sprintf("SELECT seq FROM %s WHERE conversation = '%s' AND seq = %d", table, room, seq)).Scan(&seq) == nil
 				if time.Sleep(grace); voided {
@@ -218,8 +217,8 @@ func follow(ctx context.Context, messages *msglog.Log, room string, limit int, f
 	}
 }
 
-// Devices send through two application processes while readers follow every conversation. Writers
-// are late, slow or killed, and halfway through an AllocSvr is lost with its memory.
+// Clients send through two application processes while readers follow every conversation. The test
+// delays and kills writers. Halfway through, it also kills an AllocSvr and erases its memory.
 func TestEveryReaderSeesEveryAcknowledgedMessageOnce(t *testing.T) {
 	const devices, messagesEach, readers = 3, 24, 3
 	onEachDatabase(t, func(t *testing.T, d database) {

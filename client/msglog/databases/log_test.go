@@ -39,8 +39,8 @@ func (r room) log(numbers ...int64) *msglog.Log {
 	return log
 }
 
-// append appends a message while the allocator returns the given numbers, and checks the number
-// under which it is stored.
+// append stores a message and checks which number it gets. The fake allocator returns the given
+// numbers in order.
 func (r room) append(id string, want int64, numbers ...int64) {
 	r.Helper()
 	if got, err := r.log(numbers...).Append(r.Context(), r.Name(), id, []byte(id+"\x00\xff")); err != nil || got.Seq != want {
@@ -48,7 +48,6 @@ func (r room) append(id string, want int64, numbers ...int64) {
 	}
 }
 
-// reads checks that Read returns the expected messages after a cursor, with several page sizes.
 func (r room) reads(after int64, want string) {
 	r.Helper()
 	for _, limit := range []int{2, 1, msglog.MaxLimit} {

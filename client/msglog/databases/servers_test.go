@@ -21,7 +21,6 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-// testTimeout is generous, to allow for a machine that is busy with other tests.
 const testTimeout = 2 * time.Minute
 
 type database struct {

@@ -13,7 +13,7 @@ const (
 	workloadChat  = "chat"
 
 	// coldShare is the fraction of chat messages that go to a random, mostly idle conversation.
-	// groupShare is the fraction that go to a group, and so allocate from groupSize keys.
+	// groupShare is the fraction that are group messages, each of which uses groupSize keys.
 	coldShare  = 0.05
 	groupShare = 0.02
 	groupSize  = 20
@@ -48,7 +48,6 @@ func (c *config) applyWorkload(fs *pflag.FlagSet) error {
 
 func (c *config) isChat() bool { return c.workload == workloadChat }
 
-// keysPerCall returns the mean and the maximum number of keys in one call.
 func (c *config) keysPerCall() (mean float64, most int) {
 	if c.isChat() {
 		return 1 + groupShare*(groupSize-1), groupSize
@@ -65,7 +64,6 @@ func (c *config) requestID() (id [16]byte) {
 	return id
 }
 
-// message draws the keys of one chat message into buf. A group always has the same members.
 func (c *chooser) message(buf []int) []int {
 	switch draw := c.rng.Float64(); {
 	case draw < coldShare:

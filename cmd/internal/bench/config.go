@@ -50,8 +50,8 @@ const (
 	keysVerifiedMax = 1 << 24
 )
 
-// sampleEvery is the number of in-process calls per latency sample. Reading the clock twice costs
-// more than such a call.
+// sampleEvery sets the latency sampling rate for in-process calls: one call in this many is timed.
+// Timing a call costs more than the call itself.
 const sampleEvery = 64
 
 type config struct {

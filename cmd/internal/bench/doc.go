@@ -1,3 +1,3 @@
-// Package bench implements seqbench. Run applies the same load generator, workloads,
-// verification and histogram to the drivers in cmd/seqbench/compare.
+// Package bench implements seqbench. Its Run function lets cmd/seqbench/compare benchmark other
+// systems with the same workloads and checks.
 package bench

@@ -10,7 +10,8 @@ import (
 // It is called concurrently. After an error, any of the increments may have happened.
 type Driver func(names []string, numbers []uint64) error
 
-// Load describes a run on names that have never been used. Its fields match seqbench's flags.
+// Load describes a benchmark run. Its keys must never have been used before. Its fields match
+// seqbench's flags.
 type Load struct {
 	Workload, Dist   string
 	Callers, Keys    int
@@ -18,7 +19,7 @@ type Load struct {
 	Rate             float64
 	Warmup, Duration time.Duration
 	Touch, NoVerify  bool
-	// Prepared, if set, is called after the keys are touched and before the warm-up.
+	// Prepared, if set, is called after the keys have been set up and before the warm-up.
 	Prepared func()
 	// Observe, if set, is called when the warm-up ends. done is closed when the measurement ends.
 	Observe func(done <-chan struct{})

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// fake is a target with correct counters, whose results the tamper function may alter.
+// fake is an in-memory benchmark target. Tests set its tamper function to corrupt the results.
 type fake struct {
 	ks    *keyset
 	mu    sync.Mutex

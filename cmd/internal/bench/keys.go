@@ -11,8 +11,7 @@ import (
 // keys by index.
 type keyset struct {
 	first uint64
-	// chosen lists the uids if the target selected specific ones. If it is nil, the uids are
-	// consecutive.
+	// chosen is an explicit list of the uids to use. If it is nil, the uids are consecutive.
 	chosen []uint64
 	names  bool
 }
@@ -47,15 +46,16 @@ type chooser struct {
 	keys uint64
 	rng  *rand.Rand
 	zipf *rand.Zipf
-	// With the unique distribution, rank grows by stride (the number of callers) on each draw, so
-	// that callers get different keys. Otherwise stride is 0.
+	// With the "unique" distribution, rank is the position of the caller's next key. It grows by
+	// stride, the number of callers, so that no two callers use the same key. Other distributions
+	// have a stride of 0.
 	rank, stride uint64
 }
 
 const (
 	zipfExponent = 1.1
-	// scatter is a multiplier that spreads the popular keys, which would otherwise be adjacent and
-	// share a section. It is a prime above keysMax, so no two ranks map to the same key.
+	// scatter multiplies a key's popularity rank, to spread the popular keys over all sections. It
+	// is a prime above keysMax, so no two ranks map to the same key.
 	scatter = 2_654_435_761
 )
 

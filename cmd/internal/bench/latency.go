@@ -24,7 +24,7 @@ func newHistogram() *hdrhistogram.Histogram {
 // latencies collects the latencies of all callers. It is striped to reduce lock contention.
 type latencies struct {
 	stripes []*stripe
-	// total accumulates the values taken from the stripes. It is not safe for concurrent use.
+	// total is the merged histogram of all stripes. It is not safe for concurrent use.
 	total *hdrhistogram.Histogram
 }
 
@@ -64,7 +64,7 @@ func (l *latencies) take() *hdrhistogram.Histogram {
 
 func micros(ns int64) float64 { return float64(ns) / 1e3 }
 
-// percentileTicks is the number of output lines for each halving of the distance to 100%.
+// percentileTicks is the histogram file's resolution, as defined by HdrHistogram.
 const percentileTicks = 5
 
 // writeHistogram writes percentiles in µs, in the format of HdrHistogram's plotting tools.

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 )
 
-// These are the concurrency and batch sizes for preparing the keys. Redis pipelines are kept short
-// to finish within the timeout, because the server loads their keys into memory one at a time.
+// Concurrency and batch sizes for key setup. Redis pipelines are short because the server loads
+// their keys one at a time, so a long pipeline would time out.
 const (
 	setupWorkers = 4
 	redisWorkers = 32
@@ -53,8 +53,6 @@ func (m *measurement) readBases(ctx context.Context, keys []int, into []uint64) 
 	return nil
 }
 
-// eachChunk splits all keys into chunks and processes them concurrently. It stops at the first
-// error.
 func (m *measurement) eachChunk(ctx context.Context, atOnce, chunk int, newWork func(context.Context) func([]int) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

@@ -38,8 +38,8 @@ type reportJSON struct {
 	// LatencySampled is n if only one call in n was timed.
 	LatencySampled int  `json:"latency_sampled,omitempty"`
 	Interrupted    bool `json:"interrupted,omitempty"`
-	// PartlyVerified counts the keys that may have missing numbers, because of a declared gap or a
-	// call with an unknown outcome.
+	// PartlyVerified counts the keys that could not be checked for skipped numbers, because the
+	// server reported a gap or a call's outcome is unknown.
 	PartlyVerified int    `json:"partly_verified_keys,omitempty"`
 	Violations     int    `json:"violations,omitempty"`
 	FirstError     string `json:"first_error,omitempty"`

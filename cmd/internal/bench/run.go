@@ -10,14 +10,13 @@ import (
 )
 
 type measurement struct {
-	cfg    *config
-	target target
-	// verify is nil for --no-verify.
+	cfg     *config
+	target  target
 	verify  *verifier
 	latency *latencies
 	tallies []tally
 
-	// When the warm-up ends, the time is stored in m.began, and then m.measuring is set.
+	// m.began is when the warm-up ended. It is written before m.measuring is set.
 	measuring atomic.Bool
 	began     time.Time
 	stop      chan struct{}
@@ -104,7 +103,7 @@ func (m *measurement) callerLoop(n int, start time.Time) {
 			choose.fill(keys)
 		}
 		w.prepare(keys)
-		// A call that was due during the warm-up is not measured, however late it starts.
+		// Do not measure a call that was scheduled for the warm-up, even if it starts afterward.
 		measuring := m.measuring.Load() && (pace == nil || !due.Before(m.began))
 		timed := measuring && calls%every == 0
 		if timed && pace == nil {
@@ -145,7 +144,7 @@ func newPace(c *config, caller int, start time.Time) *pace {
 		return nil
 	}
 	mean, _ := c.keysPerCall()
-	between := float64(time.Second) * mean / c.rate // interval between calls across all callers
+	between := float64(time.Second) * mean / c.rate
 	return &pace{
 		due:   start.Add(time.Duration(between * float64(caller))),
 		every: max(time.Duration(between*float64(c.callers)), 1),
@@ -184,8 +183,8 @@ func (w *worker) call(keys []int) {
 	w.check(keys)
 }
 
-// prepare runs before a call is timed, and the check method after, so that verification does not
-// count as latency.
+// prepare saves the state needed to verify a call. It runs before timing starts, so that it does
+// not count as latency.
 func (w *worker) prepare(keys []int) {
 	if v := w.m.verify; v != nil {
 		v.before(keys, w.reached)

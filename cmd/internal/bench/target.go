@@ -14,16 +14,16 @@ import (
 
 type target interface {
 	keys() *keyset
-	// caller returns a caller for use by one goroutine.
+	// caller returns a client for use by one goroutine.
 	caller() caller
-	// bulk returns a caller for unmeasured calls of up to bulkKeys keys, for use by one goroutine.
+	// bulk returns a client for key setup, for use by one goroutine. It accepts up to bulkKeys keys
+	// per call.
 	bulk() caller
 	// current reads the last issued numbers of up to bulkKeys keys.
 	current(ctx context.Context, keys []int, into []uint64) error
 	close() error
 }
 
-// bulkKeys is the maximum number of keys in one call during setup.
 const bulkKeys = 1000
 
 // caller allocates one number for each key in a single call, and stores the results at the same
@@ -64,8 +64,8 @@ func openTarget(ctx context.Context, c *config) (target, error) {
 	return nil, cli.Usagef("--target %s is not available: see --help", c.target)
 }
 
-// unknownOutcome reports whether a failed call may have been executed. Only an error with a SeqCode
-// can rule that out.
+// unknownOutcome reports whether a failed call may have been executed. Any error without a seqsvr
+// error code counts as such.
 func unknownOutcome(err error) bool {
 	var coded interface{ SeqCode() seqpb.Code }
 	return !errors.As(err, &coded) || coded.SeqCode() == seqpb.Code_CODE_UNKNOWN_RESULT

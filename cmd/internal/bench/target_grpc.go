@@ -51,8 +51,8 @@ func openGRPC(ctx context.Context, c *config) (_ target, err error) {
 }
 
 const (
-	// foreignKeysMax ends the search for keys that one node owns, after this many lookups have
-	// found another owner.
+	// foreignKeysMax limits the search for keys that the target node owns. The search gives up
+	// after this many keys of other nodes.
 	foreignKeysMax = 1 << 20
 	nameNumberMax  = 1 << 62
 )

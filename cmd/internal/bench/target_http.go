@@ -15,7 +15,7 @@ import (
 
 const (
 	defaultHTTP = "127.0.0.1:7180"
-	// httpReadKeys keeps a URL within the server's header limit.
+	// httpReadKeys limits the keys per read, so that the URL fits the server's header limit.
 	httpReadKeys = 100
 )
 
@@ -122,7 +122,6 @@ func (h *httpTarget) current(ctx context.Context, keys []int, into []uint64) err
 	return nil
 }
 
-// alloc counts every failure as an unknown outcome, as the Redis target does.
 func (h *httpTarget) alloc(keys []int, into []number) {
 	req := httpAllocRequest{Space: h.cfg.space, Keys: h.ks.texts(keys), RequestID: h.cfg.requestID()}
 	if len(keys) == 1 {

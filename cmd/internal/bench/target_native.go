@@ -10,8 +10,8 @@ import (
 type native struct {
 	ks  *keyset
 	cfg *config
-	// The measured client carries the benchmark load, and the setup client prepares the keys. They
-	// are the same client except in single mode, where measured calls must not be batched.
+	// One client carries the measured load, and the other sets up the keys. They are the same
+	// client except in "single" mode, which disables batching for measured calls.
 	measured, setup *client.Client
 }
 

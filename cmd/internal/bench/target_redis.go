@@ -14,7 +14,7 @@ import (
 type redisTarget struct {
 	ks  *keyset
 	rdb *redis.Client
-	// auto combines concurrent calls into Redis pipelines. It is nil unless the mode is coalesced.
+	// auto combines concurrent calls into Redis pipelines. It is set only in "coalesced" mode.
 	auto *redis.AutoPipeliner
 }
 
@@ -98,8 +98,8 @@ func (a redisCaller) alloc(keys []int, into []number) {
 	}
 }
 
-// incremented converts the result of an INCR. Every failure counts as an unknown outcome, because a
-// server may forward the command and never learn its result.
+// incremented converts the result of an INCR. It treats every failure as possibly executed, because
+// the server may have forwarded the command and lost the reply.
 func incremented(c *redis.IntCmd) number {
 	v, err := c.Result()
 	if err != nil {

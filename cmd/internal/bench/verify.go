@@ -23,7 +23,7 @@ type verifier struct {
 	keys []counter
 
 	mu sync.Mutex
-	// lenient holds the keys that may have missing numbers.
+	// lenient holds the keys that are exempt from the check for skipped numbers.
 	lenient map[int]bool
 	found   []string
 	count   int
@@ -32,7 +32,7 @@ type verifier struct {
 // counter is the verifier's state for one key, in 32 bytes.
 type counter struct {
 	base uint64
-	// highest is the highest number received, or base if there is none yet.
+	// highest is the highest number received, or the counter's initial value if there is none yet.
 	highest atomic.Uint64
 	count   atomic.Uint64
 	// hashes is the sum of the numbers' hashes, modulo 2^64.
@@ -51,8 +51,7 @@ func (v *verifier) setBase(key int, base uint64) {
 	v.keys[key].highest.Store(base)
 }
 
-// before is called at the start of a call, and saves the highest number received so far for each
-// key.
+// before saves the highest number received so far for each key. It runs at the start of a call.
 func (v *verifier) before(keys []int, reached []uint64) {
 	for i, k := range keys {
 		reached[i] = v.keys[k].highest.Load()
@@ -115,8 +114,8 @@ func (v *verifier) finish() {
 	}
 }
 
-// hashesOf sums the hashes of base+1 … highest. The caller first checks that this many numbers
-// were received, so a wrong, huge number cannot make the loop long.
+// hashesOf sums the hashes of base+1 … highest. The caller must first check that this many
+// numbers were received, or a corrupt value could make the loop very long.
 func hashesOf(base, highest uint64) (sum uint64) {
 	for n := base; n < highest; n++ {
 		sum += hash(n + 1)

@@ -10,9 +10,8 @@ import (
 func TestVerifierDetectsDuplicatesGapsAndReordering(t *testing.T) {
 	const at = 40
 	for _, c := range []struct {
-		name string
-		bend func(f *fake) func(call int, keys []int, got []number)
-		// The says field is a substring of the expected violation, or empty if none is expected.
+		name   string
+		bend   func(f *fake) func(call int, keys []int, got []number)
 		says   string
 		partly int
 		errors int64

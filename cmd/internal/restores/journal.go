@@ -13,8 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 )
 
-// journalName is the file, next to the backups, that lists the restores made from them. It is the
-// only record of a restore if the restored cluster is lost before its first backup.
+// journalName is the file that logs restores. It is kept next to the backups. If a restored cluster
+// is lost before its first backup, this file is the only record of that restore.
 const journalName = ".seqsvr-restores.json"
 
 // Entry is one restore.
@@ -24,11 +24,11 @@ type Entry struct {
 	// restored into.
 	Cluster  string `json:"cluster"`
 	TargetID string `json:"target_id"`
-	// Margin is how far this restore advanced the counters, not counting the margins that it added
-	// for earlier restores.
+	// Margin is the amount that this restore added to every counter. It excludes amounts carried
+	// over from earlier restores.
 	Margin int64 `json:"margin"`
-	// Reopened is true if the restore opened a closed Set. ID generators then avoid the IDs that
-	// may have been claimed before the restore.
+	// Reopened is true if the restore put a closed (non-serving) Set back into service. ID
+	// generators then avoid IDs that may have been used before the restore.
 	Reopened bool `json:"reopened"`
 }
 

@@ -13,7 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// maxClockSkew is the clock error that the minimum restore margin is large enough to cover.
+// maxClockSkew is how far in the future a backup's timestamp may be. The minimum restore margin
+// covers a clock error of this size.
 const maxClockSkew = 10 * time.Second
 
 // Assumption is a restore margin and an explanation of how it was estimated.
@@ -36,16 +37,16 @@ func Estimate(peak uint64, age time.Duration) Assumption {
 	}
 }
 
-// Announce prints the counter growth that the restore assumes. Callers print it even with --yes or
-// JSON output.
+// Announce prints how much the restore assumes that counters have grown since the backup. Callers
+// print this even with --yes or JSON output.
 func (m Assumption) Announce(w io.Writer, data string) {
 	fmt.Fprintf(w, "assuming that no counter grew by more than %d since %s (%s)\n", m.Margin, data, cmp.Or(m.Basis, "from --margin"))
 	fmt.Fprintln(w, "a counter that grew more, by a burst, advance, SET or import, will repeat numbers: pass a larger --margin, or import its value")
 }
 
-// AgeOf returns the age of a backup according to the latest of the given clock readings, because
-// underestimating the age would make a restore repeat numbers. It fails if the backup's time is
-// well ahead of every clock.
+// AgeOf returns the age of a backup. It uses the latest of the given clock readings, because too
+// low an age could make a restore repeat numbers. It fails if the backup's time is well ahead of
+// every clock.
 func AgeOf(made time.Time, clocks ...time.Time) (time.Duration, error) {
 	age := slices.MaxFunc(clocks, time.Time.Compare).Sub(made)
 	if age < -maxClockSkew {

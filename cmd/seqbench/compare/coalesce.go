@@ -6,7 +6,6 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/bench"
 )
 
-// batchTarget is the number of names at which a batch accepts no more calls.
 const batchTarget = 1000
 
 type queuedCall struct {
@@ -15,14 +14,14 @@ type queuedCall struct {
 	done    chan error
 }
 
-// coalesce merges concurrent calls into batches and sends one at a time, without waiting to fill it.
-// On loopback, a second batch in flight only makes the batches smaller.
+// coalesce merges concurrent calls into batches, without waiting for a batch to fill. It sends one
+// batch at a time, because on loopback more concurrency only makes the batches smaller.
 func coalesce(box *sandbox, send bench.Driver) bench.Driver {
 	queue := make(chan queuedCall, maxCallers)
 	box.onClose(func() { close(queue) })
 	go func() {
 		for first := range queue {
-			runtime.Gosched() // Let the callers of the previous batch queue again.
+			runtime.Gosched() // Give the previous batch's callers time to queue their next calls.
 			calls, names := []queuedCall{first}, append([]string(nil), first.names...)
 			for len(queue) > 0 && len(names) < batchTarget {
 				c := <-queue

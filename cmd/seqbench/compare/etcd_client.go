@@ -45,7 +45,7 @@ type (
 // grpcPrefix is the size of the compression flag and the length that precede a gRPC message.
 const grpcPrefix = 5
 
-// etcdClient makes two unary gRPC calls over net/http, which avoids depending on etcd's client
+// etcdClient is a minimal gRPC client built on net/http, which avoids depending on etcd's client
 // library.
 type etcdClient struct{ *http.Client }
 

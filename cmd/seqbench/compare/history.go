@@ -26,15 +26,15 @@ type span struct{ from, to uint64 }
 type killResult struct {
 	Received int `json:"received"`
 	Failed   int `json:"failed_calls"`
-	// Repeated counts replies with a number that another reply for the name already had.
+	// Repeated counts the replies that duplicated a number of the same key.
 	Repeated int `json:"repeated"`
 	// Skipped counts the numbers that no caller received although a higher number of the same key
 	// was received.
 	Skipped int `json:"skipped"`
 	// Undeclared counts the skipped numbers that the system does not report as a gap.
 	Undeclared int `json:"skipped_undeclared"`
-	// Outage is the longest time from the start of a call until that call, or a later one for the
-	// same key, succeeded.
+	// Outage is the longest time that any key was unavailable, measured from the start of a call to
+	// the key's next success.
 	Outage float64 `json:"outage_seconds"`
 }
 
@@ -55,7 +55,6 @@ func (h *history) recording(d bench.Driver) bench.Driver {
 	}
 }
 
-// servedSince counts the names with a successful call that started at t or later.
 func (h *history) servedSince(t time.Duration) (names int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

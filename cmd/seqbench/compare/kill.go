@@ -14,10 +14,12 @@ const (
 	killWorkload = "kill"
 	killKeys     = 100
 	killRate     = 5000
-	// The load runs for killLead before the kill, and for killTail after every name is served again.
+	// The load runs for killLead before the server is killed, and for killTail after all keys are
+	// available again.
 	killLead = time.Second
 	killTail = 500 * time.Millisecond
-	// killTimeout is short so that a lost request does not prolong the outage.
+	// killTimeout is the request timeout in the kill test. It is short so that a lost request does
+	// not prolong the measured outage.
 	killTimeout = 500 * time.Millisecond
 )
 

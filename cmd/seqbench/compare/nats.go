@@ -77,7 +77,7 @@ func (n *natsCluster) victim(ctx context.Context) (p *process, err error) {
 	return p, err
 }
 
-// connect prefers the stream's leader, which saves a hop.
+// connect prefers the leader of the NATS stream, which saves a network hop.
 func (n *natsCluster) connect(ctx context.Context, timeout time.Duration) (bench.Driver, error) {
 	leader, err := n.victim(ctx)
 	if err != nil {

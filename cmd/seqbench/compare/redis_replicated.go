@@ -55,8 +55,6 @@ func startRedisReplicated(ctx context.Context, box *sandbox) (deployment, error)
 	return redisReplicated{box}, nil
 }
 
-// awaitInfo waits until a section of the Redis INFO reply has the given number of occurrences of a
-// string.
 func awaitInfo(ctx context.Context, box *sandbox, c *redis.Client, section, text string, count int) error {
 	return box.await(ctx, "Redis "+section, func() error {
 		info, err := c.Info(ctx, section).Result()

@@ -77,8 +77,6 @@ func (s *systemResults) add(workload string, m sample) {
 
 type spread struct{ low, median, high float64 }
 
-// spreadOf returns the minimum, median and maximum of one field over all rounds, or zeros if there
-// are no rounds.
 func spreadOf[T any](rounds []T, field func(T) float64) spread {
 	n := len(rounds)
 	if n == 0 {

@@ -17,8 +17,9 @@ import (
 
 const segmentSize = 100
 
-// takeScript returns the next number of each key, or 0 if its segment is used up or missing.
-// Segments end at multiples of segmentSize. ARGV may hold the start of a new segment per key.
+// takeScript returns the next number of each key, or 0 if the key has no reserved range (segment)
+// left. Segments end at multiples of segmentSize. ARGV optionally gives the start of a new segment
+// for each key.
 var takeScript = redis.NewScript(fmt.Sprintf(`
 local numbers = {}
 for i, key in ipairs(KEYS) do
@@ -34,7 +35,8 @@ for i, key in ipairs(KEYS) do
 end
 return numbers`, segmentSize))
 
-// segments issues numbers from an unsynced Redis, within ranges reserved in MariaDB.
+// segments is a system that reserves ranges of numbers in MariaDB and issues them from a Redis
+// server without fsync.
 type segments struct {
 	redisServer
 	db *sql.DB
@@ -91,14 +93,13 @@ func (s segments) connect(ctx context.Context, timeout time.Duration) (bench.Dri
 		}
 		return run(names, numbers, starts...)
 	}
-	// Segment refills have their own queue, so keys that still have numbers in Redis never wait for
-	// MariaDB. Refills run one batch at a time and check Redis again first, so no segment is
-	// reserved needlessly.
+	// Refills have their own queue, so keys that still have numbers in Redis never wait for
+	// MariaDB. Each refill checks Redis again first, in case an earlier refill has already reserved
+	// a range.
 	return withFallback(coalesce(s.box, take), coalesce(s.box, withFallback(take, refill))), nil
 }
 
-// withFallback returns a driver that tries the first driver, and then repeats the fallback driver
-// for every name whose result is still 0.
+// withFallback calls the first driver, and retries keys that got no number with the second.
 func withFallback(first, fallback bench.Driver) bench.Driver {
 	return func(names []string, numbers []uint64) error {
 		err := first(names, numbers)
@@ -115,7 +116,8 @@ func withFallback(first, fallback bench.Driver) bench.Driver {
 	}
 }
 
-// reserve commits one segment per distinct name and returns each name's first number.
+// reserve reserves a range in MariaDB for each distinct key, and returns the first number of each
+// range.
 func (s segments) reserve(ctx context.Context, names []string) (starts []any, err error) {
 	var distinct []any
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {

@@ -68,7 +68,8 @@ func (s *seqsvrCluster) start(ctx context.Context) error {
 	return err
 }
 
-// victim returns the Raft leader, once every node serves its share of the keys.
+// victim returns the process to kill, which is the Raft leader. It first waits until the keys are
+// balanced across the nodes.
 func (s *seqsvrCluster) victim(ctx context.Context) (p *process, err error) {
 	err = s.box.await(ctx, "a balanced cluster", func() error {
 		out, err := s.box.output("seqctl", "status", "--output", "json", "--server", s.box.addr(0),

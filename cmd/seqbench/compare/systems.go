@@ -23,7 +23,7 @@ type system struct {
 type deployment interface {
 	// connect creates a client, which the sandbox closes.
 	connect(ctx context.Context, timeout time.Duration) (bench.Driver, error)
-	// victim waits until the system is ready for the kill test and returns its serving process.
+	// victim waits until the system is ready for the kill test, and returns the process to kill.
 	victim(ctx context.Context) (*process, error)
 }
 

@@ -17,7 +17,7 @@ type workload struct {
 	load  bench.Load
 }
 
-// The workloads run in this order, on disjoint names of equal length.
+// The workloads run in this order. Each uses its own keys, and all keys have the same length.
 var workloads = []workload{
 	{"warm", "100,000 warm names", bench.Load{FirstKey: 1e10, Keys: 100_000, Touch: true}},
 	{"zipf", "Zipf over 2 million names, cold start", bench.Load{FirstKey: 2e10, Keys: 2_000_000, Dist: "zipf"}},
@@ -68,8 +68,8 @@ func (w workload) measure(ctx context.Context, o *options, box *sandbox, d bench
 	return sample{r.PerSecond, r.Latency.P50 / 1e3, r.Latency.P99 / 1e3, float64(cpu.Microseconds()) / float64(r.Allocations)}, nil
 }
 
-// settle keeps the deferred work of earlier load out of a measurement:
-// it waits a limited time for the servers to use at most a fifth of a core.
+// settle waits until the servers are nearly idle, so that background work left by earlier load does
+// not distort the next measurement. It gives up after a timeout.
 func settle(ctx context.Context, box *sandbox) {
 	const interval, limit = 100 * time.Millisecond, 2 * time.Second
 	runtime.GC()
@@ -82,8 +82,8 @@ func settle(ctx context.Context, box *sandbox) {
 	}
 }
 
-// expectOnes wraps a driver to check that every result is 1, which verifies a workload that uses
-// each name once.
+// expectOnes wraps a driver to check that every result is 1, as it must be if each key is used only
+// once.
 func expectOnes(d bench.Driver) bench.Driver {
 	return func(names []string, numbers []uint64) error {
 		if err := d(names, numbers); err != nil {

@@ -24,14 +24,14 @@ type AdminCall struct {
 	// Heard returns the time of a long-running call's last progress report. It is nil if the call
 	// reports no progress.
 	Heard func() time.Time
-	// See names the command that the error message suggests if an argument is invalid. The default
-	// is "seqctl nodes".
+	// See is the command that error messages suggest running when an argument is invalid. The
+	// default is "seqctl nodes".
 	See string
 	// Interrupted is the message to print if the user interrupts the call.
 	Interrupted string
 }
 
-// Question is the AdminCall for read-only calls.
+// Question holds the options for read-only admin calls.
 var Question = AdminCall{Repeatable: true, Interrupted: "nothing was changed: run it again"}
 
 // Do is a function that makes an admin call on a connection to one node.
@@ -39,7 +39,7 @@ type Do = func(context.Context, *rpc.AdminConn) (*seqpb.Refusal, error)
 
 type refusable interface{ GetRefusal() *seqpb.Refusal }
 
-// Ask makes a unary call through App.Admin and returns the reply.
+// Ask sends a unary admin request to the leader and returns the reply.
 func Ask[Q any, R refusable](ctx context.Context, a *App, how AdminCall, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (r R, err error) {
 	how.Repeatable = adminrpc.RetryOf(q).Safe()
 	err = a.Admin(ctx, how, adminrpc.Unary(&r, call, q))
@@ -83,8 +83,8 @@ func (a *App) At(parent, ctx context.Context, addrs []string, how AdminCall, do 
 		return time.Since(asked)+AdminRetry < a.Timeout
 	}
 	err := f.Do(ctx, func() []string { return addrs }, how.Repeatable, AdminRetry, keepWaiting, func(ctx context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
-		// Give each server only a share of the time for an idempotent call, so that a hung server
-		// cannot use it all.
+		// Limit each attempt of an idempotent call to part of the timeout, so that a hung server
+		// leaves time to try the others.
 		if deadline, ok := ctx.Deadline(); ok && how.Repeatable {
 			return adminrpc.Within(time.Until(deadline)/time.Duration(len(addrs)), do)(ctx, c)
 		}
@@ -117,7 +117,6 @@ func (a *App) tokenRemedy() string {
 	return loginRemedy
 }
 
-// explain is Explain, with a remedy for denied calls that depends on the token in use.
 func (a *App) explain(err error, how AdminCall) error {
 	if e, ok := errors.AsType[*rpc.Error](err); ok && e.Answered && e.Code == seqpb.Code_CODE_UNAUTHORIZED {
 		return fmt.Errorf("%s: %s", e.Text, a.tokenRemedy())

@@ -35,7 +35,7 @@ type App struct {
 	// Token is the login token from TokenFile or the environment, or "" if there is none.
 	TokenFile, Token string
 	TLS              cli.TLS
-	// Dialer connects to nodes. Check configures it from the TLS and relay flags.
+	// Dialer connects to nodes. The Check method configures it from the TLS and relay flags.
 	Dialer rpc.Dialer
 	// The cluster field remembers the first cluster that answers, so that a command never talks to
 	// two clusters.
@@ -43,7 +43,7 @@ type App struct {
 	// TimeoutGiven is true if --timeout was passed. The timeout then also bounds commands that have
 	// none by default.
 	TimeoutGiven bool
-	// Servers are the addresses in --server. Check ensures that there is at least one.
+	// Servers lists the addresses in --server. It is not empty after a successful call to Check.
 	Servers []string
 	// Relay is the value of --relay.
 	Relay      string

@@ -64,8 +64,8 @@ func One(what string) cobra.PositionalArgs {
 // OneNode requires exactly one node name as argument.
 var OneNode = One("the name of one node: see seqctl nodes")
 
-// CheckKeys rejects keys that are invalid in any cluster, before a server is contacted. The default
-// space always holds uids; the kind of any other space is known only to the cluster.
+// CheckKeys rejects malformed keys before a server is contacted. Only keys of the default space are
+// checked as uids, because the key type of other spaces is not known yet.
 func (a *App) CheckKeys(texts []string) error {
 	for _, text := range texts {
 		switch {

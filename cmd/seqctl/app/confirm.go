@@ -10,7 +10,7 @@ func YesFlag(c *cobra.Command, yes *bool) {
 	c.Flags().BoolVar(yes, "yes", false, "do not ask for confirmation")
 }
 
-// Confirm asks the operator, unless yes is set: see cli.Confirm.
+// Confirm asks the operator for confirmation, unless --yes was passed; see cli.Confirm.
 func (a *App) Confirm(c *cobra.Command, yes bool, what string) error {
 	return cli.Confirm(c.InOrStdin(), a.Err, yes, what)
 }

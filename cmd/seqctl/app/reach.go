@@ -17,9 +17,9 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// reach dials all servers concurrently, and returns them with the first one to accept a connection
-// in front. A cluster that is down is thus detected at once, and a server that drops packets does
-// not use up the timeout.
+// reach dials all servers concurrently, and returns their addresses with the first to connect
+// listed first. This detects a stopped cluster at once, and avoids waiting for a server that drops
+// packets.
 func (a *App) reach(ctx context.Context) ([]string, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var dials sync.WaitGroup
@@ -168,8 +168,8 @@ func Failed(err error) error {
 	return OneLine(err)
 }
 
-// Each prints the successful results in order, and reports the errors of the others on stderr. It
-// returns a usage error only if every result was a usage error.
+// Each prints the successful results in order, and reports the failed ones on stderr. It returns a
+// usage error only if all results are usage errors.
 func Each[T any](a *App, results []T, errOf func(T) error, print func(int, T)) error {
 	good, wrong, bad := 0, 0, 0
 	for i, r := range results {

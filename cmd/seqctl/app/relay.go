@@ -42,7 +42,7 @@ func (a *App) noteRelay(addr, via string) {
 	a.relayNoted.Do(func() { fmt.Fprintf(a.Err, "note: %s is unreachable; relaying through %s\n", addr, via) })
 }
 
-// relayNotes passes on the SDK's warning about relaying, and drops the rest of its log.
+// relayNotes is a log handler that prints only the SDK's warning about relayed connections.
 type relayNotes struct {
 	slog.Handler
 	app *App

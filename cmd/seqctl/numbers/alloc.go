@@ -55,7 +55,6 @@ of up to 255 bytes. Give one for all keys, or repeat the flag for each key.`,
 	return c
 }
 
-// requestIDs returns an ID for each key, which is zero without --request-id.
 func requestIDs(texts []string, keys int) (ids [][16]byte, err error) {
 	if len(texts) > 1 && len(texts) != keys {
 		return nil, cli.Usagef("%d request IDs for %d keys: give one for all, or one each", len(texts), keys)

@@ -30,8 +30,8 @@ func (j *ImportJSON) count(r *client.Advanced) {
 }
 
 const (
-	// advanceBatchSize is the number of counters per batch, and advanceBatchesInFlight the number
-	// of concurrent batches, so that the stores write one batch while the next is being sent.
+	// Counters are advanced in several concurrent batches, so that the stores write one batch while
+	// the next is being sent.
 	advanceBatchSize       = 2048
 	advanceBatchesInFlight = 4
 	// advanceBatchTimeout bounds one batch. It is long enough to outlast a failover.
@@ -72,7 +72,8 @@ func (r *Raiser) Add(ctx context.Context, t client.Target) error {
 	return r.send(ctx)
 }
 
-// AddSteps is Add for several advances of one key, which are applied in order and count as one.
+// AddSteps queues several advances of one key. They are applied in order, and count as one counter
+// in the totals.
 func (r *Raiser) AddSteps(ctx context.Context, steps []client.Target) error {
 	last := len(steps) - 1
 	for round, step := range steps[:last] {
@@ -179,8 +180,8 @@ func (r *Raiser) preview(ctx context.Context, batch []client.Target) ([]client.A
 	return out, nil
 }
 
-// previewRefused retries the reads that were refused because their keys are in a Redis cutover. It
-// uses an advance to 0, which returns the value without raising it.
+// previewRefused reads the keys whose ordinary reads were refused during a cutover from Redis. It
+// advances each key to 0, which returns the current value without changing it.
 func (r *Raiser) previewRefused(ctx context.Context, batch []client.Target, out []client.Advanced) error {
 	var refused []int
 	var probes []client.Target

@@ -22,8 +22,8 @@ type exportJSON struct {
 	Number int64   `json:"number"`
 }
 
-// exporting is the state of seqctl export. It reads each counter from the key's owner, because the
-// stores know only the end of the reserved range.
+// exporting is the state of seqctl export. It reads counters from the AllocSvrs, because the stores
+// know only an upper bound for each.
 type exporting struct {
 	*app.App
 	list string
@@ -130,8 +130,8 @@ func (ex *exporting) addListed(c *cobra.Command) error {
 	})
 }
 
-// isListHeader reports whether a row looks like the header of a key list. The caller first checks
-// that no counter has that name, so a real key named "id" is still exported.
+// isListHeader reports whether a row looks like the header of a key list, such as "id". The caller
+// must first check that no real key has that name.
 func isListHeader(row counterfile.Row) bool { return row.Line == 1 && counterfile.IsKeyHeader(row.Key) }
 
 func (ex *exporting) addUIDs(ctx context.Context) error {

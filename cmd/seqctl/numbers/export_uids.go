@@ -19,8 +19,7 @@ import (
 )
 
 type uidList struct {
-	uids []uint64
-	// others counts the keys of other spaces.
+	uids   []uint64
 	others int
 	// floor is the counter value of keys that have no stored record. It is above 0 after a restore.
 	floor terms.Seq

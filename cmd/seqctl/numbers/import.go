@@ -20,8 +20,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// importing is the state of seqctl import. It reads and validates all input into a spool before it
-// advances any counter.
+// importing is the state of seqctl import. It validates and buffers all input before it advances
+// any counter.
 type importing struct {
 	*app.App
 	file                                       counterfile.Options
@@ -34,8 +34,8 @@ type importing struct {
 	warnedOfPadding bool
 	spool           spool
 	spaces          map[string]*spaceSummary
-	// The seen map detects rows that give one key different numbers. With --if-missing, all but the
-	// first would otherwise be ignored silently.
+	// The seen map detects a key that is listed twice with different numbers. With --if-missing,
+	// the later rows would otherwise be ignored silently.
 	seen map[client.Key]int64
 }
 
@@ -131,8 +131,8 @@ func (im *importing) run(c *cobra.Command, args []string) error {
 		return err
 	}
 	defer cl.Close()
-	// With --strip-prefix and --space, the keys differ from those that Redis clients use, so the
-	// database mapping does not apply.
+	// Passing both --strip-prefix and --space renames the keys, so the Redis database number does
+	// not determine their space.
 	ignoreDB := im.ignoreDB || im.redis.rename && fs.Changed("space")
 	if err := im.keys.resolve(ctx, im.App, fs, cl.Routes(), (im.fromRedis() || fs.Changed("db")) && !ignoreDB); err != nil {
 		return err
@@ -253,8 +253,8 @@ func (im *importing) checkInput() error {
 	return nil
 }
 
-// warnOfOldNodes warns if a Set is too old to record imported numbers as issued. It ignores errors,
-// because an import does not require admin access.
+// warnOfOldNodes warns if a Set runs an old version that records imported numbers as gaps. It
+// ignores errors, because an import does not require admin access.
 func (im *importing) warnOfOldNodes(ctx context.Context) {
 	const issuedSince = 2
 	status, _ := app.AskOnce(ctx, im.App, im.Servers, im.Timeout, (*rpc.AdminConn).Status, &seqpb.StatusRequest{})
@@ -265,7 +265,6 @@ func (im *importing) warnOfOldNodes(ctx context.Context) {
 	}
 }
 
-// warnOfCutover warns if a cutover is running. It ignores errors.
 func (im *importing) warnOfCutover(ctx context.Context) {
 	rep, _ := app.AskOnce(ctx, im.App, im.Servers, im.Timeout, (*rpc.AdminConn).CutoverGet, &seqpb.CutoverGetRequest{})
 	if c := rep.GetCutover(); c != nil {

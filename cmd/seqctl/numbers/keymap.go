@@ -24,11 +24,11 @@ type keyMap struct {
 	db int
 
 	target rediskey.Database
-	// m.served holds the spaces to which the Redis port maps database m.db. It is set only if
-	// --space overrides that mapping.
+	// m.served holds the key spaces in which Redis clients would look for the keys. It is set only
+	// if --space overrides the usual mapping.
 	served *rediskey.Database
-	// m.larger is a space, if any, that accepts larger uids than the default one. Unless a flag
-	// selects the space, such a uid is ambiguous, because it could also be a name.
+	// m.larger is a space that accepts larger uids than the default space, or nil. Without --space,
+	// such a large uid is ambiguous because it could also be a text key.
 	larger *terms.Space
 	// spaceGiven is true if --space was passed, which allows leading zeros in uids.
 	spaceGiven bool
@@ -39,7 +39,8 @@ func (m *keyMap) declare(fs *pflag.FlagSet) {
 	redisport.DeclareFlag(fs)
 }
 
-// resolve chooses the spaces from --space or, if byDB is set, from the database number.
+// resolve chooses the target key spaces from the --space flag, or from the Redis database number if
+// byDB is set.
 func (m *keyMap) resolve(ctx context.Context, a *app.App, fs *pflag.FlagSet, t *client.Table, byDB bool) (err error) {
 	if m.spaceGiven = fs.Changed("space"); m.spaceGiven {
 		if _, err := a.KeysOf(t, nil); err != nil {
@@ -126,8 +127,8 @@ func (m *keyMap) key(row counterfile.Row) (client.Key, error) {
 	return client.In(c.Space.Name, string(c.Text)), nil
 }
 
-// servedElsewhere returns the space in which the Redis port would look up a row's key, or "" if the
-// row is imported into that same space.
+// servedElsewhere returns the space in which Redis clients would look for a row's key, if that
+// differs from the import's target space. Otherwise it returns "".
 func (m *keyMap) servedElsewhere(row counterfile.Row, key client.Key) string {
 	if m.served != nil {
 		if c, err := counterIn(*m.served, row); err == nil && c.Space.Name != key.Space() {
@@ -137,7 +138,6 @@ func (m *keyMap) servedElsewhere(row counterfile.Row, key client.Key) string {
 	return ""
 }
 
-// isPaddedUID reports whether a row's key is treated as a name only because of its leading zeros.
 func (m *keyMap) isPaddedUID(row counterfile.Row, key client.Key) bool {
 	uids := m.target.UIDs
 	if m.spaceGiven || uids == nil || row.IsField || key.Space() == uids.Name || !strings.HasPrefix(row.Key, "0") {

@@ -126,7 +126,8 @@ var changeOfCutover = app.AdminCall{Interrupted: "it may or may not have been do
 type cutoverJSON struct {
 	Redis   string `json:"redis"`
 	Pattern string `json:"pattern"`
-	// Counts is the side that allocates: "there" for the old Redis server, or "here" for seqsvr.
+	// Counts names the system that currently issues the numbers: "there" for the old Redis server,
+	// or "here" for seqsvr.
 	Counts string `json:"counts"`
 	// Asking lists the nodes that have registered with the old Redis server. Missing lists the
 	// nodes that have not registered yet.
@@ -136,10 +137,11 @@ type cutoverJSON struct {
 	Direct []rediscutover.Other `json:"direct"`
 	// DirectUnknown is true if Redis refused to list its clients.
 	DirectUnknown bool `json:"direct_unknown,omitempty"`
-	// Starting is true if the start step has not finished, so that matching keys are refused.
+	// Starting is true until "cutover start" has finished. Requests for keys that match the pattern
+	// are refused meanwhile.
 	Starting bool `json:"starting,omitempty"`
-	// Unfinished is true if the last step is still running or was interrupted, so that some keys
-	// have not been handed over.
+	// Unfinished is true if some keys have not been handed over, because the last cutover command
+	// is still running or was interrupted.
 	Unfinished bool `json:"unfinished,omitempty"`
 }
 
@@ -184,13 +186,11 @@ func (x *cutover) currentState(ctx context.Context) (*cutoverJSON, error) {
 	return j, nil
 }
 
-// nodesTimeout is longer than a node needs to learn that a cutover has started or ended, and to act
-// on that.
 const nodesTimeout = 20 * time.Second
 
-// await waits until every node with a Redis port has registered with the old Redis server, or has
-// deregistered if the asking parameter is false. On a timeout, the error lists the remaining nodes,
-// followed by the given text.
+// await waits until all nodes that serve the Redis protocol have registered with the old Redis
+// server. If asking is false, it waits until they have deregistered. A timeout error lists the
+// remaining nodes.
 func (x *cutover) await(ctx context.Context, asking bool, but string) error {
 	for end := time.Now().Add(max(x.Timeout, nodesTimeout)); ; {
 		j, err := x.currentState(ctx)

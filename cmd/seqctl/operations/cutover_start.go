@@ -134,7 +134,7 @@ func (s *cutoverStart) run(a *app.App, c *cobra.Command) error {
 	return x.switchSide(ctx, state.Here)
 }
 
-// nameSpace returns the space to which the Redis ports map the applications' text keys.
+// nameSpace returns the key space in which Redis clients' non-numeric keys are stored.
 func (s *cutoverStart) nameSpace(a *app.App, c *cobra.Command, t *client.Table) (string, error) {
 	n := int(s.at.DB)
 	if s.ignoreDB {

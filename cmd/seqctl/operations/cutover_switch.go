@@ -85,7 +85,7 @@ func (x *cutover) back(ctx context.Context) error {
 const missingKeysWarning = "a key that Redis has lost or never had starts at 1 there: " +
 	"read every key of your database with INCRBY KEY 0 on a Redis port before applications use Redis directly"
 
-// switchSide moves allocation to seqsvr if its argument is true, and otherwise to Redis. It then
+// switchSide makes seqsvr issue the numbers if its argument is true, and Redis otherwise. It then
 // hands over all matching keys.
 func (x *cutover) switchSide(ctx context.Context, here bool) error {
 	if err := x.await(ctx, true, "did not connect to Redis: check their logs, and run this again before switching any application"); err != nil {
@@ -100,9 +100,9 @@ func (x *cutover) switchSide(ctx context.Context, here bool) error {
 	return x.report(ctx)
 }
 
-// handOverKeys hands every matching key over to the system that now allocates, Redis or seqsvr, and
-// records the key's value in seqsvr. A key that a client uses in the meantime is handed over by
-// that request.
+// handOverKeys transfers every matching key to the system that now issues numbers, Redis or seqsvr.
+// It also records each key's value in seqsvr. A client request for a key triggers the same
+// transfer.
 func (x *cutover) handOverKeys(ctx context.Context) error {
 	total := uint64(0)
 	if x.Pattern == "*" {

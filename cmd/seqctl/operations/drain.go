@@ -46,8 +46,8 @@ If it is interrupted, the drain continues; run it again to follow the progress.`
 	}
 }
 
-// drain tracks the progress of one drain across leader changes. Each leader counts from zero when
-// it takes over.
+// drain tracks the progress of draining a node. It sums the progress across leader changes, because
+// each new leader counts from zero.
 type drain struct {
 	*app.App
 	node    string

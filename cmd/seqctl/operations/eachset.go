@@ -14,9 +14,8 @@ import (
 	"github.com/seqsvr/seqsvr/node/answers"
 )
 
-// AllSets returns the status of all Sets, or of one Set if a name is given. It waits up to the
-// timeout for each Set to have a leader and be bootstrapped, because only then does a Set report
-// whether it is closed for a restore.
+// AllSets returns the status of all Sets, or of the named one. It waits until each Set is
+// bootstrapped and has a leader, because its status is incomplete before then.
 func AllSets(ctx context.Context, a *app.App, only string) ([]answers.Set, error) {
 	for began := time.Now(); ; {
 		st, err := askStatus(ctx, a)
@@ -48,8 +47,8 @@ func AtSet(ctx context.Context, a *app.App, s *answers.Set, do app.Do) error {
 	return a.At(ctx, ctx, storeAddrs(s), app.AdminCall{See: "seqctl status"}, do)
 }
 
-// atSetOf runs a call that concerns an AllocSvr. If the server's Set does not know the node,
-// atSetOf retries at the Set that the node belongs to.
+// atSetOf runs an admin call about an AllocSvr. If the AllocSvr belongs to another Set, the call is
+// retried there.
 func atSetOf(parent context.Context, a *app.App, node string, how app.AdminCall, do app.Do) error {
 	err := a.Admin(parent, how, do)
 	if !status.IsUnknownAlloc(adminrpc.RefusalOf(err)) {

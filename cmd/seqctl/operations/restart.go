@@ -16,8 +16,8 @@ type restartJSON struct {
 	Node string `json:"node"`
 	// MS is how long the node was out of service, in milliseconds.
 	MS uint64 `json:"ms"`
-	// Moved counts the sections that were reassigned to other nodes, and Lost those among them that
-	// were not released cleanly.
+	// Moved counts the sections that were reassigned to other nodes. Lost counts those that were
+	// reassigned without a clean handover.
 	Moved   uint32 `json:"moved"`
 	Lost    uint32 `json:"lost"`
 	Version string `json:"version"`

@@ -156,7 +156,7 @@ func addSpace(ctx context.Context, a *app.App, s terms.Space) (terms.Space, erro
 	return putSpace(ctx, a, &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: s.Name, Kind: s.Kind.String(), MaxUid: s.MaxUID, Exact: s.Exact}})
 }
 
-// SetExact makes a space exact or ordinary, and waits until every Set has switched.
+// SetExact turns a space's exact mode on or off, and waits until every Set has switched.
 func SetExact(ctx context.Context, a *app.App, name string, exact bool) (terms.Space, error) {
 	s, err := putSpace(ctx, a, &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: name, Exact: exact}, Change: true})
 	for err == nil {
@@ -228,8 +228,8 @@ func awaitSpace(ctx context.Context, a *app.App, space terms.Space) error {
 	return nil
 }
 
-// lacksSpace polls a node until it knows the space or fails to answer. It returns true if ctx ends
-// first.
+// lacksSpace reports whether a node still does not know the space when ctx ends. It returns false
+// as soon as the node knows the space or fails to answer.
 func lacksSpace(ctx context.Context, a *app.App, addr string, space terms.Space) bool {
 	conn, err := a.Dialer.Seq(addr)
 	if err != nil {

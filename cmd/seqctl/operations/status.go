@@ -129,7 +129,6 @@ func printOwners(a *app.App, s *answers.Set) {
 	a.PrintTable(t)
 }
 
-// printSteps prints one line per space and step policy, summed over the Set's nodes.
 func printSteps(a *app.App, s *answers.Set) {
 	type line struct {
 		answers.Steps

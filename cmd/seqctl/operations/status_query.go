@@ -27,7 +27,7 @@ func askStatus(ctx context.Context, a *app.App) (*answers.Status, error) {
 func completeStatus(ctx context.Context, a *app.App, rep *seqpb.StatusReply) *answers.Status {
 	moves, unreachable := addOtherSets(ctx, a, rep)
 	j := answers.StatusOf(rep, moves)
-	// A lost quorum stays in front, because it may be why other Sets cannot be queried.
+	// List a lost quorum first, because it may explain why other Sets cannot be queried.
 	at := 0
 	for i, p := range j.Advice {
 		if p.Kind == health.NoQuorum || p.Kind == health.NoLeader {
@@ -41,9 +41,8 @@ func completeStatus(ctx context.Context, a *app.App, rep *seqpb.StatusReply) *an
 	return j
 }
 
-// diagnose returns the cluster's status for display. If the server is up but none of its stores
-// answers, it builds a status from the server's routing table and returns that together with the
-// error.
+// diagnose returns the cluster's status for display. If the server cannot reach its stores,
+// diagnose queries them directly, and returns both that status and the error.
 func diagnose(ctx context.Context, a *app.App) (*answers.Status, error) {
 	var rep *seqpb.StatusReply
 	storesDown := false
@@ -61,7 +60,7 @@ func diagnose(ctx context.Context, a *app.App) (*answers.Status, error) {
 	if storesDown {
 		if rep := statusFromRoutes(ctx, a); rep != nil {
 			j := answers.StatusOf(rep, nil)
-			if len(j.Problems) > 0 { // A status without problems would hide that the server itself failed.
+			if len(j.Problems) > 0 { // Do not show a healthy status, because the request to the server did fail.
 				return j, err
 			}
 		}
@@ -139,8 +138,8 @@ func addOtherSets(ctx context.Context, a *app.App, rep *seqpb.StatusReply) (move
 	return moves, unheard
 }
 
-// isOnlySet reports whether the Set in rep holds the directory and the cluster has no other Set. It
-// reads the server's routing table, which is available without a quorum.
+// isOnlySet reports whether the given status is that of the cluster's only Set. It reads the
+// server's routing table, which is available without a quorum.
 func isOnlySet(ctx context.Context, a *app.App, rep *seqpb.StatusReply) bool {
 	if len(rep.Sets) != 1 || !rep.Sets[0].Directory {
 		return false

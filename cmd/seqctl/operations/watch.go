@@ -62,7 +62,7 @@ func watchRoutes(ctx context.Context, a *app.App, cl *client.Client) error {
 
 // These are the values of Event.Event.
 const (
-	EventTable  = "table" // the distribution of a Set's sections
+	EventTable  = "table" // how many sections each node owns
 	eventMap    = "map"   // a new version of the Set map
 	eventJoined = "joined"
 	eventLeft   = "left"
@@ -74,9 +74,11 @@ type Event struct {
 	Time  string `json:"time"`
 	Event string `json:"event"`
 	Set   string `json:"set,omitempty"`
-	// Version is the version of the Set's routes or, for eventMap, of the Set map.
+	// Version is the version of the Set's routing table. In a "map" event, it is the version of the
+	// map from key ranges to Sets.
 	Version uint64 `json:"version"`
-	// Owners counts the sections of each node, and Unowned the sections without an owner.
+	// Owners maps each node to the number of sections that it owns. Unowned counts the sections
+	// without an owner.
 	Owners  map[string]int `json:"owners,omitempty"`
 	Unowned *int           `json:"unowned,omitempty"`
 	// Node is the node that joined or left.

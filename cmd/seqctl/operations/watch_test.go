@@ -9,8 +9,6 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// tableOf builds a route table from node names, keyed by session, and the owning session of each
-// section.
 func tableOf(t *testing.T, version uint64, nodes map[terms.SessionID]string, owners ...terms.SessionID) *router.Table {
 	t.Helper()
 	r := &router.SetRoutes{Name: "s1", Version: version}

@@ -118,8 +118,8 @@ func verifyAndReport(a *app.App, path string) error {
 	return nil
 }
 
-// checkWasOpen rejects a backup of a closed Set, because its counters may be older than its
-// timestamp.
+// checkWasOpen rejects a backup taken while the Set was closed (not serving). Its counters may be
+// older than its timestamp suggests.
 func checkWasOpen(path string, s *backup.Summary) error {
 	if s.Meta.Closed == "" {
 		return nil

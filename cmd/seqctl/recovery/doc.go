@@ -1,3 +1,4 @@
 // Package recovery implements seqctl's disaster recovery commands: backup, verify, restore and
-// reopen. The last two advance counters past any number that stale data may not know of.
+// reopen. Restoring and reopening add a safety margin to all counters, so that numbers missing from
+// stale data are not issued again.
 package recovery

@@ -110,7 +110,8 @@ func reopenAll(a *app.App, c *cobra.Command, margin int64, age time.Duration, ye
 	return nil
 }
 
-// reopenSet opens one Set. The leader first waits for one lease duration.
+// reopenSet puts a closed Set back into service. The Set's leader first waits for existing leases
+// to expire.
 func reopenSet(ctx context.Context, a *app.App, s *answers.Set, q *seqpb.ReopenSetRequest) (rep *seqpb.ReopenSetReply, err error) {
 	err = operations.AtSet(ctx, a, s, adminrpc.Unary(&rep, (*rpc.AdminConn).ReopenSet, q))
 	if err != nil {

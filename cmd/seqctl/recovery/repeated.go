@@ -17,8 +17,8 @@ func (r *restoring) reopens() bool {
 	return r.close || slices.ContainsFunc(r.sets, func(s answers.Set) bool { return s.Closed != "" })
 }
 
-// carryEarlier increases this restore's margin by the margins of earlier restores that the backups
-// predate, so that numbers issued after those restores are not repeated.
+// carryEarlier handles backups that have been restored before. It adds the safety margins of those
+// restores to this one, so that numbers issued since then are not repeated.
 func (r *restoring) carryEarlier(paths []string) (err error) {
 	if r.journal, err = restores.ReadJournal(paths); err != nil {
 		return err
@@ -59,14 +59,14 @@ func (r *restoring) record(at time.Time) {
 	}
 }
 
-// restoreTimes returns the times of this restore and all earlier ones, which the ID generators
-// need.
+// restoreTimes returns the times of this restore and all earlier ones. ID generators use them to
+// avoid repeating IDs.
 func (r *restoring) restoreTimes(now time.Time) []int64 {
 	times := []int64{now.UnixMilli()}
 	for i := range r.files {
 		f := &r.files[i]
 		times = append(times, f.Meta.Recovery.Restores...)
-		if f.Untouched > f.Meta.Recovery.Floor { // the backup shows an earlier restore without a time, so use the backup's time
+		if f.Untouched > f.Meta.Recovery.Floor { // an earlier restore has no recorded time, so assume the backup's time
 			times = append(times, f.Made.UnixMilli())
 		}
 	}

@@ -32,7 +32,8 @@ type restoreJSON struct {
 	Margin   int64  `json:"margin"`
 	// Reopened lists the closed Sets that the restore opened.
 	Reopened []string `json:"reopened"`
-	// Spaces, Users and Cutover (the Redis address) describe the settings that were restored.
+	// Spaces, Users and Cutover describe the restored settings. Cutover is the address of the Redis
+	// server that was being migrated, if any.
 	Spaces  []string `json:"spaces,omitempty"`
 	Users   int      `json:"users,omitempty"`
 	Cutover string   `json:"cutover,omitempty"`
@@ -232,7 +233,7 @@ func (r *restoring) inspectSets(ctx context.Context) (err error) {
 	}
 	if i := slices.IndexFunc(r.sets, func(s answers.Set) bool { return s.Said.Directory }); i >= 0 {
 		r.replacement = status.AwaitsRestore(r.sets[i].Closed)
-		r.sets = slices.Concat(r.sets[:i], r.sets[i+1:], r.sets[i:i+1]) // openAll needs the directory Set last
+		r.sets = slices.Concat(r.sets[:i], r.sets[i+1:], r.sets[i:i+1]) // the Set that holds the directory must be opened last
 	}
 	r.closed = map[string]bool{}
 	for i := range r.sets {
@@ -241,9 +242,8 @@ func (r *restoring) inspectSets(ctx context.Context) (err error) {
 	return nil
 }
 
-// checkMissingSets refuses the restore if the backed-up cluster had a Set that is neither in this
-// cluster nor among the files. That Set may still be running, and its keys would then be served
-// twice.
+// checkMissingSets refuses the restore if a Set of the original cluster has no backup file and does
+// not exist in this cluster. That Set may still be running, so two clusters would serve its keys.
 func (r *restoring) checkMissingSets() error {
 	for _, f := range r.files {
 		for _, name := range f.Sets {
@@ -279,7 +279,8 @@ func (r *restoring) closeAll(ctx context.Context) error {
 	return nil
 }
 
-// openAll opens the closed Sets. The directory Set is last, because its users turn authentication on.
+// openAll puts the closed Sets back into service. It opens the directory Set last, because that
+// restores the user list and so turns on authentication.
 func (r *restoring) openAll(ctx context.Context) error {
 	now := latestClock(r.sets)
 	r.record(now) // the journal must list the restore before any number is issued

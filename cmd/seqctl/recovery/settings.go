@@ -16,8 +16,8 @@ import (
 
 var restoreStep = app.AdminCall{Interrupted: "run the restore again", See: "seqctl status"}
 
-// missingSpaces lists the backups' spaces that the cluster lacks, in their original
-// order, which determines the Redis database numbers.
+// missingSpaces lists the backed-up spaces that the cluster lacks. It keeps their order, which
+// determines their Redis database numbers.
 func (r *restoring) missingSpaces(table *client.Table) ([]terms.Space, error) {
 	all := slices.Clone(table.Spaces)
 	for i := range r.files {
@@ -41,8 +41,8 @@ func (r *restoring) addSpaces(ctx context.Context, spaces []terms.Space) error {
 		r.Spaces = append(r.Spaces, space.Name)
 	}
 	for _, saved := range r.newestSpaces() {
-		// Restore exact mode only for a replacement cluster or a newly added space. Otherwise the
-		// cluster's current setting may be newer than the backup's.
+		// Restore the exact-mode setting only in a replacement cluster or for a space that was just
+		// added. In other cases, the cluster's own setting may be newer than the backup's.
 		if saved.Exact && (r.takesSettings() || slices.Contains(r.Spaces, saved.Name)) {
 			if _, err := operations.SetExact(ctx, r.App, saved.Name, true); err != nil {
 				return fmt.Errorf("make space %s exact: %w", saved.Name, err)
@@ -52,8 +52,6 @@ func (r *restoring) addSpaces(ctx context.Context, spaces []terms.Space) error {
 	return nil
 }
 
-// takesSettings reports whether this cluster replaces the backed-up one, and so adopts its
-// settings.
 func (r *restoring) takesSettings() bool { return r.replacement || !r.sameCluster && r.close }
 
 // newestSpaces returns the spaces of the backup with the newest Set map.
@@ -78,7 +76,8 @@ func (r *restoring) settings() *state.Meta {
 	return newest
 }
 
-// resumeCutover continues the backup's cutover in a new cluster, before any Set opens.
+// resumeCutover resumes a migration from Redis that was in progress when the backup was taken. It
+// runs before the new cluster starts serving.
 func (r *restoring) resumeCutover(ctx context.Context) error {
 	c := r.settings().Users.Cutover
 	if c == nil || !r.takesSettings() {

@@ -37,7 +37,8 @@ func (f *certsFlags) valid() time.Duration { return time.Duration(f.days) * 24 *
 func CertsCommand(a *app.App) *cobra.Command {
 	return app.Group(&cobra.Command{
 		Use: "certs",
-		// These commands connect to nothing, and may be about to create the files in SEQ_CA and SEQ_CERT.
+		// Ignore the TLS settings. These commands make no connections, and the files named by
+		// SEQ_CA and SEQ_CERT may not exist yet.
 		PersistentPreRunE: func(*cobra.Command, []string) error {
 			a.TLS = cli.TLS{}
 			return a.Check()

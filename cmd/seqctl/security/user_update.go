@@ -93,8 +93,8 @@ user NAME` + access.OldTokenSuffix + `, until --finish revokes it.`,
 	return c
 }
 
-// finishUserRotation revokes a user's former token. It fails if there is none, so that a script
-// that names the wrong user does not take the token for revoked.
+// finishUserRotation revokes a user's previous token. It fails if there is none, so that a mistyped
+// user name does not look like a successful revocation.
 func finishUserRotation(ctx context.Context, a *app.App, name string) error {
 	former := name + access.OldTokenSuffix
 	_, err := app.Ask(ctx, a, changeOfUsers, (*rpc.AdminConn).UserRemove, &seqpb.UserRemoveRequest{Name: former})

@@ -48,7 +48,8 @@ func TestClusterWorksWhenOnlyHAProxyIsReachable(t *testing.T) {
 		checkEveryProtocol(n, c)
 		checkSeqctl(n)
 
-		// No call may fail during a rolling restart, even if the node that relays it restarts.
+		// No call may fail during a rolling restart, not even a call relayed through the restarting
+		// node.
 		l := n.startLoad(c)
 		for _, p := range n.nodes {
 			stop(p)
@@ -62,7 +63,8 @@ func TestClusterWorksWhenOnlyHAProxyIsReachable(t *testing.T) {
 			t.Errorf("the SDK logged the relay %d times:\n%s", got, log.String())
 		}
 
-		// Without a quorum the last node is not ready, but still explains why.
+		// Without a quorum, the remaining node fails its health check but must still report the
+		// cause.
 		l.stop()
 		n.lose(1)
 		n.eventually("! " + on("10.0.0.3", "seqsvr health --config cluster/n3/seqsvr.yaml"))

@@ -45,9 +45,9 @@ func (s *shell) awaitOwners(c *client.Client, n int) {
 	})
 }
 
-// awaitShares waits until each of three nodes owns at least a quarter of the sections, and returns
-// one key per section, grouped by owner. It accepts an uneven split because, under load, the
-// balancer does not move busy sections that have just moved.
+// awaitShares waits until each of three nodes owns at least a quarter of the sections. It returns
+// one key per section, grouped by owner. The split may stay uneven under load, because busy
+// sections are not moved twice in a short time.
 func (s *shell) awaitShares(c *client.Client) (keys map[string][]client.Key) {
 	s.Helper()
 	const sections = 1024

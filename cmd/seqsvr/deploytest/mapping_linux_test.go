@@ -41,8 +41,8 @@ func (s *shell) mapPort(addr string) string {
 	return ln.Addr().String()
 }
 
-// The advertised loopback addresses are reachable in this test, but seqctl must still relay: behind
-// a real port mapping they could belong to another cluster.
+// seqctl must relay through the mapped port, not dial the nodes' advertised loopback addresses.
+// Behind a real port mapping, those addresses could belong to another cluster.
 func TestPortMappingReachesAllSets(t *testing.T) {
 	testenv.Long(t)
 	s := newShell(t)

@@ -11,7 +11,6 @@ import (
 
 const plainPeers = "--peers n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3"
 
-// plain returns the command line of a node without TLS on machine 10.0.0.host.
 func plain(host int, name, flags string) string {
 	return on(fmt.Sprint("10.0.0.", host), fmt.Sprintf("seqsvr run --insecure --data /var/lib/data --node %s --advertise-host 10.0.0.%d %s", name, host, flags))
 }
@@ -23,7 +22,6 @@ func (n *network) startPlain(flags string) {
 	awaitReady(n.nodes...)
 }
 
-// refused checks that a node exits with status 2 without having registered.
 func (n *network) refused(line, want string) {
 	n.Helper()
 	if out := n.run("timeout 60 "+line+" || test $? = 2", "this node is refused", want); strings.Contains(out, "session attached") {

@@ -53,7 +53,6 @@ func (n *network) addMachine(i int) {
 		ip -n $h addr add $h/24 dev eth0; ip -n $h link set eth0 up; ip -n $h link set lo up`, i))
 }
 
-// on returns a command line that runs the given one in a simulated machine's namespace.
 func on(host, line string) string {
 	return fmt.Sprintf("ip netns exec %[1]s sh -ec 'mount --bind %[1]s/lib /var/lib; mount --bind %[1]s/shm /dev/shm; exec %[2]s'", host, line)
 }

@@ -113,7 +113,8 @@ func TestRecoveryCanBeKilledAndRepeated(t *testing.T) {
 		advances("interrupted recoveries")
 		n.run("ls 10.0.0.1/lib/data/before-recovery-*/raft.db; ! ls 10.0.0.1/lib/data/recovery.tmp")
 
-		// The two old stores, a majority of the old Set, restart together and must be refused.
+		// Restart the two nodes that still have pre-recovery data. They must be refused even though
+		// they were a majority.
 		for _, p := range []*process{n.nodes[1].start(), n.nodes[2].start()} {
 			if _ = p.cmd.Wait(); p.cmd.ProcessState.ExitCode() != 2 || strings.HasPrefix(p.out.String(), "ready") {
 				t.Fatalf("%s: %v", p.line, p.cmd.ProcessState)
@@ -131,8 +132,8 @@ func TestRecoveryCanBeKilledAndRepeated(t *testing.T) {
 			advances(fmt.Sprint("recovery ", life, " from the backup"))
 		}
 
-		// The other two nodes keep their backups and arenas, and rejoin with empty data
-		// directories.
+		// The other two nodes rejoin with empty data directories, but keep their backups and shared
+		// memory.
 		n.run("rm -r 10.0.0.[23]/lib/data")
 		startAll(n.nodes[1:]...)
 		n.eventually(plainCtl + "status --check")

@@ -112,7 +112,7 @@ func (d *demo) chat(ctx context.Context, numbers im.Numbers) error {
 	begin := time.Now()
 	err := d.write(ctx, sender)
 	last := map[string]int64{}
-	for _, conv := range d.convs { // send a final message, so that every earlier number can be classified
+	for _, conv := range d.convs { // a final message lets devices detect all earlier losses
 		var m im.Message
 		if err == nil {
 			m, err = sender.Send(ctx, im.Draft{ID: im.ID(uuid.New()), Conv: conv, From: "demo", Body: "bye"})

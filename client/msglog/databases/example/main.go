@@ -88,7 +88,8 @@ func run(database, server string, out io.Writer) error {
 
 func chat(ctx context.Context, messages *msglog.Log, numbers *client.Client, out io.Writer) error {
 	room := "room-" + rand.Text()
-	// A writer takes number 1 and dies. The reader will wait a second for it, and then void it.
+	// Simulate a writer that allocates number 1 and dies. The reader waits one second, and then
+	// marks the number as unused.
 	if _, err := numbers.Alloc(ctx, client.Name("conv", room)); err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-// Package database stands in for OpenIM's package of that name, so that a test can run the manual's recipe.
+// Package database stubs OpenIM's database package, so that a test can run the manual's example.
 package database
 
 // SeqTime is a conversation's last number, and the Unix time in milliseconds at which it was taken.

@@ -33,8 +33,8 @@ type Settings interface {
 	Preflight(*config.Keys) error
 }
 
-// Preparer is implemented by Settings that have work to do between validation and startup. Prepare
-// reports whether the server should then start.
+// Preparer is an optional interface for Settings. Its Prepare method runs after validation and
+// before startup, and reports whether the server should start.
 type Preparer interface {
 	Prepare(*cobra.Command) (start bool, err error)
 }
@@ -49,17 +49,17 @@ type Running struct {
 	Failed <-chan error
 	// Stop shuts the server down gracefully, and gives up when ctx ends.
 	Stop func(context.Context) error
-	// Restarts delivers requests to restart in place, and is nil if the server does not support
-	// that. During such a restart, the Yield function stops the server but keeps its shared memory,
-	// and the new process inherits the sockets in the Listeners field.
+	// Restarts delivers requests to re-execute the binary (restart in place). It is nil if the
+	// server does not support that. For such a restart, the Yield function stops the server but
+	// keeps its shared memory. The new process inherits the sockets in Listeners.
 	Restarts  *Restarts
 	Yield     func()
 	Listeners []net.Listener
 }
 
 // Server returns the root command of a server binary. The command loads the configuration, starts
-// the server, prints the ready line, waits for a signal and stops. A second signal makes it exit
-// immediately. stopTimeout is read when the server stops.
+// the server, prints "ready", and stops the server on a signal. A second signal exits immediately.
+// The stopTimeout pointer is not read until shutdown.
 func Server(name, short, example string, s Settings, log *config.Log, stopTimeout *time.Duration, start func(*zap.Logger) (*Running, error)) *cobra.Command {
 	var file string
 	var checkOnly bool
@@ -118,8 +118,8 @@ which overrides the file. SIGTERM stops gracefully; a second one exits at once. 
 
 const readyPoll = 5 * time.Millisecond
 
-// ballastBytes is allocated but never touched, so that a server with a small heap does not
-// collect garbage many times a second. It is omitted if the collector is configured.
+// ballastBytes is the size of an unused heap allocation that keeps a small server from collecting
+// garbage many times a second. There is no ballast if the user has tuned the garbage collector.
 const ballastBytes = 32 << 20
 
 // diskFullRetryInterval is the wait between attempts to start while the disk is full.
@@ -165,9 +165,8 @@ func serve(c *cobra.Command, log *zap.Logger, stopTimeout *time.Duration, start 
 	}
 }
 
-// startWhenDiskHasSpace starts the server, and retries while the disk is full, so that stores whose
-// disks filled up recover without a manual restart. If the previous run ended on a full disk, the
-// caller passes its error, which delays the first attempt.
+// startWhenDiskHasSpace starts the server, and retries while the disk is full. To delay the first
+// attempt too, pass the disk-full error that ended the previous run.
 func startWhenDiskHasSpace(ctx context.Context, log *zap.Logger, full error, start func(*zap.Logger) (*Running, error)) (*Running, error) {
 	for told := false; ; {
 		if full != nil && !told {
@@ -208,8 +207,8 @@ func stop(second context.Context, r *Running, timeout time.Duration) error {
 	}
 }
 
-// waitForEnd calls ready once the server is serving. It returns when ctx ends, a restart in place
-// is requested, or the server fails.
+// waitForEnd blocks until ctx ends, a restart is requested, or the server fails. Meanwhile, it runs
+// the ready callback once the server is serving.
 func waitForEnd(ctx context.Context, r *Running, ready func()) (restarts, handsBack bool, failure error) {
 	t := time.NewTicker(readyPoll)
 	defer t.Stop()

@@ -61,7 +61,6 @@ func runServer(ctx context.Context, f *fakeServer, ready io.Writer, args ...stri
 	return code, stderr.String()
 }
 
-// readyWriter sends each write to a channel, so that a test can wait for the ready line.
 type readyWriter struct{ c chan string }
 
 func (w readyWriter) Write(b []byte) (int, error) { w.c <- string(b); return len(b), nil }

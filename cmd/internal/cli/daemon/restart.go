@@ -29,11 +29,11 @@ import (
 
 const (
 	checkFlag = "check-restart"
-	// versionFlag asks the new binary whether it supports a cluster version. A binary that supports
-	// only version 1 rejects the flag as unknown, which also fails the check.
+	// versionFlag asks the new binary whether it supports a cluster version. Binaries that support
+	// only version 1 do not know this flag, so they fail the check as intended.
 	versionFlag = "check-cluster-version"
-	// exitIncompatible is the exit code of a binary that can start but cannot resume the running
-	// process's shared memory.
+	// exitIncompatible is the exit code with which a new binary reports that it cannot use the
+	// running server's shared memory.
 	exitIncompatible = 3
 	// checkTimeout bounds the check of the new binary. It allows for a heavily loaded machine.
 	checkTimeout = 15 * time.Second
@@ -46,9 +46,9 @@ const (
 	self = "/proc/self/exe"
 )
 
-// Restartable adds the flags with which a running server checks a new binary before a restart in
-// place. The heritage callback returns a compatibility ID for the shared memory that this binary
-// and configuration can use, or an error if the server would not start.
+// Restartable adds the flags that a running server uses to check a new binary before restarting
+// into it. The callback returns an ID for the shared-memory format that this binary and
+// configuration use. It returns an error if the server could not start.
 func Restartable(c *cobra.Command, heritage func() (string, error)) *cobra.Command {
 	running := c.Flags().String(checkFlag, "", "like --check-config, but exit with status 3 if this binary cannot resume the given arena format")
 	version := c.Flags().Uint32(versionFlag, 1, "fail if this binary does not support the given cluster version")
@@ -82,8 +82,8 @@ func errTooOld(version uint32) error {
 // Restarts validates and queues requests to restart a server in place.
 type Restarts struct {
 	compatibilityID string
-	// requests holds at most one pending restart. A true value means that the server must release
-	// its keys first.
+	// requests holds at most one pending restart. A true value means that the server must first
+	// return its unused numbers to the stores.
 	requests    chan bool
 	mustRelease atomic.Pointer[func() bool]
 	version     atomic.Pointer[func() uint32]
@@ -95,7 +95,8 @@ func NewRestarts(heritage string) *Restarts {
 	return &Restarts{compatibilityID: heritage, requests: make(chan bool, 1)}
 }
 
-// ReleaseIf makes a restart release all keys first whenever condition holds.
+// ReleaseIf sets a condition under which the server returns its unused numbers to the stores before
+// it restarts.
 func (r *Restarts) ReleaseIf(condition func() bool) { r.mustRelease.Store(&condition) }
 
 // RequireVersion makes [Restarts.Ask] refuse a binary that does not support the current cluster
@@ -103,7 +104,7 @@ func (r *Restarts) ReleaseIf(condition func() bool) { r.mustRelease.Store(&condi
 func (r *Restarts) RequireVersion(current func() uint32) { r.version.Store(&current) }
 
 // Ask checks the installed binary and, if the check passes, schedules a restart in place. It
-// reports whether the server will release its keys first.
+// reports whether the server will first return its unused numbers to the stores.
 func (r *Restarts) Ask(ctx context.Context) (handsBack bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -153,8 +154,8 @@ func restartInPlace(first, second context.Context, log *zap.Logger, r *Running, 
 	if !handsBack {
 		r.Yield()
 	} else if failure := stop(second, r, timeout); failure != nil {
-		// The keys were not all released, and the new binary may be unable to read those left in
-		// shared memory, so run the old binary again.
+		// The graceful stop failed, so some counters may remain in shared memory. Run the old
+		// binary again, because the new one may be unable to read them.
 		next, err = self, failure
 	}
 	if second.Err() != nil || handsBack && err == nil && first.Err() != nil {
@@ -178,7 +179,6 @@ type listener struct {
 	configuredAddr string
 }
 
-// handOver makes the sockets inheritable, and returns the environment for the next process.
 func handOver(lns []net.Listener, log *zap.Logger) []string {
 	var passed []string
 	for _, ln := range lns {

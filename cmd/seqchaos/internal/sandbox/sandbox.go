@@ -60,7 +60,8 @@ func NewNetwork() (*Network, error) {
 	)
 }
 
-// Add creates a node's namespace, anchored in dir, and returns its IP address.
+// Add creates a node's network namespace, binds it to a file in dir, and returns the node's IP
+// address.
 func (n *Network) Add(node, dir string) (string, error) {
 	n.last = n.last.Next()
 	h := host{addr: n.last.String(), port: fmt.Sprintf("port%d", len(n.hosts)), namespace: filepath.Join(dir, "netns")}

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// role is the kind of content that a column's name indicates.
+// role classifies a column by its name.
 type role int
 
 const (
@@ -31,14 +31,14 @@ var (
 	keyName   = regexp.MustCompile(`^(([a-z]+ )*(id|uid|uuid|key|name)|(conversation|conv|user|room|chat|channel|group|session|topic|thread|stream)(id)?|biz tag|(sequence|seq|table)name|(会话|用户|群|群组|房间) ?(id)?|键|名称)$`)
 	nextName  = regexp.MustCompile(`^(([a-z]+ )*next ?((msg|message|free) )?(seq|sequence|id|value|val|number|num|no)?|auto increment|下一\p{Han}*)$`)
 
-	// limitName matches names such as max_value. Such a column is a sequence's upper limit instead
-	// of its counter if the table also has sequence settings, such as min_value.
+	// limitName matches column names such as max_value. In a listing of database sequences, such a
+	// column is the upper limit, not the counter.
 	limitName   = regexp.MustCompile(`^max(imum)? ?val(ue)?$`)
 	settingName = regexp.MustCompile(`^((min|minimum|start) ?val(ue)?|increment( by)?|cycle( option)?)$`)
 	// clearName matches the counter column names that almost always mean the last issued number.
 	clearName = regexp.MustCompile(`seq|counter|^(last|latest|cur)|序`)
-	// counterWord matches words that suggest a counter. An unrecognized numeric column with such a
-	// word in its name makes the choice of column ambiguous.
+	// counterWord matches words that suggest a counter column. If an unrecognized numeric column
+	// has such a name, the user must choose the counter column.
 	counterWord = regexp.MustCompile(`\b(value|val|seq|sequence|counter|position|pos|offset|current|curr?|issued|serial)\b`)
 
 	wordLike = regexp.MustCompile(`^\pL[\pL\s_.()*-]*$`)
@@ -46,8 +46,8 @@ var (
 	letter   = regexp.MustCompile(`^\pL`)
 )
 
-// mariaDBNext is the only "next value" column name whose meaning is certain. Some ORMs store the
-// last issued number in next_val.
+// mariaDBNext is MariaDB's column for the next number to issue. Similar names cannot be trusted:
+// some ORMs store the last issued number in next_val.
 const mariaDBNext = "next not cached value"
 
 func normalize(name string) string {
@@ -75,8 +75,8 @@ func IsKeyHeader(text string) bool { return roleOf(text) == keyRole }
 
 func isPosition(choice string) bool { return choice != "" && strings.Trim(choice, "0123456789") == "" }
 
-// named returns the columns whose name the user chose or, if the user gave no name, those whose
-// name suggests the wanted role.
+// named returns the columns that have the name chosen by the user. If the user gave no name, it
+// returns the columns whose names suggest the wanted kind of content.
 func (r record) named(choice string, want role) (columns []int) {
 	byRole := choice == "" || isPosition(choice)
 	for i, c := range r.cells {

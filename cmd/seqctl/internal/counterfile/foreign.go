@@ -5,7 +5,8 @@ import (
 	"regexp"
 )
 
-// foreignFormats are recognized by their first line. Read as tables, they would yield wrong keys or obscure errors.
+// foreignFormats lists unsupported file formats, which are recognized by their first line. Parsing
+// them as tables would yield wrong keys or obscure errors.
 var foreignFormats = []struct {
 	firstLine    *regexp.Regexp
 	name, remedy string

@@ -60,7 +60,8 @@ func (r *Reader) isHeader(rec record) bool {
 	return !rec.hasNumber() && rec.named(o.KeyColumn, keyRole) != nil && rec.named(o.ValueColumn, valueRole) != nil
 }
 
-// mayBeHeader is a weaker test than isHeader, applied only to the record just above the data.
+// mayBeHeader reports whether the record just above the data could be a header. It is more lenient
+// than isHeader.
 func (r *Reader) mayBeHeader(rec record) bool {
 	o := r.options
 	words := !slices.ContainsFunc(rec.cells, func(c cell) bool {
@@ -117,15 +118,16 @@ func (r *Reader) findLayout(head []line) error {
 			r.titles = append(r.titles, rec.line)
 		}
 	}
-	// In tab- or pipe-separated input, a quoted key among unquoted ones is suspicious: sqlite3 and
-	// mysql add no quotes, so the quotes may be part of the key.
+	// sqlite3 and mysql do not quote their tab- or pipe-separated output. If only some keys are
+	// quoted, the quotes may be part of those keys.
 	r.quotesUnusual = strings.Contains("\t|", r.delimiter) && slices.ContainsFunc(records[len(above):], func(rec record) bool {
 		return !rec.at(r.key).quoted && !isPosition(rec.at(r.key).text)
 	})
 	return nil
 }
 
-// isTitle reports whether a record above the table cannot be a data row, not even a damaged one.
+// isTitle reports whether a line above the table is a title that is safe to skip. A line that might
+// be a damaged data row is not.
 func (r *Reader) isTitle(rec, lastAbove record) bool {
 	for _, d := range delimiters {
 		split := dialect{delimiter: d, quotes: r.quotes}.split(rec.line, &lines{})
@@ -139,8 +141,6 @@ func (r *Reader) isTitle(rec, lastAbove record) bool {
 	return rec.width() == 1 && (len(rec.cells) == 1 && isProse(rec.at(0).text) || lastAbove.number+1 < r.shape.number)
 }
 
-// isProse reports whether text consists of several words, and is not just a key followed by a
-// number.
 func isProse(text string) bool {
 	words := strings.Fields(text)
 	return len(words) > 2 || len(words) == 2 && !numberLike.MatchString(words[1])

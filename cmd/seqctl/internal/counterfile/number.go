@@ -25,8 +25,8 @@ var (
 // exactDigits is how many digits survive in a spreadsheet or a float64.
 const exactDigits = 15
 
-// parseNumber parses a counter value. Its errors are worded to follow "…, which" in the caller's
-// message.
+// parseNumber parses a counter value. Its errors are sentence fragments, which the caller appends
+// after the word "which".
 func parseNumber(text, decimalMark string, roundUp bool) (int64, error) {
 	if n, err := strconv.ParseInt(text, 10, 64); err == nil && n >= 0 {
 		return n, nil

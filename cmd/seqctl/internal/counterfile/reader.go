@@ -1,9 +1,8 @@
 // Package counterfile reads and writes tables of keys and their last numbers.
 //
-// Reader detects the encoding, the delimiter and the columns. A mistake cannot be undone: a counter
-// cannot be lowered, and the counter of a misread key restarts at 1. Ambiguous input is therefore
-// an error that names the flag that resolves it. Reader returns exactly what Writer wrote. Memory
-// use is bounded.
+// Reader detects the encoding, the delimiter and the columns. It rejects ambiguous input and names
+// the flag to pass, because a wrong import cannot be undone. Reader returns exactly what Writer
+// wrote. Memory use is bounded.
 package counterfile
 
 import (
@@ -19,16 +18,18 @@ import (
 	"golang.org/x/text/encoding/htmlindex"
 )
 
-// Options override detection. Except for KeysOnly, each is the flag of the same name.
+// Options overrides the automatic format detection. Each field except KeysOnly matches the
+// command-line flag of the same name.
 type Options struct {
 	Encoding, Delimiter    string
 	KeyColumn, ValueColumn string
-	// NextColumn replaces ValueColumn for a column of the numbers to issue next.
+	// NextColumn selects a column that holds the next number to issue, instead of the last one
+	// issued. It replaces ValueColumn.
 	NextColumn             string
 	KeyFormat, DecimalMark string
 	SkipLines              uint
 	NoQuotes, RoundUp      bool
-	// KeysOnly reads no numbers. Without KeyColumn, each line is then one key.
+	// KeysOnly reads a list of keys without numbers. Each line is one key, unless KeyColumn is set.
 	KeysOnly bool
 }
 
@@ -50,7 +51,8 @@ func (o Options) Check() error {
 	return nil
 }
 
-// Row is a counter: a key or, with IsField, a field of a Redis hash.
+// Row is one counter and its value. The counter is a key, or a field of a Redis hash if IsField is
+// set.
 type Row struct {
 	Key, Field string
 	IsField    bool
@@ -59,8 +61,8 @@ type Row struct {
 	Line int
 	// Err is the reason why the row is invalid, or nil.
 	Err error
-	// Doubt, if set, explains why Key may have been altered by the tool that wrote the key list.
-	// Key itself is verbatim.
+	// Doubt, if set, warns that the tool that wrote the file may have altered the key. The Key
+	// field still holds the text as it was read.
 	Doubt error
 }
 
@@ -195,7 +197,6 @@ func (r *Reader) parse(rec record) (row Row, err error) {
 	return row, nil
 }
 
-// hasStrayCell reports text in a column that should be empty.
 func (r *Reader) hasStrayCell(rec record) bool {
 	for i, c := range rec.cells {
 		if c.text != "" && i != r.key && i != r.value && r.shape.at(i).text == "" {

@@ -72,7 +72,8 @@ func TestCommonFileLayoutsYieldSameRows(t *testing.T) {
 	}
 }
 
-// Each file is the unedited output of the client and options in its name (MariaDB 10.11, PostgreSQL 15, SQLite 3).
+// Each test file is the unedited output of a database client (MariaDB 10.11, PostgreSQL 15 or
+// SQLite 3). The file name gives the client and its options.
 func TestReadsOutputOfDatabaseClients(t *testing.T) {
 	paths, _ := filepath.Glob("testdata/*.txt")
 	if len(paths) == 0 {

@@ -21,8 +21,8 @@ type record struct {
 	line
 	cells []cell
 	err   error
-	// The stated field is set only for a footer such as "(3 rows)", and holds its row count. A
-	// footer has no cells.
+	// If the record is a footer such as "(3 rows)", this field holds its row count. A footer has no
+	// cells.
 	stated string
 }
 
@@ -53,7 +53,7 @@ var (
 	ruleLine = regexp.MustCompile(`^[-+|: ]*-[: ]*[+|][: ]*-[-+|: ]*\s*$`)
 	// footerLine is the row count below a table of psql or mysql.
 	footerLine = regexp.MustCompile(`^(?:\((\d+) (?:rows?|行记录)\)|(\d+) rows? in set \(.*\))\s*$`)
-	// frameLine is a code fence, or Excel's declaration of the delimiter.
+	// frameLine matches a Markdown code fence or Excel's "sep=" line.
 	frameLine = regexp.MustCompile("^(```\\w*|sep=.)\\s*$")
 )
 

@@ -22,8 +22,8 @@ func isExportHeader(text string) bool {
 	return text == headerLine(false) || text == headerLine(true)
 }
 
-// Writer writes CSV. When Reader recognizes Writer's header, it takes quoted keys literally, except
-// for the apostrophe that Writer adds to stop a spreadsheet from evaluating a key as a formula.
+// Writer writes counters as CSV that Reader reads back unchanged. It prefixes an apostrophe to keys
+// that a spreadsheet would evaluate as formulas, and Reader removes that prefix.
 type Writer struct {
 	out    *bufio.Writer
 	fields bool

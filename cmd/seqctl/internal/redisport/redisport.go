@@ -1,4 +1,5 @@
-// Package redisport asks the cluster's Redis ports how they map database numbers.
+// Package redisport finds out how the cluster's Redis-compatible ports map Redis database numbers
+// to key spaces.
 package redisport
 
 import (
@@ -36,8 +37,8 @@ func Addrs(t *client.Table) (addrs []string) {
 	return addrs
 }
 
-// Databases reads redis_databases from every node, since each has its own configuration.
-// They must agree on database db.
+// Databases reads the redis_databases setting from every node. It fails if the nodes map the given
+// database number differently.
 func Databases(ctx context.Context, a *app.App, fs *pflag.FlagSet, t *client.Table, db int) (dbs rediskey.Databases, err error) {
 	if fs.Changed(flagName) {
 		entries, _ := fs.GetStringSlice(flagName)

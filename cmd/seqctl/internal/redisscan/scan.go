@@ -24,13 +24,15 @@ const scanCount = 2000
 // Selection says which counters to read.
 type Selection struct {
 	Pattern string
-	// Hashes reads all fields of hashes, besides strings. HashField reads only that field, and no strings.
+	// Hashes selects all hash fields in addition to string keys. HashField selects only the named
+	// hash field, and no string keys.
 	Hashes    bool
 	HashField string
 }
 
-// Scan calls visit at least once for each selected counter, and with Row.Err for each matching
-// key that it skips. It returns a description of what it read. Finding no key is an error.
+// Scan passes each selected counter to the callback at least once. Matching keys that cannot be
+// used are passed with Row.Err set. Scan returns a description of what it read, and fails if no key
+// matches.
 func (s Source) Scan(ctx context.Context, sel Selection, visit func(counterfile.Row) error) (string, error) {
 	before, err := s.discover(ctx)
 	if err != nil {
@@ -176,7 +178,8 @@ func (s *scanner) fields(ctx context.Context, key string, page *redis.ScanCmd) e
 
 func (s *scanner) counter(row counterfile.Row, value string) (err error) {
 	value = strings.TrimSpace(value)
-	// A cutover replaces a counter with a migration marker that contains its last number.
+	// A cutover to seqsvr leaves values such as "moved:57" in Redis. The number is the counter's
+	// last value.
 	if marker, number, _ := strings.Cut(value, ":"); !row.IsField && (marker == "moved" || marker == "moving") {
 		value = number
 	}

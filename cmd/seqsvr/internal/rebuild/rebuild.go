@@ -1,8 +1,7 @@
-// Package rebuild turns a backup into the data directory of a Set with one member.
-//
-// The Set keeps its cluster ID, ranges, users and gaps. The state machine's own Close and Reopen
-// commands apply the restore margin. The Set's new bootstrap ID supersedes the old one, so that no
-// store from before the recovery can vote.
+// Package rebuild turns a backup into the data directory of a single-node Set. The Set keeps its
+// cluster ID, ranges, users and gaps. A safety margin is added to all counters, using the state
+// machine's Close and Reopen commands. The Set gets a newer bootstrap ID, so that stores from
+// before the recovery cannot vote.
 package rebuild
 
 import (
@@ -29,7 +28,7 @@ type Plan struct {
 	Backup string
 	Meta   *state.Meta
 	Self   state.StoreNode
-	// Supersedes is the newest known bootstrap ID of the Set.
+	// Supersedes is the Set's newest known bootstrap ID, which the recovery replaces.
 	Supersedes string
 	// Reopens lists the restores made since the backup, followed by this recovery.
 	Reopens []Reopen
@@ -88,7 +87,7 @@ func (p *Plan) load(keys *disk.Store) (*state.State, error) {
 }
 
 func (p *Plan) advance(st *state.State) error {
-	st.Closed = "" // Mark the Set as open, so that the Close command below runs and invalidates the old sessions and epochs.
+	st.Closed = "" // The Close command below invalidates old sessions and epochs, but only in a Set that is open.
 	for _, r := range p.Reopens {
 		reopen := state.Reopen{Margin: r.Margin}
 		if st.ClusterVersion() >= state.RecoveryVersion {
