@@ -77,7 +77,6 @@ func TestAllocFailsAfterLeaseExpires(t *testing.T) {
 	})
 }
 
-// The owner must stop serving before the leader may reassign its sections.
 func TestOwnerStopsServingBeforeLeaderReassigns(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", func(c *Config) { c.Steps = sections.Fixed(100_000) })

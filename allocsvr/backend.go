@@ -15,7 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// backend implements dispatch.Local: it passes admitted keys to the issuer.
+// backend implements dispatch.Local by running validated requests on this node.
 type backend struct{ s *Server }
 
 type scratch struct {
@@ -40,11 +40,11 @@ func (b backend) Spaces(r *dispatch.Request) ([]terms.Space, error) {
 	return sv.Spaces().All(), nil
 }
 
-// errNewSpace rejects a key whose space is in the route table but not yet known to the session.
+// errNewSpace rejects a key in a newly created space that this node does not serve yet.
 var errNewSpace = status.Refusef(seqpb.Code_CODE_NOT_READY, "this node does not serve the key's space yet")
 
-// runnable reports whether an item still has to be executed. It fails an item whose space is
-// unknown, and then returns false.
+// runnable reports whether an item still has to be executed. It first fails the item if its space
+// is unknown.
 func runnable(it *dispatch.Item, spaces *sections.Spaces) bool {
 	if it.Pending() && !spaces.Have(it.Key) {
 		it.Finish(errNewSpace)
@@ -52,18 +52,17 @@ func runnable(it *dispatch.Item, spaces *sections.Spaces) bool {
 	return it.Pending()
 }
 
-// errSkipped marks an Ask or Read whose item must be left unchanged. The issuer ignores an Ask that
-// already has an error.
+// errSkipped is a placeholder error for a key that this node must not process. The issuer ignores
+// keys that already have an error.
 var errSkipped = errors.New("skipped")
 
-// toAwait filters the keys that could not be answered from memory, and returns those that this node
-// should wait for. It leaves out keys that can be forwarded to their owner, so that an outage on
-// this node cannot delay them.
+// toAwait selects which of the keys that are not in memory this node waits for. It leaves out keys
+// that can be forwarded to their owner, so that an outage on this node cannot delay them.
 func (b backend) toAwait(r *dispatch.Request, sv *serving, cold []int, key func(int) terms.Key, skip func(int)) []int {
 	if len(cold) == 0 || r.CanWait() && !r.Forwards() {
 		return cold
 	}
-	table := b.s.hub.Load() // Use one snapshot, so that all items for a key go to the same node in order.
+	table := b.s.hub.Load() // Use one route table, so that repeats of a key go to the same node in order.
 	return slices.DeleteFunc(cold, func(i int) bool {
 		if r.CanWait() && sv.ServesExact(key(i)) {
 			return false

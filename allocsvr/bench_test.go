@@ -67,8 +67,8 @@ func BenchmarkAllocEach(b *testing.B) {
 	})
 }
 
-// benchUniform benchmarks calls of batch random keys each, from one and from two goroutines. One
-// iteration is one key.
+// benchUniform benchmarks batches of random keys, from one and from two goroutines. One iteration
+// is one key.
 func benchUniform(b *testing.B, batch int, call func(s *Server, asks []Ask) error) {
 	const keysMax = 1 << 20
 	s := warmServer(b, keysMax)
@@ -97,8 +97,7 @@ func benchUniform(b *testing.B, batch int, call func(s *Server, asks []Ask) erro
 	}
 }
 
-// Once the reservation sizes have stabilized, an allocation from memory should cost the same under
-// the adaptive and the fixed step policy.
+// Allocating from memory should cost the same with adaptive and with fixed reservation sizes.
 func BenchmarkAllocOneByPolicy(b *testing.B) {
 	for _, c := range []struct {
 		name  string

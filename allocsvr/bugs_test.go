@@ -11,7 +11,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// duplicateCounter counts numbers that were issued more than once.
 type duplicateCounter struct {
 	mu   sync.Mutex
 	seen map[terms.Key]map[terms.Seq]bool
@@ -83,7 +82,7 @@ func TestDisablingEachSafetyRuleCausesDuplicates(t *testing.T) {
 			settle()
 			a.net.SetDelay(5 * time.Millisecond)
 			r.store.Move("b1", 0)
-			time.Sleep(8 * time.Millisecond) // The release reaches the store at 10 ms, and the reply arrives at 15 ms.
+			time.Sleep(8 * time.Millisecond) // The store applies the handover at 10 ms, and its reply arrives at 15 ms.
 			r.store.Keep(0)
 			time.Sleep(6 * time.Millisecond)
 			for range 20 {

@@ -82,7 +82,7 @@ func (s *Server) WatchRoutes(req *seqpb.RoutesRequest, stream seqpb.Seq_WatchRou
 	}
 }
 
-// GoOnAnew implements seqpb.Peer. It restarts this node in place.
+// GoOnAnew implements seqpb.Peer. It restarts this node by replacing its process.
 func (s *Server) GoOnAnew(ctx context.Context, req *seqpb.RestartRequest) (*seqpb.SuccessorReply, error) {
 	if req.Node != s.cfg.Node {
 		return &seqpb.SuccessorReply{Refusal: status.Invalid("this is node %q, not %q", s.cfg.Node, req.Node)}, nil
@@ -99,8 +99,8 @@ func (s *Server) GoOnAnew(ctx context.Context, req *seqpb.RestartRequest) (*seqp
 	return &seqpb.SuccessorReply{HandsBack: handsBack}, nil
 }
 
-// TakeWindow implements seqpb.Peer. It stages the deduplication caches of sections that are about
-// to be handed over to this node.
+// TakeWindow implements seqpb.Peer. It receives the recent request IDs of sections that are about
+// to move to this node.
 func (s *Server) TakeWindow(_ context.Context, req *seqpb.TakeWindowRequest) (*seqpb.TakeWindowReply, error) {
 	sv := s.serving.Load()
 	if sv == nil || sv.Lost() || isClosed(s.dying) {

@@ -16,8 +16,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// When the arena is full, most keys of a request queue behind an earlier key. If that key's counter
-// has reached its maximum, the queued keys must still succeed.
+// When the arena is full, most keys of a request wait for an earlier key. They must succeed even if
+// that key has run out of numbers.
 func TestExhaustedKeyDoesNotFailKeysWaitingBehindIt(t *testing.T) {
 	const requests, each, perPage = 4, 7500, 16
 	inRig(t, storetest.Config{Sections: 64}, func(r *rig) {
@@ -95,8 +95,8 @@ func TestIncrementalRequestAnswersEachKeyWhenItIsReady(t *testing.T) {
 	})
 }
 
-// Released SDK versions first send a request with a very short timeout, then retry the keys that
-// returned BUSY.
+// Older SDKs first send a request with a very short timeout, then retry the keys that returned
+// BUSY.
 func TestReservationOutlivesAShortTimeout(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a1")

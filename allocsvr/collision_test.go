@@ -10,8 +10,8 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// collidingKeys returns three name keys whose hashes share their upper 64 bits, which happens to
-// one real pair in 2^64. The lower 64 bits of the last key are 0, an edge case.
+// collidingKeys returns three keys whose 128-bit name hashes share their upper 64 bits. As an edge
+// case, the lower 64 bits of the last key are 0.
 func collidingKeys() [3]terms.Key {
 	const position = 0x5eed_5eed_5eed_5e00
 	return [3]terms.Key{{Space: 2, Hi: position, Lo: 1}, {Space: 2, Hi: position, Lo: 1 << 63}, {Space: 2, Hi: position}}
@@ -69,7 +69,6 @@ func TestCollidingNamesKeepSeparateCounters(t *testing.T) {
 			wantReleased(t, r, k, y[i])
 		}
 		y.read(t, a)
-		// Reload one of the evicted keys before the others.
 		if res := a.take(t, collidingKeys()[1], 1); res.First != y[1]+1 {
 			t.Errorf("%+v follows %d", res, y[1])
 		}

@@ -182,7 +182,7 @@ func TestHandoverOfManySectionsUsesFewBatches(t *testing.T) {
 		all = append(all, terms.Section(i))
 	}
 	start := time.Now()
-	// One caller cycles through the sections and measures the longest time that any is unavailable.
+	// Measure the longest time for which any section is unavailable.
 	frozen := make(chan time.Duration, 1)
 	stop := make(chan struct{})
 	go func() {

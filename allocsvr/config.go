@@ -59,16 +59,17 @@ type Config struct {
 	ArenaHugePages bool
 	Region         region.Region
 	BootID         string
-	// Restart schedules an in-place restart, which replaces this process soon after the call
-	// returns. It returns an error if the new binary fails its check. Its boolean result is true if
-	// the new binary cannot resume from the arena, so that the keys must be released first. Restart
-	// is nil if the node shares its process with other components.
+	// Restart schedules the replacement of this process by a new binary. It fails if that binary
+	// does not pass its check. The boolean result is true if the new binary cannot reuse the arena,
+	// so unused numbers must first be returned to the stores. Restart is nil if the node shares its
+	// process with other components.
 	Restart func(context.Context) (handsBack bool, err error)
 	// DataDir is the directory of the route and user caches. If it is empty, nothing is cached.
 	DataDir string
 
-	// Steps sets the size of range reservations for uids, and NameSteps for names. The defaults are
-	// DefaultStep for uids and adaptive steps for names. If only Steps is set, it applies to both.
+	// Steps sets how many numbers are reserved at a time for uids, and NameSteps for names. By
+	// default, uids use DefaultStep and names adapt to their rate. If only Steps is set, it applies
+	// to both.
 	Steps, NameSteps sections.Steps
 	// Spaces holds per-space overrides, keyed by space name.
 	Spaces map[string]SpaceConfig
@@ -95,8 +96,8 @@ type Config struct {
 	MaxWatchedKeys int
 	// MaxWait is the timeout of a request that has no deadline of its own.
 	MaxWait time.Duration
-	// StopLinger is how long Stop keeps redirecting callers after all sections have been released.
-	// StopTimeout limits how long the release may take.
+	// StopTimeout limits how long Stop may take to hand over this node's sections. StopLinger is
+	// how long Stop then keeps redirecting callers.
 	StopLinger, StopTimeout time.Duration
 
 	Clock  clock.Clock
@@ -135,7 +136,7 @@ const (
 // maxNMax is the largest count that a deduplication cache record can store.
 const maxNMax = 1<<31 - 1
 
-// CheckMaxN returns an error unless n is a valid Config.MaxN once the default is applied.
+// CheckMaxN returns an error unless n is a valid, nonzero value for Config.MaxN.
 func CheckMaxN(n uint32) error {
 	if n < 1 || n > maxNMax {
 		return fmt.Errorf("%d is outside [1, %d]", n, maxNMax)
@@ -224,7 +225,6 @@ func (c *Config) windowsOf(spaces []terms.Space) map[terms.SpaceID]requestid.Spa
 	return windows
 }
 
-// checkSpaces returns an error if the configuration names a space that the cluster does not have.
 func (c *Config) checkSpaces(spaces []terms.Space) error {
 	var known []string
 	for _, sp := range spaces {

@@ -93,8 +93,7 @@ func TestStopDiscardsRequestIDsToMeetTimeout(t *testing.T) {
 		a, b := r.boot("a1", func(c *Config) { c.StopTimeout = 10 * time.Second }), r.boot("b1")
 		r.store.Assign("a1")
 		settle()
-		// Create enough keys and request IDs that each of the 8 sections is handed over separately,
-		// taking 2 s.
+		// Create enough request IDs that the 8 sections are handed over one at a time, in 2 s each.
 		for block := range uint64(64) {
 			q := &seqpb.AllocRequest{Space: "uid"}
 			for i := range uint64(terms.BlockSize) {
@@ -178,8 +177,8 @@ func TestIncompleteOrCorruptCacheTransferIsDiscarded(t *testing.T) {
 	}
 }
 
-// An unresponsive next owner delays the first section about as long as a machine loss would, and
-// barely delays later sections.
+// If the next owner does not respond, the first handover waits for a full timeout. Later handovers
+// barely wait.
 func TestUnresponsiveNextOwnerDelaysHandoverOnlyBriefly(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		_, b, _ := bootWithRequestIDs(t, r)
@@ -200,7 +199,7 @@ func TestUnresponsiveNextOwnerDelaysHandoverOnlyBriefly(t *testing.T) {
 			}
 			wantForgotten(t, b, keyPerSection()[no], moved)
 		}
-		// Once the node responds again, later caches reach it.
+		// Once the node responds again, it receives request IDs.
 		r.peers.SetDelay(time.Millisecond)
 		time.Sleep(2 * time.Second)
 		r.store.Move("b1", 3)
@@ -221,8 +220,8 @@ func TestRequestIDsReachSlowNextOwner(t *testing.T) {
 	})
 }
 
-// The leader picks a different next owner while the caches are being sent to an unresponsive node.
-// The caches must follow their sections.
+// The leader picks a different next owner while request IDs are being sent to an unresponsive node.
+// The IDs must reach the node that was picked last.
 func TestRequestIDsFollowChangeOfNextOwner(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b, since := bootWithRequestIDs(t, r)
@@ -242,8 +241,8 @@ func TestRequestIDsFollowChangeOfNextOwner(t *testing.T) {
 	})
 }
 
-// The next owner is drained after it received the caches but before it got the sections. The
-// sections return to the previous owner, which must still know the request IDs.
+// The next owner is drained after it received the request IDs but before the handover completed.
+// The previous owner gets the sections back and must still know the IDs.
 func TestRequestIDsSurviveWhenSectionsReturnImmediately(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b, since := bootWithRequestIDs(t, r)
@@ -377,14 +376,13 @@ func TestTakeWindowRejectsWrongClusterOrSession(t *testing.T) {
 				t.Errorf("got %+v, %v; want %v", rep, err, want)
 			}
 		}
-		// A late duplicate of an imported cache is accepted and discarded.
+		// A late duplicate of the transfer is accepted and discarded.
 		if rep, err := b.TakeWindow(context.Background(), sent); err != nil || rep.Refusal != nil || b.serving.Load().Stage().Bytes() != 0 {
 			t.Errorf("%+v, %v", rep, err)
 		}
 	})
 }
 
-// halve drops the second half of the request's chunks.
 func halve(q *seqpb.TakeWindowRequest) bool {
 	q.Parts = slices.Clone(q.Parts[:len(q.Parts)/2])
 	return true

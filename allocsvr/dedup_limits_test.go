@@ -46,8 +46,8 @@ func TestRequestIDRetentionIsPerSpace(t *testing.T) {
 	})
 }
 
-// A full deduplication cache evicts its oldest entries, and every reply states the time since which
-// the cache is complete.
+// A full deduplication cache evicts its oldest entries. Every reply states how far back all request
+// IDs are still remembered.
 func TestFullDeduplicationCacheReportsEffectiveRetention(t *testing.T) {
 	for name, change := range map[string]func(*Config){
 		"of the node":  func(c *Config) { c.WindowEntriesMax = 1000 },

@@ -25,7 +25,7 @@ func (r *rig) restartWithArena(n *node, old *region.Heap) *node {
 func TestStaleArenaIsNotResumed(t *testing.T) {
 	for what, later := range map[string]func(n *node){
 		"a raise was applied since": func(n *node) { n.take(t, uid(2), 1) },
-		// These numbers need no reservation, so only heartbeats reveal that the copy is stale.
+		// The stores see no allocation, so only the heartbeat count reveals the stale copy.
 		"a heartbeat was heard since": func(n *node) { n.take(t, uid(1), 20); time.Sleep(time.Second) },
 	} {
 		for _, bug := range []bool{false, true} {
@@ -59,8 +59,8 @@ func (c oneStream) Session(ctx context.Context) (SessionStream, error) {
 	return c.StoreConn.Session(ctx)
 }
 
-// The leader tells a process that its arena is stale. That process dies before it gets a new
-// session, and the leader changes. The next process must still not use the arena.
+// A process learns that its arena is stale and dies immediately. Then the leader changes. The next
+// process must still not use the arena.
 func TestStaleArenaIsNotResumedAfterLeaderChange(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		n := r.boot("a")
@@ -105,8 +105,8 @@ func TestCurrentArenaIsResumedAfterRepeatedCrashes(t *testing.T) {
 	})
 }
 
-// wantSetClosed checks that the Set has stopped serving because of a stale replica, and that the
-// nodes reject calls with that reason.
+// wantSetClosed checks that the Set has stopped serving because a store has outdated data, and that
+// the nodes report this reason.
 func (r *rig) wantSetClosed(nodes ...*node) {
 	r.t.Helper()
 	if !strings.Contains(r.store.Closed(), "old copy") {

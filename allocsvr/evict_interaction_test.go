@@ -15,10 +15,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// These tests combine eviction with freezes, watchers and multi-key requests.
-
-// releasedValues returns the counter value in each release operation sent for a key, including
-// retries.
+// releasedValues returns the last numbers that the node sent to the stores when it gave up a key,
+// including retries.
 func releasedValues(r *rig, k terms.Key) (curs []terms.Seq) {
 	for _, b := range r.store.Executed() {
 		for _, op := range b.Ops {
@@ -30,8 +28,8 @@ func releasedValues(r *rig, k terms.Key) (curs []terms.Seq) {
 	return curs
 }
 
-// A range is frozen for migration while one of its keys is being evicted. The key must be released
-// only once, and before the range is released.
+// A migration starts while a key in its range is being evicted. The key's last number must be saved
+// only once, and before the range leaves this node.
 func TestFreezeWaitsForInFlightEviction(t *testing.T) {
 	for _, fate := range []storetest.Fate{storetest.Deliver, storetest.LoseReply, storetest.LoseRequest} {
 		inRig(t, storetest.Config{}, func(r *rig) {
@@ -133,7 +131,7 @@ func TestFreezesAndEvictionsUnderLoadCauseNoGapsOrDuplicates(t *testing.T) {
 	})
 }
 
-// A watcher must read an evicted key from the stores, even if it never saw the key in the arena.
+// A watcher must read an evicted key from the stores, even if it never saw the key in memory.
 func TestWatcherSeesNumbersIssuedBeforeEviction(t *testing.T) {
 	for _, seen := range []bool{true, false} {
 		inRig(t, storetest.Config{}, func(r *rig) {
@@ -150,7 +148,7 @@ func TestWatcherSeesNumbersIssuedBeforeEviction(t *testing.T) {
 				w.take()
 			}
 			want := w.values[0]
-			// Stop receiving, so that the watcher blocks and polls only after the evictions.
+			// Stop receiving, so that the watcher is blocked until the evictions are over.
 			time.Sleep(watchAlive + watchInterval)
 			for range 3 {
 				a.take(t, uid(1), 5)
@@ -167,8 +165,8 @@ func TestWatcherSeesNumbersIssuedBeforeEviction(t *testing.T) {
 	}
 }
 
-// One request contains a frozen key and more new keys than fit in the arena. Only the frozen key
-// may fail.
+// One request contains a key that is being migrated, and more new keys than fit in memory. Only the
+// migrating key may fail.
 func TestFrozenKeyDoesNotBlockOtherKeysInFullArena(t *testing.T) {
 	inRig(t, storetest.Config{Sections: 8}, func(r *rig) {
 		a := r.boot("a1", func(c *Config) { c.ArenaMaxBytes = 2 << 20 })
@@ -208,7 +206,7 @@ func TestEvictionSweepIgnoresStaleCellOfReacquiredKey(t *testing.T) {
 			for a.Stats().Returning == 0 {
 				time.Sleep(time.Millisecond)
 			}
-			time.Sleep(time.Millisecond) // Wait until the release has been sent.
+			time.Sleep(time.Millisecond) // Wait until the eviction has been sent to the stores.
 			tok := a.arena.Guard().Enter()
 			cell, ok := a.arena.Find(k)
 			if !ok {

@@ -55,7 +55,7 @@ func TestIdleKeysAreEvictedAndContinueWithoutGap(t *testing.T) {
 	})
 }
 
-// The pages must be freed even though no later call touches those sections.
+// The evicted names' pages must be freed without any further request.
 func TestPagesAreFreedAfterNamesAreEvicted(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", idleAfter(2*time.Second))
@@ -170,7 +170,7 @@ func TestLeastRecentlyUsedPagesAreEvictedFirst(t *testing.T) {
 	})
 }
 
-// A call for a key that is being evicted waits for the release to be acknowledged, then gets the
+// A call for a key that is being evicted waits until the stores confirm the eviction, then gets the
 // next number.
 func TestAllocWaitsForInFlightEviction(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
@@ -206,7 +206,7 @@ func TestCrashDuringEvictionLeavesNoGap(t *testing.T) {
 			a = r.boot("a1", idleAfter(2*time.Second))
 			time.Sleep(100 * time.Millisecond)
 			closed := 0
-			for i := range uint64(500) { // Call these keys before the first eviction pass.
+			for i := range uint64(500) { // Use these keys before the new process starts evicting.
 				a.wantNext(t, uid(i*97), terms.Seq(2+i%7))
 			}
 			time.Sleep(5 * time.Second)

@@ -16,7 +16,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// migratingRange covers the first four blocks of uids, and so the first four keys of keyPerSection.
+// migratingRange covers the uids of the first four sections, 0 to 1023.
 var migratingRange = sets.Range{Space: 1, Lo: 0, Last: 4<<terms.BlockShift - 1}
 
 func wantReleased(t *testing.T, r *rig, k terms.Key, cur terms.Seq) {
@@ -134,8 +134,8 @@ func TestFrozenKeyDoesNotBlockOtherKeysInBatch(t *testing.T) {
 	})
 }
 
-// The node's copy of the directory may be out of date, so the stores decide whether a migrated
-// range may be served yet.
+// A node may have outdated routes, so the stores decide when it may start serving keys that
+// migrated in.
 func TestIncomingRangeIsNotServedBeforeActivation(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)
@@ -198,8 +198,8 @@ func TestUnreportedGapSurvivesFreeze(t *testing.T) {
 	})
 }
 
-// A reservation is applied before the freeze, but its reply arrives after the range was blocked.
-// The node must not issue from it, and no gap may result.
+// The reply to a range reservation arrives after a migration has blocked the key. The node must
+// neither issue the reserved numbers nor skip them.
 func TestFreezeDuringInFlightReservationLeavesNoGap(t *testing.T) {
 	for _, fate := range []storetest.Fate{storetest.Deliver, storetest.LoseReply, storetest.LoseRequest} {
 		inRig(t, storetest.Config{}, func(r *rig) {
@@ -254,15 +254,15 @@ func TestRestartedProcessFinishesReleasingFrozenRange(t *testing.T) {
 	}
 }
 
-// The process dies after a migration freeze has closed its keys. The freeze ends before the
-// restart, so the new process finds closed keys without knowing why.
+// The process dies after blocking its keys for a migration. The migration is canceled before the
+// restart, so the new process finds blocked keys and no migration.
 func TestKeysAreServedAgainAfterCrashDuringCanceledFreeze(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)
 		a.take(t, uid(1), 57)
 		a.net.Fates(storetest.Hold, storetest.Hold, storetest.Hold)
 		p := r.store.Freeze(migratingRange)
-		time.Sleep(3 * time.Millisecond) // Wait until the key is closed.
+		time.Sleep(3 * time.Millisecond) // Wait until the key is blocked.
 		a.Kill()
 		p.Thaw()
 		a = r.boot("a1")
@@ -278,9 +278,9 @@ func TestKeysAreServedAgainAfterCrashDuringCanceledFreeze(t *testing.T) {
 	})
 }
 
-// The process dies after the stores have applied its release of a range, but before it gets the
-// reply. The next process finds keys that now belong to another Set, and must free them without an
-// error. When the range migrates back, the keys continue from the other Set's values.
+// The process dies after giving up a key range for migration, but before the stores confirm it. The
+// next process finds keys that belong to another Set, and must free them without an error. When the
+// range migrates back, the keys continue from the other Set's values.
 func TestClosedKeysOfMigratedRangeAreFreed(t *testing.T) {
 	for _, called := range []bool{false, true} {
 		inRig(t, storetest.Config{}, func(r *rig) {
@@ -355,14 +355,14 @@ func TestConcurrentDrainAndFreezeLeaveNoGap(t *testing.T) {
 	}
 }
 
-// A section is handed over while a migration freeze is still releasing its keys. The node must not
-// report the frozen range as released until those keys are released.
+// Keys are handed over to another node just as their migration starts. The migration must wait
+// until their last numbers are saved.
 func TestFrozenRangeReleaseWaitsForConcurrentHandover(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b := bootPair(r)
 		a.take(t, uid(1), 57)
 		settle()
-		a.take(t, uid(1), 3) // The store's record does not include these numbers.
+		a.take(t, uid(1), 3) // The stores do not know about these numbers yet.
 		a.net.SetDelay(20 * time.Millisecond)
 		var waiting sync.WaitGroup
 		waiting.Go(func() { _, _ = a.AllocOne(context.Background(), uid(5<<terms.BlockShift), 1, nil) })
@@ -382,7 +382,7 @@ func TestFrozenRangeReleaseWaitsForConcurrentHandover(t *testing.T) {
 	})
 }
 
-// If the owner's machine is lost during a migration freeze, the migration proceeds without it. The
+// If the owner's machine is lost while a migration waits for it, the migration proceeds. The
 // numbers that the owner may have issued are recorded as a gap.
 func TestMachineLossDuringFreezeRecordsGap(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
@@ -404,7 +404,7 @@ func TestMachineLossDuringFreezeRecordsGap(t *testing.T) {
 	})
 }
 
-// If the store rejects a key's release as inconsistent, the node does not release the range.
+// If the stores reject a key's last number as inconsistent, the migration must not proceed.
 func TestRangeWithInconsistentKeyIsNotReleased(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)
@@ -464,15 +464,15 @@ func TestNoCallFailsWhileRangesFreezeAndThaw(t *testing.T) {
 	})
 }
 
-// After keys migrate into a Set, it must not claim to know request IDs from before the migration.
+// A Set that receives migrated keys must not claim to remember their earlier request IDs.
 func TestDeduplicationWindowRestartsWhenKeysMigrateIn(t *testing.T) {
 	for name, missed := range map[string]bool{"heard of": false, "not heard of while they were away": true} {
 		t.Run(name, func(t *testing.T) { migrateOutAndBack(t, missed) })
 	}
 }
 
-// migrateOutAndBack migrates keys to another Set and back. The missed parameter makes the keys'
-// owner learn of both migrations at once.
+// migrateOutAndBack migrates keys to another Set and back. Its flag makes the keys' owner learn of
+// both migrations at once.
 func migrateOutAndBack(t *testing.T, missed bool) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)

@@ -20,7 +20,7 @@ import (
 type overflowLoad struct {
 	sections      uint32
 	arenaMB       int64
-	each, perPage uint64 // keys of each kind, and uids per page
+	each, perPage uint64 // number of uids and of names; uids per page
 	callers       int
 	batch         uint64
 }
@@ -70,8 +70,8 @@ func (c overflowLoad) touch(t *testing.T, a *node, want uint64) time.Duration {
 	return time.Duration(longest.Load())
 }
 
-// livelockWatchdog panics when the node has polled waiting keys more than the given number of
-// times. In a livelock no simulated time passes, so no timeout would end the test.
+// livelockWatchdog panics once the node has checked waiting keys more than the given number of
+// times. A timeout cannot detect a livelock, because simulated time stands still.
 func livelockWatchdog(most uint64) (watch func(a *node), stop func()) {
 	var looks atomic.Pointer[atomic.Uint64]
 	done, gone := make(chan struct{}), make(chan struct{})
@@ -104,7 +104,7 @@ func TestWaitingKeysAreNotPolledExcessivelyWhenArenaIsFull(t *testing.T) {
 		"fewer pages than callers": {sections: 64, arenaMB: 2, each: 10_000, perPage: 3, callers: 400, batch: 50},
 	} {
 		t.Run(name, func(t *testing.T) {
-			keys := 4 * c.each // total single-key allocations
+			keys := 4 * c.each
 			watch, stop := livelockWatchdog(8 * keys)
 			defer stop()
 			inRig(t, storetest.Config{Auto: true, Sections: c.sections}, func(r *rig) {
@@ -127,8 +127,6 @@ func TestWaitingKeysAreNotPolledExcessivelyWhenArenaIsFull(t *testing.T) {
 	}
 }
 
-// Warm keys and small requests for new keys are served promptly while large requests wait for arena
-// space.
 func TestFullArenaServesWarmKeysAndSmallRequestsPromptly(t *testing.T) {
 	testenv.Slow(t)
 	c := overflowLoad{sections: 64, arenaMB: 4, each: 100_000, perPage: 20, callers: 8, batch: 5000}

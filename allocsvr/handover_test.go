@@ -23,7 +23,7 @@ func bootPair(r *rig, change ...func(*Config)) (a, b *node) {
 }
 
 // noPeerTransfer stops a node from sending its key list to the next owner. The next owner then
-// prefetches nothing, so the released records stay unchanged until a caller allocates.
+// prefetches nothing, so tests can inspect what the old owner stored.
 func noPeerTransfer(c *Config) { c.DialPeer = nil }
 
 var allSections = []terms.Section{0, 1, 2, 3, 4, 5, 6, 7}
@@ -69,7 +69,7 @@ func TestCallDuringHandoverIsRedirectedToNewOwner(t *testing.T) {
 		a.wantNext(t, uid(1), 1)
 		a.net.SetDelay(20 * time.Millisecond)
 		r.store.Move("b1", allSections...)
-		time.Sleep(25 * time.Millisecond) // The sections are now closing, and their key releases are in flight.
+		time.Sleep(25 * time.Millisecond) // The handover has started but is not complete.
 		start := time.Now()
 		if f := a.wantFailure(t, uid(1), seqpb.Code_CODE_NOT_OWNER); f.Owner != "b1:1" {
 			t.Errorf("hint %+v", f)
@@ -143,7 +143,8 @@ func TestClosingSectionStaysClosedWhenRevocationIsCanceled(t *testing.T) {
 	})
 }
 
-// A delayed duplicate of a key release must not lower the key's bound.
+// An owner returns a key's unused numbers to the stores. A delayed duplicate of that message must
+// not undo later reservations.
 func TestDelayedDuplicateReleaseIsFenced(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)
@@ -210,8 +211,8 @@ func TestProcessWithoutArenaWaitsForOldLeaseAndStartsEmpty(t *testing.T) {
 	})
 }
 
-// A dead process's key releases may be in flight or already applied, so the next process must not
-// serve those keys.
+// A process dies while it returns its keys to the stores. The stores may already have taken them
+// back, so the next process must not serve them.
 func TestResumedProcessFinishesInterruptedRelease(t *testing.T) {
 	for name, c := range map[string]struct {
 		keys  int
@@ -414,8 +415,8 @@ func TestRejectedNodeReportsFailure(t *testing.T) {
 	})
 }
 
-// If a record in the stores contradicts the arena, the section cannot be released. The node retries
-// and then abandons its session, so that the section can be served again.
+// If a record in the stores contradicts the node's memory, the handover cannot complete. The node
+// retries and then starts a new session, so that the keys can be served again.
 func TestSessionIsAbandonedIfSectionCannotBeReleased(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		a, _ := bootPair(r)
@@ -427,7 +428,7 @@ func TestSessionIsAbandonedIfSectionCannotBeReleased(t *testing.T) {
 		if node != "a1" {
 			t.Fatalf("section %d is %s's", sec, node)
 		}
-		// Corrupt the record by forging a key release from the owner's session.
+		// Corrupt the record by forging a message from the owner with a wrong last number.
 		seq := terms.BatchSeq(0)
 		for _, b := range r.store.Executed() {
 			if b.Session == r.store.SessionOf("a1") {
@@ -443,7 +444,7 @@ func TestSessionIsAbandonedIfSectionCannotBeReleased(t *testing.T) {
 		}
 		before := r.store.SessionOf("a1")
 		r.store.Move("b1", sec)
-		time.Sleep(13 * time.Second) // The release is attempted three times, one second apart.
+		time.Sleep(13 * time.Second) // The handover is attempted three times, one second apart.
 		if after := r.store.SessionOf("a1"); after == before || after == 0 {
 			t.Errorf("session %d, then %d: not given up", before, after)
 		}
@@ -456,8 +457,6 @@ func TestSessionIsAbandonedIfSectionCannotBeReleased(t *testing.T) {
 	})
 }
 
-// When a store rejects the node, the node keeps serving and reports a fatal error only after its
-// lease has expired.
 func TestRejectionIsFatalOnlyAfterLeaseExpires(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		a := r.boot("a1")

@@ -26,8 +26,7 @@ type leader struct {
 	// previous identifies the session that the previous process left in the arena. It is cleared
 	// once that session is resumed or discarded.
 	previous arena.Identity
-	// outdated is true if the arena is a stale copy that has not been replaced by an empty arena
-	// yet.
+	// outdated is true from when the arena is found to be stale until it is replaced.
 	outdated bool
 }
 
@@ -47,8 +46,7 @@ func (l *leader) Welcomed(w *seqpb.Welcome) error {
 		l.fail(err)
 		return err
 	}
-	// Store the cluster ID before the users, because the listeners check the ID as soon as a user's
-	// call is authorized.
+	// Store the cluster ID before the users, because authorized calls read the ID.
 	l.clusterID.Store(&w.ClusterId)
 	if err := l.updateUsers(w.Users, true); err != nil {
 		return err
@@ -162,9 +160,8 @@ func (l *leader) Lost(reason string) {
 	l.notifyChange()
 }
 
-// Outdated implements storelink.Handler. It sets the stale arena aside immediately. Otherwise, if
-// this process died before its next session and the leader changed, no node would know that the
-// arena is stale.
+// Outdated implements storelink.Handler. It renames the stale arena immediately, so that no later
+// process reuses it. A later leader might not know that the arena is stale.
 func (l *leader) Outdated(reason string) {
 	l.log.Error("the arena is a stale copy and is not used: this node starts empty, and numbers that it may have issued are declared as gaps",
 		zap.String("reason", reason))
@@ -175,13 +172,13 @@ func (l *leader) Outdated(reason string) {
 	}
 }
 
-// Outlived implements storelink.Handler. It returns an error if the arena holds keys from an
-// earlier bootstrap. Such an arena may be the only record of the issued numbers, so only an
+// Outlived implements storelink.Handler. It returns an error if the arena holds keys from before
+// the Set was recreated. That arena may be the only record of the issued numbers, so only an
 // operator may discard it.
 func (l *leader) Outlived(foundings string) error {
 	keys := l.arena.Keys()
-	// If the new bootstrap is a recovery of the old one, its restore margin already exceeds the
-	// numbers issued from this arena.
+	// If the Set was recreated by a disaster recovery, its counters already start above all numbers
+	// issued from this arena.
 	successor, _, _ := strings.Cut(foundings, " ")
 	if own, _ := l.arena.Previous(); keys == 0 || status.Supersedes(successor, own.Founding) {
 		return nil
@@ -242,8 +239,8 @@ func (l *leader) Load(hb *seqpb.Heartbeat) {
 	hb.Section, hb.SectionKeys, hb.SectionRate = load.section, load.sectionKeys, load.sectionRate
 }
 
-// fail records an error that needs an operator's attention. Unless the node is still serving, the
-// first such error is also sent to Server.Failed.
+// fail records an error that needs an operator's attention. If the node is not serving, the first
+// such error is also sent to the Server.Failed channel.
 func (l *leader) fail(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -252,7 +249,7 @@ func (l *leader) fail(err error) {
 	}
 	l.failure = err
 	if sv := l.serving.Load(); sv != nil && !sv.Lost() && l.session.Alive() {
-		return // The node is still serving under a lease from another store.
+		return // The node can keep serving until its lease expires.
 	}
 	select {
 	case l.failed <- err:

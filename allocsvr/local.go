@@ -9,7 +9,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// These types describe in-process calls. An Ask or a Read holds both a request and its result.
+// These types describe in-process calls. Ask (an allocation) and Read each hold a request and its
+// result.
 type (
 	Ask    = issue.Ask
 	Result = issue.Result
@@ -69,8 +70,7 @@ func (l Local) AllocReady(asks []Ask) (waiting int) {
 	return len(cold)
 }
 
-// admit validates the asks and sets the error of each invalid one. It returns nil if the whole
-// request was rejected.
+// admit sets the error of each invalid allocation. It returns nil if the whole request is rejected.
 func (l Local) admit(asks []Ask) *serving {
 	sv, err := l.servingFor(len(asks))
 	for i := range asks {
@@ -82,7 +82,6 @@ func (l Local) admit(asks []Ask) *serving {
 	return sv
 }
 
-// check validates the count and the space of an Ask.
 func (v *serving) check(a *Ask) error {
 	switch {
 	case a.N == 0 || a.N > v.cfg.MaxN:
@@ -93,8 +92,8 @@ func (v *serving) check(a *Ask) error {
 	return nil
 }
 
-// servingFor is like Server.currentServing, but also rejects a request with more than MaxBatchKeys
-// keys.
+// servingFor returns the current session's components, or an error if there is no session or the
+// request has too many keys.
 func (l Local) servingFor(keys int) (*serving, error) {
 	sv, err := l.s.currentServing()
 	if err == nil && keys > l.s.cfg.MaxBatchKeys {

@@ -10,10 +10,10 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// A node releases a range for migration, but the reply is lost, so the node keeps the range's keys.
-// A later handover of their section must succeed, although those keys now belong to another Set.
+// Some keys migrate to another Set, but their old owner misses the confirmation and keeps them in
+// memory. These leftover keys must not block a later handover.
 func TestSectionReleaseToleratesMigratedKeys(t *testing.T) {
-	for _, others := range []int{10, 5000} { // so that the handover needs one batch, or several
+	for _, others := range []int{10, 5000} { // handovers of one batch and of several batches
 		for _, crash := range []bool{true, false} {
 			t.Run(fmt.Sprintf("others=%d/crash=%t", others, crash), func(t *testing.T) {
 				inRig(t, storetest.Config{}, func(r *rig) {

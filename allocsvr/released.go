@@ -10,8 +10,8 @@ import (
 
 const releasedPoll = 50 * time.Millisecond
 
-// lastEpochs returns the epoch in which this session last owned each section, or 0 for a section
-// that it never owned. It returns nil while the session still owns a section.
+// lastEpochs returns, for each section, the epoch (ownership number) of its last assignment to this
+// session, or 0 if there was none. It returns nil while the session still owns a section.
 func (v *serving) lastEpochs() (epochs []uint64) {
 	all := v.All()
 	for i := range all {
@@ -24,9 +24,9 @@ func (v *serving) lastEpochs() (epochs []uint64) {
 	return epochs
 }
 
-// releasedWithoutLeader returns a channel that is closed once the node has released all sections
-// and its lease has expired, as happens when the stores stop first. Stop then has no reason to wait
-// for a leader.
+// releasedWithoutLeader returns a channel that is closed once the node owns no sections and its
+// lease has expired. This happens when the stores shut down first, and lets Stop finish without a
+// leader.
 func (s *Server) releasedWithoutLeader(ctx context.Context) <-chan struct{} {
 	done := make(chan struct{})
 	go func() {

@@ -44,7 +44,7 @@ func TestRepeatedRequestGetsSameNumbers(t *testing.T) {
 func TestRetryConcurrentWithOriginalGetsSameNumber(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)
-		a.net.SetDelay(20 * time.Millisecond) // The key is cold, so the original request is slow.
+		a.net.SetDelay(20 * time.Millisecond) // Make the original request slow.
 		var wg sync.WaitGroup
 		replayed := make([]bool, 8)
 		for i := range replayed {
@@ -141,8 +141,8 @@ func TestRequestWithIDDuringHandoverIsRedirectedToNewOwner(t *testing.T) {
 	})
 }
 
-// The first reply after a machine loss may itself be lost, so a replay must report the gap too,
-// even after a process restart.
+// The first reply after a machine loss reports a gap, but that reply may be lost. A retry must
+// report the gap again, even after a process restart.
 func TestReplayedReplyReportsGapAgain(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a1")

@@ -32,8 +32,8 @@ func (s *Server) updateReports(ctx context.Context, arenaPath string) {
 		effective, configured := s.window.Retention(uint64(time.Now().UnixMilli()))
 		r.RequestWindowEffectiveMs, r.RequestWindowMs = effective.Milliseconds(), configured.Milliseconds()
 
-		// The arena is reported as full only if it is at its limit and eviction makes no progress.
-		// Eviction is expected to progress only while a request waits for arena space.
+		// Report a full arena only if eviction frees nothing while requests wait for space, or if
+		// eviction is disabled.
 		_, used, limit := s.arena.Usage()
 		atLimit, evicted := s.serving.Load() != nil && used >= limit, s.sectionCounters.Evicted.Load()
 		r.ArenaFull = atLimit && wasStuck && evicted == evictedBefore
@@ -50,8 +50,8 @@ func (s *Server) updateReports(ctx context.Context, arenaPath string) {
 	}
 }
 
-// currentReport returns the periodic health report with the latest total counter growth, which the
-// leader needs in order to reopen a closed Set.
+// currentReport returns the last health report, updated with how far the counters have grown in
+// total. The leader needs that total to resume serving after data loss.
 func (s *Server) currentReport() *seqpb.NodeReport {
 	var r seqpb.NodeReport
 	if periodic := s.report.Load(); periodic != nil {

@@ -35,11 +35,10 @@ type rig struct {
 // node is a machine with at most one AllocSvr process.
 type node struct {
 	*Server
-	name   string
-	net    *storetest.Net
-	memory *region.Heap
-	cfg    Config
-	// closing holds the cancel functions of the node's subscriptions.
+	name    string
+	net     *storetest.Net
+	memory  *region.Heap
+	cfg     Config
 	closing []context.CancelFunc
 }
 
@@ -136,7 +135,6 @@ func (n *node) wantCurrent(t *testing.T, k terms.Key, want terms.Seq) {
 	}
 }
 
-// AdvanceEach advances every key, with the given timeout.
 func (s *Server) AdvanceEach(ctx context.Context, asks []Advance, wait time.Duration) {
 	sv, err := s.Local().servingFor(len(asks))
 	for i := range asks {

@@ -36,19 +36,19 @@ type Server struct {
 	window  *requestid.Window
 	hub     *router.Hub
 	guard   *access.Guard
-	// clusterID is the cluster ID from the latest Welcome, or nil before the first one.
+	// clusterID is nil until a leader has accepted this process.
 	clusterID atomic.Pointer[string]
-	// serving is nil until the leader first accepts this node, and after shutdown. In between, only
-	// the session goroutine replaces it.
+	// The serving field is nil until the leader first accepts this node, and after shutdown. In
+	// between, only the session goroutine replaces it.
 	serving atomic.Pointer[serving]
 
 	// The starting channel is closed when the node first becomes ready, or when startupWait has
 	// elapsed.
 	starting        <-chan struct{}
 	started         context.CancelFunc
-	changes         *notify.Signal    // signals a change of sections, routes or the lease
-	settled         *notify.Signal    // signals that queued operations have completed
-	seq             *dispatch.Seq     // serves the methods of seqpb.Seq
+	changes         *notify.Signal // signals a change of sections, routes or the lease
+	settled         *notify.Signal // signals that queued operations have completed
+	seq             *dispatch.Seq
 	issueCounters   issue.Counters    // cumulative across sessions
 	sectionCounters sections.Counters // cumulative across sessions
 	load            loadTracker
@@ -70,7 +70,7 @@ type Server struct {
 	failure error
 }
 
-// serving holds the components that serve requests during one session.
+// The serving type holds the components that serve requests during one session.
 type serving struct {
 	*sections.Table
 	cfg     *Config
@@ -179,10 +179,10 @@ func (s *Server) Leader() string { return s.session.Leader() }
 // ClusterVersion is the Set's cluster version, as the leader last reported it.
 func (s *Server) ClusterVersion() uint32 { return s.session.ClusterVersion() }
 
-// Stop releases all sections and shuts down. During the release, and for StopLinger afterwards,
-// callers are redirected to the new owners. If the release does not complete within StopTimeout or
-// before ctx ends, Stop shuts down anyway and returns an error. It then keeps the arena so that the
-// next process can resume from it.
+// Stop hands over all sections and shuts down. During the handover, and for StopLinger afterwards,
+// callers are redirected to the new owners. If StopTimeout passes or ctx ends first, Stop shuts
+// down anyway and returns an error. It then keeps the arena so that the next process can resume
+// from it.
 func (s *Server) Stop(ctx context.Context) error {
 	s.leaving.Store(true)
 	sv := s.serving.Load()
@@ -225,9 +225,9 @@ func (s *Server) shutdown(removeArena bool) (err error) {
 	return err
 }
 
-// Failed returns a channel that delivers errors which need an operator, such as joining the wrong
-// cluster or an incompatible arena. A rejection that arrives while the node is serving is only
-// logged. The receiver should stop the node, which keeps retrying until then.
+// Failed returns a channel of errors that need an operator, such as joining the wrong cluster or an
+// incompatible arena. The receiver should stop the node, which otherwise keeps retrying. While the
+// node can still serve, such errors are only logged.
 func (s *Server) Failed() <-chan error { return s.failed }
 
 // ErrNotReady is wrapped by the errors that Ready returns.

@@ -16,16 +16,16 @@ func invalid(format string, args ...any) error {
 	return status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, format, args...)
 }
 
-// startupWait is how long after startup a process holds early requests until it can serve them.
-// Resuming a session takes only a fraction of this time.
+// startupWait is how long a starting process delays requests instead of rejecting them. It is much
+// longer than a normal restart takes.
 const startupWait = time.Second
 
-// awaitServing is like currentServing, but during startup it blocks until the node is ready. It
-// does not block past startupWait, or if MaxInFlight requests are already waiting. The callback
-// supplies the context, and is called only before blocking.
+// awaitServing returns the current session's components. During startup it first waits until the
+// node is ready, up to startupWait, unless MaxInFlight requests are already waiting. The callback
+// supplies the context for that wait.
 //
-// After a crash, clients reconnect before the new process has resumed the session. If they were
-// rejected, their own backoff would make up most of the outage.
+// After a crash, clients reconnect before the new process is ready. If they were rejected, their
+// own backoff would make up most of the outage.
 func (s *Server) awaitServing(waits func() context.Context, wait time.Duration) (*serving, error) {
 	if !isClosed(s.starting) {
 		ctx, cancel := context.WithTimeout(waits(), wait)
@@ -82,9 +82,8 @@ func (s *Server) Alloc(ctx context.Context, req *seqpb.AllocRequest) (*seqpb.All
 	return s.seq.Alloc(ctx, req)
 }
 
-// AllocInline is like Alloc, but fills an empty reply and reuses its memory. The callback supplies
-// a context. It is called only before a slow operation, so never for a small request that is served
-// from memory.
+// AllocInline is like Alloc, but fills an empty reply and reuses its memory. It obtains a context
+// from the callback only when it needs one for a slow operation.
 func (s *Server) AllocInline(req *seqpb.AllocRequest, rep *seqpb.AllocReply, waits func() context.Context) error {
 	return s.seq.AllocInline(nil, req, rep, waits)
 }

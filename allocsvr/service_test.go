@@ -115,8 +115,6 @@ func TestCallerWithStaleRoutesGetsDelta(t *testing.T) {
 	})
 }
 
-// A node must reject a key that belongs to another Set, even if it owns the section that the key
-// maps to.
 func TestKeyOfAnotherSetIsRejectedInOwnedSection(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1")

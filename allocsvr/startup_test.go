@@ -9,8 +9,6 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Calls that reach a restarting process are answered as soon as it has resumed its session, without
-// a retry.
 func TestCallsDuringStartupAreServedOnceReady(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		a := r.boot("a")

@@ -19,7 +19,7 @@ type Stats struct {
 	Node    string
 	Set     string
 	Session terms.SessionID
-	// Serving is the number of sections being served, and Closing the number being released.
+	// Serving is the number of sections being served, and Closing the number being handed over.
 	Serving, Closing int
 	// Keys is the number of keys in the arena.
 	Keys                   int64
@@ -33,9 +33,8 @@ type Stats struct {
 	Raises, Prefetches uint64
 	// Steps summarizes the sizes of completed range reservations, per space.
 	Steps []sections.SpaceSteps
-	// ColdWaits counts the requests that had to wait, and ColdLooks counts how often their keys
-	// were polled. Waiting is the number of requests waiting now, and Crowded is how many of those
-	// wait for arena space.
+	// ColdWaits counts the requests that had to wait, and ColdLooks the checks of their keys.
+	// Waiting is the number of requests waiting now. Crowded is the number waiting for free memory.
 	ColdWaits, ColdLooks uint64
 	Waiting, Crowded     int64
 	// Watched is the total number of keys across all subscriptions.
@@ -44,14 +43,14 @@ type Stats struct {
 	Busy uint64
 	// Discontinuities counts the gaps reported to callers.
 	Discontinuities uint64
-	// Released counts released sections.
+	// Released counts the sections that this node has given up.
 	Released uint64
-	// Evicted counts the keys released because they were idle or the arena was full. Returning is
-	// the number of key releases not yet acknowledged.
+	// Evicted counts the keys removed from memory because they were idle or memory was full.
+	// Returning is the number of keys whose return the stores have not confirmed yet.
 	Evicted   uint64
 	Returning int64
-	// These fields count deduplication caches: sent to a section's next owner, not delivered, and
-	// received from a previous owner.
+	// These fields count transfers of request IDs during section handovers: those sent, those that
+	// could not be sent, and those received.
 	WindowsSent, WindowsUnsent, WindowsTaken uint64
 	// RequestIDs is the number of entries in the deduplication cache, RequestIDsMax its capacity
 	// and RequestIDBytes its memory use. RequestIDsForgotten counts the entries evicted because the
@@ -62,8 +61,8 @@ type Stats struct {
 	// RequestWindow is the configured retention period of request IDs. RequestWindowEffective is
 	// the actual period, which is shorter while a full cache evicts IDs early.
 	RequestWindowEffective, RequestWindow time.Duration
-	// Batches and BatchRetries count the batches sent and retried. Queued is the number of
-	// operations in the queue.
+	// Batches and BatchRetries count the batches sent to the stores and their retries. Queued is
+	// the number of operations waiting to be sent.
 	Batches, BatchRetries uint64
 	Queued                int
 	LeaseRemaining        time.Duration
@@ -120,12 +119,10 @@ type loadTracker struct {
 	mu   sync.Mutex
 	sv   *serving
 	last time.Time
-	rate float64 // total rate at the last sample
-	// sections holds each section's smoothed rate and issued count at the last sample, indexed by
-	// section number.
+	rate float64
+	// indexed by section number
 	sections []sectionRate
-	// The exact field holds the allocation rate of exact spaces, which is not attributed to any
-	// section.
+	// Exact spaces bypass the sections, so their allocation rate is tracked separately.
 	exact sectionRate
 }
 

@@ -17,8 +17,8 @@ func adaptiveSteps(c *Config) {
 	c.Steps = sections.Steps{Adaptive: true, Min: 10, Max: 100, Target: time.Second, Keys: 64}
 }
 
-// Small allocations run concurrently with allocations much larger than a step. A machine loss would
-// skip the numbers that are reserved but not yet issued.
+// A machine loss skips the numbers that are reserved but not yet issued. Occasional large
+// allocations must not increase that amount.
 func TestMachineLossSkipsAtMostOneStep(t *testing.T) {
 	for name, change := range map[string]func(*Config){
 		"fixed":    func(*Config) {}, // The rig's default step is 100.
@@ -98,8 +98,8 @@ func TestAdaptiveStepsTrackAllocationRate(t *testing.T) {
 				a.take(t, cold, 1)
 			}
 		}
-		// The busy key's step should cover about 10 s at 1,000 numbers per second. The other key
-		// used only ten numbers.
+		// The busy key should have about 10 s worth of numbers reserved, and the rarely used key
+		// very few.
 		atRisk := func(k terms.Key) terms.Seq {
 			rec := r.store.Record(k)
 			cur, err := a.CurrentOne(context.Background(), k)

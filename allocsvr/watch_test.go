@@ -24,11 +24,10 @@ const (
 // keyWatcher is a WatchKeys stream whose Send blocks until the test receives the message.
 type keyWatcher struct {
 	streaming.Stream
-	t    *testing.T
-	ctx  context.Context
-	sent chan *seqpb.KeyValues
-	done chan error
-	// These fields accumulate the messages received so far.
+	t      *testing.T
+	ctx    context.Context
+	sent   chan *seqpb.KeyValues
+	done   chan error
 	values map[uint32]uint64
 	failed map[uint32]*seqpb.Failure
 	missed uint32
@@ -221,9 +220,8 @@ func TestWatchRejectsInvalidKeys(t *testing.T) {
 	})
 }
 
-// Between two polls for a slow consumer, a range may migrate to another Set, be used there and come
-// back. The subscription must report the new values, even for a key that was never in this node's
-// arena.
+// While a slow consumer is not reading, a range may migrate to another Set, be used there and come
+// back. The subscription must report the new values, even for a key that this node never loaded.
 func TestWatchReportsNumbersIssuedWhileRangeWasInAnotherSet(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)
@@ -258,8 +256,8 @@ func TestWatchReportsNumbersIssuedWhileRangeWasInAnotherSet(t *testing.T) {
 	})
 }
 
-// Only one subscription at a time may read keys from the stores. The other subscriptions keep their
-// keys while they wait, and delay no other caller.
+// Only one subscription at a time may read keys from the stores. The others must wait without
+// failing or delaying other callers.
 func TestSubscriptionsReadColdKeysOneAtATime(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)
@@ -319,7 +317,7 @@ func TestUnreadWatchedKeysFailWhenLeaseExpires(t *testing.T) {
 		a.serving.Load().issuer.WatchReads <- struct{}{}
 		w := a.watch(t, uid(1), uid(2), uid(300))
 		w.until("what is held", func() bool { return len(w.values) == 1 })
-		time.Sleep(2 * watchAlive) // Two of the keys are still unread.
+		time.Sleep(2 * watchAlive) // Two of the keys still wait to be read from the stores.
 		a.net.Cut(true)
 		w.until("the end of the lease", func() bool { return len(w.failed) == 3 })
 		select {

@@ -43,17 +43,19 @@ const DefaultMaxBytes = 1 << 30
 type Bugs struct {
 	// TrustAnyArena adopts any readable arena, even one that fails verification.
 	TrustAnyArena bool
-	// CloseWithoutBit closes a key only by lowering its bound to its last number, so that a late
-	// reservation response reopens the key.
+	// CloseWithoutBit omits the flag that stops a key from issuing numbers, and only lowers the
+	// key's upper bound. A late reservation reply can then reactivate the key.
 	CloseWithoutBit bool
-	// KeepSectionOpenable lets a closed section and its keys reopen at the same epoch.
+	// KeepSectionOpenable lets a node resume serving a section that it gave up, without a new
+	// assignment.
 	KeepSectionOpenable bool
 }
 
 // Identity identifies the cluster and the session that an arena's counters belong to.
 type Identity struct {
 	ClusterID string
-	// Founding is the Set's bootstrap ID. It is empty if the stores have none.
+	// Founding is the bootstrap ID, which is assigned when a Set is created. It is empty if the
+	// stores have none.
 	Founding    string
 	Session     terms.SessionID
 	Incarnation terms.Incarnation
@@ -61,8 +63,8 @@ type Identity struct {
 	Pass string
 }
 
-// Arena holds the counters of one AllocSvr. Its methods are safe for concurrent use, except
-// Previous, Reset, Adopt and Close, which the arena's owner must call one at a time.
+// Arena holds the counters of one AllocSvr. Its methods are safe for concurrent use, except that
+// calls to Previous, Reset, Adopt and Close must not overlap.
 type Arena struct {
 	opts   Options
 	region region.Region
@@ -119,9 +121,9 @@ func Open(o Options) (*Arena, error) {
 	return a, nil
 }
 
-// Previous verifies the arena that a previous process left and returns its identity. It returns
+// Previous verifies the arena left by an earlier process and returns its identity. It returns
 // ErrNone if there is no such arena, and an *UntrustedError if verification fails. If the arena is
-// already in use, Previous returns the current identity.
+// already in use, it returns the current identity.
 func (a *Arena) Previous() (Identity, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -150,8 +152,8 @@ func (m *memory) identity() Identity {
 // Name returns the arena's file name, for use in messages.
 func (a *Arena) Name() string { return a.region.Name() }
 
-// Keys returns the number of keys in the arena. Between the calls to Previous and Adopt, it counts
-// the keys that the previous process left.
+// Keys returns the number of keys in the arena. This includes an arena that was verified but is not
+// in use yet.
 func (a *Arena) Keys() (n int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -165,9 +167,8 @@ func (a *Arena) Keys() (n int64) {
 	return n
 }
 
-// Matches checks that the verified arena fits the cluster: it must have the given section count,
-// and no spaces other than the given ones. Matches adds the spaces that the arena lacks. After an
-// error, the arena must be reset.
+// Matches checks that the arena has the given section count and contains no unknown spaces. It also
+// registers the spaces that the arena lacks. After an error, the arena must be reset.
 func (a *Arena) Matches(sections uint32, spaces []terms.Space) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -187,7 +188,7 @@ func (a *Arena) Matches(sections uint32, spaces []terms.Space) error {
 		}
 		i := slices.IndexFunc(spaces, func(s terms.Space) bool { return s.ID == sp.ID })
 		if i >= 0 && sp.Name == "" && sp.Kind == spaces[i].Kind {
-			sp.Space = spaces[i] // the header did not name this space; it has no readers yet
+			sp.Space = spaces[i] // fill in the missing name; the space has no readers yet
 		}
 		if i < 0 || sp.Layout() != spaces[i].Layout() {
 			return fmt.Errorf("arena %s does not fit this cluster and must be reset: space %+v, the cluster has %+v", a.region.Name(), sp.Space, spaces)
@@ -204,8 +205,8 @@ func (a *Arena) Know(spaces []terms.Space) {
 	}
 }
 
-// Reset empties the arena and assigns it to the given session. It permanently closes all existing
-// cells and waits for the current readers to exit the Guard.
+// Reset empties the arena and assigns it to the given session. It permanently disables all existing
+// counters and waits for their current readers to finish.
 func (a *Arena) Reset(id Identity, sections uint32, spaces []terms.Space) error {
 	if err := checkShape(sections, spaces); err != nil {
 		return err
@@ -224,7 +225,7 @@ func (a *Arena) Reset(id Identity, sections uint32, spaces []terms.Space) error 
 	encoded := b.encode()
 	bytes := headerBytesFor(encoded)
 	front := frontBytesFor(bytes, sections)
-	// Reject a limit too small for any key here, so that the error appears at startup.
+	// Check the size limit here, so that a limit too small for any key fails at startup.
 	if least := front + extentBytes; least > a.opts.MaxBytes {
 		return &region.FullError{Path: a.region.Name(), Need: least, Limit: a.opts.MaxBytes}
 	}
@@ -264,8 +265,7 @@ func checkShape(sections uint32, spaces []terms.Space) error {
 	return nil
 }
 
-// retire closes all sections and keys, makes them unreachable, and waits for their readers to
-// finish.
+// retire disables all counters, makes them unreachable, and waits for their readers to finish.
 func (a *Arena) retire() {
 	m := a.mem.Swap(nil)
 	if m == nil {
@@ -282,9 +282,9 @@ func (a *Arena) retire() {
 	_ = a.guard.Wait(context.Background())
 }
 
-// Adopt activates the arena that the previous process left. Call it after a successful call to
-// Previous, once StoreSvr has confirmed that the session resumed with the given incarnation. If the
-// arena is already in use, Adopt only records the incarnation.
+// Adopt starts using the arena left by an earlier process, and records the session's incarnation
+// (restart count). The caller must first verify the arena by calling Previous, and resume the
+// session with the stores. If the arena is already in use, Adopt only records the incarnation.
 func (a *Arena) Adopt(inc terms.Incarnation) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -321,8 +321,8 @@ func (a *Arena) SetAside() (name string, err error) {
 	return a.region.SetAside()
 }
 
-// Close waits for the current readers to exit the Guard and unlocks the arena. If remove is set,
-// Close also deletes the file, which is safe even while another process is opening it.
+// Close waits for current readers to finish and unlocks the arena. If remove is set, it also
+// deletes the file, which is safe even while another process is opening it.
 func (a *Arena) Close(remove bool) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()

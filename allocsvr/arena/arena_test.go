@@ -42,8 +42,8 @@ func TestKeysHaveIndependentCountersAcrossSpaces(t *testing.T) {
 	keys := []terms.Key{
 		uid(0), uid(1), uid(255), uid(256), uid(1 << 32), uid(1<<63 - 1),
 		{Space: 7, Hi: 0}, {Space: 7, Hi: 256}, n,
-		{Space: 2, Hi: n.Hi, Lo: n.Lo + 1}, // same position as n, but a different name
-		{Space: 9, Hi: n.Hi, Lo: n.Lo},     // same fingerprint as n, but a different space
+		{Space: 2, Hi: n.Hi, Lo: n.Lo + 1}, // shares only the upper half of its hash with n
+		{Space: 9, Hi: n.Hi, Lo: n.Lo},     // same hash as n, but in a different space
 		{Space: 2, Hi: 0, Lo: 0},
 	}
 	for i, k := range keys {

@@ -47,8 +47,8 @@ func BenchmarkTakeUniform(b *testing.B) {
 	}
 }
 
-// BenchmarkTakeByKeys measures how the cost of Take grows with the number of keys. The sizes that
-// SEQ_LONG enables need 160 MB and 1.6 GB of /dev/shm.
+// BenchmarkTakeByKeys measures how the cost of issuing a number grows with the number of keys. With
+// SEQ_LONG set, it needs up to 1.6 GB of /dev/shm.
 func BenchmarkTakeByKeys(b *testing.B) {
 	sizes := []uint64{1e4, 1e5, 1e6}
 	if os.Getenv("SEQ_LONG") != "" {
@@ -134,8 +134,8 @@ func TestSeekFindsExistingKeysWithoutAddingAny(t *testing.T) {
 	}
 }
 
-// A batch looks up its cells before it checks that the section is open. If the section reopens in
-// between, the cells from the earlier epoch must not issue numbers.
+// A batch looks up its counters before it checks ownership. If the section is reassigned in
+// between, the old counters must not issue numbers.
 func TestCellFromSeekIsClosedAfterSectionReopens(t *testing.T) {
 	a := heapArena(t)
 	u, n := uid(123), name(t, "room")

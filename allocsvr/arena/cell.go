@@ -11,17 +11,16 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// TakeResult is the outcome of Take.
+// TakeResult is the outcome of Cell.Take.
 type TakeResult uint8
 
 const (
 	// TakeOK means that the numbers were issued to the caller.
 	TakeOK TakeResult = iota + 1
-	// TakeEmpty means that fewer than n numbers remain below the bound, so the key needs a range
-	// reservation.
+	// TakeEmpty means that too few reserved numbers remain, so the caller must reserve more.
 	TakeEmpty
-	// TakeClosed means that the key is being released or was released, and must be reserved from
-	// StoreSvr again.
+	// TakeClosed means that this node has stopped serving the key, so the caller must acquire it
+	// from the stores again.
 	TakeClosed
 )
 
@@ -37,15 +36,15 @@ func (r TakeResult) String() string {
 	return fmt.Sprintf("take(%d)", uint8(r))
 }
 
-// Cell is the counter of one key. It is a small value that is valid only while the caller holds the
-// Guard under which it was found.
+// Cell is a handle to one key's counter: its last issued number (cur) and its reserved upper bound
+// (max). The handle is valid only while the caller holds the Guard under which it was found.
 //
-//	word 0: [closed:1][check:15][cur, low 48 bits]   0 = unused
+//	word 0: [closed:1][check:15][cur, low 48 bits]     0 = unused
 //	word 1: [parity:1][max:63]
 //
-// The high bits of cur are derived from max, because max − cur < 2^48. Take issues numbers with a
-// compare-and-swap of word 0 alone, so setting the closed bit stops all callers. Take reads word 0
-// before word 1. Because max only increases while the cell is open, a successful swap implies cur
+// The high bits of cur are derived from max, because max − cur < 2^48. Cell.Take updates only
+// word 0, with a compare-and-swap, so setting the closed bit stops all callers. It reads word 0
+// before word 1. Because max never decreases while the cell is open, a successful swap implies cur
 // ≤ max.
 type Cell struct {
 	w    *[2]atomic.Uint64
@@ -55,15 +54,14 @@ type Cell struct {
 
 // cellOwner holds the state shared by all cells of an arena.
 type cellOwner struct {
-	// writers holds the striped locks that serialize all cell updates except Take.
+	// writers holds the striped locks that serialize all counter updates except Cell.Take.
 	writers [cellStripes]struct {
 		sync.Mutex
 		_ [56]byte
 	}
 	bugs    Bugs
-	intents atomic.Pointer[[]atomic.Uint64] // one intent record per lock stripe
-	// stored is a test hook that runs after every write outside Take, so that tests can inspect the
-	// state that a crash at that point would leave.
+	intents atomic.Pointer[[]atomic.Uint64] // one crash recovery entry per lock stripe
+	// The stored hook lets tests simulate a crash after each write, except those of Cell.Take.
 	stored func()
 }
 
@@ -83,9 +81,8 @@ func (c Cell) lock() *sync.Mutex {
 	return mu
 }
 
-// Take issues n consecutive numbers, which directly follow the key's last number. It returns the
-// first of them and how many numbers remain below the bound. If too few remain, or n is 0, Take
-// returns TakeEmpty, still with the remaining count.
+// Take issues the key's next n numbers. It returns the first of them and how many reserved numbers
+// remain. If too few remain, or n is 0, it returns TakeEmpty and the remaining count.
 func (c Cell) Take(n uint64) (first, left terms.Seq, r TakeResult) {
 	for {
 		w := c.w[0].Load()
@@ -112,8 +109,8 @@ func (c Cell) Take(n uint64) (first, left terms.Seq, r TakeResult) {
 	}
 }
 
-// awaitNote yields while another goroutine stores a request's record for this cell (see Note). The
-// wait is short, because that takes only a few writes and no further lock.
+// awaitNote yields while another goroutine records a request ID for this counter. The wait is
+// short, because recording takes only a few writes and no further lock.
 func (c Cell) awaitNote(w uint64) {
 	if !isPending(w, c.salt) {
 		c.corrupt(w)
@@ -121,12 +118,12 @@ func (c Cell) awaitNote(w uint64) {
 	runtime.Gosched()
 }
 
-// corrupt panics, because a corrupt cell must never issue a number.
 func (c Cell) corrupt(w uint64) {
 	panic(&CorruptCellError{Word: w, Salt: c.salt})
 }
 
-// Load reads the cell. For an uninitialized key, both cur and max are 0.
+// Load returns the last issued number and the reserved upper bound. Both are 0 for an uninitialized
+// key.
 func (c Cell) Load() (cur, max terms.Seq, closed bool) {
 	for {
 		w := c.w[0].Load()
@@ -157,25 +154,24 @@ func (c Cell) decode(w, m uint64) (cur, max terms.Seq, closed bool) {
 	return terms.Seq(bound - rest), terms.Seq(bound), closed
 }
 
-// Extend applies a range reservation from StoreSvr. It increases the key's last number to at least
-// floor, and then the key's bound to at least the given bound. If the cell is closed, Extend
-// changes nothing and returns false.
+// Extend applies a range reservation from the stores: the key may issue numbers above floor, up to
+// bound. The counter never decreases. If the cell is closed, Extend changes nothing and returns
+// false.
 func (c Cell) Extend(floor, bound terms.Seq) bool {
 	defer c.lock().Unlock()
 	_, ok := c.extend(floor, bound, 0, nil)
 	return ok
 }
 
-// ExtendTake performs Extend and Take atomically for an uninitialized key, so that no other caller
-// gets the numbers directly above floor. It issues nothing and returns 0 if the cell is closed or
-// fewer than n numbers lie below the bound.
+// ExtendTake applies a key's first reservation and issues its first n numbers in one atomic step,
+// so that no other caller gets them. It returns 0 if the cell is closed or fewer than n numbers are
+// reserved.
 func (c Cell) ExtendTake(floor, bound terms.Seq, n uint64) (first terms.Seq) {
 	return c.ExtendTakeNoted(floor, bound, n, nil)
 }
 
-// extend applies a range reservation. If the cell was uninitialized, no concurrent Take is
-// possible, so extend also issues the n numbers above floor and returns the first. Otherwise it
-// returns 0.
+// extend applies a range reservation. For an uninitialized key, which no other caller can be using,
+// it also issues n numbers and returns the first. Otherwise it returns 0.
 func (c Cell) extend(floor, bound terms.Seq, n uint64, note *Note) (first terms.Seq, ok bool) {
 	w, m := c.w[0].Load(), c.w[1].Load()
 	cur, max, closed := c.decode(w, m)
@@ -188,13 +184,12 @@ func (c Cell) extend(floor, bound terms.Seq, n uint64, note *Note) (first terms.
 		}
 		return 0, true
 	}
-	// StoreSvr's floor covers every issued number, so cur can be discarded temporarily. While max
-	// is 0, Take issues nothing, and a crash leaves an uninitialized key.
+	// The stores' value is above every issued number, so the counter can safely be reset. While its
+	// bound is 0 it issues nothing, and a crash leaves an uninitialized key.
 	if max != 0 {
 		c.setMax(maxUnknown)
 		for !c.w[0].CompareAndSwap(w, seal(uint64(floor), false, c.salt)) {
-			// A concurrent Take that read the old max won the race and may have moved cur past
-			// floor, so compare floor with the new cur.
+			// A concurrent allocation won the race and may have moved the counter past floor.
 			w = c.w[0].Load()
 			if cur, _, _ = c.decode(w, m); cur >= floor {
 				floor = cur
@@ -229,7 +224,7 @@ func (c Cell) extend(floor, bound terms.Seq, n uint64, note *Note) (first terms.
 }
 
 // Close permanently stops the cell from issuing numbers and returns the last number issued. Call it
-// before sending the key's release. Close is idempotent.
+// before returning the key to the stores. Close is idempotent.
 func (c Cell) Close() (cur terms.Seq) {
 	defer c.lock().Unlock()
 	for {
@@ -258,7 +253,7 @@ func (c Cell) setMax(m uint64) {
 	c.own.afterWrite()
 }
 
-// clear marks the cell unused. The cell is valid after each write, in case of a crash.
+// clear marks the cell unused. The order of writes keeps it valid if the process crashes.
 func (c Cell) clear() {
 	defer c.lock().Unlock()
 	c.setMax(maxUnknown)
@@ -272,7 +267,7 @@ func (c Cell) markUsed() {
 	c.setCur(seal(0, false, c.salt))
 }
 
-// clampBound keeps max − cur < 2^48. Serving less than the bound allows is always safe.
+// clampBound limits the reserved range to less than 2^48 numbers. A smaller range is always safe.
 func clampBound(cur, bound terms.Seq) terms.Seq {
 	bound = min(bound, terms.MaxSeq)
 	if bound > cur && bound-cur > valueMask {
@@ -281,22 +276,21 @@ func clampBound(cur, bound terms.Seq) terms.Seq {
 	return bound
 }
 
-// Guard tracks the readers that may still be using a cell, for epoch-based memory reclamation. A
-// reader enters before it looks up a cell and exits when it is done, which costs two atomic
-// operations on its own stripe. A writer that has made memory unreachable waits for the readers
-// that entered earlier.
+// Guard implements epoch-based memory reclamation. A reader enters before it looks up a counter and
+// exits when it is done, at the cost of two atomic operations. Before reusing memory, a writer
+// waits for the readers that entered earlier.
 //
-// Each reader is counted in one of two phases. The inactive phase gets no new readers, except those
-// that read the phase just before it switched, so it drains, and then the phases switch. All
-// readers that entered before a stamp taken at turn t have exited by turn t+2, because every stripe
-// of both phases was seen empty after the stamp.
+// Readers are counted in two alternating phases. New readers join the active phase, and the phases
+// switch once the inactive one is empty. A reader that races with a switch may still join the
+// inactive phase. A writer therefore waits for two switches, after which both phases have been seen
+// empty.
 type Guard struct {
 	turn    atomic.Uint64
 	waiting atomic.Int32
 	stripes [guardStripes]guardStripe
 
-	mu     sync.Mutex    // serializes phase switches and stamps
-	waiter chan struct{} // semaphore that lets one goroutine at a time wait on notify
+	mu     sync.Mutex    // serializes changes and snapshots of the turn field
+	waiter chan struct{} // lets only one goroutine at a time receive from the notify channel
 	notify chan struct{}
 }
 
@@ -363,16 +357,15 @@ func (g *Guard) Wait(ctx context.Context) error {
 	return nil
 }
 
-// stamp returns the number of phase switches so far. Pass it to Guard.passed to learn whether the
-// current readers have exited.
+// stamp returns the number of phase switches so far, which identifies the current readers.
 func (g *Guard) stamp() uint64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.turn.Load()
 }
 
-// passed reports whether all readers that entered before the stamp have exited. It switches the
-// phases as far as the remaining readers allow.
+// passed reports whether all readers that were active when the stamp was taken have exited. It
+// switches phases if possible.
 func (g *Guard) passed(stamp uint64) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -388,5 +381,5 @@ func (g *Guard) passed(stamp uint64) bool {
 	return true
 }
 
-// Guard returns the guard that readers must hold around Find and every use of the Cell.
+// Guard returns the guard that readers must hold while they look up or use a counter.
 func (a *Arena) Guard() *Guard { return a.guard }

@@ -153,11 +153,9 @@ func TestCorruptCellPanics(t *testing.T) {
 func TestCrashBetweenCellWritesNeverRepeatsNumber(t *testing.T) {
 	for what, tc := range map[string]struct {
 		prepare, act func(c Cell)
-		// issued is the last number issued before act runs.
-		issued terms.Seq
-		stores int
-		// The known flag means that the stores do not have the counter, so the arena must keep it
-		// after a crash at any point.
+		issued       terms.Seq
+		stores       int
+		// The known flag means that the counter must survive a crash at any point.
 		known bool
 	}{
 		"first extend": {func(Cell) {}, func(c Cell) { c.Extend(5, 10) }, 5, 2, false},

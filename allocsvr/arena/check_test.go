@@ -6,8 +6,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// A cell is marked as pending by changing its checksum by a fixed amount. No single flipped bit in
-// the counter, the closed flag or the checksum may produce the same change.
+// An update in progress is signaled by changing the counter's checksum by a fixed amount. No single
+// flipped bit may produce the same change.
 func TestSingleBitFlipNeverMakesCellPending(t *testing.T) {
 	const ones = 1<<15 - 1
 	bit, mul := uint64(pendingBit), mulValue

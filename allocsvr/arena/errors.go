@@ -8,7 +8,7 @@ import (
 // ErrNone means that no previous process left an arena.
 var ErrNone = errors.New("no arena of an earlier process")
 
-// ErrNotReady means that the arena is closed, or has been neither reset nor adopted.
+// ErrNotReady means that the arena is closed, or that neither Reset nor Adopt has been called yet.
 var ErrNotReady = errors.New("arena has no session yet")
 
 // Reason is the reason why an arena failed verification.
@@ -30,9 +30,8 @@ const (
 	ReasonIntent    Reason = "intent"
 )
 
-// UntrustedError reports why a previous process's arena cannot be used. The caller recovers with
-// Reset and a new session. StoreSvr then records the ranges that the old arena had reserved as
-// gaps.
+// UntrustedError reports why an earlier process's arena cannot be used. The caller must reset the
+// arena and start a new session. The stores then record the lost reservations as gaps.
 type UntrustedError struct {
 	Path   string
 	Reason Reason
@@ -50,9 +49,8 @@ func (e *UntrustedError) Error() string {
 	return fmt.Sprintf("arena %s is not trusted: %s%s: %s", e.Path, e.Reason, at, e.Detail)
 }
 
-// CorruptCellError is the panic value for a cell that fails its checksum, because of faulty memory
-// or use after the Guard was exited. The process should exit. The next process will reject the
-// arena.
+// CorruptCellError is the panic value for a counter that fails its checksum. The cause is faulty
+// memory or a use after free. The process should exit; the next one will reject the arena.
 type CorruptCellError struct{ Word, Salt uint64 }
 
 func (e *CorruptCellError) Error() string {

@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// An in-place upgrade resumes the arena that the previous release wrote.
+// The format must stay stable, because an upgraded binary reuses the arena of the previous version.
 func TestGoldenArena(t *testing.T) {
 	g := golden.Open(t, "arena")
 	want := body{

@@ -94,8 +94,7 @@ func TestGuardWaitHonorsContextDeadline(t *testing.T) {
 	})
 }
 
-// A writer unpublishes a value and invalidates it after Wait returns. No reader may see an
-// invalidated value.
+// A writer replaces a shared value, waits for its readers, and then invalidates it.
 func TestGuardedReaderNeverSeesReclaimedValue(t *testing.T) {
 	type thing struct{ broken atomic.Bool }
 	g := NewGuard()

@@ -26,16 +26,16 @@ func Heritage(path, cluster, node string) string {
 
 const magic uint64 = 0x314152455145_53 // "SEQERA1" in memory order
 
-// Word offsets of the header's fixed fields. The body follows them and changes only at Reset, so
-// its checksum never needs an update. Each mutable field is a single word with its own checksum, so
-// a valid header is never half written.
+// These are the word offsets of the header's fields. Each mutable field is a single word with its
+// own checksum, so a crash cannot leave it half written. The body changes only when the arena is
+// reset.
 const (
 	wordMagic       = 0
 	wordVersion     = 1 // [header bytes:32][version:32]
 	wordCRC         = 2 // checksum of the version word and the header's body
-	wordIncarnation = 3 // encoded by sealCount
-	wordExtents     = 4 // number of extents in use, encoded by sealCount
-	wordBatchSent   = 5 // this word and the next two hold Progress, encoded by seal
+	wordIncarnation = 3
+	wordExtents     = 4 // number of extents (units of growth) in the file
+	wordBatchSent   = 5 // this word and the next two hold the Progress counters
 	wordBatchAcked  = 6
 	wordHeartbeat   = 7
 	wordBody        = 8
@@ -43,7 +43,7 @@ const (
 	fixedBytes = wordBody * 8
 )
 
-// unhashedFlag is stored with the kind of a space.
+// unhashedFlag encodes terms.Space.Unhashed in the header field for a space's kind.
 const unhashedFlag = 1 << 8
 
 var crcTable = crc64.MakeTable(crc64.ECMA)
@@ -116,7 +116,7 @@ func decodeBody(p []byte) (b body, err error) {
 			ID: terms.SpaceID(id), Name: name, Kind: terms.Kind(kind), MaxUID: num(), Unhashed: kind&unhashedFlag != 0,
 		})
 	}
-	if r.Len() > 0 { // older headers have no session secret, and end here or with zeros
+	if r.Len() > 0 { // older headers have no session secret
 		b.pass = str()
 	}
 	return b, err
@@ -124,8 +124,8 @@ func decodeBody(p []byte) (b body, err error) {
 
 func headerBytesFor(encoded []byte) int64 { return roundUpPage(int64(fixedBytes + len(encoded))) }
 
-// headerText returns the bytes that the checksum covers: the version word and everything from the
-// body on. It reads page by page, because a corrupt length may span memory that is not contiguous.
+// headerText returns the checksummed bytes: the version word and the padded body. It reads page by
+// page, because a corrupt length may span memory that is not contiguous.
 func headerText(r region.Region, bytes int64) []byte {
 	text := make([]byte, 0, bytes)
 	for off := int64(0); off < bytes; off += pageBytes {
@@ -169,7 +169,7 @@ type header struct {
 	bytes       int64
 }
 
-// frontBytes returns the offset of the first extent.
+// frontBytes returns the size of the metadata at the start of the file.
 func (h header) frontBytes() int64 { return frontBytesFor(h.bytes, h.sections) }
 
 func frontBytesFor(header int64, sections uint32) int64 {
@@ -180,7 +180,7 @@ func tableBytesFor(sections uint32) int64 {
 	return roundUpPage(int64(sections) * sectionWords * 8)
 }
 
-// readHeader reads the header and verifies everything in it except the identity.
+// readHeader reads and verifies the header, but does not check which node it belongs to.
 func readHeader(r region.Region) (h header, err error) {
 	bad := func(reason Reason, off, n int64, format string, args ...any) (header, error) {
 		return header{}, &UntrustedError{Path: r.Name(), Reason: reason, Off: off, Len: n, Detail: fmt.Sprintf(format, args...)}
@@ -236,8 +236,6 @@ func readHeader(r region.Region) (h header, err error) {
 	return h, nil
 }
 
-// checkProgress verifies the checksums of the header's Progress counters, and returns the index of
-// the first corrupt word.
 func checkProgress(words []atomic.Uint64) (word int, err error) {
 	for _, word := range progressWords {
 		if _, flag, ok := unseal(words[word].Load(), progressSalt(word)); !ok || flag {

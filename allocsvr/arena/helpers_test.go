@@ -78,7 +78,7 @@ func ensure(t testing.TB, a *Arena, k terms.Key) Cell {
 	return c
 }
 
-// reopen verifies and adopts the arena, as a restarted process would.
+// reopen verifies and resumes the arena, as a restarted process would.
 func reopen(t testing.TB, o Options) *Arena {
 	t.Helper()
 	a, err := Open(o)
@@ -143,8 +143,7 @@ func crashAtWrite(a *Arena, n int, f func()) (died bool) {
 	return false
 }
 
-// dumpState returns the arena's identity, sections, intents and initialized keys as text. It avoids
-// fmt because it is called very often.
+// dumpState returns the arena's content as text. It avoids fmt because it is called very often.
 func dumpState(a *Arena) string {
 	var s []byte
 	line := func(what string, values ...uint64) {

@@ -18,10 +18,9 @@ func (a *Arena) Find(k terms.Key) (Cell, bool) {
 	return m.find(k)
 }
 
-// Seek is like Find, but prefetches a dense uid's cell into the CPU cache instead of reading it, so
-// that the cache miss overlaps with the caller's other work. The returned cell may therefore be
-// unused, in which case Take returns TakeClosed. The caller must hold the Guard until it has used
-// the cell.
+// Seek looks up a key and starts loading its counter into the CPU cache, so that the cache miss
+// overlaps with other work. Unlike the Find method, it may return an unused cell for an absent key.
+// Such a cell behaves as closed. The caller must hold the Guard until it has used the cell.
 func (a *Arena) Seek(k terms.Key) (Cell, bool) {
 	m := a.mem.Load()
 	if m == nil {
@@ -66,11 +65,11 @@ func (m *memory) space(id terms.SpaceID) *space {
 	return all[id]
 }
 
-// inPages reports whether k is a dense uid, which shares a page with adjacent uids. All other keys
-// are stored in the name tables.
+// inPages reports whether k is a uid that shares a page with adjacent uids. All other keys are
+// stored in hash tables.
 func (sp *space) inPages(k terms.Key) bool { return k.Lo == 0 && sp.Kind == terms.KindUID }
 
-// place returns the cell of a dense uid, used or not, or nil if the uid's page is not allocated.
+// place returns the memory for a uid's counter, or nil if the uid's page is not allocated.
 func (sp *space) place(k terms.Key) *[cellWords]atomic.Uint64 {
 	p := sp.pages.find(k.Hi >> terms.BlockShift)
 	if p == nil {
@@ -87,9 +86,9 @@ func uidCell(p *page, uid uint64) *[cellWords]atomic.Uint64 {
 	return (*[cellWords]atomic.Uint64)(p[uid%cellsPerPage*cellWords:])
 }
 
-// Ensure returns the cell of a key, adding an uninitialized cell if the key is absent. It fails if
-// the key's section is not open, and returns a *FullError if the arena is full. Freed memory
-// becomes available only after its readers have exited. The caller must hold the Guard.
+// Ensure returns a key's counter, and adds an uninitialized one if the key is absent. It fails if
+// the key's section is not open, and returns a *FullError if the arena is full. The caller must
+// hold the Guard.
 func (a *Arena) Ensure(k terms.Key) (Cell, error) {
 	defer a.guard.Enter().Exit()
 	m := a.mem.Load()
@@ -145,7 +144,6 @@ func (m *memory) ensureUID(s *section, k terms.Key) (Cell, error) {
 	return c, nil
 }
 
-// addPage makes a page of uids visible to readers.
 func (m *memory) addPage(s *section, id pageID, slot uint32, mem *page) *pageMeta {
 	meta := &pageMeta{mem: mem, slot: slot}
 	if s.pages == nil {
@@ -192,9 +190,8 @@ func (m *memory) ensureName(s *section, sp *space, k terms.Key) (Cell, error) {
 // freeing the section does not scan other sections.
 type section struct {
 	no   terms.Section
-	word *atomic.Uint64 // sealed word with the closed flag and the epoch; 0 if never opened
-	// The since field holds the time, in Unix ms and with a checksum, from which the section's
-	// request IDs are all recorded. It is 0 if unset.
+	word *atomic.Uint64 // checksummed epoch and closed flag; 0 if never opened
+	// All request IDs after this time (checksummed Unix ms) are recorded. It is 0 if unset.
 	since *atomic.Uint64
 	keys  atomic.Int64
 	// generation is a unique number that changes whenever the section's content is discarded.
@@ -202,8 +199,7 @@ type section struct {
 
 	mu    sync.Mutex
 	pages map[pageID]*pageMeta
-	// unsettled is true while the section has freed name entries that cannot be reused yet, because
-	// readers may still access them.
+	// unsettled is true while the section has freed entries that readers may still be using.
 	unsettled bool
 
 	records []*Page
@@ -217,9 +213,9 @@ type pageID struct {
 type pageMeta struct {
 	mem  *page
 	slot uint32
-	used int // cells in use
-	// marks holds the idle-detection state of each key, or nil before the first eviction scan. See
-	// Shelf.
+	used int // number of keys in the page
+	// The marks field holds each key's idle-detection state. It is nil before the first eviction
+	// scan.
 	marks *[cellsPerPage / 2]uint8
 }
 
@@ -238,10 +234,9 @@ func (s *section) set(epoch terms.Epoch, closed bool) {
 	s.word.Store(seal(uint64(epoch), closed, sectionSalt(s.no)))
 }
 
-// pageIndex maps a block of uids to its page. It is an open-addressing hash table, so that uids may
-// lie anywhere below 2^64 and memory use depends only on the blocks in use. Readers take no lock: a
-// bucket stays assigned to its block for the table's lifetime, even if the page is freed, and
-// growth or compaction builds a new table.
+// pageIndex maps a block of 256 uids to its page. It is an open-addressing hash table, so memory
+// use depends only on the blocks in use. Readers take no lock. To allow that, a bucket is never
+// reassigned to another block, and growth or compaction builds a new table.
 type pageIndex struct {
 	table atomic.Pointer[[]pageBucket]
 	// The counts below are guarded by memory.indexMu.

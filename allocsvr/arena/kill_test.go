@@ -38,9 +38,8 @@ func killKey(i int) terms.Key {
 	return uid(uint64(i) << 7)
 }
 
-// takeUntilKilled runs in the child process. It resumes the arena, takes numbers as fast as it can
-// and writes each to stdout. It also extends, closes, reopens, adds and frees keys, so that the
-// kill can interrupt every kind of write.
+// takeUntilKilled runs in the child process. It issues numbers as fast as it can and writes each to
+// stdout. It also performs every other kind of update, so that the kill can interrupt any of them.
 func takeUntilKilled(path string) {
 	die := func(err error) {
 		_, _ = os.Stderr.WriteString(err.Error() + "\n")
@@ -147,10 +146,10 @@ func TestKilledProcessesLoseNoNumber(t *testing.T) {
 			}
 			var rec [9]byte
 			if _, err := io.ReadFull(in, rec[:]); err != nil {
-				break // the child's output has been read completely
+				break
 			}
 			i, first := rec[0], terms.Seq(binary.LittleEndian.Uint64(rec[1:]))
-			// The previous child may have been killed before it reported one number per key.
+			// The previous child may have issued one last number per key without reporting it.
 			if first != last[i]+1 && (got[i] != 0 || first != last[i]+2) {
 				t.Fatalf("round %d: key %d: %d after %d", round, i, first, last[i])
 			}

@@ -11,18 +11,20 @@ import (
 
 // The arena file has this layout:
 //
-//	header          whole pages: identity and spaces (header.go), and the session's Progress
-//	section table   whole pages: two sealed words per section, for the closed flag and
-//	                epoch, and for the time from which its records are complete (keys.go)
-//	intents         one page (records.go)
-//	extents         each has one directory page and 256 slots of 4096 bytes
+//	header         identity, spaces and session progress (header.go)
+//	section table  two checksummed words per section (keys.go)
+//	intents        one page of crash recovery entries (records.go)
+//	extents        each has one directory page and 256 slots of 4096 bytes
 //
-// A slot holds 256 consecutive uids of 16 bytes each, or 128 names or sparse uids of one section of
-// 32 bytes each (fingerprint, then cell), or a page of a section's records, which the arena does
-// not interpret. The slot's directory entry gives its kind:
+// Each part consists of whole pages. A slot holds one of the following:
+//   - 256 consecutive uids of 16 bytes each;
+//   - 128 hashed keys of one section, of 32 bytes each (hash, then counter);
+//   - deduplication records of one section, which the arena does not interpret.
+//
+// The slot's directory entry says which:
 //
 //	word 0: page number (uids), or section (names, records)
-//	word 1: [check:32][space:16][kind:8][0:8]   0 = free
+//	word 1: [check:32][space:16][kind:8][0:8]      0 = free
 //
 // Word 1 is written last when a slot is allocated, and first when it is freed.
 const (
@@ -60,8 +62,8 @@ func (e extent) entry(i int) *[dirEntryWords]atomic.Uint64 {
 
 // Slot kinds in addition to terms.KindUID and terms.KindName.
 const (
-	kindRecords    terms.Kind = 3 // record pages, which belong to no space
-	kindSparseUIDs terms.Kind = 4 // uids that are stored in the name tables
+	kindRecords    terms.Kind = 3 // pages of the deduplication cache
+	kindSparseUIDs terms.Kind = 4 // large uids, which are hashed like names
 )
 
 func nameSlotKind(space terms.Kind) terms.Kind {
@@ -107,14 +109,14 @@ func nameCell(e *[nameEntryWords]atomic.Uint64) *[cellWords]atomic.Uint64 {
 	return (*[cellWords]atomic.Uint64)(e[2:])
 }
 
-// slotPool allocates and frees slots. A freed slot is marked free in the directory immediately, but
-// is reused only after the Guard's grace period, because a reader may still hold a cell in it.
+// slotPool allocates and frees 4096-byte slots. A freed slot is marked free in the file
+// immediately, but is reused only after all current readers have finished.
 type slotPool struct {
 	region   region.Region
 	guard    *Guard
 	bytesMax int64
 	dir      string // directory that contains the arena file
-	front    int64  // bytes before the first extent
+	front    int64  // size of the metadata at the start of the file
 	counter  *atomic.Uint64
 
 	mu      sync.Mutex
@@ -122,9 +124,9 @@ type slotPool struct {
 	extents []extent
 	fresh   uint32 // index of the first slot that was never used; later slots are zeroed
 	free    []uint32
-	limbo   []limboSlot // freed slots in their grace period, oldest first
+	limbo   []limboSlot // freed slots that may still have readers, oldest first
 	used    int
-	records int // number of used slots that hold records
+	records int // slots used by the deduplication cache
 }
 
 type limboSlot struct {
@@ -140,7 +142,6 @@ func (p *slotPool) entry(slot uint32) *[dirEntryWords]atomic.Uint64 {
 	return p.extents[slot/extentSlots].entry(int(slot % extentSlots))
 }
 
-// take allocates a zeroed slot and sets its directory entry to d.
 func (p *slotPool) take(d dirEntry) (slot uint32, mem *page, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -180,7 +181,7 @@ func (p *slotPool) write(slot uint32, d dirEntry) {
 	e[1].Store(d.word(slot))
 }
 
-// renew zeroes an allocated slot and reassigns it to d. The slot must have no readers.
+// renew zeroes an allocated slot for a new use. The slot must have no readers.
 func (p *slotPool) renew(slot uint32, d dirEntry) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -198,7 +199,7 @@ func (p *slotPool) settle() {
 	p.settleLocked()
 }
 
-// settleLocked moves the slots whose grace period has ended to the free list.
+// settleLocked moves the freed slots that have no readers left to the free list.
 func (p *slotPool) settleLocked() {
 	for len(p.limbo) > 0 && p.guard.passed(p.limbo[0].stamp) {
 		p.free = append(p.free, p.limbo[0].slot)
@@ -235,9 +236,8 @@ func (p *slotPool) give(slot uint32) {
 	p.limbo = append(p.limbo, limboSlot{slot, stamp})
 }
 
-// Progress records the batches and heartbeats that the session has exchanged with the stores. Both
-// the arena and the stores keep these counters, so comparing them detects when either side was
-// reverted to an older state.
+// Progress counts the batches and heartbeats that the session has exchanged with the stores. The
+// stores keep the same counters. A mismatch shows that one side was rolled back to an older state.
 type Progress struct {
 	// BatchSent is the last batch that may have been sent, and BatchAcked the last one
 	// acknowledged.
@@ -246,14 +246,12 @@ type Progress struct {
 	Heartbeat uint64
 }
 
-// progressWords lists the header words that hold Progress. Each word's checksum is salted with its
-// offset.
 var progressWords = [...]int{wordBatchSent, wordBatchAcked, wordHeartbeat}
 
 func progressSalt(word int) uint64 { return uint64(word) * mulHi }
 
-// Note increases each stored progress counter to its value in p, and ignores lower values. Call it
-// before sending the batch or heartbeat. A call for any session but the current one is ignored.
+// Note stores the session's progress counters, but never lowers one. Call it before sending a batch
+// or heartbeat. It ignores any session but the current one.
 func (a *Arena) Note(session terms.SessionID, p Progress) {
 	defer a.guard.Enter().Exit()
 	m := a.mem.Load()
@@ -267,15 +265,15 @@ func (a *Arena) Note(session terms.SessionID, p Progress) {
 	}
 }
 
-// Progress returns the session's stored progress. Between the calls to Previous and Adopt, it
-// returns the progress that the previous process left.
+// Progress returns the session's stored progress counters. It also works on an arena that was
+// verified but is not in use yet.
 func (a *Arena) Progress() Progress {
 	in := a.guard.Enter()
 	if m := a.mem.Load(); m != nil {
 		defer in.Exit()
 		return m.progressNow()
 	}
-	in.Exit() // avoid deadlock: Reset and Close wait for the Guard while they hold a.mu
+	in.Exit() // avoid deadlock: other methods wait for readers while they hold a.mu
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.verified == nil {
@@ -290,11 +288,10 @@ func (m *memory) progressNow() Progress {
 
 func (m *memory) noted(i int) uint64 { return m.progress[i].Load() & valueMask }
 
-// The checksums are multiply-shift hashes: each input is multiplied by its odd constant, and the
-// top bits of the sum are kept. Flipping input bit i adds ±2^i·constant to the sum. The constants
-// are chosen so that this changes the kept bits by at least two for every i (see
-// TestChecksumDetectsEverySingleBitFlip). A single flipped bit is therefore always detected, even
-// though checksum 0 is mapped to 1 so that a zero word can mean "unused".
+// The checksums are multiply-shift hashes: each input is multiplied by an odd constant, and the top
+// bits of the sum are kept. A checksum of 0 is stored as 1, so that a zero word can mean "unused".
+// To detect every single-bit error despite this, the constants make each bit flip change the
+// checksum by at least two.
 const (
 	mulValue uint64 = 0x9E3779B97F4A7C15
 	mulHi    uint64 = 0xC2B2AE3D27D4EB4F
@@ -302,12 +299,12 @@ const (
 	mulSpace uint64 = 0xD6E8FEB86659FD93
 )
 
-// saltOf returns the checksum salt of a key, which detects a cell that is read under the wrong key.
+// saltOf derives a checksum salt from a key, so that reading another key's counter fails the
+// checksum.
 func saltOf(k terms.Key) uint64 {
 	return k.Hi*mulHi + k.Lo*mulLo + uint64(k.Space)*mulSpace
 }
 
-// check15 returns a nonzero 15-bit checksum.
 func check15(value49, salt uint64) uint64 {
 	c := (value49*mulValue + salt) >> 49
 	if c == 0 {
@@ -316,7 +313,6 @@ func check15(value49, salt uint64) uint64 {
 	return c
 }
 
-// check32 returns a nonzero 32-bit checksum.
 func check32(a, b, salt uint64) uint64 {
 	c := (a*mulHi + b*mulLo + salt*mulSpace) >> 32
 	if c == 0 {
@@ -325,8 +321,8 @@ func check32(a, b, salt uint64) uint64 {
 	return c
 }
 
-// A sealed word holds a 48-bit value and a flag: [flag:1][check:15][value:48]. It is
-// never 0. The cells' first word and the section table are sealed words.
+// The seal function packs a 48-bit value and a flag with their checksum:
+// [flag:1][check:15][value:48]. The result is never 0.
 const (
 	valueBits = 48
 	valueMask = 1<<valueBits - 1
@@ -346,10 +342,9 @@ func unseal(w, salt uint64) (value uint64, flag, ok bool) {
 	return value, flag, seal(value, flag, salt) == w
 }
 
-// pendingBit marks a cell while a request's record is being stored (see Note). The bit is part of
-// the checksum's input but is not stored, so Take detects such a cell through its normal checksum
-// test at no extra cost. No single flipped bit can make an open cell look pending (see
-// TestSingleBitFlipNeverMakesCellPending).
+// pendingBit signals that a request ID is being recorded for a counter (see Note). The bit is not
+// stored; it only changes the checksum. The fast path therefore notices it through its normal
+// checksum test, at no extra cost. No single flipped bit has the same effect.
 const pendingBit = 1 << (valueBits + 1)
 
 func sealPending(value, salt uint64) uint64 {
@@ -359,11 +354,11 @@ func sealPending(value, salt uint64) uint64 {
 
 func isPending(w, salt uint64) bool { return w == sealPending(w, salt) }
 
-// maxMask selects max from a cell's second word, [parity:1][max:63]. The parity is odd, so 0 is not
-// a valid word.
+// maxMask selects the upper bound from a counter's second word: [parity:1][max:63]. The parity is
+// odd, so 0 is not a valid word.
 const maxMask = 1<<63 - 1
 
-// maxUnknown is the encoding of max 0, which marks an uninitialized key.
+// maxUnknown encodes an upper bound of 0, which marks an uninitialized key.
 const maxUnknown uint64 = flagBit
 
 func sealMax(m uint64) uint64 {

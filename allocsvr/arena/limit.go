@@ -20,7 +20,6 @@ func defaultLimit(cgroup memlimit.Provider) int64 {
 	return int64(min(DefaultMaxBytes, limit/2))
 }
 
-// directoryOf returns the directory of the region's file, or "" if the region is not a file.
 func directoryOf(r region.Region) string {
 	if _, ok := r.(*region.File); !ok {
 		return ""
@@ -53,7 +52,7 @@ func (p *slotPool) checkRecordShare(wantedBytes int64) error {
 	return nil
 }
 
-// measure updates the limit, which changes as other files grow and shrink. The caller holds p.mu.
+// measure updates the size limit from the file system's free space. The caller must hold p.mu.
 func (p *slotPool) measure() {
 	p.limit = p.reserved() + min(p.bytesMax-p.reserved(), freeBytes(p.dir))
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// memory is the in-process index of an arena's content. Reset and Adopt replace it atomically.
+// The memory type indexes an arena's content. A reset or resume replaces it atomically.
 type memory struct {
 	header   header
 	spaces   atomic.Pointer[[]*space] // indexed by space ID; nil for unknown IDs
@@ -18,12 +18,12 @@ type memory struct {
 	owner    *cellOwner
 	guard    *Guard
 	intents  []atomic.Uint64
-	progress []atomic.Uint64 // the header words that hold Progress
+	progress []atomic.Uint64
 
 	indexMu sync.Mutex // guards changes to spaces and to their page indexes
 
 	unsettledMu sync.Mutex
-	unsettled   []*section // sections with freed name entries still to reclaim; no duplicates
+	unsettled   []*section // sections with freed entries that are not reusable yet; no duplicates
 }
 
 type space struct {

@@ -7,15 +7,17 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// nameSet indexes the names of one section and space. Entries (32 bytes: fingerprint and cell) are
-// stored in slots and never move, because a reader may be using them. Only the index is resized and
-// rebuilt.
+// nameSet is a hash index of the names in one section and space. The 32-byte entries (hash and
+// counter) never move, because a reader may be using them. Only the index is rebuilt.
 //
-// A table holds up to nameTableMax names, so that an index lane fits in 16 bits: [tag:4][local
-// entry + 1:12]. Four lanes are read as one word. The tag avoids 15 of 16 reads of a non-matching
-// entry. At 90% load the index costs about 2.5 bytes per name. Larger sections use levels of 1, 4,
-// 16, … tables. A name's fingerprint selects one table per level, and the name is stored in the
-// first of these that had a free entry. A lookup therefore checks log₄ of the number of tables.
+// A table holds up to nameTableMax names, so that an index item (a lane) fits in 16 bits:
+// [tag:4][entry number + 1:12]. Four lanes are read as one word. The tag, four bits of the hash,
+// rules out most wrong entries without reading them. At 90% load the index costs about 2.5 bytes
+// per name.
+//
+// Larger sections add levels of 4, 16, … tables. A name's hash selects one table per level, and
+// the name is stored in the first of these that has space. A lookup therefore checks one table per
+// level.
 //
 // Readers take no lock. Writers hold the section's lock.
 type nameSet struct {
@@ -29,7 +31,7 @@ const (
 	lanes     = 4
 	laneBits  = 16
 	laneEmpty = 0
-	// laneDropped is a tombstone: the lane has no entry, but probing continues past it.
+	// laneDropped is the tombstone for a deleted index item. Probing continues past it.
 	laneDropped = 0xF000
 )
 
@@ -37,13 +39,13 @@ type nameTable struct {
 	slots [nameTableSlots]atomic.Pointer[page]
 	index atomic.Pointer[[]atomic.Uint64]
 
-	meta    []nameSlotMeta // one element for each slot that was ever used
-	taken   int            // entries that are in use or in their grace period
-	live    int            // entries in the index
-	dropped int            // tombstones in the index
-	limbo   []limboName    // freed entries in their grace period, oldest first
-	// marks holds the idle-detection state of each key, or nil before the first eviction scan. See
-	// Shelf.
+	meta    []nameSlotMeta
+	taken   int         // entries in use, plus freed entries that may still have readers
+	live    int         // entries in the index
+	dropped int         // tombstones in the index
+	limbo   []limboName // freed entries that may still have readers, oldest first
+	// The marks field holds each key's idle-detection state. It is nil before the first eviction
+	// scan.
 	marks *[nameTableSlots]*[namesPerSlot / 2]uint8
 }
 
@@ -51,7 +53,7 @@ type nameSlotMeta struct {
 	bits  [namesPerSlot / 64]uint64
 	slot  uint32
 	taken uint8
-	// leaving is set while the slot is being emptied. New names go to other slots if possible.
+	// The leaving flag is set while this page is being evicted. New names go elsewhere if possible.
 	leaving bool
 }
 
@@ -76,7 +78,6 @@ func (s *nameSet) find(k terms.Key) *[nameEntryWords]atomic.Uint64 {
 	return nil
 }
 
-// all returns the tables in level order. Tables that were never needed are nil.
 func (s *nameSet) all() []*nameTable {
 	if p := s.tables.Load(); p != nil {
 		return *p
@@ -84,17 +85,17 @@ func (s *nameSet) all() []*nameTable {
 	return nil
 }
 
-// level is the index range of one level's tables in nameSet.tables.
+// level is a group of hash tables, given as an index range in nameSet.tables.
 type level struct{ base, size int }
 
 func firstTable() level { return level{0, 1} }
 
 func (l level) next() level { return level{l.base + l.size, l.size * 4} }
 
-// index returns the position in nameSet.tables of this level's table for a fingerprint.
+// index returns the position of the table that the hash selects in this level.
 func (l level) index(lo uint64) int { return l.base + int(lo>>32)&(l.size-1) }
 
-// at returns table i, creating it if necessary. The caller must hold the section's lock.
+// The at method returns table i, creating it if necessary. The caller must hold the section's lock.
 func (s *nameSet) at(i int) *nameTable {
 	tables := s.all()
 	if i < len(tables) && tables[i] != nil {
@@ -111,8 +112,8 @@ func (s *nameSet) at(i int) *nameTable {
 	return next[i]
 }
 
-// tableForInsert returns the lowest-level table that may hold the fingerprint and has a free entry,
-// and that table's index. The caller must hold the section's lock.
+// tableForInsert returns the first table that the hash selects and that has space, and its index.
+// The caller must hold the section's lock.
 func (s *nameSet) tableForInsert(lo uint64, guard *Guard, give func(uint32)) (t *nameTable, i int) {
 	for l := firstTable(); ; l = l.next() {
 		i = l.index(lo)
@@ -124,7 +125,7 @@ func (s *nameSet) tableForInsert(lo uint64, guard *Guard, give func(uint32)) (t 
 	}
 }
 
-// isCandidateTable reports whether table i may hold a name with the given fingerprint.
+// isCandidateTable reports whether a lookup of the given hash would search table i.
 func isCandidateTable(i int, lo uint64) bool {
 	l := firstTable()
 	for i >= l.base+l.size {
@@ -133,8 +134,8 @@ func isCandidateTable(i int, lo uint64) bool {
 	return l.index(lo) == i
 }
 
-// nameSlotNumber encodes a name slot's location for its directory entry, so that the next process
-// can rebuild the same tables: [slot in the table:8][table:24][section:32].
+// nameSlotNumber encodes where a page of names belongs, so that the next process can rebuild the
+// same tables: [slot in the table:8][table:24][section:32].
 func nameSlotNumber(s terms.Section, table, slot int) uint64 {
 	return uint64(slot)<<56 | uint64(table)<<32 | uint64(s)
 }
@@ -187,7 +188,7 @@ func newNameTable() *nameTable {
 	return t
 }
 
-// indexPut adds an entry to the index. The entry's fingerprint must already be stored.
+// indexPut adds an entry to the index. The entry's hash must already be stored.
 func (t *nameTable) indexPut(lo uint64, local int) {
 	words := *t.index.Load()
 	if n := len(words) * lanes; (t.live+t.dropped+1)*10 > n*9 {
@@ -218,7 +219,6 @@ func indexPlace(words []atomic.Uint64, lo uint64, local int, dropped *int) {
 	}
 }
 
-// indexDrop removes an entry from the index, and panics if it is absent.
 func (t *nameTable) indexDrop(lo uint64, local int) {
 	words := *t.index.Load()
 	lane := laneTag(lo) | uint64(local+1)
@@ -271,8 +271,8 @@ func (t *nameTable) reindex() []atomic.Uint64 {
 
 func (t *nameTable) full() bool { return t.taken >= nameTableMax }
 
-// takeEntry allocates a free entry, adding a slot if necessary. The table must not be full. A slot
-// that is being emptied is used only if the table cannot have another slot.
+// takeEntry allocates a free entry, adding a page if necessary. The table must not be full. Pages
+// that are being evicted are used only as a last resort.
 func (t *nameTable) takeEntry(newSlot func(i int) (uint32, *page, error)) (local int, err error) {
 	empty := len(t.meta)
 	for i := range t.meta {
@@ -333,7 +333,7 @@ func (t *nameTable) mark(local int) {
 	t.taken++
 }
 
-// settle reclaims the entries and slots whose grace period has ended.
+// settle reclaims the freed entries and pages that have no readers left.
 func (t *nameTable) settle(guard *Guard, give func(slot uint32)) {
 	for len(t.limbo) > 0 && guard.passed(t.limbo[0].stamp) {
 		local := int(t.limbo[0].local)

@@ -36,7 +36,7 @@ func TestArenaMatchesMapModelUnderRandomOperations(t *testing.T) {
 		for s := range terms.Section(testSections) {
 			_ = a.OpenSection(s, epoch)
 		}
-		// Draw from a small key set, so that names collide in index words, tags and tables.
+		// Draw from a small key set to cause hash collisions.
 		key := rapid.Custom(func(t *rapid.T) terms.Key {
 			hi := rapid.Uint64Range(0, 3).Draw(t, "block")<<8 | rapid.Uint64Range(0, 5).Draw(t, "low")
 			if rapid.Bool().Draw(t, "uid") {

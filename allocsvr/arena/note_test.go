@@ -9,13 +9,13 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Wherever the process crashes, either the record is stored and its numbers are issued, or neither.
+// Wherever the process crashes, numbers are issued if and only if their request ID is recorded.
 func TestAllocationAndItsRecordAreAtomicAcrossCrashes(t *testing.T) {
 	k := uid(77)
 	for what, tc := range map[string]struct {
 		prepare func(c Cell)
 		act     func(c Cell, n *Note)
-		before  terms.Seq // last number issued before act runs
+		before  terms.Seq
 	}{
 		"take":        {func(c Cell) { c.Extend(0, 10); c.Take(4) }, func(c Cell, n *Note) { c.TakeNoted(2, n) }, 4},
 		"extend take": {func(Cell) {}, func(c Cell, n *Note) { c.ExtendTakeNoted(4, 14, 2, n) }, 4},
@@ -169,7 +169,7 @@ func TestRecordPagesSurviveRestartAndAreFreedWithSection(t *testing.T) {
 	if again, l := a.Records.Pages(3); len(again) != 0 || l == life || a.Records.Since(3) != 0 {
 		t.Fatal("the pages outlived their section")
 	}
-	a.Records.Give(pages[0]) // freeing a page of an earlier generation is a no-op
+	a.Records.Give(pages[0]) // freeing a page that was already discarded is a no-op
 	if p, err := a.Records.Take(3); err != nil || p.Words[0].Load() != 0 {
 		t.Fatal("a page is not zeroed", err)
 	}

@@ -10,10 +10,9 @@ import (
 // PrefetchMax is the maximum number of keys for one call of Prefetch.
 const PrefetchMax = 16
 
-// Prefetch loads the entries of names into the CPU cache. A name lookup is a chain of cache misses,
-// so Prefetch performs each step for all keys before the next step, which lets the misses overlap.
-// It covers the first table of each section and ignores dense uids, which Seek prefetches. The
-// caller must hold the Guard.
+// Prefetch loads the counters of hashed keys into the CPU cache. Each lookup is a chain of cache
+// misses, so the lookups are interleaved to let the misses overlap. Only the first hash table of
+// each section is searched. The caller must hold the Guard.
 func (a *Arena) Prefetch(keys []terms.Key) {
 	m := a.mem.Load()
 	if m == nil {
@@ -45,9 +44,9 @@ func (a *Arena) Prefetch(keys []terms.Key) {
 	}
 }
 
-// firstTagged searches the four 16-bit lanes of an index word for the fingerprint's tag, and
-// returns the first matching entry number, or -1. It avoids branches, because a misprediction would
-// discard the memory loads in flight.
+// firstTagged searches four packed 16-bit index items for the hash's 4-bit tag. It returns the
+// first matching entry number, or -1. It avoids branches, because a misprediction would discard the
+// memory loads in flight.
 func firstTagged(word, lo uint64) int {
 	const eachLane = 0x0001_0001_0001_0001
 	differ := (word ^ laneTag(lo)*eachLane) >> 12 & (0xF * eachLane)

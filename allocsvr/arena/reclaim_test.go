@@ -7,7 +7,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// namesOf returns n names that belong to section s.
 func namesOf(t *testing.T, s terms.Section, prefix string, n int) (ks []terms.Key) {
 	t.Helper()
 	for i := 0; len(ks) < n; i++ {
@@ -27,7 +26,6 @@ func availablePages(a *Arena) int64 {
 	return int64(len(p.free)) + (p.bytesMax-p.front)/extentBytes*extentSlots - int64(p.fresh)
 }
 
-// Settle reclaims a page once all of its names are freed, even if its section is not used again.
 func TestPageIsReclaimedAfterAllItsNamesAreFreed(t *testing.T) {
 	a := heapArena(t)
 	ks := namesOf(t, 3, "n", namesPerSlot)
@@ -46,7 +44,7 @@ func TestPageIsReclaimedAfterAllItsNamesAreFreed(t *testing.T) {
 		t.Fatalf("room for %d pages while a reader may be in one of them, want %d", got, before-1)
 	}
 	inside.Exit()
-	a.Settle() // reclaims the name entries, which starts the page's grace period
+	a.Settle() // the first call frees the entries, and the next one their page
 	if got := availablePages(a); got != before {
 		t.Fatalf("room for %d pages, want %d", got, before)
 	}
@@ -108,7 +106,6 @@ func TestPageAcceptsNamesAgainWhenScanFindsOpenKey(t *testing.T) {
 	}
 }
 
-// When a name table cannot add another page, it stores new names in pages that are being evicted.
 func TestFullTableReusesPageBeingEvicted(t *testing.T) {
 	a := heapArena(t)
 	ks := namesOf(t, 3, "n", nameTableMax)

@@ -9,30 +9,28 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Note makes issuing numbers atomic with storing a record (a request ID and its numbers) elsewhere
-// in the arena, so that after a crash either both happened or neither did. The steps are:
+// Note describes a deduplication record to store together with an allocation. After a crash, either
+// both took effect or neither did. The steps are:
 //
-//  1. The intent is stored: the key, the numbers and the record's data.
-//  2. The cell becomes pending, which reserves the numbers for this request.
-//  3. Commit stores the record.
-//  4. cur moves past the numbers, and the cell is no longer pending.
-//  5. The intent is cleared.
+//  1. A recovery entry (Intent) is written with the key, numbers and record data.
+//  2. The counter is flagged as pending, which blocks other allocations.
+//  3. The Commit callback stores the record.
+//  4. The counter is advanced and its flag cleared.
+//  5. The recovery entry is cleared.
 //
-// If the next process finds a pending cell, it resumes at step 3. An intent without a pending cell
-// is either void or complete. All steps run under the cell's stripe lock, so a cell has at most one
-// intent, and each stripe has one fixed intent record. A Take without a Note yields while the cell
-// is pending.
+// If the next process finds a flagged counter, it resumes at step 3. Other recovery entries are
+// ignored. All steps run under a striped lock, so one entry per stripe is enough.
 type Note struct {
 	Key terms.Key
-	// Data is stored in the intent, so that the next process can write the record after a crash.
+	// Data is saved beforehand, so that the next process can write the record after a crash.
 	Data [3]uint64
 	// Commit stores the record. It must not fail, so the caller allocates the record's memory
 	// beforehand.
 	Commit func(first terms.Seq)
 }
 
-// Intent describes an allocation that a crash interrupted while its record was being stored. See
-// Note.
+// Intent is a crash recovery entry. It describes an allocation whose deduplication record may not
+// have been stored yet. See Note.
 type Intent struct {
 	Key   terms.Key
 	First terms.Seq
@@ -40,10 +38,10 @@ type Intent struct {
 	Data  [3]uint64
 }
 
-// An intent has this layout in the arena:
+// An Intent is stored in this layout:
 //
-//	word 0: [check:32][space:16][1:16]   0 = none
-//	word 1, 2: the key   word 3: n   word 4: first   word 5–7: data
+//	word 0: [check:32][space:16][1:16]     0 = none
+//	word 1, 2: the key     word 3: n     word 4: first     word 5–7: data
 const (
 	intentWords = 8
 	intentBytes = cellStripes * intentWords * 8
@@ -71,8 +69,7 @@ func (n *Note) clearIntent(c Cell) {
 	c.own.afterWrite()
 }
 
-// intent returns a stripe's intent record. The caller holds the Guard, which blocks a concurrent
-// Reset.
+// intent returns a lock stripe's recovery entry. The caller must hold the Guard.
 func (o *cellOwner) intent(stripe int) *intent {
 	return (*intent)((*o.intents.Load())[stripe*intentWords:])
 }
@@ -87,8 +84,7 @@ func checkIntent(w *intent, low uint64) uint64 {
 
 const intentSalt = 0x1e7e
 
-// readIntent decodes an intent. ok is false if the intent is corrupt, and N is 0 if there is no
-// intent.
+// readIntent decodes a recovery entry and reports whether it is intact. An empty entry has N = 0.
 func readIntent(w *intent) (in Intent, ok bool) {
 	head := w[0].Load()
 	if head == 0 {
@@ -104,8 +100,8 @@ func readIntent(w *intent) (in Intent, ok bool) {
 	return in, low&0xFFFF == 1 && in.N != 0 && checkIntent(w, low)<<32|low == head
 }
 
-// TakeNoted is like Take, but also stores the Note's record atomically. The caller must hold the
-// Guard.
+// TakeNoted issues n numbers and atomically stores their deduplication record. The caller must hold
+// the Guard.
 func (c Cell) TakeNoted(n uint64, note *Note) (first, left terms.Seq, r TakeResult) {
 	defer c.lock().Unlock()
 	return c.takeNoted(n, note)
@@ -124,7 +120,7 @@ func (c Cell) takeNoted(n uint64, note *Note) (first, left terms.Seq, r TakeResu
 		first = cur + 1
 		note.writeIntent(c, first, n)
 		if !c.w[0].CompareAndSwap(w, sealPending(uint64(cur), c.salt)) {
-			continue // a concurrent Take won the race
+			continue // a concurrent allocation won the race
 		}
 		c.own.afterWrite()
 		note.Commit(first)
@@ -134,8 +130,8 @@ func (c Cell) takeNoted(n uint64, note *Note) (first, left terms.Seq, r TakeResu
 	}
 }
 
-// ExtendTakeNoted is like ExtendTake, but also stores the Note's record atomically. The Note may be
-// nil.
+// ExtendTakeNoted is like ExtendTake, but also atomically stores a deduplication record, if one is
+// given.
 func (c Cell) ExtendTakeNoted(floor, bound terms.Seq, n uint64, note *Note) (first terms.Seq) {
 	defer c.lock().Unlock()
 	first, ok := c.extend(floor, bound, n, note)
@@ -149,8 +145,8 @@ func (c Cell) ExtendTakeNoted(floor, bound terms.Seq, n uint64, note *Note) (fir
 	return first
 }
 
-// settle finishes an allocation that a crash interrupted, by storing its record through the
-// callback and advancing the counter. If the callback fails or is nil, the numbers remain unissued.
+// settle finishes an allocation that a crash interrupted: it stores the deduplication record and
+// advances the counter. If the callback fails or is nil, the numbers remain unissued.
 func (c Cell) settle(in Intent, commit func(Intent) error) error {
 	defer c.lock().Unlock()
 	w := c.w[0].Load()
@@ -173,13 +169,12 @@ func (c Cell) settle(in Intent, commit func(Intent) error) error {
 // together with its keys. The caller defines the page content and detects torn records. The caller
 // must hold the Guard for all methods except OnAdopt.
 type Records struct {
-	arena *Arena
-	// These callbacks are set by OnAdopt and guarded by Arena.mu.
+	arena   *Arena
 	resumed func(sections uint32)
 	commit  func(Intent) error
 }
 
-// Page holds 4096 bytes of one section's records.
+// Page holds 4096 bytes of one section's deduplication records.
 type Page struct {
 	Words      *[PageWords]atomic.Uint64
 	section    terms.Section
@@ -190,8 +185,9 @@ type Page struct {
 // PageWords is the number of words in a Page.
 const PageWords = pageWords
 
-// OnAdopt registers two callbacks and must be called before Adopt. Adopt calls the first once, and
-// then the second for each allocation that the previous process left incomplete.
+// OnAdopt registers the crash recovery callbacks, and must be called before Arena.Adopt. The first
+// callback runs once. The second then runs for each allocation that the previous process left
+// incomplete.
 func (r *Records) OnAdopt(resumed func(sections uint32), commit func(Intent) error) {
 	r.arena.mu.Lock()
 	defer r.arena.mu.Unlock()
@@ -220,9 +216,9 @@ func (r *Records) settle(m *memory) {
 	}
 }
 
-// Life returns the section's generation number, which changes with OpenSection, FreeSection, Reset
-// and Adopt. Pages of an earlier generation may be used only under a Guard that was entered during
-// that generation. Life returns 0 if the arena is not ready.
+// Life returns a generation number that changes whenever the section's content is discarded or
+// reloaded. It returns 0 if the arena is not ready. After a change, only readers that already held
+// the Guard may use the old pages.
 func (r *Records) Life(s terms.Section) uint64 {
 	sec, err := r.arena.mem.Load().section(s)
 	if err != nil {
@@ -255,7 +251,7 @@ func (r *Records) Take(s terms.Section) (*Page, error) {
 	return p, nil
 }
 
-// Give frees a page. It ignores a page of an earlier generation, which was already freed.
+// Give frees a page. It ignores a page that was already freed with its section.
 func (r *Records) Give(p *Page) {
 	m := r.arena.mem.Load()
 	if sec, err := m.section(p.section); err == nil && sec.dropRecords(p) {
@@ -263,9 +259,9 @@ func (r *Records) Give(p *Page) {
 	}
 }
 
-// Move zeroes a page and reassigns it to a section, possibly the same one, so that a caller can
-// recycle pages when the arena is full. The page must have no readers, and p must not be used
-// afterwards. Move returns nil if the page was already freed.
+// Move zeroes a page and reassigns it to the given section, so that pages can be recycled when the
+// arena is full. The page must have no readers, and p must not be used afterwards. Move returns nil
+// if the page was already freed.
 func (r *Records) Move(p *Page, to terms.Section) *Page {
 	m := r.arena.mem.Load()
 	from, err := m.section(p.section)
@@ -301,8 +297,8 @@ func (r *Records) Pages(s terms.Section) (pages []*Page, life uint64) {
 
 func sinceSalt(s terms.Section) uint64 { return uint64(s)*mulLo + mulSpace }
 
-// Since returns the time, in Unix ms, from which the section's records are complete, as set by
-// NoteSince. It returns 0 if no time was set in the current generation.
+// Since returns the time, in Unix ms, after which all of the section's request IDs are recorded. It
+// returns 0 if NoteSince has not set that time.
 func (r *Records) Since(s terms.Section) uint64 {
 	sec, err := r.arena.mem.Load().section(s)
 	if err != nil {
@@ -316,14 +312,13 @@ func (r *Records) Since(s terms.Section) uint64 {
 	return ms
 }
 
-// NoteSince stores the time, in Unix ms, from which the section's records are complete.
+// NoteSince stores the time, in Unix ms, after which all of the section's request IDs are recorded.
 func (r *Records) NoteSince(s terms.Section, ms uint64) {
 	if sec, err := r.arena.mem.Load().section(s); err == nil {
 		sec.since.Store(seal(ms, false, sinceSalt(s)))
 	}
 }
 
-// dropRecords removes a page from the section's list and reports whether the page was in it.
 func (s *section) dropRecords(p *Page) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -2,9 +2,8 @@ package arena
 
 import "github.com/seqsvr/seqsvr/internal/terms"
 
-// Reopen makes a closed key serve again, as if it had been released and reserved anew. The arena
-// keeps the counter even if the process is killed during Reopen, so that tests without a store can
-// continue.
+// Reopen lets a stopped counter issue numbers again. The counter survives a crash during the call,
+// so tests need no store to recover it.
 func (c Cell) Reopen(floor, bound terms.Seq) {
 	defer c.lock().Unlock()
 	w := c.w[0].Load()
@@ -21,7 +20,7 @@ func (c Cell) Reopen(floor, bound terms.Seq) {
 		c.extend(floor, bound, 0, nil)
 		return
 	}
-	// The cell is closed, so max can be written first and the counter is never lost.
+	// The counter is stopped, so its bound can safely be written first.
 	c.setMax(sealMax(uint64(max(clampBound(cur, bound), cur))))
 	c.setCur(seal(uint64(cur), false, c.salt))
 }

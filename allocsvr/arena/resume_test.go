@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// fill adds open, closed and uninitialized keys, and closes one section.
+// fill adds keys in every possible state, and closes one section.
 func fill(t testing.TB, a *Arena) {
 	t.Helper()
 	for i, k := range []terms.Key{
@@ -127,7 +127,7 @@ func TestArenaResumesAfterCrashDuringGrow(t *testing.T) {
 	a := openArena(t, testOptions(h))
 	fill(t, a)
 	want := dumpState(a)
-	if err := h.Grow(h.Size() + extentBytes); err != nil { // simulates a crash before the extent count is updated
+	if err := h.Grow(h.Size() + extentBytes); err != nil { // simulates a crash after the file grew but before its header was updated
 		t.Fatal(err)
 	}
 	_ = a.Close(false)
@@ -143,7 +143,7 @@ func TestArenaResumesAfterCrashDuringGrow(t *testing.T) {
 func TestInvalidArenaIsRejectedWithCorrectReason(t *testing.T) {
 	word := func(h *region.Heap, off int64) interface{ Store(uint64) } { return &h.Words(off, 8)[0] }
 	load := func(h *region.Heap, off int64) uint64 { return h.Words(off, 8)[0].Load() }
-	front := int64(3 * pageBytes) // size of the test arena's header, section table and intents
+	front := int64(3 * pageBytes) // size of the metadata at the start of the file
 	for what, tc := range map[string]struct {
 		reason Reason
 		spoil  func(h *region.Heap, o *Options)
@@ -209,7 +209,7 @@ func TestInvalidArenaIsRejectedWithCorrectReason(t *testing.T) {
 			word(h, front+16*200+8).Store(d.word(200))
 		}},
 		"a page moved": {ReasonCell, func(h *region.Heap, _ *Options) {
-			// The directory entry is valid, but the cells belong to other uids.
+			// The page's metadata is valid, but its counters belong to other uids.
 			d := dirEntry{kind: terms.KindUID, space: 1, no: 64}
 			word(h, front).Store(d.no)
 			word(h, front+8).Store(d.word(0))
@@ -227,7 +227,7 @@ func TestInvalidArenaIsRejectedWithCorrectReason(t *testing.T) {
 			word(h, front+pageBytes+8).Store(sealMax(99))
 		}},
 		"an opened cell": {ReasonCell, func(h *region.Heap, _ *Options) {
-			off := front + pageBytes + 16 // uid 1 is closed
+			off := front + pageBytes + 16 // uid 1, whose closed flag is set
 			word(h, off).Store(load(h, off) &^ flagBit)
 		}},
 	} {

@@ -19,8 +19,8 @@ func (a *Arena) Section(s terms.Section) (epoch terms.Epoch, closed bool) {
 	return sec.state()
 }
 
-// OpenSection opens a section for serving and discards its keys from earlier epochs. It fails
-// unless epoch is higher than all of the section's earlier epochs.
+// OpenSection starts serving a section and discards any keys left from earlier assignments. The
+// epoch (ownership number) must be higher than any that the section had before.
 func (a *Arena) OpenSection(s terms.Section, epoch terms.Epoch) error {
 	defer a.guard.Enter().Exit()
 	m := a.mem.Load()
@@ -46,7 +46,7 @@ func (a *Arena) OpenSection(s terms.Section, epoch terms.Epoch) error {
 	return nil
 }
 
-// unclose reopens a closed cell. Only Bugs.KeepSectionOpenable uses it.
+// unclose lets a stopped counter issue numbers again. It exists only for fault injection.
 func (c Cell) unclose() {
 	defer c.lock().Unlock()
 	if w := c.w[0].Load(); w&flagBit != 0 {
@@ -54,7 +54,6 @@ func (c Cell) unclose() {
 	}
 }
 
-// section looks up a section by number. It returns ErrNotReady if the receiver is nil.
 func (m *memory) section(s terms.Section) (*section, error) {
 	if m == nil {
 		return nil, ErrNotReady
@@ -65,8 +64,8 @@ func (m *memory) section(s terms.Section) (*section, error) {
 	return m.sections[s], nil
 }
 
-// CloseSection prevents keys from being added to the section for the rest of its epoch. The caller
-// closes the existing keys with Each and Cell.Close.
+// CloseSection prevents keys from being added to the section until it is assigned again. The caller
+// must stop the existing counters with Cell.Close.
 func (a *Arena) CloseSection(s terms.Section) {
 	defer a.guard.Enter().Exit()
 	sec, err := a.mem.Load().section(s)
@@ -80,10 +79,10 @@ func (a *Arena) CloseSection(s terms.Section) {
 	}
 }
 
-// Each calls f for each key of a section, in a deterministic order, until f returns false.
-// Uninitialized keys are included. f runs under the Guard with no lock held, so it may call any
-// method that does not wait for the Guard. Each may miss keys that are added, and visit keys that
-// are freed, during the iteration.
+// Each calls f for every key of a section, including uninitialized keys, in a deterministic order.
+// It stops when f returns false. The callback runs as a reader with no lock held, so it must not
+// wait for readers to finish. Keys that are added or freed during the iteration may or may not be
+// visited.
 func (a *Arena) Each(s terms.Section, f func(k terms.Key, c Cell) bool) {
 	defer a.guard.Enter().Exit()
 	m := a.mem.Load()
@@ -108,7 +107,6 @@ func (a *Arena) SectionKeys(s terms.Section) int64 {
 	return sec.keys.Load()
 }
 
-// slotList lists the slots that hold a section's keys, in a deterministic order.
 type slotList struct {
 	uids  []listedPage
 	names []listedNames
@@ -149,7 +147,6 @@ type tableAt struct {
 	table int
 }
 
-// tables iterates over a section's name tables, ordered by space.
 func (m *memory) tables(s *section) iter.Seq2[tableAt, *nameTable] {
 	return func(yield func(tableAt, *nameTable) bool) {
 		for _, sp := range *m.spaces.Load() {
@@ -209,8 +206,8 @@ func eachName(m *memory, space terms.SpaceID, p *page, f func(terms.Key, Cell) b
 	return true
 }
 
-// FreeSection discards all keys of a section but keeps its epoch. Call it after the section's
-// release was acknowledged or its epoch has ended.
+// FreeSection discards all keys of a section but remembers its epoch. Call it only after the stores
+// have ended this node's ownership of the section.
 func (a *Arena) FreeSection(s terms.Section) {
 	defer a.settlePages()
 	defer a.guard.Enter().Exit()
@@ -224,8 +221,8 @@ func (a *Arena) FreeSection(s terms.Section) {
 	m.forget(sec)
 }
 
-// forget discards all keys and records of the section. Readers that still hold a cell find it
-// closed. The caller must hold the section's lock.
+// forget discards the section's keys and request IDs. It stops the counters first, because readers
+// may still hold them. The caller must hold the section's lock.
 func (m *memory) forget(s *section) {
 	m.list(s).each(m, func(_ terms.Key, c Cell) bool { c.Close(); return true })
 	for id, meta := range s.pages {
@@ -253,9 +250,8 @@ func (m *memory) forget(s *section) {
 	s.generation.Store(generationCounter.Add(1))
 }
 
-// Free discards one key. Before calling Free, the caller must close the key, wait for the Guard,
-// and have the key's release acknowledged. Cells of the key that were found in the meantime behave
-// as closed. The memory is reused after the current readers have exited.
+// Free discards one key. The caller must first close the key, wait for its readers, and get the
+// stores to confirm its last number. The memory is reused after the current readers have finished.
 func (a *Arena) Free(k terms.Key) {
 	defer a.settlePages()
 	defer a.guard.Enter().Exit()
@@ -327,8 +323,8 @@ func (a *Arena) settlePages() {
 	}
 }
 
-// Settle reclaims freed memory that has no readers left. The owner must call it periodically,
-// because nothing else reliably reclaims pages whose names were all freed.
+// Settle reclaims freed memory that has no readers left. It must be called periodically, or pages
+// whose names were all freed may stay allocated.
 func (a *Arena) Settle() {
 	if m := a.mem.Load(); m != nil {
 		m.settleNames()
@@ -336,9 +332,8 @@ func (a *Arena) Settle() {
 	}
 }
 
-// settleNames reclaims the name entries whose grace period has ended, and frees each page that
-// becomes empty. Otherwise such a page would stay allocated until another name in its table is
-// added or freed.
+// settleNames reclaims the freed name entries that have no readers left, and frees each page that
+// becomes empty.
 func (m *memory) settleNames() {
 	m.unsettledMu.Lock()
 	todo := m.unsettled

@@ -9,18 +9,18 @@ import (
 // Shelf is a handle to one page of keys, the unit that eviction scans and frees. The handle may be
 // kept indefinitely: once its page is freed, it has no keys.
 //
-// Idle detection costs nothing on the allocation path. Each scan stores a 4-bit mark per cell on
-// the Go heap: [consecutive scans without change:2][low bits of the number:2]. A key that advanced
-// by a multiple of 4 therefore looks idle. Evicting such a key is safe, and costs only an extra
-// range reservation.
+// Idle detection costs nothing on the allocation path. Each scan stores 4 bits per key on the Go
+// heap: [consecutive scans without change:2][low bits of the counter:2]. A key that advanced by a
+// multiple of 4 therefore looks idle. Evicting such a key is safe, and costs only an extra range
+// reservation.
 type Shelf struct {
 	m   *memory
 	sec *section
 	mem *page
-	// uids and id are set for a page of uids.
+	// These fields are set for a page of uids.
 	uids *pageMeta
 	id   pageID
-	// space, table and slot locate a page of names.
+	// These fields locate a page of names.
 	space       terms.SpaceID
 	table, slot int
 }
@@ -29,12 +29,12 @@ type Shelf struct {
 const AgeMax = 1<<(laneMark-markBits) - 1
 
 const (
-	laneMark   = 4 // bits in a cell's idle mark
-	markBits   = 2 // bits of an idle mark that hold the number's low bits
+	laneMark   = 4 // bits of idle-detection state per key
+	markBits   = 2 // how many of those bits are copied from the counter
 	markNumber = 1<<markBits - 1
 )
 
-// marks holds the idle marks of a page's cells, two per byte.
+// The marks type holds a page's idle-detection state, two keys per byte.
 type marks []uint8
 
 func (m marks) get(i int) uint8 { return m[i/2] >> (i % 2 * laneMark) & (1<<laneMark - 1) }
@@ -50,8 +50,8 @@ type Held struct {
 	Key    terms.Key
 	Cell   Cell
 	Closed bool
-	// Age is the number of consecutive scans that found the key's number unchanged, up to AgeMax.
-	// Only scans that update ages count.
+	// Age is the number of consecutive scans that found the counter unchanged, up to AgeMax. Scans
+	// that do not update ages are not counted.
 	Age int
 }
 
@@ -79,8 +79,8 @@ func (a *Arena) Shelves(s terms.Section) []Shelf {
 func (sh Shelf) Section() terms.Section { return sh.sec.no }
 
 // Look scans the page and calls f for each key, including uninitialized keys. If the age parameter
-// is true, it also updates each key's Age. Only one goroutine may scan at a time. It must hold the
-// Guard, which prevents the page from being reused.
+// is true, it also updates how long each key has been idle. Only one goroutine may scan at a time,
+// and it must hold the Guard.
 func (sh Shelf) Look(age bool, f func(h Held)) {
 	marks := sh.marks()
 	if marks == nil {
@@ -108,8 +108,8 @@ func (sh Shelf) Look(age bool, f func(h Held)) {
 	}
 }
 
-// Counters calls f with the index in the page, the key and the last issued number of each open,
-// initialized key. Unlike Look, it changes nothing. The caller must hold the Guard.
+// Counters calls f for each key in the page that is being served, with its index and last issued
+// number. It does not affect idle detection. The caller must hold the Guard.
 func (sh Shelf) Counters(f func(place int, k terms.Key, cur terms.Seq)) {
 	if !sh.present() {
 		return
@@ -142,7 +142,7 @@ func (sh Shelf) each(f func(i int, k terms.Key, c Cell)) {
 	}
 }
 
-// present reports whether the page that sh refers to is still allocated to the same keys.
+// present reports whether the page has not been freed or reused.
 func (sh Shelf) present() bool {
 	sh.sec.mu.Lock()
 	defer sh.sec.mu.Unlock()
@@ -153,9 +153,9 @@ func (sh Shelf) present() bool {
 	return sh.table < len(tables) && tables[sh.table] != nil && tables[sh.table].slots[sh.slot].Load() == sh.mem
 }
 
-// Leave marks the page as being evicted, so that new names go to other pages if possible and the
-// whole page can be freed. Call it before evicting all of the page's keys. The mark is cleared when
-// a later scan finds an open key in the page.
+// Leave marks the page as being evicted, so that new names go to other pages if possible. Call it
+// before evicting all of the page's keys. The mark is cleared if a later scan finds a key still
+// being served.
 func (sh Shelf) Leave() {
 	if sh.uids == nil {
 		sh.leave(true)
@@ -172,8 +172,8 @@ func (sh Shelf) leave(leaving bool) {
 	}
 }
 
-// marks returns the page's idle marks, or nil if the page was freed. The first call initializes the
-// marks so that no key appears idle.
+// marks returns the page's idle-detection state, or nil if the page was freed. Initially no key
+// appears idle.
 func (sh Shelf) marks() marks {
 	sh.sec.mu.Lock()
 	defer sh.sec.mu.Unlock()

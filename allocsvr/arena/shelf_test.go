@@ -6,7 +6,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// ages scans every page once and returns each key's age.
 func ages(a *Arena, age bool) map[terms.Key]int {
 	defer a.Guard().Enter().Exit()
 	got := map[terms.Key]int{}
@@ -40,7 +39,6 @@ func TestKeyAgeIncreasesWhileKeyIsIdle(t *testing.T) {
 	}
 }
 
-// A Shelf that was listed before its page was freed and reused must report no keys.
 func TestScanOfFreedPageFindsNoKeys(t *testing.T) {
 	a := heapArena(t)
 	for _, k := range []terms.Key{uid(1), name(t, "room")} {

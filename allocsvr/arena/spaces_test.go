@@ -61,7 +61,7 @@ func TestKeysOfAddedSpaceSurviveRestart(t *testing.T) {
 	}
 }
 
-// Stored like dense uids, each Snowflake ID would occupy a whole 4096-byte page.
+// Snowflake IDs lie far apart. Without hashing, each would occupy a whole 4096-byte page.
 func TestSparseUIDsAreStoredCompactlyAndSurviveRestart(t *testing.T) {
 	o := testOptions(region.NewHeap("heap", 0))
 	a := openArena(t, o)

@@ -37,9 +37,8 @@ func (s *store) release(t *testing.T, cur terms.Seq) {
 	s.floor, s.bound, s.held = cur, cur, false
 }
 
-// Goroutines take numbers while keys are extended, evicted and reopened, and whole sections are
-// closed and reopened. No number may be issued twice. Every release is exact, so no number may be
-// skipped either.
+// Goroutines allocate while keys are evicted and reloaded and sections are reassigned. Nothing
+// crashes, so no number may be repeated or skipped.
 func TestNoDuplicatesOrGapsWhileKeysCloseAndReopen(t *testing.T) {
 	const keys, takers, perTaker = 12, 4, 4000
 	a := heapArena(t)

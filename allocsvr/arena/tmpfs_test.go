@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// smallTmpfs mounts a tmpfs of the given size and returns its directory.
 func smallTmpfs(t *testing.T, bytes int64) string {
 	t.Helper()
 	dir := t.TempDir()

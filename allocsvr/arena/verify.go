@@ -39,7 +39,7 @@ func verify(r region.Region, o Options, guard *Guard, owner *cellOwner) (*memory
 type verifier struct {
 	region  region.Region
 	m       *memory
-	pending map[terms.Key]bool // keys with an intent
+	pending map[terms.Key]bool // keys with a crash recovery entry
 	lenient bool               // set by Bugs.TrustAnyArena
 }
 
@@ -134,8 +134,8 @@ func (v *verifier) slots() error {
 		}
 		sp := v.m.space(d.space)
 		if sp == nil {
-			// The space was created after the header was written, so its name is unknown until
-			// Arena.Matches sets it.
+			// The space was created after the header was written. Arena.Matches fills in its name
+			// later.
 			v.m.addSpaces([]terms.Space{{ID: d.space, Kind: d.spaceKind(), MaxUID: math.MaxUint64}})
 			sp = v.m.space(d.space)
 		}
@@ -171,8 +171,6 @@ func (v *verifier) dirBase(slot uint32) int64 {
 	return v.m.pool.front + int64(slot/extentSlots)*extentBytes
 }
 
-// openedSection returns the section that a slot belongs to. It fails if the section was never
-// opened.
 func (v *verifier) openedSection(no terms.Section, slot uint32) (*section, error) {
 	s := v.m.sections[no]
 	if epoch, _ := s.state(); epoch == 0 {
@@ -272,8 +270,8 @@ func (v *verifier) nameSlot(slot uint32, off int64, sp *space, d dirEntry) error
 func (v *verifier) cell(w *[cellWords]atomic.Uint64, k terms.Key, off int64) (used bool, err error) {
 	value, bound := w[0].Load(), w[1].Load()
 	if value == 0 {
-		// A crash while adding or freeing a key leaves a bound of 0 or maxUnknown. Any other bound
-		// means that a used cell was corrupted.
+		// A crash while adding or freeing a key leaves an empty bound. Any other bound means
+		// corruption.
 		if bound != 0 && bound != maxUnknown && !v.lenient {
 			return false, v.bad(ReasonCell, off, 16, "an unused cell of key %s has a bound", k)
 		}

@@ -20,17 +20,17 @@ type Config struct {
 	// Window is the deduplication cache, or nil. Its excess pages are freed before any key is
 	// evicted.
 	Window *requestid.Window
-	// IdleAfter and HighWater are IdleAfter and ArenaHighWater of allocsvr.Config.
+	// IdleAfter and HighWater come from allocsvr.Config, where the latter is called ArenaHighWater.
 	IdleAfter time.Duration
 	HighWater int
-	// Crowded is the number of requests waiting for arena space. Returning is the number of key
-	// releases not yet acknowledged.
+	// Crowded is the number of requests waiting for free memory. Returning is the number of keys
+	// whose return the stores have not confirmed yet.
 	Crowded, Returning *atomic.Int64
 }
 
-// Evicter scans the keys of one session and releases those that are idle or must be evicted to free
-// arena space. A single goroutine does the work in bounded steps, and holds a lock for at most one
-// page. Callers wait for it only if they need arena space or a key that it has closed.
+// Evicter removes keys from memory when they are idle or space is short. A single goroutine does
+// the work in bounded steps, and holds a lock for at most one page. Callers wait for it only if
+// they need free memory or a key that is being evicted.
 type Evicter struct {
 	cfg  Config
 	stop context.CancelFunc
@@ -40,18 +40,18 @@ type Evicter struct {
 	// Only the eviction goroutine accesses the remaining fields.
 	pace    pace
 	begun   time.Time
-	lapped  time.Time // start of the last aging pass
+	lapped  time.Time // start of the last scan that updated key ages
 	lapping bool
-	aging   bool // whether the current pass increases key ages
+	aging   bool // whether the current scan updates key ages
 	pressed bool
 	crowded bool
-	// The closed field counts the keys whose eviction has started. For each page still being
-	// evicted, the leaving field holds that count as of the page's last key.
+	// The closed field counts the keys whose eviction has started. The leaving field lists the
+	// pages being evicted, each as the value that this count reached with the page's last key.
 	closed  int64
 	leaving []int64
-	// These fields hold the next section to scan and the number of sections remaining in this pass.
-	// A pass that only frees space stops once enough is free. The next pass continues from there,
-	// so that all pages are considered in turn.
+	// These fields hold the next section to scan and the number of sections remaining. A scan may
+	// stop once enough memory is free. The next one continues from there, so that all pages are
+	// considered in turn.
 	sec, left int
 	shelves   []arena.Shelf
 	held      []arena.Held
@@ -62,7 +62,7 @@ const (
 	// stepShelves and stepKeys limit the pages scanned and the keys evicted in one step.
 	stepShelves = 256
 	stepKeys    = 4096
-	// returningMax limits unacknowledged key releases to two batches.
+	// returningMax limits the evictions that the stores have not confirmed yet.
 	returningMax = 2 * storelink.DefaultBatchOps
 	// stepEvery is the normal interval between steps, and hurriedEvery the interval under memory
 	// pressure.
@@ -81,7 +81,7 @@ func Start(cfg Config) *Evicter {
 	return v
 }
 
-// Close stops the goroutine. Keys that it has closed stay closed.
+// Close stops the goroutine. Evictions that have started are not undone.
 func (v *Evicter) Close() {
 	v.stop()
 	<-v.done
@@ -123,18 +123,17 @@ func (v *Evicter) run(ctx context.Context) {
 	}
 }
 
-// step scans some pages, if a pass is due, and releases the keys selected for eviction.
+// step scans some pages, if a scan is due, and starts evicting the selected keys.
 func (v *Evicter) step(ctx context.Context) {
 	v.crowded = v.cfg.Crowded.Load() > 0
 	if v.cfg.Window != nil {
 		v.cfg.Window.Trim(uint64(time.Now().UnixMilli()))
 	}
-	// Free the pages that evicted names have left empty; no other code path does so.
+	// Nothing else frees the pages that earlier evictions have emptied.
 	v.cfg.Arena.Settle()
 	keys, used, limit := v.cfg.Arena.Usage()
 	g := waterMarkOf(limit, v.cfg.HighWater)
-	// Forget the pages whose keys have all been released. Releases are acknowledged in the order in
-	// which they started.
+	// Stop tracking the pages whose evictions are all confirmed. Confirmations arrive in order.
 	for back := v.closed - v.cfg.Returning.Load(); len(v.leaving) > 0 && v.leaving[0] <= back; {
 		v.leaving = v.leaving[1:]
 	}
@@ -165,13 +164,12 @@ func (v *Evicter) step(ctx context.Context) {
 	if len(items) == 0 {
 		return
 	}
-	// Wait fails only if the session has ended, in which case none of the items is sent.
+	// This fails only if the session has ended, in which case nothing is sent.
 	_ = v.cfg.Arena.Guard().Wait(ctx)
-	// Submit fails only if the queue is closed, which means that the node is shutting down.
+	// This fails only if the node is shutting down.
 	_ = v.cfg.Queue.Submit(storelink.HandBack, items...)
 }
 
-// next returns the next page to scan, or false at the end of a pass.
 func (v *Evicter) next() (arena.Shelf, bool) {
 	for len(v.shelves) == 0 {
 		if v.left == 0 {
@@ -188,8 +186,8 @@ func (v *Evicter) next() (arena.Shelf, bool) {
 	return sh, true
 }
 
-// scanShelf scans one page and starts evicting its idle keys. If the room parameter is true, it
-// evicts the whole page, provided that none of its keys was used too recently.
+// scanShelf scans one page and starts evicting its idle keys. If the room parameter is true, memory
+// is short, and a page without recently used keys is evicted entirely.
 func (v *Evicter) scanShelf(sh arena.Shelf, now time.Duration, room bool) []storelink.Item {
 	defer v.cfg.Arena.Guard().Enter().Exit()
 	v.held, v.picked = v.held[:0], v.picked[:0]

@@ -6,38 +6,37 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
 )
 
-// pace decides which keys are old enough to evict. It is pure logic. A lap is one pass over all
-// keys in the arena. A key's age is the number of consecutive aging laps in which its counter did
-// not change; the laps' end times convert ages to durations.
+// The pace type decides which keys are old enough to evict. It does no I/O. A lap is one scan of
+// all keys. Some laps update key ages: a key's age is the number of such laps since its counter
+// last changed.
 //
-// Under memory pressure whole pages are evicted, least recently used first. Each lap counts the
-// pages that it keeps by age, and the next lap evicts from the oldest group. Pages in active use
-// are evicted only while a caller waits for arena space.
+// Under memory pressure whole pages are evicted, least recently used first. Each lap groups the
+// remaining pages by age, and the next lap evicts from the oldest group. Pages in active use are
+// evicted only while a caller waits for memory.
 type pace struct {
 	idleAfter time.Duration // zero or negative disables idle eviction
-	// ends holds the end times of the most recent passes that increased key ages, newest first.
+	// The ends field holds the end times of the latest scans that updated key ages, newest first.
 	ends [arena.AgeMax]time.Duration
 	laps int
 	// evictAge is the minimum age at which a page is evicted under memory pressure.
 	evictAge int
-	// kept counts the pages not evicted in this pass, indexed by the age of their most recently
-	// used key.
+	// The kept field counts the pages that survived this scan, grouped by age.
 	kept [arena.AgeMax + 1]int
-	// noCandidates is true if no page can be evicted until keys have aged further.
+	// noCandidates is true if all pages were used too recently to be evicted.
 	noCandidates bool
 }
 
 func newPace(idleAfter time.Duration) pace { return pace{idleAfter: idleAfter, evictAge: arena.AgeMax} }
 
 const (
-	// pressedLapEvery is how often key ages increase under memory pressure.
+	// pressedLapEvery is how often key ages are updated under memory pressure.
 	pressedLapEvery = time.Second
-	// agelessLapEvery is how often key ages increase when idle eviction is disabled.
+	// agelessLapEvery is how often key ages are updated when idle eviction is disabled.
 	agelessLapEvery = 30 * time.Minute
 )
 
-// lapEvery returns the interval between the passes that increase key ages. Without memory pressure,
-// AgeMax such passes span more than idleAfter.
+// lapEvery returns how often key ages are updated. Without memory pressure, a key reaches the
+// maximum age only after the idle timeout has passed.
 func (p *pace) lapEvery(pressed bool) time.Duration {
 	if pressed {
 		return min(pressedLapEvery, p.lapEvery(false))
@@ -48,8 +47,8 @@ func (p *pace) lapEvery(pressed bool) time.Duration {
 	return p.idleAfter / 2
 }
 
-// beginLap records the start of a pass. If the pass increases key ages, the eviction threshold
-// increases too, so that it still selects the same pages.
+// beginLap records the start of a scan. If the scan makes all idle keys one step older, the
+// eviction threshold rises by one step too.
 func (p *pace) beginLap(aging bool) {
 	p.kept = [arena.AgeMax + 1]int{}
 	if aging {
@@ -57,8 +56,8 @@ func (p *pace) beginLap(aging bool) {
 	}
 }
 
-// endLap records the end of a pass. Its flags state whether the pass increased key ages, and
-// whether a request is waiting for arena space.
+// endLap records the end of a scan. Its flags state whether the scan updated key ages, and whether
+// a request is waiting for memory.
 func (p *pace) endLap(now time.Duration, aged, crowded bool) {
 	if aged {
 		copy(p.ends[1:], p.ends[:])
@@ -77,8 +76,8 @@ func (p *pace) idle(age int, now time.Duration) bool {
 	return p.idleAfter > 0 && age > 0 && age <= p.laps && now-p.ends[age-1] >= p.idleAfter
 }
 
-// evictable reports whether memory pressure evicts a page whose most recently used key has the
-// given age.
+// evictable reports whether a page is old enough to evict under memory pressure. A page's age is
+// that of its most recently used key.
 func (p *pace) evictable(youngest int, crowded bool) bool {
 	return youngest >= p.evictAge && (youngest > 0 || crowded)
 }

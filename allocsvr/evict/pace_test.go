@@ -7,8 +7,8 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
 )
 
-// lap runs one eviction pass over pages of the given ages, evicting at most one. It returns the age
-// of the evicted page, or −1.
+// lap simulates one scan of pages with the given ages. It evicts at most one page and returns that
+// page's age, or −1.
 func lap(p *pace, aging, crowded bool, ages ...int) (chosen int) {
 	p.beginLap(aging)
 	chosen = -1
@@ -30,14 +30,14 @@ func TestEvictionPassSelectsOldestRemainingPages(t *testing.T) {
 		ages           []int
 		want           int
 	}{
-		{ages: []int{0, 1, 2}, want: -1}, // The first pass has no age counts yet.
+		{ages: []int{0, 1, 2}, want: -1}, // The first scan only collects the ages.
 		{ages: []int{0, 1, 2}, want: 2},
 		{ages: []int{0, 1}, want: 1},
 		{ages: []int{0, 0}, want: -1},
 		{ages: []int{0, 0}, want: -1}, // All pages are in use, and no request waits.
 		{crowded: true, ages: []int{0, 0}, want: 0},
 		{crowded: true, ages: []int{0}, want: 0},
-		// An aging pass makes unused pages older; pages in use are kept.
+		// This scan makes the unused pages older. Pages in use are not evicted.
 		{aging: true, crowded: true, ages: []int{0, 1}, want: 1},
 		{crowded: true, ages: []int{0, 3, 1}, want: 0},
 		{crowded: true, ages: []int{1, 3}, want: 3},

@@ -14,8 +14,8 @@ import (
 type Advance struct {
 	Key terms.Key
 	To  terms.Seq
-	// IfNone makes the advance apply only if the key has no number yet. The check and the advance
-	// are atomic.
+	// IfNone applies the request only if the key has no number yet. The check and the update are
+	// atomic.
 	IfNone bool
 	// Issued means that another system issued the skipped numbers, so they are not a gap. See
 	// seqpb.AdvanceRequest.
@@ -24,16 +24,16 @@ type Advance struct {
 	// not advanced.
 	Before, Now terms.Seq
 	Err         error
-	// Presence, together with Before, indicates whether the key existed.
+	// Presence and Before together indicate whether the key already existed.
 	Presence terms.Presence
 
 	begun *sections.Advance // the operation in flight, if any
-	// viaOwner is true after an attempt that bypassed the key's owner, which only exact spaces
-	// allow. If that attempt gave no result, the next one goes through the owner.
+	// viaOwner is true if the last attempt went directly to the stores. If that attempt gives no
+	// result, the next one goes through the key's owner.
 	viaOwner bool
 }
 
-// advancePause is the polling interval for an advance that cannot start yet.
+// advancePause is the retry interval while a counter cannot be advanced yet.
 const advancePause = 10 * time.Millisecond
 
 // Advance increases counters and never lowers one. The keys of one request are sent to the stores
@@ -75,8 +75,8 @@ func (s *Issuer) Advance(ctx context.Context, asks []Advance, most time.Duration
 	})
 }
 
-// beginAdvance answers an advance immediately if it can. Otherwise it starts the operation if
-// possible, and stores in *wait what the caller must wait for.
+// beginAdvance answers the request immediately if it can. Otherwise it tries to start a store
+// operation, and records what the caller must wait for.
 func (s *Issuer) beginAdvance(a *Advance, wait *sections.Wait) (answered bool) {
 	if a.viaOwner = !a.viaOwner && s.cfg.Table.ServesExact(a.Key); a.viaOwner {
 		a.begun = s.cfg.Table.AdvanceExact(a.Key, a.To, a.IfNone)
@@ -107,8 +107,8 @@ func (a *Advance) take(done *sections.Advance) {
 	a.Presence = terms.PresenceOf(done.Existed || done.Before > 0, done.Before)
 }
 
-// settle copies the result of a finished operation and reports whether the advance is answered. An
-// operation that finished without a result is cleared, so that it is started again.
+// settle copies the result of the store operation and reports whether there was one. An operation
+// that ended without a result is cleared, so that it is retried.
 func (a *Advance) settle() bool {
 	if a.begun == nil {
 		return false

@@ -22,12 +22,13 @@ func (s *Issuer) Alloc(ctx context.Context, asks []Ask, most time.Duration) {
 	}
 }
 
-// AllocReady is the hot path, which does not lock, block or allocate per key. It answers the asks
-// that it can, and appends the indexes of the others to cold, which must be empty.
+// AllocReady is the hot path: it serves requests from memory without locks, blocking or heap
+// allocation. It appends the indexes of the requests that must wait to the given slice, which must
+// be empty.
 //
-// Closing a section waits for the arena guard, so every caller that saw the section open has
-// finished by then. The lease is checked inside the guard, after the request has arrived, so a
-// process that was paused before that check cannot serve on an expired lease.
+// It holds the arena's Guard throughout, so a handover waits for it to finish. It checks the lease
+// only after the request has arrived, so a process that was paused earlier cannot serve on an
+// expired lease.
 func (s *Issuer) AllocReady(asks []Ask, cold []int) []int {
 	in := s.cfg.Arena.Guard().Enter()
 	defer in.Exit()
@@ -37,7 +38,7 @@ func (s *Issuer) AllocReady(asks []Ask, cold []int) []int {
 		ahead[i].cell, ahead[i].found = s.cfg.Arena.Seek(asks[i].Key)
 	}
 	alive, ours, spaces := s.cfg.Store.Alive(), s.cfg.Table.Ranges(), s.cfg.Table.Spaces()
-	var behind map[terms.Key]bool // keys that must wait; later requests for them wait too, to preserve order
+	var behind map[terms.Key]bool // keys that must wait; repeats of them wait too, to preserve order
 	for i := range asks {
 		at := &ahead[i%seekAhead]
 		key := *at
@@ -92,7 +93,6 @@ func (s *Issuer) prefetch(asks []Ask) {
 	s.cfg.Arena.Prefetch(keys)
 }
 
-// seekResult is the result of Arena.Seek for one key.
 type seekResult struct {
 	cell  arena.Cell
 	found bool
@@ -102,8 +102,8 @@ type seekResult struct {
 // about the number of cache misses that a CPU can have outstanding.
 const seekAhead = 8
 
-// take issues the numbers if the key has enough reserved. The caller must hold the guard, and must
-// have checked that the section is open and the lease valid.
+// take issues the numbers if enough are reserved. The caller must hold the guard, and must have
+// checked ownership and the lease.
 func (s *Issuer) take(in arena.Token, sec *sections.Section, a *Ask, cell arena.Cell) bool {
 	first, left, r, fail := a.takeAndRecord(cell)
 	if fail != nil {
@@ -118,8 +118,7 @@ func (s *Issuer) take(in arena.Token, sec *sections.Section, a *Ask, cell arena.
 	return true
 }
 
-// takeAndRecord is Cell.Take, except that for an Ask with a request ID it records the result in the
-// deduplication cache in the same step.
+// takeAndRecord issues numbers and atomically records the request ID, if there is one.
 func (a *Ask) takeAndRecord(cell arena.Cell) (first, left terms.Seq, r arena.TakeResult, fail *status.Failure) {
 	if a.token == nil {
 		first, left, r = cell.Take(uint64(a.N))
@@ -129,15 +128,15 @@ func (a *Ask) takeAndRecord(cell arena.Cell) (first, left terms.Seq, r arena.Tak
 	return first, left, r, tokenFailure(err)
 }
 
-// follow makes this key wait for the same event as another key. The other key's reservation is not
-// copied, so that its failure does not fail this key.
+// follow makes this key wait for the same event as another key. A failure of the other key's
+// reservation does not fail this key.
 func (c *pending) follow(other pending) {
 	c.wait, c.original = other.wait, other.original
 	c.wait.Raise = nil
 }
 
-// poll answers an Ask with numbers or a failure if it can. Otherwise it records in c what the Ask
-// must wait for.
+// poll answers an allocation request if it can. Otherwise it records what the request must wait
+// for.
 func (s *Issuer) poll(a *Ask, c *pending) (answered bool) {
 	s.cfg.Count.ColdLooks.Add(1)
 	if c.replay != nil {
@@ -176,8 +175,8 @@ func (s *Issuer) poll(a *Ask, c *pending) (answered bool) {
 }
 
 const (
-	// While the arena is short of space, one request may have at most crowdedShare reservations in
-	// flight, so that a large request leaves space for others.
+	// crowdedShare limits one request's reservations in flight while memory is short, so that a
+	// large request leaves space for others.
 	crowdedShare = 256
 	// roomPause is the interval at which a request polls for free arena space.
 	roomPause = 5 * time.Millisecond
@@ -216,8 +215,8 @@ func (s *Issuer) takeCold(a *Ask) (answered bool) {
 	return true
 }
 
-// extendTakeAndRecord is Cell.ExtendTake, except that it also records the result of an Ask with a
-// request ID.
+// extendTakeAndRecord applies a key's first reservation, issues numbers and records any request ID,
+// all atomically.
 func (a *Ask) extendTakeAndRecord(cell arena.Cell, floor, bound terms.Seq) (first terms.Seq, fail *status.Failure) {
 	if a.token == nil {
 		return cell.ExtendTake(floor, bound, uint64(a.N)), nil
@@ -226,8 +225,8 @@ func (a *Ask) extendTakeAndRecord(cell arena.Cell, floor, bound terms.Seq) (firs
 	return first, tokenFailure(err)
 }
 
-// mayTake reports whether numbers may be issued for the Ask: it either has no request ID, or has
-// the exclusive right to execute that ID.
+// mayTake reports whether numbers may be issued. A request with an ID must first hold the exclusive
+// right to execute that ID.
 func (a *Ask) mayTake() bool { return a.ID == nil || a.token != nil }
 
 func (a *Ask) answered() bool { return a.Err != nil || a.First != 0 }

@@ -16,50 +16,47 @@ import (
 // pollPause is the polling interval for events that have no signal.
 const pollPause = 2 * time.Millisecond
 
-// Cold is an allocation request whose keys wait for the stores. It has no goroutine or timer of its
-// own. From the call to Park until the request is done, only the goroutine in waiters.go may use
-// it.
+// Cold is an allocation request that waits for the stores. It has no goroutine or timer of its own.
+// Once its Park method is called, only the shared goroutine in waiters.go may use it.
 type Cold struct {
 	s    *Issuer
 	asks []Ask
-	// todo holds the unanswered asks. Asks for the same key are adjacent and in request order.
+	// todo holds the unanswered items. Items for the same key are adjacent and in request order.
 	todo []pending
-	// answered holds the indexes of the asks answered since the last report.
+	// The answered field lists the items completed since the last progress callback.
 	answered []int
 	report   func(answered []int, done bool)
 
-	// These operations are collected during a poll and sent together after it.
+	// These store operations are collected while the keys are checked, and then sent together.
 	commits  []storelink.Item
 	releases []*sections.Advance
 
-	// After the deadline, the request waits only for operations already sent, and only until
-	// giveUp. The handOver time limits the wait for a section handover.
+	// Operations already sent may be awaited past the deadline, until the giveUp time. The handOver
+	// time limits the wait for a section handover.
 	deadline, giveUp, handOver time.Time
-	// These channels, obtained at the last poll, signal a change of ownership and the completion of
-	// queued operations.
+	// These channels are closed when ownership changes and when store operations complete,
+	// respectively.
 	news, settled <-chan struct{}
 	cancelled     atomic.Bool
-	// partial is true if the request may return before all keys are answered. crowded is true while
-	// the request waits for arena space.
+	// The partial flag lets the request return before all keys are answered. The crowded flag is
+	// set while it waits for free memory.
 	partial, crowded bool
 }
 
-// AllocCold answers the asks at the given indexes, waiting for the stores up to the given timeout.
-// Asks for the same key are answered in order.
+// AllocCold completes the allocations at the given indexes, waiting for the stores up to the given
+// timeout. Allocations for the same key complete in order.
 func (s *Issuer) AllocCold(ctx context.Context, asks []Ask, cold []int, most time.Duration) {
 	s.start(asks, cold, most, false).await(ctx)
 }
 
-// AllocSome is like AllocCold, but for a batch that combines independent callers. It returns as
-// soon as a commit answers any Ask, so that no caller waits for a later commit that only others
-// need.
+// AllocSome is like AllocCold, but returns as soon as any allocation completes. It suits a batch
+// that combines independent callers, because no caller then waits for the others.
 func (s *Issuer) AllocSome(ctx context.Context, asks []Ask, cold []int, most time.Duration) {
 	s.start(asks, cold, most, true).await(ctx)
 }
 
-// StartCold is the non-blocking form of AllocCold. It answers the asks that it can and starts the
-// operations that the others need. It returns nil if all are answered; otherwise the caller must
-// call Park.
+// StartCold is the non-blocking form of AllocCold. It returns nil if all allocations completed
+// immediately. Otherwise the caller must call Park on the result.
 func (s *Issuer) StartCold(asks []Ask, cold []int, most time.Duration) *Cold {
 	return s.start(asks, cold, most, false)
 }
@@ -87,14 +84,14 @@ func (s *Issuer) start(asks []Ask, cold []int, most time.Duration, partial bool)
 	return c
 }
 
-// Park passes the request to the waiters goroutine, which calls report with the indexes of newly
-// answered asks. report must not block or retain the slice.
+// Park hands the request to a background goroutine, which passes the indexes of completed
+// allocations to the callback. The callback must not block or retain the slice.
 func (c *Cold) Park(report func(answered []int, done bool)) {
 	c.report = report
 	c.s.waiters.add(c)
 }
 
-// Cancel asynchronously fails the asks that are still waiting.
+// Cancel asynchronously fails the allocations that are still waiting.
 func (c *Cold) Cancel() {
 	c.cancelled.Store(true)
 	c.s.waiters.poke()
@@ -118,7 +115,7 @@ func (c *Cold) await(ctx context.Context) {
 	}
 }
 
-// step handles the request's due events and timeouts, and reports newly answered asks.
+// step handles the request's due events and timeouts, and reports newly completed allocations.
 func (c *Cold) step(now time.Time, news, settled <-chan struct{}) (done bool) {
 	// Do not issue numbers to a caller that has canceled or timed out.
 	switch gone := c.cancelled.Load() || c.s.stopping(); {
@@ -160,7 +157,7 @@ func (c *Cold) pollAt(p *pending) time.Time {
 	return p.wait.Until
 }
 
-// wakeAt is the latest time for the next step.
+// wakeAt returns the latest time at which the request must be checked again.
 func (c *Cold) wakeAt(now time.Time) time.Time {
 	next := c.deadline
 	if !now.Before(next) {
@@ -186,11 +183,11 @@ func (c *Cold) wakeAt(now time.Time) time.Time {
 // keys need.
 func (c *Cold) poll(now time.Time) {
 	s := c.s
-	share := len(c.todo) // how many more keys may have a reservation in flight
+	share := len(c.todo) // how many more reservations this request may start
 	if s.cfg.Count.Crowded.Load() > 0 {
 		share = crowdedShare
 	}
-	var last pending // the last key to start waiting; keys over the limit wait for the same event
+	var last pending // keys over that limit wait for the same event as this key
 	full := false
 	rest := c.todo[:0]
 	for i := range c.todo {
@@ -244,8 +241,7 @@ func (c *Cold) fail(p *pending, why *status.Failure) {
 	c.answered = append(c.answered, p.at)
 }
 
-// failWaiting fails every waiting Ask, unless its allocation in an exact space is already queued or
-// in flight.
+// failWaiting fails all waiting allocations, except those that the stores may still commit.
 func (c *Cold) failWaiting(why func(*pending) *status.Failure) {
 	c.todo = slices.DeleteFunc(c.todo, func(p pending) bool {
 		if p.commit == nil {
@@ -255,8 +251,7 @@ func (c *Cold) failWaiting(why func(*pending) *status.Failure) {
 	})
 }
 
-// finish reports whether all asks are answered, and if so removes the request from the waiting
-// count.
+// finish reports whether the request is complete, and if so stops counting it as waiting.
 func (c *Cold) finish() (done bool) {
 	if len(c.todo) > 0 {
 		return false

@@ -16,11 +16,12 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// In an exact space each Ask becomes one state.OpAlloc, which needs no ownership, lease or arena.
-// Every such operation has a request ID, so the queue can retry it safely.
+// In an exact space the stores commit every allocation, so any node can serve it without ownership
+// or a lease. Every such operation has a request ID, so it can be retried safely.
 //
-// While a space is being switched (see storesvr/state/exact.go), the key's owner has two tasks: it
-// releases any remaining reservation, and it checks its own deduplication cache for the request ID.
+// While a space is being switched to this mode (see storesvr/state/exact.go), a key's owner is
+// still needed. It returns any unused reserved numbers, and checks its own deduplication cache for
+// the request ID.
 
 // refusedPause is the delay before retrying an operation that the stores rejected temporarily.
 const refusedPause = 5 * time.Millisecond
@@ -37,23 +38,23 @@ var atOnce = func() sections.Wait {
 	return sections.Wait{End: done}
 }()
 
-// exactState tracks the progress of an Ask that goes through the stores.
+// exactState tracks the progress of an allocation that the stores commit.
 type exactState struct {
-	// commit is the operation in the queue, or its result.
 	commit *commit
-	// reserved is true if the stores rejected the Ask because the key's owner holds a reservation.
+	// The reserved flag means that the stores rejected the allocation because the key's owner still
+	// has reserved numbers.
 	reserved bool
-	// cacheChecked and storesChecked are true once the request ID is known to be absent from the
-	// local cache and from the stores, respectively.
+	// These flags record where the request ID was searched for and not found.
 	cacheChecked, storesChecked bool
 }
 
-// commit is a state.OpAlloc in the queue. res and err are set before done is closed.
+// The commit type is one allocation queued for the stores. Its result is set before the done
+// channel is closed.
 type commit struct {
 	key terms.Key
 	id  [IDBytes]byte
 	n   uint32
-	// sent counts the attempts. It is negative once the caller has given up.
+	// The sent field counts the attempts. It is negative once the caller has given up.
 	sent atomic.Int32
 	res  state.OpResult
 	err  error
@@ -72,8 +73,8 @@ func (c *commit) Done(res state.OpResult, err error) {
 	close(c.done)
 }
 
-// withdraw cancels the operation if it was never sent, and reports whether that was the case. If
-// force is true, it also prevents retries of an operation that was sent.
+// withdraw cancels the operation if it was never sent, and reports whether it did. If force is
+// true, it also prevents retries of an operation that was sent.
 func (c *commit) withdraw(force bool) (neverSent bool) {
 	if force {
 		return c.sent.Swap(math.MinInt32) == 0
@@ -81,9 +82,9 @@ func (c *commit) withdraw(force bool) (neverSent bool) {
 	return c.sent.CompareAndSwap(0, math.MinInt32)
 }
 
-// ViaStores reports whether an Ask must be sent to the stores, which any node of the Set can do.
-// This is the case if its space is exact, or was exact so recently that the stores may still know
-// its request ID.
+// ViaStores reports whether an allocation must be sent to the stores. That is always so in an exact
+// space. It is also so shortly after a space stops being exact, because the stores may still know
+// the request ID.
 func (s *Issuer) ViaStores(a *Ask) bool { return viaStores(s.cfg.Table.Spaces(), a) }
 
 func viaStores(spaces *sections.Spaces, a *Ask) bool {
@@ -91,27 +92,25 @@ func viaStores(spaces *sections.Spaces, a *Ask) bool {
 	return sp != nil && (sp.Exact || a.ID != nil && sp.Overlaps())
 }
 
-// needsStores is like ViaStores, but takes into account whether the Ask was already sent to the
-// stores.
+// needsStores is like ViaStores, but also considers earlier attempts of this allocation.
 func (s *Issuer) needsStores(a *Ask, p *pending) bool {
 	return p.replay == nil && (p.commit != nil || s.ViaStores(a) && (!p.storesChecked || s.cfg.Table.Spaces().Exact(a.Key)))
 }
 
-// pollExact answers an Ask that must be committed by the stores, or prepares its next operation,
-// which Cold.send submits later.
+// pollExact answers an allocation in an exact space, or prepares its next store operation.
 func (c *Cold) pollExact(a *Ask, p *pending) (answered bool) {
 	s, t := c.s, c.s.cfg.Table
 	if p.commit != nil {
 		return s.committed(a, p)
 	}
-	if a.token != nil { // The Ask started before the space became exact.
+	if a.token != nil { // The request started before the space became exact.
 		a.token.Abort()
 		a.token, p.cacheChecked = nil, true
 	}
 	p.original = nil
 	sp := t.Spaces().EverExact(a.Key)
-	// Shortly after a switch, check the cache even if the space seems ordinary, because it may have
-	// become exact again without this node knowing.
+	// Shortly after a mode switch, always check the local cache, because this node may not know the
+	// space's latest mode.
 	checkCache := !p.cacheChecked && a.ID != nil && !terms.Generated(a.ID) && sp.Overlaps()
 	var fail *status.Failure
 	switch {
@@ -120,7 +119,7 @@ func (c *Cold) pollExact(a *Ask, p *pending) (answered bool) {
 		if epoch, p.wait, fail = t.Here(a.Key); epoch != 0 {
 			p.wait = atOnce
 		}
-		p.reserved = false // Retry at the stores in case the owner changes meanwhile.
+		p.reserved = false // Ask the stores again next time, because the owner may have changed.
 	case t.Closed() != nil:
 		fail = t.Closed()
 	case s.cfg.Leaving != nil && s.cfg.Leaving() && !t.Serves(a.Key):
@@ -158,21 +157,21 @@ func (s *Issuer) checkCache(a *Ask, p *pending) (answered bool) {
 		p.replay = s.startReplay(a.Key, was.First)
 		p.wait = sections.Wait{End: p.replay.done}
 	case was.Kind == requestid.Miss && a.token != nil:
-		p.wait = atOnce // the next poll gives up the claim on the request ID
+		p.wait = atOnce // the next check unlocks the request ID
 	default:
 		p.wait = sections.Wait{Late: errDuplicateInFlight, Until: time.Now().Add(pollPause)}
 	}
 	return false
 }
 
-// committed answers an Ask with the result of its operation, or records in p how to retry.
+// The committed method answers an allocation with the stores' result, or records how to retry it.
 func (s *Issuer) committed(a *Ask, p *pending) (answered bool) {
 	c, t := p.commit, s.cfg.Table
 	p.commit = nil
 	var fail *status.Failure
 	switch res, sent := c.res, c.sent.Load(); {
 	case c.err != nil && sent > 0, res.Refusal == state.RefusedClosed && sent > 1:
-		fail = errInDoubt // the first attempt may have been applied before the Set lost data and closed
+		fail = errInDoubt // an earlier attempt may have been applied
 	case c.err != nil:
 		if !errors.As(c.err, &fail) {
 			fail = sections.ErrStopping
@@ -180,8 +179,7 @@ func (s *Issuer) committed(a *Ask, p *pending) (answered bool) {
 	case res.Refusal == state.OK:
 		a.Result = Result{First: res.Floor + 1, Count: a.N, HoleFrom: res.HoleFrom, HoleTo: res.HoleTo, Replayed: res.Replayed && a.ID != nil}
 		if a.ID != nil {
-			// If the local deduplication cache was checked too, a.Since already holds its start
-			// time. Report the latest start time.
+			// Duplicates are reliably detected only since the latest of these times.
 			a.Since = max(a.Since, s.requestsSince(), t.Spaces().EverExact(a.Key).RequestsSinceMS())
 		}
 		t.Committed(a.N, res.HoleTo != 0)
@@ -227,8 +225,8 @@ func (c *Cold) send() {
 	c.releases, c.commits = nil, nil
 }
 
-// expire fails the asks of a timed-out or canceled request. Unless force is set, it keeps waiting
-// for operations already sent, so that the caller can still get a definite result.
+// expire fails a timed-out or canceled request. Unless force is set, it keeps waiting for
+// operations already sent, so that the caller can still get a definite result.
 func (c *Cold) expire(why error, force bool) {
 	rest := c.todo[:0]
 	for i := range c.todo {

@@ -38,7 +38,7 @@ type Config struct {
 	Table  *sections.Table
 	Window *requestid.Window
 	Store  Store
-	// MakeRoom triggers eviction, which continues while Counters.Crowded is nonzero. If it is nil,
+	// MakeRoom triggers eviction, which continues while any request waits for memory. If it is nil,
 	// a full arena rejects new keys.
 	MakeRoom func()
 	// MaxInFlight, MaxWatchedKeys and MaxWait are described in allocsvr.Config.
@@ -51,8 +51,8 @@ type Config struct {
 	Settled func() <-chan struct{}
 	// Stopping is closed at shutdown to unblock waiting callers.
 	Stopping <-chan struct{}
-	// Leaving, if set, reports whether the node is about to stop and so accepts no more calls for
-	// exact spaces.
+	// Leaving, if set, reports whether the node is about to stop. It then rejects allocations for
+	// exact spaces unless it owns the key.
 	Leaving func() bool
 	Jitter  func(time.Duration) time.Duration
 	Count   *Counters
@@ -70,12 +70,12 @@ type Store interface {
 	ReadGaps(ctx context.Context, keys ...terms.Key) ([]*seqpb.Gap, error)
 }
 
-// Counters are cumulative across sessions. Calls on warm keys do not update them.
+// Counters are cumulative across sessions. Calls served from memory do not update them.
 type Counters struct {
-	// ColdWaits counts the requests that had to wait, and ColdLooks counts how often their keys
-	// were polled. Busy counts the requests rejected because too many were waiting.
+	// ColdWaits counts the requests that had to wait, and ColdLooks the checks of their keys. Busy
+	// counts the requests rejected because too many were waiting.
 	ColdWaits, ColdLooks, Busy atomic.Uint64
-	// Waiting is the number of waiting requests, and Crowded how many of them wait for arena space.
+	// Waiting is the number of waiting requests, and Crowded the number waiting for free memory.
 	// Watched is the total number of keys across all subscriptions.
 	Waiting, Crowded, Watched atomic.Int64
 }
@@ -84,7 +84,7 @@ type Counters struct {
 // closed.
 type Issuer struct {
 	cfg Config
-	// WatchReads is a semaphore that a subscription holds while it reads cold keys from the stores.
+	// WatchReads is a semaphore that lets one subscription at a time read from the stores.
 	WatchReads chan struct{}
 	waiters    *waiters
 	ids        *terms.IDSource
@@ -106,7 +106,7 @@ type Ask struct {
 	Key terms.Key
 	N   uint32
 	ID  *[IDBytes]byte
-	// Either Result or Err is set on return. The Issuer skips an Ask whose Err is already set.
+	// Either Result or Err is set on return. A request whose Err is already set is skipped.
 	Result
 	Err error
 
@@ -117,7 +117,7 @@ type Ask struct {
 	token *requestid.Token // the exclusive right to execute the request with this ID
 }
 
-// Fail sets the Ask's error and releases its request ID, so that a retry can execute.
+// Fail sets the request's error and unlocks its request ID, so that a retry can execute.
 func (a *Ask) Fail(why error) {
 	if a.Err = why; a.token != nil {
 		a.token.Abort()
@@ -128,8 +128,8 @@ func (a *Ask) Fail(why error) {
 type Result struct {
 	First terms.Seq
 	Count uint32
-	// HoleFrom to HoleTo is a gap: a range of numbers that may never have been issued. HoleTo is
-	// First−1 if there is a gap, and 0 otherwise.
+	// HoleFrom and HoleTo delimit a gap: numbers directly below First that may never have been
+	// issued. HoleTo is 0 if there is no gap.
 	HoleFrom, HoleTo terms.Seq
 	Replayed         bool
 }
@@ -137,8 +137,8 @@ type Result struct {
 // Prev is the number before First.
 func (r Result) Prev() terms.Seq { return r.First - 1 }
 
-// timeoutFailure returns the failure for a key that timed out. It prefers the given failure, if
-// any, which describes what the key was waiting for.
+// timeoutFailure returns the error for a key that timed out. It prefers the given, more specific
+// error, if any.
 func (s *Issuer) timeoutFailure(late *status.Failure, err error) *status.Failure {
 	switch {
 	case s.stopping():
@@ -162,8 +162,7 @@ var (
 // issued for that key.
 var ErrWouldWait error = &status.Failure{Code: seqpb.Code_CODE_BUSY, Message: "the key cannot be served without blocking"}
 
-// errReserving is the error for a key that needs a range reservation when the caller cannot wait
-// for it.
+// errReserving tells a caller that cannot wait to retry once more numbers are reserved.
 var errReserving = &status.Failure{Code: seqpb.Code_CODE_BUSY, Message: "a range is being reserved; retry", Reserving: true}
 
 // expired is an already expired context, used for callers that do not wait.

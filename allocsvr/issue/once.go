@@ -13,16 +13,15 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// An Ask with a request ID first checks the deduplication cache. A completed request gets the same
-// result again. A duplicate of a request in flight waits for the original. A new request gets a
-// token, without which it cannot take numbers. A token holder never needs another token to finish,
-// so requests cannot deadlock.
+// A request ID is first looked up in the deduplication cache. A completed request gets the same
+// result again. A duplicate of a request in flight waits for the original. A new request locks its
+// ID before it takes numbers. It never needs a second lock to finish, so requests cannot deadlock.
 
 var errDuplicateInFlight = status.Refusef(seqpb.Code_CODE_BUSY, "an earlier request with this ID is still in progress")
 
-// begin looks up the Ask's request ID in the deduplication cache, and answers the Ask on a hit. If
-// the cached numbers followed a gap, it leaves the Ask unanswered, because the caller must first
-// read that gap from the stores.
+// begin looks up the request ID in the deduplication cache, and answers the request on a hit. If
+// the original reply reported a gap, the caller must instead read that gap from the stores and
+// answer itself.
 func (s *Issuer) begin(a *Ask) requestid.Outcome {
 	was, err := s.cfg.Window.Begin(s.cfg.Table.Of(a.Key).No(), a.Key, requestid.ID(*a.ID), a.N, uint64(time.Now().UnixMilli()))
 	a.token, a.Since = was.Token, max(a.Since, was.Since)
@@ -30,7 +29,7 @@ func (s *Issuer) begin(a *Ask) requestid.Outcome {
 		a.Since = max(a.Since, sp.RequestsSinceMS())
 	}
 	switch {
-	case errors.Is(err, requestid.ErrNotReady): // The section is being released.
+	case errors.Is(err, requestid.ErrNotReady): // The section is being handed over.
 	case err != nil:
 		a.Err = status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "%v", err)
 	case was.Kind == requestid.Hit && !was.AfterHole:
@@ -39,8 +38,8 @@ func (s *Issuer) begin(a *Ask) requestid.Outcome {
 	return was
 }
 
-// replay is a cached result that followed a gap. The gap is reported again, because the original
-// reply may never have arrived. gaps and err are set before done is closed.
+// replay rebuilds a cached reply that reported a gap, by reading the gap from the stores. The
+// result is set before the done channel is closed.
 type replay struct {
 	first terms.Seq
 	done  chan struct{}
@@ -69,7 +68,7 @@ func (r *replay) answer(a *Ask) {
 	a.HoleFrom, a.HoleTo = gapBefore(r.gaps, r.first)
 }
 
-// gapBefore returns the recorded gap that ends just before first, merged with adjacent gaps. It
+// gapBefore returns the gap that ends just before the given number, merged with adjacent gaps. It
 // returns zeros if there is none.
 func gapBefore(gaps []*seqpb.Gap, first terms.Seq) (from, to terms.Seq) {
 	for _, g := range slices.Backward(gaps) {

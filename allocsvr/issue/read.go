@@ -21,9 +21,9 @@ type Read struct {
 	// Presence, together with Value, indicates whether the key exists.
 	Presence terms.Presence
 
-	epoch terms.Epoch // the section's epoch when the store read started
-	// least is a lower bound on the result: the last number found in the arena while the key was
-	// being released. The stores may not know that number yet.
+	epoch terms.Epoch // detects an ownership change during a read from the stores
+	// The least field is a lower bound on the result. It is the last number of a key that is being
+	// returned to the stores, which may not know that number yet.
 	least terms.Seq
 }
 
@@ -38,16 +38,15 @@ const (
 	readRetryMax = 100 * time.Millisecond
 )
 
-// Current returns each key's last issued number, linearizably and without reserving a range. Warm
-// keys are read from the arena (ReadReady), and cold keys from the stores (ReadCold). A store
-// result is used only if, after the read, the lease is still valid, this node still owns the
-// section in the same epoch, and the key is still cold. No number can then have been issued in
-// between. Results are not cached.
+// Current returns each key's last issued number, linearizably and without reserving a range. Keys
+// that are not in memory are read from the stores. Such a result is used only if this node still
+// has the same ownership, a valid lease, and no counter for the key. Together these prove that no
+// number was issued during the read. Results are not cached.
 func (s *Issuer) Current(ctx context.Context, reads []Read, most time.Duration) {
 	s.ReadCold(ctx, reads, s.ReadReady(reads), most)
 }
 
-// ReadReady answers the reads of warm keys and returns the indexes of the others.
+// ReadReady answers the reads of keys that are in memory, and returns the indexes of the others.
 func (s *Issuer) ReadReady(reads []Read) (cold []int) {
 	defer s.cfg.Arena.Guard().Enter().Exit()
 	alive, ranges, spaces := s.cfg.Store.Alive(), s.cfg.Table.Ranges(), s.cfg.Table.Spaces()
@@ -75,8 +74,8 @@ func (s *Issuer) readHeld(r *Read, alive bool, ranges *sections.Ranges) (answere
 	if cell, ok := s.cfg.Arena.Find(r.Key); ok {
 		switch cur, bound, closed := cell.Load(); {
 		case bound != 0 && closed:
-			// The key is being released, so its value is only a lower bound: if its space has
-			// become exact, another node may already have allocated more.
+			// The key is being returned to the stores. Another node may already have issued more
+			// numbers, so this value is only a lower bound.
 			r.least = max(r.least, cur)
 		case bound != 0:
 			r.Value, r.Presence = cur, terms.PresenceOf(true, cur)
@@ -86,14 +85,14 @@ func (s *Issuer) readHeld(r *Read, alive bool, ranges *sections.Ranges) (answere
 	return false, true
 }
 
-// ReadCold answers the reads listed in cold.
+// ReadCold answers the reads at the given indexes, waiting for the stores if necessary.
 func (s *Issuer) ReadCold(ctx context.Context, reads []Read, cold []int, most time.Duration) {
 	s.readCold(ctx, reads, cold, most, s.lookup)
 }
 
-// lookup is like Store.Read, but also reports whether each key exists, if the Store supports that.
-// For exact spaces, the read needs no ownership, and keys that still have a range reservation are
-// listed as unanswered.
+// lookup reads the keys' last numbers from the stores and, if supported, whether each key exists.
+// Any node may read an exact space, but keys that still have reserved numbers are then listed as
+// unanswered.
 func (s *Issuer) lookup(ctx context.Context, keys []terms.Key, exact bool) (last []terms.Seq, presence []uint32, away []int, err error) {
 	switch session, ok := s.cfg.Store.(*storelink.Session); {
 	case ok && exact:
@@ -107,10 +106,8 @@ func (s *Issuer) lookup(ctx context.Context, keys []terms.Key, exact bool) (last
 	return last, nil, away, err
 }
 
-// readFunc is the signature of Issuer.lookup.
 type readFunc = func(ctx context.Context, keys []terms.Key, exact bool) (last []terms.Seq, presence []uint32, away []int, err error)
 
-// readCold answers the reads whose indexes are in cold, using read to query the stores.
 func (s *Issuer) readCold(ctx context.Context, reads []Read, cold []int, most time.Duration, read readFunc) {
 	if len(cold) == 0 {
 		return
@@ -181,8 +178,9 @@ func (s *Issuer) readOwned(ctx context.Context, reads []Read, todo []pending, pa
 	return rest
 }
 
-// readIfHeld answers the read from the arena if it can. Call it before reading the stores: a key in
-// the arena could be released during that read, and the stores would then return an outdated value.
+// readIfHeld answers the read from memory if it can. Call it before reading the stores, whose value
+// is outdated for a key in memory. A later check is not enough, because the key could be evicted in
+// between.
 func (s *Issuer) readIfHeld(r *Read) (answered bool) {
 	defer s.cfg.Arena.Guard().Enter().Exit()
 	answered, _ = s.readHeld(r, s.cfg.Store.Alive(), s.cfg.Table.Ranges())

@@ -11,14 +11,14 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// pending is one key of a request that has no answer yet.
+// The pending type is one unanswered key of a request.
 type pending struct {
 	at   int // index in the request
 	key  terms.Key
 	wait sections.Wait
-	// original is closed when the in-flight request with the same request ID finishes.
+	// The original channel is closed when the in-flight request with the same request ID finishes.
 	original <-chan struct{}
-	// replay is set while the gap before a cached result is being read.
+	// replay is set while a cached reply waits for its gap to be read from the stores.
 	replay *replay
 	exactState
 }
@@ -35,9 +35,9 @@ func pendings(list []int, key func(i int) terms.Key) []pending {
 // new owner.
 const handOverWait = 250 * time.Millisecond
 
-// pollUntilDone runs a read or an advance until it completes or times out. It repeatedly calls the
-// first callback, which answers some keys and returns the rest. It calls the second callback for
-// each key that fails. It returns false if too many requests are already waiting.
+// pollUntilDone retries a request until it completes or times out. The first callback answers some
+// keys and returns the rest. The second is called for each key that fails. The result is false if
+// too many requests are already waiting.
 func (s *Issuer) pollUntilDone(ctx context.Context, keys int, most time.Duration, todo []pending,
 	look func(ctx context.Context, todo []pending) []pending, fail func(at int, why *status.Failure),
 ) bool {
@@ -71,7 +71,6 @@ func (s *Issuer) pollUntilDone(ctx context.Context, keys int, most time.Duration
 		}
 		s.await(ctx, todo, handOver, news)
 		if ctx.Err() != nil || s.stopping() {
-			// The caller has canceled or timed out, or the node is stopping.
 			for _, p := range todo {
 				fail(p.at, s.timeoutFailure(p.wait.Late, ctx.Err()))
 			}
@@ -80,8 +79,8 @@ func (s *Issuer) pollUntilDone(ctx context.Context, keys int, most time.Duration
 	}
 }
 
-// await blocks until the keys should be polled again. If any key has an operation in flight, it
-// waits only for those operations, so that a key in a frozen range does not delay the others.
+// await blocks until the keys should be checked again. If any store operations are in flight, it
+// waits only for those, so that a migrating key does not delay the others.
 func (s *Issuer) await(ctx context.Context, todo []pending, handOver time.Time, news <-chan struct{}) {
 	ended := false
 	var until time.Time

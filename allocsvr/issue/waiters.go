@@ -9,10 +9,10 @@ import (
 )
 
 const (
-	// waitersLinger is how long the waiters goroutine keeps running without requests.
+	// waitersLinger is how long the background goroutine keeps running without requests.
 	waitersLinger = time.Second
-	// Between passes, the goroutine's timer is at least passPerRequest times the number of waiting
-	// requests. Under load, one pass therefore handles many deadlines.
+	// passPerRequest sets the minimum timer interval, per waiting request. Under load, each wakeup
+	// therefore handles many deadlines.
 	passPerRequest = 2 * time.Microsecond
 )
 
@@ -20,18 +20,18 @@ const (
 // change of sections or ranges, and when one of their deadlines passes.
 type waiters struct {
 	s *Issuer
-	// wake has capacity 1 and is signaled when a pass is needed for any other reason.
+	// The wake channel, of capacity 1, forces an immediate check of all requests.
 	wake chan struct{}
 
 	mu      sync.Mutex
 	arrived []*Cold
 	running bool
-	// wakeAt is the latest time of the sleeping goroutine's next pass. It is zero during a pass.
+	// wakeAt is when the sleeping goroutine will wake up, or zero while it is working.
 	wakeAt time.Time
 }
 
-// signals returns channels that are closed at the next change of sections, routes or the lease, and
-// after the next commit.
+// signals returns two channels. The first is closed at the next change of sections, routes or the
+// lease, and the second after the next commit.
 func (s *Issuer) signals() (news, settled <-chan struct{}) {
 	if s.cfg.Settled != nil {
 		settled = s.cfg.Settled()
@@ -41,8 +41,8 @@ func (s *Issuer) signals() (news, settled <-chan struct{}) {
 
 func (w *waiters) poke() { notify.Ring(w.wake) }
 
-// add registers a waiting request. It wakes the goroutine only if the next scheduled pass would be
-// too late for that request.
+// add registers a waiting request. It wakes the goroutine only if it would otherwise sleep too
+// long.
 func (w *waiters) add(c *Cold) {
 	at, news, settled := c.wakeAt(time.Now()), c.news, c.settled
 	w.mu.Lock()
@@ -62,7 +62,7 @@ func (w *waiters) run() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for busy := time.Now(); ; {
-		news, settled := w.s.signals() // Get the channels before the pass, so that no change is missed.
+		news, settled := w.s.signals() // Get the channels before checking the requests, so that no change is missed.
 		now := time.Now()
 		w.mu.Lock()
 		all, w.arrived, w.wakeAt = append(all, w.arrived...), nil, time.Time{}

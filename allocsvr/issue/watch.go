@@ -12,22 +12,16 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// A subscription polls its keys' cells and is never notified. Watching therefore adds no cost to
-// allocation, and updates coalesce naturally. A slow consumer blocks only its own goroutine; when
-// it reads again, it gets the latest values and the number of polls that it missed. A
-// subscription's memory use is fixed when it starts.
+// A subscription polls its keys' counters, so watching adds no cost to allocation. A slow consumer
+// blocks only its own goroutine. When it reads again, it gets the latest values and the number of
+// polls that it missed. A subscription's memory use is fixed when it starts.
 //
-// A key is read from the stores again if it was evicted, or may have been loaded and evicted since
-// the last read.
+// A key is read again from the stores whenever it may have changed unseen: after an eviction, a
+// handover or a migration. If the key now belongs to another node, that read fails and names the
+// new owner.
 //
-// A key whose section has moved away is read as Current reads it. The read succeeds if this node
-// owns the section again, and otherwise names the new owner. The same applies to a key whose range
-// migrated to another Set, or came back from one, because it may have been used there between two
-// polls.
-//
-// When many watched keys arrive at once, for example during a drain, only one subscription at a
-// time reads from the stores, and only some of its keys. Unlimited reads could starve heartbeats on
-// the node and the stores until leases expired. The remaining keys are read later.
+// Only one subscription at a time reads from the stores, and only a limited number of keys. During
+// a drain, unlimited reads could starve heartbeats until leases expired.
 const (
 	// watchInterval is the default polling interval of a subscription.
 	watchInterval    = 10 * time.Millisecond
@@ -43,7 +37,8 @@ const (
 	watchAlive = time.Second
 	// watchReadWait is the timeout for reading keys that are not in the arena.
 	watchReadWait = 500 * time.Millisecond
-	// watchReadKeys is the maximum number of cold keys that a subscription reads at a time.
+	// watchReadKeys is the maximum number of keys that a subscription reads from the stores at a
+	// time.
 	watchReadKeys = 1000
 )
 
@@ -83,7 +78,7 @@ type pusher struct {
 	s        *Issuer
 	stream   KeyStream
 	interval time.Duration
-	last     time.Time // when the last message was sent
+	last     time.Time
 	missed   time.Duration
 }
 
@@ -142,22 +137,21 @@ func (p *pusher) push(kw *keyWatch) error {
 // keyWatch holds the state of a subscription's keys. Only the subscription's goroutine uses it.
 type keyWatch struct {
 	s        *Issuer
-	ranges   *sections.Ranges // the Set's ranges as of the last poll
+	ranges   *sections.Ranges // the key ranges that this Set owned at the last poll
 	sections []watchedSection
 	keys     []watchedKey
 	left     int   // number of keys still watched
 	unread   []int // indexes of keys that still have to be read from the stores
 	failed   []*seqpb.Failure
-	// The polls flag is true if the last poll found keys of an exact space. pollAll is true if the
-	// current poll should read those keys from the stores, which it does only when no other key is
-	// waiting to be read.
+	// The polls flag means that some watched keys are in an exact space. The pollAll flag allows
+	// reading them in this round, because no earlier reads are outstanding.
 	polls, pollAll bool
 }
 
 type watchedSection struct {
 	sec  *sections.Section
 	keys []int
-	// These fields hold the section's epoch and its count of issued numbers at the last poll. While
+	// These fields hold the section's ownership epoch and total issued numbers at the last poll. If
 	// both are unchanged, no counter in the section has changed.
 	epoch terms.Epoch
 	taken uint64
@@ -170,10 +164,9 @@ type watchedKey struct {
 	// from the arena.
 	known, told, held bool
 	gone              bool
-	// unread is true while the key is in keyWatch.unread.
+	// The unread flag is set while the key waits to be read from the stores.
 	unread bool
-	// left is the section's change counter (Section.Left) as of the last poll that did not find the
-	// key in the arena.
+	// The left field is the value of Section.Left when this key was last found absent from memory.
 	left uint32
 }
 
@@ -194,8 +187,8 @@ func newKeyWatch(s *Issuer, keys []terms.Key) *keyWatch {
 	return kw
 }
 
-// poll reads the cells of the keys that may have changed, and returns the keys that must be read
-// from the stores.
+// poll reads the changed counters from memory, and returns the keys that must be read from the
+// stores.
 func (kw *keyWatch) poll() (doubtful []int) {
 	r := kw.s.cfg.Table.Ranges()
 	moved := r != kw.ranges
@@ -217,8 +210,8 @@ func (kw *keyWatch) poll() (doubtful []int) {
 	return append(doubtful, found...)
 }
 
-// pollSection polls the keys of one section. It holds the guard for that section only, so that closing a
-// section does not wait for all of a large subscription.
+// pollSection polls the keys of one section. It holds the guard only that long, so that a large
+// subscription does not delay handovers.
 func (kw *keyWatch) pollSection(ws *watchedSection, moved bool, doubtful []int) []int {
 	defer kw.s.cfg.Arena.Guard().Enter().Exit()
 	live := ws.keys[:0]
@@ -251,9 +244,9 @@ func (kw *keyWatch) pollSection(ws *watchedSection, moved bool, doubtful []int) 
 		ws.keys = nil
 		return doubtful
 	}
-	// Read the section's issued count before its counters. An allocation increments that count
-	// after changing a counter, so the next poll detects any number that this one misses. The
-	// increment happens inside the guard, and so before the key can be released and freed.
+	// Read the section's total before its counters. An allocation updates the counter first and the
+	// total second, so the next poll detects any number that this one misses. Both updates finish
+	// before the key can be evicted.
 	taken := ws.sec.Taken()
 	fresh := epoch != ws.epoch
 	if !fresh && !moved && taken == ws.taken {
@@ -272,10 +265,8 @@ func (kw *keyWatch) pollSection(ws *watchedSection, moved bool, doubtful []int) 
 				continue
 			}
 		}
-		// A key that is not in the arena can have changed only if it was loaded and evicted again,
-		// or belonged to another Set, since it was last read. The counter that Section.Left returns
-		// is incremented in both cases, before the key leaves the arena or is served by this Set
-		// again.
+		// A key that is not in memory can have changed only if it was loaded and evicted again, or
+		// migrated away and back. Both events increment Section.Left before they complete.
 		n := ws.sec.Left()
 		if fresh || k.held || !k.known || n != k.left {
 			doubt(i)
@@ -290,8 +281,8 @@ func (k *watchedKey) set(v terms.Seq, held bool) {
 	k.value, k.known, k.held = max(k.value, v), true, held
 }
 
-// readKeys reads up to watchReadKeys keys, in the same way as Issuer.Current. Keys that this node
-// does not serve are dropped from the subscription, and keys that time out are retried later.
+// readKeys reads the current values of up to watchReadKeys keys. Keys that this node does not serve
+// are dropped from the subscription, and keys that time out are retried later.
 func (kw *keyWatch) readKeys(ctx context.Context, doubtful []int) {
 	n := min(len(doubtful), watchReadKeys)
 	rs := make([]Read, n)

@@ -21,9 +21,9 @@ type Local interface {
 	CurrentEach(ctx context.Context, reads []allocsvr.Read, wait time.Duration)
 }
 
-// Forward sends requests to the owner of any key. It also receives all requests for keys that are
-// in a cutover from another Redis server (access.Cutover), and determines which server currently
-// holds each counter.
+// Forward sends requests to the owner of any key. It also handles all keys that are being migrated
+// from another Redis server (access.Cutover), by routing each to the server that currently holds
+// it.
 type Forward interface {
 	// Alloc allocates N consecutive numbers for each call and sets Value to the last one. Calls on
 	// the same key run in order.
@@ -33,8 +33,8 @@ type Forward interface {
 	Advance(ctx context.Context, to []Advance)
 }
 
-// Call is one key of a forwarded command. The caller sets Space, Key and N, and Forward sets Value
-// and Err.
+// Call is one key of a forwarded command. The caller sets Space, Key and N, and gets the result in
+// Value and Err.
 type Call struct {
 	Space, Key string
 	N          uint32
@@ -42,8 +42,8 @@ type Call struct {
 	Err        error
 }
 
-// Advance requests that a counter be increased to To, which must be positive. With IfNone, only a
-// counter that has no value yet is advanced, and the check is atomic with the update.
+// Advance is a request to increase a counter to the positive value in To. If IfNone is set, it
+// applies only to a counter that has no value yet. That check is atomic with the update.
 type Advance struct {
 	Space, Key string
 	To         int64
@@ -55,8 +55,8 @@ type Advance struct {
 	Err    error
 }
 
-// pipelineOf builds a pipeline from Config.Local and Config.Forward, which enforce their own
-// limits.
+// pipelineOf builds a request pipeline without limits, because Config.Local and Config.Forward
+// enforce their own.
 func pipelineOf(cfg *Config) *dispatch.Pipeline {
 	return dispatch.New(dispatch.Config{
 		Local: localAdapter{local: cfg.Local}, Cutover: forwardAdapter{forward: cfg.Forward}, Guard: cfg.Guard,
@@ -64,8 +64,8 @@ func pipelineOf(cfg *Config) *dispatch.Pipeline {
 	})
 }
 
-// localAdapter and forwardAdapter implement the operations that Redis commands use. The embedded
-// interfaces are nil.
+// These adapters implement only the operations that Redis commands use. Their embedded interfaces
+// are nil.
 type (
 	localAdapter struct {
 		dispatch.Local
@@ -95,7 +95,7 @@ func (a localAdapter) Current(r *dispatch.Request) error {
 	return nil
 }
 
-// Advance leaves all items pending, so that the pipeline sends them to Forward.
+// Advance does nothing, so that the pipeline forwards the request.
 func (localAdapter) Advance(*dispatch.Request) error { return nil }
 
 // runPending runs the request's pending items. It uses the blocking function if the request may

@@ -9,13 +9,12 @@ import (
 	"github.com/seqsvr/seqsvr/internal/rediskey"
 )
 
-// client is the per-connection state that command handlers use, whether an event loop or a stream
-// serves the connection. Only one goroutine uses it at a time.
+// client is the per-connection state that command handlers use. Only one goroutine uses it at a
+// time.
 type client struct {
-	s *Server
-	// id is unique among the clients of this server.
+	s  *Server
 	id int64
-	// guest is this connection's entry in the port's connection limiter.
+	// The guest field tracks this connection for the connection limit.
 	guest *connlimit.Guest
 	// authed is set if the client has authenticated or the server has no password.
 	authed bool
@@ -45,13 +44,13 @@ const (
 	// bufferedBytesMax limits the total memory that all clients hold in partial commands,
 	// transactions and unread replies.
 	bufferedBytesMax = 32 << 20
-	// A client's buffers do not count toward bufferedBytesMax unless they exceed bufferedBytesFree.
+	// bufferedBytesFree is the buffer size up to which a client is exempt from the shared memory
+	// limit.
 	bufferedBytesFree = 8 << 10
 )
 
-// chargeBuffers counts the given connection buffer size, plus the client's parser and transaction
-// memory, toward bufferedBytesMax. It returns false if the client's usage grew and the total
-// exceeds that limit.
+// chargeBuffers updates this client's share of the total buffer memory. It returns false if that
+// share grew and the total exceeds bufferedBytesMax.
 func (c *client) chargeBuffers(buffers int) bool {
 	n := buffers + cap(c.parser.spans)*spanBytes + cap(c.tx.text)
 	if n <= bufferedBytesFree {
@@ -75,19 +74,18 @@ var errBuffersFull = protocolErrorf("client buffers are full of partial commands
 type commandStatus uint8
 
 const (
-	// done means that the next command may run.
+	// The next command may run.
 	done commandStatus = iota
-	// waiting means that a command blocks. The handler must call the workspace.waits function,
-	// which writes the pending replies.
+	// A command must wait. The connection's handler must call client.await, which writes the
+	// pending replies.
 	waiting
-	// redo means that the command did not run because earlier commands are blocked. It must be
-	// retried once they finish.
+	// The command did not run because earlier commands are waiting. It must be retried after them.
 	redo
-	// quit means that the connection closes after its replies are sent.
+	// The connection must close after its replies are sent.
 	quit
-	// full means that the buffered replies must be sent before more commands run.
+	// The buffered replies must be sent before more commands run.
 	full
-	// executing means that the transaction's queued commands run next.
+	// The transaction's queued commands must run next.
 	executing
 )
 
@@ -95,8 +93,8 @@ const (
 // reply may exceed it.
 const unsentMax = 64 << 10
 
-// process runs the commands in the input and returns the number of bytes consumed. If the status is
-// done, any remaining bytes are an incomplete command.
+// process runs the commands in the input and returns the number of bytes consumed. If it returns
+// the done status, any remaining bytes are an incomplete command.
 func (c *client) process(in []byte) (used int, v commandStatus) {
 	defer func() {
 		if v != waiting {
@@ -186,13 +184,13 @@ type transaction struct {
 
 	commands int
 	text     []byte
-	at       int // number of bytes of text that have been executed
+	at       int // offset of the next command to execute
 }
 
 // transactionMax limits the size of a transaction's queued commands in bytes.
 const transactionMax = maxCommand
 
-// queue handles a command that arrives after MULTI. raw is the command's wire encoding.
+// queue adds a command to the open transaction, or rejects it.
 func (c *client) queue(args [][]byte, raw []byte) commandStatus {
 	tx := &c.tx
 	cmd, reason := c.find(args)
@@ -254,7 +252,7 @@ func execute(c *client, _ [][]byte) commandStatus {
 	return done
 }
 
-// watch rejects WATCH and aborts the next transaction, which would depend on it.
+// watch rejects WATCH. It also aborts the next transaction, which would otherwise run unprotected.
 func watch(c *client, _ [][]byte) {
 	if c.tx.open {
 		c.t.w.error("ERR WATCH inside MULTI is not allowed")

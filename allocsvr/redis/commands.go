@@ -18,13 +18,12 @@ type command struct {
 	// limit.
 	minArgs, maxArgs int
 	kind             kind
-	// rule is the command's authorization rule from package access.
-	rule access.Rule
-	// op is the pipeline operation under which the command is counted, or nil.
+	rule             access.Rule
+	// op is the operation under which metrics count the command, or nil.
 	op *dispatch.Operation
-	// refused, if set, is the reason why the command is always rejected.
+	// If the refused field is set, the command is always rejected with that reason.
 	refused string
-	// refuses, if set, returns the reason for rejecting the given arguments, or "" to accept them.
+	// This optional function returns a reason to reject the arguments, or "" to accept them.
 	refuses func(args [][]byte) string
 }
 
@@ -41,14 +40,14 @@ const (
 	notInTransaction
 	// notQueued marks a command that runs immediately even inside a transaction.
 	notQueued
-	// writes and reads mark commands that modify or read counters.
+	// These flags mark commands that modify or read counters.
 	writes
 	reads
 	// The keyed flag marks a command whose first argument is a key. The keys flag marks a command
 	// whose arguments are all keys.
 	keyed
 	keys
-	// paired marks a command that ends with any number of key-value or field-value pairs.
+	// The paired flag marks a command that ends with any number of key-value or field-value pairs.
 	paired
 )
 
@@ -169,7 +168,7 @@ func nonBlocking(run func(c *client, args [][]byte)) func(*client, [][]byte) com
 	}
 }
 
-// find returns the command that args name, or the error reply if the command cannot run.
+// find looks up a command, or returns an error reply if the command cannot run.
 func (c *client) find(args [][]byte) (cmd *command, reason string) {
 	var upper [16]byte
 	name := args[0]
@@ -210,7 +209,7 @@ const (
 	noPerm = "NOPERM "
 )
 
-// denied returns the error reply if the client does not satisfy rule r, and "" if it does.
+// denied returns an error reply if the client lacks permission, and "" otherwise.
 func (c *client) denied(r access.Rule) string {
 	err := c.who.May(r)
 	if err == nil {
@@ -222,7 +221,7 @@ func (c *client) denied(r access.Rule) string {
 	return noPerm + err.Error()
 }
 
-// do validates and runs one command without blocking.
+// The do method validates and runs one command without blocking.
 func (c *client) do(args [][]byte) commandStatus {
 	notReady := c.s.cfg.Guard.Ready()
 	cmd, reason := c.find(args)

@@ -160,7 +160,6 @@ func TestPipelinesAreAnsweredInOrder(t *testing.T) {
 	})
 }
 
-// Commands of all kinds arrive in one packet, and each reply must match its command.
 func TestMixedPipelineIsAnsweredInOrder(t *testing.T) {
 	inBothServingModes(t, func(t *testing.T, cfg Config) {
 		s, l := start(t, cfg)

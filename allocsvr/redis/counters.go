@@ -51,7 +51,7 @@ func answerValues(c *client, reads []dispatch.Item) {
 	}
 }
 
-// answerCount counts a repeated key once per occurrence, as Redis does.
+// answerCount replies with the number of existing keys. Like Redis, it counts duplicates.
 func answerCount(c *client, reads []dispatch.Item) {
 	c.t.w.int(count(reads, (*dispatch.Item).Exists))
 }
@@ -65,7 +65,6 @@ func count(items []dispatch.Item, is func(*dispatch.Item) bool) (n int64) {
 	return n
 }
 
-// digits returns the counter as the decimal string that Redis would store.
 func digits(it *dispatch.Item) string {
 	if !it.Exists() {
 		return ""
@@ -109,7 +108,7 @@ func answerTTL(c *client, reads []dispatch.Item) {
 // expire replies 0, which means that no expiry was set, because counters never expire.
 func expire(c *client, _ [][]byte) { c.t.w.int(0) }
 
-// value writes a counter as GET does: as a string, or as null if the counter does not exist.
+// value writes a counter as a string, or as null if it does not exist.
 func (c *client) value(v terms.Seq, exists bool) {
 	if !exists {
 		c.null()
@@ -146,7 +145,6 @@ func (c *client) fail(err error) {
 	c.t.w.error(prefix + strings.NewReplacer("\r", " ", "\n", " ").Replace(err.Error()))
 }
 
-// failRequest records the current request as failed, and writes its error.
 func (c *client) failRequest(err error) commandStatus {
 	c.t.req.Record(err)
 	c.fail(err)

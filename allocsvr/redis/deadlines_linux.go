@@ -39,7 +39,6 @@ func (l *loop) onTimer() {
 	l.post(nil)
 }
 
-// expire closes the connections whose deadline has passed.
 func (l *loop) expire() {
 	now, first, pause := time.Now(), time.Time{}, l.s.cfg.MaxWait
 	for c := range l.withDeadline {

@@ -47,7 +47,7 @@ func selectSpace(c *client, a [][]byte) {
 // acknowledge answers READONLY and READWRITE: every node serves both reads and writes.
 func acknowledge(c *client, _ [][]byte) { c.t.w.simple("OK") }
 
-// databases returns the number of databases, which is the highest database number plus one.
+// databases returns the highest database number plus one.
 func (s *Server) databases() int {
 	count := len(s.cfg.Spaces())
 	for n := range s.cfg.Databases {
@@ -77,9 +77,8 @@ func (s *Server) takesLogins() bool { return s.cfg.Password != "" || s.cfg.Guard
 // defaultUser is the name that clients send when they were given only a password.
 const defaultUser = "default"
 
-// login authenticates with the arguments [password] or [user password]. The password is a user's
-// token. The default user may also give the node's password, which authenticates the connection
-// without identifying a user.
+// login authenticates with the arguments [password] or [user password]. The password is normally a
+// user's token. The default user may instead give the node's shared password.
 func (c *client) login(a [][]byte) bool {
 	user, password := defaultUser, a[len(a)-1]
 	if len(a) == 2 {
@@ -180,9 +179,9 @@ func clientCommand(c *client, a [][]byte) {
 	}
 }
 
-// tracking handles CLIENT TRACKING. It rejects client-side caching, because the server sends no
-// invalidations. It accepts OPTIN, which some clients always enable, because such a client caches
-// nothing until it sends CLIENT CACHING, which is rejected.
+// tracking handles CLIENT TRACKING. The server sends no invalidations, so it rejects client-side
+// caching. The OPTIN mode is accepted, because some clients always enable it. That mode caches
+// nothing without CLIENT CACHING, which is rejected.
 func (c *client) tracking(a [][]byte) {
 	optIn := false
 	for _, option := range a[min(1, len(a)):] {
@@ -296,8 +295,8 @@ func role(c *client, _ [][]byte) {
 	c.t.w.array(0)
 }
 
-// info handles INFO. It reports cluster_enabled:1, which some cluster clients require, and also
-// redis_mode:standalone, without which other clients do not select a database.
+// info handles INFO. Some cluster clients require cluster_enabled:1, and other clients select a
+// database only with redis_mode:standalone, so it reports both.
 func info(c *client, _ [][]byte) {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Server\r\nredis_version:%s\r\nredis_mode:standalone\r\nseqsvr_version:%s\r\n", redisVersion, c.s.cfg.Version)
@@ -319,9 +318,8 @@ func info(c *client, _ [][]byte) {
 // slots is the number of hash slots in a Redis cluster.
 const slots = 16384
 
-// member is a node as Redis cluster clients see it. Every node serves every key. Each is still
-// assigned a share of the hash slots, so that clients spread their load and can fail over to
-// another node.
+// member is a node as Redis cluster clients see it. Any node can serve any key. The hash slots are
+// still divided among the nodes, so that clients spread their load and can fail over.
 type member struct {
 	id, host   string
 	port       int64

@@ -18,7 +18,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// counters is a fake Local that owns all names and the uids below 1000.
+// counters is a fake AllocSvr that owns all names and the uids below 1000.
 type counters struct {
 	mu      sync.Mutex
 	last    map[terms.Key]terms.Seq
@@ -34,7 +34,6 @@ func newCounters() *counters {
 
 func (l *counters) owns(k terms.Key) bool { return k.Space != 1 || k.Hi < 1000 }
 
-// AllocReady serves all keys except those that must wait.
 func (l *counters) AllocReady(asks []allocsvr.Ask) (waiting int) {
 	l.mu.Lock()
 	l.runs = append(l.runs, len(asks))
@@ -50,7 +49,7 @@ func (l *counters) AllocReady(asks []allocsvr.Ask) (waiting int) {
 	return waiting
 }
 
-// waits reports whether requests for the key always block. This is true for uids 600 to 699.
+// Requests for uids 600 to 699 always block.
 func (l *counters) waits(k terms.Key) bool { return k.Space == 1 && k.Hi/100 == 6 }
 
 func (l *counters) AllocEach(ctx context.Context, asks []allocsvr.Ask, wait time.Duration) {
@@ -112,7 +111,7 @@ func (l *counters) CurrentEach(_ context.Context, reads []allocsvr.Read, _ time.
 	}
 }
 
-// fakeForward serves the keys that the local fake does not own, and returns fixed values for them.
+// fakeForward returns fixed values for keys that belong to other nodes.
 type fakeForward struct{ own *counters }
 
 func (fakeForward) Alloc(_ context.Context, calls []Call) {

@@ -11,7 +11,7 @@ import (
 
 const notInteger = "ERR value is not an integer or out of range"
 
-// increment parses a count of numbers, or returns the error reply.
+// increment parses the amount of an INCRBY, or returns an error reply.
 func increment(text []byte) (n uint32, refusal string) {
 	switch n, err := strconv.ParseInt(string(text), 10, 64); {
 	case err != nil:
@@ -39,7 +39,7 @@ func incrBy(c *client, in scope, a [][]byte) commandStatus {
 	return c.incrementUnbatched(in, a[0], 0, func(v int64) { c.t.w.int(v) })
 }
 
-// decrements returns the reason for rejecting a DECRBY, or "" if its argument is zero or negative.
+// decrements returns a reason to reject a DECRBY that would lower the counter, and "" otherwise.
 func decrements(a [][]byte) string {
 	if _, ok := rediskey.Decimal(bytes.TrimPrefix(a[1], []byte("-"))); ok && (a[1][0] == '-' || a[1][0] == '0') {
 		return ""
@@ -65,8 +65,8 @@ func incrByFloat(c *client, in scope, a [][]byte) commandStatus {
 	return c.incrementUnbatched(in, a[0], n, c.decimal)
 }
 
-// beginIncrement starts an unbatched increment and returns the operation that runs it. An increment
-// of 0 seeds a missing counter with 0, as in Redis.
+// beginIncrement starts an increment outside a batch. As in Redis, an increment of 0 creates a
+// missing counter with the value 0.
 func (c *client) beginIncrement(in scope, text []byte, n uint32) (*dispatch.Operation, error) {
 	op := dispatch.Alloc
 	if n == 0 {

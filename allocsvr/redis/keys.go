@@ -25,7 +25,8 @@ func onFields(h handler) func(*client, [][]byte) commandStatus {
 	return func(c *client, a [][]byte) commandStatus { return h(c, scope{hash: a[0], inHash: true}, a[1:]) }
 }
 
-// useDatabase resolves a database number. The result stays valid, because spaces never change.
+// useDatabase selects a database by number. The lookup can be cached, because existing spaces never
+// change.
 func (c *client) useDatabase(n int) error {
 	spaces := c.s.cfg.Spaces()
 	if len(spaces) == 0 {
@@ -39,7 +40,6 @@ func (c *client) useDatabase(n int) error {
 	return nil
 }
 
-// counter resolves a key or a hash field to its counter.
 func (c *client) counter(in scope, text []byte) (rediskey.Counter, error) {
 	if c.db.Names == nil { // a space for names may have been created since the last lookup
 		if err := c.useDatabase(c.space); err != nil {
@@ -70,8 +70,8 @@ func (c *client) add(in scope, text []byte) (*dispatch.Item, error) {
 	return c.addCounter(in, text, &counter), nil
 }
 
-// later admits the current request and schedules the callback on a goroutine that may block. The
-// callback writes the reply.
+// The later method validates the current request and schedules the callback on a goroutine that may
+// block. The callback writes the reply.
 func (c *client) later(run func(r *dispatch.Request) error) commandStatus {
 	if err := c.t.req.Admit(); err != nil {
 		return c.failRequest(err)

@@ -149,7 +149,6 @@ func FuzzReader(f *testing.F) {
 	})
 }
 
-// parseAll feeds b to a parser in pieces of the given size and returns the parsed commands.
 func parseAll(t *testing.T, b []byte, piece int) (commands []string, err error) {
 	var p parser
 	var args [][]byte

@@ -14,37 +14,34 @@ import (
 // readBytes is the size of one read from a connection.
 const readBytes = 64 << 10
 
-// loop is an event loop that serves a share of the connections, one at a time. Only the loop's
-// goroutine may use it, except through post and the atomic fields.
+// loop is an event loop that serves some of the connections. Other goroutines may use only its post
+// method and its atomic fields.
 type loop struct {
 	s    *Server
 	poll *poller
 	buf  []byte
 	t    *workspace
-	// spare holds unused workspaces. The loop takes one when a blocked connection keeps the current
-	// workspace.
+	// The spare list holds unused command buffers, to replace those that blocked connections keep.
 	spare []*workspace
 
-	// calls counts the epoll_wait, read and write system calls, for tests.
+	// The calls field counts epoll_wait, read and write system calls, for tests.
 	calls uint64
 
-	// slots holds the connections, and free lists the indexes of the empty slots.
+	// Connections are stored by slot number. The free list holds the unused numbers.
 	slots []*conn
 	free  []int32
 	open  int
 	// The again list holds the connections that have more to read. They are served after all other
 	// ready connections.
 	again, turns []*conn
-	// withDeadline holds the connections that have a deadline, and timer fires when the earliest is
-	// due.
+	// The timer fires at the earliest deadline of these connections.
 	withDeadline map[*conn]struct{}
 	timer        *time.Timer
 	expires      atomic.Bool
 	stopped      bool // set when the loop accepts no more commands
-	// now is the time at which the latest events arrived.
+	// The now field is the arrival time of the latest events.
 	now time.Time
-	// evictPending is true if the connection limiter has chosen one of this loop's connections to
-	// be closed.
+	// evictPending means that a connection must be closed to stay within the connection limit.
 	evictPending atomic.Bool
 
 	mu sync.Mutex
@@ -94,9 +91,9 @@ func (l *loop) run() {
 	}
 }
 
-// yieldEvery is the number of steps after which a busy loop yields to other goroutines. Otherwise
-// the runtime would preempt the loop after 10 ms, and after each preemption its monitor thread
-// would poll 50,000 times a second for a millisecond.
+// yieldEvery is the number of iterations after which a busy loop yields to other goroutines. This
+// avoids preemption by the Go runtime, after which the runtime's monitor thread wastes CPU on rapid
+// polling.
 const yieldEvery = 64
 
 // step handles one round of events, and blocks if none is ready. It reports whether the loop has
@@ -129,8 +126,8 @@ func (l *loop) step() (over bool) {
 	return l.stopped && l.open == 0
 }
 
-// broken shuts the server down after an epoll failure, so that clients do not wait forever. No peer
-// can cause such a failure.
+// The broken method shuts the server down after an epoll failure, so that clients do not wait
+// forever. No client can cause such a failure.
 func (l *loop) broken(err error) {
 	l.s.cfg.Logger.Error("epoll failed; shutting down the redis port", zap.Error(err))
 	l.s.ln.Close()
@@ -139,7 +136,7 @@ func (l *loop) broken(err error) {
 	l.s.loops.checkNotifications()
 }
 
-// checkNotifications handles requests from other goroutines: posted connections, expired deadlines,
+// checkNotifications handles requests from other goroutines: new or resumed connections, timeouts,
 // evictions and shutdown.
 func (l *loop) checkNotifications() {
 	stopping := l.s.serving.Err() != nil // check before taking new connections, so that none is missed at shutdown
@@ -280,7 +277,8 @@ func (l *loop) readAndServe(c *conn) {
 	l.answer(c, in)
 }
 
-// later schedules another read from the connection in the loop's next step, if it has more input.
+// The later method schedules another read in the loop's next iteration, if the connection has more
+// input.
 func (l *loop) later(c *conn) {
 	if c.fd >= 0 && c.readable && !c.waits && len(c.unsent) == 0 && !c.queued {
 		c.queued = true
@@ -288,9 +286,8 @@ func (l *loop) later(c *conn) {
 	}
 }
 
-// answer runs the commands in the input and sends their replies. Afterwards the connection is
-// closed, half-closed, waiting for a command, blocked on unsent replies, or holding at most one
-// partial command.
+// answer runs the commands in the input and sends their replies. It stops early if a command must
+// wait, the socket is full or the connection closes.
 func (l *loop) answer(c *conn, in []byte) {
 	c.t = l.t
 	for {
@@ -385,10 +382,9 @@ func (l *loop) sendRest(c *conn) {
 	l.answer(c, c.rest)
 }
 
-// closeGracefully half-closes a connection after its last reply. Closing a socket with unread input
-// resets it, so a peer that is still sending, such as one with an oversized command, would see the
-// reset instead of the reply. The loop therefore discards input until the peer closes, up to
-// discardMax bytes and for at most Config.MaxWait, or lingerMax during shutdown.
+// closeGracefully half-closes a connection after its last reply. A full close with unread input
+// would reset the connection, and the client could lose that reply. The loop therefore discards
+// input until the client closes. It gives up after discardMax bytes or a timeout.
 func (l *loop) closeGracefully(c *conn) {
 	if unix.Shutdown(c.fd, unix.SHUT_WR) != nil {
 		l.drop(c)
@@ -401,8 +397,7 @@ func (l *loop) closeGracefully(c *conn) {
 	l.later(c)
 }
 
-// discard counts n bytes that arrived after the last reply, and closes the connection beyond
-// discardMax.
+// discard counts ignored input, and closes the connection once the total exceeds discardMax.
 func (l *loop) discard(c *conn, n int) {
 	if c.discarded += n; c.discarded > discardMax {
 		l.drop(c)
@@ -411,8 +406,8 @@ func (l *loop) discard(c *conn, n int) {
 	l.later(c)
 }
 
-// wait runs the connection's blocking work on a new goroutine. The connection keeps the current
-// workspace, and the loop switches to another.
+// wait runs a blocking command on a new goroutine. The connection keeps the current command
+// buffers, and the loop switches to spare ones.
 func (l *loop) wait(c *conn) {
 	c.waits = true
 	l.clearDeadline(c)
@@ -427,8 +422,8 @@ func (l *loop) wait(c *conn) {
 	})
 }
 
-// resume continues with a connection whose blocking work has finished. It sends the pending replies
-// and runs the commands that arrived later.
+// resume sends the reply of a blocking command that has finished, and runs the commands that
+// followed it.
 func (l *loop) resume(c *conn) {
 	c.waits = false
 	if len(l.spare) < spareMax {

@@ -62,20 +62,18 @@ func newManualLoop(t *testing.T, local Local) *manualLoop {
 	return h
 }
 
-// send writes b from the peer's end of the connection.
 func (h *manualLoop) send(b []byte) {
 	if n, err := unix.Write(h.peer, b); n != len(b) {
 		h.Fatalf("%d of %d bytes are sent: %v", n, len(b), err)
 	}
 }
 
-// take reads the bytes that the peer has received, without blocking.
 func (h *manualLoop) take(b []byte) []byte {
 	n, _ := unix.Read(h.peer, b)
 	return b[:max(n, 0)]
 }
 
-// want steps the loop until the peer has received the given replies, and fails on any others.
+// want runs the loop until the client has received the given replies, and fails on any others.
 func (h *manualLoop) want(want string) {
 	h.Helper()
 	var got []byte
@@ -94,8 +92,8 @@ func (h *manualLoop) want(want string) {
 	}
 }
 
-// mixedCommands covers warm, cold and forwarded keys, rejected commands, and both array and inline
-// syntax.
+// mixedCommands covers immediate, blocking, forwarded and rejected commands, in both array and
+// inline syntax.
 const mixedCommands = "*2\r\n$4\r\nINCR\r\n$1\r\n1\r\n" + "*2\r\n$4\r\nINCR\r\n$3\r\n650\r\n" + "INCR 5000\r\n" + "\r\n" + "*0\r\n" +
 	"*3\r\n$6\r\nINCRBY\r\n$3\r\n650\r\n$2\r\n10\r\n" + "INCRBY 1 x\r\n" + "*4\r\n$4\r\nMGET\r\n$1\r\n1\r\n$4\r\n5000\r\n$3\r\n650\r\n" +
 	"GET 650\r\n" + "FOO\r\n" + "*2\r\n$4\r\nECHO\r\n$3\r\n\r\n*\r\n" + "incr 650\r\nPING\r\n"
@@ -245,7 +243,6 @@ func TestRandomPipelinesAreAnsweredInOrder(t *testing.T) {
 	wg.Wait()
 }
 
-// awaitConns waits until the server has n connections.
 func awaitConns(t *testing.T, s *Server, n int) {
 	t.Helper()
 	for end := time.Now().Add(10 * time.Second); s.crowd.Len() != n; time.Sleep(time.Millisecond) {
@@ -285,7 +282,7 @@ func TestPeerCanDisconnectWhileCommandIsBlocked(t *testing.T) {
 	})
 }
 
-// Commands sent before EOF are answered, even if reading them takes several reads.
+// Commands sent before EOF are answered, even if they do not fit in one read.
 func TestHalfClosedPeerGetsItsReplies(t *testing.T) {
 	s, _ := start(t, Config{})
 	c := raw(t, s)
@@ -449,8 +446,7 @@ func (s *warmLocal) CurrentEach(context.Context, []allocsvr.Read, time.Duration)
 	panic("it need not wait")
 }
 
-// A packet of any number of warm commands costs one epoll_wait, one read and one write, and no heap
-// allocation.
+// Commands that are served from memory cost one epoll_wait, one read and one write per packet.
 func TestWarmPacketCostsThreeSystemCallsAndNoAllocation(t *testing.T) {
 	const name = "a_name_of_more_than_thirty_two_bytes"
 	spaces := terms.DefaultSpaces()

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// loops distributes plain socket connections over the event loops.
+// The loops type distributes plain socket connections over the event loops.
 type loops struct {
 	all  []*loop
 	next int
@@ -83,8 +83,8 @@ func detach(nc net.Conn, sc syscall.Conn) (fd int, err error) {
 	return fd, nil
 }
 
-// conn is a client connection that an event loop serves. The loop owns it, except that the waiting
-// goroutine owns the embedded client while a command blocks.
+// conn is a client connection that belongs to an event loop. While a command blocks, the goroutine
+// that runs it owns the embedded client.
 type conn struct {
 	client
 	l *loop
@@ -92,30 +92,28 @@ type conn struct {
 	fd   int
 	slot int32
 
-	// rest holds input that has not run yet: a partial command, or the commands after a waiting
-	// one. unsent holds replies that the socket has not accepted. While unsent is not empty, the
-	// loop reads and runs nothing.
+	// These buffers hold input that has not run yet, and replies that the socket has not accepted.
+	// The loop reads and runs nothing until all replies are sent.
 	rest, unsent []byte
-	// readable is set while the socket may have input. hungUp is set once the peer has closed, so
-	// that the loop keeps reading after a short read until it sees EOF.
+	// The readable flag is set while the socket may have input. The hungUp flag is set once the
+	// client has closed its side, and makes the loop read until EOF.
 	readable, hungUp bool
 	// The waits flag is set while a goroutine runs a blocking command. closeAfterSend closes the
 	// connection once its buffered replies are sent, and closeAfterWait closes it once the blocking
 	// command ends.
 	waits, closeAfterSend, closeAfterWait bool
-	queued                                bool // set while the connection is in loop.again
-	// halfClosed is set after the last reply was sent. discarded counts the bytes received since
-	// then.
+	queued                                bool // set while another read is scheduled
+	// halfClosed is set after the last reply was sent. The discarded field counts the bytes
+	// received since then.
 	halfClosed bool
 	discarded  int
 	// deadline is the time by which the peer must finish its command, read its replies, or close a
 	// half-closed connection.
 	deadline time.Time
-	// evicted is set when the connection limiter wants this connection closed to admit another.
+	// The evicted flag means that this connection must close to make room for another.
 	evicted atomic.Bool
 }
 
-// keep saves the input that has not run yet.
 func (c *conn) keep(rest []byte) {
 	if len(rest) == 0 && cap(c.rest) > 1<<10 {
 		c.rest = nil
@@ -155,7 +153,7 @@ type poller struct {
 	events     []unix.EpollEvent
 }
 
-// wakeSlot is the slot number in the events that wake causes.
+// wakeSlot is the fake connection number that identifies a wakeup event.
 const wakeSlot = -1
 
 // eventsMax is the maximum number of events that one epoll_wait returns.
@@ -192,7 +190,7 @@ func (p *poller) add(fd int, slot int32) error {
 	return nil
 }
 
-// wake makes wait return. Any goroutine may call it until the poller is closed.
+// wake interrupts a call to poller.wait. Any goroutine may call it until the poller is closed.
 func (p *poller) wake() {
 	// The eventfd counter is never read, because each write triggers a new edge.
 	one := [8]byte{1}
@@ -201,10 +199,9 @@ func (p *poller) wake() {
 
 // wait returns the ready events. If block is false, it may return none.
 //
-// Unlike package net, it blocks in the system call. This does not stall other goroutines, because
-// the runtime reassigns the processor after 20 µs. Yielding before the call would add a seventh of
-// the total time at one command per packet. Using the runtime's poller, which was not measured,
-// would pass each event to another thread.
+// It blocks in the system call instead of using Go's poller, which would pass each event to another
+// thread. Other goroutines do not stall, because the runtime reassigns the processor after 20 µs.
+// Yielding before the call would add about 14% per single-command packet.
 func (p *poller) wait(block bool) ([]unix.EpollEvent, error) {
 	timeout := 0
 	if block {

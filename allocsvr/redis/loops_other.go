@@ -4,9 +4,9 @@ package redis
 
 import "net"
 
-// loops is a stub for systems without epoll, where each connection has its own goroutine.
+// The loops type is a stub for systems without epoll, where each connection has its own goroutine.
 type loops struct{}
 
 func (*loops) start(*Server) error        { return nil }
 func (*loops) take(net.Conn, client) bool { return false }
-func (*loops) checkNotifications()                {}
+func (*loops) checkNotifications()        {}

@@ -8,15 +8,15 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Size limits of one command. The package uses redcon only to encode replies, because redcon's
-// reader has no limits and parses the command again from the start for each packet.
+// These constants limit the size of a command. The redcon library's parser is not used, because it
+// has no limits and restarts a partial command on every packet.
 const (
 	maxArgs = 10_001
 	// maxArgBytes exceeds the longest key. A longer argument is rejected as soon as its length is
 	// read.
 	maxArgBytes    = 1024
 	maxInlineBytes = 4096
-	// maxCommand fits an MGET with the maximum number of names of the maximum length.
+	// maxCommand is large enough for the largest valid MGET.
 	maxCommand = maxArgs * terms.NameBytesMax
 )
 
@@ -33,9 +33,8 @@ func protocolErrorf(format string, a ...any) error {
 // parser parses commands incrementally. It remembers its position in an incomplete command, so that
 // a command that arrives in small pieces is not parsed again from the start.
 type parser struct {
-	// multi is true while an array command is incomplete. The next three fields then hold the
-	// number of missing arguments, the number of bytes parsed, and the total length of the parsed
-	// arguments.
+	// The multi flag is set while an array command is incomplete. The next three fields then hold
+	// the number of missing arguments, the bytes parsed, and the total argument length so far.
 	multi          bool
 	left, at, size int
 	// spans holds the offsets of the parsed arguments within the command.
@@ -46,7 +45,6 @@ type span struct{ from, to int32 }
 
 const spanBytes = 8
 
-// reset discards the progress on an incomplete command.
 func (p *parser) reset() {
 	p.multi = false
 	if cap(p.spans) > 64 {
@@ -56,9 +54,9 @@ func (p *parser) reset() {
 	}
 }
 
-// next parses the command at the start of b into args and returns its length n. If the command is
-// incomplete, n is 0, and the next call's b must start with the same bytes. The arguments point
-// into b. A blank line has no arguments.
+// The next method parses the first command in b and returns its arguments and length. The arguments
+// point into b, and a blank line has none. A length of 0 means that the command is incomplete; call
+// again with more bytes appended.
 func (p *parser) next(b []byte, args [][]byte) (_ [][]byte, n int, err error) {
 	args = args[:0]
 	if !p.multi {
@@ -143,7 +141,7 @@ func inline(line []byte, args [][]byte) ([][]byte, error) {
 // line returns the first line of b without its CR LF or LF. n is the length including the
 // terminator, or 0 if the line is incomplete.
 func line(b []byte) (line []byte, n int, err error) {
-	// Nearly all lines are headers such as "$16", which are too short to be worth a search.
+	// Most lines are short headers such as "$16", so check for those before searching.
 	if len(b) > 4 && b[0] > '\r' && b[1] > '\r' {
 		switch {
 		case string(b[2:4]) == "\r\n":
@@ -168,7 +166,6 @@ func line(b []byte) (line []byte, n int, err error) {
 
 var errLength = errors.New("not a length")
 
-// length parses a decimal length of at most nine digits.
 func length(b []byte) (int, error) {
 	if len(b) == 0 || len(b) > 9 {
 		return 0, errLength

@@ -6,7 +6,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 )
 
-// script is a known script that increments KEYS[1] by ARGV[1]. No Lua is run.
+// script is a recognized Lua script that increments KEYS[1] by ARGV[1]. The server emulates it
+// without running Lua.
 type script struct {
 	// ifExists makes the script reply null for a missing key. The check and the increment are
 	// effectively atomic, because counters are never deleted.
@@ -31,7 +32,7 @@ func unknownScript(a [][]byte) string {
 	return noScripts
 }
 
-// eval handles EVAL script 1 key increment.
+// eval handles the command "EVAL script 1 key increment".
 func eval(c *client, a [][]byte) commandStatus {
 	s, _ := findScript(a)
 	n, refusal := increment(a[3])
@@ -51,9 +52,8 @@ func eval(c *client, a [][]byte) commandStatus {
 	return waiting
 }
 
-// scriptFailed is the prefix of a failed script's error reply. redis-py treats it as a connection
-// error. After any ordinary error, django-redis would fall back to GET and SET, which can return
-// duplicates.
+// scriptFailed is an error prefix that redis-py treats as a connection error. After an ordinary
+// script error, django-redis would fall back to GET and SET, which can return duplicates.
 const scriptFailed = "LOADING "
 
 func (s script) run(c *client, increment *dispatch.Operation) error {

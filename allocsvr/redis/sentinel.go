@@ -10,9 +10,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
-// Every node acts as a Sentinel that names itself as the master, since any node serves any key.
-// A client's Sentinel and data connections therefore end together when the node fails, and the
-// client asks the next Sentinel. No event is ever published.
+// Every node acts as a Redis Sentinel that names itself as the master, since any node serves any
+// key. When the node fails, a client loses both its Sentinel and its master, and asks the next
+// Sentinel. No failover event is ever published.
 
 const (
 	// defaultMaster is the master name used in the Redis documentation's examples.
@@ -22,7 +22,7 @@ const (
 	// unreadyPolls is the number of consecutive failed checks after which clients are disconnected.
 	// Fewer failures are normal during a leader election.
 	unreadyPolls = 8
-	// channelsMax and channelBytesMax limit the subscriptions of a connection.
+	// These constants limit a connection's subscription count and the length of a channel name.
 	channelsMax, channelBytesMax = 32, 64
 )
 
@@ -76,7 +76,7 @@ func sentinel(c *client, a [][]byte) {
 	}
 }
 
-// instance writes Sentinel's description of a node. extra has further names and values.
+// instance writes a node's description in Sentinel's format, followed by any extra fields.
 func (c *client) instance(m member, name, flags string, extra ...string) {
 	fields := append([]string{"name", name, "ip", m.host, "port", strconv.FormatInt(m.port, 10), "runid", m.id, "flags", flags}, extra...)
 	c.pairs(len(fields) / 2)
@@ -87,8 +87,8 @@ func (c *client) instance(m member, name, flags string, extra ...string) {
 
 func (s *Server) ready() bool { return s.cfg.Ready == nil || s.cfg.Ready() == nil }
 
-// disconnectWhenUnready makes clients look for another master when this node is reachable but cannot
-// serve, as Sentinel does with CLIENT KILL. Each existing connection ends before its next command.
+// disconnectWhenUnready disconnects clients when this node cannot serve, so that they look for
+// another master. Each connection is closed before its next command.
 func (s *Server) disconnectWhenUnready() {
 	for unready := 0; notify.Pause(s.serving, readyPoll); {
 		if unready++; s.ready() {
@@ -154,7 +154,7 @@ func unsubscribe(reply string, pattern bool) func(*client, [][]byte) {
 	}
 }
 
-// confirm reports a changed subscription, which RESP3 sends as a push message.
+// confirm acknowledges a subscribe or unsubscribe command. RESP3 uses a push message for this.
 func (c *client) confirm(reply string, name []byte) {
 	if c.resp == 3 {
 		c.t.w.raw(">3\r\n")

@@ -46,7 +46,7 @@ func TestSentinelReportsNodeAsMasterOnlyWhileReady(t *testing.T) {
 		down.Store(true)
 		expect("SENTINEL get-master-addr-by-name anything", "nil")
 		expect("SENTINEL masters", "s_down")
-		for old("PING") != "closed" { // the connection's deadline bounds this loop
+		for old("PING") != "closed" {
 			time.Sleep(50 * time.Millisecond)
 		}
 		down.Store(false)

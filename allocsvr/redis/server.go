@@ -28,7 +28,7 @@ type Node struct {
 
 // Config configures a Server.
 type Config struct {
-	// Pipeline serves the commands. If it is nil, one is built from Local and Forward.
+	// Pipeline serves the commands. If it is nil, one is built from the Local and Forward fields.
 	Pipeline *dispatch.Pipeline
 	Local    Local
 	Forward  Forward
@@ -70,13 +70,13 @@ type Config struct {
 	streams bool          // disables the event loops in tests
 }
 
-// lingerMax is how long the server waits for a peer to close during shutdown. A peer that is
-// reading replies closes immediately. An idle pooled connection would notice only at its next use,
-// so the server does not wait longer.
+// lingerMax is how long the server waits for a client to close during shutdown. It is short,
+// because active clients close immediately, and idle ones would not notice until their next
+// command.
 const lingerMax = 100 * time.Millisecond
 
-// discardMax is the number of bytes that the server discards after a connection's last reply before
-// it closes the connection. It exceeds any command that a client would send by mistake.
+// discardMax limits how much input is ignored while a connection is closing. It exceeds any command
+// that a client would send by mistake.
 const discardMax = 4 << 20
 
 // Server serves the Redis protocol on one listener.
@@ -87,10 +87,10 @@ type Server struct {
 	wg            sync.WaitGroup
 	crowd         *connlimit.Crowd
 	ids           atomic.Int64
-	bufferedBytes atomic.Int64 // total charged by client.chargeBuffers
+	bufferedBytes atomic.Int64 // total buffer memory of all clients
 
-	// sentinelOnce starts disconnectWhenUnready. Clients whose ID is below disconnectBelow are
-	// disconnected.
+	// Clients whose ID is below disconnectBelow are disconnected. The check that sets it starts
+	// with the first Sentinel command.
 	sentinelOnce    sync.Once
 	disconnectBelow atomic.Int64
 
@@ -155,8 +155,8 @@ func (s *Server) Stop(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// Connections that have not yet sent anything as an authorized client are limited to
-// MaxConns/unauthenticatedShare.
+// At most 1/unauthenticatedShare of the connections may be ones that have not yet sent an
+// authorized command.
 const unauthenticatedShare = 16
 
 const acceptBackoff = 50 * time.Millisecond

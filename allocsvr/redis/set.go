@@ -12,7 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// setting describes one command of the SET family.
+// The setting type describes one command of the SET family.
 type setting struct {
 	// ifAbsent and ifExists are the NX and XX options.
 	ifAbsent, ifExists bool
@@ -30,8 +30,8 @@ const (
 
 const syntaxError = "ERR syntax error"
 
-// setTo handles SET key n [NX | XX] [GET] [EX seconds | PX … | EXAT … | PXAT … | KEEPTTL].
-// Counters never expire, so expiry options are validated and ignored.
+// setTo handles the SET command and its options. Counters never expire, so expiry options are
+// validated and ignored.
 func setTo(c *client, a [][]byte) commandStatus {
 	var how setting
 	for options := a[2:]; len(options) > 0; options = options[1:] {
@@ -72,7 +72,7 @@ func setExpiring(c *client, a [][]byte) commandStatus {
 	return setTo(c, [][]byte{a[0], a[2], []byte("EX"), a[1]})
 }
 
-// pairs sets counters from alternating keys and values.
+// The pairs method sets counters from alternating keys and values.
 func (set setting) pairs(c *client, in scope, a [][]byte) commandStatus {
 	values := make([]terms.Seq, len(a)/2)
 	for i := range values {
@@ -82,8 +82,7 @@ func (set setting) pairs(c *client, in scope, a [][]byte) commandStatus {
 		}
 		values[i] = terms.Seq(to)
 	}
-	// If the user may create counters but not advance them, SET is denied for a counter that
-	// already exists.
+	// A user who may not advance counters can use SET only to create new ones.
 	seedOnly := c.who.May(access.RaiseRule)
 	c.begin(dispatch.Advance)
 	last := lastPairs(a)
@@ -138,7 +137,7 @@ func (set setting) run(r *dispatch.Request, seedOnly error) (applied bool, err e
 	return set.applies(r.Items, seedOnly)
 }
 
-// applies reports whether the command's conditions hold for the counters' previous values.
+// applies reports whether the command may take effect, given the counters' previous values.
 func (set setting) applies(items []dispatch.Item, seedOnly error) (bool, error) {
 	for i := range items {
 		switch it := &items[i]; {

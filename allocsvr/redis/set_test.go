@@ -75,8 +75,6 @@ func TestSetAdvancesCounterAndNeverLowersIt(t *testing.T) {
 	})
 }
 
-// When several clients seed a counter concurrently, exactly one succeeds, and no number is issued
-// twice.
 func TestExactlyOneConcurrentSetNXSucceeds(t *testing.T) {
 	s, _ := start(t, Config{})
 	var wg sync.WaitGroup

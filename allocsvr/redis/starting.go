@@ -16,8 +16,8 @@ func (c *client) refuseEarly(name []byte, why error) commandStatus {
 	}
 	c.fail(why)
 	if c.t.op == nil {
-		// Close the connection. Otherwise the commands that follow a rejected AUTH, SELECT or MULTI
-		// could run without it once the node is ready.
+		// Close the connection. Otherwise later commands could run as if the rejected AUTH, SELECT
+		// or MULTI had never been sent.
 		return quit
 	}
 	return done

@@ -67,8 +67,8 @@ func (f *stream) run() {
 	}
 }
 
-// handshake performs the TLS handshake and identifies the peer. A client certificate replaces the
-// password.
+// handshake performs the TLS handshake and identifies the client. A client with a certificate needs
+// no password.
 func (f *stream) handshake(t *tls.Conn) bool {
 	ctx, cancel := context.WithTimeout(f.s.serving, f.s.cfg.MaxWait)
 	defer cancel()
@@ -116,8 +116,8 @@ func (f *stream) answer(in []byte) (rest []byte, on bool) {
 	}
 }
 
-// startDeadline sets the read deadline to MaxWait after the first byte of a partial command, and
-// clears it if there is no partial command.
+// startDeadline gives the client MaxWait to finish a partial command. It clears the deadline if
+// there is no such command.
 func (f *stream) startDeadline(part, anew bool) {
 	was := f.deadline
 	switch {

@@ -98,7 +98,6 @@ func TestDocumentedRepliesMatchRealRedis(t *testing.T) {
 	}
 }
 
-// redisServer starts a redis-server for the test and returns the path of its Unix socket.
 func redisServer(t *testing.T) string {
 	program, err := exec.LookPath("redis-server")
 	if err != nil {

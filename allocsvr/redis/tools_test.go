@@ -58,7 +58,6 @@ func TestRedisBenchmark(t *testing.T) {
 	}
 }
 
-// arrayOf encodes a command with n arguments as a RESP array.
 func arrayOf(name string, n int, arg func(i int) string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "*%d\r\n$%d\r\n%s\r\n", n+1, len(name), name)

@@ -8,7 +8,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// Each case checks the replies and the counter values after the transaction.
 func TestTransactionRunsCompletelyOrNotAtAll(t *testing.T) {
 	const queued = "+QUEUED\r\n"
 	for name, c := range map[string]struct {
@@ -90,8 +89,8 @@ func TestOversizedTransactionIsAborted(t *testing.T) {
 	}
 }
 
-// A transaction's replies are sent together, however many there are, so that it runs completely
-// even if the peer stops reading.
+// All replies of a transaction are buffered, so that it runs completely even if the client stops
+// reading.
 func TestLargeTransactionReturnsAllReplies(t *testing.T) {
 	testenv.Slow(t)
 	l := newCounters()

@@ -12,8 +12,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/redistest"
 )
 
-// chat numbers messages like a typical chat backend, which seeds a missing counter from its
-// database before it increments the counter. It returns each room's numbers, sorted.
+// chat simulates a chat backend that numbers its messages. It initializes missing counters from its
+// database before incrementing them. It returns each room's numbers, sorted.
 func chat(t *testing.T, addr string) map[string][]int64 {
 	r := goredis.NewClient(&goredis.Options{Addr: addr}) // default client settings
 	defer r.Close()

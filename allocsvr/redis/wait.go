@@ -25,9 +25,8 @@ func waitAOF(c *client, a [][]byte) {
 	}
 }
 
-// durableReplicas returns the number of followers that persist a reservation. The last two
-// arguments are the requested replica count and the timeout. If they are invalid or can never be
-// satisfied, it writes an error reply instead.
+// durableReplicas returns the number of followers that persist each reservation. It writes an error
+// reply instead if the WAIT arguments are invalid or can never be satisfied.
 func (c *client) durableReplicas(args [][]byte) (replicas int64, ok bool) {
 	var wanted, timeout int64
 	for _, arg := range args {
@@ -41,8 +40,8 @@ func (c *client) durableReplicas(args [][]byte) (replicas int64, ok bool) {
 	if c.s.cfg.Replicas != nil {
 		replicas = int64(c.s.cfg.Replicas())
 	}
-	// With timeout 0, Redis replies only once enough replicas confirm. A client may therefore not
-	// check the count, so a lower count must be an error.
+	// With timeout 0, Redis blocks until enough replicas confirm, so clients may not check the
+	// returned count. Too few replicas must therefore be an error.
 	if wanted > replicas && timeout == 0 {
 		noun := "replicas"
 		if replicas == 1 {

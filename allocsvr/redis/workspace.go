@@ -10,17 +10,16 @@ import (
 // event loop shares one workspace among its connections. A connection keeps the workspace while it
 // waits for a blocking command.
 type workspace struct {
-	// w buffers the replies that have not been sent.
 	w    replies
 	args [][]byte
-	// op is the current command's pipeline operation, or nil if it has none.
+	// op identifies the current command for metrics. It may be nil.
 	op *dispatch.Operation
 	// req is reused by all commands that arrived together. It is nil before the first of them.
 	req *dispatch.Request
-	// batching is the operation of the unanswered commands in req, or nil if there are none.
-	// Consecutive increments or single-key reads run as one batch, so that they wait together.
+	// The batching field is the operation of the current batch, or nil. Consecutive increments or
+	// single-key reads form one batch, so that they wait together.
 	batching *dispatch.Operation
-	// waits is the pending blocking work, which must not run on an event loop.
+	// The waits function does the pending blocking work. It must not run on an event loop.
 	waits func(*client)
 }
 
@@ -40,7 +39,6 @@ func (c *client) begin(op *dispatch.Operation) *dispatch.Request {
 	return t.req
 }
 
-// endRequests ends the pipeline request once its replies are ready to be sent.
 func (t *workspace) endRequests() {
 	if t.req != nil {
 		t.req.End(nil)
@@ -83,8 +81,8 @@ func (r *replies) raw(s string) { r.b = append(r.b, s...) }
 
 func (r *replies) null() { r.b = redcon.AppendNull(r.b) }
 
-// batch adds an increment by n, or a read, to the current batch. It first flushes a batch of a
-// different operation.
+// batch adds an increment or a read to the current batch. If that batch holds a different
+// operation, it is run first.
 func (c *client) batch(op *dispatch.Operation, in scope, text []byte, n uint32) commandStatus {
 	t := c.t
 	counter, err := c.counter(in, text)
@@ -127,8 +125,8 @@ func (c *client) awaitBatch() {
 	c.answerBatch()
 }
 
-// keepReadOrder keeps pipelined reads of one key monotonic. A read that had to wait may have seen a
-// higher value than a later read that did not.
+// keepReadOrder ensures that pipelined reads of one key never decrease. A read that had to wait may
+// have seen a higher value than a later read that did not wait.
 func keepReadOrder(items []dispatch.Item) {
 	for i := range items {
 		for j := range i {

@@ -44,7 +44,7 @@ func DefaultPath(cluster, node, kind string) string {
 	return filepath.Join(memoryDir, "seqsvr-"+clean(cluster)+"-"+clean(node)+"."+clean(kind))
 }
 
-// NewFile returns a File that can grow to bytesMax. Lock opens it.
+// NewFile returns a File that can grow to bytesMax. The file is not opened until Lock is called.
 func NewFile(path string, bytesMax int64) *File { return &File{path: path, max: bytesMax} }
 
 // Name implements Region.
@@ -76,8 +76,8 @@ func (r *File) Lock() error {
 	return nil
 }
 
-// lockFile opens and locks path. The previous lock holder may have removed the file, so lockFile
-// retries unless path still refers to the file that it locked.
+// lockFile opens and locks path. It retries if the previous lock holder removed the file in the
+// meantime.
 func lockFile(path string) (*os.File, error) {
 	for range 100 {
 		f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, 0o600)
@@ -187,8 +187,8 @@ func (r *File) SetAside() (string, error) {
 	return aside, err
 }
 
-// linkOrRename replaces to with a hard link to from. On a file system without hard links it renames
-// from instead.
+// linkOrRename creates a hard link, replacing any existing target. It falls back to a rename on
+// file systems without hard links.
 func linkOrRename(from, to string) error {
 	if err := os.Remove(to); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -199,8 +199,8 @@ func linkOrRename(from, to string) error {
 	return os.Rename(from, to)
 }
 
-// Close implements Region. It removes the file before unlocking it, so that a process that has
-// already opened the file detects the removal (see lockFile).
+// Close implements Region. Any removal happens before the unlock, so that the next lock holder
+// notices it (see lockFile).
 func (r *File) Close(remove bool) error {
 	if r.f == nil {
 		return nil

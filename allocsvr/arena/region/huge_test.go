@@ -19,7 +19,6 @@ const (
 	extentBytes = 257 * pageBytes
 )
 
-// growInSteps grows the file as an arena does, and writes each new word.
 func growInSteps(t *testing.T, r *File, steps int) {
 	t.Helper()
 	for i := range steps {

@@ -10,7 +10,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// memoryDir is the tmpfs directory for shared-memory files.
 const memoryDir = "/dev/shm"
 
 // BootID returns an identifier that changes with every reboot.
@@ -53,5 +52,4 @@ func mapFile(fd int, n int64) (mem []byte, unmap func() error, err error) {
 	return unsafe.Slice((*byte)(at), n), unmap, nil
 }
 
-// makeHuge requests that the kernel collapse mem into one huge page.
 func makeHuge(mem []byte) error { return unix.Madvise(mem, unix.MADV_COLLAPSE) }

@@ -24,13 +24,13 @@ type Region interface {
 	// Grow extends the region to size bytes and zeroes the new bytes. If they cannot be reserved,
 	// it changes nothing and returns a *FullError.
 	Grow(size int64) error
-	// Words returns the memory at [off, off+n). Both values must be multiples of 8, and a single
-	// call of Grow must have added the whole range.
+	// Words returns the memory at [off, off+n). Both values must be multiples of 8. The range must
+	// not span memory added by separate calls to Grow.
 	Words(off, n int64) []atomic.Uint64
-	// Clear truncates the region to size 0. Slices that Words returned earlier must not be in use.
+	// Clear truncates the region to size 0. Previously returned slices must no longer be in use.
 	Clear() error
-	// SetAside is like Clear, but keeps the content under the returned name, replacing any earlier
-	// copy. The name is empty if the implementation keeps no copy.
+	// SetAside empties the region and keeps the old content under the returned name, replacing any
+	// earlier copy. The name is empty if the implementation keeps no copy.
 	SetAside() (name string, err error)
 	// Close unlocks the region. If remove is set, it first deletes the content, so that the next
 	// user finds an empty region.
