@@ -167,7 +167,7 @@ func (c Cell) settle(in Intent, commit func(Intent) error) error {
 
 // Records manages the arena pages that hold the deduplication cache. A section's pages are freed
 // together with its keys. The caller defines the page content and detects torn records. The caller
-// must hold the Guard for all methods except OnAdopt.
+// must hold the Guard for all methods except OnAdopt, whose callbacks are guarded by Arena.mu.
 type Records struct {
 	arena   *Arena
 	resumed func(sections uint32)
