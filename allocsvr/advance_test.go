@@ -48,7 +48,7 @@ func TestAdvanceNeverLowersCounter(t *testing.T) {
 	})
 }
 
-func TestAdvanceIfNoneChangesOnlyUnusedKeys(t *testing.T) {
+func TestConditionalAdvanceChangesOnlyUnusedKeys(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		n := r.boot("a1", idleAfter(time.Second))
 		n.wantAdvance(t, Advance{Key: uid(1), To: 50, IfNone: true}, 0, 50)

@@ -77,7 +77,7 @@ func TestAllocFailsAfterLeaseExpires(t *testing.T) {
 	})
 }
 
-func TestOwnerStopsServingBeforeLeaderReassigns(t *testing.T) {
+func TestDisconnectedNodeStopsServingBeforeItsKeysAreReassigned(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", func(c *Config) { c.Steps = sections.Fixed(100_000) })
 		a.wantNext(t, uid(1), 1)
@@ -127,7 +127,7 @@ func TestAllocFailsIfLeaseExpiresWhileWaiting(t *testing.T) {
 	})
 }
 
-func TestAllocOfNewKeyReturnsBusyBeforeTimeoutIfNoLeader(t *testing.T) {
+func TestNewKeyGetsBusyErrorBeforeTimeoutWhenThereIsNoLeader(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1")
 		r.store.SetReady(false)
@@ -163,7 +163,7 @@ func TestBatchWithUnknownOutcomeIsRetriedWithNewSequenceNumber(t *testing.T) {
 	})
 }
 
-func TestBatchWithColdAndRepeatedKeysIsAnsweredInOrder(t *testing.T) {
+func TestBatchWithNewAndRepeatedKeysIsAnsweredInOrder(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1")
 		a.take(t, uid(7), 95)
@@ -182,7 +182,7 @@ func TestBatchWithColdAndRepeatedKeysIsAnsweredInOrder(t *testing.T) {
 	})
 }
 
-func TestTenThousandColdKeysTakeFewBatches(t *testing.T) {
+func TestTenThousandNewKeysNeedFewStoreRoundTrips(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1")
 		req := &seqpb.AllocRequest{Space: "uid"}
@@ -253,7 +253,7 @@ func TestGapIsReportedOnceWithFirstNumberAfterIt(t *testing.T) {
 	})
 }
 
-func TestReadingColdKeyReservesNoRange(t *testing.T) {
+func TestReadingUnusedKeyReservesNoNumbers(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a1")
 		r.store.Assign("a1")

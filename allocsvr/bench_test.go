@@ -127,7 +127,7 @@ func BenchmarkAllocOneByPolicy(b *testing.B) {
 	}
 }
 
-func TestAllocOneDoesNotAllocate(t *testing.T) {
+func TestSingleKeyRequestMakesNoHeapAllocation(t *testing.T) {
 	s := warmServer(t, 1)
 	if n := testing.AllocsPerRun(1000, func() {
 		if _, err := s.Local().AllocOne(context.Background(), uid(0), 1, nil); err != nil {
@@ -138,7 +138,7 @@ func TestAllocOneDoesNotAllocate(t *testing.T) {
 	}
 }
 
-func TestAllocEachDoesNotAllocate(t *testing.T) {
+func TestBatchRequestMakesNoHeapAllocation(t *testing.T) {
 	s := warmServer(t, 64)
 	asks := make([]Ask, 64)
 	for i := range asks {
@@ -156,7 +156,7 @@ func TestAllocEachDoesNotAllocate(t *testing.T) {
 	}
 }
 
-func TestAllocEachAnswersKeysIndependently(t *testing.T) {
+func TestInvalidKeyDoesNotFailRestOfInProcessBatch(t *testing.T) {
 	s := warmServer(t, 1)
 	asks := []Ask{{Key: uid(0), N: 2}, {Key: uid(0), N: 0}, {Key: uid(7), N: 1}, {Key: uid(0), N: 3}, {Key: terms.Key{Space: 99}, N: 1}}
 	s.Local().AllocEach(context.Background(), asks, time.Second)

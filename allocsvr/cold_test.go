@@ -18,7 +18,7 @@ import (
 
 // When the arena is full, most keys of a request wait for an earlier key. They must succeed even if
 // that key has run out of numbers.
-func TestExhaustedKeyDoesNotFailKeysWaitingBehindIt(t *testing.T) {
+func TestKeyAtMaximumValueDoesNotFailOtherWaitingKeys(t *testing.T) {
 	const requests, each, perPage = 4, 7500, 16
 	inRig(t, storetest.Config{Sections: 64}, func(r *rig) {
 		uidOf := func(i uint64) terms.Key { return uid(i/perPage<<terms.BlockShift | i%perPage) }
@@ -97,7 +97,7 @@ func TestIncrementalRequestAnswersEachKeyWhenItIsReady(t *testing.T) {
 
 // Older SDKs first send a request with a very short timeout, then retry the keys that returned
 // BUSY.
-func TestReservationOutlivesAShortTimeout(t *testing.T) {
+func TestRangeReservationCompletesAfterCallerTimesOut(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a1")
 		r.store.Assign("a1")
@@ -117,7 +117,7 @@ func TestReservationOutlivesAShortTimeout(t *testing.T) {
 	})
 }
 
-func TestPartialRequestWaitsForOnlyOneCommit(t *testing.T) {
+func TestRequestAllowingPartialResultsReturnsAfterFirstCommit(t *testing.T) {
 	const delay = 10 * time.Millisecond // one-way latency
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a1")

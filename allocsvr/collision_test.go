@@ -108,7 +108,7 @@ func TestCollidingNamesReportSeparateGapsAfterMachineLoss(t *testing.T) {
 	})
 }
 
-func TestFreezeReleasesAllCollidingNames(t *testing.T) {
+func TestMigrationSavesLastNumberOfEachNameWithCollidingHash(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		var y tally
 		a, _ := bootPair(r)

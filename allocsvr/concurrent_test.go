@@ -161,7 +161,7 @@ func fill(t testing.TB, n *node, sections, keys int) {
 }
 
 // Set SEQSVR_MOVE_SECTIONS and SEQSVR_MOVE_KEYS (per section) to scale this test up.
-func TestHandoverOfManySectionsUsesFewBatches(t *testing.T) {
+func TestHandoverOfManySectionsNeedsFewStoreRoundTrips(t *testing.T) {
 	size := func(name string, d int) int {
 		if n, err := strconv.Atoi(os.Getenv(name)); err == nil {
 			return n

@@ -77,7 +77,7 @@ func TestHandoverTransfersRequestIDs(t *testing.T) {
 	})
 }
 
-func TestStopTransfersRequestIDs(t *testing.T) {
+func TestStoppingNodeTransfersRequestIDsToNextOwner(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b, since := bootWithRequestIDs(t, r)
 		if err := a.Stop(context.Background()); err != nil {
@@ -88,7 +88,7 @@ func TestStopTransfersRequestIDs(t *testing.T) {
 	})
 }
 
-func TestStopDiscardsRequestIDsToMeetTimeout(t *testing.T) {
+func TestStoppingNodeSkipsRequestIDTransferWhenOutOfTime(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b := r.boot("a1", func(c *Config) { c.StopTimeout = 10 * time.Second }), r.boot("b1")
 		r.store.Assign("a1")
@@ -117,7 +117,7 @@ func TestStopDiscardsRequestIDsToMeetTimeout(t *testing.T) {
 	})
 }
 
-func TestNextOwnerReplaysReplyWithGap(t *testing.T) {
+func TestRetryAfterHandoverReportsSameGapAsOriginalReply(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a1")
 		r.store.Assign("a1")
@@ -243,7 +243,7 @@ func TestRequestIDsFollowChangeOfNextOwner(t *testing.T) {
 
 // The next owner is drained after it received the request IDs but before the handover completed.
 // The previous owner gets the sections back and must still know the IDs.
-func TestRequestIDsSurviveWhenSectionsReturnImmediately(t *testing.T) {
+func TestOwnerKeepsRequestIDsWhenHandoverIsReversed(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b, since := bootWithRequestIDs(t, r)
 		a.net.SetDelay(30 * time.Millisecond)
@@ -279,7 +279,7 @@ func TestCanceledHandoverDoesNotWaitForUnresponsivePeer(t *testing.T) {
 
 // After a handover, the old owner keeps a copy of the section's request IDs. It must not use that
 // copy once another node has served the section.
-func TestKeptRequestIDsAreDiscardedAfterAnotherOwner(t *testing.T) {
+func TestOldRequestIDsAreDiscardedOnceAnotherNodeHasServedTheKeys(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b, _ := bootWithRequestIDs(t, r)
 		r.store.Move("b1", 0)
@@ -316,7 +316,7 @@ func TestHandoverCompletesAfterSeveralUnresponsiveNextOwners(t *testing.T) {
 	})
 }
 
-func TestTransferredCacheIsValidOnlyForItsEpochAndTarget(t *testing.T) {
+func TestRequestIDsSentForEarlierHandoverAreNotUsed(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b, _ := bootWithRequestIDs(t, r)
 		c := r.boot("c1")
@@ -357,7 +357,7 @@ func TestRestartedOwnerResendsRequestIDs(t *testing.T) {
 	})
 }
 
-func TestTakeWindowRejectsWrongClusterOrSession(t *testing.T) {
+func TestRequestIDTransferWithWrongClusterOrSessionIsRejected(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		_, b, _ := bootWithRequestIDs(t, r)
 		seen := make(chan *seqpb.TakeWindowRequest, 8)

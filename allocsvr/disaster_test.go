@@ -22,7 +22,7 @@ func (r *rig) restartWithArena(n *node, old *region.Heap) *node {
 	return r.boot(n.name)
 }
 
-func TestStaleArenaIsNotResumed(t *testing.T) {
+func TestRestartedNodeIgnoresOutdatedSharedMemory(t *testing.T) {
 	for what, later := range map[string]func(n *node){
 		"a raise was applied since": func(n *node) { n.take(t, uid(2), 1) },
 		// The stores see no allocation, so only the heartbeat count reveals the stale copy.
@@ -61,7 +61,7 @@ func (c oneStream) Session(ctx context.Context) (SessionStream, error) {
 
 // A process learns that its arena is stale and dies immediately. Then the leader changes. The next
 // process must still not use the arena.
-func TestStaleArenaIsNotResumedAfterLeaderChange(t *testing.T) {
+func TestOutdatedSharedMemoryIsStillIgnoredAfterLeaderChange(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		n := r.boot("a")
 		n.take(t, uid(1), 10)
@@ -89,7 +89,7 @@ func TestStaleArenaIsNotResumedAfterLeaderChange(t *testing.T) {
 	})
 }
 
-func TestCurrentArenaIsResumedAfterRepeatedCrashes(t *testing.T) {
+func TestRepeatedProcessCrashesSkipNoNumbers(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		n := r.boot("a")
 		for i := range terms.Seq(5) {
@@ -126,7 +126,7 @@ func (r *rig) wantSetClosed(nodes ...*node) {
 	}
 }
 
-func TestRunningNodeDetectsStaleStoresAndClosesSet(t *testing.T) {
+func TestRunningNodeHaltsServiceWhenStoresAreRolledBack(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		a, b := r.boot("a"), r.boot("b")
 		settle()
@@ -147,7 +147,7 @@ func TestRunningNodeDetectsStaleStoresAndClosesSet(t *testing.T) {
 	})
 }
 
-func TestRestartedNodeDetectsStaleStoresAndClosesSet(t *testing.T) {
+func TestRestartedNodeHaltsServiceWhenStoresAreRolledBack(t *testing.T) {
 	for _, bug := range []bool{false, true} {
 		inRig(t, storetest.Config{Auto: true, Bugs: state.Bugs{TrustOldStore: bug}}, func(r *rig) {
 			old := r.store.Data() // a snapshot from before the session existed
@@ -165,7 +165,7 @@ func TestRestartedNodeDetectsStaleStoresAndClosesSet(t *testing.T) {
 	}
 }
 
-func TestUpToDateStoreCopyDoesNotCloseSet(t *testing.T) {
+func TestRestoringUpToDateStoreDataDoesNotHaltService(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		n := r.boot("a")
 		n.take(t, uid(1), 10)
@@ -176,7 +176,7 @@ func TestUpToDateStoreCopyDoesNotCloseSet(t *testing.T) {
 	})
 }
 
-func TestNodeWithoutKeysJoinsRebootstrappedSet(t *testing.T) {
+func TestNodeWithoutKeysJoinsRecreatedCluster(t *testing.T) {
 	for _, runs := range []bool{true, false} {
 		inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 			n := r.boot("a", func(c *Config) { c.IdleAfter = time.Second })
@@ -195,7 +195,7 @@ func TestNodeWithoutKeysJoinsRebootstrappedSet(t *testing.T) {
 	}
 }
 
-func TestNodeFailsIfArenaHasKeysFromEarlierBootstrap(t *testing.T) {
+func TestNodeWithOldKeysRefusesToJoinRecreatedCluster(t *testing.T) {
 	for _, runs := range []bool{true, false} {
 		inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 			n := r.boot("a")

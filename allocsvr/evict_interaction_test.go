@@ -30,7 +30,7 @@ func releasedValues(r *rig, k terms.Key) (curs []terms.Seq) {
 
 // A migration starts while a key in its range is being evicted. The key's last number must be saved
 // only once, and before the range leaves this node.
-func TestFreezeWaitsForInFlightEviction(t *testing.T) {
+func TestMigrationWaitsForInFlightEviction(t *testing.T) {
 	for _, fate := range []storetest.Fate{storetest.Deliver, storetest.LoseReply, storetest.LoseRequest} {
 		inRig(t, storetest.Config{}, func(r *rig) {
 			a := r.boot("a1", idleAfter(2*time.Second))
@@ -94,7 +94,7 @@ func TestKeyWithPendingReservationIsNotEvicted(t *testing.T) {
 	})
 }
 
-func TestFreezesAndEvictionsUnderLoadCauseNoGapsOrDuplicates(t *testing.T) {
+func TestCanceledMigrationsAndEvictionsCauseNoGapsOrDuplicates(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a1", idleAfter(20*time.Millisecond), func(c *Config) { c.Steps = sections.Fixed(10) })
 		r.store.Assign("a1")
@@ -167,7 +167,7 @@ func TestWatcherSeesNumbersIssuedBeforeEviction(t *testing.T) {
 
 // One request contains a key that is being migrated, and more new keys than fit in memory. Only the
 // migrating key may fail.
-func TestFrozenKeyDoesNotBlockOtherKeysInFullArena(t *testing.T) {
+func TestMigratingKeyDoesNotBlockOtherKeysWhenMemoryIsFull(t *testing.T) {
 	inRig(t, storetest.Config{Sections: 8}, func(r *rig) {
 		a := r.boot("a1", func(c *Config) { c.ArenaMaxBytes = 2 << 20 })
 		r.store.Assign("a1")
@@ -196,7 +196,7 @@ func TestFrozenKeyDoesNotBlockOtherKeysInFullArena(t *testing.T) {
 
 // Eviction first scans keys and later closes them. In between, a key may be freed and loaded again
 // at another address, so eviction must not use the address from the scan.
-func TestEvictionSweepIgnoresStaleCellOfReacquiredKey(t *testing.T) {
+func TestEvictionDoesNotAffectKeyReloadedSinceItsScan(t *testing.T) {
 	conv, _ := terms.DefaultSpaces()[1].NameKey("a conversation")
 	for _, k := range []terms.Key{uid(1), conv} {
 		inRig(t, auto, func(r *rig) {

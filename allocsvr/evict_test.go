@@ -108,7 +108,7 @@ func touchAll(t *testing.T, n *node, keys uint64, uidOf func(uint64) uint64, wan
 }
 
 // The 2 MiB arena holds at most 20,000 of the 100,000 keys.
-func TestNodeServesMoreKeysThanFitInArena(t *testing.T) {
+func TestNodeServesMoreKeysThanFitInMemory(t *testing.T) {
 	testenv.Slow(t)
 	keys, arenaBytes, perPage := uint64(100_000), int64(2<<20), uint64(80)
 	if os.Getenv("SEQ_LONG") != "" {
@@ -321,7 +321,7 @@ func TestEvictionKeepsRequestIDs(t *testing.T) {
 
 // If the stores reject a key's eviction because their record contradicts the arena, the node stops
 // serving that key but keeps serving the others.
-func TestKeyStaysClosedIfStoreRecordContradictsRelease(t *testing.T) {
+func TestKeyIsUnavailableAfterStoresRejectItsEviction(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", idleAfter(2*time.Second))
 		a.take(t, uid(1), 5)

@@ -26,7 +26,7 @@ func wantReleased(t *testing.T, r *rig, k terms.Key, cur terms.Seq) {
 	}
 }
 
-func TestFreezeReleasesRangeWhileOtherKeysAreServed(t *testing.T) {
+func TestKeysOutsideMigratingRangeAreStillServed(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b := bootPair(r)
 		for i, k := range keyPerSection() {
@@ -75,7 +75,7 @@ func TestFreezeReleasesRangeWhileOtherKeysAreServed(t *testing.T) {
 	})
 }
 
-func TestCallersWaitForFreezeToEnd(t *testing.T) {
+func TestCallsForMigratingKeysWaitUntilMigrationEnds(t *testing.T) {
 	for _, thaw := range []bool{true, false} {
 		inRig(t, storetest.Config{}, func(r *rig) {
 			a, _ := bootPair(r)
@@ -122,7 +122,7 @@ func TestCallersWaitForFreezeToEnd(t *testing.T) {
 	}
 }
 
-func TestFrozenKeyDoesNotBlockOtherKeysInBatch(t *testing.T) {
+func TestMigratingKeyDoesNotBlockOtherKeysInBatch(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)
 		r.store.Freeze(migratingRange)
@@ -136,7 +136,7 @@ func TestFrozenKeyDoesNotBlockOtherKeysInBatch(t *testing.T) {
 
 // A node may have outdated routes, so the stores decide when it may start serving keys that
 // migrated in.
-func TestIncomingRangeIsNotServedBeforeActivation(t *testing.T) {
+func TestIncomingKeysAreNotServedUntilMigrationCompletes(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)
 		a.take(t, uid(1), 57)
@@ -168,7 +168,7 @@ func TestIncomingRangeIsNotServedBeforeActivation(t *testing.T) {
 	})
 }
 
-func TestUnreportedGapSurvivesFreeze(t *testing.T) {
+func TestSkippedNumbersAreStillReportedAfterCanceledMigration(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b := bootPair(r)
 		a.take(t, uid(1), 7)
@@ -200,7 +200,7 @@ func TestUnreportedGapSurvivesFreeze(t *testing.T) {
 
 // The reply to a range reservation arrives after a migration has blocked the key. The node must
 // neither issue the reserved numbers nor skip them.
-func TestFreezeDuringInFlightReservationLeavesNoGap(t *testing.T) {
+func TestMigrationDuringInFlightReservationSkipsNoNumbers(t *testing.T) {
 	for _, fate := range []storetest.Fate{storetest.Deliver, storetest.LoseReply, storetest.LoseRequest} {
 		inRig(t, storetest.Config{}, func(r *rig) {
 			a, _ := bootPair(r)
@@ -230,7 +230,7 @@ func TestFreezeDuringInFlightReservationLeavesNoGap(t *testing.T) {
 	}
 }
 
-func TestRestartedProcessFinishesReleasingFrozenRange(t *testing.T) {
+func TestRestartedProcessFinishesPreparingKeysForMigration(t *testing.T) {
 	for _, at := range []time.Duration{0, time.Millisecond, 3 * time.Millisecond, 5 * time.Millisecond, 8 * time.Millisecond, 50 * time.Millisecond} {
 		for _, fates := range [][]storetest.Fate{nil, {storetest.LoseReply, storetest.LoseReply}, {storetest.Hold, storetest.Hold}} {
 			inRig(t, storetest.Config{}, func(r *rig) {
@@ -256,7 +256,7 @@ func TestRestartedProcessFinishesReleasingFrozenRange(t *testing.T) {
 
 // The process dies after blocking its keys for a migration. The migration is canceled before the
 // restart, so the new process finds blocked keys and no migration.
-func TestKeysAreServedAgainAfterCrashDuringCanceledFreeze(t *testing.T) {
+func TestKeysAreServedAgainAfterCrashDuringCanceledMigration(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)
 		a.take(t, uid(1), 57)
@@ -281,7 +281,7 @@ func TestKeysAreServedAgainAfterCrashDuringCanceledFreeze(t *testing.T) {
 // The process dies after giving up a key range for migration, but before the stores confirm it. The
 // next process finds keys that belong to another Set, and must free them without an error. When the
 // range migrates back, the keys continue from the other Set's values.
-func TestClosedKeysOfMigratedRangeAreFreed(t *testing.T) {
+func TestRestartedProcessFreesKeysThatMigratedAway(t *testing.T) {
 	for _, called := range []bool{false, true} {
 		inRig(t, storetest.Config{}, func(r *rig) {
 			a, _ := bootPair(r)
@@ -323,7 +323,7 @@ func TestClosedKeysOfMigratedRangeAreFreed(t *testing.T) {
 	}
 }
 
-func TestConcurrentDrainAndFreezeLeaveNoGap(t *testing.T) {
+func TestConcurrentDrainAndMigrationSkipNoNumbers(t *testing.T) {
 	for _, first := range []string{"drain", "freeze"} {
 		inRig(t, storetest.Config{}, func(r *rig) {
 			a, b := bootPair(r, noPeerTransfer)
@@ -357,7 +357,7 @@ func TestConcurrentDrainAndFreezeLeaveNoGap(t *testing.T) {
 
 // Keys are handed over to another node just as their migration starts. The migration must wait
 // until their last numbers are saved.
-func TestFrozenRangeReleaseWaitsForConcurrentHandover(t *testing.T) {
+func TestMigrationWaitsForConcurrentHandover(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b := bootPair(r)
 		a.take(t, uid(1), 57)
@@ -384,7 +384,7 @@ func TestFrozenRangeReleaseWaitsForConcurrentHandover(t *testing.T) {
 
 // If the owner's machine is lost while a migration waits for it, the migration proceeds. The
 // numbers that the owner may have issued are recorded as a gap.
-func TestMachineLossDuringFreezeRecordsGap(t *testing.T) {
+func TestMachineLossDuringMigrationRecordsGap(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		a := r.boot("a1")
 		a.take(t, uid(1), 7)
@@ -405,7 +405,7 @@ func TestMachineLossDuringFreezeRecordsGap(t *testing.T) {
 }
 
 // If the stores reject a key's last number as inconsistent, the migration must not proceed.
-func TestRangeWithInconsistentKeyIsNotReleased(t *testing.T) {
+func TestKeyWithInconsistentStoreRecordBlocksMigration(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)
 		a.take(t, uid(1), 57)
@@ -419,7 +419,7 @@ func TestRangeWithInconsistentKeyIsNotReleased(t *testing.T) {
 	})
 }
 
-func TestNoCallFailsWhileRangesFreezeAndThaw(t *testing.T) {
+func TestNoCallFailsWhileMigrationsStartAndAreCanceled(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b := bootPair(r)
 		nodes := []*node{a, b}

@@ -92,7 +92,7 @@ func livelockWatchdog(most uint64) (watch func(a *node), stop func()) {
 }
 
 // With a full arena, the work must be proportional to the keys served, not to the keys waiting.
-func TestWaitingKeysAreNotPolledExcessivelyWhenArenaIsFull(t *testing.T) {
+func TestWaitingKeysAreNotPolledExcessivelyWhenMemoryIsFull(t *testing.T) {
 	testenv.Long(t)
 	if raceEnabled {
 		t.Skip("it counts millions of looks, for minutes; the tests below race over the same room")
@@ -127,7 +127,7 @@ func TestWaitingKeysAreNotPolledExcessivelyWhenArenaIsFull(t *testing.T) {
 	}
 }
 
-func TestFullArenaServesWarmKeysAndSmallRequestsPromptly(t *testing.T) {
+func TestSmallRequestsStayFastWhileLargeOnesWaitForMemory(t *testing.T) {
 	testenv.Slow(t)
 	c := overflowLoad{sections: 64, arenaMB: 4, each: 100_000, perPage: 20, callers: 8, batch: 5000}
 	watch, stop := livelockWatchdog(20 * c.each)

@@ -37,7 +37,7 @@ func keyPerSection() []terms.Key {
 	return ks
 }
 
-func TestDrainReleasesExactLastNumbers(t *testing.T) {
+func TestDrainSavesLastNumberOfEveryKey(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b := bootPair(r, noPeerTransfer)
 		for i, k := range keyPerSection() {
@@ -124,7 +124,7 @@ func TestNoCallFailsWhileSectionsMoveBackAndForth(t *testing.T) {
 	})
 }
 
-func TestClosingSectionStaysClosedWhenRevocationIsCanceled(t *testing.T) {
+func TestOwnerDoesNotResumeServingWhenStartedHandoverIsCanceled(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)
 		a.take(t, uid(1), 57)
@@ -145,7 +145,7 @@ func TestClosingSectionStaysClosedWhenRevocationIsCanceled(t *testing.T) {
 
 // An owner returns a key's unused numbers to the stores. A delayed duplicate of that message must
 // not undo later reservations.
-func TestDelayedDuplicateReleaseIsFenced(t *testing.T) {
+func TestStoresRejectDelayedDuplicateOfHandoverMessage(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)
 		a.take(t, uid(1), 57)
@@ -193,7 +193,7 @@ func TestResumedProcessContinuesAtNextNumber(t *testing.T) {
 	})
 }
 
-func TestProcessWithoutArenaWaitsForOldLeaseAndStartsEmpty(t *testing.T) {
+func TestNodeThatLostItsMemoryWaitsForOldLeaseToExpire(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		a := r.boot("a1")
 		a.take(t, uid(1), 57)
@@ -213,7 +213,7 @@ func TestProcessWithoutArenaWaitsForOldLeaseAndStartsEmpty(t *testing.T) {
 
 // A process dies while it returns its keys to the stores. The stores may already have taken them
 // back, so the next process must not serve them.
-func TestResumedProcessFinishesInterruptedRelease(t *testing.T) {
+func TestRestartedProcessFinishesInterruptedHandover(t *testing.T) {
 	for name, c := range map[string]struct {
 		keys  int
 		fates []storetest.Fate
@@ -263,7 +263,7 @@ func TestResumedProcessFinishesInterruptedRelease(t *testing.T) {
 	}
 }
 
-func TestExpiredSessionDropsKeysAndRegistersAgain(t *testing.T) {
+func TestNodeDropsKeysAndRegistersAgainWhenSessionExpires(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b := bootPair(r)
 		a.take(t, uid(1), 57)
@@ -287,7 +287,7 @@ func TestExpiredSessionDropsKeysAndRegistersAgain(t *testing.T) {
 	})
 }
 
-func TestReconnectKeepsEpochAndLeavesNoGap(t *testing.T) {
+func TestReconnectKeepsOwnershipAndSkipsNoNumbers(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)
 		want := terms.Seq(1)
@@ -319,7 +319,7 @@ func TestDrainAfterLostReservationReplyLeavesNoGap(t *testing.T) {
 	})
 }
 
-func TestUnreportedGapIsReportedByNextOwner(t *testing.T) {
+func TestNextOwnerReportsGapThatNoCallerHasSeen(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b := bootPair(r)
 		a.take(t, uid(1), 57)
@@ -343,7 +343,7 @@ func TestUnreportedGapIsReportedByNextOwner(t *testing.T) {
 	})
 }
 
-func TestStopReleasesSectionsAndRedirectsCallers(t *testing.T) {
+func TestStoppingNodeHandsOverKeysAndRedirectsCallers(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b := bootPair(r)
 		a.take(t, uid(1), 57)
@@ -366,7 +366,7 @@ func TestStopReleasesSectionsAndRedirectsCallers(t *testing.T) {
 	})
 }
 
-func TestStopWithoutLeaderKeepsTheArena(t *testing.T) {
+func TestStopWithoutLeaderKeepsCountersForNextProcess(t *testing.T) {
 	inRig(t, storetest.Config{TTL: time.Minute}, func(r *rig) {
 		a, _ := bootPair(r)
 		a.take(t, uid(1), 57)
@@ -417,7 +417,7 @@ func TestRejectedNodeReportsFailure(t *testing.T) {
 
 // If a record in the stores contradicts the node's memory, the handover cannot complete. The node
 // retries and then starts a new session, so that the keys can be served again.
-func TestSessionIsAbandonedIfSectionCannotBeReleased(t *testing.T) {
+func TestNodeStartsNewSessionIfHandoverKeepsFailing(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		a, _ := bootPair(r)
 		k := uid(1)
@@ -457,7 +457,7 @@ func TestSessionIsAbandonedIfSectionCannotBeReleased(t *testing.T) {
 	})
 }
 
-func TestRejectionIsFatalOnlyAfterLeaseExpires(t *testing.T) {
+func TestNodeRejectedByStoreFailsOnlyAfterItsLeaseExpires(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		a := r.boot("a1")
 		a.wantNext(t, uid(1), 1)

@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
 )
 
-func TestSmallFileSystemCausesEviction(t *testing.T) {
+func TestKeysAreEvictedWhenFileSystemIsNearlyFull(t *testing.T) {
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=8m"); err != nil {
 		t.Skip("cannot mount a tmpfs:", err)

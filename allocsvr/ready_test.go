@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-func TestNonBlockingCallsAnswerWarmKeysAndSkipColdKeys(t *testing.T) {
+func TestNonBlockingCallsAnswerOnlyKeysInMemory(t *testing.T) {
 	s := warmServer(t, 1)
 	asks := []Ask{{Key: uid(0), N: 2}, {Key: uid(7), N: 1}, {Key: uid(0), N: 1}, {Key: uid(0), N: 0}, {Key: uid(7), N: 5}}
 	if n := s.Local().AllocReady(asks); n != 2 {
@@ -38,7 +38,7 @@ func TestNonBlockingCallsAnswerWarmKeysAndSkipColdKeys(t *testing.T) {
 
 // A key that appears several times in a request gets its numbers in request order, however many
 // keys have to wait.
-func TestManyColdKeysOfOneRequestKeepTheirOrder(t *testing.T) {
+func TestRepeatedNewKeysGetNumbersInRequestOrder(t *testing.T) {
 	s := warmServer(t, 1)
 	const keys = 200
 	var asks []Ask

@@ -97,7 +97,7 @@ func TestRetryProceedsAfterOriginalTimesOut(t *testing.T) {
 	})
 }
 
-func TestBatchMixesNewRepeatedAndMissingRequestIDs(t *testing.T) {
+func TestBatchDeduplicatesOnlyItemsWithRepeatedRequestIDs(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)
 		start := uint64(time.Now().UnixMilli())
@@ -143,7 +143,7 @@ func TestRequestWithIDDuringHandoverIsRedirectedToNewOwner(t *testing.T) {
 
 // The first reply after a machine loss reports a gap, but that reply may be lost. A retry must
 // report the gap again, even after a process restart.
-func TestReplayedReplyReportsGapAgain(t *testing.T) {
+func TestRetriedRequestReportsGapAgain(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a1")
 		r.store.Assign("a1")
@@ -181,7 +181,7 @@ func TestReplayedReplyReportsGapAgain(t *testing.T) {
 	})
 }
 
-func TestWaitingRetriesCountAgainstMaxInFlight(t *testing.T) {
+func TestWaitingRetriesCountTowardConcurrencyLimit(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		r.boot("b1")
 		a := r.boot("a1", func(c *Config) { c.MaxInFlight = 2 })

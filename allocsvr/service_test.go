@@ -71,7 +71,7 @@ func TestFailedKeyDoesNotAffectOthersInRequest(t *testing.T) {
 	})
 }
 
-func TestCallerWithStaleRoutesGetsDelta(t *testing.T) {
+func TestCallerWithStaleRoutesGetsRouteChangesInReply(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b := bootPair(r)
 		pb, err := a.GetRoutes(context.Background(), &seqpb.RoutesRequest{Cluster: "test"})
@@ -115,7 +115,7 @@ func TestCallerWithStaleRoutesGetsDelta(t *testing.T) {
 	})
 }
 
-func TestKeyOfAnotherSetIsRejectedInOwnedSection(t *testing.T) {
+func TestNodeRedirectsKeyThatBelongsToAnotherShard(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1")
 		a.wantNext(t, uid(5000), 1)
@@ -234,7 +234,7 @@ func TestCachedRoutesAreServedWhileStoresAreUnreachable(t *testing.T) {
 	})
 }
 
-func TestAnyNodeAnswersGapsRequest(t *testing.T) {
+func TestAnyNodeCanListGapsOfAKey(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b := bootPair(r)
 		a.take(t, uid(1), 1)
@@ -254,7 +254,7 @@ func TestAnyNodeAnswersGapsRequest(t *testing.T) {
 	})
 }
 
-func TestFullArenaReturnsBusyAndReservesNothing(t *testing.T) {
+func TestNewKeysGetBusyErrorWhenMemoryIsFullAndEvictionIsOff(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", func(c *Config) { c.ArenaMaxBytes, c.ArenaHighWater = 3<<20, -1 })
 		req := &seqpb.AllocRequest{Space: "uid"}
@@ -347,7 +347,7 @@ func TestMetricsCountAllocationsAndReservations(t *testing.T) {
 	})
 }
 
-func TestStartRejectsOversizedMaxN(t *testing.T) {
+func TestStartRejectsTooLargeLimitOnNumbersPerRequest(t *testing.T) {
 	_, err := Start(Config{Node: "a1", Cluster: "test", Addr: "a1:1", Stores: []string{"s"}, Dial: func(string) (StoreConn, error) { return nil, nil }, MaxN: 1 << 31})
 	if err == nil || !strings.Contains(err.Error(), "MaxN") {
 		t.Error(err)

@@ -19,7 +19,7 @@ func adaptiveSteps(c *Config) {
 
 // A machine loss skips the numbers that are reserved but not yet issued. Occasional large
 // allocations must not increase that amount.
-func TestMachineLossSkipsAtMostOneStep(t *testing.T) {
+func TestMachineLossSkipsAtMostOneReservedRange(t *testing.T) {
 	for name, change := range map[string]func(*Config){
 		"fixed":    func(*Config) {}, // The rig's default step is 100.
 		"adaptive": adaptiveSteps,
@@ -81,7 +81,7 @@ func TestMachineLossSkipsAtMostOneStep(t *testing.T) {
 	}
 }
 
-func TestAdaptiveStepsTrackAllocationRate(t *testing.T) {
+func TestReservationSizeAdaptsToAllocationRate(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", func(c *Config) {
 			c.Steps = sections.Steps{Adaptive: true, Min: 10, Max: 100_000, Target: 10 * time.Second}
@@ -125,7 +125,7 @@ func TestAdaptiveStepsTrackAllocationRate(t *testing.T) {
 	})
 }
 
-func TestEachSpaceHasItsOwnSteps(t *testing.T) {
+func TestReservationSizeIsConfigurablePerSpace(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", func(c *Config) {
 			c.Spaces = map[string]SpaceConfig{"conv": {Steps: sections.Fixed(7)}}
@@ -160,7 +160,7 @@ func TestUnknownSpaceInConfigIsRejected(t *testing.T) {
 	})
 }
 
-func TestAdaptiveStepsLeaveNoGapAfterProcessCrash(t *testing.T) {
+func TestCrashSkipsNoNumbersWithAdaptiveReservationSize(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", adaptiveSteps)
 		next := terms.Seq(1)

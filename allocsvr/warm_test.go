@@ -87,7 +87,7 @@ func TestNewOwnerPrefetchesKeysAfterFailover(t *testing.T) {
 
 // The old owner sends its key list only so that the new owner can prefetch. If the list is lost,
 // nothing is prefetched, but the numbers are still correct.
-func TestHandoverWithLostKeyListSkipsPrefetchAndLeavesNoGap(t *testing.T) {
+func TestHandoverSkipsNoNumbersWhenPrefetchListIsLost(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b := bootPair(r)
 		r.peers.Hook(func(*seqpb.TakeWindowRequest) bool { return false })
@@ -160,7 +160,7 @@ func TestHandoverPausesSoThatNewOwnerCanPrefetch(t *testing.T) {
 
 // Handovers are paced to protect callers, but Stop must shorten the pauses to finish within its
 // timeout.
-func TestStopPacesReleasesWithinTimeout(t *testing.T) {
+func TestStopHandsOverGraduallyButWithinItsTimeout(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		const limit = time.Second
 		a, _ := bootPair(r, func(c *Config) { c.StopTimeout = limit })

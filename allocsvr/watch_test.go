@@ -120,7 +120,7 @@ func TestWatchSendsInitialValuesAndThenChanges(t *testing.T) {
 	})
 }
 
-func TestSlowWatcherGetsLatestValueAndMissedCount(t *testing.T) {
+func TestSlowWatcherGetsLatestValueAndNumberOfMissedUpdates(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)
 		w := a.watch(t, uid(1))
@@ -222,7 +222,7 @@ func TestWatchRejectsInvalidKeys(t *testing.T) {
 
 // While a slow consumer is not reading, a range may migrate to another Set, be used there and come
 // back. The subscription must report the new values, even for a key that this node never loaded.
-func TestWatchReportsNumbersIssuedWhileRangeWasInAnotherSet(t *testing.T) {
+func TestWatcherSeesNumbersIssuedWhileKeyWasOnAnotherShard(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)
 		held, cold, other := uid(1), uid(2), uid(5<<8)
@@ -258,7 +258,7 @@ func TestWatchReportsNumbersIssuedWhileRangeWasInAnotherSet(t *testing.T) {
 
 // Only one subscription at a time may read keys from the stores. The others must wait without
 // failing or delaying other callers.
-func TestSubscriptionsReadColdKeysOneAtATime(t *testing.T) {
+func TestOnlyOneSubscriptionReadsFromStoresAtATime(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)
 		cold := make([]terms.Key, 2*watchReadKeys+1)
@@ -310,7 +310,7 @@ func TestSubscriptionsReadColdKeysOneAtATime(t *testing.T) {
 	})
 }
 
-func TestUnreadWatchedKeysFailWhenLeaseExpires(t *testing.T) {
+func TestWatchAwaitingInitialValuesFailsWhenLeaseExpires(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)
 		a.take(t, uid(1), 1)

@@ -17,7 +17,7 @@ import (
 // Allocates once from each of 10 million keys, far more than the arena holds, while another key is
 // allocated from continuously. It runs only with SEQ_LONG=1; package allocsvr has a short version
 // in simulated time.
-func TestArenaForTwoMillionKeysServesTenMillion(t *testing.T) {
+func TestTenMillionKeysAreServedWithMemoryForTwoMillion(t *testing.T) {
 	if long() == 0 {
 		t.Skip("it takes five minutes")
 	}

@@ -13,7 +13,7 @@ import (
 // Clients repeatedly allocate from many more keys than fit in memory, while one key stays in
 // constant use. The arena has fewer pages than there are sections, so sections must compete for
 // pages.
-func TestUndersizedArenaEvictsUIDsAndNamesWithoutGaps(t *testing.T) {
+func TestEvictionUnderMemoryPressureCausesNoGaps(t *testing.T) {
 	testenv.Long(t)
 	// The arena needs one megabyte in addition to its pages.
 	each, batch, mb := 6_000, 1000, 2

@@ -21,7 +21,7 @@ import (
 //
 // The test measures each section's downtime from the old owner's "section shut" log line to the new
 // owner's "section opened". Both nodes run on one machine, so their clocks agree.
-func TestPlannedHandoverFreezesSectionsBrieflyWithoutGaps(t *testing.T) {
+func TestPlannedHandoverCausesBriefDowntimeAndNoGaps(t *testing.T) {
 	testenv.Long(t)
 	const sections = 1000
 	keys := sections * 1000

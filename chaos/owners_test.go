@@ -14,7 +14,7 @@ import (
 )
 
 // Runs each kind of owner failure, and a leader failure, against one cluster.
-func TestGuaranteesHoldAcrossOwnerFailures(t *testing.T) {
+func TestNumbersStayUniqueAndOrderedWhenAllocSvrsFail(t *testing.T) {
 	testenv.Long(t)
 	f := startFleet(t, fleetOptions{stores: 3, allocs: 3})
 	// Use few keys, so that each is called often. The checker overestimates a key's unavailability

@@ -16,7 +16,7 @@ import (
 
 // Scales out, drains, rebalances, restarts and scales in under load. No number may be lost and no
 // call may fail.
-func TestPlannedOperationsLoseNoNumbersAndFailNoCalls(t *testing.T) {
+func TestPlannedMaintenanceLosesNoNumbersAndFailsNoCalls(t *testing.T) {
 	testenv.Long(t)
 	f := startFleet(t, fleetOptions{stores: 3, allocs: 3})
 	c := clients{targets: f.targets(t, 8), keys: 100, rate: 100, timeout: 10 * time.Second}

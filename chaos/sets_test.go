@@ -220,7 +220,7 @@ func (f *fleet) memory(t *testing.T) (of map[string]int, total int) {
 
 // Migrates half of the keys to another Set and back under load. No number may be lost and no call
 // may fail. Long mode uses a million keys and ten round trips.
-func TestMigrationOfHalfTheKeysAndBackIsLosslessUnderLoad(t *testing.T) {
+func TestMigratingKeysToAnotherSetAndBackUnderLoadLosesNoNumbers(t *testing.T) {
 	testenv.Long(t)
 	f := startSets(t, cluster.ProcessOptions{Sets: 2}, nil)
 	warm, rounds := 20_000, 1

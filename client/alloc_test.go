@@ -99,7 +99,7 @@ func TestInvalidCallsAreRejectedBeforeSending(t *testing.T) {
 	})
 }
 
-func TestAllocManyGroupsByOwner(t *testing.T) {
+func TestAllocManySendsOneBatchToEachNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f)
@@ -217,7 +217,7 @@ func TestAllocManyRetriesAndReportsFailuresPerKey(t *testing.T) {
 	})
 }
 
-func TestGapIsReportedInFirstResultOnly(t *testing.T) {
+func TestOnlyFirstAllocationAfterGapReportsIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.Holes["uid/7"] = &seqpb.Gap{From: 58, To: 10000, Cause: "machine loss"}
@@ -273,7 +273,7 @@ func TestMalformedAllocRepliesAreRejected(t *testing.T) {
 	}
 }
 
-func TestErrorMessagesIncludeOutcomeAndRemedy(t *testing.T) {
+func TestErrorMessagesSayWhetherNumberWasAllocatedAndWhatToDo(t *testing.T) {
 	e := &client.Error{Kind: client.KindBusy, Key: client.UID(42), Owner: "a:1", Err: errors.New("1000 wait already")}
 	want := "key uid/42: busy at a:1: 1000 wait already: nothing was allocated; try again later, or with fewer calls at once"
 	if e.Error() != want {

@@ -97,7 +97,7 @@ func TestBatchesInFlightAreLimited(t *testing.T) {
 // next batch (see lateAfter).
 const late = 3 * time.Millisecond
 
-func TestSecondBatchIsSentOnlyWhenFullOrFirstIsLate(t *testing.T) {
+func TestPartialBatchWaitsUntilPreviousReplyIsOverdue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f, client.WithMaxBatch(4))
@@ -143,7 +143,7 @@ func TestSecondBatchIsSentOnlyWhenFullOrFirstIsLate(t *testing.T) {
 	})
 }
 
-func TestBatchesDoNotMixMethodsOrSpaces(t *testing.T) {
+func TestReadsAllocationsAndKeySpacesAreBatchedSeparately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.nodes["a:1"].latency = time.Millisecond
@@ -318,7 +318,7 @@ func TestInvalidCallDoesNotFailOtherCallsInBatch(t *testing.T) {
 	})
 }
 
-func TestKeysWaitingForStoresDoNotDelayKeysInMemory(t *testing.T) {
+func TestCallsForInMemoryKeysAreNotDelayedByKeysBeingLoaded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		var down atomic.Bool
@@ -347,7 +347,7 @@ func TestKeysWaitingForStoresDoNotDelayKeysInMemory(t *testing.T) {
 }
 
 // This simulates a node that has just taken over a section, and loads its keys one at a time.
-func TestNewlyLoadedKeyIsNotDelayedByKeysWaitingForStores(t *testing.T) {
+func TestKeyIsServedOnceLoadedWhileOtherKeysAreStillLoading(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		start := time.Now()
@@ -368,7 +368,7 @@ func TestNewlyLoadedKeyIsNotDelayedByKeysWaitingForStores(t *testing.T) {
 	})
 }
 
-func TestKeyWaitingForStoresNeedsOnlyOneRequest(t *testing.T) {
+func TestClientDoesNotResendRequestWhileServerLoadsKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, start := newFake("a:1"), time.Now()
 		f.nodes["a:1"].cold = func(key string) bool { return key == "2" && time.Since(start) < 20*time.Millisecond }
@@ -385,7 +385,7 @@ func TestKeyWaitingForStoresNeedsOnlyOneRequest(t *testing.T) {
 	})
 }
 
-func TestBatchWaitIsBoundedOnServerWithoutIncrementalReplies(t *testing.T) {
+func TestSlowKeyDelaysBatchOnlyBrieflyOnOlderServers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, start := newFake("a:1"), time.Now()
 		f.nodes["a:1"].wholeBatches = true

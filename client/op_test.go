@@ -12,7 +12,7 @@ import (
 
 // Operation structs are reused. For speed, op.init clears only the fields that may have been
 // written, and it must not miss any.
-func TestInitResetsReusedOp(t *testing.T) {
+func TestReusedOperationKeepsNoStateFromPreviousCall(t *testing.T) {
 	table := &router.Table{Spaces: terms.DefaultSpaces()}
 	trouble := history{
 		hint: hint{owner: "a"}, redirects: 1, waits: 1, denied: 1, maybeAllocated: true,

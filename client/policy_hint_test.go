@@ -15,7 +15,7 @@ func routeTo(set string, epoch terms.Epoch, owner string) router.Route {
 	return r
 }
 
-func TestRedirectEpochsAreComparedOnlyWithinOneSet(t *testing.T) {
+func TestRedirectIsFollowedOnlyWhileNewerThanRouteTable(t *testing.T) {
 	for name, c := range map[string]struct {
 		hint hint
 		// The table field is the client's route when the node rejects the key. The later field is

@@ -139,7 +139,7 @@ func TestLostReplyWithRequestIDIsRetried(t *testing.T) {
 	})
 }
 
-func TestUnknownResultTakesPrecedenceOverLaterFailure(t *testing.T) {
+func TestCallReportsUnknownResultWhenRetryAfterLostReplyFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		n := f.nodes["a:1"]
@@ -207,7 +207,7 @@ func TestGapQueryIsRetriedUntilCallTimeout(t *testing.T) {
 	})
 }
 
-func TestRequestTimeoutFollowsEarliestCallerDeadline(t *testing.T) {
+func TestBatchTimeoutIsSetByEarliestCallerDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.nodes["a:1"].cold = func(string) bool { return true }

@@ -104,7 +104,7 @@ func TestRouteSubscriptionFailsOverWhenUnresponsiveNodeIsRemoved(t *testing.T) {
 	})
 }
 
-func TestRouteSubscriptionTimesOutWithoutFirstTable(t *testing.T) {
+func TestClientSubscribesElsewhereWhenServerSendsNoRouteTable(t *testing.T) {
 	for hung, other := range map[string]string{"a:1": "b:1", "b:1": "a:1"} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFake("a:1", "b:1")
@@ -174,7 +174,7 @@ func TestRoutesAreReplacedAfterClusterRestore(t *testing.T) {
 	})
 }
 
-func TestClientAcceptsLowerRouteVersionAfterRepeatedNotOwner(t *testing.T) {
+func TestClientAcceptsOlderRouteTableAfterRepeatedNotOwnerErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		nowhere := ""
@@ -278,7 +278,7 @@ func TestDialWaitsForAServer(t *testing.T) {
 	}
 }
 
-func TestRouteReturnsOwner(t *testing.T) {
+func TestRouteLookupReturnsNodeThatOwnsKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f, client.WithBudget(time.Second))

@@ -88,7 +88,7 @@ func TestClientBacksOffAfterThreeRedirects(t *testing.T) {
 	})
 }
 
-func TestFailoverIsSeenThroughTheSubscription(t *testing.T) {
+func TestClientLearnsOfFailoverFromPushedRouteUpdate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f)
@@ -119,7 +119,7 @@ func TestFailoverIsSeenThroughTheSubscription(t *testing.T) {
 	})
 }
 
-func TestDrainFailsNoCalls(t *testing.T) {
+func TestNoCallFailsWhileNodesAreDrained(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1", "c:1")
 		for _, n := range f.nodes {
@@ -236,7 +236,7 @@ func TestQueuedCallsAreReroutedWhenSectionMoves(t *testing.T) {
 	})
 }
 
-func TestDeadNodeIsDetectedForAnyServerOrder(t *testing.T) {
+func TestClientFindsNewOwnerQuicklyWhicheverServerItTriesFirst(t *testing.T) {
 	for seed := range uint64(8) {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFake("a:1", "b:1")
@@ -262,7 +262,7 @@ func TestDeadNodeIsDetectedForAnyServerOrder(t *testing.T) {
 	}
 }
 
-func TestHungAllocSucceedsWhenSectionMovesBack(t *testing.T) {
+func TestClientKeepsWaitingForSlowNodeThatRegainsKeyOwnership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dialOne(t, f, "b:1")
@@ -301,7 +301,7 @@ func TestReadOnDeadNodeIsRetriedOnNewOwner(t *testing.T) {
 	})
 }
 
-func TestAllocWaitsForReplyInFlightWhenKeyMoves(t *testing.T) {
+func TestAllocWaitsForOldOwnersReplyWhenKeyChangesOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		f.Forgetful = true // the new owner does not receive the old owner's request IDs

@@ -52,7 +52,7 @@ func newTwoSets(t *testing.T) twoSets {
 	return s
 }
 
-func TestClientFetchesRoutesOfAnotherSetFromThatSetsStores(t *testing.T) {
+func TestClientDiscoversSecondSetsNodesThroughItsStores(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSets(t)
 		c, err := client.Dial(t.Context(), []string{"a:1"}, client.WithTransport(s), client.WithSeed(1))
@@ -111,7 +111,7 @@ func TestHungSetDoesNotDelayCallsToOtherSet(t *testing.T) {
 
 // The call begins with enough keys for the unresponsive Set to reach the client's in-flight limit.
 // The healthy Set's keys must still be served immediately, and the others must fail individually.
-func TestHungSetDoesNotDelayOtherSetsKeysInSameCall(t *testing.T) {
+func TestMultiKeyCallServesHealthySetWhileAnotherSetHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSets(t)
 		c, err := client.Dial(t.Context(), []string{"a:1"}, client.WithTransport(s), client.WithSeed(1))

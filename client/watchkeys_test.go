@@ -89,7 +89,7 @@ func (w *watched) want(key client.Key, n int64) {
 	}
 }
 
-func TestWatchKeysReportsLatestValuesAcrossMoves(t *testing.T) {
+func TestWatchKeysReportsLatestValuesWhenKeysChangeOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1", "c:1")
 		c := dial(t, f)
@@ -143,7 +143,7 @@ func TestWatchKeysSurvivesNodeFailure(t *testing.T) {
 	})
 }
 
-func TestSlowWatchCallbackGetsLatestValueAndMissedFlag(t *testing.T) {
+func TestSlowWatcherGetsLatestValueAndIsToldThatUpdatesWereSkipped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f)
@@ -195,7 +195,7 @@ func TestWatchKeysRejectsInvalidKeysAndEndsOnClose(t *testing.T) {
 	})
 }
 
-func TestWatchKeysMergesStreamsAfterSectionMoves(t *testing.T) {
+func TestWatchKeysMergesStreamsWhenKeysMoveToSameNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		f.change(func() { f.moveAll("a:1") })
@@ -239,7 +239,7 @@ func TestWatchKeysMergesStreamsAfterSectionMoves(t *testing.T) {
 	})
 }
 
-func TestWatchKeysReportsKeysRejectedByFullNode(t *testing.T) {
+func TestWatchKeysReportsKeysRejectedByNodeAtItsWatchLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f)
@@ -319,7 +319,7 @@ func TestWatchKeysReportsKeysWithUnreachableOwner(t *testing.T) {
 }
 
 // The client merges small streams, but not when the node might reject the merged stream.
-func TestExistingWatchesContinueWhenNodeIsFull(t *testing.T) {
+func TestExistingWatchesContinueWhenNodeReachesItsWatchLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		f.change(func() { f.moveAll("a:1") })

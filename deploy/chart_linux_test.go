@@ -43,7 +43,7 @@ func TestChartRefusesBadValues(t *testing.T) {
 	}
 }
 
-func TestChartRejectsMemoryLimitTooSmallForArena(t *testing.T) {
+func TestChartRejectsMemoryLimitTooSmallForKeyCache(t *testing.T) {
 	testenv.Slow(t)
 	need(t, "helm")
 	for limit, fits := range map[string]bool{
@@ -57,7 +57,7 @@ func TestChartRejectsMemoryLimitTooSmallForArena(t *testing.T) {
 	}
 }
 
-func TestChartOmitsPeersAfterScalingUpFromOneNode(t *testing.T) {
+func TestChartDoesNotBootstrapAgainAfterScalingUpFromOneNode(t *testing.T) {
 	testenv.Slow(t)
 	need(t, "helm")
 	for replicas, want := range map[string]bool{"1": true, "3": false} {
@@ -67,7 +67,7 @@ func TestChartOmitsPeersAfterScalingUpFromOneNode(t *testing.T) {
 	}
 }
 
-func TestChartKeepsPortsOpenWhileEndpointsAreRemoved(t *testing.T) {
+func TestChartDelaysPodShutdownForEndpointRemoval(t *testing.T) {
 	testenv.Slow(t)
 	need(t, "helm")
 	for version, want := range map[string]string{"1.30.0": "sleep: {seconds: 5}", "1.29.0": "stop_linger: 5s"} {

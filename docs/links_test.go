@@ -94,7 +94,7 @@ func TestLinksResolve(t *testing.T) {
 	}
 }
 
-func TestPagesNamedInCodeExist(t *testing.T) {
+func TestDocumentationPagesReferencedInCodeExist(t *testing.T) {
 	for _, name := range files(t, ".go", ".proto", ".yml", ".yaml", ".json", ".html") {
 		for _, target := range pagePath.FindAllString(read(t, name), -1) {
 			if err := resolve(repository, target); err != nil {

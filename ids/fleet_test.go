@@ -63,7 +63,7 @@ func TestFiftyProcessesGetSessionIDsBeforeAndAfterARestore(t *testing.T) {
 	})
 }
 
-func TestSharedAndExclusiveWorkerClaimsNeverOverlap(t *testing.T) {
+func TestProcessesNeverGetSameWorkerAndSequenceNumbers(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		plain := newCluster()
 		sharing := &sharingCluster{RestorableCounter: restoredCluster{cluster: plain}}
@@ -91,7 +91,7 @@ func TestSharedAndExclusiveWorkerClaimsNeverOverlap(t *testing.T) {
 
 const year = 365 * 24 * time.Hour
 
-func TestIDsFollowClockCorrectionAfterForwardJump(t *testing.T) {
+func TestIDTimestampsReturnToPresentAfterClockJumpIsCorrected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in2020()
 		g, seen := flakes(t, newCluster(), Twitter), newSeen()

@@ -26,7 +26,7 @@ func (c restoredCluster) Floor(context.Context, string) (uint64, []time.Time, er
 	return c.floor, c.restores, nil
 }
 
-func TestPoolSkipsIndexesPossiblyClaimedBeforeRestore(t *testing.T) {
+func TestIndexesThatMayHaveBeenUsedBeforeRestoreAreSkipped(t *testing.T) {
 	opens := time.Unix(1_800_000_000, 0)
 	before, after := opens.Add(-time.Second), opens.Add(time.Second)
 	for _, c := range []struct {
@@ -70,7 +70,7 @@ func (c distantCluster) Floor(ctx context.Context, key string) (uint64, []time.T
 	return c.restoredCluster.Floor(ctx, key)
 }
 
-func TestConcurrentGeneratorsCanClaimAllLanesAfterRestores(t *testing.T) {
+func TestConcurrentGeneratorsCanUseAllRemainingCapacityAfterRestores(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var restores []time.Time
 		for _, processes := range []int{120, 58, 24, 8, 0} {

@@ -96,7 +96,7 @@ func TestSessionIDOrderMatchesTextAndTimeOrder(t *testing.T) {
 	})
 }
 
-func TestConversationOfRarelyCollides(t *testing.T) {
+func TestConversationNameHashesRarelyCollide(t *testing.T) {
 	var numbers []uint32
 	for a := range 100 {
 		for b := range 10 {

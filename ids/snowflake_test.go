@@ -200,7 +200,7 @@ func TestShortLivedGeneratorClaimsOnlyOneWorker(t *testing.T) {
 	})
 }
 
-func TestGeneratorsPerMinuteAreLimitedByWorkerBits(t *testing.T) {
+func TestNewGeneratorFailsWhenAllWorkerNumbersAreTaken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in2020()
 		small := Twitter
@@ -235,7 +235,7 @@ func TestWorkerNumbersRemainAvailableAfterMachineLoss(t *testing.T) {
 	})
 }
 
-func TestNextFailsWhenClockIsOutsideLayoutRange(t *testing.T) {
+func TestIDGenerationFailsWhenTimeDoesNotFitTimestampField(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := flakes(t, newCluster(), Twitter) // the clock is in 2000, before the layout's epoch
 		if id, err := g.Next(t.Context()); !errors.Is(err, ErrOutOfReach) || id != 0 {

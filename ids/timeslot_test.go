@@ -23,7 +23,7 @@ func slots(t testing.TB, c Counter, node int) *TimeSlots {
 
 // The expected IDs come from section 3 of "Message numbers from timestamps": B, B+200, …
 // B+999800, and then the next second.
-func TestFullSecondOverflowsIntoNextSecond(t *testing.T) {
+func TestIDsComeFromNextSecondWhenOneSecondIsExhausted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Hour)
 		g := slots(t, newCluster(), 0)
@@ -87,7 +87,7 @@ func TestParseTimeSlotDecodesFieldsAndRejectsInvalidIDs(t *testing.T) {
 	}
 }
 
-func TestLastSecondOfDayOverflowsIntoNextDay(t *testing.T) {
+func TestIDsComeFromNextDayWhenLastSecondOfDayIsExhausted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(16 * time.Hour)
 		g := slots(t, newCluster(), 0)
@@ -147,7 +147,7 @@ func TestSameSecondOnDifferentDaysGetsDistinctIDs(t *testing.T) {
 	})
 }
 
-func TestSlotsAreResetWhenRingBufferWraps(t *testing.T) {
+func TestPerSecondIDCountsAreResetWhenRingBufferWraps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(24 * time.Hour)
 		g := slots(t, newCluster(), 0)
@@ -167,7 +167,7 @@ func TestSlotsAreResetWhenRingBufferWraps(t *testing.T) {
 	})
 }
 
-func TestNextFailsWhenAllOverflowSecondsAreFull(t *testing.T) {
+func TestIDGenerationFailsWhenNext24HoursHaveNoFreeIDs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(24 * time.Hour)
 		g := slots(t, newCluster(), 0)

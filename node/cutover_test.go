@@ -101,7 +101,7 @@ func (c *callerGroup) awaitProgress(t *testing.T) {
 	}
 }
 
-func TestNumbersStayConsecutiveAcrossCutoverAndRollback(t *testing.T) {
+func TestNumbersStayConsecutiveDuringMigrationFromRedisAndRollback(t *testing.T) {
 	testenv.Slow(t)
 	old := redistest.Start(t)
 	ctx := t.Context()

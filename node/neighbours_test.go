@@ -16,7 +16,7 @@ import (
 
 // Keys that another AllocSvr in the same process has in memory are served without a network call.
 // Its other keys are still forwarded.
-func TestRedisPortServesInMemoryKeysOfSameProcessWithoutForwarding(t *testing.T) {
+func TestRedisRequestSkipsNetworkWhenKeyOwnerIsInSameProcess(t *testing.T) {
 	testenv.Slow(t)
 	c := cluster.StartFor(t, cluster.Options{Redis: "127.0.0.1:0"})
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)

@@ -13,7 +13,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestCacheRoundTrips(t *testing.T) {
+func TestRouteCacheFileRoundTrips(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "routes")
 	if _, err := Load(path); !errors.Is(err, os.ErrNotExist) {
 		t.Fatalf("a missing file: %v", err)
@@ -35,7 +35,7 @@ func TestCacheRoundTrips(t *testing.T) {
 	}
 }
 
-func TestRandomTableEncodingRoundTrips(t *testing.T) {
+func TestRandomRouteTableEncodingRoundTrips(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newReferenceSet("s1")
 		for range rapid.IntRange(0, 20).Draw(t, "steps") {

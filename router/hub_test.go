@@ -20,7 +20,7 @@ func advance(table *Table, version uint64, owner terms.SessionID) Delta {
 	}}}
 }
 
-func TestSlowWatcherSkipsToNewestTable(t *testing.T) {
+func TestSlowWatcherSkipsToNewestRouteTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := NewHub(demo(t))
 		first := h.Load()
@@ -59,7 +59,7 @@ func TestSlowWatcherSkipsToNewestTable(t *testing.T) {
 	})
 }
 
-func TestWaitReturnsOnCancelAndOnClose(t *testing.T) {
+func TestWaitingForRouteUpdateEndsOnCancelOrClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := NewHub(demo(t))
 		ctx, cancel := context.WithCancel(t.Context())
@@ -83,7 +83,7 @@ func TestWaitReturnsOnCancelAndOnClose(t *testing.T) {
 	})
 }
 
-func TestHubIgnoresOlderTableUnlessReplaced(t *testing.T) {
+func TestRouteTableRevertsToOlderVersionOnlyByExplicitReplace(t *testing.T) {
 	old := demo(t)
 	h := NewHub(old)
 	if err := h.Merge(advance(old, 8, 1)); err != nil {

@@ -93,7 +93,7 @@ func (h *subscriber) receive(t *rapid.T, d Delta, whole func() Delta) {
 	h.table = next
 }
 
-func TestAnyDeltaSequenceConvergesToFullTable(t *testing.T) {
+func TestRouteUpdatesInAnyOrderConvergeToSameTable(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newReferenceSet("s1")
 		near, far := subscriber{&Table{}}, subscriber{&Table{}}
@@ -137,7 +137,7 @@ func TestAnyDeltaSequenceConvergesToFullTable(t *testing.T) {
 	})
 }
 
-func TestMergeRejectsDeltaThatSkipsChanges(t *testing.T) {
+func TestRouteUpdateIsRejectedIfEarlierUpdateWasMissed(t *testing.T) {
 	held := demo(t)
 	d := Delta{Cluster: "demo", ClusterID: "id-1", MapVersion: 1, Sets: []SetDelta{{
 		Name: "s1", Version: 12, Since: 9, SectionCount: testSections, Nodes: held.Sets[0].Nodes,
@@ -169,7 +169,7 @@ func TestMergeRejectsDeltaThatSkipsChanges(t *testing.T) {
 	}
 }
 
-func TestMergeRejectsInvalidDeltaAndKeepsTable(t *testing.T) {
+func TestInvalidRouteUpdateLeavesTableUnchanged(t *testing.T) {
 	held := demo(t)
 	before := held.Whole()
 	base := func() Delta {
@@ -223,7 +223,7 @@ func TestMergeRejectsInvalidDeltaAndKeepsTable(t *testing.T) {
 	}
 }
 
-func TestMergeIgnoresOlderTable(t *testing.T) {
+func TestMergeIgnoresOlderRouteTable(t *testing.T) {
 	held := demo(t)
 	old := held.Whole()
 	old.Sets[0].Version = 6
@@ -233,7 +233,7 @@ func TestMergeIgnoresOlderTable(t *testing.T) {
 	}
 }
 
-func TestMapChangeKeepsKnownOwners(t *testing.T) {
+func TestMovingRangeToAnotherSetKeepsRoutesOfOtherKeys(t *testing.T) {
 	held := demo(t)
 	spaces := terms.DefaultSpaces()
 	d := Delta{Cluster: "demo", ClusterID: "id-1", MapVersion: 2, Spaces: spaces, Sets: []SetDelta{
@@ -252,7 +252,7 @@ func TestMapChangeKeepsKnownOwners(t *testing.T) {
 	}
 }
 
-func TestDeltaFromMergedTableIncludesMergedChanges(t *testing.T) {
+func TestReceivedRouteChangesArePassedOnToOtherSubscribers(t *testing.T) {
 	source := demo(t)
 	near, far := source, source
 	moved := Delta{Cluster: "demo", ClusterID: "id-1", MapVersion: 1, Sets: []SetDelta{{
@@ -274,7 +274,7 @@ func TestDeltaFromMergedTableIncludesMergedChanges(t *testing.T) {
 
 // A client takes a Set's store addresses from the Set map until it has received routes from that
 // Set. After that, the map does not overwrite them.
-func TestSetMapProvidesStoreAddressesOfUnknownSets(t *testing.T) {
+func TestRouteTableLearnsStoreAddressesOfNewSetFromSetMap(t *testing.T) {
 	held := demo(t)
 	d := Delta{Cluster: "demo", ClusterID: "id-1", MapVersion: 2, Spaces: terms.DefaultSpaces(), Sets: []SetDelta{
 		{Name: "s1", Ranges: []sets.Range{{Space: 1, Last: 999}, sets.Whole(terms.DefaultSpaces()[1])}, Stores: []string{"old:1"}},

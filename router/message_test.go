@@ -44,7 +44,7 @@ func overTheWire(t testing.TB, pb *seqpb.RouteTable) *seqpb.RouteTable {
 	return got
 }
 
-func TestWholeTableMessageRoundTrips(t *testing.T) {
+func TestFullRouteTableMessageRoundTrips(t *testing.T) {
 	want := staggeredTable(t)
 	d, err := ParseDelta(overTheWire(t, want.Whole().Message()))
 	if err != nil {
@@ -85,7 +85,7 @@ func TestDeltaMessageRoundTrips(t *testing.T) {
 	}
 }
 
-func TestSetWithUnknownOwnersRoundTrips(t *testing.T) {
+func TestRouteTableWithoutSectionOwnersRoundTrips(t *testing.T) {
 	spaces := terms.DefaultSpaces()
 	want, err := New("demo", "id-1", spaces, sets.Single("s1", spaces), &SetRoutes{Name: "s1", Stores: []string{"st:1"}})
 	if err != nil {
@@ -180,7 +180,7 @@ func TestMergeRejectsOwnerMissingFromNodeList(t *testing.T) {
 }
 
 // Parsing and merging an arbitrary message must neither panic nor produce an invalid table.
-func TestRandomMessagesNeverProduceInvalidTable(t *testing.T) {
+func TestRandomMessagesNeverProduceInvalidRouteTable(t *testing.T) {
 	small := rapid.Uint64Range(0, 12)
 	table := staggeredTable(t)
 	rapid.Check(t, func(t *rapid.T) {

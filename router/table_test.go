@@ -66,7 +66,7 @@ func TestLookupFindsTheOwner(t *testing.T) {
 	}
 }
 
-func TestLookupReturnsNoOwnerWhenOwnersAreUnknown(t *testing.T) {
+func TestLookupReturnsNoOwnerBeforeSetRoutesAreReceived(t *testing.T) {
 	table, err := New("demo", "id-1", terms.DefaultSpaces(), sets.Single("s1", terms.DefaultSpaces()))
 	if err != nil {
 		t.Fatal(err)
@@ -77,7 +77,7 @@ func TestLookupReturnsNoOwnerWhenOwnersAreUnknown(t *testing.T) {
 	}
 }
 
-func TestNewRejectsInconsistentTable(t *testing.T) {
+func TestCreatingInconsistentRouteTableFails(t *testing.T) {
 	spaces := terms.DefaultSpaces()
 	good := func() *SetRoutes {
 		return &SetRoutes{Name: "s1", Version: 2, Sections: []Section{{Owner: 1, Epoch: 1}}, Nodes: []Node{{Session: 1, Addr: "a"}, {Session: 4, Addr: "b"}}}

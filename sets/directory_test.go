@@ -44,7 +44,7 @@ func moveAll(t testing.TB, d *Directory, id MoveID, n uint64) {
 	}
 }
 
-func TestChunkedMigrationMergesAdjacentMapEntries(t *testing.T) {
+func TestRangeMigratedInChunksEndsUpAsOneMapEntry(t *testing.T) {
 	d := testDirectory(t)
 	before := d.Map
 	id, err := d.StartMove("s1", "s2", []Range{span(100, 199), span(300, 349)}, testSpaces, 1)
@@ -139,7 +139,7 @@ func TestDirectoryRejectsInvalidChanges(t *testing.T) {
 	}
 }
 
-func TestChunkCommitAndAbortAreMutuallyExclusive(t *testing.T) {
+func TestMigrationChunkCannotBeBothCommittedAndAborted(t *testing.T) {
 	open := func() (*Directory, MoveID) {
 		d := testDirectory(t)
 		id, _ := d.StartMove("s1", "s2", []Range{span(0, 99)}, testSpaces, 1)
@@ -192,7 +192,7 @@ func TestChunkCommitAndAbortAreMutuallyExclusive(t *testing.T) {
 	}
 }
 
-func TestEndedChunkIsNeverReportedAsUndecided(t *testing.T) {
+func TestFinishedMigrationChunkIsNeverReportedAsPending(t *testing.T) {
 	d := testDirectory(t)
 	start := func() MoveID {
 		id, err := d.StartMove("s1", "s2", []Range{span(0, 99)}, testSpaces, 1)
@@ -326,7 +326,7 @@ func TestDirectoryInvariantsHoldUnderRandomChanges(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) { checkRandomChanges(t) })
 }
 
-func TestFreezeHistogramDoesNotUnderestimateP99(t *testing.T) {
+func TestMigrationPauseHistogramDoesNotUnderestimateP99(t *testing.T) {
 	var f Frozen
 	for us := uint32(1); us <= 100_000; us += 10 {
 		f.observe(us)

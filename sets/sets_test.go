@@ -37,7 +37,7 @@ func TestParseRangeRejectsInvalidText(t *testing.T) {
 	}
 }
 
-func TestParseRangeIsHalfOpen(t *testing.T) {
+func TestRangeTextHasExclusiveUpperBound(t *testing.T) {
 	for text, want := range map[string]Range{
 		"0-1000":                 {Space: 1, Lo: 0, Last: 999},
 		"5-6":                    {Space: 1, Lo: 5, Last: 5},
@@ -79,7 +79,7 @@ func uids(lo, last terms.Position, set string) Entry {
 	return Entry{Range: Range{Space: 1, Lo: lo, Last: last}, Set: set}
 }
 
-func TestValidateErrorNamesInvalidEntries(t *testing.T) {
+func TestMapValidationErrorIdentifiesInvalidEntries(t *testing.T) {
 	sets := []string{"a", "b"}
 	for name, c := range map[string]struct {
 		m    Map
@@ -172,7 +172,7 @@ func TestLookupMatchesLinearScan(t *testing.T) {
 	})
 }
 
-func TestAssembleRefusesOverlappingSets(t *testing.T) {
+func TestBuildingMapFailsIfTwoSetsOwnSameRange(t *testing.T) {
 	_, err := Assemble(1, map[string][]Range{
 		"a": {{Space: 1, Lo: 0, Last: 600}},
 		"b": {{Space: 1, Lo: 600, Last: 9999}},

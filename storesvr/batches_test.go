@@ -94,7 +94,7 @@ func TestLeaderRejectsRequestsWithWrongSessionCredential(t *testing.T) {
 	})
 }
 
-func TestHugeBatchNumberDoesNotBlockSession(t *testing.T) {
+func TestSessionKeepsWorkingAfterHugeBatchNumberIsRejected(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
 		for _, seq := range []terms.BatchSeq{math.MaxUint64, 1 << 40} {

@@ -8,7 +8,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-func TestSetBootstrapsClosedIfAnyStoreRequestsIt(t *testing.T) {
+func TestNewSetStartsOutOfServiceIfAnyStoreIsConfiguredSo(t *testing.T) {
 	// Elections are random, so repeat until the leader is a store that lacks the FoundClosed
 	// option.
 	for otherLed := false; !otherLed && !t.Failed(); {
@@ -22,7 +22,7 @@ func TestSetBootstrapsClosedIfAnyStoreRequestsIt(t *testing.T) {
 	}
 }
 
-func TestStatusDistinguishesEmptyFromUnreachableStores(t *testing.T) {
+func TestStatusDistinguishesWipedStoresFromUnreachableStores(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		survivor := g.leader()
 		g.allJoin()

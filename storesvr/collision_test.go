@@ -11,7 +11,7 @@ import (
 
 // Named keys with the same hash must migrate between Sets together, even if that exceeds the chunk
 // size. Each key must keep its own counter.
-func TestCollidingNamesMigrateTogetherAndKeepCounters(t *testing.T) {
+func TestKeysWithSameHashMigrateTogetherAndKeepTheirCounters(t *testing.T) {
 	tune := func(c *Config) { c.PartKeys = 2 }
 	simulateSets(t, map[string]int{"s1": 3, "s2": 3}, tune, func(t *testing.T, w *multiSet) {
 		a, b := w.owner("s1"), w.owner("s2")

@@ -41,7 +41,7 @@ func (g *group) requireNoLeader(t *testing.T) {
 
 // Two of three stores lose their disks while the third keeps all its data. All three are configured
 // to bootstrap the Set.
-func TestWipedMajorityDoesNotBootstrapAgain(t *testing.T) {
+func TestSetIsNotRecreatedWhenMajorityOfStoresLoseTheirDisks(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		down bool // the intact store is down when the wiped stores start
@@ -90,7 +90,7 @@ func TestWipedMajorityDoesNotBootstrapAgain(t *testing.T) {
 
 // The members that were added after the bootstrap do not appear in any store's configured peer
 // list.
-func TestWipedInitialPeerRejoinsMembersAddedLater(t *testing.T) {
+func TestFirstStoreRejoinsExpandedGroupAfterLosingItsDisk(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		lead := g.leader()
 		newWriter(t, lead).extend(0, 10, 100)
@@ -198,7 +198,7 @@ func copyOf(t *testing.T, s durable.Storage) durable.Storage {
 // One store restarts from a stale or empty directory, and its only reachable peer is a store that
 // missed the latest commits. The two form a majority but lack committed entries, so they must not
 // elect a leader.
-func TestStaleReplicaCannotElectLeader(t *testing.T) {
+func TestStoreRestartedFromOldDataCannotHelpElectLeader(t *testing.T) {
 	testenv.Slow(t)
 	for _, c := range []struct {
 		name    string
@@ -288,7 +288,7 @@ func TestSetRecoversWhenOriginalDisksAreReattached(t *testing.T) {
 
 // A wiped store accepts entries from the leader. Then its previous disk, which lacks those entries,
 // is reattached.
-func TestOldDiskCannotVoteAfterReplacementAcceptedEntries(t *testing.T) {
+func TestStoreCannotVoteAfterRevertingToItsPreviousDisk(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		first := g.leader()
 		time.Sleep(2 * time.Second)

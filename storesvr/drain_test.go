@@ -61,7 +61,7 @@ func TestDrainMovesAllSectionsWithoutGaps(t *testing.T) {
 	})
 }
 
-func TestRevocationIncludesNextOwner(t *testing.T) {
+func TestRequestToGiveUpSectionNamesItsNextOwner(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
 		a.setKeep(true) // the owner ignores the request to give up sections
@@ -92,7 +92,7 @@ func TestRevocationIncludesNextOwner(t *testing.T) {
 	})
 }
 
-func TestDrainCountsSectionsLostInCrash(t *testing.T) {
+func TestDrainReportsSectionsAsLostWhenTheirOwnerCrashes(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		a, _ := g.pair()
 		a.setKeep(true) // simulate a crash: no releases and no heartbeats

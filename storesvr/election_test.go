@@ -113,7 +113,7 @@ func TestNewGroupElectsLeaderQuickly(t *testing.T) {
 
 // A new store may vote only after it has caught up with a leader. The first leader is exempt,
 // because it had no leader to catch up with.
-func TestTheFirstLeaderVotesForTheNextOne(t *testing.T) {
+func TestFirstLeaderCanVoteInNextElection(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		first := g.leader()
 		g.allJoin()

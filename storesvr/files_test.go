@@ -420,7 +420,7 @@ func TestLeaderStepsDownAndReportsDiskFailure(t *testing.T) {
 	sameState(t, next, g.nodes[failed], 10)
 }
 
-func TestUndecodableEntryFailsNode(t *testing.T) {
+func TestNodeStopsOnUndecodableLogEntry(t *testing.T) {
 	testenv.Slow(t)
 	g := newRealGroup(t, 1, nil)
 	n := g.leader()

@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-func TestRestoredUsersReplaceInitialAdmin(t *testing.T) {
+func TestUsersFromBackupReplaceInitialAdministrator(t *testing.T) {
 	initial := []access.User{{Name: "admin", Role: access.Admin}}
 	for name, saved := range map[string][]access.User{
 		"no users":      nil,

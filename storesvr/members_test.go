@@ -19,7 +19,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/raftnet"
 )
 
-func TestAnyStoreReturnsLeaderStatus(t *testing.T) {
+func TestEveryStoreReturnsClusterStatusAsSeenByLeader(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		g.owner("a1")
 		time.Sleep(time.Second)
@@ -110,7 +110,7 @@ func (w blackholeWire) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) 
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-func TestRemoveStoreExcludesJustFailedMemberFromQuorum(t *testing.T) {
+func TestStoreRemovalIsRefusedRightAfterAnotherStoreFails(t *testing.T) {
 	var gone atomic.Value
 	simulateOver(t, 3, nil, func(tr *raft.InmemTransport) raft.Transport { return blackholeWire{tr, &gone} }, func(t *testing.T, g *group) {
 		lead := g.leader()

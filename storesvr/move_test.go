@@ -269,7 +269,7 @@ func (a *alloc) requireNoGap(keys int, last terms.Seq) {
 	}
 }
 
-func TestMigrationRoundTripLeavesNoGaps(t *testing.T) {
+func TestMigratingKeysToAnotherSetAndBackSkipsNoNumbers(t *testing.T) {
 	simulateSets(t, map[string]int{"s1": 3, "s2": 3}, nil, func(t *testing.T, w *multiSet) {
 		a, b := w.owner("s1"), w.owner("s2")
 		const keys = 100

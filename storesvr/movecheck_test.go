@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 )
 
-func TestMigrationRejectsOutdatedOrFullTarget(t *testing.T) {
+func TestMigrationIsRejectedIfTargetHasOldVersionOrFullDisk(t *testing.T) {
 	simulateSets(t, map[string]int{"s1": 1, "s2": 3}, nil, func(t *testing.T, w *multiSet) {
 		a := w.owner("s1")
 		a.fill(60)
@@ -79,7 +79,7 @@ func TestMigrationRejectsTargetWithoutAllocSvr(t *testing.T) {
 	})
 }
 
-func TestMigrationIntoDirectorySetChecksItsFollowers(t *testing.T) {
+func TestMigrationIntoFirstSetIsRejectedIfItsFollowersRunOldVersion(t *testing.T) {
 	simulateSets(t, map[string]int{"s1": 3, "s2": 1}, nil, func(t *testing.T, w *multiSet) {
 		w.await(w.move("s1", "s2", uids(0, 599)), time.Minute, "done")
 		leader := w.of["s1"].leader()

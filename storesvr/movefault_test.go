@@ -70,7 +70,7 @@ func TestMigrationSurvivesLeaderLossAtEachStep(t *testing.T) {
 	}
 }
 
-func TestChunkUnfreezesWhenOwnerDoesNotReleaseInTime(t *testing.T) {
+func TestKeysPausedForMigrationResumeIfOwnerDoesNotReleaseThemInTime(t *testing.T) {
 	simulateSets(t, map[string]int{"s1": 3, "s2": 1}, nil, func(t *testing.T, w *multiSet) {
 		a := w.owner("s1")
 		a.fill(20)
@@ -100,7 +100,7 @@ func TestChunkUnfreezesWhenOwnerDoesNotReleaseInTime(t *testing.T) {
 	})
 }
 
-func TestSealedChunkWaitsForDirectoryDecision(t *testing.T) {
+func TestMigratingKeysStayPausedUntilCrashedCoordinatorReturns(t *testing.T) {
 	simulateSets(t, map[string]int{"s1": 1, "s2": 1, "s3": 1}, nil, func(t *testing.T, w *multiSet) {
 		a := w.owner("s1")
 		a.fill(20)
@@ -131,7 +131,7 @@ func TestSealedChunkWaitsForDirectoryDecision(t *testing.T) {
 // Once a migration chunk is ready to commit, the source Set may not resume serving it unilaterally.
 // If the target stays unreachable, the coordinator must abort the chunk so that the source can
 // resume.
-func TestSealedChunkIsAbortedWhenTargetStaysUnreachable(t *testing.T) {
+func TestSourceServesMigratingKeysAgainWhenTargetStaysUnreachable(t *testing.T) {
 	simulateSets(t, map[string]int{"s1": 3, "s2": 1}, nil, func(t *testing.T, w *multiSet) {
 		a := w.owner("s1")
 		a.fill(20)
@@ -255,7 +255,7 @@ func TestInvalidMigrationsAreRejectedWithReason(t *testing.T) {
 	})
 }
 
-func TestNewSetBootstrapsWithClusterSettingsFromDirectory(t *testing.T) {
+func TestNewSetCopiesClusterSettingsFromFirstSet(t *testing.T) {
 	simulateSets(t, map[string]int{"s1": 1, "s2": 1}, nil, func(t *testing.T, w *multiSet) {
 		one, two := metaOf(t, w.of["s1"].leader()), metaOf(t, w.of["s2"].leader())
 		if one.Genesis.ClusterID != two.Genesis.ClusterID || len(two.Genesis.Spaces) != len(one.Genesis.Spaces) || len(two.Ranges) != 0 || two.Directory != nil {

@@ -9,7 +9,7 @@ import (
 
 // After data loss, keys without a record start above a safety margin, because they may have been
 // used. That must remain true after their range migrates to another Set.
-func TestMigrationPreservesRestoreMarginForUnusedKeys(t *testing.T) {
+func TestUnusedKeysStillStartAboveRecoveryMarginAfterMigration(t *testing.T) {
 	simulateSets(t, map[string]int{"s1": 1, "s2": 1}, nil, func(t *testing.T, w *multiSet) {
 		n := w.of["s1"].leader()
 		for _, c := range []state.Command{state.Close{Reason: "old data"}, state.Reopen{Margin: 1000}} {

@@ -53,7 +53,7 @@ func TestSlowFollowerStopsAcceptingEntries(t *testing.T) {
 	})
 }
 
-func TestSnapshotsOfLargeStateAreSpacedOut(t *testing.T) {
+func TestLargeStateIsSnapshottedLessOften(t *testing.T) {
 	simulate(t, 1, func(c *Config) { c.SnapshotThreshold, c.SnapshotInterval = 1, 10*time.Millisecond }, func(t *testing.T, g *group) {
 		lead := g.leader()
 		w := newWriter(t, lead)

@@ -15,7 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-func TestReadReturnsCommittedValuesWithoutReserving(t *testing.T) {
+func TestStoreReadReturnsCommittedCounterValues(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
 		a.extend(uid(5), 100)

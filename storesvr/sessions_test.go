@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-func TestResumedSessionRejectsBatchesOfPreviousIncarnation(t *testing.T) {
+func TestBatchesSentBeforeAllocSvrRestartAreRejectedAfterIt(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
 		a.extend(uid(1), 100)
@@ -30,7 +30,7 @@ func TestResumedSessionRejectsBatchesOfPreviousIncarnation(t *testing.T) {
 	})
 }
 
-func TestSessionResumesAfterLostWelcomeMessages(t *testing.T) {
+func TestSessionResumesAfterHandshakeRepliesAreLost(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
 		a.crash()
@@ -69,7 +69,7 @@ func TestLeaderRejectsDuplicateAllocSvrName(t *testing.T) {
 	})
 }
 
-func TestLeaderRejectsInvalidHello(t *testing.T) {
+func TestLeaderRejectsInvalidSessionHandshake(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		for name, c := range map[string]struct {
 			spoil func(*seqpb.Hello)
@@ -102,7 +102,7 @@ func TestLeaderRejectsInvalidHello(t *testing.T) {
 	})
 }
 
-func TestHelloNodeNameMustMatchCertificate(t *testing.T) {
+func TestNodeNameInHandshakeMustMatchCertificate(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		for name, welcome := range map[string]bool{"a1": true, "a2": false, "s1": false} {
 			p := dialSessionAs(g.leader(), access.Caller{TLS: true, Node: name})
@@ -163,7 +163,7 @@ func TestLeavingAllocSvrHandsOverSectionsWithoutGap(t *testing.T) {
 	})
 }
 
-func TestLastAllocSvrLeavesWithoutGap(t *testing.T) {
+func TestGracefulStopOfLastAllocSvrSkipsNoNumbers(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")
 		a.extend(uid(5), 100)

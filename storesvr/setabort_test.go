@@ -25,7 +25,7 @@ func (w *multiSet) setDown(set string, down bool) {
 	w.down[set] = down
 }
 
-func TestAbandonedTargetDiscardsChunkWhenItReturns(t *testing.T) {
+func TestTargetOfAbortedMigrationDiscardsPartialImportWhenItReconnects(t *testing.T) {
 	simulateSets(t, map[string]int{"s1": 3, "s2": 1}, nil, func(t *testing.T, w *multiSet) {
 		a := w.owner("s1")
 		a.fill(60)
@@ -80,7 +80,7 @@ func TestAbandonedTargetDiscardsChunkWhenItReturns(t *testing.T) {
 	})
 }
 
-func TestAbandonedTargetDiscardsChunkOfForgottenMigration(t *testing.T) {
+func TestTargetDiscardsPartialImportAfterAbortedMigrationLeavesHistory(t *testing.T) {
 	simulateSets(t, map[string]int{"s1": 3, "s2": 1, "s3": 1}, nil, func(t *testing.T, w *multiSet) {
 		a := w.owner("s1")
 		a.fill(60)
@@ -115,7 +115,7 @@ func TestAbandonedTargetDiscardsChunkOfForgottenMigration(t *testing.T) {
 	})
 }
 
-func TestAbortCannotAbandonTargetWithCommittedChunk(t *testing.T) {
+func TestForcedMigrationAbortIsRefusedIfUnreachableTargetHasCommittedKeys(t *testing.T) {
 	simulateSets(t, map[string]int{"s1": 3, "s2": 1}, nil, func(t *testing.T, w *multiSet) {
 		a := w.owner("s1")
 		a.fill(20)

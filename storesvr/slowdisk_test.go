@@ -62,7 +62,7 @@ func TestLeaderWithStalledDiskIsReplacedWithinLease(t *testing.T) {
 	})
 }
 
-func TestDelayWritesReadsDelayFromFile(t *testing.T) {
+func TestInjectedWriteDelayIsReadFromFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "delay")
 	st := durable.DelayWrites(durable.MemoryStorage(), file)
 	took := func() time.Duration {

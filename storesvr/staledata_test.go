@@ -27,7 +27,7 @@ func (a *alloc) lastReceived() (*seqpb.Refusal, *seqpb.Directive) {
 	return a.refusal, a.directive
 }
 
-func TestLeaderRejectsResumeFromStaleArena(t *testing.T) {
+func TestLeaderRefusesToResumeSessionFromStaleSharedMemory(t *testing.T) {
 	for what, older := range map[string]func(h *seqpb.Hello){
 		"heartbeat": func(h *seqpb.Hello) { h.Heartbeat-- },
 		"batch":     func(h *seqpb.Hello) { h.BatchSent--; h.BatchAcked-- },
@@ -54,7 +54,7 @@ func TestLeaderRejectsResumeFromStaleArena(t *testing.T) {
 	}
 }
 
-func TestSetClosesWhenAllocSvrIsAheadOfStores(t *testing.T) {
+func TestSetStopsServingWhenAllocSvrHasNewerStateThanStores(t *testing.T) {
 	for what, newer := range map[string]func(h *seqpb.Hello){
 		"a batch":                       func(h *seqpb.Hello) { h.BatchSent++; h.BatchAcked++ },
 		"an incarnation":                func(h *seqpb.Hello) { h.ResumeIncarnation++ },
@@ -126,7 +126,7 @@ func TestLeaderRejectsDifferentBootstrapID(t *testing.T) {
 	})
 }
 
-func TestReopenRequiresRestoreMargin(t *testing.T) {
+func TestReopeningSetRequiresNonzeroSafetyMargin(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		n := g.leader()
 		if rep, err := n.admin.CloseSet(t.Context(), &seqpb.CloseSetRequest{Reason: "old data"}); err != nil || rep.Refusal != nil {

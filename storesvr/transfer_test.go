@@ -34,7 +34,7 @@ func (h heldEntries) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *r
 
 // A store that has just lost leadership may be asked to transfer it before the store has noticed
 // the loss.
-func TestTransferOnFollowerReturnsNotLeader(t *testing.T) {
+func TestLeadershipTransferOnFollowerReturnsNotLeaderError(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		if err := g.follower().group.Transfer(t.Context()); !errors.Is(err, raftnode.ErrNotLeader) {
 			t.Fatal(err)
@@ -44,7 +44,7 @@ func TestTransferOnFollowerReturnsNotLeader(t *testing.T) {
 
 // synctest fails the test if a goroutine leaks. A leak would show in only about half of the runs,
 // so the scenario is repeated.
-func TestTransferToUnreachablePeersLeaksNoGoroutines(t *testing.T) {
+func TestLeadershipTransferToUnreachablePeersLeaksNoGoroutines(t *testing.T) {
 	for range 8 {
 		transferToUnreachablePeers(t)
 	}

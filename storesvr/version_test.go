@@ -33,7 +33,7 @@ func (g *group) settlesAtVersion(want uint32, when string) {
 	}
 }
 
-func TestClusterVersionWaitsForEveryNode(t *testing.T) {
+func TestClusterVersionIsRaisedOnlyAfterEveryNodeIsUpgraded(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		g.settlesAtVersion(1, "without AllocSvrs")
 		old := g.attach(oldHello("a1"))

@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-func TestNothingIsServedBeforeResetOrAdopt(t *testing.T) {
+func TestUninitializedArenaServesNoKeys(t *testing.T) {
 	a, err := Open(testOptions(region.NewHeap("heap", 0)))
 	if err != nil {
 		t.Fatal(err)
@@ -66,7 +66,7 @@ func TestKeysHaveIndependentCountersAcrossSpaces(t *testing.T) {
 	}
 }
 
-func TestEnsureRejectsInvalidKeys(t *testing.T) {
+func TestAddingInvalidKeyFails(t *testing.T) {
 	a := heapArena(t)
 	for _, k := range []terms.Key{{Space: 3, Hi: 1}, {Space: 300, Hi: 1}, {Space: 0}, {Space: 7, Hi: 1<<40 + 1}, {Space: 1, Hi: 1, Lo: 1}} {
 		if _, err := a.Ensure(k); !errors.Is(err, terms.ErrBadKey) {
@@ -79,7 +79,7 @@ func TestEnsureRejectsInvalidKeys(t *testing.T) {
 	}
 }
 
-func TestSectionOpensOnlyAtHigherEpoch(t *testing.T) {
+func TestReopeningSectionRequiresHigherEpoch(t *testing.T) {
 	a := heapArena(t)
 	c := ensure(t, a, uid(5))
 	c.Extend(0, 10)
@@ -112,7 +112,7 @@ func TestSectionOpensOnlyAtHigherEpoch(t *testing.T) {
 	}
 }
 
-func TestEachListsOneSectionInOrder(t *testing.T) {
+func TestIterationVisitsKeysOfOneSectionInOrder(t *testing.T) {
 	a := heapArena(t)
 	want := map[terms.Section][]terms.Key{}
 	for i := range uint64(3000) {
@@ -197,7 +197,7 @@ func TestFreedMemoryIsReused(t *testing.T) {
 	}
 }
 
-func TestFreedPageIsNotReusedWhileReaderHoldsGuard(t *testing.T) {
+func TestFreedPageIsNotReusedWhileReaderIsActive(t *testing.T) {
 	o := testOptions(region.NewHeap("heap", 0))
 	a := openArena(t, o)
 	inside := a.Guard().Enter()
@@ -393,7 +393,7 @@ func TestResetRejectsInvalidSectionsOrSpaces(t *testing.T) {
 	ensure(t, a, uid(1)) // a rejected Reset leaves the arena usable
 }
 
-func TestBugFlagsDisableTheirSafeguards(t *testing.T) {
+func TestFaultInjectionFlagsDisableTheirSafeguards(t *testing.T) {
 	t.Run("close without bit", func(t *testing.T) {
 		o := testOptions(region.NewHeap("heap", 0))
 		o.Bugs.CloseWithoutBit = true

@@ -83,7 +83,7 @@ func BenchmarkTakeOneKey(b *testing.B) {
 	}
 }
 
-func TestFindAndTakeDoNotAllocate(t *testing.T) {
+func TestLookingUpAndIncrementingCounterMakeNoHeapAllocation(t *testing.T) {
 	a := heapArena(t)
 	u, n := uid(123), name(t, "room")
 	ensure(t, a, u).Extend(0, 1<<40)
@@ -101,7 +101,7 @@ func TestFindAndTakeDoNotAllocate(t *testing.T) {
 	}
 }
 
-func TestSeekFindsExistingKeysWithoutAddingAny(t *testing.T) {
+func TestPrefetchingLookupFindsExistingKeysAndAddsNone(t *testing.T) {
 	var none Arena
 	if _, ok := none.Seek(uid(1)); ok {
 		t.Fatal("an arena that is not ready found a key")
@@ -136,7 +136,7 @@ func TestSeekFindsExistingKeysWithoutAddingAny(t *testing.T) {
 
 // A batch looks up its counters before it checks ownership. If the section is reassigned in
 // between, the old counters must not issue numbers.
-func TestCellFromSeekIsClosedAfterSectionReopens(t *testing.T) {
+func TestCounterFoundBeforeReassignmentIssuesNoNumbers(t *testing.T) {
 	a := heapArena(t)
 	u, n := uid(123), name(t, "room")
 	for _, k := range []terms.Key{u, n} {

@@ -7,7 +7,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-func TestTakeStopsAtBound(t *testing.T) {
+func TestCounterStopsAtReservedUpperBound(t *testing.T) {
 	a := heapArena(t)
 	c := ensure(t, a, uid(0))
 	if _, left, r := c.Take(1); r != TakeEmpty || left != 0 {
@@ -38,7 +38,7 @@ func TestTakeStopsAtBound(t *testing.T) {
 	wantCell(t, c, 10, 10, false)
 }
 
-func TestTakeIsCorrectAcross48BitBoundaryAndNearMaxSeq(t *testing.T) {
+func TestCounterIsCorrectAcross48BitBoundaryAndNearMaximum(t *testing.T) {
 	a := heapArena(t)
 	for _, floor := range []terms.Seq{1<<48 - 3, 1<<48 - 1, 1 << 48, 5<<48 - 2, terms.MaxSeq - 8} {
 		c := ensure(t, a, uid(uint64(floor)))
@@ -56,7 +56,7 @@ func TestTakeIsCorrectAcross48BitBoundaryAndNearMaxSeq(t *testing.T) {
 	}
 }
 
-func TestExtendClampsRangeTo48Bits(t *testing.T) {
+func TestReservedRangeIsClampedTo48Bits(t *testing.T) {
 	a := heapArena(t)
 	c := ensure(t, a, uid(1))
 	c.Extend(7, terms.MaxSeq)
@@ -68,7 +68,7 @@ func TestExtendClampsRangeTo48Bits(t *testing.T) {
 	wantCell(t, c, 7+1<<47, 7+1<<47+valueMask, false)
 }
 
-func TestExtendNeverLowersCounterOrReopensCell(t *testing.T) {
+func TestReservationNeverLowersOrReactivatesCounter(t *testing.T) {
 	a := heapArena(t)
 	c := ensure(t, a, uid(3))
 	c.Extend(100, 200)
@@ -97,7 +97,7 @@ func TestExtendNeverLowersCounterOrReopensCell(t *testing.T) {
 	wantCell(t, c, 250, 260, true)
 }
 
-func TestLateReservationDoesNotReopenClosedKey(t *testing.T) {
+func TestLateReservationDoesNotReactivateStoppedCounter(t *testing.T) {
 	a := heapArena(t)
 	c := ensure(t, a, uid(3))
 	if cur := c.Close(); cur != 0 {
@@ -109,7 +109,7 @@ func TestLateReservationDoesNotReopenClosedKey(t *testing.T) {
 	wantCell(t, c, 0, 0, true)
 }
 
-func TestExtendTakeIssuesNumbersDirectlyAboveFloor(t *testing.T) {
+func TestFirstAllocationStartsRightAfterStoredValue(t *testing.T) {
 	a := heapArena(t)
 	c := ensure(t, a, uid(9))
 	if first := c.ExtendTake(500, 600, 3); first != 501 {
@@ -129,7 +129,7 @@ func TestExtendTakeIssuesNumbersDirectlyAboveFloor(t *testing.T) {
 	wantCell(t, c, 5, 10, false)
 }
 
-func TestCorruptCellPanics(t *testing.T) {
+func TestUsingCorruptCounterPanics(t *testing.T) {
 	a := heapArena(t)
 	c := ensure(t, a, uid(9))
 	c.Extend(0, 100)
@@ -150,7 +150,7 @@ func TestCorruptCellPanics(t *testing.T) {
 	}
 }
 
-func TestCrashBetweenCellWritesNeverRepeatsNumber(t *testing.T) {
+func TestCrashDuringCounterUpdateNeverRepeatsNumber(t *testing.T) {
 	for what, tc := range map[string]struct {
 		prepare, act func(c Cell)
 		issued       terms.Seq

@@ -8,7 +8,7 @@ import (
 
 // An update in progress is signaled by changing the counter's checksum by a fixed amount. No single
 // flipped bit may produce the same change.
-func TestSingleBitFlipNeverMakesCellPending(t *testing.T) {
+func TestSingleBitFlipIsNeverMistakenForUpdateInProgress(t *testing.T) {
 	const ones = 1<<15 - 1
 	bit, mul := uint64(pendingBit), mulValue
 	distance := bit * mul >> 49
@@ -58,7 +58,7 @@ func TestChecksumDetectsEverySingleBitFlip(t *testing.T) {
 	}
 }
 
-func TestSealedWordsRoundTripAndAreNeverZero(t *testing.T) {
+func TestChecksummedWordsRoundTripAndAreNeverZero(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		value := rapid.Uint64Range(0, valueMask).Draw(t, "value")
 		flag := rapid.Bool().Draw(t, "flag")

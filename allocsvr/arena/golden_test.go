@@ -12,7 +12,7 @@ import (
 )
 
 // The format must stay stable, because an upgraded binary reuses the arena of the previous version.
-func TestGoldenArena(t *testing.T) {
+func TestArenaFormatMatchesGoldenFiles(t *testing.T) {
 	g := golden.Open(t, "arena")
 	want := body{
 		cluster: "c", node: "a1", bootID: "boot", clusterID: "id", founding: "bootstrap",

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-func TestGuardWaitReturnsAfterEarlierReadersExit(t *testing.T) {
+func TestMemoryReclamationWaitsForEarlierReaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := NewGuard()
 		if err := g.Wait(t.Context()); err != nil {
@@ -44,7 +44,7 @@ func TestGuardWaitReturnsAfterEarlierReadersExit(t *testing.T) {
 	})
 }
 
-func TestNewReadersDoNotStarveGuardWait(t *testing.T) {
+func TestNewReadersDoNotStarveMemoryReclamation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := NewGuard()
 		ctx, cancel := context.WithCancel(t.Context())
@@ -72,7 +72,7 @@ func TestNewReadersDoNotStarveGuardWait(t *testing.T) {
 	})
 }
 
-func TestGuardWaitHonorsContextDeadline(t *testing.T) {
+func TestWaitingForReadersHonorsContextDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := NewGuard()
 		tok := g.Enter()
@@ -134,7 +134,7 @@ func TestGuardedReaderNeverSeesReclaimedValue(t *testing.T) {
 	wg.Wait()
 }
 
-func TestGuardEnterDoesNotAllocate(t *testing.T) {
+func TestRegisteringReaderMakesNoHeapAllocation(t *testing.T) {
 	g := NewGuard()
 	if n := testing.AllocsPerRun(100, func() { g.Enter().Exit() }); n != 0 {
 		t.Fatal(n)

@@ -10,7 +10,7 @@ import (
 )
 
 // Wherever the process crashes, numbers are issued if and only if their request ID is recorded.
-func TestAllocationAndItsRecordAreAtomicAcrossCrashes(t *testing.T) {
+func TestIssuingNumbersAndRecordingRequestIDAreAtomicAcrossCrashes(t *testing.T) {
 	k := uid(77)
 	for what, tc := range map[string]struct {
 		prepare func(c Cell)
@@ -80,7 +80,7 @@ func TestAllocationAndItsRecordAreAtomicAcrossCrashes(t *testing.T) {
 	}
 }
 
-func TestNumbersStayUnissuedIfRecordCannotBeStoredAfterCrash(t *testing.T) {
+func TestCrashRecoveryUndoesAllocationIfRequestIDCannotBeStored(t *testing.T) {
 	h := region.NewHeap("heap", 0)
 	a := openArena(t, testOptions(h))
 	c := ensure(t, a, uid(1))
@@ -106,7 +106,7 @@ func TestNumbersStayUnissuedIfRecordCannotBeStoredAfterCrash(t *testing.T) {
 	}
 }
 
-func TestConcurrentAllocationsWithAndWithoutRecordsAreUnique(t *testing.T) {
+func TestConcurrentCallsWithAndWithoutRequestIDsGetUniqueNumbers(t *testing.T) {
 	a := heapArena(t)
 	const each = 5000
 	c := ensure(t, a, uid(1))
@@ -146,7 +146,7 @@ func TestConcurrentAllocationsWithAndWithoutRecordsAreUnique(t *testing.T) {
 	}
 }
 
-func TestRecordPagesSurviveRestartAndAreFreedWithSection(t *testing.T) {
+func TestDeduplicationPagesSurviveRestartAndAreFreedWithTheirSection(t *testing.T) {
 	h := region.NewHeap("heap", 0)
 	a := openArena(t, testOptions(h))
 	p, err := a.Records.Take(3)

@@ -8,7 +8,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
 )
 
-func TestProgressSurvivesRestartAndNeverDecreases(t *testing.T) {
+func TestBatchAndHeartbeatCountersSurviveRestartAndNeverDecrease(t *testing.T) {
 	o := testOptions(region.NewHeap("heap", 0))
 	a := openArena(t, o)
 	a.Note(testIdentity.Session, Progress{BatchSent: 7, BatchAcked: 5, Heartbeat: 9})
@@ -41,7 +41,7 @@ func TestProgressSurvivesRestartAndNeverDecreases(t *testing.T) {
 	}
 }
 
-func TestArenaWithCorruptProgressIsRejected(t *testing.T) {
+func TestArenaWithCorruptBatchOrHeartbeatCounterIsRejected(t *testing.T) {
 	for _, word := range progressWords {
 		h := region.NewHeap("heap", 0)
 		a := openArena(t, testOptions(h))
@@ -59,7 +59,7 @@ func TestArenaWithCorruptProgressIsRejected(t *testing.T) {
 	}
 }
 
-func TestSetAsideKeepsLatestCopyOfArenaFile(t *testing.T) {
+func TestArchivingArenaFileKeepsOnlyLatestCopy(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "arena")
 	o := testOptions(nil)
 	o.Path = path

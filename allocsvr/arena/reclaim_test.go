@@ -87,7 +87,7 @@ func TestPageBeingEvictedGetsNoNewNames(t *testing.T) {
 	}
 }
 
-func TestPageAcceptsNamesAgainWhenScanFindsOpenKey(t *testing.T) {
+func TestPageAcceptsNewNamesAgainAfterIncompleteEviction(t *testing.T) {
 	a := heapArena(t)
 	before := availablePages(a)
 	ks := namesOf(t, 3, "n", 3)
@@ -106,7 +106,7 @@ func TestPageAcceptsNamesAgainWhenScanFindsOpenKey(t *testing.T) {
 	}
 }
 
-func TestFullTableReusesPageBeingEvicted(t *testing.T) {
+func TestFullHashTableStoresNewNameInPageBeingEvicted(t *testing.T) {
 	a := heapArena(t)
 	ks := namesOf(t, 3, "n", nameTableMax)
 	for _, k := range ks {

@@ -103,7 +103,7 @@ func TestResumedArenaCanAddAndFreeKeys(t *testing.T) {
 	}
 }
 
-func TestAdoptPersistsIncarnation(t *testing.T) {
+func TestResumingArenaPersistsRestartCount(t *testing.T) {
 	h := region.NewHeap("heap", 0)
 	a := openArena(t, testOptions(h))
 	_ = a.Close(false)
@@ -122,7 +122,7 @@ func TestAdoptPersistsIncarnation(t *testing.T) {
 	}
 }
 
-func TestArenaResumesAfterCrashDuringGrow(t *testing.T) {
+func TestArenaIsUsableAfterCrashWhileFileGrows(t *testing.T) {
 	h := region.NewHeap("heap", 0)
 	a := openArena(t, testOptions(h))
 	fill(t, a)

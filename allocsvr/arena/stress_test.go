@@ -39,7 +39,7 @@ func (s *store) release(t *testing.T, cur terms.Seq) {
 
 // Goroutines allocate while keys are evicted and reloaded and sections are reassigned. Nothing
 // crashes, so no number may be repeated or skipped.
-func TestNoDuplicatesOrGapsWhileKeysCloseAndReopen(t *testing.T) {
+func TestNoDuplicatesOrGapsWhileKeysAreEvictedAndReloaded(t *testing.T) {
 	const keys, takers, perTaker = 12, 4, 4000
 	a := heapArena(t)
 	g := a.Guard()

@@ -2,7 +2,7 @@ package issue
 
 import "testing"
 
-func TestLargeRequestCountsAsSeveralAgainstMaxInFlight(t *testing.T) {
+func TestLargeRequestCountsAsSeveralTowardConcurrencyLimit(t *testing.T) {
 	s := New(Config{MaxInFlight: 800, Count: &Counters{}})
 	enter := func(keys int) (n int) {
 		for s.enter(keys) {

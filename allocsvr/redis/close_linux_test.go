@@ -44,7 +44,7 @@ func TestOversizedCommandGetsErrorReplyBeforeClose(t *testing.T) {
 	}
 }
 
-func TestPeerThatKeepsSendingAfterLastReplyIsDisconnected(t *testing.T) {
+func TestClientThatKeepsSendingAfterQuitOrErrorIsDisconnected(t *testing.T) {
 	for name, c := range map[string]struct {
 		maxWait time.Duration
 		last    string
@@ -71,7 +71,7 @@ func TestPeerThatKeepsSendingAfterLastReplyIsDisconnected(t *testing.T) {
 	}
 }
 
-func TestInputAfterLastReplyIsNotBuffered(t *testing.T) {
+func TestInputAfterProtocolErrorIsDiscarded(t *testing.T) {
 	h := newManualLoop(t, newCounters())
 	h.send([]byte("*1000000\r\n$4\r\nMGET\r\n$1\r\n1\r\n"))
 	h.want("-ERR Protocol error: invalid multibulk length: a command and at most 10000 arguments are accepted\r\n")

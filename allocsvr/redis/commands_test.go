@@ -47,7 +47,7 @@ func TestGoRedisClientRunsBasicCommands(t *testing.T) {
 	})
 }
 
-func TestSelectPicksTheSpace(t *testing.T) {
+func TestRedisSelectCommandChoosesKeySpace(t *testing.T) {
 	s, _ := start(t, Config{})
 	ctx := context.Background()
 	c := newClient(t, s, goredis.Options{DB: 1})

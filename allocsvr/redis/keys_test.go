@@ -57,7 +57,7 @@ func TestDatabase0AcceptsUIDsAndNames(t *testing.T) {
 	}
 }
 
-func TestUIDKeysWorkWithoutNameSpace(t *testing.T) {
+func TestIntegerKeysWorkWhenClusterHasNoSpaceForStringKeys(t *testing.T) {
 	s := &Server{cfg: Config{Spaces: func() []terms.Space { return terms.DefaultSpaces()[:1] }}}
 	if _, _, err := (&client{s: s}).key([]byte("042")); err == nil || !strings.Contains(err.Error(), `uid "042" is not an integer in [0, 4294967295]`) {
 		t.Error(err)

@@ -107,7 +107,7 @@ func TestIncompleteCommandTimesOut(t *testing.T) {
 	})
 }
 
-func TestSilentConnectionsDoNotLockOutClients(t *testing.T) {
+func TestConnectionsThatSendNothingDoNotLockOutActiveClients(t *testing.T) {
 	inBothServingModes(t, func(t *testing.T, cfg Config) {
 		cfg.MaxConns = 16
 		s, _ := start(t, cfg)

@@ -149,7 +149,7 @@ func (f *countedForward) Alloc(ctx context.Context, calls []Call) {
 	f.fakeForward.Alloc(ctx, calls)
 }
 
-func TestPipelinedColdAndForwardedCommandsAreBatched(t *testing.T) {
+func TestPipelinedCommandsThatBlockOrAreForwardedRunInBatches(t *testing.T) {
 	f := &countedForward{}
 	s, l := start(t, Config{Forward: f})
 	c := raw(t, s)
@@ -403,7 +403,7 @@ func TestConnectionChurnLeaksNoDescriptors(t *testing.T) {
 	}
 }
 
-func TestStopAnswersCommandsPipelinedAfterBlockedCommand(t *testing.T) {
+func TestShutdownAnswersCommandsQueuedBehindBlockedCommand(t *testing.T) {
 	s, l := start(t, Config{})
 	c := raw(t, s)
 	_, _ = io.WriteString(c, "INCR 667\r\nINCR 1\r\nGET 650\r\nPING\r\n")
@@ -447,7 +447,7 @@ func (s *warmLocal) CurrentEach(context.Context, []allocsvr.Read, time.Duration)
 }
 
 // Commands that are served from memory cost one epoll_wait, one read and one write per packet.
-func TestWarmPacketCostsThreeSystemCallsAndNoAllocation(t *testing.T) {
+func TestPacketServedFromMemoryNeedsThreeSystemCallsAndNoHeapAllocation(t *testing.T) {
 	const name = "a_name_of_more_than_thirty_two_bytes"
 	spaces := terms.DefaultSpaces()
 	for title, in := range map[string]string{

@@ -54,7 +54,7 @@ func TestSentinelReportsNodeAsMasterOnlyWhileReady(t *testing.T) {
 	})
 }
 
-func TestWaitReportsDurableReplicaCount(t *testing.T) {
+func TestRedisWaitCommandReportsNumberOfDurableReplicas(t *testing.T) {
 	s, _ := start(t, Config{Replicas: func() int { return 1 }})
 	say := conversation(t, s)
 	for command, want := range map[string]string{

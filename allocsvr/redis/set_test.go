@@ -13,7 +13,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 )
 
-func TestSetAdvancesCounterAndNeverLowersIt(t *testing.T) {
+func TestRedisSetCommandIncreasesCounterButNeverLowersIt(t *testing.T) {
 	inBothServingModes(t, func(t *testing.T, cfg Config) {
 		s, _ := start(t, cfg)
 		c := raw(t, s)
@@ -102,7 +102,7 @@ func TestExactlyOneConcurrentSetNXSucceeds(t *testing.T) {
 	}
 }
 
-func TestSetRunsInOrderInPipelineAndTransaction(t *testing.T) {
+func TestRedisSetCommandKeepsItsOrderInPipelineAndTransaction(t *testing.T) {
 	s, _ := start(t, Config{})
 	c := raw(t, s)
 	_, _ = io.WriteString(c, "INCR a\r\nSET a 10\r\nINCR a\r\nMULTI\r\nSET a 20\r\nINCR a\r\nSETNX a 30\r\nEXEC\r\nQUIT\r\n")

@@ -29,7 +29,7 @@ func tool(t *testing.T, s *Server, stdin, name string, args ...string) string {
 	return string(out)
 }
 
-func TestRedisCli(t *testing.T) {
+func TestRedisCliRunsBasicCommands(t *testing.T) {
 	for _, protocol := range []string{"-2", "-3"} {
 		s, _ := start(t, Config{})
 		in := "incr 7\nincrby 7 10\nget 7\nmget 7 8\nping\nselect 1\nincr si_1\nset si_1 5\nlpush 7 1\n"
@@ -41,7 +41,7 @@ func TestRedisCli(t *testing.T) {
 	}
 }
 
-func TestRedisBenchmark(t *testing.T) {
+func TestRedisBenchmarkToolIncrementsCounter(t *testing.T) {
 	s, l := start(t, Config{})
 	for _, pipeline := range []string{"1", "16"} {
 		got := tool(t, s, "", "redis-benchmark", "-t", "incr", "-n", "2000", "-c", "10", "-P", pipeline, "-q")

@@ -35,7 +35,7 @@ func (f *fixture) send(k terms.Key, n uint64) {
 	}
 }
 
-func TestDefaultCapacityCoversRetentionAt8000RequestsPerSecond(t *testing.T) {
+func TestDefaultCacheHolds20MinutesOfRequestsAt8000PerSecond(t *testing.T) {
 	f := sizedFixture(t, arena.DefaultMaxBytes)
 	const partlyFilled = 1024 * 4 * pageEntries
 	if got, want := f.table.Stats().EntriesMax, 8000*int(DefaultWindow.Seconds())+partlyFilled; got < want {
@@ -92,7 +92,7 @@ func TestEvictionKeepsRecentRequestsOfRarelyUsedSpace(t *testing.T) {
 	}
 }
 
-func TestOversizedSectionExportsItsNewestRequests(t *testing.T) {
+func TestCacheExportOverSizeLimitKeepsNewestRequests(t *testing.T) {
 	f := newFixture(t, 0)
 	f.send(uid(0), 5*pageEntries)
 	e, err := f.table.export(sectionOf(uid(0)), start+minute, 2*pageEntries)

@@ -62,7 +62,7 @@ func (s *Stage) must(t *testing.T, q *seqpb.TakeWindowRequest, want seqpb.Refusa
 	}
 }
 
-func TestStagedCacheIsUsedOnlyIfComplete(t *testing.T) {
+func TestTransferredCacheIsUsedOnlyIfAllChunksArrived(t *testing.T) {
 	const three = 2*partEntries + 1
 	for name, c := range map[string]struct {
 		send []*seqpb.TakeWindowRequest
@@ -99,7 +99,7 @@ func TestStagedCacheIsUsedOnlyIfComplete(t *testing.T) {
 	}
 }
 
-func TestStagedCacheIsKeptUntilSectionOpensAtItsEpoch(t *testing.T) {
+func TestTransferredCacheIsUsedOnlyInItsIntendedEpoch(t *testing.T) {
 	s := NewStage("c", 2, nil, 8)
 	s.must(t, request(3, 1), seqpb.RefusalCode_REFUSAL_NONE)
 	if _, ok := s.Open(3, 4); ok {
@@ -110,7 +110,7 @@ func TestStagedCacheIsKeptUntilSectionOpensAtItsEpoch(t *testing.T) {
 	}
 }
 
-func TestStagedCachesAreBoundedAndExpire(t *testing.T) {
+func TestReceivedCachesHaveMemoryLimitAndExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := NewStage("c", 2, nil, 8)
 		s.limit = 3 * entryBytes * partEntries
@@ -135,7 +135,7 @@ func TestStagedCachesAreBoundedAndExpire(t *testing.T) {
 	})
 }
 
-func TestIncomingCacheEvictsCopiesKeptAfterHandover(t *testing.T) {
+func TestLocalCacheCopiesAreEvictedToFitIncomingTransfer(t *testing.T) {
 	s := NewStage("c", 2, nil, 8)
 	s.limit = 3 * entryBytes * partEntries
 	s.Keep(7, 2, Export{Since: 900, Entries: records(2 * partEntries)})
@@ -151,7 +151,7 @@ func TestIncomingCacheEvictsCopiesKeptAfterHandover(t *testing.T) {
 	}
 }
 
-func TestStageRejectsInvalidRequests(t *testing.T) {
+func TestInvalidCacheTransferRequestsAreRejected(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(q *seqpb.TakeWindowRequest)
 		want   seqpb.RefusalCode
@@ -352,7 +352,7 @@ func TestSmallCachesAreSentInOneMessage(t *testing.T) {
 	})
 }
 
-func TestFailedTransferStillReleasesAllSections(t *testing.T) {
+func TestHandoverCompletesEvenIfCacheTransferFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &network{inject: func(call int) error {
 			if call > 2 {
@@ -373,7 +373,7 @@ func TestFailedTransferStillReleasesAllSections(t *testing.T) {
 	})
 }
 
-func TestCarrierRetriesWhileNewOwnerIsNotReady(t *testing.T) {
+func TestCacheTransferIsRetriedWhileNewOwnerIsNotReady(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &network{inject: func(call int) error {
 			if call == 3 {
@@ -390,7 +390,7 @@ func TestCarrierRetriesWhileNewOwnerIsNotReady(t *testing.T) {
 	})
 }
 
-func TestCarrierDoesNotRetryPermanentRejection(t *testing.T) {
+func TestCacheTransferIsNotRetriedAfterPermanentRejection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &network{inject: func(int) error { return &refusedError{&seqpb.Refusal{Code: seqpb.RefusalCode_REFUSAL_INVALID}} }}
 		if released, _, failed, took := carry(t, n, 10); len(released) != 4 || failed != 4 || took != 0 || n.calls != 1 {
@@ -415,7 +415,7 @@ func TestSlowNewOwnerReceivesAllCaches(t *testing.T) {
 	}
 }
 
-func TestTransferTimeoutCoversAllMessagesTogether(t *testing.T) {
+func TestTimeoutAppliesToWholeTransferNotEachMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &network{slow: transferTimeout * 3 / 10}
 		released, arrived, failed, took := carry(t, n, partEntries+partEntries/2)

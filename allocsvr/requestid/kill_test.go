@@ -92,7 +92,7 @@ func resumeOrStart(path string) (*arena.Arena, *Window, error) {
 
 // The child process is killed repeatedly under load, and each request is retried until it is
 // answered. Every number must go to exactly one request, so a lost response causes no gap.
-func TestKilledProcessesAnswerEachRequestOnce(t *testing.T) {
+func TestEachRequestGetsOneNumberDespiteProcessKills(t *testing.T) {
 	testenv.Slow(t)
 	dir := t.TempDir()
 	if st, err := os.Stat("/dev/shm"); err == nil && st.IsDir() {

@@ -8,7 +8,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-func TestStageAcceptsCacheOnlyWithValidPermit(t *testing.T) {
+func TestCacheTransferIsAcceptedOnlyFromAuthorizedSender(t *testing.T) {
 	pass := []byte("the next owner's")
 	permit := func(from, sec, epoch int) []byte {
 		return state.Permit(pass, terms.SessionID(from), terms.Section(sec), terms.Epoch(epoch))

@@ -140,7 +140,7 @@ func TestRequestIDsSurviveRestart(t *testing.T) {
 	}
 }
 
-func TestNewEpochClearsCacheAndRestartsRetention(t *testing.T) {
+func TestReassignedSectionStartsWithEmptyCache(t *testing.T) {
 	f := newFixture(t, 0)
 	f.want(uid(1), reqID(1), 1, start, 1, false)
 	o, _ := f.table.Begin(0, uid(2), reqID(1), 1, start)
@@ -169,7 +169,7 @@ func TestNewEpochClearsCacheAndRestartsRetention(t *testing.T) {
 	f.want(uid(1), reqID(1), 1, start, 1, false)
 }
 
-func TestCacheCoverageStartsAtFirstUseAndMovesWithExpiry(t *testing.T) {
+func TestReportedCacheStartTimeAdvancesAsRecordsExpire(t *testing.T) {
 	f := newFixture(t, 0)
 	for _, tc := range []struct {
 		space       terms.SpaceID
@@ -239,7 +239,7 @@ func TestExpiredRecordsAreEvictedFirst(t *testing.T) {
 	}
 }
 
-func TestReserveFailsWhenNoPageCanBeEvicted(t *testing.T) {
+func TestAddingRecordToFullCacheFailsIfNoPageCanBeEvicted(t *testing.T) {
 	f := newFixture(t, 1)
 	var tokens []*Token
 	var err error

@@ -44,7 +44,7 @@ func TestNewOwnerDeduplicatesImportedRequestIDs(t *testing.T) {
 	to.want(uid(0), reqID(499), 1, now, 500, true)
 }
 
-func TestImportAfterFirstRequestDoesNotExtendRetention(t *testing.T) {
+func TestLateImportDoesNotChangeReportedCacheStartTime(t *testing.T) {
 	from, to := newFixture(t, 0), newFixture(t, 0)
 	from.want(uid(0), reqID(1), 1, start, 1, false)
 	e, _ := from.table.Export(0, start+minute)

@@ -12,7 +12,7 @@ func frozenPB(move uint64, part uint32, lo, last uint64) *seqpb.FrozenRange {
 	return &seqpb.FrozenRange{Move: move, Part: part, Range: &seqpb.Range{Space: 1, Lo: lo, Last: last}}
 }
 
-func TestFrozenRangeIsReleasedOnlyAfterAllItsKeys(t *testing.T) {
+func TestMigratingRangeIsReleasedOnlyAfterEveryKeyIsReleased(t *testing.T) {
 	var b freezes
 	if !b.reconcile([]*seqpb.FrozenRange{frozenPB(1, 1, 0, 255)}) || b.reconcile([]*seqpb.FrozenRange{frozenPB(1, 1, 0, 255)}) {
 		t.Fatal("the first directive changes what is shut, its repetition does not")
@@ -70,7 +70,7 @@ func TestInconsistentKeyPreventsRangeRelease(t *testing.T) {
 }
 
 // A range that is frozen for two consecutive migration chunks must stay blocked in between.
-func TestEachMigrationChunkHasItsOwnFreeze(t *testing.T) {
+func TestFrozenMigrationChunksAreTrackedIndependently(t *testing.T) {
 	var b freezes
 	b.reconcile([]*seqpb.FrozenRange{frozenPB(1, 1, 0, 255)})
 	b.find(1, 1).applyScan()

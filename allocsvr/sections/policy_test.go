@@ -41,7 +41,7 @@ func TestAdaptiveStepsStayWithinTheirBounds(t *testing.T) {
 	})
 }
 
-func TestAdaptiveStepConvergesToTargetDuration(t *testing.T) {
+func TestReservationSizeAdaptsToLastForTargetDuration(t *testing.T) {
 	for _, perSecond := range []float64{1, 50, 5000, 100_000} {
 		p := newSpaceSteps("", Steps{Adaptive: true, Min: 10, Max: 1_000_000, Target: 10 * time.Second})
 		k, now, cur := terms.Key{Space: 1, Hi: 7}, time.Now(), terms.Seq(0)
@@ -77,7 +77,7 @@ func TestAdaptiveStepShrinksToMinimumForRarelyUsedKey(t *testing.T) {
 	}
 }
 
-func TestRarelyUsedKeysDoNotResetStepOfBusyKey(t *testing.T) {
+func TestRarelyUsedKeysDoNotResetReservationSizeOfBusyKey(t *testing.T) {
 	s := Steps{Adaptive: true, Min: 10, Max: 10_000, Target: time.Minute, Keys: 64}
 	p := newSpaceSteps("", s)
 	hot, now := terms.Key{Space: 1, Hi: 1 << 40}, time.Now()

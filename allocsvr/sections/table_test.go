@@ -7,7 +7,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-func TestReservationMapsAreFreedAfterBurstOfColdKeys(t *testing.T) {
+func TestMemoryIsFreedAfterBurstOfRangeReservations(t *testing.T) {
 	live := func() uint64 {
 		runtime.GC()
 		var m runtime.MemStats

@@ -60,7 +60,7 @@ func playTrace(tr *testdata.Trace, s Steps) (r traceResult) {
 }
 
 // Run this test with -v to print the table in docs/operate/steps.md.
-func TestStepPoliciesOnTheChatTrace(t *testing.T) {
+func TestAdaptiveReservationSizeBeatsFixedSizesOnChatTraffic(t *testing.T) {
 	tr, err := testdata.ChatTrace()
 	if err != nil {
 		t.Fatal(err)

@@ -6,7 +6,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-func TestNoRegistrationWhileBootstrapIDsDiffer(t *testing.T) {
+func TestNodeDoesNotRegisterWhileStoresDisagreeOnBootstrapID(t *testing.T) {
 	p := newHarness(t, Identity{})
 	p.expect(p.handleBootstrapIDs("one", "two", ""), "refused, disconnect")
 	at, _ := p.m.wake()
@@ -16,7 +16,7 @@ func TestNoRegistrationWhileBootstrapIDsDiffer(t *testing.T) {
 	p.expect(p.handleBootstrapIDs("one", "one", "one"), "")
 }
 
-func TestServingStopsOnBootstrapIDConflictWithoutMajority(t *testing.T) {
+func TestNodeStopsServingIfStoresDisagreeAndMostLackItsBootstrapID(t *testing.T) {
 	p := newHarness(t, Identity{})
 	p.attach(7, 1)
 	p.ack(1)
@@ -39,7 +39,7 @@ func TestServingStopsOnBootstrapIDConflictWithoutMajority(t *testing.T) {
 	}
 }
 
-func TestSessionFromEarlierBootstrapIsDiscardedOrBlocksServing(t *testing.T) {
+func TestNodeStopsServingOrRegistersAgainAfterStoresAreRecreated(t *testing.T) {
 	wrong := seqpb.RefusalCode_REFUSAL_WRONG_FOUNDING
 	p := newHarness(t, Identity{ClusterID: "id", Founding: "gone", Session: 7, Incarnation: 3})
 	p.expect(p.handleBootstrapIDs("gone", "gone", "gone"), "connect s1")

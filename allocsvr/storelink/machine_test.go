@@ -242,7 +242,7 @@ func TestExpiredSessionIsReplacedByNewOne(t *testing.T) {
 	p.expect(p.welcome(8, 1), "welcomed, beat 2")
 }
 
-func TestFailedResumeDropsOldSessionBeforeUsingNewSession(t *testing.T) {
+func TestOldSessionIsDroppedFirstWhenLeaderAssignsNewSession(t *testing.T) {
 	p := newHarness(t, Identity{ClusterID: "id", Founding: "one", Session: 7, Incarnation: 3})
 	p.start()
 	p.expect(p.opened(), "hello 7/3")
@@ -263,20 +263,20 @@ func TestLeaveRequestIsResentUntilConfirmed(t *testing.T) {
 	}
 }
 
-func TestSessionThatExpiresWhileLeavingIsNotReplaced(t *testing.T) {
+func TestLeavingNodeDoesNotRegisterAgainAfterSessionExpires(t *testing.T) {
 	p := newHarness(t, Identity{})
 	p.attach(7, 1)
 	p.m.leave("stop")
 	p.expect(p.refuse(expired, ""), "lost, ended, disconnect")
 }
 
-func TestGoodbyeMessageIsIgnoredUnlessNodeIsLeaving(t *testing.T) {
+func TestLeaveConfirmationIsIgnoredUnlessNodeAskedToLeave(t *testing.T) {
 	p := newHarness(t, Identity{})
 	p.attach(7, 1)
 	p.expect(p.down(&seqpb.SessionDown{Goodbye: &seqpb.Goodbye{}}), "")
 }
 
-func TestOlderDirectiveIsIgnored(t *testing.T) {
+func TestOutOfOrderSectionAssignmentIsIgnored(t *testing.T) {
 	p := newHarness(t, Identity{})
 	p.attach(7, 1)
 	p.expect(p.down(&seqpb.SessionDown{Directive: &seqpb.Directive{Version: 5}}), "directed")
@@ -295,7 +295,7 @@ func TestWrongClusterIsReportedAndNextStoreTried(t *testing.T) {
 	p.expect(p.refuse(seqpb.RefusalCode_REFUSAL_WRONG_CLUSTER, ""), "refused, disconnect, connect s2")
 }
 
-func TestMalformedWelcomeIsRejected(t *testing.T) {
+func TestMalformedHandshakeReplyIsRejected(t *testing.T) {
 	p := newHarness(t, Identity{})
 	p.start()
 	p.opened()

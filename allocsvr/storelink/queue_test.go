@@ -143,7 +143,7 @@ func TestPrefetchesAreBatchedByDelayOrCount(t *testing.T) {
 	})
 }
 
-func TestHurrySendsQueuedPrefetchesImmediately(t *testing.T) {
+func TestQueuedPrefetchesCanBeFlushedBeforeBatchDelay(t *testing.T) {
 	s := &store{takes: time.Millisecond}
 	inBubble(t, s, QueueConfig{}, func(q *Queue) {
 		q.Hurry() // Hurry must not affect items that are submitted later.
@@ -162,7 +162,7 @@ func TestHurrySendsQueuedPrefetchesImmediately(t *testing.T) {
 	})
 }
 
-func TestRetryRebuildsOperationsFromCurrentState(t *testing.T) {
+func TestRetriedBatchIsRebuiltFromCurrentState(t *testing.T) {
 	s := &store{takes: time.Millisecond, fails: 2}
 	inBubble(t, s, QueueConfig{}, func(q *Queue) {
 		a, b := &item{step: 1}, &item{step: 2}

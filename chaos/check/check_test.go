@@ -255,7 +255,7 @@ func TestCheckReportsCorrectViolationKindForInvalidHistories(t *testing.T) {
 
 // The checker searches for lost calls whose counts add up to the missing numbers. That search must
 // stop at its step limit.
-func TestSubsetSumSearchForUnknownOutcomesIsBounded(t *testing.T) {
+func TestCheckerLimitsSearchForLostCallsThatExplainMissingNumbers(t *testing.T) {
 	var text strings.Builder
 	for i := range 40 {
 		fmt.Fprintf(&text, "%d-? alloc n=%d\n", i+1, 100+2*i)
@@ -267,7 +267,7 @@ func TestSubsetSumSearchForUnknownOutcomesIsBounded(t *testing.T) {
 	}
 }
 
-func TestUnavailabilityIsMeasuredPerFaultAndLimited(t *testing.T) {
+func TestCheckerMeasuresDowntimePerFaultAndRejectsExcessiveDowntime(t *testing.T) {
 	ms := int64(time.Millisecond)
 	h := &history.History{
 		Faults: []history.Fault{

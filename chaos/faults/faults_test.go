@@ -158,7 +158,7 @@ func TestRunFailsWhenNodeDoesNotRestart(t *testing.T) {
 	}
 }
 
-func TestPlanSkipsUnsupportedFaultsAndRejectsUnknownNames(t *testing.T) {
+func TestUnsupportedFaultsAreSkippedAndUnknownFaultNamesRejected(t *testing.T) {
 	can, skipped, err := Plan([]string{"kill-alloc", "clock"}, 1)
 	if err != nil || !slices.Equal(can, []string{"kill-alloc"}) || len(skipped) != 1 || !strings.HasPrefix(skipped[0], "clock: ") {
 		t.Fatalf("%v %v %v", can, skipped, err)
@@ -171,7 +171,7 @@ func TestPlanSkipsUnsupportedFaultsAndRejectsUnknownNames(t *testing.T) {
 	}
 }
 
-func TestEachMigrationFaultMovesKeysFromTheirCurrentSet(t *testing.T) {
+func TestRepeatedMigrationsStartFromTheSetThatOwnsTheKeys(t *testing.T) {
 	p := &fakeCluster{}
 	if _, err := play(t, p, Config{Names: []string{"migrate"}, Count: 12, Seed: 5}, time.Hour); err != nil {
 		t.Fatal(err)
@@ -189,7 +189,7 @@ func TestEachMigrationFaultMovesKeysFromTheirCurrentSet(t *testing.T) {
 	}
 }
 
-func TestPlanSkipsMigrationWithSingleSet(t *testing.T) {
+func TestMigrationFaultIsSkippedInSingleSetCluster(t *testing.T) {
 	can, skipped, err := Plan([]string{"migrate", "drain"}, 1)
 	if err != nil || !slices.Equal(can, []string{"drain"}) || len(skipped) != 1 || !strings.HasPrefix(skipped[0], "migrate: ") {
 		t.Fatalf("%v %v %v", can, skipped, err)

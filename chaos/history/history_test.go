@@ -126,7 +126,7 @@ func FuzzRead(f *testing.F) {
 	})
 }
 
-func TestTimestampsStayOrderedWithinOneInstant(t *testing.T) {
+func TestTimestampsIncreaseEvenWhenClockStandsStill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := NewRecorder()
 		a, b := r.Client(), r.Client()
@@ -169,7 +169,7 @@ func TestConcurrentRecordingLosesNothing(t *testing.T) {
 	}
 }
 
-func TestReturnConvertsWindowSinceToHistoryTimestamp(t *testing.T) {
+func TestRecorderStoresDeduplicationCacheStartRelativeToRunStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := NewRecorder()
 		time.Sleep(time.Second)
@@ -190,7 +190,7 @@ func TestReturnConvertsWindowSinceToHistoryTimestamp(t *testing.T) {
 	})
 }
 
-func TestHistoryMarksPendingOpsUnknownAndEndsActiveFaults(t *testing.T) {
+func TestUnfinishedCallsAreRecordedAsUnknownAndActiveFaultsAsEnded(t *testing.T) {
 	r := NewRecorder()
 	l := r.Client()
 	l.Call(Op{Kind: Alloc, Key: "k", N: 1, Outcome: OK})

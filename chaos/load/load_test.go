@@ -167,7 +167,7 @@ func TestSameSeedMakesTheSameCalls(t *testing.T) {
 	}
 }
 
-func TestFinishErrorNamesUnavailableKey(t *testing.T) {
+func TestFinalAllocationErrorNamesUnavailableKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()

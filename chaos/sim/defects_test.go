@@ -118,8 +118,8 @@ func (p *play) tryAlloc(node string, uid uint64, patience time.Duration) {
 	}
 }
 
-func TestDisasterScenariosFailWithSafeguardDisabled(t *testing.T) { expectViolations(t, disasterTraps) }
-func TestDisasterScenariosPassWithSafeguardsEnabled(t *testing.T) {
+func TestMultiMachineFailureScenariosFailWithSafeguardDisabled(t *testing.T) { expectViolations(t, disasterTraps) }
+func TestMultiMachineFailureScenariosPassWithSafeguardsEnabled(t *testing.T) {
 	expectNoViolations(t, disasterTraps)
 }
 
@@ -127,7 +127,7 @@ func TestDisasterScenariosPassWithSafeguardsEnabled(t *testing.T) {
 // violation.
 const defectSeeds = 8
 
-func TestRandomRunsDetectDisabledDisasterSafeguards(t *testing.T) { findDefects(t, defects) }
+func TestSimulatorFindsDuplicatesWhenRecoverySafeguardIsDisabled(t *testing.T) { findDefects(t, defects) }
 
 func findDefects(t *testing.T, defects []defect) {
 	t.Helper()

@@ -32,7 +32,7 @@ func TestExactSpacesHaveNoGapsUnderFaultsAndModeChanges(t *testing.T) {
 // Each seed reproduces a race while a space changes between ordinary and exact mode. In seed 22, a
 // key is read while its unused range is being released. In seed 72, a Set learns of the change
 // late. In seed 236, a node misses a second change.
-func TestSpaceModeChangesKeepReadsAndDeduplicationCorrectWhenNodesLag(t *testing.T) {
+func TestGuaranteesHoldWhenNodesLearnLateThatExactModeWasToggled(t *testing.T) {
 	testenv.Slow(t)
 	for _, seed := range []uint64{22, 72, 236} {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
@@ -44,7 +44,7 @@ func TestSpaceModeChangesKeepReadsAndDeduplicationCorrectWhenNodesLag(t *testing
 
 // Rolling back the stores undoes changes of a space's mode that nodes and clients have already
 // seen.
-func TestGuaranteesHoldWhenStoreRollbackUndoesSpaceModeChanges(t *testing.T) {
+func TestGuaranteesHoldWhenStoreRollbackUndoesSwitchToExactMode(t *testing.T) {
 	testenv.Slow(t)
 	runSeeds(t, Options{
 		Faults:    Faults{"switch-space": 6, "old-stores": 1},
@@ -56,7 +56,7 @@ func TestGuaranteesHoldWhenStoreRollbackUndoesSpaceModeChanges(t *testing.T) {
 	})
 }
 
-func TestSwitchingSpaceModeLosesNoNumbersAndFailsNoCalls(t *testing.T) {
+func TestTogglingExactModeLosesNoNumbersAndFailsNoCalls(t *testing.T) {
 	testenv.Slow(t)
 	runSeeds(t, Options{
 		Faults: Faults{"switch-space": 4, "restart-alloc": 1}, Lossless: true, Planned: true, Weather: network.Calm(),
@@ -69,7 +69,7 @@ func TestSwitchingSpaceModeLosesNoNumbersAndFailsNoCalls(t *testing.T) {
 }
 
 // These runs have no keys outside the exact space.
-func TestRandomRunsDetectDisabledExactSpaceSafeguards(t *testing.T) {
+func TestSimulatorFindsViolationWhenExactModeSafeguardIsDisabled(t *testing.T) {
 	only := func(faults Faults) Options {
 		return Options{Faults: faults, UIDs: -1, Names: -1, ExactKeys: 6, WithID: 1, Repeat: 0.3, Duration: 15 * time.Second, snapshotEvery: time.Second}
 	}

@@ -131,9 +131,9 @@ var setTraps = []trap{
 	},
 }
 
-func TestLeftoverSetStateScenariosFailWithSafeguardDisabled(t *testing.T) {
+func TestStateLeftByMigrationsCausesViolationsWithSafeguardDisabled(t *testing.T) {
 	expectViolations(t, setTraps)
 }
-func TestLeftoverSetStateScenariosPassWithSafeguardsEnabled(t *testing.T) {
+func TestStateLeftByMigrationsIsHarmlessWithSafeguardsEnabled(t *testing.T) {
 	expectNoViolations(t, setTraps)
 }

@@ -236,7 +236,7 @@ func TestCorruptStoreFilesCauseNoDuplicates(t *testing.T) {
 
 // With this many keys, handing a section to another node takes many requests, so faults occur
 // during the handover.
-func TestLargeSectionsViolateNothing(t *testing.T) {
+func TestSimulatedFailoversWithManyKeysPerSectionKeepAllGuarantees(t *testing.T) {
 	testenv.Long(t)
 	if testing.Short() {
 		t.Skip("it takes long under the race detector, and runs without -short")

@@ -494,7 +494,7 @@ func TestFailoverScenariosPassWithSafeguardsEnabled(t *testing.T) { expectNoViol
 
 // The replies to two attempts to resume a session are lost, and then the leader that sent them
 // crashes. The next leader must still recognize the process, and no number may be lost.
-func TestLostSessionResumeRepliesLoseNoNumbers(t *testing.T) {
+func TestRestartedAllocSvrSkipsNoNumbersWhenLeaderRepliesAreLost(t *testing.T) {
 	lost := trap{name: "lost resumptions", tune: oneSection, play: func(p *play) {
 		node, _ := p.mustAlloc(one, 5, 5*time.Second)
 		first, twice := p.leader(), newSignal()

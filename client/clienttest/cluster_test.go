@@ -65,7 +65,7 @@ func TestFakeIssuesConsecutiveNumbersAndDeduplicates(t *testing.T) {
 	})
 }
 
-func TestFakeSupportsAdvance(t *testing.T) {
+func TestFakeClusterAdvancesCounterToGivenValue(t *testing.T) {
 	inMemoryAndOverLoopback(t, func(t *testing.T, c *clienttest.Cluster, cl *client.Client) {
 		key := client.UID(42)
 		next(t, cl, key, 1)
@@ -88,7 +88,7 @@ func TestClientFollowsMovedKey(t *testing.T) {
 	})
 }
 
-func TestSkipReportsGapOnce(t *testing.T) {
+func TestInjectedGapIsReportedOnlyByNextAllocation(t *testing.T) {
 	inMemoryAndOverLoopback(t, func(t *testing.T, c *clienttest.Cluster, cl *client.Client) {
 		key := client.UID(42)
 		next(t, cl, key, 1)
@@ -105,7 +105,7 @@ func TestSkipReportsGapOnce(t *testing.T) {
 	})
 }
 
-func TestFailInjectsErrorsUntilHeal(t *testing.T) {
+func TestInjectedErrorsAreReturnedUntilCleared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := clienttest.Start(t, 1)
 		cl := c.Client(t)
@@ -127,7 +127,7 @@ func TestFailInjectsErrorsUntilHeal(t *testing.T) {
 	})
 }
 
-func TestWatchKeysReceivesUpdatesAcrossMoves(t *testing.T) {
+func TestWatcherReceivesUpdatesWhileKeyMovesBetweenNodes(t *testing.T) {
 	inMemoryAndOverLoopback(t, func(t *testing.T, c *clienttest.Cluster, cl *client.Client) {
 		key := client.UID(42)
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)

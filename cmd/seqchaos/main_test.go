@@ -36,7 +36,7 @@ func save(t *testing.T, second int64) string {
 	return path
 }
 
-func TestCheckOfAGoodHistoryExitsZero(t *testing.T) {
+func TestCheckCommandSucceedsOnValidHistory(t *testing.T) {
 	code, out, errs := run("check", save(t, 2))
 	var r check.Report
 	if err := json.Unmarshal([]byte(out), &r); err != nil {
@@ -47,7 +47,7 @@ func TestCheckOfAGoodHistoryExitsZero(t *testing.T) {
 	}
 }
 
-func TestCheckOfBadHistoryExitsOneAndPrintsViolation(t *testing.T) {
+func TestCheckCommandFailsAndPrintsViolationOnInvalidHistory(t *testing.T) {
 	code, out, errs := run("check", save(t, 1), "--output", "table")
 	if code != 1 || !strings.Contains(out, "VIOLATED") || !strings.Contains(errs, "1..1 were issued twice") {
 		t.Fatalf("exit %d\n%s\n%s", code, out, errs)
@@ -65,7 +65,7 @@ func TestMalformedHistoryFailsWithLineNumber(t *testing.T) {
 	}
 }
 
-func TestEarlierRunIsNotOverwritten(t *testing.T) {
+func TestReportDirectoryOfEarlierRunIsNotOverwritten(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, "cluster"), 0o755); err != nil {
 		t.Fatal(err)

@@ -31,7 +31,7 @@ func TestFaultThatCannotBeInjectedMakesTheRunIncomplete(t *testing.T) {
 	}
 }
 
-func TestViolationInTheSimulatorFailsTheCheck(t *testing.T) {
+func TestCheckCommandFailsIfSimulatorFoundViolation(t *testing.T) {
 	path := filepath.Join(t.TempDir(), historyFile)
 	h := history.History{Skipped: []string{"migrate: one Set"}, Simulation: &history.Simulation{Violations: []string{"7 was issued twice"}}}
 	if err := h.Save(path); err != nil {
@@ -42,7 +42,7 @@ func TestViolationInTheSimulatorFailsTheCheck(t *testing.T) {
 	}
 }
 
-func TestFaultsAreInjected(t *testing.T) {
+func TestChaosRunInjectsRequestedFaults(t *testing.T) {
 	testenv.Long(t)
 	bin := t.TempDir()
 	if err := cluster.BuildPrograms(t.Context(), bin, "seqchaos", "storesvr", "allocsvr"); err != nil {

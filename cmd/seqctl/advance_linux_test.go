@@ -33,7 +33,7 @@ func terminalWith(t *testing.T, line string) *os.File {
 	return terminal
 }
 
-func TestAdvanceAsksBeforeExhaustingAKey(t *testing.T) {
+func TestAdvancingCounterToItsMaximumAsksForConfirmation(t *testing.T) {
 	const highest, snowflake = "9223372036854775807", "1541815603606036480"
 	server := clienttest.Listen(t, 1).Addrs()[0]
 	for key, c := range []struct {

@@ -47,7 +47,7 @@ func TestKeyCommandsPrintTablesByDefault(t *testing.T) {
 	}
 }
 
-func TestAllocReportsGap(t *testing.T) {
+func TestAllocCommandPrintsSkippedRange(t *testing.T) {
 	c := clienttest.Listen(t, 1)
 	c.Skip(client.UID(42), 10000)
 	c.Skip(client.UID(43), 10000)

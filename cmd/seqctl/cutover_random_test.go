@@ -37,7 +37,7 @@ func startRandomCutover(t *testing.T) *cutoverRig {
 	return r
 }
 
-func TestRandomCutoverStepsRepeatNoNumber(t *testing.T) {
+func TestRedisCutoverCommandsInRandomOrderIssueNoDuplicates(t *testing.T) {
 	testenv.Long(t)
 	r, rnd := startRandomCutover(t), rand.New(rand.NewPCG(1, 1))
 	var issued sync.Map

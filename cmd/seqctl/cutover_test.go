@@ -152,7 +152,7 @@ func TestCutoverMovesEveryKindOfKey(t *testing.T) {
 	r.expectReply(r.connect(r.port.Options().Addr, 1), "INCR seq:1", "58")
 }
 
-func TestCutoverDetectsRolledBackRedis(t *testing.T) {
+func TestCutoverDetectsRedisRestartedFromOldSnapshot(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
 	r := newCutoverRig(t)
@@ -308,7 +308,7 @@ func TestCutoverStartRejectsUnrelatedRedisServer(t *testing.T) {
 	r.expectReply(r.port, "INCR seq:1", "59")
 }
 
-func TestCutoverNeverIssuesBelowValueAlreadyRead(t *testing.T) {
+func TestCounterNeverDropsBelowValueAlreadyReadDuringCutover(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	r := newCutoverRig(t)
@@ -324,7 +324,7 @@ func TestCutoverNeverIssuesBelowValueAlreadyRead(t *testing.T) {
 	r.expectReply(r.port, "EXISTS seq:2", "0")
 }
 
-func TestCutoverReportsAnUnfinishedStep(t *testing.T) {
+func TestCutoverStatusWarnsIfSomeKeysWereNotHandedOver(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	r := newCutoverRig(t)

@@ -94,7 +94,7 @@ func TestSwitchingExactModeUnderLoadCausesNoGapsOrErrors(t *testing.T) {
 	}
 }
 
-func TestExactRequestIDsSurviveRestartsMigrationsAndModeSwitches(t *testing.T) {
+func TestExactModeDeduplicatesAcrossRestartsMigrationsAndModeSwitches(t *testing.T) {
 	c := startExact(t, cluster.Options{Sets: 2, Stores: 1, Allocs: 1})
 	// Request IDs are stored and migrated in fixed-size chunks. Use enough IDs for both a full
 	// chunk and a partial one.

@@ -63,7 +63,7 @@ func unusedPort(t *testing.T) string {
 
 func hostAndPort(addr string) string { return strings.Replace(addr, ":", " ", 1) }
 
-func TestKeysImportedFromRedisContinueOnRedisPort(t *testing.T) {
+func TestRedisClientsContinueCountersImportedFromRedis(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	old := redistest.Start(t).Addr
@@ -144,7 +144,7 @@ func TestImportFromRedisWithTLSAndAReadOnlyUser(t *testing.T) {
 	}
 }
 
-func TestImportFromRedisReplicaAndSentinel(t *testing.T) {
+func TestImportWorksGivenRedisReplicaOrSentinelAddress(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	primary, replica := redistest.Start(t, "--repl-diskless-sync-delay", "0"), redistest.Start(t).Addr

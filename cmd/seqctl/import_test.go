@@ -66,7 +66,7 @@ func TestImportValidatesFilesAndAdvancesCounters(t *testing.T) {
 	expectRun(t, server, "43,5", "import - --db 1 --redis-databases=", 0, "1 for space conv")
 }
 
-func TestExportedKeysContinueExactlyInANewCluster(t *testing.T) {
+func TestExportedCountersContinueWithoutGapsInNewCluster(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	start := func(sets int) (string, *client.Client) {

@@ -52,7 +52,7 @@ func silentServer(t *testing.T) string {
 	return ln.Addr().String()
 }
 
-func TestErrorNamesSilentOrUnreadyServer(t *testing.T) {
+func TestErrorIdentifiesUnresponsiveOrUnreadyServer(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
 	at := silentServer(t)

@@ -47,7 +47,7 @@ func TestStatusWarnsWhileBackupIsOutdated(t *testing.T) {
 	}
 }
 
-func TestLargeAdvanceIsBackedUpAndRestoredWithItsGaps(t *testing.T) {
+func TestLargeCounterJumpAndItsGapsSurviveBackupAndRestore(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
@@ -82,7 +82,7 @@ func TestLargeAdvanceIsBackedUpAndRestoredWithItsGaps(t *testing.T) {
 	}
 }
 
-func TestBackupOfClosedSetRequiresExplicitMargin(t *testing.T) {
+func TestRestoreRequiresMarginFlagIfBackupWasTakenWhileNotServing(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	dir, file := t.TempDir(), filepath.Join(t.TempDir(), "b")
@@ -103,7 +103,7 @@ func TestBackupOfClosedSetRequiresExplicitMargin(t *testing.T) {
 }
 
 // Not parallel: another test could take the cluster's ports while it is stopped.
-func TestNewerBackupRevealsRolledBackStore(t *testing.T) {
+func TestRolledBackStoreIsDetectedWhenNewerBackupExists(t *testing.T) {
 	testenv.Long(t)
 	data, image, backups := t.TempDir(), t.TempDir(), t.TempDir()
 	var c *cluster.Cluster
@@ -153,7 +153,7 @@ func awaitBackup(t *testing.T, dir, phrase string) string {
 	return ""
 }
 
-func TestVerifyCountsKeysThatAreOnlyInTheLog(t *testing.T) {
+func TestVerifyCommandCountsKeysThatAreOnlyInRaftLog(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
@@ -163,7 +163,7 @@ func TestVerifyCountsKeysThatAreOnlyInTheLog(t *testing.T) {
 	expectRun(t, c.Endpoints().RPC, "", "verify "+filepath.Join(dir, "n1"), 0, " 3 keys")
 }
 
-func TestImportReadsMigrationMarkers(t *testing.T) {
+func TestImportReadsRedisCountersFrozenByCutover(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	old := redis.NewClient(&redis.Options{Addr: redistest.Start(t).Addr})

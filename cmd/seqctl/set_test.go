@@ -56,7 +56,7 @@ s2              unreachable     0/2       0     0     0.0  3      uid:0-1000
 	})
 }
 
-func TestSetMoveDryRunResolvesRanges(t *testing.T) {
+func TestMigrationDryRunPrintsKeyRangesToMove(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	server := cluster.StartFor(t, cluster.Options{Sets: 2, Stores: 1, Allocs: 1}).Endpoints().RPC
@@ -95,7 +95,7 @@ func TestSetCommandsSendExpectedRequests(t *testing.T) {
 	}
 }
 
-func TestSetMoveReportsProgressUntilDone(t *testing.T) {
+func TestMoveCommandReportsProgressUntilMigrationEnds(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	s := scripted(t, migrationReplies(moveAt("copying", 0), moveAt("frozen", 40), moveAt("committed", 80), moveAt("done", 100)))
@@ -110,7 +110,7 @@ func TestSetMoveReportsProgressUntilDone(t *testing.T) {
 	}
 }
 
-func TestSetMoveFailsIfMigrationIsAborted(t *testing.T) {
+func TestMoveCommandFailsIfMigrationIsAborted(t *testing.T) {
 	end := moveAt("aborted", 40)
 	end.Reason, end.Moved = "the checksums differ", []string{"uid:0-400"}
 	code, out, errs := ctl(scripted(t, migrationReplies(moveAt("copying", 0), end)).addr, strings.Fields("set move --from s1 --to s2 --all --yes --output json")...)
@@ -119,7 +119,7 @@ func TestSetMoveFailsIfMigrationIsAborted(t *testing.T) {
 	}
 }
 
-func TestInterruptingSetMoveDoesNotAbortMigration(t *testing.T) {
+func TestInterruptingMoveCommandDoesNotAbortMigration(t *testing.T) {
 	s := scripted(t, migrationReplies(moveAt("copying", 0), moveAt("copying", 0)))
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -193,7 +193,7 @@ func TestStatusAndSetListShowMigrationsInProgress(t *testing.T) {
 
 // If a server forwards a request and the reply is lost, seqctl must treat the outcome as unknown
 // instead of as a refusal.
-func TestLostForwardedReplyIsRetriedOnlyIfIdempotent(t *testing.T) {
+func TestForwardedRequestWithLostReplyIsRetriedOnlyIfIdempotent(t *testing.T) {
 	lost := &rpc.Error{Answered: true, Code: seqpb.Code_CODE_UNKNOWN_RESULT, Addr: "a", Method: "SetMove", Text: "connection reset"}
 	if !leaderconn.Passing(nil, lost, true) || leaderconn.Passing(nil, lost, false) {
 		t.Error("asked again where it does harm, or not where it does none")
@@ -204,7 +204,7 @@ func TestLostForwardedReplyIsRetriedOnlyIfIdempotent(t *testing.T) {
 	}
 }
 
-func TestLeaderlessDirectoryIsReportedAsRetryable(t *testing.T) {
+func TestNoLeaderErrorSuggestsRetryInsteadOfVersionMismatch(t *testing.T) {
 	err := app.Explain(&rpc.Error{Answered: true, Code: seqpb.Code_CODE_NOT_READY, Text: "no leader"}, app.AdminCall{})
 	if text := err.Error(); strings.Contains(text, "version") || !strings.Contains(text, "try again") {
 		t.Error(text)

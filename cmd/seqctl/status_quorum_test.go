@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-func TestStatusLeadsWithLostQuorum(t *testing.T) {
+func TestStatusListsLostQuorumAsFirstProblem(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	for sets := 1; sets <= 2; sets++ {

@@ -8,7 +8,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-func TestUserRotateFinishReportsOutcome(t *testing.T) {
+func TestFinishingTokenRotationReportsWhetherOldTokenWasRevoked(t *testing.T) {
 	done := &seqpb.UserChangeReply{}
 	s := scripted(t, replies{
 		"UserRemove": {done, done, &seqpb.UserChangeReply{Refusal: status.Invalid("the server's reason")}},

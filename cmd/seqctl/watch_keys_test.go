@@ -174,7 +174,7 @@ func TestWatchKeysReportsUnwatchableKeysOnStderr(t *testing.T) {
 	}
 }
 
-func TestErrorSuffixCountsAdditionalKeys(t *testing.T) {
+func TestErrorMessageSaysHowManyMoreKeysAreAffected(t *testing.T) {
 	for n, want := range []string{"", "; and 1 more key", "; and 2 more keys"} {
 		if got := numbers.AndMore(n); got != want {
 			t.Errorf("%d: %q", n, got)

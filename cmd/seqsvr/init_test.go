@@ -27,7 +27,7 @@ func expect(t *testing.T, code int, line string, want ...string) {
 	}
 }
 
-func TestInitFoldersCanBeMovedAndShared(t *testing.T) {
+func TestGeneratedConfigurationCanBeMovedAndReusedByOtherNodes(t *testing.T) {
 	t.Chdir(t.TempDir())
 	const initLine = "init --nodes null=seq-0.invalid,n2=seq-1.invalid,n3=[2001:db8::3]:8100 --out c --data a#b:'c"
 	expect(t, 0, initLine, "seqsvr run --config c/n2/seqsvr.yaml")
@@ -49,7 +49,7 @@ func TestInitFoldersCanBeMovedAndShared(t *testing.T) {
 	expect(t, 0, "run --check-config --tls-dir c/n2", "advertise_host: seq-1.invalid", "is not a setting", "did you mean SEQ_LEASE_TTL?")
 }
 
-func TestJoiningNodesInheritOptionsOfFirstInit(t *testing.T) {
+func TestJoiningNodesInheritOptionsOfInitialClusterSetup(t *testing.T) {
 	t.Chdir(t.TempDir())
 	expect(t, 0, "init --nodes n1=seq-0.invalid --hosts lb.invalid --data disk --out c", "user add")
 	expect(t, 0, "init --nodes n2=seq-1.invalid --join seq-0.invalid --out c")
@@ -133,7 +133,7 @@ func TestCheckConfigReportsStartupErrors(t *testing.T) {
 	}
 }
 
-func TestCheckConfigReportsCopyAndPasteArtifacts(t *testing.T) {
+func TestConfigCheckReportsPastedMarkdownAndNonBreakingSpaces(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for text, want := range map[string]string{
 		"```yaml\ndata: d\n```\n":  "Markdown fence in line 1",

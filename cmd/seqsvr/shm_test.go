@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestArenasOfDeletedDirectoriesAreRemoved(t *testing.T) {
+func TestSharedMemoryIsRemovedIfDataDirectoryWasDeleted(t *testing.T) {
 	folder, gone, here := t.TempDir(), filepath.Join(t.TempDir(), "gone"), t.TempDir()
 	arenas := map[string]string{}
 	for _, dir := range []string{gone, here} {
@@ -44,7 +44,7 @@ func TestArenasOfDeletedDirectoriesAreRemoved(t *testing.T) {
 	}
 }
 
-func TestArenasOfEmptiedDirectoryAreRemoved(t *testing.T) {
+func TestSharedMemoryIsRemovedIfDataDirectoryWasEmptied(t *testing.T) {
 	folder, dir := t.TempDir(), t.TempDir()
 	s := newShm(folder, dir)
 	for _, emptied := range []bool{false, true} {

@@ -48,7 +48,7 @@ func TestUserListAlwaysHasAdministrator(t *testing.T) {
 	}
 }
 
-func TestAddAndRemoveDoNotModifyOriginalList(t *testing.T) {
+func TestAddingOrRemovingUserDoesNotModifyOriginalList(t *testing.T) {
 	u := listOf(t, adminUser, User{Name: "zoe", Role: Read})
 	before := append([]User{}, u.List...)
 	if _, err := u.Add(User{Name: "ann", Role: Read}, ""); err != nil {
@@ -92,7 +92,7 @@ func FuzzDecodeUsers(f *testing.F) {
 	})
 }
 
-func TestGuardAllowsEverythingWithoutUsers(t *testing.T) {
+func TestEverythingIsAllowedWhileNoUsersExist(t *testing.T) {
 	g := NewGuard()
 	g.Replace(Users{})
 	for name, l := range map[string]*Login{"no guard": nil, "no users": g.Login(Caller{}, ""), "a useless token": g.Login(Caller{}, "x")} {
@@ -233,13 +233,13 @@ func TestTokensAreRandom(t *testing.T) {
 	}
 }
 
-func TestEveryRuleHasProtocolPrefix(t *testing.T) {
+func TestEveryAccessRuleNameStartsWithAProtocol(t *testing.T) {
 	if n := len(Names(RPC)) + len(Names(Redis)) + len(Names(HTTP)); n != len(rules) {
 		t.Errorf("%d of %d rules are of a door", n, len(rules))
 	}
 }
 
-func TestTicketIsBoundToUserAndExpires(t *testing.T) {
+func TestBrowserLoginTicketIsValidForOneUserAndExpires(t *testing.T) {
 	g, now := NewGuard(), time.Unix(1_800_000_000, 0)
 	u := listOf(t, adminUser, User{Name: "app", Role: Read, Token: HashToken("a")}, User{Name: Anonymous, Role: Read})
 	g.Learn(u)
@@ -273,7 +273,7 @@ func TestTicketIsBoundToUserAndExpires(t *testing.T) {
 	}
 }
 
-func TestGuardReportsKeysUnderCutoverAndRecognizesNodeToken(t *testing.T) {
+func TestRedisCutoverCoversOnlyMatchingKeysAndIdentifiesNodesByToken(t *testing.T) {
 	u, err := Users{}.Begin(Cutover{ID: "1", Addr: "h:6379", Password: "p", Pattern: "seq:*", Names: "conv"}, "key")
 	if err != nil {
 		t.Fatal(err)
@@ -308,7 +308,7 @@ func TestGuardReportsKeysUnderCutoverAndRecognizesNodeToken(t *testing.T) {
 	}
 }
 
-func TestCutoverMapsKeysToSameSpacesAsRedisPort(t *testing.T) {
+func TestCutoverAndRedisPortMapAKeyToTheSameKeySpace(t *testing.T) {
 	c := Cutover{Pattern: "*", Names: "conv"}
 	for key, space := range map[string]string{
 		"0": "uid", "42": "uid", "18446744073709551615": "uid",

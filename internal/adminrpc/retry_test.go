@@ -8,7 +8,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-func TestEveryAdminRPCIsClassified(t *testing.T) {
+func TestEveryAdminRPCIsClassifiedAsSafeOrUnsafeToRetry(t *testing.T) {
 	for _, service := range []reflect.Type{reflect.TypeFor[seqpb.Admin](), reflect.TypeFor[seqpb.SetAdmin]()} {
 		for i := range service.NumMethod() {
 			method := service.Method(i)

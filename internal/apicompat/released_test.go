@@ -81,7 +81,7 @@ func TestDeprecatedServerMethodsStillWork(t *testing.T) {
 	}
 }
 
-func TestStorageErrorsKeepTheirReleasedTypes(t *testing.T) {
+func TestStorageErrorTypesStayBackwardCompatible(t *testing.T) {
 	testenv.Slow(t)
 	dir := t.TempDir()
 	lock, err := disk.LockDir(dir)
@@ -97,7 +97,7 @@ func TestStorageErrorsKeepTheirReleasedTypes(t *testing.T) {
 	}
 }
 
-func TestPublishRejectsOlderAndForeignRouteTables(t *testing.T) {
+func TestPublishRejectsRouteTablesThatAreOlderOrFromAnotherCluster(t *testing.T) {
 	table := func(id string, mapVersion, setVersion uint64) *router.Table {
 		return &router.Table{Cluster: "test", ClusterID: id, Map: sets.Map{Version: mapVersion, Sets: []string{"s1"}}, Sets: []*router.SetRoutes{{Name: "s1", Version: setVersion}}}
 	}

@@ -27,7 +27,7 @@ func requireVDSO(t testing.TB) uintptr {
 	return fn
 }
 
-func TestBoottimeWithoutSystemCallIsTheSameClock(t *testing.T) {
+func TestBoottimeReadThroughVDSOAgreesWithSystemCall(t *testing.T) {
 	fn := requireVDSO(t)
 	for range 1000 {
 		if err := probe(boottime{fn}.Now); err != nil {

@@ -67,7 +67,7 @@ func TestMisconfiguredOperationsPanic(t *testing.T) {
 	}
 }
 
-func TestEveryEndpointWithKeysHasAnOperation(t *testing.T) {
+func TestEveryEndpointThatTakesKeysUsesTheRequestPipeline(t *testing.T) {
 	for _, name := range access.Names("") {
 		if access.RuleOf("", name).Scope == access.Keys && OperationOf("", name) == nil {
 			t.Errorf("%s bypasses the pipeline", name)
@@ -78,7 +78,7 @@ func TestEveryEndpointWithKeysHasAnOperation(t *testing.T) {
 	}
 }
 
-func TestOnlyRoutingFailuresAreForwarded(t *testing.T) {
+func TestRequestIsForwardedOnlyAfterRoutingError(t *testing.T) {
 	var forwarded []string
 	for code := seqpb.Code(1); code < codeCount; code++ {
 		alloc(t.Context(), pipeline(failWith(code), func(context.Context, []*Item) error {
@@ -98,7 +98,7 @@ type unknownResult struct{ error }
 func (e unknownResult) Unwrap() error     { return e.error }
 func (unknownResult) SeqCode() seqpb.Code { return seqpb.Code_CODE_UNKNOWN_RESULT }
 
-func TestForwardedFailureIsReportedAsUnavailableUnlessOutcomeIsUnknown(t *testing.T) {
+func TestFailedForwardingReturnsUnavailableOrUnknownResult(t *testing.T) {
 	refusal := status.Refusef(seqpb.Code_CODE_LEASE_EXPIRED, "no")
 	for cause, want := range map[error]seqpb.Code{refusal: seqpb.Code_CODE_UNAVAILABLE, unknownResult{refusal}: seqpb.Code_CODE_UNKNOWN_RESULT} {
 		p := pipeline(failWith(seqpb.Code_CODE_NOT_OWNER), func(context.Context, []*Item) error { return cause })
@@ -110,7 +110,7 @@ func TestForwardedFailureIsReportedAsUnavailableUnlessOutcomeIsUnknown(t *testin
 	}
 }
 
-func TestForwardingGetsExtraTimeAfterLocalTimeoutUnlessCallerHasDeadline(t *testing.T) {
+func TestForwardingMayExceedDefaultTimeoutButNotCallerDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := pipeline(func(r *Request) { notify.Pause(r.Context(), r.Timeout) }, func(ctx context.Context, _ []*Item) error { return ctx.Err() })
 		if err := alloc(t.Context(), p, GRPC, 2); err != nil {
@@ -152,7 +152,7 @@ func TestConcurrentLargeRequestsAreLimited(t *testing.T) {
 	})
 }
 
-func TestPipelinedRequestsAreCountedSeparatelyAndTimedTogether(t *testing.T) {
+func TestMetricsCountEachPipelinedRequestButTimeTheWholeBatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := pipeline(func(*Request) { time.Sleep(250 * time.Millisecond) }, nil)
 		r := p.Begin(Alloc, CallerOf(t.Context(), Frames))

@@ -22,7 +22,7 @@ func startAlloc(c *Client, q *seqpb.AllocRequest) (*Call, chan allocOutcome) {
 	return c.StartAlloc(time.Now().Add(time.Minute), q, func(rep *seqpb.AllocReply, err error) { ends <- allocOutcome{rep, err} }), ends
 }
 
-func TestStartAllocDeliversOutcomeOnce(t *testing.T) {
+func TestAsyncAllocationInvokesCallbackExactlyOnce(t *testing.T) {
 	s, seq := startServer(t, ServiceOptions{})
 	c := dialTo(t, s.addr)
 	for _, connection := range []string{"that is to be opened", "that is up"} {
@@ -59,7 +59,7 @@ func TestStartAllocDeliversOutcomeOnce(t *testing.T) {
 	}
 }
 
-func TestCallWithoutConnectionFailsWithNotSent(t *testing.T) {
+func TestCallWithoutConnectionIsReportedAsNotSent(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0") // the listener never accepts
 	if err != nil {
 		t.Fatal(err)
@@ -76,7 +76,7 @@ func TestCallWithoutConnectionFailsWithNotSent(t *testing.T) {
 	}
 }
 
-func TestGapsAndRouteCallsWorkOverFrames(t *testing.T) {
+func TestFramesProtocolServesGapAndRouteQueries(t *testing.T) {
 	s, seq := startServer(t, ServiceOptions{})
 	c := dialTo(t, s.addr)
 	ctx := timeout(t, 10*time.Second)
@@ -131,7 +131,7 @@ func TestStreamEndsWhenClientCancelsOrCloses(t *testing.T) {
 	}
 }
 
-func TestDrainEndsStreams(t *testing.T) {
+func TestGracefulConnectionShutdownEndsStreams(t *testing.T) {
 	s, seq := startServer(t, ServiceOptions{})
 	c := dialTo(t, s.addr)
 	w := c.WatchRoutes(context.Background(), &seqpb.RoutesRequest{})

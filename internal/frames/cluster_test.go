@@ -90,7 +90,7 @@ func TestCallsRunOnlyInTheExpectedCluster(t *testing.T) {
 	}
 }
 
-func TestOldClientWithForeignRoutesIsRejected(t *testing.T) {
+func TestOldClientUsingAnotherClustersRouteTableIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		seq := &identifiedSeq{}
 		c := dialIdentified(t, seq, false)

@@ -27,7 +27,7 @@ func headerOnly(k Kind, number uint64, size uint32) []byte {
 
 func (c *Client) overFrames() bool { return c.usableConn() != nil }
 
-func TestAllocAndCurrentWorkOverFrames(t *testing.T) {
+func TestFramesProtocolAllocatesAndReadsNumbers(t *testing.T) {
 	s, _ := startServer(t, ServiceOptions{})
 	c := dialTo(t, s.addr)
 	ctx := timeout(t, 5*time.Second)
@@ -192,7 +192,7 @@ func TestOversizedFrameFailsOnlyItsCall(t *testing.T) {
 	}
 }
 
-func TestAnnouncedButUnsentBodiesUseLittleMemory(t *testing.T) {
+func TestLargeFrameHeadersWithoutBodiesUseLittleMemory(t *testing.T) {
 	const most, size = 64, 4 << 20
 	var promised atomic.Int64
 	s, _ := startServer(t, ServiceOptions{
@@ -405,7 +405,7 @@ func TestInvalidReplyFailsCallWithUnknownResult(t *testing.T) {
 	}
 }
 
-func TestCallUnprocessedByStoppingServerFailsWithNotSent(t *testing.T) {
+func TestCallSkippedDuringServerShutdownIsReportedAsNotSent(t *testing.T) {
 	for name, b := range map[string][]byte{
 		"one by one":   frameOf(Unprocessed, 0, 1, nil),
 		"all together": frameOf(End, 0, 0, nil),

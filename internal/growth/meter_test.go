@@ -11,7 +11,7 @@ import (
 
 var start = time.Unix(1_800_000_000, 0)
 
-func TestTotalIsUpperBoundOnEachKeysGrowth(t *testing.T) {
+func TestNoKeyGrowsMoreThanTheMeasuredTotal(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var m Meter
 		var cut Reading
@@ -30,7 +30,7 @@ func TestTotalIsUpperBoundOnEachKeysGrowth(t *testing.T) {
 	})
 }
 
-func TestPeakRateIsThatOfFastestKeyAndExcludesAdvances(t *testing.T) {
+func TestPeakRateTracksFastestKeyAndIgnoresManualAdvances(t *testing.T) {
 	var m Meter
 	m.Add(start, terms.Key{Hi: 1000}, 1e9, true)
 	for second := range 30 {

@@ -14,7 +14,7 @@ const (
 
 // The test observes a random heartbeat history through two clocks whose rates differ by up to the
 // margin. The holder must stop before the leader considers the lease expired.
-func TestLeaseEndsForHolderBeforeItEndsForLeader(t *testing.T) {
+func TestLeaseHolderStopsBeforeLeaderConsidersLeaseExpired(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		// The dangerous case is a holder clock that runs slower than the leader's.
 		skew := rapid.Float64Range(1-float64(margin)/float64(ttl)+0.001, 1.1).Draw(t, "holder rate / leader rate")
@@ -83,7 +83,7 @@ func TestNewLeaderWaitsForLeasesOfItsPredecessor(t *testing.T) {
 	})
 }
 
-func TestNewLeaderExpiresSessionsImmediatelyIfItsWaitIsDisabled(t *testing.T) {
+func TestNewLeaderExpiresSessionsImmediatelyWhenGracePeriodIsDisabled(t *testing.T) {
 	book := NewBook(ttl, margin)
 	book.Bugs.SkipLeaderWait = true
 	book.Lead(time.Minute)
@@ -145,7 +145,7 @@ func TestLeaseTableReportsEarliestDeadline(t *testing.T) {
 	}
 }
 
-func TestHolderRenewsOnlyOnAcknowledgedHeartbeats(t *testing.T) {
+func TestLeaseIsRenewedOnlyByAcknowledgedHeartbeats(t *testing.T) {
 	h := NewHolder(ttl, margin)
 	if h.Valid(0) {
 		t.Fatal("valid before anything was acknowledged")
@@ -188,7 +188,7 @@ func TestHolderRenewsOnlyOnAcknowledgedHeartbeats(t *testing.T) {
 	}
 }
 
-func TestHolderLimitsUnacknowledgedHeartbeats(t *testing.T) {
+func TestLeaseHolderTracksALimitedNumberOfUnacknowledgedHeartbeats(t *testing.T) {
 	h := NewHolder(ttl, margin)
 	for n := uint64(1); n <= 10*sentMax; n++ {
 		h.Sent(n, time.Duration(n))

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestSignalWakesOnlyEarlierWaiters(t *testing.T) {
+func TestSignalWakesOnlyGoroutinesAlreadyWaiting(t *testing.T) {
 	s := NewSignal()
 	a, b := s.Wait(), s.Wait()
 	s.Give()
@@ -44,7 +44,7 @@ func TestGateCloseRejectsNewCallsAndWaitsForActiveCalls(t *testing.T) {
 	})
 }
 
-func TestFailureKeepsFirstError(t *testing.T) {
+func TestOnlyFirstRecordedErrorIsKept(t *testing.T) {
 	f, first := NewFailure(), errors.New("first")
 	if f.Err() != nil {
 		t.Error("it is set already")

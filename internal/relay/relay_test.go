@@ -32,7 +32,7 @@ func TestTunnelSurvivesIdlePeriodAndDeliversDataDuringShutdown(t *testing.T) {
 	})
 }
 
-func TestTunnelReadFailsWhenRelayIsSilent(t *testing.T) {
+func TestTunnelReadFailsWhenRelayNodeStopsResponding(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, _ := net.Pipe()
 		if _, err := newConn(near, "").Read(make([]byte, 1)); err == nil {

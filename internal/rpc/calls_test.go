@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-func TestSetsAndSetAdminCallsRoundTrip(t *testing.T) {
+func TestShardManagementRPCsReachServerAndReturnReplies(t *testing.T) {
 	f := start(t, Options{})
 	c, err := Dialer{}.Sets(f.addr)
 	if err != nil {
@@ -65,7 +65,7 @@ func TestServicesShareOnePort(t *testing.T) {
 	}
 }
 
-func TestErrorsKeepTheirCode(t *testing.T) {
+func TestClientReceivesServerErrorCode(t *testing.T) {
 	overEach(t, testErrorsKeepTheirCode)
 }
 
@@ -94,7 +94,7 @@ func testErrorsKeepTheirCode(t *testing.T, dial func(*testing.T, string) caller)
 	}
 }
 
-func TestEveryCodeHasADistinctDecodableStatus(t *testing.T) {
+func TestEveryErrorCodeRoundTripsThroughGRPCStatus(t *testing.T) {
 	for v, name := range seqpb.Code_name {
 		c := seqpb.Code(v)
 		if c == seqpb.Code_CODE_OK {

@@ -104,7 +104,7 @@ func TestCloseLeavesNoConnection(t *testing.T) {
 
 // A stopping server, or its kernel, closes the connections that it has not begun to serve. The
 // calls that opened them were certainly not executed.
-func TestCallOnUnservedConnectionIsReportedAsNotSent(t *testing.T) {
+func TestCallIsReportedAsNotSentIfServerClosesBeforeHandshake(t *testing.T) {
 	testenv.Slow(t)
 	preface := len(grpc.ClientPreface)
 	for name, end := range map[string]func(c *net.TCPConn){

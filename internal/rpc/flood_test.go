@@ -17,7 +17,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-func TestFloodsAreCutOff(t *testing.T) {
+func TestServerClosesConnectionsThatFloodIt(t *testing.T) {
 	testenv.Slow(t)
 	// Disable the token bucket's refill. On a busy machine, the test might otherwise send too
 	// slowly to exceed the rate limit.
@@ -154,7 +154,7 @@ func TestTokenBucketRefillsOverTime(t *testing.T) {
 	}
 }
 
-func TestHTTP2ScanHandlesAnyReadSize(t *testing.T) {
+func TestHTTP2FloodDetectorParsesFramesSplitAcrossReads(t *testing.T) {
 	var all bytes.Buffer
 	h := http2.NewFramer(&all, nil)
 	h.AllowIllegalWrites = true

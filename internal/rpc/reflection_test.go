@@ -76,7 +76,7 @@ func asks(symbols []string) (all [][]byte) {
 	return all
 }
 
-func TestReflectionKnowsEveryService(t *testing.T) {
+func TestReflectionHasDescriptorForEveryService(t *testing.T) {
 	var all []string
 	for _, f := range descriptors.Files {
 		all = append(all, f.Symbols...)
@@ -110,7 +110,7 @@ func FuzzReflection(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) { _, _ = r.handle(b) })
 }
 
-func TestGrpcurlListsAndDescribes(t *testing.T) {
+func TestGrpcurlCanListAndDescribeServices(t *testing.T) {
 	grpcurl, err := exec.LookPath("grpcurl")
 	if err != nil {
 		t.Skip("grpcurl is not on the PATH")

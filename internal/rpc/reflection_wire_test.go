@@ -50,7 +50,7 @@ func readFramed(t *testing.T, r io.Reader) []byte {
 	return m
 }
 
-func TestReflectionIsServedInBothVersions(t *testing.T) {
+func TestReflectionIsServedAsV1AndV1Alpha(t *testing.T) {
 	s, err := Listen("127.0.0.1:0", Services{Seq: newFakeSeq()}, Options{})
 	if err != nil {
 		t.Fatal(err)

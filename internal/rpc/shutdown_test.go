@@ -48,7 +48,7 @@ func testStopAnswersCallsInFlight(t *testing.T, dial func(*testing.T, string) ca
 	}
 }
 
-func TestStopUnderLoadCausesNoUnknownOutcomes(t *testing.T) {
+func TestShutdownUnderLoadLeavesNoCallWithUnknownOutcome(t *testing.T) {
 	overEach(t, testStopUnderLoadCausesNoUnknownOutcomes)
 }
 
@@ -120,7 +120,7 @@ func TestStopEndsStreamsAtOnce(t *testing.T) {
 	}
 }
 
-func TestStopGivesUpOnAStuckHandlerWhenItsContextEnds(t *testing.T) {
+func TestShutdownStopsWaitingForStuckHandlerWhenContextEnds(t *testing.T) {
 	testenv.Slow(t)
 	overEach(t, testStopGivesUpOnAStuckHandlerWhenItsContextEnds)
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-func TestResetStreamHasUnknownOutcomeUnlessRefused(t *testing.T) {
+func TestHTTP2ResetMeansUnknownOutcomeExceptForRefusedStream(t *testing.T) {
 	const reset = "stream terminated by RST_STREAM with error code: "
 	for _, c := range []struct {
 		code    codes.Code

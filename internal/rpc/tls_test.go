@@ -165,7 +165,7 @@ func TestNodeServicesRequireNodeCertificate(t *testing.T) {
 
 // Kitex closes the connection when its client is garbage-collected, which could happen while the
 // client's last stream is being opened.
-func TestSessionOpensDuringGarbageCollection(t *testing.T) {
+func TestGarbageCollectionDoesNotBreakOpeningASessionStream(t *testing.T) {
 	testenv.Slow(t)
 	defer debug.SetGCPercent(debug.SetGCPercent(1))
 	ca := certstest.New(t, "prod")

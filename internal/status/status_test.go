@@ -30,7 +30,7 @@ func TestParseGapsAcceptsValidAndRejectsMalformedLists(t *testing.T) {
 	}
 }
 
-func TestCodeOfReturnsErrorCode(t *testing.T) {
+func TestStatusCodeIsExtractedFromError(t *testing.T) {
 	for _, c := range []struct {
 		err  error
 		want seqpb.Code

@@ -119,7 +119,7 @@ func countMissing(t *testing.T, apps []*application) (missing int64) {
 	return missing
 }
 
-func TestCutoverAndRollbackUnderLoad(t *testing.T) {
+func TestMigrationFromRedisAndRollbackSucceedUnderLoad(t *testing.T) {
 	testenv.Long(t)
 	old := redistest.Start(t, "--appendonly", "yes")
 	// Use a long lease, so that a killed node restarts before its keys are reassigned, which would

@@ -191,7 +191,7 @@ func (l logins) expect(t *testing.T, probes map[string]probe, at Endpoints, inva
 	}
 }
 
-func TestEveryProtocolFailsClosedInEachPhase(t *testing.T) {
+func TestEveryProtocolRejectsBadTokensEvenWithStaleOrMissingUserList(t *testing.T) {
 	testenv.Long(t)
 	o := tolerantOptions(2)
 	o.Redis, o.HTTP, o.Sections, o.LeaseTTL = "127.0.0.1:0", "127.0.0.1:0", 16, 30*time.Second
@@ -284,7 +284,7 @@ func TestEveryProtocolFailsClosedInEachPhase(t *testing.T) {
 }
 
 // An additional Set must not serve before it has received the user list from the directory.
-func TestANewSetStartsWithTheClustersUsers(t *testing.T) {
+func TestNewSetReceivesUserListBeforeServing(t *testing.T) {
 	testenv.Slow(t)
 	o := tolerantOptions(1)
 	o.Stores = 1

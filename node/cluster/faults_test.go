@@ -24,7 +24,7 @@ func lose(t *testing.T, c *Cluster, how, node string) {
 	}
 }
 
-func TestProcessKillLeavesNoGapAndMachineLossDeclaresOne(t *testing.T) {
+func TestProcessKillSkipsNoNumbersButMachineLossReportsGap(t *testing.T) {
 	testenv.Long(t)
 	o := tolerantOptions(2)
 	o.Faults, o.HTTP = true, "127.0.0.1:0"

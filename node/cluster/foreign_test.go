@@ -33,7 +33,7 @@ func uidOwnedBy(t *testing.T, cl *client.Client, owner string) (uid uint64) {
 
 // A node dies. Before its lease expires, a node with the same name but from another cluster starts
 // on its address.
-func TestForeignNodeAtMemberAddressServesNoRequests(t *testing.T) {
+func TestNodeOfAnotherClusterAtReusedAddressServesNoRequests(t *testing.T) {
 	testenv.Slow(t)
 	o := Options{Stores: 1, Allocs: 2, Sections: 16, LeaseTTL: time.Minute, Redis: "127.0.0.1:0", HTTP: "127.0.0.1:0"}
 	o.Alloc = func(cfg *node.AllocConfig) { cfg.Neighbours, cfg.MaxWait = nil, 500*time.Millisecond }

@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-func TestSkippingSegmentIDsRequiresPermissionToAdvanceCounters(t *testing.T) {
+func TestRaisingMinimumOfUsedIDGeneratorRequiresPermission(t *testing.T) {
 	testenv.Slow(t)
 	o := tolerantOptions(1)
 	o.Stores, o.HTTP = 1, "127.0.0.1:0"

@@ -21,7 +21,7 @@ var manualPages = []string{
 }
 
 // Every command must succeed and print the output shown below it, if any.
-func TestManualCommandsRun(t *testing.T) {
+func TestCommandsInDocumentationRunSuccessfully(t *testing.T) {
 	testenv.Slow(t)
 	bin, work := programs(t), t.TempDir()
 	o := tolerantOptions(2)
@@ -58,7 +58,7 @@ func TestManualCommandsRun(t *testing.T) {
 }
 
 // Commands in sh blocks need other machines or files, so they are only parsed.
-func TestManualCommandsHaveValidFlags(t *testing.T) {
+func TestCommandsInDocumentationHaveValidFlags(t *testing.T) {
 	testenv.Slow(t)
 	seqctl := filepath.Join(programs(t), "seqctl")
 	pages, err := filepath.Glob("../../docs/*/*.md")

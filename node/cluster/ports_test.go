@@ -3,7 +3,7 @@ package cluster
 import "testing"
 
 // With a shared range, one test process could take the port of another's stopped node.
-func TestNoTwoProcessesTakePortsFromOneBlock(t *testing.T) {
+func TestEachProcessGetsItsOwnPortRange(t *testing.T) {
 	taken := map[int]bool{}
 	for range 5 {
 		b, err := claimBlock()

@@ -142,7 +142,7 @@ func TestFailedProcessStartReportsCause(t *testing.T) {
 	}
 }
 
-func TestADirectoryOfAnotherClusterIsRefused(t *testing.T) {
+func TestDataDirectoryOfAnotherClusterIsRejected(t *testing.T) {
 	testenv.Slow(t)
 	name := "one"
 	p := startProcesses(t, ProcessOptions{Stores: 1, Allocs: 1, Settings: func(string) map[string]string {

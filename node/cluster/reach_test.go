@@ -201,7 +201,7 @@ func TestUnreachableLeaderTransfersLeadership(t *testing.T) {
 	countOnce(t, cl, 3)
 }
 
-func TestRenewedCertificateWithoutNodeAddressIsRefusedAndReported(t *testing.T) {
+func TestNodeRejectsAndReportsRenewedCertificateThatOmitsItsAddress(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	ca := certstest.New(t, "prod")

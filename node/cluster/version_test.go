@@ -7,7 +7,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-func TestMultiSetClusterIsReadyOnlyAfterEnablingLatestVersion(t *testing.T) {
+func TestClusterIsReadyOnlyAfterAllSetsRunLatestVersion(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	for _, m := range StartFor(t, Options{Sets: 3, Stores: 1, Allocs: 1, Sections: 8}).allocs {

@@ -62,7 +62,7 @@ func TestPrecedenceIsFlagEnvironmentFileDefault(t *testing.T) {
 	}
 }
 
-func TestConfigurationErrorsNameSourceKeyAndReason(t *testing.T) {
+func TestConfigurationErrorsIncludeLocationSettingAndReason(t *testing.T) {
 	testenv.Slow(t)
 	const goodStore = "node: s1\ndata: /d\n"
 	three := "peers: [s1=h:1/h:2, s2=h:3/h:4, s3=h:5/h:6]\n"
@@ -144,7 +144,7 @@ func TestConfigurationErrorsNameSourceKeyAndReason(t *testing.T) {
 	}
 }
 
-func TestPublicListenerIsAllowedWithTLSOrInsecure(t *testing.T) {
+func TestPublicListenerIsAllowedWithTLSOrInsecureFlag(t *testing.T) {
 	const open = goodAlloc + "rpc_listen: 10.0.0.1:7100\n"
 	for _, how := range []string{"tls_cert: a1.crt\ntls_key: a1.key\ntls_ca: ca.crt\n", "insecure: true\n"} {
 		if _, _, err := load(t, &AllocSvr{}, open+how, nil); err != nil {
@@ -153,14 +153,14 @@ func TestPublicListenerIsAllowedWithTLSOrInsecure(t *testing.T) {
 	}
 }
 
-func TestAMissingFileIsRefused(t *testing.T) {
+func TestMissingConfigurationFileIsAnError(t *testing.T) {
 	k := NewKeys(pflag.NewFlagSet("", pflag.ContinueOnError), new(AllocSvr).Declare)
 	if err := k.Load("/does/not/exist.yaml", os.LookupEnv); err == nil || !strings.Contains(err.Error(), "/does/not/exist.yaml") {
 		t.Errorf("%v", err)
 	}
 }
 
-func TestEffectiveConfigurationMasksSecretsAndReadsBack(t *testing.T) {
+func TestPrintedConfigurationMasksSecretsAndCanBeLoadedAgain(t *testing.T) {
 	var c AllocSvr
 	k, _, err := load(t, &c, goodAlloc+"redis_password: hunter2\nredis_listen: 127.0.0.1:7379\n", nil, "--step=7")
 	if err != nil {

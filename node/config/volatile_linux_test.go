@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-func TestDurableDirectoriesInMemoryAreReported(t *testing.T) {
+func TestDataOrBackupDirectoryOnTmpfsCausesWarning(t *testing.T) {
 	const memory, other = "/dev/shm/not/created/yet", "/proc/not/created/yet"
 	for _, tc := range []struct{ data, backups, want string }{
 		{memory, other, "data: " + memory + " is on an in-memory file system"},

@@ -90,7 +90,7 @@ func TestProblemsAreReportedMostSevereFirst(t *testing.T) {
 	}
 }
 
-func TestRemedyCommandsMatchDeploymentStyle(t *testing.T) {
+func TestSuggestedFixCommandsMatchHowClusterIsDeployed(t *testing.T) {
 	const (
 		run     = "seqsvr run --config seqsvr.yaml"
 		either  = run + " # with separate tiers: "

@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-func TestAdminActionsReachASetWithoutRanges(t *testing.T) {
+func TestAdminRequestsReachSetThatOwnsNoKeys(t *testing.T) {
 	testenv.Slow(t)
 	c := cluster.StartFor(t, cluster.Options{Sets: 2, Stores: 1, Allocs: 2, HTTP: "127.0.0.1:0", RaftTimeout: 200 * time.Millisecond})
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)

@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-func TestHostHeaderMustMatchSettingOrCertificate(t *testing.T) {
+func TestHostHeaderMustMatchAllowedHostsOrCertificate(t *testing.T) {
 	testenv.Slow(t)
 	ca := certstest.New(t, "prod")
 	c := cluster.StartFor(t, cluster.Options{

@@ -14,7 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/node/httpapi"
 )
 
-func TestResponsesReportUnknownResultsAndGaps(t *testing.T) {
+func TestAllocResponseReportsUncertainOutcomeAndSkippedNumbers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := clienttest.Start(t, 1)
 		sdk := cluster.Client(t)

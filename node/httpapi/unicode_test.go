@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestJSONKeysAreDecodedExactlyOrRefused(t *testing.T) {
+func TestJSONKeysAreDecodedLosslesslyOrRejected(t *testing.T) {
 	const refused = ""
 	for encoded, want := range map[string]string{
 		`müller`:       "müller",

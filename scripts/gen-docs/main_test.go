@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestCheckReportsAStalePageWithoutChangingIt(t *testing.T) {
+func TestCheckModeReportsOutdatedDocPageWithoutRewritingIt(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "page.md")
 	if update(path, "old", true) == nil {
 		t.Error("a missing page passed the check")

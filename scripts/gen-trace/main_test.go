@@ -85,7 +85,7 @@ func TestTraceReadsBackAsWritten(t *testing.T) {
 	}
 }
 
-func TestBadTracesAreRefused(t *testing.T) {
+func TestMalformedTraceFilesAreRejected(t *testing.T) {
 	for name, c := range map[string]struct{ in, want string }{
 		"empty":                {"", "line 0"},
 		"another file":         {"hello\n", "line 1: not a trace"},

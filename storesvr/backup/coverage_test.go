@@ -21,7 +21,7 @@ func (s *measuredSource) Coverage(bool) (state.Coverage, bool) {
 	return state.Coverage{MadeMS: time.Now().UnixMilli(), BootstrapID: "id", Growth: s.growth.Load()}, !s.closed.Load()
 }
 
-func TestBackupIsMadeAfterCounterGrowthUnlessSetIsClosed(t *testing.T) {
+func TestLargeCounterIncreaseTriggersBackupWhileSetIsInService(t *testing.T) {
 	cfg := KeeperConfig{Dir: t.TempDir(), Every: time.Hour, Keep: 9, Set: "s1", Node: "n1", Logger: zap.NewNop()}
 	synctest.Test(t, func(t *testing.T) {
 		from := &measuredSource{}

@@ -14,7 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-func TestDowngradedBackupUsesVersion1AndKeepsMetadata(t *testing.T) {
+func TestBackupForOlderReaderUsesOldFormatWithoutLosingMetadata(t *testing.T) {
 	must := func(err error) {
 		t.Helper()
 		if err != nil {

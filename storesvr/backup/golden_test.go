@@ -27,7 +27,7 @@ func (sampleState) Each(f func(terms.Key, state.Record, []state.Gap) error) erro
 	return f(terms.Key{Space: 2, Hi: 3, Lo: 4}, state.Record{Floor: 70, Bound: 70}, []state.Gap{{From: 5, To: 6, Cause: state.CauseAdvance}})
 }
 
-func TestGoldenBackupAndSnapshot(t *testing.T) {
+func TestBackupAndSnapshotFormatsMatchGoldenFiles(t *testing.T) {
 	g := golden.Open(t, "backup")
 	var snapshot bytes.Buffer
 	if _, err := snapshots.Write(&snapshot, sampleState{}); err != nil {

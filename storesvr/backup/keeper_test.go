@@ -30,7 +30,7 @@ func (s *source) Backup(context.Context) (time.Time, io.ReadCloser, error) {
 	return time.Now(), io.NopCloser(&b), err
 }
 
-func TestKeeperRetainsNewestBackupsAndReportsFailures(t *testing.T) {
+func TestBackupSchedulerKeepsNewestFilesAndReportsFailures(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "made", "[by]", "itself")
 	synctest.Test(t, func(t *testing.T) {
 		from := &source{}
@@ -61,7 +61,7 @@ func TestKeeperRetainsNewestBackupsAndReportsFailures(t *testing.T) {
 }
 
 // The directory holds backups dated years in the future, from a time when the clock was wrong.
-func TestKeeperReplacesFutureDatedBackups(t *testing.T) {
+func TestBackupSchedulerReplacesFilesDatedInTheFuture(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		put := func(prefix string, made time.Time) string {
@@ -107,7 +107,7 @@ func TestReadRejectsDamagedHeader(t *testing.T) {
 	}
 }
 
-func TestKeeperReportsAndReplacesADeletedBackup(t *testing.T) {
+func TestBackupSchedulerReportsAndReplacesDeletedBackup(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		k := NewKeeper(KeeperConfig{Dir: dir, Every: time.Hour, Keep: 3, Set: "s1", Node: "n1", Logger: zap.NewNop()}, &source{})
@@ -138,7 +138,7 @@ func (s *laggingSource) AwaitCurrent(context.Context) error {
 	return nil
 }
 
-func TestKeeperReportsMissingFirstBackup(t *testing.T) {
+func TestBackupSchedulerReportsOverdueFirstBackup(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		from := &laggingSource{}

@@ -34,7 +34,7 @@ func drawRecord(rt *rapid.T) state.Record {
 	return r
 }
 
-func TestBlockMergeMatchesModel(t *testing.T) {
+func TestMergingChangesIntoStorageBlockMatchesReferenceMap(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		id := blockID{space: 7, no: rapid.Uint64Max(1<<56-1).Draw(rt, "no")}
 		var block []byte

@@ -15,7 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-func TestDigestIsIndependentOfFlushTiming(t *testing.T) {
+func TestStateChecksumDoesNotDependOnFlushTiming(t *testing.T) {
 	digest := func(s *Store, f Filter) (sum uint64, keys int) {
 		all := readAll(s, f, 100)
 		return Digest(all), len(all)
@@ -48,7 +48,7 @@ func TestDigestIsIndependentOfFlushTiming(t *testing.T) {
 	}
 }
 
-func TestDigestCoversEveryRecordField(t *testing.T) {
+func TestStateChecksumCoversEveryRecordField(t *testing.T) {
 	r := KeyRecord{Key: uid(7), Record: state.Record{Floor: 5, Bound: 9, Epoch: 2}}
 	was := Digest([]KeyRecord{r})
 	for i := range reflect.TypeFor[state.Record]().NumField() {
@@ -66,7 +66,7 @@ func TestDigestCoversEveryRecordField(t *testing.T) {
 }
 
 // Runs of adjacent keys are added and deleted, so that a single flush empties whole pages.
-func TestFlushKeepsChecksumChainIntact(t *testing.T) {
+func TestStateFileStaysValidAfterBulkInsertsAndDeletes(t *testing.T) {
 	testenv.Slow(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		dir, err := os.MkdirTemp("", "chain")

@@ -110,7 +110,7 @@ func newestSnapshot(t *testing.T, dir string) (index uint64, stream []byte) {
 
 // Each replica converts its files at a different point in the log. To keep replicas identical,
 // replaying the converted log must give the same result as converting the state.
-func TestConvertedLogReproducesConvertedState(t *testing.T) {
+func TestReplayingUpgradedLogYieldsSameStateAsUpgradedStateFile(t *testing.T) {
 	testenv.Slow(t)
 	for _, name := range fixtures.Names(t, "*") {
 		t.Run(name, func(t *testing.T) {
@@ -139,7 +139,7 @@ func TestConvertedLogReproducesConvertedState(t *testing.T) {
 	}
 }
 
-func TestConversionResumesAfterEveryStep(t *testing.T) {
+func TestFormatConversionResumesAfterCrashAtAnyStep(t *testing.T) {
 	testenv.Slow(t)
 	move := func(name string) func(string, Identity) error {
 		return func(dir string, _ Identity) error {

@@ -486,7 +486,7 @@ func TestLookupDetectsCorruptChildPointer(t *testing.T) {
 }
 
 // The test corrupts the page that lists the buckets, which every transaction reads.
-func TestStoreClosesAfterBucketPageCorruption(t *testing.T) {
+func TestStoreCanStillBeClosedAfterRootPageIsCorrupted(t *testing.T) {
 	s := newDirFixture(t)
 	dir := t.TempDir()
 	s.write(t, dir, "", nil)

@@ -70,7 +70,7 @@ func populatedDir(t *testing.T) string {
 	return dir
 }
 
-func TestPopulatedDirectoryVerifiesAndReopens(t *testing.T) {
+func TestDataDirectoryPassesVerificationAndCanBeReopened(t *testing.T) {
 	testenv.Slow(t)
 	dir := populatedDir(t)
 	rep, err := Verify(dir)

@@ -103,7 +103,7 @@ func TestFlushSurvivesCrashAfterEachTransaction(t *testing.T) {
 	}
 }
 
-func TestVerifyIncludesJournal(t *testing.T) {
+func TestVerificationCountsKeysFromInterruptedFlush(t *testing.T) {
 	dir := populatedDir(t)
 	before, err := VerifyState(dir)
 	noError(t, err)
@@ -120,7 +120,7 @@ func TestVerifyIncludesJournal(t *testing.T) {
 	}
 }
 
-func TestDamagedJournalIsRefused(t *testing.T) {
+func TestOpenRejectsDamagedFlushJournal(t *testing.T) {
 	second := []byte{0, 0, 0, 2}
 	for name, damage := range map[string]func(*bbolt.Tx) error{
 		"lost bucket": func(tx *bbolt.Tx) error { return tx.DeleteBucket(bucketJournal) },
@@ -149,7 +149,7 @@ func TestDamagedJournalIsRefused(t *testing.T) {
 	}
 }
 
-func TestBulkLoadOfNamesStaysSmall(t *testing.T) {
+func TestBulkLoadOfNamedKeysStaysWithinMemoryAndDiskLimits(t *testing.T) {
 	testenv.Slow(t)
 	const keys, batch, limit = 100_000, 500, 20_000
 	s := openTest(t, t.TempDir(), Options{HardKeys: limit, Spread: func() float64 { return 0.99 }})
@@ -173,7 +173,7 @@ func TestBulkLoadOfNamesStaysSmall(t *testing.T) {
 	}))
 }
 
-func TestHashedKeysAmongUIDsAreFound(t *testing.T) {
+func TestLookupFindsHashedKeysStoredBetweenIntegerKeys(t *testing.T) {
 	s := openTest(t, t.TempDir(), Options{})
 	keys := []terms.Key{uid(1), {Space: 1, Hi: 200, Lo: 9}, uid(201), {Space: 1, Hi: 202, Lo: 9}, {Space: 1, Hi: 900, Lo: 9}}
 	for _, k := range keys {

@@ -87,7 +87,7 @@ func TestVoteSurvivesRestart(t *testing.T) {
 }
 
 // Entries that a new leader has replaced remain in the file's free pages, with valid checksums.
-func TestLogDoesNotServeReplacedEntry(t *testing.T) {
+func TestLogNeverReturnsOldVersionOfOverwrittenEntry(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, files.RaftFile)
 	log := openLog(t, dir)
@@ -121,7 +121,7 @@ func TestLogDoesNotServeReplacedEntry(t *testing.T) {
 	}
 }
 
-func TestLargeCompactionRemovesExactlyItsRange(t *testing.T) {
+func TestLargeLogCompactionRemovesOnlyRequestedEntries(t *testing.T) {
 	dir := t.TempDir()
 	log := openLog(t, dir)
 	storeEntries(t, log, 1, 5000)

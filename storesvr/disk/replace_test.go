@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 )
 
-func TestReplaceSurvivesACrashAfterEveryRename(t *testing.T) {
+func TestReplacingDataFilesSurvivesCrashAtAnyStep(t *testing.T) {
 	names := []string{files.StateFile, files.RaftFile, snapshots.SnapshotsDir, files.IdentityFile}
 	fill := func(dir, text string) {
 		noError(t, os.MkdirAll(dir, 0o700))

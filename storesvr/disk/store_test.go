@@ -206,7 +206,7 @@ func TestReadsSeeLatestChangeInMemoryOrOnDisk(t *testing.T) {
 	})
 }
 
-func TestStateAfterCrashMatchesOneAppliedEntry(t *testing.T) {
+func TestCrashNeverLeavesPartlyAppliedEntryOnDisk(t *testing.T) {
 	dir := t.TempDir()
 	s := openTest(t, dir, Options{FlushKeys: 7, HardKeys: 14})
 	// Entry i sets keys i and i+1 to i, so the file must show both changes or neither.
@@ -234,7 +234,7 @@ func TestStateAfterCrashMatchesOneAppliedEntry(t *testing.T) {
 	}
 }
 
-func TestCommitBlocksAtDirtyKeyLimit(t *testing.T) {
+func TestCommitBlocksWhenTooManyKeysAreUnflushed(t *testing.T) {
 	s := openTest(t, t.TempDir(), Options{FlushKeys: 10, HardKeys: 20})
 	for i := uint64(1); i <= 2000; i++ {
 		s.Put(uid(i), rec(1))
@@ -329,7 +329,7 @@ func within(t *testing.T, what string, f func()) {
 
 // Raft's snapshot goroutine can wait for a restore while it holds a read view open. A restore that
 // waited for that view would deadlock.
-func TestRestoreDoesNotWaitForOpenView(t *testing.T) {
+func TestSnapshotRestoreDoesNotWaitForOpenReaders(t *testing.T) {
 	s := openTest(t, t.TempDir(), Options{})
 	fill(s, 1, 100)
 	var b bytes.Buffer
@@ -384,7 +384,7 @@ func TestWaitingForReadersAfterRestoreDoesNotStallSimulatedTime(t *testing.T) {
 }
 
 // When the file outgrows its memory mapping, bbolt waits for all read transactions to end.
-func TestFlushThatRemapsFileIsNotBlockedByCachedLookup(t *testing.T) {
+func TestCachedReadTransactionDoesNotBlockFileGrowth(t *testing.T) {
 	o := stateOptions()
 	o.InitialMmapSize = 0
 	dir := t.TempDir()
@@ -470,7 +470,7 @@ func TestRestoreOfBadSnapshotKeepsOldState(t *testing.T) {
 	}
 }
 
-func TestFailedFlushIsReportedAndStopsApplying(t *testing.T) {
+func TestFailedFlushIsReportedAndPreventsFurtherCommits(t *testing.T) {
 	failed := make(chan error, 1)
 	s := openTest(t, t.TempDir(), Options{FlushKeys: 1, Failed: func(err error) { failed <- err }})
 	s.db.Close() // every write fails from now on

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestClosedSetErrorMessageSuggestsReopenOnlyIfSetHasData(t *testing.T) {
+func TestOutOfServiceErrorSuggestsReopeningOnlyIfSetHasData(t *testing.T) {
 	for reason, reopen := range map[string]bool{
 		AwaitsRestore: false,
 		"it was founded closed, for a backup to be restored": false,

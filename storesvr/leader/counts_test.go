@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestUnknownRefusalCodeIsCountedInLastSlot(t *testing.T) {
+func TestUnknownRefusalCodesShareOneOverflowCounter(t *testing.T) {
 	var r Refusals
 	r.add(3)
 	r.add(1 << 20)

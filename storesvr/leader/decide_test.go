@@ -42,7 +42,7 @@ func TestUnownedSectionsAreAssignedOnlyToConnectedSessions(t *testing.T) {
 	}
 }
 
-func TestSessionExpiryDefersOtherDecisions(t *testing.T) {
+func TestLeaderExpiresSessionsBeforeAssigningSections(t *testing.T) {
 	s := newSituation(1, 0)
 	s.join(2)
 	s.expired = []lease.Session{{ID: 1, Incarnation: 1}}
@@ -52,7 +52,7 @@ func TestSessionExpiryDefersOtherDecisions(t *testing.T) {
 	}
 }
 
-func TestHandoverEndsWhenOwnerOrEpochChanges(t *testing.T) {
+func TestHandoverEndsWhenSectionIsReassigned(t *testing.T) {
 	s := newSituation(1, 2)
 	s.moves[0] = move{section: 0, epoch: 1, from: 1, to: 2}
 	s.moves[1] = move{section: 1, epoch: 1, from: 1, to: 2}
@@ -119,7 +119,7 @@ func TestForcedRebalanceMovesSectionsToRecentlyLostNode(t *testing.T) {
 	}
 }
 
-func TestLeaderSetsNextOwnerWhenSectionIsReleasedForHandover(t *testing.T) {
+func TestReleasedSectionGoesToPlannedNextOwner(t *testing.T) {
 	l := &term{
 		moves:   map[terms.Section]move{3: {section: 3, epoch: 7, from: 1, to: 2}, 4: {section: 4, epoch: 7, from: 1, to: 9}},
 		streams: map[terms.SessionID]*stream{2: {}},

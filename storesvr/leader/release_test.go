@@ -7,7 +7,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-func TestReleasingAllSectionsCompletesOnlyAfterHeartbeatConfirmsIt(t *testing.T) {
+func TestShutdownWaitsUntilAllocSvrsConfirmReleasingTheirSections(t *testing.T) {
 	s := situation{
 		meta: &state.Meta{
 			Version:  releaseReportedSince,

@@ -11,7 +11,7 @@ import (
 
 // A subscriber must be able to merge every route update, and must miss no change, while a Set is
 // added to the Set map, retired, and added again.
-func TestSubscriberRoutesStayCorrectWhenSetIsAddedAndRetired(t *testing.T) {
+func TestRouteUpdatesStayCorrectWhenSetIsAddedAndRemoved(t *testing.T) {
 	spaces := terms.DefaultSpaces()
 	published := func(version uint64, names ...string) sets.Published {
 		p := sets.Published{Map: sets.Single("s1", spaces), Home: "s1"}

@@ -8,7 +8,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-func TestOnlyPermanentErrorsAbortMigrationChunk(t *testing.T) {
+func TestMigrationIsAbortedOnlyByPermanentErrors(t *testing.T) {
 	refused := func(r state.Refusal) error { return &refusedError{set: "s2", command: "Import", refusal: r} }
 	for _, tt := range []struct {
 		err  error

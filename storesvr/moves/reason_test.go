@@ -7,7 +7,7 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-func TestAbortReasonIsValidUTF8(t *testing.T) {
+func TestReasonForAbortedMigrationIsValidUTF8(t *testing.T) {
 	head := strings.Repeat("x", sets.ReasonBytesMax-2)
 	for reason, want := range map[string]string{"": "", "a\xffb": "a?b", head + "é": head + "é", head + "éx": head + "é", head + "€": head} {
 		if got := validReason(reason); got != want {

@@ -10,7 +10,7 @@ import (
 
 // The receiving node needs the pauses between handovers to reserve numbers for its new keys.
 // Concurrent senders would leave no pauses.
-func TestOnlyOneSessionHandsOverKeysAtATime(t *testing.T) {
+func TestRebalancingMovesKeysFromOneNodeAtATime(t *testing.T) {
 	const sections = 900
 	c := newCluster(sections, 1, 2)
 	c.settle(t)
@@ -58,7 +58,7 @@ func TestOnlyOneSessionHandsOverKeysAtATime(t *testing.T) {
 	}
 }
 
-func TestImbalanceBelowThresholdMovesNothing(t *testing.T) {
+func TestSmallLoadImbalanceDoesNotTriggerRebalancing(t *testing.T) {
 	c := newCluster(1000, 1, 2)
 	c.settle(t)
 	for i := range 90 { // 545 to 455 sections is a difference of 18%, below the threshold
@@ -108,7 +108,7 @@ func TestSingleHotSectionDoesNotMoveBackAndForth(t *testing.T) {
 	}
 }
 
-func TestBalancingSkipsSectionsInCoolDown(t *testing.T) {
+func TestRebalancingSkipsRecentlyMovedSections(t *testing.T) {
 	c := newCluster(100, 1)
 	c.settle(t)
 	c.join(2)
@@ -158,7 +158,7 @@ func TestAdjacentSectionsAreSpreadAcrossNodes(t *testing.T) {
 	}
 }
 
-func TestUniformLoadMovesNoSections(t *testing.T) {
+func TestEvenLoadDoesNotTriggerRebalancing(t *testing.T) {
 	for _, used := range []int{1, 2, 3, 5, 40, 391, 1024} {
 		for nodes := 1; nodes <= 4; nodes++ {
 			c := newCluster(1024)
@@ -175,7 +175,7 @@ func TestUniformLoadMovesNoSections(t *testing.T) {
 	}
 }
 
-func TestSectionsWithKeysMoveOnlyAfterSustainedImbalance(t *testing.T) {
+func TestRebalancingWaitsUntilLoadImbalancePersists(t *testing.T) {
 	c := newCluster(100, 1, 2)
 	c.settle(t)
 	for i := range c.in.Sections {

@@ -53,7 +53,7 @@ func TestRepeatedlyFailingNodeCausesFewSectionMoves(t *testing.T) {
 	}
 }
 
-func TestNodePenaltyGrowsWithRepeatedFailuresAndEventuallyExpires(t *testing.T) {
+func TestRepeatedlyFailingNodeIsAvoidedWithGrowingBackoff(t *testing.T) {
 	var f Flaps
 	f.Lost("a", time.Hour)
 	if f.HoldOff("a", time.Hour) {

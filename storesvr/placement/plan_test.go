@@ -27,7 +27,7 @@ func TestUnownedSectionsAreAssignedAtOnceAndEvenly(t *testing.T) {
 	}
 }
 
-func TestJoiningNodeMovesOnlyItsShareOfSections(t *testing.T) {
+func TestAddingNodeMovesOnlyItsFairShareOfSections(t *testing.T) {
 	for n := 1; n <= 9; n++ {
 		c := newCluster(1024)
 		for id := 1; id <= n; id++ {
@@ -48,7 +48,7 @@ func TestJoiningNodeMovesOnlyItsShareOfSections(t *testing.T) {
 	}
 }
 
-func TestNodeLossMovesOnlyItsOwnSections(t *testing.T) {
+func TestNodeFailureDoesNotMoveSectionsOfHealthyNodes(t *testing.T) {
 	c := newCluster(1024, 1, 2, 3, 4)
 	c.settle(t)
 	before := slices.Clone(c.in.Sections)
@@ -68,7 +68,7 @@ func TestNodeLossMovesOnlyItsOwnSections(t *testing.T) {
 	}
 }
 
-func TestDrainRespectsConcurrentMoveLimit(t *testing.T) {
+func TestDrainingNodeLimitsConcurrentSectionMoves(t *testing.T) {
 	c := newCluster(1024, 1, 2, 3, 4)
 	c.settle(t)
 	c.session(2).Draining = true
@@ -95,7 +95,7 @@ func TestDrainRespectsConcurrentMoveLimit(t *testing.T) {
 	}
 }
 
-func TestLastNodeKeepsSectionsWhenDrainingButNotWhenLeaving(t *testing.T) {
+func TestLastNodeKeepsServingWhenDrainedButNotWhenStopping(t *testing.T) {
 	c := newCluster(8, 1)
 	c.settle(t)
 	c.session(1).Draining = true
@@ -115,7 +115,7 @@ func TestLastNodeKeepsSectionsWhenDrainingButNotWhenLeaving(t *testing.T) {
 	}
 }
 
-func TestHandoversAreRetargetedWhenTargetIsLost(t *testing.T) {
+func TestSectionMoveIsRedirectedWhenDestinationNodeFails(t *testing.T) {
 	c := newCluster(100, 1, 2, 3)
 	c.settle(t)
 	c.session(1).Draining = true
@@ -189,7 +189,7 @@ func TestUnownedSectionsPreferResponsiveNodes(t *testing.T) {
 	}
 }
 
-func TestHandoversAreRetargetedWhenTargetMissesHeartbeats(t *testing.T) {
+func TestSectionMoveIsRedirectedWhenDestinationMissesHeartbeats(t *testing.T) {
 	c := newCluster(4, 1, 2, 3)
 	for i := range c.in.Sections {
 		c.in.Sections[i] = Section{Owner: 1, Moving: true, To: 2}
@@ -216,7 +216,7 @@ func TestHandoversAreRetargetedWhenTargetMissesHeartbeats(t *testing.T) {
 
 // For any cluster, the planned moves must be valid and must eventually even out the load. Every
 // section must end up on a node that is neither draining nor stopping.
-func TestPlanConvergesForRandomClusters(t *testing.T) {
+func TestRebalancingConvergesForRandomClusters(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := newCluster(rapid.IntRange(1, 120).Draw(t, "sections"))
 		n := rapid.IntRange(1, 6).Draw(t, "sessions")

@@ -10,7 +10,7 @@ import (
 
 // A replica comparison may open a view of the state file during shutdown. Left open, that view
 // would block closing the file, and the process would never exit.
-func TestComparisonPageCapturedDuringShutdownIsClosed(t *testing.T) {
+func TestReplicaComparisonDuringShutdownDoesNotBlockClosingStorage(t *testing.T) {
 	st := durable.MemoryStorage()
 	g := &Group{calls: calls{leaving: make(chan struct{}), failure: notify.NewFailure()}, fsm: &fsm{keys: st.Keys}}
 	c := newComparison(g)

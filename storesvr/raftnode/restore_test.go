@@ -119,7 +119,7 @@ func TestCorruptSnapshotIsRejectedWithoutStoppingNode(t *testing.T) {
 }
 
 // A large restore takes minutes, during which the follower must still be able to report its status.
-func TestRestoreDoesNotBlockReaders(t *testing.T) {
+func TestSnapshotRestoreDoesNotBlockReaders(t *testing.T) {
 	f, _ := testFSM(&durable.MemoryIdentity{})
 	snap := bootstrappedSnapshot(t, 10)
 	r, w := io.Pipe()

@@ -75,7 +75,7 @@ func (w *oneOwner) expect(session terms.SessionID, op Op, want OpResult) {
 
 func allocOp(id byte, n terms.Seq) Op { return Op{Kind: OpAlloc, ID: [16]byte{id}, Step: n} }
 
-func TestExactSpaceServesAnySessionAndDeduplicatesRetries(t *testing.T) {
+func TestExactModeAllocatesForAnyNodeAndDeduplicatesRetries(t *testing.T) {
 	w := newOneOwner(t)
 	w.setExact(true)
 	w.expect(2, allocOp(1, 3), OpResult{Bound: 3})
@@ -90,7 +90,7 @@ func TestExactSpaceServesAnySessionAndDeduplicatesRetries(t *testing.T) {
 	w.expect(2, allocOp(4, 1), OpResult{Floor: 1, Bound: 2})
 }
 
-func TestKeyCannotUseRangeReservationAndExactAllocationAtOnce(t *testing.T) {
+func TestExactModeRejectsKeyUntilReservedNumbersAreReturned(t *testing.T) {
 	w := newOneOwner(t)
 	w.expect(2, allocOp(1, 1), OpResult{Refusal: RefusedKind})
 	w.must(Op{Kind: OpExtend, Step: 100})
@@ -108,7 +108,7 @@ func TestKeyCannotUseRangeReservationAndExactAllocationAtOnce(t *testing.T) {
 	w.expect(1, Op{Kind: OpExtend, Step: 10}, OpResult{Floor: 6, Bound: 16, SectionEpoch: 1})
 }
 
-func TestLostOwnersRangeBecomesGapWhenSpaceSwitchesToExact(t *testing.T) {
+func TestExactModeSkipsNumbersReservedByCrashedNode(t *testing.T) {
 	w := newOneOwner(t)
 	w.must(Op{Kind: OpExtend, Step: 100})
 	w.setExact(true)
@@ -122,7 +122,7 @@ func TestLostOwnersRangeBecomesGapWhenSpaceSwitchesToExact(t *testing.T) {
 	w.expect(2, allocOp(1, 1), first)
 }
 
-func TestExactAllocationStopsAtMaxSeq(t *testing.T) {
+func TestExactModeStopsAtMaximumSequenceNumber(t *testing.T) {
 	w := newOneOwner(t)
 	w.setExact(true)
 	w.must(Op{Kind: OpAdvanceExact, To: terms.MaxSeq - 1, Issued: true})
@@ -130,7 +130,7 @@ func TestExactAllocationStopsAtMaxSeq(t *testing.T) {
 	w.expect(2, allocOp(1, 1), OpResult{Floor: terms.MaxSeq - 1, Bound: terms.MaxSeq})
 }
 
-func TestMapAndUserListVersionsKeepIncreasingAfterRollback(t *testing.T) {
+func TestRoutingMapAndUserListVersionsKeepIncreasingAfterRollback(t *testing.T) {
 	withUser := func() *oneOwner {
 		w := newOneOwner(t)
 		w.apply(SetVersion{Version: RoundVersion})

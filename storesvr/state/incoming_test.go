@@ -8,7 +8,7 @@ import (
 	. "github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-func TestTargetSetCannotDiscardCommittedMigrationChunk(t *testing.T) {
+func TestMigrationTargetCannotDiscardKeysAfterCommit(t *testing.T) {
 	spaces := []terms.Space{{ID: 1, Name: "uid", Kind: terms.KindUID, MaxUID: 999}}
 	d := sets.NewDirectory("a", spaces)
 	if err := d.CreateSet("b", []string{"b:1"}); err != nil {

@@ -36,7 +36,7 @@ func leaseExceedsMax(seed uint64, bugs Bugs) bool {
 	return false
 }
 
-func TestRecordedMaximumLeaseDurationCoversAllOutstandingLeases(t *testing.T) {
+func TestNoActiveLeaseExceedsRecordedMaximumDuration(t *testing.T) {
 	missed := true
 	for seed := range uint64(1000) {
 		if leaseExceedsMax(seed, Bugs{}) {

@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-func TestBackupIsOutdatedAfterSpaceSwitchesToOrFromExactMode(t *testing.T) {
+func TestBackupIsOutdatedAfterKeySpaceChangesAllocationMode(t *testing.T) {
 	m := Meta{Directory: &sets.Directory{}}
 	m.Published.Spaces = terms.DefaultSpaces()
 	for i, exact := range []bool{true, false} {

@@ -10,7 +10,7 @@ import (
 
 // An AllocSvr stops serving a migrating key, and then crashes. The migration is aborted while the
 // stores clean up after the crash. The key's value must not decrease.
-func TestCounterDoesNotDecreaseIfMigrationAbortsDuringGapRecording(t *testing.T) {
+func TestCounterDoesNotDecreaseIfMigrationAbortsAfterNodeCrash(t *testing.T) {
 	if valueDecreasesDuringSettle(t, Bugs{}) {
 		t.Error("the value went back")
 	}
@@ -49,7 +49,7 @@ func valueDecreasesDuringSettle(t *testing.T, bugs Bugs) (falls bool) {
 
 // A restore increases the source Set's counters, but not the target Set's copy. If the migration
 // continued, the target could issue duplicate numbers.
-func TestReopeningSetCancelsFrozenMigrationChunk(t *testing.T) {
+func TestRestoringSourceSetAbortsKeyTransferInProgress(t *testing.T) {
 	for _, bug := range []bool{false, true} {
 		s := New(NewMapKeys())
 		s.Bugs.ReopenKeepsFrozen = bug

@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-func TestAddedSpaceIsKnownToAllSetsAndOwnedByDirectorySet(t *testing.T) {
+func TestNewKeySpaceIsVisibleEverywhereButServedOnlyByFirstSet(t *testing.T) {
 	inbox := terms.Space{ID: 3, Name: "inbox", Kind: terms.KindName}
 	key, err := inbox.NameKey("ann")
 	if err != nil {

@@ -25,7 +25,7 @@ func directorySet() *State {
 	return s
 }
 
-func TestOnlyDirectorySetChangesUsers(t *testing.T) {
+func TestUsersCanBeChangedOnlyInTheClusterDirectory(t *testing.T) {
 	first := PutUser{User: adminUsers(1).List[0], Key: "k"}
 	home := directorySet()
 	if r := home.Apply(2, first); r.Refusal != OK || !reflect.DeepEqual(home.Meta.Users, adminUsers(1)) {

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestSetAsideNeverLeavesPathUnlocked(t *testing.T) {
+func TestPathStaysLockedWhileFileIsArchivedAndReplaced(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "arena")
 	r := NewFile(path, 1<<16)
 	if err := r.Lock(); err != nil {

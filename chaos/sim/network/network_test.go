@@ -91,7 +91,7 @@ func TestServerCrashDuringCallReturnsConnectionReset(t *testing.T) {
 	})
 }
 
-func TestDuplicateRequestIsDeliveredWhenHookReleasesIt(t *testing.T) {
+func TestNetworkCanDeliverDuplicateRequestAtChosenTime(t *testing.T) {
 	withNetwork(t, func(n *Network, srv *echo, _ *Process, c SeqConn) {
 		again := make(chan struct{})
 		n.Hook(func(m *Message) Verdict {
@@ -212,7 +212,7 @@ func TestAStreamBreaksWhenEitherProcessDies(t *testing.T) {
 	})
 }
 
-func TestALongPartitionBreaksAStreamAndAShortOneOnlyDelaysIt(t *testing.T) {
+func TestLongPartitionBreaksStreamButShortPartitionOnlyDelaysIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New(1, journal.New(1000))
 		a, b := newEnd(context.Background()), newEnd(context.Background())

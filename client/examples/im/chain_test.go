@@ -82,7 +82,7 @@ func (l *trueHistory) has(n int64) bool {
 	return slices.ContainsFunc(l.stored, func(m Message) bool { return m.Seq == n })
 }
 
-func TestChainReportsExactlyTheLostMessagesAsMissing(t *testing.T) {
+func TestOnlyLostMessagesAreReportedAsMissing(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		l := drawHistory(t)
 		var c Chain
@@ -165,7 +165,7 @@ func msg(seq int64) Message {
 	return Message{Draft: Draft{ID: ID{byte(seq), 1}}, Seq: seq, Prev: seq - 1}
 }
 
-func TestChainClassifiesAbsentNumbers(t *testing.T) {
+func TestEachNumberWithoutMessageGetsCorrectReason(t *testing.T) {
 	after := func(m Message, from int64) Message {
 		m.Hole = &client.Hole{From: from, To: m.Prev}
 		return m
@@ -212,7 +212,7 @@ func TestChainClassifiesAbsentNumbers(t *testing.T) {
 	}
 }
 
-func TestBadgeExcludesGaps(t *testing.T) {
+func TestUnreadCountEstimateExcludesSkippedNumbers(t *testing.T) {
 	gaps := []client.Gap{{From: 951, To: 1000}, {From: 2001, To: 3000}}
 	for _, c := range []struct{ current, read, want int64 }{
 		{1003, 900, 53}, {1003, 1000, 3}, {1003, 1003, 0}, {1000, 1003, 0}, {3000, 2000, 0}, {3001, 2500, 1}, {950, 900, 50}, {0, 0, 0},

@@ -95,7 +95,7 @@ func TestMessageIsStoredOnceDespiteLostReplies(t *testing.T) {
 	})
 }
 
-func TestResumeFinishesDraftOfDeadProcess(t *testing.T) {
+func TestMessageLeftUnsentByDeadProcessIsStoredOnResume(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, store := newNumbers(), NewMemory()
 		s := &Sender{Numbers: n, Store: store}

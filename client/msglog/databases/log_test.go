@@ -196,7 +196,7 @@ var cases = map[string]func(room){
 	},
 }
 
-func TestLogCasesPassOnEveryDatabase(t *testing.T) {
+func TestMessageLogBehavesTheSameOnEveryDatabase(t *testing.T) {
 	onEachDatabase(t, func(t *testing.T, d database) {
 		r := room{t, d.open(t), msglog.Config{Dialect: d.Dialect, Grace: 20 * time.Millisecond}}
 		for range 2 {

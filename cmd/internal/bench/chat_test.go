@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestChatMessageSizesMatchKeysPerCall(t *testing.T) {
+func TestChatWorkloadUsesExpectedNumberOfKeysPerCall(t *testing.T) {
 	c := &config{workload: workloadChat, dist: distZipf, keys: groupSize, seed: 1}
 	mean, most := c.keysPerCall()
 	choose, buf, total := newChooser(c, 0), make([]int, most), 0

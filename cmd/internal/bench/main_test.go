@@ -125,7 +125,7 @@ func TestEveryTargetAndModeWorksOnRealCluster(t *testing.T) {
 	})
 }
 
-func TestJSONReportHasAllStableFields(t *testing.T) {
+func TestJSONReportContainsAllRequiredFields(t *testing.T) {
 	var out bytes.Buffer
 	if err := (&reportJSON{}).print(&out, "json"); err != nil {
 		t.Fatal(err)
@@ -137,7 +137,7 @@ func TestJSONReportHasAllStableFields(t *testing.T) {
 	}
 }
 
-func TestDurationsAreRoundedAndLargeNumbersGrouped(t *testing.T) {
+func TestReportRoundsDurationsAndSeparatesThousands(t *testing.T) {
 	for ns, want := range map[int64]string{7: "7ns", 1234: "1.23µs", 45678: "45.7µs", 12345678: "12.3ms", 1234567890: "1.23s"} {
 		if got := duration(ns); got != want {
 			t.Errorf("%d ns: %s, want %s", ns, got, want)

@@ -14,7 +14,7 @@ import (
 
 // One call stalls for a second. Because latency is measured from the scheduled time, the hundred
 // calls queued behind it also count as slow.
-func TestFixedRateLatencyIncludesQueueingBehindStall(t *testing.T) {
+func TestLatencyIncludesTimeSpentWaitingForStalledCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stall := func(call int) time.Duration {
 			if call == 100 {
@@ -91,7 +91,7 @@ func TestCallersBackOffWhenTargetAlwaysFails(t *testing.T) {
 	})
 }
 
-func TestHistogramFileHasEveryCall(t *testing.T) {
+func TestLatencyHistogramFileCountsEveryCall(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "h.hgrm")
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{delay: func(int) time.Duration { return 2 * time.Millisecond }}
@@ -108,7 +108,7 @@ func TestHistogramFileHasEveryCall(t *testing.T) {
 	}
 }
 
-func TestSecondsFileHasOneLinePerSecond(t *testing.T) {
+func TestStatisticsFileHasOneLinePerSecond(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "seconds")
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{delay: func(call int) time.Duration { return time.Duration(1+call/500) * 2 * time.Millisecond }}

@@ -131,7 +131,7 @@ func TestVerifierDetectsDuplicateAndGapWhenCountMatches(t *testing.T) {
 	}
 }
 
-func TestNoVerifyRunIsNotReportedAsVerified(t *testing.T) {
+func TestRunWithVerificationDisabledIsNotReportedAsVerified(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{tamper: func(_ int, _ []int, got []number) { got[0].seq = 7 }}
 		if r, _, err := runFake(t, f, config{callers: 1, keys: 1, duration: 10 * time.Millisecond, noVerify: true}); err != nil || r.Verified {

@@ -8,7 +8,7 @@ import (
 
 // Machines started for a recovery may have a wrong clock, and underestimating the backup's age
 // would repeat numbers.
-func TestBackupAgeUsesLatestClock(t *testing.T) {
+func TestBackupAgeUsesLatestTimeWhenClocksDisagree(t *testing.T) {
 	made := time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)
 	behind, right := made.Add(-5*time.Hour), made.Add(2*time.Hour)
 	for _, clocks := range [][]time.Time{{right}, {behind, right}, {right, behind}} {

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestCoalescedCallersGetTheirOwnNumbers(t *testing.T) {
+func TestEachCallerInMergedBatchGetsItsOwnNumbers(t *testing.T) {
 	var box sandbox
 	defer box.close()
 	d := coalesce(&box, func(names []string, numbers []uint64) error {

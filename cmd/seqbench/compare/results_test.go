@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 )
 
-func TestSpreadOfReturnsMinimumMedianAndMaximum(t *testing.T) {
+func TestRoundsAreSummarizedAsMinimumMedianAndMaximum(t *testing.T) {
 	for want, values := range map[spread][]float64{{}: nil, {7, 7, 7}: {7}, {1, 2, 90}: {90, 1, 2}, {1, 3, 90}: {4, 90, 1, 2}} {
 		if got := spreadOf(values, func(x float64) float64 { return x }); got != want {
 			t.Errorf("%v: got %v, want %v", values, got, want)
@@ -46,7 +46,7 @@ func TestReportShowsMediansAndTotalsAndFlagsMissingRounds(t *testing.T) {
 	}
 }
 
-func TestMissingServerMakesTheRunIncomplete(t *testing.T) {
+func TestComparisonIsMarkedIncompleteIfServerIsNotInstalled(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("PATH", dir)
 	var stderr strings.Builder

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestSpoolReturnsEverythingAndLeavesNoFile(t *testing.T) {
+func TestImportBufferReturnsAllRowsAndLeavesNoTemporaryFile(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("TMPDIR", dir)
 	for _, n := range []int{1, spoolChunk, 2*spoolChunk + 1} {

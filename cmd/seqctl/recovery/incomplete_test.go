@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestInterruptedRestoreReportsThatSetsStayClosed(t *testing.T) {
+func TestInterruptedRestoreWarnsThatClusterIssuesNoNumbers(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	for _, closes := range []bool{false, true} {

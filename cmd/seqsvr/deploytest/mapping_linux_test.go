@@ -43,7 +43,7 @@ func (s *shell) mapPort(addr string) string {
 
 // seqctl must relay through the mapped port, not dial the nodes' advertised loopback addresses.
 // Behind a real port mapping, those addresses could belong to another cluster.
-func TestPortMappingReachesAllSets(t *testing.T) {
+func TestAllSetsAreReachableThroughOneForwardedPort(t *testing.T) {
 	testenv.Long(t)
 	s := newShell(t)
 	dev := s.start("seqsvr dev --sets 2 --stores 1 --data dev" + freePorts)
@@ -63,7 +63,7 @@ func TestPortMappingReachesAllSets(t *testing.T) {
 	s.fails("seqsvr run --data dev"+freePorts, "belongs to seqsvr dev")
 }
 
-func TestRelayGivesNoExtraAccess(t *testing.T) {
+func TestRelayedClientCannotReachInternalServicesOrOutsidePorts(t *testing.T) {
 	testenv.Slow(t)
 	s := newShell(t)
 	p := s.start("seqsvr run --data data --arena-dir shm" + freePorts)

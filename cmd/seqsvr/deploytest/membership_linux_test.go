@@ -96,7 +96,7 @@ func TestClusterSurvivesChangeOfAllAddresses(t *testing.T) {
 	})
 }
 
-func TestStatusReportsBackupsAndDeletedFilesOfEveryStore(t *testing.T) {
+func TestStatusReportsFailingBackupsAndDeletedDataOnEveryStore(t *testing.T) {
 	isolated(t, func(n *network) {
 		n.startPlain("--backup-dir /var/lib/backups")
 		problem := func(kind string, node int) {

@@ -141,7 +141,7 @@ func TestRecoveryCanBeKilledAndRepeated(t *testing.T) {
 	})
 }
 
-func TestCARotationKeepsNamesAndSignsNewNodes(t *testing.T) {
+func TestCARotationKeepsHostNamesAndIssuesCertificatesToNewNodes(t *testing.T) {
 	s := newShell(t)
 	s.run("seqsvr init --nodes n1=10.0.0.1 --hosts seq.example.com --out c; cp c/ca/ca.crt old.crt")
 	s.run("seqctl certs rotate-ca c")

@@ -63,7 +63,7 @@ func TestStoppingNodesInAnyOrderSkipsNoNumbers(t *testing.T) {
 	})
 }
 
-func TestStoppingTiersInAnyOrderSkipsNoNumbers(t *testing.T) {
+func TestStoppingStoresAndAllocSvrsInAnyOrderSkipsNoNumbers(t *testing.T) {
 	isolated(t, func(n *network) {
 		const peers = "s1=10.0.0.1:7120/10.0.0.1:7110,s2=10.0.0.2:7120/10.0.0.2:7110,s3=10.0.0.3:7120/10.0.0.3:7110"
 		var stores, allocs []*process
@@ -124,7 +124,7 @@ func TestSingleNodeSkipsNoNumbersAcrossRestarts(t *testing.T) {
 	next("a reboot and a move")
 }
 
-func TestLoopbackNodeCanBeExposedAndJoinedByOtherNodes(t *testing.T) {
+func TestNodeStartedOnLoopbackCanLaterBeJoinedOverNetwork(t *testing.T) {
 	isolated(t, func(n *network) {
 		const run = "seqsvr run --data /var/lib/seqsvr"
 		first := n.start(on("10.0.0.1", run))

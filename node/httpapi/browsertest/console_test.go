@@ -145,7 +145,7 @@ func (p page) sees(selector, text string) {
 	p.Fatalf("%s shows %q, not %q", selector, got, text)
 }
 
-func TestDemoDetectsAndFetchesLostMessage(t *testing.T) {
+func TestChatDemoDetectsAndFetchesLostMessage(t *testing.T) {
 	p := open(t, "")
 	p.sees("#service", "serves")
 	p.click("#phone0 form button")
@@ -156,7 +156,7 @@ func TestDemoDetectsAndFetchesLostMessage(t *testing.T) {
 	p.sees("#phone1 header", "complete")
 }
 
-func TestDemoShowsNoGapAfterProcessKill(t *testing.T) {
+func TestChatDemoSkipsNoNumbersAfterProcessKill(t *testing.T) {
 	p := open(t, "#try")
 	p.sees("#service", "serves")
 	p.click("#phone0 form button")
@@ -169,7 +169,7 @@ func TestDemoShowsNoGapAfterProcessKill(t *testing.T) {
 	p.sees("#events", "restarted")
 }
 
-func TestDemoClientsSkipDeclaredGapAfterMachineLoss(t *testing.T) {
+func TestChatDemoDoesNotWaitForNumbersSkippedAfterMachineLoss(t *testing.T) {
 	p := open(t, "#try")
 	p.sees("#service", "serves")
 	p.click("#phone0 form button")
@@ -279,7 +279,7 @@ func TestConsoleShowsLongEmptyAndStaleEventLogs(t *testing.T) {
 	p.sees("#events", "No events")
 }
 
-func TestConsoleUpdatesKeyViewLive(t *testing.T) {
+func TestConsoleShowsNewCounterValueWithoutReload(t *testing.T) {
 	p := open(t, "#key/conv/live")
 	p.sees("#holes", "no number yet")
 	p.do(chromedp.Evaluate(`void fetch("/v1/alloc", {method: "POST", body: '{"space":"conv","key":"live","n":7}'})`, nil))

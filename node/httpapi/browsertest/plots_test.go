@@ -6,7 +6,7 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-func TestOverviewPlotsTrafficFromBeforeThePageOpened(t *testing.T) {
+func TestTrafficChartIncludesHistoryFromBeforePageLoad(t *testing.T) {
 	p := open(t, "#key")
 	p.run(`Promise.all(["7", "not a uid"].map(key => fetch("/v1/alloc", {method: "POST", body: JSON.stringify({key})})))
 		.then(() => { location.hash = "#overview"; }); 0`)

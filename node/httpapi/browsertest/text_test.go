@@ -29,7 +29,7 @@ func TestTheConsoleWorksUnderAPathPrefix(t *testing.T) {
 	p.sees("#facts", "served by")
 }
 
-func TestCopiedCommandsKeepAKeyAsOneArgument(t *testing.T) {
+func TestCommandsCopiedFromConsoleQuoteKeysForTheShell(t *testing.T) {
 	p := open(t, "#key")
 	for _, name := range []string{"room; echo $(id)", "it's `a` \"b\" \\ $& !x *", "--help", "a\x03b\x1b[201~", "群 1"} {
 		p.run(`location.hash = "#key/conv/` + url.PathEscape(name) + `"`)
@@ -47,7 +47,7 @@ func TestCopiedCommandsKeepAKeyAsOneArgument(t *testing.T) {
 	}
 }
 
-func TestAnOutageIsNotShownAsZeroErrors(t *testing.T) {
+func TestConsoleShowsErrorRateAsUnknownDuringOutage(t *testing.T) {
 	p := open(t, "#overview", `{
 		const ask = fetch;
 		fetch = async (path, o) => {

@@ -77,7 +77,7 @@ func TestClockJumpsDoNotExpireEntriesEarly(t *testing.T) {
 	}
 }
 
-func TestFullLogShortensRetentionAndStopsGrowing(t *testing.T) {
+func TestRequestLogDropsOldEntriesEarlyWhenAtCapacity(t *testing.T) {
 	const capacity = 4 * ChunkEntries
 	var l Log
 	for second := range int64(50) {
@@ -105,7 +105,7 @@ func TestClonedLogIsIndependentOfOriginal(t *testing.T) {
 	}
 }
 
-func TestDamagedEncodingsAreRefused(t *testing.T) {
+func TestParsingRejectsDamagedRequestLog(t *testing.T) {
 	var l Log
 	fill(&l, 2)
 	head, chunk := l.AppendHead(nil), l.Chunks[0].Append(nil)

@@ -72,7 +72,7 @@ func TestDeposedLeaderDoesNotReplicate(t *testing.T) {
 	}
 }
 
-func TestOnlyCurrentTermHeartbeatsMarkPeerUnresponsive(t *testing.T) {
+func TestFailedHeartbeatFromOldTermDoesNotMarkPeerUnresponsive(t *testing.T) {
 	current := uint64(8)
 	network := &countingTransport{}
 	tr := &Transport{Transport: network, Log: &writeTimer{}, Max: time.Second, Contact: NewContacts(), Leads: func(term uint64) bool { return term == current }}

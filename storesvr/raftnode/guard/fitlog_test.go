@@ -80,7 +80,7 @@ func TestLogIsMadeConsistentWithInstalledSnapshot(t *testing.T) {
 	}
 }
 
-func TestCompactionKeepsLastSnapshotEntry(t *testing.T) {
+func TestLogCompactionKeepsLastEntryCoveredBySnapshot(t *testing.T) {
 	for kind, log := range emptyLogs(t) {
 		g := &Log{LogStore: log, Fail: func(err error) { t.Error(err) }, Applied: func() uint64 { return 13 }}
 		del := func(from, to uint64, want ...uint64) {

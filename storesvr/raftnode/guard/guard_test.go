@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 )
 
-func TestDeleteRangeRejectsTruncatingAppliedEntries(t *testing.T) {
+func TestRaftLogRefusesToTruncateAppliedEntries(t *testing.T) {
 	var failed error
 	log := raft.NewInmemStore()
 	for i := uint64(1); i <= 10; i++ {
@@ -35,7 +35,7 @@ func TestDeleteRangeRejectsTruncatingAppliedEntries(t *testing.T) {
 
 // After a crash, nothing is applied until a leader announces the commit index. Until then, only the
 // commit index persisted in the log prevents truncating committed entries.
-func TestPersistedCommitIndexPreventsTruncationAfterCrash(t *testing.T) {
+func TestRaftLogRefusesToTruncateCommittedEntriesAfterCrash(t *testing.T) {
 	log := &durable.MemoryLog{InmemStore: raft.NewInmemStore()}
 	commit := uint64(0)
 	guard := func() *Log {

@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-func TestSnapshotOlderThanAppliedStateIsRejectedUnlessTakenLocally(t *testing.T) {
+func TestOutdatedSnapshotFromLeaderIsRejected(t *testing.T) {
 	var arriving atomic.Pointer[raft.InstallSnapshotRequest]
 	g := &Snapshots{SnapshotStore: raft.NewInmemSnapshotStore(), Applied: func() uint64 { return 20 }, Arriving: &arriving}
 	create := func(index uint64) error {

@@ -8,7 +8,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/certs/certstest"
 )
 
-func TestConnectionFromImpostorOfRaftMemberIsRejected(t *testing.T) {
+func TestNodeImpersonatingRaftMemberIsRejected(t *testing.T) {
 	target, member, impostor := testLayer(t, "n1", "c", "s1"), testLayer(t, "n2", "c", "s1"), testLayer(t, "n2", "c", "s1")
 	h := target.host.(testHost)
 	h.at = map[string]string{"n2": string(member.advertised)}

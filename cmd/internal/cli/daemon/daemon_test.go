@@ -147,7 +147,7 @@ func TestFailedServerExitsWithItsError(t *testing.T) {
 	}
 }
 
-func TestHungStopTimesOut(t *testing.T) {
+func TestHungShutdownTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hangs := make(chan struct{})
 		defer close(hangs)
@@ -159,7 +159,7 @@ func TestHungStopTimesOut(t *testing.T) {
 	})
 }
 
-func TestSecondSignalAbortsHungStop(t *testing.T) {
+func TestSecondSignalForcesExitWhenShutdownHangs(t *testing.T) {
 	f := &fakeServer{stuck: true, stopped: make(chan struct{})}
 	defer close(f.stopped)
 	w := readyWriter{make(chan string, 1)}

@@ -174,7 +174,7 @@ var ambiguousFiles = []struct {
 	{"Rows,1\nkey,seq\na,5", 1, "--skip-lines 1", Options{SkipLines: 1}, "a=5"},
 }
 
-func TestAmbiguousInputErrorNamesLineAndResolvingFlag(t *testing.T) {
+func TestErrorForAmbiguousInputShowsLineAndSuggestsFlag(t *testing.T) {
 	for _, c := range ambiguousFiles {
 		rows, err := readAll(strings.NewReader(c.text), Options{})
 		if err == nil || !strings.HasPrefix(err.Error(), fmt.Sprint("line ", c.line)) || !strings.Contains(err.Error(), c.flag) {
@@ -252,7 +252,7 @@ func expectRoundTrip(t *testing.T, rows []Row) string {
 	return text
 }
 
-func TestFormulasAreWrittenAsText(t *testing.T) {
+func TestKeysThatLookLikeSpreadsheetFormulasAreEscaped(t *testing.T) {
 	got := expectRoundTrip(t, []Row{{Key: "=1+1"}, {Key: "'=1"}, {Key: "@a"}, {Key: "-100"}, {Key: "a"}})
 	if want := "key,number\n\"'=1+1\",0\n\"''=1\",0\n\"'@a\",0\n-100,0\na,0\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)
