@@ -56,8 +56,8 @@ type Config struct {
 	// the data directory is empty.
 	Peers     []state.StoreNode
 	Bootstrap bool
-	// PeersAreAll promises that the Set has never had members other than those in the Peers field.
-	// The Set can then be bootstrapped without delay. It is meant for fixed clusters.
+	// PeersAreAll declares that the Peers field lists every member that the Set has ever had. This
+	// lets a cluster with fixed membership bootstrap without delay.
 	PeersAreAll bool
 	// Directory lists the store addresses of the directory Set, which maps key ranges to Sets. A
 	// new Set fetches the cluster's name, ID and spaces from there, and owns no keys until some are
@@ -79,10 +79,9 @@ type Config struct {
 	// SnapshotThreshold is the number of log entries between snapshots, checked about every
 	// SnapshotInterval. TrailingLogs is how many entries the log keeps after a snapshot.
 	//
-	// TrailingLogs should be at least twice raftnode.MaxAppendEntries, the most that can be in
-	// flight to a follower. If the follower's responses are lost, the leader resends those entries.
-	// A follower that has already compacted them cannot match them against its log, and is stuck
-	// until the leader takes a snapshot.
+	// TrailingLogs should be at least twice raftnode.MaxAppendEntries, to cover all entries that
+	// the leader may resend. A follower that has already discarded a resent entry is stuck until
+	// the leader's next snapshot.
 	SnapshotThreshold, TrailingLogs uint64
 	SnapshotInterval                time.Duration
 	Clock                           clock.Clock
@@ -112,8 +111,8 @@ type Config struct {
 	BackupDir   string
 	BackupEvery time.Duration
 	BackupKeep  int
-	// StateFile limits how much state may be waiting to be flushed. Zero fields take their
-	// defaults.
+	// StateFile limits the changes held in memory before they are written to disk. Zero fields take
+	// their defaults.
 	StateFile disk.Options
 	// Bugs enables deliberate bugs, to check that the tests detect them.
 	Bugs state.Bugs

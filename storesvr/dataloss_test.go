@@ -88,8 +88,6 @@ func TestSetIsNotRecreatedWhenMajorityOfStoresLoseTheirDisks(t *testing.T) {
 	}
 }
 
-// The members that were added after the bootstrap do not appear in any store's configured peer
-// list.
 func TestFirstStoreRejoinsExpandedGroupAfterLosingItsDisk(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		lead := g.leader()
@@ -299,7 +297,7 @@ func TestStoreCannotVoteAfterRevertingToItsPreviousDisk(t *testing.T) {
 		g.start(wiped)
 		eventually(t, 10*time.Second, "it follows the leader", func() bool { return g.disks[wiped].Identity.Identity().Followed })
 		g.kill(stale)
-		newWriter(t, first).extend(0, 10, 100) // committed only by the leader and the wiped store's new disk
+		newWriter(t, first).extend(0, 10, 100)
 		g.kill(first.cfg.ID)
 		g.kill(wiped)
 		g.disks[wiped] = last

@@ -33,8 +33,8 @@ func (w lossyWire) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raf
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-// A store loses its disk and gets back only the start of the log. It thus lacks entries that it had
-// acknowledged. It must not elect a leader together with another store that also lacks them.
+// A store loses acknowledged log entries along with its disk. Its vote must not help to elect
+// another store that lacks the same entries.
 func TestPartlyRecoveredStoreCannotHelpElectLeader(t *testing.T) {
 	const entries = 4 * raftnode.MaxAppendEntries
 	for _, c := range []struct {
@@ -157,8 +157,8 @@ func TestLeadershipTransferRetriesDeadConnections(t *testing.T) {
 	})
 }
 
-// With the injected bug AckBeforeCommit, the leader acknowledges a reservation that no quorum has
-// stored.
+// The test also runs with the deliberate bug AckBeforeCommit, to prove that it detects a premature
+// acknowledgment.
 func TestNothingIsAcknowledgedWithoutAQuorum(t *testing.T) {
 	for _, bug := range []bool{false, true} {
 		simulate(t, 3, func(c *Config) { c.Bugs.AckBeforeCommit = bug }, func(t *testing.T, g *group) {

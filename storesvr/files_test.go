@@ -56,8 +56,7 @@ func newRealGroupOn(t testing.TB, n int, tune func(*Config), logs func(string, r
 func (g *realGroup) config(id string) Config {
 	cfg := Config{
 		ID: id, Cluster: testCluster, Set: testSet, Peers: g.peers, Bootstrap: true, Sections: 16,
-		// Use a long timeout so that a busy machine does not depose the leader that these tests
-		// write through.
+		// A long timeout prevents unexpected elections on a busy machine.
 		RaftTimeout: time.Second, Logger: testLogger(g.t),
 		LeaseTTL: time.Hour, // the test client sends no heartbeats
 	}

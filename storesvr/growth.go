@@ -13,8 +13,8 @@ import (
 
 const (
 	growthPoll = 250 * time.Millisecond
-	// growthUnrecorded is how much the counters may grow before the leader saves the growth total
-	// in the Raft log. Unsaved growth is forgotten if all stores restart.
+	// growthUnrecorded is how far the counters may advance before the leader saves its growth
+	// statistics in the Raft log. Unsaved statistics are lost if all stores restart.
 	growthUnrecorded = growth.BaseMargin / 20
 )
 
@@ -31,8 +31,8 @@ func (n *Node) flushGrowth(ctx context.Context) {
 	now := time.Now()
 	note, due := state.NoteRecovery{Growth: n.group.Growth(), NowMS: now.UnixMilli()}, false
 	_ = n.group.Read(func(st *state.State) {
-		// Save a higher peak allocation rate promptly. A backup of a stopped store can include only
-		// the saved value.
+		// Save a new peak allocation rate promptly, because an offline backup sees only saved
+		// statistics.
 		faster := note.Growth.PeakAt(now) > st.Recovery.Growth.PeakAt(now)*5/4
 		due = st.ClusterVersion() >= state.RecoveryVersion &&
 			(faster || note.Growth.Total > st.Recovery.Growth.Total+growthUnrecorded || st.Untouched > st.Recovery.Floor)

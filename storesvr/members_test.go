@@ -139,8 +139,7 @@ func TestInterruptedRemoveStoreCanBeRetried(t *testing.T) {
 		if err := lead.group.Raft().RemoveServer(raft.ServerID(id), 0, 0).Error(); err != nil {
 			t.Fatal(err)
 		}
-		// The store is now half removed, as if the leader had crashed. A retry must finish the
-		// removal.
+		// Simulate a leader crash in the middle of a removal. A retry must finish the removal.
 		rep, err := lead.admin.RemoveStore(t.Context(), &seqpb.RemoveStoreRequest{Id: id})
 		if err != nil || rep.Refusal != nil || len(rep.Members) != 2 {
 			t.Fatalf("%v %v", rep, err)
@@ -165,7 +164,7 @@ func TestRemovingLeaderTransfersLeadershipFirst(t *testing.T) {
 		}
 		next := g.leader()
 		rep, err = next.admin.RemoveStore(t.Context(), q)
-		for range 100 { // retry while the old leader still considers itself the leader
+		for range 100 {
 			if err != nil || rep.Refusal == nil {
 				break
 			}

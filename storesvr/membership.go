@@ -35,8 +35,8 @@ func (n *Node) Standing() Standing {
 	}
 }
 
-// HasGeneration reports whether this store's data directory is the one that a member last ran with,
-// and not an older copy. The argument is the version token that peers last saw from that member.
+// HasGeneration reports whether this store's data directory is at least as recent as the given
+// version token. Peers remember these tokens to detect a store that restarts with old data.
 func (n *Node) HasGeneration(token string) bool { return n.group.HasGeneration(token) }
 
 // updateRaftAddress runs on the leader and updates its own Raft address in the configuration if it

@@ -26,7 +26,7 @@ type multiSet struct {
 	of map[string]*group
 	// Sets that are partitioned from the other Sets
 	down map[string]bool
-	// partState, if set, can modify or drop the migration status replies between Sets.
+	// This optional hook modifies or drops migration status replies.
 	partState func(*seqpb.PartStateReply) error
 	// needsOwners enables the check that a migration's target Set has an AllocSvr. Most tests leave
 	// it off.
@@ -259,7 +259,8 @@ func (a *alloc) fill(keys int) {
 	}
 }
 
-// requireNoGap checks that each test key continues directly after the given number.
+// requireNoGap checks that each test key resumes counting from the given value without skipping
+// numbers.
 func (a *alloc) requireNoGap(keys int, last terms.Seq) {
 	a.t.Helper()
 	for i := range keys {

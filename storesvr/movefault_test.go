@@ -128,9 +128,8 @@ func TestMigratingKeysStayPausedUntilCrashedCoordinatorReturns(t *testing.T) {
 	})
 }
 
-// Once a migration chunk is ready to commit, the source Set may not resume serving it unilaterally.
-// If the target stays unreachable, the coordinator must abort the chunk so that the source can
-// resume.
+// The source Set pauses migrating keys until the coordinator commits or aborts their transfer. If
+// the target Set stays unreachable, the coordinator must abort.
 func TestSourceServesMigratingKeysAgainWhenTargetStaysUnreachable(t *testing.T) {
 	simulateSets(t, map[string]int{"s1": 3, "s2": 1}, nil, func(t *testing.T, w *multiSet) {
 		a := w.owner("s1")

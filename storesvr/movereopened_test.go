@@ -7,8 +7,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// After data loss, keys without a record start above a safety margin, because they may have been
-// used. That must remain true after their range migrates to another Set.
+// After data loss, even a key that looks unused may have issued numbers. Its counter must therefore
+// start above a safety margin, also after a migration to another Set.
 func TestUnusedKeysStillStartAboveRecoveryMarginAfterMigration(t *testing.T) {
 	simulateSets(t, map[string]int{"s1": 1, "s2": 1}, nil, func(t *testing.T, w *multiSet) {
 		n := w.of["s1"].leader()

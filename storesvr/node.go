@@ -55,7 +55,7 @@ type Node struct {
 func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	sections, spaces := cfg.Sections, cfg.Spaces
 	if len(cfg.Directory) > 0 {
-		spaces = nil // a later Set gets its key spaces from the directory Set
+		spaces = nil // an added Set fetches its key spaces from the directory Set
 	}
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
@@ -161,8 +161,8 @@ func (n *Node) Kill() {
 }
 
 // stop shuts the node down. A leader first transfers leadership, so that clients need not wait for
-// an election. The node leaves Raft before it waits for its streams to end. Otherwise, after a
-// failed transfer, it would block an election for longer than a lease.
+// an election. The node leaves Raft before it waits for open streams, so that a slow stream cannot
+// delay an election if the transfer fails.
 func (n *Node) stop(ctx context.Context, orderly bool) error {
 	if orderly {
 		n.flushGrowth(ctx)

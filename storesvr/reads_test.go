@@ -58,11 +58,11 @@ func waitsToApply() bool {
 
 var applierWaits = regexp.MustCompile(`RWMutex\)\.Lock\(.*\n.*\n.*fsm\)\.change\(`)
 
-// The read lock blocks applying entries and renewing leases, and each lookup under it may read from
-// disk.
+// A large read must not hold the state lock throughout, because that would block writes and lease
+// renewals.
 func TestLargeReadReleasesLockPeriodically(t *testing.T) {
 	testenv.Slow(t)
-	const atOnce = 64 // keys that the leader reads per acquisition of the lock
+	const atOnce = 64
 	synctest.Test(t, func(t *testing.T) {
 		g := emptyGroup(t, 1, nil)
 		st := durable.MemoryStorage()

@@ -52,7 +52,7 @@ func (n *Node) WaitReady(ctx context.Context) error {
 		if err == nil {
 			return nil
 		}
-		// The changed signal does not fire when another node becomes the leader, so poll as well.
+		// Poll as well, because no notification arrives when another node becomes the leader.
 		t := time.NewTimer(n.cfg.RaftTimeout / 10)
 		select {
 		case <-changed:

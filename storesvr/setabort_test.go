@@ -29,8 +29,7 @@ func TestTargetOfAbortedMigrationDiscardsPartialImportWhenItReconnects(t *testin
 	simulateSets(t, map[string]int{"s1": 3, "s2": 1}, nil, func(t *testing.T, w *multiSet) {
 		a := w.owner("s1")
 		a.fill(60)
-		// Pause the migration at this step, so that it makes no progress while the abort checks the
-		// target.
+		// Pause the migration, so that it cannot finish before the abort request is handled.
 		reached, goOn := make(chan struct{}), make(chan struct{})
 		cut := w.atNth("Freeze", 2, func() {
 			close(reached)

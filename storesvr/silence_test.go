@@ -83,8 +83,6 @@ func TestFailoverUsesUnresponsiveNodeAsLastResort(t *testing.T) {
 	})
 }
 
-// A handover's target counts as unresponsive if its heartbeats are overdue, or if a new process
-// connects under its name, as after a reboot.
 func TestSectionHandoverPicksAnotherNodeWhenTargetIsUnresponsive(t *testing.T) {
 	for name, silences := range map[string]func(*testing.T, *group, *alloc){
 		"overdue": func(_ *testing.T, _ *group, b *alloc) { b.setQuiet(true) },

@@ -32,8 +32,7 @@ func (h heldEntries) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *r
 	return h.InmemTransport.AppendEntries(id, to, q, r)
 }
 
-// A store that has just lost leadership may be asked to transfer it before the store has noticed
-// the loss.
+// A transfer request can reach a store that has just lost leadership.
 func TestLeadershipTransferOnFollowerReturnsNotLeaderError(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		if err := g.follower().group.Transfer(t.Context()); !errors.Is(err, raftnode.ErrNotLeader) {

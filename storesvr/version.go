@@ -38,8 +38,8 @@ func (n *Node) enableVersion(ctx context.Context, log *zap.Logger) {
 	}
 }
 
-// checkOtherSets fails on the directory Set until all other Sets have enabled the new cluster
-// version. The directory Set goes last, because the other Sets must be able to read its data.
+// checkOtherSets makes the directory Set upgrade last, because the other Sets must be able to read
+// its data. It returns an error until all of them have enabled the new cluster version.
 func (n *Node) checkOtherSets(ctx context.Context) error {
 	var names []string
 	if err := n.group.Read(func(st *state.State) {

@@ -41,8 +41,8 @@ type Config struct {
 	Missing func() string
 	// Certs are the node's certificates, for the status report. It is nil without TLS.
 	Certs *certs.Own
-	// InitialAdmin is the user created at bootstrap. Restoring a backup replaces it with the
-	// backup's users.
+	// InitialAdmin names the administrator created at bootstrap. Restoring a backup replaces this
+	// user with the backup's users.
 	InitialAdmin string
 	// BootstrapsAlone is true if the store is configured to bootstrap a Set with no other members.
 	BootstrapsAlone bool
@@ -138,17 +138,16 @@ func (n *node) requireDirectoryLeader() error {
 	return &status.Refused{Refusal: r}
 }
 
-// This method turns an error that guarantees that nothing was executed into a refusal in the reply.
-// Handlers call it with defer.
+// Handlers defer this method. If the handler's error guarantees that the request had no effect, the
+// method reports it in the reply's Refusal field instead.
 func (n *node) refused(r **seqpb.Refusal, err *error) {
 	if why := n.leader.RefusalOf(*err); why != nil {
 		*r, *err = why, nil
 	}
 }
 
-// audit records an operator's request and its outcome in the event log. It first converts the error
-// to a refusal where possible. Read-only calls are not audited, except backups, which expose all
-// data.
+// audit records an operator's request and its outcome in the event log. The only read-only requests
+// that are audited are backups, because they expose all data.
 func (n *node) audit(ctx context.Context, kind, about string, r **seqpb.Refusal, err *error) {
 	n.refused(r, err)
 	n.note(ctx, kind, about, "", *r, *err)

@@ -63,8 +63,8 @@ func (s members) newAddress() (via []string, changed bool) {
 			}
 		}
 	})
-	// Check the Raft configuration too. It is updated in a separate step, which a change of leader
-	// can interrupt.
+	// The address in the Raft configuration is updated separately, so it may still be outdated
+	// after a leader change.
 	for _, m := range s.group.Members() {
 		changed = changed || m.ID == s.cfg.Self.ID && m.RaftAddr != s.cfg.Self.RaftAddr
 	}

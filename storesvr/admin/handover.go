@@ -39,8 +39,8 @@ func (o overview) HandOverIfUnreached(ctx context.Context, log *zap.Logger) {
 	}
 }
 
-// reachedFollower returns the ID of a voting follower that an AllocSvr has contacted more recently
-// than any has contacted this leader. It returns "" if there is none.
+// reachedFollower returns the ID of a voting follower that has heard from an AllocSvr more recently
+// than this leader has, or "" if there is none.
 func (o overview) reachedFollower(ctx context.Context, timeout time.Duration) string {
 	for _, member := range o.group.Members() {
 		if member.ID == o.cfg.Self.ID || !member.Voter || member.Silent > 0 {
@@ -61,6 +61,6 @@ func (o overview) reachedFollower(ctx context.Context, timeout time.Duration) st
 	return ""
 }
 
-// redirectIsRecent is how long a follower's redirect of an AllocSvr counts as evidence that the
-// follower is reachable. It exceeds the AllocSvr's connection timeout.
+// A follower counts as reachable by AllocSvrs for this long after it has redirected one to the
+// leader. The value exceeds the AllocSvr's connection timeout.
 const redirectIsRecent = 3 * time.Second

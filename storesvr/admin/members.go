@@ -107,9 +107,8 @@ func (s members) waitCaughtUp(ctx, leading context.Context, id, addr string) err
 	}
 }
 
-// waitKnown waits until the other responsive stores know that the new member is a voter. Until
-// then, they can neither vote for it nor win an election, so a leader failure would leave the Set
-// without a leader.
+// waitKnown waits until the other responsive stores have learned that the new member may vote. If
+// the leader failed before then, the remaining stores could not elect a new one.
 func (s members) waitKnown(ctx, leading context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()

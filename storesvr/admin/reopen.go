@@ -35,8 +35,8 @@ func (t thisSet) reopenCommand(q *seqpb.ReopenSetRequest, rep *seqpb.ReopenSetRe
 	return c, nil
 }
 
-// witnessedGrowth estimates how many numbers the stores have forgotten. It compares the counter
-// growth that the running AllocSvrs have seen with this store's own total.
+// witnessedGrowth estimates how many issued numbers the stores have lost track of. It subtracts
+// this store's total counter growth from the highest total that an AllocSvr reports.
 func (t thisSet) witnessedGrowth(m *state.Meta) uint64 {
 	own := t.group.Growth().Total
 	seen := own
@@ -62,8 +62,8 @@ func (t thisSet) restoreUsers(ctx context.Context, q *seqpb.RestoreDetails) (res
 	sameCluster := q.UsersClusterId == m.Genesis.ClusterID
 	if status.AwaitsRestore(m.Closed) && len(saved.List) > 0 &&
 		slices.Equal(m.Users.List, []access.User{{Name: t.cfg.InitialAdmin, Role: access.Admin}}) {
-		// Drop the default administrator. In the backed-up cluster, that user may have been removed
-		// or given a token.
+		// Drop the automatically created administrator, so that the restore cannot bring back an
+		// account that was removed or protected with a token.
 		m.Users.List, m.Users.Version = nil, 0
 	}
 	switch {

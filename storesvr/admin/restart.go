@@ -93,7 +93,7 @@ func (w *drainWatch) awaitSuccessor(ctx, leading context.Context, before lease.S
 	rep.Ms, rep.Moved, rep.Lost = p.Ms, p.Moved, uint32(p.Lost)
 	resumed := w.leader.Serving(w.node).ID == before.ID
 	return w.group.Read(func(st *state.State) {
-		if !resumed { // The old session's remaining sections are lost when its lease expires.
+		if !resumed {
 			abandoned := uint32(len(st.Owned(before.ID)))
 			rep.Moved, rep.Lost = rep.Moved+abandoned, rep.Lost+abandoned
 		}

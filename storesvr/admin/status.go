@@ -184,8 +184,8 @@ func (o overview) probe(ctx context.Context, stores []*seqpb.StoreStatus) (faile
 
 var errJoining = errors.New("it has not caught up with the leader yet")
 
-// appliedBy requests another store's applied index. It also returns an error if that store may not
-// vote yet.
+// appliedBy returns the last Raft index that another store has applied. It fails if that store is
+// still catching up.
 func (c *Config) appliedBy(ctx context.Context, addr, id string) (uint64, error) {
 	s, err := c.ownStatus(ctx, addr, id)
 	return s.GetApplied(), err

@@ -48,13 +48,12 @@ func (t thisSet) ReopenSet(ctx context.Context, q *seqpb.ReopenSetRequest) (rep 
 	if closed == "" {
 		return rep, status.Invalidf("set %s is open: there is nothing to reopen", t.cfg.Set)
 	}
-	// Restore the users before the wait below, so that every node has them when the Set opens.
+	// Restore the users early, so that they reach every node before the Set returns to service.
 	if rep.UsersRestored, err = t.restoreUsers(ctx, q.Details); err != nil {
 		return rep, err
 	}
-	// Wait until all leases granted before the Set was closed have expired. No new lease is granted
-	// while it is closed, so one full lease duration plus the margin, counted from now, is always
-	// enough.
+	// Wait one lease duration plus the safety margin, so that all old leases expire. No new leases
+	// are granted while the Set is out of service.
 	most = max(most, t.cfg.LeaseTTL)
 	if !notify.Pause(ctx, most+lease.Margin(most)) {
 		return rep, ctx.Err()

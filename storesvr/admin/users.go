@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// UserAdd adds a user, or updates one if the request carries an update.
+// UserAdd adds a user. If the request's Update field is set, it changes an existing user instead.
 func (d directory) UserAdd(ctx context.Context, q *seqpb.UserAddRequest) (rep *seqpb.UserChangeReply, err error) {
 	if q.Update != nil {
 		return d.userUpdate(ctx, q.Update)
@@ -144,7 +144,8 @@ func (d directory) UserList(context.Context, *seqpb.UserListRequest) (rep *seqpb
 }
 
 // CutoverBegin starts taking over counters from a Redis server (a cutover), or changes the
-// connection settings of a running cutover. It is distributed with the user list.
+// connection settings of a running cutover. The settings reach the nodes together with the user
+// list.
 func (d directory) CutoverBegin(ctx context.Context, q *seqpb.CutoverBeginRequest) (rep *seqpb.UserChangeReply, err error) {
 	rep = &seqpb.UserChangeReply{}
 	pb := q.Cutover

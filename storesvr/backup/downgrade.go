@@ -64,8 +64,8 @@ func writeDowngraded(w io.Writer, h Heading, snapshot io.Reader, version uint32)
 			newer.Spaces = append(newer.Spaces, space)
 		}
 	}
-	// If the newer fields do not fit in the header, write the current format. An old reader then
-	// rejects the file, which is safer than losing a setting.
+	// Fall back to the current format if the newer settings do not fit in the header. Old binaries
+	// then reject the backup instead of silently losing settings.
 	if line := h.lineWith(newer); len(line) <= headingMax {
 		source = withMeta{source, &reduced}
 	} else {

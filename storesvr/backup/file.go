@@ -16,15 +16,14 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Heading is the first line of a backup:
-//
-//	SEQBACKUP 1 · CRC32C of the rest, in hex · the heading as JSON
+// Heading is the first line of a backup file. The line has three parts: the text "SEQBACKUP 1", a
+// hexadecimal CRC32C of the JSON, and this struct as JSON.
 type Heading struct {
 	// Made is the time of the backup. The backup covers every number issued until then.
 	Made time.Time `json:"made"`
 	Set  string    `json:"set"`
-	// Covers is used to decide later whether the backup is outdated. It is zero in backups made
-	// from a data directory or by version 0.2.0.
+	// Covers holds the statistics needed to tell whether the backup is too old for a safe restore.
+	// It is zero in offline backups and in those made by version 0.2.0.
 	Covers state.Coverage `json:"covers,omitzero"`
 	// Applied is a Raft index that the Set had reached at the time of the backup. It is zero if the
 	// Covers field is zero.

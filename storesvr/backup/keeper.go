@@ -57,9 +57,9 @@ func NewKeeper(cfg KeeperConfig, from Source) *Keeper {
 	return k
 }
 
-// NewerThan detects that the stores were rolled back. It returns the path of a backup, found at
-// startup, that is newer than the given state. It returns "" if there is none, or after a later
-// backup, restore or reopen. The state must include every committed entry.
+// NewerThan detects that the stores have lost data. If the newest backup found at startup is ahead
+// of the given state, it returns the backup's path, and otherwise "". A later backup, restore or
+// reopen disables the check. The state must include every committed entry.
 func (k *Keeper) NewerThan(st *state.State) string {
 	h := &k.inherited
 	if h.Applied > st.Applied && h.Covers == k.Covers() && h.Covers.BootstrapID == st.Genesis.Founding && h.Covers.Floor >= st.Untouched {
@@ -114,8 +114,8 @@ func (k *Keeper) Failures() uint64 {
 	return k.failures
 }
 
-// Covers returns the data for deciding whether the newest backup is outdated, or zero if there is
-// none.
+// Covers returns the statistics needed to tell whether the newest backup is too old for a safe
+// restore. It returns zero if there is no backup.
 func (k *Keeper) Covers() state.Coverage {
 	if k.lost() != "" {
 		return state.Coverage{}
@@ -127,8 +127,8 @@ func (k *Keeper) Covers() state.Coverage {
 
 const (
 	retryAfter = time.Minute
-	// coveragePoll is how often the Keeper checks whether the newest backup is outdated. The pause
-	// also keeps file names distinct, because their timestamps have a resolution of one second.
+	// coveragePoll is how often the Keeper checks whether a new backup is needed. Waiting a second
+	// also gives each backup file a distinct timestamp in its name.
 	coveragePoll = time.Second
 	// restFactor is the minimum pause before an unscheduled backup, as a multiple of the last
 	// backup's duration. It limits the load during a long import or migration.
@@ -175,9 +175,8 @@ func (k *Keeper) loadNewest() {
 	}
 }
 
-// awaitDue waits until a backup is due. The duration is the minimum wait before an unscheduled
-// backup. No backup is due while the Set is out of service, because backups of bad data would push
-// out the good ones.
+// awaitDue waits until the next backup is needed. It keeps waiting while the Set is out of service,
+// so that backups of bad data do not replace good ones.
 func (k *Keeper) awaitDue(ctx context.Context, rest time.Duration) bool {
 	made, failure := k.Newest()
 	// Cap the wait, because a clock that was ahead may have dated the newest backup in the future.
@@ -273,7 +272,7 @@ func (k *Keeper) write(ctx context.Context) (err error) {
 	}
 	k.note(h, path)
 	k.cfg.Logger.Info("backup made", zap.String("file", path), zap.Time("made", h.Made))
-	// Backups dated later than this one were made while the clock was ahead, so delete them first.
+	// Delete backups with future timestamps first. They were made while the clock was wrong.
 	files := k.files()
 	this := slices.Index(files, path) + 1
 	files = append(files[this:], files[:this]...)

@@ -12,22 +12,22 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// A block is one bbolt entry that holds consecutive keys of one space
-// (docs/develop/decisions.md#block-storage). A key's position (its uid or hash) divided by 128 is
-// its group number. A group is never split between blocks. Each block is stored under the first
-// group number that it covers. Each key is encoded as
+// A block is one bbolt entry that holds consecutive keys of one key space
+// (docs/develop/decisions.md#block-storage). Keys are grouped by their uid or hash, divided by 128.
+// A block holds whole groups, and is stored under the number of its first group. Each key is
+// encoded as
 //
-//	lowest byte of the position
+//	lowest byte of the uid or hash
 //	if the group changes: 0, then the difference in group numbers (uvarint)
 //	twice the length of the value, plus 1 if there is a fingerprint (uvarint)
 //	fingerprint (8 more bytes of the key's hash), if any
 //	value: the record and its gaps
 //
-// State format 4 is the special case of one group per block.
+// In state format 4, each block holds exactly one group.
 const (
 	blockShift = 7
-	// blockBytes is the size above which a block is split. bbolt keeps up to four entries in a page
-	// however large they are, so four blocks must fit in one page.
+	// blockBytes is the size above which a block of keys is split. Four blocks must fit in one
+	// page, because bbolt never splits a page with four or fewer entries.
 	blockBytes = 800
 )
 
@@ -139,7 +139,6 @@ func (id blockID) records(out []KeyRecord, block []byte) ([]KeyRecord, error) {
 	return out, nil
 }
 
-// appendItem appends a key to a block. The encoding is relative to the previous key's group number.
 func appendItem(block []byte, group blockID, it *item) []byte {
 	block = append(block, byte(it.key.Hi))
 	if distance := blockOf(it.key).no - group.no; distance != 0 {
@@ -200,9 +199,8 @@ func (p *packer) insert(c *keyedChange) {
 	}
 }
 
-// pack splits the collected keys into blocks and passes each to the callback, which must not retain
-// it. The first block gets the given ID and may be empty. Plain uids get one block per range of
-// 128.
+// pack encodes the collected keys as database entries (blocks) and passes each to the callback,
+// which must not retain it. The first block has the given ID and may be empty.
 func (p *packer) pack(id blockID, put func(blockID, []byte) error) error {
 	items := p.items
 	p.items, p.values = p.items[:0], p.values[:0]
@@ -212,7 +210,7 @@ func (p *packer) pack(id blockID, put func(blockID, []byte) error) error {
 			return p.split(id, items, put)
 		}
 		for n > 0 && blockOf(items[n-1].key) == blockOf(items[n].key) {
-			n-- // never split a range of 128 positions between blocks
+			n-- // keep each aligned range of 128 uids or hashes in one block
 		}
 		if err := p.split(id, items[:n], put); err != nil {
 			return err
@@ -236,8 +234,8 @@ func (p *packer) split(id blockID, items []item, put func(blockID, []byte) error
 	}
 }
 
-// encode fills p.block with items up to about the given size, and returns the rest. It stops only
-// at a multiple of 128 key positions.
+// encode encodes items until the block reaches about the given size, and returns the remaining
+// items. It never splits an aligned range of 128 uids or hashes.
 func (p *packer) encode(group blockID, items []item, size int) []item {
 	p.block = p.block[:0]
 	for i := range items {

@@ -287,7 +287,6 @@ func (s *dirFixture) readSnapshot(t *testing.T, dir string) error {
 	return err
 }
 
-// This method adds data to the state file and the log, without altering what they already hold.
 func (s *dirFixture) change(t *testing.T, d *Dir) error {
 	_, meta, err := d.State.Load()
 	if err != nil {
@@ -495,7 +494,7 @@ func TestStoreCanStillBeClosedAfterRootPageIsCorrupted(t *testing.T) {
 		t.Fatal(err)
 	}
 	flip(t, filepath.Join(dir, files.StateFile), files.BucketRecords)
-	d.State.last.invalidate(false) // drop the cached transaction, as a flush does
+	d.State.last.invalidate(false)
 	if err := catchPanic(t, func() error { d.State.Get(uid(0)); return nil }); !errors.As(err, new(*files.CorruptError)) {
 		t.Errorf("read: %v", err)
 	}

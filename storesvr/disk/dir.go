@@ -190,7 +190,8 @@ func (d *Dir) checkDataFilesExist() error {
 	return nil
 }
 
-// checkStateIdentity rejects a state file that belongs to another cluster, Set or bootstrap.
+// checkStateIdentity rejects a state file whose cluster, Set or bootstrap ID differs from the
+// directory's.
 func (d *Dir) checkStateIdentity(meta *state.Meta) error {
 	if meta == nil || meta.Genesis.Sections == 0 {
 		return nil

@@ -60,16 +60,16 @@ func (s *Store) flush() bool {
 	return true
 }
 
-// A flush uses small transactions with pauses, because a large one takes much memory and stalls
-// Raft log writes while it syncs. The larger limit applies when the flush is falling behind or a
-// caller is waiting.
+// These constants limit the size of a flush's transactions, because large ones use much memory and
+// stall Raft log writes. The larger limit applies when the flush is urgent.
 const (
 	throttledBlocks = 256
 	urgentBlocks    = 4096
-	// keysPerBlock converts a limit on blocks to a limit on changed keys.
+	// keysPerBlock is the average number of changed keys that a transaction may write per database
+	// entry.
 	keysPerBlock = 32
-	// freePerBlock scales the transaction size with the length of bbolt's free list. Every
-	// transaction rewrites that list, so a long list makes small transactions inefficient.
+	// freePerBlock makes transactions larger when the file has many free pages. bbolt rewrites its
+	// list of free pages on every commit, so small transactions would be inefficient.
 	freePerBlock  = 32
 	maxFlushPause = 20 * time.Millisecond
 )
@@ -104,8 +104,8 @@ func (f *flush) step() error {
 	if err := s.update(func(tx *files.Tx) error { return f.write(tx, blocks) }); err != nil {
 		return err
 	}
-	// Taking s.last and s.mu here waits for any reader that is still opening its transaction. It
-	// must finish before the next commit.
+	// Acquire both locks to wait for readers that are still opening a transaction. The next commit
+	// would overwrite the file header that they need.
 	s.last.invalidate(false)
 	s.mu.Lock()
 	s.progress = 1 - float64(f.next.remaining())/float64(f.total)
@@ -135,16 +135,16 @@ func (f *flush) write(tx *files.Tx, blocks int) error {
 }
 
 func (f *flush) merge(tx *files.Tx, blocks int) error {
-	// Read through a separate transaction. A bbolt cursor cannot step back over a page that its own
-	// transaction has emptied.
+	// Read through a separate transaction, because a bbolt cursor cannot move backward across a
+	// page emptied in the same transaction.
 	before, err := f.s.begin()
 	if err != nil {
 		return err
 	}
 	defer func() { _ = before.Rollback() }()
 	r, w := files.ReadChain(before), files.ChangeChain(tx)
-	// The loop ends if a block was only partly merged, because reading it again would miss the
-	// changes.
+	// Never visit a block of keys twice in one transaction, because the second read would miss the
+	// uncommitted changes.
 	for keys := blocks * keysPerBlock; blocks > 0 && keys > 0; blocks, keys = blocks-1, keys-len(f.changed) {
 		first, more := f.next.peek()
 		if !more {

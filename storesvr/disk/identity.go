@@ -40,8 +40,8 @@ type Identity struct {
 	// Discard, if not empty, is the reason why the next start must quarantine the data files and
 	// fetch the state from the other stores.
 	Discard string `json:"discard,omitempty"`
-	// Followed is set once the node has received data from a leader. From then on, commits may
-	// depend on this directory, even before the node has caught up.
+	// Followed is set once the node has received data from a leader. From then on, the node may
+	// have counted toward the quorum of a commit.
 	Followed bool `json:"followed,omitempty"`
 	// Marks are the random tokens by which peers tell this directory from an older copy of it.
 	Marks Marks `json:"marks,omitempty"`
@@ -189,8 +189,8 @@ func (m Marks) Next() Marks {
 	return next[max(0, len(next)-marksMax):]
 }
 
-// After starts a new token list after a rollback. The argument is a token that a peer has seen but
-// this directory lacks. The new token is numbered above it and above all existing tokens.
+// After returns a new list of version tokens for a directory that was rolled back. The list holds
+// one new token, numbered higher than both the argument and all existing tokens.
 func (m Marks) After(forgotten Mark) Marks {
 	return Marks{{Number: max(m.Last().Number, forgotten.Number) + 1, ID: rand.Text()}}
 }

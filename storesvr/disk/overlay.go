@@ -21,8 +21,8 @@ type overlay struct {
 	active *generation
 	// flushAt is the number of changed keys at which the next flush starts.
 	flushAt int
-	// These fields describe the running flush: how many change sets it covers, and the fraction
-	// done.
+	// These fields hold the number of change sets that the running flush writes, and its progress
+	// from 0 to 1.
 	flushing int
 	progress float64
 	// frozen lists the immutable change sets that await a flush, oldest first. Only the flusher
@@ -30,8 +30,7 @@ type overlay struct {
 	frozen []*generation
 	// requestIDs is the number of request IDs that the state holds in memory.
 	requestIDs int
-	// requestsFrozen is how many request IDs had been added in total when the last flush was
-	// scheduled.
+	// requestsFrozen is the running total of request IDs at the time of the last scheduled flush.
 	requestsFrozen uint64
 	// number of callers that are waiting for a flush
 	awaited int
@@ -88,12 +87,12 @@ func (o *overlay) Delete(k terms.Key) {
 // writes them.
 const flushRequests = 256 << 10
 
-// A flush starts when frozenMax change sets are waiting, however small, because a lookup may have
-// to check each one.
+// frozenMax is the number of unflushed change sets that triggers a flush. Each one slows down
+// lookups.
 const frozenMax = 32
 
-// flushable returns the change sets that can be written without storing only part of a Raft entry's
-// changes. The caller holds o.mu.
+// flushable returns the oldest unflushed changes, up to the end of the last complete Raft entry.
+// The caller holds o.mu.
 func (o *overlay) flushable() []*generation {
 	for i := len(o.frozen); i > 0; i-- {
 		if o.frozen[i-1].head != nil {
@@ -119,9 +118,9 @@ func weight(gens ...*generation) (n int) {
 	return n
 }
 
-// backlog returns how full the queue of changes behind the running flush is. Commit blocks when it
-// reaches 1. The queue's capacity grows as the flush progresses, so that a slow disk causes many
-// short waits instead of one long one. The caller holds o.mu.
+// backlog returns the amount of changes waiting for the next flush, as a fraction of the limit at
+// which writers block. The limit rises as the current flush progresses, so that writers see many
+// short waits instead of a long one. The caller holds o.mu.
 func (o *overlay) backlog() float64 {
 	complete := len(o.flushable())
 	if complete == 0 {
@@ -131,8 +130,8 @@ func (o *overlay) backlog() float64 {
 	return float64(waiting) / (float64(o.opts.HardKeys) * o.share() / 2 * (1 + 3*o.progress) / 4)
 }
 
-// This method returns the fraction of the memory budget available to unflushed keys. Request IDs
-// use the rest, up to half. The caller holds o.mu.
+// This method returns the fraction of the memory budget that unflushed keys may use. Cached request
+// IDs take up to half of the budget. The caller holds o.mu.
 func (o *overlay) share() float64 {
 	return max(0.5, 1-float64(o.requestIDs/budget.IDsPerKey)/float64(o.opts.HardKeys))
 }
@@ -191,8 +190,8 @@ type generation struct {
 	records map[terms.Key]recordChange
 	// gaps holds the changed gap lists. Few keys have one.
 	gaps map[terms.Key][]state.Gap
-	// This is the applied index and metadata after these changes. It is nil if they may cover only
-	// part of a Raft entry, in which case they are flushed together with later changes.
+	// This field holds the applied Raft index and metadata to write with these changes. It is nil
+	// if the changes may end in the middle of a Raft entry.
 	head *head
 
 	sorting sync.Once
@@ -271,8 +270,7 @@ func (c change) over(old change) change {
 	return c
 }
 
-// applyTo applies the change to kr. The boolean parameter tells whether the key had a record
-// before, and the result whether it has one afterwards.
+// applyTo applies the change to a key's record, and reports whether the record exists afterwards.
 func (c *change) applyTo(kr *KeyRecord, known bool) bool {
 	if c.gaps != nil {
 		kr.Gaps = *c.gaps

@@ -10,8 +10,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/internal/requestlog"
 )
 
-// The request IDs used for deduplication are stored as numbered chunks. A header in the meta bucket
-// records which chunks must exist. Both are absent in a Set without exact spaces.
+// Request IDs for deduplication are stored in numbered chunks. A header in the meta bucket lists
+// the chunks that must exist. Only Sets with exact (gap-free) key spaces store request IDs.
 var bucketRequests, keyRequests = []byte("requests"), []byte("requests")
 
 func chunkKey(number uint64) []byte { return binary.BigEndian.AppendUint64(nil, number) }

@@ -29,8 +29,8 @@ type Options struct {
 	FlushKeys int
 	// HardKeys is the number of unflushed keys at which Commit blocks until the flush catches up.
 	HardKeys int
-	// Spread returns a number in [0, 1) that raises the flush threshold by that fraction of
-	// FlushKeys. It is random by default, so that replicas do not all flush at the same time.
+	// Spread staggers the flushes of replicas. It returns a number r in [0, 1), random by default,
+	// and a flush starts at FlushKeys*(1+r) dirty keys.
 	Spread func() float64
 	// Failed is called once, from any goroutine, when the disk has failed.
 	Failed func(error)
@@ -257,7 +257,8 @@ func (s *Store) Load() (applied uint64, meta *state.Meta, err error) {
 }
 
 // lastBlock caches the most recently read block of keys, because adjacent keys are often looked up
-// together. Its mutex is held during file reads, which makes the flusher wait after one commit.
+// together. Readers hold its mutex while they read the file. The flusher acquires that mutex
+// between commits.
 type lastBlock struct {
 	sync.Mutex
 	known bool
@@ -308,8 +309,8 @@ func (s *Store) read(f func(*files.Tx) error) error {
 	return files.BoltError(s.path, "read", err)
 }
 
-// begin opens a read transaction on the file. The caller holds dbMu. It also holds s.mu or s.last,
-// either of which makes the flusher wait.
+// begin opens a read transaction on the file. The caller must hold dbMu. It must also lock s.mu or
+// s.last, so that a flush cannot commit twice during the call.
 func (s *Store) begin() (*files.Tx, error) {
 	free := s.free.Load()
 	tx, err := s.db.Begin(false)

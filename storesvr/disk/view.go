@@ -21,8 +21,7 @@ type readView struct {
 	readers *sync.WaitGroup
 }
 
-// openView returns a view of the current state. If the caller passes the current applied index and
-// metadata, it also schedules a flush.
+// openView returns a point-in-time view of the state. A non-nil argument also schedules a flush.
 func (s *Store) openView(head *head) (m readView, err error) {
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
@@ -163,8 +162,8 @@ func (v *View) Each(f func(terms.Key, state.Record, []state.Gap) error) error {
 type Filter struct {
 	// Within, if set, restricts the scan to one key range.
 	Within *sets.Range
-	// Sections is the number of sections in the Set. The Of field limits the scan to some of them;
-	// nil means all.
+	// Sections is the number of sections in the Set. The Of field selects the sections to scan; nil
+	// selects all.
 	Sections uint32
 	Of       map[terms.Section]bool
 	// Match, if set, is a further condition that a record must meet.
@@ -177,7 +176,6 @@ func (f *Filter) Wants(k terms.Key, r state.Record) bool {
 		(f.Match == nil || f.Match(k.Section(f.Sections), r))
 }
 
-// This method returns the key at which a scan resumes, skipping keys before the filter's range.
 func (f *Filter) first(after terms.Key) terms.Key {
 	if f.Within != nil {
 		if lo := (terms.Key{Space: f.Within.Space, Hi: uint64(f.Within.Lo)}); after.Compare(lo) < 0 {

@@ -19,8 +19,8 @@ import (
 const (
 	// batchOpsMax limits the number of operations in one batch, and also in one Raft log entry.
 	batchOpsMax = 4096
-	// batchesMissedMax is how far a batch number may exceed the last applied one. Batch numbers
-	// must increase, so accepting the highest possible number would block all later batches.
+	// batchesMissedMax limits how far ahead a batch's sequence number may jump. Without a limit,
+	// one bad batch could use up all sequence numbers of its session.
 	batchesMissedMax = 1 << 32
 )
 

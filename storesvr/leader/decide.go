@@ -31,12 +31,12 @@ type sectionLoad struct {
 type load struct {
 	keys     uint64
 	rate     float64
-	steps    []*seqpb.SpaceSteps // steps, storeMS and report are used only for status output
+	steps    []*seqpb.SpaceSteps
 	storeMS  float64
 	report   *seqpb.NodeReport
 	sections map[terms.Section]sectionLoad
-	// This maps each section that the AllocSvr used to own to its ownership version (epoch) at that
-	// time. It is set only while the AllocSvr owns no section.
+	// This map lists the sections that the AllocSvr has given up, with the ownership version
+	// (epoch) of each. It is nil while the AllocSvr owns any section.
 	released map[terms.Section]terms.Epoch
 }
 
@@ -60,8 +60,8 @@ type situation struct {
 	limits           placement.Limits
 	balancing, force bool
 	unevenFor        time.Duration
-	// The releasing flag is set while all sections are being released for a shutdown. returnBy is
-	// the deadline for their previous owners to reconnect after a restart.
+	// The releasing flag is set while the AllocSvrs give up their sections for a shutdown. After
+	// the restart, the leader waits until returnBy for them to reconnect.
 	releasing bool
 	returnBy  time.Duration
 }
@@ -93,7 +93,7 @@ func decide(s *situation) decision {
 	}
 	for _, e := range s.expired {
 		if s.releasing {
-			break // Expire no sessions during a shutdown. Nobody needs their sections, and they can resume after the restart.
+			break // Do not expire sessions during a shutdown, so that they can resume after the restart.
 		}
 		d.expire = append(d.expire, state.Expire{Session: e.ID, Incarnation: e.Incarnation})
 	}
@@ -178,7 +178,7 @@ func (s *situation) placementInput() placement.Input {
 		case !s.isOver(m):
 			p.Moving, p.To = true, m.to
 		case st.Owner == 0 && st.Epoch == m.epoch:
-			p.Last = m.from // the section was released, but its intended new owner can no longer take it
+			p.Last = m.from
 		}
 		if l := s.loads[st.Owner]; l != nil {
 			sl := l.sections[terms.Section(i)]

@@ -60,7 +60,7 @@ func TestHandoverEndsWhenSectionIsReassigned(t *testing.T) {
 	if len(d.over) != 1 || d.over[0].section != 1 {
 		t.Fatalf("%+v", d)
 	}
-	s.meta.Sections[0].Epoch = 2 // the section is assigned again to the same owner
+	s.meta.Sections[0].Epoch = 2
 	if d := decide(s); len(d.over) != 2 {
 		t.Fatalf("%+v", d)
 	}

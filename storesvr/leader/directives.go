@@ -160,8 +160,8 @@ func (t *term) addNextOwner(d *seqpb.Directive, m *state.Meta, mv move) {
 	}
 }
 
-// permitOf returns the credential that authenticates a handover to the next owner. It is empty if
-// the handover has no target, or the Set has no secret to derive credentials from.
+// permitOf returns the credential that a section's current owner presents to the next owner. It is
+// empty if no next owner is chosen or the Set has no signing secret.
 func permitOf(m *state.Meta, mv *move) string {
 	to := m.Sessions[mv.to]
 	if to == nil {

@@ -14,13 +14,13 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// switchPause gives AllocSvrs time to release their reserved numbers between two scans of a space
-// that is switching to exact (gap-free) mode.
+// switchPause is the delay between checks that the AllocSvrs have given back their unused numbers,
+// when a key space switches to exact (gap-free) mode.
 const switchPause = 100 * time.Millisecond
 
-// finishSwitches completes the switch of key spaces to exact (gap-free) mode. It makes the
-// AllocSvrs release the numbers that they had reserved. No new reservations are granted in that
-// mode, so the switch is complete once a scan finds none.
+// finishSwitches completes the switch of key spaces to exact (gap-free) mode, in which numbers
+// cannot be reserved in advance. It asks the AllocSvrs to give back their reserved numbers, and
+// repeats until none remain.
 func (t settler) finishSwitches() {
 	for t.ctx.Err() == nil {
 		changed := t.l.changed.Wait()

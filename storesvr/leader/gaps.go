@@ -31,8 +31,8 @@ type uncleanEpoch struct {
 // numbers).
 type settler struct{ *term }
 
-// run records gaps in the background, so that the replicated list of unprocessed crashes stays
-// short.
+// This background loop handles each AllocSvr crash by recording the numbers that the crash may have
+// skipped.
 func (t settler) run() {
 	for t.ctx.Err() == nil {
 		changed := t.l.changed.Wait()
@@ -68,8 +68,8 @@ func (t settler) unclean() map[uncleanEpoch]bool {
 	return todo
 }
 
-// atRisk returns a filter for the keys that still have numbers reserved by the given crashed
-// owners.
+// atRisk returns a filter that selects the keys for which the given crashed AllocSvrs had reserved
+// numbers.
 func atRisk(todo map[uncleanEpoch]bool) disk.Filter {
 	f := disk.Filter{Of: map[terms.Section]bool{}, Match: func(sec terms.Section, r state.Record) bool {
 		return r.Floor < r.Bound && todo[uncleanEpoch{sec, r.Epoch}]
@@ -80,8 +80,8 @@ func atRisk(todo map[uncleanEpoch]bool) disk.Filter {
 	return f
 }
 
-// settle records as gaps the numbers that the given crashed owners had reserved. One scan is
-// enough, because a former owner cannot reserve any more.
+// settle finds the numbers that the given crashed AllocSvrs had reserved, and marks them as
+// skipped. One scan is enough, because a former owner cannot reserve more.
 func (t settler) settle(todo map[uncleanEpoch]bool) error {
 	f := atRisk(todo)
 	began, keys := time.Now(), 0
@@ -120,8 +120,8 @@ const (
 	// limits the wait for a new owner to accept a list of keys to prefetch.
 	ownersWait = time.Second
 	streamWait = time.Second
-	// prefetchWait gives new owners time to reserve numbers for a crashed AllocSvr's keys. Each
-	// such reservation also records the key's gap, which saves the leader that work.
+	// prefetchWait delays the leader's scan for skipped numbers after an AllocSvr crash. Meanwhile
+	// the new owners load the affected keys, which records their skipped numbers as a side effect.
 	prefetchWait = 2 * time.Second
 )
 

@@ -265,8 +265,9 @@ func (l *Leader) CheckFile(sections uint32, spaces []terms.Space) error {
 		return fmt.Errorf("sections: this node's configuration says %d, but the set was bootstrapped with %d, which "+
 			"cannot change: correct it", sections, m.Genesis.Sections)
 	}
-	// The configuration must list the spaces that the cluster was created with, but may omit later
-	// ones. Only the first Set knows that original list; other Sets require at least one space.
+	// The configuration file must list the cluster's original key spaces, but may omit those added
+	// later. Only the directory Set knows the original list, so other Sets require just the first
+	// space.
 	now, least := m.Spaces(), 1
 	if m.Genesis.Directory {
 		least = len(m.Genesis.Spaces)
@@ -307,8 +308,8 @@ func (l *Leader) bootstrapMismatch(own, founding string) string {
 }
 
 // Linearizable confirms that this node is still the leader, so that a following read sees every
-// write acknowledged before the call. No further wait is needed: a leader applies its predecessors'
-// entries before it serves, and its own before it acknowledges them.
+// write acknowledged before the call. It need not wait for entries to be applied, because an active
+// leader has already applied every acknowledged write.
 func (l *Leader) Linearizable(ctx context.Context) *seqpb.Refusal {
 	if l.acting() == nil {
 		return l.Refusal()

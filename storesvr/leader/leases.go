@@ -44,8 +44,8 @@ func (t *term) settleLease() error {
 			s := t.streams[id]
 			settled = settled && s != nil && s.ttl == m.Lease && s.gotHeartbeat
 		}
-		// Keep the old maximum while the Set is out of service. Its former sessions may still hold
-		// long leases, and reopening the Set waits for that maximum.
+		// While the Set is out of service, AllocSvrs may still hold leases of the old duration.
+		// Remember that duration, because reopening the Set must wait for those leases to expire.
 		settled = settled && m.LeaseMax != m.Lease && m.Closed == ""
 	})
 	t.mu.Unlock()
@@ -62,9 +62,9 @@ func (t *term) settleLease() error {
 	return nil
 }
 
-// overdueBeats is how many heartbeats a session may miss before the leader avoids giving it
-// sections. It is less than the lease (five heartbeats), because a section given to a dead session
-// is unavailable until the lease expires.
+// overdueBeats is how many heartbeats a session may miss before the leader stops assigning sections
+// to it. This happens well before the lease expires, because sections assigned to a dead session
+// are unavailable until then.
 const overdueBeats = 2
 
 // liveness estimates whether each session is still running, from the time of its last heartbeat.

@@ -37,7 +37,8 @@ const (
 	// unchecked means that the node's first probe is still running. The leader assigns no sections
 	// until it finishes.
 	unchecked
-	// doubtful means that no probe has passed yet. The node keeps its sections but gets no more.
+	// A doubtful node has not passed a connectivity probe yet. It keeps its sections but gets no
+	// more.
 	doubtful
 	// unreachable means that probes keep failing although the node is running.
 	unreachable
@@ -48,15 +49,15 @@ type reachability struct {
 	reach  reach
 	reason string
 	passes int
-	// These fields describe the current run of failed probes, with the start and end time of its
-	// first probe.
+	// These fields record whether probes are currently failing, and when the first failed probe
+	// started and ended.
 	failing                    bool
 	failingSince, firstFailure time.Duration
 }
 
-// This method updates a node's reachability with a probe's result. Only a node that still sends
-// heartbeats is marked unreachable, because lease expiry handles dead nodes. The last argument is
-// the time of the last heartbeat before the probe.
+// This method updates a node's reachability with a probe's result. A node is marked unreachable
+// only if it kept sending heartbeats after the first failed probe. Dead nodes are left to lease
+// expiry.
 func (r *reachability) record(err error, began, ended, heard time.Duration) {
 	if err == nil {
 		r.failing = false
@@ -109,9 +110,10 @@ func (st *stream) probe(ctx context.Context) {
 	}
 }
 
-// firstReach returns the reachability of a node that has just connected. Section assignment
-// normally waits for a node's first probe. It does not wait for a node that failed earlier probes,
-// which could otherwise stall it by reconnecting. The caller must hold t.mu.
+// firstReach returns the initial reachability of a node that has just connected. The leader
+// normally delays assigning sections until it has probed the node. It skips the delay if the node
+// failed earlier probes, so that repeated reconnects cannot block assignments. The caller must hold
+// t.mu.
 func (t *term) firstReach(node string) reach {
 	switch {
 	case t.l.cfg.Probe == nil:

@@ -102,8 +102,8 @@ func (t *term) attach(ctx context.Context, h *seqpb.Hello, at time.Duration) (*s
 	return st, w, nil
 }
 
-// enter makes st the session's current stream and renews the lease. The renewal is safe because
-// this node has committed an entry since the handshake arrived, so it was still the leader.
+// enter installs the session's new stream and renews its lease. No leadership check is needed,
+// because this node has just committed a Raft entry for the same handshake.
 func (t *term) enter(st *stream, at time.Duration) {
 	t.mu.Lock()
 	old := t.streams[st.session]

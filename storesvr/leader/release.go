@@ -19,8 +19,8 @@ const (
 	// returnWait is how long a leader waits, after a restart of the whole Set, for the sections'
 	// previous owners to reconnect.
 	returnWait = 2 * time.Second
-	// From this cluster version on, an AllocSvr's heartbeats confirm that it has released its
-	// sections.
+	// releaseReportedSince is the first cluster version in which heartbeats confirm that an
+	// AllocSvr has given up its sections.
 	releaseReportedSince = 3
 )
 
@@ -50,7 +50,8 @@ func (l *Leader) Releasing() bool {
 	return l.cfg.Clock.Now() < t.releaseUntil
 }
 
-// dropStaleReleases discards an AllocSvr's report of owning no sections once it owns one again.
+// dropStaleReleases clears the list of formerly owned sections for each AllocSvr that owns a
+// section again.
 func (s *situation) dropStaleReleases() {
 	for _, sec := range s.meta.Sections {
 		if l := s.loads[sec.Owner]; l != nil {
@@ -77,9 +78,9 @@ func (s *situation) allReleased() bool {
 	return !slices.ContainsFunc(s.meta.Sections, func(sec state.SectionState) bool { return waitsFor(sec.Owner) }) && len(s.leavers()) == 0
 }
 
-// awaitsPreviousOwners reports whether to delay assigning sections after a restart, so that they
-// can return to their previous owners. The delay lasts until every AllocSvr has reported what it
-// used to own.
+// awaitsPreviousOwners reports whether the leader should delay assigning sections after a restart.
+// It waits for all AllocSvrs to report their former sections, so that each can get the same ones
+// back.
 func (s *situation) awaitsPreviousOwners() bool {
 	if s.now >= s.returnBy || slices.ContainsFunc(s.meta.Sections, func(sec state.SectionState) bool { return sec.Owner != 0 }) {
 		return false

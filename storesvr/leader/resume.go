@@ -12,8 +12,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// notResumed is the error for an AllocSvr that needs a new session. Its text is the reason, or
-// empty if the AllocSvr did not ask to resume an old one.
+// notResumed is an error that tells the caller to create a new session. Its text explains why the
+// old session cannot continue, and is empty if there was none.
 type notResumed string
 
 func (e notResumed) Error() string { return string(e) }
@@ -74,9 +74,8 @@ func (t *term) resume(ctx context.Context, h *seqpb.Hello) (rep state.Reply, err
 	return t.proposeResume(ctx, h, from, why)
 }
 
-// proposeResume commits a Resume command, even for an unknown session, because such a session can
-// reveal that the stores' data was rolled back. The last argument is the reason to report if the
-// session has simply ended.
+// proposeResume commits a command that resumes a session. It does so even for an unknown session,
+// so that the state machine can detect whether the stores have lost data.
 func (t *term) proposeResume(ctx context.Context, h *seqpb.Hello, from terms.Incarnation, why string) (state.Reply, error) {
 	id := terms.SessionID(h.ResumeSession)
 	rep, err := t.l.group.Propose(ctx, state.Resume{
@@ -126,10 +125,9 @@ func (t *term) lastBeat(id terms.SessionID) uint64 {
 	return t.beats[id]
 }
 
-// mayResume reports whether an AllocSvr may resume its session from the given incarnation (restart
-// count). It may not if a later incarnation has sent a heartbeat or a batch. An unused later
-// incarnation is harmless, and results from a lost reply. Heartbeats sent to earlier leaders cannot
-// be checked.
+// mayResume reports whether an AllocSvr may resume its session with state saved at the given
+// incarnation (restart count). That state is stale if a later incarnation has sent a heartbeat or a
+// batch. Heartbeats sent to earlier leaders are not detected.
 func (t *term) mayResume(ses *state.SessionState, from terms.Incarnation) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

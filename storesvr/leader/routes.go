@@ -21,8 +21,8 @@ type routesKnown struct{ mapVersion, set uint64 }
 func routesSince(m *state.Meta, known routesKnown) (*seqpb.RouteTable, routesKnown) {
 	p := &m.Published
 	now := routesKnown{mapVersion: p.Map.Version, set: m.RouteVersion}
-	// A Set that is missing from the Set map (new or retired) sends no section owners. It sends all
-	// of them once it is added.
+	// Clients learn this Set's section owners only while the Set is listed in the Set map. When it
+	// is added to the map, they receive the full list.
 	listed := p.Map.Has(m.Genesis.Set)
 	if !listed {
 		now.set = 0

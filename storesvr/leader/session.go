@@ -40,8 +40,8 @@ type stream struct {
 	reachability
 
 	mu sync.Mutex
-	// The ack field is the newest heartbeat number that may be acknowledged, and acked is the
-	// newest that has been acknowledged.
+	// These fields hold the numbers of the newest heartbeat that is ready to be acknowledged, and
+	// of the last one that was acknowledged.
 	ack, acked uint64
 	over       bool
 	// last is the final message to send once the stream is over. If it is nil, the stream closes
@@ -202,9 +202,9 @@ func (st *stream) handle(ctx context.Context, r received) {
 	switch {
 	case r.msg.GetHeartbeat() != nil:
 		hb := r.msg.Heartbeat
-		// Verify leadership after the heartbeat arrived, so that a deposed leader renews no lease.
-		// Also check that this is still the same term, because a later term would not know of the
-		// renewal.
+		// Confirm leadership after the heartbeat arrives, so that a deposed leader cannot renew a
+		// lease. The Raft term must also be unchanged, because lease timers do not carry over to a
+		// new term.
 		if t.l.group.Verify(ctx) != nil || t.ctx.Err() != nil {
 			return
 		}

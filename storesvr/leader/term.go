@@ -56,13 +56,12 @@ type term struct {
 	// longer acknowledged.
 	doomed  map[lease.Session]bool
 	streams map[terms.SessionID]*stream
-	// failedProbes marks, by name, the nodes that are not known to be reachable after their last
-	// probe.
+	// failedProbes is true for each node name that has been probed but does not count as reachable.
 	failedProbes map[string]bool
 	// greeting holds the names of the nodes whose Hello message is being processed.
 	greeting map[string]bool
-	// adopted maps each session to the newest incarnation (restart count) that may have been
-	// active.
+	// This map holds each session's newest incarnation (restart count) that may have served
+	// requests. An older incarnation must not resume the session.
 	adopted map[terms.SessionID]terms.Incarnation
 	// beats holds the number of the last heartbeat received from each session.
 	beats     map[terms.SessionID]uint64
@@ -81,8 +80,8 @@ type term struct {
 	directives uint64
 	// minVersion is the lowest cluster version that a connecting AllocSvr must support.
 	minVersion uint32
-	// releaseUntil is when the effect of ReleaseAll expires. The released flag is set once all
-	// sections have been released.
+	// After a call to ReleaseAll, the leader assigns no sections until releaseUntil. The released
+	// flag is set once all AllocSvrs have given up their sections.
 	releaseUntil time.Duration
 	released     bool
 	// returnBy is the deadline for AllocSvrs to reconnect and get back the sections that they
@@ -251,8 +250,8 @@ func (t *term) decide() (d decision, next time.Duration, err error) {
 	defer t.mu.Unlock()
 	now := t.l.cfg.Clock.Now()
 	if held := now - t.lastDecided; t.lastDecided != 0 && held > balanceEvery+t.l.cfg.LeaseTTL/2 {
-		// The process or machine was suspended, or the clock jumped, so heartbeats may be waiting
-		// unread. Extending the wait for lease expiry is always safe.
+		// The leader was suspended or its clock jumped, so it may have missed heartbeats. Restart
+		// the lease timers, which is safe because it only delays expiry.
 		t.log.Warn("the leader was stalled and restarts all lease timers", zap.Duration("held_up", held))
 		t.book.Lead(now)
 		t.liveness.reset(now)
@@ -440,8 +439,8 @@ func (t *term) endSession(id terms.SessionID, last *seqpb.SessionDown) {
 	}
 }
 
-// fillNext writes the planned next owner into each operation that releases a section. A section
-// without one becomes unowned and is assigned later.
+// fillNext adds the planned next owner to each operation in which an AllocSvr gives up a section.
+// If none is planned, the section is assigned later.
 func (t *term) fillNext(b *state.Batch) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -36,8 +36,8 @@ func (t *term) enableVersion(ctx context.Context, version uint32, arriving bool)
 	return err
 }
 
-// requireVersion verifies that all AllocSvrs support the version and, under the same lock, starts
-// rejecting new connections from those that do not.
+// requireVersion checks that all AllocSvrs support the cluster version. If so, it atomically starts
+// rejecting connections from older AllocSvrs.
 func (t *term) requireVersion(version uint32, arriving bool) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -92,9 +92,9 @@ func (st *stream) versionNews() *seqpb.SessionDown {
 	return &seqpb.SessionDown{ClusterVersion: version}
 }
 
-// completeFormat1 returns the commands that add the settings that store format 1 lacked. Every
-// binary that can convert that format supports cluster version 2. SetLease comes last, so that a
-// missing lease duration means that the commands must be repeated.
+// completeFormat1 returns the commands that initialize settings missing from data in store format
+// 1. The lease duration is set last, so that its presence shows that all commands were applied.
+// Enabling cluster version 2 is safe, because every binary that converts format 1 supports it.
 func (l *Leader) completeFormat1() []state.Command {
 	return []state.Command{state.SetVersion{Version: 2}, state.SetKey{Key: uuid.NewString()}, state.SetLease{TTL: l.cfg.LeaseTTL}}
 }

@@ -51,9 +51,9 @@ func (e *DifferError) Error() string {
 		e.Range, e.SourceKeys, e.Source, e.TargetKeys, e.Target)
 }
 
-// copySlice reads the next migration chunk from the start of a key range, up to an approximate
-// number of records. The limit may fall between keys with the same hash. The unread ones still
-// belong to the chunk, and are copied in the final sync.
+// copySlice reads about the given number of records from the start of a key range, as the next
+// chunk to migrate. If it stops among keys with the same hash, syncAndCompare later copies the rest
+// of those keys.
 func (v *mover) copySlice(left sets.Range, most int) (*chunkCopy, error) {
 	s := &chunkCopy{r: left}
 	q := &seqpb.ExportRequest{Range: left.Message(), Limit: uint32(min(most, exportMax))}
@@ -94,8 +94,8 @@ func (v *mover) copyOf(m *sets.Move) (*chunkCopy, error) {
 	return s, nil
 }
 
-// importAll sends records to the target Set. The open parameter forces an Import command even if
-// there are no records, because the first Import creates the migration chunk there.
+// importAll sends records to the target Set. If the open parameter is true, it sends a command even
+// when there are no records, so that the target learns of the new migration chunk.
 func (v *mover) importAll(s *chunkCopy, records []state.KeyedRecord, open bool) error {
 	send := func(chunk []state.KeyedRecord) error {
 		return v.command(v.to, state.Import{Move: v.id, Part: s.part, Range: s.r, From: v.from, Records: chunk, Untouched: s.untouched})

@@ -102,14 +102,14 @@ type mover struct {
 	prog     *progress
 
 	cur *chunkCopy
-	// maybeSealed is true if the source Set may have promised to block writes to the current
-	// migration chunk until it is committed or aborted.
+	// maybeSealed is true if the source Set may be blocking writes to the migrating keys until it
+	// receives a commit or abort decision.
 	maybeSealed bool
 	// frozenAt is when this coordinator stopped writes to the current migration chunk, or zero if
 	// it did not.
 	frozenAt time.Time
 	// lastActivation is how long the target Set took to start serving the previous migration chunk.
-	// It serves as an estimate for the current chunk, whose downtime is recorded before that step.
+	// It is used to estimate the current chunk's downtime.
 	lastActivation time.Duration
 }
 
@@ -244,8 +244,8 @@ func (v *mover) driveToCommit(m *sets.Move) error {
 	if err := v.awaitReleased(s); err != nil {
 		return v.orAbort(s, err)
 	}
-	// The records cannot change once the AllocSvrs have stopped serving them, so these two steps
-	// can run concurrently.
+	// Writes to the migrating keys have stopped, so the source Set can prepare to commit while the
+	// two copies are compared.
 	err = both(
 		func() error { return v.seal(s) },
 		func() error { return v.syncAndCompare(s) },
@@ -393,8 +393,8 @@ func (v *mover) abort(p sets.Part, why error) error {
 }
 
 // validReason makes an abort reason valid UTF-8, as Protobuf requires, and limits it to
-// sets.ReasonBytesMax bytes. Stored reasons need this too, because the state machine may truncate
-// one in mid-character. That truncation must stay, because replicas of all versions must agree.
+// sets.ReasonBytesMax bytes. Even a stored reason may be invalid, because the state machine
+// truncates by bytes. Changing the state machine would make old and new replicas diverge.
 func validReason(reason string) string {
 	reason = strings.ToValidUTF8(reason, "?")
 	return strings.ToValidUTF8(reason[:min(len(reason), sets.ReasonBytesMax)], "")

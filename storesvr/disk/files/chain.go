@@ -10,13 +10,14 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// A lost record would restart its counter at 1, so missing entries must be detected. Each entry of
-// the records bucket therefore links to the next one, forming a chain:
+// A lost record would restart its counter at 1, so missing entries must be detected. The entries of
+// the records bucket therefore form a linked list. Each entry holds:
 //
-//	value · checksum of the next entry's key, 0 for the last entry (4) · checksum of the preceding fields and the entry's own key (4)
+//   - the value
+//   - a checksum of the next entry's key, or 0 in the last entry (4 bytes)
+//   - a checksum of the fields above and of the entry's own key (4 bytes)
 //
-// A key is proven absent if the entry before it links to an entry after it. Any corruption that
-// misdirects a search or removes an entry breaks the chain.
+// A lookup reports a key as absent only if the two neighboring entries are linked to each other.
 
 // ChainStart is the key of the chain's first entry, which has no value. It sorts before all other
 // keys.
@@ -88,8 +89,8 @@ func (c *chainCursor) open(key, sealed []byte) (Link, error) {
 	return l, nil
 }
 
-// This method returns the entry that precedes a key. It verifies that entry's link to the next one,
-// which proves that no entry between them was lost.
+// This method returns the entry that precedes a key. It fails if the entry's link shows that the
+// following entry was lost.
 func (c *chainCursor) before(key, next []byte) (Link, error) {
 	k, sealed := c.Prev()
 	if k == nil {
@@ -170,11 +171,9 @@ func (c *Chain) take(key, sealed []byte) (err error) {
 type ChainWriter struct {
 	bucket *bbolt.Bucket
 	cursor *chainCursor
-	// This is the result of the last call to Find. Its Key is nil if the key was absent.
-	found Link
-	// These fields describe the entry before the next change: the entry, its successor's key (nil
-	// at the end), and whether it was modified. It is written late, because its link may change
-	// again.
+	found  Link
+	// These fields buffer the most recently visited entry, along with the key that follows it.
+	// Writing the entry is delayed, because inserting or deleting the next key changes its link.
 	last  Link
 	after []byte
 	dirty bool
@@ -196,12 +195,12 @@ func StartChain(b *bbolt.Bucket) error {
 func (w *ChainWriter) Find(key []byte) (value []byte, known bool, err error) {
 	w.found = Link{}
 	if bytes.Equal(key, w.last.Key) {
-		if err := w.Settle(); err != nil { // the same key was just changed, so write that change first
+		if err := w.Settle(); err != nil {
 			return nil, false, err
 		}
 	}
 	if w.last.Key != nil && (w.after == nil || bytes.Compare(key, w.after) < 0) {
-		return nil, false, nil // the preceding entry links past this key, which proves that it is absent
+		return nil, false, nil // the key falls between two linked entries, so it does not exist
 	}
 	if !bytes.Equal(key, w.after) {
 		if err := w.Settle(); err != nil {

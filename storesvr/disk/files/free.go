@@ -32,8 +32,9 @@ type FreePages struct {
 	Bits []uint64
 }
 
-// ReadFreePages returns the pages that were free when tx began. At most one write transaction may
-// commit meanwhile, because a second one would overwrite the header that this function reads.
+// ReadFreePages returns the pages that were free when tx began. It reads them through the file
+// header of tx, which bbolt overwrites two commits later. The caller must therefore allow at most
+// one commit in the meantime.
 func ReadFreePages(path string, tx *bbolt.Tx) (free *FreePages, err error) {
 	f, err := os.Open(path)
 	if err != nil {

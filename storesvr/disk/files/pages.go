@@ -77,7 +77,7 @@ type page struct {
 	data  []byte
 }
 
-// Page kinds, the flag of a bucket entry, and other constants of bbolt's file format.
+// These constants are part of bbolt's file format.
 const (
 	BranchPage   = 0x01
 	LeafPage     = 0x02
@@ -140,7 +140,7 @@ func (p *pageReader) freeList(id uint64) error {
 		return err
 	}
 	n, ids := uint64(g.Count), g.data[BoltPageHeader:]
-	if n == 0xFFFF { // the count overflowed and is stored in the first element
+	if n == 0xFFFF { // bbolt stores a count of 65535 or more in the list's first element
 		n, ids = binary.NativeEndian.Uint64(ids), ids[8:]
 	}
 	if g.Kind != freePage || n > uint64(len(ids))/8 {

@@ -35,8 +35,8 @@ type Log struct {
 
 	mu   sync.RWMutex
 	head logHead
-	// sums holds each entry's expected checksum. A damaged page could return an old version of an
-	// entry, which the checksum stored with that entry would not reveal.
+	// sums holds each entry's expected checksum in memory. This detects a corrupt file that returns
+	// an old version of an entry, whose stored checksum is still valid.
 	sums map[uint64]uint64
 	// recent is a ring buffer that caches the newest entries by index, because most reads are for
 	// entries that were just written.
@@ -45,8 +45,8 @@ type Log struct {
 }
 
 const (
-	// An entry larger than largeEntryBytes stays cached only while it is among the newest
-	// recentLarge entries.
+	// Entries larger than largeEntryBytes are evicted from the cache early, once recentLarge newer
+	// entries have been written.
 	largeEntryBytes = 16 << 10
 	recentLarge     = 8
 	// compactEntries limits the entries that compaction removes per transaction, so that appends do
@@ -106,8 +106,8 @@ func (r *Log) transact(tx func() error) error {
 	return r.broken
 }
 
-// write stores entries and the log's summary record in one transaction. The optional callback runs
-// under the lock that guards the in-memory summary, so readers see both updates together.
+// write stores entries and the updated log summary in one transaction. It then updates the
+// in-memory summary and runs the optional callback, both under the same lock.
 func (r *Log) write(h logHead, entries []*raft.Log, publish func()) error {
 	h.Committed = r.committed.Load()
 	text, err := json.Marshal(h)

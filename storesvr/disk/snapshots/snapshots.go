@@ -54,8 +54,8 @@ func Open(dir string, retain int, log hclog.Logger) (*Snapshots, error) {
 	return s, nil
 }
 
-// check verifies a snapshot's metadata. If a file is missing, a crash interrupted the snapshot's
-// deletion, and this method completes it.
+// check verifies a snapshot's metadata. It deletes a snapshot that lacks a file, because such a
+// snapshot is left over from an interrupted deletion.
 func (s *Snapshots) check(id string) error {
 	dir := filepath.Join(s.dir, id)
 	for _, f := range []string{snapshotMeta, snapshotState, snapshotSeal} {

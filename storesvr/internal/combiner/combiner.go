@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// busyCallers is the number of concurrent callers from which commits are briefly delayed, so
-	// that more callers can share each one.
+	// With at least busyCallers concurrent callers, each commit is briefly delayed so that more
+	// requests can share it.
 	busyCallers = 12
 	// waitMax is the longest that a commit is delayed to wait for more callers. The delay is also
 	// limited to the duration of the last commit.
@@ -122,9 +122,9 @@ func (c *Combiner) gather() []Batch {
 	return round
 }
 
-// expect makes the next commit wait until most of the callers that were just answered have sent new
-// requests. Without this wait, busy callers would split into two groups that commit alternately,
-// and each request would wait for two commits.
+// expect delays the next commit until most clients of the previous commit have sent their next
+// request. Otherwise clients would split into two alternating groups, and each request would wait
+// for two commits.
 func (c *Combiner) expect(answered []Batch, took time.Duration) {
 	_, maxOps := c.limit()
 	c.mu.Lock()

@@ -21,8 +21,8 @@ const (
 	Window = 20 * time.Minute
 	// ChunkEntries is the size of all chunks but the last.
 	ChunkEntries = 1024
-	// tickMax is the most that one Tick can age the entries, so that a clock jump does not expire
-	// them early.
+	// tickMax limits the elapsed time that one call to Tick may count, so that a clock jump does
+	// not expire entries early.
 	tickMax = time.Minute
 )
 
@@ -30,8 +30,8 @@ const (
 type Request struct {
 	Space    terms.SpaceID
 	Position terms.Position
-	// ID is the request ID XORed with the key's Lo field, to tell apart keys with the same
-	// Position.
+	// ID is the request ID XORed with the low 64 bits of the key. This distinguishes keys whose
+	// high bits collide.
 	ID [2]uint64
 }
 
@@ -58,8 +58,7 @@ func (r Request) Answered(first terms.Seq, count uint32) Entry {
 	return Entry{Position: r.Position, ID: r.ID, First: first, Count: count, Space: r.Space}
 }
 
-// Chunk is a group of consecutive entries. NowMS and AgeMS are copied from the Header whenever an
-// entry is added.
+// Chunk is a group of consecutive entries. Its timestamps record when its newest entry was added.
 type Chunk struct {
 	NowMS, AgeMS int64
 	Entries      []Entry
@@ -69,8 +68,8 @@ type Chunk struct {
 type Header struct {
 	// First is the number of the oldest chunk. Chunks are numbered from 0.
 	First uint64
-	// NowMS is the leader's Unix time in milliseconds at the last call to Tick. AgeMS is the clock
-	// used for expiry: each Tick advances it by the elapsed time, at most tickMax.
+	// NowMS is the leader's Unix time in milliseconds at the last call to Tick. AgeMS is a
+	// monotonic clock that is used to expire entries. It ignores large jumps of the leader's clock.
 	NowMS, AgeMS int64
 	// SinceMS is a Unix time in milliseconds. No entry added since then has been dropped.
 	SinceMS int64
@@ -181,7 +180,8 @@ func (l *Log) Add(e Entry) {
 	last.Entries, last.NowMS, last.AgeMS = append(last.Entries, e), l.NowMS, l.AgeMS
 }
 
-// index is a hash table with chains ordered newest first, so old entries expire without an update.
+// index is a hash table with chaining. Each chain lists the newest entry first, so lookups stop at
+// the first expired entry and nothing has to be removed.
 type index struct {
 	seed  maphash.Seed
 	heads []uint64

@@ -160,7 +160,6 @@ func (s *snapshot1) cursor(kind byte) *cursor1 {
 	return &cursor1{file: s.file, kind: kind, offset: snapshotHeaderBytes1, chunk: newReader1("snapshot", nil)}
 }
 
-// nextChunk returns nil after the last chunk of the cursor's kind.
 func (c *cursor1) nextChunk() ([]byte, error) {
 	for {
 		var h [chunkHeaderBytes1]byte

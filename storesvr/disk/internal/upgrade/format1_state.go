@@ -116,7 +116,8 @@ func (s state1) readName(key, value []byte, visit func(terms.Key, state.Record) 
 
 // readBlock decodes the records of 256 consecutive uids. A block has a version (1 byte), four field
 // widths (1 byte each) and a bitmap of used slots (32 bytes). Each used slot then has four
-// little-endian fields: floor, bound minus floor, epoch and flags.
+// little-endian fields: the counter value, the size of its reserved range, the ownership epoch and
+// flags.
 func (s state1) readBlock(key, value []byte, visit func(terms.Key, state.Record) error) error {
 	const slots = 256
 	var widths [4]byte
