@@ -52,12 +52,12 @@ func runnable(it *dispatch.Item, spaces *sections.Spaces) bool {
 	return it.Pending()
 }
 
-// errSkipped is a placeholder error for a key that this node must not process. The issuer ignores
-// keys that already have an error.
+// errSkipped marks a key that this node must not process. It works because package issue skips
+// every key that already has an error.
 var errSkipped = errors.New("skipped")
 
-// toAwait selects which of the keys that are not in memory this node waits for. It leaves out keys
-// that can be forwarded to their owner, so that an outage on this node cannot delay them.
+// toAwait returns the keys that this node should wait to load. Keys that can be forwarded to
+// another node are left out, so that an outage on this node cannot delay them.
 func (b backend) toAwait(r *dispatch.Request, sv *serving, cold []int, key func(int) terms.Key, skip func(int)) []int {
 	if len(cold) == 0 || r.CanWait() && !r.Forwards() {
 		return cold
@@ -142,7 +142,6 @@ func finishAlloc(it *dispatch.Item, a *Ask) {
 	}
 }
 
-// deferredAlloc implements dispatch.Deferred.
 type deferredAlloc struct {
 	*issue.Cold
 	items []dispatch.Item

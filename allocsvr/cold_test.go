@@ -16,8 +16,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// When the arena is full, most keys of a request wait for an earlier key. They must succeed even if
-// that key has run out of numbers.
 func TestKeyAtMaximumValueDoesNotFailOtherWaitingKeys(t *testing.T) {
 	const requests, each, perPage = 4, 7500, 16
 	inRig(t, storetest.Config{Sections: 64}, func(r *rig) {
@@ -81,7 +79,7 @@ func TestIncrementalRequestAnswersEachKeyWhenItIsReady(t *testing.T) {
 			return rest(note)
 		}
 		ask(2)
-		ask(3, 1, 2, 3) // The test store commits one batch at a time, so key 3 needs a second commit.
+		ask(3, 1, 2, 3)
 		ask(4)()
 		time.Sleep(time.Second)
 		mu.Lock()

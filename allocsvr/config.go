@@ -59,17 +59,17 @@ type Config struct {
 	ArenaHugePages bool
 	Region         region.Region
 	BootID         string
-	// Restart schedules the replacement of this process by a new binary. It fails if that binary
-	// does not pass its check. The boolean result is true if the new binary cannot reuse the arena,
-	// so unused numbers must first be returned to the stores. Restart is nil if the node shares its
-	// process with other components.
+	// Restart schedules the replacement of this process by a new binary. It returns an error if the
+	// new binary fails validation. It returns true if the new binary cannot reuse the shared
+	// memory; the node must then first return its unused numbers to the stores. Restart is nil if
+	// other components run in the same process.
 	Restart func(context.Context) (handsBack bool, err error)
 	// DataDir is the directory of the route and user caches. If it is empty, nothing is cached.
 	DataDir string
 
-	// Steps sets how many numbers are reserved at a time for uids, and NameSteps for names. By
-	// default, uids use DefaultStep and names adapt to their rate. If only Steps is set, it applies
-	// to both.
+	// Steps sets how many numbers are reserved at a time for integer keys (uids). The default is
+	// DefaultStep. NameSteps does the same for string keys (names). It defaults to Steps if that is
+	// set, and otherwise to a size that adapts to each key's request rate.
 	Steps, NameSteps sections.Steps
 	// Spaces holds per-space overrides, keyed by space name.
 	Spaces map[string]SpaceConfig

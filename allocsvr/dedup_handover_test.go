@@ -11,8 +11,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// allocWithID allocates one number with a request ID. Its last result is the time from which the
-// node remembers all request IDs.
+// allocWithID allocates one number with a request ID. It also returns the start time of the node's
+// deduplication window.
 func (n *node) allocWithID(t *testing.T, k terms.Key, id byte) (first uint64, replayed bool, since uint64) {
 	t.Helper()
 	rep, err := n.Alloc(context.Background(), &seqpb.AllocRequest{Space: "uid", Uids: []uint64{k.Hi}, RequestIds: [][]byte{rid(id)[:]}})
@@ -307,7 +307,7 @@ func TestHandoverCompletesAfterSeveralUnresponsiveNextOwners(t *testing.T) {
 		time.Sleep(2400 * time.Millisecond)
 		r.store.Move("c1", 0)
 		time.Sleep(500 * time.Millisecond)
-		r.store.Move("b1", 0) // the next owner has changed too often, so the transfer is abandoned
+		r.store.Move("b1", 0)
 		time.Sleep(520 * time.Millisecond)
 		if node, _ := r.store.Owner(0); node != "b1" {
 			t.Fatalf("the section is %q's", node)

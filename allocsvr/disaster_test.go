@@ -25,7 +25,8 @@ func (r *rig) restartWithArena(n *node, old *region.Heap) *node {
 func TestRestartedNodeIgnoresOutdatedSharedMemory(t *testing.T) {
 	for what, later := range map[string]func(n *node){
 		"a raise was applied since": func(n *node) { n.take(t, uid(2), 1) },
-		// The stores see no allocation, so only the heartbeat count reveals the stale copy.
+		// These allocations never reach the stores. The stores can detect the restored old memory
+		// only by its outdated heartbeat count.
 		"a heartbeat was heard since": func(n *node) { n.take(t, uid(1), 20); time.Sleep(time.Second) },
 	} {
 		for _, bug := range []bool{false, true} {
@@ -59,8 +60,6 @@ func (c oneStream) Session(ctx context.Context) (SessionStream, error) {
 	return c.StoreConn.Session(ctx)
 }
 
-// A process learns that its arena is stale and dies immediately. Then the leader changes. The next
-// process must still not use the arena.
 func TestOutdatedSharedMemoryIsStillIgnoredAfterLeaderChange(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		n := r.boot("a")
@@ -150,7 +149,7 @@ func TestRunningNodeHaltsServiceWhenStoresAreRolledBack(t *testing.T) {
 func TestRestartedNodeHaltsServiceWhenStoresAreRolledBack(t *testing.T) {
 	for _, bug := range []bool{false, true} {
 		inRig(t, storetest.Config{Auto: true, Bugs: state.Bugs{TrustOldStore: bug}}, func(r *rig) {
-			old := r.store.Data() // a snapshot from before the session existed
+			old := r.store.Data()
 			n := r.boot("a")
 			n.take(t, uid(1), 1)
 			n.Kill()

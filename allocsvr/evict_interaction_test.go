@@ -194,8 +194,8 @@ func TestMigratingKeyDoesNotBlockOtherKeysWhenMemoryIsFull(t *testing.T) {
 	})
 }
 
-// Eviction first scans keys and later closes them. In between, a key may be freed and loaded again
-// at another address, so eviction must not use the address from the scan.
+// A key may be freed and reloaded at another address after the eviction scan has seen it. Eviction
+// must therefore not use the address from the scan.
 func TestEvictionDoesNotAffectKeyReloadedSinceItsScan(t *testing.T) {
 	conv, _ := terms.DefaultSpaces()[1].NameKey("a conversation")
 	for _, k := range []terms.Key{uid(1), conv} {

@@ -134,8 +134,6 @@ func TestMigratingKeyDoesNotBlockOtherKeysInBatch(t *testing.T) {
 	})
 }
 
-// A node may have outdated routes, so the stores decide when it may start serving keys that
-// migrated in.
 func TestIncomingKeysAreNotServedUntilMigrationCompletes(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)
@@ -471,8 +469,8 @@ func TestDeduplicationWindowRestartsWhenKeysMigrateIn(t *testing.T) {
 	}
 }
 
-// migrateOutAndBack migrates keys to another Set and back. Its flag makes the keys' owner learn of
-// both migrations at once.
+// migrateOutAndBack migrates keys to another Set and back. If the missed parameter is true, the
+// keys' owner is notified only after both migrations.
 func migrateOutAndBack(t *testing.T, missed bool) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)

@@ -20,7 +20,7 @@ import (
 type overflowLoad struct {
 	sections      uint32
 	arenaMB       int64
-	each, perPage uint64 // number of uids and of names; uids per page
+	each, perPage uint64
 	callers       int
 	batch         uint64
 }

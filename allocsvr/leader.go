@@ -177,8 +177,8 @@ func (l *leader) Outdated(reason string) {
 // operator may discard it.
 func (l *leader) Outlived(foundings string) error {
 	keys := l.arena.Keys()
-	// If the Set was recreated by a disaster recovery, its counters already start above all numbers
-	// issued from this arena.
+	// Disaster recovery restarts all counters above the numbers issued earlier, so the old arena is
+	// safe to discard in that case.
 	successor, _, _ := strings.Cut(foundings, " ")
 	if own, _ := l.arena.Previous(); keys == 0 || status.Supersedes(successor, own.Founding) {
 		return nil

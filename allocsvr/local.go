@@ -9,8 +9,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// These types describe in-process calls. Ask (an allocation) and Read each hold a request and its
-// result.
+// These types are the requests and results of in-process calls. An Ask allocates numbers for one
+// key, and a Read gets a key's last number.
 type (
 	Ask    = issue.Ask
 	Result = issue.Result
@@ -92,8 +92,6 @@ func (v *serving) check(a *Ask) error {
 	return nil
 }
 
-// servingFor returns the current session's components, or an error if there is no session or the
-// request has too many keys.
 func (l Local) servingFor(keys int) (*serving, error) {
 	sv, err := l.s.currentServing()
 	if err == nil && keys > l.s.cfg.MaxBatchKeys {

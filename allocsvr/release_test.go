@@ -13,7 +13,7 @@ import (
 // Some keys migrate to another Set, but their old owner misses the confirmation and keeps them in
 // memory. These leftover keys must not block a later handover.
 func TestHandoverSucceedsAfterSomeKeysMigratedAway(t *testing.T) {
-	for _, others := range []int{10, 5000} { // handovers of one batch and of several batches
+	for _, others := range []int{10, 5000} {
 		for _, crash := range []bool{true, false} {
 			t.Run(fmt.Sprintf("others=%d/crash=%t", others, crash), func(t *testing.T) {
 				inRig(t, storetest.Config{}, func(r *rig) {

@@ -10,8 +10,8 @@ import (
 
 const releasedPoll = 50 * time.Millisecond
 
-// lastEpochs returns, for each section, the epoch (ownership number) of its last assignment to this
-// session, or 0 if there was none. It returns nil while the session still owns a section.
+// lastEpochs returns the ownership epoch at which this session last held each section, or 0 for a
+// section it never held. The result is nil if the session still owns any section.
 func (v *serving) lastEpochs() (epochs []uint64) {
 	all := v.All()
 	for i := range all {

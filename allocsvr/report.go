@@ -50,8 +50,8 @@ func (s *Server) updateReports(ctx context.Context, arenaPath string) {
 	}
 }
 
-// currentReport returns the last health report, updated with how far the counters have grown in
-// total. The leader needs that total to resume serving after data loss.
+// currentReport returns the latest health report and adds the total growth of the counters. After
+// data loss, the leader needs that growth to restart the counters at safe values.
 func (s *Server) currentReport() *seqpb.NodeReport {
 	var r seqpb.NodeReport
 	if periodic := s.report.Load(); periodic != nil {

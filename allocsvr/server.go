@@ -38,8 +38,8 @@ type Server struct {
 	guard   *access.Guard
 	// clusterID is nil until a leader has accepted this process.
 	clusterID atomic.Pointer[string]
-	// The serving field is nil until the leader first accepts this node, and after shutdown. In
-	// between, only the session goroutine replaces it.
+	// The serving pointer is nil before the leader accepts this node and after shutdown. At all
+	// other times, only the session goroutine may change it.
 	serving atomic.Pointer[serving]
 
 	// The starting channel is closed when the node first becomes ready, or when startupWait has

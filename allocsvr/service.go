@@ -20,12 +20,11 @@ func invalid(format string, args ...any) error {
 // longer than a normal restart takes.
 const startupWait = time.Second
 
-// awaitServing returns the current session's components. During startup it first waits until the
-// node is ready, up to startupWait, unless MaxInFlight requests are already waiting. The callback
-// supplies the context for that wait.
+// awaitServing returns the components that serve requests. During startup it waits up to
+// startupWait for the node to become ready. At most MaxInFlight requests may wait.
 //
-// After a crash, clients reconnect before the new process is ready. If they were rejected, their
-// own backoff would make up most of the outage.
+// Waiting shortens the outage after a crash. Clients reconnect before the new process is ready, and
+// a rejection would make them back off for much longer.
 func (s *Server) awaitServing(waits func() context.Context, wait time.Duration) (*serving, error) {
 	if !isClosed(s.starting) {
 		ctx, cancel := context.WithTimeout(waits(), wait)
@@ -82,8 +81,8 @@ func (s *Server) Alloc(ctx context.Context, req *seqpb.AllocRequest) (*seqpb.All
 	return s.seq.Alloc(ctx, req)
 }
 
-// AllocInline is like Alloc, but fills an empty reply and reuses its memory. It obtains a context
-// from the callback only when it needs one for a slow operation.
+// AllocInline is like Alloc, but writes into an empty reply that the caller provides, to avoid heap
+// allocation. It calls the given function to get a context only if the request is slow.
 func (s *Server) AllocInline(req *seqpb.AllocRequest, rep *seqpb.AllocReply, waits func() context.Context) error {
 	return s.seq.AllocInline(nil, req, rep, waits)
 }
@@ -93,7 +92,7 @@ func (s *Server) Current(ctx context.Context, req *seqpb.CurrentRequest) (*seqpb
 	return s.seq.Current(ctx, req)
 }
 
-// CurrentInline is like Current, but fills an empty reply as AllocInline does.
+// CurrentInline is like Current, but writes into an empty reply that the caller provides.
 func (s *Server) CurrentInline(req *seqpb.CurrentRequest, rep *seqpb.CurrentReply, waits func() context.Context) error {
 	return s.seq.CurrentInline(nil, req, rep, waits)
 }

@@ -33,8 +33,9 @@ type Stats struct {
 	Raises, Prefetches uint64
 	// Steps summarizes the sizes of completed range reservations, per space.
 	Steps []sections.SpaceSteps
-	// ColdWaits counts the requests that had to wait, and ColdLooks the checks of their keys.
-	// Waiting is the number of requests waiting now. Crowded is the number waiting for free memory.
+	// ColdWaits counts the requests that could not be answered immediately. ColdLooks counts how
+	// often a waiting key was polled. Waiting is the number of requests waiting now, and Crowded is
+	// how many of them need free memory.
 	ColdWaits, ColdLooks uint64
 	Waiting, Crowded     int64
 	// Watched is the total number of keys across all subscriptions.
@@ -46,7 +47,7 @@ type Stats struct {
 	// Released counts the sections that this node has given up.
 	Released uint64
 	// Evicted counts the keys removed from memory because they were idle or memory was full.
-	// Returning is the number of keys whose return the stores have not confirmed yet.
+	// Returning is the number of evictions that the stores have not confirmed yet.
 	Evicted   uint64
 	Returning int64
 	// These fields count transfers of request IDs during section handovers: those sent, those that
@@ -122,7 +123,8 @@ type loadTracker struct {
 	rate float64
 	// indexed by section number
 	sections []sectionRate
-	// Exact spaces bypass the sections, so their allocation rate is tracked separately.
+	// Keys in exact spaces, where the stores commit every allocation, are not counted in any
+	// section's rate.
 	exact sectionRate
 }
 

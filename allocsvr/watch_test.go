@@ -109,7 +109,7 @@ func TestWatchSendsInitialValuesAndThenChanges(t *testing.T) {
 		if m := w.take(); len(m.Index) != 1 || w.values[0] != 12 {
 			t.Errorf("news %+v", m)
 		}
-		a.take(t, uid(300), 2) // this key was not in memory before
+		a.take(t, uid(300), 2)
 		if m := w.take(); len(m.Index) != 1 || w.values[1] != 2 {
 			t.Errorf("news %+v", m)
 		}

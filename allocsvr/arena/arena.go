@@ -152,8 +152,8 @@ func (m *memory) identity() Identity {
 // Name returns the arena's file name, for use in messages.
 func (a *Arena) Name() string { return a.region.Name() }
 
-// Keys returns the number of keys in the arena. This includes an arena that was verified but is not
-// in use yet.
+// Keys returns the number of keys in the arena. It also works between the calls to Previous and
+// Adopt.
 func (a *Arena) Keys() (n int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -167,8 +167,8 @@ func (a *Arena) Keys() (n int64) {
 	return n
 }
 
-// Matches checks that the arena has the given section count and contains no unknown spaces. It also
-// registers the spaces that the arena lacks. After an error, the arena must be reset.
+// Matches checks the arena against the cluster's section count and key spaces, and adds any spaces
+// that the arena lacks. After an error, the caller must reset the arena.
 func (a *Arena) Matches(sections uint32, spaces []terms.Space) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -188,7 +188,7 @@ func (a *Arena) Matches(sections uint32, spaces []terms.Space) error {
 		}
 		i := slices.IndexFunc(spaces, func(s terms.Space) bool { return s.ID == sp.ID })
 		if i >= 0 && sp.Name == "" && sp.Kind == spaces[i].Kind {
-			sp.Space = spaces[i] // fill in the missing name; the space has no readers yet
+			sp.Space = spaces[i] // safe without synchronization, because nothing reads this space yet
 		}
 		if i < 0 || sp.Layout() != spaces[i].Layout() {
 			return fmt.Errorf("arena %s does not fit this cluster and must be reset: space %+v, the cluster has %+v", a.region.Name(), sp.Space, spaces)

@@ -42,8 +42,8 @@ func TestKeysHaveIndependentCountersAcrossSpaces(t *testing.T) {
 	keys := []terms.Key{
 		uid(0), uid(1), uid(255), uid(256), uid(1 << 32), uid(1<<63 - 1),
 		{Space: 7, Hi: 0}, {Space: 7, Hi: 256}, n,
-		{Space: 2, Hi: n.Hi, Lo: n.Lo + 1}, // shares only the upper half of its hash with n
-		{Space: 9, Hi: n.Hi, Lo: n.Lo},     // same hash as n, but in a different space
+		{Space: 2, Hi: n.Hi, Lo: n.Lo + 1},
+		{Space: 9, Hi: n.Hi, Lo: n.Lo},
 		{Space: 2, Hi: 0, Lo: 0},
 	}
 	for i, k := range keys {
@@ -162,7 +162,7 @@ func TestIterationVisitsKeysOfOneSectionInOrder(t *testing.T) {
 
 func TestFreedMemoryIsReused(t *testing.T) {
 	o := testOptions(region.NewHeap("heap", 0))
-	o.MaxBytes = 3 << 20 // enough for two extents, or 512 slots
+	o.MaxBytes = 3 << 20
 	a := openArena(t, o)
 	for round := range uint64(10) {
 		for i := range uint64(400) {
@@ -185,7 +185,7 @@ func TestFreedMemoryIsReused(t *testing.T) {
 	if st := a.Stats(); st.Keys != 0 || st.Bytes != 0 {
 		t.Fatalf("%+v", st)
 	}
-	const names = 40000 // these names fill 313 slots
+	const names = 40000
 	for i := range names {
 		ensure(t, a, name(t, fmt.Sprint(i)))
 	}

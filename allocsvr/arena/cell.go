@@ -170,8 +170,8 @@ func (c Cell) ExtendTake(floor, bound terms.Seq, n uint64) (first terms.Seq) {
 	return c.ExtendTakeNoted(floor, bound, n, nil)
 }
 
-// extend applies a range reservation. For an uninitialized key, which no other caller can be using,
-// it also issues n numbers and returns the first. Otherwise it returns 0.
+// extend applies a range reservation. If it is the key's first reservation, extend also issues n
+// numbers and returns the first of them. Otherwise it returns 0.
 func (c Cell) extend(floor, bound terms.Seq, n uint64, note *Note) (first terms.Seq, ok bool) {
 	w, m := c.w[0].Load(), c.w[1].Load()
 	cur, max, closed := c.decode(w, m)
@@ -184,12 +184,14 @@ func (c Cell) extend(floor, bound terms.Seq, n uint64, note *Note) (first terms.
 		}
 		return 0, true
 	}
-	// The stores' value is above every issued number, so the counter can safely be reset. While its
-	// bound is 0 it issues nothing, and a crash leaves an uninitialized key.
+	// The new range starts above every issued number, so the counter can jump to it. Set the upper
+	// bound to 0 during the jump. This blocks allocations, and a crash then leaves the key
+	// uninitialized.
 	if max != 0 {
 		c.setMax(maxUnknown)
 		for !c.w[0].CompareAndSwap(w, seal(uint64(floor), false, c.salt)) {
-			// A concurrent allocation won the race and may have moved the counter past floor.
+			// A concurrent allocation changed the counter. Reload it, so that the retry never
+			// lowers it.
 			w = c.w[0].Load()
 			if cur, _, _ = c.decode(w, m); cur >= floor {
 				floor = cur
@@ -289,7 +291,7 @@ type Guard struct {
 	waiting atomic.Int32
 	stripes [guardStripes]guardStripe
 
-	mu     sync.Mutex    // serializes changes and snapshots of the turn field
+	mu     sync.Mutex    // held to switch phases and to read the switch count in Guard.stamp
 	waiter chan struct{} // lets only one goroutine at a time receive from the notify channel
 	notify chan struct{}
 }
@@ -357,15 +359,16 @@ func (g *Guard) Wait(ctx context.Context) error {
 	return nil
 }
 
-// stamp returns the number of phase switches so far, which identifies the current readers.
+// stamp returns the number of phase switches so far. A writer later gives this value to
+// Guard.passed, to check whether the readers active now have exited.
 func (g *Guard) stamp() uint64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.turn.Load()
 }
 
-// passed reports whether all readers that were active when the stamp was taken have exited. It
-// switches phases if possible.
+// The passed method reports whether every reader that was active at the given call to Guard.stamp
+// has exited. It does not block, and performs any phase switch that is possible.
 func (g *Guard) passed(stamp uint64) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -155,8 +155,7 @@ func TestCrashDuringCounterUpdateNeverRepeatsNumber(t *testing.T) {
 		prepare, act func(c Cell)
 		issued       terms.Seq
 		stores       int
-		// The known flag means that the counter must survive a crash at any point.
-		known bool
+		known        bool
 	}{
 		"first extend": {func(Cell) {}, func(c Cell) { c.Extend(5, 10) }, 5, 2, false},
 		"extend take":  {func(Cell) {}, func(c Cell) { c.ExtendTake(5, 10, 2) }, 5, 2, false},

@@ -6,14 +6,14 @@ import (
 	"pgregory.net/rapid"
 )
 
-// An update in progress is signaled by changing the counter's checksum by a fixed amount. No single
-// flipped bit may produce the same change.
+// A counter that is being updated has its checksum offset by a fixed amount. No single flipped bit
+// may produce the same offset.
 func TestSingleBitFlipIsNeverMistakenForUpdateInProgress(t *testing.T) {
 	const ones = 1<<15 - 1
 	bit, mul := uint64(pendingBit), mulValue
 	distance := bit * mul >> 49
 	for _, pending := range []uint64{distance, -distance & ones} {
-		near := func(v uint64) bool { // allow for arithmetic carries, and for checksum 0 being stored as 1
+		near := func(v uint64) bool { // tolerate rounding of up to 2
 			d := (v - pending) & ones
 			return d <= 2 || d >= ones-1
 		}

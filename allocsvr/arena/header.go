@@ -43,7 +43,8 @@ const (
 	fixedBytes = wordBody * 8
 )
 
-// unhashedFlag encodes terms.Space.Unhashed in the header field for a space's kind.
+// unhashedFlag is the header bit that stores terms.Space.Unhashed. It shares a field with the
+// space's kind.
 const unhashedFlag = 1 << 8
 
 var crcTable = crc64.MakeTable(crc64.ECMA)
@@ -124,8 +125,8 @@ func decodeBody(p []byte) (b body, err error) {
 
 func headerBytesFor(encoded []byte) int64 { return roundUpPage(int64(fixedBytes + len(encoded))) }
 
-// headerText returns the checksummed bytes: the version word and the padded body. It reads page by
-// page, because a corrupt length may span memory that is not contiguous.
+// headerText returns the header bytes that the checksum covers. It reads one page at a time,
+// because a corrupt header length could exceed the contiguous memory.
 func headerText(r region.Region, bytes int64) []byte {
 	text := make([]byte, 0, bytes)
 	for off := int64(0); off < bytes; off += pageBytes {

@@ -18,9 +18,9 @@ func (a *Arena) Find(k terms.Key) (Cell, bool) {
 	return m.find(k)
 }
 
-// Seek looks up a key and starts loading its counter into the CPU cache, so that the cache miss
-// overlaps with other work. Unlike the Find method, it may return an unused cell for an absent key.
-// Such a cell behaves as closed. The caller must hold the Guard until it has used the cell.
+// Seek looks up a key and prefetches its counter into the CPU cache. Unlike Arena.Find, it may
+// report an absent key as found; the returned Cell then issues no numbers. The caller must hold the
+// Guard while it uses the Cell.
 func (a *Arena) Seek(k terms.Key) (Cell, bool) {
 	m := a.mem.Load()
 	if m == nil {
@@ -191,7 +191,8 @@ func (m *memory) ensureName(s *section, sp *space, k terms.Key) (Cell, error) {
 type section struct {
 	no   terms.Section
 	word *atomic.Uint64 // checksummed epoch and closed flag; 0 if never opened
-	// All request IDs after this time (checksummed Unix ms) are recorded. It is 0 if unset.
+	// The since field holds the time, in Unix ms with a checksum, after which every request ID has
+	// been recorded. It is 0 if unset.
 	since *atomic.Uint64
 	keys  atomic.Int64
 	// generation is a unique number that changes whenever the section's content is discarded.

@@ -342,9 +342,9 @@ func unseal(w, salt uint64) (value uint64, flag, ok bool) {
 	return value, flag, seal(value, flag, salt) == w
 }
 
-// pendingBit signals that a request ID is being recorded for a counter (see Note). The bit is not
-// stored; it only changes the checksum. The fast path therefore notices it through its normal
-// checksum test, at no extra cost. No single flipped bit has the same effect.
+// pendingBit flags a counter whose request ID is being recorded (see Note). The flag is an input to
+// the checksum but is not stored itself. A flagged counter thus fails the normal checksum test, so
+// the fast path needs no extra check. A single corrupted bit cannot imitate the flag.
 const pendingBit = 1 << (valueBits + 1)
 
 func sealPending(value, salt uint64) uint64 {

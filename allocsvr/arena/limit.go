@@ -40,9 +40,8 @@ func (p *slotPool) reserved() int64 { return p.front + int64(len(p.extents))*ext
 
 func (p *slotPool) limitPages() int64 { return (p.limit - p.front) / extentBytes * extentSlots }
 
-// checkRecordShare limits the deduplication cache to three quarters of an arena that is smaller
-// than configured. The cache is sized for the configured limit, so it could otherwise leave no
-// space for keys.
+// checkRecordShare keeps the deduplication cache from using all the memory. It applies when less
+// memory is available than configured, and limits the cache to three quarters of the arena.
 func (p *slotPool) checkRecordShare(wantedBytes int64) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

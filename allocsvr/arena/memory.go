@@ -9,7 +9,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// The memory type indexes an arena's content. A reset or resume replaces it atomically.
+// The memory type holds the in-process indexes of an arena's content. Arena.Reset and Arena.Adopt
+// replace the whole value atomically.
 type memory struct {
 	header   header
 	spaces   atomic.Pointer[[]*space] // indexed by space ID; nil for unknown IDs

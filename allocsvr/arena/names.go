@@ -112,8 +112,8 @@ func (s *nameSet) at(i int) *nameTable {
 	return next[i]
 }
 
-// tableForInsert returns the first table that the hash selects and that has space, and its index.
-// The caller must hold the section's lock.
+// tableForInsert returns the hash table in which to store a new name, and that table's index. The
+// caller must hold the section's lock.
 func (s *nameSet) tableForInsert(lo uint64, guard *Guard, give func(uint32)) (t *nameTable, i int) {
 	for l := firstTable(); ; l = l.next() {
 		i = l.index(lo)
@@ -134,8 +134,8 @@ func isCandidateTable(i int, lo uint64) bool {
 	return l.index(lo) == i
 }
 
-// nameSlotNumber encodes where a page of names belongs, so that the next process can rebuild the
-// same tables: [slot in the table:8][table:24][section:32].
+// nameSlotNumber encodes a page's position in the hash tables, so that the tables can be rebuilt
+// after a restart. The layout is [page within table:8][table:24][section:32].
 func nameSlotNumber(s terms.Section, table, slot int) uint64 {
 	return uint64(slot)<<56 | uint64(table)<<32 | uint64(s)
 }
@@ -236,7 +236,7 @@ func (t *nameTable) indexDrop(lo uint64, local int) {
 		}
 		if at >= 0 {
 			next := w &^ (0xFFFF << at)
-			if !end { // leave a tombstone, because later entries may have overflowed past this word
+			if !end { // leave a tombstone, so that lookups keep probing past this position
 				next |= laneDropped << at
 				t.dropped++
 			}

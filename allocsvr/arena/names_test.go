@@ -161,7 +161,7 @@ func TestMemoryPerNameIsCloseTo32Bytes(t *testing.T) {
 	o := testOptions(region.NewHeap("heap", 0))
 	o.MaxBytes = 1 << 30
 	a := openArena(t, o)
-	const n = 200_000 // 12,500 per section, as with 12.8 million names in 1,024 sections
+	const n = 200_000
 	rng := rand.NewChaCha8([32]byte{1})
 	var b [16]byte
 	for range n {

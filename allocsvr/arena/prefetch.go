@@ -44,9 +44,9 @@ func (a *Arena) Prefetch(keys []terms.Key) {
 	}
 }
 
-// firstTagged searches four packed 16-bit index items for the hash's 4-bit tag. It returns the
-// first matching entry number, or -1. It avoids branches, because a misprediction would discard the
-// memory loads in flight.
+// firstTagged compares a hash's 4-bit tag with the four index items packed in a word. It returns
+// the entry number of the first match, or -1. It is branch-free, because mispredictions would slow
+// down prefetching.
 func firstTagged(word, lo uint64) int {
 	const eachLane = 0x0001_0001_0001_0001
 	differ := (word ^ laneTag(lo)*eachLane) >> 12 & (0xF * eachLane)

@@ -69,7 +69,7 @@ func TestArchivingArenaFileKeepsOnlyLatestCopy(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for range 2 { // the second copy replaces the first
+	for range 2 {
 		name, err := a.SetAside()
 		if err != nil || name != path+region.AsideSuffix {
 			t.Fatal(name, err)

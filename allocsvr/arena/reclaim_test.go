@@ -44,7 +44,7 @@ func TestPageIsReclaimedAfterAllItsNamesAreFreed(t *testing.T) {
 		t.Fatalf("room for %d pages while a reader may be in one of them, want %d", got, before-1)
 	}
 	inside.Exit()
-	a.Settle() // the first call frees the entries, and the next one their page
+	a.Settle()
 	if got := availablePages(a); got != before {
 		t.Fatalf("room for %d pages, want %d", got, before)
 	}
@@ -97,7 +97,7 @@ func TestPageAcceptsNewNamesAgainAfterIncompleteEviction(t *testing.T) {
 	if got := availablePages(a); got != before-2 {
 		t.Fatalf("room for %d pages, want %d", got, before-2)
 	}
-	shelfOf(t, a, ks[0]) // this scan finds a key in use, so the page accepts new names again
+	shelfOf(t, a, ks[0])
 	a.Free(ks[1])
 	a.Settle()
 	ensure(t, a, ks[2])

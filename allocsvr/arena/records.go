@@ -166,8 +166,8 @@ func (c Cell) settle(in Intent, commit func(Intent) error) error {
 }
 
 // Records manages the arena pages that hold the deduplication cache. A section's pages are freed
-// together with its keys. The caller defines the page content and detects torn records. The caller
-// must hold the Guard for all methods except OnAdopt, whose callbacks are guarded by Arena.mu.
+// together with its keys. The caller defines the page format and must detect partly written
+// records. Every method except OnAdopt requires the caller to hold the Guard.
 type Records struct {
 	arena   *Arena
 	resumed func(sections uint32)
@@ -185,9 +185,9 @@ type Page struct {
 // PageWords is the number of words in a Page.
 const PageWords = pageWords
 
-// OnAdopt registers the crash recovery callbacks, and must be called before Arena.Adopt. The first
-// callback runs once. The second then runs for each allocation that the previous process left
-// incomplete.
+// OnAdopt registers two crash recovery callbacks for Arena.Adopt to run. The first runs once, when
+// recovery starts. The second stores the deduplication record of each allocation that the crash
+// interrupted.
 func (r *Records) OnAdopt(resumed func(sections uint32), commit func(Intent) error) {
 	r.arena.mu.Lock()
 	defer r.arena.mu.Unlock()
@@ -216,9 +216,9 @@ func (r *Records) settle(m *memory) {
 	}
 }
 
-// Life returns a generation number that changes whenever the section's content is discarded or
-// reloaded. It returns 0 if the arena is not ready. After a change, only readers that already held
-// the Guard may use the old pages.
+// Life returns the section's generation number, or 0 if the arena is not ready. The number changes
+// whenever the section's content is discarded or reloaded. A caller that sees a new number must
+// stop using the pages it got earlier.
 func (r *Records) Life(s terms.Section) uint64 {
 	sec, err := r.arena.mem.Load().section(s)
 	if err != nil {

@@ -227,7 +227,7 @@ func TestInvalidArenaIsRejectedWithCorrectReason(t *testing.T) {
 			word(h, front+pageBytes+8).Store(sealMax(99))
 		}},
 		"an opened cell": {ReasonCell, func(h *region.Heap, _ *Options) {
-			off := front + pageBytes + 16 // uid 1, whose closed flag is set
+			off := front + pageBytes + 16
 			word(h, off).Store(load(h, off) &^ flagBit)
 		}},
 	} {
@@ -327,7 +327,7 @@ func TestEveryBitFlipIsDetectedOrHarmless(t *testing.T) {
 		{"section table", pageBytes, pageBytes},
 		{"intents", 2 * pageBytes, pageBytes},
 		{"directory", 3 * pageBytes, pageBytes},
-		{"slots", 4 * pageBytes, int64(used+1) * pageBytes}, // includes one free slot
+		{"slots", 4 * pageBytes, int64(used+1) * pageBytes},
 	}
 	step := 1
 	if testing.Short() || raceEnabled {

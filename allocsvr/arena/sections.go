@@ -315,8 +315,7 @@ func (m *memory) free(s *section, sp *space, k terms.Key) {
 	}
 }
 
-// settlePages reclaims the freed pages that have no readers left. The others are reclaimed when
-// memory is next freed or allocated.
+// settlePages makes freed pages reusable if no reader can still access them.
 func (a *Arena) settlePages() {
 	if m := a.mem.Load(); m != nil {
 		m.pool.settle()

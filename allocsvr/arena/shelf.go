@@ -50,8 +50,8 @@ type Held struct {
 	Key    terms.Key
 	Cell   Cell
 	Closed bool
-	// Age is the number of consecutive scans that found the counter unchanged, up to AgeMax. Scans
-	// that do not update ages are not counted.
+	// Age measures idleness: it is the number of consecutive scans that found the counter
+	// unchanged, up to AgeMax. Only calls to Shelf.Look with the age parameter set are counted.
 	Age int
 }
 

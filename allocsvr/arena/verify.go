@@ -203,8 +203,8 @@ func (v *verifier) uidPage(slot uint32, off int64, sp *space, d dirEntry) error 
 			meta.used++
 		}
 	}
-	// A crash while adding a page's first key or freeing its last key leaves an empty page, which
-	// stays allocated to its section.
+	// An empty page is valid here. A crash can leave one behind while a key is being added or
+	// freed.
 	s.keys.Add(int64(meta.used))
 	return nil
 }
@@ -270,7 +270,7 @@ func (v *verifier) nameSlot(slot uint32, off int64, sp *space, d dirEntry) error
 func (v *verifier) cell(w *[cellWords]atomic.Uint64, k terms.Key, off int64) (used bool, err error) {
 	value, bound := w[0].Load(), w[1].Load()
 	if value == 0 {
-		// A crash while adding or freeing a key leaves an empty bound. Any other bound means
+		// An unused counter must have no upper bound, even after a crash. Any other value means
 		// corruption.
 		if bound != 0 && bound != maxUnknown && !v.lenient {
 			return false, v.bad(ReasonCell, off, 16, "an unused cell of key %s has a bound", k)

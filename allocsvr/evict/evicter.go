@@ -23,8 +23,8 @@ type Config struct {
 	// IdleAfter and HighWater come from allocsvr.Config, where the latter is called ArenaHighWater.
 	IdleAfter time.Duration
 	HighWater int
-	// Crowded is the number of requests waiting for free memory. Returning is the number of keys
-	// whose return the stores have not confirmed yet.
+	// Crowded is the number of requests waiting for free memory. Returning is the number of
+	// evictions that the stores have not confirmed yet.
 	Crowded, Returning *atomic.Int64
 }
 
@@ -45,13 +45,13 @@ type Evicter struct {
 	aging   bool // whether the current scan updates key ages
 	pressed bool
 	crowded bool
-	// The closed field counts the keys whose eviction has started. The leaving field lists the
-	// pages being evicted, each as the value that this count reached with the page's last key.
+	// The closed field counts the key evictions started so far. The leaving slice has one element
+	// per page being evicted: the number of evictions that must be confirmed before that page is
+	// free.
 	closed  int64
 	leaving []int64
-	// These fields hold the next section to scan and the number of sections remaining. A scan may
-	// stop once enough memory is free. The next one continues from there, so that all pages are
-	// considered in turn.
+	// These fields hold the scan position: the next section and the number of sections left. A new
+	// scan starts where the last one stopped, so that no section is always skipped.
 	sec, left int
 	shelves   []arena.Shelf
 	held      []arena.Held

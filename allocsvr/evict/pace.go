@@ -6,13 +6,12 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
 )
 
-// The pace type decides which keys are old enough to evict. It does no I/O. A lap is one scan of
-// all keys. Some laps update key ages: a key's age is the number of such laps since its counter
-// last changed.
+// The pace type decides which keys have been idle long enough to evict. It does no I/O. A lap is
+// one scan of all keys. A key's age counts the periodic scans since the key was last used.
 //
-// Under memory pressure whole pages are evicted, least recently used first. Each lap groups the
-// remaining pages by age, and the next lap evicts from the oldest group. Pages in active use are
-// evicted only while a caller waits for memory.
+// When memory is short, whole pages are evicted, least recently used first. Each scan counts the
+// pages of each age, and the next scan evicts the oldest ones. Pages in active use are evicted only
+// while a caller waits for memory.
 type pace struct {
 	idleAfter time.Duration // zero or negative disables idle eviction
 	// The ends field holds the end times of the latest scans that updated key ages, newest first.
@@ -35,8 +34,8 @@ const (
 	agelessLapEvery = 30 * time.Minute
 )
 
-// lapEvery returns how often key ages are updated. Without memory pressure, a key reaches the
-// maximum age only after the idle timeout has passed.
+// lapEvery returns the interval between the scans that update key ages. The interval is at most a
+// second when memory is short.
 func (p *pace) lapEvery(pressed bool) time.Duration {
 	if pressed {
 		return min(pressedLapEvery, p.lapEvery(false))
@@ -47,8 +46,8 @@ func (p *pace) lapEvery(pressed bool) time.Duration {
 	return p.idleAfter / 2
 }
 
-// beginLap records the start of a scan. If the scan makes all idle keys one step older, the
-// eviction threshold rises by one step too.
+// beginLap records the start of a scan. If the scan increments the ages of idle keys, the minimum
+// age for eviction is incremented to match.
 func (p *pace) beginLap(aging bool) {
 	p.kept = [arena.AgeMax + 1]int{}
 	if aging {
@@ -56,8 +55,7 @@ func (p *pace) beginLap(aging bool) {
 	}
 }
 
-// endLap records the end of a scan. Its flags state whether the scan updated key ages, and whether
-// a request is waiting for memory.
+// endLap records the end of a scan and picks the minimum age at which the next scan evicts pages.
 func (p *pace) endLap(now time.Duration, aged, crowded bool) {
 	if aged {
 		copy(p.ends[1:], p.ends[:])
@@ -97,8 +95,8 @@ func waterMarkOf(limit int64, percent int) waterMark {
 	return waterMark{high: limit * int64(percent) / 100, low: limit * int64(max(percent-Hysteresis, 0)) / 100}
 }
 
-// pressed reports whether the arena is under memory pressure, so that keys must be evicted. It is
-// false if the arena holds mostly request IDs, because the deduplication cache has its own limit.
+// The pressed method reports whether memory is short enough that keys must be evicted. It returns
+// false while keys fill at most a quarter of the arena, since evicting them would free little.
 func (g waterMark) pressed(before bool, keys, used, limit int64) bool {
 	return keys > limit/4 && (used > g.high || before && used > g.low)
 }

@@ -30,14 +30,13 @@ func TestEvictionPassSelectsOldestRemainingPages(t *testing.T) {
 		ages           []int
 		want           int
 	}{
-		{ages: []int{0, 1, 2}, want: -1}, // The first scan only collects the ages.
+		{ages: []int{0, 1, 2}, want: -1},
 		{ages: []int{0, 1, 2}, want: 2},
 		{ages: []int{0, 1}, want: 1},
 		{ages: []int{0, 0}, want: -1},
 		{ages: []int{0, 0}, want: -1}, // All pages are in use, and no request waits.
 		{crowded: true, ages: []int{0, 0}, want: 0},
 		{crowded: true, ages: []int{0}, want: 0},
-		// This scan makes the unused pages older. Pages in use are not evicted.
 		{aging: true, crowded: true, ages: []int{0, 1}, want: 1},
 		{crowded: true, ages: []int{0, 3, 1}, want: 0},
 		{crowded: true, ages: []int{1, 3}, want: 3},

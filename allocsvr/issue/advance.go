@@ -24,12 +24,12 @@ type Advance struct {
 	// not advanced.
 	Before, Now terms.Seq
 	Err         error
-	// Presence and Before together indicate whether the key already existed.
+	// Presence indicates whether the key already existed. It is needed only if Before is 0.
 	Presence terms.Presence
 
 	begun *sections.Advance // the operation in flight, if any
-	// viaOwner is true if the last attempt went directly to the stores. If that attempt gives no
-	// result, the next one goes through the key's owner.
+	// viaOwner is true if the next retry must go through the key's owner. It is set after an
+	// attempt that went directly to the stores.
 	viaOwner bool
 }
 
@@ -107,8 +107,8 @@ func (a *Advance) take(done *sections.Advance) {
 	a.Presence = terms.PresenceOf(done.Existed || done.Before > 0, done.Before)
 }
 
-// settle copies the result of the store operation and reports whether there was one. An operation
-// that ended without a result is cleared, so that it is retried.
+// settle copies the result of a finished store operation into the request. It returns false if the
+// operation is still running or must be retried.
 func (a *Advance) settle() bool {
 	if a.begun == nil {
 		return false

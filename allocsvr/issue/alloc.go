@@ -26,9 +26,9 @@ func (s *Issuer) Alloc(ctx context.Context, asks []Ask, most time.Duration) {
 // allocation. It appends the indexes of the requests that must wait to the given slice, which must
 // be empty.
 //
-// It holds the arena's Guard throughout, so a handover waits for it to finish. It checks the lease
-// only after the request has arrived, so a process that was paused earlier cannot serve on an
-// expired lease.
+// A handover waits for AllocReady to finish, because the call holds the arena's Guard. Every call
+// checks the lease, so a process that resumes after a pause cannot serve new requests on an expired
+// lease.
 func (s *Issuer) AllocReady(asks []Ask, cold []int) []int {
 	in := s.cfg.Arena.Guard().Enter()
 	defer in.Exit()
@@ -128,8 +128,7 @@ func (a *Ask) takeAndRecord(cell arena.Cell) (first, left terms.Seq, r arena.Tak
 	return first, left, r, tokenFailure(err)
 }
 
-// follow makes this key wait for the same event as another key. A failure of the other key's
-// reservation does not fail this key.
+// follow makes this key wait as long as another key does, without sharing that key's errors.
 func (c *pending) follow(other pending) {
 	c.wait, c.original = other.wait, other.original
 	c.wait.Raise = nil
@@ -175,15 +174,15 @@ func (s *Issuer) poll(a *Ask, c *pending) (answered bool) {
 }
 
 const (
-	// crowdedShare limits one request's reservations in flight while memory is short, so that a
-	// large request leaves space for others.
+	// crowdedShare is the maximum number of range reservations that one request may have in flight
+	// while memory is short. The limit leaves memory for other requests.
 	crowdedShare = 256
 	// roomPause is the interval at which a request polls for free arena space.
 	roomPause = 5 * time.Millisecond
 )
 
-// takeCold tries again to issue numbers for a key that the fast path could not serve. If the
-// numbers are the first after a gap, it also reports the gap.
+// takeCold retries an allocation that could not be answered immediately. If numbers were skipped
+// just before the issued ones, the result reports that gap.
 func (s *Issuer) takeCold(a *Ask) (answered bool) {
 	in := s.cfg.Arena.Guard().Enter()
 	defer in.Exit()

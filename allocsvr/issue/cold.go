@@ -31,8 +31,9 @@ type Cold struct {
 	commits  []storelink.Item
 	releases []*sections.Advance
 
-	// Operations already sent may be awaited past the deadline, until the giveUp time. The handOver
-	// time limits the wait for a section handover.
+	// The request times out at the deadline. If an operation was already sent to the stores, the
+	// request may wait for the reply until giveUp. It waits for a section handover only until
+	// handOver.
 	deadline, giveUp, handOver time.Time
 	// These channels are closed when ownership changes and when store operations complete,
 	// respectively.
@@ -183,11 +184,11 @@ func (c *Cold) wakeAt(now time.Time) time.Time {
 // keys need.
 func (c *Cold) poll(now time.Time) {
 	s := c.s
-	share := len(c.todo) // how many more reservations this request may start
+	share := len(c.todo)
 	if s.cfg.Count.Crowded.Load() > 0 {
 		share = crowdedShare
 	}
-	var last pending // keys over that limit wait for the same event as this key
+	var last pending
 	full := false
 	rest := c.todo[:0]
 	for i := range c.todo {
@@ -241,7 +242,8 @@ func (c *Cold) fail(p *pending, why *status.Failure) {
 	c.answered = append(c.answered, p.at)
 }
 
-// failWaiting fails all waiting allocations, except those that the stores may still commit.
+// failWaiting fails all waiting allocations, except those already queued for a commit by the
+// stores.
 func (c *Cold) failWaiting(why func(*pending) *status.Failure) {
 	c.todo = slices.DeleteFunc(c.todo, func(p pending) bool {
 		if p.commit == nil {

@@ -44,7 +44,8 @@ type exactState struct {
 	// The reserved flag means that the stores rejected the allocation because the key's owner still
 	// has reserved numbers.
 	reserved bool
-	// These flags record where the request ID was searched for and not found.
+	// These flags are set once the local deduplication cache and the stores, respectively, have
+	// been searched for the request ID without a match.
 	cacheChecked, storesChecked bool
 }
 
@@ -92,7 +93,7 @@ func viaStores(spaces *sections.Spaces, a *Ask) bool {
 	return sp != nil && (sp.Exact || a.ID != nil && sp.Overlaps())
 }
 
-// needsStores is like ViaStores, but also considers earlier attempts of this allocation.
+// needsStores reports whether the next attempt at this allocation must go to the stores.
 func (s *Issuer) needsStores(a *Ask, p *pending) bool {
 	return p.replay == nil && (p.commit != nil || s.ViaStores(a) && (!p.storesChecked || s.cfg.Table.Spaces().Exact(a.Key)))
 }
@@ -109,8 +110,8 @@ func (c *Cold) pollExact(a *Ask, p *pending) (answered bool) {
 	}
 	p.original = nil
 	sp := t.Spaces().EverExact(a.Key)
-	// Shortly after a mode switch, always check the local cache, because this node may not know the
-	// space's latest mode.
+	// If the space recently changed to or from exact mode, this node may not know the current mode
+	// yet. Check the local deduplication cache in either mode.
 	checkCache := !p.cacheChecked && a.ID != nil && !terms.Generated(a.ID) && sp.Overlaps()
 	var fail *status.Failure
 	switch {
@@ -157,7 +158,7 @@ func (s *Issuer) checkCache(a *Ask, p *pending) (answered bool) {
 		p.replay = s.startReplay(a.Key, was.First)
 		p.wait = sections.Wait{End: p.replay.done}
 	case was.Kind == requestid.Miss && a.token != nil:
-		p.wait = atOnce // the next check unlocks the request ID
+		p.wait = atOnce
 	default:
 		p.wait = sections.Wait{Late: errDuplicateInFlight, Until: time.Now().Add(pollPause)}
 	}
@@ -179,7 +180,8 @@ func (s *Issuer) committed(a *Ask, p *pending) (answered bool) {
 	case res.Refusal == state.OK:
 		a.Result = Result{First: res.Floor + 1, Count: a.N, HoleFrom: res.HoleFrom, HoleTo: res.HoleTo, Replayed: res.Replayed && a.ID != nil}
 		if a.ID != nil {
-			// Duplicates are reliably detected only since the latest of these times.
+			// Report the time from which retries are detected. The latest of these start times
+			// applies.
 			a.Since = max(a.Since, s.requestsSince(), t.Spaces().EverExact(a.Key).RequestsSinceMS())
 		}
 		t.Committed(a.N, res.HoleTo != 0)

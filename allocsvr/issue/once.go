@@ -19,9 +19,9 @@ import (
 
 var errDuplicateInFlight = status.Refusef(seqpb.Code_CODE_BUSY, "an earlier request with this ID is still in progress")
 
-// begin looks up the request ID in the deduplication cache, and answers the request on a hit. If
-// the original reply reported a gap, the caller must instead read that gap from the stores and
-// answer itself.
+// begin looks up the request ID in the deduplication cache, and answers the request on a hit. The
+// cache does not store gaps (skipped numbers). If the original reply reported a gap, the caller
+// must read it from the stores and build the reply.
 func (s *Issuer) begin(a *Ask) requestid.Outcome {
 	was, err := s.cfg.Window.Begin(s.cfg.Table.Of(a.Key).No(), a.Key, requestid.ID(*a.ID), a.N, uint64(time.Now().UnixMilli()))
 	a.token, a.Since = was.Token, max(a.Since, was.Since)
@@ -38,8 +38,8 @@ func (s *Issuer) begin(a *Ask) requestid.Outcome {
 	return was
 }
 
-// replay rebuilds a cached reply that reported a gap, by reading the gap from the stores. The
-// result is set before the done channel is closed.
+// replay is a pending lookup for a retried request whose original reply reported a gap. The gap is
+// not cached, so it is read from the stores. The done channel is closed once the result is set.
 type replay struct {
 	first terms.Seq
 	done  chan struct{}

@@ -22,8 +22,8 @@ type Read struct {
 	Presence terms.Presence
 
 	epoch terms.Epoch // detects an ownership change during a read from the stores
-	// The least field is a lower bound on the result. It is the last number of a key that is being
-	// returned to the stores, which may not know that number yet.
+	// The least field is a lower bound on the result, taken from memory. It is needed while a key
+	// is being released, because the stores may not have the key's last number yet.
 	least terms.Seq
 }
 
@@ -38,10 +38,10 @@ const (
 	readRetryMax = 100 * time.Millisecond
 )
 
-// Current returns each key's last issued number, linearizably and without reserving a range. Keys
-// that are not in memory are read from the stores. Such a result is used only if this node still
-// has the same ownership, a valid lease, and no counter for the key. Together these prove that no
-// number was issued during the read. Results are not cached.
+// Current returns each key's last issued number. It is linearizable, reserves no numbers and caches
+// nothing. Keys that are not in memory are read from the stores. After such a read, the node checks
+// that its ownership is unchanged, its lease is valid and the key is still not in memory. This
+// proves that no number was issued during the read.
 func (s *Issuer) Current(ctx context.Context, reads []Read, most time.Duration) {
 	s.ReadCold(ctx, reads, s.ReadReady(reads), most)
 }
@@ -91,8 +91,8 @@ func (s *Issuer) ReadCold(ctx context.Context, reads []Read, cold []int, most ti
 }
 
 // lookup reads the keys' last numbers from the stores and, if supported, whether each key exists.
-// Any node may read an exact space, but keys that still have reserved numbers are then listed as
-// unanswered.
+// It also returns the indexes of the keys that the stores cannot answer. In an exact space, these
+// include keys whose owner still has reserved numbers.
 func (s *Issuer) lookup(ctx context.Context, keys []terms.Key, exact bool) (last []terms.Seq, presence []uint32, away []int, err error) {
 	switch session, ok := s.cfg.Store.(*storelink.Session); {
 	case ok && exact:
@@ -178,9 +178,9 @@ func (s *Issuer) readOwned(ctx context.Context, reads []Read, todo []pending, pa
 	return rest
 }
 
-// readIfHeld answers the read from memory if it can. Call it before reading the stores, whose value
-// is outdated for a key in memory. A later check is not enough, because the key could be evicted in
-// between.
+// readIfHeld answers the read from memory if it can. Call it before reading from the stores, which
+// have only an outdated value while the key is in memory. Checking only afterwards would miss a key
+// that was evicted during the store read.
 func (s *Issuer) readIfHeld(r *Read) (answered bool) {
 	defer s.cfg.Arena.Guard().Enter().Exit()
 	answered, _ = s.readHeld(r, s.cfg.Store.Alive(), s.cfg.Table.Ranges())

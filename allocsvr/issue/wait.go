@@ -18,7 +18,8 @@ type pending struct {
 	wait sections.Wait
 	// The original channel is closed when the in-flight request with the same request ID finishes.
 	original <-chan struct{}
-	// replay is set while a cached reply waits for its gap to be read from the stores.
+	// The replay field is set while a retried request waits for the stores to return the gap that
+	// its original reply reported.
 	replay *replay
 	exactState
 }

@@ -143,8 +143,9 @@ type keyWatch struct {
 	left     int   // number of keys still watched
 	unread   []int // indexes of keys that still have to be read from the stores
 	failed   []*seqpb.Failure
-	// The polls flag means that some watched keys are in an exact space. The pollAll flag allows
-	// reading them in this round, because no earlier reads are outstanding.
+	// The polls flag is set if some watched keys are in an exact space, and so must be polled from
+	// the stores. The pollAll flag is set if all earlier store reads have finished, so that new
+	// ones may start.
 	polls, pollAll bool
 }
 
@@ -166,7 +167,8 @@ type watchedKey struct {
 	gone              bool
 	// The unread flag is set while the key waits to be read from the stores.
 	unread bool
-	// The left field is the value of Section.Left when this key was last found absent from memory.
+	// The left field is a snapshot of the Section.Left counter. If that counter changes, the key
+	// may have been evicted or migrated and must be read again.
 	left uint32
 }
 
@@ -244,9 +246,9 @@ func (kw *keyWatch) pollSection(ws *watchedSection, moved bool, doubtful []int) 
 		ws.keys = nil
 		return doubtful
 	}
-	// Read the section's total before its counters. An allocation updates the counter first and the
-	// total second, so the next poll detects any number that this one misses. Both updates finish
-	// before the key can be evicted.
+	// Read the section's allocation count before the keys' counters. Allocations update them in the
+	// opposite order, so the next poll sees any number that this poll misses. A key cannot be
+	// evicted between the two updates.
 	taken := ws.sec.Taken()
 	fresh := epoch != ws.epoch
 	if !fresh && !moved && taken == ws.taken {
@@ -265,8 +267,8 @@ func (kw *keyWatch) pollSection(ws *watchedSection, moved bool, doubtful []int) 
 				continue
 			}
 		}
-		// A key that is not in memory can have changed only if it was loaded and evicted again, or
-		// migrated away and back. Both events increment Section.Left before they complete.
+		// This key is not in memory. Its value can have changed only if it was evicted or migrated
+		// since the last poll. Both events increment the Section.Left counter before they complete.
 		n := ws.sec.Left()
 		if fresh || k.held || !k.known || n != k.left {
 			doubt(i)

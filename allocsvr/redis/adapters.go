@@ -21,9 +21,8 @@ type Local interface {
 	CurrentEach(ctx context.Context, reads []allocsvr.Read, wait time.Duration)
 }
 
-// Forward sends requests to the owner of any key. It also handles all keys that are being migrated
-// from another Redis server (access.Cutover), by routing each to the server that currently holds
-// it.
+// Forward sends requests to the node that owns a key. During a migration from another Redis server
+// (access.Cutover), it sends each affected key to whichever server currently holds that key.
 type Forward interface {
 	// Alloc allocates N consecutive numbers for each call and sets Value to the last one. Calls on
 	// the same key run in order.
@@ -95,7 +94,7 @@ func (a localAdapter) Current(r *dispatch.Request) error {
 	return nil
 }
 
-// Advance does nothing, so that the pipeline forwards the request.
+// Advance leaves the request unanswered, which makes the pipeline forward it.
 func (localAdapter) Advance(*dispatch.Request) error { return nil }
 
 // runPending runs the request's pending items. It uses the blocking function if the request may
@@ -153,8 +152,8 @@ func forwardCalls(ctx context.Context, to func(context.Context, []Call), items [
 	}
 }
 
-// Advance reads the counters before advancing them, because the Forward interface does not report
-// previous values and cannot create a counter at 0.
+// Advance first reads the counters to learn their previous values, which Forward.Advance does not
+// return. A request to advance to 0 is only read, because Forward.Advance needs a positive value.
 func (a forwardAdapter) Advance(ctx context.Context, items []*dispatch.Item) error {
 	forwardCalls(ctx, a.forward.Current, items)
 	for _, it := range items {

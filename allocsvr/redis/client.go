@@ -14,7 +14,7 @@ import (
 type client struct {
 	s  *Server
 	id int64
-	// The guest field tracks this connection for the connection limit.
+	// The guest field is this connection's registration with the connection limiter.
 	guest *connlimit.Guest
 	// authed is set if the client has authenticated or the server has no password.
 	authed bool
@@ -49,8 +49,8 @@ const (
 	bufferedBytesFree = 8 << 10
 )
 
-// chargeBuffers updates this client's share of the total buffer memory. It returns false if that
-// share grew and the total exceeds bufferedBytesMax.
+// chargeBuffers records how much buffer memory this client uses. It returns false if the client's
+// usage grew and all clients together exceed bufferedBytesMax.
 func (c *client) chargeBuffers(buffers int) bool {
 	n := buffers + cap(c.parser.spans)*spanBytes + cap(c.tx.text)
 	if n <= bufferedBytesFree {
@@ -76,8 +76,8 @@ type commandStatus uint8
 const (
 	// The next command may run.
 	done commandStatus = iota
-	// A command must wait. The connection's handler must call client.await, which writes the
-	// pending replies.
+	// A command has to block. The connection's handler must call client.await, which finishes the
+	// command and writes its reply.
 	waiting
 	// The command did not run because earlier commands are waiting. It must be retried after them.
 	redo
@@ -252,7 +252,8 @@ func execute(c *client, _ [][]byte) commandStatus {
 	return done
 }
 
-// watch rejects WATCH. It also aborts the next transaction, which would otherwise run unprotected.
+// The watch function rejects the unsupported WATCH command. It also aborts the next transaction,
+// because the client expects WATCH to guard that transaction.
 func watch(c *client, _ [][]byte) {
 	if c.tx.open {
 		c.t.w.error("ERR WATCH inside MULTI is not allowed")

@@ -50,7 +50,7 @@ func (l *loop) expire() {
 		}
 	}
 	if len(l.withDeadline) > 0 {
-		// Wait at least an eighth of the timeout, so that many deadlines are handled in one pass.
+		// Sleep for at least an eighth of the timeout, so that one wakeup handles many deadlines.
 		l.timer.Reset(max(first.Sub(now), pause/8))
 	}
 }

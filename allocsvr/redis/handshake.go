@@ -179,9 +179,10 @@ func clientCommand(c *client, a [][]byte) {
 	}
 }
 
-// tracking handles CLIENT TRACKING. The server sends no invalidations, so it rejects client-side
-// caching. The OPTIN mode is accepted, because some clients always enable it. That mode caches
-// nothing without CLIENT CACHING, which is rejected.
+// tracking handles CLIENT TRACKING. Client-side caching is unsupported, because the server sends no
+// invalidations. The OPTIN mode is still accepted, since some clients always enable it. This is
+// safe: OPTIN clients cache a value only after a successful CLIENT CACHING, and that command always
+// fails.
 func (c *client) tracking(a [][]byte) {
 	optIn := false
 	for _, option := range a[min(1, len(a)):] {

@@ -70,8 +70,8 @@ func (c *client) add(in scope, text []byte) (*dispatch.Item, error) {
 	return c.addCounter(in, text, &counter), nil
 }
 
-// The later method validates the current request and schedules the callback on a goroutine that may
-// block. The callback writes the reply.
+// The later method validates the current request and defers the given function to a goroutine that
+// may block. That function must write the reply or return an error.
 func (c *client) later(run func(r *dispatch.Request) error) commandStatus {
 	if err := c.t.req.Admit(); err != nil {
 		return c.failRequest(err)

@@ -28,7 +28,7 @@ func TestDatabase0AcceptsUIDsAndNames(t *testing.T) {
 	}
 	for text, c := range map[string]struct {
 		in0, in1 terms.Key
-		refused  string // expected error on database 0
+		refused  string
 	}{
 		"0":                    {in0: terms.Key{Space: 1}},
 		"42":                   {in0: terms.Key{Space: 1, Hi: 42}},

@@ -21,7 +21,8 @@ type loop struct {
 	poll *poller
 	buf  []byte
 	t    *workspace
-	// The spare list holds unused command buffers, to replace those that blocked connections keep.
+	// The spare list holds unused command buffers. The loop takes one when a blocked connection
+	// keeps the buffer that the loop was using.
 	spare []*workspace
 
 	// The calls field counts epoll_wait, read and write system calls, for tests.
@@ -91,9 +92,9 @@ func (l *loop) run() {
 	}
 }
 
-// yieldEvery is the number of iterations after which a busy loop yields to other goroutines. This
-// avoids preemption by the Go runtime, after which the runtime's monitor thread wastes CPU on rapid
-// polling.
+// yieldEvery is the number of iterations after which a busy loop yields to other goroutines.
+// Without yielding, the Go runtime would preempt the loop, which makes the runtime's monitor thread
+// use more CPU.
 const yieldEvery = 64
 
 // step handles one round of events, and blocks if none is ready. It reports whether the loop has
@@ -246,7 +247,7 @@ func (l *loop) handleEvents(c *conn, events uint32) {
 
 func (l *loop) readAndServe(c *conn) {
 	if c.fd < 0 || !c.readable || c.waits || len(c.unsent) > 0 {
-		return // c.readable stays set, so the read happens later
+		return
 	}
 	n, err := unix.Read(c.fd, l.buf)
 	l.calls++

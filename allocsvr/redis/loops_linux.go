@@ -192,16 +192,16 @@ func (p *poller) add(fd int, slot int32) error {
 
 // wake interrupts a call to poller.wait. Any goroutine may call it until the poller is closed.
 func (p *poller) wake() {
-	// The eventfd counter is never read, because each write triggers a new edge.
+	// The eventfd never needs to be read, because edge-triggered epoll reports every write to it.
 	one := [8]byte{1}
 	_, _ = unix.Write(p.wakeFD, one[:])
 }
 
-// wait returns the ready events. If block is false, it may return none.
+// wait returns the ready events. If the block parameter is false, it may return none.
 //
-// It blocks in the system call instead of using Go's poller, which would pass each event to another
-// thread. Other goroutines do not stall, because the runtime reassigns the processor after 20 µs.
-// Yielding before the call would add about 14% per single-command packet.
+// It blocks in epoll_wait directly, because Go's network poller would add a thread switch per
+// event. Other goroutines still run, since the Go runtime moves them off a thread that blocks for
+// 20 µs. Yielding to them first would make a single command about 14% more expensive.
 func (p *poller) wait(block bool) ([]unix.EpollEvent, error) {
 	timeout := 0
 	if block {

@@ -52,8 +52,9 @@ func eval(c *client, a [][]byte) commandStatus {
 	return waiting
 }
 
-// scriptFailed is an error prefix that redis-py treats as a connection error. After an ordinary
-// script error, django-redis would fall back to GET and SET, which can return duplicates.
+// scriptFailed is the prefix of script errors. It makes the redis-py client raise a connection
+// error. An ordinary error would make django-redis retry with GET and SET, which can produce
+// duplicate numbers.
 const scriptFailed = "LOADING "
 
 func (s script) run(c *client, increment *dispatch.Operation) error {

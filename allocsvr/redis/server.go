@@ -89,13 +89,14 @@ type Server struct {
 	ids           atomic.Int64
 	bufferedBytes atomic.Int64 // total buffer memory of all clients
 
-	// Clients whose ID is below disconnectBelow are disconnected. The check that sets it starts
-	// with the first Sentinel command.
+	// Clients with an ID below disconnectBelow are disconnected, so that they fail over to another
+	// node. A background readiness check sets this value. The first Sentinel command starts that
+	// check.
 	sentinelOnce    sync.Once
 	disconnectBelow atomic.Int64
 
-	// The serving context is canceled when the server stops accepting commands. ctx is canceled
-	// when it also abandons the commands in flight.
+	// The serving context is canceled when the server stops accepting commands. The ctx context is
+	// canceled later, to abort the commands still running.
 	serving, ctx context.Context
 	refuse, kill context.CancelFunc
 	accepting    chan struct{} // closed when the accept loop has exited
@@ -155,8 +156,8 @@ func (s *Server) Stop(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// At most 1/unauthenticatedShare of the connections may be ones that have not yet sent an
-// authorized command.
+// unauthenticatedShare limits unauthenticated clients to one sixteenth of the allowed connections.
+// A client counts as unauthenticated until its first authorized command.
 const unauthenticatedShare = 16
 
 const acceptBackoff = 50 * time.Millisecond

@@ -22,7 +22,7 @@ func inBothServingModes(t *testing.T, test func(t *testing.T, cfg Config)) {
 }
 
 func TestTLSConnectionsAreServed(t *testing.T) {
-	web := httptest.NewTLSServer(nil) // started only to obtain a test certificate
+	web := httptest.NewTLSServer(nil)
 	web.Close()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -5,8 +5,8 @@ import (
 	"strconv"
 )
 
-// A number is issued only after its reservation is on the disks of a majority of the stores,
-// so WAIT and WAITAOF have nothing to wait for. They report that majority.
+// WAIT and WAITAOF never block, because a number is issued only after a majority of the stores has
+// persisted its reservation. Their replies count the copies in that majority.
 
 // wait handles the command "WAIT replicas timeout".
 func wait(c *client, a [][]byte) {
@@ -40,8 +40,8 @@ func (c *client) durableReplicas(args [][]byte) (replicas int64, ok bool) {
 	if c.s.cfg.Replicas != nil {
 		replicas = int64(c.s.cfg.Replicas())
 	}
-	// With timeout 0, Redis blocks until enough replicas confirm, so clients may not check the
-	// returned count. Too few replicas must therefore be an error.
+	// With timeout 0, real Redis replies only once enough replicas have confirmed. A client may
+	// therefore treat any count as success, so reply with an error if there are too few replicas.
 	if wanted > replicas && timeout == 0 {
 		noun := "replicas"
 		if replicas == 1 {
