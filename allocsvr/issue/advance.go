@@ -24,7 +24,7 @@ type Advance struct {
 	// not advanced.
 	Before, Now terms.Seq
 	Err         error
-	// Presence indicates whether the key already existed. It is needed only if Before is 0.
+	// Presence records whether the key already existed. To find out, call Presence.Exists(Before).
 	Presence terms.Presence
 
 	begun *sections.Advance // the operation in flight, if any
