@@ -8,7 +8,6 @@ import (
 	"time"
 )
 
-// beijing is the time zone (UTC+8) in which time-slot IDs count seconds.
 var beijing = time.FixedZone("", 8*60*60)
 
 func slots(t testing.TB, c Counter, node int) *TimeSlots {
@@ -37,7 +36,7 @@ func TestIDsComeFromNextSecondWhenOneSecondIsExhausted(t *testing.T) {
 		if id := must[int64](t)(g.Next(t.Context(), message)); id != base+10_000_000 {
 			t.Errorf("message 5001 has id B+%d, want the first of the next second", id-base)
 		}
-		// The previous second's overflow has used this second's first ID.
+		// This second's first ID was already issued when the previous second ran out of IDs.
 		if id := must[int64](t)(g.Next(t.Context(), message.Add(time.Second))); id != base+10_000_000+200 {
 			t.Errorf("the next second's first message has id B+%d, want the second place", id-base)
 		}
@@ -200,7 +199,8 @@ func TestNodeNumbersAreValidatedAndAssignedRoundRobin(t *testing.T) {
 	}
 }
 
-// A machine loss exhausts only one of the several counters that supply a minute's IDs.
+// IDs stay available because each minute draws on several counters, and a machine loss uses up only
+// one of them.
 func TestTimeSlotsRemainAvailableAfterMachineLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(24 * time.Hour)

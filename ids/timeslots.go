@@ -13,11 +13,11 @@ import (
 // seconds.
 type TimeSlots struct {
 	node int64
-	// g.places is the template from which each minute's pool of IDs is built, by appending the
-	// minute to the counter key.
+	// g.places is a template for the per-minute ID pools. Each copy appends its minute to the
+	// counter key.
 	places pool
-	// g.slots has an entry per second, and g.minutes has an entry per minute. Both are ring buffers
-	// that span reachDays. An entry is overwritten only by one for a later time.
+	// g.slots and g.minutes are ring buffers with one entry per second and per minute. An entry is
+	// never replaced by an older one.
 	slots   *[reachSeconds]atomic.Uint64
 	minutes *[reachSeconds / secondsPerMinute]atomic.Pointer[slotMinute]
 	claims  *claims
@@ -25,8 +25,8 @@ type TimeSlots struct {
 	lost atomic.Pointer[lostMinuteError]
 }
 
-// A slot packs the state of one second into 64 bits: its day (24 bits), how many seconds to skip
-// ahead once it has no IDs left (20 bits), and the number of IDs issued (20 bits).
+// A slot packs the state of one second into 64 bits: the day (24 bits), the distance in seconds to
+// the next second to try once this one is full (20 bits), and the number of IDs issued (20 bits).
 type slot uint64
 
 func newSlot(day int64) slot        { return slot(day << 40) }
@@ -42,10 +42,11 @@ const (
 	MessageAgeMax = 8 * 24 * time.Hour
 	// MessageAheadMax is how far ahead of the clock a message's time may be.
 	MessageAheadMax = 12 * time.Hour
-	// OverflowMax is how far an ID's time may lie after its message's time.
+	// OverflowMax is how much later an ID's timestamp may be than the message's. The two differ
+	// when a second runs out of IDs and a later second is used.
 	OverflowMax = 24 * time.Hour
-	// reachDays is the span of the ring buffers. It exceeds MessageAgeMax + MessageAheadMax +
-	// OverflowMax, so that two valid times never share an entry.
+	// reachDays is how many days the ring buffers cover. It must exceed MessageAgeMax +
+	// MessageAheadMax + OverflowMax, so that entries in use are never overwritten.
 	reachDays    = 10
 	reachSeconds = reachDays * secondsPerDay
 	// claimAhead is how many seconds into a minute the generator starts prefetching IDs for the
@@ -84,8 +85,8 @@ func (g *TimeSlots) Node() int { return int(g.node) }
 
 // Next returns a new ID for a message with the given time. It returns ErrOutOfReach if the message
 // is too old or too far in the future. It returns ErrUsedUp if no ID is left within OverflowMax of
-// that time. After a cluster restore, no IDs are left for times up to the end of the restore's
-// minute.
+// that time. After a restore from backup, Next issues only IDs dated after the minute of the
+// restore.
 func (g *TimeSlots) Next(ctx context.Context, message time.Time) (int64, error) {
 	own := message.Unix() + slotZone
 	second, hops := own, 0

@@ -23,8 +23,8 @@ func (c counter) Alloc(ctx context.Context, key string, n uint32) (uint64, error
 	return c.alloc(ctx, key, n)
 }
 
-// sharedRequest is the request ID that all processes send, so that deduplication gives them the
-// same number. It must never change.
+// sharedRequest is a request ID that all processes use. The cluster treats their requests as
+// duplicates and returns the same number to each. The value must never change.
 var sharedRequest = [16]byte([]byte("ids/shared-claim"))
 
 // AllocShared implements ids.SharingCounter.
@@ -32,8 +32,8 @@ func (c counter) AllocShared(ctx context.Context, key string) (uint64, error) {
 	return c.alloc(ctx, key, 1, client.WithRequestID(sharedRequest))
 }
 
-// Advance implements ids.AdvancingCounter. A regular advance needs the operate role. Advance
-// therefore first tries to initialize an unused counter, which needs only the allocate role.
+// Advance implements ids.AdvancingCounter. It first tries to initialize the counter as a new one,
+// because that needs only the allocate role. Advancing an existing counter needs the operate role.
 func (c counter) Advance(ctx context.Context, key string, to uint64) error {
 	target := client.Target{Key: client.Name(c.space, key), To: int64(to), IfNone: true}
 	seeded, err := c.client.AdvanceMany(ctx, []client.Target{target})

@@ -11,9 +11,9 @@ import (
 
 var _ ids.RestorableCounter = counter{}
 
-// Floor implements ids.RestorableCounter. After a restore from backup, a new key skips the numbers
-// from 1 up to a safety margin. Floor returns the last skipped number. That value is fixed at the
-// key's first allocation, and is kept when the key migrates.
+// Floor implements ids.RestorableCounter. After a restore from backup, new keys start above a
+// safety margin instead of at 1. Floor returns the highest number that the key skipped in this way.
+// The result never changes after the key's first allocation.
 func (c counter) Floor(ctx context.Context, name string) (floor uint64, restores []time.Time, err error) {
 	key := client.Name(c.space, name)
 	gaps, err := c.client.Gaps(ctx, key)
@@ -30,8 +30,8 @@ func (c counter) Floor(ctx context.Context, name string) (floor uint64, restores
 			restores = append(restores, time.UnixMilli(ms))
 		}
 		if set.Name == route.Set && set.Restores.Floor < floor {
-			// The route table does not yet list the restore that caused this gap, so assume that
-			// the restore just happened.
+			// The route table may lag behind a restore. If the restore is not listed yet, assume
+			// that it just happened.
 			restores = append(restores, time.Now())
 		}
 	}

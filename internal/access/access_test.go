@@ -175,7 +175,7 @@ func TestGuardEnforcesRolesAndKeyRestrictions(t *testing.T) {
 func TestRemovingUserRevokesOpenLoginsAndStreams(t *testing.T) {
 	u := listOf(t, adminUser, User{Name: "app", Role: Read, Token: HashToken("a")})
 	g := NewGuard()
-	l := g.Login(Caller{}, "a") // logs in before any user exists
+	l := g.Login(Caller{}, "a")
 	g.Learn(u)
 	watch, done := l.Hold(context.Background(), func() error { return l.May(Rule{Read, Any}) })
 	defer done()

@@ -6,8 +6,8 @@ import "github.com/seqsvr/seqsvr/internal/pack"
 // and keeps the old decoder.
 const formatVersion = 1
 
-// cutoverVersion is the format version of a user list that ends with a cutover. A list without a
-// cutover uses formatVersion, so that older binaries can read it.
+// cutoverVersion is the format version of a user list that includes the settings of a Redis
+// cutover. Other lists still use formatVersion, so that older binaries can read them.
 const cutoverVersion = 2
 
 // cutoverCAVersion is the format version that adds the Redis server's CA certificates after the

@@ -10,10 +10,10 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Cutover describes a Redis server whose counters are being migrated to this cluster. During the
-// migration, those keys can be allocated only through this cluster's Redis protocol ports, which
-// coordinate with that server. The Cutover is stored in the user list, so a node receives it before
-// serving any caller.
+// Cutover describes a Redis server whose counters are being migrated to this cluster. Until the
+// migration ends, clients must use the Redis protocol for those counters, because only that
+// protocol coordinates with the old server. The Cutover is stored with the user list, which every
+// node loads before it serves requests.
 type Cutover struct {
 	// ID uniquely identifies this cutover.
 	ID string
@@ -24,7 +24,7 @@ type Cutover struct {
 	// Pattern selects the keys to migrate. It must match the whole key; * matches any sequence of
 	// characters, and ? matches one character.
 	Pattern string
-	// Names is the space that holds the keys that are not uids.
+	// Names is the key space that stores the Redis keys that are not numeric user IDs.
 	Names string
 	// CA holds the PEM certificates used to verify the Redis server. If it is empty, the system's
 	// certificates are used.
@@ -101,8 +101,8 @@ func (c *Cutover) Check() error {
 	return nil
 }
 
-// Begin returns a copy of the user list with c as the running cutover. The key parameter becomes
-// the nodes' shared token (Users.Key) if there is none yet.
+// Begin returns a copy of the user list with c as the running cutover. If Users.Key is empty, Begin
+// sets it to the given key.
 func (u Users) Begin(c Cutover, key string) (Users, error) {
 	if err := c.Check(); err != nil {
 		return u, err

@@ -12,9 +12,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Guard authorizes the callers of one node. All of the node's ports share one Guard. A nil Guard
-// allows everything. A non-nil Guard rejects callers with a retryable error until the stores have
-// confirmed its user list, even an empty one.
+// Guard authorizes the callers on all ports of one node. Until it has received the current user
+// list from the stores, it rejects callers with a retryable error. A nil Guard allows everything.
 type Guard struct {
 	// Starting is an optional channel. Until it is closed, Await delays callers. It must be set
 	// before the node's ports open.
@@ -77,8 +76,8 @@ func (g *Guard) Key() string {
 	return g.index.Load().users.Key
 }
 
-// Learn installs a user list from the stores unless the Guard already has a confirmed list that is
-// at least as new. It cancels the operations that the new list no longer allows.
+// Learn installs a user list received from the stores, and cancels the operations that the list no
+// longer allows. It does nothing if the stores have already supplied the same or a newer version.
 func (g *Guard) Learn(u Users) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -172,7 +171,7 @@ type Login struct {
 	cached atomic.Pointer[identity]
 }
 
-// identity caches who a login is, and its role, under one version of the user list.
+// identity caches a login's user and role until the user list changes.
 type identity struct {
 	by     *userIndex
 	caller Caller
@@ -273,8 +272,9 @@ func (l *Login) May(r Rule) error {
 	s := l.resolve()
 	switch {
 	case r.Role == Node:
-		// With TLS, the caller's node certificate has already been checked. Without TLS, a starting
-		// node has no credentials, so the network must protect the node-to-node ports.
+		// Allow the call: with TLS, the node certificate has already been checked. Without TLS, a
+		// starting node has no credentials to check, so the node-to-node ports must be on a trusted
+		// network.
 		return nil
 	case r.Role == Open:
 		return nil
@@ -334,15 +334,15 @@ func (u *member) restrictionError() error {
 	return denied("user %s is restricted to names in space %s that begin with %q", u.Name, u.Space, u.Prefix)
 }
 
-// rateLimiter enforces a user's rate. Its until field is the time, in Unix nanoseconds, up to which
-// the user has already consumed the quota.
+// rateLimiter enforces a user's rate limit. Each call moves a timestamp (Unix nanoseconds) forward
+// by its cost, and calls are rejected while the timestamp is too far in the future.
 type rateLimiter struct {
 	until atomic.Int64
 	spent atomic.Uint64
 }
 
-// paceAhead is the allowed burst: a user may spend this much time's worth of quota in advance.
-// paceMost caps the time's worth of quota that one large call is charged.
+// paceAhead sets the burst size: a user may get this far ahead of the rate limit. paceMost caps how
+// long one large call can block the user's later calls.
 const paceAhead, paceMost = time.Second, time.Minute
 
 func (p *rateLimiter) take(now time.Time, rate uint32, n uint64) bool {
@@ -366,9 +366,9 @@ type hold struct {
 	end     context.CancelCauseFunc
 }
 
-// Hold returns a context that is canceled if the user list changes and the allowed callback then
-// returns an error. That error is the context's cause. The caller must call the returned cancel
-// function.
+// Hold returns a context that is canceled when the caller loses permission. The callback checks the
+// permission after each change to the user list, and its error becomes the context's cause. The
+// caller must call the returned cancel function.
 func (l *Login) Hold(ctx context.Context, allowed func() error) (context.Context, context.CancelFunc) {
 	ctx, end := context.WithCancelCause(ctx)
 	if l == nil {

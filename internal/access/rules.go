@@ -85,7 +85,7 @@ var rules = withOperations(map[string]Rule{
 	"rpc Health/Check": {Open, Any},
 	"rpc Health/Watch": {Open, Any},
 
-	"redis EXPIRE":       {Read, Any}, // EXPIRE and the next four commands are no-ops
+	"redis EXPIRE":       {Read, Any}, // expiry commands are accepted but do nothing
 	"redis PEXPIRE":      {Read, Any},
 	"redis EXPIREAT":     {Read, Any},
 	"redis PEXPIREAT":    {Read, Any},
@@ -116,7 +116,7 @@ var rules = withOperations(map[string]Rule{
 	"redis HELLO":        {Open, Any},
 	"redis AUTH":         {Open, Any},
 	"redis QUIT":         {Open, Any},
-	"redis POST":         {Open, Any}, // the POST and HOST: commands only close the connection
+	"redis POST":         {Open, Any}, // the server disconnects on POST and HOST:, which are HTTP, not Redis
 	"redis HOST:":        {Open, Any},
 
 	"http GET /v1/status":           {Read, Any},

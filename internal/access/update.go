@@ -10,8 +10,9 @@ import (
 // rotation. It has the same rights as the original user, and is removed with it.
 const OldTokenSuffix = ".old-token"
 
-// Update returns a copy of the list with change applied to the named user. If the change gives the
-// user a new token, the former token stays valid under the user's name followed by OldTokenSuffix.
+// Update returns a copy of the list in which the callback has modified the named user. If the user
+// gets a new token, the old token stays valid as a separate user, whose name ends in
+// OldTokenSuffix.
 func (u Users) Update(name string, change func(*User)) (Users, error) {
 	at, there := u.find(name)
 	if !there {

@@ -89,7 +89,8 @@ type Forwarder struct {
 func New(d rpc.Dialer) Forwarder { return Forwarder{leaderconn.New(d.Admin)} }
 
 // Once tries each address, following redirects, until a server executes the RPC or rejects it
-// permanently. The safe parameter allows a retry after a lost reply (see RetryOf).
+// permanently. After a lost reply, it tries again only if the RPC is marked as safe to retry (see
+// RetryOf).
 func (f Forwarder) Once(ctx context.Context, addrs []string, safe bool, attempt Attempt) error {
 	r, err := f.Call(addrs, safe, func(c *rpc.AdminConn) (*seqpb.Refusal, error) { return attempt(ctx, c) })
 	if err == nil && r.GetCode() != seqpb.RefusalCode_REFUSAL_NONE {

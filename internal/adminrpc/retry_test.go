@@ -12,7 +12,7 @@ func TestEveryAdminRPCIsClassifiedAsSafeOrUnsafeToRetry(t *testing.T) {
 	for _, service := range []reflect.Type{reflect.TypeFor[seqpb.Admin](), reflect.TypeFor[seqpb.SetAdmin]()} {
 		for i := range service.NumMethod() {
 			method := service.Method(i)
-			request := method.Type.In(0) // Streaming methods take no context.
+			request := method.Type.In(0)
 			if request.Kind() != reflect.Pointer {
 				request = method.Type.In(1)
 			}

@@ -21,8 +21,8 @@ const (
 	// keyBytes is the memory used by one unflushed key: its map slot, sorted copy and journal
 	// entry, doubled to allow for garbage collection.
 	keyBytes = 560
-	// IDsPerKey is the memory cost of one unflushed key divided by that of one stored request ID.
-	// Both costs include index and garbage collection overhead.
+	// IDsPerKey is how many stored request IDs take as much memory as one unflushed key, including
+	// index and garbage collection overhead.
 	IDsPerKey = 5
 )
 
@@ -30,8 +30,8 @@ const (
 // mb is 0, DefaultMB applies.
 func DirtyKeys(mb int) int { return (cmp.Or(mb, DefaultMB) - fixedMB) << 20 / keyBytes }
 
-// RequestIDs returns how many request IDs a Set may keep for deduplication, given the result of the
-// DirtyKeys function. They may use half of the memory budgeted for unflushed keys.
+// RequestIDs returns how many request IDs a Set may keep for deduplication. The IDs may use half as
+// much memory as the given number of unflushed keys (see DirtyKeys).
 func RequestIDs(dirtyKeys int) int { return cmp.Or(dirtyKeys, DirtyKeys(0)) / 2 * IDsPerKey }
 
 // LimitRuntime makes the garbage collector work harder near the budget, unless

@@ -28,8 +28,8 @@ type Own struct {
 	lastPoll time.Time
 	seen     [3]stamp
 	now      *loaded
-	// A reloaded certificate must stay valid for every name in the hosts field. The refused field
-	// is the error from the last rejected reload.
+	// o.hosts lists the host names that a reloaded certificate must still cover. o.refused is the
+	// error from the last failed reload.
 	hosts   []string
 	refused error
 }
@@ -238,7 +238,7 @@ func (o *Own) server(nodesOnly bool, protocols []string) *tls.Config {
 		l := o.current()
 		c := &tls.Config{
 			Certificates: []tls.Certificate{l.cert}, ClientCAs: l.roots, ClientAuth: tls.RequestClientCert,
-			NextProtos: protocols, DynamicRecordSizingDisabled: true, // small records would cost a system call each
+			NextProtos: protocols, DynamicRecordSizingDisabled: true, // small TLS records would need more system calls
 			// Disable session resumption, which would skip checking the peer's current certificate.
 			SessionTicketsDisabled: true,
 			VerifyConnection: func(s tls.ConnectionState) error {

@@ -15,7 +15,7 @@ import (
 func TestOpenRejectsCertificatesThatPeersWouldReject(t *testing.T) {
 	ca, foreign := certstest.New(t, "prod"), certstest.New(t, "prod")
 	good := ca.Files("a1")
-	for _, f := range []*string{&good.Cert, &good.Key} { // rename the files, because the cases below overwrite them
+	for _, f := range []*string{&good.Cert, &good.Key} {
 		if err := os.Rename(*f, *f+".good"); err != nil {
 			t.Fatal(err)
 		}

@@ -13,7 +13,7 @@ import (
 
 func tryHandshake(t *testing.T, server, client *tls.Config) error {
 	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0") // on an unbuffered pipe, both ends would block sending their alerts
+	ln, err := net.Listen("tcp", "127.0.0.1:0") // an unbuffered pipe would deadlock when both ends send a TLS alert
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,7 +50,7 @@ func tryHandshake(t *testing.T, server, client *tls.Config) error {
 	return err
 }
 
-// Each certificate is tried both as the client of a node port and as the server that a node dials.
+// Test each certificate on both the client and the server side of a connection between nodes.
 func TestNodeConnectionsAcceptOnlyNodesOfSameCluster(t *testing.T) {
 	ca, foreign := certstest.New(t, "prod"), certstest.New(t, "prod")
 	own := ca.Own("a1")

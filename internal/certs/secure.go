@@ -16,7 +16,7 @@ func Secure(ctx context.Context, conn net.Conn, c *tls.Config, addr string, prot
 		c.ServerName, _, _ = net.SplitHostPort(addr)
 	}
 	c.NextProtos = protocols
-	c.DynamicRecordSizingDisabled = true // small records would cost a system call each
+	c.DynamicRecordSizingDisabled = true // small TLS records would need more system calls
 	t := tls.Client(conn, c)
 	if err := t.HandshakeContext(ctx); err != nil {
 		conn.Close()

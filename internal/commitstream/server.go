@@ -27,9 +27,9 @@ type server struct {
 	replies int
 }
 
-// Serve serves a connection whose Preface has been read, until the connection fails or the stop
-// channel is closed. It then closes conn. The given frames.Reader must read from conn and enforce
-// the request size limits.
+// Serve handles a connection until it fails or the stop channel is closed, and then closes it. The
+// caller must already have read the Preface. The frames.Reader must read from the same connection
+// and enforce the request size limits.
 func Serve(conn net.Conn, in *frames.Reader, leader Executor, stop <-chan struct{}) {
 	s := &server{conn: conn, slots: make(chan struct{}, InFlightMax), ready: make(chan struct{}, 1)}
 	readerDone, writerDone := make(chan struct{}), make(chan struct{})

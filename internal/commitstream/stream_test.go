@@ -17,7 +17,6 @@ type call struct {
 	done doneFunc
 }
 
-// leader is an Executor that passes each batch to the test, which replies to it.
 type leader chan call
 
 func (l leader) StartExecute(q *seqpb.ExecuteRequest, done doneFunc) { l <- call{q, done} }

@@ -23,8 +23,8 @@ import (
 
 // Limits configures a Crowd. Both limits must be above 0.
 type Limits struct {
-	// All limits all open connections. Strangers limits connections that have not yet done useful
-	// work.
+	// The All field limits the total number of open connections. The Strangers field limits those
+	// that have not done any useful work yet.
 	All, Strangers int
 }
 
@@ -39,7 +39,8 @@ type Crowd struct {
 	guests map[*Guest]struct{}
 	// offenders maps a host to the last time one of its connections was closed for abuse.
 	offenders map[string]time.Time
-	// These count the connections that have never been active, and those exempt from eviction.
+	// These fields count the connections that have never been active and the connections that
+	// cannot be evicted.
 	strangers, kept int
 }
 
@@ -116,7 +117,8 @@ func (c *Crowd) choose(among func(*Guest) bool, limit int) []*Guest {
 	return most[:min(len(most), limit/16+1)]
 }
 
-// Heard records that bytes arrived. It resets the idle time only after a first call to Active.
+// Heard resets the connection's idle time when bytes arrive. It has no effect until Active has been
+// called once.
 func (g *Guest) Heard() {
 	if g.known.Load() {
 		g.Active()

@@ -15,8 +15,8 @@ type Tally struct {
 	n    int
 }
 
-// Count adds n occurrences. It returns the number of occurrences since the previous log line and
-// true if the caller should log now.
+// Count records n occurrences of the event. If a log line is due, it returns the number of
+// occurrences since the previous line, and true.
 func (t *Tally) Count(n int) (since int, say bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

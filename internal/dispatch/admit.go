@@ -85,9 +85,10 @@ func (r *Request) authorize(items []Item) error {
 	return nil
 }
 
-// cutoverPolicy diverts or rejects requests for keys that are being migrated from Redis. The old
-// Redis server may still increment such keys, and only the Config.Cutover backend coordinates with
-// it. That backend sends node-to-node requests itself, so those are exempt.
+// cutoverPolicy handles keys that are being migrated from Redis, which the old Redis server may
+// still increment. Requests for them must go through Config.Cutover, which coordinates with that
+// server, or be rejected. Requests from other nodes are exempt, because Config.Cutover itself sends
+// them.
 func (r *Request) cutoverPolicy(items []Item) (divert bool, err error) {
 	cutover := r.p.cfg.Guard.Cutover()
 	if cutover == nil {
@@ -113,8 +114,9 @@ func (r *Request) cutoverPolicy(items []Item) (divert bool, err error) {
 
 var errCutoverStarted = status.Refusef(seqpb.Code_CODE_UNKNOWN_RESULT, "a cutover of this key started during the call")
 
-// failCutoverRaces fails an allocation if a migration of its key from Redis began while it ran.
-// Redis may have copied the counter's earlier value, and could issue the same numbers.
+// failCutoverRaces fails allocations that overlapped with the start of a migration from Redis.
+// Redis may have copied a counter before the allocation, and would then issue the same numbers
+// again.
 func (r *Request) failCutoverRaces(items []Item) {
 	now := r.p.cfg.Guard.Cutover()
 	if now == nil || r.op != Alloc || r.cutover != nil && r.cutover.ID == now.ID {

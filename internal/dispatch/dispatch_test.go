@@ -91,8 +91,8 @@ func TestRequestIsForwardedOnlyAfterRoutingError(t *testing.T) {
 	}
 }
 
-// unknownResult is an error with an unknown outcome that wraps a rejection. The SDK returns such an
-// error when a reply is lost and the retry is rejected.
+// unknownResult imitates the error that the SDK returns when a reply is lost and the retry is then
+// rejected.
 type unknownResult struct{ error }
 
 func (e unknownResult) Unwrap() error     { return e.error }

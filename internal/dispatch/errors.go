@@ -61,9 +61,8 @@ func (e forwardedError) SeqCode() seqpb.Code {
 // ForwardedFailure converts a Remote's error to the failure returned to the client.
 func ForwardedFailure(err error) *status.Failure { return failureOf(forwardedError{err}) }
 
-// failureOf converts err to a Failure without unwrapping it. An error with an unknown outcome may
-// wrap the rejection of a retry. Reporting that rejection would wrongly imply that nothing was
-// allocated.
+// failureOf converts err to a Failure. It must not unwrap err: the inner error may say that a retry
+// was rejected, even though the first attempt may have allocated numbers.
 func failureOf(err error) *status.Failure {
 	if f, ok := err.(*status.Failure); ok { //nolint:errorlint // see above
 		return f

@@ -21,10 +21,10 @@ type RedisKey struct {
 type Item struct {
 	Space *terms.Space
 	Key   terms.Key
-	// Name is empty for a uid and for a key given by its hash. Its memory is reused after the
-	// request.
+	// Name is the key's name, or empty if the key is a uid or only its hash is known. The slice is
+	// valid only during the request.
 	Name []byte
-	// Derived is set by the Redis protocol if Name is not the Redis key itself.
+	// Derived holds the original Redis key if the counter has a different name.
 	Derived *RedisKey
 
 	// ID and N are the arguments of Alloc.
@@ -47,8 +47,7 @@ type Item struct {
 	WindowSinceMs uint64
 	// Replayed is true if the numbers come from an earlier request with the same ID.
 	Replayed bool
-	// Presence is the input from which the Exists and Existed methods determine whether the key
-	// exists.
+	// Presence records whether the key exists. Use the Exists and Existed methods to interpret it.
 	Presence terms.Presence
 
 	done bool

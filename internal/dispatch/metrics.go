@@ -65,10 +65,10 @@ func (m *Metrics) TrackConnections(p Protocol, open func() int) {
 
 // tally holds the outcomes of requests that are timed together.
 type tally struct {
-	began    time.Duration // since Metrics.epoch
+	began    time.Duration // start time, relative to Metrics.epoch
 	outcomes []outcome
-	// shard selects the set of metric counters to update. It is fixed, because a pooled Request
-	// usually stays on one CPU.
+	// shard selects which copy of the metric counters to update. It never changes, because a pooled
+	// Request is usually reused on the same CPU.
 	shard uint32
 }
 

@@ -14,7 +14,7 @@ type Operation struct {
 	name string
 	// check validates the arguments of the items and returns their cost in quota units.
 	check func(*Config, []Item) (cost uint64, err error)
-	// duringCutover allows the operation over any protocol for keys that are being migrated from
+	// duringCutover is true if the operation is always allowed on keys that are being migrated from
 	// Redis.
 	duringCutover bool
 	// The local and remote functions are nil for an operation that does not use Request.Run.

@@ -22,7 +22,6 @@ const (
 	Redis
 )
 
-// protocols holds the pipeline's per-protocol settings.
 var protocols = [...]struct {
 	name string
 	// forwards is true if clients do not know which node owns a key, so the node forwards for them.
@@ -43,8 +42,8 @@ var protocols = [...]struct {
 func (p Protocol) String() string { return protocols[p].name }
 
 // Local is the backend that runs operations on this node. Each method either answers the request's
-// pending items, or returns an error and changes nothing. Two kinds of items may stay unanswered:
-// those that would block, if Request.CanWait is false, and those owned by other nodes, if
+// pending items, or returns an error and changes nothing. A method may skip an item that would
+// block, if Request.CanWait is false. It may also skip a key that another node owns, if
 // Request.Forwards is true.
 type Local interface {
 	Spaces(*Request) ([]terms.Space, error)
@@ -75,8 +74,8 @@ type Config struct {
 	Routes Routes
 	// Remote is needed for gRPC and HTTP.
 	Remote Remote
-	// Cutover replaces the Remote backend for Redis protocol requests. It also serves local keys
-	// that are being migrated from Redis.
+	// Cutover forwards Redis protocol requests, in place of the Remote field. It also handles all
+	// keys that are being migrated from Redis, even those that this node owns.
 	Cutover Remote
 	// Guard supplies the cutover in progress. It may be nil.
 	Guard *access.Guard
@@ -92,8 +91,8 @@ type Config struct {
 // Pipeline serves the requests of one node.
 type Pipeline struct {
 	cfg Config
-	// slots is a semaphore that allows one large request per CPU. More could starve the heartbeats,
-	// and the node would lose its lease.
+	// p.slots is a semaphore that allows one large request per CPU at a time. More of them could
+	// delay heartbeats until the node loses its lease.
 	slots   chan struct{}
 	watched atomic.Int64
 }

@@ -46,8 +46,8 @@ type Request struct {
 	// Deferred field, through which it answers them later.
 	Incremental bool
 	Deferred    Deferred
-	// Prefer is the address of a node that is faster for key spaces in exact mode. The local
-	// backend sets it, and the client receives it in seqpb.AllocReply.Prefer.
+	// Prefer is set by the local backend to suggest a faster node for key spaces in exact mode. The
+	// address is sent to the client in seqpb.AllocReply.Prefer.
 	Prefer string
 	// Scratch is memory that the local backend reuses from one request to the next.
 	Scratch any
@@ -107,8 +107,8 @@ func (p *Pipeline) Serve(op *Operation, c Caller, handle func(*Request) error) (
 	return handle(r)
 }
 
-// Next resets r for the next request of a pipelined batch. Call Record first. The whole batch is
-// timed once, from Begin to End, to avoid reading the clock for each request.
+// Next resets r for the next request of a pipelined batch. The caller must call Record first. The
+// timer is not reset: the batch is timed as a whole, to save clock reads.
 func (r *Request) Next(op *Operation, login *access.Login) {
 	clear(r.Items)
 	r.Items, r.names, r.Timeout, r.Independent, r.Partial = r.Items[:0], r.names[:0], r.p.cfg.MaxWait, false, false

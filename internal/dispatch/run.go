@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// forwardGrace is the minimum time allowed for forwarding, unless the caller set a deadline.
-	// Without it, one slow local key could use up the timeout and fail the forwarded keys too.
+	// forwardGrace is the minimum timeout for forwarding keys to other nodes, unless the caller set
+	// a deadline. It keeps a slow local key from using up the time that the forwarded keys need.
 	forwardGrace = time.Second
 )
 
@@ -33,8 +33,9 @@ func (r *Request) TryRun() (done bool) {
 	return true
 }
 
-// Step runs op as one part of a multi-operation request, and returns r.Err(). It does nothing after
-// a failure. Authorization and metrics use only the operation that was passed to Begin.
+// Step runs one operation of a request that consists of several, and returns r.Err(). It does
+// nothing after a failure. The request is authorized and counted only as the operation passed to
+// Begin.
 func (r *Request) Step(op *Operation) error {
 	if op.rule.Role > r.op.rule.Role {
 		panic(fmt.Sprintf("step %s needs a higher role than operation %s", op.name, r.op.name))

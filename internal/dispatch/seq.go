@@ -61,8 +61,8 @@ func (s *Seq) alloc(c Caller, q *seqpb.AllocRequest, rep *seqpb.AllocReply) erro
 	})
 }
 
-// encodeAlloc fills in the reply for the items that rep.Index lists. In a final reply, an empty
-// rep.Index means all items.
+// encodeAlloc writes the items' results to the reply. rep.Index selects the items. If it is empty
+// and no more replies follow, all items are written.
 func (s *Seq) encodeAlloc(rep *seqpb.AllocReply, items []Item, callerMap, callerSet uint64) {
 	rep.First = zeros(rep.First, answers(items, rep.Index, rep.More))
 	for i := range rep.First {

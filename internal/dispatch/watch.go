@@ -44,12 +44,11 @@ func (s stream[M]) Send(m M) error {
 	return s.send(m)
 }
 
-// serveStream admits the request and runs serve for as long as the caller stays authorized.
 func serveStream[M any](r *Request, send func(M) error, serve func(stream[M]) error) (err error) {
 	if err := r.Admit(); err != nil {
 		return err
 	}
-	// A stream must not pin the buffers of an earlier, larger request.
+	// Copy the items, so that a long-lived stream does not keep large pooled buffers alive.
 	r.Items, r.names, r.Scratch = append([]Item(nil), r.Items...), nil, nil
 	for i := range r.Items {
 		r.Items[i].Name = append([]byte(nil), r.Items[i].Name...)
@@ -68,8 +67,8 @@ func serveStream[M any](r *Request, send func(M) error, serve func(stream[M]) er
 	return err
 }
 
-// watchRemote watches keys through the remote backend, which follows a key when its owner changes.
-// It is therefore used for local keys too.
+// watchRemote watches keys through the remote backend. Local keys use it too, so that the watch
+// continues if they move to another node.
 func (r *Request) watchRemote(interval time.Duration, s stream[*seqpb.KeyValues]) error {
 	n := int64(len(r.Items))
 	defer r.p.watched.Add(-n)

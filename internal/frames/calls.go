@@ -14,7 +14,7 @@ import (
 type Call struct {
 	kind           Kind
 	request, reply message
-	// done receives the outcome exactly once, from the goroutine that removed the call from
+	// The done callback is called exactly once, by the goroutine that removes the call from
 	// conn.waiters.
 	done func(error)
 	// message handles one message of a stream. It is nil for a unary call.

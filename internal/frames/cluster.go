@@ -32,19 +32,18 @@ type Identity interface {
 	SetVersion() uint64
 }
 
-// suspicionLasts is how long the server withholds its route table from an older client that seems
-// to belong to another cluster. It exceeds the default lease, which gives that cluster time to stop
-// routing to this address. It also delays an older client's switch to a restored cluster.
+// suspicionLasts is how long the server refuses route requests from a client that sends no cluster
+// ID and seems to belong to another cluster. It exceeds the default lease, so that the other
+// cluster has time to drop this address from its routes. The drawback is that such clients take
+// longer to reconnect after a restore.
 const suspicionLasts = 4 * time.Second
 
 // provenance records which cluster a connection's client appears to belong to. Only the
 // connection's reading goroutine uses it.
 type provenance struct {
 	expected string
-	// plausible is set once a client that sends no cluster ID is assumed to belong to this cluster.
-	plausible bool
-	// suspectSince is when a client that sends no cluster ID first seemed to belong to another
-	// cluster.
+	// p.plausible is true once the server has accepted a client that sends no cluster ID.
+	plausible    bool
 	suspectSince time.Time
 }
 
@@ -54,9 +53,8 @@ var (
 )
 
 // checkCluster rejects a request that may be meant for another cluster. Older clients send no
-// cluster ID, so the server compares route table versions instead. On a new connection, a version
-// newer than the server's suggests another cluster. setVersion is the client's version, or 0 if the
-// request has none.
+// cluster ID, only the version of their route table (setVersion, 0 if absent). On a new connection,
+// such a client is rejected if its route table is newer than the server's.
 func (c *ServerConn) checkCluster(kind Kind, setVersion uint64) error {
 	p := &c.provenance
 	switch {
@@ -64,7 +62,7 @@ func (c *ServerConn) checkCluster(kind Kind, setVersion uint64) error {
 		return nil
 	case kind == GetRoutes || kind == WatchRoutes:
 		if p.expected == "" && !p.suspectSince.IsZero() && time.Since(p.suspectSince) < suspicionLasts {
-			return errForeignRoutes // the client would take these routes as a sign that its own cluster was restored
+			return errForeignRoutes // given these routes, the client would wrongly switch to this cluster
 		}
 		p.plausible = true
 		return nil
@@ -93,12 +91,11 @@ func (c *Client) ExpectCluster(id func() string) { c.cluster = id }
 // expectation is one connection's state for checking the cluster ID. conn.mu guards it.
 type expectation struct {
 	id func() string
-	// serverChecks is set if the server supports the Cluster frame. The sent field is the cluster
-	// ID last sent in such a frame.
+	// e.serverChecks is true if the server verifies cluster IDs. e.sent is the ID last sent to it.
 	serverChecks bool
 	sent         string
-	// The server field is the cluster ID from the server's latest route table. It is used only if
-	// the server does not support the Cluster frame.
+	// e.server is the cluster ID in the server's latest route table. The client checks this ID
+	// itself if the server is too old to verify cluster IDs.
 	server string
 }
 

@@ -49,7 +49,8 @@ type conn struct {
 	silent  bool       // set if the connection was closed for an unanswered ping
 	number  uint64
 	waiters map[uint64]*Call
-	// token returns the login token, and is nil without a login. sentToken is the last token sent.
+	// f.token returns the current login token, and is nil if the client does not log in.
+	// f.sentToken is the token last sent to the server.
 	token     func() string
 	sentToken string
 	expect    expectation
@@ -64,8 +65,8 @@ type conn struct {
 
 	framesRead atomic.Uint64
 	alive      *time.Timer
-	// checked is the value of framesRead at the last keepalive check. pinged is set while a ping is
-	// unanswered.
+	// f.checked is the number of frames read as of the last keepalive check. f.pinged is true while
+	// a ping is unanswered.
 	checked uint64
 	pinged  bool
 }
@@ -251,7 +252,6 @@ func (f *conn) writeBlocking(b []byte) error {
 	return err
 }
 
-// takeLocked removes and returns the buffered output, and wakes calls that wait for buffer space.
 func (f *conn) takeLocked() []byte {
 	b := f.out
 	f.out, f.spare = f.spare[:0], nil
@@ -281,7 +281,7 @@ func (f *conn) writeRest(b, rest []byte) {
 		}
 		f.wroteLocked(b)
 		if len(f.out) == 0 {
-			_ = f.c.SetWriteDeadline(time.Time{}) // a leftover deadline would fail a later write
+			_ = f.c.SetWriteDeadline(time.Time{}) // clear the deadline, or it would make a later write fail
 			f.writing = false
 			f.mu.Unlock()
 			return
@@ -366,7 +366,6 @@ func (f *conn) readFrom(r *Reader) error {
 	}
 }
 
-// continuation returns the handler for a stream message or partial reply, and nil for other frames.
 func (k *Call) continuation(h Head) func([]byte) error {
 	switch {
 	case k == nil || h.Kind != Reply:

@@ -445,7 +445,7 @@ func TestCallOnOpenConnectionMakesFewHeapAllocations(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
-	if n > 4 { // two of the heap allocations are for the reply
+	if n > 4 {
 		t.Errorf("%v allocations for a call", n)
 	}
 }

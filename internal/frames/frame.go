@@ -5,9 +5,9 @@ import (
 	"fmt"
 )
 
-// Preface is the first thing that a client sends. It has the length that a server reads to detect
-// the protocol. It differs from the HTTP/2 preface, and is not a valid length for TTHeader or
-// framed Thrift.
+// Preface is the first message that a client sends, and lets the server detect the protocol. It
+// cannot be mistaken for the start of HTTP/2, TTHeader or framed Thrift. Its length must equal the
+// number of bytes that the server reads for detection.
 const Preface = "seqlean\x01"
 
 // Hello is the server's answer to Preface.

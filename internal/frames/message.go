@@ -31,9 +31,9 @@ func parseMessage(b []byte, m message) error {
 
 // The field numbers below must match proto/seq.proto.
 
-// allocEnd and currentEnd are the field numbers of map_version in AllocRequest and CurrentRequest.
-// set_version and timeout_ms follow it in both. The messages number their other shared fields
-// alike, so they share one codec.
+// AllocRequest and CurrentRequest share one codec. Their common fields have the same numbers,
+// except for the consecutive fields map_version, set_version and timeout_ms. These constants give
+// the number of map_version in each message.
 const allocEnd, currentEnd = 6, 4
 
 // AppendAllocRequest appends the message's encoding.

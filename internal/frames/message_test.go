@@ -94,7 +94,6 @@ func agrees[M any](t *testing.T, c codec[M], m *M) {
 	}
 }
 
-// equalDeep compares two messages by their protobuf encoding.
 func equalDeep[M any](a, b *M) bool {
 	x, errX := any(a).(interface{ Marshal([]byte) ([]byte, error) }).Marshal(nil)
 	y, errY := any(b).(interface{ Marshal([]byte) ([]byte, error) }).Marshal(nil)

@@ -17,9 +17,11 @@ const (
 // connection stays usable.
 type RefusedError struct {
 	Head
-	// Crowded is set if the body is within the limit, but no memory could be reserved for it.
+	// Crowded is true if the body's size was allowed, but the receiver had no memory available for
+	// it.
 	Crowded bool
-	// Unknown is set if the body exceeds the smaller limit for unauthenticated peers.
+	// Unknown is true if the peer is unauthenticated and the body exceeded the lower size limit for
+	// such peers.
 	Unknown bool
 	Max     int
 }
@@ -140,7 +142,6 @@ func (r *Reader) large(h Head) (Head, []byte, error) {
 	return h, body, nil
 }
 
-// fill makes room in the buffer for the wanted number of bytes, and reads at least one byte.
 func (r *Reader) fill(want int, inFrame bool) error {
 	if r.r == r.w {
 		r.r, r.w = 0, 0

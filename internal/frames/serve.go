@@ -109,7 +109,7 @@ type ServerConn struct {
 	c      net.Conn
 	ctx    context.Context // parent of the calls' contexts; canceled when the connection ends
 	cancel context.CancelFunc
-	// subscribed is the parent of the streams' contexts. It is canceled as soon as Drain starts.
+	// c.subscribed is the parent context of all streams. It is canceled as soon as Drain starts.
 	subscribed context.Context
 	endStreams context.CancelCauseFunc
 	reader     Reader
@@ -138,9 +138,9 @@ type ServerConn struct {
 	cancels map[uint64]context.CancelFunc
 	streams map[uint64]window
 	others  int
-	routes  int // number of open route streams; also included in c.others
-	// parked counts the partly answered calls, which wait without a goroutine. writingLater is set
-	// while the goroutine that writes their remaining replies is running.
+	routes  int // number of open route table subscriptions, which c.others also counts
+	// c.parked counts the calls that have sent a partial reply and are waiting for more results.
+	// c.writingLater is true while a goroutine is running to write those results.
 	parked       int
 	writingLater bool
 }
@@ -226,7 +226,6 @@ func (c *ServerConn) idleLocked() {
 	}
 }
 
-// beforeRead flushes the buffered replies, and sets a read deadline while a frame is incomplete.
 func (c *ServerConn) beforeRead(inFrame bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -324,7 +323,7 @@ func (c *ServerConn) begin(number uint64) bool {
 		c.running++
 		return true
 	}
-	if !c.ended { // no frame is needed after the End frame, which covers all calls
+	if !c.ended { // the End frame has already told the client that later calls are not processed
 		c.out = Append(c.out, Unprocessed, number)
 	}
 	return false
@@ -366,7 +365,7 @@ type hotCall struct {
 	currentReq seqpb.CurrentRequest
 	currentRep seqpb.CurrentReply
 
-	// The waits field is the context for a blocking call. It is nil until the call first blocks.
+	// k.waits is the call's context. It is created only when the call first blocks.
 	waits  context.Context
 	cancel context.CancelFunc
 	wait   func() context.Context // caches k.detach, because creating a method value allocates
@@ -462,7 +461,7 @@ func (k *hotCall) detach() context.Context {
 	c.mu.Unlock()
 	select {
 	case c.waiting <- struct{}{}:
-	case <-c.ctx.Done(): // the connection has ended, so the blocked calls will free a slot soon
+	case <-c.ctx.Done(): // a slot will be free soon, because closing the connection cancels the blocked calls
 		k.cancel()
 		c.waiting <- struct{}{}
 	}
@@ -482,7 +481,6 @@ func growStack(i int) byte {
 	return frame[i]
 }
 
-// finish buffers the call's reply, and flushes it if the call had blocked or the buffer is large.
 func (k *hotCall) finish(err error) {
 	c := k.conn
 	c.mu.Lock()

@@ -15,10 +15,12 @@ const moreFollows = 1
 
 // IncrementalSeq is like InlineSeq, but sends partial replies as a request's keys become ready.
 type IncrementalSeq interface {
-	// AllocIncremental fills rep for the keys that can be served from memory. If other keys remain,
-	// it returns a non-blocking function, which the caller must call exactly once with a send
-	// callback. The callback receives the remaining replies on another goroutine. The More field is
-	// false in the last reply. Calling the cancel function makes that reply arrive promptly.
+	// AllocIncremental fills rep for the keys that can be served from memory.
+	//
+	// If other keys remain, it also returns a non-blocking function, which the caller must call
+	// exactly once with a callback. The callback receives the remaining replies on another
+	// goroutine; the last one has More set to false. Canceling makes the last reply arrive
+	// promptly.
 	AllocIncremental(l *access.Login, req *seqpb.AllocRequest, rep *seqpb.AllocReply, wait func() context.Context,
 	) (rest func(send func(*seqpb.AllocReply)) (cancel func()), err error)
 	// CurrentIncremental first passes the values of in-memory keys to the callback, as a partial

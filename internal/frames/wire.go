@@ -24,7 +24,6 @@ func appendString[S string | []byte](b []byte, field int, s S) []byte {
 	return append(b, s...)
 }
 
-// appendPacked appends a packed repeated field.
 func appendPacked[N uint32 | uint64](b []byte, field int, vs []N) []byte {
 	if len(vs) == 0 {
 		return b

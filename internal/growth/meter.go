@@ -14,18 +14,18 @@ const (
 	// windowKeys keys.
 	window     = 10 * time.Second
 	windowKeys = 1 << 16
-	// peakHalfLife is the half-life of the recorded peak rate. It is short enough to forget a
-	// one-time burst, and long enough that the Headroom factor still covers a weekly peak.
+	// peakHalfLife is the time in which the recorded peak rate decays by half. A one-time burst is
+	// soon forgotten, but a weekly peak stays within the safety factor (Headroom).
 	peakHalfLife = 3 * 24 * time.Hour
-	// Unbounded caps the growth that one time window adds to Reading.Total. A difference this large
-	// between two readings therefore means that the real growth is unknown.
+	// Unbounded is the most growth that a Meter records in one time window. If Reading.Total has
+	// increased by this much, the real growth may be larger.
 	Unbounded = 1 << 40
 )
 
 // Reading is the state of a Meter. It is part of the replicated state.
 type Reading struct {
-	// Total never decreases. Between two calls to Meter.Cut, it grows at least as much as any
-	// counter.
+	// Total measures how much the counters have grown, and never decreases. No counter grows more
+	// than Total does between two calls to Meter.Cut.
 	Total uint64
 	// Peak is the highest allocation rate of one key, in numbers per second, as of PeakMS (Unix ms).
 	Peak   uint64
@@ -38,8 +38,9 @@ func (r Reading) PeakAt(now time.Time) uint64 {
 	return uint64(math.Round(float64(r.Peak) * math.Exp2(-float64(age)/float64(peakHalfLife))))
 }
 
-// Meter computes an upper bound on the growth of every key in bounded memory, by adding up the
-// growth of the fastest key in each time window. The zero value is ready for concurrent use.
+// Meter computes an upper bound on how much any one counter has grown. To limit memory, it divides
+// time into windows and sums only the largest growth in each. The zero value is ready for
+// concurrent use.
 type Meter struct {
 	mu      sync.Mutex
 	reading Reading
@@ -48,12 +49,12 @@ type Meter struct {
 	most    grown
 }
 
-// grown is a key's growth in the current time window. One field counts all increases since the last
-// call to Cut, and the other only allocations.
+// The grown type holds two measures of a key's growth in the current time window: all increases
+// since the last call to Meter.Cut, and allocations alone.
 type grown struct{ all, allocated uint64 }
 
-// Add records an increase of a key's upper bound. If jump is true, as for an explicit advance, the
-// increase does not count toward the peak rate.
+// Add records that a key's stored upper bound has increased. The jump parameter excludes the
+// increase from the peak rate, as is needed for an explicit advance.
 func (m *Meter) Add(now time.Time, key terms.Key, by uint64, jump bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -89,8 +90,8 @@ func (m *Meter) Read() Reading {
 	return m.reading
 }
 
-// Cut returns a baseline reading. From then on, Reading.Total increases by at least as much as any
-// key grows.
+// Cut starts a new measurement and returns the reading to compare later ones with. From then on,
+// Reading.Total grows at least as much as any counter.
 func (m *Meter) Cut() Reading {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -34,7 +34,7 @@ type Config struct {
 	// Collectors are the node's metrics. Process and Go runtime metrics are added automatically.
 	Collectors []prometheus.Collector
 	Pprof      bool
-	// Hosts are the names under which metrics and profiles are served.
+	// Hosts lists the host names that requests for metrics and profiles may use.
 	Hosts Hosts
 	// Guard authorizes requests. If it is nil, all requests are allowed.
 	Guard *access.Guard
@@ -62,8 +62,8 @@ const (
 	writeTimeout   = 60 * time.Second // the default CPU profile takes 30 s
 	idleTimeout    = 2 * time.Minute
 	maxHeaderBytes = 16 << 10
-	// connsMax is enough for consoles, scrapers and backends. Beyond these limits, idle connections
-	// are evicted.
+	// These limits on open connections suffice for consoles, metrics scrapers and backends. Idle
+	// connections are evicted when a limit is reached.
 	connsMax, strangersMax = 4096, 512
 )
 
@@ -138,8 +138,7 @@ func (s *Server) Stop(ctx context.Context) error {
 	return err
 }
 
-// This rule exports the Go runtime's histograms of stop-the-world pauses and scheduler latency. The
-// "stopping" histograms measure the wait for all goroutines to stop, which grows with machine load.
+// These metrics are the Go runtime's histograms of stop-the-world pauses and scheduler latency.
 var pauses = collectors.GoRuntimeMetricsRule{Matcher: regexp.MustCompile(`^/sched/(pauses/.*|latencies):seconds$`)}
 
 // Handler returns the server's HTTP handler.

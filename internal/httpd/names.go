@@ -13,9 +13,9 @@ import (
 // reserved lists the top-level domains that cannot be registered in the public DNS.
 var reserved = []string{"localhost", "local", "internal", "svc"}
 
-// Hosts are the names by which clients may call a node, besides IP addresses and names that
-// cannot be registered. Refusing all others prevents DNS rebinding, in which a web page points
-// its own name at the node in order to read the responses.
+// Hosts lists the names allowed in a request's Host header. IP addresses and names outside the
+// public DNS are always allowed. The check prevents DNS rebinding, in which a web page points its
+// own domain at the node to read the responses.
 type Hosts struct {
 	// Advertised is the node's HOST:PORT.
 	Advertised string

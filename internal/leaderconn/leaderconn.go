@@ -22,7 +22,8 @@ type Conns[C io.Closer] struct {
 	mu     sync.Mutex
 	closed bool
 	conns  map[string]C
-	// leads marks probable leaders: addresses whose last call needed no redirect or retry.
+	// The leads map records which addresses are probably leaders, because their last call needed no
+	// redirect or retry.
 	leads map[string]bool
 }
 

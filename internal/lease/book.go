@@ -75,9 +75,9 @@ func (b *Book) initialDeadline() time.Duration {
 	return b.led + b.ttl + b.margin
 }
 
-// Expired returns the sessions whose leases have expired. The caller must pass all live sessions,
-// and must make the first call right after calling Lead. A session seen for the first time gets a
-// full lease, so that it does not expire immediately.
+// Expired returns the sessions whose leases have expired. The caller must pass all live sessions. A
+// session seen for the first time gets a full lease from now, so a new leader must call Expired
+// right after Lead.
 func (b *Book) Expired(now time.Duration, live []Session) []Session {
 	var out []Session
 	for _, s := range live {

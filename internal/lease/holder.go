@@ -36,16 +36,16 @@ func NewHolder(ttl, margin time.Duration) *Holder {
 	return h
 }
 
-// SetLength sets the length of future leases, and shortens the current lease if it is longer. The
-// leader stops relying on the old length when it receives the next heartbeat.
+// SetLength sets the length of future leases. It also cuts the current lease to that length,
+// because the leader may switch to the new length at the next heartbeat.
 func (h *Holder) SetLength(now, ttl, margin time.Duration) {
 	h.ttl, h.margin = ttl, margin
 	h.until.Store(min(h.until.Load(), int64(now+ttl-margin)))
 }
 
-// Sent records a heartbeat, and must be called before sending it. Heartbeat numbers must keep
-// increasing, even across streams. Any other number is ignored, because its acknowledgment could
-// belong to an earlier heartbeat.
+// Sent records a heartbeat, and must be called before the heartbeat is sent. Heartbeat numbers must
+// keep increasing, even after a reconnect. A reused number is ignored, because an old
+// acknowledgment could otherwise renew the lease.
 func (h *Holder) Sent(number uint64, now time.Duration) {
 	if number <= h.last {
 		return

@@ -12,8 +12,9 @@ const (
 	margin = ttl / 10
 )
 
-// The test observes a random heartbeat history through two clocks whose rates differ by up to the
-// margin. The holder must stop before the leader considers the lease expired.
+// The leader's and the holder's clocks run at different rates, within the allowed drift. For any
+// sequence of heartbeats, the holder must stop serving before the leader considers the lease
+// expired.
 func TestLeaseHolderStopsBeforeLeaderConsidersLeaseExpired(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		// The dangerous case is a holder clock that runs slower than the leader's.

@@ -101,7 +101,7 @@ func (m *Marks) Confirm(ctx context.Context, turn Turn, numbers []Number) error 
 	}
 	if err != nil || len(out) != len(numbers) {
 		e := m.failed(err, true)
-		e.Code = seqpb.Code_CODE_UNKNOWN_RESULT // the allocated numbers are lost
+		e.Code = seqpb.Code_CODE_UNKNOWN_RESULT
 		return e
 	}
 	for i := range numbers {
@@ -141,8 +141,8 @@ func errorContains(err error, words ...string) bool {
 	return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(err.Error(), word) })
 }
 
-// The failed method converts a Redis error to an *Error. The bool parameter is true if the call may
-// have incremented a counter.
+// The failed method converts a Redis error to an *Error. The counts parameter says whether the call
+// may have incremented a counter.
 func (m *Marks) failed(err error, counts bool) *Error {
 	e := &Error{Code: seqpb.Code_CODE_UNAVAILABLE, Err: err, addr: m.at.Addr}
 	var op *net.OpError
@@ -157,7 +157,7 @@ func (m *Marks) failed(err error, counts bool) *Error {
 	case errors.Is(err, ErrLost), errorContains(err, "LOSTMARKS"):
 		e.Err, e.Code = ErrLost, seqpb.Code_CODE_INVALID_ARGUMENT
 	case errors.As(err, &op) && op.Op == "dial", errors.Is(err, redis.ErrPoolTimeout), errors.Is(err, redis.ErrClosed):
-		// The command was never sent.
+		// The command was never sent, so no counter has changed.
 	case counts:
 		e.Err, e.Code = fmt.Errorf("%w: the increment may or may not have been applied", err), seqpb.Code_CODE_UNKNOWN_RESULT
 	}

@@ -1,16 +1,16 @@
-// Package rediscutover implements the cutover from a Redis server, using migration markers. A counter's
-// value in Redis shows which side allocates:
+// Package rediscutover moves live counters from a Redis server to this cluster, and back. A
+// counter's value in Redis shows which of the two allocates its numbers:
 //
 //	57         Redis
 //	moving:57  this cluster, whose counter may not have reached 57 yet
 //	moved:57   this cluster, which has delivered numbers up to 57
 //
-// Redis also stores the turn, a phase number for the whole cutover. Redis allocates in even turns,
-// and this cluster in odd ones. Each key switches to the current turn's side at its next use.
+// Redis also stores a phase number (Turn) for the whole cutover. Redis allocates in even phases,
+// and this cluster in odd ones. After a phase change, each key switches over when it is next used.
 //
-// The invariant is that the side that serves a key next continues above every number that either
-// side is known to have issued, or else rejects the call. Marks.Exchange enforces it, and nodes and
-// seqctl access the counters only through Exchange.
+// A key always continues above the highest number that Redis or this cluster is known to have
+// issued. If that is not possible, the call is rejected. Marks.Exchange enforces this rule, so
+// nodes and seqctl access the counters only through it.
 //
 // Each change of a value is one Lua script, so it is atomic for clients that use Redis directly. An
 // error's code shows whether a number may have been consumed.

@@ -29,8 +29,8 @@ type Op string
 const (
 	// Read changes nothing in Redis.
 	Read Op = "read"
-	// Count increments the key by Key.Arg while Redis allocates the numbers. Once this cluster
-	// allocates them, the caller must allocate here and then call Marks.Confirm.
+	// Count increments the key by Key.Arg if Redis is the current allocator. Otherwise the caller
+	// must allocate from this cluster, and then call Marks.Confirm.
 	Count Op = "count"
 	// Raise advances the key's counter to Key.Arg. The Seed operation does the same, but only for a
 	// key that exists in neither Redis nor this cluster.
@@ -63,9 +63,9 @@ type Turn int64
 // Here reports whether this cluster, rather than Redis, allocates during this phase of the cutover.
 func (t Turn) Here() bool { return t%2 == 1 }
 
-// This cluster records the highest cutover phase in a counter, so that nodes notice if Redis is
-// rolled back. The phase is stored shifted left by fenceShift bits. A restore adds a margin to all
-// counters, and the shift keeps that from changing the phase.
+// The cluster stores the cutover's phase number in a counter, to detect when Redis is rolled back
+// to an earlier phase. The number is shifted left by fenceShift bits, because a restore from backup
+// increases every counter and must not change the phase.
 const fenceShift = 30
 
 // Database returns the mapping from the cutover's Redis keys to this cluster's spaces.
@@ -101,8 +101,8 @@ func (m *Marks) Exchange(ctx context.Context, keys []Key) (Turn, error) {
 			behind = append(behind, it)
 		}
 	}
-	// Record a new cutover phase before this cluster allocates in it. A phase in which Redis
-	// allocates is recorded only when no keys were passed.
+	// The cluster must store a new phase number before it allocates in that phase. While Redis
+	// allocates, only a call without keys stores the number.
 	if fence.To = terms.Seq(turn) << fenceShift; fence.To > fence.Value && (turn.Here() || len(keys) == 0) {
 		behind = append(behind, fence)
 	}

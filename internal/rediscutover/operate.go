@@ -31,15 +31,15 @@ func (m *Marks) Begin(ctx context.Context, clusterID string) error {
 	return nil
 }
 
-// Recover resumes a cutover after Redis has lost writes. It makes this cluster the allocator, under
-// a phase number higher than any used before.
+// Recover resumes a cutover after Redis has lost writes. It starts a new phase in which this
+// cluster allocates the numbers.
 func (m *Marks) Recover(ctx context.Context) error {
 	fence, err := m.fence(ctx)
 	if err != nil {
 		return err
 	}
-	// Nodes of version 0.2.0 may have seen a phase number that the cluster never recorded. Use the
-	// clock to get a number above it.
+	// The new phase number must exceed all earlier ones. Version 0.2.0 did not always record them
+	// in the cluster, so derive a higher number from the clock.
 	turn := max(int64(fence)+2, 2*time.Now().Unix()) | 1
 	if err := m.c.HSet(ctx, access.CutoverKey(""), "id", m.at.ID, "turn", turn).Err(); err != nil {
 		return m.failed(err, false)

@@ -42,9 +42,10 @@ local function history()
 end
 `
 
-// exchangeScript takes the highest phase number that this cluster has recorded. Four arguments per
-// key follow: the operation, its argument, this cluster's counter and whether that counter exists.
-// It returns the current phase number, then each key's value before and after.
+// exchangeScript applies operations to keys in Redis. Its arguments are the cutover phase last
+// recorded by this cluster, and then four per key: the operation, its operand, the cluster's
+// counter and whether that counter exists. It returns the current phase, and then each key's old
+// and new value.
 var exchangeScript = redis.NewScript(shared + `
 if turn < tonumber(ARGV[2]) then return redis.error_reply('LOSTMARKS') end
 if at[3] then return redis.error_reply('STARTING') end
@@ -91,9 +92,9 @@ end
 return out
 `)
 
-// confirmScript returns 1 for each allocated number that may be returned to the client, and 0 for
-// the others. ARGV[2] is the cutover phase in which the numbers were allocated. This cluster's
-// counters must already have reached the numbers.
+// confirmScript records in Redis the numbers that this cluster has already allocated. ARGV[2] is
+// the cutover phase in which they were allocated. For each number, it returns 1 if the client may
+// receive it, and otherwise 0.
 var confirmScript = redis.NewScript(shared + `
 local was = tonumber(ARGV[2])
 local out = {}

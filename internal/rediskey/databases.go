@@ -13,7 +13,8 @@ import (
 // Database holds the spaces that one Redis database number maps to. At least one is set.
 type Database struct{ UIDs, Names *terms.Space }
 
-// Databases is the redis_databases setting: the names of the spaces for each listed number.
+// Databases maps Redis database numbers to the names of key spaces. It holds the redis_databases
+// setting.
 type Databases map[int][]string
 
 // SettingHelp describes the setting.
@@ -49,8 +50,8 @@ func (dbs Databases) String() string {
 	return strings.Join(entries, " ")
 }
 
-// Select returns the spaces for Redis database n. A number that the setting does not list maps to
-// spaces[n]. By default, database 0 also includes the first space with string keys.
+// Select returns the key spaces for Redis database n. An unconfigured database uses spaces[n]. If
+// unconfigured, database 0 also uses the first space with string keys.
 func (dbs Databases) Select(n int, spaces []terms.Space) (db Database, err error) {
 	if names := dbs[n]; names != nil {
 		for _, name := range names {

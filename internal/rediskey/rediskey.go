@@ -20,8 +20,8 @@ import (
 const MaxBytes = 1 << 10
 
 const (
-	// A derived name consists of a readable prefix of the key, which access rules can match,
-	// followed by "#" and a digest.
+	// A Redis key that is not a valid counter name is mapped to its readable prefix, "#" and a
+	// digest. The prefix is kept so that access rules can match it.
 	prefixBytes = 100
 	digestBytes = 16
 )
@@ -62,8 +62,9 @@ type Counter struct {
 	Text []byte
 }
 
-// Key resolves a string key. A decimal within the limit of the database's uid space is a uid, and
-// everything else is a name. A space's limit never changes, so the mapping is stable.
+// Key returns the counter for a Redis string key. A decimal number is treated as a uid if it is at
+// most the key space's MaxUID, and any other key as a name. MaxUID never changes, so the mapping is
+// stable.
 func (db Database) Key(key []byte) (Counter, error) {
 	if uid, ok := Decimal(key); ok && db.UIDs != nil && uid <= db.UIDs.MaxUID {
 		k, err := db.UIDs.UID(uid)

@@ -78,8 +78,8 @@ func (d *Dialer) dial(addr string, timeout time.Duration, open openTunnel) (c ne
 	if _, reached := d.reached.Load(addr); reached || d.Mode == Never || slices.Contains(d.Servers, addr) {
 		return tcp.Dial("tcp", addr, timeout)
 	}
-	// If the cluster is behind a port mapping, dialing a node's advertised loopback address could
-	// reach an unrelated cluster on this machine.
+	// Behind a port mapping, do not dial a node's loopback address directly: it could reach an
+	// unrelated cluster on this machine.
 	tunnelFirst := d.Mode == Always || isLoopback(addr) && d.behindProxy()
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()

@@ -120,7 +120,6 @@ func (l *link) begin(method string) error {
 	return nil
 }
 
-// carrier sends a service's unary calls over a shared connection pool.
 type carrier struct {
 	*link
 	kitexClient
@@ -201,7 +200,6 @@ func (f *lifetime) resetWhenDone(recv func() error) {
 	})
 }
 
-// receive runs one receive, and converts any error other than io.EOF to an *Error.
 func (f *lifetime) receive(recv func() error) error {
 	f.recving.Lock()
 	defer f.recving.Unlock()

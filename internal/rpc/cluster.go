@@ -60,8 +60,8 @@ func clusterOf(md metadata.MD) string {
 	return ""
 }
 
-// checkCluster rejects a call that is meant for another cluster. If an admin call names no cluster,
-// it puts this cluster's ID in the reply header.
+// checkCluster rejects a call that is meant for another cluster. If an admin call carries no
+// cluster ID, the reply header tells the caller this cluster's ID.
 func (s *Server) checkCluster(ctx context.Context, service string, reply interface{ SetHeader(metadata.MD) error }) error {
 	if s.identity == nil {
 		return nil

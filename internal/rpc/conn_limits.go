@@ -15,11 +15,12 @@ import (
 	"github.com/seqsvr/seqsvr/internal/frames"
 )
 
-// A connection's goroutine yields the CPU after a read of yieldBytes or more, which holds many
-// requests. Otherwise it could delay heartbeats until Go preempts it, up to 10 ms later.
+// A connection's goroutine yields the CPU after reading at least yieldBytes. Otherwise, processing
+// that many requests could delay heartbeats by up to 10 ms.
 const yieldBytes = 2 << 10
 
-// Connections that have never been active may use 1/strangersShare of the connection limit.
+// Connections that have done no useful work yet are limited to the connection limit divided by
+// strangersShare.
 const strangersShare = 16
 
 // guestConn is an accepted connection that is registered with the connection limiter. It lets the
@@ -27,8 +28,8 @@ const strangersShare = 16
 type guestConn struct {
 	net.Conn
 	guest *connlimit.Guest
-	// watch is called with each read, once the protocol is known. If it returns an error, the
-	// connection is cut off.
+	// c.watch inspects the incoming bytes once the protocol is known. An error from it closes the
+	// connection.
 	watch func(b []byte) error
 	life  context.Context
 	end   context.CancelFunc
@@ -124,7 +125,6 @@ func markAuthorized(ctx context.Context) {
 	}
 }
 
-// markRejected records a rejected call, and cuts the connection off after refusedCallsMax in a row.
 func markRejected(ctx context.Context) {
 	if c, _ := ctx.Value(callsKey{}).(*connCalls); c != nil && c.refused.Add(1) == refusedCallsMax {
 		c.guest.CutOff(&FloodError{"rejected calls"})

@@ -79,7 +79,7 @@ func (s *conns) toAdmin(c net.Conn, address string, timeout time.Duration) (net.
 	if c, err = s.relay.DialAdmin(address, at, timeout); err == nil {
 		name := at
 		if _, relayed := c.(*relay.Conn); relayed {
-			name = address // Check the certificate against the original address, because a load balancer may have chosen another node.
+			name = address // A tunnel through a load balancer may reach any node, so verify the certificate against the address first dialed.
 		}
 		c, err = s.secure(c, name, timeout)
 	}
@@ -136,9 +136,9 @@ func (s *conns) close() {
 	}
 }
 
-// conn is a client connection that unregisters itself when closed. After the HTTP/2 client preface,
-// it holds back writes until the server has sent something. A stopping server closes the connection
-// instead. Calls to it then fail as not sent, rather than with an unknown outcome.
+// conn is a client connection that unregisters itself when closed. It sends no request until the
+// server has responded to the HTTP/2 preface. If a stopping server closes the connection first, the
+// caller therefore knows that its request was not executed.
 type conn struct {
 	net.Conn
 	of *conns

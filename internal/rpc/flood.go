@@ -21,8 +21,9 @@ const (
 
 // These are the per-connection rate limits for frames that cause work but carry no request.
 var (
-	// A client resets many calls at once when their deadlines pass. Each call adds one token to the
-	// bucket and each reset takes two, so resetting half of all calls is always allowed.
+	// resetsAllowed is the token bucket for stream resets, which clients send in bursts when calls
+	// time out. Each call adds one token and each reset takes two, so a client may always reset
+	// half of its calls.
 	resetsAllowed = allowance{first: 200, most: 2000, perSecond: 100}
 	// Under load, gRPC clients send a ping per round trip. SETTINGS is normally sent once, and
 	// costs more because it is acknowledged and applied to every stream.
@@ -94,8 +95,8 @@ type http2Scan struct {
 	block int
 
 	resets, idle tokenBucket
-	// unended holds the streams on which the client may still send data. Without this check, Kitex
-	// would buffer data sent after the end of a stream.
+	// s.unended holds the streams on which the client may still send data. Data on other streams
+	// must be caught here, because Kitex would buffer it.
 	unended map[uint32]struct{}
 	// active is called for each request and message from the client.
 	active func()
@@ -152,7 +153,7 @@ func (s *http2Scan) frame(kind, flags byte, stream uint32, length int) error {
 		if !s.idle.spend(settingsCost) {
 			return &FloodError{"settings"}
 		}
-	case frameWindowUpdate: // not limited, because each one acknowledges data that the server sent
+	case frameWindowUpdate: // window updates are not rate-limited, because they acknowledge data from the server
 	case frameData:
 		if _, more := s.unended[stream]; !more {
 			return &FloodError{"data after the end of a request"}

@@ -28,7 +28,7 @@ func TestServerClosesConnectionsThatFloodIt(t *testing.T) {
 	const most = 200_000
 	var b bytes.Buffer
 	enc := hpack.NewEncoder(&b)
-	enc.SetMaxDynamicTableSizeLimit(0) // makes the encoded header block reusable
+	enc.SetMaxDynamicTableSizeLimit(0)
 	for _, f := range [][2]string{{":method", "POST"}, {":scheme", "http"}, {":path", "/seqsvr.v1.Seq/GetRoutes"}, {":authority", "x"}, {"content-type", "application/grpc"}} {
 		if err := enc.WriteField(hpack.HeaderField{Name: f[0], Value: f[1]}); err != nil {
 			t.Fatal(err)
@@ -264,7 +264,7 @@ func TestUnauthorizedConnectionsAreEvictedBeforeAuthorizedOnes(t *testing.T) {
 	if code := ask(ann, "authorization", "Bearer "+token); code != "0" {
 		t.Fatalf("ann is refused: %s", code)
 	}
-	for range 60 { // these connections are all newer than the authorized one
+	for range 60 {
 		if code := ask(dialH2(t, f.addr)); code != "16" {
 			t.Fatalf("a stranger was answered %q", code)
 		}

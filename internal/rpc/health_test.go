@@ -13,7 +13,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// askHealth calls grpc.health.v1 as a balancer does.
 func askHealth(t *testing.T, addr, method, service string) *http.Response {
 	t.Helper()
 	h := &http.Transport{Protocols: new(http.Protocols)}

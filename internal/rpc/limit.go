@@ -23,8 +23,8 @@ import (
 const (
 	// DefaultMaxMessageBytes bounds one message, also after decompression.
 	DefaultMaxMessageBytes = 4 << 20
-	// All messages being received at once may together use budgetMessages times the message size
-	// limit.
+	// budgetMessages limits the total memory for messages being received, as a multiple of the
+	// maximum message size.
 	budgetMessages = 64
 	// Messages of up to smallMessageBytes do not count toward the shared memory limit.
 	smallMessageBytes = 64 << 10
@@ -63,7 +63,6 @@ func (l *limits) tooLarge(n uint64) error {
 	return status.Errorf(codes.ResourceExhausted, "message of %d bytes: at most %d are accepted", n, l.maxMessage)
 }
 
-// limitedStream wraps a Kitex stream, and enforces the limits on received messages.
 type limitedStream struct {
 	streaming.Stream
 	conn   nphttp2.GRPCConn

@@ -23,8 +23,6 @@ const (
 	forHeader = "seqsvr-for"
 )
 
-// withCredentials adds the token, the original caller and the expected cluster ID to a call's
-// metadata.
 func (l *link) withCredentials(ctx context.Context) context.Context {
 	t := access.TokenOf(ctx)
 	if l.token != nil {
@@ -71,7 +69,7 @@ func admit(ctx context.Context, g *access.Guard, ri rpcinfo.RPCInfo) (_ context.
 	}
 	l := loginOf(ctx, g)
 	allowed = func() error { return l.May(rule) }
-	if !g.HasUsers() { // pass the token on, because other nodes may already have enabled authentication
+	if !g.HasUsers() { // forward the token, because other nodes may already require a login
 		ctx = access.WithToken(ctx, incomingToken(ctx))
 	}
 	return access.WithLogin(ctx, l), allowed, allowed()
@@ -94,11 +92,10 @@ func cancelReason(ctx context.Context, err error) error {
 	return err
 }
 
-// betweenNodes lists the node-to-node services.
 var betweenNodes = map[string]bool{"Store": true, "Sets": true, "Peer": true}
 
-// requireNode rejects a call to a node-to-node service that has no node certificate, if the port
-// uses TLS or the connection is relayed.
+// requireNode rejects calls to node-to-node services from callers without a node certificate. The
+// check applies only if the port uses TLS or the connection is relayed.
 func (s *Server) requireNode(ctx context.Context, service string) error {
 	if betweenNodes[service] && (s.hasNodeCerts || ctx.Value(relayedKey{}) != nil) && access.From(ctx).Node == "" {
 		return status.Refusef(seqpb.Code_CODE_UNAUTHORIZED, "%s is for nodes of the cluster: the caller presented no node certificate", service)
