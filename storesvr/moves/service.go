@@ -113,8 +113,8 @@ func (svc *Service) Command(ctx context.Context, q *seqpb.SetCommandRequest) (*s
 		return refuse(status.Refusal(seqpb.RefusalCode_REFUSAL_BUSY, "%d commands of other sets are under way, which is the limit", setCommandsMax))
 	}
 	defer func() { <-svc.setCommands }()
-	// Propose the encoded form, because the command may hold thousands of records. Copy it, because
-	// the caller owns the buffer.
+	// Reuse the encoded bytes, because encoding thousands of records again is slow. Copy the bytes,
+	// because the caller owns the buffer.
 	rep, err := svc.group.ProposeEncoded(ctx, slices.Clone(q.Command))
 	if r := svc.leader.RefusalOf(err); r != nil {
 		return refuse(r)
@@ -147,9 +147,9 @@ func (svc *Service) readCommand(b []byte) (state.Command, *seqpb.Refusal) {
 	return nil, status.Invalid("a %T is not a command of a move", c)
 }
 
-// PartState returns the state of a migration in this Set. It can long-poll until all AllocSvrs have
-// stopped serving the migrating keys. If q.Local is set, it describes only this store, which need
-// not be the leader.
+// PartState returns the state of a migration in this Set. It can wait until all AllocSvrs have
+// stopped serving the migrating keys. If q.Local is set, any store may answer, and it describes
+// only itself.
 func (svc *Service) PartState(ctx context.Context, q *seqpb.PartStateRequest) (*seqpb.PartStateReply, error) {
 	refuse := func(r *seqpb.Refusal) (*seqpb.PartStateReply, error) { return &seqpb.PartStateReply{Refusal: r}, nil }
 	if q.Local {

@@ -130,16 +130,15 @@ func committed(m *sets.Move) error {
 	return fmt.Errorf("move %d has given %s to set %q already, which alone knows its numbers: bring a majority of its stores back, or restore it from a backup", m.ID, m.PartRange, m.To)
 }
 
-// endWithoutTarget ends an aborted migration without waiting for its lost target Set. This is safe
-// because the target never became the owner of the keys being transferred. If it comes back, the
-// directory tells it to discard them.
+// endWithoutTarget ends an aborted migration whose target Set is lost. This is safe because the
+// target never owned the keys being transferred. If the target comes back, the directory tells it
+// to discard its copy.
 func (svc *Service) endWithoutTarget(ctx context.Context, id sets.MoveID) error {
 	m, ok := svc.moveOf(id)
 	if !ok || m.Over() {
 		return nil
 	}
 	if m.PartState != sets.PartAborted {
-		// The migration chunk was committed just before the abort took effect.
 		return status.Invalidf("%v", committed(&m))
 	}
 	rep, err := svc.commandSet(ctx, m.From, state.Thaw{Move: id, Part: m.Part, Forced: true})

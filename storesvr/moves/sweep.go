@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// sweepAfter delays deleting the records that have migrated away until the Set's ranges have
-	// been stable for this long. The deletion then does not slow down a running migration.
+	// sweepAfter is how long a Set's key ranges must stay unchanged before it deletes the records
+	// of migrated keys. The delay avoids slowing down a running migration.
 	sweepAfter = 5 * time.Second
 	// sweepPage is how many keys one Sweep command deletes, and sweepPause is the delay between
 	// commands.

@@ -6,17 +6,16 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// usefulShare caps the load of a section being moved, as a fraction of the load difference between
-// the two nodes. Moving more would only reverse the imbalance.
+// usefulShare limits how large a section may be moved between two nodes, as a fraction of their
+// load difference. A larger section would just overload the receiver instead.
 const usefulShare = 0.9
 
-// keysPerSecond delays rebalancing by one second for every this many keys on the busiest node.
-// Moving a key is costly, because the new owner must reserve numbers for it.
+// keysPerSecond converts the busiest node's key count into a delay before rebalancing. More keys
+// mean a longer delay, because they cost more to move.
 const keysPerSecond = 2000
 
-// balance moves sections from the busiest node to the least busy one, with few moves. Only one node
-// at a time hands over sections that have keys. The receiver needs the pauses between handovers to
-// reserve numbers for those keys.
+// balance moves sections from the busiest node to the least busy one. Only one node at a time gives
+// up sections that contain keys, so that the receiver has time to load those keys.
 func (p *plan) balance() {
 	if !p.heard || !p.uneven() || !p.worthBalancing() {
 		return
@@ -26,7 +25,7 @@ func (p *plan) balance() {
 		from, to := p.most(stuck), p.least()
 		gap := p.load[from] - p.load[to]
 		if from == 0 || from == to || gap <= p.limits.Fine*p.mean() || others && p.load[from] <= p.mean() {
-			return // balanced enough, or another node's handovers must finish first
+			return
 		}
 		sec := p.closest(from, to, gap)
 		if sec < 0 {
@@ -61,9 +60,9 @@ func Uneven(in Input) bool {
 	return p.heard && p.uneven()
 }
 
-// worthBalancing reports whether a load imbalance has lasted long enough to justify moving keys. A
-// short one may be just a burst. The wait grows with the number of keys. A node with far fewer
-// sections has just joined, and does not wait.
+// worthBalancing reports whether a load imbalance has lasted too long to be a mere traffic burst.
+// The required time grows with the number of keys to move. There is no wait if one node has far
+// fewer sections, as after it joins.
 func (p *plan) worthBalancing() bool {
 	from, to := p.most(nil), p.least()
 	if p.in.Force || p.in.Balancing || float64(p.count[to]) < (1-p.limits.Threshold)*float64(p.count[from]) {
@@ -109,12 +108,12 @@ func (p *plan) most(except map[terms.SessionID]bool) terms.SessionID {
 	return most
 }
 
-// closest picks the section whose move best evens out the load of two nodes, or returns -1 if no
-// move helps. It prefers the largest load that is at most half their difference. Otherwise it picks
-// the smallest load that still helps.
+// This method picks a section to move from a busier node to a less busy one, or returns -1 if no
+// move helps. The ideal section carries half of their load difference, and a lighter one is
+// preferred to a heavier one.
 //
-// Idle sections move only to a node that has fewer sections. Such a node gets the first section
-// that is small enough, so that it ends up with both busy and idle ones.
+// If the receiver has fewer sections, it gets the first one that is light enough. That gives it a
+// mix of busy and idle sections. Otherwise idle sections stay where they are.
 func (p *plan) closest(from, to terms.SessionID, gap float64) int {
 	fewer := p.count[to] < p.count[from]-1
 	under, over := -1, -1
@@ -148,9 +147,9 @@ func (p *plan) cooling(s *Section) bool {
 	return !p.in.Force && !s.idle() && s.MovedAt != 0 && p.in.Now < s.MovedAt+p.limits.CoolDown
 }
 
-// strideOf returns a step size for iterating over n sections, such that each is visited once and
-// consecutive visits are far apart. It is derived from the golden ratio. A new cluster has keys
-// only in its first sections, so picking sections in order would put all its load on one node.
+// strideOf returns a step size that visits each of n sections once, in a scattered order. A new
+// cluster has keys only in its first sections, so assigning sections in order would put all the
+// load on one node.
 func strideOf(n int) int {
 	stride := max(1, int(float64(n)*0.618034))
 	for gcd(stride, n) > 1 {

@@ -8,8 +8,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// The receiving node needs the pauses between handovers to reserve numbers for its new keys.
-// Concurrent senders would leave no pauses.
+// Only one node at a time may give up sections, so that the receiving node has time to load its new
+// keys.
 func TestRebalancingMovesKeysFromOneNodeAtATime(t *testing.T) {
 	const sections = 900
 	c := newCluster(sections, 1, 2)
@@ -201,8 +201,8 @@ func TestRebalancingWaitsUntilLoadImbalancePersists(t *testing.T) {
 	}
 }
 
-// After quick successive restarts, the busy sections have moved too recently to move again. A
-// restarted node must get idle sections at once, and busy ones after the cool-down.
+// A restarted node must get idle sections at once. Busy sections that have just moved must stay in
+// place until their cool-down period ends.
 func TestRestartedNodesReceiveFairShareOfSectionsAndLoad(t *testing.T) {
 	for _, rate := range []float64{50, 5000} {
 		c := newCluster(1024, 1, 2, 3)

@@ -10,7 +10,7 @@ import (
 // The cluster type simulates a leader that carries out the planned section moves.
 type cluster struct {
 	in    Input
-	moved []int // the number of owner changes of each section
+	moved []int // how often each section has changed owner
 }
 
 func newCluster(sections int, sessions ...terms.SessionID) *cluster {

@@ -58,8 +58,8 @@ func (s *Session) rank() int {
 	return 0
 }
 
-// heldOff is the rank of a responsive node that has recently failed repeatedly. Only unresponsive
-// nodes rank worse.
+// heldOff is the priority, for receiving sections, of a node that keeps failing. It comes after
+// healthy nodes and before unresponsive ones.
 const heldOff = 1
 
 // Section describes one section's owner and load. Its index in Input.Sections is its ID.
@@ -95,12 +95,12 @@ func (s *Section) weight() float64 {
 type Limits struct {
 	// MovingMax is the maximum number of concurrent handovers.
 	MovingMax int
-	// Balancing starts when the most and the least loaded session differ by more than Threshold
-	// times the mean load, and by more than MinWeight.
+	// Threshold is the load imbalance that starts a rebalance, as a fraction of the mean load. The
+	// imbalance is the highest load minus the lowest, and must also exceed MinWeight.
 	Threshold float64
 	MinWeight float64
-	// Fine is the load difference, as a fraction of the mean load, at which balancing stops once it
-	// has started.
+	// Fine is the load imbalance at which a running rebalance stops, as a fraction of the mean
+	// load.
 	Fine float64
 	// CoolDown is how long a section with keys is exempt from balancing after it has moved.
 	CoolDown time.Duration
@@ -134,9 +134,9 @@ type Input struct {
 	Sessions []Session
 	Sections []Section
 	Limits   Limits
-	// Balancing means that a rebalance is in progress, so it continues until the load difference is
-	// below Limits.Fine. The caller sets it until all Balance moves of the previous plan have
-	// finished.
+	// Balancing is true while a rebalance is in progress. Plan then keeps moving sections until the
+	// load imbalance falls to Limits.Fine. The caller must keep this field set until the earlier
+	// moves have finished.
 	Balancing bool
 	// UnevenFor is how long the load has been continuously imbalanced, according to the Uneven
 	// function.
@@ -323,12 +323,13 @@ func (p *plan) assignUnowned() {
 	}
 }
 
-// retarget redirects each handover whose recipient is gone, has overdue heartbeats, or is draining
-// or stopping. The limit on concurrent moves does not apply. The section may be assigned back to
-// its current owner.
+// retarget picks a new recipient for each section handover whose recipient is gone, draining,
+// stopping or late with its heartbeats. It may pick the current owner, and it ignores the limit on
+// concurrent moves.
 //
-// A recipient that is merely disconnected is kept, because it often reconnects quickly. If it has
-// not when the handover completes, the section becomes unowned.
+// A recipient that has only lost its connection is not replaced, because it often reconnects
+// quickly. If it is still disconnected when the handover ends, the section is left without an
+// owner.
 func (p *plan) retarget() {
 	for _, sec := range p.selectSections(func(s *Section) bool { return s.Owner != 0 && s.Moving }) {
 		s := &p.in.Sections[sec]

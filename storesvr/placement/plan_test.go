@@ -166,8 +166,8 @@ func TestUnownedSectionsPreferResponsiveNodes(t *testing.T) {
 		to   terms.SessionID
 		then func(*Session)
 	}{
-		{4, func(s *Session) { s.Contact = Silent }}, // session 3 is chosen next: it failed recently but is responsive
-		{3, func(s *Session) { s.Contact = Absent }}, // sessions 2 and 4 are chosen next: they are connected, with overdue heartbeats
+		{4, func(s *Session) { s.Contact = Silent }},
+		{3, func(s *Session) { s.Contact = Absent }},
 	} {
 		for _, m := range Plan(c.in) {
 			if m.To != step.to {

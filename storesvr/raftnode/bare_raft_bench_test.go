@@ -48,9 +48,9 @@ func bareRaft(b *testing.B) *raft.Raft {
 	return nodes[0]
 }
 
-// BenchmarkBareRaft measures Raft alone, with no state machine, RPC or client. That is the minimum
-// cost of allocating for a key that is not in memory. 64 keys are split among the simulated
-// AllocSvrs, each of which commits one batch at a time.
+// BenchmarkBareRaft measures Raft commits alone, with no state machine, RPC or client. An
+// allocation that needs a commit cannot be faster than this. The simulated AllocSvrs share 64 keys,
+// and each commits one batch at a time.
 func BenchmarkBareRaft(b *testing.B) {
 	const callers, bytesPerKey = 64, 24
 	lead := bareRaft(b)

@@ -37,14 +37,14 @@ const (
 	// at the same moment.
 	pollsBeforeWarning = 20
 	peerRetryInterval  = time.Second
-	// generationInterval is how often a node writes a new version marker (generation token) to its
-	// data directory. Peers use it to detect a restart from an old copy. A copy newer than this
-	// interval may go undetected.
+	// generationInterval is how often a node gives its data directory a new version. Peers use the
+	// version to detect a restart from an old copy. They may miss a copy that is younger than this
+	// interval.
 	generationInterval = time.Minute
 )
 
-// FoundClosed reports whether a new Set must serve nothing until it is restored. A request from any
-// one initial member is enough, because the others may not know that backups exist.
+// FoundClosed reports whether a new Set must serve nothing until it is restored from a backup. Any
+// one initial member can request this, because the other members may not know that backups exist.
 func (g *Group) FoundClosed() bool { return g.cfg.FoundClosed || g.host.peerWantsClosed.Load() }
 
 func (h *host) firstMembers() (c raft.Configuration) {
@@ -67,7 +67,7 @@ func (h *host) runPeerExchange() {
 		members := h.servers()
 		idle := h.idle()
 		if wasIdle && !idle {
-			clear(met) // repeat the handshakes, which peers did not record before this node joined
+			clear(met) // peers ignored this node's data version until now, so resend it
 		}
 		wasIdle = idle
 		missing := len(members) == 0 || idle

@@ -9,8 +9,8 @@ func (g *Group) CaughtUp() bool {
 	if committed == 0 || g.raft.AppliedIndex() < committed {
 		return false
 	}
-	// Raft counts queued entries as applied, so check the state machine's own index too. That index
-	// advances only for commands, so other kinds of entries are ignored.
+	// Raft reports an entry as applied as soon as it is queued. Check that the state machine has
+	// really applied every committed command.
 	applied, _ := g.fsm.progress()
 	for i := committed; i > applied; i-- {
 		var entry raft.Log

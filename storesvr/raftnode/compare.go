@@ -65,8 +65,8 @@ type comparison struct {
 
 	mu  sync.Mutex
 	own *raftnet.PageDigest
-	// This text describes a mismatch between the replicas in which no majority agreed. It is
-	// cleared after a full pass over the keys finds none.
+	// This text describes the last replica comparison in which no majority of the stores agreed. It
+	// is cleared once all keys have been compared without such a disagreement.
 	differ string
 	// disputed is set if the current pass over the keys has found a page on which no majority of
 	// the stores agrees.
@@ -160,7 +160,8 @@ func (c *comparison) compare(p page) {
 	switch {
 	case others != nil:
 		why := fmt.Sprintf("after entry %d its keys from %s on are not what %s have", p.index, p.after, strings.Join(others, " and "))
-		// Mark the directory so that the next start quarantines its files.
+		// Flag the data directory, so that the next start sets its files aside and recovers from
+		// the peers.
 		err := c.st.Identity.SaveIdentity(func(id *disk.Identity) { id.Discard = why })
 		c.fail(errors.Join(&DifferError{Why: why, Err: unreadable}, err))
 	case unreadable != nil:

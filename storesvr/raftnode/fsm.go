@@ -159,8 +159,6 @@ func (f *fsm) apply(l *raft.Log) (rep state.Reply, visible bool, err error) {
 			"damaged; run the version that the other nodes run", l.Index, l.Term, derr))
 	}
 	g, founds := c.(state.Genesis)
-	// Only the first bootstrap command needs checking, because the state machine rejects later
-	// ones.
 	if founds && f.st.Meta.Genesis.Sections == 0 {
 		if err := f.checkGenesis("the Genesis", &g); err != nil {
 			return rep, false, f.failed(err)
@@ -234,8 +232,8 @@ func (f *fsm) Snapshot() (snap raft.FSMSnapshot, err error) {
 type fsmSnapshot struct {
 	fsm  *fsm
 	view durable.SnapshotView
-	// The applied index, and the count of snapshots received from leaders, when this snapshot was
-	// started.
+	// The last log index in this snapshot, and how many snapshots the node had received from
+	// leaders when this one began.
 	applied, restores uint64
 }
 

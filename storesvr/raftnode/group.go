@@ -27,9 +27,8 @@ type Group struct {
 	fsm  *fsm
 	logs *guard.Log
 	// This transport wrapper keeps the node from voting until it has caught up.
-	newcomer *guard.Newcomer
-	host     *host
-	// This field is nil if the transport has no connection handshake.
+	newcomer   *guard.Newcomer
+	host       *host
 	introducer raftnet.Introducer
 	waits      atomic.Pointer[string]
 	compared   *comparison
@@ -104,9 +103,8 @@ func (g *Group) CatchUp(ctx context.Context) error {
 // so that it may vote in later elections.
 func (g *Group) join() error {
 	if !g.newcomer.CaughtUp.Load() {
-		// Contact the peers first. A peer that remembers this node's previous data revokes the
-		// node's right to vote on first contact. That must happen before the right is granted
-		// below.
+		// Contact the peers before allowing this node to vote. The first contact may reveal that
+		// this node lost data, which would disable voting again.
 		g.host.handshakeAll(g.servers())
 	}
 	if err := g.st.Identity.SaveIdentity(func(id *disk.Identity) { id.Joined = true }); err != nil {

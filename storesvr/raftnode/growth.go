@@ -28,8 +28,8 @@ func (g *Group) Coverage(begin bool) (c state.Coverage, open bool) {
 // does not look like a traffic burst.
 func (f *fsm) measure(k terms.Key, by uint64, jump bool) { f.meter.Add(f.appendedAt, k, by, jump) }
 
-// followGrowth keeps this replica's measurement of counter growth at or above the value in the
-// replicated state.
+// followGrowth updates this replica's measurement of counter growth after a command that records
+// growth, a backup or a restore.
 func (f *fsm) followGrowth(c state.Command) {
 	switch c := c.(type) {
 	case state.Reopen:

@@ -187,24 +187,24 @@ func (h *host) handshake(s raft.Server) (raftnet.Preamble, error) {
 	return h.introducer.Visit(string(s.ID), string(s.Address))
 }
 
-// handshakeAll sends the version of this node's data directory to every reachable member. The first
-// attempt fails if the member remembers a newer version. This node then increases its version, and
-// retries once.
+// handshakeAll sends the version of this node's data directory to every reachable member. It tries
+// each member twice. If a member remembers a newer version, the first attempt fails and makes this
+// node increase its own.
 func (h *host) handshakeAll(members []raft.Server) {
 	var wg sync.WaitGroup
 	for _, s := range h.others(members) {
 		wg.Go(func() {
 			if _, err := h.handshake(s); err != nil {
-				_, _ = h.handshake(s) // an unreachable member is updated later
+				_, _ = h.handshake(s)
 			}
 		})
 	}
 	wg.Wait()
 }
 
-// follow runs before the node accepts data from a leader. It sends the new version of this node's
-// data directory to all reachable members, so that they can detect a later rollback. The leader
-// must have that version before it counts this node's acknowledgments.
+// follow runs before this node accepts data from a leader. It tells the other members the current
+// version of this node's data directory, so that they can detect a later rollback. It fails if the
+// leader cannot be told.
 func (h *host) follow(leader raft.Server) error {
 	if err := h.st.Identity.SaveIdentity(func(id *disk.Identity) { id.Followed = true }); err != nil {
 		h.fail(err)
@@ -226,9 +226,8 @@ func (h *host) others(all []raft.Server) []raft.Server {
 	return slices.DeleteFunc(slices.Clone(all), func(s raft.Server) bool { return s.ID == raft.ServerID(h.cfg.ID) })
 }
 
-// Whereabouts returns all known Raft addresses of a node. The second result is true if unknown
-// peers are accepted. That is so only until this node joins a Raft group, while it has no data to
-// lose.
+// Whereabouts returns all known Raft addresses of a node. The second result reports whether unknown
+// peers may connect, which they may only until this node joins a Raft group.
 func (h *host) Whereabouts(node string) (at []string, open bool) {
 	members := h.servers()
 	for _, s := range members {

@@ -63,7 +63,7 @@ func (g *Group) start(tr raft.Transport) error {
 	stable := &guard.Stable{StableStore: g.st.Stable, Fail: g.fail}
 	var err error
 	if g.raft, err = newRaft(g.raftConfig(), g.fsm, pacedLog{g.logs, g}, stable, snaps, g.newcomer); err != nil {
-		// Raft's error does not wrap the log's typed error, so prefer the recorded cause.
+		// Prefer the recorded storage error, because Raft's error has lost its type.
 		if cause := g.failure.Err(); cause != nil {
 			err = fmt.Errorf("start raft: %w", cause)
 		}

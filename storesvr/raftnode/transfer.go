@@ -11,8 +11,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/raftnet"
 )
 
-// transferTries exceeds the number of pooled connections, because each dead connection to a
-// restarted peer costs one attempt.
+// transferTries limits the attempts to transfer leadership. It exceeds the connection pool size,
+// because every pooled connection may be dead after a peer restarts.
 const transferTries = raftnet.PoolMax + 1
 
 const transferPause = time.Millisecond

@@ -66,8 +66,8 @@ func validGenesis(g *Genesis) bool {
 		len(g.Founding) > textBytesMax || len(g.Key) > textBytesMax || len(g.Closed) > textBytesMax || g.Lease < 0 || g.Lease > maxLeaseDuration {
 		return false
 	}
-	// The cluster's first Set starts with all keys, and any later Set with none, because that is
-	// what the directory assumes.
+	// The directory assumes that the cluster's first Set starts with all keys, and that later Sets
+	// start with none.
 	if g.Directory {
 		return slices.Equal(g.Ranges, sets.WholeSpaces(g.Spaces))
 	}

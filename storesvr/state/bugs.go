@@ -24,8 +24,7 @@ type Bugs struct {
 	SkipBatchFence bool
 	// ReuseEpoch assigns a section to its next owner without increasing the epoch.
 	ReuseEpoch bool
-	// IgnoreCleanMark treats every previous owner of a section as crashed, even after an orderly
-	// handover.
+	// IgnoreCleanMark treats a section's previous owner as crashed, even after an orderly handover.
 	IgnoreCleanMark bool
 
 	// ExtendWhileClosed lets a Set reserve numbers while it is out of service.
@@ -67,24 +66,24 @@ type Bugs struct {
 	// OverwriteFloors lets an imported record overwrite an existing record that has a higher
 	// counter value.
 	OverwriteFloors bool
-	// KeepLeftovers makes an import keep a stale reservation from the last time that this Set owned
-	// the key.
+	// KeepLeftovers makes a Set keep a key's obsolete range reservation when the key migrates back
+	// to that Set.
 	KeepLeftovers bool
 	// SettleLeftovers records gaps for keys that have already migrated to another Set.
 	SettleLeftovers bool
-	// ForgetVacated records gaps for migrating keys when a session ends, even if it had already
+	// ForgetVacated records gaps for a crashed AllocSvr's migrating keys, even if the AllocSvr had
 	// reported their final values.
 	ForgetVacated bool
-	// SkipVacated keeps a crashed AllocSvr's reservations for migrating keys, although it had
-	// reported their final values.
+	// SkipVacated keeps a crashed AllocSvr's range reservations for migrating keys, even if the
+	// AllocSvr had reported their final values.
 	SkipVacated bool
-	// ReopenKeepsFrozen lets a migration continue after a restore has increased the source's
-	// counters, so the target's copy is too low.
+	// ReopenKeepsFrozen lets a migration continue after its source Set is restored. The target
+	// Set's copy of the counters then lacks the restore's safety margin.
 	ReopenKeepsFrozen bool
 	// RaiseImports wrongly adds the margins of the target Set's past restores to imported counters.
 	RaiseImports bool
-	// ForgetUntouched lets unused keys start at 1 after a migration, even if a restore made them
-	// start higher in the source Set.
+	// ForgetUntouched makes a migration ignore the source Set's starting value for unused keys,
+	// which a restore may have increased.
 	ForgetUntouched bool
 	// SnapshotWithoutRequests leaves the request IDs of exact spaces out of snapshots.
 	SnapshotWithoutRequests bool

@@ -6,8 +6,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Taking a Set out of service skips this many session IDs, section epochs and route versions. After
-// a rollback, nodes and clients may have seen higher values, and would ignore lower ones.
+// When a Set goes out of service, its session IDs, section epochs and route versions jump ahead by
+// these amounts. After a rollback, new values must exceed any that nodes and clients have already
+// seen.
 const (
 	sessionsSkipped = 1 << 32
 	epochsSkipped   = 1_000_000
@@ -40,8 +41,8 @@ func (c Close) apply(s *State, index uint64, rep *Reply) Refusal {
 	return OK
 }
 
-// apply returns the Set to service, and adds a safety margin to every counter. It cancels any
-// frozen migration chunk, because the target Set's copy lacks the margin.
+// apply returns the Set to service, and adds a safety margin to every counter. It aborts outgoing
+// migration chunks where it still can, because the counters already copied lack the margin.
 func (c Reopen) apply(s *State, index uint64, rep *Reply) Refusal {
 	switch {
 	case s.Meta.Closed == "":
@@ -98,8 +99,8 @@ func (m *Meta) SkipDirectoryVersions() {
 	}
 }
 
-// isStale reports whether an AllocSvr has received the reply to a batch that this state has not
-// applied, which proves that the stores were rolled back.
+// isStale reports whether the stores were rolled back. The evidence is a batch that was
+// acknowledged to an AllocSvr but is missing from this state.
 func (m *Meta) isStale(id terms.SessionID, incarnation terms.Incarnation, acked terms.BatchSeq) bool {
 	if acked == 0 {
 		return false
@@ -156,8 +157,8 @@ func (s *State) pendingMargin(rec *Record, known bool) terms.Seq {
 	return s.Meta.Raised - rec.Raised
 }
 
-// touch returns a key's record for modification. If a restore has increased the counter, it first
-// stores that increase.
+// touch returns a key's record for modification, after applying and storing any pending safety
+// margin from a restore.
 func (s *State) touch(k terms.Key) (rec Record) {
 	var known bool
 	if rec, known = s.Keys.Get(k); !known || rec.Raised != s.Meta.Raised {

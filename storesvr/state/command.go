@@ -67,10 +67,12 @@ type Resume struct {
 	Session                            terms.SessionID
 	From                               terms.Incarnation
 	Addr, RedisAddr, HTTPAddr, Version string
-	// Acked is the last batch for which the AllocSvr received a reply, and Sent is the last that it
-	// may have sent. Both are 0 if unknown. They reveal a rollback. If the stores have applied a
-	// later batch than the last one sent, the AllocSvr is stale (RefusedOldArena). If they lack an
-	// acknowledged batch, the stores are stale, and the Set stops serving (RefusedOldStore).
+	// Acked and Sent are the numbers of the last batch that the AllocSvr saw acknowledged and the
+	// last that it may have sent, or 0 if unknown. They reveal a rollback:
+	//   - If the stores have applied a batch after Sent, the AllocSvr's memory is outdated
+	//     (RefusedOldArena).
+	//   - If the stores lack the batch Acked, their data is outdated, and the Set stops serving
+	//     (RefusedOldStore).
 	Acked, Sent terms.BatchSeq
 }
 
@@ -106,15 +108,12 @@ type SetDraining struct {
 	Draining bool
 }
 
-// Settle records a crashed owner's reserved numbers as gaps, for the listed keys. The owner is
-// identified by its section and ownership period (epoch).
+// Settle cleans up after a section's owner has crashed. For each listed key, it records the owner's
+// reserved numbers as a gap. Epoch identifies the ownership period that ended in the crash.
 //
-// The Done flag marks the epoch as fully processed. The sender may set it only after scanning the
-// whole section since the epoch ended. One scan is enough, because the former owner can reserve
-// nothing more.
-//
-// The command is rejected with RefusedHeld if the epoch has not ended, and with RefusedEpoch if it
-// is not in SectionState.Unclean.
+// The Done flag marks the cleanup as complete. The sender may set it only after scanning the whole
+// section once since the crash. The command fails with RefusedHeld if the ownership period has not
+// ended, and with RefusedEpoch if it needs no cleanup.
 type Settle struct {
 	Section terms.Section
 	Epoch   terms.Epoch
@@ -132,13 +131,14 @@ type Close struct{ Reason string }
 // earlier leases to expire. A Set that is in service returns RefusedOpen.
 type Reopen struct {
 	Margin terms.Seq
-	// Restores lists the times of restores, for Meta.Recovery. If it is not nil, the internal key
-	// that tracks a Redis cutover keeps its value. It is a pointer so that Reopen stays comparable.
+	// Restores lists the restore times to record in Meta.Recovery. A non-nil value also exempts the
+	// key returned by CutoverFence from the margin. The field is a pointer so that Reopen stays
+	// comparable.
 	Restores *[]int64 `since:"3"`
 }
 
-// SetLease changes the lease duration. SettleLease records that no lease with the old duration
-// remains. It is rejected with RefusedLease if the duration has changed again.
+// SetLease changes the lease duration. SettleLease records that all leases granted with the old
+// duration have expired. SettleLease fails with RefusedLease if the duration has changed again.
 type (
 	SetLease    struct{ TTL time.Duration }
 	SettleLease struct{ TTL time.Duration }
@@ -158,8 +158,8 @@ func (Compare) apply(*State, uint64, *Reply) Refusal { return OK }
 type Batch struct {
 	Session     terms.SessionID
 	Incarnation terms.Incarnation
-	// Seq increases with each batch of a session, even across restarts. A batch that does not
-	// exceed the last applied value is a delayed duplicate, and is ignored.
+	// Seq numbers a session's batches in increasing order, even across restarts. The stores ignore
+	// a batch whose number is not higher than the last applied one.
 	Seq terms.BatchSeq
 	// Acked is the last batch for which the sender received a reply, or 0 if unknown. See
 	// Resume.Acked.
@@ -206,8 +206,8 @@ type Op struct {
 	Kind OpKind
 	// IfNone makes an advance fail with RefusedLower if any number may have been issued.
 	IfNone bool
-	// Issued makes an advance treat the skipped numbers as issued by another system, so that no gap
-	// is recorded. It also creates a missing key, even with the value 0.
+	// Issued tells an advance that another system issued the numbers up to the new value, so no gap
+	// is recorded. Such an advance creates a missing key, even if the value is 0.
 	Issued bool `since:"2"`
 	// IfAbsent makes an advance fail with RefusedLower if the key exists. It is used together with
 	// the Issued flag.
@@ -261,9 +261,9 @@ type (
 		Range sets.Range
 		To    string
 	}
-	// Thaw makes the source Set serve a migration chunk's keys again. After a Seal command, it is
-	// accepted only with the Forced flag, which means that the directory has aborted the chunk.
-	// That flag also blocks a delayed Freeze command.
+	// Thaw aborts a migration chunk in the source Set, which then serves the keys again. The Forced
+	// flag means that the directory has decided to abort, and is required after a Seal command. A
+	// forced Thaw also blocks a Freeze command that arrives late.
 	Thaw struct {
 		Move   sets.MoveID
 		Part   sets.Part
@@ -295,8 +295,8 @@ type (
 		Range   sets.Range
 		From    string
 		Records []KeyedRecord
-		// Untouched is the source Set's starting value for keys that have no record. It must be up
-		// to date as of the final comparison between the two Sets.
+		// Untouched is the source Set's starting value for unused keys. The target Set must have
+		// the latest value before the migration chunk is committed.
 		Untouched terms.Seq
 	}
 	// Activate makes the target Set the owner of a migrated range. It is accepted only if the

@@ -75,7 +75,7 @@ func (c EndPart) apply(s *State, index uint64, rep *Reply) Refusal {
 	return changeDirectory(s, index, rep, func(d *sets.Directory) error {
 		err := d.EndPart(c.Move, c.Part, c.NowMS)
 		if err == nil && c.Next != (sets.Range{}) {
-			_ = d.OpenPart(c.Move, c.Part+1, c.Next) // fails harmlessly if the migration was aborted meanwhile
+			_ = d.OpenPart(c.Move, c.Part+1, c.Next)
 		}
 		return err
 	})
@@ -139,15 +139,16 @@ func (m *Meta) newest(p sets.Published) *sets.Published {
 // holds the original. Every other Set caches a copy, so that its nodes keep working while the
 // directory is unreachable.
 type (
-	// PutUser adds a user. If the nodes have no shared secret yet, the Key field becomes that
-	// secret.
+	// PutUser adds a user. Its Key field initializes the secret that the nodes share, unless they
+	// already have one.
 	PutUser struct {
 		User access.User
 		Key  string
 	}
 	DropUser struct{ Name string }
 	// BeginCutover starts a live migration from Redis, during which the AllocSvrs consult Redis for
-	// some keys. If the nodes have no shared secret yet, the Key field becomes that secret.
+	// some keys. Its Key field initializes the secret that the nodes share, unless they already
+	// have one.
 	BeginCutover struct {
 		Cutover access.Cutover
 		Key     string

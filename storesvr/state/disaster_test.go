@@ -41,9 +41,8 @@ func (a arena) clone() arena {
 	return a
 }
 
-// restoreOldArena restarts an AllocSvr from an old copy of its shared memory. The copy must be
-// older than a committed batch, or the state machine could not detect it. Newer copies are detected
-// by the leader, which is not simulated.
+// restoreOldArena restarts an AllocSvr from an old copy of its shared memory. It uses only copies
+// that predate a committed batch, because the state machine can detect no others.
 func (w *world) restoreOldArena() {
 	if len(w.arenas) == 0 {
 		return

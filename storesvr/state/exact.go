@@ -125,8 +125,8 @@ func (s *State) admitExact(k terms.Key) (Record, Refusal) {
 	return rec, OK
 }
 
-// alloc issues numbers in an exact space. A repeated request ID gets its earlier result, even if
-// the key can no longer be served. Being rejected for that reason thus proves that no earlier
+// alloc issues numbers in an exact space. A retried request gets its original result, even if this
+// Set no longer serves the key. So if a retry is told that the key is not served, no earlier
 // attempt succeeded.
 func (s *State) alloc(sec terms.Section, op *Op) OpResult {
 	if op.Step == 0 || op.Step > math.MaxUint32 {
@@ -160,7 +160,8 @@ func (s *State) alloc(sec terms.Section, op *Op) OpResult {
 	if rec.HoleAtFloor {
 		res.HoleFrom, res.HoleTo, res.HoleCause = gapEndingAt(s.Keys.Gaps(op.Key), last)
 	}
-	// The Moved flag lets the key's previous owner safely retry giving back its reserved numbers.
+	// Set the Moved flag, so that the key's previous owner gets no error if it reports an older
+	// counter value again.
 	rec.HoleAtFloor, rec.Moved = false, true
 	s.put(op.Key, rec.releasedAt(res.Bound))
 	s.grew(op.Key, last, res.Bound, false)

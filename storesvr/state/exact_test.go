@@ -100,7 +100,7 @@ func TestExactModeRejectsKeyUntilReservedNumbersAreReturned(t *testing.T) {
 	w.expect(1, Op{Kind: OpExtend, Cur: 5, Step: 100}, OpResult{Refusal: RefusedKind, SectionEpoch: 1})
 	w.must(Op{Kind: OpReturn, Cur: 5})
 	w.expect(2, allocOp(1, 1), OpResult{Floor: 5, Bound: 6})
-	w.must(Op{Kind: OpReturn, Cur: 5}) // the owner retries giving back its unused numbers
+	w.must(Op{Kind: OpReturn, Cur: 5})
 
 	w.setExact(false)
 	w.expect(2, allocOp(1, 1), OpResult{Floor: 5, Bound: 6, Replayed: true})

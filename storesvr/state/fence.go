@@ -16,9 +16,9 @@ func (m *Meta) session(id terms.SessionID, incarnation terms.Incarnation) (*Sess
 	return ses, OK
 }
 
-// admitBatch rejects a batch that is older than one already applied, or was sent before the session
-// last resumed. Such a batch could give back reserved numbers that have been issued since, and they
-// would be issued again.
+// admitBatch rejects a delayed batch: one that is no newer than the last applied batch, or predates
+// the session's last resume. A delayed batch could mark issued numbers as unused, which would cause
+// duplicates.
 func (s *State) admitBatch(b *Batch) Refusal {
 	ses, refusal := s.session(b.Session, b.Incarnation)
 	if refusal == RefusedSession || refusal == RefusedIncarnation && !s.Bugs.SkipIncarnationFence {
@@ -45,9 +45,9 @@ func (sec *SectionState) admit(session terms.SessionID, epoch terms.Epoch) Refus
 // Owns reports whether the key lies in one of this Set's ranges.
 func (m *Meta) Owns(k terms.Key) bool { return sets.Has(m.Ranges, k.Space, k.Position()) }
 
-// MaySpeak reports whether this Set may answer reads of the key's counter. It may not in the last
-// phase of a migration, when the target Set may already be serving the key. It also may not while
-// it is out of service, because its state may be stale.
+// MaySpeak reports whether this Set may answer reads of the key's counter. It returns false if the
+// stored value may be stale: the Set does not own the key, is out of service, or is in the last
+// phase of migrating the key away.
 func (m *Meta) MaySpeak(k terms.Key) bool {
 	if !m.Owns(k) || m.Closed != "" {
 		return false

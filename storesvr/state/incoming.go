@@ -59,10 +59,9 @@ func (s *State) inAt(move sets.MoveID, p sets.Part) (in *Incoming, refusal Refus
 	return in, OK
 }
 
-// apply stores migrating records, which this Set does not serve yet. A key may already have a
-// record, from a duplicate message or an earlier migration. The one with the higher counter is
-// kept, without any reservation. This is correct because counters never decrease, and equal
-// counters have the same gaps.
+// apply stores the records of keys that are migrating into this Set. If a key already has a record,
+// the higher counter wins, because counters never decrease. Equal counters have the same gaps. Any
+// range reservation is cleared.
 func (c Import) apply(s *State, _ uint64, _ *Reply) Refusal {
 	in, refusal := s.inAt(c.Move, c.Part)
 	switch {
@@ -120,8 +119,8 @@ func (m *Meta) inSpaces(r sets.Range) bool {
 }
 
 // mergeRecord keeps the newer of an imported and an existing record, and reports whether anything
-// changed. Past restores of this Set do not increase the counter, because the source Set was
-// serving the key.
+// changed. It adds no safety margin for this Set's past restores, because the imported key lost no
+// data in them.
 func (s *State) mergeRecord(kr *KeyedRecord) bool {
 	old, known := s.Keys.Get(kr.Key)
 	next := kr.record()

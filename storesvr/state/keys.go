@@ -63,8 +63,8 @@ func (s *State) acquired(sec terms.Section, rec Record, op *Op) (Record, Refusal
 	}, OK
 }
 
-// extendedRecord computes a key's record when the same owner reserves more numbers. Op.Cur is 0 if
-// the owner missed the reply to its first reservation.
+// extendedRecord computes a key's record when its current owner reserves more numbers. Op.Cur may
+// be 0, if the owner missed an earlier reply and so has issued nothing.
 func extendedRecord(rec Record, op *Op) (Record, Refusal) {
 	if op.Cur > rec.Bound {
 		return rec, RefusedCur
@@ -110,9 +110,9 @@ func (s *State) releaseKey(session terms.SessionID, op *Op) OpResult {
 	return OpResult{Floor: last, Bound: last}
 }
 
-// onlyGapAbove reports whether all numbers between the owner's last issued number and the stored
-// counter were skipped. If so, the owner has merely missed a reply. If not, it has forgotten
-// numbers that it issued.
+// onlyGapAbove reports whether the stored counter is ahead of the owner's last issued number only
+// because of a gap. That is harmless: the owner missed a reply. Any other difference means that the
+// owner has forgotten numbers that it issued.
 func onlyGapAbove(keys Keys, k terms.Key, rec Record, cur terms.Seq) bool {
 	if !rec.HoleAtFloor || cur >= rec.Floor {
 		return false
@@ -137,7 +137,7 @@ func (s *State) advance(session terms.SessionID, sec terms.Section, op *Op) OpRe
 	if rec.Epoch == op.Epoch || op.Cur != 0 {
 		back := *op
 		if op.Cur == 0 {
-			back.Cur = rec.Floor // the owner missed the reply to its reservation, and issued nothing
+			back.Cur = rec.Floor
 		}
 		if res := s.releaseKey(session, &back); res.Refusal != OK {
 			return res
@@ -228,9 +228,8 @@ func dominantCause(a, b Cause) Cause {
 	return b
 }
 
-// gapEndingAt returns the gap that ends at the given counter value, or zeros if there is none.
-// Adjacent earlier gaps are included, because no number was issued between them and so no client
-// has been told of them.
+// gapEndingAt returns the gap that ends at the given counter value, or zeros if there is none. It
+// merges in adjacent earlier gaps, which clients have not been told about yet either.
 func gapEndingAt(gaps []Gap, floor terms.Seq) (from, to terms.Seq, cause Cause) {
 	for i := len(gaps) - 1; i >= 0; i-- {
 		g := gaps[i]

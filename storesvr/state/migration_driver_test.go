@@ -196,21 +196,18 @@ func (w *moveWorld) driveOpen(m sets.Move) {
 		w.apply("a", AbortPart{Move: id, Part: p, Reason: "r"})
 	case len(o.Waiting) > 0 && !from.Bugs.SealWhileWaiting:
 	case o.Phase != OutSealed && w.intn(3) == 0:
-		// A real coordinator runs this step concurrently with comparing the records, so sometimes
-		// run it first.
 		w.post(m.From, Seal{Move: id, Part: p})
 	default:
 		src := w.export(m.From, r)
 		if w.digest(src) != w.digest(w.export(m.To, r)) || from.Meta.Untouched > to.Meta.Untouched && !to.Bugs.ForgetUntouched {
 			w.post(m.To, w.importOf(&m, src))
-			// Writes to these keys have stopped, so the Sets must agree as soon as one import is
-			// delivered.
+			// Writes have stopped, so one successful import must make the source's and the target's
+			// records equal.
 			if w.differs[chunkID{id, p}]++; w.differs[chunkID{id, p}] > 20 {
 				w.violated("part %d of move %d: the sets never agree: %+v and %+v", p, id, src, w.export(m.To, r))
 			}
 			return
 		}
-		// The coordinator may stall or crash between comparing the records and committing them.
 		w.post(m.From, Seal{Move: id, Part: p})
 		if w.intn(8) == 0 {
 			w.die(m.From)

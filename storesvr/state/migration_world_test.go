@@ -30,8 +30,8 @@ type moveWorld struct {
 	seen   map[terms.Key]*history
 	// highestRead is the highest value that any Set has reported for each key.
 	highestRead map[terms.Key]terms.Seq
-	// Simulated coordinator bugs: serving migrated keys before the commit, and comparing only
-	// counter values between the Sets.
+	// These flags simulate two coordinator bugs. One serves migrated keys before the commit. The
+	// other compares only the counter values of the copied records.
 	early, lax bool
 	// The number of failed comparisons between source and target, for each migration chunk.
 	differs map[chunkID]int
@@ -39,12 +39,10 @@ type moveWorld struct {
 	// The total amount that restores have added to the counters.
 	raised terms.Seq
 	// The number of migrations that were aborted without an acknowledgment from the target Set.
-	givenUp int
-	// The number of unfinished imports whose migration the directory no longer remembered.
+	givenUp   int
 	forgotten int
-	// The ownership periods of crashed AllocSvrs whose skipped numbers have all been recorded.
-	listed map[settling]bool
-	wrong  error
+	listed    map[settling]bool
+	wrong     error
 }
 
 type settling struct {
@@ -238,8 +236,8 @@ func (w *moveWorld) serve(set string, k terms.Key) {
 	}
 }
 
-// touch reserves numbers for the range's keys that are not in memory. The AllocSvr never receives
-// the replies.
+// touch reserves numbers for each key in the range that the AllocSvr has not loaded, and drops the
+// replies.
 func (w *moveWorld) touch(set string, r sets.Range) {
 	m := w.owners[set]
 	for _, k := range w.keys {
@@ -258,7 +256,6 @@ func (w *moveWorld) issued(set string, k terms.Key, c *cell) {
 	case n != h.last+1 && (c.holeTo != n-1 || c.holeFrom > h.last+1):
 		w.violated("key %v: %d after %d, and hole %d..%d does not declare it", k, n, h.last, c.holeFrom, c.holeTo)
 	case h.last == 0 && n-1 <= h.excusable+w.raised:
-		// A key's first number may be higher by the total that restores have added in all Sets.
 	case n-h.last-1 > h.excusable:
 		w.violated("key %v: set %s issues %d after %d, which loses more than the %d that faults excuse", k, set, n, h.last, h.excusable)
 	}
@@ -351,8 +348,7 @@ func (w *moveWorld) die(set string) {
 	w.register(set)
 }
 
-// settleAll records the numbers that crashed AllocSvrs had reserved as gaps. A later call marks
-// that work as complete.
+// settleAll simulates the cleanup after AllocSvr crashes, which turns reserved numbers into gaps.
 func (w *moveWorld) settleAll(set string) {
 	for sec := range terms.Section(moveSections) {
 		for _, e := range w.sets[set].Meta.Sections[sec].Unclean {

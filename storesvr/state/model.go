@@ -18,9 +18,9 @@ type State struct {
 	Keys Keys
 	// Applied is the Raft index of the last applied command.
 	Applied uint64
-	// LostEpochs holds each section's last ownership period (epoch) that ended without a handover.
-	// Entries remain after the resulting gaps are recorded. It is not replicated, and starts empty
-	// at each restart.
+	// LostEpochs holds, for each section, the epoch of the last owner that crashed. An entry
+	// remains even after the cleanup of that crash. The field is not replicated, and is empty after
+	// a restart.
 	LostEpochs map[terms.Section]terms.Epoch
 	// Bugs disables safety mechanisms, for fault-injection tests only. It is not replicated. The
 	// zero value gives the correct behavior.
@@ -52,12 +52,13 @@ type Meta struct {
 	// Raised is the total safety margin that restores have added to every counter. It only
 	// increases.
 	Raised terms.Seq
-	// Untouched is the starting value of keys that have no record. The numbers up to it count as a
-	// gap. Restores increase it, and so does a migration from a Set with a higher value.
+	// Untouched is the starting value of keys that have no record. The numbers up to that value
+	// count as a gap. A restore increases it, and a migration raises it to at least the source
+	// Set's value.
 	Untouched terms.Seq
 	// Lease is the duration of new leases. LeaseMax is the longest duration of any lease that may
-	// still be active, and is never less. Both are 0 until a duration is first recorded; the leader
-	// then uses its configured one.
+	// still be active, and is at least Lease. While both are 0, the leader uses the duration from
+	// its configuration.
 	Lease, LeaseMax time.Duration
 
 	// Ranges are the key ranges that this Set owns, sorted and merged. This list, and not the
@@ -130,8 +131,8 @@ type SectionState struct {
 type SessionState struct {
 	ID          terms.SessionID
 	Incarnation terms.Incarnation
-	// Acted is the value of the session's restart counter (Incarnation) when its last batch was
-	// applied, or 0.
+	// Acted is the Incarnation (restart count) that sent the session's last applied batch, or 0 if
+	// there was none.
 	Acted terms.Incarnation
 	// LastBatch is the highest sequence number among the session's applied batches.
 	LastBatch terms.BatchSeq
@@ -180,12 +181,12 @@ type Record struct {
 	// Raised is how much of the Set's total restore margin (Meta.Raised) this counter already
 	// includes. The rest is added when the record is accessed (closed.go).
 	Raised terms.Seq
-	// HoleAtFloor is set if the key's newest gap ends at its counter value (Floor). Clients have
-	// not been told of that gap yet, so the next reservation must report it.
+	// HoleAtFloor is set if numbers were skipped just before the key's next number. The next range
+	// reservation must report that gap, so that clients learn of it.
 	HoleAtFloor bool
 	// Moved is set if the counter was last changed by a migration, an exact-mode allocation or an
-	// import. Epoch is then 0. A former owner that reports a lower final value is then only
-	// retrying, and gets no error.
+	// import. No numbers are reserved in that case. The flag lets a former owner resend its older,
+	// lower counter value without getting an error.
 	Moved bool
 }
 
@@ -242,14 +243,12 @@ type KeyedRecord struct {
 	Gaps  []Gap
 }
 
-// Effective returns a key's record as a migration exports it, without any reservation. It reads
-// only the metadata of the given state.
+// Effective returns a key's record in the form that a migration exports. Numbers reserved by a
+// crashed AllocSvr become a gap, and any other reservation is omitted. The result may be too low
+// while an AllocSvr still serves the key. Effective reads only the metadata of the given state.
 //
-// Numbers reserved by a crashed AllocSvr are exported as a gap. While an AllocSvr still serves the
-// key, the exported value may be too low.
-//
-// If this Set does not own the key, any reservation is kept. A stale record left from an earlier
-// migration then fails the comparison with the source Set.
+// A key that this Set does not own keeps its reservation. That way, comparing the source and target
+// Sets detects a stale record left by an earlier migration.
 func Effective(st *State, k terms.Key, rec Record, gaps []Gap) KeyedRecord {
 	rec, hole := st.withMargin(rec, true)
 	if hole.To != 0 {

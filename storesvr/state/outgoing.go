@@ -39,9 +39,9 @@ type Outgoing struct {
 	// It starts with all section owners. A session is removed when it reports its final counters or
 	// ends. The migration proceeds only once the list is empty.
 	Waiting []terms.SessionID
-	// Vacated lists the sections whose owner crashed after reporting its final counters for the
-	// migrating keys. Such a crash causes no gaps for those keys. The list is sorted by section,
-	// then epoch.
+	// Vacated lists the sections whose owner crashed, but had already reported the final values of
+	// the migrating keys. Those keys therefore get no gaps. The list is sorted by section, then
+	// epoch.
 	Vacated []OwnedSection
 	// Frozen is the Raft index at which the range was frozen.
 	Frozen uint64
@@ -188,8 +188,6 @@ func (c Drop) apply(s *State, index uint64, _ *Reply) Refusal {
 		m.cacheMap(index, c.Published)
 		return OK
 	case o.Phase == OutFrozen:
-		// The directory cannot have committed this migration chunk, because no Seal command has
-		// arrived.
 		return RefusedWaiting
 	case !sets.CoverAll(m.newest(c.Published).Map.Owned(o.To), o.Range):
 		return RefusedDirectory
@@ -202,7 +200,8 @@ func (c Drop) apply(s *State, index uint64, _ *Reply) Refusal {
 }
 
 // vacateUnless records that a session has stopped serving a migration chunk. It refuses if the
-// chunk contains one of the given keys, whose final values are in doubt.
+// session reported an inconsistent counter value for a key in the chunk. The first argument lists
+// such keys.
 func (out Outgoings) vacateUnless(doubted []terms.Key, session terms.SessionID, op *Op) Refusal {
 	if o := out[op.Move]; o != nil {
 		for _, k := range doubted {

@@ -46,8 +46,8 @@ func TestEveryRecordFieldIsStored(t *testing.T) {
 	}
 }
 
-// When a field is added to Record, this test fails for each operation that resets it. Either
-// preserve the field, or add it to that operation's expected changes.
+// This test catches operations that accidentally reset a newly added Record field. If the reset is
+// intended, add the field to that operation's expected changes.
 func TestEachOperationChangesOnlyExpectedRecordFields(t *testing.T) {
 	for name, c := range map[string]struct {
 		held    bool

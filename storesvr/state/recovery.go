@@ -38,8 +38,8 @@ type Coverage struct {
 	Growth   uint64    `json:"growth"`
 	PeakRate uint64    `json:"peak_rate"`
 	Floor    terms.Seq `json:"floor"`
-	// Ranges is a checksum of the Set's key ranges, and in the directory Set also of each space's
-	// last mode change. Users is the version of the user list.
+	// Ranges is a checksum of the Set's key ranges. In the directory Set, it also covers when each
+	// key space last switched to or from exact mode. Users is the version of the user list.
 	Ranges uint32 `json:"ranges"`
 	Users  uint64 `json:"users"`
 }
@@ -94,8 +94,8 @@ type NoteRecovery struct {
 	Growth growth.Reading
 	// Backup is ignored if it is zero.
 	Backup Coverage
-	// NowMS is the current time in Unix milliseconds. It is recorded as a restore time if the
-	// counters show an unrecorded restore, as can happen after a migration or an upgrade.
+	// NowMS is the current time in Unix milliseconds. It stands in for the time of any restore that
+	// this Set has no record of, such as one made before an upgrade.
 	NowMS int64
 }
 
@@ -132,9 +132,9 @@ func (c RestoreUsers) apply(s *State, _ uint64, rep *Reply) Refusal {
 	})
 }
 
-// CutoverFence returns the internal key that tracks whether Redis or this cluster serves during a
-// migration from Redis. It returns the zero Key if none is running. The key's value is not a
-// sequence number, so restores must not increase it.
+// CutoverFence returns the internal key that records which system is serving during a migration
+// from Redis. It returns the zero Key if there is no such migration. The key holds a status and not
+// a counter, so restores must not increase it.
 func (m *Meta) CutoverFence() (key terms.Key) {
 	if c := m.Users.Cutover; c != nil {
 		for _, space := range m.Spaces() {

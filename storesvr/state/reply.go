@@ -111,14 +111,13 @@ type OpResult struct {
 	// Floor is the key's stored counter value after the operation, and Bound is the end of its
 	// reserved range. They are equal if no numbers are reserved.
 	Floor, Bound terms.Seq
-	// HoleFrom, HoleTo and HoleCause describe skipped numbers (a gap) that end at the key's counter
-	// value. The owner must report them to clients with the next number. HoleTo is 0 if there are
-	// none. Results repeat the gap until a higher number is issued. Adjacent gaps are reported as
-	// one.
+	// HoleFrom, HoleTo and HoleCause describe the numbers skipped just before the key's next number
+	// (a gap). HoleTo is 0 if none were skipped. The owner must report the gap to clients with that
+	// next number, and every result repeats the gap until then.
 	HoleFrom, HoleTo terms.Seq
 	HoleCause        Cause
-	// SectionEpoch is the section's current fencing token. It is set even if the operation is
-	// rejected, for a sender that missed an earlier reply.
+	// SectionEpoch is the section's current fencing token. It is set even on a rejection, so that a
+	// sender with an outdated token learns the current one.
 	SectionEpoch terms.Epoch
 	// Existed reports whether the key already existed. It is set only for an advance with the
 	// Op.Issued flag.

@@ -242,7 +242,7 @@ func (sc *script) key(k terms.Key) string {
 func (sc *script) section(sec terms.Section) string {
 	st := sc.s.Meta.Sections[sec]
 	var clean []terms.Epoch
-	for e := st.Epoch/EpochsSkipped*EpochsSkipped + 1; e <= st.Epoch; e++ { // omit the epochs skipped when the Set went out of service
+	for e := st.Epoch/EpochsSkipped*EpochsSkipped + 1; e <= st.Epoch; e++ {
 		if sc.s.Clean(sec, e) {
 			clean = append(clean, e)
 		}

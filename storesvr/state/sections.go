@@ -6,8 +6,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Clean reports whether an ownership period (epoch) of a section has ended with no reserved numbers
-// unaccounted for. If so, the records from that period hold their final counter values.
+// Clean reports whether a section's ownership period (epoch) has ended and needs no crash cleanup.
+// If so, the counter values stored in that period are final.
 func (m *Meta) Clean(sec terms.Section, e terms.Epoch) bool {
 	if int(sec) >= len(m.Sections) {
 		return false
@@ -84,8 +84,8 @@ func (c Settle) apply(s *State, _ uint64, _ *Reply) Refusal {
 		return RefusedEpoch
 	}
 	for _, k := range c.Keys {
-		// Skip keys that have migrated to another Set. Increasing their leftover records would make
-		// them look newer than that Set's records.
+		// Skip keys that have migrated to another Set. Otherwise the obsolete counters here could
+		// overtake the real ones there.
 		if k.Section(s.Meta.Genesis.Sections) != c.Section || !s.Owns(k) && !s.Bugs.SettleLeftovers {
 			continue
 		}
@@ -93,9 +93,9 @@ func (c Settle) apply(s *State, _ uint64, _ *Reply) Refusal {
 		switch {
 		case rec.Epoch != c.Epoch || rec.Floor == rec.Bound:
 		case s.Out.vacated(c.Section, c.Epoch, k) && !s.Bugs.SkipVacated:
-			// The owner reported this migrating key's final value before it crashed, so there is no
-			// gap. Clear the reservation now, because aborting the migration would forget the
-			// report.
+			// The owner reported this migrating key's final value before crashing, so no numbers
+			// were lost. Clear the reservation now, because that report is discarded if the
+			// migration aborts.
 			s.put(k, rec.releasedAt(rec.Floor))
 		case !s.Out.vacated(c.Section, c.Epoch, k):
 			s.put(k, s.declareLost(c.Section, k, rec))

@@ -13,9 +13,9 @@ func (s *State) Lookup(k terms.Key) (terms.Seq, terms.Presence) {
 	return value, terms.PresenceOf(exists, value)
 }
 
-// create initializes a new key with a counter value from another system. The key may have existed
-// before a data loss. It therefore starts no lower than the Set's starting value for unused keys,
-// and the skipped numbers become a gap.
+// create initializes a new key with a counter value from another system. After a restore, the
+// counter starts no lower than Meta.Untouched, because the lost data may have included this key.
+// Any numbers skipped for that reason become a gap.
 func (s *State) create(op *Op) OpResult {
 	floor := max(op.To, s.Untouched)
 	if floor > op.To {
@@ -26,8 +26,6 @@ func (s *State) create(op *Op) OpResult {
 	return advanced(0, floor)
 }
 
-// This function builds the result of an advance. It reports the skipped numbers as a gap, even if
-// none was stored.
 func advanced(from, to terms.Seq) OpResult {
 	if to == from {
 		return OpResult{Floor: to, Bound: to}

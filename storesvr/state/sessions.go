@@ -36,9 +36,9 @@ func (c Register) apply(s *State, index uint64, rep *Reply) Refusal {
 	return OK
 }
 
-// apply increments the session's restart counter (incarnation), which invalidates its in-flight
-// batches. It tolerates a sender that missed the reply to an earlier Resume command. Otherwise an
-// ill-timed leader failure would cost the AllocSvr all its sections.
+// apply increments the session's restart counter, which invalidates its in-flight batches. The
+// sender's copy of that counter may lag if a reply was lost. That is accepted, so that a leader
+// failure does not cost the AllocSvr its sections.
 func (c Resume) apply(s *State, index uint64, rep *Reply) Refusal {
 	if !validText(c.Addr) {
 		return RefusedInvalid
@@ -167,9 +167,9 @@ func (g *Genesis) Shows(pass []byte, session terms.SessionID, node string) bool 
 	return hmac.Equal(pass, g.Pass(session, node))
 }
 
-// Permit returns the credential that a section's owner presents to the next owner during a
-// handover. It is valid for that handover only. The leader and the next owner can both derive it
-// from the next owner's session credential.
+// Permit returns a credential for one section handover, which the old owner presents to the new
+// owner. It is derived from the new owner's session credential, so the leader can issue it and the
+// new owner can verify it.
 func Permit(pass []byte, from terms.SessionID, sec terms.Section, epoch terms.Epoch) []byte {
 	if len(pass) == 0 {
 		return nil

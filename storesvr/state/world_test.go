@@ -28,8 +28,8 @@ type world struct {
 	arenas  []arenaCopy
 	seen    map[terms.Key]*history
 	keys    []terms.Key
-	// The first violated guarantee, and the first case of an AllocSvr's memory contradicting the
-	// stores.
+	// These hold the first violated guarantee, and the first mismatch between an AllocSvr's memory
+	// and the stores.
 	wrong, alarm error
 }
 
@@ -37,7 +37,7 @@ type world struct {
 type history struct {
 	issued map[terms.Seq]bool
 	last   terms.Seq
-	// The most numbers that this key may skip next, given the faults injected so far.
+	// The largest gap that the faults injected so far can justify before this key's next number.
 	excusable terms.Seq
 }
 
@@ -86,8 +86,8 @@ type holding struct {
 
 type cell struct {
 	cur, max terms.Seq
-	// The closed flag is set while the key may not issue numbers. The wanted flag is set while it
-	// needs more numbers reserved.
+	// The closed flag stops the key from issuing numbers. The wanted flag means that the key needs
+	// a new range reservation.
 	closed, wanted bool
 	// The target value of a pending advance, or 0 if there is none.
 	to               terms.Seq
@@ -243,7 +243,7 @@ func (w *world) send(n *node) {
 			ops = append(ops, Op{Kind: OpAdvance, Epoch: h.epoch, Key: k, Cur: c.cur, To: c.to, IfNone: w.intn(4) == 0})
 		case h.closed || c.closed && !c.wanted:
 			if c.max == 0 {
-				continue // nothing is reserved, so there is nothing to give back
+				continue
 			}
 			ops = append(ops, Op{Kind: OpReturn, Epoch: h.epoch, Key: k, Cur: c.cur})
 		case c.wanted:
@@ -284,7 +284,7 @@ func (w *world) deliver() {
 	b, isBatch := c.(Batch)
 	if !isBatch {
 		w.apply(c)
-		return // this was a delayed Resume command, whose sender no longer waits for the reply
+		return // nobody waits for the reply to a delayed Resume command
 	}
 	before := map[terms.Key]terms.Seq{}
 	for _, op := range b.Ops {
@@ -319,7 +319,7 @@ func (w *world) answered(n *node, b Batch, reply Reply) {
 		n.arena, n.leased = arena{}, false
 		w.start(n)
 		return
-	case RefusedIncarnation: // a delayed duplicate of a Resume command was applied, so resume again
+	case RefusedIncarnation:
 		w.resume(n)
 		return
 	default:
@@ -349,7 +349,7 @@ func (w *world) answered(n *node, b Batch, reply Reply) {
 		case op.Kind == OpExtend && !h.closed:
 			if c.closed {
 				c.to = 0
-				c.max = 0 // these numbers were given back and must not be issued
+				c.max = 0
 			}
 			c.cur, c.max = max(c.cur, res.Floor), max(c.max, res.Bound)
 			c.closed, c.wanted = false, false
@@ -436,7 +436,7 @@ func (w *world) resume(n *node) bool {
 		return false
 	case RefusedIncarnation:
 		if w.rewound {
-			return false // the stores were rolled back to before the node last resumed
+			return false
 		}
 		fallthrough
 	default:
@@ -528,7 +528,7 @@ func (w *world) operator() {
 	case 1:
 		w.apply(SetDraining{Node: w.nodes[w.intn(len(w.nodes))].name, Draining: w.intn(4) == 0})
 	case 2, 3:
-		// Simulate a read of a key that its owner does not have in memory, which the stores answer.
+		// Simulate a read that the stores answer because the owner has not loaded the key.
 		n := w.nodes[w.intn(len(w.nodes))]
 		h := n.arena.sections[k.Section(worldSections)]
 		if !n.alive || !n.leased || h == nil || h.closed || n.arena.cells[k] != nil || !w.s.MaySpeak(k) {

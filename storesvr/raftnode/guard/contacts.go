@@ -55,7 +55,7 @@ func (c *Contacts) note(o raft.Observation) {
 		if d.Removed {
 			delete(c.lost, d.Peer.ID)
 		}
-	case raft.RaftState: // this node's Raft role has changed, so its heartbeat results no longer apply
+	case raft.RaftState: // heartbeat results are obsolete after a change of Raft role
 		clear(c.lost)
 	}
 }

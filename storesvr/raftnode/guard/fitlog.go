@@ -12,8 +12,8 @@ type tail int
 const (
 	// dropTail deletes the conflicting entries. It is used before Raft starts.
 	dropTail tail = iota
-	// keepTail keeps the conflicting entries, because a running Raft caches its last index and
-	// expects them to exist. Raft truncates them itself when the leader sends replacements.
+	// keepTail keeps the log entries that conflict with a snapshot, because a running Raft expects
+	// them to exist. Raft deletes them itself when the leader sends replacements.
 	keepTail
 )
 
@@ -80,9 +80,8 @@ func fitLog(log raft.LogStore, snap *raft.SnapshotMeta, t tail) error {
 	return log.StoreLog(placeholderEntry(snap))
 }
 
-// placeholderEntry returns a log entry that stands in for a snapshot's last entry. If that was a
-// membership change, it is rebuilt exactly. The entry at index 1 is such a change, and a leader may
-// replicate it.
+// placeholderEntry returns a log entry that stands in for a snapshot's last entry. A membership
+// change is rebuilt exactly, because a leader may have to replicate the one at index 1.
 func placeholderEntry(snap *raft.SnapshotMeta) *raft.Log {
 	l := &raft.Log{Index: snap.Index, Term: snap.Term, Type: raft.LogNoop}
 	if snap.ConfigurationIndex == snap.Index {

@@ -96,7 +96,7 @@ func TestLogCompactionKeepsLastEntryCoveredBySnapshot(t *testing.T) {
 		storeTerms(t, log, 10, []uint64{1, 1, 1, 1, 1, 1})
 		del(10, 12, 0, 0, 1, 1, 1, 1)
 		del(12, 12, 0, 0, 1, 1, 1, 1)
-		del(10, 11, 0, 0, 1, 1, 1, 1) // these entries are already gone, as after a snapshot is installed
+		del(10, 11, 0, 0, 1, 1, 1, 1)
 		del(14, 15, 0, 0, 1, 1)
 	}
 }

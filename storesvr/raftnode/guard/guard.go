@@ -45,8 +45,8 @@ func halt(running *atomic.Bool, fail func(error), err error) {
 	}
 }
 
-// Watermark is implemented by Raft logs that persist the commit index. After a crash, it shows
-// which entries are committed although they have not been applied again yet.
+// Watermark is implemented by Raft logs that persist the commit index. After a crash, that index
+// protects committed entries from truncation until they are applied again.
 type Watermark interface {
 	// NoteCommitted records that all entries up to index are committed. The index is persisted with
 	// the next entries.
@@ -91,12 +91,12 @@ func (g *Log) change(write func() error) error {
 	return err
 }
 
-// DeleteRange compacts old entries, or truncates entries that conflict with a new leader's log. It
-// refuses to truncate committed entries. Only a leader elected by a quorum that lost its data would
-// request that.
+// DeleteRange deletes old entries (compaction), or entries that conflict with a new leader's log.
+// It refuses to delete conflicting entries that are committed, because such a conflict means that a
+// majority has lost its data.
 //
-// Compaction keeps the last entry of the range, which may be the last one in the snapshot. Raft
-// needs that entry in the log to find where its log matches the leader's.
+// Compaction keeps the last entry of the range. Raft may need that entry to find where its log
+// matches the leader's.
 func (g *Log) DeleteRange(from, to uint64) error {
 	g.deleting.Lock()
 	defer g.deleting.Unlock()

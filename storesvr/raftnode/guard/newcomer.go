@@ -53,8 +53,8 @@ type Newcomer struct {
 }
 
 const (
-	// minFullBatch is at most the MaxAppendEntries of any seqsvr version. Raft fills each request
-	// up to that limit, so a smaller request must include the leader's last entry.
+	// minFullBatch is a lower bound on the entries in a full replication request, in any seqsvr
+	// version. A request with fewer entries therefore reaches the end of the leader's log.
 	minFullBatch = 16
 )
 
@@ -207,8 +207,8 @@ func (n *Newcomer) followSender(cmd any) error {
 	return nil
 }
 
-// reachesEnd reports whether accepting the request brings a follower fully up to date: it then has
-// the leader's last entry, and that entry is from the leader's own term.
+// reachesEnd reports whether a replication request brings a follower fully up to date. The request
+// must end at the leader's last entry, and that entry must be from the leader's own term.
 func reachesEnd(q *raft.AppendEntriesRequest) bool {
 	if k := len(q.Entries); k > 0 {
 		return k < minFullBatch && q.Entries[k-1].Term == q.Term

@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// StuckShare sets when a leader's disk counts as stuck: the leader stops sending heartbeats once a
-// log write has taken longer than the Raft timeout divided by StuckShare.
+// StuckShare divides the Raft timeout to give the time limit for a log write. A leader whose write
+// takes longer stops sending heartbeats, so that another store takes over.
 const StuckShare = 2
 
 // writeTimer records when the current log write began. Raft writes entries only in its main loop,

@@ -33,9 +33,9 @@ func (e *StaleSnapshotError) Error() string {
 	return fmt.Sprintf("ignoring a stale snapshot at entry %d: this node is already at entry %d; no action is needed", e.Snapshot, e.Has)
 }
 
-// Create begins a snapshot. It rejects a leader's snapshot that is older than the applied state,
-// but allows a local one. A local snapshot with the same index and term as the leader's may be
-// rejected by mistake; Raft then retries later.
+// Create begins writing a snapshot. It rejects one from the leader that is older than the applied
+// state. It may mistake a local snapshot for the leader's if their index and term are equal, in
+// which case Raft retries later.
 func (g *Snapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, cindex uint64, tr raft.Transport) (raft.SnapshotSink, error) {
 	list, err := g.List()
 	if err != nil {

@@ -23,7 +23,7 @@ func FuzzPreamble(f *testing.F) {
 		}
 		again, err := p.encode()
 		if err != nil {
-			return // decoding replaced invalid UTF-8, which made the message too long to encode
+			return // replacing invalid UTF-8 can make the message too long
 		}
 		if q, err := readPreamble(bytes.NewReader(again)); err != nil || len(q.Marks) != len(p.Marks) || len(q.Founders) != len(p.Founders) || len(q.Members) != len(p.Members) {
 			t.Fatalf("%+v was read as %+v: %v", p, q, err)

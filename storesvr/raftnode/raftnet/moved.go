@@ -44,8 +44,7 @@ func (l *streamLayer) dialMember(node, recorded string, timeout time.Duration) (
 	return nil, Preamble{}, errors.Join(errs...)
 }
 
-// checkLatest rejects a peer whose data directory is not the one that this node last saw for that
-// member.
+// checkLatest rejects a peer that lacks the latest data known for the member that it claims to be.
 func checkLatest(own, peer *Preamble) error {
 	if peer.Idle || peer.Founding == "" || !peer.Marks.Remember(own.Seen) {
 		return fmt.Errorf("%s is recorded at another address, and the node at this one does not have its latest data", peer.Node)

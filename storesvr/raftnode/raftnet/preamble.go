@@ -53,8 +53,8 @@ type Preamble struct {
 	// Page is the checksum from the sender's latest consistency check between replicas.
 	Page *PageDigest `json:"page,omitempty"`
 	// Idle is set if the sender has neither joined the Raft group nor accepted data from a leader.
-	// Peers do not record the version of such a node's data directory, so an operator can still put
-	// its previous directory back.
+	// Peers then ignore the version of its data directory. An operator can thus still restore a
+	// directory that was replaced by mistake.
 	Idle bool `json:"idle,omitempty"`
 	// MaxVersion is the highest cluster version that the sender's binary supports; 0 means 1.
 	MaxVersion uint32 `json:"max_version,omitempty"`

@@ -129,7 +129,7 @@ func TestGarbageOnTheRaftPortIsRefusedInBoundedMemory(t *testing.T) {
 				t.Fatal(err)
 			}
 			c.SetDeadline(time.Now().Add(10 * time.Second))
-			_, _ = c.Write(b) // the other end may have closed already
+			_, _ = c.Write(b)
 			c.(*net.TCPConn).CloseWrite()
 			if _, err := io.Copy(io.Discard, c); err != nil && !strings.Contains(err.Error(), "reset") {
 				t.Fatalf("%s: %v", name, err)

@@ -15,7 +15,7 @@ const (
 	opKindMask    = 0x0f
 	opFingerprint = 0x10
 	opIfNone      = 0x20
-	// These two flags exist from cluster version 2 on.
+	// Cluster version 2 introduced opIssued and opIfAbsent.
 	opIssued   = 0x40
 	opIfAbsent = 0x80
 	// The minimum encoded sizes of a batch, an op and a result.
@@ -138,9 +138,9 @@ func (r reader) op(op *state.Op) {
 const (
 	resultRefusalMask = 0x1f
 	resultHole        = 0x20
-	// This flag exists from cluster version 2 on.
+	// Cluster version 2 introduced resultExisted.
 	resultExisted = 0x40
-	// This flag exists from cluster version 4 on.
+	// Cluster version 4 introduced resultReplayed.
 	resultReplayed = 0x80
 )
 

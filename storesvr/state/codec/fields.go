@@ -13,7 +13,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Types that are encoded or validated specially.
 var (
 	seqType     = reflect.TypeFor[terms.Seq]()
 	recordsType = reflect.TypeFor[[]state.KeyedRecord]()

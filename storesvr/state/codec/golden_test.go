@@ -63,8 +63,8 @@ var (
 // field's name and position in the type.
 type sampler struct {
 	version int
-	// The list of fields, in order. It reveals changes that the encoded sample would not, such as
-	// two swapped booleans.
+	// The field names, in order. They reveal layout changes that leave the encoded bytes equal,
+	// such as swapping two booleans.
 	layout []byte
 }
 
@@ -202,7 +202,8 @@ func TestGoldenEnumValuesAreUnchanged(t *testing.T) {
 		state.RefusedClosed, state.RefusedOpen, state.RefusedOldArena, state.RefusedOldStore, state.RefusedLease))
 }
 
-// If a key's encoding changed, its counter would restart at 1.
+// Key encodings must never change, because an existing key would look new and its counter would
+// restart at 1.
 func TestGoldenKeyEncodingsAreUnchanged(t *testing.T) {
 	g := golden.Open(t, "keys")
 	uids, names := terms.Space{ID: 1, Name: "uid", Kind: terms.KindUID, MaxUID: 1 << 63}, terms.DefaultSpaces()[1]

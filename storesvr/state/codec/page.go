@@ -93,9 +93,9 @@ func (r reader) keyedHead(kr *state.KeyedRecord) (hasGaps bool) {
 	return flags&keyedGaps != 0
 }
 
-// Digest returns a checksum of the records. It is a sum of per-record hashes, so the total over a
-// range does not depend on how the range is split into pages. It omits the gaps' epochs, which are
-// local to each Set.
+// Digest returns a checksum of the records. It adds up per-record hashes, so the digests of several
+// pages can be added too. It ignores the epoch stored in each gap, because epochs differ between
+// Sets.
 func Digest(records []state.KeyedRecord) (sum uint64) {
 	var buf []byte
 	for i := range records {

@@ -9,7 +9,8 @@ import (
 const (
 	recordHoleAtFloor = 0x01
 	recordMoved       = 0x02
-	// These flags are set if the record's Raised field or its gaps, respectively, are encoded.
+	// These flags show which optional parts an encoded record has: the Raised field, and the list
+	// of gaps.
 	recordRaised = 0x04
 	recordGaps   = 0x08
 	gapBytesMin  = 5

@@ -17,8 +17,8 @@ import (
 func commandSince(c state.Command) byte {
 	switch c := c.(type) {
 	case state.SetVersion:
-		// Mark the command with the version that it enables. An older binary then fails to decode
-		// it, and stops.
+		// Encode a version upgrade in the new version's format, so that a binary that is too old
+		// fails to decode it and stops.
 		return byte(max(2, c.Version))
 	case state.SetKey, state.Preload, state.RemoveLost:
 		return 2
