@@ -58,7 +58,6 @@ func unaryCallsOf(c kitex.Client) unaryCalls {
 	return unaryCalls{admin.NewCalls(c), setadmin.NewCalls(c)}
 }
 
-// These interfaces match the generated wrapper types of an RPC's request and reply.
 type (
 	args   interface{ GetFirstArgument() any }
 	result interface {
@@ -75,8 +74,7 @@ func remoteCall(method string, request, response any) adminrpc.Attempt {
 		if setAdminMethods[method] != nil {
 			service = c.SetAdmin
 		}
-		// A timed-out attempt may still write its reply later, so attempts must not share a result
-		// value.
+		// Give each attempt its own reply buffer, because one that timed out may still write to it.
 		r := reflect.New(reflect.TypeOf(response).Elem()).Interface().(result)
 		if err := service.Call(ctx, method, request, r); err != nil {
 			return nil, err

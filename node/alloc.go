@@ -212,8 +212,8 @@ func (a *Alloc) redisNodes() (nodes []redis.Node) {
 	return nodes
 }
 
-// durableReplicas returns how many followers are guaranteed to store each commit, in the Set with
-// the fewest stores. It rounds down, because a listed store may not be a voter yet.
+// durableReplicas returns the minimum number of followers that store each write, over all Sets. The
+// estimate is conservative, because a newly added store may not be a Raft voter yet.
 func (a *Alloc) durableReplicas() int {
 	t := a.Routes().Load()
 	if t == nil || len(t.Sets) == 0 {
@@ -266,7 +266,7 @@ func (a *Alloc) Yield() {
 	ctx, cancel := context.WithTimeout(context.Background(), yieldTimeout)
 	defer cancel()
 	if a.http != nil {
-		// Stop HTTP first, because it calls the other ports and its streams never end on their own.
+		// Stop the HTTP server first, because its handlers depend on the node's other ports.
 		brief, cancel := context.WithTimeout(ctx, yieldTimeout/5)
 		_ = a.http.Stop(brief)
 		cancel()
@@ -302,7 +302,7 @@ func (a *Alloc) Kill() {
 	}
 }
 
-// The hot-path calls of an AllocSvr must run inline, on the goroutine that reads the connection.
+// The frames server needs these interfaces to run allocations without starting a goroutine.
 var (
 	_ frames.InlineSeq      = (*dispatch.Seq)(nil)
 	_ frames.IncrementalSeq = (*dispatch.Seq)(nil)

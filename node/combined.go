@@ -29,8 +29,8 @@ type Combined struct {
 	alloc       *Alloc
 	admission   *admission
 	storeFailed atomic.Bool
-	// This flag is set once the store has caught up as a voter. It is never cleared. Otherwise a
-	// leader election would fail the load balancer's readiness check on all nodes at once.
+	// This flag is set once the store is an up-to-date Raft voter. It stays set, so that a leader
+	// election does not make all nodes fail their readiness checks at once.
 	member atomic.Bool
 	failed chan error
 	cancel context.CancelFunc
@@ -147,8 +147,8 @@ func (n *Combined) Stop(ctx context.Context) error {
 	n.wg.Wait()
 	release := ctx
 	if n.storeFailed.Load() {
-		// Whatever made this store fail, such as a full disk, may have stopped the other stores
-		// too. Stop waiting for them if no leader remains.
+		// The other stores may have failed for the same reason, such as a full disk. If no leader
+		// remains, stop waiting for them to record this node's shutdown.
 		var cancel context.CancelFunc
 		release, cancel = n.admission.untilLeaderless(ctx, n.alloc.Leader)
 		defer cancel()

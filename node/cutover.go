@@ -28,8 +28,7 @@ type cutover struct {
 	guard *access.Guard
 	node  string
 	log   *zap.Logger
-	// This callback receives the reason why keys being migrated from Redis cannot be served, or ""
-	// if they can.
+	// This callback reports the last error from checking the old Redis server, or "" for none.
 	report func(failure string)
 
 	open context.Context
@@ -48,7 +47,8 @@ const (
 	// oldServerTimeout is shorter than redis.Config.CallTimeout, so that the client sees the old
 	// Redis server's failure instead of a generic timeout.
 	oldServerTimeout = 4 * time.Second
-	// joinEvery is how often the node re-registers in the old Redis server, which may lose writes.
+	// joinEvery is how often the node registers again with the old Redis server, in case that
+	// server has lost the registration.
 	joinEvery         = 500 * time.Millisecond
 	startingPause     = 20 * time.Millisecond
 	deregisterTimeout = 20 * time.Second
@@ -94,8 +94,8 @@ func (c *cutover) follow() {
 func (c *cutover) probe(m *rediscutover.Marks) string {
 	ctx, cancel := context.WithTimeout(c.open, oldServerTimeout)
 	defer cancel()
-	// Read the state first, so that it shows whether this node was already registered. On the
-	// node's first registration, it is normal that the cutover is still starting.
+	// A cutover that is still starting is an error only if this node had already registered. Read
+	// the state before registering, to tell the two cases apart.
 	state, stateErr := m.State(ctx)
 	err := cmp.Or(m.Join(c.open, c.node), stateErr)
 	if err == nil && state.Starting && state.Nodes[c.node] {
@@ -113,7 +113,7 @@ func (c *cutover) acquireOldServer() (m *rediscutover.Marks, done func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	at := c.guard.Cutover()
-	// Compare by value, because an update of the user list also copies the cutover settings.
+	// Compare by value, because the pointer also changes when only the user list is updated.
 	if at != c.at && (at == nil || c.at == nil || *at != *c.at) {
 		if c.marks != nil {
 			m, calls, ended := c.marks, c.calls, at == nil
@@ -161,8 +161,8 @@ func (c *cutover) close() {
 	}
 }
 
-// Alloc allocates numbers for keys that are being migrated from Redis on whichever side is active.
-// The old Redis server must confirm any number that this cluster allocates for them.
+// Alloc allocates numbers during a migration from Redis. A migrating key is served by either the
+// old Redis server or this cluster. The old server must confirm each number from this cluster.
 func (c *cutover) Alloc(ctx context.Context, items []*dispatch.Item) error {
 	m, done := c.acquireOldServer()
 	defer done()
@@ -263,7 +263,7 @@ func split(ctx context.Context, m *rediscutover.Marks, items []*dispatch.Item, o
 			it.Err = status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "hash %q matches the pattern of a cutover, which moves only string keys", key)
 		case counter.Key == it.Key:
 			old = append(old, it)
-		default: // the key has the same name, but is in another Redis database
+		default:
 			own = append(own, it)
 		}
 	}

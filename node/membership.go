@@ -41,12 +41,11 @@ type admission struct {
 	store    *Store
 	dialer   rpc.Dialer
 	contacts []string
-	// This channel is closed after the first membership query to all configured stores has
-	// finished.
+	// This channel is closed once all configured stores have been asked for their member lists.
 	surveyed chan struct{}
 	refused  *notify.Failure
-	// This flag is set when the membership check passes. It is never cleared, because a node that
-	// is later removed from the Set must still reach the stores to hand over its sections.
+	// This flag is set once the node is confirmed as a member of its Set. It stays set, so that a
+	// node that is later removed can still reach the stores to hand over its sections.
 	admitted atomic.Bool
 	// mustJoin is set if the leader does not list this store as a voter at its current addresses.
 	mustJoin atomic.Bool
@@ -115,9 +114,9 @@ func (a *admission) callStore(ctx context.Context, addr string) *seqpb.FoundingR
 	return reply
 }
 
-// checkReply records and returns an error if a store's reply shows that this node must not be a
-// member. The caller must read the local store's state before it sends the request. State read
-// later could be newer than the reply, because the store may join the Set in between.
+// checkReply returns and records an error if another store's reply shows that this node may not be
+// in the Set. The caller must read the local store's state before it sends the request, so that the
+// local state is never newer than the reply.
 func (a *admission) checkReply(ctx context.Context, own storesvr.Standing, reply *seqpb.FoundingReply) (err error) {
 	cfg := a.cfg
 	switch {
@@ -179,8 +178,8 @@ func (a *admission) warnAboutPeers(members []*seqpb.Member) {
 
 type storeDialer = func(addr string) (allocsvr.StoreConn, error)
 
-// gate wraps a dial function so that its connections verify this node's membership before they open
-// a session. If the receiver is nil, nothing is verified.
+// gate wraps a dial function so that each connection checks that this node belongs to the Set
+// before opening a session. A nil receiver skips the check.
 func (a *admission) gate(dial func(addr string) (storeConn, error)) storeDialer {
 	return func(addr string) (allocsvr.StoreConn, error) {
 		conn, err := dial(addr)
@@ -199,9 +198,8 @@ type gatedConn struct {
 	admission *admission
 }
 
-// Session verifies this node's membership with the store, and then opens a session stream. A
-// follower cannot verify membership. That is safe, because a follower redirects the node to the
-// leader, where the check runs again.
+// Session asks the store whether this node belongs to the Set, and then opens a session stream.
+// Only the leader can answer. A follower redirects the node to the leader, which is asked in turn.
 func (c gatedConn) Session(ctx context.Context) (allocsvr.SessionStream, error) {
 	a := c.admission
 	select {

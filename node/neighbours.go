@@ -8,9 +8,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 )
 
-// Neighbours lists the AllocSvrs that run in one process. Their Redis ports pass requests for
-// in-memory keys to the key's owner by a function call instead of over the network. The owner still
-// checks its own lease and epoch.
+// Neighbours lists the AllocSvrs that run in one process. They forward Redis requests to each other
+// by function call instead of over the network, if the key's owner has the key in memory. The owner
+// still checks its own lease and epoch.
 type Neighbours struct {
 	mu   sync.Mutex
 	list atomic.Pointer[[]dispatch.Local]
@@ -37,7 +37,6 @@ func (n *Neighbours) remove(s dispatch.Local) {
 	n.list.Store(&list)
 }
 
-// withNeighbours lets the other AllocSvrs in this process serve non-blocking requests too.
 type withNeighbours struct {
 	dispatch.Local
 	neighbours *Neighbours

@@ -30,8 +30,7 @@ func (p prober) probe(ctx context.Context, node, addr string) error {
 		if conn, err = certs.Secure(ctx, raw, p.TLS, addr); err != nil {
 			return err
 		}
-		// Check the host name as a client would. Connections between nodes verify only the node
-		// name.
+		// Clients verify the host name, but the handshake between nodes does not, so check it here.
 		host, _, _ := net.SplitHostPort(addr)
 		if conn.(*tls.Conn).ConnectionState().PeerCertificates[0].VerifyHostname(host) != nil {
 			return fmt.Errorf("its certificate does not name %s", host)

@@ -61,8 +61,8 @@ func (g relayGate) open(caller access.Caller, q relay.Request) (net.Conn, error)
 	return c, err
 }
 
-// allowsAdmin reports whether the caller may tunnel to an internal port. A tunnel bypasses
-// firewalls, so anonymous callers are allowed only if the client port serves the admin API anyway.
+// allowsAdmin reports whether the caller may open a tunnel to an internal port. Tunnels bypass
+// firewalls, so anonymous callers may do so only if the admin API is already on the client port.
 func (g relayGate) allowsAdmin(login *access.Login) bool {
 	user := login.Caller().User
 	return g.cfg.servesAdminOnRPC() || g.cfg.AdminOnRPC == nil && user != "" && user != access.Anonymous

@@ -68,7 +68,7 @@ func StartStore(cfg StoreConfig) (_ *Store, err error) {
 	as := dialerOf(cfg.Certs)
 	identity := &storeIdentity{}
 	as.Token = cfg.Guard.Key
-	toSets := as // This copy of the dialer sends no cluster ID. The Sets service has its own, clearer check.
+	toSets := as // omits the cluster ID, because the Sets service checks it separately
 	as.Cluster = identity
 	cfg.Probe = prober{as}.probe
 	cfg.Certs.KeepCovering(cfg.RPCAddr, cfg.HTTPAddr)
@@ -131,8 +131,8 @@ func (i *storeIdentity) ClusterID() string {
 // same process.
 func (*storeIdentity) NodeName() string { return "a StoreSvr" }
 
-// SetVersion claims the newest possible route table version, so that the store never rejects a
-// caller for having newer routes. This is safe because a store issues no numbers.
+// SetVersion returns the highest possible route version, so that callers never consider this store
+// outdated. Only AllocSvrs need current routes, because stores issue no numbers.
 func (*storeIdentity) SetVersion() uint64 { return math.MaxUint64 }
 
 // Stop transfers leadership, stops the store and closes the ports.

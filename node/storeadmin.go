@@ -42,7 +42,7 @@ func (s *storeAdmin) follow(ctx context.Context, r *seqpb.Refusal, attempt admin
 	return err
 }
 
-// Call runs a unary RPC on this store, and at the leader if it is redirected.
+// Call runs a unary RPC on this store. Some RPCs are forwarded if this store is not the leader.
 func (s *storeAdmin) Call(ctx context.Context, method string, request, response any) error {
 	local := cmp.Or(adminMethods[method], setAdminMethods[method]).Handler()
 	if err := local(ctx, s.Service, request, response); err != nil || !slices.Contains(followedMethods, method) {
@@ -70,7 +70,7 @@ func (s *storeAdmin) Drain(q *seqpb.DrainRequest, stream seqpb.Admin_DrainServer
 	return stream.Send(out.refused)
 }
 
-// drainRelay passes on progress messages but withholds an error, which may be a leader redirect.
+// drainRelay forwards drain progress, but holds back errors so that the leader can be tried next.
 type drainRelay struct {
 	seqpb.Admin_DrainServer
 	refused *seqpb.DrainProgress

@@ -40,7 +40,7 @@ func (c storeConn) Session(ctx context.Context) (allocsvr.SessionStream, error) 
 	return s, nil
 }
 
-// If this interface were not implemented, the AllocSvr would silently stop pipelining its batches.
+// The AllocSvr needs this optional interface to send several write batches at a time.
 var _ commitstream.Dialer = gatedConn{}
 
 // CommitStream implements commitstream.Dialer.

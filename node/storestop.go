@@ -41,7 +41,7 @@ func (s *Store) releaseIfNeeded(ctx context.Context) error {
 	for {
 		reply, err := s.askRelease(ctx)
 		answered := err == nil && reply.GetRefusal() == nil
-		// A leader on an older version never sets reply.Releasing, so the wait ends at once.
+		// An older leader ignores the request and never reports a release in progress.
 		if answered && !reply.Releasing || !answered && !s.neededForQuorum(ctx) && ctx.Err() == nil {
 			return nil
 		}
@@ -65,8 +65,8 @@ func (s *Store) askRelease(ctx context.Context) (*seqpb.RebalanceReply, error) {
 	return reply, err
 }
 
-// neededForQuorum reports whether a majority is running now, but will not be once the
-// stopping stores are gone.
+// neededForQuorum reports whether the Set will lose its Raft majority when this store and any other
+// stopping stores exit.
 func (s *Store) neededForQuorum(ctx context.Context) bool {
 	var others []state.StoreNode
 	err := s.Inspect(func(_ uint64, st *state.State) {

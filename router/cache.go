@@ -8,8 +8,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/files"
 )
 
-// CacheError reports that a cache file cannot be used. A missing file is not a CacheError; see
-// Load. Continuing without the cache costs one fetch of the table.
+// CacheError reports that an existing route cache file cannot be used, or that writing one failed.
+// The caller can continue by fetching the routes from the cluster.
 type CacheError struct {
 	Path string
 	Err  error

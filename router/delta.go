@@ -10,8 +10,8 @@ type Delta struct {
 	Cluster    string
 	ClusterID  string
 	MapVersion uint64
-	// Spaces is non-empty only if the Delta carries the complete map from key ranges to Sets. The
-	// Sets field then lists every Set with its ranges.
+	// Spaces is set only if the update includes the full assignment of key ranges to Sets. In that
+	// case, the Sets field lists every Set.
 	Spaces []terms.Space
 	Sets   []SetDelta
 }
@@ -22,11 +22,11 @@ type SetDelta struct {
 	// Ranges lists the ranges that the Set owns. It is present only if the Delta contains the Set
 	// map.
 	Ranges []sets.Range
-	// Version is the version of the Set's routes. 0 means that the Delta omits the Set's section
-	// owners. All following fields except Stores are then zero.
+	// Version is the version of the Set's routes. If it is 0, the update has no routes for this
+	// Set, and only Name, Ranges and Stores are filled in.
 	Version uint64
-	// Since is the base version of the update. The Changes field includes every section that
-	// changed after it. If it is 0, that field lists all sections in order.
+	// Since is the version that the update builds on: Changes lists every section that changed
+	// after that version. If Since is 0, Changes lists all sections in order.
 	Since uint64
 	// SectionCount is the Set's total number of sections, including unchanged ones.
 	SectionCount uint32
@@ -70,8 +70,7 @@ func (t *Table) Since(known Versions) (Delta, bool) {
 	return t.since(known.Map, func(s *SetRoutes) (uint64, bool) { return known.Sets[s.Name], true })
 }
 
-// SinceOf returns the changes made after the given versions to the Set map and to one Set's routes.
-// It omits the routes of other Sets.
+// SinceOf is like Since, but includes the route changes of only the named Set.
 func (t *Table) SinceOf(set string, mapVersion, setVersion uint64) (Delta, bool) {
 	return t.since(mapVersion, func(s *SetRoutes) (uint64, bool) { return setVersion, s.Name == set })
 }

@@ -111,8 +111,7 @@ func (r *SetRoutes) merge(d *SetDelta) (*SetRoutes, error) {
 			return nil, &ConflictError{Reason: fmt.Sprintf("set %q section %d: epoch %d at version %d, after epoch %d at version %d",
 				r.Name, c.Section, c.Epoch, d.Version, s.Epoch, r.Version)}
 		}
-		// A section never returns to an earlier owner and epoch, so if both are equal it has not
-		// changed.
+		// Every reassignment increases the epoch, so an equal owner and epoch mean no change.
 		if s.Owner != c.Owner || s.Epoch != c.Epoch {
 			*s = Section{Owner: c.Owner, Epoch: c.Epoch, Changed: d.Version}
 		}
@@ -120,9 +119,8 @@ func (r *SetRoutes) merge(d *SetDelta) (*SetRoutes, error) {
 	return next, nil
 }
 
-// withStores updates a Set's store addresses from a delta that carries the newest Set map. It
-// changes nothing once the Set has sent its own routes, because the addresses in those take
-// precedence.
+// withStores sets the store addresses of a Set whose routes are not known yet. Later, the Set's own
+// route updates supply the addresses, and withStores does nothing.
 func (r *SetRoutes) withStores(d *SetDelta) *SetRoutes {
 	if r.Version > 0 || len(d.Stores) == 0 || slices.Equal(r.Stores, d.Stores) {
 		return r

@@ -111,7 +111,7 @@ func TestRouteUpdatesInAnyOrderConvergeToSameTable(t *testing.T) {
 				if d, ok := near.table.SinceOf("s1", known.Map, known.Sets["s1"]); ok && near.table.Known() {
 					sentFar = append(sentFar, d)
 				}
-			case "far from truth": // a delta directly from the stores, so that either subscriber can be ahead
+			case "far from truth":
 				if d, ok := w.table(t).Since(far.table.Versions()); ok {
 					sentFar = append(sentFar, d)
 				}
@@ -272,8 +272,7 @@ func TestReceivedRouteChangesArePassedOnToOtherSubscribers(t *testing.T) {
 	}
 }
 
-// A client takes a Set's store addresses from the Set map until it has received routes from that
-// Set. After that, the map does not overwrite them.
+// Store addresses that a Set reports itself take precedence over those in the cluster-wide Set map.
 func TestRouteTableLearnsStoreAddressesOfNewSetFromSetMap(t *testing.T) {
 	held := demo(t)
 	d := Delta{Cluster: "demo", ClusterID: "id-1", MapVersion: 2, Spaces: terms.DefaultSpaces(), Sets: []SetDelta{

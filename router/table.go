@@ -30,9 +30,9 @@ type Section struct {
 	// Owner is the session that owns the section, or 0 if there is none.
 	Owner terms.SessionID
 	Epoch terms.Epoch
-	// Changed is the Set version at which Owner or Epoch last changed. It may overestimate, up to
-	// the Set's current version. A reader at version v needs only the sections with Changed > v. It
-	// is 0 only if the section was never assigned.
+	// Changed is the version of the Set's routes in which Owner or Epoch last changed. It selects
+	// the sections to include in an incremental update. It may be too high, but never exceeds the
+	// current version. It is 0 only if the section was never assigned.
 	Changed uint64
 }
 

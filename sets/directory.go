@@ -203,7 +203,7 @@ func (d *Directory) checkMoveLimits() error {
 	return nil
 }
 
-// EndedThrough returns the highest ID up to which all migrations have ended.
+// EndedThrough returns the highest ID such that all migrations up to and including it have ended.
 func (d *Directory) EndedThrough() MoveID {
 	for i := range d.Moves {
 		if m := &d.Moves[i]; !m.Over() {

@@ -249,7 +249,6 @@ func TestConcurrentMigrationsAreLimited(t *testing.T) {
 	if _, err := d.StartMove("s1", "s2", []Range{span(9000, 9001)}, testSpaces, 1); err == nil || !strings.Contains(err.Error(), "too many moves") {
 		t.Error(err)
 	}
-	// Keep the first migration running while later ones start and abort, up to the SpanMax limit.
 	for id := MoveID(2); id <= RunningMax; id++ {
 		if err := d.AbortMove(id, "r", 1); err != nil {
 			t.Fatal(err)

@@ -34,7 +34,7 @@ func (m *Map) Give(r Range, from, to string) (Map, error) {
 	next.Entries = append(next.Entries, Entry{Range: r, Set: to})
 	next.sort()
 	next.merge()
-	// Validating against the old map's spaces rejects a range that extends beyond its space.
+	// Reject a range that extends past the end of its space.
 	if err := next.Validate(m.spaces()); err != nil {
 		return Map{}, err
 	}

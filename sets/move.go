@@ -53,9 +53,9 @@ const (
 	VerdictOpen      Verdict = 0
 	VerdictCommitted Verdict = 1
 	VerdictAborted   Verdict = 2
-	// VerdictOver means that the migration chunk has ended and its outcome is no longer recorded. A
-	// Set that is still waiting for the outcome can assume an abort, because a committed chunk ends
-	// only after both Sets have acknowledged the commit.
+	// VerdictOver means that the directory no longer records whether the migration chunk was
+	// committed. A Set that is still waiting can assume an abort, because the directory keeps each
+	// commit until both Sets have acknowledged it.
 	VerdictOver Verdict = 3
 )
 
@@ -63,8 +63,8 @@ const (
 const (
 	// RunningMax is the maximum number of concurrent migrations.
 	RunningMax = 16
-	// SpanMax limits the difference between the IDs of the newest migration and the oldest running
-	// one. This bounds the number of ended migrations that each Set must remember.
+	// SpanMax limits how many migrations may start while an older one is still running. Each Set
+	// must remember those later migrations, so this bounds its memory use.
 	SpanMax = 64
 	// EndedMax is how many ended migrations the directory remembers.
 	EndedMax = 64
@@ -80,8 +80,8 @@ const (
 	PartKeysMin     = 1
 	PartKeysMax     = 1 << 17
 	PartKeysDefault = 4 << 10
-	// The freeze timeout limits how long a migration pauses allocation on a chunk of keys. If the
-	// source Set has not finalized the chunk for transfer by then, it resumes allocating.
+	// The freeze timeout limits how long a migration may pause allocation on a chunk of keys. If
+	// the chunk is not ready for transfer in time, the source Set resumes allocating.
 	FreezeTimeoutMin     = 50 * time.Millisecond
 	FreezeTimeoutDefault = 3 * time.Second
 )
@@ -94,13 +94,12 @@ type Move struct {
 	Ranges []Range
 	State  MoveState
 	Reason string
-	// The At and Next fields record the progress: the index of the current range in Ranges, and the
-	// first position in that range that has not been migrated. When the migration is complete, they
-	// are len(Ranges) and 0.
+	// At is the index in Ranges of the range being migrated, and Next is the first position in that
+	// range still to migrate. When the migration is complete, At is len(Ranges) and Next is 0.
 	At   int
 	Next terms.Position
-	// Part is the number of the latest chunk. PartRange and PartState describe that chunk. A chunk
-	// in progress begins at the first position that has not been migrated.
+	// Part, PartRange and PartState are the number, key range and state of the migration's latest
+	// chunk. A chunk in progress starts at position Next.
 	Part      Part
 	PartRange Range
 	PartState PartState

@@ -35,9 +35,9 @@ func (d *Directory) OpenPart(id MoveID, p Part, r Range) error {
 	return nil
 }
 
-// CommitPart irreversibly assigns a migration chunk's key range to the target Set. The caller must
-// first verify that the source Set has finalized the chunk, and that both Sets report the same
-// checksum.
+// CommitPart irreversibly assigns a migration chunk's keys to the target Set. The caller must first
+// verify that the source Set can no longer change those keys, and that both Sets report the same
+// checksum for them.
 func (d *Directory) CommitPart(id MoveID, p Part, keys, checksum uint64, frozenUS uint32) error {
 	m, err := d.moveWithChunk(id, p)
 	if err != nil {
@@ -135,9 +135,9 @@ func (d *Directory) AbortMove(id MoveID, reason string, nowMS int64) error {
 	return nil
 }
 
-// Verdict reports whether a migration chunk was committed or aborted. It returns VerdictOver once
-// the outcome is no longer recorded. An abort stays recorded until the next chunk starts or the
-// migration is dropped from the history.
+// Verdict reports whether a migration chunk was committed or aborted. It returns VerdictOver if the
+// directory has forgotten the outcome. The directory remembers an abort until the next chunk starts
+// or the migration is dropped from the history.
 func (d *Directory) Verdict(id MoveID, p Part) Verdict {
 	m, listed := d.Move(id)
 	switch {

@@ -24,9 +24,8 @@ const (
 // SetInfo holds the name and the store addresses of a Set.
 type SetInfo struct {
 	Name string
-	// Stores are the RPC addresses of the Set's StoreSvrs, as given by the operator. The list may
-	// be empty for the Set that hosts the directory, because readers are already connected to that
-	// Set.
+	// Stores are the RPC addresses of the Set's StoreSvrs, as given by the operator. The list is
+	// optional for the Set that hosts the directory, whose addresses all nodes already know.
 	Stores []string
 }
 
@@ -39,8 +38,8 @@ type Published struct {
 	Home string
 	// Sets is sorted by name and lists the same Sets as Map.Sets.
 	Sets []SetInfo
-	// Spaces lists all spaces of the cluster. It stays nil until an operator adds a space or turns
-	// a space's exact mode on or off. New spaces are appended, and none is ever removed.
+	// Spaces lists all spaces of the cluster. It is nil if the spaces have not changed since
+	// bootstrap. New spaces are appended, and none is ever removed.
 	Spaces []terms.Space
 }
 

@@ -16,7 +16,7 @@ type Range struct {
 	Lo, Last terms.Position
 }
 
-// whole64 is 2^64, the exclusive end of a range that reaches the last position.
+// whole64 is 2^64 in decimal. It is a string because it does not fit in a uint64.
 const whole64 = "18446744073709551616"
 
 // ErrBadRange is wrapped by every error about an invalid range.
@@ -30,8 +30,8 @@ func Whole(s terms.Space) Range {
 	return Range{Space: s.ID, Last: math.MaxUint64}
 }
 
-// ParseRange reads LO-HI, HI exclusive: "0-1000" is the positions 0 to 999. HI
-// may be 18446744073709551616 (2^64), or be left out to mean it.
+// ParseRange parses LO-HI, where HI is exclusive: "0-1000" means the positions 0 to 999. If HI is
+// omitted, it defaults to its maximum, 2^64.
 func ParseRange(space terms.SpaceID, text string) (Range, error) {
 	loText, hiText, ok := strings.Cut(text, "-")
 	if !ok {

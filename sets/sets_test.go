@@ -72,7 +72,6 @@ func TestSingleSetMapOwnsAllPositions(t *testing.T) {
 	}
 }
 
-// This entry covers all of space 2, so that the test cases need to describe only space 1.
 var namesWhole = Entry{Range: Whole(testSpaces[1]), Set: "a"}
 
 func uids(lo, last terms.Position, set string) Entry {

@@ -70,8 +70,6 @@ func (m *Map) validateForm() error {
 	return nil
 }
 
-// refuseOutside returns the error for a range that extends beyond its space s. If the space is
-// unknown, s is zero.
 func refuseOutside(r Range, s terms.Space) error {
 	if s.ID == 0 {
 		return refuse("%s belongs to an unknown space: add the space first", r)

@@ -73,10 +73,10 @@ type alloc struct {
 	routes    *seqpb.RouteTable
 	refusal   *seqpb.Refusal
 	goodbye   bool
-	lostKeys  []*seqpb.KeyRef // keys that a crashed owner had reserved, as reported by the leader
+	lostKeys  []*seqpb.KeyRef
 	acked     uint64
 	sent      uint64
-	// holds maps each reserved key to its last issued number.
+	// This map stores the last issued number of each key that has a reservation.
 	holds          map[terms.Key]terms.Seq
 	quiet          bool // suppresses heartbeats
 	keep           bool // ignores requests to give up sections or key ranges
@@ -203,7 +203,6 @@ func (a *alloc) execute(ops ...state.Op) (state.Reply, error) {
 	return executeBatch(a.lead(), cluster, b)
 }
 
-// passOf returns the credential of a session. For an existing session, node may be empty.
 func (n *Node) passOf(id terms.SessionID, node string) (pass []byte) {
 	_ = n.group.Read(func(st *state.State) {
 		if ses := st.Meta.Sessions[id]; ses != nil && node == "" {
@@ -240,7 +239,7 @@ func (a *alloc) extend(k terms.Key, step terms.Seq) state.OpResult {
 	return r
 }
 
-// This method pretends that the fake AllocSvr has issued key k's numbers up to the given one.
+// This method sets the last number that the fake AllocSvr has issued for a key.
 func (a *alloc) issues(k terms.Key, last terms.Seq) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -33,8 +33,7 @@ func (laggingWire) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raf
 
 func (w laggingWire) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
 	if l := w.lag.Load(); l != nil && l.id == string(id) && len(q.Entries) > 0 && q.PrevLogEntry >= l.after {
-		// If the store rejects the request, pass that reply on. The leader needs it to find the end
-		// of the store's log.
+		// Pass on the follower's rejections, which the leader uses to find where their logs match.
 		probe := *q
 		probe.Entries = nil
 		if err := w.InmemTransport.AppendEntries(id, to, &probe, r); err != nil || !r.Success {

@@ -9,8 +9,7 @@ import (
 )
 
 func TestNewSetStartsOutOfServiceIfAnyStoreIsConfiguredSo(t *testing.T) {
-	// Elections are random, so repeat until the leader is a store that lacks the FoundClosed
-	// option.
+	// Elections are random, so repeat until a store with the default configuration wins.
 	for otherLed := false; !otherLed && !t.Failed(); {
 		simulate(t, 3, func(c *Config) { c.FoundClosed = c.ID == "n3" }, func(t *testing.T, g *group) {
 			n := g.leader()

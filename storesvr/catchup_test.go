@@ -155,8 +155,7 @@ func TestFollowerRejectsDelayedDuplicateSnapshot(t *testing.T) {
 			return h
 		}
 		before := now()
-		// The follower must have applied entries beyond the leader's snapshot, so that the
-		// duplicate is stale.
+		// The test is valid only if the follower is already ahead of the leader's snapshot.
 		if before.raft <= req.LastLogIndex {
 			t.Fatalf("%+v, the leader's snapshot is of %d", before, req.LastLogIndex)
 		}

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// openReflection opens a stream as any gRPC client would. Requests are written to in.
+// openReflection opens a reflection stream. The caller writes its requests to the returned pipe.
 func openReflection(t *testing.T, addr, version string) (rep *http.Response, in *io.PipeWriter) {
 	t.Helper()
 	h := &http.Transport{Protocols: new(http.Protocols)}

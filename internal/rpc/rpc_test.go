@@ -142,7 +142,6 @@ func (*fakePeer) TakeWindow(_ context.Context, q *seqpb.TakeWindowRequest) (*seq
 	return &seqpb.TakeWindowReply{Refusal: &seqpb.Refusal{Message: strconv.Itoa(len(q.Parts[0].Window))}}, nil
 }
 
-// fakeSets echoes commands, and fakeSetAdmin echoes migration requests.
 type (
 	fakeSets     struct{ seqpb.Sets }
 	fakeSetAdmin struct{ seqpb.SetAdmin }

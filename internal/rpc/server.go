@@ -42,7 +42,7 @@ import (
 // Services lists the services that a server offers. Those that are nil are not registered.
 type Services struct {
 	Seq seqpb.Seq
-	// GRPCSeq, if set, serves gRPC calls, and Seq then serves only the frames protocol.
+	// GRPCSeq, if set, replaces the Seq service for gRPC clients only.
 	GRPCSeq  seqpb.Seq
 	Store    seqpb.Store
 	Admin    seqpb.Admin
@@ -63,8 +63,8 @@ type Options struct {
 	// HandshakeTimeout is how long a new connection may take to identify its protocol. The default
 	// is 10 s.
 	HandshakeTimeout time.Duration
-	// Admin is the node's admin address that this port reports to callers: HOST:PORT, or :PORT for
-	// the same host. It is empty if this port serves the admin API.
+	// Admin is the address that this port gives to callers who ask for the node's admin API. The
+	// form is HOST:PORT, or :PORT for the same host. It is empty if this port serves that API.
 	Admin string
 	// Relay opens tunnels to other nodes; nil for none.
 	Relay OpenRelay
@@ -96,7 +96,7 @@ type Server struct {
 	exit chan error
 	ran  chan struct{}
 
-	// streams is canceled at the start of Stop, because streams never end on their own.
+	// Stop cancels this context to end all streaming calls, which never end on their own.
 	streams     context.Context
 	stopStreams context.CancelCauseFunc
 	calls       sync.WaitGroup
@@ -176,7 +176,7 @@ func Serve(ln net.Listener, svc Services, o Options) (*Server, error) {
 		runErr = k.Run()
 		close(s.ran)
 	}()
-	// Kitex panics if its transport stops before Run has begun to wait for the exit signal.
+	// Wait until Kitex has fully started, because it panics if it is stopped during startup.
 	for _, started := range []<-chan struct{}{s.trans.booted, waiting} {
 		select {
 		case <-started:
@@ -283,8 +283,8 @@ func (s *Server) middleware(lim *limits, guard *access.Guard, metrics *dispatch.
 			}
 			matchCompression(ri)
 			ctx, allowed, err := admit(ctx, guard, ri)
-			// Report a wrong cluster in preference to a login error, which would mislead the
-			// caller.
+			// If the caller reached the wrong cluster, report that instead of a misleading login
+			// error.
 			if err = cmp.Or(s.checkCluster(ctx, ri.Invocation().ServiceName(), args.Stream), err); err != nil {
 				markRejected(ctx)
 				metrics.Reject(dispatch.GRPC, dispatch.OperationOf(access.RPC, endpointOf(ri)), seqstatus.CodeOf(err))

@@ -16,8 +16,7 @@ import (
 	syncpb "github.com/seqsvr/seqsvr/proto/gen/seqpb/sync"
 )
 
-// These aliases let the connection types embed each service's generated calls. Unary calls are used
-// as they are, and streaming calls are wrapped below to manage their lifetime.
+// These aliases give each service's generated client a distinct name, so that it can be embedded.
 type (
 	seqCalls      = seq.Calls
 	storeCalls    = store.Calls
@@ -76,8 +75,8 @@ func (d Dialer) Store(addr string) (*StoreConn, error) {
 	return &StoreConn{l, store.NewCalls(c)}, err
 }
 
-// Session opens the session stream. It ends when ctx ends, when the connection is closed, or when
-// Recv returns the server's end of stream after CloseSend.
+// Session opens the AllocSvr's session stream to the store. The stream lasts until ctx ends, the
+// connection is closed, or Recv reports that the server has ended it.
 func (c *StoreConn) Session(ctx context.Context) (*SessionStream, error) {
 	s, life, err := openStream(ctx, c.link, "Session", c.storeCalls.Session)
 	if err != nil {
@@ -118,9 +117,8 @@ func (s *SessionStream) CloseSend() error {
 	return s.s.Close()
 }
 
-// WarmSession initializes the protobuf codec for the session and allocation messages. The first use
-// of each message type copies a 1.5 MB table, so an AllocSvr calls this in the background during
-// startup.
+// WarmSession initializes the protobuf codec for session and allocation messages ahead of their
+// first use. An AllocSvr calls it at startup, because initializing each message type copies 1.5 MB.
 func WarmSession() {
 	for _, m := range []interface{ Unmarshal([]byte) error }{&seqpb.SessionUp{}, &seqpb.SessionDown{}, &seqpb.AllocRequest{}, &seqpb.AllocReply{}} {
 		_ = m.Unmarshal(nil)

@@ -46,8 +46,8 @@ type Error struct {
 	// NotSent is set if the call was certainly not executed, so that it is safe to retry on another
 	// node.
 	NotSent bool
-	// Answered is set if the server rejected the call. It executed nothing, unless Code is
-	// CODE_UNKNOWN_RESULT.
+	// Answered is true if the error came from the server. In that case the call had no effect,
+	// unless Code is CODE_UNKNOWN_RESULT.
 	Answered bool
 	// Text is the message without the code.
 	Text string
@@ -69,12 +69,12 @@ func (e *Error) Unwrap() error { return e.err }
 // SeqCode returns the error's code, so that a handler can pass the error on to its own caller.
 func (e *Error) SeqCode() seqpb.Code { return e.Code }
 
-// unprocessed lists the messages with which Kitex's HTTP/2 client reports that a stream never
-// reached a handler (Unprocessed in grpc-go). Kitex exports no other way to detect that.
+// These Kitex error messages mean that a call never reached the server's handler. Kitex offers no
+// way to detect that other than by matching the text.
 var unprocessed = []string{
 	"the connection is draining",
 	"the stream is rejected because server is draining the connection",
-	// Kitex reports this when it tries to write the request, so the request was not sent.
+	// Kitex returns this error before it writes the request.
 	"the stream is done",
 	reset + " with error code: REFUSED_STREAM",
 }
@@ -96,7 +96,7 @@ func classify(method, addr string, err, ctxErr error) error {
 		e.Text = strings.TrimSuffix(st.Message(), " [biz error]") // Kitex adds this suffix to handler errors
 	}
 	if ctxErr == nil && errors.Is(err, kerrors.ErrRPCTimeout) {
-		ctxErr = context.DeadlineExceeded // Kitex's own timer fired just before the context's
+		ctxErr = context.DeadlineExceeded // Kitex can time out just before the context does
 	}
 	if ctxErr != nil {
 		// The outcome is unknown even if the dial has not succeeded. Kitex keeps dialing in the

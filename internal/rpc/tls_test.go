@@ -163,8 +163,7 @@ func TestNodeServicesRequireNodeCertificate(t *testing.T) {
 	}
 }
 
-// Kitex closes the connection when its client is garbage-collected, which could happen while the
-// client's last stream is being opened.
+// Kitex closes a connection when its client is garbage-collected, even while a stream is opening.
 func TestGarbageCollectionDoesNotBreakOpeningASessionStream(t *testing.T) {
 	testenv.Slow(t)
 	defer debug.SetGCPercent(debug.SetGCPercent(1))

@@ -38,8 +38,7 @@ type transport struct {
 	admin  string
 	relay  OpenRelay
 	frames *frames.Service
-	// commits serves a stream of write batches from an AllocSvr. It is nil unless this node is a
-	// store.
+	// This handler receives an AllocSvr's stream of write batches. It is nil except on stores.
 	commits func(ctx context.Context, c *guestConn, slow *time.Timer, activate func())
 	// booted is closed when the accept loop has begun.
 	booted chan struct{}
@@ -53,8 +52,7 @@ type transport struct {
 	ln       net.Listener
 	// conns maps each open connection to its frames.ServerConn, which is nil for other protocols.
 	conns map[net.Conn]*frames.ServerConn
-	// serving counts the open connections, and activating counts those that are still in their
-	// handshake.
+	// These wait groups count the open connections and the connections still in their handshake.
 	serving                sync.WaitGroup
 	activating             sync.WaitGroup
 	count                  atomic.Int64
@@ -199,8 +197,8 @@ func (t *transport) serve(c *guestConn) {
 	}
 }
 
-// readPreface returns the 8 bytes that identify the protocol. It first handles two optional
-// prefixes: relay.ClientMark, and a request for the admin address.
+// readPreface returns the 8 bytes that identify a connection's protocol. Before those bytes, a
+// client may announce that it is relayed, and may ask for the admin address.
 func (t *transport) readPreface(c net.Conn) (head []byte, relayed, ok bool) {
 	head = make([]byte, 8)
 	read := func() bool {
@@ -227,8 +225,7 @@ func (t *transport) serveGRPC(ctx context.Context, c net.Conn, slow *time.Timer,
 	slow.Stop()
 	activate()
 	defer t.grpc.OnInactive(ctx, c)
-	// Notify Kitex as soon as the connection ends. Its reader could otherwise keep waiting for its
-	// writer, which has already exited.
+	// Tell Kitex when the connection ends, or its reading goroutine could block forever.
 	defer context.AfterFunc(ctx, func() { t.grpc.OnInactive(ctx, c) })()
 	_ = t.grpc.OnRead(ctx, c)
 }

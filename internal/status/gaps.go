@@ -47,7 +47,7 @@ func KeysOfGaps(q *seqpb.GapsRequest) (uids []uint64, names []string) {
 	return []uint64{q.Uid}, nil
 }
 
-// ParseGapsOf groups the gaps of n keys by key, and converts each group with ParseGaps.
+// ParseGapsOf converts and validates the gaps in a reply for n keys. It returns one list per key.
 func ParseGapsOf(n int, pb []*seqpb.Gap) ([][]Gap, error) {
 	of := make([][]*seqpb.Gap, n)
 	for _, g := range pb {

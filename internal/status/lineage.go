@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// Disaster recovery gives a Set a new bootstrap ID, TIMESTAMP-RANDOM~ORIGINAL_ID. A store that was
-// offline during the recovery recognizes the original ID inside a peer's ID, and so learns of the
-// recovery. The timestamp orders recoveries, even two from the same backup.
+// After disaster recovery, a Set's bootstrap ID has the form TIMESTAMP-RANDOM~ORIGINAL_ID. The
+// original ID lets a store that was offline recognize its own Set. The timestamp shows which of two
+// recoveries is newer.
 const lineageSeparator = "~"
 
 // Successor returns the bootstrap ID that replaces the given one after a disaster recovery.
@@ -26,8 +26,8 @@ func origin(id string) string { return id[strings.Index(id, lineageSeparator)+1:
 // Recovered reports whether a bootstrap ID was assigned by a disaster recovery.
 func Recovered(id string) bool { return strings.Contains(id, lineageSeparator) }
 
-// Supersedes reports whether two bootstrap IDs belong to the same Set, and a disaster recovery
-// assigned the first one later than the second.
+// Supersedes reports whether the first bootstrap ID comes from a later disaster recovery of the
+// same Set than the second ID.
 func Supersedes(id, old string) bool {
 	return Recovered(id) && origin(id) == origin(old) && (!Recovered(old) || id > old)
 }

@@ -24,8 +24,8 @@ const FoundClosed = "it was bootstrapped with found_closed and waits for a resto
 // foundClosedV1 is the text that version 0.2.0 stores for FoundClosed.
 const foundClosedV1 = "it was founded closed, for a backup to be restored"
 
-// AwaitsRestore takes the reason why a Set is not serving. It reports whether the Set was created
-// empty and is waiting to be restored from a backup.
+// AwaitsRestore reports whether a Set's status text says that the Set was created empty and is
+// waiting to be restored from a backup.
 func AwaitsRestore(reason string) bool { return reason == FoundClosed || reason == foundClosedV1 }
 
 const newerBackup = "its data was rolled back: there is a newer backup"

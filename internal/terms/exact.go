@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// SwitchOverlap is the transition period after exact mode is turned on or off for a space. A retry
-// may belong to a request from before the change. During this period, request IDs are therefore
-// looked up both in the stores and in the AllocSvr's cache.
+// SwitchOverlap is the transition period after a space's exact mode is turned on or off. During
+// this period, both the stores and the AllocSvr check for duplicate request IDs, because a client
+// may retry a request that it first sent in the other mode.
 const SwitchOverlap = time.Minute
 
 // Overlaps reports whether the space's exact mode was toggled within the last SwitchOverlap.
@@ -17,9 +17,9 @@ func (s *Space) Overlaps() bool {
 	return s.SwitchedMS != 0 && time.Now().UnixMilli() < s.SwitchedMS+SwitchOverlap.Milliseconds()
 }
 
-// RequestsSinceMS returns the Unix time in ms before which request IDs may have been forgotten
-// because exact mode was toggled. This is the time of the change until SwitchOverlap has passed.
-// After that it is the end of that period, because nodes learn of the change with a delay.
+// RequestsSinceMS returns the Unix time in ms since which the space's request IDs are reliably
+// remembered. Turning exact mode on or off loses earlier IDs. Nodes learn of such a change late, so
+// the result moves forward by SwitchOverlap once that period has passed.
 func (s *Space) RequestsSinceMS() uint64 {
 	if s.SwitchedMS == 0 || s.Overlaps() {
 		return uint64(s.SwitchedMS)
@@ -27,11 +27,11 @@ func (s *Space) RequestsSinceMS() uint64 {
 	return uint64(s.SwitchedMS + SwitchOverlap.Milliseconds())
 }
 
-// generatedMark is the first byte of every generated request ID. Their UUID version field is 0.
+// generatedMark is the first byte of every request ID that an IDSource generates.
 const generatedMark = 0xe5
 
-// IDSource generates request IDs for calls to exact spaces when the caller supplies none. An ID is
-// a fixed marker plus 116 random bits. The last 64 bits increase by one for each new ID.
+// IDSource generates request IDs for calls that have none, in spaces that use exact mode. The first
+// ID is random except for 12 fixed marker bits. Each later ID adds one to the last 64 bits.
 type IDSource struct {
 	prefix [16]byte
 	count  atomic.Uint64

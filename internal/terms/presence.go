@@ -1,7 +1,7 @@
 package terms
 
-// Presence, combined with a key's counter, indicates whether the key exists. The zero value is the
-// usual case, in which a key exists if and only if its counter is above 0.
+// Presence records exceptions to the rule that a key exists if and only if its counter is above 0.
+// The zero value means that the rule applies.
 type Presence uint8
 
 const (
@@ -26,8 +26,8 @@ func PresenceOf(exists bool, counter Seq) Presence {
 // Exists reports whether the key with this counter exists.
 func (p Presence) Exists(counter Seq) bool { return p == presentAtZero || p == 0 && counter > 0 }
 
-// Record stores p at index i of the list, which has one entry for each of a reply's n keys. The
-// list is allocated only when the first nonzero value is stored.
+// Record stores p as the Presence of key i in a reply with n keys. The list stays nil as long as
+// all values are zero.
 func (p Presence) Record(list *[]uint32, i, n int) {
 	if p == 0 {
 		return

@@ -27,8 +27,8 @@ type (
 	BatchSeq uint64
 	// SpaceID identifies a namespace of keys.
 	SpaceID uint16
-	// Position is where a key lies in its space: the uid itself up to DenseUIDMax, and otherwise a
-	// hash of the key.
+	// Position is the number that determines a key's section. A uid up to DenseUIDMax is its own
+	// position. Any other key is hashed.
 	Position uint64
 	// Section identifies a group of keys that are assigned together to one AllocSvr.
 	Section uint32
@@ -41,7 +41,7 @@ const MaxSeq Seq = 1<<63 - 1
 // BlockShift is the base-2 logarithm of the number of adjacent positions that share a section.
 const BlockShift = 8
 
-// BlockSize is the number of neighbouring uids in one block, and in one arena page.
+// BlockSize is the number of consecutive uids that share a section and a page of shared memory.
 const BlockSize = 1 << BlockShift
 
 // NameBytesMax is the longest name accepted, in bytes.
@@ -189,9 +189,8 @@ func (s Space) Layout() Space {
 	return s
 }
 
-// DenseUIDMax is the largest dense uid. Dense uids are assumed to be assigned consecutively, so
-// adjacent ones share a section and an arena page. Larger uids, such as Snowflake IDs, are sparse,
-// and are placed and stored like names.
+// DenseUIDMax is the largest uid that is stored next to its neighbors, on the assumption that small
+// uids are consecutive. Larger uids, such as Snowflake IDs, are hashed and stored like names.
 const DenseUIDMax = 1<<32 - 1
 
 // DefaultMaxUID is the largest uid of a space that does not configure one.
@@ -222,7 +221,8 @@ func (s Space) UID(uid uint64) (Key, error) {
 	if uid <= DenseUIDMax || s.Unhashed {
 		return Key{Space: s.ID, Hi: uid}, nil
 	}
-	// Keep the hash above DenseUIDMax. It must also differ from the uid, or Key.Lo would be 0.
+	// Adjust the hash so that it exceeds DenseUIDMax and differs from the uid. This keeps Key.Lo
+	// nonzero, which distinguishes hashed uids from unhashed ones.
 	hi := mix(uid)&^1 | ^uid&1 | (DenseUIDMax + 1)
 	return Key{Space: s.ID, Hi: hi, Lo: hi ^ uid}, nil
 }

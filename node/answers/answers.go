@@ -20,7 +20,7 @@ type Allocated struct {
 	// Hole is the range of skipped numbers directly before the first allocated number. It is set
 	// only if Discontinuity is true.
 	Hole *Hole `json:"hole,omitempty"`
-	// WindowSince is the time since which the owner's deduplication cache has recorded request IDs.
+	// WindowSince is how far back the key's owner remembers request IDs for detecting retries.
 	WindowSince string `json:"window_since,omitempty"`
 }
 
@@ -62,8 +62,8 @@ type Difference struct {
 	InHoles int64 `json:"in_holes"`
 	// Ahead is how far the last number that the reader saw exceeds the key's current value.
 	Ahead int64 `json:"ahead,omitempty"`
-	// Unused is true if the cluster has no record of the key being used, and Current is above 0
-	// only because a restore advanced all counters.
+	// Unused is true if the key has no recorded use, although Current is above 0. This happens
+	// because a restore from backup advances all counters.
 	Unused bool `json:"unused,omitempty"`
 }
 
@@ -116,7 +116,7 @@ type Drained struct {
 	Node  string `json:"node"`
 	Moved uint32 `json:"moved"`
 	MS    uint64 `json:"ms"`
-	// Lost counts the sections that changed owner before the old owner had returned its unused
+	// Lost counts the sections that were reassigned without a clean handover. Their keys may skip
 	// numbers.
 	Lost uint64 `json:"lost"`
 }

@@ -24,9 +24,8 @@ type application struct {
 	addr   atomic.Pointer[string]
 	others []string
 	given  atomic.Int64
-	// These fields count all finished calls, the calls that the old server rejected because it had
-	// stopped allocating, and the calls with other errors. Calls with other errors may have
-	// consumed a number.
+	// These fields count all calls, those that the old Redis server rejected after the cutover, and
+	// those with other errors.
 	calls, refused, failed atomic.Int64
 	got                    map[string][]int64
 }
@@ -59,8 +58,8 @@ func (a *application) run(ctx context.Context) {
 	}
 }
 
-// withApplications keeps the applications running during the callback, and waits for all of them to
-// make progress before and after it. It returns the number of failed calls.
+// withApplications runs the callback while the clients send requests. It returns the number of
+// requests that failed.
 func withApplications(t *testing.T, apps []*application, do func()) (failed int64) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())

@@ -183,8 +183,6 @@ func (d *drill) start(nodes []*Process) {
 	d.awaitOwners()
 }
 
-// awaitOwners waits until every section has an owner, even if the owner is not allowed to serve
-// yet.
 func (d *drill) awaitOwners() {
 	d.t.Helper()
 	ctx, cancel := context.WithTimeout(d.t.Context(), time.Minute)

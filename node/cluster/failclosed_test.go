@@ -171,8 +171,7 @@ var (
 
 type logins struct{ revoked, valid string }
 
-// expect calls every protocol with no token, a revoked token and a valid token. The last parameter
-// lists the acceptable answers for the valid token. The one before it covers the other two cases.
+// expect checks each protocol's answer to a missing token, a revoked token and a valid token.
 func (l logins) expect(t *testing.T, probes map[string]probe, at Endpoints, invalid, valid []answer) {
 	var wg sync.WaitGroup
 	defer wg.Wait()

@@ -14,8 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// replicationStall is how long replication is blocked before the allocating machine is lost. It
-// applies to the Redis replica, and to a majority of seqsvr's stores.
+// replicationStall is how long the test blocks replication before it kills the primary server.
 const replicationStall = 200 * time.Millisecond
 
 // This test runs the same INCR clients against redis-server and against seqsvr, kills the
@@ -37,8 +36,8 @@ func TestMachineLossRepeatsNumbersInRedisButNotInSeqsvr(t *testing.T) {
 	}
 }
 
-// countDuplicates injects a fault under clients that use the first address and fail over to the
-// next. It returns the number of duplicates and the total number of allocations.
+// countDuplicates injects a fault while clients allocate. It returns how many numbers were issued
+// twice, and how many were issued in total.
 func countDuplicates(t *testing.T, addrs []string, fault func(apps []*application)) (twice, numbers int) {
 	t.Helper()
 	apps := make([]*application, 16)

@@ -24,9 +24,8 @@ const (
 	offAfterLease = 5 * time.Second
 )
 
-// faults kills the AllocSvrs of a running cluster at the console's request. It listens on
-// Options.HTTP itself and passes each request to a running AllocSvr, so that the console survives
-// the loss of any node.
+// This type lets the web console kill AllocSvrs. It also serves the console's HTTP address and
+// passes requests to any running AllocSvr, so that the console stays reachable.
 type faults struct {
 	cluster *Cluster
 	http    *httpd.Server

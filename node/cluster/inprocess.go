@@ -47,9 +47,9 @@ type Options struct {
 	LeaseTTL, RaftTimeout time.Duration
 	Sections              uint32
 	Spaces                []terms.Space
-	// Steps and NameSteps set the size of range reservations, as in allocsvr.Config.
+	// Steps and NameSteps set how many numbers are reserved at a time for uid keys and name keys.
 	Steps, NameSteps sections.Steps
-	// StopLinger is passed to each AllocSvr's allocsvr.Config.
+	// StopLinger is how long a stopping AllocSvr keeps redirecting callers; see allocsvr.Config.
 	StopLinger time.Duration
 	// Store and Alloc are optional hooks that edit a node's configuration before it starts.
 	Store  func(*node.StoreConfig)
@@ -206,9 +206,8 @@ func (o *Options) storeName(set string, n int) string {
 	return fmt.Sprintf("%s-%d", set, n+1)
 }
 
-// storeName returns the name of a Set's n-th store. With one Set, new stores are named n1, n2 and
-// so on, because s1 is the Set's name. Existing stores named s1, s2 and so on keep their names,
-// because Raft would treat a renamed store as a new member.
+// storeName returns the name of a Set's n-th store. A new cluster with one Set uses n1, n2 and so
+// on. An existing data directory keeps its old names, because Raft identifies stores by name.
 func (c *Cluster) storeName(set string, n int) string {
 	old := c.opts.Sets > 1
 	for i := range c.opts.Stores {
@@ -410,9 +409,9 @@ func (c *Cluster) WaitReady(ctx context.Context) error {
 
 const readyPoll = 5 * time.Millisecond
 
-// checkVersions returns an error until all Sets run the latest cluster version. Older versions
-// report a gap below a counter's initial value. A single Set needs no check, because it upgrades
-// before it serves. The check is skipped while a node is stopped, because that blocks the upgrade.
+// checkVersions returns an error until all Sets have upgraded to the latest cluster version. It
+// skips clusters with one Set, which upgrade before they serve. It also skips clusters with a
+// stopped node, which cannot upgrade.
 func (c *Cluster) checkVersions() (err error) {
 	if c.opts.Sets <= 1 || slices.ContainsFunc(c.stores, func(m *member[*node.Store]) bool { return !m.running }) {
 		return nil

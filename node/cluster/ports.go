@@ -10,8 +10,8 @@ import (
 	"syscall"
 )
 
-// Nodes use ports below the kernel's ephemeral range, and each process takes its ports from its own
-// block. A restarted node therefore finds its port still free.
+// Each process takes its nodes' ports from its own block, below the kernel's ephemeral range. This
+// keeps other processes from taking a node's port while the node restarts.
 const (
 	portLow, portHigh = 20_000, 32_000
 	blockPorts        = 400

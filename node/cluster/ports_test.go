@@ -2,7 +2,6 @@ package cluster
 
 import "testing"
 
-// With a shared range, one test process could take the port of another's stopped node.
 func TestEachProcessGetsItsOwnPortRange(t *testing.T) {
 	taken := map[int]bool{}
 	for range 5 {

@@ -80,7 +80,7 @@ func StartProcesses(ctx context.Context, o ProcessOptions) (_ *Processes, err er
 			return nil, err
 		}
 	}
-	// Wait for processes that have already exited too, so that their error is reported.
+	// Include processes that have already exited, so that their startup errors are reported.
 	for _, m := range p.all() {
 		if err := m.WaitReady(ctx); err != nil {
 			return nil, err

@@ -28,7 +28,7 @@ func within(t *testing.T, d time.Duration) context.Context {
 	return ctx
 }
 
-// A Redis client knows one address, so that node must forward the keys that the other node owns.
+// The client connects to one node only, which must forward requests for the other node's keys.
 func TestRedisServesEveryKeyAtAnyNode(t *testing.T) {
 	testenv.Slow(t)
 	c := start(t, Options{Redis: "127.0.0.1:0", HTTP: "127.0.0.1:0"})
@@ -358,14 +358,14 @@ func TestRequestIDsAreRememberedAcrossDrainsUnderLoad(t *testing.T) {
 			t.Fatalf("%+v was answered again with %+v", q, r)
 		}
 	}
-	if forgot > 0 && unsent == 0 { // a busy machine may miss the deadline for transferring request IDs
+	if forgot > 0 && unsent == 0 { // on a busy machine, request IDs may not reach the new owner in time
 		t.Errorf("%d of %d requests are forgotten", forgot, len(asked))
 	}
 	t.Logf("%d requests, %d windows sent, %d not", len(asked), sent, unsent)
 }
 
-// drainOnce drains and then undrains a node, and returns the number of lost sections. Like seqctl,
-// it retries if the leader changes, which can happen on a busy machine.
+// drainOnce drains and then undrains a node, retrying if the leader changes. It returns the number
+// of sections that were reassigned without a clean handover.
 func drainOnce(t *testing.T, conn *rpc.AdminConn, node string) (lost uint64) {
 	t.Helper()
 	ctx := within(t, time.Minute)

@@ -33,7 +33,7 @@ func TestRateLimitAppliesToEveryProtocol(t *testing.T) {
 	defer conn.Close()
 	mine := access.WithToken(ctx, slow)
 	uids := []uint64{42}
-	// A single call may exceed the rate limit. Later calls are then rejected for a minute.
+	// One large call is allowed, but uses up the user's quota for the next minute.
 	if _, err := conn.Alloc(mine, &seqpb.AllocRequest{Uids: uids, Counts: []uint32{1000}}); err != nil {
 		t.Fatal(err)
 	}

@@ -186,7 +186,7 @@ func TestUnreachableLeaderTransfersLeadership(t *testing.T) {
 	}
 	c := start(t, o)
 	cl := dial(t, c)
-	for round := range int64(2) { // Each round blocks the current leader, so only one store is reachable in the end.
+	for round := range int64(2) {
 		countOnce(t, cl, round+1)
 		var blocked *member[*node.Store]
 		eventually(t, "there is a leader", func() bool { blocked, _ = leaderView(t, c); return blocked != nil })

@@ -12,12 +12,11 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 )
 
-// BenchmarkRangeReservations measures calls in which every key needs a durable range reservation.
-// It uses the SDK, three AllocSvrs and three StoreSvrs with real files, all in this process. One
-// iteration is 1000 keys.
+// BenchmarkRangeReservations measures allocations that must first reserve numbers in the stores.
+// One iteration allocates on 1000 keys, in an in-process cluster with real files.
 //
-//   - cold uses each key for the first time, in ascending order, as after a cold start.
-//   - random allocates a whole step on keys chosen at random from ten million.
+//   - The "cold" case uses new keys in ascending order.
+//   - The "random" case picks from ten million keys, and uses up each key's reserved range.
 func BenchmarkRangeReservations(b *testing.B) {
 	const batch, callers, step = 1000, 32, 10_000
 	shm, err := os.MkdirTemp("/dev/shm", "seqsvr-bench-")

@@ -114,8 +114,8 @@ func adminOf(t *testing.T, addr string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// The test sends empty requests, except for the RPCs listed here, where that would have side
-// effects. CloseSet gets an oversized field, so that the server rejects it.
+// This map overrides the test's default empty request. An empty CloseSet request would take the Set
+// out of service, so the test sends an invalid one.
 var requests = map[string][]byte{"Admin/CloseSet": append([]byte{1<<3 | 2, 0xd0, 0x0f}, bytes.Repeat([]byte("x"), 2000)...)}
 
 var packages = map[string]string{"Health": "grpc.health.v1.", "ServerReflection": "grpc.reflection.v1."}
@@ -197,7 +197,7 @@ func (l login) tryCommands(t *testing.T, addr string) {
 	l.command(t, addr, "HINCRBY", 3)
 	for _, name := range access.Names(access.Redis) {
 		if name == "HELLO" && l.role == access.Open {
-			continue // without credentials, HELLO returns a different error from other commands
+			continue
 		}
 		rule := access.RuleOf(access.Redis, name)
 		if access.OperationOf(access.Redis, name) == "advance" && !strings.HasSuffix(name, "NX") {

@@ -138,7 +138,7 @@ func TestCertificatesAreReplacedWithoutAFailedCall(t *testing.T) {
 					t.Errorf("caller %d cannot connect: %v", i, err)
 					return
 				}
-				for range 1 + 2000*(i%2) { // odd-numbered callers keep their connections for longer
+				for range 1 + 2000*(i%2) {
 					r, err := sdk.Alloc(ctx, client.UID(i))
 					if err != nil || r.First != last+1 {
 						t.Errorf("caller %d, after %d: %+v %v", i, last, r, err)
@@ -186,8 +186,7 @@ func TestCertificatesAreReplacedWithoutAFailedCall(t *testing.T) {
 	sdk.Close()
 }
 
-// Once users exist, a certificate logs in the user that it names. A certificate that names no user
-// is rejected.
+// A client certificate acts as a login for the user named in it. Unknown names are rejected.
 func TestClientCertificateAuthenticatesUser(t *testing.T) {
 	testenv.Slow(t)
 	ca := certstest.New(t, "prod")

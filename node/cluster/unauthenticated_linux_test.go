@@ -98,8 +98,8 @@ func longFrame(size int) []byte {
 	return append(b, make([]byte, size)...)
 }
 
-// unreadMessages returns HTTP/2 frames that open a long-lived stream that needs no login, followed
-// by data that the server never reads.
+// unreadMessages returns HTTP/2 frames that open an unauthenticated stream and fill it with data
+// that the server never reads.
 func unreadMessages(frames, size int) []byte {
 	var b, header bytes.Buffer
 	b.WriteString(http2.ClientPreface)

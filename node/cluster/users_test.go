@@ -75,8 +75,8 @@ func eventually(t *testing.T, what string, done func() bool) {
 	}
 }
 
-// When the first users are added in quick succession, the node may not have received the user list
-// yet. It must still forward the caller's token to the leader.
+// Just after the first user is created, a node may not know yet that logins are required. It must
+// still forward the caller's token to the leader.
 func TestNodeWithoutUserListForwardsCallerToken(t *testing.T) {
 	testenv.Slow(t)
 	o := tolerantOptions(1)
@@ -168,8 +168,8 @@ func TestOneTokenWorksOnEveryProtocol(t *testing.T) {
 		if rep, err := conn.Restart(access.WithToken(ctx, im), q); err == nil || !strings.Contains(err.Error(), "operate") {
 			t.Errorf("by a user who allocates: %v, %v", rep, err)
 		}
-		// Only the node to be restarted produces this error, which proves that the forwarded call
-		// reached it.
+		// This error comes only from the target node, so it proves that the call was forwarded
+		// there.
 		if rep, err := conn.Restart(access.WithToken(ctx, boss), q); err != nil || !strings.Contains(rep.GetRefusal().GetMessage(), "shares its process") {
 			t.Errorf("of a node that is no process: %v, %v", rep, err)
 		}
@@ -341,7 +341,7 @@ func TestEventLogRecordsOperatorActionsAndNodeEvents(t *testing.T) {
 	c.allocs[1].running = false
 	c.allocs[1].node.Kill()
 
-	// The "add user" event has no acting user, because it created the first one.
+	// The "add user" event names no operator, because no users existed before it.
 	want := []seqpb.Event{
 		{Kind: "leader elected", Set: "s1"}, {Kind: "add user", Set: "s1"}, {Kind: "remove store", Set: "s1", User: "boss", Failed: true},
 		{Kind: "restart", Set: "s1", User: "boss", Failed: true}, {Kind: "node lost", Set: "s2"},

@@ -29,8 +29,7 @@ type Combined struct {
 	redisAdvertise            string
 	peers                     []string
 	arenaDir, tlsDir          string
-	// storeFlags holds the StoreSvr's flags, including those that the AllocSvr also declares.
-	storeFlags *pflag.FlagSet
+	storeFlags                *pflag.FlagSet
 }
 
 // derivedKeys lists the settings that are computed from other settings. The listen and advertise

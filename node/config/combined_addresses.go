@@ -42,8 +42,8 @@ func (c *Combined) resolveAddresses(k *Keys) (problems []error) {
 	if problems = c.resolveHosts(k, host); problems != nil {
 		return problems
 	}
-	// Pick free ports for port 0 now, because both servers need each other's ports to start. Keep
-	// the listeners open until the end, so that no port is picked twice.
+	// Replace each port 0 with a free port now, because the two servers need each other's addresses
+	// to start. Hold the ports open until all are chosen, so that none is chosen twice.
 	var reserved []net.Listener
 	defer func() {
 		for _, ln := range reserved {
@@ -92,8 +92,7 @@ func (c *Combined) resolveAddresses(k *Keys) (problems []error) {
 type listener struct {
 	flag              string
 	listen, advertise *string
-	// An internal port defaults to the client port plus this offset. The offset is 0 for public
-	// ports.
+	// By default, an internal port is the client port plus this offset. Public ports have none.
 	offset int
 }
 

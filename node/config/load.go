@@ -21,7 +21,7 @@ import (
 // Keys holds a binary's declared settings and the source of each value.
 type Keys struct {
 	fs     *pflag.FlagSet
-	source map[string]string // keyed by flag name; no entry means the default value
+	source map[string]string // where each flag was set; no entry if it has its default value
 	file   string
 	// This maps StoreSvr or AllocSvr flag names to the corresponding flag names of the combined
 	// binary.
@@ -31,8 +31,8 @@ type Keys struct {
 
 const secretAnnotation = "secret"
 
-// NewKeys adds the settings that declare registers to fs. Other flags of fs, such as --help and
-// --config, are not settings.
+// NewKeys calls the given function to declare the settings, and adds them to the flag set. Flags
+// that were already in the set, such as --help and --config, do not count as settings.
 func NewKeys(fs *pflag.FlagSet, declare func(*pflag.FlagSet)) *Keys {
 	own := pflag.NewFlagSet("", pflag.ContinueOnError)
 	declare(own)
@@ -219,7 +219,7 @@ func reason(f *pflag.Flag, value string, err error) error {
 	return err
 }
 
-// Problem is an error about a key, naming where it was set.
+// Problem returns an error about a setting. The message says where the setting was given.
 func (k *Keys) Problem(flag, format string, a ...any) error {
 	flag = cmp.Or(k.names[flag], flag)
 	at, ok := k.source[flag]

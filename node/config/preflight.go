@@ -117,8 +117,7 @@ func checkBindable(k *Keys, flag, addr string) error {
 	return k.Problem(flag, "%v", err)
 }
 
-// checkDistinct rejects two listeners on one port. It reports the error against a setting that the
-// user gave explicitly.
+// checkDistinct returns an error for each pair of listeners that would use the same port.
 func checkDistinct(k *Keys, listeners []listener) (problems []error) {
 	for i, l := range listeners {
 		host, port, _ := address(*l.listen)
@@ -132,7 +131,7 @@ func checkDistinct(k *Keys, listeners []listener) (problems []error) {
 				problems = append(problems, k.Problem(l.flag, "port %d is also used by %s", port, other.describe(k)))
 			case k.given(other.flag):
 				problems = append(problems, k.Problem(other.flag, "port %d is also used by %s", port, l.describe(k)))
-			default: // Neither port was set explicitly, so one of them was derived from the "listen" setting.
+			default: // Both ports are defaults, so attribute the conflict to the "listen" setting.
 				problems = append(problems, k.Problem("listen", "%s and %s would share port %d", l.describe(k), other.describe(k), port))
 			}
 		}

@@ -22,9 +22,8 @@ type Steps struct {
 }
 
 const (
-	// policyAuto reserves a fixed number of values at a time for uid keys, and adapts that number
-	// to the allocation rate for name keys. Most names are rarely used, so they reserve little and
-	// skip few numbers after a machine loss.
+	// With policyAuto, uid keys reserve ranges of a fixed size, and name keys reserve ranges sized
+	// to their traffic. Most names are rarely used, so a machine loss skips few of their numbers.
 	policyAuto     = "auto"
 	policyFixed    = "fixed"
 	policyAdaptive = "adaptive"

@@ -47,8 +47,8 @@ type StoreSvr struct {
 const (
 	// raftTimeoutMin is low enough to be used with the shortest allowed lease_ttl.
 	raftTimeoutMin = 20 * time.Millisecond
-	// trailingLogsMin is twice the number of entries that a leader can have in flight to a
-	// follower. See storesvr.Config.
+	// trailingLogsMin is the fewest Raft log entries to keep after a snapshot. It is twice the
+	// number that a leader can have in flight to a follower.
 	trailingLogsMin = 512
 	backupEveryMin  = time.Second
 )
@@ -144,8 +144,8 @@ func (c *StoreSvr) Check(k *Keys) error {
 	return errors.Join(problems...)
 }
 
-// checkLimits checks that the numeric settings are in range. If raft_timeout is not set, its
-// default is first capped at the largest value that lease_ttl allows.
+// checkLimits checks that the numeric settings are in range. It also lowers the default
+// raft_timeout if that is too long for lease_ttl.
 func (c *StoreSvr) checkLimits(k *Keys) (problems []error) {
 	if k.given("raft-timeout") {
 		problems = atLeast(k, "raft-timeout", c.RaftTimeout, raftTimeoutMin)

@@ -57,7 +57,7 @@ type inspection struct {
 
 func (s *inspection) add(p Problem, what string, args ...any) {
 	p.Set, p.What = s.Name, fmt.Sprintf(what, args...)
-	if !slices.Contains(s.found, p) { // A combined node's StoreSvr and AllocSvr report the same certificate problem.
+	if !slices.Contains(s.found, p) { // A StoreSvr and an AllocSvr in one process can report the same problem.
 		s.found = append(s.found, p)
 	}
 }

@@ -50,8 +50,8 @@ func (p Problem) String() string { return fmt.Sprintf("%s. %s (%s)", p.What, p.W
 // Set is a Set's status as reported by its leader or, if it has none, by another store.
 type Set struct {
 	*seqpb.SetStatus
-	// Silent is true for the ID of each store that the caller could not reach. If the map is nil,
-	// reachability is taken from the leader's status.
+	// Silent marks the stores that the caller could not reach, by ID. If it is nil, the leader's
+	// report of unreachable stores is used.
 	Silent map[string]bool
 }
 

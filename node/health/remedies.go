@@ -28,9 +28,8 @@ func (s *Set) allocNames() (names []string) {
 	return names
 }
 
-// startCommand returns the shell command that starts a stopped node. The program parameter names
-// the binary for deployments that run StoreSvrs and AllocSvrs separately. The kind of deployment is
-// inferred from the other nodes, because the status omits a stopped AllocSvr.
+// startCommand returns the shell command that starts a stopped node. It infers from the running
+// nodes whether the cluster uses the combined seqsvr binary or the given separate binary.
 func (s *Set) startCommand(program string) string {
 	allocs := s.allocNames()
 	storesNamed := slices.ContainsFunc(s.Stores, func(n *seqpb.StoreStatus) bool { return n.Id != n.Addr })

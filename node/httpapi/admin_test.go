@@ -18,7 +18,7 @@ func TestAdminRequestsReachSetThatOwnsNoKeys(t *testing.T) {
 	url := "http://" + c.Endpoints().HTTP
 	post := func(action, body string, status int, want string) {
 		t.Helper()
-		// The route table of the node may not have the second Set yet.
+		// Retry, because the node may not know about the second Set yet.
 		for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(20 * time.Millisecond) {
 			a := call(t, "POST", url+"/v1/admin/"+action, body)
 			if a.status == status && strings.Contains(fmt.Sprint(a.body), want) {

@@ -55,7 +55,6 @@ type results struct {
 	Failed  int   `json:"failed"`
 }
 
-// bodyKeys sets the request's keys from a body, and returns them as the caller wrote them.
 func (x *exchange) bodyKeys(l keyList) ([]string, error) {
 	if (l.Key != "") == (len(l.Keys) > 0) {
 		return nil, badRequest("want either key or keys")
@@ -164,8 +163,8 @@ func (a *API) advance(x *exchange) (any, error) {
 	})
 }
 
-// readKeys takes the keys of a read request from the query string of a GET or the body of a POST.
-// The list parameter must point to a field of the body parameter.
+// readKeys extracts the keys from a GET request's query string or a POST request's JSON body. The
+// list argument must point to the key list inside the struct that the body is decoded into.
 func (a *API) readKeys(x *exchange, body any, list *keyList) (keys []string, single bool, err error) {
 	if x.r.Method != http.MethodPost {
 		keys, err = x.queryKeys()

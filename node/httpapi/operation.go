@@ -23,8 +23,8 @@ type exchange struct {
 	quoted bool
 }
 
-// operation wraps a handler in the dispatch pipeline, which enforces the path's access rule. The
-// handler returns the response body, or nil if it has written the response itself.
+// This method builds an HTTP route that checks the caller's permissions and then runs the handler.
+// The handler returns the response body, or nil if it has written the response itself.
 func (a *API) operation(method, path string, handle func(*exchange) (any, error)) route {
 	op := dispatch.OperationOf(access.HTTP, method+" "+path)
 	if op == nil {
@@ -72,8 +72,8 @@ func (x *exchange) checkQuery(body any) error {
 	return nil
 }
 
-// sequenceField matches the JSON fields that hold sequence numbers or counts of them. It cannot
-// match inside a string, where quotes are escaped.
+// sequenceField matches the JSON fields that hold sequence numbers or counts. It never matches text
+// inside a JSON string, because quotes are escaped there.
 var sequenceField = regexp.MustCompile(`("(?:first|count|prev|from|to|before|current|last|missing|in_holes|ahead)":)(-?\d+)`)
 
 // encode returns v as one line of JSON. It can write sequence numbers as strings, because

@@ -29,8 +29,8 @@ func (o *overview) assessHealth(s *answers.Console) {
 	}
 }
 
-// served reports whether every section has an owner with a valid lease. Only a leader reports
-// leases. While there is no leader, the result is true until the last reported lease expires.
+// This method reports whether every section has an owner with a valid lease. If the Set has no
+// leader to ask, it relies on the last lease expiry time that a leader reported.
 func (o *overview) served(set *answers.ConsoleSet, now time.Time) bool {
 	if set.Said.Leader() == nil {
 		return now.Before(o.leases[set.Name])

@@ -21,8 +21,7 @@ const (
 	storeTimeout = time.Second
 )
 
-// This type caches the last status and, for each Set, the latest lease expiry that a leader has
-// reported.
+// This type caches the last cluster status, and the time at which each Set's last lease expires.
 type overview struct {
 	mu     sync.Mutex
 	at     time.Time
@@ -120,8 +119,8 @@ func (a *API) askStore(ctx context.Context, addr string) *seqpb.SetStatus {
 	return rep.Sets[0]
 }
 
-// leads reports whether the store at addr is the leader according to s. The status must come from
-// that same store, because a store's view of other stores may be stale.
+// This function reports whether the store at addr is the Raft leader. The status must come from
+// that store itself, because other stores may have outdated information.
 func leads(s *seqpb.SetStatus, addr string) bool {
 	for _, n := range s.Stores {
 		if n.Addr == addr {
@@ -133,8 +132,8 @@ func leads(s *seqpb.SetStatus, addr string) bool {
 
 const roleLeader = "leader"
 
-// setOf converts a Set's status. The map parameter holds the addresses of the stores that answered.
-// It is nil if the status came from the leader.
+// setOf converts a Set's status for the console. If no leader answered, the caller passes the
+// addresses of the stores that did answer, and otherwise nil.
 func setOf(pb *seqpb.SetStatus, heard map[string]bool) answers.ConsoleSet {
 	said := health.Set{SetStatus: pb}
 	if heard != nil {

@@ -14,9 +14,9 @@ import (
 // watchWriteTimeout is how long a write to a slow reader may block before its stream is closed.
 const watchWriteTimeout = 10 * time.Second
 
-// watch streams a server-sent event whenever a key's counter changes. A temporarily unavailable key
-// produces a "problem" event. An idle stream sends a heartbeat comment every second. Clients can
-// request heartbeat events instead, because the browser's EventSource API hides comments.
+// watch sends a server-sent event whenever a key's counter changes, and a "problem" event if a key
+// is temporarily unavailable. An idle stream gets a heartbeat every second. Heartbeats are comments
+// by default, but clients can request them as events, because browsers hide comments.
 func (a *API) watch(x *exchange) (any, error) {
 	keys, err := x.queryKeys()
 	if err != nil {

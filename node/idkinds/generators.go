@@ -9,8 +9,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Callers can create any number of named generators, so a node keeps only the most recently used
-// ones of each kind. Time slot generators have a lower limit, because each takes 7 MB.
+// These limit how many ID generators of each kind a node keeps in memory. Generators of time slot
+// IDs have a lower limit, because each takes 7 MB.
 const (
 	namedMax          = 1024
 	namedTimeSlotsMax = 16

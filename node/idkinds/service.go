@@ -106,9 +106,9 @@ func (s *Service) New(ctx context.Context, q *seqpb.NewIdsRequest) (*seqpb.NewId
 	return reply, nil
 }
 
-// mayStartAbove checks that the caller may request IDs above the given minimum, which advances a
-// counter. The cluster cannot check this, because generators call it with the node's credentials.
-// Without permission to advance counters, a caller may only initialize an unused counter.
+// mayStartAbove checks that the caller may set a minimum for new IDs. Setting one needs permission
+// to advance counters, unless the counter is still unused. The check must happen here, because
+// generators call the cluster with the node's credentials instead of the caller's.
 func (s *Service) mayStartAbove(ctx context.Context, at generatorKey, floor int64) error {
 	if floor == 0 {
 		return nil
@@ -148,8 +148,8 @@ func (s *Service) Parse(_ context.Context, q *seqpb.ParseIdRequest) (*seqpb.Id, 
 	return id, nil
 }
 
-// withStatusCode converts err to a status error. An allocation with an unknown outcome is reported
-// as "unavailable". A retry is safe, because any numbers that it consumed never became IDs.
+// withStatusCode converts err to a status error. It reports an unknown outcome as "unavailable", so
+// that clients retry. Retrying is safe, because the failed call returned no IDs.
 func withStatusCode(err error) error {
 	code := seqpb.Code_CODE_UNAVAILABLE
 	var e *client.Error

@@ -63,8 +63,7 @@ func metricsPage(ctx context.Context, dir string) (string, error) {
 	return metricsIntro + "\n## allocsvr\n\n" + alloc + "\n## storesvr\n\n" + store, err
 }
 
-// metricsTable lists a node's scraped metrics, and those that its collector
-// declares but has no value for yet.
+// metricsTable lists a node's metrics, including those that have no value yet.
 func metricsTable(ctx context.Context, addr string, c prometheus.Collector) (string, error) {
 	all, err := declared(c)
 	if err != nil {

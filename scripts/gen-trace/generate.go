@@ -41,8 +41,7 @@ func generate(p params) *testdata.Trace {
 	return t
 }
 
-// conversations generates names in the style of chat systems: si_A_B for two people and sg_N for a
-// group. Both kinds occur at every popularity rank.
+// This function generates conversations, named si_A_B for two people and sg_N for a group.
 func conversations(p params, rng *rand.Rand) []testdata.Conversation {
 	var out []testdata.Conversation
 	seen := map[string]bool{}

@@ -100,8 +100,7 @@ func TestConsoleHasNoSeriousAccessibilityViolations(t *testing.T) {
 func TestConsoleIsUsableByKeyboard(t *testing.T) {
 	p := open(t, "#overview")
 	p.sees(`[data-alloc="a2"]`, "Drain")
-	// Send the key and its text in one event, as a real keyboard does. chromedp.KeyEvent sends the
-	// character separately, so it could land in the search field once that has the focus.
+	// Avoid chromedp.KeyEvent, which could also type the "/" shortcut into the search field.
 	p.do(input.DispatchKeyEvent(input.KeyDown).WithKey("/").WithText("/"), input.DispatchKeyEvent(input.KeyUp).WithKey("/"))
 	p.do(chromedp.WaitReady("#q:focus"), chromedp.KeyEvent("conv tabbed\r"))
 	p.sees("#record", "conv tabbed")

@@ -164,7 +164,7 @@ func TestChatDemoSkipsNoNumbersAfterProcessKill(t *testing.T) {
 	p.click("#kill")
 	p.sees("#service", "killed")
 	p.sees("#say", "resumed at 2")
-	p.sees("#phone0 .chat", "Where?") // this message was sent during the outage
+	p.sees("#phone0 .chat", "Where?")
 	p.do(chromedp.Navigate(cluster.address + "#overview"))
 	p.sees("#events", "restarted")
 }

@@ -102,7 +102,7 @@ func start(t *testing.T) *fixture {
 		LeaseTTL: 10 * time.Second,
 		Alloc: func(c *node.AllocConfig) {
 			c.Neighbours = nil                              // make nodes forward requests over the network
-			c.RedisDatabases = map[int][]string{2: {"uid"}} // Redis database 2 accepts only uids, like the uid space of other protocols
+			c.RedisDatabases = map[int][]string{2: {"uid"}} // Redis database 2 accepts only integer keys
 		},
 	})}
 	var err error
@@ -190,8 +190,7 @@ func (f *fixture) keys(t *testing.T, space string, want place, n int) (keys []st
 	return keys, owner
 }
 
-// spent sums a user's quota usage over all nodes, so that a forwarded request that is charged twice
-// is detected.
+// This method returns a user's total quota usage on all nodes.
 func (f *fixture) spent(u user) (units uint64) {
 	for i := range nodes {
 		units += f.Alloc(i).Guard().Spent(u.name)

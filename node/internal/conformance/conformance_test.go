@@ -41,7 +41,7 @@ type operation struct {
 	name string
 	role access.Role
 	arg  uint64
-	// This computes the counter's value after the operation, which is also the operation's result.
+	// This function computes the counter value that the operation should return.
 	after func(before uint64) uint64
 	// costPerKey is the quota cost of each key. 0 means that the whole request costs one unit.
 	costPerKey uint64
@@ -83,8 +83,7 @@ func (f *fixture) expect(t *testing.T, p protocol, c call, want outcome) {
 	}
 }
 
-// seed gives the keys consecutive counter values, starting at the given value. The skipped numbers
-// below each value are recorded as a gap.
+// seed advances the keys' counters to consecutive starting values, leaving a gap below each.
 func (f *fixture) seed(t *testing.T, space string, keys []string, first int64) (values []uint64) {
 	t.Helper()
 	var targets []client.Target
@@ -177,7 +176,7 @@ func (f *fixture) testErrors(t *testing.T, at place) {
 func (f *fixture) testMixedBatch(t *testing.T) {
 	each(t, func(t *testing.T, p protocol, op operation) {
 		if p.name == "frames" {
-			return // the binary protocol's clients send each owner its own batch
+			return // this protocol's clients never mix keys of different owners in a request
 		}
 		var keys []string
 		for _, at := range slices.Repeat(places, 2) {
@@ -188,8 +187,7 @@ func (f *fixture) testMixedBatch(t *testing.T) {
 	})
 }
 
-// testRequestIDsAndGaps repeats one allocation request over HTTP, gRPC and the binary protocol. The
-// allocated number comes right after a gap.
+// testRequestIDsAndGaps checks that a request retried over another protocol gets the same result.
 func (f *fixture) testRequestIDsAndGaps(t *testing.T) {
 	conn, err := rpc.Dialer{Token: admin.token}.Seq(f.Endpoints().RPC)
 	must(t, err)
@@ -229,7 +227,7 @@ func (f *fixture) testOverTheRate(t *testing.T) {
 	slow := user{name: "slow", role: access.Operate}
 	f.addUser(t, slow, 1)
 	keys, owner := f.keys(t, "uid", local, 1)
-	// One call may exceed the rate; the following ones are refused for a minute.
+	// One large call is allowed, but uses up the user's quota for the next minute.
 	f.expect(t, protocols[0], call{slow, "alloc", "uid", keys, 1000, owner}, outcome{ok, []uint64{1000}, 1000})
 	each(t, func(t *testing.T, p protocol, op operation) {
 		f.expect(t, p, call{slow, op.name, "uid", keys, op.arg, owner}, outcome{code: busy})

@@ -32,8 +32,7 @@ type call struct {
 }
 
 // A protocol is a test client for one wire protocol. Each call returns one number per key, normally
-// the counter's value after the call. The "gaps" operation returns the end of the last gap instead,
-// and "diff" returns the count of numbers above 0. Client-side errors count as unknown_result.
+// the counter's new value.
 type protocol struct {
 	name string
 	do   func(context.Context, *fixture, call) ([]uint64, error)
@@ -45,7 +44,7 @@ func (p protocol) offers(op string) bool {
 	switch p.name {
 	case "redis":
 		return op != "gaps" && op != "watch" && op != "diff"
-	case "frames": // no "diff" request exists; the SDK derives it from "current" and "gaps"
+	case "frames":
 		return op != "diff"
 	}
 	return true

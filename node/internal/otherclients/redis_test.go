@@ -106,8 +106,8 @@ func runGoRedis(t *testing.T, addr, token string, printed func(string)) {
 	}
 }
 
-// The clients use a password without a user name, and the settings from docs/reference/redis.md.
-// All but redis-py are given only the address of the node that fails.
+// The clients use the settings from docs/reference/redis.md. Except for redis-py, each client is
+// configured with only one address, that of the node which the test stops.
 func TestRedisClientsSurviveNodeFailure(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()

@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// settleTime delays showing a sampling interval, so that all nodes have recorded their sample.
+// settleTime is how long the newest samples stay hidden, to give all nodes time to record theirs.
 const settleTime = 500 * time.Millisecond
 
 // Point is the traffic of all nodes in one interval.
@@ -21,7 +21,7 @@ type Point struct {
 	P99MS float64 `json:"p99_ms,omitempty"`
 }
 
-// Merge adds up all nodes' samples per interval. It returns the last Window, oldest point first.
+// Merge sums all nodes' samples into one point per interval, oldest first, going back by Window.
 func Merge(samples []*seqpb.TrafficSample, now time.Time) []Point {
 	sums := map[int64]counts{}
 	for _, s := range samples {
