@@ -51,7 +51,7 @@ func TestBulkAllocationsReadsAndWatchesWorkOverEachProtocol(t *testing.T) {
 }
 
 const (
-	group             = 10_000 // the maximum number of keys in one call
+	group             = 10_000
 	maxDropAttempts   = 20
 	maxStableAttempts = 4
 )
@@ -221,7 +221,7 @@ func (b *backend) fanOutOverLostAnswers(t *testing.T) {
 			if try == maxDropAttempts {
 				t.Fatal("no answer to a fan-out was lost")
 			}
-			pause(t, 200*time.Millisecond) // let the connections reload their routes
+			pause(t, 200*time.Millisecond)
 			reqs := fanOut(b.uids(group))
 			began := time.Now()
 			lost := lose()
@@ -272,7 +272,7 @@ func (b *backend) fanOutOverLostAnswers(t *testing.T) {
 				t.Fatalf("%v", rep.Failures[0])
 			}
 			if rep.WindowSinceMs >= uint64(asked.UnixMilli()) {
-				return false // some keys changed owner and lost their request IDs
+				return false
 			}
 			if len(rep.Replayed) != group {
 				t.Fatalf("%d replayed", len(rep.Replayed))
@@ -287,15 +287,14 @@ func (b *backend) fanOutOverLostAnswers(t *testing.T) {
 	}))
 }
 
-// The forgotten function reports whether a retry was not deduplicated because the owner's cache
-// does not reach back to the original request. This happens if the key changed owner and its cache
-// was not transferred.
+// The forgotten function reports whether a retry was executed again because the key's owner no
+// longer knew its request ID. This can happen after the key changes owners.
 func forgotten(r client.Result, asked time.Time) bool {
 	return !r.Replayed && r.WindowSince.Add(time.Millisecond).After(asked)
 }
 
 // repeatFanOut resends a completed multi-key allocation, and reports whether at least 90% of the
-// keys replayed their results.
+// keys returned their original numbers.
 func (b *backend) repeatFanOut(t *testing.T, reqs []client.Request, before []client.Result, asked time.Time) (stayed bool) {
 	t.Helper()
 	again, err := b.client.AllocMany(t.Context(), reqs)
@@ -338,7 +337,7 @@ func (b *backend) fanOutWithOwnerDown(t *testing.T) (stayed bool) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	res, err := b.client.AllocMany(ctx, reqs)
-	if err == nil { // a1 had already taken over a2's sections
+	if err == nil {
 		must(t, b.process("a2").StartReady(t.Context()))
 		return false
 	}

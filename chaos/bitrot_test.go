@@ -64,8 +64,8 @@ func TestBitFlipsInNodeFilesAreDetectedOrHarmless(t *testing.T) {
 	t.Log(w.outcomes)
 }
 
-// next allocates from every key, and fails the test unless each key continues at its next number or
-// after a declared gap. The hole parameter is the largest gap allowed.
+// The next method allocates from every key, and checks that no number is repeated or silently
+// skipped. The hole parameter is the largest reported gap allowed.
 func (w *bitRotCluster) next(t *testing.T, hole int64) error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
@@ -145,7 +145,7 @@ func (w *bitRotCluster) serve(t *testing.T) string {
 	if err == nil {
 		last := maps.Clone(w.last)
 		err = w.next(t, 0)
-		w.last = last // restore the expected numbers, because the next run starts from the same data
+		w.last = last
 	}
 	if err == nil {
 		return "no effect"

@@ -70,9 +70,9 @@ type chat struct {
 	convs   []string
 	store   *im.Memory
 	mu      sync.Mutex
-	dropped map[string][]int64   // numbers of the messages that the store lost, by conversation
-	strays  map[string][]im.Span // unused numbers that were reported only in lost messages, by conversation
-	doomed  map[im.ID]bool       // IDs of the messages that the store lost
+	dropped map[string][]int64
+	strays  map[string][]im.Span
+	doomed  map[im.ID]bool // IDs of the messages that the store lost
 	sent    map[im.ID]string
 	lost    bool
 	screens []*chatScreen
@@ -95,13 +95,13 @@ func newChat(t *testing.T, f *fleet) *chat {
 		c.convs = append(c.convs, fmt.Sprintf("chat_%d", i))
 	}
 	rng := rand.New(rand.NewPCG(3, 3))
-	c.store.Lose = func(m im.Message) bool { // called with the store's lock held
+	c.store.Lose = func(m im.Message) bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if !c.doomed[m.ID] && (!c.lost || rng.IntN(50) > 0) {
 			return false
 		}
-		c.doomed[m.ID] = true // a resend of the message is lost too
+		c.doomed[m.ID] = true
 		if !slices.Contains(c.dropped[m.Conv], m.Seq) {
 			c.dropped[m.Conv] = append(c.dropped[m.Conv], m.Seq)
 		}
@@ -323,8 +323,8 @@ func (c *chat) compare(s *chatScreen, conv string, last int64, stored []im.Messa
 			}
 		}
 	}
-	// Each device must notice every lost message that it did not see, and must not mistake it for a
-	// deliberately unused number.
+	// A device that never received a lost message must show it as missing, not as a number that was
+	// skipped on purpose.
 	blanks := s.Blanks(conv)
 	for _, n := range dropped {
 		_, seen := shown[n]

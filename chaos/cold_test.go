@@ -21,7 +21,6 @@ func TestTenMillionKeysAreServedWithMemoryForTwoMillion(t *testing.T) {
 	if long() == 0 {
 		t.Skip("it takes five minutes")
 	}
-	// One megabyte holds 256 pages of 256 uids each.
 	const keys, mb = 10_000_000, 31
 	f := startParallel(t, arenaOf(mb+1))
 	warm := f.keepWarm(t)
@@ -68,8 +67,8 @@ func TestTenMillionKeysAreServedWithMemoryForTwoMillion(t *testing.T) {
 	}
 }
 
-// arenaOf returns options for a cluster with one AllocSvr whose arena has mb megabytes. All but one
-// megabyte is available for pages.
+// arenaOf returns options for a cluster with one AllocSvr whose arena has the given size in
+// megabytes.
 func arenaOf(mb int) cluster.ProcessOptions {
 	return cluster.ProcessOptions{Stores: 3, Allocs: 1, Settings: func(node string) map[string]string {
 		if node[0] != 'a' {

@@ -62,8 +62,8 @@ func (c *conversation) awaitResults(t *testing.T, n int64) {
 	}
 }
 
-// The chain method checks that no number was issued twice, and classifies the missing numbers.
-// Declared ranges were reported as gaps. Stray ranges were issued, but their reply was lost.
+// The chain method checks that no number was issued twice. It returns the missing numbers in two
+// lists: reported gaps, and numbers whose reply was lost.
 func (c *conversation) chain(t *testing.T) (last, missing int64, declared, stray []client.Hole) {
 	t.Helper()
 	got := slices.Clone(c.got)
@@ -148,7 +148,6 @@ func TestHotKeyNumbersAreAllAccountedForAfterKillAndMachineLoss(t *testing.T) {
 	if most := int64(step + 3*callers); len(declared) != 1 || declared[0].From <= before || missing > most {
 		t.Fatalf("%d numbers are missing of at most %d, declared %v", missing, most, declared)
 	}
-	// Replies can be lost out of order across clients, so several separate ranges may be missing.
 	lost := int64(0)
 	for _, h := range stray {
 		lost += h.To - h.From + 1

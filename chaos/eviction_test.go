@@ -15,7 +15,6 @@ import (
 // pages.
 func TestEvictionUnderMemoryPressureCausesNoGaps(t *testing.T) {
 	testenv.Long(t)
-	// The arena needs one megabyte in addition to its pages.
 	each, batch, mb := 6_000, 1000, 2
 	if long() == 1 {
 		each, batch, mb = 200_000, 5000, 3

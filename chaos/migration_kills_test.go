@@ -37,7 +37,7 @@ type moveKills struct {
 	// The at field names the Set that currently owns the keys.
 	at  string
 	rng *rand.Rand
-	// The starting field is how long seqctl last took from launch to starting its migration.
+	// The starting field is the most recently measured startup time of seqctl.
 	starting time.Duration
 	tries    map[string]*killStats
 }
@@ -79,8 +79,8 @@ func TestMigrationSurvivesKillOfAnyParticipantInAnyStep(t *testing.T) {
 				k.inStep(who, moveSteps[steps[i]], k.rng.IntN(2) == 0)
 			}
 		}
-		// Set s1 holds the directory, so migrating back to s1 tests a kill of one process that has
-		// two roles.
+		// Migrate back to s1, which also holds the directory. The killed process then leads both
+		// the directory and the target Set.
 		k.kill("directory leader", moveSteps[k.rng.IntN(len(moveSteps))], "s1", false)
 		t.Logf("numbers by Set, asked directly: %v", k.probe.total)
 		if k.probe.total["s2"] == 0 || k.probe.total["s3"] == 0 {
@@ -190,21 +190,22 @@ func (k *moveKills) kill(who, step, to string, late bool) (hit bool) {
 	return hit
 }
 
-// reach waits until the migration is in the given step. To reach the "aborting" step, it requests
-// an abort, and returns the seqctl process if it used one.
+// reach waits until the migration is in the given step. For the "aborting" step, it first requests
+// an abort.
 func (k *moveKills) reach(ctx context.Context, w *moveWatch, who, step string) (was *seqpb.MoveStatus, abort *ctlRun, in bool) {
 	parts := uint32(k.rng.IntN(4))
 	switch {
 	case step == "prepare":
-		// The prepare step is too brief to hit reliably. Kill during the queries that seqctl makes
-		// just before it.
+		// The prepare step is too brief to hit reliably, so kill at a random time while seqctl is
+		// starting.
 		pause(k.t, time.Duration(k.rng.Int64N(int64(k.starting)*3/4)))
 		return &seqpb.MoveStatus{State: step}, nil, true
 	case step != "aborting":
 		was, in = w.until(ctx, parts, step)
 		return was, nil, in
 	}
-	// Wait for a chunk in progress, because an abort between chunks completes immediately.
+	// Abort only while a chunk of keys is being migrated. Otherwise the abort finishes too quickly
+	// to observe.
 	if was, in = w.until(ctx, parts, "frozen", "sealed"); !in {
 		return was, nil, false
 	}

@@ -77,7 +77,7 @@ func (w *moveWatch) ask(ctx context.Context) (*seqpb.MoveStatus, error) {
 // without starting it.
 func (w *moveWatch) until(ctx context.Context, parts uint32, steps ...string) (m *seqpb.MoveStatus, in bool) {
 	for ; ctx.Err() == nil; pause(w.t, 200*time.Microsecond) {
-		failed := w.ctl.over() // check this first: seqctl may start the migration and exit during the poll
+		failed := w.ctl.over()
 		m = w.poll(ctx)
 		if m != nil && w.seen.IsZero() {
 			w.seen = time.Now()
@@ -97,9 +97,8 @@ func (w *moveWatch) until(ctx context.Context, parts uint32, steps ...string) (m
 
 func isOver(m *seqpb.MoveStatus) bool { return m.State == "done" || m.State == "aborted" }
 
-// stillIn reports whether the migration has stayed in the step of an earlier status. If the
-// directory's leader is down, it infers the step from the source and target Sets. That fallback
-// cannot tell "sealed" from "committed".
+// stillIn reports whether the migration is still in the same step as in an earlier status. If the
+// directory's leader is down, it estimates the step by asking the source and target Sets.
 func (w *moveWatch) stillIn(ctx context.Context, was *seqpb.MoveStatus) bool {
 	if was.State == "done" {
 		return true

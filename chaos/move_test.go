@@ -121,7 +121,7 @@ func currentAll(t *testing.T, c *client.Client, keys int, want int64) {
 func frozenTimes(t *testing.T, from, to *cluster.Process) []time.Duration {
 	t.Helper()
 	shut, opened := map[uint64]time.Time{}, map[uint64]time.Time{}
-	sectionEvents(t, from, "section shut", func(sec uint64, at time.Time) { shut[sec] = at }) // keep only the latest time for each section
+	sectionEvents(t, from, "section shut", func(sec uint64, at time.Time) { shut[sec] = at })
 	sectionEvents(t, to, "section opened", func(sec uint64, at time.Time) { opened[sec] = at })
 	var out []time.Duration
 	for sec, at := range shut {

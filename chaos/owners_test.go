@@ -17,13 +17,12 @@ import (
 func TestNumbersStayUniqueAndOrderedWhenAllocSvrsFail(t *testing.T) {
 	testenv.Long(t)
 	f := startFleet(t, fleetOptions{stores: 3, allocs: 3})
-	// Use few keys, so that each is called often. The checker overestimates a key's unavailability
-	// by up to the interval between two calls.
+	// Use few keys, so that each is called often and its downtime is measured precisely.
 	c := clients{targets: f.targets(t, 8), keys: 30, rate: 150, timeout: 10 * time.Second}
 	t.Run("a killed process goes on where it was", func(t *testing.T) { killAndRestart(t, f, c) })
 	t.Run("a lost machine costs a step a key at most", func(t *testing.T) { loseMachines(t, f, c) })
 	if long() == 0 {
-		return // in short mode, other tests cover the remaining cases
+		return
 	}
 	t.Run("a lost leader fails no call on warm keys", func(t *testing.T) { loseTheLeader(t, f, c) })
 	t.Run("a process that slept over its lease issues nothing old", func(t *testing.T) { pausePastLease(t, f, c) })
@@ -45,11 +44,8 @@ func unserved(t *testing.T, r *check.Report, name string) time.Duration {
 // correctness violation is never retried.
 const tries = 3
 
-// killAndRestart kills and restarts AllocSvrs, and checks the median downtime against a limit. It
-// uses the median because other work on the machine may slow any single restart.
-//
-// In short mode, parallel tests slow down process startup. The limit is extended by that slowdown,
-// which is measured by timing `allocsvr --version`.
+// killAndRestart kills and restarts AllocSvrs, and checks the median downtime against a limit. The
+// limit is extended if a busy test machine makes processes slow to start.
 func killAndRestart(t *testing.T, f *fleet, c clients) {
 	const limit, programStart = 300 * time.Millisecond, 100 * time.Millisecond
 	var median, start time.Duration

@@ -56,7 +56,7 @@ func (s *stage) rollingRestart() {
 	t, f := s.t, s.f
 	for _, tier := range [][]*cluster.Process{f.p.Stores, f.p.Allocs} {
 		for _, p := range tier {
-			if !p.Running() { // removed by an earlier scale-in
+			if !p.Running() {
 				continue
 			}
 			s.planned("restart-"+p.Program, p.ID, func() {

@@ -28,8 +28,8 @@ type lossyProxy struct {
 // requestBytes is a lower bound on the size of a request for a thousand keys with request IDs.
 const requestBytes = 8 << 10
 
-// firstNumbers is the byte pattern of a successful reply for many new keys, which all get the
-// number 1. The proxy uses it to drop only replies that carry numbers.
+// firstNumbers is a byte pattern that appears in a reply when many new keys each get the number 1.
+// The proxy uses it to recognize allocation replies.
 var firstNumbers = bytes.Repeat([]byte{1}, 64)
 
 // startProxies starts one proxy for each node. The nodes are started later.

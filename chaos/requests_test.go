@@ -63,7 +63,7 @@ func (f *fleet) idProtocols(t *testing.T) []idProtocol {
 		alloc: func(t *testing.T, conv string, n int64, id [16]byte) (idResult, error) {
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 			defer cancel()
-			conn := conns[mathrand.IntN(len(conns))] // any node, whether or not it owns the key
+			conn := conns[mathrand.IntN(len(conns))]
 			rep, err := conn.Alloc(ctx, &seqpb.AllocRequest{Space: "conv", Names: []string{conv}, Counts: []uint32{uint32(n)}, RequestIds: [][]byte{id[:]}})
 			if err != nil {
 				return idResult{}, err
@@ -87,7 +87,7 @@ func TestRequestIDsDeduplicateOverEachProtocol(t *testing.T) {
 	t.Run("names that are none are refused", func(t *testing.T) { checkNameValidation(t, f) })
 	t.Run("seqctl", func(t *testing.T) { checkSeqctlRequestID(t, f) })
 	for _, d := range f.idProtocols(t) {
-		first := map[string]idResult{} // first result by key; each key has its own request ID
+		first := map[string]idResult{}
 		ids := map[string][16]byte{}
 		t.Run(d.name+"/the same id", func(t *testing.T) {
 			for _, conv := range []string{d.name + "-1", d.name + "-2", d.name + "-3", d.name + "-4"} {
@@ -158,9 +158,8 @@ func race(t *testing.T, f *fleet, d idProtocol) {
 	}
 }
 
-// overfill allocates from one key with more request IDs than the deduplication cache holds. The
-// oldest IDs must be evicted, and each reply must report the time since which the cache is
-// complete.
+// overfill sends more request IDs than the deduplication cache holds. The oldest IDs must be
+// evicted, and replies must report how far back the cache reaches.
 func overfill(t *testing.T, f *fleet, d idProtocol) {
 	const sent, batch = 24_000, 1000
 	conv := d.name + "-full"

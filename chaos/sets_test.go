@@ -81,7 +81,7 @@ func (f *fleet) awaitMove(ctx context.Context, id uint64) (*seqpb.MoveStatus, er
 	for {
 		var m *seqpb.MoveStatus
 		last = f.setAdmin(func(c *rpc.AdminConn) (*seqpb.Refusal, error) {
-			ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // time out so that another node can be tried
+			ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 			defer cancel()
 			rep, err := c.SetMoves(ctx, &seqpb.SetMovesRequest{Id: id})
 			if len(rep.GetMoves()) == 1 {
@@ -320,9 +320,8 @@ func leaderAt(ctx context.Context, addr string) string {
 	return ""
 }
 
-// Destroys one Set's processes and disks while clients keep calling its keys. No call for the other
-// Set's keys may fail. Long mode also limits their latency, and repeats a failed measurement on a
-// new cluster because the machine may have stalled.
+// Destroys one Set while clients keep calling both Sets. No call to the surviving Set may fail.
+// Long mode also checks the latency of those calls.
 func TestADestroyedSetLeavesTheOtherServing(t *testing.T) {
 	testenv.Long(t)
 	if long() == 0 {

@@ -44,7 +44,7 @@ type stage struct {
 	f   *fleet
 	rec *history.Recorder
 	ctx context.Context // canceled when the test ends
-	// The no field is the scenario's number, from which its keys are derived.
+	// Each scenario has a unique number, from which its keys are derived.
 	no uint64
 }
 

@@ -109,11 +109,8 @@ func (s *stage) killStore(name string, p *cluster.Process) {
 	})
 }
 
-// oldDisk restarts a store from a copy of its directory that lacks recent commits. This is safe,
-// because the leader resends the missing entries.
-//
-// It would not be safe if the only other store with those entries were lost too. A node that
-// detects that case stops with raftnode.LostQuorumError.
+// oldDisk restarts a store from an old copy of its directory. The store must catch up from the
+// leader's log.
 func (s *stage) oldDisk(p *cluster.Process) {
 	t := s.t
 	s.inject(history.Fault{Name: "old-disk", Node: p.ID}, func() {
@@ -179,8 +176,8 @@ func (s *stage) damagedLog(p *cluster.Process) {
 		must(t, p.Kill())
 		good, err := os.ReadFile(file)
 		must(t, err)
-		// The AllocSvr's address appears in the entry that registered it, and possibly in free
-		// pages of the file, so change every occurrence.
+		// Corrupt the log entry that holds an AllocSvr's address. Change every occurrence of the
+		// address, because some may be in unused parts of the file.
 		addr := []byte(s.f.p.Allocs[0].RPCAddr)
 		other := bytes.Clone(addr)
 		other[len(other)-1] ^= 1
@@ -233,8 +230,8 @@ func (s *stage) wantFatalExit(p *cluster.Process, word string) {
 	}
 }
 
-// lead restarts whichever store is the leader until store p has the wanted role: leader if want is
-// true, follower otherwise.
+// lead restarts the current leader repeatedly until the given store is the leader (if want is true)
+// or a follower (if want is false).
 func (f *fleet) lead(t *testing.T, p *cluster.Process, want bool) {
 	t.Helper()
 	for range 20 {

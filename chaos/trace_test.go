@@ -25,7 +25,7 @@ type traceRun struct {
 	sends   []testdata.Send
 	rec     *history.Recorder
 	targets []load.Target
-	late    chan struct{} // closed to stop pacing the sends
+	late    chan struct{}
 }
 
 func newTraceRun(t *testing.T, f *fleet) *traceRun {
@@ -56,7 +56,7 @@ func newTraceRun(t *testing.T, f *fleet) *traceRun {
 		s := sends[i]
 		s.Retry = true
 		again++
-		// Resend at about the same time as the original, or in one case of ten much later.
+		// Most retries follow the original closely, but one in ten comes much later.
 		at := float64(i) + 20*rng.Float64()
 		if rng.IntN(10) == 0 {
 			at += 3000 * rng.Float64()

@@ -124,8 +124,7 @@ func (r *upgradeRig) startLoad(bin string) func() string {
 
 func (r *upgradeRig) roll(order []*cluster.Process, inPlace bool) {
 	t, ctx := r.t, r.t.Context()
-	// The old and new binaries have the same cluster version unless a format has changed since the
-	// old release.
+	// Find out whether the old and new binaries support the same cluster version.
 	declared, _ := os.ReadFile(filepath.Join(r.oldBin, "../src/storesvr/state/version.go"))
 	sameVersion := bytes.Contains(declared, fmt.Appendf(nil, "const MaxVersion = %d\n", state.MaxVersion))
 	stopOld, stopNew := r.startLoad(r.oldBin), r.startLoad(r.newBin)

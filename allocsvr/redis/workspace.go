@@ -12,14 +12,13 @@ import (
 type workspace struct {
 	w    replies
 	args [][]byte
-	// op identifies the current command for metrics. It may be nil.
-	op *dispatch.Operation
-	// req is reused by all commands that arrived together. It is nil before the first of them.
+	op   *dispatch.Operation
+	// req is shared by the commands of one pipeline. It is nil until the first command runs.
 	req *dispatch.Request
-	// The batching field is the operation of the current batch, or nil. Consecutive increments or
-	// single-key reads form one batch, so that they wait together.
+	// Consecutive increments or single-key reads are executed as one batch. The batching field is
+	// the command type of the current batch, or nil.
 	batching *dispatch.Operation
-	// The waits function does the pending blocking work. It must not run on an event loop.
+	// The waits function finishes a command that has to block. It must not run on an event loop.
 	waits func(*client)
 }
 
@@ -118,7 +117,7 @@ func (c *client) flushBatch() bool {
 }
 
 func (c *client) awaitBatch() {
-	_ = c.t.req.Run() // each item has its own error
+	_ = c.t.req.Run()
 	if c.t.batching == dispatch.Current {
 		keepReadOrder(c.t.req.Items)
 	}

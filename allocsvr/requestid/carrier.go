@@ -16,8 +16,8 @@ import (
 
 const (
 	// transferTimeout is how long a handover waits for deduplication caches to reach the new owner.
-	// A shorter timeout would not restore service sooner: if the new owner is unresponsive, its
-	// sections stay unserved until its lease expires, which by default takes no longer than this.
+	// A shorter timeout would not help: an unresponsive new owner blocks its sections until its
+	// lease expires, which by default takes no longer than this timeout.
 	transferTimeout = 2500 * time.Millisecond
 	// peerCooldown is how long the Carrier skips a new owner that did not respond, so that a
 	// handover of many sections still finishes in time.
@@ -54,7 +54,8 @@ type Target struct {
 	Epoch terms.Epoch
 	To    terms.SessionID
 	Addr  string
-	// Permit proves to the new owner that this session is handing the section over.
+	// Permit is a token from the leader that proves to the new owner that the sender owns the
+	// section.
 	Permit string
 }
 
@@ -145,8 +146,8 @@ func (c *Carrier) planned(it Item) Target {
 // flight.
 func (c *Carrier) Carry(items []Item) { c.startTransfers(items, time.Now().Add(transferTimeout)) }
 
-// startTransfers starts one transfer per new owner. If this node is itself the new owner, nothing
-// is sent, because it keeps a local copy of the cache (see Stage.Keep).
+// startTransfers starts one transfer per new owner. Sections that stay on this node need no
+// transfer.
 func (c *Carrier) startTransfers(items []Item, by time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -244,7 +245,7 @@ func (c *Carrier) send(ctx context.Context, t *transfer) (left []Item, err error
 		return left, err
 	}
 	var parts []*seqpb.WindowPart
-	whole, bytes := 0, 0 // whole counts the caches whose last chunk is in the next message
+	whole, bytes := 0, 0
 	send := func() error {
 		if len(parts) > 0 {
 			req := c.request(t.peer)
@@ -305,8 +306,8 @@ func (c *Carrier) parts(to peer, it Item) []*seqpb.WindowPart {
 	return parts
 }
 
-// call sends req and retries transient failures until ctx ends. A new owner that has just started
-// may not know its session yet, and a busy one may still be importing.
+// call sends req and retries until ctx ends if the failure is temporary, for example because the
+// peer is busy or still starting.
 func call(ctx context.Context, conn PeerConn, req *seqpb.TakeWindowRequest) error {
 	for pause := pauseMin; ; pause *= 2 {
 		rep, err := conn.TakeWindow(ctx, req)

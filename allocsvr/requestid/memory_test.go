@@ -10,7 +10,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// The measurement includes the pages, their directory entries, the index and other heap overhead.
 func TestRecordTakesAtMost48Bytes(t *testing.T) {
 	testenv.Slow(t)
 	if raceEnabled {

@@ -39,10 +39,10 @@ func (s *section) newPage(space terms.SpaceID, now uint64) (*page, error) {
 	return p, nil
 }
 
-// page obtains a memory page for section s, which must be locked. If the cache is full, it evicts
-// the oldest page of any section. If the key space has reached its own limit, it evicts that
-// space's oldest page instead. Pages being written cannot be evicted, so a space may briefly exceed
-// its limit.
+// The page method obtains a memory page for a section, which must be locked. If the cache is full,
+// the oldest page is evicted and reused. If the key space is at its own limit, the evicted page
+// comes from that space. A space may briefly exceed its limit, because pages being written cannot
+// be evicted.
 func (t *Window) page(s *section, space terms.SpaceID) (*arena.Page, error) {
 	var got *arena.Page
 	for over := t.excessPages(space); over > 0; over-- {
@@ -90,8 +90,8 @@ func (t *Window) excessPages(space terms.SpaceID) int {
 	return t.pages[space] + 1 - most
 }
 
-// stealOldest evicts the oldest available page, optionally of one space, and reassigns it to the
-// given section, which must be locked. It returns nil if no page is available.
+// stealOldest evicts the oldest page and gives it to another section, which must be locked. The
+// search can be limited to one key space. It returns nil if no page can be evicted.
 func (t *Window) stealOldest(to *section, of ...terms.SpaceID) *arena.Page {
 	for {
 		mem := t.dropOldest(to, of...)
@@ -104,8 +104,8 @@ func (t *Window) stealOldest(to *section, of ...terms.SpaceID) *arena.Page {
 	}
 }
 
-// dropOldest evicts the oldest page, optionally of one space. It scans all sections for each page
-// that it evicts, and skips sections that another goroutine has locked, to avoid deadlock.
+// dropOldest evicts the oldest page of the cache, or of the given key space. To avoid deadlock, it
+// skips sections that another goroutine has locked.
 func (t *Window) dropOldest(locked *section, of ...terms.SpaceID) *arena.Page {
 	t.sectionsMu.RLock()
 	sections := t.sections
@@ -115,14 +115,14 @@ func (t *Window) dropOldest(locked *section, of ...terms.SpaceID) *arena.Page {
 			s.mu.Unlock()
 		}
 	}
-	var oldest *page // the section that holds the current candidate stays locked
+	var oldest *page // keep the section with the oldest page so far locked
 	for _, s := range sections {
 		if s != locked {
 			if !s.mu.TryLock() {
 				continue
 			}
 			if t.records.Life(s.no) != s.generation {
-				s.load() // the arena already freed the section's pages, so stop counting them
+				s.load()
 			}
 		}
 		p := s.oldest(of...)
@@ -178,8 +178,8 @@ func (s *section) moveToEnd(p *page) {
 	}
 }
 
-// drop removes a page from the section. It first advances the time from which the cache claims to
-// be complete, so that the claim excludes the dropped records.
+// drop removes a page from the section. It first records that requests up to the page's newest
+// record may be missing from the cache.
 func (s *section) drop(p *page) *arena.Page {
 	switch since := p.newest + 1; {
 	case p.space == 0:
@@ -187,8 +187,8 @@ func (s *section) drop(p *page) *arena.Page {
 	case since > s.since:
 		s.sinceBySpace[p.space] = max(s.sinceBySpace[p.space], since)
 	}
-	// Persist the time from which the cache is complete. During an import, do not move that time
-	// earlier, because the older records have not all been added yet.
+	// Persist the start of the period that the cache fully covers. An import extends that period
+	// only after it has added all its records.
 	if since := s.sinceForAll(); !s.importing || s.t.records.Since(s.no) < since {
 		s.t.records.NoteSince(s.no, since)
 	}

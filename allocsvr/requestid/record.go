@@ -162,8 +162,8 @@ const (
 	// skip reading the record, which would be a cache miss.
 	tagBits = 5
 	tagMask = 1<<tagBits - 1
-	// indexPagesMax is the largest allowed cache capacity, in pages. It leaves headroom below the
-	// index's addressing limit, because concurrent writers can briefly exceed the capacity.
+	// indexPagesMax is the largest allowed cache capacity, in pages. It is below what the index can
+	// address, because concurrent writers can briefly exceed the capacity.
 	indexPagesMax = 1 << (32 - tagBits - locationShift) * 3 / 4
 )
 
@@ -253,7 +253,7 @@ func (x *index) remove(a uint64, p location, digest func(location) uint64) {
 			if x.slots[j] == 0 {
 				return
 			}
-			// Entry j may move to the empty slot i unless its home slot lies between i and j.
+			// Move the entry into the empty slot only if a lookup would still find it there.
 			h := x.home(digest(locationIn(x.slots[j])))
 			if (j-h+n)%n >= (j-i+n)%n {
 				break

@@ -24,14 +24,14 @@ type section struct {
 	// The cache holds every response from this time onward (Unix ms). Zero means not set yet.
 	since     uint64
 	importing bool
-	begun     bool    // true if a new request has arrived since the last reload
+	begun     bool    // true once the section has received a request since it was loaded
 	pages     []*page // oldest first
 	ords      []*page // indexed by page number; nil for unused numbers
 	freeOrds  []int
 	// The writing map holds, for each key space, the page to which new records are appended.
 	writing map[terms.SpaceID]*page
-	// sinceBySpace overrides the since field with a later time for each key space whose records
-	// were evicted.
+	// sinceBySpace holds, for each key space with evicted records, the time after which no record
+	// is missing.
 	sinceBySpace map[terms.SpaceID]uint64
 	index        index
 	pending      map[Digest]*pending
@@ -114,7 +114,7 @@ func (s *section) load() {
 	s.pages, s.ords, s.freeOrds, s.index = nil, nil, nil, index{}
 	s.begun, s.importing = false, false
 	s.writing, s.sinceBySpace = make(map[terms.SpaceID]*page), make(map[terms.SpaceID]uint64)
-	s.pending = make(map[Digest]*pending) // forget requests that were in flight before the reload
+	s.pending = make(map[Digest]*pending)
 	var found []*arena.Page
 	found, s.generation = s.t.records.Pages(s.no)
 	s.since = s.t.records.Since(s.no)
@@ -209,8 +209,8 @@ func (s *section) reserveLocked(space terms.SpaceID, now uint64) (reserved, erro
 	return r, nil
 }
 
-// unreserve cancels a reservation. The entry is reused unless a later entry was reserved in the
-// meantime.
+// unreserve gives back a record slot that was set aside but not written. Only the page's last slot
+// can be reused.
 func (s *section) unreserve(life uint64, r reserved) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -31,7 +31,8 @@ func TestSpaceAtItsLimitEvictsOnlyItsOwnRecords(t *testing.T) {
 	f.want(limitedSpaceKey(0), reqID(since-start), 1, now, terms.Seq(since-start+1), true)
 	f.want(limitedSpaceKey(0), reqID(0), 1, now, n+1, false)
 
-	// A restart must keep the records, and must not claim to cover the evicted requests again.
+	// After a restart, the cache must still hold its records and still report that older ones were
+	// evicted.
 	f.restart()
 	f.want(uid(0), reqID(1), 1, now, 1, true)
 	f.want(limitedSpaceKey(0), reqID(n-1), 1, now, n, true)

@@ -139,9 +139,9 @@ func (s *Stage) put(from uint64, p *seqpb.WindowPart, e Export) {
 	s.bytes += e.bytes()
 }
 
-// Keep saves a copy of the cache of a section that this session is handing over. The copy is used
-// only if the section returns to this node in the very next epoch, which the caller passes. In that
-// case no other node has served the section, so the copy is still complete.
+// Keep saves a local copy of a section's cache during a handover, in case the section is assigned
+// back to this node. The caller passes the section's next epoch. The copy is valid only for that
+// epoch, because in any later one another node may have served requests.
 func (s *Stage) Keep(no terms.Section, epoch terms.Epoch, e Export) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

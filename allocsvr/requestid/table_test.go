@@ -403,7 +403,7 @@ func TestCacheMatchesMapModelUnderRandomOperations(t *testing.T) {
 				if since := f.table.Since(no, 1, now); since > max(e.Since, now-20*minute) && f.max == 0 {
 					t.Fatalf("since +%d, exported +%d", since-start, e.Since-start)
 				}
-				for k, cur := range last { // restore the counters of the section's keys
+				for k, cur := range last {
 					if sectionOf(k) == no {
 						c, err := f.a.Ensure(k)
 						if err != nil {

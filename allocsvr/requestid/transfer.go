@@ -35,7 +35,7 @@ func (t *Window) Used(no terms.Section) bool {
 func (t *Window) NotBefore(no terms.Section, ms uint64) {
 	defer t.arena.Guard().Enter().Exit()
 	if t.records.Since(no) == 0 {
-		return // the cache is unused, so it claims to cover nothing yet
+		return
 	}
 	s, err := t.lock(no, ms)
 	if err != nil {
@@ -54,8 +54,8 @@ func (t *Window) Export(no terms.Section, now uint64) (Export, error) {
 	return t.export(no, now, math.MaxInt)
 }
 
-// export copies at most limit records, preferring the newest. The result's Since field is later
-// than any omitted record.
+// export copies the newest records, up to the given limit. The result's Since field excludes the
+// period of the omitted records.
 func (t *Window) export(no terms.Section, now uint64, limit int) (Export, error) {
 	defer t.arena.Guard().Enter().Exit()
 	s, err := t.lock(no, now)
@@ -96,8 +96,8 @@ func (t *Window) Parting(no terms.Section, held []terms.Key, now uint64) (e Expo
 }
 
 // Import adds the records that the old owner exported, and keeps existing records unchanged. Call
-// it before serving the section. After the first request, imported records still deduplicate, but
-// no longer move the time reported by Window.Since earlier.
+// it before serving the section. A later call still adds the records, but does not extend the
+// period that Window.Since reports as fully covered.
 func (t *Window) Import(no terms.Section, e Export, now uint64) error {
 	defer t.arena.Guard().Enter().Exit()
 	s, err := t.lock(no, now)

@@ -272,10 +272,11 @@ type Token struct {
 	ended      bool
 }
 
-// Take allocates the request's numbers and atomically records them in the cache. Success uses up
-// the token; otherwise the call may be retried. The caller must hold the arena's Guard. Take
-// returns ErrMoved if the section was freed, and an *arena.FullError if no record can be stored
-// even after eviction.
+// Take allocates the request's numbers and atomically records them in the cache. The caller must
+// hold the arena's Guard. A call that issues no numbers may be retried with the same token.
+//
+// The error is ErrMoved if this node has given up the section, or an *arena.FullError if the record
+// does not fit in memory.
 func (k *Token) Take(c arena.Cell, now uint64) (first, left terms.Seq, r arena.TakeResult, err error) {
 	err = k.noted(now, false, func(n *arena.Note) terms.Seq {
 		first, left, r = c.TakeNoted(uint64(k.n), n)
@@ -284,9 +285,9 @@ func (k *Token) Take(c arena.Cell, now uint64) (first, left terms.Seq, r arena.T
 	return first, left, r, err
 }
 
-// ExtendTake installs a newly reserved range and allocates the request's numbers from it. It
-// records them in the cache as the first numbers after a gap. It returns 0 if no numbers were
-// issued. The rules of Token.Take apply.
+// ExtendTake is like Token.Take for the first allocation after a gap. It first installs the key's
+// newly reserved range, and marks the cached response as following a gap. It returns 0 if no
+// numbers were issued.
 func (k *Token) ExtendTake(c arena.Cell, floor, bound terms.Seq, now uint64) (first terms.Seq, err error) {
 	err = k.noted(now, true, func(n *arena.Note) terms.Seq {
 		first = c.ExtendTakeNoted(floor, bound, uint64(k.n), n)
@@ -319,7 +320,8 @@ func (k *Token) noted(now uint64, afterHole bool, take func(*arena.Note) terms.S
 	return nil
 }
 
-// intentTime packs a request's time and after-gap flag (top bit) for crash recovery.
+// intentTime encodes a request's time for crash recovery. The top bit is set if the request's
+// numbers follow a gap.
 func intentTime(now uint64, afterHole bool) uint64 {
 	if afterHole {
 		now |= 1 << 63

@@ -22,17 +22,18 @@ func (s *Spaces) Exact(k terms.Key) bool {
 	return sp != nil && sp.Exact
 }
 
-// ServesExact reports whether the key is in an exact space and in a range that the Set serves now.
+// ServesExact reports whether the key is in an exact (gapless) space and is currently served by
+// this Set.
 func (t *Table) ServesExact(k terms.Key) bool { return t.Spaces().Exact(k) && t.Ranges().Has(k) }
 
-// Release starts returning a key's unused reserved numbers to the stores. It also works for a key
-// that is not in this node's memory. The results are as for Table.Advance.
+// Release starts returning a key's unused reserved numbers to the stores, even if the key is not in
+// this node's memory. See Table.Advance for the results.
 func (t *Table) Release(k terms.Key) (*Advance, Wait, *status.Failure) {
 	return t.advance(k, 0, false, true)
 }
 
-// releaseExact filters out the keys of exact spaces and returns their reserved numbers to the
-// stores. It returns the remaining keys.
+// releaseExact returns to the stores any numbers reserved for keys in exact (gapless) spaces. Its
+// result is the list without those keys.
 func (t *Table) releaseExact(keys []terms.Key) []terms.Key {
 	var releases []*Advance
 	keys = slices.DeleteFunc(keys, func(k terms.Key) bool {
@@ -48,9 +49,9 @@ func (t *Table) releaseExact(keys []terms.Key) []terms.Key {
 	return keys
 }
 
-// AdvanceExact is like Table.Advance for a key of an exact space, and works on any node. The
-// result's Settled field stays false if the key still has reserved numbers, is migrating, or is no
-// longer in an exact space.
+// AdvanceExact is like Table.Advance for a key in an exact (gapless) space, and works on any node.
+// The operation has no effect, and its Settled field stays false, if the key has reserved numbers,
+// is migrating, or is no longer in an exact space.
 func (t *Table) AdvanceExact(k terms.Key, to terms.Seq, ifNone bool) *Advance {
 	return &Advance{to: to, ifNone: ifNone, exact: true, back: &keyRelease{sec: t.Of(k), key: k, done: make(chan struct{})}}
 }

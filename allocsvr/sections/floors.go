@@ -27,8 +27,9 @@ const (
 	recordPause = 20 * time.Millisecond
 )
 
-// mark detects whether a key has been idle between periodic scans. The upper 14 bits are a hash of
-// the key and its last number. The lower 2 bits count the consecutive scans that saw this hash.
+// The mark type is a per-key fingerprint that detects idle keys. Its upper 14 bits are a hash of
+// the key and its counter. Its lower 2 bits count the consecutive scans in which the hash did not
+// change.
 type mark uint16
 
 const (
@@ -42,8 +43,8 @@ func markOf(k terms.Key, cur terms.Seq) mark {
 
 type sweptSection struct {
 	epoch terms.Epoch
-	// The taken field is how many numbers the section had issued before the last scan. The
-	// unrecorded field is true if that scan found keys whose last number is not persisted yet.
+	// These fields describe the previous scan: how many numbers the section had issued, and whether
+	// any key's counter still had to be persisted.
 	taken      uint64
 	unrecorded bool
 	marks      map[arena.Shelf][]mark
@@ -123,8 +124,8 @@ type floorRecord struct {
 	cur   terms.Seq
 }
 
-// Fill implements storelink.Item. It skips a key that this node has started to release, because the
-// operation would reserve numbers for that key again.
+// Fill implements storelink.Item. The update is skipped if the key is being released, because the
+// stores would treat it as a new reservation.
 func (r *floorRecord) Fill(op *state.Op) bool {
 	sec := r.sec
 	sec.mu.Lock()

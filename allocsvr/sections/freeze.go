@@ -113,8 +113,8 @@ func (k *manager) closeRange(f *freeze) (l rangeScan, items []storelink.Item) {
 				ev := sec.returning[key]
 				if _, hole := sec.holes[key]; ev == nil && !hole {
 					if _, bound, _ := c.Load(); bound == 0 {
-						// The key has issued no numbers on this node, so it needs no release. This
-						// is true even if the stores granted a reservation and the reply was lost.
+						// This node has issued no numbers for the key, so there is nothing to
+						// report to the stores.
 						c.Close()
 						sec.forgetKey(key)
 						return true
@@ -148,9 +148,9 @@ func (it *rangeReleaseItem) Fill(op *state.Op) bool {
 	return true
 }
 
-// Done implements storelink.Item. If the operation was not sent, or the stores found an
-// inconsistent key, the range is scanned again. Any other rejection counts as success, because it
-// normally means that the range is no longer frozen.
+// Done implements storelink.Item. The range's keys are checked again if the operation was not sent
+// or the stores disputed a key's counter. Other rejections are ignored, because they normally mean
+// that the migration no longer waits for this node.
 func (it *rangeReleaseItem) Done(res state.OpResult, err error) {
 	then := it.f.markReleased
 	switch {
@@ -173,13 +173,13 @@ type freezePhase uint8
 const (
 	// freezeBlocked means that calls are blocked, and keys are still being closed or released.
 	freezeBlocked freezePhase = iota
-	// freezeReleasing means that all keys are released, and the operation that releases the range
-	// itself awaits the stores' reply.
+	// freezeReleasing means that every key is released, and the stores have yet to confirm the
+	// release of the whole range.
 	freezeReleasing
 	// freezeReleased means that this node has finished releasing the range.
 	freezeReleased
 	// freezeStuck means that the stores and this node disagree about a key's counter. The range is
-	// never released, so the migration chunk times out, which is safe and visible to operators.
+	// then never released, so the migration times out safely and operators can see the problem.
 	freezeStuck
 )
 
@@ -194,9 +194,9 @@ type freeze struct {
 	found  rangeScan
 }
 
-// reconcile updates the list of frozen ranges to match the leader's directive, and reports whether
-// the list changed. A range that the leader has unfrozen stays on the list while its release is in
-// flight.
+// reconcile updates the list of key ranges that are blocked for a migration, and reports whether it
+// changed. A range is removed only when the leader no longer lists it and no request to release it
+// is in flight.
 func (b *freezes) reconcile(want []*seqpb.FrozenRange) (changed bool) {
 	for _, f := range b.list {
 		f.listed = false
@@ -263,9 +263,8 @@ func (f *freeze) applyScan() {
 	}
 }
 
-// The returned method reports whether all key releases in the frozen range have finished. If every
-// key was released successfully, it moves on to the freezeReleasing phase. No second scan is
-// needed, because a blocked range gets no new keys.
+// The returned method reports whether the stores have answered every key release in a migrating
+// range. If all keys were released successfully, the release of the whole range can start.
 func (f *freeze) returned() bool {
 	well := len(f.found.closed) > 0 && f.found.elsewhere == 0
 	for _, ev := range f.found.closed {

@@ -21,7 +21,7 @@ func TestMigratingRangeIsReleasedOnlyAfterEveryKeyIsReleased(t *testing.T) {
 	back := func(freed bool) *keyRelease { return &keyRelease{done: make(chan struct{}), freed: freed} }
 	for _, c := range []struct {
 		found rangeScan
-		after freezePhase // expected phase after the key releases finish
+		after freezePhase
 	}{
 		{rangeScan{elsewhere: 1}, freezeBlocked},
 		{rangeScan{closed: []*keyRelease{back(true), back(false)}}, freezeBlocked},

@@ -65,8 +65,8 @@ func (sec *Section) HandBackIdle(held []arena.Held) (items []storelink.Item) {
 			continue
 		}
 		if _, bound, _ := cell.Load(); bound == 0 {
-			// The key has no reserved numbers in memory, so there is nothing to release. An
-			// unreported gap is not lost: the stores report it again with the next reservation.
+			// The key has no reserved numbers to release. If it has a gap that no caller has seen
+			// yet, the stores report the gap again with the next reservation.
 			delete(sec.holes, h.Key)
 			sec.forgetKey(h.Key)
 			continue
@@ -88,8 +88,7 @@ func (sec *Section) closeKey(k terms.Key, c arena.Cell) *keyRelease {
 		ev.cur = c.Close()
 	}
 	if h, ok := sec.holes[k]; ok {
-		// No number has been issued since the key's gap, so release the key at the value that the
-		// stores last reported.
+		// Nothing was issued from the key's new reservation, so release the whole reservation.
 		ev.cur = h.floor
 		delete(sec.holes, k)
 	}
@@ -130,7 +129,7 @@ func (ev *keyRelease) Done(res state.OpResult, err error) {
 	defer sec.mu.Unlock()
 	defer func() {
 		if !t.ranges.Load().Has(ev.key) {
-			t.manager.nudge() // Releasing a migrating range may depend on this key.
+			t.manager.nudge() // Wake the manager, because a migration may be waiting for this key.
 		}
 	}()
 	t.cfg.Count.Returning.Add(-1)
@@ -148,8 +147,8 @@ func (ev *keyRelease) Done(res state.OpResult, err error) {
 	}
 	switch res.Refusal {
 	case state.OK, state.RefusedRange:
-		// RefusedRange counts as success: the key was already released before a restart, and has
-		// since migrated to another Set.
+		// A rejection with RefusedRange is harmless. It means that the key was released earlier and
+		// now belongs to another Set.
 		sec.forgetKey(ev.key)
 		ev.freed = true
 		if !ev.forAdvance {
@@ -164,11 +163,9 @@ func (ev *keyRelease) Done(res state.OpResult, err error) {
 	}
 }
 
-// Advance is an operation that increases one key's counter to a given number.
-//
-// It is implemented as a key release (see keyRelease), which blocks allocations until the stores
-// reply. The stores therefore advance the counter from the exact last issued number. Afterwards the
-// key is not in memory, and its next allocation reports the skipped numbers as a gap.
+// Advance is an operation that increases one key's counter to a given number. Allocations for the
+// key are blocked until the stores reply, so the stores know the last issued number. The key is
+// then removed from memory. Its next allocation reports the skipped numbers as a gap.
 type Advance struct {
 	back   *keyRelease
 	to     terms.Seq
@@ -185,8 +182,8 @@ type Advance struct {
 	// Before and Now are the counter's old and new values. They are valid once the operation has
 	// finished.
 	Before, Now terms.Seq
-	// Existed is true if the stores reported that the key existed before the operation. Callers
-	// must also treat a nonzero old value (Before) as proof that it existed.
+	// Existed is true if the stores reported that the key already existed. A key also existed if
+	// the Before field is nonzero, even when this field is false.
 	Existed bool
 	// Fail is set if the operation failed. If Fail is nil and Settled is false, the key changed
 	// owners and the caller must retry.
@@ -204,7 +201,8 @@ func (t *Table) Advance(k terms.Key, to terms.Seq, ifNone bool) (*Advance, Wait,
 	return t.advance(k, to, ifNone, false)
 }
 
-// advance implements Advance. The release flag forces a release even if the counter is unchanged.
+// The advance method implements Table.Advance and Table.Release. If the release parameter is true,
+// the key's unused numbers are returned even when its counter needs no change.
 func (t *Table) advance(k terms.Key, to terms.Seq, ifNone, release bool) (*Advance, Wait, *status.Failure) {
 	sec := t.Of(k)
 	sec.mu.Lock()

@@ -40,15 +40,15 @@ type manager struct {
 	// inconsistent. Such a release is not attempted again until the retry timer fires.
 	doubts map[terms.Section]int
 	retry  *time.Timer
-	// These fields describe the group of sections being released: how many operations are
-	// unacknowledged, and when the group stopped serving.
+	// Sections are released in groups. These fields hold the current group's number of
+	// unacknowledged operations and the time when its sections stopped serving.
 	outstanding int
 	closed      time.Time
 	// The rest timer ends the pause between two groups of section releases. The resting flag is
 	// true during that pause.
 	rest    *time.Timer
 	resting bool
-	// The left field counts the sections still to release after the current group.
+	// The left field counts the sections that are waiting to be released.
 	left    int
 	freezes freezes
 
@@ -60,7 +60,8 @@ type manager struct {
 type event struct {
 	sec   terms.Section
 	epoch terms.Epoch
-	// rel is the release that finished. If it is nil, the section must be dropped.
+	// rel is a section release that has finished. If it is nil, the event means that this node has
+	// lost the section.
 	rel *release
 	// The then callback, if set, runs instead of the default handling.
 	then func()
@@ -197,8 +198,8 @@ func (k *manager) open(ctx context.Context, no terms.Section, e terms.Epoch) {
 	case k.releases[no] != nil, ph != Absent && at >= e:
 		return // A release cannot be undone, even if the leader cancels the handover.
 	case ph != Absent:
-		// This node lost the section without noticing and has now been assigned it again, so
-		// discard the old state.
+		// The section was assigned to this node in a new epoch, so discard the state left from an
+		// earlier epoch.
 		k.dropAll(ctx, []terms.Section{no})
 	}
 	var held []terms.Key
@@ -357,8 +358,8 @@ func (k *manager) takeOver(no terms.Section, e terms.Epoch) (held []terms.Key) {
 		return window.Held
 	}
 	if at := k.t.gainedAt(no); at != 0 {
-		// Some keys migrated into this section without their request IDs, so the cache is
-		// incomplete before the time of that migration.
+		// A migration does not transfer request IDs, so the cache may lack requests made before
+		// keys last migrated into this section.
 		k.t.cfg.Window.NotBefore(no, at)
 	}
 	k.t.cfg.Count.WindowsTaken.Add(1)

@@ -88,7 +88,6 @@ func TestRarelyUsedKeysDoNotResetReservationSizeOfBusyKey(t *testing.T) {
 	if got := p.last(hot); got != 5000 {
 		t.Errorf("its step is known as %d", got)
 	}
-	// After an hour without reservations, the busy key's step may be forgotten.
 	for i := range uint64(100_000) {
 		p.granted(terms.Key{Space: 1, Hi: i}, 0, s.Min, now.Add(time.Hour))
 	}
@@ -101,7 +100,7 @@ func TestPrefetchTriggersEachTimeRemainingNumbersHalve(t *testing.T) {
 	for _, c := range []struct {
 		steps Steps
 		step  terms.Seq
-		at    []terms.Seq // remaining numbers at each prefetch, when allocating one at a time
+		at    []terms.Seq
 	}{
 		{Fixed(100), 100, []terms.Seq{49, 31, 15, 7, 3, 1, 0}},
 		{Steps{Adaptive: true, Min: 10, Max: 10_000, Target: time.Minute}, 100, []terms.Seq{31, 15, 7, 3, 1, 0}},

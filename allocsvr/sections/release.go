@@ -129,9 +129,9 @@ func (k *manager) closeGroup(ctx context.Context, secs []terms.Section, next map
 	}
 }
 
-// tooLateFor reports whether a node that is shutting down has run out of time to transfer a
-// section's large deduplication cache. Skipping the transfer is better than exceeding the shutdown
-// timeout, which would also leave gaps.
+// tooLateFor reports whether a section's deduplication cache is too large to transfer now that the
+// shutdown deadline has passed. Waiting for the transfer could make the shutdown time out, which
+// would cause gaps.
 func (k *manager) tooLateFor(no terms.Section) bool {
 	by := k.t.releaseDeadline.Load()
 	return by != nil && time.Now().After(*by) && k.t.cfg.Window.SectionEntries(no) > groupRequests/groupSections
@@ -149,8 +149,7 @@ func (k *manager) closeSection(rel *release) []storelink.Item {
 	k.t.cfg.Arena.Each(rel.sec, func(key terms.Key, c arena.Cell) bool {
 		cur, bound, _ := c.Load()
 		if bound == 0 {
-			// This key issued no numbers, so it needs no release of its own. Releasing the section
-			// also cancels any reservation whose reply was lost.
+			// This key issued no numbers, so the release of the whole section covers it.
 			return true
 		}
 		if !sloppy {
@@ -198,9 +197,8 @@ func (k *manager) released(ctx context.Context, rel *release) {
 	k.forget(rel.sec, rel.epoch)
 }
 
-// keep retains the section's deduplication cache and key list. If the next owner is drained before
-// it gets the section, the leader may reassign the section to this node, which can then still
-// detect repeated requests.
+// The keep method saves a local copy of a released section's deduplication cache and key list. The
+// copy lets this node still detect retries if the leader assigns the section back to it.
 func (k *manager) keep(rel *release) {
 	e, _ := k.t.cfg.Window.Parting(rel.sec, rel.held, uint64(time.Now().UnixMilli()))
 	if e.Since != 0 || len(e.Held) > 0 {

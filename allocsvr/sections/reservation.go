@@ -19,11 +19,10 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// The size of reservations bounds the gap that a machine loss can cause. A reservation normally
-// covers one step, the key's configured or adaptive reservation size. It is larger only for a call
-// that needs more numbers, or that lost its previous reservation to concurrent calls (see Acquire).
-// So a key has at most one step of unissued numbers, plus any reserved for calls that are still
-// waiting or have given up.
+// The size of reservations bounds the gap that a machine loss can cause. A reservation normally has
+// the key's configured or adaptive size, called the step. It is larger only if a call needs more
+// numbers, or if concurrent calls used up the numbers reserved for that call (see Acquire). A key
+// therefore holds at most one step of unissued numbers, plus those reserved for such calls.
 
 // Raise is a range reservation for one key. The fields after epoch are guarded by sec.mu.
 type Raise struct {
@@ -38,9 +37,11 @@ type Raise struct {
 	//   - asked: the size requested, which is the larger of need and step
 	need, asked, step, cur terms.Seq
 	at                     time.Time
-	// spare is the extra count reserved in case concurrent calls use some up; see Acquire.
+	// The spare field is how many extra numbers to reserve, in case concurrent calls take some
+	// first.
 	spare terms.Seq
-	// The most field caps the reservation's size, unless a caller is waiting for it.
+	// The most field limits the size of a prefetch. The limit is ignored once a caller waits for
+	// the reservation.
 	most terms.Seq
 	// These flags record whether the reservation is queued, and whether it has high priority.
 	queued, urgent bool
@@ -68,7 +69,7 @@ func (sec *Section) reserve(k terms.Key, need, spare terms.Seq) (Wait, *status.F
 		case err == nil:
 			e.urgent, e.queued = true, true
 			sec.t.cfg.Count.Raises.Add(1)
-		case !e.queued: // give up only if the reservation is not already queued as a prefetch
+		case !e.queued:
 			sec.removeReservation(e)
 			return Wait{}, submitFailure(err)
 		}
@@ -76,9 +77,8 @@ func (sec *Section) reserve(k terms.Key, need, spare terms.Seq) (Wait, *status.F
 	return Wait{Raise: e, End: e.done}, nil
 }
 
-// prefetch reserves the next range for a key that still has numbers. No caller is waiting, so the
-// request is delayed for batching. If the key triggers another prefetch in the meantime, the
-// request is sent immediately.
+// prefetch reserves a key's next range before the current range runs out. The request is delayed so
+// that it can be batched. A second call for the same key ends the delay.
 func (sec *Section) prefetch(k terms.Key) {
 	sec.mu.Lock()
 	defer sec.mu.Unlock()
@@ -174,8 +174,7 @@ func (t *ticket) Done(res state.OpResult, err error) {
 		// look up the owner again.
 	case !e.wanted():
 		// The node stopped serving the key while the reservation was in flight, so the reserved
-		// numbers must not be issued. Releasing the key, its section or its range cancels the
-		// reservation.
+		// numbers must not be issued. The stores take them back when the key is released.
 	default:
 		e.apply(res)
 	}
@@ -254,9 +253,8 @@ func (e *Raise) publish(res state.OpResult) {
 	}
 	_, bound, _ := cell.Load()
 	if bound == 0 && res.HoleTo != 0 && (e.urgent || !e.sec.t.cfg.Bugs.WarmWithoutHole) {
-		// The first response after a gap must report the gap, which the lock-free allocation path
-		// cannot do. So keep the new range out of the arena until TakeFirst has served that
-		// response.
+		// The next response must report a gap, which the lock-free allocation path cannot do.
+		// Withhold the new range from that path until TakeFirst has reported the gap.
 		e.sec.holes[e.key] = Hole{floor: res.Floor, bound: res.Bound, From: res.HoleFrom, To: res.HoleTo}
 		return
 	}
@@ -338,7 +336,7 @@ const (
 	adaptiveStripes = 64
 	adaptiveWays    = 4
 	adaptiveChange  = 4
-	// A key's adaptive-step entry may be replaced after this many Steps.Target periods without a
+	// A key's rate statistics may be discarded after this many Steps.Target periods without a
 	// reservation.
 	adaptiveStale = 8
 )
@@ -406,12 +404,12 @@ func (st *spaceSteps) last(k terms.Key) terms.Seq {
 	return st.Min
 }
 
-// runsLow reports whether an allocation of n numbers should trigger a prefetch, given how many
-// numbers remain. It does so when fewer than half of the key's step remain, and again at each
-// further halving, in case the first prefetch failed.
+// runsLow reports whether a key has so few reserved numbers left that its next range should be
+// prefetched. The threshold is half of the key's last reservation size (step).
 //
-// To stay cheap, it looks up the key's step only when the remaining count crosses a power of two.
-// An adaptive prefetch therefore starts when between a quarter and a half of the step remains.
+// For speed, the check runs only when the remaining count crosses a power of two. A prefetch may
+// therefore start as late as a quarter of the step. A failed prefetch is retried at the next power
+// of two.
 func (st *spaceSteps) runsLow(k terms.Key, left, n terms.Seq) bool {
 	if left >= st.half {
 		return false

@@ -44,8 +44,8 @@ type Section struct {
 	// The raises map holds the queued and in-flight range reservations, at most one per key.
 	raises     map[terms.Key]*Raise
 	raisesGrew bool
-	// The holes map holds each key's gap until it is reported to a caller. Until then the key's new
-	// range is kept out of the arena, so that no allocation can skip the report.
+	// The holes map holds the gaps that have not been reported to a caller yet. A key with such a
+	// gap cannot use the lock-free allocation path, which would skip the report.
 	holes map[terms.Key]Hole
 	// The returning map holds the keys whose release the stores have not acknowledged yet.
 	returning map[terms.Key]*keyRelease
@@ -53,7 +53,6 @@ type Section struct {
 	// contradicts the arena.
 	doubted map[terms.Key]bool
 
-	// The left field is the change counter that Section.Left returns.
 	left atomic.Uint32
 }
 
@@ -93,8 +92,8 @@ func (sec *Section) serving() bool { return sec.phase == Serving && !sec.t.lost.
 // servingAt requires the caller to hold sec.mu.
 func (sec *Section) servingAt(e terms.Epoch) bool { return sec.epoch == e && sec.serving() }
 
-// Left returns a change counter that callers use to invalidate values read from the stores. It
-// changes when a key of the section is evicted, and when keys migrate in from another Set.
+// Left returns a counter that changes when a key of the section is evicted or migrates in from
+// another Set. Values read from the stores before such a change may be out of date.
 func (sec *Section) Left() uint32 { return sec.left.Load() }
 
 // Of returns the section of a key.
@@ -215,9 +214,9 @@ func (sec *Section) here(k terms.Key) (terms.Epoch, Wait, *status.Failure) {
 	return 0, Wait{Passing: true, Late: fail}, nil
 }
 
-// redirect returns the NOT_OWNER failure for a key that this node does not serve, naming the owner
-// if it is known. Its second result is true if the caller should wait briefly, because a handover
-// is in progress and no other owner is known yet. The caller must hold sec.mu.
+// redirect builds the NOT_OWNER failure for a key that this node does not serve. The failure names
+// the owner, if known. The second result is true if the new owner is not known yet, so that the
+// caller should wait briefly. The caller must hold sec.mu.
 func (sec *Section) redirect(k terms.Key) (fail *status.Failure, stay bool) {
 	t := sec.t
 	// Load the route table once, so that the answer comes from a single version.
@@ -233,8 +232,8 @@ func (sec *Section) redirect(k terms.Key) (fail *status.Failure, stay bool) {
 		return status.Refusef(seqpb.Code_CODE_NOT_OWNER, "the key is served by set %s; its owners are known to its stores %v", r.Set, routes.Set(r.Set).Stores), false
 	case r.Owned() && r.Owner.Session != t.cfg.Session && r.Owner.Addr != t.cfg.Addr:
 	case t.lost.Load() || r.Owned() && r.Owner.Session != t.cfg.Session:
-		// The owner may be an earlier session of this node. In that case no node serves the section
-		// until that session's lease expires.
+		// The routes may still name this node's previous session as the owner. No node serves the
+		// section until that session's lease expires.
 		return ErrNotOwner, false
 	default:
 		return ErrNotOwner, r.Owned() || sec.phase == Closing
@@ -332,11 +331,11 @@ func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Raise) (Wait, *status.Fa
 	case bound != 0 && terms.MaxSeq-cur < n:
 		return Wait{}, ErrExhausted
 	case bound != 0 && bound-cur >= n:
-		return Wait{End: ready}, nil // A reservation has just completed.
+		return Wait{End: ready}, nil
 	}
-	// Reserve the call's full count, even if it exceeds a step. If other callers took numbers while
-	// the last reservation was in flight, add twice what they took, so that a stream of small calls
-	// cannot starve a large one. The addition is capped at one maximum step.
+	// Reserve at least the count that the call needs. If concurrent calls used up part of its
+	// previous reservation, add twice the amount that they took, up to the maximum step. This keeps
+	// small calls from starving a large one.
 	var spare terms.Seq
 	if last != nil {
 		if spare = last.spare; last.asked >= n+spare && bound != 0 {
@@ -346,11 +345,11 @@ func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Raise) (Wait, *status.Fa
 	return sec.reserve(k, min(n+spare, terms.MaxSeq), spare)
 }
 
-// TakeFirst allocates the first n numbers after a gap and returns them with the gap. Only
-// afterwards can the key use the lock-free allocation path, which cannot report gaps.
+// TakeFirst allocates the first n numbers after a gap, and returns the gap so that it can be
+// reported. Later allocations for the key can use the lock-free path.
 //
-// It returns 0 and no failure if the key has no unreported gap or too few reserved numbers. The
-// caller must hold the arena guard and have checked the lease.
+// It returns 0 and no failure if there is no gap to report or fewer than n numbers are reserved.
+// The caller must hold the arena guard and have checked the lease.
 func (t *Table) TakeFirst(in arena.Token, k terms.Key, n terms.Seq, take func(floor, bound terms.Seq) (terms.Seq, *status.Failure)) (terms.Seq, Hole, *status.Failure) {
 	sec := t.Of(k)
 	sec.mu.Lock()

@@ -91,11 +91,10 @@ type Table struct {
 	// ranges holds the key ranges that may be served. It is nil, and nothing is served, until the
 	// routes are known.
 	ranges atomic.Pointer[Ranges]
-	// rangesMu serializes updates of the served ranges. It also guards:
-	//
-	//   - frozen: the ranges currently blocked for a migration
-	//   - left: every range frozen since the directory version last changed
-	//   - gained: when keys last migrated into each section, in Unix ms
+	// rangesMu serializes updates of the served key ranges. It also guards these fields:
+	//   - frozen: the ranges that are blocked for a migration now
+	//   - left: the ranges that were blocked at any time in the current directory version
+	//   - gained: for each section, when keys last migrated into it, in Unix ms
 	rangesMu sync.Mutex
 	frozen   []sets.Range
 	left     []sets.Range
@@ -145,8 +144,8 @@ func (t *Table) Close() {
 // Session returns the session that owns the sections.
 func (t *Table) Session() terms.SessionID { return t.cfg.Session }
 
-// updateSpaces applies a space list in which spaces were added or changed mode. It updates the
-// arena first, so that the arena is ready before any key of a new space is accepted.
+// updateSpaces applies a newer list of key spaces. The arena is updated first, so that it is ready
+// before any key of a new space is accepted.
 func (t *Table) updateSpaces(all []terms.Space) {
 	if old := t.Spaces(); newer(all, old.all) {
 		t.cfg.Arena.Know(all)
@@ -188,9 +187,9 @@ func (t *Table) Directed(d *seqpb.Directive) {
 // Hurry shortens the pauses between section releases so that all finish by the given time.
 func (t *Table) Hurry(by time.Time) { t.releaseDeadline.Store(&by) }
 
-// Held receives the leader's list of keys that still have reserved numbers. Keys of exact spaces
-// are released. The other keys come from a failed node, and are prefetched if this node now serves
-// them.
+// Held receives from the leader a list of keys that still have reserved numbers. If a key is in an
+// exact (gapless) space, those numbers are returned to the stores. Any other key belonged to a
+// failed node, and this node prefetches a new range if it now serves the key.
 func (t *Table) Held(keys []terms.Key) {
 	k := t.manager
 	k.mu.Lock()
@@ -209,18 +208,16 @@ func (t *Table) Told() bool { return t.told.Load() }
 // Routed applies the latest routes and the spaces listed in them.
 func (t *Table) Routed() { t.RoutedWith(t.cfg.Routes.Load().Spaces) }
 
-// RoutedWith is like Routed, but uses the given spaces, which come directly from the leader and may
-// be empty. The spaces in the cached route table can be wrong after the stores are rolled back to
-// older data.
+// RoutedWith is like Table.Routed, but takes the key spaces from the leader's message, which may
+// list none. The cached route table's list can be wrong after the stores are rolled back.
 func (t *Table) RoutedWith(spaces []terms.Space) {
 	t.updateSpaces(spaces)
 	t.applyRoutes(t.cfg.Routes.Load(), false)
 }
 
-// applyRoutes recomputes the served ranges from the routes. Keys that migrate into the Set arrive
-// without their request IDs, so their sections' deduplication caches are first marked incomplete. A
-// session's first call skips that step, because any earlier migration was handled before the
-// restart.
+// applyRoutes recomputes which key ranges this node may serve. Migrated keys arrive without their
+// request IDs, so the deduplication caches of their sections are marked incomplete. This is not
+// needed on a session's first call.
 func (t *Table) applyRoutes(routes *router.Table, first bool) {
 	t.rangesMu.Lock()
 	defer t.rangesMu.Unlock()
@@ -305,8 +302,9 @@ func rangesOf(t *router.Table, set string, frozen []sets.Range) *Ranges {
 	return r
 }
 
-// The gained method returns the key ranges that the Set owns in next but not in r. If r is nil, all
-// ranges count as new, unless the directory is still at its first version.
+// The gained method returns the key ranges that this Set owns in the new version but not in the
+// receiver. A nil receiver counts as owning nothing, except that the directory's initial ranges are
+// never reported.
 func (r *Ranges) gained(next *Ranges) []sets.Range {
 	if r == nil {
 		if next.version <= 1 {

@@ -31,7 +31,6 @@ func TestMemoryIsFreedAfterBurstOfRangeReservations(t *testing.T) {
 			sec.removeReservation(e)
 		}
 	}
-	// Each retained map would use about 16 kB.
 	if after := live(); after > before+uint64(len(sections))<<11 {
 		t.Errorf("%d bytes more are in use after the storm than before", after-before)
 	}

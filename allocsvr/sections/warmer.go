@@ -17,8 +17,8 @@ const (
 	// may no longer be in use, and a machine loss would skip all its reserved numbers. Later
 	// prefetches have the normal size.
 	warmStep terms.Seq = 100
-	// warmBatch is the number of keys prefetched at a time, twice as many as a handover releases at
-	// once. A caller's reservation has priority, so it waits behind at most one such batch.
+	// warmBatch is the number of keys prefetched at a time. A client's request has priority over
+	// prefetches, so it waits for at most one such batch.
 	warmBatch = 2 * groupKeys
 	// warmKeysMax limits the keys waiting to be prefetched. Further keys are reserved on demand.
 	warmKeysMax = 1 << 20

@@ -49,9 +49,9 @@ func (s *Session) streams(l *link) bool {
 	return ok && s.clusterVersion.Load() >= state.RoundVersion
 }
 
-// start records the next batch sequence number in the arena and sends the batch. Without a leader
-// connection it fails without using a number, so that the next handshake reports the last batch
-// actually sent.
+// start gives a batch the next sequence number, saves that number in the arena, and sends the
+// batch. If there is no leader, it fails first, so that the arena never records a batch that was
+// not sent.
 func (s *Session) start(ops []state.Op, callers int, done func(outcome func() ([]state.OpResult, error))) {
 	s.mu.Lock()
 	l := s.link
@@ -70,8 +70,8 @@ func (s *Session) start(ops []state.Op, callers int, done func(outcome func() ([
 	stream := l.stream
 	s.mu.Unlock()
 	if s.clusterVersion.Load() < 2 {
-		// Cluster version 1 does not support these two flags. Without them, the stores report a gap
-		// when a key is initialized from another system's counter.
+		// Cluster version 1 does not support the Issued and IfAbsent flags. In such a cluster,
+		// importing a counter from another system is reported as a gap.
 		for i := range ops {
 			ops[i].Issued, ops[i].IfAbsent = false, false
 		}

@@ -13,9 +13,9 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// A store that was bootstrapped separately, or bootstrapped again, answers as if no number had ever
-// been issued. Stores cannot detect this in each other, so each AllocSvr compares the bootstrap IDs
-// of all of them.
+// A store that was bootstrapped by mistake starts empty, and would issue old numbers again. Every
+// bootstrap creates a unique ID, so each AllocSvr detects this mistake by comparing the IDs of all
+// stores.
 
 const (
 	// bootstrapPollEvery is the interval between polls of the stores' bootstrap IDs.
@@ -103,12 +103,11 @@ func (s *Session) queryBootstrapID(ctx context.Context, addr string) (*seqpb.Fou
 	return conn.Founding(ctx, &seqpb.FoundingRequest{})
 }
 
-// handleBootstrapIDs checks the bootstrap IDs that the stores reported. The session connects to a
+// handleBootstrapIDs checks that the stores report the same bootstrap ID. The session connects to a
 // leader only after this check passes.
 //
-// A process that has no bootstrap ID yet requires all replies to agree. A process that has an ID
-// also continues if a majority of the stores report that ID, so that one misconfigured store does
-// not stop the Set.
+// A new session requires all replies to agree. An existing session needs only a majority of the
+// stores to report its own ID, so that one misconfigured store does not stop the Set.
 func (m *machine) handleBootstrapIDs(now time.Duration, f bootstrapIDs) []action {
 	own, contested := nameOf(m.id.ClusterID, m.id.Founding), m.contested
 	m.contested = nil

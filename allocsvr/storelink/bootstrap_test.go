@@ -44,7 +44,6 @@ func TestNodeStopsServingOrRegistersAgainAfterStoresAreRecreated(t *testing.T) {
 	p := newHarness(t, Identity{ClusterID: "id", Founding: "gone", Session: 7, Incarnation: 3})
 	p.expect(p.handleBootstrapIDs("gone", "gone", "gone"), "connect s1")
 	p.expect(p.opened(), "hello 7/3")
-	// One store's rejection triggers a poll of all stores.
 	p.expect(p.refuse(wrong, ""), "disconnect, connect s2, doubtful")
 	p.expect(p.handleBootstrapIDs("one", "gone", "gone"), "refused")
 	p.expect(p.handleBootstrapIDs("one", "gone", "gone"), "")

@@ -213,8 +213,8 @@ func (l *loop) send(gen uint64, up *seqpb.SessionUp) {
 	}
 }
 
-// The welcomed method handles the leader's handshake reply. It has the Handler persist the
-// session's identity before any batch can use the connection.
+// The welcomed method handles the leader's handshake reply. The session's identity is persisted
+// before any batch can use the connection.
 func (l *loop) welcomed(a welcomed) bool {
 	if l.cur == nil || l.cur.gen != a.gen {
 		return false
@@ -228,8 +228,8 @@ func (l *loop) welcomed(a welcomed) bool {
 	l.s.log.Info("session attached", zap.Uint64("session", w.Session), zap.Uint32("incarnation", w.Incarnation),
 		zap.Bool("resumed", w.Resumed), zap.String("store", a.addr))
 	l.s.mu.Lock()
-	// Skip one batch sequence number, so that the arena holds a nonzero value even if the session
-	// never sends a batch. The handshake uses 0 to mean "unknown".
+	// Skip one batch sequence number, so that the saved number is never 0. In a handshake, 0 means
+	// "unknown".
 	l.s.seq = max(l.s.seq, terms.BatchSeq(w.BatchSeq), l.s.cfg.Memory.Progress().BatchSent) + 1
 	l.s.cfg.Memory.Note(l.m.id.Session, arena.Progress{BatchSent: l.s.seq})
 	l.s.mu.Unlock()

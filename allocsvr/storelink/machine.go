@@ -48,13 +48,13 @@ type (
 		addr    string
 		welcome *seqpb.Welcome
 	}
-	// This action publishes the lease, so that the serving path can check it. It runs once, because
-	// later renewals update the same Holder.
+	// This action makes the lease available to request handlers. It is not repeated when the lease
+	// is renewed.
 	leased struct{ holder *lease.Holder }
 	// This action stops serving immediately and drops all sections.
 	lost struct{ reason string }
-	// This action sets the arena aside because its content is out of date. The session has already
-	// been dropped.
+	// This action stops using the arena, because the arena is older than what the stores have seen.
+	// It follows the loss of the session.
 	outdated struct{ reason string }
 	// This action reports that the stream's first heartbeat was acknowledged, so the lease is
 	// valid.
@@ -102,8 +102,8 @@ const (
 	finished
 )
 
-// backOffMin is the first pause after all stores have been tried without success. The pause doubles
-// only after backOffRepeats pauses, so that the session reconnects quickly after a leader election.
+// backOffMin is the initial delay between rounds of connection attempts. The delay starts to double
+// only after backOffRepeats rounds, so that the session reconnects quickly after a leader election.
 const (
 	backOffMin     = 20 * time.Millisecond
 	backOffRepeats = 16
@@ -117,11 +117,10 @@ type machine struct {
 
 	id      Identity // if its session ID is 0, the next handshake registers a new session
 	leaving string   // why the node is leaving the cluster; empty if it is not
-	// The barred flag prevents connecting while the stores' bootstrap IDs conflict with each other
-	// or with the session's.
+	// The barred flag prevents connecting to any store while the bootstrap ID check is failing.
 	barred bool
-	// The contested field holds one store's rejection of this node's cluster ID or bootstrap ID.
-	// Reporting it is deferred until all stores have been polled.
+	// The contested field holds the error from a store that rejected this node's cluster ID or
+	// bootstrap ID. The error is reported only after all stores have been asked for their IDs.
 	contested *RefusedError
 
 	phase phase
@@ -444,7 +443,8 @@ func (m *machine) refusal(now time.Duration, r *seqpb.Refusal) []action {
 		seqpb.RefusalCode_REFUSAL_WRONG_VERSION, seqpb.RefusalCode_REFUSAL_INVALID:
 		err := &RefusedError{Addr: m.addr, Code: r.Code, Message: r.Message}
 		if m.id.ClusterID != "" && (r.Code == seqpb.RefusalCode_REFUSAL_WRONG_CLUSTER || r.Code == seqpb.RefusalCode_REFUSAL_WRONG_FOUNDING) {
-			// Poll all stores to learn whether only this one has a different ID.
+			// Ask all stores for their IDs, because the rejecting store may be the misconfigured
+			// one.
 			m.contested = err
 			return append(m.leaveStream(now), doubtful{})
 		}

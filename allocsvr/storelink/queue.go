@@ -263,8 +263,8 @@ func (q *Queue) take(b *batch, n int, releases bool) {
 			q.oldest = time.Time{} // Send the remaining prefetches without further delay.
 		}
 	}
-	// If the batch is full, a later operation on one of its keys may still be queued. Wait for this
-	// batch before sending another, to keep each key's operations in order.
+	// A full batch may have left operations on the same keys in the queue. To keep them in order,
+	// send no other batch until this one completes.
 	b.alone = b.alone || left == 0
 }
 

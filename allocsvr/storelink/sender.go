@@ -18,9 +18,9 @@ type pipeline interface {
 	// depth returns how many batches may be in flight now, or 0 without a leader. The returned
 	// channel is closed when that number may have changed.
 	depth() (n int, changed <-chan struct{})
-	// start sends a batch. The callers argument is the number of its operations that a client is
-	// waiting for. The done callback runs once, on any goroutine. It receives a function that
-	// returns the batch's outcome and may block briefly.
+	// start sends a batch. The callers argument is how many of its operations a client is waiting
+	// for. The done callback runs once, on any goroutine. The callback's argument returns the
+	// batch's results, and may block briefly.
 	start(ops []state.Op, callers int, done func(outcome func() ([]state.OpResult, error)))
 }
 
@@ -39,9 +39,10 @@ func (s serial) start(ops []state.Op, _ int, done func(func() ([]state.OpResult,
 type batch struct {
 	items   []Item
 	callers int
-	// The alone flag means that no other batch may be sent while this one is in flight. A batch
-	// that releases unused numbers also waits for all earlier batches, so that an earlier
-	// reservation cannot be applied after the release.
+	// If the alone flag is set, no other batch is sent while this one is in flight.
+	//
+	// A batch that releases unused numbers must also wait for all earlier batches. Otherwise a
+	// delayed reservation could undo the release.
 	alone bool
 	// These fields record when, and in which order, the batch was first sent.
 	begun   time.Time

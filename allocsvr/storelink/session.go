@@ -84,9 +84,9 @@ type Handler interface {
 	// Lost is called when the session has ended and owns nothing. It must stop serving before it
 	// returns. A new session follows.
 	Lost(reason string)
-	// Outdated is called after Handler.Lost if the arena is out of date, meaning that the stores
-	// have seen later activity from this session than the arena records. The Handler must stop
-	// using that arena. A new session follows.
+	// Outdated is called after Handler.Lost if the arena is stale: the stores have seen batches or
+	// heartbeats that the arena has no record of. The Handler must stop using that arena. A new
+	// session follows.
 	Outdated(reason string)
 	// Ended is called when Session.Leave has completed, or the session was lost while leaving.
 	Ended()
@@ -229,8 +229,8 @@ func (s *Session) LeaderNode() string {
 	return ""
 }
 
-// RequestsSince returns the time, in Unix ms, from which the stores can deduplicate all requests in
-// exact spaces. The value comes from the latest reply to such a request.
+// RequestsSince returns the time, in Unix ms, since which the stores remember every request ID used
+// in exact (gapless) spaces. The stores report this time in their replies.
 func (s *Session) RequestsSince() uint64 { return uint64(max(0, s.requestsSince.Load())) }
 
 func (s *Session) setLink(k *link) {
@@ -286,8 +286,8 @@ func (s *Session) Lookup(ctx context.Context, keys []terms.Key) (vals []terms.Se
 	return s.lookup(ctx, keys, false)
 }
 
-// LookupExact is like Lookup, but this node need not own the keys. Keys whose owner has reserved
-// numbers are also listed as unreadable, because the stores do not know their current value.
+// LookupExact is like Lookup, but this node need not own the keys. A key counts as unreadable while
+// an AllocSvr holds reserved numbers for it, because only that AllocSvr knows its current value.
 func (s *Session) LookupExact(ctx context.Context, keys []terms.Key) (vals []terms.Seq, presence []uint32, away []int, err error) {
 	return s.lookup(ctx, keys, true)
 }

@@ -55,8 +55,8 @@ func (s *Store) Move(node string, secs ...terms.Section) {
 	s.changed()
 }
 
-// Keep cancels the handover that Store.Move started, so that the sections stay with their owners. A
-// real leader must never do this.
+// Keep cancels a handover started by Store.Move, so that the sections stay with their owners. This
+// simulates a bug: a real leader never cancels a handover.
 func (s *Store) Keep(secs ...terms.Section) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -35,7 +35,7 @@ func (s *Store) Refound(founding string) {
 	})
 }
 
-// restart simulates a store restart: it calls the change function, clears the leader's in-memory
+// restart simulates a store restart. It runs the given callback, clears the leader's in-memory
 // state and breaks every stream.
 func (s *Store) restart(change func()) {
 	s.mu.Lock()

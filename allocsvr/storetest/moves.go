@@ -15,7 +15,8 @@ const OtherSet = "s2"
 // OtherStores holds the store addresses of OtherSet.
 var OtherStores = []string{"other-store:1"}
 
-// Part is one chunk of a migration, which a test drives through the migration steps.
+// Part is one chunk of a key migration. A test calls its methods to perform each step of the
+// migration.
 type Part struct {
 	s    *Store
 	move sets.MoveID
@@ -48,8 +49,8 @@ func (p Part) freeze() {
 	p.s.changed()
 }
 
-// Again aborts the chunk and freezes the same range as the migration's next chunk. The range must
-// have been unfrozen with Part.Thaw.
+// Again retries an aborted migration chunk: it freezes the same key range under the next chunk
+// number. Call Part.Thaw first.
 func (p Part) Again() Part {
 	p.s.mu.Lock()
 	defer p.s.mu.Unlock()
@@ -76,9 +77,9 @@ func (p Part) Waiting() int {
 	return len(p.s.state.Meta.Out[p.move].Waiting)
 }
 
-// Vacate simulates a node whose release of the migrating range is applied but whose reply is lost.
-// It releases key k at counter value cur and then the whole range, in one batch, as older AllocSvrs
-// did.
+// Vacate releases one key and then the whole migrating range on behalf of a node, without notifying
+// that node. This simulates a lost reply. Both operations go in one batch, as older AllocSvrs sent
+// them.
 func (p Part) Vacate(node string, k terms.Key, cur terms.Seq) state.Refusal {
 	_, epoch := p.s.Owner(k.Section(p.s.cfg.Sections))
 	p.s.mu.Lock()
@@ -96,7 +97,8 @@ func (p Part) Vacate(node string, k terms.Key, cur terms.Seq) state.Refusal {
 	return rep.Results[1].Refusal
 }
 
-// Seal moves the chunk to the sealed state, in which a timeout can no longer unfreeze it.
+// Seal performs the migration's seal step, after which a timeout can no longer unfreeze the key
+// range.
 func (p Part) Seal() state.Refusal {
 	p.s.mu.Lock()
 	defer p.s.mu.Unlock()
@@ -118,8 +120,8 @@ func (p Part) Commit(quiet bool) {
 	}
 }
 
-// Back migrates a range from OtherSet to this Set. If the early parameter is true, only the
-// directory is updated, and the range stays inactive until the returned function is called.
+// Back migrates a key range from OtherSet to this Set. If the early parameter is true, the routes
+// change at once, but this Set rejects the keys until the returned function is called.
 func (s *Store) Back(r sets.Range, early bool, records ...state.KeyedRecord) (activate func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -28,8 +28,8 @@ type Config struct {
 // Store is a store leader that a test controls. Its methods are safe for concurrent use.
 type Store struct{ leader }
 
-// leader serves the sessions. Its message handlers lock mu themselves. Its other methods must be
-// called with mu held.
+// The leader field handles the sessions. Hold mu when calling its methods, except the message
+// handlers, which lock mu themselves.
 type leader struct {
 	cfg   Config
 	clock clock.Clock

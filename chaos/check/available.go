@@ -13,7 +13,8 @@ import (
 // unavailability.
 var callerErrors = map[string]bool{"invalid_argument": true, "exhausted": true, "unauthorized": true, "canceled": true}
 
-// wait is the interval from a call until the next success on the same key by any client.
+// The wait type is the time from the start of a call until any client next gets a successful reply
+// for the same key.
 type wait struct {
 	call, success int64
 	op            int
@@ -44,8 +45,8 @@ func (c *checker) checkAvailable(k *keyOps) {
 	}
 }
 
-// effectsEnd returns the time until which a fault is blamed for slow or failed calls. That is
-// Options.Settle after the fault ended, or the start of the next fault if that is earlier.
+// effectsEnd returns when a fault stops being blamed for slow or failed calls. The grace period
+// (Options.Settle) starts when the fault ends, and is cut short by the next fault.
 func (c *checker) effectsEnd(f *history.Fault) int64 {
 	until := f.End + int64(c.o.Settle)
 	for _, g := range c.h.Faults {

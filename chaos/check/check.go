@@ -112,8 +112,8 @@ func (c *checker) checkKey(k *keyOps) {
 	c.checkAvailable(k)
 }
 
-// lossesBetween counts how many times faults may have destroyed the memory of the key's owner
-// between from and to.
+// lossesBetween counts the machine losses that may have affected the key in the given time
+// interval.
 func (c *checker) lossesBetween(l *numberLine, from, to int64) int {
 	n := 0
 	for i := range c.h.Faults {
@@ -124,8 +124,7 @@ func (c *checker) lossesBetween(l *numberLine, from, to int64) int {
 	return n
 }
 
-// mayAffect reports whether a fault may have hit the key's owner, and whether the fault or its
-// effects overlap the interval between from and to.
+// mayAffect reports whether a fault may have affected the key in the given time interval.
 func (c *checker) mayAffect(l *numberLine, f *history.Fault, from, to int64) bool {
 	return (len(f.Keys) == 0 || slices.Contains(f.Keys, l.key)) && f.Start < to && f.End+int64(c.o.Settle) >= from
 }

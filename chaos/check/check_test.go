@@ -285,7 +285,7 @@ func TestCheckerMeasuresDowntimePerFaultAndRejectsExcessiveDowntime(t *testing.T
 	ok("a", 500, 501, 1)
 	failed("a", 990, 1100)
 	failed("a", 1200, 1300)
-	ok("a", 1400, 1690, 2) // 700 ms after the first failed call
+	ok("a", 1400, 1690, 2)
 	ok("a", 3001, 5001, 3)
 	ok("a", 20_005, 20_015, 4)
 	ok("b", 900, 901, 1) // key b gets no calls during the faults

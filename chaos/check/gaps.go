@@ -12,10 +12,10 @@ import (
 // gap.
 type missingRange struct {
 	from, to int64
-	// The before field is the index of the first result above the range.
+	// The before field is the index of the result that follows the missing numbers.
 	before int
-	// tail is set if no allocation follows the range. Only allocations report gaps, so the range
-	// may be a gap that is not reported yet.
+	// The tail flag is set if no allocation follows the missing numbers. They may then be a gap
+	// that the next allocation would report.
 	tail bool
 }
 
@@ -52,8 +52,8 @@ func (c *checker) checkGaps(l *numberLine) {
 	}
 }
 
-// checkAnnounced verifies that the first allocation after each gap reported that gap. No report is
-// required if a client received the gap's last number, because the sequence is then unbroken.
+// checkAnnounced verifies that the first allocation after each gap reported that gap. A gap is
+// exempt if a client has received its last number, because clients then see no jump.
 func (c *checker) checkAnnounced(l *numberLine) {
 	if len(l.gaps) == 0 {
 		return
@@ -71,12 +71,12 @@ func (c *checker) checkAnnounced(l *numberLine) {
 	}
 }
 
-// declaredLater reports whether a gap may have been recorded only after the next allocation had
-// returned, so that the allocation could not report it. A rollback of the stores can cause this: it
-// records numbers that were already issued as a gap.
+// declaredLater reports whether an allocation could not have reported the gap before it, because
+// the gap was recorded later. This happens when the stores are rolled back and record already
+// issued numbers as a gap.
 //
-// The high parameter is the highest number that a client received before that allocation. Calls
-// with unknown outcomes must account for the gap's numbers above it.
+// The high parameter is the highest number that clients had received. The rest of the gap must be
+// explained by calls with unknown outcomes.
 func (c *checker) declaredLater(l *numberLine, h declaredGap, high int64, it *item) bool {
 	putBack := func(f history.Fault) bool { return f.Raised > 0 && f.End >= it.ret }
 	return h.declared == forever && slices.ContainsFunc(c.h.Faults, putBack) &&
@@ -112,12 +112,11 @@ func (c *checker) missing(l *numberLine) []missingRange {
 	return out
 }
 
-// outsideGaps takes the numbers between the from parameter and the given result, and returns those
-// that lie in no reported gap.
+// outsideGaps returns the missing numbers below a result that no reported gap explains, starting at
+// the given number.
 //
-// A gap that contains the result itself is ignored. The result was issued before the machine loss
-// that caused the gap, so no number below it should be missing. Such a gap does count if it may
-// stem from several machine losses.
+// A gap that contains the result itself explains nothing, because it comes from a machine loss
+// after the result was issued. The exception is a gap that may combine several machine losses.
 func (c *checker) outsideGaps(l *numberLine, from int64, it *item) []declaredGap {
 	var out []declaredGap
 	to := it.below()
@@ -138,11 +137,11 @@ func (c *checker) outsideGaps(l *numberLine, from int64, it *item) []declaredGap
 	return append(out, declaredGap{from: from, to: to})
 }
 
-// spansSeveralLosses reports whether a gap that contains the given result may stem from more than
-// one machine loss. Either of these conditions suffices:
+// spansSeveralLosses reports whether a gap that contains the given result may combine several
+// machine losses. That is possible in two cases:
 //   - The gap is longer than one reserved range.
-//   - The result was returned between two machine losses, and the first loss may have gone
-//     unreported. That is possible if the result is a read, or if an earlier reply was lost.
+//   - The result was returned between two machine losses, and clients may have missed the first
+//     loss's gap report. Reads do not report gaps, and a reply may have been lost.
 func (c *checker) spansSeveralLosses(l *numberLine, h declaredGap, it *item) bool {
 	return h.to-h.from+1 > c.o.Step ||
 		(it.read || !it.hasGap && l.unknownBefore(it)) &&
@@ -159,12 +158,12 @@ const searchSteps = 100_000
 // filler decides whether calls with unknown outcomes could have consumed exactly the missing
 // numbers. Each such call consumed all the numbers it requested, or none.
 //
-// Each missing range has a deadline: only calls that started before it can have consumed the range.
-// Higher ranges have later deadlines, so a call that qualifies for one range qualifies for all
-// higher ones. The search therefore tracks only how many calls requested each count.
+// A call can explain a missing range only if it started before any higher number was returned. A
+// call that started early enough for one range is also early enough for all higher ranges. The
+// search therefore only needs to count the unused calls of each size.
 type filler struct {
 	unknown []unknown
-	sizes   []int64 // how many numbers the calls requested: distinct values, descending
+	sizes   []int64 // distinct sizes of the calls, largest first
 	pieces  []need
 	// unproven is set if the search reached searchSteps and accepted the missing numbers without
 	// explaining them.

@@ -15,8 +15,8 @@ type numberLine struct {
 	// The items field holds the successful allocations and reads, ordered by number. If an
 	// allocation and a read end at the same number, the allocation comes first.
 	items []item
-	// deadline[i] is the earliest return time in items[i:]. An operation that got a lower number
-	// than items[i] must have started before that time.
+	// deadline[i] is the earliest time at which a client received the number of items[i] or a
+	// higher one. Any operation that got a lower number must have started before then.
 	deadline []int64
 	// The unknown field lists the operations that may have consumed numbers without returning them.
 	unknown []unknown
@@ -53,8 +53,8 @@ type unknown struct {
 // declaredGap is a range of skipped numbers that the service reported, with inclusive ends.
 type declaredGap struct {
 	from, to int64
-	// The declared field is the time at which a reply first reported the gap. It is math.MaxInt64
-	// if no reply did, and the gap was only read from the cluster after the run.
+	// The declared field is the time at which a reply first reported the gap, or math.MaxInt64 if
+	// no reply did.
 	declared int64
 	// lossless is set if an operator created the gap by advancing the counter. Its numbers then do
 	// not count as lost.
@@ -68,9 +68,8 @@ type declaredGap struct {
 func (c *checker) line(k *keyOps) *numberLine {
 	l := &numberLine{key: k.key}
 	var requests map[history.RequestID][]int
-	// The refused map holds the time of each request ID's first failed call. The time matters
-	// because the network may have duplicated that call, and the duplicate may have allocated the
-	// numbers.
+	// The refused map holds the time of each request ID's first failed call. Numbers may have been
+	// allocated from that time on, because the network may have delivered a duplicate of the call.
 	refused := map[history.RequestID]int64{}
 	for _, i := range k.ops {
 		o := &c.h.Ops[i]
