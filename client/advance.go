@@ -17,11 +17,11 @@ type Target struct {
 	Key Key
 	// To is the new counter value. The key's next number will be greater.
 	To int64
-	// IfNone advances the key only if it has no number yet. The check and the advance are atomic.
+	// IfNone advances the key only if it has never been used. The check and the advance are atomic.
 	// The skipped numbers are not recorded as a gap.
 	IfNone bool
-	// Hash, if not zero, identifies the key by the hash of its name, which is how backups store
-	// names. The Key field then supplies only the space.
+	// Hash, if not zero, identifies the key by the hash of its name, as found in a backup. The Key
+	// field is then used only for its space.
 	Hash [16]byte
 	// Issued declares that another system has already issued the numbers up to To, so they are not
 	// recorded as a gap. A missing key is created, even if To is 0. If IfNone is also set, an

@@ -10,11 +10,9 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// sentBatch is a batch that has been sent and is not yet fully answered.
-//
-// It has no goroutine of its own, because switching goroutines would dominate the cost of a call.
-// The caller that queued the first operation sends the batch. The goroutine that reads the
-// connection delivers the replies and sends the next batch.
+// sentBatch is a batch that is waiting for replies. It has no goroutine of its own, because
+// goroutine switches would dominate the cost of a call. A caller's goroutine sends the first batch.
+// The connection's reader delivers the replies and sends the next batch.
 type sentBatch struct {
 	l     *lane
 	set   string
@@ -22,8 +20,8 @@ type sentBatch struct {
 	// The last field is the latest deadline among the batch's callers. After that time, nobody
 	// waits for the reply.
 	last time.Time
-	// The silent field is the time at which the client stops waiting and retries the batch on
-	// another node. It is set only for exact spaces, which any node can serve.
+	// This is when the client gives up on the node and retries the batch on another one. It is set
+	// only for exact (gapless) spaces, which any node can serve.
 	silent  time.Time
 	timeout uint32 // server-side timeout in milliseconds
 	// If the server rejected a batch and the client split it, rest holds the pieces to send after
@@ -36,29 +34,27 @@ type sentBatch struct {
 	// The replied field is set after the first reply or a failure. From then on, the batch does not
 	// count toward the in-flight limit.
 	replied bool
-	started Started // nil until StartAlloc or StartCurrent has returned
+	started Started
 	gaveUp  bool
 	stalled bool
 }
 
 const (
-	// stalledAfter is how long the client waits for a reply before it refetches the route table,
-	// and the interval between further fetches. The client cannot rely on pushed route updates,
-	// because the node that pushes them may have died silently.
+	// stalledAfter is how long a reply may take before the client starts polling for new routes,
+	// and also the polling interval. Polling is needed because the node that pushes route updates
+	// may be dead.
 	stalledAfter = 150 * time.Millisecond
 	// lateAfter is how long the client waits for a batch's reply before it sends the next batch,
 	// even if that one is not full. Replies usually arrive much sooner.
 	lateAfter = 2 * time.Millisecond
-	// serverWaitMax is the longest server-side timeout that the client requests. Older servers send
-	// one reply per batch, so a single slow key delays all its results. The value must be below
-	// strandedAfter, so that those results arrive before the client stops waiting for a former
-	// owner.
+	// serverWaitMax is the longest timeout that the client asks a server to apply. Older servers
+	// hold back a batch's results until its slowest key finishes or times out. The value must be
+	// below strandedAfter, or the client could give up before those results arrive.
 	serverWaitMax = 400 * time.Millisecond
 )
 
-// startableLocked finds the queues that may send another batch now, and appends them to the given
-// slice. Each uses up one slot of its in-flight limit. For queues that must wait, it sets the
-// node's timer.
+// startableLocked appends the queues that may send a batch now to the given slice, and counts each
+// such batch as in flight. It sets a timer for the queues that must wait.
 func (n *node) startableLocked(to []*lane, now time.Time) []*lane {
 	for _, l := range n.lanes {
 		if len(l.queue) == 0 || l.workers >= n.pool.opts.inFlight {
@@ -83,8 +79,8 @@ func (n *node) driveAll(lanes []*lane) {
 	}
 }
 
-// drive sends a queue's next batch without blocking. The caller must have reserved a slot of the
-// queue's in-flight limit. If the queue is empty, the slot is freed.
+// drive sends a queue's next batch without blocking. The caller must already have counted the batch
+// as in flight. If the queue is empty, drive undoes that count.
 func (n *node) drive(l *lane) {
 	if t := n.nextBatch(l); t != nil {
 		n.start(t)
@@ -145,8 +141,8 @@ func (n *node) newBatchLocked(l *lane, batch []*op) *sentBatch {
 	return t
 }
 
-// workerEnds undoes holdLocked, and closes the connection if it is no longer needed. Closing
-// happens in a new goroutine, because the caller may be the connection's reader.
+// workerEnds drops a reference to the connection, and closes the connection if it is no longer
+// needed. It does so in a new goroutine, because the caller may be the connection's reader.
 func (n *node) workerEnds() {
 	conn := n.unref()
 	if conn == nil {
@@ -155,7 +151,7 @@ func (n *node) workerEnds() {
 	}
 	go func() {
 		defer n.pool.workers.Done()
-		_ = conn.Close() // nothing is in flight, and no caller could act on the error
+		_ = conn.Close()
 	}()
 }
 
@@ -326,7 +322,7 @@ func (n *node) checkBatches() {
 	n.due = time.Time{}
 	refresh := false
 	var over []*sentBatch
-	silent := map[string]bool{} // Sets with timed-out batches; true if all of those were partly answered
+	silent := map[string]bool{}
 	for _, t := range n.batches {
 		next := t.since.Add(stalledAfter)
 		if !next.After(now) {
@@ -365,8 +361,8 @@ func (n *node) checkBatches() {
 	n.driveAll(start)
 }
 
-// giveUpLocked marks a batch as abandoned, and appends it to the list of batches to cancel. If the
-// request is still being sent, it is not appended: node.start cancels it afterward.
+// giveUpLocked marks a batch as abandoned, and appends it to the list of batches to cancel. A batch
+// that is still being sent is left out, because its sender will cancel it.
 func (n *node) giveUpLocked(t *sentBatch, to []*sentBatch) []*sentBatch {
 	if t.gaveUp {
 		return to

@@ -25,8 +25,8 @@ type call struct {
 	// The seen field is the last route table that this call has handled. A newer table triggers
 	// rerouting.
 	seen *router.Table
-	// The completed channel receives the operations whose attempt has ended. The call never has
-	// more operations outstanding than the channel can hold, so a send never blocks.
+	// This channel receives each operation when its attempt ends. It has room for all operations in
+	// flight, so a send never blocks.
 	completed chan *op
 
 	ready    []*op
@@ -37,8 +37,8 @@ type call struct {
 	outstanding    []*op
 	numOutstanding int
 	unfinished     int
-	// strandedAt is the next time to check for unanswered requests to nodes that no longer own the
-	// requested key. It is zero if there are no such requests.
+	// strandedAt is when the call next checks for requests that are stuck on a key's former owner.
+	// It is zero if there are none.
 	strandedAt time.Time
 	// dirty is set once the call has stopped waiting for an operation. Another goroutine may still
 	// write to that operation, so the call's memory must not be reused.
@@ -51,8 +51,8 @@ type call struct {
 // keeps a large call from delaying small ones.
 func outstandingMax(opts *options) int { return 4 * opts.maxBatch }
 
-// setBacklog enforces outstandingMax for one call and one Set, and holds the operations that must
-// wait. The limit is per Set, so that an unresponsive Set does not block the others.
+// setBacklog holds a call's operations that must wait because too many are already pending for the
+// same Set. Each Set has its own backlog, so that an unresponsive Set does not block the others.
 type setBacklog struct {
 	set         string
 	outstanding int
@@ -113,8 +113,8 @@ func (k *call) run() {
 	}
 }
 
-// submit queues the operations that are ready to send. Those that were held back by outstandingMax
-// go first, unless the call's deadline has passed.
+// submit queues the operations that are ready to send. Operations that were waiting in a backlog go
+// first, unless the deadline has passed.
 func (k *call) submit() {
 	for i := range k.backlogs {
 		c := &k.backlogs[i]
@@ -141,8 +141,8 @@ func (k *call) submit() {
 	}
 }
 
-// hold puts an operation in its Set's backlog if outstandingMax is reached or others are already
-// waiting there. It reports whether it did so.
+// The hold method adds an operation to its Set's backlog if it cannot be sent yet, and reports
+// whether it did.
 func (k *call) hold(o *op) bool {
 	c := k.backlog(o.set)
 	if c.outstanding < outstandingMax(k.c.opts) && len(c.held) == 0 {
@@ -152,8 +152,8 @@ func (k *call) hold(o *op) bool {
 	return true
 }
 
-// submitMany queues operations at their nodes, preserving their order. The turn parameter is true
-// if the operations come from the backlog, so that they are not held back again.
+// submitMany queues operations at their nodes, in order. If the turn parameter is true, they have
+// already waited in a backlog and are not delayed again.
 func (k *call) submitMany(batch []*op, turn bool) {
 	type group struct {
 		n   *node
@@ -220,8 +220,8 @@ func (k *call) enqueue(n *node, ops []*op) {
 }
 
 // The route method returns the node that should receive an operation. If there is none, it fails
-// the operation or schedules a retry, and returns nil. The prev parameter, if not nil, is a likely
-// result that saves a pool lookup.
+// the operation or schedules a retry, and returns nil. Passing the previous operation's node can
+// save a lookup.
 func (k *call) route(o *op, prev *node) *node {
 	r, exact, err := k.c.routes.lookupOp(k.c.routes.hub.Load(), o)
 	if err != nil {
@@ -244,8 +244,8 @@ func (k *call) route(o *op, prev *node) *node {
 	return o.node
 }
 
-// collect handles the results of a linked list of operations, and then those already waiting in the
-// completed channel.
+// collect handles a linked list of finished operations, and then any others that have finished
+// meanwhile.
 func (k *call) collect(o *op) {
 	for {
 		for o != nil {
@@ -330,8 +330,8 @@ type singleCall struct {
 	final *op
 }
 
-// bulk is a reusable multi-key call, together with its storage. Reuse matters because the ops for a
-// thousand keys take half a megabyte.
+// The bulk type holds the memory of a multi-key call. It is reused, because a call with a thousand
+// keys needs half a megabyte.
 type bulk struct {
 	call
 	ops   []op

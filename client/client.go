@@ -250,8 +250,8 @@ func partial(failed, total int, errOf func(int) error) error {
 	return nil
 }
 
-// Route reports where a key is served. If the client knows the owner, it contacts no server.
-// Otherwise it waits for an owner, and returns a route without one if ctx ends first. If ctx has no
+// Route reports which node serves a key, using the client's route table. If the key has no owner,
+// Route waits until it has one. If ctx ends first, the returned route has no owner. If ctx has no
 // deadline, the timeout set by WithBudget applies.
 func (c *Client) Route(ctx context.Context, key Key) (Route, error) {
 	if err := c.enter(); err != nil {
@@ -301,7 +301,7 @@ func (c *Client) Watch(ctx context.Context, f func(*Table)) error {
 	if err := c.enter(); err != nil {
 		return asReadError(err)
 	}
-	c.leave() // Close does not wait for watches
+	c.leave() // Client.Close must not wait for this long-running call
 	for t := c.routes.hub.Load(); ; {
 		f(t)
 		var err error

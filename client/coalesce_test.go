@@ -93,8 +93,7 @@ func TestBatchesInFlightAreLimited(t *testing.T) {
 	})
 }
 
-// The late constant is just long enough that the client stops waiting for a reply and sends its
-// next batch (see lateAfter).
+// After this delay, the client sends its next batch without waiting for the previous reply.
 const late = 3 * time.Millisecond
 
 func TestPartialBatchWaitsUntilPreviousReplyIsOverdue(t *testing.T) {
@@ -327,7 +326,7 @@ func TestCallsForInMemoryKeysAreNotDelayedByKeysBeingLoaded(t *testing.T) {
 		c := dial(t, f)
 		synctest.Wait()
 		var wg sync.WaitGroup
-		for i := range 20 { // stagger the calls so that every batch has a key that waits for the stores
+		for i := range 20 {
 			wg.Go(func() {
 				time.Sleep(time.Duration(i) * 50 * time.Millisecond)
 				if _, err := c.Alloc(t.Context(), client.UID(uint64(1+i))); err != nil {

@@ -69,7 +69,7 @@ func TestDiffCountsMissingNumbersInGaps(t *testing.T) {
 		if asked != 3 {
 			t.Errorf("%d calls for 4 uids and 2 names that are behind, by twos", asked)
 		}
-		// Diff still reports Missing when the gaps cannot be read.
+		// Diff still counts the unseen numbers when it cannot read the key's gaps.
 		f.change(func() {
 			for _, n := range f.nodes {
 				n.noGaps = true

@@ -19,9 +19,9 @@ const (
 	// silentDoublings times.
 	silentAfter     = 250 * time.Millisecond
 	silentDoublings = 3
-	// avoidFailed is how long the client avoids a node that did not reply at all. avoidSlow applies
-	// if the node replied but could not commit. It is shorter, because the cause may be a leader
-	// election that affects all nodes.
+	// These are the times for which the client avoids a node after a failure. The long one applies
+	// if the node did not reply. The short one applies if it replied but could not commit, which
+	// may just be due to a leader election.
 	avoidFailed = 10 * time.Second
 	avoidSlow   = time.Second
 )
@@ -101,10 +101,10 @@ func spaceOf(t *router.Table, k terms.Key) *terms.Space {
 	return nil
 }
 
-// lookup returns the route for a key. It sends all keys of an exact space to one node per Set.
+// lookup returns the route for a key. All keys of an exact (gapless) space go to one node per Set.
 //
-// For a while after a space becomes exact, calls with a caller-supplied request ID still go to the
-// key's owner. That node may hold the ID from before the change, and can recognize a retry.
+// There is one exception, shortly after a space becomes exact. Calls with a caller-supplied request
+// ID then go to the key's owner, because only that node can recognize a retry of an earlier call.
 func (r *routes) lookup(t *router.Table, k terms.Key, callersID bool) (route router.Route, exact bool, err error) {
 	route, err = t.Lookup(k)
 	sp := spaceOf(t, k)
@@ -130,7 +130,8 @@ func (r *routes) avoidIfFailed(set, addr string, code seqpb.Code) {
 	}
 }
 
-// silentAt returns when to stop waiting for an exact-space batch, or zero for other batches.
+// silentAt returns the time at which an unanswered batch is retried on another node. It returns
+// zero unless all the keys are in an exact (gapless) space.
 func silentAt(batch []*op, sent time.Time) time.Time {
 	doublings, exact := 0, true
 	for _, o := range batch {

@@ -121,10 +121,9 @@ type Difference struct {
 	unused bool
 }
 
-// Unused reports whether the key has no known allocations although its counter is above 0. This
-// happens after a restore, which increases all counters, including those of keys absent from the
-// backup. The Missing field still counts those numbers, because the key may have been used after
-// the backup.
+// Unused reports whether the key's counter is above 0 only because of a restore. A restore
+// increases all counters, even those of keys that are not in the backup. Such a key may have been
+// used after the backup, so its numbers still count as missing.
 func (d Difference) Unused() bool { return d.unused }
 
 // Unread returns how many unseen numbers were certainly issued, which excludes those in gaps. ok is
@@ -136,8 +135,8 @@ func (d Difference) Unread() (n int64, ok bool) {
 	return d.Missing - d.InHoles, true
 }
 
-// Exact reports whether Difference.Unread returns the true count. Otherwise that count is a lower
-// bound, because some unseen numbers lie in gaps and may have been issued.
+// Exact reports whether the count from Difference.Unread is exact. If not, the count is a lower
+// bound: it excludes the numbers in gaps, and some of those may have been issued.
 func (d Difference) Exact() bool { return d.Err == nil && d.InHoles == 0 }
 
 // Diff takes the last number that a consumer has seen for each key, and reports how many numbers it

@@ -19,8 +19,8 @@ func WithClusterID(id string) Option { return WithClusterIDSource(func() string 
 func WithClusterIDSource(id func() string) Option { return func(o *options) { o.clusterID = id } }
 
 type clusterTransport interface {
-	// ForCluster returns a Transport whose calls are rejected unless the server has the cluster ID
-	// that the function returns. Route requests are exempt.
+	// ForCluster returns a Transport that sends the expected cluster ID with each call, so that
+	// other clusters reject the call. Route requests are not checked.
 	ForCluster(id func() string) Transport
 }
 
@@ -55,12 +55,12 @@ func (e *foreignError) Error() string {
 	return fmt.Sprintf("it belongs to the cluster with ID %s, not %s: check the address", e.table.ClusterID, e.expected)
 }
 
-// successor decides whether the client should switch to another cluster after its own has stopped
-// answering. It returns the new cluster's routes, or nil.
+// successor picks a replacement cluster after the client's own has stopped answering. It returns
+// the replacement's routes, or nil.
 //
-// An unrelated cluster may have taken over an address during an outage. The client therefore
-// switches only to a cluster that was restored more recently than the old one, or that answers at a
-// majority of the addresses given to Dial.
+// An unrelated cluster may have taken over an address, so not every answer qualifies. The
+// replacement must have been restored from a backup more recently than the old cluster, or answer
+// at a majority of the addresses given to Dial.
 func (r *routes) successor(answers []*foreignError) *router.Table {
 	if r.opts.pinnedID() != "" {
 		return nil

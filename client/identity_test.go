@@ -26,7 +26,7 @@ func (n takenOver) Dial(addr string) (client.Conn, error) {
 	return switchingConn{old, other, n.restored}, err
 }
 
-// switchingConn gets its routes from the second cluster once the first one's node is down.
+// switchingConn fetches routes from a second cluster when the first cluster's node is down.
 type switchingConn struct {
 	client.Conn
 	other    client.Conn

@@ -15,7 +15,7 @@ const DefaultSpace = terms.DefaultSpace
 // comparable.
 type Key struct {
 	space string
-	// text is the name, or the text of a uid that is still to be parsed.
+	// This field holds the key's name, or a uid in unparsed decimal form.
 	text string
 	uid  uint64
 	form form
@@ -124,11 +124,12 @@ type Result struct {
 	Discontinuity *Hole
 	// Replayed is set if the numbers were allocated by an earlier call with the same request ID.
 	Replayed bool
-	// Repeated is set if the client retried the call after an attempt with an unknown outcome.
+	// Repeated is set if the client retried the call because an attempt had an unknown outcome.
+	// Normally the server recognizes the retry by its request ID.
 	//
-	// Normally the server recognizes the retry. If Replayed is false and WindowSince is after the
-	// start of the call, the server may have lost the request ID. The earlier attempt may then have
-	// consumed numbers that nobody received.
+	// The server may have lost the ID if Replayed is false and WindowSince is later than the start
+	// of the call. In that case, the earlier attempt may have consumed numbers that nobody
+	// received.
 	Repeated bool
 	// WindowSince is the time at which the server's deduplication cache started recording request
 	// IDs. It is zero if the call had no request ID.

@@ -68,8 +68,8 @@ func (s *keyStream) run(req *seqpb.WatchKeysRequest) {
 	s.ended(err)
 }
 
-// apply validates a whole message before it applies any of it. Values are accepted even for keys
-// that have since moved to another stream.
+// apply records the counter values in a stream message, after validating the whole message. It also
+// accepts values for keys that have since moved to another stream.
 func (s *keyStream) apply(m *seqpb.KeyValues) error {
 	if len(m.Index) != len(m.Current) {
 		return fmt.Errorf("%w: %d values of %d keys", errMalformed, len(m.Current), len(m.Index))

@@ -57,8 +57,8 @@ type lane struct {
 	// queue is in arrival order, and its length is limited by WithQueue. Canceled operations are
 	// removed lazily, when a batch is built or the queue is full.
 	queue []*op
-	// The workers field counts the batches that are waiting for their first reply. WithInFlight
-	// sets its limit.
+	// This field counts the batches that are waiting for their first reply. WithInFlight limits the
+	// count.
 	workers int
 	// The last field is the size of the previous batch. The sent field is when that batch was sent.
 	last int
@@ -130,9 +130,8 @@ func (n *node) bounceLocked(elsewhere func(*op) bool) {
 	}
 }
 
-// deadlines returns the earliest and the latest caller deadline in a batch. The earliest one limits
-// how long the server waits for slow keys, so that it issues no number to a caller that has given
-// up.
+// deadlines returns the earliest and the latest caller deadline in a batch. The server's timeout is
+// based on the earliest, so that no number is issued to a caller that has given up.
 func deadlines(batch []*op) (first, last time.Time) {
 	for i, o := range batch {
 		d := o.call.deadline
@@ -146,8 +145,8 @@ func deadlines(batch []*op) (first, last time.Time) {
 	return first, last
 }
 
-// answerSlackMax limits how much shorter the server's timeout is than the caller's. The difference
-// lets the server's timeout error arrive before the caller gives up.
+// The client gives the server a slightly shorter timeout than the caller's, so that the server's
+// error arrives in time. answerSlackMax is the largest difference.
 const answerSlackMax = 50 * time.Millisecond
 
 func timeoutMillis(left time.Duration) uint32 {
@@ -176,7 +175,7 @@ func (n *node) retire() {
 	n.mu.Lock()
 	n.retired = true
 	n.bounceLocked(func(*op) bool { return true })
-	n.refs++ // the call below drops this reference, and closes an unused connection
+	n.refs++
 	n.mu.Unlock()
 	n.release()
 }
@@ -195,7 +194,7 @@ func (n *node) acquire() bool {
 
 func (n *node) release() {
 	if conn := n.unref(); conn != nil {
-		_ = conn.Close() // nothing is in flight, and no caller could act on the error
+		_ = conn.Close()
 	}
 }
 
@@ -245,8 +244,8 @@ func (p *pool) get(addr string) *node {
 	return n
 }
 
-// The stalls method returns 1 if the node at addr has an overdue reply, and 0 otherwise. It is used
-// to sort unresponsive nodes last.
+// The stalls method returns a sort key that puts unresponsive nodes last: 1 if the node has an
+// overdue reply, otherwise 0.
 func (p *pool) stalls(addr string) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -58,8 +58,8 @@ type op struct {
 	// The next field links operations of the same call, so that one channel send can deliver all
 	// their results.
 	next *op
-	// The reply field is written by the goroutine that receives the response, in state opSent. The
-	// caller's goroutine reads it in state opIdle.
+	// The goroutine that receives the response writes this field. The caller's goroutine may read
+	// it only once the operation is idle again.
 	reply reply
 
 	attempt
@@ -112,7 +112,6 @@ type attempt struct {
 
 // history records an op's failed attempts. It is zero if nothing has gone wrong.
 type history struct {
-	// The hint field holds the redirect that a node returned when it rejected the key.
 	hint      hint
 	redirects int // redirects followed since the last back-off
 	waits     int
@@ -189,8 +188,7 @@ type reply struct {
 	windowSince uint64
 }
 
-// reset clears a reply. Most replies hold only a number, so it clears only the fields in use.
-// Zeroing the whole struct would dominate the cost of a multi-key call.
+// reset clears a reply for reuse. For speed, it clears only the fields that may have been set.
 func (r *reply) reset() {
 	if r.code != seqpb.Code_CODE_OK || r.gap != nil {
 		*r = reply{}
@@ -286,8 +284,8 @@ func (o *op) deliver(from opState, r reply) {
 	}
 }
 
-// deliverAll passes a batch's results to the waiting calls. Adjacent results for one call are sent
-// as a linked list, because one channel send per key would be too slow.
+// deliverAll passes a batch's results to the waiting calls. To save channel sends, it links
+// consecutive results for the same call into one list.
 func deliverAll(batch []*op) {
 	var first, last *op
 	for _, o := range batch {

@@ -97,9 +97,9 @@ func WithBudget(d time.Duration) Option { return func(o *options) { o.budget = d
 // WithMaxBatch sets the maximum number of keys in one RPC.
 func WithMaxBatch(keys int) Option { return func(o *options) { o.maxBatch = keys } }
 
-// WithInFlight limits how many batches per key space may be waiting for their first reply from a
-// node. Within that limit, an additional batch is sent only if it is full or the previous reply is
-// overdue.
+// WithInFlight limits how many unanswered batches the client may have per node and key space. Even
+// below the limit, the client sends a concurrent batch only if that batch is full or the previous
+// reply is overdue.
 func WithInFlight(batches int) Option { return func(o *options) { o.inFlight = batches } }
 
 // WithQueue sets how many keys per space may be queued for a node. Beyond that limit, calls back
@@ -192,13 +192,13 @@ type Transport interface {
 //     executed, unless the code is CODE_UNKNOWN_RESULT.
 //   - Otherwise the call may have been executed. When in doubt, return an error without a code.
 type Conn interface {
-	// StartAlloc and StartCurrent send a request without blocking. The Conn must call the callback
-	// with the final outcome exactly once, on another goroutine. It may do so before the method
-	// returns. The callback never blocks or closes the connection. After the deadline, no caller
-	// waits for the answer.
+	// StartAlloc and StartCurrent send a request without blocking. The Conn must pass the final
+	// outcome to the callback exactly once, on another goroutine, possibly before the method
+	// returns. The callback never blocks or closes the connection. Nobody waits for a reply after
+	// the deadline.
 	//
-	// If req.Incremental is set, the Conn may first pass partial replies, which have More set, to
-	// the callback.
+	// If req.Incremental is set, the callback may first receive partial replies, marked by their
+	// More field.
 	StartAlloc(deadline time.Time, req *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) Started
 	StartCurrent(deadline time.Time, req *seqpb.CurrentRequest, told func(*seqpb.CurrentReply, error)) Started
 	Gaps(context.Context, *seqpb.GapsRequest) (*seqpb.GapsReply, error)

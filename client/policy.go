@@ -15,16 +15,17 @@ const codeBounced seqpb.Code = -1
 const (
 	// redirectsMax is how many redirects are followed without back-off.
 	redirectsMax = 3
-	// deniedMax is how many NOT_OWNER replies a key may get before the client discards its route
-	// table and fetches a new one. Normally the client ignores tables with a lower version, which
-	// would leave it stuck after a cluster rollback.
+	// deniedMax is how many NOT_OWNER replies for one key make the client replace its route table,
+	// even with an older version. Without this, the client would keep stale routes after a cluster
+	// rollback.
 	deniedMax = 8
 )
 
 type outcome struct {
 	code       seqpb.Code
 	idempotent bool
-	// The elsewhere field is set if the key's owner is known to differ from the node that answered.
+	// This flag is set if the client knows that the key belongs to a node other than the one it
+	// called.
 	elsewhere bool
 	redirects int
 }
@@ -90,17 +91,16 @@ func delay(code seqpb.Code, waits int, jitter float64) time.Duration {
 // the back-off early.
 func waitsForRoutes(code seqpb.Code) bool { return code != seqpb.Code_CODE_BUSY }
 
-// hint is a redirect. It names the node that owns a key, according to a node that rejected the key.
+// A hint is a redirect: a node that rejects a key uses it to name the key's owner.
 type hint struct {
 	// owner is the redirect's target address, or "" if there is no redirect.
 	owner string
-	// The set field is the target node's Set. The epoch field is the section's ownership version,
-	// which is comparable only within that Set.
+	// These fields are the Set that the redirect points to, and the version (epoch) of the key's
+	// ownership there. Epochs of different Sets cannot be compared.
 	set   string
 	epoch terms.Epoch
-	// The fields over and overEpoch are used for a redirect to another Set. They hold the Set and
-	// epoch of the client's route when the redirect arrived. The redirect applies only until that
-	// route changes.
+	// For a redirect to another Set, these fields record the route that the redirect overrides. The
+	// redirect is ignored once that route changes.
 	over      string
 	overEpoch terms.Epoch
 }
@@ -115,14 +115,12 @@ func (h *hint) supersedes(r *router.Route) bool {
 	return h.over == r.Set && h.overEpoch == r.Epoch
 }
 
-// relativeTo prepares a redirect for comparison with the client's own route. The asked parameter is
-// the address of the node that sent the redirect.
-//
-// Normally a redirect wins only if its epoch is later. The result also wins if the route has no
-// owner, or points to the node that just rejected the key.
+// relativeTo adjusts a redirect so that it can override a route that is evidently wrong. A route is
+// wrong if it has no owner, or names the node that just rejected the key (the asked parameter).
+// Without the adjustment, a redirect overrides only routes with an older ownership version (epoch).
 func (h hint) relativeTo(r *router.Route, askedSet, asked string) hint {
 	if h.set == "" {
-		h.set = askedSet // an empty Set means the node's own Set
+		h.set = askedSet
 	}
 	corrects := r.Owner.Addr == asked || !r.Owned()
 	switch {
@@ -177,9 +175,8 @@ func (rs *routes) recordFailure(o *attempt, id terms.Key, callersID bool, r *rep
 	return route.Owned() && route.Owner.Addr != asked
 }
 
-// strandedAfter is how long the client keeps waiting for a reply from a node after learning that
-// the node no longer owns the key. It is short, because a live node would have rejected the call
-// immediately.
+// strandedAfter is how long the client still waits for a node's reply after the key has moved to
+// another node. It is short, because a live former owner rejects calls immediately.
 const strandedAfter = 500 * time.Millisecond
 
 var (
@@ -187,9 +184,9 @@ var (
 	errStranded = errors.New("the node lost ownership of the key after the request was sent")
 )
 
-// wake handles a call's expired timers. It resubmits the operations whose back-off has ended. It
-// also stops waiting for nodes that no longer own the requested key (see strandedAfter). Those
-// operations are retried if they are idempotent, and otherwise fail.
+// wake handles a call's expired timers. It resubmits the operations whose back-off has ended, and
+// gives up on requests that are stuck on a key's former owner. Such requests are retried if they
+// are idempotent, and otherwise fail.
 func (k *call) wake() {
 	now := time.Now()
 	rest := k.delayed[:0]
@@ -245,12 +242,12 @@ func (k *call) arm() <-chan time.Time {
 	return k.timer.C
 }
 
-// reroute handles a new route table. It ends the back-offs that were waiting for new routes, and
-// retries reads that are in flight to a former owner.
+// reroute applies a new route table to a call. Operations that were waiting for new routes are
+// retried at once, and so are reads sent to a former owner.
 //
-// Allocations in flight to a former owner are not retried until strandedAfter has passed, because
-// their reply is usually on its way. An early retry could allocate twice, since the new owner may
-// not have received the request ID yet.
+// Allocations sent to a former owner get a grace period (strandedAfter), because their reply is
+// usually on its way. Retrying at once could allocate twice, since the new owner may not know the
+// request ID yet.
 func (k *call) reroute(t *router.Table) {
 	if t.Map.Version != k.seen.Map.Version {
 		k.release() // keys that are waiting to be sent may now belong to other Sets
@@ -267,7 +264,7 @@ func (k *call) reroute(t *router.Table) {
 	k.delayed = rest
 	for _, o := range k.outstanding {
 		if o == nil || o.state.Load() != opSent {
-			continue // queued ops are rerouted by pool.follow
+			continue
 		}
 		r, _, err := k.c.routes.lookupOp(t, o)
 		switch {

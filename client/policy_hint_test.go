@@ -18,8 +18,7 @@ func routeTo(set string, epoch terms.Epoch, owner string) router.Route {
 func TestRedirectIsFollowedOnlyWhileNewerThanRouteTable(t *testing.T) {
 	for name, c := range map[string]struct {
 		hint hint
-		// The table field is the client's route when the node rejects the key. The later field is
-		// the route after an update.
+		// These are the client's routes before and after an update of its route table.
 		table, later router.Route
 		// These are the expected destinations before and after the route update.
 		now, then string

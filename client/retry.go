@@ -103,7 +103,7 @@ func (c *Client) groupByNode(keys []*retryKey, anyNode bool) map[retryGroup][]*r
 	groups, chosen := map[retryGroup][]*retryKey{}, map[string]string{}
 	for _, k := range keys {
 		route, exact, err := c.routes.lookup(table, k.id, false)
-		if k.exact = exact; k.code == seqpb.Code_CODE_NOT_OWNER { // the space has just become exact, and the key's owner must still handle it
+		if k.exact = exact; k.code == seqpb.Code_CODE_NOT_OWNER { // the chosen node refused the key, so try the key's owner
 			route, err = table.Lookup(k.id)
 		}
 		k.set, k.addr, k.cause = route.Set, route.Owner.Addr, nil

@@ -72,7 +72,7 @@ func (r *routes) versions(set string) (mapVersion, setVersion uint64) {
 // the client's routes are still outdated.
 func (r *routes) learn(pb *seqpb.RouteTable, set string, mapVersion, setVersion uint64) {
 	if pb != nil && r.apply(pb) != nil {
-		return // the call to r.apply has already requested any needed refresh
+		return
 	}
 	if m, s := r.versions(set); m < mapVersion || s < setVersion {
 		r.refresh("")
@@ -177,8 +177,8 @@ func (r *routes) fetch(ctx context.Context, set string) error {
 	return all
 }
 
-// fetchFrom fetches the route table from one server. If a Set is named, it fetches only that Set's
-// section owners and the map from key ranges to Sets.
+// fetchFrom fetches the route table from one server. If a Set is named, the routes within other
+// Sets are omitted.
 func (r *routes) fetchFrom(ctx context.Context, addr, set string) error {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
@@ -201,7 +201,7 @@ func (r *routes) fetchFrom(ctx context.Context, addr, set string) error {
 		if id := r.expectedID(); id != "" && t.ClusterID != id {
 			return &foreignError{addr: addr, table: t, expected: id}
 		}
-		if held := r.hub.Load(); held.Known() && held.ClusterID != t.ClusterID { // The ID from WithClusterIDSource has changed.
+		if held := r.hub.Load(); held.Known() && held.ClusterID != t.ClusterID { // The application has configured a different cluster ID, so switch to that cluster.
 			r.switchTo(t)
 			return nil
 		}
@@ -213,10 +213,9 @@ func (r *routes) fetchFrom(ctx context.Context, addr, set string) error {
 	})
 }
 
-// The candidates method lists the servers to ask for routes, in order of preference. If a Set is
-// named, they are its AllocSvrs and then its stores. Otherwise they are all AllocSvrs and then the
-// addresses given to Dial. The first AllocSvr is chosen at random, and unresponsive nodes are moved
-// to the end.
+// The candidates method lists the servers to ask for routes, in order of preference. AllocSvrs come
+// first, starting at a random one. They are followed by the named Set's stores, or by the addresses
+// given to Dial if no Set is named. Unresponsive nodes go last.
 func (r *routes) candidates(set string) (addrs []string) {
 	more := r.servers
 	for _, s := range r.hub.Load().Sets {
@@ -302,7 +301,7 @@ func (r *routes) watch(ctx context.Context, addr string) (messages int, err erro
 				return err
 			}
 			if err := r.apply(pb); err != nil {
-				return err // resubscribing fetches the whole table
+				return err
 			}
 			silent.Stop()
 			messages++

@@ -246,7 +246,7 @@ func TestClientFindsNewOwnerQuicklyWhicheverServerItTriesFirst(t *testing.T) {
 			defer close(stuck)
 			f.change(func() {
 				f.nodes["a:1"].stuck, f.nodes["a:1"].silent = stuck, true
-				f.nodes["b:1"].silent = true // the live node pushes no route updates either
+				f.nodes["b:1"].silent = true
 				f.moveAll("b:1")
 				f.remove("a:1")
 				f.Push()

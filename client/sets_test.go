@@ -109,8 +109,8 @@ func TestHungSetDoesNotDelayCallsToOtherSet(t *testing.T) {
 	})
 }
 
-// The call begins with enough keys for the unresponsive Set to reach the client's in-flight limit.
-// The healthy Set's keys must still be served immediately, and the others must fail individually.
+// The call's first keys belong to an unresponsive Set, and fill the client's in-flight limit for
+// that Set. Only those keys may fail. The healthy Set's keys must be served immediately.
 func TestMultiKeyCallServesHealthySetWhileAnotherSetHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSets(t)

@@ -51,7 +51,7 @@ func (c *Client) WatchKeys(ctx context.Context, keys []Key, f func(KeyNews)) err
 	if err := c.enter(); err != nil {
 		return asReadError(err)
 	}
-	c.leave() // Close does not wait for watches
+	c.leave() // Client.Close must not wait for this long-running call
 	w := &keyWatch{
 		c: c, keys: make([]watchedKey, len(keys)), streams: make(map[*keyStream]struct{}),
 		news: make(chan struct{}, 1), wake: make(chan struct{}, 1),
@@ -89,9 +89,8 @@ func (c *Client) WatchKeys(ctx context.Context, keys []Key, f func(KeyNews)) err
 	}
 }
 
-// keyWatch is the state of one WatchKeys call. Each stream's goroutine stores the values it
-// receives, the caller's goroutine collects the changes, and a background goroutine
-// (keyWatch.follow) assigns every key to a stream.
+// keyWatch is the state of one WatchKeys call. One goroutine per stream stores the received values,
+// and the caller's goroutine collects them. A background goroutine assigns keys to streams.
 type keyWatch struct {
 	c    *Client
 	ctx  context.Context
@@ -115,15 +114,15 @@ type watchedKey struct {
 	id    terms.Key
 	space terms.Space
 	value int64
-	// The seen flag is set once a value has been received. The dirty flag is set while the key is
-	// listed in keyWatch.dirty.
+	// The first flag is set once the key has a value. The second is set while a change is waiting
+	// to be reported to the caller.
 	seen, dirty bool
 	stream      *keyStream
 	// The lost field is the time at which updates for the key stopped. It is zero while the key is
 	// being watched successfully.
 	lost time.Time
-	// The failure field is set once the key could not be watched for the duration set by
-	// WithBudget. failureDue is true until that failure has been reported to the caller.
+	// The failure field holds the error once attempts to watch the key have timed out. failureDue
+	// is true until the caller has been told.
 	failure    *Error
 	failureDue bool
 	attempt
@@ -172,8 +171,8 @@ func (w *keyWatch) follow() {
 	}
 }
 
-// reroute detaches keys from nodes that no longer own them, and ends the back-offs that were
-// waiting for a route change.
+// reroute applies a new route table. It removes keys from the streams of their former owners, and
+// retries the keys that were waiting for new routes.
 func (w *keyWatch) reroute(t *router.Table) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -207,8 +206,8 @@ func (w *keyWatch) place(t *router.Table) (next time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := time.Now()
-	// A node accepts all keys of a stream or none. Give repeatedly rejected keys their own streams,
-	// so that they do not cause other keys to be rejected.
+	// A node rejects a whole stream if it rejects one key. Keep repeatedly rejected keys in
+	// separate streams, so that the other keys are unaffected.
 	type group struct {
 		streamTarget
 		failing bool
@@ -231,8 +230,8 @@ func (w *keyWatch) place(t *router.Table) (next time.Time) {
 		}
 	}
 	for to, keys := range groups {
-		// Do not merge the node's existing streams while it is at its limit of watched keys.
-		// Merging reopens them, and the node might reject the new stream.
+		// Do not merge streams on a node that cannot watch more keys. Merging closes working
+		// streams, and the node might reject their replacement.
 		if !slices.ContainsFunc(keys, func(i int) bool { return w.keys[i].code == seqpb.Code_CODE_BUSY }) {
 			w.startAll(to.streamTarget, w.detachSmallStreams(to.streamTarget))
 		}
@@ -350,13 +349,13 @@ func (w *keyWatch) scheduleRetry(i int, code seqpb.Code, cause error) {
 	k.waits++
 }
 
-// fullRetryInterval is the maximum delay between attempts to watch a key on a node that has reached
-// its limit of watched keys. It applies after the failure has been reported to the caller, and is
-// long to spare the node.
+// fullRetryInterval is the longest delay between retries when a node cannot watch more keys. To
+// reduce load on the node, it replaces the normal back-off once the caller has been told of the
+// failure.
 const fullRetryInterval = 2 * time.Second
 
-// markWatched resets the key's failure state after its stream has delivered a value. It reports
-// whether the key had been declared unwatchable.
+// markWatched clears a key's failure state when a value arrives. It reports whether attempts to
+// watch the key had timed out.
 func (k *watchedKey) markWatched() (unwatched bool) {
 	k.waits, k.redirects, k.denied, k.code = 0, 0, 0, seqpb.Code_CODE_OK
 	unwatched = k.failure != nil

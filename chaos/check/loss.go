@@ -26,8 +26,8 @@ func (c *checker) lossAllowed(l *numberLine, declared int64) int64 {
 	return allowed
 }
 
-// largestWaiting returns the most numbers requested by one call that failed or was in flight during
-// the fault. The lost machine may have reserved those numbers on top of its usual range.
+// largestWaiting returns the size of the largest allocation request that failed or overlapped the
+// fault. A lost machine may have reserved that many extra numbers to serve the request.
 func (c *checker) largestWaiting(l *numberLine, f *history.Fault, declared int64) int64 {
 	n := int64(0)
 	for _, i := range l.allocs {

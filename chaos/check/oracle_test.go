@@ -12,14 +12,13 @@ import (
 // lost replies, request IDs, process crashes and machine losses. It is correct by construction,
 // because each operation takes effect at one point between its call and its reply.
 type oracle struct {
-	t    *rapid.T
-	now  int64
-	step int64
-	keys map[string]*oracleKey
-	open []*oracleOp
-	h    history.History
-	ids  int
-	// reportsSince makes replies state when the deduplication cache started (WindowSince).
+	t            *rapid.T
+	now          int64
+	step         int64
+	keys         map[string]*oracleKey
+	open         []*oracleOp
+	h            history.History
+	ids          int
 	reportsSince bool
 	finished     map[string]bool
 }
@@ -213,8 +212,8 @@ func (o *oracle) answer() {
 	}
 }
 
-// reserveFor randomly reserves a range for a call that never receives it. The key's reserved range
-// grows by the requested count plus up to one step.
+// reserveFor simulates a server that reserves numbers for a request but never answers it. Whether
+// it does so, and how many numbers it reserves, is random.
 func (o *oracle) reserveFor(op *history.Op) {
 	k := o.key(op.Key)
 	if k.holeTo > 0 || k.cur+int64(op.N) <= k.bound || !rapid.Bool().Draw(o.t, "raised") {
@@ -258,5 +257,4 @@ func (o *oracle) machineLoss(p oracleParams) {
 			o.h.Ledger = append(o.h.Ledger, history.Gap{Key: name, From: k.holeFrom, To: k.holeTo, Cause: "machine loss"})
 		}
 	}
-	// Operations already applied keep their results. Pending ones are applied by the next owner.
 }

@@ -4,8 +4,8 @@ import "fmt"
 
 // checkDuplicates reports numbers that two allocations received (G1).
 func (c *checker) checkDuplicates(l *numberLine) {
-	// Items are sorted by last number, so an item may overlap any later one. Iterate downward and
-	// compare each item with the smallest first number seen so far.
+	// The allocations are sorted by their last number. An allocation therefore overlaps a later one
+	// if it reaches the lowest number that any later one received.
 	lowest := -1
 	for i := len(l.items) - 1; i >= 0; i-- {
 		it := &l.items[i]
@@ -27,7 +27,7 @@ func (c *checker) checkDuplicates(l *numberLine) {
 // checkOrder verifies that numbers increase in real time (G2): no operation may start after an
 // operation with a higher number has returned.
 func (c *checker) checkOrder(l *numberLine) {
-	later := -1 // index of the higher-numbered result that returned first
+	later := -1
 	lowest := int64(forever)
 	var lowestOp int
 	for end := len(l.items); end > 0; {
@@ -35,7 +35,7 @@ func (c *checker) checkOrder(l *numberLine) {
 		for begin > 0 && l.items[begin-1].hi == l.items[begin].hi {
 			begin--
 		}
-		reads := -1 // index of the read of this number that returned first
+		reads := -1
 		for i := begin; i < end; i++ {
 			it := &l.items[i]
 			if !it.read {
@@ -70,8 +70,8 @@ func earlier(l *numberLine, i, j int) int {
 	return i
 }
 
-// inOrder reports a violation if items[i] started after a result with a higher number,
-// items[above], had returned.
+// inOrder reports a violation if operation i got a lower number than a second operation, but
+// started after that operation had returned.
 func (c *checker) inOrder(l *numberLine, i, above int) {
 	if above < 0 || l.items[above].ret >= l.items[i].call {
 		return

@@ -38,7 +38,7 @@ func model(holes []declaredGap) porcupine.Model {
 				next := s.at + int64(o.N)
 				for _, h := range holes {
 					if s.at < h.from-1 && h.from-1 < next || s.at < h.to && h.to < next {
-						return false, s // no allocation crosses the edge of a gap
+						return false, s // an allocation cannot lie partly inside a gap
 					}
 				}
 				return true, counter{at: next}
@@ -112,7 +112,7 @@ func TestCheckerAgreesWithPorcupineOnHistoriesWithGaps(t *testing.T) {
 	good, bad := 0, 0
 	rapid.Check(t, func(t *rapid.T) {
 		h := generate(t, oracleParams{keys: 1, ops: 9, nMax: 3, reads: true, losses: true})
-		h.Faults = nil // make the checker as strict as Porcupine, which rejects unreported gaps
+		h.Faults = nil
 		for range rapid.IntRange(0, 2).Draw(t, "changes") {
 			change(t, h)
 		}

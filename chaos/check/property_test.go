@@ -45,7 +45,7 @@ func TestCheckDetectsEachInjectedViolation(t *testing.T) {
 		},
 		{
 			name: "two answers exchanged", params: everything,
-			apply: exchange, want: []Kind{Reorder, FutureRead, StaleRead}, // which of these is reported depends on the comparison order
+			apply: exchange, want: []Kind{Reorder, FutureRead, StaleRead}, // the checker may report any of these kinds
 		},
 		{
 			name: "a stale read", params: everything,
@@ -182,8 +182,8 @@ func readFuture(t *rapid.T, h *history.History) bool {
 	return true
 }
 
-// skipNumbers shifts all numbers from some point upward, by more than calls with unknown outcomes
-// can explain.
+// skipNumbers creates an unreported gap by increasing all of a key's numbers from some point on.
+// The gap is too large for unanswered calls to explain.
 func skipNumbers(t *rapid.T, h *history.History) bool {
 	a := choose(t, h, answered)
 	if a == nil {
@@ -233,8 +233,8 @@ func replayOther(t *rapid.T, h *history.History) bool {
 	return true
 }
 
-// claimMemory makes a legitimate second result for a request ID illegitimate. It edits the reply to
-// claim that the server's deduplication cache never lost an ID.
+// claimMemory finds a retry that got new numbers because the server had lost its request ID. It
+// edits the reply to say that no ID was lost, which makes the new numbers a violation.
 func claimMemory(t *rapid.T, h *history.History) bool {
 	a := choose(t, h, func(o *history.Op) bool {
 		return answered(o) && o.WindowSince > 1 && slices.ContainsFunc(h.Ops, func(p history.Op) bool {

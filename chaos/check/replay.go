@@ -8,9 +8,8 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 )
 
-// joinRequest merges all operations with one request ID into a single allocation, which took effect
-// between the first call and the first reply. Two different results are a violation, unless the
-// server's deduplication cache may have lost the ID in between.
+// joinRequest merges all operations with the same request ID into one allocation. Different results
+// for one ID are a violation, unless the server may have lost the ID between them.
 //
 // The asked parameter is the time of the ID's first failed call, or math.MaxInt64 if none failed.
 func (c *checker) joinRequest(l *numberLine, ops []int, asked int64) {
@@ -28,9 +27,9 @@ func (c *checker) joinRequest(l *numberLine, ops []int, asked int64) {
 			end = forever
 		}
 	}
-	// Count how often the deduplication cache may have lost this ID. After each loss, a retry may
-	// have consumed numbers that no client saw. Ignore machine losses that precede a reply whose
-	// cache is older than the request.
+	// Count how often the server may have lost this request ID. Each time, a retry may have
+	// consumed numbers that no client saw. A machine loss does not count if a later reply shows
+	// that the deduplication cache survived it.
 	remembered, lost := call, 0
 	for _, i := range answered {
 		o := &c.h.Ops[i]
@@ -88,12 +87,11 @@ func (c *checker) joinRequest(l *numberLine, ops []int, asked int64) {
 // millisecond is the precision of WindowSince, in nanoseconds.
 const millisecond = 1_000_000
 
-// mayHaveForgotten reports whether the server may have lost a request ID between the request's
-// first call and the given reply. If the request has two different results, pass the reply with the
-// higher numbers.
+// mayHaveForgotten reports whether the server may have lost a request ID between the first call and
+// the given reply. That is possible if the server's deduplication cache started after the call. If
+// the reply omits the cache's start time, any machine loss in that period counts.
 //
-// If the reply states when the server's deduplication cache started, the ID may be lost only if the
-// cache started after the call. Otherwise the ID may be lost if any machine was lost in between.
+// If the request has two different results, pass the reply with the higher numbers.
 func (c *checker) mayHaveForgotten(l *numberLine, answer *history.Op, call int64) bool {
 	if answer.WindowSince == 0 {
 		return c.lossesBetween(l, call, answer.Return) > 0

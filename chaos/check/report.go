@@ -113,8 +113,8 @@ type Report struct {
 	Excess           int `json:"excess_losses"`
 	Outages          int `json:"outages"`
 	MalformedAnswers int `json:"malformed_answers"`
-	// Unproven counts the keys for which the checker gave up explaining missing numbers, and
-	// accepted them.
+	// Unproven counts the keys with missing numbers that the checker could neither explain nor
+	// prove to be a violation. These keys pass the check.
 	Unproven int `json:"unproven"`
 	// Violations holds the first Options.Keep violations, ordered by key.
 	Violations []Violation `json:"violations,omitempty"`

@@ -17,8 +17,7 @@ type kind struct {
 	target  func(*run) (string, error)
 	// inject starts the fault and returns after ending it.
 	inject func(*run, string) error
-	// The sets field is true if the fault needs more than one Set.
-	sets bool
+	sets   bool
 	// skip is the message shown when the fault is skipped. It is empty for faults that every
 	// Cluster supports.
 	skip string
@@ -42,8 +41,8 @@ var kinds = []kind{
 	{name: "migrate", planned: true, sets: true, target: migrationSource, inject: migrate},
 }
 
-// SlowRestart names a fault that is recorded when a killed AllocSvr restarts so late that its lease
-// may have expired. Its sections may have been reassigned, as after a machine loss.
+// SlowRestart is the fault name recorded when a killed AllocSvr takes so long to restart that its
+// lease may have expired. Its keys may then skip numbers, as after a machine loss.
 const SlowRestart = "slow-restart"
 
 // Names returns the names of all kinds of fault.

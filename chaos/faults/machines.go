@@ -38,8 +38,8 @@ func allocOrLeader(r *run) (string, error) {
 	return theLeader(r)
 }
 
-// aWritingStore picks a store that is sure to write to its disk. It uses the first Set, which
-// always owns some keys.
+// aWritingStore picks a store of the first Set. That Set always owns some keys, so its stores are
+// sure to write to disk.
 func aWritingStore(r *run) (string, error) {
 	stores, _ := r.machines.NodesOf(r.c.Sets()[0])
 	return pick(r.rng, stores)

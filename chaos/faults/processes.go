@@ -13,8 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// Processes implements Cluster for real processes. The ttl parameter is the cluster's lease
-// duration. The half parameter lists the key ranges that Cluster.Move migrates.
+// Processes implements Cluster for real processes with the given lease duration. The key ranges are
+// those that Cluster.Move will migrate.
 func Processes(p *cluster.Processes, ttl time.Duration, half ...sets.Range) Cluster {
 	return processes{p, ttl, half}
 }

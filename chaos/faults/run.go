@@ -26,13 +26,12 @@ type Config struct {
 	Logger *zap.Logger
 }
 
-// liftTimeout limits how long injecting and ending one fault may take, in addition to three lease
-// durations.
+// liftTimeout, plus three lease durations, is the time limit for injecting and ending one fault.
 const liftTimeout = 30 * time.Second
 
 type run struct {
-	// The running context is canceled when the run ends. The ctx context lasts longer, so that the
-	// active fault can still be ended.
+	// The first context is canceled when the run ends. The second stays valid longer, so that the
+	// last fault can be cleaned up.
 	running, ctx context.Context
 	c            Cluster
 	rec          *history.Recorder

@@ -75,9 +75,9 @@ type Op struct {
 	HoleFrom int64 `json:"hole_from,omitempty"`
 	HoleTo   int64 `json:"hole_to,omitempty"`
 	Replayed bool  `json:"replayed,omitempty"`
-	// WindowSince is the time at which the server's deduplication cache started recording request
-	// IDs, or 0 if the reply did not report it. Pass it to Log.Return in Unix nanoseconds;
-	// Log.Return converts it to a history timestamp.
+	// WindowSince is when the server's deduplication cache started recording request IDs, or 0 if
+	// unknown. Callers give it to Log.Return in Unix nanoseconds. It is stored as nanoseconds since
+	// the history began.
 	WindowSince int64     `json:"window_since,omitempty"`
 	Request     RequestID `json:"request,omitzero"`
 	// Err is the kind of error, such as "busy", or empty on success.
@@ -120,13 +120,12 @@ type Fault struct {
 	Start int64 `json:"start"`
 	End   int64 `json:"end"`
 	// Losses is how many AllocSvrs may have lost their in-memory counters. It is 1 for a machine
-	// loss or a pause longer than the lease, and 0 for a planned operation or a process crash. Each
-	// loss may skip one reserved range per key (G4).
+	// loss or a pause longer than the lease, and 0 for a planned operation or a process crash.
+	// After each loss, a key may skip the numbers that were reserved for it (G4).
 	Losses int `json:"losses,omitempty"`
 	// Keys lists the keys that may have lost numbers. Empty means any key.
 	Keys []string `json:"keys,omitempty"`
-	// Raised is the restore margin: the amount that an operator added to every counter after data
-	// loss.
+	// Raised is the amount that an operator added to every counter to recover from data loss.
 	Raised int64 `json:"raised,omitempty"`
 	// Planned marks a planned operation, which must not make any call fail.
 	Planned bool `json:"planned,omitempty"`

@@ -91,7 +91,7 @@ func finish(ctx context.Context, rec *history.Recorder, log *history.Log, key st
 	}
 	last := Request{Key: key, N: 1}
 	if rec.IsExact(key) {
-		binary.BigEndian.PutUint64(last.ID[8:], uint64(rec.Stamp())) // timestamps are unique
+		binary.BigEndian.PutUint64(last.ID[8:], uint64(rec.Stamp()))
 	}
 	for _, r := range append(open, last) {
 		if err := until("allocate", func(ctx context.Context) bool { return allocOne(ctx, log, target, r) }); err != nil {

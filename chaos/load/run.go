@@ -31,8 +31,8 @@ type Config struct {
 	// in one AllocMany call (default 8).
 	NMax    uint32
 	ManyMax int
-	// WithID is the fraction of allocations that have a request ID, and Repeat the fraction of
-	// those that are resent later.
+	// WithID is the fraction of allocations that have a request ID. Repeat is the fraction of such
+	// allocations that the client later sends again.
 	WithID, Repeat float64
 	// Skew, if greater than 1, is the exponent of a Zipf distribution over the keys. Otherwise keys
 	// are chosen uniformly.

@@ -53,8 +53,8 @@ type Cluster struct {
 	// ranges to Sets. storeIDs lists the stores of all Sets, including spares.
 	sets      []*simSet
 	storeIDs  []string
-	ownership *ownershipChecker // nil with one Set
-	owners    *owners           // nil in scripted scenarios
+	ownership *ownershipChecker
+	owners    *owners
 	mu        sync.Mutex
 	stores    map[string]*storeHost
 	allocs    map[string]*allocHost
@@ -297,7 +297,8 @@ func (a allocStoreConn) Session(ctx context.Context) (allocsvr.SessionStream, er
 type skewedClock struct {
 	start time.Time
 	mu    sync.Mutex
-	// The clock showed the value base at the simulated time stored in the since field.
+	// The base field is the clock's reading at a reference point. The since field is the simulated
+	// time of that point.
 	base  time.Duration
 	since time.Duration
 	rate  float64

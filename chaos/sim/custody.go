@@ -10,12 +10,10 @@ import (
 )
 
 // ownershipChecker verifies that two Sets never own a key at the same time. It makes two checks:
-//
-//   - After a store applies a log entry, at most one Set's newest state may claim the key. A Set
-//     that has sealed the key for migration (given it up) does not claim it. There are no false
-//     alarms, because the source Set applies the seal before the target Set can take over.
-//   - Every ownershipCheckInterval, at most one Set may have an AllocSvr that could issue a number
-//     for the key.
+//   - After each log entry, at most one Set's replicated state may list the key as its own. During
+//     a migration, the source Set gives the key up before the target takes it.
+//   - At regular intervals, at most one Set may have an AllocSvr that could issue a number for the
+//     key.
 type ownershipChecker struct {
 	c     *Cluster
 	names []string
@@ -76,7 +74,7 @@ func (w *ownershipChecker) applied(set string, index uint64, m *state.Meta) {
 		w.authority[set] = s
 	}
 	if index <= s.index {
-		return // another replica already reached this entry
+		return
 	}
 	s.index = index
 	for i, k := range w.keys {

@@ -44,13 +44,12 @@ var defects = []defect{
 	},
 }
 
-// disasterTraps are the scenarios for multi-machine failures that depend on exact timing, and so
-// need a script.
+// disasterTraps are scripted scenarios in which several machines fail with precise timing.
 var disasterTraps = []trap{
 	{
-		// The lease duration is reduced while an owner is partitioned, so that owner keeps serving
-		// under its old, longer lease. Then the leader crashes. The new leader must read the old
-		// duration from the replicated state, and wait that long.
+		// The lease duration is shortened while an AllocSvr is partitioned, and then the leader
+		// crashes. The AllocSvr still holds its old, longer lease. The new leader must wait for
+		// that lease to expire before it reassigns the keys.
 		name: "count with the shorter lease at once",
 		want: "reorder",
 		bugs: Bugs{Store: state.Bugs{ForgetLongLease: true}},
@@ -118,7 +117,9 @@ func (p *play) tryAlloc(node string, uid uint64, patience time.Duration) {
 	}
 }
 
-func TestMultiMachineFailureScenariosFailWithSafeguardDisabled(t *testing.T) { expectViolations(t, disasterTraps) }
+func TestMultiMachineFailureScenariosFailWithSafeguardDisabled(t *testing.T) {
+	expectViolations(t, disasterTraps)
+}
 func TestMultiMachineFailureScenariosPassWithSafeguardsEnabled(t *testing.T) {
 	expectNoViolations(t, disasterTraps)
 }
@@ -127,7 +128,9 @@ func TestMultiMachineFailureScenariosPassWithSafeguardsEnabled(t *testing.T) {
 // violation.
 const defectSeeds = 8
 
-func TestSimulatorFindsDuplicatesWhenRecoverySafeguardIsDisabled(t *testing.T) { findDefects(t, defects) }
+func TestSimulatorFindsDuplicatesWhenRecoverySafeguardIsDisabled(t *testing.T) {
+	findDefects(t, defects)
+}
 
 func findDefects(t *testing.T, defects []defect) {
 	t.Helper()

@@ -14,8 +14,8 @@ import (
 )
 
 // A leader loses its quorum, and most stores then restart from old copies of their disks. The
-// deposed leader must not replicate to them. If it did, it would mistake the old copies for current
-// data and later reject the original disks, so no leader could be elected.
+// former leader must not replicate to those stores. Otherwise it would treat the copies as current
+// and reject the original disks when they return, which would prevent any election.
 func TestADeposedLeaderStopsReplicating(t *testing.T) {
 	testenv.Slow(t)
 	scenario := trap{
@@ -25,7 +25,7 @@ func TestADeposedLeaderStopsReplicating(t *testing.T) {
 			p.expectLoss(node)
 			staleDisks := p.copyDrives(p.storeIDs)
 			p.mustAlloc(one, 5000, 10*time.Second)
-			time.Sleep(3 * time.Second) // let each store learn enough to recognize a peer's outdated disk
+			time.Sleep(3 * time.Second)
 
 			leader := p.leader()
 			majority := slices.DeleteFunc(slices.Clone(p.storeIDs), func(id string) bool { return id == leader })[:3]

@@ -18,8 +18,8 @@ import (
 // followed docs/operate/recovery.md. The simulator performs those steps and continues the run.
 
 // injectStaleArena restarts an AllocSvr from an old copy of its shared memory, sometimes after a
-// reboot. The leader detects the old copy by comparing it with the node's last heartbeats. A new
-// leader could not, so no store may fail meanwhile.
+// reboot. Only a leader that saw the node's earlier heartbeats can tell that the copy is old. The
+// stores are therefore spared from faults meanwhile.
 func injectStaleArena(x *nemesis) bool {
 	age, down := x.r.Between(x.c.opt.TTL, 2*x.c.opt.TTL), x.r.Between(10*time.Millisecond, time.Second)
 	reboot := x.r.Chance(0.4)
@@ -69,10 +69,10 @@ func injectLoseAllocs(x *nemesis) bool {
 	return true
 }
 
-// injectLoseDisks replaces some, but not all, of a Set's disks with empty disks or old copies.
-// Sometimes it also removes the peers from those stores' configuration, so that each creates a Set
-// of its own. If a minority is affected, it catches up from the other stores. A majority recovers
-// only when its original disks are put back.
+// injectLoseDisks replaces the disks of some of a Set's stores with empty disks or old copies.
+// Sometimes it also clears their peer lists, so that each starts a separate cluster. A minority of
+// stores can catch up from the others. If a majority is affected, the original disks are put back
+// later.
 func injectLoseDisks(x *nemesis) bool {
 	set := x.set()
 	first, n := x.r.Below(x.c.opt.Stores), 1+x.r.Below(x.c.opt.Stores-1)
@@ -110,9 +110,9 @@ func injectLoseDisks(x *nemesis) bool {
 	return true
 }
 
-// injectOldStores rolls all stores of a Set back to an earlier state. Only the AllocSvrs can detect
-// this. The Set then stops serving until the simulator reopens it with counters above all issued
-// numbers.
+// injectOldStores rolls all stores of a Set back to an earlier state. The Set stops serving once an
+// AllocSvr reveals the rollback. The simulator then raises the counters above all issued numbers
+// and lets the Set serve again.
 func injectOldStores(x *nemesis) bool {
 	set := x.set()
 	age := x.r.Between(2*time.Second, 20*time.Second)
@@ -137,8 +137,8 @@ func injectOldStores(x *nemesis) bool {
 // powerLossDrive is a disk that keeps only synced data when the power fails.
 type powerLossDrive interface {
 	drive
-	// The cut method simulates the power failure. The left method returns the disk with only the
-	// data that survived.
+	// The cut method simulates a power failure. Afterward, the other method returns a disk with
+	// only the surviving data.
 	cut()
 	left() drive
 }
@@ -277,8 +277,8 @@ func (c *Cluster) reopen(set *simSet) {
 	}
 	// Wait for all leases to expire. The Set grants no new ones until it is reopened.
 	time.Sleep(2 * c.opt.TTL)
-	// The margin is added to every counter, and must be at least 1. With 0, the counters would stay
-	// unchanged and issued numbers could repeat.
+	// Recovery adds this amount to every counter. It must be at least 1, or numbers could be issued
+	// twice.
 	margin := c.issuedBeyond(set) + 1
 	end := c.recorder.Fault(history.Fault{Name: "reopen", Raised: int64(margin), Losses: 1})
 	defer end()
@@ -315,8 +315,8 @@ func (c *Cluster) inspect(set *simSet, f func(*state.State)) bool {
 	return node != nil && node.Inspect(func(_ uint64, st *state.State) { f(st) }) == nil
 }
 
-// issuedBeyond returns how far the stores lag behind the numbers actually issued, for the key that
-// lags most.
+// issuedBeyond returns the largest amount by which a key's last issued number exceeds the limit
+// that the stores hold for that key.
 func (c *Cluster) issuedBeyond(set *simSet) (most terms.Seq) {
 	last := c.monitor.last()
 	compare := func(st *state.State) {

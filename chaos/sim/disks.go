@@ -102,7 +102,7 @@ func copySnapshot(to, from durable.Storage) error {
 // files, and loses unflushed records.
 type fileDrive string
 
-// flushKeys is small, so that after a crash the state file lags the log only slightly.
+// flushKeys is small, so that a store writes changed keys to its state file often.
 const flushKeys = 10
 
 func (d fileDrive) open(cfg storesvr.Config) (durable.Storage, error) {

@@ -18,7 +18,7 @@ func TestExactSpacesHaveNoGapsUnderFaultsAndModeChanges(t *testing.T) {
 			t.Parallel()
 			opt := varied(t, seed).withExact()
 			opt.Duration = 30 * time.Second
-			delete(opt.Faults, "old-stores") // a rollback loses commits, which makes gaps legitimate
+			delete(opt.Faults, "old-stores") // rolling the stores back would cause gaps
 			rep := Run(t, opt)
 			checkReport(t, rep)
 			t.Log(summary([]Report{rep}))
@@ -29,9 +29,8 @@ func TestExactSpacesHaveNoGapsUnderFaultsAndModeChanges(t *testing.T) {
 	}
 }
 
-// Each seed reproduces a race while a space changes between ordinary and exact mode. In seed 22, a
-// key is read while its unused range is being released. In seed 72, a Set learns of the change
-// late. In seed 236, a node misses a second change.
+// These seeds reproduce races that occur while a space's exact (gapless) mode is switched on or
+// off.
 func TestGuaranteesHoldWhenNodesLearnLateThatExactModeWasToggled(t *testing.T) {
 	testenv.Slow(t)
 	for _, seed := range []uint64{22, 72, 236} {

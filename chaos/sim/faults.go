@@ -63,8 +63,8 @@ var actions = map[string]action{
 		x.later(down, func() {
 			x.c.swapDisk(id, x.c.newDrive())
 			x.c.startStore(id)
-			// Until the store has caught up, only the other disks hold the data. A second fault
-			// would lose a majority, which Raft cannot tolerate.
+			// Inject no other fault until the wiped store has caught up. Raft cannot tolerate
+			// losing the data on a majority of disks.
 			for !x.c.joined(id) && x.sleep(50*time.Millisecond) {
 			}
 			end()
@@ -273,7 +273,7 @@ var actions = map[string]action{
 	"old-stores":     {weight: 1, alone: true, inject: injectOldStores},
 	"replace-store":  {weight: 3, inject: injectReplaceStore},
 	"set-lease":      {weight: 2, inject: injectSetLease},
-	"switch-space":   {inject: injectSwitchSpace}, // enabled by Options.withExact
+	"switch-space":   {inject: injectSwitchSpace},
 	"migrate":        {weight: 30, sets: true, inject: injectMigrate},
 	"partition-sets": {weight: 6, sets: true, inject: injectPartitionSets},
 	"restart-everything": {weight: 1, inject: func(x *nemesis) bool {

@@ -22,11 +22,11 @@ type monitor struct {
 	events *journal.Ring
 	// failed is closed at the first violation.
 	failed chan struct{}
-	// The ghosts log records the allocations whose results no client received. They come from
-	// requests that the network duplicated, and from attempts whose reply was lost.
+	// This log records allocations that no client received, because the network duplicated the
+	// request or lost the reply.
 	ghosts *history.Log
-	// These two lists record what the servers issued. At the end of the run, monitor.settle
-	// compares them with what the callers received.
+	// These two lists record the numbers that the servers issued, for comparison with what the
+	// clients received.
 	repeatable []repeatable
 	answered   []issue
 	stamp      func() int64
@@ -47,7 +47,7 @@ func (m *monitor) arrived(srv *network.Process, msg *network.Message) network.An
 	for i := range max(len(req.Uids), len(req.Names)) {
 		repeatable := i < len(req.RequestIds) && len(req.RequestIds[i]) > 0
 		if !msg.Copy && !repeatable {
-			continue // the client's own log already records this call
+			continue
 		}
 		id := m.ghosts.Call(history.Op{Kind: history.Alloc, Key: keyText(req, i), N: count(req, i)})
 		// Record the outcome as unknown until the server replies, because the request may consume
@@ -114,8 +114,8 @@ func (m *monitor) alloc(by string, req *seqpb.AllocRequest, rep *seqpb.AllocRepl
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for i, first := range rep.First {
-		// Record results from the deduplication cache too. The original reply may never have been
-		// sent, so this may be the monitor's first sight of these numbers.
+		// Also record replies served from the deduplication cache. If the original reply was never
+		// sent, these numbers have not been recorded yet.
 		replayed := slices.Contains(rep.Replayed, uint32(i))
 		if idle[uint32(i)] && !replayed {
 			continue
@@ -174,8 +174,8 @@ func (m *monitor) answers(issues []issue) {
 	m.answered = append(m.answered, issues...)
 }
 
-// An issue records the numbers that a server allocated for one attempt of a client's call, whether
-// or not the client received them. Requests duplicated by the network are excluded.
+// An issue is a record of the numbers that a server allocated for one client request. The client
+// may not have received them.
 type issue struct {
 	key   string
 	id    history.RequestID
@@ -209,9 +209,8 @@ type repeatable struct {
 	answer history.Op
 }
 
-// settle checks that the outcomes reported to callers match what the servers issued. It also adds
-// to the history the allocations that no caller received because the SDK retried the request on
-// another node.
+// settle checks the results that clients saw against the numbers that servers issued. It also adds
+// to the history the allocations that were lost when the SDK retried on another node.
 func (m *monitor) settle(h *history.History) {
 	clients := *h
 	clients.Ops = slices.DeleteFunc(slices.Clone(h.Ops), func(o history.Op) bool { return o.Client == m.ghosts.Number() })
@@ -252,13 +251,12 @@ func (m *monitor) settle(h *history.History) {
 	}
 }
 
-// unreportedIssues returns the allocations that the servers made but that match no client call. A
-// call matches if it received those numbers or had an unknown outcome. The history checker can miss
-// such allocations, because it may attribute their numbers to an unrelated call.
+// unreportedIssues returns the servers' allocations that no client call explains. A call explains
+// an allocation if it received those numbers or its outcome is unknown. The history checker can
+// miss these cases, because it sees only the clients' side.
 //
-// A call without a request ID matches at most one allocation. A call with an ID matches several,
-// unless the client was told that it failed. An allocation whose ID the SDK generated matches any
-// earlier call without an ID.
+// A call without a request ID normally explains only one allocation. A call with an ID may explain
+// several, because it can be retried. The same holds if the SDK generated the ID.
 func unreportedIssues(issues []issue, h *history.History) (all []issue) {
 	type call struct {
 		key string
@@ -270,8 +268,8 @@ func unreportedIssues(issues []issue, h *history.History) (all []issue) {
 		first int64
 	}
 	told := map[numbers]bool{}
-	open := map[call][]int64{}   // start times of the calls that may have consumed numbers
-	accepted := map[call]int64{} // start time of the first call that did not fail
+	open := map[call][]int64{} // start times of the calls that may have consumed numbers
+	accepted := map[call]int64{}
 	for i := range h.Ops {
 		o := &h.Ops[i]
 		c := call{o.Key, o.Request, o.N}

@@ -138,9 +138,9 @@ var moveTraps = []trap{
 		},
 	},
 	{
-		// The source Set gives up (seals) the migrating keys, but its confirmation is delayed. With
-		// the safeguard disabled, the source times out and serves the keys again. When the
-		// confirmation arrives, the target Set serves them too.
+		// During a migration, the source Set gives up its keys, but its confirmation is delayed.
+		// With the safeguard disabled, the source times out and resumes serving the keys. The late
+		// confirmation then makes the target Set serve the same keys.
 		name: "thaw after the seal",
 		want: "duplicate", also: "two sets own",
 		bugs: Bugs{Store: state.Bugs{ThawSealed: true, ThawAfterSeal: true}},
@@ -167,8 +167,8 @@ var moveTraps = []trap{
 		},
 	},
 	{
-		// The target Set takes over the migrating keys before the source Set has given them up
-		// (sealed them). The source may then time out and serve them again.
+		// During a migration, the target Set takes over keys that the source Set has not given up.
+		// Both Sets may then serve them.
 		name: "commit before the seal",
 		want: "two sets own",
 		bugs: Bugs{Store: state.Bugs{SkipSeal: true}},
@@ -180,8 +180,8 @@ var moveTraps = []trap{
 		},
 	},
 	{
-		// The source Set gives up (seals) the migrating keys before it has received their final
-		// counters from the AllocSvr.
+		// During a migration, the source Set gives up its keys before the AllocSvr has reported
+		// their last issued numbers.
 		name: "seal before all have vacated",
 		want: "duplicate",
 		bugs: Bugs{Store: state.Bugs{SealWhileWaiting: true}},

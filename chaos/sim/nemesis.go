@@ -55,8 +55,7 @@ func PlannedFaults() Faults {
 // its end with nemesis.later. It returns false if there is no suitable target.
 type action struct {
 	weight int
-	// The sets field marks a fault that needs several Sets. The alone field marks a fault that
-	// needs a single Set.
+	// These flags restrict a fault to runs with several Sets, or to runs with one Set.
 	sets, alone bool
 	inject      func(*nemesis) bool
 }
@@ -147,7 +146,7 @@ func (x *nemesis) begin(f history.Fault, hosts ...string) (end func()) {
 	if f.Losses > 0 && !x.c.opt.Lossless {
 		healed = x.c.owners.beginFault(append(hosts, f.Node))
 	}
-	f.Losses = 0 // owners.lost records a loss only if a section is actually taken away
+	f.Losses = 0 // losses are recorded later, if a node actually loses its keys
 	f.Planned = x.c.opt.Planned
 	x.c.events.Tell("FAULT       %s %s", f.Name, f.Node)
 	over := x.c.recorder.Fault(f)

@@ -100,7 +100,7 @@ func injectReplaceStore(x *nemesis) bool {
 		if crashed != nil {
 			<-crashed
 		}
-		x.awaitJoined([]string{in}) // a restarted peer may treat the new store as outdated until it catches up
+		x.awaitJoined([]string{in})
 	})
 	return true
 }
@@ -118,8 +118,8 @@ func (x *nemesis) replaceStore(set *simSet, out, in string) {
 		return a.AddStore(ctx, &seqpb.AddStoreRequest{Id: in, RaftAddr: raftAddr(in), Addr: rpcAddr(in)})
 	})
 	c.setMembers(set, func(m []string) []string { return append(m, in) })
-	// Wait for the new store to catch up before removing the old one, which may be the leader. If
-	// the new store reuses an earlier store's name, it cannot vote until then.
+	// Wait for the new store to catch up, because it may be unable to vote until then. Removing the
+	// old store may trigger an election that needs this vote.
 	x.awaitJoined([]string{in})
 	c.changeMembers(set, "remove "+out, func(ctx context.Context, a network.AdminConn) (*seqpb.StoreChangeReply, error) {
 		rep, err := a.RemoveStore(ctx, &seqpb.RemoveStoreRequest{Id: out})

@@ -39,8 +39,8 @@ type Options struct {
 	// ExactKeys is the number of keys in an additional space that stays in exact (gapless) mode
 	// throughout the run.
 	ExactKeys int
-	// Crowd is the number of filler keys. Each is used once at the start, so that moving a section
-	// to another node involves many keys.
+	// Crowd is the number of extra keys that are used once at the start. They make each handover
+	// between nodes larger.
 	Crowd int
 	// Step is how many numbers an AllocSvr reserves at a time. It is small, so that reservations
 	// are frequent.
@@ -48,9 +48,9 @@ type Options struct {
 	// Adaptive sizes each reservation by the key's allocation rate, up to Step.
 	Adaptive bool
 	TTL      time.Duration
-	// PartKeys is the approximate number of keys that a migration transfers at a time.
-	// FreezeTimeout is how long the source Set suspends those keys before it cancels their transfer
-	// and serves them again.
+	// PartKeys is roughly how many keys a migration transfers at a time. The source Set stops
+	// serving those keys during the transfer. After FreezeTimeout, it cancels the transfer and
+	// resumes serving them.
 	PartKeys      int
 	FreezeTimeout time.Duration
 	// IdleAfter is how long a key may be unused before its AllocSvr evicts it. The default is
@@ -81,7 +81,7 @@ func (o Options) withDefaults() Options {
 		if *v == 0 {
 			*v = d
 		}
-		*v = max(*v, 0) // a negative value means zero
+		*v = max(*v, 0)
 	}
 	setTime := func(v *time.Duration, d time.Duration) {
 		if *v == 0 {

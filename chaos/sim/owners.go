@@ -21,13 +21,12 @@ type owners struct {
 	faults []*ownerFault
 }
 
-// tenures holds one Set's section assignments, according to the newest state that any of its stores
-// has reached.
+// The tenures type records which AllocSvr currently owns each section of one Set.
 type tenures struct {
 	index    uint64
 	sections []tenure
-	// The acted map holds the AllocSvr sessions that have committed at least one request. Other
-	// sessions have reserved no numbers, so they cannot lose any.
+	// This map holds the AllocSvr sessions that have committed a request. Only these sessions can
+	// have reserved numbers.
 	acted map[terms.SessionID]bool
 }
 
@@ -83,7 +82,7 @@ func (o *owners) applied(set string, index uint64, m *state.Meta) {
 		o.sets[set] = t
 	}
 	if index <= t.index {
-		return // another replica already reached this entry
+		return
 	}
 	t.index = index
 	for id, ses := range m.Sessions {
@@ -109,9 +108,9 @@ func (o *owners) applied(set string, index uint64, m *state.Meta) {
 	}
 }
 
-// The lost method handles a section that was taken from its owner without an orderly handover. This
-// is a violation unless a fault hit the owner. A fault that ended shortly before the node became
-// the owner also counts, because the leader may assign a section to a node that is already dead.
+// The lost method checks a section that was forcibly taken from its AllocSvr. This is a violation
+// unless a fault hit that node. A fault shortly before the node got the section also counts,
+// because the leader may assign sections to a dead node.
 func (o *owners) lost(sec terms.Section, t *tenure) {
 	unnoticed := int64(3 * o.c.opt.TTL)
 	i := slices.IndexFunc(o.faults, func(b *ownerFault) bool {
@@ -131,8 +130,8 @@ func (o *owners) index(set string) uint64 {
 	return o.sets[set].index
 }
 
-// The rewound method forgets a Set's section owners after its stores were rolled back to the given
-// log index. The Set revokes all sections after a rollback, so there are no owners to restore.
+// The rewound method clears the recorded section owners after a Set's stores were rolled back. A
+// rollback revokes all ownership.
 func (o *owners) rewound(set string, index uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -156,8 +156,8 @@ func (l *poweredLog) changed(err error) error {
 
 func (l *poweredLog) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e}) }
 
-// StoreLogs appends entries. If Bugs.ForgetSync is set, the entries would not survive a power cut
-// until the next append.
+// StoreLogs appends entries. With Bugs.ForgetSync, they are treated as unsynced until the next
+// append.
 func (l *poweredLog) StoreLogs(logs []*raft.Log) error {
 	if l.d.bugs.ForgetSync {
 		l.d.awaitNote(files.RaftFile)
@@ -171,8 +171,8 @@ func (l *poweredLog) SetUint64(k []byte, v uint64) error {
 	return l.changed(l.Log.SetUint64(k, v))
 }
 
-// DeleteRange deletes log entries. It first saves the state file's synced contents, because a store
-// deletes entries only after syncing their effects to that file.
+// DeleteRange deletes log entries. A store syncs its state file before doing so, so this method
+// first records that file as safe from a power cut.
 func (l *poweredLog) DeleteRange(from, to uint64) error {
 	l.d.awaitNote(files.StateFile)
 	return l.changed(l.Log.DeleteRange(from, to))

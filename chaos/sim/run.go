@@ -197,9 +197,8 @@ func (c *Cluster) stopAndCheck(rep *Report) {
 	h := c.recorder.History()
 	h.Seed, h.Step = c.opt.Seed, int64(c.opt.Step)
 	if c.opt.Planned && len(c.sets) == 1 {
-		// Planned operations must not lose request IDs. The checker tolerates a lost ID if the
-		// reply shows that the deduplication cache restarted (WindowSince), so remove that
-		// information.
+		// Planned operations must not lose request IDs. Clear the deduplication cache's start time
+		// from each reply, so that the checker cannot use a cache restart as an excuse.
 		for i := range h.Ops {
 			h.Ops[i].WindowSince = 0
 		}

@@ -139,8 +139,8 @@ func (c *Cluster) slices() []sets.Range {
 	return out
 }
 
-// planMigration plans a migration of the given key range. The source is the Set that owns the start
-// of the range, and only the subranges that this Set owns are moved.
+// planMigration picks the source and target Sets for migrating a key range. The source is the Set
+// that owns the range's first key. Keys that the other Set already owns are left out.
 func (c *Cluster) planMigration(slice sets.Range) (from, to string, ranges []sets.Range) {
 	d := c.directory()
 	if d == nil {

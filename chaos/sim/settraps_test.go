@@ -83,15 +83,14 @@ var setTraps = []trap{
 		},
 	},
 	{
-		// An AllocSvr releases the keys that are about to migrate, and then its machine is lost.
-		// The Set resumes serving those keys while the stores are still recording the gaps from
-		// that loss.
+		// An AllocSvr stops serving keys that are about to migrate, and then its machine is lost.
+		// The migration is canceled before the stores have finished recording the skipped numbers.
 		name: "leave what was vacated as it is",
 		want: "stale read",
 		bugs: Bugs{Store: state.Bugs{SkipVacated: true}},
 		tune: func(o *Options) { twoSets(o); o.FreezeTimeout = time.Minute },
 		play: func(p *play) {
-			p.migrateAll(away) // so that later migration commands cross the network and can be dropped
+			p.migrateAll(away)
 			node := p.mustAllocIn(away, one, 5, 5*time.Second)
 			p.warmManyKeys(node)
 			// The AllocSvr reserves a range for a key, but the stores' reply is lost.

@@ -134,8 +134,8 @@ func TestPlannedOperationsLoseNothingAndFailNoCall(t *testing.T) {
 	runSeeds(t, Options{Faults: PlannedFaults(), Lossless: true, Planned: true, Weather: network.Calm(), IdleAfter: 200 * time.Millisecond, GapMin: time.Second, GapMax: 3 * time.Second}, 4, nil)
 }
 
-// Drains and restarts are tested separately. A stopping node hands its deduplication cache to a
-// peer that is not drained. If the two were combined, there might be no such peer.
+// Drains and restarts are tested separately, because a restarting node needs an undrained peer to
+// take over its deduplication cache.
 func TestPlannedOperationsPreserveRequestDeduplication(t *testing.T) {
 	testenv.Long(t)
 	for name, faults := range map[string]Faults{
@@ -176,7 +176,7 @@ func TestRetriedRequestsGetSameResultAcrossCrashes(t *testing.T) {
 	runSeeds(t, Options{
 		Faults:   Faults{"kill-alloc": 4, "flap": 1, "kill-leader": 2, "kill-store": 1, "partition-clients": 1},
 		Lossless: true, Weather: w, WithID: 0.7, Repeat: 0.4, IdleAfter: 200 * time.Millisecond,
-		Allocs: 1, Spares: -1, // a single AllocSvr, so no section moves
+		Allocs: 1, Spares: -1,
 	}, 3, nil)
 }
 

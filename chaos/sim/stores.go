@@ -23,8 +23,8 @@ type storeHost struct {
 	// The peers field is the store's configured peer list. If it is empty, the store waits to be
 	// added to a Set.
 	peers []string
-	// standalone is set if the store is configured with no peers but itself. It may then have
-	// created a separate Set, so the simulator must not query it.
+	// The standalone flag is set if the store was started without peers. Such a store may have
+	// formed its own cluster, so the simulator must not query it.
 	standalone bool
 	proc       *network.Process
 	node       *storesvr.Node
@@ -85,8 +85,8 @@ func (c *Cluster) tryStore(id string) error {
 		RPCAddr: rpcAddr(id), RaftAddr: raftAddr(id), HTTPAddr: id + ":7180",
 		Peers: peers, Bootstrap: len(peers) > 0,
 		Sections: c.opt.Sections, Spaces: terms.DefaultSpaces(), LeaseTTL: c.opt.TTL,
-		// TrailingLogs must cover at least one AppendEntries request, because a follower's log can
-		// be that much longer than the leader believes.
+		// Keep at least one AppendEntries batch of log entries after a snapshot. A follower's log
+		// may be that far ahead of what the leader knows.
 		SnapshotThreshold: 200, TrailingLogs: 150, SnapshotInterval: c.opt.snapshotEvery,
 		Clock: h.clock, Logger: journal.Logger(c.events, id), Bugs: c.opt.Bugs.Store,
 		Probe:     func(ctx context.Context, _, addr string) error { return c.net.Probe(ctx, p, addr, clusterID) },

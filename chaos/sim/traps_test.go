@@ -133,8 +133,8 @@ var traps = []trap{
 			o := p.playOwner("a9", nil)
 			o.extend(one, 0)
 			o.issue(one, 1, 57)
-			// Use a much higher request sequence number, so that the stores cannot reject the
-			// request as old on that basis.
+			// Use a high request number, so that the stores do not reject the request merely for
+			// being old.
 			p.background(func() { o.execute(o.seq+5, state.Op{Kind: state.OpReturn, Key: o.key(one), Cur: 57}) })
 			time.Sleep(100 * time.Millisecond)
 			o.cancel()
@@ -157,7 +157,6 @@ var traps = []trap{
 		tune: threeAllocs,
 		play: func(p *play) {
 			lost := p.loseFirst(func(m *network.Message) bool { return m.Reply && has(batchOf(m.Request), state.OpRelease) })
-			// The owner has no keys in memory, so it gives up the section in a single request.
 			node := p.ownerOf(0)
 			p.background(func() { p.drain(node, nil) })
 			p.must(lost.seen(5*time.Second), "the section was not released")
@@ -434,7 +433,7 @@ var traps = []trap{
 			c, err := p.dial("c2", p.opt.Seed)
 			p.must(err == nil, "%v", err)
 			defer c.Close()
-			p.must(p.sdkAlloc(c, one, 5*time.Second).Outcome == history.OK, "not served") // warm up, so the dropped reply carries a number
+			p.must(p.sdkAlloc(c, one, 5*time.Second).Outcome == history.OK, "not served")
 			lost := p.loseFirst(func(m *network.Message) bool { return m.Reply && m.Method == "Alloc" && m.To == "c2" })
 			p.sdkAlloc(c, one, 5*time.Second)
 			p.must(lost.seen(time.Second), "no answer was lost")
@@ -443,10 +442,9 @@ var traps = []trap{
 	},
 }
 
-// With its safeguard enabled, a scenario must pass with each of playSeeds seeds. With the safeguard
-// disabled, it must fail with at least one seed, and the attempts constant limits how many are
-// tried. One seed is not enough, because the script does not control elections, timers or
-// scheduling.
+// With its safeguard enabled, a scenario must pass with several seeds. With the safeguard disabled,
+// it must fail with at least one. Several seeds are needed because elections and scheduling vary
+// between runs.
 const (
 	playSeeds = 3
 	attempts  = 20
@@ -492,8 +490,8 @@ func expectNoViolations(t *testing.T, traps []trap) {
 func TestFailoverScenariosFailWithSafeguardDisabled(t *testing.T) { expectViolations(t, traps) }
 func TestFailoverScenariosPassWithSafeguardsEnabled(t *testing.T) { expectNoViolations(t, traps) }
 
-// The replies to two attempts to resume a session are lost, and then the leader that sent them
-// crashes. The next leader must still recognize the process, and no number may be lost.
+// A restarted AllocSvr tries twice to resume its session, but both replies are lost. The leader
+// then crashes. The next leader must still accept the AllocSvr, and no number may be skipped.
 func TestRestartedAllocSvrSkipsNoNumbersWhenLeaderRepliesAreLost(t *testing.T) {
 	lost := trap{name: "lost resumptions", tune: oneSection, play: func(p *play) {
 		node, _ := p.mustAlloc(one, 5, 5*time.Second)

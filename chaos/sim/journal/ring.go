@@ -15,8 +15,8 @@ type Ring struct {
 	events []event
 	next   int
 	full   bool
-	// The overview ring keeps only faults and log lines, so it covers a longer period. Its own
-	// overview field is nil.
+	// The overview is a second buffer that keeps only faults and log lines, and so covers a longer
+	// period.
 	overview  *Ring
 	logCounts map[string]int
 	// Wrong is called when a process logs an unexpected error.

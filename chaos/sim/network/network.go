@@ -69,8 +69,7 @@ type Message struct {
 }
 
 // changesMembership reports whether the message adds or removes a store. The network never
-// duplicates such messages. A late copy could affect a new store with the same name, which cannot
-// happen on a real connection.
+// duplicates such messages, because a late duplicate could affect a new store of the same name.
 func (m *Message) changesMembership() bool {
 	return m.Method == "AddStore" || m.Method == "RemoveStore"
 }
@@ -97,8 +96,8 @@ type Network struct {
 	hosts   map[string]*host
 	links   map[[2]string]*link
 	hook    func(*Message) Verdict
-	// serverLanes lets tests inject fake server messages into a stream. It holds the
-	// server-to-client half of the newest stream for each caller and method.
+	// serverLanes holds the server-to-client direction of each caller's latest stream, by method.
+	// Tests use it to inject fake server messages.
 	serverLanes map[[2]string]any
 	// Arrived, if set, is called for every unary request when it reaches its process.
 	Arrived func(*Process, *Message) Answerer
@@ -108,8 +107,7 @@ type Network struct {
 	flights sync.WaitGroup
 }
 
-// Answerer observes one request at its server. Its Leaves method is called when the server sends
-// the reply.
+// Answerer is notified when a server sends its reply to a request.
 type Answerer interface{ Leaves(reply *Message) }
 
 // host is a machine on the network. It outlives its processes.
@@ -208,8 +206,8 @@ func (n *Network) Kill(p *Process, silent bool) {
 	p.cancel()
 }
 
-// enter returns the process at addr, or nil. It counts a new request in the process's Handlers, so
-// the caller must call Handlers.Done on a non-nil result.
+// enter returns the process at addr, or nil, and registers a new request with it. The caller must
+// call Handlers.Done when the request ends.
 func (n *Network) enter(addr string) *Process {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -260,8 +258,8 @@ func (n *Network) Heal(from, to string) {
 	n.healLocked(n.linkLocked(from, to))
 }
 
-// cutBetween returns a channel that is closed when a partition on a message's path heals, or nil if
-// the path is clear.
+// cutBetween returns nil if a message's path is clear. If the path is partitioned, it returns a
+// channel that is closed when the partition heals.
 func (n *Network) cutBetween(from, to, addr string) <-chan struct{} {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -48,8 +48,7 @@ func (t *raftTransport) speaker() raftnet.Host {
 	return t.host
 }
 
-// visit is a request that performs only the connection handshake, so that a store can learn a
-// peer's identity.
+// A visit is a handshake-only request, which a store sends to learn a peer's identity.
 type visit struct{ node string }
 
 func (t *raftTransport) Visit(node, addr string) (p raftnet.Preamble, err error) {
@@ -57,8 +56,8 @@ func (t *raftTransport) Visit(node, addr string) (p raftnet.Preamble, err error)
 	return p, err
 }
 
-// meet performs the connection handshake with a peer. It is skipped if the two processes have
-// already done it, unless the request asks for a handshake.
+// meet performs the connection handshake with a peer. It repeats an earlier handshake only if the
+// request explicitly asks for one.
 func (t *raftTransport) meet(peer *Process, at *raftTransport, args any) (p raftnet.Preamble, err error) {
 	v, visits := args.(*visit)
 	t.mu.Lock()

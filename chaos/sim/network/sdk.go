@@ -37,7 +37,8 @@ func (t Transport) Dial(addr string) (client.Conn, error) {
 	return clientConn{SeqConn(c), t.LostIsNotSent}, nil
 }
 
-// clientConn tells the SDK which calls were definitely not executed.
+// clientConn marks the errors of calls that never reached the server, so that the SDK knows it can
+// retry them.
 type clientConn struct {
 	SeqConn
 	lostIsNotSent bool

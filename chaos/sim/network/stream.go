@@ -142,7 +142,7 @@ func (l *lane[T, P]) pump() {
 			return
 		}
 		if it.plan.verdict.Drop {
-			continue // only a test's hook drops stream messages
+			continue
 		}
 		if it.plan.verdict.Hold != nil && !n.await(it.plan.verdict.Hold) {
 			return

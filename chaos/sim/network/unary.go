@@ -30,8 +30,7 @@ func clone[T any, P pointer[T]](m P) P {
 
 const callTimeout = 2 * time.Second
 
-// waitsLong lists the RPCs that may take longer than callTimeout if their context's deadline allows
-// it.
+// waitsLong lists the slow RPCs, for which the caller's deadline may exceed the default timeout.
 var waitsLong = map[string]bool{"Directory": true, "PartState": true, "Command": true, "Export": true, "ReopenSet": true, "AddStore": true}
 
 type answer[R any] struct {

@@ -30,8 +30,6 @@ func (s *pickyStore) Range(ctx context.Context, conv string, after int64, limit 
 	return page, err
 }
 
-// sequential is a test adapter that uses the most recent draft's ID as the request ID of each
-// allocation.
 type sequential struct {
 	*numbers
 	Store

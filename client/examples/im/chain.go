@@ -10,21 +10,23 @@ import (
 // Chain tracks which messages of one conversation a device has received, and why the other sequence
 // numbers have no message. It does no I/O, and is not safe for concurrent use.
 type Chain struct {
-	// A number is resolved once its message has arrived or is known not to exist. All numbers <=
-	// c.done are resolved. The c.above map holds the resolved numbers above c.done+1.
+	// A number is resolved once its message has arrived or is known not to exist. All numbers up to
+	// the done field are resolved. The map holds the higher numbers that were resolved out of
+	// order.
 	done  int64
 	above map[int64]link
-	// c.top is the highest sequence number of any message received. c.told is the highest counter
-	// value that seqsvr has reported, which may lie in a gap that is not recorded yet.
+	// The top field is the highest sequence number of any message received. The told field is the
+	// highest counter value that seqsvr has reported.
 	top, told int64
 	// blanks holds the numbers that are known to have no message, as ascending, disjoint ranges.
 	blanks []Blank
-	// strays holds the ranges in which a sender may have allocated a number but never used it (see
+	// These ranges hold numbers that a sender may have allocated but never used (see
 	// Message.Stray).
 	strays []Span
 }
 
-// link records whether the number just before a message is known to have been issued.
+// A link describes what a message reveals about the preceding sequence number: whether that number
+// is known to have been issued.
 type link uint8
 
 const (
@@ -36,11 +38,13 @@ const (
 type Why uint8
 
 const (
-	// Declared means that the number lies in a recorded gap, and nothing shows that it was issued.
+	// Declared means that the number lies in a gap that seqsvr recorded, so it was probably never
+	// issued.
 	Declared Why = iota + 1
 	// Void means that the sender has marked the number as unused.
 	Void
-	// Stray means that the number may have been taken by an attempt whose reply was lost.
+	// Stray means that a sender may have allocated the number but never received it, because the
+	// reply was lost.
 	Stray
 	// Missing means that the number was issued to a message that has been lost.
 	Missing
@@ -146,8 +150,8 @@ func (c *Chain) Open() (open []Span) {
 // Evidence is what the Judge method needs to decide whether absent messages were lost. The caller
 // must gather the fields in the order listed.
 type Evidence struct {
-	// Upto is the highest number up to which all senders have finished storing their messages. The
-	// caller must have read the store after they finished.
+	// Upto is a sequence number such that no message at or below it is still being stored. The
+	// caller must read the message store after obtaining this value.
 	Upto int64
 	// Top is the value of Chain.Top.
 	Top int64
@@ -155,11 +159,9 @@ type Evidence struct {
 	Gaps []client.Gap
 }
 
-// Judge determines why each absent message is absent, and returns the numbers of the messages that
-// were lost.
-//
-// Numbers above the highest message received stay undecided unless they lie in a recorded gap. The
-// next message may still report them as a gap.
+// Judge determines why each absent message is absent, and returns the numbers of the lost messages.
+// Above the highest message received, it decides only the numbers in recorded gaps. A later message
+// may show that the others were skipped too.
 func (c *Chain) Judge(e Evidence) (missing []Span) {
 	for _, open := range c.Open() {
 		if open = open.intersect(Span{1, e.Upto}); open.Len() < 1 {
@@ -177,8 +179,8 @@ func (c *Chain) Judge(e Evidence) (missing []Span) {
 			}
 			missing = append(missing, c.classifyIssued(Span{from, hole.From - 1})...)
 			from = hole.To + 1
-			// The next message reports no gap, so the last number of this recorded gap was in fact
-			// issued.
+			// The message after this gap confirms that the preceding number was issued. That number
+			// was therefore not skipped, although the recorded gap includes it.
 			if l, ok := c.above[from]; ok && l == linkPrev {
 				c.fill(Span{hole.From, hole.To - 1}, Declared)
 				missing = append(missing, c.classifyIssued(Span{hole.To, hole.To})...)
@@ -233,8 +235,8 @@ func (c *Chain) blank(s Span, why Why) {
 	c.blanks = slices.Insert(c.blanks, i, Blank{s, why})
 }
 
-// unblank removes n from the list of absent numbers when its message arrives late. Numbers that the
-// sender marked as unused stay in the list.
+// unblank removes n from the list of numbers without a message, because its message has arrived
+// late. It does nothing if the sender marked n as unused.
 func (c *Chain) unblank(n int64) bool {
 	i := slices.IndexFunc(c.blanks, func(b Blank) bool { return b.has(n) && b.Why != Void })
 	if i < 0 {
