@@ -16,8 +16,8 @@ import (
 	"github.com/seqsvr/seqsvr/node/config"
 )
 
-// checkConfig validates configuration text and environment variables as --check-config does. It
-// assumes a file for "seqsvr run", unless the first line names another server.
+// checkConfig validates an example configuration as --check-config does. The example is for "seqsvr
+// run" unless its first line names another server.
 func checkConfig(t *testing.T, text string, env map[string]string) {
 	t.Helper()
 	var c interface {

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// BenchmarkTimeSlots compares TimeSlots with the reference algorithm. In the worst case, "one
-// second", all messages have the same timestamp. The reference algorithm is unfairly fast there,
-// because it starts returning wrong IDs after overflowing 17 seconds.
+// BenchmarkTimeSlots compares TimeSlots with the reference algorithm. In the "one second" case, all
+// messages have the same timestamp. The comparison is unfair there, because the reference algorithm
+// soon returns wrong IDs.
 func BenchmarkTimeSlots(b *testing.B) {
 	ctx := context.Background()
 	// Start several days in the past, so that the run does not exceed MessageAheadMax.

@@ -3,31 +3,28 @@
 //
 // # Uniqueness
 //
-// A seqsvr counter issues each number only once, despite crashes, pauses and wrong clocks. Every
-// resource that a generator needs exclusively is therefore claimed as a number from a counter. For
-// example, the process that receives number 4 from a minute's counter is permanently the only
-// fourth worker of that minute. Uniqueness does not depend on leases or on correct clocks, and
-// processes can share one configuration. A generator claims resources ahead of time, and generates
-// IDs only from what it has claimed.
+// A seqsvr counter issues each number only once, despite crashes, pauses and wrong clocks.
+// Generators use such counters to divide the possible IDs among themselves. For example, each
+// minute has counters that hand out worker numbers, so no two processes get the same one for that
+// minute. Uniqueness does not depend on leases or on correct clocks, and processes can share one
+// configuration.
 //
-//	Kind        What a counter's number represents            Counters used
-//	Snowflake   a worker number for one minute                a few per minute
-//	Sessions    one of 16 worker numbers, or a lane of one    up to 24 per minute
-//	TimeSlots   an index in each second of a message minute   a few per minute and node
-//	Segments    the ID itself                                 one
+//	Kind       What a generator reserves            Counters used
+//	Snowflake  a worker number for one minute       a few per minute
+//	Sessions   all or part of a worker number       up to 24 per minute
+//	TimeSlots  some IDs in each second of a minute  a few per minute and node
+//	Segments   a range of IDs                       one
 //
-// Each minute has its own counters, which costs one record per counter. One counter per worker that
-// counts minutes would need fewer records, but it would have to jump to the present after an idle
-// period, and two processes that did so concurrently would push it too far into the future.
+// Creating new counters every minute costs storage. Reusing counters would be unsafe: after an idle
+// period, several processes could each advance one to the present, and together overshoot.
 //
 // IDs of the same kind and name never repeat. All users of a name must use the same layout, so use
 // a new name for a new layout.
 //
 // # Failures
 //
-// While the counters are unreachable, a generator continues with what it has claimed, which lasts
-// at least half a minute or half a range. After that, calls return the counter's error until the
-// counter is reachable again. The loss of an AllocSvr's machine leaves a gap in its counters. Each
-// finite resource is therefore spread over several counters, so that a gap wastes only part of it
-// (see pool).
+// A generator reserves IDs ahead of time. If the cluster is unreachable, the reserve lasts at least
+// half a minute, or half a range for Segments. After that, calls fail until the cluster is back. A
+// machine loss makes counters skip numbers, so worker numbers and time slots are spread over
+// several counters to limit the waste.
 package ids

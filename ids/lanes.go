@@ -7,13 +7,12 @@ import (
 	"strconv"
 )
 
-// SharingCounter is a Counter that can give one number to a group of callers. With it,
-// more than 16 processes can generate session IDs of one name.
+// SharingCounter is a Counter that can give the same number to several callers. It lets processes
+// share a worker number, which lifts the limit of 16 processes for session IDs.
 type SharingCounter interface {
 	Counter
-	// AllocShared returns a number that is reserved for a group of callers, so Alloc never issues
-	// it. All callers should receive the same number for several minutes. If they do not, capacity
-	// is wasted but IDs stay unique.
+	// AllocShared returns the same number to all callers for several minutes. Alloc never issues
+	// that number. If callers do get different numbers, IDs stay unique but capacity is wasted.
 	AllocShared(ctx context.Context, key string) (uint64, error)
 }
 
@@ -24,9 +23,8 @@ type lane struct {
 	first, last int64
 }
 
-// sessionLanes lists how many processes may share each of the 16 worker numbers. The first
-// processes to start do not have to share. Both halves are the same, because only the upper half is
-// usable just after a restore.
+// sessionLanes lists how many processes may share each of the 16 worker numbers. The pattern
+// repeats because workers 0 to 7 are unavailable just after a restore from backup.
 var sessionLanes = &[16]uint32{
 	1, 1, 1, 1, 8, 32, 64, 128,
 	1, 1, 1, 1, 8, 32, 64, 128,
@@ -38,8 +36,8 @@ func (l *timeline) takeLane(ctx context.Context, workers pool) (lane, error) {
 	sequences := int64(1) << l.sequenceBits
 	counter, ok := workers.counter.(SharingCounter)
 	if !ok || l.lanes == nil {
-		// Claim the lowest free worker number. After a restore, generators skip the lowest numbers
-		// because those are assumed to be in use.
+		// Claim the lowest free worker number. Recovery from a backup relies on this order: it
+		// assumes that only low numbers were in use.
 		worker, _, err := workers.take(ctx, new(uint32), 1)
 		return lane{worker, 0, sequences - 1}, err
 	}
@@ -53,9 +51,8 @@ func (l *timeline) takeLane(ctx context.Context, workers pool) (lane, error) {
 	return lane{}, ErrUsedUp
 }
 
-// join claims a subrange of one worker's sequence numbers for this process. It first marks the
-// worker number as taken, so that processes that do not support sharing avoid it. The pool must
-// have one counter per worker.
+// join reserves a share of one worker's sequence numbers for this process. It also marks the worker
+// as taken, to keep out processes that cannot share. It requires p.perCounter to be 1.
 func (p pool) join(ctx context.Context, counter SharingCounter, worker, lanes uint32) (i uint32, err error) {
 	key := p.key + "/" + strconv.Itoa(int(worker))
 	var number uint64

@@ -16,9 +16,8 @@ type Counter interface {
 }
 
 // pool hands out each index of a fixed range at most once, such as the worker numbers for one
-// minute. A process claims an index by allocating a number from a seqsvr counter. The range is
-// split over several counters, so that one counter skipping ahead after a machine loss wastes only
-// part of it.
+// minute. The indexes come from seqsvr counters. A counter can skip numbers after a failure, so the
+// range is split over several counters to limit the waste.
 type pool struct {
 	counter Counter
 	// key is the prefix of the counters' keys, which end in /0, /1, and so on.
@@ -31,8 +30,8 @@ type pool struct {
 	minute time.Time
 }
 
-// take claims up to n consecutive indexes for this process. It starts at counter number *at, and
-// updates *at to the last counter tried.
+// take claims up to n consecutive indexes. It tries the pool's counters in turn, starting at
+// position *at, and stores the last position tried there.
 func (p pool) take(ctx context.Context, at *uint32, n uint32) (first, count uint32, err error) {
 	counters := p.size / p.perCounter
 	for range counters {

@@ -20,9 +20,8 @@ type RestorableCounter interface {
 // for clock skew.
 const claimLead = 2 * time.Minute
 
-// withheld returns how many of the pool's lowest indexes to skip, because a restore may have lost
-// the record that they are in use. Each restore since p.earliestClaim excludes the lower half of
-// the remaining indexes.
+// withheld returns how many of the pool's lowest indexes are unsafe to use, because a restore from
+// backup may have forgotten who holds them. Each recent restore halves the usable range.
 func (p pool) withheld(restores []time.Time) uint32 {
 	usable := p.size
 	for _, at := range restores {
@@ -33,9 +32,9 @@ func (p pool) withheld(restores []time.Time) uint32 {
 	return p.size - usable
 }
 
-// slotsLostUntil returns the first minute for which time-slot IDs are safe to generate after the
-// given restores, which must be sorted. Messages from earlier minutes also get IDs in that minute.
-// Another restore must therefore skip that minute too.
+// slotsLostUntil returns the first minute for which time-slot IDs cannot repeat after the given
+// restores, which must be sorted. Each restore moves that minute forward by at least one, because
+// the previous safe minute may since have been used.
 func slotsLostUntil(restores []time.Time) (until time.Time) {
 	for _, at := range restores {
 		if at.After(until) {
@@ -54,18 +53,17 @@ func (e *lostMinuteError) Error() string {
 	return "a restore may have lost the claims on all times before " + e.until.UTC().Format(time.RFC3339)
 }
 
-// aboveFloor converts a number from a restored counter to a 1-based index, by subtracting the
-// counter's initial value. A result above p.perCounter means that the counter is exhausted. Indexes
-// that may have been used before the restore are allocated and discarded, so that all callers
-// subtract the same value.
+// aboveFloor converts a counter's number to a 1-based index. After a restore from backup, counters
+// do not start at 0, so it subtracts the starting value. It also skips indexes that may have been
+// used before the restore. A result above p.perCounter means that none are left.
 func (p pool) aboveFloor(ctx context.Context, key string, at uint32, number uint64, n uint32) (uint64, error) {
 	counter, ok := p.counter.(RestorableCounter)
 	if !ok || number <= uint64(p.perCounter) {
 		return number, nil
 	}
 	floor, restores, err := counter.Floor(ctx, key)
-	// If the counter's initial value is below p.perCounter, other callers have used its numbers
-	// directly as indexes. This caller must do the same to avoid collisions.
+	// With a small starting value, other callers have returned early above without subtracting it.
+	// Do the same, or two callers could get the same index.
 	if err != nil || floor < uint64(p.perCounter) || floor >= number {
 		return number, err
 	}
@@ -91,8 +89,7 @@ func (p pool) aboveFloor(ctx context.Context, key string, at uint32, number uint
 	return number - floor, nil
 }
 
-// skipStepsMax sets the step size for skipping indexes after a restore: a counter's range divided
-// by skipStepsMax.
+// skipStepsMax limits each skip after a restore to 1/256 of a counter's indexes.
 const skipStepsMax = 256
 
 func (p pool) workersUsedUp(ctx context.Context) error {
@@ -106,8 +103,8 @@ func (p pool) workersUsedUp(ctx context.Context) error {
 		p.size, ErrUsedUp, withheld, until.UTC().Format(time.RFC3339))
 }
 
-// restores returns the times of recent restores, or nil if they cannot be read. Only keys created
-// after a restore carry those times, so it queries a separate probe key.
+// restores returns when the cluster was recently restored from backup, or nil on an error. It
+// creates a new key to find out, because older keys do not record those times.
 func (p pool) restores(ctx context.Context) (times []time.Time) {
 	if counter, ok := p.counter.(RestorableCounter); ok {
 		key := p.key + "/probe"

@@ -124,8 +124,8 @@ func ConversationOf(name string) uint32 {
 }
 
 // Sessions generates session IDs. The format has 16 worker numbers, each good for 256 IDs per
-// millisecond. At most 16 processes can therefore use one generator name in the same minute. With a
-// SharingCounter, such as the one in package counter, up to 472 processes share that capacity.
+// millisecond. With a plain Counter, at most 16 processes can use one generator name in the same
+// minute. With a SharingCounter, such as the one in package counter, the limit is 472.
 type Sessions struct{ line timeline }
 
 // NewSessions returns a session ID generator for the given name. Each minute, the generator claims

@@ -8,19 +8,18 @@ import (
 	"time"
 )
 
-// slotMinute holds this process's share of the time-slot IDs for one minute, as a list of indexes
-// within a second. All 60 seconds use the same list. To add indexes, the generator replaces the
-// slotMinute with an extended copy.
+// slotMinute lists the time-slot IDs that this process has reserved for one minute. Each entry is a
+// position within a second, and applies to all 60 seconds. The list is extended by copy-on-write.
 type slotMinute struct {
 	number int64
 	// m.places is the total number of claimed indexes.
 	places uint32
 	runs   []placeRun
-	// m.at identifies the counter that supplied the latest indexes.
+	// m.at is the index of the counter to try first for the next reservation.
 	at uint32
-	// full is set when the minute has no more indexes to claim.
+	// full is set when no more IDs can be reserved for this minute.
 	full bool
-	// renewed is set once a prefetch of more indexes has started.
+	// renewed is set once a prefetch of more IDs has started.
 	renewed atomic.Bool
 }
 
@@ -29,7 +28,7 @@ type placeRun struct{ first, count uint32 }
 // placesMin is the minimum number of IDs per second that a process reserves at a time.
 const placesMin = 10
 
-// place returns the index within a second to use for this process's i-th ID of that second.
+// place returns the i-th position that this process has reserved within each second.
 func (m *slotMinute) place(i uint32) int64 {
 	for _, r := range m.runs {
 		if i < r.count {
@@ -66,9 +65,8 @@ func (g *TimeSlots) openMinute(ctx context.Context, number int64) error {
 	return nil
 }
 
-// claim returns a function that reserves more IDs per second for a minute. The function does
-// nothing if the process already has more than the seen count, because another goroutine then got
-// there first.
+// claim returns a function that reserves more IDs for a minute. The seen parameter is the caller's
+// last reading of m.places. If that count has grown since, the function does nothing.
 func (g *TimeSlots) claim(number int64, seen, wanted uint32) func(context.Context) error {
 	return func(ctx context.Context) error {
 		current := g.minute(number)

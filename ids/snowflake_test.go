@@ -114,8 +114,8 @@ func TestWorkerNumbersAreReusedEachMinuteWithoutDuplicateIDs(t *testing.T) {
 		seen := newSeen()
 		var processes []*Snowflake
 		for range 10 {
-			// The newest generator runs first, so it gets worker number 0. Another generator had
-			// that number in the previous minute.
+			// Call the newest generator first, so that it gets a worker number that another
+			// generator had a minute ago.
 			processes = append([]*Snowflake{flakes(t, c, Twitter)}, processes...)
 			for _, g := range processes {
 				seen.add(t, must[int64](t)(g.Next(t.Context())))

@@ -21,18 +21,18 @@ type timeline struct {
 	ticks        int64
 	sequenceBits uint8
 	workers      pool
-	// lanes holds how many processes may share each worker number, or nil if sharing is off. It is
-	// an array pointer because a slice would make the exported generator types incomparable.
+	// lanes holds how many processes may share each worker number, or nil if sharing is off. A
+	// slice would make the exported generator types incomparable with ==.
 	lanes *[16]uint32
-	// scatter is the bit mask for the random sequence number at which each tick starts.
+	// scatter is a bit mask that limits the random first sequence number of each tick.
 	scatter int64
 
 	cursor atomic.Pointer[cursor]
 	claims *claims
 }
 
-// cursor tracks the last ID generated. It is replaced when the clock steps back. The new cursor
-// claims new worker numbers, so it cannot repeat an ID.
+// cursor tracks the last ID generated. If the clock steps back, the generator starts a new cursor
+// with a new worker number, so IDs cannot repeat.
 type cursor struct {
 	// last is the last issued value of tick<<sequenceBits | sequence. It only increases.
 	last atomic.Int64
@@ -113,8 +113,8 @@ func (l *timeline) next(ctx context.Context) (moment, error) {
 	}
 }
 
-// rewindMin is how far the last ID's timestamp must be ahead of the clock to show that the clock
-// stepped back. A burst of IDs never gets that far ahead.
+// rewindMin is the threshold for detecting that the clock stepped back: the last ID's timestamp is
+// more than this far in the future. A burst of IDs cannot cause that.
 const rewindMin = 3 * time.Second
 
 // rewind resets the generator to the current time if the clock has stepped far back, and reports
@@ -152,8 +152,8 @@ func (l *timeline) enter(ctx context.Context, c *cursor, from *ownedMinute, tick
 	return nil
 }
 
-// claim returns a function that claims a worker number for a minute and links it after the previous
-// minute, if any.
+// claim returns a function that obtains a worker number for a minute, and appends the result to the
+// generator's linked list of minutes.
 func (l *timeline) claim(c *cursor, from *ownedMinute, number int64) func(context.Context) error {
 	return func(ctx context.Context) error {
 		m := &ownedMinute{number: number, from: number * l.perMinute(), to: min((number+1)*l.perMinute(), l.ticks)}
@@ -176,9 +176,8 @@ func (l *timeline) claim(c *cursor, from *ownedMinute, number int64) func(contex
 			return err
 		}
 		m.lane = claimed
-		// Prefetch at a random time in the minute's second quarter, to spread the requests of
-		// different processes. Wait at least a second, because a short-lived process will not need
-		// the next minute.
+		// Prefetch the next worker number 15 to 30 s into the minute, at random, to spread the
+		// load. Wait at least a second, so that short-lived processes do not waste a number.
 		m.ahead = max(m.from+l.perMinute()/4+rand.Int64N(l.perMinute()/4+1), l.now()+l.perMinute()/60)
 		follows.CompareAndSwap(old, m)
 		return nil

@@ -30,8 +30,8 @@ func timeSlotID(second, node, n int64) int64 {
 
 // TimeSlotParts holds the fields of a time-slot ID.
 type TimeSlotParts struct {
-	// Time is the message's time in whole seconds. It is later than that if the message's second
-	// had no IDs left.
+	// Time is the message's time in whole seconds. If that second ran out of IDs, Time is the later
+	// second that supplied the ID.
 	Time time.Time
 	Node int
 	// N is the ID's index among its node's 5000 IDs for that second.

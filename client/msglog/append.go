@@ -41,8 +41,8 @@ func (l *Log) Append(ctx context.Context, conversation, id string, body []byte) 
 // called for a duplicate, and is called again if the commit fails. Keep it short, because the
 // conversation's readers wait for it.
 //
-// The caller cannot supply its own transaction: the Log must roll back to retry with another
-// number, and must see rows that an older snapshot would hide.
+// The caller cannot supply its own transaction. The Log needs to roll back when it retries, and
+// needs to see the latest commits.
 func (l *Log) AppendWith(ctx context.Context, conversation, id string, body []byte, with func(tx *sql.Tx, seq int64) error) (Receipt, error) {
 	if l.cfg.Numbers == nil {
 		return Receipt{}, errors.New("msglog: appending needs Config.Numbers")
@@ -66,8 +66,8 @@ func (l *Log) AppendWith(ctx context.Context, conversation, id string, body []by
 		numbersMax, conversation, number.First)
 }
 
-// store retries the insert until it succeeds or the number is found to be taken. After a failure it
-// queries the table for the cause, because each SQL driver reports conflicts differently.
+// store retries the insert until it succeeds or another row has the number. To recognize a conflict
+// it queries the table, because SQL drivers report conflicts differently.
 func (l *Log) store(ctx context.Context, conversation, id string, body []byte, number *client.Result, with func(*sql.Tx, int64) error) (Receipt, error) {
 	seq := number.First
 	for start, failures := time.Now(), 0; ; {
@@ -100,8 +100,8 @@ func (l *Log) store(ctx context.Context, conversation, id string, body []byte, n
 	}
 }
 
-// insert tries to store a message in one transaction. It rejects a purged number explicitly,
-// because no row is left to cause a primary key conflict.
+// insert tries to store a message in one transaction. It must check for purged numbers itself:
+// their rows are deleted, so the primary key would not reject them.
 func (l *Log) insert(ctx context.Context, conversation, id string, body []byte, seq int64, voidGap bool, with func(*sql.Tx, int64) error) error {
 	tx, err := l.db.BeginTx(ctx, &sql.TxOptions{Isolation: l.dialect.isolation})
 	if err != nil {

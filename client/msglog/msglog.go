@@ -30,9 +30,9 @@ import (
 //   - A long gap gets fenceWidth consecutive placeholders. The last one covers the rest of the gap.
 //   - The row with seq 0 covers the purged numbers. Its last_seq is called the floor.
 //
-// Most numbers in a long gap have no row, so a late writer would get no primary key conflict. To
-// force one, a writer whose number is more than fenceWidth above the preceding row must also insert
-// the gap's placeholders. Any late writer thus conflicts with an existing placeholder.
+// A slow writer must not store a message inside a gap that readers have passed. So a writer whose
+// number is more than fenceWidth above the preceding row also inserts the gap's placeholders. If
+// they already exist, that writer gets a primary key conflict.
 
 // fenceWidth is the number of placeholder rows at the start of a long gap. It is part of the stored
 // format, so all writers of a table must use the same value.
@@ -137,8 +137,8 @@ type querier interface {
 	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
 }
 
-// covered returns where the last row at or before seq ends (its last_seq), and the last purged
-// number.
+// covered finds the last row that starts at or before seq, and returns its last_seq column. It also
+// returns the highest purged number.
 func (l *Log) covered(ctx context.Context, q querier, conversation string, seq int64) (last, floor int64, err error) {
 	err = q.QueryRowContext(ctx, l.sql(`SELECT
 		COALESCE((SELECT last_seq FROM $T WHERE conversation = ? AND seq <= ? ORDER BY seq DESC LIMIT 1), 0),
@@ -147,8 +147,8 @@ func (l *Log) covered(ctx context.Context, q querier, conversation string, seq i
 	return max(last, floor), floor, err
 }
 
-// insertVoids returns a statement that inserts a placeholder row for each number in seqs. The last
-// row covers all numbers through the end parameter.
+// insertVoids builds an INSERT of one placeholder row per number in seqs. The last row's last_seq
+// column is set to the end argument.
 func (l *Log) insertVoids(conversation string, seqs []int64, end int64) (query string, args []any) {
 	now := time.Now().UnixMilli()
 	for _, seq := range seqs {

@@ -37,9 +37,9 @@ var ErrCursorAhead = errors.New("the cursor is beyond the end of the conversatio
 // MaxLimit is the maximum number of messages in one Read.
 const MaxLimit = 1000
 
-// Read returns up to limit messages after a cursor, which is 0 at first. If the next number is
-// absent and a later one is stored, Read waits for up to the grace period, and for any commit in
-// progress.
+// Read returns up to limit messages after a cursor. Pass 0 to start at the beginning. If the next
+// message is absent but a later one exists, Read waits up to Config.Grace for it. Read also waits
+// if that message is being committed.
 func (l *Log) Read(ctx context.Context, conversation string, cursor int64, limit int) (Page, error) {
 	if cursor < 0 || limit < 1 || limit > MaxLimit {
 		return Page{}, fmt.Errorf("msglog: cursor %d and limit %d: want a cursor from 0 and a limit from 1 to %d", cursor, limit, MaxLimit)
@@ -81,8 +81,8 @@ func (l *Log) read(ctx context.Context, conversation string, cursor int64, limit
 		case rows[0].Seq > awaited:
 			start, awaited = time.Now(), rows[len(rows)-1].Seq
 		}
-		// Measure the grace period from the next row's timestamp, so that old gaps cause no wait. A
-		// local timer also limits the wait, in case that timestamp is in the future.
+		// Wait for an absent message only until the row after it is older than the grace period.
+		// That row's timestamp may be in the future, so also limit the wait by the local clock.
 		var overdue []int64
 		last := page.Cursor
 		for _, r := range rows {
@@ -118,8 +118,8 @@ func (p *Page) advance(rows []row, limit int) []row {
 	return rows
 }
 
-// rows queries, in one snapshot, the row that records purges, the last row at or before the cursor,
-// and the rows after the cursor.
+// rows returns the rows after the cursor, preceded by the purge marker (seq 0) and the last row
+// already read. One query fetches them all, so they are consistent.
 func (l *Log) rows(ctx context.Context, conversation string, cursor int64, limit int, body string) (all []row, err error) {
 	const columns = "SELECT seq, last_seq, created_ms, message_id, "
 	found, err := l.db.QueryContext(ctx, l.sql(
@@ -176,8 +176,8 @@ func (l *Log) Purge(ctx context.Context, conversation string, through int64) err
 }
 
 func (l *Log) purge(ctx context.Context, conversation string, through int64) (err error) {
-	// Read the range first, which fills absent numbers with placeholder rows. A late writer then
-	// cannot commit inside the purged range.
+	// Reading inserts a placeholder row for each absent number. Do that first, so that a slow
+	// writer cannot add a message to the purged range.
 	var page Page
 	for more := true; more && page.Cursor < through; more = len(page.Messages) > 0 {
 		if page, err = l.read(ctx, conversation, page.Cursor, MaxLimit, noBody); err != nil {

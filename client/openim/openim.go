@@ -1,10 +1,10 @@
-// Package openim numbers the messages of an OpenIM server without importing OpenIM. Sequences has
-// the methods of OpenIM's database.SeqConversation, and the methods of cache.SeqConversationCache
-// that need no OpenIM types. Use it to replace OpenIM's Redis cache: if it were installed beneath
-// that cache, Redis would keep issuing the numbers. docs/use/openim.md shows the wiring.
+// Package openim numbers the messages of an OpenIM server without importing OpenIM. The Sequences
+// type implements OpenIM's database.SeqConversation. It also has the methods of
+// cache.SeqConversationCache that need no OpenIM types. It must replace OpenIM's Redis cache, or
+// Redis would keep issuing the numbers. docs/use/openim.md shows the setup.
 //
 // A conversation's min_seq, the first number that readers may see, stays in OpenIM's own database.
-// It can be set to any value at any time, which a seqsvr counter does not allow.
+// OpenIM may lower that value, and a seqsvr counter never decreases.
 package openim
 
 import (

@@ -46,7 +46,7 @@ func (f *runFlags) plan() error {
 		case faults.NeedsMachines(name):
 			can, skipped = []string{name}, nil
 			if os.Getenv(stageEnv) != "" {
-				break // the parent process has already probed the sandbox
+				break
 			}
 			if err := probe(); err != nil {
 				can, skipped = nil, []string{name + ": " + err.Error()}

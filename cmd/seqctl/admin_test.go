@@ -92,7 +92,7 @@ func TestDrainResumesAfterLeaderChange(t *testing.T) {
 		return &seqpb.DrainProgress{Node: "a1", Moved: moved, Remaining: remaining, Done: done, Ms: uint64(moved)}
 	}
 	s := scripted(t, replies{"Drain": {
-		[]*seqpb.DrainProgress{step(0, 512, false), step(200, 312, false)}, // the stream ends before the drain is done
+		[]*seqpb.DrainProgress{step(0, 512, false), step(200, 312, false)},
 		[]*seqpb.DrainProgress{step(10, 302, false), {Node: "a1", Refusal: &seqpb.Refusal{Code: seqpb.RefusalCode_REFUSAL_NOT_LEADER, Message: "the leader is n2"}}},
 		[]*seqpb.DrainProgress{step(302, 0, true)},
 	}})

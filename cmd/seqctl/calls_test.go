@@ -152,7 +152,6 @@ func TestUsageErrorsAreDetectedWithoutServer(t *testing.T) {
 		if c.server {
 			want = 1
 		}
-		// The ctl helper passes its --server flag first, so a test case can override it.
 		if code, _, errs := ctl("127.0.0.1:1", c.args...); code != want {
 			t.Errorf("%q: exit %d, want %d: %s", c.args, code, want, errs)
 		}

@@ -88,7 +88,7 @@ func TestRandomRedisRollbacksNeverRepeatNumbersIssuedBySeqsvr(t *testing.T) {
 			r.randomStep(rnd, "start", "here", "here --lost", "back", "back", "end")
 		}
 		if r.old.HExists(t.Context(), "seqsvr:cutover", "starting").Val() {
-			continue // INCR would block until "cutover start" is run again
+			continue
 		}
 		for _, key := range randomCutoverKeys {
 			n, err := r.port.Incr(t.Context(), key).Result()

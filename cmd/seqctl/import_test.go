@@ -107,7 +107,7 @@ func TestExportedCountersContinueWithoutGapsInNewCluster(t *testing.T) {
 	}
 	allocate(from)
 	expectRun(t, source, "", "set move --from s1 --to s2 --range 0-1024 --yes", 0)
-	last := allocate(from) // the exact counter values are now only in AllocSvr memory
+	last := allocate(from)
 	expectRun(t, source, "9999,0\nzero,0\n", "import -", 0)
 
 	expectRun(t, source, "", "--space conv export", 2, "--keys")

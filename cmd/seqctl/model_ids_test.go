@@ -38,7 +38,7 @@ func (m *model) replaceGenerators() {
 		{"session", func(ctx context.Context) (any, error) { return sessions.Next(ctx, 1, 1) }, sessions.Close},
 		{"timeslot", func(ctx context.Context) (any, error) { return slots.Next(ctx, m.began) }, func() { slots.Close(); _ = sdk.Close() }},
 	}
-	m.closeGenerators(old) // a closed generator can still issue the IDs that it has reserved
+	m.closeGenerators(old)
 	for range 5 {
 		m.checkIDs(m.generators, 1)
 		for _, g := range old {
@@ -55,8 +55,8 @@ func (m *model) closeGenerators(all []modelGenerator) {
 	}
 }
 
-// burstIDs generates many IDs of one kind. It never picks time-slot IDs, because a burst of them is
-// not guaranteed to stay unique across a restore.
+// burstIDs generates many IDs of one kind. Time-slot IDs are excluded, because they may repeat if a
+// restore follows a burst.
 func (m *model) burstIDs() {
 	kind := rapid.IntRange(0, 2).Draw(m.t, "kind")
 	m.checkIDs(m.generators[kind:kind+1], 20_000)

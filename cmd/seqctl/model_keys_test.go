@@ -17,10 +17,9 @@ type modelKey struct {
 	space, name string
 	// high is the highest number that was issued or imported.
 	high int64
-	// k.seeded counts the imported numbers, which unread counts must include. k.saved is the value
-	// of k.seeded when the newest backup was taken.
+	// k.seeded is how many numbers were imported. k.saved is its value at the last backup.
 	seeded, saved int64
-	// k.known is true if the real counter must equal k.high. A disaster recovery clears it until
+	// k.known is false while the counter's exact value is unknown, from a disaster recovery until
 	// the next allocation.
 	known bool
 }
@@ -32,10 +31,10 @@ type modelRequest struct {
 	id     uuid.UUID
 	sent   time.Time
 	result client.Result
-	// earlier holds this request's previous results, from before the server forgot its request ID.
+	// earlier holds the first numbers that previous attempts of this request received.
 	earlier []int64
-	// committed is true if the request ID is stored durably, so that a retry must return the same
-	// numbers. Leaving exact mode or losing data clears it.
+	// committed is true while the server has the request ID on disk. A retry must then return the
+	// same numbers.
 	committed bool
 }
 
@@ -82,7 +81,6 @@ func (m *model) retry() {
 	switch {
 	case again.Replayed && again.First == q.result.First:
 	case again.Replayed && cutShort && slices.Contains(q.earlier, again.First):
-		// The key moved back to a Set that still remembers the request.
 	case !again.Replayed && cutShort:
 		m.issued(q.key, again.First, again.Count)
 		q.result, q.earlier = again, append(q.earlier, q.result.First)

@@ -137,8 +137,8 @@ func (m *model) backup() {
 	}
 }
 
-// beginDisaster limits a run to two disaster recoveries, because each one halves the ID generators'
-// capacity for two minutes.
+// beginDisaster allows only two disaster recoveries per test run. More could leave the ID
+// generators without usable worker numbers.
 func (m *model) beginDisaster() {
 	if m.disasters == 2 {
 		m.t.Skip("enough disasters")
@@ -198,7 +198,7 @@ func (m *model) restore() {
 func (m *model) restoreInPlace() {
 	m.backUpIfAdvised()
 	if rapid.Bool().Draw(m.t, "switch") {
-		m.switchSpace() // the restore must not undo this mode change
+		m.switchSpace()
 	}
 	if m.disasters == 2 || rapid.Bool().Draw(m.t, "stay open") {
 		m.runRestore("")
@@ -219,7 +219,7 @@ func (m *model) reopen() {
 	m.must(m.cluster.RestartStores(m.ctx, set, func(dir string) error { return os.CopyFS(image, os.DirFS(dir)) }))
 	m.awaitOpen()
 	m.traffic()
-	m.allocateFrom(k, 100_000) // forces a write, so that the store detects its rollback
+	m.allocateFrom(k, 100_000) // the store detects its stale disk only when it writes
 	m.must(m.cluster.RestartStores(m.ctx, set, func(dir string) error {
 		return errors.Join(os.RemoveAll(dir), os.CopyFS(dir, os.DirFS(image)))
 	}))

@@ -60,8 +60,7 @@ func TestModel(t *testing.T) {
 		} {
 			actions[name] = func(*rapid.T) { action(); ran[name]++ }
 		}
-		// Turn on some features first, so that even the first disaster recovery has to preserve
-		// them.
+		// Enable some features at the start, so that every disaster recovery is tested with them.
 		for _, name := range []string{"seed", "add space", "switch", "move", "user", "cutover", "cutover"} {
 			if rapid.Bool().Draw(rt, name) && (name != "cutover" || old != nil) {
 				actions[name](rt)
@@ -96,8 +95,8 @@ type model struct {
 	// tokens are the users' tokens. The first is an administrator's.
 	tokens         []string
 	generatorToken atomic.Pointer[string]
-	// m.migrating is the key used in the latest Redis cutover. m.side names the system that
-	// allocates it: "redis", "here" (seqsvr), or "" after the cutover.
+	// m.migrating is the key most recently migrated from Redis. m.side is who issues its numbers:
+	// "redis", "here" for seqsvr, or "" once the migration has ended.
 	migrating *modelKey
 	side      string
 	backups   []string

@@ -173,7 +173,7 @@ func TestStatusAndSetListShowMigrationsInProgress(t *testing.T) {
 		want   []string
 	}{
 		{"set list", moveAt("frozen", 40), []string{"3 to s2 frozen", "3 from s1 frozen"}},
-		{"set list", moveAt("done", 100), []string{"  3      uid:1000-4294967296"}}, // the migration ended after the Sets were listed
+		{"set list", moveAt("done", 100), []string{"  3      uid:1000-4294967296"}},
 		{"status", moveAt("sealed", 40), []string{"move 3 from s1 to s2: sealed, 40 of about 100 keys, 50 keys/s, 2s left\n"}},
 		{"status", stuck, []string{"! Move 3 from s1 to s2 is stalled: no store took the call. It is retried automatically. (seqctl set status 3)\n", "move 3 from s1 to s2: copying, 40 of about 100 keys, 50 keys/s: no store"}},
 		{"status", ending, []string{"! Move 3 from s1 to s2 waits for Set s2 to confirm the abort. Bring a majority of its stores back. Only if they are lost for good: (seqctl set abort 3 --target-lost)\n"}},

@@ -25,8 +25,8 @@ const maxInitNodes = 9
 
 type initPlan struct {
 	out, data, cluster string
-	// When a Set is added to an existing cluster, p.set is its name and p.directory lists the nodes
-	// of the first Set. Otherwise both are empty.
+	// These fields are set only when adding a Set to a cluster. They hold the new Set's name and
+	// the addresses of the cluster's first Set.
 	set         string
 	directory   []nodeaddr.Addr
 	join, hosts []string

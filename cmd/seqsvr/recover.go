@@ -188,8 +188,8 @@ func readBackup(path string) (*backup.Summary, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	// If the node has not run since an earlier recovery, it has no log entry to date its data. Use
-	// the time of that recovery instead.
+	// The data is at least as new as the last recovery, even if the node has logged nothing since
+	// then.
 	if times := s.Meta.Recovery.Restores; len(times) > 0 && time.UnixMilli(slices.Max(times)).After(s.Made) {
 		s.Made = time.UnixMilli(slices.Max(times)).UTC()
 	}
@@ -208,8 +208,8 @@ func (r *recovery) chooseMargin(source *backup.Summary) (restores.Assumption, er
 	return restores.Estimate(source.PeakRate(), age), err
 }
 
-// journalPaths returns a file path in each backup directory, to locate that directory's restore
-// journal.
+// journalPaths returns one file path in each backup directory. The log of earlier restores is
+// looked up next to these paths.
 func (r *recovery) journalPaths() (paths []string) {
 	if r.backup != "" {
 		paths = append(paths, r.backup)
@@ -220,9 +220,9 @@ func (r *recovery) journalPaths() (paths []string) {
 	return paths
 }
 
-// newestBootstrapID returns the newer of the bootstrap IDs in the backup and the data directory.
-// The recovered Set needs an even newer ID. The current time alone cannot ensure that, because the
-// clock may have been set back.
+// newestBootstrapID returns the latest ID under which this Set was created or recovered, according
+// to the backup and the data directory. The recovery must pick a later ID, even if the clock was
+// set back.
 func (r *recovery) newestBootstrapID(source *backup.Summary) string {
 	old := cmp.Or(source.Meta.Genesis.Founding, source.Meta.Genesis.ClusterID)
 	if id, _, _ := disk.LoadIdentity(r.Store.Data); status.Supersedes(id.Founding, old) {

@@ -72,8 +72,8 @@ func (r *recovery) checkLeaderless(ctx context.Context, dialer rpc.Dialer, m *st
 	return nil
 }
 
-// checkRanges asks another Set which key ranges it owns now, and compares them with those in the
-// data being recovered.
+// checkRanges fails if another Set's key ranges have changed since the data being recovered was
+// written.
 func checkRanges(ctx context.Context, out io.Writer, dialer rpc.Dialer, m *state.Meta, info sets.SetInfo) error {
 	replies := askAll(ctx, info.Stores, func(ctx context.Context, addr string) (*seqpb.StatusReply, error) {
 		conn, err := dialer.Admin(addr)

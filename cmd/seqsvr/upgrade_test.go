@@ -62,8 +62,7 @@ func TestDevServesDataFromEarlierReleases(t *testing.T) {
 	}
 }
 
-// Data format 1 mapped uids above 2^32 to different positions in the key space than later formats
-// do.
+// Data format 1 routed uids above 2^32 differently from later formats.
 func TestLargeUIDCountersContinueAfterUpgrade(t *testing.T) {
 	testenv.Slow(t)
 	for _, name := range fixtures.Names(t, "*-wide") {

@@ -13,7 +13,7 @@ import (
 type trueHistory struct {
 	stored []Message
 	lost   map[int64]Message // messages that the store acknowledged and then lost
-	unused map[int64]bool    // numbers issued to an attempt whose reply was lost
+	unused map[int64]bool    // numbers allocated but never received by the sender
 	gaps   []client.Gap
 	last   int64
 }
@@ -60,7 +60,7 @@ func drawHistory(t *rapid.T) *trueHistory {
 		next, hole = next+1, nil
 	}
 	l.last = next - 1
-	if len(l.gaps) > 1 && rapid.Bool().Draw(t, "joined") { // the stores may merge adjacent gaps
+	if len(l.gaps) > 1 && rapid.Bool().Draw(t, "joined") {
 		var joined []client.Gap
 		for _, g := range l.gaps {
 			if n := len(joined); n > 0 && g.From <= joined[n-1].To+1 {
@@ -122,8 +122,8 @@ func TestOnlyLostMessagesAreReportedAsMissing(t *testing.T) {
 			if missing(n) && !lost && !excused(n) {
 				t.Fatalf("%d is said to be missing: %+v", n, l)
 			}
-			// A lost message whose number lies in a gap is detectable only if the next message is
-			// stored.
+			// Inside a gap, a lost message looks like a skipped number. Only the next message can
+			// reveal the loss.
 			found := n < top && (!l.declared(n) || l.has(n+1) && !slices.ContainsFunc(l.stored, func(m Message) bool { return m.Seq == n+1 && m.Hole != nil }))
 			if lost && found && !stray(n) && !missing(n) {
 				t.Fatalf("%d was lost, and is not missing: %+v", n, l)

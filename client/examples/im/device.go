@@ -35,9 +35,8 @@ type conversationState struct {
 	// syncing is held while the conversation is read from the store.
 	syncing sync.Mutex
 	chain   Chain
-	// The awaited field lists the unfinished sends that must end before an absent message can be
-	// declared lost. The upto field is the highest number being checked for loss, or 0 if no check
-	// is in progress.
+	// A check for lost messages covers the numbers through f.upto, which is 0 between checks. The
+	// check must first wait for the unfinished sends listed in f.awaited.
 	upto    int64
 	awaited []ID
 }
@@ -110,8 +109,8 @@ func (d *Device) syncUpTo(ctx context.Context, conv string, current int64) error
 	return nil
 }
 
-// catchUp reads the messages that the device lacks from the store. If some are still absent after
-// all pending sends have finished, it determines whether they were lost.
+// catchUp fetches missing messages from the store. A message that is still absent after all pending
+// sends have finished may be reported as lost.
 func (d *Device) catchUp(ctx context.Context, conv string, f *conversationState) error {
 	f.syncing.Lock()
 	defer f.syncing.Unlock()
@@ -119,8 +118,8 @@ func (d *Device) catchUp(ctx context.Context, conv string, f *conversationState)
 		return err
 	}
 	if f.upto == 0 {
-		// A sender records a draft before it allocates a number. The pending drafts therefore
-		// include every unfinished message up to this number.
+		// Senders record a draft before they allocate a number. So the Pending call below lists
+		// every message that has a number by now but is not stored yet.
 		d.mu.Lock()
 		upto := max(f.chain.top, f.chain.told)
 		d.mu.Unlock()
@@ -298,8 +297,8 @@ func (f *staleConversations) any() bool {
 	return len(f.of) > 0
 }
 
-// Behind returns how many of a conversation's numbers have neither a received message nor a known
-// reason for having none.
+// Behind returns how many messages the device may still have to receive in a conversation. Numbers
+// known to have no message are not counted.
 func (d *Device) Behind(conv string) (n int64) {
 	f := d.conv(conv)
 	d.mu.Lock()
@@ -310,7 +309,8 @@ func (d *Device) Behind(conv string) (n int64) {
 	return n
 }
 
-// Done returns the number up to which a conversation is complete.
+// Done returns the number up to which the device is no longer waiting for any message of a
+// conversation.
 func (d *Device) Done(conv string) int64 {
 	f := d.conv(conv)
 	d.mu.Lock()

@@ -40,8 +40,6 @@ func newNumbers() *numbers {
 	}
 }
 
-// idKey is the context key that passes the request ID to the fake, which cannot read it from a
-// CallOption.
 type idKey struct{}
 
 func (s *numbers) Alloc(ctx context.Context, key client.Key, _ ...client.CallOption) (client.Result, error) {

@@ -151,7 +151,7 @@ func TestNumberUnusedAfterLostReplyIsNotReportedAsLostMessage(t *testing.T) {
 			}
 			sent <- m
 		}()
-		synctest.Wait() // the sender took number 3, lost the reply, and is backing off
+		synctest.Wait()
 		n.loseReply = func() bool { return false }
 		send(t, s, draft("a", 4))
 		send(t, s, draft("a", 5))

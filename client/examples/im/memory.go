@@ -72,7 +72,7 @@ func (s *Memory) Put(_ context.Context, m Message) (Message, error) {
 		if all[i].ID != m.ID {
 			return Message{}, &TakenError{Conv: m.Conv, Seq: m.Seq, Has: all[i].ID, Got: m.ID}
 		}
-		return stored, nil // a repeated call: the number is already marked as unused
+		return stored, nil
 	}
 	delete(s.begun, m.ID)
 	if known {

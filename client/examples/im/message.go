@@ -25,11 +25,11 @@ type Message struct {
 	Draft
 	// Seq is the message's number in the conversation, and Prev is the preceding number.
 	Seq, Prev int64
-	// Hole is the gap that ends at Prev; its numbers may never have been issued. It is almost
-	// always nil.
+	// Hole is a range of numbers, ending at Prev, that the server may have skipped after a failure.
+	// It is almost always nil.
 	Hole *client.Hole
-	// Stray is a range that may contain an unused number. An earlier attempt to send this message
-	// may have allocated that number and lost the reply. Stray is almost always nil.
+	// Stray is set if an earlier attempt to send this message may have wasted a number. It is the
+	// range in which that number would lie, and is almost always nil.
 	Stray *Span
 	// Void marks a number that will never have a message. From and Body are then empty.
 	Void bool

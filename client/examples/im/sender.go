@@ -27,8 +27,8 @@ type Sender struct {
 	// failed delivery is harmless, because devices detect and fetch missed messages.
 	Push func(Message)
 	// Skew is the maximum clock difference between the message store and the AllocSvrs; 0 means 1
-	// s. If it is too small, unused numbers can be reported as lost messages. If it is too large,
-	// some lost messages may be mistaken for unused numbers after a machine loss.
+	// s. Too small a value can cause false reports of lost messages. Too large a value can hide
+	// real losses after a machine failure.
 	Skew time.Duration
 }
 
@@ -127,8 +127,8 @@ func (s *Sender) number(ctx context.Context, d Draft, begun Begun) (Message, err
 	if skew == 0 {
 		skew = defaultSkew
 	}
-	// This is a retry, and the server may have forgotten the first attempt's request ID. That
-	// attempt may have allocated a number that is now unused.
+	// If the server has forgotten the request ID, a retry gets a second number. Record where the
+	// first number may lie, so that devices do not report it as a lost message.
 	tried := begun.Again || r.Repeated
 	if tried && !r.Replayed && r.WindowSince.After(begun.At.Add(-skew)) && begun.Last < m.Prev {
 		m.Stray = &Span{begun.Last + 1, m.Prev}

@@ -14,11 +14,12 @@ type Store interface {
 	// return the first call's record.
 	Begin(ctx context.Context, d Draft) (Begun, error)
 	// Put atomically stores a message under its number and deletes its draft. It is idempotent, and
-	// returns the message stored under the ID. If the ID already has another number, Put stores a
-	// placeholder (Message.Void) under the new number.
+	// returns the stored message. If the message was already stored under another number, Put fills
+	// the new number with a placeholder (Message.Void).
 	//
-	// If the number belongs to a different ID, the error is a *TakenError. If the message can never
-	// be stored, the error wraps ErrRejected, and Put must accept a placeholder instead.
+	// Put returns a *TakenError if a different message has the number. It returns an error that
+	// wraps ErrRejected if the message can never be stored. The caller may then put a placeholder
+	// instead, which must be accepted.
 	Put(ctx context.Context, m Message) (Message, error)
 	// Range returns at most limit messages whose numbers exceed the after parameter, in ascending
 	// order.
@@ -41,7 +42,8 @@ var ErrRejected = errors.New("the store rejects this message")
 
 // Begun is the state of a draft, as returned by Store.Begin.
 type Begun struct {
-	// At is when the draft began, and Last is the conversation's last stored number at that time.
+	// At is when Begin was first called for the draft. Last is the conversation's highest stored
+	// number at that time.
 	At   time.Time
 	Last int64
 	// Again is set if Begin was called for the draft before.

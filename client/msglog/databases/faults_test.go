@@ -113,8 +113,8 @@ func serveApp(config string) error {
 		}
 		allocator := &afterAlloc{Client: numbers, fault: func(seq int64) {
 			dieAt("killed before the insert")
-			// Delay the insert until a reader has marked the number as unused. The wait has a
-			// timeout, because that happens only if a later message exists.
+			// Simulate a slow writer: wait until a reader gives up on this number. That may never
+			// happen, so the wait has a timeout.
 			for start := time.Now(); fault == "late" && time.Since(start) < 10*grace; {
 				voided := db.QueryRow(fmt.Sprintf("SELECT seq FROM %s WHERE conversation = '%s' AND seq = %d", table, room, seq)).Scan(&seq) == nil
 				if time.Sleep(grace); voided {

@@ -122,7 +122,7 @@ var cases = map[string]func(room){
 			}
 		}
 		r.reads(0, "1:a")
-		r.unread(1, 0) // abandoned trailing numbers do not count as unread
+		r.unread(1, 0)
 		r.append("A", 3, 3)
 	},
 	"a long gap takes constant space and is fenced": func(r room) {

@@ -44,8 +44,8 @@ const (
 	callersMax = 10_000
 	// batchMax is the most keys that a server accepts in one request.
 	batchMax = 10_000
-	// keysMax limits --keys. keysVerifiedMax is the lower limit that applies with verification,
-	// which needs 32 bytes per key.
+	// keysMax limits --keys. With verification, which needs 32 bytes per key, the limit is
+	// keysVerifiedMax.
 	keysMax         = 1 << 30
 	keysVerifiedMax = 1 << 24
 )

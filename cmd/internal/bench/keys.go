@@ -46,16 +46,16 @@ type chooser struct {
 	keys uint64
 	rng  *rand.Rand
 	zipf *rand.Zipf
-	// With the "unique" distribution, rank is the position of the caller's next key. It grows by
-	// stride, the number of callers, so that no two callers use the same key. Other distributions
-	// have a stride of 0.
+	// These fields serve the "unique" distribution, in which no key is used twice. Each caller
+	// starts at a different rank and advances by stride, the number of callers. Otherwise stride is
+	// 0.
 	rank, stride uint64
 }
 
 const (
 	zipfExponent = 1.1
-	// scatter multiplies a key's popularity rank, to spread the popular keys over all sections. It
-	// is a prime above keysMax, so no two ranks map to the same key.
+	// scatter is a multiplier that spreads the popular keys over the key space. It is a prime above
+	// keysMax, so the mapping has no collisions.
 	scatter = 2_654_435_761
 )
 

@@ -16,7 +16,7 @@ type measurement struct {
 	latency *latencies
 	tallies []tally
 
-	// m.began is when the warm-up ended. It is written before m.measuring is set.
+	// m.began is the start time of the measurement. It is safe to read once m.measuring is true.
 	measuring atomic.Bool
 	began     time.Time
 	stop      chan struct{}

@@ -26,8 +26,8 @@ type target interface {
 
 const bulkKeys = 1000
 
-// caller allocates one number for each key in a single call, and stores the results at the same
-// indexes.
+// caller is one goroutine's client. Its alloc method allocates one number per key, in a single
+// request.
 type caller interface {
 	alloc(keys []int, into []number)
 }
@@ -64,8 +64,7 @@ func openTarget(ctx context.Context, c *config) (target, error) {
 	return nil, cli.Usagef("--target %s is not available: see --help", c.target)
 }
 
-// unknownOutcome reports whether a failed call may have been executed. Any error without a seqsvr
-// error code counts as such.
+// unknownOutcome reports whether the server may have executed a call that returned an error.
 func unknownOutcome(err error) bool {
 	var coded interface{ SeqCode() seqpb.Code }
 	return !errors.As(err, &coded) || coded.SeqCode() == seqpb.Code_CODE_UNKNOWN_RESULT

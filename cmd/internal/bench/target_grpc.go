@@ -85,7 +85,7 @@ func (p *grpcTarget) choose(c *config) error {
 		case owned && r.Owner.Addr == c.servers[0]:
 			chosen = append(chosen, probe.uid(i))
 		case !p.ks.names:
-			// Skip the rest of this block of uids, because a block has a single owner.
+			// Skip the rest of this block of uids, which all belong to the same node.
 			i += int(terms.BlockSize - 1 - probe.uid(i)%terms.BlockSize)
 		}
 	}

@@ -76,7 +76,7 @@ func (p *inproc) key(i int) terms.Key {
 	if p.names != nil {
 		return p.names[i]
 	}
-	k, _ := p.space.UID(p.ks.uid(i)) // the range was checked in openInproc
+	k, _ := p.space.UID(p.ks.uid(i))
 	return k
 }
 

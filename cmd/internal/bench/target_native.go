@@ -10,8 +10,8 @@ import (
 type native struct {
 	ks  *keyset
 	cfg *config
-	// One client carries the measured load, and the other sets up the keys. They are the same
-	// client except in "single" mode, which disables batching for measured calls.
+	// In "single" mode, the measured client has batching disabled, so key setup uses a second
+	// client. In other modes, both fields hold the same client.
 	measured, setup *client.Client
 }
 

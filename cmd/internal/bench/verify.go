@@ -114,8 +114,8 @@ func (v *verifier) finish() {
 	}
 }
 
-// hashesOf sums the hashes of base+1 … highest. The caller must first check that this many
-// numbers were received, or a corrupt value could make the loop very long.
+// hashesOf sums the hashes of base+1 … highest. A corrupt upper bound could make this loop very
+// long, so the caller must validate it first.
 func hashesOf(base, highest uint64) (sum uint64) {
 	for n := base; n < highest; n++ {
 		sum += hash(n + 1)

@@ -22,7 +22,7 @@ func TestVerifierDetectsDuplicatesGapsAndReordering(t *testing.T) {
 			bend: func(*fake) func(int, []int, []number) {
 				return func(call int, _ []int, got []number) {
 					if call >= at {
-						got[0].seq-- // repeats the previous number and shifts all later ones
+						got[0].seq--
 					}
 				}
 			},

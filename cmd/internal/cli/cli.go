@@ -95,8 +95,8 @@ func Run(ctx context.Context, root *cobra.Command, args []string, stderr io.Writ
 	return ExitCode(err)
 }
 
-// prepare makes every command set *ran when it starts, so that Run can treat earlier failures as
-// usage errors. It also makes integer flags decimal.
+// prepare wraps every command to record whether it started. An error before the start is a usage
+// error. It also makes integer flags parse as decimal.
 func prepare(c *cobra.Command, ran *bool) {
 	decimalflag.Apply(c.Flags())
 	decimalflag.Apply(c.PersistentFlags())

@@ -13,8 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 )
 
-// journalName is the file that logs restores. It is kept next to the backups. If a restored cluster
-// is lost before its first backup, this file is the only record of that restore.
+// journalName is the file that logs restores. It is kept next to the backups, so that it survives
+// if the restored cluster is lost too.
 const journalName = ".seqsvr-restores.json"
 
 // Entry is one restore.
@@ -24,8 +24,8 @@ type Entry struct {
 	// restored into.
 	Cluster  string `json:"cluster"`
 	TargetID string `json:"target_id"`
-	// Margin is the amount that this restore added to every counter. It excludes amounts carried
-	// over from earlier restores.
+	// Margin is the safety margin that this restore added to every counter. It does not include the
+	// margins of earlier restores.
 	Margin int64 `json:"margin"`
 	// Reopened is true if the restore put a closed (non-serving) Set back into service. ID
 	// generators then avoid IDs that may have been used before the restore.

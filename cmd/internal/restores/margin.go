@@ -37,16 +37,15 @@ func Estimate(peak uint64, age time.Duration) Assumption {
 	}
 }
 
-// Announce prints how much the restore assumes that counters have grown since the backup. Callers
-// print this even with --yes or JSON output.
+// Announce prints the assumed maximum growth of any counter since the backup, with a warning. It
+// must be shown even with --yes or JSON output.
 func (m Assumption) Announce(w io.Writer, data string) {
 	fmt.Fprintf(w, "assuming that no counter grew by more than %d since %s (%s)\n", m.Margin, data, cmp.Or(m.Basis, "from --margin"))
 	fmt.Fprintln(w, "a counter that grew more, by a burst, advance, SET or import, will repeat numbers: pass a larger --margin, or import its value")
 }
 
-// AgeOf returns the age of a backup. It uses the latest of the given clock readings, because too
-// low an age could make a restore repeat numbers. It fails if the backup's time is well ahead of
-// every clock.
+// AgeOf returns the age of a backup, by the most advanced of the given clocks. Underestimating the
+// age could make a restore repeat numbers. AgeOf fails if the backup is dated in the future.
 func AgeOf(made time.Time, clocks ...time.Time) (time.Duration, error) {
 	age := slices.MaxFunc(clocks, time.Time.Compare).Sub(made)
 	if age < -maxClockSkew {

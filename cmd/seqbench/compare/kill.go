@@ -88,7 +88,6 @@ func killAndRecover(ctx context.Context, box *sandbox, victim *process, restart 
 		return err
 	}
 	notify.Pause(ctx, killTail)
-	// If the system has failed again, wait until it recovers, so that the second outage is also
-	// measured.
+	// A second outage may have begun. Wait for it to end, so that it is measured too.
 	return awaitService(h.now())
 }

@@ -93,9 +93,8 @@ func (s segments) connect(ctx context.Context, timeout time.Duration) (bench.Dri
 		}
 		return run(names, numbers, starts...)
 	}
-	// Refills have their own queue, so keys that still have numbers in Redis never wait for
-	// MariaDB. Each refill checks Redis again first, in case an earlier refill has already reserved
-	// a range.
+	// Batch the MariaDB reservations separately, so that they do not delay calls that Redis can
+	// answer. Try Redis again before each reservation, because another call may just have made one.
 	return withFallback(coalesce(s.box, take), coalesce(s.box, withFallback(take, refill))), nil
 }
 

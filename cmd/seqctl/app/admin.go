@@ -21,11 +21,9 @@ type AdminCall struct {
 	Repeatable bool
 	// Lasts marks a long-running call, which has no timeout unless the user passes --timeout.
 	Lasts bool
-	// Heard returns the time of a long-running call's last progress report. It is nil if the call
-	// reports no progress.
+	// Heard is an optional function that returns when the call last reported progress.
 	Heard func() time.Time
-	// See is the command that error messages suggest running when an argument is invalid. The
-	// default is "seqctl nodes".
+	// See is the command to suggest in an invalid-argument error. The default is "seqctl nodes".
 	See string
 	// Interrupted is the message to print if the user interrupts the call.
 	Interrupted string
@@ -70,8 +68,8 @@ func (a *App) Admin(parent context.Context, how AdminCall, do Do) error {
 }
 
 // At runs a call on the leader, which it finds through the given addresses. While there is no
-// leader, it retries until a.Timeout has passed. The ctx parameter bounds the call, and the parent
-// context is canceled when the user interrupts.
+// leader, it retries until a.Timeout has passed. The first context signals a user interrupt, and
+// the second bounds the call.
 func (a *App) At(parent, ctx context.Context, addrs []string, how AdminCall, do Do) error {
 	f := adminrpc.New(a.Dialer)
 	defer f.Close()

@@ -64,8 +64,8 @@ func One(what string) cobra.PositionalArgs {
 // OneNode requires exactly one node name as argument.
 var OneNode = One("the name of one node: see seqctl nodes")
 
-// CheckKeys rejects malformed keys before a server is contacted. Only keys of the default space are
-// checked as uids, because the key type of other spaces is not known yet.
+// CheckKeys rejects malformed keys without contacting a server. Keys in the default space must be
+// integers. For other spaces, it checks only the length.
 func (a *App) CheckKeys(texts []string) error {
 	for _, text := range texts {
 		switch {

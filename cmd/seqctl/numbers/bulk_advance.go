@@ -180,7 +180,7 @@ func (r *Raiser) preview(ctx context.Context, batch []client.Target) ([]client.A
 	return out, nil
 }
 
-// previewRefused reads the keys whose ordinary reads were refused during a cutover from Redis. It
+// previewRefused reads keys that are being migrated from Redis, for which normal reads fail. It
 // advances each key to 0, which returns the current value without changing it.
 func (r *Raiser) previewRefused(ctx context.Context, batch []client.Target, out []client.Advanced) error {
 	var refused []int

@@ -100,7 +100,7 @@ func (ex *exporting) run(c *cobra.Command) (err error) {
 		return errors.New("no counter was found: check --space and --db, and pass --key-column if the key list is a table")
 	}
 	for _, flag := range []string{"space", "db"} {
-		if fs.Changed(flag) { // the exported file does not record this flag
+		if fs.Changed(flag) {
 			fmt.Fprintf(ex.Err, "exported %d counters: import them with --%s %s\n", ex.exported, flag, fs.Lookup(flag).Value)
 		}
 	}

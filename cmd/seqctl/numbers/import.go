@@ -34,8 +34,8 @@ type importing struct {
 	warnedOfPadding bool
 	spool           spool
 	spaces          map[string]*spaceSummary
-	// The seen map detects a key that is listed twice with different numbers. With --if-missing,
-	// the later rows would otherwise be ignored silently.
+	// The seen map detects a key that appears twice with different numbers. With --if-missing, the
+	// second number would be silently ignored.
 	seen map[client.Key]int64
 }
 
@@ -131,8 +131,8 @@ func (im *importing) run(c *cobra.Command, args []string) error {
 		return err
 	}
 	defer cl.Close()
-	// Passing both --strip-prefix and --space renames the keys, so the Redis database number does
-	// not determine their space.
+	// With both --strip-prefix and --space, the user is renaming the keys. Ignore the Redis
+	// database number in that case.
 	ignoreDB := im.ignoreDB || im.redis.rename && fs.Changed("space")
 	if err := im.keys.resolve(ctx, im.App, fs, cl.Routes(), (im.fromRedis() || fs.Changed("db")) && !ignoreDB); err != nil {
 		return err

@@ -24,13 +24,13 @@ type keyMap struct {
 	db int
 
 	target rediskey.Database
-	// m.served holds the key spaces in which Redis clients would look for the keys. It is set only
-	// if --space overrides the usual mapping.
+	// m.served is the usual mapping from the Redis database to key spaces. It is set only if
+	// --space overrides that mapping.
 	served *rediskey.Database
-	// m.larger is a space that accepts larger uids than the default space, or nil. Without --space,
-	// such a large uid is ambiguous because it could also be a text key.
+	// m.larger is a space that accepts larger integer keys than the default space, or nil. If it
+	// exists, importing such a key requires --space, because the key could also be text.
 	larger *terms.Space
-	// spaceGiven is true if --space was passed, which allows leading zeros in uids.
+	// spaceGiven is true if --space was passed. Integer keys may then have leading zeros.
 	spaceGiven bool
 }
 
@@ -127,8 +127,8 @@ func (m *keyMap) key(row counterfile.Row) (client.Key, error) {
 	return client.In(c.Space.Name, string(c.Text)), nil
 }
 
-// servedElsewhere returns the space in which Redis clients would look for a row's key, if that
-// differs from the import's target space. Otherwise it returns "".
+// servedElsewhere detects a key that is imported into a space where Redis clients will not find it.
+// It returns the space that those clients use, or "" if there is no mismatch.
 func (m *keyMap) servedElsewhere(row counterfile.Row, key client.Key) string {
 	if m.served != nil {
 		if c, err := counterIn(*m.served, row); err == nil && c.Space.Name != key.Space() {

@@ -129,8 +129,8 @@ type cutoverJSON struct {
 	// Counts names the system that currently issues the numbers: "there" for the old Redis server,
 	// or "here" for seqsvr.
 	Counts string `json:"counts"`
-	// Asking lists the nodes that have registered with the old Redis server. Missing lists the
-	// nodes that have not registered yet.
+	// Asking lists the seqsvr nodes that are connected to the old Redis server for the cutover.
+	// Missing lists those that have not connected yet.
 	Asking  []string `json:"asking"`
 	Missing []string `json:"missing"`
 	// Direct lists the clients that are connected to the old server directly.
@@ -140,8 +140,8 @@ type cutoverJSON struct {
 	// Starting is true until "cutover start" has finished. Requests for keys that match the pattern
 	// are refused meanwhile.
 	Starting bool `json:"starting,omitempty"`
-	// Unfinished is true if some keys have not been handed over, because the last cutover command
-	// is still running or was interrupted.
+	// Unfinished is true while the last cutover command has keys left to transfer. The command is
+	// either still running or was interrupted.
 	Unfinished bool `json:"unfinished,omitempty"`
 }
 
@@ -188,9 +188,8 @@ func (x *cutover) currentState(ctx context.Context) (*cutoverJSON, error) {
 
 const nodesTimeout = 20 * time.Second
 
-// await waits until all nodes that serve the Redis protocol have registered with the old Redis
-// server. If asking is false, it waits until they have deregistered. A timeout error lists the
-// remaining nodes.
+// await waits until all nodes with a Redis port have connected to the old Redis server. If the
+// asking parameter is false, it waits until they have disconnected.
 func (x *cutover) await(ctx context.Context, asking bool, but string) error {
 	for end := time.Now().Add(max(x.Timeout, nodesTimeout)); ; {
 		j, err := x.currentState(ctx)

@@ -58,7 +58,7 @@ func (x *cutover) end(c *cobra.Command, abandon bool) error {
 	case abandon:
 		x.skipUnusable = true
 		if err = x.confirm(c, fmt.Sprintf("leave the keys %s to Redis; an application that still uses seqsvr for them will get duplicates, and %s", x.Pattern, missingKeysWarning)); err == nil {
-			err = x.marks.Turn(ctx, false) // needed even if "cutover start" did not finish
+			err = x.marks.Turn(ctx, false)
 		}
 	default:
 		return errors.New("allocation has not been switched to seqsvr: run seqctl cutover here first, or pass --abandon to leave the keys to Redis")

@@ -85,8 +85,8 @@ func (x *cutover) back(ctx context.Context) error {
 const missingKeysWarning = "a key that Redis has lost or never had starts at 1 there: " +
 	"read every key of your database with INCRBY KEY 0 on a Redis port before applications use Redis directly"
 
-// switchSide makes seqsvr issue the numbers if its argument is true, and Redis otherwise. It then
-// hands over all matching keys.
+// switchSide selects which system issues the numbers: seqsvr (true) or Redis (false). It then
+// transfers all matching keys to that system.
 func (x *cutover) switchSide(ctx context.Context, here bool) error {
 	if err := x.await(ctx, true, "did not connect to Redis: check their logs, and run this again before switching any application"); err != nil {
 		return err
@@ -100,9 +100,8 @@ func (x *cutover) switchSide(ctx context.Context, here bool) error {
 	return x.report(ctx)
 }
 
-// handOverKeys transfers every matching key to the system that now issues numbers, Redis or seqsvr.
-// It also records each key's value in seqsvr. A client request for a key triggers the same
-// transfer.
+// handOverKeys transfers all matching keys to the system that now issues numbers, without waiting
+// for clients to use them. It also records each key's value in seqsvr.
 func (x *cutover) handOverKeys(ctx context.Context) error {
 	total := uint64(0)
 	if x.Pattern == "*" {

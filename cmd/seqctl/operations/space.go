@@ -220,16 +220,16 @@ func awaitSpace(ctx context.Context, a *app.App, space terms.Space) error {
 		polls.Go(func() { lagging[i] = lacksSpace(ctx, a, addr, space) })
 	}
 	polls.Wait()
-	// Require only the --server nodes to know the space. Other nodes may be cut off from the
-	// directory, and the SDK retries calls to them.
+	// Fail only if a node in --server lacks the new space. Other nodes may be partitioned, and the
+	// SDK retries calls to them anyway.
 	if i := slices.Index(lagging[:len(a.Servers)], true); i >= 0 {
 		return fmt.Errorf("space %s was recorded, but %s has not received it yet: wait, and see seqctl space list", name, addrs[i])
 	}
 	return nil
 }
 
-// lacksSpace reports whether a node still does not know the space when ctx ends. It returns false
-// as soon as the node knows the space or fails to answer.
+// lacksSpace polls a node until it learns of the space. It returns true on a timeout, and false if
+// the node has the space or is unreachable.
 func lacksSpace(ctx context.Context, a *app.App, addr string, space terms.Space) bool {
 	conn, err := a.Dialer.Seq(addr)
 	if err != nil {

@@ -60,7 +60,7 @@ func diagnose(ctx context.Context, a *app.App) (*answers.Status, error) {
 	if storesDown {
 		if rep := statusFromRoutes(ctx, a); rep != nil {
 			j := answers.StatusOf(rep, nil)
-			if len(j.Problems) > 0 { // Do not show a healthy status, because the request to the server did fail.
+			if len(j.Problems) > 0 {
 				return j, err
 			}
 		}
@@ -102,7 +102,7 @@ const otherSetTimeout = 2 * time.Second
 // progress, and a message for each Set that did not answer.
 func addOtherSets(ctx context.Context, a *app.App, rep *seqpb.StatusReply) (moves []answers.Move, unheard []string) {
 	if rep.MapVersion <= 1 {
-		// The Set map has never changed: there is one Set.
+		// A cluster whose routing map is still at its first version has only one Set.
 		return nil, nil
 	}
 	parent := ctx

@@ -41,8 +41,8 @@ func (r *restoring) advanceFromFile(ctx context.Context, to *numbers.Raiser, pat
 		if err != nil {
 			return fmt.Errorf("key %v of space %s: %w", c.Key, c.Space.Name, err)
 		}
-		// Add the safety margin now only if the Set is serving. A closed Set adds the margin itself
-		// when it is reopened.
+		// Skip the safety margin for a Set that is out of service. The margin is added when that
+		// Set resumes serving.
 		if !r.closed[set] && c.Key != fence {
 			c.Most = min(c.Most+terms.Seq(r.Margin), terms.MaxSeq)
 		}
@@ -67,8 +67,8 @@ func locate(table *client.Table, c backup.Counter) (t client.Target, set string,
 	return t, route.Set, err
 }
 
-// replay returns a series of advances that recreates a key's history of issued and skipped numbers.
-// A single advance would mark all numbers as skipped, which would make unread counts wrong.
+// replay returns the Advance requests that recreate a key's counter and its gaps. A single request
+// would record every number as skipped, which would break unread counts.
 func replay(t client.Target, issued, most terms.Seq, gaps []state.Gap) (steps []client.Target) {
 	step := func(to terms.Seq, isIssued bool) {
 		if int64(to) <= t.To {

@@ -17,15 +17,15 @@ func (r *restoring) reopens() bool {
 	return r.close || slices.ContainsFunc(r.sets, func(s answers.Set) bool { return s.Closed != "" })
 }
 
-// carryEarlier handles backups that have been restored before. It adds the safety margins of those
-// restores to this one, so that numbers issued since then are not repeated.
+// carryEarlier increases the safety margin if the same backup was restored before. Each earlier
+// restore raised the counters, so this one must add those margins too or numbers would repeat.
 func (r *restoring) carryEarlier(paths []string) (err error) {
 	if r.journal, err = restores.ReadJournal(paths); err != nil {
 		return err
 	}
 	for _, e := range r.journal.MissedBy(r.files) {
 		if e.TargetID == r.clusterID && !r.reopens() {
-			continue // the cluster's counters already include that margin
+			continue // already applied to this cluster's counters
 		}
 		if e.Margin > int64(terms.MaxSeq)-r.Margin {
 			return errors.New("the margins in the restore journal and this one exceed the largest number: nothing was advanced: pass a smaller --margin")
@@ -66,7 +66,7 @@ func (r *restoring) restoreTimes(now time.Time) []int64 {
 	for i := range r.files {
 		f := &r.files[i]
 		times = append(times, f.Meta.Recovery.Restores...)
-		if f.Untouched > f.Meta.Recovery.Floor { // an earlier restore has no recorded time, so assume the backup's time
+		if f.Untouched > f.Meta.Recovery.Floor {
 			times = append(times, f.Made.UnixMilli())
 		}
 	}

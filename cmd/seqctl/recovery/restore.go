@@ -46,8 +46,8 @@ type restoring struct {
 	sets       []answers.Set
 	closed     map[string]bool
 	files      []backup.Summary
-	// r.made is the time of the oldest backup file. r.untouched is the counter value of keys that
-	// have no record in any file.
+	// r.made is the time of the oldest backup file. r.untouched is the initial counter value for
+	// keys that are not in the backup.
 	made      time.Time
 	untouched terms.Seq
 	assumed   restores.Assumption
@@ -233,7 +233,7 @@ func (r *restoring) inspectSets(ctx context.Context) (err error) {
 	}
 	if i := slices.IndexFunc(r.sets, func(s answers.Set) bool { return s.Said.Directory }); i >= 0 {
 		r.replacement = status.AwaitsRestore(r.sets[i].Closed)
-		r.sets = slices.Concat(r.sets[:i], r.sets[i+1:], r.sets[i:i+1]) // the Set that holds the directory must be opened last
+		r.sets = slices.Concat(r.sets[:i], r.sets[i+1:], r.sets[i:i+1])
 	}
 	r.closed = map[string]bool{}
 	for i := range r.sets {
@@ -242,8 +242,8 @@ func (r *restoring) inspectSets(ctx context.Context) (err error) {
 	return nil
 }
 
-// checkMissingSets refuses the restore if a Set of the original cluster has no backup file and does
-// not exist in this cluster. That Set may still be running, so two clusters would serve its keys.
+// checkMissingSets refuses a restore that leaves out a Set of the original cluster. That Set may
+// still be running, and two clusters would then serve the same keys.
 func (r *restoring) checkMissingSets() error {
 	for _, f := range r.files {
 		for _, name := range f.Sets {
@@ -279,8 +279,8 @@ func (r *restoring) closeAll(ctx context.Context) error {
 	return nil
 }
 
-// openAll puts the closed Sets back into service. It opens the directory Set last, because that
-// restores the user list and so turns on authentication.
+// openAll puts all Sets back into service. The Set that stores the user list comes last, because
+// opening it turns on authentication.
 func (r *restoring) openAll(ctx context.Context) error {
 	now := latestClock(r.sets)
 	r.record(now) // the journal must list the restore before any number is issued

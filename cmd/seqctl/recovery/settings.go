@@ -41,8 +41,8 @@ func (r *restoring) addSpaces(ctx context.Context, spaces []terms.Space) error {
 		r.Spaces = append(r.Spaces, space.Name)
 	}
 	for _, saved := range r.newestSpaces() {
-		// Restore the exact-mode setting only in a replacement cluster or for a space that was just
-		// added. In other cases, the cluster's own setting may be newer than the backup's.
+		// Restore exact mode only for a new cluster or a newly added space. An existing space may
+		// have been reconfigured since the backup.
 		if saved.Exact && (r.takesSettings() || slices.Contains(r.Spaces, saved.Name)) {
 			if _, err := operations.SetExact(ctx, r.App, saved.Name, true); err != nil {
 				return fmt.Errorf("make space %s exact: %w", saved.Name, err)
@@ -54,7 +54,6 @@ func (r *restoring) addSpaces(ctx context.Context, spaces []terms.Space) error {
 
 func (r *restoring) takesSettings() bool { return r.replacement || !r.sameCluster && r.close }
 
-// newestSpaces returns the spaces of the backup with the newest Set map.
 func (r *restoring) newestSpaces() []terms.Space {
 	newest := r.files[0].Meta
 	for i := range r.files {

@@ -45,9 +45,8 @@ func (s *shell) awaitOwners(c *client.Client, n int) {
 	})
 }
 
-// awaitShares waits until each of three nodes owns at least a quarter of the sections. It returns
-// one key per section, grouped by owner. The split may stay uneven under load, because busy
-// sections are not moved twice in a short time.
+// awaitShares waits until each of three nodes owns at least a quarter of the sections; an even
+// split is not guaranteed under load. It returns one key per section, grouped by owner.
 func (s *shell) awaitShares(c *client.Client) (keys map[string][]client.Key) {
 	s.Helper()
 	const sections = 1024

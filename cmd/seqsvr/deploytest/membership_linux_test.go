@@ -72,7 +72,7 @@ func TestNodesThatAreNotMembersAreRefused(t *testing.T) {
 			t.Errorf("a running node that is removed ends with %v", replacement.cmd.ProcessState)
 		}
 		n.run("rm -r 10.0.0.3/lib/data")
-		startAll(n.nodes[2]) // This node uses the "peers" setting instead of "join".
+		startAll(n.nodes[2])
 		k.next(c, "the return")
 		n.eventually(plainCtl + "status --check")
 	})

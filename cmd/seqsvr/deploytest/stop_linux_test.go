@@ -79,8 +79,7 @@ func TestStoppingStoresAndAllocSvrsInAnyOrderSkipsNoNumbers(t *testing.T) {
 		c := n.dial(allNodes)
 		checkOrders(n, c, all, [][]int{{0, 1, 2, 3, 4, 5}}, [][]int{{3}, {0}, {4}, {1}, {5}, {2}}, [][]int{{0, 1, 2}, {3, 4, 5}})
 
-		// Wait until rebalancing ends, so that keys are back on the AllocSvrs that cached their
-		// request IDs.
+		// Wait until keys have moved back to their original nodes, which remember the request IDs.
 		n.eventually("seqctl --server " + allNodes + " status | grep '0 unowned, 0 moving'")
 		var requests []client.Request
 		for i := range keyCount {

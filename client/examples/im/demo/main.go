@@ -49,7 +49,6 @@ type demo struct {
 	out      io.Writer
 }
 
-// skew is the assumed clock difference. It is small because the demo runs close to the cluster.
 const skew = 100 * time.Millisecond
 
 func run(ctx context.Context, args []string, out io.Writer) error {

@@ -49,9 +49,9 @@ type Running struct {
 	Failed <-chan error
 	// Stop shuts the server down gracefully, and gives up when ctx ends.
 	Stop func(context.Context) error
-	// Restarts delivers requests to re-execute the binary (restart in place). It is nil if the
-	// server does not support that. For such a restart, the Yield function stops the server but
-	// keeps its shared memory. The new process inherits the sockets in Listeners.
+	// These fields support restarting the server within the same process, by exec. Restarts
+	// delivers the requests, and is nil if this is unsupported. The Yield function stops the server
+	// but keeps its shared memory. Listeners holds the sockets to keep open.
 	Restarts  *Restarts
 	Yield     func()
 	Listeners []net.Listener
@@ -165,8 +165,8 @@ func serve(c *cobra.Command, log *zap.Logger, stopTimeout *time.Duration, start 
 	}
 }
 
-// startWhenDiskHasSpace starts the server, and retries while the disk is full. To delay the first
-// attempt too, pass the disk-full error that ended the previous run.
+// startWhenDiskHasSpace starts the server, and retries while the disk is full. If the error
+// argument is not nil, it also pauses before the first attempt.
 func startWhenDiskHasSpace(ctx context.Context, log *zap.Logger, full error, start func(*zap.Logger) (*Running, error)) (*Running, error) {
 	for told := false; ; {
 		if full != nil && !told {

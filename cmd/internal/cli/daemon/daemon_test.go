@@ -84,7 +84,7 @@ func TestServerIgnoresSIGHUP(t *testing.T) {
 	w := readyWriter{make(chan string, 1)}
 	go func() {
 		<-w.c
-		_ = syscall.Kill(os.Getpid(), syscall.SIGHUP) // fatal unless the server ignores SIGHUP
+		_ = syscall.Kill(os.Getpid(), syscall.SIGHUP)
 		time.Sleep(50 * time.Millisecond)
 		cancel()
 	}()
@@ -96,8 +96,7 @@ func TestServerIgnoresSIGHUP(t *testing.T) {
 func TestServerRestartsAfterDiskFillsUp(t *testing.T) { runOnFullDisk(t, 1) }
 func TestServerStartWaitsForDiskSpace(t *testing.T)   { runOnFullDisk(t, 0) }
 
-// runOnFullDisk simulates a disk that is full for a minute. The runs parameter is how many times
-// the server starts successfully and then fails with ENOSPC.
+// runOnFullDisk runs a server on a simulated disk that stays full for a minute.
 func runOnFullDisk(t *testing.T, runs int) {
 	// The first signal.Notify starts process-wide goroutines, which must be created outside the
 	// synctest bubble.

@@ -29,8 +29,8 @@ import (
 
 const (
 	checkFlag = "check-restart"
-	// versionFlag asks the new binary whether it supports a cluster version. Binaries that support
-	// only version 1 do not know this flag, so they fail the check as intended.
+	// versionFlag is the flag that checks whether a binary supports a given cluster version.
+	// Binaries for version 1 reject the flag as unknown, which correctly fails the check.
 	versionFlag = "check-cluster-version"
 	// exitIncompatible is the exit code with which a new binary reports that it cannot use the
 	// running server's shared memory.
@@ -46,9 +46,9 @@ const (
 	self = "/proc/self/exe"
 )
 
-// Restartable adds the flags that a running server uses to check a new binary before restarting
-// into it. The callback returns an ID for the shared-memory format that this binary and
-// configuration use. It returns an error if the server could not start.
+// Restartable adds flags for checking a new binary before a restart. The callback identifies this
+// binary's shared-memory format, which is compared with the running server's. The callback must
+// fail if the server would be unable to start.
 func Restartable(c *cobra.Command, heritage func() (string, error)) *cobra.Command {
 	running := c.Flags().String(checkFlag, "", "like --check-config, but exit with status 3 if this binary cannot resume the given arena format")
 	version := c.Flags().Uint32(versionFlag, 1, "fail if this binary does not support the given cluster version")
@@ -82,8 +82,8 @@ func errTooOld(version uint32) error {
 // Restarts validates and queues requests to restart a server in place.
 type Restarts struct {
 	compatibilityID string
-	// requests holds at most one pending restart. A true value means that the server must first
-	// return its unused numbers to the stores.
+	// requests holds at most one pending restart. Its value is true if the server needs a full
+	// graceful stop first.
 	requests    chan bool
 	mustRelease atomic.Pointer[func() bool]
 	version     atomic.Pointer[func() uint32]
@@ -141,8 +141,8 @@ func (r *Restarts) Ask(ctx context.Context) (handsBack bool, err error) {
 	return handsBack, nil
 }
 
-// nextBinary returns the binary that a supervisor would start now. It resolves the name with which
-// this process was started, because a symbolic link may point to a new release.
+// nextBinary looks up os.Args[0] again, as a supervisor would. After an upgrade, a symbolic link
+// may point to a different binary.
 func nextBinary() (string, error) { return exec.LookPath(os.Args[0]) }
 
 // restartInPlace stops the server and execs the next binary. It returns only if the restart fails

@@ -53,8 +53,7 @@ type host struct{ addr, port, namespace string }
 func NewNetwork() (*Network, error) {
 	return &Network{hosts: map[string]host{}, last: netip.MustParseAddr(bridgeAddr)}, run(
 		ip("link", "set", "lo", "up"),
-		// Without a fixed MAC address, the bridge takes a port's address and changes it when that
-		// port is detached.
+		// Fix the bridge's MAC address. By default, it can change when a node is detached.
 		ip("link", "add", "name", bridge, "address", "02:00:00:00:00:01", "up", "type", "bridge"),
 		ip("address", "add", bridgeAddr+"/16", "dev", bridge),
 	)

@@ -35,7 +35,7 @@ var (
 	// column is the upper limit, not the counter.
 	limitName   = regexp.MustCompile(`^max(imum)? ?val(ue)?$`)
 	settingName = regexp.MustCompile(`^((min|minimum|start) ?val(ue)?|increment( by)?|cycle( option)?)$`)
-	// clearName matches the counter column names that almost always mean the last issued number.
+	// clearName matches column names that almost always hold the last issued number.
 	clearName = regexp.MustCompile(`seq|counter|^(last|latest|cur)|序`)
 	// counterWord matches words that suggest a counter column. If an unrecognized numeric column
 	// has such a name, the user must choose the counter column.
@@ -46,8 +46,8 @@ var (
 	letter   = regexp.MustCompile(`^\pL`)
 )
 
-// mariaDBNext is MariaDB's column for the next number to issue. Similar names cannot be trusted:
-// some ORMs store the last issued number in next_val.
+// mariaDBNext is the name of MariaDB's column for the next number to issue. Only this name is
+// unambiguous: in some ORMs, next_val holds the last issued number.
 const mariaDBNext = "next not cached value"
 
 func normalize(name string) string {
@@ -75,8 +75,8 @@ func IsKeyHeader(text string) bool { return roleOf(text) == keyRole }
 
 func isPosition(choice string) bool { return choice != "" && strings.Trim(choice, "0123456789") == "" }
 
-// named returns the columns that have the name chosen by the user. If the user gave no name, it
-// returns the columns whose names suggest the wanted kind of content.
+// named returns the indexes of the columns with the given name. Without a name, it guesses from the
+// headers which columns have the wanted role.
 func (r record) named(choice string, want role) (columns []int) {
 	byRole := choice == "" || isPosition(choice)
 	for i, c := range r.cells {
@@ -121,7 +121,7 @@ func (r *Reader) chooseColumns(first record) (err error) {
 			values = rest
 		}
 	case o.KeyColumn == "" && len(keys) == 1 && normalize(r.header.at(keys[0]).text) == "id" && isPosition(first.at(keys[0]).text):
-		// A numeric "id" column may be only a row number, so text columns could also be the key.
+		// A numeric "id" column may be just a row number. Treat text columns as possible keys too.
 		for _, i := range used {
 			if roleOf(r.header.at(i).text) == unknownRole && letter.MatchString(first.at(i).text) {
 				keys = append(keys, i)

@@ -82,7 +82,7 @@ func (r *Reader) findLayout(head []line) error {
 	}
 	records := r.all(head)
 	if len(records) == 0 {
-		r.next(r.lines) // sets r.lines.err if a quote is unclosed
+		r.next(r.lines)
 		return cmp.Or(r.lines.err, errNoRows)
 	}
 	data := max(0, slices.IndexFunc(records, record.looksLikeData))
@@ -118,16 +118,16 @@ func (r *Reader) findLayout(head []line) error {
 			r.titles = append(r.titles, rec.line)
 		}
 	}
-	// sqlite3 and mysql do not quote their tab- or pipe-separated output. If only some keys are
-	// quoted, the quotes may be part of those keys.
+	// sqlite3 and mysql never add quotes to tab- or pipe-separated output. In such a file, quotes
+	// around only some keys may be part of the data.
 	r.quotesUnusual = strings.Contains("\t|", r.delimiter) && slices.ContainsFunc(records[len(above):], func(rec record) bool {
 		return !rec.at(r.key).quoted && !isPosition(rec.at(r.key).text)
 	})
 	return nil
 }
 
-// isTitle reports whether a line above the table is a title that is safe to skip. A line that might
-// be a damaged data row is not.
+// isTitle reports whether a line above the table is a title that is safe to skip. It returns false
+// for anything that might be a damaged data row.
 func (r *Reader) isTitle(rec, lastAbove record) bool {
 	for _, d := range delimiters {
 		split := dialect{delimiter: d, quotes: r.quotes}.split(rec.line, &lines{})

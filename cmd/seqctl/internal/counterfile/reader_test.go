@@ -269,7 +269,7 @@ func FuzzReader(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string, options uint8) {
 		for _, o := range []Options{{}, {KeysOnly: true}, {KeysOnly: true, KeyColumn: "key"}, ambiguousFiles[int(options)%len(ambiguousFiles)].settled} {
 			if rows, err := readAll(strings.NewReader(text), o); err == nil {
-				expectRoundTrip(t, rows) // also fails if there are no rows or a number is negative
+				expectRoundTrip(t, rows)
 			}
 		}
 	})

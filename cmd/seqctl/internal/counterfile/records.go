@@ -62,8 +62,8 @@ type dialect struct {
 	// delimiter is "\n" for a list with a single column.
 	delimiter string
 	quotes    bool
-	// If keysOnly is set, a line that contains only "" is read as the empty key instead of being
-	// skipped.
+	// keysOnly is set for a list of keys without numbers. In such a list, a pair of quotes is an
+	// empty key, not a blank line.
 	keysOnly bool
 }
 

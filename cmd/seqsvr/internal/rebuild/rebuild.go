@@ -1,7 +1,6 @@
 // Package rebuild turns a backup into the data directory of a single-node Set. The Set keeps its
-// cluster ID, ranges, users and gaps. A safety margin is added to all counters, using the state
-// machine's Close and Reopen commands. The Set gets a newer bootstrap ID, so that stores from
-// before the recovery cannot vote.
+// cluster ID, key ranges, users and gaps. A safety margin is added to all counters. The Set gets a
+// new identity (bootstrap ID), so that stores from before the recovery cannot vote.
 package rebuild
 
 import (
@@ -28,7 +27,8 @@ type Plan struct {
 	Backup string
 	Meta   *state.Meta
 	Self   state.StoreNode
-	// Supersedes is the Set's newest known bootstrap ID, which the recovery replaces.
+	// Supersedes is the Set's identity (bootstrap ID) before the recovery. The new ID must be
+	// later.
 	Supersedes string
 	// Reopens lists the restores made since the backup, followed by this recovery.
 	Reopens []Reopen
@@ -87,7 +87,7 @@ func (p *Plan) load(keys *disk.Store) (*state.State, error) {
 }
 
 func (p *Plan) advance(st *state.State) error {
-	st.Closed = "" // The Close command below invalidates old sessions and epochs, but only in a Set that is open.
+	st.Closed = "" // the Close command below has no effect unless this is empty
 	for _, r := range p.Reopens {
 		reopen := state.Reopen{Margin: r.Margin}
 		if st.ClusterVersion() >= state.RecoveryVersion {
@@ -98,7 +98,7 @@ func (p *Plan) advance(st *state.State) error {
 				return fmt.Errorf("apply a margin of %d: %v: %s", r.Margin, rep.Refusal, rep.Detail)
 			}
 		}
-		if st.ClusterVersion() < state.RoundVersion { // in newer cluster versions, the Reopen command does this
+		if st.ClusterVersion() < state.RoundVersion {
 			st.SkipDirectoryVersions()
 		}
 	}
