@@ -63,7 +63,8 @@ func TestChatServiceSurvivesOwnerKillsAndMachineLoss(t *testing.T) {
 	tr.verify()
 }
 
-// chat simulates a chat service whose message store and push delivery are also unreliable.
+// chat simulates a chat service whose message store and push delivery are also unreliable. The
+// message store holds its lock while it runs the Lose callback.
 type chat struct {
 	t       *testing.T
 	f       *fleet
