@@ -296,7 +296,7 @@ func (a *Arena) Adopt(inc terms.Incarnation) error {
 		return ErrNotReady
 	}
 	m.header.incarnation = inc
-	a.region.Words(0, pageBytes)[wordIncarnation].Store(sealCount(uint32(inc), wordIncarnation))
+	m.incarnation.Store(sealCount(uint32(inc), wordIncarnation))
 	if a.verified == m {
 		a.verified = nil
 		a.install(m)

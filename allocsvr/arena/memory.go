@@ -20,6 +20,8 @@ type memory struct {
 	guard    *Guard
 	intents  []atomic.Uint64
 	progress []atomic.Uint64
+	// incarnation points into the header. Looking it up in the region would race with its growth.
+	incarnation *atomic.Uint64
 
 	indexMu sync.Mutex // guards changes to spaces and to their page indexes
 
@@ -39,7 +41,7 @@ var generationCounter atomic.Uint64
 func newMemory(h header, r region.Region, guard *Guard, owner *cellOwner, bytesMax int64) *memory {
 	m := &memory{header: h, owner: owner, guard: guard}
 	front := r.Words(0, h.frontBytes())
-	m.progress = front[wordBatchSent:wordBody]
+	m.progress, m.incarnation = front[wordBatchSent:wordBody], &front[wordIncarnation]
 	table := front[h.bytes/8:]
 	m.intents = table[tableBytesFor(h.sections)/8:]
 	m.pool = &slotPool{
