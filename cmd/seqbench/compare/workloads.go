@@ -23,6 +23,7 @@ var workloads = []workload{
 	{"zipf", "Zipf over 2 million names, cold start", bench.Load{FirstKey: 2e10, Keys: 2_000_000, Dist: "zipf"}},
 	{"paced", "Zipf at 10,000/s", bench.Load{FirstKey: 3e10, Keys: 2_000_000, Dist: "zipf", Rate: 10_000}},
 	{"chat", "Chat", bench.Load{FirstKey: 4e10, Keys: 1_000_000, Dist: "zipf", Workload: "chat"}},
+	{"chat-paced", "Chat at 2,000/s", bench.Load{FirstKey: 6e10, Keys: 1_000_000, Dist: "zipf", Workload: "chat", Rate: 2000}},
 	{"new", "Only new names", bench.Load{FirstKey: 5e10, Keys: 1 << 30, Dist: "unique", NoVerify: true}},
 }
 
