@@ -72,8 +72,9 @@ func (s *Issuer) start(asks []Ask, cold []int, most time.Duration, partial bool)
 	s.cfg.Count.ColdWaits.Add(1)
 	now := time.Now()
 	c := &Cold{s: s, asks: asks, partial: partial, deadline: now.Add(most), giveUp: now.Add(max(most, s.cfg.MaxWait)), handOver: now.Add(min(handOverWait, most/2))}
-	c.todo, c.answered = pendings(cold, func(i int) terms.Key { return asks[i].Key }), make([]int, 0, len(cold))
-	slices.SortStableFunc(c.todo, func(a, b pending) int { return a.key.Compare(b.key) })
+	order := slices.Clone(cold)
+	slices.SortStableFunc(order, func(a, b int) int { return asks[a].Key.Compare(asks[b].Key) })
+	c.todo, c.answered = pendings(order, func(i int) terms.Key { return asks[i].Key }), order[:0]
 	c.news, c.settled = s.signals()
 	if c.poll(now); most <= 0 {
 		c.failWaiting(func(p *pending) *status.Failure { return cmp.Or(p.wait.Late, errReserving) })

@@ -45,8 +45,10 @@ type Meter struct {
 	mu      sync.Mutex
 	reading Reading
 	began   time.Time
-	keys    map[terms.Key]grown
-	most    grown
+	// keys is indexed by a hash of the key, which is faster than the key itself. A collision can
+	// only overestimate the growth.
+	keys map[uint64]grown
+	most grown
 }
 
 // The grown type holds two measures of a key's growth in the current time window: all increases
@@ -60,9 +62,10 @@ func (m *Meter) Add(now time.Time, key terms.Key, by uint64, jump bool) {
 	defer m.mu.Unlock()
 	if elapsed := now.Sub(m.began).Abs(); m.keys == nil || elapsed >= window || len(m.keys) >= windowKeys {
 		m.notePeak(now, max(elapsed, window/100))
-		m.began, m.keys, m.most = now, make(map[terms.Key]grown, len(m.keys)), grown{}
+		m.began, m.keys, m.most = now, make(map[uint64]grown, len(m.keys)), grown{}
 	}
-	g := m.keys[key]
+	hash := key.Hi*0x9e3779b97f4a7c15 ^ key.Lo ^ uint64(key.Space)<<48
+	g := m.keys[hash]
 	if g.all = min(g.all+by, Unbounded); g.all > m.most.all {
 		m.reading.Total += g.all - m.most.all
 		m.most.all = g.all
@@ -74,7 +77,7 @@ func (m *Meter) Add(now time.Time, key terms.Key, by uint64, jump bool) {
 		m.most.allocated = g.allocated
 		m.notePeak(now, window)
 	}
-	m.keys[key] = g
+	m.keys[hash] = g
 }
 
 func (m *Meter) notePeak(now time.Time, elapsed time.Duration) {
@@ -96,8 +99,8 @@ func (m *Meter) Cut() Reading {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.most.all = 0
-	for key, g := range m.keys {
-		m.keys[key] = grown{allocated: g.allocated}
+	for hash, g := range m.keys {
+		m.keys[hash] = grown{allocated: g.allocated}
 	}
 	return m.reading
 }

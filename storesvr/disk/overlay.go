@@ -3,6 +3,7 @@ package disk
 import (
 	"cmp"
 	"slices"
+	"sort"
 	"sync"
 
 	"github.com/seqsvr/seqsvr/internal/budget"
@@ -204,6 +205,13 @@ type keyedChange struct {
 	change
 }
 
+// byKey sorts in place. slices.SortFunc would copy both elements for each comparison.
+type byKey []keyedChange
+
+func (s byKey) Len() int           { return len(s) }
+func (s byKey) Less(i, j int) bool { return s[i].key.Compare(s[j].key) < 0 }
+func (s byKey) Swap(i, j int)      { s[i], s[j] = s[j], s[i] }
+
 func newGeneration() *generation {
 	return &generation{records: map[terms.Key]recordChange{}, gaps: map[terms.Key][]state.Gap{}}
 }
@@ -255,7 +263,7 @@ func (g *generation) inOrder() []keyedChange {
 		for k, w := range g.records {
 			g.sorted = append(g.sorted, keyedChange{k, g.with(k, w)})
 		}
-		slices.SortFunc(g.sorted, func(a, b keyedChange) int { return a.key.Compare(b.key) })
+		sort.Sort(byKey(g.sorted))
 	})
 	return g.sorted
 }

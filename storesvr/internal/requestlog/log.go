@@ -153,9 +153,12 @@ func (l *Log) Retention(now time.Time) time.Duration {
 // Find returns the entry of a request, or nil.
 func (l *Log) Find(r Request) *Entry {
 	x := l.indexed()
-	// Buckets store an entry's number plus one, so that 0 means empty. The search stops at the
-	// first entry that has expired.
-	for at, start := *x.head(r), l.Start(); at > start; {
+	head, bit := x.head(r)
+	if *head&bit == 0 {
+		return nil
+	}
+	// The search stops at the first entry that has expired.
+	for at, start := *head>>filterBits, l.Start(); at > start; {
 		if e := l.At(at - 1); e.Request() == r {
 			return e
 		}
@@ -183,7 +186,9 @@ func (l *Log) Add(e Entry) {
 // index is a hash table with chaining. Each chain lists the newest entry first, so lookups stop at
 // the first expired entry and nothing has to be removed.
 type index struct {
-	seed  maphash.Seed
+	seed maphash.Seed
+	// heads holds the number of each chain's newest entry plus one, above a Bloom filter of the
+	// chain. Most requests are new, and the filter saves them the cache misses of a search.
 	heads []uint64
 	// links is a ring buffer that holds, for each entry, the distance to the next older entry in
 	// the same hash chain.
@@ -202,16 +207,22 @@ func (l *Log) indexed() *index {
 	return l.index
 }
 
-func (x *index) head(r Request) *uint64 {
-	return &x.heads[maphash.Comparable(x.seed, [3]uint64{uint64(r.Position), r.ID[0], r.ID[1]})&uint64(len(x.heads)-1)]
+// filterBits leaves 48 bits for entry numbers.
+const filterBits = 16
+
+// head returns the head of a request's chain, and the request's bit in the chain's filter.
+func (x *index) head(r Request) (head *uint64, bit uint64) {
+	hash := maphash.Comparable(x.seed, [3]uint64{uint64(r.Position), r.ID[0], r.ID[1]})
+	return &x.heads[hash/filterBits&uint64(len(x.heads)-1)], 1 << (hash % filterBits)
 }
 
 func (x *index) link(number uint64) *uint32 { return &x.links[number&uint64(len(x.links)-1)] }
 
 func (x *index) add(r Request, number, start uint64) {
-	head, back := x.head(r), uint64(0)
-	if *head > start {
-		back = number + 1 - *head
+	head, filter := x.head(r)
+	back := uint64(0)
+	if newest := *head >> filterBits; newest > start {
+		back, filter = number+1-newest, filter|*head&(1<<filterBits-1)
 	}
-	*x.link(number), *head = uint32(back), number+1
+	*x.link(number), *head = uint32(back), (number+1)<<filterBits|filter
 }
