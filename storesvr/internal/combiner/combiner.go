@@ -51,6 +51,8 @@ type Combiner struct {
 	// The next commit starts once this many callers are queued, or at the deadline.
 	expected int
 	deadline time.Time
+	// lastCallers is how many callers were waiting when the previous commit ended.
+	lastCallers int
 }
 
 // New returns a Combiner. The limit function returns how many batches and operations one commit can
@@ -134,7 +136,9 @@ func (c *Combiner) expect(answered []Batch, took time.Duration) {
 		callers += b.Callers
 	}
 	c.expected, c.deadline = 0, time.Now().Add(min(took, waitMax))
-	if callers >= busyCallers {
+	// One large request, such as a group message, is no sign that more will follow.
+	if min(callers, c.lastCallers) >= busyCallers {
 		c.expected = min(callers*7/8, maxOps/2)
 	}
+	c.lastCallers = callers
 }

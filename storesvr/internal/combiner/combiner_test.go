@@ -64,6 +64,19 @@ func TestBusyCallersShareCommitsAndLoneCallerDoesNotWait(t *testing.T) {
 	})
 }
 
+func TestOneLargeBatchDoesNotDelayTheNextCaller(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := New(echo(func([]Batch) {}), limit(100, 4096))
+		for _, callers := range []int{1, 20, 1} {
+			began, done := time.Now(), make(chan struct{})
+			c.Add(Batch{Data: []byte{0}, Ops: callers, Callers: callers, Done: func(state.Reply, error) { close(done) }})
+			if <-done; time.Since(began) != commitTime {
+				t.Errorf("a batch for %d callers took %v, a commit takes %v", callers, time.Since(began), commitTime)
+			}
+		}
+	})
+}
+
 func TestCombinedCommitsPreserveBatchOrderAndRespectSizeLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var rounds []string
