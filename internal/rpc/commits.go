@@ -7,6 +7,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/commitstream"
 	"github.com/seqsvr/seqsvr/internal/frames"
+	"github.com/seqsvr/seqsvr/internal/tcp"
 )
 
 // CommitStream implements commitstream.Dialer.
@@ -16,7 +17,7 @@ func (c *StoreConn) CommitStream() commitstream.Stream {
 		if err != nil {
 			return nil, err
 		}
-		return c.conns.secure(conn, c.addr, connectTimeout)
+		return c.conns.secure(tcp.WithRawIO(conn), c.addr, connectTimeout)
 	})
 }
 

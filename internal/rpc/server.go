@@ -28,6 +28,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/frames"
 	seqstatus "github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/tcp"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/admin"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/ids"
@@ -123,6 +124,7 @@ func Serve(ln net.Listener, svc Services, o Options) (*Server, error) {
 	if o.Logger == nil {
 		o.Logger = zap.NewNop()
 	}
+	ln = tcp.RawIOListener{Listener: ln}
 	if o.TLS != nil {
 		ln = tls.NewListener(ln, o.TLS)
 	}

@@ -1,5 +1,6 @@
 // Package tcp dials connections that fail within seconds when the peer's address goes dead.
-// With the kernel's defaults, such a connection swallows requests for about 15 minutes.
+// With the kernel's defaults, such a connection swallows requests for about 15 minutes. It also
+// provides cheaper reads and writes for the servers' busiest connections.
 package tcp
 
 import (

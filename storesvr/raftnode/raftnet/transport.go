@@ -15,6 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/connlimit"
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/tcp"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/zaplog"
 )
 
@@ -56,6 +57,7 @@ func NewTransport(cfg TransportConfig, listen string) (*Transport, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen for raft on %s: %w", listen, err)
 	}
+	ln = tcp.RawIOListener{Listener: ln}
 	if cfg.Certs != nil {
 		ln = tls.NewListener(ln, cfg.Certs.ForNodes())
 	}
@@ -276,7 +278,7 @@ func (l *streamLayer) connect(addr string, timeout time.Duration) (net.Conn, err
 		target = l.resolve(target)
 	}
 	c, err := (&net.Dialer{}).DialContext(ctx, "tcp", target)
-	if err == nil && l.certs != nil {
+	if c = tcp.WithRawIO(c); err == nil && l.certs != nil {
 		c, err = certs.Secure(ctx, c, l.certs.ToNodes(), target)
 	}
 	if err != nil {

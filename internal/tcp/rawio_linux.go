@@ -1,0 +1,100 @@
+//go:build !race
+
+package tcp
+
+import (
+	"errors"
+	"io"
+	"net"
+	"os"
+	"sync"
+	"syscall"
+	"unsafe"
+)
+
+// WithRawIO returns c with reads and writes that do not tell the Go scheduler about their system
+// calls, which never block. Telling it wakes the runtime's monitor thread, and that costs a mostly
+// idle server more than the call does. Connections other than TCP are returned unchanged.
+func WithRawIO(c net.Conn) net.Conn {
+	tc, ok := c.(*net.TCPConn)
+	if !ok {
+		return c
+	}
+	raw, err := tc.SyscallConn()
+	if err != nil {
+		return c
+	}
+	r := &rawConn{TCPConn: tc, raw: raw}
+	r.in.attempt, r.out.attempt = r.in.read, r.out.write
+	return r
+}
+
+type rawConn struct {
+	*net.TCPConn
+	raw     syscall.RawConn
+	in, out transfer
+}
+
+// transfer is the read or write in progress. Keeping it in the connection avoids allocations.
+type transfer struct {
+	// attempt returns false to wait until the socket is ready.
+	attempt func(fd uintptr) bool
+
+	mu    sync.Mutex
+	buf   []byte
+	done  int
+	errno syscall.Errno
+}
+
+func (c *rawConn) Read(b []byte) (int, error) {
+	n, err := c.run("read", &c.in, c.raw.Read, b)
+	if n == 0 && err == nil && len(b) > 0 {
+		err = io.EOF
+	}
+	return n, err
+}
+
+func (c *rawConn) Write(b []byte) (int, error) { return c.run("write", &c.out, c.raw.Write, b) }
+
+// run returns the same errors as net.TCPConn.
+func (c *rawConn) run(op string, t *transfer, poll func(func(uintptr) bool) error, b []byte) (int, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.buf, t.done, t.errno = b, 0, 0
+	err := errors.Unwrap(poll(t.attempt))
+	if t.buf = nil; t.errno != 0 {
+		err = os.NewSyscallError(op, t.errno)
+	}
+	if err != nil {
+		err = &net.OpError{Op: op, Net: "tcp", Source: c.LocalAddr(), Addr: c.RemoteAddr(), Err: err}
+	}
+	return t.done, err
+}
+
+func (t *transfer) read(fd uintptr) bool { return len(t.buf) == 0 || t.call(syscall.SYS_READ, fd) }
+
+func (t *transfer) write(fd uintptr) bool {
+	for t.done < len(t.buf) && t.errno == 0 {
+		if !t.call(syscall.SYS_WRITE, fd) {
+			return false
+		}
+	}
+	return true
+}
+
+// call makes one system call for the rest of the buffer. It returns false if the socket is not ready.
+func (t *transfer) call(trap, fd uintptr) bool {
+	for rest := t.buf[t.done:]; ; {
+		switch n, _, errno := syscall.RawSyscall(trap, fd, uintptr(unsafe.Pointer(&rest[0])), uintptr(len(rest))); errno {
+		case syscall.EINTR:
+		case syscall.EAGAIN:
+			return false
+		case 0:
+			t.done += int(n)
+			return true
+		default:
+			t.errno = errno
+			return true
+		}
+	}
+}
