@@ -239,7 +239,7 @@ func (a *alloc) extend(k terms.Key, step terms.Seq) state.OpResult {
 	return r
 }
 
-// This method sets the last number that the fake AllocSvr has issued for a key.
+// issues sets the last number that the fake AllocSvr has issued for a key.
 func (a *alloc) issues(k terms.Key, last terms.Seq) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

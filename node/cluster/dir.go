@@ -15,7 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/files"
 )
 
-// This type holds a cluster directory's file lock and saved metadata.
+// info holds a cluster directory's file lock and saved metadata.
 type info struct {
 	dir  string
 	lock *os.File

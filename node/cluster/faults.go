@@ -24,7 +24,7 @@ const (
 	offAfterLease = 5 * time.Second
 )
 
-// This type lets the web console kill AllocSvrs. It also serves the console's HTTP address and
+// faults lets the web console kill AllocSvrs. It also serves the console's HTTP address and
 // passes requests to any running AllocSvr, so that the console stays reachable.
 type faults struct {
 	cluster *Cluster

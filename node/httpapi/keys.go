@@ -48,7 +48,7 @@ type failedKey struct {
 	Error *problem `json:"error"`
 }
 
-// This type is the response to a request for several keys. The results are in request order, and
+// results is the response to a request for several keys. The results are in request order, and
 // the Failed field counts the errors among them.
 type results struct {
 	Results []any `json:"results"`

@@ -23,7 +23,7 @@ type exchange struct {
 	quoted bool
 }
 
-// This method builds an HTTP route that checks the caller's permissions and then runs the handler.
+// operation builds an HTTP route that checks the caller's permissions and then runs the handler.
 // The handler returns the response body, or nil if it has written the response itself.
 func (a *API) operation(method, path string, handle func(*exchange) (any, error)) route {
 	op := dispatch.OperationOf(access.HTTP, method+" "+path)

@@ -29,7 +29,7 @@ func (o *overview) assessHealth(s *answers.Console) {
 	}
 }
 
-// This method reports whether every section has an owner with a valid lease. If the Set has no
+// served reports whether every section has an owner with a valid lease. If the Set has no
 // leader to ask, it relies on the last lease expiry time that a leader reported.
 func (o *overview) served(set *answers.ConsoleSet, now time.Time) bool {
 	if set.Said.Leader() == nil {

@@ -21,7 +21,7 @@ const (
 	storeTimeout = time.Second
 )
 
-// This type caches the last cluster status, and the time at which each Set's last lease expires.
+// overview caches the last cluster status, and the time at which each Set's last lease expires.
 type overview struct {
 	mu     sync.Mutex
 	at     time.Time
@@ -119,7 +119,7 @@ func (a *API) askStore(ctx context.Context, addr string) *seqpb.SetStatus {
 	return rep.Sets[0]
 }
 
-// This function reports whether the store at addr is the Raft leader. The status must come from
+// leads reports whether the store at addr is the Raft leader. The status must come from
 // that store itself, because other stores may have outdated information.
 func leads(s *seqpb.SetStatus, addr string) bool {
 	for _, n := range s.Stores {

@@ -18,7 +18,7 @@ const (
 
 type generatorKey struct{ kind, space, name string }
 
-// This type pairs a generator with the logical time of its last use, for LRU eviction.
+// running pairs a generator with the logical time of its last use, for LRU eviction.
 type running struct {
 	*Generator
 	used uint64

@@ -41,7 +41,7 @@ func generate(p params) *testdata.Trace {
 	return t
 }
 
-// This function generates conversations, named si_A_B for two people and sg_N for a group.
+// conversations generates conversations, named si_A_B for two people and sg_N for a group.
 func conversations(p params, rng *rand.Rand) []testdata.Conversation {
 	var out []testdata.Conversation
 	seen := map[string]bool{}

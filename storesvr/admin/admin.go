@@ -61,7 +61,7 @@ type AllocConn interface {
 	Close() error
 }
 
-// This method fetches the status from the store at addr. With the local flag, that store answers
+// status fetches the status from the store at addr. With the local flag, that store answers
 // itself instead of forwarding the request to its leader.
 func (c *Config) status(ctx context.Context, addr string, local bool) (*seqpb.StatusReply, error) {
 	return c.ask(ctx, addr, &seqpb.StatusRequest{Local: local})

@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// This type implements the cluster-wide operations, which only the directory Set serves.
+// directory implements the cluster-wide operations, which only the directory Set serves.
 type directory struct{ *node }
 
 func (d directory) commit(ctx context.Context, c state.Command) error {

@@ -197,7 +197,7 @@ func (k *Keeper) awaitDue(ctx context.Context, rest time.Duration) bool {
 	return false
 }
 
-// This method reports whether the store has caught up and the Set is in service. A backup of a
+// current reports whether the store has caught up and the Set is in service. A backup of a
 // lagging store would look recent but hold old counters.
 func (k *Keeper) current(ctx context.Context) bool {
 	replica, ok := k.from.(interface{ AwaitCurrent(context.Context) error })

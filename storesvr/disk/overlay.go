@@ -131,7 +131,7 @@ func (o *overlay) backlog() float64 {
 	return float64(waiting) / (float64(o.opts.HardKeys) * o.share() / 2 * (1 + 3*o.progress) / 4)
 }
 
-// This method returns the fraction of the memory budget that unflushed keys may use. Cached request
+// share returns the fraction of the memory budget that unflushed keys may use. Cached request
 // IDs take up to half of the budget. The caller holds o.mu.
 func (o *overlay) share() float64 {
 	return max(0.5, 1-float64(o.requestIDs/budget.IDsPerKey)/float64(o.opts.HardKeys))
@@ -289,7 +289,7 @@ func (c *change) applyTo(kr *KeyRecord, known bool) bool {
 	return known
 }
 
-// This type iterates over several change sets in key order. It holds one list per set, newest
+// changes iterates over several change sets in key order. It holds one list per set, newest
 // first.
 type changes struct{ lists [][]keyedChange }
 

@@ -61,7 +61,7 @@ type cursor struct {
 	records, buffer []KeyRecord
 }
 
-// This method returns a cursor positioned at the first record at or after the given key.
+// from returns a cursor positioned at the first record at or after the given key.
 func (m *readView) from(first terms.Key) (*cursor, error) {
 	c := &cursor{path: m.path, changes: changesFrom(m.gens, first), blocks: files.ReadChain(m.tx)}
 	err := c.blocks.SeekFloor(blockOf(first).key())

@@ -55,7 +55,7 @@ type reachability struct {
 	failingSince, firstFailure time.Duration
 }
 
-// This method updates a node's reachability with a probe's result. A node is marked unreachable
+// record updates a node's reachability with a probe's result. A node is marked unreachable
 // only if it kept sending heartbeats after the first failed probe. Dead nodes are left to lease
 // expiry.
 func (r *reachability) record(err error, began, ended, heard time.Duration) {

@@ -220,7 +220,7 @@ func (st *stream) handle(ctx context.Context, r received) {
 	}
 }
 
-// This method renews the session's lease. It returns false if the heartbeat must not be
+// heard renews the session's lease. It returns false if the heartbeat must not be
 // acknowledged.
 func (st *stream) heard(hb *seqpb.Heartbeat, at time.Duration) bool {
 	t := st.term

@@ -96,7 +96,7 @@ func (p *plan) mean() float64 {
 	return sum / float64(max(n, 1))
 }
 
-// This method returns the busiest session, or 0 if there is none. It skips the given sessions, and
+// most returns the busiest session, or 0 if there is none. It skips the given sessions, and
 // those being drained or stopped. Ties go to the lowest ID.
 func (p *plan) most(except map[terms.SessionID]bool) terms.SessionID {
 	var most terms.SessionID
@@ -108,7 +108,7 @@ func (p *plan) most(except map[terms.SessionID]bool) terms.SessionID {
 	return most
 }
 
-// This method picks a section to move from a busier node to a less busy one, or returns -1 if no
+// closest picks a section to move from a busier node to a less busy one, or returns -1 if no
 // move helps. The ideal section carries half of their load difference, and a lighter one is
 // preferred to a heavier one.
 //

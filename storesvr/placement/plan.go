@@ -266,7 +266,7 @@ func (p *plan) lastOrLeast(last terms.SessionID) terms.SessionID {
 	return p.least()
 }
 
-// This method returns the least loaded session that may receive sections, or 0 if there is none.
+// least returns the least loaded session that may receive sections, or 0 if there is none.
 // Ties go to the lowest ID.
 func (p *plan) least() terms.SessionID {
 	var least terms.SessionID
@@ -343,7 +343,7 @@ func (p *plan) retarget() {
 	}
 }
 
-// This method moves sections off stopping nodes first, and then off draining nodes. A draining node
+// empty moves sections off stopping nodes first, and then off draining nodes. A draining node
 // keeps serving until a responsive node can take over.
 func (p *plan) empty() {
 	for _, leaving := range []bool{true, false} {

@@ -89,7 +89,7 @@ func (g *Group) Differ() string {
 	return g.compared.differ
 }
 
-// This method captures a page of keys for comparison between the replicas, before the next log
+// mark captures a page of keys for comparison between the replicas, before the next log
 // entry is applied. It does nothing if the previous page is still queued, as during log replay.
 func (c *comparison) mark(index uint64, q state.Compare, st *state.State) {
 	if len(c.pages) > 0 {

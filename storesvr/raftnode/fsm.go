@@ -107,7 +107,7 @@ func (f *fsm) failOnPanic(err *error) {
 	*err = f.failed(cause)
 }
 
-// This method marks the node as failed, so that it applies no more entries. The caller must not
+// failed marks the node as failed, so that it applies no more entries. The caller must not
 // hold f.mu.
 func (f *fsm) failed(cause error) error {
 	err := fmt.Errorf("%w: %w", errFailed, cause)

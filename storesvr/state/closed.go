@@ -125,7 +125,7 @@ func (s *State) closeAsStale(index uint64, id terms.SessionID, acked terms.Batch
 // starts at Meta.Untouched. Every access to a record that this Set serves must therefore use the
 // functions below.
 
-// This method returns a key's record, with the counter increased by any restore margin not yet
+// record returns a key's record, with the counter increased by any restore margin not yet
 // applied to it. It also returns the numbers skipped as a result, if any. It stores nothing.
 func (s *State) record(k terms.Key) (rec Record, hole Gap) { return s.withMargin(s.Keys.Get(k)) }
 

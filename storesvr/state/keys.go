@@ -39,7 +39,7 @@ func (s *State) extend(sec terms.Section, op *Op) OpResult {
 	return res
 }
 
-// This method computes a key's record when a new owner first reserves numbers for it.
+// acquired computes a key's record when a new owner first reserves numbers for it.
 func (s *State) acquired(sec terms.Section, rec Record, op *Op) (Record, Refusal) {
 	clean := s.endedClean(sec, rec.Epoch)
 	base := rec.Bound
@@ -170,7 +170,7 @@ func (s *State) Value(k terms.Key) terms.Seq {
 	return value
 }
 
-// This method reports whether the key's owner crashed while it had numbers reserved. Any of them
+// lost reports whether the key's owner crashed while it had numbers reserved. Any of them
 // may have been issued.
 func (s *State) lost(sec terms.Section, k terms.Key, rec Record) bool {
 	return !s.held(sec, rec.Epoch) && !s.endedClean(sec, rec.Epoch) && !s.Out.vacated(sec, rec.Epoch, k)

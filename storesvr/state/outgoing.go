@@ -52,7 +52,7 @@ func (o *Outgoing) holds() bool { return o.Phase == OutFrozen || o.Phase == OutS
 // Outgoings holds the latest chunk of each migration out of this Set.
 type Outgoings map[sets.MoveID]*Outgoing
 
-// This method returns the migration chunk that currently blocks changes to the key, or nil.
+// holding returns the migration chunk that currently blocks changes to the key, or nil.
 func (out Outgoings) holding(k terms.Key) *Outgoing {
 	for _, o := range out {
 		if o.holds() && o.Range.Contains(k.Space, k.Position()) {
@@ -267,7 +267,7 @@ func compareSections(a, b OwnedSection) int {
 	return cmp.Or(cmp.Compare(a.Section, b.Section), cmp.Compare(a.Epoch, b.Epoch))
 }
 
-// This method reports whether the key is migrating, and its owner reported its final counters
+// vacated reports whether the key is migrating, and its owner reported its final counters
 // before crashing.
 func (out Outgoings) vacated(sec terms.Section, e terms.Epoch, k terms.Key) bool {
 	o := out.holding(k)

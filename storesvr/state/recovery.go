@@ -146,7 +146,7 @@ func (m *Meta) CutoverFence() (key terms.Key) {
 	return key
 }
 
-// This method reports a counter increase to the OnGrowth callback. Increases while the Set is out
+// grew reports a counter increase to the OnGrowth callback. Increases while the Set is out
 // of service come from loading a backup, and are ignored.
 func (s *State) grew(k terms.Key, from, to terms.Seq, jump bool) {
 	if s.OnGrowth != nil && to > from && s.Closed == "" && (!jump || k != s.CutoverFence()) {

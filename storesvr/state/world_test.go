@@ -210,7 +210,7 @@ func (w *world) serve(n *node, k terms.Key) {
 	c.holeFrom, c.holeTo = 0, 0
 }
 
-// This method records a newly issued number. It verifies that the number is unique and in order,
+// issued records a newly issued number. It verifies that the number is unique and in order,
 // and that any skipped numbers were reported.
 func (w *world) issued(k terms.Key, n, holeFrom, holeTo terms.Seq) {
 	h := w.seen[k]

@@ -34,7 +34,7 @@ const (
 	waitTimeout = 30 * time.Second
 )
 
-// This type says where a key's owner runs, relative to the node that clients call.
+// place says where a key's owner runs, relative to the node that clients call.
 type place string
 
 const (
@@ -45,7 +45,7 @@ const (
 
 var places = []place{local, otherNode, otherSet}
 
-// This type describes a test caller. The name is empty for a caller that does not log in.
+// user describes a test caller. The name is empty for a caller that does not log in.
 type user struct {
 	name          string
 	role          access.Role
@@ -190,7 +190,7 @@ func (f *fixture) keys(t *testing.T, space string, want place, n int) (keys []st
 	return keys, owner
 }
 
-// This method returns a user's total quota usage on all nodes.
+// spent returns a user's total quota usage on all nodes.
 func (f *fixture) spent(u user) (units uint64) {
 	for i := range nodes {
 		units += f.Alloc(i).Guard().Spent(u.name)

@@ -34,7 +34,7 @@ func examples(t *testing.T) map[string][]string {
 	}
 }
 
-// This type runs an example client twice: one process allocates on a key, and the other watches
+// example runs an example client twice: one process allocates on a key, and the other watches
 // that key.
 type example struct {
 	t                  *testing.T

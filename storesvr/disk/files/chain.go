@@ -73,7 +73,7 @@ func (tx *Tx) cursor() *chainCursor {
 	return &chainCursor{Cursor: tx.Bucket(BucketRecords).Cursor(), tx: tx}
 }
 
-// This method decodes the entry under the cursor. It fails if the entry belongs to another bucket
+// open decodes the entry under the cursor. It fails if the entry belongs to another bucket
 // or lies in a free page.
 func (c *chainCursor) open(key, sealed []byte) (Link, error) {
 	l, err := OpenLink(key, sealed)
@@ -89,7 +89,7 @@ func (c *chainCursor) open(key, sealed []byte) (Link, error) {
 	return l, nil
 }
 
-// This method returns the entry that precedes a key. It fails if the entry's link shows that the
+// before returns the entry that precedes a key. It fails if the entry's link shows that the
 // following entry was lost.
 func (c *chainCursor) before(key, next []byte) (Link, error) {
 	k, sealed := c.Prev()

@@ -60,7 +60,7 @@ func (c *Contacts) note(o raft.Observation) {
 	}
 }
 
-// This method records whether a peer answered a heartbeat of the current term. Raft's own
+// heartbeat records whether a peer answered a heartbeat of the current term. Raft's own
 // notifications are unsuitable because they carry no term. A late failure from an old term could
 // mark a healthy peer as unresponsive forever.
 func (c *Contacts) heartbeat(id raft.ServerID, sent time.Time, err error) {

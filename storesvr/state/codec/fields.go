@@ -77,7 +77,7 @@ func compareKeys(a, b reflect.Value) int {
 	return cmp.Compare(a.Uint(), b.Uint())
 }
 
-// This method decodes the output of putFields into v, which must be zero. An empty slice decodes as
+// fields decodes the output of putFields into v, which must be zero. An empty slice decodes as
 // nil, and an empty map as non-nil.
 func (r reader) fields(v reflect.Value) {
 	switch t := v.Type(); v.Kind() {
@@ -132,7 +132,7 @@ func (r reader) items(v reflect.Value) {
 	}
 }
 
-// This method decodes a map, whose keys must be in ascending order.
+// entries decodes a map, whose keys must be in ascending order.
 func (r reader) entries(v reflect.Value) {
 	t := v.Type()
 	v.Set(reflect.MakeMap(t))

@@ -133,7 +133,7 @@ func resultsVersion(results []state.OpResult) byte {
 	return version
 }
 
-// This function reports whether a value is zero. It treats nil and empty alike, because equal
+// unused reports whether a value is zero. It treats nil and empty alike, because equal
 // states must have equal encodings.
 func unused(v reflect.Value) bool {
 	if v.Kind() == reflect.Slice || v.Kind() == reflect.Map {
