@@ -21,9 +21,9 @@ const (
 	quietSweeps = 2
 	// After a slow scan, pause for this multiple of the scan's duration.
 	sweepRest = 30
-	// At most recordsMax updates of idle keys are queued at a time, to leave queue capacity for
-	// prefetches.
-	recordsMax  = storelink.DefaultBatchOps
+	// Updates are queued in groups of recordsMax, with a pause after each. A commit that holds more
+	// would delay the calls that share it.
+	recordsMax  = 500
 	recordPause = 20 * time.Millisecond
 )
 
@@ -59,8 +59,9 @@ func (t *Table) recordFloors(ctx context.Context) {
 		for i := range t.sections {
 			if records = t.sweep(&t.sections[i], &swept[i], records); len(records) >= recordsMax {
 				from := time.Now()
-				t.sendRecords(ctx, records)
-				records, rested = nil, rested+time.Since(from)
+				full := len(records) - len(records)%recordsMax
+				t.sendRecords(ctx, records[:full])
+				records, rested = records[full:], rested+time.Since(from)
 			}
 		}
 		took := time.Since(began)
@@ -69,13 +70,14 @@ func (t *Table) recordFloors(ctx context.Context) {
 	}
 }
 
-// sendRecords queues the updates of idle keys, pausing while the queue has a backlog.
+// sendRecords queues the updates of idle keys at a limited rate, and waits while the queue has a backlog.
 func (t *Table) sendRecords(ctx context.Context, records []storelink.Item) {
 	for len(records) > 0 {
 		n := min(len(records), recordsMax)
-		if t.cfg.Queue.Stats().Queued < recordsMax && t.cfg.Queue.Submit(storelink.Prefetch, records[:n]...) == nil {
+		if t.cfg.Queue.Stats().Queued < storelink.DefaultBatchOps && t.cfg.Queue.Submit(storelink.Prefetch, records[:n]...) == nil {
 			records = records[n:]
-		} else if !notify.Pause(ctx, recordPause) {
+		}
+		if !notify.Pause(ctx, recordPause) {
 			return
 		}
 	}
