@@ -18,8 +18,7 @@ import (
 const replicationStall = 200 * time.Millisecond
 
 // This test runs the same INCR clients against redis-server and against seqsvr, kills the
-// allocating machine, and counts duplicate numbers. The results are in
-// docs/reference/performance.md.
+// allocating machine, and counts duplicate numbers.
 func TestMachineLossRepeatsNumbersInRedisButNotInSeqsvr(t *testing.T) {
 	testenv.Long(t)
 	twice, numbers := loseRedisMaster(t, false)
