@@ -3,8 +3,8 @@ package rpc
 import (
 	"context"
 	"errors"
-	"net"
 	"runtime"
+	"syscall"
 	"testing"
 	"time"
 
@@ -20,7 +20,7 @@ func (f *fixture) silence(t *testing.T) {
 	defer f.trans.mu.Unlock()
 	dropAll := &unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
 	for c := range f.trans.conns {
-		raw, err := c.(*guestConn).Conn.(*net.TCPConn).SyscallConn()
+		raw, err := c.(*guestConn).Conn.(syscall.Conn).SyscallConn()
 		if err != nil {
 			t.Fatal(err)
 		}
