@@ -109,7 +109,8 @@ func TestNodeOfAnotherClusterAtReusedAddressServesNoRequests(t *testing.T) {
 
 	foreign.Kill()
 	must(t, c.RestartAlloc(1))
-	if r := alloc(t, clients["direct"], uid); r.First != 3 {
-		t.Errorf("the key continues at %d, want 3", r.First)
+	// The request ID lets the SDK retry if it has not yet noticed that its connection is dead.
+	if r, err := clients["direct"].Alloc(within(t, waitTimeout), client.UID(uid), client.WithRequestID([16]byte{1})); err != nil || r.First != 3 {
+		t.Errorf("the key continues at %d, want 3: %v", r.First, err)
 	}
 }
