@@ -141,8 +141,8 @@ func (f *fleet) admin(ask func(*rpc.AdminConn) (*seqpb.Refusal, error)) error {
 		}
 		conns := leaderconn.New(rpc.Dialer{}.Admin)
 		defer conns.Close()
-		r, err := conns.Call([]string{p.RPCAddr}, false, ask)
-		if err == nil && r != nil {
+		err := conns.Once(context.Background(), []string{p.RPCAddr}, false, func(_ context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) { return ask(c) })
+		if r := leaderconn.RefusalOf(err); r != nil {
 			err = &refusedError{r}
 		}
 		return err

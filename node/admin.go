@@ -23,8 +23,6 @@ const (
 	adminTimeout = 30 * time.Second
 	// restartTimeout must exceed the time that the leader waits for a restarting node.
 	restartTimeout = 3 * time.Minute
-	// adminRetry is the pause between attempts to reach the leader. It is shorter than an election.
-	adminRetry = 100 * time.Millisecond
 	// statusTimeout bounds each attempt of an idempotent call, so that an unresponsive store does
 	// not use up the caller's deadline.
 	statusTimeout = 2 * time.Second
@@ -42,7 +40,7 @@ type adminForwarder struct {
 }
 
 func newAdminForwarder(as rpc.Dialer, node string, leader func() string, addrs []string) *adminForwarder {
-	f := &adminForwarder{node: node, leader: leader, stores: addrs, conns: adminrpc.New(as)}
+	f := &adminForwarder{node: node, leader: leader, stores: addrs, conns: leaderconn.New(as.Admin)}
 	f.unaryCalls = unaryCallsOf(f)
 	return f
 }
@@ -80,7 +78,7 @@ func remoteCall(method string, request, response any) adminrpc.Attempt {
 			return nil, err
 		}
 		response.(result).SetSuccess(r.GetResult())
-		return r.GetResult().(adminrpc.Reply).GetRefusal(), nil
+		return r.GetResult().(leaderconn.Reply).GetRefusal(), nil
 	}
 }
 
@@ -99,12 +97,12 @@ func (f *adminForwarder) callStore(ctx context.Context, retry adminrpc.Retry, at
 		return f.stores
 	}
 	if retry == adminrpc.Quick {
-		attempt = adminrpc.Within(statusTimeout, attempt)
+		attempt = leaderconn.Within(statusTimeout, attempt)
 	}
-	err := f.conns.Do(ctx, addrs, retry.Safe(), adminRetry, nil, attempt)
-	if errors.As(err, new(*adminrpc.NoLeaderError)) {
+	err := f.conns.Do(ctx, addrs, retry.Safe(), nil, attempt)
+	if errors.As(err, new(*leaderconn.NoLeaderError)) {
 		return status.Refusef(seqpb.Code_CODE_UNAVAILABLE, "none of the stores %v accepted the call: %v: check that a majority of them is running", f.stores, err)
-	} else if adminrpc.RefusalOf(err) != nil {
+	} else if leaderconn.RefusalOf(err) != nil {
 		return nil
 	}
 	return err
@@ -153,7 +151,7 @@ func forwardStream[Q, T any](ctx context.Context, f *adminForwarder, open func(*
 	var begun bool
 	var streamErr error
 	relay := adminrpc.Stream(open, q, func(m *T) error {
-		if !begun && leaderconn.Passing(any(m).(adminrpc.Reply).GetRefusal(), nil, false) {
+		if !begun && leaderconn.Transient(any(m).(leaderconn.Reply).GetRefusal()) {
 			return nil
 		}
 		begun = true

@@ -11,8 +11,8 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/adminrpc"
 	"github.com/seqsvr/seqsvr/internal/httpd"
+	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/storesvr"
 	"github.com/seqsvr/seqsvr/storesvr/admin"
@@ -95,7 +95,7 @@ func StartStore(cfg StoreConfig) (_ *Store, err error) {
 	}
 	undo.add(s.Node.Kill)
 	identity.node.Store(s.Node)
-	s.admin = &storeAdmin{Service: s.Admin(), node: s.Node, id: cfg.ID, conns: adminrpc.New(as)}
+	s.admin = &storeAdmin{Service: s.Admin(), node: s.Node, id: cfg.ID, conns: leaderconn.New(as.Admin)}
 	s.admin.unaryCalls = unaryCallsOf(s.admin)
 	undo.add(s.admin.conns.Close)
 	if s.rpc, err = rpc.Serve(cfg.RPC, rpc.Services{

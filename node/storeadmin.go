@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/seqsvr/seqsvr/internal/adminrpc"
+	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -36,7 +37,7 @@ func (s *storeAdmin) follow(ctx context.Context, r *seqpb.Refusal, attempt admin
 		return nil
 	}
 	err := s.conns.Once(ctx, []string{r.Leader}, false, attempt)
-	if adminrpc.RefusalOf(err) != nil || adminrpc.Retryable(err, false) || status.CodeOf(err) == seqpb.Code_CODE_UNAUTHORIZED {
+	if leaderconn.RefusalOf(err) != nil || leaderconn.Retryable(err, false) || status.CodeOf(err) == seqpb.Code_CODE_UNAUTHORIZED {
 		return nil
 	}
 	return err
@@ -51,7 +52,7 @@ func (s *storeAdmin) Call(ctx context.Context, method string, request, response 
 	if q, ok := request.(args).GetFirstArgument().(*seqpb.RemoveStoreRequest); ok && q.Id == s.id {
 		return nil // Do not forward this store's own removal: it may stop before replying.
 	}
-	return s.follow(ctx, response.(result).GetResult().(adminrpc.Reply).GetRefusal(), remoteCall(method, request, response))
+	return s.follow(ctx, response.(result).GetResult().(leaderconn.Reply).GetRefusal(), remoteCall(method, request, response))
 }
 
 func (s *storeAdmin) Backup(q *seqpb.BackupRequest, stream seqpb.Admin_BackupServer) error {

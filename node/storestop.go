@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/adminrpc"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -57,10 +58,7 @@ func (s *Store) askRelease(ctx context.Context) (*seqpb.RebalanceReply, error) {
 	q := &seqpb.RebalanceRequest{DryRun: true, ReleaseAll: true}
 	reply, err := s.Admin().Rebalance(ctx, q)
 	if leader := reply.GetRefusal().GetLeader(); leader != "" {
-		_, err = s.admin.conns.Call([]string{leader}, true, func(c *rpc.AdminConn) (_ *seqpb.Refusal, err error) {
-			reply, err = c.Rebalance(ctx, q)
-			return reply.GetRefusal(), err
-		})
+		err = s.admin.conns.Once(ctx, []string{leader}, true, adminrpc.Unary(&reply, (*rpc.AdminConn).Rebalance, q))
 	}
 	return reply, err
 }

@@ -236,11 +236,14 @@ func (g *group) admin(addr string) (admin.Conn, error) {
 type directAdmin struct{ *admin.Service }
 
 // atLeader makes a call on node n and follows a redirect to the leader, as seqctl does.
-func atLeader[R interface{ GetRefusal() *seqpb.Refusal }](g *group, n *Node, call func(*admin.Service) (R, error)) (r R, err error) {
-	_, err = leaderconn.New(g.admin).Call([]string{n.cfg.RPCAddr}, false, func(c admin.Conn) (_ *seqpb.Refusal, err error) {
+func atLeader[R leaderconn.Reply](g *group, n *Node, call func(*admin.Service) (R, error)) (r R, err error) {
+	err = leaderconn.New(g.admin).Once(context.Background(), []string{n.cfg.RPCAddr}, false, func(_ context.Context, c admin.Conn) (_ *seqpb.Refusal, err error) {
 		r, err = call(c.(directAdmin).Service)
 		return r.GetRefusal(), err
 	})
+	if leaderconn.RefusalOf(err) != nil {
+		return r, nil // The reply carries the refusal.
+	}
 	return r, err
 }
 

@@ -1,6 +1,7 @@
 package storesvr
 
 import (
+	"context"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -243,12 +244,12 @@ func TestInvalidMigrationsAreRejectedWithReason(t *testing.T) {
 			}
 			return directAdmin{n.admin}, nil
 		})
-		second, err := conns.Call(w.stores("s2")[:1], false, func(c directAdmin) (*seqpb.Refusal, error) {
+		err = conns.Once(t.Context(), w.stores("s2")[:1], false, func(_ context.Context, c directAdmin) (*seqpb.Refusal, error) {
 			asked++
 			rep, err := c.SetMove(t.Context(), &seqpb.SetMoveRequest{From: "s1", To: "s2", Ranges: []*seqpb.Range{uids(100, 300)}})
 			return rep.GetRefusal(), err
 		})
-		if err != nil || asked != 2 || !strings.Contains(second.GetMessage(), "move 1, which is under way") {
+		if second := leaderconn.RefusalOf(err); asked != 2 || !strings.Contains(second.GetMessage(), "move 1, which is under way") {
 			t.Errorf("%d stores asked: %v %v", asked, second, err)
 		}
 	})

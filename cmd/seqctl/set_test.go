@@ -195,7 +195,7 @@ func TestStatusAndSetListShowMigrationsInProgress(t *testing.T) {
 // instead of as a refusal.
 func TestForwardedRequestWithLostReplyIsRetriedOnlyIfIdempotent(t *testing.T) {
 	lost := &rpc.Error{Answered: true, Code: seqpb.Code_CODE_UNKNOWN_RESULT, Addr: "a", Method: "SetMove", Text: "connection reset"}
-	if !leaderconn.Passing(nil, lost, true) || leaderconn.Passing(nil, lost, false) {
+	if !leaderconn.Retryable(lost, true) || leaderconn.Retryable(lost, false) {
 		t.Error("asked again where it does harm, or not where it does none")
 	}
 	text := app.Explain(lost, app.AdminCall{Interrupted: "the move may have started: see seqctl set status"}).Error()

@@ -1,19 +1,61 @@
-// Package leaderconn sends a call to the leader of a Set's stores, following redirects.
+// Package leaderconn forwards a call to the leader of a Set's stores. It follows redirects, waits
+// for elections and reports failures as typed errors. seqctl, the HTTP API, AllocSvrs and stores
+// all use it.
 package leaderconn
 
 import (
+	"context"
 	"errors"
 	"io"
 	"slices"
 	"sync"
+	"time"
 
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// hintsMax limits the redirects that a call follows. A call may need three: to the Set that holds
-// the cluster directory, to that Set's leader, and to a newly elected leader.
-const hintsMax = 3
+const (
+	// hintsMax limits the redirects that a call follows. A call may need three: to the Set that
+	// holds the cluster directory, to that Set's leader, and to a newly elected leader.
+	hintsMax = 3
+	// retryPause is the pause between attempts to reach the leader. It is shorter than an election.
+	retryPause = 100 * time.Millisecond
+)
+
+// RefusedError reports that a server's reply rejected the call.
+type RefusedError struct{ Refusal *seqpb.Refusal }
+
+func (e *RefusedError) Error() string { return e.Refusal.Message }
+
+// RefusalOf returns the refusal in err, or nil if err is not a *RefusedError.
+func RefusalOf(err error) *seqpb.Refusal {
+	if e, ok := errors.AsType[*RefusedError](err); ok {
+		return e.Refusal
+	}
+	return nil
+}
+
+// NoLeaderError reports that Do stopped waiting for a leader. It wraps the last attempt's error.
+type NoLeaderError struct{ error }
+
+func (e *NoLeaderError) Unwrap() error { return e.error }
+
+// Reply is a reply or a stream message that can carry a refusal.
+type Reply interface{ GetRefusal() *seqpb.Refusal }
+
+// Attempt sends a call to one server and returns the refusal in the reply, if any.
+type Attempt[C any] = func(context.Context, C) (*seqpb.Refusal, error)
+
+// Within returns an Attempt that runs the given one with a timeout of d.
+func Within[C any](d time.Duration, attempt Attempt[C]) Attempt[C] {
+	return func(ctx context.Context, c C) (*seqpb.Refusal, error) {
+		ctx, cancel := context.WithTimeout(ctx, d)
+		defer cancel()
+		return attempt(ctx, c)
+	}
+}
 
 // Conns caches one connection per store or forwarding node, until it is closed.
 type Conns[C io.Closer] struct {
@@ -62,34 +104,52 @@ func (s *Conns[C]) To(addr string) (C, error) {
 	return c, nil
 }
 
-var errNone = &status.NotSent{Err: errors.New("no store is known")}
-
-// Call tries each of addrs once, following redirects to the leader, until the call succeeds or is
-// rejected permanently. If repeatable is set, the call must be idempotent, and is also retried
-// after a lost reply.
-func (s *Conns[C]) Call(addrs []string, repeatable bool, call func(C) (*seqpb.Refusal, error)) (*seqpb.Refusal, error) {
-	var r *seqpb.Refusal
-	var err error = errNone
+// Once tries each of addrs once, following redirects, until a server executes the call or rejects
+// it permanently. A rejection is returned as a *RefusedError. If safe is set, the call must be
+// idempotent, and is also retried after a lost reply.
+func (s *Conns[C]) Once(ctx context.Context, addrs []string, safe bool, attempt Attempt[C]) error {
+	var err error = &status.NotSent{Err: errors.New("no store is known")}
 	for _, addr := range s.leaderFirst(addrs) {
-		for hints := 0; ; hints++ {
-			var c C
-			if c, err = s.To(addr); err == nil {
-				r, err = call(c)
-			}
-			if err != nil || r.GetLeader() == "" || hints == hintsMax {
-				break
-			}
-			addr = r.Leader
+		err = s.send(ctx, addr, attempt)
+		for hints := 0; hints < hintsMax && RefusalOf(err).GetLeader() != ""; hints++ {
+			addr = RefusalOf(err).Leader
+			err = s.send(ctx, addr, attempt)
 		}
-		passing := Passing(r, err, repeatable)
+		retry := Retryable(err, safe)
 		s.mu.Lock()
-		s.leads[addr] = !passing
+		s.leads[addr] = !retry
 		s.mu.Unlock()
-		if !passing {
+		if !retry {
 			break
 		}
 	}
-	return r, err
+	return err
+}
+
+// Do calls [Conns.Once] repeatedly, with a pause between calls, until a leader accepts the call.
+// It returns a *NoLeaderError when ctx ends or the optional keepWaiting callback returns false.
+func (s *Conns[C]) Do(ctx context.Context, addrs func() []string, safe bool, keepWaiting func() bool, attempt Attempt[C]) error {
+	for {
+		err := s.Once(ctx, addrs(), safe, attempt)
+		if !Retryable(err, safe) {
+			return err
+		}
+		if keepWaiting != nil && !keepWaiting() || !notify.Pause(ctx, retryPause) {
+			return &NoLeaderError{err}
+		}
+	}
+}
+
+func (s *Conns[C]) send(ctx context.Context, addr string, attempt Attempt[C]) error {
+	c, err := s.To(addr)
+	if err != nil {
+		return err
+	}
+	r, err := attempt(ctx, c)
+	if err == nil && r.GetCode() != seqpb.RefusalCode_REFUSAL_NONE {
+		return &RefusedError{r}
+	}
+	return err
 }
 
 func (s *Conns[C]) leaderFirst(addrs []string) []string {
@@ -102,17 +162,21 @@ func (s *Conns[C]) leaderFirst(addrs []string) []string {
 	return slices.Concat(addrs[i:i+1], addrs[:i], addrs[i+1:])
 }
 
-// Passing reports whether a call's failure is transient, so that the call may be retried later or
-// on another store.
-func Passing(r *seqpb.Refusal, err error, repeatable bool) bool {
-	if err == nil {
-		return r.GetCode() == seqpb.RefusalCode_REFUSAL_NOT_LEADER || r.GetCode() == seqpb.RefusalCode_REFUSAL_NOT_READY
+// Transient reports whether a refusal only means that the server is not the leader or is not ready.
+func Transient(r *seqpb.Refusal) bool {
+	return r.GetCode() == seqpb.RefusalCode_REFUSAL_NOT_LEADER || r.GetCode() == seqpb.RefusalCode_REFUSAL_NOT_READY
+}
+
+// Retryable reports whether a call that ended with err may be sent again, later or to another store.
+func Retryable(err error, safe bool) bool {
+	if r := RefusalOf(err); r != nil || err == nil {
+		return Transient(r)
 	}
 	switch status.CodeOf(err) {
 	case seqpb.Code_CODE_UNAVAILABLE, seqpb.Code_CODE_NOT_READY:
 		return true
 	case seqpb.Code_CODE_UNKNOWN_RESULT:
-		return repeatable
+		return safe
 	}
 	return false
 }

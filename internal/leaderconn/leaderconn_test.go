@@ -1,6 +1,7 @@
 package leaderconn
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"testing"
@@ -44,12 +45,12 @@ func TestCallFindsLeader(t *testing.T) {
 			conns := New(func(addr string) (store, error) { return store(addr), nil })
 			defer conns.Close()
 			var asked []string
-			r, err := conns.Call([]string{"a", "b"}, c.repeatable, func(s store) (*seqpb.Refusal, error) {
+			err := conns.Once(t.Context(), []string{"a", "b"}, c.repeatable, func(_ context.Context, s store) (*seqpb.Refusal, error) {
 				asked = append(asked, string(s))
 				return c.says[string(s)]()
 			})
-			if !slices.Equal(asked, c.asked) || Passing(r, err, c.repeatable) != c.passing {
-				t.Errorf("asked %v, want %v; it ended with %v, %v", asked, c.asked, r, err)
+			if !slices.Equal(asked, c.asked) || Retryable(err, c.repeatable) != c.passing {
+				t.Errorf("asked %v, want %v; it ended with %v", asked, c.asked, err)
 			}
 		})
 	}
@@ -58,7 +59,7 @@ func TestCallFindsLeader(t *testing.T) {
 func TestCallFailsWithoutSendingAfterClose(t *testing.T) {
 	conns := New(func(addr string) (store, error) { return store(addr), nil })
 	conns.Close()
-	_, err := conns.Call([]string{"a"}, false, func(store) (*seqpb.Refusal, error) { t.Error("it was"); return nil, nil })
+	err := conns.Once(t.Context(), []string{"a"}, false, func(context.Context, store) (*seqpb.Refusal, error) { t.Error("it was"); return nil, nil })
 	if status.CodeOf(err) != seqpb.Code_CODE_UNAVAILABLE {
 		t.Error(err)
 	}

@@ -31,21 +31,19 @@ func createSet(ctx context.Context, directory []string, name string, addrs []str
 	conns := leaderconn.New(rpc.Dialer{}.Admin)
 	defer conns.Close()
 	for {
-		r, err := conns.Call(directory, true, func(c *rpc.AdminConn) (*seqpb.Refusal, error) {
-			ctx, cancel := context.WithTimeout(ctx, statusTimeout)
-			defer cancel()
+		err := conns.Once(ctx, directory, true, leaderconn.Within(statusTimeout, func(ctx context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
 			list, err := c.SetList(ctx, &seqpb.SetListRequest{})
 			if err != nil || slices.ContainsFunc(list.Sets, func(s *seqpb.SetSummary) bool { return s.Name == name }) {
 				return list.GetRefusal(), err
 			}
 			rep, err := c.SetCreate(ctx, &seqpb.SetCreateRequest{Name: name, Stores: addrs})
 			return rep.GetRefusal(), err
-		})
-		if err == nil && r.GetCode() == seqpb.RefusalCode_REFUSAL_NONE {
+		}))
+		if err == nil {
 			return nil
 		}
 		if !notify.Pause(ctx, createPause) {
-			return fmt.Errorf("cannot register set %s in the directory: %s: %w", name, r.GetMessage(), errors.Join(err, ctx.Err()))
+			return fmt.Errorf("cannot register set %s in the directory: %w", name, errors.Join(err, ctx.Err()))
 		}
 	}
 }

@@ -5,10 +5,10 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/adminrpc"
+	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/node/answers"
@@ -19,9 +19,6 @@ import (
 // drainTimeout bounds how long a request waits for a drain. The drain continues after the timeout.
 const drainTimeout = 45 * time.Second
 
-// adminRetry is the pause between attempts to reach a Set's leader.
-const adminRetry = 100 * time.Millisecond
-
 type nodeRequest struct {
 	Node string `json:"node"`
 }
@@ -29,7 +26,7 @@ type nodeRequest struct {
 // admin sends a call to the leader of the named Set, by default this node's Set. A request to drain
 // an AllocSvr of another Set is retried at that Set's leader.
 func (a *API) admin(ctx context.Context, set string, q any, attempt adminrpc.Attempt) error {
-	f := adminrpc.New(a.cfg.Dialer)
+	f := leaderconn.New(a.cfg.Dialer.Admin)
 	defer f.Close()
 	safe := adminrpc.RetryOf(q).Safe()
 	other, err := a.otherSet(ctx, set)
@@ -38,20 +35,22 @@ func (a *API) admin(ctx context.Context, set string, q any, attempt adminrpc.Att
 	}
 	if other == nil {
 		err = f.Once(ctx, []string{a.cfg.Addr}, safe, attempt)
-		if drain, ok := q.(*seqpb.DrainRequest); ok && status.IsUnknownAlloc(adminrpc.RefusalOf(err)) {
+		if drain, ok := q.(*seqpb.DrainRequest); ok && status.IsUnknownAlloc(leaderconn.RefusalOf(err)) {
 			other = a.setOfAlloc(ctx, drain.Node)
 		}
 	}
 	if other != nil {
-		err = f.Do(ctx, func() []string { return other.Stores }, safe, adminRetry, nil, attempt)
+		err = f.Do(ctx, func() []string { return other.Stores }, safe, nil, attempt)
 	}
-	if r := adminrpc.RefusalOf(err); r != nil || err == nil {
+	if r := leaderconn.RefusalOf(err); r != nil || err == nil {
 		return refusal(r)
 	}
 	return notAllocated(err)
 }
 
-func callAdmin[Q any, R adminrpc.Reply](ctx context.Context, a *API, set string, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (r R, err error) {
+func callAdmin[Q any, R leaderconn.Reply](ctx context.Context, a *API, set string, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (r R, err error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
 	err = a.admin(ctx, set, q, adminrpc.Unary(&r, call, q))
 	return r, err
 }
@@ -82,18 +81,11 @@ func (a *API) setOfAlloc(ctx context.Context, node string) *router.SetRoutes {
 	if err != nil {
 		return nil
 	}
-	all := c.Routes().Sets
-	has := make([]bool, len(all))
-	var asked sync.WaitGroup
-	for i, s := range all {
-		asked.Go(func() {
-			allocs := a.collectSetStatus(ctx, s).Said.Allocs
-			has[i] = slices.ContainsFunc(allocs, func(n *seqpb.AllocStatus) bool { return n.Id == node })
-		})
-	}
-	asked.Wait()
-	if i := slices.Index(has, true); i >= 0 {
-		return all[i]
+	routes := c.Routes().Sets
+	for i, s := range a.collectSets(ctx, routes) {
+		if slices.ContainsFunc(s.Said.Allocs, func(n *seqpb.AllocStatus) bool { return n.Id == node }) {
+			return routes[i]
+		}
 	}
 	return nil
 }
@@ -139,9 +131,7 @@ func (a *API) undrain(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), callTimeout)
-	defer cancel()
-	if _, err := callAdmin(ctx, a, "", (*rpc.AdminConn).Undrain, &seqpb.DrainRequest{Node: node}); err != nil {
+	if _, err := callAdmin(r.Context(), a, "", (*rpc.AdminConn).Undrain, &seqpb.DrainRequest{Node: node}); err != nil {
 		return err
 	}
 	return writeJSON(w, answers.Undrained{Node: node})
@@ -158,9 +148,7 @@ func (a *API) rebalance(w http.ResponseWriter, r *http.Request) error {
 	if err := readJSON(r, &q); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), callTimeout)
-	defer cancel()
-	rep, err := callAdmin(ctx, a, q.Set, (*rpc.AdminConn).Rebalance, &seqpb.RebalanceRequest{DryRun: q.DryRun})
+	rep, err := callAdmin(r.Context(), a, q.Set, (*rpc.AdminConn).Rebalance, &seqpb.RebalanceRequest{DryRun: q.DryRun})
 	if err != nil {
 		return err
 	}
@@ -183,9 +171,7 @@ func (a *API) abort(w http.ResponseWriter, r *http.Request) error {
 	if err != nil || id == 0 {
 		return badRequest("id %q: want the ID of a move, see /v1/status", q.ID)
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), callTimeout)
-	defer cancel()
-	rep, err := callAdmin(ctx, a, "", (*rpc.AdminConn).SetAbort, &seqpb.SetAbortRequest{Id: id, TargetLost: q.TargetLost})
+	rep, err := callAdmin(r.Context(), a, "", (*rpc.AdminConn).SetAbort, &seqpb.SetAbortRequest{Id: id, TargetLost: q.TargetLost})
 	if err != nil {
 		return err
 	}

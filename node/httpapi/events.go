@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"context"
 	"net/http"
 	"strconv"
 
@@ -29,9 +28,7 @@ func (a *API) events(w http.ResponseWriter, r *http.Request) error {
 		}
 		set(n)
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), callTimeout)
-	defer cancel()
-	rep, err := callAdmin(ctx, a, "", (*rpc.AdminConn).Events, q)
+	rep, err := callAdmin(r.Context(), a, "", (*rpc.AdminConn).Events, q)
 	if err != nil {
 		return err
 	}

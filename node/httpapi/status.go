@@ -54,11 +54,9 @@ func (a *API) collectStatus(ctx context.Context) (*answers.Console, error) {
 		return nil, err
 	}
 	t := c.Routes()
-	s := &answers.Console{Cluster: t.Cluster, ClusterID: t.ClusterID, MapVersion: t.Map.Version, Sets: make([]answers.ConsoleSet, len(t.Sets)), Moves: []answers.ConsoleMove{}}
+	s := &answers.Console{Cluster: t.Cluster, ClusterID: t.ClusterID, MapVersion: t.Map.Version, Moves: []answers.ConsoleMove{}}
 	var asked sync.WaitGroup
-	for i, routes := range t.Sets {
-		asked.Go(func() { s.Sets[i] = a.collectSetStatus(ctx, routes) })
-	}
+	asked.Go(func() { s.Sets = a.collectSets(ctx, t.Sets) })
 	if len(t.Sets) > 1 {
 		asked.Go(func() { s.Moves = a.moves(ctx) })
 	}
@@ -67,6 +65,17 @@ func (a *API) collectStatus(ctx context.Context) (*answers.Console, error) {
 		s.RouteVersion = max(s.RouteVersion, s.Sets[i].RouteVersion)
 	}
 	return s, nil
+}
+
+// collectSets queries the given Sets concurrently, and returns their status in the same order.
+func (a *API) collectSets(ctx context.Context, all []*router.SetRoutes) []answers.ConsoleSet {
+	sets := make([]answers.ConsoleSet, len(all))
+	var asked sync.WaitGroup
+	for i, routes := range all {
+		asked.Go(func() { sets[i] = a.collectSetStatus(ctx, routes) })
+	}
+	asked.Wait()
+	return sets
 }
 
 // collectSetStatus queries all stores of a Set, because any of them may be the only one running.

@@ -36,12 +36,12 @@ func (s members) Announce() {
 		if !changed || s.leader.Leading() != nil {
 			continue
 		}
-		r, err := conns.Call(via, true, s.announceTo)
+		err := conns.Once(s.ctx, via, true, leaderconn.Within(peerTimeout, s.announceTo))
 		if errors.Is(err, errStaleReplica) || errors.Is(err, errNoMember) {
 			s.log.Error("the new addresses are not announced", zap.Error(err))
 			t.Reset(time.Minute)
 		}
-		if err == nil && r == nil {
+		if err == nil {
 			s.log.Info("new addresses announced", zap.String("rpc", s.cfg.Self.RPCAddr), zap.String("raft", s.cfg.Self.RaftAddr))
 		}
 	}
@@ -78,9 +78,7 @@ var (
 
 // announceTo sends this node's addresses to another store. It first checks that this node is still
 // a member, because a removed store must not add itself again.
-func (s members) announceTo(c Conn) (*seqpb.Refusal, error) {
-	ctx, cancel := context.WithTimeout(s.ctx, peerTimeout)
-	defer cancel()
+func (s members) announceTo(ctx context.Context, c Conn) (*seqpb.Refusal, error) {
 	rep, err := c.Status(ctx, &seqpb.StatusRequest{})
 	if err != nil {
 		return nil, err

@@ -30,34 +30,25 @@ type client struct {
 	others *leaderconn.Conns[Conn]
 }
 
-type refusable interface{ GetRefusal() *seqpb.Refusal }
-
 // askSet calls the leader of a Set, which may be this Set, following redirects. The call may be
 // retried, so it must be idempotent.
-func askSet[R refusable](ctx context.Context, c *client, set string, timeout time.Duration, call func(context.Context, Conn) (R, error)) (R, error) {
+func askSet[R leaderconn.Reply](ctx context.Context, c *client, set string, timeout time.Duration, call func(context.Context, Conn) (R, error)) (R, error) {
 	return askAt(ctx, c, set, c.Addresses(set), timeout, call)
 }
 
-func askAt[R refusable](ctx context.Context, c *client, set string, addrs []string, timeout time.Duration, call func(context.Context, Conn) (R, error)) (r R, err error) {
-	refusal, err := c.others.Call(addrs, true, func(to Conn) (_ *seqpb.Refusal, err error) {
-		ctx, cancel := context.WithTimeout(ctx, timeout)
-		defer cancel()
+func askAt[R leaderconn.Reply](ctx context.Context, c *client, set string, addrs []string, timeout time.Duration, call func(context.Context, Conn) (R, error)) (r R, err error) {
+	err = c.others.Once(ctx, addrs, true, leaderconn.Within(timeout, func(ctx context.Context, to Conn) (_ *seqpb.Refusal, err error) {
 		r, err = call(ctx, to)
 		return r.GetRefusal(), err
-	})
+	}))
 	var none R
 	switch {
 	case ctx.Err() != nil:
 		return none, ctx.Err()
-	case leaderconn.Passing(refusal, err, true):
-		if err == nil {
-			err = errors.New(refusal.Message)
-		}
+	case leaderconn.Retryable(err, true):
 		return none, fmt.Errorf("set %q: no store took the call: %w: are a majority of them running?", set, err)
 	case err != nil:
 		return none, fmt.Errorf("set %q: %w", set, err)
-	case refusal.GetCode() != seqpb.RefusalCode_REFUSAL_NONE:
-		return none, fmt.Errorf("set %q: %s", set, refusal.Message)
 	}
 	return r, nil
 }

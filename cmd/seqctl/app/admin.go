@@ -8,11 +8,12 @@ import (
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/internal/adminrpc"
+	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// AdminRetry is the pause before the servers are tried again. It is shorter than an election.
+// AdminRetry is the pause before a command polls the servers again. It is shorter than an election.
 const AdminRetry = 200 * time.Millisecond
 
 // AdminCall holds the retry, timeout and error reporting options of an admin call.
@@ -35,10 +36,8 @@ var Question = AdminCall{Repeatable: true, Interrupted: "nothing was changed: ru
 // Do is a function that makes an admin call on a connection to one node.
 type Do = func(context.Context, *rpc.AdminConn) (*seqpb.Refusal, error)
 
-type refusable interface{ GetRefusal() *seqpb.Refusal }
-
 // Ask sends a unary admin request to the leader and returns the reply.
-func Ask[Q any, R refusable](ctx context.Context, a *App, how AdminCall, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (r R, err error) {
+func Ask[Q any, R leaderconn.Reply](ctx context.Context, a *App, how AdminCall, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (r R, err error) {
 	how.Repeatable = adminrpc.RetryOf(q).Safe()
 	err = a.Admin(ctx, how, adminrpc.Unary(&r, call, q))
 	return r, err
@@ -46,10 +45,10 @@ func Ask[Q any, R refusable](ctx context.Context, a *App, how AdminCall, call fu
 
 // AskOnce tries each address once, following redirects to the leader, until one answers. The within
 // parameter is the timeout of each attempt.
-func AskOnce[Q any, R refusable](ctx context.Context, a *App, addrs []string, within time.Duration, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (r R, err error) {
-	f := adminrpc.New(a.Dialer)
+func AskOnce[Q any, R leaderconn.Reply](ctx context.Context, a *App, addrs []string, within time.Duration, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (r R, err error) {
+	f := leaderconn.New(a.Dialer.Admin)
 	defer f.Close()
-	err = f.Once(ctx, addrs, adminrpc.RetryOf(q).Safe(), adminrpc.Within(within, adminrpc.Unary(&r, call, q)))
+	err = f.Once(ctx, addrs, adminrpc.RetryOf(q).Safe(), leaderconn.Within(within, adminrpc.Unary(&r, call, q)))
 	return r, a.explain(err, AdminCall{})
 }
 
@@ -71,7 +70,7 @@ func (a *App) Admin(parent context.Context, how AdminCall, do Do) error {
 // leader, it retries until a.Timeout has passed. The first context signals a user interrupt, and
 // the second bounds the call.
 func (a *App) At(parent, ctx context.Context, addrs []string, how AdminCall, do Do) error {
-	f := adminrpc.New(a.Dialer)
+	f := leaderconn.New(a.Dialer.Admin)
 	defer f.Close()
 	asked := time.Now()
 	keepWaiting := func() bool {
@@ -80,11 +79,11 @@ func (a *App) At(parent, ctx context.Context, addrs []string, how AdminCall, do 
 		}
 		return time.Since(asked)+AdminRetry < a.Timeout
 	}
-	err := f.Do(ctx, func() []string { return addrs }, how.Repeatable, AdminRetry, keepWaiting, func(ctx context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
+	err := f.Do(ctx, func() []string { return addrs }, how.Repeatable, keepWaiting, func(ctx context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
 		// Limit each attempt of an idempotent call to part of the timeout, so that a hung server
 		// leaves time to try the others.
 		if deadline, ok := ctx.Deadline(); ok && how.Repeatable {
-			return adminrpc.Within(time.Until(deadline)/time.Duration(len(addrs)), do)(ctx, c)
+			return leaderconn.Within(time.Until(deadline)/time.Duration(len(addrs)), do)(ctx, c)
 		}
 		return do(ctx, c)
 	})
@@ -124,7 +123,7 @@ func (a *App) explain(err error, how AdminCall) error {
 
 // Explain converts an RPC error to a message with a remedy.
 func Explain(err error, how AdminCall) error {
-	if r := adminrpc.RefusalOf(err); r != nil {
+	if r := leaderconn.RefusalOf(err); r != nil {
 		remedy := "try again"
 		switch r.Code {
 		case seqpb.RefusalCode_REFUSAL_INVALID:

@@ -8,7 +8,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
-	"github.com/seqsvr/seqsvr/internal/adminrpc"
+	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/node/answers"
@@ -51,7 +51,7 @@ func AtSet(ctx context.Context, a *app.App, s *answers.Set, do app.Do) error {
 // retried there.
 func atSetOf(parent context.Context, a *app.App, node string, how app.AdminCall, do app.Do) error {
 	err := a.Admin(parent, how, do)
-	if !status.IsUnknownAlloc(adminrpc.RefusalOf(err)) {
+	if !status.IsUnknownAlloc(leaderconn.RefusalOf(err)) {
 		return err
 	}
 	st, statusErr := askStatus(parent, a)

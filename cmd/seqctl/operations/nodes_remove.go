@@ -10,6 +10,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/internal/adminrpc"
+	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/node/answers"
@@ -71,7 +72,7 @@ func removeNode(ctx context.Context, a *app.App, node string) error {
 }
 
 func removeStoreOf(ctx context.Context, a *app.App, j *answers.Status, set int, node string) error {
-	remove := adminrpc.Within(a.Timeout, adminrpc.Unary(new(*seqpb.StoreChangeReply), (*rpc.AdminConn).RemoveStore, &seqpb.RemoveStoreRequest{Id: node}))
+	remove := leaderconn.Within(a.Timeout, adminrpc.Unary(new(*seqpb.StoreChangeReply), (*rpc.AdminConn).RemoveStore, &seqpb.RemoveStoreRequest{Id: node}))
 	if len(j.Sets) == 1 { // The server forwards the call, so seqctl need not reach the stores.
 		return a.Admin(ctx, app.AdminCall{Interrupted: "the change may still complete: see seqctl nodes"}, remove)
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/adminrpc"
+	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -104,7 +104,7 @@ func finishUserRotation(ctx context.Context, a *app.App, name string) error {
 		}
 		return nil
 	}
-	if adminrpc.RefusalOf(err).GetCode() != seqpb.RefusalCode_REFUSAL_INVALID {
+	if leaderconn.RefusalOf(err).GetCode() != seqpb.RefusalCode_REFUSAL_INVALID {
 		return err
 	}
 	list, listErr := app.Ask(ctx, a, app.Question, (*rpc.AdminConn).UserList, &seqpb.UserListRequest{})
