@@ -144,6 +144,14 @@ func CheckMaxN(n uint32) error {
 	return nil
 }
 
+// CheckArenaHighWater returns an error unless percent is a valid percentage of the arena.
+func CheckArenaHighWater(percent int) error {
+	if percent < 0 || percent > 100 {
+		return fmt.Errorf("%d is outside [0, 100]", percent)
+	}
+	return nil
+}
+
 func (c *Config) setDefaults() error {
 	var errs []error
 	need := func(ok bool, field string) {
@@ -184,8 +192,8 @@ func (c *Config) setDefaults() error {
 			errs = append(errs, fmt.Errorf("field Steps of space %s: %w", name, err))
 		}
 	}
-	if c.ArenaHighWater > 100 {
-		errs = append(errs, fmt.Errorf("an ArenaHighWater of %d %% is above 100", c.ArenaHighWater))
+	if err := CheckArenaHighWater(max(c.ArenaHighWater, 0)); err != nil { // A negative value disables eviction.
+		errs = append(errs, fmt.Errorf("field ArenaHighWater: %w", err))
 	}
 	if err := CheckMaxN(c.MaxN); err != nil {
 		errs = append(errs, fmt.Errorf("field MaxN: %w", err))

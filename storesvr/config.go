@@ -1,8 +1,10 @@
 package storesvr
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -35,6 +37,11 @@ const (
 	DefaultBackupEvery       = time.Hour
 	DefaultBackupKeep        = 5
 )
+
+// DefaultRaftTimeoutFor returns DefaultRaftTimeout, lowered if it is too long for the given lease.
+func DefaultRaftTimeoutFor(leaseTTL time.Duration) time.Duration {
+	return min(DefaultRaftTimeout, lease.RaftTimeoutMax(leaseTTL))
+}
 
 // Config configures a Node.
 type Config struct {
@@ -122,44 +129,22 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
-	if c.Sections == 0 {
-		c.Sections = DefaultSections
-	}
+	c.Sections = cmp.Or(c.Sections, DefaultSections)
+	c.LeaseTTL = cmp.Or(c.LeaseTTL, lease.DefaultTTL)
+	c.RaftTimeout = cmp.Or(c.RaftTimeout, DefaultRaftTimeoutFor(c.LeaseTTL))
+	c.SnapshotThreshold = cmp.Or(c.SnapshotThreshold, DefaultSnapshotThreshold)
+	c.TrailingLogs = cmp.Or(c.TrailingLogs, DefaultTrailingLogs)
+	c.SnapshotInterval = cmp.Or(c.SnapshotInterval, DefaultSnapshotInterval)
+	c.FreezeTimeout = cmp.Or(c.FreezeTimeout, sets.FreezeTimeoutDefault)
+	c.PartKeys = cmp.Or(c.PartKeys, sets.PartKeysDefault)
+	c.BackupEvery = cmp.Or(c.BackupEvery, DefaultBackupEvery)
+	c.BackupKeep = cmp.Or(c.BackupKeep, DefaultBackupKeep)
+	c.Logger = cmp.Or(c.Logger, zap.NewNop())
 	if len(c.Spaces) == 0 {
 		c.Spaces = terms.DefaultSpaces()
 	}
-	if c.LeaseTTL == 0 {
-		c.LeaseTTL = lease.DefaultTTL
-	}
-	if c.RaftTimeout == 0 {
-		c.RaftTimeout = min(DefaultRaftTimeout, lease.RaftTimeoutMax(c.LeaseTTL))
-	}
-	if c.SnapshotThreshold == 0 {
-		c.SnapshotThreshold = DefaultSnapshotThreshold
-	}
-	if c.TrailingLogs == 0 {
-		c.TrailingLogs = DefaultTrailingLogs
-	}
-	if c.SnapshotInterval == 0 {
-		c.SnapshotInterval = DefaultSnapshotInterval
-	}
-	if c.FreezeTimeout == 0 {
-		c.FreezeTimeout = sets.FreezeTimeoutDefault
-	}
-	if c.PartKeys == 0 {
-		c.PartKeys = sets.PartKeysDefault
-	}
-	if c.BackupEvery == 0 {
-		c.BackupEvery = DefaultBackupEvery
-	}
-	if c.BackupKeep == 0 {
-		c.BackupKeep = DefaultBackupKeep
-	}
 	if c.Clock == nil {
 		c.Clock = clock.Boottime()
-	}
-	if c.Logger == nil {
-		c.Logger = zap.NewNop()
 	}
 	return c
 }
@@ -168,6 +153,15 @@ func (c Config) withDefaults() Config {
 type ConfigError struct{ Key, Reason string }
 
 func (e *ConfigError) Error() string { return fmt.Sprintf("storesvr: %s: %s", e.Key, e.Reason) }
+
+// addTo returns a function that appends a problem to the list if bad is true.
+func addTo(problems *[]*ConfigError) func(bad bool, key, format string, a ...any) {
+	return func(bad bool, key, format string, a ...any) {
+		if bad {
+			*problems = append(*problems, &ConfigError{Key: key, Reason: fmt.Sprintf(format, a...)})
+		}
+	}
+}
 
 func (c *Config) validate() error {
 	for _, r := range []struct{ key, value string }{
@@ -189,37 +183,32 @@ func (c *Config) validate() error {
 	if !c.Bootstrap {
 		return nil
 	}
-	self := false
-	seen := map[string]bool{}
-	for _, p := range c.Peers {
-		if p.ID == "" || p.RaftAddr == "" {
-			return &ConfigError{Key: "peers", Reason: "each needs an id and a raft address"}
-		}
-		if seen[p.ID] {
-			return &ConfigError{Key: "peers", Reason: fmt.Sprintf("%q is listed twice", p.ID)}
-		}
-		seen[p.ID] = true
-		if p.ID == c.ID {
-			self = true
-			if p.RaftAddr != c.RaftAddr {
-				return &ConfigError{Key: "peers", Reason: fmt.Sprintf("%q has raft address %s there, but %s is its own", p.ID, p.RaftAddr, c.RaftAddr)}
-			}
-		}
-	}
-	if !self {
-		return &ConfigError{Key: "peers", Reason: fmt.Sprintf("%q, this node, is not among them", c.ID)}
+	if problems := c.CheckPeers(); len(problems) > 0 {
+		// Config has no field named node, so every problem is reported against the peers.
+		return &ConfigError{Key: "peers", Reason: problems[0].Reason}
 	}
 	return nil
+}
+
+// CheckPeers returns every problem with Peers as the initial members of this node's Set. Each
+// problem names the setting to correct in a configuration file.
+func (c *Config) CheckPeers() (problems []*ConfigError) {
+	add := addTo(&problems)
+	var ids []string
+	for _, p := range c.Peers {
+		add(p.ID == "" || p.RaftAddr == "", "peers", "each needs an id and a raft address")
+		add(slices.Contains(ids, p.ID), "peers", "%q is listed twice", p.ID)
+		add(p.ID == c.ID && p.RaftAddr != c.RaftAddr, "peers", "%q: this node's raft_advertise is %q", p.ID+"="+p.RaftAddr+"/"+p.RPCAddr, c.RaftAddr)
+		ids = append(ids, p.ID)
+	}
+	add(!slices.Contains(ids, c.ID), "node", "%q is not among the peers (%s)", c.ID, strings.Join(ids, ", "))
+	return problems
 }
 
 // CheckLimits returns every problem with Sections, LeaseTTL, RaftTimeout, FreezeTimeout,
 // PartKeys and Directory. It applies no defaults, so it can check a configuration file.
 func (c *Config) CheckLimits() (problems []*ConfigError) {
-	add := func(bad bool, key, format string, a ...any) {
-		if bad {
-			problems = append(problems, &ConfigError{Key: key, Reason: fmt.Sprintf(format, a...)})
-		}
-	}
+	add := addTo(&problems)
 	add(c.Sections < 1 || c.Sections > state.SectionsMax, "sections", "%d is outside [1, %d]", c.Sections, state.SectionsMax)
 	add(c.LeaseTTL < lease.TTLMin, "lease_ttl", "%v is below the minimum of %v", c.LeaseTTL, lease.TTLMin)
 	most := lease.RaftTimeoutMax(c.LeaseTTL)

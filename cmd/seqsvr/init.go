@@ -86,7 +86,7 @@ Existing folders are never overwritten.`,
 	fs.StringSliceVar(&nodes, "nodes", nil, "the machines, each NAME=HOST[:CLIENT_PORT]; three or five for fault tolerance")
 	fs.StringVar(&p.out, "out", "", "directory to write to")
 	fs.StringVar(&p.data, "data", "/var/lib/seqsvr", "directory on each machine for data and backups; a relative one is inside the node's folder")
-	fs.StringVar(&p.cluster, "cluster", "seqsvr", "name of the cluster")
+	fs.StringVar(&p.cluster, "cluster", config.DefaultCluster, "name of the cluster")
 	fs.StringSliceVar(&p.hosts, "hosts", nil, "more names or IP addresses for all node certificates, such as a load balancer's")
 	fs.StringSliceVar(&p.join, "join", nil, "add the nodes to the cluster that runs on these hosts, using the certificate authority in --out, and by default the first run's --data and --hosts")
 	fs.IntVar(&p.days, "days", 365, "validity of the node and admin certificates")

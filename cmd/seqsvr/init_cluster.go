@@ -13,10 +13,11 @@ import (
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/internal/nodeaddr"
+	"github.com/seqsvr/seqsvr/node/config"
 )
 
 // firstSet is the default Set name, which a cluster's first Set uses.
-const firstSet = "s1"
+const firstSet = config.DefaultSet
 
 // serverLine is the line of admin/env that lists the nodes of the first Set.
 var serverLine = regexp.MustCompile(`(?m)^export SEQ_SERVER=['"]?([^'"\s]+)['"]?$`)

@@ -53,7 +53,7 @@ type AllocSvr struct {
 
 // Declare registers the settings as flags.
 func (c *AllocSvr) Declare(fs *pflag.FlagSet) {
-	fs.StringVar(&c.Cluster, "cluster", "seqsvr", "name of the cluster")
+	fs.StringVar(&c.Cluster, "cluster", DefaultCluster, "name of the cluster")
 	fs.StringVar(&c.Node, "node", "", "name of this node, unique in the cluster")
 	for _, e := range c.endpoints() {
 		e.declare(fs)
@@ -133,8 +133,8 @@ func (c *AllocSvr) Check(k *Keys) error {
 	if c.ArenaMaxMB != 0 && c.ArenaMaxMB < arenaMinMB {
 		add(k.Problem("arena-max-mb", "%d: must be at least %d: an arena holds a section table and grows in steps of 1 MB", c.ArenaMaxMB, arenaMinMB))
 	}
-	if c.ArenaHighWater < 0 || c.ArenaHighWater > 99 {
-		add(k.Problem("arena-high-water", "%d is outside [0, 99]", c.ArenaHighWater))
+	if err := allocsvr.CheckArenaHighWater(c.ArenaHighWater); err != nil {
+		add(k.Problem("arena-high-water", "%v", err))
 	}
 	if c.IdleAfter != 0 {
 		add(atLeast(k, "idle-after", c.IdleAfter, time.Second)...)

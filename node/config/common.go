@@ -12,6 +12,12 @@ import (
 	"github.com/seqsvr/seqsvr/internal/rpc"
 )
 
+// These are the default names of a cluster and of its first Set.
+const (
+	DefaultCluster = "seqsvr"
+	DefaultSet     = "s1"
+)
+
 const stopTimeoutMin = 100 * time.Millisecond
 
 // Log holds a server's logging settings.

@@ -121,6 +121,8 @@ func TestConfigurationErrorsIncludeLocationSettingAndReason(t *testing.T) {
 		"peer of other addr": {&StoreSvr{}, goodStore + three + "raft_listen: h:9\nrpc_listen: h:2\n", nil, nil, []string{`FILE:3: peers: "s1=h:1/h:2": this node's raft_advertise is "h:9"`}},
 		"peer twice":         {&StoreSvr{}, goodStore + "raft_listen: h:1\nrpc_listen: h:2\npeers: [s1=h:1/h:2, s2=h:1/h:4]\n", nil, nil, []string{"address h:1 is also used by"}},
 		"bad directory":      {&StoreSvr{}, goodStore + "directory: [h:1, h:1, nonsense]\nfreeze_timeout: 1ms\npart_keys: 0\n", nil, nil, []string{"directory: h:1 is listed twice", `directory: "nonsense" is not HOST:PORT`, "freeze_timeout", "part_keys: 0 is outside"}},
+		"peer ID twice":      {&StoreSvr{}, goodStore + "raft_listen: h:1\nrpc_listen: h:2\npeers: [s1=h:1/h:2, s2=h:3/h:4, s2=h:5/h:6]\n", nil, nil, []string{`peers: "s2" is listed twice`}},
+		"high water":         {&AllocSvr{}, "node: a1\nstores: [h:1]\narena_high_water: 101\n", nil, nil, []string{"arena_high_water: 101 is outside [0, 100]"}},
 		"malformed peer":     {&StoreSvr{}, goodStore + "peers: [s1=h:1]\n", nil, nil, []string{"want ID=RAFT_ADDR/RPC_ADDR"}},
 		"port 0":             {&StoreSvr{}, goodStore + "rpc_listen: 127.0.0.1:0\n", nil, nil, []string{"FILE:3: rpc_listen", "stay the same"}},
 		"space twice":        {&StoreSvr{}, goodStore + "spaces: [uid:uid, uid:name]\n", nil, nil, []string{"FILE:3: spaces", `"uid" is listed before`}},

@@ -11,6 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr"
+	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 // StoreSvr is the configuration of a storesvr.
@@ -55,8 +56,8 @@ const (
 
 // Declare registers the settings as flags.
 func (c *StoreSvr) Declare(fs *pflag.FlagSet) {
-	fs.StringVar(&c.Cluster, "cluster", "seqsvr", "name of the cluster")
-	fs.StringVar(&c.Set, "set", "s1", "name of the Set that this node belongs to")
+	fs.StringVar(&c.Cluster, "cluster", DefaultCluster, "name of the cluster")
+	fs.StringVar(&c.Set, "set", DefaultSet, "name of the Set that this node belongs to")
 	fs.StringVar(&c.Node, "node", "", "name of this node, unique in its Set")
 	fs.StringVar(&c.ClusterID, "cluster-id", "", "cluster ID to use at bootstrap (default: a random one)")
 	fs.StringVar(&c.Data, "data", "", "directory of this node's state")
@@ -150,7 +151,7 @@ func (c *StoreSvr) checkLimits(k *Keys) (problems []error) {
 	if k.given("raft-timeout") {
 		problems = atLeast(k, "raft-timeout", c.RaftTimeout, raftTimeoutMin)
 	} else {
-		c.RaftTimeout = min(c.RaftTimeout, lease.RaftTimeoutMax(c.LeaseTTL))
+		c.RaftTimeout = storesvr.DefaultRaftTimeoutFor(c.LeaseTTL)
 	}
 	limits := storesvr.Config{
 		Sections: c.Sections, LeaseTTL: c.LeaseTTL, RaftTimeout: c.RaftTimeout,
@@ -163,7 +164,12 @@ func (c *StoreSvr) checkLimits(k *Keys) (problems []error) {
 			limits.Directory = append(limits.Directory, a)
 		}
 	}
-	for _, p := range limits.CheckLimits() {
+	return append(problems, storeProblems(k, limits.CheckLimits())...)
+}
+
+// storeProblems adds to each of the store's errors the place where its setting was given.
+func storeProblems(k *Keys, errs []*storesvr.ConfigError) (problems []error) {
+	for _, p := range errs {
 		problems = append(problems, k.Problem(flagOf(p.Key), "%s", p.Reason))
 	}
 	return problems
@@ -177,33 +183,27 @@ func (c *StoreSvr) checkPeers(k *Keys) (problems []error) {
 		return problems
 	}
 	used := map[string]string{}
-	self := false
+	members := storesvr.Config{ID: c.Node, RaftAddr: c.RaftAdvertise}
 	for _, text := range c.Peers {
 		p, err := parsePeer(text)
 		if err != nil {
 			problems = append(problems, k.Problem("peers", "%v", err))
 			continue
 		}
-		for _, v := range []string{"id " + p.ID, "address " + p.RaftAddr, "address " + p.RPCAddr} {
+		for _, v := range []string{p.RaftAddr, p.RPCAddr} {
 			if other, ok := used[v]; ok {
-				problems = append(problems, k.Problem("peers", "%q: %s is also used by %q", text, v, other))
+				problems = append(problems, k.Problem("peers", "%q: address %s is also used by %q", text, v, other))
 			}
 			used[v] = text
 		}
 		c.PeerList = append(c.PeerList, p)
-		if p.ID != c.Node {
-			continue
-		}
-		self = true
-		if p.RaftAddr != c.RaftAdvertise {
-			problems = append(problems, k.Problem("peers", "%q: this node's raft_advertise is %q", text, c.RaftAdvertise))
-		}
-		if p.RPCAddr != c.RPCAdvertise {
+		members.Peers = append(members.Peers, state.StoreNode{ID: p.ID, RaftAddr: p.RaftAddr, RPCAddr: p.RPCAddr})
+		if p.ID == c.Node && p.RPCAddr != c.RPCAdvertise {
 			problems = append(problems, k.Problem("peers", "%q: this node's rpc_advertise is %q", text, c.RPCAdvertise))
 		}
 	}
-	if !self && len(problems) == 0 {
-		problems = append(problems, k.Problem("node", "%q is not among the peers (%s)", c.Node, joined(c.Peers)))
+	if len(members.Peers) == len(c.Peers) { // A malformed entry may be this node's own.
+		problems = append(problems, storeProblems(k, members.CheckPeers())...)
 	}
 	if n := len(c.Peers); n == 2 {
 		k.warn("peers", "2 nodes have no fault tolerance, because the cluster stops when either fails: use 3")
