@@ -193,19 +193,19 @@ const transactionMax = maxCommand
 // queue adds a command to the open transaction, or rejects it.
 func (c *client) queue(args [][]byte, raw []byte) commandStatus {
 	tx := &c.tx
-	cmd, reason := c.find(args)
+	cmd, r := c.find(args)
 	switch {
-	case reason != "":
+	case r.reason != "":
 	case cmd.kind&notQueued != 0:
 		return c.do(args)
 	case cmd.kind&notInTransaction != 0:
-		reason = fmt.Sprintf("ERR %s is not allowed in a transaction", printable(args[0]))
+		r.reason = fmt.Sprintf("ERR %s is not allowed in a transaction", printable(args[0]))
 	case len(tx.text)+len(raw) > transactionMax:
-		reason = fmt.Sprintf("ERR transaction of more than %d bytes: send fewer commands at once", transactionMax)
+		r.reason = fmt.Sprintf("ERR transaction of more than %d bytes: send fewer commands at once", transactionMax)
 	}
-	if reason != "" {
+	if r.reason != "" {
 		tx.abort()
-		return c.refuse(reason)
+		return c.reject(r)
 	}
 	if !tx.aborted {
 		tx.commands++

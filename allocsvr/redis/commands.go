@@ -168,8 +168,15 @@ func nonBlocking(run func(c *client, args [][]byte)) func(*client, [][]byte) com
 	}
 }
 
-// find looks up a command, or returns an error reply if the command cannot run.
-func (c *client) find(args [][]byte) (cmd *command, reason string) {
+// rejection is the error reply to a command that cannot run. Its zero value allows the command.
+type rejection struct {
+	reason string
+	// unauthorized is set if the client lacks permission, and needsLogin if it must also log in.
+	unauthorized, needsLogin bool
+}
+
+// find looks up a command, or returns a rejection if the command cannot run.
+func (c *client) find(args [][]byte) (cmd *command, r rejection) {
 	var upper [16]byte
 	name := args[0]
 	if len(name) <= len(upper) {
@@ -188,48 +195,47 @@ func (c *client) find(args [][]byte) (cmd *command, reason string) {
 	given := len(args) - 1
 	switch {
 	case cmd == nil:
-		return nil, fmt.Sprintf("ERR unknown command '%s'", printable(args[0]))
+		return nil, rejection{reason: fmt.Sprintf("ERR unknown command '%s'", printable(args[0]))}
 	case cmd.refused != "":
-		return nil, fmt.Sprintf("ERR %s is refused: %s", string(name), cmd.refused)
+		return nil, rejection{reason: fmt.Sprintf("ERR %s is refused: %s", string(name), cmd.refused)}
 	case given < cmd.minArgs || cmd.maxArgs >= 0 && given > cmd.maxArgs || cmd.kind&paired != 0 && (given-cmd.minArgs)%2 != 0:
-		return nil, fmt.Sprintf("ERR wrong number of arguments for '%s' command", strings.ToLower(string(name)))
+		return nil, rejection{reason: fmt.Sprintf("ERR wrong number of arguments for '%s' command", strings.ToLower(string(name)))}
 	case !c.authed && cmd.kind&allowedBeforeAuth == 0:
 		return nil, noAuth
 	}
-	if reason = c.denied(cmd.rule); reason == "" && cmd.refuses != nil {
+	if r = c.denied(cmd.rule); r.reason == "" && cmd.refuses != nil {
 		if why := cmd.refuses(args[1:]); why != "" {
-			return nil, fmt.Sprintf("ERR %s is refused: %s", string(name), why)
+			return nil, rejection{reason: fmt.Sprintf("ERR %s is refused: %s", string(name), why)}
 		}
 	}
-	return cmd, reason
+	return cmd, r
 }
 
-const (
-	noAuth = "NOAUTH Authentication required."
-	noPerm = "NOPERM "
-)
+const noPerm = "NOPERM "
 
-// denied returns an error reply if the client lacks permission, and "" otherwise.
-func (c *client) denied(r access.Rule) string {
+var noAuth = rejection{reason: "NOAUTH Authentication required.", unauthorized: true, needsLogin: true}
+
+// denied returns a rejection if the client lacks permission, and the zero value otherwise.
+func (c *client) denied(r access.Rule) rejection {
 	err := c.who.May(r)
 	if err == nil {
-		return ""
+		return rejection{}
 	}
 	if denied := (*access.DeniedError)(nil); errors.As(err, &denied) && denied.NeedsLogin {
 		return noAuth
 	}
-	return noPerm + err.Error()
+	return rejection{reason: noPerm + err.Error(), unauthorized: true}
 }
 
 // The do method validates and runs one command without blocking.
 func (c *client) do(args [][]byte) commandStatus {
 	notReady := c.s.cfg.Guard.Ready()
-	cmd, reason := c.find(args)
+	cmd, r := c.find(args)
 	if notReady != nil {
 		return c.refuseEarly(args[0], notReady)
 	}
-	if reason != "" {
-		return c.refuse(reason)
+	if r.reason != "" {
+		return c.reject(r)
 	}
 	if cmd.kind&batched == 0 && !c.flushBatch() {
 		return redo
@@ -237,17 +243,20 @@ func (c *client) do(args [][]byte) commandStatus {
 	return cmd.run(c, args[1:])
 }
 
-// refuse writes an error reply, after the replies of any batched commands that precede it.
-func (c *client) refuse(reason string) commandStatus {
+// refuse rejects a command whose arguments are invalid.
+func (c *client) refuse(reason string) commandStatus { return c.reject(rejection{reason: reason}) }
+
+// reject writes an error reply, after the replies of any batched commands that precede it.
+func (c *client) reject(r rejection) commandStatus {
 	if !c.flushBatch() {
 		return redo
 	}
 	code := seqpb.Code_CODE_INVALID_ARGUMENT
-	if reason == noAuth || strings.HasPrefix(reason, noPerm) {
+	if r.unauthorized {
 		code = seqpb.Code_CODE_UNAUTHORIZED
 	}
 	c.s.cfg.Pipeline.Metrics().Reject(dispatch.Redis, c.t.op, code)
-	c.t.w.error(reason)
+	c.t.w.error(r.reason)
 	return done
 }
 

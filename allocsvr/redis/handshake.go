@@ -126,7 +126,7 @@ func hello(c *client, a [][]byte) {
 			}
 		}
 	}
-	if !c.authed || c.denied(access.Rule{Role: access.Read}) == noAuth {
+	if !c.authed || c.denied(access.Rule{Role: access.Read}).needsLogin {
 		c.t.w.error("NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time")
 		return
 	}
