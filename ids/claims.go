@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
 // claims tracks a generator's background requests for resources, such as worker numbers or ID
@@ -56,7 +58,7 @@ func (c *claims) begin(thing int64, work func(context.Context) error) *claim {
 		}
 		close(cl.done)
 		if cl.err != nil {
-			pause(c.ctx, failureBackoff)
+			notify.Pause(c.ctx, failureBackoff)
 		}
 		c.mu.Lock()
 		delete(c.inFlight, thing)
@@ -81,13 +83,4 @@ func (c *claims) close() {
 	c.mu.Unlock()
 	c.cancel()
 	c.wg.Wait()
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
 }

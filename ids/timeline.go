@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"sync/atomic"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
 // timeline generates the (time tick, worker number, sequence number) triples from which IDs are
@@ -82,7 +84,7 @@ func (l *timeline) next(ctx context.Context) (moment, error) {
 				return moment{}, err
 			}
 			if !l.rewind(c, tick) {
-				pause(ctx, min(time.Duration(ahead)-runAhead/2, rewindMin))
+				notify.Pause(ctx, min(time.Duration(ahead)-runAhead/2, rewindMin))
 			}
 			continue
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/chaos/history"
+	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
 const (
@@ -83,7 +84,7 @@ func finish(ctx context.Context, rec *history.Recorder, log *history.Log, key st
 			if ok {
 				return nil
 			}
-			pause(ctx, finishRetryDelay)
+			notify.Pause(ctx, finishRetryDelay)
 			if ctx.Err() != nil {
 				return fmt.Errorf("load: key %s: %s: %w", key, what, ctx.Err())
 			}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/chaos/check"
 	"github.com/seqsvr/seqsvr/chaos/history"
+	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -57,14 +58,14 @@ func (m *memory) alloc(r Request) history.Op {
 }
 
 func (m *memory) Alloc(ctx context.Context, r Request) history.Op {
-	pause(ctx, time.Millisecond)
+	notify.Pause(ctx, time.Millisecond)
 	a := m.alloc(r)
-	pause(ctx, time.Millisecond)
+	notify.Pause(ctx, time.Millisecond)
 	return a
 }
 
 func (m *memory) AllocMany(ctx context.Context, rs []Request) []history.Op {
-	pause(ctx, time.Millisecond)
+	notify.Pause(ctx, time.Millisecond)
 	var out []history.Op
 	for _, r := range rs {
 		out = append(out, m.alloc(r))

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/chaos/history"
+	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
 // Mix holds the relative weights of the kinds of calls. The default is 12:2:1:3.
@@ -122,17 +123,8 @@ func (w *worker) run(ctx context.Context) {
 			}
 		}
 		if ok := w.call(ctx); !ok && tick == nil {
-			pause(ctx, afterFailure)
+			notify.Pause(ctx, afterFailure)
 		}
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -93,10 +94,7 @@ func (m *Marks) Confirm(ctx context.Context, turn Turn, numbers []Number) error 
 	}
 	out, err := confirmScript.Run(ctx, m.c, keys, args...).Int64Slice()
 	for err != nil && ctx.Err() == nil && !errorContains(err, "LOSTMARKS", "READONLY", "NOPERM") {
-		select {
-		case <-time.After(confirmRetryDelay):
-		case <-ctx.Done():
-		}
+		notify.Pause(ctx, confirmRetryDelay)
 		out, err = confirmScript.Run(ctx, m.c, keys, args...).Int64Slice()
 	}
 	if err != nil || len(out) != len(numbers) {
