@@ -163,15 +163,7 @@ func removeAllocCommand(a *app.App) *cobra.Command {
 		Short:   "Stop reporting a lost AllocSvr that will not return",
 		Example: `  seqctl nodes remove-alloc a3`,
 		Args:    app.OneNode,
-		RunE: func(c *cobra.Command, args []string) error {
-			if err := removeAlloc(c.Context(), a, args[0]); err != nil {
-				return err
-			}
-			if !a.AsJSON(map[string]any{"node": args[0], "removed": true}) {
-				fmt.Fprintf(&a.Out, "%s removed\n", args[0])
-			}
-			return nil
-		},
+		RunE:    runRemoval(a, removeAlloc),
 	}
 }
 

@@ -29,15 +29,20 @@ func removeNodeCommand(a *app.App) *cobra.Command {
 A running node releases its keys and exits. Afterwards the name is free for a new machine.`,
 		Example: `  seqctl nodes remove n3`,
 		Args:    app.OneNode,
-		RunE: func(c *cobra.Command, args []string) error {
-			if err := removeNode(c.Context(), a, args[0]); err != nil {
-				return err
-			}
-			if !a.AsJSON(map[string]any{"node": args[0], "removed": true}) {
-				fmt.Fprintf(&a.Out, "%s removed\n", args[0])
-			}
-			return nil
-		},
+		RunE:    runRemoval(a, removeNode),
+	}
+}
+
+// runRemoval returns a command body that removes the named node and reports the removal.
+func runRemoval(a *app.App, remove func(context.Context, *app.App, string) error) func(*cobra.Command, []string) error {
+	return func(c *cobra.Command, args []string) error {
+		if err := remove(c.Context(), a, args[0]); err != nil {
+			return err
+		}
+		if !a.AsJSON(map[string]any{"node": args[0], "removed": true}) {
+			fmt.Fprintf(&a.Out, "%s removed\n", args[0])
+		}
+		return nil
 	}
 }
 
