@@ -4,8 +4,6 @@ import (
 	"context"
 	"sync"
 	"time"
-
-	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
 // claims tracks a generator's background requests for resources, such as worker numbers or ID
@@ -58,7 +56,7 @@ func (c *claims) begin(thing int64, work func(context.Context) error) *claim {
 		}
 		close(cl.done)
 		if cl.err != nil {
-			notify.Pause(c.ctx, failureBackoff)
+			pause(c.ctx, failureBackoff)
 		}
 		c.mu.Lock()
 		delete(c.inFlight, thing)
@@ -83,4 +81,13 @@ func (c *claims) close() {
 	c.mu.Unlock()
 	c.cancel()
 	c.wg.Wait()
+}
+
+func pause(ctx context.Context, d time.Duration) {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+	case <-ctx.Done():
+	}
 }

@@ -6,8 +6,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
 func segments(t testing.TB, c Counter) *Segments {
@@ -52,7 +50,7 @@ func TestSegmentSizeAdaptsToRequestRate(t *testing.T) {
 type slow struct{ *cluster }
 
 func (s slow) Alloc(ctx context.Context, key string, n uint32) (uint64, error) {
-	notify.Pause(ctx, time.Second)
+	pause(ctx, time.Second)
 	return s.cluster.Alloc(ctx, key, n)
 }
 

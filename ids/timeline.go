@@ -8,8 +8,6 @@ import (
 	"strconv"
 	"sync/atomic"
 	"time"
-
-	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
 // timeline generates the (time tick, worker number, sequence number) triples from which IDs are
@@ -84,7 +82,7 @@ func (l *timeline) next(ctx context.Context) (moment, error) {
 				return moment{}, err
 			}
 			if !l.rewind(c, tick) {
-				notify.Pause(ctx, min(time.Duration(ahead)-runAhead/2, rewindMin))
+				pause(ctx, min(time.Duration(ahead)-runAhead/2, rewindMin))
 			}
 			continue
 		}
