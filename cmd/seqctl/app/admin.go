@@ -36,8 +36,11 @@ var Question = AdminCall{Repeatable: true, Interrupted: "nothing was changed: ru
 // Do is a function that makes an admin call on a connection to one node.
 type Do = func(context.Context, *rpc.AdminConn) (*seqpb.Refusal, error)
 
+// The refusable constraint is part of the released signatures of Ask and AskOnce.
+type refusable interface{ GetRefusal() *seqpb.Refusal }
+
 // Ask sends a unary admin request to the leader and returns the reply.
-func Ask[Q any, R leaderconn.Reply](ctx context.Context, a *App, how AdminCall, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (r R, err error) {
+func Ask[Q any, R refusable](ctx context.Context, a *App, how AdminCall, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (r R, err error) {
 	how.Repeatable = adminrpc.RetryOf(q).Safe()
 	err = a.Admin(ctx, how, adminrpc.Unary(&r, call, q))
 	return r, err
@@ -45,7 +48,7 @@ func Ask[Q any, R leaderconn.Reply](ctx context.Context, a *App, how AdminCall, 
 
 // AskOnce tries each address once, following redirects to the leader, until one answers. The within
 // parameter is the timeout of each attempt.
-func AskOnce[Q any, R leaderconn.Reply](ctx context.Context, a *App, addrs []string, within time.Duration, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (r R, err error) {
+func AskOnce[Q any, R refusable](ctx context.Context, a *App, addrs []string, within time.Duration, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (r R, err error) {
 	f := leaderconn.New(a.Dialer.Admin)
 	defer f.Close()
 	err = f.Once(ctx, addrs, adminrpc.RetryOf(q).Safe(), leaderconn.Within(within, adminrpc.Unary(&r, call, q)))
