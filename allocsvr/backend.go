@@ -52,12 +52,11 @@ func runnable(it *dispatch.Item, spaces *sections.Spaces) bool {
 	return it.Pending()
 }
 
-// errSkipped marks a key that this node must not process. It works because package issue skips
-// every key that already has an error.
+// errSkipped is set on a key to make package issue skip it, as it does any key with an error.
 var errSkipped = errors.New("skipped")
 
-// toAwait returns the keys that this node should wait to load. Keys that can be forwarded to
-// another node are left out, so that an outage on this node cannot delay them.
+// toAwait filters the keys that are not in memory down to those that this node should load. It
+// omits keys that can be forwarded, so that an outage on this node cannot delay them.
 func (b backend) toAwait(r *dispatch.Request, sv *serving, cold []int, key func(int) terms.Key, skip func(int)) []int {
 	if len(cold) == 0 || r.CanWait() && !r.Forwards() {
 		return cold
@@ -220,7 +219,7 @@ func (b backend) Advance(r *dispatch.Request) error {
 	return nil
 }
 
-// Gaps reads from the stores, so it serves every key of this node's Set.
+// Gaps returns the keys' skipped ranges. It reads the stores, so this node need not own the keys.
 func (b backend) Gaps(r *dispatch.Request) error {
 	sv, err := b.s.currentServing()
 	if err != nil || !r.CanWait() {

@@ -59,17 +59,17 @@ type Config struct {
 	ArenaHugePages bool
 	Region         region.Region
 	BootID         string
-	// Restart schedules the replacement of this process by a new binary. It returns an error if the
-	// new binary fails validation. It returns true if the new binary cannot reuse the shared
-	// memory; the node must then first return its unused numbers to the stores. Restart is nil if
-	// other components run in the same process.
+	// Restart schedules the replacement of this process by a new binary, or returns an error if
+	// that binary is invalid. The result is true if the new binary cannot reuse the shared memory,
+	// so that the node must first release its unused numbers. Restart is nil if other components
+	// share the process.
 	Restart func(context.Context) (handsBack bool, err error)
 	// DataDir is the directory of the route and user caches. If it is empty, nothing is cached.
 	DataDir string
 
-	// Steps sets how many numbers are reserved at a time for integer keys (uids). The default is
-	// DefaultStep. NameSteps does the same for string keys (names). It defaults to Steps if that is
-	// set, and otherwise to a size that adapts to each key's request rate.
+	// Steps and NameSteps set how many numbers are reserved at a time for integer keys (uids) and
+	// string keys (names). Steps defaults to DefaultStep. NameSteps defaults to Steps, or, if
+	// neither is set, adapts to each key's request rate.
 	Steps, NameSteps sections.Steps
 	// Spaces holds per-space overrides, keyed by space name.
 	Spaces map[string]SpaceConfig

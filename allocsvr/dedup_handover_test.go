@@ -11,8 +11,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// allocWithID allocates one number with a request ID. It also returns the start time of the node's
-// deduplication window.
+// allocWithID allocates one number with a request ID. It also returns the time since which the node
+// remembers request IDs.
 func (n *node) allocWithID(t *testing.T, k terms.Key, id byte) (first uint64, replayed bool, since uint64) {
 	t.Helper()
 	rep, err := n.Alloc(context.Background(), &seqpb.AllocRequest{Space: "uid", Uids: []uint64{k.Hi}, RequestIds: [][]byte{rid(id)[:]}})
@@ -93,7 +93,7 @@ func TestStoppingNodeSkipsRequestIDTransferWhenOutOfTime(t *testing.T) {
 		a, b := r.boot("a1", func(c *Config) { c.StopTimeout = 10 * time.Second }), r.boot("b1")
 		r.store.Assign("a1")
 		settle()
-		// Create enough request IDs that the 8 sections are handed over one at a time, in 2 s each.
+		// With this many request IDs, each of the 8 sections needs its own 2 s transfer.
 		for block := range uint64(64) {
 			q := &seqpb.AllocRequest{Space: "uid"}
 			for i := range uint64(terms.BlockSize) {
@@ -320,7 +320,8 @@ func TestRequestIDsSentForEarlierHandoverAreNotUsed(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b, _ := bootWithRequestIDs(t, r)
 		c := r.boot("c1")
-		// Delay the release, so that the next owner changes while it is in flight.
+		// Slow down the old owner's messages, so that the leader can pick another new owner
+		// meanwhile.
 		a.net.SetDelay(30 * time.Millisecond)
 		r.store.Move("b1", 0)
 		time.Sleep(45 * time.Millisecond)

@@ -46,8 +46,6 @@ func TestRequestIDRetentionIsPerSpace(t *testing.T) {
 	})
 }
 
-// A full deduplication cache evicts its oldest entries. Every reply states how far back all request
-// IDs are still remembered.
 func TestFullDeduplicationCacheReportsEffectiveRetention(t *testing.T) {
 	for name, change := range map[string]func(*Config){
 		"of the node":  func(c *Config) { c.WindowEntriesMax = 1000 },
@@ -80,7 +78,7 @@ func TestFullDeduplicationCacheReportsEffectiveRetention(t *testing.T) {
 					time.Sleep(time.Millisecond)
 				}
 				kept := 0
-				for i := uint64(n); i > 0; i-- { // Retry newest first, because retrying an evicted ID adds a new entry.
+				for i := uint64(n); i > 0; i-- { // Newest first: retrying an evicted ID would evict others.
 					first, replayed, since := call(i - 1)
 					switch {
 					case replayed && first == i:

@@ -25,8 +25,8 @@ func (r *rig) restartWithArena(n *node, old *region.Heap) *node {
 func TestRestartedNodeIgnoresOutdatedSharedMemory(t *testing.T) {
 	for what, later := range map[string]func(n *node){
 		"a raise was applied since": func(n *node) { n.take(t, uid(2), 1) },
-		// These allocations never reach the stores. The stores can detect the restored old memory
-		// only by its outdated heartbeat count.
+		// These allocations are served from memory, so only the heartbeat count shows the stores
+		// that the restored arena is stale.
 		"a heartbeat was heard since": func(n *node) { n.take(t, uid(1), 20); time.Sleep(time.Second) },
 	} {
 		for _, bug := range []bool{false, true} {
@@ -223,7 +223,6 @@ func TestNodeWithOldKeysRefusesToJoinRecreatedCluster(t *testing.T) {
 				n.Kill()
 				runs = false
 			}
-			// The arena is unchanged, so the node resumes once the original stores are back.
 			r.store.PutBack(old)
 			n = r.boot("a")
 			n.wantNext(t, uid(1), 8)

@@ -145,7 +145,7 @@ func TestLeastRecentlyUsedPagesAreEvictedFirst(t *testing.T) {
 		for i := uint64(1000); i < 1200; i++ {
 			a.take(t, uid(i<<8), 1)
 		}
-		for i := uint64(2000); i < 2300; i++ { // These keys force evictions.
+		for i := uint64(2000); i < 2300; i++ {
 			a.take(t, uid(i<<8), 1)
 			time.Sleep(20 * time.Millisecond)
 			if i%10 == 0 {

@@ -252,8 +252,8 @@ func TestRestartedProcessFinishesPreparingKeysForMigration(t *testing.T) {
 	}
 }
 
-// The process dies after blocking its keys for a migration. The migration is canceled before the
-// restart, so the new process finds blocked keys and no migration.
+// The process crashes while its keys are blocked for a migration. The migration is then canceled,
+// so the restarted process must unblock the keys.
 func TestKeysAreServedAgainAfterCrashDuringCanceledMigration(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)

@@ -91,7 +91,6 @@ func livelockWatchdog(most uint64) (watch func(a *node), stop func()) {
 	return func(a *node) { looks.Store(&a.issueCounters.ColdLooks) }, func() { close(done); <-gone }
 }
 
-// With a full arena, the work must be proportional to the keys served, not to the keys waiting.
 func TestWaitingKeysAreNotPolledExcessivelyWhenMemoryIsFull(t *testing.T) {
 	testenv.Long(t)
 	if raceEnabled {

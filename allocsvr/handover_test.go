@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// bootPair starts a1, which owns all sections, and b1, which owns none.
+// bootPair starts two nodes and assigns all sections to the first.
 func bootPair(r *rig, change ...func(*Config)) (a, b *node) {
 	a = r.boot("a1", change...)
 	r.store.Assign("a1")
@@ -22,8 +22,8 @@ func bootPair(r *rig, change ...func(*Config)) (a, b *node) {
 	return a, b
 }
 
-// noPeerTransfer stops a node from sending its key list to the next owner. The next owner then
-// prefetches nothing, so tests can inspect what the old owner stored.
+// noPeerTransfer disables node-to-node transfers during a handover. The new owner then prefetches
+// no ranges, which would overwrite the stored records that the test inspects.
 func noPeerTransfer(c *Config) { c.DialPeer = nil }
 
 var allSections = []terms.Section{0, 1, 2, 3, 4, 5, 6, 7}
@@ -305,7 +305,6 @@ func TestReconnectKeepsOwnershipAndSkipsNoNumbers(t *testing.T) {
 	})
 }
 
-// If the reply to a reservation is lost, the store has a record that the owner does not know about.
 func TestDrainAfterLostReservationReplyLeavesNoGap(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b := bootPair(r)
@@ -444,7 +443,7 @@ func TestNodeStartsNewSessionIfHandoverKeepsFailing(t *testing.T) {
 		}
 		before := r.store.SessionOf("a1")
 		r.store.Move("b1", sec)
-		time.Sleep(13 * time.Second) // The handover is attempted three times, one second apart.
+		time.Sleep(13 * time.Second) // long enough for three failed handover attempts
 		if after := r.store.SessionOf("a1"); after == before || after == 0 {
 			t.Errorf("session %d, then %d: not given up", before, after)
 		}

@@ -19,12 +19,12 @@ import (
 	"github.com/seqsvr/seqsvr/router"
 )
 
-// leader handles the messages that the Set's leader sends to the Server. Only the session goroutine
-// uses it.
+// A leader handles the messages that this node receives from the store leader. Only the session
+// goroutine uses it.
 type leader struct {
 	*Server
-	// previous identifies the session that the previous process left in the arena. It is cleared
-	// once that session is resumed or discarded.
+	// The session that the previous process left in the arena. Cleared once that session is resumed
+	// or discarded.
 	previous arena.Identity
 	// outdated is true from when the arena is found to be stale until it is replaced.
 	outdated bool
@@ -177,8 +177,8 @@ func (l *leader) Outdated(reason string) {
 // operator may discard it.
 func (l *leader) Outlived(foundings string) error {
 	keys := l.arena.Keys()
-	// Disaster recovery restarts all counters above the numbers issued earlier, so the old arena is
-	// safe to discard in that case.
+	// If the new cluster came from disaster recovery, its counters start above all earlier numbers,
+	// so the old arena can be discarded.
 	successor, _, _ := strings.Cut(foundings, " ")
 	if own, _ := l.arena.Previous(); keys == 0 || status.Supersedes(successor, own.Founding) {
 		return nil

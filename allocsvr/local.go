@@ -70,7 +70,8 @@ func (l Local) AllocReady(asks []Ask) (waiting int) {
 	return len(cold)
 }
 
-// admit sets the error of each invalid allocation. It returns nil if the whole request is rejected.
+// admit validates the request and sets Err on each invalid Ask. It returns nil if it rejects all of
+// them because of a request-level error.
 func (l Local) admit(asks []Ask) *serving {
 	sv, err := l.servingFor(len(asks))
 	for i := range asks {

@@ -50,8 +50,8 @@ func (s *Server) updateReports(ctx context.Context, arenaPath string) {
 	}
 }
 
-// currentReport returns the latest health report and adds the total growth of the counters. After
-// data loss, the leader needs that growth to restart the counters at safe values.
+// currentReport returns the latest health report, with Growth set to how much the counters have
+// increased. After data loss, the leader uses Growth to choose safe starting values.
 func (s *Server) currentReport() *seqpb.NodeReport {
 	var r seqpb.NodeReport
 	if periodic := s.report.Load(); periodic != nil {

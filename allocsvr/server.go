@@ -38,12 +38,11 @@ type Server struct {
 	guard   *access.Guard
 	// clusterID is nil until a leader has accepted this process.
 	clusterID atomic.Pointer[string]
-	// The serving pointer is nil before the leader accepts this node and after shutdown. At all
-	// other times, only the session goroutine may change it.
+	// Nil before the leader accepts this node and after shutdown. At all other times, only the
+	// session goroutine may change the pointer.
 	serving atomic.Pointer[serving]
 
-	// The starting channel is closed when the node first becomes ready, or when startupWait has
-	// elapsed.
+	// Closed when the node first becomes ready, or when startupWait has elapsed.
 	starting        <-chan struct{}
 	started         context.CancelFunc
 	changes         *notify.Signal // signals a change of sections, routes or the lease
@@ -54,7 +53,7 @@ type Server struct {
 	load            loadTracker
 	report          atomic.Pointer[seqpb.NodeReport]
 
-	cutoverFailure atomic.Value // holds a string
+	cutoverFailure atomic.Value // the error message, as a string
 
 	leaving atomic.Bool
 	ended   chan struct{} // closed when the leader has ended the session
@@ -70,7 +69,7 @@ type Server struct {
 	failure error
 }
 
-// The serving type holds the components that serve requests during one session.
+// The components that serve requests during one session.
 type serving struct {
 	*sections.Table
 	cfg     *Config
@@ -150,7 +149,7 @@ func Start(cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// Guard returns the guard that authorizes calls to this node.
+// Guard returns the access control that authorizes calls to this node.
 func (s *Server) Guard() *access.Guard { return s.guard }
 
 // ClusterID returns the cluster's ID, or "" until a leader has accepted this process.

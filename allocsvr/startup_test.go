@@ -36,8 +36,8 @@ func TestCallsDuringStartupAreServedOnceReady(t *testing.T) {
 	})
 }
 
-// A starting node that finds no leader holds a call until the call's timeout or the end of
-// startupWait. After that it fails calls immediately.
+// While a starting node has no leader, a call waits until it times out or startupWait has passed.
+// After startupWait, calls fail immediately.
 func TestStartupWaitIsBounded(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a := r.boot("a")

@@ -33,9 +33,9 @@ type Stats struct {
 	Raises, Prefetches uint64
 	// Steps summarizes the sizes of completed range reservations, per space.
 	Steps []sections.SpaceSteps
-	// ColdWaits counts the requests that could not be answered immediately. ColdLooks counts how
-	// often a waiting key was polled. Waiting is the number of requests waiting now, and Crowded is
-	// how many of them need free memory.
+	// ColdWaits counts the requests that had to wait, and ColdLooks counts the checks of their
+	// keys. Waiting is the number of requests that are waiting now. Crowded is the number that are
+	// waiting for free memory.
 	ColdWaits, ColdLooks uint64
 	Waiting, Crowded     int64
 	// Watched is the total number of keys across all subscriptions.
@@ -50,8 +50,8 @@ type Stats struct {
 	// Returning is the number of evictions that the stores have not confirmed yet.
 	Evicted   uint64
 	Returning int64
-	// These fields count transfers of request IDs during section handovers: those sent, those that
-	// could not be sent, and those received.
+	// WindowsSent counts the deduplication caches sent to a section's next owner, and WindowsUnsent
+	// those that could not be sent. WindowsTaken counts those received.
 	WindowsSent, WindowsUnsent, WindowsTaken uint64
 	// RequestIDs is the number of entries in the deduplication cache, RequestIDsMax its capacity
 	// and RequestIDBytes its memory use. RequestIDsForgotten counts the entries evicted because the

@@ -274,7 +274,7 @@ func TestOnlyOneSubscriptionReadsFromStoresAtATime(t *testing.T) {
 		}
 		for range 5 {
 			a.take(t, uid(7), 1)
-			a.wantCurrent(t, uid(9), 0) // a direct read does not need the semaphore
+			a.wantCurrent(t, uid(9), 0) // Current must work while the semaphore is held
 			for _, w := range ws {
 				w.take()
 			}
@@ -317,7 +317,7 @@ func TestWatchAwaitingInitialValuesFailsWhenLeaseExpires(t *testing.T) {
 		a.serving.Load().issuer.WatchReads <- struct{}{}
 		w := a.watch(t, uid(1), uid(2), uid(300))
 		w.until("what is held", func() bool { return len(w.values) == 1 })
-		time.Sleep(2 * watchAlive) // Two of the keys still wait to be read from the stores.
+		time.Sleep(2 * watchAlive) // two keys have no initial value yet
 		a.net.Cut(true)
 		w.until("the end of the lease", func() bool { return len(w.failed) == 3 })
 		select {

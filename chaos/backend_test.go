@@ -287,8 +287,8 @@ func (b *backend) fanOutOverLostAnswers(t *testing.T) {
 	}))
 }
 
-// The forgotten function reports whether a retry was executed again because the key's owner no
-// longer knew its request ID. This can happen after the key changes owners.
+// Reports whether a retry was executed again because the key's owner no longer knew its request ID.
+// This can happen after the key changes owners.
 func forgotten(r client.Result, asked time.Time) bool {
 	return !r.Replayed && r.WindowSince.Add(time.Millisecond).After(asked)
 }

@@ -64,8 +64,8 @@ func TestBitFlipsInNodeFilesAreDetectedOrHarmless(t *testing.T) {
 	t.Log(w.outcomes)
 }
 
-// The next method allocates from every key, and checks that no number is repeated or silently
-// skipped. The hole parameter is the largest reported gap allowed.
+// Allocates from every key, and checks that no number is repeated or silently skipped. A reported
+// gap may hold at most hole numbers.
 func (w *bitRotCluster) next(t *testing.T, hole int64) error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)

@@ -307,7 +307,7 @@ func (c *chat) compare(s *chatScreen, conv string, last int64, stored []im.Messa
 	dropped := c.dropped[conv]
 	for seq := range shown {
 		if slices.Contains(dropped, seq) {
-			messages++ // the store lost the message, but a push delivered it
+			messages++ // pushed to the device before the store lost it
 		}
 	}
 	if len(shown) != messages {
@@ -324,8 +324,8 @@ func (c *chat) compare(s *chatScreen, conv string, last int64, stored []im.Messa
 			}
 		}
 	}
-	// A device that never received a lost message must show it as missing, not as a number that was
-	// skipped on purpose.
+	// If a message was lost before the device received it, the device must show its number as a
+	// missing message, not as an unused number.
 	blanks := s.Blanks(conv)
 	for _, n := range dropped {
 		_, seen := shown[n]

@@ -62,8 +62,8 @@ func (c *conversation) awaitResults(t *testing.T, n int64) {
 	}
 }
 
-// The chain method checks that no number was issued twice. It returns the missing numbers in two
-// lists: reported gaps, and numbers whose reply was lost.
+// Checks that no number was issued twice. The missing numbers are returned in two lists: reported
+// gaps, and numbers whose reply was lost.
 func (c *conversation) chain(t *testing.T) (last, missing int64, declared, stray []client.Hole) {
 	t.Helper()
 	got := slices.Clone(c.got)

@@ -34,10 +34,10 @@ const seqctlItself = "seqctl"
 type moveKills struct {
 	*stage
 	probe *ownershipProbe
-	// The at field names the Set that currently owns the keys.
+	// The Set that currently owns the keys.
 	at  string
 	rng *rand.Rand
-	// The starting field is the most recently measured startup time of seqctl.
+	// How long seqctl last took to start.
 	starting time.Duration
 	tries    map[string]*killStats
 }

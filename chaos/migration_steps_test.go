@@ -72,9 +72,9 @@ func (w *moveWatch) ask(ctx context.Context) (*seqpb.MoveStatus, error) {
 	return nil, nil
 }
 
-// The until method waits for the migration to be in one of the given steps, with at least the given
-// number of chunks transferred. It returns false if the migration ends first, or if seqctl exits
-// without starting it.
+// Waits until the migration is in one of the given steps and has transferred at least the given
+// number of chunks. Returns false if the migration ends first, or if seqctl exits without starting
+// it.
 func (w *moveWatch) until(ctx context.Context, parts uint32, steps ...string) (m *seqpb.MoveStatus, in bool) {
 	for ; ctx.Err() == nil; pause(w.t, 200*time.Microsecond) {
 		failed := w.ctl.over()

@@ -21,7 +21,6 @@ type ownershipProbe struct {
 	total map[string]int
 }
 
-// A served value records one number that a Set issued.
 type served struct {
 	set         string
 	uid, first  uint64

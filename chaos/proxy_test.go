@@ -15,7 +15,7 @@ type lossyProxy struct {
 	// ready is closed once the destination address has been set.
 	ready chan struct{}
 	to    string
-	// If this flag is set, the proxy closes the connection instead of delivering the next reply.
+	// While true, the proxy closes the connection instead of delivering the next reply.
 	losing atomic.Bool
 	lost   atomic.Int32
 
@@ -92,7 +92,7 @@ func (w *lossyProxy) carry(client net.Conn) {
 	}
 	w.keep(node)
 	defer w.drop(node)
-	var asked atomic.Int64 // request bytes received since the proxy was told to drop a reply
+	var asked atomic.Int64 // request bytes received while losing is set
 	w.wg.Go(func() {
 		defer w.drop(node)
 		for buf := make([]byte, 64<<10); ; {

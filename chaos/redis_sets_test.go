@@ -213,7 +213,7 @@ func (r redisTarget) AllocMany(ctx context.Context, qs []load.Request) []history
 			}
 		}
 		if pipe.Len() > 0 {
-			_, _ = pipe.Exec(ctx) // each command has its own error
+			_, _ = pipe.Exec(ctx) // errors are checked per command below
 		}
 	}
 	out := make([]history.Op, len(qs))

@@ -144,8 +144,8 @@ func (s *stage) restartWithNewArena(p *cluster.Process) {
 	})
 }
 
-// restartTwiceAtOnce sends two concurrent restart requests. At least one must succeed, and the
-// other may only report that the node has already restarted.
+// restartTwiceAtOnce sends two concurrent restart requests. One must succeed. The other must
+// succeed too, or fail because the node has already restarted.
 func (s *stage) restartTwiceAtOnce(p *cluster.Process) {
 	t := s.t
 	s.planned("restart twice", p.ID, func() {

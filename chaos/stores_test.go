@@ -20,9 +20,9 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Injects faults into the stores and their disks. No call for a key in memory may fail. A call for
-// any other key must return a correct number or an error by its deadline. A store whose disk has
-// failed must exit with an explanation.
+// While the stores or their disks are failing, every call for a key in an AllocSvr's memory must
+// succeed. Any other call must return a correct number or an error by its deadline. A store whose
+// disk has failed must exit with an explanation.
 func TestStoreFaultsFailNoCallsForKeysInMemory(t *testing.T) {
 	testenv.Long(t)
 	dir := t.TempDir()
@@ -75,8 +75,8 @@ func (s *stage) follower() *cluster.Process {
 	return nil
 }
 
-// The cold method allocates from a new key, which needs the stores. The call must return 1 or an
-// error within the given time.
+// cold allocates from a new key, which the AllocSvr cannot do without the stores. The call must
+// return the number 1 or an error within the given time.
 func (s *stage) cold(budget time.Duration) (outcome string) {
 	s.t.Helper()
 	_, keys := freshKeys(1)

@@ -77,8 +77,8 @@ func (r *traceRun) inject(f history.Fault, do func()) {
 	end()
 }
 
-// kill kills a node and restarts it at once. If the restart takes most of the lease duration, the
-// lease may have expired, so a possible machine loss is recorded.
+// kill kills a node and restarts it at once. A slow restart may let the node's lease expire, so it
+// is recorded as a fault that may cause a gap.
 func (r *traceRun) kill(node string) {
 	begin, stamp := time.Now(), r.rec.Stamp()
 	r.inject(history.Fault{Name: "kill-alloc", Node: node}, func() {
@@ -93,7 +93,7 @@ func (r *traceRun) kill(node string) {
 // hurry sends the rest of the trace without pacing. It is called after the last fault.
 func (r *traceRun) hurry() { close(r.late) }
 
-// replay paces the trace so that it spans all faults. Each sender retries until it gets a result.
+// replay sends the recorded traffic, slowly enough to last through all the injected faults.
 func (r *traceRun) replay(ctx context.Context) {
 	const senders = 32
 	pace := 14 * time.Second
@@ -141,8 +141,8 @@ func (r *traceRun) send(ctx context.Context, log *history.Log, target load.Targe
 	}
 }
 
-// verify checks that every gap was reported, and that each message got one number unless a machine
-// loss erased its request ID.
+// verify checks that the servers reported every gap and gave each message exactly one number. A
+// message may get a second number only if a machine loss erased its request ID.
 func (r *traceRun) verify() {
 	t := r.t
 	h := r.rec.History()

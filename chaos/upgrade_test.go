@@ -129,7 +129,7 @@ func (r *upgradeRig) roll(order []*cluster.Process, inPlace bool) {
 	sameVersion := bytes.Contains(declared, fmt.Appendf(nil, "const MaxVersion = %d\n", state.MaxVersion))
 	stopOld, stopNew := r.startLoad(r.oldBin), r.startLoad(r.newBin)
 	for i, m := range order {
-		// Run a migration in every mix of versions, alternating between the old and the new seqctl.
+		// Migrate a key range before each node's upgrade, using the old and the new seqctl in turn.
 		r.seqctl([]string{r.oldBin, r.newBin}[i%2], "set", "move", "--yes", "--from", "s1", "--to", "s2", "--range", fmt.Sprintf("%d-%d", i*10000, (i+1)*10000))
 		if !sameVersion && r.upgraded() {
 			t.Fatalf("the cluster version was raised before %s was upgraded", m.ID)
@@ -142,7 +142,7 @@ func (r *upgradeRig) roll(order []*cluster.Process, inPlace bool) {
 			must(t, m.StartReady(ctx))
 		}
 		must(t, r.WaitReady(ctx))
-		time.Sleep(time.Second) // let the load run on this mix of versions
+		time.Sleep(time.Second)
 	}
 	for deadline := time.Now().Add(time.Minute); !r.upgraded(); time.Sleep(200 * time.Millisecond) {
 		if time.Now().After(deadline) {

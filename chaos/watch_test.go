@@ -112,8 +112,7 @@ func keysOf(uids []uint64) []client.Key {
 	return keys
 }
 
-// watchSlowly blocks the watch consumers until all allocations have returned, which shows that
-// allocations never wait for a consumer.
+// watchSlowly checks that allocations complete while the watchers are not reading their updates.
 func (b *backend) watchSlowly(t *testing.T) {
 	uids := b.uidsOf(t, "a1", 5000)
 	keys := keysOf(uids)

@@ -23,9 +23,9 @@ type Target struct {
 	// Hash, if not zero, identifies the key by the hash of its name, as found in a backup. The Key
 	// field is then used only for its space.
 	Hash [16]byte
-	// Issued declares that another system has already issued the numbers up to To, so they are not
-	// recorded as a gap. A missing key is created, even if To is 0. If IfNone is also set, an
-	// existing key is never changed.
+	// Issued means that another system has already issued the numbers up to To, so the cluster
+	// records no gap for them. The key is created if it does not exist, even if To is 0. If IfNone
+	// is also set, an existing key is never changed.
 	Issued bool
 }
 

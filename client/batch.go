@@ -20,8 +20,8 @@ type sentBatch struct {
 	// The last field is the latest deadline among the batch's callers. After that time, nobody
 	// waits for the reply.
 	last time.Time
-	// This is when the client gives up on the node and retries the batch on another one. It is set
-	// only for exact (gapless) spaces, which any node can serve.
+	// silent is when the client stops waiting for this node and resends the batch to another. It is
+	// set only for exact (gapless) spaces, which any node can serve.
 	silent  time.Time
 	timeout uint32 // server-side timeout in milliseconds
 	// If the server rejected a batch and the client split it, rest holds the pieces to send after
@@ -47,14 +47,14 @@ const (
 	// lateAfter is how long the client waits for a batch's reply before it sends the next batch,
 	// even if that one is not full. Replies usually arrive much sooner.
 	lateAfter = 2 * time.Millisecond
-	// serverWaitMax is the longest timeout that the client asks a server to apply. Older servers
-	// hold back a batch's results until its slowest key finishes or times out. The value must be
-	// below strandedAfter, or the client could give up before those results arrive.
+	// serverWaitMax is the longest timeout that the client sends to a server. An older server
+	// answers a batch only when its slowest key has finished or timed out. The client must still be
+	// waiting by then, so this value must be less than strandedAfter.
 	serverWaitMax = 400 * time.Millisecond
 )
 
-// startableLocked appends the queues that may send a batch now to the given slice, and counts each
-// such batch as in flight. It sets a timer for the queues that must wait.
+// startableLocked finds the queues that may send a batch now, and appends them to the slice. It
+// counts one more batch in flight for each, and sets a timer for the queues that must wait.
 func (n *node) startableLocked(to []*lane, now time.Time) []*lane {
 	for _, l := range n.lanes {
 		if len(l.queue) == 0 || l.workers >= n.pool.opts.inFlight {
@@ -79,8 +79,8 @@ func (n *node) driveAll(lanes []*lane) {
 	}
 }
 
-// drive sends a queue's next batch without blocking. The caller must already have counted the batch
-// as in flight. If the queue is empty, drive undoes that count.
+// drive sends a queue's next batch without blocking. The caller must have incremented the queue's
+// count of batches in flight; drive decrements it if there is nothing to send.
 func (n *node) drive(l *lane) {
 	if t := n.nextBatch(l); t != nil {
 		n.start(t)
@@ -142,7 +142,8 @@ func (n *node) newBatchLocked(l *lane, batch []*op) *sentBatch {
 }
 
 // workerEnds drops a reference to the connection, and closes the connection if it is no longer
-// needed. It does so in a new goroutine, because the caller may be the connection's reader.
+// needed. Closing runs in a new goroutine, because the connection's own read loop may be the
+// caller.
 func (n *node) workerEnds() {
 	conn := n.unref()
 	if conn == nil {
@@ -294,7 +295,8 @@ func (n *node) next(l *lane, parts [][]*op) {
 	n.start(t)
 }
 
-// holdLocked keeps the connection and the client open until workerEnds is called.
+// holdLocked takes a reference that keeps the connection open and makes Client.Close wait. The
+// reference is released by node.workerEnds.
 func (n *node) holdLocked() {
 	n.refs++
 	n.pool.workers.Add(1)

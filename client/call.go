@@ -25,7 +25,7 @@ type call struct {
 	// The seen field is the last route table that this call has handled. A newer table triggers
 	// rerouting.
 	seen *router.Table
-	// This channel receives each operation when its attempt ends. It has room for all operations in
+	// completed receives each operation when its attempt ends. It has room for all operations in
 	// flight, so a send never blocks.
 	completed chan *op
 
@@ -37,8 +37,8 @@ type call struct {
 	outstanding    []*op
 	numOutstanding int
 	unfinished     int
-	// strandedAt is when the call next checks for requests that are stuck on a key's former owner.
-	// It is zero if there are none.
+	// strandedAt is when the call next checks whether to stop waiting for a node that no longer
+	// owns the requested key. It is zero if no request is waiting for such a node.
 	strandedAt time.Time
 	// dirty is set once the call has stopped waiting for an operation. Another goroutine may still
 	// write to that operation, so the call's memory must not be reused.
@@ -141,8 +141,6 @@ func (k *call) submit() {
 	}
 }
 
-// The hold method adds an operation to its Set's backlog if it cannot be sent yet, and reports
-// whether it did.
 func (k *call) hold(o *op) bool {
 	c := k.backlog(o.set)
 	if c.outstanding < outstandingMax(k.c.opts) && len(c.held) == 0 {
@@ -152,8 +150,8 @@ func (k *call) hold(o *op) bool {
 	return true
 }
 
-// submitMany queues operations at their nodes, in order. If the turn parameter is true, they have
-// already waited in a backlog and are not delayed again.
+// submitMany queues operations at their nodes, in order. The boolean is true for operations that
+// come from a backlog, so that they are not put back into it.
 func (k *call) submitMany(batch []*op, turn bool) {
 	type group struct {
 		n   *node
@@ -244,8 +242,6 @@ func (k *call) route(o *op, prev *node) *node {
 	return o.node
 }
 
-// collect handles a linked list of finished operations, and then any others that have finished
-// meanwhile.
 func (k *call) collect(o *op) {
 	for {
 		for o != nil {
@@ -362,8 +358,8 @@ func (c *Client) recycle(b *bulk) {
 	if b.dirty || len(b.ops) > bulkKeysMax {
 		return
 	}
-	// Drop the references to the caller's data, so that it can be garbage collected. Only the key
-	// strings stay reachable.
+	// Clear the pointers so that the pool does not keep the caller's data alive, apart from key
+	// strings.
 	b.ctx, b.finish, b.seen, b.delayed, b.backlogs = nil, nil, nil, nil, b.backlogs[:0]
 	b.strandedAt = time.Time{}
 	clear(b.slots)

@@ -33,8 +33,8 @@ type Client struct {
 	stop       context.CancelFunc
 	background sync.WaitGroup
 
-	singles sync.Pool // holds *singleCall
-	bulks   sync.Pool // holds *bulk
+	singles sync.Pool
+	bulks   sync.Pool
 }
 
 // Dial returns a client for the cluster that the servers belong to. Each server is the host:port of

@@ -345,7 +345,6 @@ func TestCallsForInMemoryKeysAreNotDelayedByKeysBeingLoaded(t *testing.T) {
 	})
 }
 
-// This simulates a node that has just taken over a section, and loads its keys one at a time.
 func TestKeyIsServedOnceLoadedWhileOtherKeysAreStillLoading(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")

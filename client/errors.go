@@ -90,11 +90,8 @@ type Error struct {
 	Epoch uint64
 	// Err is the cause.
 	Err error
-	// The reads field is set if the call was read-only. The message then omits whether a number was
-	// allocated.
+	// For a read-only call, the error text does not say whether a number was allocated.
 	reads bool
-	// The watch field is set if the error comes from WatchKeys, which keeps retrying in the
-	// background.
 	watch bool
 }
 

@@ -19,9 +19,9 @@ const (
 	// silentDoublings times.
 	silentAfter     = 250 * time.Millisecond
 	silentDoublings = 3
-	// These are the times for which the client avoids a node after a failure. The long one applies
-	// if the node did not reply. The short one applies if it replied but could not commit, which
-	// may just be due to a leader election.
+	// After a failure, the client avoids the node for one of these durations. The long one is for a
+	// node that did not reply. The short one is for a node that replied but could not commit, since
+	// the cause may be only a leader election.
 	avoidFailed = 10 * time.Second
 	avoidSlow   = time.Second
 )
@@ -83,7 +83,6 @@ func (e *exactNodes) avoid(set, addr string, d time.Duration) {
 	}
 }
 
-// prefer switches to the node that a server recommended, unless that node is being avoided.
 func (e *exactNodes) prefer(set, addr string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -103,8 +102,9 @@ func spaceOf(t *router.Table, k terms.Key) *terms.Space {
 
 // lookup returns the route for a key. All keys of an exact (gapless) space go to one node per Set.
 //
-// There is one exception, shortly after a space becomes exact. Calls with a caller-supplied request
-// ID then go to the key's owner, because only that node can recognize a retry of an earlier call.
+// For a short time after a space is switched to exact mode, a call with its own request ID still
+// goes to the key's owner. It may be a retry of a call made before the switch, which only the owner
+// can recognize.
 func (r *routes) lookup(t *router.Table, k terms.Key, callersID bool) (route router.Route, exact bool, err error) {
 	route, err = t.Lookup(k)
 	sp := spaceOf(t, k)
@@ -121,8 +121,6 @@ func (r *routes) lookupOp(t *router.Table, o *op) (router.Route, bool, error) {
 	return r.lookup(t, o.id, o.callersID)
 }
 
-// avoidIfFailed redirects a Set's exact-space calls to another node if the error code shows that
-// the current node cannot serve them.
 func (r *routes) avoidIfFailed(set, addr string, code seqpb.Code) {
 	switch code {
 	case seqpb.Code_CODE_UNAVAILABLE, seqpb.Code_CODE_NOT_READY, seqpb.Code_CODE_UNKNOWN_RESULT:
@@ -130,8 +128,9 @@ func (r *routes) avoidIfFailed(set, addr string, code seqpb.Code) {
 	}
 }
 
-// silentAt returns the time at which an unanswered batch is retried on another node. It returns
-// zero unless all the keys are in an exact (gapless) space.
+// silentAt returns when the client should give up on an unanswered batch and resend it to another
+// node. Only exact (gapless) spaces allow this, so the result is zero if the batch has any other
+// key.
 func silentAt(batch []*op, sent time.Time) time.Time {
 	doublings, exact := 0, true
 	for _, o := range batch {

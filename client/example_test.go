@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 )
 
-// demo connects the examples to a fake cluster. Omit it to dial real servers.
+// demo returns an option that connects the examples to a fake cluster. Real programs omit it.
 func demo() client.Option { return client.WithTransport(newFake("127.0.0.1:7100")) }
 
 func Example() {
@@ -93,8 +93,7 @@ func ExampleClient_Current() {
 	// Output: missing: 5
 }
 
-// Using the message's ID as the request ID makes a call safe to retry, both for the client after a
-// lost reply and for the application.
+// With the message's ID as the request ID, a repeated call returns the same number.
 func ExampleWithRequestID() {
 	ctx := context.Background()
 	c, _ := client.Dial(ctx, []string{"127.0.0.1:7100"}, demo())

@@ -188,7 +188,6 @@ func (f *fakeConn) Close() error {
 	return nil
 }
 
-// arrive applies the node's connection faults and latency before a call is executed.
 func (f *fakeConn) arrive(ctx context.Context) error {
 	var n fakeNode
 	closed := false
@@ -249,7 +248,6 @@ func (f *fakeConn) taken(keys []string) (err error) {
 	return err
 }
 
-// The lost method returns a connection error if the node is set to drop replies.
 func (f *fakeConn) lost() (err error) {
 	f.n.c.change(func() {
 		if f.n.dropReplies {

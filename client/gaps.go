@@ -109,8 +109,8 @@ type Difference struct {
 	Current int64
 	// Missing is how many numbers the consumer has not seen: Current minus Last.
 	Missing int64
-	// InHoles is how many of the unseen numbers lie in gaps (see Client.Gaps), and so were probably
-	// never issued. It is -1 if the gaps could not be read from the stores.
+	// InHoles counts the unseen numbers that lie in gaps (see Client.Gaps). Such numbers were
+	// probably never issued. It is -1 if the client could not read the gaps.
 	InHoles int64
 	// Ahead is how far Last exceeds the key's counter. A value above 0 means that the consumer has
 	// confused two keys or two clusters. Missing is then 0.
@@ -121,9 +121,9 @@ type Difference struct {
 	unused bool
 }
 
-// Unused reports whether the key's counter is above 0 only because of a restore. A restore
-// increases all counters, even those of keys that are not in the backup. Such a key may have been
-// used after the backup, so its numbers still count as missing.
+// Unused reports whether the cluster has no record of the key although its counter is above 0. This
+// happens after a restore, which increases every counter, even for keys that are not in the backup.
+// The key may have been used after the backup was made, so Missing still includes its numbers.
 func (d Difference) Unused() bool { return d.unused }
 
 // Unread returns how many unseen numbers were certainly issued, which excludes those in gaps. ok is

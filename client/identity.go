@@ -55,12 +55,12 @@ func (e *foreignError) Error() string {
 	return fmt.Sprintf("it belongs to the cluster with ID %s, not %s: check the address", e.table.ClusterID, e.expected)
 }
 
-// successor picks a replacement cluster after the client's own has stopped answering. It returns
-// the replacement's routes, or nil.
+// successor picks another cluster to use after the current one has stopped answering. It returns
+// that cluster's routes, or nil.
 //
-// An unrelated cluster may have taken over an address, so not every answer qualifies. The
-// replacement must have been restored from a backup more recently than the old cluster, or answer
-// at a majority of the addresses given to Dial.
+// An unrelated cluster may be reusing one of the addresses. So a cluster qualifies only if it
+// answers at a majority of the addresses given to Dial, or if it was restored from a backup more
+// recently than the current cluster.
 func (r *routes) successor(answers []*foreignError) *router.Table {
 	if r.opts.pinnedID() != "" {
 		return nil

@@ -10,7 +10,6 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// takenOver is a network in which some addresses lead to a second cluster.
 type takenOver struct {
 	old, other *fakeCluster
 	// The restored field makes the second cluster claim to be restored from a backup.

@@ -15,19 +15,18 @@ const DefaultSpace = terms.DefaultSpace
 // comparable.
 type Key struct {
 	space string
-	// This field holds the key's name, or a uid in unparsed decimal form.
-	text string
-	uid  uint64
-	form form
+	text  string
+	uid   uint64
+	form  form
 }
 
 type form uint8
 
 const (
 	formNone form = iota
-	formUID       // the key is in the uid field
-	formName      // the text field is a name
-	formText      // the text field is a uid or a name, depending on the kind of space
+	formUID
+	formName
+	formText // the text field is a uid or a name, depending on the kind of space
 )
 
 // UID returns the key of a uid in the default space.
@@ -119,17 +118,16 @@ type Result struct {
 	// Prev is the number before First. It was issued to an earlier call, unless Discontinuity is
 	// set.
 	Prev int64
-	// Discontinuity is the range of numbers that were skipped just before this result, for example
-	// after a machine loss. Only the first result after the gap reports it. Otherwise it is nil.
+	// Discontinuity is the gap just before First, or nil if there is none. A machine loss, for
+	// example, causes a gap. Only the first allocation after a gap reports it.
 	Discontinuity *Hole
 	// Replayed is set if the numbers were allocated by an earlier call with the same request ID.
 	Replayed bool
 	// Repeated is set if the client retried the call because an attempt had an unknown outcome.
-	// Normally the server recognizes the retry by its request ID.
+	// Normally the server recognizes the retry by its request ID, and no number is wasted.
 	//
-	// The server may have lost the ID if Replayed is false and WindowSince is later than the start
-	// of the call. In that case, the earlier attempt may have consumed numbers that nobody
-	// received.
+	// If Replayed is false and WindowSince is later than the start of the call, the server may have
+	// forgotten the ID. The earlier attempt may then have consumed numbers that nobody received.
 	Repeated bool
 	// WindowSince is the time at which the server's deduplication cache started recording request
 	// IDs. It is zero if the call had no request ID.

@@ -13,8 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// silentMax is how long a stream may be silent before it is closed. A live node sends a message
-// every second.
+// silentMax is how long the client waits for a message before it closes a stream. A healthy node
+// sends a message every second.
 const silentMax = 3 * time.Second
 
 // keyStream is a subscription to some of the watched keys on one node. Fields that are shared with

@@ -13,13 +13,14 @@ import (
 
 // node holds the connection to one AllocSvr and the operations queued for it.
 //
-// An operation is sent immediately if no batch is in flight. Otherwise it is queued, and the queue
-// forms the next batch when the reply arrives. Batches therefore grow with the load, and a lone
-// caller never waits for a timer. To save system calls, a second batch is sent concurrently only if
-// it is full or the first reply is overdue.
+// If no batch is in flight, an operation is sent at once, so a lone caller never waits. Otherwise
+// operations queue up, and are sent as one batch when the reply arrives. Batches therefore grow
+// with the load. To save system calls, the client sends a batch earlier only if it is full or the
+// reply is overdue.
 //
-// The server replies at once for keys in its memory, and later for keys that need a Raft commit.
-// The first reply lets the client send the next batch, so slow keys delay no other call.
+// A batch may get several replies: one at once for the keys in the server's memory, and later ones
+// for keys that need a Raft commit. The client waits only for the first, so slow keys delay no
+// other call.
 type node struct {
 	pool *pool
 	addr string
@@ -57,7 +58,7 @@ type lane struct {
 	// queue is in arrival order, and its length is limited by WithQueue. Canceled operations are
 	// removed lazily, when a batch is built or the queue is full.
 	queue []*op
-	// This field counts the batches that are waiting for their first reply. WithInFlight limits the
+	// workers counts the batches that are waiting for their first reply. WithInFlight limits the
 	// count.
 	workers int
 	// The last field is the size of the previous batch. The sent field is when that batch was sent.
@@ -145,8 +146,8 @@ func deadlines(batch []*op) (first, last time.Time) {
 	return first, last
 }
 
-// The client gives the server a slightly shorter timeout than the caller's, so that the server's
-// error arrives in time. answerSlackMax is the largest difference.
+// answerSlackMax limits how much shorter the server's timeout is than the caller's. The difference
+// lets the server's timeout error arrive before the caller gives up.
 const answerSlackMax = 50 * time.Millisecond
 
 func timeoutMillis(left time.Duration) uint32 {
@@ -269,8 +270,8 @@ func (p *pool) use(addr string, f func(Conn) error) error {
 	return f(conn)
 }
 
-// follow updates the pool for a new route table. It closes the nodes that are no longer listed, and
-// reroutes queued operations whose key has another owner.
+// follow applies a new route table to the pool. It closes the connections to nodes that have left
+// the cluster, and reroutes the queued operations whose key has changed owner.
 func (p *pool) follow(t *router.Table) {
 	listed := make(map[string]bool)
 	for _, s := range t.Sets {

@@ -58,8 +58,8 @@ type op struct {
 	// The next field links operations of the same call, so that one channel send can deliver all
 	// their results.
 	next *op
-	// The goroutine that receives the response writes this field. The caller's goroutine may read
-	// it only once the operation is idle again.
+	// reply is written by the goroutine that receives the response. The caller's goroutine may read
+	// it only after the operation has returned to state opIdle.
 	reply reply
 
 	attempt
@@ -184,7 +184,7 @@ type reply struct {
 	value       terms.Seq // first number allocated, or the counter for a read
 	gap         *Hole
 	replayed    bool
-	presence    terms.Presence // set for reads only
+	presence    terms.Presence
 	windowSince uint64
 }
 

@@ -192,13 +192,13 @@ type Transport interface {
 //     executed, unless the code is CODE_UNKNOWN_RESULT.
 //   - Otherwise the call may have been executed. When in doubt, return an error without a code.
 type Conn interface {
-	// StartAlloc and StartCurrent send a request without blocking. The Conn must pass the final
-	// outcome to the callback exactly once, on another goroutine, possibly before the method
-	// returns. The callback never blocks or closes the connection. Nobody waits for a reply after
-	// the deadline.
+	// StartAlloc and StartCurrent send a request without blocking. The Conn must call the callback
+	// with the final outcome exactly once, from another goroutine. It may do so before the method
+	// returns. The callback never blocks or closes the connection. The client does not wait for a
+	// reply after the deadline.
 	//
-	// If req.Incremental is set, the callback may first receive partial replies, marked by their
-	// More field.
+	// If req.Incremental is set, the Conn may first call the callback with partial replies, which
+	// have their More field set.
 	StartAlloc(deadline time.Time, req *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) Started
 	StartCurrent(deadline time.Time, req *seqpb.CurrentRequest, told func(*seqpb.CurrentReply, error)) Started
 	Gaps(context.Context, *seqpb.GapsRequest) (*seqpb.GapsReply, error)

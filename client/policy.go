@@ -24,8 +24,7 @@ const (
 type outcome struct {
 	code       seqpb.Code
 	idempotent bool
-	// This flag is set if the client knows that the key belongs to a node other than the one it
-	// called.
+	// elsewhere is true if the client knows that another node owns the key.
 	elsewhere bool
 	redirects int
 }
@@ -95,12 +94,12 @@ func waitsForRoutes(code seqpb.Code) bool { return code != seqpb.Code_CODE_BUSY 
 type hint struct {
 	// owner is the redirect's target address, or "" if there is no redirect.
 	owner string
-	// These fields are the Set that the redirect points to, and the version (epoch) of the key's
-	// ownership there. Epochs of different Sets cannot be compared.
+	// The redirect points to this Set, where the key's ownership has this version (epoch). Epochs
+	// of different Sets cannot be compared.
 	set   string
 	epoch terms.Epoch
-	// For a redirect to another Set, these fields record the route that the redirect overrides. The
-	// redirect is ignored once that route changes.
+	// A redirect to another Set is valid only while the route table still shows this Set and epoch
+	// for the key.
 	over      string
 	overEpoch terms.Epoch
 }
@@ -115,9 +114,9 @@ func (h *hint) supersedes(r *router.Route) bool {
 	return h.over == r.Set && h.overEpoch == r.Epoch
 }
 
-// relativeTo adjusts a redirect so that it can override a route that is evidently wrong. A route is
-// wrong if it has no owner, or names the node that just rejected the key (the asked parameter).
-// Without the adjustment, a redirect overrides only routes with an older ownership version (epoch).
+// relativeTo adjusts a redirect so that it wins over a route that is clearly wrong: one that has no
+// owner, or that names the node that just rejected the key. Normally a redirect wins only if its
+// ownership version (epoch) is newer than the route's.
 func (h hint) relativeTo(r *router.Route, askedSet, asked string) hint {
 	if h.set == "" {
 		h.set = askedSet
@@ -143,15 +142,15 @@ func (o *attempt) route(r *router.Route) string {
 	return r.Owner.Addr
 }
 
-// recordFailure records what a failed attempt reveals about the key's owner. It reports whether the
-// owner is now known to be a different node than the one that was called.
+// recordFailure updates an operation's routing state after a failed attempt. It reports whether the
+// client now knows that another node owns the key.
 func (rs *routes) recordFailure(o *attempt, id terms.Key, callersID bool, r *reply) (elsewhere bool) {
 	if o.exact && o.node != nil {
 		rs.avoidIfFailed(o.set, o.node.addr, r.code)
 	}
 	switch r.code {
 	case codeBounced, seqpb.Code_CODE_BUSY, seqpb.Code_CODE_NOT_READY:
-		return false // these codes do not suggest a wrong owner
+		return false
 	}
 	asked := o.node.addr
 	route, _, err := rs.lookup(rs.hub.Load(), id, callersID)
@@ -242,15 +241,15 @@ func (k *call) arm() <-chan time.Time {
 	return k.timer.C
 }
 
-// reroute applies a new route table to a call. Operations that were waiting for new routes are
-// retried at once, and so are reads sent to a former owner.
+// reroute applies a new route table to a call. It immediately retries the operations that were
+// waiting for new routes, and the reads that are in flight to a key's former owner.
 //
-// Allocations sent to a former owner get a grace period (strandedAfter), because their reply is
-// usually on its way. Retrying at once could allocate twice, since the new owner may not know the
-// request ID yet.
+// For an allocation in flight to a former owner, it waits a little (strandedAfter), because the
+// reply usually still arrives. An immediate retry could allocate twice, since the new owner may not
+// know the request ID yet.
 func (k *call) reroute(t *router.Table) {
 	if t.Map.Version != k.seen.Map.Version {
-		k.release() // keys that are waiting to be sent may now belong to other Sets
+		k.release()
 	}
 	k.seen = t
 	rest := k.delayed[:0]
@@ -328,7 +327,6 @@ func (k *call) abandon(why error) {
 	}
 }
 
-// release empties the per-Set backlogs, so that their operations are routed again.
 func (k *call) release() {
 	for i := range k.backlogs {
 		c := &k.backlogs[i]

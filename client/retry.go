@@ -35,7 +35,7 @@ func (k *retryKey) fail(cause error) { k.code, k.cause = status.CodeOf(cause), c
 // retrier configures the retry loop of Advance and Gaps calls. Each pass groups the keys by node,
 // sends the groups in parallel, and backs off before retrying the keys that failed temporarily.
 type retrier struct {
-	// anyNode is set if every node of a key's Set can answer, not only the key's owner.
+	// anyNode allows the request to go to any node in the key's Set, not only to the key's owner.
 	anyNode  bool
 	batchMax int
 	// send makes one request. It reports the failure of a single key by calling retryKey.fail, and
@@ -97,7 +97,6 @@ type retryGroup struct {
 	variant          [3]bool
 }
 
-// groupByNode routes the keys, and fails those that have no node.
 func (c *Client) groupByNode(keys []*retryKey, anyNode bool) map[retryGroup][]*retryKey {
 	table := c.routes.hub.Load()
 	groups, chosen := map[retryGroup][]*retryKey{}, map[string]string{}

@@ -91,7 +91,7 @@ func (r *routes) apply(pb *seqpb.RouteTable) error {
 	var conflict *router.ConflictError
 	switch {
 	case err == nil:
-	case errors.As(err, &conflict): // the update contradicts the client's table, so replace the table
+	case errors.As(err, &conflict):
 		r.refreshReplacing()
 	case errors.As(err, &foreign) && foreign.Cluster == foreign.GotCluster, router.NeedsWhole(err):
 		r.refresh("")
@@ -113,9 +113,9 @@ func (r *routes) refreshFor(set string) {
 	}
 }
 
-// refresh requests newer routes without blocking. It fetches a named Set's routes from that Set's
-// own nodes, or the whole table if set is "". Each Set has its own goroutine, so that an
-// unreachable Set delays only its own callers.
+// refresh requests newer routes without blocking: those of one Set, from that Set's nodes, or the
+// whole table if the name is "". Each Set is refreshed by its own goroutine, so an unreachable Set
+// does not delay the others.
 func (r *routes) refresh(set string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -285,8 +285,8 @@ func (r *routes) watch(ctx context.Context, addr string) (messages int, err erro
 	defer cancel()
 	r.setWatched(addr, cancel)
 	defer r.setWatched("", nil)
-	// The first table must arrive promptly. After that, silence only means that nothing has
-	// changed.
+	// Only the first message has a timeout, because the server sends later ones only when the
+	// routes change.
 	silent := time.AfterFunc(fetchTimeout, cancel)
 	defer silent.Stop()
 	err = r.pool.use(addr, func(c Conn) error {

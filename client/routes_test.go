@@ -157,7 +157,7 @@ func TestRoutesAreReplacedAfterClusterRestore(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f)
 		f.change(func() {
-			f.ID, f.Version = "id-2", 3 // the restored cluster has a lower version and lower epochs
+			f.ID, f.Version = "id-2", 3
 			for i := range f.Sections {
 				f.Sections[i] = router.Section{Owner: f.nodes["b:1"].Session, Epoch: 1, Changed: 3}
 			}

@@ -43,7 +43,7 @@ func TestRedirectUpdatesRouteTable(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if _, err := c.Alloc(t.Context(), client.UID(2*256)); err != nil { // a key in another section that also moved
+		if _, err := c.Alloc(t.Context(), client.UID(2*256)); err != nil {
 			t.Fatal(err)
 		}
 		if a := f.nodes["a:1"].rpcs(); a != 1 {
@@ -57,7 +57,7 @@ func TestClientBacksOffAfterThreeRedirects(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		f.Quiet = true
 		c := dial(t, f, client.WithBudget(time.Second))
-		f.change(func() { // make the nodes redirect to each other
+		f.change(func() {
 			a, b := "a:1", "b:1"
 			f.nodes["a:1"].deny, f.nodes["b:1"].deny = true, true
 			f.nodes["a:1"].hint, f.nodes["b:1"].hint = &b, &a
@@ -304,7 +304,7 @@ func TestReadOnDeadNodeIsRetriedOnNewOwner(t *testing.T) {
 func TestAllocWaitsForOldOwnersReplyWhenKeyChangesOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
-		f.Forgetful = true // the new owner does not receive the old owner's request IDs
+		f.Forgetful = true
 		held := make(chan struct{})
 		f.nodes["a:1"].held = held
 		c := dialOne(t, f, "b:1")

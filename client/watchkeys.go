@@ -95,8 +95,8 @@ type keyWatch struct {
 	c    *Client
 	ctx  context.Context
 	wg   sync.WaitGroup
-	news chan struct{} // capacity 1; signals that there are updates to collect
-	wake chan struct{} // capacity 1; wakes keyWatch.follow
+	news chan struct{}
+	wake chan struct{}
 
 	mu     sync.Mutex
 	keys   []watchedKey
@@ -114,15 +114,15 @@ type watchedKey struct {
 	id    terms.Key
 	space terms.Space
 	value int64
-	// The first flag is set once the key has a value. The second is set while a change is waiting
-	// to be reported to the caller.
+	// seen is true once the key has a value. dirty is true while a change has not been reported to
+	// the caller.
 	seen, dirty bool
 	stream      *keyStream
 	// The lost field is the time at which updates for the key stopped. It is zero while the key is
 	// being watched successfully.
 	lost time.Time
-	// The failure field holds the error once attempts to watch the key have timed out. failureDue
-	// is true until the caller has been told.
+	// failure is the error after the attempts to watch the key have timed out. failureDue is true
+	// until that error has been reported to the caller.
 	failure    *Error
 	failureDue bool
 	attempt
@@ -349,13 +349,12 @@ func (w *keyWatch) scheduleRetry(i int, code seqpb.Code, cause error) {
 	k.waits++
 }
 
-// fullRetryInterval is the longest delay between retries when a node cannot watch more keys. To
-// reduce load on the node, it replaces the normal back-off once the caller has been told of the
-// failure.
+// fullRetryInterval is the longest delay between retries to a node that has reached its limit of
+// watched keys. To reduce the node's load, the client switches to this slower rate after it has
+// reported the failure to the caller.
 const fullRetryInterval = 2 * time.Second
 
-// markWatched clears a key's failure state when a value arrives. It reports whether attempts to
-// watch the key had timed out.
+// markWatched resets a key's retry and failure state. It reports whether the key had a failure.
 func (k *watchedKey) markWatched() (unwatched bool) {
 	k.waits, k.redirects, k.denied, k.code = 0, 0, 0, seqpb.Code_CODE_OK
 	unwatched = k.failure != nil

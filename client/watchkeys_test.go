@@ -18,13 +18,11 @@ import (
 )
 
 type watched struct {
-	t      *testing.T
-	mu     sync.Mutex // the test reads the fields concurrently with the callback
-	values map[client.Key]int64
-	calls  int
-	missed bool
-	// The unwatched map holds the error of each key that currently cannot be watched. The refusals
-	// field counts all such errors so far.
+	t         *testing.T
+	mu        sync.Mutex // the test reads the fields concurrently with the callback
+	values    map[client.Key]int64
+	calls     int
+	missed    bool
 	unwatched map[client.Key]error
 	refusals  int
 	ctx       context.Context
@@ -227,7 +225,6 @@ func TestWatchKeysMergesStreamsWhenKeysMoveToSameNode(t *testing.T) {
 			w.want(k, 1)
 		}
 		f.change(func() {
-			// Allow one stream per moved section, plus the merged streams.
 			if n := f.nodes["b:1"].keyWatches; n > 2*fakeSections {
 				t.Errorf("%d streams were opened for %d moves", n, fakeSections)
 			}
@@ -272,7 +269,7 @@ func TestWatchKeysReportsKeysRejectedByNodeAtItsWatchLimit(t *testing.T) {
 			t.Errorf("got  %v\nwant %s", err, want)
 		}
 		asked := f.watches(node)
-		for n := range 10 { // the accepted key is still watched
+		for n := range 10 {
 			if _, err := c.Alloc(t.Context(), well); err != nil {
 				t.Fatal(err)
 			}

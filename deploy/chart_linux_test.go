@@ -196,8 +196,6 @@ func awaitProbes(all []*container, probes ...probe) {
 	}
 }
 
-// release is an installed Helm chart, plus an operator's container that has the administrator's
-// certificate.
 type release struct {
 	pods     []*container
 	hosts    []string

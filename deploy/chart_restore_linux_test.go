@@ -60,8 +60,8 @@ func TestChartRestoresThroughAPodThatIsNotReady(t *testing.T) {
 			t.Fatalf("got %d after %d, with a restore from %s", restored, last, volume)
 		}
 
-		// Lose one pod's data while the found_closed setting is still on from the restore. The
-		// cluster must keep serving.
+		// The restore left found_closed enabled. Even so, losing one pod's data must not stop the
+		// cluster.
 		stopAll(r.pods[0])
 		r.pods[0].volume("/var/lib/seqsvr/data")
 		spec.start(r.pods[0])

@@ -87,8 +87,8 @@ func TestTimeSlotsMatchReferenceAlgorithm(t *testing.T) {
 	})
 }
 
-// Section 5 of "Message numbers from timestamps" lists the cases in which its algorithm repeats IDs
-// or leaves its node's range. TimeSlots must handle all of them.
+// The reference algorithm repeats IDs or returns another node's IDs in these cases (section 5 of
+// the article "Message numbers from timestamps"). TimeSlots must not.
 func TestTimeSlotsAvoidKnownFlawsOfReferenceAlgorithm(t *testing.T) {
 	now := time.Date(2000, 1, 3, 12, 0, 0, 0, beijing)
 	for _, c := range []struct {

@@ -11,15 +11,15 @@ import (
 type clock struct {
 	// read returns the wall-clock time and the monotonic time, in nanoseconds.
 	read func() (wall, elapsed int64)
-	// lead is the offset added to monotonic time to get the current time. It is the largest
-	// wall-clock offset seen so far.
+	// lead is added to monotonic time to get the current time. It is the largest difference between
+	// wall-clock time and monotonic time seen so far.
 	lead atomic.Int64
 	// initial is the difference between wall-clock time and monotonic time at startup.
 	initial int64
 }
 
-// jumpMax limits how long a wrong forward jump of the system clock persists. If the jump is undone
-// and exceeded jumpMax, this clock steps back too. Otherwise it stays ahead, to keep IDs ascending.
+// jumpMax is how far this clock may stay ahead of a system clock that jumped forward and was then
+// corrected. Beyond jumpMax, this clock steps back too, and IDs no longer ascend.
 const jumpMax = int64(5 * time.Minute)
 
 func newClock() *clock {
@@ -33,7 +33,7 @@ func newClock() *clock {
 // now returns the time in Unix nanoseconds.
 func (c *clock) now() int64 {
 	for {
-		lead := c.lead.Load() // must be loaded before the time is read, or a race could look like a backward step
+		lead := c.lead.Load() // load before reading the time, or a concurrent update could look like a clock rollback
 		wall, elapsed := c.read()
 		if corrected := max(wall-elapsed, c.initial); lead-corrected > jumpMax {
 			c.lead.CompareAndSwap(lead, corrected)

@@ -4,8 +4,8 @@
 // # Uniqueness
 //
 // A seqsvr counter issues each number only once, despite crashes, pauses and wrong clocks.
-// Generators use such counters to divide the possible IDs among themselves. For example, each
-// minute has counters that hand out worker numbers, so no two processes get the same one for that
+// Generators use such counters to divide the possible IDs among themselves. For example, a
+// Snowflake generator takes its worker number from a counter that is specific to the current
 // minute. Uniqueness does not depend on leases or on correct clocks, and processes can share one
 // configuration.
 //
@@ -15,11 +15,12 @@
 //	TimeSlots  some IDs in each second of a minute  a few per minute and node
 //	Segments   a range of IDs                       one
 //
-// Creating new counters every minute costs storage. Reusing counters would be unsafe: after an idle
-// period, several processes could each advance one to the present, and together overshoot.
+// New counters for every minute cost storage, but reusing a counter would be unsafe. After an idle
+// period, several processes could each add the missed minutes to it, which would advance it too
+// far.
 //
-// IDs of the same kind and name never repeat. All users of a name must use the same layout, so use
-// a new name for a new layout.
+// IDs of the same kind and name never repeat. All generators with the same name must use the same
+// layout.
 //
 // # Failures
 //

@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/ids"
 )
 
-// memory replaces the cluster in these examples. In an application, use counter.Of(client, space)
+// memory is a fake Counter for these examples. In an application, use counter.Of(client, space)
 // from package ids/counter.
 type memory struct {
 	mu       sync.Mutex

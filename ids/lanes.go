@@ -11,8 +11,9 @@ import (
 // share a worker number, which lifts the limit of 16 processes for session IDs.
 type SharingCounter interface {
 	Counter
-	// AllocShared returns the same number to all callers for several minutes. Alloc never issues
-	// that number. If callers do get different numbers, IDs stay unique but capacity is wasted.
+	// AllocShared returns the same number to all callers for several minutes, and Alloc never
+	// returns that number. Sharing is best-effort: if it fails, IDs stay unique but worker numbers
+	// are wasted.
 	AllocShared(ctx context.Context, key string) (uint64, error)
 }
 
@@ -23,8 +24,8 @@ type lane struct {
 	first, last int64
 }
 
-// sessionLanes lists how many processes may share each of the 16 worker numbers. The pattern
-// repeats because workers 0 to 7 are unavailable just after a restore from backup.
+// sessionLanes lists how many processes may share each of the 16 worker numbers. Both halves are
+// the same, because only workers 8 to 15 are usable just after a restore from backup.
 var sessionLanes = &[16]uint32{
 	1, 1, 1, 1, 8, 32, 64, 128,
 	1, 1, 1, 1, 8, 32, 64, 128,
@@ -51,8 +52,8 @@ func (l *timeline) takeLane(ctx context.Context, workers pool) (lane, error) {
 	return lane{}, ErrUsedUp
 }
 
-// join reserves a share of one worker's sequence numbers for this process. It also marks the worker
-// as taken, to keep out processes that cannot share. It requires p.perCounter to be 1.
+// join reserves part of a worker number's sequence range for this process. It also marks the worker
+// number as taken, so that no other process claims all of it. p.perCounter must be 1.
 func (p pool) join(ctx context.Context, counter SharingCounter, worker, lanes uint32) (i uint32, err error) {
 	key := p.key + "/" + strconv.Itoa(int(worker))
 	var number uint64

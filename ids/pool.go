@@ -26,12 +26,13 @@ type pool struct {
 	size, perCounter uint32
 	// earliestClaim is the earliest time at which any process may have claimed an index.
 	earliestClaim time.Time
-	// minute is the minute that the pool serves. It is set only for time-slot IDs.
+	// minute is the start of the minute whose time-slot IDs the pool holds. It is zero for other
+	// IDs.
 	minute time.Time
 }
 
-// take claims up to n consecutive indexes. It tries the pool's counters in turn, starting at
-// position *at, and stores the last position tried there.
+// take claims up to n consecutive indexes. It tries the pool's counters in turn, starting with
+// counter number *at, and updates *at to the counter that it used.
 func (p pool) take(ctx context.Context, at *uint32, n uint32) (first, count uint32, err error) {
 	counters := p.size / p.perCounter
 	for range counters {

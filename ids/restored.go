@@ -11,8 +11,8 @@ import (
 // keys start above a value called the floor, instead of at 1.
 type RestorableCounter interface {
 	Counter
-	// Floor returns the initial value of a key that is in use, and the times of recent restores.
-	// The initial value is the same for every caller. It is 0 if the key's first number was 1.
+	// Floor returns the value at which an existing key's counter started, and the times of recent
+	// restores. The floor is the same for every caller, and is 0 if the key's first number was 1.
 	Floor(ctx context.Context, key string) (floor uint64, restores []time.Time, err error)
 }
 
@@ -20,8 +20,9 @@ type RestorableCounter interface {
 // for clock skew.
 const claimLead = 2 * time.Minute
 
-// withheld returns how many of the pool's lowest indexes are unsafe to use, because a restore from
-// backup may have forgotten who holds them. Each recent restore halves the usable range.
+// withheld returns how many of the pool's lowest indexes must not be used, because a restore from
+// backup may have lost the record that they were claimed. Each recent restore halves the usable
+// range.
 func (p pool) withheld(restores []time.Time) uint32 {
 	usable := p.size
 	for _, at := range restores {
@@ -32,9 +33,9 @@ func (p pool) withheld(restores []time.Time) uint32 {
 	return p.size - usable
 }
 
-// slotsLostUntil returns the first minute for which time-slot IDs cannot repeat after the given
-// restores, which must be sorted. Each restore moves that minute forward by at least one, because
-// the previous safe minute may since have been used.
+// slotsLostUntil returns the first minute whose time-slot IDs are safe to issue after the given
+// restores, which must be sorted. Each restore adds at least a minute, because IDs of the
+// previously safe minute may have been issued in the meantime.
 func slotsLostUntil(restores []time.Time) (until time.Time) {
 	for _, at := range restores {
 		if at.After(until) {
@@ -45,8 +46,7 @@ func slotsLostUntil(restores []time.Time) (until time.Time) {
 	return until
 }
 
-// lostMinuteError reports that time-slot IDs for times before e.until are unavailable because of a
-// restore.
+// lostMinuteError reports that a restore has made all time-slot IDs before a given time unusable.
 type lostMinuteError struct{ until time.Time }
 
 func (e *lostMinuteError) Error() string {
@@ -62,8 +62,8 @@ func (p pool) aboveFloor(ctx context.Context, key string, at uint32, number uint
 		return number, nil
 	}
 	floor, restores, err := counter.Floor(ctx, key)
-	// With a small starting value, other callers have returned early above without subtracting it.
-	// Do the same, or two callers could get the same index.
+	// If floor is below p.perCounter, callers that got a low number used it unchanged (see the
+	// early return above). Subtracting floor here could then give two callers the same index.
 	if err != nil || floor < uint64(p.perCounter) || floor >= number {
 		return number, err
 	}
@@ -74,8 +74,8 @@ func (p pool) aboveFloor(ctx context.Context, key string, at uint32, number uint
 	if skip >= uint64(p.perCounter) {
 		return number, nil
 	}
-	// Skip the unusable indexes in small steps. If concurrent callers each skipped all of them,
-	// they would exhaust the counter.
+	// Skip the unusable indexes a few at a time. If several concurrent callers each skipped the
+	// whole range, they would also use up the valid indexes.
 	for number-floor <= skip {
 		extra := uint32(skip - min(skip, number-floor-1+uint64(n)))
 		if extra >= n {
@@ -89,7 +89,7 @@ func (p pool) aboveFloor(ctx context.Context, key string, at uint32, number uint
 	return number - floor, nil
 }
 
-// skipStepsMax limits each skip after a restore to 1/256 of a counter's indexes.
+// After a restore, one request skips at most 1/skipStepsMax of a counter's indexes.
 const skipStepsMax = 256
 
 func (p pool) workersUsedUp(ctx context.Context) error {
@@ -103,8 +103,8 @@ func (p pool) workersUsedUp(ctx context.Context) error {
 		p.size, ErrUsedUp, withheld, until.UTC().Format(time.RFC3339))
 }
 
-// restores returns when the cluster was recently restored from backup, or nil on an error. It
-// creates a new key to find out, because older keys do not record those times.
+// restores returns the times of the cluster's recent restores from backup, or nil on an error. It
+// queries a new key, because Floor reports restores only for keys created after one.
 func (p pool) restores(ctx context.Context) (times []time.Time) {
 	if counter, ok := p.counter.(RestorableCounter); ok {
 		key := p.key + "/probe"

@@ -23,8 +23,8 @@ type Segments struct {
 
 type segment struct {
 	first, size int64
-	// s.since is when the range was fetched. s.left is how many IDs the previous range still had at
-	// that time.
+	// since is when this range was fetched. left is how many IDs remained in the previous range
+	// then.
 	since time.Time
 	left  int64
 	// taken counts the IDs requested from this range, and may exceed the range's size.

@@ -12,10 +12,10 @@ import (
 // position within a second, and applies to all 60 seconds. The list is extended by copy-on-write.
 type slotMinute struct {
 	number int64
-	// m.places is the total number of claimed indexes.
+	// places is how many IDs per second this process has reserved.
 	places uint32
 	runs   []placeRun
-	// m.at is the index of the counter to try first for the next reservation.
+	// at selects which of the pool's counters the next reservation tries first.
 	at uint32
 	// full is set when no more IDs can be reserved for this minute.
 	full bool
@@ -25,10 +25,10 @@ type slotMinute struct {
 
 type placeRun struct{ first, count uint32 }
 
-// placesMin is the minimum number of IDs per second that a process reserves at a time.
+// placesMin is the size of the smallest reservation, in IDs per second.
 const placesMin = 10
 
-// place returns the i-th position that this process has reserved within each second.
+// place maps i, an index into this process's reserved IDs for a second, to an index into all 5000.
 func (m *slotMinute) place(i uint32) int64 {
 	for _, r := range m.runs {
 		if i < r.count {
@@ -36,7 +36,7 @@ func (m *slotMinute) place(i uint32) int64 {
 		}
 		i -= r.count
 	}
-	panic("ids: a place beyond those of its minute") // callers check that i < m.places
+	panic("ids: a place beyond those of its minute")
 }
 
 func (m *slotMinute) with(first, count, at uint32) *slotMinute {
@@ -65,8 +65,8 @@ func (g *TimeSlots) openMinute(ctx context.Context, number int64) error {
 	return nil
 }
 
-// claim returns a function that reserves more IDs for a minute. The seen parameter is the caller's
-// last reading of m.places. If that count has grown since, the function does nothing.
+// claim returns a function that reserves more IDs for a minute. The function does nothing if
+// another goroutine has already done so, that is, if the minute's places field exceeds seen.
 func (g *TimeSlots) claim(number int64, seen, wanted uint32) func(context.Context) error {
 	return func(ctx context.Context) error {
 		current := g.minute(number)

@@ -114,8 +114,8 @@ func TestWorkerNumbersAreReusedEachMinuteWithoutDuplicateIDs(t *testing.T) {
 		seen := newSeen()
 		var processes []*Snowflake
 		for range 10 {
-			// Call the newest generator first, so that it gets a worker number that another
-			// generator had a minute ago.
+			// Put the newest generator first, so that it takes over another generator's worker
+			// number from the previous minute.
 			processes = append([]*Snowflake{flakes(t, c, Twitter)}, processes...)
 			for _, g := range processes {
 				seen.add(t, must[int64](t)(g.Next(t.Context())))

@@ -14,17 +14,16 @@ import (
 // built. The triples are unique across processes, and ascending within a process.
 type timeline struct {
 	clock *clock
-	// Both fields are in nanoseconds: epoch is the Unix time of timestamp 0, and unit is the length
-	// of one timestamp tick.
+	// epoch is the Unix time of timestamp 0, and unit is the length of a tick, both in nanoseconds.
 	epoch, unit int64
 	// ticks is the number of ticks that the layout can represent.
 	ticks        int64
 	sequenceBits uint8
 	workers      pool
-	// lanes holds how many processes may share each worker number, or nil if sharing is off. A
-	// slice would make the exported generator types incomparable with ==.
+	// lanes holds how many processes may share each worker number, or nil if sharing is off. It is
+	// not a slice, so that the exported generator types stay comparable with ==.
 	lanes *[16]uint32
-	// scatter is a bit mask that limits the random first sequence number of each tick.
+	// Each tick starts at a random sequence number from 0 to scatter, which is a bit mask.
 	scatter int64
 
 	cursor atomic.Pointer[cursor]
@@ -45,8 +44,8 @@ type cursor struct {
 type ownedMinute struct {
 	number, from, to int64
 	lane
-	// m.ahead is the tick at which to prefetch the next minute's worker number. m.renewed is set
-	// once that prefetch has started.
+	// ahead is the tick at which to prefetch the next minute's worker number. renewed is set once
+	// that prefetch has started.
 	ahead   int64
 	renewed atomic.Bool
 	next    atomic.Pointer[ownedMinute]
@@ -93,7 +92,7 @@ func (l *timeline) next(ctx context.Context) (moment, error) {
 			}
 			continue
 		}
-		// Retry, because another goroutine may have advanced the cursor to a later minute.
+		// Another goroutine has moved on to a later minute, or the clock was set back. Retry.
 		if tick < m.from {
 			l.rewind(c, m.from)
 			continue
@@ -113,8 +112,8 @@ func (l *timeline) next(ctx context.Context) (moment, error) {
 	}
 }
 
-// rewindMin is the threshold for detecting that the clock stepped back: the last ID's timestamp is
-// more than this far in the future. A burst of IDs cannot cause that.
+// If the last ID's timestamp is more than rewindMin in the future, the clock must have been set
+// back. A burst of IDs never runs that far ahead.
 const rewindMin = 3 * time.Second
 
 // rewind resets the generator to the current time if the clock has stepped far back, and reports
@@ -152,8 +151,8 @@ func (l *timeline) enter(ctx context.Context, c *cursor, from *ownedMinute, tick
 	return nil
 }
 
-// claim returns a function that obtains a worker number for a minute, and appends the result to the
-// generator's linked list of minutes.
+// claim returns a function that reserves a worker number for a minute, and appends that minute to
+// the cursor's linked list.
 func (l *timeline) claim(c *cursor, from *ownedMinute, number int64) func(context.Context) error {
 	return func(ctx context.Context) error {
 		m := &ownedMinute{number: number, from: number * l.perMinute(), to: min((number+1)*l.perMinute(), l.ticks)}

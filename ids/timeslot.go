@@ -34,7 +34,7 @@ type TimeSlotParts struct {
 	// second that supplied the ID.
 	Time time.Time
 	Node int
-	// N is the ID's index among its node's 5000 IDs for that second.
+	// N is the ID's sequence number within its second and node, from 0 to 4999.
 	N int
 }
 

@@ -20,8 +20,8 @@ func slots(t testing.TB, c Counter, node int) *TimeSlots {
 	return g
 }
 
-// The expected IDs come from section 3 of "Message numbers from timestamps": B, B+200, …
-// B+999800, and then the next second.
+// Section 3 of the article "Message numbers from timestamps" gives the expected IDs. With B as a
+// second's first ID, they are B, B+200, … B+999800.
 func TestIDsComeFromNextSecondWhenOneSecondIsExhausted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Hour)

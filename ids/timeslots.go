@@ -13,20 +13,19 @@ import (
 // seconds.
 type TimeSlots struct {
 	node int64
-	// g.places is a template for the per-minute ID pools. Each copy appends its minute to the
-	// counter key.
+	// places is a template that is copied for each minute, with the minute appended to its key.
 	places pool
 	// g.slots and g.minutes are ring buffers with one entry per second and per minute. An entry is
 	// never replaced by an older one.
 	slots   *[reachSeconds]atomic.Uint64
 	minutes *[reachSeconds / secondsPerMinute]atomic.Pointer[slotMinute]
 	claims  *claims
-	// g.lost is set once the generator has detected that the cluster was restored.
+	// lost is set once the generator finds that a restore has made earlier IDs unusable.
 	lost atomic.Pointer[lostMinuteError]
 }
 
-// A slot packs the state of one second into 64 bits: the day (24 bits), the distance in seconds to
-// the next second to try once this one is full (20 bits), and the number of IDs issued (20 bits).
+// A slot packs the state of one second into 64 bits: the day (24 bits), how many seconds to skip
+// ahead when this second has no IDs left (20 bits), and the number of IDs issued (20 bits).
 type slot uint64
 
 func newSlot(day int64) slot        { return slot(day << 40) }
@@ -178,8 +177,8 @@ func (g *TimeSlots) open(ctx context.Context, own, second int64) error {
 	}
 }
 
-// errSlotsReused means that the clock was set back by days, so the ring buffer entries already
-// belong to later days.
+// errSlotsReused means that the ring buffer entry for a time has been overwritten by a later day's.
+// This happens if the clock is set back by several days.
 var errSlotsReused = fmt.Errorf("%w: its slots were reused for a later time while the clock was ahead: correct the clock and restart the process", ErrOutOfReach)
 
 func noSlot(second int64, err error) error {

@@ -157,7 +157,7 @@ func forwardStream[Q, T any](ctx context.Context, f *adminForwarder, open func(*
 		begun = true
 		return send(m)
 	})
-	// Open the stream with the caller's context, because the per-attempt context ends too early.
+	// Use the caller's context, because the stream must outlive the timeout of a single attempt.
 	err := f.callStore(ctx, adminrpc.RetryOf(q), func(_ context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
 		r, err := relay(ctx, c)
 		if begun {

@@ -37,8 +37,8 @@ type AllocConfig struct {
 	// AdminAddr is the advertised address of the admin listener. If it is empty, callers use the
 	// host of the RPC address.
 	AdminAddr string
-	// AdminOnRPC makes the client port also serve the Admin and SetAdmin services, with the same
-	// access rules. If it is nil, this is enabled only when all listeners are on loopback.
+	// AdminOnRPC makes the client port also serve the admin services, with the same access rules.
+	// If it is nil, the client port serves them only when all listeners are on loopback.
 	AdminOnRPC    *bool
 	RedisPassword string
 	// RedisDatabases maps Redis database numbers to the names of their spaces.
@@ -62,7 +62,7 @@ type AllocConfig struct {
 type Alloc struct {
 	*allocsvr.Server
 	rpc        *rpc.Server
-	inner      *rpc.Server // serves administration and other nodes
+	inner      *rpc.Server // the admin port, which other nodes also use
 	http       *httpd.Server
 	redis      *redis.Server
 	cutover    *cutover
@@ -212,8 +212,8 @@ func (a *Alloc) redisNodes() (nodes []redis.Node) {
 	return nodes
 }
 
-// durableReplicas returns the minimum number of followers that store each write, over all Sets. The
-// estimate is conservative, because a newly added store may not be a Raft voter yet.
+// durableReplicas returns a lower bound on the number of followers that store each write in any
+// Set. It rounds down, because a newly added store may not be a Raft voter yet.
 func (a *Alloc) durableReplicas() int {
 	t := a.Routes().Load()
 	if t == nil || len(t.Sets) == 0 {
@@ -302,7 +302,7 @@ func (a *Alloc) Kill() {
 	}
 }
 
-// The frames server needs these interfaces to run allocations without starting a goroutine.
+// Package frames detects these optional interfaces at run time, to avoid a goroutine per call.
 var (
 	_ frames.InlineSeq      = (*dispatch.Seq)(nil)
 	_ frames.IncrementalSeq = (*dispatch.Seq)(nil)

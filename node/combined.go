@@ -29,7 +29,7 @@ type Combined struct {
 	alloc       *Alloc
 	admission   *admission
 	storeFailed atomic.Bool
-	// This flag is set once the store is an up-to-date Raft voter. It stays set, so that a leader
+	// n.member is set once the store is an up-to-date Raft voter. It stays set, so that a leader
 	// election does not make all nodes fail their readiness checks at once.
 	member atomic.Bool
 	failed chan error
@@ -147,8 +147,8 @@ func (n *Combined) Stop(ctx context.Context) error {
 	n.wg.Wait()
 	release := ctx
 	if n.storeFailed.Load() {
-		// The other stores may have failed for the same reason, such as a full disk. If no leader
-		// remains, stop waiting for them to record this node's shutdown.
+		// This node's store has failed, and the others may have too (a full disk, for example).
+		// Only a leader can record the AllocSvr's shutdown, so stop waiting if there is none.
 		var cancel context.CancelFunc
 		release, cancel = n.admission.untilLeaderless(ctx, n.alloc.Leader)
 		defer cancel()

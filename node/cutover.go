@@ -28,7 +28,7 @@ type cutover struct {
 	guard *access.Guard
 	node  string
 	log   *zap.Logger
-	// This callback reports the last error from checking the old Redis server, or "" for none.
+	// report receives the error text from checking the old Redis server, or "" on success.
 	report func(failure string)
 
 	open context.Context
@@ -94,8 +94,8 @@ func (c *cutover) follow() {
 func (c *cutover) probe(m *rediscutover.Marks) string {
 	ctx, cancel := context.WithTimeout(c.open, oldServerTimeout)
 	defer cancel()
-	// A cutover that is still starting is an error only if this node had already registered. Read
-	// the state before registering, to tell the two cases apart.
+	// Read the state before registering this node. A cutover that is still starting counts as an
+	// error only if this node was already registered.
 	state, stateErr := m.State(ctx)
 	err := cmp.Or(m.Join(c.open, c.node), stateErr)
 	if err == nil && state.Starting && state.Nodes[c.node] {
@@ -130,8 +130,8 @@ func (c *cutover) acquireOldServer() (m *rediscutover.Marks, done func()) {
 	return c.marks, c.calls.Done
 }
 
-// leave closes the Redis client once its calls in flight have finished. If the cutover has ended,
-// it first deregisters this node from the old server.
+// leave waits for the calls in flight, and then closes the Redis client. If the cutover has ended,
+// it also deregisters this node from the old Redis server.
 func (c *cutover) leave(m *rediscutover.Marks, calls *sync.WaitGroup, ended bool) {
 	defer m.Close()
 	if calls.Wait(); !ended {
@@ -172,8 +172,8 @@ func (c *cutover) Alloc(ctx context.Context, items []*dispatch.Item) error {
 	return nil
 }
 
-// allocOld makes one allocation attempt for keys that are being migrated from Redis. If the
-// migration is rolled back during the attempt, it returns the items that must be retried.
+// allocOld tries once to allocate on keys that are being migrated from Redis. It returns the items
+// to retry, which happens if the migration is rolled back meanwhile.
 func (c *cutover) allocOld(ctx context.Context, m *rediscutover.Marks, items []*dispatch.Item) (again []*dispatch.Item) {
 	turn := exchange(ctx, m, items, func(it *dispatch.Item) (rediscutover.Op, terms.Seq) { return rediscutover.Count, terms.Seq(it.N) })
 	if !turn.Here() {
@@ -243,7 +243,7 @@ func exchange(ctx context.Context, m *rediscutover.Marks, items []*dispatch.Item
 
 type remoteOp func(context.Context, []*dispatch.Item) error
 
-// split returns the items whose keys are being migrated from Redis, and runs op on the others.
+// split runs op on the items that are not being migrated from Redis, and returns those that are.
 func split(ctx context.Context, m *rediscutover.Marks, items []*dispatch.Item, op remoteOp) (old []*dispatch.Item) {
 	if m == nil {
 		runAll(ctx, items, op)

@@ -34,18 +34,18 @@ func refusedf(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrRefused, fmt.Sprintf(format, args...))
 }
 
-// admission verifies that a combined node (a store and an AllocSvr) belongs to its Set. The
-// AllocSvr may register only after the leader has confirmed that the store is a member or can join.
+// admission verifies that a node that runs both a store and an AllocSvr belongs to its Set. The
+// AllocSvr may register only after the leader confirms that the store is a member or may join.
 type admission struct {
 	cfg      *StoreConfig
 	store    *Store
 	dialer   rpc.Dialer
 	contacts []string
-	// This channel is closed once all configured stores have been asked for their member lists.
+	// surveyed is closed once all configured stores have been asked for their member lists.
 	surveyed chan struct{}
 	refused  *notify.Failure
-	// This flag is set once the node is confirmed as a member of its Set. It stays set, so that a
-	// node that is later removed can still reach the stores to hand over its sections.
+	// admitted is set once the node is confirmed as a member of its Set. It is never cleared,
+	// because a removed node must still reach the stores to hand over its sections.
 	admitted atomic.Bool
 	// mustJoin is set if the leader does not list this store as a voter at its current addresses.
 	mustJoin atomic.Bool
@@ -67,8 +67,8 @@ func (a *admission) run(ctx context.Context, leader func() string) {
 	for {
 		own := a.store.Standing()
 		replies := a.survey(ctx, leader())
-		// If a reply shows that the Set went through disaster recovery, ignore all other replies.
-		// Stores that missed the recovery may have elected their own leader.
+		// If a store reports that the Set went through disaster recovery, use only that store's
+		// reply. Stores that were left out of the recovery may have elected their own leader.
 		if i := slices.IndexFunc(replies, func(r *seqpb.FoundingReply) bool { return status.Supersedes(r.GetFounding(), own.BootstrapID) }); i >= 0 {
 			replies = replies[i : i+1]
 		}
@@ -114,8 +114,8 @@ func (a *admission) callStore(ctx context.Context, addr string) *seqpb.FoundingR
 	return reply
 }
 
-// checkReply returns and records an error if another store's reply shows that this node may not be
-// in the Set. The caller must read the local store's state before it sends the request, so that the
+// checkReply returns and records an error if another store's reply shows that this node must not be
+// in the Set. The caller must read the local state (own) before it sends the request, so that the
 // local state is never newer than the reply.
 func (a *admission) checkReply(ctx context.Context, own storesvr.Standing, reply *seqpb.FoundingReply) (err error) {
 	cfg := a.cfg
@@ -124,11 +124,11 @@ func (a *admission) checkReply(ctx context.Context, own storesvr.Standing, reply
 	case status.Supersedes(reply.Founding, own.BootstrapID):
 		err = refusedf("its Set was recovered without it, so its data is out of date: move %s aside and start it again, and it joins as a new member", cfg.Dir)
 	case own.BootstrapID != "" && own.BootstrapID != reply.Founding:
-		// Ignore a store with a different bootstrap ID. The AllocSvr reports the mismatch.
+		// Ignore a store from a different bootstrap. The AllocSvr reports that error.
 	case reply.Set != cfg.Set:
 		err = refusedf("it has set: %s, but peers or join name a node of Set %s: correct set, or create a new Set with seqsvr init --set", cfg.Set, reply.Set)
 	case reply.Node == "":
-		a.admitted.Store(true) // Releases up to 0.3.0 do not list their members.
+		a.admitted.Store(true) // Stores of version 0.3.0 or older send no member list.
 	case reply.Members != nil && reply.Members.Term >= own.Term:
 		if err = a.checkMemberList(ctx, own, reply.Members.List); err == nil && !a.admitted.Swap(true) {
 			a.warnAboutPeers(reply.Members.List)
@@ -140,8 +140,8 @@ func (a *admission) checkReply(ctx context.Context, own storesvr.Standing, reply
 	return err
 }
 
-// checkMemberList returns an error if this node conflicts with the leader's member list. Otherwise
-// it records whether the node still has to join.
+// checkMemberList returns an error if this node was removed from the Set or uses another member's
+// name. Otherwise it sets mustJoin.
 func (a *admission) checkMemberList(ctx context.Context, own storesvr.Standing, members []*seqpb.Member) error {
 	cfg := a.cfg
 	i := slices.IndexFunc(members, func(m *seqpb.Member) bool { return m.Id == cfg.ID })
@@ -198,8 +198,8 @@ type gatedConn struct {
 	admission *admission
 }
 
-// Session asks the store whether this node belongs to the Set, and then opens a session stream.
-// Only the leader can answer. A follower redirects the node to the leader, which is asked in turn.
+// Session opens a session stream, after checking that this node belongs to the Set. If the store is
+// a follower, it redirects the node to the leader, where the check is repeated.
 func (c gatedConn) Session(ctx context.Context) (allocsvr.SessionStream, error) {
 	a := c.admission
 	select {

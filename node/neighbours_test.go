@@ -14,15 +14,12 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr"
 )
 
-// Keys that another AllocSvr in the same process has in memory are served without a network call.
-// Its other keys are still forwarded.
 func TestRedisRequestSkipsNetworkWhenKeyOwnerIsInSameProcess(t *testing.T) {
 	testenv.Slow(t)
 	c := cluster.StartFor(t, cluster.Options{Redis: "127.0.0.1:0"})
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
-	// Wait until the sections are balanced, because calls may be forwarded while keys change
-	// owners.
+	// Wait until the sections are balanced, because a change of owner causes extra network calls.
 	for was, since := -1, time.Now(); was < 0 || time.Since(since) < 500*time.Millisecond; {
 		a, b := c.Alloc(0).Stats().Serving, c.Alloc(1).Stats().Serving
 		switch {

@@ -30,7 +30,8 @@ func (p prober) probe(ctx context.Context, node, addr string) error {
 		if conn, err = certs.Secure(ctx, raw, p.TLS, addr); err != nil {
 			return err
 		}
-		// Clients verify the host name, but the handshake between nodes does not, so check it here.
+		// The TLS handshake between nodes skips the host name check that clients make, so do it
+		// here.
 		host, _, _ := net.SplitHostPort(addr)
 		if conn.(*tls.Conn).ConnectionState().PeerCertificates[0].VerifyHostname(host) != nil {
 			return fmt.Errorf("its certificate does not name %s", host)

@@ -68,7 +68,7 @@ func StartStore(cfg StoreConfig) (_ *Store, err error) {
 	as := dialerOf(cfg.Certs)
 	identity := &storeIdentity{}
 	as.Token = cfg.Guard.Key
-	toSets := as // omits the cluster ID, because the Sets service checks it separately
+	toSets := as // copied before the cluster ID is set: the Sets service checks the ID itself
 	as.Cluster = identity
 	cfg.Probe = prober{as}.probe
 	cfg.Certs.KeepCovering(cfg.RPCAddr, cfg.HTTPAddr)
@@ -127,12 +127,12 @@ func (i *storeIdentity) ClusterID() string {
 	return ""
 }
 
-// NodeName returns an invalid node name, so that a store is never mistaken for the AllocSvr in the
-// same process.
+// NodeName returns a name that no node can have, so that a caller never mistakes the store for the
+// AllocSvr in the same process.
 func (*storeIdentity) NodeName() string { return "a StoreSvr" }
 
-// SetVersion returns the highest possible route version, so that callers never consider this store
-// outdated. Only AllocSvrs need current routes, because stores issue no numbers.
+// SetVersion returns the highest possible route version, so that a store's routes never look
+// outdated. Stores issue no numbers, so they do not need current routes.
 func (*storeIdentity) SetVersion() uint64 { return math.MaxUint64 }
 
 // Stop transfers leadership, stops the store and closes the ports.

@@ -71,7 +71,8 @@ func (s *storeAdmin) Drain(q *seqpb.DrainRequest, stream seqpb.Admin_DrainServer
 	return stream.Send(out.refused)
 }
 
-// drainRelay forwards drain progress, but holds back errors so that the leader can be tried next.
+// drainRelay forwards a drain's progress messages to the client. It withholds a rejection, so that
+// the caller can first retry the drain on the leader.
 type drainRelay struct {
 	seqpb.Admin_DrainServer
 	refused *seqpb.DrainProgress

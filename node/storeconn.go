@@ -40,7 +40,7 @@ func (c storeConn) Session(ctx context.Context) (allocsvr.SessionStream, error) 
 	return s, nil
 }
 
-// The AllocSvr needs this optional interface to send several write batches at a time.
+// If gatedConn did not implement this interface, the AllocSvr would send only one batch at a time.
 var _ commitstream.Dialer = gatedConn{}
 
 // CommitStream implements commitstream.Dialer.

@@ -42,7 +42,7 @@ func (s *Store) releaseIfNeeded(ctx context.Context) error {
 	for {
 		reply, err := s.askRelease(ctx)
 		answered := err == nil && reply.GetRefusal() == nil
-		// An older leader ignores the request and never reports a release in progress.
+		// A leader that runs an older version ignores ReleaseAll and leaves Releasing false.
 		if answered && !reply.Releasing || !answered && !s.neededForQuorum(ctx) && ctx.Err() == nil {
 			return nil
 		}

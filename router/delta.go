@@ -25,8 +25,8 @@ type SetDelta struct {
 	// Version is the version of the Set's routes. If it is 0, the update has no routes for this
 	// Set, and only Name, Ranges and Stores are filled in.
 	Version uint64
-	// Since is the version that the update builds on: Changes lists every section that changed
-	// after that version. If Since is 0, Changes lists all sections in order.
+	// Since is the base version of the update. Changes lists the sections that changed after that
+	// version, or all sections in order if Since is 0.
 	Since uint64
 	// SectionCount is the Set's total number of sections, including unchanged ones.
 	SectionCount uint32
@@ -37,7 +37,7 @@ type SetDelta struct {
 	Restores Restores
 }
 
-// Change is the present owner and epoch of a section.
+// Change holds the new owner and epoch of a section that has changed.
 type Change struct {
 	Section terms.Section
 	Owner   terms.SessionID

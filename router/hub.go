@@ -21,7 +21,7 @@ type Hub struct {
 
 type publication struct {
 	table *Table
-	// This channel is closed when a newer table is published or the hub is closed.
+	// superseded is closed when a newer table is published or the hub is closed.
 	superseded chan struct{}
 }
 

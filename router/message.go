@@ -9,12 +9,12 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// Size limits of a route message.
+// Size limits of a route message. The limits on ranges, nodes and stores apply to each Set.
 const (
 	setsMax   = 4096
-	rangesMax = 1 << 16 // per Set
-	nodesMax  = 1 << 16 // per Set
-	storesMax = 64      // per Set
+	rangesMax = 1 << 16
+	nodesMax  = 1 << 16
+	storesMax = 64
 )
 
 // Message converts the delta to its protocol message.

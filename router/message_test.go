@@ -74,7 +74,7 @@ func TestDeltaMessageRoundTrips(t *testing.T) {
 		wantNil, spans bool
 	}{
 		{"s1", 1, 9, true, false},
-		{"s1", 5, 12, true, false}, // the caller's versions are newer than the table's
+		{"s1", 5, 12, true, false},
 		{"s1", 0, 9, false, true},
 		{"other", 1, 0, true, false},
 	} {

@@ -18,7 +18,7 @@ const SectionsMax = 1 << 20
 type Node struct {
 	// Session is the ID of the node's session, and is never 0.
 	Session terms.SessionID
-	// ID is the node's configured name, which outlives its sessions.
+	// ID is the node's configured name. It stays the same when the node starts a new session.
 	ID        string
 	Addr      string
 	RedisAddr string
@@ -30,9 +30,9 @@ type Section struct {
 	// Owner is the session that owns the section, or 0 if there is none.
 	Owner terms.SessionID
 	Epoch terms.Epoch
-	// Changed is the version of the Set's routes in which Owner or Epoch last changed. It selects
-	// the sections to include in an incremental update. It may be too high, but never exceeds the
-	// current version. It is 0 only if the section was never assigned.
+	// Changed is the route version at which Owner or Epoch last changed, and decides whether an
+	// incremental update includes the section. It may be later than the real change, but never
+	// exceeds the Set's current version. It is 0 only if the section was never assigned.
 	Changed uint64
 }
 
@@ -48,7 +48,7 @@ type SetRoutes struct {
 	// Stores are the client addresses of the Set's StoreSvrs. A client that has no routes for the
 	// Set yet can fetch them from these addresses.
 	Stores []string
-	// Restores lists the Set's restores from backup. It is zero if there were none.
+	// Restores records when the Set was restored from a backup. It is zero if that never happened.
 	Restores Restores
 }
 

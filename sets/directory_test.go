@@ -233,7 +233,6 @@ func TestFinishedMigrationChunkIsNeverReportedAsPending(t *testing.T) {
 	}
 	want(id, 1, VerdictOver)
 	want(id, 2, VerdictOver)
-	// An unknown migration or chunk is reported as undecided.
 	want(d.LastMove+1, 1, VerdictOpen)
 	want(0, 1, VerdictOpen)
 	want(id, 0, VerdictOpen)

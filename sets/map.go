@@ -19,7 +19,7 @@ type Entry struct {
 // Map is one version of the assignment of ranges to Sets. It is immutable; a change produces a new
 // Map with a higher Version.
 type Map struct {
-	// Version grows with each change. 0 is the empty Map of a node that knows none.
+	// Version increases with each change. It is 0 if the node has not received a map yet.
 	Version uint64
 	// Sets are the names of all Sets, sorted; a Set may own nothing.
 	Sets []string

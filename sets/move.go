@@ -53,9 +53,9 @@ const (
 	VerdictOpen      Verdict = 0
 	VerdictCommitted Verdict = 1
 	VerdictAborted   Verdict = 2
-	// VerdictOver means that the directory no longer records whether the migration chunk was
-	// committed. A Set that is still waiting can assume an abort, because the directory keeps each
-	// commit until both Sets have acknowledged it.
+	// VerdictOver means that the directory has forgotten the outcome of the migration chunk. A Set
+	// that is still waiting can assume that the chunk was aborted, because the directory remembers
+	// a commit until both Sets have acknowledged it.
 	VerdictOver Verdict = 3
 )
 
@@ -63,8 +63,8 @@ const (
 const (
 	// RunningMax is the maximum number of concurrent migrations.
 	RunningMax = 16
-	// SpanMax limits how many migrations may start while an older one is still running. Each Set
-	// must remember those later migrations, so this bounds its memory use.
+	// SpanMax limits how many migrations may start while an older one is still running. The limit
+	// bounds memory use, because each Set must remember all of the newer migrations.
 	SpanMax = 64
 	// EndedMax is how many ended migrations the directory remembers.
 	EndedMax = 64
@@ -98,8 +98,8 @@ type Move struct {
 	// range still to migrate. When the migration is complete, At is len(Ranges) and Next is 0.
 	At   int
 	Next terms.Position
-	// Part, PartRange and PartState are the number, key range and state of the migration's latest
-	// chunk. A chunk in progress starts at position Next.
+	// Part is the number of the migration's latest chunk. PartRange and PartState are that chunk's
+	// key range and state. While the chunk is in progress, its range starts at Next.
 	Part      Part
 	PartRange Range
 	PartState PartState

@@ -76,7 +76,7 @@ type alloc struct {
 	lostKeys  []*seqpb.KeyRef
 	acked     uint64
 	sent      uint64
-	// This map stores the last issued number of each key that has a reservation.
+	// holds stores the last issued number of each key that has a reservation.
 	holds          map[terms.Key]terms.Seq
 	quiet          bool // suppresses heartbeats
 	keep           bool // ignores requests to give up sections or key ranges
@@ -239,7 +239,6 @@ func (a *alloc) extend(k terms.Key, step terms.Seq) state.OpResult {
 	return r
 }
 
-// issues sets the last number that the fake AllocSvr has issued for a key.
 func (a *alloc) issues(k terms.Key, last terms.Seq) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -58,8 +58,8 @@ func TestLeaderRejectsRequestsWithWrongSessionCredential(t *testing.T) {
 		n, other := g.leader(), g.leader().passOf(2, "a2")
 		last := metaOf(t, n).Sessions[1].LastBatch
 
-		// Both forged batches must be rejected. The first could cause duplicate numbers, and the
-		// second would make all later batches look outdated.
+		// The store must reject these forged batches. Accepting them could cause duplicate numbers,
+		// or make the session's real batches look outdated.
 		for _, pass := range [][]byte{nil, other} {
 			for _, b := range []state.Batch{
 				{Session: 1, Incarnation: 1, Seq: last + 1, Ops: []state.Op{{Kind: state.OpReturn, Key: uid(1), Epoch: 1}}},

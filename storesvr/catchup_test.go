@@ -167,8 +167,7 @@ func TestFollowerRejectsDelayedDuplicateSnapshot(t *testing.T) {
 		if after := now(); after != before {
 			t.Errorf("%+v became %+v", before, after)
 		}
-		// The error may name either Raft's applied index or the state machine's, which can lag
-		// briefly.
+		// The state machine's applied index can briefly lag Raft's, so accept either in the error.
 		says := func(has uint64) bool {
 			return strings.Contains(err.Error(), (&guard.StaleSnapshotError{Snapshot: req.LastLogIndex, Has: has}).Error())
 		}

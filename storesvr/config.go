@@ -63,8 +63,8 @@ type Config struct {
 	// the data directory is empty.
 	Peers     []state.StoreNode
 	Bootstrap bool
-	// PeersAreAll declares that the Peers field lists every member that the Set has ever had. This
-	// lets a cluster with fixed membership bootstrap without delay.
+	// PeersAreAll declares that the Set has never had members other than those in Peers. The Set
+	// can then bootstrap without delay.
 	PeersAreAll bool
 	// Directory lists the store addresses of the directory Set, which maps key ranges to Sets. A
 	// new Set fetches the cluster's name, ID and spaces from there, and owns no keys until some are

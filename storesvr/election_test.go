@@ -111,13 +111,13 @@ func TestNewGroupElectsLeaderQuickly(t *testing.T) {
 	})
 }
 
-// A new store may vote only after it has caught up with a leader. The first leader is exempt,
-// because it had no leader to catch up with.
+// A new store may normally vote only after it has caught up with a leader. That rule must not apply
+// to the Set's first leader, which never followed another store.
 func TestFirstLeaderCanVoteInNextElection(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		first := g.leader()
 		g.allJoin()
-		// With the third store down, the successor needs the first leader's vote.
+		// Stop one follower, so that the other needs the first leader's vote to win.
 		g.kill(g.follower().cfg.ID)
 		heir := g.follower().cfg
 		if err := first.group.Raft().LeadershipTransferToServer(raft.ServerID(heir.ID), raft.ServerAddress(heir.RaftAddr)).Error(); err != nil {

@@ -58,7 +58,6 @@ func TestNewOwnerIsToldWhichKeysCrashedOwnerHeld(t *testing.T) {
 			defer b.mu.Unlock()
 			return len(b.lostKeys) == keys
 		})
-		// The gaps must be recorded even though the new owner never uses these keys.
 		eventually(t, 10*time.Second, "no unclean epoch", func() bool {
 			for _, s := range metaOf(t, g.leader()).Sections {
 				if len(s.Unclean) > 0 {

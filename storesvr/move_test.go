@@ -25,8 +25,7 @@ type multiSet struct {
 	mu sync.Mutex
 	of map[string]*group
 	// Sets that are partitioned from the other Sets
-	down map[string]bool
-	// This optional hook modifies or drops migration status replies.
+	down      map[string]bool
 	partState func(*seqpb.PartStateReply) error
 	// needsOwners enables the check that a migration's target Set has an AllocSvr. Most tests leave
 	// it off.

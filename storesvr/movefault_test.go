@@ -30,8 +30,8 @@ func (w *multiSet) atNth(step string, n int32, f func()) *atomic.Bool {
 	return &done
 }
 
-// For each migration step, the leader of one of the three Sets is killed just before the step's
-// second occurrence. The migration must complete without intervention and without gaps.
+// Each subtest kills the leader of one Set just before a migration step runs for the second time.
+// The migration must still complete on its own, and skip no numbers.
 func TestMigrationSurvivesLeaderLossAtEachStep(t *testing.T) {
 	testenv.Long(t)
 	for _, step := range []string{"OpenPart", "Import", "Freeze", "Seal", "CommitPart", "Activate", "Drop", "EndPart"} {

@@ -47,7 +47,7 @@ func (n *Node) learnUsers() (confirmed bool) {
 		return false
 	}
 	if guard.Replace(users); !before {
-		n.changed.Give() // the node's readiness depends on the access guard
+		n.changed.Give()
 	}
 	return true
 }

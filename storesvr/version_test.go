@@ -65,7 +65,7 @@ func TestDowngradedNodesAreRefused(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		g.owner("a1")
 		g.settlesAtVersion(state.MaxVersion, "with new nodes")
-		g.kill(g.leader().cfg.ID) // the next leader knows the version only from the log
+		g.kill(g.leader().cfg.ID)
 		lead := g.leader()
 		const want = "supports cluster version 1"
 		if r := g.attach(oldHello("a2")).refusal; r.GetCode() != seqpb.RefusalCode_REFUSAL_WRONG_VERSION || !strings.Contains(r.Message, want) {

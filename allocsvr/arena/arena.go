@@ -43,8 +43,8 @@ const DefaultMaxBytes = 1 << 30
 type Bugs struct {
 	// TrustAnyArena adopts any readable arena, even one that fails verification.
 	TrustAnyArena bool
-	// CloseWithoutBit omits the flag that stops a key from issuing numbers, and only lowers the
-	// key's upper bound. A late reservation reply can then reactivate the key.
+	// CloseWithoutBit makes Cell.Close lower the key's upper bound without setting the closed flag.
+	// A late reservation reply can then make the key issue numbers again.
 	CloseWithoutBit bool
 	// KeepSectionOpenable lets a node resume serving a section that it gave up, without a new
 	// assignment.

@@ -154,9 +154,8 @@ func (c Cell) decode(w, m uint64) (cur, max terms.Seq, closed bool) {
 	return terms.Seq(bound - rest), terms.Seq(bound), closed
 }
 
-// Extend applies a range reservation from the stores: the key may issue numbers above floor, up to
-// bound. The counter never decreases. If the cell is closed, Extend changes nothing and returns
-// false.
+// Extend applies a range reservation, which lets the key issue the numbers from floor+1 to bound.
+// It never lowers the counter. If the cell is closed, it changes nothing and returns false.
 func (c Cell) Extend(floor, bound terms.Seq) bool {
 	defer c.lock().Unlock()
 	_, ok := c.extend(floor, bound, 0, nil)
@@ -184,8 +183,8 @@ func (c Cell) extend(floor, bound terms.Seq, n uint64, note *Note) (first terms.
 		}
 		return 0, true
 	}
-	// The new range starts above every issued number, so the counter can jump to it. Set the upper
-	// bound to 0 during the jump. This blocks allocations, and a crash then leaves the key
+	// The new range starts above every issued number, so move the counter up to that range.
+	// Meanwhile, an upper bound of 0 blocks allocations, and makes a crash leave the key
 	// uninitialized.
 	if max != 0 {
 		c.setMax(maxUnknown)
@@ -291,7 +290,7 @@ type Guard struct {
 	waiting atomic.Int32
 	stripes [guardStripes]guardStripe
 
-	mu     sync.Mutex    // held to switch phases and to read the switch count in Guard.stamp
+	mu     sync.Mutex    // serializes phase switches with Guard.stamp
 	waiter chan struct{} // lets only one goroutine at a time receive from the notify channel
 	notify chan struct{}
 }
@@ -359,16 +358,16 @@ func (g *Guard) Wait(ctx context.Context) error {
 	return nil
 }
 
-// stamp returns the number of phase switches so far. A writer later gives this value to
-// Guard.passed, to check whether the readers active now have exited.
+// stamp marks the current moment. Guard.passed later uses the result to check whether the readers
+// that were active at that moment have exited.
 func (g *Guard) stamp() uint64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.turn.Load()
 }
 
-// The passed method reports whether every reader that was active at the given call to Guard.stamp
-// has exited. It does not block, and performs any phase switch that is possible.
+// Reports, without blocking, whether all readers that were active when the stamp was taken have
+// exited. The call also switches the Guard's phase if it can.
 func (g *Guard) passed(stamp uint64) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()

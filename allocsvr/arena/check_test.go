@@ -13,7 +13,7 @@ func TestSingleBitFlipIsNeverMistakenForUpdateInProgress(t *testing.T) {
 	bit, mul := uint64(pendingBit), mulValue
 	distance := bit * mul >> 49
 	for _, pending := range []uint64{distance, -distance & ones} {
-		near := func(v uint64) bool { // tolerate rounding of up to 2
+		near := func(v uint64) bool { // values within 2 count as equal, to allow for rounding
 			d := (v - pending) & ones
 			return d <= 2 || d >= ones-1
 		}

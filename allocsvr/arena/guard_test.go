@@ -49,7 +49,7 @@ func TestNewReadersDoNotStarveMemoryReclamation(t *testing.T) {
 		g := NewGuard()
 		ctx, cancel := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
-		for i := range 8 { // staggered so that the guard always has a reader
+		for i := range 8 { // readers overlap, so at least one is always active
 			wg.Go(func() {
 				time.Sleep(time.Duration(i) * time.Millisecond)
 				for ctx.Err() == nil {

@@ -15,8 +15,8 @@ import (
 // format may change freely.
 const FormatVersion = 2
 
-// Heritage describes an arena's format, owner and path. A process can resume from another process's
-// arena only if both have the same description.
+// Heritage returns a string that identifies an arena's format version, cluster, node and path. A
+// new process can reuse an old process's arena only if their strings are equal.
 func Heritage(path, cluster, node string) string {
 	if path == "" {
 		path = region.DefaultPath(cluster, node, "arena")

@@ -19,8 +19,8 @@ func (a *Arena) Find(k terms.Key) (Cell, bool) {
 }
 
 // Seek looks up a key and prefetches its counter into the CPU cache. Unlike Arena.Find, it may
-// report an absent key as found; the returned Cell then issues no numbers. The caller must hold the
-// Guard while it uses the Cell.
+// return true for an absent key, with a Cell that issues no numbers. The caller must hold the Guard
+// while it uses the Cell.
 func (a *Arena) Seek(k terms.Key) (Cell, bool) {
 	m := a.mem.Load()
 	if m == nil {

@@ -60,7 +60,7 @@ func (e extent) entry(i int) *[dirEntryWords]atomic.Uint64 {
 	return (*[dirEntryWords]atomic.Uint64)(e.dir[i*dirEntryWords:])
 }
 
-// Slot kinds in addition to terms.KindUID and terms.KindName.
+// These constants extend terms.KindUID and terms.KindName with other kinds of arena page.
 const (
 	kindRecords    terms.Kind = 3 // pages of the deduplication cache
 	kindSparseUIDs terms.Kind = 4 // large uids, which are hashed like names
@@ -342,9 +342,9 @@ func unseal(w, salt uint64) (value uint64, flag, ok bool) {
 	return value, flag, seal(value, flag, salt) == w
 }
 
-// pendingBit flags a counter whose request ID is being recorded (see Note). The flag is an input to
-// the checksum but is not stored itself. A flagged counter thus fails the normal checksum test, so
-// the fast path needs no extra check. A single corrupted bit cannot imitate the flag.
+// pendingBit flags a counter whose request ID is being recorded (see Note). The flag is not stored;
+// it only alters the counter's checksum. The fast path therefore detects the flag with its usual
+// checksum test. No single corrupted bit alters the checksum in the same way.
 const pendingBit = 1 << (valueBits + 1)
 
 func sealPending(value, salt uint64) uint64 {
@@ -354,8 +354,8 @@ func sealPending(value, salt uint64) uint64 {
 
 func isPending(w, salt uint64) bool { return w == sealPending(w, salt) }
 
-// maxMask selects the upper bound from a counter's second word: [parity:1][max:63]. The parity is
-// odd, so 0 is not a valid word.
+// maxMask selects the upper bound from a counter's second word: [parity:1][max:63]. A valid word
+// has an odd number of 1 bits, so it is never 0.
 const maxMask = 1<<63 - 1
 
 // maxUnknown encodes an upper bound of 0, which marks an uninitialized key.

@@ -10,8 +10,8 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
 )
 
-// defaultLimit leaves half of a cgroup's memory to the process, because tmpfs pages are
-// charged to the cgroup too.
+// defaultLimit caps the arena at half of the cgroup's memory limit, because the arena's tmpfs pages
+// and the process's own memory both count against that limit.
 func defaultLimit(cgroup memlimit.Provider) int64 {
 	limit, err := cgroup()
 	if err != nil || limit == 0 {
@@ -40,8 +40,8 @@ func (p *slotPool) reserved() int64 { return p.front + int64(len(p.extents))*ext
 
 func (p *slotPool) limitPages() int64 { return (p.limit - p.front) / extentBytes * extentSlots }
 
-// checkRecordShare keeps the deduplication cache from using all the memory. It applies when less
-// memory is available than configured, and limits the cache to three quarters of the arena.
+// checkRecordShare limits the deduplication cache to three quarters of the arena. The limit applies
+// only when the arena cannot grow to its configured size.
 func (p *slotPool) checkRecordShare(wantedBytes int64) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

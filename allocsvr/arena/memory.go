@@ -20,13 +20,13 @@ type memory struct {
 	guard    *Guard
 	intents  []atomic.Uint64
 	progress []atomic.Uint64
-	// incarnation points into the header. Looking it up in the region would race with its growth.
+	// Points to the header's restart count. A lookup on each use would race with Region.Grow.
 	incarnation *atomic.Uint64
 
 	indexMu sync.Mutex // guards changes to spaces and to their page indexes
 
 	unsettledMu sync.Mutex
-	unsettled   []*section // sections with freed entries that are not reusable yet; no duplicates
+	unsettled   []*section // sections whose freed entries may still have readers; no duplicates
 }
 
 type space struct {

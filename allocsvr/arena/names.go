@@ -40,7 +40,7 @@ type nameTable struct {
 	index atomic.Pointer[[]atomic.Uint64]
 
 	meta    []nameSlotMeta
-	taken   int         // entries in use, plus freed entries that may still have readers
+	taken   int         // entries in use, including freed ones that a reader may still hold
 	live    int         // entries in the index
 	dropped int         // tombstones in the index
 	limbo   []limboName // freed entries that may still have readers, oldest first

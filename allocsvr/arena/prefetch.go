@@ -44,9 +44,9 @@ func (a *Arena) Prefetch(keys []terms.Key) {
 	}
 }
 
-// firstTagged compares a hash's 4-bit tag with the four index items packed in a word. It returns
-// the entry number of the first match, or -1. It is branch-free, because mispredictions would slow
-// down prefetching.
+// firstTagged searches the four index items packed in word for the hash's 4-bit tag. It returns the
+// first match's entry number, or -1. It avoids branches, whose mispredictions would slow down
+// prefetching.
 func firstTagged(word, lo uint64) int {
 	const eachLane = 0x0001_0001_0001_0001
 	differ := (word ^ laneTag(lo)*eachLane) >> 12 & (0xF * eachLane)

@@ -22,7 +22,7 @@ import (
 // ignored. All steps run under a striped lock, so one entry per stripe is enough.
 type Note struct {
 	Key terms.Key
-	// Data is saved beforehand, so that the next process can write the record after a crash.
+	// Data is the record's content. It is saved first, so that crash recovery can store the record.
 	Data [3]uint64
 	// Commit stores the record. It must not fail, so the caller allocates the record's memory
 	// beforehand.
@@ -40,8 +40,9 @@ type Intent struct {
 
 // An Intent is stored in this layout:
 //
-//	word 0: [check:32][space:16][1:16]     0 = none
-//	word 1, 2: the key     word 3: n     word 4: first     word 5–7: data
+//	word 0:    [checksum:32][space:16][1:16], or 0 if unused
+//	words 1–2: Key
+//	words 3–7: N, First, Data
 const (
 	intentWords = 8
 	intentBytes = cellStripes * intentWords * 8

@@ -46,7 +46,7 @@ func (a *Arena) OpenSection(s terms.Section, epoch terms.Epoch) error {
 	return nil
 }
 
-// unclose lets a stopped counter issue numbers again. It exists only for fault injection.
+// unclose undoes Cell.Close. Only fault injection uses it.
 func (c Cell) unclose() {
 	defer c.lock().Unlock()
 	if w := c.w[0].Load(); w&flagBit != 0 {

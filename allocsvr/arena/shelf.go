@@ -30,7 +30,7 @@ const AgeMax = 1<<(laneMark-markBits) - 1
 
 const (
 	laneMark   = 4 // bits of idle-detection state per key
-	markBits   = 2 // how many of those bits are copied from the counter
+	markBits   = 2 // low counter bits kept in each key's idle state
 	markNumber = 1<<markBits - 1
 )
 
@@ -104,7 +104,7 @@ func (sh Shelf) Look(age bool, f func(h Held)) {
 		f(Held{Key: k, Cell: c, Closed: closed, Age: int(m >> markBits)})
 	}
 	if sh.each(see); open && sh.uids == nil {
-		sh.leave(false) // the page was not fully evicted, so let it accept names again
+		sh.leave(false) // a key is still in use, so allow new keys in this page
 	}
 }
 
@@ -142,7 +142,6 @@ func (sh Shelf) each(f func(i int, k terms.Key, c Cell)) {
 	}
 }
 
-// present reports whether the page has not been freed or reused.
 func (sh Shelf) present() bool {
 	sh.sec.mu.Lock()
 	defer sh.sec.mu.Unlock()
@@ -172,8 +171,7 @@ func (sh Shelf) leave(leaving bool) {
 	}
 }
 
-// marks returns the page's idle-detection state, or nil if the page was freed. Initially no key
-// appears idle.
+// Returns the page's idle-detection state, or nil if the page was freed. Keys start as not idle.
 func (sh Shelf) marks() marks {
 	sh.sec.mu.Lock()
 	defer sh.sec.mu.Unlock()

@@ -52,7 +52,7 @@ func TestNoDuplicatesOrGapsWhileKeysAreEvictedAndReloaded(t *testing.T) {
 		return uid(uint64(i%2)<<8 + uint64(i))
 	}
 
-	// Section changes hold the write lock, and slow paths hold the read lock.
+	// Reopening a section takes its write lock. Loading or evicting a key takes the read lock.
 	var epochs [testSections]struct {
 		sync.RWMutex
 		epoch terms.Epoch

@@ -17,8 +17,7 @@ type Config struct {
 	Arena *arena.Arena
 	Table *sections.Table
 	Queue *storelink.Queue
-	// Window is the deduplication cache, or nil. Its excess pages are freed before any key is
-	// evicted.
+	// Window is the deduplication cache, or nil. The Evicter trims it before evicting any key.
 	Window *requestid.Window
 	// IdleAfter and HighWater come from allocsvr.Config, where the latter is called ArenaHighWater.
 	IdleAfter time.Duration
@@ -45,13 +44,12 @@ type Evicter struct {
 	aging   bool // whether the current scan updates key ages
 	pressed bool
 	crowded bool
-	// The closed field counts the key evictions started so far. The leaving slice has one element
-	// per page being evicted: the number of evictions that must be confirmed before that page is
-	// free.
+	// Number of key evictions started so far, and the value of that count when each page's eviction
+	// started. A page is free once the stores have confirmed that many evictions.
 	closed  int64
 	leaving []int64
-	// These fields hold the scan position: the next section and the number of sections left. A new
-	// scan starts where the last one stopped, so that no section is always skipped.
+	// The scan's next section, and how many sections remain. A new scan continues where the last
+	// one stopped, so that every section is eventually scanned.
 	sec, left int
 	shelves   []arena.Shelf
 	held      []arena.Held
@@ -129,7 +127,7 @@ func (v *Evicter) step(ctx context.Context) {
 	if v.cfg.Window != nil {
 		v.cfg.Window.Trim(uint64(time.Now().UnixMilli()))
 	}
-	// Nothing else frees the pages that earlier evictions have emptied.
+	// Pages emptied by earlier evictions are freed only by this call.
 	v.cfg.Arena.Settle()
 	keys, used, limit := v.cfg.Arena.Usage()
 	g := waterMarkOf(limit, v.cfg.HighWater)

@@ -6,20 +6,20 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
 )
 
-// The pace type decides which keys have been idle long enough to evict. It does no I/O. A lap is
-// one scan of all keys. A key's age counts the periodic scans since the key was last used.
+// A pace decides which keys have been idle long enough to evict. It does no I/O. A key's age is the
+// number of periodic scans (laps) since the key was last used.
 //
 // When memory is short, whole pages are evicted, least recently used first. Each scan counts the
 // pages of each age, and the next scan evicts the oldest ones. Pages in active use are evicted only
 // while a caller waits for memory.
 type pace struct {
 	idleAfter time.Duration // zero or negative disables idle eviction
-	// The ends field holds the end times of the latest scans that updated key ages, newest first.
+	// End times of the latest scans that updated key ages, newest first.
 	ends [arena.AgeMax]time.Duration
 	laps int
 	// evictAge is the minimum age at which a page is evicted under memory pressure.
 	evictAge int
-	// The kept field counts the pages that survived this scan, grouped by age.
+	// Number of pages that the current scan did not evict, indexed by age.
 	kept [arena.AgeMax + 1]int
 	// noCandidates is true if all pages were used too recently to be evicted.
 	noCandidates bool
@@ -46,8 +46,8 @@ func (p *pace) lapEvery(pressed bool) time.Duration {
 	return p.idleAfter / 2
 }
 
-// beginLap records the start of a scan. If the scan increments the ages of idle keys, the minimum
-// age for eviction is incremented to match.
+// beginLap starts a scan. If the scan makes idle keys one step older, the eviction threshold rises
+// by one too.
 func (p *pace) beginLap(aging bool) {
 	p.kept = [arena.AgeMax + 1]int{}
 	if aging {
@@ -69,7 +69,6 @@ func (p *pace) endLap(now time.Duration, aged, crowded bool) {
 	p.noCandidates = p.evictAge == 0 && !crowded
 }
 
-// idle reports whether a key of this age has certainly been unused for idleAfter.
 func (p *pace) idle(age int, now time.Duration) bool {
 	return p.idleAfter > 0 && age > 0 && age <= p.laps && now-p.ends[age-1] >= p.idleAfter
 }
@@ -95,8 +94,8 @@ func waterMarkOf(limit int64, percent int) waterMark {
 	return waterMark{high: limit * int64(percent) / 100, low: limit * int64(max(percent-Hysteresis, 0)) / 100}
 }
 
-// The pressed method reports whether memory is short enough that keys must be evicted. It returns
-// false while keys fill at most a quarter of the arena, since evicting them would free little.
+// Reports whether memory is so short that keys must be evicted. The result is false while keys fill
+// at most a quarter of the arena, because evicting them would free little.
 func (g waterMark) pressed(before bool, keys, used, limit int64) bool {
 	return keys > limit/4 && (used > g.high || before && used > g.low)
 }

@@ -34,7 +34,7 @@ func TestEvictionPassSelectsOldestRemainingPages(t *testing.T) {
 		{ages: []int{0, 1, 2}, want: 2},
 		{ages: []int{0, 1}, want: 1},
 		{ages: []int{0, 0}, want: -1},
-		{ages: []int{0, 0}, want: -1}, // All pages are in use, and no request waits.
+		{ages: []int{0, 0}, want: -1},
 		{crowded: true, ages: []int{0, 0}, want: 0},
 		{crowded: true, ages: []int{0}, want: 0},
 		{aging: true, crowded: true, ages: []int{0, 1}, want: 1},

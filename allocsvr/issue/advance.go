@@ -17,19 +17,19 @@ type Advance struct {
 	// IfNone applies the request only if the key has no number yet. The check and the update are
 	// atomic.
 	IfNone bool
-	// Issued means that another system issued the skipped numbers, so they are not a gap. See
-	// seqpb.AdvanceRequest.
+	// Issued means that another system issued the numbers up to To, so they are not reported as a
+	// gap. See seqpb.AdvanceRequest.
 	Issued bool
 	// Before and Now are the counter's values before and after the call. They are equal if it was
 	// not advanced.
 	Before, Now terms.Seq
 	Err         error
-	// Presence records whether the key already existed. To find out, call Presence.Exists(Before).
+	// Presence tells whether the key existed before the call: use Presence.Exists(Before).
 	Presence terms.Presence
 
 	begun *sections.Advance // the operation in flight, if any
-	// viaOwner is true if the next retry must go through the key's owner. It is set after an
-	// attempt that went directly to the stores.
+	// In an exact space, attempts alternate between the stores and the key's owner. The next
+	// attempt goes to the owner if viaOwner is set.
 	viaOwner bool
 }
 

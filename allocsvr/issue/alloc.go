@@ -128,7 +128,8 @@ func (a *Ask) takeAndRecord(cell arena.Cell) (first, left terms.Seq, r arena.Tak
 	return first, left, r, tokenFailure(err)
 }
 
-// follow makes this key wait as long as another key does, without sharing that key's errors.
+// follow makes c wait for the same events as other. It does not copy the reservation, whose error
+// applies only to other.
 func (c *pending) follow(other pending) {
 	c.wait, c.original = other.wait, other.original
 	c.wait.Raise = nil

@@ -31,16 +31,15 @@ type Cold struct {
 	commits  []storelink.Item
 	releases []*sections.Advance
 
-	// The request times out at the deadline. If an operation was already sent to the stores, the
-	// request may wait for the reply until giveUp. It waits for a section handover only until
-	// handOver.
+	// The request times out at deadline, or at giveUp if it awaits the reply to an operation
+	// already sent to the stores. A wait for a section handover ends at handOver.
 	deadline, giveUp, handOver time.Time
-	// These channels are closed when ownership changes and when store operations complete,
-	// respectively.
+	// Wakeup signals: news is closed when key ownership changes, and settled when store operations
+	// complete.
 	news, settled <-chan struct{}
 	cancelled     atomic.Bool
-	// The partial flag lets the request return before all keys are answered. The crowded flag is
-	// set while it waits for free memory.
+	// If partial is set, the request may return before all keys are answered. While it waits for
+	// free memory, crowded is set.
 	partial, crowded bool
 }
 
@@ -117,7 +116,6 @@ func (c *Cold) await(ctx context.Context) {
 	}
 }
 
-// step handles the request's due events and timeouts, and reports newly completed allocations.
 func (c *Cold) step(now time.Time, news, settled <-chan struct{}) (done bool) {
 	// Do not issue numbers to a caller that has canceled or timed out.
 	switch gone := c.cancelled.Load() || c.s.stopping(); {
@@ -151,7 +149,7 @@ func (c *Cold) due(now time.Time) bool {
 	return false
 }
 
-// pollAt returns when to poll a key again if no signal arrives, or the zero time for never.
+// pollAt returns the time of a waiting key's next timed check, or zero if it needs none.
 func (c *Cold) pollAt(p *pending) time.Time {
 	if p.wait.Passing {
 		return c.handOver
@@ -159,7 +157,6 @@ func (c *Cold) pollAt(p *pending) time.Time {
 	return p.wait.Until
 }
 
-// wakeAt returns the latest time at which the request must be checked again.
 func (c *Cold) wakeAt(now time.Time) time.Time {
 	next := c.deadline
 	if !now.Before(next) {
@@ -243,8 +240,7 @@ func (c *Cold) fail(p *pending, why *status.Failure) {
 	c.answered = append(c.answered, p.at)
 }
 
-// failWaiting fails all waiting allocations, except those already queued for a commit by the
-// stores.
+// failWaiting fails the waiting allocations, except those that the stores may still commit.
 func (c *Cold) failWaiting(why func(*pending) *status.Failure) {
 	c.todo = slices.DeleteFunc(c.todo, func(p pending) bool {
 		if p.commit == nil {
@@ -254,7 +250,6 @@ func (c *Cold) failWaiting(why func(*pending) *status.Failure) {
 	})
 }
 
-// finish reports whether the request is complete, and if so stops counting it as waiting.
 func (c *Cold) finish() (done bool) {
 	if len(c.todo) > 0 {
 		return false

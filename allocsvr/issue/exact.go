@@ -16,12 +16,12 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// In an exact space the stores commit every allocation, so any node can serve it without ownership
-// or a lease. Every such operation has a request ID, so it can be retried safely.
+// An exact space is a key space in which the stores commit every allocation. Any node can serve its
+// keys, without ownership or a lease. Each commit has a request ID, so retries are safe.
 //
-// While a space is being switched to this mode (see storesvr/state/exact.go), a key's owner is
-// still needed. It returns any unused reserved numbers, and checks its own deduplication cache for
-// the request ID.
+// While a space is becoming exact (see storesvr/state/exact.go), a key's owner still has two tasks:
+// it releases the key's unused reserved numbers, and checks its deduplication cache for the request
+// ID.
 
 // refusedPause is the delay before retrying an operation that the stores rejected temporarily.
 const refusedPause = 5 * time.Millisecond
@@ -31,7 +31,7 @@ var (
 	errSwitched = &status.Failure{Code: seqpb.Code_CODE_NOT_READY, Message: "the key's space is being switched; try again"}
 )
 
-// atOnce is a wait that has already ended, so that the key is polled again immediately.
+// atOnce makes a waiting key retry immediately.
 var atOnce = func() sections.Wait {
 	done := make(chan struct{})
 	close(done)
@@ -41,11 +41,10 @@ var atOnce = func() sections.Wait {
 // exactState tracks the progress of an allocation that the stores commit.
 type exactState struct {
 	commit *commit
-	// The reserved flag means that the stores rejected the allocation because the key's owner still
-	// has reserved numbers.
+	// Set if the stores rejected the allocation because the key's owner still has reserved numbers.
 	reserved bool
-	// These flags are set once the local deduplication cache and the stores, respectively, have
-	// been searched for the request ID without a match.
+	// Set once the request ID is known to be absent from the local deduplication cache
+	// (cacheChecked) or from the stores (storesChecked).
 	cacheChecked, storesChecked bool
 }
 
@@ -55,7 +54,7 @@ type commit struct {
 	key terms.Key
 	id  [IDBytes]byte
 	n   uint32
-	// The sent field counts the attempts. It is negative once the caller has given up.
+	// Number of send attempts, or negative once the caller has given up.
 	sent atomic.Int32
 	res  state.OpResult
 	err  error
@@ -104,7 +103,7 @@ func (c *Cold) pollExact(a *Ask, p *pending) (answered bool) {
 	if p.commit != nil {
 		return s.committed(a, p)
 	}
-	if a.token != nil { // The request started before the space became exact.
+	if a.token != nil { // The key's space switched to exact mode during this request.
 		a.token.Abort()
 		a.token, p.cacheChecked = nil, true
 	}
@@ -165,7 +164,6 @@ func (s *Issuer) checkCache(a *Ask, p *pending) (answered bool) {
 	return false
 }
 
-// The committed method answers an allocation with the stores' result, or records how to retry it.
 func (s *Issuer) committed(a *Ask, p *pending) (answered bool) {
 	c, t := p.commit, s.cfg.Table
 	p.commit = nil
@@ -180,8 +178,7 @@ func (s *Issuer) committed(a *Ask, p *pending) (answered bool) {
 	case res.Refusal == state.OK:
 		a.Result = Result{First: res.Floor + 1, Count: a.N, HoleFrom: res.HoleFrom, HoleTo: res.HoleTo, Replayed: res.Replayed && a.ID != nil}
 		if a.ID != nil {
-			// Report the time from which retries are detected. The latest of these start times
-			// applies.
+			// Each source remembers request IDs from a different time. Report the latest.
 			a.Since = max(a.Since, s.requestsSince(), t.Spaces().EverExact(a.Key).RequestsSinceMS())
 		}
 		t.Committed(a.N, res.HoleTo != 0)
@@ -227,8 +224,8 @@ func (c *Cold) send() {
 	c.releases, c.commits = nil, nil
 }
 
-// expire fails a timed-out or canceled request. Unless force is set, it keeps waiting for
-// operations already sent, so that the caller can still get a definite result.
+// expire fails a request that timed out or was canceled. Unless force is set, keys with an
+// operation already sent to the stores keep waiting, so that their outcome is known.
 func (c *Cold) expire(why error, force bool) {
 	rest := c.todo[:0]
 	for i := range c.todo {

@@ -46,13 +46,13 @@ type Config struct {
 	MaxWait                     time.Duration
 	// News returns a channel that is closed at the next change of sections, routes or the lease.
 	News func() <-chan struct{}
-	// Settled returns a channel that is closed when queued operations next complete. If it is nil,
-	// waiting allocations poll.
+	// Settled returns a channel that is closed the next time that queued store operations complete.
+	// If Settled is nil, waiting allocations use a timer instead.
 	Settled func() <-chan struct{}
 	// Stopping is closed at shutdown to unblock waiting callers.
 	Stopping <-chan struct{}
-	// Leaving, if set, reports whether the node is about to stop. It then rejects allocations for
-	// exact spaces unless it owns the key.
+	// Leaving, if set, reports whether the node is about to stop. A stopping node serves only the
+	// keys that it owns, even in exact spaces.
 	Leaving func() bool
 	Jitter  func(time.Duration) time.Duration
 	Count   *Counters
@@ -70,7 +70,8 @@ type Store interface {
 	ReadGaps(ctx context.Context, keys ...terms.Key) ([]*seqpb.Gap, error)
 }
 
-// Counters are cumulative across sessions. Calls served from memory do not update them.
+// Counters holds the Issuer's statistics, which accumulate across sessions. Calls served from
+// memory do not update them.
 type Counters struct {
 	// ColdWaits counts the requests that had to wait, and ColdLooks the checks of their keys. Busy
 	// counts the requests rejected because too many were waiting.
@@ -128,8 +129,8 @@ func (a *Ask) Fail(why error) {
 type Result struct {
 	First terms.Seq
 	Count uint32
-	// HoleFrom and HoleTo delimit a gap: numbers directly below First that may never have been
-	// issued. HoleTo is 0 if there is no gap.
+	// HoleFrom to HoleTo is a gap: a range of numbers just below First that were possibly skipped.
+	// HoleTo is 0 if there is no gap.
 	HoleFrom, HoleTo terms.Seq
 	Replayed         bool
 }
@@ -137,8 +138,6 @@ type Result struct {
 // Prev is the number before First.
 func (r Result) Prev() terms.Seq { return r.First - 1 }
 
-// timeoutFailure returns the error for a key that timed out. It prefers the given, more specific
-// error, if any.
 func (s *Issuer) timeoutFailure(late *status.Failure, err error) *status.Failure {
 	switch {
 	case s.stopping():
@@ -162,7 +161,7 @@ var (
 // issued for that key.
 var ErrWouldWait error = &status.Failure{Code: seqpb.Code_CODE_BUSY, Message: "the key cannot be served without blocking"}
 
-// errReserving tells a caller that cannot wait to retry once more numbers are reserved.
+// errReserving is returned to a caller that cannot wait for a range reservation.
 var errReserving = &status.Failure{Code: seqpb.Code_CODE_BUSY, Message: "a range is being reserved; retry", Reserving: true}
 
 // expired is an already expired context, used for callers that do not wait.

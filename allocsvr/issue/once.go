@@ -19,9 +19,9 @@ import (
 
 var errDuplicateInFlight = status.Refusef(seqpb.Code_CODE_BUSY, "an earlier request with this ID is still in progress")
 
-// begin looks up the request ID in the deduplication cache, and answers the request on a hit. The
-// cache does not store gaps (skipped numbers). If the original reply reported a gap, the caller
-// must read it from the stores and build the reply.
+// begin looks up the request ID in the deduplication cache, and answers the request on a hit. If
+// the original reply reported a gap (skipped numbers), the caller must answer instead, because the
+// gap has to be read from the stores.
 func (s *Issuer) begin(a *Ask) requestid.Outcome {
 	was, err := s.cfg.Window.Begin(s.cfg.Table.Of(a.Key).No(), a.Key, requestid.ID(*a.ID), a.N, uint64(time.Now().UnixMilli()))
 	a.token, a.Since = was.Token, max(a.Since, was.Since)

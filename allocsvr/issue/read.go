@@ -18,12 +18,12 @@ type Read struct {
 	Key   terms.Key
 	Value terms.Seq
 	Err   error
-	// Presence, together with Value, indicates whether the key exists.
+	// Presence tells whether the key exists: call Presence.Exists(Value).
 	Presence terms.Presence
 
 	epoch terms.Epoch // detects an ownership change during a read from the stores
-	// The least field is a lower bound on the result, taken from memory. It is needed while a key
-	// is being released, because the stores may not have the key's last number yet.
+	// Lower bound on the result, read from memory. While this node is releasing the key, the stores
+	// may not have its last number yet.
 	least terms.Seq
 }
 
@@ -138,7 +138,7 @@ func (s *Issuer) readCold(ctx context.Context, reads []Read, cold []int, most ti
 	}, func(at int, why *status.Failure) { reads[at].fail(why) })
 }
 
-// readOwned reads keys that only their owner may answer, and returns those that must wait.
+// readOwned reads keys of ordinary spaces, which requires ownership. It returns the keys to retry.
 func (s *Issuer) readOwned(ctx context.Context, reads []Read, todo []pending, pause time.Duration, read readFunc) (rest []pending) {
 	var asked []pending
 	for _, p := range todo {
@@ -178,9 +178,9 @@ func (s *Issuer) readOwned(ctx context.Context, reads []Read, todo []pending, pa
 	return rest
 }
 
-// readIfHeld answers the read from memory if it can. Call it before reading from the stores, which
-// have only an outdated value while the key is in memory. Checking only afterwards would miss a key
-// that was evicted during the store read.
+// readIfHeld answers the read from memory if it can. Call it before reading from the stores, whose
+// value is outdated while the key is in memory. A check after the store read is not enough, because
+// the key may be evicted in between.
 func (s *Issuer) readIfHeld(r *Read) (answered bool) {
 	defer s.cfg.Arena.Guard().Enter().Exit()
 	answered, _ = s.readHeld(r, s.cfg.Store.Alive(), s.cfg.Table.Ranges())

@@ -16,10 +16,9 @@ type pending struct {
 	at   int // index in the request
 	key  terms.Key
 	wait sections.Wait
-	// The original channel is closed when the in-flight request with the same request ID finishes.
+	// Closed when an earlier request with the same request ID finishes.
 	original <-chan struct{}
-	// The replay field is set while a retried request waits for the stores to return the gap that
-	// its original reply reported.
+	// Set while a retry waits for the stores to return the gap that the first reply reported.
 	replay *replay
 	exactState
 }
@@ -36,9 +35,9 @@ func pendings(list []int, key func(i int) terms.Key) []pending {
 // new owner.
 const handOverWait = 250 * time.Millisecond
 
-// pollUntilDone retries a request until it completes or times out. The first callback answers some
-// keys and returns the rest. The second is called for each key that fails. The result is false if
-// too many requests are already waiting.
+// pollUntilDone calls look, which returns the keys that are still unanswered, until none remain or
+// the request times out. It calls fail for each key that fails. It returns false if too many
+// requests are already waiting.
 func (s *Issuer) pollUntilDone(ctx context.Context, keys int, most time.Duration, todo []pending,
 	look func(ctx context.Context, todo []pending) []pending, fail func(at int, why *status.Failure),
 ) bool {
@@ -80,8 +79,8 @@ func (s *Issuer) pollUntilDone(ctx context.Context, keys int, most time.Duration
 	}
 }
 
-// await blocks until the keys should be checked again. If any store operations are in flight, it
-// waits only for those, so that a migrating key does not delay the others.
+// await blocks until the keys should be checked again. While store operations are in flight, it
+// waits only for them, so that a key blocked by a migration does not delay the other keys.
 func (s *Issuer) await(ctx context.Context, todo []pending, handOver time.Time, news <-chan struct{}) {
 	ended := false
 	var until time.Time

@@ -11,8 +11,8 @@ import (
 const (
 	// waitersLinger is how long the background goroutine keeps running without requests.
 	waitersLinger = time.Second
-	// passPerRequest, multiplied by the number of waiting requests, is the minimum time between
-	// timer wakeups. This limits the CPU spent on checking deadlines under load.
+	// The timer sleeps at least passPerRequest for each waiting request. This limits the CPU spent
+	// on checking deadlines under load.
 	passPerRequest = 2 * time.Microsecond
 )
 

@@ -27,8 +27,8 @@ const (
 	watchInterval    = 10 * time.Millisecond
 	watchIntervalMin = time.Millisecond
 	watchIntervalMax = 10 * time.Second
-	// watchKeyCost is the minimum polling interval per watched key. Reading one key takes about a
-	// tenth of this time, so polling uses at most a tenth of one core.
+	// watchKeyCost is the time that each watched key adds to the minimum polling interval. It is
+	// about ten times the cost of reading a key, so polling uses at most a tenth of one core.
 	watchKeyCost = 1500 * time.Nanosecond
 	// exactWatchInterval is the minimum polling interval for keys in exact spaces, which must be
 	// read from the stores.
@@ -143,17 +143,17 @@ type keyWatch struct {
 	left     int   // number of keys still watched
 	unread   []int // indexes of keys that still have to be read from the stores
 	failed   []*seqpb.Failure
-	// The polls flag is set if some watched keys are in an exact space, and so must be polled from
-	// the stores. The pollAll flag is set if all earlier store reads have finished, so that new
-	// ones may start.
+	// Keys in exact spaces must be polled from the stores. If any such key is watched, polls is
+	// set. These keys are read again only if pollAll is set, meaning that earlier reads have
+	// finished.
 	polls, pollAll bool
 }
 
 type watchedSection struct {
 	sec  *sections.Section
 	keys []int
-	// These fields hold the section's ownership epoch and total issued numbers at the last poll. If
-	// both are unchanged, no counter in the section has changed.
+	// The section's epoch and its count of issued numbers at the last poll. If neither has changed
+	// since, no counter in the section has changed.
 	epoch terms.Epoch
 	taken uint64
 }
@@ -161,14 +161,13 @@ type watchedSection struct {
 type watchedKey struct {
 	key   terms.Key
 	value terms.Seq
-	// These flags state whether the value is valid, whether it has been sent, and whether it came
-	// from the arena.
+	// Whether the value is valid (known), was sent (told), and came from the arena (held).
 	known, told, held bool
 	gone              bool
 	// The unread flag is set while the key waits to be read from the stores.
 	unread bool
-	// The left field is a snapshot of the Section.Left counter. If that counter changes, the key
-	// may have been evicted or migrated and must be read again.
+	// Section.Left at the last poll. If it has changed, the key may have been evicted or migrated,
+	// and must be read again.
 	left uint32
 }
 
@@ -267,8 +266,8 @@ func (kw *keyWatch) pollSection(ws *watchedSection, moved bool, doubtful []int) 
 				continue
 			}
 		}
-		// This key is not in memory. Its value can have changed only if it was evicted or migrated
-		// since the last poll. Both events increment the Section.Left counter before they complete.
+		// The key is not in memory, so its value can have changed only through an eviction or a
+		// migration. Both increment Section.Left before they complete.
 		n := ws.sec.Left()
 		if fresh || k.held || !k.known || n != k.left {
 			doubt(i)

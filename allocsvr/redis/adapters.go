@@ -21,8 +21,8 @@ type Local interface {
 	CurrentEach(ctx context.Context, reads []allocsvr.Read, wait time.Duration)
 }
 
-// Forward sends requests to the node that owns a key. During a migration from another Redis server
-// (access.Cutover), it sends each affected key to whichever server currently holds that key.
+// Forward sends requests to the node that owns a key. While keys are migrating from a Redis server
+// (see access.Cutover), it sends each request to whichever side holds the key.
 type Forward interface {
 	// Alloc allocates N consecutive numbers for each call and sets Value to the last one. Calls on
 	// the same key run in order.
@@ -54,8 +54,8 @@ type Advance struct {
 	Err    error
 }
 
-// pipelineOf builds a request pipeline without limits, because Config.Local and Config.Forward
-// enforce their own.
+// pipelineOf builds a dispatch.Pipeline with no key or count limits. Config.Local and
+// Config.Forward enforce those limits.
 func pipelineOf(cfg *Config) *dispatch.Pipeline {
 	return dispatch.New(dispatch.Config{
 		Local: localAdapter{local: cfg.Local}, Cutover: forwardAdapter{forward: cfg.Forward}, Guard: cfg.Guard,
@@ -94,11 +94,9 @@ func (a localAdapter) Current(r *dispatch.Request) error {
 	return nil
 }
 
-// Advance leaves the request unanswered, which makes the pipeline forward it.
+// Advance does nothing, so dispatch.Pipeline forwards the unanswered request.
 func (localAdapter) Advance(*dispatch.Request) error { return nil }
 
-// runPending runs the request's pending items. It uses the blocking function if the request may
-// wait, and the non-blocking one otherwise.
 func runPending[T any](r *dispatch.Request, pool *sync.Pool, ready func([]T) int, each func(context.Context, []T, time.Duration),
 	convert func(*dispatch.Item) T, result func(*T) allocsvr.Read,
 ) {
@@ -152,8 +150,8 @@ func forwardCalls(ctx context.Context, to func(context.Context, []Call), items [
 	}
 }
 
-// Advance first reads the counters to learn their previous values, which Forward.Advance does not
-// return. A request to advance to 0 is only read, because Forward.Advance needs a positive value.
+// Advance first reads the counters, because Forward.Advance does not return their previous values.
+// Items with a target of 0 are then skipped, because Forward.Advance needs a positive target.
 func (a forwardAdapter) Advance(ctx context.Context, items []*dispatch.Item) error {
 	forwardCalls(ctx, a.forward.Current, items)
 	for _, it := range items {

@@ -12,13 +12,12 @@ import (
 // client is the per-connection state that command handlers use. Only one goroutine uses it at a
 // time.
 type client struct {
-	s  *Server
-	id int64
-	// The guest field is this connection's registration with the connection limiter.
+	s     *Server
+	id    int64
 	guest *connlimit.Guest
 	// authed is set if the client has authenticated or the server has no password.
 	authed bool
-	// The who field is the client's login, whose permissions can change at any time.
+	// The client's login. Its permissions can change at any time.
 	who          *access.Login
 	resp         int // RESP protocol version, 2 or 3
 	space        int // the database number
@@ -174,11 +173,11 @@ func (c *client) flushStatus() commandStatus {
 	return done
 }
 
-// transaction holds the commands that a connection has sent since MULTI, as raw bytes. EXEC runs
+// A transaction holds the commands that a connection has sent since MULTI, as raw bytes. EXEC runs
 // them as if they had just arrived.
 //
-// A rejected command after MULTI, or a WATCH before it, aborts the transaction, so that EXEC runs
-// nothing. This protects a client that pipelines MULTI … EXEC and so sees the error too late.
+// EXEC runs nothing if a queued command was rejected or if WATCH preceded MULTI. A client that
+// pipelines the whole transaction would otherwise see the error too late to cancel it.
 type transaction struct {
 	open, aborted, running bool
 

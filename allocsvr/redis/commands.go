@@ -19,7 +19,7 @@ type command struct {
 	minArgs, maxArgs int
 	kind             kind
 	rule             access.Rule
-	// op is the operation under which metrics count the command, or nil.
+	// Operation that the command is counted as in metrics, or nil.
 	op *dispatch.Operation
 	// If the refused field is set, the command is always rejected with that reason.
 	refused string
@@ -35,8 +35,8 @@ const (
 	// batched marks a command that runs in one batch with adjacent commands of the same operation
 	// (see client.batch).
 	batched
-	// notInTransaction marks a command that is rejected in a transaction, because its reply is
-	// large or it changes later replies.
+	// notInTransaction marks a command that is not allowed after MULTI. Such commands have large
+	// replies or affect the replies of later commands.
 	notInTransaction
 	// notQueued marks a command that runs immediately even inside a transaction.
 	notQueued

@@ -44,7 +44,7 @@ func selectSpace(c *client, a [][]byte) {
 	}
 }
 
-// acknowledge answers READONLY and READWRITE: every node serves both reads and writes.
+// acknowledge replies OK to READONLY and READWRITE, because every node serves reads and writes.
 func acknowledge(c *client, _ [][]byte) { c.t.w.simple("OK") }
 
 // databases returns the highest database number plus one.
@@ -296,8 +296,8 @@ func role(c *client, _ [][]byte) {
 	c.t.w.array(0)
 }
 
-// info handles INFO. Some cluster clients require cluster_enabled:1, and other clients select a
-// database only with redis_mode:standalone, so it reports both.
+// info handles INFO. The reply has both cluster_enabled:1, which some cluster clients require, and
+// redis_mode:standalone, which other clients require before they select a database.
 func info(c *client, _ [][]byte) {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Server\r\nredis_version:%s\r\nredis_mode:standalone\r\nseqsvr_version:%s\r\n", redisVersion, c.s.cfg.Version)

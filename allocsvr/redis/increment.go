@@ -39,7 +39,7 @@ func incrBy(c *client, in scope, a [][]byte) commandStatus {
 	return c.incrementUnbatched(in, a[0], 0, func(v int64) { c.t.w.int(v) })
 }
 
-// decrements returns a reason to reject a DECRBY that would lower the counter, and "" otherwise.
+// Returns an error message if a DECRBY would lower the counter, and "" otherwise.
 func decrements(a [][]byte) string {
 	if _, ok := rediskey.Decimal(bytes.TrimPrefix(a[1], []byte("-"))); ok && (a[1][0] == '-' || a[1][0] == '0') {
 		return ""

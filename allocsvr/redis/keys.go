@@ -41,7 +41,7 @@ func (c *client) useDatabase(n int) error {
 }
 
 func (c *client) counter(in scope, text []byte) (rediskey.Counter, error) {
-	if c.db.Names == nil { // a space for names may have been created since the last lookup
+	if c.db.Names == nil { // a key space for string keys may have been added since
 		if err := c.useDatabase(c.space); err != nil {
 			return rediskey.Counter{}, err
 		}
@@ -70,8 +70,8 @@ func (c *client) add(in scope, text []byte) (*dispatch.Item, error) {
 	return c.addCounter(in, text, &counter), nil
 }
 
-// The later method validates the current request and defers the given function to a goroutine that
-// may block. That function must write the reply or return an error.
+// Validates the current request and schedules run on a goroutine that may block. The run function
+// must write the reply or return an error.
 func (c *client) later(run func(r *dispatch.Request) error) commandStatus {
 	if err := c.t.req.Admit(); err != nil {
 		return c.failRequest(err)

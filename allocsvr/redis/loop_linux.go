@@ -25,10 +25,10 @@ type loop struct {
 	// keeps the buffer that the loop was using.
 	spare []*workspace
 
-	// The calls field counts epoll_wait, read and write system calls, for tests.
+	// Number of epoll_wait, read and write system calls, for tests.
 	calls uint64
 
-	// Connections are stored by slot number. The free list holds the unused numbers.
+	// Connections indexed by conn.slot, and the unused indexes.
 	slots []*conn
 	free  []int32
 	open  int
@@ -40,7 +40,7 @@ type loop struct {
 	timer        *time.Timer
 	expires      atomic.Bool
 	stopped      bool // set when the loop accepts no more commands
-	// The now field is the arrival time of the latest events.
+	// Arrival time of the latest events.
 	now time.Time
 	// evictPending means that a connection must be closed to stay within the connection limit.
 	evictPending atomic.Bool
@@ -140,7 +140,7 @@ func (l *loop) broken(err error) {
 // checkNotifications handles requests from other goroutines: new or resumed connections, timeouts,
 // evictions and shutdown.
 func (l *loop) checkNotifications() {
-	stopping := l.s.serving.Err() != nil // check before taking new connections, so that none is missed at shutdown
+	stopping := l.s.serving.Err() != nil // read before the inbox, so that shutdown misses no new connection
 	l.mu.Lock()
 	l.taken, l.inbox, l.wakePending = l.inbox, l.taken[:0], false
 	l.mu.Unlock()
@@ -278,8 +278,6 @@ func (l *loop) readAndServe(c *conn) {
 	l.answer(c, in)
 }
 
-// The later method schedules another read in the loop's next iteration, if the connection has more
-// input.
 func (l *loop) later(c *conn) {
 	if c.fd >= 0 && c.readable && !c.waits && len(c.unsent) == 0 && !c.queued {
 		c.queued = true

@@ -92,15 +92,14 @@ type conn struct {
 	fd   int
 	slot int32
 
-	// These buffers hold input that has not run yet, and replies that the socket has not accepted.
-	// The loop reads and runs nothing until all replies are sent.
+	// Unprocessed input (rest) and replies that the socket has not accepted yet (unsent). The loop
+	// neither reads nor runs commands until all replies are sent.
 	rest, unsent []byte
-	// The readable flag is set while the socket may have input. The hungUp flag is set once the
-	// client has closed its side, and makes the loop read until EOF.
+	// The socket may have input while readable is set. Once the client has closed its side, hungUp
+	// is set and the loop reads until EOF.
 	readable, hungUp bool
-	// The waits flag is set while a goroutine runs a blocking command. closeAfterSend closes the
-	// connection once its buffered replies are sent, and closeAfterWait closes it once the blocking
-	// command ends.
+	// While a goroutine runs a blocking command, waits is set. The other two flags close the
+	// connection after its buffered replies are sent, or after the blocking command ends.
 	waits, closeAfterSend, closeAfterWait bool
 	queued                                bool // set while another read is scheduled
 	// halfClosed is set after the last reply was sent. The discarded field counts the bytes
@@ -181,7 +180,7 @@ func (p *poller) close() {
 	unix.Close(p.fd)
 }
 
-// add watches fd until it is closed, and tags its events with slot.
+// add registers fd with epoll until fd is closed. Its events carry the given connection number.
 func (p *poller) add(fd int, slot int32) error {
 	ev := unix.EpollEvent{Events: unix.EPOLLIN | unix.EPOLLOUT | unix.EPOLLRDHUP | unix.EPOLLET, Fd: slot}
 	if err := unix.EpollCtl(p.fd, unix.EPOLL_CTL_ADD, fd, &ev); err != nil {

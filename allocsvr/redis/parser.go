@@ -33,8 +33,8 @@ func protocolErrorf(format string, a ...any) error {
 // parser parses commands incrementally. It remembers its position in an incomplete command, so that
 // a command that arrives in small pieces is not parsed again from the start.
 type parser struct {
-	// The multi flag is set while an array command is incomplete. The next three fields then hold
-	// the number of missing arguments, the bytes parsed, and the total argument length so far.
+	// Progress in an incomplete array command, valid while multi is set: arguments still missing
+	// (left), bytes parsed (at), and total argument length so far (size).
 	multi          bool
 	left, at, size int
 	// spans holds the offsets of the parsed arguments within the command.

@@ -52,9 +52,8 @@ func eval(c *client, a [][]byte) commandStatus {
 	return waiting
 }
 
-// scriptFailed is the prefix of script errors. It makes the redis-py client raise a connection
-// error. An ordinary error would make django-redis retry with GET and SET, which can produce
-// duplicate numbers.
+// scriptFailed is a prefix for script errors that makes redis-py raise a connection error. After
+// any ordinary error, django-redis falls back to GET and SET, which can produce duplicate numbers.
 const scriptFailed = "LOADING "
 
 func (s script) run(c *client, increment *dispatch.Operation) error {

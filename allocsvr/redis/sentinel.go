@@ -10,9 +10,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
-// Every node acts as a Redis Sentinel that names itself as the master, since any node serves any
-// key. When the node fails, a client loses both its Sentinel and its master, and asks the next
-// Sentinel. No failover event is ever published.
+// Every node acts as a Redis Sentinel and reports itself as the master, because any node serves any
+// key. When a node fails, its clients ask the next Sentinel in their list, so no failover event is
+// ever published.
 
 const (
 	// defaultMaster is the master name used in the Redis documentation's examples.
@@ -87,8 +87,8 @@ func (c *client) instance(m member, name, flags string, extra ...string) {
 
 func (s *Server) ready() bool { return s.cfg.Ready == nil || s.cfg.Ready() == nil }
 
-// disconnectWhenUnready disconnects clients when this node cannot serve, so that they look for
-// another master. Each connection is closed before its next command.
+// disconnectWhenUnready makes clients fail over when this node cannot serve, by closing each
+// connection before its next command.
 func (s *Server) disconnectWhenUnready() {
 	for unready := 0; notify.Pause(s.serving, readyPoll); {
 		if unready++; s.ready() {
@@ -99,7 +99,6 @@ func (s *Server) disconnectWhenUnready() {
 	}
 }
 
-// subscription is a channel or a pattern of channels.
 type subscription struct {
 	name    string
 	pattern bool

@@ -89,14 +89,14 @@ type Server struct {
 	ids           atomic.Int64
 	bufferedBytes atomic.Int64 // total buffer memory of all clients
 
-	// Clients with an ID below disconnectBelow are disconnected, so that they fail over to another
-	// node. A background readiness check sets this value. The first Sentinel command starts that
-	// check.
+	// The first Sentinel command starts a periodic readiness check. When this node cannot serve,
+	// the check sets disconnectBelow. Clients with a lower ID are then disconnected, so that they
+	// fail over.
 	sentinelOnce    sync.Once
 	disconnectBelow atomic.Int64
 
-	// The serving context is canceled when the server stops accepting commands. The ctx context is
-	// canceled later, to abort the commands still running.
+	// Shutdown first cancels serving, to stop accepting commands. It later cancels ctx, to abort
+	// the commands still running.
 	serving, ctx context.Context
 	refuse, kill context.CancelFunc
 	accepting    chan struct{} // closed when the accept loop has exited
@@ -156,8 +156,8 @@ func (s *Server) Stop(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// unauthenticatedShare limits unauthenticated clients to one sixteenth of the allowed connections.
-// A client counts as unauthenticated until its first authorized command.
+// At most 1/unauthenticatedShare of the allowed connections may be unauthenticated. A client counts
+// as unauthenticated until its first authorized command.
 const unauthenticatedShare = 16
 
 const acceptBackoff = 50 * time.Millisecond

@@ -12,7 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// The setting type describes one command of the SET family.
+// A setting holds the options of SET or one of its variants.
 type setting struct {
 	// ifAbsent and ifExists are the NX and XX options.
 	ifAbsent, ifExists bool
@@ -24,7 +24,7 @@ type setReply uint8
 const (
 	replyOK       setReply = iota // replies OK, or null if the NX or XX condition failed
 	replyApplied                  // replies 1, or 0 if the NX or XX condition failed
-	replyCreated                  // replies with the number of counters created
+	replyCreated                  // replies with how many keys were created
 	replyPrevious                 // replies with the counter's previous value
 )
 
@@ -72,7 +72,6 @@ func setExpiring(c *client, a [][]byte) commandStatus {
 	return setTo(c, [][]byte{a[0], a[2], []byte("EX"), a[1]})
 }
 
-// The pairs method sets counters from alternating keys and values.
 func (set setting) pairs(c *client, in scope, a [][]byte) commandStatus {
 	values := make([]terms.Seq, len(a)/2)
 	for i := range values {

@@ -40,8 +40,8 @@ func (c *client) durableReplicas(args [][]byte) (replicas int64, ok bool) {
 	if c.s.cfg.Replicas != nil {
 		replicas = int64(c.s.cfg.Replicas())
 	}
-	// With timeout 0, real Redis replies only once enough replicas have confirmed. A client may
-	// therefore treat any count as success, so reply with an error if there are too few replicas.
+	// With timeout 0, Redis blocks until enough replicas confirm, so clients may treat any numeric
+	// reply as success. Reply with an error if there are too few replicas.
 	if wanted > replicas && timeout == 0 {
 		noun := "replicas"
 		if replicas == 1 {

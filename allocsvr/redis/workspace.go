@@ -15,18 +15,16 @@ type workspace struct {
 	op   *dispatch.Operation
 	// req is shared by the commands of one pipeline. It is nil until the first command runs.
 	req *dispatch.Request
-	// Consecutive increments or single-key reads are executed as one batch. The batching field is
-	// the command type of the current batch, or nil.
+	// Operation of the current batch of consecutive increments or single-key reads, or nil.
 	batching *dispatch.Operation
-	// The waits function finishes a command that has to block. It must not run on an event loop.
+	// Finishes a command that has to block. An event loop must not call it.
 	waits func(*client)
 }
 
 // batchMax is the maximum number of commands in a batch.
 const batchMax = 128
 
-// begin starts a request. The caller must already have recorded the outcome of the previous
-// request.
+// begin starts a request. The caller must first call Request.Record for the previous one.
 func (c *client) begin(op *dispatch.Operation) *dispatch.Request {
 	t := c.t
 	if t.req == nil {
@@ -124,8 +122,8 @@ func (c *client) awaitBatch() {
 	c.answerBatch()
 }
 
-// keepReadOrder ensures that pipelined reads of one key never decrease. A read that had to wait may
-// have seen a higher value than a later read that did not wait.
+// keepReadOrder ensures that pipelined reads of one key never decrease. They otherwise could,
+// because a read that waits may complete after a later read.
 func keepReadOrder(items []dispatch.Item) {
 	for i := range items {
 		for j := range i {

@@ -16,8 +16,8 @@ import (
 
 const (
 	// transferTimeout is how long a handover waits for deduplication caches to reach the new owner.
-	// A shorter timeout would not help: an unresponsive new owner blocks its sections until its
-	// lease expires, which by default takes no longer than this timeout.
+	// A shorter wait would gain nothing. If the new owner is unresponsive, its sections stay
+	// unavailable until its lease expires, which by default takes up to this long.
 	transferTimeout = 2500 * time.Millisecond
 	// peerCooldown is how long the Carrier skips a new owner that did not respond, so that a
 	// handover of many sections still finishes in time.
@@ -134,7 +134,7 @@ func (c *Carrier) Plan(plan map[terms.Section]Target) {
 	}
 }
 
-// planned returns the section's currently intended new owner. The caller must hold c.mu.
+// Returns the section's latest planned owner. The caller must hold c.mu.
 func (c *Carrier) planned(it Item) Target {
 	if now, ok := c.plan[it.Section]; ok && now.Epoch == it.Epoch {
 		return now

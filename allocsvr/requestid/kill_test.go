@@ -145,7 +145,7 @@ func TestEachRequestGetsOneNumberDespiteProcessKills(t *testing.T) {
 				t.Fatalf("request %d, want %d", id, expect)
 			}
 			expect++
-			// Requests go to the keys round-robin, so each has one correct result.
+			// Requests cycle through the keys, so the request ID determines the expected number.
 			if want := terms.Seq(id/killKeys + 1); first != want {
 				t.Fatalf("round %d: request %d got %d, want %d", round, id, first, want)
 			}

@@ -39,10 +39,9 @@ func (s *section) newPage(space terms.SpaceID, now uint64) (*page, error) {
 	return p, nil
 }
 
-// The page method obtains a memory page for a section, which must be locked. If the cache is full,
-// the oldest page is evicted and reused. If the key space is at its own limit, the evicted page
-// comes from that space. A space may briefly exceed its limit, because pages being written cannot
-// be evicted.
+// Returns a memory page for s, which must be locked. A full cache evicts and reuses its oldest
+// page. A key space at its own limit reuses its own oldest page. Pages that are being written
+// cannot be evicted, so a space may briefly exceed its limit.
 func (t *Window) page(s *section, space terms.SpaceID) (*arena.Page, error) {
 	var got *arena.Page
 	for over := t.excessPages(space); over > 0; over-- {
@@ -115,7 +114,7 @@ func (t *Window) dropOldest(locked *section, of ...terms.SpaceID) *arena.Page {
 			s.mu.Unlock()
 		}
 	}
-	var oldest *page // keep the section with the oldest page so far locked
+	var oldest *page // its section stays locked during the search
 	for _, s := range sections {
 		if s != locked {
 			if !s.mu.TryLock() {
@@ -157,7 +156,7 @@ func (s *section) oldest(of ...terms.SpaceID) *page {
 			oldest = p
 		}
 		if p.next == pageEntries {
-			break // all later pages have newer records
+			break // pages after a full page hold only newer records
 		}
 	}
 	return oldest
@@ -187,8 +186,8 @@ func (s *section) drop(p *page) *arena.Page {
 	case since > s.since:
 		s.sinceBySpace[p.space] = max(s.sinceBySpace[p.space], since)
 	}
-	// Persist the start of the period that the cache fully covers. An import extends that period
-	// only after it has added all its records.
+	// Persist the time from which the cache is complete. During an import, do not move that time
+	// back, because some records have not been added yet.
 	if since := s.sinceForAll(); !s.importing || s.t.records.Since(s.no) < since {
 		s.t.records.NoteSince(s.no, since)
 	}
@@ -198,7 +197,7 @@ func (s *section) drop(p *page) *arena.Page {
 			s.index.remove(w[0].Load(), locationOf(p.ord, i), s.digestA)
 		}
 	}
-	// Shift the front of the list, because the page is near the front and the list may be long.
+	// Remove p by moving the elements before it, which are few, rather than those after it.
 	copy(s.pages[1:], s.pages[:slices.Index(s.pages, p)])
 	s.pages[0], s.pages = nil, s.pages[1:]
 	s.ords[p.ord], s.freeOrds = nil, append(s.freeOrds, p.ord)

@@ -56,14 +56,14 @@ func countWord(n uint32, afterHole bool) uint32 {
 
 func (e Entry) countWord() uint32 { return countWord(e.Count, e.AfterHole) }
 
-// A page of records has this layout:
+// A page has a 4-word header, followed by records of 4 words each:
 //
-//	word 0: [check:32][1:32]   0 = not in use yet
-//	word 1: base time, Unix ms   word 2: serial, increasing across the whole cache
-//	word 3: the space of its keys, or 0 for any space
-//	records of 4 words:
-//	  word 0: A       word 1: [check:16][B:48], 0 = no record, written last
-//	  word 2: first   word 3: [ms since base:32][after a gap:1][count:31]
+//	header 0: [checksum:32][1:32], or 0 if unused    1: base time in Unix ms
+//	       2: cache-wide page serial number          3: key space ID, or 0 for any
+//	record 0: Digest.A                               1: [checksum:16][Digest.B:48]
+//	       2: first number                           3: [ms since base:32][after a gap:1][count:31]
+//
+// A record's word 1 is written last, and is 0 if there is no record.
 const (
 	headWords   = 4
 	entryWords  = 4

@@ -12,9 +12,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// section is the deduplication cache of one section. It indexes the records stored in the arena.
-// The index is rebuilt whenever the arena discards those records, which a generation counter
-// detects.
+// A section holds one section's deduplication cache, as an index of the records in the arena. The
+// index is rebuilt when the generation number shows that the arena has discarded those records.
 type section struct {
 	t  *Window
 	no terms.Section
@@ -24,14 +23,13 @@ type section struct {
 	// The cache holds every response from this time onward (Unix ms). Zero means not set yet.
 	since     uint64
 	importing bool
-	begun     bool    // true once the section has received a request since it was loaded
+	begun     bool    // set by the first request after the section is loaded
 	pages     []*page // oldest first
 	ords      []*page // indexed by page number; nil for unused numbers
 	freeOrds  []int
-	// The writing map holds, for each key space, the page to which new records are appended.
+	// The page that receives new records, for each key space.
 	writing map[terms.SpaceID]*page
-	// sinceBySpace holds, for each key space with evicted records, the time after which no record
-	// is missing.
+	// For each key space that has had records evicted, the time from which its cache is complete.
 	sinceBySpace map[terms.SpaceID]uint64
 	index        index
 	pending      map[Digest]*pending
@@ -95,8 +93,8 @@ func (s *section) forget(at location, d Digest) {
 	entryAt(s.ords[ord].mem.Words, i)[1].Store(0)
 }
 
-// refresh reloads the section if the arena has discarded its records. On first use, it marks the
-// cache as complete from now on.
+// refresh reloads the section if the arena has discarded its records. On first use, it records the
+// current time as the start of the cache's coverage.
 func (s *section) refresh(now uint64) {
 	if s.t.records.Life(s.no) != s.generation {
 		s.load()
@@ -247,7 +245,7 @@ func (s *section) abandon(d Digest, pending *pending) {
 // that its lease does not expire during startup. The rest are indexed on first use or by Trim.
 const resumeEntries = 100_000
 
-// The resumed method runs after a process restart and indexes up to resumeEntries existing records.
+// Runs after a process restart, and indexes up to resumeEntries of the existing records.
 func (t *Window) resumed(sections uint32) {
 	t.count = sections
 	budget := resumeEntries

@@ -81,8 +81,8 @@ func (s *Stage) Take(req *seqpb.TakeWindowRequest) *seqpb.TakeWindowReply {
 		if int(p.Section) >= len(s.opened) {
 			return refuse(seqpb.RefusalCode_REFUSAL_INVALID, "section %d of %d", p.Section, len(s.opened))
 		}
-		// The permit authenticates the sender. The leader gives it only to the section's current
-		// owner.
+		// The permit is an HMAC that the leader gives only to the section's current owner, so it
+		// authenticates the sender.
 		if !hmac.Equal(p.Permit, state.Permit(s.pass, terms.SessionID(req.FromSession), terms.Section(p.Section), terms.Epoch(p.Epoch))) {
 			return refuse(seqpb.RefusalCode_REFUSAL_INVALID, "section %d is not owned by session %d at epoch %d", p.Section, req.FromSession, p.Epoch)
 		}
@@ -140,8 +140,8 @@ func (s *Stage) put(from uint64, p *seqpb.WindowPart, e Export) {
 }
 
 // Keep saves a local copy of a section's cache during a handover, in case the section is assigned
-// back to this node. The caller passes the section's next epoch. The copy is valid only for that
-// epoch, because in any later one another node may have served requests.
+// back to this node. The copy is valid only for the given epoch, which must be the section's next
+// one. By any later epoch, another node may have served requests.
 func (s *Stage) Keep(no terms.Section, epoch terms.Epoch, e Export) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

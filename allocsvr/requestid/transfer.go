@@ -14,8 +14,8 @@ import (
 
 // Export is a section's deduplication cache and key list, as sent to the section's new owner.
 type Export struct {
-	// Since is a time in Unix ms. Entries includes every response from that time onward. It is 0 if
-	// the section has no cache.
+	// Since is the time, in Unix ms, from which Entries includes every response. Since is 0 if the
+	// section has no cache.
 	Since   uint64
 	Entries []Entry
 	// Held lists the keys that the old owner had in memory, so that the new owner can prefetch
@@ -54,8 +54,8 @@ func (t *Window) Export(no terms.Section, now uint64) (Export, error) {
 	return t.export(no, now, math.MaxInt)
 }
 
-// export copies the newest records, up to the given limit. The result's Since field excludes the
-// period of the omitted records.
+// export copies at most limit of the newest records. If it omits older records, it moves the
+// result's Since past them.
 func (t *Window) export(no terms.Section, now uint64, limit int) (Export, error) {
 	defer t.arena.Guard().Enter().Exit()
 	s, err := t.lock(no, now)
@@ -96,8 +96,8 @@ func (t *Window) Parting(no terms.Section, held []terms.Key, now uint64) (e Expo
 }
 
 // Import adds the records that the old owner exported, and keeps existing records unchanged. Call
-// it before serving the section. A later call still adds the records, but does not extend the
-// period that Window.Since reports as fully covered.
+// it before serving the section. Otherwise the records are still added, but Window.Since does not
+// move back to include them.
 func (t *Window) Import(no terms.Section, e Export, now uint64) error {
 	defer t.arena.Guard().Enter().Exit()
 	s, err := t.lock(no, now)

@@ -28,8 +28,8 @@ type Options struct {
 	// the arena's size. Each page holds 127 records of one section, so a cache with many sections
 	// needs extra capacity for partly filled pages.
 	EntriesMax int
-	// FillPercent is the arena usage, including key counters, at which the cache stops growing. It
-	// applies only if EntriesMax is 0. The default is 80.
+	// FillPercent stops the cache from growing once the cache and the counters together fill this
+	// percentage of the arena. It applies only if EntriesMax is 0. The default is 80.
 	FillPercent int
 	// Window is the retention period of records. The default is DefaultWindow.
 	Window time.Duration
@@ -285,8 +285,8 @@ func (k *Token) Take(c arena.Cell, now uint64) (first, left terms.Seq, r arena.T
 	return first, left, r, err
 }
 
-// ExtendTake is like Token.Take for the first allocation after a gap. It first installs the key's
-// newly reserved range, and marks the cached response as following a gap. It returns 0 if no
+// ExtendTake applies the key's newly reserved range and then allocates like Token.Take. Use it for
+// the first allocation after a gap; the cached response records that fact. It returns 0 if no
 // numbers were issued.
 func (k *Token) ExtendTake(c arena.Cell, floor, bound terms.Seq, now uint64) (first terms.Seq, err error) {
 	err = k.noted(now, true, func(n *arena.Note) terms.Seq {

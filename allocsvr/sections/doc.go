@@ -2,23 +2,24 @@
 // each with an epoch, and the key ranges that belong to its Set.
 //
 // A Table belongs to one session. Its manager goroutine reconciles the local state with the
-// leader's latest directive: it opens sections, releases them (release.go), and releases ranges
-// that migrate to another Set (freeze.go). section.go has the per-call checks, and reservation.go
-// reserves ranges for keys. A key's reservation starts there and ends only in key_release.go,
-// release.go or freeze.go.
+// leader's latest section assignment: it opens sections, releases them (release.go), and releases
+// ranges that migrate to another Set (freeze.go). section.go has the per-call checks, and
+// reservation.go reserves ranges for keys. Only key_release.go, release.go and freeze.go give
+// unused numbers back to the stores.
 //
 // Guarantees:
 //   - Only keys in open sections and in the Set's own ranges are served (Table.Serves). The stores
 //     track both as well, and are authoritative.
 //   - A closed section never reopens in the same epoch. A release is sent only after the close is
-//     recorded in the arena and all callers have left the guard, so the released counter is exact.
+//     recorded in the arena and all allocations in progress have finished, so the released counter
+//     is exact.
 //   - A key is freed only after its release has been acknowledged.
 //   - A range is reserved only while the key's section is serving, and extends at most one step
 //     beyond what callers requested (reservation.go).
 //   - The first numbers after a gap are returned together with the gap (Table.TakeFirst).
 //
-// floors.go records the last numbers of quiet keys, and exact.go supports exact spaces.
+// floors.go records the last numbers of idle keys, and exact.go supports exact (gapless) spaces.
 //
-// A section's lock is private to this package. It is never held while waiting, or by a caller whose
-// key has reserved numbers.
+// A section's lock is private to this package. It is never held while waiting, and is not needed to
+// issue numbers that are already reserved.
 package sections

@@ -26,8 +26,8 @@ func (s *Spaces) Exact(k terms.Key) bool {
 // this Set.
 func (t *Table) ServesExact(k terms.Key) bool { return t.Spaces().Exact(k) && t.Ranges().Has(k) }
 
-// Release starts returning a key's unused reserved numbers to the stores, even if the key is not in
-// this node's memory. See Table.Advance for the results.
+// Release starts giving a key's unused reserved numbers back to the stores, even if the key is not
+// in this node's memory. Its results are the same as those of Table.Advance.
 func (t *Table) Release(k terms.Key) (*Advance, Wait, *status.Failure) {
 	return t.advance(k, 0, false, true)
 }
@@ -50,8 +50,8 @@ func (t *Table) releaseExact(keys []terms.Key) []terms.Key {
 }
 
 // AdvanceExact is like Table.Advance for a key in an exact (gapless) space, and works on any node.
-// The operation has no effect, and its Settled field stays false, if the key has reserved numbers,
-// is migrating, or is no longer in an exact space.
+// If the key has reserved numbers, is migrating, or has left exact mode, the operation does nothing
+// and Advance.Settled stays false.
 func (t *Table) AdvanceExact(k terms.Key, to terms.Seq, ifNone bool) *Advance {
 	return &Advance{to: to, ifNone: ifNone, exact: true, back: &keyRelease{sec: t.Of(k), key: k, done: make(chan struct{})}}
 }

@@ -21,15 +21,14 @@ const (
 	quietSweeps = 2
 	// After a slow scan, pause for this multiple of the scan's duration.
 	sweepRest = 30
-	// Updates are queued in groups of recordsMax, with a pause after each. A commit that holds more
-	// would delay the calls that share it.
+	// Updates are queued in groups of recordsMax, with a pause after each group. A larger group
+	// would slow down the client calls in the same Raft commit.
 	recordsMax  = 500
 	recordPause = 20 * time.Millisecond
 )
 
-// The mark type is a per-key fingerprint that detects idle keys. Its upper 14 bits are a hash of
-// the key and its counter. Its lower 2 bits count the consecutive scans in which the hash did not
-// change.
+// A mark is a per-key fingerprint that detects idle keys. Its upper 14 bits are a hash of the key
+// and its counter. Its lower 2 bits count the consecutive scans in which the hash did not change.
 type mark uint16
 
 const (
@@ -43,8 +42,8 @@ func markOf(k terms.Key, cur terms.Seq) mark {
 
 type sweptSection struct {
 	epoch terms.Epoch
-	// These fields describe the previous scan: how many numbers the section had issued, and whether
-	// any key's counter still had to be persisted.
+	// At the previous scan, the section had issued this many numbers. The flag is true if that scan
+	// left a key whose counter was not yet persisted.
 	taken      uint64
 	unrecorded bool
 	marks      map[arena.Shelf][]mark
@@ -126,8 +125,8 @@ type floorRecord struct {
 	cur   terms.Seq
 }
 
-// Fill implements storelink.Item. The update is skipped if the key is being released, because the
-// stores would treat it as a new reservation.
+// Fill implements storelink.Item. It skips a key that is being released, because the stores would
+// mistake the update for a request to reserve more numbers.
 func (r *floorRecord) Fill(op *state.Op) bool {
 	sec := r.sec
 	sec.mu.Lock()

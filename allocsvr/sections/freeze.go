@@ -148,9 +148,9 @@ func (it *rangeReleaseItem) Fill(op *state.Op) bool {
 	return true
 }
 
-// Done implements storelink.Item. The range's keys are checked again if the operation was not sent
-// or the stores disputed a key's counter. Other rejections are ignored, because they normally mean
-// that the migration no longer waits for this node.
+// Done implements storelink.Item. If the release was not sent, or the stores rejected a key's
+// counter, the manager scans the key range again. Other rejections normally mean that the migration
+// no longer waits for this node, so they count as success.
 func (it *rangeReleaseItem) Done(res state.OpResult, err error) {
 	then := it.f.markReleased
 	switch {
@@ -244,11 +244,7 @@ func (b *freezes) shut() []sets.Range {
 	return sets.Normal(all)
 }
 
-// rangeScan is the result of scanning the keys of a frozen range:
-//
-//   - closed: the key releases in flight
-//   - elsewhere: the number of keys that will be released with their whole section
-//   - doubted: the number of keys on which the stores and the arena disagree
+// rangeScan is the result of scanning a key range that is frozen for a migration.
 type rangeScan struct {
 	closed             []*keyRelease
 	elsewhere, doubted int
@@ -263,8 +259,8 @@ func (f *freeze) applyScan() {
 	}
 }
 
-// The returned method reports whether the stores have answered every key release in a migrating
-// range. If all keys were released successfully, the release of the whole range can start.
+// Reports whether the stores have answered the release of every key in the migrating range. If all
+// those releases succeeded, it also marks the range itself as ready to be released.
 func (f *freeze) returned() bool {
 	well := len(f.found.closed) > 0 && f.found.elsewhere == 0
 	for _, ev := range f.found.closed {

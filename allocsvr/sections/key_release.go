@@ -39,8 +39,8 @@ type keyRelease struct {
 	cur        terms.Seq
 	sent       bool // used only by Bugs.ForgetBeforeAck
 	forAdvance bool
-	// The done channel is closed when the key may be reserved again. If the release succeeded, the
-	// freed flag is set first.
+	// Closed when new numbers may be reserved for the key again. After a successful release, freed
+	// is set before the channel is closed.
 	done  chan struct{}
 	freed bool
 }
@@ -147,8 +147,8 @@ func (ev *keyRelease) Done(res state.OpResult, err error) {
 	}
 	switch res.Refusal {
 	case state.OK, state.RefusedRange:
-		// A rejection with RefusedRange is harmless. It means that the key was released earlier and
-		// now belongs to another Set.
+		// RefusedRange is harmless: this node released the key earlier, and the key has since
+		// migrated to another Set.
 		sec.forgetKey(ev.key)
 		ev.freed = true
 		if !ev.forAdvance {
@@ -175,15 +175,15 @@ type Advance struct {
 	exact bool
 	// sent counts the attempts. If it is above 1, an earlier attempt may have been applied.
 	sent int
-	// Issued means that another system issued the skipped numbers, so they are not a gap. The
-	// caller may set it before calling SendAdvances.
+	// Issued may be set before SendAdvances if another system has already issued the numbers that
+	// the advance skips. They are then not reported as a gap.
 	Issued bool
 
 	// Before and Now are the counter's old and new values. They are valid once the operation has
 	// finished.
 	Before, Now terms.Seq
-	// Existed is true if the stores reported that the key already existed. A key also existed if
-	// the Before field is nonzero, even when this field is false.
+	// Existed is true if the stores reported that the key already existed. A nonzero Advance.Before
+	// also means that the key existed, even if Existed is false.
 	Existed bool
 	// Fail is set if the operation failed. If Fail is nil and Settled is false, the key changed
 	// owners and the caller must retry.
@@ -201,8 +201,8 @@ func (t *Table) Advance(k terms.Key, to terms.Seq, ifNone bool) (*Advance, Wait,
 	return t.advance(k, to, ifNone, false)
 }
 
-// The advance method implements Table.Advance and Table.Release. If the release parameter is true,
-// the key's unused numbers are returned even when its counter needs no change.
+// Implements Table.Advance and Table.Release. If release is true, the key's unused numbers go back
+// to the stores even when its counter needs no change.
 func (t *Table) advance(k terms.Key, to terms.Seq, ifNone, release bool) (*Advance, Wait, *status.Failure) {
 	sec := t.Of(k)
 	sec.mu.Lock()
@@ -292,7 +292,6 @@ func (a *advanceItem) Done(res state.OpResult, err error) {
 	}
 }
 
-// answer records the stores' reply to an advance and converts it for keyRelease.Done.
 func (a *advanceItem) answer(res state.OpResult) (state.OpResult, error) {
 	a.Existed = res.Existed
 	switch res.Refusal {

@@ -36,19 +36,18 @@ type manager struct {
 	// endedEpoch holds the last epoch in which this node gave up each section. It prevents an
 	// outdated assignment from the leader from reopening the section.
 	endedEpoch map[terms.Section]terms.Epoch
-	// The doubts map counts, per section, the consecutive releases that the stores rejected as
-	// inconsistent. Such a release is not attempted again until the retry timer fires.
+	// For each section, how many consecutive releases the stores rejected as inconsistent. A
+	// rejected release is attempted again only when the retry timer fires.
 	doubts map[terms.Section]int
 	retry  *time.Timer
-	// Sections are released in groups. These fields hold the current group's number of
-	// unacknowledged operations and the time when its sections stopped serving.
+	// Sections are released in groups. For the current group, track how many operations are
+	// unacknowledged and when its sections stopped serving.
 	outstanding int
 	closed      time.Time
-	// The rest timer ends the pause between two groups of section releases. The resting flag is
-	// true during that pause.
+	// The manager pauses between two groups of section releases, until this timer fires.
 	rest    *time.Timer
 	resting bool
-	// The left field counts the sections that are waiting to be released.
+	// The number of sections that are waiting to be released.
 	left    int
 	freezes freezes
 
@@ -60,10 +59,10 @@ type manager struct {
 type event struct {
 	sec   terms.Section
 	epoch terms.Epoch
-	// rel is a section release that has finished. If it is nil, the event means that this node has
-	// lost the section.
+	// The section release that has finished, or nil if the event reports that this node lost the
+	// section.
 	rel *release
-	// The then callback, if set, runs instead of the default handling.
+	// If set, this callback runs instead of the default handling of the event.
 	then func()
 }
 

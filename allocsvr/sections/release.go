@@ -63,7 +63,7 @@ type release struct {
 	// deadline.
 	hurried      bool
 	inconsistent atomic.Bool
-	// abandoned is used only by Bugs.ReopenClosing.
+	// Set only by the injected defect Bugs.ReopenClosing.
 	abandoned atomic.Bool
 }
 
@@ -149,7 +149,7 @@ func (k *manager) closeSection(rel *release) []storelink.Item {
 	k.t.cfg.Arena.Each(rel.sec, func(key terms.Key, c arena.Cell) bool {
 		cur, bound, _ := c.Load()
 		if bound == 0 {
-			// This key issued no numbers, so the release of the whole section covers it.
+			// This key issued no numbers, so it needs no release operation of its own.
 			return true
 		}
 		if !sloppy {
@@ -172,7 +172,6 @@ func (k *manager) reopen(rel *release) {
 	k.t.sections[rel.sec].start(rel.epoch)
 }
 
-// The released method cleans up after a section's release has succeeded or failed.
 func (k *manager) released(ctx context.Context, rel *release) {
 	if k.releases[rel.sec] != rel {
 		return
@@ -197,8 +196,8 @@ func (k *manager) released(ctx context.Context, rel *release) {
 	k.forget(rel.sec, rel.epoch)
 }
 
-// The keep method saves a local copy of a released section's deduplication cache and key list. The
-// copy lets this node still detect retries if the leader assigns the section back to it.
+// Saves a local copy of a released section's deduplication cache and key list, so that this node
+// can still detect retries if the leader assigns the section back to it.
 func (k *manager) keep(rel *release) {
 	e, _ := k.t.cfg.Window.Parting(rel.sec, rel.held, uint64(time.Now().UnixMilli()))
 	if e.Since != 0 || len(e.Held) > 0 {

@@ -24,32 +24,29 @@ import (
 // numbers, or if concurrent calls used up the numbers reserved for that call (see Acquire). A key
 // therefore holds at most one step of unissued numbers, plus those reserved for such calls.
 
-// Raise is a range reservation for one key. The fields after epoch are guarded by sec.mu.
+// Raise is a request to the stores to reserve a range of numbers for one key. The section's lock
+// guards all fields except sec, key and epoch.
 type Raise struct {
 	sec   *Section
 	key   terms.Key
 	epoch terms.Epoch
 
-	// These fields determine the size of the reservation:
-	//
-	//   - need: the largest count that a waiting caller requires
-	//   - step: the key's normal size, computed from the counter (cur) and the time (at)
-	//   - asked: the size requested, which is the larger of need and step
+	// The size to request (asked) is the larger of two values. One is the largest count that a
+	// waiting caller requires (need). The other is the key's normal reservation size (step), which
+	// is computed from its counter (cur) and the time (at).
 	need, asked, step, cur terms.Seq
 	at                     time.Time
-	// The spare field is how many extra numbers to reserve, in case concurrent calls take some
-	// first.
+	// How many extra numbers to reserve, in case concurrent calls take some first.
 	spare terms.Seq
-	// The most field limits the size of a prefetch. The limit is ignored once a caller waits for
-	// the reservation.
-	most terms.Seq
-	// These flags record whether the reservation is queued, and whether it has high priority.
+	// The maximum size of a prefetch. It no longer applies once a caller waits for the reservation.
+	most           terms.Seq
 	queued, urgent bool
-	// carrier is the queue entry that was sent to the stores, or nil if none has been sent yet.
+	// The queue entry that was sent to the stores, or nil if none has been sent yet.
 	carrier *ticket
 	settled bool
 
-	// These fields are set before done is closed. If moving is true, the caller should retry later.
+	// The outcome is set before the done channel is closed. If the key is migrating (moving is
+	// true), the caller should retry later.
 	fail   *status.Failure
 	moving bool
 	done   chan struct{}
@@ -311,8 +308,8 @@ func (s *Spaces) Named(name string) (terms.Space, bool) {
 // loses its entry restarts at the minimum step, which costs more reservations but never widens a
 // gap.
 type spaceSteps struct {
-	// The half field caches half of the maximum step. A key with at least that many numbers left
-	// needs no prefetch.
+	// Half of the maximum reservation size. A key with at least this many numbers left needs no
+	// prefetch.
 	half terms.Seq
 	Steps
 	name  string
@@ -321,7 +318,7 @@ type spaceSteps struct {
 	known [][adaptiveWays]keyStep // empty for a fixed step
 
 	sum atomic.Uint64
-	// The raises array is a histogram of reservation sizes; see stepBuckets.
+	// A histogram of reservation sizes, with the bounds in stepBuckets.
 	raises [len(stepBuckets) + 1]atomic.Uint64
 }
 
@@ -336,12 +333,12 @@ const (
 	adaptiveStripes = 64
 	adaptiveWays    = 4
 	adaptiveChange  = 4
-	// A key's rate statistics may be discarded after this many Steps.Target periods without a
-	// reservation.
+	// A key's rate statistics may be discarded once the key has made no reservation for
+	// adaptiveStale times Steps.Target.
 	adaptiveStale = 8
 )
 
-// newSpaceSteps requires a policy that Steps.Check has accepted.
+// The policy must have passed Steps.Check.
 func newSpaceSteps(name string, s Steps) *spaceSteps {
 	st := &spaceSteps{name: name, Steps: s, half: s.Largest() / 2, begun: time.Now()}
 	if !s.Adaptive {
@@ -390,7 +387,7 @@ func (st *spaceSteps) granted(k terms.Key, cur, step terms.Seq, now time.Time) {
 	*p = keyStep{tag: tag, at: st.ms(now), cur: uint32(cur), step: uint32(step)}
 }
 
-// The last method returns the size of the key's previous step, or the minimum step if that is
+// Returns the size of the key's previous reservation, or the minimum size if the previous one is
 // unknown.
 func (st *spaceSteps) last(k terms.Key) terms.Seq {
 	if !st.Adaptive {

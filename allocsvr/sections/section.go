@@ -41,16 +41,15 @@ type Section struct {
 	no    terms.Section
 	phase State
 	epoch terms.Epoch // the current epoch, or the previous one if the section is not owned
-	// The raises map holds the queued and in-flight range reservations, at most one per key.
+	// The range reservations that are queued or in flight.
 	raises     map[terms.Key]*Raise
 	raisesGrew bool
-	// The holes map holds the gaps that have not been reported to a caller yet. A key with such a
-	// gap cannot use the lock-free allocation path, which would skip the report.
+	// The gaps that have not been reported to a caller yet. A key with such a gap cannot use the
+	// lock-free allocation path, which would skip the report.
 	holes map[terms.Key]Hole
-	// The returning map holds the keys whose release the stores have not acknowledged yet.
+	// The keys whose release the stores have not acknowledged yet.
 	returning map[terms.Key]*keyRelease
-	// The doubted map holds the keys that are not served because their record in the stores
-	// contradicts the arena.
+	// The keys that are not served because the stores and the arena disagree about their counters.
 	doubted map[terms.Key]bool
 
 	left atomic.Uint32
@@ -59,11 +58,11 @@ type Section struct {
 // Hole is a gap: the range of numbers skipped before the first number of a key's new reservation.
 type Hole struct {
 	From, To terms.Seq
-	// The new reservation covers the numbers above floor, up to and including bound.
+	// The key's newly reserved numbers are floor+1 through bound.
 	floor, bound terms.Seq
 }
 
-// No returns the section's number.
+// No returns the index of the section.
 func (sec *Section) No() terms.Section { return sec.no }
 
 // Open reports whether callers may take numbers for the section's keys.
@@ -86,14 +85,14 @@ func (sec *Section) Serving() terms.Epoch {
 	return sec.epoch
 }
 
-// serving requires the caller to hold sec.mu.
+// The caller must hold sec.mu.
 func (sec *Section) serving() bool { return sec.phase == Serving && !sec.t.lost.Load() }
 
-// servingAt requires the caller to hold sec.mu.
+// The caller must hold sec.mu.
 func (sec *Section) servingAt(e terms.Epoch) bool { return sec.epoch == e && sec.serving() }
 
-// Left returns a counter that changes when a key of the section is evicted or migrates in from
-// another Set. Values read from the stores before such a change may be out of date.
+// Left returns a change counter. It increases when a key of the section is evicted or migrates in
+// from another Set. Values that were read from the stores before the increase may be out of date.
 func (sec *Section) Left() uint32 { return sec.left.Load() }
 
 // Of returns the section of a key.
@@ -185,8 +184,8 @@ func (r *Ranges) Frozen(k terms.Key) bool {
 	return false
 }
 
-// Here returns the section's epoch if this node can serve the key now. Otherwise it returns 0, with
-// either a condition to wait for or a failure.
+// Here checks whether this node can serve the key now, and if so returns the epoch of the key's
+// section. Otherwise it returns 0, with either a condition to wait for or a failure.
 func (t *Table) Here(k terms.Key) (terms.Epoch, Wait, *status.Failure) {
 	sec := t.Of(k)
 	sec.mu.Lock()
@@ -198,7 +197,7 @@ func (t *Table) Here(k terms.Key) (terms.Epoch, Wait, *status.Failure) {
 	return e, wait, fail
 }
 
-// The here method is like Table.Here, but does not check whether the Set is closed. The caller must
+// Like Table.Here, but does not check whether the whole Set has stopped serving. The caller must
 // hold sec.mu.
 func (sec *Section) here(k terms.Key) (terms.Epoch, Wait, *status.Failure) {
 	switch ours := sec.t.ranges.Load(); {
@@ -244,26 +243,25 @@ func (sec *Section) redirect(k terms.Key) (fail *status.Failure, stay bool) {
 	}, false
 }
 
-// Wait describes what a blocked call must wait for before it retries. If the End and Until fields
-// are both unset, the call waits until this node's sections or key ranges change.
+// Wait describes what a blocked call must wait for before it retries. If neither Wait.End nor
+// Wait.Until is set, the call waits until this node's sections or key ranges change.
 type Wait struct {
 	// End is closed when the pending reservation or release finishes.
 	End <-chan struct{}
 	// Raise is the pending range reservation, if the key is waiting for one.
 	Raise *Raise
-	// Room is true if the key is waiting for arena space.
+	// Room is true if the call must wait for free memory in the arena.
 	Room bool
 	// Passing is true while the section is being handed over.
 	Passing bool
-	// Until is the latest time to check again. Zero means no time limit.
+	// Until is the time at which the call must retry at the latest. Zero means no time limit.
 	Until time.Time
 	// Late is the failure to return if the caller times out. If it is nil, a generic failure is
 	// used.
 	Late *status.Failure
 }
 
-// These failures explain why a key gets no numbers. They have no per-call details, so they are
-// shared.
+// Allocation failures that have no per-call details, so that all calls can share one value.
 var (
 	ErrExhausted = &status.Failure{Code: seqpb.Code_CODE_EXHAUSTED, Message: fmt.Sprintf("the key has fewer numbers left below %d than were asked for", terms.MaxSeq)}
 	ErrStopping  = &status.Failure{Code: seqpb.Code_CODE_UNAVAILABLE, Message: "this node is stopping"}
@@ -278,9 +276,9 @@ const movingPause = 10 * time.Millisecond
 
 var ready = func() <-chan struct{} { c := make(chan struct{}); close(c); return c }()
 
-// Acquire starts the operation, usually a range reservation, that the key needs before it can issue
-// n numbers. It returns what to wait for. On a retry, pass the reservation that the call previously
-// waited for. The order of the checks matters.
+// Acquire starts whatever the key needs before it can issue n numbers, usually a range reservation,
+// and returns what the call must wait for. On a retry, last is the reservation that the call waited
+// for before. The order of the checks in this function matters.
 func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Raise) (Wait, *status.Failure) {
 	sec := t.Of(k)
 	sec.mu.Lock()
@@ -333,8 +331,8 @@ func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Raise) (Wait, *status.Fa
 	case bound != 0 && bound-cur >= n:
 		return Wait{End: ready}, nil
 	}
-	// Reserve at least the count that the call needs. If concurrent calls used up part of its
-	// previous reservation, add twice the amount that they took, up to the maximum step. This keeps
+	// Concurrent calls may have taken numbers that were reserved for this call. If so, reserve
+	// extra this time: twice as many as they took, up to the maximum reservation size. This keeps
 	// small calls from starving a large one.
 	var spare terms.Seq
 	if last != nil {
@@ -368,8 +366,8 @@ func (t *Table) TakeFirst(in arena.Token, k terms.Key, n terms.Seq, take func(fl
 	return first, h, nil
 }
 
-// Took records that n numbers were issued for a key, and starts a prefetch if few remain. It takes
-// the section's lock only in that case. The caller must hold the guard.
+// Took records that n numbers were issued for a key. If few reserved numbers remain, it locks the
+// section and starts a prefetch. The caller must hold the arena guard.
 func (t *Table) Took(in arena.Token, sec *Section, k terms.Key, n, left terms.Seq) {
 	t.taken.add(in, sec.no, uint64(n))
 	if st := t.Spaces().of(k); left < st.half && st.runsLow(k, left, n) {
@@ -377,8 +375,8 @@ func (t *Table) Took(in arena.Token, sec *Section, k terms.Key, n, left terms.Se
 	}
 }
 
-// The taken type counts the numbers issued in each section. The counters are striped, because
-// contention on one shared cache line would dominate the cost of an allocation.
+// Counters of the numbers issued in each section. They are striped, because contention on one
+// shared cache line would dominate the cost of an allocation.
 type taken [takenStripes][]atomic.Uint64 // indexed by stripe, then section
 
 const takenStripes = 16
@@ -395,8 +393,8 @@ func (t *taken) add(in arena.Token, no terms.Section, n uint64) {
 	t[in.Stripe()%takenStripes][no].Add(n)
 }
 
-// Taken returns how many numbers this session has issued in the section. The result includes
-// everything counted before the call and never decreases.
+// Taken returns how many numbers this session has issued in the section. The result never
+// decreases, and includes every allocation that was recorded before the call.
 func (sec *Section) Taken() (n uint64) {
 	for i := range sec.t.taken {
 		n += sec.t.taken[i][sec.no].Load()

@@ -84,7 +84,7 @@ var stepBuckets = [...]terms.Seq{1, 10, 30, 100, 300, 1000, 3000, 10_000, 30_000
 type SpaceSteps struct {
 	Space string
 	Steps Steps
-	// Raises counts the successful reservations, and Numbers is their total size.
+	// Raises is the number of successful range reservations. Numbers is their total size.
 	Raises, Numbers uint64
 	// UpTo is a cumulative histogram: for each bound, the number of reservations of at most that
 	// size.

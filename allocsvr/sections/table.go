@@ -23,7 +23,7 @@ type Config struct {
 	// The leader supplies ClusterID, Set, Session, Spaces and Sections when the session starts.
 	ClusterID, Set string
 	Session        terms.SessionID
-	// Pass is the session's credential.
+	// Pass is the secret that authenticates the session.
 	Pass     []byte
 	Spaces   []terms.Space
 	Sections uint32
@@ -66,11 +66,11 @@ type Bugs struct {
 	// ServeFrozen keeps serving a range that is migrating to another Set, while reporting it as
 	// released.
 	ServeFrozen bool
-	// WarmWithoutRaise makes a section's new owner issue numbers without first reserving them from
-	// the stores.
+	// WarmWithoutRaise is a defect that makes a section's new owner issue numbers without first
+	// reserving them from the stores.
 	WarmWithoutRaise bool
-	// WarmWithoutHole makes a section's new owner omit the gap report for keys that it prefetched
-	// after a machine loss.
+	// WarmWithoutHole is a defect that makes a section's new owner omit the gap report for keys
+	// that it prefetched after a machine loss.
 	WarmWithoutHole bool
 	Arena           arena.Bugs
 }
@@ -85,8 +85,8 @@ type Table struct {
 	taken    *taken
 	manager  *manager
 	stage    *requestid.Stage
-	// The lost flag means that the session no longer owns its sections. It is set before any
-	// section is dropped, and never cleared.
+	// Set when the session no longer owns its sections, before any section is dropped. It is never
+	// cleared.
 	lost atomic.Bool
 	// ranges holds the key ranges that may be served. It is nil, and nothing is served, until the
 	// routes are known.
@@ -187,9 +187,9 @@ func (t *Table) Directed(d *seqpb.Directive) {
 // Hurry shortens the pauses between section releases so that all finish by the given time.
 func (t *Table) Hurry(by time.Time) { t.releaseDeadline.Store(&by) }
 
-// Held receives from the leader a list of keys that still have reserved numbers. If a key is in an
-// exact (gapless) space, those numbers are returned to the stores. Any other key belonged to a
-// failed node, and this node prefetches a new range if it now serves the key.
+// Held handles the leader's list of keys that still have reserved numbers. For a key in an exact
+// (gapless) space, this node gives those numbers back to the stores. Every other listed key
+// belonged to a failed node, so this node prefetches a new range if it now serves the key.
 func (t *Table) Held(keys []terms.Key) {
 	k := t.manager
 	k.mu.Lock()
@@ -202,22 +202,22 @@ func (t *Table) Held(keys []terms.Key) {
 // releases started by that directive may still be in flight.
 func (t *Table) CarriedOut() uint64 { return t.manager.appliedVersion.Load() }
 
-// Told reports whether the leader's first section assignment has been applied.
+// Told reports whether this node has applied its first section assignment from the leader.
 func (t *Table) Told() bool { return t.told.Load() }
 
-// Routed applies the latest routes and the spaces listed in them.
+// Routed updates the Table's key ranges and key spaces from the latest route table.
 func (t *Table) Routed() { t.RoutedWith(t.cfg.Routes.Load().Spaces) }
 
-// RoutedWith is like Table.Routed, but takes the key spaces from the leader's message, which may
-// list none. The cached route table's list can be wrong after the stores are rolled back.
+// RoutedWith is like Table.Routed, but uses the given key spaces (possibly none), which come from
+// the leader. The spaces in the cached route table can be wrong after the stores are rolled back.
 func (t *Table) RoutedWith(spaces []terms.Space) {
 	t.updateSpaces(spaces)
 	t.applyRoutes(t.cfg.Routes.Load(), false)
 }
 
-// applyRoutes recomputes which key ranges this node may serve. Migrated keys arrive without their
-// request IDs, so the deduplication caches of their sections are marked incomplete. This is not
-// needed on a session's first call.
+// applyRoutes recomputes which key ranges this node may serve. Keys that migrate in arrive without
+// their request IDs, so it marks the deduplication caches of their sections as incomplete. The
+// first call of a session skips that step.
 func (t *Table) applyRoutes(routes *router.Table, first bool) {
 	t.rangesMu.Lock()
 	defer t.rangesMu.Unlock()
@@ -234,7 +234,7 @@ func (t *Table) applyRoutes(routes *router.Table, first bool) {
 	t.ranges.Store(next)
 }
 
-// The returned method lists the ranges that may have migrated away and back while this node missed
+// Lists the key ranges that may have migrated to another Set and back while this node missed
 // directory updates. The caller must hold rangesMu.
 func (t *Table) returned(next *Ranges) (back []sets.Range) {
 	was := t.ranges.Load()
@@ -278,8 +278,8 @@ type Counters struct {
 	// that the stores have not acknowledged yet.
 	Evicted   atomic.Uint64
 	Returning atomic.Int64
-	// These fields count deduplication caches: sent to a section's next owner, not delivered, and
-	// received from a previous owner.
+	// WindowsSent counts the deduplication caches sent to a section's next owner, and WindowsUnsent
+	// those that could not be sent. WindowsTaken counts those received.
 	WindowsSent, WindowsUnsent, WindowsTaken atomic.Uint64
 }
 
@@ -302,9 +302,8 @@ func rangesOf(t *router.Table, set string, frozen []sets.Range) *Ranges {
 	return r
 }
 
-// The gained method returns the key ranges that this Set owns in the new version but not in the
-// receiver. A nil receiver counts as owning nothing, except that the directory's initial ranges are
-// never reported.
+// Returns the key ranges that this Set owns in next but did not own in r. If r is nil, it returns
+// all of the Set's ranges, or none if the directory is still at its first version.
 func (r *Ranges) gained(next *Ranges) []sets.Range {
 	if r == nil {
 		if next.version <= 1 {

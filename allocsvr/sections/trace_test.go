@@ -11,7 +11,7 @@ import (
 // traceResult measures how a reservation size policy performs on the chat traffic trace.
 type traceResult struct {
 	raises, messages int
-	// These fields are the mean and the maximum count of numbers that a machine loss would skip.
+	// How many numbers a machine loss would skip, on average and at most.
 	wasted float64
 	most   terms.Seq
 }

@@ -42,16 +42,15 @@ func (s *Session) depth() (int, <-chan struct{}) {
 	return 1, changed
 }
 
-// The streams method reports whether batches on this connection can be pipelined over one stream.
-// Older stores need a separate RPC per batch.
+// Reports whether batches on this connection can be pipelined over one stream. Older stores need a
+// separate RPC per batch.
 func (s *Session) streams(l *link) bool {
 	_, ok := l.conn.(commitstream.Dialer)
 	return ok && s.clusterVersion.Load() >= state.RoundVersion
 }
 
 // start gives a batch the next sequence number, saves that number in the arena, and sends the
-// batch. If there is no leader, it fails first, so that the arena never records a batch that was
-// not sent.
+// batch. Without a leader it fails before saving, so that the arena never records an unsent batch.
 func (s *Session) start(ops []state.Op, callers int, done func(outcome func() ([]state.OpResult, error))) {
 	s.mu.Lock()
 	l := s.link

@@ -17,10 +17,10 @@
 // A Queue collects operations into batches, sends them (sender.go, batch.go) and delivers each
 // operation's result. It guarantees:
 //   - Several batches of reservations may be in flight, because their order does not matter. A
-//     batch with a release is sent only after all earlier batches have been applied or fenced off,
-//     and no batch follows until it has been applied.
-//   - A batch whose outcome is unknown is retried with a higher sequence number, and the fence
-//     rejects a late original.
+//     batch with a release is sent only after all earlier batches have been applied or can no
+//     longer be applied, and no batch follows until it has been applied.
+//   - A batch whose outcome is unknown is retried with a higher sequence number. If the original
+//     arrives later, the stores reject it.
 //   - Item.Fill builds the operation anew for each attempt, so a retry never sends stale data.
 //   - Item.Done is called exactly once for each accepted item, at the latest when the queue closes.
 //   - The queue is bounded, and rejects excess items with ErrFull. Releases are always accepted,
@@ -29,8 +29,8 @@
 // An item that a caller waits for is sent immediately, and the leader combines batches. Prefetches
 // are collected until QueueConfig.PrefetchDelay has passed, PrefetchKeys are queued, or Hurry is
 // called. No caller waits for them yet, and 1,000 keys in one Raft entry cost little more than one.
-// Without batching, 2,000 prefetches per second cost two thirds of the throughput of callers that
-// share CPUs with the stores.
+// When callers share CPUs with the stores, 2,000 unbatched prefetches per second cut their
+// throughput by two thirds.
 //
 // The package does not interpret operations, and knows nothing about sections or ownership.
 package storelink

@@ -33,8 +33,8 @@ type event struct {
 	down    *seqpb.SessionDown
 	leave   string
 	abandon string
-	// The foundings field holds the result of polling the stores for their bootstrap IDs. It is
-	// non-nil even if no store replied.
+	// The result of polling the stores for their bootstrap IDs. It is non-nil even if no store
+	// replied.
 	foundings bootstrapIDs
 }
 
@@ -213,8 +213,8 @@ func (l *loop) send(gen uint64, up *seqpb.SessionUp) {
 	}
 }
 
-// The welcomed method handles the leader's handshake reply. The session's identity is persisted
-// before any batch can use the connection.
+// Handles the leader's handshake reply. The session's identity is persisted before any batch can
+// use the connection.
 func (l *loop) welcomed(a welcomed) bool {
 	if l.cur == nil || l.cur.gen != a.gen {
 		return false
@@ -237,8 +237,8 @@ func (l *loop) welcomed(a welcomed) bool {
 	return true
 }
 
-// The routed method passes a route update to the Handler. If an incremental update fails, it
-// reconnects to get the full table. If the full table fails too, it only logs the error.
+// Passes a route update to the Handler. If the Handler rejects an incremental update, the session
+// reconnects to get the full table. If it rejects a full table, the error is only logged.
 func (l *loop) routed(a routed) bool {
 	err := l.s.cfg.Handler.Routed(a.routes)
 	switch {

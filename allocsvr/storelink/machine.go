@@ -42,43 +42,42 @@ type (
 		gen    uint64
 		number uint64
 	}
-	// This action persists the session's identity, and then starts using it on the stream.
+	// Persist the session's identity, and then start using it on the stream.
 	welcomed struct {
 		gen     uint64
 		addr    string
 		welcome *seqpb.Welcome
 	}
-	// This action makes the lease available to request handlers. It is not repeated when the lease
-	// is renewed.
+	// Make the lease available to request handlers. Renewals of the lease do not repeat this
+	// action.
 	leased struct{ holder *lease.Holder }
-	// This action stops serving immediately and drops all sections.
+	// Stop serving immediately and drop all sections.
 	lost struct{ reason string }
-	// This action stops using the arena, because the arena is older than what the stores have seen.
-	// It follows the loss of the session.
+	// Stop using the arena, because the stores have seen newer state than it holds. The session is
+	// always reported as lost first.
 	outdated struct{ reason string }
-	// This action reports that the stream's first heartbeat was acknowledged, so the lease is
-	// valid.
+	// Report that the stream's first heartbeat was acknowledged, so the lease is valid.
 	renewed  struct{}
 	directed struct{ directive *seqpb.Directive }
 	routed   struct{ routes *seqpb.RouteTable }
-	// This action delivers the keys that a failed previous owner had in memory.
+	// Deliver the list of keys that a failed node had in memory.
 	held     struct{ keys []*seqpb.KeyRef }
 	admitted struct{ users []byte }
-	// This action reports that the node has given up all its sections and the session is over.
+	// Report that the node has given up all its sections and the session is over.
 	ended   struct{}
 	refused struct{ err *RefusedError }
-	// This action polls all stores for their bootstrap IDs, after one store has rejected this
-	// node's cluster ID or bootstrap ID.
+	// Poll all stores for their bootstrap IDs, because one store rejected this node's cluster ID or
+	// bootstrap ID.
 	doubtful struct{}
-	// This action reports that the Set was bootstrapped again after the session began.
+	// Report that the Set was bootstrapped again after the session began.
 	outlived struct{ foundings bootstrapIDs }
 )
 
 // RefusedError is a permanent rejection by a store, such as for a wrong cluster or protocol
 // version.
 type RefusedError struct {
-	// Addr is the address of the rejecting store. It is empty if the error is that the stores'
-	// bootstrap IDs conflict.
+	// Addr is the address of the rejecting store. It is empty when the stores disagree with each
+	// other about the bootstrap ID.
 	Addr    string
 	Code    seqpb.RefusalCode
 	Message string
@@ -117,25 +116,22 @@ type machine struct {
 
 	id      Identity // if its session ID is 0, the next handshake registers a new session
 	leaving string   // why the node is leaving the cluster; empty if it is not
-	// The barred flag prevents connecting to any store while the bootstrap ID check is failing.
+	// True while the bootstrap ID check is failing. The session then connects to no store.
 	barred bool
-	// The contested field holds the error from a store that rejected this node's cluster ID or
-	// bootstrap ID. The error is reported only after all stores have been asked for their IDs.
+	// The error from a store that rejected this node's cluster ID or bootstrap ID. It is reported
+	// only after all stores have been asked for their IDs.
 	contested *RefusedError
 
 	phase phase
 	// gen identifies the current stream. Events from earlier streams are ignored.
 	gen  uint64
 	addr string
-	// The until field is when the current backoff, connection attempt or handshake times out.
+	// When the current backoff, connection attempt or handshake times out.
 	until time.Duration
 
-	// These fields control reconnection:
-	//
-	//   - hint: the presumed leader, which is tried first if set
-	//   - next: the round-robin position in the list of stores
-	//   - tries: connection attempts since the last backoff or successful handshake
-	//   - rests, timeouts: backoffs and timeouts since the last successful handshake
+	// Reconnection state. The presumed leader (hint) is tried first, and then the stores in
+	// round-robin order (next). A successful handshake resets the counts of attempts (tries),
+	// backoffs (rests) and timeouts. A backoff also resets the count of attempts.
 	hint     string
 	next     int
 	tries    int
@@ -149,9 +145,9 @@ type machine struct {
 	nextBeat   time.Duration
 	// unacked holds the send times of this stream's unacknowledged heartbeats, oldest first.
 	unacked []time.Duration
-	// The renewed flag is set once a heartbeat on this stream has been acknowledged.
+	// True once a heartbeat on this stream has been acknowledged.
 	renewed bool
-	// The answered field is the round-trip time of the last acknowledged heartbeat.
+	// The round-trip time of the last acknowledged heartbeat.
 	answered time.Duration
 	// directive is the version of the last section assignment received on this stream.
 	directive uint64

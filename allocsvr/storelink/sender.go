@@ -18,9 +18,9 @@ type pipeline interface {
 	// depth returns how many batches may be in flight now, or 0 without a leader. The returned
 	// channel is closed when that number may have changed.
 	depth() (n int, changed <-chan struct{})
-	// start sends a batch. The callers argument is how many of its operations a client is waiting
-	// for. The done callback runs once, on any goroutine. The callback's argument returns the
-	// batch's results, and may block briefly.
+	// start sends a batch; callers is the number of its operations that clients are waiting for. It
+	// calls done once, on any goroutine. The outcome function passed to done returns the batch's
+	// results, and may block briefly.
 	start(ops []state.Op, callers int, done func(outcome func() ([]state.OpResult, error)))
 }
 
@@ -44,7 +44,7 @@ type batch struct {
 	// A batch that releases unused numbers must also wait for all earlier batches. Otherwise a
 	// delayed reservation could undo the release.
 	alone bool
-	// These fields record when, and in which order, the batch was first sent.
+	// When the batch was first sent, and its position in the order of sending.
 	begun   time.Time
 	order   uint64
 	outcome func() ([]state.OpResult, error)
@@ -53,8 +53,8 @@ type batch struct {
 type sender struct {
 	*Queue
 	leader pipeline
-	// Both lists are ordered by first send. Failed batches are retried before any new batch, once
-	// the backoff has ended and nothing is in flight.
+	// Both lists are in the order in which the batches were first sent. Failed batches are retried
+	// before any new batch, once the backoff has ended and nothing is in flight.
 	inFlight, failed []*batch
 	retryAt          time.Time
 	backoff          time.Duration
@@ -115,8 +115,8 @@ func (s *sender) next(depth int) (*batch, time.Duration) {
 			b.items, b.callers = append(b.items, s.failed[0].items...), b.callers+s.failed[0].callers
 		}
 		if b.alone = true; len(s.failed) == 0 {
-			// Add queued items to the retried batch, so that they need not wait for a second commit
-			// after an outage.
+			// Add the queued items to the retried batch. After an outage, they then complete in the
+			// first commit instead of the second.
 			s.take(b, s.cfg.BatchOps-len(b.items), true)
 		}
 		return b, 0

@@ -77,7 +77,7 @@ type Handler interface {
 	// Held receives the keys that were in memory on a failed node whose sections this session now
 	// owns.
 	Held(keys []*seqpb.KeyRef)
-	// Admitted receives the list of authorized users whenever it changes.
+	// Admitted is called with the list of authorized users whenever that list changes.
 	Admitted(users []byte)
 	// Renewed is called once per stream, when its first heartbeat renews the lease.
 	Renewed()
@@ -91,7 +91,7 @@ type Handler interface {
 	// Ended is called when Session.Leave has completed, or the session was lost while leaving.
 	Ended()
 	// Outlived is called if the Set was bootstrapped again after the session began. It returns nil
-	// if the session can be discarded, and otherwise the reason why this process must not serve.
+	// to discard the session, or an error that explains why this process must not serve.
 	Outlived(foundings string) error
 	// Refused is called when a store rejects this process's configuration.
 	Refused(err *RefusedError)
@@ -229,8 +229,8 @@ func (s *Session) LeaderNode() string {
 	return ""
 }
 
-// RequestsSince returns the time, in Unix ms, since which the stores remember every request ID used
-// in exact (gapless) spaces. The stores report this time in their replies.
+// RequestsSince returns a time in Unix ms, as reported by the stores. They remember every request
+// ID that was used in an exact (gapless) space after that time.
 func (s *Session) RequestsSince() uint64 { return uint64(max(0, s.requestsSince.Load())) }
 
 func (s *Session) setLink(k *link) {
@@ -378,6 +378,6 @@ func (s *Session) giveUp(l *link, err error) {
 	s.post(l.ctx, event{gen: l.gen, broken: err})
 }
 
-// Growth returns the total increase of the Set's counters, as reported in the latest batch reply.
-// The value is kept when the session ends.
+// Growth returns how much the Set's counters have increased in total, as the stores last reported
+// it in a batch reply. The value stays available after the session ends.
 func (s *Session) Growth() uint64 { return s.growth.Load() }

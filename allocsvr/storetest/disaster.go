@@ -68,8 +68,7 @@ func (s *Store) Closed() string {
 	return s.state.Meta.Closed
 }
 
-// Found overrides the bootstrap ID that the store at addr reports. An empty ID restores the
-// default.
+// Found sets the bootstrap ID that the store at addr reports. An empty ID restores the default.
 func (s *Store) Found(addr, founding string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -77,8 +77,8 @@ func (p Part) Waiting() int {
 	return len(p.s.state.Meta.Out[p.move].Waiting)
 }
 
-// Vacate releases one key and then the whole migrating range on behalf of a node, without notifying
-// that node. This simulates a lost reply. Both operations go in one batch, as older AllocSvrs sent
+// Vacate simulates a release whose reply was lost. Acting as the given node, it releases one key
+// and then the whole migrating range. Both operations go in one batch, as older AllocSvrs send
 // them.
 func (p Part) Vacate(node string, k terms.Key, cur terms.Seq) state.Refusal {
 	_, epoch := p.s.Owner(k.Section(p.s.cfg.Sections))

@@ -48,7 +48,8 @@ func (n *Net) SetDelay(d time.Duration) { n.mu.Lock(); n.delay = d; n.mu.Unlock(
 // Cut(true) makes the network drop all messages silently, and Cut(false) restores it.
 func (n *Net) Cut(cut bool) { n.mu.Lock(); n.cut = cut; n.mu.Unlock() }
 
-// Fates sets, in order, what the network does to the next Execute calls.
+// Fates queues one simulated network outcome, such as a lost reply, for each of the next Execute
+// calls.
 func (n *Net) Fates(f ...Fate) { n.mu.Lock(); n.fates = append(n.fates, f...); n.mu.Unlock() }
 
 // Break breaks every open connection.
@@ -185,7 +186,7 @@ func (c *conn) ReadGaps(ctx context.Context, req *seqpb.ReadGapsRequest) (*seqpb
 	return call(ctx, c, req, c.s.readGaps)
 }
 
-// Founding returns the bootstrap ID of the store at the connection's address.
+// Founding implements the RPC that returns a store's bootstrap ID.
 func (c *conn) Founding(ctx context.Context, req *seqpb.FoundingRequest) (*seqpb.FoundingReply, error) {
 	return call(ctx, c, req, func(*seqpb.FoundingRequest) *seqpb.FoundingReply { return c.s.founding(c.addr) })
 }

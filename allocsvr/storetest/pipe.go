@@ -11,7 +11,7 @@ import (
 type pipe[T any] struct {
 	mu     sync.Mutex
 	queue  []timed[T]
-	err    error // returned once the queue is drained
+	err    error // readers get this error after the last message
 	change chan struct{}
 }
 

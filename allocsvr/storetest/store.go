@@ -206,8 +206,8 @@ func (l *leader) expire(id terms.SessionID) {
 	}
 }
 
-// The changed method sends every session its section assignment and the current routes. If
-// Config.Auto is set, it first assigns the unowned sections.
+// Sends every session its section assignment and the current routes. If Config.Auto is set, unowned
+// sections are assigned first.
 func (l *leader) changed() {
 	if l.cfg.Auto {
 		l.place()

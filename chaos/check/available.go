@@ -13,8 +13,8 @@ import (
 // unavailability.
 var callerErrors = map[string]bool{"invalid_argument": true, "exhausted": true, "unauthorized": true, "canceled": true}
 
-// The wait type is the time from the start of a call until any client next gets a successful reply
-// for the same key.
+// A wait lasts from the start of a call until any client next gets a successful reply for the same
+// key.
 type wait struct {
 	call, success int64
 	op            int

@@ -12,10 +12,10 @@ import (
 // gap.
 type missingRange struct {
 	from, to int64
-	// The before field is the index of the result that follows the missing numbers.
+	// The index of the first result after the missing numbers.
 	before int
-	// The tail flag is set if no allocation follows the missing numbers. They may then be a gap
-	// that the next allocation would report.
+	// True if no allocation follows the missing numbers. They may then be a gap that the service
+	// has had no chance to report yet.
 	tail bool
 }
 
@@ -71,12 +71,12 @@ func (c *checker) checkAnnounced(l *numberLine) {
 	}
 }
 
-// declaredLater reports whether an allocation could not have reported the gap before it, because
-// the gap was recorded later. This happens when the stores are rolled back and record already
+// declaredLater reports whether a gap was recorded only after the allocation that follows it, which
+// therefore could not report it. This happens when the stores are rolled back and record already
 // issued numbers as a gap.
 //
-// The high parameter is the highest number that clients had received. The rest of the gap must be
-// explained by calls with unknown outcomes.
+// Clients had received the numbers up to high. Calls with unknown outcomes must explain the rest of
+// the gap.
 func (c *checker) declaredLater(l *numberLine, h declaredGap, high int64, it *item) bool {
 	putBack := func(f history.Fault) bool { return f.Raised > 0 && f.End >= it.ret }
 	return h.declared == forever && slices.ContainsFunc(c.h.Faults, putBack) &&
@@ -112,11 +112,11 @@ func (c *checker) missing(l *numberLine) []missingRange {
 	return out
 }
 
-// outsideGaps returns the missing numbers below a result that no reported gap explains, starting at
-// the given number.
+// outsideGaps returns the numbers between from and the given result that lie in no reported gap.
 //
-// A gap that contains the result itself explains nothing, because it comes from a machine loss
-// after the result was issued. The exception is a gap that may combine several machine losses.
+// It ignores a gap that contains the result itself, because the machine loss behind that gap
+// happened after the result was issued. Such a gap counts only if it may stem from several machine
+// losses.
 func (c *checker) outsideGaps(l *numberLine, from int64, it *item) []declaredGap {
 	var out []declaredGap
 	to := it.below()
@@ -137,11 +137,11 @@ func (c *checker) outsideGaps(l *numberLine, from int64, it *item) []declaredGap
 	return append(out, declaredGap{from: from, to: to})
 }
 
-// spansSeveralLosses reports whether a gap that contains the given result may combine several
-// machine losses. That is possible in two cases:
+// spansSeveralLosses reports whether a gap that contains the given result may stem from more than
+// one machine loss. That is possible in two cases:
 //   - The gap is longer than one reserved range.
-//   - The result was returned between two machine losses, and clients may have missed the first
-//     loss's gap report. Reads do not report gaps, and a reply may have been lost.
+//   - The result was returned between two machine losses, and no client may have seen the first
+//     gap, because the result is a read or an earlier reply was lost.
 func (c *checker) spansSeveralLosses(l *numberLine, h declaredGap, it *item) bool {
 	return h.to-h.from+1 > c.o.Step ||
 		(it.read || !it.hasGap && l.unknownBefore(it)) &&
@@ -210,9 +210,8 @@ func (f *filler) add(length, deadline int64) bool {
 	return false
 }
 
-// fill searches recursively for calls whose counts add up to each missing range. The parameter p is
-// the current range, left is how many of its numbers are still unexplained, and s is the index of
-// the next call size to try.
+// fill searches recursively for calls whose counts add up to the length of each missing range.
+// Range p still has left unexplained numbers, and f.sizes[s] is the next call size to try.
 func (f *filler) fill(p int, left int64, s int, used []int64, steps *int) bool {
 	if *steps--; *steps <= 0 {
 		return false

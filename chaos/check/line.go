@@ -12,13 +12,13 @@ import (
 // numberLine holds the results for one key, ordered by number.
 type numberLine struct {
 	key string
-	// The items field holds the successful allocations and reads, ordered by number. If an
-	// allocation and a read end at the same number, the allocation comes first.
+	// The successful allocations and reads, ordered by number. If an allocation and a read end at
+	// the same number, the allocation comes first.
 	items []item
 	// deadline[i] is the earliest time at which a client received the number of items[i] or a
 	// higher one. Any operation that got a lower number must have started before then.
 	deadline []int64
-	// The unknown field lists the operations that may have consumed numbers without returning them.
+	// The operations that may have consumed numbers without returning them.
 	unknown []unknown
 	// gaps are the distinct declared gaps, sorted by last number.
 	gaps []declaredGap
@@ -35,7 +35,7 @@ type item struct {
 	hasGap    bool
 }
 
-// The below method returns the key's counter at the moment before this operation took effect.
+// Returns the key's counter just before this operation took effect.
 func (it *item) below() int64 {
 	if it.read {
 		return it.hi
@@ -43,8 +43,8 @@ func (it *item) below() int64 {
 	return it.lo - 1
 }
 
-// The unknown type describes an operation with an unknown outcome. At some time after it was
-// called, it consumed either n numbers or none.
+// An operation with an unknown outcome. At some time after it was called, it consumed either n
+// numbers or none.
 type unknown struct {
 	n    int64
 	call int64
@@ -53,23 +53,22 @@ type unknown struct {
 // declaredGap is a range of skipped numbers that the service reported, with inclusive ends.
 type declaredGap struct {
 	from, to int64
-	// The declared field is the time at which a reply first reported the gap, or math.MaxInt64 if
-	// no reply did.
+	// When a reply first reported the gap, or math.MaxInt64 if no reply did.
 	declared int64
 	// lossless is set if an operator created the gap by advancing the counter. Its numbers then do
 	// not count as lost.
 	lossless bool
-	// op is the index of the operation whose reply reported the gap, or -1 if no reply did.
+	// The index of the operation whose reply reported the gap, or -1 if no reply did.
 	op int
 }
 
-// The line method sorts a key's results by number. It reports malformed replies and merges the
-// operations that share a request ID.
+// Sorts a key's results by number, reports malformed replies, and merges the operations that share
+// a request ID.
 func (c *checker) line(k *keyOps) *numberLine {
 	l := &numberLine{key: k.key}
 	var requests map[history.RequestID][]int
-	// The refused map holds the time of each request ID's first failed call. Numbers may have been
-	// allocated from that time on, because the network may have delivered a duplicate of the call.
+	// The time of each request ID's first failed call. Even a failed call may have allocated
+	// numbers, because the network may have delivered a duplicate of it.
 	refused := map[history.RequestID]int64{}
 	for _, i := range k.ops {
 		o := &c.h.Ops[i]

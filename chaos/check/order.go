@@ -4,8 +4,8 @@ import "fmt"
 
 // checkDuplicates reports numbers that two allocations received (G1).
 func (c *checker) checkDuplicates(l *numberLine) {
-	// The allocations are sorted by their last number. An allocation therefore overlaps a later one
-	// if it reaches the lowest number that any later one received.
+	// The allocations are sorted by their last number. Scan them backward, tracking the lowest
+	// number seen. An allocation that ends at or above that number overlaps a later one.
 	lowest := -1
 	for i := len(l.items) - 1; i >= 0; i-- {
 		it := &l.items[i]

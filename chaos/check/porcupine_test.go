@@ -14,7 +14,7 @@ import (
 // counter is the state of porcupine's model of one key.
 type counter struct {
 	at int64
-	// The known field is set if a client received the counter's current value.
+	// True if a client received the counter's current value.
 	known bool
 }
 

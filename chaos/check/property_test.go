@@ -233,8 +233,8 @@ func replayOther(t *rapid.T, h *history.History) bool {
 	return true
 }
 
-// claimMemory finds a retry that got new numbers because the server had lost its request ID. It
-// edits the reply to say that no ID was lost, which makes the new numbers a violation.
+// claimMemory creates a violation. It finds a retry that got new numbers because the server had
+// lost its request ID, and edits the reply to claim that no ID was lost.
 func claimMemory(t *rapid.T, h *history.History) bool {
 	a := choose(t, h, func(o *history.Op) bool {
 		return answered(o) && o.WindowSince > 1 && slices.ContainsFunc(h.Ops, func(p history.Op) bool {

@@ -9,9 +9,8 @@ import (
 )
 
 // joinRequest merges all operations with the same request ID into one allocation. Different results
-// for one ID are a violation, unless the server may have lost the ID between them.
-//
-// The asked parameter is the time of the ID's first failed call, or math.MaxInt64 if none failed.
+// for one ID are a violation, unless the server may have lost the ID in between. The last argument
+// is the time of the ID's first failed call, or math.MaxInt64 if none failed.
 func (c *checker) joinRequest(l *numberLine, ops []int, asked int64) {
 	call, end := int64(forever), int64(0)
 	var n int64
@@ -88,8 +87,8 @@ func (c *checker) joinRequest(l *numberLine, ops []int, asked int64) {
 const millisecond = 1_000_000
 
 // mayHaveForgotten reports whether the server may have lost a request ID between the first call and
-// the given reply. That is possible if the server's deduplication cache started after the call. If
-// the reply omits the cache's start time, any machine loss in that period counts.
+// the given reply. That is possible if its deduplication cache started after the call. If the reply
+// has no cache start time, it is possible if any machine was lost in between.
 //
 // If the request has two different results, pass the reply with the higher numbers.
 func (c *checker) mayHaveForgotten(l *numberLine, answer *history.Op, call int64) bool {

@@ -15,7 +15,7 @@ type kind struct {
 	losses  int
 	planned bool
 	target  func(*run) (string, error)
-	// inject starts the fault and returns after ending it.
+	// inject causes the fault, and returns only after the fault has ended.
 	inject func(*run, string) error
 	sets   bool
 	// skip is the message shown when the fault is skipped. It is empty for faults that every

@@ -30,14 +30,13 @@ type Config struct {
 const liftTimeout = 30 * time.Second
 
 type run struct {
-	// The first context is canceled when the run ends. The second stays valid longer, so that the
-	// last fault can be cleaned up.
+	// The running context is canceled when the run ends. ctx stays valid longer, so that the last
+	// fault can be cleaned up.
 	running, ctx context.Context
 	c            Cluster
 	rec          *history.Recorder
 	rng          *rand.Rand
-	// The half field is the index of the Set that currently owns the key range that Cluster.Move
-	// migrates.
+	// The index of the Set that currently owns the keys that Cluster.Move migrates.
 	half       int
 	machines   Machines
 	partitions int

@@ -113,7 +113,7 @@ type Log struct {
 	ops []Op
 }
 
-// Number is the client's number.
+// Number returns the index of the client that this Log records.
 func (l *Log) Number() int { return l.client }
 
 // Call records the start of an operation, and must be called just before the request is sent. It

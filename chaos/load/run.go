@@ -17,7 +17,7 @@ type Mix struct{ Alloc, AllocN, AllocMany, Current int }
 
 // Config configures Run. A zero field takes its default.
 type Config struct {
-	Clients int // default 8
+	Clients int // 0 means 8 clients
 	Keys    []string
 	Seed    uint64
 	// Ops is how many calls each client makes; 0 means to continue until the context is done.
@@ -88,8 +88,7 @@ type worker struct {
 	zipf   *rand.Zipf
 	// exact reports whether a key is in an exact space, where every allocation needs a request ID.
 	exact func(key string) bool
-	// The sent field holds up to sentMax earlier requests that have an ID, so that the client can
-	// resend them.
+	// Up to sentMax earlier requests that have an ID, kept so that the client can resend them.
 	sent []Request
 }
 

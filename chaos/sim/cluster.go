@@ -264,8 +264,8 @@ func (c *Cluster) replaceArena(id string, region *region.Heap, reboot bool) {
 	}
 }
 
-// flipBit flips a bit in one nonzero word of a machine's shared memory. The at parameter, between 0
-// and 1, selects the word.
+// flipBit flips a bit in one nonzero word of a machine's shared memory. The word's position is
+// given as a fraction between 0 and 1.
 func (c *Cluster) flipBit(id string, at float64, bit int) {
 	h := c.allocs[id]
 	<-h.ended
@@ -297,8 +297,7 @@ func (a allocStoreConn) Session(ctx context.Context) (allocsvr.SessionStream, er
 type skewedClock struct {
 	start time.Time
 	mu    sync.Mutex
-	// The base field is the clock's reading at a reference point. The since field is the simulated
-	// time of that point.
+	// The clock read base at the simulated time start+since.
 	base  time.Duration
 	since time.Duration
 	rate  float64

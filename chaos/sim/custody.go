@@ -63,8 +63,8 @@ func isAuthoritative(m *state.Meta, k terms.Key) bool {
 	return true
 }
 
-// The applied method is called whenever a store applies a log entry. It reports a violation if two
-// Sets then own a key.
+// Called whenever a store applies a log entry. Reports a violation if two Sets then own the same
+// key.
 func (w *ownershipChecker) applied(set string, index uint64, m *state.Meta) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -13,9 +13,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// A leader loses its quorum, and most stores then restart from old copies of their disks. The
-// former leader must not replicate to those stores. Otherwise it would treat the copies as current
-// and reject the original disks when they return, which would prevent any election.
+// A leader loses its quorum, and most stores then restart from old copies of their disks. If the
+// former leader replicated to those stores, it would treat the copies as current. It would then
+// reject the original disks when they return, and no leader could be elected.
 func TestADeposedLeaderStopsReplicating(t *testing.T) {
 	testenv.Slow(t)
 	scenario := trap{

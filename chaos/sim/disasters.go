@@ -137,8 +137,8 @@ func injectOldStores(x *nemesis) bool {
 // powerLossDrive is a disk that keeps only synced data when the power fails.
 type powerLossDrive interface {
 	drive
-	// The cut method simulates a power failure. Afterward, the other method returns a disk with
-	// only the surviving data.
+	// Call cut to simulate a power failure. Then call left to get a disk with only the surviving
+	// data.
 	cut()
 	left() drive
 }
@@ -277,8 +277,7 @@ func (c *Cluster) reopen(set *simSet) {
 	}
 	// Wait for all leases to expire. The Set grants no new ones until it is reopened.
 	time.Sleep(2 * c.opt.TTL)
-	// Recovery adds this amount to every counter. It must be at least 1, or numbers could be issued
-	// twice.
+	// Recovery adds this margin to every counter. A margin of 0 could let numbers be issued twice.
 	margin := c.issuedBeyond(set) + 1
 	end := c.recorder.Fault(history.Fault{Name: "reopen", Raised: int64(margin), Losses: 1})
 	defer end()

@@ -33,7 +33,8 @@ func (c *Cluster) newDrive() drive {
 func (d memoryDrive) open(storesvr.Config) (durable.Storage, error) { return d.Storage, nil }
 func (d memoryDrive) joined() bool                                  { return d.Identity.Identity().Joined }
 
-// The copy omits the state machine, which the next process rebuilds from the snapshot and the log.
+// Copies the disk without the state machine, which the next process rebuilds from the snapshot and
+// the log.
 func (d memoryDrive) copied() drive {
 	c := durable.MemoryStorage()
 	if err := errors.Join(copyVotes(c, d.Storage), copySnapshot(c, d.Storage), copyLog(c, d.Storage),
@@ -126,8 +127,8 @@ func (d fileDrive) copied() drive {
 	return fileDrive(to)
 }
 
-// flip flips one bit of a file. The at parameter, between 0 and 1, selects a position in the part
-// of the file that is in use.
+// flip flips one bit of a file. The position is given as a fraction, between 0 and 1, of the used
+// part of the file.
 func (d fileDrive) flip(name string, at float64, bit int) {
 	path := filepath.Join(string(d), name)
 	b, err := os.ReadFile(path)

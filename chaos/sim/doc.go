@@ -24,7 +24,7 @@
 //
 // Some faults hit several machines at once: empty or stale disks, stores that would bootstrap a
 // separate Set, or all AllocSvrs of a Set (disasters.go). Meanwhile stores are replaced and the
-// lease duration changes (operator.go). Where a Set correctly closes, the run follows
+// lease duration changes (operator.go). If a Set correctly stops serving, the run follows
 // docs/operate/recovery.md and continues.
 //
 // Single ports are blocked in one direction (faults.go), and another cluster of the same name takes
@@ -33,8 +33,8 @@
 // Every fourth seed runs two Sets, and migrates ranges back and forth between them during all other
 // faults. Some migrations are aborted (sets.go).
 //
-// Some runs also have an exact space, whose keys must get exactly the numbers 1..n, and switch the
-// other spaces in both directions (exact.go).
+// Some runs also have an exact space, whose keys must get exactly the numbers 1..n. These runs also
+// turn exact mode on and off in the other spaces (exact.go).
 //
 // Every sixth seed keeps its stores in real files (disks.go), where a crash loses unflushed records
 // and bits may flip. Other seeds use in-memory disks, which keep everything. Where the kernel can
@@ -48,8 +48,8 @@
 // Raft's election timers. A seed therefore always reproduces the schedule, and usually a failure.
 // Repeat the seed with -count, and read the event log that a failed run writes.
 //
-//	go test ./chaos/sim                                        150 failovers, and the traps
-//	go test ./chaos/sim -run ViolateNothing -failovers=10000   the full count
+//	go test ./chaos/sim                                        150 failovers and the scripted scenarios
+//	go test ./chaos/sim -run ViolateNothing -failovers=10000   10,000 failovers
 //	go test ./chaos/sim -run ViolateNothing -seed=N -count=10  one seed again
 //	go test ./chaos/sim -run ViolateNothing -sets              every seed with two Sets
 //	go test ./chaos/sim -run ViolateNothing -exact             every seed with exact spaces
@@ -71,14 +71,15 @@
 //     its timers, so it cannot produce such a stall.
 //   - arena.Bugs.CloseWithoutBit (allocsvr/arena). A reply that arrives after its key was closed
 //     would reopen the key. The AllocSvr drops such replies before they reach the arena, by
-//     checking the section and the key's release. The bit is a second line of defense.
+//     checking the section and the key's release. The key's closed bit in the arena is a second
+//     line of defense.
 //   - arena.Bugs.KeepSectionOpenable (allocsvr/arena). No caller asks the arena to open a section
-//     at an epoch in which it was closed: the keeper does not, and the next process reads the
-//     closed flag. The arena rejects such a request anyway.
+//     at an epoch in which it was closed: the section manager does not, and the next process reads
+//     the closed flag. The arena rejects such a request anyway.
 //   - state.Bugs.KeepLeftovers, SettleLeftovers and ForgetVacated (storesvr/state, in
-//     TestSimulationDetectsEachDisabledMigrationSafeguard). Either the checksums of the two Sets would
-//     differ and the migration would be retried forever, or a gap would be declared that cannot be
-//     distinguished from the loss of the owner.
+//     TestSimulationDetectsEachDisabledMigrationSafeguard). Either the checksums of the two Sets
+//     would differ and the migration would be retried forever, or a gap would be declared that
+//     cannot be distinguished from the loss of the owner.
 //
 // The simulator does not measure speed or inject write failures. The tests on real processes do.
 package sim

@@ -18,7 +18,7 @@ func TestExactSpacesHaveNoGapsUnderFaultsAndModeChanges(t *testing.T) {
 			t.Parallel()
 			opt := varied(t, seed).withExact()
 			opt.Duration = 30 * time.Second
-			delete(opt.Faults, "old-stores") // rolling the stores back would cause gaps
+			delete(opt.Faults, "old-stores") // this fault rolls the stores back, which causes gaps
 			rep := Run(t, opt)
 			checkReport(t, rep)
 			t.Log(summary([]Report{rep}))

@@ -288,8 +288,7 @@ var moveTraps = []trap{
 	},
 }
 
-// tenSeconds returns a channel that closes after ten seconds. It serves as a timeout, because a
-// migration may never end when a safeguard is disabled.
+// A migration may never end when a safeguard is disabled, so the scenarios need a timeout.
 func tenSeconds() <-chan struct{} {
 	c := make(chan struct{})
 	time.AfterFunc(10*time.Second, func() { close(c) })

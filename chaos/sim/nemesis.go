@@ -146,7 +146,7 @@ func (x *nemesis) begin(f history.Fault, hosts ...string) (end func()) {
 	if f.Losses > 0 && !x.c.opt.Lossless {
 		healed = x.c.owners.beginFault(append(hosts, f.Node))
 	}
-	f.Losses = 0 // losses are recorded later, if a node actually loses its keys
+	f.Losses = 0
 	f.Planned = x.c.opt.Planned
 	x.c.events.Tell("FAULT       %s %s", f.Name, f.Node)
 	over := x.c.recorder.Fault(f)

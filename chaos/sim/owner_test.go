@@ -13,8 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// owner is a scripted AllocSvr, for testing that the stores reject stale requests. It has a real
-// session with the stores, but sends only the requests that the script specifies.
+// owner is a fake AllocSvr that a test controls. It opens a real session with the stores, so that
+// the test can send them stale requests.
 type owner struct {
 	p       *play
 	conn    network.StoreConn
@@ -26,7 +26,6 @@ type owner struct {
 	cancel  context.CancelFunc
 }
 
-// playOwner registers (or resumes) a session and waits until it owns section 0.
 func (p *play) playOwner(node string, resume *owner) *owner {
 	p.t.Helper()
 	hello := &seqpb.Hello{Protocol: 1, MaxVersion: state.MaxVersion, Cluster: clusterName, Node: node, Addr: rpcAddr(node), Version: "played"}

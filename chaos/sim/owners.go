@@ -25,8 +25,7 @@ type owners struct {
 type tenures struct {
 	index    uint64
 	sections []tenure
-	// This map holds the AllocSvr sessions that have committed a request. Only these sessions can
-	// have reserved numbers.
+	// Only the AllocSvr sessions that have committed a request can have reserved numbers.
 	acted map[terms.SessionID]bool
 }
 
@@ -39,8 +38,8 @@ type tenure struct {
 	since   int64
 }
 
-// ownerFault is a fault that may have destroyed the nodes' memory or expired their leases. Its
-// ended field is 0 while the fault is active.
+// ownerFault is a fault that may have erased the memory of some AllocSvrs or expired their leases.
+// The end time is 0 while the fault is active.
 type ownerFault struct {
 	nodes        []string
 	begun, ended int64
@@ -108,9 +107,9 @@ func (o *owners) applied(set string, index uint64, m *state.Meta) {
 	}
 }
 
-// The lost method checks a section that was forcibly taken from its AllocSvr. This is a violation
-// unless a fault hit that node. A fault shortly before the node got the section also counts,
-// because the leader may assign sections to a dead node.
+// An AllocSvr may lose a section without releasing it only if a fault hit that node. The fault may
+// have ended shortly before the node got the section, because the leader can assign sections to a
+// node that is already dead.
 func (o *owners) lost(sec terms.Section, t *tenure) {
 	unnoticed := int64(3 * o.c.opt.TTL)
 	i := slices.IndexFunc(o.faults, func(b *ownerFault) bool {
@@ -130,8 +129,7 @@ func (o *owners) index(set string) uint64 {
 	return o.sets[set].index
 }
 
-// The rewound method clears the recorded section owners after a Set's stores were rolled back. A
-// rollback revokes all ownership.
+// Rolling back a Set's stores revokes all section ownership, so the recorded owners are cleared.
 func (o *owners) rewound(set string, index uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -76,7 +76,7 @@ func (d *poweredDrive) left() drive {
 	return after
 }
 
-// The note method saves a file's contents as surviving a power cut, if the file is fully synced.
+// note saves a copy of a file if the file is fully synced. A simulated power cut restores the copy.
 func (d *poweredDrive) note(name string) (ok bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -99,8 +99,8 @@ func (d *poweredDrive) note(name string) (ok bool) {
 	return true
 }
 
-// awaitNote waits until a file is fully synced, and saves its contents as surviving a power cut. It
-// polls, because the store writes to the file concurrently.
+// awaitNote retries until it has saved a synced copy of a file. Retries are needed because the
+// store may be writing to the file.
 func (d *poweredDrive) awaitNote(name string) {
 	for range 1000 {
 		if d.note(name) {
@@ -156,8 +156,7 @@ func (l *poweredLog) changed(err error) error {
 
 func (l *poweredLog) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e}) }
 
-// StoreLogs appends entries. With Bugs.ForgetSync, they are treated as unsynced until the next
-// append.
+// StoreLogs appends entries. If Bugs.ForgetSync is set, a power cut loses the latest append.
 func (l *poweredLog) StoreLogs(logs []*raft.Log) error {
 	if l.d.bugs.ForgetSync {
 		l.d.awaitNote(files.RaftFile)
@@ -171,8 +170,8 @@ func (l *poweredLog) SetUint64(k []byte, v uint64) error {
 	return l.changed(l.Log.SetUint64(k, v))
 }
 
-// DeleteRange deletes log entries. A store syncs its state file before doing so, so this method
-// first records that file as safe from a power cut.
+// DeleteRange deletes log entries. The store has just synced its state file, so that file must
+// survive a power cut from here on.
 func (l *poweredLog) DeleteRange(from, to uint64) error {
 	l.d.awaitNote(files.StateFile)
 	return l.changed(l.Log.DeleteRange(from, to))

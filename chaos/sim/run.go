@@ -168,8 +168,6 @@ func (c *Cluster) checkFinalAvailability(target load.Target) {
 	}
 }
 
-// firstAllocs returns the AllocSvrs that are not spares. They run at the start and at the end of a
-// simulation.
 func (c *Cluster) firstAllocs() (all []string) {
 	for _, set := range c.sets {
 		all = append(all, set.allocs[:c.opt.Allocs]...)
@@ -197,8 +195,9 @@ func (c *Cluster) stopAndCheck(rep *Report) {
 	h := c.recorder.History()
 	h.Seed, h.Step = c.opt.Seed, int64(c.opt.Step)
 	if c.opt.Planned && len(c.sets) == 1 {
-		// Planned operations must not lose request IDs. Clear the deduplication cache's start time
-		// from each reply, so that the checker cannot use a cache restart as an excuse.
+		// The checker tolerates a forgotten request ID if the reply shows that the deduplication
+		// cache was reset. Planned operations must forget no IDs, so hide the resets from the
+		// checker.
 		for i := range h.Ops {
 			h.Ops[i].WindowSince = 0
 		}

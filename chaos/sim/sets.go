@@ -120,7 +120,6 @@ func injectMigrate(x *nemesis) bool {
 	return true
 }
 
-// The slices method splits each space into two key ranges for migrations to move.
 func (c *Cluster) slices() []sets.Range {
 	spaces := terms.DefaultSpaces()
 	if c.opt.ExactKeys > 0 {
@@ -139,8 +138,8 @@ func (c *Cluster) slices() []sets.Range {
 	return out
 }
 
-// planMigration picks the source and target Sets for migrating a key range. The source is the Set
-// that owns the range's first key. Keys that the other Set already owns are left out.
+// planMigration plans to move a key range from the Set that owns its first key to the other Set.
+// The plan omits any keys that the source Set does not own.
 func (c *Cluster) planMigration(slice sets.Range) (from, to string, ranges []sets.Range) {
 	d := c.directory()
 	if d == nil {
@@ -274,7 +273,6 @@ func (c *Cluster) awaitMoves(ctx context.Context) {
 	}
 }
 
-// watchedKeys wraps a store's backend to pass every committed state to the checkers.
 type watchedKeys struct {
 	durable.Backend
 	set string

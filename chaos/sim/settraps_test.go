@@ -13,8 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// recreateSet empties and retires a Set, and bootstraps a new one of the same name on empty disks.
-// The Set's AllocSvrs keep running, which is allowed.
+// recreateSet removes a Set and bootstraps a new one of the same name on empty disks. The Set's
+// AllocSvrs keep running throughout.
 func (p *play) recreateSet(set string) {
 	p.t.Helper()
 	p.migrateAll(home)
@@ -54,8 +54,6 @@ func (p *play) current(node string, uid uint64) (last int64, err error) {
 	return last, nil
 }
 
-// setTraps are scenarios in which state left over from an earlier migration could cause a
-// violation.
 var setTraps = []trap{
 	{
 		// A Set is deleted and recreated under the same name while its AllocSvrs keep running.
@@ -83,8 +81,9 @@ var setTraps = []trap{
 		},
 	},
 	{
-		// An AllocSvr stops serving keys that are about to migrate, and then its machine is lost.
-		// The migration is canceled before the stores have finished recording the skipped numbers.
+		// An AllocSvr stops serving some keys for a migration. Its machine is then lost, which
+		// leaves gaps in its keys. The migration is canceled while the stores are still recording
+		// the gaps.
 		name: "leave what was vacated as it is",
 		want: "stale read",
 		bugs: Bugs{Store: state.Bugs{SkipVacated: true}},
@@ -99,7 +98,7 @@ var setTraps = []trap{
 			p.must(lost.seen(time.Second), "the key was not acquired")
 			time.Sleep(300 * time.Millisecond)
 			p.net.Hook(func(m *network.Message) network.Verdict {
-				d, ok := m.Body.(*seqpb.SessionDown) // keep the next owner from prefetching the lost owner's keys
+				d, ok := m.Body.(*seqpb.SessionDown)
 				return network.Verdict{Exact: true, Drop: is[state.Seal](m) || ok && len(d.Held) > 0}
 			})
 			part := uids()

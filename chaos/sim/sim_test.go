@@ -134,8 +134,8 @@ func TestPlannedOperationsLoseNothingAndFailNoCall(t *testing.T) {
 	runSeeds(t, Options{Faults: PlannedFaults(), Lossless: true, Planned: true, Weather: network.Calm(), IdleAfter: 200 * time.Millisecond, GapMin: time.Second, GapMax: 3 * time.Second}, 4, nil)
 }
 
-// Drains and restarts are tested separately, because a restarting node needs an undrained peer to
-// take over its deduplication cache.
+// Drains and restarts run separately. A restarting node hands its deduplication cache to another
+// node, so at least one other node must not be drained.
 func TestPlannedOperationsPreserveRequestDeduplication(t *testing.T) {
 	testenv.Long(t)
 	for name, faults := range map[string]Faults{
@@ -162,7 +162,7 @@ func TestKeysOfLostMachineAreServedAgainSoonAfterLeaseExpires(t *testing.T) {
 
 func TestCrashedAllocSvrServesAgainSoonAfterRestart(t *testing.T) {
 	testenv.Slow(t)
-	// The limit allows 800 ms of downtime plus 300 ms to resume.
+	// The process stays dead for up to 800 ms, and then has 300 ms to start serving again.
 	runSeeds(t, Options{
 		Faults: Faults{"kill-alloc": 1}, Lossless: true, Weather: network.Calm(), CallTimeout: 5 * time.Second, GapMin: 3 * time.Second, GapMax: 4 * time.Second,
 		Limits: map[string]time.Duration{"kill-alloc": 1100 * time.Millisecond},

@@ -116,8 +116,9 @@ var traps = []trap{
 		},
 	},
 	{
-		// An AllocSvr returns its unused numbers above 57 to the stores, and crashes. The request
-		// is delayed until a new process has resumed the session and issued more numbers.
+		// An AllocSvr issues 1 to 57, sends a request to release the rest of its range, and
+		// crashes. The stores get the request only after the restarted AllocSvr has issued more
+		// numbers.
 		name: "accept a dead incarnation's hand-back",
 		want: "duplicate",
 		bugs: Bugs{Store: state.Bugs{SkipIncarnationFence: true}},
@@ -161,7 +162,7 @@ var traps = []trap{
 			p.background(func() { p.drain(node, nil) })
 			p.must(lost.seen(5*time.Second), "the section was not released")
 			p.mustAlloc(one, 20, time.Second)
-			time.Sleep(5 * time.Second) // wait for the owner to retry the release
+			time.Sleep(5 * time.Second)
 			p.mustAlloc(one, 5, 5*time.Second)
 		},
 	},
@@ -208,7 +209,8 @@ var traps = []trap{
 		},
 	},
 	{
-		// A rebooted AllocSvr finds an old copy of its shared memory before its lease has expired.
+		// An AllocSvr's machine reboots within the lease duration. The new process finds an
+		// outdated copy of the counters in shared memory.
 		name: "trust any arena",
 		want: "duplicate",
 		bugs: Bugs{Alloc: allocsvr.Bugs{Arena: arena.Bugs{TrustAnyArena: true}}},
@@ -229,8 +231,8 @@ var traps = []trap{
 		},
 	},
 	{
-		// A leader without a quorum acknowledges a range reservation. The next leader never sees
-		// that reservation.
+		// A Raft leader confirms a range reservation before committing it, while cut off from the
+		// other stores. The next leader does not have the reservation.
 		name: "acknowledge before commit",
 		want: "duplicate",
 		bugs: Bugs{Store: state.Bugs{AckBeforeCommit: true}},
@@ -373,8 +375,8 @@ var traps = []trap{
 		play: loseWarmOwner,
 	},
 	{
-		// After a machine loss, the new owner prefetches a key. With the safeguard disabled, it
-		// does not tell the key's first caller about the skipped numbers.
+		// A machine is lost, and the next owner of its key loads the key before any call arrives.
+		// With the safeguard disabled, the first reply does not report the resulting gap.
 		name: "leave out the hole of a key that is raised ahead",
 		want: "undeclared hole",
 		bugs: Bugs{Alloc: allocsvr.Bugs{WarmWithoutHole: true}},
@@ -408,9 +410,9 @@ var traps = []trap{
 		},
 	},
 	{
-		// An AllocSvr evicts an idle key, and the request with the key's final counter is lost.
-		// With the safeguard disabled, the AllocSvr drops the key anyway, and later treats it as
-		// new.
+		// An AllocSvr evicts an idle key, but the request that saves the key's counter in the
+		// stores is lost. With the safeguard disabled, the AllocSvr forgets the key anyway, and
+		// later treats it as never used.
 		name: "forget an idle key before its hand-back is acknowledged",
 		want: "duplicate",
 		bugs: Bugs{Alloc: allocsvr.Bugs{ForgetBeforeAck: true}},

@@ -66,8 +66,8 @@ func (l *Log) AppendWith(ctx context.Context, conversation, id string, body []by
 		numbersMax, conversation, number.First)
 }
 
-// store retries the insert until it succeeds or another row has the number. To recognize a conflict
-// it queries the table, because SQL drivers report conflicts differently.
+// store retries the insert until it succeeds or another row has taken the number. SQL drivers have
+// no common error for a conflict, so it queries the table after each failure.
 func (l *Log) store(ctx context.Context, conversation, id string, body []byte, number *client.Result, with func(*sql.Tx, int64) error) (Receipt, error) {
 	seq := number.First
 	for start, failures := time.Now(), 0; ; {

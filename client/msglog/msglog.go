@@ -30,9 +30,10 @@ import (
 //   - A long gap gets fenceWidth consecutive placeholders. The last one covers the rest of the gap.
 //   - The row with seq 0 covers the purged numbers. Its last_seq is called the floor.
 //
-// A slow writer must not store a message inside a gap that readers have passed. So a writer whose
-// number is more than fenceWidth above the preceding row also inserts the gap's placeholders. If
-// they already exist, that writer gets a primary key conflict.
+// A slow writer must not store a message in a gap that readers have passed. Most numbers of a long
+// gap have no row of their own, so the primary key alone cannot prevent this. A writer that is more
+// than fenceWidth past the preceding row must therefore insert the placeholders too, which fails if
+// they already exist.
 
 // fenceWidth is the number of placeholder rows at the start of a long gap. It is part of the stored
 // format, so all writers of a table must use the same value.
@@ -69,7 +70,8 @@ type Allocator interface {
 // Config describes a Log. Only Dialect is required.
 type Config struct {
 	Dialect Dialect
-	// Numbers is the SDK client. A process that does not append can leave it nil.
+	// Numbers allocates the sequence numbers, and is usually a *client.Client. It may be nil in a
+	// process that never appends.
 	Numbers Allocator
 	// Space is the seqsvr key space of the conversations' counters. Each key is a conversation's
 	// name or decimal uid. The default is "conv".
@@ -137,8 +139,8 @@ type querier interface {
 	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
 }
 
-// covered finds the last row that starts at or before seq, and returns its last_seq column. It also
-// returns the highest purged number.
+// covered returns the highest number covered by any row that starts at or before seq, and the
+// highest purged number.
 func (l *Log) covered(ctx context.Context, q querier, conversation string, seq int64) (last, floor int64, err error) {
 	err = q.QueryRowContext(ctx, l.sql(`SELECT
 		COALESCE((SELECT last_seq FROM $T WHERE conversation = ? AND seq <= ? ORDER BY seq DESC LIMIT 1), 0),

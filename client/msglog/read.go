@@ -81,8 +81,9 @@ func (l *Log) read(ctx context.Context, conversation string, cursor int64, limit
 		case rows[0].Seq > awaited:
 			start, awaited = time.Now(), rows[len(rows)-1].Seq
 		}
-		// Wait for an absent message only until the row after it is older than the grace period.
-		// That row's timestamp may be in the future, so also limit the wait by the local clock.
+		// Give up on an absent message once the next stored row is older than the grace period.
+		// That row's timestamp may be in the future, so also give up after waiting that long
+		// locally.
 		var overdue []int64
 		last := page.Cursor
 		for _, r := range rows {
@@ -176,8 +177,8 @@ func (l *Log) Purge(ctx context.Context, conversation string, through int64) err
 }
 
 func (l *Log) purge(ctx context.Context, conversation string, through int64) (err error) {
-	// Reading inserts a placeholder row for each absent number. Do that first, so that a slow
-	// writer cannot add a message to the purged range.
+	// Read through the range first. That fills its absent numbers with placeholder rows, so a slow
+	// writer cannot add a message there.
 	var page Page
 	for more := true; more && page.Cursor < through; more = len(page.Messages) > 0 {
 		if page, err = l.read(ctx, conversation, page.Cursor, MaxLimit, noBody); err != nil {

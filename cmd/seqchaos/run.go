@@ -38,8 +38,6 @@ type runFlags struct {
 	seed                          uint64
 	report, bin, output, logLevel string
 
-	// f.can lists the requested faults that this machine can inject, and f.skipped lists the rest.
-	// f.unserved holds the parsed --limit values.
 	can, skipped []string
 	unserved     map[string]time.Duration
 }

@@ -77,7 +77,7 @@ func TestSuccessfulKeysArePrintedWhenOthersFail(t *testing.T) {
 var usageErrors = []struct {
 	args []string
 	says string
-	// The server field is true if only a server can detect the mistake.
+	// server is true if seqctl must contact a server to detect the usage error.
 	server bool
 }{
 	{args: []string{"alloc", "-1"}, says: "a uid is never negative"},

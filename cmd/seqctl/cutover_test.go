@@ -378,7 +378,7 @@ func TestCutoverFromRedisWithAPrivateCA(t *testing.T) {
 
 	r.succeeds("here")
 	awaitReply(t, r.port.Options().Addr, "GET seq:a", "58")
-	// The nodes must still deregister from Redis after their connections to it are killed.
+	// Ending the cutover must succeed even after Redis has dropped the nodes' connections.
 	if err := old.ClientKillByFilter(t.Context(), "TYPE", "normal").Err(); err != nil {
 		t.Fatal(err)
 	}

@@ -17,21 +17,19 @@ type modelKey struct {
 	space, name string
 	// high is the highest number that was issued or imported.
 	high int64
-	// k.seeded is how many numbers were imported. k.saved is its value at the last backup.
+	// seeded is how many numbers were imported; saved is that count as of the last backup.
 	seeded, saved int64
-	// k.known is false while the counter's exact value is unknown, from a disaster recovery until
-	// the next allocation.
+	// known is true if the model can predict the key's next number. A disaster recovery clears it.
 	known bool
 }
 
 func (k *modelKey) key() client.Key { return client.In(k.space, k.name) }
 
 type modelRequest struct {
-	key    *modelKey
-	id     uuid.UUID
-	sent   time.Time
-	result client.Result
-	// earlier holds the first numbers that previous attempts of this request received.
+	key     *modelKey
+	id      uuid.UUID
+	sent    time.Time
+	result  client.Result
 	earlier []int64
 	// committed is true while the server has the request ID on disk. A retry must then return the
 	// same numbers.
@@ -136,8 +134,6 @@ func (m *model) switchSpace() {
 	}
 }
 
-// forgetPositions relaxes the model's expectations after a recovery, which may have advanced
-// counters and lost request IDs.
 func (m *model) forgetPositions() {
 	for _, k := range m.keys {
 		k.known = false

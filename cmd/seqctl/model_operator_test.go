@@ -24,7 +24,6 @@ func (m *model) setOf(k *modelKey) string {
 	return route.Set
 }
 
-// move migrates the uid space, or all keys of a Set, to the other Set.
 func (m *model) move() {
 	k := m.drawKey()
 	m.awaitOpen()
@@ -137,8 +136,8 @@ func (m *model) backup() {
 	}
 }
 
-// beginDisaster allows only two disaster recoveries per test run. More could leave the ID
-// generators without usable worker numbers.
+// beginDisaster limits a test run to two disaster recoveries, because each one reduces the worker
+// numbers available to the ID generators.
 func (m *model) beginDisaster() {
 	if m.disasters == 2 {
 		m.t.Skip("enough disasters")
@@ -219,7 +218,7 @@ func (m *model) reopen() {
 	m.must(m.cluster.RestartStores(m.ctx, set, func(dir string) error { return os.CopyFS(image, os.DirFS(dir)) }))
 	m.awaitOpen()
 	m.traffic()
-	m.allocateFrom(k, 100_000) // the store detects its stale disk only when it writes
+	m.allocateFrom(k, 100_000) // forces a disk write, without which the rollback goes undetected
 	m.must(m.cluster.RestartStores(m.ctx, set, func(dir string) error {
 		return errors.Join(os.RemoveAll(dir), os.CopyFS(dir, os.DirFS(image)))
 	}))

@@ -95,12 +95,10 @@ type model struct {
 	// tokens are the users' tokens. The first is an administrator's.
 	tokens         []string
 	generatorToken atomic.Pointer[string]
-	// m.migrating is the key most recently migrated from Redis. m.side is who issues its numbers:
-	// "redis", "here" for seqsvr, or "" once the migration has ended.
-	migrating *modelKey
-	side      string
-	backups   []string
-	disasters int
+	migrating      *modelKey
+	side           string
+	backups        []string
+	disasters      int
 }
 
 const modelTimeout = 30 * time.Second

@@ -116,8 +116,8 @@ func TestDevServesAndRemovesTemporaryFiles(t *testing.T) {
 	}
 }
 
-// wantSteps waits until the status shows exactly one range reservation, of the minimum size.
-// Waiting is needed because the status is updated only by heartbeats.
+// wantSteps polls the status, which lags by a heartbeat, until it shows that the space has reserved
+// exactly one range of numbers, of the minimum size.
 func (d *dev) wantSteps(t *testing.T, space string, least, most uint64) {
 	t.Helper()
 	conn, err := rpc.Dialer{}.Admin(d.listen)

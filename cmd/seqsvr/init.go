@@ -25,8 +25,8 @@ const maxInitNodes = 9
 
 type initPlan struct {
 	out, data, cluster string
-	// These fields are set only when adding a Set to a cluster. They hold the new Set's name and
-	// the addresses of the cluster's first Set.
+	// set is the name of a Set being added to an existing cluster, and directory holds the
+	// addresses of that cluster's first Set. Both are empty otherwise.
 	set         string
 	directory   []nodeaddr.Addr
 	join, hosts []string

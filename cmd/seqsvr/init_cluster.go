@@ -64,7 +64,7 @@ func (p *initPlan) findDirectory() error {
 func (p *initPlan) addServers() error {
 	env, err := files.ReadSettings(p.envPath())
 	if errors.Is(err, os.ErrNotExist) {
-		return nil // The administrator has moved admin/env elsewhere.
+		return nil
 	}
 	if err != nil {
 		return err

@@ -136,7 +136,7 @@ func (r *recovery) claimDirectory() error {
 	if err := disk.FinishReplace(dir); err != nil {
 		return fmt.Errorf("%w: stop this node before you recover it", err)
 	}
-	// An interrupted run leaves temporary copies of the state.
+	// Remove any temporary backup files that an interrupted recovery left behind.
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
 		if strings.HasPrefix(e.Name(), ".backup-") || strings.HasPrefix(e.Name(), "."+salvageFile) {
@@ -188,8 +188,7 @@ func readBackup(path string) (*backup.Summary, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	// The data is at least as new as the last recovery, even if the node has logged nothing since
-	// then.
+	// If the node was recovered after its last log entry, date the data from that recovery.
 	if times := s.Meta.Recovery.Restores; len(times) > 0 && time.UnixMilli(slices.Max(times)).After(s.Made) {
 		s.Made = time.UnixMilli(slices.Max(times)).UTC()
 	}
@@ -208,8 +207,7 @@ func (r *recovery) chooseMargin(source *backup.Summary) (restores.Assumption, er
 	return restores.Estimate(source.PeakRate(), age), err
 }
 
-// journalPaths returns one file path in each backup directory. The log of earlier restores is
-// looked up next to these paths.
+// journalPaths returns the backup paths next to which the log of earlier restores may be stored.
 func (r *recovery) journalPaths() (paths []string) {
 	if r.backup != "" {
 		paths = append(paths, r.backup)

@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	// storeStopTimeout is the time left for the store to stop if the AllocSvr uses all of
+	// storeStopTimeout is the extra shutdown time for the store, beyond the AllocSvr's
 	// stop_timeout.
 	storeStopTimeout = 10 * time.Second
 	// configVariable is the environment variable that supplies the default of --config for both
@@ -53,7 +53,7 @@ func nodeCommand(name, short, example string, settings daemon.Settings, c *confi
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		err := run(cmd, args)
 		if errors.Is(err, node.ErrRefused) {
-			return cli.Usage(err) // supervisors do not restart after a usage error
+			return cli.Usage(err) // exit with status 2, so that systemd does not restart the node
 		}
 		return err
 	}
@@ -82,8 +82,8 @@ func startNode(c *config.Combined, log *zap.Logger) (*daemon.Running, error) {
 	store, alloc := tiers.Store(&c.Store, own, log, lns[4], nil), tiers.Alloc(a, own, log, lns[0], lns[1], lns[2], lns[3])
 	store.InitialAdmin = c.InitialAdmin
 	if store.Bootstrap && hasBackups(&c.Store) {
-		// Backups show that the cluster has run before. If all data is gone, wait for a restore
-		// instead of restarting the counters at 1.
+		// Existing backups mean that the cluster has issued numbers before. If every node has lost
+		// its data, the cluster must wait for a restore instead of restarting the counters at 1.
 		store.FoundClosed = true
 		if _, hasData, _ := disk.LoadIdentity(store.Dir); !hasData {
 			log.Warn("this node has backups but no data: unless its peers have the data, the cluster waits for seqctl restore or seqsvr recover; "+

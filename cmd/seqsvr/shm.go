@@ -14,8 +14,8 @@ import (
 const (
 	shmDir    = "/dev/shm"
 	shmPrefix = "seqsvr-dev-"
-	// noteSuffix is the extension of a marker file that records which data directory a cluster's
-	// shared-memory files belong to.
+	// noteSuffix is the extension of a marker file in shared memory. The file holds the path of the
+	// cluster's data directory.
 	noteSuffix = ".dir"
 )
 
@@ -68,7 +68,7 @@ func (s *shm) end() {
 
 func removeArenas(note string) {
 	base := note[:len(note)-len(noteSuffix)]
-	left, err := filepath.Glob(base + "-*.arena*") // also matches arenas that were renamed with an extra suffix
+	left, err := filepath.Glob(base + "-*.arena*")
 	if err != nil {
 		return
 	}

@@ -19,8 +19,8 @@ import (
 	"github.com/seqsvr/seqsvr/ids"
 )
 
-// The memory type is an in-memory stand-in for the cluster. That barely affects the results,
-// because the generators call the cluster only a few times a minute.
+// memory is an in-memory stand-in for the cluster. Using it barely affects the results, because the
+// generators call the cluster only a few times a minute.
 type memory struct {
 	mu       sync.Mutex
 	counters map[string]uint64

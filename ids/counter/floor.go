@@ -30,8 +30,8 @@ func (c counter) Floor(ctx context.Context, name string) (floor uint64, restores
 			restores = append(restores, time.UnixMilli(ms))
 		}
 		if set.Name == route.Set && set.Restores.Floor < floor {
-			// The route table may lag behind a restore. If the restore is not listed yet, assume
-			// that it just happened.
+			// The route table does not list the latest restore yet, so assume that it just
+			// happened.
 			restores = append(restores, time.Now())
 		}
 	}

@@ -131,8 +131,8 @@ func TestGuardEnforcesRolesAndKeyRestrictions(t *testing.T) {
 		who      string
 		caller   Caller
 		token    string
-		role     Role // highest role granted for per-key operations
-		whole    Role // highest role granted for operations on all keys
+		role     Role
+		whole    Role
 		imNames  bool
 		allNames bool
 	}{

@@ -101,8 +101,8 @@ func (c *Cutover) Check() error {
 	return nil
 }
 
-// Begin returns a copy of the user list with c as the running cutover. If Users.Key is empty, Begin
-// sets it to the given key.
+// Begin returns a copy of the user list with c as the running cutover. If the list has no
+// node-to-node token (Users.Key) yet, key becomes that token.
 func (u Users) Begin(c Cutover, key string) (Users, error) {
 	if err := c.Check(); err != nil {
 		return u, err
@@ -145,8 +145,8 @@ func (g *Guard) Cutover() *Cutover {
 	return g.index.Load().users.Cutover
 }
 
-// ProvenNode reports whether the caller is in this process or has presented a node's credentials.
-// Unlike IsNode, it requires those credentials even in a cluster without users.
+// ProvenNode reports whether the call is in-process, or the caller has presented a node's
+// certificate or token. Unlike IsNode, it requires this proof even in a cluster without users.
 func (l *Login) ProvenNode() bool {
 	return l == nil || l.caller.Node != "" || l.token != (TokenHash{}) && l.token == l.guard.index.Load().key
 }

@@ -15,8 +15,8 @@ import (
 // Guard authorizes the callers on all ports of one node. Until it has received the current user
 // list from the stores, it rejects callers with a retryable error. A nil Guard allows everything.
 type Guard struct {
-	// Starting is an optional channel. Until it is closed, Await delays callers. It must be set
-	// before the node's ports open.
+	// Starting, if not nil, is closed when the node has started. Until then, Await blocks callers.
+	// Set this field before the node opens its ports.
 	Starting <-chan struct{}
 
 	index atomic.Pointer[userIndex]
@@ -254,8 +254,8 @@ func (l *Login) User() string {
 	return ""
 }
 
-// Narrow reports whether the user is restricted to some keys, so that each key must be checked with
-// Login.Key.
+// Narrow reports whether the user may access only some keys. If so, the caller must check each key
+// with Login.Key.
 func (l *Login) Narrow() bool {
 	if l == nil {
 		return false
@@ -341,8 +341,8 @@ type rateLimiter struct {
 	spent atomic.Uint64
 }
 
-// paceAhead sets the burst size: a user may get this far ahead of the rate limit. paceMost caps how
-// long one large call can block the user's later calls.
+// paceAhead is the allowed burst, as time at the user's rate limit. paceMost is the longest time
+// for which one large call can cause the user's later calls to be rejected.
 const paceAhead, paceMost = time.Second, time.Minute
 
 func (p *rateLimiter) take(now time.Time, rate uint32, n uint64) bool {

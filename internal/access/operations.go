@@ -25,8 +25,8 @@ var operations = map[string]struct {
 	"parse_id":     {Rule{Read, Any}, []string{"rpc Ids/Parse", "http GET /v1/ids/{kind}/{id}"}},
 }
 
-// RaiseRule is the additional access rule for advancing a counter. Setting the initial value of an
-// unused key is exempt.
+// RaiseRule is an additional permission that a caller needs to advance a counter. It is not needed
+// to set the initial value of an unused key.
 var RaiseRule = Rule{Operate, Keys}
 
 func withOperations(rules map[string]Rule) map[string]Rule {

@@ -8,13 +8,13 @@ type Role uint8
 const (
 	// Open is the role of every caller, including callers that have not logged in.
 	Open Role = iota
-	// Read may read numbers and the cluster's status.
+	// Read is the role that may read counters and the cluster's status.
 	Read
-	// Allocate may allocate numbers.
+	// Allocate is the role that may also allocate numbers.
 	Allocate
-	// Operate may drain nodes, migrate ranges and advance counters.
+	// Operate is the role that may also drain nodes, migrate key ranges and advance counters.
 	Operate
-	// Admin may manage users and the cluster's membership.
+	// Admin is the role that may also manage users and the cluster's membership.
 	Admin
 	// Node is reserved for nodes of the cluster and cannot be given to a user.
 	Node

@@ -11,11 +11,13 @@ import (
 type Scope uint8
 
 const (
-	// Any marks an operation that restricted users may run, because it reveals and changes no keys.
+	// Any is the scope of operations that neither read nor change keys. Restricted users may run
+	// them.
 	Any Scope = iota
-	// Keys marks an operation that restricted users may run only on their own keys; see Login.Key.
+	// Keys is the scope of per-key operations. Restricted users may run them only on their own
+	// keys.
 	Keys
-	// Whole marks an operation that concerns all keys, so restricted users may not run it.
+	// Whole is the scope of operations that affect all keys. Restricted users may not run them.
 	Whole
 )
 
@@ -25,9 +27,9 @@ type Rule struct {
 	Scope Scope
 }
 
-// These prefixes identify a node's protocols. Every rule name begins with one of them.
+// Every rule name begins with one of these protocol prefixes.
 const (
-	// RPC is the prefix of calls over gRPC and the frame protocol, as in "rpc Seq/Alloc".
+	// RPC is the prefix for calls over gRPC or the frames protocol, as in "rpc Seq/Alloc".
 	RPC = "rpc "
 	// Redis is the prefix of Redis commands, as in "redis INCR".
 	Redis = "redis "
@@ -116,7 +118,7 @@ var rules = withOperations(map[string]Rule{
 	"redis HELLO":        {Open, Any},
 	"redis AUTH":         {Open, Any},
 	"redis QUIT":         {Open, Any},
-	"redis POST":         {Open, Any}, // the server disconnects on POST and HOST:, which are HTTP, not Redis
+	"redis POST":         {Open, Any}, // POST and HOST: reveal an HTTP client, which the Redis server disconnects
 	"redis HOST:":        {Open, Any},
 
 	"http GET /v1/status":           {Read, Any},
@@ -151,7 +153,7 @@ func RuleOf(door, name string) Rule {
 	return Rule{Role: nobody, Scope: Whole}
 }
 
-// The nobody role is granted to no caller, so a rule that requires it denies everyone.
+// nobody is a role that no caller has, so a rule that requires it denies everyone.
 const nobody Role = Node + 1
 
 // Names returns the sorted names of a protocol's endpoints that have a rule.

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// TicketLasts is how long a browser stays logged in.
+// TicketLasts is the lifetime of a browser's login ticket.
 const TicketLasts = 12 * time.Hour
 
 // A ticket proves that a user recently presented a token. A browser stores the ticket instead of
@@ -26,7 +26,8 @@ func (l *Login) Ticket(now time.Time) string {
 	return s.by.ticket(&s.user.User, now.Add(TicketLasts).Unix())
 }
 
-// Redeem returns the login of a caller who presents a ticket. An invalid ticket is ignored.
+// Redeem logs a caller in with a browser's login ticket. If the ticket is invalid, the caller is
+// treated as if it had presented none.
 func (g *Guard) Redeem(c Caller, ticket string, now time.Time) *Login {
 	if g == nil {
 		return nil

@@ -7,9 +7,9 @@ type Retry int
 
 const (
 	unclassified Retry = iota
-	// Unsafe RPCs could take effect twice, or be refused because the first attempt succeeded.
+	// Unsafe RPCs must not be retried: a retry could take effect twice, or report a false failure.
 	Unsafe
-	// Idempotent RPCs may be retried, but an attempt can take long.
+	// Idempotent RPCs may be retried, but they can be slow, so a slow attempt is not abandoned.
 	Idempotent
 	// Quick RPCs are idempotent and answered promptly, so a slow attempt may be abandoned.
 	Quick

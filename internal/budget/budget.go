@@ -10,7 +10,7 @@ import (
 const (
 	// DefaultMB is the default budget for anonymous memory.
 	DefaultMB = 400
-	// MinMB is the smallest budget that can buffer enough changed keys to flush them efficiently.
+	// MinMB is the smallest memory budget. With less, flushes would be too small to be efficient.
 	MinMB = 200
 	// MaxMB is the largest budget. It limits the size of a flush and of the log replayed on
 	// restart.
@@ -21,8 +21,8 @@ const (
 	// keyBytes is the memory used by one unflushed key: its map slot, sorted copy and journal
 	// entry, doubled to allow for garbage collection.
 	keyBytes = 560
-	// IDsPerKey is how many stored request IDs take as much memory as one unflushed key, including
-	// index and garbage collection overhead.
+	// IDsPerKey is the ratio of the memory used by an unflushed key to that used by a stored
+	// request ID. It includes index and garbage collection overhead.
 	IDsPerKey = 5
 )
 
@@ -30,8 +30,8 @@ const (
 // mb is 0, DefaultMB applies.
 func DirtyKeys(mb int) int { return (cmp.Or(mb, DefaultMB) - fixedMB) << 20 / keyBytes }
 
-// RequestIDs returns how many request IDs a Set may keep for deduplication. The IDs may use half as
-// much memory as the given number of unflushed keys (see DirtyKeys).
+// RequestIDs returns how many request IDs a Set may keep for deduplication. The limit is chosen so
+// that the IDs use half as much memory as dirtyKeys unflushed keys.
 func RequestIDs(dirtyKeys int) int { return cmp.Or(dirtyKeys, DirtyKeys(0)) / 2 * IDsPerKey }
 
 // LimitRuntime makes the garbage collector work harder near the budget, unless

@@ -58,7 +58,7 @@ func OpenAuthority(certFile, keyFile string) (*Authority, error) {
 // Cluster returns the name of the cluster that the CA issues certificates for.
 func (a *Authority) Cluster() string { return a.cluster }
 
-// For returns the same CA, issuing certificates for another cluster name.
+// For returns a copy of the CA that issues certificates for the given cluster name.
 func (a *Authority) For(cluster string) *Authority { return &Authority{a.pair, cluster} }
 
 // Node issues a node certificate. hosts lists the DNS names and IP addresses at which clients reach

@@ -152,8 +152,8 @@ func (o *Own) current() *loaded {
 	return o.now
 }
 
-// KeepCovering makes later reloads reject a certificate that is not valid for the hosts in addrs.
-// It accepts a nil receiver and ignores empty addresses.
+// KeepCovering makes later reloads reject a certificate that drops any of the hosts in addrs. It
+// ignores empty addresses, and does nothing if o is nil.
 func (o *Own) KeepCovering(addrs ...string) {
 	if o == nil {
 		return
@@ -176,8 +176,8 @@ func (o *Own) keepsHosts(next *loaded) error {
 	return nil
 }
 
-// Refused returns why the certificate files on disk were rejected. It is empty if they were loaded,
-// or if o is nil.
+// Refused returns the error message of the last certificate reload. It returns "" if that reload
+// succeeded or if o is nil.
 func (o *Own) Refused() string {
 	if o == nil {
 		return ""

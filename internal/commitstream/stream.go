@@ -18,7 +18,7 @@ const Preface = "seqcomm\x01"
 // InFlightMax is the maximum number of unanswered batches on one stream.
 const InFlightMax = 16
 
-// Executor starts batches. Both the leader and the client's end of a stream implement it.
+// Executor submits batches for commit. The leader and the client end of a stream implement it.
 type Executor interface {
 	// StartExecute does not wait for the commit. It calls done once, perhaps before it
 	// returns; done must not block. After an error the outcome is unknown.

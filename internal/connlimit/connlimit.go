@@ -21,9 +21,9 @@ import (
 	"go.uber.org/zap"
 )
 
-// Limits configures a Crowd. Both limits must be above 0.
+// Limits holds the connection limits of one port. Both must be above 0.
 type Limits struct {
-	// The All field limits the total number of open connections. The Strangers field limits those
+	// All limits the total number of open connections. Strangers limits the number of connections
 	// that have not done any useful work yet.
 	All, Strangers int
 }
@@ -39,19 +39,19 @@ type Crowd struct {
 	guests map[*Guest]struct{}
 	// offenders maps a host to the last time one of its connections was closed for abuse.
 	offenders map[string]time.Time
-	// These fields count the connections that have never been active and the connections that
-	// cannot be evicted.
+	// strangers counts the connections that were never active; kept counts those exempt from
+	// eviction.
 	strangers, kept int
 }
 
-// Conn is the part of a connection that a Crowd uses.
+// Conn is the subset of net.Conn that this package uses.
 type Conn interface {
 	RemoteAddr() net.Addr
-	// Close is called to evict the connection. It must not wait for Leave.
+	// Close is called on eviction. It must not block until Guest.Leave is called.
 	Close() error
 }
 
-// Guest is one open connection.
+// Guest is the handle of one tracked connection.
 type Guest struct {
 	crowd *Crowd
 	conn  Conn
@@ -62,7 +62,7 @@ type Guest struct {
 	kept   bool        // exempt from eviction; guarded by crowd.mu
 }
 
-// New returns an empty Crowd.
+// New returns a connection tracker that enforces the given limits.
 func New(l Limits, log *zap.Logger) *Crowd {
 	return &Crowd{limits: l, log: log, guests: map[*Guest]struct{}{}, offenders: map[string]time.Time{}}
 }
@@ -117,8 +117,8 @@ func (c *Crowd) choose(among func(*Guest) bool, limit int) []*Guest {
 	return most[:min(len(most), limit/16+1)]
 }
 
-// Heard resets the connection's idle time when bytes arrive. It has no effect until Active has been
-// called once.
+// Heard records that bytes have arrived, which resets the connection's idle time. It does nothing
+// if the connection has never been marked Active.
 func (g *Guest) Heard() {
 	if g.known.Load() {
 		g.Active()
@@ -128,7 +128,7 @@ func (g *Guest) Heard() {
 // Active records that the connection did useful work. It is cheap to call.
 func (g *Guest) Active() { g.ActiveAt(time.Now()) }
 
-// ActiveAt is like Active, for a caller that already has the current time.
+// ActiveAt is like Active, but takes the current time instead of reading the clock.
 func (g *Guest) ActiveAt(now time.Time) {
 	g.active.Store(now.UnixNano())
 	if !g.known.Load() {

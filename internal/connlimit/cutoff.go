@@ -7,7 +7,8 @@ import (
 )
 
 const (
-	// suspectDuration is how long Suspect returns true for a host after a call to CutOff.
+	// suspectDuration is how long a host stays flagged after one of its connections is closed for
+	// abuse.
 	suspectDuration = time.Minute
 	offendersMax    = 4096
 )

@@ -85,10 +85,10 @@ func (r *Request) authorize(items []Item) error {
 	return nil
 }
 
-// cutoverPolicy handles keys that are being migrated from Redis, which the old Redis server may
-// still increment. Requests for them must go through Config.Cutover, which coordinates with that
-// server, or be rejected. Requests from other nodes are exempt, because Config.Cutover itself sends
-// them.
+// cutoverPolicy checks for keys that are being migrated from Redis. Because the old Redis server
+// may still increment such a key, a request for one is either diverted to Config.Cutover or
+// rejected. Requests from other nodes are exempt, because they come from that node's
+// Config.Cutover.
 func (r *Request) cutoverPolicy(items []Item) (divert bool, err error) {
 	cutover := r.p.cfg.Guard.Cutover()
 	if cutover == nil {
@@ -129,7 +129,7 @@ func (r *Request) failCutoverRaces(items []Item) {
 	}
 }
 
-// stillAllowed repeats the access checks, since the users or the Redis cutover may have changed.
+// stillAllowed repeats the access checks after the user list or the Redis cutover has changed.
 func (r *Request) stillAllowed() error {
 	if err := r.caller.Login.May(r.op.rule); err != nil {
 		return err

@@ -63,7 +63,7 @@ func (m *Metrics) Describe(out chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 	for _, s := range m.Snapshot() {
-		for code, n := range s.Codes { // Export zeros too, or rate() would miss the first error.
+		for code, n := range s.Codes { // export zero counts too, or Prometheus's rate() would miss the first error
 			label := strings.ToLower(strings.TrimPrefix(seqpb.Code(code).String(), "CODE_"))
 			out <- prometheus.MustNewConstMetric(requestsDesc, prometheus.CounterValue, float64(n), s.Protocol, s.Operation, label)
 		}

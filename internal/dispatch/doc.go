@@ -1,17 +1,17 @@
-// Package dispatch is the request pipeline shared by frames, gRPC, HTTP and Redis.
+// Package dispatch is the request pipeline shared by the frames, gRPC, HTTP and Redis protocols.
 //
-// A protocol begins a Request, decodes keys into its Items, runs it and encodes the results. The
-// stages in between are the same for every protocol:
+// A protocol handler begins a Request, decodes keys into its Items, runs it and encodes the
+// results. Running a request has the same stages for every protocol:
 //
-//	validate, authorize, charge quota, apply the cutover policy    admit.go
-//	run on this node, or forward to the owner                      run.go, watch.go
-//	record metrics                                                 metrics.go
+//   - admit.go validates and authorizes it, charges its quota and checks for a Redis cutover.
+//   - run.go and watch.go execute it on this node, or forward each key to its owner.
+//   - metrics.go records the outcome.
 //
 // Guarantees:
 //   - The caller's role is checked first, so validation errors reveal nothing to an unauthorized
 //     caller.
-//   - No backend sees a key that was not admitted.
-//   - A key is forwarded only after a failure that allocated nothing. Forwarding uses frames, and
-//     frames never forward, so a request takes at most one extra hop.
-//   - Alloc and Current on warm local keys take no lock and allocate no memory.
+//   - No backend sees a key that has not passed the checks in admit.go.
+//   - A key is forwarded only after a failure that allocated nothing. Forwarding uses the frames
+//     protocol, whose requests are never forwarded, so a request takes at most one extra hop.
+//   - Alloc and Current on cached local keys take no lock and allocate no memory.
 package dispatch

@@ -29,7 +29,8 @@ func codeOf(err error) seqpb.Code {
 	return status.CodeOf(err)
 }
 
-// misrouted reports whether a code means that nothing was done and another node may succeed.
+// misrouted reports whether an error code means that the request was not executed and may succeed
+// on another node.
 func misrouted(c seqpb.Code) bool {
 	switch c {
 	case seqpb.Code_CODE_NOT_OWNER, seqpb.Code_CODE_STALE_EPOCH, seqpb.Code_CODE_LEASE_EXPIRED,

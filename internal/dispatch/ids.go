@@ -6,8 +6,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// IDs returns the gRPC service that authorizes and records calls to the ID generators. The
-// generators validate a request and charge for it themselves.
+// IDs wraps the gRPC service of the ID generators with authorization and metrics. The wrapped
+// service must validate requests and charge the caller's quota itself.
 func (p *Pipeline) IDs(generators seqpb.Ids) seqpb.Ids { return &ids{p, generators} }
 
 type ids struct {

@@ -10,9 +10,9 @@ import (
 // Deferred represents the keys of a request that are still unanswered when Local.Alloc returns. The
 // backend answers them asynchronously.
 type Deferred interface {
-	// Park registers a callback that receives the indexes of items as they finish, and must be
-	// called exactly once. From then on, only the goroutine that runs the callback may access the
-	// items. The callback must not block.
+	// Park must be called exactly once. It registers a callback, which receives the indexes of
+	// items as they finish and must not block. After Park, only the callback's goroutine may access
+	// the items.
 	Park(report func(answered []int, done bool))
 	// Cancel asynchronously fails the items that are still waiting.
 	Cancel()

@@ -24,13 +24,13 @@ type Item struct {
 	// Name is the key's name, or empty if the key is a uid or only its hash is known. The slice is
 	// valid only during the request.
 	Name []byte
-	// Derived holds the original Redis key if the counter has a different name.
+	// Derived holds the key as a Redis client sent it, if that differs from the counter's name.
 	Derived *RedisKey
 
-	// ID and N are the arguments of Alloc.
+	// ID is the request ID of an Alloc operation, and N is how many numbers it allocates.
 	ID *RequestID
 	N  uint32
-	// IfNone, Issued and To hold the arguments of the Advance operation.
+	// The arguments of an Advance operation; client.Target documents them.
 	IfNone, Issued bool
 	To             terms.Seq
 
@@ -38,7 +38,7 @@ type Item struct {
 	Err error
 	// Value is the counter after the operation; for Alloc, the last number allocated.
 	Value terms.Seq
-	// Before is the counter before Alloc or Advance.
+	// Before is the counter's value before the Alloc or Advance operation.
 	Before terms.Seq
 	// Gaps lists the key's gaps. After Alloc, it holds only the gap that directly precedes the
 	// allocated numbers, if there is one.
@@ -65,8 +65,8 @@ func (it *Item) Raised() bool { return it.Value > it.Before }
 // Exists reports whether Current found the key.
 func (it *Item) Exists() bool { return it.Presence.Exists(it.Value) }
 
-// Existed reports whether the key existed before an advance. It is valid only if the Issued field
-// was set.
+// Existed reports whether the key existed before an Advance operation. It is valid only if
+// Item.Issued is true.
 func (it *Item) Existed() bool { return it.Presence.Exists(it.Before) }
 
 // Hashed reports whether only the hash of the key's name is known.

@@ -48,8 +48,8 @@ func NewMetrics() *Metrics {
 	return m
 }
 
-// Reject counts a request that its protocol refused before it reached the pipeline. It has no
-// latency. A nil op is ignored.
+// Reject counts a request that was refused before it reached the pipeline. No latency is recorded.
+// Reject does nothing if op is nil.
 func (m *Metrics) Reject(p Protocol, op *Operation, code seqpb.Code) {
 	if m != nil && op != nil {
 		m.shards[0][p][op.index].codes[code].Add(1)

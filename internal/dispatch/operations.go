@@ -17,7 +17,7 @@ type Operation struct {
 	// duringCutover is true if the operation is always allowed on keys that are being migrated from
 	// Redis.
 	duringCutover bool
-	// The local and remote functions are nil for an operation that does not use Request.Run.
+	// local and remote are nil for an operation that does not use Request.Run.
 	local  func(Local, *Request) error
 	remote func(Remote, context.Context, []*Item) error
 
@@ -25,7 +25,7 @@ type Operation struct {
 	rule  access.Rule
 }
 
-// These are the operations that the pipeline serves.
+// The pipeline serves the following operations.
 var (
 	Alloc   = register(Operation{name: "alloc", check: checkAlloc, local: Local.Alloc, remote: Remote.Alloc})
 	Current = register(Operation{name: "current", check: checkRead, local: Local.Current, remote: Remote.Current})

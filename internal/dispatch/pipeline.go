@@ -14,7 +14,7 @@ import (
 // Protocol is how a request arrived.
 type Protocol uint8
 
-// The client protocols.
+// A client can use any of the following protocols.
 const (
 	Frames Protocol = iota
 	GRPC
@@ -24,7 +24,7 @@ const (
 
 var protocols = [...]struct {
 	name string
-	// forwards is true if clients do not know which node owns a key, so the node forwards for them.
+	// forwards is true if the node forwards requests for keys that another node owns.
 	forwards bool
 	// servesCutover is true if requests for keys that are being migrated from Redis go to
 	// Config.Cutover instead of being rejected.
@@ -42,9 +42,9 @@ var protocols = [...]struct {
 func (p Protocol) String() string { return protocols[p].name }
 
 // Local is the backend that runs operations on this node. Each method either answers the request's
-// pending items, or returns an error and changes nothing. A method may skip an item that would
-// block, if Request.CanWait is false. It may also skip a key that another node owns, if
-// Request.Forwards is true.
+// pending items, or returns an error and changes nothing. If Request.CanWait is false, a method may
+// skip items that would block. If Request.Forwards is true, it may skip keys that another node
+// owns.
 type Local interface {
 	Spaces(*Request) ([]terms.Space, error)
 	Alloc(*Request) error
@@ -72,10 +72,10 @@ type Config struct {
 	Local Local
 	// Routes is needed only by the Seq service.
 	Routes Routes
-	// Remote is needed for gRPC and HTTP.
+	// Remote forwards gRPC and HTTP requests to the nodes that own their keys.
 	Remote Remote
-	// Cutover forwards Redis protocol requests, in place of the Remote field. It also handles all
-	// keys that are being migrated from Redis, even those that this node owns.
+	// Cutover is the equivalent of Remote for the Redis protocol. It also handles every key that is
+	// being migrated from Redis, even if this node owns the key.
 	Cutover Remote
 	// Guard supplies the cutover in progress. It may be nil.
 	Guard *access.Guard

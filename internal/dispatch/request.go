@@ -42,12 +42,12 @@ type Request struct {
 	// Partial lets Alloc return as soon as some keys are answered. Keys that are still waiting for
 	// the stores then fail. Only version 0.3.0 of the SDK sets it.
 	Partial bool
-	// Incremental lets Alloc return while items are still pending. The backend then sets the
-	// Deferred field, through which it answers them later.
+	// Incremental allows Local.Alloc to return before all items are answered. The backend then sets
+	// Request.Deferred, which delivers the remaining answers.
 	Incremental bool
 	Deferred    Deferred
-	// Prefer is set by the local backend to suggest a faster node for key spaces in exact mode. The
-	// address is sent to the client in seqpb.AllocReply.Prefer.
+	// Prefer is the address of a node that would serve a key space in exact mode faster. The local
+	// backend sets it, and the client receives it in seqpb.AllocReply.Prefer.
 	Prefer string
 	// Scratch is memory that the local backend reuses from one request to the next.
 	Scratch any
@@ -64,9 +64,9 @@ type progress struct {
 	err error
 	// deadline is set when the request first blocks.
 	deadline time.Time
-	// strict is true if the caller will not wait beyond the deadline.
+	// strict is true if the deadline must not be extended to leave time for forwarding.
 	strict bool
-	// diverted is true if all items go to Config.Cutover.
+	// diverted is true if Config.Cutover handles the request instead of the local backend.
 	diverted bool
 	// cutover is the Redis cutover that was running when Admit began, if any.
 	cutover      *access.Cutover

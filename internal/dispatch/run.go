@@ -33,9 +33,8 @@ func (r *Request) TryRun() (done bool) {
 	return true
 }
 
-// Step runs one operation of a request that consists of several, and returns r.Err(). It does
-// nothing after a failure. The request is authorized and counted only as the operation passed to
-// Begin.
+// Step runs one part of a multi-step request and returns r.Err(). It does nothing if an earlier
+// step failed. Authorization and metrics use the operation passed to Begin, not op.
 func (r *Request) Step(op *Operation) error {
 	if op.rule.Role > r.op.rule.Role {
 		panic(fmt.Sprintf("step %s needs a higher role than operation %s", op.name, r.op.name))

@@ -13,7 +13,8 @@ import (
 type Routes interface {
 	GetRoutes(context.Context, *seqpb.RoutesRequest) (*seqpb.RouteTable, error)
 	WatchRoutes(*seqpb.RoutesRequest, seqpb.Seq_WatchRoutesServer) error
-	// Versions returns the route table's versions, and the changes since the caller's versions.
+	// Versions returns the current versions of the Set map and of this Set's routes, and what has
+	// changed since the versions that the caller has.
 	Versions(callerMap, callerSet uint64) (mapVersion, setVersion uint64, changes *seqpb.RouteTable)
 }
 
@@ -27,7 +28,7 @@ type Seq struct {
 
 var _ seqpb.Seq = (*Seq)(nil)
 
-// Seq returns the service for Frames or GRPC.
+// Seq returns the Seq service for the given protocol, which must be Frames or GRPC.
 func (p *Pipeline) Seq(protocol Protocol) *Seq { return &Seq{p, protocol} }
 
 func reply[R any](rep *R, err error) (*R, error) {
@@ -61,8 +62,8 @@ func (s *Seq) alloc(c Caller, q *seqpb.AllocRequest, rep *seqpb.AllocReply) erro
 	})
 }
 
-// encodeAlloc writes the items' results to the reply. rep.Index selects the items. If it is empty
-// and no more replies follow, all items are written.
+// encodeAlloc writes the results of the items listed in rep.Index to rep. If rep.Index is empty and
+// rep.More is false, it writes the results of all items.
 func (s *Seq) encodeAlloc(rep *seqpb.AllocReply, items []Item, callerMap, callerSet uint64) {
 	rep.First = zeros(rep.First, answers(items, rep.Index, rep.More))
 	for i := range rep.First {
@@ -94,8 +95,8 @@ func (s *Seq) CurrentInline(l *access.Login, q *seqpb.CurrentRequest, rep *seqpb
 	return s.current(Caller{Protocol: s.protocol, Login: l, BeforeWait: wait}, q, rep, nil)
 }
 
-// current serves a read request. If some keys must wait, the optional callback first receives a
-// partial reply with the other keys.
+// current serves a read request. If early is not nil and some keys would block, current first calls
+// early with a partial reply for the keys that are ready.
 func (s *Seq) current(c Caller, q *seqpb.CurrentRequest, rep *seqpb.CurrentReply, early func(*seqpb.CurrentReply)) error {
 	return s.p.Serve(Current, c, func(r *Request) error {
 		r.decodeTimeout(q.TimeoutMs)

@@ -17,8 +17,8 @@ const (
 	watchIntervalMax = 10 * time.Second
 )
 
-// Watch admits the request and sends the values of its keys as they change, with empty messages
-// as heartbeats. It ends when the caller leaves or loses access.
+// Watch authorizes the request and streams the values of its keys as they change. Empty messages
+// serve as heartbeats. Watch returns when the caller disconnects or loses permission.
 func (r *Request) Watch(intervalMs uint32, send func(*seqpb.KeyValues) error) error {
 	return serveStream(r, send, func(s stream[*seqpb.KeyValues]) error {
 		if !r.Forwards() {

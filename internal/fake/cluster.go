@@ -37,17 +37,17 @@ type Cluster struct {
 	Nodes    []*Node
 
 	Counters map[string]uint64
-	// Holes holds the gap that each key's next allocation will report.
+	// Holes maps a key to the gap (range of skipped numbers) that its next allocation will report.
 	Holes       map[string]*seqpb.Gap
 	Gaps        map[string][]*seqpb.Gap
 	byRequestID map[string]allocation
 
-	// Quiet, if true, omits route updates from replies.
+	// Quiet, if true, makes the nodes omit route updates from their replies.
 	Quiet bool
-	// Forgetful, if true, stops nodes from sharing request IDs for deduplication.
+	// Forgetful, if true, makes a node deduplicate only the request IDs that it has served itself.
 	Forgetful bool
-	// Fails, if set, overrides a node's result for a key. f is the default failure, or nil. If it
-	// returns CODE_UNKNOWN_RESULT, the numbers are still allocated.
+	// Fails, if not nil, decides whether a node fails a key. Its f argument is the failure that the
+	// node would return, or nil. If Fails returns CODE_UNKNOWN_RESULT, the node still allocates.
 	Fails func(n *Node, key string, f *seqpb.Failure) *seqpb.Failure
 }
 

@@ -16,7 +16,7 @@ var _ seqpb.Seq = (*Node)(nil)
 // countMax is the largest count per key in a request. It matches the AllocSvr's default.
 const countMax = 1_000_000
 
-// windowSince is the Unix time in milliseconds since which the node claims to remember request IDs.
+// windowSince is the start of the deduplication period that nodes report, in Unix milliseconds.
 const windowSince = 1000
 
 func (n *Node) refuses(k key) (f *seqpb.Failure) {
@@ -35,7 +35,6 @@ func (n *Node) refuses(k key) (f *seqpb.Failure) {
 	return f
 }
 
-// refusesRead returns the failure for a read, or nil. Reads never fail with CODE_UNKNOWN_RESULT.
 func (n *Node) refusesRead(k key) *seqpb.Failure {
 	if f := n.refuses(k); f != nil && f.Code != seqpb.Code_CODE_UNKNOWN_RESULT {
 		return f

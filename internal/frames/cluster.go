@@ -32,17 +32,17 @@ type Identity interface {
 	SetVersion() uint64
 }
 
-// suspicionLasts is how long the server refuses route requests from a client that sends no cluster
-// ID and seems to belong to another cluster. It exceeds the default lease, so that the other
-// cluster has time to drop this address from its routes. The drawback is that such clients take
-// longer to reconnect after a restore.
+// suspicionLasts is how long the server withholds its routes from an older client that seems to
+// belong to another cluster. It is longer than the default lease, which gives the other cluster
+// time to remove this address from its routes. The cost is that older clients reconnect more slowly
+// after a restore.
 const suspicionLasts = 4 * time.Second
 
 // provenance records which cluster a connection's client appears to belong to. Only the
 // connection's reading goroutine uses it.
 type provenance struct {
 	expected string
-	// p.plausible is true once the server has accepted a client that sends no cluster ID.
+	// plausible is true once a client without a cluster ID has passed checkCluster.
 	plausible    bool
 	suspectSince time.Time
 }
@@ -53,8 +53,8 @@ var (
 )
 
 // checkCluster rejects a request that may be meant for another cluster. Older clients send no
-// cluster ID, only the version of their route table (setVersion, 0 if absent). On a new connection,
-// such a client is rejected if its route table is newer than the server's.
+// cluster ID, so the server checks their route table version (setVersion, 0 if absent) instead. On
+// a new connection, a version newer than the server's is rejected.
 func (c *ServerConn) checkCluster(kind Kind, setVersion uint64) error {
 	p := &c.provenance
 	switch {
@@ -62,7 +62,7 @@ func (c *ServerConn) checkCluster(kind Kind, setVersion uint64) error {
 		return nil
 	case kind == GetRoutes || kind == WatchRoutes:
 		if p.expected == "" && !p.suspectSince.IsZero() && time.Since(p.suspectSince) < suspicionLasts {
-			return errForeignRoutes // given these routes, the client would wrongly switch to this cluster
+			return errForeignRoutes // withhold the routes, or the client would switch to the wrong cluster
 		}
 		p.plausible = true
 		return nil
@@ -94,8 +94,8 @@ type expectation struct {
 	// e.serverChecks is true if the server verifies cluster IDs. e.sent is the ID last sent to it.
 	serverChecks bool
 	sent         string
-	// e.server is the cluster ID in the server's latest route table. The client checks this ID
-	// itself if the server is too old to verify cluster IDs.
+	// server is the cluster ID from the server's latest route table. If the server is too old to
+	// verify cluster IDs, the client compares this value with the expected ID.
 	server string
 }
 
@@ -135,7 +135,7 @@ func (c *Client) negotiate(nc net.Conn) (e expectation, err error) {
 	return e, err
 }
 
-// pingIdentify is the argument of a Ping that asks for a Reply with the server's identity.
+// pingIdentify is the Ping argument that requests the server's cluster ID and node name.
 const pingIdentify = 1
 
 // Identify asks the server of a new connection for its cluster ID and node name. It needs
@@ -183,7 +183,8 @@ func exchange(c net.Conn, out []byte) (h Head, body []byte, err error) {
 	return h, body, err
 }
 
-// expectClusterLocked ensures that the next request runs only in the expected cluster.
+// expectClusterLocked sends the expected cluster ID ahead of a request if the ID has changed. If
+// the server is too old to verify the ID, the client verifies it here instead.
 func (f *conn) expectClusterLocked(kind Kind) error {
 	e := &f.expect
 	if e.id == nil {

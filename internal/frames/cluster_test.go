@@ -13,7 +13,6 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// identifiedSeq counts allocations. It reports cluster ID "ours" and route table version 5.
 type identifiedSeq struct {
 	seqpb.Seq
 	allocs atomic.Int32

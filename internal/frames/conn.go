@@ -41,7 +41,7 @@ var (
 // goroutine writes whatever the kernel does not accept at once. Another goroutine reads.
 type conn struct {
 	c      net.Conn
-	usable atomic.Bool // false once new calls need another connection
+	usable atomic.Bool // false if the connection is closed or the server is stopping
 	wg     *sync.WaitGroup
 
 	mu      sync.Mutex // guards the fields below
@@ -187,7 +187,7 @@ func (f *conn) abandon(k *Call, why error) {
 	}
 }
 
-// The taken method acknowledges a stream message, which lets the server send another.
+// taken acknowledges a stream message, which lets the server send another.
 func (f *conn) taken(number uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -17,7 +17,7 @@ type Failure struct {
 	Text string
 }
 
-// These are the gRPC status codes that the protocol uses.
+// The protocol uses the following gRPC status codes.
 const (
 	grpcOK                 = 0
 	grpcCanceled           = 1
@@ -93,8 +93,8 @@ func (s *Failure) Unwrap() error {
 	return nil
 }
 
-// Ours extracts the seqsvr code and message from the status. ok is false if the status did not come
-// from a seqsvr handler.
+// Ours parses the seqsvr error code and message out of s.Text. It returns false if the failure did
+// not come from a seqsvr handler.
 func (s *Failure) Ours() (code seqpb.Code, text string, ok bool) {
 	name, text, found := strings.Cut(s.Text, ": ")
 	v, known := seqpb.Code_value[codePrefix+name]

@@ -31,9 +31,9 @@ func parseMessage(b []byte, m message) error {
 
 // The field numbers below must match proto/seq.proto.
 
-// AllocRequest and CurrentRequest share one codec. Their common fields have the same numbers,
-// except for the consecutive fields map_version, set_version and timeout_ms. These constants give
-// the number of map_version in each message.
+// allocEnd and currentEnd are the field number of map_version in AllocRequest and in
+// CurrentRequest; set_version and timeout_ms follow it. All other common fields have the same
+// numbers in both messages, so they share one codec.
 const allocEnd, currentEnd = 6, 4
 
 // AppendAllocRequest appends the message's encoding.
@@ -182,14 +182,14 @@ func reuseString(last string, b []byte) string {
 	return string(b)
 }
 
-// The texts type saves allocations by slicing all strings of a message from one copy of its body.
+// texts saves allocations by slicing all strings of a message from one copy of its body.
 type texts struct {
 	body   []byte
 	all    string
 	copied []byte
 }
 
-// bytesOf returns the current bytes field as a slice of one shared copy of the body.
+// bytesOf returns the field that f has just read, as a slice of a shared copy of the body.
 func (t *texts) bytesOf(f *fields) []byte {
 	if t.copied == nil {
 		t.copied = append([]byte{}, t.body...)

@@ -34,9 +34,7 @@ type codec[M any] struct {
 	parse     func([]byte, *M) error
 	marshal   func(*M, []byte) ([]byte, error)
 	unmarshal func(*M, []byte) error
-	// The used function returns a message that already has contents, to check that parsing
-	// overwrites them.
-	used func() *M
+	used      func() *M
 }
 
 var (
@@ -138,9 +136,9 @@ func FuzzMessages(f *testing.F) {
 		b, _ := m.Marshal(nil)
 		f.Add(b)
 	}
-	f.Add([]byte{0x10, 5, 0x10, 6})                   // uids, not packed
+	f.Add([]byte{0x10, 5, 0x10, 6})                   // a repeated field in unpacked encoding
 	f.Add([]byte{0x40, 0x80, 0x80, 0x80, 0x80, 0x10}) // a timeout that overflows 32 bits
-	f.Add([]byte{0x0a, 1, 'a', 0x0a, 1, 'b'})         // a duplicate space field
+	f.Add([]byte{0x0a, 1, 'a', 0x0a, 1, 'b'})         // a string field that occurs twice
 	f.Fuzz(func(t *testing.T, b []byte) {
 		sameReading(t, allocRequestCodec, b)
 		sameReading(t, currentRequestCodec, b)

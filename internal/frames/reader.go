@@ -17,11 +17,10 @@ const (
 // connection stays usable.
 type RefusedError struct {
 	Head
-	// Crowded is true if the body's size was allowed, but the receiver had no memory available for
-	// it.
+	// Crowded is true if the body was within the size limit, but the receiver had no memory for it.
 	Crowded bool
-	// Unknown is true if the peer is unauthenticated and the body exceeded the lower size limit for
-	// such peers.
+	// Unknown is true if the body was rejected because unauthenticated peers may send only small
+	// bodies.
 	Unknown bool
 	Max     int
 }

@@ -89,7 +89,7 @@ const (
 	// flushBytes is the amount of buffered replies that is flushed even while more requests are
 	// pending.
 	flushBytes = 64 << 10
-	// keptMessageKeys limits the capacity, in keys, of a message buffer that is kept for reuse.
+	// keptMessageKeys is the largest number of keys for which a request's buffers are reused.
 	keptMessageKeys = 4096
 	// waitingMax is the per-connection limit on blocked Alloc and Current calls. The same limit
 	// applies separately to all other calls in flight.
@@ -118,7 +118,7 @@ type ServerConn struct {
 	login      *access.Login
 	provenance provenance
 	timed      bool // set while a read deadline is active; used only by the reading goroutine
-	// waiting is a semaphore for blocked calls. Nothing is read while it is full.
+	// waiting is a semaphore for blocked calls. While it is full, the server reads no requests.
 	waiting chan struct{}
 	wg      sync.WaitGroup
 	later   laterReplies
@@ -127,7 +127,7 @@ type ServerConn struct {
 	out           []byte
 	writeDeadline time.Time
 	failed        bool // set after a write error; later output is discarded
-	running       int  // calls that have begun and whose final reply is not buffered yet
+	running       int  // number of calls that still await their final reply
 	// draining is set when shutdown starts. The idle channel is closed once the remaining calls
 	// finish.
 	draining bool
@@ -138,9 +138,9 @@ type ServerConn struct {
 	cancels map[uint64]context.CancelFunc
 	streams map[uint64]window
 	others  int
-	routes  int // number of open route table subscriptions, which c.others also counts
-	// c.parked counts the calls that have sent a partial reply and are waiting for more results.
-	// c.writingLater is true while a goroutine is running to write those results.
+	routes  int // number of open WatchRoutes streams, a subset of c.others
+	// c.parked is the number of calls that have sent only a partial reply. c.writingLater is true
+	// while a goroutine writes their remaining replies.
 	parked       int
 	writingLater bool
 }
@@ -173,8 +173,8 @@ func (c *ServerConn) Serve() {
 
 var getRoutesRule = access.RuleOf(access.RPC, "Seq/GetRoutes")
 
-// LetIn reports whether the client is authorized for calls that need a login. Only the connection's
-// reader may call it.
+// LetIn reports whether the client may make calls that need a login. Only the goroutine that reads
+// the connection may call LetIn.
 func (c *ServerConn) LetIn() bool { return c.login.May(getRoutesRule) == nil }
 
 // Kill cancels all calls and closes the connection.
@@ -365,13 +365,11 @@ type hotCall struct {
 	currentReq seqpb.CurrentRequest
 	currentRep seqpb.CurrentReply
 
-	// k.waits is the call's context. It is created only when the call first blocks.
+	// The call's context is created lazily, when the call first blocks.
 	waits  context.Context
 	cancel context.CancelFunc
-	wait   func() context.Context // caches k.detach, because creating a method value allocates
-	// The rest function delivers the remaining replies of a partly answered call; see
-	// IncrementalSeq.
-	rest func(send func(*seqpb.AllocReply)) (cancel func())
+	wait   func() context.Context // caches the method value k.detach, to avoid an allocation per call
+	rest   func(send func(*seqpb.AllocReply)) (cancel func())
 }
 
 var hotCalls sync.Pool

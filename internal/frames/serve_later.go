@@ -17,10 +17,9 @@ const moreFollows = 1
 type IncrementalSeq interface {
 	// AllocIncremental fills rep for the keys that can be served from memory.
 	//
-	// If other keys remain, it also returns a non-blocking function, which the caller must call
-	// exactly once with a callback. The callback receives the remaining replies on another
-	// goroutine; the last one has More set to false. Canceling makes the last reply arrive
-	// promptly.
+	// If other keys remain, it also returns the non-blocking function rest, which must be called
+	// exactly once. That function passes the remaining replies to its callback on another
+	// goroutine. The last reply has More set to false, and arrives promptly if the caller cancels.
 	AllocIncremental(l *access.Login, req *seqpb.AllocRequest, rep *seqpb.AllocReply, wait func() context.Context,
 	) (rest func(send func(*seqpb.AllocReply)) (cancel func()), err error)
 	// CurrentIncremental first passes the values of in-memory keys to the callback, as a partial

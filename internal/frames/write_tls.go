@@ -5,9 +5,8 @@ import (
 	"sync"
 )
 
-// tlsBaseConn is the connection beneath TLS. It keeps TLS writes from blocking on the peer: it
-// sends as much as the kernel accepts at once, and buffers the rest until the finish method is
-// called.
+// tlsBaseConn is the connection beneath TLS. Its writes never wait for the peer. Data that the
+// kernel does not accept at once is buffered until the finish method is called.
 type tlsBaseConn struct {
 	net.Conn
 	now nonblockingWriter

@@ -14,7 +14,7 @@ type nonblockingWriter struct {
 	b       []byte
 	written int
 	err     error
-	try     func(fd uintptr) bool // method value of attempt, cached to avoid allocations
+	try     func(fd uintptr) bool // caches the method value w.attempt, to avoid an allocation per write
 }
 
 func (w *nonblockingWriter) init(c net.Conn) {

@@ -10,53 +10,52 @@ import (
 )
 
 const (
-	// window is the period over which rates are averaged. A window ends early once it tracks
-	// windowKeys keys.
+	// window is the period over which rates are averaged. To limit memory, a period ends early once
+	// windowKeys different keys have grown in it.
 	window     = 10 * time.Second
 	windowKeys = 1 << 16
-	// peakHalfLife is the time in which the recorded peak rate decays by half. A one-time burst is
-	// soon forgotten, but a weekly peak stays within the safety factor (Headroom).
+	// peakHalfLife is the half-life of the recorded peak rate. It is long enough that, after a
+	// week, the decayed rate multiplied by Headroom still exceeds the original peak.
 	peakHalfLife = 3 * 24 * time.Hour
-	// Unbounded is the most growth that a Meter records in one time window. If Reading.Total has
-	// increased by this much, the real growth may be larger.
+	// Unbounded caps the growth that a Meter records per time window. If Reading.Total has
+	// increased by this much, it is no longer an upper bound on the real growth.
 	Unbounded = 1 << 40
 )
 
 // Reading is the state of a Meter. It is part of the replicated state.
 type Reading struct {
-	// Total measures how much the counters have grown, and never decreases. No counter grows more
-	// than Total does between two calls to Meter.Cut.
+	// Total never decreases. Its increase since any call to Meter.Cut is an upper bound on the
+	// growth of each counter since that call.
 	Total uint64
 	// Peak is the highest allocation rate of one key, in numbers per second, as of PeakMS (Unix ms).
 	Peak   uint64
 	PeakMS int64
 }
 
-// PeakAt is the peak rate after decay.
+// PeakAt returns Peak, decayed exponentially from PeakMS to the given time.
 func (r Reading) PeakAt(now time.Time) uint64 {
 	age := max(0, now.Sub(time.UnixMilli(r.PeakMS)))
 	return uint64(math.Round(float64(r.Peak) * math.Exp2(-float64(age)/float64(peakHalfLife))))
 }
 
 // Meter computes an upper bound on how much any one counter has grown. To limit memory, it divides
-// time into windows and sums only the largest growth in each. The zero value is ready for
-// concurrent use.
+// time into windows, and adds up the growth of the fastest-growing counter in each window. The zero
+// value is ready for concurrent use.
 type Meter struct {
 	mu      sync.Mutex
 	reading Reading
 	began   time.Time
-	// keys is indexed by a hash of the key, which is faster than the key itself. A collision can
-	// only overestimate the growth.
+	// Keys are hashed to 64 bits for faster lookups. A collision can only overestimate the growth.
 	keys map[uint64]grown
 	most grown
 }
 
-// The grown type holds two measures of a key's growth in the current time window: all increases
-// since the last call to Meter.Cut, and allocations alone.
+// grown is a key's growth in the current time window. The first field counts every increase since
+// the last call to Meter.Cut. The second counts only increases caused by allocations.
 type grown struct{ all, allocated uint64 }
 
-// Add records that a key's stored upper bound has increased. The jump parameter excludes the
-// increase from the peak rate, as is needed for an explicit advance.
+// Add records that a key's stored upper bound has increased. Set jump for an explicit advance of
+// the counter, which must not count toward the peak rate.
 func (m *Meter) Add(now time.Time, key terms.Key, by uint64, jump bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -93,8 +92,8 @@ func (m *Meter) Read() Reading {
 	return m.reading
 }
 
-// Cut starts a new measurement and returns the reading to compare later ones with. From then on,
-// Reading.Total grows at least as much as any counter.
+// Cut starts a new measurement and returns the current reading as its baseline. From then on,
+// Reading.Total grows at least as much as any single counter.
 func (m *Meter) Cut() Reading {
 	m.mu.Lock()
 	defer m.mu.Unlock()

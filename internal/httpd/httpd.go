@@ -76,7 +76,7 @@ func Serve(ln net.Listener, cfg Config) (*Server, error) {
 	return ServeHandler(ln, h, cfg.TLS, cfg.Logger), nil
 }
 
-// ServeHandler serves only h, with the limits of Serve.
+// ServeHandler is like Serve, but sends every request to h and adds no routes of its own.
 func ServeHandler(ln net.Listener, h http.Handler, secure *tls.Config, log *zap.Logger) *Server {
 	if log == nil {
 		log = zap.NewNop()
@@ -138,7 +138,7 @@ func (s *Server) Stop(ctx context.Context) error {
 	return err
 }
 
-// These metrics are the Go runtime's histograms of stop-the-world pauses and scheduler latency.
+// pauses selects the Go runtime's histograms of stop-the-world pauses and scheduler latency.
 var pauses = collectors.GoRuntimeMetricsRule{Matcher: regexp.MustCompile(`^/sched/(pauses/.*|latencies):seconds$`)}
 
 // Handler returns the server's HTTP handler.

@@ -53,7 +53,7 @@ func Guarded(g *access.Guard, route string, h http.Handler, deny func(http.Respo
 			markAuthorized(r.Context())
 		}
 		ctx := access.WithLogin(r.Context(), l)
-		if r.Method == http.MethodGet { // cancel reads, such as event streams, if access is revoked; never interrupt writes
+		if r.Method == http.MethodGet { // revoking access cancels a running GET, but never a write
 			held, done := l.Hold(ctx, func() error { return l.May(rule) })
 			defer done()
 			ctx = held

@@ -19,7 +19,8 @@ var reserved = []string{"localhost", "local", "internal", "svc"}
 type Hosts struct {
 	// Advertised is the node's HOST:PORT.
 	Advertised string
-	// Allowed has names, and patterns such as *.example.com for all subdomains.
+	// Allowed lists more host names to accept. A pattern such as *.example.com matches all
+	// subdomains.
 	Allowed []string
 	// Certs, if not nil, also allows the host names in the node's current certificate.
 	Certs *certs.Own

@@ -64,8 +64,7 @@ type Conns[C io.Closer] struct {
 	mu     sync.Mutex
 	closed bool
 	conns  map[string]C
-	// The leads map records which addresses are probably leaders, because their last call needed no
-	// redirect or retry.
+	// An address is marked as a likely leader if its last call needed no redirect or retry.
 	leads map[string]bool
 }
 

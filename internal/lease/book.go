@@ -15,7 +15,7 @@ type Session struct {
 // Book is the leader's in-memory table of leases, valid for one term of leadership. It is not safe
 // for concurrent use.
 type Book struct {
-	// Bugs is for fault-injection tests.
+	// Bugs disables safety rules. Only tests may set it.
 	Bugs Bugs
 
 	ttl, margin time.Duration

@@ -6,18 +6,18 @@ import (
 	"time"
 )
 
-// sentMax limits the heartbeats awaiting acknowledgment. Beyond it the oldest is dropped, because
-// such a late acknowledgment would not extend the lease.
+// sentMax limits how many unacknowledged heartbeats are tracked. The oldest is dropped first,
+// because its acknowledgment would come too late to extend the lease.
 const sentMax = 64
 
 // Holder is the AllocSvr's side of one lease. Valid is safe for concurrent use; the other methods
 // must be called from one goroutine.
 type Holder struct {
-	// Bugs is for fault-injection tests; set before use.
+	// Bugs disables safety rules. Only tests may set it, before they use the Holder.
 	Bugs Bugs
 
 	ttl, margin time.Duration
-	// The until field is the lease deadline in nanoseconds. Only Revoke and SetLength can lower it.
+	// The lease deadline is stored in nanoseconds. Only Revoke and SetLength can lower it.
 	until atomic.Int64
 	// sent holds the unacknowledged heartbeats in ascending order.
 	sent []sending
@@ -44,8 +44,8 @@ func (h *Holder) SetLength(now, ttl, margin time.Duration) {
 }
 
 // Sent records a heartbeat, and must be called before the heartbeat is sent. Heartbeat numbers must
-// keep increasing, even after a reconnect. A reused number is ignored, because an old
-// acknowledgment could otherwise renew the lease.
+// keep increasing, even after a reconnect. Sent ignores a reused number, so that a late
+// acknowledgment of the earlier heartbeat cannot extend the lease too far.
 func (h *Holder) Sent(number uint64, now time.Duration) {
 	if number <= h.last {
 		return
@@ -57,8 +57,8 @@ func (h *Holder) Sent(number uint64, now time.Duration) {
 	h.sent = append(h.sent, sending{number, now})
 }
 
-// Acked renews the lease from the send time of the given heartbeat, and returns the deadline. An
-// unknown number changes nothing.
+// Acked renews the lease when a heartbeat is acknowledged, and returns the deadline. The lease
+// counts from when that heartbeat was sent. Unknown heartbeat numbers are ignored.
 func (h *Holder) Acked(number uint64) time.Duration {
 	for i, s := range h.sent {
 		if s.number == number {

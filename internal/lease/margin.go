@@ -10,7 +10,8 @@ const (
 	TTLMin = 100 * time.Millisecond
 )
 
-// Margin returns how much earlier a lease ends for its holder than for the leader.
+// Margin returns the safety margin by which an AllocSvr shortens its lease to allow for clock
+// drift.
 func Margin(ttl time.Duration) time.Duration { return ttl / 10 }
 
 // RaftTimeoutMax returns the longest Raft election timeout that is safe with a lease of ttl.

@@ -54,7 +54,7 @@ func (g *Gate) Close(ctx context.Context) bool {
 	case <-ctx.Done():
 	}
 	select {
-	case <-g.idle: // an idle gate takes precedence over an expired context
+	case <-g.idle: // succeed if all calls have finished, even though ctx has ended
 		return true
 	default:
 		return false

@@ -12,14 +12,14 @@ type Signal struct {
 // NewSignal makes a Signal.
 func NewSignal() *Signal { return &Signal{c: make(chan struct{})} }
 
-// Wait returns a channel that the next Give closes.
+// Wait returns a channel that is closed by the next call to Give.
 func (s *Signal) Wait() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.c
 }
 
-// Give wakes all current waiters.
+// Give broadcasts the signal, by closing the channel that Wait has returned so far.
 func (s *Signal) Give() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

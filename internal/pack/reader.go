@@ -36,7 +36,7 @@ func NewReader(what string, b []byte) *Reader { return &Reader{what: what, b: b}
 // Fail records a decoding error at the current offset, unless there is one already.
 func (r *Reader) Fail(format string, args ...any) { r.FailAt(r.off, format, args...) }
 
-// FailAt is like Fail, with an explicit offset.
+// FailAt records a decoding error at the given offset, unless there is one already.
 func (r *Reader) FailAt(offset int, format string, args ...any) {
 	if r.err == nil {
 		r.err = &Error{What: r.what, Offset: offset, Problem: fmt.Sprintf(format, args...)}
@@ -85,7 +85,7 @@ func (r *Reader) Byte(field string) byte {
 	return r.b[r.off-1]
 }
 
-// Bool reads what Bool wrote.
+// Bool reads one byte, which must be 0 or 1.
 func (r *Reader) Bool(field string) bool {
 	v := r.Byte(field)
 	if v > 1 {
@@ -94,7 +94,7 @@ func (r *Reader) Bool(field string) bool {
 	return v == 1
 }
 
-// Uvarint reads what Uvarint wrote.
+// Uvarint reads an unsigned varint.
 func (r *Reader) Uvarint(field string) uint64 {
 	if r.err != nil {
 		return 0

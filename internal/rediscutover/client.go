@@ -20,7 +20,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Marks manages the markers in Redis that show which keys have been migrated to this cluster.
+// Marks is a client of the Redis server being migrated. It maintains the markers in Redis that show
+// which keys this cluster has taken over.
 type Marks struct {
 	c       *redis.Client
 	at      access.Cutover
@@ -36,7 +37,7 @@ func init() { redis.SetLogger(&logging.VoidLogger{}) } // silence go-redis; call
 func Open(at access.Cutover, cluster Cluster, conns int, patience time.Duration) *Marks {
 	o := &redis.Options{
 		Addr: at.Addr, DB: int(at.DB), Username: at.User, Password: at.Password, ClientName: clientName,
-		MaxRetries:    -1, // a script that may have run must not be retried
+		MaxRetries:    -1, // never retry, because a failed script may have run
 		DialerRetries: 1, DialTimeout: patience, ReadTimeout: patience, WriteTimeout: patience,
 		PoolSize: conns, ContextTimeoutEnabled: true,
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
@@ -72,8 +73,8 @@ func (m *Marks) Close() { m.c.Close() }
 // Matches reports whether a Redis key is part of the cutover.
 func (m *Marks) Matches(key string) bool { return m.at.Matches(key) }
 
-// Number is a number that this cluster has allocated for a key. The cluster's counter must already
-// be at least Number.Last.
+// Number is a sequence number that this cluster has allocated for a key, for Marks.Confirm to
+// record in Redis. The cluster's counter must already be at least Last.
 type Number struct {
 	Key  string
 	Last int64
@@ -117,8 +118,8 @@ var (
 	// earlier phase than this cluster has recorded.
 	ErrLost = errors.New("it has lost writes or is another server, so matching keys are refused: " +
 		"import the counters from your database, then run seqctl cutover here --lost")
-	// ErrStarting reports that some nodes may not know of the cutover yet, and may still allocate
-	// its keys on their own.
+	// ErrStarting reports that the cutover is still starting. Nodes that do not know of it yet may
+	// allocate numbers without checking Redis.
 	ErrStarting = errors.New("the cutover has not finished starting: run seqctl cutover start again")
 )
 
@@ -132,15 +133,15 @@ type Error struct {
 func (e *Error) Error() string { return fmt.Sprintf("the Redis server at %s: %v", e.addr, e.Err) }
 func (e *Error) Unwrap() error { return e.Err }
 
-// SeqCode implements the convention of package status.
+// SeqCode returns the error's result code, for status.CodeOf.
 func (e *Error) SeqCode() seqpb.Code { return e.Code }
 
 func errorContains(err error, words ...string) bool {
 	return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(err.Error(), word) })
 }
 
-// The failed method converts a Redis error to an *Error. The counts parameter says whether the call
-// may have incremented a counter.
+// failed wraps a Redis error in an *Error. Pass true if the failed call may have incremented a
+// counter.
 func (m *Marks) failed(err error, counts bool) *Error {
 	e := &Error{Code: seqpb.Code_CODE_UNAVAILABLE, Err: err, addr: m.at.Addr}
 	var op *net.OpError

@@ -27,20 +27,20 @@ type Cluster interface {
 type Op string
 
 const (
-	// Read changes nothing in Redis.
+	// Read returns the key's value without changing anything in Redis.
 	Read Op = "read"
-	// Count increments the key by Key.Arg if Redis is the current allocator. Otherwise the caller
-	// must allocate from this cluster, and then call Marks.Confirm.
+	// Count increments the key by Key.Arg if Redis currently allocates the numbers. Otherwise the
+	// caller must allocate from this cluster, and then call Marks.Confirm.
 	Count Op = "count"
-	// Raise advances the key's counter to Key.Arg. The Seed operation does the same, but only for a
-	// key that exists in neither Redis nor this cluster.
+	// Raise advances the key's counter to Key.Arg. Seed does so only if the key exists neither in
+	// Redis nor in this cluster.
 	Raise Op = "raise"
 	Seed  Op = "seed"
-	// Follow moves the key to the side that currently allocates: Redis or this cluster.
+	// Follow hands the key over to Redis or to this cluster, whichever currently allocates.
 	Follow Op = "follow"
 )
 
-// Key is one Redis key of an exchange.
+// Key holds the operation that Marks.Exchange applies to one Redis key, and its result.
 type Key struct {
 	Name string
 	Op   Op
@@ -49,23 +49,23 @@ type Key struct {
 	// Before and After are the key's value before and after the operation. The value is the higher
 	// of the counters in Redis and in this cluster.
 	Before, After terms.Seq
-	// Existed and Exists report whether Redis or this cluster had the key before and after the
-	// operation.
+	// Existed is true if the key existed, in Redis or this cluster, before the operation. Exists is
+	// true if it exists afterwards.
 	Existed, Exists bool
 	// Err is set if the key is not a valid counter.
 	Err error
 }
 
-// Turn is the phase number of a cutover. Redis allocates in even turns, and this cluster in odd
-// ones. It only increases.
+// Turn numbers the phases of a cutover, and only increases. Redis allocates in even phases, and
+// this cluster in odd phases.
 type Turn int64
 
 // Here reports whether this cluster, rather than Redis, allocates during this phase of the cutover.
 func (t Turn) Here() bool { return t%2 == 1 }
 
-// The cluster stores the cutover's phase number in a counter, to detect when Redis is rolled back
-// to an earlier phase. The number is shifted left by fenceShift bits, because a restore from backup
-// increases every counter and must not change the phase.
+// To detect data loss in Redis, the cluster keeps a copy of the cutover's phase number in a
+// counter. A restore from backup adds a margin to every counter. The phase number is therefore
+// shifted left by fenceShift bits, so that the margin does not change it.
 const fenceShift = 30
 
 // Database returns the mapping from the cutover's Redis keys to this cluster's spaces.
@@ -101,8 +101,8 @@ func (m *Marks) Exchange(ctx context.Context, keys []Key) (Turn, error) {
 			behind = append(behind, it)
 		}
 	}
-	// The cluster must store a new phase number before it allocates in that phase. While Redis
-	// allocates, only a call without keys stores the number.
+	// Record a new phase number in the cluster before the cluster allocates in that phase. A phase
+	// in which Redis allocates is recorded only when Exchange is called with no keys.
 	if fence.To = terms.Seq(turn) << fenceShift; fence.To > fence.Value && (turn.Here() || len(keys) == 0) {
 		behind = append(behind, fence)
 	}
@@ -113,8 +113,8 @@ func (m *Marks) Exchange(ctx context.Context, keys []Key) (Turn, error) {
 	return turn, err
 }
 
-// readOurs drops invalid keys, and reads this cluster's counters for the others. It also reads the
-// counter that stores the highest cutover phase.
+// readOurs returns the valid keys and their counters in this cluster. It also returns the counter
+// that stores the cutover's phase number.
 func (m *Marks) readOurs(ctx context.Context, keys []Key) (valid []*Key, ours []*dispatch.Item, fence *dispatch.Item, err error) {
 	db, err := m.Database(ctx)
 	if err != nil {

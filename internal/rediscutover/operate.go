@@ -13,8 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/redispin"
 )
 
-// Begin creates the cutover's state in Redis. Requests for matching keys are rejected until the
-// first call to Marks.Turn.
+// Begin creates the cutover's state in Redis. Requests for the keys being migrated are then
+// rejected until Marks.Turn selects whether Redis or this cluster allocates.
 func (m *Marks) Begin(ctx context.Context, clusterID string) error {
 	fence, err := m.fence(ctx)
 	if err != nil {
@@ -38,8 +38,8 @@ func (m *Marks) Recover(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// The new phase number must exceed all earlier ones. Version 0.2.0 did not always record them
-	// in the cluster, so derive a higher number from the clock.
+	// The new phase number must exceed all earlier ones. The cluster's record of them may be
+	// incomplete (version 0.2.0), so also use the clock as a lower bound.
 	turn := max(int64(fence)+2, 2*time.Now().Unix()) | 1
 	if err := m.c.HSet(ctx, access.CutoverKey(""), "id", m.at.ID, "turn", turn).Err(); err != nil {
 		return m.failed(err, false)
@@ -70,9 +70,10 @@ func (m *Marks) Leave(ctx context.Context, node string) error {
 type State struct {
 	// Here is set if this cluster, rather than Redis, currently allocates the numbers.
 	Here bool
-	// Starting is set until the cutover has finished starting; see ErrStarting.
+	// Starting is true from Marks.Begin until the first call to Marks.Turn.
 	Starting bool
-	// Unfinished is set until all keys have moved to the current allocator (Redis or this cluster).
+	// Unfinished is true if allocation was switched to or from Redis, but some keys may not have
+	// been handed over yet.
 	Unfinished bool
 	// Restarted is set if Redis' replication ID changed while this cluster was allocating, which
 	// means that Redis may have lost keys.
@@ -107,8 +108,8 @@ func (m *Marks) State(ctx context.Context) (State, error) {
 	return s, nil
 }
 
-// Turn selects the allocator: this cluster if the bool parameter is true, and Redis otherwise. Each
-// key moves to the new allocator at its next use.
+// Turn switches allocation to this cluster (true) or to Redis (false). Each key is handed over when
+// it is next used.
 func (m *Marks) Turn(ctx context.Context, here bool) error {
 	fence, err := m.fence(ctx)
 	if err != nil {
@@ -118,11 +119,11 @@ func (m *Marks) Turn(ctx context.Context, here bool) error {
 	if err := turnScript.Run(ctx, m.c, keys, append(args, int64(fence), here)...).Err(); err != nil {
 		return m.failed(err, false)
 	}
-	_, err = m.Exchange(ctx, nil) // records the new phase in this cluster
+	_, err = m.Exchange(ctx, nil) // copies the new phase number from Redis to this cluster
 	return err
 }
 
-// Finish records that all keys have moved to the current allocator (Redis or this cluster).
+// Finish records that all keys have been handed over since the last call to Marks.Turn.
 func (m *Marks) Finish(ctx context.Context) error {
 	if err := m.c.HDel(ctx, access.CutoverKey(""), "unfinished").Err(); err != nil {
 		return m.failed(err, false)
@@ -169,8 +170,8 @@ func (m *Marks) scanOn(ctx context.Context, conn *redis.Conn, each func(keys []s
 	}
 }
 
-// ExchangeAll moves every matching key to the current allocator, Redis or this cluster. It passes
-// each page of keys to the report callback.
+// ExchangeAll hands all of the cutover's keys over to Redis or to this cluster, whichever currently
+// allocates. It passes each page of keys to the report callback.
 func (m *Marks) ExchangeAll(ctx context.Context, report func(page []Key)) error {
 	return m.scan(ctx, func(names []string) error {
 		page := make([]Key, len(names))
@@ -199,11 +200,11 @@ func (m *Marks) ExchangeAll(ctx context.Context, report func(page []Key)) error 
 // Total returns the number of keys of any type in the Redis database, or 0 if that cannot be read.
 func (m *Marks) Total(ctx context.Context) uint64 { return uint64(m.c.DBSize(ctx).Val()) }
 
-// Other is a client of the Redis server that does not belong to the cutover.
+// Other describes a Redis client that uses the server directly, bypassing this cluster.
 type Other struct {
 	Addr string `json:"addr"`
 	Name string `json:"name,omitempty"`
-	// Command is the client's last command, which ended IdleSeconds ago.
+	// Command is the client's last command, and IdleSeconds is the time since that command.
 	Command     string `json:"command"`
 	IdleSeconds int    `json:"idle_s"`
 }

@@ -28,7 +28,7 @@ func (m *Marks) CheckServer(ctx context.Context) error {
 		m.failed(err, false), access.CutoverKey("*"))
 }
 
-// KnowsCutover reports whether the server has the state of this cutover, even an outdated one.
+// KnowsCutover reports whether Redis holds any state for this cutover, even outdated state.
 func (m *Marks) KnowsCutover(ctx context.Context) (bool, error) {
 	state, err := m.c.HGetAll(ctx, access.CutoverKey("")).Result()
 	if err != nil {

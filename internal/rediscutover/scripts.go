@@ -21,8 +21,8 @@ local function find(key)
 end
 `
 
-// This Lua code begins every script that runs during a cutover. KEYS[1] is the cutover's state key,
-// and ARGV[1] is its ID.
+// shared is the Lua prelude of the scripts that run during a cutover. KEYS[1] is the key of the
+// cutover's state, and ARGV[1] is the cutover's ID.
 const shared = values + `
 local at = redis.call('HMGET', KEYS[1], 'id', 'turn', 'starting')
 if at[1] ~= ARGV[1] then return redis.error_reply('LOSTMARKS') end
@@ -42,10 +42,10 @@ local function history()
 end
 `
 
-// exchangeScript applies operations to keys in Redis. Its arguments are the cutover phase last
-// recorded by this cluster, and then four per key: the operation, its operand, the cluster's
-// counter and whether that counter exists. It returns the current phase, and then each key's old
-// and new value.
+// exchangeScript applies operations to keys in Redis. ARGV[2] is the last cutover phase that this
+// cluster recorded. Four arguments per key follow: the operation, its operand, the cluster's
+// counter, and whether that counter exists. The script returns the current phase, and then each
+// key's old and new value.
 var exchangeScript = redis.NewScript(shared + `
 if turn < tonumber(ARGV[2]) then return redis.error_reply('LOSTMARKS') end
 if at[3] then return redis.error_reply('STARTING') end
@@ -118,8 +118,8 @@ end
 return out
 `)
 
-// turnScript switches allocation between Redis and this cluster. Its arguments are the highest
-// recorded cutover phase, then 1 for this cluster or 0 for Redis.
+// turnScript switches allocation to this cluster if ARGV[3] is 1, and otherwise to Redis. ARGV[2]
+// is the last cutover phase that this cluster recorded.
 var turnScript = redis.NewScript(shared + `
 if turn < tonumber(ARGV[2]) then return redis.error_reply('LOSTMARKS') end
 redis.call('HDEL', KEYS[1], 'starting')
@@ -134,9 +134,9 @@ return 1
 // joinScript registers a node in the cutover's state. ARGV[2] is the node's hash field.
 var joinScript = redis.NewScript(shared + `return redis.call('HSETNX', KEYS[1], ARGV[2], 1)`)
 
-// beginScript creates a cutover's state from the cutover ID, the first phase number and the cluster
-// ID. It replaces any earlier state. If nodes of another cluster are still registered, it returns 0
-// instead.
+// beginScript creates or replaces the cutover's state. Its arguments are the cutover ID, the first
+// phase number and the cluster ID. It returns 0 and changes nothing if nodes of another cluster are
+// still registered.
 var beginScript = redis.NewScript(`
 if redis.call('HGET', KEYS[1], 'cluster') ~= ARGV[3] then
   for _, field in ipairs(redis.call('HKEYS', KEYS[1])) do

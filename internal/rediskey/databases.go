@@ -50,8 +50,8 @@ func (dbs Databases) String() string {
 	return strings.Join(entries, " ")
 }
 
-// Select returns the key spaces for Redis database n. An unconfigured database uses spaces[n]. If
-// unconfigured, database 0 also uses the first space with string keys.
+// Select returns the key spaces for Redis database n. By default, database n uses spaces[n], and
+// database 0 also uses the first space that has string keys.
 func (dbs Databases) Select(n int, spaces []terms.Space) (db Database, err error) {
 	if names := dbs[n]; names != nil {
 		for _, name := range names {

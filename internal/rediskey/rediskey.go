@@ -1,7 +1,7 @@
 // Package rediskey maps Redis keys, hash fields and database numbers to counters.
 //
-// The Redis port, import, export and cutover must all agree on this mapping. It
-// is a stored format: a key that maps to another counter restarts at 1.
+// The Redis port, import, export and cutover all use this mapping. It must never change, because an
+// existing key would then map to a new counter and restart at 1.
 package rediskey
 
 import (
@@ -20,8 +20,8 @@ import (
 const MaxBytes = 1 << 10
 
 const (
-	// A Redis key that is not a valid counter name is mapped to its readable prefix, "#" and a
-	// digest. The prefix is kept so that access rules can match it.
+	// A Redis key that is not a valid counter name gets the name PREFIX#DIGEST. PREFIX is the start
+	// of the key, so that access rules for key prefixes still apply.
 	prefixBytes = 100
 	digestBytes = 16
 )

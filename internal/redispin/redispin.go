@@ -18,8 +18,9 @@ var ErrChanged = errors.New("another Redis process answered during the scan, aft
 
 var runID = regexp.MustCompile(`(?m)^run_id:\w+`)
 
-// Do calls scan with a connection that is never replaced. Because a proxy can switch servers
-// behind an open connection, it also compares the run_id before and after, where INFO is allowed.
+// Do calls scan with a single connection, which is never redialed. A proxy could still switch
+// servers, so Do returns ErrChanged if the run_id in Redis INFO changes during the scan. That check
+// is skipped if the server denies INFO.
 func Do(ctx context.Context, c *redis.Client, scan func(*redis.Conn) error) error {
 	conn := c.Conn()
 	defer conn.Close()

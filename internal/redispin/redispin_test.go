@@ -12,7 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/redistest"
 )
 
-// switching is a connection through a proxy that can move to another server without closing it.
+// switching simulates a proxy that switches servers while the client's connection stays open.
 type switching struct {
 	net.Conn
 	second net.Conn

@@ -69,7 +69,7 @@ func (s *Server) run() bool {
 	}
 }
 
-// isReady is false while the server is loading data, and if another server has the port.
+// isReady reports whether this server, and not another one on the same port, answers commands.
 func (s *Server) isReady() bool {
 	c, err := net.Dial("tcp", s.Addr)
 	if err != nil {
@@ -98,7 +98,7 @@ func (s *Server) end(by os.Signal) {
 	}
 }
 
-// Again restarts the server with the data that it has on disk.
+// Again restarts a stopped server from the data that it saved to disk.
 func (s *Server) Again() {
 	s.t.Helper()
 	if !s.run() {

@@ -43,12 +43,12 @@ type Dialer struct {
 	Secure func(c net.Conn, addr string) (net.Conn, error)
 	// Token returns the login token. It is nil without a login.
 	Token func() string
-	// OnFirstUse is called for the first tunnel in mode Auto.
+	// OnFirstUse, if not nil, is called the first time that mode Auto falls back to a tunnel.
 	OnFirstUse func(addr, via string)
 
 	firstUse sync.Once
-	// reached holds the addresses that were reached directly. A later failure there means that the
-	// node is down, so no tunnel is tried.
+	// Addresses that were once dialed directly are never tunneled, because a later dial failure
+	// means that the node is down.
 	reached sync.Map
 	next    atomic.Uint32
 
@@ -78,8 +78,8 @@ func (d *Dialer) dial(addr string, timeout time.Duration, open openTunnel) (c ne
 	if _, reached := d.reached.Load(addr); reached || d.Mode == Never || slices.Contains(d.Servers, addr) {
 		return tcp.Dial("tcp", addr, timeout)
 	}
-	// Behind a port mapping, do not dial a node's loopback address directly: it could reach an
-	// unrelated cluster on this machine.
+	// If the cluster is behind a proxy or port mapping, always tunnel to loopback addresses. A
+	// direct dial could reach an unrelated cluster on this machine.
 	tunnelFirst := d.Mode == Always || isLoopback(addr) && d.behindProxy()
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()

@@ -1,10 +1,9 @@
-// Package relay tunnels a connection to one node through another, for clients that
-// reach the cluster only at a load balancer or a port mapping.
+// Package relay tunnels a connection to one node through another node. It serves clients that can
+// reach the cluster only through a load balancer or a port mapping.
 //
-// The tunnel carries bytes, so routing, retries, TLS and logins work as on a direct
-// connection. The client sends Preface and a Request, and the node sends a reply. Then
-// the client's bytes pass unchanged, while the node's are split into chunks, between
-// which it can signal that it is alive or stopping.
+// Routing, retries, TLS and logins work as on a direct connection. The client sends Preface and a
+// Request, and the node replies. The client's data then passes unchanged. The node's data is split
+// into chunks, so that the node can insert keepalive and shutdown signals.
 package relay
 
 import (
@@ -21,7 +20,7 @@ const (
 	// ClientMark is sent first on a relayed connection to an internal port without TLS. It tells
 	// the receiver that the peer is a client, not a node.
 	ClientMark = "SEQGUEST"
-	// AdminPort is the target that means the relaying node's own admin port.
+	// AdminPort is the Request.Target value that selects the relaying node's own admin port.
 	AdminPort = "admin"
 )
 
@@ -39,11 +38,11 @@ const (
 	// maxSilence is how long a tunnel may be silent before the client gives up on it. A load
 	// balancer may keep the connection open after the relaying node has died.
 	maxSilence = 3 * aliveInterval
-	// drainTime lets the calls in flight finish when the relaying node stops.
+	// drainTime is how long a stopping relay node waits for the calls in flight.
 	drainTime = 500 * time.Millisecond
 )
 
-// Request asks for a tunnel. Without a Target, it is a probe that only gets the reply.
+// Request asks for a tunnel to Target. If Target is empty, the node replies but opens no tunnel.
 type Request struct {
 	Target string `json:"target,omitempty"`
 	Token  string `json:"token,omitempty"`

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Accept answers the tunnel request that follows Preface. The open callback authorizes the request
-// and connects to the target. Accept returns nil if there is nothing to relay.
+// Accept reads and answers a client's tunnel request. It calls open to authorize the request and
+// connect to the target. It returns that connection, or nil if the request failed or had no target.
 func Accept(client net.Conn, open func(Request) (net.Conn, error)) (target net.Conn) {
 	var q Request
 	err := readMessage(client, &q)

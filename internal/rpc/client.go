@@ -38,9 +38,8 @@ type link struct {
 	cancel context.CancelFunc
 	mu     sync.Mutex
 	closed bool
-	// The clients field keeps the Kitex clients from being garbage-collected before Close.
-	// Collecting one would close the shared connection pool while streams or other clients still
-	// use it.
+	// Keep the Kitex clients referenced until Close. Garbage-collecting any of them would close the
+	// shared connection pool while it is still in use.
 	clients []kitex.Client
 	calls   sync.WaitGroup
 }
@@ -58,7 +57,7 @@ type Dialer struct {
 	// Cluster, if not nil, supplies the expected cluster ID, so that nodes of other clusters reject
 	// the calls.
 	Cluster ClusterPin
-	// Relay reaches nodes whose addresses are unreachable; nil for direct connections only.
+	// Relay tunnels to nodes that cannot be dialed directly. If it is nil, no tunnels are used.
 	Relay *relay.Dialer
 }
 
@@ -91,8 +90,8 @@ func (d Dialer) link(addr string, admin bool) (*link, error) {
 	return l, nil
 }
 
-// Close ends the streams, waits for the calls to end (their contexts bound
-// that) and closes the connection.
+// Close cancels the streams, waits for the calls in flight to finish or time out, and closes the
+// connection.
 func (l *link) Close() error {
 	l.mu.Lock()
 	first := !l.closed

@@ -18,8 +18,8 @@ type ClusterPin interface {
 	ClusterID() string
 }
 
-// FirstCluster is a ClusterPin that remembers the first cluster that answers, so that redirects and
-// later calls cannot reach a different cluster. The zero value is ready for use.
+// FirstCluster is a ClusterPin that stores the cluster ID from the first reply, so that later calls
+// and redirects cannot reach a different cluster. The zero value is ready for use.
 type FirstCluster struct{ id atomic.Pointer[string] }
 
 // ClusterID is empty until a node has answered.
@@ -30,7 +30,7 @@ func (p *FirstCluster) ClusterID() string {
 	return ""
 }
 
-// Learn pins a cluster, unless one is pinned already.
+// Learn stores the cluster ID, unless one is stored already.
 func (p *FirstCluster) Learn(id string) {
 	if id != "" {
 		p.id.CompareAndSwap(nil, &id)

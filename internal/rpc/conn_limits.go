@@ -19,12 +19,11 @@ import (
 // that many requests could delay heartbeats by up to 10 ms.
 const yieldBytes = 2 << 10
 
-// Connections that have done no useful work yet are limited to the connection limit divided by
-// strangersShare.
+// At most 1/strangersShare of the connection limit is available to connections that have not made
+// an authorized call yet.
 const strangersShare = 16
 
-// guestConn is an accepted connection that is registered with the connection limiter. It lets the
-// transport inspect incoming bytes before the protocol handler does.
+// guestConn is an accepted connection that counts toward the connection limit.
 type guestConn struct {
 	net.Conn
 	guest *connlimit.Guest
@@ -106,8 +105,7 @@ const openCallsMax = 4
 // Rejecting a call costs about as much as answering it.
 const refusedCallsMax = 1000
 
-// suspectPause delays a new connection from a host that was recently cut off, so that a flood
-// cannot resume at once.
+// suspectPause is the delay for new connections from a host that recently flooded the server.
 var suspectPause = time.Second
 
 type callsKey struct{}

@@ -102,8 +102,7 @@ func TestCloseLeavesNoConnection(t *testing.T) {
 	}
 }
 
-// A stopping server, or its kernel, closes the connections that it has not begun to serve. The
-// calls that opened them were certainly not executed.
+// A stopping server closes new connections before their handshake, so no call on them has run.
 func TestCallIsReportedAsNotSentIfServerClosesBeforeHandshake(t *testing.T) {
 	testenv.Slow(t)
 	preface := len(grpc.ClientPreface)

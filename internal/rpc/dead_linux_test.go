@@ -52,7 +52,7 @@ func TestConnectionsToADeadAddressAreDropped(t *testing.T) {
 		return len(c.conns.open)
 	}
 	idle, sending := dialSeq(t, f.addr), dialSeq(t, f.addr)
-	for range 2 * runtime.GOMAXPROCS(0) { // opens every connection of Kitex's pool
+	for range 2 * runtime.GOMAXPROCS(0) { // enough calls to open every connection in Kitex's pool
 		if err := errors.Join(call(idle, time.Minute), call(sending, time.Minute)); err != nil {
 			t.Fatal(err)
 		}

@@ -21,18 +21,18 @@ const (
 
 // These are the per-connection rate limits for frames that cause work but carry no request.
 var (
-	// resetsAllowed is the token bucket for stream resets, which clients send in bursts when calls
-	// time out. Each call adds one token and each reset takes two, so a client may always reset
+	// resetsAllowed limits the rate of stream resets, which come in bursts when calls time out.
+	// Each call adds one token to the bucket and each reset takes two, so a client may always reset
 	// half of its calls.
 	resetsAllowed = allowance{first: 200, most: 2000, perSecond: 100}
-	// Under load, gRPC clients send a ping per round trip. SETTINGS is normally sent once, and
-	// costs more because it is acknowledged and applied to every stream.
+	// The limit on control frames is high, because busy gRPC clients send a ping per round trip. A
+	// SETTINGS frame costs more tokens, because the server must apply it to every stream.
 	idleAllowed  = allowance{first: 20_000, most: 20_000, perSecond: 10_000}
 	settingsCost = 200
 )
 
-// allowance configures a token bucket: its initial tokens, its capacity, and its refill rate once
-// it runs out.
+// allowance holds a token bucket's initial size, capacity and refill rate. The timed refill happens
+// only when the bucket runs out.
 type allowance struct{ first, most, perSecond int }
 
 type tokenBucket struct {
@@ -60,8 +60,8 @@ func (p *tokenBucket) spend(n int) bool {
 	return true
 }
 
-// FloodError is the reason for closing a connection that floods the server. Of names the kind of
-// flood.
+// FloodError reports that a connection was closed for flooding the server. The field Of names what
+// the client sent too much of.
 type FloodError struct{ Of string }
 
 func (e *FloodError) Error() string {
@@ -95,8 +95,8 @@ type http2Scan struct {
 	block int
 
 	resets, idle tokenBucket
-	// s.unended holds the streams on which the client may still send data. Data on other streams
-	// must be caught here, because Kitex would buffer it.
+	// Track the streams on which the client may still send data. The scanner must reject data on
+	// any other stream, because Kitex would buffer it.
 	unended map[uint32]struct{}
 	// active is called for each request and message from the client.
 	active func()

@@ -246,7 +246,6 @@ func TestReconnectAfterFloodIsDelayed(t *testing.T) {
 	}
 }
 
-// A connection whose calls are all rejected counts as idle for eviction.
 func TestUnauthorizedConnectionsAreEvictedBeforeAuthorizedOnes(t *testing.T) {
 	token, guard := access.NewToken(), access.NewGuard()
 	guard.Learn(access.Users{Version: 1, List: []access.User{{Name: "ann", Role: access.Read, Token: access.HashToken(token)}}})

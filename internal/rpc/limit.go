@@ -68,7 +68,7 @@ type limitedStream struct {
 	conn   nphttp2.GRPCConn
 	ri     rpcinfo.RPCInfo
 	limits *limits
-	// The once field is true if the client may send only one message.
+	// once is true if the client may send only one message.
 	once bool
 }
 

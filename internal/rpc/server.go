@@ -64,10 +64,11 @@ type Options struct {
 	// HandshakeTimeout is how long a new connection may take to identify its protocol. The default
 	// is 10 s.
 	HandshakeTimeout time.Duration
-	// Admin is the address that this port gives to callers who ask for the node's admin API. The
-	// form is HOST:PORT, or :PORT for the same host. It is empty if this port serves that API.
+	// Admin is the address of the node's admin port, which clients can ask for. The form is
+	// HOST:PORT, or :PORT for the same host. It is empty if this server serves the admin API
+	// itself.
 	Admin string
-	// Relay opens tunnels to other nodes; nil for none.
+	// Relay opens tunnels to other nodes for clients. If it is nil, tunnels are disabled.
 	Relay OpenRelay
 	// TLS secures the port, and restricts the node-to-node services to callers with a node
 	// certificate. Without TLS, any direct caller can use them.
@@ -97,7 +98,7 @@ type Server struct {
 	exit chan error
 	ran  chan struct{}
 
-	// Stop cancels this context to end all streaming calls, which never end on their own.
+	// Streaming calls never end on their own, so Stop ends them by canceling this context.
 	streams     context.Context
 	stopStreams context.CancelCauseFunc
 	calls       sync.WaitGroup

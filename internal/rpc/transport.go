@@ -38,7 +38,7 @@ type transport struct {
 	admin  string
 	relay  OpenRelay
 	frames *frames.Service
-	// This handler receives an AllocSvr's stream of write batches. It is nil except on stores.
+	// commits handles an AllocSvr's stream of write batches. It is nil except on stores.
 	commits func(ctx context.Context, c *guestConn, slow *time.Timer, activate func())
 	// booted is closed when the accept loop has begun.
 	booted chan struct{}
@@ -52,13 +52,12 @@ type transport struct {
 	ln       net.Listener
 	// conns maps each open connection to its frames.ServerConn, which is nil for other protocols.
 	conns map[net.Conn]*frames.ServerConn
-	// These wait groups count the open connections and the connections still in their handshake.
+	// serving counts the open connections, and activating those that are still in their handshake.
 	serving                sync.WaitGroup
 	activating             sync.WaitGroup
 	count                  atomic.Int64
 	framesConns, grpcConns atomic.Int64
-	// drains counts the frames protocol connections that are shutting down gracefully.
-	drains sync.WaitGroup
+	drains                 sync.WaitGroup
 }
 
 func newTransport(maxConns int, handshakeTimeout time.Duration, log *zap.Logger) *transport {

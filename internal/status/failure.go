@@ -13,12 +13,11 @@ import (
 type Failure struct {
 	Code    seqpb.Code
 	Message string
-	// Owner accompanies CODE_NOT_OWNER. It is the address of the key's owner, if this node knows
-	// it.
+	// Owner is the address of the key's owner, if known. It is set only with CODE_NOT_OWNER.
 	Owner string
 	// Set is the name of the owner's Set. Empty means this node's Set.
 	Set string
-	// Epoch is the section's epoch in that Set, if known.
+	// Epoch is the fencing token of the key's section in the owner's Set, if known.
 	Epoch terms.Epoch
 	// Reserving is true if the key is busy (CODE_BUSY) because its owner is reserving more numbers.
 	// The caller may retry without backoff.
@@ -45,7 +44,7 @@ func FailureOf(err error) *Failure {
 	return &Failure{Code: CodeOf(err), Message: err.Error()}
 }
 
-// At returns the protocol message that reports the failure for key i of a request.
+// At converts f to a protobuf message, as the failure of the i-th key of a request.
 func (f *Failure) At(i int) *seqpb.Failure {
 	return &seqpb.Failure{Index: uint32(i), Code: f.Code, Message: f.Message, OwnerAddr: f.Owner, OwnerSet: f.Set, Epoch: uint64(f.Epoch), Reserving: f.Reserving}
 }

@@ -36,7 +36,7 @@ func ParseGaps(pb []*seqpb.Gap) ([]Gap, error) {
 	return out, nil
 }
 
-// KeysOfGaps returns the keys whose gaps are requested.
+// KeysOfGaps returns the keys that a GapsRequest asks about.
 func KeysOfGaps(q *seqpb.GapsRequest) (uids []uint64, names []string) {
 	switch {
 	case len(q.Uids)+len(q.Names) > 0:

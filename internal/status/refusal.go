@@ -23,7 +23,7 @@ type Refused struct{ *seqpb.Refusal }
 
 func (e *Refused) Error() string { return e.Message }
 
-// Invalidf is like Invalid, but returns an error.
+// Invalidf returns a *Refused error for a request that can never succeed as written.
 func Invalidf(format string, args ...any) error { return &Refused{Invalid(format, args...)} }
 
 // Key converts and validates a key from a protocol message.

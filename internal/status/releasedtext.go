@@ -21,7 +21,7 @@ func IsUnknownAlloc(r *seqpb.Refusal) bool {
 // Set serves nothing until it is restored or reopened.
 const FoundClosed = "it was bootstrapped with found_closed and waits for a restore"
 
-// foundClosedV1 is the text that version 0.2.0 stores for FoundClosed.
+// foundClosedV1 is the wording of FoundClosed in data written by version 0.2.0.
 const foundClosedV1 = "it was founded closed, for a backup to be restored"
 
 // AwaitsRestore reports whether a Set's status text says that the Set was created empty and is

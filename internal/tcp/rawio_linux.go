@@ -12,9 +12,9 @@ import (
 	"unsafe"
 )
 
-// WithRawIO returns c with reads and writes that do not tell the Go scheduler about their system
-// calls, which never block. Telling it wakes the runtime's monitor thread, and that costs a mostly
-// idle server more than the call does. Connections other than TCP are returned unchanged.
+// WithRawIO wraps c so that its non-blocking reads and writes use raw system calls, which bypass
+// the Go scheduler. An ordinary system call wakes the runtime's monitor thread, which is the main
+// cost of I/O on a mostly idle server. Connections other than TCP are returned unchanged.
 func WithRawIO(c net.Conn) net.Conn {
 	tc, ok := c.(*net.TCPConn)
 	if !ok {
@@ -37,7 +37,7 @@ type rawConn struct {
 
 // transfer is the read or write in progress. Keeping it in the connection avoids allocations.
 type transfer struct {
-	// attempt returns false to wait until the socket is ready.
+	// attempt is the callback for syscall.RawConn. It returns false if the socket is not ready.
 	attempt func(fd uintptr) bool
 
 	mu    sync.Mutex
@@ -82,7 +82,7 @@ func (t *transfer) write(fd uintptr) bool {
 	return true
 }
 
-// call makes one system call for the rest of the buffer. It returns false if the socket is not ready.
+// call reads or writes the rest of the buffer with one system call. It returns false on EAGAIN.
 func (t *transfer) call(trap, fd uintptr) bool {
 	for rest := t.buf[t.done:]; ; {
 		switch n, _, errno := syscall.RawSyscall(trap, fd, uintptr(unsafe.Pointer(&rest[0])), uintptr(len(rest))); errno {

@@ -1,7 +1,7 @@
 package terms
 
-// Presence records exceptions to the rule that a key exists if and only if its counter is above 0.
-// The zero value means that the rule applies.
+// Presence says whether a key exists. The zero value is the usual case, in which a key exists
+// exactly when its counter is above 0. The other values mark the exceptions.
 type Presence uint8
 
 const (
@@ -12,7 +12,7 @@ const (
 	absentAboveZero
 )
 
-// PresenceOf returns the Presence that records whether a key with the given counter exists.
+// PresenceOf encodes whether a key exists, given the value of its counter.
 func PresenceOf(exists bool, counter Seq) Presence {
 	switch {
 	case exists == (counter > 0):
@@ -23,7 +23,7 @@ func PresenceOf(exists bool, counter Seq) Presence {
 	return absentAboveZero
 }
 
-// Exists reports whether the key with this counter exists.
+// Exists reports whether a key exists, given the value of its counter.
 func (p Presence) Exists(counter Seq) bool { return p == presentAtZero || p == 0 && counter > 0 }
 
 // Record stores p as the Presence of key i in a reply with n keys. The list stays nil as long as

@@ -23,7 +23,8 @@ type (
 	SessionID uint64
 	// Incarnation starts at 1, and increases each time a restarted AllocSvr resumes its session.
 	Incarnation uint32
-	// BatchSeq numbers an AllocSvr's batches to the stores. A process restart does not reset it.
+	// BatchSeq is the serial number of a write batch that an AllocSvr sends to the stores. A
+	// process restart does not reset it.
 	BatchSeq uint64
 	// SpaceID identifies a namespace of keys.
 	SpaceID uint16
@@ -61,7 +62,7 @@ type Key struct {
 	Hi, Lo uint64
 }
 
-// Position is where the key lies in its space.
+// Position returns the number that determines the key's section.
 func (k Key) Position() Position { return Position(k.Hi) }
 
 // Section returns the key's section, given the number of sections.
@@ -137,8 +138,8 @@ type Space struct {
 	Kind Kind
 	// MaxUID is the largest uid; meaningful for KindUID only.
 	MaxUID uint64
-	// Unhashed disables the hashing of large uids, so that every uid is its own position. It is set
-	// for spaces created in store format 1, which did not hash uids.
+	// Unhashed is true for spaces created in store format 1. Such a space never hashes uids, not
+	// even those above DenseUIDMax.
 	Unhashed bool `since:"2"`
 	// Exact is true if the stores commit each allocation, instead of reserving ranges in advance.
 	Exact bool `since:"4"`
@@ -177,7 +178,7 @@ func ParseSpace(text string) (s Space, err error) {
 	return s, nil
 }
 
-// Declared returns a copy of the space with only the fields that a user specifies to create it.
+// Declared returns a copy of the space with only its ID, Name, Kind and MaxUID set.
 func (s Space) Declared() Space {
 	s.Unhashed = false
 	return s.Layout()
@@ -189,8 +190,8 @@ func (s Space) Layout() Space {
 	return s
 }
 
-// DenseUIDMax is the largest uid that is stored next to its neighbors, on the assumption that small
-// uids are consecutive. Larger uids, such as Snowflake IDs, are hashed and stored like names.
+// DenseUIDMax is the largest uid that is stored in numeric order, which is compact because small
+// uids are usually consecutive. Larger uids, such as Snowflake IDs, are hashed like names.
 const DenseUIDMax = 1<<32 - 1
 
 // DefaultMaxUID is the largest uid of a space that does not configure one.

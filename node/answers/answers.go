@@ -20,11 +20,12 @@ type Allocated struct {
 	// Hole is the range of skipped numbers directly before the first allocated number. It is set
 	// only if Discontinuity is true.
 	Hole *Hole `json:"hole,omitempty"`
-	// WindowSince is how far back the key's owner remembers request IDs for detecting retries.
+	// WindowSince is the time since which the key's owner has recorded request IDs to detect
+	// retries.
 	WindowSince string `json:"window_since,omitempty"`
 }
 
-// Hole is a gap: a range of skipped numbers, with inclusive bounds.
+// Hole is a gap: the skipped numbers from From to To, inclusive.
 type Hole struct {
 	From int64 `json:"from"`
 	To   int64 `json:"to"`
@@ -51,16 +52,16 @@ type Current struct {
 // CurrentOf converts the result of a successful read.
 func CurrentOf(r *client.Reading) Current { return Current{r.Key.Text(), r.Current} }
 
-// Difference describes the numbers of a key that a reader has not seen yet.
+// Difference compares the last number that a consumer has seen with the key's current value.
 type Difference struct {
 	Key     string `json:"key"`
 	Last    int64  `json:"last"`
 	Current int64  `json:"current"`
 	Missing int64  `json:"missing"`
-	// InHoles is how many of the unseen numbers lie in recorded gaps. It is -1 if the stores could
-	// not be queried.
+	// InHoles is how many of the Missing numbers lie in recorded gaps, and so were probably never
+	// issued. It is -1 if the stores could not be queried.
 	InHoles int64 `json:"in_holes"`
-	// Ahead is how far the last number that the reader saw exceeds the key's current value.
+	// Ahead is the amount by which Last exceeds Current, if it does.
 	Ahead int64 `json:"ahead,omitempty"`
 	// Unused is true if the key has no recorded use, although Current is above 0. This happens
 	// because a restore from backup advances all counters.
@@ -106,7 +107,7 @@ type Owner struct {
 	Version uint64 `json:"version"`
 }
 
-// OwnerOf converts a key's route.
+// OwnerOf builds an Owner from a key and its route.
 func OwnerOf(key client.Key, r client.Route) Owner {
 	return Owner{key.Text(), r.Set, r.Section, r.Epoch, r.Owner, r.Addr, r.Version}
 }
@@ -121,7 +122,7 @@ type Drained struct {
 	Lost uint64 `json:"lost"`
 }
 
-// Undrained is the result of an undrain.
+// Undrained is the result of returning a drained node to service.
 type Undrained struct {
 	Node     string `json:"node"`
 	Draining bool   `json:"draining"`
@@ -131,7 +132,7 @@ type Undrained struct {
 type Rebalanced struct {
 	Moves  uint32 `json:"moves"`
 	DryRun bool   `json:"dry_run"`
-	// Moving counts the sections that were already being moved.
+	// Moving counts the sections that were already changing owner before the rebalance.
 	Moving uint32 `json:"moving"`
 	// Plan has one human-readable line per section move.
 	Plan []string `json:"plan"`

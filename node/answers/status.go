@@ -19,7 +19,7 @@ type Status struct {
 	Moves []Move `json:"moves"`
 	// Problems are human-readable descriptions of what is wrong, most severe first.
 	Problems []string `json:"problems"`
-	// Advice has the same problems in structured form.
+	// Advice lists the entries of Problems again, each with its impact and remedy.
 	Advice []health.Problem `json:"advice"`
 }
 
@@ -37,18 +37,18 @@ type Set struct {
 	ClusterVersion uint32 `json:"cluster_version"`
 	// Lost lists the AllocSvrs whose lease expired and that have neither rejoined nor been removed.
 	Lost []LostAlloc `json:"lost,omitempty"`
-	// Closed is the reason why the Set serves nothing until it is restored or reopened. It is empty
-	// for an open Set.
+	// Closed explains why the Set has stopped serving and must be restored or reopened. It is empty
+	// otherwise.
 	Closed string `json:"closed,omitempty"`
-	// Differ describes how the stores' copies of the counters differ. It is empty if they agree.
+	// Differ describes any mismatch between the stores' replicas of the counters.
 	Differ string `json:"differ,omitempty"`
 	// Backup is the state of the leader's automatic backups, or nil if they are disabled.
 	Backup *Backup `json:"backup,omitempty"`
-	// The Said field holds the complete status that the Set reported.
+	// Said is the complete status as the Set reported it.
 	Said health.Set `json:"-"`
 }
 
-// Clock returns the time according to the Set's leader.
+// Clock returns the time on the leader's clock when it reported this status.
 func (s *Set) Clock() time.Time { return time.UnixMilli(int64(s.Said.ClockMs)) }
 
 // Store is a StoreSvr.
@@ -161,7 +161,7 @@ func problems(sets []Set, moves []Move) []health.Problem {
 
 // Backup is the state of a leader's automatic backups.
 type Backup struct {
-	// Made is the time of the newest backup, or empty if there is none yet.
+	// Made is the creation time of the newest backup, or empty if there is none yet.
 	Made    string `json:"made,omitempty"`
 	EveryMS uint64 `json:"every_ms"`
 	Failure string `json:"failure,omitempty"`
@@ -224,7 +224,7 @@ const (
 // UnderWay reports whether the migration is still in progress.
 func (m *Move) UnderWay() bool { return m.State != MoveDone && m.State != MoveAborted }
 
-// SetList lists the Sets as the directory records them.
+// SetList lists the cluster's Sets and their key ranges.
 type SetList struct {
 	MapVersion uint64       `json:"map_version"`
 	Sets       []SetSummary `json:"sets"`

@@ -24,8 +24,8 @@ type application struct {
 	addr   atomic.Pointer[string]
 	others []string
 	given  atomic.Int64
-	// These fields count all calls, those that the old Redis server rejected after the cutover, and
-	// those with other errors.
+	// refused counts the calls that the old Redis server rejected after the cutover, and failed
+	// counts all other errors.
 	calls, refused, failed atomic.Int64
 	got                    map[string][]int64
 }

@@ -19,13 +19,11 @@ import (
 
 // drill runs the commands of a procedure in docs/operate/recovery.md against real processes.
 type drill struct {
-	t    *testing.T
-	p    *Processes
-	work string
-	// If true, stores start with the found_closed setting: a new Set serves nothing until it is
-	// restored or reopened.
+	t      *testing.T
+	p      *Processes
+	work   string
 	closed bool
-	// This map implements the procedure's manual steps, keyed by their text.
+	// steps maps the text of each manual step in a procedure to a function that performs it.
 	steps map[string]func()
 	// highest number issued for each key
 	last map[client.Key]int64

@@ -24,8 +24,8 @@ const (
 	offAfterLease = 5 * time.Second
 )
 
-// faults lets the web console kill AllocSvrs. It also serves the console's HTTP address and
-// passes requests to any running AllocSvr, so that the console stays reachable.
+// faults lets the web console kill AllocSvrs. To keep the console reachable, it listens on the
+// console's address itself and forwards each request to a running AllocSvr.
 type faults struct {
 	cluster *Cluster
 	http    *httpd.Server

@@ -410,8 +410,8 @@ func (c *Cluster) WaitReady(ctx context.Context) error {
 const readyPoll = 5 * time.Millisecond
 
 // checkVersions returns an error until all Sets have upgraded to the latest cluster version. It
-// skips clusters with one Set, which upgrade before they serve. It also skips clusters with a
-// stopped node, which cannot upgrade.
+// returns nil for a single Set, because that upgrades before it serves. It also returns nil if a
+// node is stopped, because that prevents the upgrade.
 func (c *Cluster) checkVersions() (err error) {
 	if c.opts.Sets <= 1 || slices.ContainsFunc(c.stores, func(m *member[*node.Store]) bool { return !m.running }) {
 		return nil

@@ -19,8 +19,7 @@ const (
 
 // A block is a range of ports that one process owns until it exits.
 type block struct {
-	// This listener holds the block's first port, only to keep other processes from taking the
-	// block.
+	// claim keeps the block's first port open, so that no other process takes the block.
 	claim net.Listener
 	first int
 

@@ -41,7 +41,8 @@ type ProcessOptions struct {
 	Settings func(node string) map[string]string
 	// Wrap changes a node's command line, for example to run the node in a network namespace.
 	Wrap func(node string, argv []string) []string
-	// Host prepares the machine of a new node and returns its IPv4 address. Default: loopback.
+	// Host sets up the network for a new node and returns its IPv4 address. If nil, loopback is
+	// used.
 	Host func(*Process) (string, error)
 }
 
@@ -55,8 +56,8 @@ type Processes struct {
 	arenas string
 }
 
-// StartProcesses starts a cluster and waits until it serves. ctx bounds the
-// start only; end the cluster with Stop. When it fails nothing is left running.
+// StartProcesses starts a cluster and waits until it serves. ctx limits only the startup, so call
+// Stop to end the cluster. After an error, no process is left running.
 func StartProcesses(ctx context.Context, o ProcessOptions) (_ *Processes, err error) {
 	if err := o.complete(); err != nil {
 		return nil, err

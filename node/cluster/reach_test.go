@@ -77,7 +77,6 @@ func sectionsOf(t *testing.T, c *Cluster, id string) int {
 	return -1
 }
 
-// awaitProblem waits until seqctl status --check would report a problem of a node.
 func awaitProblem(t *testing.T, c *Cluster, kind health.Kind, id string) (found health.Problem) {
 	t.Helper()
 	eventually(t, string(kind)+" is reported for "+id, func() bool {
@@ -123,7 +122,7 @@ func TestSectionsMoveOffUnreachableNodeAndBack(t *testing.T) {
 	eventually(t, "a1 has all sections", func() bool { return sectionsOf(t, c, "a1") == 16 })
 	countOnce(t, cl, 2)
 
-	// If no node is reachable, the sections stay with their owner.
+	// If no AllocSvr is reachable, the leader does not reassign any section.
 	walls["a1"].block(true)
 	if p := awaitProblem(t, c, health.AddressUnreachable, "a1"); !p.Bad {
 		t.Errorf("not critical: %v", p)

@@ -114,8 +114,8 @@ func adminOf(t *testing.T, addr string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// This map overrides the test's default empty request. An empty CloseSet request would take the Set
-// out of service, so the test sends an invalid one.
+// The test sends empty requests, except for those listed here. An empty CloseSet request would take
+// the Set out of service, so an invalid one is sent instead.
 var requests = map[string][]byte{"Admin/CloseSet": append([]byte{1<<3 | 2, 0xd0, 0x0f}, bytes.Repeat([]byte("x"), 2000)...)}
 
 var packages = map[string]string{"Health": "grpc.health.v1.", "ServerReflection": "grpc.reflection.v1."}

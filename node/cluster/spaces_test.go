@@ -50,7 +50,6 @@ func TestASpaceAddedToARunningClusterIsServedAtOnce(t *testing.T) {
 			}
 		}
 	}
-	// A drain releases the new space's keys without a gap.
 	admin, err := rpc.Dialer{}.Admin(c.Endpoints().RPC)
 	if err != nil {
 		t.Fatal(err)

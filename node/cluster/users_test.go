@@ -96,7 +96,7 @@ func TestOneTokenWorksOnEveryProtocol(t *testing.T) {
 	o.Sets, o.Stores, o.Redis, o.HTTP = 2, 1, "127.0.0.1:0", "127.0.0.1:0"
 	c := start(t, o)
 	at, ctx := c.Endpoints(), within(t, 60*time.Second)
-	old := dial(t, c) // connected before any user exists
+	old := dial(t, c)
 	alloc(t, old, 1)
 
 	// Enable authentication without an outage, by way of a temporary anonymous user.
@@ -129,7 +129,6 @@ func TestOneTokenWorksOnEveryProtocol(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer cl.Close()
-		// The keys share one batch, and only one of them is outside the user's scope.
 		rs, err := cl.AllocMany(ctx, []client.Request{{Key: client.Name("conv", "im:1"), N: 1}, {Key: client.Name("conv", "x"), N: 1}, {Key: client.Name("conv", "im:2"), N: 1}})
 		if len(rs) != 3 {
 			t.Fatal(err)
@@ -282,8 +281,6 @@ func TestOneTokenWorksOnEveryProtocol(t *testing.T) {
 	})
 }
 
-// A node that starts while no store is reachable serves its routes only to the users in its cached
-// list.
 func TestNodeUsesCachedUsersWhileStoresAreDown(t *testing.T) {
 	testenv.Slow(t)
 	dir := t.TempDir()
@@ -341,7 +338,7 @@ func TestEventLogRecordsOperatorActionsAndNodeEvents(t *testing.T) {
 	c.allocs[1].running = false
 	c.allocs[1].node.Kill()
 
-	// The "add user" event names no operator, because no users existed before it.
+	// The "add user" event has no User, because the first user is added without a login.
 	want := []seqpb.Event{
 		{Kind: "leader elected", Set: "s1"}, {Kind: "add user", Set: "s1"}, {Kind: "remove store", Set: "s1", User: "boss", Failed: true},
 		{Kind: "restart", Set: "s1", User: "boss", Failed: true}, {Kind: "node lost", Set: "s2"},

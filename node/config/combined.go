@@ -32,8 +32,7 @@ type Combined struct {
 	storeFlags                *pflag.FlagSet
 }
 
-// derivedKeys lists the settings that are computed from other settings. The listen and advertise
-// addresses of both servers are computed too.
+// derivedKeys lists StoreSvr and AllocSvr settings that the combined binary fills in itself.
 var derivedKeys = []string{"node", "data", "peers", "bootstrap", "stores", "arena", "test-log-delay"}
 
 func isDerived(flag string) bool {
@@ -64,8 +63,8 @@ func (c *Combined) Declare(fs *pflag.FlagSet) {
 	c.declareAddresses(fs)
 }
 
-// Locate resolves only the node's name, paths and addresses, which is all that a health check
-// needs.
+// Locate fills in the node's name, paths and addresses without validating the other settings. A
+// health check needs nothing more.
 func (c *Combined) Locate(k *Keys) error {
 	a := &c.Alloc
 	if len(c.peers)+len(c.Join) == 0 {

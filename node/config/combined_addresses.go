@@ -92,7 +92,7 @@ func (c *Combined) resolveAddresses(k *Keys) (problems []error) {
 type listener struct {
 	flag              string
 	listen, advertise *string
-	// By default, an internal port is the client port plus this offset. Public ports have none.
+	// An internal port defaults to the client port plus this offset. It is 0 for other ports.
 	offset int
 }
 

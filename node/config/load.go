@@ -23,8 +23,7 @@ type Keys struct {
 	fs     *pflag.FlagSet
 	source map[string]string // where each flag was set; no entry if it has its default value
 	file   string
-	// This maps StoreSvr or AllocSvr flag names to the corresponding flag names of the combined
-	// binary.
+	// names maps StoreSvr and AllocSvr flag names to those of the combined binary.
 	names    map[string]string
 	warnings *[]error
 }
@@ -137,7 +136,7 @@ func (k *Keys) loadFile(file string) []error {
 			continue
 		}
 		if _, ok := k.source[f.Name]; ok {
-			continue // overridden by a flag or the environment
+			continue // a flag or environment variable takes precedence over the file
 		}
 		k.source[f.Name] = at
 		if err := set(f, values); err != nil {

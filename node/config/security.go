@@ -14,8 +14,7 @@ type Security struct {
 	Files certs.Files
 	// Insecure allows listening beyond loopback without TLS, which gives any client full access.
 	Insecure bool
-	// This is a listen address that other machines can reach without TLS, or empty if there is
-	// none.
+	// s.open is a listen address that other machines can reach without TLS, if there is one.
 	open string
 }
 

@@ -71,7 +71,7 @@ func (c *AllocSvr) spaceSettings(settings []string) (sp allocsvr.SpaceConfig, er
 	fs := pflag.NewFlagSet("", pflag.ContinueOnError)
 	steps.Declare(fs)
 	requests.declare(fs)
-	steps, requests = c.Steps, c.Requests // declaring the flags reset these to their defaults
+	steps, requests = c.Steps, c.Requests // restore the values that declaring the flags overwrote
 	changed := map[string]bool{}
 	for _, s := range settings {
 		key, value, ok := strings.Cut(s, "=")

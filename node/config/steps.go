@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// ProblemOf builds the error for an invalid key, given the key's name in the configuration file.
+// ProblemOf builds the error for an invalid setting, given its name in the configuration file.
 type ProblemOf func(key, format string, a ...any) error
 
 // Steps holds the settings for the size of range reservations.
@@ -22,8 +22,9 @@ type Steps struct {
 }
 
 const (
-	// With policyAuto, uid keys reserve ranges of a fixed size, and name keys reserve ranges sized
-	// to their traffic. Most names are rarely used, so a machine loss skips few of their numbers.
+	// policyAuto reserves ranges of a fixed size for uid keys, and sizes them by traffic for name
+	// keys. Most names are rarely used, so they get small ranges, which limits the gap if a machine
+	// is lost.
 	policyAuto     = "auto"
 	policyFixed    = "fixed"
 	policyAdaptive = "adaptive"

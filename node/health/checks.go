@@ -15,7 +15,7 @@ import (
 // Kind identifies a problem in JSON and in metric labels. Its values are stable; the texts are not.
 type Kind string
 
-// The kinds of problem.
+// The constants below are the values of Kind.
 const (
 	NoSets              Kind = "no_sets"
 	SetUnreachable      Kind = "set_unreachable"
@@ -219,8 +219,7 @@ func (s *inspection) checkFiles() {
 	}
 }
 
-// checkBackupCoverage reports a problem if a store has an outdated backup and no store has a
-// current one.
+// checkBackupCoverage reports an outdated backup, unless a healthy store has a current one.
 func (s *inspection) checkBackupCoverage() {
 	reason := ""
 	for _, n := range s.Stores {

@@ -1,7 +1,9 @@
-// Package health is the health model behind seqctl status, the console and the metrics.
+// Package health detects the cluster problems that seqctl status, the console and the metrics
+// report.
 //
-// To add a kind of problem, put the fact into seqpb.NodeReport or seqpb.SetStatus, and add a
-// Kind and a check in checks.go. The alert SeqsvrProblem covers kinds without their own rule.
+// To add a kind of problem, report its data in seqpb.NodeReport or seqpb.SetStatus, and add a Kind
+// and a check in checks.go. The generic SeqsvrProblem alert fires for kinds that have no alert
+// rule.
 package health
 
 import (
@@ -34,7 +36,7 @@ type Problem struct {
 	// Bad marks a critical problem: keys are not served, or soon may not be.
 	Bad  bool   `json:"bad"`
 	What string `json:"what"`
-	// Why explains the impact, and any automatic recovery.
+	// Why explains the problem's impact, and whether the cluster recovers by itself.
 	Why string `json:"why"`
 	// Command is a command that fixes the problem or shows more detail.
 	Command string `json:"command"`
@@ -76,7 +78,7 @@ func (s *Set) IsSilent(n *seqpb.StoreStatus) bool {
 	return n.Unreachable || time.Duration(n.LastContactMs)*time.Millisecond >= SilentAfter
 }
 
-// Lag is how many entries a store is behind the leader.
+// Lag returns how many Raft log entries a store is behind the leader.
 func (s *Set) Lag(n *seqpb.StoreStatus) uint64 {
 	if l := s.Leader(); l != nil && l.Applied > n.Applied {
 		return l.Applied - n.Applied

@@ -37,8 +37,8 @@ type Config struct {
 	Ids seqpb.Ids
 	// HTTPAddr is the advertised HTTP address. Its host name is accepted in the Host header.
 	HTTPAddr string
-	// AllowedHosts and the host names in Certs are also accepted in the Host header. Certs may be
-	// nil.
+	// AllowedHosts lists more names to accept in the Host header. The names in Certs, if it is not
+	// nil, are accepted too.
 	AllowedHosts []string
 	Certs        *certs.Own
 	// Dialer connects to other nodes for admin calls.
@@ -61,8 +61,8 @@ type API struct {
 const (
 	// callTimeout bounds a call, including the SDK's retries.
 	callTimeout = 5 * time.Second
-	// These limit the size of an ordinary request body, the size of a body that lists keys, the
-	// number of large bodies being read at once, and the number of open watch streams.
+	// bodyMax and listMax are the byte limits for ordinary request bodies and for those that list
+	// keys. listsMax and watchesMax limit concurrent key list uploads and watch streams.
 	bodyMax    = 4 << 10
 	listMax    = 256 << 10
 	listsMax   = 64

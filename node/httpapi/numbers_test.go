@@ -14,7 +14,7 @@ import (
 func TestResponsesEncodeNumbersAsStringsOnRequest(t *testing.T) {
 	testenv.Slow(t)
 	_, at := start(t)
-	// This key's name looks like a JSON number field. The server must still return it unchanged.
+	// The key is named `"first":1`, to check that the server does not quote numbers inside strings.
 	expand := strings.NewReplacer("KEY", `"key":"\"first\":1"`, "BIG", "154181560360603648").Replace
 	query := "?numbers=string&last=1&space=conv&key=" + url.QueryEscape(`"first":1`)
 	for _, c := range []struct{ method, path, body, want string }{

@@ -19,7 +19,7 @@ type exchange struct {
 	w     http.ResponseWriter
 	r     *http.Request
 	query url.Values
-	// This is true if the caller requested sequence numbers as JSON strings.
+	// quoted is true if the caller requested sequence numbers as JSON strings.
 	quoted bool
 }
 

@@ -95,8 +95,8 @@ func httpStatus(k client.Kind) int {
 	return http.StatusServiceUnavailable
 }
 
-// refusal converts a leader's refusal of an admin call to a problem. It returns nil if the call was
-// not refused.
+// refusal converts the leader's rejection of an admin call to an HTTP error, or to nil if there is
+// none.
 func refusal(r *seqpb.Refusal) error {
 	p := &problem{Detail: r.GetMessage(), Remedy: "see /v1/status for valid names"}
 	kind := client.KindInvalidArgument

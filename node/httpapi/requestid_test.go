@@ -29,7 +29,7 @@ func TestSameRequestIDIsDeduplicatedAcrossBodyHeaderAndSDK(t *testing.T) {
 	}
 	for _, q := range []struct {
 		fields, header string
-		first          float64 // 0 means that the request is rejected
+		first          float64 // expected number, or 0 if the request must be rejected
 	}{
 		{`,"request_id":9007199254740993`, "", 1},
 		{`,"request_id":"9007199254740993"`, "", 1},

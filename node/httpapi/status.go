@@ -21,7 +21,8 @@ const (
 	storeTimeout = time.Second
 )
 
-// overview caches the last cluster status, and the time at which each Set's last lease expires.
+// overview caches the latest cluster status and, for each Set, the time when all its leases will
+// have expired.
 type overview struct {
 	mu     sync.Mutex
 	at     time.Time
@@ -141,8 +142,8 @@ func leads(s *seqpb.SetStatus, addr string) bool {
 
 const roleLeader = "leader"
 
-// setOf converts a Set's status for the console. If no leader answered, the caller passes the
-// addresses of the stores that did answer, and otherwise nil.
+// setOf converts a Set's status for the console. The map holds the addresses of the stores that
+// answered. It is nil if the leader answered.
 func setOf(pb *seqpb.SetStatus, heard map[string]bool) answers.ConsoleSet {
 	said := health.Set{SetStatus: pb}
 	if heard != nil {

@@ -18,7 +18,6 @@ const (
 
 type generatorKey struct{ kind, space, name string }
 
-// running pairs a generator with the logical time of its last use, for LRU eviction.
 type running struct {
 	*Generator
 	used uint64
@@ -84,8 +83,8 @@ func (s *Service) generator(ctx context.Context, kind Kind, at generatorKey) (*G
 	return g, nil
 }
 
-// started returns the running generator with the given key, or nil if there is none. It marks the
-// generator as recently used.
+// started returns an existing generator and marks it as recently used. It returns nil if there is
+// none.
 func (s *Service) started(at generatorKey) (*Generator, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -40,8 +40,8 @@ type Message struct {
 	above        int64
 }
 
-// Above returns a copy of m that requests IDs greater than the given minimum. 0 means no minimum.
-// Only the ID kind "segment" supports a minimum.
+// Above returns a copy of m that requests IDs greater than floor, unless floor is 0. It fails for a
+// nonzero floor with any ID kind other than "segment".
 func (m Message) Above(k Kind, floor uint64) (Message, error) {
 	switch {
 	case floor > 0 && k.Name != "segment":

@@ -30,8 +30,7 @@ const (
 // and name, on first use.
 type Service struct {
 	client func(context.Context) (*client.Client, error)
-	// This channel is a lock that is held while a generator starts, which may involve calls to the
-	// cluster.
+	// s.starting is a lock that is held while a generator starts, which may involve network calls.
 	starting chan struct{}
 
 	mu sync.Mutex

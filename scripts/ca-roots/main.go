@@ -12,7 +12,7 @@ import (
 
 func main() {
 	for root := range bundle.Roots() {
-		if root.Constraint != nil { // skip roots with restricted trust, which PEM cannot express
+		if root.Constraint != nil { // PEM cannot express a certificate's trust constraints
 			continue
 		}
 		if err := pem.Encode(os.Stdout, &pem.Block{Type: "CERTIFICATE", Bytes: root.Certificate}); err != nil {

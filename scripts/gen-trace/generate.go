@@ -124,8 +124,8 @@ func number(t *testdata.Trace) {
 	t.Messages = len(t.Sends)
 }
 
-// retries generates the resends of clients that saw no reply. Some come soon enough to race with
-// the original, and others after a reconnection.
+// retries generates the messages that clients send again because they received no reply. The delay
+// is random, so some retries race with the original message.
 func retries(p params, rng *rand.Rand, sent []testdata.Send) []testdata.Send {
 	var out []testdata.Send
 	for _, s := range sent {

@@ -108,8 +108,8 @@ type node struct {
 	leader    *leader.Leader
 	moves     *moves.Service
 	redirects atomic.Uint32
-	// This lock is held during a change of the user list, so that concurrent changes do not
-	// overwrite each other.
+	// users serializes changes to the user list, so that concurrent changes do not overwrite each
+	// other.
 	users sync.Mutex
 }
 
@@ -138,8 +138,8 @@ func (n *node) requireDirectoryLeader() error {
 	return &status.Refused{Refusal: r}
 }
 
-// Handlers defer this method. If the handler's error guarantees that the request had no effect, the
-// method reports it in the reply's Refusal field instead.
+// refused turns a handler's error into a Refusal in the reply, if the error guarantees that the
+// request had no effect. Handlers call it with defer.
 func (n *node) refused(r **seqpb.Refusal, err *error) {
 	if why := n.leader.RefusalOf(*err); why != nil {
 		*r, *err = why, nil
@@ -156,7 +156,7 @@ func (n *node) audit(ctx context.Context, kind, about string, r **seqpb.Refusal,
 func (n *node) note(ctx context.Context, kind, about, detail string, r *seqpb.Refusal, err error) {
 	switch r.GetCode() {
 	case seqpb.RefusalCode_REFUSAL_NOT_LEADER, seqpb.RefusalCode_REFUSAL_NOT_READY, seqpb.RefusalCode_REFUSAL_BUSY:
-		return // nothing was attempted, and the caller retries on another store
+		return // the request was not executed, and the client will retry it
 	}
 	c := access.From(ctx)
 	e := state.Event{Kind: kind, About: about, User: c.User, From: c.Addr, Detail: detail, Failed: err != nil || r != nil}

@@ -63,8 +63,8 @@ func (s members) newAddress() (via []string, changed bool) {
 			}
 		}
 	})
-	// The address in the Raft configuration is updated separately, so it may still be outdated
-	// after a leader change.
+	// Also check the address in the Raft configuration. The leader updates it in a separate step,
+	// which a leader change can interrupt.
 	for _, m := range s.group.Members() {
 		changed = changed || m.ID == s.cfg.Self.ID && m.RaftAddr != s.cfg.Self.RaftAddr
 	}

@@ -1,10 +1,9 @@
 // Package admin implements a store's operator API: status, draining, Set membership, and the list
-// of Sets.
+// of Sets. It also tells the leader when this store's addresses have changed.
 //
 // The package makes no decisions of its own. It validates a request, proposes a command, and
-// reports the outcome. A follower rejects a request with the leader's address, and a Set without
-// the directory redirects to the directory Set; only status is served by every node. The package
-// also announces a member's changed addresses.
+// reports the outcome. Every store serves status requests. For other requests, a follower redirects
+// the caller to the leader. Cluster-wide requests are redirected to the directory Set.
 //
-// Start reading at admin.go, where Service is composed of one type per subject.
+// Start reading at admin.go, where Service embeds one type for each group of operations.
 package admin

@@ -72,7 +72,7 @@ type drainWatch struct {
 	*allocs
 	node  string
 	began time.Time
-	// This maps each section that the AllocSvr owned at the start to its epoch (ownership version).
+	// had maps each section that the AllocSvr owned at the start of the drain to its epoch.
 	had map[terms.Section]terms.Epoch
 	// sections that were taken from the AllocSvr before it had released them
 	lost map[terms.Section]bool

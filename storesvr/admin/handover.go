@@ -25,8 +25,8 @@ func (o overview) HandOverIfUnreached(ctx context.Context, log *zap.Logger) {
 		if o.leader.SinceContact() >= ttl/2 {
 			successor = o.reachedFollower(ctx, ttl/4)
 		}
-		// Require two consecutive checks, so that an AllocSvr that was just redirected has time to
-		// connect.
+		// Transfer leadership only if two checks in a row call for it. An AllocSvr that was just
+		// redirected may still be connecting.
 		if successor != "" && previous != "" {
 			log.Warn("no AllocSvr reaches this leader: transferring leadership", zap.String("addr", o.cfg.Self.RPCAddr), zap.String("to", successor))
 			if err := o.group.TransferTo(ctx, successor); err != nil && ctx.Err() == nil {
@@ -51,8 +51,8 @@ func (o overview) reachedFollower(ctx context.Context, timeout time.Duration) st
 		bounded, cancel := context.WithTimeout(ctx, timeout)
 		s, err := o.cfg.ownStatus(bounded, addr, member.ID)
 		cancel()
-		// The factor of 3/4 allows for the time that a redirected AllocSvr needs to contact the
-		// leader.
+		// Count only redirects that came well after the leader last heard from an AllocSvr, because
+		// a redirected AllocSvr needs time to reach the leader.
 		ago := time.Duration(s.GetReport().GetRedirectedMsAgo()) * time.Millisecond
 		if err == nil && ago > 0 && ago < min(o.leader.SinceContact()*3/4, redirectIsRecent) {
 			return member.ID
@@ -61,6 +61,6 @@ func (o overview) reachedFollower(ctx context.Context, timeout time.Duration) st
 	return ""
 }
 
-// A follower counts as reachable by AllocSvrs for this long after it has redirected one to the
-// leader. The value exceeds the AllocSvr's connection timeout.
+// redirectIsRecent is how long a follower's redirect counts as proof that AllocSvrs can reach that
+// follower. It must exceed the AllocSvr's connection timeout.
 const redirectIsRecent = 3 * time.Second

@@ -87,7 +87,7 @@ func (s members) checkAdd(q *seqpb.AddStoreRequest) error {
 // joined.
 func (s members) waitCaughtUp(ctx, leading context.Context, id, addr string) error {
 	if s.cfg.Dial == nil {
-		return nil // the store cannot be polled, but Raft replicates to it anyway
+		return nil // without a dialer, this node cannot check the new store's progress
 	}
 	target := s.group.Status().Applied
 	for {

@@ -35,8 +35,8 @@ func (t thisSet) reopenCommand(q *seqpb.ReopenSetRequest, rep *seqpb.ReopenSetRe
 	return c, nil
 }
 
-// witnessedGrowth estimates how many issued numbers the stores have lost track of. It subtracts
-// this store's total counter growth from the highest total that an AllocSvr reports.
+// witnessedGrowth estimates how many issued numbers are missing from the stores' data. The estimate
+// is the highest total counter increase that any AllocSvr reports, minus this store's own total.
 func (t thisSet) witnessedGrowth(m *state.Meta) uint64 {
 	own := t.group.Growth().Total
 	seen := own
@@ -62,8 +62,8 @@ func (t thisSet) restoreUsers(ctx context.Context, q *seqpb.RestoreDetails) (res
 	sameCluster := q.UsersClusterId == m.Genesis.ClusterID
 	if status.AwaitsRestore(m.Closed) && len(saved.List) > 0 &&
 		slices.Equal(m.Users.List, []access.User{{Name: t.cfg.InitialAdmin, Role: access.Admin}}) {
-		// Drop the automatically created administrator, so that the restore cannot bring back an
-		// account that was removed or protected with a token.
+		// Drop the administrator that was created at bootstrap. In the backup, that account may
+		// have been removed or protected with a token, and the restore must not undo that.
 		m.Users.List, m.Users.Version = nil, 0
 	}
 	switch {

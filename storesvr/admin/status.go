@@ -114,7 +114,6 @@ func (o overview) addBackups(set *seqpb.SetStatus) {
 	}
 }
 
-// report returns the health data that only this store can observe.
 func (o overview) report() *seqpb.NodeReport {
 	r := &seqpb.NodeReport{BootstrapsAlone: o.cfg.BootstrapsAlone}
 	r.CertExpiryMs, r.CaExpiryMs = o.cfg.Certs.ExpiryMillis()

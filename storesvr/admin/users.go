@@ -113,7 +113,7 @@ func (d directory) decideUsers(ctx context.Context, decide func(*state.Meta) (st
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	// The lock is held until the outcome is known, even if the caller gives up.
+	// Commit without the caller's context, so that the lock is held until the outcome is known.
 	return d.commit(leading, c)
 }
 

@@ -15,7 +15,7 @@ import (
 type newerFields struct {
 	Version  uint32         `json:"version"`
 	Recovery state.Recovery `json:"recovery"`
-	// Spaces lists the key spaces with settings that the older format cannot hold.
+	// Spaces lists the key spaces that use a setting that the older format cannot store.
 	Spaces []terms.Space `json:"spaces,omitempty"`
 }
 

@@ -22,11 +22,11 @@ type Heading struct {
 	// Made is the time of the backup. The backup covers every number issued until then.
 	Made time.Time `json:"made"`
 	Set  string    `json:"set"`
-	// Covers holds the statistics needed to tell whether the backup is too old for a safe restore.
-	// It is zero in offline backups and in those made by version 0.2.0.
+	// Covers holds the statistics that show whether the backup is too old to restore safely. It is
+	// zero if the backup was made from a stopped store or by version 0.2.0.
 	Covers state.Coverage `json:"covers,omitzero"`
-	// Applied is a Raft index that the Set had reached at the time of the backup. It is zero if the
-	// Covers field is zero.
+	// Applied is a Raft index that the Set had already applied when the backup was made. It is set
+	// only if Covers is set.
 	Applied uint64 `json:"applied,omitzero"`
 }
 
@@ -74,7 +74,7 @@ type Summary struct {
 	Keys uint64
 	// Sets names the cluster's Sets at the time of the backup.
 	Sets []string
-	// Untouched is the counter value of every key that has no record in the backup.
+	// Untouched is the default counter value, used for keys that have no record in the backup.
 	Untouched terms.Seq
 	Checksum  string
 	// Meta is the Set's metadata, including key spaces, users and Redis cutover settings.
@@ -90,7 +90,7 @@ func (s *Summary) PeakRate() uint64 {
 type Counter struct {
 	Space terms.Space
 	Key   terms.Key
-	// The Most field is the highest number that may have been issued.
+	// Most is the highest number that may have been issued for the key.
 	Most terms.Seq
 }
 
@@ -131,7 +131,7 @@ func ReadHistory(r io.Reader, each func(c Counter, issued terms.Seq, gaps []stat
 
 type reader struct {
 	each func(Counter, terms.Seq, []state.Gap) error
-	// This is the error that the callback returned. It does not indicate a damaged file.
+	// failed is the callback's error. It is kept apart so that it is not reported as file damage.
 	failed error
 	newer  *newerFields
 	meta   *state.Meta

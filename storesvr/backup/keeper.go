@@ -57,9 +57,9 @@ func NewKeeper(cfg KeeperConfig, from Source) *Keeper {
 	return k
 }
 
-// NewerThan detects that the stores have lost data. If the newest backup found at startup is ahead
-// of the given state, it returns the backup's path, and otherwise "". A later backup, restore or
-// reopen disables the check. The state must include every committed entry.
+// NewerThan detects data loss in the stores. It returns the path of the newest backup found at
+// startup if that backup is newer than st, and "" otherwise. After a later backup, restore or
+// reopen, it always returns "". The state st must include every committed entry.
 func (k *Keeper) NewerThan(st *state.State) string {
 	h := &k.inherited
 	if h.Applied > st.Applied && h.Covers == k.Covers() && h.Covers.BootstrapID == st.Genesis.Founding && h.Covers.Floor >= st.Untouched {
@@ -127,16 +127,16 @@ func (k *Keeper) Covers() state.Coverage {
 
 const (
 	retryAfter = time.Minute
-	// coveragePoll is how often the Keeper checks whether a new backup is needed. Waiting a second
-	// also gives each backup file a distinct timestamp in its name.
+	// coveragePoll is how often the Keeper checks whether a new backup is needed. It must be at
+	// least one second, so that the timestamps in the backups' file names differ.
 	coveragePoll = time.Second
 	// restFactor is the minimum pause before an unscheduled backup, as a multiple of the last
 	// backup's duration. It limits the load during a long import or migration.
 	restFactor = 10
 )
 
-// Run makes a backup whenever the interval has passed, or the newest backup has been deleted or is
-// too outdated for a safe restore.
+// Run makes a backup at every interval. It makes one sooner if the newest backup has been deleted
+// or is too old to restore safely.
 func (k *Keeper) Run(ctx context.Context) {
 	if k.Every() == 0 {
 		return

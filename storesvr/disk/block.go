@@ -13,14 +13,14 @@ import (
 )
 
 // A block is one bbolt entry that holds consecutive keys of one key space
-// (docs/develop/decisions.md#block-storage). Keys are grouped by their uid or hash, divided by 128.
-// A block holds whole groups, and is stored under the number of its first group. Each key is
-// encoded as
+// (docs/develop/decisions.md#block-storage). A key's group number is its uid or hash divided by
+// 128. A block holds whole groups, and its bbolt key contains the number of its first group. Each
+// key in a block is encoded as:
 //
 //	lowest byte of the uid or hash
-//	if the group changes: 0, then the difference in group numbers (uvarint)
-//	twice the length of the value, plus 1 if there is a fingerprint (uvarint)
-//	fingerprint (8 more bytes of the key's hash), if any
+//	only if the group changes: a zero byte, then the increase in group number (uvarint)
+//	length of the value times 2, plus 1 if a fingerprint follows (uvarint)
+//	optional fingerprint: 8 more bytes of the key's hash
 //	value: the record and its gaps
 //
 // In state format 4, each block holds exactly one group.

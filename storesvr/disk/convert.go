@@ -29,7 +29,7 @@ func (d *Dir) convert(id *Identity) error {
 
 func (d *Dir) stage(id *Identity) error {
 	if !id.Formatted || id.Discard != "" {
-		// The files were never used or are marked to be discarded, so they need no conversion.
+		// Data files that were never used, or that will be discarded, need no conversion.
 		return errors.Join(upgrade.Abandon(d.Path), quarantine(d.Path))
 	}
 	if err := d.checkDataFilesExist(); err != nil {

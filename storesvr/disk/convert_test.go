@@ -108,8 +108,8 @@ func newestSnapshot(t *testing.T, dir string) (index uint64, stream []byte) {
 	return list[0].Index, stream
 }
 
-// Each replica converts its files at a different point in the log. To keep replicas identical,
-// replaying the converted log must give the same result as converting the state.
+// Replicas convert their files at different log indexes. They stay identical only if replaying the
+// converted log produces the same state as converting the state file.
 func TestReplayingUpgradedLogYieldsSameStateAsUpgradedStateFile(t *testing.T) {
 	testenv.Slow(t)
 	for _, name := range fixtures.Names(t, "*") {

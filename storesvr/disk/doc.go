@@ -3,32 +3,32 @@
 //
 // Guarantees:
 //   - state.db always holds the exact state after some applied Raft entry. One bbolt transaction
-//     writes that entry's index, the meta state and every dirty key, either into the key's block or
-//     into the journal. Log replay skips the entries that the file includes.
+//     writes that entry's index, the metadata and every changed key. Each key goes either to its
+//     final place or to a journal. Log replay skips the entries that the file includes.
 //   - Corruption never makes a key look unused, which would restart its counter at 1. Each entry of
-//     state.db has a checksum over its value, its key and the next key, so every read proves either
-//     presence or absence. An entry is valid only in a page that its bucket uses, because free
-//     pages still hold older entries. The Raft log records its index range in one record, and keeps
-//     the checksum of each entry in memory. Opening a directory reads both files in full. On any
-//     mismatch the store fails with a *files.CorruptError.
-//   - The log is never truncated below the commit index that was known when it was last written.
+//     state.db has a checksum over its value, its key and the next key, so a lost entry is
+//     detected. Entries in free pages are outdated and are never accepted. The Raft log stores its
+//     index range in one record, and keeps the checksum of each entry in memory. Opening a
+//     directory verifies both files in full. On any mismatch the store fails with a
+//     *files.CorruptError.
+//   - Truncating the log never removes entries up to the last saved commit index.
 //   - A snapshot is a point-in-time view, streamed in constant memory. A restored file is fully
 //     verified before it replaces the old one, which stays in use until then.
-//   - A Cut is a page of a point-in-time view of both memory and file. Neither snapshots nor cuts
+//   - Each page of a key scan (a Cut) is also a point-in-time view. Neither snapshots nor scans
 //     block writes.
-//   - A directory that belongs to another cluster, Set or node, has an unknown format, or lacks a
-//     file is rejected. The error names the path, the found and expected values, and the remedy.
-//     Such a directory is never reset. Formats of earlier releases are converted
-//     (internal/upgrade).
+//   - A directory is rejected, and never reset, if it belongs to another cluster, Set or node, has
+//     an unknown format, or lacks a file. The error names the path, the found and expected values,
+//     and the remedy. Formats of earlier releases are converted (internal/upgrade).
 //
-// Reads check the active generation, then the frozen generations from newest to oldest, then the
-// file. Only the apply goroutine writes to the active generation. A generation that was frozen for
-// a reader may end in the middle of an entry, so it is flushed together with the next generation
-// that ends at an entry boundary. A flush starts at between FlushKeys and twice that many dirty
-// keys, and applying is throttled to keep the dirty keys within HardKeys.
+// Unflushed changes are held in memory in change sets (generations). Only the goroutine that
+// applies Raft entries writes to the newest set; older sets are immutable. A read checks the sets
+// from newest to oldest, and then the file. Opening a view starts a new set, possibly in the middle
+// of a Raft entry. A flush therefore includes sets only up to the end of a complete entry. A flush
+// starts when the number of changed keys reaches a threshold between FlushKeys and 2*FlushKeys.
+// Writes are throttled to keep that number within HardKeys.
 //
 // A flush of scattered keys rewrites much of the file. To bound its memory use and its effect on
-// latency, it merges the journal into the blocks in small transactions, and the replicas of a group
+// latency, it moves keys out of the journal in small transactions, and the replicas of a group
 // flush at different times.
 //
 // If a branch page of state.db is corrupted at run time so that it points to itself, bbolt follows
@@ -37,6 +37,6 @@
 // Subpackage files reads and writes the individual files, raftlog is the Raft log, and snapshots is
 // the snapshot stream.
 //
-// This package does not interpret commands (see storesvr/state). Durability before a reply comes
-// from the Raft log.
+// This package does not interpret commands (see storesvr/state). The Raft log, not state.db, makes
+// a write durable before it is acknowledged.
 package disk

@@ -60,16 +60,15 @@ func (s *Store) flush() bool {
 	return true
 }
 
-// These constants limit the size of a flush's transactions, because large ones use much memory and
-// stall Raft log writes. The larger limit applies when the flush is urgent.
+// Limits on the number of blocks per flush transaction. Large transactions use much memory and
+// stall Raft log writes. The higher limit applies when the flush is urgent.
 const (
 	throttledBlocks = 256
 	urgentBlocks    = 4096
-	// keysPerBlock is the average number of changed keys that a transaction may write per database
-	// entry.
+	// keysPerBlock limits a transaction's changed keys to this multiple of its block limit.
 	keysPerBlock = 32
-	// freePerBlock makes transactions larger when the file has many free pages. bbolt rewrites its
-	// list of free pages on every commit, so small transactions would be inefficient.
+	// A transaction may write one block for every freePerBlock free pages. bbolt rewrites its list
+	// of free pages on every commit, so a long list calls for larger transactions.
 	freePerBlock  = 32
 	maxFlushPause = 20 * time.Millisecond
 )
@@ -79,7 +78,7 @@ type flush struct {
 	s     *Store
 	next  *changes
 	total int
-	// the applied index and metadata to write; nil after the first transaction
+	// head is the applied index and metadata. It is nil once the first transaction has written it.
 	head *head
 	done bool
 
@@ -104,8 +103,8 @@ func (f *flush) step() error {
 	if err := s.update(func(tx *files.Tx) error { return f.write(tx, blocks) }); err != nil {
 		return err
 	}
-	// Acquire both locks to wait for readers that are still opening a transaction. The next commit
-	// would overwrite the file header that they need.
+	// Taking s.last and s.mu waits for readers that are still opening a transaction. Those readers
+	// need the file header that the next commit overwrites.
 	s.last.invalidate(false)
 	s.mu.Lock()
 	s.progress = 1 - float64(f.next.remaining())/float64(f.total)

@@ -29,7 +29,7 @@ type Identity struct {
 	Node    string `json:"node"`
 	// ClusterID is empty until this node has applied the Set's first command.
 	ClusterID string `json:"cluster_id,omitempty"`
-	// Founding is the ID that the Set got at bootstrap. It is empty until the node learns it.
+	// Founding is the Set's bootstrap ID. It is empty until the node learns the ID.
 	Founding string `json:"founding,omitempty"`
 	// Formatted is set once state.db and raft.db have been created. From then on, a missing file
 	// means data loss.
@@ -40,17 +40,17 @@ type Identity struct {
 	// Discard, if not empty, is the reason why the next start must quarantine the data files and
 	// fetch the state from the other stores.
 	Discard string `json:"discard,omitempty"`
-	// Followed is set once the node has received data from a leader. From then on, the node may
-	// have counted toward the quorum of a commit.
+	// Followed is set once the node has received data from a leader. From then on, the leader may
+	// have relied on this node's copy to commit an entry.
 	Followed bool `json:"followed,omitempty"`
-	// Marks are the random tokens by which peers tell this directory from an older copy of it.
+	// Marks holds random tokens that let peers detect a rollback of this directory. See Mark.
 	Marks Marks `json:"marks,omitempty"`
 	// Seen holds each peer's latest token, to detect a peer that restarts with old data.
 	Seen map[string]Mark `json:"seen,omitempty"`
 }
 
-// Learn returns a copy of the identity as modified by the callback. It fails if the callback
-// changes a name, cluster ID or bootstrap ID that was already set.
+// Learn applies the callback to a copy of the identity and returns the copy. It fails if the
+// callback changes a name or an ID that was already set.
 func (id Identity) Learn(change func(*Identity)) (Identity, error) {
 	next := id
 	next.Seen = maps.Clone(id.Seen)
@@ -154,7 +154,7 @@ const marksMax = 16
 // wiped. A node saves a new one at each start and periodically, and sends it to its peers. A
 // rolled-back directory lacks the token that the peers saw last.
 type Mark struct {
-	// Number increases by one with each token. Zero means no token.
+	// Number is the token's sequence number, starting at 1. The zero Mark means no token.
 	Number uint64 `json:"number"`
 	ID     string `json:"id"`
 }
@@ -170,7 +170,8 @@ func (m Marks) Last() Mark {
 	return m[len(m)-1]
 }
 
-// Remember reports whether a token reported by a peer came from this directory.
+// Remember reports whether this directory generated the token that a peer last saw. If it did not,
+// the directory was rolled back or wiped.
 func (m Marks) Remember(seen Mark) bool {
 	if seen.Number > m.Last().Number {
 		return false
@@ -183,14 +184,14 @@ func (m Marks) Remember(seen Mark) bool {
 	return true // the token is older than every retained token, so it cannot be checked
 }
 
-// Next returns the tokens with a new one appended, keeping at most marksMax.
+// Next returns a copy of the list with a new token appended. It keeps the newest marksMax tokens.
 func (m Marks) Next() Marks {
 	next := append(m[:len(m):len(m)], Mark{Number: m.Last().Number + 1, ID: rand.Text()})
 	return next[max(0, len(next)-marksMax):]
 }
 
-// After returns a new list of version tokens for a directory that was rolled back. The list holds
-// one new token, numbered higher than both the argument and all existing tokens.
+// After returns the token list with which a rolled-back directory starts over. The list has a
+// single new token, whose number is higher than that of the given token and of every token in m.
 func (m Marks) After(forgotten Mark) Marks {
 	return Marks{{Number: max(m.Last().Number, forgotten.Number) + 1, ID: rand.Text()}}
 }

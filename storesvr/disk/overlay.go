@@ -22,8 +22,7 @@ type overlay struct {
 	active *generation
 	// flushAt is the number of changed keys at which the next flush starts.
 	flushAt int
-	// These fields hold the number of change sets that the running flush writes, and its progress
-	// from 0 to 1.
+	// flushing is the number of change sets in the running flush. Its progress goes from 0 to 1.
 	flushing int
 	progress float64
 	// frozen lists the immutable change sets that await a flush, oldest first. Only the flusher
@@ -31,12 +30,13 @@ type overlay struct {
 	frozen []*generation
 	// requestIDs is the number of request IDs that the state holds in memory.
 	requestIDs int
-	// requestsFrozen is the running total of request IDs at the time of the last scheduled flush.
+	// requestsFrozen is how many request IDs had ever been logged when the last flush was
+	// scheduled.
 	requestsFrozen uint64
 	// number of callers that are waiting for a flush
 	awaited int
 	err     error
-	// This channel is closed and replaced whenever a flush makes progress or fails.
+	// progressed is closed and replaced whenever a flush makes progress or fails.
 	progressed chan struct{}
 
 	wake chan struct{}
@@ -119,9 +119,9 @@ func weight(gens ...*generation) (n int) {
 	return n
 }
 
-// backlog returns the amount of changes waiting for the next flush, as a fraction of the limit at
-// which writers block. The limit rises as the current flush progresses, so that writers see many
-// short waits instead of a long one. The caller holds o.mu.
+// backlog measures the changes that wait for the next flush. Writers block when it reaches 1. It
+// falls gradually as the running flush progresses, so that writers see many short waits instead of
+// one long wait. The caller holds o.mu.
 func (o *overlay) backlog() float64 {
 	complete := len(o.flushable())
 	if complete == 0 {
@@ -131,8 +131,8 @@ func (o *overlay) backlog() float64 {
 	return float64(waiting) / (float64(o.opts.HardKeys) * o.share() / 2 * (1 + 3*o.progress) / 4)
 }
 
-// share returns the fraction of the memory budget that unflushed keys may use. Cached request
-// IDs take up to half of the budget. The caller holds o.mu.
+// share returns the fraction of the memory budget that is left for unflushed keys after subtracting
+// the cached request IDs. It is at least 0.5. The caller holds o.mu.
 func (o *overlay) share() float64 {
 	return max(0.5, 1-float64(o.requestIDs/budget.IDsPerKey)/float64(o.opts.HardKeys))
 }
@@ -150,8 +150,8 @@ func headOf(index uint64, meta *state.Meta) *head {
 	return &head{files.EncodeStoredHead(index, meta), &requests}
 }
 
-// freeze makes the current change set immutable and starts a new one. If the argument is not nil,
-// it also schedules a flush. The caller holds o.mu.
+// freeze makes the current change set immutable and starts a new one. Given metadata to write (a
+// non-nil head), it also schedules a flush. The caller holds o.mu.
 func (o *overlay) freeze(head *head) {
 	o.active.head = head
 	o.frozen = append(o.frozen, o.active)
@@ -191,8 +191,8 @@ type generation struct {
 	records map[terms.Key]recordChange
 	// gaps holds the changed gap lists. Few keys have one.
 	gaps map[terms.Key][]state.Gap
-	// This field holds the applied Raft index and metadata to write with these changes. It is nil
-	// if the changes may end in the middle of a Raft entry.
+	// head is the applied Raft index and metadata to write with these changes. It is nil if the
+	// changes may end in the middle of a Raft entry.
 	head *head
 
 	sorting sync.Once
@@ -205,7 +205,7 @@ type keyedChange struct {
 	change
 }
 
-// byKey sorts in place. slices.SortFunc would copy both elements for each comparison.
+// byKey implements sort.Interface, because slices.SortFunc would copy two elements per comparison.
 type byKey []keyedChange
 
 func (s byKey) Len() int           { return len(s) }
@@ -289,8 +289,8 @@ func (c *change) applyTo(kr *KeyRecord, known bool) bool {
 	return known
 }
 
-// changes iterates over several change sets in key order. It holds one list per set, newest
-// first.
+// changes is an iterator that merges several change sets in key order. Its lists hold the remaining
+// changes of each set, newest set first.
 type changes struct{ lists [][]keyedChange }
 
 // changesFrom returns an iterator that starts at the given key. The change sets must be oldest

@@ -39,7 +39,7 @@ func TestLogRefusesToTruncateCommittedEntries(t *testing.T) {
 	log.NoteCommitted(8)
 	log.NoteCommitted(7) // a lower commit index is ignored
 	storeEntries(t, log, 11, 12)
-	log.NoteCommitted(11) // not persisted, because no write follows
+	log.NoteCommitted(11) // lost on Close: only the next write would save this index
 	log.Close()
 	log = openLog(t, dir)
 	if got := log.Committed(); got != 8 {

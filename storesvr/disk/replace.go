@@ -11,9 +11,9 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 )
 
-// A data directory may be a mount point and so cannot be renamed. Its replacement files are built
-// in stagingDir instead. Renaming that to committedDir commits the replacement. After a crash, the
-// next process to open the directory completes it.
+// A data directory cannot be replaced by renaming it, because it may be a mount point. Instead, the
+// new files are built in the subdirectory stagingDir, which is renamed to committedDir to commit
+// the replacement. After a crash, the next process to open the directory finishes the replacement.
 const (
 	stagingDir   = "recovery.tmp"
 	committedDir = "recovery"

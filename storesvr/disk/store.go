@@ -29,8 +29,8 @@ type Options struct {
 	FlushKeys int
 	// HardKeys is the number of unflushed keys at which Commit blocks until the flush catches up.
 	HardKeys int
-	// Spread staggers the flushes of replicas. It returns a number r in [0, 1), random by default,
-	// and a flush starts at FlushKeys*(1+r) dirty keys.
+	// Spread keeps replicas from flushing at the same time. It returns a number r in [0, 1), random
+	// by default. The next flush starts when FlushKeys*(1+r) keys have changed.
 	Spread func() float64
 	// Failed is called once, from any goroutine, when the disk has failed.
 	Failed func(error)
@@ -49,7 +49,7 @@ type Store struct {
 	// dbMu guards db. A restore holds it for writing while it swaps the file.
 	dbMu sync.RWMutex
 	db   *bbolt.DB
-	// This counts the open read transactions, which must end before the database is closed.
+	// readers counts the open read transactions, which must end before the database is closed.
 	readers *sync.WaitGroup
 	// free lists db's free pages after the last flush.
 	free atomic.Pointer[files.FreePages]
@@ -57,7 +57,7 @@ type Store struct {
 	// The file can grow to this size before bbolt has to remap it.
 	mapped int64
 
-	// This context is canceled when the store closes.
+	// open is canceled when the store closes.
 	open  context.Context
 	close context.CancelFunc
 	wg    sync.WaitGroup
@@ -202,7 +202,7 @@ func checkStateFile(path string) error {
 		default:
 			err = files.ErrChain
 		}
-		if err != nil && bad == nil { // keep reading: the cause may be an unsupported format
+		if err != nil && bad == nil { // do not stop yet: an unsupported format would explain the error
 			bad = &files.CorruptError{Path: path, What: fmt.Sprintf("an entry of %q", bucket), Err: err}
 		}
 		return nil
@@ -257,13 +257,13 @@ func (s *Store) Load() (applied uint64, meta *state.Meta, err error) {
 }
 
 // lastBlock caches the most recently read block of keys, because adjacent keys are often looked up
-// together. Readers hold its mutex while they read the file. The flusher acquires that mutex
-// between commits.
+// together. Readers hold its mutex while they read the file. Between two commits, the flusher locks
+// the mutex to wait for those readers.
 type lastBlock struct {
 	sync.Mutex
 	known bool
 	id    blockID
-	// These fields hold a copy of the cached block and the position of the last lookup in it.
+	// block is a copy of the block's bytes. The next lookup in it continues after the previous key.
 	block     []byte
 	start, at blockReader
 	key       terms.Key
@@ -292,7 +292,7 @@ func (l *lastBlock) end() {
 	}
 }
 
-// read runs f on the last flushed state of the file. The caller holds dbMu and s.last.
+// read calls f with a read transaction on the file. The caller must lock dbMu and s.last.
 func (s *Store) read(f func(*files.Tx) error) error {
 	l := &s.last
 	err := files.Guard(s.path, "read", func() (err error) {
@@ -309,8 +309,8 @@ func (s *Store) read(f func(*files.Tx) error) error {
 	return files.BoltError(s.path, "read", err)
 }
 
-// begin opens a read transaction on the file. The caller must hold dbMu. It must also lock s.mu or
-// s.last, so that a flush cannot commit twice during the call.
+// begin opens a read transaction on the file. The caller must hold dbMu, and also s.mu or s.last.
+// Either of those two locks limits a concurrent flush to one commit, as ReadFreePages requires.
 func (s *Store) begin() (*files.Tx, error) {
 	free := s.free.Load()
 	tx, err := s.db.Begin(false)
@@ -386,8 +386,8 @@ func (s *Store) Gaps(k terms.Key) []state.Gap {
 	return kr.Gaps
 }
 
-// Commit declares that the changes so far are the result of the entries up to index. It starts a
-// flush when enough keys are dirty, and waits for the running flush when too many are.
+// Commit records that all Raft entries up to index have been applied. It starts a flush once enough
+// keys have changed, and blocks while too many changes are unflushed.
 func (s *Store) Commit(index uint64, meta *state.Meta) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

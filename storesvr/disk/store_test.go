@@ -130,7 +130,7 @@ func TestReadsSeeLatestChangeInMemoryOrOnDisk(t *testing.T) {
 				g := []state.Gap{{From: 1, To: terms.Seq(index + 1), Cause: state.CauseAdvance}}
 				s.PutGaps(k, g)
 				want.PutGaps(k, g)
-				if r, known := want.Get(k); !known { // a key with gaps needs a record
+				if r, known := want.Get(k); !known {
 					s.Put(k, r)
 					want.Put(k, r)
 				}
@@ -209,7 +209,7 @@ func TestReadsSeeLatestChangeInMemoryOrOnDisk(t *testing.T) {
 func TestCrashNeverLeavesPartlyAppliedEntryOnDisk(t *testing.T) {
 	dir := t.TempDir()
 	s := openTest(t, dir, Options{FlushKeys: 7, HardKeys: 14})
-	// Entry i sets keys i and i+1 to i, so the file must show both changes or neither.
+	// Each Raft entry changes two keys. The file must contain both changes or neither.
 	for i := uint64(1); i <= 500; i++ {
 		s.Put(uid(i), rec(terms.Seq(i)))
 		s.Put(uid(i+1), rec(terms.Seq(i)))
@@ -519,8 +519,7 @@ func TestFlushThresholdIsRandomized(t *testing.T) {
 	}
 }
 
-// A flush leaves the replaced pages in the file, and bbolt falls back to them if the newer header
-// is damaged.
+// If its newest header is damaged, bbolt silently reverts to the state before the last flush.
 func TestStoreDetectsRollbackOfStateFile(t *testing.T) {
 	for name, use := range map[string]func(*Store) error{
 		"lookup": func(s *Store) error { s.Get(uid(7)); return nil },

@@ -21,7 +21,8 @@ type readView struct {
 	readers *sync.WaitGroup
 }
 
-// openView returns a point-in-time view of the state. A non-nil argument also schedules a flush.
+// openView returns a point-in-time view of the state. If head is not nil, it also schedules a
+// flush.
 func (s *Store) openView(head *head) (m readView, err error) {
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
@@ -162,8 +163,8 @@ func (v *View) Each(f func(terms.Key, state.Record, []state.Gap) error) error {
 type Filter struct {
 	// Within, if set, restricts the scan to one key range.
 	Within *sets.Range
-	// Sections is the number of sections in the Set. The Of field selects the sections to scan; nil
-	// selects all.
+	// Sections is the Set's total number of sections. If the map Of is not nil, the scan includes
+	// only the sections in that map.
 	Sections uint32
 	Of       map[terms.Section]bool
 	// Match, if set, is a further condition that a record must meet.
@@ -189,8 +190,8 @@ func (f *Filter) beyond(k terms.Key) bool {
 	return f.Within != nil && (k.Space > f.Within.Space || k.Space == f.Within.Space && k.Position() > f.Within.Last)
 }
 
-// Cut is one page of a key scan, fixed at the moment of its creation. The caller must either read
-// it once or close it.
+// Cut is one page of a key scan. It shows the state as it was when the Cut was created. The caller
+// must call either Read (once) or Close.
 type Cut struct {
 	readView
 	store  *Store

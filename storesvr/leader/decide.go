@@ -35,18 +35,16 @@ type load struct {
 	storeMS  float64
 	report   *seqpb.NodeReport
 	sections map[terms.Section]sectionLoad
-	// This map lists the sections that the AllocSvr has given up, with the ownership version
-	// (epoch) of each. It is nil while the AllocSvr owns any section.
+	// released maps each section that the AllocSvr has given up to the section's epoch at that
+	// time. It is nil while the AllocSvr owns any section.
 	released map[terms.Section]terms.Epoch
 }
 
 // situation holds everything that the leader needs to decide on its next actions.
 type situation struct {
-	now     time.Duration
-	meta    *state.Meta
-	expired []lease.Session
-	// The attached map holds the sessions that have an open stream. The silent function reports
-	// whether a session's heartbeats are overdue.
+	now      time.Duration
+	meta     *state.Meta
+	expired  []lease.Session
 	attached map[terms.SessionID]bool
 	silent   func(terms.SessionID) bool
 	reach    map[terms.SessionID]reach
@@ -60,8 +58,8 @@ type situation struct {
 	limits           placement.Limits
 	balancing, force bool
 	unevenFor        time.Duration
-	// The releasing flag is set while the AllocSvrs give up their sections for a shutdown. After
-	// the restart, the leader waits until returnBy for them to reconnect.
+	// releasing is set while the AllocSvrs give up their sections for a shutdown. After the
+	// restart, the leader waits until the returnBy deadline for the AllocSvrs to reconnect.
 	releasing bool
 	returnBy  time.Duration
 }
@@ -74,7 +72,7 @@ type decision struct {
 	// The sessions that asked to leave and no longer own a section, and so can be ended.
 	leave  []state.Leave
 	assign []state.Assignment
-	// The handovers to start, or to redirect to another target.
+	// revoke lists the section handovers that must be started or given a new target.
 	revoke    []move
 	balancing bool
 	uneven    bool

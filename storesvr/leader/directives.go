@@ -130,8 +130,8 @@ func (t *term) directive(st *stream, m *state.Meta) *seqpb.Directive {
 	return d
 }
 
-// addFrozen adds the key ranges that are paused for a migration to an AllocSvr's message. Every
-// AllocSvr gets the full list, even if it holds no keys in those ranges.
+// addFrozen adds to d the key ranges in which a migration has paused allocation. Every AllocSvr
+// gets the full list, even if it holds no keys in those ranges.
 func addFrozen(d *seqpb.Directive, m *state.Meta) {
 	for _, id := range slices.Sorted(maps.Keys(m.Out)) {
 		o := m.Out[id]

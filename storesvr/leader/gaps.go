@@ -31,8 +31,7 @@ type uncleanEpoch struct {
 // numbers).
 type settler struct{ *term }
 
-// This background loop handles each AllocSvr crash by recording the numbers that the crash may have
-// skipped.
+// run records the numbers that each AllocSvr crash may have skipped, until leadership ends.
 func (t settler) run() {
 	for t.ctx.Err() == nil {
 		changed := t.l.changed.Wait()
@@ -80,8 +79,8 @@ func atRisk(todo map[uncleanEpoch]bool) disk.Filter {
 	return f
 }
 
-// settle finds the numbers that the given crashed AllocSvrs had reserved, and marks them as
-// skipped. One scan is enough, because a former owner cannot reserve more.
+// settle records the numbers that the given crashed AllocSvrs had reserved as gaps. It scans the
+// keys only once, because an AllocSvr that has lost a section cannot reserve more numbers in it.
 func (t settler) settle(todo map[uncleanEpoch]bool) error {
 	f := atRisk(todo)
 	began, keys := time.Now(), 0

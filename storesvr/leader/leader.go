@@ -49,7 +49,7 @@ type Node struct {
 // documented as optional.
 type Config struct {
 	Node
-	// Peers supplies the leader's address before the Set is bootstrapped.
+	// Peers is used to look up the leader's address until the Set is bootstrapped.
 	Peers     []state.StoreNode
 	Placement placement.Limits
 	Clock     clock.Clock
@@ -78,7 +78,7 @@ type Leader struct {
 	log     *zap.Logger
 	group   *raftnode.Group
 	changed *notify.Signal
-	// This is nil while the node is not the leader.
+	// term is nil while the node is not the leader.
 	term   atomic.Pointer[term]
 	counts Counts
 	// contacted is when an AllocSvr last sent a message, or else when this node became the leader.
@@ -109,7 +109,8 @@ func New(ctx context.Context, cfg Config, g *raftnode.Group) *Leader {
 	return l
 }
 
-// Run starts and ends terms as Raft leadership changes, until ctx ends or the Raft group fails.
+// Run starts the leader's work whenever this node becomes the Raft leader, and stops it when
+// leadership is lost. It returns when the Leader's context ends or the Raft group fails.
 func (l *Leader) Run(found Founding, duties ...Duty) {
 	defer l.endTerm()
 	for {
@@ -174,8 +175,8 @@ func (l *Leader) Address() string {
 	return ""
 }
 
-// Founding returns the ID that this store's Set got at bootstrap. Any store answers, and the leader
-// also returns the member list.
+// Founding returns the bootstrap ID of this store's Set. Any store can serve the call, but only the
+// leader includes the member list.
 func (l *Store) Founding(context.Context, *seqpb.FoundingRequest) (*seqpb.FoundingReply, error) {
 	rep := &seqpb.FoundingReply{Node: l.cfg.Self.ID, RaftAddr: l.cfg.Self.RaftAddr}
 	if raft := l.group.Status(); raft.Leads {
@@ -201,7 +202,7 @@ func (l *Leader) Refusal() *seqpb.Refusal {
 	leader := l.Address()
 	switch leader {
 	case l.cfg.Self.RPCAddr:
-		// This store is the Raft leader, but it is not ready to act yet or is stopping.
+		// This store is the Raft leader, but is still starting up or is shutting down.
 		return status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_READY, "this store has just become the leader")
 	case "":
 		if why := l.group.Waits(); why != "" {
@@ -265,9 +266,9 @@ func (l *Leader) CheckFile(sections uint32, spaces []terms.Space) error {
 		return fmt.Errorf("sections: this node's configuration says %d, but the set was bootstrapped with %d, which "+
 			"cannot change: correct it", sections, m.Genesis.Sections)
 	}
-	// The configuration file must list the cluster's original key spaces, but may omit those added
-	// later. Only the directory Set knows the original list, so other Sets require just the first
-	// space.
+	// The configuration must list the key spaces that the cluster was bootstrapped with, but may
+	// omit spaces added later. Only the directory Set knows that original list. Other Sets require
+	// only the cluster's first space.
 	now, least := m.Spaces(), 1
 	if m.Genesis.Directory {
 		least = len(m.Genesis.Spaces)
@@ -277,7 +278,7 @@ func (l *Leader) CheckFile(sections uint32, spaces []terms.Space) error {
 		return fmt.Errorf("spaces: this node's configuration says %v, but the cluster has %v, which cannot change: correct it", spaces, now)
 	}
 	if len(spaces) > both {
-		// Only warn, because this node may not have caught up yet.
+		// An unknown space is not an error, because this node's state may be out of date.
 		l.log.Warn("the configuration has spaces that this node does not know of: if seqctl space list does not show "+
 			"them either, add them with seqctl space add", zap.Stringers("spaces", spaces[both:]))
 	}

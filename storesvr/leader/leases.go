@@ -39,8 +39,8 @@ func (t *term) settleLease() error {
 			}
 		}
 		for id := range m.Sessions {
-			// A session is known to use the new duration only once it has sent a heartbeat on its
-			// new stream.
+			// A heartbeat on the new stream proves that the AllocSvr has received the new lease
+			// duration.
 			s := t.streams[id]
 			settled = settled && s != nil && s.ttl == m.Lease && s.gotHeartbeat
 		}

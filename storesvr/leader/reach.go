@@ -32,13 +32,13 @@ const (
 type reach uint8
 
 const (
-	// reachable means that probes pass, or that the leader does not probe.
+	// reachable means that the leader can connect to the node, or that probing is disabled.
 	reachable reach = iota
-	// unchecked means that the node's first probe is still running. The leader assigns no sections
-	// until it finishes.
+	// unchecked means that the leader's first attempt to connect to the node is still running.
+	// Until that attempt ends, the leader assigns no sections to any node.
 	unchecked
-	// A doubtful node has not passed a connectivity probe yet. It keeps its sections but gets no
-	// more.
+	// doubtful means that the leader has not yet managed to connect to the node. The node keeps its
+	// sections but gets no new ones.
 	doubtful
 	// unreachable means that probes keep failing although the node is running.
 	unreachable
@@ -49,15 +49,15 @@ type reachability struct {
 	reach  reach
 	reason string
 	passes int
-	// These fields record whether probes are currently failing, and when the first failed probe
-	// started and ended.
+	// failing is set while probes fail. The two times are the start and end of the first failed
+	// probe.
 	failing                    bool
 	failingSince, firstFailure time.Duration
 }
 
-// record updates a node's reachability with a probe's result. A node is marked unreachable
-// only if it kept sending heartbeats after the first failed probe. Dead nodes are left to lease
-// expiry.
+// record updates a node's reachability with a probe's result. It marks a node as unreachable only
+// if the node still sent heartbeats after the first failed probe. A crashed node loses its sections
+// through lease expiry instead.
 func (r *reachability) record(err error, began, ended, heard time.Duration) {
 	if err == nil {
 		r.failing = false
@@ -110,10 +110,10 @@ func (st *stream) probe(ctx context.Context) {
 	}
 }
 
-// firstReach returns the initial reachability of a node that has just connected. The leader
-// normally delays assigning sections until it has probed the node. It skips the delay if the node
-// failed earlier probes, so that repeated reconnects cannot block assignments. The caller must hold
-// t.mu.
+// firstReach returns the initial reachability of a node that has just connected. A new node is
+// unchecked, which pauses section assignment until its first probe ends. A node that failed earlier
+// probes is doubtful instead, so that its reconnects cannot keep assignment paused. The caller must
+// hold t.mu.
 func (t *term) firstReach(node string) reach {
 	switch {
 	case t.l.cfg.Probe == nil:

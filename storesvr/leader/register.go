@@ -102,8 +102,8 @@ func (t *term) attach(ctx context.Context, h *seqpb.Hello, at time.Duration) (*s
 	return st, w, nil
 }
 
-// enter installs the session's new stream and renews its lease. No leadership check is needed,
-// because this node has just committed a Raft entry for the same handshake.
+// enter installs the session's new stream and renews its lease. It need not verify leadership,
+// because this node has just committed the Raft entry that registered or resumed the session.
 func (t *term) enter(st *stream, at time.Duration) {
 	t.mu.Lock()
 	old := t.streams[st.session]
@@ -122,9 +122,8 @@ func (t *term) enter(st *stream, at time.Duration) {
 	t.poke()
 }
 
-// nodeInUse reports whether the named node already has an open stream. If so, it marks the existing
-// session as probably dead, because the new connection often comes from the same machine after a
-// reboot.
+// nodeInUse reports whether a node with this name already has an open stream. If so, it marks that
+// stream's session as probably dead, because the usual cause is that the node has rebooted.
 func (t *term) nodeInUse(node string, at time.Duration) (terms.SessionID, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -144,7 +143,8 @@ func (t *term) welcome(ses *state.SessionState, resumed bool, whyNot string) *se
 		Set: cfg.Set, Session: uint64(ses.ID), Incarnation: uint32(ses.Incarnation), Resumed: resumed, NotResumed: whyNot,
 		BatchSeq: uint64(ses.LastBatch), StoreId: cfg.Self.ID,
 	}
-	// If the state machine has failed, all later requests fail anyway.
+	// Ignore the error: Read fails only if the state machine has failed, which fails all later
+	// requests.
 	_ = t.l.group.Read(func(st *state.State) {
 		g := &st.Meta.Genesis
 		ttl := st.Meta.Lease

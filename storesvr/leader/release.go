@@ -50,8 +50,7 @@ func (l *Leader) Releasing() bool {
 	return l.cfg.Clock.Now() < t.releaseUntil
 }
 
-// dropStaleReleases clears the list of formerly owned sections for each AllocSvr that owns a
-// section again.
+// dropStaleReleases forgets which sections an AllocSvr gave up, once it owns a section again.
 func (s *situation) dropStaleReleases() {
 	for _, sec := range s.meta.Sections {
 		if l := s.loads[sec.Owner]; l != nil {
@@ -79,8 +78,8 @@ func (s *situation) allReleased() bool {
 }
 
 // awaitsPreviousOwners reports whether the leader should delay assigning sections after a restart.
-// It waits for all AllocSvrs to report their former sections, so that each can get the same ones
-// back.
+// The leader waits for every AllocSvr to report which sections it owned, in order to give it the
+// same sections again.
 func (s *situation) awaitsPreviousOwners() bool {
 	if s.now >= s.returnBy || slices.ContainsFunc(s.meta.Sections, func(sec state.SectionState) bool { return sec.Owner != 0 }) {
 		return false

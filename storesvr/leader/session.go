@@ -40,15 +40,15 @@ type stream struct {
 	reachability
 
 	mu sync.Mutex
-	// These fields hold the numbers of the newest heartbeat that is ready to be acknowledged, and
-	// of the last one that was acknowledged.
+	// ack is the number of the newest heartbeat that may be acknowledged. The acked field is the
+	// number in the last acknowledgment that was sent.
 	ack, acked uint64
 	over       bool
 	// last is the final message to send once the stream is over. If it is nil, the stream closes
 	// without a message.
 	last  *seqpb.SessionDown
 	poked chan struct{}
-	// This channel carries lists of keys for the AllocSvr to prefetch.
+	// held carries lists of keys for the AllocSvr to prefetch.
 	held chan []*seqpb.KeyRef
 }
 

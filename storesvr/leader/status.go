@@ -101,7 +101,7 @@ func (l *Leader) Rebalance(rep *seqpb.RebalanceReply, dry bool) error {
 	err := l.group.Read(func(st *state.State) {
 		s := t.situation(&st.Meta, l.cfg.Clock.Now())
 		s.force = true
-		// Lift the concurrency limit, so that the reply lists the whole plan.
+		// Remove the limit on concurrent handovers, so that the reply lists every planned handover.
 		s.limits.MovingMax = len(st.Meta.Sections) + 1
 		for _, m := range placement.Plan(s.placementInput()) {
 			if m.Reason != placement.Balance {

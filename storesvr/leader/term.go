@@ -30,9 +30,9 @@ const (
 	stepMin = time.Millisecond
 )
 
-// term holds the state of one period of Raft leadership. One goroutine makes the decisions, and
-// another records gaps. Lease deadlines and handovers in progress exist only in this struct and are
-// not replicated.
+// term holds the leader's state for one Raft term. Its lease deadlines and section handovers exist
+// only in memory and are not replicated. One goroutine of the term makes all decisions, and another
+// records the gaps that AllocSvr crashes leave.
 type term struct {
 	l         *Leader
 	log       *zap.Logger
@@ -56,11 +56,11 @@ type term struct {
 	// longer acknowledged.
 	doomed  map[lease.Session]bool
 	streams map[terms.SessionID]*stream
-	// failedProbes is true for each node name that has been probed but does not count as reachable.
+	// failedProbes records, by node name, which nodes failed their reachability probes.
 	failedProbes map[string]bool
 	// greeting holds the names of the nodes whose Hello message is being processed.
 	greeting map[string]bool
-	// This map holds each session's newest incarnation (restart count) that may have served
+	// adopted holds, for each session, the newest incarnation (restart count) that may have served
 	// requests. An older incarnation must not resume the session.
 	adopted map[terms.SessionID]terms.Incarnation
 	// beats holds the number of the last heartbeat received from each session.
@@ -69,23 +69,24 @@ type term struct {
 	moves     map[terms.Section]move
 	movedAt   map[terms.Section]time.Duration
 	movedLoad map[terms.Section]sectionLoad
-	// These flags mean that automatic or operator-requested balancing is in progress. unevenSince
-	// is when the load became uneven, or 0 while it is even.
+	// balancing is set during automatic balancing, and force during balancing that an operator
+	// requested. unevenSince is when the load became uneven, or 0 while it is even.
 	balancing, force bool
 	unevenSince      time.Duration
-	// silentStores marks the stores that were reported as lost. Only the decision loop uses it.
+	// silentStores holds the stores that the event log lists as unresponsive. Only the goroutine
+	// that makes the leader's decisions uses it.
 	silentStores map[string]bool
 	lastDecided  time.Duration
-	// This is the version number of the last section assignment message sent to an AllocSvr.
+	// directives is the version of the last section assignment message sent to any AllocSvr.
 	directives uint64
 	// minVersion is the lowest cluster version that a connecting AllocSvr must support.
 	minVersion uint32
-	// After a call to ReleaseAll, the leader assigns no sections until releaseUntil. The released
-	// flag is set once all AllocSvrs have given up their sections.
+	// releaseUntil is when the leader resumes assigning sections after a call to ReleaseAll. The
+	// released flag is set once all AllocSvrs have given up their sections.
 	releaseUntil time.Duration
 	released     bool
-	// returnBy is the deadline for AllocSvrs to reconnect and get back the sections that they
-	// released at shutdown. It is 0 if there were no sessions.
+	// returnBy is the deadline for AllocSvrs to reconnect after a restart and regain their
+	// sections. It is 0 if no session existed when this node became the leader.
 	returnBy time.Duration
 }
 
@@ -134,8 +135,8 @@ func (t *term) run() {
 		}
 	}
 	t.mu.Lock()
-	// Start all lease timers now. Leases granted by earlier leaders began earlier, so they end
-	// before these timers fire.
+	// Start a full lease timer for every session. Any lease that an earlier leader granted started
+	// before now, so it expires before the new timer does.
 	_ = t.l.group.Read(func(st *state.State) {
 		t.updateLeaseLength(&st.Meta)
 		if len(st.Meta.Sessions) > 0 {

@@ -23,8 +23,8 @@ func (l *Leader) EnableVersion(ctx context.Context, version uint32) error {
 	return t.enableVersion(ctx, version, false)
 }
 
-// The arriving parameter is true if an AllocSvr that supports the version is connecting but has no
-// session yet.
+// enableVersion raises the cluster version if all nodes support it. The caller sets arriving if an
+// AllocSvr that supports the version is connecting, but has no session yet.
 func (t *term) enableVersion(ctx context.Context, version uint32, arriving bool) error {
 	if err := t.l.group.CheckMembersSupport(ctx, version); err != nil {
 		return err
@@ -36,8 +36,8 @@ func (t *term) enableVersion(ctx context.Context, version uint32, arriving bool)
 	return err
 }
 
-// requireVersion checks that all AllocSvrs support the cluster version. If so, it atomically starts
-// rejecting connections from older AllocSvrs.
+// requireVersion checks that all AllocSvrs support the cluster version, and from then on rejects
+// older AllocSvrs. Both happen under one lock, so that none can connect in between.
 func (t *term) requireVersion(version uint32, arriving bool) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -92,9 +92,10 @@ func (st *stream) versionNews() *seqpb.SessionDown {
 	return &seqpb.SessionDown{ClusterVersion: version}
 }
 
-// completeFormat1 returns the commands that initialize settings missing from data in store format
-// 1. The lease duration is set last, so that its presence shows that all commands were applied.
-// Enabling cluster version 2 is safe, because every binary that converts format 1 supports it.
+// completeFormat1 returns the commands that add the settings missing from data in the old storage
+// format 1. The lease duration is set last, so a stored duration proves that all commands were
+// applied. Every binary that can convert format 1 supports cluster version 2, so enabling that
+// version is safe.
 func (l *Leader) completeFormat1() []state.Command {
 	return []state.Command{state.SetVersion{Version: 2}, state.SetKey{Key: uuid.NewString()}, state.SetLease{TTL: l.cfg.LeaseTTL}}
 }

@@ -51,9 +51,9 @@ func (e *DifferError) Error() string {
 		e.Range, e.SourceKeys, e.Source, e.TargetKeys, e.Target)
 }
 
-// copySlice reads about the given number of records from the start of a key range, as the next
-// chunk to migrate. If it stops among keys with the same hash, syncAndCompare later copies the rest
-// of those keys.
+// copySlice reads the next chunk to migrate: about the given number of records from the start of a
+// key range. The chunk may end among keys with the same hash. In that case syncAndCompare later
+// copies the remaining keys with that hash.
 func (v *mover) copySlice(left sets.Range, most int) (*chunkCopy, error) {
 	s := &chunkCopy{r: left}
 	q := &seqpb.ExportRequest{Range: left.Message(), Limit: uint32(min(most, exportMax))}

@@ -102,8 +102,8 @@ type mover struct {
 	prog     *progress
 
 	cur *chunkCopy
-	// maybeSealed is true if the source Set may be blocking writes to the migrating keys until it
-	// receives a commit or abort decision.
+	// maybeSealed is true if the source Set may have promised to block writes to the migrating keys
+	// until the chunk is committed or aborted.
 	maybeSealed bool
 	// frozenAt is when this coordinator stopped writes to the current migration chunk, or zero if
 	// it did not.

@@ -32,8 +32,8 @@ type partID struct {
 // pendingChunk is a migration chunk of this Set that is waiting for the coordinator's next step.
 type pendingChunk struct {
 	partID
-	// The frozen flag means that this Set may still abort the migration chunk without asking the
-	// directory. The source flag means that the keys are leaving this Set.
+	// frozen is set if this Set may still abort the migration chunk without asking the directory.
+	// source is set if the keys are leaving this Set.
 	frozen, source bool
 }
 
@@ -136,8 +136,8 @@ func verdictCommand(s pendingChunk, v string, p sets.Published) state.Command {
 		}
 		return state.Discard{Move: s.move, Part: s.part}
 	case sets.VerdictOver.String():
-		// The directory has forgotten this migration chunk, so the source Set is finished with it.
-		// The target Set discards its unfinished import.
+		// The directory no longer records this chunk's outcome. The source Set has nothing left to
+		// do, and the target Set discards its unfinished import.
 		if !s.source {
 			return state.Discard{Move: s.move, Part: s.part}
 		}

@@ -6,8 +6,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// usefulShare limits how large a section may be moved between two nodes, as a fraction of their
-// load difference. A larger section would just overload the receiver instead.
+// usefulShare limits the load of a section that moves between two nodes, as a fraction of the
+// nodes' load difference. Moving a busier section would only overload the receiver.
 const usefulShare = 0.9
 
 // keysPerSecond converts the busiest node's key count into a delay before rebalancing. More keys
@@ -108,12 +108,11 @@ func (p *plan) most(except map[terms.SessionID]bool) terms.SessionID {
 	return most
 }
 
-// closest picks a section to move from a busier node to a less busy one, or returns -1 if no
-// move helps. The ideal section carries half of their load difference, and a lighter one is
-// preferred to a heavier one.
+// closest picks a section to move from a busier node to a less busy one, or returns -1 if no move
+// helps. It aims for half of the nodes' load difference, and prefers to stay below that.
 //
-// If the receiver has fewer sections, it gets the first one that is light enough. That gives it a
-// mix of busy and idle sections. Otherwise idle sections stay where they are.
+// A receiver with fewer sections gets the first section within that limit, and so ends up with both
+// busy and idle sections. No other receiver gets idle sections.
 func (p *plan) closest(from, to terms.SessionID, gap float64) int {
 	fewer := p.count[to] < p.count[from]-1
 	under, over := -1, -1

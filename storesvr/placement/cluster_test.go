@@ -7,7 +7,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// The cluster type simulates a leader that carries out the planned section moves.
 type cluster struct {
 	in    Input
 	moved []int // how often each section has changed owner

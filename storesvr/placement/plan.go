@@ -58,8 +58,8 @@ func (s *Session) rank() int {
 	return 0
 }
 
-// heldOff is the priority, for receiving sections, of a node that keeps failing. It comes after
-// healthy nodes and before unresponsive ones.
+// heldOff is the rank of a node that keeps failing. Healthy nodes receive sections before such a
+// node, and unresponsive nodes after it.
 const heldOff = 1
 
 // Section describes one section's owner and load. Its index in Input.Sections is its ID.
@@ -192,8 +192,8 @@ type plan struct {
 	keys  map[terms.SessionID]uint64
 	// The sessions best suited to receive sections, sorted by ID.
 	candidates []terms.SessionID
-	// This flag is set if a responsive node is available to receive sections. If not, sections stay
-	// with their current owners.
+	// heard is set if a responsive node can receive sections. Otherwise only a stopping node gives
+	// up its sections.
 	heard   bool
 	stride  int
 	planned []bool
@@ -323,13 +323,12 @@ func (p *plan) assignUnowned() {
 	}
 }
 
-// retarget picks a new recipient for each section handover whose recipient is gone, draining,
-// stopping or late with its heartbeats. It may pick the current owner, and it ignores the limit on
-// concurrent moves.
+// retarget redirects a section handover if its recipient is gone, draining, stopping or late with
+// its heartbeats. The new recipient may be the current owner. The limit on concurrent moves does
+// not apply.
 //
-// A recipient that has only lost its connection is not replaced, because it often reconnects
-// quickly. If it is still disconnected when the handover ends, the section is left without an
-// owner.
+// A recipient that is only disconnected is kept, because it often reconnects quickly. If it has not
+// reconnected when the handover ends, the section is left without an owner.
 func (p *plan) retarget() {
 	for _, sec := range p.selectSections(func(s *Section) bool { return s.Owner != 0 && s.Moving }) {
 		s := &p.in.Sections[sec]

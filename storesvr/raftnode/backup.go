@@ -30,7 +30,7 @@ func (g *Group) Backup(ctx context.Context) (made time.Time, r io.ReadCloser, er
 	}
 	err = g.await(ctx, func() error { return g.raft.Snapshot().Error() })
 	if err != nil && g.Status().Leads {
-		// Raft refuses to take a snapshot between a membership change and the next command.
+		// After a membership change, Raft cannot take a snapshot until another command is applied.
 		if err = g.proposeNoop(ctx); err == nil {
 			err = g.await(ctx, func() error { return g.raft.Snapshot().Error() })
 		}

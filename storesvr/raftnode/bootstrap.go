@@ -38,13 +38,14 @@ const (
 	pollsBeforeWarning = 20
 	peerRetryInterval  = time.Second
 	// generationInterval is how often a node gives its data directory a new version. Peers use the
-	// version to detect a restart from an old copy. They may miss a copy that is younger than this
-	// interval.
+	// version to detect a restart from an old copy of the directory. A copy made within the last
+	// interval may go undetected.
 	generationInterval = time.Minute
 )
 
-// FoundClosed reports whether a new Set must serve nothing until it is restored from a backup. Any
-// one initial member can request this, because the other members may not know that backups exist.
+// FoundClosed reports whether a newly bootstrapped Set must stay out of service until it is
+// restored from a backup. A request from one initial member is enough, because the others may not
+// know that backups exist.
 func (g *Group) FoundClosed() bool { return g.cfg.FoundClosed || g.host.peerWantsClosed.Load() }
 
 func (h *host) firstMembers() (c raft.Configuration) {
@@ -67,7 +68,7 @@ func (h *host) runPeerExchange() {
 		members := h.servers()
 		idle := h.idle()
 		if wasIdle && !idle {
-			clear(met) // peers ignored this node's data version until now, so resend it
+			clear(met) // resend the data directory's version, which peers ignore while a node is idle
 		}
 		wasIdle = idle
 		missing := len(members) == 0 || idle

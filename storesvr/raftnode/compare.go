@@ -52,21 +52,21 @@ type page struct {
 
 type comparison struct {
 	*Group
-	// This channel holds at most one page of keys that awaits its checksum. Only the goroutine that
-	// applies log entries sends to it.
+	// pages queues at most one page of keys to be checksummed. Only the goroutine that applies log
+	// entries sends to it.
 	pages chan page
 	// The next comparison starts after this key. Every store tracks it, in case it becomes the
 	// leader.
 	next terms.Key
 
-	// This flag is set once the comparison goroutine has exited. Log entries may still be applied
+	// ended is set once the comparison goroutine has exited. Log entries may still be applied
 	// afterwards.
 	ended atomic.Bool
 
 	mu  sync.Mutex
 	own *raftnet.PageDigest
-	// This text describes the last replica comparison in which no majority of the stores agreed. It
-	// is cleared once all keys have been compared without such a disagreement.
+	// differ describes the last comparison in which no majority of the stores had the same
+	// checksum. It is cleared after a full pass over the keys finds no such disagreement.
 	differ string
 	// disputed is set if the current pass over the keys has found a page on which no majority of
 	// the stores agrees.
@@ -101,7 +101,7 @@ func (c *comparison) mark(index uint64, q state.Compare, st *state.State) {
 	}
 }
 
-// drop closes any queued page of keys, which would otherwise keep the state file from closing.
+// drop discards the queued page of keys, if any. An open page would block closing the state file.
 func (c *comparison) drop() {
 	select {
 	case p := <-c.pages:
@@ -160,8 +160,8 @@ func (c *comparison) compare(p page) {
 	switch {
 	case others != nil:
 		why := fmt.Sprintf("after entry %d its keys from %s on are not what %s have", p.index, p.after, strings.Join(others, " and "))
-		// Flag the data directory, so that the next start sets its files aside and recovers from
-		// the peers.
+		// Mark the data directory as unusable. At its next start, the store moves the files aside
+		// and recovers its state from its peers.
 		err := c.st.Identity.SaveIdentity(func(id *disk.Identity) { id.Discard = why })
 		c.fail(errors.Join(&DifferError{Why: why, Err: unreadable}, err))
 	case unreadable != nil:
@@ -218,9 +218,8 @@ func (c *comparison) comparePeers(own raftnet.PageDigest) (others []string, disp
 	return judge(own.Sum, sums, len(voters))
 }
 
-// judge compares this node's checksum with those of its peers. If a majority agrees on a different
-// checksum, it returns those peers. The second result is true if a majority replied but could not
-// agree.
+// judge returns the peers that outvote this node: a majority whose common checksum differs from
+// this node's. It reports a dispute if a majority replied, but no checksum has a majority.
 func judge(own uint64, sums map[string]uint64, voters int) (others []string, disputed bool) {
 	agree := map[uint64][]string{}
 	for id, sum := range sums {

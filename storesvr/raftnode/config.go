@@ -24,8 +24,8 @@ const (
 	// EntryMax is the maximum size in bytes of an encoded command that a store accepts from another
 	// node, and therefore of one log entry.
 	EntryMax = 4 << 20
-	// quietTimeouts is how long a node ignores leaders after losing its data, in Raft timeouts. The
-	// wait forces any leader that needs this node for a quorum to step down.
+	// quietTimeouts is the number of Raft timeouts for which a node ignores all leaders after
+	// losing its data. Meanwhile, any leader that needs this node for a quorum steps down.
 	quietTimeouts = 3
 	// quiesceMax is how long a stopping node waits for its in-flight Raft calls.
 	quiesceMax = 5 * time.Second
@@ -45,8 +45,8 @@ type Config struct {
 	// data directory is empty.
 	Peers     []state.StoreNode
 	Bootstrap bool
-	// PeersAreAll declares that the Set has never had members other than Peers. Bootstrapping can
-	// then skip its wait for other members to make contact.
+	// PeersAreAll declares that Peers lists every member that the Set has ever had. The node can
+	// then bootstrap without first waiting to hear from unlisted members.
 	PeersAreAll bool
 	// FoundClosed requests that a new Set serve nothing until it is restored or reopened. It takes
 	// effect even if another store bootstraps the Set.

@@ -33,27 +33,24 @@ type fsm struct {
 	bugs     state.Bugs
 	want     disk.Identity
 	log      *zap.Logger
-	// This callback receives the fatal error that stops the state machine.
-	fail func(error)
-	// This callback runs when the Set's metadata may have changed.
+	fail     func(error)
+	// changed is called when the Set's metadata may have changed.
 	changed func()
 	compare func(uint64, state.Compare, *state.State)
-	// This optional callback makes the Raft log consistent with a newly installed snapshot.
+	// fit, if not nil, makes the Raft log consistent with a newly installed snapshot.
 	fit func(*raft.SnapshotMeta) error
-	// This channel is closed when the node stops, which aborts any snapshot in progress.
-	leaving <-chan struct{}
-	taken   atomic.Uint64
-	// This optional callback receives the number of keys in each snapshot that this node takes.
+	// leaving is closed when the node stops, which aborts any snapshot in progress.
+	leaving   <-chan struct{}
+	taken     atomic.Uint64
 	persisted func(keys uint64)
 	applying  atomic.Pointer[raft.Log]
-	// meter tracks how fast the counters grow. appendedAt is when the entry being applied was
-	// appended to the log.
+	// meter tracks how fast the counters grow. appendedAt is the timestamp of the log entry being
+	// applied.
 	meter      growth.Meter
 	appendedAt time.Time
 
 	mu sync.RWMutex
-	// st is the applied state. st.Applied is the index of its last command, and log replay skips
-	// entries up to that index.
+	// Log replay skips the entries up to st.Applied, because the state already includes them.
 	st       *state.State
 	restores uint64
 	err      error
@@ -232,8 +229,8 @@ func (f *fsm) Snapshot() (snap raft.FSMSnapshot, err error) {
 type fsmSnapshot struct {
 	fsm  *fsm
 	view durable.SnapshotView
-	// The last log index in this snapshot, and how many snapshots the node had received from
-	// leaders when this one began.
+	// applied is the snapshot's last log index. restores is the number of snapshots that the node
+	// had restored when it began this one.
 	applied, restores uint64
 }
 

@@ -22,11 +22,10 @@ import (
 // Group represents this node's membership in the Raft group.
 type Group struct {
 	calls
-	st   durable.Storage
-	log  *zap.Logger
-	fsm  *fsm
-	logs *guard.Log
-	// This transport wrapper keeps the node from voting until it has caught up.
+	st         durable.Storage
+	log        *zap.Logger
+	fsm        *fsm
+	logs       *guard.Log
 	newcomer   *guard.Newcomer
 	host       *host
 	introducer raftnet.Introducer
@@ -103,8 +102,8 @@ func (g *Group) CatchUp(ctx context.Context) error {
 // so that it may vote in later elections.
 func (g *Group) join() error {
 	if !g.newcomer.CaughtUp.Load() {
-		// Contact the peers before allowing this node to vote. The first contact may reveal that
-		// this node lost data, which would disable voting again.
+		// Contact the peers before enabling voting. Otherwise a later handshake could reveal that
+		// this node lost data, and disable voting again.
 		g.host.handshakeAll(g.servers())
 	}
 	if err := g.st.Identity.SaveIdentity(func(id *disk.Identity) { id.Joined = true }); err != nil {

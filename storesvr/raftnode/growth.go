@@ -12,8 +12,8 @@ import (
 func (g *Group) Growth() growth.Reading { return g.fsm.meter.Read() }
 
 // Coverage describes what a backup taken now would contain, and reports whether the Set is in
-// service. Pass true when starting a backup, so that later counter growth is measured from that
-// point.
+// service. A caller that is starting a backup sets begin, which starts a new measurement of counter
+// growth.
 func (g *Group) Coverage(begin bool) (c state.Coverage, open bool) {
 	_ = g.Read(func(st *state.State) { // a failed store reports the Set as out of service
 		if begin {
@@ -28,8 +28,6 @@ func (g *Group) Coverage(begin bool) (c state.Coverage, open bool) {
 // does not look like a traffic burst.
 func (f *fsm) measure(k terms.Key, by uint64, jump bool) { f.meter.Add(f.appendedAt, k, by, jump) }
 
-// followGrowth updates this replica's measurement of counter growth after a command that records
-// growth, a backup or a restore.
 func (f *fsm) followGrowth(c state.Command) {
 	switch c := c.(type) {
 	case state.Reopen:

@@ -16,15 +16,14 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// The host type implements this node's side of the handshake that starts every connection between
-// stores.
+// host implements this node's side of the handshake that starts every connection between stores.
 //
 // The handshake detects a node that was started from an old copy of its data directory. Peers
 // remember the newest version (generation token) of that directory, and report it before any Raft
-// traffic. A node that learns that it is stale does not vote until it has caught up.
+// traffic. A node whose directory is older does not vote until it has caught up.
 //
-// This fails if no running peer has seen a newer version, for example when all stores were rolled
-// back. In that case an AllocSvr that knows of later writes makes the Set stop serving.
+// Detection requires a running peer that has seen a newer version. If all stores were rolled back,
+// the Set instead stops serving when an AllocSvr reports writes that the stores lack.
 type host struct {
 	*Group
 	// mu is held while a peer's handshake is processed, and while the node leaves the Raft group.
@@ -187,9 +186,9 @@ func (h *host) handshake(s raft.Server) (raftnet.Preamble, error) {
 	return h.introducer.Visit(string(s.ID), string(s.Address))
 }
 
-// handshakeAll sends the version of this node's data directory to every reachable member. It tries
-// each member twice. If a member remembers a newer version, the first attempt fails and makes this
-// node increase its own.
+// handshakeAll sends the version of this node's data directory to every reachable member. If a
+// member remembers a newer version, the handshake fails and this node increases its version. A
+// failed handshake is therefore retried once.
 func (h *host) handshakeAll(members []raft.Server) {
 	var wg sync.WaitGroup
 	for _, s := range h.others(members) {
@@ -202,9 +201,9 @@ func (h *host) handshakeAll(members []raft.Server) {
 	wg.Wait()
 }
 
-// follow runs before this node accepts data from a leader. It tells the other members the current
-// version of this node's data directory, so that they can detect a later rollback. It fails if the
-// leader cannot be told.
+// follow runs before this node accepts data from a leader. It sends the version of this node's data
+// directory to the other members, so that they can detect a later rollback. Only a failed handshake
+// with the leader is an error.
 func (h *host) follow(leader raft.Server) error {
 	if err := h.st.Identity.SaveIdentity(func(id *disk.Identity) { id.Followed = true }); err != nil {
 		h.fail(err)
@@ -226,8 +225,8 @@ func (h *host) others(all []raft.Server) []raft.Server {
 	return slices.DeleteFunc(slices.Clone(all), func(s raft.Server) bool { return s.ID == raft.ServerID(h.cfg.ID) })
 }
 
-// Whereabouts returns all known Raft addresses of a node. The second result reports whether unknown
-// peers may connect, which they may only until this node joins a Raft group.
+// Whereabouts returns all known Raft addresses of a node. The second result reports whether this
+// node accepts unknown peers, which it does only until it joins a Raft group.
 func (h *host) Whereabouts(node string) (at []string, open bool) {
 	members := h.servers()
 	for _, s := range members {

@@ -90,9 +90,8 @@ func (g *Group) GenerationOf(id string) string {
 	return fmt.Sprint(seen.Number, " ", seen.ID)
 }
 
-// HasGeneration reports whether this node has caught up with a leader, and its data is at least as
-// new as the token. The token comes from GenerationOf. It is empty if the sender runs seqsvr 0.3.0
-// or older.
+// HasGeneration reports whether this node has caught up with a leader and has data at least as new
+// as the given token from GenerationOf. Peers that run seqsvr 0.3.0 or older send an empty token.
 func (g *Group) HasGeneration(token string) bool {
 	var seen disk.Mark
 	_, _ = fmt.Sscan(token, &seen.Number, &seen.ID)

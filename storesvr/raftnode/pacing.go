@@ -12,8 +12,8 @@ const (
 	// applied. Without it, Raft would queue up to 128 requests of MaxAppendEntries entries each.
 	applyQueueBytes = 8 << 20
 	applyQueuePoll  = 2 * time.Millisecond
-	// snapshotKeysPerEntry spaces out snapshots as the state grows. The number of log entries
-	// between snapshots is at least the key count divided by this value.
+	// snapshotKeysPerEntry makes snapshots rarer as the state grows. With N keys, snapshots are at
+	// least N/snapshotKeysPerEntry log entries apart.
 	snapshotKeysPerEntry = 256
 )
 

@@ -34,7 +34,7 @@ type Bugs struct {
 	// ForgetRaise returns a restored Set to service without adding the safety margin to its
 	// counters.
 	ForgetRaise bool
-	// ReuseFounding gives a Set the same IDs each time that it is bootstrapped.
+	// ReuseFounding gives a Set the same bootstrap ID and secret each time that it is bootstrapped.
 	ReuseFounding bool
 	// FoundAlone bootstraps a Set from an empty directory without waiting for the other initial
 	// members.
@@ -69,18 +69,20 @@ type Bugs struct {
 	// KeepLeftovers makes a Set keep a key's obsolete range reservation when the key migrates back
 	// to that Set.
 	KeepLeftovers bool
-	// SettleLeftovers records gaps for keys that have already migrated to another Set.
+	// SettleLeftovers makes the cleanup after an AllocSvr crash record gaps for keys that have
+	// already migrated to another Set.
 	SettleLeftovers bool
 	// ForgetVacated records gaps for a crashed AllocSvr's migrating keys, even if the AllocSvr had
 	// reported their final values.
 	ForgetVacated bool
-	// SkipVacated keeps a crashed AllocSvr's range reservations for migrating keys, even if the
-	// AllocSvr had reported their final values.
+	// SkipVacated makes the cleanup after an AllocSvr crash skip the migrating keys whose final
+	// values the AllocSvr had reported. Their obsolete reservations then remain.
 	SkipVacated bool
 	// ReopenKeepsFrozen lets a migration continue after its source Set is restored. The target
 	// Set's copy of the counters then lacks the restore's safety margin.
 	ReopenKeepsFrozen bool
-	// RaiseImports wrongly adds the margins of the target Set's past restores to imported counters.
+	// RaiseImports adds the safety margins of the target Set's past restores to migrated counters,
+	// which do not need them.
 	RaiseImports bool
 	// ForgetUntouched makes a migration ignore the source Set's starting value for unused keys,
 	// which a restore may have increased.

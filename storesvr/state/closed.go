@@ -41,8 +41,9 @@ func (c Close) apply(s *State, index uint64, rep *Reply) Refusal {
 	return OK
 }
 
-// apply returns the Set to service, and adds a safety margin to every counter. It aborts outgoing
-// migration chunks where it still can, because the counters already copied lack the margin.
+// apply returns the Set to service, and adds a safety margin to every counter. It also aborts each
+// outgoing migration chunk that is not yet sealed, because the target's copy of the counters lacks
+// the margin.
 func (c Reopen) apply(s *State, index uint64, rep *Reply) Refusal {
 	switch {
 	case s.Meta.Closed == "":
@@ -81,8 +82,8 @@ func (c Reopen) apply(s *State, index uint64, rep *Reply) Refusal {
 	return OK
 }
 
-// directoryVersionsSkipped is more than the number of directory changes that a rollback could
-// plausibly lose.
+// directoryVersionsSkipped is added to the directory's version numbers after a data loss. It
+// exceeds any plausible number of lost changes.
 const directoryVersionsSkipped = 1 << 20
 
 // SkipDirectoryVersions increases the versions of the Set map and the user list past any that were

@@ -60,19 +60,18 @@ type Register struct {
 // Resume continues a session after its process restarted or reconnected. It increments the
 // session's incarnation (restart counter), so that batches sent earlier are rejected.
 //
-// Resume is rejected if the session is unknown or has expired. It is also rejected if a newer
-// incarnation than the sender's has already committed a batch, because the sender's memory is then
-// stale.
+// Resume is rejected if the session is unknown or has expired. It is also rejected if the sender's
+// memory is stale, which is the case once a later incarnation has committed a batch.
 type Resume struct {
 	Session                            terms.SessionID
 	From                               terms.Incarnation
 	Addr, RedisAddr, HTTPAddr, Version string
-	// Acked and Sent are the numbers of the last batch that the AllocSvr saw acknowledged and the
-	// last that it may have sent, or 0 if unknown. They reveal a rollback:
-	//   - If the stores have applied a batch after Sent, the AllocSvr's memory is outdated
+	// Acked is the number of the last batch whose reply the AllocSvr received. Sent is the last
+	// batch that it may have sent. Each is 0 if unknown. They reveal a rollback:
+	//   - If the stores have applied a later batch than Sent, the AllocSvr's memory is outdated
 	//     (RefusedOldArena).
-	//   - If the stores lack the batch Acked, their data is outdated, and the Set stops serving
-	//     (RefusedOldStore).
+	//   - If the stores have not applied batch Acked, their data is outdated, and the Set stops
+	//     serving (RefusedOldStore).
 	Acked, Sent terms.BatchSeq
 }
 
@@ -83,8 +82,8 @@ type Expire struct {
 	Incarnation terms.Incarnation
 }
 
-// Leave announces that an AllocSvr is shutting down. A later Resume command cancels that. If the
-// Done flag is set, the session ends, provided that it owns no section.
+// Leave announces that an AllocSvr is shutting down. A later Resume command cancels the
+// announcement. If Done is set and the session owns no section, the session ends.
 type Leave struct {
 	Session     terms.SessionID
 	Incarnation terms.Incarnation
@@ -111,9 +110,9 @@ type SetDraining struct {
 // Settle cleans up after a section's owner has crashed. For each listed key, it records the owner's
 // reserved numbers as a gap. Epoch identifies the ownership period that ended in the crash.
 //
-// The Done flag marks the cleanup as complete. The sender may set it only after scanning the whole
-// section once since the crash. The command fails with RefusedHeld if the ownership period has not
-// ended, and with RefusedEpoch if it needs no cleanup.
+// Done marks the cleanup as complete. The sender may set it only after a full scan of the section
+// that began after the crash. Settle fails with RefusedHeld if the ownership period has not ended,
+// and with RefusedEpoch if that period needs no cleanup.
 type Settle struct {
 	Section terms.Section
 	Epoch   terms.Epoch
@@ -131,9 +130,9 @@ type Close struct{ Reason string }
 // earlier leases to expire. A Set that is in service returns RefusedOpen.
 type Reopen struct {
 	Margin terms.Seq
-	// Restores lists the restore times to record in Meta.Recovery. A non-nil value also exempts the
-	// key returned by CutoverFence from the margin. The field is a pointer so that Reopen stays
-	// comparable.
+	// Restores lists the restore times to record in Meta.Recovery. If it is not nil, Margin is not
+	// added to the Redis cutover's status key (see CutoverFence). It is a pointer so that Reopen
+	// values can be compared with ==.
 	Restores *[]int64 `since:"3"`
 }
 
@@ -161,8 +160,8 @@ type Batch struct {
 	// Seq numbers a session's batches in increasing order, even across restarts. The stores ignore
 	// a batch whose number is not higher than the last applied one.
 	Seq terms.BatchSeq
-	// Acked is the last batch for which the sender received a reply, or 0 if unknown. See
-	// Resume.Acked.
+	// Acked is the number of the last batch whose reply the sender received, or 0 if unknown. It
+	// reveals a rollback of the stores (see Resume.Acked).
 	Acked terms.BatchSeq
 	Ops   []Op
 }
@@ -178,8 +177,8 @@ const (
 	// counter becomes Op.Cur, the last issued number.
 	OpReturn OpKind = 2
 	// OpRelease gives up a section, and assigns it to Op.Next if that is set. The sender must first
-	// have reported each key's last issued number with OpReturn. If the stores rejected such a
-	// number in the same batch (RefusedCur), this operation fails too.
+	// report each key's last issued number with OpReturn. OpRelease fails if such a report in the
+	// same batch was rejected with RefusedCur.
 	OpRelease OpKind = 3
 	// OpVacate reports that the sender has stopped serving the keys of a migration chunk, in all
 	// sections. The sender must first have reported each key's last issued number with OpReturn. If
@@ -188,8 +187,8 @@ const (
 	OpVacate OpKind = 4
 	// OpAdvance increases a key's counter to Op.To, and records the skipped numbers as a gap. The
 	// result holds the new value (Floor) and the gap. It fails with RefusedLower if the counter is
-	// already that high. In either case, the sender's unused reserved numbers are first given back.
-	// It is allowed while the Set is out of service.
+	// already that high. Even then, it releases the sender's unused reserved numbers. It is allowed
+	// while the Set is out of service.
 	OpAdvance OpKind = 5
 	// OpAlloc issues Op.Step numbers for a key in an exact space, at most once per request ID. Any
 	// AllocSvr may send it, with Op.Epoch 0. The issued numbers run from the result's Floor+1 to
@@ -204,7 +203,7 @@ const (
 // encoded and must be zero.
 type Op struct {
 	Kind OpKind
-	// IfNone makes an advance fail with RefusedLower if any number may have been issued.
+	// IfNone makes OpAdvance fail with RefusedLower if the key may already have issued a number.
 	IfNone bool
 	// Issued tells an advance that another system issued the numbers up to the new value, so no gap
 	// is recorded. Such an advance creates a missing key, even if the value is 0.
@@ -215,7 +214,7 @@ type Op struct {
 	// Section is the section that an OpRelease releases.
 	Section terms.Section
 	Epoch   terms.Epoch
-	// Key is the key that the operation addresses. OpRelease and OpVacate have none.
+	// Key is the key to operate on. It is unused by OpRelease and OpVacate.
 	Key terms.Key
 	// Cur is the last number that the owner issued, or 0 if it does not have the key in memory.
 	Cur terms.Seq
@@ -261,9 +260,9 @@ type (
 		Range sets.Range
 		To    string
 	}
-	// Thaw aborts a migration chunk in the source Set, which then serves the keys again. The Forced
-	// flag means that the directory has decided to abort, and is required after a Seal command. A
-	// forced Thaw also blocks a Freeze command that arrives late.
+	// Thaw aborts a migration chunk in the source Set, which then serves the keys again. Forced
+	// means that the directory has decided to abort. After a Seal command, only a forced Thaw is
+	// accepted. A forced Thaw also makes the Set reject a delayed Freeze command for the chunk.
 	Thaw struct {
 		Move   sets.MoveID
 		Part   sets.Part
@@ -295,8 +294,8 @@ type (
 		Range   sets.Range
 		From    string
 		Records []KeyedRecord
-		// Untouched is the source Set's starting value for unused keys. The target Set must have
-		// the latest value before the migration chunk is committed.
+		// Untouched is the counter value at which new keys start in the source Set. The target Set
+		// must receive the latest value before the migration chunk is committed.
 		Untouched terms.Seq
 	}
 	// Activate makes the target Set the owner of a migrated range. It is accepted only if the

@@ -139,21 +139,20 @@ func (m *Meta) newest(p sets.Published) *sets.Published {
 // holds the original. Every other Set caches a copy, so that its nodes keep working while the
 // directory is unreachable.
 type (
-	// PutUser adds a user. Its Key field initializes the secret that the nodes share, unless they
-	// already have one.
+	// PutUser adds a user. If the nodes have no shared authentication token yet, Key becomes that
+	// token.
 	PutUser struct {
 		User access.User
 		Key  string
 	}
 	DropUser struct{ Name string }
 	// BeginCutover starts a live migration from Redis, during which the AllocSvrs consult Redis for
-	// some keys. Its Key field initializes the secret that the nodes share, unless they already
-	// have one.
+	// some keys. If the nodes have no shared authentication token yet, Key becomes that token.
 	BeginCutover struct {
 		Cutover access.Cutover
 		Key     string
-		// Reconnect makes the command update the Redis address or login of the running cutover,
-		// instead of starting one.
+		// Reconnect makes the command update the Redis address or login of the running migration,
+		// instead of starting a new migration.
 		Reconnect bool `since:"2"`
 	}
 	EndCutover struct{ ID string }

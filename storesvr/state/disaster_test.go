@@ -41,8 +41,9 @@ func (a arena) clone() arena {
 	return a
 }
 
-// restoreOldArena restarts an AllocSvr from an old copy of its shared memory. It uses only copies
-// that predate a committed batch, because the state machine can detect no others.
+// restoreOldArena restarts an AllocSvr from an old copy of its shared memory. The stores can detect
+// the rollback only if they have applied a batch since the copy was made, so other copies are
+// skipped.
 func (w *world) restoreOldArena() {
 	if len(w.arenas) == 0 {
 		return

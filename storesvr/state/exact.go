@@ -12,13 +12,14 @@ import (
 
 // In an exact space, the state machine issues each number itself (OpAlloc).
 //
-// Switching a space to or from this mode needs no coordination between nodes, because a key can
-// never use both modes. OpExtend is rejected in an exact space. OpAlloc is rejected in any other
-// space, and while the key still has a reserved range. The owner gives that range back on the next
-// request for the key, or when the leader's scan finds it.
+// A key can never use both modes at once, so switching a space's mode needs no coordination between
+// nodes. An exact space rejects range reservations (OpExtend), and an ordinary space rejects
+// OpAlloc. OpAlloc is also rejected while the key still has a reserved range. The owner releases
+// that range on the key's next request, or when the leader's scan finds the key.
 
 type (
-	// SetExact sets whether a key space commits each allocation. Only the directory Set accepts it.
+	// SetExact switches a key space to or from exact mode, in which the stores commit each
+	// allocation. Only the directory Set accepts the command.
 	SetExact struct {
 		Space string
 		Exact bool
@@ -37,7 +38,7 @@ type (
 		Part sets.Part
 		// SinceMS is the start time (Unix ms) of the source Set's complete history of request IDs.
 		NowMS, SinceMS int64
-		// Entries are in the encoding of package requestlog.
+		// Entries holds the request IDs and their results, as encoded by package requestlog.
 		Entries string
 	}
 )
@@ -126,8 +127,8 @@ func (s *State) admitExact(k terms.Key) (Record, Refusal) {
 }
 
 // alloc issues numbers in an exact space. A retried request gets its original result, even if this
-// Set no longer serves the key. So if a retry is told that the key is not served, no earlier
-// attempt succeeded.
+// Set no longer serves the key. A "key not served" reply therefore proves that no earlier attempt
+// succeeded.
 func (s *State) alloc(sec terms.Section, op *Op) OpResult {
 	if op.Step == 0 || op.Step > math.MaxUint32 {
 		return OpResult{Refusal: RefusedInvalid}
@@ -160,8 +161,7 @@ func (s *State) alloc(sec terms.Section, op *Op) OpResult {
 	if rec.HoleAtFloor {
 		res.HoleFrom, res.HoleTo, res.HoleCause = gapEndingAt(s.Keys.Gaps(op.Key), last)
 	}
-	// Set the Moved flag, so that the key's previous owner gets no error if it reports an older
-	// counter value again.
+	// The key's previous owner may still resend an older counter value. Moved makes that harmless.
 	rec.HoleAtFloor, rec.Moved = false, true
 	s.put(op.Key, rec.releasedAt(res.Bound))
 	s.grew(op.Key, last, res.Bound, false)

@@ -45,9 +45,9 @@ func (sec *SectionState) admit(session terms.SessionID, epoch terms.Epoch) Refus
 // Owns reports whether the key lies in one of this Set's ranges.
 func (m *Meta) Owns(k terms.Key) bool { return sets.Has(m.Ranges, k.Space, k.Position()) }
 
-// MaySpeak reports whether this Set may answer reads of the key's counter. It returns false if the
-// stored value may be stale: the Set does not own the key, is out of service, or is in the last
-// phase of migrating the key away.
+// MaySpeak reports whether this Set may answer reads of the key's counter. It may not if it does
+// not own the key, is out of service, or is in the last phase of migrating the key away. In those
+// cases the stored value may be stale.
 func (m *Meta) MaySpeak(k terms.Key) bool {
 	if !m.Owns(k) || m.Closed != "" {
 		return false

@@ -15,8 +15,8 @@ func (c SetKey) apply(s *State, _ uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// Preload imports a migration's records before their chunk starts. It occurs only in logs converted
-// from store format 1.
+// Preload imports records ahead of the migration chunk that contains them. The command occurs only
+// in logs converted from the old storage format 1.
 type Preload struct {
 	Move    sets.MoveID
 	Range   sets.Range

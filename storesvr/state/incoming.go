@@ -59,9 +59,9 @@ func (s *State) inAt(move sets.MoveID, p sets.Part) (in *Incoming, refusal Refus
 	return in, OK
 }
 
-// apply stores the records of keys that are migrating into this Set. If a key already has a record,
-// the higher counter wins, because counters never decrease. Equal counters have the same gaps. Any
-// range reservation is cleared.
+// apply stores the records of keys that are migrating into this Set, and clears their range
+// reservations. If a key already has a record, the one with the higher counter is kept, because
+// counters never decrease. Two records with the same counter also have the same gaps.
 func (c Import) apply(s *State, _ uint64, _ *Reply) Refusal {
 	in, refusal := s.inAt(c.Move, c.Part)
 	switch {
@@ -118,9 +118,9 @@ func (m *Meta) inSpaces(r sets.Range) bool {
 	return r.Lo <= r.Last && sets.CoverAll(sets.WholeSpaces(m.Spaces()), r)
 }
 
-// mergeRecord keeps the newer of an imported and an existing record, and reports whether anything
-// changed. It adds no safety margin for this Set's past restores, because the imported key lost no
-// data in them.
+// mergeRecord stores an imported record unless the existing one is at least as new, and reports
+// whether anything changed. The safety margins of this Set's past restores are not added, because
+// the key was in another Set at the time.
 func (s *State) mergeRecord(kr *KeyedRecord) bool {
 	old, known := s.Keys.Get(kr.Key)
 	next := kr.record()

@@ -63,8 +63,8 @@ func (s *State) acquired(sec terms.Section, rec Record, op *Op) (Record, Refusal
 	}, OK
 }
 
-// extendedRecord computes a key's record when its current owner reserves more numbers. Op.Cur may
-// be 0, if the owner missed an earlier reply and so has issued nothing.
+// extendedRecord computes a key's record when its current owner reserves more numbers. Op.Cur is 0
+// if the owner never got the reply to its first reservation, and so has issued nothing.
 func extendedRecord(rec Record, op *Op) (Record, Refusal) {
 	if op.Cur > rec.Bound {
 		return rec, RefusedCur
@@ -96,8 +96,8 @@ func (s *State) releaseKey(session terms.SessionID, op *Op) OpResult {
 		// This is a retry of an operation that was already applied.
 		return OpResult{Floor: rec.Floor, Bound: rec.Bound}
 	case rec.Moved && last < rec.Floor:
-		// This is a late retry. A migration, an import or an exact-mode allocation has increased
-		// the counter since.
+		// A delayed retry reports an old value. A migration, an import or an exact-mode allocation
+		// has since increased the counter.
 		return OpResult{Floor: rec.Floor, Bound: rec.Bound}
 	case rec.Epoch != op.Epoch || last < rec.Floor || last > rec.Bound || last != rec.Floor && s.Out.hasReleasedRange(session, op.Key):
 		return OpResult{Refusal: RefusedCur, Floor: rec.Floor, Bound: rec.Bound}
@@ -110,8 +110,8 @@ func (s *State) releaseKey(session terms.SessionID, op *Op) OpResult {
 	return OpResult{Floor: last, Bound: last}
 }
 
-// onlyGapAbove reports whether the stored counter is ahead of the owner's last issued number only
-// because of a gap. That is harmless: the owner missed a reply. Any other difference means that the
+// onlyGapAbove reports whether all numbers between the owner's last issued number and the stored
+// counter lie in a gap. If so, the owner has only missed a reply, which is harmless. Otherwise the
 // owner has forgotten numbers that it issued.
 func onlyGapAbove(keys Keys, k terms.Key, rec Record, cur terms.Seq) bool {
 	if !rec.HoleAtFloor || cur >= rec.Floor {
@@ -121,8 +121,8 @@ func onlyGapAbove(keys Keys, k terms.Key, rec Record, cur terms.Seq) bool {
 	return from <= cur+1
 }
 
-// advance increases a key's counter. The key must have no reserved range, or one that belongs to
-// the sender.
+// advance increases a key's counter. No AllocSvr other than the sender may hold a reserved range
+// for the key.
 func (s *State) advance(session terms.SessionID, sec terms.Section, op *Op) OpResult {
 	if op.To > terms.MaxSeq {
 		return OpResult{Refusal: RefusedInvalid}
@@ -228,8 +228,8 @@ func dominantCause(a, b Cause) Cause {
 	return b
 }
 
-// gapEndingAt returns the gap that ends at the given counter value, or zeros if there is none. It
-// merges in adjacent earlier gaps, which clients have not been told about yet either.
+// gapEndingAt returns the gap that ends at the given counter value, or zeros if there is none. The
+// result includes adjacent earlier gaps, because clients have not been told about those yet.
 func gapEndingAt(gaps []Gap, floor terms.Seq) (from, to terms.Seq, cause Cause) {
 	for i := len(gaps) - 1; i >= 0; i-- {
 		g := gaps[i]

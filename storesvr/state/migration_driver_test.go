@@ -35,7 +35,7 @@ func (w *moveWorld) startMove() {
 	}
 }
 
-// resolve simulates a migration's target Set that times out, and asks the directory whether to
+// resolve simulates a timeout in a migration's target Set, which then asks the directory whether to
 // commit or abort its imports.
 func (w *moveWorld) resolve(set string) {
 	s, d := w.sets[set], w.dir.Meta.Directory
@@ -61,8 +61,8 @@ func (w *moveWorld) resolve(set string) {
 	}
 }
 
-// abandonTarget ends a migration without the target Set's acknowledgment. Sometimes it then runs so
-// many other migrations that the directory drops this one from its history.
+// abandonTarget ends a migration without the target Set's acknowledgment. Half of the time, it then
+// runs more migrations until the directory drops the abandoned one from its history.
 func (w *moveWorld) abandonTarget(m sets.Move) {
 	w.post(m.From, Thaw{Move: m.ID, Part: m.Part, Forced: true})
 	if out := w.sets[m.From].Meta.Out[m.ID]; out == nil || out.Part != m.Part || out.Phase != OutThawed {
@@ -201,8 +201,7 @@ func (w *moveWorld) driveOpen(m sets.Move) {
 		src := w.export(m.From, r)
 		if w.digest(src) != w.digest(w.export(m.To, r)) || from.Meta.Untouched > to.Meta.Untouched && !to.Bugs.ForgetUntouched {
 			w.post(m.To, w.importOf(&m, src))
-			// Writes have stopped, so one successful import must make the source's and the target's
-			// records equal.
+			// Writes have stopped, so the two Sets must match as soon as one import gets through.
 			if w.differs[chunkID{id, p}]++; w.differs[chunkID{id, p}] > 20 {
 				w.violated("part %d of move %d: the sets never agree: %+v and %+v", p, id, src, w.export(m.To, r))
 			}

@@ -30,8 +30,8 @@ type moveWorld struct {
 	seen   map[terms.Key]*history
 	// highestRead is the highest value that any Set has reported for each key.
 	highestRead map[terms.Key]terms.Seq
-	// These flags simulate two coordinator bugs. One serves migrated keys before the commit. The
-	// other compares only the counter values of the copied records.
+	// Simulated coordinator bugs: early serves migrated keys before the commit, and lax compares
+	// only the counter values of the copied records.
 	early, lax bool
 	// The number of failed comparisons between source and target, for each migration chunk.
 	differs map[chunkID]int
@@ -236,8 +236,8 @@ func (w *moveWorld) serve(set string, k terms.Key) {
 	}
 }
 
-// touch reserves numbers for each key in the range that the AllocSvr has not loaded, and drops the
-// replies.
+// touch simulates range reservations whose replies are lost, for each key that the AllocSvr has not
+// loaded.
 func (w *moveWorld) touch(set string, r sets.Range) {
 	m := w.owners[set]
 	for _, k := range w.keys {

@@ -52,8 +52,8 @@ type Meta struct {
 	// Raised is the total safety margin that restores have added to every counter. It only
 	// increases.
 	Raised terms.Seq
-	// Untouched is the starting value of keys that have no record. The numbers up to that value
-	// count as a gap. A restore increases it, and a migration raises it to at least the source
+	// Untouched is the counter value at which a new key starts. The numbers up to that value count
+	// as a gap. A restore increases it. An incoming migration increases it to at least the source
 	// Set's value.
 	Untouched terms.Seq
 	// Lease is the duration of new leases. LeaseMax is the longest duration of any lease that may
@@ -76,8 +76,8 @@ type Meta struct {
 	// directory's event log.
 	Users  access.Users
 	Events Events
-	// MovesEnded is the ID up to which all migrations have ended. The Set keeps no state for them
-	// and rejects their commands.
+	// MovesEnded is a migration ID. That migration and all earlier ones have ended, so the Set
+	// keeps no state for them and rejects their commands.
 	MovesEnded sets.MoveID
 	// Version is the cluster version, or 0 until the first SetVersion command. It only increases.
 	// Read it with ClusterVersion.
@@ -131,8 +131,8 @@ type SectionState struct {
 type SessionState struct {
 	ID          terms.SessionID
 	Incarnation terms.Incarnation
-	// Acted is the Incarnation (restart count) that sent the session's last applied batch, or 0 if
-	// there was none.
+	// Acted is the value that Incarnation had when the session's last batch was applied, or 0 if no
+	// batch was.
 	Acted terms.Incarnation
 	// LastBatch is the highest sequence number among the session's applied batches.
 	LastBatch terms.BatchSeq
@@ -175,18 +175,18 @@ type Record struct {
 	Floor terms.Seq
 	// Bound is the highest number that may have been issued.
 	Bound terms.Seq
-	// Epoch identifies the section ownership period in which numbers were last reserved for the
-	// key. It is 0 once the reservation is given up, and then Floor == Bound.
+	// Epoch is the section's fencing token at the time of the key's last range reservation. After
+	// the range is released, Epoch is 0 and Floor equals Bound.
 	Epoch terms.Epoch
-	// Raised is how much of the Set's total restore margin (Meta.Raised) this counter already
-	// includes. The rest is added when the record is accessed (closed.go).
+	// Raised is the restore margin that has been added to this counter so far. If the Set's total
+	// (Meta.Raised) is higher, the difference is added on the next access (closed.go).
 	Raised terms.Seq
 	// HoleAtFloor is set if numbers were skipped just before the key's next number. The next range
 	// reservation must report that gap, so that clients learn of it.
 	HoleAtFloor bool
-	// Moved is set if the counter was last changed by a migration, an exact-mode allocation or an
-	// import. No numbers are reserved in that case. The flag lets a former owner resend its older,
-	// lower counter value without getting an error.
+	// Moved is set if a migration, an exact-mode allocation or an import last changed the counter.
+	// The key then has no reserved numbers. If a former owner resends an older, lower counter
+	// value, it is ignored instead of rejected.
 	Moved bool
 }
 
@@ -208,8 +208,8 @@ type Gap struct {
 	Cause    Cause
 	// Epoch is the section's ownership period in which the gap was recorded.
 	Epoch terms.Epoch
-	// Merged is set if several old gaps were combined to stay within GapsMax. The numbers between
-	// them were issued.
+	// Merged is set if this gap replaces several old gaps, to keep the list within GapsMax. It then
+	// also spans the issued numbers between those gaps.
 	Merged bool
 }
 
@@ -235,8 +235,8 @@ func (c Cause) String() string {
 // KeyedRecord is a key's record and gaps in the form in which they migrate between Sets.
 type KeyedRecord struct {
 	Key terms.Key
-	// Floor is the counter value, and Bound is the end of any reserved range. They are equal if the
-	// exporting Set owns the key.
+	// Floor is the counter value, and Bound is the end of any reserved range. They differ only if
+	// the exporting Set does not own the key (see Effective).
 	Floor, Bound terms.Seq
 	// Epoch is 0 if the exporting Set owns the key, because epochs are local to each Set.
 	Epoch terms.Epoch
@@ -244,11 +244,11 @@ type KeyedRecord struct {
 }
 
 // Effective returns a key's record in the form that a migration exports. Numbers reserved by a
-// crashed AllocSvr become a gap, and any other reservation is omitted. The result may be too low
-// while an AllocSvr still serves the key. Effective reads only the metadata of the given state.
+// crashed AllocSvr become a gap, and any other reservation is omitted. The counter may be too low
+// while an AllocSvr still serves the key. Only the metadata of st is read.
 //
-// A key that this Set does not own keeps its reservation. That way, comparing the source and target
-// Sets detects a stale record left by an earlier migration.
+// If this Set does not own the key, the reservation is kept. A stale record left by an earlier
+// migration then shows up as a difference between the source and target Sets.
 func Effective(st *State, k terms.Key, rec Record, gaps []Gap) KeyedRecord {
 	rec, hole := st.withMargin(rec, true)
 	if hole.To != 0 {

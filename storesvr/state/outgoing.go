@@ -39,8 +39,8 @@ type Outgoing struct {
 	// It starts with all section owners. A session is removed when it reports its final counters or
 	// ends. The migration proceeds only once the list is empty.
 	Waiting []terms.SessionID
-	// Vacated lists the sections whose owner crashed, but had already reported the final values of
-	// the migrating keys. Those keys therefore get no gaps. The list is sorted by section, then
+	// Vacated lists the sections whose owner crashed after reporting the final values of the
+	// migrating keys. The crash causes no gaps for those keys. The list is sorted by section, then
 	// epoch.
 	Vacated []OwnedSection
 	// Frozen is the Raft index at which the range was frozen.
@@ -200,8 +200,7 @@ func (c Drop) apply(s *State, index uint64, _ *Reply) Refusal {
 }
 
 // vacateUnless records that a session has stopped serving a migration chunk. It refuses if the
-// session reported an inconsistent counter value for a key in the chunk. The first argument lists
-// such keys.
+// chunk contains one of the given keys, for which the session reported inconsistent counter values.
 func (out Outgoings) vacateUnless(doubted []terms.Key, session terms.SessionID, op *Op) Refusal {
 	if o := out[op.Move]; o != nil {
 		for _, k := range doubted {
@@ -267,8 +266,8 @@ func compareSections(a, b OwnedSection) int {
 	return cmp.Or(cmp.Compare(a.Section, b.Section), cmp.Compare(a.Epoch, b.Epoch))
 }
 
-// vacated reports whether the key is migrating, and its owner reported its final counters
-// before crashing.
+// vacated reports whether the key is migrating and its crashed owner had already reported the key's
+// final value.
 func (out Outgoings) vacated(sec terms.Section, e terms.Epoch, k terms.Key) bool {
 	o := out.holding(k)
 	if o == nil {

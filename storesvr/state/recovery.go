@@ -22,9 +22,9 @@ type Recovery struct {
 	Growth growth.Reading
 	// Backup describes the newest backup that an operator has downloaded.
 	Backup Coverage
-	// Restores holds the times (Unix ms, ascending) of recent restores, which ID generators need.
-	// The slice is never changed in place. Floor is the starting value of unused keys after the
-	// last restore.
+	// Restores holds the times (Unix ms, ascending) of recent restores. The route table passes them
+	// to the clients' ID generators. The slice is never changed in place. Floor is the counter
+	// value at which new keys start since the last restore.
 	Restores []int64
 	Floor    terms.Seq
 }
@@ -33,13 +33,13 @@ type Recovery struct {
 type Coverage struct {
 	MadeMS      int64  `json:"made_ms"`
 	BootstrapID string `json:"bootstrap_id"`
-	// Growth is how much the counters had increased when the backup was made, and PeakRate is their
-	// fastest rate of increase; see growth.Reading.
+	// Growth is the total counter growth measured up to the backup. PeakRate is the highest growth
+	// rate. See growth.Reading for both.
 	Growth   uint64    `json:"growth"`
 	PeakRate uint64    `json:"peak_rate"`
 	Floor    terms.Seq `json:"floor"`
-	// Ranges is a checksum of the Set's key ranges. In the directory Set, it also covers when each
-	// key space last switched to or from exact mode. Users is the version of the user list.
+	// Ranges is a checksum of the Set's key ranges. The directory Set also includes the time of
+	// each key space's last switch to or from exact mode. Users is the version of the user list.
 	Ranges uint32 `json:"ranges"`
 	Users  uint64 `json:"users"`
 }
@@ -65,8 +65,8 @@ func (m *Meta) Coverage(r growth.Reading, now time.Time) Coverage {
 	return c
 }
 
-// Outdated returns the reason why a new backup is needed, or "" if this one still covers the
-// current state.
+// Outdated compares a backup with the current state. It returns the reason why a new backup is
+// needed, or "" if none is.
 func (c Coverage) Outdated(now Coverage) string {
 	grown := now.Growth - min(now.Growth, c.Growth)
 	margin := growth.Margin(c.PeakRate, time.Duration(now.MadeMS-c.MadeMS)*time.Millisecond)
@@ -94,8 +94,8 @@ type NoteRecovery struct {
 	Growth growth.Reading
 	// Backup is ignored if it is zero.
 	Backup Coverage
-	// NowMS is the current time in Unix milliseconds. It stands in for the time of any restore that
-	// this Set has no record of, such as one made before an upgrade.
+	// NowMS is the current time in Unix milliseconds. If the time of an earlier restore was not
+	// recorded, for example by an older binary, NowMS is recorded instead.
 	NowMS int64
 }
 
@@ -132,9 +132,9 @@ func (c RestoreUsers) apply(s *State, _ uint64, rep *Reply) Refusal {
 	})
 }
 
-// CutoverFence returns the internal key that records which system is serving during a migration
-// from Redis. It returns the zero Key if there is no such migration. The key holds a status and not
-// a counter, so restores must not increase it.
+// CutoverFence returns the internal key that records whether Redis or seqsvr is serving during a
+// migration from Redis. It returns the zero Key if there is no such migration. The key holds a
+// status and not a counter, so restores must not increase it.
 func (m *Meta) CutoverFence() (key terms.Key) {
 	if c := m.Users.Cutover; c != nil {
 		for _, space := range m.Spaces() {

@@ -38,8 +38,8 @@ const (
 	RefusedLower
 	// RefusedInvalid means that a field is out of range.
 	RefusedInvalid
-	// RefusedRange means that this Set does not own the key. For a migration command, it means that
-	// the command conflicts with the ranges that this Set owns or is migrating.
+	// RefusedRange means that this Set does not own the key, or that a migration command conflicts
+	// with the ranges that this Set owns or is migrating.
 	RefusedRange
 	// RefusedFrozen means that the key cannot change because it is being migrated.
 	RefusedFrozen
@@ -111,9 +111,9 @@ type OpResult struct {
 	// Floor is the key's stored counter value after the operation, and Bound is the end of its
 	// reserved range. They are equal if no numbers are reserved.
 	Floor, Bound terms.Seq
-	// HoleFrom, HoleTo and HoleCause describe the numbers skipped just before the key's next number
-	// (a gap). HoleTo is 0 if none were skipped. The owner must report the gap to clients with that
-	// next number, and every result repeats the gap until then.
+	// HoleFrom, HoleTo and HoleCause describe a gap: the numbers skipped just before the key's next
+	// number. HoleTo is 0 if there is no gap. The owner must report the gap to the client that
+	// receives the next number. Until then, every result for the key includes the gap.
 	HoleFrom, HoleTo terms.Seq
 	HoleCause        Cause
 	// SectionEpoch is the section's current fencing token. It is set even on a rejection, so that a

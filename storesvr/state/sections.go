@@ -42,8 +42,8 @@ func (s *State) give(index uint64, sec terms.Section, to terms.SessionID) {
 	s.sectionChanged(index, st)
 }
 
-// release records that a section's owner has given it up in an orderly way. Every key's stored
-// counter is then final, even for keys that the owner did not report.
+// release records that a section's owner has handed it over without crashing. The stored counters
+// of all its keys are then final, including those that the owner did not report.
 func (s *State) release(index uint64, sec terms.Section, next terms.SessionID) {
 	st := &s.Meta.Sections[sec]
 	st.Owner = 0
@@ -84,8 +84,8 @@ func (c Settle) apply(s *State, _ uint64, _ *Reply) Refusal {
 		return RefusedEpoch
 	}
 	for _, k := range c.Keys {
-		// Skip keys that have migrated to another Set. Otherwise the obsolete counters here could
-		// overtake the real ones there.
+		// Skip keys that have migrated to another Set. Otherwise this Set's obsolete counters could
+		// grow past the real ones in the new Set.
 		if k.Section(s.Meta.Genesis.Sections) != c.Section || !s.Owns(k) && !s.Bugs.SettleLeftovers {
 			continue
 		}
@@ -94,8 +94,8 @@ func (c Settle) apply(s *State, _ uint64, _ *Reply) Refusal {
 		case rec.Epoch != c.Epoch || rec.Floor == rec.Bound:
 		case s.Out.vacated(c.Section, c.Epoch, k) && !s.Bugs.SkipVacated:
 			// The owner reported this migrating key's final value before crashing, so no numbers
-			// were lost. Clear the reservation now, because that report is discarded if the
-			// migration aborts.
+			// were lost. If the migration aborts, the Set forgets that the owner reported, so clear
+			// the reservation now.
 			s.put(k, rec.releasedAt(rec.Floor))
 		case !s.Out.vacated(c.Section, c.Epoch, k):
 			s.put(k, s.declareLost(c.Section, k, rec))

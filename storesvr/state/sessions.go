@@ -36,9 +36,9 @@ func (c Register) apply(s *State, index uint64, rep *Reply) Refusal {
 	return OK
 }
 
-// apply increments the session's restart counter, which invalidates its in-flight batches. The
-// sender's copy of that counter may lag if a reply was lost. That is accepted, so that a leader
-// failure does not cost the AllocSvr its sections.
+// apply increments the session's restart counter, which invalidates its in-flight batches. It
+// accepts a sender whose own restart counter is behind because a reply was lost. Otherwise a leader
+// failure could make the AllocSvr lose its sections.
 func (c Resume) apply(s *State, index uint64, rep *Reply) Refusal {
 	if !validText(c.Addr) {
 		return RefusedInvalid

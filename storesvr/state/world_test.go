@@ -28,8 +28,8 @@ type world struct {
 	arenas  []arenaCopy
 	seen    map[terms.Key]*history
 	keys    []terms.Key
-	// These hold the first violated guarantee, and the first mismatch between an AllocSvr's memory
-	// and the stores.
+	// wrong is the first violated guarantee. alarm is the first mismatch between an AllocSvr's
+	// memory and the stores.
 	wrong, alarm error
 }
 
@@ -37,7 +37,7 @@ type world struct {
 type history struct {
 	issued map[terms.Seq]bool
 	last   terms.Seq
-	// The largest gap that the faults injected so far can justify before this key's next number.
+	// How many numbers the key may skip next, given the faults injected so far.
 	excusable terms.Seq
 }
 
@@ -45,8 +45,8 @@ type history struct {
 type node struct {
 	name  string
 	alive bool
-	// This flag is set while the node holds a lease and may serve. The leader expires only nodes
-	// without one.
+	// leased is set while the node may serve. The leader expires a session only after its lease has
+	// ended.
 	leased bool
 	seq    terms.BatchSeq
 	// The number of the batch whose reply the node is waiting for, or 0.
@@ -86,8 +86,7 @@ type holding struct {
 
 type cell struct {
 	cur, max terms.Seq
-	// The closed flag stops the key from issuing numbers. The wanted flag means that the key needs
-	// a new range reservation.
+	// A closed key issues no numbers. wanted is set if the key needs a new range reservation.
 	closed, wanted bool
 	// The target value of a pending advance, or 0 if there is none.
 	to               terms.Seq
@@ -327,7 +326,7 @@ func (w *world) answered(n *node, b Batch, reply Reply) {
 	}
 	for i, op := range b.Ops {
 		res := reply.Results[i]
-		if res.Refusal == RefusedCur { // the node's memory is inconsistent, so it stops
+		if res.Refusal == RefusedCur {
 			w.alarm = fmt.Errorf("%+v refused: %+v", op, res)
 			n.alive, n.leased, n.arena = false, false, arena{}
 			return
@@ -504,8 +503,6 @@ func (w *world) settle(sec terms.Section) {
 	}
 }
 
-// advance makes a key's owner stop serving the key and request that its counter be advanced. The
-// target value may be too low to be accepted.
 func (w *world) advance(k terms.Key) {
 	for _, n := range w.nodes {
 		if h := n.arena.sections[k.Section(worldSections)]; !n.alive || h == nil || h.closed {

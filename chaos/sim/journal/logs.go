@@ -5,8 +5,8 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// Logger returns a logger that writes a process's log into the ring, so that a dump interleaves log
-// lines with network messages.
+// Logger returns a logger that adds a process's log lines to the event buffer r, so that a dump
+// shows them in order with the network messages.
 func Logger(r *Ring, host string) *zap.Logger {
 	return zap.New(&ringCore{ring: r, host: host, LevelEnabler: zapcore.InfoLevel})
 }

@@ -19,7 +19,7 @@ type Ring struct {
 	// period.
 	overview  *Ring
 	logCounts map[string]int
-	// Wrong is called when a process logs an unexpected error.
+	// Wrong is a callback that reports an unexpected error in a process's log.
 	Wrong func(format string, args ...any)
 }
 

@@ -7,8 +7,6 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// This interface exposes an AllocSvr's cluster ID, so that the network can reject calls meant for
-// another cluster.
 type identified interface{ ClusterID() string }
 
 // checkCluster rejects a call if the client expects a different cluster ID, as a real server does.

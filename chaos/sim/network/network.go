@@ -82,7 +82,7 @@ type Verdict struct {
 	Drop  bool
 	// Hold delays the message until the channel is closed.
 	Hold <-chan struct{}
-	// Again delivers a copy of a request when the channel is closed.
+	// Again duplicates a request. The network delivers the duplicate when this channel is closed.
 	Again <-chan struct{}
 }
 
@@ -107,7 +107,7 @@ type Network struct {
 	flights sync.WaitGroup
 }
 
-// Answerer is notified when a server sends its reply to a request.
+// An Answerer tracks one request. The network calls its Leaves method when the server replies.
 type Answerer interface{ Leaves(reply *Message) }
 
 // host is a machine on the network. It outlives its processes.
@@ -127,7 +127,7 @@ type link struct {
 	cut chan struct{}
 }
 
-// Process is one run of a binary on a host.
+// Process is a simulated operating system process. Each restart creates a new Process.
 type Process struct {
 	Host     string
 	ctx      context.Context
@@ -439,7 +439,6 @@ func (n *Network) sleep(d time.Duration) bool {
 	}
 }
 
-// The describe type defers formatting a message until the event log is printed.
 type describe struct{ m *Message }
 
 func (d describe) String() string {

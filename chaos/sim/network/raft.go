@@ -34,8 +34,8 @@ func NewRaftTransport(n *Network, p *Process, addr string) *raftTransport {
 	return &raftTransport{net: n, proc: p, addr: raft.ServerAddress(addr), consumer: make(chan raft.RPC, 64), met: map[*Process]bool{}}
 }
 
-// SetHost and Visit implement raftnet.Introducer, so that simulated stores perform the same
-// connection handshake as real ones.
+// SetHost implements raftnet.Introducer, which gives simulated stores the real connection
+// handshake.
 func (t *raftTransport) SetHost(h raftnet.Host) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -56,8 +56,8 @@ func (t *raftTransport) Visit(node, addr string) (p raftnet.Preamble, err error)
 	return p, err
 }
 
-// meet performs the connection handshake with a peer. It repeats an earlier handshake only if the
-// request explicitly asks for one.
+// meet performs the connection handshake with a peer. It does so once per peer, and again for each
+// handshake-only request.
 func (t *raftTransport) meet(peer *Process, at *raftTransport, args any) (p raftnet.Preamble, err error) {
 	v, visits := args.(*visit)
 	t.mu.Lock()

@@ -18,8 +18,8 @@ type Transport struct {
 	// AnyCluster enables a deliberate bug: calls omit the ID of the cluster that they are meant
 	// for.
 	AnyCluster bool
-	// cluster returns the expected cluster ID. It is a pointer to a function so that Transport
-	// stays comparable.
+	// cluster supplies the expected cluster ID. A plain func field would make Transport values
+	// impossible to compare with ==, so it is a pointer.
 	cluster *func() string
 }
 

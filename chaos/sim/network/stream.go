@@ -173,8 +173,8 @@ func (l *lane[T, P]) pump() {
 	}
 }
 
-// cross waits for a partitioned link to heal. It returns false if the stream times out or ends
-// first.
+// cross blocks while the network between the stream's two ends is partitioned. It returns false if
+// the stream times out or ends first.
 func (l *lane[T, P]) cross() bool {
 	n := l.net
 	timer := time.NewTimer(l.timeout)

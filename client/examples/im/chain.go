@@ -10,9 +10,8 @@ import (
 // Chain tracks which messages of one conversation a device has received, and why the other sequence
 // numbers have no message. It does no I/O, and is not safe for concurrent use.
 type Chain struct {
-	// A number is resolved once its message has arrived or is known not to exist. All numbers up to
-	// the done field are resolved. The map holds the higher numbers that were resolved out of
-	// order.
+	// A number is resolved once its message has arrived or is known not to exist. Every number from
+	// 1 through c.done is resolved. c.above holds the resolved numbers beyond that.
 	done  int64
 	above map[int64]link
 	// The top field is the highest sequence number of any message received. The told field is the
@@ -25,8 +24,7 @@ type Chain struct {
 	strays []Span
 }
 
-// A link describes what a message reveals about the preceding sequence number: whether that number
-// is known to have been issued.
+// A link records whether a message proves that the preceding sequence number was issued.
 type link uint8
 
 const (
@@ -46,9 +44,10 @@ const (
 	// Stray means that a sender may have allocated the number but never received it, because the
 	// reply was lost.
 	Stray
-	// Missing means that the number was issued to a message that has been lost.
+	// Missing means that a message had this number, but the message was lost.
 	Missing
-	// Purged means that the number precedes the history that this device can read.
+	// Purged means that the number is in old history that was deleted or is hidden from this
+	// device.
 	Purged
 )
 
@@ -62,18 +61,18 @@ type Blank struct {
 	Why Why
 }
 
-// Done returns the highest number up to which every number has a message or a known reason for
-// having none.
+// Done returns the highest n such that each number from 1 to n either has a message or is known to
+// have none.
 func (c *Chain) Done() int64 { return c.done }
 
 // Top returns the highest number of any message seen.
 func (c *Chain) Top() int64 { return c.top }
 
-// Tell records the conversation's last number, as reported by the service.
+// Tell records the conversation's last issued number, as read from seqsvr.
 func (c *Chain) Tell(current int64) { c.told = max(c.told, current) }
 
-// StartAfter treats the history up to the given number as deleted. Numbers in it whose messages
-// have not arrived are marked as Purged.
+// StartAfter skips the history up to the given number. Any message in that range that has not
+// arrived is marked as Purged.
 func (c *Chain) StartAfter(floor int64) {
 	c.Tell(floor)
 	for _, open := range c.Open() {
@@ -131,8 +130,8 @@ func (c *Chain) advance() {
 	c.strays = slices.DeleteFunc(c.strays, func(s Span) bool { return s.To <= c.done })
 }
 
-// Open returns the numbers whose messages must still be read from the store. Numbers above the
-// highest message seen may never have been issued.
+// Open returns the ranges of numbers whose messages have not arrived and must be read from the
+// store. The last range may include numbers that were never issued.
 func (c *Chain) Open() (open []Span) {
 	from := c.done + 1
 	for _, n := range slices.Sorted(maps.Keys(c.above)) {
@@ -147,21 +146,21 @@ func (c *Chain) Open() (open []Span) {
 	return open
 }
 
-// Evidence is what the Judge method needs to decide whether absent messages were lost. The caller
-// must gather the fields in the order listed.
+// Evidence is the input to Chain.Judge, which decides whether absent messages were lost. The caller
+// must obtain the fields' values in the order of their declaration.
 type Evidence struct {
-	// Upto is a sequence number such that no message at or below it is still being stored. The
-	// caller must read the message store after obtaining this value.
+	// Upto is the highest number to check. All sends with a number up to this one must have
+	// finished, and the caller must have read the message store since then.
 	Upto int64
-	// Top is the value of Chain.Top.
+	// Top is the highest number of any message received, as returned by Chain.Top.
 	Top int64
 	// Gaps lists the conversation's recorded gaps.
 	Gaps []client.Gap
 }
 
-// Judge determines why each absent message is absent, and returns the numbers of the lost messages.
-// Above the highest message received, it decides only the numbers in recorded gaps. A later message
-// may show that the others were skipped too.
+// Judge finds the reason why each absent message is absent, and returns the numbers of the lost
+// messages. Numbers above the highest message received stay undecided unless they lie in a recorded
+// gap, because a later message may show that they were skipped.
 func (c *Chain) Judge(e Evidence) (missing []Span) {
 	for _, open := range c.Open() {
 		if open = open.intersect(Span{1, e.Upto}); open.Len() < 1 {
@@ -179,8 +178,8 @@ func (c *Chain) Judge(e Evidence) (missing []Span) {
 			}
 			missing = append(missing, c.classifyIssued(Span{from, hole.From - 1})...)
 			from = hole.To + 1
-			// The message after this gap confirms that the preceding number was issued. That number
-			// was therefore not skipped, although the recorded gap includes it.
+			// A recorded gap may include numbers that were issued. Here the next message proves
+			// that the gap's last number was issued.
 			if l, ok := c.above[from]; ok && l == linkPrev {
 				c.fill(Span{hole.From, hole.To - 1}, Declared)
 				missing = append(missing, c.classifyIssued(Span{hole.To, hole.To})...)
@@ -195,8 +194,8 @@ func (c *Chain) Judge(e Evidence) (missing []Span) {
 	return missing
 }
 
-// classifyIssued marks issued numbers that have no message as either possibly unused (Stray) or
-// lost (Missing). It returns the lost ones.
+// classifyIssued takes numbers that were issued but have no message. It marks them as Stray if a
+// sender may have wasted them, and otherwise as Missing. It returns the Missing ones.
 func (c *Chain) classifyIssued(s Span) (missing []Span) {
 	for s.Len() > 0 {
 		part, why := s, Missing
@@ -220,7 +219,7 @@ func (c *Chain) classifyIssued(s Span) (missing []Span) {
 	return missing
 }
 
-// fill records why the numbers in s have no message. The span must start at c.done+1.
+// fill records why a range of numbers has no messages. The range must start at c.done+1.
 func (c *Chain) fill(s Span, why Why) {
 	if s.Len() < 1 {
 		return
@@ -235,8 +234,8 @@ func (c *Chain) blank(s Span, why Why) {
 	c.blanks = slices.Insert(c.blanks, i, Blank{s, why})
 }
 
-// unblank removes n from the list of numbers without a message, because its message has arrived
-// late. It does nothing if the sender marked n as unused.
+// unblank handles a late message by removing its number from c.blanks. A number that the sender
+// marked as unused stays there.
 func (c *Chain) unblank(n int64) bool {
 	i := slices.IndexFunc(c.blanks, func(b Blank) bool { return b.has(n) && b.Why != Void })
 	if i < 0 {

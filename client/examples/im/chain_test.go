@@ -122,8 +122,8 @@ func TestOnlyLostMessagesAreReportedAsMissing(t *testing.T) {
 			if missing(n) && !lost && !excused(n) {
 				t.Fatalf("%d is said to be missing: %+v", n, l)
 			}
-			// Inside a gap, a lost message looks like a skipped number. Only the next message can
-			// reveal the loss.
+			// A lost message inside a gap looks like a skipped number, unless the very next message
+			// shows that the number was issued.
 			found := n < top && (!l.declared(n) || l.has(n+1) && !slices.ContainsFunc(l.stored, func(m Message) bool { return m.Seq == n+1 && m.Hole != nil }))
 			if lost && found && !stray(n) && !missing(n) {
 				t.Fatalf("%d was lost, and is not missing: %+v", n, l)

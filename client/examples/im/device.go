@@ -35,8 +35,8 @@ type conversationState struct {
 	// syncing is held while the conversation is read from the store.
 	syncing sync.Mutex
 	chain   Chain
-	// A check for lost messages covers the numbers through f.upto, which is 0 between checks. The
-	// check must first wait for the unfinished sends listed in f.awaited.
+	// While a check for lost messages is running, upto is the highest number that it covers;
+	// otherwise it is 0. awaited lists the sends that must finish before the check can end.
 	upto    int64
 	awaited []ID
 }
@@ -118,8 +118,8 @@ func (d *Device) catchUp(ctx context.Context, conv string, f *conversationState)
 		return err
 	}
 	if f.upto == 0 {
-		// Senders record a draft before they allocate a number. So the Pending call below lists
-		// every message that has a number by now but is not stored yet.
+		// Senders record a draft before they allocate its number. Every message numbered so far is
+		// therefore either stored or listed by Store.Pending.
 		d.mu.Lock()
 		upto := max(f.chain.top, f.chain.told)
 		d.mu.Unlock()
@@ -309,8 +309,8 @@ func (d *Device) Behind(conv string) (n int64) {
 	return n
 }
 
-// Done returns the number up to which the device is no longer waiting for any message of a
-// conversation.
+// Done returns the highest n such that each of the conversation's messages 1 to n has arrived or is
+// known not to exist.
 func (d *Device) Done(conv string) int64 {
 	f := d.conv(conv)
 	d.mu.Lock()

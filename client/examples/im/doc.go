@@ -9,23 +9,21 @@
 //     device reads the rest from the store.
 //   - A device reports a message as missing only if the store acknowledged it and no longer has it.
 //     Numbers that no sender received are never mistaken for messages.
-//   - A lost message is detected by the next message of its conversation at the latest. There is
-//     one unavoidable exception: inside a gap, a lost message is detected only if the message right
-//     after it exists.
+//   - A device detects a lost message no later than when the next message arrives. If the lost
+//     message lies in a gap, detection requires a message with the very next number.
 //
 // # Why a number may have no message
 //
-//	declared   a machine was lost, and with it up to one step of each of its keys;
-//	           the next message carries the Hole, and Gaps lists it
+//	declared   seqsvr skipped the number after losing a machine, and recorded a gap;
+//	           see Message.Hole and Client.Gaps
 //	in flight  the sender has the number but has not stored the message yet;
 //	           the draft is pending in the store
 //	void       the message was abandoned, or is stored under another number
-//	purged     the number is at or below the store's floor (PurgingStore, Device.StartAfter)
-//	stray      an earlier attempt took the number, and both its reply and the
-//	           deduplication cache were lost; the message, stored under another
-//	           number, records the range that may contain the stray number
-//	missing    none of the above: either this number's message was lost, or the
-//	           message that would have marked it as stray was
+//	purged     the message is in deleted history (PurgingStore, Device.StartAfter)
+//	stray      the reply with this number was lost, and the retry got a new number
+//	           because the server had forgotten the request ID; see Message.Stray
+//	missing    none of the above: the store lost this message, or lost the
+//	           message that marked this number as stray
 //
 // # No timeouts
 //

@@ -28,8 +28,8 @@ type Message struct {
 	// Hole is a range of numbers, ending at Prev, that the server may have skipped after a failure.
 	// It is almost always nil.
 	Hole *client.Hole
-	// Stray is set if an earlier attempt to send this message may have wasted a number. It is the
-	// range in which that number would lie, and is almost always nil.
+	// Stray is almost always nil. If an earlier attempt to send this message may have wasted a
+	// number, Stray is a range that contains that number.
 	Stray *Span
 	// Void marks a number that will never have a message. From and Body are then empty.
 	Void bool

@@ -46,14 +46,15 @@ type Begun struct {
 	// number at that time.
 	At   time.Time
 	Last int64
-	// Again is set if Begin was called for the draft before.
+	// Again is true if this is not the first call of Store.Begin for the draft.
 	Again bool
-	// Stored is the message if the draft has finished. The other fields are then zero.
+	// Stored is the stored message if the draft was already sent, and otherwise nil. If it is set,
+	// the other fields are zero.
 	Stored *Message
 }
 
-// TakenError reports that two messages have the same number. A cluster never issues a number twice,
-// so the store must contain conversations numbered by two clusters.
+// TakenError reports that two messages have the same number. One cluster never issues a number
+// twice, so this error means that two clusters are using the same message store.
 type TakenError struct {
 	Conv     string
 	Seq      int64

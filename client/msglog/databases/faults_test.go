@@ -182,7 +182,6 @@ func addSpace(t testing.TB, p *cluster.Processes, args ...string) {
 	}
 }
 
-// send retries a message on alternating servers, as a device does, and returns its number.
 func send(ctx context.Context, apps []string, message url.Values) (seq int64, err error) {
 	for i := 0; ctx.Err() == nil; i++ {
 		var reply *http.Response

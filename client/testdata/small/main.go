@@ -1,4 +1,4 @@
-// Command small is a small program with the SDK, to be weighed.
+// Command small is a minimal SDK user. A test builds it to measure the SDK's effect on binary size.
 package main
 
 import (

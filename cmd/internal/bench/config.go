@@ -50,8 +50,8 @@ const (
 	keysVerifiedMax = 1 << 24
 )
 
-// sampleEvery sets the latency sampling rate for in-process calls: one call in this many is timed.
-// Timing a call costs more than the call itself.
+// For the in-process target, only one in every sampleEvery calls is timed, because timing a call
+// costs more than the call itself.
 const sampleEvery = 64
 
 type config struct {

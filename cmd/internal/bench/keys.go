@@ -46,9 +46,8 @@ type chooser struct {
 	keys uint64
 	rng  *rand.Rand
 	zipf *rand.Zipf
-	// These fields serve the "unique" distribution, in which no key is used twice. Each caller
-	// starts at a different rank and advances by stride, the number of callers. Otherwise stride is
-	// 0.
+	// In the "unique" distribution, no key is used twice: each caller starts at a different index
+	// (rank) and advances by the number of callers (stride). In other distributions, stride is 0.
 	rank, stride uint64
 }
 

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 )
 
-// Concurrency and batch sizes for key setup. Redis pipelines are short because the server loads
-// their keys one at a time, so a long pipeline would time out.
+// These constants set the concurrency and batch size of key setup. Redis pipelines are kept short,
+// because the server loads one key at a time and a long pipeline would time out.
 const (
 	setupWorkers = 4
 	redisWorkers = 32

@@ -35,7 +35,7 @@ type reportJSON struct {
 	Dist string  `json:"dist"`
 	Rate float64 `json:"rate,omitempty"`
 	Seed uint64  `json:"seed"`
-	// LatencySampled is n if only one call in n was timed.
+	// LatencySampled is the sampling interval: 64 means that one call in 64 was timed.
 	LatencySampled int  `json:"latency_sampled,omitempty"`
 	Interrupted    bool `json:"interrupted,omitempty"`
 	// PartlyVerified counts the keys that could not be checked for skipped numbers, because the
@@ -158,8 +158,7 @@ func writeSeconds(w io.Writer) func(*measurement) {
 	}
 }
 
-// second holds the statistics of one second of a run. Its error count is the total since the
-// measurement began.
+// A second holds the statistics for one second of a run, except that the error count is cumulative.
 type second struct {
 	at        time.Time
 	perSecond float64

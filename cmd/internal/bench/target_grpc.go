@@ -51,8 +51,8 @@ func openGRPC(ctx context.Context, c *config) (_ target, err error) {
 }
 
 const (
-	// foreignKeysMax limits the search for keys that the target node owns. The search gives up
-	// after this many keys of other nodes.
+	// foreignKeysMax is how many keys of other nodes the benchmark skips before it stops searching
+	// for keys that the target node owns.
 	foreignKeysMax = 1 << 20
 	nameNumberMax  = 1 << 62
 )

@@ -23,8 +23,8 @@ type inproc struct {
 	server  *allocsvr.Server
 	space   terms.Space
 	dir     string
-	// shm is the arena's directory in shared memory, as on a real node, or "" if shared memory is
-	// unavailable.
+	// shm is the directory under /dev/shm for the AllocSvr's counters, or "" if it could not be
+	// created.
 	shm string
 	// names caches the hashed key of each name. It is nil for uids.
 	names []terms.Key

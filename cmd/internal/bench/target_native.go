@@ -10,8 +10,8 @@ import (
 type native struct {
 	ks  *keyset
 	cfg *config
-	// In "single" mode, the measured client has batching disabled, so key setup uses a second
-	// client. In other modes, both fields hold the same client.
+	// The two clients differ only in "single" mode, where the measured client has batching
+	// disabled.
 	measured, setup *client.Client
 }
 
@@ -81,7 +81,7 @@ func (a *nativeCaller) alloc(keys []int, into []number) {
 	}
 	results, err := a.c.AllocMany(context.Background(), a.reqs)
 	if len(results) != len(keys) {
-		fail(into, err, false) // the SDK returns no results only if it sent nothing
+		fail(into, err, false)
 		return
 	}
 	for i := range results {

@@ -24,7 +24,7 @@ func openRedis(ctx context.Context, c *config) (target, error) {
 	r.rdb = redis.NewClient(&redis.Options{
 		Addr: c.servers[0], DB: c.db, Password: c.token, TLSConfig: c.tls, PoolSize: max(c.callers, redisWorkers),
 		DialTimeout: c.timeout, ReadTimeout: c.timeout, WriteTimeout: c.timeout,
-		// A retried INCR may execute twice, which would look like a gap.
+		// Disable retries: an INCR that runs twice would look like a skipped number.
 		MaxRetries:               -1,
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	})

@@ -8,16 +8,14 @@ import (
 
 // verifier checks every number of every key in bounded memory.
 //
-// Order is checked exactly: each number must be greater than all numbers of its key that any caller
-// had received before the call began.
+// Each number must be greater than every number of its key that was received before the call began.
 //
-// Uniqueness and completeness are checked at the end: a key's numbers must be exactly base+1 …
-// highest. Their count and the sum of their hashes are compared with those of that interval. A
-// wrong count is always detected, and wrong numbers with the right count are missed with
-// probability 2^-64.
+// At the end, a key must have returned each number between its initial counter and its highest
+// number exactly once. The verifier checks this with a count and a sum of hashes. A wrong count is
+// always detected; any other error is missed with probability 2^-64.
 //
-// A key with a declared gap, or a call with an unknown outcome, may have missing numbers. For such
-// a key, the verifier checks only the order and that the count does not exceed the interval.
+// A key may skip numbers if the server reported a gap or a call's outcome is unknown. For such a
+// key, the verifier checks only the order and that the count is not too high.
 type verifier struct {
 	ks   *keyset
 	keys []counter
@@ -51,7 +49,6 @@ func (v *verifier) setBase(key int, base uint64) {
 	v.keys[key].highest.Store(base)
 }
 
-// before saves the highest number received so far for each key. It runs at the start of a call.
 func (v *verifier) before(keys []int, reached []uint64) {
 	for i, k := range keys {
 		reached[i] = v.keys[k].highest.Load()

@@ -117,11 +117,13 @@ func TestVerifierDetectsDuplicatesGapsAndReordering(t *testing.T) {
 	}
 }
 
-// A duplicate and a gap together leave the count correct, so only the hash sum detects them.
+// One duplicate plus one skipped number leaves the count of numbers unchanged, so the verifier must
+// detect them by its checksum.
 func TestVerifierDetectsDuplicateAndGapWhenCountMatches(t *testing.T) {
 	v := newVerifier(&keyset{}, 1)
 	v.setBase(0, 10)
-	// All calls begin before any returns, so the order check cannot find the duplicate.
+	// The calls are recorded as concurrent, so that the ordering check does not catch the
+	// duplicate.
 	for _, seq := range []uint64{11, 12, 12, 14} {
 		v.after([]int{0}, []uint64{10}, []number{{seq: seq}})
 	}

@@ -17,15 +17,15 @@ import (
 // if the restored cluster is lost too.
 const journalName = ".seqsvr-restores.json"
 
-// Entry is one restore.
+// Entry is the journal's record of one restore from a backup.
 type Entry struct {
 	TimeMS int64 `json:"time_ms"`
 	// Cluster is the name of the backed-up cluster. TargetID is the ID of the cluster that it was
 	// restored into.
 	Cluster  string `json:"cluster"`
 	TargetID string `json:"target_id"`
-	// Margin is the safety margin that this restore added to every counter. It does not include the
-	// margins of earlier restores.
+	// Margin is the amount that this restore added to every counter, excluding the amounts carried
+	// over from earlier restores.
 	Margin int64 `json:"margin"`
 	// Reopened is true if the restore put a closed (non-serving) Set back into service. ID
 	// generators then avoid IDs that may have been used before the restore.
@@ -74,7 +74,8 @@ func readEntries(path string) (entries []Entry, err error) {
 	return entries, err
 }
 
-// Put adds a restore, or increases the margin of one that is already recorded.
+// Put adds an entry to the journal. If the same restore is already recorded, the larger margin is
+// kept.
 func (j *Journal) Put(e Entry) {
 	for i := range j.entries {
 		if old := &j.entries[i]; old.TimeMS == e.TimeMS && old.TargetID == e.TargetID {
@@ -93,7 +94,7 @@ func (j *Journal) Write() (err error) {
 	return err
 }
 
-// MissedBy lists the restores that happened after any of the backups was made.
+// MissedBy returns the recorded restores that are newer than at least one of the given backups.
 func (j *Journal) MissedBy(files []backup.Summary) (missed []Entry) {
 	for _, e := range j.entries {
 		if slices.ContainsFunc(files, e.follows) {

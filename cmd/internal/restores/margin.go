@@ -13,14 +13,16 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// maxClockSkew is how far in the future a backup's timestamp may be. The minimum restore margin
-// covers a clock error of this size.
+// maxClockSkew is how far in the future a backup's timestamp may be. Even the smallest estimated
+// margin is large enough to allow for this clock error.
 const maxClockSkew = 10 * time.Second
 
-// Assumption is a restore margin and an explanation of how it was estimated.
+// Assumption holds a restore margin: the most that any counter is assumed to have grown since the
+// backup.
 type Assumption struct {
 	Margin int64
-	// Basis explains the estimate. It is empty if the operator specified the margin.
+	// Basis describes how the margin was estimated. It is empty if the operator specified the
+	// margin.
 	Basis string
 }
 
@@ -37,15 +39,15 @@ func Estimate(peak uint64, age time.Duration) Assumption {
 	}
 }
 
-// Announce prints the assumed maximum growth of any counter since the backup, with a warning. It
-// must be shown even with --yes or JSON output.
+// Announce prints the margin, and warns that a counter that grew by more will repeat numbers.
+// Callers must show this warning even with --yes or JSON output.
 func (m Assumption) Announce(w io.Writer, data string) {
 	fmt.Fprintf(w, "assuming that no counter grew by more than %d since %s (%s)\n", m.Margin, data, cmp.Or(m.Basis, "from --margin"))
 	fmt.Fprintln(w, "a counter that grew more, by a burst, advance, SET or import, will repeat numbers: pass a larger --margin, or import its value")
 }
 
-// AgeOf returns the age of a backup, by the most advanced of the given clocks. Underestimating the
-// age could make a restore repeat numbers. AgeOf fails if the backup is dated in the future.
+// AgeOf returns the age of a backup. It uses the latest of the given clock readings, because too
+// low an age could make a restore repeat numbers. It fails if the backup is dated in the future.
 func AgeOf(made time.Time, clocks ...time.Time) (time.Duration, error) {
 	age := slices.MaxFunc(clocks, time.Time.Compare).Sub(made)
 	if age < -maxClockSkew {

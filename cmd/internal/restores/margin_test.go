@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Machines started for a recovery may have a wrong clock, and underestimating the backup's age
-// would repeat numbers.
+// A newly started machine may have a wrong clock. If that made the backup seem too recent, the
+// restore could repeat numbers.
 func TestBackupAgeUsesLatestTimeWhenClocksDisagree(t *testing.T) {
 	made := time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)
 	behind, right := made.Add(-5*time.Hour), made.Add(2*time.Hour)

@@ -40,7 +40,8 @@ func Store(c *config.StoreSvr, own *certs.Own, log *zap.Logger, rpc, http net.Li
 	return cfg
 }
 
-// Alloc configures an AllocSvr on open listeners; all but rpc may be nil.
+// Alloc returns the configuration for an AllocSvr that serves on the given listeners. Only the RPC
+// listener is required.
 func Alloc(c *config.AllocSvr, own *certs.Own, log *zap.Logger, rpc, redis, http, admin net.Listener) node.AllocConfig {
 	steps, nameSteps := c.Steps.Rules()
 	return node.AllocConfig{

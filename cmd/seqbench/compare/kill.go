@@ -23,7 +23,6 @@ const (
 	killTimeout = 500 * time.Millisecond
 )
 
-// gapDeclarer is a deployment that tells its clients which numbers it may have skipped.
 type gapDeclarer interface {
 	gaps(ctx context.Context, name string) ([]span, error)
 }

@@ -33,7 +33,7 @@ func spawnRedis(box *sandbox, i int, settings ...string) error {
 func dialRedis(box *sandbox, port int, timeout time.Duration) *redis.Client {
 	c := redis.NewClient(&redis.Options{
 		Addr: box.addr(port), ReadTimeout: timeout, PoolSize: maxCallers,
-		MaxRetries:               -1, // A retried INCR may count twice.
+		MaxRetries:               -1, // a retry could increment the counter twice
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	})
 	box.onClose(func() { c.Close() })

@@ -131,7 +131,7 @@ func (b *sandbox) spawn(name, program string, args ...string) error {
 		return err
 	}
 	go func() {
-		_ = p.cmd.Wait() // The checkAlive method reports the exit status.
+		_ = p.cmd.Wait()
 		close(p.exited)
 	}()
 	b.processes = append(b.processes, p)

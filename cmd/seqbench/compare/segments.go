@@ -17,9 +17,9 @@ import (
 
 const segmentSize = 100
 
-// takeScript returns the next number of each key, or 0 if the key has no reserved range (segment)
-// left. Segments end at multiples of segmentSize. ARGV optionally gives the start of a new segment
-// for each key.
+// takeScript is a Redis script that returns the next number of each key, or 0 if the key's reserved
+// range (segment) is used up. Each segment ends at a multiple of segmentSize. To add new segments,
+// the caller passes their first numbers in ARGV.
 var takeScript = redis.NewScript(fmt.Sprintf(`
 local numbers = {}
 for i, key in ipairs(KEYS) do
@@ -35,8 +35,8 @@ for i, key in ipairs(KEYS) do
 end
 return numbers`, segmentSize))
 
-// segments is a system that reserves ranges of numbers in MariaDB and issues them from a Redis
-// server without fsync.
+// The segments benchmark target reserves ranges of numbers in MariaDB, and issues the numbers from
+// a Redis server that does not fsync.
 type segments struct {
 	redisServer
 	db *sql.DB

@@ -75,7 +75,7 @@ func settle(ctx context.Context, box *sandbox) {
 	const interval, limit = 100 * time.Millisecond, 2 * time.Second
 	runtime.GC()
 	for range limit / interval {
-		before, _ := box.cpuTime() // An error here is reported by the measurement itself.
+		before, _ := box.cpuTime()
 		notify.Pause(ctx, interval)
 		if after, _ := box.cpuTime(); after-before <= interval/5 {
 			return

@@ -18,11 +18,11 @@ const AdminRetry = 200 * time.Millisecond
 
 // AdminCall holds the retry, timeout and error reporting options of an admin call.
 type AdminCall struct {
-	// Repeatable is true if the call is idempotent. The Ask function sets it from the request.
+	// Repeatable is true if the call is idempotent. [Ask] sets it automatically.
 	Repeatable bool
-	// Lasts marks a long-running call, which has no timeout unless the user passes --timeout.
+	// Lasts is true for a long-running call, which has no timeout unless the user passes --timeout.
 	Lasts bool
-	// Heard is an optional function that returns when the call last reported progress.
+	// Heard, if not nil, returns the time of the call's last progress report.
 	Heard func() time.Time
 	// See is the command to suggest in an invalid-argument error. The default is "seqctl nodes".
 	See string
@@ -30,7 +30,7 @@ type AdminCall struct {
 	Interrupted string
 }
 
-// Question holds the options for read-only admin calls.
+// Question is the AdminCall configuration for read-only calls.
 var Question = AdminCall{Repeatable: true, Interrupted: "nothing was changed: run it again"}
 
 // Do is a function that makes an admin call on a connection to one node.
@@ -46,8 +46,8 @@ func Ask[Q any, R refusable](ctx context.Context, a *App, how AdminCall, call fu
 	return r, err
 }
 
-// AskOnce tries each address once, following redirects to the leader, until one answers. The within
-// parameter is the timeout of each attempt.
+// AskOnce sends an admin request to each address in turn until one answers, and follows redirects
+// to the leader. Each attempt has the given timeout.
 func AskOnce[Q any, R refusable](ctx context.Context, a *App, addrs []string, within time.Duration, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (r R, err error) {
 	f := leaderconn.New(a.Dialer.Admin)
 	defer f.Close()
@@ -69,9 +69,9 @@ func (a *App) Admin(parent context.Context, how AdminCall, do Do) error {
 	return a.At(parent, ctx, servers, how, do)
 }
 
-// At runs a call on the leader, which it finds through the given addresses. While there is no
-// leader, it retries until a.Timeout has passed. The first context signals a user interrupt, and
-// the second bounds the call.
+// At runs a call on the leader, which it finds through addrs. While there is no leader, it retries
+// until a.Timeout has passed. The parent context is canceled when the user interrupts the command,
+// and ctx carries the call's deadline.
 func (a *App) At(parent, ctx context.Context, addrs []string, how AdminCall, do Do) error {
 	f := leaderconn.New(a.Dialer.Admin)
 	defer f.Close()

@@ -45,7 +45,7 @@ type App struct {
 	TimeoutGiven bool
 	// Servers lists the addresses in --server. It is not empty after a successful call to Check.
 	Servers []string
-	// Relay is the value of --relay.
+	// Relay is the --relay flag, which controls tunneling to unreachable nodes through other nodes.
 	Relay      string
 	relayNoted *sync.Once
 }

@@ -50,8 +50,8 @@ func Group(c *cobra.Command, below ...*cobra.Command) *cobra.Command {
 	return c
 }
 
-// One returns a validator that requires exactly one non-empty argument. Its parameter describes
-// that argument in the error message.
+// One returns a validator that requires exactly one non-empty argument. Its error message is "want
+// " + what.
 func One(what string) cobra.PositionalArgs {
 	return func(_ *cobra.Command, args []string) error {
 		if len(args) != 1 || args[0] == "" {

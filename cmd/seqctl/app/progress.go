@@ -14,7 +14,7 @@ const progressEvery = time.Second
 type Progress struct {
 	*App
 	what, unit string
-	// Line ticks when the next progress line is due.
+	// Line is a ticker that fires whenever a progress line should be printed.
 	Line *time.Ticker
 	bar  *progressbar.ProgressBar
 }

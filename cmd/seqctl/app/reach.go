@@ -168,8 +168,8 @@ func Failed(err error) error {
 	return OneLine(err)
 }
 
-// Each prints the successful results in order, and reports the failed ones on stderr. It returns a
-// usage error only if all results are usage errors.
+// Each prints the successful results in order, and reports the failed ones on stderr. The exit
+// status indicates a usage error only if every result failed with a usage error.
 func Each[T any](a *App, results []T, errOf func(T) error, print func(int, T)) error {
 	good, wrong, bad := 0, 0, 0
 	for i, r := range results {

@@ -12,7 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 )
 
-// ImportJSON counts the outcomes of advancing many counters.
+// ImportJSON is the JSON summary of an import: how many counters had each outcome.
 type ImportJSON struct {
 	Imported  uint64 `json:"imported"`
 	Raised    uint64 `json:"raised"`

@@ -26,7 +26,7 @@ type redisInput struct {
 	ca, cert, key         string
 	selection             redisscan.Selection
 	source                redisscan.Source
-	// The rename field is true if --strip-prefix was passed, even with an empty value.
+	// rename is true if --strip-prefix was passed, even with an empty value.
 	rename bool
 }
 

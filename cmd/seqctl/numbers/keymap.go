@@ -24,11 +24,11 @@ type keyMap struct {
 	db int
 
 	target rediskey.Database
-	// m.served is the usual mapping from the Redis database to key spaces. It is set only if
-	// --space overrides that mapping.
+	// served lists the key spaces that Redis clients use for this database. It is nil unless
+	// --space overrides them.
 	served *rediskey.Database
-	// m.larger is a space that accepts larger integer keys than the default space, or nil. If it
-	// exists, importing such a key requires --space, because the key could also be text.
+	// larger is a uid space with a higher maximum than the default space, or nil. If it exists, an
+	// integer key above the default maximum could be a uid or a name, so --space is required.
 	larger *terms.Space
 	// spaceGiven is true if --space was passed. Integer keys may then have leading zeros.
 	spaceGiven bool
@@ -127,8 +127,8 @@ func (m *keyMap) key(row counterfile.Row) (client.Key, error) {
 	return client.In(c.Space.Name, string(c.Text)), nil
 }
 
-// servedElsewhere detects a key that is imported into a space where Redis clients will not find it.
-// It returns the space that those clients use, or "" if there is no mismatch.
+// servedElsewhere returns the key space in which Redis clients would look for the row's key. It
+// returns "" if the key is being imported into that same space.
 func (m *keyMap) servedElsewhere(row counterfile.Row, key client.Key) string {
 	if m.served != nil {
 		if c, err := counterIn(*m.served, row); err == nil && c.Space.Name != key.Space() {

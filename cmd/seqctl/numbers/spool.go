@@ -55,7 +55,7 @@ func (s *spool) each(visit func(spooled) error) error {
 	}
 	decoder := gob.NewDecoder(s.file)
 	for stored := int(s.count / spoolChunk); stored >= 0; stored-- {
-		var chunk []spooled // not reused, because gob would keep old values in fields that are zero
+		var chunk []spooled // use a new slice: gob does not overwrite fields whose encoded value is zero
 		if stored == 0 {
 			chunk = s.tail
 		} else if err := decoder.Decode(&chunk); err != nil {

@@ -129,13 +129,13 @@ type cutoverJSON struct {
 	// Counts names the system that currently issues the numbers: "there" for the old Redis server,
 	// or "here" for seqsvr.
 	Counts string `json:"counts"`
-	// Asking lists the seqsvr nodes that are connected to the old Redis server for the cutover.
-	// Missing lists those that have not connected yet.
+	// Asking lists the nodes that have connected to the old Redis server, and Missing lists the
+	// nodes that have not.
 	Asking  []string `json:"asking"`
 	Missing []string `json:"missing"`
 	// Direct lists the clients that are connected to the old server directly.
 	Direct []rediscutover.Other `json:"direct"`
-	// DirectUnknown is true if Redis refused to list its clients.
+	// DirectUnknown is true if Redis refused to list its clients, so Direct may be incomplete.
 	DirectUnknown bool `json:"direct_unknown,omitempty"`
 	// Starting is true until "cutover start" has finished. Requests for keys that match the pattern
 	// are refused meanwhile.
@@ -188,8 +188,8 @@ func (x *cutover) currentState(ctx context.Context) (*cutoverJSON, error) {
 
 const nodesTimeout = 20 * time.Second
 
-// await waits until all nodes with a Redis port have connected to the old Redis server. If the
-// asking parameter is false, it waits until they have disconnected.
+// await waits until every node with a Redis port is connected to the old Redis server (asking is
+// true) or disconnected from it (asking is false).
 func (x *cutover) await(ctx context.Context, asking bool, but string) error {
 	for end := time.Now().Add(max(x.Timeout, nodesTimeout)); ; {
 		j, err := x.currentState(ctx)

@@ -100,8 +100,8 @@ func (x *cutover) switchSide(ctx context.Context, here bool) error {
 	return x.report(ctx)
 }
 
-// handOverKeys transfers all matching keys to the system that now issues numbers, without waiting
-// for clients to use them. It also records each key's value in seqsvr.
+// handOverKeys transfers every key of the cutover to the active side, Redis or seqsvr. Otherwise a
+// key is transferred only on first use. In both directions, seqsvr records the key's value.
 func (x *cutover) handOverKeys(ctx context.Context) error {
 	total := uint64(0)
 	if x.Pattern == "*" {

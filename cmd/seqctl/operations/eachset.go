@@ -47,8 +47,8 @@ func AtSet(ctx context.Context, a *app.App, s *answers.Set, do app.Do) error {
 	return a.At(ctx, ctx, storeAddrs(s), app.AdminCall{See: "seqctl status"}, do)
 }
 
-// atSetOf runs an admin call about an AllocSvr. If the AllocSvr belongs to another Set, the call is
-// retried there.
+// atSetOf runs an admin call on the leader of the Set that the named AllocSvr belongs to. It tries
+// the Set of the --server addresses first.
 func atSetOf(parent context.Context, a *app.App, node string, how app.AdminCall, do app.Do) error {
 	err := a.Admin(parent, how, do)
 	if !status.IsUnknownAlloc(leaderconn.RefusalOf(err)) {

@@ -175,7 +175,7 @@ func SetExact(ctx context.Context, a *app.App, name string, exact bool) (terms.S
 }
 
 func putSpace(ctx context.Context, a *app.App, q *seqpb.SpaceAddRequest) (terms.Space, error) {
-	if q.Change || q.Space.Exact { // an older server would ignore the exact setting
+	if q.Change || q.Space.Exact { // older servers would silently ignore a request for exact mode
 		all, err := AllSets(ctx, a, "")
 		if err != nil {
 			return terms.Space{}, err

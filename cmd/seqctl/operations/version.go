@@ -37,7 +37,7 @@ func VersionCommand(a *app.App) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			v := &versions{Client: buildinfo.Get().String(), Nodes: []nodeVersion{}}
-			defer v.print(a) // The client's version is shown even without a cluster.
+			defer v.print(a) // print seqctl's own version even if the cluster is unreachable
 			if clientOnly {
 				return nil
 			}

@@ -60,13 +60,13 @@ func watchRoutes(ctx context.Context, a *app.App, cl *client.Client) error {
 	return app.Failed(err)
 }
 
-// These are the values of Event.Event.
+// Event types, as reported in the Event.Event field.
 const (
-	EventTable  = "table" // how many sections each node owns
-	eventMap    = "map"   // a new version of the Set map
+	EventTable  = "table" // reports how many sections each node owns
+	eventMap    = "map"   // the assignment of key ranges to Sets changed
 	eventJoined = "joined"
 	eventLeft   = "left"
-	EventMoved  = "moved" // sections have a new owner or a new epoch
+	EventMoved  = "moved" // sections were reassigned, possibly to the same node
 )
 
 // Event is one line of the output of seqctl watch.

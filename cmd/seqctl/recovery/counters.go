@@ -51,7 +51,8 @@ func (r *restoring) advanceFromFile(ctx context.Context, to *numbers.Raiser, pat
 	return err
 }
 
-// locate finds a backup's key in this cluster, where its space may have another ID.
+// locate returns the Advance target for a backed-up counter, and the Set that owns it. It looks up
+// the key space by name, because space IDs can differ between clusters.
 func locate(table *client.Table, c backup.Counter) (t client.Target, set string, err error) {
 	space, _ := table.Space(c.Space.Name)
 	key := space.KeyOfHash(c.Key.Hash())
@@ -67,8 +68,8 @@ func locate(table *client.Table, c backup.Counter) (t client.Target, set string,
 	return t, route.Set, err
 }
 
-// replay returns the Advance requests that recreate a key's counter and its gaps. A single request
-// would record every number as skipped, which would break unread counts.
+// replay returns the Advance requests that recreate a key's counter and its gaps. A single Advance
+// would record the whole range as one gap, and clients would then compute wrong unread counts.
 func replay(t client.Target, issued, most terms.Seq, gaps []state.Gap) (steps []client.Target) {
 	step := func(to terms.Seq, isIssued bool) {
 		if int64(to) <= t.To {

@@ -46,19 +46,19 @@ type restoring struct {
 	sets       []answers.Set
 	closed     map[string]bool
 	files      []backup.Summary
-	// r.made is the time of the oldest backup file. r.untouched is the initial counter value for
-	// keys that are not in the backup.
+	// made is the time of the oldest backup file. untouched is the initial counter value for keys
+	// that are not in the backup.
 	made      time.Time
 	untouched terms.Seq
 	assumed   restores.Assumption
-	// r.replacement is true if the cluster was created empty and is waiting for a restore.
+	// replacement is true if the cluster was created empty and is waiting for a restore.
 	replacement bool
 	// sameCluster is true if the backup was taken from this cluster.
 	sameCluster bool
 	clusterID   string
 	journal     restores.Journal
-	// r.earlier lists the restores that happened after the backups were made. r.carried is the sum
-	// of their margins.
+	// earlier lists previous restores that are newer than the backup files. carried is the sum of
+	// their safety margins, which this restore must add as well.
 	earlier []restores.Entry
 	carried int64
 	restoreJSON
@@ -197,7 +197,7 @@ func (r *restoring) withClient(ctx context.Context, use func(*client.Client) err
 	return use(cl)
 }
 
-// load restores everything but the users.
+// load restores the key spaces, the counters and any Redis cutover. Users are restored later.
 func (r *restoring) load(ctx context.Context, spaces []terms.Space, paths []string) error {
 	if err := r.addSpaces(ctx, spaces); err != nil {
 		return err
@@ -283,7 +283,7 @@ func (r *restoring) closeAll(ctx context.Context) error {
 // opening it turns on authentication.
 func (r *restoring) openAll(ctx context.Context) error {
 	now := latestClock(r.sets)
-	r.record(now) // the journal must list the restore before any number is issued
+	r.record(now) // record the restore on disk before the cluster can issue numbers
 	times := r.restoreTimes(now)
 	saved := r.settings()
 	r.Reopened = []string{}

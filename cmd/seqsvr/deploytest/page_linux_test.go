@@ -53,7 +53,8 @@ func TestSingleNodeGrowsToThreeWhileServing(t *testing.T) {
 		n.follow(n.blocks("Add nodes"))
 		n.awaitShares(c)
 
-		// The two new nodes keep serving without the first, which then rejoins with an empty disk.
+		// Stop the original node: the two new nodes must keep serving. Then restart it with no
+		// data.
 		n.fails(asAdmin+"seqctl status --check", "Set join to the other nodes")
 		n.run("echo 'join: [10.0.0.2, 10.0.0.3]' >> cluster/n1/seqsvr.yaml")
 		stop(n.nodes[0])

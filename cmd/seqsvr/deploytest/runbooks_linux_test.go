@@ -113,8 +113,8 @@ func TestRecoveryCanBeKilledAndRepeated(t *testing.T) {
 		advances("interrupted recoveries")
 		n.run("ls 10.0.0.1/lib/data/before-recovery-*/raft.db; ! ls 10.0.0.1/lib/data/recovery.tmp")
 
-		// Restart the two nodes that still have pre-recovery data. They must be refused even though
-		// they were a majority.
+		// Restart the two nodes that still have pre-recovery data. Both must exit with an error,
+		// even though they form a majority of the old Raft group.
 		for _, p := range []*process{n.nodes[1].start(), n.nodes[2].start()} {
 			if _ = p.cmd.Wait(); p.cmd.ProcessState.ExitCode() != 2 || strings.HasPrefix(p.out.String(), "ready") {
 				t.Fatalf("%s: %v", p.line, p.cmd.ProcessState)

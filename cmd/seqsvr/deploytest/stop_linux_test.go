@@ -12,7 +12,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// counters checks that every key continues at its next number, without a gap.
 type counters struct {
 	s    *shell
 	last int64
@@ -35,8 +34,8 @@ func startAll(all ...*process) {
 	awaitReady(all...)
 }
 
-// checkOrders checks that no numbers are skipped for each shutdown order. It stops the processes
-// one group at a time, simulates a reboot of all machines, and restarts them.
+// checkOrders shuts the processes down in each of the given orders and simulates a reboot of all
+// machines. No numbers may be skipped after the restart.
 func checkOrders(n *network, c *client.Client, all []*process, orders ...[][]int) {
 	k := counters{s: n.shell}
 	n.awaitOwners(c, 3)

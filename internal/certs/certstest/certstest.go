@@ -71,7 +71,7 @@ func (a *Authority) filesAt(node string, hosts ...string) certs.Files {
 	return a.Write(node, pem)
 }
 
-// Own issues and loads a node certificate for localhost.
+// Own issues a node certificate for localhost, and returns it loaded as a certs.Own.
 func (a *Authority) Own(node string) *certs.Own { return a.OwnAt(node, "127.0.0.1", "localhost") }
 
 // OwnAt is like Own, for a node that is reached at the given hosts.
@@ -94,7 +94,7 @@ func (a *Authority) PEM() []byte {
 	return b
 }
 
-// Trust replaces the CA file that the nodes read with pem.
+// Trust overwrites the nodes' CA file with the given PEM certificates.
 func (a *Authority) Trust(pem []byte) {
 	a.t.Helper()
 	if err := os.WriteFile(filepath.Join(a.dir, "ca.crt"), pem, 0o600); err != nil {
@@ -116,15 +116,15 @@ func (a *Authority) Client(show ...certs.PEM) *tls.Config {
 		if err != nil {
 			a.t.Fatal(err)
 		}
-		// Use a callback, because Config.Certificates omits certificates from CAs unknown to the
-		// server.
+		// With Config.Certificates, the client would not send a certificate from a CA that the
+		// server does not list.
 		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 	}
 	return c
 }
 
-// Of issues a user certificate with the given lifetime. A negative lifetime gives an expired
-// certificate.
+// Of issues a certificate for a user. If the lifetime is negative, the certificate has already
+// expired.
 func (a *Authority) Of(user string, valid time.Duration) certs.PEM {
 	a.t.Helper()
 	pem, err := a.User(user, valid)

@@ -34,7 +34,6 @@ const (
 	waitTimeout = 30 * time.Second
 )
 
-// place says where a key's owner runs, relative to the node that clients call.
 type place string
 
 const (

@@ -35,13 +35,12 @@ const (
 	unauthorized = seqpb.Code_CODE_UNAUTHORIZED
 )
 
-// An operation describes the expected behavior of one API call, independently of the server's own
-// tables.
+// An operation is the expected behavior of one API call. The test does not take it from the
+// server's code.
 type operation struct {
-	name string
-	role access.Role
-	arg  uint64
-	// This function computes the counter value that the operation should return.
+	name  string
+	role  access.Role
+	arg   uint64
 	after func(before uint64) uint64
 	// costPerKey is the quota cost of each key. 0 means that the whole request costs one unit.
 	costPerKey uint64
@@ -58,7 +57,6 @@ var operations = []operation{
 	{"watch", access.Read, 0, unchanged, 0},
 }
 
-// outcome is a call's result code, values and quota cost. values is set only if the code is ok.
 type outcome struct {
 	code   seqpb.Code
 	values []uint64
@@ -83,7 +81,6 @@ func (f *fixture) expect(t *testing.T, p protocol, c call, want outcome) {
 	}
 }
 
-// seed advances the keys' counters to consecutive starting values, leaving a gap below each.
 func (f *fixture) seed(t *testing.T, space string, keys []string, first int64) (values []uint64) {
 	t.Helper()
 	var targets []client.Target
@@ -162,7 +159,7 @@ func (f *fixture) testErrors(t *testing.T, at place) {
 	each(t, func(t *testing.T, p protocol, op operation) {
 		f.expect(t, p, call{admin, op.name, "uid", []string{"4294967296"}, op.arg, owner}, outcome{code: invalid})
 		if p.name == "redis" {
-			return // Redis keys may be longer; package rediscompat tests them
+			return // the Redis protocol accepts longer keys
 		}
 		f.expect(t, p, call{admin, op.name, "conv", []string{strings.Repeat("x", terms.NameBytesMax+1)}, op.arg, owner}, outcome{code: invalid})
 	})
@@ -285,7 +282,7 @@ func (f *fixture) testCutover(t *testing.T) {
 	}
 	for _, at := range places {
 		keys, owner := f.keys(t, "uid", at, 1)
-		keys[0] = "0" + keys[0] // a leading zero still means the same uid
+		keys[0] = "0" + keys[0] // "07" and "7" are the same uid
 		each(t, func(t *testing.T, p protocol, op operation) {
 			want := outcome{code: invalid, cost: max(1, op.costPerKey)}
 			if op.name == "advance" {

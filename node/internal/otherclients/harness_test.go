@@ -61,7 +61,6 @@ func startProcesses(t *testing.T) ([]*cluster.Process, string) {
 	return p.Allocs, addUser(t, rpc.Dialer{}, p.Allocs[0].RPCAddr)
 }
 
-// These are the node failures to test. Each uses new clients and a different node.
 var faults = []struct {
 	name         string
 	inject, heal func(*cluster.Process) error

@@ -11,11 +11,12 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// SDK is a function that returns an SDK client. It implements dispatch.Remote with that client.
+// SDK implements dispatch.Remote by sending each request through the client that the function
+// returns.
 type SDK func(context.Context) (*client.Client, error)
 
-// client returns the SDK client. It marks a dial failure as not sent, so that the caller knows that
-// nothing was allocated.
+// client returns the SDK client. It wraps a dial failure in status.NotSent, which tells the caller
+// that no number was allocated.
 func (dial SDK) client(ctx context.Context) (*client.Client, error) {
 	c, err := dial(ctx)
 	if err != nil && status.CodeOf(err) == seqpb.Code_CODE_UNKNOWN_RESULT {

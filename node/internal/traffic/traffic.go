@@ -1,4 +1,4 @@
-// Package traffic keeps the last minutes of an AllocSvr's request metrics for the console.
+// Package traffic keeps a few minutes of an AllocSvr's request metrics, for display in the console.
 package traffic
 
 import (
@@ -90,8 +90,8 @@ func total(all []dispatch.Series) (c counts) {
 	return c
 }
 
-// isError reports whether a result counts as an error. Redirects and retries that are routine for
-// the SDK do not.
+// isError reports whether a result counts as an error. Redirects and busy replies to the SDK are
+// not errors, because the SDK retries them.
 func isError(protocol string, code seqpb.Code) bool {
 	routine := code == seqpb.Code_CODE_NOT_OWNER || code == seqpb.Code_CODE_STALE_EPOCH || code == seqpb.Code_CODE_BUSY
 	return code != seqpb.Code_CODE_OK && (protocol != "frames" || !routine)

@@ -85,7 +85,7 @@ func Guard(path, doing string, f func() error) (err error) {
 const (
 	boltMagic   = 0xED0CDAED
 	boltVersion = 2
-	// BoltPageHeader and the offsets below are bbolt's file format, version 2.
+	// BoltPageHeader is the size of a page header in version 2 of bbolt's file format.
 	BoltPageHeader = 16
 	boltMetaBytes  = 64
 )

@@ -27,7 +27,8 @@ const linkBytes = 4
 
 func LinkTo(next []byte) uint32 { return crc32.Checksum(next, Castagnoli) }
 
-// Link is a database entry together with a checksum that identifies the next entry.
+// Link is a database entry. It includes a checksum of the next entry's key, so that a missing entry
+// is detected.
 type Link struct {
 	Key, Value []byte
 	// Next is the checksum of the next entry's key, as computed by LinkTo.
@@ -172,8 +173,8 @@ type ChainWriter struct {
 	bucket *bbolt.Bucket
 	cursor *chainCursor
 	found  Link
-	// These fields buffer the most recently visited entry, along with the key that follows it.
-	// Writing the entry is delayed, because inserting or deleting the next key changes its link.
+	// last is the most recently visited entry, and after is the key that follows it. The entry is
+	// not written yet, because inserting or deleting the next key would change its Next checksum.
 	last  Link
 	after []byte
 	dirty bool
@@ -191,7 +192,7 @@ func StartChain(b *bbolt.Bucket) error {
 	return b.Put(l.Key, l.Sealed())
 }
 
-// Find returns the value of key, which must not be below the previous key.
+// Find returns the value of key. Successive calls must pass keys in ascending order.
 func (w *ChainWriter) Find(key []byte) (value []byte, known bool, err error) {
 	w.found = Link{}
 	if bytes.Equal(key, w.last.Key) {

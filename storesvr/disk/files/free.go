@@ -32,9 +32,9 @@ type FreePages struct {
 	Bits []uint64
 }
 
-// ReadFreePages returns the pages that were free when tx began. It reads them through the file
-// header of tx, which bbolt overwrites two commits later. The caller must therefore allow at most
-// one commit in the meantime.
+// ReadFreePages returns the pages that were free when tx began. The caller must allow at most one
+// commit between the start of tx and the end of this call, because a second commit overwrites the
+// file header that the function reads.
 func ReadFreePages(path string, tx *bbolt.Tx) (free *FreePages, err error) {
 	f, err := os.Open(path)
 	if err != nil {

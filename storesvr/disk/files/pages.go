@@ -77,7 +77,7 @@ type page struct {
 	data  []byte
 }
 
-// These constants are part of bbolt's file format.
+// Constants from bbolt's file format.
 const (
 	BranchPage   = 0x01
 	LeafPage     = 0x02

@@ -22,8 +22,8 @@ type logHead struct {
 	Committed uint64
 	// Stable holds Raft's stable-store values: its term and its vote.
 	Stable map[string][]byte
-	// Deleted is a range of entries that are no longer part of the log but may still be in the
-	// file. They are erased in a second transaction, after this summary record is written.
+	// Deleted is a range of entries that were removed from the log but may still be in the file.
+	// They are erased by a separate, later transaction.
 	Deleted indexRange `json:",omitzero"`
 }
 

@@ -28,7 +28,7 @@ type Log struct {
 	once sync.Once
 	err  error
 
-	// This mutex is held during each write transaction.
+	// writing is held during each write transaction.
 	writing sync.Mutex
 	// broken is the error of the first failed write. Nothing is written after it.
 	broken error
@@ -45,8 +45,8 @@ type Log struct {
 }
 
 const (
-	// Entries larger than largeEntryBytes are evicted from the cache early, once recentLarge newer
-	// entries have been written.
+	// To save memory, an entry larger than largeEntryBytes stays in the cache only until
+	// recentLarge more entries have been written.
 	largeEntryBytes = 16 << 10
 	recentLarge     = 8
 	// compactEntries limits the entries that compaction removes per transaction, so that appends do
@@ -162,7 +162,7 @@ func (r *Log) GetLog(index uint64, l *raft.Log) error {
 	}
 	err := r.get(index, l)
 	if err != nil {
-		// A concurrent write can cause a spurious error, so retry with writes excluded.
+		// A concurrent write can cause a spurious error, so retry while holding the write lock.
 		r.writing.Lock()
 		defer r.writing.Unlock()
 		err = r.get(index, l)

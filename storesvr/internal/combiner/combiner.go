@@ -1,8 +1,9 @@
-// Package combiner gathers the batches of all AllocSvrs of a Set into one commit per round.
+// Package combiner merges the write batches of a Set's AllocSvrs, so that they share one Raft
+// commit.
 //
-// A commit costs about the same for one key as for a thousand, so throughput depends on
-// how many callers share it. This is the only place on the commit path where a caller
-// waits for other callers.
+// A commit costs about the same for one key as for a thousand, so throughput depends on how many
+// callers share it. This is the only place on the commit path where a caller waits for other
+// callers.
 package combiner
 
 import (
@@ -41,14 +42,14 @@ type Commit func([]Batch) ([]state.Reply, error)
 type Combiner struct {
 	commit Commit
 	limit  func() (batches, ops int)
-	// This channel is signaled when the expected number of callers is queued.
+	// full is signaled when the expected number of callers is queued.
 	full chan struct{}
 
 	mu      sync.Mutex
 	queue   []Batch
 	callers int
 	running bool
-	// The next commit starts once this many callers are queued, or at the deadline.
+	// expected is how many queued callers the next commit waits for. The wait ends at the deadline.
 	expected int
 	deadline time.Time
 	// lastCallers is how many callers were waiting when the previous commit ended.
@@ -91,8 +92,8 @@ func (c *Combiner) run() {
 	}
 }
 
-// gather waits for and returns the batches of the next commit. An empty result tells the goroutine
-// to exit.
+// gather waits until the next commit is due and returns its batches. If it returns none, the
+// calling goroutine must exit.
 func (c *Combiner) gather() []Batch {
 	maxBatches, maxOps := c.limit()
 	c.mu.Lock()
@@ -124,9 +125,9 @@ func (c *Combiner) gather() []Batch {
 	return round
 }
 
-// expect delays the next commit until most clients of the previous commit have sent their next
-// request. Otherwise clients would split into two alternating groups, and each request would wait
-// for two commits.
+// expect makes the next commit wait until most clients of the previous commit have sent their next
+// request. Without the wait, clients would form two groups that take turns, and each request would
+// wait for the other group's commit as well as its own.
 func (c *Combiner) expect(answered []Batch, took time.Duration) {
 	_, maxOps := c.limit()
 	c.mu.Lock()
@@ -136,7 +137,7 @@ func (c *Combiner) expect(answered []Batch, took time.Duration) {
 		callers += b.Callers
 	}
 	c.expected, c.deadline = 0, time.Now().Add(min(took, waitMax))
-	// One large request, such as a group message, is no sign that more will follow.
+	// Wait only if the last two commits were both busy, because a single burst may not repeat.
 	if min(callers, c.lastCallers) >= busyCallers {
 		c.expected = min(callers*7/8, maxOps/2)
 	}

@@ -1,9 +1,10 @@
-// Package requestlog remembers the allocations of exact spaces by their request IDs.
+// Package requestlog records the numbers allocated for each request ID in exact (gap-free) key
+// spaces, so that a retry gets the same numbers.
 //
-// A Log is replicated state: the same calls in the same order give the same Log on every
-// replica. Entries are appended in chunks, and the oldest chunk is dropped when it is older
-// than Window or when the Log is over its capacity. Written entries never change, so a
-// Clone is cheap, and a flush writes only the chunks that are new.
+// A Log is replicated state: the same calls in the same order give the same Log on every replica.
+// Entries are appended in chunks, and the oldest chunk is dropped when it is older than Window or
+// when the Log is over its capacity. Written entries never change, so a Clone is cheap, and a flush
+// writes only the chunks that are new.
 package requestlog
 
 import (
@@ -30,8 +31,8 @@ const (
 type Request struct {
 	Space    terms.SpaceID
 	Position terms.Position
-	// ID is the request ID XORed with the low 64 bits of the key. This distinguishes keys whose
-	// high bits collide.
+	// ID is the request ID XORed with the low 64 bits of the key, so that two keys with the same
+	// Position are not confused.
 	ID [2]uint64
 }
 
@@ -50,7 +51,7 @@ type Entry struct {
 	Space    terms.SpaceID
 }
 
-// Request returns the request that the entry answers.
+// Request returns the request for which the entry's numbers were allocated.
 func (e *Entry) Request() Request { return Request{e.Space, e.Position, e.ID} }
 
 // Answered returns the Entry that records the numbers allocated for this request.
@@ -64,14 +65,14 @@ type Chunk struct {
 	Entries      []Entry
 }
 
-// Header is the part of a Log besides its entries.
+// Header holds all of a Log's state except its entries.
 type Header struct {
 	// First is the number of the oldest chunk. Chunks are numbered from 0.
 	First uint64
 	// NowMS is the leader's Unix time in milliseconds at the last call to Tick. AgeMS is a
 	// monotonic clock that is used to expire entries. It ignores large jumps of the leader's clock.
 	NowMS, AgeMS int64
-	// SinceMS is a Unix time in milliseconds. No entry added since then has been dropped.
+	// SinceMS is the Unix time, in milliseconds, since which the log has kept every new entry.
 	SinceMS int64
 	// EvictedMS is the time of the newest entry that was evicted because the log was at capacity.
 	EvictedMS int64
@@ -187,8 +188,9 @@ func (l *Log) Add(e Entry) {
 // the first expired entry and nothing has to be removed.
 type index struct {
 	seed maphash.Seed
-	// heads holds the number of each chain's newest entry plus one, above a Bloom filter of the
-	// chain. Most requests are new, and the filter saves them the cache misses of a search.
+	// heads has one word per hash chain. The high bits hold the number of the chain's newest entry
+	// plus one. The low bits are a Bloom filter, which lets most lookups of new requests skip the
+	// chain.
 	heads []uint64
 	// links is a ring buffer that holds, for each entry, the distance to the next older entry in
 	// the same hash chain.
@@ -207,10 +209,10 @@ func (l *Log) indexed() *index {
 	return l.index
 }
 
-// filterBits leaves 48 bits for entry numbers.
+// filterBits is the size of each hash chain's Bloom filter. The other 48 bits hold an entry number.
 const filterBits = 16
 
-// head returns the head of a request's chain, and the request's bit in the chain's filter.
+// head returns the element of heads for the request's hash chain, and its Bloom filter bit.
 func (x *index) head(r Request) (head *uint64, bit uint64) {
 	hash := maphash.Comparable(x.seed, [3]uint64{uint64(r.Position), r.ID[0], r.ID[1]})
 	return &x.heads[hash/filterBits&uint64(len(x.heads)-1)], 1 << (hash % filterBits)

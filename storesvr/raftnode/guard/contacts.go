@@ -16,7 +16,7 @@ const silentPeerWait = time.Second
 type Contacts struct {
 	events   chan raft.Observation
 	Observer *raft.Observer
-	// This signal fires when a peer is no longer considered unresponsive.
+	// changed is signaled when a peer is no longer considered unresponsive.
 	changed *notify.Signal
 
 	mu   sync.Mutex

@@ -6,11 +6,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The tail type selects whether log entries that conflict with a snapshot are deleted or kept.
+// tail selects whether to delete or keep the log entries that conflict with a snapshot.
 type tail int
 
 const (
-	// dropTail deletes the conflicting entries. It is used before Raft starts.
+	// dropTail deletes the log entries that conflict with a snapshot. It is used before Raft
+	// starts.
 	dropTail tail = iota
 	// keepTail keeps the log entries that conflict with a snapshot, because a running Raft expects
 	// them to exist. Raft deletes them itself when the leader sends replacements.
@@ -80,8 +81,9 @@ func fitLog(log raft.LogStore, snap *raft.SnapshotMeta, t tail) error {
 	return log.StoreLog(placeholderEntry(snap))
 }
 
-// placeholderEntry returns a log entry that stands in for a snapshot's last entry. A membership
-// change is rebuilt exactly, because a leader may have to replicate the one at index 1.
+// placeholderEntry returns a log entry that stands in for a snapshot's last entry. If that entry
+// was a membership change, the placeholder is an exact copy, because a leader may have to replicate
+// the initial membership at index 1.
 func placeholderEntry(snap *raft.SnapshotMeta) *raft.Log {
 	l := &raft.Log{Index: snap.Index, Term: snap.Term, Type: raft.LogNoop}
 	if snap.ConfigurationIndex == snap.Index {

@@ -51,8 +51,8 @@ func termsOf(t *testing.T, log raft.LogStore) (terms []uint64) {
 func TestLogIsMadeConsistentWithInstalledSnapshot(t *testing.T) {
 	for _, c := range []struct {
 		name string
-		// The Raft terms of the log entries from index 10 on, before and after the call, with 0 for
-		// a missing entry. The snapshot ends at index 13, term 2.
+		// Each slice lists the Raft terms of the log entries from index 10 on, with 0 for a missing
+		// entry. The snapshot ends at index 13, term 2.
 		terms, want []uint64
 	}{
 		{"it leads to the snapshot", []uint64{1, 1, 2, 2, 2}, []uint64{1, 1, 2, 2, 2}},

@@ -20,24 +20,22 @@ type Log struct {
 	// Running is set once Raft has started. Until then, an I/O error is returned instead of ending
 	// the calling goroutine.
 	Running atomic.Bool
-	// This field holds the error of the first failed write. All later writes are rejected, because
-	// the kernel may have dropped data that they would depend on.
+	// broken is the error of the first failed write. All later writes are rejected, because the
+	// kernel may have dropped data that they would depend on.
 	broken atomic.Pointer[error]
 	// Writing tracks how long the current StoreLogs call has been running.
 	Writing writeTimer
 	// Applied returns the last applied index. Entries up to it are known to be committed.
 	Applied func() uint64
-	// Watermark persists the commit index, and is nil if the log cannot do so. Commit returns
-	// Raft's current commit index.
+	// Watermark persists the commit index, or is nil if the log store does not support that. Commit
+	// returns Raft's current commit index.
 	Watermark Watermark
 	Commit    func() uint64
-	// This mutex serializes deletions, because log compaction and snapshot installation run in
+	// deleting serializes deletions, because log compaction and snapshot installation run in
 	// different goroutines.
 	deleting sync.Mutex
 }
 
-// halt passes the error to the fail callback. If Raft is running, it then ends the calling
-// goroutine.
 func halt(running *atomic.Bool, fail func(error), err error) {
 	fail(err)
 	if running.Load() {
@@ -113,7 +111,7 @@ func (g *Log) DeleteRange(from, to uint64) error {
 	if from <= first && to < last {
 		to--
 	}
-	// Installing a snapshot may have emptied the log since Raft chose the range.
+	// The entries may already be gone, because installing a snapshot can empty the log.
 	if last == 0 || to < first {
 		return nil
 	}

@@ -33,8 +33,8 @@ func TestRaftLogRefusesToTruncateAppliedEntries(t *testing.T) {
 	}
 }
 
-// After a crash, nothing is applied until a leader announces the commit index. Until then, only the
-// commit index persisted in the log prevents truncating committed entries.
+// After a crash, a node applies nothing until it hears from a leader. Meanwhile, only the persisted
+// commit index protects committed entries from truncation.
 func TestRaftLogRefusesToTruncateCommittedEntriesAfterCrash(t *testing.T) {
 	log := &durable.MemoryLog{InmemStore: raft.NewInmemStore()}
 	commit := uint64(0)

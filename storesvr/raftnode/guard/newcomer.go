@@ -15,25 +15,24 @@ import (
 // caught up.
 //
 // Such a node has forgotten entries that it helped to commit. Together with a lagging node it could
-// elect a leader that lacks them, and numbers would be issued twice. Therefore, until it has caught
-// up or bootstrapped the group (raftnode/bootstrap.go):
+// elect a leader that lacks those entries, and numbers would be issued twice. Until the node has
+// caught up or bootstrapped the group (raftnode/bootstrap.go), two rules apply:
 //
 //   - It neither votes nor stands for election.
-//   - It ignores all leaders at first, until any leader that depended on it for a quorum has
-//     stepped down.
+//   - At first it ignores all leaders, so that a leader that needs it for a quorum steps down.
 //
 // The node has caught up when it holds a leader's last entry, and that entry is from the leader's
-// own term. That leader was elected without this node, so it has every committed entry. A part of
-// its log is not enough, because this node may have helped to commit the rest. Catching up is
-// recorded on disk, and Newcomer then passes all requests through.
+// own term. That leader was elected without this node, so it has every committed entry. A prefix of
+// the leader's log is not enough, because this node may have helped to commit the rest. Once the
+// node has recorded on disk that it has caught up, Newcomer passes all requests through.
 type Newcomer struct {
 	raft.Transport
 	log   *zap.Logger
 	quiet time.Duration
 	term  func() uint64
-	// This callback durably records that the node has caught up. If it cannot, it stops the node.
+	// joined durably records that the node has caught up, and stops the node if the write fails.
 	joined func() error
-	// This callback runs before the node first accepts entries or a snapshot from each new leader.
+	// follow runs before the node first accepts entries or a snapshot from each new leader.
 	follow func(raft.Server) error
 
 	CaughtUp atomic.Bool
@@ -53,8 +52,8 @@ type Newcomer struct {
 }
 
 const (
-	// minFullBatch is a lower bound on the entries in a full replication request, in any seqsvr
-	// version. A request with fewer entries therefore reaches the end of the leader's log.
+	// In every seqsvr version, a leader can send at least minFullBatch entries per request. A
+	// request with fewer entries therefore reaches the end of the leader's log.
 	minFullBatch = 16
 )
 
@@ -222,8 +221,8 @@ func (n *Newcomer) join() {
 	}
 }
 
-// Begin stops the node from voting until it has caught up again, and restarts the period in which
-// it ignores leaders.
+// Begin disables voting until the node has caught up again. The node first ignores all leaders for
+// a short time (see IsQuiet).
 func (n *Newcomer) Begin() {
 	n.mu.Lock()
 	n.since, n.leader = time.Now(), ""

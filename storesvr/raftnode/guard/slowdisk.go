@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// StuckShare divides the Raft timeout to give the time limit for a log write. A leader whose write
-// takes longer stops sending heartbeats, so that another store takes over.
+// StuckShare limits a log write to 1/StuckShare of the Raft timeout. A leader whose write takes
+// longer stops sending heartbeats, so that another store takes over.
 const StuckShare = 2
 
 // writeTimer records when the current log write began. Raft writes entries only in its main loop,
@@ -41,11 +41,11 @@ type Transport struct {
 	Max time.Duration
 	// Open tracks the open pipelines, so that a stopping node can close them.
 	Open Pipelines
-	// Contact tracks the unresponsive peers. Any wait for such a peer ends when the Leaving channel
-	// is closed.
+	// Contact tracks the unresponsive peers. Closing Leaving cancels all waits for those peers.
 	Contact *Contacts
 	Leaving <-chan struct{}
-	// Leads reports whether this node is the leader of a term. If it is nil, terms are not checked.
+	// Leads reports whether this node is the leader in the given term. If Leads is nil, the
+	// transport assumes that it is.
 	Leads func(term uint64) bool
 }
 

@@ -10,19 +10,19 @@ import (
 
 // Snapshots wraps Raft's snapshot store to reject stale snapshots.
 //
-// Raft installs any snapshot that arrives, even a delayed one that is older than its state. Its
-// applied index and membership would then go backward, and it would look for entries that it has
-// compacted.
+// Raft installs any snapshot that arrives, even a delayed one that is older than the node's state.
+// The applied index and the membership would then go backward, and Raft would try to read compacted
+// entries.
 //
-// A follower can still always catch up. Its last applied entry is committed, so the leader has that
-// entry too. If the entry is in the leader's log, replication continues from there. Otherwise the
-// leader's snapshot is at least as new, and is accepted. A snapshot at exactly the applied index is
-// accepted because the leader resends it until it succeeds.
+// Rejecting such snapshots never keeps a follower from catching up. The follower's last applied
+// entry is committed, so the leader has it too. If the entry is in the leader's log, replication
+// continues from there. Otherwise the leader's snapshot is at least as new, and is accepted. A
+// snapshot at exactly the applied index must be accepted, or the leader would resend it forever.
 type Snapshots struct {
 	raft.SnapshotStore
 	// Applied returns Raft's applied index.
 	Applied func() uint64
-	// Arriving is the most recent snapshot request from a leader, as recorded by Newcomer.
+	// Arriving is the most recent snapshot request from a leader. It points to Newcomer.Arriving.
 	Arriving *atomic.Pointer[raft.InstallSnapshotRequest]
 }
 
@@ -33,9 +33,8 @@ func (e *StaleSnapshotError) Error() string {
 	return fmt.Sprintf("ignoring a stale snapshot at entry %d: this node is already at entry %d; no action is needed", e.Snapshot, e.Has)
 }
 
-// Create begins writing a snapshot. It rejects one from the leader that is older than the applied
-// state. It may mistake a local snapshot for the leader's if their index and term are equal, in
-// which case Raft retries later.
+// Create begins writing a snapshot. It rejects a leader's snapshot that is older than the applied
+// state. A local snapshot with the same index and term is rejected too, and Raft retries it later.
 func (g *Snapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, cindex uint64, tr raft.Transport) (raft.SnapshotSink, error) {
 	list, err := g.List()
 	if err != nil {

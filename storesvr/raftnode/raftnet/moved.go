@@ -9,9 +9,9 @@ import (
 )
 
 // Raft needs a quorum to change a member's address, so it cannot recover if most members change
-// address at once. The transport therefore also tries the configured addresses, and those that
-// other members report. A node found there must have the member's latest data, so that a stale
-// clone cannot vote.
+// address at once. The transport therefore also tries the configured addresses, and the addresses
+// that other members report. A node at such an address is accepted only if it has the member's
+// latest data, so that a stale clone cannot vote.
 
 // dialMember connects to a member at the address in the Raft configuration, or at any other address
 // known for it.
@@ -44,7 +44,7 @@ func (l *streamLayer) dialMember(node, recorded string, timeout time.Duration) (
 	return nil, Preamble{}, errors.Join(errs...)
 }
 
-// checkLatest rejects a peer that lacks the latest data known for the member that it claims to be.
+// checkLatest rejects a peer whose data is older than what this node last saw from the same member.
 func checkLatest(own, peer *Preamble) error {
 	if peer.Idle || peer.Founding == "" || !peer.Marks.Remember(own.Seen) {
 		return fmt.Errorf("%s is recorded at another address, and the node at this one does not have its latest data", peer.Node)

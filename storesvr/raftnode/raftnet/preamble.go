@@ -36,8 +36,8 @@ type Preamble struct {
 	// Founders lists the initial members with which the sender would bootstrap the Set, in order.
 	// It is empty if the sender is not configured to bootstrap.
 	Founders []string `json:"founders,omitempty"`
-	// FoundClosed requests that a new Set serve nothing until it is restored. Nodes pass this
-	// request on to their peers until the Set is bootstrapped.
+	// FoundClosed requests that a newly bootstrapped Set stay out of service until it is restored.
+	// Nodes forward the request to their peers until the Set is bootstrapped.
 	FoundClosed bool `json:"found_closed,omitempty"`
 	// Members maps the members that the sender knows to their Raft addresses.
 	Members map[string]string `json:"members,omitempty"`
@@ -45,16 +45,16 @@ type Preamble struct {
 	// recipient connects back and sends that nonce in the Asks field (caller.go).
 	Call string `json:"call,omitempty"`
 	Asks string `json:"asks,omitempty"`
-	// Marks identifies recent versions of the sender's data directory. Seen is the newest version
-	// of the recipient's directory that the sender knows of. Together they reveal a node that was
-	// started from an old copy.
+	// Marks lists recent versions of the sender's data directory. Seen is the newest version of the
+	// recipient's directory that the sender has seen. If the recipient's directory never had that
+	// version, the recipient was started from an old copy.
 	Marks disk.Marks `json:"marks,omitempty"`
 	Seen  disk.Mark  `json:"seen"`
 	// Page is the checksum from the sender's latest consistency check between replicas.
 	Page *PageDigest `json:"page,omitempty"`
 	// Idle is set if the sender has neither joined the Raft group nor accepted data from a leader.
-	// Peers then ignore the version of its data directory. An operator can thus still restore a
-	// directory that was replaced by mistake.
+	// Peers do not record the version of an idle node's data directory. If an operator replaced
+	// that directory by mistake, the original can therefore still be put back.
 	Idle bool `json:"idle,omitempty"`
 	// MaxVersion is the highest cluster version that the sender's binary supports; 0 means 1.
 	MaxVersion uint32 `json:"max_version,omitempty"`

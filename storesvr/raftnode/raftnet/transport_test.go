@@ -64,7 +64,6 @@ func testLayerOf(t *testing.T, id, cluster, set string, own *certs.Own) *streamL
 	return l
 }
 
-// This helper sets the node ID that outgoing connections expect to reach.
 func (l *streamLayer) want(node string) {
 	h := l.host.(testHost)
 	h.wants = node

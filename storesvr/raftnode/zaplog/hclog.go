@@ -27,7 +27,7 @@ func (s sink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 	switch {
 	case level < hclog.Debug:
 		return
-	case level == hclog.Debug, msg == connectionEnded: // a verified peer or this node closed the connection, which is routine
+	case level == hclog.Debug, msg == connectionEnded: // a closed connection is routine, so log it at debug level
 		to = zapcore.DebugLevel
 	case level == hclog.Info:
 		to = zapcore.InfoLevel

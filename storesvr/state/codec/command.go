@@ -11,8 +11,8 @@ import (
 // tagBatch and tagRound are the type bytes of the two commands that have hand-written encodings.
 const tagBatch, tagRound = 1, 49
 
-// This table lists every command type by its tag, the second byte of its encoding. Tags are stored
-// in logs, so they must never be renumbered.
+// commands lists every command type by its tag, the second byte of its encoding. Tags are stored in
+// logs, so they must never be renumbered.
 var commands = [...]state.Command{
 	tagBatch: state.Batch{}, 2: state.Genesis{}, 3: state.PutStore{}, 4: state.DropStore{},
 	5: state.Register{}, 6: state.Resume{}, 7: state.Expire{}, 8: state.Leave{},
@@ -100,9 +100,8 @@ func EncodeMeta(dst []byte, m *state.Meta) []byte {
 	return encode(dst, reflect.ValueOf(m).Elem())
 }
 
-// EncodeStoredMeta is like EncodeMeta, but for the state file. From cluster version 4 on, it labels
-// the data with the current cluster version even if an older format would do. A binary that is too
-// old then refuses to start.
+// EncodeStoredMeta is like EncodeMeta, but for the state file. From cluster version 4 on, it always
+// encodes in the format of the current cluster version, so that an older binary refuses to start.
 func EncodeStoredMeta(dst []byte, m *state.Meta) []byte {
 	v := reflect.ValueOf(m).Elem()
 	version := versionOf(v)

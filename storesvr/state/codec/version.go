@@ -61,7 +61,7 @@ func schemaOf(t reflect.Type) *schema {
 	return s
 }
 
-// This pseudo-version marks a field that is tagged `since:"never"` and is not encoded.
+// Fields tagged `since:"never"` get this version, and are not encoded.
 const never = math.MaxUint8
 
 func fieldSince(f reflect.StructField) byte {

@@ -70,7 +70,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	}
 	defer c.Close()
 	for range *conversations {
-		d.convs = append(d.convs, "demo_"+uuid.NewString()) // fresh names let the demo be rerun
+		d.convs = append(d.convs, "demo_"+uuid.NewString())
 	}
 	return d.chat(ctx, c)
 }
@@ -80,7 +80,7 @@ func (d *demo) chat(ctx context.Context, numbers im.Numbers) error {
 	var stored, lost atomic.Int64
 	store.Lose = func(m im.Message) bool {
 		n := stored.Add(1)
-		// Never lose the final message, because a loss is detected only through a later message.
+		// Keep each conversation's final message, because devices need it to detect earlier losses.
 		if d.lose > 0 && n%int64(d.lose) == 0 && m.From != "demo" {
 			lost.Add(1)
 			return true
@@ -111,7 +111,7 @@ func (d *demo) chat(ctx context.Context, numbers im.Numbers) error {
 	begin := time.Now()
 	err := d.write(ctx, sender)
 	last := map[string]int64{}
-	for _, conv := range d.convs { // a final message lets devices detect all earlier losses
+	for _, conv := range d.convs {
 		var m im.Message
 		if err == nil {
 			m, err = sender.Send(ctx, im.Draft{ID: im.ID(uuid.New()), Conv: conv, From: "demo", Body: "bye"})

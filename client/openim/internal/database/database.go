@@ -1,5 +1,5 @@
 // Package database stubs OpenIM's database package, so that a test can run the manual's example.
 package database
 
-// SeqTime is a conversation's last number, and the Unix time in milliseconds at which it was taken.
+// SeqTime holds a conversation's last number and its allocation time, in Unix milliseconds.
 type SeqTime struct{ Seq, Time int64 }

@@ -39,19 +39,19 @@ type Preparer interface {
 	Prepare(*cobra.Command) (start bool, err error)
 }
 
-// Running is a started server.
+// Running holds the functions and channels that control a running server.
 type Running struct {
 	// Ready returns nil if the server is serving, and otherwise the reason why it is not.
 	Ready func() error
 	// ReadyLine is printed after the word "ready" once the server is serving.
 	ReadyLine string
-	// Failed delivers the server's fatal error. It may be nil.
+	// Failed is an optional channel that delivers the server's fatal error.
 	Failed <-chan error
 	// Stop shuts the server down gracefully, and gives up when ctx ends.
 	Stop func(context.Context) error
-	// These fields support restarting the server within the same process, by exec. Restarts
-	// delivers the requests, and is nil if this is unsupported. The Yield function stops the server
-	// but keeps its shared memory. Listeners holds the sockets to keep open.
+	// Restarts delivers requests to restart the server in place (by exec), and is nil if the server
+	// does not support that. Yield stops the server but keeps its shared memory. Listeners are the
+	// sockets that stay open during the restart.
 	Restarts  *Restarts
 	Yield     func()
 	Listeners []net.Listener
@@ -165,8 +165,8 @@ func serve(c *cobra.Command, log *zap.Logger, stopTimeout *time.Duration, start 
 	}
 }
 
-// startWhenDiskHasSpace starts the server, and retries while the disk is full. If the error
-// argument is not nil, it also pauses before the first attempt.
+// startWhenDiskHasSpace starts the server, and retries while the disk is full. A caller that has
+// just seen a disk-full error passes it in, which delays the first attempt.
 func startWhenDiskHasSpace(ctx context.Context, log *zap.Logger, full error, start func(*zap.Logger) (*Running, error)) (*Running, error) {
 	for told := false; ; {
 		if full != nil && !told {

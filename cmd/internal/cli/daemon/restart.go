@@ -46,9 +46,9 @@ const (
 	self = "/proc/self/exe"
 )
 
-// Restartable adds flags for checking a new binary before a restart. The callback identifies this
-// binary's shared-memory format, which is compared with the running server's. The callback must
-// fail if the server would be unable to start.
+// Restartable adds the flags with which a running server checks a new binary before restarting into
+// it. The callback returns an ID of this binary's shared-memory format, for comparison with the
+// running server's. It must return an error if this binary could not start.
 func Restartable(c *cobra.Command, heritage func() (string, error)) *cobra.Command {
 	running := c.Flags().String(checkFlag, "", "like --check-config, but exit with status 3 if this binary cannot resume the given arena format")
 	version := c.Flags().Uint32(versionFlag, 1, "fail if this binary does not support the given cluster version")
@@ -82,29 +82,29 @@ func errTooOld(version uint32) error {
 // Restarts validates and queues requests to restart a server in place.
 type Restarts struct {
 	compatibilityID string
-	// requests holds at most one pending restart. Its value is true if the server needs a full
-	// graceful stop first.
+	// requests holds at most one pending restart. The value is true if the server must stop
+	// gracefully first, instead of leaving its counters in shared memory.
 	requests    chan bool
 	mustRelease atomic.Pointer[func() bool]
 	version     atomic.Pointer[func() uint32]
 }
 
-// NewRestarts returns the restart queue of a server. The argument is the compatibility ID of the
+// NewRestarts returns the restart queue of a server. The argument identifies the format of the
 // server's shared memory; see [Restartable].
 func NewRestarts(heritage string) *Restarts {
 	return &Restarts{compatibilityID: heritage, requests: make(chan bool, 1)}
 }
 
-// ReleaseIf sets a condition under which the server returns its unused numbers to the stores before
-// it restarts.
+// ReleaseIf registers a function that is checked for each restart. If it returns true, the server
+// releases its unused numbers to the stores before restarting.
 func (r *Restarts) ReleaseIf(condition func() bool) { r.mustRelease.Store(&condition) }
 
 // RequireVersion makes [Restarts.Ask] refuse a binary that does not support the current cluster
 // version.
 func (r *Restarts) RequireVersion(current func() uint32) { r.version.Store(&current) }
 
-// Ask checks the installed binary and, if the check passes, schedules a restart in place. It
-// reports whether the server will first return its unused numbers to the stores.
+// Ask requests a restart in place, after checking that the installed binary can take over. The
+// result is true if the server will release its unused numbers to the stores before restarting.
 func (r *Restarts) Ask(ctx context.Context) (handsBack bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -154,8 +154,8 @@ func restartInPlace(first, second context.Context, log *zap.Logger, r *Running, 
 	if !handsBack {
 		r.Yield()
 	} else if failure := stop(second, r, timeout); failure != nil {
-		// The graceful stop failed, so some counters may remain in shared memory. Run the old
-		// binary again, because the new one may be unable to read them.
+		// The failed stop may have left counters in shared memory. The new binary may be unable to
+		// read them, so restart with the old binary.
 		next, err = self, failure
 	}
 	if second.Err() != nil || handsBack && err == nil && first.Err() != nil {
@@ -226,7 +226,7 @@ func (in inherited) listen(addr string) (net.Listener, error) {
 	var err error
 	if left := in[addr]; len(left) > 0 {
 		ln, err = net.FileListener(left[0])
-		left[0].Close() // FileListener duplicated the descriptor
+		left[0].Close()
 		in[addr] = left[1:]
 	} else {
 		ln, err = net.Listen("tcp", addr)

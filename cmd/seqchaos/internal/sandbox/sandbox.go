@@ -21,7 +21,7 @@ const (
 	unusedMAC = "02:00:00:00:00:00"
 )
 
-// Probe reports why this user cannot create a sandbox, or nil.
+// Probe returns an error if the current OS user cannot create a sandbox.
 func Probe() error {
 	for _, program := range []string{"ip", "unshare", "nsenter", "mount"} {
 		if _, err := exec.LookPath(program); err != nil {

@@ -15,9 +15,9 @@ const (
 	unknownRole role = iota
 	keyRole
 	valueRole
-	// nextRole is a column with the next number to issue, such as next_val.
+	// nextRole marks a column that holds the next number to issue, such as next_val.
 	nextRole
-	// otherRole is a column known to hold neither the key nor the last number, such as min_seq.
+	// otherRole marks a column that is known to be irrelevant, such as min_seq.
 	otherRole
 )
 
@@ -37,8 +37,8 @@ var (
 	settingName = regexp.MustCompile(`^((min|minimum|start) ?val(ue)?|increment( by)?|cycle( option)?)$`)
 	// clearName matches column names that almost always hold the last issued number.
 	clearName = regexp.MustCompile(`seq|counter|^(last|latest|cur)|序`)
-	// counterWord matches words that suggest a counter column. If an unrecognized numeric column
-	// has such a name, the user must choose the counter column.
+	// counterWord matches column names that might denote a counter. If an unrecognized numeric
+	// column matches, the user must say explicitly which column holds the counter.
 	counterWord = regexp.MustCompile(`\b(value|val|seq|sequence|counter|position|pos|offset|current|curr?|issued|serial)\b`)
 
 	wordLike = regexp.MustCompile(`^\pL[\pL\s_.()*-]*$`)
@@ -75,8 +75,8 @@ func IsKeyHeader(text string) bool { return roleOf(text) == keyRole }
 
 func isPosition(choice string) bool { return choice != "" && strings.Trim(choice, "0123456789") == "" }
 
-// named returns the indexes of the columns with the given name. Without a name, it guesses from the
-// headers which columns have the wanted role.
+// named returns the indexes of the columns whose header matches choice. If choice is empty or a
+// column number, it returns the columns whose header suggests the wanted role.
 func (r record) named(choice string, want role) (columns []int) {
 	byRole := choice == "" || isPosition(choice)
 	for i, c := range r.cells {

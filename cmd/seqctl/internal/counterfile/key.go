@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// The values of Options.KeyFormat.
+// Options.KeyFormat accepts these values.
 const (
 	textKeys    = "text"
 	integerKeys = "integer"
@@ -36,7 +36,7 @@ func isDamage(r rune) bool {
 }
 
 // parseKey returns the key in a cell. It rejects a key that the exporting tool has probably
-// altered: the import would advance the wrong key, and the real one would restart at 1.
+// altered. Importing it would advance the wrong counter, and leave the right one to restart at 1.
 func (r *Reader) parseKey(c cell, exact bool) (string, error) {
 	key, format := c.text, r.options.KeyFormat
 	switch {

@@ -118,8 +118,8 @@ func (r *Reader) findLayout(head []line) error {
 			r.titles = append(r.titles, rec.line)
 		}
 	}
-	// sqlite3 and mysql never add quotes to tab- or pipe-separated output. In such a file, quotes
-	// around only some keys may be part of the data.
+	// sqlite3 and mysql never quote tab- or pipe-separated values. If such a file has unquoted
+	// keys, any quotes around other keys may be literal characters.
 	r.quotesUnusual = strings.Contains("\t|", r.delimiter) && slices.ContainsFunc(records[len(above):], func(rec record) bool {
 		return !rec.at(r.key).quoted && !isPosition(rec.at(r.key).text)
 	})

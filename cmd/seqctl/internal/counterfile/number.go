@@ -22,7 +22,7 @@ var (
 	errNotCounter = errors.New("is not an integer from 0 to 9223372036854775807")
 )
 
-// exactDigits is how many digits survive in a spreadsheet or a float64.
+// exactDigits is how many decimal digits a spreadsheet or a float64 stores without rounding.
 const exactDigits = 15
 
 // parseNumber parses a counter value. Its errors are sentence fragments, which the caller appends

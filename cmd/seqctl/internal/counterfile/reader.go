@@ -61,8 +61,8 @@ type Row struct {
 	Line int
 	// Err is the reason why the row is invalid, or nil.
 	Err error
-	// Doubt, if set, warns that the tool that wrote the file may have altered the key. The Key
-	// field still holds the text as it was read.
+	// Doubt is a warning that the exporting tool may have altered the key, or nil. Reader does not
+	// try to repair such a key.
 	Doubt error
 }
 
@@ -79,8 +79,7 @@ type Reader struct {
 	header, shape record
 	// key, field and value are column indexes, or -1.
 	key, field, value int
-	// r.wide is true if there are more than two columns. r.exported is true if the file has the
-	// header that seqctl export writes.
+	// wide means more than two columns. exported means that the header matches seqctl export's.
 	wide, exported, quotesUnusual bool
 	// isNext is true if the value column holds the next number to issue.
 	isNext bool

@@ -21,8 +21,7 @@ type record struct {
 	line
 	cells []cell
 	err   error
-	// If the record is a footer such as "(3 rows)", this field holds its row count. A footer has no
-	// cells.
+	// stated is the row count in a footer line such as "(3 rows)". A footer has no cells.
 	stated string
 }
 

@@ -27,14 +27,13 @@ type Plan struct {
 	Backup string
 	Meta   *state.Meta
 	Self   state.StoreNode
-	// Supersedes is the Set's identity (bootstrap ID) before the recovery. The new ID must be
-	// later.
+	// Supersedes is the Set's bootstrap ID before the recovery. The recovered Set gets a newer one.
 	Supersedes string
-	// Reopens lists the restores made since the backup, followed by this recovery.
+	// Reopens lists, in order, each restore since the backup. The last entry is this recovery.
 	Reopens []Reopen
 }
 
-// Reopen is the time and margin of one restore.
+// Reopen records when a restore happened and the safety margin that it added to all counters.
 type Reopen struct {
 	TimeMS int64
 	Margin terms.Seq
@@ -87,7 +86,7 @@ func (p *Plan) load(keys *disk.Store) (*state.State, error) {
 }
 
 func (p *Plan) advance(st *state.State) error {
-	st.Closed = "" // the Close command below has no effect unless this is empty
+	st.Closed = "" // state.Close has no effect on a Set that is already closed
 	for _, r := range p.Reopens {
 		reopen := state.Reopen{Margin: r.Margin}
 		if st.ClusterVersion() >= state.RecoveryVersion {
@@ -108,8 +107,8 @@ func (p *Plan) advance(st *state.State) error {
 	return state.Check(&state.State{Meta: st.Meta})
 }
 
-// startRaft writes the initial Raft snapshot. It names the only member, and is later sent to stores
-// that join.
+// startRaft writes the initial Raft snapshot, with this store as the only member. Stores that join
+// later receive this snapshot.
 func (p *Plan) startRaft(d *disk.Dir, st *state.State) error {
 	const term = 1
 	if err := d.Log.SetUint64([]byte("CurrentTerm"), term); err != nil {

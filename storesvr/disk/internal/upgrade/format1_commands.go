@@ -11,9 +11,9 @@ import (
 
 // retagged maps format 1 command tags to current ones, for commands whose fields have not changed.
 var retagged = map[byte]byte{
-	2: 3, 3: 4, 4: 5, 6: 7, 7: 8, 8: 9, 9: 10, // the tags of PutStore, DropStore, Register, Expire, Leave, Assign and SetDraining
-	16: 19, 17: 20, 21: 24, 22: 25, // tags of the commands Thaw, Seal, Discard and EndMove
-	24: 27, 25: 28, 26: 29, 30: 34, 31: 35, 32: 36, // the tags of CreateSet, UpdateSet, RetireSet, AbortPart, EndPart and AbortMove
+	2: 3, 3: 4, 4: 5, 6: 7, 7: 8, 8: 9, 9: 10, // commands PutStore, DropStore, Register, Expire, Leave, Assign and SetDraining
+	16: 19, 17: 20, 21: 24, 22: 25, // commands Thaw, Seal, Discard and EndMove
+	24: 27, 25: 28, 26: 29, 30: 34, 31: 35, 32: 36, // commands CreateSet, UpdateSet, RetireSet, AbortPart, EndPart and AbortMove
 }
 
 func decodeCommand1(b []byte) (state.Command, error) {

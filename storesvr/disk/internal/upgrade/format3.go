@@ -14,8 +14,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 )
 
-// Format 3 differs from the current one only in raft.db, a plain bbolt file with the
-// buckets "entries" and "head". Each value ends with a checksum of its key and itself.
+// Format 3 differs from the current format only in raft.db, which is a plain bbolt file with the
+// buckets "entries" and "head". Each value ends with a checksum that covers the key and the value.
 
 // logSummary3 is the first and last index, the number of entries and the sum of their checksums.
 type logSummary3 struct{ First, Last, Count, Sum uint64 }

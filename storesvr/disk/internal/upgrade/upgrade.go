@@ -26,7 +26,7 @@ import (
 
 const stagingDir = "upgrade"
 
-// parts are the files and directories that a conversion may replace.
+// parts lists the files and subdirectories that a format conversion may replace.
 var parts = []string{files.RaftFile, files.StateFile, snapshots.SnapshotsDir}
 
 // BuildState writes a state file from a snapshot stream, or an empty one if the stream is nil.
@@ -89,8 +89,8 @@ func Finish(dir string) error {
 	return errors.Join(remove(staging), files.SyncDir(dir))
 }
 
-// View writes a current-format copy of dir into an empty directory (the view parameter), and leaves
-// dir unchanged. Files that need no conversion become symbolic links.
+// View copies dir into an empty directory and converts the copy to the current format. It leaves
+// dir unchanged. Files that need no conversion are linked symbolically instead of copied.
 func View(dir, view string, format int, build BuildState) error {
 	dir, err := filepath.Abs(dir)
 	if err != nil {

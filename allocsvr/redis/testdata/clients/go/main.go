@@ -1,5 +1,5 @@
-// Clients tries redigo and rueidis in their default settings, as a chat back end
-// uses them. It is a module of its own, so that nobody else needs them.
+// Command clients tests the server with the redigo and rueidis libraries in their default settings.
+// It is a separate module, so that the main module does not depend on them.
 //
 //	go run . HOST PORT
 package main

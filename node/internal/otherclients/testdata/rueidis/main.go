@@ -1,4 +1,4 @@
-// Command rueidis increments counters in each mode of rueidis, as redis_test.go describes.
+// Command rueidis increments counters with the rueidis client in plain, Sentinel and cluster mode.
 package main
 
 import (
