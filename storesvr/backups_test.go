@@ -78,7 +78,7 @@ func TestLaggingStoreWritesNoBackup(t *testing.T) {
 	}
 }
 
-func TestPeakAllocationRateIsReplicatedAfterSmallCounterIncrease(t *testing.T) {
+func TestLeaderReplicatesNewPeakAllocationRate(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		g.owner("a1").extend(uid(1), 50_000)
 		eventually(t, time.Minute, "the peak rate in a follower's state", func() bool { return metaOf(t, g.follower()).Recovery.Growth.Peak == 5000 })
@@ -96,7 +96,7 @@ func (r *backupRecorder) Send(c *seqpb.BackupChunk) error {
 	return nil
 }
 
-func TestOutOfServiceSetRejectsBackupUnlessItWillNotBeSaved(t *testing.T) {
+func TestOutOfServiceSetAllowsOnlyTransientBackups(t *testing.T) {
 	simulate(t, 1, func(c *Config) { c.FoundClosed = true }, func(t *testing.T, g *group) {
 		for _, transient := range []bool{false, true} {
 			var stream backupRecorder

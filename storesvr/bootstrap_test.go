@@ -8,7 +8,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-func TestNewSetStartsOutOfServiceIfAnyStoreIsConfiguredSo(t *testing.T) {
+func TestNewSetStartsOutOfServiceIfOneStoreRequestsIt(t *testing.T) {
 	// Elections are random, so repeat until a store with the default configuration wins.
 	for otherLed := false; !otherLed && !t.Failed(); {
 		simulate(t, 3, func(c *Config) { c.FoundClosed = c.ID == "n3" }, func(t *testing.T, g *group) {

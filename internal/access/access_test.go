@@ -273,7 +273,7 @@ func TestBrowserLoginTicketIsValidForOneUserAndExpires(t *testing.T) {
 	}
 }
 
-func TestRedisCutoverCoversOnlyMatchingKeysAndIdentifiesNodesByToken(t *testing.T) {
+func TestRedisCutoverAppliesOnlyToMatchingKeys(t *testing.T) {
 	u, err := Users{}.Begin(Cutover{ID: "1", Addr: "h:6379", Password: "p", Pattern: "seq:*", Names: "conv"}, "key")
 	if err != nil {
 		t.Fatal(err)

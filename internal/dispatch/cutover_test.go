@@ -22,7 +22,7 @@ func (l racingCutoverLocal) Alloc(r *Request) error {
 	return err
 }
 
-func TestAllocationFailsIfRedisCutoverOfItsKeyStartsMeanwhile(t *testing.T) {
+func TestAllocationFailsIfRedisCutoverStartsDuringRequest(t *testing.T) {
 	for _, run := range []func(*Request){func(r *Request) { r.Run() }, func(r *Request) { r.TryRun() }} {
 		guard := access.NewGuard()
 		p := New(Config{Local: racingCutoverLocal{guard: guard}, Guard: guard, MaxKeys: 2, MaxCount: 1})
