@@ -139,7 +139,7 @@ func (c *Combiner) expect(answered []Batch, took time.Duration) {
 	c.expected, c.deadline = 0, time.Now().Add(min(took, waitMax))
 	// Wait only if the last two commits were both busy, because a single burst may not repeat.
 	if min(callers, c.lastCallers) >= busyCallers {
-		c.expected = min(callers*7/8, maxOps/2)
+		c.expected = min(callers*15/16, maxOps/2)
 	}
 	c.lastCallers = callers
 }
