@@ -25,9 +25,15 @@ type call struct {
 	// The seen field is the last route table that this call has handled. A newer table triggers
 	// rerouting.
 	seen *router.Table
-	// completed receives each operation when its attempt ends. It has room for all operations in
-	// flight, so a send never blocks.
+	// completed receives each operation when its attempt ends, and nil when the tick timer fires. It
+	// has room for all operations in flight and one tick, so a send never blocks.
 	completed chan *op
+	// The tick timer limits awaitBriefly. It keeps running after the call ends, so that the next call
+	// that reuses this memory need not set it. ticking is true until the timer's nil is received.
+	tick    *time.Timer
+	ticking bool
+	// slow is set once the call must also watch its timeouts and the route table.
+	slow bool
 
 	ready    []*op
 	delayed  []*op // ops waiting for their back-off to end
@@ -70,7 +76,7 @@ func (k *call) backlog(set string) *setBacklog {
 	return &k.backlogs[len(k.backlogs)-1]
 }
 
-func (k *call) capacity() int { return cap(k.completed) - k.numOutstanding }
+func (k *call) capacity() int { return cap(k.completed) - 1 - k.numOutstanding }
 
 func (k *call) begin(ctx context.Context) {
 	k.ctx = ctx
@@ -78,7 +84,7 @@ func (k *call) begin(ctx context.Context) {
 	if !ok {
 		d = time.Now().Add(k.c.opts.budget)
 	}
-	k.deadline, k.ownTimer = d, !ok
+	k.deadline, k.ownTimer, k.slow = d, !ok, !ok && k.c.opts.budget < briefWait
 }
 
 func (k *call) run() {
@@ -91,6 +97,9 @@ func (k *call) run() {
 		t, changed := k.c.routes.hub.Watch()
 		if t != k.seen {
 			k.reroute(t)
+			continue
+		}
+		if !k.slow && len(k.delayed) == 0 && k.strandedAt.IsZero() && k.awaitBriefly() {
 			continue
 		}
 		select {
@@ -244,6 +253,9 @@ func (k *call) route(o *op, prev *node) *node {
 
 func (k *call) collect(o *op) {
 	for {
+		if o == nil {
+			k.ticking, k.slow = false, true
+		}
 		for o != nil {
 			next := o.next
 			k.untrack(o)
@@ -344,8 +356,8 @@ func (c *Client) bulk(n int) *bulk {
 		b = &bulk{ops: make([]op, n), slots: make([]*op, 2*n)}
 		b.c = c
 	}
-	if away := min(n, outstandingMax(c.opts)*max(1, len(c.routes.hub.Load().Sets))); cap(b.completed) < away {
-		b.completed = make(chan *op, away)
+	if away := min(n, outstandingMax(c.opts)*max(1, len(c.routes.hub.Load().Sets))); cap(b.completed) <= away {
+		b.makeChannel(away)
 	}
 	b.ops, b.slots = b.ops[:n], b.slots[:2*n]
 	b.ready, b.outstanding = b.slots[:n:n], b.slots[n:]

@@ -187,7 +187,7 @@ func (c *Client) one(ctx context.Context, m method, req Request) (Result, error)
 	if s == nil {
 		s = &singleCall{}
 		s.c = c
-		s.completed = make(chan *op, 1)
+		s.makeChannel(1)
 		s.finish = func(o *op, err error) { s.final, s.err = o, err }
 	}
 	if err := s.op.init(c.routes.hub.Load(), &s.call, m, 0, &req); err != nil {

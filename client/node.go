@@ -28,7 +28,7 @@ type node struct {
 	stalled atomic.Int32
 
 	mu    sync.Mutex // guards the fields below
-	lanes map[laneKey]*lane
+	lanes []*lane
 	conn  Conn
 	// refs counts the users of the connection: batches in flight, subscriptions and unbatched
 	// calls. The connection stays open while the count is above 0.
@@ -43,11 +43,6 @@ type node struct {
 	due     time.Time
 	// unhook unregisters the callback that cancels this node's batches when the client closes.
 	unhook func() bool
-}
-
-type laneKey struct {
-	method method
-	space  terms.SpaceID
 }
 
 // lane is a node's queue of operations that can share a batch, because they have the same method
@@ -76,11 +71,8 @@ func (n *node) enqueue(ops []*op) (refused []*op, retired bool) {
 		n.mu.Unlock()
 		return ops, true
 	}
-	var l *lane
 	for i, o := range ops {
-		if l == nil || !l.accepts(o) {
-			l = n.lane(o)
-		}
+		l := n.lane(o)
 		if len(l.queue) >= n.pool.opts.queue {
 			l.queue = slices.DeleteFunc(l.queue, func(o *op) bool { return o.state.Load() == opAbandoned })
 			if len(l.queue) >= n.pool.opts.queue {
@@ -97,17 +89,14 @@ func (n *node) enqueue(ops []*op) (refused []*op, retired bool) {
 	return refused, false
 }
 
-func (l *lane) accepts(o *op) bool {
-	return l.method == o.method && l.space.ID == o.space.ID
-}
-
 func (n *node) lane(o *op) *lane {
-	k := laneKey{o.method, o.space.ID}
-	l := n.lanes[k]
-	if l == nil {
-		l = &lane{method: o.method, space: *o.space}
-		n.lanes[k] = l
+	for _, l := range n.lanes {
+		if l.method == o.method && l.space.ID == o.space.ID {
+			return l
+		}
 	}
+	l := &lane{method: o.method, space: *o.space}
+	n.lanes = append(n.lanes, l)
 	return l
 }
 
@@ -238,7 +227,7 @@ func (p *pool) get(addr string) *node {
 	defer p.mu.Unlock()
 	n := p.nodes[addr]
 	if n == nil {
-		n = &node{pool: p, addr: addr, lanes: make(map[laneKey]*lane)}
+		n = &node{pool: p, addr: addr}
 		n.unhook = context.AfterFunc(p.base, n.giveUpAll)
 		p.nodes[addr] = n
 	}

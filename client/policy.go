@@ -219,28 +219,6 @@ func (k *call) wake() {
 	}
 }
 
-// arm sets the call's timer for the next retry or timeout. It returns nil if no timer is needed.
-func (k *call) arm() <-chan time.Time {
-	if !k.ownTimer && len(k.delayed) == 0 && k.strandedAt.IsZero() {
-		return nil
-	}
-	next := k.deadline
-	for _, o := range k.delayed {
-		if o.due.Before(next) {
-			next = o.due
-		}
-	}
-	if !k.strandedAt.IsZero() && k.strandedAt.Before(next) {
-		next = k.strandedAt
-	}
-	if k.timer == nil {
-		k.timer = time.NewTimer(time.Until(next))
-	} else {
-		k.timer.Reset(time.Until(next))
-	}
-	return k.timer.C
-}
-
 // reroute applies a new route table to a call. It immediately retries the operations that were
 // waiting for new routes, and the reads that are in flight to a key's former owner.
 //

@@ -1,0 +1,56 @@
+package client
+
+import "time"
+
+// briefWait is the longest that a call waits without watching the route table.
+const briefWait = 40 * time.Millisecond
+
+// makeChannel prepares the call for up to n operations in flight.
+func (k *call) makeChannel(n int) {
+	k.completed, k.tick, k.ticking = make(chan *op, n+1), nil, false
+}
+
+// awaitBriefly waits for results for at most briefWait, and returns false if the context ends. Most
+// calls finish within that time, which saves them a timer and a lock that all callers share.
+func (k *call) awaitBriefly() bool {
+	if completed := k.completed; k.tick == nil {
+		k.tick = time.AfterFunc(briefWait, func() { completed <- nil })
+	} else if !k.ticking {
+		k.tick.Reset(briefWait)
+	}
+	k.ticking = true
+	done := k.ctx.Done()
+	if done == nil {
+		k.collect(<-k.completed)
+		return true
+	}
+	select {
+	case o := <-k.completed:
+		k.collect(o)
+		return true
+	case <-done:
+		return false
+	}
+}
+
+// arm sets the call's timer for the next retry or timeout. It returns nil if no timer is needed.
+func (k *call) arm() <-chan time.Time {
+	if !k.ownTimer && len(k.delayed) == 0 && k.strandedAt.IsZero() {
+		return nil
+	}
+	next := k.deadline
+	for _, o := range k.delayed {
+		if o.due.Before(next) {
+			next = o.due
+		}
+	}
+	if !k.strandedAt.IsZero() && k.strandedAt.Before(next) {
+		next = k.strandedAt
+	}
+	if k.timer == nil {
+		k.timer = time.NewTimer(time.Until(next))
+	} else {
+		k.timer.Reset(time.Until(next))
+	}
+	return k.timer.C
+}
