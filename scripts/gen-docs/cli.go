@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -13,7 +14,7 @@ import (
 
 const cliIntro = "# Command-line reference\n\n" +
 	"The help text of [seqctl](#seqctl), [seqsvr](#seqsvr), [seqbench](#seqbench) and [seqchaos](#seqchaos). " +
-	"Global flags are listed once, with the parent command. For `allocsvr` and `storesvr`, see [configuration](configuration.md).\n"
+	"Global flags and `--help` are listed once, with the parent command. For `allocsvr` and `storesvr`, see [configuration](configuration.md).\n"
 
 // cliPage builds the binaries into dir and runs them to collect their help texts. Their commands
 // are defined in main packages, which cannot be imported.
@@ -32,6 +33,9 @@ func cliPage(ctx context.Context, dir string) (string, error) {
 	return b.String(), nil
 }
 
+// helpFlag matches the line of --help, which the page lists only once per binary.
+var helpFlag = regexp.MustCompile(`(?m)^  -h, --help.*\n`)
+
 func writeHelp(ctx context.Context, b *strings.Builder, dir string, command []string) error {
 	title := strings.Join(command, " ")
 	cmd := exec.CommandContext(ctx, filepath.Join(dir, command[0]), slices.Concat(command[1:], []string{"--help"})...)
@@ -41,6 +45,9 @@ func writeHelp(ctx context.Context, b *strings.Builder, dir string, command []st
 		return fmt.Errorf("%s --help: %w: %s", title, err, out)
 	}
 	help, _, _ := strings.Cut(string(out), "\nGlobal Flags:\n")
+	if len(command) > 1 {
+		help = strings.TrimSuffix(helpFlag.ReplaceAllString(help, ""), "\nFlags:\n")
+	}
 	fmt.Fprintf(b, "\n#%s %s\n\n```text\n%s\n```\n", strings.Repeat("#", len(command)), title, strings.TrimSpace(help))
 	for _, sub := range subcommands(help) {
 		if err := writeHelp(ctx, b, dir, slices.Concat(command, []string{sub})); err != nil {
