@@ -59,22 +59,30 @@ func (s Steps) Least() terms.Seq {
 }
 
 // Check validates the policy.
-func (s Steps) Check() error {
-	switch {
-	case !s.Adaptive && (s.Step < 1 || s.Step > terms.MaxSeq):
-		return fmt.Errorf("a step of %d is outside [1, %d]", s.Step, terms.MaxSeq)
-	case !s.Adaptive:
-		return nil
-	case s.Min < 1:
-		return errors.New("the minimum step must be at least 1")
-	case s.Max < s.Min:
-		return fmt.Errorf("the maximum step, %d, is below the minimum, %d", s.Max, s.Min)
-	case s.Max > AdaptiveMaxMax:
-		return fmt.Errorf("the maximum step, %d, is above %d", s.Max, AdaptiveMaxMax)
-	case s.Target < TargetMin || s.Target > TargetMax:
-		return fmt.Errorf("a target of %v is outside [%v, %v]", s.Target, TargetMin, TargetMax)
+func (s Steps) Check() (err error) {
+	s.Problems(func(setting, format string, a ...any) {
+		err = errors.Join(err, fmt.Errorf(setting+": "+format, a...))
+	})
+	return err
+}
+
+// Problems calls report for each invalid field, with the name of the field's setting.
+func (s Steps) Problems(report func(setting, format string, a ...any)) {
+	if !s.Adaptive {
+		if s.Step < 1 || s.Step > terms.MaxSeq {
+			report("step", "%d is outside [1, %d]", s.Step, terms.MaxSeq)
+		}
+		return
 	}
-	return nil
+	if s.Max < 1 || s.Max > AdaptiveMaxMax {
+		report("step_max", "%d is outside [1, %d]", s.Max, AdaptiveMaxMax)
+	}
+	if s.Min < 1 || s.Min > s.Max {
+		report("step_min", "%d is outside [1, step_max = %d]", s.Min, s.Max)
+	}
+	if s.Target < TargetMin || s.Target > TargetMax {
+		report("step_target", "%v is outside [%v, %v]", s.Target, TargetMin, TargetMax)
+	}
 }
 
 // stepBuckets holds the upper bounds of the reservation size histogram's buckets.

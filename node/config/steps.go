@@ -43,23 +43,24 @@ func (s *Steps) Declare(fs *pflag.FlagSet) {
 
 // Check returns an error for each invalid setting. It builds the errors with the given function.
 func (s *Steps) Check(problem ProblemOf) (problems []error) {
-	add := func(bad bool, key, format string, a ...any) {
-		if bad {
-			problems = append(problems, problem(key, format, a...))
-		}
+	add := func(key, format string, a ...any) { problems = append(problems, problem(key, format, a...)) }
+	if s.Policy != policyAuto && s.Policy != policyFixed && s.Policy != policyAdaptive {
+		add("step_policy", "%q: want auto, fixed or adaptive", s.Policy)
 	}
-	add(s.Policy != policyAuto && s.Policy != policyFixed && s.Policy != policyAdaptive, "step_policy", "%q: want auto, fixed or adaptive", s.Policy)
-	add(s.Step < 1 || s.Step > stepMax, "step", "%d is outside [1, 2^40]", s.Step)
-	add(s.Max < 1 || s.Max > uint64(sections.AdaptiveMaxMax), "step_max", "%d is outside [1, %d]", s.Max, sections.AdaptiveMaxMax)
-	add(s.Min < 1 || s.Min > s.Max, "step_min", "%d is outside [1, step_max = %d]", s.Min, s.Max)
-	add(s.Target < sections.TargetMin || s.Target > sections.TargetMax, "step_target", "%v is outside [%v, %v]", s.Target, sections.TargetMin, sections.TargetMax)
+	if s.Step < 1 || s.Step > stepMax { // stricter than the limit of package sections
+		add("step", "%d is outside [1, 2^40]", s.Step)
+	}
+	s.adaptive().Problems(add)
 	return problems
+}
+
+func (s *Steps) adaptive() sections.Steps {
+	return sections.Steps{Adaptive: true, Min: terms.Seq(s.Min), Max: terms.Seq(s.Max), Target: s.Target}
 }
 
 // Rules returns the effective reservation size policies for uid keys and for name keys.
 func (s *Steps) Rules() (uids, names sections.Steps) {
-	fixed := sections.Fixed(terms.Seq(s.Step))
-	adaptive := sections.Steps{Adaptive: true, Min: terms.Seq(s.Min), Max: terms.Seq(s.Max), Target: s.Target}
+	fixed, adaptive := sections.Fixed(terms.Seq(s.Step)), s.adaptive()
 	switch s.Policy {
 	case policyFixed:
 		return fixed, fixed
