@@ -139,12 +139,7 @@ func oneToN(numbers []int64, n int) string {
 	return ""
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testenv.Must
 
 // pause sleeps in real time, because these tests run real processes.
 func pause(t *testing.T, d time.Duration) {

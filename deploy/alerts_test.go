@@ -10,12 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testenv.Must
 
 func read(t *testing.T, path string) string {
 	t.Helper()

@@ -1,4 +1,4 @@
-// Package testenv skips slow and long tests, depending on -short and the environment.
+// Package testenv holds the helpers that tests of many packages share.
 package testenv
 
 import (
@@ -22,5 +22,13 @@ func Long(t testing.TB) {
 	Slow(t)
 	if os.Getenv("SEQ_ALL") == "" && os.Getenv("SEQ_LONG") == "" {
 		t.Skip("long: set SEQ_ALL=1")
+	}
+}
+
+// Must ends the test if err is not nil.
+func Must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

@@ -60,14 +60,10 @@ func grpcStatusOf(t *testing.T, addr, method string) string {
 	transport := &http.Transport{Protocols: &protocols}
 	defer transport.CloseIdleConnections()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+addr+"/seqsvr.v1."+method, bytes.NewReader(make([]byte, 5)))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	req.Header.Set("Content-Type", "application/grpc")
 	resp, err := transport.RoundTrip(req)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer resp.Body.Close()
 	_, _ = io.Copy(io.Discard, resp.Body)
 	return resp.Header.Get("Grpc-Status") + resp.Trailer.Get("Grpc-Status")

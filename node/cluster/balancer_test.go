@@ -25,32 +25,24 @@ func TestRedisClientSurvivesNodeLossBehindHAProxy(t *testing.T) {
 		t.Skip("haproxy is not on the PATH: Debian's package of that name has it")
 	}
 	page, err := os.ReadFile("../../docs/reference/redis.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	text := regexp.MustCompile("(?s)```\n(defaults.*?)```").FindSubmatch(page)
 	if text == nil {
 		t.Fatal("there is no balancer on the page")
 	}
 	p := startProcesses(t, ProcessOptions{Redis: true})
 	free, err := freeAddrs(1)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	addresses := []string{":6379", free[0]}
 	for i, m := range p.Allocs[:2] {
 		_, port, _ := net.SplitHostPort(m.HTTPAddr)
 		addresses = append(addresses, fmt.Sprintf("10.0.0.%d:7379 port 7180", i+1), m.RedisAddr+" port "+port)
 	}
 	file := filepath.Join(t.TempDir(), "haproxy.cfg")
-	if err := os.WriteFile(file, []byte(strings.NewReplacer(addresses...).Replace(string(text[1]))), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(file, []byte(strings.NewReplacer(addresses...).Replace(string(text[1]))), 0o600))
 	balancer := exec.Command(program, "-db", "-f", file)
 	balancer.Stderr = os.Stderr
-	if err := balancer.Start(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, balancer.Start())
 	t.Cleanup(func() {
 		_ = balancer.Process.Kill()
 		_ = balancer.Wait()
@@ -73,12 +65,8 @@ func TestRedisClientSurvivesNodeLossBehindHAProxy(t *testing.T) {
 	}
 	incr("at first")
 	for _, m := range p.Allocs[:2] {
-		if err := m.Kill(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, m.Kill())
 		incr("without " + m.ID)
-		if err := m.StartReady(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		must(t, m.StartReady(t.Context()))
 	}
 }

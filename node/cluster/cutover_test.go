@@ -126,9 +126,7 @@ func TestMigrationFromRedisAndRollbackSucceedUnderLoad(t *testing.T) {
 	p := startProcesses(t, ProcessOptions{Redis: true, LeaseTTL: 20 * time.Second})
 	// Each seqctl command that this test runs must appear in the cutover guide.
 	page, err := os.ReadFile("../../docs/use/cutover.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	seqctl := func(line string) {
 		t.Helper()
 		if !strings.Contains(string(page), "$ seqctl cutover "+line+"\n") {
@@ -139,9 +137,7 @@ func TestMigrationFromRedisAndRollbackSucceedUnderLoad(t *testing.T) {
 		begin := time.Now()
 		out, err := c.CombinedOutput()
 		t.Logf("$ seqctl cutover %s (%v)\n%s", line, time.Since(begin).Round(time.Millisecond), out)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 	}
 	apps := make([]*application, 6)
 	for i := range apps {
@@ -172,9 +168,7 @@ func TestMigrationFromRedisAndRollbackSucceedUnderLoad(t *testing.T) {
 	failed = withApplications(t, apps, func() {
 		ctx := t.Context()
 		seqctl("here --yes")
-		if err := p.Allocs[1].Restart(ctx); err != nil {
-			t.Fatal(err)
-		}
+		must(t, p.Allocs[1].Restart(ctx))
 		awaitProgress(apps)
 		old.Stop()
 		time.Sleep(time.Second)
@@ -184,9 +178,7 @@ func TestMigrationFromRedisAndRollbackSucceedUnderLoad(t *testing.T) {
 		restarted := make(chan error)
 		go func() { restarted <- p.Allocs[0].Restart(ctx) }()
 		seqctl("here --yes")
-		if err := <-restarted; err != nil {
-			t.Fatal(err)
-		}
+		must(t, <-restarted)
 	})
 	missing := countMissing(t, apps)
 	t.Logf("%d numbers are missing, %d calls failed", missing, failed)

@@ -57,9 +57,7 @@ var drilled = []string{
 func guide(t *testing.T) string {
 	t.Helper()
 	b, err := os.ReadFile("../../docs/operate/recovery.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return string(b)
 }
 
@@ -228,9 +226,7 @@ func TestRecoveryProcedureForReplacedDisk(t *testing.T) {
 	d.steps["start s3 without bootstrap and peers"] = func() {
 		delete(s3.settings, "bootstrap")
 		delete(s3.settings, "peers")
-		if err := s3.Start(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, s3.Start())
 	}
 	d.run("Replace a store's disk")
 	// Stop another store, so that a quorum depends on the replaced store's vote.
@@ -245,17 +241,13 @@ func TestRecoveryProcedureForStaleReplicas(t *testing.T) {
 	copies := filepath.Join(d.work, "copies")
 	d.stop(d.p.Stores)
 	for _, m := range d.p.Stores {
-		if err := os.CopyFS(filepath.Join(copies, m.ID), os.DirFS(m.DataDir)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.CopyFS(filepath.Join(copies, m.ID), os.DirFS(m.DataDir)))
 	}
 	d.start(d.p.Stores)
 	d.issue(60, 30_000)
 	d.stop(d.p.Stores)
 	for _, m := range d.p.Stores {
-		if err := errors.Join(m.RemoveData(), os.CopyFS(m.DataDir, os.DirFS(filepath.Join(copies, m.ID)))); err != nil {
-			t.Fatal(err)
-		}
+		must(t, errors.Join(m.RemoveData(), os.CopyFS(m.DataDir, os.DirFS(filepath.Join(copies, m.ID)))))
 	}
 	d.start(d.p.Stores)
 	d.awaitClosed()

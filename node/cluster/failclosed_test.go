@@ -304,12 +304,7 @@ func TestNewSetReceivesUserListBeforeServing(t *testing.T) {
 	}
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testenv.Must
 
 func mustRead(t *testing.T, path string) []byte {
 	t.Helper()

@@ -77,9 +77,7 @@ func loseRedisMaster(t *testing.T, lags bool) (twice, numbers int) {
 			awaitProgress(apps)
 		}
 		master.Kill()
-		if err := r.ReplicaOf(t.Context(), "NO", "ONE").Err(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, r.ReplicaOf(t.Context(), "NO", "ONE").Err())
 	})
 }
 
@@ -91,9 +89,7 @@ func loseAllocSvr(t *testing.T) (twice, numbers int) {
 	each := func(do func(*Process) error, nodes ...*Process) {
 		t.Helper()
 		for _, m := range nodes {
-			if err := do(m); err != nil {
-				t.Fatal(err)
-			}
+			must(t, do(m))
 		}
 	}
 	return countDuplicates(t, []string{p.Allocs[0].RedisAddr, p.Allocs[1].RedisAddr}, func([]*application) {
@@ -114,9 +110,7 @@ type wire struct {
 
 func newWire(t *testing.T, to string) *wire {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	w := &wire{ln: ln}
 	t.Cleanup(w.cut)
 	go func() {

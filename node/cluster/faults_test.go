@@ -15,9 +15,7 @@ func lose(t *testing.T, c *Cluster, how, node string) {
 	t.Helper()
 	hc := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	rep, err := hc.Post("http://"+c.Endpoints().HTTP+"/v1/dev/"+how, "application/json", strings.NewReader(fmt.Sprintf(`{"node":%q}`, node)))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	rep.Body.Close()
 	if rep.StatusCode != http.StatusOK {
 		t.Fatalf("%s %s: %s", how, node, rep.Status)
@@ -33,9 +31,7 @@ func TestProcessKillSkipsNoNumbersButMachineLossReportsGap(t *testing.T) {
 	ownerOf := func() string {
 		t.Helper()
 		r, err := cl.Route(within(t, 30*time.Second), client.UID(7))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return r.Owner
 	}
 	for want := int64(1); want <= 6; want++ { // kills both nodes in turn, including the one that serves the request
@@ -47,9 +43,7 @@ func TestProcessKillSkipsNoNumbersButMachineLossReportsGap(t *testing.T) {
 	lost := ownerOf()
 	lose(t, c, "unplug", lost)
 	r, err := cl.Alloc(within(t, time.Minute), client.UID(7))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	if d := r.Discontinuity; d == nil || d.From > 7 || d.To != r.First-1 || r.First < 7 {
 		t.Errorf("got %+v after the machine was lost, want a declared hole", r)
 	}
@@ -79,9 +73,7 @@ func TestFaultEndpointsAreAbsentUnlessEnabled(t *testing.T) {
 	hc := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	for _, how := range []string{"kill", "unplug"} {
 		rep, err := hc.Post("http://"+c.Endpoints().HTTP+"/v1/dev/"+how, "application/json", strings.NewReader(`{"node":"a1"}`))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		rep.Body.Close()
 		if rep.StatusCode != http.StatusNotFound {
 			t.Errorf("%s: %s", how, rep.Status)

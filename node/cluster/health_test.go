@@ -18,9 +18,7 @@ func TestStatusReportsFaults(t *testing.T) {
 	a1, a2 := p.Allocs[0], p.Allocs[1]
 	ok := func(err error) {
 		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 	}
 	// Repeat a seqctl command until its exit status and output match, or the timeout expires.
 	expect := func(patience time.Duration, args string, code int, pattern string) {

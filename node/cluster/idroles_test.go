@@ -24,15 +24,11 @@ func TestRaisingMinimumOfUsedIDGeneratorRequiresPermission(t *testing.T) {
 	}{{app, "100", true}, {app, "100", true}, {app, "9000", false}, {u.token, "9000", true}, {app, "9000", true}} {
 		body := strings.NewReader(`{"above":` + step.above + `}`)
 		q, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+c.Endpoints().HTTP+"/v1/ids/segment", body)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		q.Close = true
 		q.Header.Set("Authorization", "Bearer "+step.token)
 		rep, err := http.DefaultClient.Do(q)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		rep.Body.Close()
 		if (rep.StatusCode == http.StatusOK) != step.allowed {
 			t.Errorf("step %d: status %d", i, rep.StatusCode)

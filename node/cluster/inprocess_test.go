@@ -36,17 +36,13 @@ func stop(t *testing.T, c *Cluster) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
-	if err := c.Stop(ctx); err != nil {
-		t.Fatal(err)
-	}
+	must(t, c.Stop(ctx))
 }
 
 func dial(t *testing.T, c *Cluster) *client.Client {
 	t.Helper()
 	cl, err := client.Dial(context.Background(), c.Addrs())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { cl.Close() })
 	return cl
 }
@@ -54,9 +50,7 @@ func dial(t *testing.T, c *Cluster) *client.Client {
 func alloc(t *testing.T, cl *client.Client, uid uint64) client.Result {
 	t.Helper()
 	r, err := cl.Alloc(context.Background(), client.UID(uid))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return r
 }
 
@@ -90,9 +84,7 @@ func TestExistingDirectoryKeepsLegacyStoreNames(t *testing.T) {
 	for _, name := range []string{"n1", "s1"} {
 		dir := t.TempDir()
 		if name == "s1" {
-			if err := os.Mkdir(filepath.Join(dir, "s3"), 0o755); err != nil {
-				t.Fatal(err)
-			}
+			must(t, os.Mkdir(filepath.Join(dir, "s3"), 0o755))
 		}
 		for range 2 {
 			c := start(t, Options{Dir: dir})

@@ -25,9 +25,7 @@ var runs = map[string]string{
 func TestExamplesInOtherLanguagesAllocate(t *testing.T) {
 	testenv.Long(t)
 	page, err := os.ReadFile("../../docs/use/languages.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	programs := regexp.MustCompile("(?s)\n## ([^\n]+)\n[^#]*?```([a-z]+)\n(.*?)```").FindAllStringSubmatch(string(page), -1)
 	if len(programs) != 4 {
 		t.Fatalf("%d programs on the page", len(programs))
@@ -47,9 +45,7 @@ func TestExamplesInOtherLanguagesAllocate(t *testing.T) {
 				t.Skip("node has no @grpc/grpc-js and @grpc/proto-loader: NODE_PATH says where it finds them")
 			}
 			file := filepath.Join(t.TempDir(), "program."+p[2])
-			if err := os.WriteFile(file, []byte(ports.Replace(p[3])), 0o600); err != nil {
-				t.Fatal(err)
-			}
+			must(t, os.WriteFile(file, []byte(ports.Replace(p[3])), 0o600))
 			cmd := exec.CommandContext(within(t, time.Minute), "sh", "-c", strings.ReplaceAll(run, "FILE", file))
 			cmd.Dir = "../.."
 			out, err := cmd.CombinedOutput()

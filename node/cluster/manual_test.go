@@ -68,9 +68,7 @@ func TestCommandsInDocumentationHaveValidFlags(t *testing.T) {
 	command := regexp.MustCompile(`(?m)^seqctl ([^#|<>&;\n]+)`)
 	for _, page := range pages {
 		text, err := os.ReadFile(page)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for _, block := range regexp.MustCompile("(?s)```sh\n.*?```").FindAllString(string(text), -1) {
 			for _, m := range command.FindAllStringSubmatch(block, -1) {
 				cmd := exec.CommandContext(within(t, time.Minute), seqctl, strings.Fields("--help=true "+m[1])...)

@@ -6,9 +6,7 @@ func TestEachProcessGetsItsOwnPortRange(t *testing.T) {
 	taken := map[int]bool{}
 	for range 5 {
 		b, err := claimBlock()
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer b.claim.Close()
 		for range 3 * blockPorts {
 			if p := b.next(); p <= b.first || p >= b.first+blockPorts {

@@ -21,14 +21,10 @@ func buildOnce() func(t *testing.T) string {
 		t.Helper()
 		if dir == "" {
 			d, err := os.MkdirTemp("", "seqsvr-bin-")
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 			defer cancel()
-			if err := BuildPrograms(ctx, d, "storesvr", "allocsvr", "seqctl"); err != nil {
-				t.Fatal(err)
-			}
+			must(t, BuildPrograms(ctx, d, "storesvr", "allocsvr", "seqctl"))
 			dir = d
 		}
 		return dir
@@ -42,9 +38,7 @@ func startProcesses(t *testing.T, o ProcessOptions) *Processes {
 	defer cancel()
 	begin := time.Now()
 	p, err := StartProcesses(ctx, o)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Logf("ready after %v", time.Since(begin))
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -63,9 +57,7 @@ func TestProcessClusterSkipsNoNumbersAcrossRestarts(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)
 	defer cancel()
 	cl, err := client.Dial(ctx, p.Addrs())
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer cl.Close()
 	want := int64(0)
 	last := time.Now()
@@ -89,35 +81,21 @@ func TestProcessClusterSkipsNoNumbersAcrossRestarts(t *testing.T) {
 	}
 	next("at first")
 	for _, m := range p.Allocs {
-		if err := m.Restart(ctx); err != nil {
-			t.Fatal(err)
-		}
+		must(t, m.Restart(ctx))
 		next("after kill -9 and restart of " + m.ID)
 	}
 	leader, err := p.Leader(ctx)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := leader.Kill(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
+	must(t, leader.Kill())
 	next("with the leader killed")
-	if err := leader.StartReady(ctx); err != nil {
-		t.Fatal(err)
-	}
-	if err := p.Allocs[0].Pause(); err != nil {
-		t.Fatal(err)
-	}
-	if err := p.Allocs[0].Resume(); err != nil {
-		t.Fatal(err)
-	}
+	must(t, leader.StartReady(ctx))
+	must(t, p.Allocs[0].Pause())
+	must(t, p.Allocs[0].Resume())
 	for _, m := range p.all() {
 		if err := m.Term(ctx); err != nil {
 			t.Fatalf("SIGTERM: %v", err)
 		}
-		if err := m.StartReady(ctx); err != nil {
-			t.Fatal(err)
-		}
+		must(t, m.StartReady(ctx))
 		next("after an orderly restart of " + m.ID)
 	}
 	if _, err := p.AddAlloc(ctx); err != nil {
@@ -151,9 +129,7 @@ func TestDataDirectoryOfAnotherClusterIsRejected(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	s1 := p.Stores[0]
-	if err := s1.Term(ctx); err != nil {
-		t.Fatal(err)
-	}
+	must(t, s1.Term(ctx))
 	name = "two"
 	if err := s1.StartReady(ctx); err == nil || !strings.Contains(err.Error(), "exit status 1") || !strings.Contains(err.Error(), `"one"`) {
 		t.Fatalf("%v", err)

@@ -40,9 +40,7 @@ func TestRedisServesEveryKeyAtAnyNode(t *testing.T) {
 	for i := range 40 {
 		uid := uint64(i*25) << 8 // spreads the keys over both nodes
 		route, err := cl.Route(ctx, client.UID(uid))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		owners[route.Owner] = true
 		if v, err := r.IncrBy(ctx, fmt.Sprint(uid), 3).Result(); v != 3 || err != nil {
 			t.Fatalf("INCRBY %d: %d %v", uid, v, err)
@@ -73,9 +71,7 @@ func TestGRPCServesEveryKeyAtAnyNode(t *testing.T) {
 	cl := dial(t, c)
 	ctx := within(t, 30*time.Second)
 	conn, err := rpc.Dialer{}.Seq(c.Endpoints().RPC)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer conn.Close()
 	const keys = 100
 	q := &seqpb.AllocRequest{}
@@ -146,9 +142,7 @@ func watchAll(t *testing.T, conn *rpc.SeqConn, uids, want []uint64) {
 	ctx, cancel := context.WithCancel(within(t, 20*time.Second))
 	defer cancel()
 	w, err := conn.WatchKeys(ctx, &seqpb.WatchKeysRequest{Uids: uids})
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	got := make([]uint64, len(uids))
 	hear := func(until func() bool) {
 		for !until() {
@@ -175,9 +169,7 @@ func TestGRPCSingleKeyFailureReturnsStatusCode(t *testing.T) {
 	c := start(t, tolerantOptions(1))
 	ctx := within(t, 30*time.Second)
 	conn, err := rpc.Dialer{}.Seq(c.Endpoints().RPC)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer conn.Close()
 	if _, err := conn.Advance(ctx, &seqpb.AdvanceRequest{Uids: []uint64{7}, To: []uint64{math.MaxInt64}}); err != nil {
 		t.Fatal(err)
@@ -201,9 +193,7 @@ func TestAdminHTTP(t *testing.T) {
 		"/healthz": "ok", "/readyz": "ok", "/version": `"go":`, "/metrics": "seqsvr_alloc_sections_serving",
 	} {
 		r, err := hc.Get("http://" + c.Endpoints().HTTP + path)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		b, err := io.ReadAll(r.Body)
 		r.Body.Close()
 		if err != nil || r.StatusCode != http.StatusOK || !strings.Contains(string(b), want) {
@@ -217,16 +207,12 @@ func TestAdminCallsAreForwardedToNewLeader(t *testing.T) {
 	testenv.Slow(t)
 	c := start(t, Options{})
 	conn, err := rpc.Dialer{}.Admin(c.Endpoints().RPC)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer conn.Close()
 	leaderOf := func() string {
 		t.Helper()
 		rep, err := conn.Status(within(t, 10*time.Second), &seqpb.StatusRequest{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for _, s := range rep.Sets[0].Stores {
 			if s.Role == "leader" {
 				return s.Id
@@ -274,9 +260,7 @@ func TestDrainUnderLoadFailsNoCalls(t *testing.T) {
 		})
 	}
 	conn, err := rpc.Dialer{}.Admin(c.Endpoints().RPC)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer conn.Close()
 	for _, node := range []string{"a1", "a2"} {
 		if lost := drainOnce(t, conn, node); lost != 0 {
@@ -323,9 +307,7 @@ func TestRequestIDsAreRememberedAcrossDrainsUnderLoad(t *testing.T) {
 		})
 	}
 	conn, err := rpc.Dialer{}.Admin(c.Endpoints().RPC)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer conn.Close()
 	for i, node := range []string{"a1", "a2", "a3"} {
 		for mu.Lock(); len(asked) < 200*(i+1); mu.Lock() {

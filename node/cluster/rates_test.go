@@ -27,9 +27,7 @@ func TestRateLimitAppliesToEveryProtocol(t *testing.T) {
 	eventually(t, "the node knows its users", func() bool { return len(c.Alloc(0).Guard().Users().List) == 2 })
 
 	conn, err := rpc.Dialer{}.Seq(at.RPC)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer conn.Close()
 	mine := access.WithToken(ctx, slow)
 	uids := []uint64{42}
@@ -66,14 +64,10 @@ func TestRateLimitAppliesToEveryProtocol(t *testing.T) {
 	web := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	for path, body := range map[string]string{"/v1/alloc": `{"space":"uid","key":"42"}`, "/v1/ids/snowflake": `{}`} {
 		q, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+at.HTTP+path, strings.NewReader(body))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		q.Header.Set("Authorization", "Bearer "+slow)
 		rep, err := web.Do(q)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		rep.Body.Close()
 		if rep.StatusCode != http.StatusTooManyRequests {
 			t.Errorf("HTTP, %s: %d", path, rep.StatusCode)

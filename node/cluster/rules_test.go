@@ -94,9 +94,7 @@ func (l login) tryCalls(t *testing.T, p *Processes) {
 func adminOf(t *testing.T, addr string) string {
 	t.Helper()
 	c, err := net.Dial("tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer c.Close()
 	fmt.Fprint(c, "SEQADMIN")
 	answer := make([]byte, 1, 256)
@@ -152,9 +150,7 @@ func call(ctx context.Context, transport http.RoundTripper, addr, name, token st
 
 func (l login) tryFrames(t *testing.T, addr string) {
 	c, err := frames.Dial(addr, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer c.Close()
 	c.LogIn(func() string { return l.token })
 	for name, call := range map[string]func(context.Context) error{
@@ -219,9 +215,7 @@ func (l login) tryCommands(t *testing.T, addr string) {
 func (l login) command(t *testing.T, addr, name string, args int) string {
 	t.Helper()
 	c, err := net.Dial("tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer c.Close()
 	_ = c.SetDeadline(time.Now().Add(callTimeout))
 	r := bufio.NewReader(c)
@@ -253,9 +247,7 @@ func (l login) tryRoutes(t *testing.T, addr string) {
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 		r, err := http.NewRequestWithContext(ctx, method, "http://"+addr+path, strings.NewReader("{}"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if l.token != "" {
 			r.Header.Set("Authorization", "Bearer "+l.token)
 		}

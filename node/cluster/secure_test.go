@@ -49,9 +49,7 @@ func TestEveryPortIsSecuredByCertificates(t *testing.T) {
 	alice := ca.Client(ca.Of("alice", time.Hour))
 
 	sdk, err := client.Dial(ctx, c.Addrs(), client.WithTLS(alice))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer sdk.Close()
 	if r, err := sdk.Alloc(ctx, client.UID(42)); err != nil || r.First != 1 {
 		t.Errorf("sdk: %+v %v", r, err)
@@ -68,9 +66,7 @@ func TestEveryPortIsSecuredByCertificates(t *testing.T) {
 		rep.Body.Close()
 	}
 	admin, err := rpc.Dialer{TLS: alice}.Admin(at.RPC)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer admin.Close()
 	if s, err := admin.Status(ctx, &seqpb.StatusRequest{}); err != nil || len(s.Sets) != 1 {
 		t.Errorf("administration: %v %v", s, err)
@@ -161,9 +157,7 @@ func TestCertificatesAreReplacedWithoutAFailedCall(t *testing.T) {
 		func() {
 			for _, n := range nodes {
 				pem, err := next.Node(n, []string{"127.0.0.1"}, time.Hour)
-				if err != nil {
-					t.Fatal(err)
-				}
+				must(t, err)
 				ca.Write(n, pem)
 			}
 			shows.Store(renewed)
@@ -194,9 +188,7 @@ func TestClientCertificateAuthenticatesUser(t *testing.T) {
 	at, ctx := c.Endpoints(), within(t, 60*time.Second)
 	boss, ann, eve := ca.Client(ca.Of("boss", time.Hour)), ca.Client(ca.Of("ann", time.Hour)), ca.Client(ca.Of("eve", time.Hour))
 	admin, err := rpc.Dialer{TLS: boss}.Admin(at.RPC)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer admin.Close()
 	for _, u := range []*seqpb.User{{Name: "boss", Role: "admin"}, {Name: "ann", Role: "allocate"}} {
 		if rep, err := admin.UserAdd(ctx, &seqpb.UserAddRequest{User: u}); err != nil || rep.Refusal != nil {
@@ -207,9 +199,7 @@ func TestClientCertificateAuthenticatesUser(t *testing.T) {
 		return len(c.Alloc(0).Guard().Users().List) == 2 && len(c.Alloc(1).Guard().Users().List) == 2
 	})
 	sdk, err := client.Dial(ctx, c.Addrs(), client.WithTLS(ann))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer sdk.Close()
 	if _, err := sdk.Alloc(ctx, client.UID(42)); err != nil {
 		t.Errorf("ann: %v", err)
@@ -232,9 +222,7 @@ func TestClientCertificateAuthenticatesUser(t *testing.T) {
 		r.Close()
 		web := &http.Client{Transport: &http.Transport{TLSClientConfig: secure, DisableKeepAlives: true}}
 		rep, err := web.Get("https://" + at.HTTP + "/v1/status")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		rep.Body.Close()
 		if (rep.StatusCode == http.StatusOK) != (name == "ann") {
 			t.Errorf("http, %s: %d", name, rep.StatusCode)

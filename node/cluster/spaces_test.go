@@ -21,9 +21,7 @@ func TestASpaceAddedToARunningClusterIsServedAtOnce(t *testing.T) {
 	cl, ctx := dial(t, c), within(t, 60*time.Second)
 	alloc(t, cl, 1)
 	conn, err := rpc.Dialer{}.Admin(c.Endpoints().RPC)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer conn.Close()
 	for done := false; !done; {
 		rep, err := conn.SpaceAdd(ctx, &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: "inbox", Kind: "name"}})
@@ -41,9 +39,7 @@ func TestASpaceAddedToARunningClusterIsServedAtOnce(t *testing.T) {
 	}
 	for round := range int64(2) {
 		rs, err := cl.AllocMany(ctx, reqs)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for _, r := range rs {
 			if r.First != 2*round+1 {
 				t.Errorf("%s: %d in round %d", r.Key, r.First, round)
@@ -51,9 +47,7 @@ func TestASpaceAddedToARunningClusterIsServedAtOnce(t *testing.T) {
 		}
 	}
 	admin, err := rpc.Dialer{}.Admin(c.Endpoints().RPC)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer admin.Close()
 	if lost := drainOnce(t, admin, "a1"); lost != 0 {
 		t.Errorf("%d sections were lost", lost)
@@ -79,9 +73,7 @@ func TestUIDsAbove32BitsAllocateLikeOtherUIDs(t *testing.T) {
 	round := func(first int64) {
 		t.Helper()
 		rs, err := cl.AllocMany(ctx, reqs)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		for _, r := range rs {
 			if r.First != first || r.Discontinuity != nil {
 				t.Errorf("%s: %+v, want %d", r.Key, r, first)
@@ -91,9 +83,7 @@ func TestUIDsAbove32BitsAllocateLikeOtherUIDs(t *testing.T) {
 	round(1)
 	round(3)
 	admin, err := rpc.Dialer{}.Admin(c.Endpoints().RPC)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer admin.Close()
 	if lost := drainOnce(t, admin, "a1"); lost != 0 {
 		t.Errorf("%d sections were lost", lost)

@@ -29,9 +29,7 @@ func TestFollowersForwardAdminRPCs(t *testing.T) {
 	}
 	lastProgress := func(q *seqpb.DrainRequest) (last *seqpb.DrainProgress) {
 		stream, err := follower.Drain(ctx, q)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer stream.Close()
 		for p, err := stream.Recv(); err == nil; p, err = stream.Recv() {
 			last = p

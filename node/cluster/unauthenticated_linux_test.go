@@ -54,9 +54,7 @@ func TestUnauthenticatedClientsUseBoundedMemory(t *testing.T) {
 				// Use several source addresses, to simulate several machines.
 				d := net.Dialer{Timeout: callTimeout, LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, byte(2+i%50))}}
 				conn, err := d.Dial("tcp", c.addr)
-				if err != nil {
-					t.Fatal(err)
-				}
+				must(t, err)
 				defer conn.Close()
 				go func() { _, _ = io.Copy(io.Discard, conn) }()
 				senders.Go(func() {
@@ -81,14 +79,10 @@ func (m *Process) memory(t *testing.T) int {
 	pid := m.execution.cmd.Process.Pid
 	m.mu.Unlock()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	_, rest, _ := strings.Cut(string(text), "VmRSS:")
 	kb, err := strconv.Atoi(strings.Fields(rest)[0])
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return kb << 10
 }
 

@@ -32,9 +32,7 @@ type users struct {
 func usersOf(t *testing.T, addr string) *users {
 	t.Helper()
 	conn, err := rpc.Dialer{}.Admin(addr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { conn.Close() })
 	return &users{t: t, conn: conn}
 }
@@ -125,9 +123,7 @@ func TestOneTokenWorksOnEveryProtocol(t *testing.T) {
 			t.Errorf("without a login: %v", err)
 		}
 		cl, err := client.Dial(ctx, c.Addrs(), client.WithToken(im))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer cl.Close()
 		rs, err := cl.AllocMany(ctx, []client.Request{{Key: client.Name("conv", "im:1"), N: 1}, {Key: client.Name("conv", "x"), N: 1}, {Key: client.Name("conv", "im:2"), N: 1}})
 		if len(rs) != 3 {
@@ -142,9 +138,7 @@ func TestOneTokenWorksOnEveryProtocol(t *testing.T) {
 	})
 	t.Run("gRPC", func(t *testing.T) {
 		conn, err := rpc.Dialer{}.Seq(at.RPC)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer conn.Close()
 		q := &seqpb.CurrentRequest{Space: "conv", Names: []string{"im:1"}}
 		if _, err := conn.Current(ctx, q); err == nil {
@@ -159,9 +153,7 @@ func TestOneTokenWorksOnEveryProtocol(t *testing.T) {
 	})
 	t.Run("restart", func(t *testing.T) {
 		conn, err := rpc.Dialer{}.Admin(at.RPC)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer conn.Close()
 		q := &seqpb.RestartRequest{Node: "a2"}
 		if rep, err := conn.Restart(access.WithToken(ctx, im), q); err == nil || !strings.Contains(err.Error(), "operate") {
@@ -210,16 +202,12 @@ func TestOneTokenWorksOnEveryProtocol(t *testing.T) {
 			{im, "POST", "/v1/admin/undrain", `{"node":"a1"}`, 403}, {boss, "POST", "/v1/admin/undrain", `{"node":"a1"}`, 200}, {"", "GET", "/metrics", "", 401},
 		} {
 			r, err := http.NewRequestWithContext(ctx, q.method, "http://"+at.HTTP+q.path, strings.NewReader(q.body))
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			if q.token != "" {
 				r.Header.Set("Authorization", "Bearer "+q.token)
 			}
 			rep, err := hc.Do(r)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			rep.Body.Close()
 			if rep.StatusCode != q.want {
 				t.Errorf("%s %s %s: %d, want %d", q.method, q.path, q.body, rep.StatusCode, q.want)
@@ -228,30 +216,22 @@ func TestOneTokenWorksOnEveryProtocol(t *testing.T) {
 	})
 	t.Run("who may read a node's files can add an administrator", func(t *testing.T) {
 		file, err := os.ReadFile(filepath.Join(c.opts.Dir, "a1", "users"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		lost := usersOf(t, at.RPC)
 		lost.token = string(regexp.MustCompile(`seq_[a-z2-7]{32}`).Find(file))
 		lost.add(&seqpb.User{Name: "boss2", Role: "admin"})
 	})
 	t.Run("a removal", func(t *testing.T) {
 		cl, err := client.Dial(ctx, c.Addrs(), client.WithToken(im), client.WithBudget(time.Second))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer cl.Close()
 		r := goredis.NewClient(&goredis.Options{Addr: at.Redis, DB: 1, Password: im, MaxRetries: -1, PoolSize: 1, Protocol: 2})
 		defer r.Close()
 		conn, err := rpc.Dialer{}.Seq(at.RPC)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer conn.Close()
 		w, err := conn.WatchRoutes(access.WithToken(ctx, im), &seqpb.RoutesRequest{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		ended := make(chan error, 1)
 		go func() {
 			for {
@@ -261,9 +241,7 @@ func TestOneTokenWorksOnEveryProtocol(t *testing.T) {
 				}
 			}
 		}()
-		if err := r.Incr(ctx, "im:1").Err(); err != nil {
-			t.Fatal(err)
-		}
+		must(t, r.Incr(ctx, "im:1").Err())
 		u.remove("im")
 		eventually(t, "the SDK's connection is refused", func() bool {
 			_, err := cl.Alloc(ctx, client.Name("conv", "im:1"))
@@ -295,15 +273,11 @@ func TestNodeUsesCachedUsersWhileStoresAreDown(t *testing.T) {
 	c.stores[0].node.Kill()
 	m.running = false
 	m.node.Kill()
-	if err := c.startAlloc(m, "", ""); err != nil {
-		t.Fatal(err)
-	}
+	must(t, c.startAlloc(m, "", ""))
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	conn, err := rpc.Dialer{}.Seq(c.Endpoints().RPC)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer conn.Close()
 	if _, err := conn.GetRoutes(ctx, &seqpb.RoutesRequest{}); err == nil {
 		t.Error("somebody unknown was let in")
@@ -324,9 +298,7 @@ func TestEventLogRecordsOperatorActionsAndNodeEvents(t *testing.T) {
 	u.token = u.add(&seqpb.User{Name: "boss", Role: "admin"})
 	eventually(t, "the node knows its user", c.Alloc(0).Guard().HasUsers)
 	admin, err := rpc.Dialer{}.Admin(at.RPC)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer admin.Close()
 	ctx := access.WithToken(within(t, 30*time.Second), u.token)
 	if rep, err := admin.RemoveStore(ctx, &seqpb.RemoveStoreRequest{Id: "s9"}); err != nil || rep.Refusal == nil {
@@ -361,14 +333,10 @@ func TestEventLogRecordsOperatorActionsAndNodeEvents(t *testing.T) {
 		time.Sleep(readyPoll)
 	}
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprintf("http://%s/v1/events?after=%d", at.HTTP, log[len(log)-2].Number), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	r.Header.Set("Authorization", "Bearer "+u.token)
 	rep, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Do(r)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer rep.Body.Close()
 	if body, err := io.ReadAll(rep.Body); err != nil || !strings.Contains(string(body), fmt.Sprintf(`"number":%d,`, log[len(log)-1].Number)) {
 		t.Errorf("over HTTP: %d %s, %v", rep.StatusCode, body, err)

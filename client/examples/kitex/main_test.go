@@ -30,12 +30,7 @@ func startCluster(t *testing.T) *cluster.Cluster {
 	return cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1, LeaseTTL: 10 * time.Second})
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testenv.Must
 
 func checkOutput(t *testing.T, out string, number int) {
 	t.Helper()
