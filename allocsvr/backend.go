@@ -52,7 +52,7 @@ func runnable(it *dispatch.Item, spaces *sections.Spaces) bool {
 	return it.Pending()
 }
 
-// errSkipped is set on a key to make package issue skip it, as it does any key with an error.
+// errSkipped is a placeholder error. The Issuer ignores any key whose error is already set.
 var errSkipped = errors.New("skipped")
 
 // toAwait filters the keys that are not in memory down to those that this node should load. It
@@ -225,8 +225,8 @@ func (b backend) Gaps(r *dispatch.Request) error {
 	if err != nil || !r.CanWait() {
 		return err
 	}
-	// Check the route table before contacting the stores, so that keys of other Sets can be
-	// forwarded while this Set is down.
+	// Reject keys of other Sets before contacting the stores. The request can then be forwarded
+	// even if this Set's stores are down.
 	for i := range r.Items {
 		if route, err := sv.hub.Load().Lookup(r.Items[i].Key); err == nil && route.Set != sv.Set() {
 			return status.Refusef(seqpb.Code_CODE_NOT_OWNER, "%v", storelink.ErrElsewhere)

@@ -139,8 +139,8 @@ func TestDisablingEachSafetyRuleCausesDuplicates(t *testing.T) {
 	}
 }
 
-// Serving after the lease has expired breaks ordering, not uniqueness: the old owner issues smaller
-// numbers after the new owner has issued larger ones.
+// A node that ignores its expired lease issues no duplicates. But it issues smaller numbers after
+// the key's new owner has issued larger ones.
 func TestIgnoringLeaseBreaksOrdering(t *testing.T) {
 	for _, broken := range []bool{false, true} {
 		inRig(t, storetest.Config{Auto: true}, func(r *rig) {

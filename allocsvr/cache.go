@@ -99,8 +99,8 @@ func cachedUsers(cfg *Config, log *zap.Logger) *access.Guard {
 	return g
 }
 
-// updateUsers applies an encoded user list and caches it on disk. The first list of a session
-// always replaces the current list, even if its version is lower.
+// updateUsers applies an encoded user list and caches it on disk. A list older than the current one
+// is ignored, unless it came with the leader's welcome message.
 func (l *leader) updateUsers(encoded []byte, welcome bool) error {
 	u, err := access.DecodeUsers(encoded)
 	if err != nil {

@@ -82,7 +82,7 @@ func (s *Server) WatchRoutes(req *seqpb.RoutesRequest, stream seqpb.Seq_WatchRou
 	}
 }
 
-// GoOnAnew implements seqpb.Peer. It restarts this node by replacing its process.
+// GoOnAnew implements seqpb.Peer. It restarts this node in place with a new binary.
 func (s *Server) GoOnAnew(ctx context.Context, req *seqpb.RestartRequest) (*seqpb.SuccessorReply, error) {
 	if req.Node != s.cfg.Node {
 		return &seqpb.SuccessorReply{Refusal: status.Invalid("this is node %q, not %q", s.cfg.Node, req.Node)}, nil

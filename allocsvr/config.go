@@ -59,17 +59,16 @@ type Config struct {
 	ArenaHugePages bool
 	Region         region.Region
 	BootID         string
-	// Restart schedules the replacement of this process by a new binary, or returns an error if
-	// that binary is invalid. The result is true if the new binary cannot reuse the shared memory,
-	// so that the node must first release its unused numbers. Restart is nil if other components
-	// share the process.
+	// Restart schedules an in-place restart with a new binary, or fails if that binary is invalid.
+	// It returns true if the new binary cannot reuse this process's shared memory. Leave it nil if
+	// other components run in the same process.
 	Restart func(context.Context) (handsBack bool, err error)
 	// DataDir is the directory of the route and user caches. If it is empty, nothing is cached.
 	DataDir string
 
-	// Steps and NameSteps set how many numbers are reserved at a time for integer keys (uids) and
-	// string keys (names). Steps defaults to DefaultStep. NameSteps defaults to Steps, or, if
-	// neither is set, adapts to each key's request rate.
+	// Steps sets how many numbers are reserved at a time for an integer key (default DefaultStep).
+	// NameSteps does so for a string key, and defaults to Steps. If neither is set, the amount for
+	// a string key adapts to its request rate.
 	Steps, NameSteps sections.Steps
 	// Spaces holds per-space overrides, keyed by space name.
 	Spaces map[string]SpaceConfig

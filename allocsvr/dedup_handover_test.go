@@ -93,7 +93,7 @@ func TestStoppingNodeSkipsRequestIDTransferWhenOutOfTime(t *testing.T) {
 		a, b := r.boot("a1", func(c *Config) { c.StopTimeout = 10 * time.Second }), r.boot("b1")
 		r.store.Assign("a1")
 		settle()
-		// With this many request IDs, each of the 8 sections needs its own 2 s transfer.
+		// Create so many request IDs that each of the 8 sections is sent in a separate message.
 		for block := range uint64(64) {
 			q := &seqpb.AllocRequest{Space: "uid"}
 			for i := range uint64(terms.BlockSize) {
@@ -241,8 +241,7 @@ func TestRequestIDsFollowChangeOfNextOwner(t *testing.T) {
 	})
 }
 
-// The next owner is drained after it received the request IDs but before the handover completed.
-// The previous owner gets the sections back and must still know the IDs.
+// Node a1 sends its request IDs to b1, but the leader then assigns the sections back to a1.
 func TestOwnerKeepsRequestIDsWhenHandoverIsReversed(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b, since := bootWithRequestIDs(t, r)

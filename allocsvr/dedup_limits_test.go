@@ -78,7 +78,7 @@ func TestFullDeduplicationCacheReportsEffectiveRetention(t *testing.T) {
 					time.Sleep(time.Millisecond)
 				}
 				kept := 0
-				for i := uint64(n); i > 0; i-- { // Newest first: retrying an evicted ID would evict others.
+				for i := uint64(n); i > 0; i-- { // Go backward, because retrying a forgotten ID evicts other IDs.
 					first, replayed, since := call(i - 1)
 					switch {
 					case replayed && first == i:

@@ -25,8 +25,8 @@ func (r *rig) restartWithArena(n *node, old *region.Heap) *node {
 func TestRestartedNodeIgnoresOutdatedSharedMemory(t *testing.T) {
 	for what, later := range map[string]func(n *node){
 		"a raise was applied since": func(n *node) { n.take(t, uid(2), 1) },
-		// These allocations are served from memory, so only the heartbeat count shows the stores
-		// that the restored arena is stale.
+		// This case writes nothing to the stores. They can detect the stale arena only by its
+		// outdated heartbeat count.
 		"a heartbeat was heard since": func(n *node) { n.take(t, uid(1), 20); time.Sleep(time.Second) },
 	} {
 		for _, bug := range []bool{false, true} {
@@ -156,7 +156,7 @@ func TestRestartedNodeHaltsServiceWhenStoresAreRolledBack(t *testing.T) {
 			r.store.PutBack(old)
 			n = r.boot("a")
 			if bug {
-				n.wantNext(t, uid(1), 1) // With the check disabled, 1 is issued twice.
+				n.wantNext(t, uid(1), 1) // The injected bug makes the node issue a duplicate.
 				return
 			}
 			r.wantSetClosed(n)

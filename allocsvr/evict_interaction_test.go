@@ -80,7 +80,7 @@ func TestKeyWithPendingReservationIsNotEvicted(t *testing.T) {
 		for range 30 {
 			a.net.Fates(storetest.LoseRequest)
 		}
-		a.take(t, uid(1), 60) // triggers a prefetch
+		a.take(t, uid(1), 60) // low on numbers, so the node requests the next range
 		for range 40 {
 			time.Sleep(100 * time.Millisecond)
 			tok := a.arena.Guard().Enter()
@@ -148,7 +148,7 @@ func TestWatcherSeesNumbersIssuedBeforeEviction(t *testing.T) {
 				w.take()
 			}
 			want := w.values[0]
-			// Stop receiving, so that the watcher is blocked until the evictions are over.
+			// Act as a slow consumer: read no updates while the key is used and evicted.
 			time.Sleep(watchAlive + watchInterval)
 			for range 3 {
 				a.take(t, uid(1), 5)

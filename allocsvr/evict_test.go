@@ -319,8 +319,8 @@ func TestEvictionKeepsRequestIDs(t *testing.T) {
 	})
 }
 
-// If the stores reject a key's eviction because their record contradicts the arena, the node stops
-// serving that key but keeps serving the others.
+// The test overwrites one key's record in the stores, so that they reject the node's last number
+// for that key. Other keys must stay available.
 func TestKeyIsUnavailableAfterStoresRejectItsEviction(t *testing.T) {
 	inRig(t, auto, func(r *rig) {
 		a := r.boot("a1", idleAfter(2*time.Second))

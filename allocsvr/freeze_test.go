@@ -209,7 +209,7 @@ func TestMigrationDuringInFlightReservationSkipsNoNumbers(t *testing.T) {
 			a.take(t, uid(1), 20) // triggers a prefetch
 			var waiting sync.WaitGroup
 			waiting.Go(func() { _, _ = a.AllocOne(context.Background(), uid(2), 1, nil) })
-			time.Sleep(22 * time.Millisecond) // The reservation has been applied by now, unless it was lost.
+			time.Sleep(22 * time.Millisecond)
 			a.net.SetDelay(time.Millisecond)
 			p := r.store.Freeze(migratingRange)
 			time.Sleep(300 * time.Millisecond)
@@ -276,9 +276,8 @@ func TestKeysAreServedAgainAfterCrashDuringCanceledMigration(t *testing.T) {
 	})
 }
 
-// The process dies after giving up a key range for migration, but before the stores confirm it. The
-// next process finds keys that belong to another Set, and must free them without an error. When the
-// range migrates back, the keys continue from the other Set's values.
+// The process dies just before its keys migrate to another Set. After the restart it must discard
+// its stale counters, so that it does not use them when the keys migrate back.
 func TestRestartedProcessFreesKeysThatMigratedAway(t *testing.T) {
 	for _, called := range []bool{false, true} {
 		inRig(t, storetest.Config{}, func(r *rig) {
@@ -364,7 +363,7 @@ func TestMigrationWaitsForConcurrentHandover(t *testing.T) {
 		a.net.SetDelay(20 * time.Millisecond)
 		var waiting sync.WaitGroup
 		waiting.Go(func() { _, _ = a.AllocOne(context.Background(), uid(5<<terms.BlockShift), 1, nil) })
-		time.Sleep(time.Millisecond) // Wait until that call's batch is in flight.
+		time.Sleep(time.Millisecond) // Let the allocation above send its request to the stores.
 		a.net.SetDelay(time.Millisecond)
 		p := r.store.Freeze(migratingRange)
 		time.Sleep(3 * time.Millisecond)
@@ -462,7 +461,8 @@ func TestNoCallFailsWhileMigrationsStartAndAreCanceled(t *testing.T) {
 	})
 }
 
-// A Set that receives migrated keys must not claim to remember their earlier request IDs.
+// Request IDs do not migrate with their keys, so replies must not promise to deduplicate requests
+// that were sent before the migration.
 func TestDeduplicationWindowRestartsWhenKeysMigrateIn(t *testing.T) {
 	for name, missed := range map[string]bool{"heard of": false, "not heard of while they were away": true} {
 		t.Run(name, func(t *testing.T) { migrateOutAndBack(t, missed) })

@@ -22,8 +22,8 @@ func bootPair(r *rig, change ...func(*Config)) (a, b *node) {
 	return a, b
 }
 
-// noPeerTransfer disables node-to-node transfers during a handover. The new owner then prefetches
-// no ranges, which would overwrite the stored records that the test inspects.
+// noPeerTransfer disables direct messages between nodes. Without them, a new owner reserves no
+// ranges in advance, so tests can inspect what the old owner left in the stores.
 func noPeerTransfer(c *Config) { c.DialPeer = nil }
 
 var allSections = []terms.Section{0, 1, 2, 3, 4, 5, 6, 7}
@@ -414,8 +414,8 @@ func TestRejectedNodeReportsFailure(t *testing.T) {
 	})
 }
 
-// If a record in the stores contradicts the node's memory, the handover cannot complete. The node
-// retries and then starts a new session, so that the keys can be served again.
+// The test corrupts a key's record, so that the stores reject every attempt to hand the key over.
+// The node must give up and start a new session, which makes its keys available again.
 func TestNodeStartsNewSessionIfHandoverKeepsFailing(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		a, _ := bootPair(r)

@@ -19,8 +19,8 @@ import (
 	"github.com/seqsvr/seqsvr/router"
 )
 
-// A leader handles the messages that this node receives from the store leader. Only the session
-// goroutine uses it.
+// leader implements storelink.Handler: it handles messages from the stores' Raft leader. Only the
+// session goroutine uses it.
 type leader struct {
 	*Server
 	// The session that the previous process left in the arena. Cleared once that session is resumed
@@ -46,7 +46,8 @@ func (l *leader) Welcomed(w *seqpb.Welcome) error {
 		l.fail(err)
 		return err
 	}
-	// Store the cluster ID before the users, because authorized calls read the ID.
+	// Set the cluster ID first. Request handlers read it, and they can run as soon as the user list
+	// is loaded.
 	l.clusterID.Store(&w.ClusterId)
 	if err := l.updateUsers(w.Users, true); err != nil {
 		return err
@@ -108,14 +109,15 @@ func (l *leader) Admitted(users []byte) {
 	}
 }
 
-// Directed implements storelink.Handler.
+// Directed implements storelink.Handler. It applies the leader's list of this node's sections.
 func (l *leader) Directed(d *seqpb.Directive) {
 	if sv := l.serving.Load(); sv != nil {
 		sv.Directed(d)
 	}
 }
 
-// Held implements storelink.Handler.
+// Held implements storelink.Handler. It receives keys that still have reserved numbers in the
+// stores; see sections.Table.Held.
 func (l *leader) Held(refs []*seqpb.KeyRef) {
 	keys := make([]terms.Key, len(refs))
 	for i, k := range refs {
@@ -134,8 +136,8 @@ func (l *leader) Routed(pb *seqpb.RouteTable) error {
 	}
 	var foreign *router.ForeignError
 	if errors.As(err, &foreign) && d.Cluster == l.cfg.Cluster {
-		// The leader belongs to the configured cluster, so the local table must come from an
-		// earlier cluster with the same name.
+		// The leader's route table has the right cluster name but conflicts with ours. The cluster
+		// must have been recreated, so replace our table.
 		var t *router.Table
 		if t, err = router.FromDelta(d); err == nil {
 			l.log.Warn("route table of another cluster replaced", zap.Error(foreign))
@@ -160,8 +162,8 @@ func (l *leader) Lost(reason string) {
 	l.notifyChange()
 }
 
-// Outdated implements storelink.Handler. It renames the stale arena immediately, so that no later
-// process reuses it. A later leader might not know that the arena is stale.
+// Outdated implements storelink.Handler. The arena is a stale copy, so Outdated stops serving and
+// renames the file at once. Otherwise a restarted process could resume from it.
 func (l *leader) Outdated(reason string) {
 	l.log.Error("the arena is a stale copy and is not used: this node starts empty, and numbers that it may have issued are declared as gaps",
 		zap.String("reason", reason))
@@ -172,9 +174,9 @@ func (l *leader) Outdated(reason string) {
 	}
 }
 
-// Outlived implements storelink.Handler. It returns an error if the arena holds keys from before
-// the Set was recreated. That arena may be the only record of the issued numbers, so only an
-// operator may discard it.
+// Outlived implements storelink.Handler. It returns an error if the stores were recreated from
+// scratch while the arena still holds keys. Those counters may be the only record of the issued
+// numbers, so only an operator may discard them.
 func (l *leader) Outlived(foundings string) error {
 	keys := l.arena.Keys()
 	// If the new cluster came from disaster recovery, its counters start above all earlier numbers,

@@ -25,8 +25,7 @@ func (v *serving) lastEpochs() (epochs []uint64) {
 }
 
 // releasedWithoutLeader returns a channel that is closed once the node owns no sections and its
-// lease has expired. This happens when the stores shut down first, and lets Stop finish without a
-// leader.
+// lease has expired. Stop uses it to finish even if the stores have already shut down.
 func (s *Server) releasedWithoutLeader(ctx context.Context) <-chan struct{} {
 	done := make(chan struct{})
 	go func() {

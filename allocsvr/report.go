@@ -50,8 +50,8 @@ func (s *Server) updateReports(ctx context.Context, arenaPath string) {
 	}
 }
 
-// currentReport returns the latest health report, with Growth set to how much the counters have
-// increased. After data loss, the leader uses Growth to choose safe starting values.
+// currentReport returns the latest health report. It adds the total increase of the Set's counters,
+// from which the leader estimates how far to advance them after data loss.
 func (s *Server) currentReport() *seqpb.NodeReport {
 	var r seqpb.NodeReport
 	if periodic := s.report.Load(); periodic != nil {

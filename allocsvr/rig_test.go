@@ -17,7 +17,6 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// These constants mirror those of package issue.
 const (
 	requestIDBytes = issue.IDBytes
 	handOverWait   = 250 * time.Millisecond

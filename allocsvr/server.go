@@ -160,7 +160,7 @@ func (s *Server) ClusterID() string {
 	return ""
 }
 
-// NodeName returns Config.Node.
+// NodeName returns this node's configured name.
 func (s *Server) NodeName() string { return s.cfg.Node }
 
 // SetVersion returns the route version of this node's Set, or 0 if it is not known yet.

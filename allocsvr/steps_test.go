@@ -21,7 +21,7 @@ func adaptiveSteps(c *Config) {
 // allocations must not increase that amount.
 func TestMachineLossSkipsAtMostOneReservedRange(t *testing.T) {
 	for name, change := range map[string]func(*Config){
-		"fixed":    func(*Config) {}, // The rig's default step is 100.
+		"fixed":    func(*Config) {},
 		"adaptive": adaptiveSteps,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -88,7 +88,7 @@ func TestReservationSizeAdaptsToAllocationRate(t *testing.T) {
 		})
 		hot, cold := uid(1), uid(1<<20)
 		var waits uint64
-		for i := range 40_000 { // 1,000 calls per second
+		for i := range 40_000 {
 			if i == 20_000 {
 				waits = a.Stats().ColdWaits
 			}

@@ -14,7 +14,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// These constants mirror those of package issue.
 const (
 	watchInterval = 10 * time.Millisecond
 	watchAlive    = time.Second
@@ -125,7 +124,7 @@ func TestSlowWatcherGetsLatestValueAndNumberOfMissedUpdates(t *testing.T) {
 		a, _ := bootPair(r)
 		w := a.watch(t, uid(1))
 		w.until("first value", func() bool { return len(w.values) == 1 })
-		for range 100 { // The consumer receives nothing during this loop.
+		for range 100 { // The subscriber reads no updates during these allocations.
 			start := time.Now()
 			a.take(t, uid(1), 1)
 			if time.Since(start) > 20*time.Millisecond {
@@ -274,7 +273,7 @@ func TestOnlyOneSubscriptionReadsFromStoresAtATime(t *testing.T) {
 		}
 		for range 5 {
 			a.take(t, uid(7), 1)
-			a.wantCurrent(t, uid(9), 0) // Current must work while the semaphore is held
+			a.wantCurrent(t, uid(9), 0)
 			for _, w := range ws {
 				w.take()
 			}

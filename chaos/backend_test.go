@@ -18,8 +18,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// backend is a test cluster for chat-style bulk operations. Clients reach it through proxies that
-// can drop replies.
+// backend is a test cluster behind proxies that can drop replies.
 type backend struct {
 	*fleet
 	proxies map[string]*lossyProxy

@@ -64,8 +64,8 @@ func TestBitFlipsInNodeFilesAreDetectedOrHarmless(t *testing.T) {
 	t.Log(w.outcomes)
 }
 
-// Allocates from every key, and checks that no number is repeated or silently skipped. A reported
-// gap may hold at most hole numbers.
+// next allocates from every key. It fails the test if a number is repeated, a gap is not reported,
+// or a gap is longer than the given limit.
 func (w *bitRotCluster) next(t *testing.T, hole int64) error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)

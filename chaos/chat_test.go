@@ -63,8 +63,6 @@ func TestChatServiceSurvivesOwnerKillsAndMachineLoss(t *testing.T) {
 	tr.verify()
 }
 
-// chat simulates a chat service whose message store and push delivery are also unreliable. The
-// message store holds its lock while it runs the Lose callback.
 type chat struct {
 	t       *testing.T
 	f       *fleet
@@ -154,8 +152,6 @@ func (c *chat) follow(ctx context.Context) {
 
 func (c *chat) stop() { close(c.end) }
 
-// write runs simulated users who send messages until stop is called. Some messages are sent twice,
-// and some sends are abandoned partway and resumed later.
 func (c *chat) write(ctx context.Context) {
 	const people = 8
 	var writing sync.WaitGroup
@@ -307,7 +303,7 @@ func (c *chat) compare(s *chatScreen, conv string, last int64, stored []im.Messa
 	dropped := c.dropped[conv]
 	for seq := range shown {
 		if slices.Contains(dropped, seq) {
-			messages++ // pushed to the device before the store lost it
+			messages++ // The device received this message before the message store lost it.
 		}
 	}
 	if len(shown) != messages {

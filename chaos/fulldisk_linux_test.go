@@ -73,7 +73,7 @@ func fill(t *testing.T, path string) {
 	must(t, err)
 	for size := 1 << 20; size > 0; {
 		if _, err = file.Write(make([]byte, size)); err != nil {
-			size /= 2 // retry with smaller writes, down to one byte
+			size /= 2
 		}
 	}
 	_ = file.Close()

@@ -46,13 +46,9 @@ type moveKills struct {
 // ended.
 type killStats struct{ kills, hits int }
 
-// Kills participants of a migration in each of its steps. The migration must end without
-// intervention, no key may be served by two Sets, and no number may be duplicated or lost. Short
-// mode kills each participant once, in a random step. Long mode kills it in every step, both with
-// an immediate restart and with a restart after the migration.
-//
-// Some steps last only milliseconds. A kill that misses its step is retried, and the hit rate is
-// logged.
+// A migration must end without operator help, whichever process is killed. No number may be
+// duplicated or lost, and no key may be served by two Sets. Long mode tries every process in every
+// step; short mode picks one step per process.
 func TestMigrationSurvivesKillOfAnyParticipantInAnyStep(t *testing.T) {
 	testenv.Long(t)
 	f := startSets(t, cluster.ProcessOptions{Sets: 3}, map[string]string{"part_keys": "300"})
@@ -79,8 +75,8 @@ func TestMigrationSurvivesKillOfAnyParticipantInAnyStep(t *testing.T) {
 				k.inStep(who, moveSteps[steps[i]], k.rng.IntN(2) == 0)
 			}
 		}
-		// Migrate back to s1, which also holds the directory. The killed process then leads both
-		// the directory and the target Set.
+		// Set s1 also stores the directory, so this kill hits the leader of both the directory and
+		// the migration's target.
 		k.kill("directory leader", moveSteps[k.rng.IntN(len(moveSteps))], "s1", false)
 		t.Logf("numbers by Set, asked directly: %v", k.probe.total)
 		if k.probe.total["s2"] == 0 || k.probe.total["s3"] == 0 {
@@ -92,8 +88,8 @@ func TestMigrationSurvivesKillOfAnyParticipantInAnyStep(t *testing.T) {
 			}
 		}
 	})
-	// A node that restarts after its lease has expired causes gaps. Check for exact values only if
-	// that did not happen.
+	// A slow restart can outlast a lease and skip numbers. The counters are predictable only if no
+	// numbers were skipped.
 	if r := checkHistory(t, h, check.Options{}); r.DeclaredGaps == 0 && long() == 0 {
 		currentAll(t, f.client, warm, 1)
 		allocAll(t, f.client, warm, 2)
@@ -204,8 +200,8 @@ func (k *moveKills) reach(ctx context.Context, w *moveWatch, who, step string) (
 		was, in = w.until(ctx, parts, step)
 		return was, nil, in
 	}
-	// Abort only while a chunk of keys is being migrated. Otherwise the abort finishes too quickly
-	// to observe.
+	// An abort is slow enough to observe only while keys are being transferred, so wait for a
+	// transfer.
 	if was, in = w.until(ctx, parts, "frozen", "sealed"); !in {
 		return was, nil, false
 	}

@@ -16,11 +16,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Moves 1,000 sections from one AllocSvr to another while clients use some of the keys. Each
-// section has 1,000 keys in memory, or 20 in short mode.
-//
-// The test measures each section's downtime from the old owner's "section shut" log line to the new
-// owner's "section opened". Both nodes run on one machine, so their clocks agree.
+// Moves 1,000 sections between two AllocSvrs under load, and measures each section's downtime from
+// the nodes' logs. Both nodes run on one machine, so their timestamps are comparable.
 func TestPlannedHandoverCausesBriefDowntimeAndNoGaps(t *testing.T) {
 	testenv.Long(t)
 	const sections = 1000

@@ -40,8 +40,7 @@ func unserved(t *testing.T, r *check.Report, name string) time.Duration {
 	return time.Duration(r.MaxUnavailableMS[name]) * time.Millisecond
 }
 
-// tries is the number of attempts to meet a time limit, since the test machine may be busy. A
-// correctness violation is never retried.
+// tries is how often a test that misses its time limit is run, since the machine may be busy.
 const tries = 3
 
 // killAndRestart kills and restarts AllocSvrs, and checks the median downtime against a limit. The
@@ -68,7 +67,6 @@ func killAndRestart(t *testing.T, f *fleet, c clients) {
 				starts = append(starts, time.Since(begin))
 			})
 		})
-		// A call in flight at the kill has an unknown outcome, because it has no request ID.
 		r := checkHistory(t, h, check.Options{})
 		if r.NumbersLost > 0 || r.DeclaredGaps > 0 {
 			t.Fatalf("%d numbers lost in %d holes, though the arenas were there", r.NumbersLost, r.DeclaredGaps)

@@ -88,9 +88,8 @@ func (c *ownershipProbe) since(begin time.Time) []served {
 	return slices.Clone(c.seen)
 }
 
-// oneOwner checks the replies since the given time: each key's numbers must increase, and the
-// source Set must not serve a key after the target Set has. At most one migration may have run in
-// that time.
+// oneOwner checks that each key's numbers increased, and that the source Set never served a key
+// after the target Set did. At most one migration may have run since the given time.
 func (c *ownershipProbe) oneOwner(begin time.Time, from, to string) {
 	c.t.Helper()
 	all := c.since(begin)

@@ -92,7 +92,7 @@ func (w *lossyProxy) carry(client net.Conn) {
 	}
 	w.keep(node)
 	defer w.drop(node)
-	var asked atomic.Int64 // request bytes received while losing is set
+	var asked atomic.Int64
 	w.wg.Go(func() {
 		defer w.drop(node)
 		for buf := make([]byte, 64<<10); ; {

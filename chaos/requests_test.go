@@ -158,8 +158,7 @@ func race(t *testing.T, f *fleet, d idProtocol) {
 	}
 }
 
-// overfill sends more request IDs than the deduplication cache holds. The oldest IDs must be
-// evicted, and replies must report how far back the cache reaches.
+// overfill checks that a full deduplication cache evicts its oldest request IDs.
 func overfill(t *testing.T, f *fleet, d idProtocol) {
 	const sent, batch = 24_000, 1000
 	conv := d.name + "-full"
@@ -184,7 +183,7 @@ func overfill(t *testing.T, f *fleet, d idProtocol) {
 			}
 		}
 	}
-	// Retry the newest IDs first, because retrying an evicted ID allocates again.
+	// Go from newest to oldest. Resending an evicted request ID would add it to the cache again.
 	for i := sent - 1; i >= 0; i -= 499 {
 		a, err := d.alloc(t, conv, 1, msgs[i].id)
 		must(t, err)

@@ -129,8 +129,8 @@ func (s *stage) restartWithBrokenBinary(in binaryLinks, p *cluster.Process) {
 	in.install(p.ID, was)
 }
 
-// restartWithNewArena checks that a node releases all its sections if the restarted process will
-// use a different arena.
+// restartWithNewArena restarts a node with a different shared-memory file. The node must first hand
+// all its sections to other nodes.
 func (s *stage) restartWithNewArena(p *cluster.Process) {
 	t := s.t
 	must(t, p.Configure("arena", p.ArenaPath+"-2"))

@@ -134,7 +134,7 @@ func startSets(t *testing.T, o cluster.ProcessOptions, stores map[string]string)
 		s := map[string]string{}
 		maps.Copy(s, stores)
 		if strings.HasPrefix(node, "s1-") {
-			s["log_level"] = "debug" // makes the leader log how long each migration chunk was frozen
+			s["log_level"] = "debug" // logs the downtime of each chunk of migrated keys
 		}
 		return s
 	}
@@ -163,8 +163,7 @@ func (p *frozenChunk) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// frozenChunks returns the logged timings of all migration chunks, sorted by how long each was
-// frozen.
+// frozenChunks returns the logged timings of each chunk of migrated keys, sorted by downtime.
 func (f *fleet) frozenChunks(t *testing.T) (out []frozenChunk) {
 	t.Helper()
 	for _, p := range f.p.StoresOf("s1") {

@@ -20,8 +20,8 @@ type Target struct {
 	// IfNone advances the key only if it has never been used. The check and the advance are atomic.
 	// The skipped numbers are not recorded as a gap.
 	IfNone bool
-	// Hash, if not zero, identifies the key by the hash of its name, as found in a backup. The Key
-	// field is then used only for its space.
+	// Hash, if not zero, is used in place of the key's name, because backups store only the hashes
+	// of names. Key then supplies only the space.
 	Hash [16]byte
 	// Issued means that another system has already issued the numbers up to To, so the cluster
 	// records no gap for them. The key is created if it does not exist, even if To is 0. If IfNone

@@ -10,9 +10,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// sentBatch is a batch that is waiting for replies. It has no goroutine of its own, because
-// goroutine switches would dominate the cost of a call. A caller's goroutine sends the first batch.
-// The connection's reader delivers the replies and sends the next batch.
+// sentBatch is a batch that is waiting for replies. To avoid goroutine switches, it has no
+// goroutine of its own: the connection's read loop delivers the replies and sends the next batch.
 type sentBatch struct {
 	l     *lane
 	set   string
@@ -31,8 +30,8 @@ type sentBatch struct {
 	// The batch field holds the operations in request order. An entry becomes nil when it is
 	// answered. The node's mutex guards this field and those below.
 	batch []*op
-	// The replied field is set after the first reply or a failure. From then on, the batch does not
-	// count toward the in-flight limit.
+	// replied is set once the batch has received a reply or failed. The WithInFlight limit counts
+	// only batches without this flag.
 	replied bool
 	started Started
 	gaveUp  bool
@@ -47,14 +46,13 @@ const (
 	// lateAfter is how long the client waits for a batch's reply before it sends the next batch,
 	// even if that one is not full. Replies usually arrive much sooner.
 	lateAfter = 2 * time.Millisecond
-	// serverWaitMax is the longest timeout that the client sends to a server. An older server
-	// answers a batch only when its slowest key has finished or timed out. The client must still be
-	// waiting by then, so this value must be less than strandedAfter.
+	// serverWaitMax caps the timeout sent to a server. Older servers may hold a whole batch's reply
+	// for this long. It must be less than strandedAfter, or the client could give up before the
+	// reply arrives.
 	serverWaitMax = 400 * time.Millisecond
 )
 
-// startableLocked finds the queues that may send a batch now, and appends them to the slice. It
-// counts one more batch in flight for each, and sets a timer for the queues that must wait.
+// startableLocked appends the queues that may send a batch now. The caller must call drive on each.
 func (n *node) startableLocked(to []*lane, now time.Time) []*lane {
 	for _, l := range n.lanes {
 		if len(l.queue) == 0 || l.workers >= n.pool.opts.inFlight {
@@ -79,8 +77,8 @@ func (n *node) driveAll(lanes []*lane) {
 	}
 }
 
-// drive sends a queue's next batch without blocking. The caller must have incremented the queue's
-// count of batches in flight; drive decrements it if there is nothing to send.
+// drive sends a queue's next batch, if any, without blocking. The caller must have incremented
+// l.workers and called holdLocked.
 func (n *node) drive(l *lane) {
 	if t := n.nextBatch(l); t != nil {
 		n.start(t)
@@ -295,8 +293,7 @@ func (n *node) next(l *lane, parts [][]*op) {
 	n.start(t)
 }
 
-// holdLocked takes a reference that keeps the connection open and makes Client.Close wait. The
-// reference is released by node.workerEnds.
+// holdLocked keeps the connection open, and blocks Client.Close, until workerEnds is called.
 func (n *node) holdLocked() {
 	n.refs++
 	n.pool.workers.Add(1)
@@ -315,8 +312,8 @@ func (n *node) wakeLocked(at, now time.Time) {
 	}
 }
 
-// checkBatches runs on the node's timer and handles unanswered batches. Depending on their age, it
-// sends further batches, refetches the routes, or cancels them.
+// checkBatches handles batches whose replies are late. As the delay grows, it sends the next batch,
+// then refreshes the routes, and finally cancels the late batch.
 func (n *node) checkBatches() {
 	var start []*lane
 	n.mu.Lock()
@@ -363,8 +360,8 @@ func (n *node) checkBatches() {
 	n.driveAll(start)
 }
 
-// giveUpLocked marks a batch as abandoned, and appends it to the list of batches to cancel. A batch
-// that is still being sent is left out, because its sender will cancel it.
+// giveUpLocked marks a batch as abandoned and adds it to the list to cancel. If the batch is still
+// being sent, the sending goroutine cancels it instead.
 func (n *node) giveUpLocked(t *sentBatch, to []*sentBatch) []*sentBatch {
 	if t.gaveUp {
 		return to

@@ -10,9 +10,8 @@ import (
 	"github.com/seqsvr/seqsvr/router"
 )
 
-// A call is the state of one API call, with one operation (op) per key. A loop in the caller's
-// goroutine retries each operation until it completes. Only that loop may access operations in
-// state opIdle.
+// A call holds the state of one API call, with one operation (op) per key. The caller's goroutine
+// retries each operation until it completes.
 type call struct {
 	c   *Client
 	ctx context.Context
@@ -22,17 +21,17 @@ type call struct {
 	// the time limit.
 	ownTimer bool
 	timer    *time.Timer
-	// The seen field is the last route table that this call has handled. A newer table triggers
-	// rerouting.
+	// seen is the route table that the call last used. A newer table makes the call reroute its
+	// keys.
 	seen *router.Table
-	// completed receives each operation when its attempt ends, and nil when the tick timer fires. It
-	// has room for all operations in flight and one tick, so a send never blocks.
+	// completed receives each operation when its attempt ends. A nil value signals a timer expiry.
+	// The buffer is large enough that sends never block.
 	completed chan *op
-	// The tick timer limits awaitBriefly. It keeps running after the call ends, so that the next call
-	// that reuses this memory need not set it. ticking is true until the timer's nil is received.
+	// tick is the timeout of awaitBriefly. To save a timer reset, it is left running for the next
+	// call that reuses this struct. ticking is true until its expiry has been received.
 	tick    *time.Timer
 	ticking bool
-	// slow is set once the call must also watch its timeouts and the route table.
+	// slow is set once the call has lasted too long for the fast path (awaitBriefly).
 	slow bool
 
 	ready    []*op
@@ -43,8 +42,8 @@ type call struct {
 	outstanding    []*op
 	numOutstanding int
 	unfinished     int
-	// strandedAt is when the call next checks whether to stop waiting for a node that no longer
-	// owns the requested key. It is zero if no request is waiting for such a node.
+	// strandedAt is when to give up on requests that are in flight to a key's former owner. It is
+	// zero if there are none.
 	strandedAt time.Time
 	// dirty is set once the call has stopped waiting for an operation. Another goroutine may still
 	// write to that operation, so the call's memory must not be reused.
@@ -53,8 +52,8 @@ type call struct {
 	finish func(o *op, err error)
 }
 
-// outstandingMax limits how many keys one call may have queued or in flight for each Set. The limit
-// keeps a large call from delaying small ones.
+// outstandingMax is the most keys that one call may have pending per Set, so that a large call does
+// not delay small ones.
 func outstandingMax(opts *options) int { return 4 * opts.maxBatch }
 
 // setBacklog holds a call's operations that must wait because too many are already pending for the
@@ -159,8 +158,8 @@ func (k *call) hold(o *op) bool {
 	return true
 }
 
-// submitMany queues operations at their nodes, in order. The boolean is true for operations that
-// come from a backlog, so that they are not put back into it.
+// submitMany queues operations at their nodes, in order. Pass turn=true for operations taken from a
+// backlog, so that they do not return to it.
 func (k *call) submitMany(batch []*op, turn bool) {
 	type group struct {
 		n   *node

@@ -14,14 +14,12 @@ import (
 // Each allocation has a request ID, so it is safe to retry on the new node.
 
 const (
-	// silentAfter is how long the client waits for a reply before it retries an exact-space batch
-	// on another node. To allow for slow disks, the wait doubles with each retry, at most
-	// silentDoublings times.
+	// silentAfter is how long the client waits for a reply before it tries another node. The wait
+	// doubles with each retry, to allow for slow disks.
 	silentAfter     = 250 * time.Millisecond
 	silentDoublings = 3
-	// After a failure, the client avoids the node for one of these durations. The long one is for a
-	// node that did not reply. The short one is for a node that replied but could not commit, since
-	// the cause may be only a leader election.
+	// The client avoids a node for avoidFailed if the node did not reply. It uses the shorter
+	// avoidSlow if the node could not commit, which may be due only to a leader election.
 	avoidFailed = 10 * time.Second
 	avoidSlow   = time.Second
 )
@@ -31,8 +29,8 @@ type exactNodes struct {
 	ids *terms.IDSource
 
 	mu sync.Mutex
-	// The chosen map holds the address of the node in use for each Set. The avoided map holds the
-	// time until which each failed node is avoided.
+	// chosen maps each Set to the node in use. avoided maps each failed node to the time when it
+	// may be used again.
 	chosen  map[string]string
 	avoided map[string]time.Time
 }
@@ -41,8 +39,8 @@ func newExactNodes() *exactNodes {
 	return &exactNodes{ids: terms.NewIDSource(), chosen: map[string]string{}, avoided: map[string]time.Time{}}
 }
 
-// nodeFor returns the node chosen for a Set's exact spaces, or the zero Node if the Set has no
-// nodes.
+// nodeFor returns the node that receives this client's gapless-mode calls for a Set. It returns the
+// zero Node if the Set has no nodes.
 func (e *exactNodes) nodeFor(set *router.SetRoutes, random *lockedRand) router.Node {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -102,9 +100,8 @@ func spaceOf(t *router.Table, k terms.Key) *terms.Space {
 
 // lookup returns the route for a key. All keys of an exact (gapless) space go to one node per Set.
 //
-// For a short time after a space is switched to exact mode, a call with its own request ID still
-// goes to the key's owner. It may be a retry of a call made before the switch, which only the owner
-// can recognize.
+// Just after a space becomes exact, calls with a caller-supplied request ID still go to the key's
+// owner. Only the owner can deduplicate a retry of a call made before the change.
 func (r *routes) lookup(t *router.Table, k terms.Key, callersID bool) (route router.Route, exact bool, err error) {
 	route, err = t.Lookup(k)
 	sp := spaceOf(t, k)

@@ -121,9 +121,9 @@ type Difference struct {
 	unused bool
 }
 
-// Unused reports whether the cluster has no record of the key although its counter is above 0. This
-// happens after a restore, which increases every counter, even for keys that are not in the backup.
-// The key may have been used after the backup was made, so Missing still includes its numbers.
+// Unused reports whether the key's counter is above 0 only because of a restore, which advances
+// even keys that are not in the backup. Such a key may still have been used after the backup was
+// made, so Missing counts its numbers.
 func (d Difference) Unused() bool { return d.unused }
 
 // Unread returns how many unseen numbers were certainly issued, which excludes those in gaps. ok is
@@ -135,8 +135,8 @@ func (d Difference) Unread() (n int64, ok bool) {
 	return d.Missing - d.InHoles, true
 }
 
-// Exact reports whether the count from Difference.Unread is exact. If not, the count is a lower
-// bound: it excludes the numbers in gaps, and some of those may have been issued.
+// Exact reports whether Difference.Unread is exact. Otherwise it is a lower bound, because it
+// leaves out gaps, which may contain issued numbers.
 func (d Difference) Exact() bool { return d.Err == nil && d.InHoles == 0 }
 
 // Diff takes the last number that a consumer has seen for each key, and reports how many numbers it

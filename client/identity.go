@@ -55,12 +55,9 @@ func (e *foreignError) Error() string {
 	return fmt.Sprintf("it belongs to the cluster with ID %s, not %s: check the address", e.table.ClusterID, e.expected)
 }
 
-// successor picks another cluster to use after the current one has stopped answering. It returns
-// that cluster's routes, or nil.
-//
-// An unrelated cluster may be reusing one of the addresses. So a cluster qualifies only if it
-// answers at a majority of the addresses given to Dial, or if it was restored from a backup more
-// recently than the current cluster.
+// successor returns the routes of a cluster that has replaced the unreachable current one, or nil.
+// An unrelated cluster may be reusing an address. So the replacement must answer at a majority of
+// the addresses given to Dial, or have been restored from a backup more recently.
 func (r *routes) successor(answers []*foreignError) *router.Table {
 	if r.opts.pinnedID() != "" {
 		return nil

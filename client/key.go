@@ -115,22 +115,21 @@ type Result struct {
 	Key   Key
 	First int64
 	Count int64
-	// Prev is the number before First. It was issued to an earlier call, unless Discontinuity is
-	// set.
+	// Prev is First-1. An earlier call allocated that number, unless Discontinuity reports a gap.
 	Prev int64
 	// Discontinuity is the gap just before First, or nil if there is none. A machine loss, for
 	// example, causes a gap. Only the first allocation after a gap reports it.
 	Discontinuity *Hole
 	// Replayed is set if the numbers were allocated by an earlier call with the same request ID.
 	Replayed bool
-	// Repeated is set if the client retried the call because an attempt had an unknown outcome.
-	// Normally the server recognizes the retry by its request ID, and no number is wasted.
+	// Repeated is set if the client resent the request after an attempt with an unknown outcome.
+	// The server normally deduplicates such a retry.
 	//
-	// If Replayed is false and WindowSince is later than the start of the call, the server may have
-	// forgotten the ID. The earlier attempt may then have consumed numbers that nobody received.
+	// If Replayed is false and WindowSince is after the start of the call, deduplication may have
+	// failed. The first attempt may then have wasted numbers.
 	Repeated bool
-	// WindowSince is the time at which the server's deduplication cache started recording request
-	// IDs. It is zero if the call had no request ID.
+	// WindowSince is how far back the server remembers request IDs: it can deduplicate requests
+	// made after this time. It is zero if the call had no request ID.
 	WindowSince time.Time
 	// Err is set only in results of AllocMany. All other fields except Key are then zero.
 	Err error

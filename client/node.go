@@ -53,8 +53,7 @@ type lane struct {
 	// queue is in arrival order, and its length is limited by WithQueue. Canceled operations are
 	// removed lazily, when a batch is built or the queue is full.
 	queue []*op
-	// workers counts the batches that are waiting for their first reply. WithInFlight limits the
-	// count.
+	// workers is the number of batches sent but not yet answered. WithInFlight limits it.
 	workers int
 	// The last field is the size of the previous batch. The sent field is when that batch was sent.
 	last int
@@ -135,8 +134,8 @@ func deadlines(batch []*op) (first, last time.Time) {
 	return first, last
 }
 
-// answerSlackMax limits how much shorter the server's timeout is than the caller's. The difference
-// lets the server's timeout error arrive before the caller gives up.
+// answerSlackMax is the most that the client subtracts from a timeout before sending it to the
+// server. The server's timeout error can then arrive before the caller gives up.
 const answerSlackMax = 50 * time.Millisecond
 
 func timeoutMillis(left time.Duration) uint32 {
@@ -234,8 +233,8 @@ func (p *pool) get(addr string) *node {
 	return n
 }
 
-// The stalls method returns a sort key that puts unresponsive nodes last: 1 if the node has an
-// overdue reply, otherwise 0.
+// stalls returns 1 if a node has an overdue reply, and otherwise 0. It is used to sort such nodes
+// last.
 func (p *pool) stalls(addr string) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -25,7 +25,8 @@ const (
 type opState = uint32
 
 const (
-	// opIdle means that only the caller's goroutine may access the operation.
+	// opIdle means that the operation is neither queued nor in flight. Only the caller's goroutine
+	// may access it.
 	opIdle opState = iota
 	// opQueued means that the operation is in a node's queue. The sending goroutine or the caller
 	// may remove it.
@@ -58,8 +59,8 @@ type op struct {
 	// The next field links operations of the same call, so that one channel send can deliver all
 	// their results.
 	next *op
-	// reply is written by the goroutine that receives the response. The caller's goroutine may read
-	// it only after the operation has returned to state opIdle.
+	// reply is written by the goroutine that receives the response. The caller's goroutine must not
+	// read it while the operation is in flight.
 	reply reply
 
 	attempt

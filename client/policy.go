@@ -9,7 +9,8 @@ import (
 	"github.com/seqsvr/seqsvr/router"
 )
 
-// codeBounced is a client-internal code for an op that was removed from a queue before it was sent.
+// codeBounced means that the client dequeued an operation before sending it. Servers never use this
+// code.
 const codeBounced seqpb.Code = -1
 
 const (
@@ -94,12 +95,12 @@ func waitsForRoutes(code seqpb.Code) bool { return code != seqpb.Code_CODE_BUSY 
 type hint struct {
 	// owner is the redirect's target address, or "" if there is no redirect.
 	owner string
-	// The redirect points to this Set, where the key's ownership has this version (epoch). Epochs
-	// of different Sets cannot be compared.
+	// The key's Set and ownership version, according to the redirect. Versions from different Sets
+	// cannot be compared.
 	set   string
 	epoch terms.Epoch
-	// A redirect to another Set is valid only while the route table still shows this Set and epoch
-	// for the key.
+	// The route table entry that this redirect overrides, if the two name different Sets. The
+	// redirect expires when that entry changes.
 	over      string
 	overEpoch terms.Epoch
 }
@@ -114,9 +115,8 @@ func (h *hint) supersedes(r *router.Route) bool {
 	return h.over == r.Set && h.overEpoch == r.Epoch
 }
 
-// relativeTo adjusts a redirect so that it wins over a route that is clearly wrong: one that has no
-// owner, or that names the node that just rejected the key. Normally a redirect wins only if its
-// ownership version (epoch) is newer than the route's.
+// relativeTo lets a redirect override a route that is clearly wrong, even if the redirect is not
+// newer. A route is clearly wrong if it names no node, or the node that just rejected the key.
 func (h hint) relativeTo(r *router.Route, askedSet, asked string) hint {
 	if h.set == "" {
 		h.set = askedSet
@@ -142,8 +142,7 @@ func (o *attempt) route(r *router.Route) string {
 	return r.Owner.Addr
 }
 
-// recordFailure updates an operation's routing state after a failed attempt. It reports whether the
-// client now knows that another node owns the key.
+// recordFailure reports whether a failed attempt revealed that another node owns the key.
 func (rs *routes) recordFailure(o *attempt, id terms.Key, callersID bool, r *reply) (elsewhere bool) {
 	if o.exact && o.node != nil {
 		rs.avoidIfFailed(o.set, o.node.addr, r.code)
@@ -291,7 +290,7 @@ func (k *call) abandon(why error) {
 			k.fail(o, why)
 			continue
 		}
-		for k.outstanding[i] != nil { // the op is being delivered, so wait for its result
+		for k.outstanding[i] != nil {
 			k.collect(<-k.completed)
 		}
 	}

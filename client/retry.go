@@ -13,8 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// retryKey is the retry state of one key in an Advance or Gaps call. Such calls are not batched
-// with other calls.
+// retryKey is the retry state of one key in a call to Client.Advance or Client.Gaps.
 type retryKey struct {
 	index int
 	key   Key

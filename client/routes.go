@@ -68,8 +68,8 @@ func (r *routes) versions(set string) (mapVersion, setVersion uint64) {
 	return t.Map.Version, setVersion
 }
 
-// learn applies the route update attached to a reply. It requests a refresh if the reply shows that
-// the client's routes are still outdated.
+// The learn method applies a route update that came with a reply. If the server's route table is
+// still newer than the client's, it requests the whole table.
 func (r *routes) learn(pb *seqpb.RouteTable, set string, mapVersion, setVersion uint64) {
 	if pb != nil && r.apply(pb) != nil {
 		return
@@ -257,7 +257,7 @@ const (
 // subscription ends.
 func (r *routes) runWatch(ctx context.Context) {
 	wait := rewatchFirst
-	var tried []string // addresses tried since the last working subscription
+	var tried []string
 	for {
 		all := r.candidates("")
 		i := slices.IndexFunc(all, func(addr string) bool { return !slices.Contains(tried, addr) })

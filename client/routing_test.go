@@ -18,7 +18,7 @@ func TestRedirectToOwnerIsFollowedWithoutBackoff(t *testing.T) {
 		if _, err := c.Alloc(t.Context(), client.UID(0)); err != nil {
 			t.Fatal(err)
 		}
-		f.change(func() { f.assign(0, "b:1") }) // clients are not notified of this change
+		f.change(func() { f.assign(0, "b:1") })
 		start := time.Now()
 		r, err := c.Alloc(t.Context(), client.UID(0))
 		if err != nil || r.First != 2 {

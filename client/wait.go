@@ -2,16 +2,15 @@ package client
 
 import "time"
 
-// briefWait is the longest that a call waits without watching the route table.
+// briefWait is how long a call waits for replies before it also watches for route changes.
 const briefWait = 40 * time.Millisecond
 
-// makeChannel prepares the call for up to n operations in flight.
 func (k *call) makeChannel(n int) {
 	k.completed, k.tick, k.ticking = make(chan *op, n+1), nil, false
 }
 
-// awaitBriefly waits for results for at most briefWait, and returns false if the context ends. Most
-// calls finish within that time, which saves them a timer and a lock that all callers share.
+// awaitBriefly is the fast path of waiting for a reply: it avoids creating a deadline timer and
+// taking a shared lock. It waits at most briefWait, and returns false if the context ends.
 func (k *call) awaitBriefly() bool {
 	if completed := k.completed; k.tick == nil {
 		k.tick = time.AfterFunc(briefWait, func() { completed <- nil })

@@ -121,8 +121,8 @@ type watchedKey struct {
 	// The lost field is the time at which updates for the key stopped. It is zero while the key is
 	// being watched successfully.
 	lost time.Time
-	// failure is the error after the attempts to watch the key have timed out. failureDue is true
-	// until that error has been reported to the caller.
+	// The failure field is set when the client has timed out trying to watch the key. failureDue is
+	// true until the caller has been told.
 	failure    *Error
 	failureDue bool
 	attempt
@@ -200,8 +200,8 @@ type streamTarget struct {
 	space string
 }
 
-// place opens streams for the keys that have none and whose back-off has ended. It returns the time
-// at which the next back-off ends.
+// The place method subscribes to the unwatched keys that are due for a retry. It returns the time
+// when the next retry is due.
 func (w *keyWatch) place(t *router.Table) (next time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -230,8 +230,8 @@ func (w *keyWatch) place(t *router.Table) (next time.Time) {
 		}
 	}
 	for to, keys := range groups {
-		// Do not merge streams on a node that cannot watch more keys. Merging closes working
-		// streams, and the node might reject their replacement.
+		// Merging replaces a node's working streams with a new one. Skip it if the node is at its
+		// limit of watched keys, because the node might reject the new stream.
 		if !slices.ContainsFunc(keys, func(i int) bool { return w.keys[i].code == seqpb.Code_CODE_BUSY }) {
 			w.startAll(to.streamTarget, w.detachSmallStreams(to.streamTarget))
 		}
@@ -267,8 +267,8 @@ func (w *keyWatch) route(t *router.Table, i int) string {
 	return ""
 }
 
-// detachSmallStreams closes the small streams to a node if there are at least mergeAt of them. It
-// returns their keys, so that the caller can merge them into one stream.
+// detachSmallStreams closes a node's streams that carry few keys, once there are enough such
+// streams to merge. It returns their keys for resubscription.
 func (w *keyWatch) detachSmallStreams(to streamTarget) (keys []int) {
 	var small []*keyStream
 	for s := range w.streams {

@@ -240,7 +240,6 @@ func TestWatchKeysReportsKeysRejectedByNodeAtItsWatchLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f)
-		// The key on a:1 can be watched, while b:1 rejects the other key.
 		well, full, node := client.UID(inSection(1)), client.UID(inSection(0)), "b:1"
 		f.change(func() { f.assign(1, "a:1"); f.assign(0, node) })
 		f.Push()

@@ -60,8 +60,8 @@ func TestChartRestoresThroughAPodThatIsNotReady(t *testing.T) {
 			t.Fatalf("got %d after %d, with a restore from %s", restored, last, volume)
 		}
 
-		// The restore left found_closed enabled. Even so, losing one pod's data must not stop the
-		// cluster.
+		// The found_closed setting, which makes a new cluster wait for a restore, is still on. It
+		// must not stop this cluster when a single pod loses its data.
 		stopAll(r.pods[0])
 		r.pods[0].volume("/var/lib/seqsvr/data")
 		spec.start(r.pods[0])

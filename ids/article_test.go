@@ -87,8 +87,8 @@ func TestTimeSlotsMatchReferenceAlgorithm(t *testing.T) {
 	})
 }
 
-// The reference algorithm repeats IDs or returns another node's IDs in these cases (section 5 of
-// the article "Message numbers from timestamps"). TimeSlots must not.
+// The published algorithm that TimeSlots is based on returns duplicate or wrong IDs in these cases.
+// See section 5 of "Message numbers from timestamps".
 func TestTimeSlotsAvoidKnownFlawsOfReferenceAlgorithm(t *testing.T) {
 	now := time.Date(2000, 1, 3, 12, 0, 0, 0, beijing)
 	for _, c := range []struct {

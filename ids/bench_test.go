@@ -12,7 +12,8 @@ import (
 // soon returns wrong IDs.
 func BenchmarkTimeSlots(b *testing.B) {
 	ctx := context.Background()
-	// Start several days in the past, so that the run does not exceed MessageAheadMax.
+	// Start in the past, because the generator rejects message times that are too far in the
+	// future.
 	begin := time.Now().Add(-7 * 24 * time.Hour)
 	for name, start := range map[string]func(b *testing.B) func(time.Time){
 		"ours": func(b *testing.B) func(time.Time) {

@@ -5,21 +5,19 @@ import (
 	"time"
 )
 
-// clock is a wall clock that does not step backward. If the system time is set back, the clock
-// keeps advancing from its last value for the life of the process. The exception is a large forward
-// jump that is later corrected, in which case the clock follows the correction.
+// clock is a wall clock that keeps advancing when the system time is set back. It steps back only
+// when a large forward jump of the system time is undone.
 type clock struct {
 	// read returns the wall-clock time and the monotonic time, in nanoseconds.
 	read func() (wall, elapsed int64)
-	// lead is added to monotonic time to get the current time. It is the largest difference between
-	// wall-clock time and monotonic time seen so far.
+	// The largest offset of wall-clock time from monotonic time seen so far, in nanoseconds.
 	lead atomic.Int64
 	// initial is the difference between wall-clock time and monotonic time at startup.
 	initial int64
 }
 
-// jumpMax is how far this clock may stay ahead of a system clock that jumped forward and was then
-// corrected. Beyond jumpMax, this clock steps back too, and IDs no longer ascend.
+// If the system time jumps forward by more than jumpMax and then returns, this clock returns too.
+// New IDs are then lower than earlier ones.
 const jumpMax = int64(5 * time.Minute)
 
 func newClock() *clock {
@@ -33,7 +31,7 @@ func newClock() *clock {
 // now returns the time in Unix nanoseconds.
 func (c *clock) now() int64 {
 	for {
-		lead := c.lead.Load() // load before reading the time, or a concurrent update could look like a clock rollback
+		lead := c.lead.Load() // must precede c.read, or a concurrent update looks like a backward time jump
 		wall, elapsed := c.read()
 		if corrected := max(wall-elapsed, c.initial); lead-corrected > jumpMax {
 			c.lead.CompareAndSwap(lead, corrected)

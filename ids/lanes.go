@@ -11,9 +11,8 @@ import (
 // share a worker number, which lifts the limit of 16 processes for session IDs.
 type SharingCounter interface {
 	Counter
-	// AllocShared returns the same number to all callers for several minutes, and Alloc never
-	// returns that number. Sharing is best-effort: if it fails, IDs stay unique but worker numbers
-	// are wasted.
+	// AllocShared allocates one number, and returns that same number to every caller for several
+	// minutes. Alloc never returns it. If callers do get different numbers, IDs are still unique.
 	AllocShared(ctx context.Context, key string) (uint64, error)
 }
 
@@ -24,15 +23,14 @@ type lane struct {
 	first, last int64
 }
 
-// sessionLanes lists how many processes may share each of the 16 worker numbers. Both halves are
-// the same, because only workers 8 to 15 are usable just after a restore from backup.
+// sessionLanes lists how many processes may share each of the 16 worker numbers. The second row
+// repeats the first, because a restore from backup briefly disables workers 0 to 7.
 var sessionLanes = &[16]uint32{
 	1, 1, 1, 1, 8, 32, 64, 128,
 	1, 1, 1, 1, 8, 32, 64, 128,
 }
 
-// takeLane claims a worker number. If other processes may share it, takeLane claims only a subrange
-// of its sequence numbers.
+// takeLane reserves a worker number, or a share of one, for this process.
 func (l *timeline) takeLane(ctx context.Context, workers pool) (lane, error) {
 	sequences := int64(1) << l.sequenceBits
 	counter, ok := workers.counter.(SharingCounter)
@@ -52,8 +50,8 @@ func (l *timeline) takeLane(ctx context.Context, workers pool) (lane, error) {
 	return lane{}, ErrUsedUp
 }
 
-// join reserves part of a worker number's sequence range for this process. It also marks the worker
-// number as taken, so that no other process claims all of it. p.perCounter must be 1.
+// The join method reserves one share of a worker number, and returns the share's index. No process
+// can then reserve that worker number exclusively. p.perCounter must be 1.
 func (p pool) join(ctx context.Context, counter SharingCounter, worker, lanes uint32) (i uint32, err error) {
 	key := p.key + "/" + strconv.Itoa(int(worker))
 	var number uint64

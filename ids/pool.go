@@ -22,17 +22,17 @@ type pool struct {
 	counter Counter
 	// key is the prefix of the counters' keys, which end in /0, /1, and so on.
 	key string
-	// size is the total number of indexes, a multiple of perCounter.
+	// The number of values in the pool, and in each of its counters. The second must divide the
+	// first.
 	size, perCounter uint32
-	// earliestClaim is the earliest time at which any process may have claimed an index.
+	// No process can have reserved values from this pool before this time.
 	earliestClaim time.Time
-	// minute is the start of the minute whose time-slot IDs the pool holds. It is zero for other
-	// IDs.
+	// For a pool of time-slot IDs, the start of the minute that it covers. Otherwise zero.
 	minute time.Time
 }
 
-// take claims up to n consecutive indexes. It tries the pool's counters in turn, starting with
-// counter number *at, and updates *at to the counter that it used.
+// The take method reserves up to n consecutive values from the first counter that has any left. The
+// search starts at counter *at, and stores its final position there.
 func (p pool) take(ctx context.Context, at *uint32, n uint32) (first, count uint32, err error) {
 	counters := p.size / p.perCounter
 	for range counters {

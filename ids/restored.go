@@ -11,8 +11,9 @@ import (
 // keys start above a value called the floor, instead of at 1.
 type RestorableCounter interface {
 	Counter
-	// Floor returns the value at which an existing key's counter started, and the times of recent
-	// restores. The floor is the same for every caller, and is 0 if the key's first number was 1.
+	// Floor returns the value that an existing key's counter started from, which is 0 unless a
+	// restore raised it. All callers get the same value. Floor also returns the times of recent
+	// restores.
 	Floor(ctx context.Context, key string) (floor uint64, restores []time.Time, err error)
 }
 
@@ -20,9 +21,9 @@ type RestorableCounter interface {
 // for clock skew.
 const claimLead = 2 * time.Minute
 
-// withheld returns how many of the pool's lowest indexes must not be used, because a restore from
-// backup may have lost the record that they were claimed. Each recent restore halves the usable
-// range.
+// The withheld method returns how many of the lowest IDs or worker numbers are unsafe to hand out.
+// They may have been in use before a restore from backup. Each recent restore withholds half of
+// those that remain.
 func (p pool) withheld(restores []time.Time) uint32 {
 	usable := p.size
 	for _, at := range restores {
@@ -33,9 +34,9 @@ func (p pool) withheld(restores []time.Time) uint32 {
 	return p.size - usable
 }
 
-// slotsLostUntil returns the first minute whose time-slot IDs are safe to issue after the given
-// restores, which must be sorted. Each restore adds at least a minute, because IDs of the
-// previously safe minute may have been issued in the meantime.
+// slotsLostUntil returns the first minute for which time-slot IDs cannot duplicate any issued
+// before the restores. The times must be sorted. Each restore moves the result at least one minute
+// later, because IDs may have been issued between restores.
 func slotsLostUntil(restores []time.Time) (until time.Time) {
 	for _, at := range restores {
 		if at.After(until) {
@@ -46,24 +47,24 @@ func slotsLostUntil(restores []time.Time) (until time.Time) {
 	return until
 }
 
-// lostMinuteError reports that a restore has made all time-slot IDs before a given time unusable.
+// lostMinuteError means that IDs with earlier timestamps could be duplicates after a restore.
 type lostMinuteError struct{ until time.Time }
 
 func (e *lostMinuteError) Error() string {
 	return "a restore may have lost the claims on all times before " + e.until.UTC().Format(time.RFC3339)
 }
 
-// aboveFloor converts a counter's number to a 1-based index. After a restore from backup, counters
-// do not start at 0, so it subtracts the starting value. It also skips indexes that may have been
-// used before the restore. A result above p.perCounter means that none are left.
+// aboveFloor returns a number's position in its counter, counting from 1 even if a restore made the
+// counter start higher. It skips positions that may have been used before the restore. A result
+// above p.perCounter means that the counter is exhausted.
 func (p pool) aboveFloor(ctx context.Context, key string, at uint32, number uint64, n uint32) (uint64, error) {
 	counter, ok := p.counter.(RestorableCounter)
 	if !ok || number <= uint64(p.perCounter) {
 		return number, nil
 	}
 	floor, restores, err := counter.Floor(ctx, key)
-	// If floor is below p.perCounter, callers that got a low number used it unchanged (see the
-	// early return above). Subtracting floor here could then give two callers the same index.
+	// Do not subtract a small floor. Other callers may have used their numbers unchanged, so two
+	// callers could end up with the same result.
 	if err != nil || floor < uint64(p.perCounter) || floor >= number {
 		return number, err
 	}
@@ -74,8 +75,8 @@ func (p pool) aboveFloor(ctx context.Context, key string, at uint32, number uint
 	if skip >= uint64(p.perCounter) {
 		return number, nil
 	}
-	// Skip the unusable indexes a few at a time. If several concurrent callers each skipped the
-	// whole range, they would also use up the valid indexes.
+	// Advance the counter past the unsafe values in small steps. With one large step each,
+	// concurrent callers would also skip the safe values.
 	for number-floor <= skip {
 		extra := uint32(skip - min(skip, number-floor-1+uint64(n)))
 		if extra >= n {
@@ -89,7 +90,8 @@ func (p pool) aboveFloor(ctx context.Context, key string, at uint32, number uint
 	return number - floor, nil
 }
 
-// After a restore, one request skips at most 1/skipStepsMax of a counter's indexes.
+// skipStepsMax limits the step size when a counter is advanced past values that a restore made
+// unsafe.
 const skipStepsMax = 256
 
 func (p pool) workersUsedUp(ctx context.Context) error {
@@ -103,8 +105,8 @@ func (p pool) workersUsedUp(ctx context.Context) error {
 		p.size, ErrUsedUp, withheld, until.UTC().Format(time.RFC3339))
 }
 
-// restores returns the times of the cluster's recent restores from backup, or nil on an error. It
-// queries a new key, because Floor reports restores only for keys created after one.
+// The restores method returns the times of recent restores from backup, or nil on an error. Only
+// keys created after a restore report it, so the method allocates from a probe key.
 func (p pool) restores(ctx context.Context) (times []time.Time) {
 	if counter, ok := p.counter.(RestorableCounter); ok {
 		key := p.key + "/probe"

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// seen detects duplicate IDs. It stores one bit per ID, so it is efficient only for dense IDs.
+// The seen type is a bitmap that detects duplicate IDs. It is compact only if the IDs are close
+// together.
 type seen struct {
 	shards [64]struct {
 		sync.Mutex

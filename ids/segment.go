@@ -23,8 +23,8 @@ type Segments struct {
 
 type segment struct {
 	first, size int64
-	// since is when this range was fetched. left is how many IDs remained in the previous range
-	// then.
+	// When this range was fetched, and how many IDs of the previous range were still unused. Both
+	// are used to estimate the request rate.
 	since time.Time
 	left  int64
 	// taken counts the IDs requested from this range, and may exceed the range's size.

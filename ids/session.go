@@ -68,7 +68,6 @@ func (id SessionID) String() string {
 		if group > 0 {
 			text = append(text, '-')
 		}
-		// Each group has 20 bits, which start at a byte boundary or in the middle of a byte.
 		at := group * 20
 		bits := uint32(id[at/8])<<16 | uint32(id[at/8+1])<<8 | uint32(id[at/8+2])
 		bits = bits >> (4 - at%8) & 0xFFFFF
@@ -123,9 +122,9 @@ func ConversationOf(name string) uint32 {
 	return (h.Sum32()>>22 ^ h.Sum32()) & MaxConversation
 }
 
-// Sessions generates session IDs. The format has 16 worker numbers, each good for 256 IDs per
-// millisecond. With a plain Counter, at most 16 processes can use one generator name in the same
-// minute. With a SharingCounter, such as the one in package counter, the limit is 472.
+// Sessions generates session IDs, at up to 256 per millisecond in each process. At most 16
+// processes per minute can use the same generator name. A SharingCounter, which package counter
+// provides, raises that limit to 472 but lowers the rate of most processes.
 type Sessions struct{ line timeline }
 
 // NewSessions returns a session ID generator for the given name. Each minute, the generator claims

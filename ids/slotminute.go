@@ -8,15 +8,14 @@ import (
 	"time"
 )
 
-// slotMinute lists the time-slot IDs that this process has reserved for one minute. Each entry is a
-// position within a second, and applies to all 60 seconds. The list is extended by copy-on-write.
+// slotMinute records which IDs this process has reserved for one minute. The same offsets are
+// reserved in each of the 60 seconds. A new reservation replaces the struct with a copy.
 type slotMinute struct {
 	number int64
-	// places is how many IDs per second this process has reserved.
+	// The number of IDs that this process may issue for each second of the minute.
 	places uint32
 	runs   []placeRun
-	// at selects which of the pool's counters the next reservation tries first.
-	at uint32
+	at     uint32
 	// full is set when no more IDs can be reserved for this minute.
 	full bool
 	// renewed is set once a prefetch of more IDs has started.
@@ -25,10 +24,11 @@ type slotMinute struct {
 
 type placeRun struct{ first, count uint32 }
 
-// placesMin is the size of the smallest reservation, in IDs per second.
+// placesMin is the fewest IDs per second that a process reserves at a time.
 const placesMin = 10
 
-// place maps i, an index into this process's reserved IDs for a second, to an index into all 5000.
+// The place method returns the offset, among a second's 5000 IDs, of the i-th one that this process
+// reserved.
 func (m *slotMinute) place(i uint32) int64 {
 	for _, r := range m.runs {
 		if i < r.count {
@@ -65,8 +65,8 @@ func (g *TimeSlots) openMinute(ctx context.Context, number int64) error {
 	return nil
 }
 
-// claim returns a function that reserves more IDs for a minute. The function does nothing if
-// another goroutine has already done so, that is, if the minute's places field exceeds seen.
+// The claim method returns a function that reserves more IDs for a minute. That function does
+// nothing if another goroutine has reserved more in the meantime.
 func (g *TimeSlots) claim(number int64, seen, wanted uint32) func(context.Context) error {
 	return func(ctx context.Context) error {
 		current := g.minute(number)

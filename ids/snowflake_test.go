@@ -114,8 +114,8 @@ func TestWorkerNumbersAreReusedEachMinuteWithoutDuplicateIDs(t *testing.T) {
 		seen := newSeen()
 		var processes []*Snowflake
 		for range 10 {
-			// Put the newest generator first, so that it takes over another generator's worker
-			// number from the previous minute.
+			// Call the newest generator first, so that it gets a worker number that an older
+			// generator used in the previous minute.
 			processes = append([]*Snowflake{flakes(t, c, Twitter)}, processes...)
 			for _, g := range processes {
 				seen.add(t, must[int64](t)(g.Next(t.Context())))
@@ -168,7 +168,7 @@ func TestSnowflakeSurvives30SecondClusterOutage(t *testing.T) {
 			c.set(errDown)
 			makeFor(30)
 			c.set(nil)
-			makeFor(30 + 60 - second) // pad so that the next iteration starts on a minute boundary
+			makeFor(30 + 60 - second)
 		}
 		c.set(errDown)
 		time.Sleep(time.Hour)

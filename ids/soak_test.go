@@ -14,8 +14,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// maker simulates a process that generates one kind of ID. IDs are mapped to closely spaced
-// integers for duplicate detection.
 type maker struct {
 	next  func(context.Context, *rand.Rand) (int64, error)
 	clock *atomic.Int64 // clock offset, or nil if the generator has no adjustable clock
@@ -46,9 +44,9 @@ var makers = map[string]func(testing.TB, Counter) maker{
 			switch r.IntN(4) {
 			case 0:
 				message = hot
-			case 1: // a message from yesterday
+			case 1:
 				message = message.Add(-24*time.Hour - time.Duration(r.Int64N(int64(10*time.Hour))))
-			case 2: // a message from the last eight days
+			case 2:
 				message = message.Add(-time.Duration(r.Int64N(8*24)) * time.Hour).Add(time.Duration(r.Int64N(int64(time.Minute))))
 			}
 			id, err := g.Next(ctx, message)

@@ -20,10 +20,10 @@ type timeline struct {
 	ticks        int64
 	sequenceBits uint8
 	workers      pool
-	// lanes holds how many processes may share each worker number, or nil if sharing is off. It is
-	// not a slice, so that the exported generator types stay comparable with ==.
+	// How many processes may share each worker number, or nil if none are shared. A slice here
+	// would make the generator types incomparable with ==.
 	lanes *[16]uint32
-	// Each tick starts at a random sequence number from 0 to scatter, which is a bit mask.
+	// A bit mask that limits the random sequence number with which each clock tick starts.
 	scatter int64
 
 	cursor atomic.Pointer[cursor]
@@ -33,14 +33,14 @@ type timeline struct {
 // cursor tracks the last ID generated. If the clock steps back, the generator starts a new cursor
 // with a new worker number, so IDs cannot repeat.
 type cursor struct {
-	// last is the last issued value of tick<<sequenceBits | sequence. It only increases.
+	// The timestamp and sequence number of the last ID, packed into one value that only increases.
 	last atomic.Int64
 	// minute is the minute in which IDs are being generated, or nil before the first claim.
 	minute atomic.Pointer[ownedMinute]
 }
 
-// ownedMinute holds this process's worker number and sequence number range for one minute. The
-// minute covers the timestamps [from, to).
+// ownedMinute is this process's reservation for one minute: the timestamps [from, to), a worker
+// number and a range of sequence numbers.
 type ownedMinute struct {
 	number, from, to int64
 	lane
@@ -56,7 +56,8 @@ type moment struct {
 	worker, sequence uint32
 }
 
-// runAhead is how far ids may be ahead of the clock, so that a burst need not wait.
+// runAhead is how far an ID's timestamp may be in the future. It lets a burst of calls proceed
+// without waiting for the clock.
 const runAhead = 100 * time.Millisecond
 
 func (l *timeline) next(ctx context.Context) (moment, error) {
@@ -151,8 +152,7 @@ func (l *timeline) enter(ctx context.Context, c *cursor, from *ownedMinute, tick
 	return nil
 }
 
-// claim returns a function that reserves a worker number for a minute, and appends that minute to
-// the cursor's linked list.
+// The claim method returns a function that reserves a worker number for the given minute.
 func (l *timeline) claim(c *cursor, from *ownedMinute, number int64) func(context.Context) error {
 	return func(ctx context.Context) error {
 		m := &ownedMinute{number: number, from: number * l.perMinute(), to: min((number+1)*l.perMinute(), l.ticks)}

@@ -5,13 +5,13 @@ import (
 	"time"
 )
 
-// A time-slot ID follows the formula in the article "Message numbers from timestamps"
-// (根据时间戳生成消息号算法设计):
+// A time-slot ID is computed as follows (from the article
+// 根据时间戳生成消息号算法设计):
 //
-//	(second + overflow) × 10 000 000 + node × 1 000 000 + n × 200 + 621355968000000000
+//	second × 10 000 000 + node × 1 000 000 + n × 200 + 621355968000000000
 //
-// second is the message's Unix time plus 8 hours. Each node has 5000 IDs per second, spaced widely
-// enough to remain distinct as Redis scores, which are doubles.
+// second is Unix time plus 8 hours, and n counts a node's IDs within that second (0 to 4999). The
+// step of 200 keeps IDs distinct when Redis stores them as floating-point scores.
 const (
 	slotOffset       = 621355968000000000
 	slotSecond       = 10_000_000
@@ -30,8 +30,8 @@ func timeSlotID(second, node, n int64) int64 {
 
 // TimeSlotParts holds the fields of a time-slot ID.
 type TimeSlotParts struct {
-	// Time is the message's time in whole seconds. If that second ran out of IDs, Time is the later
-	// second that supplied the ID.
+	// Time is the ID's timestamp, in whole seconds. It is later than the message's time if no ID
+	// was left for that second.
 	Time time.Time
 	Node int
 	// N is the ID's sequence number within its second and node, from 0 to 4999.

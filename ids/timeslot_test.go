@@ -20,8 +20,6 @@ func slots(t testing.TB, c Counter, node int) *TimeSlots {
 	return g
 }
 
-// Section 3 of the article "Message numbers from timestamps" gives the expected IDs. With B as a
-// second's first ID, they are B, B+200, … B+999800.
 func TestIDsComeFromNextSecondWhenOneSecondIsExhausted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Hour)
@@ -36,7 +34,6 @@ func TestIDsComeFromNextSecondWhenOneSecondIsExhausted(t *testing.T) {
 		if id := must[int64](t)(g.Next(t.Context(), message)); id != base+10_000_000 {
 			t.Errorf("message 5001 has id B+%d, want the first of the next second", id-base)
 		}
-		// This second's first ID was already issued when the previous second ran out of IDs.
 		if id := must[int64](t)(g.Next(t.Context(), message.Add(time.Second))); id != base+10_000_000+200 {
 			t.Errorf("the next second's first message has id B+%d, want the second place", id-base)
 		}
@@ -126,7 +123,6 @@ func TestMessageTimesOutsideAcceptedRangeAreRejected(t *testing.T) {
 	})
 }
 
-// The reference algorithm issues duplicate IDs for messages from an earlier day.
 func TestSameSecondOnDifferentDaysGetsDistinctIDs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(100 * 24 * time.Hour)
@@ -199,8 +195,6 @@ func TestNodeNumbersAreValidatedAndAssignedRoundRobin(t *testing.T) {
 	}
 }
 
-// IDs stay available because each minute draws on several counters, and a machine loss uses up only
-// one of them.
 func TestTimeSlotsRemainAvailableAfterMachineLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(24 * time.Hour)

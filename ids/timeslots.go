@@ -12,16 +12,14 @@ import (
 // processed late. Each node has 5000 IDs per second, and further IDs overflow into the following
 // seconds.
 type TimeSlots struct {
-	node int64
-	// places is a template that is copied for each minute, with the minute appended to its key.
+	node   int64
 	places pool
 	// g.slots and g.minutes are ring buffers with one entry per second and per minute. An entry is
 	// never replaced by an older one.
 	slots   *[reachSeconds]atomic.Uint64
 	minutes *[reachSeconds / secondsPerMinute]atomic.Pointer[slotMinute]
 	claims  *claims
-	// lost is set once the generator finds that a restore has made earlier IDs unusable.
-	lost atomic.Pointer[lostMinuteError]
+	lost    atomic.Pointer[lostMinuteError]
 }
 
 // A slot packs the state of one second into 64 bits: the day (24 bits), how many seconds to skip
@@ -41,8 +39,8 @@ const (
 	MessageAgeMax = 8 * 24 * time.Hour
 	// MessageAheadMax is how far ahead of the clock a message's time may be.
 	MessageAheadMax = 12 * time.Hour
-	// OverflowMax is how much later an ID's timestamp may be than the message's. The two differ
-	// when a second runs out of IDs and a later second is used.
+	// OverflowMax limits how far an ID's timestamp may be after the message's time. A message gets
+	// a later timestamp when all IDs for its own second are taken.
 	OverflowMax = 24 * time.Hour
 	// reachDays is how many days the ring buffers cover. It must exceed MessageAgeMax +
 	// MessageAheadMax + OverflowMax, so that entries in use are never overwritten.
@@ -82,10 +80,9 @@ func NewTimeSlots(ctx context.Context, c Counter, name string, node int) (*TimeS
 // Node returns the generator's node number.
 func (g *TimeSlots) Node() int { return int(g.node) }
 
-// Next returns a new ID for a message with the given time. It returns ErrOutOfReach if the message
-// is too old or too far in the future. It returns ErrUsedUp if no ID is left within OverflowMax of
-// that time. After a restore from backup, Next issues only IDs dated after the minute of the
-// restore.
+// Next returns a new ID for a message with the given time. It returns ErrOutOfReach if that time is
+// too far in the past or future, and ErrUsedUp if all IDs for the following OverflowMax are taken.
+// After a restore from backup, new IDs have timestamps later than the restore.
 func (g *TimeSlots) Next(ctx context.Context, message time.Time) (int64, error) {
 	own := message.Unix() + slotZone
 	second, hops := own, 0
@@ -177,8 +174,7 @@ func (g *TimeSlots) open(ctx context.Context, own, second int64) error {
 	}
 }
 
-// errSlotsReused means that the ring buffer entry for a time has been overwritten by a later day's.
-// This happens if the clock is set back by several days.
+// errSlotsReused can occur after the system clock is set back by several days.
 var errSlotsReused = fmt.Errorf("%w: its slots were reused for a later time while the clock was ahead: correct the clock and restart the process", ErrOutOfReach)
 
 func noSlot(second int64, err error) error {

@@ -21,7 +21,8 @@ import (
 
 const (
 	adminTimeout = 30 * time.Second
-	// restartTimeout must exceed the time that the leader waits for a restarting node.
+	// restartTimeout bounds a Restart call. It must be longer than the leader's own timeout for the
+	// node to come back.
 	restartTimeout = 3 * time.Minute
 	// statusTimeout bounds each attempt of an idempotent call, so that an unresponsive store does
 	// not use up the caller's deadline.

@@ -45,7 +45,8 @@ type AllocConfig struct {
 	RedisDatabases map[int][]string
 	// Certs secures all ports and outgoing connections. If it is nil, TLS is disabled.
 	Certs *certs.Own
-	// Neighbours are the AllocSvrs that share this process. It may be nil.
+	// Neighbours lists the AllocSvrs in this process, which call each other directly. It may be
+	// nil.
 	Neighbours      *Neighbours
 	MaxMessageBytes int
 	Pprof           bool
@@ -212,8 +213,8 @@ func (a *Alloc) redisNodes() (nodes []redis.Node) {
 	return nodes
 }
 
-// durableReplicas returns a lower bound on the number of followers that store each write in any
-// Set. It rounds down, because a newly added store may not be a Raft voter yet.
+// durableReplicas returns how many followers are guaranteed to store a write, in the smallest Set.
+// The result is rounded down, because a newly added store may not be a Raft voter yet.
 func (a *Alloc) durableReplicas() int {
 	t := a.Routes().Load()
 	if t == nil || len(t.Sets) == 0 {
@@ -302,7 +303,8 @@ func (a *Alloc) Kill() {
 	}
 }
 
-// Package frames detects these optional interfaces at run time, to avoid a goroutine per call.
+// The frames server checks for these optional interfaces at run time. Without them, it would start
+// a goroutine for every call.
 var (
 	_ frames.InlineSeq      = (*dispatch.Seq)(nil)
 	_ frames.IncrementalSeq = (*dispatch.Seq)(nil)

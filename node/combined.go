@@ -29,8 +29,8 @@ type Combined struct {
 	alloc       *Alloc
 	admission   *admission
 	storeFailed atomic.Bool
-	// n.member is set once the store is an up-to-date Raft voter. It stays set, so that a leader
-	// election does not make all nodes fail their readiness checks at once.
+	// The member flag is set once the store is an up-to-date Raft voter. It is never cleared, or
+	// every node would fail its readiness check during a leader election.
 	member atomic.Bool
 	failed chan error
 	cancel context.CancelFunc
@@ -147,8 +147,8 @@ func (n *Combined) Stop(ctx context.Context) error {
 	n.wg.Wait()
 	release := ctx
 	if n.storeFailed.Load() {
-		// This node's store has failed, and the others may have too (a full disk, for example).
-		// Only a leader can record the AllocSvr's shutdown, so stop waiting if there is none.
+		// The failure (a full disk, for example) may affect the other stores too. The AllocSvr
+		// needs a leader to shut down cleanly, so limit how long it waits for one.
 		var cancel context.CancelFunc
 		release, cancel = n.admission.untilLeaderless(ctx, n.alloc.Leader)
 		defer cancel()
@@ -160,7 +160,7 @@ func (n *Combined) Stop(ctx context.Context) error {
 	return err
 }
 
-// withoutExpiry drops the certificate expiry metric, which the AllocSvr already exports.
+// withoutExpiry hides the store's certificate expiry metric, because the AllocSvr exports it too.
 type withoutExpiry struct{ prometheus.Collector }
 
 // Describe sends no descriptors, so Prometheus skips its consistency checks for this collector.

@@ -28,7 +28,7 @@ type cutover struct {
 	guard *access.Guard
 	node  string
 	log   *zap.Logger
-	// report receives the error text from checking the old Redis server, or "" on success.
+	// report is called after each check of the old Redis server, with "" or an error message.
 	report func(failure string)
 
 	open context.Context
@@ -62,8 +62,8 @@ func newCutover(here dispatch.Remote, guard *access.Guard, node string, log *zap
 	return c
 }
 
-// follow keeps this node registered in the old Redis server during each cutover. The registration
-// shows that the node knows of the cutover and can reach that server.
+// follow keeps this node registered in the old Redis server while counters are migrated from it, so
+// that seqctl can tell which nodes take part in the migration.
 func (c *cutover) follow() {
 	failing := false
 	for {
@@ -89,13 +89,13 @@ func (c *cutover) follow() {
 	}
 }
 
-// probe registers this node in the old Redis server. It returns the reason why keys under cutover
-// cannot be served, or "" if they can.
+// probe registers this node in the old Redis server. It returns an error message if the keys being
+// migrated cannot be served, and "" otherwise.
 func (c *cutover) probe(m *rediscutover.Marks) string {
 	ctx, cancel := context.WithTimeout(c.open, oldServerTimeout)
 	defer cancel()
-	// Read the state before registering this node. A cutover that is still starting counts as an
-	// error only if this node was already registered.
+	// A migration that is still starting is an error only if this node had registered before this
+	// call. The state must therefore be read before registering.
 	state, stateErr := m.State(ctx)
 	err := cmp.Or(m.Join(c.open, c.node), stateErr)
 	if err == nil && state.Starting && state.Nodes[c.node] {
@@ -113,7 +113,7 @@ func (c *cutover) acquireOldServer() (m *rediscutover.Marks, done func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	at := c.guard.Cutover()
-	// Compare by value, because the pointer also changes when only the user list is updated.
+	// Compare the settings by value, because any change to the user list also replaces the pointer.
 	if at != c.at && (at == nil || c.at == nil || *at != *c.at) {
 		if c.marks != nil {
 			m, calls, ended := c.marks, c.calls, at == nil
@@ -130,8 +130,8 @@ func (c *cutover) acquireOldServer() (m *rediscutover.Marks, done func()) {
 	return c.marks, c.calls.Done
 }
 
-// leave waits for the calls in flight, and then closes the Redis client. If the cutover has ended,
-// it also deregisters this node from the old Redis server.
+// leave closes the client of the old Redis server after its calls have finished. If the migration
+// has ended, it first removes this node's registration from that server.
 func (c *cutover) leave(m *rediscutover.Marks, calls *sync.WaitGroup, ended bool) {
 	defer m.Close()
 	if calls.Wait(); !ended {
@@ -161,8 +161,8 @@ func (c *cutover) close() {
 	}
 }
 
-// Alloc allocates numbers during a migration from Redis. A migrating key is served by either the
-// old Redis server or this cluster. The old server must confirm each number from this cluster.
+// Alloc allocates numbers while counters are being migrated from Redis. If this cluster allocates
+// on such a key, it records the number in the old Redis server before returning it.
 func (c *cutover) Alloc(ctx context.Context, items []*dispatch.Item) error {
 	m, done := c.acquireOldServer()
 	defer done()
@@ -172,8 +172,8 @@ func (c *cutover) Alloc(ctx context.Context, items []*dispatch.Item) error {
 	return nil
 }
 
-// allocOld tries once to allocate on keys that are being migrated from Redis. It returns the items
-// to retry, which happens if the migration is rolled back meanwhile.
+// allocOld allocates on keys that are being migrated from Redis. If the migration is rolled back
+// during the call, it returns the items that the caller must retry.
 func (c *cutover) allocOld(ctx context.Context, m *rediscutover.Marks, items []*dispatch.Item) (again []*dispatch.Item) {
 	turn := exchange(ctx, m, items, func(it *dispatch.Item) (rediscutover.Op, terms.Seq) { return rediscutover.Count, terms.Seq(it.N) })
 	if !turn.Here() {
@@ -200,7 +200,8 @@ func (c *cutover) allocOld(ctx context.Context, m *rediscutover.Marks, items []*
 	return again
 }
 
-// Current returns the higher of the counters in the old Redis server and in this cluster.
+// Current reads counters. For a key that is being migrated from Redis, it returns the Redis value
+// or this cluster's value, whichever is higher.
 func (c *cutover) Current(ctx context.Context, items []*dispatch.Item) error {
 	m, done := c.acquireOldServer()
 	defer done()
@@ -243,7 +244,7 @@ func exchange(ctx context.Context, m *rediscutover.Marks, items []*dispatch.Item
 
 type remoteOp func(context.Context, []*dispatch.Item) error
 
-// split runs op on the items that are not being migrated from Redis, and returns those that are.
+// split returns the items whose keys are being migrated from Redis. It runs op on all other items.
 func split(ctx context.Context, m *rediscutover.Marks, items []*dispatch.Item, op remoteOp) (old []*dispatch.Item) {
 	if m == nil {
 		runAll(ctx, items, op)

@@ -71,8 +71,6 @@ func allocOf(name string, n uint32) *dispatch.Item {
 	return &dispatch.Item{Space: conv, Key: key, Name: []byte(name), N: n}
 }
 
-// callerGroup records the numbers received by concurrent callers, which use either of two nodes or
-// the old Redis server directly.
 type callerGroup struct {
 	mu    sync.Mutex
 	got   map[string][]int64

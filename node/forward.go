@@ -12,8 +12,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// forward holds the SDK client with which this node calls its own cluster. The client connects on
-// first use, and fetches the routes from this node or, failing that, from its stores.
+// forward holds the SDK client that sends requests to other nodes. The client connects on first
+// use, and gets its route table from this node or else from the stores.
 type forward struct {
 	as      rpc.Dialer
 	servers []string

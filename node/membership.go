@@ -34,20 +34,22 @@ func refusedf(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrRefused, fmt.Sprintf(format, args...))
 }
 
-// admission verifies that a node that runs both a store and an AllocSvr belongs to its Set. The
-// AllocSvr may register only after the leader confirms that the store is a member or may join.
+// admission checks that a combined node (a store and an AllocSvr in one process) belongs to its
+// Set. The AllocSvr cannot register until the leader confirms that the store is a member or may
+// join.
 type admission struct {
 	cfg      *StoreConfig
 	store    *Store
 	dialer   rpc.Dialer
 	contacts []string
-	// surveyed is closed once all configured stores have been asked for their member lists.
+	// surveyed is closed after the first round of membership queries to the other stores.
 	surveyed chan struct{}
 	refused  *notify.Failure
-	// admitted is set once the node is confirmed as a member of its Set. It is never cleared,
-	// because a removed node must still reach the stores to hand over its sections.
+	// admitted is set once the node's membership is confirmed. It stays set if the node is later
+	// removed from the Set, because the node must still reach the stores to hand over its sections.
 	admitted atomic.Bool
-	// mustJoin is set if the leader does not list this store as a voter at its current addresses.
+	// mustJoin is set if the leader does not list this store as a Raft voter at its current
+	// address.
 	mustJoin atomic.Bool
 }
 
@@ -67,8 +69,8 @@ func (a *admission) run(ctx context.Context, leader func() string) {
 	for {
 		own := a.store.Standing()
 		replies := a.survey(ctx, leader())
-		// If a store reports that the Set went through disaster recovery, use only that store's
-		// reply. Stores that were left out of the recovery may have elected their own leader.
+		// After a disaster recovery, trust only a store that took part in it. The stores that were
+		// left out may have elected a leader of their own.
 		if i := slices.IndexFunc(replies, func(r *seqpb.FoundingReply) bool { return status.Supersedes(r.GetFounding(), own.BootstrapID) }); i >= 0 {
 			replies = replies[i : i+1]
 		}
@@ -114,9 +116,9 @@ func (a *admission) callStore(ctx context.Context, addr string) *seqpb.FoundingR
 	return reply
 }
 
-// checkReply returns and records an error if another store's reply shows that this node must not be
-// in the Set. The caller must read the local state (own) before it sends the request, so that the
-// local state is never newer than the reply.
+// checkReply fails if another store's reply shows that this node does not belong in the Set. The
+// own argument is the local store's state. Read it before sending the request, so that it is never
+// newer than the reply.
 func (a *admission) checkReply(ctx context.Context, own storesvr.Standing, reply *seqpb.FoundingReply) (err error) {
 	cfg := a.cfg
 	switch {
@@ -124,7 +126,7 @@ func (a *admission) checkReply(ctx context.Context, own storesvr.Standing, reply
 	case status.Supersedes(reply.Founding, own.BootstrapID):
 		err = refusedf("its Set was recovered without it, so its data is out of date: move %s aside and start it again, and it joins as a new member", cfg.Dir)
 	case own.BootstrapID != "" && own.BootstrapID != reply.Founding:
-		// Ignore a store from a different bootstrap. The AllocSvr reports that error.
+		// The reply is from an unrelated cluster. Ignore it; the AllocSvr reports the mismatch.
 	case reply.Set != cfg.Set:
 		err = refusedf("it has set: %s, but peers or join name a node of Set %s: correct set, or create a new Set with seqsvr init --set", cfg.Set, reply.Set)
 	case reply.Node == "":
@@ -141,7 +143,7 @@ func (a *admission) checkReply(ctx context.Context, own storesvr.Standing, reply
 }
 
 // checkMemberList returns an error if this node was removed from the Set or uses another member's
-// name. Otherwise it sets mustJoin.
+// name. Otherwise it records whether the node still has to join.
 func (a *admission) checkMemberList(ctx context.Context, own storesvr.Standing, members []*seqpb.Member) error {
 	cfg := a.cfg
 	i := slices.IndexFunc(members, func(m *seqpb.Member) bool { return m.Id == cfg.ID })
@@ -178,8 +180,8 @@ func (a *admission) warnAboutPeers(members []*seqpb.Member) {
 
 type storeDialer = func(addr string) (allocsvr.StoreConn, error)
 
-// gate wraps a dial function so that each connection checks that this node belongs to the Set
-// before opening a session. A nil receiver skips the check.
+// gate wraps a dial function to add a membership check: a connection opens a session only if this
+// node belongs to the Set. If the receiver is nil, no check is added.
 func (a *admission) gate(dial func(addr string) (storeConn, error)) storeDialer {
 	return func(addr string) (allocsvr.StoreConn, error) {
 		conn, err := dial(addr)
@@ -220,8 +222,7 @@ func (c gatedConn) Session(ctx context.Context) (allocsvr.SessionStream, error) 
 	return c.storeConn.Session(ctx)
 }
 
-// untilLeaderless returns a context that is canceled once the Set has had no leader for
-// surveyEvery.
+// untilLeaderless returns a context that is canceled if the Set stays without a leader.
 func (a *admission) untilLeaderless(ctx context.Context, leader func() string) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	leads := func(r *seqpb.FoundingReply) bool { return r.GetMembers() != nil }

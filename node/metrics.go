@@ -39,7 +39,7 @@ func (c withHealth) Collect(ch chan<- prometheus.Metric) {
 	defer cancel()
 	rep, err := c.admin.Status(ctx, &seqpb.StatusRequest{})
 	if err != nil || len(rep.Sets) == 0 {
-		return // If this store has failed, the other stores' metrics report it.
+		return // The other stores export the same health metrics.
 	}
 	problems := answers.StatusOf(rep, c.moves(ctx)).Advice
 	ch <- prometheus.MustNewConstMetric(descProblems, prometheus.GaugeValue, float64(len(problems)), rep.Sets[0].Name)

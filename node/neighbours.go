@@ -8,9 +8,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 )
 
-// Neighbours lists the AllocSvrs that run in one process. If a key's owner is one of them and has
-// the key in memory, the others forward Redis requests for that key by function call instead of
-// over the network. The owner still checks its own lease and epoch.
+// Neighbours lists the AllocSvrs that run in one process. They forward Redis requests to each other
+// by function call instead of over the network, if the key is in its owner's memory. The owner
+// still checks its lease and epoch.
 type Neighbours struct {
 	mu   sync.Mutex
 	list atomic.Pointer[[]dispatch.Local]

@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/tcp"
 )
 
-// prober lets the leader check that the nodes' advertised addresses are reachable.
+// prober checks, on behalf of the leader, that a node is reachable at its advertised address.
 type prober struct{ rpc.Dialer }
 
 // probe always opens a new connection, because existing connections may keep working after a
@@ -30,8 +30,8 @@ func (p prober) probe(ctx context.Context, node, addr string) error {
 		if conn, err = certs.Secure(ctx, raw, p.TLS, addr); err != nil {
 			return err
 		}
-		// The TLS handshake between nodes skips the host name check that clients make, so do it
-		// here.
+		// Clients verify the host name in the certificate, so the probe must too. The TLS
+		// configuration for connections between nodes skips that check.
 		host, _, _ := net.SplitHostPort(addr)
 		if conn.(*tls.Conn).ConnectionState().PeerCertificates[0].VerifyHostname(host) != nil {
 			return fmt.Errorf("its certificate does not name %s", host)

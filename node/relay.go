@@ -61,8 +61,8 @@ func (g relayGate) open(caller access.Caller, q relay.Request) (net.Conn, error)
 	return c, err
 }
 
-// allowsAdmin reports whether the caller may open a tunnel to an internal port. A tunnel bypasses
-// firewalls, so anonymous callers are allowed only if the client port serves the admin API anyway.
+// allowsAdmin reports whether the caller may open a tunnel to an internal port. Tunnels bypass
+// firewalls, so the caller must be logged in unless the client port already exposes the admin API.
 func (g relayGate) allowsAdmin(login *access.Login) bool {
 	user := login.Caller().User
 	return g.cfg.servesAdminOnRPC() || g.cfg.AdminOnRPC == nil && user != "" && user != access.Anonymous
@@ -98,8 +98,8 @@ func allocPort(nodes []router.Node, target string) portKind {
 	return unknownPort
 }
 
-// askStores asks the stores of other Sets whether the target address belongs to one of their
-// AllocSvrs, which are missing from this node's route table.
+// askStores looks up an address that is not in the route table, by asking the stores of other Sets
+// whether it belongs to one of their AllocSvrs.
 func (g relayGate) askStores(target string) (kind portKind) {
 	ctx, cancel := context.WithTimeout(context.Background(), relayDialTimeout)
 	defer cancel()

@@ -68,7 +68,7 @@ func StartStore(cfg StoreConfig) (_ *Store, err error) {
 	as := dialerOf(cfg.Certs)
 	identity := &storeIdentity{}
 	as.Token = cfg.Guard.Key
-	toSets := as // copied before the cluster ID is set: the Sets service checks the ID itself
+	toSets := as // This copy sends no cluster ID, because the Sets service checks the ID itself.
 	as.Cluster = identity
 	cfg.Probe = prober{as}.probe
 	cfg.Certs.KeepCovering(cfg.RPCAddr, cfg.HTTPAddr)
@@ -127,12 +127,12 @@ func (i *storeIdentity) ClusterID() string {
 	return ""
 }
 
-// NodeName returns a name that no node can have, so that a caller never mistakes the store for the
-// AllocSvr in the same process.
+// NodeName returns a placeholder that is not a valid node name. A store may share its real name
+// with an AllocSvr, and callers must not confuse the two.
 func (*storeIdentity) NodeName() string { return "a StoreSvr" }
 
-// SetVersion returns the highest possible route version, so that a store's routes never look
-// outdated. Stores issue no numbers, so they do not need current routes.
+// SetVersion returns the maximum value, so that a store is never considered to have an outdated
+// route table. Only nodes that issue numbers need a current one.
 func (*storeIdentity) SetVersion() uint64 { return math.MaxUint64 }
 
 // Stop transfers leadership, stops the store and closes the ports.

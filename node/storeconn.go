@@ -40,7 +40,7 @@ func (c storeConn) Session(ctx context.Context) (allocsvr.SessionStream, error) 
 	return s, nil
 }
 
-// If gatedConn did not implement this interface, the AllocSvr would send only one batch at a time.
+// The AllocSvr needs this optional interface to have several write batches in flight at once.
 var _ commitstream.Dialer = gatedConn{}
 
 // CommitStream implements commitstream.Dialer.

@@ -18,8 +18,8 @@ const (
 	releasePoll     = 20 * time.Millisecond
 )
 
-// Shutdown is like Stop, for a machine that may stay down. If stopping this store would break the
-// quorum, all AllocSvrs first return their unused numbers while the stores can still record them.
+// Shutdown stops the store before its machine is turned off. If the Set would lose its quorum, the
+// AllocSvrs first save their exact counters in the stores, so that no numbers are skipped.
 func (s *Store) Shutdown(ctx context.Context) error {
 	release := ctx
 	if deadline, ok := ctx.Deadline(); ok {
@@ -30,9 +30,9 @@ func (s *Store) Shutdown(ctx context.Context) error {
 	return errors.Join(s.releaseIfNeeded(release), s.Stop(ctx))
 }
 
-// releaseIfNeeded makes all AllocSvrs give up their sections if the Set would lose its quorum
-// without this store. The store marks itself as stopping before it polls the others. Otherwise two
-// stores that stop together could each assume that the other keeps running.
+// releaseIfNeeded makes all AllocSvrs release their sections if stopping this store would break the
+// quorum. It announces the stop before checking the other stores, so that two stores that stop
+// together do not count on each other.
 func (s *Store) releaseIfNeeded(ctx context.Context) error {
 	s.admin.stopping.Store(true)
 	if !s.neededForQuorum(ctx) {
@@ -42,7 +42,7 @@ func (s *Store) releaseIfNeeded(ctx context.Context) error {
 	for {
 		reply, err := s.askRelease(ctx)
 		answered := err == nil && reply.GetRefusal() == nil
-		// A leader that runs an older version ignores ReleaseAll and leaves Releasing false.
+		// Leaders of older versions ignore the request. Their reply looks like a finished release.
 		if answered && !reply.Releasing || !answered && !s.neededForQuorum(ctx) && ctx.Err() == nil {
 			return nil
 		}

@@ -46,7 +46,7 @@ func Load(path string) (*Table, error) {
 // Save replaces the cache file atomically. After a crash the file holds either the old table or the
 // new one, and a reader never sees a partial table.
 func Save(path string, t *Table) error {
-	// A power failure may restore the previous file. Its stale routes only cause extra redirects.
+	// A power failure may undo this write. That is safe, because stale routes only cause redirects.
 	if err := files.Replace(path, Encode(t), 0o600); err != nil {
 		return &CacheError{Path: path, Err: err}
 	}

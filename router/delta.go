@@ -10,8 +10,8 @@ type Delta struct {
 	Cluster    string
 	ClusterID  string
 	MapVersion uint64
-	// Spaces is set only if the update includes the full assignment of key ranges to Sets. In that
-	// case, the Sets field lists every Set.
+	// Spaces is set only in an update that carries the Set map (the assignment of key ranges to
+	// Sets). Such an update has an entry for every Set.
 	Spaces []terms.Space
 	Sets   []SetDelta
 }
@@ -31,7 +31,7 @@ type SetDelta struct {
 	// SectionCount is the Set's total number of sections, including unchanged ones.
 	SectionCount uint32
 	Changes      []Change
-	// The Nodes, Stores and Restores fields hold complete values, not changes.
+	// Nodes, Stores and Restores replace the previous values; they are not incremental.
 	Nodes    []Node
 	Stores   []string
 	Restores Restores
@@ -44,7 +44,7 @@ type Change struct {
 	Epoch   terms.Epoch
 }
 
-// Versions identifies a table by the version of its Set map and of each Set's routes.
+// Versions holds the version numbers of a route table: one for the Set map, and one for each Set.
 type Versions struct {
 	Map  uint64
 	Sets map[string]uint64
@@ -59,7 +59,7 @@ func (t *Table) Versions() Versions {
 	return v
 }
 
-// Whole returns a Delta that contains the whole table.
+// Whole returns the entire route table in the form of an update.
 func (t *Table) Whole() Delta {
 	d, _ := t.since(0, func(*SetRoutes) (uint64, bool) { return 0, true })
 	return d

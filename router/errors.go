@@ -25,7 +25,7 @@ func (e *ForeignError) Error() string {
 // GapError reports that a route update cannot be applied because the table has missed an earlier
 // update. The caller should request the whole table.
 type GapError struct {
-	// Set names the Set whose update was missed. It is empty if a Set map update was missed.
+	// Set names the Set whose routes are out of date. It is empty if the Set map is out of date.
 	Set  string
 	Held uint64
 	// Since is the base version that the rejected update requires.

@@ -21,7 +21,8 @@ type Hub struct {
 
 type publication struct {
 	table *Table
-	// superseded is closed when a newer table is published or the hub is closed.
+	// Closing this channel wakes the watchers. That happens when the table is replaced or the hub
+	// closes.
 	superseded chan struct{}
 }
 
@@ -70,7 +71,7 @@ func (h *Hub) publish(t *Table) {
 	if t == last.table {
 		return
 	}
-	if h.closed { // reuse the closed channel, so that watchers never block on a closed hub
+	if h.closed { // keep the channel closed, so that watchers do not block after Close
 		h.current.Store(&publication{table: t, superseded: last.superseded})
 		return
 	}

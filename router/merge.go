@@ -119,8 +119,8 @@ func (r *SetRoutes) merge(d *SetDelta) (*SetRoutes, error) {
 	return next, nil
 }
 
-// withStores sets the store addresses of a Set whose routes are not known yet. Later, the Set's own
-// route updates supply the addresses, and withStores does nothing.
+// withStores fills in a Set's store addresses from the Set map. It does nothing once the Set has
+// sent its own routes, because those include the addresses.
 func (r *SetRoutes) withStores(d *SetDelta) *SetRoutes {
 	if r.Version > 0 || len(d.Stores) == 0 || slices.Equal(r.Stores, d.Stores) {
 		return r

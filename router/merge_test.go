@@ -115,7 +115,7 @@ func TestRouteUpdatesInAnyOrderConvergeToSameTable(t *testing.T) {
 				if d, ok := w.table(t).Since(far.table.Versions()); ok {
 					sentFar = append(sentFar, d)
 				}
-			case "deliver near": // deliver any earlier delta, possibly a duplicate
+			case "deliver near":
 				if len(sentNear) > 0 {
 					near.receive(t, rapid.SampledFrom(sentNear).Draw(t, "message"), func() Delta { return w.table(t).Whole() })
 				}

@@ -26,8 +26,8 @@ func (d Delta) Message() *seqpb.RouteTable {
 	return pb
 }
 
-// Behind returns the route update for a caller that has the given versions of the Set map and of
-// the named Set. It returns nil if the caller is up to date.
+// Behind returns the update that brings a caller's route table up to date, or nil if none is
+// needed. The arguments are the versions that the caller has.
 func (t *Table) Behind(set string, mapVersion, setVersion uint64) *seqpb.RouteTable {
 	if s := t.Set(set); mapVersion >= t.Map.Version && (s == nil || setVersion >= s.Version) {
 		return nil

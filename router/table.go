@@ -30,16 +30,16 @@ type Section struct {
 	// Owner is the session that owns the section, or 0 if there is none.
 	Owner terms.SessionID
 	Epoch terms.Epoch
-	// Changed is the route version at which Owner or Epoch last changed, and decides whether an
-	// incremental update includes the section. It may be later than the real change, but never
-	// exceeds the Set's current version. It is 0 only if the section was never assigned.
+	// Changed is the Set's version when the section was last reassigned, or 0 if it never was
+	// assigned. It may be an overestimate, up to the current version. It is used to select the
+	// sections for an incremental update.
 	Changed uint64
 }
 
 // SetRoutes holds the routes of one Set: its nodes and the owner of each section.
 type SetRoutes struct {
 	Name string
-	// Version is 0 if the table knows the Set's key ranges but not yet its section owners.
+	// Version is the version of these routes. It is 0 until the Set's first route update arrives.
 	Version uint64
 	// Sections is indexed by section number. It is empty only if Version is 0.
 	Sections []Section
@@ -70,8 +70,7 @@ type Table struct {
 	// Sets has one entry for each of Map.Sets, in the same order.
 	Sets []*SetRoutes
 
-	// entrySet maps each index of Map.Entries to an index of Sets, or to -1 if the entry is
-	// unassigned.
+	// entrySet[i] is the index in Sets of the owner of Map.Entries[i], or -1 if it has no owner.
 	entrySet []int
 }
 

@@ -11,7 +11,6 @@ import (
 
 const testSections = 16
 
-// demo is a table of one Set with two nodes that share the sections; section 3 has no owner.
 func demo(t testing.TB) *Table {
 	t.Helper()
 	r := &SetRoutes{

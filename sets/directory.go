@@ -7,20 +7,19 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Directory is the state kept by the directory Set: the published Set map and the migrations. It is
-// changed only through its methods, each of which either applies its change atomically or returns
-// an error and changes nothing. Repeating a change that is already in effect is not an error. No
-// slice is modified in place, so a shallow copy (Clone) is a snapshot.
+// Directory holds the Set map and the migrations between Sets. The cluster's first Set stores it.
+// Change it only through its methods, which are atomic and idempotent. They never modify a slice in
+// place, so a shallow copy (Clone) is a snapshot.
 type Directory struct {
 	Published
 	// Moves lists all running migrations and the most recently ended ones (at most EndedMax),
 	// sorted by ID.
 	Moves []Move
-	// LastMove is the most recently assigned MoveID.
+	// LastMove is the ID of the most recently started migration.
 	LastMove MoveID
 }
 
-// NewDirectory returns the directory of a cluster whose only Set is home.
+// NewDirectory returns the directory of a new cluster that has one Set, with the given name.
 func NewDirectory(home string, spaces []terms.Space) *Directory {
 	return &Directory{Published: Published{Map: Single(home, spaces), Home: home, Sets: []SetInfo{{Name: home}}}}
 }

@@ -1,18 +1,17 @@
-// Package sets implements the Set map, which records the Set that owns each position of each space.
+// Package sets implements the Set map, which assigns key ranges to Sets.
 //
-// A Map that has passed Validate assigns every position of every space to exactly one Set, or
-// declares it unassigned. No version assigns a position to two Sets, because fencing inside a Set
-// cannot detect that another Set serves the same key.
+// Ranges consist of positions. A key's position is its uid, or a hash for names and large uids. In
+// a valid Map, each position belongs to exactly one Set or is marked unassigned. Two Sets must
+// never share a position, because neither could detect that the other issues numbers for the same
+// key.
 //
-// Ranges are stored as [Lo, Last] with Last inclusive, because the positions of a name space use
-// all 64 bits and an exclusive end of 2^64 fits no integer type. The text form for operators is
-// LO-HI, with HI exclusive.
+// A Range includes its last position, because an exclusive end of 2^64 would overflow. In the text
+// form for operators, LO-HI, the end is exclusive.
 //
-// The Directory holds the map and its migrations ("moves" in identifiers). A migration proceeds in
-// chunks ("parts"). For each chunk, CommitPart and AbortPart are mutually exclusive and final; see
-// parts.go. Package storesvr/state implements how the source and target Sets act on that decision,
-// and explains why no key ever has two owners.
+// The Directory holds the map and the migrations of ranges between Sets. A migration (Move)
+// proceeds in chunks (Part), each of which is either committed or aborted, irreversibly. Package
+// storesvr/state explains how the Sets use that decision so that a key never has two owners.
 //
-// The package does no I/O. It does not decide when a chunk is committed, and it does not store or
-// publish the map.
+// The package does no I/O. Its callers decide when to commit a chunk, and store and publish the
+// map.
 package sets

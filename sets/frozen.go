@@ -2,7 +2,7 @@ package sets
 
 import "math/bits"
 
-// frozenBuckets is the number of histogram buckets, which span 64 µs to 50 s.
+// The histogram's buckets cover pauses from 64 µs to 50 s.
 const frozenBuckets = 40
 
 // Frozen is a histogram of how long a migration paused allocation on each chunk of keys.

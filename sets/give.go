@@ -54,8 +54,7 @@ func (m *Map) merge() {
 	m.Entries = slices.Clip(merged)
 }
 
-// spaces derives the spaces from the map's entries. It fills in only what Validate needs: each
-// space's ID and last position.
+// spaces reconstructs the list of key spaces from the map, with just enough detail to validate it.
 func (m *Map) spaces() []terms.Space {
 	var out []terms.Space
 	for _, e := range m.Entries {

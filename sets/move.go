@@ -37,8 +37,8 @@ const (
 	// PartNone means that no migration chunk is in progress on the source or the target Set.
 	PartNone PartState = 0
 	PartOpen PartState = 1
-	// PartCommitted means that the map assigns the chunk's range to the target Set. A commit cannot
-	// be undone.
+	// PartCommitted means that the chunk's keys now belong to the target Set. This cannot be
+	// undone.
 	PartCommitted PartState = 2
 	// PartAborted means that the chunk will never be committed, so the source Set may resume
 	// serving it.
@@ -53,9 +53,9 @@ const (
 	VerdictOpen      Verdict = 0
 	VerdictCommitted Verdict = 1
 	VerdictAborted   Verdict = 2
-	// VerdictOver means that the directory has forgotten the outcome of the migration chunk. A Set
-	// that is still waiting can assume that the chunk was aborted, because the directory remembers
-	// a commit until both Sets have acknowledged it.
+	// VerdictOver means that the outcome of the migration chunk is no longer recorded. A Set that
+	// is still waiting for it can assume an abort, because a commit stays recorded until both Sets
+	// have acknowledged it.
 	VerdictOver Verdict = 3
 )
 
@@ -63,8 +63,8 @@ const (
 const (
 	// RunningMax is the maximum number of concurrent migrations.
 	RunningMax = 16
-	// SpanMax limits how many migrations may start while an older one is still running. The limit
-	// bounds memory use, because each Set must remember all of the newer migrations.
+	// SpanMax is the maximum number of migrations from the oldest running one to the newest. Each
+	// Set keeps a record of all of them, so the limit bounds memory use.
 	SpanMax = 64
 	// EndedMax is how many ended migrations the directory remembers.
 	EndedMax = 64
@@ -98,12 +98,12 @@ type Move struct {
 	// range still to migrate. When the migration is complete, At is len(Ranges) and Next is 0.
 	At   int
 	Next terms.Position
-	// Part is the number of the migration's latest chunk. PartRange and PartState are that chunk's
-	// key range and state. While the chunk is in progress, its range starts at Next.
+	// Part, PartRange and PartState are the number, key range and state of the latest chunk. A
+	// chunk in progress starts at the first position that has not been migrated.
 	Part      Part
 	PartRange Range
 	PartState PartState
-	// Parts counts the committed chunks, Keys counts their keys, and Checksum sums their checksums.
+	// Parts, Keys and Checksum are totals over the chunks that have been committed so far.
 	Parts    uint32
 	Keys     uint64
 	Checksum uint64

@@ -1,13 +1,9 @@
 package sets
 
-// A migration chunk goes through these states in the directory:
-//
-//	ended --OpenPart--> open --CommitPart--> committed --EndPart--> ended
-//	                      \---AbortPart-----> aborted ----EndPart--> ended
-//
-// Commit and abort are mutually exclusive and final, and the source and target Sets rely on nothing
-// else. EndPart may be called only after both Sets have acknowledged the decision, so at most one
-// chunk of a migration is in progress on any Set.
+// A migration moves its keys one chunk at a time. OpenPart starts a chunk. Either CommitPart or
+// AbortPart then decides its outcome, which never changes; the source and target Sets rely only on
+// that. EndPart may be called only after both Sets have acknowledged the outcome, so that no Set
+// works on two chunks of a migration at once.
 
 // OpenPart starts the next chunk of a migration. The range r must begin where the last committed
 // chunk ended. The chunk number p must be the previous chunk's number plus one.
@@ -135,9 +131,8 @@ func (d *Directory) AbortMove(id MoveID, reason string, nowMS int64) error {
 	return nil
 }
 
-// Verdict reports whether a migration chunk was committed or aborted. It returns VerdictOver if the
-// directory has forgotten the outcome. The directory remembers an abort until the next chunk starts
-// or the migration is dropped from the history.
+// Verdict reports whether a migration chunk was committed or aborted, or VerdictOver if that is no
+// longer recorded. An abort stays recorded until the next chunk starts or the migration is deleted.
 func (d *Directory) Verdict(id MoveID, p Part) Verdict {
 	m, listed := d.Move(id)
 	switch {
@@ -155,7 +150,7 @@ func (d *Directory) Verdict(id MoveID, p Part) Verdict {
 		return VerdictCommitted
 	case PartNone:
 		if m.At == len(m.Ranges) || m.Ranges[m.At].Space != m.PartRange.Space || m.Next != m.PartRange.Lo {
-			return VerdictOver // the chunk was committed
+			return VerdictOver // the migration has moved past this chunk, so it was committed
 		}
 	}
 	return VerdictAborted

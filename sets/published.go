@@ -29,8 +29,8 @@ type SetInfo struct {
 	Stores []string
 }
 
-// Published is the part of the directory that is distributed to all Sets. It is immutable, and
-// Map.Version increases whenever any of its fields changes.
+// Published is the cluster-wide configuration that every Set receives: the Set map, the store
+// addresses and the spaces. It is immutable, and any change to it increases Map.Version.
 type Published struct {
 	Map Map
 	// Home is the name of the Set that hosts the directory. It is empty until a map has been
@@ -84,7 +84,8 @@ func (p *Published) Validate() error {
 		if s.Name != p.Map.Sets[i] {
 			return refuse("set map: the map and the set list name different sets")
 		}
-		// Accept any name for the cluster's first Set, because its name was fixed at bootstrap.
+		// The first Set is exempt from the naming rules, because it cannot be renamed after
+		// bootstrap.
 		if err := checkName(s.Name); err != nil && s.Name != p.Home {
 			return err
 		}

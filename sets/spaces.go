@@ -6,7 +6,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// textBytesMax is the maximum length of a space's name; see also NameBytesMax.
+// textBytesMax is the maximum length of a space's name in a stored or received list of spaces.
 const textBytesMax = 1 << 10
 
 // SpacesMax is the maximum number of spaces in a cluster.

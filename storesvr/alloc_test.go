@@ -67,16 +67,15 @@ type alloc struct {
 	seq  terms.BatchSeq
 	lead func() *Node
 
-	mu        sync.Mutex
-	welcome   *seqpb.Welcome
-	directive *seqpb.Directive
-	routes    *seqpb.RouteTable
-	refusal   *seqpb.Refusal
-	goodbye   bool
-	lostKeys  []*seqpb.KeyRef
-	acked     uint64
-	sent      uint64
-	// holds stores the last issued number of each key that has a reservation.
+	mu             sync.Mutex
+	welcome        *seqpb.Welcome
+	directive      *seqpb.Directive
+	routes         *seqpb.RouteTable
+	refusal        *seqpb.Refusal
+	goodbye        bool
+	lostKeys       []*seqpb.KeyRef
+	acked          uint64
+	sent           uint64
 	holds          map[terms.Key]terms.Seq
 	quiet          bool // suppresses heartbeats
 	keep           bool // ignores requests to give up sections or key ranges

@@ -33,8 +33,8 @@ func (laggingWire) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raf
 
 func (w laggingWire) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
 	if l := w.lag.Load(); l != nil && l.id == string(id) && len(q.Entries) > 0 && q.PrevLogEntry >= l.after {
-		// Return the follower's rejections, so that the leader can still find the last matching
-		// entry.
+		// Forward the request without its entries. If the follower rejects it, the leader must see
+		// that reply to find where their logs match.
 		probe := *q
 		probe.Entries = nil
 		if err := w.InmemTransport.AppendEntries(id, to, &probe, r); err != nil || !r.Success {

@@ -63,8 +63,8 @@ func (n *Node) bootstrapCommands(ctx context.Context, log *zap.Logger) ([]state.
 		}
 		todo = append(todo, state.PutMap{Published: p})
 	}
-	// The stores are registered last, so an empty store list means that the bootstrap has not
-	// finished.
+	// Register the stores last. A later leader that finds no stores registered then knows that the
+	// bootstrap was interrupted.
 	for _, p := range cfg.Peers {
 		todo = append(todo, state.PutStore{Node: p})
 	}

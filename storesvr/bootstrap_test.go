@@ -9,7 +9,7 @@ import (
 )
 
 func TestNewSetStartsOutOfServiceIfOneStoreRequestsIt(t *testing.T) {
-	// Elections are random, so repeat until a store with the default configuration wins.
+	// Only n3 is configured to start out of service. Repeat until another store wins the election.
 	for otherLed := false; !otherLed && !t.Failed(); {
 		simulate(t, 3, func(c *Config) { c.FoundClosed = c.ID == "n3" }, func(t *testing.T, g *group) {
 			n := g.leader()

@@ -167,7 +167,8 @@ func TestFollowerRejectsDelayedDuplicateSnapshot(t *testing.T) {
 		if after := now(); after != before {
 			t.Errorf("%+v became %+v", before, after)
 		}
-		// The state machine's applied index can briefly lag Raft's, so accept either in the error.
+		// The error may name Raft's applied index or the state machine's, which can briefly lag
+		// behind.
 		says := func(has uint64) bool {
 			return strings.Contains(err.Error(), (&guard.StaleSnapshotError{Snapshot: req.LastLogIndex, Has: has}).Error())
 		}

@@ -184,7 +184,6 @@ func (c *Config) validate() error {
 		return nil
 	}
 	if problems := c.CheckPeers(); len(problems) > 0 {
-		// Config has no field named node, so every problem is reported against the peers.
 		return &ConfigError{Key: "peers", Reason: problems[0].Reason}
 	}
 	return nil
@@ -205,8 +204,8 @@ func (c *Config) CheckPeers() (problems []*ConfigError) {
 	return problems
 }
 
-// CheckLimits returns every problem with Sections, LeaseTTL, RaftTimeout, FreezeTimeout,
-// PartKeys and Directory. It applies no defaults, so it can check a configuration file.
+// CheckLimits checks that the section count, timeouts, migration chunk size and directory addresses
+// are valid, and returns every problem. It does not replace zero values with defaults.
 func (c *Config) CheckLimits() (problems []*ConfigError) {
 	add := addTo(&problems)
 	add(c.Sections < 1 || c.Sections > state.SectionsMax, "sections", "%d is outside [1, %d]", c.Sections, state.SectionsMax)

@@ -200,8 +200,8 @@ func TestStoreRestartedFromOldDataCannotHelpElectLeader(t *testing.T) {
 	testenv.Slow(t)
 	for _, c := range []struct {
 		name    string
-		running bool // the copy is taken while the store is running
-		wiped   bool // the store restarts with an empty disk instead of the copy
+		running bool
+		wiped   bool
 	}{{"of a stopped store", false, false}, {"of a running store", true, false}, {"wiped", true, true}} {
 		t.Run(c.name, func(t *testing.T) {
 			simulate(t, 3, nil, func(t *testing.T, g *group) {

@@ -117,7 +117,8 @@ func TestFirstLeaderCanVoteInNextElection(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		first := g.leader()
 		g.allJoin()
-		// Stop one follower, so that the other needs the first leader's vote to win.
+		// With one of three stores down, the next leader can win only with the current leader's
+		// vote.
 		g.kill(g.follower().cfg.ID)
 		heir := g.follower().cfg
 		if err := first.group.Raft().LeadershipTransferToServer(raft.ServerID(heir.ID), raft.ServerAddress(heir.RaftAddr)).Error(); err != nil {

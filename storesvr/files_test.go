@@ -192,8 +192,8 @@ func (w *writer) extend(from, to uint64, step uint64) {
 // keys.
 func sameState(t *testing.T, lead, n *Node, keys uint64) {
 	t.Helper()
-	// The leader may commit further entries at any time, such as a lease expiry, so compare both
-	// states at the same index.
+	// The leader can commit more entries at any time, so wait until both nodes are at the same Raft
+	// index.
 	var got, want state.Meta
 	eventually(t, 20*time.Second, "the node catches up", func() bool {
 		var gotAt, wantAt uint64
@@ -438,7 +438,6 @@ func TestNodeStopsOnUndecodableLogEntry(t *testing.T) {
 		t.Fatal("a failed node answers")
 	}
 	g.kill("n1")
-	// After a restart the node must fail again instead of skipping the entry.
 	n = g.mustStart("n1")
 	select {
 	case <-n.Failed():

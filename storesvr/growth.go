@@ -13,8 +13,8 @@ import (
 
 const (
 	growthPoll = 250 * time.Millisecond
-	// growthUnrecorded is the total counter increase after which the leader writes its counter
-	// statistics to the Raft log. Statistics not yet written are lost if all stores restart.
+	// growthUnrecorded is how far the sum of all counters may grow before the leader saves its
+	// growth statistics. Unsaved statistics are lost if all stores restart.
 	growthUnrecorded = growth.BaseMargin / 20
 )
 
@@ -25,14 +25,14 @@ func (n *Node) recordGrowth(ctx context.Context, _ *zap.Logger) {
 	}
 }
 
-// flushGrowth writes statistics on counter increases to the Raft log if they have changed enough.
-// It ignores failures, because the next leader has the same statistics and will write them.
+// flushGrowth saves the counter growth statistics through Raft if they have changed enough. Errors
+// are harmless, because every store has the statistics and the next leader saves them too.
 func (n *Node) flushGrowth(ctx context.Context) {
 	now := time.Now()
 	note, due := state.NoteRecovery{Growth: n.group.Growth(), NowMS: now.UnixMilli()}, false
 	_ = n.group.Read(func(st *state.State) {
-		// Save a higher peak allocation rate at once, because a backup of a stopped store contains
-		// only the saved statistics.
+		// A new peak allocation rate is saved immediately. Otherwise, a backup taken from a stopped
+		// store's files would understate the rate.
 		faster := note.Growth.PeakAt(now) > st.Recovery.Growth.PeakAt(now)*5/4
 		due = st.ClusterVersion() >= state.RecoveryVersion &&
 			(faster || note.Growth.Total > st.Recovery.Growth.Total+growthUnrecorded || st.Untouched > st.Recovery.Floor)

@@ -242,7 +242,7 @@ func atLeader[R leaderconn.Reply](g *group, n *Node, call func(*admin.Service) (
 		return r.GetRefusal(), err
 	})
 	if leaderconn.RefusalOf(err) != nil {
-		return r, nil // The reply carries the refusal.
+		return r, nil
 	}
 	return r, err
 }

@@ -30,7 +30,6 @@ func TestSectionsAreReassignedAfterLeaseExpires(t *testing.T) {
 		if a.refusal.GetCode() != seqpb.RefusalCode_REFUSAL_SESSION_EXPIRED {
 			t.Errorf("the silent one was told %v", a.refusal)
 		}
-		// The numbers that the dead owner may have issued are recorded as a gap.
 		r := b.extend(k, 10)
 		if r.HoleFrom != 1 || r.HoleTo != 100 || r.Floor != 100 {
 			t.Errorf("first touch after the loss: %+v", r)
@@ -201,7 +200,7 @@ func TestConfigRejectsRaftTimeoutTooLongForLease(t *testing.T) {
 		want      time.Duration
 	}{
 		{ttl: 2 * time.Second, want: 300 * time.Millisecond, ok: true},
-		{ttl: time.Second, want: 200 * time.Millisecond, ok: true}, // a short lease reduces the default Raft timeout
+		{ttl: time.Second, want: 200 * time.Millisecond, ok: true},
 		{ttl: 2 * time.Second, raft: 400 * time.Millisecond, want: 400 * time.Millisecond, ok: true},
 		{ttl: 2 * time.Second, raft: 401 * time.Millisecond, want: 401 * time.Millisecond},
 	} {

@@ -22,7 +22,8 @@ type Standing struct {
 	// BootstrapID is empty on a directory without data.
 	BootstrapID string
 	Term        uint64
-	// AlwaysAlone is true if the store has data and has always been its Set's only member.
+	// AlwaysAlone reports that the Set is bootstrapped and has never had a store other than this
+	// one.
 	AlwaysAlone bool
 }
 
@@ -35,8 +36,8 @@ func (n *Node) Standing() Standing {
 	}
 }
 
-// HasGeneration reports whether this store's data directory is at least as recent as the given
-// version token. Peers remember these tokens to detect a store that restarts with old data.
+// HasGeneration reports whether this store's data is at least as recent as when the store issued
+// the token. If not, the store has restarted with old data.
 func (n *Node) HasGeneration(token string) bool { return n.group.HasGeneration(token) }
 
 // updateRaftAddress runs on the leader and updates its own Raft address in the configuration if it

@@ -12,7 +12,6 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// flusher is implemented by a Backend that writes changes to disk asynchronously.
 type flusher interface {
 	Dirty() int
 	Flushes() (n uint64, took time.Duration)

@@ -60,8 +60,7 @@ func BenchmarkMove(b *testing.B) {
 		of[set].Load().leader()
 	}
 	n := of["s1"].Load().leader()
-	// Retry, because the followers of s2 may learn of the bootstrap slightly later than their
-	// leader.
+	// Retry, because the new Set's followers may not have applied its bootstrap yet.
 	for tries := 0; ; tries++ {
 		rep, err := n.admin.SetCreate(b.Context(), &seqpb.SetCreateRequest{Name: "s2", Stores: addrs("s2")})
 		if err == nil && rep.Refusal == nil {

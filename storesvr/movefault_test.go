@@ -92,7 +92,6 @@ func TestKeysPausedForMigrationResumeIfOwnerDoesNotReleaseThemInTime(t *testing.
 			m := w.status(id)
 			return m.State != "done" && strings.Contains(m.Reason, "vacate")
 		})
-		// The coordinator retries the chunk until the owner releases its keys.
 		a.setKeep(false)
 		m := w.await(id, time.Minute, "done")
 		if m.Keys != 20 {
@@ -108,7 +107,7 @@ func TestMigratingKeysStayPausedUntilCrashedCoordinatorReturns(t *testing.T) {
 		w.await(w.move("s1", "s2", uids(0, 199)), time.Minute, "done")
 		b, c := w.owner("s2"), w.owner("s3")
 		sealed := w.atNth("CommitPart", 1, func() {
-			time.Sleep(time.Millisecond) // let the SetMove call return first
+			time.Sleep(time.Millisecond) // let the request that started the migration return before its store is killed
 			go w.of["s1"].kill("n1")
 			time.Sleep(50 * time.Millisecond)
 		})

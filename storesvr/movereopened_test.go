@@ -7,8 +7,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// After data loss, even a key that looks unused may have issued numbers. Its counter must therefore
-// start above a safety margin, also after a migration to another Set.
+// After data loss, recovery advances every counter, even those of keys that look unused. The target
+// Set of a migration must keep that advance, or it could issue duplicate numbers.
 func TestUnusedKeysStillStartAboveRecoveryMarginAfterMigration(t *testing.T) {
 	simulateSets(t, map[string]int{"s1": 1, "s2": 1}, nil, func(t *testing.T, w *multiSet) {
 		n := w.of["s1"].leader()

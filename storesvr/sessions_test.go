@@ -50,7 +50,6 @@ func TestSessionResumesAfterHandshakeRepliesAreLost(t *testing.T) {
 		}
 		eventually(t, time.Second, "an acknowledgement", func() bool { a.mu.Lock(); defer a.mu.Unlock(); return a.acked > 0 })
 		a.crash()
-		// Reusing the outdated handshake message must not resume the session.
 		b := g.attach(h)
 		if b.welcome.GetResumed() || b.welcome.GetNotResumed() == "" || b.welcome.Session == 1 {
 			t.Fatalf("a stale arena was resumed: %+v %+v", b.welcome, b.refusal)

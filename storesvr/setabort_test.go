@@ -60,7 +60,6 @@ func TestTargetOfAbortedMigrationDiscardsPartialImportWhenItReconnects(t *testin
 		if moved == 0 || moved >= 60 {
 			t.Fatalf("%d keys have moved", moved)
 		}
-		// The source Set still owns all keys whose migration was not committed.
 		w.requireSplit(moved, 60)
 		n := w.of["s2"].leader()
 		if in := metaOf(t, n).In[1]; in == nil || in.Phase != state.InImporting {

@@ -38,8 +38,8 @@ func (n *Node) enableVersion(ctx context.Context, log *zap.Logger) {
 	}
 }
 
-// checkOtherSets makes the directory Set upgrade last, because the other Sets must be able to read
-// its data. It returns an error until all of them have enabled the new cluster version.
+// checkOtherSets returns an error until every other Set has enabled the newest cluster version. The
+// directory Set must be upgraded last, because the other Sets read its data.
 func (n *Node) checkOtherSets(ctx context.Context) error {
 	var names []string
 	if err := n.group.Read(func(st *state.State) {

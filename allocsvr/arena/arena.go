@@ -43,8 +43,8 @@ const DefaultMaxBytes = 1 << 30
 type Bugs struct {
 	// TrustAnyArena adopts any readable arena, even one that fails verification.
 	TrustAnyArena bool
-	// CloseWithoutBit makes Cell.Close lower the key's upper bound without setting the closed flag.
-	// A late reservation reply can then make the key issue numbers again.
+	// CloseWithoutBit makes Cell.Close omit the closed flag. A delayed range reservation can then
+	// restart a counter that should stay stopped.
 	CloseWithoutBit bool
 	// KeepSectionOpenable lets a node resume serving a section that it gave up, without a new
 	// assignment.
@@ -54,8 +54,8 @@ type Bugs struct {
 // Identity identifies the cluster and the session that an arena's counters belong to.
 type Identity struct {
 	ClusterID string
-	// Founding is the bootstrap ID, which is assigned when a Set is created. It is empty if the
-	// stores have none.
+	// Founding is the bootstrap ID, which tells a Set apart from a recreated Set of the same name.
+	// It is empty if the stores have no such ID.
 	Founding    string
 	Session     terms.SessionID
 	Incarnation terms.Incarnation
@@ -188,7 +188,7 @@ func (a *Arena) Matches(sections uint32, spaces []terms.Space) error {
 		}
 		i := slices.IndexFunc(spaces, func(s terms.Space) bool { return s.ID == sp.ID })
 		if i >= 0 && sp.Name == "" && sp.Kind == spaces[i].Kind {
-			sp.Space = spaces[i] // safe without synchronization, because nothing reads this space yet
+			sp.Space = spaces[i] // no lock needed: no other goroutine uses sp yet
 		}
 		if i < 0 || sp.Layout() != spaces[i].Layout() {
 			return fmt.Errorf("arena %s does not fit this cluster and must be reset: space %+v, the cluster has %+v", a.region.Name(), sp.Space, spaces)
@@ -198,7 +198,7 @@ func (a *Arena) Matches(sections uint32, spaces []terms.Space) error {
 	return nil
 }
 
-// Know registers spaces that were added to the cluster after the arena was created.
+// Know adds key spaces that were created after the arena. It ignores those that the arena has.
 func (a *Arena) Know(spaces []terms.Space) {
 	if m := a.mem.Load(); m != nil {
 		m.addSpaces(spaces)
@@ -282,9 +282,9 @@ func (a *Arena) retire() {
 	_ = a.guard.Wait(context.Background())
 }
 
-// Adopt starts using the arena left by an earlier process, and records the session's incarnation
-// (restart count). The caller must first verify the arena by calling Previous, and resume the
-// session with the stores. If the arena is already in use, Adopt only records the incarnation.
+// Adopt starts using the arena that an earlier process left, and saves inc as the restart count.
+// Call it after Previous has verified the arena and the stores have resumed its session. If the
+// arena is already in use, Adopt only saves inc.
 func (a *Arena) Adopt(inc terms.Incarnation) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()

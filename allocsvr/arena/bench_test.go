@@ -134,8 +134,8 @@ func TestPrefetchingLookupFindsExistingKeysAndAddsNone(t *testing.T) {
 	}
 }
 
-// A batch looks up its counters before it checks ownership. If the section is reassigned in
-// between, the old counters must not issue numbers.
+// The allocation path looks up counters before it checks ownership, so it can hold a counter from a
+// section that has since been reassigned.
 func TestCounterFoundBeforeReassignmentIssuesNoNumbers(t *testing.T) {
 	a := heapArena(t)
 	u, n := uid(123), name(t, "room")

@@ -36,16 +36,18 @@ func (r TakeResult) String() string {
 	return fmt.Sprintf("take(%d)", uint8(r))
 }
 
-// Cell is a handle to one key's counter: its last issued number (cur) and its reserved upper bound
-// (max). The handle is valid only while the caller holds the Guard under which it was found.
+// Cell is a handle to one key's counter: its last issued number (cur) and the highest number
+// reserved for it (max). The handle is valid only until the caller exits the Guard.
 //
-//	word 0: [closed:1][check:15][cur, low 48 bits]     0 = unused
+//	word 0: [closed:1][checksum:15][low 48 bits of cur], or 0 if unused
 //	word 1: [parity:1][max:63]
 //
-// The high bits of cur are derived from max, because max − cur < 2^48. Cell.Take updates only
-// word 0, with a compare-and-swap, so setting the closed bit stops all callers. It reads word 0
-// before word 1. Because max never decreases while the cell is open, a successful swap implies cur
-// ≤ max.
+// A max of 0 means that the key is not loaded yet. Loading writes max last, so a crash cannot leave
+// the key half loaded. The high bits of cur follow from max, which exceeds it by less than 2^48.
+//
+// Take reads word 0, then word 1, and updates word 0 by compare-and-swap. The swap fails if the
+// cell was closed in the meantime. It cannot move cur past max, because an open cell's max never
+// decreases.
 type Cell struct {
 	w    *[2]atomic.Uint64
 	salt uint64
@@ -183,9 +185,8 @@ func (c Cell) extend(floor, bound terms.Seq, n uint64, note *Note) (first terms.
 		}
 		return 0, true
 	}
-	// The new range starts above every issued number, so move the counter up to that range.
-	// Meanwhile, an upper bound of 0 blocks allocations, and makes a crash leave the key
-	// uninitialized.
+	// Move the counter up to the start of the new range. Set the upper bound to 0 first, so that no
+	// number is issued during the move, even after a crash.
 	if max != 0 {
 		c.setMax(maxUnknown)
 		for !c.w[0].CompareAndSwap(w, seal(uint64(floor), false, c.salt)) {
@@ -358,8 +359,7 @@ func (g *Guard) Wait(ctx context.Context) error {
 	return nil
 }
 
-// stamp marks the current moment. Guard.passed later uses the result to check whether the readers
-// that were active at that moment have exited.
+// stamp returns a logical timestamp to pass to Guard.passed.
 func (g *Guard) stamp() uint64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()

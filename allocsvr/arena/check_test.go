@@ -6,8 +6,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// A counter that is being updated has its checksum offset by a fixed amount. No single flipped bit
-// may produce the same offset.
+// An update in progress is marked by a deliberate change to the counter's checksum. A single-bit
+// error must never cause the same change.
 func TestSingleBitFlipIsNeverMistakenForUpdateInProgress(t *testing.T) {
 	const ones = 1<<15 - 1
 	bit, mul := uint64(pendingBit), mulValue

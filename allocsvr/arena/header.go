@@ -15,8 +15,8 @@ import (
 // format may change freely.
 const FormatVersion = 2
 
-// Heritage returns a string that identifies an arena's format version, cluster, node and path. A
-// new process can reuse an old process's arena only if their strings are equal.
+// Heritage returns a compatibility string made of the arguments and the file format version. A new
+// process can reuse an arena only if it computes the same string as the process that wrote it.
 func Heritage(path, cluster, node string) string {
 	if path == "" {
 		path = region.DefaultPath(cluster, node, "arena")
@@ -24,18 +24,18 @@ func Heritage(path, cluster, node string) string {
 	return fmt.Sprintf("format %d of %s in %s at %s", FormatVersion, node, cluster, path)
 }
 
-const magic uint64 = 0x314152455145_53 // "SEQERA1" in memory order
+const magic uint64 = 0x314152455145_53 // the ASCII string "SEQERA1", little-endian
 
 // These are the word offsets of the header's fields. Each mutable field is a single word with its
 // own checksum, so a crash cannot leave it half written. The body changes only when the arena is
 // reset.
 const (
 	wordMagic       = 0
-	wordVersion     = 1 // [header bytes:32][version:32]
+	wordVersion     = 1 // header size in the high 32 bits, format version in the low 32
 	wordCRC         = 2 // checksum of the version word and the header's body
 	wordIncarnation = 3
 	wordExtents     = 4 // number of extents (units of growth) in the file
-	wordBatchSent   = 5 // this word and the next two hold the Progress counters
+	wordBatchSent   = 5
 	wordBatchAcked  = 6
 	wordHeartbeat   = 7
 	wordBody        = 8
@@ -49,7 +49,7 @@ const unhashedFlag = 1 << 8
 
 var crcTable = crc64.MakeTable(crc64.ECMA)
 
-// body is the immutable part of the header.
+// body holds the header fields that change only when the arena is reset.
 type body struct {
 	cluster, node, bootID string
 	clusterID, founding   string

@@ -190,9 +190,8 @@ func (m *memory) ensureName(s *section, sp *space, k terms.Key) (Cell, error) {
 // freeing the section does not scan other sections.
 type section struct {
 	no   terms.Section
-	word *atomic.Uint64 // checksummed epoch and closed flag; 0 if never opened
-	// The since field holds the time, in Unix ms with a checksum, after which every request ID has
-	// been recorded. It is 0 if unset.
+	word *atomic.Uint64 // epoch and closed flag, encoded by seal; 0 if never opened
+	// since points to the checksummed timestamp that Records.Since returns.
 	since *atomic.Uint64
 	keys  atomic.Int64
 	// generation is a unique number that changes whenever the section's content is discarded.
@@ -200,7 +199,7 @@ type section struct {
 
 	mu    sync.Mutex
 	pages map[pageID]*pageMeta
-	// unsettled is true while the section has freed entries that readers may still be using.
+	// unsettled is true while memory of this section's freed keys is waiting to be reclaimed.
 	unsettled bool
 
 	records []*Page
@@ -241,7 +240,7 @@ func (s *section) set(epoch terms.Epoch, closed bool) {
 type pageIndex struct {
 	table atomic.Pointer[[]pageBucket]
 	// The counts below are guarded by memory.indexMu.
-	occupied int // occupied buckets, including those whose page was freed
+	occupied int // unlike live, includes tombstones
 	live     int
 }
 

@@ -9,22 +9,22 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// The arena file has this layout:
+// The arena file has four parts, each made of whole 4096-byte pages:
 //
-//	header         identity, spaces and session progress (header.go)
+//	header         cluster, node, session and key spaces (header.go)
 //	section table  two checksummed words per section (keys.go)
 //	intents        one page of crash recovery entries (records.go)
-//	extents        each has one directory page and 256 slots of 4096 bytes
+//	extents        each has one directory page and 256 data pages, called slots
 //
-// Each part consists of whole pages. A slot holds one of the following:
-//   - 256 consecutive uids of 16 bytes each;
-//   - 128 hashed keys of one section, of 32 bytes each (hash, then counter);
-//   - deduplication records of one section, which the arena does not interpret.
+// A slot holds one of the following:
+//   - the counters of 256 consecutive uids, 16 bytes each;
+//   - 128 hashed keys of one section with their counters, 32 bytes each;
+//   - request IDs and results of one section, which the arena does not interpret.
 //
-// The slot's directory entry says which:
+// The directory page describes each slot in two words:
 //
-//	word 0: page number (uids), or section (names, records)
-//	word 1: [check:32][space:16][kind:8][0:8]      0 = free
+//	word 0: which block of uids, or which section, the slot belongs to
+//	word 1: [checksum:32][space:16][kind:8][0:8], or 0 if the slot is free
 //
 // Word 1 is written last when a slot is allocated, and first when it is freed.
 const (
@@ -60,7 +60,8 @@ func (e extent) entry(i int) *[dirEntryWords]atomic.Uint64 {
 	return (*[dirEntryWords]atomic.Uint64)(e.dir[i*dirEntryWords:])
 }
 
-// These constants extend terms.KindUID and terms.KindName with other kinds of arena page.
+// A page that holds counters normally has kind terms.KindUID or terms.KindName. The remaining page
+// kinds follow.
 const (
 	kindRecords    terms.Kind = 3 // pages of the deduplication cache
 	kindSparseUIDs terms.Kind = 4 // large uids, which are hashed like names
@@ -236,11 +237,11 @@ func (p *slotPool) give(slot uint32) {
 	p.limbo = append(p.limbo, limboSlot{slot, stamp})
 }
 
-// Progress counts the batches and heartbeats that the session has exchanged with the stores. The
-// stores keep the same counters. A mismatch shows that one side was rolled back to an older state.
+// Progress counts the batches and heartbeats that this node has sent to the stores. Comparing it
+// with the stores' own counts reveals whether either side was restored from an old copy.
 type Progress struct {
-	// BatchSent is the last batch that may have been sent, and BatchAcked the last one
-	// acknowledged.
+	// BatchSent is the sequence number of the last batch that may have been sent to the stores.
+	// BatchAcked is that of the last batch that they acknowledged.
 	BatchSent, BatchAcked terms.BatchSeq
 	// Heartbeat is the last heartbeat that may have been sent.
 	Heartbeat uint64
@@ -250,8 +251,8 @@ var progressWords = [...]int{wordBatchSent, wordBatchAcked, wordHeartbeat}
 
 func progressSalt(word int) uint64 { return uint64(word) * mulHi }
 
-// Note stores the session's progress counters, but never lowers one. Call it before sending a batch
-// or heartbeat. It ignores any session but the current one.
+// Note saves p in the arena. Call it before sending a batch or heartbeat to the stores. It never
+// lowers a saved count, and does nothing if the arena belongs to another session.
 func (a *Arena) Note(session terms.SessionID, p Progress) {
 	defer a.guard.Enter().Exit()
 	m := a.mem.Load()
@@ -342,9 +343,9 @@ func unseal(w, salt uint64) (value uint64, flag, ok bool) {
 	return value, flag, seal(value, flag, salt) == w
 }
 
-// pendingBit flags a counter whose request ID is being recorded (see Note). The flag is not stored;
-// it only alters the counter's checksum. The fast path therefore detects the flag with its usual
-// checksum test. No single corrupted bit alters the checksum in the same way.
+// pendingBit is mixed into a counter's checksum while an allocation's request ID is being saved.
+// Concurrent allocations then see a checksum mismatch, so they need no separate check. No
+// single-bit error produces the same mismatch.
 const pendingBit = 1 << (valueBits + 1)
 
 func sealPending(value, salt uint64) uint64 {
@@ -354,11 +355,11 @@ func sealPending(value, salt uint64) uint64 {
 
 func isPending(w, salt uint64) bool { return w == sealPending(w, salt) }
 
-// maxMask selects the upper bound from a counter's second word: [parity:1][max:63]. A valid word
-// has an odd number of 1 bits, so it is never 0.
+// maxMask removes the parity bit (bit 63) from a stored upper bound. Parity is odd, so a valid
+// stored bound is never 0.
 const maxMask = 1<<63 - 1
 
-// maxUnknown encodes an upper bound of 0, which marks an uninitialized key.
+// maxUnknown is the stored form of the upper bound 0, which means that the key is not loaded yet.
 const maxUnknown uint64 = flagBit
 
 func sealMax(m uint64) uint64 {

@@ -9,8 +9,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// The memory type holds the in-process indexes of an arena's content. Arena.Reset and Arena.Adopt
-// replace the whole value atomically.
+// memory holds the Go-side indexes into the arena file. Arena.Reset and Arena.Adopt replace it
+// atomically.
 type memory struct {
 	header   header
 	spaces   atomic.Pointer[[]*space] // indexed by space ID; nil for unknown IDs
@@ -20,7 +20,8 @@ type memory struct {
 	guard    *Guard
 	intents  []atomic.Uint64
 	progress []atomic.Uint64
-	// Points to the header's restart count. A lookup on each use would race with Region.Grow.
+	// incarnation points to the restart count in the header. The pointer is cached because calling
+	// Region.Words later would race with Region.Grow.
 	incarnation *atomic.Uint64
 
 	indexMu sync.Mutex // guards changes to spaces and to their page indexes

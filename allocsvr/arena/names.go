@@ -134,8 +134,8 @@ func isCandidateTable(i int, lo uint64) bool {
 	return l.index(lo) == i
 }
 
-// nameSlotNumber encodes a page's position in the hash tables, so that the tables can be rebuilt
-// after a restart. The layout is [page within table:8][table:24][section:32].
+// nameSlotNumber packs a section, a hash table index and a page index into one word:
+// [page:8][table:24][section:32]. The word is saved so that a restart can rebuild the tables.
 func nameSlotNumber(s terms.Section, table, slot int) uint64 {
 	return uint64(slot)<<56 | uint64(table)<<32 | uint64(s)
 }

@@ -169,7 +169,7 @@ func TestDeduplicationPagesSurviveRestartAndAreFreedWithTheirSection(t *testing.
 	if again, l := a.Records.Pages(3); len(again) != 0 || l == life || a.Records.Since(3) != 0 {
 		t.Fatal("the pages outlived their section")
 	}
-	a.Records.Give(pages[0]) // freeing a page that was already discarded is a no-op
+	a.Records.Give(pages[0]) // must be harmless, although FreeSection already freed the page
 	if p, err := a.Records.Take(3); err != nil || p.Words[0].Load() != 0 {
 		t.Fatal("a page is not zeroed", err)
 	}

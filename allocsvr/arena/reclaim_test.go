@@ -67,7 +67,7 @@ func shelfOf(t *testing.T, a *Arena, k terms.Key) (found Shelf) {
 	return found
 }
 
-// Names that are added during an eviction must not keep the evicted page allocated.
+// A page that kept receiving new keys during its eviction would never become empty.
 func TestPageBeingEvictedGetsNoNewNames(t *testing.T) {
 	a := heapArena(t)
 	before := availablePages(a)

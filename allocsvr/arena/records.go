@@ -22,7 +22,7 @@ import (
 // ignored. All steps run under a striped lock, so one entry per stripe is enough.
 type Note struct {
 	Key terms.Key
-	// Data is the record's content. It is saved first, so that crash recovery can store the record.
+	// Data is the content of the deduplication record. Crash recovery rebuilds the record from it.
 	Data [3]uint64
 	// Commit stores the record. It must not fail, so the caller allocates the record's memory
 	// beforehand.
@@ -38,9 +38,9 @@ type Intent struct {
 	Data  [3]uint64
 }
 
-// An Intent is stored in this layout:
+// Each crash recovery entry (Intent) takes eight 64-bit words:
 //
-//	word 0:    [checksum:32][space:16][1:16], or 0 if unused
+//	word 0: [checksum:32][space ID:16][the constant 1:16], or 0 if unused
 //	words 1–2: Key
 //	words 3–7: N, First, Data
 const (

@@ -20,7 +20,6 @@ func (c Cell) Reopen(floor, bound terms.Seq) {
 		c.extend(floor, bound, 0, nil)
 		return
 	}
-	// The counter is stopped, so its bound can safely be written first.
 	c.setMax(sealMax(uint64(max(clampBound(cur, bound), cur))))
 	c.setCur(seal(uint64(cur), false, c.salt))
 }

@@ -209,7 +209,7 @@ func TestInvalidArenaIsRejectedWithCorrectReason(t *testing.T) {
 			word(h, front+16*200+8).Store(d.word(200))
 		}},
 		"a page moved": {ReasonCell, func(h *region.Heap, _ *Options) {
-			// The page's metadata is valid, but its counters belong to other uids.
+			// Relabel the page, so that its counters appear to belong to other uids.
 			d := dirEntry{kind: terms.KindUID, space: 1, no: 64}
 			word(h, front).Store(d.no)
 			word(h, front+8).Store(d.word(0))
@@ -308,7 +308,7 @@ func TestEveryBitFlipIsDetectedOrHarmless(t *testing.T) {
 	}
 	a.CloseSection(3)
 	a.Records.NoteSince(5, 1234567890123)
-	interrupted := ensure(t, a, uid(100)) // this key gets an interrupted allocation
+	interrupted := ensure(t, a, uid(100))
 	interrupted.Extend(0, 10)
 	crashAtWrite(a, 4, func() {
 		interrupted.TakeNoted(2, &Note{Key: uid(100), Data: [3]uint64{1, 2, 3}, Commit: func(terms.Seq) {}})

@@ -30,11 +30,11 @@ const AgeMax = 1<<(laneMark-markBits) - 1
 
 const (
 	laneMark   = 4 // bits of idle-detection state per key
-	markBits   = 2 // low counter bits kept in each key's idle state
+	markBits   = 2 // low bits of a counter that a scan saves to detect changes
 	markNumber = 1<<markBits - 1
 )
 
-// The marks type holds a page's idle-detection state, two keys per byte.
+// marks stores 4 bits for each key in a page. Eviction scans use them to detect idle keys.
 type marks []uint8
 
 func (m marks) get(i int) uint8 { return m[i/2] >> (i % 2 * laneMark) & (1<<laneMark - 1) }
@@ -44,14 +44,14 @@ func (m marks) set(i int, v uint8) {
 	m[i/2] = m[i/2]&^((1<<laneMark-1)<<shift) | v<<shift
 }
 
-// Held is a key found by a page scan (Shelf.Look). Its Cell is valid only while the scanning
-// goroutine holds the Guard.
+// Held describes one in-memory key, as reported by Shelf.Look. Its Cell may be used only until the
+// caller exits the Guard.
 type Held struct {
 	Key    terms.Key
 	Cell   Cell
 	Closed bool
-	// Age measures idleness: it is the number of consecutive scans that found the counter
-	// unchanged, up to AgeMax. Only calls to Shelf.Look with the age parameter set are counted.
+	// Age is the number of consecutive scans in which the counter did not change, at most AgeMax. A
+	// scan is a call to Shelf.Look with its age argument set to true.
 	Age int
 }
 
@@ -104,12 +104,12 @@ func (sh Shelf) Look(age bool, f func(h Held)) {
 		f(Held{Key: k, Cell: c, Closed: closed, Age: int(m >> markBits)})
 	}
 	if sh.each(see); open && sh.uids == nil {
-		sh.leave(false) // a key is still in use, so allow new keys in this page
+		sh.leave(false)
 	}
 }
 
-// Counters calls f for each key in the page that is being served, with its index and last issued
-// number. It does not affect idle detection. The caller must hold the Guard.
+// Counters calls f with the position, key and last issued number of each active counter in the
+// page. Unlike Look, it never updates the keys' idle times. The caller must hold the Guard.
 func (sh Shelf) Counters(f func(place int, k terms.Key, cur terms.Seq)) {
 	if !sh.present() {
 		return
@@ -152,9 +152,8 @@ func (sh Shelf) present() bool {
 	return sh.table < len(tables) && tables[sh.table] != nil && tables[sh.table].slots[sh.slot].Load() == sh.mem
 }
 
-// Leave marks the page as being evicted, so that new names go to other pages if possible. Call it
-// before evicting all of the page's keys. The mark is cleared if a later scan finds a key still
-// being served.
+// Leave makes new keys go to other pages if possible. Call it before evicting all of this page's
+// keys. Look undoes it if it finds that a key in the page is still being served.
 func (sh Shelf) Leave() {
 	if sh.uids == nil {
 		sh.leave(true)

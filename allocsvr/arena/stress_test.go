@@ -44,7 +44,7 @@ func TestNoDuplicatesOrGapsWhileKeysAreEvictedAndReloaded(t *testing.T) {
 	a := heapArena(t)
 	g := a.Guard()
 	stores := make([]store, keys)
-	slow := make([]sync.Mutex, keys) // serializes each key's slow path
+	slow := make([]sync.Mutex, keys)
 	key := func(i int) terms.Key {
 		if i%3 == 0 {
 			return terms.Key{Space: 2, Hi: uint64(i%2) << 8, Lo: uint64(i) << 32}

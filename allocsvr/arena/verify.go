@@ -40,7 +40,7 @@ type verifier struct {
 	region  region.Region
 	m       *memory
 	pending map[terms.Key]bool // keys with a crash recovery entry
-	lenient bool               // set by Bugs.TrustAnyArena
+	lenient bool
 }
 
 func (v *verifier) bad(reason Reason, off, n int64, format string, args ...any) error {
@@ -270,8 +270,7 @@ func (v *verifier) nameSlot(slot uint32, off int64, sp *space, d dirEntry) error
 func (v *verifier) cell(w *[cellWords]atomic.Uint64, k terms.Key, off int64) (used bool, err error) {
 	value, bound := w[0].Load(), w[1].Load()
 	if value == 0 {
-		// An unused counter must have no upper bound, even after a crash. Any other value means
-		// corruption.
+		// A crash never leaves an unused counter with an upper bound, so that would be corruption.
 		if bound != 0 && bound != maxUnknown && !v.lenient {
 			return false, v.bad(ReasonCell, off, 16, "an unused cell of key %s has a bound", k)
 		}

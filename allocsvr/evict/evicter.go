@@ -19,7 +19,8 @@ type Config struct {
 	Queue *storelink.Queue
 	// Window is the deduplication cache, or nil. The Evicter trims it before evicting any key.
 	Window *requestid.Window
-	// IdleAfter and HighWater come from allocsvr.Config, where the latter is called ArenaHighWater.
+	// IdleAfter is how long a key may stay unused before it is evicted. HighWater is the arena
+	// usage, in percent, at which the least recently used keys are evicted.
 	IdleAfter time.Duration
 	HighWater int
 	// Crowded is the number of requests waiting for free memory. Returning is the number of
@@ -44,8 +45,8 @@ type Evicter struct {
 	aging   bool // whether the current scan updates key ages
 	pressed bool
 	crowded bool
-	// Number of key evictions started so far, and the value of that count when each page's eviction
-	// started. A page is free once the stores have confirmed that many evictions.
+	// closed counts the key evictions started so far. For each page being evicted, leaving holds
+	// the value of closed that includes the page's last key.
 	closed  int64
 	leaving []int64
 	// The scan's next section, and how many sections remain. A new scan continues where the last
@@ -103,7 +104,7 @@ func (v *Evicter) run(ctx context.Context) {
 			return
 		case <-t.C:
 		case <-v.wake:
-			// Rate-limit the steps; running them more often would not free space sooner.
+			// Keep steps at least hurriedEvery apart, however often requests ask for free memory.
 			if rest := hurriedEvery - time.Since(stepped); rest > 0 {
 				t.Reset(rest)
 				continue

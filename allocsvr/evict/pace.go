@@ -6,12 +6,11 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
 )
 
-// A pace decides which keys have been idle long enough to evict. It does no I/O. A key's age is the
-// number of periodic scans (laps) since the key was last used.
+// pace is the eviction policy; it does no I/O. A key's age is the number of periodic scans since
+// the key was last used.
 //
-// When memory is short, whole pages are evicted, least recently used first. Each scan counts the
-// pages of each age, and the next scan evicts the oldest ones. Pages in active use are evicted only
-// while a caller waits for memory.
+// When memory is short, whole pages of keys are evicted, oldest first. Pages in active use are
+// evicted only while a request is waiting for memory.
 type pace struct {
 	idleAfter time.Duration // zero or negative disables idle eviction
 	// End times of the latest scans that updated key ages, newest first.
@@ -46,8 +45,8 @@ func (p *pace) lapEvery(pressed bool) time.Duration {
 	return p.idleAfter / 2
 }
 
-// beginLap starts a scan. If the scan makes idle keys one step older, the eviction threshold rises
-// by one too.
+// beginLap starts a scan. An aging scan adds 1 to the age of every idle key, so evictAge rises by 1
+// to keep selecting the same pages.
 func (p *pace) beginLap(aging bool) {
 	p.kept = [arena.AgeMax + 1]int{}
 	if aging {

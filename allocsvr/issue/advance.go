@@ -20,16 +20,15 @@ type Advance struct {
 	// Issued means that another system issued the numbers up to To, so they are not reported as a
 	// gap. See seqpb.AdvanceRequest.
 	Issued bool
-	// Before and Now are the counter's values before and after the call. They are equal if it was
-	// not advanced.
+	// Before is the counter's value before the call, and Now is its value afterward.
 	Before, Now terms.Seq
 	Err         error
-	// Presence tells whether the key existed before the call: use Presence.Exists(Before).
+	// Presence.Exists(Before) reports whether the key existed before the call.
 	Presence terms.Presence
 
 	begun *sections.Advance // the operation in flight, if any
-	// In an exact space, attempts alternate between the stores and the key's owner. The next
-	// attempt goes to the owner if viaOwner is set.
+	// viaOwner is true if the last attempt went directly to the stores, as it may in an exact
+	// space. The next attempt then goes through the key's owner.
 	viaOwner bool
 }
 

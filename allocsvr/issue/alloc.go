@@ -22,13 +22,11 @@ func (s *Issuer) Alloc(ctx context.Context, asks []Ask, most time.Duration) {
 	}
 }
 
-// AllocReady is the hot path: it serves requests from memory without locks, blocking or heap
-// allocation. It appends the indexes of the requests that must wait to the given slice, which must
-// be empty.
+// AllocReady serves requests from memory, without locking, blocking or heap allocation. It appends
+// the indexes of the requests that must wait to the given slice, which must be empty.
 //
-// A handover waits for AllocReady to finish, because the call holds the arena's Guard. Every call
-// checks the lease, so a process that resumes after a pause cannot serve new requests on an expired
-// lease.
+// A section cannot move to another node while the call runs. Every call checks the lease, because
+// the lease may have expired while the process was paused.
 func (s *Issuer) AllocReady(asks []Ask, cold []int) []int {
 	in := s.cfg.Arena.Guard().Enter()
 	defer in.Exit()
@@ -128,8 +126,8 @@ func (a *Ask) takeAndRecord(cell arena.Cell) (first, left terms.Seq, r arena.Tak
 	return first, left, r, tokenFailure(err)
 }
 
-// follow makes c wait for the same events as other. It does not copy the reservation, whose error
-// applies only to other.
+// follow makes c wait for the same events as other. If other's range reservation fails, c does not
+// inherit the error.
 func (c *pending) follow(other pending) {
 	c.wait, c.original = other.wait, other.original
 	c.wait.Raise = nil
@@ -215,8 +213,8 @@ func (s *Issuer) takeCold(a *Ask) (answered bool) {
 	return true
 }
 
-// extendTakeAndRecord applies a key's first reservation, issues numbers and records any request ID,
-// all atomically.
+// extendTakeAndRecord initializes a counter with its first reserved range and issues a.N numbers.
+// It saves the request ID, if there is one, in the same atomic step.
 func (a *Ask) extendTakeAndRecord(cell arena.Cell, floor, bound terms.Seq) (first terms.Seq, fail *status.Failure) {
 	if a.token == nil {
 		return cell.ExtendTake(floor, bound, uint64(a.N)), nil

@@ -16,8 +16,8 @@ import (
 // pollPause is the polling interval for events that have no signal.
 const pollPause = 2 * time.Millisecond
 
-// Cold is an allocation request that waits for the stores. It has no goroutine or timer of its own.
-// Once its Park method is called, only the shared goroutine in waiters.go may use it.
+// Cold is an allocation request that cannot be served from memory and must wait for the stores.
+// After Park is called, it belongs to the Issuer's background goroutine.
 type Cold struct {
 	s    *Issuer
 	asks []Ask
@@ -31,15 +31,15 @@ type Cold struct {
 	commits  []storelink.Item
 	releases []*sections.Advance
 
-	// The request times out at deadline, or at giveUp if it awaits the reply to an operation
-	// already sent to the stores. A wait for a section handover ends at handOver.
+	// deadline is the caller's timeout. A key whose operation was already sent to the stores may
+	// wait longer, until giveUp. A key whose section is changing owners waits only until handOver.
 	deadline, giveUp, handOver time.Time
 	// Wakeup signals: news is closed when key ownership changes, and settled when store operations
 	// complete.
 	news, settled <-chan struct{}
 	cancelled     atomic.Bool
-	// If partial is set, the request may return before all keys are answered. While it waits for
-	// free memory, crowded is set.
+	// partial lets the request return before all keys are answered. crowded is true while the
+	// request waits for free memory.
 	partial, crowded bool
 }
 

@@ -16,12 +16,12 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// An exact space is a key space in which the stores commit every allocation. Any node can serve its
-// keys, without ownership or a lease. Each commit has a request ID, so retries are safe.
+// In an exact (gapless) key space, every allocation is committed to the stores with a request ID,
+// so retries are safe. Any node can serve any key, without a lease.
 //
-// While a space is becoming exact (see storesvr/state/exact.go), a key's owner still has two tasks:
-// it releases the key's unused reserved numbers, and checks its deduplication cache for the request
-// ID.
+// Just after a space switches to exact mode (see storesvr/state/exact.go), a key's owner must still
+// give back its unused numbers, and answer retries of the requests that it served before the
+// switch.
 
 // refusedPause is the delay before retrying an operation that the stores rejected temporarily.
 const refusedPause = 5 * time.Millisecond
@@ -31,7 +31,7 @@ var (
 	errSwitched = &status.Failure{Code: seqpb.Code_CODE_NOT_READY, Message: "the key's space is being switched; try again"}
 )
 
-// atOnce makes a waiting key retry immediately.
+// atOnce is a Wait that has already ended, so the request is retried immediately.
 var atOnce = func() sections.Wait {
 	done := make(chan struct{})
 	close(done)
@@ -43,8 +43,8 @@ type exactState struct {
 	commit *commit
 	// Set if the stores rejected the allocation because the key's owner still has reserved numbers.
 	reserved bool
-	// Set once the request ID is known to be absent from the local deduplication cache
-	// (cacheChecked) or from the stores (storesChecked).
+	// cacheChecked is true once the local deduplication cache was searched for the request ID
+	// without a match. storesChecked is the same for the stores.
 	cacheChecked, storesChecked bool
 }
 
@@ -61,7 +61,8 @@ type commit struct {
 	done chan struct{}
 }
 
-// Fill implements storelink.Item.
+// Fill implements storelink.Item. It builds the store operation, and returns false if the
+// allocation was canceled.
 func (c *commit) Fill(op *state.Op) bool {
 	*op = state.Op{Kind: state.OpAlloc, Key: c.key, Step: terms.Seq(c.n), ID: c.id}
 	return c.sent.Add(1) > 0
@@ -82,9 +83,9 @@ func (c *commit) withdraw(force bool) (neverSent bool) {
 	return c.sent.CompareAndSwap(0, math.MinInt32)
 }
 
-// ViaStores reports whether an allocation must be sent to the stores. That is always so in an exact
-// space. It is also so shortly after a space stops being exact, because the stores may still know
-// the request ID.
+// ViaStores reports whether an allocation must be sent to the stores, which is always true in an
+// exact (gapless) space. Shortly after a space leaves exact mode, it is still true for requests
+// with an ID, because they may be retries of allocations that the stores committed.
 func (s *Issuer) ViaStores(a *Ask) bool { return viaStores(s.cfg.Table.Spaces(), a) }
 
 func viaStores(spaces *sections.Spaces, a *Ask) bool {
@@ -109,8 +110,8 @@ func (c *Cold) pollExact(a *Ask, p *pending) (answered bool) {
 	}
 	p.original = nil
 	sp := t.Spaces().EverExact(a.Key)
-	// If the space recently changed to or from exact mode, this node may not know the current mode
-	// yet. Check the local deduplication cache in either mode.
+	// Shortly after a switch to or from exact mode, this request may be a retry of one that was
+	// served from memory. Only the local deduplication cache has that result.
 	checkCache := !p.cacheChecked && a.ID != nil && !terms.Generated(a.ID) && sp.Overlaps()
 	var fail *status.Failure
 	switch {
@@ -119,7 +120,7 @@ func (c *Cold) pollExact(a *Ask, p *pending) (answered bool) {
 		if epoch, p.wait, fail = t.Here(a.Key); epoch != 0 {
 			p.wait = atOnce
 		}
-		p.reserved = false // Ask the stores again next time, because the owner may have changed.
+		p.reserved = false
 	case t.Closed() != nil:
 		fail = t.Closed()
 	case s.cfg.Leaving != nil && s.cfg.Leaving() && !t.Serves(a.Key):
@@ -178,7 +179,7 @@ func (s *Issuer) committed(a *Ask, p *pending) (answered bool) {
 	case res.Refusal == state.OK:
 		a.Result = Result{First: res.Floor + 1, Count: a.N, HoleFrom: res.HoleFrom, HoleTo: res.HoleTo, Replayed: res.Replayed && a.ID != nil}
 		if a.ID != nil {
-			// Each source remembers request IDs from a different time. Report the latest.
+			// Deduplication is guaranteed only from the latest of these start times.
 			a.Since = max(a.Since, s.requestsSince(), t.Spaces().EverExact(a.Key).RequestsSinceMS())
 		}
 		t.Committed(a.N, res.HoleTo != 0)

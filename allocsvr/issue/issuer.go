@@ -73,11 +73,11 @@ type Store interface {
 // Counters holds the Issuer's statistics, which accumulate across sessions. Calls served from
 // memory do not update them.
 type Counters struct {
-	// ColdWaits counts the requests that had to wait, and ColdLooks the checks of their keys. Busy
-	// counts the requests rejected because too many were waiting.
+	// ColdWaits counts the requests that had to wait. ColdLooks counts how often a waiting key was
+	// polled. Busy counts the requests rejected because too many were waiting.
 	ColdWaits, ColdLooks, Busy atomic.Uint64
-	// Waiting is the number of waiting requests, and Crowded the number waiting for free memory.
-	// Watched is the total number of keys across all subscriptions.
+	// Waiting is the number of requests that are blocked now. Crowded is how many of them are
+	// blocked because the arena is full. Watched is the number of keys in all subscriptions.
 	Waiting, Crowded, Watched atomic.Int64
 }
 
@@ -129,8 +129,8 @@ func (a *Ask) Fail(why error) {
 type Result struct {
 	First terms.Seq
 	Count uint32
-	// HoleFrom to HoleTo is a gap: a range of numbers just below First that were possibly skipped.
-	// HoleTo is 0 if there is no gap.
+	// HoleFrom and HoleTo are the ends of a gap: numbers just below First that may never have been
+	// issued. HoleTo is 0 if there is no gap.
 	HoleFrom, HoleTo terms.Seq
 	Replayed         bool
 }

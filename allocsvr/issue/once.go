@@ -19,9 +19,8 @@ import (
 
 var errDuplicateInFlight = status.Refusef(seqpb.Code_CODE_BUSY, "an earlier request with this ID is still in progress")
 
-// begin looks up the request ID in the deduplication cache, and answers the request on a hit. If
-// the original reply reported a gap (skipped numbers), the caller must answer instead, because the
-// gap has to be read from the stores.
+// begin looks up the request ID in the deduplication cache, and copies a cached result into a. A
+// result that followed a gap is not copied: the caller must use startReplay to complete it.
 func (s *Issuer) begin(a *Ask) requestid.Outcome {
 	was, err := s.cfg.Window.Begin(s.cfg.Table.Of(a.Key).No(), a.Key, requestid.ID(*a.ID), a.N, uint64(time.Now().UnixMilli()))
 	a.token, a.Since = was.Token, max(a.Since, was.Since)
@@ -38,8 +37,8 @@ func (s *Issuer) begin(a *Ask) requestid.Outcome {
 	return was
 }
 
-// replay is a pending lookup for a retried request whose original reply reported a gap. The gap is
-// not cached, so it is read from the stores. The done channel is closed once the result is set.
+// replay reads a key's gaps from the stores, so that a retried request gets the same reply as the
+// original. The deduplication cache does not keep gaps. done is closed when the read ends.
 type replay struct {
 	first terms.Seq
 	done  chan struct{}

@@ -18,12 +18,12 @@ type Read struct {
 	Key   terms.Key
 	Value terms.Seq
 	Err   error
-	// Presence tells whether the key exists: call Presence.Exists(Value).
+	// Presence.Exists(Value) reports whether the key exists, which Value alone does not show.
 	Presence terms.Presence
 
-	epoch terms.Epoch // detects an ownership change during a read from the stores
-	// Lower bound on the result, read from memory. While this node is releasing the key, the stores
-	// may not have its last number yet.
+	epoch terms.Epoch // the section's epoch before the store read, compared again after it
+	// least is the last number seen in memory, and the result is never lower. The stores can lag
+	// behind it while the key is being evicted or handed over.
 	least terms.Seq
 }
 
@@ -38,10 +38,10 @@ const (
 	readRetryMax = 100 * time.Millisecond
 )
 
-// Current returns each key's last issued number. It is linearizable, reserves no numbers and caches
-// nothing. Keys that are not in memory are read from the stores. After such a read, the node checks
-// that its ownership is unchanged, its lease is valid and the key is still not in memory. This
-// proves that no number was issued during the read.
+// Current returns each key's last issued number. It is linearizable and reserves no numbers.
+//
+// A key that is not in memory is read from the stores. That result is used only if this node still
+// owns the key, still has its lease, and has not loaded the key in the meantime.
 func (s *Issuer) Current(ctx context.Context, reads []Read, most time.Duration) {
 	s.ReadCold(ctx, reads, s.ReadReady(reads), most)
 }
@@ -178,9 +178,8 @@ func (s *Issuer) readOwned(ctx context.Context, reads []Read, todo []pending, pa
 	return rest
 }
 
-// readIfHeld answers the read from memory if it can. Call it before reading from the stores, whose
-// value is outdated while the key is in memory. A check after the store read is not enough, because
-// the key may be evicted in between.
+// readIfHeld answers the read if the key is in memory, in which case the stores' value is stale.
+// Call it before reading from the stores, because the key may be evicted during that read.
 func (s *Issuer) readIfHeld(r *Read) (answered bool) {
 	defer s.cfg.Arena.Guard().Enter().Exit()
 	answered, _ = s.readHeld(r, s.cfg.Store.Alive(), s.cfg.Table.Ranges())

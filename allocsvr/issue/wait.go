@@ -11,14 +11,14 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// The pending type is one unanswered key of a request.
+// pending tracks one key of a request until that key is answered.
 type pending struct {
 	at   int // index in the request
 	key  terms.Key
 	wait sections.Wait
 	// Closed when an earlier request with the same request ID finishes.
 	original <-chan struct{}
-	// Set while a retry waits for the stores to return the gap that the first reply reported.
+	// replay is the gap lookup in flight for a retried request, or nil.
 	replay *replay
 	exactState
 }

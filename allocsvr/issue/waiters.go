@@ -11,8 +11,8 @@ import (
 const (
 	// waitersLinger is how long the background goroutine keeps running without requests.
 	waitersLinger = time.Second
-	// The timer sleeps at least passPerRequest for each waiting request. This limits the CPU spent
-	// on checking deadlines under load.
+	// passPerRequest times the number of waiting requests is the minimum delay between deadline
+	// checks. It limits the CPU that those checks use under load.
 	passPerRequest = 2 * time.Microsecond
 )
 

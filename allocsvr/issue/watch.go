@@ -143,17 +143,16 @@ type keyWatch struct {
 	left     int   // number of keys still watched
 	unread   []int // indexes of keys that still have to be read from the stores
 	failed   []*seqpb.Failure
-	// Keys in exact spaces must be polled from the stores. If any such key is watched, polls is
-	// set. These keys are read again only if pollAll is set, meaning that earlier reads have
-	// finished.
+	// polls is true if any watched key is in an exact space, and so must be read from the stores.
+	// pollAll is true when the previous round of reads has finished, so that the next may start.
 	polls, pollAll bool
 }
 
 type watchedSection struct {
 	sec  *sections.Section
 	keys []int
-	// The section's epoch and its count of issued numbers at the last poll. If neither has changed
-	// since, no counter in the section has changed.
+	// epoch and taken record the section's state at the last poll. While both stay the same, no
+	// number was issued, so its keys need not be read.
 	epoch terms.Epoch
 	taken uint64
 }
@@ -161,13 +160,13 @@ type watchedSection struct {
 type watchedKey struct {
 	key   terms.Key
 	value terms.Seq
-	// Whether the value is valid (known), was sent (told), and came from the arena (held).
+	// known: value is valid. told: the subscriber has been sent value. held: value was read from
+	// memory, not from the stores.
 	known, told, held bool
 	gone              bool
 	// The unread flag is set while the key waits to be read from the stores.
 	unread bool
-	// Section.Left at the last poll. If it has changed, the key may have been evicted or migrated,
-	// and must be read again.
+	// left is the value of Section.Left at the last poll. A change means that value may be stale.
 	left uint32
 }
 
@@ -245,9 +244,8 @@ func (kw *keyWatch) pollSection(ws *watchedSection, moved bool, doubtful []int) 
 		ws.keys = nil
 		return doubtful
 	}
-	// Read the section's allocation count before the keys' counters. Allocations update them in the
-	// opposite order, so the next poll sees any number that this poll misses. A key cannot be
-	// evicted between the two updates.
+	// Read the section's total before the keys' counters. An allocation updates its counter first
+	// and the total second, so a change that this poll misses is seen by the next one.
 	taken := ws.sec.Taken()
 	fresh := epoch != ws.epoch
 	if !fresh && !moved && taken == ws.taken {
@@ -266,8 +264,8 @@ func (kw *keyWatch) pollSection(ws *watchedSection, moved bool, doubtful []int) 
 				continue
 			}
 		}
-		// The key is not in memory, so its value can have changed only through an eviction or a
-		// migration. Both increment Section.Left before they complete.
+		// The key is not in memory. Its stored value can have changed only if it was evicted or
+		// migrated since the last poll, and either event changes ws.sec.Left().
 		n := ws.sec.Left()
 		if fresh || k.held || !k.known || n != k.left {
 			doubt(i)

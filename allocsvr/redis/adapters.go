@@ -94,7 +94,7 @@ func (a localAdapter) Current(r *dispatch.Request) error {
 	return nil
 }
 
-// Advance does nothing, so dispatch.Pipeline forwards the unanswered request.
+// Advance leaves the request unanswered, which makes the pipeline forward it.
 func (localAdapter) Advance(*dispatch.Request) error { return nil }
 
 func runPending[T any](r *dispatch.Request, pool *sync.Pool, ready func([]T) int, each func(context.Context, []T, time.Duration),
@@ -150,8 +150,8 @@ func forwardCalls(ctx context.Context, to func(context.Context, []Call), items [
 	}
 }
 
-// Advance first reads the counters, because Forward.Advance does not return their previous values.
-// Items with a target of 0 are then skipped, because Forward.Advance needs a positive target.
+// Advance forwards each item to its owner. It reads the counters first, because the reply needs
+// their previous values. An item whose target value is 0 is only read.
 func (a forwardAdapter) Advance(ctx context.Context, items []*dispatch.Item) error {
 	forwardCalls(ctx, a.forward.Current, items)
 	for _, it := range items {

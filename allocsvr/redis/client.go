@@ -17,7 +17,7 @@ type client struct {
 	guest *connlimit.Guest
 	// authed is set if the client has authenticated or the server has no password.
 	authed bool
-	// The client's login. Its permissions can change at any time.
+	// who is the logged-in user, whose permissions may change while the connection is open.
 	who          *access.Login
 	resp         int // RESP protocol version, 2 or 3
 	space        int // the database number

@@ -8,8 +8,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// scope selects whether a command addresses string keys or the fields of one hash, so that both
-// kinds of command can share handlers.
+// scope tells a handler whether its arguments are Redis keys (as in GET) or fields of one Redis
+// hash (as in HGET).
 type scope struct {
 	hash   []byte
 	inHash bool
@@ -41,7 +41,7 @@ func (c *client) useDatabase(n int) error {
 }
 
 func (c *client) counter(in scope, text []byte) (rediskey.Counter, error) {
-	if c.db.Names == nil { // a key space for string keys may have been added since
+	if c.db.Names == nil { // retry the lookup: a space for string keys may exist by now
 		if err := c.useDatabase(c.space); err != nil {
 			return rediskey.Counter{}, err
 		}
@@ -70,8 +70,8 @@ func (c *client) add(in scope, text []byte) (*dispatch.Item, error) {
 	return c.addCounter(in, text, &counter), nil
 }
 
-// Validates the current request and schedules run on a goroutine that may block. The run function
-// must write the reply or return an error.
+// later validates the current request and arranges for run to be called on a goroutine that may
+// block. If run returns nil, it must have written the reply.
 func (c *client) later(run func(r *dispatch.Request) error) commandStatus {
 	if err := c.t.req.Admit(); err != nil {
 		return c.failRequest(err)

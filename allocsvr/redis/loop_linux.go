@@ -21,8 +21,8 @@ type loop struct {
 	poll *poller
 	buf  []byte
 	t    *workspace
-	// The spare list holds unused command buffers. The loop takes one when a blocked connection
-	// keeps the buffer that the loop was using.
+	// spare holds unused workspaces. A connection whose command blocks takes over the loop's
+	// workspace, and the loop continues with a spare.
 	spare []*workspace
 
 	// Number of epoll_wait, read and write system calls, for tests.
@@ -127,8 +127,7 @@ func (l *loop) step() (over bool) {
 	return l.stopped && l.open == 0
 }
 
-// The broken method shuts the server down after an epoll failure, so that clients do not wait
-// forever. No client can cause such a failure.
+// broken shuts down the server after an epoll error, so that clients do not hang.
 func (l *loop) broken(err error) {
 	l.s.cfg.Logger.Error("epoll failed; shutting down the redis port", zap.Error(err))
 	l.s.ln.Close()
@@ -140,7 +139,7 @@ func (l *loop) broken(err error) {
 // checkNotifications handles requests from other goroutines: new or resumed connections, timeouts,
 // evictions and shutdown.
 func (l *loop) checkNotifications() {
-	stopping := l.s.serving.Err() != nil // read before the inbox, so that shutdown misses no new connection
+	stopping := l.s.serving.Err() != nil // check first, or shutdown could miss a connection added to l.inbox
 	l.mu.Lock()
 	l.taken, l.inbox, l.wakePending = l.inbox, l.taken[:0], false
 	l.mu.Unlock()

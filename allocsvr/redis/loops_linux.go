@@ -72,7 +72,7 @@ func detach(nc net.Conn, sc syscall.Conn) (fd int, err error) {
 		return 0, err
 	}
 	if cerr := raw.Control(func(have uintptr) {
-		// The duplicate keeps the socket's O_NONBLOCK and TCP_NODELAY settings.
+		// The new descriptor shares the original's O_NONBLOCK and TCP_NODELAY settings.
 		fd, err = unix.FcntlInt(have, unix.F_DUPFD_CLOEXEC, 0)
 	}); cerr != nil {
 		return 0, cerr
@@ -98,10 +98,10 @@ type conn struct {
 	// The socket may have input while readable is set. Once the client has closed its side, hungUp
 	// is set and the loop reads until EOF.
 	readable, hungUp bool
-	// While a goroutine runs a blocking command, waits is set. The other two flags close the
-	// connection after its buffered replies are sent, or after the blocking command ends.
+	// waits is true while another goroutine runs a blocking command for this connection.
+	// closeAfterWait closes the connection when that command ends.
 	waits, closeAfterSend, closeAfterWait bool
-	queued                                bool // set while another read is scheduled
+	queued                                bool // true while the connection is in loop.again
 	// halfClosed is set after the last reply was sent. The discarded field counts the bytes
 	// received since then.
 	halfClosed bool

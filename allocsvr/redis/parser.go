@@ -33,8 +33,8 @@ func protocolErrorf(format string, a ...any) error {
 // parser parses commands incrementally. It remembers its position in an incomplete command, so that
 // a command that arrives in small pieces is not parsed again from the start.
 type parser struct {
-	// Progress in an incomplete array command, valid while multi is set: arguments still missing
-	// (left), bytes parsed (at), and total argument length so far (size).
+	// multi is true while a RESP array is partly parsed. Then left counts its missing arguments, at
+	// is the offset at which parsing resumes, and size is the total length of its arguments so far.
 	multi          bool
 	left, at, size int
 	// spans holds the offsets of the parsed arguments within the command.

@@ -89,9 +89,8 @@ type Server struct {
 	ids           atomic.Int64
 	bufferedBytes atomic.Int64 // total buffer memory of all clients
 
-	// The first Sentinel command starts a periodic readiness check. When this node cannot serve,
-	// the check sets disconnectBelow. Clients with a lower ID are then disconnected, so that they
-	// fail over.
+	// sentinelOnce starts a readiness check when the first Sentinel command arrives. If this node
+	// cannot serve, clients with IDs below disconnectBelow are disconnected so that they fail over.
 	sentinelOnce    sync.Once
 	disconnectBelow atomic.Int64
 

@@ -24,7 +24,7 @@ type setReply uint8
 const (
 	replyOK       setReply = iota // replies OK, or null if the NX or XX condition failed
 	replyApplied                  // replies 1, or 0 if the NX or XX condition failed
-	replyCreated                  // replies with how many keys were created
+	replyCreated                  // the reply is the number of keys created
 	replyPrevious                 // replies with the counter's previous value
 )
 

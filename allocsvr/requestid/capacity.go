@@ -85,9 +85,9 @@ func (t *Window) noteEvicted(p *page) {
 	t.evictedUpTo[p.space] = max(t.evictedUpTo[p.space], p.newest)
 }
 
-// Retention returns the actual and the configured retention period of request IDs. If IDs were
-// evicted early, both results describe the key space with the shortest actual period. Otherwise
-// both equal Options.Window.
+// Retention returns how long request IDs are actually kept, and how long they should be kept. The
+// two differ only if the cache had to evict IDs early. They then describe the key space whose IDs
+// are kept for the shortest time.
 func (t *Window) Retention(now uint64) (effective, configured time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

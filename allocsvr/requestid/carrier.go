@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// transferTimeout is how long a handover waits for deduplication caches to reach the new owner.
-	// A shorter wait would gain nothing. If the new owner is unresponsive, its sections stay
-	// unavailable until its lease expires, which by default takes up to this long.
+	// transferTimeout limits how long a handover waits to send request IDs to the new owner. It
+	// matches the default time for a lease to expire: sections assigned to an unresponsive node are
+	// unavailable for that long anyway.
 	transferTimeout = 2500 * time.Millisecond
 	// peerCooldown is how long the Carrier skips a new owner that did not respond, so that a
 	// handover of many sections still finishes in time.

@@ -207,7 +207,7 @@ func FuzzTakeWindow(f *testing.F) {
 		s.Take(q)
 		q.ClusterId, q.FromSession, q.ToSession = "c", 1, 2
 		q.Parts = slices.DeleteFunc(q.Parts, func(p *seqpb.WindowPart) bool { return p == nil })
-		s.Take(seal(q)) // retry with valid checksums, to reach the decoder
+		s.Take(seal(q)) // Valid checksums let the fuzzed input reach the decoder.
 		for no := range terms.Section(8) {
 			s.Open(no, terms.Epoch(1<<62))
 		}

@@ -14,7 +14,7 @@ import (
 type page struct {
 	s            *section
 	mem          *arena.Page
-	space        terms.SpaceID // 0 if the page may hold records of any space
+	space        terms.SpaceID // 0 if the page is shared by all key spaces
 	ord          int
 	base, serial uint64
 	salt         uint64
@@ -114,7 +114,7 @@ func (t *Window) dropOldest(locked *section, of ...terms.SpaceID) *arena.Page {
 			s.mu.Unlock()
 		}
 	}
-	var oldest *page // its section stays locked during the search
+	var oldest *page // The search keeps this page's section locked.
 	for _, s := range sections {
 		if s != locked {
 			if !s.mu.TryLock() {
@@ -156,7 +156,7 @@ func (s *section) oldest(of ...terms.SpaceID) *page {
 			oldest = p
 		}
 		if p.next == pageEntries {
-			break // pages after a full page hold only newer records
+			break // All later pages hold newer records, so none can be the oldest.
 		}
 	}
 	return oldest
@@ -186,8 +186,8 @@ func (s *section) drop(p *page) *arena.Page {
 	case since > s.since:
 		s.sinceBySpace[p.space] = max(s.sinceBySpace[p.space], since)
 	}
-	// Persist the time from which the cache is complete. During an import, do not move that time
-	// back, because some records have not been added yet.
+	// Save the cache's start time for use after a restart. An unfinished import must not save an
+	// earlier time, because the cache does not hold all the older records yet.
 	if since := s.sinceForAll(); !s.importing || s.t.records.Since(s.no) < since {
 		s.t.records.NoteSince(s.no, since)
 	}

@@ -15,7 +15,7 @@ type ID [16]byte
 // Digest identifies a key and a request ID by the first 112 bits of their SHA-256 hash.
 type Digest struct {
 	A uint64
-	B uint64 // only the low 48 bits are used
+	B uint64 // only 48 bits of the hash are stored in this word
 }
 
 const lowBits48 = 1<<48 - 1
@@ -35,7 +35,7 @@ func digestOf(k terms.Key, id ID) Digest {
 type Entry struct {
 	Digest
 	First terms.Seq
-	Count uint32 // must be less than afterHoleBit
+	Count uint32 // must be below 2^31, because the top bit is stored as a flag
 	At    uint64
 	// AfterHole is set if the numbers were the first after a gap. A retry must report the gap too,
 	// because the first response may have been lost.
@@ -149,7 +149,7 @@ func readEntry(w *entryMem, base, salt uint64) (e Entry, used, ok bool) {
 // full. Records are added and removed constantly, so removal shifts entries back instead of leaving
 // tombstones.
 type index struct {
-	slots []uint32 // [location + 1:27][tag:5], or 0 if empty
+	slots []uint32 // A slot is 0 if empty, or a 27-bit record location (plus 1) and 5 hash bits.
 	live  int
 }
 
@@ -162,7 +162,7 @@ const (
 	// skip reading the record, which would be a cache miss.
 	tagBits = 5
 	tagMask = 1<<tagBits - 1
-	// indexPagesMax is the largest allowed cache capacity, in pages. It is below what the index can
+	// indexPagesMax is the maximum cache capacity, in pages. It is 3/4 of what the hash index can
 	// address, because concurrent writers can briefly exceed the capacity.
 	indexPagesMax = 1 << (32 - tagBits - locationShift) * 3 / 4
 )

@@ -12,8 +12,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// A section holds one section's deduplication cache, as an index of the records in the arena. The
-// index is rebuilt when the generation number shows that the arena has discarded those records.
+// section indexes the request IDs that the arena stores for one section. The index must be rebuilt
+// whenever the arena's generation number for the section changes.
 type section struct {
 	t  *Window
 	no terms.Section
@@ -24,12 +24,13 @@ type section struct {
 	since     uint64
 	importing bool
 	begun     bool    // set by the first request after the section is loaded
-	pages     []*page // oldest first
+	pages     []*page // sorted from the oldest page to the newest
 	ords      []*page // indexed by page number; nil for unused numbers
 	freeOrds  []int
 	// The page that receives new records, for each key space.
 	writing map[terms.SpaceID]*page
-	// For each key space that has had records evicted, the time from which its cache is complete.
+	// sinceBySpace maps a key space to a time. None of the space's requests since that time has
+	// been evicted from the cache.
 	sinceBySpace map[terms.SpaceID]uint64
 	index        index
 	pending      map[Digest]*pending
@@ -93,8 +94,8 @@ func (s *section) forget(at location, d Digest) {
 	entryAt(s.ords[ord].mem.Words, i)[1].Store(0)
 }
 
-// refresh reloads the section if the arena has discarded its records. On first use, it records the
-// current time as the start of the cache's coverage.
+// refresh rebuilds the index if the arena has discarded the section's records. It also sets the
+// cache's start time, if that is unset.
 func (s *section) refresh(now uint64) {
 	if s.t.records.Life(s.no) != s.generation {
 		s.load()

@@ -34,8 +34,8 @@ type Stage struct {
 	limit     int
 
 	mu sync.Mutex
-	// The opened slice holds the latest epoch in which this node opened each section. A cache sent
-	// for that epoch or an earlier one is outdated and ignored.
+	// opened holds the epoch in which this node last started serving each section. A received
+	// deduplication cache is ignored unless it is for a later epoch.
 	opened []terms.Epoch
 	kept   map[terms.Section]*stagedCache
 	bytes  int
@@ -81,8 +81,8 @@ func (s *Stage) Take(req *seqpb.TakeWindowRequest) *seqpb.TakeWindowReply {
 		if int(p.Section) >= len(s.opened) {
 			return refuse(seqpb.RefusalCode_REFUSAL_INVALID, "section %d of %d", p.Section, len(s.opened))
 		}
-		// The permit is an HMAC that the leader gives only to the section's current owner, so it
-		// authenticates the sender.
+		// Authenticate the sender by checking an HMAC that the leader gives only to the section's
+		// current owner.
 		if !hmac.Equal(p.Permit, state.Permit(s.pass, terms.SessionID(req.FromSession), terms.Section(p.Section), terms.Epoch(p.Epoch))) {
 			return refuse(seqpb.RefusalCode_REFUSAL_INVALID, "section %d is not owned by session %d at epoch %d", p.Section, req.FromSession, p.Epoch)
 		}
@@ -166,7 +166,7 @@ func (s *Stage) Open(no terms.Section, e terms.Epoch) (_ Export, ok bool) {
 		return Export{}, false
 	}
 	if w.epoch > e {
-		return Export{}, false // the cache is for a later epoch, so keep it
+		return Export{}, false // Keep the cache, because this node may own the section in that later epoch.
 	}
 	s.dropLocked(no)
 	if w.epoch != e || w.received != len(w.parts) {

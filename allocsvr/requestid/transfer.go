@@ -54,8 +54,8 @@ func (t *Window) Export(no terms.Section, now uint64) (Export, error) {
 	return t.export(no, now, math.MaxInt)
 }
 
-// export copies at most limit of the newest records. If it omits older records, it moves the
-// result's Since past them.
+// export copies a section's newest cache records, up to the limit. Export.Since in the result is
+// later than every record that the limit excluded.
 func (t *Window) export(no terms.Section, now uint64, limit int) (Export, error) {
 	defer t.arena.Guard().Enter().Exit()
 	s, err := t.lock(no, now)
@@ -85,8 +85,8 @@ func (t *Window) export(no terms.Section, now uint64, limit int) (Export, error)
 	return e, nil
 }
 
-// Parting returns what the new owner needs when a section is handed over: the section's keys and
-// its deduplication cache, if any. On error, the result has only the keys.
+// Parting returns the data to send to a section's new owner: the list of keys and the deduplication
+// cache, if there is one. If copying the cache fails, it still returns the keys.
 func (t *Window) Parting(no terms.Section, held []terms.Key, now uint64) (e Export, err error) {
 	if t.Used(no) {
 		e, err = t.export(no, now, transferMax)
@@ -95,9 +95,9 @@ func (t *Window) Parting(no terms.Section, held []terms.Key, now uint64) (e Expo
 	return e, err
 }
 
-// Import adds the records that the old owner exported, and keeps existing records unchanged. Call
-// it before serving the section. Otherwise the records are still added, but Window.Since does not
-// move back to include them.
+// Import adds the previous owner's records to a section's deduplication cache, without overwriting
+// any. Call it before serving the section, or Window.Since will not report that the cache covers
+// these older requests.
 func (t *Window) Import(no terms.Section, e Export, now uint64) error {
 	defer t.arena.Guard().Enter().Exit()
 	s, err := t.lock(no, now)
@@ -144,7 +144,7 @@ const (
 	exportTail    = 4
 )
 
-// Append encodes the export.
+// Append appends the binary encoding of the Export to dst.
 func (e Export) Append(dst []byte) []byte {
 	start := len(dst)
 	dst = slices.Grow(dst, exportHead+len(e.Entries)*exportEntry+len(e.Held)*exportKey+exportTail)
@@ -168,7 +168,7 @@ func (e Export) Append(dst []byte) []byte {
 	return binary.LittleEndian.AppendUint32(dst, crc32.ChecksumIEEE(dst[start:]))
 }
 
-// DecodeExport decodes and validates the output of Append.
+// DecodeExport parses and validates an Export that was encoded by Export.Append.
 func DecodeExport(b []byte) (Export, error) {
 	if len(b) < exportHead+exportTail {
 		return Export{}, fmt.Errorf("deduplication cache: %d bytes are too few", len(b))

@@ -285,9 +285,9 @@ func (k *Token) Take(c arena.Cell, now uint64) (first, left terms.Seq, r arena.T
 	return first, left, r, err
 }
 
-// ExtendTake applies the key's newly reserved range and then allocates like Token.Take. Use it for
-// the first allocation after a gap; the cached response records that fact. It returns 0 if no
-// numbers were issued.
+// ExtendTake is like Token.Take, but first gives the key its newly reserved range. Use it for the
+// first allocation after a gap, so that a retry also reports the gap. It returns 0 if it issued no
+// numbers.
 func (k *Token) ExtendTake(c arena.Cell, floor, bound terms.Seq, now uint64) (first terms.Seq, err error) {
 	err = k.noted(now, true, func(n *arena.Note) terms.Seq {
 		first = c.ExtendTakeNoted(floor, bound, uint64(k.n), n)
@@ -304,8 +304,8 @@ func (k *Token) noted(now uint64, afterHole bool, take func(*arena.Note) terms.S
 	if err != nil {
 		return err
 	}
-	// The Commit callback runs with the key's counter locked, so it must not take any lock of this
-	// package.
+	// To avoid deadlock, the callback below must not take any of this package's locks: the arena
+	// calls it with the key's counter locked.
 	first := take(&arena.Note{
 		Key:    k.key,
 		Data:   [3]uint64{k.digest.A, k.digest.B, intentTime(now, afterHole)},
@@ -320,8 +320,8 @@ func (k *Token) noted(now uint64, afterHole bool, take func(*arena.Note) terms.S
 	return nil
 }
 
-// intentTime encodes a request's time for crash recovery. The top bit is set if the request's
-// numbers follow a gap.
+// intentTime packs a request's timestamp and a flag into one word, which is saved for crash
+// recovery. The flag (the top bit) means that the reply must report a gap.
 func intentTime(now uint64, afterHole bool) uint64 {
 	if afterHole {
 		now |= 1 << 63

@@ -32,15 +32,15 @@ func (t *Table) Release(k terms.Key) (*Advance, Wait, *status.Failure) {
 	return t.advance(k, 0, false, true)
 }
 
-// releaseExact returns to the stores any numbers reserved for keys in exact (gapless) spaces. Its
-// result is the list without those keys.
+// releaseExact gives the stores back the reserved numbers of the listed keys that are in gapless
+// spaces. It returns the other keys.
 func (t *Table) releaseExact(keys []terms.Key) []terms.Key {
 	var releases []*Advance
 	keys = slices.DeleteFunc(keys, func(k terms.Key) bool {
 		if !t.Spaces().Exact(k) {
 			return false
 		}
-		if a, _, _ := t.Release(k); a != nil { // If the release cannot start now, the leader requests it again.
+		if a, _, _ := t.Release(k); a != nil { // Skipping a busy key is safe: the leader will ask for it again.
 			releases = append(releases, a)
 		}
 		return true
@@ -49,9 +49,9 @@ func (t *Table) releaseExact(keys []terms.Key) []terms.Key {
 	return keys
 }
 
-// AdvanceExact is like Table.Advance for a key in an exact (gapless) space, and works on any node.
-// If the key has reserved numbers, is migrating, or has left exact mode, the operation does nothing
-// and Advance.Settled stays false.
+// AdvanceExact returns an operation that increases the counter of a key in an exact (gapless)
+// space. Any node may submit it. The operation has no effect, and its Settled field stays false, if
+// the key has reserved numbers, is migrating, or is no longer gapless.
 func (t *Table) AdvanceExact(k terms.Key, to terms.Seq, ifNone bool) *Advance {
 	return &Advance{to: to, ifNone: ifNone, exact: true, back: &keyRelease{sec: t.Of(k), key: k, done: make(chan struct{})}}
 }

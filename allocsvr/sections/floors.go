@@ -27,8 +27,8 @@ const (
 	recordPause = 20 * time.Millisecond
 )
 
-// A mark is a per-key fingerprint that detects idle keys. Its upper 14 bits are a hash of the key
-// and its counter. Its lower 2 bits count the consecutive scans in which the hash did not change.
+// mark detects idle keys. Its upper 14 bits are a hash of a key and its counter, and its lower 2
+// bits count how many scans in a row found the same hash.
 type mark uint16
 
 const (
@@ -42,8 +42,8 @@ func markOf(k terms.Key, cur terms.Seq) mark {
 
 type sweptSection struct {
 	epoch terms.Epoch
-	// At the previous scan, the section had issued this many numbers. The flag is true if that scan
-	// left a key whose counter was not yet persisted.
+	// The results of the previous scan: how many numbers the section had issued, and whether any
+	// key's counter still had to be persisted.
 	taken      uint64
 	unrecorded bool
 	marks      map[arena.Shelf][]mark
@@ -125,8 +125,8 @@ type floorRecord struct {
 	cur   terms.Seq
 }
 
-// Fill implements storelink.Item. It skips a key that is being released, because the stores would
-// mistake the update for a request to reserve more numbers.
+// Fill implements storelink.Item. It skips a key that is being released, because the operation is
+// sent as a range reservation and would reserve numbers for the key again.
 func (r *floorRecord) Fill(op *state.Op) bool {
 	sec := r.sec
 	sec.mu.Lock()

@@ -113,8 +113,8 @@ func (k *manager) closeRange(f *freeze) (l rangeScan, items []storelink.Item) {
 				ev := sec.returning[key]
 				if _, hole := sec.holes[key]; ev == nil && !hole {
 					if _, bound, _ := c.Load(); bound == 0 {
-						// This node has issued no numbers for the key, so there is nothing to
-						// report to the stores.
+						// The key has no reserved range, so it can be freed without contacting the
+						// stores.
 						c.Close()
 						sec.forgetKey(key)
 						return true
@@ -148,9 +148,9 @@ func (it *rangeReleaseItem) Fill(op *state.Op) bool {
 	return true
 }
 
-// Done implements storelink.Item. If the release was not sent, or the stores rejected a key's
-// counter, the manager scans the key range again. Other rejections normally mean that the migration
-// no longer waits for this node, so they count as success.
+// Done implements storelink.Item. It schedules a retry if the request was not sent or the stores
+// rejected a key's counter. Any other rejection counts as success, because it normally means that
+// the migration has stopped waiting for this node.
 func (it *rangeReleaseItem) Done(res state.OpResult, err error) {
 	then := it.f.markReleased
 	switch {
@@ -189,7 +189,7 @@ type freeze struct {
 	part  sets.Part
 	rng   sets.Range
 	phase freezePhase
-	// listed is true if the leader's latest directive still names this range as frozen.
+	// listed is true while the leader still requires this key range to be blocked.
 	listed bool
 	found  rangeScan
 }

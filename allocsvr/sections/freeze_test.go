@@ -69,7 +69,6 @@ func TestInconsistentKeyPreventsRangeRelease(t *testing.T) {
 	}
 }
 
-// A range that is frozen for two consecutive migration chunks must stay blocked in between.
 func TestFrozenMigrationChunksAreTrackedIndependently(t *testing.T) {
 	var b freezes
 	b.reconcile([]*seqpb.FrozenRange{frozenPB(1, 1, 0, 255)})

@@ -147,8 +147,8 @@ func (ev *keyRelease) Done(res state.OpResult, err error) {
 	}
 	switch res.Refusal {
 	case state.OK, state.RefusedRange:
-		// RefusedRange is harmless: this node released the key earlier, and the key has since
-		// migrated to another Set.
+		// A "wrong range" rejection counts as success. It means that the key was already released
+		// and has since migrated to another Set.
 		sec.forgetKey(ev.key)
 		ev.freed = true
 		if !ev.forAdvance {
@@ -175,15 +175,15 @@ type Advance struct {
 	exact bool
 	// sent counts the attempts. If it is above 1, an earlier attempt may have been applied.
 	sent int
-	// Issued may be set before SendAdvances if another system has already issued the numbers that
-	// the advance skips. They are then not reported as a gap.
+	// Issued suppresses the gap report for the skipped numbers, because another system has already
+	// issued them. Set it before calling Table.SendAdvances.
 	Issued bool
 
 	// Before and Now are the counter's old and new values. They are valid once the operation has
 	// finished.
 	Before, Now terms.Seq
-	// Existed is true if the stores reported that the key already existed. A nonzero Advance.Before
-	// also means that the key existed, even if Existed is false.
+	// Existed is true if the stores reported that the key existed before the operation. The key
+	// also existed if its old counter (the Before field) is nonzero.
 	Existed bool
 	// Fail is set if the operation failed. If Fail is nil and Settled is false, the key changed
 	// owners and the caller must retry.
@@ -201,8 +201,8 @@ func (t *Table) Advance(k terms.Key, to terms.Seq, ifNone bool) (*Advance, Wait,
 	return t.advance(k, to, ifNone, false)
 }
 
-// Implements Table.Advance and Table.Release. If release is true, the key's unused numbers go back
-// to the stores even when its counter needs no change.
+// advance increases a key's counter. With the release flag, it gives the key's unused numbers back
+// to the stores even if the counter is already high enough.
 func (t *Table) advance(k terms.Key, to terms.Seq, ifNone, release bool) (*Advance, Wait, *status.Failure) {
 	sec := t.Of(k)
 	sec.mu.Lock()
@@ -242,8 +242,8 @@ func (t *Table) advance(k terms.Key, to terms.Seq, ifNone, release bool) (*Advan
 	return a, Wait{}, nil
 }
 
-// SendAdvances submits the given operations to the stores. It first waits for allocations that may
-// still be using the keys.
+// SendAdvances sends counter increases to the stores. It first waits for the allocations in
+// progress, so that the affected counters can no longer change.
 func (t *Table) SendAdvances(all []*Advance) {
 	if len(all) == 0 {
 		return

@@ -59,10 +59,9 @@ type manager struct {
 type event struct {
 	sec   terms.Section
 	epoch terms.Epoch
-	// The section release that has finished, or nil if the event reports that this node lost the
-	// section.
+	// rel is the section release that finished. It is nil if the event is a loss of ownership.
 	rel *release
-	// If set, this callback runs instead of the default handling of the event.
+	// If set, the manager goroutine only runs this function and ignores the other fields.
 	then func()
 }
 
@@ -357,8 +356,8 @@ func (k *manager) takeOver(no terms.Section, e terms.Epoch) (held []terms.Key) {
 		return window.Held
 	}
 	if at := k.t.gainedAt(no); at != 0 {
-		// A migration does not transfer request IDs, so the cache may lack requests made before
-		// keys last migrated into this section.
+		// Keys that migrated from another Set arrived without their request IDs, so mark the cache
+		// as incomplete before the time of that migration.
 		k.t.cfg.Window.NotBefore(no, at)
 	}
 	k.t.cfg.Count.WindowsTaken.Add(1)

@@ -63,7 +63,7 @@ type release struct {
 	// deadline.
 	hurried      bool
 	inconsistent atomic.Bool
-	// Set only by the injected defect Bugs.ReopenClosing.
+	// abandoned is set only in tests, when an injected bug resumes serving the section.
 	abandoned atomic.Bool
 }
 

@@ -31,14 +31,13 @@ type Raise struct {
 	key   terms.Key
 	epoch terms.Epoch
 
-	// The size to request (asked) is the larger of two values. One is the largest count that a
-	// waiting caller requires (need). The other is the key's normal reservation size (step), which
-	// is computed from its counter (cur) and the time (at).
+	// The reservation requests the larger of two sizes: the key's normal reservation size, and the
+	// largest count that a waiting caller needs.
 	need, asked, step, cur terms.Seq
 	at                     time.Time
 	// How many extra numbers to reserve, in case concurrent calls take some first.
 	spare terms.Seq
-	// The maximum size of a prefetch. It no longer applies once a caller waits for the reservation.
+	// most limits the size of a prefetch. The limit is ignored once a caller waits for the numbers.
 	most           terms.Seq
 	queued, urgent bool
 	// The queue entry that was sent to the stores, or nil if none has been sent yet.
@@ -82,7 +81,7 @@ func (sec *Section) prefetch(k terms.Key) {
 	switch r := sec.raises[k]; {
 	case !sec.serving():
 	case r == nil:
-		sec.startPrefetch(k, terms.MaxSeq) // if the queue is full, a later allocation retries
+		sec.startPrefetch(k, terms.MaxSeq) // If the queue is full, a later allocation tries the prefetch again.
 	case r.carrier == nil:
 		sec.t.cfg.Queue.Hurry()
 	}
@@ -213,17 +212,16 @@ func (e *Raise) apply(res state.OpResult) {
 	case state.RefusedNotOwner, state.RefusedEpoch:
 		e.sec.ownershipLost()
 	case state.RefusedRange, state.RefusedFrozen, state.RefusedKind:
-		// The key is migrating or its space has become exact. This node will be notified shortly.
+		// The key is migrating or its space has switched to gapless mode, so the caller must retry
+		// after the next routing update.
 		e.moving = true
 	case state.RefusedClosed:
-		// The Set has stopped serving. Use a generic message if the leader has not sent the reason
-		// yet.
 		e.fail = cmp.Or(e.sec.t.Closed(), status.Refusef(seqpb.Code_CODE_NOT_READY, "the Set is closed: seqctl status says why"))
 	case state.RefusedExhausted:
 		e.fail = ErrExhausted
 	case state.RefusedCur:
-		// The arena's counter is above anything that the stores granted. Stop issuing from this key
-		// until an operator has investigated.
+		// The key's counter in memory exceeds every number that the stores reserved for it. Stop
+		// serving the key until an operator has investigated.
 		log.Error("the store group's record contradicts the arena; the key is closed",
 			zap.Stringer("key", e.key), zap.Uint64("floor", uint64(res.Floor)), zap.Uint64("bound", uint64(res.Bound)))
 		tok := e.sec.t.cfg.Arena.Guard().Enter()
@@ -273,7 +271,7 @@ func ensureFailure(err error) *status.Failure {
 type Spaces struct {
 	all   []terms.Space
 	steps []*spaceSteps // indexed by space ID; nil for unknown spaces
-	// special holds the spaces that are or have been exact, indexed by ID. Other entries are nil.
+	// special is indexed by space ID. An entry is nil unless the space was ever in gapless mode.
 	special []*terms.Space
 }
 
@@ -299,14 +297,12 @@ func (s *Spaces) Named(name string) (terms.Space, bool) {
 
 // spaceSteps chooses the reservation sizes for one space's keys, and keeps statistics on them.
 //
-// An adaptive step is sized to last about Target, based on the key's rate since its last
-// reservation. It changes by at most a factor of four per reservation, so that a burst has limited
-// effect.
+// An adaptive reservation is sized to last about Steps.Target at the key's recent allocation rate.
+// The size changes by at most a factor of four each time, to limit the effect of bursts.
 //
-// Per-key state is kept in a fixed-size, four-way set-associative table with 16-byte entries. A new
-// key takes an entry that is free or stale, or else the one with the smallest step. A key that
-// loses its entry restarts at the minimum step, which costs more reservations but never widens a
-// gap.
+// The rates are kept in a fixed-size, four-way set-associative cache, which evicts stale keys first
+// and then those with the smallest reservations. An evicted key restarts at the minimum size, which
+// costs more reservations but never widens a gap.
 type spaceSteps struct {
 	// Half of the maximum reservation size. A key with at least this many numbers left needs no
 	// prefetch.
@@ -324,7 +320,7 @@ type spaceSteps struct {
 
 type keyStep struct {
 	tag  uint32 // hash of the key; 0 marks a free entry
-	at   uint32 // time of the last reservation, in ms since spaceSteps.begun, modulo 2^32
+	at   uint32 // time of the key's last reservation, on a millisecond clock that wraps around
 	cur  uint32 // low 32 bits of the counter at the last reservation
 	step uint32
 }
@@ -333,8 +329,7 @@ const (
 	adaptiveStripes = 64
 	adaptiveWays    = 4
 	adaptiveChange  = 4
-	// A key's rate statistics may be discarded once the key has made no reservation for
-	// adaptiveStale times Steps.Target.
+	// A key's rate statistics are stale after this many Steps.Target periods without a reservation.
 	adaptiveStale = 8
 )
 
@@ -401,12 +396,11 @@ func (st *spaceSteps) last(k terms.Key) terms.Seq {
 	return st.Min
 }
 
-// runsLow reports whether a key has so few reserved numbers left that its next range should be
-// prefetched. The threshold is half of the key's last reservation size (step).
+// runsLow reports whether a key's next range should be prefetched, because less than half of its
+// last reservation is left.
 //
-// For speed, the check runs only when the remaining count crosses a power of two. A prefetch may
-// therefore start as late as a quarter of the step. A failed prefetch is retried at the next power
-// of two.
+// For speed, it checks only when the count of remaining numbers crosses a power of two. A prefetch
+// may thus start with only a quarter left, and a failed one is retried at the next power of two.
 func (st *spaceSteps) runsLow(k terms.Key, left, n terms.Seq) bool {
 	if left >= st.half {
 		return false

@@ -23,7 +23,8 @@ type State uint8
 const (
 	Absent State = iota
 	Serving
-	// Closing is irreversible: the section can be served again only in a later epoch.
+	// Closing means that this node is giving up the section. It cannot serve the section again
+	// unless the leader reassigns it in a later epoch.
 	Closing
 )
 
@@ -58,7 +59,7 @@ type Section struct {
 // Hole is a gap: the range of numbers skipped before the first number of a key's new reservation.
 type Hole struct {
 	From, To terms.Seq
-	// The key's newly reserved numbers are floor+1 through bound.
+	// The new reservation covers the numbers in (floor, bound].
 	floor, bound terms.Seq
 }
 
@@ -154,7 +155,7 @@ func (r *Ranges) search(k terms.Key) bool {
 		if sp.space != k.Space {
 			continue
 		}
-		// The last range that starts at or before the position is the only candidate.
+		// Binary search for the last range that starts at or before the key's position.
 		lo, n := 0, len(sp.lo)
 		for n > 0 {
 			half := n / 2
@@ -197,8 +198,8 @@ func (t *Table) Here(k terms.Key) (terms.Epoch, Wait, *status.Failure) {
 	return e, wait, fail
 }
 
-// Like Table.Here, but does not check whether the whole Set has stopped serving. The caller must
-// hold sec.mu.
+// here checks whether this node owns the key and may serve it now. It does not check whether the
+// whole Set has stopped serving. The caller must hold sec.mu.
 func (sec *Section) here(k terms.Key) (terms.Epoch, Wait, *status.Failure) {
 	switch ours := sec.t.ranges.Load(); {
 	case ours.Frozen(k):
@@ -256,8 +257,7 @@ type Wait struct {
 	Passing bool
 	// Until is the time at which the call must retry at the latest. Zero means no time limit.
 	Until time.Time
-	// Late is the failure to return if the caller times out. If it is nil, a generic failure is
-	// used.
+	// Late is the error for a call that times out during this wait. Nil selects a generic error.
 	Late *status.Failure
 }
 
@@ -276,9 +276,9 @@ const movingPause = 10 * time.Millisecond
 
 var ready = func() <-chan struct{} { c := make(chan struct{}); close(c); return c }()
 
-// Acquire starts whatever the key needs before it can issue n numbers, usually a range reservation,
-// and returns what the call must wait for. On a retry, last is the reservation that the call waited
-// for before. The order of the checks in this function matters.
+// Acquire prepares a key to issue n numbers, usually by requesting a range reservation, and returns
+// what the caller must wait for. A caller that retries passes the reservation that it last waited
+// for. The order of the checks in this function matters.
 func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Raise) (Wait, *status.Failure) {
 	sec := t.Of(k)
 	sec.mu.Lock()
@@ -393,8 +393,8 @@ func (t *taken) add(in arena.Token, no terms.Section, n uint64) {
 	t[in.Stripe()%takenStripes][no].Add(n)
 }
 
-// Taken returns how many numbers this session has issued in the section. The result never
-// decreases, and includes every allocation that was recorded before the call.
+// Taken returns how many numbers this session has issued in the section. The count never decreases,
+// and includes every allocation for which Table.Took has returned.
 func (sec *Section) Taken() (n uint64) {
 	for i := range sec.t.taken {
 		n += sec.t.taken[i][sec.no].Load()

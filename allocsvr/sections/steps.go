@@ -36,7 +36,7 @@ const (
 	DefaultMin          terms.Seq = 10
 	DefaultMax          terms.Seq = 10_000
 	DefaultTarget                 = 10 * time.Minute
-	DefaultAdaptiveKeys           = 1 << 18 // 4 MB of memory
+	DefaultAdaptiveKeys           = 1 << 18 // Tracking this many keys takes 4 MB.
 	AdaptiveMaxMax      terms.Seq = 1<<31 - 1
 	TargetMin                     = 100 * time.Millisecond
 	TargetMax                     = 24 * time.Hour

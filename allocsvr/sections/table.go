@@ -61,16 +61,17 @@ type Bugs struct {
 	// ReopenClosing makes the node resume serving a partly released section if the leader cancels
 	// the handover.
 	ReopenClosing bool
-	// ForgetBeforeAck frees keys when their release is sent instead of when it is acknowledged.
+	// ForgetBeforeAck injects a bug: the node frees a key's memory without waiting for the stores
+	// to acknowledge the key's release.
 	ForgetBeforeAck bool
-	// ServeFrozen keeps serving a range that is migrating to another Set, while reporting it as
-	// released.
+	// ServeFrozen injects a bug: the node keeps serving a migrating key range after it has told the
+	// stores that it stopped.
 	ServeFrozen bool
-	// WarmWithoutRaise is a defect that makes a section's new owner issue numbers without first
-	// reserving them from the stores.
+	// WarmWithoutRaise injects a bug: a section's new owner issues numbers that it has not
+	// reserved.
 	WarmWithoutRaise bool
-	// WarmWithoutHole is a defect that makes a section's new owner omit the gap report for keys
-	// that it prefetched after a machine loss.
+	// WarmWithoutHole injects a bug: after a machine loss, the new owner does not report the gaps
+	// of the keys that it prefetched.
 	WarmWithoutHole bool
 	Arena           arena.Bugs
 }
@@ -208,16 +209,17 @@ func (t *Table) Told() bool { return t.told.Load() }
 // Routed updates the Table's key ranges and key spaces from the latest route table.
 func (t *Table) Routed() { t.RoutedWith(t.cfg.Routes.Load().Spaces) }
 
-// RoutedWith is like Table.Routed, but uses the given key spaces (possibly none), which come from
-// the leader. The spaces in the cached route table can be wrong after the stores are rolled back.
+// RoutedWith updates the Table's key ranges from the cached route table, and its key spaces from
+// the argument. Pass the leader's list of spaces, because the cached list can be wrong after a
+// restore.
 func (t *Table) RoutedWith(spaces []terms.Space) {
 	t.updateSpaces(spaces)
 	t.applyRoutes(t.cfg.Routes.Load(), false)
 }
 
-// applyRoutes recomputes which key ranges this node may serve. Keys that migrate in arrive without
-// their request IDs, so it marks the deduplication caches of their sections as incomplete. The
-// first call of a session skips that step.
+// applyRoutes recomputes which key ranges this node may serve. Keys that arrive from another Set
+// lack their request IDs. Except at the start of a session, it therefore marks the deduplication
+// caches of their sections as incomplete.
 func (t *Table) applyRoutes(routes *router.Table, first bool) {
 	t.rangesMu.Lock()
 	defer t.rangesMu.Unlock()
@@ -234,8 +236,8 @@ func (t *Table) applyRoutes(routes *router.Table, first bool) {
 	t.ranges.Store(next)
 }
 
-// Lists the key ranges that may have migrated to another Set and back while this node missed
-// directory updates. The caller must hold rangesMu.
+// returned lists the key ranges that may have migrated to another Set and back between two routing
+// updates. The caller must hold rangesMu.
 func (t *Table) returned(next *Ranges) (back []sets.Range) {
 	was := t.ranges.Load()
 	if was == nil || next.version == was.version {
@@ -258,7 +260,7 @@ func (t *Table) freeze(frozen []sets.Range) {
 	}
 }
 
-// gainedAt returns when keys last migrated into the section, or 0 if they never did.
+// gainedAt returns when the section last received keys from another Set, in Unix ms, or 0 if never.
 func (t *Table) gainedAt(no terms.Section) uint64 {
 	t.rangesMu.Lock()
 	defer t.rangesMu.Unlock()
@@ -302,8 +304,8 @@ func rangesOf(t *router.Table, set string, frozen []sets.Range) *Ranges {
 	return r
 }
 
-// Returns the key ranges that this Set owns in next but did not own in r. If r is nil, it returns
-// all of the Set's ranges, or none if the directory is still at its first version.
+// gained returns the key ranges that a routing update adds to this Set. Without earlier routes to
+// compare (a nil receiver), all ranges count as added, unless the directory has never changed.
 func (r *Ranges) gained(next *Ranges) []sets.Range {
 	if r == nil {
 		if next.version <= 1 {

@@ -115,7 +115,7 @@ func (m *machine) handleBootstrapIDs(now time.Duration, f bootstrapIDs) []action
 	case m.phase == finished:
 		return nil
 	case len(f) == 0:
-		// No store replied, so the previous result stands.
+		// No store replied, so keep the result of the previous bootstrap ID check.
 	case own == "" && one, own != "" && (one && f[own] != nil || 2*len(f[own]) > len(m.stores)):
 		if m.barred {
 			m.barred, m.phase = false, checkingBootstrap

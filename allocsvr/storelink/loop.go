@@ -109,7 +109,7 @@ func (l *loop) take(e event) []action {
 		return l.m.broken(now, e.gen)
 	case e.opened != nil:
 		if l.cur == nil || l.cur.gen != e.gen {
-			return nil // The stream was abandoned meanwhile, and its goroutine closes the connection.
+			return nil // The stream is obsolete. The goroutine that opened it closes the connection.
 		}
 		l.cur.conn = e.opened
 		return l.m.opened(e.gen)

@@ -42,19 +42,18 @@ type (
 		gen    uint64
 		number uint64
 	}
-	// Persist the session's identity, and then start using it on the stream.
+	// The leader accepted the handshake. Save the session ID to the arena before sending any batch.
 	welcomed struct {
 		gen     uint64
 		addr    string
 		welcome *seqpb.Welcome
 	}
-	// Make the lease available to request handlers. Renewals of the lease do not repeat this
-	// action.
+	// Give the request handlers the session's new lease. A renewal updates that lease in place.
 	leased struct{ holder *lease.Holder }
 	// Stop serving immediately and drop all sections.
 	lost struct{ reason string }
-	// Stop using the arena, because the stores have seen newer state than it holds. The session is
-	// always reported as lost first.
+	// Discard the arena, which is older than the stores' state. This action always follows the one
+	// that stops serving.
 	outdated struct{ reason string }
 	// Report that the stream's first heartbeat was acknowledged, so the lease is valid.
 	renewed  struct{}
@@ -69,7 +68,7 @@ type (
 	// Poll all stores for their bootstrap IDs, because one store rejected this node's cluster ID or
 	// bootstrap ID.
 	doubtful struct{}
-	// Report that the Set was bootstrapped again after the session began.
+	// Tell the Handler that the stores were wiped and bootstrapped again during this session.
 	outlived struct{ foundings bootstrapIDs }
 )
 
@@ -114,7 +113,7 @@ type machine struct {
 	stores []string
 	jitter func(time.Duration) time.Duration
 
-	id      Identity // if its session ID is 0, the next handshake registers a new session
+	id      Identity // A zero session ID makes the next handshake register a new session.
 	leaving string   // why the node is leaving the cluster; empty if it is not
 	// True while the bootstrap ID check is failing. The session then connects to no store.
 	barred bool
@@ -129,9 +128,8 @@ type machine struct {
 	// When the current backoff, connection attempt or handshake times out.
 	until time.Duration
 
-	// Reconnection state. The presumed leader (hint) is tried first, and then the stores in
-	// round-robin order (next). A successful handshake resets the counts of attempts (tries),
-	// backoffs (rests) and timeouts. A backoff also resets the count of attempts.
+	// To reconnect, the session tries the presumed leader first and then each store in turn. A
+	// successful handshake resets the three counters below, and a backoff resets the first.
 	hint     string
 	next     int
 	tries    int
@@ -219,7 +217,7 @@ func (m *machine) try(now time.Duration) []action {
 }
 
 func (m *machine) leaveStream(now time.Duration) []action {
-	left := disconnect{gen: m.gen} // Read m.gen first, because m.try increments it.
+	left := disconnect{gen: m.gen} // This must precede the next line, which increments m.gen.
 	return append([]action{left}, m.try(now)...)
 }
 

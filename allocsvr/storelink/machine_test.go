@@ -181,7 +181,7 @@ func TestSessionBacksOffOnlyAfterTryingEveryStore(t *testing.T) {
 		t.Errorf("rests %v, want %v", at-p.now, backOffMin)
 	}
 	p.expect(p.tick(backOffMin), "connect s3")
-	// The backoff grows, but stays short enough to keep the lease.
+	// The reconnection backoff must stay short, or the lease would expire during it.
 	for range 200 {
 		if p.m.phase == backingOff {
 			at, _ := p.m.wake()

@@ -18,9 +18,9 @@ type pipeline interface {
 	// depth returns how many batches may be in flight now, or 0 without a leader. The returned
 	// channel is closed when that number may have changed.
 	depth() (n int, changed <-chan struct{})
-	// start sends a batch; callers is the number of its operations that clients are waiting for. It
-	// calls done once, on any goroutine. The outcome function passed to done returns the batch's
-	// results, and may block briefly.
+	// start sends a batch, given its operations and the number of them that clients are waiting
+	// for. It calls the completion callback once, on any goroutine. The callback receives a
+	// function that returns the results and may block briefly.
 	start(ops []state.Op, callers int, done func(outcome func() ([]state.OpResult, error)))
 }
 
@@ -53,8 +53,8 @@ type batch struct {
 type sender struct {
 	*Queue
 	leader pipeline
-	// Both lists are in the order in which the batches were first sent. Failed batches are retried
-	// before any new batch, once the backoff has ended and nothing is in flight.
+	// The unanswered and the failed batches, each ordered by first send time. A failed batch is
+	// retried before any new batch, after the backoff and when no batch is in flight.
 	inFlight, failed []*batch
 	retryAt          time.Time
 	backoff          time.Duration

@@ -53,7 +53,7 @@ type Config struct {
 	Logger  *zap.Logger
 	// Jitter randomizes backoff delays. If it is nil, they are not randomized.
 	Jitter func(time.Duration) time.Duration
-	// Bugs is for fault-injection tests.
+	// Bugs injects defects into the lease logic. Only tests may set it.
 	Bugs lease.Bugs
 }
 
@@ -74,8 +74,8 @@ type Handler interface {
 	// Routed receives the full route table at the start of a stream, and deltas afterwards. It
 	// returns an error if it cannot apply the update.
 	Routed(t *seqpb.RouteTable) error
-	// Held receives the keys that were in memory on a failed node whose sections this session now
-	// owns.
+	// Held receives keys that still have reserved numbers: those of a failed node whose sections this
+	// session now owns, and those of a space that has become exact.
 	Held(keys []*seqpb.KeyRef)
 	// Admitted is called with the list of authorized users whenever that list changes.
 	Admitted(users []byte)
@@ -90,8 +90,8 @@ type Handler interface {
 	Outdated(reason string)
 	// Ended is called when Session.Leave has completed, or the session was lost while leaving.
 	Ended()
-	// Outlived is called if the Set was bootstrapped again after the session began. It returns nil
-	// to discard the session, or an error that explains why this process must not serve.
+	// Outlived is called if the stores were wiped and bootstrapped again during the session. It
+	// returns nil to register a new session, or an error to stop this process from serving.
 	Outlived(foundings string) error
 	// Refused is called when a store rejects this process's configuration.
 	Refused(err *RefusedError)
@@ -136,7 +136,7 @@ type link struct {
 	gen   uint64
 	// timeout limits each call, because a reply can be lost while the stream stays healthy.
 	timeout time.Duration
-	// ctx is canceled when the stream is abandoned, which ends every call on the link.
+	// ctx is canceled when the session disconnects from this leader, which ends all RPCs to it.
 	ctx context.Context
 
 	// stream carries the batches, and is nil until one is sent. It is guarded by Session.mu.
@@ -165,8 +165,8 @@ func (s *Session) Start() {
 	go s.run(ctx)
 }
 
-// Close drops the stream without notifying the leader, and waits for the goroutines. It must be
-// called only after Start.
+// Close disconnects without notifying the leader, and waits for the session's goroutines to exit.
+// Session.Start must have been called.
 func (s *Session) Close() {
 	s.cancel()
 	<-s.done

@@ -55,8 +55,8 @@ func (s *Store) Move(node string, secs ...terms.Section) {
 	s.changed()
 }
 
-// Keep cancels a handover started by Store.Move, so that the sections stay with their owners. This
-// simulates a bug: a real leader never cancels a handover.
+// Keep cancels the handover of the given sections, so that they stay with their owners. A real
+// leader never does this.
 func (s *Store) Keep(secs ...terms.Section) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -49,8 +49,8 @@ func (p Part) freeze() {
 	p.s.changed()
 }
 
-// Again retries an aborted migration chunk: it freezes the same key range under the next chunk
-// number. Call Part.Thaw first.
+// Again aborts this migration attempt and starts a new one for the same key range. Call Part.Thaw
+// first.
 func (p Part) Again() Part {
 	p.s.mu.Lock()
 	defer p.s.mu.Unlock()
@@ -61,7 +61,7 @@ func (p Part) Again() Part {
 	return p
 }
 
-// Thaw unfreezes the chunk, as the leader does when a freeze times out.
+// Thaw unblocks the migrating key range, as the leader does when a migration times out.
 func (p Part) Thaw() state.Refusal {
 	p.s.mu.Lock()
 	defer p.s.mu.Unlock()
@@ -77,9 +77,8 @@ func (p Part) Waiting() int {
 	return len(p.s.state.Meta.Out[p.move].Waiting)
 }
 
-// Vacate simulates a release whose reply was lost. Acting as the given node, it releases one key
-// and then the whole migrating range. Both operations go in one batch, as older AllocSvrs send
-// them.
+// Vacate releases one key and then the whole migrating range on behalf of a node, which never sees
+// the reply. It sends both operations in one batch, as older AllocSvrs do.
 func (p Part) Vacate(node string, k terms.Key, cur terms.Seq) state.Refusal {
 	_, epoch := p.s.Owner(k.Section(p.s.cfg.Sections))
 	p.s.mu.Lock()
@@ -97,8 +96,7 @@ func (p Part) Vacate(node string, k terms.Key, cur terms.Seq) state.Refusal {
 	return rep.Results[1].Refusal
 }
 
-// Seal performs the migration's seal step, after which a timeout can no longer unfreeze the key
-// range.
+// Seal advances the migration to the stage at which a timeout can no longer cancel it.
 func (p Part) Seal() state.Refusal {
 	p.s.mu.Lock()
 	defer p.s.mu.Unlock()
@@ -107,8 +105,8 @@ func (p Part) Seal() state.Refusal {
 	return rep.Refusal
 }
 
-// Commit assigns the range to OtherSet in the directory, and then deletes it from this Set. If the
-// quiet parameter is true, nodes are not notified until the next change.
+// Commit completes the migration: it assigns the key range to the target Set and deletes it from
+// this Set. With quiet set to true, it does not notify the AllocSvrs.
 func (p Part) Commit(quiet bool) {
 	p.s.mu.Lock()
 	defer p.s.mu.Unlock()
@@ -120,8 +118,8 @@ func (p Part) Commit(quiet bool) {
 	}
 }
 
-// Back migrates a key range from OtherSet to this Set. If the early parameter is true, the routes
-// change at once, but this Set rejects the keys until the returned function is called.
+// Back migrates a key range from the other Set into this one. With early set to true, only the
+// routes change, and this Set rejects the keys until the test calls the returned function.
 func (s *Store) Back(r sets.Range, early bool, records ...state.KeyedRecord) (activate func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -11,7 +11,7 @@ import (
 type pipe[T any] struct {
 	mu     sync.Mutex
 	queue  []timed[T]
-	err    error // readers get this error after the last message
+	err    error
 	change chan struct{}
 }
 

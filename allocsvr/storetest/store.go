@@ -28,8 +28,8 @@ type Config struct {
 // Store is a store leader that a test controls. Its methods are safe for concurrent use.
 type Store struct{ leader }
 
-// The leader field handles the sessions. Hold mu when calling its methods, except the message
-// handlers, which lock mu themselves.
+// leader simulates the store leader's handling of sessions. Its message handlers lock mu, and its
+// other methods require the caller to hold mu.
 type leader struct {
 	cfg   Config
 	clock clock.Clock

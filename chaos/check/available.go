@@ -20,7 +20,7 @@ type wait struct {
 	op            int
 }
 
-// checkAvailable measures how long the key was unavailable during each fault (G5).
+// checkAvailable measures how long the key was unavailable during each fault.
 func (c *checker) checkAvailable(k *keyOps) {
 	if len(c.h.Faults) == 0 {
 		return

@@ -260,7 +260,7 @@ func TestCheckerLimitsSearchForLostCallsThatExplainMissingNumbers(t *testing.T) 
 	for i := range 40 {
 		fmt.Fprintf(&text, "%d-? alloc n=%d\n", i+1, 100+2*i)
 	}
-	text.WriteString("50-51 alloc 1002\n") // 1001 numbers are missing, which no sum of even counts explains
+	text.WriteString("50-51 alloc 1002\n") // All calls request even counts, so no subset adds up to the 1001 missing numbers.
 	r := Check(script(t, text.String()), Options{})
 	if !r.OK || r.Unproven != 1 {
 		t.Fatalf("unproven %d, %v", r.Unproven, r.Err())

@@ -12,8 +12,7 @@ import (
 // result per request ID. The key must have no recorded gaps. Results without a request ID are
 // ignored, so their numbers count as missing.
 func (c *checker) checkExact(k *keyOps) {
-	// Skip the check if an operator increased all counters after data loss, which skips numbers on
-	// purpose.
+	// Disaster recovery skips numbers on purpose, so a history that includes one cannot be gapless.
 	if !history.InSpaces(c.h.Exact, k.key) || slices.ContainsFunc(c.h.Faults, func(f history.Fault) bool { return f.Raised > 0 }) {
 		return
 	}

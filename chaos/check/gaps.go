@@ -19,8 +19,8 @@ type missingRange struct {
 	tail bool
 }
 
-// checkGaps verifies that every number below the highest one observed went to a client, lies in a
-// reported gap, or may have gone to a call with an unknown outcome (G3).
+// checkGaps verifies that no number was skipped silently. Each number must have reached a client,
+// lie in a reported gap, or be attributable to a call whose outcome is unknown.
 func (c *checker) checkGaps(l *numberLine) {
 	c.checkAnnounced(l)
 	pieces := c.missing(l)
@@ -36,8 +36,8 @@ func (c *checker) checkGaps(l *numberLine) {
 		}
 		it := &l.items[p.before]
 		if p.tail {
-			// After a machine loss, a read may return the last number that the lost machine had
-			// reserved. The skipped numbers are not reported as a gap until the next allocation.
+			// After a machine loss, a read may skip ahead to the end of the lost reservation. That
+			// is legal, because only the next allocation has to report the gap.
 			tail += p.to - p.from + 1
 			if c.lossesBetween(l, 0, it.ret) > 0 && tail <= c.lossAllowed(l, it.ret) {
 				continue
@@ -71,12 +71,10 @@ func (c *checker) checkAnnounced(l *numberLine) {
 	}
 }
 
-// declaredLater reports whether a gap was recorded only after the allocation that follows it, which
-// therefore could not report it. This happens when the stores are rolled back and record already
-// issued numbers as a gap.
-//
-// Clients had received the numbers up to high. Calls with unknown outcomes must explain the rest of
-// the gap.
+// declaredLater reports whether a gap was recorded too late for the next allocation to report it.
+// This happens when stores that were restored from a backup record issued numbers as a gap. Any
+// part of the gap above the highest number that clients had received must be attributable to calls
+// with unknown outcomes.
 func (c *checker) declaredLater(l *numberLine, h declaredGap, high int64, it *item) bool {
 	putBack := func(f history.Fault) bool { return f.Raised > 0 && f.End >= it.ret }
 	return h.declared == forever && slices.ContainsFunc(c.h.Faults, putBack) &&
@@ -112,11 +110,9 @@ func (c *checker) missing(l *numberLine) []missingRange {
 	return out
 }
 
-// outsideGaps returns the numbers between from and the given result that lie in no reported gap.
-//
-// It ignores a gap that contains the result itself, because the machine loss behind that gap
-// happened after the result was issued. Such a gap counts only if it may stem from several machine
-// losses.
+// outsideGaps returns the ranges of missing numbers below a result that no reported gap covers. A
+// gap that includes the result itself arose after the result was issued. It therefore covers
+// nothing, unless it may combine several machine losses.
 func (c *checker) outsideGaps(l *numberLine, from int64, it *item) []declaredGap {
 	var out []declaredGap
 	to := it.below()
@@ -137,11 +133,9 @@ func (c *checker) outsideGaps(l *numberLine, from int64, it *item) []declaredGap
 	return append(out, declaredGap{from: from, to: to})
 }
 
-// spansSeveralLosses reports whether a gap that contains the given result may stem from more than
-// one machine loss. That is possible in two cases:
-//   - The gap is longer than one reserved range.
-//   - The result was returned between two machine losses, and no client may have seen the first
-//     gap, because the result is a read or an earlier reply was lost.
+// spansSeveralLosses reports whether a gap may combine the numbers skipped by several machine
+// losses. It may if it is longer than one reservation. It also may if the given operation ran
+// between two losses, and the first loss may not have been reported to any client.
 func (c *checker) spansSeveralLosses(l *numberLine, h declaredGap, it *item) bool {
 	return h.to-h.from+1 > c.o.Step ||
 		(it.read || !it.hasGap && l.unknownBefore(it)) &&
@@ -155,18 +149,17 @@ func (l *numberLine) unknownBefore(it *item) bool {
 // searchSteps limits the search for calls that explain the missing numbers.
 const searchSteps = 100_000
 
-// filler decides whether calls with unknown outcomes could have consumed exactly the missing
-// numbers. Each such call consumed all the numbers it requested, or none.
+// filler solves a subset-sum problem: could the calls with unknown outcomes have consumed exactly
+// the numbers that no client received? Each call consumed all the numbers it requested, or none.
 //
-// A call can explain a missing range only if it started before any higher number was returned. A
-// call that started early enough for one range is also early enough for all higher ranges. The
-// search therefore only needs to count the unused calls of each size.
+// A call can have consumed a range only if it started before any higher number was returned. Such a
+// call also qualifies for all higher ranges, so the search only counts the unused calls of each
+// size.
 type filler struct {
 	unknown []unknown
 	sizes   []int64 // distinct sizes of the calls, largest first
 	pieces  []need
-	// unproven is set if the search reached searchSteps and accepted the missing numbers without
-	// explaining them.
+	// unproven is set if the search gave up at its step limit. The check then passes.
 	unproven bool
 }
 
@@ -186,8 +179,8 @@ func newFiller(u []unknown) *filler {
 	return f
 }
 
-// add reports whether calls with unknown outcomes can explain one more missing range, in addition
-// to the ranges already added. If they cannot, the range is not added.
+// add tries to attribute one more range of missing numbers to calls with unknown outcomes, using
+// each call for at most one range. If that is impossible, it discards the range and returns false.
 func (f *filler) add(length, deadline int64) bool {
 	n := need{length: length, eligible: make([]int64, len(f.sizes))}
 	for _, u := range f.unknown {
@@ -210,8 +203,9 @@ func (f *filler) add(length, deadline int64) bool {
 	return false
 }
 
-// fill searches recursively for calls whose counts add up to the length of each missing range.
-// Range p still has left unexplained numbers, and f.sizes[s] is the next call size to try.
+// fill is a backtracking search for calls whose counts add up to the length of each missing range.
+// Its first three arguments are the current range's index, the count of numbers still to cover in
+// that range, and the index of the next call size to try.
 func (f *filler) fill(p int, left int64, s int, used []int64, steps *int) bool {
 	if *steps--; *steps <= 0 {
 		return false

@@ -15,8 +15,8 @@ type numberLine struct {
 	// The successful allocations and reads, ordered by number. If an allocation and a read end at
 	// the same number, the allocation comes first.
 	items []item
-	// deadline[i] is the earliest time at which a client received the number of items[i] or a
-	// higher one. Any operation that got a lower number must have started before then.
+	// deadline[i] is when a client first received a number at least as high as that of items[i].
+	// All lower numbers must have been requested before that time.
 	deadline []int64
 	// The operations that may have consumed numbers without returning them.
 	unknown []unknown
@@ -53,7 +53,7 @@ type unknown struct {
 // declaredGap is a range of skipped numbers that the service reported, with inclusive ends.
 type declaredGap struct {
 	from, to int64
-	// When a reply first reported the gap, or math.MaxInt64 if no reply did.
+	// declared is the time of the first reply that reported the gap, or math.MaxInt64 if none did.
 	declared int64
 	// lossless is set if an operator created the gap by advancing the counter. Its numbers then do
 	// not count as lost.

@@ -6,9 +6,9 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 )
 
-// lossAllowed returns how many numbers the key may have skipped in the gaps reported by the given
-// time (G4; see docs/operate/steps.md). It is the sum of:
-//   - for each earlier machine loss, one reservation step plus the result of largestWaiting;
+// lossAllowed returns the maximum count of numbers that a key may have skipped by the given time
+// (see docs/operate/steps.md). It is the sum of:
+//   - for each machine loss, one reservation plus the largest request that may have been waiting;
 //   - the numbers requested by calls with unknown outcomes;
 //   - the amounts that operators added to all counters after data loss.
 func (c *checker) lossAllowed(l *numberLine, declared int64) int64 {
@@ -26,8 +26,8 @@ func (c *checker) lossAllowed(l *numberLine, declared int64) int64 {
 	return allowed
 }
 
-// largestWaiting returns the size of the largest allocation request that failed or overlapped the
-// fault. A lost machine may have reserved that many extra numbers to serve the request.
+// largestWaiting returns the largest count requested by an allocation that failed or ran during the
+// fault. The lost machine may have reserved that many numbers beyond its normal range.
 func (c *checker) largestWaiting(l *numberLine, f *history.Fault, declared int64) int64 {
 	n := int64(0)
 	for _, i := range l.allocs {
@@ -58,8 +58,8 @@ func (c *checker) checkLoss(l *numberLine) {
 			continue
 		}
 		done = h.to
-		// A gap may include numbers that clients received before the machine loss. Do not count
-		// those as lost.
+		// A reported gap can overlap numbers that clients did receive. Subtract those from the
+		// count of lost numbers.
 		lost := h.to - from + 1
 		for ; i < len(l.items) && l.items[i].hi <= h.to; i++ {
 			if it := &l.items[i]; !it.read && it.hi >= from {

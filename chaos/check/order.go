@@ -2,7 +2,7 @@ package check
 
 import "fmt"
 
-// checkDuplicates reports numbers that two allocations received (G1).
+// checkDuplicates reports numbers that were issued twice.
 func (c *checker) checkDuplicates(l *numberLine) {
 	// The allocations are sorted by their last number. Scan them backward, tracking the lowest
 	// number seen. An allocation that ends at or above that number overlaps a later one.
@@ -24,8 +24,8 @@ func (c *checker) checkDuplicates(l *numberLine) {
 	}
 }
 
-// checkOrder verifies that numbers increase in real time (G2): no operation may start after an
-// operation with a higher number has returned.
+// checkOrder verifies that numbers increase in real time. An operation must not get a lower number
+// than one that finished before it started.
 func (c *checker) checkOrder(l *numberLine) {
 	later := -1
 	lowest := int64(forever)

@@ -82,7 +82,7 @@ func TestCheckDetectsEachInjectedViolation(t *testing.T) {
 	} {
 		t.Run(m.name, func(t *testing.T) {
 			applied := 0
-			// Retry, because not every history can be mutated and -short generates only a few.
+			// A random history may have no place for this violation, so try several times.
 			for tries := 0; tries < 20 && applied == 0; tries++ {
 				rapid.Check(t, func(t *rapid.T) {
 					h := generate(t, m.params)
@@ -166,7 +166,6 @@ func readStale(t *rapid.T, h *history.History) bool {
 	return true
 }
 
-// readFuture makes a read return a number that was requested only after the read returned.
 func readFuture(t *rapid.T, h *history.History) bool {
 	r := choose(t, h, read)
 	if r == nil {
@@ -233,8 +232,8 @@ func replayOther(t *rapid.T, h *history.History) bool {
 	return true
 }
 
-// claimMemory creates a violation. It finds a retry that got new numbers because the server had
-// lost its request ID, and edits the reply to claim that no ID was lost.
+// claimMemory corrupts a history. It picks a retry that got new numbers, and makes its reply claim
+// that the deduplication cache still held the original request.
 func claimMemory(t *rapid.T, h *history.History) bool {
 	a := choose(t, h, func(o *history.Op) bool {
 		return answered(o) && o.WindowSince > 1 && slices.ContainsFunc(h.Ops, func(p history.Op) bool {
@@ -248,7 +247,6 @@ func claimMemory(t *rapid.T, h *history.History) bool {
 	return true
 }
 
-// loseMore widens a gap beyond what the preceding faults allow.
 func loseMore(t *rapid.T, h *history.History) bool {
 	a := choose(t, h, func(o *history.Op) bool { return o.HoleTo != 0 && o.Outcome == history.OK })
 	if a == nil {

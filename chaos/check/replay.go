@@ -8,9 +8,9 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 )
 
-// joinRequest merges all operations with the same request ID into one allocation. Different results
-// for one ID are a violation, unless the server may have lost the ID in between. The last argument
-// is the time of the ID's first failed call, or math.MaxInt64 if none failed.
+// joinRequest merges a request and its retries into one allocation. They must have the same result,
+// unless the server may have forgotten the request ID. The last argument is the time of the first
+// failed attempt, or math.MaxInt64 if none failed.
 func (c *checker) joinRequest(l *numberLine, ops []int, asked int64) {
 	call, end := int64(forever), int64(0)
 	var n int64
@@ -86,11 +86,10 @@ func (c *checker) joinRequest(l *numberLine, ops []int, asked int64) {
 // millisecond is the precision of WindowSince, in nanoseconds.
 const millisecond = 1_000_000
 
-// mayHaveForgotten reports whether the server may have lost a request ID between the first call and
-// the given reply. That is possible if its deduplication cache started after the call. If the reply
-// has no cache start time, it is possible if any machine was lost in between.
-//
-// If the request has two different results, pass the reply with the higher numbers.
+// mayHaveForgotten reports whether the server may have forgotten a request ID before it answered a
+// retry. It may have if its deduplication cache started after the first attempt. If the reply does
+// not give that start time, any machine loss in between counts. Of two conflicting replies, pass
+// the one with the higher numbers.
 func (c *checker) mayHaveForgotten(l *numberLine, answer *history.Op, call int64) bool {
 	if answer.WindowSince == 0 {
 		return c.lossesBetween(l, call, answer.Return) > 0

@@ -14,36 +14,33 @@ import (
 type Kind string
 
 const (
-	// Duplicate means that a number was issued to two operations (G1).
+	// Duplicate means that a number was issued to two operations.
 	Duplicate Kind = "duplicate"
-	// Replay means that one request ID got two different results (G1).
+	// Replay means that one request ID got two different results.
 	Replay Kind = "replay"
-	// Reorder means that an allocation started after another had returned, but got a lower number
-	// (G2).
+	// Reorder means that an allocation got a lower number than one that had finished before it
+	// started.
 	Reorder Kind = "reorder"
-	// StaleRead means that a read missed a number that a client had received before the read
-	// started (G2).
+	// StaleRead means that a read returned a lower number than a client had already received.
 	StaleRead Kind = "stale read"
-	// FutureRead means that a read returned a number that was issued only later, or never (G2).
+	// FutureRead means that a read returned a number that had not been issued yet.
 	FutureRead Kind = "read from the future"
-	// TornRead means that a read saw only part of a multi-number allocation (G2).
+	// TornRead means that a read saw only part of a multi-number allocation.
 	TornRead Kind = "torn read"
-	// Undeclared means that numbers were skipped without explanation: they lie in no reported gap,
-	// and no call with an unknown outcome can have consumed them (G3).
+	// Undeclared means that numbers were skipped silently. They lie in no reported gap, and no call
+	// with an unknown outcome can have consumed them.
 	Undeclared Kind = "undeclared hole"
-	// Unannounced means that the first allocation after a recorded gap did not report the gap (G3).
+	// Unannounced means that the first allocation after a recorded gap did not report the gap.
 	Unannounced Kind = "unannounced hole"
-	// Inexact means that the numbers of a key in an exact space are not 1..n, with one result per
-	// request (G3).
+	// Inexact means that a key in a gapless space skipped a number or gave one request two results.
 	Inexact Kind = "not 1..n"
-	// ExcessLoss means that more numbers were lost than the faults allow (G4).
+	// ExcessLoss means that a key skipped more numbers than the injected faults can explain.
 	ExcessLoss Kind = "excess loss"
-	// Unavailable means that a key was unavailable for longer than allowed, or never recovered
-	// (G5).
+	// Unavailable means that a key was unavailable for longer than allowed, or never recovered.
 	Unavailable Kind = "unavailable"
-	// FailedCall means that a planned operation made a call fail (G5).
+	// FailedCall means that a client's call failed during planned maintenance, such as a drain.
 	FailedCall Kind = "failed call"
-	// Malformed means that a reply is invalid regardless of the other operations (G7).
+	// Malformed means that a reply is invalid regardless of the other operations.
 	Malformed Kind = "malformed answer"
 )
 
@@ -108,8 +105,8 @@ type Report struct {
 	// Failed and Unknown count operations by outcome.
 	Failed  int `json:"failed"`
 	Unknown int `json:"unknown"`
-	// Excess counts violations of the limit on lost numbers, Outages those of availability, and
-	// MalformedAnswers the invalid replies.
+	// Excess, Outages and MalformedAnswers count three kinds of violation: too many skipped
+	// numbers, unavailability, and invalid replies.
 	Excess           int `json:"excess_losses"`
 	Outages          int `json:"outages"`
 	MalformedAnswers int `json:"malformed_answers"`
@@ -118,7 +115,7 @@ type Report struct {
 	Unproven int `json:"unproven"`
 	// Violations holds the first Options.Keep violations, ordered by key.
 	Violations []Violation `json:"violations,omitempty"`
-	// Incomplete is set by seqchaos if nothing was violated but a requested fault was not injected.
+	// Incomplete is true if the run found no violation but did not inject every requested fault.
 	Incomplete bool `json:"incomplete"`
 	// Simulation holds the results of the faults that seqchaos ran in the simulator instead of on
 	// real processes.

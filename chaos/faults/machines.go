@@ -45,7 +45,7 @@ func aWritingStore(r *run) (string, error) {
 	return pick(r.rng, stores)
 }
 
-// anAllocAndItsLeader picks an AllocSvr and the leader of its Set, and joins their names with "+".
+// anAllocAndItsLeader picks a random AllocSvr and its store leader, and returns "ALLOC+LEADER".
 func anAllocAndItsLeader(r *run) (string, error) {
 	set := r.c.Sets()[r.half]
 	_, allocs := r.machines.NodesOf(set)

@@ -26,7 +26,7 @@ type Config struct {
 	Logger *zap.Logger
 }
 
-// liftTimeout, plus three lease durations, is the time limit for injecting and ending one fault.
+// Injecting and undoing a fault may take this long, plus three times the lease duration.
 const liftTimeout = 30 * time.Second
 
 type run struct {

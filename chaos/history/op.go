@@ -21,9 +21,9 @@ const (
 type Outcome uint8
 
 const (
-	// Unknown means that there was no reply, or that the reply does not show whether the operation
-	// took effect. The operation may take effect at any time after its call. Unknown is the zero
-	// value, so an operation that never completes has this outcome.
+	// Unknown means that the client cannot tell whether the operation took effect, for example
+	// because no reply arrived. It may still take effect at any later time. Unknown is the zero
+	// value.
 	Unknown Outcome = 0
 	// OK means that the operation succeeded.
 	OK Outcome = 1
@@ -75,9 +75,8 @@ type Op struct {
 	HoleFrom int64 `json:"hole_from,omitempty"`
 	HoleTo   int64 `json:"hole_to,omitempty"`
 	Replayed bool  `json:"replayed,omitempty"`
-	// WindowSince is when the server's deduplication cache started recording request IDs, or 0 if
-	// unknown. Callers give it to Log.Return in Unix nanoseconds. It is stored as nanoseconds since
-	// the history began.
+	// WindowSince is the start time of the server's deduplication cache, in nanoseconds since the
+	// history began, or 0 if unknown. Log.Return takes it as Unix nanoseconds and converts it.
 	WindowSince int64     `json:"window_since,omitempty"`
 	Request     RequestID `json:"request,omitzero"`
 	// Err is the kind of error, such as "busy", or empty on success.
@@ -119,13 +118,13 @@ type Fault struct {
 	// instantaneous fault such as a kill.
 	Start int64 `json:"start"`
 	End   int64 `json:"end"`
-	// Losses is how many AllocSvrs may have lost their in-memory counters. It is 1 for a machine
-	// loss or a pause longer than the lease, and 0 for a planned operation or a process crash.
-	// After each loss, a key may skip the numbers that were reserved for it (G4).
+	// Losses is how many AllocSvrs may have lost their in-memory counters, and so skipped their
+	// reserved numbers. It is 1 for a machine loss or a pause longer than the lease, and 0 for a
+	// planned operation or a process crash.
 	Losses int `json:"losses,omitempty"`
 	// Keys lists the keys that may have lost numbers. Empty means any key.
 	Keys []string `json:"keys,omitempty"`
-	// Raised is the amount that an operator added to every counter to recover from data loss.
+	// Raised is the safety margin that was added to every counter when the stores were restored.
 	Raised int64 `json:"raised,omitempty"`
 	// Planned marks a planned operation, which must not make any call fail.
 	Planned bool `json:"planned,omitempty"`

@@ -23,9 +23,8 @@ type Request struct {
 	ID history.RequestID
 }
 
-// Target is one client's connection to the service. In the history.Op values that it returns, only
-// the result fields are used: Outcome, Err and, depending on the kind, First, Count, HoleFrom,
-// HoleTo, Replayed or Value.
+// Target is one client's connection to the service under test. Its methods fill in only the result
+// fields of history.Op, such as Outcome, Err and First.
 type Target interface {
 	Alloc(context.Context, Request) history.Op
 	// AllocMany and Current return results in request order.

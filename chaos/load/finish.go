@@ -16,10 +16,9 @@ const (
 	finishRetryDelay = 20 * time.Millisecond
 )
 
-// Finish completes a run after the faults have ended. It allocates once from each key, to show that
-// the service has recovered and to make it report any pending gap. It then reads the key and adds
-// its recorded gaps to the history. Failed calls are retried until the context is done. In exact
-// spaces, Finish first retries each unanswered request.
+// Finish checks that every key has recovered after the faults. It allocates from each key, reads
+// it, and records its gaps. In exact (gapless) spaces, it first resends the requests that never
+// succeeded. It retries failed calls until ctx ends.
 func Finish(ctx context.Context, rec *history.Recorder, keys []string, target Target) error {
 	open := unanswered(rec.History())
 	work := make(chan string)
@@ -57,7 +56,8 @@ func Finish(ctx context.Context, rec *history.Recorder, keys []string, target Ta
 	}
 }
 
-// unanswered returns, by key, the requests in exact spaces that have not succeeded yet.
+// unanswered returns the allocation requests that never succeeded, by key. It covers only exact
+// (gapless) spaces.
 func unanswered(h *history.History) map[string][]Request {
 	open, seen := map[string][]Request{}, map[Request]bool{}
 	for _, answered := range []bool{true, false} {

@@ -88,7 +88,7 @@ type worker struct {
 	zipf   *rand.Zipf
 	// exact reports whether a key is in an exact space, where every allocation needs a request ID.
 	exact func(key string) bool
-	// Up to sentMax earlier requests that have an ID, kept so that the client can resend them.
+	// sent holds earlier requests with a request ID, for the client to resend.
 	sent []Request
 }
 

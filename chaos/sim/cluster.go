@@ -21,7 +21,7 @@ import (
 type Bugs struct {
 	Store state.Bugs
 	Alloc allocsvr.Bugs
-	// AskOneStore makes each AllocSvr know and trust only a single store.
+	// AskOneStore gives each AllocSvr the address of only one store, instead of all of them.
 	AskOneStore bool
 	// ForgetSync makes the stores reply before their writes are synced. It applies only to
 	// power-loss runs.
@@ -297,7 +297,8 @@ func (a allocStoreConn) Session(ctx context.Context) (allocsvr.SessionStream, er
 type skewedClock struct {
 	start time.Time
 	mu    sync.Mutex
-	// The clock read base at the simulated time start+since.
+	// base is this clock's reading at its last adjustment, and since is the simulated time of that
+	// adjustment.
 	base  time.Duration
 	since time.Duration
 	rate  float64

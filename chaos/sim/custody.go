@@ -23,8 +23,7 @@ type ownershipChecker struct {
 	authority map[string]*setAuthority
 }
 
-// setAuthority records which keys a Set claims to own, as of the highest log index that its stores
-// have applied.
+// setAuthority records which keys a Set owns, according to its most up-to-date replica.
 type setAuthority struct {
 	index uint64
 	keys  []bool

@@ -13,8 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// A defect is a test case that disables one safeguard. Random runs with the matching faults must
-// then find a violation.
+// A defect is a deliberate bug that the simulator must detect under random faults.
 type defect struct {
 	name, want string
 	bugs       Bugs

@@ -13,9 +13,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// A leader loses its quorum, and most stores then restart from old copies of their disks. If the
-// former leader replicated to those stores, it would treat the copies as current. It would then
-// reject the original disks when they return, and no leader could be elected.
+// A leader that has lost its quorum must stop replicating. Otherwise it could accept stores that
+// restarted from outdated disks, and later reject their real disks. No leader could then be
+// elected.
 func TestADeposedLeaderStopsReplicating(t *testing.T) {
 	testenv.Slow(t)
 	scenario := trap{

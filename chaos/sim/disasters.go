@@ -17,9 +17,9 @@ import (
 // of them by itself: after data is lost or rolled back, a Set must not serve until an operator has
 // followed docs/operate/recovery.md. The simulator performs those steps and continues the run.
 
-// injectStaleArena restarts an AllocSvr from an old copy of its shared memory, sometimes after a
-// reboot. Only a leader that saw the node's earlier heartbeats can tell that the copy is old. The
-// stores are therefore spared from faults meanwhile.
+// injectStaleArena restarts an AllocSvr from an old copy of its shared memory. The leader detects
+// this from the node's earlier heartbeats. A new leader could not, so the stores get no faults
+// meanwhile.
 func injectStaleArena(x *nemesis) bool {
 	age, down := x.r.Between(x.c.opt.TTL, 2*x.c.opt.TTL), x.r.Between(10*time.Millisecond, time.Second)
 	reboot := x.r.Chance(0.4)
@@ -78,8 +78,8 @@ func injectLoseDisks(x *nemesis) bool {
 	first, n := x.r.Below(x.c.opt.Stores), 1+x.r.Below(x.c.opt.Stores-1)
 	old, alone := x.r.Chance(0.4), x.r.Chance(0.3)
 	age, d := x.r.Between(time.Second, 10*time.Second), x.r.Between(time.Second, 6*time.Second)
-	// Inject no other faults into the AllocSvrs meanwhile. The stores may have split into separate
-	// Sets, and a restarted AllocSvr could not tell which one is the original.
+	// Keep other faults away from the AllocSvrs. This fault can split the stores into separate Raft
+	// groups, and a restarted AllocSvr could join the wrong one.
 	busy := slices.Concat(set.machines, set.allocs)
 	if !x.awaitQuiet(busy) {
 		return false
@@ -110,9 +110,8 @@ func injectLoseDisks(x *nemesis) bool {
 	return true
 }
 
-// injectOldStores rolls all stores of a Set back to an earlier state. The Set stops serving once an
-// AllocSvr reveals the rollback. The simulator then raises the counters above all issued numbers
-// and lets the Set serve again.
+// injectOldStores restarts all stores of a Set from old copies of their disks. If the Set detects
+// this and stops serving, the simulator performs the operator's recovery.
 func injectOldStores(x *nemesis) bool {
 	set := x.set()
 	age := x.r.Between(2*time.Second, 20*time.Second)
@@ -137,8 +136,7 @@ func injectOldStores(x *nemesis) bool {
 // powerLossDrive is a disk that keeps only synced data when the power fails.
 type powerLossDrive interface {
 	drive
-	// Call cut to simulate a power failure. Then call left to get a disk with only the surviving
-	// data.
+	// cut simulates a power failure. Afterward, left returns a disk with the data that survived.
 	cut()
 	left() drive
 }
@@ -243,8 +241,8 @@ func (c *Cluster) copyDrives(ids []string) map[string]drive {
 	return all
 }
 
-// swapTime is the minimum downtime for swapping disks. After it, no message from the previous
-// processes is still in flight.
+// swapTime is how long stores stay down for a disk swap, so that their old messages leave the
+// network.
 const swapTime = 1500 * time.Millisecond
 
 // restartOn crashes stores, restarts them on the given disks, and returns their previous disks. If
@@ -267,15 +265,15 @@ func (c *Cluster) restartOn(ids []string, put map[string]drive, alone bool) (las
 	return last
 }
 
-// reopen waits for a Set to stop serving because of data loss, and then reopens it with all
-// counters above the issued numbers. If the Set keeps serving, reopen does nothing.
+// reopen performs the operator's recovery if a Set has stopped serving because of data loss. It
+// advances all counters past the issued numbers, and makes the Set serve again.
 func (c *Cluster) reopen(set *simSet) {
 	closed := func(st *state.State) bool { return st.Meta.Closed != "" }
 	opened := func(st *state.State) bool { return !closed(st) } // an earlier attempt may have succeeded although its reply was lost
 	if !c.await(set, 3*c.opt.TTL, closed) {
 		return
 	}
-	// Wait for all leases to expire. The Set grants no new ones until it is reopened.
+	// Wait for the AllocSvrs' leases to expire, so that none can still issue numbers.
 	time.Sleep(2 * c.opt.TTL)
 	// Recovery adds this margin to every counter. A margin of 0 could let numbers be issued twice.
 	margin := c.issuedBeyond(set) + 1

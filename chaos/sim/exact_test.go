@@ -41,8 +41,6 @@ func TestGuaranteesHoldWhenNodesLearnLateThatExactModeWasToggled(t *testing.T) {
 	}
 }
 
-// Rolling back the stores undoes changes of a space's mode that nodes and clients have already
-// seen.
 func TestGuaranteesHoldWhenStoreRollbackUndoesSwitchToExactMode(t *testing.T) {
 	testenv.Slow(t)
 	runSeeds(t, Options{
@@ -67,7 +65,6 @@ func TestTogglingExactModeLosesNoNumbersAndFailsNoCalls(t *testing.T) {
 	})
 }
 
-// These runs have no keys outside the exact space.
 func TestSimulatorFindsViolationWhenExactModeSafeguardIsDisabled(t *testing.T) {
 	only := func(faults Faults) Options {
 		return Options{Faults: faults, UIDs: -1, Names: -1, ExactKeys: 6, WithID: 1, Repeat: 0.3, Duration: 15 * time.Second, snapshotEvery: time.Second}

@@ -138,9 +138,8 @@ var moveTraps = []trap{
 		},
 	},
 	{
-		// During a migration, the source Set gives up its keys, but its confirmation is delayed.
-		// With the safeguard disabled, the source times out and resumes serving the keys. The late
-		// confirmation then makes the target Set serve the same keys.
+		// The source Set gives up the migrating keys, but its reply is delayed. The injected bug
+		// makes it resume serving them after a timeout, so both Sets end up serving them.
 		name: "thaw after the seal",
 		want: "duplicate", also: "two sets own",
 		bugs: Bugs{Store: state.Bugs{ThawSealed: true, ThawAfterSeal: true}},
@@ -180,8 +179,8 @@ var moveTraps = []trap{
 		},
 	},
 	{
-		// During a migration, the source Set gives up its keys before the AllocSvr has reported
-		// their last issued numbers.
+		// A migration completes without waiting for the AllocSvr to report the last numbers that it
+		// issued.
 		name: "seal before all have vacated",
 		want: "duplicate",
 		bugs: Bugs{Store: state.Bugs{SealWhileWaiting: true}},
@@ -232,8 +231,8 @@ var moveTraps = []trap{
 		},
 	},
 	{
-		// A migration copies the counters twice: before and after the source Set stops serving
-		// them. A delayed duplicate of the first copy arrives after the second.
+		// A migration sends the counters to the target Set, and later sends their final values. A
+		// delayed duplicate of the first message arrives last, with outdated values.
 		name: "let the last import win",
 		want: "duplicate",
 		bugs: Bugs{Store: state.Bugs{OverwriteFloors: true}},

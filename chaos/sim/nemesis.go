@@ -45,8 +45,7 @@ func LosslessFaults() Faults {
 	}
 }
 
-// PlannedFaults returns the planned operations. Under Options.Planned, they must not make any call
-// fail.
+// PlannedFaults returns the weights of maintenance operations, such as drains and restarts.
 func PlannedFaults() Faults {
 	return Faults{"drain": 4, "scale-out": 3, "scale-in": 3, "restart-alloc": 4, "rolling-restart": 2}
 }
@@ -55,7 +54,7 @@ func PlannedFaults() Faults {
 // its end with nemesis.later. It returns false if there is no suitable target.
 type action struct {
 	weight int
-	// These flags restrict a fault to runs with several Sets, or to runs with one Set.
+	// A fault may require several Sets (sets) or exactly one Set (alone).
 	sets, alone bool
 	inject      func(*nemesis) bool
 }

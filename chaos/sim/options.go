@@ -19,11 +19,11 @@ type Options struct {
 	Faults         Faults
 	Weather        network.Weather
 	Bugs           Bugs
-	// Lossless makes any skipped number a violation. Crashed processes then restart before their
-	// leases expire.
+	// Lossless fails the run if any number is skipped. It also makes crashed processes restart
+	// before their leases expire.
 	Lossless bool
-	// Planned makes it a violation if a call fails or a server loses a request ID. It is for runs
-	// with a reliable network and only planned operations.
+	// Planned fails the run if any call fails or any retry is not deduplicated. Use it only with a
+	// reliable network and maintenance operations such as drains.
 	Planned bool
 	// Limits is the longest time that a key may be unavailable, by fault name.
 	Limits map[string]time.Duration
@@ -31,16 +31,16 @@ type Options struct {
 	// Files is an empty directory for the stores' files. If it is "", the stores are kept in
 	// memory.
 	Files string
-	// Sets is 1 or 2. Stores, Allocs and Spares (spare AllocSvr machines) are counts per Set.
-	// SpareStores is the number of extra machines that may replace a store.
+	// These fields size the cluster. Sets is 1 or 2. Stores, Allocs (AllocSvrs) and Spares (standby
+	// AllocSvrs) are per Set. SpareStores counts the standby store machines.
 	Sets, Stores, SpareStores, Allocs, Spares, Clients int
 	UIDs, Names                                        int
 	Sections                                           uint32
 	// ExactKeys is the number of keys in an additional space that stays in exact (gapless) mode
 	// throughout the run.
 	ExactKeys int
-	// Crowd is the number of extra keys that are used once at the start. They make each handover
-	// between nodes larger.
+	// Crowd is the number of extra keys created at the start, so that moving a section between
+	// nodes takes longer.
 	Crowd int
 	// Step is how many numbers an AllocSvr reserves at a time. It is small, so that reservations
 	// are frequent.

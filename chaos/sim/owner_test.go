@@ -132,7 +132,7 @@ func (o *owner) issue(uid uint64, first int64, n uint32) {
 	o.p.log.Return(id, history.Op{Outcome: history.OK, First: first, Count: n})
 }
 
-// die kills the owner without closing its connections.
+// die simulates a machine loss: peers get no connection reset.
 func (o *owner) die() {
 	o.cancel()
 	o.p.net.Kill(o.conn.From, true)

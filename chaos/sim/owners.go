@@ -9,9 +9,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// The owners type tracks which AllocSvr owns each section, and which faults hit that AllocSvr. A
-// section may be taken away without an orderly handover only if a fault hit its owner. Only the
-// keys of such a section may lose numbers.
+// owners checks that a section is taken from an AllocSvr by force only if a fault hit that
+// AllocSvr. Only the keys of such a section may skip numbers.
 type owners struct {
 	c    *Cluster
 	keys map[terms.Section][]string
@@ -25,7 +24,8 @@ type owners struct {
 type tenures struct {
 	index    uint64
 	sections []tenure
-	// Only the AllocSvr sessions that have committed a request can have reserved numbers.
+	// acted holds the AllocSvr sessions that have committed a request. Other sessions have reserved
+	// no numbers, and so cannot cause a gap.
 	acted map[terms.SessionID]bool
 }
 
@@ -107,9 +107,9 @@ func (o *owners) applied(set string, index uint64, m *state.Meta) {
 	}
 }
 
-// An AllocSvr may lose a section without releasing it only if a fault hit that node. The fault may
-// have ended shortly before the node got the section, because the leader can assign sections to a
-// node that is already dead.
+// lost reports a violation if a section was taken by force from a node that had no fault. A fault
+// just before the node got the section counts too, because the leader may assign sections to a dead
+// node.
 func (o *owners) lost(sec terms.Section, t *tenure) {
 	unnoticed := int64(3 * o.c.opt.TTL)
 	i := slices.IndexFunc(o.faults, func(b *ownerFault) bool {
@@ -129,7 +129,7 @@ func (o *owners) index(set string) uint64 {
 	return o.sets[set].index
 }
 
-// Rolling back a Set's stores revokes all section ownership, so the recorded owners are cleared.
+// rewound forgets a Set's section owners after its stores are rolled back.
 func (o *owners) rewound(set string, index uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

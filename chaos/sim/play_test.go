@@ -197,7 +197,7 @@ func (p *play) other(node string) string {
 
 func (p *play) cutOff(host string, others []string) { p.Cluster.cutOff(host, others, bothWays) }
 
-// expectLoss tells the checker that an owner's memory was lost.
+// expectLoss tells the history checker that a node's keys may skip numbers.
 func (p *play) expectLoss(node string) {
 	p.recorder.Fault(history.Fault{Name: "loss", Node: node, Losses: 1})()
 }

@@ -21,8 +21,8 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 )
 
-// poweredDrive is a store's directory on a real disk that tracks what would survive a power cut. It
-// records a file's contents whenever the kernel reports that the file has no unsynced pages.
+// poweredDrive simulates power cuts on a real directory. It keeps a copy of each file as of the
+// last time that the file was fully synced.
 type poweredDrive struct {
 	fileDrive
 	bugs Bugs
@@ -99,8 +99,7 @@ func (d *poweredDrive) note(name string) (ok bool) {
 	return true
 }
 
-// awaitNote retries until it has saved a synced copy of a file. Retries are needed because the
-// store may be writing to the file.
+// awaitNote saves a copy of a file, retrying while the file has unsynced writes.
 func (d *poweredDrive) awaitNote(name string) {
 	for range 1000 {
 		if d.note(name) {
@@ -110,8 +109,6 @@ func (d *poweredDrive) awaitNote(name string) {
 	}
 }
 
-// noteAll saves the contents of all fully synced files, and drops the saved contents of deleted
-// files.
 func (d *poweredDrive) noteAll() {
 	found := map[string]bool{}
 	_ = filepath.WalkDir(string(d.fileDrive), func(path string, e fs.DirEntry, err error) error {
@@ -143,7 +140,8 @@ func unsynced(path string) (pages uint64, err error) {
 	return s.Dirty + s.Writeback, err
 }
 
-// poweredLog is a Raft log that records its file's synced contents after each change.
+// poweredLog wraps a Raft log, and saves a copy of its file after each write to simulate power
+// cuts.
 type poweredLog struct {
 	*raftlog.Log
 	d *poweredDrive
@@ -170,8 +168,7 @@ func (l *poweredLog) SetUint64(k []byte, v uint64) error {
 	return l.changed(l.Log.SetUint64(k, v))
 }
 
-// DeleteRange deletes log entries. The store has just synced its state file, so that file must
-// survive a power cut from here on.
+// A store syncs its state file before it deletes log entries, so save a copy of that file too.
 func (l *poweredLog) DeleteRange(from, to uint64) error {
 	l.d.awaitNote(files.StateFile)
 	return l.changed(l.Log.DeleteRange(from, to))

@@ -8,8 +8,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// The fault blocks a port for up to 10 s. The test allows less downtime than that, so the cluster
-// must recover while the port is still blocked.
+// The port stays blocked for up to 10 s. The downtime limits are shorter, so the cluster must work
+// around the blocked port.
 func TestKeysStayAvailableWhenPortIsBlocked(t *testing.T) {
 	testenv.Slow(t)
 	for fault, limit := range map[string]time.Duration{"block-alloc-port": 7 * time.Second, "block-leader-port": 5 * time.Second} {

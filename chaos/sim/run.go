@@ -61,8 +61,7 @@ func (c *Cluster) run(rep *Report) {
 }
 
 const (
-	// crowdHost is the client host that allocates from the filler keys (Options.Crowd). Its results
-	// are not recorded.
+	// crowdHost creates the extra keys of Options.Crowd. Its calls are not recorded.
 	crowdHost = "crowd"
 	// crowdFirst is the uid of the first filler key, and crowdBatch is the number of filler keys
 	// per request.
@@ -195,9 +194,8 @@ func (c *Cluster) stopAndCheck(rep *Report) {
 	h := c.recorder.History()
 	h.Seed, h.Step = c.opt.Seed, int64(c.opt.Step)
 	if c.opt.Planned && len(c.sets) == 1 {
-		// The checker tolerates a forgotten request ID if the reply shows that the deduplication
-		// cache was reset. Planned operations must forget no IDs, so hide the resets from the
-		// checker.
+		// Clear WindowSince, or the checker would excuse retries that were not deduplicated.
+		// Planned maintenance must preserve every request ID.
 		for i := range h.Ops {
 			h.Ops[i].WindowSince = 0
 		}

@@ -215,8 +215,8 @@ func (c *Cluster) moved() (moves, parts int) {
 	return moves, parts
 }
 
-// injectPartitionSets cuts the network between the stores of the two Sets. A migration in progress
-// then stalls, because a Set cannot learn whether it was committed or aborted.
+// injectPartitionSets cuts the network between the stores of the two Sets, which stalls any
+// migration in progress.
 func injectPartitionSets(x *nemesis) bool {
 	d, dir := x.r.Between(500*time.Millisecond, 6*time.Second), x.r.Below(directions)
 	if !x.quiet([]string{"between sets"}) {

@@ -27,8 +27,8 @@ func (p *play) recreateSet(set string) {
 	p.registerSets()
 }
 
-// warmManyKeys loads so many keys into an AllocSvr's memory that the stores must process them in
-// several steps.
+// warmManyKeys allocates from so many keys that the stores need several Raft entries to clean up
+// after the AllocSvr crashes.
 func (p *play) warmManyKeys(node string) {
 	p.t.Helper()
 	q := &seqpb.AllocRequest{Space: "uid", TimeoutMs: 2000}
@@ -81,9 +81,8 @@ var setTraps = []trap{
 		},
 	},
 	{
-		// An AllocSvr stops serving some keys for a migration. Its machine is then lost, which
-		// leaves gaps in its keys. The migration is canceled while the stores are still recording
-		// the gaps.
+		// An AllocSvr's machine is lost during a migration. The migration is then canceled while
+		// the stores are still cleaning up after that loss.
 		name: "leave what was vacated as it is",
 		want: "stale read",
 		bugs: Bugs{Store: state.Bugs{SkipVacated: true}},

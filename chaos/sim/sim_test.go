@@ -234,8 +234,7 @@ func TestCorruptStoreFilesCauseNoDuplicates(t *testing.T) {
 	}
 }
 
-// With this many keys, handing a section to another node takes many requests, so faults occur
-// during the handover.
+// Many keys make moving a section slow, so that faults happen while it is moving.
 func TestSimulatedFailoversWithManyKeysPerSectionKeepAllGuarantees(t *testing.T) {
 	testenv.Long(t)
 	if testing.Short() {

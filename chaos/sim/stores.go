@@ -85,8 +85,8 @@ func (c *Cluster) tryStore(id string) error {
 		RPCAddr: rpcAddr(id), RaftAddr: raftAddr(id), HTTPAddr: id + ":7180",
 		Peers: peers, Bootstrap: len(peers) > 0,
 		Sections: c.opt.Sections, Spaces: terms.DefaultSpaces(), LeaseTTL: c.opt.TTL,
-		// TrailingLogs must cover one AppendEntries batch, because a follower may have stored one
-		// more batch than the leader has seen acknowledged.
+		// Keep at least one AppendEntries batch of log entries after a snapshot. The leader may
+		// have to resend a batch whose acknowledgment was lost.
 		SnapshotThreshold: 200, TrailingLogs: 150, SnapshotInterval: c.opt.snapshotEvery,
 		Clock: h.clock, Logger: journal.Logger(c.events, id), Bugs: c.opt.Bugs.Store,
 		Probe:     func(ctx context.Context, _, addr string) error { return c.net.Probe(ctx, p, addr, clusterID) },

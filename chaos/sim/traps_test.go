@@ -17,14 +17,12 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// trap is a scripted scenario that could cause a duplicate, a reordering or an undeclared loss.
-// With its safeguard disabled, the checkers must report the violation. With the safeguard enabled,
-// the same scenario must pass.
+// trap is a scripted failure scenario that tests one safeguard. It must pass with the safeguard
+// enabled, and fail with it disabled.
 type trap struct {
 	name string
 	// want is text that one of the violations must contain.
 	want string
-	// The also field, if set, is a second text that one of the violations must contain.
 	also string
 	bugs Bugs
 	tune func(*Options)
@@ -134,8 +132,8 @@ var traps = []trap{
 			o := p.playOwner("a9", nil)
 			o.extend(one, 0)
 			o.issue(one, 1, 57)
-			// Use a high request number, so that the stores do not reject the request merely for
-			// being old.
+			// The stores reject requests that look out of date, so give this one a high request
+			// number.
 			p.background(func() { o.execute(o.seq+5, state.Op{Kind: state.OpReturn, Key: o.key(one), Cur: 57}) })
 			time.Sleep(100 * time.Millisecond)
 			o.cancel()
@@ -231,8 +229,8 @@ var traps = []trap{
 		},
 	},
 	{
-		// A Raft leader confirms a range reservation before committing it, while cut off from the
-		// other stores. The next leader does not have the reservation.
+		// A partitioned Raft leader acknowledges a range reservation without committing it. The
+		// next leader hands out the same range again.
 		name: "acknowledge before commit",
 		want: "duplicate",
 		bugs: Bugs{Store: state.Bugs{AckBeforeCommit: true}},
@@ -353,8 +351,8 @@ var traps = []trap{
 		},
 	},
 	{
-		// After a planned handover, the new owner is told which keys were in use. With the
-		// safeguard disabled, it serves them without first reserving numbers.
+		// After a drain, the new owner preloads the previous owner's keys. The injected bug makes
+		// it issue their numbers without reserving a range in the stores.
 		name: "issue numbers of a key that was only heard of",
 		want: "duplicate",
 		bugs: Bugs{Alloc: allocsvr.Bugs{WarmWithoutRaise: true}},
@@ -366,8 +364,8 @@ var traps = []trap{
 		},
 	},
 	{
-		// After a machine loss, the new owner is told which keys were in use. With the safeguard
-		// disabled, it serves them without first reserving numbers.
+		// After a machine loss, the new owner preloads the lost owner's keys. The injected bug
+		// makes it issue their numbers without reserving a range in the stores.
 		name: "issue numbers of a key that a lost owner had",
 		want: "duplicate",
 		bugs: Bugs{Alloc: allocsvr.Bugs{WarmWithoutRaise: true}},
@@ -444,9 +442,7 @@ var traps = []trap{
 	},
 }
 
-// With its safeguard enabled, a scenario must pass with several seeds. With the safeguard disabled,
-// it must fail with at least one. Several seeds are needed because elections and scheduling vary
-// between runs.
+// Elections and scheduling vary between runs, so each scenario runs with several seeds.
 const (
 	playSeeds = 3
 	attempts  = 20
@@ -528,8 +524,7 @@ func (p *play) routesAt(node string) uint64 {
 	return rep.Sets[0].Version
 }
 
-// A node that misses a route update cannot apply the next one. It must fetch the full table, in the
-// same session and without losing a number.
+// Route updates are incremental, so a node that misses one must fetch the whole table.
 func TestNodeFetchesFullRouteTableAfterMissedUpdate(t *testing.T) {
 	missed := trap{name: "missed route", tune: func(o *Options) { o.Sections, o.Allocs, o.Spares = 4, 2, 2 }, play: func(p *play) {
 		node, _ := p.mustAlloc(one, 5, 5*time.Second)

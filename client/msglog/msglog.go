@@ -1,13 +1,13 @@
 // Package msglog stores chat messages in PostgreSQL, MySQL, MariaDB or SQLite, numbered by seqsvr.
 // A reader that follows a cursor misses no message.
 //
-// A plain "seq > N" query loses messages, because message 8 can commit before message 7. In this
-// package, a reader stops at an absent number. After a grace period it inserts a placeholder row
-// for that number. A late writer then gets a primary key conflict and allocates a new number. No
-// message ever appears at or below a cursor that Read has returned. Clocks affect only the delay.
+// A plain "seq > N" query loses messages, because message 8 can commit before message 7. Here, a
+// reader that sees 8 waits for 7. After a grace period, it inserts a placeholder row as number 7.
+// The slow writer then gets a primary key conflict, and retries with a new number. So no message
+// ever appears at or below a cursor that Read has returned, even if clocks are wrong.
 //
-// Any number of processes can share a table. Only appending needs seqsvr. Every method needs the
-// database's primary, and a failover that loses commits breaks the guarantee.
+// Any number of processes can share a table. Only appending needs seqsvr. Every method must use the
+// primary database server, and a failover that loses commits breaks the guarantee.
 package msglog
 
 import (
@@ -35,8 +35,8 @@ import (
 // than fenceWidth past the preceding row must therefore insert the placeholders too, which fails if
 // they already exist.
 
-// fenceWidth is the number of placeholder rows at the start of a long gap. It is part of the stored
-// format, so all writers of a table must use the same value.
+// fenceWidth is how many placeholder rows mark a long run of unused numbers. All processes that
+// share a table must use the same value.
 const fenceWidth = 32
 
 // Dialect is the kind of database.
@@ -78,8 +78,8 @@ type Config struct {
 	Space string
 	// Table stores the messages. Use one table per space. The default is "messages".
 	Table string
-	// Grace is how long a reader waits for an absent number before it marks the number as unused.
-	// The default is one second.
+	// Grace is how long a reader waits for a message that is missing from the sequence before it
+	// skips that number. The default is one second.
 	Grace time.Duration
 }
 
@@ -139,8 +139,8 @@ type querier interface {
 	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
 }
 
-// covered returns the highest number covered by any row that starts at or before seq, and the
-// highest purged number.
+// covered returns the last_seq column of the last row at or before seq, and the highest purged
+// number. The first result is never less than the second.
 func (l *Log) covered(ctx context.Context, q querier, conversation string, seq int64) (last, floor int64, err error) {
 	err = q.QueryRowContext(ctx, l.sql(`SELECT
 		COALESCE((SELECT last_seq FROM $T WHERE conversation = ? AND seq <= ? ORDER BY seq DESC LIMIT 1), 0),
@@ -149,8 +149,8 @@ func (l *Log) covered(ctx context.Context, q querier, conversation string, seq i
 	return max(last, floor), floor, err
 }
 
-// insertVoids builds an INSERT of one placeholder row per number in seqs. The last row's last_seq
-// column is set to the end argument.
+// insertVoids builds an INSERT of one placeholder row per number in seqs. The last row also covers
+// the following numbers, through end.
 func (l *Log) insertVoids(conversation string, seqs []int64, end int64) (query string, args []any) {
 	now := time.Now().UnixMilli()
 	for _, seq := range seqs {
@@ -160,8 +160,8 @@ func (l *Log) insertVoids(conversation string, seqs []int64, end int64) (query s
 	return l.sql("INSERT INTO $T (conversation, seq, last_seq, created_ms) VALUES (?, ?, ?, ?)" + strings.Repeat(", (?, ?, ?, ?)", len(seqs)-1)), args
 }
 
-// void inserts a placeholder row for each number in seqs that has no row. The numbers must ascend.
-// If another transaction is inserting one of them, void waits for it.
+// void marks the given numbers as unused by inserting placeholder rows. Numbers that already have a
+// row are left alone. seqs must be in ascending order.
 func (l *Log) void(ctx context.Context, conversation string, seqs []int64) (err error) {
 	query, args := l.insertVoids(conversation, seqs, seqs[len(seqs)-1])
 	for range failuresMax {

@@ -81,9 +81,8 @@ func (l *Log) read(ctx context.Context, conversation string, cursor int64, limit
 		case rows[0].Seq > awaited:
 			start, awaited = time.Now(), rows[len(rows)-1].Seq
 		}
-		// Give up on an absent message once the next stored row is older than the grace period.
-		// That row's timestamp may be in the future, so also give up after waiting that long
-		// locally.
+		// Stop waiting for a missing message once the row after it is older than the grace period.
+		// The writer's clock may be ahead, so also limit the wait by the local clock.
 		var overdue []int64
 		last := page.Cursor
 		for _, r := range rows {
@@ -103,8 +102,8 @@ func (l *Log) read(ctx context.Context, conversation string, cursor int64, limit
 	}
 }
 
-// advance adds rows to the page until it reaches an absent number or the limit, and returns the
-// remaining rows.
+// advance moves consecutive rows into the page, and returns the rest. It stops when the page is
+// full or the next sequence number has no row.
 func (p *Page) advance(rows []row, limit int) []row {
 	for ; len(rows) > 0 && rows[0].Seq-1 <= p.Cursor && len(p.Messages) < limit; rows = rows[1:] {
 		r := rows[0]
@@ -119,8 +118,8 @@ func (p *Page) advance(rows []row, limit int) []row {
 	return rows
 }
 
-// rows returns the rows after the cursor, preceded by the purge marker (seq 0) and the last row
-// already read. One query fetches them all, so they are consistent.
+// rows returns the rows after the cursor. For a consistent view, the same query also returns the
+// row that records purges (seq 0) and the last row at or before the cursor.
 func (l *Log) rows(ctx context.Context, conversation string, cursor int64, limit int, body string) (all []row, err error) {
 	const columns = "SELECT seq, last_seq, created_ms, message_id, "
 	found, err := l.db.QueryContext(ctx, l.sql(
@@ -177,8 +176,8 @@ func (l *Log) Purge(ctx context.Context, conversation string, through int64) err
 }
 
 func (l *Log) purge(ctx context.Context, conversation string, through int64) (err error) {
-	// Read through the range first. That fills its absent numbers with placeholder rows, so a slow
-	// writer cannot add a message there.
+	// Read the range first. Reading marks its unused numbers, so a slow writer cannot add a message
+	// there during the purge.
 	var page Page
 	for more := true; more && page.Cursor < through; more = len(page.Messages) > 0 {
 		if page, err = l.read(ctx, conversation, page.Cursor, MaxLimit, noBody); err != nil {

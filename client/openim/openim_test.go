@@ -106,7 +106,7 @@ func TestImportedConversationContinuesAfterSetMaxSeq(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, s := sequences(t)
 		ctx := t.Context()
-		for _, to := range []int64{1000, 1000, 10} { // only the first call changes the counter
+		for _, to := range []int64{1000, 1000, 10} {
 			if err := s.SetMaxSeq(ctx, "si_old", to); err != nil {
 				t.Fatal(err)
 			}

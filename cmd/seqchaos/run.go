@@ -255,8 +255,7 @@ func (f *runFlags) dial(ctx context.Context, addrs []string) (targets []load.Tar
 	return targets, closeAll, nil
 }
 
-// half returns the key ranges that the migration fault moves between Sets: the lower half of each
-// space.
+// The half method returns the lower half of each key space, which the test migrates between Sets.
 func (f *runFlags) half() []sets.Range {
 	spaces := terms.DefaultSpaces()
 	half := []sets.Range{{Space: spaces[0].ID, Last: terms.Position(uidOf(f.keys / 2))}, {Space: spaces[1].ID, Last: 1<<63 - 1}}

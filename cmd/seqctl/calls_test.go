@@ -75,9 +75,8 @@ func TestSuccessfulKeysArePrintedWhenOthersFail(t *testing.T) {
 }
 
 var usageErrors = []struct {
-	args []string
-	says string
-	// server is true if seqctl must contact a server to detect the usage error.
+	args   []string
+	says   string
 	server bool
 }{
 	{args: []string{"alloc", "-1"}, says: "a uid is never negative"},

@@ -55,8 +55,8 @@ func (m *model) closeGenerators(all []modelGenerator) {
 	}
 }
 
-// burstIDs generates many IDs of one kind. Time-slot IDs are excluded, because they may repeat if a
-// restore follows a burst.
+// burstIDs leaves out the time-slot generator. It does not guarantee unique IDs if the cluster is
+// restored from a backup right after heavy use.
 func (m *model) burstIDs() {
 	kind := rapid.IntRange(0, 2).Draw(m.t, "kind")
 	m.checkIDs(m.generators[kind:kind+1], 20_000)

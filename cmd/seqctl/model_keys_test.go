@@ -17,7 +17,7 @@ type modelKey struct {
 	space, name string
 	// high is the highest number that was issued or imported.
 	high int64
-	// seeded is how many numbers were imported; saved is that count as of the last backup.
+	// The key's imported starting value, now and as of the last backup.
 	seeded, saved int64
 	// known is true if the model can predict the key's next number. A disaster recovery clears it.
 	known bool
@@ -31,7 +31,7 @@ type modelRequest struct {
 	sent    time.Time
 	result  client.Result
 	earlier []int64
-	// committed is true while the server has the request ID on disk. A retry must then return the
+	// The committed flag means that the server has this request on disk, so a retry must return the
 	// same numbers.
 	committed bool
 }

@@ -145,7 +145,6 @@ func (m *model) beginDisaster() {
 	m.disasters++
 }
 
-// backUpIfAdvised acts as an operator who takes a backup only when the status recommends one.
 func (m *model) backUpIfAdvised() {
 	if m.backups == nil {
 		m.backup()
@@ -218,7 +217,7 @@ func (m *model) reopen() {
 	m.must(m.cluster.RestartStores(m.ctx, set, func(dir string) error { return os.CopyFS(image, os.DirFS(dir)) }))
 	m.awaitOpen()
 	m.traffic()
-	m.allocateFrom(k, 100_000) // forces a disk write, without which the rollback goes undetected
+	m.allocateFrom(k, 100_000) // write to disk, so that the copy made above is outdated
 	m.must(m.cluster.RestartStores(m.ctx, set, func(dir string) error {
 		return errors.Join(os.RemoveAll(dir), os.CopyFS(dir, os.DirFS(image)))
 	}))

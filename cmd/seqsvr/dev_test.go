@@ -116,8 +116,7 @@ func TestDevServesAndRemovesTemporaryFiles(t *testing.T) {
 	}
 }
 
-// wantSteps polls the status, which lags by a heartbeat, until it shows that the space has reserved
-// exactly one range of numbers, of the minimum size.
+// wantSteps waits until the status shows that the space has reserved one range of the minimum size.
 func (d *dev) wantSteps(t *testing.T, space string, least, most uint64) {
 	t.Helper()
 	conn, err := rpc.Dialer{}.Admin(d.listen)

@@ -103,7 +103,7 @@ func (p *initPlan) parseNodes(texts []string) error {
 	names, ports := map[string]bool{}, map[nodeaddr.Addr]string{}
 	for _, text := range texts {
 		name, addr, err := nodeaddr.ParseNamed(text)
-		n, folder := plannedNode{name, addr}, strings.ToLower(name) // File systems may ignore case.
+		n, folder := plannedNode{name, addr}, strings.ToLower(name) // folder names may be case-insensitive
 		switch {
 		case err != nil:
 			return err
@@ -178,7 +178,7 @@ func (p *initPlan) check() error {
 	return p.checkReachable()
 }
 
-// checkReachable refuses a mix of loopback and other hosts.
+// checkReachable rejects a cluster in which only some nodes have loopback addresses.
 func (p *initPlan) checkReachable() error {
 	byLoopback := map[bool]string{}
 	for _, text := range p.join {

@@ -188,7 +188,8 @@ func readBackup(path string) (*backup.Summary, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	// If the node was recovered after its last log entry, date the data from that recovery.
+	// A recovery raises all counters, so measure the data's age from the last recovery if that is
+	// later.
 	if times := s.Meta.Recovery.Restores; len(times) > 0 && time.UnixMilli(slices.Max(times)).After(s.Made) {
 		s.Made = time.UnixMilli(slices.Max(times)).UTC()
 	}

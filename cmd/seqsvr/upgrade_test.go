@@ -62,7 +62,8 @@ func TestDevServesDataFromEarlierReleases(t *testing.T) {
 	}
 }
 
-// Data format 1 routed uids above 2^32 differently from later formats.
+// The first on-disk format assigned user IDs above 2^32 to sections differently than later formats
+// do.
 func TestLargeUIDCountersContinueAfterUpgrade(t *testing.T) {
 	testenv.Slow(t)
 	for _, name := range fixtures.Names(t, "*-wide") {
@@ -72,7 +73,7 @@ func TestLargeUIDCountersContinueAfterUpgrade(t *testing.T) {
 			dir, spaces := fixtures.Extract(t, name), terms.DefaultSpaces()
 			spaces[0].MaxUID = 9e18
 			last := fixtures.Counters(t, dir)
-			for range 2 { // the second start reuses the first one's shared memory
+			for range 2 {
 				cl, err := cluster.Start(cluster.Options{Dir: dir, Stores: 1, Allocs: 1, Spaces: spaces, LeaseTTL: time.Minute})
 				noError(t, err)
 				noError(t, cl.WaitReady(ctx))

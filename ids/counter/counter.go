@@ -23,8 +23,8 @@ func (c counter) Alloc(ctx context.Context, key string, n uint32) (uint64, error
 	return c.alloc(ctx, key, n)
 }
 
-// sharedRequest is a request ID that all processes use. The cluster treats their requests as
-// duplicates and returns the same number to each. The value must never change.
+// sharedRequest is a fixed request ID, so the cluster treats calls from all processes as retries of
+// one call and gives them the same number. It must never change.
 var sharedRequest = [16]byte([]byte("ids/shared-claim"))
 
 // AllocShared implements ids.SharingCounter.
@@ -46,7 +46,7 @@ func (c counter) Advance(ctx context.Context, key string, to uint64) error {
 func (c counter) alloc(ctx context.Context, key string, n uint32, opts ...client.CallOption) (uint64, error) {
 	for {
 		r, err := c.client.AllocN(ctx, client.Name(c.space, key), int64(n), opts...)
-		// Retrying is safe, because the numbers of a lost response are never used.
+		// The failed call may have consumed numbers. That only wastes them, so a retry is safe.
 		if errors.Is(err, client.ErrUnknownResult) && ctx.Err() == nil {
 			continue
 		}

@@ -11,9 +11,9 @@ import (
 
 var _ ids.RestorableCounter = counter{}
 
-// Floor implements ids.RestorableCounter. After a restore from backup, new keys start above a
-// safety margin instead of at 1. Floor returns the highest number that the key skipped in this way.
-// The result never changes after the key's first allocation.
+// Floor implements ids.RestorableCounter. It returns how many numbers the key skipped at its start
+// because the cluster was restored from a backup. That count is fixed by the key's first
+// allocation.
 func (c counter) Floor(ctx context.Context, name string) (floor uint64, restores []time.Time, err error) {
 	key := client.Name(c.space, name)
 	gaps, err := c.client.Gaps(ctx, key)
@@ -30,8 +30,8 @@ func (c counter) Floor(ctx context.Context, name string) (floor uint64, restores
 			restores = append(restores, time.UnixMilli(ms))
 		}
 		if set.Name == route.Set && set.Restores.Floor < floor {
-			// The route table does not list the latest restore yet, so assume that it just
-			// happened.
+			// The key started higher than any known restore explains. Assume that another restore
+			// has just happened.
 			restores = append(restores, time.Now())
 		}
 	}

@@ -10,8 +10,8 @@ const formatVersion = 1
 // cutover. Other lists still use formatVersion, so that older binaries can read them.
 const cutoverVersion = 2
 
-// cutoverCAVersion is the format version in which the cutover settings are followed by the Redis
-// server's CA certificates. It requires cluster version 4.
+// cutoverCAVersion is the user list format that adds the Redis server's CA certificates. It may be
+// written only at cluster version 4 or later.
 const cutoverCAVersion = 3
 
 // Encode appends the encoding of a list to dst.

@@ -101,8 +101,8 @@ func (c *Cutover) Check() error {
 	return nil
 }
 
-// Begin returns a copy of the user list with c as the running cutover. If the list has no
-// node-to-node token (Users.Key) yet, key becomes that token.
+// Begin returns a copy of the user list that records c as the running Redis cutover. It also sets
+// Users.Key to key, unless Users.Key is already set.
 func (u Users) Begin(c Cutover, key string) (Users, error) {
 	if err := c.Check(); err != nil {
 		return u, err

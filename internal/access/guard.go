@@ -34,7 +34,6 @@ type userIndex struct {
 	byName  map[string]*member
 }
 
-// source records where a user list came from, and therefore how far it can be trusted.
 type source uint8
 
 const (
@@ -272,9 +271,8 @@ func (l *Login) May(r Rule) error {
 	s := l.resolve()
 	switch {
 	case r.Role == Node:
-		// Allow the call: with TLS, the node certificate has already been checked. Without TLS, a
-		// starting node has no credentials to check, so the node-to-node ports must be on a trusted
-		// network.
+		// TLS, if enabled, has already verified that the caller is a node. Without TLS, any caller
+		// is accepted, so the node-to-node ports must be on a trusted network.
 		return nil
 	case r.Role == Open:
 		return nil
@@ -341,8 +339,8 @@ type rateLimiter struct {
 	spent atomic.Uint64
 }
 
-// paceAhead is the allowed burst, as time at the user's rate limit. paceMost is the longest time
-// for which one large call can cause the user's later calls to be rejected.
+// A user may burst up to paceAhead's worth of the rate limit. One large call can lock the user out
+// for at most paceMost.
 const paceAhead, paceMost = time.Second, time.Minute
 
 func (p *rateLimiter) take(now time.Time, rate uint32, n uint64) bool {
@@ -378,7 +376,7 @@ func (l *Login) Hold(ctx context.Context, allowed func() error) (context.Context
 	l.guard.mu.Lock()
 	l.guard.holds[h] = struct{}{}
 	l.guard.mu.Unlock()
-	if err := allowed(); err != nil { // the user list may have changed before this operation was registered
+	if err := allowed(); err != nil { // the caller may have lost permission just before Hold was called
 		end(err)
 	}
 	return ctx, func() {

@@ -29,7 +29,7 @@ func (r Role) String() string {
 	return fmt.Sprintf("role(%d)", uint8(r))
 }
 
-// ParseRole reads a user's role.
+// ParseRole parses a role name: "read", "allocate", "operate" or "admin".
 func ParseRole(text string) (Role, error) {
 	for r := Read; r <= Admin; r++ {
 		if r.String() == text {

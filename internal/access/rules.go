@@ -11,13 +11,14 @@ import (
 type Scope uint8
 
 const (
-	// Any is the scope of operations that neither read nor change keys. Restricted users may run
+	// Any marks operations that access no keys. Even users who are restricted to some keys may run
 	// them.
 	Any Scope = iota
 	// Keys is the scope of per-key operations. Restricted users may run them only on their own
 	// keys.
 	Keys
-	// Whole is the scope of operations that affect all keys. Restricted users may not run them.
+	// Whole marks operations that affect all keys. Users who are restricted to some keys may not
+	// run them.
 	Whole
 )
 
@@ -93,7 +94,7 @@ var rules = withOperations(map[string]Rule{
 	"redis PEXPIREAT":    {Read, Any},
 	"redis PERSIST":      {Read, Any},
 	"redis MULTI":        {Read, Any},
-	"redis EXEC":         {Read, Any}, // each queued command is checked against its own rule
+	"redis EXEC":         {Read, Any}, // the commands in the transaction are authorized individually
 	"redis DISCARD":      {Read, Any},
 	"redis WATCH":        {Read, Any},
 	"redis UNWATCH":      {Read, Any},
@@ -118,7 +119,7 @@ var rules = withOperations(map[string]Rule{
 	"redis HELLO":        {Open, Any},
 	"redis AUTH":         {Open, Any},
 	"redis QUIT":         {Open, Any},
-	"redis POST":         {Open, Any}, // POST and HOST: reveal an HTTP client, which the Redis server disconnects
+	"redis POST":         {Open, Any}, // allowed so that the Redis port can detect and disconnect HTTP clients
 	"redis HOST:":        {Open, Any},
 
 	"http GET /v1/status":           {Read, Any},

@@ -13,9 +13,8 @@ import (
 // TicketLasts is the lifetime of a browser's login ticket.
 const TicketLasts = 12 * time.Hour
 
-// A ticket proves that a user recently presented a token. A browser stores the ticket instead of
-// the token. Tickets are signed with the node key, so every node can verify them. A ticket becomes
-// invalid when its user is removed or gets a new token.
+// A ticket is a signed, expiring credential that a browser stores in place of the user's token. Any
+// node can verify it. Removing the user or changing the user's token invalidates it.
 
 // Ticket returns a ticket for a logged-in user, and "" for any other caller.
 func (l *Login) Ticket(now time.Time) string {

@@ -50,8 +50,8 @@ type Users struct {
 	Cutover *Cutover
 }
 
-// Add returns a copy of the list with the user added. If the list has no node-to-node token
-// (Users.Key) yet, key becomes that token.
+// Add returns a copy of the list with the user added. It also sets Users.Key to key, unless
+// Users.Key is already set.
 func (u Users) Add(user User, key string) (Users, error) {
 	if err := user.check(); err != nil {
 		return u, err

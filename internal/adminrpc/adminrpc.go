@@ -26,8 +26,8 @@ func Unary[Q any, R leaderconn.Reply](r *R, call func(*rpc.AdminConn, context.Co
 	}
 }
 
-// Stream returns an Attempt for a streaming RPC, which passes each message to the handle callback.
-// It stops after a message that reports a refusal or a completed node drain.
+// Stream returns an Attempt that opens a streaming RPC and passes each message to handle. It stops
+// early if the server rejects the call or reports that a node has finished draining.
 func Stream[Q, T any](open func(*rpc.AdminConn, context.Context, Q) (*rpc.Watch[T], error), q Q, handle func(*T) error) Attempt {
 	return func(ctx context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
 		w, err := open(c, ctx, q)

@@ -21,8 +21,7 @@ const (
 	// keyBytes is the memory used by one unflushed key: its map slot, sorted copy and journal
 	// entry, doubled to allow for garbage collection.
 	keyBytes = 560
-	// IDsPerKey is the ratio of the memory used by an unflushed key to that used by a stored
-	// request ID. It includes index and garbage collection overhead.
+	// IDsPerKey is how many stored request IDs fit in the memory that one unflushed key uses.
 	IDsPerKey = 5
 )
 
@@ -30,8 +29,8 @@ const (
 // mb is 0, DefaultMB applies.
 func DirtyKeys(mb int) int { return (cmp.Or(mb, DefaultMB) - fixedMB) << 20 / keyBytes }
 
-// RequestIDs returns how many request IDs a Set may keep for deduplication. The limit is chosen so
-// that the IDs use half as much memory as dirtyKeys unflushed keys.
+// RequestIDs returns how many request IDs a Set may keep for deduplication, given its limit on
+// unflushed keys. The IDs get half as much memory as those keys.
 func RequestIDs(dirtyKeys int) int { return cmp.Or(dirtyKeys, DirtyKeys(0)) / 2 * IDsPerKey }
 
 // LimitRuntime makes the garbage collector work harder near the budget, unless

@@ -28,8 +28,7 @@ type Own struct {
 	lastPoll time.Time
 	seen     [3]stamp
 	now      *loaded
-	// o.hosts lists the host names that a reloaded certificate must still cover. o.refused is the
-	// error from the last failed reload.
+	// A reloaded certificate is rejected unless it is valid for all of these hosts.
 	hosts   []string
 	refused error
 }

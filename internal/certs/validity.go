@@ -8,8 +8,8 @@ import (
 // ExpiryWarning is how long before a certificate expires the warnings begin.
 const ExpiryWarning = 14 * 24 * time.Hour
 
-// ExpiryMillis returns when the node's certificate and the chain of CAs above it expire,
-// in Unix milliseconds. Both are 0 for a nil Own.
+// ExpiryMillis returns the expiry times of the node's certificate and of its CA chain, in Unix
+// milliseconds. It returns zeros if o is nil.
 func (o *Own) ExpiryMillis() (node, ca int64) {
 	if o == nil {
 		return 0, 0
@@ -21,7 +21,7 @@ func (o *Own) ExpiryMillis() (node, ca int64) {
 			intermediates.AddCert(c)
 		}
 	}
-	// Verify the chain as of the time it was loaded, because it may have expired since.
+	// Verify rejects expired certificates, so pass the time at which the certificate was loaded.
 	chains, _ := l.cert.Leaf.Verify(x509.VerifyOptions{Roots: l.roots, Intermediates: intermediates, CurrentTime: l.at})
 	for _, chain := range chains {
 		first := chain[len(chain)-1].NotAfter.UnixMilli()

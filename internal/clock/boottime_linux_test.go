@@ -50,7 +50,6 @@ func TestVDSOCheckRejectsClockOtherThanBoottime(t *testing.T) {
 	}
 }
 
-// The vDSO runs on the goroutine's stack, which is small at first and moves when it grows.
 func TestBoottimeIsMonotonicAtAnyStackDepth(t *testing.T) {
 	c := boottime{requireVDSO(t)}
 	var deep func(n int) time.Duration

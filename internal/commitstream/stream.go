@@ -1,10 +1,9 @@
-// Package commitstream carries an AllocSvr's batches to its leader, and their outcomes back,
-// on one long-lived connection to the leader's RPC port.
+// Package commitstream sends an AllocSvr's write batches to the Raft leader over one long-lived
+// connection. The leader starts the batches in the order in which they arrive.
 //
-// The client sends Preface and the server echoes it. Both then use the framing of package
-// frames: an Alloc frame has an ExecuteRequest, and is answered by a Reply frame with an
-// ExecuteReply, or by a Status frame with an error text if the outcome is unknown. The
-// server starts batches in the order in which they arrive.
+// The client sends Preface and the server echoes it. Later messages use the format of package
+// frames. Each batch is an ExecuteRequest in an Alloc frame. The answer is an ExecuteReply in a
+// Reply frame, or an error text in a Status frame if the outcome is unknown.
 package commitstream
 
 import (

@@ -23,8 +23,8 @@ import (
 
 // Limits holds the connection limits of one port. Both must be above 0.
 type Limits struct {
-	// All limits the total number of open connections. Strangers limits the number of connections
-	// that have not done any useful work yet.
+	// All limits the total number of open connections. Strangers is a separate limit for
+	// connections on which Guest.Active has never been called.
 	All, Strangers int
 }
 
@@ -47,11 +47,11 @@ type Crowd struct {
 // Conn is the subset of net.Conn that this package uses.
 type Conn interface {
 	RemoteAddr() net.Addr
-	// Close is called on eviction. It must not block until Guest.Leave is called.
+	// Close is called to evict the connection. It must not wait for a call to Guest.Leave.
 	Close() error
 }
 
-// Guest is the handle of one tracked connection.
+// Guest represents an open connection that counts toward a port's connection limit.
 type Guest struct {
 	crowd *Crowd
 	conn  Conn

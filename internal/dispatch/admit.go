@@ -85,10 +85,9 @@ func (r *Request) authorize(items []Item) error {
 	return nil
 }
 
-// cutoverPolicy checks for keys that are being migrated from Redis. Because the old Redis server
-// may still increment such a key, a request for one is either diverted to Config.Cutover or
-// rejected. Requests from other nodes are exempt, because they come from that node's
-// Config.Cutover.
+// cutoverPolicy keeps clients from bypassing a running migration from Redis, which may still
+// increment the migrated keys. A request for such a key goes to Config.Cutover or is rejected.
+// Requests from other nodes have already passed this check.
 func (r *Request) cutoverPolicy(items []Item) (divert bool, err error) {
 	cutover := r.p.cfg.Guard.Cutover()
 	if cutover == nil {

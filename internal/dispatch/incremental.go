@@ -10,9 +10,8 @@ import (
 // Deferred represents the keys of a request that are still unanswered when Local.Alloc returns. The
 // backend answers them asynchronously.
 type Deferred interface {
-	// Park must be called exactly once. It registers a callback, which receives the indexes of
-	// items as they finish and must not block. After Park, only the callback's goroutine may access
-	// the items.
+	// Park registers a callback that receives the indexes of finished items and must not block.
+	// Call Park exactly once. Afterwards, only the callback's goroutine may access the items.
 	Park(report func(answered []int, done bool))
 	// Cancel asynchronously fails the items that are still waiting.
 	Cancel()

@@ -10,8 +10,7 @@ import (
 // RequestID makes an allocation idempotent.
 type RequestID = [16]byte
 
-// RedisKey is the key as a Redis client sent it. It is kept when the counter's name differs, as for
-// a Redis hash or a key that is not a valid name.
+// RedisKey is a key in the form in which a Redis client sent it.
 type RedisKey struct {
 	Key  string
 	Hash bool
@@ -24,13 +23,13 @@ type Item struct {
 	// Name is the key's name, or empty if the key is a uid or only its hash is known. The slice is
 	// valid only during the request.
 	Name []byte
-	// Derived holds the key as a Redis client sent it, if that differs from the counter's name.
+	// Derived is the original Redis key if the counter has a different name, and otherwise nil.
 	Derived *RedisKey
 
 	// ID is the request ID of an Alloc operation, and N is how many numbers it allocates.
 	ID *RequestID
 	N  uint32
-	// The arguments of an Advance operation; client.Target documents them.
+	// IfNone, Issued and To are the arguments of Advance; see client.Target.
 	IfNone, Issued bool
 	To             terms.Seq
 
@@ -40,8 +39,8 @@ type Item struct {
 	Value terms.Seq
 	// Before is the counter's value before the Alloc or Advance operation.
 	Before terms.Seq
-	// Gaps lists the key's gaps. After Alloc, it holds only the gap that directly precedes the
-	// allocated numbers, if there is one.
+	// Gaps lists the ranges of numbers that the key has skipped. Alloc reports only a range that
+	// ends just before the allocated numbers.
 	Gaps []status.Gap
 	// WindowSinceMs is the Unix time since which request IDs are remembered.
 	WindowSinceMs uint64
@@ -65,8 +64,8 @@ func (it *Item) Raised() bool { return it.Value > it.Before }
 // Exists reports whether Current found the key.
 func (it *Item) Exists() bool { return it.Presence.Exists(it.Value) }
 
-// Existed reports whether the key existed before an Advance operation. It is valid only if
-// Item.Issued is true.
+// Existed reports whether the key existed before Advance ran. The result is meaningful only if the
+// caller set Item.Issued.
 func (it *Item) Existed() bool { return it.Presence.Exists(it.Before) }
 
 // Hashed reports whether only the hash of the key's name is known.

@@ -27,7 +27,7 @@ const (
 // additions per batch of requests. A nil Metrics records nothing.
 type Metrics struct {
 	epoch       time.Time
-	shards      [shardCount][len(protocols)][]counters // indexed by shard, protocol and Operation.index
+	shards      [shardCount][len(protocols)][]counters
 	connections [len(protocols)]atomic.Pointer[func() int]
 }
 
@@ -67,8 +67,7 @@ func (m *Metrics) TrackConnections(p Protocol, open func() int) {
 type tally struct {
 	began    time.Duration // start time, relative to Metrics.epoch
 	outcomes []outcome
-	// shard selects which copy of the metric counters to update. It never changes, because a pooled
-	// Request is usually reused on the same CPU.
+	// A pooled Request tends to stay on one CPU, so keeping its shard fixed reduces contention.
 	shard uint32
 }
 

@@ -14,12 +14,10 @@ type Operation struct {
 	name string
 	// check validates the arguments of the items and returns their cost in quota units.
 	check func(*Config, []Item) (cost uint64, err error)
-	// duringCutover is true if the operation is always allowed on keys that are being migrated from
-	// Redis.
+	// duringCutover allows the operation even on keys that are being migrated from Redis.
 	duringCutover bool
-	// local and remote are nil for an operation that does not use Request.Run.
-	local  func(Local, *Request) error
-	remote func(Remote, context.Context, []*Item) error
+	local         func(Local, *Request) error
+	remote        func(Remote, context.Context, []*Item) error
 
 	index int
 	rule  access.Rule

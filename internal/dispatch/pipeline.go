@@ -41,10 +41,9 @@ var protocols = [...]struct {
 
 func (p Protocol) String() string { return protocols[p].name }
 
-// Local is the backend that runs operations on this node. Each method either answers the request's
-// pending items, or returns an error and changes nothing. If Request.CanWait is false, a method may
-// skip items that would block. If Request.Forwards is true, it may skip keys that another node
-// owns.
+// Local runs operations on this node. A method that returns an error must change nothing. A method
+// may leave a key unanswered if it would block and Request.CanWait is false, or if another node
+// owns the key and Request.Forwards is true.
 type Local interface {
 	Spaces(*Request) ([]terms.Space, error)
 	Alloc(*Request) error
@@ -54,8 +53,8 @@ type Local interface {
 	Watch(r *Request, intervalMs uint32, stream seqpb.Seq_WatchKeysServer) error
 }
 
-// Remote runs operations wherever the keys are served. An operation sets the result or Err of
-// every item, or returns an error that applies to all. Items of one key run in order.
+// Remote runs operations on the nodes that own the keys. Each method either stores a result or
+// error in every Item, or fails as a whole. Items with the same key run in order.
 type Remote interface {
 	Spaces(context.Context) ([]terms.Space, error)
 	Alloc(context.Context, []*Item) error
@@ -68,14 +67,14 @@ type Remote interface {
 
 // Config configures a Pipeline.
 type Config struct {
-	// Local is nil if every key is forwarded.
+	// Local serves the keys that this node owns. If it is nil, all requests go to other nodes.
 	Local Local
 	// Routes is needed only by the Seq service.
 	Routes Routes
 	// Remote forwards gRPC and HTTP requests to the nodes that own their keys.
 	Remote Remote
-	// Cutover is the equivalent of Remote for the Redis protocol. It also handles every key that is
-	// being migrated from Redis, even if this node owns the key.
+	// Cutover forwards Redis commands to the nodes that own their keys. It also serves all keys
+	// that are being migrated from Redis, even those that this node owns.
 	Cutover Remote
 	// Guard supplies the cutover in progress. It may be nil.
 	Guard *access.Guard
@@ -91,8 +90,8 @@ type Config struct {
 // Pipeline serves the requests of one node.
 type Pipeline struct {
 	cfg Config
-	// p.slots is a semaphore that allows one large request per CPU at a time. More of them could
-	// delay heartbeats until the node loses its lease.
+	// slots is a semaphore that limits large requests to one per CPU, so that they cannot delay
+	// heartbeats until the node's lease expires.
 	slots   chan struct{}
 	watched atomic.Int64
 }

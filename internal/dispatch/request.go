@@ -36,18 +36,18 @@ type Request struct {
 	Items []Item
 	// Timeout limits the time that the request spends blocked.
 	Timeout time.Duration
-	// Independent treats each item as a separate request for authorization and metrics, although
-	// the items run together. It is used for pipelined Redis commands.
+	// Independent makes the pipeline authorize and count each item separately. It is set when the
+	// items come from separate Redis commands.
 	Independent bool
 	// Partial lets Alloc return as soon as some keys are answered. Keys that are still waiting for
 	// the stores then fail. Only version 0.3.0 of the SDK sets it.
 	Partial bool
-	// Incremental allows Local.Alloc to return before all items are answered. The backend then sets
-	// Request.Deferred, which delivers the remaining answers.
+	// Incremental lets Local.Alloc return before all keys are answered. The remaining answers then
+	// arrive through Request.Deferred.
 	Incremental bool
 	Deferred    Deferred
-	// Prefer is the address of a node that would serve a key space in exact mode faster. The local
-	// backend sets it, and the client receives it in seqpb.AllocReply.Prefer.
+	// Prefer is the address of another node that could serve the request faster. It is sent to the
+	// client as a hint.
 	Prefer string
 	// Scratch is memory that the local backend reuses from one request to the next.
 	Scratch any
@@ -64,9 +64,7 @@ type progress struct {
 	err error
 	// deadline is set when the request first blocks.
 	deadline time.Time
-	// strict is true if the deadline must not be extended to leave time for forwarding.
-	strict bool
-	// diverted is true if Config.Cutover handles the request instead of the local backend.
+	strict   bool
 	diverted bool
 	// cutover is the Redis cutover that was running when Admit began, if any.
 	cutover      *access.Cutover
@@ -107,8 +105,8 @@ func (p *Pipeline) Serve(op *Operation, c Caller, handle func(*Request) error) (
 	return handle(r)
 }
 
-// Next resets r for the next request of a pipelined batch. The caller must call Record first. The
-// timer is not reset: the batch is timed as a whole, to save clock reads.
+// Next reuses r for the client's next pipelined command. Call Record first. Latency is measured
+// once for all the commands, so the start time is kept.
 func (r *Request) Next(op *Operation, login *access.Login) {
 	clear(r.Items)
 	r.Items, r.names, r.Timeout, r.Independent, r.Partial = r.Items[:0], r.names[:0], r.p.cfg.MaxWait, false, false
@@ -253,7 +251,7 @@ func (r *Request) prepare(name string, n int) (*terms.Space, error) {
 		r.p.slots <- struct{}{}
 		r.hasSlot = true
 		if r.caller.BeforeWait != nil {
-			r.caller.BeforeWait() // Let later requests on the connection proceed without waiting for this one.
+			r.caller.BeforeWait() // This request is slow, so do not hold up the connection's other requests.
 		}
 	}
 	r.Items = slices.Grow(r.Items, n)

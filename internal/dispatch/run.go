@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// forwardGrace is the minimum timeout for forwarding keys to other nodes, unless the caller set
-	// a deadline. It keeps a slow local key from using up the time that the forwarded keys need.
+	// forwardGrace is the minimum timeout of a forwarded request, even if local work has used up
+	// the default timeout. It never extends a deadline set by the caller.
 	forwardGrace = time.Second
 )
 
@@ -16,7 +16,8 @@ const (
 // refused; failures of single keys are in Item.Err.
 func (r *Request) Run() error { return r.run(r.op) }
 
-// TryRun is Run without blocking. If it returns false, Run must follow to answer the remaining items.
+// TryRun answers the keys that it can without blocking. If it returns false, the caller must call
+// Run to answer the rest.
 func (r *Request) TryRun() (done bool) {
 	if r.Admit() != nil {
 		return true
@@ -33,8 +34,8 @@ func (r *Request) TryRun() (done bool) {
 	return true
 }
 
-// Step runs one part of a multi-step request and returns r.Err(). It does nothing if an earlier
-// step failed. Authorization and metrics use the operation passed to Begin, not op.
+// Step runs op as one step of a larger request, unless an earlier step has failed. It returns
+// r.Err(). Only the operation passed to Begin is authorized and counted in the metrics.
 func (r *Request) Step(op *Operation) error {
 	if op.rule.Role > r.op.rule.Role {
 		panic(fmt.Sprintf("step %s needs a higher role than operation %s", op.name, r.op.name))

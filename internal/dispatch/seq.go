@@ -13,8 +13,8 @@ import (
 type Routes interface {
 	GetRoutes(context.Context, *seqpb.RoutesRequest) (*seqpb.RouteTable, error)
 	WatchRoutes(*seqpb.RoutesRequest, seqpb.Seq_WatchRoutesServer) error
-	// Versions returns the current versions of the Set map and of this Set's routes, and what has
-	// changed since the versions that the caller has.
+	// Versions returns the current versions of the Set map and of this Set's route table. If the
+	// caller's versions are older, it also returns the changes.
 	Versions(callerMap, callerSet uint64) (mapVersion, setVersion uint64, changes *seqpb.RouteTable)
 }
 

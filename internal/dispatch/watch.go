@@ -82,7 +82,7 @@ func (r *Request) watchRemote(interval time.Duration, s stream[*seqpb.KeyValues]
 		defer close(done)
 		err = r.remote().Watch(ctx, r.Items, func(m *seqpb.KeyValues) {
 			if interval > 0 {
-				m.Missed = 0 // the caller set an interval, so skipped values are expected
+				m.Missed = 0 // a caller that limits the update rate expects to miss values
 				defer notify.Pause(ctx, interval)
 			}
 			select {

@@ -46,8 +46,9 @@ type Cluster struct {
 	Quiet bool
 	// Forgetful, if true, makes a node deduplicate only the request IDs that it has served itself.
 	Forgetful bool
-	// Fails, if not nil, decides whether a node fails a key. Its f argument is the failure that the
-	// node would return, or nil. If Fails returns CODE_UNKNOWN_RESULT, the node still allocates.
+	// Fails is an optional hook that injects failures. Its result replaces f, the node's own
+	// failure for the key (nil for success). With CODE_UNKNOWN_RESULT, the number is still
+	// allocated.
 	Fails func(n *Node, key string, f *seqpb.Failure) *seqpb.Failure
 }
 

@@ -41,12 +41,11 @@ func (k *Call) end(why error) {
 	k.conn.abandon(k, why)
 }
 
-// StartAlloc sends a request without blocking. The callback receives the outcome exactly once, on
-// another goroutine, possibly before StartAlloc returns. The callback must not block or close the
-// connection, because it may run on the connection's reader. Only the server enforces the deadline.
+// StartAlloc sends a request without blocking. Only the server enforces the deadline.
 //
-// If q is incremental, the callback may first receive partial replies, which have the More field
-// set. After a call to Cancel, two callbacks may run concurrently.
+// The callback runs on another goroutine, possibly before StartAlloc returns, and must not block or
+// close the connection. It receives the final result exactly once. If q.Incremental is set, partial
+// replies may come first. After Cancel, two callbacks may overlap.
 func (c *Client) StartAlloc(deadline time.Time, q *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) *Call {
 	return startHot(c, Alloc, deadline, q, q.Incremental, told)
 }

@@ -10,10 +10,9 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// A node of another cluster may take over an address, and would then issue duplicate numbers. To
-// prevent that, a client sends the cluster ID that it expects, and a server with a different ID
-// rejects its calls. Route requests are exempt, because a client uses them to learn the new ID
-// after a restore.
+// An address may be reused by a node of another cluster, which would issue duplicate numbers. A
+// server therefore rejects calls that carry another cluster's ID. It still answers route requests,
+// so that clients can learn the new cluster ID after a restore.
 
 // revision is the protocol version that this server reports in a Pong frame. A client must send
 // only the frame kinds of that version, or the server closes the connection.
@@ -32,17 +31,15 @@ type Identity interface {
 	SetVersion() uint64
 }
 
-// suspicionLasts is how long the server withholds its routes from an older client that seems to
-// belong to another cluster. It is longer than the default lease, which gives the other cluster
-// time to remove this address from its routes. The cost is that older clients reconnect more slowly
-// after a restore.
+// suspicionLasts is how long the server rejects route requests from an older client that seems to
+// belong to another cluster. It exceeds the default lease, so that the other cluster has time to
+// stop routing clients to this address.
 const suspicionLasts = 4 * time.Second
 
 // provenance records which cluster a connection's client appears to belong to. Only the
 // connection's reading goroutine uses it.
 type provenance struct {
-	expected string
-	// plausible is true once a client without a cluster ID has passed checkCluster.
+	expected     string
 	plausible    bool
 	suspectSince time.Time
 }
@@ -52,9 +49,9 @@ var (
 	errForeignRoutes = status.Refusef(seqpb.Code_CODE_NOT_OWNER, "the caller's routes are newer than this node's, so they may belong to another cluster")
 )
 
-// checkCluster rejects a request that may be meant for another cluster. Older clients send no
-// cluster ID, so the server checks their route table version (setVersion, 0 if absent) instead. On
-// a new connection, a version newer than the server's is rejected.
+// checkCluster rejects requests that are meant for another cluster. Older clients send no cluster
+// ID. Such a client is presumed to belong to another cluster if it connects with a newer route
+// table than the server has.
 func (c *ServerConn) checkCluster(kind Kind, setVersion uint64) error {
 	p := &c.provenance
 	switch {
@@ -62,7 +59,7 @@ func (c *ServerConn) checkCluster(kind Kind, setVersion uint64) error {
 		return nil
 	case kind == GetRoutes || kind == WatchRoutes:
 		if p.expected == "" && !p.suspectSince.IsZero() && time.Since(p.suspectSince) < suspicionLasts {
-			return errForeignRoutes // withhold the routes, or the client would switch to the wrong cluster
+			return errForeignRoutes // the client would otherwise adopt this cluster's routes
 		}
 		p.plausible = true
 		return nil
@@ -90,18 +87,15 @@ func (c *Client) ExpectCluster(id func() string) { c.cluster = id }
 
 // expectation is one connection's state for checking the cluster ID. conn.mu guards it.
 type expectation struct {
-	id func() string
-	// e.serverChecks is true if the server verifies cluster IDs. e.sent is the ID last sent to it.
+	id           func() string
 	serverChecks bool
 	sent         string
-	// server is the cluster ID from the server's latest route table. If the server is too old to
-	// verify cluster IDs, the client compares this value with the expected ID.
+	// server is the cluster ID that the server last reported.
 	server string
 }
 
-// negotiate finds out whether the server verifies the client's expected cluster ID. If it does not,
-// negotiate fetches the server's route table, so that the client can verify the ID itself. It
-// closes the connection on failure.
+// negotiate prepares a new connection for cluster ID checks, and closes it on failure. Older
+// servers do not check the ID, so the client fetches their ID and checks it itself.
 func (c *Client) negotiate(nc net.Conn) (e expectation, err error) {
 	if e.id = c.cluster; e.id == nil {
 		return e, nil

@@ -65,8 +65,7 @@ type conn struct {
 
 	framesRead atomic.Uint64
 	alive      *time.Timer
-	// f.checked is the number of frames read as of the last keepalive check. f.pinged is true while
-	// a ping is unanswered.
+	// checked is the value of framesRead when the keepalive timer last fired.
 	checked uint64
 	pinged  bool
 }
@@ -225,7 +224,7 @@ func (f *conn) writeLocked() {
 			return
 		}
 		if !all {
-			f.wg.Go(func() { f.writeRest(b, rest) }) // cannot race with wg.Wait, because the reader goroutine is still counted in wg
+			f.wg.Go(func() { f.writeRest(b, rest) }) // wg.Wait cannot return yet: the reading goroutine is still running
 			return
 		}
 		f.wroteLocked(b)
@@ -426,6 +425,6 @@ func (f *conn) check() {
 	default:
 		f.overLocked()
 		f.silent = true
-		f.c.Close() // the reader then fails the pending calls
+		f.c.Close()
 	}
 }

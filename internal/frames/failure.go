@@ -63,7 +63,6 @@ func FailureOf(err error) (s *Failure, known bool) {
 	case errors.As(err, &s):
 		return s, true
 	case errors.As(err, &coded):
-		// Strip the code prefix from the message, because codedFailure adds it again.
 		return codedFailure(coded.SeqCode(), strings.TrimPrefix(err.Error(), status.CodeText(coded.SeqCode())+": ")), true
 	case errors.Is(err, terms.ErrBadKey):
 		return codedFailure(seqpb.Code_CODE_INVALID_ARGUMENT, err.Error()), true
@@ -93,8 +92,8 @@ func (s *Failure) Unwrap() error {
 	return nil
 }
 
-// Ours parses the seqsvr error code and message out of s.Text. It returns false if the failure did
-// not come from a seqsvr handler.
+// Ours extracts the seqsvr error code and message from the failure's text. It returns false if the
+// text contains no such code.
 func (s *Failure) Ours() (code seqpb.Code, text string, ok bool) {
 	name, text, found := strings.Cut(s.Text, ": ")
 	v, known := seqpb.Code_value[codePrefix+name]

@@ -5,9 +5,9 @@ import (
 	"fmt"
 )
 
-// Preface is the first message that a client sends, and lets the server detect the protocol. It
-// cannot be mistaken for the start of HTTP/2, TTHeader or framed Thrift. Its length must equal the
-// number of bytes that the server reads for detection.
+// Preface is the first message that a client sends. The server uses it to tell this protocol from
+// others on the same port, such as HTTP/2. Its length must equal the number of bytes that the
+// server reads to detect the protocol.
 const Preface = "seqlean\x01"
 
 // Hello is the server's answer to Preface.

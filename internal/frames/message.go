@@ -31,9 +31,8 @@ func parseMessage(b []byte, m message) error {
 
 // The field numbers below must match proto/seq.proto.
 
-// allocEnd and currentEnd are the field number of map_version in AllocRequest and in
-// CurrentRequest; set_version and timeout_ms follow it. All other common fields have the same
-// numbers in both messages, so they share one codec.
+// AllocRequest and CurrentRequest share one codec. Their field numbers differ only for map_version,
+// set_version and timeout_ms, which are numbered consecutively from these values.
 const allocEnd, currentEnd = 6, 4
 
 // AppendAllocRequest appends the message's encoding.
@@ -182,7 +181,7 @@ func reuseString(last string, b []byte) string {
 	return string(b)
 }
 
-// texts saves allocations by slicing all strings of a message from one copy of its body.
+// texts copies a message body once and returns its strings as substrings, to save allocations.
 type texts struct {
 	body   []byte
 	all    string

@@ -17,7 +17,7 @@ const (
 // connection stays usable.
 type RefusedError struct {
 	Head
-	// Crowded is true if the body was within the size limit, but the receiver had no memory for it.
+	// Crowded is true if the body was rejected because the receiver was short of memory.
 	Crowded bool
 	// Unknown is true if the body was rejected because unauthenticated peers may send only small
 	// bodies.

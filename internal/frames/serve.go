@@ -13,12 +13,11 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// InlineSeq is a Seq service whose Alloc and Current handlers run on the connection's reading
-// goroutine, which avoids a goroutine switch.
+// InlineSeq is a Seq service whose handlers run on the goroutine that reads the connection.
 //
-// Before it blocks or processes a large batch, a handler must call the wait function, which moves
-// reading to another goroutine. Every call to that function returns the same context to block on.
-// The handler fills rep, which starts empty, and must not keep req or rep after it returns.
+// Before any slow or blocking work, a handler must call wait. That call hands the connection to
+// another goroutine, and returns the request's context. The handler writes its result to rep, which
+// starts empty. It must not keep req or rep after it returns.
 type InlineSeq interface {
 	AllocInline(l *access.Login, req *seqpb.AllocRequest, rep *seqpb.AllocReply, wait func() context.Context) error
 	CurrentInline(l *access.Login, req *seqpb.CurrentRequest, rep *seqpb.CurrentReply, wait func() context.Context) error
@@ -138,9 +137,8 @@ type ServerConn struct {
 	cancels map[uint64]context.CancelFunc
 	streams map[uint64]window
 	others  int
-	routes  int // number of open WatchRoutes streams, a subset of c.others
-	// c.parked is the number of calls that have sent only a partial reply. c.writingLater is true
-	// while a goroutine writes their remaining replies.
+	routes  int
+	// parked is the number of calls that have sent a partial reply but not yet their final one.
 	parked       int
 	writingLater bool
 }

@@ -15,11 +15,11 @@ const moreFollows = 1
 
 // IncrementalSeq is like InlineSeq, but sends partial replies as a request's keys become ready.
 type IncrementalSeq interface {
-	// AllocIncremental fills rep for the keys that can be served from memory.
+	// AllocIncremental fills rep for the keys that it can serve without waiting.
 	//
-	// If other keys remain, it also returns the non-blocking function rest, which must be called
-	// exactly once. That function passes the remaining replies to its callback on another
-	// goroutine. The last reply has More set to false, and arrives promptly if the caller cancels.
+	// If other keys remain, it returns a function that the caller must call exactly once. That
+	// function returns immediately, and another goroutine passes the remaining replies to send. The
+	// last reply has More set to false, and is sent even after cancellation.
 	AllocIncremental(l *access.Login, req *seqpb.AllocRequest, rep *seqpb.AllocReply, wait func() context.Context,
 	) (rest func(send func(*seqpb.AllocReply)) (cancel func()), err error)
 	// CurrentIncremental first passes the values of in-memory keys to the callback, as a partial
@@ -27,8 +27,8 @@ type IncrementalSeq interface {
 	CurrentIncremental(l *access.Login, req *seqpb.CurrentRequest, rep *seqpb.CurrentReply, wait func() context.Context, early func(*seqpb.CurrentReply)) error
 }
 
-// laterReplies buffers the unwritten replies of incremental calls. It has its own lock, because
-// ServerConn.mu is held while a slow client blocks a write.
+// laterReplies queues replies that become ready after their handler has returned. It has its own
+// lock, so that queuing a reply never waits for a write to a slow client.
 type laterReplies struct {
 	ready chan struct{}
 

@@ -87,8 +87,8 @@ func (c *ServerConn) run(kind Kind, handle func() (message, error)) (reply messa
 	return handle()
 }
 
-// handler parses a request, and returns the function that executes it. For a stream, that function
-// always returns an error, which has the gRPC status OK if the stream ended normally.
+// handler parses a request, and returns a function that executes it. A stream that ends normally is
+// reported as an error with the gRPC status OK.
 func (c *ServerConn) handler(h Head, body []byte) (func(context.Context, window) (message, error), error) {
 	switch h.Kind {
 	case Gaps:

@@ -83,7 +83,6 @@ func (f *fakeSeq) GetRoutes(context.Context, *seqpb.RoutesRequest) (*seqpb.Route
 	return &seqpb.RouteTable{MapVersion: 7}, nil
 }
 
-// WatchRoutes sends one table. It then returns if the Set is "brief", and blocks otherwise.
 func (f *fakeSeq) WatchRoutes(q *seqpb.RoutesRequest, s seqpb.Seq_WatchRoutesServer) error {
 	if err := s.Send(&seqpb.RouteTable{MapVersion: 1}); err != nil || q.Set == "brief" {
 		return err
@@ -93,7 +92,6 @@ func (f *fakeSeq) WatchRoutes(q *seqpb.RoutesRequest, s seqpb.Seq_WatchRoutesSer
 	return s.Context().Err()
 }
 
-// WatchKeys sends 1, 2, 3 … for key 0, as fast as the client reads.
 func (f *fakeSeq) WatchKeys(_ *seqpb.WatchKeysRequest, s seqpb.Seq_WatchKeysServer) error {
 	for v := uint64(1); ; v++ {
 		if err := s.Send(&seqpb.KeyValues{Index: []uint32{0}, Current: []uint64{v}}); err != nil {

@@ -17,7 +17,7 @@ import (
 	"testing"
 )
 
-// File is a set of pinned encodings.
+// File is a golden file, which holds the expected bytes of named encodings.
 type File struct {
 	t         testing.TB
 	path      string
@@ -46,7 +46,8 @@ func Open(t testing.TB, name string) *File {
 	return f
 }
 
-// Check compares an encoding with the pinned bytes, and returns those for the caller to decode.
+// Check fails the test if got differs from the golden file's entry for name. It returns the bytes
+// of that entry.
 func (f *File) Check(name string, got []byte) []byte {
 	f.t.Helper()
 	want, pinned := f.unchecked[name]

@@ -14,38 +14,39 @@ const (
 	// windowKeys different keys have grown in it.
 	window     = 10 * time.Second
 	windowKeys = 1 << 16
-	// peakHalfLife is the half-life of the recorded peak rate. It is long enough that, after a
-	// week, the decayed rate multiplied by Headroom still exceeds the original peak.
+	// The recorded peak rate halves every peakHalfLife. The decay is slow enough that the restore
+	// margin still covers a peak from a week ago.
 	peakHalfLife = 3 * 24 * time.Hour
-	// Unbounded caps the growth that a Meter records per time window. If Reading.Total has
-	// increased by this much, it is no longer an upper bound on the real growth.
+	// Unbounded is the largest growth that a Meter can measure. If Reading.Total has increased by
+	// this much, the counters may have grown by any amount.
 	Unbounded = 1 << 40
 )
 
 // Reading is the state of a Meter. It is part of the replicated state.
 type Reading struct {
-	// Total never decreases. Its increase since any call to Meter.Cut is an upper bound on the
-	// growth of each counter since that call.
+	// Total is a running sum of counter growth. Since any call to Meter.Cut, no counter has grown
+	// by more than Total has.
 	Total uint64
 	// Peak is the highest allocation rate of one key, in numbers per second, as of PeakMS (Unix ms).
 	Peak   uint64
 	PeakMS int64
 }
 
-// PeakAt returns Peak, decayed exponentially from PeakMS to the given time.
+// PeakAt returns the peak allocation rate at the given time. The rate decays exponentially after it
+// is recorded.
 func (r Reading) PeakAt(now time.Time) uint64 {
 	age := max(0, now.Sub(time.UnixMilli(r.PeakMS)))
 	return uint64(math.Round(float64(r.Peak) * math.Exp2(-float64(age)/float64(peakHalfLife))))
 }
 
-// Meter computes an upper bound on how much any one counter has grown. To limit memory, it divides
-// time into windows, and adds up the growth of the fastest-growing counter in each window. The zero
-// value is ready for concurrent use.
+// Meter estimates the growth of the fastest-growing counter, and never underestimates it. To save
+// memory, it keeps only the sum of the largest increase in each time window. The zero value is
+// ready for concurrent use.
 type Meter struct {
 	mu      sync.Mutex
 	reading Reading
 	began   time.Time
-	// Keys are hashed to 64 bits for faster lookups. A collision can only overestimate the growth.
+	// keys is indexed by a hash of the key. A collision is safe: it only overstates growth.
 	keys map[uint64]grown
 	most grown
 }
@@ -54,8 +55,8 @@ type Meter struct {
 // the last call to Meter.Cut. The second counts only increases caused by allocations.
 type grown struct{ all, allocated uint64 }
 
-// Add records that a key's stored upper bound has increased. Set jump for an explicit advance of
-// the counter, which must not count toward the peak rate.
+// Add records that a key's stored counter has increased. If jump is true, the increase was an
+// explicit advance, and does not count toward the peak allocation rate.
 func (m *Meter) Add(now time.Time, key terms.Key, by uint64, jump bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -92,8 +93,8 @@ func (m *Meter) Read() Reading {
 	return m.reading
 }
 
-// Cut starts a new measurement and returns the current reading as its baseline. From then on,
-// Reading.Total grows at least as much as any single counter.
+// Cut starts a new measurement and returns the current reading. To get an upper bound on any
+// counter's growth since the call, subtract this reading's Total from a later one.
 func (m *Meter) Cut() Reading {
 	m.mu.Lock()
 	defer m.mu.Unlock()

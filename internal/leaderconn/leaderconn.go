@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// hintsMax limits the redirects that a call follows. A call may need three: to the Set that
-	// holds the cluster directory, to that Set's leader, and to a newly elected leader.
+	// hintsMax limits the redirects that a call follows. The longest valid chain is to another Set,
+	// then to its leader, then to a newly elected leader.
 	hintsMax = 3
 	// retryPause is the pause between attempts to reach the leader. It is shorter than an election.
 	retryPause = 100 * time.Millisecond
@@ -45,7 +45,7 @@ func (e *NoLeaderError) Unwrap() error { return e.error }
 // Reply is a reply or a stream message that can carry a refusal.
 type Reply interface{ GetRefusal() *seqpb.Refusal }
 
-// Attempt sends a call to one server and returns the refusal in the reply, if any.
+// Attempt sends a call to one server. It returns a Refusal if the server rejected the call.
 type Attempt[C any] = func(context.Context, C) (*seqpb.Refusal, error)
 
 // Within returns an Attempt that runs the given one with a timeout of d.
@@ -103,9 +103,9 @@ func (s *Conns[C]) To(addr string) (C, error) {
 	return c, nil
 }
 
-// Once tries each of addrs once, following redirects, until a server executes the call or rejects
-// it permanently. A rejection is returned as a *RefusedError. If safe is set, the call must be
-// idempotent, and is also retried after a lost reply.
+// Once tries each address in turn, following redirects, until a server executes the call or rejects
+// it permanently (*RefusedError). If safe is true, the call is also retried after a lost reply, so
+// it must be idempotent.
 func (s *Conns[C]) Once(ctx context.Context, addrs []string, safe bool, attempt Attempt[C]) error {
 	var err error = &status.NotSent{Err: errors.New("no store is known")}
 	for _, addr := range s.leaderFirst(addrs) {

@@ -25,7 +25,7 @@ type Book struct {
 
 type deadline struct {
 	incarnation terms.Incarnation
-	// The deadline never decreases unless the AllocSvr restarts.
+	// A session's lease deadline can move earlier only when its AllocSvr restarts.
 	at time.Duration
 }
 
@@ -75,9 +75,9 @@ func (b *Book) initialDeadline() time.Duration {
 	return b.led + b.ttl + b.margin
 }
 
-// Expired returns the sessions whose leases have expired. The caller must pass all live sessions. A
-// session seen for the first time gets a full lease from now, so a new leader must call Expired
-// right after Lead.
+// Expired returns the sessions whose leases have expired. The caller must pass all live sessions.
+// Expired also starts the lease of any session that is new to the Book, so a new leader must call
+// it right after Lead.
 func (b *Book) Expired(now time.Duration, live []Session) []Session {
 	var out []Session
 	for _, s := range live {

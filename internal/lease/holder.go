@@ -36,8 +36,8 @@ func NewHolder(ttl, margin time.Duration) *Holder {
 	return h
 }
 
-// SetLength sets the length of future leases. It also cuts the current lease to that length,
-// because the leader may switch to the new length at the next heartbeat.
+// SetLength changes the lease length. It also shortens the current lease if necessary, because the
+// leader may apply the new length as soon as the next heartbeat.
 func (h *Holder) SetLength(now, ttl, margin time.Duration) {
 	h.ttl, h.margin = ttl, margin
 	h.until.Store(min(h.until.Load(), int64(now+ttl-margin)))

@@ -17,7 +17,6 @@ const (
 // expired.
 func TestLeaseHolderStopsBeforeLeaderConsidersLeaseExpired(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		// The dangerous case is a holder clock that runs slower than the leader's.
 		skew := rapid.Float64Range(1-float64(margin)/float64(ttl)+0.001, 1.1).Draw(t, "holder rate / leader rate")
 		leaderRate := rapid.Float64Range(0.9, 1.1).Draw(t, "leader rate")
 		offset := time.Duration(rapid.Int64Range(0, int64(time.Hour)).Draw(t, "holder clock offset"))

@@ -16,8 +16,7 @@ func Margin(ttl time.Duration) time.Duration { return ttl / 10 }
 
 // RaftTimeoutMax returns the longest Raft election timeout that is safe with a lease of ttl.
 //
-// A deposed leader can still acknowledge heartbeats for up to one election timeout, because Raft's
-// leadership check may count old follower replies. A lease renewed that way lasts ttl − margin.
-// The new leader waits ttl + margin before it reassigns keys. The election timeout must fit in the
-// difference, which is two margins.
+// A deposed leader may keep renewing leases for one election timeout. Those leases must end before
+// the new leader reassigns keys. A lease lasts ttl − margin and the new leader waits ttl +
+// margin, which leaves two margins for the timeout.
 func RaftTimeoutMax(ttl time.Duration) time.Duration { return 2 * Margin(ttl) }

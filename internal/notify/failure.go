@@ -29,5 +29,5 @@ func (f *Failure) Err() error {
 	return f.err
 }
 
-// Done is closed once the failure is set.
+// Done returns a channel that is closed when Set records an error.
 func (f *Failure) Done() <-chan struct{} { return f.c }

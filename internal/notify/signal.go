@@ -19,7 +19,7 @@ func (s *Signal) Wait() <-chan struct{} {
 	return s.c
 }
 
-// Give broadcasts the signal, by closing the channel that Wait has returned so far.
+// Give wakes all current waiters.
 func (s *Signal) Give() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

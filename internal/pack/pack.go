@@ -11,7 +11,7 @@ func Uvarint[T ~uint8 | ~uint16 | ~uint32 | ~uint64](b []byte, v T) []byte {
 	return binary.AppendUvarint(b, uint64(v))
 }
 
-// Len appends the item count of a list.
+// Len appends a list's length to b, as a varint.
 func Len(b []byte, n int) []byte { return binary.AppendUvarint(b, uint64(n)) }
 
 // Bool appends one byte.

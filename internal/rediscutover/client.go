@@ -114,8 +114,8 @@ func (m *Marks) batch(n int) (keys []string, args []any) {
 }
 
 var (
-	// ErrLost reports that the cutover's state in Redis is missing, or has been rolled back to an
-	// earlier phase than this cluster has recorded.
+	// ErrLost reports that Redis has lost data: its record of the cutover is missing or out of
+	// date.
 	ErrLost = errors.New("it has lost writes or is another server, so matching keys are refused: " +
 		"import the counters from your database, then run seqctl cutover here --lost")
 	// ErrStarting reports that the cutover is still starting. Nodes that do not know of it yet may
@@ -140,8 +140,7 @@ func errorContains(err error, words ...string) bool {
 	return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(err.Error(), word) })
 }
 
-// failed wraps a Redis error in an *Error. Pass true if the failed call may have incremented a
-// counter.
+// failed wraps a Redis error. counts is true if the failed command may have incremented a counter.
 func (m *Marks) failed(err error, counts bool) *Error {
 	e := &Error{Code: seqpb.Code_CODE_UNAVAILABLE, Err: err, addr: m.at.Addr}
 	var op *net.OpError

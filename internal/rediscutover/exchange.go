@@ -29,14 +29,14 @@ type Op string
 const (
 	// Read returns the key's value without changing anything in Redis.
 	Read Op = "read"
-	// Count increments the key by Key.Arg if Redis currently allocates the numbers. Otherwise the
-	// caller must allocate from this cluster, and then call Marks.Confirm.
+	// Count adds Key.Arg to the counter in Redis. If this cluster has taken over allocation, Count
+	// adds nothing: the caller must allocate from the cluster and call Marks.Confirm.
 	Count Op = "count"
-	// Raise advances the key's counter to Key.Arg. Seed does so only if the key exists neither in
-	// Redis nor in this cluster.
+	// Raise advances the counter to Key.Arg. Seed is the same, but applies only to a key that does
+	// not exist yet in Redis or in this cluster.
 	Raise Op = "raise"
 	Seed  Op = "seed"
-	// Follow hands the key over to Redis or to this cluster, whichever currently allocates.
+	// Follow completes the key's handover between Redis and this cluster, without allocating.
 	Follow Op = "follow"
 )
 
@@ -46,8 +46,8 @@ type Key struct {
 	Op   Op
 	Arg  terms.Seq
 
-	// Before and After are the key's value before and after the operation. The value is the higher
-	// of the counters in Redis and in this cluster.
+	// Before and After are the key's counter before and after the operation. If Redis and this
+	// cluster disagree, the higher value is used.
 	Before, After terms.Seq
 	// Existed is true if the key existed, in Redis or this cluster, before the operation. Exists is
 	// true if it exists afterwards.
@@ -63,9 +63,9 @@ type Turn int64
 // Here reports whether this cluster, rather than Redis, allocates during this phase of the cutover.
 func (t Turn) Here() bool { return t%2 == 1 }
 
-// To detect data loss in Redis, the cluster keeps a copy of the cutover's phase number in a
-// counter. A restore from backup adds a margin to every counter. The phase number is therefore
-// shifted left by fenceShift bits, so that the margin does not change it.
+// The cluster stores the cutover's phase number in the high bits of an ordinary counter, to detect
+// data loss in Redis. A restore from backup increases every counter, and the fenceShift low bits
+// absorb that increase.
 const fenceShift = 30
 
 // Database returns the mapping from the cutover's Redis keys to this cluster's spaces.
@@ -101,8 +101,8 @@ func (m *Marks) Exchange(ctx context.Context, keys []Key) (Turn, error) {
 			behind = append(behind, it)
 		}
 	}
-	// Record a new phase number in the cluster before the cluster allocates in that phase. A phase
-	// in which Redis allocates is recorded only when Exchange is called with no keys.
+	// The cluster must record a switch from Redis before it allocates any number. A switch back to
+	// Redis is recorded only by a call without keys.
 	if fence.To = terms.Seq(turn) << fenceShift; fence.To > fence.Value && (turn.Here() || len(keys) == 0) {
 		behind = append(behind, fence)
 	}

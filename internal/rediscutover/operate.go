@@ -13,8 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/redispin"
 )
 
-// Begin creates the cutover's state in Redis. Requests for the keys being migrated are then
-// rejected until Marks.Turn selects whether Redis or this cluster allocates.
+// Begin records the start of the cutover in Redis. Requests for the keys being migrated fail from
+// then until the first call to Marks.Turn.
 func (m *Marks) Begin(ctx context.Context, clusterID string) error {
 	fence, err := m.fence(ctx)
 	if err != nil {
@@ -38,8 +38,8 @@ func (m *Marks) Recover(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// The new phase number must exceed all earlier ones. The cluster's record of them may be
-	// incomplete (version 0.2.0), so also use the clock as a lower bound.
+	// The new phase number must exceed all earlier ones. Version 0.2.0 did not record them all, so
+	// the current time serves as a second lower bound.
 	turn := max(int64(fence)+2, 2*time.Now().Unix()) | 1
 	if err := m.c.HSet(ctx, access.CutoverKey(""), "id", m.at.ID, "turn", turn).Err(); err != nil {
 		return m.failed(err, false)
@@ -68,15 +68,15 @@ func (m *Marks) Leave(ctx context.Context, node string) error {
 
 // State describes the progress of a cutover.
 type State struct {
-	// Here is set if this cluster, rather than Redis, currently allocates the numbers.
+	// Here is true if this cluster allocates the numbers, and false if Redis does.
 	Here bool
 	// Starting is true from Marks.Begin until the first call to Marks.Turn.
 	Starting bool
 	// Unfinished is true if allocation was switched to or from Redis, but some keys may not have
 	// been handed over yet.
 	Unfinished bool
-	// Restarted is set if Redis' replication ID changed while this cluster was allocating, which
-	// means that Redis may have lost keys.
+	// Restarted is true if Redis may have lost keys, because it restarted or failed over while this
+	// cluster was allocating.
 	Restarted bool
 	// Nodes holds the names of the nodes that have called Join.
 	Nodes map[string]bool
@@ -119,11 +119,11 @@ func (m *Marks) Turn(ctx context.Context, here bool) error {
 	if err := turnScript.Run(ctx, m.c, keys, append(args, int64(fence), here)...).Err(); err != nil {
 		return m.failed(err, false)
 	}
-	_, err = m.Exchange(ctx, nil) // copies the new phase number from Redis to this cluster
+	_, err = m.Exchange(ctx, nil) // records the switch in this cluster too
 	return err
 }
 
-// Finish records that all keys have been handed over since the last call to Marks.Turn.
+// Finish records in Redis that every key has been handed over, which clears State.Unfinished.
 func (m *Marks) Finish(ctx context.Context) error {
 	if err := m.c.HDel(ctx, access.CutoverKey(""), "unfinished").Err(); err != nil {
 		return m.failed(err, false)
@@ -170,8 +170,8 @@ func (m *Marks) scanOn(ctx context.Context, conn *redis.Conn, each func(keys []s
 	}
 }
 
-// ExchangeAll hands all of the cutover's keys over to Redis or to this cluster, whichever currently
-// allocates. It passes each page of keys to the report callback.
+// ExchangeAll completes the handover of every key between Redis and this cluster. It calls report
+// for each page of keys.
 func (m *Marks) ExchangeAll(ctx context.Context, report func(page []Key)) error {
 	return m.scan(ctx, func(names []string) error {
 		page := make([]Key, len(names))

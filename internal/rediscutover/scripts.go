@@ -92,9 +92,8 @@ end
 return out
 `)
 
-// confirmScript records in Redis the numbers that this cluster has already allocated. ARGV[2] is
-// the cutover phase in which they were allocated. For each number, it returns 1 if the client may
-// receive it, and otherwise 0.
+// confirmScript is the Redis side of Marks.Confirm. For each allocated number, it returns 1 if the
+// number may be given to the client, and 0 if it must be discarded.
 var confirmScript = redis.NewScript(shared + `
 local was = tonumber(ARGV[2])
 local out = {}
@@ -148,7 +147,8 @@ redis.call('HSET', KEYS[1], 'id', ARGV[1], 'turn', ARGV[2], 'cluster', ARGV[3], 
 return 1
 `)
 
-// probeScript tries every command of a cutover on the scratch key KEYS[2], and leaves nothing behind.
+// probeScript checks that Redis supports every command that a cutover needs. It uses KEYS[2] as a
+// temporary key.
 var probeScript = redis.NewScript(`
 redis.call('DEL', KEYS[2])
 for _, c in ipairs({

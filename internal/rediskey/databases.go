@@ -41,7 +41,7 @@ func ParseDatabases(entries []string) (Databases, error) {
 	return dbs, nil
 }
 
-// String lists the entries, separated by spaces.
+// String formats the mapping as in "3=uid+conv 4=orders".
 func (dbs Databases) String() string {
 	var entries []string
 	for _, n := range slices.Sorted(maps.Keys(dbs)) {

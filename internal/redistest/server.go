@@ -98,7 +98,7 @@ func (s *Server) end(by os.Signal) {
 	}
 }
 
-// Again restarts a stopped server from the data that it saved to disk.
+// Again restarts a stopped redis-server, which reloads its data from disk.
 func (s *Server) Again() {
 	s.t.Helper()
 	if !s.run() {

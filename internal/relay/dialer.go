@@ -198,8 +198,8 @@ func (d *Dialer) ask(ctx context.Context, server string, q Request) (c net.Conn,
 	return nil, r, err
 }
 
-// behindProxy reports whether the servers are reached through a proxy, a port mapping or from
-// another machine. It is false if no server answers the probe, as with older releases.
+// behindProxy reports whether the servers are on another machine, or behind a proxy or port
+// mapping. It returns false if no server answers, which is the case for older releases.
 func (d *Dialer) behindProxy() bool {
 	d.probeMu.Lock()
 	defer d.probeMu.Unlock()

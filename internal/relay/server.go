@@ -20,7 +20,7 @@ func Accept(client net.Conn, open func(Request) (net.Conn, error)) (target net.C
 	if err != nil {
 		r.Error, target = err.Error(), nil
 	}
-	_ = writeMessage(client, "", r) // a write error will surface in the Splice function
+	_ = writeMessage(client, "", r) // a broken connection is detected later, when data is copied
 	return target
 }
 

@@ -68,7 +68,6 @@ func TestErrorNamesUnreachableAdminPort(t *testing.T) {
 	}
 }
 
-// The length byte may have any value, because the port could belong to an unrelated service.
 func TestAdminAddressReplyOfAnyLengthIsRead(t *testing.T) {
 	for n := range 256 {
 		asks, answers := net.Pipe()

@@ -25,7 +25,7 @@ import (
 
 const connectTimeout = time.Second
 
-// link is the Kitex connection pool for one address, shared by the clients of all services.
+// link is a connection pool for one server address. All RPC services share it.
 type link struct {
 	addr    string
 	conns   conns
@@ -33,7 +33,6 @@ type link struct {
 	token   func() string
 	cluster ClusterPin
 
-	// base is the parent context of all streams. Closing the link cancels it.
 	base   context.Context
 	cancel context.CancelFunc
 	mu     sync.Mutex
@@ -257,8 +256,7 @@ func (w *Watch[T]) Close() error {
 	return nil
 }
 
-// fixedAddr is a Kitex proxy that supplies a fixed address. It avoids a resolver and a load
-// balancer, with their caches and goroutines.
+// fixedAddr makes Kitex dial one address, without the overhead of a resolver and a load balancer.
 type fixedAddr struct{ instance discovery.Instance }
 
 func (fixedAddr) Configure(*proxy.Config) error { return nil }

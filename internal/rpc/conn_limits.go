@@ -92,7 +92,7 @@ func (c *guestConn) trackHTTP2() {
 // and all other calls each have their own counter.
 type connCalls struct {
 	all, routes, open atomic.Int32
-	// refused counts the calls rejected since the last authorized one.
+	// refused is the number of consecutive rejected calls.
 	refused atomic.Int32
 	guest   *connlimit.Guest
 }

@@ -79,7 +79,7 @@ func (s *conns) toAdmin(c net.Conn, address string, timeout time.Duration) (net.
 	if c, err = s.relay.DialAdmin(address, at, timeout); err == nil {
 		name := at
 		if _, relayed := c.(*relay.Conn); relayed {
-			name = address // A tunnel through a load balancer may reach any node, so verify the certificate against the address first dialed.
+			name = address // Behind a load balancer any node may answer, so the certificate must match the load balancer's address.
 		}
 		c, err = s.secure(c, name, timeout)
 	}

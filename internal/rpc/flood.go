@@ -21,18 +21,16 @@ const (
 
 // These are the per-connection rate limits for frames that cause work but carry no request.
 var (
-	// resetsAllowed limits the rate of stream resets, which come in bursts when calls time out.
-	// Each call adds one token to the bucket and each reset takes two, so a client may always reset
-	// half of its calls.
+	// resetsAllowed limits the rate of HTTP/2 stream resets. Each call increases the allowance, so
+	// a client whose calls time out may always reset half of them.
 	resetsAllowed = allowance{first: 200, most: 2000, perSecond: 100}
-	// The limit on control frames is high, because busy gRPC clients send a ping per round trip. A
-	// SETTINGS frame costs more tokens, because the server must apply it to every stream.
+	// idleAllowed limits HTTP/2 control frames. It is high because busy gRPC clients ping often.
+	// SETTINGS frames are expensive to apply, so each counts as settingsCost frames.
 	idleAllowed  = allowance{first: 20_000, most: 20_000, perSecond: 10_000}
 	settingsCost = 200
 )
 
-// allowance holds a token bucket's initial size, capacity and refill rate. The timed refill happens
-// only when the bucket runs out.
+// allowance holds a token bucket's initial size, capacity and refill rate.
 type allowance struct{ first, most, perSecond int }
 
 type tokenBucket struct {
@@ -95,14 +93,14 @@ type http2Scan struct {
 	block int
 
 	resets, idle tokenBucket
-	// Track the streams on which the client may still send data. The scanner must reject data on
-	// any other stream, because Kitex would buffer it.
+	// unended holds the HTTP/2 streams that the client has left open. Data on any other stream must
+	// be rejected, because Kitex would buffer it.
 	unended map[uint32]struct{}
 	// active is called for each request and message from the client.
 	active func()
 }
 
-// scan must be called with all bytes read from the connection, in order.
+// scan detects floods of HTTP/2 frames. It must see every byte that the client sends, in order.
 func (s *http2Scan) scan(b []byte) error {
 	for len(b) > 0 {
 		if n := min(s.skip, len(b)); n > 0 {

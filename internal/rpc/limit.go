@@ -27,8 +27,7 @@ const (
 	// maximum message size.
 	budgetMessages = 64
 	// Messages of up to smallMessageBytes do not count toward the shared memory limit.
-	smallMessageBytes = 64 << 10
-	// These limits apply per connection. Each stream has its own window of unread bytes.
+	smallMessageBytes   = 64 << 10
 	maxStreamsPerConn   = 1024
 	streamWindowBytes   = 128 << 10
 	connWindowBytes     = 1 << 20

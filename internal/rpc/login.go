@@ -18,8 +18,8 @@ const (
 	// tokenHeader carries the login token, as in "Bearer seq_…".
 	tokenHeader = "authorization"
 	bearer      = "Bearer "
-	// forHeader identifies the client on whose behalf a node forwards a call: its address, a space
-	// character, and its user name, if any. The header is trusted only if the caller is a node.
+	// forHeader holds "ADDRESS USER" of the original client when a node forwards a call. The header
+	// is trusted only if the caller is a node.
 	forHeader = "seqsvr-for"
 )
 
@@ -57,8 +57,8 @@ func loginOf(ctx context.Context, g *access.Guard) *access.Login {
 	return l
 }
 
-// admit authorizes a call. It also returns a function that repeats the check, for long-running
-// streams.
+// admit authorizes a call. Long-running streams use the returned function to check that the caller
+// still has permission.
 func admit(ctx context.Context, g *access.Guard, ri rpcinfo.RPCInfo) (_ context.Context, allowed func() error, err error) {
 	if g == nil {
 		return ctx, nil, nil

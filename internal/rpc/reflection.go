@@ -67,8 +67,7 @@ func (m *rawMessage) Unmarshal(in []byte) error {
 // reflectionRequestMax limits the size of a request, which holds little more than a name.
 const reflectionRequestMax = 4096
 
-// serve answers one stream until the client or the server ends it. It receives in a separate
-// goroutine, so that a server stop interrupts the wait for the next request.
+// serve reads requests in a separate goroutine, so that an idle stream cannot block shutdown.
 func (r *reflection) serve(ctx context.Context, stopping context.Context, stream streaming.Stream) error {
 	got := make(chan error)
 	var req rawMessage

@@ -64,9 +64,8 @@ type Options struct {
 	// HandshakeTimeout is how long a new connection may take to identify its protocol. The default
 	// is 10 s.
 	HandshakeTimeout time.Duration
-	// Admin is the address of the node's admin port, which clients can ask for. The form is
-	// HOST:PORT, or :PORT for the same host. It is empty if this server serves the admin API
-	// itself.
+	// Admin is the address that the server gives to clients that ask for the node's admin port:
+	// HOST:PORT, or :PORT for the same host. Leave it empty if this server serves the admin API.
 	Admin string
 	// Relay opens tunnels to other nodes for clients. If it is nil, tunnels are disabled.
 	Relay OpenRelay
@@ -75,7 +74,8 @@ type Options struct {
 	TLS *tls.Config
 	// Guard authorizes calls. If it is nil, all calls are allowed.
 	Guard *access.Guard
-	// Identity lets the server refuse calls that are meant for another cluster; nil to serve all.
+	// Identity supplies the node's cluster ID, so that the server can reject calls meant for
+	// another cluster. If it is nil, the check is skipped.
 	Identity frames.Identity
 	// Metrics receives the connection counts and the calls that Guard refuses; nil for none.
 	Metrics *dispatch.Metrics

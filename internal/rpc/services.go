@@ -155,7 +155,7 @@ type AdminConn struct {
 	*link
 	*adminCalls
 	*setAdminCalls
-	// Admin and SetAdmin make unary calls by method name, for forwarding.
+	// Admin and SetAdmin are the underlying Kitex clients, which can call a method by its name.
 	Admin, SetAdmin kitex.Client
 }
 

@@ -33,8 +33,7 @@ type transport struct {
 	handshakeTimeout time.Duration
 	log              *zap.Logger
 
-	grpc remote.ServerTransHandler
-	// admin is the node's admin address, or empty if this port serves the admin API.
+	grpc   remote.ServerTransHandler
 	admin  string
 	relay  OpenRelay
 	frames *frames.Service
@@ -52,7 +51,7 @@ type transport struct {
 	ln       net.Listener
 	// conns maps each open connection to its frames.ServerConn, which is nil for other protocols.
 	conns map[net.Conn]*frames.ServerConn
-	// serving counts the open connections, and activating those that are still in their handshake.
+	// serving tracks all open connections. activating tracks the connections still in a handshake.
 	serving                sync.WaitGroup
 	activating             sync.WaitGroup
 	count                  atomic.Int64
@@ -196,8 +195,8 @@ func (t *transport) serve(c *guestConn) {
 	}
 }
 
-// readPreface returns the 8 bytes that identify a connection's protocol. Before those bytes, a
-// client may announce that it is relayed, and may ask for the admin address.
+// readPreface returns the 8 bytes that identify a connection's protocol. It first handles two
+// optional prefixes: the marker of a tunneled connection, and a request for the admin address.
 func (t *transport) readPreface(c net.Conn) (head []byte, relayed, ok bool) {
 	head = make([]byte, 8)
 	read := func() bool {

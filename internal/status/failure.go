@@ -44,7 +44,7 @@ func FailureOf(err error) *Failure {
 	return &Failure{Code: CodeOf(err), Message: err.Error()}
 }
 
-// At converts f to a protobuf message, as the failure of the i-th key of a request.
+// At converts f to a protobuf message. The argument is the index of the failed key in the request.
 func (f *Failure) At(i int) *seqpb.Failure {
 	return &seqpb.Failure{Index: uint32(i), Code: f.Code, Message: f.Message, OwnerAddr: f.Owner, OwnerSet: f.Set, Epoch: uint64(f.Epoch), Reserving: f.Reserving}
 }

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// After disaster recovery, a Set's bootstrap ID has the form TIMESTAMP-RANDOM~ORIGINAL_ID. The
-// original ID lets a store that was offline recognize its own Set. The timestamp shows which of two
-// recoveries is newer.
+// A Set gets a unique bootstrap ID when it is created. Disaster recovery replaces that ID with
+// TIMESTAMP-RANDOM~ORIGINAL_ID. The timestamp orders recoveries, and the original ID lets a store
+// that missed the recovery recognize its Set.
 const lineageSeparator = "~"
 
 // Successor returns the bootstrap ID that replaces the given one after a disaster recovery.
@@ -26,8 +26,8 @@ func origin(id string) string { return id[strings.Index(id, lineageSeparator)+1:
 // Recovered reports whether a bootstrap ID was assigned by a disaster recovery.
 func Recovered(id string) bool { return strings.Contains(id, lineageSeparator) }
 
-// Supersedes reports whether the first bootstrap ID comes from a later disaster recovery of the
-// same Set than the second ID.
+// Supersedes reports whether two bootstrap IDs belong to the same Set and the first is newer. A Set
+// gets a new bootstrap ID with each disaster recovery.
 func Supersedes(id, old string) bool {
 	return Recovered(id) && origin(id) == origin(old) && (!Recovered(old) || id > old)
 }

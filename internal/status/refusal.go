@@ -7,8 +7,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Refusal returns the message with which a StoreSvr reports that it did not execute a request, and
-// why.
+// Refusal builds the protobuf message that a StoreSvr sends when it rejects a request.
 func Refusal(code seqpb.RefusalCode, format string, args ...any) *seqpb.Refusal {
 	return &seqpb.Refusal{Code: code, Message: fmt.Sprintf(format, args...)}
 }
@@ -18,7 +17,7 @@ func Invalid(format string, args ...any) *seqpb.Refusal {
 	return Refusal(seqpb.RefusalCode_REFUSAL_INVALID, format, args...)
 }
 
-// Refused wraps a Refusal as an error. The request was not executed.
+// Refused is the error for a request that a StoreSvr rejected without executing it.
 type Refused struct{ *seqpb.Refusal }
 
 func (e *Refused) Error() string { return e.Message }

@@ -6,7 +6,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// Released binaries store, send or match the texts in this file, so the texts must not change.
+// Do not change the strings in this file: released versions store them and compare against them.
 
 // UnknownAlloc starts the error message for an RPC that names an AllocSvr that is not in the Set.
 const UnknownAlloc = "there is no allocsvr"
@@ -17,24 +17,22 @@ func IsUnknownAlloc(r *seqpb.Refusal) bool {
 	return r.GetCode() == seqpb.RefusalCode_REFUSAL_INVALID && strings.HasPrefix(r.GetMessage(), UnknownAlloc)
 }
 
-// FoundClosed is the status text of a Set that was created with the found_closed setting. Such a
-// Set serves nothing until it is restored or reopened.
+// FoundClosed is the reason that a new Set gives for not serving when it was configured to wait for
+// a backup to be restored (the found_closed setting). An operator must restore or reopen the Set.
 const FoundClosed = "it was bootstrapped with found_closed and waits for a restore"
 
-// foundClosedV1 is the wording of FoundClosed in data written by version 0.2.0.
+// foundClosedV1 is the text that version 0.2.0 stored instead of the FoundClosed constant.
 const foundClosedV1 = "it was founded closed, for a backup to be restored"
 
-// AwaitsRestore reports whether a Set's status text says that the Set was created empty and is
-// waiting to be restored from a backup.
+// AwaitsRestore reports whether a Set is not serving because it is new and waits for a restore.
 func AwaitsRestore(reason string) bool { return reason == FoundClosed || reason == foundClosedV1 }
 
 const newerBackup = "its data was rolled back: there is a newer backup"
 
-// NewerBackup returns the status text of a Set that stopped serving because its leader found a
-// backup that is newer than the Set's data.
+// NewerBackup formats the reason why a Set stops serving when a backup file is newer than its data.
 func NewerBackup(node, file string) string { return newerBackup + ", " + file + " on " + node }
 
-// HasNewerBackup reports whether a Set's status text says that a backup is newer than its data.
+// HasNewerBackup reports whether a Set stopped serving because a backup is newer than its data.
 func HasNewerBackup(reason string) bool { return strings.HasPrefix(reason, newerBackup) }
 
 // NeedsRestore reports whether a Set that stopped serving for the given reason should be restored

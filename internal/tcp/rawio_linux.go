@@ -56,7 +56,7 @@ func (c *rawConn) Read(b []byte) (int, error) {
 
 func (c *rawConn) Write(b []byte) (int, error) { return c.run("write", &c.out, c.raw.Write, b) }
 
-// run returns the same errors as net.TCPConn.
+// run performs one read or write, and wraps errors in the same way as net.TCPConn.
 func (c *rawConn) run(op string, t *transfer, poll func(func(uintptr) bool) error, b []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -7,19 +7,18 @@ import (
 	"time"
 )
 
-// SwitchOverlap is the transition period after a space's exact mode is turned on or off. During
-// this period, both the stores and the AllocSvr check for duplicate request IDs, because a client
-// may retry a request that it first sent in the other mode.
+// SwitchOverlap is how long both the stores and the AllocSvr check for duplicate requests after a
+// space's Exact setting changes. A client may retry a request that it sent before the change.
 const SwitchOverlap = time.Minute
 
-// Overlaps reports whether the space's exact mode was toggled within the last SwitchOverlap.
+// Overlaps reports whether the space's Exact setting changed recently (within SwitchOverlap).
 func (s *Space) Overlaps() bool {
 	return s.SwitchedMS != 0 && time.Now().UnixMilli() < s.SwitchedMS+SwitchOverlap.Milliseconds()
 }
 
-// RequestsSinceMS returns the Unix time in ms before which request IDs may have been forgotten,
-// because exact mode was turned on or off. Nodes may learn of the change late. So once
-// SwitchOverlap has passed, the result is the time of the change plus SwitchOverlap.
+// RequestsSinceMS returns the Unix time in ms since which retried requests can be detected.
+// Changing the space's Exact setting resets this time. When the transition period (SwitchOverlap)
+// ends, the time moves to the end of that period, because nodes may have seen the change late.
 func (s *Space) RequestsSinceMS() uint64 {
 	if s.SwitchedMS == 0 || s.Overlaps() {
 		return uint64(s.SwitchedMS)
@@ -30,8 +29,9 @@ func (s *Space) RequestsSinceMS() uint64 {
 // generatedMark is the first byte of every request ID that an IDSource generates.
 const generatedMark = 0xe5
 
-// IDSource generates request IDs for calls that have none, in spaces that use exact mode. The first
-// ID is random except for 12 fixed marker bits. Each later ID adds one to the last 64 bits.
+// IDSource generates request IDs for callers that supply none. It is used for exact spaces, in
+// which the stores commit every allocation. The IDs count up from a random start, and 12 fixed bits
+// mark them as generated.
 type IDSource struct {
 	prefix [16]byte
 	count  atomic.Uint64

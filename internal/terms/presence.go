@@ -5,14 +5,14 @@ package terms
 type Presence uint8
 
 const (
-	// presentAtZero marks a key that exists because a client explicitly set it to 0.
+	// presentAtZero means that a client set the key's counter to 0, so the key exists.
 	presentAtZero Presence = iota + 1
-	// absentAboveZero marks a key that was never used but has a counter above 0. This happens
-	// because a restore from backup advances all counters, including unused ones.
+	// absentAboveZero means that the key does not exist although its counter is above 0. Restoring
+	// a backup advances the counters of all keys, even unused ones.
 	absentAboveZero
 )
 
-// PresenceOf encodes whether a key exists, given the value of its counter.
+// PresenceOf returns the Presence value for a key with the given existence and counter.
 func PresenceOf(exists bool, counter Seq) Presence {
 	switch {
 	case exists == (counter > 0):
@@ -26,8 +26,8 @@ func PresenceOf(exists bool, counter Seq) Presence {
 // Exists reports whether a key exists, given the value of its counter.
 func (p Presence) Exists(counter Seq) bool { return p == presentAtZero || p == 0 && counter > 0 }
 
-// Record stores p as the Presence of key i in a reply with n keys. The list stays nil as long as
-// all values are zero.
+// Record sets element i of the list to p. It allocates the list, with n elements, only when the
+// first nonzero value is recorded.
 func (p Presence) Record(list *[]uint32, i, n int) {
 	if p == 0 {
 		return
@@ -38,7 +38,7 @@ func (p Presence) Record(list *[]uint32, i, n int) {
 	(*list)[i] = uint32(p)
 }
 
-// PresenceAt returns the Presence at index i of a reply's list, or zero if the list is too short.
+// PresenceAt returns element i of the list, or zero if the list is too short.
 func PresenceAt(list []uint32, i int) Presence {
 	if i >= len(list) {
 		return 0

@@ -39,7 +39,7 @@ type (
 // language can represent it.
 const MaxSeq Seq = 1<<63 - 1
 
-// BlockShift is the base-2 logarithm of the number of adjacent positions that share a section.
+// BlockShift is the base-2 logarithm of BlockSize.
 const BlockShift = 8
 
 // BlockSize is the number of consecutive uids that share a section and a page of shared memory.
@@ -54,9 +54,10 @@ func SectionOf(p Position, sections uint32) Section {
 	return Section((uint64(p) >> BlockShift) % uint64(sections))
 }
 
-// Key identifies one counter. For a uid up to DenseUIDMax, Hi is the uid and Lo is 0. For a larger
-// uid, Hi is its hash and Lo is nonzero. For a name, Hi and Lo are the first 128 bits of
-// SHA-256(space ‖ 0 ‖ name). Hi is the key's Position in all cases.
+// Key identifies one counter. The fields Hi and Lo hold:
+//   - for a uid up to DenseUIDMax, the uid and 0;
+//   - for a larger uid, its hash and a nonzero value;
+//   - for a name, the first 128 bits of SHA-256(space ‖ 0 ‖ name).
 type Key struct {
 	Space  SpaceID
 	Hi, Lo uint64
@@ -138,8 +139,8 @@ type Space struct {
 	Kind Kind
 	// MaxUID is the largest uid; meaningful for KindUID only.
 	MaxUID uint64
-	// Unhashed is true for spaces created in store format 1. Such a space never hashes uids, not
-	// even those above DenseUIDMax.
+	// Unhashed turns off the hashing of large uids. It is set for spaces that were created with
+	// version 1 of the storage format.
 	Unhashed bool `since:"2"`
 	// Exact is true if the stores commit each allocation, instead of reserving ranges in advance.
 	Exact bool `since:"4"`
@@ -178,20 +179,21 @@ func ParseSpace(text string) (s Space, err error) {
 	return s, nil
 }
 
-// Declared returns a copy of the space with only its ID, Name, Kind and MaxUID set.
+// Declared returns a copy of the space without the fields that the cluster sets at run time. Only
+// the ID, name, kind and largest uid remain.
 func (s Space) Declared() Space {
 	s.Unhashed = false
 	return s.Layout()
 }
 
-// Layout returns the space with only its immutable fields.
+// Layout returns a copy of the space in which the settings that can change later are cleared.
 func (s Space) Layout() Space {
 	s.Exact, s.SwitchedMS = false, 0
 	return s
 }
 
-// DenseUIDMax is the largest uid that is stored in numeric order, which is compact because small
-// uids are usually consecutive. Larger uids, such as Snowflake IDs, are hashed like names.
+// DenseUIDMax is the largest uid that is not hashed. Small uids are usually consecutive, so storing
+// them in order saves space. Larger uids, such as Snowflake IDs, are hashed.
 const DenseUIDMax = 1<<32 - 1
 
 // DefaultMaxUID is the largest uid of a space that does not configure one.
@@ -222,8 +224,8 @@ func (s Space) UID(uid uint64) (Key, error) {
 	if uid <= DenseUIDMax || s.Unhashed {
 		return Key{Space: s.ID, Hi: uid}, nil
 	}
-	// Adjust the hash so that it exceeds DenseUIDMax and differs from the uid. This keeps Key.Lo
-	// nonzero, which distinguishes hashed uids from unhashed ones.
+	// Force the hash to be larger than any unhashed uid, and to differ from its own uid. The XOR of
+	// the two is then nonzero, which marks the key as hashed.
 	hi := mix(uid)&^1 | ^uid&1 | (DenseUIDMax + 1)
 	return Key{Space: s.ID, Hi: hi, Lo: hi ^ uid}, nil
 }

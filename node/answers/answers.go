@@ -20,12 +20,11 @@ type Allocated struct {
 	// Hole is the range of skipped numbers directly before the first allocated number. It is set
 	// only if Discontinuity is true.
 	Hole *Hole `json:"hole,omitempty"`
-	// WindowSince is the time since which the key's owner has recorded request IDs to detect
-	// retries.
+	// WindowSince is a timestamp. Retries are detected only for requests first sent after it.
 	WindowSince string `json:"window_since,omitempty"`
 }
 
-// Hole is a gap: the skipped numbers from From to To, inclusive.
+// Hole is a range of skipped sequence numbers. Both bounds are inclusive.
 type Hole struct {
 	From int64 `json:"from"`
 	To   int64 `json:"to"`
@@ -58,13 +57,13 @@ type Difference struct {
 	Last    int64  `json:"last"`
 	Current int64  `json:"current"`
 	Missing int64  `json:"missing"`
-	// InHoles is how many of the Missing numbers lie in recorded gaps, and so were probably never
-	// issued. It is -1 if the stores could not be queried.
+	// InHoles counts the missing numbers that the cluster recorded as skipped, and so probably
+	// never issued. It is -1 if the stores could not be queried.
 	InHoles int64 `json:"in_holes"`
-	// Ahead is the amount by which Last exceeds Current, if it does.
+	// Ahead is how far the consumer's last number is above the key's current value, or 0.
 	Ahead int64 `json:"ahead,omitempty"`
-	// Unused is true if the key has no recorded use, although Current is above 0. This happens
-	// because a restore from backup advances all counters.
+	// Unused is true if the key's counter is above 0 only because a backup was restored. A restore
+	// advances all counters, even those with no recorded use.
 	Unused bool `json:"unused,omitempty"`
 }
 
@@ -79,7 +78,7 @@ type Gaps struct {
 	Gaps []Gap  `json:"gaps"`
 }
 
-// Gap is a recorded gap, with inclusive bounds, and its cause.
+// Gap is an inclusive range of skipped sequence numbers, with the reason why they were skipped.
 type Gap struct {
 	From  int64  `json:"from"`
 	To    int64  `json:"to"`

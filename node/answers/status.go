@@ -40,11 +40,11 @@ type Set struct {
 	// Closed explains why the Set has stopped serving and must be restored or reopened. It is empty
 	// otherwise.
 	Closed string `json:"closed,omitempty"`
-	// Differ describes any mismatch between the stores' replicas of the counters.
+	// Differ is a message that is set if the stores' copies of the counters do not match.
 	Differ string `json:"differ,omitempty"`
 	// Backup is the state of the leader's automatic backups, or nil if they are disabled.
 	Backup *Backup `json:"backup,omitempty"`
-	// Said is the complete status as the Set reported it.
+	// Said is the Set's original status report, from which the other fields are derived.
 	Said health.Set `json:"-"`
 }
 

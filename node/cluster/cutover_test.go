@@ -19,13 +19,10 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// application is a Redis client that sends INCR in a loop to its current address.
 type application struct {
-	addr   atomic.Pointer[string]
-	others []string
-	given  atomic.Int64
-	// refused counts the calls that the old Redis server rejected after the cutover, and failed
-	// counts all other errors.
+	addr                   atomic.Pointer[string]
+	others                 []string
+	given                  atomic.Int64
 	calls, refused, failed atomic.Int64
 	got                    map[string][]int64
 }

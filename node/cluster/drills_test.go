@@ -255,8 +255,6 @@ func TestRecoveryProcedureForStaleReplicas(t *testing.T) {
 	d.issue(70, 100)
 }
 
-// awaitClosed waits until the Set has noticed that its stores have outdated data, and stops
-// serving.
 func (d *drill) awaitClosed() {
 	d.t.Helper()
 	ctx, cancel := context.WithTimeout(d.t.Context(), time.Minute)

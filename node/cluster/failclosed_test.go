@@ -282,7 +282,6 @@ func TestEveryProtocolRejectsBadTokensEvenWithStaleOrMissingUserList(t *testing.
 	}
 }
 
-// An additional Set must not serve before it has received the user list from the directory.
 func TestNewSetReceivesUserListBeforeServing(t *testing.T) {
 	testenv.Slow(t)
 	o := tolerantOptions(1)

@@ -35,8 +35,6 @@ func TestMachineLossRepeatsNumbersInRedisButNotInSeqsvr(t *testing.T) {
 	}
 }
 
-// countDuplicates injects a fault while clients allocate. It returns how many numbers were issued
-// twice, and how many were issued in total.
 func countDuplicates(t *testing.T, addrs []string, fault func(apps []*application)) (twice, numbers int) {
 	t.Helper()
 	apps := make([]*application, 16)

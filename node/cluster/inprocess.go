@@ -409,9 +409,9 @@ func (c *Cluster) WaitReady(ctx context.Context) error {
 
 const readyPoll = 5 * time.Millisecond
 
-// checkVersions returns an error until all Sets have upgraded to the latest cluster version. It
-// returns nil for a single Set, because that upgrades before it serves. It also returns nil if a
-// node is stopped, because that prevents the upgrade.
+// checkVersions returns an error until every Set has upgraded to the latest cluster version. The
+// check is skipped for a single Set, which upgrades before it serves, and while a stopped node
+// blocks the upgrade.
 func (c *Cluster) checkVersions() (err error) {
 	if c.opts.Sets <= 1 || slices.ContainsFunc(c.stores, func(m *member[*node.Store]) bool { return !m.running }) {
 		return nil

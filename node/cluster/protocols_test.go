@@ -64,7 +64,6 @@ func TestRedisServesEveryKeyAtAnyNode(t *testing.T) {
 	}
 }
 
-// A gRPC client knows one address and does not route keys to their owners.
 func TestGRPCServesEveryKeyAtAnyNode(t *testing.T) {
 	testenv.Slow(t)
 	c := start(t, tolerantOptions(3))
@@ -272,8 +271,6 @@ func TestDrainUnderLoadFailsNoCalls(t *testing.T) {
 	t.Log(counts)
 }
 
-// Repeating a request ID returns the same number, even if the key moved to another owner under load
-// between the two calls.
 func TestRequestIDsAreRememberedAcrossDrainsUnderLoad(t *testing.T) {
 	testenv.Slow(t)
 	c := start(t, tolerantOptions(3))

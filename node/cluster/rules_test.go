@@ -25,7 +25,6 @@ import (
 
 const callTimeout = 20 * time.Second
 
-// login is a role and its token. The role access.Open stands for a caller who has not logged in.
 type login struct {
 	role  access.Role
 	token string
@@ -112,8 +111,7 @@ func adminOf(t *testing.T, addr string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// The test sends empty requests, except for those listed here. An empty CloseSet request would take
-// the Set out of service, so an invalid one is sent instead.
+// An empty CloseSet request would take the Set out of service, so the test sends an invalid one.
 var requests = map[string][]byte{"Admin/CloseSet": append([]byte{1<<3 | 2, 0xd0, 0x0f}, bytes.Repeat([]byte("x"), 2000)...)}
 
 var packages = map[string]string{"Health": "grpc.health.v1.", "ServerReflection": "grpc.reflection.v1."}
@@ -197,7 +195,7 @@ func (l login) tryCommands(t *testing.T, addr string) {
 		}
 		rule := access.RuleOf(access.Redis, name)
 		if access.OperationOf(access.Redis, name) == "advance" && !strings.HasSuffix(name, "NX") {
-			rule = access.RaiseRule // overwriting an existing counter needs permission to advance it
+			rule = access.RaiseRule
 		}
 		var reply string
 		for args := range 4 {

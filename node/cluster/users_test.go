@@ -111,7 +111,7 @@ func TestOneTokenWorksOnEveryProtocol(t *testing.T) {
 	})
 	eventually(t, "the nodes of every Set know the users", func() bool {
 		for _, m := range c.allocs {
-			if m.node.Guard().Users().Version != 4 { // one version per change: three users added, one removed
+			if m.node.Guard().Users().Version != 4 { // the test has changed the user list four times
 				return false
 			}
 		}

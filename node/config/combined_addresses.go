@@ -92,7 +92,7 @@ func (c *Combined) resolveAddresses(k *Keys) (problems []error) {
 type listener struct {
 	flag              string
 	listen, advertise *string
-	// An internal port defaults to the client port plus this offset. It is 0 for other ports.
+	// If offset is nonzero, the listener's default port is the client port plus offset.
 	offset int
 }
 

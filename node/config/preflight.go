@@ -131,7 +131,7 @@ func checkDistinct(k *Keys, listeners []listener) (problems []error) {
 				problems = append(problems, k.Problem(l.flag, "port %d is also used by %s", port, other.describe(k)))
 			case k.given(other.flag):
 				problems = append(problems, k.Problem(other.flag, "port %d is also used by %s", port, l.describe(k)))
-			default: // Both ports are defaults, so attribute the conflict to the "listen" setting.
+			default:
 				problems = append(problems, k.Problem("listen", "%s and %s would share port %d", l.describe(k), other.describe(k), port))
 			}
 		}

@@ -14,7 +14,7 @@ type Security struct {
 	Files certs.Files
 	// Insecure allows listening beyond loopback without TLS, which gives any client full access.
 	Insecure bool
-	// s.open is a listen address that other machines can reach without TLS, if there is one.
+	// The open field holds a non-loopback address on which the node listens without TLS, if any.
 	open string
 }
 

@@ -71,7 +71,7 @@ func (c *AllocSvr) spaceSettings(settings []string) (sp allocsvr.SpaceConfig, er
 	fs := pflag.NewFlagSet("", pflag.ContinueOnError)
 	steps.Declare(fs)
 	requests.declare(fs)
-	steps, requests = c.Steps, c.Requests // restore the values that declaring the flags overwrote
+	steps, requests = c.Steps, c.Requests // declaring the flags reset both to their defaults
 	changed := map[string]bool{}
 	for _, s := range settings {
 		key, value, ok := strings.Cut(s, "=")
@@ -95,8 +95,7 @@ func (c *AllocSvr) spaceSettings(settings []string) (sp allocsvr.SpaceConfig, er
 	}
 	adapts := changed["step_min"] || changed["step_max"] || changed["step_target"]
 	if steps.Policy == policyAuto {
-		// Setting "step" implies a fixed reservation size. Setting step_min, step_max or
-		// step_target implies an adaptive one.
+		// Infer the policy from the settings that were given for this space.
 		switch {
 		case changed["step"]:
 			steps.Policy = policyFixed

@@ -22,9 +22,9 @@ type Steps struct {
 }
 
 const (
-	// policyAuto reserves ranges of a fixed size for uid keys, and sizes them by traffic for name
-	// keys. Most names are rarely used, so they get small ranges, which limits the gap if a machine
-	// is lost.
+	// policyAuto reserves a fixed count of numbers at a time for integer keys, and adapts the count
+	// to the traffic for string keys. Most string keys are rarely used, so they reserve few numbers
+	// and skip few after a machine loss.
 	policyAuto     = "auto"
 	policyFixed    = "fixed"
 	policyAdaptive = "adaptive"
@@ -41,13 +41,13 @@ func (s *Steps) Declare(fs *pflag.FlagSet) {
 	fs.DurationVar(&s.Target, "step-target", sections.DefaultTarget, "adaptive: how long one reservation should last")
 }
 
-// Check returns an error for each invalid setting. It builds the errors with the given function.
+// Check validates the settings, and returns one error for each invalid setting.
 func (s *Steps) Check(problem ProblemOf) (problems []error) {
 	add := func(key, format string, a ...any) { problems = append(problems, problem(key, format, a...)) }
 	if s.Policy != policyAuto && s.Policy != policyFixed && s.Policy != policyAdaptive {
 		add("step_policy", "%q: want auto, fixed or adaptive", s.Policy)
 	}
-	if s.Step < 1 || s.Step > stepMax { // stricter than the limit of package sections
+	if s.Step < 1 || s.Step > stepMax {
 		add("step", "%d is outside [1, 2^40]", s.Step)
 	}
 	s.adaptive().Problems(add)

@@ -202,7 +202,7 @@ func (c *StoreSvr) checkPeers(k *Keys) (problems []error) {
 			problems = append(problems, k.Problem("peers", "%q: this node's rpc_advertise is %q", text, c.RPCAdvertise))
 		}
 	}
-	if len(members.Peers) == len(c.Peers) { // A malformed entry may be this node's own.
+	if len(members.Peers) == len(c.Peers) { // Check the peer list only if every entry was parsed.
 		problems = append(problems, storeProblems(k, members.CheckPeers())...)
 	}
 	if n := len(c.Peers); n == 2 {

@@ -219,7 +219,8 @@ func (s *inspection) checkFiles() {
 	}
 }
 
-// checkBackupCoverage reports an outdated backup, unless a healthy store has a current one.
+// checkBackupCoverage reports a problem if a store's backup is outdated and no healthy store has an
+// up-to-date backup.
 func (s *inspection) checkBackupCoverage() {
 	reason := ""
 	for _, n := range s.Stores {

@@ -49,11 +49,12 @@ type Problem struct {
 // String formats the problem for a terminal.
 func (p Problem) String() string { return fmt.Sprintf("%s. %s (%s)", p.What, p.Why, p.Command) }
 
-// Set is a Set's status as reported by its leader or, if it has none, by another store.
+// Set is the status of one Set. It comes from the leader, or from another store if there is no
+// leader.
 type Set struct {
 	*seqpb.SetStatus
-	// Silent marks the stores that the caller could not reach, by ID. If it is nil, the leader's
-	// report of unreachable stores is used.
+	// Silent maps a store's ID to true if the store is unreachable. If the map is nil, reachability
+	// is taken from the leader's report.
 	Silent map[string]bool
 }
 

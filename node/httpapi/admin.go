@@ -138,7 +138,7 @@ func (a *API) undrain(w http.ResponseWriter, r *http.Request) error {
 }
 
 type rebalanceRequest struct {
-	// Set defaults to this node's Set.
+	// Set names the Set to rebalance. The default is the Set that this node belongs to.
 	Set    string `json:"set"`
 	DryRun bool   `json:"dry_run"`
 }

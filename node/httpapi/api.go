@@ -61,8 +61,8 @@ type API struct {
 const (
 	// callTimeout bounds a call, including the SDK's retries.
 	callTimeout = 5 * time.Second
-	// bodyMax and listMax are the byte limits for ordinary request bodies and for those that list
-	// keys. listsMax and watchesMax limit concurrent key list uploads and watch streams.
+	// Limits on the size of request bodies in bytes, and on the number of concurrent large uploads
+	// and watch streams. Only requests that list keys may use the larger body size.
 	bodyMax    = 4 << 10
 	listMax    = 256 << 10
 	listsMax   = 64

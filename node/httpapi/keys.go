@@ -163,8 +163,8 @@ func (a *API) advance(x *exchange) (any, error) {
 	})
 }
 
-// readKeys extracts the keys from a GET request's query string or a POST request's JSON body. The
-// list argument must point to the key list inside the struct that the body is decoded into.
+// readKeys reads the keys from the query string (GET) or the JSON body (POST). It decodes the JSON
+// into body, so list must point to a field of body or to body itself.
 func (a *API) readKeys(x *exchange, body any, list *keyList) (keys []string, single bool, err error) {
 	if x.r.Method != http.MethodPost {
 		keys, err = x.queryKeys()

@@ -142,8 +142,8 @@ func leads(s *seqpb.SetStatus, addr string) bool {
 
 const roleLeader = "leader"
 
-// setOf converts a Set's status for the console. The map holds the addresses of the stores that
-// answered. It is nil if the leader answered.
+// setOf converts a Set's status for the console. If the leader did not answer, the caller passes
+// the addresses of the stores that did; otherwise it passes nil.
 func setOf(pb *seqpb.SetStatus, heard map[string]bool) answers.ConsoleSet {
 	said := health.Set{SetStatus: pb}
 	if heard != nil {

@@ -19,7 +19,7 @@ import (
 // Kind describes how to generate and parse one kind of ID.
 type Kind struct {
 	Name string
-	// Local is true if the IDs need no cluster. Start then ignores its Counter argument.
+	// Local is true if this kind of ID can be generated without contacting the cluster.
 	Local bool
 	// Start creates a generator. Generators with the same name never produce the same ID.
 	Start func(ctx context.Context, c ids.Counter, name string) (*Generator, error)

@@ -30,7 +30,8 @@ const (
 // and name, on first use.
 type Service struct {
 	client func(context.Context) (*client.Client, error)
-	// s.starting is a lock that is held while a generator starts, which may involve network calls.
+	// This channel is used as a lock. It is held while a generator starts, which may take network
+	// calls.
 	starting chan struct{}
 
 	mu sync.Mutex
@@ -105,9 +106,9 @@ func (s *Service) New(ctx context.Context, q *seqpb.NewIdsRequest) (*seqpb.NewId
 	return reply, nil
 }
 
-// mayStartAbove checks that the caller may set a minimum for new IDs. Setting one needs permission
-// to advance counters, unless the counter is still unused. The check must happen here, because
-// generators call the cluster with the node's credentials instead of the caller's.
+// mayStartAbove checks that the caller may set a minimum for new IDs. If the generator's counter is
+// already in use, that requires permission to advance counters. The cluster cannot check this
+// later, because generators use the node's credentials.
 func (s *Service) mayStartAbove(ctx context.Context, at generatorKey, floor int64) error {
 	if floor == 0 {
 		return nil

@@ -12,7 +12,7 @@ import (
 
 func main() {
 	for root := range bundle.Roots() {
-		if root.Constraint != nil { // PEM cannot express a certificate's trust constraints
+		if root.Constraint != nil { // Skip roots that are only partly trusted, because PEM cannot express that.
 			continue
 		}
 		if err := pem.Encode(os.Stdout, &pem.Block{Type: "CERTIFICATE", Bytes: root.Certificate}); err != nil {

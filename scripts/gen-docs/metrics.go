@@ -99,8 +99,8 @@ func metricsTable(ctx context.Context, addr string, c prometheus.Collector) (str
 // descriptor matches the text of a prometheus.Desc, which has no accessors.
 var descriptor = regexp.MustCompile(`fqName: "(\w+)", help: ("(?:[^"\\]|\\.)*").*variableLabels: \{(.*?)\}`)
 
-// declared returns a collector's metrics. Descriptors have no type, so it is
-// inferred from the Prometheus naming convention.
+// declared lists the metrics that a collector describes. It infers each metric's type from its
+// name, because Prometheus descriptors do not include the type.
 func declared(c prometheus.Collector) (map[string]metric, error) {
 	ch := make(chan *prometheus.Desc)
 	go func() {

@@ -72,7 +72,8 @@ type drainWatch struct {
 	*allocs
 	node  string
 	began time.Time
-	// had maps each section that the AllocSvr owned at the start of the drain to its epoch.
+	// had lists the sections that the AllocSvr owned when the drain began, with their ownership
+	// epochs.
 	had map[terms.Section]terms.Epoch
 	// sections that were taken from the AllocSvr before it had released them
 	lost map[terms.Section]bool

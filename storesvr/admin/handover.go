@@ -25,8 +25,8 @@ func (o overview) HandOverIfUnreached(ctx context.Context, log *zap.Logger) {
 		if o.leader.SinceContact() >= ttl/2 {
 			successor = o.reachedFollower(ctx, ttl/4)
 		}
-		// Transfer leadership only if two checks in a row call for it. An AllocSvr that was just
-		// redirected may still be connecting.
+		// Transfer leadership only if two consecutive checks find the leader unreachable. The first
+		// may have run while an AllocSvr was still connecting.
 		if successor != "" && previous != "" {
 			log.Warn("no AllocSvr reaches this leader: transferring leadership", zap.String("addr", o.cfg.Self.RPCAddr), zap.String("to", successor))
 			if err := o.group.TransferTo(ctx, successor); err != nil && ctx.Err() == nil {
@@ -51,8 +51,8 @@ func (o overview) reachedFollower(ctx context.Context, timeout time.Duration) st
 		bounded, cancel := context.WithTimeout(ctx, timeout)
 		s, err := o.cfg.ownStatus(bounded, addr, member.ID)
 		cancel()
-		// Count only redirects that came well after the leader last heard from an AllocSvr, because
-		// a redirected AllocSvr needs time to reach the leader.
+		// The follower reports when it last redirected an AllocSvr to this leader. That suggests a
+		// fault only if the leader had already heard from no AllocSvr for some time.
 		ago := time.Duration(s.GetReport().GetRedirectedMsAgo()) * time.Millisecond
 		if err == nil && ago > 0 && ago < min(o.leader.SinceContact()*3/4, redirectIsRecent) {
 			return member.ID

@@ -35,8 +35,8 @@ func (t thisSet) reopenCommand(q *seqpb.ReopenSetRequest, rep *seqpb.ReopenSetRe
 	return c, nil
 }
 
-// witnessedGrowth estimates how many issued numbers are missing from the stores' data. The estimate
-// is the highest total counter increase that any AllocSvr reports, minus this store's own total.
+// witnessedGrowth estimates how many issued numbers the stores have lost. It compares the total
+// counter growth that the AllocSvrs have seen with the total that this store has.
 func (t thisSet) witnessedGrowth(m *state.Meta) uint64 {
 	own := t.group.Growth().Total
 	seen := own

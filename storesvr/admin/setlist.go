@@ -110,8 +110,8 @@ func (o overview) statusOf(ctx context.Context, s *seqpb.SetSummary) (*seqpb.Sta
 	}
 	var out *seqpb.StatusReply
 	var errs []error
-	// Wait for all replies, so that no goroutine outlives this call. Prefer the reply with the most
-	// leases, because only the leader reports leases.
+	// Wait for all replies, so that no goroutine outlives this call. Prefer the leader's reply,
+	// which is the only one that lists leases.
 	for range s.Stores {
 		a := <-answers
 		switch {

@@ -21,8 +21,8 @@ type overview struct{ *node }
 // this store's own view otherwise.
 func (o overview) Status(ctx context.Context, q *seqpb.StatusRequest) (*seqpb.StatusReply, error) {
 	if !q.GetLocal() && o.leader.Leading() == nil {
-		// Allow twice the timeout, because the leader may itself be waiting for an unresponsive
-		// store.
+		// Allow twice the usual timeout, because the leader may spend one timeout on an
+		// unresponsive store.
 		pctx, cancel := context.WithTimeout(ctx, 2*peerTimeout)
 		defer cancel()
 		leader := o.leader.Address()
@@ -49,7 +49,7 @@ func (o overview) leaderlessStatus(ctx context.Context) (*seqpb.StatusReply, err
 		return rep, err
 	}
 	stores := rep.Sets[0].Stores
-	if o.leader.Leading() != nil { // This store has won an election in the meantime.
+	if o.leader.Leading() != nil { // this store became the leader while the request was running
 		o.probe(ctx, stores)
 		return rep, nil
 	}

@@ -40,8 +40,8 @@ func (d directory) UserRemove(ctx context.Context, q *seqpb.UserRemoveRequest) (
 	})
 }
 
-// userUpdate replaces the whole user list with one command, so that the updated user is never
-// missing from it.
+// userUpdate changes a user in one Raft command. Removing and re-adding the user would briefly lock
+// them out.
 func (d directory) userUpdate(ctx context.Context, q *seqpb.UserUpdate) (rep *seqpb.UserChangeReply, err error) {
 	rep = &seqpb.UserChangeReply{}
 	defer d.audit(ctx, "update user", q.User.GetName()+": "+strings.Join(q.Fields, ", "), &rep.Refusal, &err)
@@ -113,7 +113,7 @@ func (d directory) decideUsers(ctx context.Context, decide func(*state.Meta) (st
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	// Commit without the caller's context, so that the lock is held until the outcome is known.
+	// Ignore cancellation by the caller, so that the user list stays locked until the commit ends.
 	return d.commit(leading, c)
 }
 

@@ -10,12 +10,13 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// newerFields holds metadata that an older seqctl cannot parse inside a snapshot. It is moved to
-// the backup's header, where older readers ignore it.
+// newerFields is the metadata that would make a snapshot unreadable for an older seqctl. It is
+// stored in the backup's JSON header instead, where unknown fields are ignored.
 type newerFields struct {
 	Version  uint32         `json:"version"`
 	Recovery state.Recovery `json:"recovery"`
-	// Spaces lists the key spaces that use a setting that the older format cannot store.
+	// Spaces holds the full definition of each key space that the older backup format cannot
+	// represent.
 	Spaces []terms.Space `json:"spaces,omitempty"`
 }
 

@@ -22,11 +22,11 @@ type Heading struct {
 	// Made is the time of the backup. The backup covers every number issued until then.
 	Made time.Time `json:"made"`
 	Set  string    `json:"set"`
-	// Covers holds the statistics that show whether the backup is too old to restore safely. It is
-	// zero if the backup was made from a stopped store or by version 0.2.0.
+	// Covers records the Set's counter growth up to the backup, to judge later whether a restore is
+	// still safe. It is zero in backups of a stopped store and in those made by version 0.2.0.
 	Covers state.Coverage `json:"covers,omitzero"`
-	// Applied is a Raft index that the Set had already applied when the backup was made. It is set
-	// only if Covers is set.
+	// Applied is a lower bound on the Raft index of the backed-up state. It is zero if Covers is
+	// zero.
 	Applied uint64 `json:"applied,omitzero"`
 }
 
@@ -131,7 +131,8 @@ func ReadHistory(r io.Reader, each func(c Counter, issued terms.Seq, gaps []stat
 
 type reader struct {
 	each func(Counter, terms.Seq, []state.Gap) error
-	// failed is the callback's error. It is kept apart so that it is not reported as file damage.
+	// failed is the error from the caller's callback, which must not be reported as a damaged
+	// backup.
 	failed error
 	newer  *newerFields
 	meta   *state.Meta

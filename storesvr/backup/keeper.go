@@ -57,9 +57,9 @@ func NewKeeper(cfg KeeperConfig, from Source) *Keeper {
 	return k
 }
 
-// NewerThan detects data loss in the stores. It returns the path of the newest backup found at
-// startup if that backup is newer than st, and "" otherwise. After a later backup, restore or
-// reopen, it always returns "". The state st must include every committed entry.
+// NewerThan returns the path of a backup that is newer than st, which means that the stores have
+// lost data, or "" if there is none. It considers only the newest backup found at startup, and only
+// until the next backup, restore or reopen. st must include every committed entry.
 func (k *Keeper) NewerThan(st *state.State) string {
 	h := &k.inherited
 	if h.Applied > st.Applied && h.Covers == k.Covers() && h.Covers.BootstrapID == st.Genesis.Founding && h.Covers.Floor >= st.Untouched {
@@ -114,8 +114,7 @@ func (k *Keeper) Failures() uint64 {
 	return k.failures
 }
 
-// Covers returns the statistics needed to tell whether the newest backup is too old for a safe
-// restore. It returns zero if there is no backup.
+// Covers returns the Set's counter growth up to the newest backup, or zero if there is no backup.
 func (k *Keeper) Covers() state.Coverage {
 	if k.lost() != "" {
 		return state.Coverage{}
@@ -197,8 +196,8 @@ func (k *Keeper) awaitDue(ctx context.Context, rest time.Duration) bool {
 	return false
 }
 
-// current reports whether the store has caught up and the Set is in service. A backup of a
-// lagging store would look recent but hold old counters.
+// current reports whether the store has caught up with the leader and the Set is in service.
+// Otherwise, a backup would have a recent timestamp but could hold outdated counters.
 func (k *Keeper) current(ctx context.Context) bool {
 	replica, ok := k.from.(interface{ AwaitCurrent(context.Context) error })
 	if !ok {

@@ -71,8 +71,8 @@ func WriteFromDir(w io.Writer, dir, scratch string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(tmp)) }()
-	// Write the snapshot to a temporary file first. The header that precedes it needs a timestamp
-	// that is known only afterwards.
+	// The backup's header comes first, but its timestamp is known only after the snapshot has been
+	// built. So build the snapshot in a temporary file.
 	body, err := os.Create(filepath.Join(tmp, "snapshot"))
 	if err != nil {
 		return err

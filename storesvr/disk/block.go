@@ -13,17 +13,16 @@ import (
 )
 
 // A block is one bbolt entry that holds consecutive keys of one key space
-// (docs/develop/decisions.md#block-storage). A key's group number is its uid or hash divided by
-// 128. A block holds whole groups, and its bbolt key contains the number of its first group. Each
-// key in a block is encoded as:
+// (docs/develop/decisions.md#block-storage). Keys are grouped by their uid or hash divided by 128,
+// and a group is never split across blocks. Each key is encoded as:
 //
 //	lowest byte of the uid or hash
 //	only if the group changes: a zero byte, then the increase in group number (uvarint)
-//	length of the value times 2, plus 1 if a fingerprint follows (uvarint)
-//	optional fingerprint: 8 more bytes of the key's hash
+//	length of the value times 2, plus 1 if the next field is present (uvarint)
+//	optional: 8 more bytes of the key's hash
 //	value: the record and its gaps
 //
-// In state format 4, each block holds exactly one group.
+// A block is stored under the number of its first group. In state format 4, it has only one group.
 const (
 	blockShift = 7
 	// blockBytes is the size above which a block of keys is split. Four blocks must fit in one
@@ -210,7 +209,7 @@ func (p *packer) pack(id blockID, put func(blockID, []byte) error) error {
 			return p.split(id, items, put)
 		}
 		for n > 0 && blockOf(items[n-1].key) == blockOf(items[n].key) {
-			n-- // keep each aligned range of 128 uids or hashes in one block
+			n-- // keys that differ only in the low 7 bits of their uid or hash must share a block
 		}
 		if err := p.split(id, items[:n], put); err != nil {
 			return err

@@ -113,7 +113,6 @@ func FuzzBlock(f *testing.F) {
 	})
 }
 
-// The order must also hold in a space where uids and hashed names are interleaved.
 func TestCursorReturnsRecordsInKeyOrder(t *testing.T) {
 	testenv.Slow(t)
 	rapid.Check(t, func(rt *rapid.T) {
@@ -193,7 +192,6 @@ func TestOpenRejectsUnsupportedStateFormat(t *testing.T) {
 	}
 }
 
-// Flushing keys scattered over a dense file must write much less than one page per key.
 func TestFlushOfScatteredKeysHasLowWriteAmplification(t *testing.T) {
 	s := openTest(t, t.TempDir(), Options{FlushKeys: 1 << 20})
 	const keys = 100_000

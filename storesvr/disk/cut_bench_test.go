@@ -29,7 +29,6 @@ func BenchmarkCut(b *testing.B) {
 			var cutting time.Duration
 			b.ResetTimer()
 			for i := range b.N {
-				// Simulate the writes that arrive between two pages.
 				for j := range uint64(1000) {
 					s.Put(uid((uint64(i)*1000+j)%(keys/4)), rec(3))
 				}

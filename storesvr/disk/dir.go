@@ -88,7 +88,6 @@ func (d *Dir) open(want Identity, o Options) error {
 	if err := removeTempFiles(d.Path); err != nil {
 		return err
 	}
-	// Open raft.db first, so that a new directory's files are always created in the same order.
 	if d.Log, err = raftlog.Open(d.Path, !id.Formatted); err != nil {
 		return err
 	}

@@ -65,10 +65,10 @@ func (s *Store) flush() bool {
 const (
 	throttledBlocks = 256
 	urgentBlocks    = 4096
-	// keysPerBlock limits a transaction's changed keys to this multiple of its block limit.
+	// keysPerBlock is the average number of changed keys per block that a transaction may write.
 	keysPerBlock = 32
-	// A transaction may write one block for every freePerBlock free pages. bbolt rewrites its list
-	// of free pages on every commit, so a long list calls for larger transactions.
+	// bbolt rewrites its whole list of free pages on every commit. To spread that cost, a
+	// transaction may write more blocks when the list is long: one per freePerBlock free pages.
 	freePerBlock  = 32
 	maxFlushPause = 20 * time.Millisecond
 )
@@ -78,7 +78,8 @@ type flush struct {
 	s     *Store
 	next  *changes
 	total int
-	// head is the applied index and metadata. It is nil once the first transaction has written it.
+	// head is the Raft index and metadata to save. The flush's first transaction writes and clears
+	// it.
 	head *head
 	done bool
 
@@ -103,8 +104,8 @@ func (f *flush) step() error {
 	if err := s.update(func(tx *files.Tx) error { return f.write(tx, blocks) }); err != nil {
 		return err
 	}
-	// Taking s.last and s.mu waits for readers that are still opening a transaction. Those readers
-	// need the file header that the next commit overwrites.
+	// Lock s.last and s.mu to wait for readers that are still opening a transaction. The next
+	// commit would overwrite the file header that they are reading.
 	s.last.invalidate(false)
 	s.mu.Lock()
 	s.progress = 1 - float64(f.next.remaining())/float64(f.total)
@@ -191,7 +192,7 @@ func (s *Store) update(write func(*files.Tx) error) error {
 			if tx.ID() != free.Tx+1 {
 				return files.ErrHeader(s.path)
 			}
-			if tx.Size() > s.mapped/2 { // this flush may make bbolt remap the file, which waits for all open readers
+			if tx.Size() > s.mapped/2 { // bbolt may have to remap the growing file, which waits for open read transactions
 				s.last.invalidate(true)
 			}
 			return write(files.NewTx(tx, free))

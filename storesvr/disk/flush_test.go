@@ -20,7 +20,6 @@ func nameKey(n uint64) terms.Key { return terms.Key{Space: 2, Hi: n * 0x9e3779b9
 
 func everyKey(terms.Key) bool { return true }
 
-// scatter adds and changes names and uids, and deletes a run of keys long enough to empty pages.
 func scatter(rng *rand.Rand, s *Store, want *state.MapKeys) {
 	old := recordsOf(want, everyKey)
 	from := rng.IntN(len(old)/2 + 1)
@@ -68,7 +67,8 @@ func manualFlush(s *Store, index uint64) *flush {
 	return newFlush(s, []*generation{g})
 }
 
-// crashAfterStep commits one small transaction, and returns a copy of the directory.
+// crashAfterStep runs one transaction of a flush, and copies the data directory as a crash would
+// leave it.
 func crashAfterStep(t *testing.T, f *flush) string {
 	t.Helper()
 	noError(t, f.s.update(func(tx *files.Tx) error { return f.write(tx, 6) }))

@@ -45,7 +45,8 @@ type Identity struct {
 	Followed bool `json:"followed,omitempty"`
 	// Marks holds random tokens that let peers detect a rollback of this directory. See Mark.
 	Marks Marks `json:"marks,omitempty"`
-	// Seen holds each peer's latest token, to detect a peer that restarts with old data.
+	// Seen holds the latest Mark received from each peer, to detect a peer that restarts with old
+	// data.
 	Seen map[string]Mark `json:"seen,omitempty"`
 }
 
@@ -82,7 +83,8 @@ func LoadIdentity(dir string) (id Identity, ok bool, err error) {
 	if err != nil {
 		return Identity{}, false, &files.IOError{Path: path, Op: "read", Err: err}
 	}
-	// Decode only the format first, because a newer format may have unknown fields.
+	// Check the format version before decoding the rest, so that a newer file is not reported as
+	// corrupt.
 	var f struct {
 		Format int `json:"format"`
 	}
@@ -159,7 +161,8 @@ type Mark struct {
 	ID     string `json:"id"`
 }
 
-// Marks holds a directory's most recent generation tokens, with consecutive ascending numbers.
+// Marks lists the most recent tokens that a data directory generated to detect a rollback. They are
+// numbered consecutively, oldest first.
 type Marks []Mark
 
 // Last returns the newest token, or the zero Mark if there is none.
@@ -170,8 +173,8 @@ func (m Marks) Last() Mark {
 	return m[len(m)-1]
 }
 
-// Remember reports whether this directory generated the token that a peer last saw. If it did not,
-// the directory was rolled back or wiped.
+// Remember reports whether the list includes a Mark that this node once sent to a peer. If not, the
+// node's data directory was rolled back or wiped.
 func (m Marks) Remember(seen Mark) bool {
 	if seen.Number > m.Last().Number {
 		return false
@@ -181,17 +184,18 @@ func (m Marks) Remember(seen Mark) bool {
 			return k == seen
 		}
 	}
-	return true // the token is older than every retained token, so it cannot be checked
+	return true // too old to still be in the list, so assume that it is valid
 }
 
-// Next returns a copy of the list with a new token appended. It keeps the newest marksMax tokens.
+// Next returns a copy of the list with a new Mark appended. The oldest is dropped if the list is
+// full.
 func (m Marks) Next() Marks {
 	next := append(m[:len(m):len(m)], Mark{Number: m.Last().Number + 1, ID: rand.Text()})
 	return next[max(0, len(next)-marksMax):]
 }
 
-// After returns the token list with which a rolled-back directory starts over. The list has a
-// single new token, whose number is higher than that of the given token and of every token in m.
+// After restarts the list once a rollback has been detected. It returns a single new Mark, numbered
+// higher than the argument and every Mark in m.
 func (m Marks) After(forgotten Mark) Marks {
 	return Marks{{Number: max(m.Last().Number, forgotten.Number) + 1, ID: rand.Text()}}
 }

@@ -23,8 +23,8 @@ import (
 // that a lost journal is not mistaken for an empty one.
 var bucketJournal, keyJournal = []byte("journal"), []byte("journal")
 
-// formatWithoutJournal is state format 4, which has no journal. Such a file is read without
-// conversion, and its first flush upgrades it to the current format.
+// formatWithoutJournal is the previous version of the state file format. The store opens such a
+// file as it is, and upgrades it during the first flush.
 const formatWithoutJournal = 4
 
 var errJournal = errors.New("incomplete or damaged")

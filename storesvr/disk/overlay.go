@@ -30,7 +30,7 @@ type overlay struct {
 	frozen []*generation
 	// requestIDs is the number of request IDs that the state holds in memory.
 	requestIDs int
-	// requestsFrozen is how many request IDs had ever been logged when the last flush was
+	// requestsFrozen is the running total of recorded request IDs when the last flush was
 	// scheduled.
 	requestsFrozen uint64
 	// number of callers that are waiting for a flush
@@ -88,8 +88,8 @@ func (o *overlay) Delete(k terms.Key) {
 // writes them.
 const flushRequests = 256 << 10
 
-// frozenMax is the number of unflushed change sets that triggers a flush. Each one slows down
-// lookups.
+// frozenMax limits the sets of unflushed changes, because a lookup may have to search them all.
+// Reaching the limit starts a flush.
 const frozenMax = 32
 
 // flushable returns the oldest unflushed changes, up to the end of the last complete Raft entry.
@@ -119,9 +119,8 @@ func weight(gens ...*generation) (n int) {
 	return n
 }
 
-// backlog measures the changes that wait for the next flush. Writers block when it reaches 1. It
-// falls gradually as the running flush progresses, so that writers see many short waits instead of
-// one long wait. The caller holds o.mu.
+// backlog returns the unflushed changes as a fraction of their limit. Writers block at 1. The limit
+// rises as the running flush progresses, which avoids one long stall. The caller holds o.mu.
 func (o *overlay) backlog() float64 {
 	complete := len(o.flushable())
 	if complete == 0 {
@@ -131,17 +130,17 @@ func (o *overlay) backlog() float64 {
 	return float64(waiting) / (float64(o.opts.HardKeys) * o.share() / 2 * (1 + 3*o.progress) / 4)
 }
 
-// share returns the fraction of the memory budget that is left for unflushed keys after subtracting
-// the cached request IDs. It is at least 0.5. The caller holds o.mu.
+// share returns the fraction of the memory budget that unflushed keys may use. Cached request IDs
+// take the rest, but never more than half. The caller holds o.mu.
 func (o *overlay) share() float64 {
 	return max(0.5, 1-float64(o.requestIDs/budget.IDsPerKey)/float64(o.opts.HardKeys))
 }
 
-// A head is everything that a flush writes besides keys: applied index, metadata and request IDs.
+// head holds the data that a flush writes in addition to the changed keys.
 type head struct {
 	// the applied index and metadata, in the format of files.EncodeHead
 	encoded []byte
-	// the request ID log, or nil if the file already contains it
+	// requests holds the recent request IDs. It is nil if they are already on disk.
 	requests *requestlog.Log
 }
 
@@ -150,8 +149,8 @@ func headOf(index uint64, meta *state.Meta) *head {
 	return &head{files.EncodeStoredHead(index, meta), &requests}
 }
 
-// freeze makes the current change set immutable and starts a new one. Given metadata to write (a
-// non-nil head), it also schedules a flush. The caller holds o.mu.
+// freeze makes the current set of changes immutable and starts a new set. It also schedules a
+// flush, unless the argument is nil. The caller holds o.mu.
 func (o *overlay) freeze(head *head) {
 	o.active.head = head
 	o.frozen = append(o.frozen, o.active)
@@ -191,8 +190,8 @@ type generation struct {
 	records map[terms.Key]recordChange
 	// gaps holds the changed gap lists. Few keys have one.
 	gaps map[terms.Key][]state.Gap
-	// head is the applied Raft index and metadata to write with these changes. It is nil if the
-	// changes may end in the middle of a Raft entry.
+	// head is the Raft index and metadata to save with these changes. It is nil if the changes may
+	// include only part of a Raft entry, in which case a flush must not end with them.
 	head *head
 
 	sorting sync.Once
@@ -256,7 +255,7 @@ func (g *generation) with(k terms.Key, w recordChange) change {
 	return c
 }
 
-// inOrder returns the changes in key order. The result is cached, so the set must be immutable.
+// inOrder sorts the changes by key and caches the result. No change may be added afterwards.
 func (g *generation) inOrder() []keyedChange {
 	g.sorting.Do(func() {
 		g.sorted = make([]keyedChange, 0, len(g.records))

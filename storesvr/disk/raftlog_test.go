@@ -39,7 +39,7 @@ func TestLogRefusesToTruncateCommittedEntries(t *testing.T) {
 	log.NoteCommitted(8)
 	log.NoteCommitted(7) // a lower commit index is ignored
 	storeEntries(t, log, 11, 12)
-	log.NoteCommitted(11) // lost on Close: only the next write would save this index
+	log.NoteCommitted(11) // this commit index is never saved, because no write follows
 	log.Close()
 	log = openLog(t, dir)
 	if got := log.Committed(); got != 8 {
@@ -50,9 +50,9 @@ func TestLogRefusesToTruncateCommittedEntries(t *testing.T) {
 		t.Fatalf("a committed entry was cut off: %v", err)
 	}
 	for _, c := range []struct{ from, to, first, last uint64 }{
-		{9, 12, 1, 8}, // truncates an uncommitted suffix
-		{0, 5, 6, 8},  // compacts a prefix that a snapshot covers
-		{6, 8, 0, 0},  // deletes the whole log, as installing a snapshot does
+		{9, 12, 1, 8},
+		{0, 5, 6, 8},
+		{6, 8, 0, 0}, // deletes the whole log, as installing a snapshot does
 	} {
 		if err := log.DeleteRange(c.from, c.to); err != nil {
 			t.Fatalf("%+v: %v", c, err)

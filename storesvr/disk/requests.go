@@ -16,8 +16,7 @@ var bucketRequests, keyRequests = []byte("requests"), []byte("requests")
 
 func chunkKey(number uint64) []byte { return binary.BigEndian.AppendUint64(nil, number) }
 
-// writeRequests updates the stored request IDs to match l. It writes only the chunks that have
-// changed.
+// writeRequests saves the recent request IDs. It writes only what has changed since the last save.
 func writeRequests(tx *bbolt.Tx, l *requestlog.Log) error {
 	if l == nil || !l.Used() {
 		return nil

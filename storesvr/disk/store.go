@@ -25,7 +25,8 @@ import (
 
 // Options configures a Store. Zero fields get their defaults.
 type Options struct {
-	// FlushKeys is the approximate number of dirty keys at which a flush starts. See Spread.
+	// FlushKeys is the minimum threshold, in changed keys, for starting a flush. The actual
+	// threshold is randomized, up to twice this value.
 	FlushKeys int
 	// HardKeys is the number of unflushed keys at which Commit blocks until the flush catches up.
 	HardKeys int
@@ -57,7 +58,6 @@ type Store struct {
 	// The file can grow to this size before bbolt has to remap it.
 	mapped int64
 
-	// open is canceled when the store closes.
 	open  context.Context
 	close context.CancelFunc
 	wg    sync.WaitGroup
@@ -198,11 +198,11 @@ func checkStateFile(path string) error {
 			if last, err = files.OpenLink(key, value); err == nil && !bytes.Equal(key, files.ChainStart) {
 				err = before.Follows(key)
 			}
-		case string(bucketJournal), string(bucketRequests): // verified by readJournal and readRequests
+		case string(bucketJournal), string(bucketRequests): // other functions verify these two buckets
 		default:
 			err = files.ErrChain
 		}
-		if err != nil && bad == nil { // do not stop yet: an unsupported format would explain the error
+		if err != nil && bad == nil { // keep reading: the file may be in an unsupported format rather than corrupt
 			bad = &files.CorruptError{Path: path, What: fmt.Sprintf("an entry of %q", bucket), Err: err}
 		}
 		return nil
@@ -263,7 +263,7 @@ type lastBlock struct {
 	sync.Mutex
 	known bool
 	id    blockID
-	// block is a copy of the block's bytes. The next lookup in it continues after the previous key.
+	// block is a copy, so it stays valid after the read transaction ends.
 	block     []byte
 	start, at blockReader
 	key       terms.Key
@@ -271,8 +271,8 @@ type lastBlock struct {
 	// transaction costs as much as a lookup.
 	tx      *files.Tx
 	records *files.Chain
-	// closeAfterRead disables the reuse of the transaction. It is set when a flush may have to
-	// remap the file, because remapping waits for all open transactions.
+	// closeAfterRead makes each lookup close its read transaction. Otherwise, the idle transaction
+	// would block a flush that has to grow the file's memory mapping.
 	closeAfterRead bool
 }
 
@@ -292,7 +292,7 @@ func (l *lastBlock) end() {
 	}
 }
 
-// read calls f with a read transaction on the file. The caller must lock dbMu and s.last.
+// read calls f in a read transaction. The caller must hold both s.dbMu and the mutex of s.last.
 func (s *Store) read(f func(*files.Tx) error) error {
 	l := &s.last
 	err := files.Guard(s.path, "read", func() (err error) {
@@ -309,8 +309,8 @@ func (s *Store) read(f func(*files.Tx) error) error {
 	return files.BoltError(s.path, "read", err)
 }
 
-// begin opens a read transaction on the file. The caller must hold dbMu, and also s.mu or s.last.
-// Either of those two locks limits a concurrent flush to one commit, as ReadFreePages requires.
+// begin opens a read transaction. The caller must hold s.dbMu, and either s.mu or s.last. This
+// keeps a flush from committing twice during the call, which would overwrite the header being read.
 func (s *Store) begin() (*files.Tx, error) {
 	free := s.free.Load()
 	tx, err := s.db.Begin(false)
@@ -320,7 +320,7 @@ func (s *Store) begin() (*files.Tx, error) {
 	switch {
 	case tx.ID() < free.Tx: // bbolt falls back to the older header if the newer one is damaged
 		err = files.ErrHeader(s.path)
-	case tx.ID() > free.Tx: // a flush has just committed
+	case tx.ID() > free.Tx: // the cached list of free pages predates the latest commit
 		free, err = files.ReadFreePages(s.path, tx)
 	}
 	if err != nil {

@@ -161,7 +161,8 @@ func TestReadsSeeLatestChangeInMemoryOrOnDisk(t *testing.T) {
 				limit := rapid.IntRange(1, 7).Draw(rt, "limit")
 				for after, done := (terms.Key{}), false; !done; {
 					cut := s.Cut(Filter{Within: &r}, after, limit)
-					// Changes made after the page was requested must not appear in it.
+					// The writes below happen after the scan started, so the scan must not return
+					// them.
 					before := want.Clone()
 					rt.Cleanup(cut.Close)
 					churn(rt, s, want, &index)
@@ -290,7 +291,7 @@ func TestSnapshotExcludesLaterWrites(t *testing.T) {
 		t.Fatalf("summary %+v", sum)
 	}
 	o := openTest(t, t.TempDir(), Options{})
-	fill(o, 1, 3) // the restore must replace these keys
+	fill(o, 1, 3)
 	o.Put(uid(1), rec(1))
 	got, err := o.Restore(bytes.NewReader(b.Bytes()), nil)
 	if err != nil {
@@ -327,8 +328,8 @@ func within(t *testing.T, what string, f func()) {
 	}
 }
 
-// Raft's snapshot goroutine can wait for a restore while it holds a read view open. A restore that
-// waited for that view would deadlock.
+// Raft can hold a snapshot open while it waits for a restore. If the restore in turn waited for the
+// snapshot to be closed, the two would deadlock.
 func TestSnapshotRestoreDoesNotWaitForOpenReaders(t *testing.T) {
 	s := openTest(t, t.TempDir(), Options{})
 	fill(s, 1, 100)
@@ -358,8 +359,8 @@ func TestSnapshotRestoreDoesNotWaitForOpenReaders(t *testing.T) {
 	within(t, "closing", func() { mustClose(t, s) })
 }
 
-// Waiting for the readers of a replaced file must not use a mutex. Simulated time (synctest) stops
-// while a goroutine waits for a mutex, so a sleeping reader would never finish.
+// After a restore, the store waits for readers of the old file to finish. It must not wait on a
+// mutex, because that stops the fake clock in synctest-based tests.
 func TestWaitingForReadersAfterRestoreDoesNotStallSimulatedTime(t *testing.T) {
 	stuck := time.AfterFunc(30*time.Second, func() { panic("simulated time stands still") })
 	defer stuck.Stop()
@@ -404,7 +405,7 @@ func TestCachedReadTransactionDoesNotBlockFileGrowth(t *testing.T) {
 		t.Fatal(err)
 	}
 	for round := range uint64(4) {
-		s.Get(uid(1 << 30)) // reads the file, which leaves a cached transaction open
+		s.Get(uid(1 << 30)) // a lookup leaves a read transaction open, which must not block the flush
 		for i := range uint64(5000) {
 			s.Put(uid(round*5000+i), rec(1))
 		}
@@ -492,7 +493,7 @@ func TestFailedFlushIsReportedAndPreventsFurtherCommits(t *testing.T) {
 	t.Fatal("applying goes on")
 }
 
-// Replicas have the same unflushed keys, so without randomization they would all flush at once.
+// Replicas receive the same writes, so with a fixed threshold they would all flush at once.
 func TestFlushThresholdIsRandomized(t *testing.T) {
 	for _, c := range []struct {
 		draw float64

@@ -21,8 +21,7 @@ type readView struct {
 	readers *sync.WaitGroup
 }
 
-// openView returns a point-in-time view of the state. If head is not nil, it also schedules a
-// flush.
+// openView returns a point-in-time view of the state. A non-nil argument also schedules a flush.
 func (s *Store) openView(head *head) (m readView, err error) {
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
@@ -163,8 +162,8 @@ func (v *View) Each(f func(terms.Key, state.Record, []state.Gap) error) error {
 type Filter struct {
 	// Within, if set, restricts the scan to one key range.
 	Within *sets.Range
-	// Sections is the Set's total number of sections. If the map Of is not nil, the scan includes
-	// only the sections in that map.
+	// Sections is the Set's total number of sections. The next field, if not nil, restricts the
+	// scan to the sections that it lists.
 	Sections uint32
 	Of       map[terms.Section]bool
 	// Match, if set, is a further condition that a record must meet.
@@ -208,7 +207,7 @@ func (s *Store) Cut(f Filter, after terms.Key, limit int) *Cut {
 	return &Cut{readView: m, store: s, filter: f, after: after, limit: limit}
 }
 
-// pageStepsMax is the maximum number of keys scanned for one page.
+// pageStepsMax limits how many keys a scan examines before it returns a page of results.
 const pageStepsMax = 64 << 10
 
 // Read returns the records and the key after which the next page starts. done reports that the scan

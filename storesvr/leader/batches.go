@@ -19,8 +19,8 @@ import (
 const (
 	// batchOpsMax limits the number of operations in one batch, and also in one Raft log entry.
 	batchOpsMax = 4096
-	// batchesMissedMax limits how far ahead a batch's sequence number may jump. Without a limit,
-	// one bad batch could use up all sequence numbers of its session.
+	// batchesMissedMax limits how many batch numbers an AllocSvr may skip. Batch numbers must
+	// increase, so one huge number would make all later batches of the session look outdated.
 	batchesMissedMax = 1 << 32
 )
 

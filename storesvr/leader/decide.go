@@ -35,8 +35,8 @@ type load struct {
 	storeMS  float64
 	report   *seqpb.NodeReport
 	sections map[terms.Section]sectionLoad
-	// released maps each section that the AllocSvr has given up to the section's epoch at that
-	// time. It is nil while the AllocSvr owns any section.
+	// released lists the sections that the AllocSvr reports having given up, each with its
+	// ownership epoch. It is nil until the AllocSvr has given up all of its sections.
 	released map[terms.Section]terms.Epoch
 }
 
@@ -58,18 +58,17 @@ type situation struct {
 	limits           placement.Limits
 	balancing, force bool
 	unevenFor        time.Duration
-	// releasing is set while the AllocSvrs give up their sections for a shutdown. After the
-	// restart, the leader waits until the returnBy deadline for the AllocSvrs to reconnect.
+	// releasing is set while the AllocSvrs give up their sections for a shutdown. returnBy is the
+	// deadline for AllocSvrs to reconnect after a restart and get the same sections back.
 	releasing bool
 	returnBy  time.Duration
 }
 
 // decision lists the leader's next actions, in the order in which they are carried out.
 type decision struct {
-	// The handovers that have ended, because they completed or because the owner lost the section.
+	// over lists the section handovers that have completed or whose old owner has lost the section.
 	over   []move
 	expire []state.Expire
-	// The sessions that asked to leave and no longer own a section, and so can be ended.
 	leave  []state.Leave
 	assign []state.Assignment
 	// revoke lists the section handovers that must be started or given a new target.

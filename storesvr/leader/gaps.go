@@ -14,8 +14,7 @@ import (
 
 const (
 	settlePage = 4096
-	// settlePause is the delay between pages of a scan, so that recording gaps does not slow down
-	// serving.
+	// settlePause throttles the scan for skipped numbers, so that it does not slow down serving.
 	settlePause = 10 * time.Millisecond
 	settleRetry = time.Second
 )
@@ -79,8 +78,8 @@ func atRisk(todo map[uncleanEpoch]bool) disk.Filter {
 	return f
 }
 
-// settle records the numbers that the given crashed AllocSvrs had reserved as gaps. It scans the
-// keys only once, because an AllocSvr that has lost a section cannot reserve more numbers in it.
+// settle finds the number ranges that crashed AllocSvrs had reserved, and records each as a gap.
+// One scan is enough, because an AllocSvr cannot reserve more numbers after losing a section.
 func (t settler) settle(todo map[uncleanEpoch]bool) error {
 	f := atRisk(todo)
 	began, keys := time.Now(), 0
@@ -115,12 +114,12 @@ func (t settler) settle(todo map[uncleanEpoch]bool) error {
 }
 
 const (
-	// ownersWait limits the wait for a crashed AllocSvr's sections to get new owners. streamWait
-	// limits the wait for a new owner to accept a list of keys to prefetch.
+	// After an AllocSvr crash, the leader waits up to ownersWait for the sections to be reassigned.
+	// It then waits up to streamWait to send each new owner the keys to prefetch.
 	ownersWait = time.Second
 	streamWait = time.Second
-	// prefetchWait delays the leader's scan for skipped numbers after an AllocSvr crash. Meanwhile
-	// the new owners load the affected keys, which records their skipped numbers as a side effect.
+	// prefetchWait gives new owners time to load a crashed AllocSvr's keys before the leader scans
+	// them. Loading a key already records its skipped numbers, so the scan has less to do.
 	prefetchWait = 2 * time.Second
 )
 

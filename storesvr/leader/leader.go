@@ -266,9 +266,8 @@ func (l *Leader) CheckFile(sections uint32, spaces []terms.Space) error {
 		return fmt.Errorf("sections: this node's configuration says %d, but the set was bootstrapped with %d, which "+
 			"cannot change: correct it", sections, m.Genesis.Sections)
 	}
-	// The configuration must list the key spaces that the cluster was bootstrapped with, but may
-	// omit spaces added later. Only the directory Set knows that original list. Other Sets require
-	// only the cluster's first space.
+	// The configuration may omit key spaces that were added after bootstrap. Only the Set that
+	// holds the directory knows which ones those are, so other Sets require just the first space.
 	now, least := m.Spaces(), 1
 	if m.Genesis.Directory {
 		least = len(m.Genesis.Spaces)

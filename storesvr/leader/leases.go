@@ -39,8 +39,8 @@ func (t *term) settleLease() error {
 			}
 		}
 		for id := range m.Sessions {
-			// A heartbeat on the new stream proves that the AllocSvr has received the new lease
-			// duration.
+			// An AllocSvr learns the lease duration when it connects, and confirms it with its
+			// first heartbeat.
 			s := t.streams[id]
 			settled = settled && s != nil && s.ttl == m.Lease && s.gotHeartbeat
 		}

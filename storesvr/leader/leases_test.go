@@ -22,7 +22,7 @@ func TestSessionIsConsideredUnresponsiveWhenHeartbeatsAreOverdue(t *testing.T) {
 		t.Error("silent although it was heard of again")
 	}
 	p.doubt(1, now+4*beat)
-	p.heard(1, now+4*beat-1) // this heartbeat was sent before another process claimed the node's name
+	p.heard(1, now+4*beat-1)
 	if !p.silent(1, now+4*beat) {
 		t.Error("not silent although another process speaks for its node")
 	}

@@ -110,10 +110,9 @@ func (st *stream) probe(ctx context.Context) {
 	}
 }
 
-// firstReach returns the initial reachability of a node that has just connected. A new node is
-// unchecked, which pauses section assignment until its first probe ends. A node that failed earlier
-// probes is doubtful instead, so that its reconnects cannot keep assignment paused. The caller must
-// hold t.mu.
+// firstReach returns the reachability of a node that has just connected. Section assignment
+// normally pauses until the node has been probed. It does not pause for a node that failed earlier
+// probes, whose reconnects could otherwise stall it forever. The caller must hold t.mu.
 func (t *term) firstReach(node string) reach {
 	switch {
 	case t.l.cfg.Probe == nil:

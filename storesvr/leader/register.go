@@ -102,8 +102,8 @@ func (t *term) attach(ctx context.Context, h *seqpb.Hello, at time.Duration) (*s
 	return st, w, nil
 }
 
-// enter installs the session's new stream and renews its lease. It need not verify leadership,
-// because this node has just committed the Raft entry that registered or resumed the session.
+// enter registers a session's new stream and renews its lease. No leadership check is needed,
+// because committing the session's Raft entry has just proved that this node is the leader.
 func (t *term) enter(st *stream, at time.Duration) {
 	t.mu.Lock()
 	old := t.streams[st.session]

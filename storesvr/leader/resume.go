@@ -44,8 +44,8 @@ func (t *term) resume(ctx context.Context, h *seqpb.Hello) (rep state.Reply, err
 	}
 	switch {
 	case !shows:
-		// Authenticate the session first, because the checks below can take the whole Set out of
-		// service.
+		// Check the session token first. Otherwise, a forged request could make the checks below
+		// report data loss, which takes the Set out of service.
 		return rep, notResumedf("node %q did not present the token of session %d", h.Node, id)
 	case ses != nil && ses.Node != h.Node:
 		if h.Founding == "" || h.BatchAcked == 0 {
@@ -74,8 +74,8 @@ func (t *term) resume(ctx context.Context, h *seqpb.Hello) (rep state.Reply, err
 	return t.proposeResume(ctx, h, from, why)
 }
 
-// proposeResume commits a Resume command. It does so even if the session is unknown, because the
-// state machine uses the command to detect that the stores have lost data.
+// proposeResume commits a request to resume a session. It does so even for an unknown session,
+// because that lets the state machine detect that the stores have lost data.
 func (t *term) proposeResume(ctx context.Context, h *seqpb.Hello, from terms.Incarnation, why string) (state.Reply, error) {
 	id := terms.SessionID(h.ResumeSession)
 	rep, err := t.l.group.Propose(ctx, state.Resume{
@@ -109,7 +109,7 @@ func closedText(reason string) string {
 	advice := "load the newest backup with seqctl restore or, if the stores' data is newer, " +
 		"run seqctl reopen, which advances all counters past what may have been issued"
 	if status.NeedsRestore(reason) {
-		// Do not suggest seqctl reopen: the Set is empty, so it needs a backup first.
+		// The Set has no data, so suggest only restoring a backup, not reopening the Set.
 		advice = "load the newest backup with seqctl restore, which also opens the Set"
 	}
 	return "the Set is closed: " + reason + "; " + advice
@@ -125,9 +125,9 @@ func (t *term) lastBeat(id terms.SessionID) uint64 {
 	return t.beats[id]
 }
 
-// mayResume reports whether an AllocSvr may resume its session from state that it saved at the
-// given incarnation (restart count). It may not if a later incarnation has sent a batch to any
-// leader, or a heartbeat to this leader, because the saved state is then stale.
+// mayResume reports whether a restarted AllocSvr's saved state is recent enough to resume its
+// session. The state is stale if a later run of that AllocSvr has sent a batch to any leader, or a
+// heartbeat to this one.
 func (t *term) mayResume(ses *state.SessionState, from terms.Incarnation) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -21,8 +21,8 @@ type routesKnown struct{ mapVersion, set uint64 }
 func routesSince(m *state.Meta, known routesKnown) (*seqpb.RouteTable, routesKnown) {
 	p := &m.Published
 	now := routesKnown{mapVersion: p.Map.Version, set: m.RouteVersion}
-	// Clients learn this Set's section owners only while the Set is listed in the Set map. When it
-	// is added to the map, they receive the full list.
+	// Send section owners to clients only while this Set is part of the cluster's Set map.
+	// Resetting the version makes them receive all owners once the Set is added.
 	listed := p.Map.Has(m.Genesis.Set)
 	if !listed {
 		now.set = 0
@@ -80,7 +80,7 @@ type Routes struct{ l *Leader }
 
 var _ seqpb.Seq = (*Routes)(nil)
 
-// Routes returns the Leader's implementation of the Seq service.
+// Routes returns the RPC service that tells clients which AllocSvr owns each section.
 func (l *Leader) Routes() *Routes { return &Routes{l} }
 
 func (s *Routes) check(q *seqpb.RoutesRequest) error {
@@ -157,7 +157,7 @@ func (s *Routes) Alloc(context.Context, *seqpb.AllocRequest) (*seqpb.AllocReply,
 	return nil, s.noNumbers()
 }
 
-// Current always fails, because a StoreSvr does not serve numbers.
+// Current is an RPC that only AllocSvrs serve. On a StoreSvr it always fails.
 func (s *Routes) Current(context.Context, *seqpb.CurrentRequest) (*seqpb.CurrentReply, error) {
 	return nil, s.noNumbers()
 }

@@ -32,7 +32,7 @@ func TestRouteUpdatesStayCorrectWhenSetIsAddedAndRemoved(t *testing.T) {
 	for _, step := range []struct {
 		name   string
 		change func()
-		owner  terms.SessionID // expected owner of section 1, or 0 if it has none or the Set is not in the map
+		owner  terms.SessionID
 	}{
 		{"before it is in the map", func() { m.Published = published(1, "s1") }, 0},
 		{"it changes unseen", func() { m.RouteVersion = 9 }, 0},

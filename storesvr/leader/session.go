@@ -40,15 +40,15 @@ type stream struct {
 	reachability
 
 	mu sync.Mutex
-	// ack is the number of the newest heartbeat that may be acknowledged. The acked field is the
-	// number in the last acknowledgment that was sent.
+	// Heartbeats are numbered. ack is the newest one that may be acknowledged, and acked is the
+	// newest one that has been.
 	ack, acked uint64
 	over       bool
 	// last is the final message to send once the stream is over. If it is nil, the stream closes
 	// without a message.
 	last  *seqpb.SessionDown
 	poked chan struct{}
-	// held carries lists of keys for the AllocSvr to prefetch.
+	// held delivers lists of keys that a crashed AllocSvr was using, for this AllocSvr to prefetch.
 	held chan []*seqpb.KeyRef
 }
 

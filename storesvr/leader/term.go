@@ -26,13 +26,12 @@ const (
 	balanceEvery = time.Second
 	// retryPause is the delay after a proposal fails while this node is still the leader.
 	retryPause = 50 * time.Millisecond
-	// stepMin is the shortest delay before a deadline is checked again.
+	// stepMin is the leader's minimum sleep while it waits for a lease to expire.
 	stepMin = time.Millisecond
 )
 
-// term holds the leader's state for one Raft term. Its lease deadlines and section handovers exist
-// only in memory and are not replicated. One goroutine of the term makes all decisions, and another
-// records the gaps that AllocSvr crashes leave.
+// term holds the leader's in-memory state for one Raft term, such as lease deadlines and section
+// handovers in progress. None of this state is replicated.
 type term struct {
 	l         *Leader
 	log       *zap.Logger
@@ -58,26 +57,26 @@ type term struct {
 	streams map[terms.SessionID]*stream
 	// failedProbes records, by node name, which nodes failed their reachability probes.
 	failedProbes map[string]bool
-	// greeting holds the names of the nodes whose Hello message is being processed.
+	// greeting holds the names of the AllocSvrs that are in the middle of connecting.
 	greeting map[string]bool
-	// adopted holds, for each session, the newest incarnation (restart count) that may have served
-	// requests. An older incarnation must not resume the session.
+	// adopted holds each session's highest restart count at which the AllocSvr may have served
+	// requests. State saved at a lower restart count is too old to resume the session.
 	adopted map[terms.SessionID]terms.Incarnation
-	// beats holds the number of the last heartbeat received from each session.
+	// beats holds the sequence number of each session's latest heartbeat.
 	beats     map[terms.SessionID]uint64
 	loads     map[terms.SessionID]*load
 	moves     map[terms.Section]move
 	movedAt   map[terms.Section]time.Duration
 	movedLoad map[terms.Section]sectionLoad
-	// balancing is set during automatic balancing, and force during balancing that an operator
-	// requested. unevenSince is when the load became uneven, or 0 while it is even.
+	// balancing is set during an automatic rebalance, and force during a manual one. unevenSince is
+	// when the AllocSvrs' load became unbalanced, or 0 if it is balanced.
 	balancing, force bool
 	unevenSince      time.Duration
 	// silentStores holds the stores that the event log lists as unresponsive. Only the goroutine
 	// that makes the leader's decisions uses it.
 	silentStores map[string]bool
 	lastDecided  time.Duration
-	// directives is the version of the last section assignment message sent to any AllocSvr.
+	// directives is a counter that numbers the section assignment messages sent to AllocSvrs.
 	directives uint64
 	// minVersion is the lowest cluster version that a connecting AllocSvr must support.
 	minVersion uint32
@@ -109,8 +108,8 @@ func (l *Leader) beginTerm(found Founding, duties []Duty) *term {
 	}
 	t.log = l.log.With(zap.Uint64("term", t.number))
 	t.book.Bugs.SkipLeaderWait = l.cfg.Bugs.SkipLeaderWait
-	// Put the Raft term in the high bits, so that message versions keep increasing across leader
-	// changes.
+	// Section assignment messages are numbered. The Raft term forms the high bits, so that the
+	// numbers keep increasing across leader changes.
 	t.directives = t.number << 32
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.wg.Go(t.run)
@@ -169,7 +168,8 @@ func (t *term) run() {
 	}
 }
 
-// prepare applies all committed entries, and bootstraps the Set if this is its first leader.
+// prepare waits until all committed Raft entries are applied, and then bootstraps the Set if
+// needed.
 func (t *term) prepare() bool {
 	l := t.l
 	if err := l.group.CatchUp(t.ctx); err != nil {
@@ -202,7 +202,7 @@ func (t *term) prepare() bool {
 		}
 	}
 	if interrupted {
-		todo = todo[1:] // the first bootstrap command was already committed
+		todo = todo[1:] // an earlier, interrupted bootstrap already committed the first command
 	}
 	if converted {
 		todo = l.completeFormat1()
@@ -262,7 +262,8 @@ func (t *term) decide() (d decision, next time.Duration, err error) {
 	err = t.l.group.Read(func(st *state.State) {
 		t.updateLeaseLength(&st.Meta)
 		live := leaseSessions(&st.Meta)
-		// Do not expire a session while its node is reconnecting.
+		// An AllocSvr that is in the middle of reconnecting keeps its session, even if its lease
+		// ran out.
 		live = slices.DeleteFunc(live, func(s lease.Session) bool { return t.greeting[st.Meta.Sessions[s.ID].Node] })
 		s := t.situation(&st.Meta, now)
 		s.expired = t.book.Expired(now, live)

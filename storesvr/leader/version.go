@@ -23,8 +23,8 @@ func (l *Leader) EnableVersion(ctx context.Context, version uint32) error {
 	return t.enableVersion(ctx, version, false)
 }
 
-// enableVersion raises the cluster version if all nodes support it. The caller sets arriving if an
-// AllocSvr that supports the version is connecting, but has no session yet.
+// enableVersion raises the cluster version if all nodes support it. It normally needs a connected
+// AllocSvr. The last argument waives that, for use while a compatible AllocSvr is connecting.
 func (t *term) enableVersion(ctx context.Context, version uint32, arriving bool) error {
 	if err := t.l.group.CheckMembersSupport(ctx, version); err != nil {
 		return err
@@ -92,10 +92,9 @@ func (st *stream) versionNews() *seqpb.SessionDown {
 	return &seqpb.SessionDown{ClusterVersion: version}
 }
 
-// completeFormat1 returns the commands that add the settings missing from data in the old storage
-// format 1. The lease duration is set last, so a stored duration proves that all commands were
-// applied. Every binary that can convert format 1 supports cluster version 2, so enabling that
-// version is safe.
+// completeFormat1 returns commands that add the settings that storage format 1 lacked. The lease
+// duration must come last, because its presence marks the upgrade as complete. Enabling cluster
+// version 2 is safe, because every binary that can convert format 1 supports it.
 func (l *Leader) completeFormat1() []state.Command {
 	return []state.Command{state.SetVersion{Version: 2}, state.SetKey{Key: uuid.NewString()}, state.SetLease{TTL: l.cfg.LeaseTTL}}
 }

@@ -28,11 +28,10 @@ type chunkCopy struct {
 	part    sets.Part
 	r       sets.Range
 	records []state.KeyedRecord
-	// untouched is the counter value that the source Set assumes for keys that have no record.
+	// untouched is the value at which a new key's counter starts in the source Set.
 	untouched terms.Seq
 	imported  bool
-	// requestsFrom is the index of the next request ID to copy from the source Set's deduplication
-	// cache.
+	// requestsFrom is the position at which copying the source Set's recent request IDs resumes.
 	requestsFrom uint64
 	// The key count and checksum of the records, computed after writes to them have stopped.
 	keys     uint64
@@ -52,8 +51,7 @@ func (e *DifferError) Error() string {
 }
 
 // copySlice reads the next chunk to migrate: about the given number of records from the start of a
-// key range. The chunk may end among keys with the same hash. In that case syncAndCompare later
-// copies the remaining keys with that hash.
+// key range. If it stops among keys with the same hash, the final sync copies the rest of them.
 func (v *mover) copySlice(left sets.Range, most int) (*chunkCopy, error) {
 	s := &chunkCopy{r: left}
 	q := &seqpb.ExportRequest{Range: left.Message(), Limit: uint32(min(most, exportMax))}
@@ -85,7 +83,8 @@ func (v *mover) copyOf(m *sets.Move) (*chunkCopy, error) {
 	if s := v.cur; s != nil && s.r == m.PartRange && s.part == m.Part {
 		return s, nil
 	}
-	// A previous leader started this chunk, so read its records again.
+	// The chunk is not in memory, for example after a leader change, so fetch it from the source
+	// Set.
 	s, err := v.copySlice(m.PartRange, noRecordLimit)
 	if err != nil {
 		return nil, err
@@ -94,8 +93,8 @@ func (v *mover) copyOf(m *sets.Move) (*chunkCopy, error) {
 	return s, nil
 }
 
-// importAll sends records to the target Set. If the open parameter is true, it sends a command even
-// when there are no records, so that the target learns of the new migration chunk.
+// importAll sends records to the target Set. When it opens a new migration chunk, it sends a
+// command even if there are no records, so that the target learns of the chunk.
 func (v *mover) importAll(s *chunkCopy, records []state.KeyedRecord, open bool) error {
 	send := func(chunk []state.KeyedRecord) error {
 		return v.command(v.to, state.Import{Move: v.id, Part: s.part, Range: s.r, From: v.from, Records: chunk, Untouched: s.untouched})

@@ -102,8 +102,8 @@ type mover struct {
 	prog     *progress
 
 	cur *chunkCopy
-	// maybeSealed is true if the source Set may have promised to block writes to the migrating keys
-	// until the chunk is committed or aborted.
+	// maybeSealed is set if the source Set may be blocking writes until it learns the chunk's
+	// outcome.
 	maybeSealed bool
 	// frozenAt is when this coordinator stopped writes to the current migration chunk, or zero if
 	// it did not.
@@ -244,8 +244,7 @@ func (v *mover) driveToCommit(m *sets.Move) error {
 	if err := v.awaitReleased(s); err != nil {
 		return v.orAbort(s, err)
 	}
-	// Writes to the migrating keys have stopped, so the source Set can prepare to commit while the
-	// two copies are compared.
+	// The keys can no longer change, so these two steps can safely run in parallel.
 	err = both(
 		func() error { return v.seal(s) },
 		func() error { return v.syncAndCompare(s) },

@@ -32,8 +32,8 @@ type partID struct {
 // pendingChunk is a migration chunk of this Set that is waiting for the coordinator's next step.
 type pendingChunk struct {
 	partID
-	// frozen is set if this Set may still abort the migration chunk without asking the directory.
-	// source is set if the keys are leaving this Set.
+	// frozen is set if writes to the chunk are paused, but this Set may still resume them on its
+	// own. source is set if the keys are leaving this Set.
 	frozen, source bool
 }
 
@@ -136,8 +136,8 @@ func verdictCommand(s pendingChunk, v string, p sets.Published) state.Command {
 		}
 		return state.Discard{Move: s.move, Part: s.part}
 	case sets.VerdictOver.String():
-		// The directory no longer records this chunk's outcome. The source Set has nothing left to
-		// do, and the target Set discards its unfinished import.
+		// The coordinator has already finished with this chunk. Any copy that the target Set has
+		// not started to serve is a leftover, so discard it.
 		if !s.source {
 			return state.Discard{Move: s.move, Part: s.part}
 		}

@@ -158,8 +158,8 @@ func (c *client) askStore(ctx context.Context, addr string, q *seqpb.PartStateRe
 	case err != nil:
 		return nil
 	case code == seqpb.RefusalCode_REFUSAL_NOT_LEADER:
-		// Followers running an older version reject this request as "not leader". Report them as
-		// having migration protocol version 0.
+		// Only a store that runs an older release answers this request with "not leader". Return an
+		// empty reply for it, which means that it supports no migration protocol version.
 		return &seqpb.PartStateReply{Store: addr}
 	case code != seqpb.RefusalCode_REFUSAL_NONE:
 		return nil

@@ -109,10 +109,10 @@ func (p *plan) most(except map[terms.SessionID]bool) terms.SessionID {
 }
 
 // closest picks a section to move from a busier node to a less busy one, or returns -1 if no move
-// helps. It aims for half of the nodes' load difference, and prefers to stay below that.
+// helps. The ideal section carries half of the difference between the two nodes' loads.
 //
-// A receiver with fewer sections gets the first section within that limit, and so ends up with both
-// busy and idle sections. No other receiver gets idle sections.
+// If the receiver owns fewer sections, any section up to that load will do, even an idle one. This
+// evens out the section counts too.
 func (p *plan) closest(from, to terms.SessionID, gap float64) int {
 	fewer := p.count[to] < p.count[from]-1
 	under, over := -1, -1

@@ -61,7 +61,7 @@ func TestRebalancingMovesKeysFromOneNodeAtATime(t *testing.T) {
 func TestSmallLoadImbalanceDoesNotTriggerRebalancing(t *testing.T) {
 	c := newCluster(1000, 1, 2)
 	c.settle(t)
-	for i := range 90 { // 545 to 455 sections is a difference of 18%, below the threshold
+	for i := range 90 { // the nodes' section counts will differ by 18%, too little to start a rebalance
 		if i < 45 && c.in.Sections[2*i].Owner == 1 {
 			c.in.Sections[2*i].Owner = 2
 		}
@@ -201,8 +201,6 @@ func TestRebalancingWaitsUntilLoadImbalancePersists(t *testing.T) {
 	}
 }
 
-// A restarted node must get idle sections at once. Busy sections that have just moved must stay in
-// place until their cool-down period ends.
 func TestRestartedNodesReceiveFairShareOfSectionsAndLoad(t *testing.T) {
 	for _, rate := range []float64{50, 5000} {
 		c := newCluster(1024, 1, 2, 3)

@@ -37,8 +37,8 @@ func TestRepeatedlyFailingNodeCausesFewSectionMoves(t *testing.T) {
 			c.in.Now += 1500 * time.Millisecond
 		}
 	}
-	// If the flapping node were not avoided, each of its 50 failures would move up to 256 sections
-	// twice.
+	// The node fails 50 times. If it got its 256 sections back each time, there would be about
+	// 25,000 moves.
 	if most := 1024; moves > most {
 		t.Errorf("%d owner changes in 5 minutes of flapping, want at most %d", moves, most)
 	}

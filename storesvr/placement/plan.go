@@ -134,9 +134,8 @@ type Input struct {
 	Sessions []Session
 	Sections []Section
 	Limits   Limits
-	// Balancing is true while a rebalance is in progress. Plan then keeps moving sections until the
-	// load imbalance falls to Limits.Fine. The caller must keep this field set until the earlier
-	// moves have finished.
+	// Balancing tells Plan to continue a rebalance until the load imbalance falls to Limits.Fine.
+	// The caller keeps it true while any move of that rebalance is unfinished.
 	Balancing bool
 	// UnevenFor is how long the load has been continuously imbalanced, according to the Uneven
 	// function.
@@ -185,15 +184,14 @@ type plan struct {
 	in     *Input
 	limits Limits
 	byID   map[terms.SessionID]*Session
-	// Each session's total load, as it will be once all moves have finished.
+	// load is the total load that each AllocSvr will have after all section moves finish.
 	load map[terms.SessionID]float64
 	// Each session's numbers of sections and keys, as they will be once all moves have finished.
 	count map[terms.SessionID]int
 	keys  map[terms.SessionID]uint64
 	// The sessions best suited to receive sections, sorted by ID.
 	candidates []terms.SessionID
-	// heard is set if a responsive node can receive sections. Otherwise only a stopping node gives
-	// up its sections.
+	// heard is true if at least one node that can receive sections is sending heartbeats on time.
 	heard   bool
 	stride  int
 	planned []bool
@@ -257,8 +255,8 @@ func (p *plan) eligible() []terms.SessionID {
 	return out
 }
 
-// lastOrLeast prefers a section's previous owner, which still has the section's state in memory. If
-// that session may not receive sections, it returns the least loaded session that may.
+// lastOrLeast picks a section's new owner. It prefers the previous owner, which still has the
+// section in memory, and falls back to the least loaded AllocSvr.
 func (p *plan) lastOrLeast(last terms.SessionID) terms.SessionID {
 	if slices.Contains(p.candidates, last) {
 		return last

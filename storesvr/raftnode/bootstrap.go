@@ -37,9 +37,9 @@ const (
 	// at the same moment.
 	pollsBeforeWarning = 20
 	peerRetryInterval  = time.Second
-	// generationInterval is how often a node gives its data directory a new version. Peers use the
-	// version to detect a restart from an old copy of the directory. A copy made within the last
-	// interval may go undetected.
+	// generationInterval is how often a node increases the version number stored in its data
+	// directory. Peers remember that number, so they notice if the node restarts from an older copy
+	// of its data. A copy younger than this interval may go unnoticed.
 	generationInterval = time.Minute
 )
 
@@ -68,7 +68,7 @@ func (h *host) runPeerExchange() {
 		members := h.servers()
 		idle := h.idle()
 		if wasIdle && !idle {
-			clear(met) // resend the data directory's version, which peers ignore while a node is idle
+			clear(met) // repeat all handshakes: peers did not record this node's data version before it joined
 		}
 		wasIdle = idle
 		missing := len(members) == 0 || idle

@@ -2,8 +2,8 @@ package raftnode
 
 import "github.com/hashicorp/raft"
 
-// CaughtUp reports whether this follower has applied everything that was committed when it first
-// heard from a leader after starting.
+// CaughtUp reports whether this follower has finished catching up after its start. That is the case
+// once it has applied the log up to the first commit index that it received from a leader.
 func (g *Group) CaughtUp() bool {
 	committed := g.newcomer.FirstCommit.Load()
 	if committed == 0 || g.raft.AppliedIndex() < committed {

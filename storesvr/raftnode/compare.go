@@ -89,8 +89,8 @@ func (g *Group) Differ() string {
 	return g.compared.differ
 }
 
-// mark captures a page of keys for comparison between the replicas, before the next log
-// entry is applied. It does nothing if the previous page is still queued, as during log replay.
+// mark queues a point-in-time view of some keys, whose checksum the replicas will compare. It must
+// run before the next log entry is applied. It does nothing if a view is already queued.
 func (c *comparison) mark(index uint64, q state.Compare, st *state.State) {
 	if len(c.pages) > 0 {
 		return
@@ -218,8 +218,8 @@ func (c *comparison) comparePeers(own raftnet.PageDigest) (others []string, disp
 	return judge(own.Sum, sums, len(voters))
 }
 
-// judge returns the peers that outvote this node: a majority whose common checksum differs from
-// this node's. It reports a dispute if a majority replied, but no checksum has a majority.
+// judge compares this node's checksum with its peers' checksums. If a majority agrees on a
+// different one, it returns those peers. It sets disputed if a majority replied but did not agree.
 func judge(own uint64, sums map[string]uint64, voters int) (others []string, disputed bool) {
 	agree := map[uint64][]string{}
 	for id, sum := range sums {

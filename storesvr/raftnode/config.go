@@ -24,8 +24,9 @@ const (
 	// EntryMax is the maximum size in bytes of an encoded command that a store accepts from another
 	// node, and therefore of one log entry.
 	EntryMax = 4 << 20
-	// quietTimeouts is the number of Raft timeouts for which a node ignores all leaders after
-	// losing its data. Meanwhile, any leader that needs this node for a quorum steps down.
+	// quietTimeouts is how long a node ignores all leaders after losing its data, in multiples of
+	// the Raft timeout. It is long enough for a leader that depends on this node for a quorum to
+	// step down.
 	quietTimeouts = 3
 	// quiesceMax is how long a stopping node waits for its in-flight Raft calls.
 	quiesceMax = 5 * time.Second
@@ -83,8 +84,7 @@ func (g *Group) raftConfig() *raft.Config {
 	c.SnapshotThreshold = g.cfg.SnapshotThreshold
 	c.SnapshotInterval = g.cfg.SnapshotInterval
 	c.TrailingLogs = g.cfg.TrailingLogs
-	// The state is persisted in state.db, and any newer snapshot has already been restored, so Raft
-	// need not restore one.
+	// The node has already loaded its state from disk, so Raft must not restore a snapshot.
 	c.NoSnapshotRestoreOnStart = true
 	c.NoLegacyTelemetry = true
 	c.NotifyCh = g.leads

@@ -98,12 +98,12 @@ func (g *Group) CatchUp(ctx context.Context) error {
 	return g.join()
 }
 
-// join durably records that the node has caught up with a leader or has become the leader itself,
-// so that it may vote in later elections.
+// join lets this node vote from now on, and records that on disk. It is called once the node has
+// caught up with a leader or has become the leader.
 func (g *Group) join() error {
 	if !g.newcomer.CaughtUp.Load() {
-		// Contact the peers before enabling voting. Otherwise a later handshake could reveal that
-		// this node lost data, and disable voting again.
+		// A peer's handshake may reveal that this node has lost data, which disables voting. Run
+		// the handshakes first, so that voting stays enabled afterwards.
 		g.host.handshakeAll(g.servers())
 	}
 	if err := g.st.Identity.SaveIdentity(func(id *disk.Identity) { id.Joined = true }); err != nil {

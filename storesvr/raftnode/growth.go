@@ -11,11 +11,11 @@ import (
 // Growth returns this replica's measurement of how much the counters have increased.
 func (g *Group) Growth() growth.Reading { return g.fsm.meter.Read() }
 
-// Coverage describes what a backup taken now would contain, and reports whether the Set is in
-// service. A caller that is starting a backup sets begin, which starts a new measurement of counter
-// growth.
+// Coverage summarizes the Set's current state for a backup header, and reports whether the Set is
+// in service. If begin is true, it also starts measuring how far the counters grow after this
+// backup.
 func (g *Group) Coverage(begin bool) (c state.Coverage, open bool) {
-	_ = g.Read(func(st *state.State) { // a failed store reports the Set as out of service
+	_ = g.Read(func(st *state.State) { // if the read fails, open stays false
 		if begin {
 			g.fsm.meter.Cut()
 		}
@@ -24,8 +24,8 @@ func (g *Group) Coverage(begin bool) (c state.Coverage, open bool) {
 	return c, open
 }
 
-// measure records a counter increase with the timestamp of its log entry, so that replaying the log
-// does not look like a traffic burst.
+// measure records a counter increase for the growth rate statistics. It uses the log entry's
+// timestamp, because with the current time a log replay would look like a traffic burst.
 func (f *fsm) measure(k terms.Key, by uint64, jump bool) { f.meter.Add(f.appendedAt, k, by, jump) }
 
 func (f *fsm) followGrowth(c state.Command) {

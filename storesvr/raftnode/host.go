@@ -164,8 +164,8 @@ func (h *host) idle() bool {
 	return !id.Joined && !id.Followed
 }
 
-// leave rejects all further handshakes. They write to the data directory, which another process may
-// soon own.
+// leave makes a stopping node reject handshakes. A handshake writes to the data directory, which
+// another process may be about to open.
 func (h *host) leave() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -186,9 +186,9 @@ func (h *host) handshake(s raft.Server) (raftnet.Preamble, error) {
 	return h.introducer.Visit(string(s.ID), string(s.Address))
 }
 
-// handshakeAll sends the version of this node's data directory to every reachable member. If a
-// member remembers a newer version, the handshake fails and this node increases its version. A
-// failed handshake is therefore retried once.
+// handshakeAll performs a handshake with every reachable member, and retries each failure once. The
+// first attempt fails if the member finds this node's data outdated. This node then updates its
+// data version, so that the retry can succeed.
 func (h *host) handshakeAll(members []raft.Server) {
 	var wg sync.WaitGroup
 	for _, s := range h.others(members) {
@@ -201,9 +201,9 @@ func (h *host) handshakeAll(members []raft.Server) {
 	wg.Wait()
 }
 
-// follow runs before this node accepts data from a leader. It sends the version of this node's data
-// directory to the other members, so that they can detect a later rollback. Only a failed handshake
-// with the leader is an error.
+// follow tells all members the version of this node's data directory, so that they can detect a
+// later rollback. It runs before the node accepts data from a new leader. It tolerates unreachable
+// members, except for the leader.
 func (h *host) follow(leader raft.Server) error {
 	if err := h.st.Identity.SaveIdentity(func(id *disk.Identity) { id.Followed = true }); err != nil {
 		h.fail(err)

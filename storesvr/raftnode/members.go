@@ -90,8 +90,9 @@ func (g *Group) GenerationOf(id string) string {
 	return fmt.Sprint(seen.Number, " ", seen.ID)
 }
 
-// HasGeneration reports whether this node has caught up with a leader and has data at least as new
-// as the given token from GenerationOf. Peers that run seqsvr 0.3.0 or older send an empty token.
+// HasGeneration reports whether this node has caught up, and still has the version of its data that
+// a peer saw earlier. The token identifies that version. It is empty if the peer runs seqsvr 0.3.0
+// or older.
 func (g *Group) HasGeneration(token string) bool {
 	var seen disk.Mark
 	_, _ = fmt.Sscan(token, &seen.Number, &seen.ID)

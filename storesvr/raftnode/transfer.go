@@ -42,11 +42,9 @@ func (c *calls) TransferTo(ctx context.Context, id string) (err error) {
 	return err
 }
 
-// transfer makes one attempt to transfer leadership.
-//
-// After an attempt times out, no other is made in the same term. This works around hashicorp/raft,
-// which leaves the timed-out request in a one-slot channel until the term ends. A second transfer
-// would block on that channel forever, and Raft rejects all proposals during a transfer.
+// transfer makes one attempt to transfer leadership. It refuses if an earlier attempt timed out in
+// the same term. Because of a bug in hashicorp/raft, the second transfer would hang forever, and
+// Raft rejects all proposals while a transfer is in progress.
 func (c *calls) transfer(ctx context.Context, start func() raft.Future) error {
 	term := c.raft.CurrentTerm()
 	if c.transferTimeoutTerm.Load() == term {

@@ -32,7 +32,7 @@ func (c *calls) checkEnabled(data []byte) error {
 		return err
 	}
 	switch cmd.(type) {
-	case state.SetVersion, state.Genesis: // these commands set the cluster version, so they are always allowed
+	case state.SetVersion, state.Genesis:
 		return nil
 	}
 	return status.Invalidf("this operation needs cluster version %d, and set %q is at version %d: finish upgrading all nodes first", needed, c.cfg.Set, enabled)

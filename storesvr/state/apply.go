@@ -66,8 +66,7 @@ func validGenesis(g *Genesis) bool {
 		len(g.Founding) > textBytesMax || len(g.Key) > textBytesMax || len(g.Closed) > textBytesMax || g.Lease < 0 || g.Lease > maxLeaseDuration {
 		return false
 	}
-	// The directory assumes that the cluster's first Set starts with all keys, and that later Sets
-	// start with none.
+	// The cluster's first Set must start out owning all keys. A newly added Set must own none.
 	if g.Directory {
 		return slices.Equal(g.Ranges, sets.WholeSpaces(g.Spaces))
 	}
@@ -124,7 +123,6 @@ func (b Batch) apply(s *State, index uint64, rep *Reply) Refusal {
 	results := make([]OpResult, len(b.Ops))
 	// The sections in which this batch reported a counter value that contradicts the stored one.
 	var doubtful map[terms.Section]bool
-	// The keys for which this batch reported a counter value that contradicts the stored one.
 	var doubted []terms.Key
 	allocated := false
 	for i := range b.Ops {

@@ -10,7 +10,8 @@ type Bugs struct {
 	SkipVerifyLeader bool
 	// SkipLeaderWait lets a new leader immediately expire the sessions that it has not heard from.
 	SkipLeaderWait bool
-	// SkipSeal commits a migration chunk while its source Set may still resume serving the keys.
+	// SkipSeal injects a bug: migrating keys go to the target Set before the source Set has
+	// promised to stop serving them.
 	SkipSeal bool
 	// ThawSealed makes a migration's source Set resume serving keys after a timeout, even if the
 	// directory may have reassigned them.
@@ -44,15 +45,16 @@ type Bugs struct {
 	// TrustOldArena lets an AllocSvr resume its session from an outdated copy of its shared-memory
 	// file.
 	TrustOldArena bool
-	// AdvanceLowers lets an advance decrease a counter.
+	// AdvanceLowers injects a bug: OpAdvance can decrease a counter.
 	AdvanceLowers bool
 	// ForgetLongLease assumes that a new lease duration also applies to the leases already granted.
 	ForgetLongLease bool
 
-	// ExtendOutsideRanges allows changes to keys that are being migrated or belong to another Set.
+	// ExtendOutsideRanges injects a bug: a Set changes keys that are migrating or belong to another
+	// Set.
 	ExtendOutsideRanges bool
-	// ThawAfterSeal lets a migration's source Set break its promise not to resume serving the
-	// migrating keys.
+	// ThawAfterSeal injects a bug: the source Set of a migration can resume serving keys while they
+	// are being reassigned to the target Set.
 	ThawAfterSeal bool
 	// SealWhileWaiting lets a migration proceed while AllocSvrs may still be serving the migrating
 	// keys.
@@ -60,32 +62,32 @@ type Bugs struct {
 	// ImportStalePart accepts late imports for an earlier migration chunk, or for a chunk that the
 	// Set already serves.
 	ImportStalePart bool
-	// ActivateBeforeCommit lets a migration's target Set serve a chunk before the Set map assigns
-	// the chunk to it.
+	// ActivateBeforeCommit injects a bug: the target Set of a migration serves the keys before it
+	// owns them.
 	ActivateBeforeCommit bool
 	// OverwriteFloors lets an imported record overwrite an existing record that has a higher
 	// counter value.
 	OverwriteFloors bool
-	// KeepLeftovers makes a Set keep a key's obsolete range reservation when the key migrates back
-	// to that Set.
+	// KeepLeftovers injects a bug: when a key migrates back to a Set, the Set keeps the numbers
+	// that it had reserved for the key before.
 	KeepLeftovers bool
-	// SettleLeftovers makes the cleanup after an AllocSvr crash record gaps for keys that have
-	// already migrated to another Set.
+	// SettleLeftovers injects a bug: after an AllocSvr crashes, a Set records gaps even for keys
+	// that it no longer owns.
 	SettleLeftovers bool
-	// ForgetVacated records gaps for a crashed AllocSvr's migrating keys, even if the AllocSvr had
-	// reported their final values.
+	// ForgetVacated injects a bug: after an AllocSvr crashes during a migration, the Set records
+	// gaps even for keys whose last issued number it knows.
 	ForgetVacated bool
-	// SkipVacated makes the cleanup after an AllocSvr crash skip the migrating keys whose final
-	// values the AllocSvr had reported. Their obsolete reservations then remain.
+	// SkipVacated injects a bug: after an AllocSvr crashes during a migration, the Set fails to
+	// release numbers that it knows were reserved but never issued.
 	SkipVacated bool
 	// ReopenKeepsFrozen lets a migration continue after its source Set is restored. The target
 	// Set's copy of the counters then lacks the restore's safety margin.
 	ReopenKeepsFrozen bool
-	// RaiseImports adds the safety margins of the target Set's past restores to migrated counters,
-	// which do not need them.
+	// RaiseImports injects a bug: a Set that was once restored from a backup adds that restore's
+	// safety margin to counters that migrate in later.
 	RaiseImports bool
-	// ForgetUntouched makes a migration ignore the source Set's starting value for unused keys,
-	// which a restore may have increased.
+	// ForgetUntouched injects a bug: a migration does not tell the target Set the value at which
+	// new counters must start after a restore.
 	ForgetUntouched bool
 	// SnapshotWithoutRequests leaves the request IDs of exact spaces out of snapshots.
 	SnapshotWithoutRequests bool

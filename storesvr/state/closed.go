@@ -6,9 +6,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// When a Set goes out of service, its session IDs, section epochs and route versions jump ahead by
-// these amounts. After a rollback, new values must exceed any that nodes and clients have already
-// seen.
+// These amounts are added to session IDs, fencing tokens and route table versions when a Set goes
+// out of service. The Set may have lost data, and must not reuse a value that it gave out before.
 const (
 	sessionsSkipped = 1 << 32
 	epochsSkipped   = 1_000_000
@@ -130,8 +129,8 @@ func (s *State) closeAsStale(index uint64, id terms.SessionID, acked terms.Batch
 // applied to it. It also returns the numbers skipped as a result, if any. It stores nothing.
 func (s *State) record(k terms.Key) (rec Record, hole Gap) { return s.withMargin(s.Keys.Get(k)) }
 
-// withMargin increases a record's counter by any restore margin not yet applied to it, and returns
-// the skipped numbers. Keys being served are never affected, because a restore ends all sessions.
+// withMargin adds the safety margin of any restore that the record has missed, and returns the
+// skipped numbers. No AllocSvr can be serving such a key, because a restore ends all sessions.
 func (s *State) withMargin(rec Record, known bool) (Record, Gap) {
 	by := s.pendingMargin(&rec, known)
 	if by == 0 {
@@ -158,8 +157,8 @@ func (s *State) pendingMargin(rec *Record, known bool) terms.Seq {
 	return s.Meta.Raised - rec.Raised
 }
 
-// touch returns a key's record for modification, after applying and storing any pending safety
-// margin from a restore.
+// touch returns a key's record. If a restore's safety margin has not been added to the counter yet,
+// touch first adds it and saves the record.
 func (s *State) touch(k terms.Key) (rec Record) {
 	var known bool
 	if rec, known = s.Keys.Get(k); !known || rec.Raised != s.Meta.Raised {

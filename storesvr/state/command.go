@@ -26,8 +26,8 @@ type Genesis struct {
 	// Ranges are the key ranges that the Set initially owns, sorted and merged. The directory Set
 	// owns all keys (see OwningAll). Any other Set owns none, unless it replaces a lost Set.
 	Ranges []sets.Range
-	// Founding is the Set's random bootstrap ID. A Set that is bootstrapped again gets a new one,
-	// even if the cluster ID stays the same.
+	// Founding is a random ID that is generated each time the Set is bootstrapped. It tells a
+	// re-created Set from the original, which may have the same cluster ID.
 	Founding string
 	// Key is the secret from which session credentials are derived (see Genesis.Pass). Only the
 	// stores know it.
@@ -57,21 +57,20 @@ type Register struct {
 	Node, Addr, RedisAddr, HTTPAddr, Version string
 }
 
-// Resume continues a session after its process restarted or reconnected. It increments the
-// session's incarnation (restart counter), so that batches sent earlier are rejected.
+// Resume continues an AllocSvr's session after a restart or reconnection. From then on, the stores
+// reject all batches that the AllocSvr sent earlier.
 //
-// Resume is rejected if the session is unknown or has expired. It is also rejected if the sender's
-// memory is stale, which is the case once a later incarnation has committed a batch.
+// Resume fails if the session is unknown or has expired, or if the AllocSvr has restarted from an
+// outdated copy of its state.
 type Resume struct {
 	Session                            terms.SessionID
 	From                               terms.Incarnation
 	Addr, RedisAddr, HTTPAddr, Version string
-	// Acked is the number of the last batch whose reply the AllocSvr received. Sent is the last
-	// batch that it may have sent. Each is 0 if unknown. They reveal a rollback:
-	//   - If the stores have applied a later batch than Sent, the AllocSvr's memory is outdated
-	//     (RefusedOldArena).
-	//   - If the stores have not applied batch Acked, their data is outdated, and the Set stops
-	//     serving (RefusedOldStore).
+	// Acked is the last batch for which the AllocSvr received a reply, and Sent is the last batch
+	// that it may have sent (0 if unknown). They reveal which side has lost data:
+	//   - The stores, if they have not applied batch Acked. The Set then stops serving.
+	//   - The AllocSvr, if the stores have applied a batch after Sent. The command is then
+	//     rejected.
 	Acked, Sent terms.BatchSeq
 }
 
@@ -107,12 +106,11 @@ type SetDraining struct {
 	Draining bool
 }
 
-// Settle cleans up after a section's owner has crashed. For each listed key, it records the owner's
-// reserved numbers as a gap. Epoch identifies the ownership period that ended in the crash.
+// Settle cleans up after the crash of the AllocSvr that owned Section in Epoch. The numbers that it
+// had reserved for Keys are recorded as gaps.
 //
-// Done marks the cleanup as complete. The sender may set it only after a full scan of the section
-// that began after the crash. Settle fails with RefusedHeld if the ownership period has not ended,
-// and with RefusedEpoch if that period needs no cleanup.
+// Done ends the cleanup. The sender may set it only after scanning the whole section since the
+// crash. Settle is rejected if the AllocSvr still owns the section, or if no cleanup is pending.
 type Settle struct {
 	Section terms.Section
 	Epoch   terms.Epoch
@@ -130,14 +128,13 @@ type Close struct{ Reason string }
 // earlier leases to expire. A Set that is in service returns RefusedOpen.
 type Reopen struct {
 	Margin terms.Seq
-	// Restores lists the restore times to record in Meta.Recovery. If it is not nil, Margin is not
-	// added to the Redis cutover's status key (see CutoverFence). It is a pointer so that Reopen
-	// values can be compared with ==.
+	// Restores lists the restore times to record. If it is not nil, Reopen also leaves the key that
+	// stores the Redis migration's status unchanged. The pointer keeps Reopen comparable with ==.
 	Restores *[]int64 `since:"3"`
 }
 
-// SetLease changes the lease duration. SettleLease records that all leases granted with the old
-// duration have expired. SettleLease fails with RefusedLease if the duration has changed again.
+// SetLease changes the lease duration. SettleLease follows once all leases with the old duration
+// have expired. It is rejected if another SetLease came in between.
 type (
 	SetLease    struct{ TTL time.Duration }
 	SettleLease struct{ TTL time.Duration }
@@ -152,16 +149,17 @@ type Compare struct {
 
 func (Compare) apply(*State, uint64, *Reply) Refusal { return OK }
 
-// Batch is a group of operations from one AllocSvr. The whole batch is rejected if its session,
-// incarnation or sequence number is outdated.
+// Batch is a group of operations from one AllocSvr. The stores reject the whole batch if it is a
+// duplicate, arrives after a newer batch, or was sent before the AllocSvr's session resumed or
+// ended.
 type Batch struct {
 	Session     terms.SessionID
 	Incarnation terms.Incarnation
 	// Seq numbers a session's batches in increasing order, even across restarts. The stores ignore
 	// a batch whose number is not higher than the last applied one.
 	Seq terms.BatchSeq
-	// Acked is the number of the last batch whose reply the sender received, or 0 if unknown. It
-	// reveals a rollback of the stores (see Resume.Acked).
+	// Acked is the last batch for which the sender received a reply, or 0 if unknown. If the stores
+	// have not applied that batch, they have lost data.
 	Acked terms.BatchSeq
 	Ops   []Op
 }
@@ -177,18 +175,17 @@ const (
 	// counter becomes Op.Cur, the last issued number.
 	OpReturn OpKind = 2
 	// OpRelease gives up a section, and assigns it to Op.Next if that is set. The sender must first
-	// report each key's last issued number with OpReturn. OpRelease fails if such a report in the
-	// same batch was rejected with RefusedCur.
+	// send an OpReturn for each key. OpRelease fails if an OpReturn in the same batch contradicted
+	// the stored counter.
 	OpRelease OpKind = 3
-	// OpVacate reports that the sender has stopped serving the keys of a migration chunk, in all
-	// sections. The sender must first have reported each key's last issued number with OpReturn. If
-	// the stores rejected such a number in the same batch (RefusedCur), this operation fails too.
-	// It fails with RefusedOldPart if the chunk is not currently frozen. Op.Epoch is 0.
+	// OpVacate reports that the sender has stopped serving a chunk of migrating keys. The sender
+	// must first send an OpReturn for each key. OpVacate fails if an OpReturn in the same batch
+	// contradicted the stored counter, or if the chunk is not being migrated. Op.Epoch is 0.
 	OpVacate OpKind = 4
-	// OpAdvance increases a key's counter to Op.To, and records the skipped numbers as a gap. The
-	// result holds the new value (Floor) and the gap. It fails with RefusedLower if the counter is
-	// already that high. Even then, it releases the sender's unused reserved numbers. It is allowed
-	// while the Set is out of service.
+	// OpAdvance increases a key's counter to Op.To, and records the skipped numbers as a gap. It
+	// fails with RefusedLower if the counter is already that high. In both cases it releases the
+	// numbers that the sender had reserved but not issued. It works even while the Set is out of
+	// service.
 	OpAdvance OpKind = 5
 	// OpAlloc issues Op.Step numbers for a key in an exact space, at most once per request ID. Any
 	// AllocSvr may send it, with Op.Epoch 0. The issued numbers run from the result's Floor+1 to
@@ -205,8 +202,8 @@ type Op struct {
 	Kind OpKind
 	// IfNone makes OpAdvance fail with RefusedLower if the key may already have issued a number.
 	IfNone bool
-	// Issued tells an advance that another system issued the numbers up to the new value, so no gap
-	// is recorded. Such an advance creates a missing key, even if the value is 0.
+	// Issued makes OpAdvance treat the numbers up to Op.To as issued by another system, rather than
+	// as a gap. If the key does not exist, it is created, even if Op.To is 0.
 	Issued bool `since:"2"`
 	// IfAbsent makes an advance fail with RefusedLower if the key exists. It is used together with
 	// the Issued flag.
@@ -225,7 +222,7 @@ type Op struct {
 	// Next is the session to which OpRelease hands the section, or 0 for none. The leader fills it
 	// in. A session that is unknown, draining or stopping counts as none.
 	Next terms.SessionID
-	// Move is the migration ID and Part is the chunk number, for OpVacate.
+	// Move and Part identify the migration and the chunk of keys that an OpVacate applies to.
 	Move sets.MoveID
 	Part sets.Part
 	// ID is the request ID of an OpAlloc.
@@ -260,9 +257,10 @@ type (
 		Range sets.Range
 		To    string
 	}
-	// Thaw aborts a migration chunk in the source Set, which then serves the keys again. Forced
-	// means that the directory has decided to abort. After a Seal command, only a forced Thaw is
-	// accepted. A forced Thaw also makes the Set reject a delayed Freeze command for the chunk.
+	// Thaw cancels the migration of a chunk of keys, so that the source Set serves them again.
+	// Forced is true if the directory has aborted the chunk. Only a forced Thaw is accepted after
+	// the chunk's Seal command or before its Freeze command. In the latter case, the Set rejects
+	// the late Freeze.
 	Thaw struct {
 		Move   sets.MoveID
 		Part   sets.Part
@@ -286,16 +284,15 @@ type (
 // These commands run on the target Set of a migration chunk.
 type (
 	// Import stores records that are migrating into this Set. If a key already has a record, the
-	// one with the higher counter value is kept. The first Import creates the migration chunk, and
-	// may be empty.
+	// one with the higher counter is kept. Even an Import without records starts a new chunk.
 	Import struct {
 		Move    sets.MoveID
 		Part    sets.Part
 		Range   sets.Range
 		From    string
 		Records []KeyedRecord
-		// Untouched is the counter value at which new keys start in the source Set. The target Set
-		// must receive the latest value before the migration chunk is committed.
+		// Untouched is the initial value of new counters in the source Set, which a restore
+		// increases. The target Set must learn it before taking over the keys.
 		Untouched terms.Seq
 	}
 	// Activate makes the target Set the owner of a migrated range. It is accepted only if the
@@ -359,8 +356,8 @@ type (
 		Move  sets.MoveID
 		Part  sets.Part
 		NowMS int64
-		// Next, if set, starts the following migration chunk with this key range. It occurs only in
-		// logs converted from store format 1.
+		// Next is the key range to migrate after this chunk, if any. Only log entries converted
+		// from the old storage format 1 set it.
 		Next sets.Range `since:"2"`
 	}
 	AbortMove struct {

@@ -23,7 +23,7 @@ func changeDirectory(s *State, index uint64, rep *Reply, change func(*sets.Direc
 	}
 	if d.Map.Version != version {
 		if s.Closed != "" && s.ClusterVersion() >= RoundVersion {
-			d.Map.Version += directoryVersionsSkipped // skip versions that nodes may have seen before the data loss
+			d.Map.Version += directoryVersionsSkipped // nodes may have cached a higher map version before the data loss
 		}
 		s.Published = d.Published
 		s.RouteVersion = index
@@ -151,8 +151,8 @@ type (
 	BeginCutover struct {
 		Cutover access.Cutover
 		Key     string
-		// Reconnect makes the command update the Redis address or login of the running migration,
-		// instead of starting a new migration.
+		// Reconnect means that a migration from Redis is already running, and that this command
+		// only changes its Redis address or credentials.
 		Reconnect bool `since:"2"`
 	}
 	EndCutover struct{ ID string }

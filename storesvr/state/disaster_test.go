@@ -7,8 +7,6 @@ import (
 	. "github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// disaster simulates one random recovery event: it saves or restores a copy of the stores' or an
-// AllocSvr's state, closes the Set, or reopens it.
 func (w *world) disaster() {
 	switch w.intn(12) {
 	case 0, 1, 2:
@@ -41,9 +39,8 @@ func (a arena) clone() arena {
 	return a
 }
 
-// restoreOldArena restarts an AllocSvr from an old copy of its shared memory. The stores can detect
-// the rollback only if they have applied a batch since the copy was made, so other copies are
-// skipped.
+// restoreOldArena restarts an AllocSvr from an old copy of its shared memory. It uses only copies
+// that the stores can recognize as old, because they have applied a newer batch.
 func (w *world) restoreOldArena() {
 	if len(w.arenas) == 0 {
 		return

@@ -10,12 +10,12 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/internal/requestlog"
 )
 
-// In an exact space, the state machine issues each number itself (OpAlloc).
+// In an exact space, the stores issue each number themselves (OpAlloc). In an ordinary space,
+// AllocSvrs reserve ranges of numbers (OpExtend).
 //
-// A key can never use both modes at once, so switching a space's mode needs no coordination between
-// nodes. An exact space rejects range reservations (OpExtend), and an ordinary space rejects
-// OpAlloc. OpAlloc is also rejected while the key still has a reserved range. The owner releases
-// that range on the key's next request, or when the leader's scan finds the key.
+// Switching a space's mode needs no coordination between nodes, because each mode rejects the
+// other's operation. OpAlloc also fails for a key until its AllocSvr has released any reserved
+// range.
 
 type (
 	// SetExact switches a key space to or from exact mode, in which the stores commit each
@@ -36,7 +36,7 @@ type (
 	ImportRequests struct {
 		Move sets.MoveID
 		Part sets.Part
-		// SinceMS is the start time (Unix ms) of the source Set's complete history of request IDs.
+		// The source Set remembers all request IDs from SinceMS (Unix ms) onward.
 		NowMS, SinceMS int64
 		// Entries holds the request IDs and their results, as encoded by package requestlog.
 		Entries string
@@ -126,9 +126,9 @@ func (s *State) admitExact(k terms.Key) (Record, Refusal) {
 	return rec, OK
 }
 
-// alloc issues numbers in an exact space. A retried request gets its original result, even if this
-// Set no longer serves the key. A "key not served" reply therefore proves that no earlier attempt
-// succeeded.
+// alloc issues numbers in an exact space. It checks for a duplicate request first, so a retry gets
+// the original result even if the key has since migrated to another Set. A rejection for that
+// reason thus tells the client that no earlier attempt succeeded.
 func (s *State) alloc(sec terms.Section, op *Op) OpResult {
 	if op.Step == 0 || op.Step > math.MaxUint32 {
 		return OpResult{Refusal: RefusedInvalid}
@@ -161,7 +161,7 @@ func (s *State) alloc(sec terms.Section, op *Op) OpResult {
 	if rec.HoleAtFloor {
 		res.HoleFrom, res.HoleTo, res.HoleCause = gapEndingAt(s.Keys.Gaps(op.Key), last)
 	}
-	// The key's previous owner may still resend an older counter value. Moved makes that harmless.
+	// Set Moved so that a delayed report of a lower counter from an AllocSvr is ignored.
 	rec.HoleAtFloor, rec.Moved = false, true
 	s.put(op.Key, rec.releasedAt(res.Bound))
 	s.grew(op.Key, last, res.Bound, false)

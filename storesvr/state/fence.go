@@ -16,9 +16,8 @@ func (m *Meta) session(id terms.SessionID, incarnation terms.Incarnation) (*Sess
 	return ses, OK
 }
 
-// admitBatch rejects a delayed batch: one that is no newer than the last applied batch, or predates
-// the session's last resume. A delayed batch could mark issued numbers as unused, which would cause
-// duplicates.
+// admitBatch rejects a batch that is a duplicate, arrives out of order, or was sent before the
+// AllocSvr reconnected. Such a batch could release numbers that have since been issued.
 func (s *State) admitBatch(b *Batch) Refusal {
 	ses, refusal := s.session(b.Session, b.Incarnation)
 	if refusal == RefusedSession || refusal == RefusedIncarnation && !s.Bugs.SkipIncarnationFence {
@@ -45,9 +44,9 @@ func (sec *SectionState) admit(session terms.SessionID, epoch terms.Epoch) Refus
 // Owns reports whether the key lies in one of this Set's ranges.
 func (m *Meta) Owns(k terms.Key) bool { return sets.Has(m.Ranges, k.Space, k.Position()) }
 
-// MaySpeak reports whether this Set may answer reads of the key's counter. It may not if it does
-// not own the key, is out of service, or is in the last phase of migrating the key away. In those
-// cases the stored value may be stale.
+// MaySpeak reports whether this Set may answer reads of a key's counter. It returns false if the
+// stored value could be stale: the Set is out of service, does not own the key, or may already have
+// handed it to another Set.
 func (m *Meta) MaySpeak(k terms.Key) bool {
 	if !m.Owns(k) || m.Closed != "" {
 		return false

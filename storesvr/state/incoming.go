@@ -118,9 +118,9 @@ func (m *Meta) inSpaces(r sets.Range) bool {
 	return r.Lo <= r.Last && sets.CoverAll(sets.WholeSpaces(m.Spaces()), r)
 }
 
-// mergeRecord stores an imported record unless the existing one is at least as new, and reports
-// whether anything changed. The safety margins of this Set's past restores are not added, because
-// the key was in another Set at the time.
+// mergeRecord stores a record from another Set unless the local one is at least as new, and reports
+// whether anything changed. Earlier restores of this Set lost none of the key's data, so their
+// safety margins are not added to the counter.
 func (s *State) mergeRecord(kr *KeyedRecord) bool {
 	old, known := s.Keys.Get(kr.Key)
 	next := kr.record()
@@ -128,7 +128,7 @@ func (s *State) mergeRecord(kr *KeyedRecord) bool {
 		next.Raised = s.Meta.Raised
 	}
 	if known && old.Floor >= next.Floor && !s.Bugs.OverwriteFloors {
-		// The existing record is at least as new, so only clear its reservation.
+		// Keep the local counter, which is at least as high, but release its reserved numbers.
 		if s.Bugs.KeepLeftovers {
 			return false
 		}
@@ -177,8 +177,8 @@ func (c Activate) apply(s *State, index uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// apply abandons the import of a migration chunk. It refuses if the Set map already assigns the
-// keys to this Set, because the chunk was then committed.
+// apply abandons the import of a chunk of keys. It refuses if the directory has already made this
+// Set their owner.
 func (c Discard) apply(s *State, _ uint64, _ *Reply) Refusal {
 	in, refusal := s.inAt(c.Move, c.Part)
 	switch {

@@ -39,7 +39,6 @@ func (s *State) extend(sec terms.Section, op *Op) OpResult {
 	return res
 }
 
-// acquired computes a key's record when a new owner first reserves numbers for it.
 func (s *State) acquired(sec terms.Section, rec Record, op *Op) (Record, Refusal) {
 	clean := s.endedClean(sec, rec.Epoch)
 	base := rec.Bound
@@ -63,8 +62,8 @@ func (s *State) acquired(sec terms.Section, rec Record, op *Op) (Record, Refusal
 	}, OK
 }
 
-// extendedRecord computes a key's record when its current owner reserves more numbers. Op.Cur is 0
-// if the owner never got the reply to its first reservation, and so has issued nothing.
+// extendedRecord returns a key's record after the same AllocSvr reserves more numbers. Op.Cur may
+// be 0, because the reply to the first reservation may have been lost.
 func extendedRecord(rec Record, op *Op) (Record, Refusal) {
 	if op.Cur > rec.Bound {
 		return rec, RefusedCur
@@ -81,7 +80,7 @@ func extendedRecord(rec Record, op *Op) (Record, Refusal) {
 }
 
 // releaseKey gives back a key's reserved but unissued numbers, so that the counter continues
-// without a gap. No other operation lowers the key's upper bound.
+// without a gap. It is the only operation that lowers Record.Bound.
 func (s *State) releaseKey(session terms.SessionID, op *Op) OpResult {
 	if !s.Owns(op.Key) && !s.Bugs.ExtendOutsideRanges {
 		return OpResult{Refusal: RefusedRange}
@@ -96,8 +95,7 @@ func (s *State) releaseKey(session terms.SessionID, op *Op) OpResult {
 		// This is a retry of an operation that was already applied.
 		return OpResult{Floor: rec.Floor, Bound: rec.Bound}
 	case rec.Moved && last < rec.Floor:
-		// A delayed retry reports an old value. A migration, an import or an exact-mode allocation
-		// has since increased the counter.
+		// Ignore a delayed retry. The counter has since been increased without this AllocSvr.
 		return OpResult{Floor: rec.Floor, Bound: rec.Bound}
 	case rec.Epoch != op.Epoch || last < rec.Floor || last > rec.Bound || last != rec.Floor && s.Out.hasReleasedRange(session, op.Key):
 		return OpResult{Refusal: RefusedCur, Floor: rec.Floor, Bound: rec.Bound}
@@ -110,9 +108,8 @@ func (s *State) releaseKey(session terms.SessionID, op *Op) OpResult {
 	return OpResult{Floor: last, Bound: last}
 }
 
-// onlyGapAbove reports whether all numbers between the owner's last issued number and the stored
-// counter lie in a gap. If so, the owner has only missed a reply, which is harmless. Otherwise the
-// owner has forgotten numbers that it issued.
+// onlyGapAbove reports whether the stored counter exceeds the AllocSvr's value only because of a
+// recorded gap. If so, the AllocSvr has merely missed a reply, and has not lost any data.
 func onlyGapAbove(keys Keys, k terms.Key, rec Record, cur terms.Seq) bool {
 	if !rec.HoleAtFloor || cur >= rec.Floor {
 		return false
@@ -228,8 +225,8 @@ func dominantCause(a, b Cause) Cause {
 	return b
 }
 
-// gapEndingAt returns the gap that ends at the given counter value, or zeros if there is none. The
-// result includes adjacent earlier gaps, because clients have not been told about those yet.
+// gapEndingAt returns the run of adjacent gaps that ends at the given number, as a single range. It
+// returns zeros if no gap ends there.
 func gapEndingAt(gaps []Gap, floor terms.Seq) (from, to terms.Seq, cause Cause) {
 	for i := len(gaps) - 1; i >= 0; i-- {
 		g := gaps[i]

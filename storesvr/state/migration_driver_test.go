@@ -201,7 +201,7 @@ func (w *moveWorld) driveOpen(m sets.Move) {
 		src := w.export(m.From, r)
 		if w.digest(src) != w.digest(w.export(m.To, r)) || from.Meta.Untouched > to.Meta.Untouched && !to.Bugs.ForgetUntouched {
 			w.post(m.To, w.importOf(&m, src))
-			// Writes have stopped, so the two Sets must match as soon as one import gets through.
+			// The source's records no longer change, so the copy must match after a few retries.
 			if w.differs[chunkID{id, p}]++; w.differs[chunkID{id, p}] > 20 {
 				w.violated("part %d of move %d: the sets never agree: %+v and %+v", p, id, src, w.export(m.To, r))
 			}
@@ -226,8 +226,6 @@ func (w *moveWorld) importOf(m *sets.Move, records []KeyedRecord) Import {
 	}
 }
 
-// stuckImports lists the finished migrations whose target Set is still importing, even after it has
-// asked the directory for the outcome.
 func (w *moveWorld) stuckImports() (out []string) {
 	for _, name := range w.names {
 		w.resolve(name)

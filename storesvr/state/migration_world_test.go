@@ -30,12 +30,11 @@ type moveWorld struct {
 	seen   map[terms.Key]*history
 	// highestRead is the highest value that any Set has reported for each key.
 	highestRead map[terms.Key]terms.Seq
-	// Simulated coordinator bugs: early serves migrated keys before the commit, and lax compares
-	// only the counter values of the copied records.
+	// Injected bugs. If "early" is set, the target Set serves keys before it owns them. If "lax" is
+	// set, the check of the copied records compares only their counters.
 	early, lax bool
-	// The number of failed comparisons between source and target, for each migration chunk.
-	differs map[chunkID]int
-	moved   int
+	differs    map[chunkID]int
+	moved      int
 	// The total amount that restores have added to the counters.
 	raised terms.Seq
 	// The number of migrations that were aborted without an acknowledgment from the target Set.
@@ -236,8 +235,6 @@ func (w *moveWorld) serve(set string, k terms.Key) {
 	}
 }
 
-// touch simulates range reservations whose replies are lost, for each key that the AllocSvr has not
-// loaded.
 func (w *moveWorld) touch(set string, r sets.Range) {
 	m := w.owners[set]
 	for _, k := range w.keys {
@@ -292,7 +289,6 @@ func (w *moveWorld) closeOrReopen(set string) {
 	w.apply(set, Reopen{Margin: margin})
 }
 
-// allowGap increases the tolerated gap size for each key that the Set owns or is importing.
 func (w *moveWorld) allowGap(set string, numbers terms.Seq) {
 	coming := func(k terms.Key) bool {
 		for _, in := range w.sets[set].Meta.In {
@@ -384,8 +380,6 @@ func (w *moveWorld) advance(set string) {
 
 func (w *moveWorld) sweep(set string) { w.apply(set, Sweep{Keys: w.keys[w.intn(len(w.keys)):][:1]}) }
 
-// thaw makes a source Set try to resume serving migrating keys before the directory has decided to
-// commit or abort.
 func (w *moveWorld) thaw(set string) {
 	for _, id := range slices.Sorted(maps.Keys(w.sets[set].Meta.Out)) {
 		o := w.sets[set].Meta.Out[id]

@@ -18,9 +18,8 @@ type State struct {
 	Keys Keys
 	// Applied is the Raft index of the last applied command.
 	Applied uint64
-	// LostEpochs holds, for each section, the epoch of the last owner that crashed. An entry
-	// remains even after the cleanup of that crash. The field is not replicated, and is empty after
-	// a restart.
+	// LostEpochs identifies the most recent owner crash of each section, by that owner's epoch. It
+	// is kept only in this store's memory, and is empty after a restart.
 	LostEpochs map[terms.Section]terms.Epoch
 	// Bugs disables safety mechanisms, for fault-injection tests only. It is not replicated. The
 	// zero value gives the correct behavior.
@@ -86,8 +85,9 @@ type Meta struct {
 	Lost []LostNode `since:"2"`
 	// Recovery tracks counter growth, backups and restores.
 	Recovery Recovery `since:"3"`
-	// Switched holds, for each key space, the start time (Unix ms) of its last completed switch to
-	// exact mode. The map is never modified in place.
+	// Switched records which switches to exact mode this Set has completed. It maps each key space
+	// to the time (Unix ms) at which its latest such switch began. The map is never modified in
+	// place.
 	Switched map[terms.SpaceID]int64 `since:"4"`
 	// Requests is the deduplication cache of exact spaces. It is large, so the state file and
 	// snapshots store it separately from the other fields. Backups leave it out.
@@ -119,9 +119,8 @@ type SectionState struct {
 	Owner terms.SessionID
 	// Epoch is the section's fencing token. It increases with each assignment.
 	Epoch terms.Epoch
-	// Unclean lists, in ascending order, the ownership periods (epochs) that ended without a
-	// handover. An entry is removed once the former owner's reserved numbers are all recorded as
-	// gaps.
+	// Unclean lists the epochs in which the section's owner crashed, in ascending order. An epoch
+	// is removed once all numbers reserved in it have been recorded as gaps.
 	Unclean []terms.Epoch
 	// Changed is the route table version at which the section's owner or epoch last changed.
 	Changed uint64
@@ -131,8 +130,8 @@ type SectionState struct {
 type SessionState struct {
 	ID          terms.SessionID
 	Incarnation terms.Incarnation
-	// Acted is the value that Incarnation had when the session's last batch was applied, or 0 if no
-	// batch was.
+	// Acted is the session's restart count (Incarnation) as of its last applied batch, or 0 if it
+	// has none.
 	Acted terms.Incarnation
 	// LastBatch is the highest sequence number among the session's applied batches.
 	LastBatch terms.BatchSeq
@@ -175,18 +174,18 @@ type Record struct {
 	Floor terms.Seq
 	// Bound is the highest number that may have been issued.
 	Bound terms.Seq
-	// Epoch is the section's fencing token at the time of the key's last range reservation. After
-	// the range is released, Epoch is 0 and Floor equals Bound.
+	// Epoch is the fencing token of the AllocSvr that last reserved numbers for the key. It is 0
+	// once the unused numbers have been released.
 	Epoch terms.Epoch
-	// Raised is the restore margin that has been added to this counter so far. If the Set's total
-	// (Meta.Raised) is higher, the difference is added on the next access (closed.go).
+	// Raised is the total amount that restores from backup have added to this counter. Restores
+	// update counters lazily, so it lags behind Meta.Raised until the key is next accessed.
 	Raised terms.Seq
-	// HoleAtFloor is set if numbers were skipped just before the key's next number. The next range
-	// reservation must report that gap, so that clients learn of it.
+	// HoleAtFloor is true if a gap directly precedes the key's next number. The reply to the next
+	// reservation must include that gap, so that clients learn of it.
 	HoleAtFloor bool
-	// Moved is set if a migration, an exact-mode allocation or an import last changed the counter.
-	// The key then has no reserved numbers. If a former owner resends an older, lower counter
-	// value, it is ignored instead of rejected.
+	// Moved is true if the counter was last changed by a migration, an import or an exact-mode
+	// allocation. A delayed report of a lower value from an AllocSvr is then expected, and is
+	// ignored without an error.
 	Moved bool
 }
 
@@ -206,7 +205,7 @@ func (m *Meta) MostIssued(rec Record) terms.Seq {
 type Gap struct {
 	From, To terms.Seq
 	Cause    Cause
-	// Epoch is the section's ownership period in which the gap was recorded.
+	// Epoch is the fencing token that the key's section had when the gap was recorded.
 	Epoch terms.Epoch
 	// Merged is set if this gap replaces several old gaps, to keep the list within GapsMax. It then
 	// also spans the issued numbers between those gaps.
@@ -235,20 +234,21 @@ func (c Cause) String() string {
 // KeyedRecord is a key's record and gaps in the form in which they migrate between Sets.
 type KeyedRecord struct {
 	Key terms.Key
-	// Floor is the counter value, and Bound is the end of any reserved range. They differ only if
-	// the exporting Set does not own the key (see Effective).
+	// Floor is the counter value, and Bound is the highest reserved number. They are equal if the
+	// exporting Set owns the key.
 	Floor, Bound terms.Seq
-	// Epoch is 0 if the exporting Set owns the key, because epochs are local to each Set.
+	// Epoch is the key's fencing token. It means nothing to another Set, so the key's owner exports
+	// 0.
 	Epoch terms.Epoch
 	Gaps  []Gap
 }
 
-// Effective returns a key's record in the form that a migration exports. Numbers reserved by a
-// crashed AllocSvr become a gap, and any other reservation is omitted. The counter may be too low
-// while an AllocSvr still serves the key. Only the metadata of st is read.
+// Effective converts a key's record for export to another Set. Numbers reserved by a crashed
+// AllocSvr become a gap. Numbers reserved by a live one are left out, so the counter may be too low
+// while the key is being served. Effective reads only the metadata of st.
 //
-// If this Set does not own the key, the reservation is kept. A stale record left by an earlier
-// migration then shows up as a difference between the source and target Sets.
+// If this Set does not own the key, reserved numbers are exported as they are. This lets the
+// migration's checksum comparison detect a stale record.
 func Effective(st *State, k terms.Key, rec Record, gaps []Gap) KeyedRecord {
 	rec, hole := st.withMargin(rec, true)
 	if hole.To != 0 {

@@ -39,9 +39,9 @@ type Outgoing struct {
 	// It starts with all section owners. A session is removed when it reports its final counters or
 	// ends. The migration proceeds only once the list is empty.
 	Waiting []terms.SessionID
-	// Vacated lists the sections whose owner crashed after reporting the final values of the
-	// migrating keys. The crash causes no gaps for those keys. The list is sorted by section, then
-	// epoch.
+	// Vacated lists the sections whose AllocSvr crashed after it had stopped serving the migrating
+	// keys. Those keys get no gap, because their last issued numbers are known. The list is sorted
+	// by section, then epoch.
 	Vacated []OwnedSection
 	// Frozen is the Raft index at which the range was frozen.
 	Frozen uint64
@@ -199,8 +199,8 @@ func (c Drop) apply(s *State, index uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// vacateUnless records that a session has stopped serving a migration chunk. It refuses if the
-// chunk contains one of the given keys, for which the session reported inconsistent counter values.
+// vacateUnless records that an AllocSvr has stopped serving a chunk of migrating keys. It refuses
+// if the AllocSvr has just reported an invalid counter for any of them.
 func (out Outgoings) vacateUnless(doubted []terms.Key, session terms.SessionID, op *Op) Refusal {
 	if o := out[op.Move]; o != nil {
 		for _, k := range doubted {
@@ -221,8 +221,8 @@ func (out Outgoings) vacate(session terms.SessionID, op *Op) Refusal {
 	return OK
 }
 
-// hasReleasedRange reports whether the key is migrating and the session has already reported its
-// final counters. The stored record then shows every number that the session issued.
+// hasReleasedRange reports whether the key is migrating and the given AllocSvr has confirmed that
+// it no longer serves the key.
 func (out Outgoings) hasReleasedRange(session terms.SessionID, k terms.Key) bool {
 	o := out.holding(k)
 	if o == nil {

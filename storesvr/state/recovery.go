@@ -22,19 +22,19 @@ type Recovery struct {
 	Growth growth.Reading
 	// Backup describes the newest backup that an operator has downloaded.
 	Backup Coverage
-	// Restores holds the times (Unix ms, ascending) of recent restores. The route table passes them
-	// to the clients' ID generators. The slice is never changed in place. Floor is the counter
-	// value at which new keys start since the last restore.
+	// Restores holds the times of recent restores from backup (Unix ms, ascending), which are
+	// passed on to clients. The slice is never changed in place. Floor is the initial value of new
+	// counters since the last restore.
 	Restores []int64
 	Floor    terms.Seq
 }
 
-// Coverage identifies the state that a backup holds. Backup headers store it as JSON.
+// Coverage summarizes a Set's state at the time of a backup. Backup headers store it as JSON.
 type Coverage struct {
 	MadeMS      int64  `json:"made_ms"`
 	BootstrapID string `json:"bootstrap_id"`
-	// Growth is the total counter growth measured up to the backup. PeakRate is the highest growth
-	// rate. See growth.Reading for both.
+	// Growth and PeakRate are the values of growth.Reading.Total and growth.Reading.Peak when the
+	// backup was taken.
 	Growth   uint64    `json:"growth"`
 	PeakRate uint64    `json:"peak_rate"`
 	Floor    terms.Seq `json:"floor"`
@@ -94,8 +94,8 @@ type NoteRecovery struct {
 	Growth growth.Reading
 	// Backup is ignored if it is zero.
 	Backup Coverage
-	// NowMS is the current time in Unix milliseconds. If the time of an earlier restore was not
-	// recorded, for example by an older binary, NowMS is recorded instead.
+	// NowMS is the current time in Unix milliseconds. It serves as the time of any earlier restore
+	// that has no recorded time.
 	NowMS int64
 }
 
@@ -146,8 +146,8 @@ func (m *Meta) CutoverFence() (key terms.Key) {
 	return key
 }
 
-// grew reports a counter increase to the OnGrowth callback. Increases while the Set is out
-// of service come from loading a backup, and are ignored.
+// grew reports a counter increase to the OnGrowth callback. It reports nothing while the Set is out
+// of service, so that loading a backup does not count as growth.
 func (s *State) grew(k terms.Key, from, to terms.Seq, jump bool) {
 	if s.OnGrowth != nil && to > from && s.Closed == "" && (!jump || k != s.CutoverFence()) {
 		s.OnGrowth(k, uint64(to-from), jump)

@@ -18,8 +18,8 @@ const (
 	RefusedFounded
 	// RefusedSession means that the session is unknown or has ended.
 	RefusedSession
-	// RefusedIncarnation means that the request does not come from the session's current process or
-	// connection.
+	// RefusedIncarnation means that the AllocSvr's restart count in the request does not match its
+	// session, usually because it has restarted or reconnected since.
 	RefusedIncarnation
 	// RefusedOldBatch means that this batch or a later one has already been applied.
 	RefusedOldBatch
@@ -43,8 +43,8 @@ const (
 	RefusedRange
 	// RefusedFrozen means that the key cannot change because it is being migrated.
 	RefusedFrozen
-	// RefusedSealed means that the source Set may not resume serving a migration chunk until the
-	// directory commits or aborts it.
+	// RefusedSealed means that a migration's source Set cannot take the keys back, because they may
+	// already have been assigned to the target Set.
 	RefusedSealed
 	// RefusedThawed means that the source Set has aborted the migration chunk, and serves its keys
 	// again.

@@ -157,12 +157,6 @@ func keysArg(t *testing.T, d *datadriven.TestData) []terms.Key {
 	return keys
 }
 
-// ops parses script lines of these forms:
-//
-//	extend KEY epoch=E cur=C step=S
-//	return KEY epoch=E cur=C
-//	release SECTION epoch=E next=N
-//	advance KEY epoch=E cur=C to=T if-none=1
 func ops(t *testing.T, d *datadriven.TestData) []Op {
 	var ops []Op
 	for _, line := range strings.Split(strings.TrimSpace(d.Input), "\n") {

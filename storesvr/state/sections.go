@@ -42,8 +42,8 @@ func (s *State) give(index uint64, sec terms.Section, to terms.SessionID) {
 	s.sectionChanged(index, st)
 }
 
-// release records that a section's owner has handed it over without crashing. The stored counters
-// of all its keys are then final, including those that the owner did not report.
+// release records an orderly handover of a section. The stored counter of every key in the section
+// is then taken as its last issued number.
 func (s *State) release(index uint64, sec terms.Section, next terms.SessionID) {
 	st := &s.Meta.Sections[sec]
 	st.Owner = 0
@@ -84,8 +84,8 @@ func (c Settle) apply(s *State, _ uint64, _ *Reply) Refusal {
 		return RefusedEpoch
 	}
 	for _, k := range c.Keys {
-		// Skip keys that have migrated to another Set. Otherwise this Set's obsolete counters could
-		// grow past the real ones in the new Set.
+		// Skip keys that have migrated to another Set. Recording a gap would increase the obsolete
+		// local counter, which could then win over the real one if the key migrated back.
 		if k.Section(s.Meta.Genesis.Sections) != c.Section || !s.Owns(k) && !s.Bugs.SettleLeftovers {
 			continue
 		}
@@ -93,9 +93,9 @@ func (c Settle) apply(s *State, _ uint64, _ *Reply) Refusal {
 		switch {
 		case rec.Epoch != c.Epoch || rec.Floor == rec.Bound:
 		case s.Out.vacated(c.Section, c.Epoch, k) && !s.Bugs.SkipVacated:
-			// The owner reported this migrating key's final value before crashing, so no numbers
-			// were lost. If the migration aborts, the Set forgets that the owner reported, so clear
-			// the reservation now.
+			// The AllocSvr reported this key's last issued number before it crashed, so there is no
+			// gap. Release the reserved numbers now, because aborting the migration would erase the
+			// evidence of that report.
 			s.put(k, rec.releasedAt(rec.Floor))
 		case !s.Out.vacated(c.Section, c.Epoch, k):
 			s.put(k, s.declareLost(c.Section, k, rec))

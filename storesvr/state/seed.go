@@ -13,9 +13,9 @@ func (s *State) Lookup(k terms.Key) (terms.Seq, terms.Presence) {
 	return value, terms.PresenceOf(exists, value)
 }
 
-// create initializes a new key with a counter value from another system. After a restore, the
-// counter starts no lower than Meta.Untouched, because the lost data may have included this key.
-// Any numbers skipped for that reason become a gap.
+// create adds a key whose counter value comes from another system. A restore may have lost an
+// earlier record of the key, so the counter is increased to at least Meta.Untouched, the initial
+// value of new counters. That increase is recorded as a gap.
 func (s *State) create(op *Op) OpResult {
 	floor := max(op.To, s.Untouched)
 	if floor > op.To {

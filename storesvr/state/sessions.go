@@ -36,9 +36,9 @@ func (c Register) apply(s *State, index uint64, rep *Reply) Refusal {
 	return OK
 }
 
-// apply increments the session's restart counter, which invalidates its in-flight batches. It
-// accepts a sender whose own restart counter is behind because a reply was lost. Otherwise a leader
-// failure could make the AllocSvr lose its sections.
+// apply increments the session's restart count, which invalidates its in-flight batches. The
+// sender's own count may be lower if the reply to an earlier Resume was lost. That is accepted, so
+// that a leader failure does not cost the AllocSvr its session.
 func (c Resume) apply(s *State, index uint64, rep *Reply) Refusal {
 	if !validText(c.Addr) {
 		return RefusedInvalid
@@ -128,8 +128,8 @@ func (m *Meta) Eligible(id terms.SessionID) bool {
 // maxLeaseDuration limits the lease, and thus how long a crashed AllocSvr's keys stay unavailable.
 const maxLeaseDuration = 24 * time.Hour
 
-// apply sets the duration of future leases. The recorded maximum does not decrease yet, because
-// longer leases may still be active.
+// apply sets the duration of future leases. It never lowers LeaseMax, because leases with the old
+// duration may still be active.
 func (c SetLease) apply(s *State, _ uint64, rep *Reply) Refusal {
 	if c.TTL <= 0 || c.TTL > maxLeaseDuration {
 		rep.Detail = fmt.Sprintf("a lease of %v: the longest is %v", c.TTL, maxLeaseDuration)

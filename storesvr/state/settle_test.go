@@ -29,7 +29,7 @@ func valueDecreasesDuringSettle(t *testing.T, bugs Bugs) (falls bool) {
 		Genesis{Cluster: "c", ClusterID: "id", Set: "s", Sections: 1, Spaces: terms.DefaultSpaces()}.OwningAll(),
 		Register{Node: "a", Addr: "a:1"},
 		Assign{Assignments: []Assignment{{Section: 0, To: 1}}},
-		// The reply to this reservation is lost, so no number is issued.
+		// The AllocSvr reserves 100 numbers but never issues any of them.
 		Batch{Session: 1, Incarnation: 1, Seq: 1, Ops: []Op{{Kind: OpExtend, Epoch: 1, Key: k, Step: 100}}},
 		Freeze{Move: 1, Part: 1, Range: part, To: "t"},
 		Batch{Session: 1, Incarnation: 1, Seq: 2, Ops: []Op{{Kind: OpVacate, Move: 1, Part: 1}}},
@@ -47,8 +47,8 @@ func valueDecreasesDuringSettle(t *testing.T, bugs Bugs) (falls bool) {
 	return falls
 }
 
-// A restore increases the source Set's counters, but not the target Set's copy. If the migration
-// continued, the target could issue duplicate numbers.
+// Restoring the source Set increases its counters, so the values already copied to the target Set
+// are too low. Finishing the migration could make the target issue duplicates.
 func TestRestoringSourceSetAbortsKeyTransferInProgress(t *testing.T) {
 	for _, bug := range []bool{false, true} {
 		s := New(NewMapKeys())

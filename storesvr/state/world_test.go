@@ -23,13 +23,11 @@ type world struct {
 	timeoutOdds int
 	// Saved copies of the stores' and AllocSvrs' state, which may be restored later. The rewound
 	// flag is set once the stores have been rolled back.
-	stores  []storeCopy
-	rewound bool
-	arenas  []arenaCopy
-	seen    map[terms.Key]*history
-	keys    []terms.Key
-	// wrong is the first violated guarantee. alarm is the first mismatch between an AllocSvr's
-	// memory and the stores.
+	stores       []storeCopy
+	rewound      bool
+	arenas       []arenaCopy
+	seen         map[terms.Key]*history
+	keys         []terms.Key
 	wrong, alarm error
 }
 
@@ -85,8 +83,7 @@ type holding struct {
 }
 
 type cell struct {
-	cur, max terms.Seq
-	// A closed key issues no numbers. wanted is set if the key needs a new range reservation.
+	cur, max       terms.Seq
 	closed, wanted bool
 	// The target value of a pending advance, or 0 if there is none.
 	to               terms.Seq
@@ -418,8 +415,6 @@ func (w *world) start(n *node) {
 	w.heartbeat(n)
 }
 
-// resume tries to resume the node's session, and returns false if the session has ended. The
-// command may be delivered again later, and the process may die before it gets the reply.
 func (w *world) resume(n *node) bool {
 	c := Resume{Session: n.arena.session, From: n.arena.incarnation, Addr: "x", Acked: n.arena.acked, Sent: n.arena.sent}
 	if !w.sessionMatches(n) {
@@ -525,7 +520,7 @@ func (w *world) operator() {
 	case 1:
 		w.apply(SetDraining{Node: w.nodes[w.intn(len(w.nodes))].name, Draining: w.intn(4) == 0})
 	case 2, 3:
-		// Simulate a read that the stores answer because the owner has not loaded the key.
+		// If an AllocSvr does not have a key in memory, the stores answer reads of that key.
 		n := w.nodes[w.intn(len(w.nodes))]
 		h := n.arena.sections[k.Section(worldSections)]
 		if !n.alive || !n.leased || h == nil || h.closed || n.arena.cells[k] != nil || !w.s.MaySpeak(k) {

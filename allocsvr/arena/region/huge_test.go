@@ -83,7 +83,7 @@ func TestSharedMemoryUsesHugePagesFromFirstUse(t *testing.T) {
 		t.Skip("no shared memory:", err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	r := NewFile(filepath.Join(dir, "a"), 9<<20) // the last MB is too small for a huge page
+	r := NewFile(filepath.Join(dir, "a"), 9<<20) // not a multiple of the 2 MiB huge page size
 	r.HugePages = true
 	if err := r.Lock(); err != nil {
 		t.Fatal(err)

@@ -15,11 +15,11 @@ type Ring struct {
 	events []event
 	next   int
 	full   bool
-	// The overview is a second buffer that keeps only faults and log lines, and so covers a longer
-	// period.
+	// overview is a second ring buffer for faults and log lines only, so it reaches further back in
+	// time.
 	overview  *Ring
 	logCounts map[string]int
-	// Wrong is a callback that reports an unexpected error in a process's log.
+	// Wrong is called when a simulated process logs an unexpected error.
 	Wrong func(format string, args ...any)
 }
 
@@ -52,8 +52,7 @@ func (r *Ring) Add(format string, args ...any) {
 	r.mu.Unlock()
 }
 
-// Tell records an important event. Unlike Add, it also writes the event to the overview, which
-// keeps events longer.
+// Tell is like Add, but keeps the event for longer. Use it for important events.
 func (r *Ring) Tell(format string, args ...any) {
 	r.Add(format, args...)
 	r.overview.Add(format, args...)

@@ -107,7 +107,7 @@ type Network struct {
 	flights sync.WaitGroup
 }
 
-// An Answerer tracks one request. The network calls its Leaves method when the server replies.
+// An Answerer observes the reply to one request. Leaves is called when the server sends the reply.
 type Answerer interface{ Leaves(reply *Message) }
 
 // host is a machine on the network. It outlives its processes.

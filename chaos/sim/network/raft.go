@@ -34,8 +34,7 @@ func NewRaftTransport(n *Network, p *Process, addr string) *raftTransport {
 	return &raftTransport{net: n, proc: p, addr: raft.ServerAddress(addr), consumer: make(chan raft.RPC, 64), met: map[*Process]bool{}}
 }
 
-// SetHost implements raftnet.Introducer, which gives simulated stores the real connection
-// handshake.
+// SetHost sets the handler for connection handshakes. It implements raftnet.Introducer.
 func (t *raftTransport) SetHost(h raftnet.Host) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -56,8 +55,7 @@ func (t *raftTransport) Visit(node, addr string) (p raftnet.Preamble, err error)
 	return p, err
 }
 
-// meet performs the connection handshake with a peer. It does so once per peer, and again for each
-// handshake-only request.
+// meet performs the connection handshake on first contact with a peer, or when Visit asks for one.
 func (t *raftTransport) meet(peer *Process, at *raftTransport, args any) (p raftnet.Preamble, err error) {
 	v, visits := args.(*visit)
 	t.mu.Lock()

@@ -18,8 +18,7 @@ type Transport struct {
 	// AnyCluster enables a deliberate bug: calls omit the ID of the cluster that they are meant
 	// for.
 	AnyCluster bool
-	// cluster supplies the expected cluster ID. A plain func field would make Transport values
-	// impossible to compare with ==, so it is a pointer.
+	// cluster returns the expected cluster ID. It is a pointer so that Transport stays comparable.
 	cluster *func() string
 }
 

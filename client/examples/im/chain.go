@@ -10,8 +10,8 @@ import (
 // Chain tracks which messages of one conversation a device has received, and why the other sequence
 // numbers have no message. It does no I/O, and is not safe for concurrent use.
 type Chain struct {
-	// A number is resolved once its message has arrived or is known not to exist. Every number from
-	// 1 through c.done is resolved. c.above holds the resolved numbers beyond that.
+	// Every message numbered 1 through done has arrived or is known not to exist. The above map
+	// holds the higher numbers for which this is true.
 	done  int64
 	above map[int64]link
 	// The top field is the highest sequence number of any message received. The told field is the
@@ -19,12 +19,11 @@ type Chain struct {
 	top, told int64
 	// blanks holds the numbers that are known to have no message, as ascending, disjoint ranges.
 	blanks []Blank
-	// These ranges hold numbers that a sender may have allocated but never used (see
-	// Message.Stray).
+	// strays holds the ranges reported by Message.Stray, in which a retry may have wasted a number.
 	strays []Span
 }
 
-// A link records whether a message proves that the preceding sequence number was issued.
+// link is linkPrev for a message that proves that the previous sequence number was issued.
 type link uint8
 
 const (
@@ -68,7 +67,7 @@ func (c *Chain) Done() int64 { return c.done }
 // Top returns the highest number of any message seen.
 func (c *Chain) Top() int64 { return c.top }
 
-// Tell records the conversation's last issued number, as read from seqsvr.
+// Tell updates the Chain with the conversation's current counter value from seqsvr.
 func (c *Chain) Tell(current int64) { c.told = max(c.told, current) }
 
 // StartAfter skips the history up to the given number. Any message in that range that has not
@@ -146,11 +145,11 @@ func (c *Chain) Open() (open []Span) {
 	return open
 }
 
-// Evidence is the input to Chain.Judge, which decides whether absent messages were lost. The caller
-// must obtain the fields' values in the order of their declaration.
+// Evidence is what Chain.Judge needs to detect lost messages. The caller must read Upto first, then
+// Top, then Gaps.
 type Evidence struct {
-	// Upto is the highest number to check. All sends with a number up to this one must have
-	// finished, and the caller must have read the message store since then.
+	// Upto is the highest sequence number to check. The caller must wait for all sends up to this
+	// number to finish, and then read the message store.
 	Upto int64
 	// Top is the highest number of any message received, as returned by Chain.Top.
 	Top int64
@@ -158,9 +157,8 @@ type Evidence struct {
 	Gaps []client.Gap
 }
 
-// Judge finds the reason why each absent message is absent, and returns the numbers of the lost
-// messages. Numbers above the highest message received stay undecided unless they lie in a recorded
-// gap, because a later message may show that they were skipped.
+// Judge decides why messages have not arrived, and returns the numbers of those that were lost. It
+// reports no loss after the last message received, because those numbers may yet prove unused.
 func (c *Chain) Judge(e Evidence) (missing []Span) {
 	for _, open := range c.Open() {
 		if open = open.intersect(Span{1, e.Upto}); open.Len() < 1 {
@@ -178,8 +176,7 @@ func (c *Chain) Judge(e Evidence) (missing []Span) {
 			}
 			missing = append(missing, c.classifyIssued(Span{from, hole.From - 1})...)
 			from = hole.To + 1
-			// A recorded gap may include numbers that were issued. Here the next message proves
-			// that the gap's last number was issued.
+			// The message right after this gap shows that the gap's last number was in fact issued.
 			if l, ok := c.above[from]; ok && l == linkPrev {
 				c.fill(Span{hole.From, hole.To - 1}, Declared)
 				missing = append(missing, c.classifyIssued(Span{hole.To, hole.To})...)
@@ -194,8 +191,8 @@ func (c *Chain) Judge(e Evidence) (missing []Span) {
 	return missing
 }
 
-// classifyIssued takes numbers that were issued but have no message. It marks them as Stray if a
-// sender may have wasted them, and otherwise as Missing. It returns the Missing ones.
+// classifyIssued decides whether numbers without a message were wasted by a retry (Stray) or belong
+// to lost messages (Missing). It returns the latter.
 func (c *Chain) classifyIssued(s Span) (missing []Span) {
 	for s.Len() > 0 {
 		part, why := s, Missing
@@ -219,7 +216,7 @@ func (c *Chain) classifyIssued(s Span) (missing []Span) {
 	return missing
 }
 
-// fill records why a range of numbers has no messages. The range must start at c.done+1.
+// fill marks a range of numbers as having no messages. The range must start at c.done+1.
 func (c *Chain) fill(s Span, why Why) {
 	if s.Len() < 1 {
 		return
@@ -234,8 +231,8 @@ func (c *Chain) blank(s Span, why Why) {
 	c.blanks = slices.Insert(c.blanks, i, Blank{s, why})
 }
 
-// unblank handles a late message by removing its number from c.blanks. A number that the sender
-// marked as unused stays there.
+// unblank removes a number from c.blanks when its message arrives after all. It never removes a
+// Void number.
 func (c *Chain) unblank(n int64) bool {
 	i := slices.IndexFunc(c.blanks, func(b Blank) bool { return b.has(n) && b.Why != Void })
 	if i < 0 {
@@ -253,7 +250,8 @@ func (c *Chain) unblank(n int64) bool {
 	return true
 }
 
-// Blanks returns the numbers without a message, in ascending order.
+// Blanks returns the ranges of sequence numbers that are known to have no message, in ascending
+// order.
 func (c *Chain) Blanks() []Blank { return slices.Clone(c.blanks) }
 
 // Unread returns the number of messages after the read position.

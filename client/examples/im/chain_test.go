@@ -122,8 +122,7 @@ func TestOnlyLostMessagesAreReportedAsMissing(t *testing.T) {
 			if missing(n) && !lost && !excused(n) {
 				t.Fatalf("%d is said to be missing: %+v", n, l)
 			}
-			// A lost message inside a gap looks like a skipped number, unless the very next message
-			// shows that the number was issued.
+			// A loss inside a gap can be detected only if the message with the next number exists.
 			found := n < top && (!l.declared(n) || l.has(n+1) && !slices.ContainsFunc(l.stored, func(m Message) bool { return m.Seq == n+1 && m.Hole != nil }))
 			if lost && found && !stray(n) && !missing(n) {
 				t.Fatalf("%d was lost, and is not missing: %+v", n, l)

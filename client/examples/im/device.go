@@ -35,8 +35,8 @@ type conversationState struct {
 	// syncing is held while the conversation is read from the store.
 	syncing sync.Mutex
 	chain   Chain
-	// While a check for lost messages is running, upto is the highest number that it covers;
-	// otherwise it is 0. awaited lists the sends that must finish before the check can end.
+	// A check for lost messages covers the numbers 1 through upto, which is 0 between checks. The
+	// check must first wait for the sends listed in awaited.
 	upto    int64
 	awaited []ID
 }

@@ -109,7 +109,6 @@ func TestMessageLeftUnsentByDeadProcessIsStoredOnResume(t *testing.T) {
 		}
 		n.loseReply = func() bool { return false }
 		send(t, s, draft("a", 3))
-		// Number 2 was issued, but its message is still pending.
 		dev := newScreen(n, store)
 		for range 3 {
 			if err := dev.Sync(t.Context(), "a"); err != nil {

@@ -25,11 +25,11 @@ type Message struct {
 	Draft
 	// Seq is the message's number in the conversation, and Prev is the preceding number.
 	Seq, Prev int64
-	// Hole is a range of numbers, ending at Prev, that the server may have skipped after a failure.
-	// It is almost always nil.
+	// Hole is the range of numbers that the server may have skipped just before this message. It is
+	// nil except after a failure.
 	Hole *client.Hole
-	// Stray is almost always nil. If an earlier attempt to send this message may have wasted a
-	// number, Stray is a range that contains that number.
+	// Stray is set if an earlier attempt to send this message may have wasted a sequence number.
+	// The wasted number lies in this range.
 	Stray *Span
 	// Void marks a number that will never have a message. From and Body are then empty.
 	Void bool

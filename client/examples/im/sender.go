@@ -127,8 +127,8 @@ func (s *Sender) number(ctx context.Context, d Draft, begun Begun) (Message, err
 	if skew == 0 {
 		skew = defaultSkew
 	}
-	// If the server has forgotten the request ID, a retry gets a second number. Record where the
-	// first number may lie, so that devices do not report it as a lost message.
+	// A retry that was not deduplicated may have wasted a number. Record the range that contains
+	// it, so that devices do not mistake it for a lost message.
 	tried := begun.Again || r.Repeated
 	if tried && !r.Replayed && r.WindowSince.After(begun.At.Add(-skew)) && begun.Last < m.Prev {
 		m.Stray = &Span{begun.Last + 1, m.Prev}

@@ -24,8 +24,9 @@ type Store interface {
 	// Range returns at most limit messages whose numbers exceed the after parameter, in ascending
 	// order.
 	Range(ctx context.Context, conv string, after int64, limit int) ([]Message, error)
-	// Pending returns the unfinished drafts of a conversation, or of all conversations if conv is
-	// "". A later Range must see every message that Put stored before Pending returned.
+	// Pending returns the drafts that are still being sent in a conversation, or in all if conv is
+	// "". If a draft is omitted because Put has stored it, later calls to Range must see that
+	// message.
 	Pending(ctx context.Context, conv string) ([]Draft, error)
 }
 
@@ -42,11 +43,11 @@ var ErrRejected = errors.New("the store rejects this message")
 
 // Begun is the state of a draft, as returned by Store.Begin.
 type Begun struct {
-	// At is when Begin was first called for the draft. Last is the conversation's highest stored
-	// number at that time.
+	// At is when sending of the draft first began. Last is the highest sequence number that was
+	// stored in the conversation at that time.
 	At   time.Time
 	Last int64
-	// Again is true if this is not the first call of Store.Begin for the draft.
+	// Again is true if Store.Begin was already called for this draft.
 	Again bool
 	// Stored is the stored message if the draft was already sent, and otherwise nil. If it is set,
 	// the other fields are zero.

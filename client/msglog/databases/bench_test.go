@@ -16,8 +16,8 @@ import (
 	"github.com/seqsvr/seqsvr/client/msglog"
 )
 
-// BenchmarkAppend compares the log with a counter row that is updated in the message's transaction.
-// Both write the same table of one PostgreSQL server, which syncs every commit.
+// BenchmarkAppend compares Log.Append with numbering messages by a counter row in PostgreSQL. Both
+// use the same server, which syncs every commit.
 func BenchmarkAppend(b *testing.B) {
 	const writers = 16
 	db, seqsvr := startPostgreSQL(b).open(b), startSeqsvr(b, 3, 2)

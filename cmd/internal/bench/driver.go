@@ -21,7 +21,8 @@ type Load struct {
 	Touch, NoVerify  bool
 	// Prepared, if set, is called after the keys have been set up and before the warm-up.
 	Prepared func()
-	// Observe, if set, is called when the warm-up ends. done is closed when the measurement ends.
+	// Observe, if set, is called when the measurement starts. Its channel is closed when the
+	// measurement ends.
 	Observe func(done <-chan struct{})
 }
 

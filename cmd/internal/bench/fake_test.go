@@ -12,12 +12,11 @@ import (
 
 // fake is an in-memory benchmark target. Tests set its tamper function to corrupt the results.
 type fake struct {
-	ks    *keyset
-	mu    sync.Mutex
-	last  map[int]uint64
-	start uint64
-	calls int
-	// Calls to the tamper function are serialized.
+	ks     *keyset
+	mu     sync.Mutex
+	last   map[int]uint64
+	start  uint64
+	calls  int
 	tamper func(call int, keys []int, got []number)
 	delay  func(call int) time.Duration
 }

@@ -46,8 +46,8 @@ type chooser struct {
 	keys uint64
 	rng  *rand.Rand
 	zipf *rand.Zipf
-	// In the "unique" distribution, no key is used twice: each caller starts at a different index
-	// (rank) and advances by the number of callers (stride). In other distributions, stride is 0.
+	// For the "unique" distribution: this caller's next key index, and the step between its keys.
+	// The step is the number of callers, so no key is used twice. It is 0 for other distributions.
 	rank, stride uint64
 }
 

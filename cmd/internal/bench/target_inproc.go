@@ -26,7 +26,7 @@ type inproc struct {
 	// shm is the directory under /dev/shm for the AllocSvr's counters, or "" if it could not be
 	// created.
 	shm string
-	// names caches the hashed key of each name. It is nil for uids.
+	// Precomputed hashes of the string keys, or nil if the keys are integers.
 	names []terms.Key
 }
 
@@ -84,7 +84,7 @@ func (p *inproc) keys() *keyset  { return p.ks }
 func (p *inproc) caller() caller { return &inprocCaller{p: p} }
 func (p *inproc) bulk() caller   { return &inprocCaller{p: p} }
 
-// current returns zeros, because the cluster was created for this run.
+// All counters start at 0, because the cluster was created for this run.
 func (p *inproc) current(_ context.Context, _ []int, into []uint64) error {
 	clear(into)
 	return nil

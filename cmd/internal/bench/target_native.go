@@ -10,8 +10,7 @@ import (
 type native struct {
 	ks  *keyset
 	cfg *config
-	// The two clients differ only in "single" mode, where the measured client has batching
-	// disabled.
+	// These are the same client, unless the benchmark mode turns off batching for measured calls.
 	measured, setup *client.Client
 }
 

@@ -111,8 +111,8 @@ func (v *verifier) finish() {
 	}
 }
 
-// hashesOf sums the hashes of base+1 … highest. A corrupt upper bound could make this loop very
-// long, so the caller must validate it first.
+// hashesOf takes time proportional to highest-base, so the caller must first check that the range
+// is plausible.
 func hashesOf(base, highest uint64) (sum uint64) {
 	for n := base; n < highest; n++ {
 		sum += hash(n + 1)

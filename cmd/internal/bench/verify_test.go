@@ -33,8 +33,6 @@ func TestVerifierDetectsDuplicatesGapsAndReordering(t *testing.T) {
 			bend: func(*fake) func(int, []int, []number) {
 				held := map[int]uint64{}
 				return func(_ int, keys []int, got []number) {
-					// Swap the key's second and fifth numbers, so that none is missing or
-					// duplicated.
 					switch k := keys[0]; got[0].seq {
 					case 1002:
 						held[k], got[0].seq = 1002, 1005
@@ -122,8 +120,7 @@ func TestVerifierDetectsDuplicatesGapsAndReordering(t *testing.T) {
 func TestVerifierDetectsDuplicateAndGapWhenCountMatches(t *testing.T) {
 	v := newVerifier(&keyset{}, 1)
 	v.setBase(0, 10)
-	// The calls are recorded as concurrent, so that the ordering check does not catch the
-	// duplicate.
+	// Pretend that the calls were concurrent, so that only the checksum can reveal the duplicate.
 	for _, seq := range []uint64{11, 12, 12, 14} {
 		v.after([]int{0}, []uint64{10}, []number{{seq: seq}})
 	}

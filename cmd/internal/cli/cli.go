@@ -120,7 +120,7 @@ func prepare(c *cobra.Command, ran *bool) {
 	}
 }
 
-// ErrForced is the cancellation cause of the second context that Signals returns.
+// ErrForced reports that a second SIGINT or SIGTERM demanded an immediate exit. See [Signals].
 var ErrForced = errors.New("interrupted again")
 
 // Signals returns two contexts. The first requests a graceful stop and is canceled by the first

@@ -24,8 +24,8 @@ type Entry struct {
 	// restored into.
 	Cluster  string `json:"cluster"`
 	TargetID string `json:"target_id"`
-	// Margin is the amount that this restore added to every counter, excluding the amounts carried
-	// over from earlier restores.
+	// Margin is this restore's own safety margin, which it added to every counter. It does not
+	// include the margins of earlier restores.
 	Margin int64 `json:"margin"`
 	// Reopened is true if the restore put a closed (non-serving) Set back into service. ID
 	// generators then avoid IDs that may have been used before the restore.

@@ -13,12 +13,12 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// maxClockSkew is how far in the future a backup's timestamp may be. Even the smallest estimated
-// margin is large enough to allow for this clock error.
+// maxClockSkew is how far in the future a backup's timestamp may be. The safety margin that a
+// restore adds to counters covers a clock error of this size.
 const maxClockSkew = 10 * time.Second
 
-// Assumption holds a restore margin: the most that any counter is assumed to have grown since the
-// backup.
+// Assumption is an assumed upper bound on how much any counter has grown since a backup. A restore
+// adds this margin to every counter.
 type Assumption struct {
 	Margin int64
 	// Basis describes how the margin was estimated. It is empty if the operator specified the

@@ -21,7 +21,7 @@ func coalesce(box *sandbox, send bench.Driver) bench.Driver {
 	box.onClose(func() { close(queue) })
 	go func() {
 		for first := range queue {
-			runtime.Gosched() // Give the previous batch's callers time to queue their next calls.
+			runtime.Gosched() // let more calls arrive, so that the batch is larger
 			calls, names := []queuedCall{first}, append([]string(nil), first.names...)
 			for len(queue) > 0 && len(names) < batchTarget {
 				c := <-queue

@@ -93,8 +93,9 @@ func (s segments) connect(ctx context.Context, timeout time.Duration) (bench.Dri
 		}
 		return run(names, numbers, starts...)
 	}
-	// Batch the MariaDB reservations separately, so that they do not delay calls that Redis can
-	// answer. Try Redis again before each reservation, because another call may just have made one.
+	// Keys that need a new range from MariaDB go into a separate batch, so that they do not delay
+	// the rest. That batch tries Redis again first, in case another call has just fetched the
+	// range.
 	return withFallback(coalesce(s.box, take), coalesce(s.box, withFallback(take, refill))), nil
 }
 

@@ -24,19 +24,20 @@ type AdminCall struct {
 	Lasts bool
 	// Heard, if not nil, returns the time of the call's last progress report.
 	Heard func() time.Time
-	// See is the command to suggest in an invalid-argument error. The default is "seqctl nodes".
+	// See names a command to suggest to the user if the server rejects an argument. The default is
+	// "seqctl nodes".
 	See string
 	// Interrupted is the message to print if the user interrupts the call.
 	Interrupted string
 }
 
-// Question is the AdminCall configuration for read-only calls.
+// Question holds the options for read-only admin calls, which are safe to retry.
 var Question = AdminCall{Repeatable: true, Interrupted: "nothing was changed: run it again"}
 
 // Do is a function that makes an admin call on a connection to one node.
 type Do = func(context.Context, *rpc.AdminConn) (*seqpb.Refusal, error)
 
-// The refusable constraint is part of the released signatures of Ask and AskOnce.
+// Keep this constraint unchanged: it appears in the public signatures of Ask and AskOnce.
 type refusable interface{ GetRefusal() *seqpb.Refusal }
 
 // Ask sends a unary admin request to the leader and returns the reply.

@@ -120,7 +120,7 @@ func (a *App) PrintTable(t *Table) {
 	}
 }
 
-// OrText returns s, or otherwise if s is empty.
+// OrText returns s if it is not empty, and the second argument if it is.
 func OrText(s, otherwise string) string {
 	if s == "" {
 		return otherwise

@@ -50,7 +50,7 @@ type Raiser struct {
 	Total uint64
 
 	batch []client.Target
-	// r.earlier holds batches that must be applied, in order, before r.batch.
+	// Batches that must be applied, in order, before the current batch.
 	earlier [][]client.Target
 	slots   chan struct{}
 	calls   sync.WaitGroup
@@ -180,8 +180,8 @@ func (r *Raiser) preview(ctx context.Context, batch []client.Target) ([]client.A
 	return out, nil
 }
 
-// previewRefused reads keys that are being migrated from Redis, for which normal reads fail. It
-// advances each key to 0, which returns the current value without changing it.
+// previewRefused fetches the values of keys that servers refuse to read during a migration from
+// Redis. A request to raise a counter to 0 is allowed, changes nothing and returns the value.
 func (r *Raiser) previewRefused(ctx context.Context, batch []client.Target, out []client.Advanced) error {
 	var refused []int
 	var probes []client.Target

@@ -131,8 +131,8 @@ func (im *importing) run(c *cobra.Command, args []string) error {
 		return err
 	}
 	defer cl.Close()
-	// With both --strip-prefix and --space, the user is renaming the keys. Ignore the Redis
-	// database number in that case.
+	// These two flags together rename the keys, so the Redis database number must not choose their
+	// key space.
 	ignoreDB := im.ignoreDB || im.redis.rename && fs.Changed("space")
 	if err := im.keys.resolve(ctx, im.App, fs, cl.Routes(), (im.fromRedis() || fs.Changed("db")) && !ignoreDB); err != nil {
 		return err
@@ -140,7 +140,7 @@ func (im *importing) run(c *cobra.Command, args []string) error {
 	im.raiser = NewRaiser(im.App, cl, "import", im.dry)
 	defer im.spool.close()
 	description, err := read(ctx, func(row counterfile.Row) error { return cmp.Or(ctx.Err(), im.add(row)) })
-	if ctx.Err() != nil { // Ctrl-C also stops the writer of a pipe, so the input may be incomplete
+	if ctx.Err() != nil { // after Ctrl-C, piped input may be truncated even if the read succeeded
 		err = errors.New("interrupted")
 	}
 	if err == nil {

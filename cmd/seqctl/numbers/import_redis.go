@@ -26,7 +26,7 @@ type redisInput struct {
 	ca, cert, key         string
 	selection             redisscan.Selection
 	source                redisscan.Source
-	// rename is true if --strip-prefix was passed, even with an empty value.
+	// True if --strip-prefix was passed, even with an empty value.
 	rename bool
 }
 

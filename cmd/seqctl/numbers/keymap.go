@@ -24,13 +24,11 @@ type keyMap struct {
 	db int
 
 	target rediskey.Database
-	// served lists the key spaces that Redis clients use for this database. It is nil unless
-	// --space overrides them.
+	// The key spaces that Redis clients read. It is set only if --space may select a different one.
 	served *rediskey.Database
-	// larger is a uid space with a higher maximum than the default space, or nil. If it exists, an
-	// integer key above the default maximum could be a uid or a name, so --space is required.
-	larger *terms.Space
-	// spaceGiven is true if --space was passed. Integer keys may then have leading zeros.
+	// A key space that accepts larger integer keys than the default space does, or nil. If there is
+	// one, such keys are ambiguous and the user must pass --space.
+	larger     *terms.Space
 	spaceGiven bool
 }
 
@@ -127,8 +125,8 @@ func (m *keyMap) key(row counterfile.Row) (client.Key, error) {
 	return client.In(c.Space.Name, string(c.Text)), nil
 }
 
-// servedElsewhere returns the key space in which Redis clients would look for the row's key. It
-// returns "" if the key is being imported into that same space.
+// servedElsewhere detects a key that is being imported into a space where Redis clients will not
+// look. It returns the space where they will look, or "" if there is no mismatch.
 func (m *keyMap) servedElsewhere(row counterfile.Row, key client.Key) string {
 	if m.served != nil {
 		if c, err := counterIn(*m.served, row); err == nil && c.Space.Name != key.Space() {

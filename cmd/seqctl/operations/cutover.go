@@ -126,14 +126,14 @@ var changeOfCutover = app.AdminCall{Interrupted: "it may or may not have been do
 type cutoverJSON struct {
 	Redis   string `json:"redis"`
 	Pattern string `json:"pattern"`
-	// Counts names the system that currently issues the numbers: "there" for the old Redis server,
-	// or "here" for seqsvr.
+	// Counts is "there" while the old Redis server issues the numbers, and "here" while seqsvr
+	// does.
 	Counts string `json:"counts"`
-	// Asking lists the nodes that have connected to the old Redis server, and Missing lists the
-	// nodes that have not.
+	// The seqsvr nodes that are connected to the old Redis server (Asking), and those that are not
+	// (Missing).
 	Asking  []string `json:"asking"`
 	Missing []string `json:"missing"`
-	// Direct lists the clients that are connected to the old server directly.
+	// Direct lists the Redis clients that bypass seqsvr and still connect to the old Redis server.
 	Direct []rediscutover.Other `json:"direct"`
 	// DirectUnknown is true if Redis refused to list its clients, so Direct may be incomplete.
 	DirectUnknown bool `json:"direct_unknown,omitempty"`
@@ -188,8 +188,8 @@ func (x *cutover) currentState(ctx context.Context) (*cutoverJSON, error) {
 
 const nodesTimeout = 20 * time.Second
 
-// await waits until every node with a Redis port is connected to the old Redis server (asking is
-// true) or disconnected from it (asking is false).
+// The await method waits until all nodes that serve the Redis protocol have connected to the old
+// Redis server. If asking is false, it waits until all have disconnected.
 func (x *cutover) await(ctx context.Context, asking bool, but string) error {
 	for end := time.Now().Add(max(x.Timeout, nodesTimeout)); ; {
 		j, err := x.currentState(ctx)

@@ -22,8 +22,8 @@ func (c clusterCounters) Spaces(context.Context) ([]terms.Space, error) {
 	return c.Routes().Spaces, nil
 }
 
-// Current reads counters by advancing them to 0, which changes nothing. Nodes refuse ordinary reads
-// of keys that are being moved from Redis.
+// Current reads counters with a request to raise them to 0, which changes nothing. Servers refuse
+// ordinary reads during a migration from Redis.
 func (c clusterCounters) Current(ctx context.Context, items []*dispatch.Item) error {
 	return c.Advance(ctx, items)
 }

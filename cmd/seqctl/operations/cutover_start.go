@@ -148,7 +148,7 @@ func (s *cutoverStart) nameSpace(a *app.App, c *cobra.Command, t *client.Table) 
 		return "", err
 	}
 	db, err := dbs.Select(n, t.Spaces)
-	// A cutover maps decimal keys to the default uid space.
+	// During the migration from Redis, integer keys are always stored in the default key space.
 	matchesDecimals := strings.Trim(s.at.Pattern, "0123456789*?") == ""
 	if err != nil || db.Names == nil || matchesDecimals && (db.UIDs == nil || db.UIDs.Name != terms.DefaultSpace) {
 		return "", fmt.Errorf("the Redis ports would not serve these keys after SELECT %d: set redis_databases to %[1]d=uid+conv on every AllocSvr, "+

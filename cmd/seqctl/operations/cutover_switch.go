@@ -100,8 +100,8 @@ func (x *cutover) switchSide(ctx context.Context, here bool) error {
 	return x.report(ctx)
 }
 
-// handOverKeys transfers every key of the cutover to the active side, Redis or seqsvr. Otherwise a
-// key is transferred only on first use. In both directions, seqsvr records the key's value.
+// handOverKeys transfers all counters to the system that now issues numbers, Redis or seqsvr.
+// Without this step, each counter would be transferred on its first use.
 func (x *cutover) handOverKeys(ctx context.Context) error {
 	total := uint64(0)
 	if x.Pattern == "*" {

@@ -14,7 +14,7 @@ import (
 
 type restartJSON struct {
 	Node string `json:"node"`
-	// MS is how long the node was out of service, in milliseconds.
+	// MS is the node's downtime during the restart, in milliseconds.
 	MS uint64 `json:"ms"`
 	// Moved counts the sections that were reassigned to other nodes. Lost counts those that were
 	// reassigned without a clean handover.

@@ -102,7 +102,7 @@ const otherSetTimeout = 2 * time.Second
 // progress, and a message for each Set that did not answer.
 func addOtherSets(ctx context.Context, a *app.App, rep *seqpb.StatusReply) (moves []answers.Move, unheard []string) {
 	if rep.MapVersion <= 1 {
-		// A cluster whose routing map is still at its first version has only one Set.
+		// No keys were ever assigned to a second Set.
 		return nil, nil
 	}
 	parent := ctx

@@ -62,11 +62,11 @@ func watchRoutes(ctx context.Context, a *app.App, cl *client.Client) error {
 
 // Event types, as reported in the Event.Event field.
 const (
-	EventTable  = "table" // reports how many sections each node owns
+	EventTable  = "table" // a summary of a Set's routing table
 	eventMap    = "map"   // the assignment of key ranges to Sets changed
 	eventJoined = "joined"
 	eventLeft   = "left"
-	EventMoved  = "moved" // sections were reassigned, possibly to the same node
+	EventMoved  = "moved" // sections were assigned to a new owner, or again to the same one
 )
 
 // Event is one line of the output of seqctl watch.
@@ -74,8 +74,8 @@ type Event struct {
 	Time  string `json:"time"`
 	Event string `json:"event"`
 	Set   string `json:"set,omitempty"`
-	// Version is the version of the Set's routing table. In a "map" event, it is the version of the
-	// map from key ranges to Sets.
+	// Version is the routing table's version. If key ranges moved between Sets (a "map" event), it
+	// is the version of that assignment instead.
 	Version uint64 `json:"version"`
 	// Owners maps each node to the number of sections that it owns. Unowned counts the sections
 	// without an owner.
@@ -84,7 +84,8 @@ type Event struct {
 	// Node is the node that joined or left.
 	Node string `json:"node,omitempty"`
 	Addr string `json:"addr,omitempty"`
-	// From and To are the old and new owners of Sections. An empty name means no owner.
+	// From and To name the nodes that owned the moved sections before and after the move, or are
+	// empty if no node did.
 	From     string   `json:"from,omitempty"`
 	To       string   `json:"to,omitempty"`
 	Sections []uint32 `json:"sections,omitempty"`

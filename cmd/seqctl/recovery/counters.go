@@ -41,8 +41,8 @@ func (r *restoring) advanceFromFile(ctx context.Context, to *numbers.Raiser, pat
 		if err != nil {
 			return fmt.Errorf("key %v of space %s: %w", c.Key, c.Space.Name, err)
 		}
-		// Skip the safety margin for a Set that is out of service. The margin is added when that
-		// Set resumes serving.
+		// If the key's Set is not serving, do not add the safety margin here. The Set adds it to
+		// all of its counters when it resumes.
 		if !r.closed[set] && c.Key != fence {
 			c.Most = min(c.Most+terms.Seq(r.Margin), terms.MaxSeq)
 		}
@@ -51,8 +51,8 @@ func (r *restoring) advanceFromFile(ctx context.Context, to *numbers.Raiser, pat
 	return err
 }
 
-// locate returns the Advance target for a backed-up counter, and the Set that owns it. It looks up
-// the key space by name, because space IDs can differ between clusters.
+// The locate function maps a counter in the backup to a key and a Set in this cluster. It matches
+// key spaces by name, because their IDs can differ between clusters.
 func locate(table *client.Table, c backup.Counter) (t client.Target, set string, err error) {
 	space, _ := table.Space(c.Space.Name)
 	key := space.KeyOfHash(c.Key.Hash())
@@ -68,8 +68,8 @@ func locate(table *client.Table, c backup.Counter) (t client.Target, set string,
 	return t, route.Set, err
 }
 
-// replay returns the Advance requests that recreate a key's counter and its gaps. A single Advance
-// would record the whole range as one gap, and clients would then compute wrong unread counts.
+// The replay function returns requests that rebuild a counter step by step, preserving which
+// numbers were issued and which were skipped. A single jump would mark all of them as skipped.
 func replay(t client.Target, issued, most terms.Seq, gaps []state.Gap) (steps []client.Target) {
 	step := func(to terms.Seq, isIssued bool) {
 		if int64(to) <= t.To {
@@ -87,7 +87,7 @@ func replay(t client.Target, issued, most terms.Seq, gaps []state.Gap) (steps []
 	}
 	step(issued, true)
 	step(most, false)
-	if len(steps) == 0 { // the key exists with the value 0
+	if len(steps) == 0 {
 		t.Issued = true
 		steps = append(steps, t)
 	}

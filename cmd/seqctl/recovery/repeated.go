@@ -25,7 +25,7 @@ func (r *restoring) carryEarlier(paths []string) (err error) {
 	}
 	for _, e := range r.journal.MissedBy(r.files) {
 		if e.TargetID == r.clusterID && !r.reopens() {
-			continue // this cluster's counters already include that restore's margin
+			continue // that restore already raised this cluster's counters
 		}
 		if e.Margin > int64(terms.MaxSeq)-r.Margin {
 			return errors.New("the margins in the restore journal and this one exceed the largest number: nothing was advanced: pass a smaller --margin")

@@ -197,7 +197,6 @@ func (r *restoring) withClient(ctx context.Context, use func(*client.Client) err
 	return use(cl)
 }
 
-// load restores the key spaces, the counters and any Redis cutover. Users are restored later.
 func (r *restoring) load(ctx context.Context, spaces []terms.Space, paths []string) error {
 	if err := r.addSpaces(ctx, spaces); err != nil {
 		return err

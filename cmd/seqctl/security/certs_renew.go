@@ -25,8 +25,7 @@ type pki struct {
 	caDir string
 	// p.trusted lists the CA certificates in caDir/ca.crt. There are two during a CA rotation.
 	trusted []*x509.Certificate
-	// p.bundles lists the paths of all ca.crt files, ending with the one in caDir. p.issued lists
-	// all other certificates.
+	// The paths of all ca.crt files, with the CA directory's own file last.
 	bundles []string
 	issued  []issuedCert
 	written []string

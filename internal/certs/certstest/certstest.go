@@ -94,7 +94,7 @@ func (a *Authority) PEM() []byte {
 	return b
 }
 
-// Trust overwrites the nodes' CA file with the given PEM certificates.
+// Trust replaces the CA certificates that the test's nodes trust.
 func (a *Authority) Trust(pem []byte) {
 	a.t.Helper()
 	if err := os.WriteFile(filepath.Join(a.dir, "ca.crt"), pem, 0o600); err != nil {
@@ -116,8 +116,7 @@ func (a *Authority) Client(show ...certs.PEM) *tls.Config {
 		if err != nil {
 			a.t.Fatal(err)
 		}
-		// With Config.Certificates, the client would not send a certificate from a CA that the
-		// server does not list.
+		// Always send the certificate, even if the server does not trust its CA.
 		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 	}
 	return c

@@ -35,8 +35,7 @@ const (
 	unauthorized = seqpb.Code_CODE_UNAUTHORIZED
 )
 
-// An operation is the expected behavior of one API call. The test does not take it from the
-// server's code.
+// An operation describes the expected behavior of an API call, independently of the server's code.
 type operation struct {
 	name  string
 	role  access.Role
@@ -93,8 +92,6 @@ func (f *fixture) seed(t *testing.T, space string, keys []string, first int64) (
 	return values
 }
 
-// check makes a call and updates the expected counter values in place. It then reads the counters
-// back, to verify that a refused call changed nothing.
 func (f *fixture) check(t *testing.T, p protocol, op operation, c call, values []uint64) {
 	t.Helper()
 	c.op, c.arg = op.name, op.arg
@@ -159,7 +156,7 @@ func (f *fixture) testErrors(t *testing.T, at place) {
 	each(t, func(t *testing.T, p protocol, op operation) {
 		f.expect(t, p, call{admin, op.name, "uid", []string{"4294967296"}, op.arg, owner}, outcome{code: invalid})
 		if p.name == "redis" {
-			return // the Redis protocol accepts longer keys
+			return // Redis keys may exceed the length limit tested below
 		}
 		f.expect(t, p, call{admin, op.name, "conv", []string{strings.Repeat("x", terms.NameBytesMax+1)}, op.arg, owner}, outcome{code: invalid})
 	})

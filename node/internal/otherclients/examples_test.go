@@ -68,8 +68,6 @@ func (e *example) next(lines chan string) int64 {
 	}
 }
 
-// receive returns the next allocated number, after waiting for the watching process to print it or
-// a higher one.
 func (e *example) receive() int64 {
 	e.t.Helper()
 	n := e.next(e.allocated)

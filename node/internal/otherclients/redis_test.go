@@ -15,7 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// tally collects the lines "CLIENT/MODE KEY NUMBER" that clients print as they increment six keys in turn.
+// tally parses the output of the test clients. Each line has the form "CLIENT/MODE KEY NUMBER".
 type tally struct {
 	t      *testing.T
 	mu     sync.Mutex

@@ -43,8 +43,8 @@ func do(t *testing.T, c *redis.Client, args ...any) string {
 	return fmt.Sprintf("%#v", reply)
 }
 
-// Placeholders in the command templates: K and L are string keys, H is a hash key, F and G are hash
-// fields, N is an increment, V is a value higher than every counter, and S is any value.
+// The test replaces each single letter in these commands: K, L and H with keys, F and G with hash
+// fields, N with an increment, V with a value above all counters, and S with any value.
 var templates = []string{
 	"INCR K", "INCRBY K N", "INCRBY K 0", "DECRBY K -2", "INCRBYFLOAT K N", "GET K", "GETEX K PERSIST", "MGET K L", "EXISTS K L", "STRLEN K", "TYPE K",
 	"SET K V", "SET K S NX", "SET K V XX", "SET K V GET", "SET K S NX GET", "SET K V XX GET", "SETNX K S", "SETNX K 0", "SETEX K 1000 V",

@@ -11,8 +11,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// SDK implements dispatch.Remote by sending each request through the client that the function
-// returns.
+// SDK is a function that returns an SDK client. Its methods use that client to forward requests to
+// other nodes, and so implement dispatch.Remote.
 type SDK func(context.Context) (*client.Client, error)
 
 // client returns the SDK client. It wraps a dial failure in status.NotSent, which tells the caller
@@ -54,7 +54,7 @@ func keyOf(it *dispatch.Item) client.Key {
 	return client.In(it.Space.Name, it.Text())
 }
 
-// Spaces implements dispatch.Remote, as do the methods below.
+// Spaces returns the cluster's spaces from the SDK client's route table.
 func (dial SDK) Spaces(ctx context.Context) ([]terms.Space, error) {
 	c, err := dial.client(ctx)
 	if err != nil {

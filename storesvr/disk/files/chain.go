@@ -10,14 +10,14 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// A lost record would restart its counter at 1, so missing entries must be detected. The entries of
-// the records bucket therefore form a linked list. Each entry holds:
+// A lost record would restart its counter at 1, so the database entries form a linked list that
+// reveals a missing entry. Each entry holds:
 //
 //   - the value
 //   - a checksum of the next entry's key, or 0 in the last entry (4 bytes)
 //   - a checksum of the fields above and of the entry's own key (4 bytes)
 //
-// A lookup reports a key as absent only if the two neighboring entries are linked to each other.
+// A lookup reports "not found" only if the entry before the key links to the entry after it.
 
 // ChainStart is the key of the chain's first entry, which has no value. It sorts before all other
 // keys.
@@ -47,7 +47,7 @@ func OpenLink(key, sealed []byte) (Link, error) {
 	return Link{Key: key, Value: v[:n:n], Next: binary.LittleEndian.Uint32(v[n:])}, nil
 }
 
-// Sealed encodes the entry with its checksum, in the form that OpenLink decodes.
+// Sealed returns the entry's stored form, which ends with a checksum. OpenLink decodes it.
 func (l *Link) Sealed() []byte {
 	b := append(make([]byte, 0, len(l.Value)+linkBytes+SumBytes), l.Value...)
 	return Seal(l.Key, binary.LittleEndian.AppendUint32(b, l.Next))
@@ -55,8 +55,8 @@ func (l *Link) Sealed() []byte {
 
 var ErrChain = errors.New("entries are missing, or out of place")
 
-// Follows returns an error unless the given key is the next key after this entry. A nil key stands
-// for the end of the chain.
+// Follows checks that this entry links to the given key, and returns an error if it does not. A nil
+// key checks that this is the last entry.
 func (l *Link) Follows(key []byte) error {
 	if l.Next != LinkTo(key) || key != nil && bytes.Compare(l.Key, key) >= 0 {
 		return ErrChain
@@ -90,8 +90,8 @@ func (c *chainCursor) open(key, sealed []byte) (Link, error) {
 	return l, nil
 }
 
-// before returns the entry that precedes a key. It fails if the entry's link shows that the
-// following entry was lost.
+// before returns the database entry before the given key. It fails unless that entry links to the
+// next stored key, because a broken link means that an entry was lost.
 func (c *chainCursor) before(key, next []byte) (Link, error) {
 	k, sealed := c.Prev()
 	if k == nil {
@@ -110,13 +110,13 @@ func (c *chainCursor) before(key, next []byte) (Link, error) {
 // Chain reads entries in key order, and verifies that none is missing.
 type Chain struct {
 	cursor *chainCursor
-	// At is the current entry. Its Key is nil at the end of the chain.
+	// At is the database entry at the reader's position. At.Key is nil after the last entry.
 	At Link
 }
 
 func ReadChain(tx *Tx) *Chain { return &Chain{cursor: tx.cursor()} }
 
-// Find looks up one entry. It leaves the At field undefined.
+// Find returns the value stored under key, if any. It invalidates the reader's position.
 func (c *Chain) Find(key []byte) (value []byte, known bool, err error) {
 	next, sealed := c.cursor.Seek(key)
 	if bytes.Equal(next, key) {
@@ -139,7 +139,7 @@ func (c *Chain) Seek(key []byte) error {
 	return c.take(found, sealed)
 }
 
-// SeekFloor moves to the last entry at or before key, which may be ChainStart.
+// SeekFloor moves to the last entry at or before key. That may be the sentinel first entry.
 func (c *Chain) SeekFloor(key []byte) (err error) {
 	found, sealed := c.cursor.Seek(key)
 	if bytes.Equal(found, key) {
@@ -173,8 +173,9 @@ type ChainWriter struct {
 	bucket *bbolt.Bucket
 	cursor *chainCursor
 	found  Link
-	// last is the most recently visited entry, and after is the key that follows it. The entry is
-	// not written yet, because inserting or deleting the next key would change its Next checksum.
+	// last is the most recently visited entry, and after is the next key. Writing the entry is
+	// deferred, because it links to the next key, which may still be deleted or preceded by a new
+	// one.
 	last  Link
 	after []byte
 	dirty bool
@@ -214,7 +215,7 @@ func (w *ChainWriter) Find(key []byte) (value []byte, known bool, err error) {
 		return w.found.Value, err == nil, err
 	}
 	if w.last.Key != nil {
-		return nil, false, ErrChain // the preceding entry links to this key, but the key is missing
+		return nil, false, ErrChain // an entry was lost: the previous entry links to a key that is not stored
 	}
 	w.last, err = w.cursor.before(key, at)
 	w.after = at

@@ -8,7 +8,7 @@ import (
 // RefusedError reports a directory whose identity or format does not match this node.
 type RefusedError struct {
 	Path string
-	// What is the property that differs, such as "cluster", "set", "node" or "format".
+	// What names the mismatched property, such as "cluster", "set", "node" or "format".
 	What        string
 	Found, Want string
 	Remedy      string

@@ -88,7 +88,7 @@ func EncodeHead(applied uint64, meta *state.Meta) []byte {
 	return codec.EncodeMeta(b, meta)
 }
 
-// EncodeStoredHead is like EncodeHead, but uses the encoding of state.db.
+// EncodeStoredHead encodes the applied Raft index and the metadata for storage in the state file.
 func EncodeStoredHead(applied uint64, meta *state.Meta) []byte {
 	return codec.EncodeStoredMeta(binary.LittleEndian.AppendUint64(nil, applied), meta)
 }

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// StoreSvrs do not run on Windows, but seqctl reads and creates their data directories there.
+// This file exists for seqctl, which handles data directories on Windows. Stores do not run there.
 
 func tryLock(f *os.File) (bool, error) {
 	err := windows.LockFileEx(windows.Handle(f.Fd()), windows.LOCKFILE_EXCLUSIVE_LOCK|windows.LOCKFILE_FAIL_IMMEDIATELY, 0, 1, 0, &windows.Overlapped{})

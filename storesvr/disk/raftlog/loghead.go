@@ -45,7 +45,7 @@ func (h *logHead) add(index, sum uint64) {
 	h.Sum += sum
 }
 
-// errNoHead means that the process died after creating the file and before its first write.
+// errNoHead reports a log file that was created but never written, as after a crash.
 var errNoHead = errors.New("it has no head")
 
 // ReadLog reads and verifies a whole raft.db, which no process may have open for writing. It passes

@@ -42,14 +42,15 @@ type Commit func([]Batch) ([]state.Reply, error)
 type Combiner struct {
 	commit Commit
 	limit  func() (batches, ops int)
-	// full is signaled when the expected number of callers is queued.
+	// full is signaled when enough callers are queued to start the next commit without further
+	// delay.
 	full chan struct{}
 
 	mu      sync.Mutex
 	queue   []Batch
 	callers int
 	running bool
-	// expected is how many queued callers the next commit waits for. The wait ends at the deadline.
+	// The next commit is delayed until this many callers are queued, or until the deadline.
 	expected int
 	deadline time.Time
 	// lastCallers is how many callers were waiting when the previous commit ended.
@@ -125,9 +126,8 @@ func (c *Combiner) gather() []Batch {
 	return round
 }
 
-// expect makes the next commit wait until most clients of the previous commit have sent their next
-// request. Without the wait, clients would form two groups that take turns, and each request would
-// wait for the other group's commit as well as its own.
+// expect delays the next commit until most of the clients just answered have sent another request.
+// Otherwise, clients would split into two groups that always wait for each other's commits.
 func (c *Combiner) expect(answered []Batch, took time.Duration) {
 	_, maxOps := c.limit()
 	c.mu.Lock()
@@ -137,7 +137,7 @@ func (c *Combiner) expect(answered []Batch, took time.Duration) {
 		callers += b.Callers
 	}
 	c.expected, c.deadline = 0, time.Now().Add(min(took, waitMax))
-	// Wait only if the last two commits were both busy, because a single burst may not repeat.
+	// Delay only if the last two commits both had many callers, because one burst may not repeat.
 	if min(callers, c.lastCallers) >= busyCallers {
 		c.expected = min(callers*15/16, maxOps/2)
 	}

@@ -8,11 +8,12 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// A Log is stored as its head and its chunks. All fields are little-endian and of fixed size:
+// The request log is encoded as a header and a list of chunks. Fields are little-endian, and their
+// sizes are given in bytes:
 //
-//	head:  the Header's fields in order (8 bytes each) · the number of entries (8)
-//	chunk: NowMS (8) · AgeMS (8) · entries
-//	entry: position (8) · ID (16) · first number (8) · count (4) · space (2)
+//	header: the fields of Header in order (8 each) · number of entries (8)
+//	chunk:  NowMS (8) · AgeMS (8) · entries
+//	entry:  key position (8) · request ID (16) · first number (8) · count (4) · key space (2)
 const (
 	chunkHeadBytes = 16
 	// EntryBytes is the size of an encoded entry.
@@ -26,7 +27,7 @@ type head struct {
 	Entries uint64
 }
 
-// AppendHead appends the encoding of the Header and the number of entries.
+// AppendHead encodes the log's Header and entry count, and appends them to b.
 func (l *Log) AppendHead(b []byte) []byte {
 	b, _ = binary.Append(b, le, head{l.Header, uint64(l.Len())}) // cannot fail for a fixed-size value
 	return b
@@ -41,7 +42,7 @@ func (c *Chunk) Append(b []byte) []byte {
 	return b
 }
 
-// Append appends the entry's encoding.
+// Append encodes the entry and appends it to b.
 func (e *Entry) Append(b []byte) []byte {
 	b = le.AppendUint64(le.AppendUint64(le.AppendUint64(b, uint64(e.Position)), e.ID[0]), e.ID[1])
 	return le.AppendUint16(le.AppendUint32(le.AppendUint64(b, uint64(e.First)), e.Count), uint16(e.Space))

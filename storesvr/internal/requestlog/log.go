@@ -20,10 +20,10 @@ import (
 const (
 	// Window is how long entries are kept, unless the log reaches its capacity first.
 	Window = 20 * time.Minute
-	// ChunkEntries is the size of all chunks but the last.
+	// ChunkEntries is the number of log entries per chunk. Only the newest chunk may have fewer.
 	ChunkEntries = 1024
-	// tickMax limits the elapsed time that one call to Tick may count, so that a clock jump does
-	// not expire entries early.
+	// tickMax limits how far the log's clock advances in one step, so that a jump of the system
+	// clock does not expire entries early.
 	tickMax = time.Minute
 )
 
@@ -31,12 +31,12 @@ const (
 type Request struct {
 	Space    terms.SpaceID
 	Position terms.Position
-	// ID is the request ID XORed with the low 64 bits of the key, so that two keys with the same
-	// Position are not confused.
+	// ID is the client's request ID, mixed with part of the key. This tells apart requests that
+	// have the same ID but are for different keys with the same hash.
 	ID [2]uint64
 }
 
-// RequestOf returns the Request for a key and a request ID.
+// RequestOf returns the value under which the log stores a client's request ID for a key.
 func RequestOf(k terms.Key, id [16]byte) Request {
 	return Request{k.Space, k.Position(), [2]uint64{binary.BigEndian.Uint64(id[:]) ^ k.Lo, binary.BigEndian.Uint64(id[8:])}}
 }
@@ -54,7 +54,8 @@ type Entry struct {
 // Request returns the request for which the entry's numbers were allocated.
 func (e *Entry) Request() Request { return Request{e.Space, e.Position, e.ID} }
 
-// Answered returns the Entry that records the numbers allocated for this request.
+// Answered returns a log entry which records that the request received count numbers, starting at
+// first.
 func (r Request) Answered(first terms.Seq, count uint32) Entry {
 	return Entry{Position: r.Position, ID: r.ID, First: first, Count: count, Space: r.Space}
 }
@@ -65,16 +66,17 @@ type Chunk struct {
 	Entries      []Entry
 }
 
-// Header holds all of a Log's state except its entries.
+// Header holds the request log's clock, capacity and other metadata.
 type Header struct {
 	// First is the number of the oldest chunk. Chunks are numbered from 0.
 	First uint64
 	// NowMS is the leader's Unix time in milliseconds at the last call to Tick. AgeMS is a
 	// monotonic clock that is used to expire entries. It ignores large jumps of the leader's clock.
 	NowMS, AgeMS int64
-	// SinceMS is the Unix time, in milliseconds, since which the log has kept every new entry.
+	// SinceMS is a Unix time in milliseconds. Requests older than that may be missing from the log.
 	SinceMS int64
-	// EvictedMS is the time of the newest entry that was evicted because the log was at capacity.
+	// EvictedMS is the Unix time, in milliseconds, of the newest entry dropped to stay within
+	// Capacity.
 	EvictedMS int64
 	// Capacity is the maximum number of entries to keep, or 0 if no limit has been set.
 	Capacity uint64
@@ -97,7 +99,7 @@ func (l *Log) Clone() Log {
 	return c
 }
 
-// Used reports whether the Log differs from the zero value.
+// Used reports whether the log has any entries or metadata to store.
 func (l *Log) Used() bool { return l.Header != Header{} || len(l.Chunks) > 0 }
 
 // Len is the number of entries.
@@ -108,13 +110,13 @@ func (l *Log) Len() int {
 	return 0
 }
 
-// Start returns the number of the oldest entry. Entries are numbered from 0.
+// Start returns the index of the oldest log entry. The first entry ever added has index 0.
 func (l *Log) Start() uint64 { return l.First * ChunkEntries }
 
-// End returns the number that the next entry will get.
+// End returns the index after the newest log entry.
 func (l *Log) End() uint64 { return l.Start() + uint64(l.Len()) }
 
-// At returns the entry with the given number, which must be in [Start, End).
+// At returns the log entry with the given index, which must be in [Start, End).
 func (l *Log) At(number uint64) *Entry {
 	return &l.Chunks[number/ChunkEntries-l.First].Entries[number%ChunkEntries]
 }
@@ -188,9 +190,8 @@ func (l *Log) Add(e Entry) {
 // the first expired entry and nothing has to be removed.
 type index struct {
 	seed maphash.Seed
-	// heads has one word per hash chain. The high bits hold the number of the chain's newest entry
-	// plus one. The low bits are a Bloom filter, which lets most lookups of new requests skip the
-	// chain.
+	// heads has one word per hash bucket. The high bits hold 1 + the index of the bucket's newest
+	// log entry. The low bits are a Bloom filter of the bucket's requests.
 	heads []uint64
 	// links is a ring buffer that holds, for each entry, the distance to the next older entry in
 	// the same hash chain.
@@ -209,10 +210,9 @@ func (l *Log) indexed() *index {
 	return l.index
 }
 
-// filterBits is the size of each hash chain's Bloom filter. The other 48 bits hold an entry number.
+// filterBits is the size, in bits, of the Bloom filter that each hash bucket has.
 const filterBits = 16
 
-// head returns the element of heads for the request's hash chain, and its Bloom filter bit.
 func (x *index) head(r Request) (head *uint64, bit uint64) {
 	hash := maphash.Comparable(x.seed, [3]uint64{uint64(r.Position), r.ID[0], r.ID[1]})
 	return &x.heads[hash/filterBits&uint64(len(x.heads)-1)], 1 << (hash % filterBits)

@@ -123,7 +123,7 @@ func (m *MemoryKeys) Load() (uint64, *state.Meta, error) {
 	return 0, nil, nil
 }
 
-// Each visits the keys in order, for state.Check.
+// Each calls f for every key in ascending order, until f returns false.
 func (m *MemoryKeys) Each(f func(terms.Key, state.Record) bool) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()

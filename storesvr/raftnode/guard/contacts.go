@@ -55,7 +55,7 @@ func (c *Contacts) note(o raft.Observation) {
 		if d.Removed {
 			delete(c.lost, d.Peer.ID)
 		}
-	case raft.RaftState: // heartbeat results are obsolete after a change of Raft role
+	case raft.RaftState: // this node gained or lost leadership, so forget which peers missed heartbeats
 		clear(c.lost)
 	}
 }

@@ -6,15 +6,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// tail selects whether to delete or keep the log entries that conflict with a snapshot.
 type tail int
 
 const (
 	// dropTail deletes the log entries that conflict with a snapshot. It is used before Raft
 	// starts.
 	dropTail tail = iota
-	// keepTail keeps the log entries that conflict with a snapshot, because a running Raft expects
-	// them to exist. Raft deletes them itself when the leader sends replacements.
+	// keepTail leaves log entries in place even if they conflict with a snapshot. It is used while
+	// Raft runs, because Raft expects those entries to exist until the leader overwrites them.
 	keepTail
 )
 
@@ -81,9 +80,9 @@ func fitLog(log raft.LogStore, snap *raft.SnapshotMeta, t tail) error {
 	return log.StoreLog(placeholderEntry(snap))
 }
 
-// placeholderEntry returns a log entry that stands in for a snapshot's last entry. If that entry
-// was a membership change, the placeholder is an exact copy, because a leader may have to replicate
-// the initial membership at index 1.
+// placeholderEntry builds a log entry with the index and term of a snapshot's last entry. It is a
+// no-op unless the original was a membership change. That change is reproduced in full, because a
+// leader may have to send the initial membership to a follower.
 func placeholderEntry(snap *raft.SnapshotMeta) *raft.Log {
 	l := &raft.Log{Index: snap.Index, Term: snap.Term, Type: raft.LogNoop}
 	if snap.ConfigurationIndex == snap.Index {

@@ -17,8 +17,8 @@ import (
 type Log struct {
 	raft.LogStore
 	Fail func(error)
-	// Running is set once Raft has started. Until then, an I/O error is returned instead of ending
-	// the calling goroutine.
+	// Running is set once Raft has started. Before that, I/O errors are simply returned.
+	// Afterwards, an error that would make Raft panic terminates the calling goroutine instead.
 	Running atomic.Bool
 	// broken is the error of the first failed write. All later writes are rejected, because the
 	// kernel may have dropped data that they would depend on.

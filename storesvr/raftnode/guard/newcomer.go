@@ -32,7 +32,6 @@ type Newcomer struct {
 	term  func() uint64
 	// joined durably records that the node has caught up, and stops the node if the write fails.
 	joined func() error
-	// follow runs before the node first accepts entries or a snapshot from each new leader.
 	follow func(raft.Server) error
 
 	CaughtUp atomic.Bool
@@ -52,8 +51,9 @@ type Newcomer struct {
 }
 
 const (
-	// In every seqsvr version, a leader can send at least minFullBatch entries per request. A
-	// request with fewer entries therefore reaches the end of the leader's log.
+	// minFullBatch is a lower bound, across all seqsvr releases, on the limit of entries per
+	// AppendEntries request. A request with fewer entries shows that the leader has no more to
+	// send.
 	minFullBatch = 16
 )
 
@@ -221,8 +221,8 @@ func (n *Newcomer) join() {
 	}
 }
 
-// Begin disables voting until the node has caught up again. The node first ignores all leaders for
-// a short time (see IsQuiet).
+// Begin is called when the node turns out to have lost data. The node briefly ignores all leaders,
+// and does not vote until it has caught up.
 func (n *Newcomer) Begin() {
 	n.mu.Lock()
 	n.since, n.leader = time.Now(), ""

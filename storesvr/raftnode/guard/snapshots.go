@@ -22,7 +22,7 @@ type Snapshots struct {
 	raft.SnapshotStore
 	// Applied returns Raft's applied index.
 	Applied func() uint64
-	// Arriving is the most recent snapshot request from a leader. It points to Newcomer.Arriving.
+	// Arriving is the most recent InstallSnapshot request received from a leader.
 	Arriving *atomic.Pointer[raft.InstallSnapshotRequest]
 }
 
@@ -33,8 +33,8 @@ func (e *StaleSnapshotError) Error() string {
 	return fmt.Sprintf("ignoring a stale snapshot at entry %d: this node is already at entry %d; no action is needed", e.Snapshot, e.Has)
 }
 
-// Create begins writing a snapshot. It rejects a leader's snapshot that is older than the applied
-// state. A local snapshot with the same index and term is rejected too, and Raft retries it later.
+// Create begins writing a snapshot. It fails if a newer snapshot is already stored, or if the
+// snapshot is the one that the leader last sent and is older than this node's state.
 func (g *Snapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, cindex uint64, tr raft.Transport) (raft.SnapshotSink, error) {
 	list, err := g.List()
 	if err != nil {

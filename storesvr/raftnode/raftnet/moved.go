@@ -9,9 +9,9 @@ import (
 )
 
 // Raft needs a quorum to change a member's address, so it cannot recover if most members change
-// address at once. The transport therefore also tries the configured addresses, and the addresses
-// that other members report. A node at such an address is accepted only if it has the member's
-// latest data, so that a stale clone cannot vote.
+// address at once. The transport therefore also looks for a member at the addresses from the
+// configuration file and from other members. To keep an outdated clone from voting, it accepts a
+// node found this way only if the node has the member's latest data.
 
 // dialMember connects to a member at the address in the Raft configuration, or at any other address
 // known for it.

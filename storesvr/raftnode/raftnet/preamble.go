@@ -45,16 +45,16 @@ type Preamble struct {
 	// recipient connects back and sends that nonce in the Asks field (caller.go).
 	Call string `json:"call,omitempty"`
 	Asks string `json:"asks,omitempty"`
-	// Marks lists recent versions of the sender's data directory. Seen is the newest version of the
-	// recipient's directory that the sender has seen. If the recipient's directory never had that
-	// version, the recipient was started from an old copy.
+	// Marks and Seen detect a node that was started from an old copy of its data directory. Marks
+	// lists the recent versions of the sender's own directory. Seen is the newest version that the
+	// recipient has ever reported to the sender.
 	Marks disk.Marks `json:"marks,omitempty"`
 	Seen  disk.Mark  `json:"seen"`
 	// Page is the checksum from the sender's latest consistency check between replicas.
 	Page *PageDigest `json:"page,omitempty"`
-	// Idle is set if the sender has neither joined the Raft group nor accepted data from a leader.
-	// Peers do not record the version of an idle node's data directory. If an operator replaced
-	// that directory by mistake, the original can therefore still be put back.
+	// Idle is true if the sender has not joined the Raft group or accepted data from a leader yet.
+	// Peers then do not record its data version, so an operator who replaced its data directory by
+	// mistake can still put the original back.
 	Idle bool `json:"idle,omitempty"`
 	// MaxVersion is the highest cluster version that the sender's binary supports; 0 means 1.
 	MaxVersion uint32 `json:"max_version,omitempty"`

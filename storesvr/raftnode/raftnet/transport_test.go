@@ -161,7 +161,6 @@ func TestStalledHandshakesTimeOutAndDoNotBlockPeers(t *testing.T) {
 		conns = append(conns, c)
 	}
 	eventually(t, 5*time.Second, "all slots are taken", func() bool { return l.handshaking.Len() == handshakesMax })
-	// A real peer can connect even though stalled handshakes have reached the limit.
 	peer := testLayer(t, "n2", "c", "s1")
 	c, err := peer.Dial(l.advertised, time.Second)
 	if err != nil {

@@ -76,7 +76,7 @@ func TestDecodersRejectMalformedInput(t *testing.T) {
 	reply := func(b []byte) error { _, err := DecodeReply(b); return err }
 	record := func(b []byte) error { _, _, err := DecodeRecord(b); return err }
 	meta := func(b []byte) error { _, err := DecodeMeta(b); return err }
-	emptyReply := EncodeReply(nil, state.Reply{}) // the last three bytes encode the Results, Move and Detail fields
+	emptyReply := EncodeReply(nil, state.Reply{})
 	// Build invalid metadata, in which a section is owned by a session that does not exist.
 	s := state.New(state.NewMapKeys())
 	s.Apply(1, state.Genesis{Cluster: "c", ClusterID: "i", Set: "s", Sections: 1, Spaces: terms.DefaultSpaces()}.OwningAll())
@@ -120,7 +120,7 @@ func TestDecodersRejectMalformedInput(t *testing.T) {
 	}
 }
 
-// The encodings are pinned because existing logs and snapshots must stay readable.
+// These bytes must never change, because existing logs and snapshots must stay readable.
 func TestBatchAndRecordEncodingsAreStable(t *testing.T) {
 	b := EncodeCommand(nil, state.Batch{Session: 7, Incarnation: 2, Seq: 300, Ops: []state.Op{
 		{Kind: state.OpExtend, Epoch: 3, Key: terms.Key{Space: 1, Hi: 42}, Cur: 57, Step: 10_000},

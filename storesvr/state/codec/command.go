@@ -100,8 +100,9 @@ func EncodeMeta(dst []byte, m *state.Meta) []byte {
 	return encode(dst, reflect.ValueOf(m).Elem())
 }
 
-// EncodeStoredMeta is like EncodeMeta, but for the state file. From cluster version 4 on, it always
-// encodes in the format of the current cluster version, so that an older binary refuses to start.
+// EncodeStoredMeta is like EncodeMeta, but for the state file. From cluster version 4 on, it uses
+// the current version's format even if an older format would do. A binary that is too old for the
+// cluster then cannot read the file, and refuses to start.
 func EncodeStoredMeta(dst []byte, m *state.Meta) []byte {
 	v := reflect.ValueOf(m).Elem()
 	version := versionOf(v)
@@ -118,7 +119,7 @@ func DecodeMeta(b []byte) (m state.Meta, err error) {
 		return m, err
 	}
 	if b[0] >= state.RoundVersion && b[0] > versionOf(reflect.ValueOf(m)) {
-		return DecodeMeta(EncodeMeta(nil, &m)) // re-encoding makes empty fields nil, as on other replicas
+		return DecodeMeta(EncodeMeta(nil, &m)) // normalize empty fields to nil, so that all replicas hold equal values
 	}
 	if err := state.Check(&state.State{Meta: m}); err != nil {
 		return state.Meta{}, &pack.Error{What: "meta", Offset: len(b), Problem: err.Error()}

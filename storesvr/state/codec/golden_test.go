@@ -112,8 +112,7 @@ func (s *sampler) fill(v reflect.Value, path string) {
 	}
 }
 
-// sampleOf returns a value of the same type as its last argument, with every field set. It also
-// checks the type's field layout against the golden file.
+// sampleOf returns a T with every field set, and checks T's field layout against the golden file.
 func sampleOf[T any](g *golden.File, version int, like T) T {
 	v, s := reflect.New(reflect.TypeOf(like)).Elem(), sampler{version: version}
 	s.fill(v, "")

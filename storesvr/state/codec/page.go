@@ -12,8 +12,7 @@ import (
 const (
 	keyedFingerprint = 0x01
 	keyedGaps        = 0x02
-	// keyedReserved is set if the record's Bound and Epoch are encoded. They are omitted if the key
-	// has no reservation.
+	// keyedReserved means that the encoding includes the record's Bound and Epoch fields.
 	keyedReserved = 0x04
 	keyedBytesMin = 4
 )

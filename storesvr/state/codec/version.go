@@ -9,16 +9,16 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// An encoding starts with the lowest cluster version that can represent its value. A field tagged
-// `since:"N"` is encoded only from version N on. A value in which such fields are zero is therefore
-// still readable by older binaries.
+// Each encoded value starts with a version number: the oldest cluster version that can represent
+// it. A struct field added in version N has the tag `since:"N"`. While such a field is zero, it is
+// left out, so older binaries can still decode the value.
 
 // commandSince returns the cluster version that introduced a command.
 func commandSince(c state.Command) byte {
 	switch c := c.(type) {
 	case state.SetVersion:
-		// Encode a version upgrade in the new version's format, so that a binary that is too old
-		// fails to decode it and stops.
+		// Label the upgrade command with the version that it enables. A binary that does not
+		// support that version then fails to decode the command, and stops.
 		return byte(max(2, c.Version))
 	case state.SetKey, state.Preload, state.RemoveLost:
 		return 2
@@ -61,7 +61,6 @@ func schemaOf(t reflect.Type) *schema {
 	return s
 }
 
-// Fields tagged `since:"never"` get this version, and are not encoded.
 const never = math.MaxUint8
 
 func fieldSince(f reflect.StructField) byte {

@@ -80,7 +80,8 @@ func (d *demo) chat(ctx context.Context, numbers im.Numbers) error {
 	var stored, lost atomic.Int64
 	store.Lose = func(m im.Message) bool {
 		n := stored.Add(1)
-		// Keep each conversation's final message, because devices need it to detect earlier losses.
+		// Never drop a conversation's last message: devices notice a loss only when a later message
+		// arrives.
 		if d.lose > 0 && n%int64(d.lose) == 0 && m.From != "demo" {
 			lost.Add(1)
 			return true

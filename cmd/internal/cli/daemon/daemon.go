@@ -49,9 +49,9 @@ type Running struct {
 	Failed <-chan error
 	// Stop shuts the server down gracefully, and gives up when ctx ends.
 	Stop func(context.Context) error
-	// Restarts delivers requests to restart the server in place (by exec), and is nil if the server
-	// does not support that. Yield stops the server but keeps its shared memory. Listeners are the
-	// sockets that stay open during the restart.
+	// Restarts is nil unless the server can restart itself with exec. Before the exec, Yield is
+	// called to stop the server without discarding its shared memory. The sockets in Listeners stay
+	// open.
 	Restarts  *Restarts
 	Yield     func()
 	Listeners []net.Listener

@@ -23,14 +23,14 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// To restart in place, a server runs the installed binary to check that it can take over, stops
-// serving, and then execs that binary. The process ID, output and supervisor are unchanged. The
-// listening sockets stay open, so new connections queue during the restart.
+// A server restarts in place by calling exec on the installed binary, after checking that the
+// binary can start. The process keeps its ID, output and listening sockets, so new connections
+// queue during the restart.
 
 const (
 	checkFlag = "check-restart"
-	// versionFlag is the flag that checks whether a binary supports a given cluster version.
-	// Binaries for version 1 reject the flag as unknown, which correctly fails the check.
+	// versionFlag asks a binary whether it supports a given cluster version. Old binaries that lack
+	// this flag support only version 1, so it is correct that they fail.
 	versionFlag = "check-cluster-version"
 	// exitIncompatible is the exit code with which a new binary reports that it cannot use the
 	// running server's shared memory.
@@ -46,9 +46,9 @@ const (
 	self = "/proc/self/exe"
 )
 
-// Restartable adds the flags with which a running server checks a new binary before restarting into
-// it. The callback returns an ID of this binary's shared-memory format, for comparison with the
-// running server's. It must return an error if this binary could not start.
+// Restartable adds the flags that a running server uses to test a new binary before an upgrade. The
+// callback returns the ID of this binary's shared-memory format, or an error if this binary would
+// fail to start.
 func Restartable(c *cobra.Command, heritage func() (string, error)) *cobra.Command {
 	running := c.Flags().String(checkFlag, "", "like --check-config, but exit with status 3 if this binary cannot resume the given arena format")
 	version := c.Flags().Uint32(versionFlag, 1, "fail if this binary does not support the given cluster version")
@@ -95,8 +95,8 @@ func NewRestarts(heritage string) *Restarts {
 	return &Restarts{compatibilityID: heritage, requests: make(chan bool, 1)}
 }
 
-// ReleaseIf registers a function that is checked for each restart. If it returns true, the server
-// releases its unused numbers to the stores before restarting.
+// ReleaseIf sets a condition that is evaluated before each restart. If it is true, the server first
+// gives the sequence numbers that it reserved but did not issue back to the stores.
 func (r *Restarts) ReleaseIf(condition func() bool) { r.mustRelease.Store(&condition) }
 
 // RequireVersion makes [Restarts.Ask] refuse a binary that does not support the current cluster

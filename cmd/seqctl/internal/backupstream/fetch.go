@@ -23,7 +23,7 @@ func Fetch(ctx context.Context, conn *rpc.AdminConn, q *seqpb.BackupRequest, w i
 	for begun := false; ; begun = true {
 		chunk, err := s.Recv()
 		if begun && err != nil && !errors.Is(err, io.EOF) {
-			return nil, errors.New(err.Error()) // hide the error's type: a retry would write the data twice
+			return nil, errors.New(err.Error()) // not retryable, because part of the backup is already written
 		}
 		switch {
 		case errors.Is(err, io.EOF):

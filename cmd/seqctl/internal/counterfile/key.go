@@ -73,8 +73,8 @@ func (r *Reader) parseKey(c cell, exact bool) (string, error) {
 	return key, nil
 }
 
-// explainsQuotes reports whether a CSV writer would have needed to quote this key. A key with both
-// a delimiter and a line break does not count: it is probably two rows joined by stray quotes.
+// explainsQuotes reports whether a key needs quotes in CSV. It returns false if the key contains
+// both a delimiter and a line break, because that is probably two rows joined by stray quotes.
 func (r *Reader) explainsQuotes(key string) bool {
 	if strings.Contains(key, r.delimiter) {
 		return !strings.ContainsAny(key, "\r\n")

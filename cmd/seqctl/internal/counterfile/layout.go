@@ -118,8 +118,8 @@ func (r *Reader) findLayout(head []line) error {
 			r.titles = append(r.titles, rec.line)
 		}
 	}
-	// sqlite3 and mysql never quote tab- or pipe-separated values. If such a file has unquoted
-	// keys, any quotes around other keys may be literal characters.
+	// sqlite3 and mysql write tab- or pipe-separated values without quoting. If only some keys are
+	// in quotes, the quotes may therefore be part of those keys.
 	r.quotesUnusual = strings.Contains("\t|", r.delimiter) && slices.ContainsFunc(records[len(above):], func(rec record) bool {
 		return !rec.at(r.key).quoted && !isPosition(rec.at(r.key).text)
 	})

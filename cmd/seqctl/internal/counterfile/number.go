@@ -25,8 +25,7 @@ var (
 // exactDigits is how many decimal digits a spreadsheet or a float64 stores without rounding.
 const exactDigits = 15
 
-// parseNumber parses a counter value. Its errors are sentence fragments, which the caller appends
-// after the word "which".
+// parseNumber's error messages have no subject, because the caller embeds them in a sentence.
 func parseNumber(text, decimalMark string, roundUp bool) (int64, error) {
 	if n, err := strconv.ParseInt(text, 10, 64); err == nil && n >= 0 {
 		return n, nil

@@ -79,7 +79,8 @@ type Reader struct {
 	header, shape record
 	// key, field and value are column indexes, or -1.
 	key, field, value int
-	// wide means more than two columns. exported means that the header matches seqctl export's.
+	// A table is wide if it has more than two columns, and exported if seqctl export wrote its
+	// header.
 	wide, exported, quotesUnusual bool
 	// isNext is true if the value column holds the next number to issue.
 	isNext bool

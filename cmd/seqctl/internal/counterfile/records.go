@@ -56,7 +56,6 @@ var (
 	frameLine = regexp.MustCompile("^(```\\w*|sep=.)\\s*$")
 )
 
-// dialect splits lines into records.
 type dialect struct {
 	// delimiter is "\n" for a list with a single column.
 	delimiter string

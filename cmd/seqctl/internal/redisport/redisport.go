@@ -55,7 +55,7 @@ func Databases(ctx context.Context, a *app.App, fs *pflag.FlagSet, t *client.Tab
 			if db != 0 {
 				return nil, err
 			}
-			fmt.Fprintln(a.Err, "warning:", err) // only a warning: database 0 is rarely remapped
+			fmt.Fprintln(a.Err, "warning:", err) // assume the defaults, which are rarely changed for Redis database 0
 			break
 		}
 		if i > 0 && !slices.Equal(dbs[db], other[db]) {

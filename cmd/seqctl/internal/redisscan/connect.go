@@ -22,7 +22,7 @@ func init() { redis.SetLogger(&logging.VoidLogger{}) } // errors are returned, s
 
 // Source is a Redis deployment.
 type Source struct {
-	// Options has the address of any node, and the database and credentials for the data.
+	// Options holds the address of any one Redis node, the database number and the credentials.
 	Options                          redis.Options
 	SentinelMaster, SentinelPassword string
 }
@@ -31,7 +31,7 @@ type Source struct {
 // commands.
 func newClient(o redis.Options) *redis.Client {
 	o.Protocol, o.DisableIdentity, o.ContextTimeoutEnabled, o.DialerRetries = 2, true, true, 1
-	o.MaxRetries = -1 // a retry would reuse the broken connection and hide the first error
+	o.MaxRetries = -1 // no retries: they would hide the original connection error
 	o.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
 	return redis.NewClient(&o)
 }

@@ -107,7 +107,7 @@ func (s *scanner) scan(ctx context.Context) error {
 
 // read pipelines single-key commands, because a cluster refuses MGET across slots.
 func (s *scanner) read(ctx context.Context, keys []string) error {
-	const longestValue = 40 // in bytes; enough for any integer, without fetching large values
+	const longestValue = 40 // bytes to read per value; enough for any integer
 	keys = slices.DeleteFunc(keys, func(key string) bool { return strings.HasPrefix(key, access.CutoverKey("")) })
 	s.matched += len(keys)
 	pipe := s.client.Pipeline()

@@ -27,9 +27,11 @@ type Plan struct {
 	Backup string
 	Meta   *state.Meta
 	Self   state.StoreNode
-	// Supersedes is the Set's bootstrap ID before the recovery. The recovered Set gets a newer one.
+	// Supersedes is the old Raft group's identity (bootstrap ID). The rebuilt group gets a newer
+	// one.
 	Supersedes string
-	// Reopens lists, in order, each restore since the backup. The last entry is this recovery.
+	// Reopens lists the restores made since the backup was taken, oldest first. It ends with the
+	// one that is now in progress.
 	Reopens []Reopen
 }
 
@@ -86,7 +88,7 @@ func (p *Plan) load(keys *disk.Store) (*state.State, error) {
 }
 
 func (p *Plan) advance(st *state.State) error {
-	st.Closed = "" // state.Close has no effect on a Set that is already closed
+	st.Closed = "" // otherwise the Close command below could be ignored
 	for _, r := range p.Reopens {
 		reopen := state.Reopen{Margin: r.Margin}
 		if st.ClusterVersion() >= state.RecoveryVersion {
@@ -124,7 +126,7 @@ func (p *Plan) startRaft(d *disk.Dir, st *state.State) error {
 	}
 	defer view.Close()
 	members := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(p.Self.ID), Address: raft.ServerAddress(p.Self.RaftAddr)}}}
-	_, encoder := raft.NewInmemTransport("") // Raft needs a transport only to encode the addresses.
+	_, encoder := raft.NewInmemTransport("") // never sends; the snapshot store uses it to encode addresses
 	sink, err := store.Create(raft.SnapshotVersionMax, st.Applied, term, members, st.Applied, encoder)
 	if err != nil {
 		return err

@@ -11,9 +11,9 @@ import (
 
 // retagged maps format 1 command tags to current ones, for commands whose fields have not changed.
 var retagged = map[byte]byte{
-	2: 3, 3: 4, 4: 5, 6: 7, 7: 8, 8: 9, 9: 10, // commands PutStore, DropStore, Register, Expire, Leave, Assign and SetDraining
-	16: 19, 17: 20, 21: 24, 22: 25, // commands Thaw, Seal, Discard and EndMove
-	24: 27, 25: 28, 26: 29, 30: 34, 31: 35, 32: 36, // commands CreateSet, UpdateSet, RetireSet, AbortPart, EndPart and AbortMove
+	2: 3, 3: 4, 4: 5, 6: 7, 7: 8, 8: 9, 9: 10,
+	16: 19, 17: 20, 21: 24, 22: 25,
+	24: 27, 25: 28, 26: 29, 30: 34, 31: 35, 32: 36,
 }
 
 func decodeCommand1(b []byte) (state.Command, error) {
@@ -28,11 +28,11 @@ func (r reader1) command(tag byte) state.Command {
 		return r.current(today, r.rest())
 	}
 	switch tag {
-	case 5: // a Resume command, which had no Acked and Sent fields in format 1
+	case 5: // state.Resume: fill in zeros for two fields that the old format lacks
 		return r.current(6, append(r.rest(), 0, 0))
 	case 10:
 		return state.Settle{Section: r.section(), Epoch: r.epoch(), Done: r.Bool("done"), Keys: list(r, r.key)}
-	case 12: // a Batch command, which had no Acked field in format 1
+	case 12: // state.Batch: fill in a zero for a field that the old format lacks
 		var fence []byte
 		for _, field := range []string{"session", "incarnation", "batch"} {
 			fence = pack.Uvarint(fence, r.Uvarint(field))

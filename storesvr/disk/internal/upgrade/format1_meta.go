@@ -23,7 +23,7 @@ func decodeHead1(b []byte) (head1, error) {
 	r.Copy("applied index", applied[:])
 	version := r.Format(1, 2)
 	m := r.meta()
-	if version == 1 { // the cluster never had a second Set
+	if version == 1 { // this version was written only by clusters with a single Set
 		m.Genesis = m.Genesis.OwningAll()
 		m.FoundSets()
 	} else {
