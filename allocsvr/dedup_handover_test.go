@@ -242,7 +242,7 @@ func TestRequestIDsFollowChangeOfNextOwner(t *testing.T) {
 }
 
 // Node a1 sends its request IDs to b1, but the leader then assigns the sections back to a1.
-func TestOwnerKeepsRequestIDsWhenHandoverIsReversed(t *testing.T) {
+func TestNodeStillDeduplicatesRetriesAfterItsSectionsAreAssignedBack(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b, since := bootWithRequestIDs(t, r)
 		a.net.SetDelay(30 * time.Millisecond)
@@ -315,7 +315,7 @@ func TestHandoverCompletesAfterSeveralUnresponsiveNextOwners(t *testing.T) {
 	})
 }
 
-func TestRequestIDsSentForEarlierHandoverAreNotUsed(t *testing.T) {
+func TestNewOwnerIgnoresRequestIDsLeftOverFromAbortedHandover(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b, _ := bootWithRequestIDs(t, r)
 		c := r.boot("c1")

@@ -46,7 +46,7 @@ func TestRequestIDRetentionIsPerSpace(t *testing.T) {
 	})
 }
 
-func TestFullDeduplicationCacheReportsEffectiveRetention(t *testing.T) {
+func TestNodeReportsShorterRequestIDRetentionWhenCacheIsFull(t *testing.T) {
 	for name, change := range map[string]func(*Config){
 		"of the node":  func(c *Config) { c.WindowEntriesMax = 1000 },
 		"of the space": func(c *Config) { c.Spaces = map[string]SpaceConfig{"uid": {WindowEntriesMax: 1000}} },

@@ -124,7 +124,7 @@ func TestNoCallFailsWhileSectionsMoveBackAndForth(t *testing.T) {
 	})
 }
 
-func TestOwnerDoesNotResumeServingWhenStartedHandoverIsCanceled(t *testing.T) {
+func TestNodeNeedsNewAssignmentToServeSectionAfterCanceledHandover(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)
 		a.take(t, uid(1), 57)
@@ -318,7 +318,7 @@ func TestDrainAfterLostReservationReplyLeavesNoGap(t *testing.T) {
 	})
 }
 
-func TestNextOwnerReportsGapThatNoCallerHasSeen(t *testing.T) {
+func TestUnreportedGapIsReportedByNewOwnerAfterHandover(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b := bootPair(r)
 		a.take(t, uid(1), 57)

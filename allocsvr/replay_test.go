@@ -181,7 +181,7 @@ func TestRetriedRequestReportsGapAgain(t *testing.T) {
 	})
 }
 
-func TestWaitingRetriesCountTowardConcurrencyLimit(t *testing.T) {
+func TestDuplicateRequestsWaitingForOriginalCountTowardMaxInFlight(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		r.boot("b1")
 		a := r.boot("a1", func(c *Config) { c.MaxInFlight = 2 })

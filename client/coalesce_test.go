@@ -96,7 +96,7 @@ func TestBatchesInFlightAreLimited(t *testing.T) {
 // After this delay, the client sends its next batch without waiting for the previous reply.
 const late = 3 * time.Millisecond
 
-func TestPartialBatchWaitsUntilPreviousReplyIsOverdue(t *testing.T) {
+func TestClientSendsNextBatchEarlyIfItIsFullOrServerIsSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f, client.WithMaxBatch(4))

@@ -89,7 +89,7 @@ func TestTimeSlotsMatchReferenceAlgorithm(t *testing.T) {
 
 // The published algorithm that TimeSlots is based on returns duplicate or wrong IDs in these cases.
 // See section 5 of "Message numbers from timestamps".
-func TestTimeSlotsAvoidKnownFlawsOfReferenceAlgorithm(t *testing.T) {
+func TestTimeSlotIDsStayUniqueWhereOriginalAlgorithmFails(t *testing.T) {
 	now := time.Date(2000, 1, 3, 12, 0, 0, 0, beijing)
 	for _, c := range []struct {
 		name     string
@@ -128,7 +128,7 @@ func TestTimeSlotsAvoidKnownFlawsOfReferenceAlgorithm(t *testing.T) {
 }
 
 // Redis stores sorted-set scores as doubles, so adjacent IDs must remain distinct as float64.
-func TestTimeSlotIDsStayDistinctAsRedisScores(t *testing.T) {
+func TestTimeSlotIDsStayDistinctWhenConvertedToFloat64(t *testing.T) {
 	for _, year := range []int{1970, 2026, 2100, 2500} {
 		second := time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC).Unix() + slotZone
 		last := float64(timeSlotID(second-1, nodes-1, slotsPerSecond-1))

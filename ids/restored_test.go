@@ -26,7 +26,7 @@ func (c restoredCluster) Floor(context.Context, string) (uint64, []time.Time, er
 	return c.floor, c.restores, nil
 }
 
-func TestIndexesThatMayHaveBeenUsedBeforeRestoreAreSkipped(t *testing.T) {
+func TestIDsThatMayHaveBeenIssuedBeforeRestoreAreSkipped(t *testing.T) {
 	opens := time.Unix(1_800_000_000, 0)
 	before, after := opens.Add(-time.Second), opens.Add(time.Second)
 	for _, c := range []struct {

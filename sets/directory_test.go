@@ -192,7 +192,7 @@ func TestMigrationChunkCannotBeBothCommittedAndAborted(t *testing.T) {
 	}
 }
 
-func TestFinishedMigrationChunkIsNeverReportedAsPending(t *testing.T) {
+func TestSetNeverWaitsForOutcomeOfFinishedMigrationStep(t *testing.T) {
 	d := testDirectory(t)
 	start := func() MoveID {
 		id, err := d.StartMove("s1", "s2", []Range{span(0, 99)}, testSpaces, 1)

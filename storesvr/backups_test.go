@@ -96,7 +96,7 @@ func (r *backupRecorder) Send(c *seqpb.BackupChunk) error {
 	return nil
 }
 
-func TestOutOfServiceSetAllowsOnlyTransientBackups(t *testing.T) {
+func TestOutOfServiceSetAllowsExportButRejectsBackup(t *testing.T) {
 	simulate(t, 1, func(c *Config) { c.FoundClosed = true }, func(t *testing.T, g *group) {
 		for _, transient := range []bool{false, true} {
 			var stream backupRecorder

@@ -8,7 +8,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-func TestNewSetStartsOutOfServiceIfOneStoreRequestsIt(t *testing.T) {
+func TestNewSetWaitsForRestoreIfAnyStoreIsConfiguredToWait(t *testing.T) {
 	// Only n3 is configured to start out of service. Repeat until another store wins the election.
 	for otherLed := false; !otherLed && !t.Failed(); {
 		simulate(t, 3, func(c *Config) { c.FoundClosed = c.ID == "n3" }, func(t *testing.T, g *group) {

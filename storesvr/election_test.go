@@ -113,7 +113,7 @@ func TestNewGroupElectsLeaderQuickly(t *testing.T) {
 
 // A new store may normally vote only after it has caught up with a leader. That rule must not apply
 // to the Set's first leader, which never followed another store.
-func TestFirstLeaderCanVoteInNextElection(t *testing.T) {
+func TestStoreThatBootstrappedSetCanVoteForItsSuccessor(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		first := g.leader()
 		g.allJoin()

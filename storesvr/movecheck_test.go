@@ -79,7 +79,7 @@ func TestMigrationRejectsTargetWithoutAllocSvr(t *testing.T) {
 	})
 }
 
-func TestMigrationIntoFirstSetIsRejectedIfItsFollowersRunOldVersion(t *testing.T) {
+func TestMigrationIsRejectedIfTargetFollowersUseOlderProtocol(t *testing.T) {
 	simulateSets(t, map[string]int{"s1": 3, "s2": 1}, nil, func(t *testing.T, w *multiSet) {
 		w.await(w.move("s1", "s2", uids(0, 599)), time.Minute, "done")
 		leader := w.of["s1"].leader()

@@ -9,7 +9,7 @@ import (
 
 // After data loss, recovery advances every counter, even those of keys that look unused. The target
 // Set of a migration must keep that advance, or it could issue duplicate numbers.
-func TestUnusedKeysStillStartAboveRecoveryMarginAfterMigration(t *testing.T) {
+func TestMigrationPreservesCounterIncreaseFromDataLossRecovery(t *testing.T) {
 	simulateSets(t, map[string]int{"s1": 1, "s2": 1}, nil, func(t *testing.T, w *multiSet) {
 		n := w.of["s1"].leader()
 		for _, c := range []state.Command{state.Close{Reason: "old data"}, state.Reopen{Margin: 1000}} {

@@ -78,7 +78,7 @@ func TestTargetOfAbortedMigrationDiscardsPartialImportWhenItReconnects(t *testin
 	})
 }
 
-func TestTargetDiscardsPartialImportAfterAbortedMigrationLeavesHistory(t *testing.T) {
+func TestMigrationTargetDiscardsPartialImportEvenIfAbortRecordWasPruned(t *testing.T) {
 	simulateSets(t, map[string]int{"s1": 3, "s2": 1, "s3": 1}, nil, func(t *testing.T, w *multiSet) {
 		a := w.owner("s1")
 		a.fill(60)
@@ -113,7 +113,7 @@ func TestTargetDiscardsPartialImportAfterAbortedMigrationLeavesHistory(t *testin
 	})
 }
 
-func TestForcedMigrationAbortIsRefusedIfUnreachableTargetHasCommittedKeys(t *testing.T) {
+func TestMigrationCannotBeForciblyAbortedOnceTargetOwnsKeys(t *testing.T) {
 	simulateSets(t, map[string]int{"s1": 3, "s2": 1}, nil, func(t *testing.T, w *multiSet) {
 		a := w.owner("s1")
 		a.fill(20)

@@ -82,7 +82,7 @@ func TestDowngradedNodesAreRefused(t *testing.T) {
 	})
 }
 
-func TestDirectorySetEnablesNewVersionLast(t *testing.T) {
+func TestClusterUpgradeWaitsForOtherSetsBeforeUpgradingFirstSet(t *testing.T) {
 	simulateSets(t, map[string]int{"s1": 1, "s2": 3}, nil, func(t *testing.T, w *multiSet) {
 		other := w.of["s2"]
 		for _, id := range other.others("") {

@@ -136,7 +136,7 @@ func TestPrefetchingLookupFindsExistingKeysAndAddsNone(t *testing.T) {
 
 // The allocation path looks up counters before it checks ownership, so it can hold a counter from a
 // section that has since been reassigned.
-func TestCounterFoundBeforeReassignmentIssuesNoNumbers(t *testing.T) {
+func TestStaleCounterHandleIssuesNoNumbersAfterSectionIsReassigned(t *testing.T) {
 	a := heapArena(t)
 	u, n := uid(123), name(t, "room")
 	for _, k := range []terms.Key{u, n} {

@@ -56,7 +56,7 @@ func TestCounterIsCorrectAcross48BitBoundaryAndNearMaximum(t *testing.T) {
 	}
 }
 
-func TestReservedRangeIsClampedTo48Bits(t *testing.T) {
+func TestNumberOfReservedValuesPerKeyIsCappedAt48Bits(t *testing.T) {
 	a := heapArena(t)
 	c := ensure(t, a, uid(1))
 	c.Extend(7, terms.MaxSeq)
@@ -68,7 +68,7 @@ func TestReservedRangeIsClampedTo48Bits(t *testing.T) {
 	wantCell(t, c, 7+1<<47, 7+1<<47+valueMask, false)
 }
 
-func TestReservationNeverLowersOrReactivatesCounter(t *testing.T) {
+func TestExtendingRangeNeverLowersCounterOrReopensClosedKey(t *testing.T) {
 	a := heapArena(t)
 	c := ensure(t, a, uid(3))
 	c.Extend(100, 200)
@@ -97,7 +97,7 @@ func TestReservationNeverLowersOrReactivatesCounter(t *testing.T) {
 	wantCell(t, c, 250, 260, true)
 }
 
-func TestLateReservationDoesNotReactivateStoppedCounter(t *testing.T) {
+func TestKeyClosedBeforeItsFirstRangeArrivesIssuesNoNumbers(t *testing.T) {
 	a := heapArena(t)
 	c := ensure(t, a, uid(3))
 	if cur := c.Close(); cur != 0 {

@@ -8,7 +8,7 @@ import (
 
 // An update in progress is marked by a deliberate change to the counter's checksum. A single-bit
 // error must never cause the same change.
-func TestSingleBitFlipIsNeverMistakenForUpdateInProgress(t *testing.T) {
+func TestCounterWithOneCorruptBitDoesNotLookLikeUnfinishedWrite(t *testing.T) {
 	const ones = 1<<15 - 1
 	bit, mul := uint64(pendingBit), mulValue
 	distance := bit * mul >> 49

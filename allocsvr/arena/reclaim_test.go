@@ -26,7 +26,7 @@ func availablePages(a *Arena) int64 {
 	return int64(len(p.free)) + (p.bytesMax-p.front)/extentBytes*extentSlots - int64(p.fresh)
 }
 
-func TestPageIsReclaimedAfterAllItsNamesAreFreed(t *testing.T) {
+func TestMemoryPageIsFreedWhenItsLastNameIsRemoved(t *testing.T) {
 	a := heapArena(t)
 	ks := namesOf(t, 3, "n", namesPerSlot)
 	before := availablePages(a)
@@ -87,7 +87,7 @@ func TestPageBeingEvictedGetsNoNewNames(t *testing.T) {
 	}
 }
 
-func TestPageAcceptsNewNamesAgainAfterIncompleteEviction(t *testing.T) {
+func TestMemoryPageAcceptsNewKeysAfterItsEvictionIsAbandoned(t *testing.T) {
 	a := heapArena(t)
 	before := availablePages(a)
 	ks := namesOf(t, 3, "n", 3)
@@ -106,7 +106,7 @@ func TestPageAcceptsNewNamesAgainAfterIncompleteEviction(t *testing.T) {
 	}
 }
 
-func TestFullHashTableStoresNewNameInPageBeingEvicted(t *testing.T) {
+func TestNewKeyUsesPageBeingEvictedWhenAllOtherPagesAreFull(t *testing.T) {
 	a := heapArena(t)
 	ks := namesOf(t, 3, "n", nameTableMax)
 	for _, k := range ks {

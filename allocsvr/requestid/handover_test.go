@@ -99,7 +99,7 @@ func TestTransferredCacheIsUsedOnlyIfAllChunksArrived(t *testing.T) {
 	}
 }
 
-func TestTransferredCacheIsUsedOnlyInItsIntendedEpoch(t *testing.T) {
+func TestNewOwnerUsesReceivedRequestIDsOnlyIfSectionEpochMatches(t *testing.T) {
 	s := NewStage("c", 2, nil, 8)
 	s.must(t, request(3, 1), seqpb.RefusalCode_REFUSAL_NONE)
 	if _, ok := s.Open(3, 4); ok {
@@ -135,7 +135,7 @@ func TestReceivedCachesHaveMemoryLimitAndExpire(t *testing.T) {
 	})
 }
 
-func TestLocalCacheCopiesAreEvictedToFitIncomingTransfer(t *testing.T) {
+func TestRequestIDsOfReleasedSectionsAreEvictedToFitIncomingOnes(t *testing.T) {
 	s := NewStage("c", 2, nil, 8)
 	s.limit = 3 * entryBytes * partEntries
 	s.Keep(7, 2, Export{Since: 900, Entries: records(2 * partEntries)})

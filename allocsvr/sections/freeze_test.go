@@ -56,7 +56,7 @@ func TestMigratingRangeIsReleasedOnlyAfterEveryKeyIsReleased(t *testing.T) {
 	}
 }
 
-func TestInconsistentKeyPreventsRangeRelease(t *testing.T) {
+func TestMigratingRangeIsNotReleasedIfStoresRejectAKeysCounter(t *testing.T) {
 	var b freezes
 	b.reconcile([]*seqpb.FrozenRange{frozenPB(1, 1, 0, 255)})
 	f := b.find(1, 1)
@@ -69,7 +69,7 @@ func TestInconsistentKeyPreventsRangeRelease(t *testing.T) {
 	}
 }
 
-func TestFrozenMigrationChunksAreTrackedIndependently(t *testing.T) {
+func TestKeyRangeStaysBlockedBetweenTwoMigrationAttempts(t *testing.T) {
 	var b freezes
 	b.reconcile([]*seqpb.FrozenRange{frozenPB(1, 1, 0, 255)})
 	b.find(1, 1).applyScan()

@@ -96,7 +96,7 @@ func TestRarelyUsedKeysDoNotResetReservationSizeOfBusyKey(t *testing.T) {
 	}
 }
 
-func TestPrefetchTriggersEachTimeRemainingNumbersHalve(t *testing.T) {
+func TestPrefetchIsRequestedRepeatedlyAsReservedRangeRunsOut(t *testing.T) {
 	for _, c := range []struct {
 		steps Steps
 		step  terms.Seq

@@ -188,7 +188,7 @@ func TestRetriedBatchIsRebuiltFromCurrentState(t *testing.T) {
 	})
 }
 
-func TestFullQueueRejectsUrgentItemsButAcceptsReleases(t *testing.T) {
+func TestFullQueueRejectsRangeReservationsButAcceptsKeyReleases(t *testing.T) {
 	s := &store{takes: time.Hour}
 	inBubble(t, s, QueueConfig{QueueMax: 2}, func(q *Queue) {
 		submit(t, q, Urgent, &item{})

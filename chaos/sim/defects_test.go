@@ -127,7 +127,7 @@ func TestMultiMachineFailureScenariosPassWithSafeguardsEnabled(t *testing.T) {
 // violation.
 const defectSeeds = 8
 
-func TestSimulatorFindsDuplicatesWhenRecoverySafeguardIsDisabled(t *testing.T) {
+func TestSimulatorDetectsDuplicateNumbersCausedByInjectedBugs(t *testing.T) {
 	findDefects(t, defects)
 }
 

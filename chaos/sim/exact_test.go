@@ -31,7 +31,7 @@ func TestExactSpacesHaveNoGapsUnderFaultsAndModeChanges(t *testing.T) {
 
 // These seeds reproduce races that occur while a space's exact (gapless) mode is switched on or
 // off.
-func TestGuaranteesHoldWhenNodesLearnLateThatExactModeWasToggled(t *testing.T) {
+func TestSwitchingExactModeIsSafeWhenNodesSeeTheChangeLate(t *testing.T) {
 	testenv.Slow(t)
 	for _, seed := range []uint64{22, 72, 236} {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
@@ -65,7 +65,7 @@ func TestTogglingExactModeLosesNoNumbersAndFailsNoCalls(t *testing.T) {
 	})
 }
 
-func TestSimulatorFindsViolationWhenExactModeSafeguardIsDisabled(t *testing.T) {
+func TestSimulatorDetectsBugsInjectedIntoExactMode(t *testing.T) {
 	only := func(faults Faults) Options {
 		return Options{Faults: faults, UIDs: -1, Names: -1, ExactKeys: 6, WithID: 1, Repeat: 0.3, Duration: 15 * time.Second, snapshotEvery: time.Second}
 	}

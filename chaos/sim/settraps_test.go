@@ -128,9 +128,9 @@ var setTraps = []trap{
 	},
 }
 
-func TestStateLeftByMigrationsCausesViolationsWithSafeguardDisabled(t *testing.T) {
+func TestPostMigrationScenariosFailWithSafeguardDisabled(t *testing.T) {
 	expectViolations(t, setTraps)
 }
-func TestStateLeftByMigrationsIsHarmlessWithSafeguardsEnabled(t *testing.T) {
+func TestPostMigrationScenariosPassWithSafeguardsEnabled(t *testing.T) {
 	expectNoViolations(t, setTraps)
 }

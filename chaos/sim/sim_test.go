@@ -249,7 +249,7 @@ func TestSimulatedFailoversWithManyKeysPerSectionKeepAllGuarantees(t *testing.T)
 	t.Log(summary([]Report{rep}))
 }
 
-func TestSimulatorDetectsReplicaWithMissingKey(t *testing.T) {
+func TestSimulatorDetectsKeyDeletedFromOneReplica(t *testing.T) {
 	rep := Run(t, onFiles(t, Options{Seed: 1, Faults: Faults{"kill-alloc": 1}, Duration: 5 * time.Second, Weather: network.Calm(), atEnd: func(c *Cluster) {
 		id := c.members(c.sets[0])[0]
 		c.stopStore(id)

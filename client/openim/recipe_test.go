@@ -63,7 +63,7 @@ func (n numbers) GetCacheMaxSeqWithTime(ctx context.Context, ids []string) (map[
 	return n.GetMaxSeqsWithTime(ctx, ids)
 }
 
-func TestManualRecipeMatchesTestedCode(t *testing.T) {
+func TestOpenIMExampleInDocsMatchesTestedCode(t *testing.T) {
 	page, pageErr := os.ReadFile("../../docs/use/openim.md")
 	source, err := os.ReadFile("recipe_test.go")
 	_, recipe, found := strings.Cut(string(page), "```go\n")
@@ -72,7 +72,7 @@ func TestManualRecipeMatchesTestedCode(t *testing.T) {
 	}
 }
 
-func TestRecipeReportsLastActivityTime(t *testing.T) {
+func TestOpenIMExampleReportsTimeOfLastMessage(t *testing.T) {
 	ctx, server := t.Context(), redistest.Start(t)
 	rdb := redis.NewClient(&redis.Options{Addr: server.Addr})
 	defer rdb.Close()

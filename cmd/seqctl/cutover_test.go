@@ -324,7 +324,7 @@ func TestCounterNeverDropsBelowValueAlreadyReadDuringCutover(t *testing.T) {
 	r.expectReply(r.port, "EXISTS seq:2", "0")
 }
 
-func TestCutoverStatusWarnsIfSomeKeysWereNotHandedOver(t *testing.T) {
+func TestRedisMigrationStatusWarnsIfSomeKeysWereNotTransferred(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	r := newCutoverRig(t)

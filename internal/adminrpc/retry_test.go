@@ -26,7 +26,7 @@ func TestEveryAdminRPCIsClassifiedAsSafeOrUnsafeToRetry(t *testing.T) {
 	}
 }
 
-func TestRetrySafetyDependsOnTheRequest(t *testing.T) {
+func TestOnlyIdempotentAdminRequestsAreSafeToRetry(t *testing.T) {
 	for _, c := range []struct {
 		request any
 		safe    bool

@@ -109,7 +109,7 @@ func TestReaderRejectsMalformedAndTruncatedFrames(t *testing.T) {
 	}
 }
 
-func TestReaderCallsBeforeReadOnlyWhenItMayBlock(t *testing.T) {
+func TestReadHookRunsOnlyWhenNoCompleteFrameIsBuffered(t *testing.T) {
 	b := frameOf(Alloc, 0, 1, []byte("abc"))
 	stream := append(append(bytes.Clone(b), b...), b[:4]...)
 	var calls []bool

@@ -11,7 +11,7 @@ import (
 
 var start = time.Unix(1_800_000_000, 0)
 
-func TestNoKeyGrowsMoreThanTheMeasuredTotal(t *testing.T) {
+func TestMeterNeverUnderestimatesCounterGrowth(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var m Meter
 		var cut Reading

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestBootstrapIDFromLaterRecoverySupersedesEarlierID(t *testing.T) {
+func TestEachDisasterRecoveryGivesSetANewerID(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	first := Successor("origin", now)
 	withClockBehind := Successor(first, now.Add(-time.Hour))

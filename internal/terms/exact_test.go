@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestTogglingExactModeAdvancesDeduplicationStartTime(t *testing.T) {
+func TestRetryDetectionRestartsWhenSpaceChangesMode(t *testing.T) {
 	now, overlap := time.Now().UnixMilli(), SwitchOverlap.Milliseconds()
 	for switched, want := range map[int64]int64{0: 0, now: now, now - 2*overlap: now - overlap} {
 		if got := (&Space{SwitchedMS: switched}).RequestsSinceMS(); got != uint64(want) {

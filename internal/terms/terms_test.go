@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestSparseUIDRoundTripsThroughKey(t *testing.T) {
+func TestLargeUIDConvertsToKeyAndBack(t *testing.T) {
 	all := Space{ID: 1, Name: "uid", Kind: KindUID, MaxUID: math.MaxUint64}
 	few := Space{ID: 1, Name: "uid", Kind: KindUID, MaxUID: 1 << 40}
 	seen := map[Key]uint64{}

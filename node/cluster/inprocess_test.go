@@ -79,7 +79,7 @@ func TestClusterRestartSkipsNoNumbers(t *testing.T) {
 	}
 }
 
-func TestExistingDirectoryKeepsLegacyStoreNames(t *testing.T) {
+func TestStoresKeepTheirNamesWhenDataDirectoryIsReused(t *testing.T) {
 	testenv.Slow(t)
 	for _, name := range []string{"n1", "s1"} {
 		dir := t.TempDir()

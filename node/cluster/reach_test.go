@@ -174,7 +174,7 @@ func TestANodeWithAWrongAddressGetsNoSections(t *testing.T) {
 	}
 }
 
-func TestUnreachableLeaderTransfersLeadership(t *testing.T) {
+func TestLeaderStepsDownWhenAllocSvrsCannotReachIt(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
 	walls := map[string]*firewall{}

@@ -9,7 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testdata"
 )
 
-func TestCommittedTraceIsUpToDate(t *testing.T) {
+func TestCheckedInChatTraceMatchesGeneratorOutput(t *testing.T) {
 	committed, err := testdata.ChatTraceText()
 	if err != nil {
 		t.Fatal(err)

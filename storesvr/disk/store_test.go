@@ -361,7 +361,7 @@ func TestSnapshotRestoreDoesNotWaitForOpenReaders(t *testing.T) {
 
 // After a restore, the store waits for readers of the old file to finish. It must not wait on a
 // mutex, because that stops the fake clock in synctest-based tests.
-func TestWaitingForReadersAfterRestoreDoesNotStallSimulatedTime(t *testing.T) {
+func TestOpenSnapshotDoesNotBlockFakeClockAfterRestore(t *testing.T) {
 	stuck := time.AfterFunc(30*time.Second, func() { panic("simulated time stands still") })
 	defer stuck.Stop()
 	synctest.Test(t, func(t *testing.T) {

@@ -66,7 +66,7 @@ func TestHandoverEndsWhenSectionIsReassigned(t *testing.T) {
 	}
 }
 
-func TestSectionReturnsToPreviousOwnerWhenTargetIsDraining(t *testing.T) {
+func TestSectionReturnsToOldOwnerIfPlannedNewOwnerIsDraining(t *testing.T) {
 	s := newSituation(0, 1, 1, 1)
 	s.join(2)
 	s.join(3)
@@ -107,7 +107,7 @@ func TestHandoverStartsOnlyIfBothSessionsAreConnected(t *testing.T) {
 	}
 }
 
-func TestForcedRebalanceMovesSectionsToRecentlyLostNode(t *testing.T) {
+func TestOnlyManualRebalanceGivesSectionsToNodeThatRecentlyFailed(t *testing.T) {
 	for _, force := range []bool{false, true} {
 		s := newSituation(1, 1, 1, 1, 1, 1, 1, 1)
 		s.join(2)

@@ -95,7 +95,7 @@ func TestDrainingNodeLimitsConcurrentSectionMoves(t *testing.T) {
 	}
 }
 
-func TestLastNodeKeepsServingWhenDrainedButNotWhenStopping(t *testing.T) {
+func TestOnlyRemainingNodeKeepsItsSectionsUntilItShutsDown(t *testing.T) {
 	c := newCluster(8, 1)
 	c.settle(t)
 	c.session(1).Draining = true

@@ -90,7 +90,7 @@ func TestExactModeAllocatesForAnyNodeAndDeduplicatesRetries(t *testing.T) {
 	w.expect(2, allocOp(4, 1), OpResult{Floor: 1, Bound: 2})
 }
 
-func TestExactModeRejectsKeyUntilReservedNumbersAreReturned(t *testing.T) {
+func TestExactModeAllocationFailsWhileKeyHasReservedRange(t *testing.T) {
 	w := newOneOwner(t)
 	w.expect(2, allocOp(1, 1), OpResult{Refusal: RefusedKind})
 	w.must(Op{Kind: OpExtend, Step: 100})

@@ -8,7 +8,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-func TestImportedCounterKeepsItsValueUnlessRestoreRequiresHigher(t *testing.T) {
+func TestCounterImportRecordsGapOnlyAfterRestoreFromBackup(t *testing.T) {
 	issued := func(to terms.Seq) state.Op { return state.Op{Kind: state.OpAdvance, To: to, Issued: true} }
 	ifNone := func(to terms.Seq) state.Op { op := issued(to); op.IfNone = true; return op }
 	ifAbsent := func(to terms.Seq) state.Op { op := ifNone(to); op.IfAbsent = true; return op }

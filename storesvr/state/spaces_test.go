@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-func TestNewKeySpaceIsVisibleEverywhereButServedOnlyByFirstSet(t *testing.T) {
+func TestAddedKeySpaceIsKnownToAllSetsAndInitiallyOwnedByOne(t *testing.T) {
 	inbox := terms.Space{ID: 3, Name: "inbox", Kind: terms.KindName}
 	key, err := inbox.NameKey("ann")
 	if err != nil {

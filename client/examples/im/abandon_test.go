@@ -73,7 +73,7 @@ func TestSendAbandonsMessageThatStoreRejects(t *testing.T) {
 	d.want(t, "c", 1, 3)
 }
 
-func TestUnstorableDraftDoesNotBlockOthersAndCanBeAbandoned(t *testing.T) {
+func TestMessageThatCannotBeStoredDoesNotBlockOtherMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := &pickyStore{Memory: NewMemory(), refusal: errors.New("syntax error")}
 		store.Lose = func(m Message) bool { return m.Seq == 3 }

@@ -258,7 +258,7 @@ func withLog(events string) string {
 	}`
 }
 
-func TestConsoleShowsLongEmptyAndStaleEventLogs(t *testing.T) {
+func TestConsoleRendersEventLogWhenLongOrEmptyOrOffline(t *testing.T) {
 	p := open(t, "#overview", withLog(`[
 		...Array.from({length: 40}, (_, i) => [300, "node joined", "n" + i]),
 		[200, "node lost", "n5"], [200, "node lost", "n6"],
