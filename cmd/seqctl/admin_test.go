@@ -112,6 +112,16 @@ func TestLongDrainPrintsProgressToStderr(t *testing.T) {
 	}
 }
 
+func TestDrainWithoutAnswerDoesNotReportProgress(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	s := scripted(t, replies{"Drain": {[]*seqpb.DrainProgress{nil}}})
+	code, out, errs := ctlWithTimeout(s.addr, 1500*time.Millisecond, "drain", "a1")
+	if code != 1 || out != "" || !strings.HasPrefix(errs, "drain a1: no answer from a leader after 1s") {
+		t.Errorf("%d %q %q", code, out, errs)
+	}
+}
+
 func TestAdminCallsRetryDuringElection(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()

@@ -45,7 +45,11 @@ func (a *API) admin(ctx context.Context, set string, q any, attempt adminrpc.Att
 	if r := leaderconn.RefusalOf(err); r != nil || err == nil {
 		return refusal(r)
 	}
-	return notAllocated(err)
+	p := notAllocated(err)
+	if status.CodeOf(err) == seqpb.Code_CODE_UNKNOWN_RESULT {
+		p.Remedy = "see /v1/status: the change may have been made, or a majority of the stores may be down"
+	}
+	return p
 }
 
 func callAdmin[Q any, R leaderconn.Reply](ctx context.Context, a *API, set string, call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q) (r R, err error) {
@@ -117,7 +121,7 @@ func (a *API) drain(w http.ResponseWriter, r *http.Request) error {
 	if err == nil && last.GetDone() {
 		return writeJSON(w, answers.Drained{Node: node, Moved: last.Moved, MS: last.Ms, Lost: last.Lost})
 	}
-	if err != nil && ctx.Err() == nil {
+	if err != nil && (ctx.Err() == nil || last == nil) {
 		return err
 	}
 	return &problem{

@@ -37,4 +37,7 @@ func TestAdminRequestsReachSetThatOwnsNoKeys(t *testing.T) {
 	// Stop the first Set, to prove that the second Set answers the request.
 	c.Store(0).Kill()
 	post("rebalance", `{"set":"s2","dry_run":true}`, 200, "dry_run:true")
+	if a := call(t, "POST", url+"/v1/admin/rebalance", `{}`); a.status < 500 || !strings.Contains(fmt.Sprint(a.body), "a majority of") {
+		t.Errorf("rebalance of a Set without a quorum: %d %v", a.status, a.body)
+	}
 }

@@ -29,7 +29,7 @@ If it is interrupted, the drain continues; run it again to follow the progress.`
 			d := &drain{App: a, node: args[0], request: &seqpb.DrainRequest{Node: args[0]}}
 			err := atSetOf(c.Context(), a, d.node, app.AdminCall{
 				Lasts: true, Repeatable: adminrpc.RetryOf(d.request).Safe(), Heard: func() time.Time { return d.heardAt },
-				Interrupted: fmt.Sprintf("the drain of %s continues in the cluster: follow it with seqctl drain %s, or stop it with seqctl undrain %s", d.node, d.node, d.node),
+				Interrupted: fmt.Sprintf("the drain of %s continues in the cluster if it has begun: follow it with seqctl drain %s, or stop it with seqctl undrain %s", d.node, d.node, d.node),
 			}, d.follow)
 			if err != nil {
 				return err
@@ -94,7 +94,11 @@ func (d *drain) follow(ctx context.Context, conn *rpc.AdminConn) (*seqpb.Refusal
 				shown.Draw(uint64(m.Moved), uint64(m.Moved+m.Remaining))
 			}
 		case <-shown.Line.C:
-			shown.Say("%d of %d sections moved after %v", d.last.Moved, d.last.Moved+last.GetRemaining(), time.Since(began).Round(time.Second))
+			if last == nil {
+				shown.Say("no answer from a leader after %v: a majority of the stores may be down", time.Since(began).Round(time.Second))
+				continue
+			}
+			shown.Say("%d of %d sections moved after %v", d.last.Moved, d.last.Moved+last.Remaining, time.Since(began).Round(time.Second))
 		}
 	}
 }
