@@ -77,7 +77,7 @@ func (s Steps) Problems(report func(setting, format string, a ...any)) {
 	if s.Max < 1 || s.Max > AdaptiveMaxMax {
 		report("step_max", "%d is outside [1, %d]", s.Max, AdaptiveMaxMax)
 	}
-	if s.Min < 1 || s.Min > s.Max {
+	if s.Min < 1 || s.Min > s.Max && s.Max > 0 {
 		report("step_min", "%d is outside [1, step_max = %d]", s.Min, s.Max)
 	}
 	if s.Target < TargetMin || s.Target > TargetMax {
