@@ -1,8 +1,8 @@
 package files
 
 import (
+	"bytes"
 	"fmt"
-	"os"
 	"unsafe"
 
 	"go.etcd.io/bbolt"
@@ -35,22 +35,18 @@ type FreePages struct {
 // ReadFreePages returns the pages that were free when tx began. The caller must allow at most one
 // commit between the start of tx and the end of this call, because a second commit overwrites the
 // file header that the function reads.
+//
+// It reads bbolt's own mapping, which tx keeps in place. Opening the file again would stop the store
+// whenever the process runs out of file descriptors.
 func ReadFreePages(path string, tx *bbolt.Tx) (free *FreePages, err error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, &IOError{Path: path, Op: "open", Err: err}
-	}
-	defer f.Close()
+	file := tx.DB().Info()
 	err = Guard(path, "its free pages cannot be read", func() error {
-		header := readBoltMeta(f, int64(tx.ID()%2)*int64(tx.DB().Info().PageSize))
+		data := unsafe.Slice((*byte)(unsafe.Add(nil, file.Data)), tx.Size())
+		header := readBoltMeta(bytes.NewReader(data), int64(tx.ID()%2)*int64(file.PageSize))
 		if header == nil || header.Txid != uint64(tx.ID()) {
 			return ErrHeader(path)
 		}
-		p, release, err := newPageReader(f, header)
-		if err != nil {
-			return &IOError{Path: path, Op: "map", Err: err}
-		}
-		defer release()
+		p := pageReaderOf(data, header)
 		if err := p.freeList(header.Free); err != nil {
 			return &CorruptError{Path: path, What: "the list of its free pages", Err: err}
 		}

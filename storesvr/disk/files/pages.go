@@ -66,7 +66,11 @@ type pageReader struct {
 // called.
 func newPageReader(f *os.File, h *boltMeta) (p *pageReader, release func(), err error) {
 	data, release, err := fileBytes(f, int(h.Pages)*int(h.pageSize))
-	return &pageReader{data: data, pageSize: uint64(h.pageSize), pages: h.Pages, seen: make([]uint64, h.Pages/64+1)}, release, err
+	return pageReaderOf(data, h), release, err
+}
+
+func pageReaderOf(data []byte, h *boltMeta) *pageReader {
+	return &pageReader{data: data, pageSize: uint64(h.pageSize), pages: h.Pages, seen: make([]uint64, h.Pages/64+1)}
 }
 
 // page is a bbolt page, including its overflow pages.
