@@ -36,9 +36,10 @@ var kinds = []kind{
 	{name: "partition", losses: 1, target: allocOrLeader, inject: partition, skip: needsMachines},
 	{name: "power-loss", losses: 1, target: anAlloc, inject: powerLoss, skip: needsMachines},
 	{name: "power-loss-leader", losses: 1, target: anAllocAndItsLeader, inject: powerLoss, skip: needsMachines},
+	{name: "power-loss-set", losses: 1, target: aServingSet, inject: powerLossOfSet, skip: needsMachines},
 	{name: "clock", skip: "runs only in the simulator"},
 	{name: "disk-full", target: aWritingStore, inject: diskFull, skip: needsMachines},
-	{name: "migrate", planned: true, sets: true, target: migrationSource, inject: migrate},
+	{name: "migrate", planned: true, sets: true, target: aServingSet, inject: migrate},
 }
 
 // SlowRestart is the fault name recorded when a killed AllocSvr takes so long to restart that its
@@ -89,9 +90,6 @@ func theLeader(r *run) (string, error) {
 	}
 	return r.c.Leader(r.ctx)
 }
-
-// migrationSource returns the Set that currently owns the key range that Cluster.Move migrates.
-func migrationSource(r *run) (string, error) { return r.c.Sets()[r.half], nil }
 
 // migrate moves half of the keys to another Set and leaves them there, so that later faults find
 // keys in more than one Set.

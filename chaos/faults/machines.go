@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
 )
@@ -21,6 +22,12 @@ type Machines interface {
 	Unplug(nodes ...string) (heal func() error, err error)
 	// FillDisk fills a store's disk and waits until one of its writes has failed.
 	FillDisk(ctx context.Context, store string) (free func() error, err error)
+}
+
+// volatileDisks is the addition to Machines that the fault power-loss-set needs.
+type volatileDisks interface {
+	// CutDisks discards the unsynced writes of paused stores. Call restore after killing them.
+	CutDisks(stores ...string) (restore func() error, err error)
 }
 
 const needsMachines = "needs a network link and a disk for each node"
@@ -92,4 +99,45 @@ func powerLoss(r *run, target string) error {
 		err = errors.Join(err, r.c.Start(r.ctx, node))
 	}
 	return err
+}
+
+// aServingSet returns the Set that owns the keys that Cluster.Move migrates.
+func aServingSet(r *run) (string, error) { return r.c.Sets()[r.half], nil }
+
+// powerLossOfSet cuts the power of all machines of a Set at once, so that no replica can make up
+// for a write that another acknowledged without syncing it.
+func powerLossOfSet(r *run, set string) error {
+	disks, ok := r.machines.(volatileDisks)
+	if !ok {
+		return errors.New("the cluster's disks cannot lose writes")
+	}
+	stores, allocs := r.machines.NodesOf(set)
+	nodes := slices.Concat(stores, allocs)
+	// Pausing comes first, so that no store finishes a write or reacts to the loss of its disk.
+	if err := each(nodes, r.c.Pause); err != nil {
+		return err
+	}
+	restore, err := disks.CutDisks(stores...)
+	if err != nil {
+		return err
+	}
+	heal, err := r.machines.Unplug(nodes...)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(each(nodes, r.c.Kill), each(allocs, r.c.LoseMemory), restore(), heal()); err != nil {
+		return err
+	}
+	return each(nodes, func(node string) error { return r.c.Start(r.ctx, node) })
+}
+
+// each acts on all nodes concurrently.
+func each(nodes []string, act func(node string) error) error {
+	errs := make([]error, len(nodes))
+	var wg sync.WaitGroup
+	for i, node := range nodes {
+		wg.Go(func() { errs[i] = act(node) })
+	}
+	wg.Wait()
+	return errors.Join(errs...)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/seqchaos/internal/sandbox"
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/powercut"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
@@ -21,6 +22,7 @@ type machines struct {
 	faults.Cluster
 	*sandbox.Network
 	processes *cluster.Processes
+	disks     map[string]*powercut.Disk // by store, if the run has the fault power-loss-set
 	coldKeys  int
 }
 
@@ -39,16 +41,22 @@ func (f *runFlags) start(ctx context.Context, dir string, sandboxed bool) (*clus
 		return nil, nil, err
 	}
 	o.Wrap = network.Wrap
-	o.Host = func(p *cluster.Process) (string, error) {
-		if p.Program == "storesvr" && slices.Contains(f.can, "disk-full") {
-			if err := sandbox.MountDisk(p.DataDir); err != nil {
-				return "", err
-			}
+	disks := map[string]*powercut.Disk{}
+	o.Host = func(p *cluster.Process) (_ string, err error) {
+		switch {
+		case p.Program != "storesvr":
+		case slices.Contains(f.can, powerLossFault):
+			disks[p.ID], err = powercut.Mount(p.DataDir)
+		case slices.Contains(f.can, "disk-full"):
+			err = sandbox.MountDisk(p.DataDir)
+		}
+		if err != nil {
+			return "", err
 		}
 		return network.Add(p.ID, filepath.Dir(p.DataDir))
 	}
 	p, err := cluster.StartProcesses(ctx, o)
-	return p, &machines{Cluster: faults.Processes(p, f.leaseTTL, f.half()...), Network: network, processes: p}, err
+	return p, &machines{Cluster: faults.Processes(p, f.leaseTTL, f.half()...), Network: network, processes: p, disks: disks}, err
 }
 
 // NodesOf implements faults.Machines.
@@ -60,6 +68,19 @@ func (m *machines) NodesOf(set string) (stores, allocs []string) {
 		allocs = append(allocs, p.ID)
 	}
 	return stores, allocs
+}
+
+// CutDisks discards the unsynced writes of the stores.
+func (m *machines) CutDisks(stores ...string) (restore func() error, err error) {
+	for _, store := range stores {
+		err = errors.Join(err, m.disks[store].Cut())
+	}
+	return func() (err error) {
+		for _, store := range stores {
+			err = errors.Join(err, m.disks[store].Restore())
+		}
+		return err
+	}, err
 }
 
 // FillDisk implements faults.Machines.

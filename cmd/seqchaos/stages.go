@@ -19,6 +19,7 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 	"github.com/seqsvr/seqsvr/chaos/sim"
 	"github.com/seqsvr/seqsvr/cmd/seqchaos/internal/sandbox"
+	"github.com/seqsvr/seqsvr/internal/powercut"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
@@ -29,8 +30,9 @@ const (
 	stageSandbox   = "sandbox"
 	stageSimulator = "simulator"
 
-	clockFault  = "clock"
-	historyFile = "history.jsonl"
+	clockFault     = "clock"
+	powerLossFault = "power-loss-set"
+	historyFile    = "history.jsonl"
 )
 
 // plan decides which of the requested faults can be injected into processes on this machine.
@@ -48,7 +50,11 @@ func (f *runFlags) plan() error {
 			if os.Getenv(stageEnv) != "" {
 				break
 			}
-			if err := probe(); err != nil {
+			err := probe()
+			if err == nil && name == powerLossFault {
+				err = powercut.Probe()
+			}
+			if err != nil {
 				can, skipped = nil, []string{name + ": " + err.Error()}
 			}
 		}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,13 +12,14 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/check"
 	"github.com/seqsvr/seqsvr/chaos/history"
 	"github.com/seqsvr/seqsvr/cmd/seqchaos/internal/sandbox"
+	"github.com/seqsvr/seqsvr/internal/powercut"
 	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
 func TestFaultThatCannotBeInjectedMakesTheRunIncomplete(t *testing.T) {
 	t.Setenv("PATH", "")
-	for _, fault := range []string{"partition", "disk-full", "migrate"} {
+	for _, fault := range []string{"partition", "disk-full", powerLossFault, "migrate"} {
 		dir := t.TempDir()
 		for _, args := range [][]string{
 			{"--faults", fault, "--report", dir, "--log-level", "error"},
@@ -63,6 +65,19 @@ func TestChaosRunInjectsRequestedFaults(t *testing.T) {
 		}
 	})
 	noSandbox := sandbox.Probe()
+	t.Run(powerLossFault, func(t *testing.T) {
+		if err := errors.Join(noSandbox, powercut.Probe()); err != nil {
+			t.Skip(err)
+		}
+		t.Parallel()
+		cmd := exec.Command(filepath.Join(bin, "seqchaos"), "--exact", "--faults", powerLossFault, "--duration=4s", "--keys=30", "--seed=1", "--rate=20", "--report", t.TempDir())
+		cmd.Stderr = os.Stderr
+		out, err := cmd.Output()
+		var r check.Report
+		if err != nil || json.Unmarshal(out, &r) != nil || r.ExactKeys != 10 || r.Faults[powerLossFault] == 0 {
+			t.Errorf("%v: %s", err, out)
+		}
+	})
 	for _, tc := range []struct {
 		fault, duration string
 		injected        bool
