@@ -63,7 +63,7 @@ func (p *initPlan) write() (err error) {
 			return fmt.Errorf("%s already exists, so nothing was written: choose another --out, or add nodes with new names and --join", filepath.Join(p.out, name))
 		}
 	}
-	if err := os.MkdirAll(p.out, 0o755); err != nil {
+	if err := files.MkdirAll(p.out, 0o755); err != nil {
 		return err
 	}
 	staging, err := os.MkdirTemp(p.out, ".init-")
@@ -78,6 +78,9 @@ func (p *initPlan) write() (err error) {
 		if err := os.Rename(filepath.Join(staging, name), filepath.Join(p.out, name)); err != nil {
 			return err
 		}
+	}
+	if err := files.SyncDir(p.out); err != nil {
+		return err
 	}
 	if len(p.join) > 0 && p.set == "" {
 		return p.addServers()

@@ -15,6 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli/daemon"
 	"github.com/seqsvr/seqsvr/cmd/internal/tiers"
+	"github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/config"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
@@ -71,7 +72,7 @@ func startNode(c *config.Combined, log *zap.Logger) (*daemon.Running, error) {
 		return nil, err
 	}
 	for _, dir := range []string{c.Store.Data, filepath.Dir(a.Arena)} {
-		if err := os.MkdirAll(dir, 0o700); err != nil {
+		if err := files.MkdirAll(dir, 0o700); err != nil {
 			return nil, err
 		}
 	}

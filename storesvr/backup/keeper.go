@@ -15,6 +15,7 @@ import (
 
 	"go.uber.org/zap"
 
+	durable "github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -259,7 +260,7 @@ func (k *Keeper) files() []string {
 
 func (k *Keeper) write(ctx context.Context) (err error) {
 	var h Heading
-	if err := os.MkdirAll(k.cfg.Dir, 0o700); err != nil {
+	if err := durable.MkdirAll(k.cfg.Dir, 0o700); err != nil {
 		return err
 	}
 	path := filepath.Join(k.cfg.Dir, k.prefix()+time.Now().UTC().Format(fileTime)+fileSuffix)

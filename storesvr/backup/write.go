@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
+	durable "github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
@@ -91,25 +92,6 @@ func WriteFromDir(w io.Writer, dir, scratch string) (err error) {
 	return snapshots.CopyWithoutRequests(w, body)
 }
 
-// File creates a file atomically with the content that f writes.
-func File(path string, f func(io.Writer) error) (err error) {
-	tmp, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-")
-	if err != nil {
-		return err
-	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, tmp.Close(), os.Remove(tmp.Name()))
-		}
-	}()
-	if err := f(tmp); err != nil {
-		return err
-	}
-	if err := tmp.Sync(); err != nil {
-		return err
-	}
-	if err := os.Rename(tmp.Name(), path); err != nil {
-		return err
-	}
-	return tmp.Close()
-}
+// File atomically creates a private file with the content that f writes. If it returns nil, the
+// file survives a power failure.
+func File(path string, f func(io.Writer) error) error { return durable.Write(path, durable.Private, f) }

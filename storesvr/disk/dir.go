@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 
+	durable "github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/disk/raftlog"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
@@ -32,7 +33,7 @@ type Dir struct {
 // directory's identity differs from the given one. It discards data only if this replica was found
 // to differ from the majority of stores.
 func OpenDir(path string, want Identity, o Options) (*Dir, error) {
-	if err := os.MkdirAll(path, 0o700); err != nil {
+	if err := durable.MkdirAll(path, 0o700); err != nil {
 		return nil, &files.IOError{Path: path, Op: "create", Err: err}
 	}
 	lock, err := files.LockDir(path)
@@ -138,13 +139,22 @@ func quarantine(dir string) error {
 			return &files.IOError{Path: from, Op: "move", Err: err}
 		}
 	}
-	return files.SyncDir(dir)
+	return errors.Join(files.SyncDir(aside), files.SyncDir(dir))
 }
 
 // removeTempFiles removes the partial files that remain after a crash while writing or restoring a
 // snapshot. Each may be as large as the state.
 func removeTempFiles(dir string) error {
 	left := []string{filepath.Join(dir, files.StateFile+restoreSuffix)}
+	own, err := os.ReadDir(dir)
+	if err != nil {
+		return &files.IOError{Path: dir, Op: "list", Err: err}
+	}
+	for _, e := range own {
+		if strings.HasPrefix(e.Name(), durable.TempPrefix(files.IdentityFile)) {
+			left = append(left, filepath.Join(dir, e.Name()))
+		}
+	}
 	snaps := filepath.Join(dir, snapshots.SnapshotsDir)
 	entries, err := os.ReadDir(snaps)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

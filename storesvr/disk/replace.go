@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
+	durable "github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 )
@@ -35,7 +36,7 @@ func Replace(dir string, build func(empty string) error) (aside string, err erro
 		return "", err
 	}
 	staging := filepath.Join(dir, stagingDir)
-	if err := os.MkdirAll(filepath.Join(staging, newFilesDir), 0o700); err != nil {
+	if err := durable.MkdirAll(filepath.Join(staging, newFilesDir), 0o700); err != nil {
 		return "", err
 	}
 	if err := build(filepath.Join(staging, newFilesDir)); err != nil {

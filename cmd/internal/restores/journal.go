@@ -89,7 +89,7 @@ func (j *Journal) Put(e Entry) {
 // Write replaces all of the journal files.
 func (j *Journal) Write() (err error) {
 	for _, path := range j.Paths {
-		err = errors.Join(err, backup.File(path, func(w io.Writer) error { return json.NewEncoder(w).Encode(j.entries) }))
+		err = errors.Join(err, files.Write(path, files.Private, func(w io.Writer) error { return json.NewEncoder(w).Encode(j.entries) }))
 	}
 	return err
 }

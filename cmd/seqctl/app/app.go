@@ -12,6 +12,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 )
 
@@ -86,6 +87,9 @@ func (o *output) Write(b []byte) (int, error) {
 	o.Err = err
 	return n, err
 }
+
+// Sync makes the output survive a power failure, if it is redirected to a file.
+func (o *output) Sync() error { return files.SyncOutput(o.w) }
 
 func OutputLost(err error) error {
 	return fmt.Errorf("the output could not be written: %w: the command still took effect; see seqctl current and status", err)

@@ -90,6 +90,9 @@ func (ex *exporting) run(c *cobra.Command) (err error) {
 	if err == nil {
 		err = ex.flush(ctx)
 	}
+	if err == nil {
+		err = ex.Out.Sync()
+	}
 	if err != nil {
 		return fmt.Errorf("the export is incomplete: %w", app.OneLine(err))
 	}

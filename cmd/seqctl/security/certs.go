@@ -68,7 +68,7 @@ func certsInitCommand(a *app.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := os.MkdirAll(args[0], 0o700); err != nil {
+			if err := files.MkdirAll(args[0], 0o700); err != nil {
 				return err
 			}
 			// Replacing a CA would lock out all nodes that it has signed.

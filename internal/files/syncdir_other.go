@@ -1,0 +1,6 @@
+//go:build !unix
+
+package files
+
+// SyncDir does nothing, because Windows cannot sync a directory.
+func SyncDir(string) error { return nil }
