@@ -168,7 +168,7 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 
 func (a *Alloc) newPipeline(cfg *AllocConfig) *dispatch.Pipeline {
 	p := a.PipelineConfig()
-	p.Remote, p.Metrics = remote.SDK(a.forward.client), dispatch.NewMetrics()
+	p.Remote, p.Metrics, p.Ready = remote.SDK(a.forward.client), dispatch.NewMetrics(), a.Ready
 	if cfg.Neighbours != nil {
 		p.Local = withNeighbours{p.Local, cfg.Neighbours}
 	}

@@ -18,7 +18,7 @@ var operations = map[string]struct {
 	"gaps":         {Rule{Read, Keys}, []string{"rpc Seq/Gaps", "http GET /v1/gaps", "http POST /v1/gaps"}},
 	"diff":         {Rule{Read, Keys}, []string{"rpc Sync/Diff", "http GET /v1/diff", "http POST /v1/diff"}},
 	"route":        {Rule{Read, Keys}, []string{"http GET /v1/route"}},
-	"watch":        {Rule{Read, Keys}, []string{"rpc Seq/WatchKeys", "http GET /v1/watch"}},
+	"watch":        {Rule{Read, Keys}, []string{"rpc Seq/WatchKeys", "http GET /v1/watch", "http POST /v1/watch"}},
 	"get_routes":   {Rule{Read, Any}, []string{"rpc Seq/GetRoutes"}},
 	"watch_routes": {Rule{Read, Any}, []string{"rpc Seq/WatchRoutes"}},
 	"new_ids":      {Rule{Allocate, Whole}, []string{"rpc Ids/New", "http POST /v1/ids/{kind}"}},

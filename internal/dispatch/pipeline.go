@@ -78,6 +78,9 @@ type Config struct {
 	Cutover Remote
 	// Guard supplies the cutover in progress. It may be nil.
 	Guard *access.Guard
+	// Ready returns why the node cannot serve, or nil. A watch ends if the node stays unready. The
+	// field may be nil.
+	Ready func() error
 	// Metrics may be nil, in which case nothing is recorded.
 	Metrics *Metrics
 	// MaxKeys limits the keys of a request, and MaxCount the numbers for one key.

@@ -209,22 +209,6 @@ func add[T string | []byte](r *Request, space *terms.Space, key terms.Key, name 
 	return it
 }
 
-// SetKeys sets the keys from text: decimal uids or names, depending on the space. It may block.
-func (r *Request) SetKeys(space string, keys []string) error {
-	sp, err := r.prepare(space, len(keys))
-	if err != nil {
-		return err
-	}
-	for i, text := range keys {
-		key, err := sp.Parse(text)
-		if err != nil {
-			return badKey(i, len(keys), err)
-		}
-		add(r, sp, key, text)
-	}
-	return nil
-}
-
 // prepare looks up a key space by name and makes room for n items. It may block.
 func (r *Request) prepare(name string, n int) (*terms.Space, error) {
 	if r.err != nil {

@@ -188,7 +188,7 @@ func (s *Seq) WatchKeys(q *seqpb.WatchKeysRequest, out seqpb.Seq_WatchKeysServer
 		if err := r.decodeKeys(q.Space, q.Uids, q.Names); err != nil {
 			return err
 		}
-		return r.Watch(q.IntervalMs, out.Send)
+		return r.Watch(WatchOptions{IntervalMs: q.IntervalMs}, out.Send)
 	})
 }
 

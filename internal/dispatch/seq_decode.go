@@ -10,6 +10,9 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
+// SetTimeout makes the request answer within the caller's timeout, given in milliseconds.
+func (r *Request) SetTimeout(ms uint32) { r.decodeTimeout(ms) }
+
 func (r *Request) decodeTimeout(ms uint32) {
 	if ms == 0 && r.caller.Protocol == GRPC {
 		if at, ok := r.caller.Context.Deadline(); ok {

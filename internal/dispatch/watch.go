@@ -1,8 +1,10 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/access"
@@ -15,17 +17,64 @@ const (
 	watchedMax       = 1 << 20
 	watchHeartbeat   = time.Second
 	watchIntervalMax = 10 * time.Second
+	// A watch ends when its node has been unready for unreadyMax. That is longer than
+	// watchHeartbeat, so that an HTTP stream begins before it ends: EventSource reconnects after the
+	// end of a stream, but not after an error status.
+	unreadyMax  = 1500 * time.Millisecond
+	unreadyPoll = 250 * time.Millisecond
 )
 
+// WatchOptions sets the pace of a watch. The zero value selects the defaults.
+type WatchOptions struct {
+	// IntervalMs is the minimum time between updates.
+	IntervalMs uint32
+	// Heartbeat is the time between the heartbeats of a forwarded watch. If it is set, a watch of an
+	// exact space sends a heartbeat only after a successful read, so that the caller can leave a
+	// cut-off node before that node's lease expires.
+	Heartbeat time.Duration
+}
+
 // Watch authorizes the request and streams the values of its keys as they change. Empty messages
-// serve as heartbeats. Watch returns when the caller disconnects or loses permission.
-func (r *Request) Watch(intervalMs uint32, send func(*seqpb.KeyValues) error) error {
+// serve as heartbeats. Watch returns when the caller disconnects or loses permission, or when the
+// node stays unready.
+func (r *Request) Watch(opts WatchOptions, send func(*seqpb.KeyValues) error) error {
 	return serveStream(r, send, func(s stream[*seqpb.KeyValues]) error {
-		if !r.Forwards() {
-			return r.p.cfg.Local.Watch(r, intervalMs, s)
+		var end context.CancelCauseFunc
+		var guard sync.WaitGroup
+		s.ctx, end = context.WithCancelCause(s.ctx)
+		guard.Go(func() { end(r.p.awaitUnready(s.ctx)) })
+		var err error
+		if r.Forwards() {
+			err = r.watchForwarded(opts, s)
+		} else {
+			err = r.p.cfg.Local.Watch(r, opts.IntervalMs, s)
 		}
-		return r.watchRemote(min(time.Duration(intervalMs)*time.Millisecond, watchIntervalMax), s)
+		end(nil)
+		guard.Wait()
+		if unready, ok := errors.AsType[*status.Failure](context.Cause(s.ctx)); ok {
+			return unready
+		}
+		return err
 	})
+}
+
+// awaitUnready returns a failure once the node has been unready for unreadyMax, or nil when ctx
+// ends.
+func (p *Pipeline) awaitUnready(ctx context.Context) error {
+	if p.cfg.Ready == nil {
+		<-ctx.Done()
+		return nil
+	}
+	lastReady := time.Now()
+	for notify.Pause(ctx, unreadyPoll) {
+		switch err := p.cfg.Ready(); {
+		case err == nil:
+			lastReady = time.Now()
+		case time.Since(lastReady) >= unreadyMax:
+			return status.Refusef(seqpb.Code_CODE_UNAVAILABLE, "this node is %v; watch on another node", err)
+		}
+	}
+	return nil
 }
 
 type stream[M any] struct {
@@ -67,44 +116,95 @@ func serveStream[M any](r *Request, send func(M) error, serve func(stream[M]) er
 	return err
 }
 
-// watchRemote watches keys through the remote backend. Local keys use it too, so that the watch
-// continues if they move to another node.
-func (r *Request) watchRemote(interval time.Duration, s stream[*seqpb.KeyValues]) error {
+// watchForwarded watches keys wherever they are served, and adds heartbeats.
+func (r *Request) watchForwarded(opts WatchOptions, s stream[*seqpb.KeyValues]) error {
 	n := int64(len(r.Items))
 	defer r.p.watched.Add(-n)
 	if r.p.watched.Add(n) > watchedMax {
 		return status.Refusef(seqpb.Code_CODE_BUSY, "this node watches at most %d keys: watch fewer, or use another node", watchedMax)
 	}
 	ctx, cancel := context.WithCancel(s.ctx)
-	changes, done := make(chan *seqpb.KeyValues), make(chan struct{})
-	var err error
-	go func() {
-		defer close(done)
-		err = r.remote().Watch(ctx, r.Items, func(m *seqpb.KeyValues) {
+	var helpers sync.WaitGroup
+	defer helpers.Wait()
+	defer cancel()
+
+	messages, ended := make(chan *seqpb.KeyValues), make(chan error, 1)
+	post := func(m *seqpb.KeyValues) {
+		select {
+		case messages <- m:
+		case <-ctx.Done():
+		}
+	}
+	interval := min(time.Duration(opts.IntervalMs)*time.Millisecond, watchIntervalMax)
+	helpers.Go(func() {
+		ended <- r.follow(ctx, func(m *seqpb.KeyValues) {
 			if interval > 0 {
 				m.Missed = 0 // a caller that limits the update rate expects to miss values
 				defer notify.Pause(ctx, interval)
 			}
-			select {
-			case changes <- m:
-			case <-ctx.Done():
-			}
+			post(m)
 		})
-	}()
-	defer func() { cancel(); <-done }()
-	heartbeat := time.NewTicker(watchHeartbeat)
-	defer heartbeat.Stop()
+	})
+
+	period := cmp.Or(opts.Heartbeat, watchHeartbeat)
+	confirmed := opts.Heartbeat > 0 && r.Items[0].Space.Exact
+	idle := time.NewTimer(period)
+	defer idle.Stop()
+	helpers.Go(func() {
+		for {
+			select {
+			case <-idle.C:
+			case <-ctx.Done():
+				return
+			}
+			if confirmed && !r.canRead(ctx) {
+				idle.Reset(exactRetryPause)
+				continue
+			}
+			post(&seqpb.KeyValues{})
+		}
+	})
+
 	for {
-		m := &seqpb.KeyValues{}
 		select {
-		case m = <-changes:
-		case <-heartbeat.C:
-		case <-done:
+		case m := <-messages:
+			if err := s.Send(m); err != nil {
+				return err
+			}
+			idle.Reset(period)
+		case err := <-ended:
 			return ForwardedFailure(err)
 		}
-		if err := s.Send(m); err != nil {
-			return err
+	}
+}
+
+// follow reports the changes of the keys until ctx ends. Keys of ordinary spaces use the remote
+// backend even if this node owns them, so that the watch continues when they move.
+func (r *Request) follow(ctx context.Context, report func(*seqpb.KeyValues)) error {
+	if r.p.cfg.Local != nil && r.Items[0].Space.Exact {
+		report = onlyNews(len(r.Items), report)
+		r.watchExact(ctx, report)
+	}
+	return r.remote().Watch(ctx, r.Items, report)
+}
+
+// onlyNews drops the values that a restarted watch repeats. A key that has failed is reported again
+// when it recovers, even if its value is the same.
+func onlyNews(keys int, report func(*seqpb.KeyValues)) func(*seqpb.KeyValues) {
+	next := make([]uint64, keys) // the lowest value of each key that is news
+	return func(m *seqpb.KeyValues) {
+		news := &seqpb.KeyValues{Failures: m.Failures, Missed: m.Missed}
+		for j, i := range m.Index {
+			if m.Current[j] >= next[i] {
+				next[i] = m.Current[j] + 1
+				news.Index, news.Current = append(news.Index, i), append(news.Current, m.Current[j])
+			}
 		}
-		heartbeat.Reset(watchHeartbeat)
+		for _, f := range m.Failures {
+			next[f.Index] = 0
+		}
+		if len(news.Index)+len(news.Failures) > 0 {
+			report(news)
+		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	_ "embed"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"math"
 	"net/http"
@@ -41,7 +42,8 @@ type Config struct {
 	// nil, are accepted too.
 	AllowedHosts []string
 	Certs        *certs.Own
-	// Dialer connects to other nodes for admin calls.
+	// Dialer connects to other nodes for admin calls. Its Cluster field also gives the ID that
+	// requests are checked against.
 	Dialer rpc.Dialer
 	// Faults, if set, lets the console kill nodes, and makes the console open on its demo view.
 	Faults Faults
@@ -89,6 +91,7 @@ func (a *API) routes() []route {
 		a.operation("POST", "/v1/gaps", a.gaps),
 		a.operation("GET", "/v1/route", a.route),
 		a.operation("GET", "/v1/watch", a.watch),
+		a.operation("POST", "/v1/watch", a.watch),
 		a.operation("POST", "/v1/ids/{kind}", a.newIDs),
 		a.operation("GET", "/v1/ids/{kind}/{id}", a.parseID),
 		{"GET", "/v1/status", a.status},
@@ -122,7 +125,7 @@ func New(cfg Config) *API {
 	})
 	a.handle("/v1/", func(w http.ResponseWriter, q *http.Request) {
 		writeProblem(w, &problem{
-			Status: http.StatusNotFound, Kind: "not_found", Detail: "there is no " + q.Method + " " + q.URL.Path, Remedy: "see /openapi.json",
+			Status: http.StatusNotFound, Kind: "not_found", Detail: fmt.Sprintf("there is no %.20s %.200s", q.Method, q.URL.Path), Remedy: "see /openapi.json",
 		})
 	})
 	a.serveConsole()
@@ -151,6 +154,10 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("Content-Security-Policy", pagePolicy)
 	w.Header().Set("Referrer-Policy", "no-referrer")
+	if p := a.checkCluster(w, r); p != nil {
+		writeProblem(w, p)
+		return
+	}
 	a.cfg.Guard.Await(r.Context())
 	// Calls to other nodes on the caller's behalf use this node's own credentials.
 	a.mux.ServeHTTP(w, r.WithContext(access.WithToken(r.Context(), a.cfg.Guard.Key())))
@@ -183,6 +190,9 @@ func (a *API) readList(r *http.Request, v any) error {
 
 func readLong(r *http.Request, v any, most int64) error {
 	body, err := io.ReadAll(http.MaxBytesReader(nil, r.Body, most))
+	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
+		return badRequest("the body is larger than this route's limit of %d KiB: send fewer or shorter values", most>>10)
+	}
 	if err != nil {
 		return badRequest("invalid JSON body: %v", err)
 	}
@@ -195,7 +205,7 @@ func readLong(r *http.Request, v any, most int64) error {
 		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && wrong.Field != "" {
 			return badRequest("invalid JSON body: %s cannot be a JSON %.40s: see /openapi.json", wrong.Field[strings.LastIndex(wrong.Field, ".")+1:], wrong.Value)
 		}
-		return badRequest("invalid JSON body: %v", err)
+		return badRequest("invalid JSON body: %.160v", err) // the error can quote the input
 	}
 	if d.More() {
 		return badRequest("the body has more than one JSON object")

@@ -13,25 +13,21 @@ import (
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/node/answers"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-type keyList struct {
-	Space string   `json:"space"`
-	Key   string   `json:"key"`
-	Keys  []string `json:"keys"`
-}
-
 type allocRequest struct {
-	keyList
-	// N is how many numbers to allocate per key. The default is 1.
-	N json.Number `json:"n"`
+	batch
+	// N is how many numbers to allocate per key. The default is 1. Counts gives each key its own.
+	N      json.Number   `json:"n"`
+	Counts []json.Number `json:"counts"`
 	// RequestID applies to all keys; RequestIDs gives each key its own ID.
 	RequestID  idText   `json:"request_id"`
 	RequestIDs []idText `json:"request_ids"`
 }
 
 type advanceRequest struct {
-	keyList
+	batch
 	To     json.Number `json:"to"`
 	IfNone bool        `json:"if_none"`
 }
@@ -43,92 +39,47 @@ type advanced struct {
 	Raised  bool   `json:"raised"`
 }
 
-type failedKey struct {
-	Key   string   `json:"key"`
-	Error *problem `json:"error"`
-}
-
-// results is the response to a request for several keys. The results are in request order, and
-// the Failed field counts the errors among them.
-type results struct {
-	Results []any `json:"results"`
-	Failed  int   `json:"failed"`
-}
-
-func (x *exchange) bodyKeys(l keyList) ([]string, error) {
-	if (l.Key != "") == (len(l.Keys) > 0) {
-		return nil, badRequest("want either key or keys")
-	}
-	if l.Key != "" {
-		l.Keys = []string{l.Key}
-	}
-	return l.Keys, x.SetKeys(l.Space, l.Keys)
-}
-
-func (x *exchange) queryKeys() ([]string, error) {
-	keys := x.query["key"]
-	if len(keys) == 0 {
-		return nil, badRequest("no key: want ?key=KEY")
-	}
-	return keys, x.SetKeys(x.query.Get("space"), keys)
-}
-
-func (x *exchange) queryKey() (string, error) {
-	keys, err := x.queryKeys()
-	if err != nil {
-		return "", err
-	}
-	if len(keys) != 1 {
-		return "", badRequest("%d keys: want one", len(keys))
-	}
-	return keys[0], nil
-}
-
-// run executes the request. For a single-key request it returns that key's result or error, and
-// otherwise the list of all results.
-func (x *exchange) run(keys []string, single bool, result func(key string, it *dispatch.Item) any) (any, error) {
-	if err := x.Run(); err != nil {
-		return nil, err
-	}
-	return x.results(keys, single, func(i int) any { return result(keys[i], &x.Items[i]) })
-}
-
-func (x *exchange) results(keys []string, single bool, result func(i int) any) (any, error) {
-	if single {
-		return result(0), x.Err()
-	}
-	all := results{Results: make([]any, len(keys))}
-	for i, key := range keys {
-		if it := &x.Items[i]; it.Err != nil {
-			all.Results[i] = failedKey{key, problemOf(it.Err)}
-			all.Failed++
-		} else {
-			all.Results[i] = result(i)
-		}
-	}
-	return all, nil
-}
-
 func (a *API) alloc(x *exchange) (any, error) {
-	q := allocRequest{N: "1"}
-	if err := cmp.Or(a.readList(x.r, &q), x.checkQuery(&q)); err != nil {
+	var q allocRequest
+	if err := a.readBatch(x, &q, &q.batch); err != nil {
 		return nil, err
 	}
-	n, err := strconv.ParseUint(q.N.String(), 10, 32)
+	switch {
+	case q.Counts != nil && q.N != "":
+		return nil, badRequest("want either n or counts")
+	case q.Counts != nil && len(q.Counts) != len(x.keys):
+		return nil, badRequest("%d counts for %d keys: give one each", len(q.Counts), len(x.keys))
+	}
+	n, err := parseCount("n", cmp.Or(q.N, "1"))
 	if err != nil {
-		return nil, badRequest("n is %.40s: want an integer from 1 to the server's limit", q.N)
+		return nil, err
 	}
-	keys, err := x.bodyKeys(q.keyList)
+	requestID, err := x.requestIDs(&q)
 	if err != nil {
 		return nil, err
 	}
-	for i := range x.Items {
-		x.Items[i].N = uint32(n)
-	}
-	if err := x.setRequestIDs(&q); err != nil {
+	err = x.setKeys(func(i int, it *dispatch.Item) (err error) {
+		it.N = n
+		if q.Counts != nil {
+			if it.N, err = parseCount("count", q.Counts[i]); err != nil {
+				return err
+			}
+		}
+		it.ID, err = requestID(i)
+		return err
+	})
+	if err != nil {
 		return nil, err
 	}
-	return x.run(keys, q.Key != "", allocated)
+	return x.run(allocated)
+}
+
+func parseCount(field string, text json.Number) (uint32, error) {
+	n, err := strconv.ParseUint(text.String(), 10, 32)
+	if err != nil {
+		return 0, badRequest("%s is %.40s: want an integer from 1 to the server's max_n", field, text)
+	}
+	return uint32(n), nil
 }
 
 func allocated(key string, it *dispatch.Item) any {
@@ -144,52 +95,45 @@ func allocated(key string, it *dispatch.Item) any {
 
 func (a *API) advance(x *exchange) (any, error) {
 	var q advanceRequest
-	if err := cmp.Or(a.readList(x.r, &q), x.checkQuery(&q)); err != nil {
+	if err := a.readBatch(x, &q, &q.batch); err != nil {
 		return nil, err
 	}
 	to, err := strconv.ParseUint(q.To.String(), 10, 64)
 	if err != nil {
 		return nil, badRequest("to is %.40q: want an integer from 0 to %d", q.To, terms.MaxSeq)
 	}
-	keys, err := x.bodyKeys(q.keyList)
+	err = x.setKeys(func(_ int, it *dispatch.Item) error {
+		it.To, it.IfNone = terms.Seq(to), q.IfNone
+		return nil
+	})
 	if err != nil {
 		return nil, err
 	}
-	for i := range x.Items {
-		x.Items[i].To, x.Items[i].IfNone = terms.Seq(to), q.IfNone
-	}
-	return x.run(keys, q.Key != "", func(key string, it *dispatch.Item) any {
+	return x.run(func(key string, it *dispatch.Item) any {
 		return advanced{key, int64(it.Before), int64(it.Value), it.Raised()}
 	})
 }
 
-// readKeys reads the keys from the query string (GET) or the JSON body (POST). It decodes the JSON
-// into body, so list must point to a field of body or to body itself.
-func (a *API) readKeys(x *exchange, body any, list *keyList) (keys []string, single bool, err error) {
-	if x.r.Method != http.MethodPost {
-		keys, err = x.queryKeys()
-		return keys, len(keys) == 1, err
+// read serves an operation that has no argument besides its keys.
+func (a *API) read(x *exchange, result func(key string, it *dispatch.Item) any) (any, error) {
+	var q batch
+	if err := a.readBatch(x, &q, &q); err != nil {
+		return nil, err
 	}
-	if err := cmp.Or(a.readList(x.r, body), x.checkQuery(body)); err != nil {
-		return nil, false, err
+	if err := x.setKeys(noArguments); err != nil {
+		return nil, err
 	}
-	keys, err = x.bodyKeys(*list)
-	return keys, list.Key != "", err
+	return x.run(result)
 }
 
 func (a *API) current(x *exchange) (any, error) {
-	var q keyList
-	keys, single, err := a.readKeys(x, &q, &q)
-	if err != nil {
-		return nil, err
-	}
-	return x.run(keys, single, func(key string, it *dispatch.Item) any {
+	return a.read(x, func(key string, it *dispatch.Item) any {
 		return answers.Current{Key: key, Current: int64(it.Value)}
 	})
 }
 
 type diffRequest struct {
-	keyList
+	batch
 	Last numberList `json:"last"`
 }
 
@@ -205,8 +149,7 @@ func (l *numberList) UnmarshalJSON(b []byte) error {
 
 func (a *API) diff(x *exchange) (any, error) {
 	var q diffRequest
-	keys, single, err := a.readKeys(x, &q, &q.keyList)
-	if err != nil {
+	if err := a.readBatch(x, &q, &q.batch); err != nil {
 		return nil, err
 	}
 	if x.r.Method != http.MethodPost {
@@ -214,33 +157,40 @@ func (a *API) diff(x *exchange) (any, error) {
 			q.Last = append(q.Last, json.Number(text))
 		}
 	}
-	last := make([]uint64, len(q.Last))
-	for i, text := range q.Last {
-		n, err := strconv.ParseInt(text.String(), 10, 64)
-		if err != nil || n < 0 {
-			return nil, badRequest("last %.40q: want the last number that the reader has, 0 for none", text)
-		}
-		last[i] = uint64(n)
+	if len(q.Last) != len(x.keys) {
+		return nil, badRequest("%d values of last for %d keys: give one each", len(q.Last), len(x.keys))
 	}
-	found, err := x.Diff(last)
+	last := make([]int64, len(q.Last))
+	err := x.setKeys(func(i int, _ *dispatch.Item) (err error) {
+		last[i], err = strconv.ParseInt(q.Last[i].String(), 10, 64)
+		if err != nil || last[i] < 0 {
+			return badRequest("last %.40q: want the last number that the reader has, 0 for none", q.Last[i])
+		}
+		return nil
+	})
 	if err != nil {
 		return nil, err
 	}
-	return x.results(keys, single, func(i int) any {
-		d := found[i]
+	var found []*seqpb.Difference
+	if len(x.Items) > 0 {
+		accepted := make([]uint64, len(x.Items))
+		for item, i := range x.positions {
+			accepted[item] = uint64(last[i])
+		}
+		if found, err = x.Diff(accepted); err != nil {
+			return nil, err
+		}
+	}
+	return x.results(func(i, item int) any {
+		d := found[item]
 		return answers.Difference{
-			Key: keys[i], Last: int64(last[i]), Current: int64(d.Current), Missing: int64(d.Missing), InHoles: d.InHoles, Ahead: int64(d.Ahead), Unused: d.Unused,
+			Key: x.keys[i], Last: last[i], Current: int64(d.Current), Missing: int64(d.Missing), InHoles: d.InHoles, Ahead: int64(d.Ahead), Unused: d.Unused,
 		}
 	})
 }
 
 func (a *API) gaps(x *exchange) (any, error) {
-	var q keyList
-	keys, single, err := a.readKeys(x, &q, &q)
-	if err != nil {
-		return nil, err
-	}
-	return x.run(keys, single, func(key string, it *dispatch.Item) any {
+	return a.read(x, func(key string, it *dispatch.Item) any {
 		found := make([]answers.Gap, len(it.Gaps))
 		for i, g := range it.Gaps {
 			found[i] = answers.Gap{From: int64(g.From), To: int64(g.To), Cause: g.Cause}
@@ -251,9 +201,14 @@ func (a *API) gaps(x *exchange) (any, error) {
 
 // route looks up a key's owner in the SDK's route table, which covers all Sets.
 func (a *API) route(x *exchange) (any, error) {
-	text, err := x.queryKey()
-	if err != nil {
+	if err := x.readQueryKeys(); err != nil {
 		return nil, err
+	}
+	if err := x.setKeys(noArguments); err != nil {
+		return nil, err
+	}
+	if !x.single {
+		return nil, badRequest("%d keys: want one", len(x.keys))
 	}
 	if err := x.Admit(); err != nil {
 		return nil, err
@@ -264,7 +219,7 @@ func (a *API) route(x *exchange) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	key := client.In(x.Items[0].Space.Name, text)
+	key := client.In(x.Items[0].Space.Name, x.keys[0])
 	owner, err := c.Route(ctx, key)
 	return answers.OwnerOf(key, owner), err
 }

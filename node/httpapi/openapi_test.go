@@ -87,6 +87,13 @@ func mismatch(doc map[string]any, v any, schema map[string]any) string {
 	case map[string]any:
 		good = schema["type"] == "object"
 		required, _ := schema["required"].([]any)
+		if condition, ok := dig(schema, "if")["required"].([]any); ok {
+			branch := "else"
+			if x[condition[0].(string)] != nil {
+				branch = "then"
+			}
+			required, _ = dig(schema, branch)["required"].([]any)
+		}
 		for _, field := range required {
 			if _, ok := x[field.(string)]; !ok {
 				return "no " + field.(string)

@@ -1,11 +1,11 @@
 package httpapi
 
 import (
+	"bytes"
 	"encoding/json"
 	"maps"
 	"net/http"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -21,6 +21,7 @@ type exchange struct {
 	query url.Values
 	// quoted is true if the caller requested sequence numbers as JSON strings.
 	quoted bool
+	keySet
 }
 
 // operation builds an HTTP route that checks the caller's permissions and then runs the handler.
@@ -43,7 +44,7 @@ func (a *API) operation(method, path string, handle func(*exchange) (any, error)
 			return err
 		})
 		switch {
-		case err != nil && (method == http.MethodGet || op == dispatch.Current || op == dispatch.Diff || op == dispatch.Gaps):
+		case err != nil && (method == http.MethodGet || op == dispatch.Current || op == dispatch.Diff || op == dispatch.Gaps || op == dispatch.Watch):
 			return notAllocated(err)
 		case err == nil && body != nil:
 			w.Header().Set("Content-Type", "application/json")
@@ -64,7 +65,7 @@ func (x *exchange) checkQuery(body any) error {
 	_ = json.Unmarshal(encoded, &fields)
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		have, want := strings.Trim(string(fields[name]), `"`), x.query.Get(name)
-		isDefault := name == "space" && have == "" && want == terms.DefaultSpace
+		isDefault := (name == "space" && have == "" && want == terms.DefaultSpace) || (name == "n" && have == "0" && want == "1")
 		if want != "" && want != have && !isDefault && name != "key" && name != "keys" {
 			return badRequest("%s is in the query string: a POST takes it in the JSON body", name)
 		}
@@ -72,16 +73,39 @@ func (x *exchange) checkQuery(body any) error {
 	return nil
 }
 
-// sequenceField matches the JSON fields that hold sequence numbers or counts. It never matches text
-// inside a JSON string, because quotes are escaped there.
-var sequenceField = regexp.MustCompile(`("(?:first|count|prev|from|to|before|current|last|missing|in_holes|ahead)":)(-?\d+)`)
+// sequenceFields are the JSON fields that hold sequence numbers or counts.
+var sequenceFields = map[string]bool{
+	"first": true, "count": true, "prev": true, "from": true, "to": true, "before": true,
+	"current": true, "last": true, "missing": true, "in_holes": true, "ahead": true,
+}
 
 // encode returns v as one line of JSON. It can write sequence numbers as strings, because
 // JavaScript rounds numbers above 2^53.
 func (x *exchange) encode(v any) []byte {
 	b, _ := json.Marshal(v) // cannot fail: responses hold only text and integers
 	if x.quoted {
-		b = sequenceField.ReplaceAll(b, []byte(`$1"$2"`))
+		b = quoteSequences(b)
 	}
 	return b
+}
+
+// quoteSequences puts the values of sequenceFields in quotes. Text inside a JSON string never looks
+// like a field, because quotes are escaped there.
+func quoteSequences(text []byte) []byte {
+	out := make([]byte, 0, len(text)+len(text)/8)
+	for {
+		before, after, found := bytes.Cut(text, []byte(`":`))
+		if !found {
+			return append(out, text...)
+		}
+		out = append(append(out, before...), `":`...)
+		name := before[bytes.LastIndexByte(before, '"')+1:]
+		text = bytes.TrimLeft(after, "-0123456789")
+		number := after[:len(after)-len(text)]
+		if len(number) > 0 && sequenceFields[string(name)] {
+			out = append(append(append(out, '"'), number...), '"')
+		} else {
+			out = append(out, number...)
+		}
+	}
 }

@@ -70,8 +70,19 @@ func problemOf(err error) *problem {
 		}
 		p.MayHaveAllocated = kind == client.KindUnknownResult
 	}
-	p.Title = http.StatusText(p.Status)
+	p.Title, p.Detail = http.StatusText(p.Status), shorten(p.Detail, detailMax)
 	return p
+}
+
+// detailMax keeps an error from echoing large input.
+const detailMax = 1000
+
+// shorten cuts the middle out of text that has more than limit bytes.
+func shorten(text string, limit int) string {
+	if len(text) <= limit {
+		return text
+	}
+	return strings.ToValidUTF8(text[:limit/2]+"…"+text[len(text)-limit/2:], "")
 }
 
 // kindText returns the JSON name of an error kind, such as not_ready.

@@ -46,30 +46,33 @@ func (x *exchange) idempotencyKey() (idText, error) {
 	return idText(text), nil
 }
 
-// setRequestIDs gives each item its ID from the body or, if the body has none, from the header.
-func (x *exchange) setRequestIDs(q *allocRequest) (err error) {
-	texts := q.RequestIDs
+// requestIDs returns a function that gives each key its ID, or nil: from the body or, if the body
+// has none, from the header.
+func (x *exchange) requestIDs(q *allocRequest) (func(i int) (*dispatch.RequestID, error), error) {
 	switch {
-	case texts != nil && q.RequestID != "":
-		return badRequest("want either request_id or request_ids")
-	case texts != nil && len(texts) != len(x.Items):
-		return badRequest("%d request_ids for %d keys: give one each", len(texts), len(x.Items))
-	case texts == nil && q.RequestID == "":
-		if q.RequestID, err = x.idempotencyKey(); err != nil || q.RequestID == "" {
-			return err
-		}
-		fallthrough
-	case texts == nil:
-		texts = []idText{q.RequestID}
+	case q.RequestIDs != nil && q.RequestID != "":
+		return nil, badRequest("want either request_id or request_ids")
+	case q.RequestIDs != nil && len(q.RequestIDs) != len(x.keys):
+		return nil, badRequest("%d request_ids for %d keys: give one each", len(q.RequestIDs), len(x.keys))
+	case q.RequestIDs != nil:
+		return func(i int) (*dispatch.RequestID, error) { return parseRequestID(i, q.RequestIDs[i]) }, nil
 	}
-	ids := make([]dispatch.RequestID, len(texts))
-	for i, text := range texts {
-		if ids[i], err = client.ParseRequestID(string(text)); err != nil {
-			return badRequest("request ID %d, %.80q: %v", i+1, text, err)
-		}
+	var shared *dispatch.RequestID
+	var err error
+	text := q.RequestID
+	if text == "" {
+		text, err = x.idempotencyKey()
 	}
-	for i := range x.Items {
-		x.Items[i].ID = &ids[i%len(ids)]
+	if text != "" {
+		shared, err = parseRequestID(0, text)
 	}
-	return nil
+	return func(int) (*dispatch.RequestID, error) { return shared, nil }, err
+}
+
+func parseRequestID(i int, text idText) (*dispatch.RequestID, error) {
+	id, err := client.ParseRequestID(string(text))
+	if err != nil {
+		return nil, badRequest("request ID %d, %.80q: %v", i+1, text, err)
+	}
+	return &id, nil
 }

@@ -6,20 +6,36 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// watchWriteTimeout is how long a write to a slow reader may block before its stream is closed.
-const watchWriteTimeout = 10 * time.Second
+const (
+	// watchWriteTimeout is how long a write to a slow reader may block before its stream is closed.
+	watchWriteTimeout = 10 * time.Second
+	// The range of heartbeat_ms.
+	heartbeatMinMs, heartbeatMaxMs = 100, 1000
+)
+
+type watchRequest struct {
+	keyList
+	HeartbeatMs uint32 `json:"heartbeat_ms"`
+}
 
 // watch sends a server-sent event whenever a key's counter changes, and a "problem" event if a key
-// is temporarily unavailable. An idle stream gets a heartbeat every second. Heartbeats are comments
-// by default, but clients can request them as events, because browsers hide comments.
+// is refused or temporarily unavailable. An idle stream gets heartbeats. They are comments by
+// default, but clients can request them as events, because browsers hide comments.
 func (a *API) watch(x *exchange) (any, error) {
-	keys, err := x.queryKeys()
-	if err != nil {
+	var q watchRequest
+	if err := a.readKeys(x, &q, &q.keyList); err != nil {
+		return nil, err
+	}
+	if q.HeartbeatMs != 0 && (q.HeartbeatMs < heartbeatMinMs || q.HeartbeatMs > heartbeatMaxMs) {
+		return nil, badRequest("heartbeat_ms is %d: want %d to %d", q.HeartbeatMs, heartbeatMinMs, heartbeatMaxMs)
+	}
+	if err := x.setKeys(noArguments); err != nil {
 		return nil, err
 	}
 	heartbeat, ok := heartbeats[x.query.Get("heartbeat")]
@@ -35,20 +51,41 @@ func (a *API) watch(x *exchange) (any, error) {
 			Detail: fmt.Sprintf("this node has reached its limit of %d watch streams", watchesMax), Remedy: "watch several keys in one stream, or use another node",
 		}
 	}
-	s := &eventStream{exchange: x, keys: keys, heartbeat: heartbeat}
-	if err := x.Watch(0, s.send); s.lastWrite.IsZero() {
+	s := &eventStream{exchange: x, heartbeat: heartbeat}
+	if len(x.Items) == 0 { // every key was refused
+		x.Record(x.refused[0])
+		_ = s.send(&seqpb.KeyValues{}) // an error can only mean that the client has disconnected
+		return nil, nil
+	}
+	err := x.Watch(dispatch.WatchOptions{Heartbeat: time.Duration(q.HeartbeatMs) * time.Millisecond}, s.send)
+	if s.lastWrite.IsZero() {
 		return nil, err
 	}
-	return nil, nil // the HTTP status has been sent, so errors cannot be reported
+	if x.r.Context().Err() == nil && dispatch.Retryable(err) {
+		s.sendEnd(err)
+	}
+	return nil, nil // the HTTP status has been sent
 }
 
 var heartbeats = map[string]string{"": ":\n\n", "comment": ":\n\n", "event": "event: heartbeat\ndata: {}\n\n"}
 
 type eventStream struct {
 	*exchange
-	keys      []string
 	heartbeat string
 	lastWrite time.Time
+}
+
+// sendEnd tells the client why its keys are no longer watched.
+func (s *eventStream) sendEnd(why error) {
+	m, failure := &seqpb.KeyValues{}, dispatch.ForwardedFailure(why)
+	for item := range s.Items {
+		m.Failures = append(m.Failures, failure.At(item))
+	}
+	_ = s.send(m) // an error can only mean that the client has disconnected
+}
+
+func (s *eventStream) appendProblem(text []byte, key string, err error) []byte {
+	return fmt.Appendf(text, "event: problem\ndata: %s\n\n", s.encode(failedKeyOf(key, notAllocated(err))))
 }
 
 func (s *eventStream) send(m *seqpb.KeyValues) error {
@@ -57,13 +94,17 @@ func (s *eventStream) send(m *seqpb.KeyValues) error {
 		s.w.Header().Set("Content-Type", "text/event-stream")
 		s.w.Header().Set("X-Accel-Buffering", "no") // nginx buffers responses by default
 		text = []byte(": watching\n\n")
+		for i, err := range s.refused {
+			if err != nil {
+				text = s.appendProblem(text, s.keys[i], err)
+			}
+		}
 	}
 	for i, at := range m.Index {
-		text = fmt.Appendf(text, "data: %s\n\n", s.encode(answers.Current{Key: s.keys[at], Current: int64(m.Current[i])}))
+		text = fmt.Appendf(text, "data: %s\n\n", s.encode(answers.Current{Key: s.keys[s.positions[at]], Current: int64(m.Current[i])}))
 	}
 	for _, f := range m.Failures {
-		failed := failedKey{s.keys[f.Index], notAllocated(&status.Failure{Code: f.Code, Message: f.Message})}
-		text = fmt.Appendf(text, "event: problem\ndata: %s\n\n", s.encode(failed))
+		text = s.appendProblem(text, s.keys[s.positions[f.Index]], &status.Failure{Code: f.Code, Message: f.Message})
 	}
 	if len(text) == 0 {
 		text = []byte(s.heartbeat)

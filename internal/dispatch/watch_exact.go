@@ -1,0 +1,67 @@
+package dispatch
+
+import (
+	"context"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+const (
+	// exactRetryPause separates attempts to watch an exact space on this node.
+	exactRetryPause = 50 * time.Millisecond
+	// probeTimeout bounds the read that precedes a confirmed heartbeat.
+	probeTimeout = time.Second
+)
+
+// watchExact reports changes from the local backend, which serves every key that its Set has in an
+// exact space. Unlike a relayed watch, this does not stall when some other AllocSvr freezes. It
+// returns when ctx ends or when a key needs another node.
+func (r *Request) watchExact(ctx context.Context, report func(*seqpb.KeyValues)) {
+	for {
+		err := r.p.cfg.Local.Watch(r, 0, localStream{ctx, report})
+		if err != nil && !passing(codeOf(err)) {
+			return
+		}
+		if !notify.Pause(ctx, exactRetryPause) {
+			return
+		}
+	}
+}
+
+// passing reports whether a local failure can clear without the help of another AllocSvr.
+func passing(c seqpb.Code) bool {
+	return c == seqpb.Code_CODE_NOT_READY || c == seqpb.Code_CODE_UNAVAILABLE || c == seqpb.Code_CODE_LEASE_EXPIRED
+}
+
+// localStream passes values on, and ends the local watch at the first key that fails.
+type localStream struct {
+	ctx    context.Context
+	report func(*seqpb.KeyValues)
+}
+
+func (s localStream) Context() context.Context { return s.ctx }
+
+func (s localStream) Send(m *seqpb.KeyValues) error {
+	if len(m.Index) > 0 {
+		s.report(&seqpb.KeyValues{Index: m.Index, Current: m.Current, Missed: m.Missed})
+	}
+	if len(m.Failures) > 0 {
+		return &status.Failure{Code: m.Failures[0].Code, Message: m.Failures[0].Message}
+	}
+	return nil
+}
+
+// canRead reports whether the watch's first key can be read now. In an exact space, that needs a
+// leader with a quorum. The read is not authorized, charged or counted again.
+func (r *Request) canRead(ctx context.Context) bool {
+	it := &r.Items[0]
+	probe := &Request{
+		Items: []Item{{Space: it.Space, Key: it.Key, Name: it.Name}}, Timeout: probeTimeout,
+		p: r.p, op: Current, caller: Caller{Protocol: r.caller.Protocol, Context: ctx},
+		progress: progress{admitted: true, strict: true},
+	}
+	return probe.Run() == nil && probe.Err() == nil
+}

@@ -1,0 +1,39 @@
+package httpapi
+
+import (
+	"fmt"
+	"net/http"
+
+	"github.com/seqsvr/seqsvr/client"
+)
+
+// clusterHeader names the node's cluster in a response, and the expected cluster in a request.
+const clusterHeader = "Seqsvr-Cluster-Id"
+
+// checkCluster refuses a request that is meant for another cluster, whose numbers would repeat this
+// one's. It runs before authorization, because the other cluster's token is not valid here, and the
+// caller should try its next address instead of giving up.
+func (a *API) checkCluster(w http.ResponseWriter, r *http.Request) *problem {
+	var own string
+	if a.cfg.Dialer.Cluster != nil {
+		own = a.cfg.Dialer.Cluster.ClusterID()
+	}
+	if own != "" {
+		w.Header().Set(clusterHeader, own)
+	}
+	switch expected := r.Header.Get(clusterHeader); {
+	case expected == "" || expected == own:
+		return nil
+	case own == "":
+		return &problem{
+			Status: http.StatusServiceUnavailable, Kind: kindText(client.KindNotReady),
+			Detail: "this node does not know its cluster's ID yet", Remedy: "use another node, or try again later",
+		}
+	default:
+		return &problem{
+			Status: http.StatusMisdirectedRequest, Kind: "wrong_cluster",
+			Detail: fmt.Sprintf("this node belongs to the cluster with ID %s, not %.64q", own, expected),
+			Remedy: "check the address; after a restore, use the new ID from seqctl status",
+		}
+	}
+}

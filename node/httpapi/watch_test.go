@@ -1,0 +1,113 @@
+package httpapi_test
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/node/cluster"
+)
+
+type events struct {
+	t     *testing.T
+	lines *bufio.Scanner
+}
+
+// openWatch starts a stream that fails after a minute.
+func openWatch(t *testing.T, method, url, body string) events {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	t.Cleanup(cancel)
+	r, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	resp, err := http.DefaultClient.Do(r) //nolint:bodyclose // closed by the cleanup
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { resp.Body.Close() })
+	return events{t, bufio.NewScanner(resp.Body)}
+}
+
+func (e events) until(prefix string) {
+	e.t.Helper()
+	for e.lines.Scan() {
+		if strings.HasPrefix(e.lines.Text(), prefix) {
+			return
+		}
+	}
+	e.t.Fatalf("the stream ended without %s: %v", prefix, e.lines.Err())
+}
+
+// rest returns the lines up to the end of the stream, which the server must bring about.
+func (e events) rest() (text string) {
+	e.t.Helper()
+	for e.lines.Scan() {
+		text += e.lines.Text() + "\n"
+	}
+	if err := e.lines.Err(); err != nil {
+		e.t.Fatalf("the stream did not end: %v", err)
+	}
+	return text
+}
+
+// startWithExactSpace starts a cluster with the ordinary space conv and the exact space thread.
+func startWithExactSpace(t *testing.T) (*cluster.Cluster, string) {
+	t.Helper()
+	c := cluster.StartFor(t, cluster.Options{HTTP: "127.0.0.1:0", Spaces: append(terms.DefaultSpaces(), terms.Space{
+		ID: 7, Name: "thread", Kind: terms.KindName, Exact: true,
+	})})
+	t.Cleanup(http.DefaultClient.CloseIdleConnections)
+	return c, "http://" + c.Endpoints().HTTP
+}
+
+func TestWatchByPostTakesManyKeysAndRefusesInvalidOnesAlone(t *testing.T) {
+	testenv.Slow(t)
+	_, at := startWithExactSpace(t)
+	keys := []string{""}
+	for i := range 3000 {
+		keys = append(keys, fmt.Sprintf("conversation-%d", i))
+	}
+	list, _ := json.Marshal(keys)
+	for _, space := range []string{"conv", "thread"} {
+		w := openWatch(t, "POST", at+"/v1/watch", fmt.Sprintf(`{"space":%q,"partial":true,"heartbeat_ms":100,"keys":%s}`, space, list))
+		w.until(`data: {"key":"","error":{"title":"Bad Request"`)
+		w.until(`data: {"key":"conversation-2999","current":0}`)
+		call(t, "POST", at+"/v1/alloc", fmt.Sprintf(`{"space":%q,"key":"conversation-2999","n":5}`, space))
+		w.until(`data: {"key":"conversation-2999","current":5}`)
+		w.until(":")
+	}
+	if text := openWatch(t, "POST", at+"/v1/watch", `{"partial":true,"keys":["x"]}`).rest(); !strings.Contains(text, "invalid_argument") {
+		t.Errorf("a watch without a valid key sent %q", text)
+	}
+}
+
+func TestWatchEndsWhenItsNodeStaysUnready(t *testing.T) {
+	testenv.Slow(t)
+	c, at := startWithExactSpace(t)
+	watches := []events{
+		openWatch(t, "GET", at+"/v1/watch?space=conv&key=a", ""),
+		openWatch(t, "GET", at+"/v1/watch?space=thread&key=a", ""),
+		openWatch(t, "POST", at+"/v1/watch", `{"space":"thread","keys":["a"],"heartbeat_ms":100}`),
+	}
+	for _, w := range watches {
+		w.until(`data: {"key":"a","current":0}`)
+	}
+	for n := range 3 {
+		c.Store(n).Kill()
+	}
+	for i, w := range watches {
+		text := w.rest()
+		if !strings.Contains(text, "event: problem") || !strings.Contains(text, "watch on another node") {
+			t.Errorf("watch %d does not say why it ended: %q", i, text)
+		}
+	}
+}
