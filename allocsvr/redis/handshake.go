@@ -271,7 +271,7 @@ func configGet(c *client, a [][]byte) {
 		{"appendonly", "yes"},
 		{"databases", strconv.Itoa(c.s.databases())},
 		{rediskey.ConfigName, c.s.cfg.Databases.String()},
-		{"maxclients", strconv.Itoa(c.s.cfg.MaxConns)},
+		{"maxclients", strconv.Itoa(c.s.maxClients())},
 		{"maxmemory", "0"},
 		{"save", ""},
 		{"timeout", "0"},

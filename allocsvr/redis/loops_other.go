@@ -10,3 +10,5 @@ type loops struct{}
 func (*loops) start(*Server) error        { return nil }
 func (*loops) take(net.Conn, client) bool { return false }
 func (*loops) checkNotifications()        {}
+
+func (*loops) awaitEvictions() {}

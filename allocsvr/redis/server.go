@@ -56,7 +56,7 @@ type Config struct {
 	// TLS enables TLS on the port if it is not nil.
 	TLS *tls.Config
 	// MaxConns limits the number of connections. At the limit, package connlimit chooses a connection
-	// to evict. The default is 10,000.
+	// to evict. The default is 10,000. The process's descriptor limit may allow fewer.
 	MaxConns int
 	// CallTimeout limits the execution time of a command. The default is 5 s.
 	CallTimeout time.Duration
@@ -131,6 +131,11 @@ func Serve(ln net.Listener, cfg Config) (*Server, error) {
 	return s, nil
 }
 
+func (s *Server) maxClients() int {
+	capacity, _ := connlimit.Capacity()
+	return min(s.cfg.MaxConns, capacity)
+}
+
 // Addr returns the listener's address.
 func (s *Server) Addr() net.Addr { return s.ln.Addr() }
 
@@ -164,6 +169,7 @@ const acceptBackoff = 50 * time.Millisecond
 func (s *Server) accept() {
 	defer close(s.accepting)
 	for {
+		s.loops.awaitEvictions()
 		nc, err := s.ln.Accept()
 		if err != nil {
 			if errors.Is(err, net.ErrClosed) {

@@ -6,6 +6,8 @@
 //     evicted. Holding idle connections open therefore cannot lock other clients out.
 //   - Connections that have never been active have a limit of their own. When a limit is reached,
 //     the longest-idle connections of the host with the most connections are evicted.
+//   - All ports together leave a reserve of the process's descriptors for its files; see Capacity.
+//     Beyond that, the port with the most connections evicts.
 //   - Connections of nodes and administrators are never evicted.
 //
 // The package knows no protocols: a connection's owner reports when it is active.
@@ -60,6 +62,8 @@ type Guest struct {
 	active atomic.Int64
 	known  atomic.Bool // set once the connection has been active
 	kept   bool        // exempt from eviction; guarded by crowd.mu
+	// descriptors is how many the connection uses; guarded by crowd.mu.
+	descriptors int
 }
 
 // New returns a connection tracker that enforces the given limits.
@@ -70,11 +74,12 @@ func New(l Limits, log *zap.Logger) *Crowd {
 // Enter registers a connection, and evicts others if a limit is exceeded. The caller must call
 // Leave when the connection ends.
 func (c *Crowd) Enter(conn Conn) *Guest {
-	g := &Guest{crowd: c, conn: conn, host: hostOf(conn)}
+	g := &Guest{crowd: c, conn: conn, host: hostOf(conn), descriptors: 1}
 	g.active.Store(time.Now().UnixNano())
 	c.mu.Lock()
 	c.guests[g] = struct{}{}
 	c.strangers++
+	process.update(c, g.descriptors)
 	var out []*Guest
 	switch {
 	case c.strangers > c.limits.Strangers:
@@ -82,6 +87,28 @@ func (c *Crowd) Enter(conn Conn) *Guest {
 	case len(c.guests)-c.kept > c.limits.All:
 		out = c.choose(func(o *Guest) bool { return o != g && !o.kept }, c.limits.All)
 	}
+	c.evictAndUnlock(out)
+	g.keepReserve()
+	return g
+}
+
+// reserveEvictionLimit keeps an eviction that protects the reserve to a few dozen connections.
+const reserveEvictionLimit = 512
+
+// keepReserve evicts connections other than g if all ports together exceed the Capacity.
+func (g *Guest) keepReserve() {
+	capacity, limit := Capacity()
+	c := process.mustShrink(capacity)
+	if c == nil {
+		return
+	}
+	c.mu.Lock()
+	out := c.choose(func(o *Guest) bool { return o != g && !o.kept }, min(capacity, reserveEvictionLimit))
+	c.evictAndUnlock(out, zap.Int("open files limit", limit), zap.String("remedy", "raise the limit (ulimit -n, LimitNOFILE)"))
+}
+
+// evictAndUnlock unregisters the guests, releases c.mu and then closes their connections.
+func (c *Crowd) evictAndUnlock(out []*Guest, why ...zap.Field) {
 	for _, o := range out {
 		c.forget(o)
 	}
@@ -91,10 +118,9 @@ func (c *Crowd) Enter(conn Conn) *Guest {
 	}
 	if len(out) > 0 {
 		if n, say := c.closed.Count(len(out)); say {
-			c.log.Warn("connections evicted to admit new ones", zap.Int("closed", n), zap.String("most were from", out[0].host))
+			c.log.Warn("connections evicted to admit new ones", append(why, zap.Int("closed", n), zap.String("most were from", out[0].host))...)
 		}
 	}
-	return g
 }
 
 // choose selects connections to evict. It finds the host with the most eligible connections, and
@@ -148,7 +174,19 @@ func (g *Guest) Keep() {
 	if _, in := g.crowd.guests[g]; in && !g.kept {
 		g.kept = true
 		g.crowd.kept++
+		process.update(g.crowd, 0)
 	}
+}
+
+// AddDescriptor counts one more descriptor for the connection, such as the other end of a tunnel.
+func (g *Guest) AddDescriptor() {
+	g.crowd.mu.Lock()
+	if _, in := g.crowd.guests[g]; in {
+		g.descriptors++
+		process.update(g.crowd, 1)
+	}
+	g.crowd.mu.Unlock()
+	g.keepReserve()
 }
 
 // Leave unregisters the connection.
@@ -169,6 +207,7 @@ func (c *Crowd) forget(g *Guest) {
 	if g.kept {
 		c.kept--
 	}
+	process.update(c, -g.descriptors)
 }
 
 // Len returns the number of open connections.

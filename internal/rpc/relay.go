@@ -22,6 +22,7 @@ func (t *transport) serveRelay(c *guestConn, caller access.Caller, slow *time.Ti
 	slow.Stop()
 	activate()
 	c.guest.Active()
+	c.guest.AddDescriptor()
 	c.watch = func([]byte) error {
 		c.guest.Active()
 		return nil

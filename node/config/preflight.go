@@ -10,11 +10,13 @@ import (
 	"syscall"
 
 	"github.com/seqsvr/seqsvr/internal/certs"
+	"github.com/seqsvr/seqsvr/internal/connlimit"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 )
 
 // Preflight checks a valid configuration against this machine, without changing anything.
 func (c *AllocSvr) Preflight(k *Keys) error {
+	checkDescriptors(k)
 	arenaDir, _ := filepath.Split(c.Arena)
 	return errors.Join(
 		c.Security.preflight(k, c.Cluster, c.Node, c.RPCAdvertise), checkPorts(k, c.endpoints()),
@@ -23,11 +25,13 @@ func (c *AllocSvr) Preflight(k *Keys) error {
 
 // Preflight checks a valid configuration against this machine, without changing anything.
 func (c *StoreSvr) Preflight(k *Keys) error {
+	checkDescriptors(k)
 	return errors.Join(c.Security.preflight(k, c.Cluster, c.Node, c.RPCAdvertise), checkPorts(k, c.endpoints()), c.checkDirs(k))
 }
 
 // Preflight checks a valid configuration against this machine, without changing anything.
 func (c *Combined) Preflight(k *Keys) error {
+	checkDescriptors(k)
 	a := &c.Alloc
 	problems := []error{
 		a.Security.preflight(c.allocKeys(k), a.Cluster, a.Node, a.RPCAdvertise),
@@ -37,6 +41,17 @@ func (c *Combined) Preflight(k *Keys) error {
 		problems = append(problems, checkBindable(k, l.flag, *l.listen))
 	}
 	return errors.Join(problems...)
+}
+
+// descriptorsAdvised leaves room for a full RPC or Redis port and a full HTTP port.
+const descriptorsAdvised = 16384
+
+func checkDescriptors(k *Keys) {
+	if capacity, limit := connlimit.Capacity(); limit < descriptorsAdvised {
+		*k.warnings = append(*k.warnings, fmt.Errorf(
+			"the limit of %d open files allows only %d connections on all ports together: raise it to %d or more (ulimit -n, LimitNOFILE)",
+			limit, capacity, descriptorsAdvised))
+	}
 }
 
 func (s *Security) preflight(k *Keys, cluster, node, advertised string) error {
