@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -49,6 +50,8 @@ type AllocConfig struct {
 	// nil.
 	Neighbours      *Neighbours
 	MaxMessageBytes int
+	// MaxKeysInFlight limits the keys of requests that are large or wait. Zero selects the default.
+	MaxKeysInFlight int
 	Pprof           bool
 	// HTTPAllowedHosts are additional names for the HTTP port; *.example.com matches all subdomains.
 	HTTPAllowedHosts []string
@@ -169,6 +172,7 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 func (a *Alloc) newPipeline(cfg *AllocConfig) *dispatch.Pipeline {
 	p := a.PipelineConfig()
 	p.Remote, p.Metrics, p.Ready = remote.SDK(a.forward.client), dispatch.NewMetrics(), a.Ready
+	p.MaxKeysInFlight, p.MaxWatchedKeys = cfg.MaxKeysInFlight, cmp.Or(cfg.MaxWatchedKeys, allocsvr.DefaultMaxWatchedKeys)
 	if cfg.Neighbours != nil {
 		p.Local = withNeighbours{p.Local, cfg.Neighbours}
 	}

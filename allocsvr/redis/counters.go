@@ -30,6 +30,9 @@ func read(answer func(*client, []dispatch.Item)) handler {
 	}
 	return func(c *client, in scope, texts [][]byte) commandStatus {
 		r := c.begin(dispatch.Current)
+		if err := r.Expect(len(texts)); err != nil {
+			return c.failRequest(err)
+		}
 		for _, text := range texts {
 			if _, err := c.add(in, text); err != nil {
 				return c.failRequest(err)

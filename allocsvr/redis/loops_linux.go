@@ -57,16 +57,6 @@ func (ls *loops) take(nc net.Conn, c client) bool {
 	return true
 }
 
-// awaitEvictions briefly waits until the loops have begun to close their evicted connections.
-// Otherwise a burst of new connections could use up the descriptors before any is freed.
-func (ls *loops) awaitEvictions() {
-	for _, l := range ls.all {
-		for tries := 0; l.evictPending.Load() && tries < 100; tries++ {
-			time.Sleep(time.Millisecond)
-		}
-	}
-}
-
 func (ls *loops) checkNotifications() {
 	for _, l := range ls.all {
 		l.post(nil)

@@ -10,5 +10,3 @@ type loops struct{}
 func (*loops) start(*Server) error        { return nil }
 func (*loops) take(net.Conn, client) bool { return false }
 func (*loops) checkNotifications()        {}
-
-func (*loops) awaitEvictions() {}

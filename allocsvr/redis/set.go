@@ -83,7 +83,9 @@ func (set setting) pairs(c *client, in scope, a [][]byte) commandStatus {
 	}
 	// A user who may not advance counters can use SET only to create new ones.
 	seedOnly := c.who.May(access.RaiseRule)
-	c.begin(dispatch.Advance)
+	if err := c.begin(dispatch.Advance).Expect(len(values)); err != nil {
+		return c.failRequest(err)
+	}
 	last := lastPairs(a)
 	for i, to := range values {
 		if last != nil && last[string(a[2*i])] != i {

@@ -44,6 +44,8 @@ type Crowd struct {
 	// strangers counts the connections that were never active; kept counts those exempt from
 	// eviction.
 	strangers, kept int
+	// closing holds the evicted connections that have not called Leave yet.
+	closing map[*Guest]struct{}
 }
 
 // Conn is the subset of net.Conn that this package uses.
@@ -68,7 +70,7 @@ type Guest struct {
 
 // New returns a connection tracker that enforces the given limits.
 func New(l Limits, log *zap.Logger) *Crowd {
-	return &Crowd{limits: l, log: log, guests: map[*Guest]struct{}{}, offenders: map[string]time.Time{}}
+	return &Crowd{limits: l, log: log, guests: map[*Guest]struct{}{}, closing: map[*Guest]struct{}{}, offenders: map[string]time.Time{}}
 }
 
 // Enter registers a connection, and evicts others if a limit is exceeded. The caller must call
@@ -111,6 +113,7 @@ func (g *Guest) keepReserve() {
 func (c *Crowd) evictAndUnlock(out []*Guest, why ...zap.Field) {
 	for _, o := range out {
 		c.forget(o)
+		c.closing[o] = struct{}{}
 	}
 	c.mu.Unlock()
 	for _, o := range out {
@@ -119,6 +122,23 @@ func (c *Crowd) evictAndUnlock(out []*Guest, why ...zap.Field) {
 	if len(out) > 0 {
 		if n, say := c.closed.Count(len(out)); say {
 			c.log.Warn("connections evicted to admit new ones", append(why, zap.Int("closed", n), zap.String("most were from", out[0].host))...)
+		}
+	}
+}
+
+// evictionWaitMax keeps a port accepting, slowly, while evicted connections stay open.
+const evictionWaitMax = 100 * time.Millisecond
+
+// AwaitEvictions waits while evicted connections that are still open use the reserve. A port whose
+// Conn.Close only starts the closing calls it before each accept.
+func (c *Crowd) AwaitEvictions() {
+	for end := time.Now().Add(evictionWaitMax); time.Now().Before(end); time.Sleep(time.Millisecond) {
+		c.mu.Lock()
+		closing := len(c.closing)
+		c.mu.Unlock()
+		capacity, _ := Capacity()
+		if closing == 0 || process.mustShrink(capacity-closing) == nil {
+			return
 		}
 	}
 }
@@ -194,6 +214,7 @@ func (g *Guest) Leave() {
 	g.crowd.mu.Lock()
 	defer g.crowd.mu.Unlock()
 	g.crowd.forget(g)
+	delete(g.crowd.closing, g)
 }
 
 func (c *Crowd) forget(g *Guest) {

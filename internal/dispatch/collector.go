@@ -51,6 +51,8 @@ var (
 		[]string{"protocol", "operation"}, nil)
 	connectionsDesc = prometheus.NewDesc("seqsvr_connections",
 		"Open connections on the client ports.", []string{"protocol"}, nil)
+	inFlightDesc = prometheus.NewDesc("seqsvr_keys_in_flight",
+		"Keys of large requests and of waiting requests. max_keys_in_flight applies to each of four classes, and this is their sum.", nil, nil)
 )
 
 // Describe implements prometheus.Collector.
@@ -58,6 +60,7 @@ func (m *Metrics) Describe(out chan<- *prometheus.Desc) {
 	out <- requestsDesc
 	out <- durationDesc
 	out <- connectionsDesc
+	out <- inFlightDesc
 }
 
 // Collect implements prometheus.Collector.
@@ -75,6 +78,9 @@ func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 			}
 		}
 		out <- prometheus.MustNewConstHistogram(durationDesc, count, s.Seconds, buckets, s.Protocol, s.Operation)
+	}
+	if f := m.inFlight.Load(); f != nil {
+		out <- prometheus.MustNewConstMetric(inFlightDesc, prometheus.GaugeValue, float64(f.total()))
 	}
 	for p := range m.connections {
 		if open := m.connections[p].Load(); open != nil {

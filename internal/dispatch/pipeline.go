@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 	"runtime"
 	"sync/atomic"
@@ -86,6 +87,11 @@ type Config struct {
 	// MaxKeys limits the keys of a request, and MaxCount the numbers for one key.
 	MaxKeys  int
 	MaxCount uint32
+	// MaxKeysInFlight limits the keys that each class of requests holds; see inflight.go. Zero selects
+	// DefaultMaxKeysInFlight.
+	MaxKeysInFlight int
+	// MaxWatchedKeys is the node's limit on watched keys, from which that of forwarded watches follows.
+	MaxWatchedKeys int
 	// MaxWait is the default timeout of a request.
 	MaxWait time.Duration
 }
@@ -95,13 +101,19 @@ type Pipeline struct {
 	cfg Config
 	// slots is a semaphore that limits large requests to one per CPU, so that they cannot delay
 	// heartbeats until the node's lease expires.
-	slots   chan struct{}
-	watched atomic.Int64
+	slots    chan struct{}
+	watched  atomic.Int64
+	inFlight *inFlight
 }
 
 // New returns a Pipeline. It starts no goroutine.
 func New(cfg Config) *Pipeline {
-	return &Pipeline{cfg: cfg, slots: make(chan struct{}, runtime.GOMAXPROCS(0))}
+	cfg.MaxKeysInFlight = cmp.Or(cfg.MaxKeysInFlight, DefaultMaxKeysInFlight)
+	p := &Pipeline{cfg: cfg, slots: make(chan struct{}, runtime.GOMAXPROCS(0)), inFlight: new(inFlight)}
+	if cfg.Metrics != nil {
+		cfg.Metrics.inFlight.Store(p.inFlight)
+	}
+	return p
 }
 
 // Metrics returns Config.Metrics.

@@ -57,6 +57,8 @@ type Request struct {
 	caller Caller
 	names  []byte // storage for the items' Name fields
 	tally  tally
+	// spare keeps the request's own buffers while it has borrowed large ones.
+	spare *Request
 	progress
 }
 
@@ -69,12 +71,16 @@ type progress struct {
 	// cutover is the Redis cutover that was running when Admit began, if any.
 	cutover      *access.Cutover
 	unknownSpace string
+	// heldIn is the count of keys in flight to which the request has added heldKeys.
+	heldIn   *keyCount
+	heldKeys int64
 
 	admitted, nonBlocking, hasSlot, recorded bool
 }
 
 const (
-	// Requests with more than largeKeys keys must acquire the Pipeline.slots semaphore.
+	// Requests with more than largeKeys keys are large. They must acquire the Pipeline.slots
+	// semaphore.
 	largeKeys = 512
 	// pooledKeys is the capacity above which a request's memory is not reused.
 	pooledKeys = 16 << 10
@@ -108,8 +114,8 @@ func (p *Pipeline) Serve(op *Operation, c Caller, handle func(*Request) error) (
 // Next reuses r for the client's next pipelined command. Call Record first. Latency is measured
 // once for all the commands, so the start time is kept.
 func (r *Request) Next(op *Operation, login *access.Login) {
-	clear(r.Items)
-	r.Items, r.names, r.Timeout, r.Independent, r.Partial = r.Items[:0], r.names[:0], r.p.cfg.MaxWait, false, false
+	r.dropItems()
+	r.Timeout, r.Independent, r.Partial = r.p.cfg.MaxWait, false, false
 	r.op, r.caller.Login, r.progress, r.Incremental, r.Deferred, r.Prefer = op, login, progress{}, false, nil, ""
 	r.err = login.May(op.rule)
 }
@@ -138,11 +144,18 @@ func (r *Request) End(err error) {
 	r.releaseSlot()
 	r.Record(err)
 	r.tally.flush(r.p.cfg.Metrics, r.caller.Protocol)
+	r.dropItems()
 	if cap(r.Items) <= pooledKeys {
-		clear(r.Items)
-		r.Items, r.p, r.caller, r.Deferred = r.Items[:0], nil, Caller{}, nil
+		r.p, r.caller, r.Deferred = nil, Caller{}, nil
 		requests.Put(r)
 	}
+}
+
+func (r *Request) dropItems() {
+	clear(r.Items)
+	r.Items, r.names = r.Items[:0], r.names[:0]
+	r.releaseKeys()
+	r.returnBuffers()
 }
 
 // Err returns the error of the whole request, or else of the first item that failed.
@@ -175,6 +188,7 @@ func (r *Request) CanWait() bool { return !r.nonBlocking }
 // but not for requests that can be answered from memory.
 func (r *Request) Context() context.Context {
 	r.releaseSlot()
+	r.holdKeys()
 	if r.deadline.IsZero() {
 		r.deadline = time.Now().Add(r.Timeout)
 	}
@@ -215,6 +229,9 @@ func (r *Request) prepare(name string, n int) (*terms.Space, error) {
 		return nil, r.err
 	}
 	if err := r.checkSize(n); err != nil {
+		return nil, err
+	}
+	if err := r.Expect(n); err != nil {
 		return nil, err
 	}
 	spaces, err := r.spaces()

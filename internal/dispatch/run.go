@@ -22,9 +22,7 @@ func (r *Request) TryRun() (done bool) {
 	if r.Admit() != nil {
 		return true
 	}
-	r.nonBlocking = true
-	r.runLocal(r.op)
-	r.nonBlocking = false
+	r.runNonBlocking(r.op)
 	for i := range r.Items {
 		if r.Items[i].unserved() {
 			return false
@@ -54,14 +52,31 @@ func (r *Request) Step(op *Operation) error {
 
 func (r *Request) run(op *Operation) error {
 	if r.Admit() == nil {
-		r.runLocal(op)
-		if r.Forwards() {
-			r.forward(op)
+		if r.mayBlock() {
+			r.runBlocking(op)
+		} else {
+			r.shed(op)
 		}
 		r.failCutoverRaces(r.Items)
 	}
 	r.releaseSlot()
 	return r.err
+}
+
+func (r *Request) runBlocking(op *Operation) {
+	r.runLocal(op)
+	if r.Forwards() {
+		r.forward(op)
+	}
+	if r.Deferred != nil { // These keys wait without a call to Context.
+		r.holdKeys()
+	}
+}
+
+func (r *Request) runNonBlocking(op *Operation) {
+	r.nonBlocking = true
+	r.runLocal(op)
+	r.nonBlocking = false
 }
 
 func (r *Request) runLocal(op *Operation) {

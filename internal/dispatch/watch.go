@@ -14,7 +14,11 @@ import (
 )
 
 const (
-	watchedMax       = 1 << 20
+	// A key of a forwarded watch takes about forwardedWatchCost times the memory of one that the
+	// owner watches. forwardedWatchMin leaves room for the longest key list of an HTTP request.
+	forwardedWatchCost = 4
+	forwardedWatchMin  = 1 << 16
+
 	watchHeartbeat   = time.Second
 	watchIntervalMax = 10 * time.Second
 	// A watch ends when its node has been unready for unreadyMax. That is longer than
@@ -86,8 +90,9 @@ type stream[M any] struct {
 func (s stream[M]) Context() context.Context { return s.ctx }
 
 // Send records the request's metrics at the first message, so that the stream's lifetime does not
-// count as latency.
+// count as latency. From then on, only the limits on watched keys apply to it.
 func (s stream[M]) Send(m M) error {
+	s.r.releaseKeys()
 	s.r.Record(nil)
 	s.r.tally.flush(s.r.p.cfg.Metrics, s.r.caller.Protocol)
 	return s.send(m)
@@ -120,8 +125,9 @@ func serveStream[M any](r *Request, send func(M) error, serve func(stream[M]) er
 func (r *Request) watchForwarded(opts WatchOptions, s stream[*seqpb.KeyValues]) error {
 	n := int64(len(r.Items))
 	defer r.p.watched.Add(-n)
-	if r.p.watched.Add(n) > watchedMax {
-		return status.Refusef(seqpb.Code_CODE_BUSY, "this node watches at most %d keys: watch fewer, or use another node", watchedMax)
+	limit := max(r.p.cfg.MaxWatchedKeys/forwardedWatchCost, forwardedWatchMin, r.p.cfg.MaxKeys)
+	if r.p.watched.Add(n) > int64(limit) {
+		return status.Refusef(seqpb.Code_CODE_BUSY, "this node watches at most %d keys for HTTP and gRPC clients: watch fewer, use another node, or raise max_watched_keys", limit)
 	}
 	ctx, cancel := context.WithCancel(s.ctx)
 	var helpers sync.WaitGroup

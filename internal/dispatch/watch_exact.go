@@ -63,5 +63,6 @@ func (r *Request) canRead(ctx context.Context) bool {
 		p: r.p, op: Current, caller: Caller{Protocol: r.caller.Protocol, Context: ctx},
 		progress: progress{admitted: true, strict: true},
 	}
+	defer probe.releaseKeys()
 	return probe.Run() == nil && probe.Err() == nil
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/seqsvr/seqsvr/allocsvr"
+	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/rediskey"
 )
 
@@ -31,6 +32,7 @@ type AllocSvr struct {
 	Data                        string
 	MaxN                        uint32
 	MaxBatchKeys, MaxInFlight   int
+	MaxKeysInFlight             int
 	MaxWatchedKeys              int
 	StopLinger, StopTimeout     time.Duration
 	MaxMessageBytes             int
@@ -74,9 +76,10 @@ func (c *AllocSvr) Declare(fs *pflag.FlagSet) {
 	c.Requests.declare(fs)
 	fs.StringSliceVar(&c.Spaces, "spaces", nil, "per-space overrides of step_…, request_window and request_entries_max, each NAME:KEY=VALUE[:KEY=VALUE…]")
 	fs.Uint32Var(&c.MaxN, "max-n", allocsvr.DefaultMaxN, "maximum numbers per key in one request")
-	fs.IntVar(&c.MaxBatchKeys, "max-batch-keys", allocsvr.DefaultMaxBatchKeys, "maximum keys in one request")
+	fs.IntVar(&c.MaxBatchKeys, "max-batch-keys", allocsvr.DefaultMaxBatchKeys, "maximum keys in one request; HTTP limits the size of the body instead")
 	fs.IntVar(&c.MaxInFlight, "max-in-flight", allocsvr.DefaultMaxInFlight, "maximum waiting requests; a request with many keys counts as several")
-	fs.IntVar(&c.MaxWatchedKeys, "max-watched-keys", allocsvr.DefaultMaxWatchedKeys, "maximum watched keys across all subscriptions")
+	fs.IntVar(&c.MaxKeysInFlight, "max-keys-in-flight", dispatch.DefaultMaxKeysInFlight, "keys of large or waiting requests at which more are refused as busy")
+	fs.IntVar(&c.MaxWatchedKeys, "max-watched-keys", allocsvr.DefaultMaxWatchedKeys, "maximum watched keys across all subscriptions; HTTP and gRPC clients may watch a quarter as many")
 	fs.DurationVar(&c.StopLinger, "stop-linger", allocsvr.DefaultStopLinger, "how long a stopping node keeps redirecting callers")
 	fs.DurationVar(&c.StopTimeout, "stop-timeout", allocsvr.DefaultStopTimeout, "time limit for releasing all sections at shutdown")
 	declareMaxMessageBytes(fs, &c.MaxMessageBytes)
@@ -152,6 +155,9 @@ func (c *AllocSvr) Check(k *Keys) error {
 	}
 	if c.MaxInFlight < 1 {
 		add(k.Problem("max-in-flight", "must be at least 1"))
+	}
+	if c.MaxKeysInFlight < 1 {
+		add(k.Problem("max-keys-in-flight", "must be at least 1"))
 	}
 	if c.MaxWatchedKeys < 1 {
 		add(k.Problem("max-watched-keys", "must be at least 1"))

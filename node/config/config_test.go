@@ -101,6 +101,7 @@ func TestConfigurationErrorsIncludeLocationSettingAndReason(t *testing.T) {
 		"no target":          {&AllocSvr{}, goodAlloc + "step_target: 0s\n", nil, nil, []string{"FILE:3: step_target: 0s is outside"}},
 		"no window":          {&AllocSvr{}, goodAlloc + "request_window: 0s\n", nil, nil, []string{"FILE:3: request_window: 0s is outside"}},
 		"bad admin_on_rpc":   {&AllocSvr{}, goodAlloc + "admin_on_rpc: maybe\n", nil, nil, []string{"FILE:3: admin_on_rpc", "true, false or auto"}},
+		"nothing in flight":  {&AllocSvr{}, goodAlloc + "max_keys_in_flight: 0\n", nil, nil, []string{"FILE:3: max_keys_in_flight"}},
 		"nothing watched":    {&AllocSvr{}, goodAlloc + "max_watched_keys: 0\n", nil, nil, []string{"FILE:3: max_watched_keys: must be at least 1"}},
 		"too few entries":    {&AllocSvr{}, goodAlloc + "request_entries_max: 1\n", nil, nil, []string{"FILE:3: request_entries_max: 1 is outside"}},
 		"space alone":        {&AllocSvr{}, goodAlloc + "spaces: [conv]\n", nil, nil, []string{`FILE:3: spaces: "conv": want NAME:KEY=VALUE`}},

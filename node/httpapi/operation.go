@@ -33,22 +33,26 @@ func (a *API) operation(method, path string, handle func(*exchange) (any, error)
 	}
 	return route{method, path, func(w http.ResponseWriter, r *http.Request) error {
 		x := &exchange{w: w, r: r, query: r.URL.Query()}
-		var body any
-		err := a.cfg.Pipeline.Serve(op, dispatch.CallerOf(r.Context(), dispatch.HTTP), func(req *dispatch.Request) (err error) {
+		var reply []byte
+		err := a.cfg.Pipeline.Serve(op, dispatch.CallerOf(r.Context(), dispatch.HTTP), func(req *dispatch.Request) error {
 			format := x.query.Get("numbers")
 			if format != "" && format != "number" && format != "string" {
 				return badRequest("numbers=%.40q: want number or string", format)
 			}
 			x.Request, x.quoted = req, format == "string"
-			body, err = handle(x)
+			body, err := handle(x)
+			if err == nil && body != nil { // Encode while the request's keys still count as in flight.
+				reply = append(x.encode(body), '\n')
+			}
 			return err
 		})
 		switch {
 		case err != nil && (method == http.MethodGet || op == dispatch.Current || op == dispatch.Diff || op == dispatch.Gaps || op == dispatch.Watch):
 			return notAllocated(err)
-		case err == nil && body != nil:
+		case reply != nil:
+			defer a.cfg.Pipeline.HoldReply(len(reply))()
 			w.Header().Set("Content-Type", "application/json")
-			_, _ = w.Write(append(x.encode(body), '\n')) // an error can only mean that the client has disconnected
+			_, _ = w.Write(reply) // an error can only mean that the client has disconnected
 		}
 		return err
 	}}

@@ -2,11 +2,21 @@ package deploytest_test
 
 import (
 	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
 	"fmt"
+	"io"
 	"net"
+	"net/http"
+	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/seqsvr/seqsvr/client"
 )
 
 // startAlone starts a single node on the test's own loopback.
@@ -50,5 +60,81 @@ func TestConnectionsLeaveDescriptorsForTheStore(t *testing.T) {
 		if log := node.log.String(); strings.Contains(log, "too many open files") || !strings.Contains(log, `"open files limit": 256`) {
 			n.Error("want evictions that name the limit, and no failure to open a file")
 		}
+	})
+}
+
+func TestNodeShedsManyKeyReadsInsteadOfRunningOutOfMemory(t *testing.T) {
+	isolated(t, func(n *network) {
+		node := n.startAlone("prlimit --data=2000000000", "")
+		names, keys := make([]string, 30_000), make([]client.Key, 30_000)
+		for i := range names {
+			names[i] = strconv.Itoa(i)
+			keys[i] = client.Name("conv", names[i])
+		}
+		body, err := json.Marshal(map[string]any{"space": "conv", "keys": names})
+		n.must(err)
+		var served, refused atomic.Int32
+		overHTTP := func() {
+			resp, err := http.Post("http://127.0.0.1:7180/v1/current", "application/json", bytes.NewReader(body))
+			if err != nil {
+				n.Error(err)
+				return
+			}
+			defer resp.Body.Close()
+			reply, err := io.ReadAll(resp.Body)
+			switch {
+			case err == nil && resp.StatusCode == http.StatusOK:
+				served.Add(1)
+			case resp.StatusCode == http.StatusTooManyRequests && resp.Header.Get("Retry-After") != "" && bytes.Contains(reply, []byte(`"may_have_allocated":false`)):
+				refused.Add(1)
+			default:
+				n.Errorf("%s, %v, %v: %.200s", resp.Status, resp.Header, err, reply)
+			}
+		}
+		mget := fmt.Sprintf("*10001\r\n$4\r\nMGET\r\n%s", strings.Repeat("$4\r\ncold\r\n", 10_000))
+		overRedis := func(readReply bool) {
+			c, err := net.Dial("tcp", "127.0.0.1:7379")
+			if err != nil {
+				n.Error(err)
+				return
+			}
+			defer c.Close()
+			_, err = io.WriteString(c, mget)
+			if err == nil && readReply {
+				var line string
+				line, err = bufio.NewReader(c).ReadString('\n')
+				if line != "*10000\r\n" && !strings.HasPrefix(line, "-TRYAGAIN") {
+					n.Errorf("MGET: %q", line)
+				}
+			}
+			if err != nil {
+				n.Error(err)
+			}
+		}
+
+		overHTTP()
+		if served.Load() != 1 {
+			n.Fatal("an idle node refuses a valid request")
+		}
+		sdk, err := client.Dial(n.Context(), []string{"127.0.0.1:7100"})
+		n.must(err)
+		defer sdk.Close()
+		n.await("a refusal", func() bool {
+			var calls sync.WaitGroup
+			for i := range 60 {
+				calls.Go(overHTTP)
+				calls.Go(func() { overRedis(i%2 == 0) })
+			}
+			ctx, cancel := context.WithTimeout(n.Context(), waitTimeout)
+			defer cancel()
+			if _, err := sdk.CurrentMany(ctx, keys); err != nil {
+				n.Errorf("the SDK does not get through: %v", err)
+			}
+			calls.Wait()
+			return refused.Load() > 0 || n.Failed()
+		})
+		n.eventually("curl -sf 127.0.0.1:7180/metrics | grep -x 'seqsvr_keys_in_flight 0'")
+		n.Logf("%d served, %d refused, %s", served.Load(), refused.Load(), n.run(fmt.Sprintf("grep VmHWM /proc/%d/status", node.cmd.Process.Pid)))
+		stop(node)
 	})
 }
