@@ -169,7 +169,7 @@ const acceptBackoff = 50 * time.Millisecond
 func (s *Server) accept() {
 	defer close(s.accepting)
 	for {
-		s.crowd.AwaitEvictions() // An event loop closes a connection later, after its current command.
+		s.crowd.AwaitEvictions(s.serving) // An event loop closes a connection later, after its current command.
 		nc, err := s.ln.Accept()
 		if err != nil {
 			if errors.Is(err, net.ErrClosed) {

@@ -14,6 +14,7 @@
 package connlimit
 
 import (
+	"context"
 	"net"
 	"slices"
 	"sync"
@@ -21,6 +22,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
 // Limits holds the connection limits of one port. Both must be above 0.
@@ -131,16 +134,21 @@ const evictionWaitMax = 100 * time.Millisecond
 
 // AwaitEvictions waits while evicted connections that are still open use the reserve. A port whose
 // Conn.Close only starts the closing calls it before each accept.
-func (c *Crowd) AwaitEvictions() {
-	for end := time.Now().Add(evictionWaitMax); time.Now().Before(end); time.Sleep(time.Millisecond) {
-		c.mu.Lock()
-		closing := len(c.closing)
-		c.mu.Unlock()
-		capacity, _ := Capacity()
-		if closing == 0 || process.mustShrink(capacity-closing) == nil {
+func (c *Crowd) AwaitEvictions(ctx context.Context) {
+	end := time.Now().Add(evictionWaitMax)
+	for c.closingUseReserve() && time.Now().Before(end) {
+		if !notify.Pause(ctx, time.Millisecond) {
 			return
 		}
 	}
+}
+
+func (c *Crowd) closingUseReserve() bool {
+	c.mu.Lock()
+	closing := len(c.closing)
+	c.mu.Unlock()
+	capacity, _ := Capacity()
+	return closing > 0 && process.mustShrink(capacity-closing) != nil
 }
 
 // choose selects connections to evict. It finds the host with the most eligible connections, and

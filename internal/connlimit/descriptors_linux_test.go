@@ -59,7 +59,7 @@ func TestAcceptWaitsForEvictedConnectionsThatUseTheReserve(t *testing.T) {
 		c := New(Limits{All: 1000, Strangers: 1000}, zap.NewNop())
 		waited := func() time.Duration {
 			start := time.Now()
-			c.AwaitEvictions()
+			c.AwaitEvictions(t.Context())
 			return time.Since(start)
 		}
 		_, guests := enter(c, 193, "10.0.0.1")
