@@ -1,0 +1,68 @@
+// What the public classes need from a cluster, or from the fake.
+import { RefusedError, SeqsvrError } from "./errors.js";
+import type { Operation } from "./types.js";
+
+/** The checked arguments for one key of a call, or for a call of an ID operation. */
+export interface Arguments {
+  /** For the ID operations, the path below /v1/ids/. */
+  key: string;
+  count?: number;
+  requestId?: string;
+  last?: bigint;
+  /** The body fields that all keys of a request have in common. */
+  shared?: Record<string, unknown>;
+}
+
+/** One key of a call, from its submission to its result. */
+export class Entry {
+  done = false;
+  attempts = 0;
+  /** Why the latest attempt failed. */
+  lastFailure: string | undefined;
+  /** Whether a node may be working on the entry right now. */
+  inFlight = false;
+  /** Whether an earlier attempt may have taken effect. */
+  uncertain = false;
+
+  constructor(
+    readonly operation: Operation,
+    readonly space: string,
+    readonly args: Arguments,
+    private readonly settle: (result: unknown) => void,
+  ) {}
+
+  /** Delivers a result or a SeqsvrError. Only the first one counts. */
+  finish(result: unknown): void {
+    if (this.done) return;
+    this.done = true;
+    this.settle(result);
+  }
+
+  fail(kind: string, message: string, type: typeof SeqsvrError = RefusedError, cause?: unknown): void {
+    if (this.done) return;
+    const mayHaveAllocated = this.operation === "alloc" && (this.uncertain || this.inFlight);
+    this.finish(new type(kind, message, { mayHaveAllocated, requestId: this.args.requestId, cause }));
+  }
+}
+
+/** The receiving end of a watch. */
+export interface Sink {
+  has(key: string): boolean;
+  value(key: string, current: bigint): void;
+  /** Reports a key that cannot be watched, and removes it. */
+  drop(key: string, error: SeqsvrError): void;
+  fail(error: SeqsvrError): void;
+}
+
+/** The sending end of a watch. */
+export interface Feed {
+  /** Replaces the watched keys, and reports their current values. An empty list stops the feed. */
+  follow(keys: string[]): void;
+}
+
+export interface Backend {
+  /** Starts work on the entries of one call. */
+  submit(entries: Entry[]): void;
+  feed(space: string, sink: Sink): Feed;
+  close(): void;
+}

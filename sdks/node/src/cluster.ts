@@ -1,0 +1,154 @@
+import type { OutgoingHttpHeaders } from "node:http";
+import { checkDuration, invalid } from "./check.js";
+import { type Reply, type Request, Transport } from "./transport.js";
+import type { ClientOptions } from "./types.js";
+import { Failure } from "./wire.js";
+
+export class Node {
+  avoidUntil = 0;
+  oldUntil = 0;
+  /** Set while the node's latest answer shows that it may belong to another cluster. */
+  mismatch: { clusterId: string | undefined } | undefined;
+
+  constructor(readonly url: URL) {}
+
+  /** Whether the node was recently found to run 0.4.0, which rejects the newer request fields. */
+  get old(): boolean {
+    return performance.now() < this.oldUntil;
+  }
+}
+
+/** The node runs 0.4.0 and has done nothing. The request can be sent again at once, in the old form. */
+export const oldNode = new Failure("unsupported", "the node runs release 0.4.0", 0);
+
+/** Chooses nodes, and sends them requests with the client's credentials and the cluster ID. */
+export class Cluster {
+  /** The node that gets all requests until it fails. Any node serves any key. */
+  current: Node;
+  readonly #nodes: Node[];
+  readonly #transport: Transport;
+  readonly #token: () => string;
+  readonly #attemptTimeout: number;
+  readonly #pinned: boolean;
+  #clusterId: string | undefined;
+
+  constructor(options: ClientOptions) {
+    const env = (name: string) => process.env[name]?.trim() || undefined;
+    const urls = options.urls ?? env("SEQ_URLS") ?? "http://localhost:7180";
+    const list = (typeof urls === "string" ? urls.split(",") : urls).filter((url) => url.trim() !== "");
+    this.#nodes = list.map((url, i) => new Node(parseUrl(url, i)));
+    const first = this.#nodes[Math.floor(Math.random() * this.#nodes.length)];
+    if (!first) throw invalid("urls is empty: give the HTTP address of at least one node");
+    this.current = first;
+
+    const token = options.token ?? env("SEQ_TOKEN") ?? "";
+    if (typeof token === "string") headerText("the token", token);
+    this.#token = typeof token === "string" ? () => token : token;
+    this.#clusterId = headerText("the cluster ID", options.clusterId ?? env("SEQ_CLUSTER_ID") ?? "") || undefined;
+    this.#pinned = this.#clusterId !== undefined;
+    this.#attemptTimeout = checkDuration("attemptTimeout", options.attemptTimeout ?? 700);
+    this.#transport = new Transport({
+      ca: options.caFile ?? env("SEQ_CA"),
+      cert: options.certFile ?? env("SEQ_CERT"),
+      key: options.keyFile ?? env("SEQ_KEY"),
+    });
+  }
+
+  /** The time for an attempt doubles whenever all nodes have failed, so a slow cluster still serves. */
+  attemptTimeout(failures: number): number {
+    const rounds = Math.floor(failures / Math.max(3, this.#nodes.length));
+    return Math.min(this.#attemptTimeout * 2 ** Math.min(3, rounds), 2 ** 30);
+  }
+
+  backoff(failures: number): number {
+    return Math.min(200, 5 * 2 ** failures) * (0.5 + Math.random() / 2);
+  }
+
+  /** Leaves a node: for longer if it gave no usable answer than if it reported a passing error. */
+  avoid(node: Node, failure: Failure): void {
+    node.avoidUntil = performance.now() + (failure.status === 0 || failure.status === 421 ? 10_000 : 1000);
+    if (node === this.current) {
+      this.current = this.#nodes.reduce((best, other) => (other.avoidUntil < best.avoidUntil ? other : best));
+    }
+  }
+
+  /** Returns the body of a successful reply, or rejects with a Failure. */
+  async send(node: Node, request: Request): Promise<string> {
+    const wasOld = node.old;
+    const accept = (reply: Reply) => {
+      node.mismatch = undefined;
+      this.#clusterId ??= reply.clusterId;
+    };
+    const reply = await this.#transport.send(node.url, this.#headers(), request, accept);
+    if (reply.status === 200) {
+      if (this.#pinned && !reply.clusterId) throw this.#unchecked(node);
+      accept(reply);
+      return reply.text;
+    }
+    const failure = Failure.ofReply(reply.status, reply.text);
+    if (failure.kind === "wrong_cluster") throw this.#mismatch(node, failure, reply.clusterId);
+    const lacksRoute = request.stream !== undefined && failure.kind === "not_found";
+    const lacksField = reply.status === 400 && failure.message.includes("unknown field");
+    if (!wasOld && !reply.clusterId && (lacksRoute || lacksField)) {
+      if (this.#pinned) throw this.#unchecked(node);
+      node.oldUntil = performance.now() + 60_000;
+      throw oldNode;
+    }
+    node.mismatch = undefined;
+    throw failure;
+  }
+
+  close(): void {
+    this.#transport.close();
+  }
+
+  #headers(): OutgoingHttpHeaders {
+    const headers: OutgoingHttpHeaders = { "content-type": "application/json" };
+    if (this.#clusterId) headers["seqsvr-cluster-id"] = this.#clusterId;
+    try {
+      const token = headerText("the token", this.#token());
+      if (token) headers.authorization = `Bearer ${token}`;
+    } catch (error) {
+      throw new Failure("unauthorized", `the token function failed: ${String(error)}`, 401);
+    }
+    return headers;
+  }
+
+  #unchecked(node: Node): Failure {
+    const message = `${node.url.host} cannot check the cluster ID: upgrade it to a release after 0.4.0`;
+    return this.#mismatch(node, new Failure("unsupported", message, 421), undefined);
+  }
+
+  #mismatch(node: Node, failure: Failure, clusterId: string | undefined): Failure {
+    node.mismatch = { clusterId };
+    if (this.#pinned) {
+      const final = this.#nodes.every((other) => other.mismatch);
+      return final ? new Failure(failure.kind, failure.message, 409) : failure;
+    }
+    // A restore changes the ID on all nodes. A minority is more likely another cluster at a reused address.
+    const votes = this.#nodes.filter((other) => other.mismatch && other.mismatch.clusterId === clusterId);
+    if (clusterId && 2 * votes.length > this.#nodes.length) {
+      this.#clusterId = clusterId;
+      for (const other of this.#nodes) other.mismatch = undefined;
+    }
+    return failure;
+  }
+}
+
+/** The errors do not quote the URL, because it may hold a password. */
+function parseUrl(text: string, index: number): URL {
+  const url = URL.canParse(text) ? new URL(text) : undefined;
+  if (url?.protocol !== "http:" && url?.protocol !== "https:") {
+    throw invalid(`URL ${index + 1} is invalid: want http://HOST:PORT or https://HOST:PORT`);
+  }
+  if (url.username || url.password || url.search || url.hash) {
+    throw invalid(`URL ${index + 1} has credentials, a query or a fragment: give a token as the token option`);
+  }
+  return url;
+}
+
+function headerText(what: string, text: string): string {
+  const trimmed = text.trim();
+  if (/[^ -~]/.test(trimmed)) throw invalid(`${what} has a character that is not printable ASCII`);
+  return trimmed;
+}

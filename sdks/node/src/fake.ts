@@ -1,0 +1,188 @@
+import { randomUUID } from "node:crypto";
+import type { Backend, Entry, Feed, Sink } from "./backend.js";
+import { checkCount, checkKey, checkNumber, invalid, maxNumber } from "./check.js";
+import { Client } from "./client.js";
+import { RefusedError, SeqsvrError } from "./errors.js";
+import type { Advanced, Allocation, ClientOptions, Difference, IdKind, Key, ParsedId, RecordedGap } from "./types.js";
+
+/** A Client for tests. It keeps its counters in memory, and has every space. */
+export class FakeClient extends Client {
+  readonly #memory: Memory;
+
+  constructor(options: Pick<ClientOptions, "onCall"> = {}) {
+    const memory = new Memory();
+    super(options, memory);
+    this.#memory = memory;
+  }
+
+  /** Skips a key's next numbers, as the loss of a machine can. The next allocation reports the gap. */
+  skip(space: string, key: Key, count: bigint | number): void {
+    const counter = this.#memory.counter(space, checkKey(key));
+    counter.advance(
+      checkNumber("the new counter", counter.current + checkNumber("count", count)),
+      "skipped by the test",
+    );
+  }
+
+  /** Makes the next calls fail with this error, and change nothing. */
+  fail(error: SeqsvrError, times = 1): void {
+    this.#memory.failures.push({ error, times: checkCount(times) });
+  }
+}
+
+class Counter {
+  current = 0n;
+  readonly gaps: RecordedGap[] = [];
+  readonly sinks = new Set<Sink>();
+  readonly #requests = new Map<string, Allocation>();
+
+  constructor(readonly key: string) {}
+
+  alloc(count: number, requestId: string): Allocation {
+    const id = canonicalId(requestId);
+    const earlier = this.#requests.get(id);
+    if (earlier && earlier.count !== count) throw invalid("the request ID was used with another count");
+    if (earlier) return { ...earlier, replayed: true };
+    const prev = this.current;
+    const last = prev + BigInt(count);
+    if (last > maxNumber) throw new RefusedError("exhausted", "the counter would exceed 2^63-1");
+    const allocation: Allocation = { key: this.key, first: prev + 1n, last, count, prev, replayed: false };
+    const gap = this.gaps.at(-1);
+    if (gap?.to === prev) allocation.gap = { from: gap.from, to: gap.to };
+    this.#requests.set(id, { ...allocation });
+    this.#set(last);
+    return allocation;
+  }
+
+  /** Declares a gap, unless the cause is undefined. */
+  advance(to: bigint, cause: string | undefined): Advanced {
+    const before = this.current;
+    if (to > before) {
+      const gap = this.gaps.at(-1);
+      if (gap?.to === before) gap.to = to;
+      else if (cause) this.gaps.push({ from: before + 1n, to, cause });
+      this.#set(to);
+    }
+    return { key: this.key, before, current: this.current, raised: to > before };
+  }
+
+  diff(last: bigint): Difference {
+    const { key, current } = this;
+    const positive = (n: bigint) => (n > 0n ? n : 0n);
+    const inGaps = this.gaps.reduce((sum, gap) => sum + positive(gap.to - last) - positive(gap.from - 1n - last), 0n);
+    return {
+      key,
+      last,
+      current,
+      missing: positive(current - last),
+      inGaps,
+      ahead: positive(last - current),
+      unused: false,
+    };
+  }
+
+  #set(current: bigint): void {
+    this.current = current;
+    for (const sink of this.sinks) sink.value(this.key, current);
+  }
+}
+
+class Memory implements Backend {
+  readonly failures: { error: SeqsvrError; times: number }[] = [];
+  readonly #counters = new Map<string, Counter>();
+  readonly #ids = new Map<string, ParsedId>();
+  #lastId = 0n;
+
+  submit(entries: Entry[]): void {
+    const failure = this.failures[0];
+    if (failure && --failure.times === 0) this.failures.shift();
+    for (const entry of entries) {
+      entry.attempts = 1;
+      try {
+        entry.finish(failure?.error ?? this.#serve(entry));
+      } catch (error) {
+        if (!(error instanceof SeqsvrError)) throw error;
+        entry.fail(error.kind, error.message);
+      }
+    }
+  }
+
+  feed(space: string, sink: Sink): Feed {
+    const followed = new Set<Counter>();
+    const follow = (keys: string[]) => {
+      for (const counter of followed) counter.sinks.delete(sink);
+      followed.clear();
+      for (const key of keys) {
+        try {
+          const counter = this.counter(space, key);
+          followed.add(counter);
+          counter.sinks.add(sink);
+          sink.value(key, counter.current);
+        } catch (error) {
+          sink.drop(key, error as SeqsvrError);
+        }
+      }
+    };
+    return { follow };
+  }
+
+  close(): void {}
+
+  counter(space: string, key: string): Counter {
+    if (Buffer.byteLength(key) > 128) throw invalid("the key is too long: want 1 to 128 bytes");
+    const name = JSON.stringify([space, key]);
+    const counter = this.#counters.get(name) ?? new Counter(key);
+    this.#counters.set(name, counter);
+    return counter;
+  }
+
+  #serve({ operation, space, args }: Entry): unknown {
+    const { key, count = 1, requestId = "", last = 0n, shared = {} } = args;
+    if (operation === "new_ids") {
+      const above = BigInt((shared.above as string | undefined) ?? 0);
+      if (above > this.#lastId) this.#lastId = above;
+      return Array.from({ length: shared.count as number }, () => this.#newId(key as IdKind));
+    }
+    if (operation === "parse_id") return this.#ids.get(key) ?? invalid("the fake has not generated this ID");
+    const counter = this.counter(space, key);
+    switch (operation) {
+      case "alloc":
+        return counter.alloc(count, requestId);
+      case "current":
+        return counter.current;
+      case "diff":
+        return counter.diff(last);
+      case "gaps":
+        return counter.gaps.map((gap) => ({ ...gap }));
+      case "advance": {
+        const to = BigInt(shared.to as string);
+        return shared.if_none
+          ? counter.advance(counter.current === 0n ? to : 0n, undefined)
+          : counter.advance(to, "advance");
+      }
+    }
+  }
+
+  /** The IDs are unique and have their kind's syntax, but encode no time or worker. */
+  #newId(kind: IdKind): string {
+    const number = ++this.#lastId;
+    let id = String(number);
+    if (kind === "uuid4") id = randomUUID();
+    else if (kind === "uuid7") id = `00000000-0000-7000-8000-${number.toString(16).padStart(12, "0")}`;
+    else if (kind === "session") id = id.padStart(16, "0").replace(/.{4}\B/g, "$&-");
+    else if (!["snowflake", "segment", "timeslot"].includes(kind)) throw invalid("there is no such kind of ID");
+    this.#ids.set(`${kind}/${id}`, { kind, id });
+    return id;
+  }
+}
+
+const hyphenated = "[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}";
+const uuid = new RegExp(`^(?:[0-9a-f]{32}|(?:urn:uuid:)?${hyphenated}|\\{${hyphenated}\\})$`, "i");
+
+/** All spellings of a UUID are one request ID. */
+function canonicalId(text: string): string {
+  if (!uuid.test(text)) return text;
+  const digits = text.toLowerCase().replace(/urn:uuid:|[-{}]/g, "");
+  if (/^0+$/.test(digits)) throw invalid("the request ID is the nil UUID");
+  return digits;
+}

@@ -1,0 +1,8 @@
+// The package is built as CommonJS only. Node.js finds these names for `import` too, so both kinds
+// of module share one copy of each class, and instanceof works across them.
+export { Client } from "./client.js";
+export { RefusedError, SeqsvrError, UnavailableError } from "./errors.js";
+export { FakeClient } from "./fake.js";
+export { Space } from "./space.js";
+export { Watch } from "./watch.js";
+export type * from "./types.js";

@@ -1,0 +1,90 @@
+import { randomUUID } from "node:crypto";
+import type { Arguments } from "./backend.js";
+import type { Calls } from "./calls.js";
+import { checkCount, checkKey, checkList, checkNumber, checkText } from "./check.js";
+import type { SeqsvrError } from "./errors.js";
+import type { Advanced, AdvanceOptions, Allocation, AllocOptions, CallOptions } from "./types.js";
+import type { Difference, Key, RecordedGap } from "./types.js";
+import { Watch } from "./watch.js";
+
+/**
+ * The keys of one space. The methods for one key reject with a SeqsvrError. Those for many keys
+ * return a result or an error for each key, in order.
+ */
+export class Space {
+  readonly name: string;
+  readonly #calls: Calls;
+
+  /** @internal */
+  constructor(name: string, calls: Calls) {
+    this.name = name;
+    this.#calls = calls;
+  }
+
+  /** Allocates a key's next numbers. Concurrent calls for one key are sent in the order of the calls. */
+  alloc(key: Key, options: AllocOptions = {}): Promise<Allocation> {
+    return this.#calls.one("alloc", this.name, options, () => allocArguments(key, options));
+  }
+
+  /** Allocates for each key. A request ID applies to all of them. */
+  async allocMany(keys: Iterable<Key>, options: AllocOptions = {}): Promise<(Allocation | SeqsvrError)[]> {
+    return this.#calls.many("alloc", this.name, checkList(keys), options, (key) => allocArguments(key, options));
+  }
+
+  /** Returns the last number issued for a key, or 0. */
+  current(key: Key, options: CallOptions = {}): Promise<bigint> {
+    return this.#calls.one("current", this.name, options, () => ({ key: checkKey(key) }));
+  }
+
+  async currentMany(keys: Iterable<Key>, options: CallOptions = {}): Promise<(bigint | SeqsvrError)[]> {
+    return this.#calls.many("current", this.name, checkList(keys), options, (key) => ({ key: checkKey(key) }));
+  }
+
+  /** Compares the last number that a reader has, 0 for none, with the key's counter. */
+  diff(key: Key, last: bigint | number, options: CallOptions = {}): Promise<Difference> {
+    return this.#calls.one("diff", this.name, options, () => diffArguments([key, last]));
+  }
+
+  /** Takes pairs of a key and its last number, such as a Map or the result of Object.entries. */
+  async diffMany(
+    cursors: Iterable<readonly [Key, bigint | number]>,
+    options: CallOptions = {},
+  ): Promise<(Difference | SeqsvrError)[]> {
+    return this.#calls.many("diff", this.name, checkList(cursors), options, diffArguments);
+  }
+
+  /** Lists a key's recorded gaps in ascending order. */
+  gaps(key: Key, options: CallOptions = {}): Promise<RecordedGap[]> {
+    return this.#calls.one("gaps", this.name, options, () => ({ key: checkKey(key) }));
+  }
+
+  /** Increases a key's counter to at least `to`. */
+  advance(key: Key, to: bigint | number, options: AdvanceOptions = {}): Promise<Advanced> {
+    return this.#calls.one("advance", this.name, options, () => ({
+      key: checkKey(key),
+      shared: { to: String(checkNumber("to", to)), if_none: options.ifNone ?? false },
+    }));
+  }
+
+  /** Follows the latest numbers of some keys. */
+  watch(keys: Iterable<Key> = []): Watch {
+    return new Watch(this.name, this.#calls, keys);
+  }
+}
+
+function allocArguments(key: Key, { count = 1, requestId }: AllocOptions): Arguments {
+  return {
+    key: checkKey(key),
+    count: checkCount(count),
+    requestId: requestId === undefined ? newRequestId() : checkText("the request ID (1 to 255 bytes)", requestId, 255),
+  };
+}
+
+/** The stores keep IDs with this prefix apart, so that they never push out the application's own. */
+function newRequestId(): string {
+  return `e55e951d-007a${randomUUID().slice(13)}`;
+}
+
+function diffArguments([key, last]: readonly [Key, bigint | number]): Arguments {
+  return { key: checkKey(key), last: checkNumber("last", last) };
+}

@@ -1,0 +1,148 @@
+import { readFileSync, statSync } from "node:fs";
+import http from "node:http";
+import https from "node:https";
+import { createSecureContext, type SecureContext } from "node:tls";
+import { urlToHttpOptions } from "node:url";
+import { invalid } from "./check.js";
+import { Failure } from "./wire.js";
+
+export interface TlsFiles {
+  ca: string | undefined;
+  cert: string | undefined;
+  key: string | undefined;
+}
+
+export interface Request {
+  path: string;
+  /**
+   * Makes the body of a POST. It runs only when the connection is ready, so that a call which ends
+   * earlier is certain to have allocated nothing.
+   */
+  body?: (() => string) | undefined;
+  /** The milliseconds that the whole exchange may take, or the longest silence in a stream. */
+  timeout: number;
+  /** Takes a successful reply piece by piece. */
+  stream?: (text: string) => void;
+  signal?: AbortSignal;
+}
+
+export interface Reply {
+  status: number;
+  clusterId: string | undefined;
+  text: string;
+}
+
+/** Sends HTTP requests over kept-alive connections. */
+export class Transport {
+  readonly #http = new http.Agent({ keepAlive: true, timeout: 60_000 });
+  // A resumed TLS session would skip the check against a changed CA file.
+  readonly #https = new https.Agent({ keepAlive: true, timeout: 60_000, maxCachedSessions: 0 });
+  readonly #files: TlsFiles;
+  #version = "";
+  #context: SecureContext | undefined;
+
+  constructor(files: TlsFiles) {
+    if (!files.cert !== !files.key) throw invalid("a client certificate needs both certFile and keyFile");
+    this.#files = files;
+    try {
+      if (files.ca || files.cert) this.#loadTls();
+    } catch (error) {
+      throw invalid(`cannot load the TLS files: ${(error as Error).message}`);
+    }
+    const connect = this.#https.createConnection.bind(this.#https);
+    this.#https.createConnection = (options, callback) => {
+      try {
+        if (this.#context) this.#loadTls();
+      } catch {
+        // A rotation may have replaced only some of the files so far. The next connection tries again.
+      }
+      return connect({ ...options, secureContext: this.#context } as https.RequestOptions, callback);
+    };
+  }
+
+  /** Rejects only with a Failure. `onStream` runs when a stream begins. */
+  send(
+    url: URL,
+    headers: http.OutgoingHttpHeaders,
+    request: Request,
+    onStream: (reply: Reply) => void,
+  ): Promise<Reply> {
+    const { body, stream, timeout } = request;
+    const secure = url.protocol === "https:";
+    const { hostname, port } = urlToHttpOptions(url);
+    return new Promise((resolve, reject) => {
+      const outgoing = (secure ? https : http).request({
+        agent: secure ? this.#https : this.#http,
+        hostname,
+        port,
+        path: url.pathname.replace(/\/+$/, "") + request.path,
+        method: body ? "POST" : "GET",
+        headers,
+        signal: request.signal,
+      });
+      let sent = false;
+      let heard = 0;
+      const fail = (error: NodeJS.ErrnoException) => {
+        clearTimeout(timer);
+        outgoing.destroy();
+        reject(new Failure("unavailable", error.message || String(error.code), 0, sent));
+      };
+      // If the event loop was blocked, the reply may be waiting unread. setImmediate lets it in first.
+      const timer = setTimeout(() => {
+        const before = heard;
+        setImmediate(() => heard === before && fail(new Error(`no reply within ${timeout} ms`)));
+      }, timeout);
+      const write = () => {
+        if (outgoing.destroyed) return;
+        sent = true;
+        outgoing.end(body?.());
+      };
+      outgoing.on("error", fail);
+      outgoing.on("socket", (socket) => {
+        if (socket.connecting) socket.once(secure ? "secureConnect" : "connect", write);
+        else write();
+      });
+      outgoing.on("response", (incoming) => {
+        const clusterId = incoming.headers["seqsvr-cluster-id"] as string | undefined;
+        const reply = { status: incoming.statusCode ?? 0, clusterId, text: "" };
+        const streaming = stream !== undefined && reply.status === 200;
+        if (streaming) onStream(reply);
+        incoming.setEncoding("utf8").on("error", fail);
+        incoming.on("data", (text: string) => {
+          if (!streaming) {
+            reply.text += text;
+            return;
+          }
+          heard++;
+          timer.refresh();
+          try {
+            stream(text);
+          } catch {
+            fail(new Error("the stream is malformed"));
+          }
+        });
+        incoming.on("end", () => {
+          heard++;
+          clearTimeout(timer);
+          resolve(reply);
+        });
+      });
+    });
+  }
+
+  close(): void {
+    this.#http.destroy();
+    this.#https.destroy();
+  }
+
+  #loadTls(): void {
+    const paths = [this.#files.ca, this.#files.cert, this.#files.key];
+    const stats = paths.map((path) => (path ? statSync(path) : undefined));
+    const version = stats.map((stat) => `${stat?.ino} ${stat?.mtimeMs} ${stat?.size}`).join();
+    if (version === this.#version) return;
+    const [ca, cert, key] = paths.map((path) => (path ? readFileSync(path) : undefined));
+    if (ca && !ca.includes("-----END CERTIFICATE-----")) throw new Error(`${this.#files.ca} has no PEM certificate`);
+    this.#context = createSecureContext({ ca, cert, key });
+    this.#version = version;
+  }
+}

@@ -1,0 +1,140 @@
+import type { SeqsvrError } from "./errors.js";
+
+/** A name, or a uid. Give a uid above 2^53 as a bigint or a string. */
+export type Key = string | number | bigint;
+
+export interface ClientOptions {
+  /** The HTTP addresses of several nodes. Default: `SEQ_URLS`, or else `http://localhost:7180`. */
+  urls?: string | readonly string[] | undefined;
+  /** The token, or a function that is asked for it before each request. Default: `SEQ_TOKEN`. */
+  token?: string | (() => string) | undefined;
+  /** A PEM file of trusted certificate authorities, reread when it changes. Default: `SEQ_CA`. */
+  caFile?: string | undefined;
+  /** A PEM file with the client certificate, reread when it changes. Default: `SEQ_CERT`. */
+  certFile?: string | undefined;
+  /** A PEM file with the client certificate's key. Default: `SEQ_KEY`. */
+  keyFile?: string | undefined;
+  /** Use only the cluster with this ID. Default: `SEQ_CLUSTER_ID`, or else the first cluster that answers. */
+  clusterId?: string | undefined;
+  /** The milliseconds that a call may take, including retries. Default: 10,000. */
+  timeout?: number | undefined;
+  /** The milliseconds after which a silent node is left. It grows while all nodes fail. Default: 700. */
+  attemptTimeout?: number | undefined;
+  /** Runs after each call, in the caller's async context. Its exceptions become process warnings. */
+  onCall?: ((event: CallEvent) => unknown) | undefined;
+}
+
+export interface CallOptions {
+  /** The milliseconds that this call may take, including retries. */
+  timeout?: number | undefined;
+  /** Ends this call, and no other, with an error of the kind `cancelled`. */
+  signal?: AbortSignal | undefined;
+}
+
+export interface AllocOptions extends CallOptions {
+  /** How many consecutive numbers to allocate. Default: 1. */
+  count?: number | undefined;
+  /** Text of 1 to 255 bytes. The same key and ID get the same numbers. Default: a random UUID. */
+  requestId?: string | undefined;
+}
+
+export interface AdvanceOptions extends CallOptions {
+  /** Advance the key only if it is unused, and declare no gap. */
+  ifNone?: boolean | undefined;
+}
+
+export type IdKind = "snowflake" | "segment" | "timeslot" | "session" | "uuid4" | "uuid7";
+
+export interface IdOptions extends CallOptions {
+  /** How many IDs to generate, up to 10,000. Default: 1. */
+  count?: number | undefined;
+  /** The generator's name. IDs are unique within one kind, space and name. */
+  name?: string | undefined;
+  /** The space of names that holds the generator's counters. Default: `conv`. */
+  space?: string | undefined;
+  /** For `timeslot`: the message's time. Default: now. */
+  time?: Date | undefined;
+  /** For `session`: the message's conversation. */
+  conversation?: string | undefined;
+  /** For `segment`: the IDs are greater than this. */
+  above?: bigint | number | undefined;
+}
+
+/** A range of skipped numbers. Both ends are inclusive. */
+export interface Gap {
+  from: bigint;
+  to: bigint;
+}
+
+export interface RecordedGap extends Gap {
+  cause: string;
+}
+
+/** The numbers `first` to `last` of a key. */
+export interface Allocation {
+  key: string;
+  first: bigint;
+  last: bigint;
+  count: number;
+  /** The key's counter before this allocation. */
+  prev: bigint;
+  /** The numbers that were skipped directly before `first`, if any. */
+  gap?: Gap;
+  /** Whether an earlier attempt with the same request ID allocated these numbers. */
+  replayed: boolean;
+}
+
+/** How far a reader is behind a key's counter. */
+export interface Difference {
+  key: string;
+  last: bigint;
+  current: bigint;
+  /** How many numbers lie above `last`. */
+  missing: bigint;
+  /** How many of the missing numbers lie in gaps, or null if the gaps could not be read. */
+  inGaps: bigint | null;
+  /** How far `last` exceeds the counter. Above 0, the reader has confused two keys or clusters. */
+  ahead: bigint;
+  /** Whether the counter is above 0 only because of a restore. */
+  unused: boolean;
+}
+
+export interface Advanced {
+  key: string;
+  before: bigint;
+  current: bigint;
+  raised: boolean;
+}
+
+/** An ID with the fields that its kind has. */
+export interface ParsedId {
+  kind: IdKind;
+  id: string;
+  time?: Date;
+  worker?: number;
+  node?: number;
+  sequence?: number;
+  conversationType?: number;
+  conversation?: number;
+}
+
+/** A key's latest number, or the reason why the watch has dropped the key. */
+export type Update =
+  { key: string; current: bigint; error?: undefined } | { key: string; current?: undefined; error: SeqsvrError };
+
+export type Operation = "alloc" | "current" | "diff" | "gaps" | "advance" | "new_ids" | "parse_id";
+
+/** A finished call, for tracing and metrics. */
+export interface CallEvent {
+  operation: Operation;
+  /** Empty for the ID operations. */
+  space: string;
+  /** The number of keys. */
+  keys: number;
+  /** In milliseconds. */
+  duration: number;
+  /** The most attempts that any key took. */
+  attempts: number;
+  /** The error of the first key that failed. */
+  error: SeqsvrError | undefined;
+}

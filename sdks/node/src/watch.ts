@@ -1,0 +1,119 @@
+import type { Feed } from "./backend.js";
+import type { Calls } from "./calls.js";
+import { checkKey, checkList } from "./check.js";
+import { type SeqsvrError, UnavailableError } from "./errors.js";
+import type { Key, Update } from "./types.js";
+
+/**
+ * Yields each key's current number, and then higher ones. A slow reader gets only the latest.
+ * The watch reconnects until it is closed, and throws only if the cluster refuses it as a whole.
+ */
+export class Watch implements AsyncIterableIterator<Update> {
+  /** The highest number seen for each watched key, or -1. */
+  readonly #latest = new Map<string, bigint>();
+  readonly #unread = new Map<string, Update>();
+  readonly #feed: Feed;
+  readonly #calls: Calls;
+  readonly #stop = () => this.close();
+  #readers: (() => void)[] = [];
+  #closed = false;
+  #changed = false;
+  #failure: SeqsvrError | undefined;
+
+  /** @internal */
+  constructor(space: string, calls: Calls, keys: Iterable<Key>) {
+    if (calls.closed) throw new UnavailableError("closed", "the client is closed");
+    this.#calls = calls;
+    this.#feed = calls.backend.feed(space, {
+      has: (key) => this.#latest.has(key),
+      value: (key, current) => {
+        if (current <= (this.#latest.get(key) ?? current)) return;
+        this.#latest.set(key, current);
+        this.#push({ key, current });
+      },
+      drop: (key, error) => {
+        if (this.#latest.delete(key)) this.#push({ key, error });
+      },
+      fail: (error) => {
+        this.#failure = error;
+        this.close();
+      },
+    });
+    this.add(keys);
+    calls.open.add(this.#stop);
+  }
+
+  /** Starts to watch more keys. An invalid key yields one update with an error. */
+  add(keys: Iterable<Key>): void {
+    if (this.#closed) throw new UnavailableError("closed", "the watch is closed");
+    for (const given of checkList(keys)) {
+      try {
+        const key = checkKey(given);
+        if (this.#latest.has(key)) continue;
+        this.#latest.set(key, -1n);
+        this.#keysChanged();
+      } catch (error) {
+        this.#push({ key: String(given), error: error as SeqsvrError });
+      }
+    }
+  }
+
+  /** Stops watching some keys, and discards their unread updates. */
+  remove(keys: Iterable<Key>): void {
+    for (const key of checkList(keys)) {
+      this.#unread.delete(String(key));
+      if (this.#latest.delete(String(key))) this.#keysChanged();
+    }
+  }
+
+  /** Ends the watch, and any loop that is waiting on it. Leaving a `for await` loop does the same. */
+  close(): void {
+    this.#closed = true;
+    this.#latest.clear();
+    this.#unread.clear();
+    this.#feed.follow([]);
+    this.#calls.open.delete(this.#stop);
+    this.#wake();
+  }
+
+  async next(): Promise<IteratorResult<Update, undefined>> {
+    while (!this.#closed) {
+      const first = this.#unread.values().next();
+      if (!first.done) {
+        this.#unread.delete(first.value.key);
+        return first;
+      }
+      await new Promise<void>((resolve) => this.#readers.push(resolve));
+    }
+    if (this.#failure) throw this.#failure;
+    return { done: true, value: undefined };
+  }
+
+  return(): Promise<IteratorResult<Update, undefined>> {
+    this.close();
+    return Promise.resolve({ done: true, value: undefined });
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this;
+  }
+
+  #keysChanged(): void {
+    if (this.#changed) return;
+    this.#changed = true;
+    queueMicrotask(() => {
+      this.#changed = false;
+      this.#feed.follow([...this.#latest.keys()]);
+    });
+  }
+
+  #push(update: Update): void {
+    this.#unread.set(update.key, update);
+    this.#wake();
+  }
+
+  #wake(): void {
+    for (const wake of this.#readers) wake();
+    this.#readers = [];
+  }
+}

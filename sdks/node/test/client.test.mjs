@@ -1,0 +1,203 @@
+import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
+import { execFile } from "node:child_process";
+import { once } from "node:events";
+import process from "node:process";
+import { test } from "node:test";
+import { inspect, promisify } from "node:util";
+import { Client, RefusedError, UnavailableError } from "../dist/src/index.js";
+import { connect, mockNode, problem, reply, until } from "./mock.mjs";
+
+const answer = (response, body) => (reply(response, body), true);
+const firsts = (results) => results.map((result) => result.first ?? result.kind);
+const all = (calls) => Promise.all(calls.map((call) => call.catch((error) => error)));
+
+test("concurrent calls share a request, and a bad one fails alone", async (t) => {
+  const node = await mockNode(t);
+  const conv = connect(t, [{ url: `${node.url}/tools/seq//` }]).space("conv");
+  const bad = ["bad", "", "\ud800", 2 ** 53, undefined].map((key) => conv.alloc(key));
+  const results = await all([conv.alloc("a", { count: 3 }), conv.alloc("a"), conv.alloc(2n ** 64n - 1n), ...bad]);
+  assert.deepEqual(firsts(results), [1n, 4n, 1n, ...bad.map(() => "invalid_argument")]);
+  assert.equal(node.requests.length, 1);
+  assert.equal(node.requests[0].url, "/tools/seq/v1/alloc?numbers=string");
+  assert.deepEqual(node.requests[0].body.keys, ["bad", "a", "a", "18446744073709551615"]);
+  assert.match(node.requests[0].body.request_ids[0], /^e55e951d-007a-4\w{3}-[89ab]\w{3}-\w{12}$/);
+  await assert.rejects(conv.allocMany("abc"), RefusedError);
+  assert.deepEqual(await conv.allocMany([]), []);
+});
+
+test("a large call is split below the body limit", async (t) => {
+  const node = await mockNode(t);
+  const keys = Array.from({ length: 2500 }, (_, i) => "\x01".repeat(120) + i);
+  const results = await connect(t, [node]).space("conv").allocMany(keys);
+  assert.deepEqual(
+    results.map((result) => result.key),
+    keys,
+  );
+  assert.ok(node.requests.every((request) => request.headers["content-length"] < 256 * 1024));
+});
+
+test("calls that cannot share a request share a few connections", async (t) => {
+  const sockets = new Set();
+  const node = await mockNode(t, ({ body }, response) => {
+    sockets.add(response.socket);
+    return answer(response, { results: [{ key: body.keys[0], before: "0", current: body.to, raised: true }] });
+  });
+  const conv = connect(t, [node]).space("conv");
+  const results = await Promise.all(Array.from({ length: 100 }, (_, i) => conv.advance(`k${i}`, i)));
+  assert.ok(results.every((result, i) => result.current === BigInt(i)));
+  assert.ok(sockets.size <= 32);
+});
+
+test("a key keeps its order and its request ID across busy replies", async (t) => {
+  const later = [];
+  const node = await mockNode(t, (_, response, n) => {
+    if (n > 2) return false;
+    later.push(conv.alloc("a"));
+    return answer(
+      response,
+      n === 1 ? problem(429, "busy") : { results: [1, 2].map(() => ({ error: problem(429, "busy") })) },
+    );
+  });
+  const conv = connect(t, [node]).space("conv");
+  const first = await conv.alloc("a");
+  assert.deepEqual(firsts([first, ...(await all(later))]), [1n, 2n, 3n]);
+  assert.equal(node.requests[2].body.request_ids[0], node.requests[0].body.request_ids[0]);
+});
+
+test("a deadline or a cancellation ends only its own call", async (t) => {
+  let open;
+  const gate = new Promise((resolve) => (open = resolve));
+  const node = await mockNode(t, () => gate);
+  const conv = connect(t, [node]).space("conv");
+  const controller = new AbortController();
+  const cancelled = conv.alloc("a", { signal: controller.signal, requestId: "m1" });
+  const patient = conv.alloc("a");
+  await until(() => node.requests.length === 1);
+  await assert.rejects(conv.alloc("a", { timeout: 5 }), { kind: "unavailable", mayHaveAllocated: false });
+  controller.abort();
+  await assert.rejects(cancelled, { kind: "cancelled", mayHaveAllocated: true, requestId: "m1" });
+  await assert.rejects(conv.alloc("a", { signal: controller.signal }), { kind: "cancelled", mayHaveAllocated: false });
+  open(false);
+  assert.equal((await patient).first, 2n);
+  assert.equal((await conv.alloc("a")).first, 3n);
+});
+
+test("calls leave dead, silent and broken nodes", async (t) => {
+  const broken = await mockNode(t, (_, response) => answer(response, { results: [{}] }));
+  const [silent, good, dead] = [await mockNode(t, () => true), await mockNode(t), await mockNode(t)];
+  dead.close();
+  const conv = connect(t, [dead, silent, broken, good], { attemptTimeout: 100 }).space("conv");
+  assert.equal((await conv.alloc("a")).key, "a");
+  assert.equal(new Set([silent, broken, good].flatMap((n) => n.requests.map((r) => r.body.request_ids[0]))).size, 1);
+});
+
+test("an error says whether a number may have been allocated", async (t) => {
+  for (const [first, mayHaveAllocated] of [
+    [(response) => reply(response, problem(503, "not_ready")), false],
+    [(response) => reply(response, problem(504, "unknown_result")), true],
+    [(response) => response.writeHead(502).end("<html>"), true],
+    [(response) => response.destroy(), true],
+  ]) {
+    const node = await mockNode(t, (_, response, n) => {
+      if (n === 1) first(response);
+      else reply(response, problem(401, "unauthorized"));
+      return true;
+    });
+    await assert.rejects(connect(t, [node]).space("conv").alloc("a"), { name: "RefusedError", mayHaveAllocated });
+  }
+  const dead = await mockNode(t);
+  dead.close();
+  await assert.rejects(connect(t, [dead], { timeout: 50 }).space("conv").alloc("a"), { mayHaveAllocated: false });
+});
+
+test("a node of 0.4.0 gets old requests, and its refusal fails only the bad key", async (t) => {
+  const node = await mockNode(t, ({ body }, response) => {
+    if (body.partial || body.counts || body.timeout_ms)
+      return answer(response, problem(400, "invalid_argument", "unknown field"));
+    return body.keys.includes("bad") && answer(response, problem(400, "invalid_argument"));
+  });
+  const conv = connect(t, [node]).space("conv");
+  const results = await all([
+    conv.alloc("a", { count: 5 }),
+    ...["a", "b", "bad", "a", "c"].map((key) => conv.alloc(key)),
+  ]);
+  assert.deepEqual(firsts(results), [1n, 6n, 1n, "invalid_argument", 7n, 1n]);
+  await assert.rejects(connect(t, [node], { clusterId: "x" }).space("conv").alloc("a"), { kind: "unsupported" });
+});
+
+test("the client follows a new cluster ID unless it was given one", async (t) => {
+  let id = "before";
+  const node = await mockNode(t, ({ headers }, response) => {
+    response.setHeader("Seqsvr-Cluster-Id", id);
+    return (headers["seqsvr-cluster-id"] ?? id) !== id && answer(response, problem(421, "wrong_cluster"));
+  });
+  const [free, pinned] = [connect(t, [node]).space("conv"), connect(t, [node], { clusterId: id }).space("conv")];
+  assert.deepEqual(firsts([await free.alloc("a"), await pinned.alloc("a")]), [1n, 2n]);
+  id = "restored";
+  await assert.rejects(pinned.alloc("a"), { kind: "wrong_cluster", mayHaveAllocated: false });
+  assert.equal((await free.alloc("a")).first, 3n);
+  assert.deepEqual(
+    node.requests.slice(-2).map((r) => r.headers["seqsvr-cluster-id"]),
+    ["before", "restored"],
+  );
+});
+
+test("the token is sent, and shown nowhere", async (t) => {
+  const node = await mockNode(t, ({ headers }, response) => response.writeHead(401).end(headers.authorization));
+  const client = connect(t, [node], { token: " s3cret\n" });
+  const error = await client
+    .space("conv")
+    .alloc("a")
+    .catch((error) => error);
+  assert.equal(error.kind, "unauthorized");
+  assert.equal(node.requests[0].headers.authorization, "Bearer s3cret");
+  const hidden = (value) => !inspect(value, { depth: null, showHidden: true }).includes("s3cret");
+  assert.ok(hidden([client, client.space("conv"), client.space("conv").watch(), error]));
+  for (const options of [
+    { token: "s3cret\nx" },
+    { urls: "http://u:s3cret@a" },
+    { urls: "s3cret:7180" },
+    { urls: [] },
+    { caFile: "/missing" },
+  ]) {
+    assert.throws(
+      () => new Client(options),
+      (error) => error instanceof RefusedError && hidden(error),
+    );
+  }
+});
+
+test("the hook runs once per call in the caller's context, and may throw", async (t) => {
+  const context = new AsyncLocalStorage();
+  const events = [];
+  const onCall = ({ operation, keys, attempts, error }) => {
+    events.push([context.getStore(), operation, keys, attempts, error?.kind]);
+    if (error) throw new Error("expected by the test");
+  };
+  const conv = connect(t, [await mockNode(t)], { onCall }).space("conv");
+  const warning = once(process, "warning");
+  await Promise.all([context.run(1, () => conv.alloc("a")), context.run(2, () => conv.allocMany(["b", "bad"]))]);
+  assert.deepEqual(events, [
+    [1, "alloc", 1, 1, undefined],
+    [2, "alloc", 2, 1, "invalid_argument"],
+  ]);
+  assert.match((await warning)[0].message, /expected by the test/);
+});
+
+test("close fails the calls in flight and later ones", async (t) => {
+  const node = await mockNode(t, () => true);
+  const client = connect(t, [node]);
+  const call = client.space("conv").alloc("a");
+  await until(() => node.requests.length === 1);
+  client.close();
+  await assert.rejects(call, { kind: "closed", mayHaveAllocated: true });
+  await assert.rejects(client.space("conv").current("a"), UnavailableError);
+});
+
+test("a process with an idle client exits", async (t) => {
+  const node = await mockNode(t);
+  const script = `new (require("seqsvr").Client)().space("conv").alloc("a").then((a) => console.log(a.first))`;
+  const options = { cwd: new URL("..", import.meta.url), env: { SEQ_URLS: node.url }, timeout: 30_000 };
+  assert.equal((await promisify(execFile)(process.execPath, ["-e", script], options)).stdout, "1n\n");
+});

@@ -1,0 +1,52 @@
+import { once } from "node:events";
+import http from "node:http";
+import { text } from "node:stream/consumers";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Client } from "../dist/src/index.js";
+
+export const problem = (status, kind, detail = kind) => ({ status, kind, detail, may_have_allocated: status === 504 });
+
+export function reply(response, body) {
+  response.writeHead(body.status ?? 200).end(JSON.stringify(body));
+}
+
+/**
+ * Starts a node that allocates, and refuses the key "bad". `intercept` sees each request first, and
+ * returns a true value if it has dealt with it.
+ */
+export async function mockNode(t, intercept = () => false) {
+  const counters = new Map();
+  const requests = [];
+  const server = http.createServer(async (incoming, response) => {
+    const request = { url: incoming.url, headers: incoming.headers, body: JSON.parse((await text(incoming)) || "{}") };
+    requests.push(request);
+    if (await intercept(request, response, requests.length)) return;
+    const { keys, counts, n } = request.body;
+    const results = keys.map((key, i) => {
+      if (key === "bad") return { key, error: problem(400, "invalid_argument") };
+      const prev = counters.get(key) ?? 0;
+      const count = counts?.[i] ?? n;
+      counters.set(key, prev + count);
+      return { key, first: String(prev + 1), count: String(count), prev: String(prev), replayed: false };
+    });
+    reply(response, { results });
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const close = () => server.close().closeAllConnections();
+  t.after(close);
+  return { url: `http://127.0.0.1:${server.address().port}`, requests, close };
+}
+
+/** The long default for attempts keeps a slow machine from causing retries. */
+export function connect(t, nodes, options = {}) {
+  const client = new Client({ urls: nodes.map((node) => node.url), attemptTimeout: 10_000, ...options });
+  t.after(() => client.close());
+  return client;
+}
+
+export async function until(condition) {
+  for (let i = 0; !condition(); i++) {
+    if (i === 5000) throw new Error(`never true: ${condition}`);
+    await sleep(2);
+  }
+}
