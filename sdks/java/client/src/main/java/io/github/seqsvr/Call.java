@@ -1,0 +1,156 @@
+package io.github.seqsvr;
+
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.Future;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Function;
+import java.util.function.IntFunction;
+
+/** One public call. Its timeout or cancellation ends its own entries, and never a shared request. */
+final class Call<T> {
+    private final SeqsvrClient client;
+    private final Operation operation;
+    private final String space;
+    private final List<String> keys;
+    private final int timeoutMillis;
+    private final long started = System.nanoTime();
+    private final List<Entry> entries = new ArrayList<>();
+    private final Object[] outcomes;
+    /** The keys without an outcome, plus one until the call has been submitted. */
+    private final AtomicInteger unfinished;
+    private Runnable onFinished;
+
+    /** {@code prepare} returns the arguments for the key at an index, or throws if they are invalid. */
+    Call(SeqsvrClient client, Operation operation, String space, List<String> keys, int timeoutMillis,
+            IntFunction<Entry.Arguments> prepare) {
+        this.client = client;
+        this.operation = operation;
+        this.space = space;
+        this.keys = keys;
+        this.timeoutMillis = timeoutMillis;
+        outcomes = new Object[keys.size()];
+        unfinished = new AtomicInteger(keys.size() + 1);
+        for (int i = 0; i < keys.size(); i++) {
+            int index = i;
+            try {
+                entries.add(new Entry(operation, space, prepare.apply(i), outcome -> settle(index, outcome)));
+            } catch (RefusedException e) {
+                settle(i, e);
+            }
+        }
+    }
+
+    List<Result<T>> awaitAll() {
+        CountDownLatch finished = new CountDownLatch(1);
+        try {
+            if (Thread.interrupted()) {
+                throw new InterruptedException();
+            }
+            if (start(finished::countDown) && !finished.await(timeoutMillis, TimeUnit.MILLISECONDS)) {
+                expire();
+            }
+        } catch (InterruptedException e) {
+            abandon("cancelled", "the thread was interrupted");
+            Thread.currentThread().interrupt();
+        }
+        return conclude();
+    }
+
+    T await() {
+        Result<T> result = awaitAll().get(0);
+        if (!result.isOk()) {
+            result.error().fillInStackTrace(); // show the caller instead of the thread that read the reply
+        }
+        return result.get();
+    }
+
+    CompletableFuture<List<Result<T>>> futureAll() {
+        return future(results -> results);
+    }
+
+    CompletableFuture<T> future() {
+        return future(results -> results.get(0).get());
+    }
+
+    /** When this returns, every key has an outcome. */
+    void abandon(String kind, String message) {
+        for (Entry entry : entries) {
+            entry.abandon(kind, message);
+        }
+    }
+
+    private <R> CompletableFuture<R> future(Function<List<Result<T>>, R> pick) {
+        CompletableFuture<R> future = new CompletableFuture<>();
+        Future<?> timer = Threads.after(timeoutMillis, this::expire);
+        Runnable complete = () -> {
+            timer.cancel(false);
+            try {
+                future.complete(pick.apply(conclude()));
+            } catch (RuntimeException | Error e) {
+                future.completeExceptionally(e);
+            }
+        };
+        if (start(() -> client.callbacks.execute(complete))) {
+            future.whenComplete((value, error) -> abandon("cancelled", "the call was cancelled"));
+        } else {
+            complete.run();
+        }
+        return future;
+    }
+
+    /** Returns false if the call has finished already. Otherwise {@code whenFinished} runs later. */
+    private boolean start(Runnable whenFinished) {
+        onFinished = whenFinished;
+        client.submit(this, entries);
+        return unfinished.decrementAndGet() > 0;
+    }
+
+    private void settle(int index, Object outcome) {
+        outcomes[index] = outcome;
+        if (unfinished.decrementAndGet() == 0) {
+            onFinished.run();
+        }
+    }
+
+    private void expire() {
+        abandon("unavailable", "no node served the call within " + timeoutMillis + " ms");
+    }
+
+    @SuppressWarnings("unchecked") // Space and SeqsvrClient pair each operation with its type
+    private List<Result<T>> conclude() {
+        client.calls.remove(this);
+        List<Result<T>> results = new ArrayList<>(outcomes.length);
+        for (int i = 0; i < outcomes.length; i++) {
+            if (outcomes[i] instanceof SeqsvrException error) {
+                results.add(new Result<>(keys.get(i), null, error));
+            } else {
+                results.add(new Result<>(keys.get(i), (T) outcomes[i], null));
+            }
+        }
+        if (client.onCall != null) {
+            report(results);
+        }
+        return results;
+    }
+
+    private void report(List<Result<T>> results) {
+        Duration duration = Duration.ofNanos(System.nanoTime() - started);
+        int attempts = 0;
+        for (Entry entry : entries) {
+            attempts = Math.max(attempts, entry.attempts());
+        }
+        Optional<SeqsvrException> error = results.stream().map(Result::error).filter(Objects::nonNull).findFirst();
+        try {
+            client.onCall.accept(new CallEvent(operation.text, space, keys.size(), duration, attempts, error));
+        } catch (Throwable e) { // the caller must get its numbers, whatever the hook does
+            System.getLogger(SeqsvrClient.class.getName()).log(System.Logger.Level.WARNING, "the onCall hook failed", e);
+        }
+    }
+}

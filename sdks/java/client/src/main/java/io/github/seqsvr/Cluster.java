@@ -1,0 +1,270 @@
+package io.github.seqsvr;
+
+import java.io.ByteArrayOutputStream;
+import java.io.IOException;
+import java.io.OutputStream;
+import java.net.SocketTimeoutException;
+import java.net.URI;
+import java.net.URISyntaxException;
+import java.net.URL;
+import java.nio.charset.StandardCharsets;
+import java.util.ArrayList;
+import java.util.Deque;
+import java.util.List;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ConcurrentLinkedDeque;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.function.Consumer;
+import java.util.function.Supplier;
+
+/** Chooses nodes, and sends them requests with the client's credentials and the cluster ID. */
+final class Cluster {
+    /** Nodes accept bodies of 256 KiB. The rest is left for the fields that the keys have in common. */
+    static final int MAX_KEY_LIST_BYTES = 200_000;
+
+    static final class Node {
+        final URL url;
+        private final String prefix;
+        private final Deque<Connection> idle = new ConcurrentLinkedDeque<>();
+        private volatile long oldUntil = Long.MIN_VALUE;
+        private long avoidUntil = Long.MIN_VALUE;
+        /** The ID in the node's latest answer if it is not the expected one, "" if it cannot tell, or else null. */
+        private String otherId;
+
+        Node(URL url) {
+            this.url = url;
+            prefix = url.getPath().replaceAll("/+$", "");
+        }
+
+        /** Tells whether the node was recently found to run 0.4.0, which rejects the newer request fields. */
+        boolean isOld() {
+            return Threads.now() < oldUntil;
+        }
+    }
+
+    /**
+     * One HTTP request.
+     *
+     * @param body makes the body of a POST; null for a GET. It runs only when the connection is ready, so
+     *     that a call which ends earlier is certain to have allocated nothing.
+     * @param timeoutMillis the longest silence
+     * @param stream takes a successful reply as it arrives, or null
+     * @param onConnection gets the connection before it is used, so that another thread can close it
+     */
+    record Request(
+            String path, Supplier<String> body, int timeoutMillis, OutputStream stream, Consumer<Connection> onConnection) {}
+
+    private final List<Node> nodes = new ArrayList<>();
+    private final Set<Connection> connections = ConcurrentHashMap.newKeySet();
+    private final Tls tls;
+    private final Supplier<String> token;
+    private final int attemptTimeoutMillis;
+    private final boolean pinned;
+    // The monitor guards changes of these two fields, and each node's avoidUntil and otherId.
+    private volatile Node current;
+    private volatile String clusterId;
+    private volatile boolean closed;
+
+    Cluster(SeqsvrClient.Builder options) {
+        for (String url : options.urls) {
+            if (!url.isBlank()) {
+                nodes.add(new Node(parseUrl(url.strip(), nodes.size() + 1)));
+            }
+        }
+        if (nodes.isEmpty()) {
+            throw Check.invalid("urls is empty: give the HTTP address of at least one node");
+        }
+        current = nodes.get(ThreadLocalRandom.current().nextInt(nodes.size()));
+        String fixedToken = headerText("the token", options.token);
+        token = options.tokenSupplier == null ? () -> fixedToken : options.tokenSupplier;
+        clusterId = headerText("the cluster ID", options.clusterId);
+        pinned = !clusterId.isEmpty();
+        attemptTimeoutMillis = options.attemptTimeoutMillis;
+        tls = new Tls(options);
+    }
+
+    /** Returns the node that gets all requests until it fails. Any node serves any key. */
+    Node current() {
+        return current;
+    }
+
+    /** The time for an attempt doubles whenever all nodes have failed, so a slow cluster still serves. */
+    int attemptTimeout(int failures) {
+        return attemptTimeoutMillis << Math.min(3, failures / Math.max(3, nodes.size()));
+    }
+
+    static long backoff(int failures) {
+        int most = Math.min(200, 5 << Math.min(failures, 6));
+        return ThreadLocalRandom.current().nextInt(most / 2, most + 1);
+    }
+
+    /** Leaves a node: for longer if it gave no usable answer than if it reported a passing error. */
+    synchronized void avoid(Node node, Failure failure) {
+        node.avoidUntil = Threads.now() + (failure.status == 0 || failure.status == 421 ? 10_000 : 1000);
+        if (failure.status == 0) {
+            // The other connections have probably broken too, and each would cost a timeout to find out.
+            for (Connection idle = node.idle.poll(); idle != null; idle = node.idle.poll()) {
+                discard(idle);
+            }
+        }
+        if (node == current) {
+            current = nodes.stream().reduce((best, other) -> other.avoidUntil < best.avoidUntil ? other : best).orElseThrow();
+        }
+    }
+
+    /** Returns the body of a successful reply. */
+    String send(Node node, Request request) throws Failure {
+        boolean wasOld = node.isOld();
+        String head = head(node, request);
+        Connection connection = null;
+        boolean sent = false;
+        try {
+            connection = borrow(node);
+            request.onConnection.accept(connection);
+            connection.prepare(node.url, tls, request.timeoutMillis);
+            sent = true;
+            int status = connection.exchange(head, request.body == null ? "" : request.body.get());
+            String replyId = connection.header("seqsvr-cluster-id");
+            if (status == 200) {
+                accept(node, replyId);
+            }
+            ByteArrayOutputStream body = new ByteArrayOutputStream();
+            connection.readBody(status == 200 && request.stream != null ? request.stream : body);
+            if (request.stream == null) {
+                node.idle.push(connection);
+                connection = null;
+            }
+            String text = body.toString(StandardCharsets.UTF_8);
+            if (status != 200) {
+                throw classify(node, wasOld, request, Failure.ofReply(status, text), replyId);
+            }
+            return text;
+        } catch (SocketTimeoutException e) {
+            throw new Failure("unavailable", "no reply within " + request.timeoutMillis + " ms", 0, sent);
+        } catch (IOException e) {
+            throw new Failure("unavailable", e.toString(), 0, sent);
+        } catch (RuntimeException e) {
+            throw sent ? Failure.malformed() : new Failure("unavailable", e.toString(), 0, false);
+        } finally {
+            if (connection != null) {
+                discard(connection);
+            }
+        }
+    }
+
+    void close() {
+        closed = true;
+        connections.forEach(this::discard);
+    }
+
+    private Connection borrow(Node node) throws IOException {
+        for (Connection idle = node.idle.poll(); idle != null; idle = node.idle.poll()) {
+            if (idle.isReusable()) {
+                return idle;
+            }
+            discard(idle);
+        }
+        Connection connection = new Connection();
+        connections.add(connection);
+        if (closed) {
+            discard(connection);
+        }
+        return connection;
+    }
+
+    private void discard(Connection connection) {
+        connections.remove(connection);
+        connection.close();
+    }
+
+    private String head(Node node, Request request) throws Failure {
+        String bearer;
+        try {
+            bearer = headerText("the token", token.get());
+        } catch (Throwable e) { // the application's code must not end a thread that serves other calls
+            throw new Failure("unauthorized", "the token supplier failed: " + e, 401, false);
+        }
+        String id = clusterId;
+        return (request.body == null ? "GET " : "POST ") + node.prefix + request.path + " HTTP/1.1\r\n"
+                + "Host: " + node.url.getAuthority() + "\r\nContent-Type: application/json\r\n"
+                + (bearer.isEmpty() ? "" : "Authorization: Bearer " + bearer + "\r\n")
+                + (id.isEmpty() ? "" : "Seqsvr-Cluster-Id: " + id + "\r\n");
+    }
+
+    private synchronized void accept(Node node, String replyId) throws Failure {
+        if (pinned && replyId.isEmpty()) {
+            throw unchecked(node);
+        }
+        node.otherId = null;
+        if (clusterId.isEmpty()) {
+            clusterId = replyId;
+        }
+    }
+
+    private synchronized Failure classify(Node node, boolean wasOld, Request request, Failure failure, String replyId) {
+        if (failure.kind.equals("wrong_cluster")) {
+            return mismatch(node, failure, replyId);
+        }
+        boolean lacksRoute = request.stream != null && failure.kind.equals("not_found");
+        boolean lacksField = failure.status == 400 && failure.getMessage().contains("unknown field");
+        if (!wasOld && replyId.isEmpty() && (lacksRoute || lacksField)) {
+            if (pinned) {
+                return unchecked(node);
+            }
+            node.oldUntil = Threads.now() + 60_000;
+            return Failure.OLD_NODE;
+        }
+        node.otherId = null;
+        return failure;
+    }
+
+    private Failure unchecked(Node node) {
+        String message = node.url.getAuthority() + " cannot check the cluster ID: upgrade it to a release after 0.4.0";
+        return mismatch(node, new Failure("unsupported", message, 421, false), "");
+    }
+
+    private Failure mismatch(Node node, Failure failure, String otherId) {
+        node.otherId = otherId;
+        if (pinned) {
+            boolean isFinal = nodes.stream().allMatch(other -> other.otherId != null);
+            return isFinal ? new Failure(failure.kind, failure.getMessage(), 409, false) : failure;
+        }
+        // A restore changes the ID on all nodes. A minority is more likely another cluster at a reused address.
+        long votes = nodes.stream().filter(other -> otherId.equals(other.otherId)).count();
+        if (!otherId.isEmpty() && 2 * votes > nodes.size()) {
+            clusterId = otherId;
+            nodes.forEach(other -> other.otherId = null);
+        }
+        return failure;
+    }
+
+    /** The errors do not quote the URL, because it may hold a password. */
+    private static URL parseUrl(String text, int position) {
+        RefusedException invalid = Check.invalid("URL " + position + " is invalid: want http://HOST:PORT or https://HOST:PORT");
+        URL url;
+        try {
+            // Unlike URI, URL accepts host names with underscores, as containers often have.
+            url = new URI(new URI(text).toASCIIString()).toURL();
+        } catch (URISyntaxException | IOException | IllegalArgumentException e) {
+            throw invalid;
+        }
+        if (!url.getProtocol().matches("https?") || url.getHost().isEmpty() || url.getPort() > 65_535) {
+            throw invalid;
+        }
+        if (url.getUserInfo() != null || url.getQuery() != null || url.getRef() != null) {
+            throw Check.invalid("URL " + position + " has credentials, a query or a fragment: give a token as the token option");
+        }
+        return url;
+    }
+
+    private static String headerText(String what, String text) {
+        String stripped = text == null ? "" : text.strip();
+        for (int i = 0; i < stripped.length(); i++) {
+            if (stripped.charAt(i) < ' ' || stripped.charAt(i) > '~') {
+                throw Check.invalid(what + " has a character that is not printable ASCII");
+            }
+        }
+        return stripped;
+    }
+}

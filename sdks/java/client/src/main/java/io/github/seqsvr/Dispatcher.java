@@ -1,0 +1,174 @@
+package io.github.seqsvr;
+
+import java.util.ArrayDeque;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Queue;
+import java.util.Set;
+
+/**
+ * Coalesces entries into requests, and retries them.
+ *
+ * <p>An entry waits in the <i>line</i> of its key. A line is in exactly one state: ready in a lane, held
+ * by a request, or pausing before a retry. So a key is never in two requests, and keeps its order.
+ * A <i>lane</i> has the lines whose first entries can share a request.
+ *
+ * <p>The monitor guards the lines and lanes. A job belongs to the thread that holds its line.
+ */
+final class Dispatcher implements Backend {
+    private static final int MAX_REQUESTS = 32;
+    private static final int REQUESTS_PER_LANE = 2;
+
+    private record Line(Object name, Queue<Job> jobs) {}
+
+    private record LineName(Operation operation, String space, String key) {}
+
+    /** Retries have their own lanes, so that keys which are unavailable do not hold up the others. */
+    private record LaneName(Job.Group group, int limit, boolean retry) {}
+
+    private static final class Lane {
+        final LaneName name;
+        final Queue<Line> ready = new ArrayDeque<>();
+        int requests;
+
+        Lane(LaneName name) {
+            this.name = name;
+        }
+    }
+
+    /** The lines that a request holds, and those of their jobs that it carries. */
+    private record Batch(Lane lane, List<Line> lines, List<Job> jobs) {}
+
+    private final Cluster cluster;
+    private final Map<Object, Line> lines = new HashMap<>();
+    private final Map<LaneName, Lane> lanes = new HashMap<>();
+    /** The lanes that can send a request now, in the order in which they get their turn. */
+    private final Set<Lane> runnable = new LinkedHashSet<>();
+    private int workers;
+    /** How many of the workers are about to take a batch. */
+    private int taking;
+
+    Dispatcher(Cluster cluster) {
+        this.cluster = cluster;
+    }
+
+    @Override
+    public synchronized void submit(List<Entry> entries) {
+        for (Entry entry : entries) {
+            // A key's writes share a line, and reads do not wait for them. ID calls share nothing.
+            Operation operation = entry.operation == Operation.ADVANCE ? Operation.ALLOC : entry.operation;
+            Object name = operation.hasKeys() ? new LineName(operation, entry.space, entry.args.key()) : entry;
+            Line line = lines.get(name);
+            if (line == null) {
+                line = new Line(name, new ArrayDeque<>(2));
+                lines.put(name, line);
+                line.jobs.add(new Job(entry));
+                release(line);
+            } else {
+                line.jobs.add(new Job(entry));
+            }
+        }
+    }
+
+    @Override
+    public Feed feed(String space, Watch watch) {
+        return new StreamFeed(cluster, space, watch);
+    }
+
+    @Override
+    public void close() {
+        cluster.close();
+    }
+
+    /** Puts a line into the lane of its first unfinished job, or forgets it. */
+    private synchronized void release(Line line) {
+        while (!line.jobs.isEmpty() && line.jobs.element().entry.isDone()) {
+            line.jobs.remove();
+        }
+        Job head = line.jobs.peek();
+        if (head == null) {
+            lines.remove(line.name);
+            return;
+        }
+        Lane lane = lanes.computeIfAbsent(new LaneName(head.group, head.limit, head.failures > 0), Lane::new);
+        lane.ready.add(line);
+        schedule(lane);
+    }
+
+    private void schedule(Lane lane) {
+        if (!lane.ready.isEmpty() && lane.requests < REQUESTS_PER_LANE) {
+            runnable.add(lane);
+        } else if (lane.requests == 0) {
+            lanes.remove(lane.name);
+        }
+        if (!runnable.isEmpty() && taking == 0 && workers < MAX_REQUESTS) {
+            workers++;
+            taking++;
+            Threads.POOL.execute(this::work);
+        }
+    }
+
+    private void work() {
+        for (Batch batch = take(); batch != null; batch = take()) {
+            int failures = new Attempt(cluster, batch.jobs).run();
+            finish(batch, failures);
+        }
+    }
+
+    /** Takes as many jobs of the next lane as fit in a request. Null ends the worker. */
+    private synchronized Batch take() {
+        taking--;
+        if (runnable.isEmpty()) {
+            workers--;
+            return null;
+        }
+        Lane lane = runnable.iterator().next();
+        runnable.remove(lane);
+        lane.requests++;
+        Batch batch = new Batch(lane, new ArrayList<>(), new ArrayList<>());
+        int bytes = 0;
+        while (!lane.ready.isEmpty() && hasRoom(batch, bytes)) {
+            Line line = lane.ready.remove();
+            batch.lines.add(line);
+            for (Job job : line.jobs) {
+                if (!job.group.equals(lane.name.group) || !hasRoom(batch, bytes)) {
+                    break;
+                }
+                if (!job.entry.isDone()) {
+                    batch.jobs.add(job);
+                    bytes += job.size();
+                }
+            }
+        }
+        schedule(lane);
+        return batch;
+    }
+
+    private static boolean hasRoom(Batch batch, int bytes) {
+        return batch.jobs.size() < batch.lane.name.limit && bytes < Cluster.MAX_KEY_LIST_BYTES;
+    }
+
+    private synchronized void finish(Batch batch, int failures) {
+        taking++;
+        List<Line> pausing = new ArrayList<>();
+        for (Line line : batch.lines) {
+            if (failures > 0 && line.jobs.stream().anyMatch(job -> job.failures > 0 && !job.entry.isDone())) {
+                pausing.add(line);
+            } else {
+                release(line);
+            }
+        }
+        if (!pausing.isEmpty()) {
+            Threads.after(Cluster.backoff(failures), () -> releaseAll(pausing));
+        }
+        batch.lane.requests--;
+        schedule(batch.lane);
+    }
+
+    private synchronized void releaseAll(List<Line> paused) {
+        paused.forEach(this::release);
+    }
+}

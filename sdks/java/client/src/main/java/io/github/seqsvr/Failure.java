@@ -1,0 +1,50 @@
+package io.github.seqsvr;
+
+/** Why an attempt failed, for the whole request or for one key. */
+final class Failure extends Exception {
+    /** The node runs 0.4.0 and has done nothing. The request can be sent again at once, in the old form. */
+    static final Failure OLD_NODE = new Failure("unsupported", "the node runs release 0.4.0", 0, false);
+
+    private static final long serialVersionUID = 1;
+
+    final String kind;
+    /** The HTTP status, or 0 if no usable reply came. */
+    final int status;
+    /** Whether the attempt may have taken effect. */
+    final boolean uncertain;
+
+    Failure(String kind, String message, int status, boolean uncertain) {
+        super(message, null, false, false);
+        this.kind = kind;
+        this.status = status;
+        this.uncertain = uncertain;
+    }
+
+    static Failure of(Json problem) {
+        String remedy = problem.has("remedy") && !problem.text("remedy").isEmpty() ? " (" + problem.text("remedy") + ")" : "";
+        int status = (int) problem.number("status");
+        return new Failure(problem.text("kind"), problem.text("detail") + remedy, status, problem.flag("may_have_allocated"));
+    }
+
+    /** Reads an error reply. A body that is not seqsvr's stays out of the message, as it may echo the token. */
+    static Failure ofReply(int status, String body) {
+        try {
+            return of(Json.parse(body));
+        } catch (RuntimeException e) {
+            String kind = status == 401 || status == 403 ? "unauthorized" : "unexpected_reply";
+            return new Failure(kind, "HTTP status " + status + " without a seqsvr error: check the URL", status, status >= 500);
+        }
+    }
+
+    static Failure malformed() {
+        return new Failure("unavailable", "the reply is malformed", 0, true);
+    }
+
+    boolean retryable() {
+        return status >= 500 || status == 0 || status == 408 || status == 421 || status == 429;
+    }
+
+    RefusedException refusal() {
+        return new RefusedException(kind, getMessage());
+    }
+}

@@ -1,0 +1,201 @@
+package io.github.seqsvr;
+
+import java.nio.charset.StandardCharsets;
+import java.util.ArrayDeque;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.OptionalLong;
+import java.util.Queue;
+import java.util.Set;
+import java.util.UUID;
+import java.util.regex.Pattern;
+
+/** The backend of the fake. */
+final class Memory implements Backend {
+    private static final String HYPHENATED = "[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}";
+    private static final Pattern UUID_TEXT =
+            Pattern.compile("(?i)[0-9a-f]{32}|(?:urn:uuid:)?" + HYPHENATED + "|\\{" + HYPHENATED + "\\}");
+
+    private final Map<List<String>, Counter> counters = new HashMap<>();
+    private final Queue<List<SeqsvrException>> failures = new ArrayDeque<>();
+    private final Map<String, ParsedId> ids = new HashMap<>();
+    private int failuresUsed;
+    private long lastId;
+
+    @Override
+    public synchronized void submit(List<Entry> entries) {
+        SeqsvrException failure = nextFailure();
+        for (Entry entry : entries) {
+            entry.beginAttempt();
+            try {
+                entry.finish(failure == null ? serve(entry) : failure);
+            } catch (RefusedException e) {
+                entry.refuse(e.kind(), e.getMessage());
+            }
+        }
+    }
+
+    @Override
+    public Feed feed(String space, Watch watch) {
+        return () -> follow(space, watch);
+    }
+
+    @Override
+    public void close() {}
+
+    synchronized void skip(String space, String key, long count) {
+        Counter counter = counter(space, key);
+        counter.advance(Math.addExact(counter.current, count), "skipped by the test");
+    }
+
+    synchronized void fail(SeqsvrException error, int times) {
+        failures.add(Collections.nCopies(times, error));
+    }
+
+    private SeqsvrException nextFailure() {
+        List<SeqsvrException> repeated = failures.peek();
+        if (repeated == null) {
+            return null;
+        }
+        failuresUsed++;
+        if (failuresUsed == repeated.size()) {
+            failures.remove();
+            failuresUsed = 0;
+        }
+        return repeated.get(0);
+    }
+
+    private synchronized void follow(String space, Watch watch) {
+        counters.values().forEach(counter -> counter.watches.remove(watch));
+        for (String key : watch.keys()) {
+            try {
+                Counter counter = counter(space, key);
+                counter.watches.add(watch);
+                watch.value(key, counter.current);
+            } catch (RefusedException e) {
+                watch.drop(key, e);
+            }
+        }
+    }
+
+    private Counter counter(String space, String key) {
+        if (key.getBytes(StandardCharsets.UTF_8).length > 128) {
+            throw Check.invalid("the key is too long: want 1 to 128 bytes");
+        }
+        return counters.computeIfAbsent(List.of(space, key), name -> new Counter(key));
+    }
+
+    private Object serve(Entry entry) {
+        Entry.Arguments args = entry.args;
+        Counter counter = entry.operation.hasKeys() ? counter(entry.space, args.key()) : null;
+        return switch (entry.operation) {
+            case ALLOC -> counter.alloc(args.count(), canonicalId(args.requestId()));
+            case CURRENT -> counter.current;
+            case DIFF -> counter.diff(args.last());
+            case GAPS -> List.copyOf(counter.gaps);
+            case ADVANCE -> {
+                long to = (Long) args.shared().get("to");
+                boolean ifNone = (Boolean) args.shared().get("if_none");
+                yield ifNone ? counter.advance(counter.current == 0 ? to : 0, null) : counter.advance(to, "advance");
+            }
+            case NEW_IDS -> newIds(IdKind.valueOf(args.key().toUpperCase(Locale.ROOT)), args.shared());
+            case PARSE_ID -> Objects.requireNonNullElse(ids.get(args.key()), Check.invalid("the fake has not generated this ID"));
+        };
+    }
+
+    /** The IDs are unique and have their kind's syntax, but encode no time or worker. */
+    private List<String> newIds(IdKind kind, Map<String, Object> options) {
+        lastId = Math.max(lastId, (Long) options.getOrDefault("above", 0L));
+        List<String> made = new ArrayList<>();
+        while (made.size() < (Integer) options.get("count")) {
+            lastId++;
+            String id = switch (kind) {
+                case UUID4 -> UUID.randomUUID().toString();
+                case UUID7 -> new UUID(0x7000, Long.MIN_VALUE | lastId).toString();
+                case SESSION -> String.format("%016X", lastId).replaceAll(".{4}\\B", "$0-");
+                default -> Long.toString(lastId);
+            };
+            ids.put(kind.text() + "/" + id, new ParsedId(kind, id, null, null, null, null, null, null));
+            made.add(id);
+        }
+        return made;
+    }
+
+    /** All spellings of a UUID are one request ID. */
+    private static String canonicalId(String text) {
+        if (!UUID_TEXT.matcher(text).matches()) {
+            return text;
+        }
+        String digits = text.toLowerCase(Locale.ROOT).replaceAll("urn:uuid:|[-{}]", "");
+        if (digits.matches("0+")) {
+            throw Check.invalid("the request ID is the nil UUID");
+        }
+        return digits;
+    }
+
+    private static final class Counter {
+        private final String key;
+        private final List<Gap> gaps = new ArrayList<>();
+        private final Set<Watch> watches = new HashSet<>();
+        private final Map<String, Allocation> requests = new HashMap<>();
+        private long current;
+
+        Counter(String key) {
+            this.key = key;
+        }
+
+        Allocation alloc(int count, String requestId) {
+            Allocation earlier = requests.get(requestId);
+            if (earlier != null && earlier.count() != count) {
+                throw Check.invalid("the request ID was used with another count");
+            }
+            if (earlier != null) {
+                return new Allocation(key, earlier.first(), count, earlier.prev(), earlier.gap(), true);
+            }
+            if (count > Long.MAX_VALUE - current) {
+                throw new RefusedException("exhausted", "the counter would exceed 2^63-1");
+            }
+            Optional<Gap> gap = trailingGap().map(found -> new Gap(found.from(), found.to(), ""));
+            Allocation allocation = new Allocation(key, current + 1, count, current, gap, false);
+            requests.put(requestId, allocation);
+            set(allocation.last());
+            return allocation;
+        }
+
+        /** Declares a gap, unless the cause is null. */
+        Advanced advance(long to, String cause) {
+            long before = current;
+            if (to > before) {
+                if (cause != null) {
+                    Optional<Gap> adjacent = trailingGap();
+                    adjacent.ifPresent(gaps::remove);
+                    gaps.add(new Gap(adjacent.map(Gap::from).orElse(before + 1), to, cause));
+                }
+                set(to);
+            }
+            return new Advanced(key, before, current, to > before);
+        }
+
+        Difference diff(long last) {
+            long inGaps = gaps.stream().mapToLong(gap -> Math.max(0, gap.to() - Math.max(last, gap.from() - 1))).sum();
+            long missing = Math.max(0, current - last);
+            return new Difference(key, last, current, missing, OptionalLong.of(inGaps), Math.max(0, last - current), false);
+        }
+
+        private Optional<Gap> trailingGap() {
+            return gaps.stream().filter(gap -> gap.to() == current).findAny();
+        }
+
+        private void set(long value) {
+            current = value;
+            watches.forEach(watch -> watch.value(key, value));
+        }
+    }
+}

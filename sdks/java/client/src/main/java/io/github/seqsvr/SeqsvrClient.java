@@ -1,0 +1,201 @@
+package io.github.seqsvr;
+
+import java.net.URLEncoder;
+import java.nio.charset.StandardCharsets;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.Executor;
+import java.util.function.Consumer;
+import java.util.function.Supplier;
+import javax.net.ssl.SSLContext;
+
+/**
+ * A client of one cluster. It is thread-safe: share it within a process, so that concurrent calls
+ * share requests. It connects on first use, and its threads do not keep the JVM alive.
+ */
+public class SeqsvrClient implements AutoCloseable {
+    final Backend backend;
+    final Consumer<CallEvent> onCall;
+    final Executor callbacks = new Threads.Callbacks();
+    final Set<Call<?>> calls = ConcurrentHashMap.newKeySet();
+    final Set<Watch> watches = ConcurrentHashMap.newKeySet();
+    volatile boolean closed;
+    private final int timeoutMillis;
+
+    SeqsvrClient(Builder options, Backend backend) {
+        this.backend = backend;
+        onCall = options.onCall;
+        timeoutMillis = options.timeoutMillis;
+    }
+
+    /** Returns a client configured by the environment variables that {@link Builder} names. */
+    public static SeqsvrClient create() {
+        return builder().build();
+    }
+
+    public static Builder builder() {
+        return new Builder();
+    }
+
+    /** Returns the keys of a space, such as conv or uid. */
+    public Space space(String name) {
+        return new Space(new AsyncSpace(this, Check.text("the space name", name), timeoutMillis));
+    }
+
+    /** Generates one globally unique ID. */
+    public String newId(IdKind kind) {
+        return newIds(kind, IdOptions.count(1)).get(0);
+    }
+
+    /** Generates globally unique IDs. */
+    public List<String> newIds(IdKind kind, IdOptions options) {
+        return newIdsCall(kind, options).await();
+    }
+
+    public CompletableFuture<List<String>> newIdsAsync(IdKind kind, IdOptions options) {
+        return newIdsCall(kind, options).future();
+    }
+
+    /** Validates an ID and decodes its fields. */
+    public ParsedId parseId(IdKind kind, String id) {
+        return parseIdCall(kind, id).await();
+    }
+
+    public CompletableFuture<ParsedId> parseIdAsync(IdKind kind, String id) {
+        return parseIdCall(kind, id).future();
+    }
+
+    /** Closes the connections. Unfinished calls fail with the kind closed, and watches end. */
+    @Override
+    public void close() {
+        closed = true;
+        calls.forEach(call -> call.abandon("closed", "the client is closed"));
+        watches.forEach(Watch::close);
+        backend.close();
+    }
+
+    void submit(Call<?> call, List<Entry> entries) {
+        calls.add(call); // before the check, so that a concurrent close cannot miss the call
+        if (closed) {
+            call.abandon("closed", "the client is closed");
+        } else if (!entries.isEmpty()) {
+            backend.submit(entries);
+        }
+    }
+
+    private Call<List<String>> newIdsCall(IdKind kind, IdOptions options) {
+        return new Call<>(this, Operation.NEW_IDS, "", List.of(""), timeoutMillis,
+                i -> new Entry.Arguments(kind.text(), options.fields));
+    }
+
+    private Call<ParsedId> parseIdCall(IdKind kind, String id) {
+        return new Call<>(this, Operation.PARSE_ID, "", List.of(""), timeoutMillis, i -> {
+            String segment = URLEncoder.encode(Check.text("the ID", id), StandardCharsets.UTF_8);
+            return new Entry.Arguments(kind.text() + "/" + segment.replace("+", "%20").replace(".", "%2E"), Map.of());
+        });
+    }
+
+    /** The options of a client. Those that are not set come from the environment. */
+    public static final class Builder {
+        List<String> urls = List.of(Objects.requireNonNullElse(env("SEQ_URLS"), "http://localhost:7180").split(","));
+        String token = env("SEQ_TOKEN");
+        Supplier<String> tokenSupplier;
+        Path caFile = envPath("SEQ_CA");
+        Path certFile = envPath("SEQ_CERT");
+        Path keyFile = envPath("SEQ_KEY");
+        SSLContext sslContext;
+        String clusterId = env("SEQ_CLUSTER_ID");
+        int timeoutMillis = 10_000;
+        int attemptTimeoutMillis = 700;
+        Consumer<CallEvent> onCall;
+
+        Builder() {}
+
+        /** Sets the HTTP addresses of several nodes. The default is SEQ_URLS, or else http://localhost:7180. */
+        public Builder urls(List<String> urls) {
+            this.urls = List.copyOf(urls);
+            return this;
+        }
+
+        public Builder urls(String... urls) {
+            return urls(List.of(urls));
+        }
+
+        /** Sets the token. The default is SEQ_TOKEN. */
+        public Builder token(String token) {
+            this.token = token;
+            tokenSupplier = null;
+            return this;
+        }
+
+        /** Sets a function that is asked for the token before each request. It should not block. */
+        public Builder tokenSupplier(Supplier<String> tokenSupplier) {
+            this.tokenSupplier = tokenSupplier;
+            token = null;
+            return this;
+        }
+
+        /** Sets a PEM file of trusted certificate authorities, which is reread when it changes. The default is SEQ_CA. */
+        public Builder caFile(Path caFile) {
+            this.caFile = caFile;
+            return this;
+        }
+
+        /** Sets the PEM files of a client certificate, which are reread too. The defaults are SEQ_CERT and SEQ_KEY. */
+        public Builder clientCertificate(Path certFile, Path keyFile) {
+            this.certFile = certFile;
+            this.keyFile = keyFile;
+            return this;
+        }
+
+        /** Uses this context, as from a key store, instead of any PEM files. */
+        public Builder sslContext(SSLContext sslContext) {
+            this.sslContext = sslContext;
+            return this;
+        }
+
+        /** Uses only the cluster with this ID. The default is SEQ_CLUSTER_ID, or else the first cluster that answers. */
+        public Builder clusterId(String clusterId) {
+            this.clusterId = clusterId;
+            return this;
+        }
+
+        /** Sets how long a call may take, including retries. The default is 10 s. */
+        public Builder timeout(Duration timeout) {
+            timeoutMillis = Check.millis("timeout", timeout);
+            return this;
+        }
+
+        /** Sets the silence after which a node is left. It grows while all nodes fail. The default is 700 ms. */
+        public Builder attemptTimeout(Duration attemptTimeout) {
+            attemptTimeoutMillis = Check.millis("attemptTimeout", attemptTimeout);
+            return this;
+        }
+
+        /** Sets a hook that runs after each call, on the caller's thread if the call blocks. Its exceptions are logged. */
+        public Builder onCall(Consumer<CallEvent> onCall) {
+            this.onCall = onCall;
+            return this;
+        }
+
+        /** Checks the options and reads the TLS files. It throws a RefusedException if any is invalid. */
+        public SeqsvrClient build() {
+            return new SeqsvrClient(this, new Dispatcher(new Cluster(this)));
+        }
+
+        private static String env(String name) {
+            String value = System.getenv(name);
+            return value == null || value.isBlank() ? null : value.strip();
+        }
+
+        private static Path envPath(String name) {
+            return env(name) == null ? null : Path.of(env(name));
+        }
+    }
+}

@@ -1,0 +1,103 @@
+package io.github.seqsvr;
+
+import java.util.ArrayDeque;
+import java.util.Queue;
+import java.util.concurrent.Executor;
+import java.util.concurrent.Future;
+import java.util.concurrent.ScheduledThreadPoolExecutor;
+import java.util.concurrent.SynchronousQueue;
+import java.util.concurrent.ThreadFactory;
+import java.util.concurrent.ThreadPoolExecutor;
+import java.util.concurrent.TimeUnit;
+
+/** The threads of all clients. They are daemons, and end when they are idle. */
+final class Threads {
+    static final Executor POOL =
+            new ThreadPoolExecutor(0, Integer.MAX_VALUE, 10, TimeUnit.SECONDS, new SynchronousQueue<>(), named("seqsvr"));
+
+    private static final ScheduledThreadPoolExecutor TIMER = new ScheduledThreadPoolExecutor(1, named("seqsvr-timer"));
+
+    static {
+        TIMER.setRemoveOnCancelPolicy(true);
+        TIMER.setKeepAliveTime(10, TimeUnit.SECONDS);
+        TIMER.allowCoreThreadTimeOut(true);
+    }
+
+    private Threads() {}
+
+    /** Runs a task later. It must not block, or run the application's code. */
+    static Future<?> after(long millis, Runnable task) {
+        return TIMER.schedule(task, millis, TimeUnit.MILLISECONDS);
+    }
+
+    /** Returns monotonic time in milliseconds. */
+    static long now() {
+        return System.nanoTime() / 1_000_000;
+    }
+
+    private static ThreadFactory named(String name) {
+        return task -> {
+            Thread thread = new Thread(null, task, name, 0, false);
+            thread.setDaemon(true);
+            return thread;
+        };
+    }
+
+    /**
+     * Runs the application's callbacks. One thread runs them in order, which is cheapest. While they
+     * queue up, as behind one that blocks, it gets helpers.
+     */
+    static final class Callbacks implements Executor {
+        private static final int PATIENCE_MILLIS = 5;
+        private static final int MAX_THREADS = 256;
+
+        private record Task(Runnable body, long queuedAt) {}
+
+        private final Queue<Task> queue = new ArrayDeque<>();
+        private int threads;
+        private boolean checkScheduled;
+
+        @Override
+        public synchronized void execute(Runnable body) {
+            queue.add(new Task(body, now()));
+            if (threads == 0) {
+                addThread();
+            }
+            if (!checkScheduled) {
+                checkScheduled = true;
+                after(PATIENCE_MILLIS, this::check);
+            }
+        }
+
+        private synchronized void check() {
+            checkScheduled = !queue.isEmpty();
+            if (!checkScheduled) {
+                return;
+            }
+            if (now() - queue.element().queuedAt >= PATIENCE_MILLIS) {
+                int helpers = Math.min(Math.min(threads, queue.size()), MAX_THREADS - threads);
+                for (int i = 0; i < helpers; i++) {
+                    addThread();
+                }
+            }
+            after(PATIENCE_MILLIS, this::check);
+        }
+
+        private void addThread() {
+            threads++;
+            POOL.execute(() -> {
+                for (Task task = next(); task != null; task = next()) {
+                    task.body.run();
+                    Thread.interrupted(); // one callback's interrupt must not reach the next
+                }
+            });
+        }
+
+        private synchronized Task next() {
+            if (queue.isEmpty()) {
+                threads--;
+            }
+            return queue.poll();
+        }
+    }
+}

@@ -1,0 +1,166 @@
+package io.github.seqsvr;
+
+import java.time.Duration;
+import java.util.Collection;
+import java.util.Iterator;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
+import java.util.function.Consumer;
+import java.util.stream.Stream;
+
+/**
+ * Yields each key's current number, and then higher ones. A slow reader gets only the latest. A key
+ * that cannot be watched yields one result with an error, and is removed. The watch reconnects until
+ * it is closed, and throws only if the cluster refuses it as a whole. It is thread-safe.
+ */
+public final class Watch implements Iterable<Result<Long>>, AutoCloseable {
+    private final SeqsvrClient client;
+    /** The feed calls this object with its own lock held, so it is never called with this object's. */
+    private final Backend.Feed feed;
+    /** The highest number seen for each watched key, or -1. */
+    private final Map<String, Long> latest = new LinkedHashMap<>();
+    private final Map<String, Result<Long>> unread = new LinkedHashMap<>();
+    private boolean closed;
+    private SeqsvrException failure;
+
+    Watch(SeqsvrClient client, String space, Collection<String> keys) {
+        this.client = client;
+        feed = client.backend.feed(space, this);
+        client.watches.add(this); // before the check, so that a concurrent close cannot miss the watch
+        if (client.closed) {
+            close();
+        }
+        add(keys);
+    }
+
+    /** Starts to watch more keys. */
+    public void add(Collection<String> keys) {
+        boolean changed = false;
+        synchronized (this) {
+            if (closed) {
+                throw new UnavailableException("closed", "the watch or its client is closed");
+            }
+            for (String key : keys) {
+                try {
+                    changed |= latest.putIfAbsent(Check.key(key), -1L) == null;
+                } catch (RefusedException e) {
+                    push(new Result<>(key, null, e));
+                }
+            }
+        }
+        if (changed) {
+            feed.keysChanged();
+        }
+    }
+
+    /** Stops watching some keys, and discards their unread updates. */
+    public void remove(Collection<String> keys) {
+        boolean changed = false;
+        synchronized (this) {
+            for (String key : keys) {
+                unread.remove(key);
+                changed |= latest.remove(key) != null;
+            }
+        }
+        if (changed) {
+            feed.keysChanged();
+        }
+    }
+
+    /** Waits for the next update. The result is empty after the timeout, or if the watch is closed. */
+    public Optional<Result<Long>> poll(Duration timeout) throws InterruptedException {
+        return Optional.ofNullable(take(TimeUnit.NANOSECONDS.convert(timeout)));
+    }
+
+    /** Returns an iterator that blocks until there is an update or the watch is closed. */
+    @Override
+    public Iterator<Result<Long>> iterator() {
+        return Stream.generate(this::takeOrCancel).takeWhile(Objects::nonNull).iterator();
+    }
+
+    /**
+     * Passes the updates to a listener, on a thread of its own. The future completes when the watch
+     * ends. If the listener throws or the future is cancelled, the watch is closed.
+     */
+    public CompletableFuture<Void> listen(Consumer<Result<Long>> listener) {
+        CompletableFuture<Void> ended = CompletableFuture.runAsync(() -> forEach(listener), Threads.POOL);
+        ended.whenComplete((value, error) -> close());
+        return ended;
+    }
+
+    /** Ends the watch, and wakes the threads that are waiting on it. */
+    @Override
+    public void close() {
+        synchronized (this) {
+            closed = true;
+            latest.clear();
+            unread.clear();
+            notifyAll();
+        }
+        client.watches.remove(this);
+        feed.keysChanged();
+    }
+
+    /** Returns the keys that are being watched. */
+    public synchronized List<String> keys() {
+        return List.copyOf(latest.keySet());
+    }
+
+    synchronized boolean isEmpty() {
+        return latest.isEmpty();
+    }
+
+    synchronized boolean has(String key) {
+        return latest.containsKey(key);
+    }
+
+    synchronized void value(String key, long current) {
+        if (current > latest.getOrDefault(key, current)) {
+            latest.put(key, current);
+            push(new Result<>(key, current, null));
+        }
+    }
+
+    synchronized void drop(String key, SeqsvrException error) {
+        if (latest.remove(key) != null) {
+            push(new Result<>(key, null, error));
+        }
+    }
+
+    void fail(SeqsvrException error) {
+        synchronized (this) {
+            failure = closed ? failure : error;
+        }
+        close();
+    }
+
+    private void push(Result<Long> update) {
+        unread.put(update.key(), update);
+        notifyAll();
+    }
+
+    private Result<Long> takeOrCancel() {
+        try {
+            return take(Long.MAX_VALUE);
+        } catch (InterruptedException e) {
+            Thread.currentThread().interrupt();
+            throw new UnavailableException("cancelled", "the thread was interrupted");
+        }
+    }
+
+    private synchronized Result<Long> take(long nanos) throws InterruptedException {
+        long start = System.nanoTime();
+        for (long left = nanos; unread.isEmpty() && !closed && left > 0; left = nanos - (System.nanoTime() - start)) {
+            TimeUnit.NANOSECONDS.timedWait(this, left);
+        }
+        if (failure != null) {
+            throw failure;
+        }
+        return unread.isEmpty() ? null : unread.remove(unread.keySet().iterator().next());
+    }
+}

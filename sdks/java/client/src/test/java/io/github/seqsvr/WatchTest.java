@@ -1,0 +1,105 @@
+package io.github.seqsvr;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.IOException;
+import java.time.Duration;
+import java.util.HashSet;
+import java.util.Iterator;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.stream.Collectors;
+import java.util.stream.IntStream;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+
+@Timeout(value = 60, threadMode = Timeout.ThreadMode.SEPARATE_THREAD)
+class WatchTest {
+    private static String event(String key, long current) {
+        return "data: " + Json.write(Map.of("key", key, "current", current)) + "\n\n";
+    }
+
+    private static String failed(String key, int status, String kind) {
+        return "event: problem\ndata: " + Json.write(Map.of("key", key, "error", MockNode.problem(status, kind))) + "\n\n";
+    }
+
+    private static boolean currentValues(MockNode.Request request) throws IOException {
+        return request.stream(200, request.keys().stream()
+                .map(key -> key.equals("bad") ? failed(key, 400, "invalid_argument") : event(key, 0))
+                .collect(Collectors.joining()));
+    }
+
+    @Test
+    void aWatchReconnectsAndNeverGoesBack() throws Exception {
+        CompletableFuture<Void> firstRead = new CompletableFuture<>();
+        MockNode.Interceptor streams = request -> {
+            if (!firstRead.isDone()) {
+                return request.stream(200, event("a", 5)); // and then silence
+            }
+            return request.n() < 4 ? request.reply(200, event("a", 4)) : request.stream(200, event("a", Long.MAX_VALUE));
+        };
+        try (MockNode node = new MockNode(streams)) {
+            var updates = node.space(node.options().attemptTimeout(Duration.ofMillis(200))).watch(List.of("a")).iterator();
+            assertEquals(5, updates.next().get());
+            firstRead.complete(null);
+            assertEquals(Long.MAX_VALUE, updates.next().get());
+        }
+    }
+
+    @Test
+    void keysCanChangeAndCloseEndsAnIdleWatch() throws Exception {
+        try (MockNode node = new MockNode(WatchTest::currentValues)) {
+            Watch watch = node.space().watch(List.of("a", "bad"));
+            Iterator<Result<Long>> updates = watch.iterator();
+            assertEquals(new Result<>("a", 0L, null), updates.next());
+            assertEquals("invalid_argument", updates.next().error().kind());
+            watch.remove(List.of("a"));
+            watch.add(List.of("b"));
+            assertEquals(new Result<>("b", 0L, null), updates.next());
+            assertEquals(List.of("b"), node.requests.get(node.requests.size() - 1).keys());
+            assertTrue(watch.poll(Duration.ofMillis(1)).isEmpty());
+            CompletableFuture<Void> ended = watch.listen(update -> {});
+            watch.close();
+            assertNull(ended.join());
+        }
+    }
+
+    @Test
+    void keysAboveTheBodyLimitTakeSeveralStreams() throws Exception {
+        try (MockNode node = new MockNode(WatchTest::currentValues)) {
+            Set<String> keys = new HashSet<>(IntStream.range(0, 3000).mapToObj(i -> "k".repeat(100) + i).toList());
+            Iterator<Result<Long>> updates = node.space().watch(keys).iterator();
+            while (!keys.isEmpty()) {
+                assertTrue(keys.remove(updates.next().key()));
+            }
+            assertEquals(2, node.requests.size());
+        }
+    }
+
+    @Test
+    void aRefusalEndsTheWatch() throws Exception {
+        try (MockNode node = new MockNode(request -> request.refuse(401, "unauthorized"))) {
+            Watch watch = node.space().watch(List.of("a"));
+            assertEquals("unauthorized", assertThrows(RefusedException.class, () -> watch.iterator().next()).kind());
+        }
+    }
+
+    @Test
+    void aNodeOf040IsWatchedByGetAndLeftWhenItReportsAProblem() throws Exception {
+        MockNode.Interceptor old = request -> request.text().isEmpty()
+                ? request.stream(200, request.n() == 2 ? failed("a&b", 503, "unavailable") : event("a&b", 3))
+                : request.refuse(404, "not_found");
+        try (MockNode node = new MockNode(old)) {
+            Space conv = node.space(node.options().attemptTimeout(Duration.ofHours(1)));
+            assertEquals(3, conv.watch(List.of("a&b")).iterator().next().get());
+            assertEquals("/v1/watch?space=conv&key=a%26b", node.requests.get(2).exchange().getRequestURI().toString());
+            Watch large = conv.watch(IntStream.range(0, 2000).mapToObj(String::valueOf).toList());
+            assertEquals("unsupported", assertThrows(RefusedException.class, () -> large.iterator().next()).kind());
+        }
+    }
+}

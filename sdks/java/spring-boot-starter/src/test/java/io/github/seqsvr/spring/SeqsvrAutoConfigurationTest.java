@@ -1,0 +1,58 @@
+package io.github.seqsvr.spring;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import io.github.seqsvr.FakeSeqsvrClient;
+import io.github.seqsvr.SeqsvrClient;
+import io.github.seqsvr.UnavailableException;
+import java.util.Map;
+import java.util.function.Consumer;
+import org.junit.jupiter.api.Test;
+import org.springframework.beans.factory.BeanCreationException;
+import org.springframework.boot.health.contributor.HealthIndicator;
+import org.springframework.boot.health.contributor.Status;
+import org.springframework.context.annotation.AnnotationConfigApplicationContext;
+import org.springframework.core.env.MapPropertySource;
+
+class SeqsvrAutoConfigurationTest {
+    private static AnnotationConfigApplicationContext start(
+            Map<String, Object> properties, Consumer<AnnotationConfigApplicationContext> beans) {
+        AnnotationConfigApplicationContext context = new AnnotationConfigApplicationContext();
+        context.getEnvironment().getPropertySources().addFirst(new MapPropertySource("test", properties));
+        beans.accept(context);
+        context.register(SeqsvrAutoConfiguration.class);
+        context.refresh();
+        return context;
+    }
+
+    @Test
+    void theApplicationsOwnClientIsUsedAndChecked() {
+        FakeSeqsvrClient fake = new FakeSeqsvrClient();
+        try (var context = start(Map.of(), beans -> beans.registerBean(SeqsvrClient.class, () -> fake))) {
+            assertSame(fake, context.getBean(SeqsvrClient.class));
+            HealthIndicator indicator = context.getBean(HealthIndicator.class);
+            fake.fail(new UnavailableException("unavailable", "down"));
+            assertEquals(Status.DOWN, indicator.health().getStatus());
+            assertEquals(Status.UP, indicator.health().getStatus());
+        }
+    }
+
+    @Test
+    void propertiesAndCustomizersReachTheClient() {
+        Map<String, Object> properties =
+                Map.of("seqsvr.urls", "ftp://a", "seqsvr.token", "s3cret", "management.health.defaults.enabled", "false");
+        BeanCreationException error = assertThrows(BeanCreationException.class, () -> start(properties, beans -> {}));
+        assertTrue(error.getMessage().contains("URL 1 is invalid"));
+
+        SeqsvrClientCustomizer customizer = builder -> builder.urls("http://127.0.0.1:7180");
+        try (var context = start(properties, beans -> beans.registerBean(SeqsvrClientCustomizer.class, () -> customizer))) {
+            assertEquals("s3cret", context.getBean(SeqsvrProperties.class).token());
+            assertFalse(context.getBean(SeqsvrProperties.class).toString().contains("s3cret"));
+            assertFalse(context.containsBean("seqsvrHealthIndicator"));
+        }
+    }
+}
