@@ -1,0 +1,50 @@
+"""Checks of the arguments that would otherwise spoil a request shared with other callers."""
+
+import os
+from collections.abc import Iterable
+
+from ._errors import invalid
+
+Key = str | int
+
+COUNT_MAX = 2**32 - 1
+NUMBER_MAX = 2**63 - 1
+KEY_BYTES_MAX = 4096  # the server's own limit is lower
+REQUEST_ID_BYTES_MAX = 255
+
+
+def text(name: str, value: object, bytes_max: int) -> str:
+    if not isinstance(value, str):
+        raise invalid(f"{name} has type {type(value).__name__}: want str")
+    try:
+        size = len(value.encode())
+    except UnicodeEncodeError:
+        raise invalid(f"{name} has an unpaired surrogate") from None
+    if not 0 < size <= bytes_max:
+        raise invalid(f"{name} is {'empty' if size == 0 else f'too long: {size} bytes'}")
+    return value
+
+
+def key_text(key: Key) -> str:
+    return text("the key", str(key) if type(key) is int else key, KEY_BYTES_MAX)
+
+
+def key_list(keys: Iterable[Key]) -> list[Key]:
+    if isinstance(keys, str | bytes):
+        raise invalid("keys is one string: want a list of keys")
+    return list(keys)
+
+
+def integer(name: str, value: object, low: int, high: int) -> int:
+    if not isinstance(value, int) or isinstance(value, bool) or not low <= value <= high:
+        raise invalid(f"{name} must be an integer from {low} to {high}")
+    return value
+
+
+def new_request_id() -> str:
+    """Returns a version 4 UUID with 74 random bits.
+
+    The stores keep IDs with this prefix in a cache of their own, where they cannot displace the application's.
+    """
+    digits = os.urandom(10).hex()
+    return f"e55e951d-007a-4{digits[:3]}-{'89ab'[int(digits[3], 16) & 3]}{digits[4:7]}-{digits[7:19]}"

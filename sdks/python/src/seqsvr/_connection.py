@@ -1,0 +1,109 @@
+"""One HTTP/1.1 connection on an event loop."""
+
+import asyncio
+import os
+import ssl
+from typing import Any, cast
+
+import h11
+
+
+class Connection(asyncio.Protocol):
+    """Carries one request at a time. Its methods raise OSError or h11.ProtocolError.
+
+    A timeout fails the connection instead of cancelling the task that uses it, because
+    asyncio.wait_for can lose a concurrent cancellation before Python 3.12.
+    """
+
+    def __init__(self) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._pid = os.getpid()
+        self._http = h11.Connection(h11.CLIENT)
+        self._transport: asyncio.Transport | None = None
+        self._connecting: asyncio.Future[Any] | None = None
+        self._timer: asyncio.TimerHandle | None = None
+        self._changed = asyncio.Event()
+        self.error: OSError | None = None
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.Transport, transport)
+        self._changed.set()
+
+    def data_received(self, data: bytes) -> None:
+        self._http.receive_data(data)
+        self._changed.set()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        if exc is None and self.error is None:
+            self._http.receive_data(b"")  # completes a body that has no stated length
+        self.close(ConnectionError(str(exc or "the connection was closed")))
+
+    def close(self, why: OSError | None = None) -> None:
+        # After a fork, the socket and the loop's selector are the parent's.
+        if self.error or self._pid != os.getpid() or self._loop.is_closed():
+            return
+        self.error = why or ConnectionError("the connection was closed")
+        self._changed.set()
+        for pending in (self._timer, self._connecting):
+            if pending:
+                pending.cancel()
+        if self._transport:
+            self._transport.abort()
+
+    def expire_in(self, seconds: float) -> None:
+        """Replaces the connection's deadline."""
+        if self._timer:
+            self._timer.cancel()
+        self._timer = self._loop.call_later(seconds, lambda: self.close(TimeoutError(f"no answer in {seconds:.1f} s")))
+
+    async def connect(self, host: str, port: int, tls: ssl.SSLContext | None) -> None:
+        def finished(task: asyncio.Future[Any]) -> None:
+            if not task.cancelled() and task.exception():
+                self.error = None  # this is more precise than what connection_lost has recorded
+                self.close(ConnectionError(f"cannot connect: {task.exception()}"))
+
+        self._connecting = asyncio.ensure_future(self._loop.create_connection(lambda: self, host, port, ssl=tls))
+        self._connecting.add_done_callback(finished)
+        while self._transport is None:
+            await self._wait()
+
+    async def request(self, method: str, target: str, headers: list[tuple[str, str]], body: bytes) -> h11.Response:
+        if self.error or self._transport is None:
+            raise ConnectionError(str(self.error))
+        head = h11.Request(method=method, target=target, headers=[*headers, ("Content-Length", str(len(body)))])
+        self._transport.write(b"".join(self._http.send(part) or b"" for part in (head, h11.Data(body), h11.EndOfMessage())))
+        while True:
+            event = await self._next_event()
+            if isinstance(event, h11.Response):
+                return event
+
+    async def read(self) -> bytes:
+        """Returns the next part of the response's body, or nothing at its end."""
+        event = await self._next_event()
+        return bytes(event.data) if isinstance(event, h11.Data) else b""
+
+    async def read_all(self) -> bytes:
+        parts = []
+        while part := await self.read():
+            parts.append(part)
+        return b"".join(parts)
+
+    def reset(self) -> bool:
+        """Prepares for another request, and reports whether that is possible."""
+        if self.error or self._http.states != {h11.CLIENT: h11.DONE, h11.SERVER: h11.DONE}:
+            return False
+        self._http.start_next_cycle()
+        return True
+
+    async def _next_event(self) -> object:
+        while True:
+            event = self._http.next_event()
+            if event is not h11.NEED_DATA:
+                return event
+            await self._wait()
+
+    async def _wait(self) -> None:
+        if self.error:
+            raise self.error
+        self._changed.clear()
+        await self._changed.wait()

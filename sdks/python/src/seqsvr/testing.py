@@ -1,0 +1,174 @@
+"""An in-memory cluster for the tests of an application."""
+
+import asyncio
+import itertools
+import re
+import threading
+import uuid
+from collections import defaultdict, deque
+from collections.abc import Callable, Collection
+from dataclasses import dataclass, field
+from urllib.parse import unquote
+
+from ._arguments import NUMBER_MAX
+from ._async import AsyncClient
+from ._backend import Backend, Entry, Lane
+from ._blocking import Client
+from ._config import Options
+from ._errors import RefusedError, SeqsvrError, invalid
+from ._results import CallEvent
+from ._transport import Json
+
+__all__ = ["Fake"]
+
+_NAME_BYTES_MAX = 128
+_WATCH_POLL = 0.005
+_HYPHENATED = r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"
+_UUID = re.compile(rf"[0-9a-f]{{32}}|(?:urn:uuid:)?{_HYPHENATED}|\{{{_HYPHENATED}\}}", re.IGNORECASE)
+_NAMESPACE = uuid.UUID("5e951d00-7a3c-4b6e-9f12-c84d0b7e2a65")
+
+
+@dataclass
+class _Counter:
+    value: int = 0
+    gaps: list[Json] = field(default_factory=list)
+    allocations: dict[uuid.UUID, Json] = field(default_factory=dict)
+
+    def skip_to(self, value: int, cause: str) -> None:
+        self.gaps.append({"from": self.value + 1, "to": value, "cause": cause})
+        self.value = value
+
+    def alloc(self, count: int, request_id: str) -> Json:
+        identity = uuid.UUID(request_id.lower()) if _UUID.fullmatch(request_id) else uuid.uuid5(_NAMESPACE, request_id)
+        if identity.int == 0:
+            raise invalid("the request ID is the nil UUID")
+        earlier = self.allocations.get(identity)
+        if earlier and earlier["count"] != count:
+            raise invalid("the request ID was used with another count")
+        if earlier:
+            return {**earlier, "replayed": True}
+        if self.value + count > NUMBER_MAX:
+            raise RefusedError("exhausted", "the counter would exceed 2^63-1")
+        result: Json = {"first": self.value + 1, "count": count, "prev": self.value, "replayed": False}
+        if self.gaps and self.gaps[-1]["to"] == self.value:
+            result["hole"] = self.gaps[-1]
+        self.value += count
+        self.allocations[identity] = result
+        return result
+
+    def diff(self, last: int) -> Json:
+        in_gaps = sum(max(0, gap["to"] - max(gap["from"], last + 1) + 1) for gap in self.gaps)
+        missing, ahead = max(0, self.value - last), max(0, last - self.value)
+        return {"last": last, "current": self.value, "missing": missing, "in_holes": in_gaps, "ahead": ahead}
+
+    def advance(self, to: int, if_none: bool) -> Json:
+        before = self.value
+        if if_none:
+            self.value = before or to
+        elif to > before:
+            self.skip_to(to, "advance")
+        return {"before": before, "current": self.value, "raised": self.value > before}
+
+
+class Fake:
+    """Counters in memory, shared by the clients that it makes. Every space exists, and has names.
+
+    Generated IDs are unique, but only UUIDs have their real format.
+    """
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._counters: defaultdict[tuple[str, str], _Counter] = defaultdict(_Counter)
+        self._failures: deque[SeqsvrError] = deque()
+        self._ids = itertools.count(1)
+
+    def async_client(self, on_call: Callable[[CallEvent], None] | None = None) -> AsyncClient:
+        """Returns an asyncio client of this fake."""
+        backend = _FakeBackend(self)
+
+        class FakeClient(AsyncClient):
+            def _backend_factory(self, options: Options) -> Callable[[], Backend]:
+                return lambda: backend
+
+        return FakeClient(on_call=on_call) if on_call else FakeClient()
+
+    def client(self, on_call: Callable[[CallEvent], None] | None = None) -> Client:
+        """Returns a blocking client of this fake."""
+        client = Client.__new__(Client)
+        client._client = self.async_client(on_call)
+        return client
+
+    def skip(self, space: str, key: str | int, count: int) -> None:
+        """Declares the key's next `count` numbers a gap, as the loss of a machine would."""
+        if count < 1:
+            raise ValueError("count must be positive")
+        with self._lock:
+            counter = self._counters[space, str(key)]
+            counter.skip_to(counter.value + count, "skip")
+
+    def fail(self, error: SeqsvrError, times: int = 1) -> None:
+        """Fails the next calls; each key of a `_many` call counts as one.
+
+        If the error has `may_have_allocated` set, the call takes effect first, as when a reply is lost.
+        """
+        with self._lock:
+            self._failures.extend([error] * times)
+
+    def _serve(self, lane: Lane, entry: Entry) -> Json:
+        with self._lock:
+            failure = self._failures.popleft() if self._failures else None
+            if failure and not failure.may_have_allocated:
+                raise failure
+            result = self._generate(lane) if lane.path else {"key": entry.key, **self._apply(lane, entry)}
+            if failure:
+                raise failure
+            return result
+
+    def _apply(self, lane: Lane, entry: Entry) -> Json:
+        if len(entry.key.encode()) > _NAME_BYTES_MAX:
+            raise invalid(f"the key has more than {_NAME_BYTES_MAX} bytes")
+        counter = self._counters[lane.space, entry.key]
+        arguments: Json = dict(lane.fields)
+        match lane.operation:
+            case "alloc":
+                return counter.alloc(entry.number, entry.request_id)
+            case "diff":
+                return counter.diff(entry.number)
+            case "advance":
+                return counter.advance(**arguments)
+            case "gaps":
+                return {"gaps": list(counter.gaps)}
+            case _:
+                return {"current": counter.value}
+
+    def _generate(self, lane: Lane) -> Json:
+        kind, _, value = lane.path.removeprefix("/v1/ids/").partition("/")
+        if kind not in ("snowflake", "segment", "timeslot", "session", "uuid4", "uuid7"):
+            raise invalid(f"there is no kind of ID {kind!r}")
+        if value:
+            return {"kind": kind, "id": unquote(value)}
+        arguments: Json = dict(lane.fields)
+        self._ids = itertools.count(max(next(self._ids), arguments.get("above", 0) + 1))
+        return {"ids": [{"id": str(uuid.uuid4() if kind.startswith("uuid") else next(self._ids))} for _ in range(arguments["count"])]}
+
+    def _current(self, space: str, key: str) -> int:
+        with self._lock:
+            return self._counters[space, key].value
+
+
+class _FakeBackend:
+    def __init__(self, fake: Fake) -> None:
+        self._fake = fake
+
+    def submit(self, lane: Lane, entry: Entry) -> None:
+        entry.attempts = 1
+        entry.future.set_result(self._fake._serve(lane, entry))
+
+    async def follow(self, space: str, keys: Collection[str], receive: Callable[[Json], None]) -> None:
+        while keys:
+            for key in list(keys):
+                receive({"key": key, "current": self._fake._current(space, key)})
+            await asyncio.sleep(_WATCH_POLL)
+
+    def close(self) -> None:
+        """Does nothing, because calls never wait."""

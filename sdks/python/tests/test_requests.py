@@ -1,0 +1,131 @@
+"""Tests against scripted nodes, for what a real cluster does not show on demand."""
+
+import asyncio
+import contextlib
+import json
+
+import pytest
+
+import seqsvr
+
+
+class Node:
+    """Answers allocations once `answering` is set, and records their bodies."""
+
+    def __init__(self, cluster="one"):
+        self.cluster = cluster
+        self.status = 200
+        self.requests = asyncio.Queue()
+        self.connections = 0
+        self.answering = asyncio.Event()
+        self.answering.set()
+
+    async def serve(self, reader, writer):
+        self.connections += 1
+        with contextlib.closing(writer), contextlib.suppress(asyncio.IncompleteReadError, ConnectionError, asyncio.CancelledError):
+            while True:
+                lines = (await reader.readuntil(b"\r\n\r\n")).decode().lower().splitlines()
+                headers = dict(line.split(": ", 1) for line in lines[1:-1])
+                body = json.loads(await reader.readexactly(int(headers["content-length"])))
+                self.requests.put_nowait(body)
+                await self.answering.wait()
+                status, text = self.answer(headers, body)
+                writer.write(
+                    f"HTTP/1.1 {status} X\r\nSeqsvr-Cluster-Id: {self.cluster}\r\nContent-Length: {len(text)}\r\n\r\n{text}".encode()
+                )
+
+    def answer(self, headers, body):
+        if headers.get("seqsvr-cluster-id", self.cluster) != self.cluster:
+            return 421, json.dumps({"kind": "wrong_cluster", "detail": "", "remedy": "", "may_have_allocated": False})
+        if self.status != 200:
+            return self.status, "<html>from a proxy</html>"
+        return 200, json.dumps({"results": [{"key": key, "first": 1, "count": 1, "prev": 0, "replayed": False} for key in body["keys"]]})
+
+
+def with_nodes(count, **options):
+    """Runs a coroutine as a test, with a space whose client has that many nodes."""
+
+    def decorate(scenario):
+        async def main():
+            nodes = [Node() for _ in range(count)]
+            servers = [await asyncio.start_server(node.serve, "127.0.0.1", 0) for node in nodes]
+            urls = [f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}/" for server in servers]
+            async with seqsvr.AsyncClient(urls=urls, attempt_timeout=60, timeout=60, **options) as client:
+                await scenario(client.space("conv"), *nodes)
+            for server in servers:
+                server.close()
+
+        return lambda: asyncio.run(main())
+
+    return decorate
+
+
+@with_nodes(1)
+async def test_concurrent_calls_share_a_request_and_later_ones_the_connection(conv, node):
+    await asyncio.gather(*(conv.alloc(str(i), 1 + i % 2) for i in range(64)))
+    body = node.requests.get_nowait()
+    assert (body["counts"], len(set(body["request_ids"]))) == ([1, 2] * 32, 64)
+    await conv.alloc("a")
+    assert (node.requests.qsize(), node.connections) == (1, 1)
+
+
+@with_nodes(1)
+async def test_large_calls_are_split_below_the_body_limit(conv, node):
+    keys = [f"{i:\x01>128}" for i in range(3000)]
+    assert [result.key for result in await conv.alloc_many(keys)] == keys
+    while not node.requests.empty():
+        assert len(json.dumps(node.requests.get_nowait())) < 256 << 10
+
+
+@with_nodes(1)
+async def test_a_timeout_or_cancellation_affects_only_its_caller(conv, node):
+    node.answering.clear()
+    patient, cancelled = asyncio.create_task(conv.alloc("patient")), asyncio.create_task(conv.alloc("cancelled"))
+    await node.requests.get()
+    second = asyncio.create_task(conv.alloc("second"))
+    await node.requests.get()
+    cancelled.cancel()
+    with pytest.raises(seqsvr.UnavailableError) as caught:
+        await conv.alloc("queued", timeout=0.01)
+    assert not caught.value.may_have_allocated
+    node.answering.set()
+    assert [(await call).key for call in (patient, second)] == ["patient", "second"]
+    assert node.requests.empty()
+
+
+@with_nodes(1)
+async def test_a_proxys_error_is_retried_with_the_same_id_and_leaves_doubt(conv, node):
+    node.status = 502
+    call = asyncio.create_task(conv.alloc("a"))
+    first, again = await node.requests.get(), await node.requests.get()
+    node.status = 403
+    with pytest.raises(seqsvr.RefusedError) as caught:
+        await call
+    assert caught.value.may_have_allocated
+    assert first["request_ids"] == again["request_ids"] == [caught.value.request_id]
+
+
+@with_nodes(3)
+async def test_only_a_majority_of_the_addresses_changes_the_cluster(conv, *nodes):
+    await conv.alloc("a")
+    first, second, third = sorted(nodes, key=lambda node: -node.connections)
+    first.cluster, second.status, third.status = "two", 503, 503
+    with pytest.raises(seqsvr.UnavailableError):
+        await conv.alloc("a", timeout=0.3)
+    second.cluster = "two"
+    assert (await conv.alloc("a")).first == 1
+
+
+@with_nodes(2, cluster_id="two")
+async def test_a_configured_cluster_never_changes(conv, *_):
+    with pytest.raises(seqsvr.RefusedError, match="wrong_cluster"):
+        await conv.alloc("a")
+
+
+@pytest.mark.parametrize(
+    "options", [{"token": "secret\r\nX: y"}, {"urls": "https://me:secret@host"}, {"urls": "host:7180"}, {"urls": []}, {"ca_file": "/none"}]
+)
+def test_bad_options_are_refused_without_showing_secrets(options):
+    with pytest.raises(ValueError) as caught:
+        seqsvr.Client(**options)
+    assert "secret" not in str(caught.value)
