@@ -1,0 +1,161 @@
+//go:build linux
+
+package conformance
+
+import (
+	"cmp"
+	"context"
+	"flag"
+	"fmt"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/node/cluster"
+)
+
+var benchRounds = flag.Int("rounds", 0, "how many times TestThroughput measures each client; 0 skips it")
+
+const (
+	benchCallers  = 64
+	benchDuration = 3 * time.Second
+	// The first round warms up for longer, for the just-in-time compilers.
+	firstWarmUp, laterWarmUp = 5 * time.Second, 500 * time.Millisecond
+)
+
+type measurement struct {
+	Numbers    float64 `json:"numbers"`
+	Seconds    float64 `json:"seconds"`
+	CPUSeconds float64 `json:"cpu_seconds"`
+}
+
+func (m measurement) rate() float64 { return m.Numbers / m.Seconds }
+
+func median(all []measurement) measurement {
+	slices.SortFunc(all, func(a, b measurement) int { return cmp.Compare(a.rate(), b.rate()) })
+	return all[len(all)/2]
+}
+
+type contestant struct {
+	name           string
+	seqsvr, redis  func(warmUp time.Duration) measurement
+	ours, withWait []measurement
+}
+
+// TestThroughput prints a table of each SDK's rate on an exact space, beside that of the language's
+// Redis client. It asserts no rate. The clients take turns, so that they meet the same machine.
+func TestThroughput(t *testing.T) {
+	if *benchRounds == 0 {
+		t.Skip("a benchmark: use scripts/bench-sdks")
+	}
+	c := startCluster(t, currentBinaries(t), 3, 0)
+	primary := startRedis(t, c)
+	all := []*contestant{goContestant(t, c, primary)}
+	for _, language := range languages() {
+		s := startDriver(t, language).open(t, c.options())
+		measure := func(op string) func(time.Duration) measurement {
+			return func(warmUp time.Duration) (m measurement) {
+				s.ok(op, fields{
+					"callers": benchCallers, "warmup_ms": warmUp.Milliseconds(), "duration_ms": benchDuration.Milliseconds(),
+					"prefix": s.key(""), "addr": primary.Options().Addr, "ca": c.ca(),
+				}, &m)
+				return m
+			}
+		}
+		all = append(all, &contestant{name: language, seqsvr: measure("bench"), redis: measure("bench_redis")})
+	}
+	warmUp := firstWarmUp
+	for range *benchRounds {
+		for _, e := range all {
+			e.ours, e.withWait = append(e.ours, e.seqsvr(warmUp)), append(e.withWait, e.redis(warmUp))
+		}
+		warmUp = laterWarmUp
+	}
+	fmt.Println("| SDK | Numbers per second | Relative to Go | Client CPU per number | Redis with `WAIT`, per second |\n|---|--:|--:|--:|--:|")
+	for _, e := range all {
+		m := median(e.ours)
+		fmt.Printf("| %s | %.0f | %.2f | %.0f µs | %.0f |\n",
+			e.name, m.rate(), m.rate()/median(all[0].ours).rate(), 1e6*m.CPUSeconds/m.Numbers, median(e.withWait).rate())
+	}
+}
+
+// startRedis starts a primary and two replicas, with TLS and without persistence.
+func startRedis(t *testing.T, c *testCluster) *redis.Client {
+	const port = "27400"
+	for i, n := range c.nodes {
+		files := c.dir + "/" + n.name + "/" + n.name
+		cmd := exec.Command("redis-server", "--bind", n.host, "--port", "0", "--tls-port", port, "--save", "", "--dir", t.TempDir(),
+			"--tls-cert-file", files+".crt", "--tls-key-file", files+".key", "--tls-ca-cert-file", c.ca(), "--tls-auth-clients", "no",
+			"--tls-replication", "yes", "--repl-diskless-sync-delay", "0", "--protected-mode", "no")
+		if i > 0 {
+			cmd.Args = append(cmd.Args, "--replicaof", c.nodes[0].host, port)
+		}
+		cmd.SysProcAttr = cluster.ChildAttr()
+		must(t, cmd.Start())
+		t.Cleanup(func() { cmd.Process.Kill(); cmd.Wait() })
+	}
+	primary := redis.NewClient(&redis.Options{Addr: c.nodes[0].host + ":" + port, TLSConfig: c.tls(), PoolSize: benchCallers})
+	t.Cleanup(func() { primary.Close() })
+	eventually(t, "the Redis replicas", func() bool {
+		return strings.Count(primary.Info(t.Context(), "replication").Val(), "state=online") == 2
+	})
+	return primary
+}
+
+func goContestant(t *testing.T, c *testCluster, primary *redis.Client) *contestant {
+	sdk := c.goSDK()
+	return &contestant{
+		name: "go",
+		seqsvr: measureGo(t, func(ctx context.Context, key string) error {
+			_, err := sdk.Alloc(ctx, client.Name(exact, key))
+			return err
+		}),
+		redis: measureGo(t, func(ctx context.Context, key string) error {
+			_, err := primary.Pipelined(ctx, func(p redis.Pipeliner) error {
+				p.Incr(ctx, key)
+				p.Do(ctx, "WAIT", 1, 1000)
+				return nil
+			})
+			return err
+		}),
+	}
+}
+
+func measureGo(t *testing.T, allocate func(context.Context, string) error) func(time.Duration) measurement {
+	return func(warmUp time.Duration) measurement {
+		var numbers atomic.Int64
+		var done atomic.Bool
+		var callers sync.WaitGroup
+		defer callers.Wait()
+		defer done.Store(true)
+		for i := range benchCallers {
+			callers.Go(func() {
+				for key := fmt.Sprint("go:", i); !done.Load(); numbers.Add(1) {
+					if err := allocate(context.Background(), key); err != nil {
+						t.Error(err)
+						return
+					}
+				}
+			})
+		}
+		time.Sleep(warmUp)
+		numbers.Store(0)
+		start, cpu := time.Now(), cpuTime(t)
+		time.Sleep(benchDuration)
+		return measurement{float64(numbers.Load()), time.Since(start).Seconds(), (cpuTime(t) - cpu).Seconds()}
+	}
+}
+
+func cpuTime(t *testing.T) time.Duration {
+	var usage syscall.Rusage
+	must(t, syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+}

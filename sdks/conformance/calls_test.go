@@ -1,0 +1,186 @@
+//go:build linux
+
+package conformance
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/seqsvr/seqsvr/client"
+)
+
+// testCalls checks what must work with the current servers and with those of 0.4.0.
+func testCalls(t *testing.T, c *testCluster, drivers []*driver) {
+	reference := c.goSDK()
+	restricted := c.addUser("restricted", "--role", "allocate", "--space", exact, "--prefix", "mine:")
+	run := func(name string, test func(session)) {
+		forEach(t, name, drivers, func(t *testing.T, d *driver) { test(d.open(t, c.options())) })
+	}
+	for _, space := range []string{exact, "conv"} {
+		run("Alloc/"+space, func(s session) { testAlloc(s.in(space)) })
+		run("LargeNumbersAndGaps/"+space, func(s session) { testLargeNumbersAndGaps(s.in(space)) })
+		run("Watch/"+space, func(s session) { testWatch(s.in(space)) })
+	}
+	run("RequestIDsOfGo", func(s session) { testRequestIDs(s, reference) })
+	run("ManyKeys", testManyKeys)
+	run("Refusals", testRefusals)
+	run("IDs", testIDs)
+	forEach(t, "BadCallsFailAlone", drivers, func(t *testing.T, d *driver) {
+		testBadCallsFailAlone(d.open(t, c.options().with(fields{"token": restricted})))
+	})
+}
+
+func TestCalls(t *testing.T) {
+	c, drivers := startCluster(t, currentBinaries(t), 3, 0), startDrivers(t)
+	testCalls(t, c, drivers)
+	forEach(t, "LargeWatch", drivers, func(t *testing.T, d *driver) {
+		s := d.open(t, c.options())
+		keys, tooLong := s.manyKeys(), strings.Repeat("x", 200)
+		s.ok("watch", fields{"keys": append(keys, tooLong)}, nil)
+		s.awaitUpdate("the invalid key", func(m message) bool { return m.Key == tooLong && m.Error != nil })
+		s.want("alloc", fields{"key": keys[len(keys)-1]}, first(1))
+		s.awaitValue(keys[len(keys)-1], 1)
+	})
+	t.Run("Proxy", func(t *testing.T) { testThroughProxy(t, c, drivers) })
+	t.Run("Credentials", func(t *testing.T) { testCredentials(t, c, drivers) })
+}
+
+func TestServersOf040(t *testing.T) {
+	currentBinaries(t)
+	c, drivers := startCluster(t, output(t, nil, "../../scripts/build-release", "568ab3ea"), 3, 0), startDrivers(t)
+	testCalls(t, c, drivers)
+	forEach(t, "SaysWhatIsMissing", drivers, func(t *testing.T, d *driver) {
+		s := d.open(t, c.options())
+		s.ok("watch", fields{"keys": s.manyKeys()}, nil)
+		s.awaitUpdate("that the watch is too large", func(m message) bool { return m.Error != nil && m.Error.Kind == "unsupported" })
+
+		pinned := d.open(t, c.options().with(fields{"cluster_id": "1234"}))
+		s.refused(pinned.call("alloc", fields{"key": s.key("a")}), "unsupported", "0.4.0")
+		s.want("current", fields{"key": s.key("a")}, `"0"`)
+	})
+}
+
+func (c *testCluster) id() string {
+	return c.awaitStatus(readPath, c.token, http.StatusOK).Get("Seqsvr-Cluster-Id")
+}
+
+// manyKeys returns more keys than fit in a URL or in one coalesced request.
+func (s session) manyKeys() (keys []string) {
+	for i := range 2500 {
+		keys = append(keys, s.key(fmt.Sprint(i)))
+	}
+	return keys
+}
+
+func testAlloc(s session) {
+	key := s.key(`会话 "first":1, a&b+c\ 😀`)
+	s.want("current", fields{"key": key}, `"0"`)
+	s.want("alloc", fields{"key": key}, `{"first":"1","count":1,"prev":"0","replayed":false,"gap":null}`)
+	s.want("alloc", fields{"key": key, "count": 3, "request_id": "m"}, `{"first":"2","count":3,"prev":"1","replayed":false}`)
+	s.want("alloc", fields{"key": key, "count": 3, "request_id": "m"}, `{"first":"2","count":3,"replayed":true}`)
+	s.refused(s.call("alloc", fields{"key": key, "count": 2, "request_id": "m"}), "invalid_argument", "")
+	s.want("diff", fields{"key": key, "last": "1"}, `{"current":"4","missing":"3","in_gaps":"0","ahead":"0"}`)
+	s.want("diff", fields{"key": key, "last": "6"}, `{"missing":"0","ahead":"2"}`)
+	s.want("gaps", fields{"key": key}, `[]`)
+	s.want("calls", nil, `8`)
+}
+
+func testLargeNumbersAndGaps(s session) {
+	key := s.key("a")
+	s.want("advance", fields{"key": key, "to": "7", "if_none": true}, `{"before":"0","current":"7","raised":true}`)
+	s.want("advance", fields{"key": key, "to": "9", "if_none": true}, `{"current":"7","raised":false}`)
+	s.want("advance", fields{"key": key, "to": "9007199254740993"}, `{"before":"7","current":"9007199254740993"}`)
+	s.want("alloc", fields{"key": key, "count": 2}, `{"first":"9007199254740994","prev":"9007199254740993","gap":{"from":"8","to":"9007199254740993"}}`)
+	s.want("gaps", fields{"key": key}, `[{"from":"8","to":"9007199254740993"}]`)
+	s.want("diff", fields{"key": key, "last": "9007199254740993"}, `{"current":"9007199254740995","missing":"2"}`)
+	s.want("diff", fields{"key": key, "last": "0"}, `{"missing":"9007199254740995","in_gaps":"9007199254740986"}`)
+	s.ok("watch", fields{"keys": []string{key}}, nil)
+	s.awaitValue(key, 9007199254740995)
+	s.want("advance", fields{"key": key, "to": "9223372036854775806"}, `{"raised":true}`)
+	s.want("alloc", fields{"key": key}, `{"first":"9223372036854775807"}`)
+	s.refused(s.call("alloc", fields{"key": key}), "exhausted", "")
+}
+
+func testWatch(s session) {
+	a, b := s.key("a &b"), s.key("b")
+	s.ok("watch", fields{"keys": []string{a}}, nil)
+	s.awaitValue(a, 0)
+	s.want("alloc_many", fields{"keys": []string{a, b}, "count": 5}, `[{},{}]`)
+	s.awaitValue(a, 5)
+	s.ok("watch_add", fields{"keys": []string{b}}, nil)
+	s.awaitValue(b, 5)
+	s.ok("watch_remove", fields{"keys": []string{a}}, nil)
+	s.want("alloc", fields{"key": a}, first(6))
+	s.want("alloc", fields{"key": b}, first(6))
+	s.awaitValue(b, 6)
+	s.ok("watch_close", nil, nil)
+	var seen []int64
+	for _, m := range s.updates() {
+		seen = append(seen, m.Current)
+	}
+	if !slices.Equal(seen, []int64{0, 5, 5, 6}) {
+		s.t.Errorf("the watch repeated a value or reported a removed key: %v", seen)
+	}
+}
+
+func testRequestIDs(s session, reference *client.Client) {
+	for i, id := range requestIDs(s.t) {
+		key := s.key(fmt.Sprint(i))
+		_, err := reference.Alloc(s.t.Context(), client.Name(exact, key), client.WithRequestID(id.UUID))
+		must(s.t, err)
+		s.want("alloc", fields{"key": key, "request_id": id.Text}, `{"first":"1","replayed":true}`)
+	}
+}
+
+func testManyKeys(s session) {
+	a, b, tooLong := s.key("a"), s.key("b"), strings.Repeat("x", 200)
+	const invalid = `{"error":{"kind":"invalid_argument","may_have_allocated":false}}`
+	s.want("alloc_many", fields{"keys": []string{a, "", b, tooLong}, "request_id": "m"}, `[{"ok":{"first":"1"}},`+invalid+`,{"ok":{"first":"1"}},`+invalid+`]`)
+	s.want("alloc_many", fields{"keys": []string{b}, "request_id": "m"}, `[{"ok":{"replayed":true}}]`)
+	s.want("alloc_many", fields{"keys": []string{a, a}}, `[{"ok":{"replayed":false}},{"ok":{"replayed":false}}]`)
+	s.want("current_many", fields{"keys": []string{a, tooLong, b}}, `[{"ok":"3"},`+invalid+`,{"ok":"1"}]`)
+	s.want("current_many", fields{"keys": []string{}}, `[]`)
+	keys := s.manyKeys()
+	s.want("alloc_many", fields{"keys": keys}, "["+strings.Repeat(`{"ok":{"first":"1"}},`, len(keys)-1)+`{"ok":{"first":"1"}}]`)
+}
+
+func testRefusals(s session) {
+	s.refused(s.in("rooms").call("alloc", fields{"key": "a"}), "invalid_argument", `no space "rooms"`)
+	s.refused(s.call("alloc", fields{"key": "a", "request_id": strings.Repeat("x", 256)}), "invalid_argument", "")
+	s.refused(s.call("alloc", fields{"key": "a", "count": 1_000_001}), "invalid_argument", "1000000")
+	s.want("current", fields{"key": "a"}, `"0"`)
+	s.in("uid").want("current", fields{"key": "42"}, `"0"`)
+	s.in("rooms").ok("watch", fields{"keys": []string{"a"}}, nil)
+	s.in("rooms").awaitUpdate("the missing space", func(m message) bool { return m.Error != nil && m.Error.Kind == "invalid_argument" })
+	s.ok("close", nil, nil)
+}
+
+func testIDs(s session) {
+	for _, kind := range []string{"snowflake", "segment", "uuid7"} {
+		var ids []string
+		s.ok("new_ids", fields{"kind": kind, "count": 3, "space": nil}, &ids)
+		if len(slices.Compact(slices.Clone(ids))) != 3 {
+			s.t.Fatalf("%s: got %q, want three IDs", kind, ids)
+		}
+		s.want("parse_id", fields{"kind": kind, "value": ids[0]}, fmt.Sprintf(`{"kind":%q,"id":%q}`, kind, ids[0]))
+	}
+	s.refused(s.call("new_ids", fields{"kind": "other", "count": 1, "space": nil}), "invalid_argument", "")
+}
+
+// testBadCallsFailAlone mixes calls that the server refuses into a burst of valid ones.
+func testBadCallsFailAlone(s session) {
+	bad := []fields{{"key": "theirs:a"}, {"key": "mine:" + strings.Repeat("x", 200)}, {"key": "mine:a", "count": 1_000_001}}
+	var requests []fields
+	for i := range 30 {
+		good := fields{"key": "mine:" + s.key(fmt.Sprint(i)), "count": 1 + i%2}
+		requests = append(requests, s.request("alloc", good), s.request("alloc", bad[i%len(bad)]))
+	}
+	replies := s.driver.send(requests...)
+	for i := range 30 {
+		s.check(replies[2*i], fmt.Sprintf(`{"first":"1","count":%d}`, 1+i%2))
+		s.refused(replies[2*i+1], []string{"unauthorized", "invalid_argument", "invalid_argument"}[i%len(bad)], "")
+	}
+}

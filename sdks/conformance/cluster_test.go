@@ -1,0 +1,226 @@
+//go:build linux
+
+// Package conformance tests the SDKs of all languages against real clusters. See README.md.
+package conformance
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/node/cluster"
+)
+
+const (
+	// patience bounds every wait that is not itself under test.
+	patience = 90 * time.Second
+	// Each node has its own loopback address, with these ports.
+	rpcPort, httpPort = "27100", "27180"
+	// exact is the exact space of every test cluster.
+	exact = "thread"
+)
+
+var must = testenv.Must
+
+// testCluster is a cluster as seqsvr init makes it, with TLS and users.
+type testCluster struct {
+	t        *testing.T
+	bin, dir string
+	nodes    []*testNode
+	token    string
+	web      *http.Client
+}
+
+type testNode struct {
+	name, host, arenas string
+	// group, unless it is 0, is a group ID by which a firewall can tell the node's packets.
+	group uint32
+	cmd   *exec.Cmd
+}
+
+func (n *testNode) url() string { return "https://" + n.host + ":" + httpPort }
+
+// output runs a command to its end, and fails the test if the command does.
+func output(t *testing.T, env []string, command ...string) string {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
+	var stderr strings.Builder
+	cmd.Env, cmd.Stderr = append(os.Environ(), env...), &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%q: %v\n%s%s", command, err, out, stderr.String())
+	}
+	return strings.TrimSpace(string(out))
+}
+
+func eventually(t *testing.T, what string, done func() bool) {
+	t.Helper()
+	for end := time.Now().Add(patience); !done(); time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatalf("timed out waiting for %s", what)
+		}
+	}
+}
+
+// currentBinaries returns the directory into which the script run has built this tree's binaries.
+func currentBinaries(t *testing.T) string {
+	bin := os.Getenv("SEQSVR_BIN")
+	if bin == "" || os.Getenv("SEQ_SDKS") == "" {
+		t.Skip("needs other languages: use sdks/conformance/run")
+	}
+	return bin
+}
+
+var clusters atomic.Int32
+
+func startCluster(t *testing.T, bin string, size int, firstGroup uint32) *testCluster {
+	t.Helper()
+	c := &testCluster{t: t, bin: bin, dir: filepath.Join(t.TempDir(), "cluster")}
+	var list []string
+	number := clusters.Add(1)
+	for i := range size {
+		arenas, err := os.MkdirTemp("/dev/shm", "seqsvr-conformance")
+		must(t, err)
+		t.Cleanup(func() { os.RemoveAll(arenas) })
+		n := &testNode{name: fmt.Sprint("n", i+1), host: fmt.Sprintf("127.%d.%d.%d", 1+os.Getpid()%250, number, i+1), arenas: arenas}
+		if firstGroup != 0 {
+			n.group = firstGroup + uint32(i)
+		}
+		c.nodes, list = append(c.nodes, n), append(list, n.name+"="+n.host+":"+rpcPort)
+	}
+	output(t, nil, bin+"/seqsvr", "init", "--nodes", strings.Join(list, ","), "--data", "data", "--out", c.dir)
+	c.web = &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{TLSClientConfig: c.tls(), DisableKeepAlives: true}}
+	t.Cleanup(c.stop)
+	for _, n := range c.nodes {
+		c.start(n)
+	}
+	c.awaitReady()
+	eventually(t, "the exact space", func() bool { // refused until all nodes have reported their versions
+		cmd := exec.Command(bin+"/seqctl", "space", "add", exact+":name", "--exact")
+		cmd.Env = c.adminEnv()
+		return cmd.Run() == nil
+	})
+	c.token = c.addUser("app", "--role", "operate")
+	return c
+}
+
+func (c *testCluster) start(n *testNode) {
+	log, err := os.OpenFile(filepath.Join(c.dir, n.name+".log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	must(c.t, err)
+	defer log.Close()
+	n.cmd = exec.Command(c.bin+"/seqsvr", "run", "--config", filepath.Join(c.dir, n.name, "seqsvr.yaml"), "--arena-dir", n.arenas)
+	n.cmd.Env, n.cmd.Stderr, n.cmd.SysProcAttr = []string{}, log, cluster.ChildAttr()
+	if n.group != 0 {
+		n.cmd.SysProcAttr.Credential = &syscall.Credential{Gid: n.group}
+	}
+	must(c.t, n.cmd.Start())
+}
+
+func (c *testCluster) kill(n *testNode) {
+	n.cmd.Process.Kill()
+	n.cmd.Wait()
+}
+
+func (c *testCluster) stop() {
+	for _, n := range c.nodes {
+		if n.cmd == nil || n.cmd.Process == nil {
+			continue
+		}
+		c.kill(n)
+		if log, _ := os.ReadFile(filepath.Join(c.dir, n.name+".log")); c.t.Failed() {
+			c.t.Logf("the log of %s ends with:\n%s", n.name, log[max(0, len(log)-2000):])
+		}
+	}
+}
+
+// awaitStatus waits until every node answers a GET with the status, and returns the last headers.
+func (c *testCluster) awaitStatus(path, token string, status int) (header http.Header) {
+	c.t.Helper()
+	for _, n := range c.nodes {
+		eventually(c.t, fmt.Sprintf("status %d from %s%s", status, n.name, path), func() bool {
+			r, err := http.NewRequest(http.MethodGet, n.url()+path, nil)
+			must(c.t, err)
+			r.Header.Set("Authorization", "Bearer "+token)
+			resp, err := c.web.Do(r)
+			if err != nil {
+				return false
+			}
+			resp.Body.Close()
+			header = resp.Header
+			return resp.StatusCode == status
+		})
+	}
+	return header
+}
+
+func (c *testCluster) awaitReady() { c.awaitStatus("/readyz", "", http.StatusOK) }
+
+// readPath is a read that every user of the tests may make.
+const readPath = "/v1/current?space=" + exact + "&key=mine:probe"
+
+func (c *testCluster) addUser(name string, flags ...string) (token string) {
+	token = c.seqctl(append([]string{"user", "add", name}, flags...)...)
+	c.awaitStatus(readPath, token, http.StatusOK)
+	return token
+}
+
+func (c *testCluster) adminEnv() []string {
+	admin := c.dir + "/admin/"
+	return []string{"SEQ_SERVER=" + strings.Join(c.addrs(), ","), "SEQ_CA=" + c.ca(), "SEQ_CERT=" + admin + "admin.crt", "SEQ_KEY=" + admin + "admin.key"}
+}
+
+func (c *testCluster) seqctl(args ...string) string {
+	c.t.Helper()
+	return output(c.t, c.adminEnv(), append([]string{c.bin + "/seqctl"}, args...)...)
+}
+
+func (c *testCluster) ca() string { return c.dir + "/admin/ca.crt" }
+
+func (c *testCluster) tls() *tls.Config {
+	pem, err := os.ReadFile(c.ca())
+	must(c.t, err)
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(pem)
+	return &tls.Config{RootCAs: roots}
+}
+
+func (c *testCluster) addrs() (all []string) {
+	for _, n := range c.nodes {
+		all = append(all, n.host+":"+rpcPort)
+	}
+	return all
+}
+
+func (c *testCluster) urls() (all []string) {
+	for _, n := range c.nodes {
+		all = append(all, n.url())
+	}
+	return all
+}
+
+// options are the fields of a driver's open request for this cluster.
+func (c *testCluster) options() fields {
+	return fields{"urls": c.urls(), "token": c.token, "ca": c.ca(), "timeout_ms": patience.Milliseconds() / 2}
+}
+
+// goSDK returns a Go client, which is the reference for the others.
+func (c *testCluster) goSDK() *client.Client {
+	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+	defer cancel()
+	sdk, err := client.Dial(ctx, c.addrs(), client.WithTLS(c.tls()), client.WithToken(c.token), client.WithBudget(patience))
+	must(c.t, err)
+	c.t.Cleanup(func() { sdk.Close() })
+	return sdk
+}

@@ -1,0 +1,87 @@
+//go:build linux
+
+package conformance
+
+import (
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+)
+
+func concatenate(t *testing.T, to string, files ...string) {
+	var all []byte
+	for _, file := range files {
+		content, err := os.ReadFile(file)
+		must(t, err)
+		all = append(all, content...)
+	}
+	must(t, os.WriteFile(to, all, 0o600))
+}
+
+// testCredentials ends with a CA rotation, after which the cluster's other clients are outdated.
+func testCredentials(t *testing.T, c *testCluster, drivers []*driver) {
+	other, bothCAs := startCluster(t, c.bin, 1, 0), filepath.Join(t.TempDir(), "both.crt")
+	concatenate(t, bothCAs, other.ca(), c.ca())
+	id := c.id()
+	forEach(t, "ClusterID", drivers, func(t *testing.T, d *driver) {
+		s := d.open(t, c.options().with(fields{"cluster_id": "1234"}))
+		key := s.key("a")
+		s.refused(s.call("alloc", fields{"key": key}), "wrong_cluster", "")
+		// A client starts at a random address, so several are needed to meet the other cluster.
+		mixed := fields{"cluster_id": id, "ca": bothCAs, "urls": append(other.urls(), c.nodes[0].url())}
+		for i := range 8 {
+			d.open(t, c.options().with(mixed)).want("alloc", fields{"key": key}, first(i+1))
+		}
+	})
+	forEach(t, "UntrustedServer", drivers, func(t *testing.T, d *driver) {
+		s := d.open(t, c.options().with(fields{"ca": other.ca()}))
+		s.refused(s.call("alloc", fields{"key": "a", "timeout_ms": 1000}), "unavailable", "")
+	})
+	certificate := fields{"token": nil, "cert": c.dir + "/admin/admin.crt", "key": c.dir + "/admin/admin.key"}
+	forEach(t, "ClientCertificate", drivers, func(t *testing.T, d *driver) {
+		s := d.open(t, c.options().with(certificate))
+		s.want("alloc", fields{"key": s.key("a")}, first(1))
+		s.refused(d.open(t, c.options().with(fields{"token": nil})).call("alloc", fields{"key": "a"}), "unauthorized", "")
+	})
+	t.Run("RevokedToken", func(t *testing.T) {
+		token := c.addUser("leaving", "--role", "allocate")
+		sessions := startWatching(t, drivers, c.options().with(fields{"token": token}))
+		c.seqctl("user", "remove", "leaving")
+		c.awaitStatus(readPath, token, http.StatusUnauthorized)
+		for _, s := range sessions {
+			s.refused(s.call("alloc", fields{"key": s.key("a")}), "unauthorized", "")
+			s.awaitUpdate("the revocation", func(m message) bool { return m.Error != nil && m.Error.Kind == "unauthorized" })
+		}
+	})
+	t.Run("CARotation", func(t *testing.T) {
+		sessions := slices.Concat(startWatching(t, drivers, c.options()), startWatching(t, drivers, c.options().with(certificate)))
+		c.seqctl("certs", "rotate-ca", c.dir)
+		c.seqctl("certs", "renew", c.dir)
+		c.seqctl("certs", "rotate-ca", c.dir, "--finish")
+		// The restart ends the connections that were made with the old certificates.
+		for _, n := range c.nodes {
+			c.kill(n)
+		}
+		for _, n := range c.nodes {
+			c.start(n)
+		}
+		for _, s := range sessions {
+			s.want("alloc", fields{"key": s.key("a")}, first(2))
+			s.awaitValue(s.key("a"), 2)
+		}
+	})
+}
+
+// startWatching returns a session for each driver, whose watch has seen its key "a" reach 1.
+func startWatching(t *testing.T, drivers []*driver, options fields) (all []session) {
+	for _, d := range drivers {
+		s := d.open(t, options)
+		s.ok("watch", fields{"keys": []string{s.key("a")}}, nil)
+		s.want("alloc", fields{"key": s.key("a")}, first(1))
+		s.awaitValue(s.key("a"), 1)
+		all = append(all, s)
+	}
+	return all
+}

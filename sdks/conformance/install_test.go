@@ -1,0 +1,45 @@
+//go:build linux
+
+package conformance
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/seqsvr/seqsvr/client"
+)
+
+// TestInstalledPackagesAllocate runs each README's first example, and the other programs of
+// try-install, from the built artifact in an empty project.
+func TestInstalledPackagesAllocate(t *testing.T) {
+	c := startCluster(t, currentBinaries(t), 3, 0)
+	reference := c.goSDK()
+	current := func(t *testing.T, key string) int64 {
+		readings, err := reference.CurrentMany(t.Context(), []client.Key{client.Name("conv", key)})
+		must(t, err)
+		return readings[0].Current
+	}
+	env := []string{"SEQ_URLS=" + strings.Join(c.urls(), ","), "SEQ_TOKEN=" + c.token, "SEQ_CA=" + c.ca()}
+	keys := map[string][]string{"java": {"alice:bob", "spring"}, "node": {"alice:bob", "commonjs"}, "python": {"alice:bob"}}
+	for _, language := range languages() {
+		t.Run(language, func(t *testing.T) {
+			version, artifacts := os.Getenv("SEQ_DIST_VERSION"), os.Getenv("SEQ_DIST")
+			if version == "" {
+				version, artifacts = "0.0.0-test", t.TempDir()
+				output(t, nil, filepath.Join("..", language, "build"), version, artifacts)
+			}
+			before := map[string]int64{}
+			for _, key := range keys[language] {
+				before[key] = current(t, key)
+			}
+			output(t, env, filepath.Join("..", language, "try-install"), version, artifacts, t.TempDir())
+			for key, value := range before {
+				if current(t, key) <= value {
+					t.Errorf("nothing allocated a number for %s", key)
+				}
+			}
+		})
+	}
+}

@@ -1,0 +1,113 @@
+//go:build linux
+
+package conformance
+
+import (
+	"crypto/tls"
+	"fmt"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"sync"
+	"sync/atomic"
+	"testing"
+)
+
+// proxy stands in front of a node, under a path prefix, and can lose or hold its replies.
+type proxy struct {
+	requests, connections atomic.Int32
+	// lose is how many of the next replies are replaced by a closed connection.
+	lose atomic.Int32
+	// Replies wait while hold is locked.
+	hold sync.RWMutex
+}
+
+func openThroughProxy(t *testing.T, c *testCluster, d *driver) (*proxy, session) {
+	p, n := &proxy{}, c.nodes[0]
+	target, err := url.Parse(n.url())
+	must(t, err)
+	quiet := log.New(io.Discard, "", 0)
+	forward := &httputil.ReverseProxy{
+		Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }, Transport: &http.Transport{TLSClientConfig: c.tls()}, ErrorLog: quiet,
+		ModifyResponse: func(*http.Response) error {
+			p.requests.Add(1)
+			p.hold.RLock()
+			defer p.hold.RUnlock()
+			if p.lose.Add(-1) >= 0 {
+				panic(http.ErrAbortHandler)
+			}
+			return nil
+		},
+	}
+	certificate, err := tls.LoadX509KeyPair(c.dir+"/n1/n1.crt", c.dir+"/n1/n1.key")
+	must(t, err)
+	listener, err := net.Listen("tcp", n.host+":0")
+	must(t, err)
+	server := &httptest.Server{Listener: listener, TLS: &tls.Config{Certificates: []tls.Certificate{certificate}}, Config: &http.Server{
+		Handler: http.StripPrefix("/seq", forward), ErrorLog: quiet,
+		ConnState: func(_ net.Conn, state http.ConnState) {
+			if state == http.StateNew {
+				p.connections.Add(1)
+			}
+		},
+	}}
+	server.StartTLS()
+	t.Cleanup(server.Close)
+	s := d.open(t, c.options().with(fields{"urls": []string{server.URL + "/seq/"}}))
+	s.want("alloc", fields{"key": s.key("warm")}, first(1))
+	p.requests.Store(0)
+	p.connections.Store(0)
+	return p, s
+}
+
+func testThroughProxy(t *testing.T, c *testCluster, drivers []*driver) {
+	forEach(t, "LostReply", drivers, func(t *testing.T, d *driver) {
+		p, s := openThroughProxy(t, c, d)
+		p.lose.Store(2)
+		s.want("alloc", fields{"key": s.key("a")}, `{"first":"1","replayed":true}`)
+		s.want("current", fields{"key": s.key("a")}, `"1"`)
+	})
+	forEach(t, "KeepAliveAndCoalescing", drivers, func(t *testing.T, d *driver) {
+		p, s := openThroughProxy(t, c, d)
+		var burst []fields
+		for i := range 200 {
+			burst = append(burst, s.request("alloc", fields{"key": s.key(fmt.Sprint(i)), "count": 1 + i%3}))
+		}
+		for i := range 20 {
+			s.want("alloc", fields{"key": s.key("a")}, first(i+1))
+		}
+		for _, m := range d.send(burst...) {
+			s.check(m, first(1))
+		}
+		if requests, connections := p.requests.Load(), p.connections.Load(); requests > 20+100 || connections > 10 {
+			t.Errorf("20 sequential and 200 concurrent calls took %d requests and %d new connections", requests, connections)
+		}
+	})
+	forEach(t, "DeadlineAndCancellation", drivers, func(t *testing.T, d *driver) {
+		p, s := openThroughProxy(t, c, d)
+		p.hold.Lock()
+		others := make(chan []message)
+		go func() {
+			others <- d.send(s.request("alloc", fields{"key": s.key("cancelled"), "cancel_after_ms": 100}), s.request("alloc", fields{"key": s.key("patient")}))
+		}()
+		hasty := s.call("alloc", fields{"key": s.key("hasty"), "request_id": "m", "timeout_ms": 3000})
+		p.hold.Unlock()
+		if e := hasty.Error; e == nil || e.Kind != "unavailable" || !e.MayHaveAllocated {
+			t.Errorf("a call without a reply got %v", hasty)
+		}
+		replies := <-others
+		if e := replies[0].Error; e != nil && e.Kind != "cancelled" {
+			t.Errorf("the cancelled call got %v", replies[0])
+		}
+		s.check(replies[1], first(1))
+		s.want("alloc", fields{"key": s.key("hasty"), "request_id": "m"}, `{"first":"1","replayed":true}`)
+	})
+	forEach(t, "NothingListens", drivers, func(t *testing.T, d *driver) {
+		s := d.open(t, c.options().with(fields{"urls": []string{"https://" + c.nodes[0].host + ":27181"}}))
+		s.refused(s.call("alloc", fields{"key": "a", "timeout_ms": 500}), "unavailable", "")
+	})
+}
