@@ -55,6 +55,9 @@ func TestDevServesDataFromEarlierReleases(t *testing.T) {
 				if !strings.HasPrefix(name, "format1") {
 					checkUsersAndCutover(ctx, t, d)
 				}
+				if strings.HasPrefix(name, "format5") {
+					checkRequestIDIsKnown(ctx, t, c)
+				}
 				noError(t, c.Close())
 				d.end(t)
 			}
@@ -103,6 +106,13 @@ func checkCountersContinue(ctx context.Context, t *testing.T, c *client.Client, 
 			t.Errorf("%v stood at %d and continues with %d, gap %+v", k, before, r.First, r.Discontinuity)
 		}
 		last[k] = r.First
+	}
+}
+
+func checkRequestIDIsKnown(ctx context.Context, t *testing.T, c *client.Client) {
+	r, err := c.AllocN(ctx, client.Name("chat", "room:1"), 4, client.WithRequestIDText("first"))
+	if err != nil || r.First != 1 || !r.Replayed {
+		t.Errorf("retry of a request from before the upgrade: %+v, %v", r, err)
 	}
 }
 
