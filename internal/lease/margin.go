@@ -14,9 +14,7 @@ const (
 // drift.
 func Margin(ttl time.Duration) time.Duration { return ttl / 10 }
 
-// RaftTimeoutMax returns the longest Raft election timeout that is safe with a lease of ttl.
-//
-// A deposed leader may keep renewing leases for one election timeout. Those leases must end before
-// the new leader reassigns keys. A lease lasts ttl − margin and the new leader waits ttl +
-// margin, which leaves two margins for the timeout.
+// RaftTimeoutMax returns the longest Raft election timeout that suits a lease of ttl. Leases cannot
+// be renewed during an election, so an election must take only a small part of one. Safety does not
+// depend on it: a leader renews a lease only after it has confirmed its leadership.
 func RaftTimeoutMax(ttl time.Duration) time.Duration { return 2 * Margin(ttl) }

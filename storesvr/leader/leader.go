@@ -311,10 +311,11 @@ func (l *Leader) bootstrapMismatch(own, founding string) string {
 // write acknowledged before the call. It need not wait for entries to be applied, because an active
 // leader has already applied every acknowledged write.
 func (l *Leader) Linearizable(ctx context.Context) *seqpb.Refusal {
-	if l.acting() == nil {
+	t := l.acting()
+	if t == nil {
 		return l.Refusal()
 	}
-	if err := l.group.Verify(ctx); err != nil {
+	if err := t.confirm(ctx); err != nil {
 		if r := l.RefusalOf(err); r != nil {
 			return r
 		}

@@ -203,9 +203,8 @@ func (st *stream) handle(ctx context.Context, r received) {
 	case r.msg.GetHeartbeat() != nil:
 		hb := r.msg.Heartbeat
 		// Confirm leadership after the heartbeat arrives, so that a deposed leader cannot renew a
-		// lease. The Raft term must also be unchanged, because lease timers do not carry over to a
-		// new term.
-		if t.l.group.Verify(ctx) != nil || t.ctx.Err() != nil {
+		// lease.
+		if t.confirm(ctx) != nil {
 			return
 		}
 		if st.heard(hb, r.at) {

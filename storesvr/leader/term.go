@@ -18,6 +18,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/placement"
+	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -121,6 +122,19 @@ func (t *term) end() {
 	t.cancel()
 	t.wg.Wait()
 	t.log.Info("leadership ended")
+}
+
+// confirm returns nil if this term was the newest one with a leader at some moment after the call
+// began. Reads and lease renewals both rest on it. A later term of the same node does not count,
+// because another leader may have committed entries or granted leases in between.
+func (t *term) confirm(ctx context.Context) error {
+	if err := t.l.group.Verify(ctx); err != nil {
+		return err
+	}
+	if t.ctx.Err() != nil || t.l.group.Status().Term != t.number {
+		return raftnode.ErrNotLeader
+	}
+	return nil
 }
 
 func (t *term) poke() {

@@ -3,7 +3,6 @@ package raftnode
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -43,10 +42,6 @@ func (c *calls) servers() []raft.Server {
 		return nil
 	}
 	return f.Configuration().Servers
-}
-
-func (c *calls) hasNonvoter() bool {
-	return slices.ContainsFunc(c.servers(), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
 }
 
 func (c *calls) nodeAt(addr raft.ServerAddress) string {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/internal/quorum"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/guard"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
@@ -26,6 +27,8 @@ type calls struct {
 	failure             *notify.Failure
 	transferTimeoutTerm atomic.Uint64
 	contact             *guard.Contacts
+	acks                *quorum.Acks
+	checks              quorum.Shared
 	clusterVersion      func() uint32
 }
 
@@ -116,26 +119,6 @@ func (c *calls) await(ctx context.Context, call func() error) error {
 	case <-c.failure.Done():
 		return &UnknownOutcomeError{Err: c.failure.Err()}
 	}
-}
-
-// Verify returns nil if this node was the leader at some moment after the call began.
-func (c *calls) Verify(ctx context.Context) error {
-	if c.cfg.Bugs.SkipVerifyLeader {
-		return nil
-	}
-	return c.await(ctx, func() error {
-		// Raft's VerifyLeader wrongly counts non-voters toward the quorum. If the group has a
-		// non-voter, also commit a barrier entry, for which only voters count.
-		nonvoter := c.hasNonvoter()
-		err := c.raft.VerifyLeader().Error()
-		if err == nil && (nonvoter || c.hasNonvoter()) {
-			err = c.raft.Barrier(enqueueTimeout).Error()
-		}
-		if err != nil {
-			return fmt.Errorf("%w: %w", ErrNotLeader, err)
-		}
-		return nil
-	})
 }
 
 // pause sleeps for d. It returns false early if the node stops or fails.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/internal/quorum"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/guard"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/raftnet"
@@ -18,10 +19,11 @@ import (
 // it closes the storage and the transport.
 func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Group, error) {
 	g := &Group{
-		calls: calls{cfg: cfg, inFlight: notify.NewGate(), leaving: make(chan struct{}), failure: notify.NewFailure(), contact: guard.NewContacts()},
+		calls: calls{cfg: cfg, inFlight: notify.NewGate(), leaving: make(chan struct{}), failure: notify.NewFailure(), contact: guard.NewContacts(), acks: quorum.NewAcks()},
 		st:    st, log: cfg.Logger, leads: make(chan bool, 16),
 	}
 	g.clusterVersion = g.ClusterVersion
+	g.checks.Run = g.confirmLeadership
 	g.compared = newComparison(g)
 	g.host = &host{Group: g, existingMembers: map[string]string{}, reportedAddrs: map[string]string{}}
 	if err := g.start(tr); err != nil {
@@ -53,7 +55,7 @@ func (g *Group) start(tr raft.Transport) error {
 	g.logs.Watermark, _ = g.st.Log.(guard.Watermark)
 	g.logs.Commit = g.commitIndex
 	g.fsm.fit, g.fsm.persisted = g.logs.Fit, g.spaceSnapshots
-	peers := &guard.Transport{Transport: tr, Log: &g.logs.Writing, Max: g.cfg.Timeout / guard.StuckShare, Contact: g.contact, Leaving: g.leaving, Leads: g.leadsTerm}
+	peers := &guard.Transport{Transport: tr, Log: &g.logs.Writing, Max: g.cfg.Timeout / guard.StuckShare, Contact: g.contact, Leaving: g.leaving, Leads: g.leadsTerm, Acks: g.acks}
 	g.pipelines = &peers.Open
 	g.newcomer = guard.NewNewcomer(peers, quietTimeouts*g.cfg.Timeout, g.log, g.term, g.join, g.host.follow)
 	snaps := &guard.Snapshots{SnapshotStore: g.st.Snapshots, Applied: g.raftApplied, Arriving: &g.newcomer.Arriving}

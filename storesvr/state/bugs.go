@@ -8,6 +8,8 @@ type Bugs struct {
 	AckBeforeCommit bool
 	// SkipVerifyLeader acknowledges heartbeats and answers reads without asking a quorum.
 	SkipVerifyLeader bool
+	// CountLateReplies confirms leadership with replies to requests from before the check began.
+	CountLateReplies bool
 	// SkipLeaderWait lets a new leader immediately expire the sessions that it has not heard from.
 	SkipLeaderWait bool
 	// SkipSeal injects a bug: migrating keys go to the target Set before the source Set has

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/seqsvr/seqsvr/storesvr/internal/quorum"
 )
 
 // StuckShare limits a log write to 1/StuckShare of the Raft timeout. A leader whose write takes
@@ -47,6 +49,9 @@ type Transport struct {
 	// Leads reports whether this node is the leader in the given term. If Leads is nil, the
 	// transport assumes that it is.
 	Leads func(term uint64) bool
+	// Acks, if set, records the replies. Pipelined ones are left out: heartbeats are enough to
+	// confirm leadership, and they do not wait for a follower's disk.
+	Acks *quorum.Acks
 }
 
 func (s *Transport) stuck() error {
@@ -67,7 +72,7 @@ func (s *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *ra
 			return err
 		}
 		sent := time.Now()
-		err := s.Transport.AppendEntries(id, to, q, r)
+		err := s.send(id, to, q, r)
 		if isHeartbeat(q) && s.deposed(q.Term) == nil {
 			s.Contact.heartbeat(id, sent, err)
 		}
@@ -75,6 +80,18 @@ func (s *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *ra
 			return err
 		}
 	}
+}
+
+func (s *Transport) send(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
+	if s.Acks == nil {
+		return s.Transport.AppendEntries(id, to, q, r)
+	}
+	sent := s.Acks.Mark()
+	err := s.Transport.AppendEntries(id, to, q, r)
+	if err == nil && r.Success && r.Term == q.Term {
+		s.Acks.Record(id, sent, q.Term)
+	}
+	return err
 }
 
 // isHeartbeat identifies a heartbeat by the same rule as Raft's own transport.
