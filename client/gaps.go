@@ -136,7 +136,8 @@ func (d Difference) Unread() (n int64, ok bool) {
 }
 
 // Exact reports whether Difference.Unread is exact. Otherwise it is a lower bound, because it
-// leaves out gaps, which may contain issued numbers.
+// leaves out gaps, which may contain issued numbers. Both count issued numbers, not messages: a
+// number for which no message was stored counts too.
 func (d Difference) Exact() bool { return d.Err == nil && d.InHoles == 0 }
 
 // Diff takes the last number that a consumer has seen for each key, and reports how many numbers it

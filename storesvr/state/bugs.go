@@ -30,6 +30,9 @@ type Bugs struct {
 	// IgnoreCleanMark treats a section's previous owner as crashed, even after an orderly handover.
 	IgnoreCleanMark bool
 
+	// HidePendingLoss leaves a lost reservation out of a key's gaps until it has been recorded.
+	HidePendingLoss bool
+
 	// ExtendWhileClosed lets a Set reserve numbers while it is out of service.
 	ExtendWhileClosed bool
 	// CloseKeepsSessions keeps sessions alive when a Set is taken out of service.

@@ -184,12 +184,18 @@ func (s *State) put(k terms.Key, rec Record) {
 	s.Keys.Put(k, rec)
 }
 
-// Gaps returns a key's gaps, including numbers skipped by a restore that are not stored yet. The
-// caller must not modify the slice.
+// Gaps returns a key's gaps. It includes those that are not stored yet, but that Lookup already
+// skips: a restore margin, and the reservation of a lost owner. The caller must not modify the
+// slice.
 func (s *State) Gaps(k terms.Key) []Gap {
 	gaps := s.Keys.Gaps(k)
-	if _, hole := s.record(k); hole.To != 0 {
-		return withGap(gaps, hole)
+	rec, margin := s.record(k)
+	if margin.To != 0 {
+		return withGap(gaps, margin)
+	}
+	sec := k.Section(s.Genesis.Sections)
+	if rec.Floor < rec.Bound && s.lost(sec, k, rec) && !s.Bugs.HidePendingLoss {
+		return withGap(gaps, s.lossOf(sec, rec))
 	}
 	return gaps
 }
