@@ -73,6 +73,7 @@ linters:
             - "!**/node/internal/**/*.go"
             - "!**/chaos/internal/**/*.go"
             - "!**/internal/fake/*.go"
+            - "!**/internal/rebuild/*.go" # shared by seqsvr recover and the simulator
             - "!$test"
           allow:
             - github.com/seqsvr/seqsvr/internal

@@ -3,7 +3,6 @@ package allocsvr
 import (
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -179,10 +178,7 @@ func (l *leader) Outdated(reason string) {
 // numbers, so only an operator may discard them.
 func (l *leader) Outlived(foundings string) error {
 	keys := l.arena.Keys()
-	// If the new cluster came from disaster recovery, its counters start above all earlier numbers,
-	// so the old arena can be discarded.
-	successor, _, _ := strings.Cut(foundings, " ")
-	if own, _ := l.arena.Previous(); keys == 0 || status.Supersedes(successor, own.Founding) {
+	if keys == 0 {
 		return nil
 	}
 	return fmt.Errorf("the arena %s has %d keys from an earlier bootstrap of this set; its stores now have bootstrap "+

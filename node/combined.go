@@ -32,6 +32,8 @@ type Combined struct {
 	// The member flag is set once the store is an up-to-date Raft voter. It is never cleared, or
 	// every node would fail its readiness check during a leader election.
 	member atomic.Bool
+	// killed is set if a refusal has stopped both tiers. Read it only after wg.Wait.
+	killed bool
 	failed chan error
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
@@ -75,6 +77,11 @@ func StartCombined(store StoreConfig, alloc AllocConfig) (_ *Combined, err error
 		case err := <-n.alloc.Failed():
 			n.failed <- err
 		case <-n.admission.refused.Done():
+			if n.admission.mustNotServe() {
+				n.alloc.Kill()
+				n.store.Kill()
+				n.killed = true
+			}
 			n.failed <- n.admission.refused.Err()
 		case <-ctx.Done():
 		}
@@ -145,6 +152,9 @@ func (n *Combined) Failed() <-chan error { return n.failed }
 func (n *Combined) Stop(ctx context.Context) error {
 	n.cancel()
 	n.wg.Wait()
+	if n.killed {
+		return nil
+	}
 	release := ctx
 	if n.storeFailed.Load() {
 		// The failure (a full disk, for example) may affect the other stores too. The AllocSvr

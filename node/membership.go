@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,6 +28,9 @@ const (
 // ErrRefused is wrapped by the error of a node that is not allowed to be a member of its Set.
 // Restarting the node does not help until an operator has fixed the cause.
 var ErrRefused = errors.New("this node is refused")
+
+// errSuperseded is the refusal of a node whose Set was recovered without it.
+var errSuperseded = refusedf("its Set was recovered without it, so its data is out of date")
 
 func refusedf(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrRefused, fmt.Sprintf(format, args...))
@@ -124,7 +126,7 @@ func (a *admission) checkReply(ctx context.Context, own storesvr.Standing, reply
 	switch {
 	case reply.GetFounding() == "":
 	case status.Supersedes(reply.Founding, own.BootstrapID):
-		err = refusedf("its Set was recovered without it, so its data is out of date: move %s aside and start it again, and it joins as a new member", cfg.Dir)
+		err = fmt.Errorf("%w: move %s aside and start it again, and it joins as a new member", errSuperseded, cfg.Dir)
 	case own.BootstrapID != "" && own.BootstrapID != reply.Founding:
 		// The reply is from an unrelated cluster. Ignore it; the AllocSvr reports the mismatch.
 	case reply.Set != cfg.Set:
@@ -200,8 +202,20 @@ type gatedConn struct {
 	admission *admission
 }
 
-// Session opens a session stream, after checking that this node belongs to the Set. If the store is
-// a follower, it redirects the node to the leader, where the check is repeated.
+// Founding returns a store's bootstrap ID. A store that missed the recovery of this node's own store
+// counts as unreachable. The AllocSvr may not know of that recovery yet, because its arena is older
+// or empty and its own store may answer late.
+func (c gatedConn) Founding(ctx context.Context, q *seqpb.FoundingRequest) (*seqpb.FoundingReply, error) {
+	reply, err := c.storeConn.Founding(ctx, q)
+	if err == nil && status.Supersedes(c.admission.store.Standing().BootstrapID, reply.Founding) {
+		return nil, fmt.Errorf("store %s missed the recovery of its Set", reply.Node)
+	}
+	return reply, err
+}
+
+// Session opens a session stream, after checking that this node belongs to the Set and that the
+// store did not miss a recovery. If the store is a follower, it redirects the node to the leader,
+// where the check is repeated.
 func (c gatedConn) Session(ctx context.Context) (allocsvr.SessionStream, error) {
 	a := c.admission
 	select {
@@ -209,17 +223,27 @@ func (c gatedConn) Session(ctx context.Context) (allocsvr.SessionStream, error) 
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	if !a.admitted.Load() {
-		own := a.store.Standing()
+	if a.mustNotServe() {
+		return nil, a.refused.Err()
+	}
+	own := a.store.Standing()
+	if !a.admitted.Load() || status.Recovered(own.BootstrapID) {
 		reply, err := c.Founding(ctx, &seqpb.FoundingRequest{})
-		if err == nil {
-			err = cmp.Or(a.refused.Err(), a.checkReply(ctx, own, reply))
+		if err == nil && !a.admitted.Load() {
+			err = a.checkReply(ctx, own, reply)
 		}
 		if err != nil {
 			return nil, err
 		}
 	}
 	return c.storeConn.Session(ctx)
+}
+
+// mustNotServe reports whether the node is refused and has to stop without handing anything over.
+// Only a removed member stops gracefully, because its lease and its counters are still valid.
+func (a *admission) mustNotServe() bool {
+	err := a.refused.Err()
+	return errors.Is(err, errSuperseded) || (err != nil && !a.admitted.Load())
 }
 
 // untilLeaderless returns a context that is canceled if the Set stays without a leader.

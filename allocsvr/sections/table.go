@@ -56,6 +56,8 @@ type Config struct {
 type Bugs struct {
 	// IgnoreLease makes the node keep serving after its lease has expired.
 	IgnoreLease bool
+	// ForgetRecoveries lets the node return to stores that missed a disaster recovery.
+	ForgetRecoveries bool
 	// HandBackBeforeClose makes the node release keys before it stops issuing their numbers.
 	HandBackBeforeClose bool
 	// ReopenClosing makes the node resume serving a partly released section if the leader cancels

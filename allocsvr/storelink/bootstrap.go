@@ -85,11 +85,8 @@ func (s *Session) pollBootstrapIDs(ctx context.Context) (f bootstrapIDs, all boo
 			all = false
 		}
 	}
-	for name, at := range f {
+	for _, at := range f {
 		slices.Sort(at)
-		// A disaster recovery gives the Set a new bootstrap ID. Ignore stores that missed the
-		// recovery and still report the old ID.
-		maps.DeleteFunc(f, func(other string, _ []string) bool { return status.Supersedes(name, other) })
 	}
 	return f, all
 }
@@ -111,6 +108,10 @@ func (s *Session) queryBootstrapID(ctx context.Context, addr string) (*seqpb.Fou
 func (m *machine) handleBootstrapIDs(now time.Duration, f bootstrapIDs) []action {
 	own, contested := nameOf(m.id.ClusterID, m.id.Founding), m.contested
 	m.contested = nil
+	m.dropSuperseded(f)
+	if status.Recovered(own) {
+		contested = nil // stores that missed the recovery reject this node, which needs no remedy here
+	}
 	switch one := len(f) == 1; {
 	case m.phase == finished:
 		return nil
@@ -120,6 +121,9 @@ func (m *machine) handleBootstrapIDs(now time.Duration, f bootstrapIDs) []action
 		if m.barred {
 			m.barred, m.phase = false, checkingBootstrap
 		}
+	case one && m.lineage.Superseded(own):
+		// A recovery advances every counter past this node's numbers, so its arena is not needed.
+		return m.forget(now, fmt.Sprintf("the Set was recovered: its stores have bootstrap ID %v, the session had %s", f, own))
 	case one:
 		return []action{outlived{foundings: f}}
 	default:
@@ -136,6 +140,18 @@ func (m *machine) handleBootstrapIDs(now time.Duration, f bootstrapIDs) []action
 	return out
 }
 
+// dropSuperseded removes the replies of stores that missed a disaster recovery. It uses every ID
+// that this node has seen, because the recovered stores may be absent from this poll.
+func (m *machine) dropSuperseded(f bootstrapIDs) {
+	if m.bugs.ForgetRecoveries {
+		m.lineage = status.Lineage{}
+	}
+	for id := range f {
+		m.lineage.Note(id)
+	}
+	maps.DeleteFunc(f, func(id string, _ []string) bool { return m.lineage.Superseded(id) })
+}
+
 // suspend revokes the lease and stops serving until the stores report acceptable bootstrap IDs.
 func (m *machine) suspend(now time.Duration, why string) []action {
 	m.revoke()
@@ -144,8 +160,8 @@ func (m *machine) suspend(now time.Duration, why string) []action {
 	return append([]action{refused{err: err}}, m.leaveStream(now)...)
 }
 
-// forget discards the session and registers a new one. It is used after the Set was wiped and
-// bootstrapped again.
+// forget discards the session and registers a new one. It is used after the Set was recovered, or
+// wiped and bootstrapped again.
 func (m *machine) forget(now time.Duration, why string) []action {
 	out := m.lose(why)
 	m.id, m.barred = Identity{}, false

@@ -2,7 +2,9 @@ package storelink
 
 import (
 	"testing"
+	"time"
 
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -53,4 +55,24 @@ func TestNodeStopsServingOrRegistersAgainAfterStoresAreRecreated(t *testing.T) {
 	p.expect(p.m.forget(p.now, "it has none"), "lost, disconnect, connect s3")
 	p.expect(p.opened(), "hello 0/0")
 	p.expect(p.welcome(1, 1), "leased, welcomed, beat 1")
+}
+
+func TestNodeNeverReturnsToStoresThatMissedARecovery(t *testing.T) {
+	recovered := status.Successor("one", time.Unix(1_800_000_000, 0))
+
+	t.Run("it learns of the recovery from a store", func(t *testing.T) {
+		p := newHarness(t, Identity{})
+		p.attach(7, 1)
+		p.expect(p.handleBootstrapIDs("one", "one", recovered), "lost, disconnect, connect s2")
+		p.expect(p.handleBootstrapIDs("one", "one", ""), "")
+		p.expect(p.opened(), "hello 0/0")
+		p.expect(p.welcome(8, 1), "disconnect, connect s3") // from a store with the old ID
+	})
+	t.Run("it learns of the recovery from its arena", func(t *testing.T) {
+		p := newHarness(t, Identity{ClusterID: "id", Founding: recovered, Session: 7, Incarnation: 3})
+		p.expect(p.handleBootstrapIDs("one", "one", ""), "connect s1")
+		p.expect(p.opened(), "hello 7/3")
+		p.expect(p.refuse(seqpb.RefusalCode_REFUSAL_WRONG_FOUNDING, ""), "disconnect, connect s2, doubtful")
+		p.expect(p.handleBootstrapIDs("one", "one", ""), "")
+	})
 }

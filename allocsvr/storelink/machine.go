@@ -7,6 +7,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
 	"github.com/seqsvr/seqsvr/internal/lease"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -120,6 +121,8 @@ type machine struct {
 	// The error from a store that rejected this node's cluster ID or bootstrap ID. It is reported
 	// only after all stores have been asked for their IDs.
 	contested *RefusedError
+	// lineage holds the recoveries that this node knows of, from its arena and from the stores.
+	lineage status.Lineage
 
 	phase phase
 	// gen identifies the current stream. Events from earlier streams are ignored.
@@ -155,7 +158,9 @@ func newMachine(peer Peer, stores []string, id Identity, bugs lease.Bugs, jitter
 	if jitter == nil {
 		jitter = func(d time.Duration) time.Duration { return d }
 	}
-	return &machine{peer: peer, stores: slices.Clone(stores), jitter: jitter, id: id, bugs: bugs, ttl: lease.DefaultTTL}
+	m := &machine{peer: peer, stores: slices.Clone(stores), jitter: jitter, id: id, bugs: bugs, ttl: lease.DefaultTTL}
+	m.lineage.Note(id.Founding)
+	return m
 }
 
 // wake returns the deadline for the next call to the tick method.
@@ -335,6 +340,11 @@ func (m *machine) end() []action {
 
 func (m *machine) welcome(now time.Duration, w *seqpb.Welcome) []action {
 	if m.phase != handshaking || w.Session == 0 || w.Incarnation == 0 || w.Sections == 0 || w.TtlMs == 0 || w.MarginMs >= w.TtlMs {
+		return m.leaveStream(now)
+	}
+	// A new session names no bootstrap ID in its hello, so stores that missed a recovery accept it.
+	m.lineage.Note(w.Founding)
+	if m.lineage.Superseded(nameOf(w.ClusterId, w.Founding)) {
 		return m.leaveStream(now)
 	}
 	var out []action

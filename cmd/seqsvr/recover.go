@@ -4,10 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -17,7 +15,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/internal/restores"
-	"github.com/seqsvr/seqsvr/cmd/seqsvr/internal/rebuild"
+	"github.com/seqsvr/seqsvr/internal/rebuild"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/node/config"
@@ -46,10 +44,11 @@ func recoverCommand() *cobra.Command {
   sudo -u seqsvr seqsvr recover --config /etc/seqsvr/seqsvr.yaml --no-start   # then: systemctl start seqsvr`, r, r.Combined)
 	cmd.Long = `Rebuild a Set that has lost its quorum on this node, and run it. Stop the node first.
 
-The node becomes the Set's only member, with its own data or that of --backup. Every counter
-advances by the restore margin, which is declared as a gap. The old files stay in the data
-directory, under ` + disk.AsidePrefix + `TIME. Other nodes join when they start on empty
-directories; with data from before, they are refused. The command is safe to repeat.
+The node becomes the Set's only member, with its own data or that of --backup. If backup_dir
+holds a newer backup, that is used instead. Every counter advances by the restore margin, which
+is declared as a gap. The old files stay in the data directory, under ` + disk.AsidePrefix + `TIME.
+Other nodes join when they start on empty directories; with data from before, they are refused.
+The command is safe to repeat.
 
 It accepts the same file, environment variables and flags as seqsvr run.`
 	fs := cmd.Flags()
@@ -68,10 +67,11 @@ func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 		return false, err
 	}
 	defer func() { _ = os.Remove(filepath.Join(dir, salvageFile)) }()
-	path, source, err := r.chooseSource()
+	chosen, err := r.chooseSource(out)
 	if err != nil {
 		return false, err
 	}
+	source := chosen.summary
 	if err := r.checkCluster(cmd.Context(), out, source.Meta); err != nil {
 		return false, err
 	}
@@ -84,7 +84,7 @@ func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 		return false, err
 	}
 	plan := rebuild.Plan{
-		Backup: path, Meta: source.Meta, Supersedes: r.newestBootstrapID(source),
+		Backup: chosen.path, Meta: source.Meta, Supersedes: r.newestBootstrapID(source),
 		Self: state.StoreNode{ID: r.Store.Node, RaftAddr: r.Store.RaftAdvertise, RPCAddr: r.Store.RPCAdvertise},
 	}
 	assumed.Announce(out, "the data of "+source.Made.Format(time.RFC3339))
@@ -100,6 +100,10 @@ func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 
 	now, g := time.Now().UnixMilli(), source.Meta.Genesis
 	plan.Reopens = append(plan.Reopens, rebuild.Reopen{TimeMS: now, Margin: terms.Seq(assumed.Margin)})
+	plan.Event = state.Event{
+		TimeMS: now, Kind: "recover", Set: g.Set, About: r.Store.Node,
+		Detail: fmt.Sprintf("from the data of %s, with a margin of %d", source.Made.Format(time.RFC3339), assumed.Margin),
+	}
 	aside, err := disk.Replace(dir, func(empty string) error {
 		if err := plan.Build(empty); err != nil {
 			return err
@@ -144,56 +148,6 @@ func (r *recovery) claimDirectory() error {
 		}
 	}
 	return err
-}
-
-// chooseSource returns the backup to recover from: the --backup file, or else a backup made from
-// the node's own data.
-func (r *recovery) chooseSource() (path string, source *backup.Summary, err error) {
-	path = filepath.Join(r.Store.Data, salvageFile)
-	err = backup.File(path, func(w io.Writer) error { return backup.WriteFromDir(w, r.Store.Data, r.Store.Data) })
-	var own *backup.Summary
-	if err == nil {
-		own, err = readBackup(path)
-	}
-	if err == nil && status.AwaitsRestore(own.Meta.Closed) {
-		err = errors.New("it was bootstrapped empty")
-	}
-	switch {
-	case r.backup == "" && err != nil:
-		return "", nil, fmt.Errorf("the data in %s cannot be recovered: %w: use another node, or pass the newest backup with --backup", r.Store.Data, err)
-	case r.backup == "":
-		source = own
-	default:
-		usable := err == nil && own.Meta.Closed == ""
-		if source, err = readBackup(r.backup); err != nil {
-			return "", nil, err
-		}
-		if path = r.backup; usable && own.Made.After(source.Made) {
-			return "", nil, fmt.Errorf("%s has newer data than the backup: omit --backup to recover from it, or move that directory aside", r.Store.Data)
-		}
-	}
-	if g := source.Meta.Genesis; g.Cluster != r.Store.Cluster || g.Set != r.Store.Set {
-		return "", nil, fmt.Errorf("the data is from Set %s of cluster %s, but this node is configured for Set %s of %s", g.Set, g.Cluster, r.Store.Set, r.Store.Cluster)
-	}
-	return path, source, nil
-}
-
-func readBackup(path string) (*backup.Summary, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	s, err := backup.Read(f, nil)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
-	}
-	// A recovery raises all counters, so measure the data's age from the last recovery if that is
-	// later.
-	if times := s.Meta.Recovery.Restores; len(times) > 0 && time.UnixMilli(slices.Max(times)).After(s.Made) {
-		s.Made = time.UnixMilli(slices.Max(times)).UTC()
-	}
-	return &s, nil
 }
 
 func (r *recovery) chooseMargin(source *backup.Summary) (restores.Assumption, error) {

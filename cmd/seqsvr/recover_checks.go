@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -15,12 +16,13 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
+	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
 const (
 	// askTimeout bounds the wait for stores that are presumed dead.
 	askTimeout     = 2 * time.Second
-	multiSetRemedy = `use newer data, or follow "Rebuild a cluster of several Sets" in docs/operate/recovery.md`
+	multiSetRemedy = `use newer data, or follow "A Set's data predates a migration" in docs/operate/recovery.md`
 )
 
 // checkCluster refuses the recovery if it would leave two Raft groups serving the same keys.
@@ -39,6 +41,9 @@ func (r *recovery) checkCluster(ctx context.Context, out io.Writer, m *state.Met
 	if len(m.Out)+len(m.In) > 0 || m.Directory != nil && slices.ContainsFunc(m.Directory.Moves, func(move sets.Move) bool { return !move.Over() }) {
 		return fmt.Errorf("keys were being moved when this data was written, so it cannot tell who owns them: %s", multiSetRemedy)
 	}
+	if m.Directory != nil {
+		fmt.Fprintf(out, "assuming that the cluster has no Sets but %s; any other that owns keys closes this one when it makes contact\n", strings.Join(setNames(m), ", "))
+	}
 	for _, info := range m.Published.Sets {
 		if info.Name == m.Genesis.Set {
 			continue
@@ -47,7 +52,41 @@ func (r *recovery) checkCluster(ctx context.Context, out io.Writer, m *state.Met
 			return err
 		}
 	}
+	return checkOwnRanges(ctx, dialer, m)
+}
+
+// checkOwnRanges fails if the directory assigns other keys to this Set than its data does. That
+// finds a migration to a Set that the data does not know.
+func checkOwnRanges(ctx context.Context, dialer rpc.Dialer, m *state.Meta) error {
+	home, known := m.Published.Info(m.Published.Home)
+	if m.Directory != nil || !known {
+		return nil
+	}
+	replies := askAll(ctx, home.Stores, func(ctx context.Context, addr string) (*seqpb.DirectoryReply, error) {
+		conn, err := dialer.Sets(addr)
+		if err != nil {
+			return nil, err
+		}
+		defer conn.Close()
+		return conn.Directory(ctx, &seqpb.DirectoryRequest{MaxVersion: state.MaxVersion, Cluster: m.Genesis.Cluster, ClusterId: m.Genesis.ClusterID})
+	})
+	for _, reply := range replies {
+		p, err := codec.DecodePublished(reply.Published)
+		if err != nil || p.Map.Version <= m.Published.Map.Version {
+			continue
+		}
+		if !slices.Equal(sets.Normal(p.Map.Owned(m.Genesis.Set)), sets.Normal(m.Ranges)) {
+			return fmt.Errorf("keys were moved to or from Set %s since this data was written: %s", m.Genesis.Set, multiSetRemedy)
+		}
+	}
 	return nil
+}
+
+func setNames(m *state.Meta) (names []string) {
+	for _, info := range m.Published.Sets {
+		names = append(names, info.Name)
+	}
+	return names
 }
 
 func (r *recovery) checkLeaderless(ctx context.Context, dialer rpc.Dialer, m *state.Meta) error {

@@ -5,6 +5,8 @@ package lease
 type Bugs struct {
 	// IgnoreLease makes a Holder's lease valid forever.
 	IgnoreLease bool
+	// ForgetRecoveries lets an AllocSvr return to stores that missed a disaster recovery.
+	ForgetRecoveries bool
 	// SkipLeaderWait makes a new leader immediately expire the sessions that it has not heard from.
 	SkipLeaderWait bool
 }

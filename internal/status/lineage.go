@@ -31,3 +31,51 @@ func Recovered(id string) bool { return strings.Contains(id, lineageSeparator) }
 func Supersedes(id, old string) bool {
 	return Recovered(id) && origin(id) == origin(old) && (!Recovered(old) || id > old)
 }
+
+// Lineage remembers the recoveries that a node has heard of, so that it never returns to a
+// bootstrap that one of them replaced. The zero value knows of none.
+type Lineage struct {
+	// newest maps each original bootstrap ID to the ID of its latest recovery.
+	newest map[string]string
+}
+
+// Note records a bootstrap ID.
+func (l *Lineage) Note(id string) {
+	if !Recovered(id) || l.Superseded(id) {
+		return
+	}
+	if l.newest == nil {
+		l.newest = map[string]string{}
+	}
+	l.newest[origin(id)] = id
+}
+
+// Superseded reports whether a recorded ID supersedes the given one.
+func (l *Lineage) Superseded(id string) bool { return Supersedes(l.newest[origin(id)], id) }
+
+// Progress places a copy of a Set's data, such as a backup or a store's directory, in the Set's
+// history. It involves no clock.
+type Progress struct {
+	BootstrapID string
+	// Floor is the value at which new counters start. Every restore and reopen increases it.
+	Floor uint64
+	// Applied is the Raft index of the copy. A rollback makes indexes repeat, so it orders only
+	// copies with the same Floor.
+	Applied uint64
+}
+
+// Related reports whether two copies descend from the same bootstrap. Only then are they ordered.
+func (p Progress) Related(other Progress) bool {
+	return origin(p.BootstrapID) == origin(other.BootstrapID)
+}
+
+// NewerThan reports whether a copy is from later in the history of the same Set.
+func (p Progress) NewerThan(other Progress) bool {
+	switch {
+	case p.BootstrapID != other.BootstrapID:
+		return Supersedes(p.BootstrapID, other.BootstrapID)
+	case p.Floor != other.Floor:
+		return p.Floor > other.Floor
+	}
+	return p.Applied > other.Applied
+}

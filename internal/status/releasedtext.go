@@ -35,6 +35,19 @@ func NewerBackup(node, file string) string { return newerBackup + ", " + file + 
 // HasNewerBackup reports whether a Set stopped serving because a backup is newer than its data.
 func HasNewerBackup(reason string) bool { return strings.HasPrefix(reason, newerBackup) }
 
+const staleRanges = "its data predates a migration"
+
+// StaleRanges formats the reason why a Set stops serving when it claims keys that another Set owns.
+func StaleRanges(keys, owner string) string {
+	return staleRanges + ": it claims " + keys + ", which " + owner + " owns"
+}
+
+// HasStaleRanges reports whether a Set stopped serving because its data lacks a migration.
+func HasStaleRanges(reason string) bool { return strings.HasPrefix(reason, staleRanges) }
+
+// StaleRangesRemedy is the advice for a Set that is closed with StaleRanges.
+const StaleRangesRemedy = `follow "A Set's data predates a migration" in docs/operate/recovery.md`
+
 // NeedsRestore reports whether a Set that stopped serving for the given reason should be restored
 // from a backup rather than simply reopened.
 func NeedsRestore(reason string) bool { return AwaitsRestore(reason) || HasNewerBackup(reason) }

@@ -95,6 +95,9 @@ func (s *inspection) checkData() {
 		if status.NeedsRestore(s.Closed) {
 			advice = "Restore the newest backup, which also opens it."
 		}
+		if status.HasStaleRanges(s.Closed) {
+			advice = "Two Sets claim the same keys: " + status.StaleRangesRemedy + "."
+		}
 		s.add(Problem{
 			Kind: SetClosed, Bad: true, Command: "seqctl restore --help",
 			Why: "It issues no numbers, to prevent duplicates. " + advice,

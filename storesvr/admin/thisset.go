@@ -48,6 +48,9 @@ func (t thisSet) ReopenSet(ctx context.Context, q *seqpb.ReopenSetRequest) (rep 
 	if closed == "" {
 		return rep, status.Invalidf("set %s is open: there is nothing to reopen", t.cfg.Set)
 	}
+	if status.HasStaleRanges(closed) {
+		return rep, status.Invalidf("set %s stays closed, because %s: %s", t.cfg.Set, closed, status.StaleRangesRemedy)
+	}
 	// Restore the users early, so that they reach every node before the Set returns to service.
 	if rep.UsersRestored, err = t.restoreUsers(ctx, q.Details); err != nil {
 		return rep, err

@@ -17,6 +17,7 @@ import (
 
 	durable "github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -63,7 +64,9 @@ func NewKeeper(cfg KeeperConfig, from Source) *Keeper {
 // until the next backup, restore or reopen. st must include every committed entry.
 func (k *Keeper) NewerThan(st *state.State) string {
 	h := &k.inherited
-	if h.Applied > st.Applied && h.Covers == k.Covers() && h.Covers.BootstrapID == st.Genesis.Founding && h.Covers.Floor >= st.Untouched {
+	saved := status.Progress{BootstrapID: h.Covers.BootstrapID, Floor: uint64(h.Covers.Floor), Applied: h.Applied}
+	own := status.Progress{BootstrapID: st.Genesis.Founding, Floor: uint64(st.Untouched), Applied: st.Applied}
+	if h.Covers == k.Covers() && saved.NewerThan(own) {
 		return k.inheritedFile
 	}
 	return ""

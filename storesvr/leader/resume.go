@@ -112,6 +112,9 @@ func closedText(reason string) string {
 		// The Set has no data, so suggest only restoring a backup, not reopening the Set.
 		advice = "load the newest backup with seqctl restore, which also opens the Set"
 	}
+	if status.HasStaleRanges(reason) {
+		advice = status.StaleRangesRemedy
+	}
 	return "the Set is closed: " + reason + "; " + advice
 }
 

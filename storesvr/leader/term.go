@@ -88,6 +88,9 @@ type term struct {
 	// returnBy is the deadline for AllocSvrs to reconnect after a restart and regain their
 	// sections. It is 0 if no session existed when this node became the leader.
 	returnBy time.Duration
+	// admitFrom is when the leader begins to accept AllocSvrs; see otherSetsWait. It is constant once
+	// the term is ready.
+	admitFrom time.Duration
 }
 
 func (l *Leader) beginTerm(found Founding, duties []Duty) *term {
@@ -154,6 +157,9 @@ func (t *term) run() {
 		t.updateLeaseLength(&st.Meta)
 		if len(st.Meta.Sessions) > 0 {
 			t.returnBy = t.l.cfg.Clock.Now() + returnWait
+		}
+		if justRecovered(&st.Meta) {
+			t.admitFrom = t.l.cfg.Clock.Now() + otherSetsWait
 		}
 	})
 	t.book.Lead(t.l.cfg.Clock.Now())

@@ -10,22 +10,32 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
 const (
-	// mapWait is the long-poll timeout of a request to the directory for a newer Set map.
-	mapWait  = 10 * time.Second
+	// mapWait is the long-poll timeout of a request to the directory for a newer Set map. It is
+	// short, so that this Set reaches a recovered directory before that one begins to serve.
+	mapWait  = 2 * time.Second
 	mapPause = 500 * time.Millisecond
 )
 
 // followMap keeps this Set's copies of the Set map and the user list up to date. While the
 // directory is unreachable, the Set keeps working with the copies that it has.
 func (d *driver) followMap() {
-	down := false
+	down, recoveryReported := false, false
 	for d.ctx.Err() == nil {
-		err := d.pollDirectory()
+		wait := mapWait
+		if down || !recoveryReported {
+			wait = 0
+		}
+		err := d.pollDirectory(wait)
+		if err == nil && !recoveryReported {
+			err = d.reportRecovery()
+			recoveryReported = err == nil
+		}
 		if err == nil {
 			d.publishStores()
 			if down {
@@ -35,42 +45,68 @@ func (d *driver) followMap() {
 			continue
 		}
 		if d.ctx.Err() == nil && !down {
-			d.log.Warn("the directory does not answer: the set map stays as it is", zap.Error(err))
+			d.log.Warn("no usable answer from the directory: the set map stays as it is", zap.Error(err))
 		}
 		down = true
 		notify.Pause(d.ctx, mapPause)
 	}
 }
 
-func (d *driver) pollDirectory() error {
+func (d *driver) pollDirectory(wait time.Duration) error {
 	svc := d.svc
 	var q seqpb.DirectoryRequest
-	var home string
 	if err := svc.group.Read(func(st *state.State) {
 		m := &st.Meta
-		q = seqpb.DirectoryRequest{MaxVersion: state.MaxVersion, Cluster: m.Genesis.Cluster, ClusterId: m.Genesis.ClusterID, WaitVersion: m.Published.Map.Version, WaitMs: uint32(mapWait.Milliseconds()), UsersVersion: m.Users.Version}
-		home = m.Published.Home
+		q = seqpb.DirectoryRequest{MaxVersion: state.MaxVersion, Cluster: m.Genesis.Cluster, ClusterId: m.Genesis.ClusterID, WaitVersion: m.Published.Map.Version, WaitMs: uint32(wait.Milliseconds()), UsersVersion: m.Users.Version}
 	}); err != nil {
 		return err
 	}
-	rep, err := askSet(d.ctx, svc.client, home, mapWait+setCallTimeout, func(ctx context.Context, c Conn) (*seqpb.DirectoryReply, error) {
-		return c.Directory(ctx, &q)
-	})
+	rep, p, err := d.askDirectory(&q)
 	if err != nil {
 		return err
 	}
-	p, err := codec.DecodePublished(rep.Published)
-	if err == nil && p.Map.Version > q.WaitVersion {
-		_, err = svc.group.Propose(d.ctx, state.PutMap{Published: p})
-	}
-	if err != nil {
+	if err := d.checkRanges(&q, p); err != nil {
 		return err
+	}
+	if p.Map.Version > q.WaitVersion {
+		if _, err := svc.group.Propose(d.ctx, state.PutMap{Published: p}); err != nil {
+			return err
+		}
 	}
 	u, err := access.DecodeUsers(rep.Users)
 	if err == nil && u.Version > q.UsersVersion {
 		_, err = svc.group.Propose(d.ctx, state.PutUsers{Users: u})
 	}
 	return err
+}
+
+func (d *driver) askDirectory(q *seqpb.DirectoryRequest) (*seqpb.DirectoryReply, sets.Published, error) {
+	timeout := time.Duration(q.WaitMs)*time.Millisecond + setCallTimeout
+	rep, err := askSet(d.ctx, d.svc.client, d.svc.Home(), timeout, func(ctx context.Context, c Conn) (*seqpb.DirectoryReply, error) {
+		return c.Directory(ctx, q)
+	})
+	if err != nil {
+		return nil, sets.Published{}, err
+	}
+	p, err := codec.DecodePublished(rep.Published)
+	return rep, p, err
+}
+
+// recoveryNewsFor is how long after a recovery each new leader reports it. The event log ignores
+// repeats, but only while it still holds the first report.
+const recoveryNewsFor = 7 * 24 * time.Hour
+
+// reportRecovery sends the directory the events that seqsvr recover left in this Set's state.
+func (d *driver) reportRecovery() error {
+	var events []state.Event
+	if err := d.svc.group.Read(func(st *state.State) { events = slices.Clone(st.Events.List) }); err != nil {
+		return err
+	}
+	events = slices.DeleteFunc(events, func(e state.Event) bool { return time.Since(time.UnixMilli(e.TimeMS)) > recoveryNewsFor })
+	if len(events) == 0 {
+		return nil
+	}
+	return d.svc.Note(d.ctx, state.Note{Events: events})
 }
 
 // publishStores reports this Set's store addresses to the directory if they have changed. It does

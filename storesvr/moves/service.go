@@ -45,6 +45,11 @@ func (svc *Service) Directory(ctx context.Context, q *seqpb.DirectoryRequest) (*
 	if err := status.CheckVersion("the calling store", q.MaxVersion, svc.group.ClusterVersion()); err != nil {
 		return refuse(status.Refusal(seqpb.RefusalCode_REFUSAL_WRONG_VERSION, "%v", err))
 	}
+	if q.Linearizable {
+		if r := svc.leader.Linearizable(ctx); r != nil {
+			return refuse(r)
+		}
+	}
 	ctx, cancel := context.WithTimeout(ctx, min(time.Duration(q.WaitMs)*time.Millisecond, setWaitMax))
 	defer cancel()
 	if !notify.Take(svc.setWaits) {
@@ -129,7 +134,7 @@ func (svc *Service) Command(ctx context.Context, q *seqpb.SetCommandRequest) (*s
 }
 
 // readCommand decodes a command from another Set. It accepts only migration commands, store address
-// updates and events.
+// updates, events, and the report that this Set's key ranges are stale.
 func (svc *Service) readCommand(b []byte) (state.Command, *seqpb.Refusal) {
 	if len(b) > raftnode.EntryMax {
 		return nil, status.Invalid("a command of %d bytes, at most %d are allowed", len(b), raftnode.EntryMax)
@@ -138,7 +143,11 @@ func (svc *Service) readCommand(b []byte) (state.Command, *seqpb.Refusal) {
 	if err != nil {
 		return nil, status.Invalid("%v", err)
 	}
-	switch c.(type) {
+	switch c := c.(type) {
+	case state.Close:
+		if status.HasStaleRanges(c.Reason) && svc.HasDirectory() {
+			return c, nil
+		}
 	case state.Freeze, state.Thaw, state.Seal, state.Drop, state.Import, state.Activate, state.Discard, state.EndMove, state.ImportRequests:
 		return c, nil
 	case state.UpdateSet, state.Note:

@@ -18,6 +18,9 @@ type DirectoryRequest struct {
 
 	// The highest cluster version that the caller supports; 0 means 1.
 	MaxVersion uint32 `protobuf:"varint,6,opt,name=max_version" json:"max_version,omitempty"`
+
+	// Only a leader that has confirmed its leadership may answer. Releases up to 0.4.0 ignore this.
+	Linearizable bool `protobuf:"varint,7,opt,name=linearizable" json:"linearizable,omitempty"`
 }
 
 func (x *DirectoryRequest) Reset() { *x = DirectoryRequest{} }
@@ -66,6 +69,13 @@ func (x *DirectoryRequest) GetMaxVersion() uint32 {
 		return x.MaxVersion
 	}
 	return 0
+}
+
+func (x *DirectoryRequest) GetLinearizable() bool {
+	if x != nil {
+		return x.Linearizable
+	}
+	return false
 }
 
 type DirectoryReply struct {

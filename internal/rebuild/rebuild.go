@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -33,6 +34,8 @@ type Plan struct {
 	// Reopens lists the restores made since the backup was taken, oldest first. It ends with the
 	// one that is now in progress.
 	Reopens []Reopen
+	// Event is the recovery's entry in the audit log.
+	Event state.Event
 }
 
 // Reopen records when a restore happened and the safety margin that it added to all counters.
@@ -106,6 +109,9 @@ func (p *Plan) advance(st *state.State) error {
 	st.Genesis.Founding = status.Successor(p.Supersedes, time.Now())
 	st.Stores, st.Lost = map[string]state.StoreNode{p.Self.ID: p.Self}, nil
 	clear(st.Draining)
+	// Only the directory Set keeps the audit log. The leader of any other Set reports the event there.
+	st.Events.Total++
+	st.Events.List = append(slices.Clone(st.Events.List), p.Event)
 	return state.Check(&state.State{Meta: st.Meta})
 }
 

@@ -1,0 +1,183 @@
+package deploytest_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/seqsvr/seqsvr/client"
+)
+
+// recoverLine turns the command of a node into that of its recovery.
+func recoverLine(p *process, flags string) string {
+	return strings.Replace(p.line, "seqsvr run", "seqsvr recover --yes --no-start "+flags, 1)
+}
+
+func ctlAt(i int) string { return fmt.Sprintf("seqctl --timeout 30s --server 10.0.0.%d:7100 ", i) }
+
+// expectAbove allocates for uid 7 at a machine, and returns the number.
+func (n *network) expectAbove(last int64, i int) int64 {
+	n.Helper()
+	r, err := n.dial(fmt.Sprintf("10.0.0.%d:7100", i)).Alloc(n.Context(), client.UID(7))
+	if err != nil || r.First <= last {
+		n.Fatalf("after %d: %+v, %v", last, r, err)
+	}
+	return r.First
+}
+
+// startSet starts a Set of one node on a machine, and registers it with the first Set.
+func (n *network) startSet(i int) *process {
+	p := n.start(plain(i, fmt.Sprint("n", i), fmt.Sprintf("--set s%d --directory 10.0.0.1:7110", i)))
+	awaitReady(p)
+	n.run(ctlAt(1) + fmt.Sprintf("set create s%d --stores 10.0.0.%[1]d:7110", i))
+	return p
+}
+
+// expectClosed waits until a machine refuses uid 7 for its stale ranges. It must issue no number
+// meanwhile.
+func (n *network) expectClosed(i int) {
+	n.Helper()
+	n.await("the refusal", func() bool {
+		out, _ := n.try(fmt.Sprintf(`curl -s -m 5 10.0.0.%d:7180/v1/alloc -d '{"key":"7"}'`, i))
+		if strings.Contains(out, `"first"`) {
+			n.Fatalf("a Set issued a number of another: %s", out)
+		}
+		return strings.Contains(out, "predates a migration")
+	})
+}
+
+func TestRecoveryUsesANewerBackupInItsBackupDir(t *testing.T) {
+	isolated(t, func(n *network) {
+		node := n.start(plain(1, "n1", "--backup-dir /var/lib/backups"))
+		awaitReady(node)
+		n.run(ctlAt(1) + "alloc 7;" + ctlAt(1) + "backup old.seqbackup")
+		stop(node)
+		n.run("cp -a 10.0.0.1/lib/data image")
+		startAll(node)
+		n.run(ctlAt(1) + "advance 7 --to 50000000;" + ctlAt(1) + "backup 10.0.0.1/lib/backups/manual.seqbackup")
+
+		last := int64(50_000_000)
+		for _, flags := range []string{"", "--backup old.seqbackup"} {
+			node.kill()
+			n.run("rm -r 10.0.0.1/lib/data")
+			if flags == "" {
+				n.run("cp -a image 10.0.0.1/lib/data")
+			}
+			n.run(recoverLine(node, flags), "using /var/lib/backups/", "which is newer than")
+			startAll(node)
+			last = n.expectAbove(last, 1)
+		}
+		n.run(ctlAt(1)+"audit", "recover", "with a margin of")
+
+		node.kill()
+		n.run("rm -r 10.0.0.1/lib/data; cp -a image 10.0.0.1/lib/data; truncate -s -10 10.0.0.1/lib/backups/*.seqbackup")
+		n.fails(recoverLine(node, ""), "backup_dir has newer data that cannot be read")
+	})
+}
+
+func TestRecoveredDirectoryDoesNotTakeBackTheKeysOfAnUnknownSet(t *testing.T) {
+	isolated(t, func(n *network) {
+		first := n.start(plain(1, "n1", ""))
+		awaitReady(first)
+		n.run(ctlAt(1) + "alloc 7;" + ctlAt(1) + "backup chat.seqbackup.s1")
+		second := n.startSet(2)
+		n.run(ctlAt(1) + "set move --from s1 --to s2 --range 0-1000 --yes;" + ctlAt(1) + "advance 7 --to 90000000")
+		recoverFirst := func() {
+			first.kill()
+			n.run("rm -r 10.0.0.1/lib/data")
+			n.run(recoverLine(first, "--backup chat.seqbackup.s1"), "has no Sets but s1")
+			first.start()
+		}
+
+		recoverFirst()
+		n.expectClosed(1)
+		n.fails(ctlAt(1)+"status --check", "which Set s2 owns")
+		n.fails(ctlAt(1)+"reopen --margin 1 --yes", "stays closed")
+		last := n.expectAbove(90_000_000, 2)
+
+		// This time the other Set makes contact only after the recovered one has begun to serve.
+		n.run("ip link set to-10.0.0.2 down")
+		recoverFirst()
+		awaitReady(first)
+		n.run("ip link set to-10.0.0.2 up")
+		n.eventually(ctlAt(1) + "status | grep 'which Set s2 owns'")
+		n.expectClosed(1)
+
+		n.run(ctlAt(2) + "backup chat.seqbackup.s2 --set s2")
+		first.kill()
+		second.kill()
+		n.run("rm -r 10.0.0.[12]/lib/data 10.0.0.[12]/shm/*")
+		n.start(plain(1, "n1", "--found-closed"))
+		n.eventually(ctlAt(1) + "restore chat.seqbackup.s1 chat.seqbackup.s2 --yes")
+		n.expectAbove(last, 1)
+	})
+}
+
+func TestRecoveredSetDoesNotTakeBackKeysThatItGaveAway(t *testing.T) {
+	isolated(t, func(n *network) {
+		awaitReady(n.start(plain(1, "n1", "")))
+		second := n.startSet(2)
+		n.run(ctlAt(1) + "set move --from s1 --to s2 --range 0-1000 --yes;" + ctlAt(1) + "alloc 7")
+		n.run(ctlAt(1) + "backup chat.seqbackup.s2 --set s2")
+		n.startSet(3)
+		n.run(ctlAt(1) + "set move --from s2 --to s3 --range 0-100 --yes;" + ctlAt(1) + "advance 7 --to 90000000")
+		second.kill()
+		n.run("rm -r 10.0.0.2/lib/data")
+		line := recoverLine(second, "--backup chat.seqbackup.s2")
+		n.fails(line, "keys were moved to or from Set s2")
+
+		n.run("ip link set to-10.0.0.2 down")
+		n.run(line, "which does not answer")
+		n.run("ip link set to-10.0.0.2 up")
+		second.start()
+		n.eventually(ctlAt(1) + "status | grep 'Set s2 is closed: its data predates a migration'")
+		n.eventually(ctlAt(1) + "audit | grep 'recover.*n2'")
+		last := n.expectAbove(90_000_000, 3)
+
+		second.kill()
+		n.run("rm -r 10.0.0.2/lib/data 10.0.0.2/shm/*")
+		n.start(plain(2, "n2", "--set s2 --directory 10.0.0.1:7110 --found-closed"))
+		n.eventually(ctlAt(1) + "status | grep 'Set s2 is closed: it was bootstrapped'")
+		n.run(ctlAt(1) + "restore chat.seqbackup.s2 --yes")
+		n.run(ctlAt(2) + "alloc 500")
+		n.expectAbove(last, 2)
+	})
+}
+
+// The recovered node starts without an arena, and only the old members answer its AllocSvr at first.
+func TestRecoveredNodeIgnoresItsOldMembers(t *testing.T) {
+	for _, kind := range []string{"Ordinary", "Exact"} {
+		t.Run(kind, func(t *testing.T) {
+			isolated(t, func(n *network) {
+				n.startPlain("")
+				if kind == "Exact" {
+					n.run(plainCtl + "space set uid --exact")
+				}
+				last := n.expectAbove(0, 1)
+				for _, p := range n.nodes {
+					p.kill()
+				}
+				n.run("rm 10.0.0.1/shm/*")
+				n.run(recoverLine(n.nodes[0], ""))
+				block := func(action string) {
+					n.run("ip netns exec 10.0.0.1 iptables " + action + " INPUT -p tcp --dport 7110 -j DROP")
+				}
+				block("-A")
+				startAll(n.nodes[1:]...) // they cannot learn of the recovery, and serve the old counters
+				n.nodes[0].start()
+				n.run("sleep 3")
+				if out, _ := n.try(`curl -s -m 3 10.0.0.1:7180/v1/alloc -d '{"key":"7"}'`); strings.Contains(out, `"first"`) {
+					t.Fatalf("the recovered node serves for its old members: %s", out)
+				}
+				block("-D")
+				for _, p := range n.nodes[1:] {
+					if _ = p.cmd.Wait(); p.cmd.ProcessState.ExitCode() != 2 || strings.Contains(p.log.String(), "graceful shutdown failed") {
+						t.Fatalf("%s: %v", p.line, p.cmd.ProcessState)
+					}
+				}
+				awaitReady(n.nodes[0])
+				n.expectAbove(last+2_000_000, 1)
+			})
+		})
+	}
+}

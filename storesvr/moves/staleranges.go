@@ -1,0 +1,95 @@
+package moves
+
+import (
+	"errors"
+	"fmt"
+
+	"go.uber.org/zap"
+
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/sets"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+// A Set that was recovered or rolled back to before a migration claims the migrated keys again,
+// while their owner still serves them. Every Set therefore compares its own ranges with each map
+// that the directory sends. If they disagree, the side that has lost data is closed:
+//
+//   - If the map's version went back or jumped, it is the directory Set, whose data may not even
+//     know this Set. This Set rejects the map and keeps serving.
+//   - Otherwise the directory's history is whole, and it is this Set.
+
+// versionJump is a step in the map's version that only a data loss explains. The directory then skips
+// twice as many (see state.Meta.SkipDirectoryVersions), less the changes that it lost.
+const versionJump = 1 << 19
+
+// checkRanges compares this Set's ranges with the map p, which answers the poll q. It returns an
+// error if the map must not be cached.
+func (d *driver) checkRanges(q *seqpb.DirectoryRequest, p sets.Published) error {
+	if keys, _ := d.disputed(p); keys == "" {
+		return nil
+	}
+	// A lagging replica of the directory, or of this Set, can disagree too. Ask both leaders.
+	_, p, err := d.askDirectory(&seqpb.DirectoryRequest{MaxVersion: q.MaxVersion, Cluster: q.Cluster, ClusterId: q.ClusterId, Linearizable: true})
+	if err != nil {
+		return err
+	}
+	if r := d.svc.leader.Linearizable(d.ctx); r != nil {
+		return &status.Refused{Refusal: r}
+	}
+	keys, cached := d.disputed(p)
+	// A chunk that arrives during the request is missing from p. It also changes the cached map.
+	if keys == "" || cached != q.WaitVersion {
+		return errors.New("its answer was out of date")
+	}
+	if p.Map.Version >= cached && p.Map.Version-cached < versionJump {
+		return d.closeSelf(status.StaleRanges(keys, "another Set"))
+	}
+	reason := status.StaleRanges(keys, "Set "+d.svc.cfg.Set)
+	if _, err := d.svc.commandSet(d.ctx, d.svc.Home(), state.Close{Reason: reason}); err != nil {
+		return fmt.Errorf("stop the directory Set, because %s: it could not be closed: %w", reason, err)
+	}
+	return fmt.Errorf("the directory Set is closed, because %s", reason)
+}
+
+func (d *driver) closeSelf(reason string) error {
+	closed := false
+	if err := d.svc.group.Read(func(st *state.State) { closed = st.Closed != "" }); err != nil || closed {
+		return err
+	}
+	d.log.Error("the set is closed", zap.String("reason", reason))
+	_, err := d.svc.group.Propose(d.ctx, state.Close{Reason: reason})
+	return err
+}
+
+// disputed describes the keys that this Set owns although the map p does not say so, or returns "" if
+// there are none. It also returns the version of the cached map at that moment.
+func (d *driver) disputed(p sets.Published) (keys string, cached uint64) {
+	_ = d.svc.group.Read(func(st *state.State) { // a state machine failure is reported elsewhere
+		cached = st.Published.Map.Version
+		ranges := notInMap(&st.Meta, p)
+		if len(ranges) > 0 {
+			keys = ranges[0].In(st.Spaces())
+		}
+		if len(ranges) > 1 { // the length of a reason is limited
+			keys += fmt.Sprintf(" and %d more ranges", len(ranges)-1)
+		}
+	})
+	return keys, cached
+}
+
+// notInMap returns the Set's ranges that the map does not assign to it. It leaves out a sealed chunk,
+// which the directory gives away before the Set drops it.
+func notInMap(m *state.Meta, p sets.Published) []sets.Range {
+	ranges := m.Ranges
+	for _, r := range p.Map.Owned(m.Genesis.Set) {
+		ranges = sets.Without(ranges, r)
+	}
+	for _, chunk := range m.Out {
+		if chunk.Phase == state.OutSealed {
+			ranges = sets.Without(ranges, chunk.Range)
+		}
+	}
+	return ranges
+}
