@@ -40,7 +40,10 @@ const (
 
 // Cluster is a simulated cluster. It runs inside a testing/synctest bubble, on simulated time.
 type Cluster struct {
-	evicted  atomic.Uint64
+	evicted atomic.Uint64
+	// These count the faults of losesData that have begun and ended.
+	dataLossesBegun, dataLossesEnded atomic.Int64
+
 	opt      Options
 	net      *network.Network
 	events   *journal.Ring

@@ -43,6 +43,53 @@ var defects = []defect{
 	},
 }
 
+func TestSimulatorDetectsStaleReadsAndWrongCounts(t *testing.T) {
+	findDefects(t, []defect{
+		{
+			name: "late replies confirm a leader", want: "stale read",
+			bugs:    Bugs{Store: state.Bugs{CountLateReplies: true}},
+			options: Options{Faults: Faults{"late-replies": 1}, Duration: 30 * time.Second},
+		},
+		{
+			name: "a loss is no gap until it is recorded", want: "wrong diff",
+			bugs:    Bugs{Store: state.Bugs{HidePendingLoss: true}},
+			options: Options{Faults: Faults{"lose-allocs": 1}, Step: 1000, Duration: 30 * time.Second},
+		},
+	})
+}
+
+func recoveries(t *testing.T) Options {
+	return onFiles(t, Options{Faults: Faults{"recover": 1}, UIDs: -1, Names: -1, ExactKeys: 4, WithID: 1, Duration: 40 * time.Second})
+}
+
+func TestSimulatorDetectsReturnToStoresThatMissedARecovery(t *testing.T) {
+	testenv.Slow(t)
+	for seed := uint64(1); seed <= defectSeeds; seed++ {
+		opt := recoveries(t)
+		opt.Seed, opt.Bugs.Alloc.ForgetRecoveries, opt.Weather = seed, true, network.Calm()
+		if rep := Run(t, opt); slices.ContainsFunc(rep.Violations, func(v string) bool { return strings.Contains(v, "reorder") || strings.Contains(v, "duplicate") }) {
+			return
+		}
+	}
+	t.Errorf("nothing was noticed in %d runs", defectSeeds)
+}
+
+func TestGuaranteesHoldWithLateRepliesAndRecoveries(t *testing.T) {
+	testenv.Slow(t)
+	for fault, opt := range map[string]Options{
+		"late-replies": {Faults: Faults{"late-replies": 1}, ExactKeys: 2, Duration: 30 * time.Second},
+		"recover":      recoveries(t),
+	} {
+		t.Run(fault, func(t *testing.T) {
+			runSeeds(t, opt, 1, func(t *testing.T, rep Report) {
+				if rep.Faults[fault] == 0 {
+					t.Errorf("the run has no such fault: %v", rep.Faults)
+				}
+			})
+		})
+	}
+}
+
 // disasterTraps are scripted scenarios in which several machines fail with precise timing.
 var disasterTraps = []trap{
 	{

@@ -271,6 +271,8 @@ var actions = map[string]action{
 	"rot":            {weight: 4, inject: injectRot},
 	"power-cut":      {inject: injectPowerCut}, // off by default, because it needs disks that can lose unsynced data
 	"old-stores":     {weight: 1, alone: true, inject: injectOldStores},
+	"recover":        {alone: true, inject: injectRecover}, // this and the next are added by Varied
+	"late-replies":   {inject: injectLateReplies},
 	"replace-store":  {weight: 3, inject: injectReplaceStore},
 	"set-lease":      {weight: 2, inject: injectSetLease},
 	"switch-space":   {inject: injectSwitchSpace},

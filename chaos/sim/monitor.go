@@ -18,6 +18,8 @@ import (
 type monitor struct {
 	mu     sync.Mutex
 	issued map[string][]span
+	// asked counts, for each key, the numbers in all requests that may have allocated.
+	asked  map[string]int64
 	found  []string
 	events *journal.Ring
 	// failed is closed at the first violation.
@@ -33,7 +35,7 @@ type monitor struct {
 }
 
 func newMonitor(events *journal.Ring, rec *history.Recorder) *monitor {
-	return &monitor{issued: map[string][]span{}, events: events, failed: make(chan struct{}), ghosts: rec.Client(), stamp: rec.Stamp}
+	return &monitor{issued: map[string][]span{}, asked: map[string]int64{}, events: events, failed: make(chan struct{}), ghosts: rec.Client(), stamp: rec.Stamp}
 }
 
 // The arrived method starts tracking an Alloc request when it reaches a server. It ignores all
@@ -45,6 +47,7 @@ func (m *monitor) arrived(srv *network.Process, msg *network.Message) network.An
 	}
 	f := &trackedAlloc{m: m, by: srv.Host, req: req, copied: msg.Copy}
 	for i := range max(len(req.Uids), len(req.Names)) {
+		m.addAsked(keyText(req, i), int64(count(req, i)))
 		repeatable := i < len(req.RequestIds) && len(req.RequestIds[i]) > 0
 		if !msg.Copy && !repeatable {
 			continue
@@ -55,6 +58,18 @@ func (m *monitor) arrived(srv *network.Process, msg *network.Message) network.An
 		f.ghosts = append(f.ghosts, ghost{id: id, index: i, repeatable: repeatable})
 	}
 	return f
+}
+
+func (m *monitor) addAsked(key string, n int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.asked[key] += n
+}
+
+func (m *monitor) askedFor(key string) int64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.asked[key]
 }
 
 type trackedAlloc struct {
@@ -82,6 +97,11 @@ func (f *trackedAlloc) Leaves(reply *network.Message) {
 		f.m.answers(issuesOf(f.by, f.m.stamp(), f.req, rep))
 	}
 	idle := idleKeys(rep)
+	for i := range max(len(f.req.Uids), len(f.req.Names)) {
+		if idle[uint32(i)] && !inDoubt(rep, i) {
+			f.m.addAsked(keyText(f.req, i), -int64(count(f.req, i)))
+		}
+	}
 	for _, g := range f.ghosts {
 		if inDoubt(rep, g.index) {
 			continue

@@ -149,7 +149,13 @@ func (x *nemesis) begin(f history.Fault, hosts ...string) (end func()) {
 	f.Planned = x.c.opt.Planned
 	x.c.events.Tell("FAULT       %s %s", f.Name, f.Node)
 	over := x.c.recorder.Fault(f)
+	if losesData[f.Name] {
+		x.c.dataLossesBegun.Add(1)
+	}
 	return func() {
+		if losesData[f.Name] {
+			x.c.dataLossesEnded.Add(1)
+		}
 		x.c.events.Tell("FAULT ENDS  %s %s", f.Name, f.Node)
 		over()
 		healed()

@@ -105,22 +105,27 @@ func injectReplaceStore(x *nemesis) bool {
 	return true
 }
 
-// replaceStore follows docs/operate/recovery.md. It starts the new store with no peers, adds it to
-// the Set, and removes the old store.
-func (x *nemesis) replaceStore(set *simSet, out, in string) {
+// addStore starts a store with an empty disk and no peers, adds it to the Set, and waits until it has
+// caught up.
+func (x *nemesis) addStore(set *simSet, in string) {
 	c := x.c
 	c.swapDisk(in, c.newDrive())
 	c.mu.Lock()
-	c.stores[in].peers = nil
+	c.stores[in].peers, c.stores[in].standalone = nil, false
 	c.mu.Unlock()
 	c.startStore(in)
 	c.changeMembers(set, "add "+in, func(ctx context.Context, a network.AdminConn) (*seqpb.StoreChangeReply, error) {
 		return a.AddStore(ctx, &seqpb.AddStoreRequest{Id: in, RaftAddr: raftAddr(in), Addr: rpcAddr(in)})
 	})
 	c.setMembers(set, func(m []string) []string { return append(m, in) })
-	// Wait for the new store to catch up, because it may be unable to vote until then. Removing the
-	// old store may trigger an election that needs this vote.
 	x.awaitJoined([]string{in})
+}
+
+// replaceStore follows docs/operate/recovery.md. The new store must catch up first, because it may be
+// unable to vote until then, and removing the old store may trigger an election that needs its vote.
+func (x *nemesis) replaceStore(set *simSet, out, in string) {
+	c := x.c
+	x.addStore(set, in)
 	c.changeMembers(set, "remove "+out, func(ctx context.Context, a network.AdminConn) (*seqpb.StoreChangeReply, error) {
 		rep, err := a.RemoveStore(ctx, &seqpb.RemoveStoreRequest{Id: out})
 		if err != nil && strings.Contains(err.Error(), "stop this store") {

@@ -178,6 +178,10 @@ func Varied(seed uint64) Options {
 		GapMin:    100 * time.Millisecond, GapMax: time.Duration(pick(1000, 1500, 2500)) * time.Millisecond,
 		Adaptive: pick(0, 0, 1) == 1, Repeat: r.Within(0, 0.5),
 	}
+	// Even seeds keep their schedule, because tests replay some of them.
+	if seed%2 == 1 {
+		o.Faults["late-replies"], o.Faults["recover"] = 6, 3
+	}
 	if seed%setsEvery == 0 {
 		o = o.inTwoSets()
 	}

@@ -106,6 +106,7 @@ func (c *Cluster) drive(rep *Report, clients []*client.Client) {
 			c.monitor.violation("workload: %v", err)
 		}
 	})
+	wg.Go(func() { c.watchDiffs(ctx) })
 	if c.ownership != nil {
 		wg.Go(func() { c.ownership.watch(ctx.Done()) })
 	}

@@ -15,6 +15,10 @@ import (
 // raftTimeout is the timeout of a Raft RPC. The request may still arrive afterward.
 const raftTimeout = 500 * time.Millisecond
 
+// heldTimeout is how long an RPC waits from the moment that a hook holds its reply. The real transport waits
+// even longer, so a reply can arrive after an election.
+const heldTimeout = 2 * time.Second
+
 // raftTransport delivers each request to the peer's consumer channel, like raft.InmemTransport, but
 // through the simulated network. Requests are copied. It does not support pipelining, so Raft sends
 // one request at a time to each follower.
@@ -138,6 +142,8 @@ func raftCall[R any](t *raftTransport, to raft.ServerAddress, what string, args 
 	m := &Message{From: t.proc.Host, To: hostOf(string(to)), Addr: string(to), Method: "Raft " + what, Body: args}
 	flight := n.plan(m)
 	done := make(chan answer[*R], 1)
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
 	ok := n.spawn(func() {
 		if !n.carry(m, flight) {
 			return
@@ -180,7 +186,14 @@ func raftCall[R any](t *raftTransport, to raft.ServerAddress, what string, args 
 		select {
 		case a := <-reply:
 			back := &Message{From: m.To, To: m.From, Method: m.Method, Reply: true, Body: a.Response}
-			if peer.ctx.Err() != nil || !n.carry(back, n.plan(back)) {
+			if peer.ctx.Err() != nil {
+				return
+			}
+			flight := n.plan(back)
+			if flight.verdict.Hold != nil && timer.Stop() {
+				timer.Reset(heldTimeout)
+			}
+			if !n.carry(back, flight) {
 				return
 			}
 			r, isReply := a.Response.(*R)
@@ -199,8 +212,6 @@ func raftCall[R any](t *raftTransport, to raft.ServerAddress, what string, args 
 	if !ok {
 		return ErrReset
 	}
-	timer := time.NewTimer(timeout)
-	defer timer.Stop()
 	select {
 	case a := <-done:
 		if a.err != nil {
