@@ -87,7 +87,7 @@ func (b backend) Alloc(r *dispatch.Request) error {
 	clear(asks)
 	for i := range items {
 		if a, it := &asks[i], &items[i]; runnable(it, spaces) {
-			a.Key, a.N, a.ID = it.Key, it.N, it.ID
+			a.Key, a.N, a.ID, a.FreshID = it.Key, it.N, it.ID, it.FreshID
 		} else {
 			a.Err = errSkipped
 		}

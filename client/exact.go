@@ -114,6 +114,20 @@ func (r *routes) lookup(t *router.Table, k terms.Key, callersID bool) (route rou
 	return route, true, nil
 }
 
+// freshIDs returns the positions of the request IDs that the client generated for a batch. They
+// matter only just after a switch, when a node sends any other ID to the key's owner.
+func (r *routes) freshIDs(batch []*op) (positions []uint32) {
+	if sp := spaceOf(r.hub.Load(), batch[0].id); sp == nil || !sp.Overlaps() {
+		return nil
+	}
+	for i, o := range batch {
+		if o.hasID && !o.callersID {
+			positions = append(positions, uint32(i))
+		}
+	}
+	return positions
+}
+
 func (r *routes) lookupOp(t *router.Table, o *op) (router.Route, bool, error) {
 	return r.lookup(t, o.id, o.callersID)
 }

@@ -152,6 +152,9 @@ func (n *node) allocRequest(t *sentBatch) *seqpb.AllocRequest {
 			req.RequestIds[i] = o.reqID[:]
 		}
 	}
+	if req.RequestIds != nil {
+		req.FreshIds = n.pool.routes.freshIDs(batch)
+	}
 	return req
 }
 

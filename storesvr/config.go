@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/budget"
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/clock"
 	"github.com/seqsvr/seqsvr/internal/lease"
@@ -225,7 +226,8 @@ func (c *Config) CheckLimits() (problems []*ConfigError) {
 
 func (c *Config) raftNode(changed *notify.Signal) raftnode.Config {
 	return raftnode.Config{
-		ID: c.ID, Cluster: c.Cluster, Set: c.Set, ClusterID: c.ClusterID,
+		RequestsMax: uint64(budget.RequestIDs(c.StateFile.HardKeys)),
+		ID:          c.ID, Cluster: c.Cluster, Set: c.Set, ClusterID: c.ClusterID,
 		Peers: c.Peers, Bootstrap: c.Bootstrap, PeersAreAll: c.PeersAreAll, FoundClosed: c.FoundClosed, Timeout: c.RaftTimeout,
 		SnapshotThreshold: c.SnapshotThreshold, TrailingLogs: c.TrailingLogs, SnapshotInterval: c.SnapshotInterval,
 		Changed: changed, Logger: c.Logger, Bugs: c.Bugs,

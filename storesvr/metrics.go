@@ -93,7 +93,9 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	var retention time.Duration
 	gauge(descDiffer, oneIf(n.group.Differ() != ""))
 	n.collectState(gauge)
-	_ = n.group.Read(func(st *state.State) { requests, retention = st.Requests.Len(), st.Requests.Retention(time.Now()) })
+	_ = n.group.Read(func(st *state.State) {
+		requests, retention = st.Requests.Len()+st.Generated.Len(), st.Requests.Retention(time.Now())
+	})
 	gauge(descRequests, float64(requests))
 	gauge(descRetention, retention.Seconds())
 	expiry.Collect(n.cfg.Certs, ch)

@@ -89,7 +89,7 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	}
 	n.moves = moves.New(n.ctx, moves.Config{
 		Node: own, ClusterID: cfg.ClusterID, Directory: cfg.Directory, FreezeTimeout: cfg.FreezeTimeout, PartKeys: cfg.PartKeys,
-		Dial: cfg.DialSets, Free: st.Free, AtStep: cfg.atStep,
+		Dial: cfg.DialSets, Free: st.Free, Clock: cfg.Clock, AtStep: cfg.atStep,
 	}, group, n.leader)
 	n.admin = admin.New(n.ctx, admin.Config{
 		Node: own, Dial: cfg.DialAdmin, DialAlloc: cfg.DialAlloc, RaftTimeout: cfg.RaftTimeout,

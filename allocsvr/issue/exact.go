@@ -112,7 +112,7 @@ func (c *Cold) pollExact(a *Ask, p *pending) (answered bool) {
 	sp := t.Spaces().EverExact(a.Key)
 	// Shortly after a switch to or from exact mode, this request may be a retry of one that was
 	// served from memory. Only the local deduplication cache has that result.
-	checkCache := !p.cacheChecked && a.ID != nil && !terms.Generated(a.ID) && sp.Overlaps()
+	checkCache := !p.cacheChecked && a.ID != nil && !a.FreshID && sp.Overlaps()
 	var fail *status.Failure
 	switch {
 	case !t.Ranges().Has(a.Key), !t.Serves(a.Key) && (p.reserved || checkCache):

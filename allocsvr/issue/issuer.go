@@ -107,6 +107,9 @@ type Ask struct {
 	Key terms.Key
 	N   uint32
 	ID  *[IDBytes]byte
+	// FreshID is set if ID was made up after the key's space became exact, so that it cannot be in
+	// an AllocSvr's deduplication cache.
+	FreshID bool
 	// Either Result or Err is set on return. A request whose Err is already set is skipped.
 	Result
 	Err error

@@ -103,10 +103,10 @@ type SpaceSteps struct {
 // and statistics.
 func (s *Spaces) withSpaces(all []terms.Space, steps func(terms.Space) Steps) *Spaces {
 	next := &Spaces{all: all, steps: slices.Clone(s.steps)}
-	for i, sp := range all {
+	for _, sp := range all {
 		if sp.Exact || sp.SwitchedMS != 0 {
 			next.special = append(next.special, make([]*terms.Space, max(0, int(sp.ID)+1-len(next.special)))...)
-			next.special[sp.ID] = &all[i]
+			next.special[sp.ID] = s.switchedLocally(sp)
 		}
 		for len(next.steps) <= int(sp.ID) {
 			next.steps = append(next.steps, nil)
@@ -116,6 +116,20 @@ func (s *Spaces) withSpaces(all []terms.Space, steps func(terms.Space) Steps) *S
 		}
 	}
 	return next
+}
+
+// switchedLocally returns the space with the time of its last switch on this node's clock. The
+// directory's clock may be behind, which would cut short the overlap in which retries are found.
+func (s *Spaces) switchedLocally(sp terms.Space) *terms.Space {
+	i := slices.IndexFunc(s.all, func(old terms.Space) bool { return old.ID == sp.ID })
+	switch {
+	case i < 0 || sp.SwitchedMS == 0:
+	case s.all[i].SwitchedMS == sp.SwitchedMS:
+		return s.special[sp.ID]
+	default:
+		sp.SwitchedMS = max(sp.SwitchedMS, time.Now().UnixMilli())
+	}
+	return &sp
 }
 
 // Steps returns the reservation statistics of each space, ordered by space ID.

@@ -105,12 +105,14 @@ func newCluster(opt Options) *Cluster {
 	clock := func() *skewedClock {
 		return newSkewed(c.begun, r.Between(time.Hour, 100*time.Hour), r.Within(1-driftMax, 1+driftMax))
 	}
+	wall := random.New(opt.Seed, random.Hash("wall clocks"), 0)
 	for i := range opt.Sets {
 		set := newSet(i, opt)
 		c.sets = append(c.sets, set)
 		c.storeIDs = append(c.storeIDs, set.machines...)
 		for _, id := range set.machines {
 			c.stores[id] = &storeHost{id: id, set: set, peers: set.stores, disk: c.newDrive(), ended: closedChan(), clock: clock()}
+			c.stores[id].clock.ahead = wall.Between(0, wallSkewMax)
 		}
 		for _, id := range set.allocs {
 			c.allocs[id] = &allocHost{id: id, set: set, ended: closedChan(), clock: clock()}
@@ -305,7 +307,15 @@ type skewedClock struct {
 	base  time.Duration
 	since time.Duration
 	rate  float64
+	// ahead is the error of the machine's time of day. It is constant.
+	ahead time.Duration
 }
+
+// wallSkewMax is the most by which two stores' times of day differ.
+const wallSkewMax = 90 * time.Second
+
+// Wall returns the machine's time of day; see clock.Wall.
+func (c *skewedClock) Wall() time.Time { return time.Now().Add(c.ahead) }
 
 // driftMax is the largest relative error of a clock's rate. Leases tolerate clocks that differ by
 // 10%, so (1 − driftMax)/(1 + driftMax) must exceed 0.9.

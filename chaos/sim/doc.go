@@ -15,6 +15,8 @@
 //     storesvr/state, and have no bound below an issued number (examine.go).
 //   - A key may lose numbers only if its own owner was lost: an epoch may end without a release
 //     only if a fault hit the owner (owners.go).
+//   - Diff counts no more numbers outside gaps than can have been issued (diffs.go), and request IDs
+//     age no faster than time passes (examine.go).
 //   - The run fails if a process logs an error that no fault can cause (journal/logs.go).
 //   - Two Sets never own a key at the same time, neither according to their stores' state nor
 //     according to what their AllocSvrs could issue (custody.go). At the end, every key belongs to
@@ -26,6 +28,10 @@
 // separate Set, or all AllocSvrs of a Set (disasters.go). Meanwhile stores are replaced and the
 // lease duration changes (operator.go). If a Set correctly stops serving, the run follows
 // docs/operate/recovery.md and continues.
+//
+// Odd seeds also delay Raft replies past an election (latereplies.go), and, on real files, recover a
+// Set from one store and bring its old members back (recover.go). The stores' times of day differ in
+// every run.
 //
 // Single ports are blocked in one direction (faults.go), and another cluster of the same name takes
 // a lost AllocSvr's address (foreign.go).
@@ -65,10 +71,9 @@
 // Some rules have no trap, because the failure cannot be provoked from outside the processes or is
 // invisible to clients. Unit tests cover them:
 //
-//   - state.Bugs.SkipVerifyLeader (storesvr/lease_test.go). A deposed leader's acknowledgments are
-//     unsafe only if they continue for more than two lease margins. A Raft leader steps down before
-//     that unless its process was stalled. A simulated pause delays a process's messages but not
-//     its timers, so it cannot produce such a stall.
+//   - state.Bugs.SkipVerifyLeader, as far as leases go (storesvr/lease_test.go). A deposed leader's
+//     acknowledgments are unsafe only if they continue for more than two lease margins, which takes a
+//     stalled process. A simulated pause delays a process's messages but not its timers.
 //   - arena.Bugs.CloseWithoutBit (allocsvr/arena). A reply that arrives after its key was closed
 //     would reopen the key. The AllocSvr drops such replies before they reach the arena, by
 //     checking the section and the key's release. The key's closed bit in the arena is a second

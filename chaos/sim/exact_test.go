@@ -76,6 +76,11 @@ func TestSimulatorDetectsBugsInjectedIntoExactMode(t *testing.T) {
 			options: only(Faults{"isolate-leader": 1}),
 		},
 		{
+			name: "wall clocks of two Sets age the request IDs", want: "expire early",
+			bugs:    Bugs{Store: state.Bugs{AgeByWallClock: true}},
+			options: Options{Sets: 2, Faults: Faults{"migrate": 1, "switch-space": 1}, ExactKeys: 6, WithID: 1, PartKeys: 1, Duration: 15 * time.Second},
+		},
+		{
 			name: "snapshots lack the request IDs", want: "differs from another",
 			bugs:    Bugs{Store: state.Bugs{SnapshotWithoutRequests: true}},
 			options: only(Faults{"wipe-store": 1, "kill-leader": 1}),

@@ -97,8 +97,9 @@ func (f *trackedAlloc) Leaves(reply *network.Message) {
 		f.m.answers(issuesOf(f.by, f.m.stamp(), f.req, rep))
 	}
 	idle := idleKeys(rep)
-	for i := range max(len(f.req.Uids), len(f.req.Names)) {
-		if idle[uint32(i)] && !inDoubt(rep, i) {
+	// A replayed answer still counts, because the AllocSvr may have sent this request to the stores twice.
+	for _, failure := range rep.Failures {
+		if i := int(failure.Index); !inDoubt(rep, i) {
 			f.m.addAsked(keyText(f.req, i), -int64(count(f.req, i)))
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
@@ -102,6 +103,7 @@ func TestExactModeDeduplicatesAcrossRestartsMigrationsAndModeSwitches(t *testing
 	for i := range requests {
 		requests[i] = client.Request{Key: client.Name("conv", fmt.Sprint(i)), N: 2, RequestID: [16]byte{1}}
 	}
+	requests[0].RequestID = terms.NewIDSource().Next() // the stores keep generated IDs apart
 	expect := func(after string, first int64, replayed bool) {
 		t.Helper()
 		results, err := c.sdk.AllocMany(c.ctx, requests)
@@ -130,7 +132,8 @@ func TestExactModeDeduplicatesAcrossRestartsMigrationsAndModeSwitches(t *testing
 	c.ctl("space set conv --exact=false")
 	expect("a switch", 1, true)
 	for i := range requests {
-		requests[i].RequestID = [16]byte{2}
+		// These look like the IDs that the SDKs of 0.4.0 and of this release generate.
+		requests[i].RequestID = [][16]byte{{2}, {0xe5, 1}, terms.NewIDSource().Next()}[i%3]
 	}
 	expect("new IDs", 3, false)
 	c.ctl("space set conv --exact")

@@ -33,6 +33,15 @@ func DirtyKeys(mb int) int { return (cmp.Or(mb, DefaultMB) - fixedMB) << 20 / ke
 // unflushed keys. The IDs get half as much memory as those keys.
 func RequestIDs(dirtyKeys int) int { return cmp.Or(dirtyKeys, DirtyKeys(0)) / 2 * IDsPerKey }
 
+// generatedMax is enough generated request IDs for a minute at 35,000 allocations a second.
+const generatedMax = 2 << 20
+
+// GeneratedIDs returns how many generated request IDs a Set may keep, beside a capacity for the
+// applications' IDs of which used are taken. They get a quarter more, and what is free.
+func GeneratedIDs(capacity, used uint64) uint64 {
+	return min(generatedMax, capacity/4+capacity-min(used, capacity))
+}
+
 // LimitRuntime makes the garbage collector work harder near the budget, unless
 // GOMEMLIMIT is set. It is for a process that runs nothing but one store.
 func LimitRuntime(mb int) {

@@ -20,3 +20,12 @@ type goClock struct{ start time.Time }
 func Go() Clock { return goClock{start: time.Now()} }
 
 func (c goClock) Now() time.Duration { return time.Since(c.start) }
+
+// Wall returns the time of day on the machine that has the given clock, which may be nil. Only a
+// simulated machine differs from time.Now.
+func Wall(c Clock) time.Time {
+	if simulated, ok := c.(interface{ Wall() time.Time }); ok {
+		return simulated.Wall()
+	}
+	return time.Now()
+}

@@ -29,6 +29,8 @@ type Item struct {
 	// ID is the request ID of an Alloc operation, and N is how many numbers it allocates.
 	ID *RequestID
 	N  uint32
+	// FreshID is set if ID was made up after the key's space became exact.
+	FreshID bool
 	// IfNone, Issued and To are the arguments of Advance; see client.Target.
 	IfNone, Issued bool
 	To             terms.Seq

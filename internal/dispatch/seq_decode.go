@@ -77,6 +77,12 @@ func (r *Request) decodeAlloc(q *seqpb.AllocRequest) error {
 			return invalid("request id %d has %d bytes, want 0 or %d", i, len(id), len(RequestID{}))
 		}
 	}
+	for _, i := range q.FreshIds {
+		if int(i) >= len(r.Items) {
+			return invalid("fresh_ids names position %d of %d keys", i, len(r.Items))
+		}
+		r.Items[i].FreshID = true
+	}
 	return nil
 }
 

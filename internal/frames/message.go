@@ -66,7 +66,7 @@ func appendRequest(b []byte, q *seqpb.AllocRequest, end int) []byte {
 	if q.Incremental {
 		b = appendUint(b, 10, 1)
 	}
-	return b
+	return appendPacked(b, 11, q.FreshIds)
 }
 
 // ParseAllocRequest decodes b into q, reusing q's memory. q keeps no reference to b.
@@ -120,6 +120,8 @@ func readRequest(b []byte, q *seqpb.AllocRequest, end int) bool {
 			q.Partial = f.num == 1
 		case f.field == 10 && f.wire == wireVarint && f.num <= 1:
 			q.Incremental = f.num == 1
+		case f.field == 11 && f.wire == wireBytes && end == allocEnd:
+			q.FreshIds, f.ok = packed(q.FreshIds, f.bytes)
 		default:
 			f.ok = false
 		}

@@ -26,12 +26,12 @@ func (s *Space) RequestsSinceMS() uint64 {
 	return uint64(s.SwitchedMS + SwitchOverlap.Milliseconds())
 }
 
-// generatedMark is the first byte of every request ID that an IDSource generates.
-const generatedMark = 0xe5
+// generatedPrefix is reserved for the request IDs that SDKs and servers generate. Such an ID need only
+// outlive its call, so the stores keep it apart from the applications' IDs.
+const generatedPrefix = "\xe5\x5e\x95\x1d\x00\x7a"
 
 // IDSource generates request IDs for callers that supply none. It is used for exact spaces, in
-// which the stores commit every allocation. The IDs count up from a random start, and 12 fixed bits
-// mark them as generated.
+// which the stores commit every allocation. The IDs count up from a random start.
 type IDSource struct {
 	prefix [16]byte
 	count  atomic.Uint64
@@ -41,7 +41,8 @@ type IDSource struct {
 func NewIDSource() *IDSource {
 	s := &IDSource{}
 	_, _ = rand.Read(s.prefix[:])
-	s.prefix[0], s.prefix[6] = generatedMark, s.prefix[6]&0x0f
+	copy(s.prefix[:], generatedPrefix)
+	s.prefix[6] &= 0x0f // servers of 0.4.0 recognize a generated ID by this and the first byte
 	return s
 }
 
@@ -52,5 +53,5 @@ func (s *IDSource) Next() [16]byte {
 	return id
 }
 
-// Generated reports whether a request ID came from an IDSource rather than from the caller.
-func Generated(id *[16]byte) bool { return id[0] == generatedMark && id[6]>>4 == 0 }
+// Generated reports whether a request ID has the prefix of generated IDs.
+func Generated(id *[16]byte) bool { return string(id[:len(generatedPrefix)]) == generatedPrefix }

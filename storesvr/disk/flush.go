@@ -126,8 +126,10 @@ func (f *flush) write(tx *files.Tx, blocks int) error {
 	head := f.head
 	f.head, f.done = nil, f.next.remaining() == 0
 	switch {
+	case head != nil && head.requests == nil:
+		return putHead(tx.Tx, head.encoded, &changes{slices.Clone(f.next.lists)})
 	case head != nil:
-		return errors.Join(writeRequests(tx.Tx, head.requests), putHead(tx.Tx, head.encoded, &changes{slices.Clone(f.next.lists)}))
+		return errors.Join(head.requests.write(tx.Tx), putHead(tx.Tx, head.encoded, &changes{slices.Clone(f.next.lists)}))
 	case f.done:
 		return writeJournal(tx.Tx, f.next)
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
-	"github.com/seqsvr/seqsvr/storesvr/internal/requestlog"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -141,12 +140,11 @@ type head struct {
 	// the applied index and metadata, in the format of files.EncodeHead
 	encoded []byte
 	// requests holds the recent request IDs. It is nil if they are already on disk.
-	requests *requestlog.Log
+	requests *requestLogs
 }
 
 func headOf(index uint64, meta *state.Meta) *head {
-	requests := meta.Requests.Clone()
-	return &head{files.EncodeStoredHead(index, meta), &requests}
+	return &head{files.EncodeStoredHead(index, meta), requestLogsOf(meta)}
 }
 
 // freeze makes the current set of changes immutable and starts a new set. It also schedules a
@@ -156,7 +154,7 @@ func (o *overlay) freeze(head *head) {
 	o.frozen = append(o.frozen, o.active)
 	o.active = newGeneration()
 	if head != nil {
-		o.flushAt, o.requestsFrozen = flushThreshold(o.opts), head.requests.End()
+		o.flushAt, o.requestsFrozen = flushThreshold(o.opts), head.requests.requests.End()
 		notify.Ring(o.wake)
 	}
 }

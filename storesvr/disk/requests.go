@@ -8,23 +8,44 @@ import (
 
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/internal/requestlog"
+	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 // Request IDs for deduplication are stored in numbered chunks. A header in the meta bucket lists
-// the chunks that must exist. Only Sets with exact (gap-free) key spaces store request IDs.
-var bucketRequests, keyRequests = []byte("requests"), []byte("requests")
+// the chunks that must exist. Only Sets with exact spaces store request IDs.
+var bucketRequests = []byte("requests")
 
-func chunkKey(number uint64) []byte { return binary.BigEndian.AppendUint64(nil, number) }
+// requestsPlace says where one log of request IDs is stored: the key of its header, and the prefix
+// of its chunks' keys.
+type requestsPlace struct{ header, prefix string }
 
-// writeRequests saves the recent request IDs. It writes only what has changed since the last save.
-func writeRequests(tx *bbolt.Tx, l *requestlog.Log) error {
-	if l == nil || !l.Used() {
+var placeOfRequests, placeOfGenerated = requestsPlace{"requests", ""}, requestsPlace{"generated", "g"}
+
+func (p requestsPlace) chunkKey(number uint64) []byte {
+	return binary.BigEndian.AppendUint64([]byte(p.prefix), number)
+}
+
+// requestLogs holds the logs of state.Meta.Requests and state.Meta.Generated.
+type requestLogs struct{ requests, generated requestlog.Log }
+
+func requestLogsOf(m *state.Meta) *requestLogs {
+	return &requestLogs{m.Requests.Clone(), m.Generated.Clone()}
+}
+
+// write saves the request IDs. It writes only what has changed since the last save.
+func (l *requestLogs) write(tx *bbolt.Tx) error {
+	return errors.Join(placeOfRequests.write(tx, &l.requests), placeOfGenerated.write(tx, &l.generated))
+}
+
+func (p requestsPlace) write(tx *bbolt.Tx, l *requestlog.Log) error {
+	if !l.Used() {
 		return nil
 	}
+	header := []byte(p.header)
 	var stored requestlog.Header
 	var entries uint64
-	if sealed := tx.Bucket(files.BucketMeta).Get(keyRequests); sealed != nil {
-		head, err := files.Unseal(keyRequests, sealed)
+	if sealed := tx.Bucket(files.BucketMeta).Get(header); sealed != nil {
+		head, err := files.Unseal(header, sealed)
 		if err == nil {
 			stored, entries, err = requestlog.ParseHead(head)
 		}
@@ -38,34 +59,52 @@ func writeRequests(tx *bbolt.Tx, l *requestlog.Log) error {
 	}
 	unfinished := stored.First + entries/requestlog.ChunkEntries
 	for n := stored.First; n < l.First && n <= unfinished; n++ {
-		if err := bucket.Delete(chunkKey(n)); err != nil {
+		if err := bucket.Delete(p.chunkKey(n)); err != nil {
 			return err
 		}
 	}
 	for n := max(unfinished, l.First); n < l.First+uint64(len(l.Chunks)); n++ {
-		key, c := chunkKey(n), &l.Chunks[n-l.First]
+		key, c := p.chunkKey(n), &l.Chunks[n-l.First]
 		if err := bucket.Put(key, files.Seal(key, c.Append(make([]byte, 0, len(c.Entries)*requestlog.EntryBytes+32)))); err != nil {
 			return err
 		}
 	}
-	return putMeta(tx, keyRequests, l.AppendHead(nil))
+	return putMeta(tx, header, l.AppendHead(nil))
 }
 
-func readRequests(path string, tx *files.Tx) (l requestlog.Log, err error) {
-	head, bucket := tx.Bucket(files.BucketMeta).Get(keyRequests), tx.Bucket(bucketRequests)
+func readRequests(path string, tx *files.Tx, m *state.Meta) (err error) {
+	if m.Requests, err = placeOfRequests.read(path, tx); err != nil {
+		return err
+	}
+	m.Generated, err = placeOfGenerated.read(path, tx)
+	return err
+}
+
+func (p requestsPlace) read(path string, tx *files.Tx) (l requestlog.Log, err error) {
+	header := []byte(p.header)
+	head, bucket := tx.Bucket(files.BucketMeta).Get(header), tx.Bucket(bucketRequests)
 	switch {
-	case head == nil && bucket == nil:
+	case head == nil && !p.hasChunks(bucket):
 		return l, nil
 	case bucket == nil:
 		err = errors.New("their bucket is missing")
 	default:
-		head, err = files.Unseal(keyRequests, head)
+		head, err = files.Unseal(header, head)
 	}
 	if err == nil {
-		l, err = requestlog.Parse(head, func(n uint64) ([]byte, error) { return files.Unseal(chunkKey(n), bucket.Get(chunkKey(n))) })
+		l, err = requestlog.Parse(head, func(n uint64) ([]byte, error) { return files.Unseal(p.chunkKey(n), bucket.Get(p.chunkKey(n))) })
 	}
 	if err != nil {
 		return l, &files.CorruptError{Path: path, What: "request IDs", Err: err}
 	}
 	return l, nil
+}
+
+func (p requestsPlace) hasChunks(bucket *bbolt.Bucket) bool {
+	if bucket == nil {
+		return false
+	}
+	first := p.chunkKey(0)
+	key, _ := bucket.Cursor().Seek(first)
+	return len(key) == len(first)
 }

@@ -157,6 +157,6 @@ func (b *builder) Finish() error {
 		return err
 	}
 	return files.BoltError(b.path, "restore", b.db.Update(func(tx *bbolt.Tx) error {
-		return errors.Join(writeRequests(tx, &b.meta.Requests), putMeta(tx, files.KeyState, b.head))
+		return errors.Join(requestLogsOf(b.meta).write(tx), putMeta(tx, files.KeyState, b.head))
 	}))
 }

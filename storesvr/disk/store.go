@@ -238,8 +238,7 @@ func readHead(path string, tx *files.Tx) (uint64, *state.Meta, error) {
 	if err != nil {
 		return 0, nil, &files.CorruptError{Path: path, What: "meta state", Err: err}
 	}
-	m.Requests, err = readRequests(path, tx)
-	return applied, m, err
+	return applied, m, readRequests(path, tx, m)
 }
 
 // Load returns the applied index and the meta state in the file. The index is 0 if no entry has

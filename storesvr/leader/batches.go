@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
@@ -109,7 +108,10 @@ func (l *Leader) commitRound(batches []combiner.Batch) ([]state.Reply, error) {
 		rep, err := l.group.ProposeEncoded(l.ctx, batches[0].Data)
 		return []state.Reply{rep}, err
 	}
-	round := state.Round{NowMS: time.Now().UnixMilli(), RequestsMax: uint64(l.cfg.RequestsMax)}
+	round, err := l.newRound()
+	if err != nil {
+		return nil, err
+	}
 	encoded, size := make([][]byte, len(batches)), 64
 	for i, b := range batches {
 		encoded[i], size = b.Data, size+len(b.Data)

@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/clock"
 	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -41,6 +42,8 @@ type Config struct {
 	Dial func(addr string) (Conn, error)
 	// Free returns the free space on this node's disk, in bytes. It is nil if that is unknown.
 	Free func() (uint64, error)
+	// Clock is the machine's clock. It is optional.
+	Clock clock.Clock
 	// AtStep is a test hook. If set, it is called before each step of a migration that this node
 	// coordinates.
 	AtStep func(step string)

@@ -3,8 +3,8 @@ package moves
 import (
 	"context"
 	"slices"
-	"time"
 
+	"github.com/seqsvr/seqsvr/internal/clock"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
@@ -12,20 +12,39 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-func (svc *Service) exportRequests(r sets.Range, from uint64) (*seqpb.ExportReply, error) {
+// exportRequests returns a page of a range's request IDs. The generated ones are included, because a
+// call that is being retried may follow its key to the target Set.
+func (svc *Service) exportRequests(r sets.Range, cursor uint64) (*seqpb.ExportReply, error) {
 	rep := &seqpb.ExportReply{}
-	var log requestlog.Log
-	if err := svc.group.Read(func(st *state.State) { log, rep.RequestIdsSinceMs = st.Requests.Clone(), st.RequestsSinceMS() }); err != nil {
+	var requests, generated requestlog.Log
+	if err := svc.group.Read(func(st *state.State) {
+		requests, generated, rep.RequestIdsSinceMs = st.Requests.Clone(), st.Generated.Clone(), st.RequestsSinceMS()
+	}); err != nil {
 		return nil, err
 	}
-	n, end := max(from, log.Start()), log.End()
-	for ; n < end && rep.Count < state.ImportMax; n++ {
+	// The caller treats the cursor as opaque. It holds the low 32 bits of a position in each log.
+	inRequests := exportLog(rep, r, &requests, uint32(cursor))
+	inGenerated := exportLog(rep, r, &generated, uint32(cursor>>32))
+	rep.RequestIdsNext = uint64(uint32(inRequests)) | inGenerated<<32
+	rep.Done = inRequests == requests.End() && inGenerated == generated.End()
+	return rep, nil
+}
+
+// exportLog adds entries to a page until it is full, and returns the position at which it stopped. It
+// starts at the position with the given low bits, or at the oldest entry if there is no such position.
+// Sending an entry twice is harmless.
+func exportLog(page *seqpb.ExportReply, r sets.Range, log *requestlog.Log, from uint32) uint64 {
+	n, end := log.Start(), log.End()
+	if behind := uint64(uint32(end) - from); from != 0 && behind <= end-n {
+		n = end - behind
+	}
+	for ; n < end && page.Count < state.ImportMax; n++ {
 		if e := log.At(n); r.Contains(e.Space, e.Position) {
-			rep.Records, rep.Count = e.Append(rep.Records), rep.Count+1
+			page.Records = e.Append(page.Records)
+			page.Count++
 		}
 	}
-	rep.RequestIdsNext, rep.Done = n, n >= end
-	return rep, nil
+	return n
 }
 
 // copyRequests copies recent request IDs to the migration's target Set, so that a retried request
@@ -42,7 +61,7 @@ func (v *mover) copyRequests(s *chunkCopy) error {
 		q := &seqpb.ExportRequest{ClusterId: v.svc.clusterID(), Set: v.from, Range: s.r.Message(), RequestIds: true, RequestIdsFrom: s.requestsFrom}
 		rep, err := askSet(v.ctx, v.svc.client, v.from, exportTimeout, func(ctx context.Context, c Conn) (*seqpb.ExportReply, error) { return c.Export(ctx, q) })
 		if err == nil && (rep.Count > 0 || !s.imported) {
-			err = v.command(v.to, state.ImportRequests{Move: v.id, Part: s.part, NowMS: time.Now().UnixMilli(), SinceMS: rep.RequestIdsSinceMs, Entries: string(rep.Records)})
+			err = v.command(v.to, state.ImportRequests{Move: v.id, Part: s.part, NowMS: clock.Wall(v.svc.cfg.Clock).UnixMilli(), SinceMS: rep.RequestIdsSinceMs, Entries: string(rep.Records)})
 		}
 		if err != nil {
 			return err

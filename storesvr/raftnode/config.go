@@ -57,6 +57,8 @@ type Config struct {
 	// SnapshotThreshold, TrailingLogs and SnapshotInterval are documented in storesvr.Config.
 	SnapshotThreshold, TrailingLogs uint64
 	SnapshotInterval                time.Duration
+	// RequestsMax is how many request IDs fit this node's memory. The node tells its peers.
+	RequestsMax uint64
 	// Changed is signaled when the Set's metadata may have changed.
 	Changed *notify.Signal
 	Logger  *zap.Logger

@@ -19,6 +19,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
+	"github.com/seqsvr/seqsvr/storesvr/internal/requestlog"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/guard"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -217,7 +218,7 @@ func (f *fsm) Snapshot() (snap raft.FSMSnapshot, err error) {
 	}
 	meta := f.st.Meta
 	if f.bugs.SnapshotWithoutRequests {
-		meta.Requests = state.Meta{}.Requests
+		meta.Requests, meta.Generated = requestlog.Log{}, requestlog.Log{}
 	}
 	v, err := f.keys.Snapshot(f.st.Applied, &meta)
 	if err != nil {

@@ -37,6 +37,8 @@ type host struct {
 	// peerWantsClosed is set once a peer has requested that a new Set serve nothing until it is
 	// restored.
 	peerWantsClosed atomic.Bool
+	// requestsMax maps the ID of each peer to the Preamble.RequestsMax that it last sent.
+	requestsMax sync.Map
 }
 
 // Preamble returns the handshake message to send to the peer with the given ID.
@@ -45,7 +47,7 @@ func (h *host) Preamble(to string) raftnet.Preamble {
 	return raftnet.Preamble{
 		Cluster: h.cfg.Cluster, Set: h.cfg.Set, Node: h.cfg.ID, Founding: id.Founding,
 		Unborn: h.hasNoData(&id), Founders: h.founders(), Members: h.members(), Marks: id.Marks, Seen: id.Seen[to],
-		Idle: h.idle(), Page: h.compared.digest(), MaxVersion: state.MaxVersion,
+		Idle: h.idle(), Page: h.compared.digest(), MaxVersion: state.MaxVersion, RequestsMax: h.cfg.RequestsMax,
 		FoundClosed: id.Founding == "" && h.FoundClosed(),
 	}
 }
@@ -84,6 +86,7 @@ func (h *host) Meet(in raftnet.Preamble) error {
 	}
 	if err == nil {
 		h.noteMembership(&in)
+		h.requestsMax.Store(raft.ServerID(in.Node), in.RequestsMax)
 		if in.FoundClosed {
 			h.peerWantsClosed.Store(true)
 		}

@@ -44,6 +44,24 @@ func (c *calls) servers() []raft.Server {
 	return f.Configuration().Servers
 }
 
+// LeastRequestsMax returns the smallest capacity for request IDs among the other members and own.
+// It also reports whether every member has stated one.
+func (g *Group) LeastRequestsMax(own uint64) (least uint64, allKnown bool) {
+	least, allKnown = own, true
+	for _, s := range g.servers() {
+		if s.ID == raft.ServerID(g.cfg.ID) {
+			continue
+		}
+		stated, _ := g.host.requestsMax.Load(s.ID)
+		if capacity, _ := stated.(uint64); capacity != 0 {
+			least = min(least, capacity)
+		} else {
+			allKnown = false
+		}
+	}
+	return least, allKnown
+}
+
 func (c *calls) nodeAt(addr raft.ServerAddress) string {
 	for _, s := range c.servers() {
 		if s.Address == addr {

@@ -220,6 +220,6 @@ func (m *Meta) Clone() Meta {
 	}
 	// Migration entries are immutable, so a shallow copy is enough.
 	c.Out, c.In = maps.Clone(m.Out), maps.Clone(m.In)
-	c.Requests = m.Requests.Clone()
+	c.Requests, c.Generated = m.Requests.Clone(), m.Generated.Clone()
 	return c
 }

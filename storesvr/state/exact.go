@@ -71,7 +71,11 @@ func (c ImportRequests) apply(s *State, _ uint64, _ *Reply) Refusal {
 	if err != nil || slices.ContainsFunc(entries, func(e requestlog.Entry) bool { return !in.Range.Contains(e.Space, e.Position) }) {
 		return RefusedInvalid
 	}
-	s.Requests.Tick(c.NowMS, 0)
+	if s.ClusterVersion() < AgeVersion || s.Bugs.AgeByWallClock {
+		s.Requests.Tick(c.NowMS, 0)
+	} else { // NowMS is from another Set's clock, so it must not age this Set's IDs
+		s.Requests.Advance(max(c.NowMS, s.Requests.NowMS), s.Requests.AgeMS, 0)
+	}
 	s.Requests.SinceMS = max(s.Requests.SinceMS, c.SinceMS)
 	for _, e := range entries {
 		if s.Requests.Find(e.Request()) == nil {
@@ -134,8 +138,13 @@ func (s *State) alloc(sec terms.Section, op *Op) OpResult {
 		return OpResult{Refusal: RefusedInvalid}
 	}
 	request := requestlog.RequestOf(op.Key, op.ID)
-	if e := s.Requests.Find(request); e != nil {
-		return s.replay(op, e)
+	log := s.logOf(op)
+	earlier := log.Find(request)
+	if earlier == nil && log != &s.Requests {
+		earlier = s.Requests.Find(request) // it may have been migrated, or recorded before AgeVersion
+	}
+	if earlier != nil {
+		return s.replay(op, earlier)
 	}
 	if s.Closed != "" {
 		return OpResult{Refusal: RefusedClosed}
@@ -165,8 +174,16 @@ func (s *State) alloc(sec terms.Section, op *Op) OpResult {
 	rec.HoleAtFloor, rec.Moved = false, true
 	s.put(op.Key, rec.releasedAt(res.Bound))
 	s.grew(op.Key, last, res.Bound, false)
-	s.Requests.Add(request.Answered(last+1, uint32(op.Step)))
+	log.Add(request.Answered(last+1, uint32(op.Step)))
 	return res
+}
+
+// logOf returns the log that records an allocation's request ID.
+func (s *State) logOf(op *Op) *requestlog.Log {
+	if s.ClusterVersion() >= AgeVersion && terms.Generated(&op.ID) {
+		return &s.Generated
+	}
+	return &s.Requests
 }
 
 func (s *State) replay(op *Op, e *requestlog.Entry) OpResult {

@@ -156,3 +156,62 @@ func TestRoutingMapAndUserListVersionsKeepIncreasingAfterRollback(t *testing.T) 
 		t.Errorf("user list version %d does not replace version %d, which nodes hold", got, held)
 	}
 }
+
+// allocAt allocates for the given request IDs in one round, and returns the last result.
+func (w *oneOwner) allocAt(round Round, ids ...[16]byte) OpResult {
+	w.t.Helper()
+	batch := Batch{Session: 1, Incarnation: 1, Seq: terms.BatchSeq(w.Applied)}
+	for _, id := range ids {
+		batch.Ops = append(batch.Ops, Op{Kind: OpAlloc, Key: w.key, Step: 1, ID: id})
+	}
+	round.Batches = []Batch{batch}
+	return w.apply(round).Batches[0].Results[len(ids)-1]
+}
+
+func newExactOwner(t *testing.T) *oneOwner {
+	w := newOneOwner(t)
+	w.apply(SetVersion{Version: AgeVersion})
+	w.setExact(true)
+	return w
+}
+
+// applicationIDs returns enough IDs to fill several chunks, which are dropped whole.
+func applicationIDs() (ids [][16]byte) {
+	for i := range 3000 {
+		ids = append(ids, [16]byte{1, byte(i), byte(i >> 8)})
+	}
+	return ids
+}
+
+func TestRequestIDsAgeOnTheLeadersMonotonicClockOnly(t *testing.T) {
+	const minute = 60_000
+	w, ids := newExactOwner(t), applicationIDs()
+	w.allocAt(Round{NowMS: minute, AgeMS: 1}, ids...)
+	for i := range int64(100) { // leaders whose wall clocks are an hour apart take turns
+		if res := w.allocAt(Round{NowMS: minute + i%2*60*minute, AgeMS: 2 + i}, ids[0]); !res.Replayed {
+			t.Fatalf("after %d rounds: %+v", i, res)
+		}
+	}
+	if res := w.allocAt(Round{NowMS: minute, AgeMS: 21 * minute}, ids[0]); res.Replayed {
+		t.Errorf("after the window: %+v", res)
+	}
+}
+
+func TestGeneratedRequestIDsDoNotPushOutTheApplications(t *testing.T) {
+	w, ids := newExactOwner(t), applicationIDs()
+	round := Round{NowMS: 1, AgeMS: 1, RequestsMax: 4096, GeneratedMax: 1024}
+	w.allocAt(round, ids...)
+	source, generated := terms.NewIDSource(), make([][16]byte, 4000)
+	for range 3 {
+		for i := range generated {
+			generated[i] = source.Next()
+		}
+		w.allocAt(round, generated...)
+	}
+	if !w.allocAt(round, ids[0]).Replayed || !w.allocAt(round, generated[3999]).Replayed {
+		t.Error("a retry got a second number")
+	}
+	if w.Requests.Len() != len(ids) || w.Generated.Len() > 2048 {
+		t.Errorf("%d IDs of the application and %d generated ones are kept", w.Requests.Len(), w.Generated.Len())
+	}
+}

@@ -92,6 +92,9 @@ type Meta struct {
 	// Requests is the deduplication cache of exact spaces. It is large, so the state file and
 	// snapshots store it separately from the other fields. Backups leave it out.
 	Requests requestlog.Log `since:"never"`
+	// Generated is like Requests, for the IDs that SDKs and servers generate (see terms.Generated).
+	// They are kept apart so that they do not push out the applications' IDs.
+	Generated requestlog.Log `since:"never"`
 }
 
 // Spaces returns the cluster's spaces, including those added after bootstrap.

@@ -15,15 +15,30 @@ type Round struct {
 	NowMS       int64
 	RequestsMax uint64
 	Batches     []Batch
+	// AgeMS is the leader's reading of the clock on which request IDs age. Each leader continues that
+	// clock on its own monotonic one, so no wall clock can expire an ID. If it is 0, IDs age by the
+	// steps of NowMS.
+	AgeMS int64 `since:"5"`
+	// GeneratedMax is the capacity of Meta.Generated.
+	GeneratedMax uint64 `since:"5"`
 }
 
 func (c Round) apply(s *State, index uint64, rep *Reply) Refusal {
 	if s.Requests.Used() || slices.ContainsFunc(c.Batches, allocates) {
-		s.Requests.Tick(c.NowMS, c.RequestsMax)
+		c.tick(s)
 	}
 	rep.Batches = make([]Reply, len(c.Batches))
 	for i := range c.Batches {
 		rep.Batches[i].Refusal = c.Batches[i].apply(s, index, &rep.Batches[i])
 	}
 	return OK
+}
+
+func (c Round) tick(s *State) {
+	if c.AgeMS == 0 || s.Bugs.AgeByWallClock {
+		s.Requests.Tick(c.NowMS, c.RequestsMax)
+		return
+	}
+	s.Requests.Advance(c.NowMS, c.AgeMS, c.RequestsMax)
+	s.Generated.Advance(c.NowMS, c.AgeMS, c.GeneratedMax)
 }

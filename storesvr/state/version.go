@@ -2,7 +2,11 @@ package state
 
 // MaxVersion is the highest cluster version that this binary understands.
 // docs/develop/storage-formats.md describes how to add one.
-const MaxVersion = 4
+const MaxVersion = 5
+
+// AgeVersion is the cluster version from which request IDs age on a monotonic clock, and generated
+// ones are kept apart.
+const AgeVersion = 5
 
 // ClusterVersion is the version that every node of the Set understands. No
 // command or field of a later version is replicated.

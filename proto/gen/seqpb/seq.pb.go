@@ -94,6 +94,10 @@ type AllocRequest struct {
 
 	// Frames only: answer each key as soon as it is ready, in several replies; see AllocReply.index.
 	Incremental bool `protobuf:"varint,10,opt,name=incremental" json:"incremental,omitempty"`
+
+	// The positions of request IDs that were made up after their space became exact. No
+	// AllocSvr can have cached them, so any node serves them during the switch. Optional.
+	FreshIds []uint32 `protobuf:"varint,11,rep,packed,name=fresh_ids" json:"fresh_ids,omitempty"`
 }
 
 func (x *AllocRequest) Reset() { *x = AllocRequest{} }
@@ -170,6 +174,13 @@ func (x *AllocRequest) GetIncremental() bool {
 		return x.Incremental
 	}
 	return false
+}
+
+func (x *AllocRequest) GetFreshIds() []uint32 {
+	if x != nil {
+		return x.FreshIds
+	}
+	return nil
 }
 
 // AllocReply answers in the order of the request's keys.

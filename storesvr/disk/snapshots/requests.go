@@ -10,26 +10,26 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/internal/requestlog"
 )
 
-func (c *chunkWriter) requests(l *requestlog.Log) error {
+func (c *chunkWriter) requests(kind byte, l *requestlog.Log) error {
 	if !l.Used() {
 		return nil
 	}
 	b := l.AppendHead(nil)
-	err := c.chunk(chunkRequests, b)
+	err := c.chunk(kind, b)
 	for i := 0; i < len(l.Chunks) && err == nil; i++ {
 		b = l.Chunks[i].Append(b[:0])
-		err = c.chunk(chunkRequests, b)
+		err = c.chunk(kind, b)
 	}
 	return err
 }
 
-func (c *chunkReader) requests() (l requestlog.Log, err error) {
-	if next, _ := c.r.Peek(1); len(next) == 0 || next[0] != chunkRequests {
+func (c *chunkReader) requests(want byte) (l requestlog.Log, err error) {
+	if next, _ := c.r.Peek(1); len(next) == 0 || next[0] != want {
 		return l, nil
 	}
 	next := func(uint64) ([]byte, error) {
 		kind, payload, _, err := c.chunk()
-		if err == nil && kind != chunkRequests {
+		if err == nil && kind != want {
 			err = fmt.Errorf("chunk of kind %d out of place", kind)
 		}
 		return payload, err
@@ -66,7 +66,7 @@ func CopyWithoutRequests(w io.Writer, r io.Reader) error {
 				return err
 			}
 			return out.trailer()
-		case kind != chunkRequests:
+		case kind != chunkRequests && kind != chunkGenerated:
 			err = out.chunk(kind, payload)
 		}
 	}

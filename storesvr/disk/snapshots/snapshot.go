@@ -30,6 +30,8 @@ const (
 	chunkRecords  = 2
 	chunkTrailer  = 3
 	chunkRequests = 4
+	// Cluster version 5 introduced chunkGenerated.
+	chunkGenerated = 5
 
 	chunkHeaderBytes = 1 + 4 + 4
 	// chunkTarget is the size at which a chunk of records is written. chunkMax is the largest chunk
@@ -106,7 +108,10 @@ func Write(w io.Writer, src Source) (Summary, error) {
 	if err := c.chunk(chunkHead, files.EncodeHead(c.sum.Applied, c.sum.Meta)); err != nil {
 		return c.sum, err
 	}
-	if err := c.requests(&c.sum.Meta.Requests); err != nil {
+	if err := c.requests(chunkRequests, &c.sum.Meta.Requests); err != nil {
+		return c.sum, err
+	}
+	if err := c.requests(chunkGenerated, &c.sum.Meta.Generated); err != nil {
 		return c.sum, err
 	}
 	var value []byte
@@ -211,7 +216,10 @@ func (c *chunkReader) head() (uint64, *state.Meta, error) {
 	if err != nil {
 		return 0, nil, &files.SnapshotError{What: "head", Err: err}
 	}
-	meta.Requests, err = c.requests()
+	if meta.Requests, err = c.requests(chunkRequests); err != nil {
+		return 0, nil, err
+	}
+	meta.Generated, err = c.requests(chunkGenerated)
 	return applied, meta, err
 }
 

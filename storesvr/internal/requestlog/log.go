@@ -1,4 +1,4 @@
-// Package requestlog records the numbers allocated for each request ID in exact (gap-free) key
+// Package requestlog records the numbers allocated for each request ID in exact
 // spaces, so that a retry gets the same numbers.
 //
 // A Log is replicated state: the same calls in the same order give the same Log on every replica.
@@ -9,8 +9,6 @@ package requestlog
 
 import (
 	"encoding/binary"
-	"hash/maphash"
-	"math/bits"
 	"slices"
 	"time"
 
@@ -70,8 +68,8 @@ type Chunk struct {
 type Header struct {
 	// First is the number of the oldest chunk. Chunks are numbered from 0.
 	First uint64
-	// NowMS is the leader's Unix time in milliseconds at the last call to Tick. AgeMS is a
-	// monotonic clock that is used to expire entries. It ignores large jumps of the leader's clock.
+	// NowMS is the leader's Unix time in milliseconds at the last call to Advance. AgeMS is a
+	// monotonic clock that is used to expire entries.
 	NowMS, AgeMS int64
 	// SinceMS is a Unix time in milliseconds. Requests older than that may be missing from the log.
 	SinceMS int64
@@ -87,7 +85,8 @@ type Header struct {
 type Log struct {
 	Header
 	Chunks []Chunk
-	index  *index
+	// index is built on first use. larger is its successor while that is being filled.
+	index, larger *index
 }
 
 // Clone returns an independent copy of the Log.
@@ -121,14 +120,20 @@ func (l *Log) At(number uint64) *Entry {
 	return &l.Chunks[number/ChunkEntries-l.First].Entries[number%ChunkEntries]
 }
 
-// Tick advances the log's clock and drops expired chunks. A nonzero capacity replaces the current
-// limit.
-func (l *Log) Tick(nowMS int64, capacity uint64) {
-	l.AgeMS += min(max(nowMS-l.NowMS, 0), tickMax.Milliseconds())
-	if l.NowMS = nowMS; capacity != 0 {
+// Advance sets the log's clocks and drops expired chunks. The age never goes back. A nonzero capacity
+// replaces the current limit.
+func (l *Log) Advance(nowMS, ageMS int64, capacity uint64) {
+	l.NowMS, l.AgeMS = nowMS, max(l.AgeMS, ageMS)
+	if capacity != 0 {
 		l.Capacity = capacity
 	}
 	l.trim()
+}
+
+// Tick is Advance for log entries from before cluster version 5, which age by the wall clock.
+func (l *Log) Tick(nowMS int64, capacity uint64) {
+	step := min(max(nowMS-l.NowMS, 0), tickMax.Milliseconds())
+	l.Advance(nowMS, l.AgeMS+step, capacity)
 }
 
 func (l *Log) trim() {
@@ -181,50 +186,8 @@ func (l *Log) Add(e Entry) {
 		l.Chunks = append(l.Chunks, Chunk{Entries: make([]Entry, 0, ChunkEntries)})
 		l.trim()
 	}
-	x.add(e.Request(), l.End(), l.Start())
+	x.add(e.Request(), l.Start())
 	last := &l.Chunks[len(l.Chunks)-1]
 	last.Entries, last.NowMS, last.AgeMS = append(last.Entries, e), l.NowMS, l.AgeMS
-}
-
-// index is a hash table with chaining. Each chain lists the newest entry first, so lookups stop at
-// the first expired entry and nothing has to be removed.
-type index struct {
-	seed maphash.Seed
-	// heads has one word per hash bucket. The high bits hold 1 + the index of the bucket's newest
-	// log entry. The low bits are a Bloom filter of the bucket's requests.
-	heads []uint64
-	// links is a ring buffer that holds, for each entry, the distance to the next older entry in
-	// the same hash chain.
-	links []uint32
-}
-
-// indexed returns the hash index, and rebuilds it first if it has no room for another entry.
-func (l *Log) indexed() *index {
-	if l.index == nil || l.Len() >= len(l.index.links) {
-		size := 1 << bits.Len(uint(max(l.Len(), ChunkEntries-1)))
-		l.index = &index{seed: maphash.MakeSeed(), heads: make([]uint64, size/2), links: make([]uint32, size)}
-		for n, start, end := l.Start(), l.Start(), l.End(); n < end; n++ {
-			l.index.add(l.At(n).Request(), n, start)
-		}
-	}
-	return l.index
-}
-
-// filterBits is the size, in bits, of the Bloom filter that each hash bucket has.
-const filterBits = 16
-
-func (x *index) head(r Request) (head *uint64, bit uint64) {
-	hash := maphash.Comparable(x.seed, [3]uint64{uint64(r.Position), r.ID[0], r.ID[1]})
-	return &x.heads[hash/filterBits&uint64(len(x.heads)-1)], 1 << (hash % filterBits)
-}
-
-func (x *index) link(number uint64) *uint32 { return &x.links[number&uint64(len(x.links)-1)] }
-
-func (x *index) add(r Request, number, start uint64) {
-	head, filter := x.head(r)
-	back := uint64(0)
-	if newest := *head >> filterBits; newest > start {
-		back, filter = number+1-newest, filter|*head&(1<<filterBits-1)
-	}
-	*x.link(number), *head = uint32(back), (number+1)<<filterBits|filter
+	l.growIndex()
 }

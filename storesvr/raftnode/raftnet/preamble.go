@@ -58,6 +58,8 @@ type Preamble struct {
 	Idle bool `json:"idle,omitempty"`
 	// MaxVersion is the highest cluster version that the sender's binary supports; 0 means 1.
 	MaxVersion uint32 `json:"max_version,omitempty"`
+	// RequestsMax is how many request IDs fit the sender's memory, or 0 if it does not say.
+	RequestsMax uint64 `json:"requests_max,omitempty"`
 	// Refused is the reason why the sender rejects the connection, or empty if it accepts.
 	Refused string `json:"refused,omitempty"`
 }

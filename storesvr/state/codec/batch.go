@@ -27,8 +27,16 @@ const (
 // EncodeRound appends the encoding of a Round command to dst. It ignores c.Batches, and instead
 // uses the given batches, which must already be encoded by EncodeCommand.
 func EncodeRound(dst []byte, c state.Round, batches [][]byte) []byte {
-	dst = binary.AppendVarint(append(dst, state.RoundVersion, tagRound), c.NowMS)
-	dst = pack.Len(pack.Uvarint(dst, c.RequestsMax), len(batches))
+	version := byte(state.RoundVersion)
+	if c.AgeMS != 0 || c.GeneratedMax != 0 {
+		version = state.AgeVersion
+	}
+	dst = binary.AppendVarint(append(dst, version, tagRound), c.NowMS)
+	dst = pack.Uvarint(dst, c.RequestsMax)
+	if version >= state.AgeVersion {
+		dst = pack.Uvarint(binary.AppendVarint(dst, c.AgeMS), c.GeneratedMax)
+	}
+	dst = pack.Len(dst, len(batches))
 	for _, b := range batches {
 		dst = append(dst, b[2:]...) // strip the batch's version and tag
 	}
@@ -37,6 +45,9 @@ func EncodeRound(dst []byte, c state.Round, batches [][]byte) []byte {
 
 func (r reader) round() (c state.Round) {
 	c.NowMS, c.RequestsMax = r.Varint("time"), r.Uvarint("request ids")
+	if r.version >= state.AgeVersion {
+		c.AgeMS, c.GeneratedMax = r.Varint("age"), r.Uvarint("generated ids")
+	}
 	c.Batches = pack.Items(r.Reader, r.Count("batches", batchBytesMin), r.batch)
 	return c
 }

@@ -1,0 +1,87 @@
+package requestlog
+
+import (
+	"hash/maphash"
+	"math/bits"
+)
+
+// index is a hash table with chaining. Each chain lists the newest entry first, so lookups stop at
+// the first expired entry and nothing has to be removed.
+type index struct {
+	seed maphash.Seed
+	// heads has one word per hash bucket. The high bits hold 1 + the index of the bucket's newest
+	// log entry. The low bits are a Bloom filter of the bucket's requests.
+	heads []uint64
+	// links is a ring buffer that holds, for each entry, the distance to the next older entry in
+	// the same hash chain.
+	links []uint32
+	// end is the index after the newest log entry in the table.
+	end uint64
+}
+
+const (
+	// filterBits is the size, in bits, of the Bloom filter that each hash bucket has.
+	filterBits = 16
+	// Indexing millions of entries at once would stall commits. A larger index is therefore begun
+	// when only 1/growShare of the old one is free, and gets 2*growShare entries with each new one.
+	growShare = 16
+)
+
+// newIndex returns an empty table with room for more than the given number of entries.
+func (l *Log) newIndex(entries int) *index {
+	size := 1 << bits.Len(uint(max(entries, ChunkEntries-1)))
+	return &index{seed: maphash.MakeSeed(), heads: make([]uint64, size/2), links: make([]uint32, size), end: l.Start()}
+}
+
+// indexed returns the hash index, and builds it first if it has no room for another entry.
+func (l *Log) indexed() *index {
+	if l.index == nil || l.Len() >= len(l.index.links) {
+		l.index, l.larger = l.newIndex(l.Len()), nil
+		l.fill(l.index, l.Len())
+	}
+	return l.index
+}
+
+// growIndex does one step of replacing an index that is nearly full.
+func (l *Log) growIndex() {
+	size := len(l.index.links)
+	if l.larger == nil {
+		atCapacity := l.Capacity != 0 && l.Capacity+2*ChunkEntries <= uint64(size)
+		if atCapacity || l.Len() < size-size/growShare {
+			return
+		}
+		l.larger = l.newIndex(size)
+	}
+	l.fill(l.larger, 2*growShare)
+	if l.larger.end == l.End() {
+		l.index, l.larger = l.larger, nil
+	}
+}
+
+// fill adds up to limit of the entries that a table lacks.
+func (l *Log) fill(x *index, limit int) {
+	start := l.Start()
+	x.end = max(x.end, start)
+	for end := min(l.End(), x.end+uint64(limit)); x.end < end; {
+		x.add(l.At(x.end).Request(), start)
+	}
+}
+
+func (x *index) head(r Request) (head *uint64, bit uint64) {
+	hash := maphash.Comparable(x.seed, [3]uint64{uint64(r.Position), r.ID[0], r.ID[1]})
+	return &x.heads[hash/filterBits&uint64(len(x.heads)-1)], 1 << (hash % filterBits)
+}
+
+func (x *index) link(number uint64) *uint32 { return &x.links[number&uint64(len(x.links)-1)] }
+
+// add indexes the request of the next log entry. start is the index of the oldest one.
+func (x *index) add(r Request, start uint64) {
+	number := x.end
+	x.end++
+	head, filter := x.head(r)
+	back := uint64(0)
+	if newest := *head >> filterBits; newest > start {
+		back, filter = number+1-newest, filter|*head&(1<<filterBits-1)
+	}
+	*x.link(number), *head = uint32(back), (number+1)<<filterBits|filter
+}
