@@ -18,7 +18,9 @@ func TestExactSpacesHaveNoGapsUnderFaultsAndModeChanges(t *testing.T) {
 			t.Parallel()
 			opt := varied(t, seed).withExact()
 			opt.Duration = 30 * time.Second
-			delete(opt.Faults, "old-stores") // this fault rolls the stores back, which causes gaps
+			// These two faults lose data, which causes gaps.
+			delete(opt.Faults, "old-stores")
+			delete(opt.Faults, "recover")
 			rep := Run(t, opt)
 			checkReport(t, rep)
 			t.Log(summary([]Report{rep}))

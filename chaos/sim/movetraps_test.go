@@ -142,7 +142,7 @@ var moveTraps = []trap{
 		// makes it resume serving them after a timeout, so both Sets end up serving them.
 		name: "thaw after the seal",
 		want: "duplicate", also: "two sets own",
-		bugs: Bugs{Store: state.Bugs{ThawSealed: true, ThawAfterSeal: true}},
+		bugs: Bugs{Store: state.Bugs{ThawSealed: true, ThawAfterSeal: true, TrustOwnRanges: true}},
 		tune: briefFreeze,
 		play: func(p *play) {
 			p.mustAllocIn(home, one, 5, 5*time.Second)

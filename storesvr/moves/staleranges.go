@@ -27,7 +27,7 @@ const versionJump = 1 << 19
 // checkRanges compares this Set's ranges with the map p, which answers the poll q. It returns an
 // error if the map must not be cached.
 func (d *driver) checkRanges(q *seqpb.DirectoryRequest, p sets.Published) error {
-	if keys, _ := d.disputed(p); keys == "" {
+	if keys, _ := d.disputed(p); keys == "" || d.svc.cfg.Bugs.TrustOwnRanges {
 		return nil
 	}
 	// A lagging replica of the directory, or of this Set, can disagree too. Ask both leaders.

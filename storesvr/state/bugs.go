@@ -94,6 +94,8 @@ type Bugs struct {
 	// ForgetUntouched injects a bug: a migration does not tell the target Set the value at which
 	// new counters must start after a restore.
 	ForgetUntouched bool
+	// TrustOwnRanges never compares a Set's ranges with the directory's map.
+	TrustOwnRanges bool
 	// AgeByWallClock ages request IDs by the wall clocks of the leaders that write to a Set.
 	AgeByWallClock bool
 	// SnapshotWithoutRequests leaves the request IDs of exact spaces out of snapshots.
