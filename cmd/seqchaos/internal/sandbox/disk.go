@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"github.com/seqsvr/seqsvr/internal/files"
 )
 
 const diskMB = 256
@@ -18,13 +20,14 @@ func MountDisk(dir string) error {
 	return run([]string{"mount", "-t", "tmpfs", "-o", fmt.Sprintf("size=%dm,mode=700", diskMB), "tmpfs", dir})
 }
 
-// FillDisk uses up the free space of a file system that MountDisk created.
+// FillDisk uses up the free space of a file system that is no larger than MountDisk's.
 func FillDisk(dir string) (free func() error, err error) {
 	file, err := os.Create(filepath.Join(dir, "filler"))
 	if err != nil {
 		return nil, err
 	}
-	free = func() error { return errors.Join(file.Close(), os.Remove(file.Name())) }
+	// Without the sync, a later power loss would bring the file back.
+	free = func() error { return errors.Join(file.Close(), os.Remove(file.Name()), files.SyncDir(dir)) }
 	block := make([]byte, 1<<20)
 	for i := 0; i <= diskMB && err == nil; i++ {
 		_, err = file.Write(block)
