@@ -138,6 +138,10 @@ type machine struct {
 	tries    int
 	rests    int
 	timeouts int
+	// silent is the store that timed out last. It misses its turns until silentUntil, because an
+	// attempt on a lost leader would outlast the election. A redirect to it is still followed.
+	silent      string
+	silentUntil time.Duration
 
 	bugs       lease.Bugs
 	ttl, every time.Duration
@@ -187,9 +191,9 @@ func (m *machine) tick(now time.Duration) []action {
 		return m.try(now)
 	case (m.phase == opening || m.phase == handshaking) && now >= m.until:
 		m.timeouts++
-		return m.leaveStream(now)
+		return m.leaveSilentStore(now)
 	case m.phase == attached && len(m.unacked) > 0 && now >= m.unacked[0]+m.replyTimeout():
-		return m.leaveStream(now)
+		return m.leaveSilentStore(now)
 	case m.phase == attached && now >= m.nextBeat:
 		return []action{m.heartbeat(now)}
 	}
@@ -208,6 +212,9 @@ func (m *machine) try(now time.Duration) []action {
 	addr := m.hint
 	m.hint = ""
 	if addr == "" {
+		if m.stores[m.next%len(m.stores)] == m.silent && now < m.silentUntil {
+			m.next++
+		}
 		addr = m.stores[m.next%len(m.stores)]
 		m.next++
 	}
@@ -219,6 +226,11 @@ func (m *machine) try(now time.Duration) []action {
 	// and rapid retries would add to its backlog.
 	m.until = now + m.replyTimeout()<<min(m.timeouts, 4)
 	return []action{connect{gen: m.gen, addr: addr}}
+}
+
+func (m *machine) leaveSilentStore(now time.Duration) []action {
+	m.silent, m.silentUntil = m.addr, now+2*m.replyTimeout()
+	return m.leaveStream(now)
 }
 
 func (m *machine) leaveStream(now time.Duration) []action {

@@ -151,6 +151,22 @@ func TestSessionDisconnectsFromUnresponsiveLeaderBeforeLeaseExpires(t *testing.T
 	}
 }
 
+func TestSilentLeaderMissesItsTurnsDuringTheElection(t *testing.T) {
+	p := newHarness(t, Identity{})
+	redirect := func(leader string) []action {
+		p.opened()
+		return p.refuse(notLeader, leader)
+	}
+	p.attach(1, 1)
+	p.expect(p.tick(500*time.Millisecond), "disconnect, connect s2")
+	p.expect(redirect(""), "disconnect, connect s3")
+	p.expect(redirect(""), "disconnect, connect s2")
+	p.expect(redirect("s1"), "disconnect, connect s1")
+	p.expect(p.broken(), "disconnect")
+	p.expect(p.tick(time.Second), "connect s3")
+	p.expect(redirect(""), "disconnect, connect s1")
+}
+
 func TestMessagesFromAbandonedStreamAreIgnored(t *testing.T) {
 	p := newHarness(t, Identity{})
 	p.attach(7, 1)
