@@ -162,7 +162,7 @@ func TestHeartbeatProbeAndPipelinedCommandsReleaseTheirKeys(t *testing.T) {
 		for range 3 {
 			testenv.Must(t, r.decodeKeys("", append([]uint64{coldUID}, make([]uint64, 1000)...), nil))
 			r.releaseSlot()
-			r.canRead(ended)
+			r.probe(ended, time.Second)
 			r.Next(Alloc, nil)
 			if cap(r.Items) > 2*largeKeys {
 				t.Errorf("the next command pins a buffer for %d keys", cap(r.Items))

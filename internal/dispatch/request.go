@@ -55,6 +55,8 @@ type Request struct {
 	p      *Pipeline
 	op     *Operation
 	caller Caller
+	// cancel releases the context of SetTimeout, and is otherwise nil.
+	cancel context.CancelFunc
 	names  []byte // storage for the items' Name fields
 	tally  tally
 	// spare keeps the request's own buffers while it has borrowed large ones.
@@ -141,6 +143,10 @@ func (r *Request) Record(err error) {
 
 // End records the request and releases it, along with its items.
 func (r *Request) End(err error) {
+	if r.cancel != nil {
+		r.cancel()
+		r.cancel = nil
+	}
 	r.releaseSlot()
 	r.Record(err)
 	r.tally.flush(r.p.cfg.Metrics, r.caller.Protocol)

@@ -10,8 +10,12 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// SetTimeout makes the request answer within the caller's timeout, given in milliseconds.
-func (r *Request) SetTimeout(ms uint32) { r.decodeTimeout(ms) }
+// SetTimeout makes the request answer within the caller's timeout, given in milliseconds. It does
+// so even if that leaves the outcome of an allocation unknown.
+func (r *Request) SetTimeout(ms uint32) {
+	r.decodeTimeout(ms)
+	r.caller.Context, r.cancel = context.WithTimeout(r.caller.Context, time.Duration(ms)*time.Millisecond)
+}
 
 func (r *Request) decodeTimeout(ms uint32) {
 	if ms == 0 && r.caller.Protocol == GRPC {

@@ -33,8 +33,8 @@ type WatchOptions struct {
 	// IntervalMs is the minimum time between updates.
 	IntervalMs uint32
 	// Heartbeat is the time between the heartbeats of a forwarded watch. If it is set, a watch of an
-	// exact space sends a heartbeat only after a successful read, so that the caller can leave a
-	// cut-off node before that node's lease expires.
+	// exact space also reads a key at its start and before each heartbeat, and ends if that takes
+	// longer than this time. The caller thus leaves a cut-off node before the node's lease expires.
 	Heartbeat time.Duration
 }
 
@@ -134,7 +134,7 @@ func (r *Request) watchForwarded(opts WatchOptions, s stream[*seqpb.KeyValues]) 
 	defer helpers.Wait()
 	defer cancel()
 
-	messages, ended := make(chan *seqpb.KeyValues), make(chan error, 1)
+	messages, ended := make(chan *seqpb.KeyValues), make(chan error, 2)
 	post := func(m *seqpb.KeyValues) {
 		select {
 		case messages <- m:
@@ -156,6 +156,9 @@ func (r *Request) watchForwarded(opts WatchOptions, s stream[*seqpb.KeyValues]) 
 	confirmed := opts.Heartbeat > 0 && r.Items[0].Space.Exact
 	idle := time.NewTimer(period)
 	defer idle.Stop()
+	if confirmed {
+		idle.Reset(0)
+	}
 	helpers.Go(func() {
 		for {
 			select {
@@ -163,9 +166,11 @@ func (r *Request) watchForwarded(opts WatchOptions, s stream[*seqpb.KeyValues]) 
 			case <-ctx.Done():
 				return
 			}
-			if confirmed && !r.canRead(ctx) {
-				idle.Reset(exactRetryPause)
-				continue
+			if confirmed {
+				if err := r.probe(ctx, period); err != nil {
+					ended <- err
+					return
+				}
 			}
 			post(&seqpb.KeyValues{})
 		}

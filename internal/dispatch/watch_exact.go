@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -9,12 +10,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-const (
-	// exactRetryPause separates attempts to watch an exact space on this node.
-	exactRetryPause = 50 * time.Millisecond
-	// probeTimeout bounds the read that precedes a confirmed heartbeat.
-	probeTimeout = time.Second
-)
+// exactRetryPause separates attempts to watch an exact space on this node.
+const exactRetryPause = 50 * time.Millisecond
 
 // watchExact reports changes from the local backend, which serves every key that its Set has in an
 // exact space. Unlike a relayed watch, this does not stall when some other AllocSvr freezes. It
@@ -54,15 +51,18 @@ func (s localStream) Send(m *seqpb.KeyValues) error {
 	return nil
 }
 
-// canRead reports whether the watch's first key can be read now. In an exact space, that needs a
-// leader with a quorum. The read is not authorized, charged or counted again.
-func (r *Request) canRead(ctx context.Context) bool {
+// probe fails unless the watch's first key can be read within the timeout. In an exact space, that
+// needs a leader with a quorum. The read is not authorized, charged or counted again.
+func (r *Request) probe(ctx context.Context, timeout time.Duration) error {
 	it := &r.Items[0]
-	probe := &Request{
-		Items: []Item{{Space: it.Space, Key: it.Key, Name: it.Name}}, Timeout: probeTimeout,
+	read := &Request{
+		Items: []Item{{Space: it.Space, Key: it.Key, Name: it.Name}}, Timeout: timeout,
 		p: r.p, op: Current, caller: Caller{Protocol: r.caller.Protocol, Context: ctx},
 		progress: progress{admitted: true, strict: true},
 	}
-	defer probe.releaseKeys()
-	return probe.Run() == nil && probe.Err() == nil
+	defer read.releaseKeys()
+	if err := cmp.Or(read.Run(), read.Err()); err != nil {
+		return status.Refusef(seqpb.Code_CODE_UNAVAILABLE, "this node cannot read the counters: %v; watch on another node", err)
+	}
+	return nil
 }

@@ -70,20 +70,16 @@ func TestWatchOutlastsBriefUnreadinessAndEndsIfItPersists(t *testing.T) {
 	}
 }
 
-func TestRequestedHeartbeatsPauseWhileAnExactSpaceCannotBeRead(t *testing.T) {
+func TestWatchWithItsOwnHeartbeatEndsWhenAnExactSpaceCannotBeRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var cutOff atomic.Bool
-		var heartbeats atomic.Int32
+		time.AfterFunc(time.Second, func() { cutOff.Store(true) })
 		p := New(Config{Local: quietNode{cutOff: &cutOff}, Remote: quietRemote{}, MaxKeys: 1})
-		go watch(t.Context(), p, HTTP, WatchOptions{Heartbeat: 300 * time.Millisecond}, func() { heartbeats.Add(1) })
-		for _, phase := range []struct {
-			cutOff bool
-			want   int32
-		}{{false, 3}, {true, 0}, {false, 4}} {
-			cutOff.Store(phase.cutOff)
-			time.Sleep(1010 * time.Millisecond)
-			if got := heartbeats.Swap(0); got != phase.want {
-				t.Errorf("cut off: %t: %d heartbeats, want %d", phase.cutOff, got, phase.want)
+		for _, want := range []int{4, 0} {
+			heartbeats := 0
+			err := watch(t.Context(), p, HTTP, WatchOptions{Heartbeat: 300 * time.Millisecond}, func() { heartbeats++ })
+			if heartbeats != want || codeOf(err) != seqpb.Code_CODE_UNAVAILABLE {
+				t.Errorf("the watch ended after %d heartbeats, not %d, with %v", heartbeats, want, err)
 			}
 		}
 	})

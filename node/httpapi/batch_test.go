@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
@@ -55,6 +56,19 @@ func TestPartialRequestServesItsValidKeys(t *testing.T) {
 	}
 	if a := call(t, "GET", at+"/v1/current?space=conv&key=a", ""); a.body["current"] != 5.0 {
 		t.Errorf("a refused request allocated: %v", a.body)
+	}
+}
+
+func TestTimeoutAlsoEndsTheWaitForACommit(t *testing.T) {
+	testenv.Slow(t)
+	c, at := startWithExactSpace(t)
+	call(t, "POST", at+"/v1/alloc", `{"space":"thread","key":"a"}`)
+	c.Store(1).Kill()
+	c.Store(2).Kill()
+	start := time.Now()
+	a := call(t, "POST", at+"/v1/alloc", `{"space":"thread","key":"a","timeout_ms":100}`)
+	if took := time.Since(start); a.status < http.StatusTooManyRequests || took > 4*time.Second { // the node's own limit is 5 s
+		t.Errorf("after %v: %d %v", took, a.status, a.body)
 	}
 }
 

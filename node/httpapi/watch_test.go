@@ -78,7 +78,7 @@ func TestWatchByPostTakesManyKeysAndRefusesInvalidOnesAlone(t *testing.T) {
 	}
 	list, _ := json.Marshal(keys)
 	for _, space := range []string{"conv", "thread"} {
-		w := openWatch(t, "POST", at+"/v1/watch", fmt.Sprintf(`{"space":%q,"partial":true,"heartbeat_ms":100,"keys":%s}`, space, list))
+		w := openWatch(t, "POST", at+"/v1/watch", fmt.Sprintf(`{"space":%q,"partial":true,"heartbeat_ms":1000,"keys":%s}`, space, list))
 		w.until(`data: {"key":"","error":{"title":"Bad Request"`)
 		w.until(`data: {"key":"conversation-2999","current":0}`)
 		call(t, "POST", at+"/v1/alloc", fmt.Sprintf(`{"space":%q,"key":"conversation-2999","n":5}`, space))
@@ -96,7 +96,7 @@ func TestWatchEndsWhenItsNodeStaysUnready(t *testing.T) {
 	watches := []events{
 		openWatch(t, "GET", at+"/v1/watch?space=conv&key=a", ""),
 		openWatch(t, "GET", at+"/v1/watch?space=thread&key=a", ""),
-		openWatch(t, "POST", at+"/v1/watch", `{"space":"thread","keys":["a"],"heartbeat_ms":100}`),
+		openWatch(t, "POST", at+"/v1/watch", `{"space":"thread","keys":["a"],"heartbeat_ms":1000}`),
 	}
 	for _, w := range watches {
 		w.until(`data: {"key":"a","current":0}`)

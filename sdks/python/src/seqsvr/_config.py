@@ -31,7 +31,7 @@ class Options(TypedDict, total=False):
     timeout: float
     """Seconds for a call, including retries. Default: 10."""
     attempt_timeout: float
-    """Seconds of silence before another node is tried; doubles after each round. Default: 0.7."""
+    """Seconds of silence before another node is tried; grows if all nodes are slow. Default: 0.7."""
     on_call: Callable[[CallEvent], None]
     """Runs after each call, with the caller's context variables. It must not block."""
 

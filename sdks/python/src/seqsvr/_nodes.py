@@ -57,13 +57,14 @@ class Nodes:
         self._attempt_timeout = positive("attempt_timeout", options.get("attempt_timeout", 0.7))
 
     def attempt_timeout(self, failures: int) -> float:
-        """Doubles after each round of the nodes, to allow for a cluster that is merely slow."""
-        return self._attempt_timeout * (1 << min(3, failures // max(3, len(self._all))))
+        """Stays short for two rounds of the nodes, which outlast an election, and then doubles in case the cluster is slow."""
+        rounds = failures // max(3, len(self._all))
+        return self._attempt_timeout * (1 << min(3, max(0, rounds - 1)))
 
     def avoid(self, node: Node, seconds: float) -> None:
         node.avoid_until = time.monotonic() + seconds
         if node is self.current:
-            self.current = min(self._all, key=lambda n: n.avoid_until)
+            self.current = min((n for n in self._all if n is not node), key=lambda n: n.avoid_until, default=node)
 
     def accepted(self, node: Node, cluster_id: str) -> None:
         """Records that a node served a request. The first such node decides the cluster."""

@@ -10,7 +10,6 @@ from ._errors import RefusedError
 from ._nodes import AVOID_ANSWERED, Nodes, backoff
 from ._transport import Attempt, Json, OldNodeError, RetryableError, Transport, describe, retryable
 
-HEARTBEAT_MS = 250
 # An old node has a heartbeat every second, and takes the keys of a watch only in the URL.
 OLD_HEARTBEAT = 1.0
 OLD_URL_MAX = 12_000
@@ -59,8 +58,10 @@ class Remote:
 def _watch_request(attempt: Attempt, space: str, keys: Collection[str]) -> tuple[str, Json | None]:
     """Returns the path and the body, and allows the attempt enough time between heartbeats."""
     if not attempt.old:
-        attempt.timeout = max(attempt.timeout, 2 * HEARTBEAT_MS / 1000)
-        return "/v1/watch", {"partial": True, "space": space, "keys": list(keys), "heartbeat_ms": HEARTBEAT_MS}
+        # The node may take as long again to find that it cannot read the counters.
+        heartbeat_ms = min(1000, max(100, round(attempt.timeout * 1000 * 5 / 14)))
+        attempt.timeout = max(attempt.timeout, heartbeat_ms * 14 / 5 / 1000)
+        return "/v1/watch", {"partial": True, "space": space, "keys": list(keys), "heartbeat_ms": heartbeat_ms}
     attempt.timeout += OLD_HEARTBEAT
     path = "/v1/watch?" + urlencode({"space": space, "key": list(keys)}, doseq=True)
     if len(path) > OLD_URL_MAX:
