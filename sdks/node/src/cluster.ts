@@ -54,10 +54,10 @@ export class Cluster {
     });
   }
 
-  /** The time for an attempt doubles whenever all nodes have failed, so a slow cluster still serves. */
+  /** The time for an attempt doubles with each further round of failures after two, so a slow cluster still serves. */
   attemptTimeout(failures: number): number {
     const rounds = Math.floor(failures / Math.max(3, this.#nodes.length));
-    return Math.min(this.#attemptTimeout * 2 ** Math.min(3, rounds), 2 ** 30);
+    return Math.min(this.#attemptTimeout * 2 ** Math.min(3, Math.max(0, rounds - 1)), 2 ** 30);
   }
 
   backoff(failures: number): number {
@@ -68,7 +68,9 @@ export class Cluster {
   avoid(node: Node, failure: Failure): void {
     node.avoidUntil = performance.now() + (failure.status === 0 || failure.status === 421 ? 10_000 : 1000);
     if (node === this.current) {
-      this.current = this.#nodes.reduce((best, other) => (other.avoidUntil < best.avoidUntil ? other : best));
+      // Never the same node, or one that is cut off but answers could keep the client.
+      const others = this.#nodes.filter((other) => other !== node);
+      this.current = others.sort((a, b) => a.avoidUntil - b.avoidUntil)[0] ?? node;
     }
   }
 

@@ -100,7 +100,8 @@ export class StreamFeed implements Feed {
       }
     };
     const path = "/v1/watch?numbers=string";
-    const body = () => JSON.stringify({ space, keys, partial: true, heartbeat_ms: 250 });
+    const heartbeat = Math.min(1000, Math.max(100, Math.round((timeout * 5) / 14)));
+    const body = () => JSON.stringify({ space, keys, partial: true, heartbeat_ms: heartbeat });
     let request = { path, body: body as typeof body | undefined, timeout, stream, signal };
     if (old) {
       const query = new URLSearchParams([["space", space], ...keys.map((key): [string, string] => ["key", key])]);

@@ -23,15 +23,15 @@ final class Attempt {
         old = node.isOld();
     }
 
-    /** Returns the highest failure count among the jobs that must pause before a retry, or 0. */
-    int run() {
+    /** Returns a value or a Failure for each job, or nothing if the jobs must be sent again in another form. */
+    List<Object> send() {
         if (jobs.isEmpty()) {
-            return 0;
+            return List.of();
         }
         head = jobs.get(0).entry;
         if (old && !countsAreEqual()) {
             jobs.forEach(Job::groupByCount);
-            return 0;
+            return List.of();
         }
         int failures = 0;
         for (Job job : jobs) {
@@ -43,18 +43,18 @@ final class Attempt {
         Cluster.Request request = new Cluster.Request(
                 path, head.operation == Operation.PARSE_ID ? null : this::encode, timeoutMillis, null, connection -> {});
         try {
-            return settle(decode(cluster.send(node, request)));
+            return decode(cluster.send(node, request));
         } catch (Failure failure) {
             // One key can make a node of 0.4.0 refuse the whole request. Halving finds that key.
             boolean split = jobs.size() > 1 && (failure.status == 400 || failure.status == 403);
             if (!split && failure != Failure.OLD_NODE) {
-                return settle(Collections.nCopies(jobs.size(), failure));
+                return Collections.nCopies(jobs.size(), failure);
             }
             for (Job job : jobs) {
                 job.entry.attemptFailed(failure, node.url.getAuthority());
                 job.limit = split ? (jobs.size() + 1) / 2 : job.limit;
             }
-            return 0;
+            return List.of();
         }
     }
 
@@ -112,9 +112,10 @@ final class Attempt {
         return outcomes;
     }
 
-    private int settle(List<Object> outcomes) {
+    /** Returns the highest failure count among the jobs that must pause before a retry, or 0. */
+    int settle(List<Object> outcomes) {
         int failures = 0;
-        for (int i = 0; i < jobs.size(); i++) {
+        for (int i = 0; i < outcomes.size(); i++) {
             Job job = jobs.get(i);
             if (!(outcomes.get(i) instanceof Failure failure)) {
                 job.entry.finish(outcomes.get(i));

@@ -48,17 +48,23 @@ final class Call<T> {
     }
 
     List<Result<T>> awaitAll() {
+        if (Thread.currentThread().isInterrupted()) {
+            abandon("cancelled", "the thread was interrupted");
+        }
         CountDownLatch finished = new CountDownLatch(1);
+        if (!start(finished::countDown)) {
+            return conclude();
+        }
         try {
-            if (Thread.interrupted()) {
-                throw new InterruptedException();
-            }
-            if (start(finished::countDown) && !finished.await(timeoutMillis, TimeUnit.MILLISECONDS)) {
+            if (!finished.await(timeoutMillis, TimeUnit.MILLISECONDS)) {
                 expire();
             }
         } catch (InterruptedException e) {
             abandon("cancelled", "the thread was interrupted");
             Thread.currentThread().interrupt();
+        }
+        if (client.deliveries.remove()) {
+            client.deliveries.wake();
         }
         return conclude();
     }
@@ -97,7 +103,14 @@ final class Call<T> {
                 future.completeExceptionally(e);
             }
         };
-        if (start(() -> client.callbacks.execute(complete))) {
+        Runnable deliver = () -> {
+            boolean last = client.deliveries.remove();
+            complete.run();
+            if (last) {
+                client.deliveries.wake();
+            }
+        };
+        if (start(() -> client.callbacks.execute(deliver))) {
             future.whenComplete((value, error) -> abandon("cancelled", "the call was cancelled"));
         } else {
             complete.run();
@@ -115,6 +128,7 @@ final class Call<T> {
     private void settle(int index, Object outcome) {
         outcomes[index] = outcome;
         if (unfinished.decrementAndGet() == 0) {
+            client.deliveries.add();
             onFinished.run();
         }
     }

@@ -9,6 +9,7 @@ import java.net.URISyntaxException;
 import java.net.URL;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
+import java.util.Comparator;
 import java.util.Deque;
 import java.util.List;
 import java.util.Set;
@@ -89,9 +90,10 @@ final class Cluster {
         return current;
     }
 
-    /** The time for an attempt doubles whenever all nodes have failed, so a slow cluster still serves. */
+    /** The time for an attempt doubles with each further round of failures after two, so a slow cluster still serves. */
     int attemptTimeout(int failures) {
-        return attemptTimeoutMillis << Math.min(3, failures / Math.max(3, nodes.size()));
+        int rounds = failures / Math.max(3, nodes.size());
+        return attemptTimeoutMillis << Math.min(3, Math.max(0, rounds - 1));
     }
 
     static long backoff(int failures) {
@@ -109,7 +111,8 @@ final class Cluster {
             }
         }
         if (node == current) {
-            current = nodes.stream().reduce((best, other) -> other.avoidUntil < best.avoidUntil ? other : best).orElseThrow();
+            // Never the same node, or one that is cut off but answers could keep the client.
+            current = nodes.stream().filter(other -> other != node).min(Comparator.comparingLong(n -> n.avoidUntil)).orElse(node);
         }
     }
 

@@ -21,6 +21,7 @@ import java.util.Set;
 final class Dispatcher implements Backend {
     private static final int MAX_REQUESTS = 32;
     private static final int REQUESTS_PER_LANE = 2;
+    private static final int FEW_KEYS = 8;
 
     private record Line(Object name, Queue<Job> jobs) {}
 
@@ -33,9 +34,18 @@ final class Dispatcher implements Backend {
         final LaneName name;
         final Queue<Line> ready = new ArrayDeque<>();
         int requests;
+        int keysInFlight;
 
         Lane(LaneName name) {
             this.name = name;
+        }
+
+        /**
+         * Under light load, a second request saves waiting. Under heavy load, it would split the callers
+         * into two groups for good and double the servers' work, so it starts only if it is full.
+         */
+        boolean canSend() {
+            return !ready.isEmpty() && requests < REQUESTS_PER_LANE && (keysInFlight < FEW_KEYS || ready.size() >= name.limit);
         }
     }
 
@@ -43,6 +53,7 @@ final class Dispatcher implements Backend {
     private record Batch(Lane lane, List<Line> lines, List<Job> jobs) {}
 
     private final Cluster cluster;
+    private final Deliveries deliveries;
     private final Map<Object, Line> lines = new HashMap<>();
     private final Map<LaneName, Lane> lanes = new HashMap<>();
     /** The lanes that can send a request now, in the order in which they get their turn. */
@@ -51,8 +62,9 @@ final class Dispatcher implements Backend {
     /** How many of the workers are about to take a batch. */
     private int taking;
 
-    Dispatcher(Cluster cluster) {
+    Dispatcher(Cluster cluster, Deliveries deliveries) {
         this.cluster = cluster;
+        this.deliveries = deliveries;
     }
 
     @Override
@@ -99,7 +111,7 @@ final class Dispatcher implements Backend {
     }
 
     private void schedule(Lane lane) {
-        if (!lane.ready.isEmpty() && lane.requests < REQUESTS_PER_LANE) {
+        if (lane.canSend()) {
             runnable.add(lane);
         } else if (lane.requests == 0) {
             lanes.remove(lane.name);
@@ -113,8 +125,15 @@ final class Dispatcher implements Backend {
 
     private void work() {
         for (Batch batch = take(); batch != null; batch = take()) {
-            int failures = new Attempt(cluster, batch.jobs).run();
-            finish(batch, failures);
+            Attempt attempt = new Attempt(cluster, batch.jobs);
+            List<Object> outcomes = attempt.send();
+            synchronized (this) {
+                taking++; // the callers' next calls are left for this worker
+            }
+            finish(batch, attempt.settle(outcomes));
+            if (batch.jobs.size() > 1) {
+                deliveries.await();
+            }
         }
     }
 
@@ -143,6 +162,7 @@ final class Dispatcher implements Backend {
                 }
             }
         }
+        lane.keysInFlight += batch.lines.size();
         schedule(lane);
         return batch;
     }
@@ -152,7 +172,6 @@ final class Dispatcher implements Backend {
     }
 
     private synchronized void finish(Batch batch, int failures) {
-        taking++;
         List<Line> pausing = new ArrayList<>();
         for (Line line : batch.lines) {
             if (failures > 0 && line.jobs.stream().anyMatch(job -> job.failures > 0 && !job.entry.isDone())) {
@@ -165,6 +184,7 @@ final class Dispatcher implements Backend {
             Threads.after(Cluster.backoff(failures), () -> releaseAll(pausing));
         }
         batch.lane.requests--;
+        batch.lane.keysInFlight -= batch.lines.size();
         schedule(batch.lane);
     }
 

@@ -10,7 +10,7 @@ public final class FakeSeqsvrClient extends SeqsvrClient {
 
     /** Makes a fake with the hook of {@link SeqsvrClient.Builder#onCall}. */
     public FakeSeqsvrClient(Consumer<CallEvent> onCall) {
-        super(builder().onCall(onCall), new Memory());
+        super(builder().onCall(onCall), new Memory(), new Deliveries());
     }
 
     /** Skips a key's next numbers, as the loss of a machine can. The next allocation reports the gap. */

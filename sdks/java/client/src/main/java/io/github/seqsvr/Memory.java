@@ -33,6 +33,9 @@ final class Memory implements Backend {
     public synchronized void submit(List<Entry> entries) {
         SeqsvrException failure = nextFailure();
         for (Entry entry : entries) {
+            if (entry.isDone()) {
+                continue;
+            }
             entry.beginAttempt();
             try {
                 entry.finish(failure == null ? serve(entry) : failure);

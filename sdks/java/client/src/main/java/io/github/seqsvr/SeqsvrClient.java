@@ -21,6 +21,7 @@ import javax.net.ssl.SSLContext;
  */
 public class SeqsvrClient implements AutoCloseable {
     final Backend backend;
+    final Deliveries deliveries;
     final Consumer<CallEvent> onCall;
     final Executor callbacks = new Threads.Callbacks();
     final Set<Call<?>> calls = ConcurrentHashMap.newKeySet();
@@ -28,8 +29,9 @@ public class SeqsvrClient implements AutoCloseable {
     volatile boolean closed;
     private final int timeoutMillis;
 
-    SeqsvrClient(Builder options, Backend backend) {
+    SeqsvrClient(Builder options, Backend backend, Deliveries deliveries) {
         this.backend = backend;
+        this.deliveries = deliveries;
         onCall = options.onCall;
         timeoutMillis = options.timeoutMillis;
     }
@@ -186,7 +188,8 @@ public class SeqsvrClient implements AutoCloseable {
 
         /** Checks the options and reads the TLS files. It throws a RefusedException if any is invalid. */
         public SeqsvrClient build() {
-            return new SeqsvrClient(this, new Dispatcher(new Cluster(this)));
+            Deliveries deliveries = new Deliveries();
+            return new SeqsvrClient(this, new Dispatcher(new Cluster(this), deliveries), deliveries);
         }
 
         private static String env(String name) {

@@ -131,7 +131,8 @@ final class StreamFeed implements Backend.Feed {
         private Cluster.Request request(Cluster.Node node) throws Failure {
             int timeout = cluster.attemptTimeout(failures);
             if (!old) {
-                Map<String, Object> body = Map.of("space", space, "keys", keys, "partial", true, "heartbeat_ms", 250);
+                long heartbeat = Math.min(1000, Math.max(100, timeout * 5L / 14));
+                Map<String, Object> body = Map.of("space", space, "keys", keys, "partial", true, "heartbeat_ms", heartbeat);
                 return new Cluster.Request("/v1/watch", () -> Json.write(body), timeout, this, this::use);
             }
             StringBuilder path = new StringBuilder("/v1/watch?space=").append(URLEncoder.encode(space, StandardCharsets.UTF_8));
