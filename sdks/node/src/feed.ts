@@ -8,6 +8,8 @@ import { Failure, maxKeyListBytes, type Result } from "./wire.js";
 const changeDelay = 20;
 const minStreamAge = 100;
 const maxOldPathBytes = 12_000;
+/** A watch retries forever, so a wrong address or CA would otherwise go unnoticed. */
+const failuresBeforeWarning = 12;
 
 /** Feeds a watch from event streams: one, unless the keys exceed a request body. */
 export class StreamFeed implements Feed {
@@ -67,6 +69,9 @@ export class StreamFeed implements Feed {
       }
       this.cluster.avoid(node, failure);
       failures++;
+      if (failures === failuresBeforeWarning) {
+        process.emitWarning(`a watch is still retrying: ${node.url.host}: ${failure.message}`, "SeqsvrWarning");
+      }
       await sleep(this.cluster.backoff(failures), undefined, { signal }).catch(() => {});
     }
   }

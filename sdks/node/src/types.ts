@@ -80,7 +80,7 @@ export interface Allocation {
   prev: bigint;
   /** The numbers that were skipped directly before `first`, if any. */
   gap?: Gap;
-  /** Whether an earlier attempt with the same request ID allocated these numbers. */
+  /** Whether an earlier attempt with the same request ID allocated these numbers. It may be this call's own. */
   replayed: boolean;
 }
 

@@ -1,4 +1,6 @@
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import process from "node:process";
 import { test } from "node:test";
 import { connect, mockNode, problem, reply, until } from "./mock.mjs";
 
@@ -60,6 +62,12 @@ test("keys above the body limit take several streams", async (t) => {
     if (keys.size === 0) break;
   }
   assert.equal(node.requests.length, 2);
+});
+
+test("a watch that keeps failing gives a warning", async (t) => {
+  const node = await mockNode(t, (_, response) => (reply(response, problem(503, "not_ready")), true));
+  connect(t, [node]).space("conv").watch(["a"]);
+  assert.match((await once(process, "warning"))[0].message, /still retrying.*not_ready/);
 });
 
 test("a refusal ends the watch with its error", async (t) => {

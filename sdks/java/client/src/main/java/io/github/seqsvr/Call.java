@@ -164,7 +164,7 @@ final class Call<T> {
         try {
             client.onCall.accept(new CallEvent(operation.text, space, keys.size(), duration, attempts, error));
         } catch (Throwable e) { // the caller must get its numbers, whatever the hook does
-            System.getLogger(SeqsvrClient.class.getName()).log(System.Logger.Level.WARNING, "the onCall hook failed", e);
+            SeqsvrClient.LOG.log(System.Logger.Level.WARNING, "the onCall hook failed", e);
         }
     }
 }

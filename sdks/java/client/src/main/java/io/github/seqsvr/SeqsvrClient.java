@@ -20,6 +20,8 @@ import javax.net.ssl.SSLContext;
  * share requests. It connects on first use, and its threads do not keep the JVM alive.
  */
 public class SeqsvrClient implements AutoCloseable {
+    static final System.Logger LOG = System.getLogger(SeqsvrClient.class.getName());
+
     final Backend backend;
     final Deliveries deliveries;
     final Consumer<CallEvent> onCall;

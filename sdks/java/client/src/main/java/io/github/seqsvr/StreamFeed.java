@@ -14,6 +14,8 @@ final class StreamFeed implements Backend.Feed {
     private static final int CHANGE_DELAY_MILLIS = 20;
     private static final int MIN_STREAM_AGE_MILLIS = 100;
     private static final int MAX_OLD_PATH_BYTES = 12_000;
+    /** A watch retries forever, so a wrong address or CA would otherwise go unnoticed. */
+    private static final int FAILURES_BEFORE_WARNING = 12;
 
     private final Cluster cluster;
     private final String space;
@@ -88,6 +90,10 @@ final class StreamFeed implements Backend.Feed {
                     }
                     cluster.avoid(node, failure);
                     failures++;
+                    if (failures == FAILURES_BEFORE_WARNING) {
+                        String cause = node.url.getAuthority() + ": " + failure.getMessage();
+                        SeqsvrClient.LOG.log(System.Logger.Level.WARNING, "a watch is still retrying: " + cause);
+                    }
                     Thread.sleep(Cluster.backoff(failures));
                 }
             } catch (InterruptedException e) {

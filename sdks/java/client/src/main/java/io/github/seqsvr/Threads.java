@@ -49,13 +49,14 @@ final class Threads {
      */
     static final class Callbacks implements Executor {
         private static final int PATIENCE_MILLIS = 5;
-        private static final int MAX_THREADS = 256;
+        private static final int MANY_THREADS = 128;
 
         private record Task(Runnable body, long queuedAt) {}
 
         private final Queue<Task> queue = new ArrayDeque<>();
         private int threads;
         private boolean checkScheduled;
+        private Task lastHead;
 
         @Override
         public synchronized void execute(Runnable body) {
@@ -71,12 +72,15 @@ final class Threads {
 
         private synchronized void check() {
             checkScheduled = !queue.isEmpty();
+            boolean stuck = queue.peek() == lastHead;
+            lastHead = queue.peek();
             if (!checkScheduled) {
                 return;
             }
-            if (now() - queue.element().queuedAt >= PATIENCE_MILLIS) {
-                int helpers = Math.min(Math.min(threads, queue.size()), MAX_THREADS - threads);
-                for (int i = 0; i < helpers; i++) {
+            // A hard limit would deadlock callbacks that wait for other calls.
+            if (now() - lastHead.queuedAt >= PATIENCE_MILLIS && (threads < MANY_THREADS || stuck)) {
+                int helpers = Math.min(threads, queue.size());
+                for (int i = 0; i < Math.min(helpers, MANY_THREADS); i++) {
                     addThread();
                 }
             }

@@ -55,7 +55,7 @@ final class Tls {
             reload();
         } catch (IOException | GeneralSecurityException | IllegalArgumentException e) {
             // A rotation may have replaced only some of the files so far. The next connection tries again.
-            System.getLogger(SeqsvrClient.class.getName()).log(System.Logger.Level.DEBUG, "keeping the old TLS files", e);
+            SeqsvrClient.LOG.log(System.Logger.Level.DEBUG, "keeping the old TLS files", e);
         }
         return context == null ? (SSLSocketFactory) SSLSocketFactory.getDefault() : context.getSocketFactory();
     }

@@ -103,9 +103,9 @@ class SeqsvrClientTest {
         CompletableFuture<Boolean> gate = new CompletableFuture<>();
         try (MockNode node = new MockNode(request -> gate.join())) {
             AsyncSpace conv = node.space().async();
-            var calls = IntStream.range(0, 40).mapToObj(i -> conv.alloc("a").thenApply(a -> conv.alloc("b").join())).toList();
+            var calls = IntStream.range(0, 400).mapToObj(i -> conv.alloc("a").thenApply(a -> conv.alloc("b").join())).toList();
             gate.complete(false);
-            assertEquals(40, calls.stream().map(call -> call.join().first()).distinct().count());
+            assertEquals(400, calls.stream().map(call -> call.join().first()).distinct().count());
         }
     }
 

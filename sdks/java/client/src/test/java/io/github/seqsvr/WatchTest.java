@@ -13,6 +13,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.logging.Logger;
 import java.util.stream.Collectors;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
@@ -78,6 +79,19 @@ class WatchTest {
                 assertTrue(keys.remove(updates.next().key()));
             }
             assertEquals(2, node.requests.size());
+        }
+    }
+
+    @Test
+    void aWatchThatKeepsFailingLogsAWarning() throws Exception {
+        CompletableFuture<String> warning = new CompletableFuture<>();
+        Logger logger = Logger.getLogger(SeqsvrClient.class.getName());
+        logger.setFilter(record -> !warning.complete(record.getMessage()));
+        try (MockNode node = new MockNode(request -> request.refuse(503, "not_ready"))) {
+            node.space().watch(List.of("a"));
+            assertTrue(warning.get().matches("a watch is still retrying: .*not_ready"));
+        } finally {
+            logger.setFilter(null);
         }
     }
 
