@@ -1,4 +1,4 @@
-.PHONY: build install dev test test-short test-all race lint fmt generate tools ci release clean help
+.PHONY: build install dev test test-short test-all test-sdks race lint fmt generate tools ci release clean help
 
 build: ## Build all programs into bin/
 	go build -o bin/ ./cmd/...
@@ -17,6 +17,10 @@ test-short: ## Run only the quick tests
 
 test-all: ## Run the long tests too
 	SEQ_ALL=1 go test -timeout 20m ./...
+
+test-sdks: ## Check and test the SDKs for Java, Node.js and Python
+	sdks/check
+	sdks/conformance/run
 
 race: ## Run the quick tests with the race detector
 	go test -race -short ./...

@@ -87,14 +87,15 @@ func TestThroughput(t *testing.T) {
 	}
 }
 
-// startRedis starts a primary and two replicas, with TLS and without persistence.
+// startRedis starts a primary and two replicas, with TLS and an fsync for every write.
 func startRedis(t *testing.T, c *testCluster) *redis.Client {
 	const port = "27400"
 	for i, n := range c.nodes {
 		files := c.dir + "/" + n.name + "/" + n.name
 		cmd := exec.Command("redis-server", "--bind", n.host, "--port", "0", "--tls-port", port, "--save", "", "--dir", t.TempDir(),
 			"--tls-cert-file", files+".crt", "--tls-key-file", files+".key", "--tls-ca-cert-file", c.ca(), "--tls-auth-clients", "no",
-			"--tls-replication", "yes", "--repl-diskless-sync-delay", "0", "--protected-mode", "no")
+			"--tls-replication", "yes", "--repl-diskless-sync-delay", "0", "--protected-mode", "no",
+			"--appendonly", "yes", "--appendfsync", "always")
 		if i > 0 {
 			cmd.Args = append(cmd.Args, "--replicaof", c.nodes[0].host, port)
 		}

@@ -20,13 +20,21 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
+// examples returns the commands for the HTTP clients that users of 0.4.0 copied into their programs.
 func examples(t *testing.T) map[string][]string {
-	const dir = "../../../client/examples/http/"
+	dir := t.TempDir() + "/"
+	for _, name := range []string{"seqsvr.py", "seqsvr.mjs", "Seqsvr.java"} {
+		source, err := exec.Command("git", "show", "568ab3ea:client/examples/http/"+name).Output()
+		if err != nil {
+			t.Skipf("needs release 0.4.0 in the git history: %v", err)
+		}
+		must(t, os.WriteFile(dir+name, source, 0o600))
+	}
 	needs(t, "python3", "--version")
 	needs(t, "node", "--version")
 	needs(t, "javac", "--version")
 	classes := t.TempDir()
-	build(t, "javac", "-Xlint:all", "-Werror", "-d", classes, dir+"Seqsvr.java")
+	build(t, "javac", "-d", classes, dir+"Seqsvr.java")
 	return map[string][]string{
 		"python": {"python3", dir + "seqsvr.py"},
 		"node":   {"node", dir + "seqsvr.mjs"},

@@ -1,4 +1,4 @@
-// Package otherclients runs Redis client libraries and the HTTP examples against a cluster whose nodes fail.
+// Package otherclients runs Redis client libraries and the HTTP clients of 0.4.0 against a cluster whose nodes fail.
 package otherclients
 
 import (
