@@ -12,6 +12,9 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/bench"
 )
 
+// etcdQuota is the largest database size that etcd recommends.
+const etcdQuota = 8 << 30
+
 type etcdCluster struct {
 	box    *sandbox
 	leader atomic.Int32
@@ -22,10 +25,16 @@ func startEtcd(ctx context.Context, box *sandbox) (deployment, error) {
 	members := strings.Join(eachNode(func(i int) string { return nodeName(i) + "=" + peerURL(i) }), ",")
 	for i, name := range eachNode(nodeName) {
 		url := "http://" + box.addr(i)
-		if err := box.spawn(name, "etcd", "--name", name, "--data-dir", box.file(name), "--initial-cluster", members,
+		args := []string{
+			"--name", name, "--data-dir", box.file(name), "--initial-cluster", members,
 			"--listen-client-urls", url, "--advertise-client-urls", url,
 			"--listen-peer-urls", peerURL(i), "--initial-advertise-peer-urls", peerURL(i),
-			"--max-txn-ops", strconv.Itoa(2*batchTarget), "--logger", "zap", "--log-level", "error"); err != nil {
+			"--max-txn-ops", strconv.Itoa(2 * batchTarget), "--logger", "zap", "--log-level", "error",
+		}
+		if box.longRun {
+			args = append(args, "--quota-backend-bytes", strconv.Itoa(etcdQuota), "--auto-compaction-mode", "periodic", "--auto-compaction-retention", "1m")
+		}
+		if err := box.spawn(name, "etcd", args...); err != nil {
 			return nil, err
 		}
 	}
@@ -75,6 +84,14 @@ func (e *etcdCluster) connect(ctx context.Context, timeout time.Duration) (bench
 		}
 		return nil
 	}), nil
+}
+
+func (e *etcdCluster) prefill(ctx context.Context, n int) error {
+	c := newEtcdClient(callTimeout)
+	defer c.CloseIdleConnections()
+	return fillInBatches(ctx, n, 2*batchTarget, func(names []string) error {
+		return c.put(ctx, e.box.addr(int(e.leader.Load())), names, make([]uint64, len(names)))
+	})
 }
 
 // splitDuplicates divides the indexes of names into the fewest groups that hold no name twice.

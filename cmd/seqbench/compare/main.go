@@ -3,6 +3,8 @@ package main
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"os"
 	"os/signal"
 	"slices"
@@ -16,13 +18,17 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 )
 
-const maxCallers = 1000
+const (
+	maxCallers = 1000
+	maxNames   = 1_000_000_000
+)
 
 type options struct {
 	systems, workloads []string
 	rounds, callers    int
 	duration, warmup   time.Duration
 	bin, data, out     string
+	steady             steadyOptions
 }
 
 func main() {
@@ -37,9 +43,12 @@ func command() *cobra.Command {
 	var o options
 	cmd := &cobra.Command{
 		Use:   "bench-compare",
-		Short: "Benchmark seqsvr against Redis, MariaDB segments, NATS and etcd on this machine",
+		Short: "Benchmark seqsvr against Redis, MariaDB segments, NATS, etcd and PostgreSQL on this machine",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if o.runs(steadyWorkload) && !cmd.Flags().Changed("systems") {
+				o.systems = steadySystems
+			}
 			if err := o.check(); err != nil {
 				return err
 			}
@@ -56,8 +65,16 @@ func command() *cobra.Command {
 	fs.StringVar(&o.bin, "bin", "", "directory with seqsvr and seqctl (the script builds them by default)")
 	fs.StringVar(&o.data, "data", "/var/tmp", "directory for the servers' temporary data, on the disk to measure")
 	fs.StringVar(&o.out, "out", "dist/comparison", "directory for comparison.md, comparison.json and comparison.svg")
+	fs.IntVar(&o.steady.names, "names", 10_000_000, "steady: number of names to prefill and use")
+	fs.DurationVar(&o.steady.prefillLimit, "prefill-limit", 10*time.Minute, "steady: time after which a system's prefill is given up")
+	fs.DurationVar(&o.steady.duration, "steady-duration", 2*time.Minute, "steady: time of the saturated run on the full store; the paced run takes half of it")
+	fs.IntVar(&o.steady.flushes, "flushes", 2, "steady: seqsvr's saturated run goes on until each node has done this many flushes")
+	fs.IntVar(&o.steady.snapshots, "snapshots", 1, "steady: the same for snapshots")
+	fs.DurationVar(&o.steady.limit, "steady-limit", 10*time.Minute, "steady: time after which that run stops waiting for flushes and snapshots")
 	return cmd
 }
+
+func (o *options) runs(workload string) bool { return slices.Contains(o.workloads, workload) }
 
 func (o *options) check() error {
 	switch {
@@ -73,7 +90,24 @@ func (o *options) check() error {
 	if err := checkNames("systems", o.systems, systemNames()); err != nil {
 		return err
 	}
+	if o.runs(steadyWorkload) {
+		if err := errors.Join(o.steady.check(), checkNames("systems", o.systems, steadySystems)); err != nil {
+			return cli.Usagef("for the steady workload: %v", err)
+		}
+	}
 	return checkNames("workloads", o.workloads, workloadNames())
+}
+
+func (o steadyOptions) check() error {
+	switch {
+	case o.names < 1 || o.names > maxNames:
+		return fmt.Errorf("--names %d: want 1 to %d", o.names, maxNames)
+	case o.duration <= 0 || o.limit <= 0 || o.prefillLimit <= 0:
+		return errors.New("--steady-duration, --steady-limit and --prefill-limit: want positive durations")
+	case o.flushes < 0 || o.snapshots < 0:
+		return errors.New("--flushes and --snapshots: want 0 or more")
+	}
+	return nil
 }
 
 func checkNames(flag string, given, known []string) error {

@@ -28,6 +28,9 @@ func (r *results) markdown() string {
 	if slices.ContainsFunc(r.Systems, func(s *systemResults) bool { return len(s.Kills) > 0 }) {
 		r.killTable(&b)
 	}
+	if r.SteadyNames > 0 {
+		r.steadyTables(&b)
+	}
 	b.WriteString("\n## Versions\n\n")
 	var versions []string
 	for _, s := range r.Systems {

@@ -42,12 +42,16 @@ func startNATS(ctx context.Context, box *sandbox) (deployment, error) {
 	if err != nil {
 		return nil, err
 	}
+	config := jetstream.StreamConfig{
+		Name: "counters", Subjects: []string{"c.*"}, Replicas: replicas, Storage: jetstream.FileStorage, AllowMsgCounter: true,
+	}
+	if box.longRun {
+		config.MaxMsgsPerSubject = 1 // A counter needs only its last message.
+	}
 	err = box.await(ctx, "a counter stream", func() (err error) {
 		ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
 		defer cancel()
-		n.stream, err = js.CreateStream(ctx, jetstream.StreamConfig{
-			Name: "counters", Subjects: []string{"c.*"}, Replicas: replicas, Storage: jetstream.FileStorage, AllowMsgCounter: true,
-		})
+		n.stream, err = js.CreateStream(ctx, config)
 		return err
 	})
 	if err == nil && !n.stream.CachedInfo().Config.AllowMsgCounter {
@@ -107,4 +111,12 @@ func (n *natsCluster) connect(ctx context.Context, timeout time.Duration) (bench
 		}
 		return err
 	}, err
+}
+
+func (n *natsCluster) prefill(ctx context.Context, count int) error {
+	increment, err := n.connect(ctx, callTimeout)
+	if err != nil {
+		return err
+	}
+	return fillInBatches(ctx, count, batchTarget, func(names []string) error { return increment(names, make([]uint64, len(names))) })
 }

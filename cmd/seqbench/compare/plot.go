@@ -49,7 +49,7 @@ func (r *results) plot() string {
 	c.text(plotMargin, 28, title, styleBold, `font-size="18"`)
 	c.text(plotMargin, 50, r.method()+" Whiskers span the rounds. All panels use one scale.", styleMuted)
 	for i, entry := range []struct{ color, label string }{
-		{colorSeqsvr, "seqsvr, three nodes"}, {colorReplicated, "Others, three nodes"}, {colorUnreplicated, "Not replicated"},
+		{colorSeqsvr, "seqsvr, three nodes"}, {colorReplicated, "Others, replicated"}, {colorUnreplicated, "Not replicated"},
 	} {
 		c.bar(plotMargin+i*labelWidth, 76, 15, entry.color)
 		c.text(plotMargin+i*labelWidth+21, 76, entry.label)

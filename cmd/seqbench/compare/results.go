@@ -26,6 +26,8 @@ type results struct {
 	Warmup    float64          `json:"warmup_seconds"`
 	Workloads []workload       `json:"workloads"`
 	Systems   []*systemResults `json:"systems"`
+	// SteadyNames is 0 unless the steady workload was selected.
+	SteadyNames int `json:"steady_names,omitempty"`
 }
 
 type systemResults struct {
@@ -35,12 +37,16 @@ type systemResults struct {
 	Medians map[string]sample   `json:"medians"`
 	Samples map[string][]sample `json:"samples"`
 	Kills   []killResult        `json:"kills,omitempty"`
+	Steady  *steadyResult       `json:"steady,omitempty"`
 }
 
 func newResults(o *options) *results {
 	r := &results{
 		Started: time.Now(), CPU: cpuModel(), Cores: runtime.NumCPU(),
 		Rounds: o.rounds, Callers: o.callers, Seconds: o.duration.Seconds(), Warmup: o.warmup.Seconds(),
+	}
+	if o.runs(steadyWorkload) {
+		r.SteadyNames = o.steady.names
 	}
 	for _, w := range workloads {
 		if slices.Contains(o.workloads, w.Name) {
@@ -91,6 +97,9 @@ func spreadOf[T any](rounds []T, field func(T) float64) spread {
 }
 
 func (r *results) method() string {
+	if r.SteadyNames > 0 && len(r.Workloads) == 0 {
+		return fmt.Sprintf("The client and all servers share %d cores.", r.Cores)
+	}
 	return fmt.Sprintf("Medians of %d × %g s with %d callers. The client and all servers share %d cores.", r.Rounds, r.Seconds, r.Callers, r.Cores)
 }
 

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/seqsvr/seqsvr/cmd/internal/bench"
 )
 
 // callTimeout is long so that a stall shows as latency rather than as a failure.
@@ -25,28 +27,42 @@ func compare(ctx context.Context, o *options, stdout, progress io.Writer) error 
 		r.Problems = append(r.Problems, what+": "+strings.ReplaceAll(err.Error(), "\n", "; "))
 		fmt.Fprintf(progress, "warning: %s: %v\n", what, err)
 	}
-	var order []*systemResults
+	var installed []*systemResults
 	for _, s := range r.Systems {
 		if err := s.readVersions(ctx, o); err != nil {
 			problem(s.Name, err)
 			continue
 		}
-		order = append(order, s)
+		installed = append(installed, s)
 	}
-	for round := 1; round <= o.rounds; round++ {
-		for _, s := range order {
-			if ctx.Err() != nil {
-				break
-			}
-			what := fmt.Sprintf("%s, round %d", s.Name, round)
-			log := func(text string) {
-				fmt.Fprintf(progress, "%5.1fs %s: %s\n", time.Since(r.Started).Seconds(), what, text)
-			}
-			if err := s.runRound(ctx, o, r.Workloads, round, log); err != nil && ctx.Err() == nil {
-				problem(what, err)
-			}
+	// Results are saved after every step, so that they outlive a crash of this program.
+	step := func(what string, run func(log func(string)) error) {
+		if ctx.Err() != nil {
+			return
 		}
-		slices.Reverse(order)
+		err := run(func(text string) {
+			fmt.Fprintf(progress, "%5.1fs %s: %s\n", time.Since(r.Started).Seconds(), what, text)
+		})
+		if err != nil && ctx.Err() == nil {
+			problem(what, err)
+		}
+		if err := r.save(o.out); err != nil {
+			problem(what, err)
+		}
+	}
+	if len(r.Workloads) > 0 || o.runs(killWorkload) {
+		order := slices.Clone(installed)
+		for round := 1; round <= o.rounds; round++ {
+			for _, s := range order {
+				step(fmt.Sprintf("%s, round %d", s.Name, round), func(log func(string)) error { return s.runRound(ctx, o, r.Workloads, round, log) })
+			}
+			slices.Reverse(order)
+		}
+	}
+	if o.runs(steadyWorkload) {
+		for _, s := range installed {
+			step(s.Name+", steady", func(log func(string)) error { return s.runSteady(ctx, o, log) })
+		}
 	}
 	if ctx.Err() != nil {
 		problem("interrupted", context.Cause(ctx))
@@ -87,15 +103,8 @@ func (s *systemResults) runRound(ctx context.Context, o *options, selected []wor
 		return err
 	}
 	defer func() { err = errors.Join(err, box.close()) }()
-	running, err := s.start(ctx, box)
+	running, driver, err := s.startServing(ctx, box)
 	if err != nil {
-		return err
-	}
-	driver, err := running.connect(ctx, callTimeout)
-	if err != nil {
-		return err
-	}
-	if err := box.await(ctx, "the first number", func() error { return driver([]string{"ready"}, []uint64{0}) }); err != nil {
 		return err
 	}
 	log("started")
@@ -107,7 +116,7 @@ func (s *systemResults) runRound(ctx context.Context, o *options, selected []wor
 		s.add(w.Name, m)
 		log(fmt.Sprintf("%s: %s/s, p99 %s ms, CPU %s µs", w.Name, figure(m.PerSecond), figure(m.P99), figure(m.CPU)))
 	}
-	if slices.Contains(o.workloads, killWorkload) {
+	if o.runs(killWorkload) && s.Fault != faultNone {
 		k, err := killTest(ctx, box, running, !s.Replicated, round)
 		if err != nil {
 			return fmt.Errorf("kill: %w", err)
@@ -116,4 +125,18 @@ func (s *systemResults) runRound(ctx context.Context, o *options, selected []wor
 		log(fmt.Sprintf("kill: %d repeated, %d skipped, outage %.2f s", k.Repeated, k.Skipped, k.Outage))
 	}
 	return nil
+}
+
+// startServing starts the system and waits until it issues numbers.
+func (s system) startServing(ctx context.Context, box *sandbox) (deployment, bench.Driver, error) {
+	running, err := s.start(ctx, box)
+	if err != nil {
+		return nil, nil, err
+	}
+	driver, err := running.connect(ctx, callTimeout)
+	if err != nil {
+		return nil, nil, err
+	}
+	err = box.await(ctx, "the first number", func() error { return driver([]string{"ready"}, []uint64{0}) })
+	return running, driver, err
 }

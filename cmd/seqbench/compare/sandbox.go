@@ -15,8 +15,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/prometheus/procfs"
-
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
@@ -27,7 +25,6 @@ const (
 	portCount    = 40
 	awaitTimeout = 30 * time.Second
 	awaitEvery   = 50 * time.Millisecond
-	clockTick    = 10 * time.Millisecond // the unit of CPU times in /proc
 )
 
 // sandbox owns the processes, clients, directories and loopback ports of one system for one round.
@@ -37,6 +34,10 @@ type sandbox struct {
 	firstPort int
 	processes []*process
 	closers   []func()
+	// longRun selects the settings for the steady workload.
+	longRun bool
+	// user runs the commands; nil means the current user.
+	user *syscall.Credential
 }
 
 type process struct {
@@ -105,6 +106,9 @@ func (b *sandbox) command(program string, args ...string) *exec.Cmd {
 	cmd := exec.Command(b.path(program), args...)
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + b.dir}
 	cmd.SysProcAttr = cluster.ChildAttr()
+	if b.user != nil {
+		cmd.SysProcAttr.Credential, cmd.Dir = b.user, b.dir
+	}
 	return cmd
 }
 
@@ -176,7 +180,11 @@ func (b *sandbox) checkAlive() error {
 }
 
 func (b *sandbox) await(ctx context.Context, what string, check func() error) error {
-	ctx, cancel := context.WithTimeout(ctx, awaitTimeout)
+	return b.awaitWithin(ctx, awaitTimeout, what, check)
+}
+
+func (b *sandbox) awaitWithin(ctx context.Context, timeout time.Duration, what string, check func() error) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
 		if err := b.checkAlive(); err != nil {
@@ -190,25 +198,6 @@ func (b *sandbox) await(ctx context.Context, what string, check func() error) er
 			return fmt.Errorf("gave up waiting for %s: %w", what, err)
 		}
 	}
-}
-
-// cpuTime sums the user and system time of all servers and their finished children.
-func (b *sandbox) cpuTime() (total time.Duration, err error) {
-	if err := b.checkAlive(); err != nil {
-		return 0, err
-	}
-	for _, p := range b.processes {
-		proc, err := procfs.NewProc(p.cmd.Process.Pid)
-		if err != nil {
-			return 0, err
-		}
-		s, err := proc.Stat()
-		if err != nil {
-			return 0, err
-		}
-		total += time.Duration(int(s.UTime+s.STime)+s.CUTime+s.CSTime) * clockTick
-	}
-	return total, nil
 }
 
 func (b *sandbox) close() error {

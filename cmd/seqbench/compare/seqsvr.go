@@ -1,9 +1,13 @@
 package main
 
 import (
+	"bufio"
+	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"time"
 
@@ -53,9 +57,13 @@ func startSeqsvrTLS(ctx context.Context, box *sandbox) (deployment, error) {
 func (s *seqsvrCluster) start(ctx context.Context) error {
 	box := s.box
 	for i, name := range eachNode(nodeName) {
+		httpAddr := ""
+		if box.longRun {
+			httpAddr = seqsvrHTTP(box, i)
+		}
 		args := []string{
 			"run", "--node", name, "--peers", seqsvrPeers(box), "--listen", box.addr(i),
-			"--redis=", "--http=", "--data", box.file(name), "--arena-dir", box.shm,
+			"--redis=", "--http=" + httpAddr, "--data", box.file(name), "--arena-dir", box.shm,
 		}
 		if s.tls.CA != "" {
 			args = append(args, "--tls-dir", box.file("tls", name), "--initial-admin", "admin")
@@ -149,4 +157,34 @@ func (s *seqsvrCluster) gaps(ctx context.Context, name string) (spans []span, er
 		spans = append(spans, span{uint64(g.From), uint64(g.To)})
 	}
 	return spans, err
+}
+
+func (s *seqsvrCluster) prefill(ctx context.Context, n int) error {
+	cmd := s.box.command("seqctl", "import", "-", "--yes", "--space", space, "--server", s.box.addr(0))
+	var output bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &output, &output
+	input, err := cmd.StdinPipe()
+	if err != nil {
+		return err
+	}
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	stop := context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() }) // The import may have just ended.
+	defer stop()
+	writeErr := errors.Join(writeCounters(input, n), input.Close())
+	if err := cmd.Wait(); err != nil {
+		return fmt.Errorf("seqctl import: %w: %s", err, output.Bytes()[max(0, output.Len()-600):])
+	}
+	return writeErr
+}
+
+func writeCounters(to io.Writer, n int) error {
+	w := bufio.NewWriter(to)
+	for i := range n {
+		if _, err := w.WriteString(steadyName(i) + ",1\n"); err != nil {
+			return err
+		}
+	}
+	return w.Flush()
 }

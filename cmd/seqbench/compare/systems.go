@@ -30,6 +30,8 @@ type deployment interface {
 const (
 	faultFailover = "Leader killed; failover"
 	faultRestart  = "Process killed and restarted"
+	// faultNone leaves the system out of the kill test.
+	faultNone = "None: no failover of its own"
 )
 
 var systems = []system{
@@ -39,6 +41,7 @@ var systems = []system{
 	{"redis-wait", "Redis, 2 replicas, WAIT", true, faultFailover, []string{"redis-server"}, startRedisReplicated},
 	{"nats", "NATS JetStream", true, faultFailover, []string{"nats-server"}, startNATS},
 	{"etcd", "etcd", true, faultFailover, []string{"etcd"}, startEtcd},
+	{"postgres", "PostgreSQL, 1 standby", true, faultNone, []string{"postgres", "initdb"}, startPostgres},
 	{"redis", "Redis, unsynced", false, faultRestart, []string{"redis-server"}, startRedisUnsynced},
 	{"redis-sync", "Redis, synced", false, faultRestart, []string{"redis-server"}, startRedisSynced},
 	{"segments", "Redis + MariaDB segments", false, "Redis killed and restarted empty", []string{"redis-server", "mariadbd"}, startSegments},

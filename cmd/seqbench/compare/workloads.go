@@ -31,7 +31,7 @@ func workloadNames() (names []string) {
 	for _, w := range workloads {
 		names = append(names, w.Name)
 	}
-	return append(names, killWorkload)
+	return append(names, killWorkload, steadyWorkload)
 }
 
 // sample is one round of one workload on one system.
@@ -56,7 +56,7 @@ func (w workload) measure(ctx context.Context, o *options, box *sandbox, d bench
 		after, errAfter := box.cpuTime()
 		cpu, cpuErr = after-before, errors.Join(errBefore, errAfter)
 	}
-	l.Prepared = func() { settle(ctx, box) }
+	l.Prepared = func() { settle(ctx, box, shortSettle) }
 	r, err := bench.Run(ctx, d, l)
 	switch err = errors.Join(err, cpuErr, ctx.Err()); {
 	case err != nil:
@@ -69,10 +69,12 @@ func (w workload) measure(ctx context.Context, o *options, box *sandbox, d bench
 	return sample{r.PerSecond, r.Latency.P50 / 1e3, r.Latency.P99 / 1e3, float64(cpu.Microseconds()) / float64(r.Allocations)}, nil
 }
 
+const shortSettle = 2 * time.Second
+
 // settle waits until the servers are nearly idle, so that background work left by earlier load does
-// not distort the next measurement. It gives up after a timeout.
-func settle(ctx context.Context, box *sandbox) {
-	const interval, limit = 100 * time.Millisecond, 2 * time.Second
+// not distort the next measurement. It gives up after limit.
+func settle(ctx context.Context, box *sandbox, limit time.Duration) {
+	const interval = 100 * time.Millisecond
 	runtime.GC()
 	for range limit / interval {
 		before, _ := box.cpuTime()

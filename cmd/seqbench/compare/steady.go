@@ -1,0 +1,258 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"syscall"
+	"time"
+
+	"github.com/seqsvr/seqsvr/cmd/internal/bench"
+	"github.com/seqsvr/seqsvr/internal/notify"
+)
+
+const (
+	steadyWorkload = "steady"
+	steadyFirstKey = 7e10
+	steadyRate     = 5000
+	steadyWarmup   = time.Second
+	// steadySettle limits the wait for the background work that the prefill leaves.
+	steadySettle = 30 * time.Second
+	sampleEvery  = 500 * time.Millisecond
+)
+
+// steadySystems have a bulk path and settings for a long run.
+var steadySystems = []string{"seqsvr", "seqsvr-exact", "nats", "etcd", "postgres"}
+
+type steadyOptions struct {
+	names, flushes, snapshots     int
+	duration, limit, prefillLimit time.Duration
+}
+
+// steadyResult is one system's steady-state run. The figures of a step that was not reached are 0.
+type steadyResult struct {
+	EmptyRate    float64 `json:"empty_per_second"`
+	EmptyP99     float64 `json:"empty_paced_p99_ms"`
+	PrefillRate  float64 `json:"prefill_per_second"`
+	FullRate     float64 `json:"full_per_second"`
+	FullSeconds  float64 `json:"full_seconds"`
+	FullP99      float64 `json:"full_paced_p99_ms"`
+	BytesWritten float64 `json:"bytes_written_per_number_and_node"`
+	// The sizes are those of the largest node, in bytes.
+	DataSize   int64        `json:"data_bytes"`
+	PeakMemory memory       `json:"peak_memory"`
+	Store      *storeResult `json:"store,omitempty"`
+}
+
+// steadyRun measures one system, first empty and then with all names.
+type steadyRun struct {
+	box    *sandbox
+	driver bench.Driver
+	// store is nil unless the system is seqsvr.
+	store  *storeWatch
+	result *steadyResult
+	log    func(string)
+	seed   uint64
+	// shortfalls make the run incomplete, but do not end it, because it takes long to repeat.
+	shortfalls error
+}
+
+func (s *systemResults) runSteady(ctx context.Context, o *options, log func(string)) (err error) {
+	box, err := newSandbox(o)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, box.close()) }()
+	box.longRun = true
+	running, driver, err := s.startServing(ctx, box)
+	if err != nil {
+		return err
+	}
+	s.Steady = &steadyResult{}
+	r := &steadyRun{box: box, driver: driver, result: s.Steady, log: log}
+	if _, ok := running.(*seqsvrCluster); ok {
+		r.store = &storeWatch{box: box}
+	}
+	err = r.run(ctx, running.(prefiller))
+	return errors.Join(r.shortfalls, err)
+}
+
+func (r *steadyRun) run(ctx context.Context, p prefiller) error {
+	if err := r.measureEmpty(ctx); err != nil {
+		return fmt.Errorf("empty: %w", err)
+	}
+	if err := r.prefill(ctx, p); err != nil {
+		return fmt.Errorf("prefill: %w", err)
+	}
+	if err := r.measureFull(ctx); err != nil {
+		return fmt.Errorf("full: %w", err)
+	}
+	paced, err := r.load(ctx, steadyRate, r.box.steady.duration/2, nil)
+	if err != nil {
+		return fmt.Errorf("full, paced: %w", err)
+	}
+	r.result.FullP99 = paced.Latency.P99 / 1e3
+	r.log(fmt.Sprintf("full: p99 %s ms", figure(r.result.FullP99)))
+	if r.store == nil {
+		return nil
+	}
+	if err := r.measureRestart(ctx); err != nil {
+		return fmt.Errorf("restart: %w", err)
+	}
+	return nil
+}
+
+func (r *steadyRun) measureEmpty(ctx context.Context) error {
+	settle(ctx, r.box, shortSettle)
+	paced, err := r.load(ctx, steadyRate, r.box.duration, nil)
+	if err != nil {
+		return err
+	}
+	r.result.EmptyP99 = paced.Latency.P99 / 1e3
+	saturated, err := r.load(ctx, 0, r.box.duration, nil)
+	if err != nil {
+		return err
+	}
+	r.result.EmptyRate = saturated.PerSecond
+	r.log(fmt.Sprintf("empty: %s/s, p99 %s ms", figure(r.result.EmptyRate), figure(r.result.EmptyP99)))
+	return nil
+}
+
+func (r *steadyRun) prefill(ctx context.Context, p prefiller) error {
+	o := r.box.steady
+	limited, cancel := context.WithTimeout(ctx, o.prefillLimit)
+	defer cancel()
+	began := time.Now()
+	err := p.prefill(limited, o.names)
+	if err != nil && limited.Err() != nil {
+		return fmt.Errorf("not done within --prefill-limit %v: %w", o.prefillLimit, err)
+	}
+	if err != nil {
+		return err
+	}
+	r.result.PrefillRate = float64(o.names) / time.Since(began).Seconds()
+	r.log(fmt.Sprintf("prefill: %s/s", figure(r.result.PrefillRate)))
+	r.driver = expectPrefilled(r.driver)
+	settle(ctx, r.box, steadySettle)
+	return nil
+}
+
+func (r *steadyRun) measureFull(ctx context.Context) error {
+	o := r.box.steady
+	limit := o.duration
+	var enough func(time.Duration) (bool, error)
+	if r.store != nil {
+		if err := r.store.begin(ctx); err != nil {
+			return err
+		}
+		limit = max(o.duration, o.limit)
+		enough = func(elapsed time.Duration) (bool, error) {
+			err := r.store.sample(ctx)
+			return elapsed >= o.duration && r.store.result().reached(o), err
+		}
+	}
+	// The disk's count includes the warm-up, so there is none here. The syncs charge delayed writes
+	// to the step that caused them.
+	syscall.Sync()
+	before, err := diskWritten(r.box.dir)
+	if err != nil {
+		return err
+	}
+	report, err := r.drive(ctx, bench.Load{Duration: limit}, enough)
+	if err != nil {
+		return err
+	}
+	r.result.FullRate, r.result.FullSeconds = report.PerSecond, report.Seconds
+	syscall.Sync()
+	after, err := diskWritten(r.box.dir)
+	if err != nil {
+		return err
+	}
+	r.result.BytesWritten = float64(after-before) / float64(len(r.box.processes)) / float64(report.Allocations)
+	r.log(fmt.Sprintf("full: %s/s for %.0f s, %s bytes per number and node", figure(report.PerSecond), report.Seconds, figure(r.result.BytesWritten)))
+	if r.store != nil {
+		r.result.Store = r.store.result()
+		if !r.result.Store.reached(o) {
+			r.shortfalls = errors.Join(r.shortfalls, fmt.Errorf("a node did only %d of %d flushes and %d of %d snapshots within --steady-limit %v",
+				r.result.Store.Flushes, o.flushes, r.result.Store.Snapshots, o.snapshots, o.limit))
+		}
+	}
+	r.result.DataSize, err = r.box.largestData()
+	return err
+}
+
+// measureRestart lets the log grow until a node is close to a flush, and then kills that node.
+func (r *steadyRun) measureRestart(ctx context.Context) error {
+	result := r.result.Store
+	_, err := r.load(ctx, 0, r.box.steady.duration, func(time.Duration) (bool, error) {
+		err := r.store.sample(ctx)
+		_, unflushed := r.store.fullest()
+		return unflushed >= result.PeakUnflushed*9/10, err
+	})
+	if err != nil {
+		return err
+	}
+	if err := r.store.sample(ctx); err != nil {
+		return err
+	}
+	node, unflushed := r.store.fullest()
+	took, err := r.store.restart(ctx, node)
+	if err != nil {
+		return err
+	}
+	result.UnflushedAtKill, result.Restart = unflushed, took.Seconds()
+	r.log(fmt.Sprintf("restart: %s s with %s unflushed keys", figure(result.Restart), commas(unflushed)))
+	return nil
+}
+
+// load is drive after a warm-up. A rate of 0 saturates the system.
+func (r *steadyRun) load(ctx context.Context, rate float64, limit time.Duration, enough func(time.Duration) (bool, error)) (*bench.Report, error) {
+	return r.drive(ctx, bench.Load{Rate: rate, Warmup: steadyWarmup, Duration: limit}, enough)
+}
+
+// drive uses all names uniformly, for the load's duration or until enough, if set, returns true.
+// It records the servers' memory meanwhile.
+func (r *steadyRun) drive(ctx context.Context, l bench.Load, enough func(elapsed time.Duration) (bool, error)) (*bench.Report, error) {
+	r.seed++
+	l.FirstKey, l.Keys, l.Callers, l.Seed, l.NoVerify = steadyFirstKey, r.box.steady.names, r.box.callers, r.seed, true
+	loadCtx, stopLoad := context.WithCancel(ctx)
+	defer stopLoad()
+	var watchErr error
+	l.Observe = func(done <-chan struct{}) {
+		defer stopLoad()
+		watchErr = r.watch(loadCtx, done, enough)
+	}
+	report, err := bench.Run(loadCtx, r.driver, l)
+	err = errors.Join(err, watchErr, ctx.Err())
+	if err != nil {
+		return nil, err
+	}
+	if report.FirstError != "" {
+		r.shortfalls = errors.Join(r.shortfalls, fmt.Errorf("%d measured calls failed, the first failure: %s", report.Errors, report.FirstError))
+	}
+	if report.Allocations == 0 {
+		return nil, errors.New("no call succeeded")
+	}
+	return report, nil
+}
+
+func (r *steadyRun) watch(ctx context.Context, done <-chan struct{}, enough func(time.Duration) (bool, error)) error {
+	began := time.Now()
+	for notify.Pause(ctx, sampleEvery) {
+		if err := r.box.raisePeak(&r.result.PeakMemory); err != nil {
+			return err
+		}
+		if enough != nil {
+			stop, err := enough(time.Since(began))
+			if stop || err != nil {
+				return err
+			}
+		}
+		select {
+		case <-done:
+			return nil
+		default:
+		}
+	}
+	return nil
+}

@@ -1,0 +1,135 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/prometheus/procfs"
+	"golang.org/x/sys/unix"
+)
+
+const (
+	clockTick  = 10 * time.Millisecond // the unit of CPU times in /proc
+	sectorSize = 512                   // the unit of a disk's statistics and of a file's blocks
+)
+
+// memory is a server's resident memory, in bytes.
+type memory struct {
+	Anonymous uint64 `json:"anonymous_bytes"`
+	Shared    uint64 `json:"shared_bytes"`
+}
+
+// families returns each server's process and its children, because PostgreSQL works in those.
+func (b *sandbox) families() ([][]procfs.ProcStat, error) {
+	if err := b.checkAlive(); err != nil {
+		return nil, err
+	}
+	all, err := procfs.AllProcs()
+	if err != nil {
+		return nil, err
+	}
+	families := make([][]procfs.ProcStat, len(b.processes))
+	for _, proc := range all {
+		stat, err := proc.Stat()
+		if err != nil {
+			continue // The process has just ended.
+		}
+		for i, p := range b.processes {
+			if pid := p.cmd.Process.Pid; stat.PID == pid || stat.PPID == pid {
+				families[i] = append(families[i], stat)
+			}
+		}
+	}
+	return families, nil
+}
+
+// cpuTime sums the user and system time of all servers and their children.
+func (b *sandbox) cpuTime() (total time.Duration, err error) {
+	families, err := b.families()
+	for _, family := range families {
+		for _, s := range family {
+			total += time.Duration(int(s.UTime+s.STime)+s.CUTime+s.CSTime) * clockTick
+		}
+	}
+	return total, err
+}
+
+// raisePeak raises peak to the memory that the largest server uses now.
+func (b *sandbox) raisePeak(peak *memory) error {
+	families, err := b.families()
+	for _, family := range families {
+		var anonymous uint64
+		for _, s := range family {
+			m := memoryOf(s.PID)
+			anonymous += m.Anonymous
+			// A server's processes map the same shared memory, so it is not summed.
+			peak.Shared = max(peak.Shared, m.Shared)
+		}
+		peak.Anonymous = max(peak.Anonymous, anonymous)
+	}
+	return err
+}
+
+// memoryOf returns zeros for a process that has ended.
+func memoryOf(pid int) memory {
+	proc, err := procfs.NewProc(pid)
+	if err != nil {
+		return memory{}
+	}
+	status, err := proc.NewStatus()
+	if err != nil {
+		return memory{}
+	}
+	return memory{status.RssAnon, status.RssShmem}
+}
+
+// largestData returns the disk space that the largest server's directory occupies.
+func (b *sandbox) largestData() (largest int64, err error) {
+	for _, p := range b.processes {
+		var size int64
+		err := filepath.Walk(b.file(p.name), func(_ string, info fs.FileInfo, err error) error {
+			if errors.Is(err, fs.ErrNotExist) {
+				return nil // The server has just deleted the file.
+			}
+			if err == nil {
+				size += info.Sys().(*syscall.Stat_t).Blocks * sectorSize
+			}
+			return err
+		})
+		if err != nil {
+			return 0, err
+		}
+		largest = max(largest, size)
+	}
+	return largest, nil
+}
+
+// diskWritten returns the bytes that all programs have written to the disk that holds dir.
+func diskWritten(dir string) (uint64, error) {
+	var s unix.Stat_t
+	if err := unix.Stat(dir, &s); err != nil {
+		return 0, err
+	}
+	stat, err := os.ReadFile(fmt.Sprintf("/sys/dev/block/%d:%d/stat", unix.Major(s.Dev), unix.Minor(s.Dev)))
+	if err != nil {
+		return 0, fmt.Errorf("--data must be on a block device, whose writes can be counted: %w", err)
+	}
+	return parseDiskWritten(string(stat))
+}
+
+func parseDiskWritten(stat string) (uint64, error) {
+	const sectorsWritten = 6
+	fields := strings.Fields(stat)
+	if len(fields) <= sectorsWritten {
+		return 0, fmt.Errorf("the disk's statistics %q have too few fields", stat)
+	}
+	sectors, err := strconv.ParseUint(fields[sectorsWritten], 10, 64)
+	return sectors * sectorSize, err
+}
