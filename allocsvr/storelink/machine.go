@@ -138,10 +138,11 @@ type machine struct {
 	tries    int
 	rests    int
 	timeouts int
-	// silent is the store that timed out last. It misses its turns until silentUntil, because an
-	// attempt on a lost leader would outlast the election. A redirect to it is still followed.
-	silent      string
-	silentUntil time.Duration
+	// silent is the store that timed out last. An attempt on a lost leader would outlast the
+	// election, so that store misses its turns until noTurnUntil. If it did not even accept a stream,
+	// redirects to it are ignored until noRedirectUntil: followers notice the loss later.
+	silent                       string
+	noTurnUntil, noRedirectUntil time.Duration
 
 	bugs       lease.Bugs
 	ttl, every time.Duration
@@ -212,7 +213,7 @@ func (m *machine) try(now time.Duration) []action {
 	addr := m.hint
 	m.hint = ""
 	if addr == "" {
-		if m.stores[m.next%len(m.stores)] == m.silent && now < m.silentUntil {
+		if m.stores[m.next%len(m.stores)] == m.silent && now < m.noTurnUntil {
 			m.next++
 		}
 		addr = m.stores[m.next%len(m.stores)]
@@ -229,7 +230,10 @@ func (m *machine) try(now time.Duration) []action {
 }
 
 func (m *machine) leaveSilentStore(now time.Duration) []action {
-	m.silent, m.silentUntil = m.addr, now+2*m.replyTimeout()
+	m.silent, m.noTurnUntil, m.noRedirectUntil = m.addr, now+m.ttl, 0
+	if m.phase == opening {
+		m.noRedirectUntil = now + m.replyTimeout()
+	}
 	return m.leaveStream(now)
 }
 
@@ -431,7 +435,7 @@ func (m *machine) lose(reason string) []action {
 func (m *machine) refusal(now time.Duration, r *seqpb.Refusal) []action {
 	switch r.Code {
 	case seqpb.RefusalCode_REFUSAL_NOT_LEADER:
-		if r.Leader != m.addr {
+		if r.Leader != m.addr && (r.Leader != m.silent || now >= m.noRedirectUntil) {
 			m.hint = r.Leader
 		}
 	case seqpb.RefusalCode_REFUSAL_SESSION_EXPIRED:

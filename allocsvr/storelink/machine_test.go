@@ -162,8 +162,11 @@ func TestSilentLeaderMissesItsTurnsDuringTheElection(t *testing.T) {
 	p.expect(redirect(""), "disconnect, connect s3")
 	p.expect(redirect(""), "disconnect, connect s2")
 	p.expect(redirect("s1"), "disconnect, connect s1")
-	p.expect(p.broken(), "disconnect")
-	p.expect(p.tick(time.Second), "connect s3")
+	p.expect(p.tick(500*time.Millisecond), "disconnect")
+	p.expect(p.tick(20*time.Millisecond), "connect s3")
+	p.expect(redirect("s1"), "disconnect, connect s2")
+	p.now += 2 * time.Second
+	p.expect(redirect(""), "disconnect, connect s3")
 	p.expect(redirect(""), "disconnect, connect s1")
 }
 

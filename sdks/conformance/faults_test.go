@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/seqsvr/seqsvr/client"
 )
 
 const (
@@ -21,6 +23,9 @@ const (
 	stallMax = 2 * time.Second
 	// faultDuration exceeds stallMax, so that a client which merely waits for the node fails.
 	faultDuration = 2500 * time.Millisecond
+	// Raft's timeouts are random, and a split vote can use up stallMax whatever a client does. A round
+	// that exceeds stallMax is therefore repeated if the Go SDK waited for longer than longElection.
+	longElection, roundsMax = 1500 * time.Millisecond, 3
 	// callPause keeps the load light, so that the stalls are those of the faults.
 	callPause = 25 * time.Millisecond
 )
@@ -62,35 +67,64 @@ func TestNodeFailures(t *testing.T) {
 			s.want("alloc", fields{"key": s.key("a")}, first(i+1))
 		}
 	})
-	for _, fault := range []struct {
-		name         string
-		inject, heal func(*testNode)
-	}{
+	for _, f := range []fault{
 		{"Killed", c.kill, c.start},
 		{"Frozen", signal(syscall.SIGSTOP), signal(syscall.SIGCONT)},
 		{"CutOff", c.cutOff, func(*testNode) { output(t, nil, "iptables", "-F", "OUTPUT") }},
 	} {
-		t.Run(fault.name, func(t *testing.T) {
-			ctx, stop := context.WithCancel(t.Context())
-			defer stop()
-			var loads []*load
-			for _, s := range startWatching(t, drivers, c.options()) {
-				loads = append(loads, startLoad(ctx, s))
-			}
-			for _, n := range c.nodes {
-				fault.inject(n)
-				time.Sleep(faultDuration)
-				fault.heal(n)
-				c.awaitReady()
-				c.awaitStatus(readPath, c.token, http.StatusOK)
-				time.Sleep(time.Second) // the node's store catches up before the next one fails
-			}
-			stop()
-			for _, l := range loads {
-				l.verify()
+		t.Run(f.name, func(t *testing.T) {
+			for round := 1; ; round++ {
+				outage, stall := f.run(t, c, drivers)
+				switch {
+				case stall <= stallMax:
+					return
+				case outage <= longElection || round == roundsMax:
+					t.Fatalf("an SDK stalled for %v, and the Go SDK for %v", stall, outage)
+				}
+				t.Logf("repeating the round, because the Go SDK also stalled for %v", outage)
 			}
 		})
 	}
+}
+
+type fault struct {
+	name         string
+	inject, heal func(*testNode)
+}
+
+// run injects the fault into each node, checks the numbers, and returns the longest stalls of the
+// Go SDK and of the others.
+func (f fault) run(t *testing.T, c *testCluster, drivers []*driver) (outage, stall time.Duration) {
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	var loads []*load
+	for _, s := range startWatching(t, drivers, c.options()) {
+		loads = append(loads, startLoad(ctx, s))
+	}
+	var reference sync.WaitGroup
+	sdk := c.goSDK()
+	reference.Go(func() {
+		for ctx.Err() == nil {
+			start := time.Now()
+			sdk.Alloc(ctx, client.Name(exact, "reference"))
+			outage = max(outage, time.Since(start))
+			time.Sleep(callPause)
+		}
+	})
+	for _, n := range c.nodes {
+		f.inject(n)
+		time.Sleep(faultDuration)
+		f.heal(n)
+		c.awaitReady()
+		c.awaitStatus(readPath, c.token, http.StatusOK)
+		time.Sleep(time.Second) // the node's store catches up before the next one fails
+	}
+	stop()
+	reference.Wait()
+	for _, l := range loads {
+		stall = max(stall, l.verify())
+	}
+	return outage, stall
 }
 
 // load is four callers on two keys, of which the session watches "a".
@@ -132,7 +166,8 @@ func (l *load) alloc(key string) {
 	l.numbers[key], l.slowest = append(l.numbers[key], result.First), max(l.slowest, m.arrived.Sub(start))
 }
 
-func (l *load) verify() {
+// verify checks the numbers and the watch's updates, and returns the longest stall.
+func (l *load) verify() time.Duration {
 	l.callers.Wait()
 	for key, numbers := range l.numbers {
 		slices.Sort(numbers)
@@ -153,9 +188,6 @@ func (l *load) verify() {
 		}
 		silence, previous = max(silence, m.arrived.Sub(previous.arrived)), m
 	}
-	report := l.t.Logf
-	if max(l.slowest, silence) > stallMax {
-		report = l.t.Errorf
-	}
-	report("%s: the slowest call took %.2f s, and the watch paused for %.2f s", l.driver.name, l.slowest.Seconds(), silence.Seconds())
+	l.t.Logf("%s: the slowest call took %.2f s, and the watch paused for %.2f s", l.driver.name, l.slowest.Seconds(), silence.Seconds())
+	return max(l.slowest, silence)
 }
