@@ -1,6 +1,7 @@
 """The backend for a real cluster."""
 
 import asyncio
+import logging
 from collections.abc import Callable, Collection
 from urllib.parse import urlencode
 
@@ -10,6 +11,7 @@ from ._errors import RefusedError
 from ._nodes import AVOID_ANSWERED, Nodes, backoff
 from ._transport import Attempt, Json, OldNodeError, RetryableError, Transport, describe, retryable
 
+WARN_EVERY = 30  # consecutive failures of a watch, which has no other way to report them
 # An old node has a heartbeat every second, and takes the keys of a watch only in the URL.
 OLD_HEARTBEAT = 1.0
 OLD_URL_MAX = 12_000
@@ -50,7 +52,8 @@ class Remote:
             except OldNodeError:
                 continue
             except RetryableError as error:
-                log.info("reconnecting a watch: %s", error)
+                level = logging.WARNING if failures % WARN_EVERY == WARN_EVERY - 1 else logging.DEBUG
+                log.log(level, "reconnecting a watch of space %s: %s", space, error)
             failures += 1
             await asyncio.sleep(backoff(failures))
 
