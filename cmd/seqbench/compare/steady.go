@@ -231,7 +231,7 @@ func (r *steadyRun) drive(ctx context.Context, l bench.Load, enough func(elapsed
 		r.shortfalls = errors.Join(r.shortfalls, fmt.Errorf("%d measured calls failed, the first failure: %s", report.Errors, report.FirstError))
 	}
 	if report.Allocations == 0 {
-		return nil, errors.New("no call succeeded")
+		return nil, errors.New("no call was measured: raise the duration")
 	}
 	return report, nil
 }
