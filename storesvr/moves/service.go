@@ -59,7 +59,7 @@ func (svc *Service) Directory(ctx context.Context, q *seqpb.DirectoryRequest) (*
 	for {
 		changed := svc.changed.Wait()
 		rep := &seqpb.DirectoryReply{}
-		news := false
+		due := false
 		if err := svc.group.Read(func(st *state.State) {
 			m := &st.Meta
 			g := &m.Genesis
@@ -71,7 +71,10 @@ func (svc *Service) Directory(ctx context.Context, q *seqpb.DirectoryRequest) (*
 			case m.Directory == nil:
 				rep.Refusal = status.Invalid("set %q does not have the directory, set %q has: name the addresses of its stores", g.Set, m.Published.Home)
 			default:
-				news = m.Directory.Map.Version > q.WaitVersion || m.Users.Version > q.UsersVersion
+				due = m.Directory.Map.Version > q.WaitVersion || m.Users.Version > q.UsersVersion || ctx.Err() != nil
+				if !due {
+					return // Every Set waits here, and encoding delays the log, so only a reply is encoded.
+				}
 				rep.Cluster, rep.ClusterId, rep.Spaces = g.Cluster, g.ClusterID, status.Spaces(m.Spaces())
 				rep.Published, rep.Users = codec.EncodePublished(nil, &m.Directory.Published), m.EncodedUsers()
 				rep.ClusterVersion = m.ClusterVersion()
@@ -79,7 +82,7 @@ func (svc *Service) Directory(ctx context.Context, q *seqpb.DirectoryRequest) (*
 		}); err != nil {
 			return nil, err
 		}
-		if rep.Refusal != nil || news || ctx.Err() != nil {
+		if rep.Refusal != nil || due {
 			return rep, nil
 		}
 		select {
