@@ -52,8 +52,8 @@ type Cluster struct {
 	begun    time.Time
 
 	drives int
-	// The sets field holds one or two Sets. The first Set stores the directory, which maps key
-	// ranges to Sets. storeIDs lists the stores of all Sets, including spares.
+	// The first Set stores the directory, which maps key ranges to Sets. storeIDs lists the stores
+	// of all Sets, including spares.
 	sets      []*simSet
 	storeIDs  []string
 	ownership *ownershipChecker

@@ -31,8 +31,9 @@ type Options struct {
 	// Files is an empty directory for the stores' files. If it is "", the stores are kept in
 	// memory.
 	Files string
-	// These fields size the cluster. Sets is 1 or 2. Stores, Allocs (AllocSvrs) and Spares (standby
-	// AllocSvrs) are per Set. SpareStores counts the standby store machines.
+	// These fields size the cluster. Random migrations use only the first two Sets. Stores, Allocs
+	// (AllocSvrs) and Spares (standby AllocSvrs) are per Set. SpareStores counts the standby store
+	// machines.
 	Sets, Stores, SpareStores, Allocs, Spares, Clients int
 	UIDs, Names                                        int
 	Sections                                           uint32

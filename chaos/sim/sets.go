@@ -27,22 +27,33 @@ type simSet struct {
 	stores []string
 }
 
-// These are the names of the two Sets. The first stores the directory of key ranges, and initially
-// owns all keys.
+// These are the names of the first two Sets. The first stores the directory of key ranges, and
+// initially owns all keys.
 const (
 	home = "home"
 	away = "away"
 )
 
-// newSet names a Set's machines: s1, a1, ... in the first Set, and t1, b1, ... in the second.
+// newSet names a Set's machines: s1, a1, ... in the first Set, t1, b1, ... in the second, and
+// set3-s1, set3-a1, ... from the third on.
 func newSet(i int, opt Options) *simSet {
-	set := &simSet{name: []string{home, away}[i]}
+	var name, store, alloc string
+	switch i {
+	case 0:
+		name, store, alloc = home, "s", "a"
+	case 1:
+		name, store, alloc = away, "t", "b"
+	default:
+		name = fmt.Sprintf("set%d", i+1)
+		store, alloc = name+"-s", name+"-a"
+	}
+	set := &simSet{name: name}
 	for n := range opt.Stores + opt.SpareStores {
-		set.machines = append(set.machines, fmt.Sprintf("%c%d", "st"[i], n+1))
+		set.machines = append(set.machines, fmt.Sprintf("%s%d", store, n+1))
 	}
 	set.stores = set.machines[:opt.Stores:opt.Stores]
 	for n := range opt.Allocs + opt.Spares {
-		set.allocs = append(set.allocs, fmt.Sprintf("%c%d", "ab"[i], n+1))
+		set.allocs = append(set.allocs, fmt.Sprintf("%s%d", alloc, n+1))
 	}
 	return set
 }
