@@ -17,6 +17,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/counterfile"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -33,13 +34,16 @@ type importing struct {
 	firstRejection  error
 	warnedOfPadding bool
 	spool           spool
-	spaces          map[string]*spaceSummary
+	// known holds the cluster's spaces, and spaces a summary for each that has input.
+	known  []terms.Space
+	spaces map[string]*spaceSummary
 	// The seen map detects a key that appears twice with different numbers. With --if-missing, the
 	// second number would be silently ignored.
 	seen map[client.Key]int64
 }
 
 type spaceSummary struct {
+	space   terms.Space
 	count   int
 	samples []counterfile.Row
 	largest counterfile.Row
@@ -137,6 +141,7 @@ func (im *importing) run(c *cobra.Command, args []string) error {
 	if err := im.keys.resolve(ctx, im.App, fs, cl.Routes(), (im.fromRedis() || fs.Changed("db")) && !ignoreDB); err != nil {
 		return err
 	}
+	im.known = cl.Routes().Spaces
 	im.raiser = NewRaiser(im.App, cl, "import", im.dry)
 	defer im.spool.close()
 	description, err := read(ctx, func(row counterfile.Row) error { return cmp.Or(ctx.Err(), im.add(row)) })
@@ -199,7 +204,11 @@ func (im *importing) add(row counterfile.Row) error {
 	}
 	s := im.spaces[key.Space()]
 	if s == nil {
-		s = &spaceSummary{largest: row}
+		i := slices.IndexFunc(im.known, func(sp terms.Space) bool { return sp.Name == key.Space() })
+		if i < 0 {
+			return fmt.Errorf("the cluster has no space %q", key.Space())
+		}
+		s = &spaceSummary{space: im.known[i], largest: row}
 		im.spaces[key.Space()] = s
 	}
 	if s.count++; s.count <= sampleRows {
@@ -208,7 +217,9 @@ func (im *importing) add(row counterfile.Row) error {
 	if row.Number > s.largest.Number {
 		s.largest = row
 	}
-	return im.spool.add(spooled{key.Space(), key.Text(), row.Number})
+	// A key that does not parse gets the zero position. The servers reject it, with the reason.
+	id, _ := s.space.Parse(key.Text())
+	return im.spool.add(spooled{s.space.ID, id.Position(), key.Text(), row.Number})
 }
 
 func (im *importing) reject(row counterfile.Row, why error) {
@@ -274,8 +285,12 @@ func (im *importing) warnOfCutover(ctx context.Context) {
 
 func (im *importing) write(ctx context.Context) error {
 	im.raiser.Total = im.spool.count + im.raiser.Rejected
+	names := map[terms.SpaceID]string{}
+	for _, sp := range im.known {
+		names[sp.ID] = sp.Name
+	}
 	err := im.spool.each(func(c spooled) error {
-		return im.raiser.Add(ctx, client.Target{Key: client.In(c.Space, c.Key), To: c.Number, Issued: true, IfNone: im.ifMissing})
+		return im.raiser.Add(ctx, client.Target{Key: client.In(names[c.Space], c.Key), To: c.Number, Issued: true, IfNone: im.ifMissing})
 	})
 	j, endErr := im.raiser.End(ctx)
 	if !im.AsJSON(j) {

@@ -1,31 +1,52 @@
 package numbers
 
 import (
-	"encoding/gob"
+	"bufio"
+	"cmp"
+	"container/heap"
+	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"os"
+	"slices"
+
+	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
 // spoolChunk is how many counters a spool keeps in memory.
-const spoolChunk = 1 << 16
+const spoolChunk = 1 << 18
 
 type spooled struct {
-	Space, Key string
-	Number     int64
+	// Space and Position place the counter in the order in which the stores keep keys.
+	Space    terms.SpaceID
+	Position terms.Position
+	Key      string
+	Number   int64
 }
 
-// spool holds validated counters until all input is read. It overflows into a temporary file.
+func (c *spooled) compare(other *spooled) int {
+	if c.Space != other.Space {
+		return cmp.Compare(c.Space, other.Space)
+	}
+	return cmp.Compare(c.Position, other.Position)
+}
+
+// spool holds validated counters until all input is read, and returns them in key order. The stores
+// then write each part of their file once, instead of the whole file for every flush. The spool
+// overflows into a temporary file, as sorted chunks.
 type spool struct {
-	count   uint64
-	tail    []spooled
-	file    *os.File
-	encoder *gob.Encoder
+	count uint64
+	tail  []spooled
+	file  *os.File
+	// ends holds the offset in the file at which each chunk ends.
+	ends []int64
 }
 
 func (s *spool) add(c spooled) error {
 	s.count++
-	if s.tail = append(s.tail, c); len(s.tail) < spoolChunk {
+	s.tail = append(s.tail, c)
+	if len(s.tail) < spoolChunk {
 		return nil
 	}
 	if err := s.flush(); err != nil {
@@ -34,37 +55,117 @@ func (s *spool) add(c spooled) error {
 	return nil
 }
 
+func (s *spool) sortTail() {
+	slices.SortFunc(s.tail, func(a, b spooled) int { return a.compare(&b) })
+}
+
 func (s *spool) flush() (err error) {
 	if s.file == nil {
 		if s.file, err = os.CreateTemp("", "seqctl-import-"); err != nil {
 			return err
 		}
 		_ = os.Remove(s.file.Name()) // unlink now, so that a killed process leaves no file
-		s.encoder = gob.NewEncoder(s.file)
 	}
-	err = s.encoder.Encode(s.tail)
+	s.sortTail()
+	var chunk []byte
+	for i := range s.tail {
+		chunk = appendSpooled(chunk, &s.tail[i])
+	}
 	s.tail = s.tail[:0]
+	if _, err := s.file.Write(chunk); err != nil {
+		return err
+	}
+	end, err := s.file.Seek(0, io.SeekCurrent)
+	s.ends = append(s.ends, end)
 	return err
 }
 
+// A counter is stored as its space (2 bytes), position (8), number (8), the key's length (4) and the key.
+const spooledHeadBytes = 22
+
+func appendSpooled(b []byte, c *spooled) []byte {
+	le := binary.LittleEndian
+	b = le.AppendUint64(le.AppendUint16(b, uint16(c.Space)), uint64(c.Position))
+	b = le.AppendUint32(le.AppendUint64(b, uint64(c.Number)), uint32(len(c.Key)))
+	return append(b, c.Key...)
+}
+
+// chunkReader reads a sorted chunk from the file or, if file is nil, from memory.
+type chunkReader struct {
+	at     spooled
+	file   *bufio.Reader
+	memory []spooled
+	buffer []byte
+}
+
+// next moves to the next counter. It returns io.EOF after the last.
+func (r *chunkReader) next() error {
+	if r.file == nil {
+		if len(r.memory) == 0 {
+			return io.EOF
+		}
+		r.at, r.memory = r.memory[0], r.memory[1:]
+		return nil
+	}
+	if err := r.read(spooledHeadBytes); err != nil {
+		return err
+	}
+	le, head := binary.LittleEndian, r.buffer
+	r.at = spooled{Space: terms.SpaceID(le.Uint16(head)), Position: terms.Position(le.Uint64(head[2:])), Number: int64(le.Uint64(head[10:]))}
+	if err := r.read(int(le.Uint32(head[18:]))); err != nil {
+		return fmt.Errorf("the temporary file is cut short: %v", err) //nolint:errorlint // io.EOF would end the chunk
+	}
+	r.at.Key = string(r.buffer)
+	return nil
+}
+
+func (r *chunkReader) read(n int) error {
+	r.buffer = slices.Grow(r.buffer[:0], n)[:n]
+	_, err := io.ReadFull(r.file, r.buffer)
+	return err
+}
+
+// readerHeap is a heap.Interface with the reader of the lowest key first.
+type readerHeap []*chunkReader
+
+func (h *readerHeap) Len() int           { return len(*h) }
+func (h *readerHeap) Less(i, j int) bool { return (*h)[i].at.compare(&(*h)[j].at) < 0 }
+func (h *readerHeap) Swap(i, j int)      { (*h)[i], (*h)[j] = (*h)[j], (*h)[i] }
+func (h *readerHeap) Push(any)           { panic("readers are only removed") }
+func (h *readerHeap) Pop() any           { *h = (*h)[:len(*h)-1]; return nil }
+
+// each visits the counters in key order.
 func (s *spool) each(visit func(spooled) error) error {
-	if s.file != nil {
-		if _, err := s.file.Seek(0, io.SeekStart); err != nil {
+	if s.count == 0 {
+		return nil
+	}
+	var readers readerHeap
+	if len(s.tail) > 0 {
+		s.sortTail()
+		readers = append(readers, &chunkReader{memory: s.tail})
+	}
+	start := int64(0)
+	for _, end := range s.ends {
+		readers = append(readers, &chunkReader{file: bufio.NewReader(io.NewSectionReader(s.file, start, end-start))})
+		start = end
+	}
+	for _, r := range readers {
+		if err := r.next(); err != nil {
 			return err
 		}
 	}
-	decoder := gob.NewDecoder(s.file)
-	for stored := int(s.count / spoolChunk); stored >= 0; stored-- {
-		var chunk []spooled // use a new slice: gob does not overwrite fields whose encoded value is zero
-		if stored == 0 {
-			chunk = s.tail
-		} else if err := decoder.Decode(&chunk); err != nil {
+	heap.Init(&readers)
+	for len(readers) > 0 {
+		if err := visit(readers[0].at); err != nil {
 			return err
 		}
-		for _, c := range chunk {
-			if err := visit(c); err != nil {
-				return err
-			}
+		switch err := readers[0].next(); {
+		case err == nil:
+			heap.Fix(&readers, 0)
+		case errors.Is(err, io.EOF):
+			heap.Pop(&readers)
+		default:
+			return err
 		}
 	}
 	return nil

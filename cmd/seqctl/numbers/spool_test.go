@@ -1,24 +1,30 @@
 package numbers
 
 import (
+	"cmp"
 	"os"
 	"slices"
 	"strconv"
 	"testing"
+
+	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-func TestImportBufferReturnsAllRowsAndLeavesNoTemporaryFile(t *testing.T) {
+func TestImportBufferReturnsAllRowsInKeyOrderAndLeavesNoTemporaryFile(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("TMPDIR", dir)
 	for _, n := range []int{1, spoolChunk, 2*spoolChunk + 1} {
 		var s spool
 		var got, want []spooled
 		for i := range n {
-			want = append(want, spooled{"uid", strconv.Itoa(i), int64(i % 3)})
+			want = append(want, spooled{terms.SpaceID(1 + i%2), terms.Position(uint64(i) * 0x9e3779b97f4a7c15), strconv.Itoa(i), int64(i % 3)})
 			if err := s.add(want[i]); err != nil {
 				t.Fatal(err)
 			}
 		}
+		slices.SortFunc(want, func(a, b spooled) int {
+			return cmp.Or(cmp.Compare(a.Space, b.Space), cmp.Compare(a.Position, b.Position))
+		})
 		err := s.each(func(c spooled) error { got = append(got, c); return nil })
 		s.close()
 		if left, _ := os.ReadDir(dir); err != nil || !slices.Equal(got, want) || len(left) > 0 {
