@@ -172,7 +172,7 @@ func (b backend) Current(r *dispatch.Request) error {
 		return nil
 	}
 	sc, spaces := scratchOf(r), sv.Spaces()
-	reads := sc.reads[:0]
+	reads := slices.Grow(sc.reads[:0], len(r.Items))
 	for i := range r.Items {
 		if it := &r.Items[i]; runnable(it, spaces) {
 			reads = append(reads, Read{Key: it.Key})

@@ -51,6 +51,33 @@ func TestTimedOutBatchReportsUnknownOutcome(t *testing.T) {
 	})
 }
 
+func TestSmallestStoreLimitsTheRequestIDsEvenWhileItIsDown(t *testing.T) {
+	sizes := map[string]int{"n1": 9000, "n2": 8000, "n3": 2000}
+	simulate(t, 3, func(c *Config) { c.RequestIDs = sizes[c.ID] }, func(t *testing.T, g *group) {
+		a := g.owner("a1")
+		batch := terms.BatchSeq(100)
+		expect := func(when string) {
+			t.Helper()
+			batch++
+			n := g.leader()
+			_, err := executeBatch(n, a.welcome.ClusterId, state.Batch{Session: 1, Incarnation: 1, Seq: batch,
+				Ops: []state.Op{{Kind: state.OpAlloc, Key: uid(1), Step: 1}}})
+			if got := metaOf(t, n).Requests.Capacity; err != nil || got != 2000 {
+				t.Errorf("%s: the capacity is %d, %v", when, got, err)
+			}
+		}
+		g.settlesAtVersion(state.MaxVersion, "at the start")
+		expect("with all stores")
+		for _, id := range []string{"n1", "n2", "n3"} {
+			g.kill(id)
+		}
+		g.start("n1")
+		g.start("n2")
+		expect("without the smallest")
+		g.start("n3")
+	})
+}
+
 func TestLeaderRejectsRequestsWithWrongSessionCredential(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		a := g.owner("a1")

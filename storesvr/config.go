@@ -122,6 +122,9 @@ type Config struct {
 	// StateFile limits the changes held in memory before they are written to disk. Zero fields take
 	// their defaults.
 	StateFile disk.Options
+	// RequestIDs is how many of the applications' request IDs fit this store's memory. The smallest
+	// value among a Set's stores applies to all. By default it follows StateFile.HardKeys.
+	RequestIDs int
 	// Bugs enables deliberate bugs, to check that the tests detect them.
 	Bugs state.Bugs
 	// atStep is a test hook. If set, it is called before each step of a migration that this node
@@ -132,6 +135,7 @@ type Config struct {
 func (c Config) withDefaults() Config {
 	c.Sections = cmp.Or(c.Sections, DefaultSections)
 	c.LeaseTTL = cmp.Or(c.LeaseTTL, lease.DefaultTTL)
+	c.RequestIDs = cmp.Or(c.RequestIDs, c.StateFile.HardKeys*5/2, budget.RequestIDs(budget.DefaultMB))
 	c.RaftTimeout = cmp.Or(c.RaftTimeout, DefaultRaftTimeoutFor(c.LeaseTTL))
 	c.SnapshotThreshold = cmp.Or(c.SnapshotThreshold, DefaultSnapshotThreshold)
 	c.TrailingLogs = cmp.Or(c.TrailingLogs, DefaultTrailingLogs)
@@ -226,10 +230,9 @@ func (c *Config) CheckLimits() (problems []*ConfigError) {
 
 func (c *Config) raftNode(changed *notify.Signal) raftnode.Config {
 	return raftnode.Config{
-		RequestsMax: uint64(budget.RequestIDs(c.StateFile.HardKeys)),
-		ID:          c.ID, Cluster: c.Cluster, Set: c.Set, ClusterID: c.ClusterID,
+		ID: c.ID, Cluster: c.Cluster, Set: c.Set, ClusterID: c.ClusterID,
 		Peers: c.Peers, Bootstrap: c.Bootstrap, PeersAreAll: c.PeersAreAll, FoundClosed: c.FoundClosed, Timeout: c.RaftTimeout,
-		SnapshotThreshold: c.SnapshotThreshold, TrailingLogs: c.TrailingLogs, SnapshotInterval: c.SnapshotInterval,
+		SnapshotThreshold: c.SnapshotThreshold, TrailingLogs: c.TrailingLogs, SnapshotInterval: c.SnapshotInterval, RequestsMax: uint64(c.RequestIDs),
 		Changed: changed, Logger: c.Logger, Bugs: c.Bugs,
 	}
 }

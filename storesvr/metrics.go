@@ -36,7 +36,7 @@ var (
 	descUnowned   = storeDesc("sections_unowned", "Sections without an owner.")
 	descMoving    = storeDesc("sections_moving", "Sections being moved; 0 on followers.")
 	descUnclean   = storeDesc("unclean_epochs", "Epochs that ended without a release and are not settled yet.")
-	descDirty     = storeDesc("overlay_dirty_keys", "Changed keys that are not in the state file yet.")
+	descDirty     = storeDesc("overlay_dirty_keys", "Changes that are not merged into the blocks of the state file yet.")
 	descFlush     = storeDesc("flush_seconds", "Flushes of changed keys to the state file.")
 	descBatches   = storeDesc("batches_total", "Batches of AllocSvrs that this node has committed as the leader.")
 	descOps       = storeDesc("operations_total", "Operations in those batches.")

@@ -82,7 +82,7 @@ func TestMetricsReportRoleAndActivity(t *testing.T) {
 
 func TestMetricsReportFlushesAndSnapshots(t *testing.T) {
 	testenv.Slow(t)
-	g := newRealGroup(t, 1, nil)
+	g := newRealGroup(t, 1, func(c *Config) { c.StateFile.FlushKeys = 100 })
 	n := g.leader()
 	w := newWriter(t, n)
 	w.extend(0, 10, 100)
@@ -93,13 +93,13 @@ func TestMetricsReportFlushesAndSnapshots(t *testing.T) {
 	if err := n.group.Raft().Snapshot().Error(); err != nil {
 		t.Fatal(err)
 	}
-	// A snapshot starts a flush but does not wait for it.
+	w.extend(10, 210, 100) // more keys than the highest threshold
 	eventually(t, 20*time.Second, "the flush ends", func() bool {
 		got = gather(t, n)
 		return got["seqsvr_store_overlay_dirty_keys"] == 0 && got["seqsvr_store_flush_seconds"] > 0
 	})
 	if got["seqsvr_store_flush_seconds"] != 1 || got["seqsvr_store_snapshots_total"] != 1 {
-		t.Fatalf("after a snapshot: %v", got)
+		t.Fatalf("after a snapshot and a flush: %v", got)
 	}
 }
 

@@ -11,7 +11,6 @@ import (
 	"github.com/hashicorp/raft"
 	"go.uber.org/zap"
 
-	"github.com/seqsvr/seqsvr/internal/budget"
 	"github.com/seqsvr/seqsvr/internal/certs/expiry"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/storesvr/admin"
@@ -81,7 +80,7 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	}, backupSource{group, n})
 	n.leader = leader.New(n.ctx, leader.Config{
 		Node: own, Peers: cfg.Peers, Placement: cfg.Placement, Clock: cfg.Clock, Probe: cfg.Probe, NewerBackup: n.backups.NewerThan,
-		RequestsMax: budget.RequestIDs(cfg.StateFile.HardKeys),
+		RequestsMax: cfg.RequestIDs,
 	}, group)
 	if err := n.leader.CheckFile(sections, spaces); err != nil {
 		n.cancel()

@@ -15,6 +15,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/internal/restores"
+	"github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/internal/rebuild"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -127,7 +128,7 @@ func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 // directory.
 func (r *recovery) claimDirectory() error {
 	dir := r.Store.Data
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := files.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
 	info, err := os.Stat(dir)
@@ -167,7 +168,7 @@ func (r *recovery) journalPaths() (paths []string) {
 	if r.backup != "" {
 		paths = append(paths, r.backup)
 	}
-	if dir := r.Store.BackupDir; dir != "" && os.MkdirAll(dir, 0o700) == nil {
+	if dir := r.Store.BackupDir; dir != "" && files.MkdirAll(dir, 0o700) == nil {
 		paths = append(paths, filepath.Join(dir, salvageFile))
 	}
 	return paths

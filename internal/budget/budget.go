@@ -8,33 +8,39 @@ import (
 )
 
 const (
-	// DefaultMB is the default budget for anonymous memory.
+	// DefaultMB is the budget for anonymous memory of a store that shares its process with others, as
+	// in seqsvr dev. It is also the least default on a small machine.
 	DefaultMB = 400
 	// MinMB is the smallest memory budget. With less, flushes would be too small to be efficient.
 	MinMB = 200
-	// MaxMB is the largest budget. It limits the size of a flush and of the log replayed on
-	// restart.
+	// MaxMB is the largest budget.
 	MaxMB = 16 << 10
 
-	// fixedMB covers the runtime, Raft's buffers and one bbolt transaction.
+	// fixedMB covers the runtime, Raft's buffers, the newest changes and one bbolt transaction.
 	fixedMB = 160
-	// keyBytes is the memory used by one unflushed key: its map slot, sorted copy and journal
-	// entry, doubled to allow for garbage collection.
-	keyBytes = 560
-	// IDsPerKey is how many stored request IDs fit in the memory that one unflushed key uses.
-	IDsPerKey = 5
+	// keysPercent is the share of the rest for unflushed keys. Request IDs get the remainder.
+	keysPercent = 35
+	// keyBytes is the memory of one unflushed key: 30 bytes, half as much again while runs are merged,
+	// and doubled to allow for garbage collection.
+	keyBytes = 90
+	// idBytes is the memory of one request ID and its share of the index, doubled likewise.
+	idBytes = 104
+	// generatedMax is enough generated request IDs for a minute at 35,000 allocations a second.
+	generatedMax = 2 << 20
 )
 
-// DirtyKeys returns how many changed keys may wait for a flush under a budget of mb megabytes. If
-// mb is 0, DefaultMB applies.
-func DirtyKeys(mb int) int { return (cmp.Or(mb, DefaultMB) - fixedMB) << 20 / keyBytes }
+// variableBytes returns the part of a budget that is not fixed. If mb is 0, DefaultMB applies.
+func variableBytes(mb int) int { return (cmp.Or(mb, DefaultMB) - fixedMB) << 20 }
 
-// RequestIDs returns how many request IDs a Set may keep for deduplication, given its limit on
-// unflushed keys. The IDs get half as much memory as those keys.
-func RequestIDs(dirtyKeys int) int { return cmp.Or(dirtyKeys, DirtyKeys(0)) / 2 * IDsPerKey }
+// DirtyKeys returns how many changed keys may wait for a flush under a budget of mb megabytes.
+func DirtyKeys(mb int) int { return variableBytes(mb) * keysPercent / 100 / keyBytes }
 
-// generatedMax is enough generated request IDs for a minute at 35,000 allocations a second.
-const generatedMax = 2 << 20
+// RequestIDs returns how many of the applications' request IDs a store may keep under a budget of mb
+// megabytes. It leaves room for the generated ones.
+func RequestIDs(mb int) int {
+	all := variableBytes(mb) * (100 - keysPercent) / 100 / idBytes
+	return all - min(all/5, generatedMax)
+}
 
 // GeneratedIDs returns how many generated request IDs a Set may keep, beside a capacity for the
 // applications' IDs of which used are taken. They get a quarter more, and what is free.

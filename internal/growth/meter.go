@@ -62,7 +62,11 @@ func (m *Meter) Add(now time.Time, key terms.Key, by uint64, jump bool) {
 	defer m.mu.Unlock()
 	if elapsed := now.Sub(m.began).Abs(); m.keys == nil || elapsed >= window || len(m.keys) >= windowKeys {
 		m.notePeak(now, max(elapsed, window/100))
-		m.began, m.keys, m.most = now, make(map[uint64]grown, len(m.keys)), grown{}
+		if len(m.keys) < windowKeys { // a full map is reused, because the next window probably fills too
+			m.keys = make(map[uint64]grown, len(m.keys))
+		}
+		clear(m.keys)
+		m.began, m.most = now, grown{}
 	}
 	hash := key.Hi*0x9e3779b97f4a7c15 ^ key.Lo ^ uint64(key.Space)<<48
 	g := m.keys[hash]

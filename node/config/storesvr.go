@@ -77,7 +77,7 @@ func (c *StoreSvr) Declare(fs *pflag.FlagSet) {
 	fs.DurationVar(&c.StopTimeout, "stop-timeout", 10*time.Second, "time limit for a graceful shutdown")
 	fs.Uint64Var(&c.SnapshotThreshold, "snapshot-threshold", storesvr.DefaultSnapshotThreshold, "log entries between snapshots; at least one per 256 keys")
 	fs.Uint64Var(&c.TrailingLogs, "trailing-logs", storesvr.DefaultTrailingLogs, "log entries kept after a snapshot, for followers that lag")
-	fs.IntVar(&c.StoreMemoryMB, "store-memory-mb", budget.DefaultMB, "memory budget of the store in MB, without the page cache; writes slow down to stay within it")
+	fs.IntVar(&c.StoreMemoryMB, "store-memory-mb", 0, "memory budget of the store in MB, without the page cache; 0 for a third of the machine's or container's memory, and at least 400")
 	fs.BoolVar(&c.FoundClosed, "found-closed", false, "bootstrap the Set closed: it serves nothing until a backup is restored (seqctl restore)")
 	fs.StringVar(&c.BackupDir, "backup-dir", "", "directory for scheduled backups, preferably on another disk; empty for none")
 	fs.DurationVar(&c.BackupEvery, "backup-every", storesvr.DefaultBackupEvery, "how often a backup is made")
@@ -124,7 +124,10 @@ func (c *StoreSvr) Check(k *Keys) error {
 	if c.BackupKeep < 1 {
 		add(k.Problem("backup-keep", "must be at least 1"))
 	}
-	if mb := c.StoreMemoryMB; mb != 0 && (mb < budget.MinMB || mb > budget.MaxMB) {
+	if c.StoreMemoryMB == 0 {
+		c.StoreMemoryMB = budget.ForMachine(budget.MachineBytes(), 0)
+	}
+	if mb := c.StoreMemoryMB; mb < budget.MinMB || mb > budget.MaxMB {
 		add(k.Problem("store-memory-mb", "%d is outside [%d, %d]", mb, budget.MinMB, budget.MaxMB))
 	}
 	if c.SnapshotThreshold < 1 {

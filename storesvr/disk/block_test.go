@@ -40,7 +40,7 @@ func TestMergingChangesIntoStorageBlockMatchesReferenceMap(t *testing.T) {
 		var block []byte
 		want := map[terms.Key]KeyRecord{}
 		for range rapid.IntRange(1, 6).Draw(rt, "flushes") {
-			g := newGeneration()
+			g := newTable(0)
 			for range rapid.IntRange(1, 40).Draw(rt, "changes") {
 				k := terms.Key{Space: id.space, Hi: id.no<<blockShift + rapid.Uint64Max(1<<40).Draw(rt, "slot"), Lo: rapid.SampledFrom([]uint64{0, 0, 1, 1 << 60}).Draw(rt, "fingerprint")}
 				kr := want[k]
@@ -51,14 +51,18 @@ func TestMergingChangesIntoStorageBlockMatchesReferenceMap(t *testing.T) {
 					continue
 				case 1:
 					kr.Gaps = []state.Gap{{From: 1, To: 2, Cause: state.CauseAdvance}}
-					g.putGaps(k, kr.Gaps)
+					g.gaps[k] = kr.Gaps
 				}
 				kr.Key, kr.Record = k, drawRecord(rt)
 				g.put(k, kr.Record)
 				want[k] = kr
 			}
 			var p packer
-			if err := p.merge(blockReader{id, block}, g.inOrder()); err != nil {
+			var changed []keyedChange
+			for all := changesFrom([]*run{g.inOrder()}, terms.Key{}); all.more(); all.advance() {
+				changed = append(changed, all.current())
+			}
+			if err := p.merge(blockReader{id, block}, changed); err != nil {
 				rt.Fatal(err)
 			}
 			p.encode(id, p.items, math.MaxInt)

@@ -2,9 +2,9 @@
 // replies do not wait for it.
 //
 // Guarantees:
-//   - state.db always holds the exact state after some applied Raft entry. One bbolt transaction
-//     writes that entry's index, the metadata and every changed key. Each key goes either to its
-//     final place or to a journal. Log replay skips the entries that the file includes.
+//   - state.db always holds the exact state after some applied Raft entry. A checkpoint writes
+//     that entry's index and the metadata, and appends every changed key to a journal, in one bbolt
+//     transaction. Log replay skips the entries that the file includes.
 //   - Corruption never makes a key look unused, which would restart its counter at 1. Each entry of
 //     state.db has a checksum over its value, its key and the next key, so a lost entry is
 //     detected. Entries in free pages are outdated and are never accepted. The Raft log stores its
@@ -20,16 +20,12 @@
 //     an unknown format, or lacks a file. The error names the path, the found and expected values,
 //     and the remedy. Formats of earlier releases are converted (internal/upgrade).
 //
-// Unflushed changes are held in memory in change sets (generations). Only the goroutine that
-// applies Raft entries writes to the newest set; older sets are immutable. A read checks the sets
-// from newest to oldest, and then the file. Opening a view starts a new set, possibly in the middle
-// of a Raft entry. A flush therefore includes sets only up to the end of a complete entry. A flush
-// starts when the number of changed keys reaches a threshold between FlushKeys and 2*FlushKeys.
-// Writes are throttled to keep that number within HardKeys.
-//
-// A flush of scattered keys rewrites much of the file. To bound its memory use and its effect on
-// latency, it moves keys out of the journal in small transactions, and the replicas of a group
-// flush at different times.
+// Changes reach the file in two steps. A checkpoint is small and frequent, and keeps the replay
+// short. A flush merges the journal into the blocks. It rewrites most of the file, because names are
+// hashed, so it is as rare as two limits allow: the memory of the unflushed changes (HardKeys), and
+// the time that a start takes to read the journal (FlushKeys). Nothing else starts one. It runs in
+// small transactions with pauses, and the replicas of a group flush at different times. Writes are
+// throttled if it falls behind. overlay.go describes where a change is held until then.
 //
 // If a branch page of state.db is corrupted at run time so that it points to itself, bbolt follows
 // the cycle until the process crashes. The next start then rejects the file.

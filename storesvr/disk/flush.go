@@ -1,64 +1,11 @@
 package disk
 
 import (
-	"errors"
-	"slices"
 	"time"
 
-	"go.etcd.io/bbolt"
-
-	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 )
-
-var errClosed = errors.New("the store is closed")
-
-func (s *Store) flusher() {
-	for {
-		select {
-		case <-s.open.Done():
-			return
-		case <-s.wake:
-		}
-		for s.flush() && s.open.Err() == nil {
-		}
-	}
-}
-
-// flush writes the changes that are ready to the file, and reports whether there were any.
-func (s *Store) flush() bool {
-	// Hold dbMu for the whole flush. Otherwise a restore could swap the file midway, and this flush
-	// would write outdated changes to the new file.
-	s.dbMu.RLock()
-	defer s.dbMu.RUnlock()
-	s.mu.Lock()
-	gens := slices.Clone(s.flushable())
-	failed := s.err != nil
-	s.flushing = len(gens)
-	s.mu.Unlock()
-	if len(gens) == 0 || failed {
-		return false
-	}
-	began := time.Now()
-	f := newFlush(s, gens)
-	for !f.done {
-		if s.open.Err() != nil {
-			return false // the remaining changes are recovered at the next start
-		}
-		if err := f.step(); err != nil {
-			s.fail(err)
-			return false
-		}
-	}
-	s.flushes.Add(1)
-	s.flushNanos.Add(int64(time.Since(began)))
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.frozen, s.flushing, s.progress = slices.Clone(s.frozen[len(gens):]), 0, 0
-	s.signal()
-	return true
-}
 
 // Limits on the number of blocks per flush transaction. Large transactions use much memory and
 // stall Raft log writes. The higher limit applies when the flush is urgent.
@@ -73,67 +20,98 @@ const (
 	maxFlushPause = 20 * time.Millisecond
 )
 
-// A flush merges unflushed changes into the file's blocks, one transaction at a time.
+// A flush merges the journal's changes into the file's blocks, one transaction at a time. The last
+// one removes them from the journal, so a crash cannot leave a flush half done.
 type flush struct {
 	s     *Store
+	runs  []*run
 	next  *changes
-	total int
-	// head is the Raft index and metadata to save. The flush's first transaction writes and clears
-	// it.
-	head *head
-	done bool
+	began time.Time
+	// requests is how many of overlay.flushes this flush answers.
+	requests int
+	// fileBytes is the size of the file's live data at the end of the flush.
+	fileBytes int
 
 	keys    packer
 	changed []keyedChange
 }
 
-func newFlush(s *Store, gens []*generation) *flush {
-	next := changesFrom(gens, terms.Key{})
-	return &flush{s: s, next: next, total: max(next.remaining(), 1), head: gens[len(gens)-1].head}
+// newFlush prepares a flush of runs, which must include all of s.runs.
+func (s *Store) newFlush(runs []*run) *flush {
+	return &flush{s: s, runs: runs, next: changesFrom(runs, terms.Key{}), began: time.Now(), requests: s.writer.due}
 }
 
-func (f *flush) step() error {
-	s, began := f.s, time.Now()
-	s.mu.RLock()
-	calm := s.awaited == 0 && s.backlog() < 0.5
-	s.mu.RUnlock()
-	blocks := urgentBlocks
-	if calm {
-		blocks = min(blocks, max(throttledBlocks, s.db.Stats().FreePageN/freePerBlock))
-	}
-	if err := s.update(func(tx *files.Tx) error { return f.write(tx, blocks) }); err != nil {
-		return err
-	}
-	// Lock s.last and s.mu to wait for readers that are still opening a transaction. The next
-	// commit would overwrite the file header that they are reading.
-	s.last.invalidate(false)
+// adopt makes a flush the running one.
+func (s *Store) adopt(f *flush) {
+	s.writer.flush, s.writer.due = f, 0
 	s.mu.Lock()
-	s.progress = 1 - float64(f.next.remaining())/float64(f.total)
-	s.signal()
-	s.mu.Unlock()
-	if calm && !f.done {
-		notify.Pause(s.open, min(2*time.Since(began), maxFlushPause))
+	defer s.mu.Unlock()
+	s.runs, s.flushing = nil, f.runs
+}
+
+// isCalm reports whether nothing waits, or is about to wait, for the running flush.
+func (s *Store) isCalm() bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.awaited == 0 && s.backlog() < 0.5
+}
+
+func (s *Store) blocksPerStep() int {
+	if !s.isCalm() {
+		return urgentBlocks
 	}
+	return min(urgentBlocks, max(throttledBlocks, s.db.Stats().FreePageN/freePerBlock))
+}
+
+// step runs one transaction, and returns how long to leave the disk to the Raft log.
+func (f *flush) step() (pause time.Duration, err error) {
+	began := time.Now()
+	if err := f.transact(f.s.blocksPerStep()); err != nil {
+		return 0, err
+	}
+	if !f.next.more() || !f.s.isCalm() {
+		return 0, nil
+	}
+	return min(2*time.Since(began), maxFlushPause), nil
+}
+
+func (f *flush) transact(blocks int) error {
+	if err := f.s.update(func(tx *files.Tx) error { return f.write(tx, blocks, f.s.runs) }); err != nil {
+		return err
+	}
+	f.noteProgress()
 	return nil
 }
 
-// write performs one transaction of the flush. The first transaction saves all remaining changes in
-// a journal, so that a crash cannot leave the flush half done. The last one clears the journal.
-func (f *flush) write(tx *files.Tx, blocks int) error {
-	if err := f.merge(tx, blocks); err != nil {
+// write rewrites up to the given number of blocks. After the last one, it leaves only the runs that
+// are newer than this flush in the journal.
+func (f *flush) write(tx *files.Tx, blocks int, newer []*run) error {
+	if err := f.merge(tx, blocks); err != nil || f.next.more() {
 		return err
 	}
-	head := f.head
-	f.head, f.done = nil, f.next.remaining() == 0
-	switch {
-	case head != nil && head.requests == nil:
-		return putHead(tx.Tx, head.encoded, &changes{slices.Clone(f.next.lists)})
-	case head != nil:
-		return errors.Join(head.requests.write(tx.Tx), putHead(tx.Tx, head.encoded, &changes{slices.Clone(f.next.lists)}))
-	case f.done:
-		return writeJournal(tx.Tx, f.next)
+	f.fileBytes = usedBytes(tx, f.s.writer.journal)
+	return f.s.writer.journal.replace(tx.Tx, newer...)
+}
+
+// noteProgress follows each committed transaction, and ends the flush after the last.
+func (f *flush) noteProgress() {
+	s := f.s
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	defer s.signal()
+	if f.next.more() {
+		s.progress = float64(f.next.passed) / float64(countOf(f.runs))
+		return
 	}
-	return nil
+	s.writer.flush, s.flushing, s.progress, s.fileKeys = nil, nil, 0, f.fileBytes/fileBytesPerKey
+	s.flushes -= f.requests
+	s.flushesEnded.Add(1)
+	s.flushNanos.Add(int64(time.Since(f.began)))
+}
+
+// usedBytes estimates the size of a file without its free pages and its journal.
+func usedBytes(tx *files.Tx, journal journalSum) int {
+	return int(tx.Size()) - tx.DB().Stats().FreeAlloc - int(journal.chunks)*runChunkBytes
 }
 
 func (f *flush) merge(tx *files.Tx, blocks int) error {
@@ -144,19 +122,29 @@ func (f *flush) merge(tx *files.Tx, blocks int) error {
 		return err
 	}
 	defer func() { _ = before.Rollback() }()
+	if f.s.readsFromDisk() {
+		before.ReadAhead(f.nextBlocks(blocks))
+	}
 	r, w := files.ReadChain(before), files.ChangeChain(tx)
 	// Never visit a block of keys twice in one transaction, because the second read would miss the
 	// uncommitted changes.
-	for keys := blocks * keysPerBlock; blocks > 0 && keys > 0; blocks, keys = blocks-1, keys-len(f.changed) {
-		first, more := f.next.peek()
-		if !more {
-			break
-		}
-		if err := f.mergeBlock(r, w, blockOf(first.key), keys); err != nil {
-			return f.s.corrupt(first.key, err)
+	for keys := blocks * keysPerBlock; blocks > 0 && keys > 0 && f.next.more(); blocks, keys = blocks-1, keys-len(f.changed) {
+		first := f.next.key
+		if err := f.mergeBlock(r, w, blockOf(first), keys); err != nil {
+			return f.s.corrupt(first, err)
 		}
 	}
 	return w.Settle()
+}
+
+// nextBlocks returns the block keys of the changes that a transaction of the given size may reach.
+func (f *flush) nextBlocks(blocks int) (keys [][]byte) {
+	const changesPerBlock = 8
+	ahead := changesFrom(f.runs, f.next.key)
+	for ; ahead.more() && len(keys) < blocks*changesPerBlock; ahead.advance() {
+		keys = append(keys, blockOf(ahead.key).key())
+	}
+	return keys
 }
 
 // mergeBlock applies pending changes, up to the given limit, to one block of keys.
@@ -172,40 +160,15 @@ func (f *flush) mergeBlock(r *files.Chain, w *files.ChainWriter, id blockID, lim
 		return err
 	}
 	following := openBlock(&r.At, id.space)
-	for f.changed = f.changed[:0]; len(f.changed) < limit; {
-		c, more := f.next.peek()
-		if !more || c.key.Space != id.space || following.more() && blockOf(c.key).no >= following.group.no {
+	for f.changed = f.changed[:0]; len(f.changed) < limit && f.next.more(); f.next.advance() {
+		k := f.next.key
+		if k.Space != id.space || (following.more() && blockOf(k).no >= following.group.no) {
 			break
 		}
-		f.changed = append(f.changed, c)
-		f.next.pop(c.key)
+		f.changed = append(f.changed, f.next.current())
 	}
 	if err := f.keys.merge(old, f.changed); err != nil {
 		return err
 	}
 	return f.keys.pack(id, func(id blockID, block []byte) error { return putBlock(w, id, block) })
-}
-
-// update runs one synced write transaction. The caller holds dbMu for reading.
-func (s *Store) update(write func(*files.Tx) error) error {
-	return files.BoltError(s.path, "flush", files.Guard(s.path, "flush", func() error {
-		err := s.db.Update(func(tx *bbolt.Tx) error {
-			free := s.free.Load()
-			if tx.ID() != free.Tx+1 {
-				return files.ErrHeader(s.path)
-			}
-			if tx.Size() > s.mapped/2 { // bbolt may have to remap the growing file, which waits for open read transactions
-				s.last.invalidate(true)
-			}
-			return write(files.NewTx(tx, free))
-		})
-		var free *files.FreePages
-		if err == nil {
-			free, err = files.LastFreePages(s.path, s.db)
-		}
-		if err == nil {
-			s.free.Store(free)
-		}
-		return err
-	}))
 }

@@ -6,13 +6,16 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"testing"
+	"time"
 
 	"go.etcd.io/bbolt"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/internal/requestlog"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -57,24 +60,41 @@ func checkContents(t *testing.T, s *Store, want *state.MapKeys) {
 			}
 		}
 	}
+	// Lookups in key order take a shorter path. Each stored key is followed by one that is missing.
+	for _, kr := range recordsOf(want, everyKey) {
+		for _, k := range []terms.Key{kr.Key, {Space: kr.Key.Space, Hi: kr.Key.Hi + 1<<blockShift, Lo: 1 << 62}} {
+			got, known := s.Get(k)
+			if r, exists := want.Get(k); got != r || known != exists {
+				t.Fatalf("in order, key %v: %+v, %v; want %+v, %v", k, got, known, r, exists)
+			}
+		}
+	}
 }
 
-// manualFlush prepares a flush of all pending changes, for the test to run instead of the
-// background flusher.
-func manualFlush(s *Store, index uint64) *flush {
-	g := newGeneration()
-	g.records, g.gaps, g.head = s.active.records, s.active.gaps, headOf(index, testMeta())
-	return newFlush(s, []*generation{g})
+// manualFlush stops the background writer, saves all pending changes in the journal, and begins a
+// flush for the test to run.
+func manualFlush(t *testing.T, s *Store, index uint64, meta *state.Meta) *flush {
+	t.Helper()
+	s.close()
+	s.wg.Wait()
+	s.freeze(headOf(index, meta))
+	noError(t, s.checkpoint(s.savable()))
+	s.adopt(s.newFlush(s.runs))
+	return s.writer.flush
 }
 
 // crashAfterStep runs one transaction of a flush, and copies the data directory as a crash would
 // leave it.
 func crashAfterStep(t *testing.T, f *flush) string {
 	t.Helper()
-	noError(t, f.s.update(func(tx *files.Tx) error { return f.write(tx, 6) }))
-	f.s.last.invalidate(false)
+	noError(t, f.transact(6))
+	return crashed(t, f.s)
+}
+
+func crashed(t *testing.T, s *Store) string {
+	t.Helper()
 	dir := t.TempDir()
-	noError(t, os.CopyFS(dir, os.DirFS(filepath.Dir(f.s.path))))
+	noError(t, os.CopyFS(dir, os.DirFS(filepath.Dir(s.path))))
 	return dir
 }
 
@@ -85,7 +105,7 @@ func TestFlushSurvivesCrashAfterEachTransaction(t *testing.T) {
 		s := openTest(t, dir, Options{})
 		scatter(rng, s, want)
 		steps := 0
-		for f := manualFlush(s, index); !f.done; steps++ {
+		for f := manualFlush(t, s, index, testMeta()); f.next.more(); steps++ {
 			restarted := openTest(t, crashAfterStep(t, f), Options{})
 			checkContents(t, s, want)
 			if applied, _, err := restarted.Load(); err != nil || applied != index {
@@ -103,6 +123,84 @@ func TestFlushSurvivesCrashAfterEachTransaction(t *testing.T) {
 	}
 }
 
+// Checkpoints go on during a flush. The end of the flush must keep their changes in the journal.
+func TestCheckpointsBetweenTheStepsOfAFlushSurviveCrashes(t *testing.T) {
+	testenv.Slow(t)
+	rng, want := rand.New(rand.NewPCG(5, 6)), state.NewMapKeys()
+	s := openTest(t, t.TempDir(), Options{})
+	scatter(rng, s, want)
+	f := manualFlush(t, s, 1, testMeta())
+	for index := uint64(2); f.next.more(); index++ {
+		scatter(rng, s, want)
+		s.freeze(headOf(index, testMeta()))
+		noError(t, s.checkpoint(s.savable()))
+		restarted := openTest(t, crashAfterStep(t, f), Options{})
+		checkContents(t, s, want)
+		checkContents(t, restarted, want)
+		mustClose(t, restarted)
+	}
+}
+
+func TestRequestIDsSnapshotsAndScansStartNoFlush(t *testing.T) {
+	s, meta := openTest(t, t.TempDir(), Options{}), testMeta()
+	for index := uint64(1); index <= 100; index++ {
+		s.Put(nameKey(index), rec(5))
+		for n := range uint64(3000) {
+			meta.Requests.Add(requestlog.RequestOf(uid(index*3000+n), [16]byte{}).Answered(1, 1))
+		}
+		s.Commit(index, meta)
+		s.Cut(Filter{}, terms.Key{}, 1).Close()
+		if index%50 == 0 {
+			view, err := s.Snapshot(index, meta)
+			noError(t, err)
+			view.Close()
+		}
+	}
+	noError(t, s.Checkpoint(t.Context(), 100, meta))
+	if flushes, _ := s.Flushes(); flushes != 0 || s.Dirty() != 100 {
+		t.Errorf("%d flushes, %d dirty keys", flushes, s.Dirty())
+	}
+	applied, saved, err := openTest(t, crashed(t, s), Options{}).Load()
+	if err != nil || applied != 100 || saved.Requests.Len() != 300_000 {
+		t.Errorf("applied %d, %v", applied, err)
+	}
+}
+
+// Few keys need little memory, but a restart has to read all their changes.
+func TestJournalOfHotKeysIsFlushed(t *testing.T) {
+	s := openTest(t, t.TempDir(), Options{FlushKeys: 100, Spread: func() float64 { return 0 }})
+	for index := uint64(1); index <= 11; index++ {
+		for n := range uint64(10) {
+			s.Put(uid(n), rec(terms.Seq(index)))
+		}
+		s.Commit(index, testMeta())
+		noError(t, s.Checkpoint(t.Context(), index, testMeta()))
+	}
+	s.mu.Lock()
+	noError(t, s.await(t.Context(), func() bool { return s.flushes == 0 }))
+	s.mu.Unlock()
+	if flushes, _ := s.Flushes(); flushes != 1 {
+		t.Errorf("%d flushes", flushes)
+	}
+}
+
+func TestSlowLookupsTurnOnReadingAhead(t *testing.T) {
+	s := openTest(t, t.TempDir(), Options{})
+	var keys []terms.Key
+	for n := range uint64(50_000) {
+		keys = append(keys, nameKey(n))
+		s.Put(nameKey(n), rec(7))
+	}
+	noError(t, s.Flush(t.Context(), 1, testMeta()))
+	for range slowLookupsMin {
+		s.last.times.observe(time.Millisecond)
+	}
+	s.ReadAhead(slices.Values(append(keys[:100:100], uid(1), terms.Key{Space: 9})))
+	if got, _ := s.Get(keys[5]); got != rec(7) || !s.readsFromDisk() {
+		t.Fatalf("%+v; reading ahead: %v", got, s.readsFromDisk())
+	}
+}
+
 func TestVerificationCountsKeysFromInterruptedFlush(t *testing.T) {
 	dir := populatedDir(t)
 	before, err := VerifyState(dir)
@@ -113,10 +211,9 @@ func TestVerificationCountsKeysFromInterruptedFlush(t *testing.T) {
 	for n := range uint64(1000) {
 		s.Put(nameKey(n), state.Record{Floor: 5, Bound: 5})
 	}
-	f := manualFlush(s, applied)
-	f.head = headOf(applied, meta)
-	if after, err := VerifyState(crashAfterStep(t, f)); err != nil || f.done || after.Keys != before.Keys+1000 {
-		t.Fatalf("%d keys, %v, flush done: %v; want %d", after.Keys, err, f.done, before.Keys+1000)
+	f := manualFlush(t, s, applied, meta)
+	if after, err := VerifyState(crashAfterStep(t, f)); err != nil || !f.next.more() || after.Keys != before.Keys+1000 {
+		t.Fatalf("%d keys, %v, flush done: %v; want %d", after.Keys, err, !f.next.more(), before.Keys+1000)
 	}
 }
 
@@ -138,7 +235,7 @@ func TestOpenRejectsDamagedFlushJournal(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := openTest(t, t.TempDir(), Options{})
 			scatter(rand.New(rand.NewPCG(3, 4)), s, state.NewMapKeys())
-			dir := crashAfterStep(t, manualFlush(s, 1))
+			dir := crashAfterStep(t, manualFlush(t, s, 1, testMeta()))
 			db, err := files.OpenBolt(filepath.Join(dir, files.StateFile), stateOptions())
 			noError(t, err)
 			noError(t, errors.Join(db.Update(damage), db.Close()))

@@ -9,22 +9,17 @@ import (
 	"go.etcd.io/bbolt"
 	berrors "go.etcd.io/bbolt/errors"
 
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
-	"github.com/seqsvr/seqsvr/storesvr/state"
-	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// The journal lets a flush that spans several transactions resume after a crash. It holds absolute
-// values, so applying a change twice is harmless. Each change is encoded as
-//
-//	key (18 bytes) · kind of change · 1 if the gaps change · length (uvarint) · record and gaps
-//
-// Changes are stored in numbered chunks. The meta bucket holds the chunk count and a checksum, so
-// that a lost journal is not mistaken for an empty one.
+// The journal holds the changes that are not merged into the blocks yet, as the chunks of a series of
+// runs, oldest first. A run ends where the keys stop ascending. The chunks are numbered. The meta
+// bucket holds their count and a checksum, so that a lost journal is not mistaken for an empty one.
 var bucketJournal, keyJournal = []byte("journal"), []byte("journal")
 
 // formatWithoutJournal is the previous version of the state file format. The store opens such a
-// file as it is, and upgrades it during the first flush.
+// file as it is, and upgrades it with the first checkpoint.
 const formatWithoutJournal = 4
 
 var errJournal = errors.New("incomplete or damaged")
@@ -39,91 +34,115 @@ func (s *journalSum) encode() []byte {
 	return binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint32(nil, s.chunks), s.crc)
 }
 
-// writeJournal replaces the journal with the iterator's remaining changes, which exhausts the
-// iterator.
-func writeJournal(tx *bbolt.Tx, next *changes) error {
-	if err := tx.DeleteBucket(bucketJournal); err != nil && !errors.Is(err, berrors.ErrBucketNotFound) {
-		return err
-	}
-	var sum journalSum
-	for next.remaining() > 0 {
+// append adds runs to the journal that has this checksum, and updates the checksum.
+func (s *journalSum) append(tx *bbolt.Tx, runs ...*run) error {
+	for _, r := range runs {
+		if r.count == 0 {
+			continue
+		}
 		bucket, err := tx.CreateBucketIfNotExists(bucketJournal)
 		if err != nil {
 			return err
 		}
 		bucket.FillPercent = 1
-		chunk := make([]byte, 0, blockBytes+64)
-		for c, more := next.peek(); more && len(chunk) < blockBytes; c, more = next.peek() {
-			chunk = appendChange(chunk, &c)
-			next.pop(c.key)
-		}
-		sum.add(chunk)
-		if err := bucket.Put(binary.BigEndian.AppendUint32(nil, sum.chunks), chunk); err != nil {
-			return err
+		for _, chunk := range r.chunks {
+			s.add(chunk)
+			if err := bucket.Put(binary.BigEndian.AppendUint32(nil, s.chunks), chunk); err != nil {
+				return err
+			}
 		}
 	}
-	return putMeta(tx, keyJournal, sum.encode())
+	return putMeta(tx, keyJournal, s.encode())
 }
 
-func appendChange(dst []byte, c *keyedChange) []byte {
-	var gaps []state.Gap
-	var gapsChange byte
-	if c.gaps != nil {
-		gaps, gapsChange = *c.gaps, 1
+// replace makes the journal hold only the given runs.
+func (s *journalSum) replace(tx *bbolt.Tx, runs ...*run) error {
+	if err := tx.DeleteBucket(bucketJournal); err != nil && !errors.Is(err, berrors.ErrBucketNotFound) {
+		return err
 	}
-	value := codec.EncodeRecord(make([]byte, 0, 64), c.record, gaps)
-	dst = append(files.AppendKey(dst, c.key), byte(c.kind), gapsChange)
-	return append(binary.AppendUvarint(dst, uint64(len(value))), value...)
+	*s = journalSum{}
+	return s.append(tx, runs...)
 }
 
-// readJournal returns the changes that an interrupted flush has yet to merge, if any.
-func readJournal(path string, tx *files.Tx) ([]*generation, error) {
+// journal is what a state file's journal holds.
+type journal struct {
+	sum  journalSum
+	runs []*run
+	// changes counts the stored changes. The runs have fewer if keys repeat.
+	changes int
+
+	// reading holds the chunks of the run that is being read, and last is its newest key.
+	reading     [][]byte
+	readingKeys int
+	last        terms.Key
+}
+
+func readJournal(path string, tx *files.Tx) (*journal, error) {
 	meta := func(key []byte) []byte { // nil if missing or damaged
 		value, _ := files.Unseal(key, tx.Bucket(files.BucketMeta).Get(key))
 		return value
 	}
+	j := &journal{}
 	if bytes.Equal(meta(files.KeyFormat), binary.LittleEndian.AppendUint32(nil, formatWithoutJournal)) {
-		return nil, nil
+		return j, nil
 	}
-	g := newGeneration()
-	g.head = &head{encoded: bytes.Clone(meta(files.KeyState))}
-	var sum journalSum
 	var err error
 	if bucket := tx.Bucket(bucketJournal); bucket != nil {
-		err = bucket.ForEach(func(_, chunk []byte) error {
-			sum.add(chunk)
-			return readChanges(g, chunk)
-		})
+		err = bucket.ForEach(j.readChunk)
 	}
-	if err == nil && !bytes.Equal(meta(keyJournal), sum.encode()) {
+	if err == nil && !bytes.Equal(meta(keyJournal), j.sum.encode()) {
 		err = errJournal
 	}
 	if err != nil {
 		return nil, &files.CorruptError{Path: path, What: "flush journal", Err: err}
 	}
-	if sum.chunks == 0 {
-		return nil, nil
-	}
-	return []*generation{g}, nil
+	j.endRun()
+	return j, nil
 }
 
-func readChanges(g *generation, chunk []byte) error {
-	const fixed = files.KeyBytes + 2
-	for len(chunk) > 0 {
-		n, w := binary.Uvarint(chunk[min(fixed, len(chunk)):])
-		if w <= 0 || n > uint64(len(chunk)-fixed-w) {
+// readChunk validates a chunk and adds it to the run that is being read.
+func (j *journal) readChunk(number, chunk []byte) error {
+	j.sum.add(chunk)
+	if !bytes.Equal(number, binary.BigEndian.AppendUint32(nil, j.sum.chunks)) {
+		return errJournal // the next checkpoint could overwrite this chunk
+	}
+	for rest := chunk; len(rest) > 0; {
+		isFirst := len(rest) == len(chunk)
+		var c encodedChange
+		c, rest = cutChange(rest)
+		if c == nil {
 			return errJournal
 		}
-		key, keyErr := files.DecodeKey(chunk[:files.KeyBytes])
-		record, gaps, err := codec.DecodeRecord(chunk[fixed+w:][:n])
-		if err := errors.Join(keyErr, err); err != nil {
+		if _, err := c.decode(); err != nil {
 			return err
 		}
-		g.records[key] = recordChange{record, changeKind(chunk[files.KeyBytes])}
-		if chunk[files.KeyBytes+1] != 0 {
-			g.gaps[key] = gaps
+		if j.readingKeys > 0 && c.key().Compare(j.last) <= 0 {
+			if !isFirst {
+				return errJournal
+			}
+			j.endRun()
 		}
-		chunk = chunk[fixed+w:][n:]
+		j.last = c.key()
+		j.readingKeys++
 	}
+	j.reading = append(j.reading, chunk)
 	return nil
+}
+
+// endRun copies the run that is being read out of the file.
+func (j *journal) endRun() {
+	if j.readingKeys == 0 {
+		return
+	}
+	b := newRunBuilder(j.readingKeys)
+	for _, rest := range j.reading {
+		for len(rest) > 0 {
+			var c encodedChange
+			c, rest = cutChange(rest)
+			b.add(c.key(), c)
+		}
+	}
+	j.runs = withRun(j.runs, b.finish())
+	j.changes += j.readingKeys
+	j.reading, j.readingKeys = nil, 0
 }

@@ -1,54 +1,86 @@
 package disk
 
 import (
-	"cmp"
 	"slices"
-	"sort"
 	"sync"
 
-	"github.com/seqsvr/seqsvr/internal/budget"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// overlay holds the changes since the last flush in memory.
+// overlay holds the unflushed changes in memory. A change passes through these places, which are also
+// the order in which a read searches them:
+//
+//	active    the table that is being written
+//	frozen    immutable tables, which a checkpoint writes to the journal
+//	runs      what the journal holds, apart from the running flush
+//	flushing  what the running flush merges into the blocks
+//
+// Only the writer goroutine (writer.go) moves changes out of the last three. It replaces those slices
+// and never modifies them, so a view can keep them.
 type overlay struct {
 	opts Options
 
 	mu     sync.RWMutex
-	active *generation
-	// flushAt is the number of changed keys at which the next flush starts.
-	flushAt int
-	// flushing is the number of change sets in the running flush. Its progress goes from 0 to 1.
-	flushing int
+	active *table
+	// These three lists hold the oldest changes first.
+	frozen         []*table
+	runs, flushing []*run
+
+	// unsaved counts the writes since the last checkpoint was scheduled. A restart replays about as
+	// many from the Raft log. savedRequests is the end of the request IDs at that time.
+	unsaved       int
+	savedRequests uint64
+	// waiting counts the changed keys that were frozen since the last flush was scheduled, once per
+	// table. It bounds both their memory and the journal that a restart has to read.
+	waiting int
+	// spread is the draw of Options.Spread for the next flush.
+	spread float64
+	// fileKeys is a number of changes that is cheap to read at a start, next to the rest of the file.
+	fileKeys int
+	// flushes counts the flushes that have been scheduled and have not ended. progress is that of the
+	// running one, from 0 to 1.
+	flushes  int
 	progress float64
-	// frozen lists the immutable change sets that await a flush, oldest first. Only the flusher
-	// removes them.
-	frozen []*generation
-	// requestIDs is the number of request IDs that the state holds in memory.
-	requestIDs int
-	// requestsFrozen is the running total of recorded request IDs when the last flush was
-	// scheduled.
-	requestsFrozen uint64
-	// number of callers that are waiting for a flush
+	// awaited counts the callers that wait for a flush.
 	awaited int
 	err     error
-	// progressed is closed and replaced whenever a flush makes progress or fails.
+	// progressed is closed and replaced whenever the writer makes progress or fails.
 	progressed chan struct{}
 
 	wake chan struct{}
 }
 
+const (
+	// checkpointWrites is the number of writes after which a checkpoint starts. It keeps the replay
+	// short, and each transaction small enough not to delay the Raft log's.
+	checkpointWrites = 56 << 10
+	// frozenMax limits the frozen tables, because a lookup may have to search them all, and every
+	// view adds one. Reaching the limit starts a checkpoint.
+	frozenMax = 16
+	// flushKeysMin is the default of Options.FlushKeys for a small file, if memory allows.
+	flushKeysMin = 1 << 20
+	// fileBytesPerKey scales that default with the file. Hashed names are scattered, so a flush
+	// rewrites most of the file, and each change pays for at most this many bytes. A start verifies
+	// the whole file, and reading the journal then takes about as long as that.
+	fileBytesPerKey = 256
+)
+
+// written returns the newest change to a key's record. Its kind is recordUnchanged if there is none.
 func (o *overlay) written(k terms.Key) recordChange {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
-	w := o.active.records[k]
+	hash := hashOf(k)
+	w := o.active.find(k, hash)
 	for i := len(o.frozen) - 1; i >= 0 && w.kind == recordUnchanged; i-- {
-		w = o.frozen[i].records[k]
+		w = o.frozen[i].find(k, hash)
 	}
-	return w
+	if w.kind != recordUnchanged {
+		return w
+	}
+	return o.inRuns(k, hash, encodedChange.changesRecord).recordChange
 }
 
 func (o *overlay) writtenGaps(k terms.Key) ([]state.Gap, bool) {
@@ -58,21 +90,45 @@ func (o *overlay) writtenGaps(k terms.Key) ([]state.Gap, bool) {
 	for i := len(o.frozen) - 1; i >= 0 && !ok; i-- {
 		gaps, ok = o.frozen[i].gaps[k]
 	}
-	return gaps, ok
+	if ok {
+		return gaps, true
+	}
+	if c := o.inRuns(k, hashOf(k), encodedChange.changesGaps); c.gaps != nil {
+		return *c.gaps, true
+	}
+	return nil, false
+}
+
+// inRuns returns the newest wanted change to a key in the runs, or the zero change. The caller holds
+// o.mu.
+func (o *overlay) inRuns(k terms.Key, hash uint64, wanted func(encodedChange) bool) change {
+	for _, runs := range [...][]*run{o.runs, o.flushing} {
+		for _, r := range slices.Backward(runs) {
+			if c := r.find(k, hash); c != nil && wanted(c) {
+				return c.mustDecode()
+			}
+		}
+	}
+	return change{}
 }
 
 // Put changes a record in memory. A later Commit associates the change with a Raft index.
 func (o *overlay) Put(k terms.Key, r state.Record) {
 	o.mu.Lock()
 	o.active.put(k, r)
+	o.unsaved++
 	o.mu.Unlock()
 }
 
 // PutGaps replaces a key's gaps in memory, and retains g. If the key has no record, the caller must
 // add one before the next Commit.
 func (o *overlay) PutGaps(k terms.Key, g []state.Gap) {
+	// Repeat an unflushed record. Release 0.4.0 reads only a key's last record from the journal.
+	w := o.written(k)
 	o.mu.Lock()
-	o.active.putGaps(k, g)
+	o.active.set(k, w)
+	o.active.gaps[k] = g
+	o.unsaved++
 	o.mu.Unlock()
 }
 
@@ -80,20 +136,27 @@ func (o *overlay) PutGaps(k terms.Key, g []state.Gap) {
 func (o *overlay) Delete(k terms.Key) {
 	o.mu.Lock()
 	o.active.delete(k)
+	o.unsaved++
 	o.mu.Unlock()
 }
 
-// A flush starts after flushRequests new request IDs. This bounds the size of the transaction that
-// writes them.
-const flushRequests = 256 << 10
+// Dirty is the number of unflushed changes. A key may count several times.
+func (o *overlay) Dirty() int {
+	o.mu.RLock()
+	defer o.mu.RUnlock()
+	return o.active.len() + keysOf(o.frozen) + countOf(o.runs) + countOf(o.flushing)
+}
 
-// frozenMax limits the sets of unflushed changes, because a lookup may have to search them all.
-// Reaching the limit starts a flush.
-const frozenMax = 32
+func keysOf(tables []*table) (n int) {
+	for _, t := range tables {
+		n += t.len()
+	}
+	return n
+}
 
-// flushable returns the oldest unflushed changes, up to the end of the last complete Raft entry.
-// The caller holds o.mu.
-func (o *overlay) flushable() []*generation {
+// savable returns the frozen tables up to the end of the last complete Raft entry. The caller holds
+// o.mu.
+func (o *overlay) savable() []*table {
 	for i := len(o.frozen); i > 0; i-- {
 		if o.frozen[i-1].head != nil {
 			return o.frozen[:i]
@@ -102,233 +165,85 @@ func (o *overlay) flushable() []*generation {
 	return nil
 }
 
-func (o *overlay) dirtyLocked() int {
-	n := len(o.active.records)
-	for _, g := range o.frozen {
-		n += len(g.records)
+// flushKeys returns the least number of changes that starts a flush. The caller holds o.mu.
+func (o *overlay) flushKeys() int {
+	if o.opts.FlushKeys > 0 {
+		return o.opts.FlushKeys
 	}
-	return n
+	return max(1, min(o.opts.HardKeys/4, max(flushKeysMin, o.fileKeys)))
 }
 
-// weight estimates the memory use of change sets, in keys. A changed gap list counts as one key.
-func weight(gens ...*generation) (n int) {
-	for _, g := range gens {
-		n += len(g.records) + len(g.gaps)
-	}
-	return n
-}
+// checkpointAt returns the number of writes that starts a checkpoint. The caller holds o.mu.
+func (o *overlay) checkpointAt() int { return min(checkpointWrites, (o.flushKeys()+1)/2) }
 
-// backlog returns the unflushed changes as a fraction of their limit. Writers block at 1. The limit
-// rises as the running flush progresses, which avoids one long stall. The caller holds o.mu.
+// backlog returns the changes that wait for the next flush, as a fraction of their limit. Writers block
+// at 1. The limit rises as the running flush progresses, which avoids one long stall. The caller holds
+// o.mu.
 func (o *overlay) backlog() float64 {
-	complete := len(o.flushable())
-	if complete == 0 {
+	if o.flushes == 0 {
 		return 0
 	}
-	waiting := weight(o.frozen[cmp.Or(o.flushing, complete):]...) + weight(o.active)
-	return float64(waiting) / (float64(o.opts.HardKeys) * o.share() / 2 * (1 + 3*o.progress) / 4)
+	return float64(o.waiting+o.active.len()) / (float64(o.opts.HardKeys) / 2 * (1 + 3*o.progress) / 4)
 }
 
-// share returns the fraction of the memory budget that unflushed keys may use. Cached request IDs
-// take the rest, but never more than half. The caller holds o.mu.
-func (o *overlay) share() float64 {
-	return max(0.5, 1-float64(o.requestIDs/budget.IDsPerKey)/float64(o.opts.HardKeys))
+// mustWait reports whether writers must wait for the disk. The caller holds o.mu.
+func (o *overlay) mustWait() bool {
+	checkpointIsLate := len(o.savable()) > 0 && o.active.len() >= 2*checkpointWrites
+	return checkpointIsLate || o.backlog() >= 1
 }
 
-// head holds the data that a flush writes in addition to the changed keys.
+// schedule starts a flush or a checkpoint if one is due. It must be called between two Raft entries.
+// The caller holds o.mu.
+func (o *overlay) schedule(index uint64, meta *state.Meta) {
+	flushAt := int(float64(o.flushKeys()) * (1 + o.spread))
+	if o.flushes == 0 && o.waiting+o.active.len() >= flushAt {
+		o.freezeForFlush(index, meta)
+		return
+	}
+	// Request IDs that migrate in change no key, but they have to be replayed too.
+	writes := max(o.unsaved, int(meta.Requests.End()-min(meta.Requests.End(), o.savedRequests)))
+	if len(o.savable()) == 0 && (writes >= o.checkpointAt() || len(o.frozen) >= frozenMax) {
+		o.freeze(headOf(index, meta))
+	}
+}
+
+// head holds the data that a checkpoint writes in addition to the changed keys.
 type head struct {
-	// the applied index and metadata, in the format of files.EncodeHead
-	encoded []byte
-	// requests holds the recent request IDs. It is nil if they are already on disk.
+	// encoded is the applied index and the metadata, in the format of files.EncodeHead.
+	encoded  []byte
 	requests *requestLogs
+	// flushes counts the requests to flush once this checkpoint is written.
+	flushes int
 }
 
 func headOf(index uint64, meta *state.Meta) *head {
-	return &head{files.EncodeStoredHead(index, meta), requestLogsOf(meta)}
+	return &head{encoded: files.EncodeStoredHead(index, meta), requests: requestLogsOf(meta)}
 }
 
-// freeze makes the current set of changes immutable and starts a new set. It also schedules a
-// flush, unless the argument is nil. The caller holds o.mu.
+// freeze makes the active table immutable and starts a new one. It also schedules a checkpoint, unless
+// the argument is nil. The caller holds o.mu.
 func (o *overlay) freeze(head *head) {
 	o.active.head = head
-	o.frozen = append(o.frozen, o.active)
-	o.active = newGeneration()
+	o.waiting += o.active.len()
+	o.frozen = append(slices.Clip(o.frozen), o.active)
+	o.active = newTable(min(o.active.len(), checkpointWrites) * 9 / 8) // the next one probably fills alike
 	if head != nil {
-		o.flushAt, o.requestsFrozen = flushThreshold(o.opts), head.requests.requests.End()
+		o.unsaved, o.savedRequests = 0, head.requests.requests.End()
 		notify.Ring(o.wake)
 	}
 }
 
-func flushThreshold(o Options) int { return o.FlushKeys + int(o.Spread()*float64(o.FlushKeys)) }
-
-// Dirty is the number of changed keys that are not in the file yet.
-func (o *overlay) Dirty() int {
-	o.mu.RLock()
-	defer o.mu.RUnlock()
-	return o.dirtyLocked()
+// freezeForFlush schedules a checkpoint, and then a flush of all changes. The caller holds o.mu.
+func (o *overlay) freezeForFlush(index uint64, meta *state.Meta) {
+	head := headOf(index, meta)
+	head.flushes = 1
+	o.freeze(head)
+	o.flushes++
+	o.waiting, o.spread = 0, o.opts.Spread()
 }
 
-// signal wakes all goroutines that wait for flush progress. The caller holds o.mu.
+// signal wakes all goroutines that wait for the writer. The caller holds o.mu.
 func (o *overlay) signal() {
 	close(o.progressed)
 	o.progressed = make(chan struct{})
-}
-
-func (o *overlay) panicIfFailedLocked() {
-	if o.err != nil {
-		panic(o.err)
-	}
-}
-
-// A generation is a set of unflushed changes. The newest one is modified only by the goroutine that
-// applies Raft entries, under overlay.mu. Older ones are immutable.
-type generation struct {
-	// records has an entry for every changed key. It contains no pointers, so the garbage collector
-	// does not scan it.
-	records map[terms.Key]recordChange
-	// gaps holds the changed gap lists. Few keys have one.
-	gaps map[terms.Key][]state.Gap
-	// head is the Raft index and metadata to save with these changes. It is nil if the changes may
-	// include only part of a Raft entry, in which case a flush must not end with them.
-	head *head
-
-	sorting sync.Once
-	sorted  []keyedChange
-}
-
-// keyedChange is a change together with its key, so that sorting needs no map lookups.
-type keyedChange struct {
-	key terms.Key
-	change
-}
-
-// byKey implements sort.Interface, because slices.SortFunc would copy two elements per comparison.
-type byKey []keyedChange
-
-func (s byKey) Len() int           { return len(s) }
-func (s byKey) Less(i, j int) bool { return s[i].key.Compare(s[j].key) < 0 }
-func (s byKey) Swap(i, j int)      { s[i], s[j] = s[j], s[i] }
-
-func newGeneration() *generation {
-	return &generation{records: map[terms.Key]recordChange{}, gaps: map[terms.Key][]state.Gap{}}
-}
-
-type recordChange struct {
-	record state.Record
-	kind   changeKind
-}
-
-type change struct {
-	recordChange
-	// gaps is the key's new gap list, or nil if the gaps are unchanged.
-	gaps *[]state.Gap
-}
-
-type changeKind uint8
-
-const (
-	recordUnchanged changeKind = iota
-	present
-	absent
-)
-
-func (g *generation) put(k terms.Key, r state.Record) { g.records[k] = recordChange{r, present} }
-
-func (g *generation) putGaps(k terms.Key, gaps []state.Gap) {
-	g.gaps[k] = gaps
-	if _, ok := g.records[k]; !ok {
-		g.records[k] = recordChange{}
-	}
-}
-
-func (g *generation) delete(k terms.Key) {
-	g.records[k], g.gaps[k] = recordChange{kind: absent}, nil
-}
-
-func (g *generation) with(k terms.Key, w recordChange) change {
-	c := change{recordChange: w}
-	if gaps, ok := g.gaps[k]; ok {
-		c.gaps = &gaps
-	}
-	return c
-}
-
-// inOrder sorts the changes by key and caches the result. No change may be added afterwards.
-func (g *generation) inOrder() []keyedChange {
-	g.sorting.Do(func() {
-		g.sorted = make([]keyedChange, 0, len(g.records))
-		for k, w := range g.records {
-			g.sorted = append(g.sorted, keyedChange{k, g.with(k, w)})
-		}
-		sort.Sort(byKey(g.sorted))
-	})
-	return g.sorted
-}
-
-func (c change) over(old change) change {
-	if c.kind == recordUnchanged {
-		c.recordChange = old.recordChange
-	}
-	if c.gaps == nil {
-		c.gaps = old.gaps
-	}
-	return c
-}
-
-// applyTo applies the change to a key's record, and reports whether the record exists afterwards.
-func (c *change) applyTo(kr *KeyRecord, known bool) bool {
-	if c.gaps != nil {
-		kr.Gaps = *c.gaps
-	}
-	if c.kind != recordUnchanged {
-		kr.Record, known = c.record, c.kind == present
-	}
-	return known
-}
-
-// changes is an iterator that merges several change sets in key order. Its lists hold the remaining
-// changes of each set, newest set first.
-type changes struct{ lists [][]keyedChange }
-
-// changesFrom returns an iterator that starts at the given key. The change sets must be oldest
-// first.
-func changesFrom(gens []*generation, first terms.Key) *changes {
-	c := &changes{}
-	for _, g := range slices.Backward(gens) {
-		list := g.inOrder()
-		at, _ := slices.BinarySearchFunc(list, first, func(x keyedChange, k terms.Key) int { return x.key.Compare(k) })
-		c.lists = append(c.lists, list[at:])
-	}
-	return c
-}
-
-// remaining returns the number of changes left. A key counts once per change set that contains it.
-func (c *changes) remaining() (n int) {
-	for _, l := range c.lists {
-		n += len(l)
-	}
-	return n
-}
-
-// peek returns the combined change to the lowest remaining key, or false if none remains.
-func (c *changes) peek() (first keyedChange, more bool) {
-	for _, l := range c.lists {
-		switch {
-		case len(l) == 0:
-		case !more || l[0].key.Compare(first.key) < 0:
-			first, more = l[0], true
-		case l[0].key == first.key:
-			first.change = first.over(l[0].change)
-		}
-	}
-	return first, more
-}
-
-// pop advances past the given key, which must be the lowest remaining one.
-func (c *changes) pop(first terms.Key) {
-	for i, l := range c.lists {
-		if len(l) > 0 && l[0].key == first {
-			c.lists[i] = l[1:]
-		}
-	}
 }

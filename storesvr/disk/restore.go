@@ -69,8 +69,11 @@ func (s *Store) swap(tmp string) error {
 	old, readers := s.db, s.readers
 	s.db, s.readers = db, &sync.WaitGroup{}
 	s.free.Store(free)
+	s.writer = writer{}
+	size := int64(len(free.Bits)) * 64 * int64(db.Info().PageSize)
 	s.mu.Lock()
-	s.frozen, s.active = nil, newGeneration()
+	s.active, s.frozen, s.runs, s.flushing = newTable(0), nil, nil, nil
+	s.unsaved, s.waiting, s.flushes, s.progress, s.fileKeys = 0, 0, 0, 0, int(size/fileBytesPerKey)
 	s.signal()
 	s.mu.Unlock()
 	// Close the old file in the background, once its readers are done. Waiting here could deadlock,

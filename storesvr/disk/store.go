@@ -16,17 +16,15 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/seqsvr/seqsvr/internal/budget"
-	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/state"
-	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
 // Options configures a Store. Zero fields get their defaults.
 type Options struct {
 	// FlushKeys is the minimum threshold, in changed keys, for starting a flush. The actual
-	// threshold is randomized, up to twice this value.
+	// threshold is randomized, up to twice this value. By default it grows with the file, up to a
+	// quarter of HardKeys.
 	FlushKeys int
 	// HardKeys is the number of unflushed keys at which Commit blocks until the flush catches up.
 	HardKeys int
@@ -53,8 +51,9 @@ type Store struct {
 	// readers counts the open read transactions, which must end before the database is closed.
 	readers *sync.WaitGroup
 	// free lists db's free pages after the last flush.
-	free atomic.Pointer[files.FreePages]
-	last lastBlock
+	free   atomic.Pointer[files.FreePages]
+	last   lastBlock
+	writer writer
 	// The file can grow to this size before bbolt has to remap it.
 	mapped int64
 
@@ -63,8 +62,8 @@ type Store struct {
 	wg    sync.WaitGroup
 	once  sync.Once
 
-	flushes    atomic.Uint64
-	flushNanos atomic.Int64
+	flushesEnded atomic.Uint64
+	flushNanos   atomic.Int64
 }
 
 var _ state.Keys = (*Store)(nil)
@@ -87,7 +86,7 @@ func Create(dir string) error {
 }
 
 // stateOptions makes bbolt store its freelist, so that opening need not scan every page. The extra
-// cost per write is acceptable, because flushes are rare.
+// cost per write is acceptable, because transactions are large.
 func stateOptions() *bbolt.Options {
 	o := files.BoltOptions()
 	o.NoFreelistSync = false
@@ -107,7 +106,7 @@ func initState(db *bbolt.DB) error {
 		if err != nil {
 			return err
 		}
-		return putHead(tx, nil, &changes{})
+		return errors.Join(putHead(tx, nil), new(journalSum).replace(tx))
 	})
 }
 
@@ -115,12 +114,11 @@ func putMeta(tx *bbolt.Tx, key, value []byte) error {
 	return tx.Bucket(files.BucketMeta).Put(key, files.Seal(key, slices.Clip(value)))
 }
 
-// putHead writes the applied index and metadata, and saves the remaining changes in the journal.
-func putHead(tx *bbolt.Tx, head []byte, unmerged *changes) error {
+// putHead writes the applied index and the metadata.
+func putHead(tx *bbolt.Tx, head []byte) error {
 	return errors.Join(
 		putMeta(tx, files.KeyFormat, binary.LittleEndian.AppendUint32(nil, files.StateFormat)),
-		putMeta(tx, files.KeyState, head),
-		writeJournal(tx, unmerged))
+		putMeta(tx, files.KeyState, head))
 }
 
 // Open opens dir's state.db, which must exist.
@@ -131,11 +129,6 @@ func Open(dir string, o Options) (*Store, error) {
 	if o.HardKeys <= 0 {
 		o.HardKeys = max(defaultHardKeys, 2*o.FlushKeys)
 	}
-	if o.FlushKeys <= 0 {
-		// Prefer large flushes: hashed names are scattered over the file, so a small flush rewrites
-		// almost as many pages as a large one.
-		o.FlushKeys = max(o.HardKeys/4, 1)
-	}
 	path := filepath.Join(dir, files.StateFile)
 	if err := checkStateFile(path); err != nil {
 		return nil, err
@@ -145,27 +138,34 @@ func Open(dir string, o Options) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{
-		overlay: overlay{opts: o, flushAt: flushThreshold(o), active: newGeneration(), progressed: make(chan struct{}), wake: make(chan struct{}, 1)},
+		overlay: overlay{opts: o, spread: o.Spread(), active: newTable(0), progressed: make(chan struct{}), wake: make(chan struct{}, 1)},
 		path:    path,
 		db:      db,
 		readers: &sync.WaitGroup{},
 		mapped:  files.BoltMmapBytes,
 	}
 	err = files.Guard(path, "read", func() error {
-		return db.View(func(tx *bbolt.Tx) (err error) {
-			s.frozen, err = readJournal(path, files.NewTx(tx, free))
-			return err
-		})
+		return db.View(func(tx *bbolt.Tx) error { return s.loadJournal(files.NewTx(tx, free)) })
 	})
 	if err != nil {
 		_ = db.Close()
 		return nil, files.BoltError(path, "read", err)
 	}
-	notify.Ring(s.wake) // resume an interrupted flush
 	s.open, s.close = context.WithCancel(context.Background())
 	s.free.Store(free)
-	s.wg.Go(s.flusher)
+	s.wg.Go(s.write)
 	return s, nil
+}
+
+// loadJournal reads the unflushed changes. An interrupted flush starts again when it is due.
+func (s *Store) loadJournal(tx *files.Tx) error {
+	j, err := readJournal(s.path, tx)
+	if err != nil {
+		return err
+	}
+	s.writer.journal, s.runs, s.waiting = j.sum, j.runs, j.changes
+	s.fileKeys = usedBytes(tx, j.sum) / fileBytesPerKey
+	return nil
 }
 
 // openState opens a state file that has already been verified.
@@ -255,167 +255,48 @@ func (s *Store) Load() (applied uint64, meta *state.Meta, err error) {
 	return applied, meta, err
 }
 
-// lastBlock caches the most recently read block of keys, because adjacent keys are often looked up
-// together. Readers hold its mutex while they read the file. Between two commits, the flusher locks
-// the mutex to wait for those readers.
-type lastBlock struct {
-	sync.Mutex
-	known bool
-	id    blockID
-	// block is a copy, so it stays valid after the read transaction ends.
-	block     []byte
-	start, at blockReader
-	key       terms.Key
-	// The transaction and its record reader stay open between lookups, because opening a
-	// transaction costs as much as a lookup.
-	tx      *files.Tx
-	records *files.Chain
-	// closeAfterRead makes each lookup close its read transaction. Otherwise, the idle transaction
-	// would block a flush that has to grow the file's memory mapping.
-	closeAfterRead bool
-}
-
-// invalidate drops the cached block and transaction, so that the next lookup reads the latest
-// commit.
-func (l *lastBlock) invalidate(closes bool) {
-	l.Lock()
-	defer l.Unlock()
-	l.known, l.closeAfterRead = false, closes
-	l.end()
-}
-
-func (l *lastBlock) end() {
-	if l.tx != nil {
-		_ = l.tx.Rollback()
-		l.tx, l.records = nil, nil
-	}
-}
-
-// read calls f in a read transaction. The caller must hold both s.dbMu and the mutex of s.last.
-func (s *Store) read(f func(*files.Tx) error) error {
-	l := &s.last
-	err := files.Guard(s.path, "read", func() (err error) {
-		if l.tx == nil {
-			if l.tx, err = s.begin(); err != nil {
-				return err
-			}
-		}
-		return f(l.tx)
-	})
-	if err != nil || l.closeAfterRead {
-		l.end()
-	}
-	return files.BoltError(s.path, "read", err)
-}
-
-// begin opens a read transaction. The caller must hold s.dbMu, and either s.mu or s.last. This
-// keeps a flush from committing twice during the call, which would overwrite the header being read.
-func (s *Store) begin() (*files.Tx, error) {
-	free := s.free.Load()
-	tx, err := s.db.Begin(false)
-	if err != nil {
-		return nil, err
-	}
-	switch {
-	case tx.ID() < free.Tx: // bbolt falls back to the older header if the newer one is damaged
-		err = files.ErrHeader(s.path)
-	case tx.ID() > free.Tx: // the cached list of free pages predates the latest commit
-		free, err = files.ReadFreePages(s.path, tx)
-	}
-	if err != nil {
-		_ = tx.Rollback()
-		return nil, err
-	}
-	return files.NewTx(tx, free), nil
-}
-
-func (s *Store) lookup(k terms.Key) (kr KeyRecord, known bool) {
-	s.dbMu.RLock()
-	defer s.dbMu.RUnlock()
-	l := &s.last
-	l.Lock()
-	defer l.Unlock()
-	if id := blockOf(k); !l.known || l.id != id {
-		err := s.read(func(tx *files.Tx) error {
-			if l.records == nil {
-				l.records = files.ReadChain(tx)
-			}
-			err := l.records.SeekFloor(id.key())
-			l.known, l.id, l.start = err == nil, id, openBlock(&l.records.At, k.Space)
-			l.block = append(l.block[:0], l.start.rest...)
-			l.start.rest = l.block
-			return s.corrupt(k, err)
-		})
-		s.must(err)
-		l.at = l.start
-	} else if k.Compare(l.key) < 0 {
-		l.at = l.start
-	}
-	l.key = k
-	kept, err := l.at.find(k)
-	if kept != nil {
-		kr.Record, kr.Gaps, err = codec.DecodeRecord(kept)
-	}
-	s.must(s.corrupt(k, err))
-	return kr, kept != nil
-}
-
-func (s *Store) corrupt(k terms.Key, err error) error {
-	if err == nil {
-		return nil
-	}
-	return &files.CorruptError{Path: s.path, What: "record of key " + k.String(), Err: err}
-}
-
-// Get returns a key's record and whether it exists.
-func (s *Store) Get(k terms.Key) (state.Record, bool) {
-	if w := s.written(k); w.kind != recordUnchanged {
-		return w.record, w.kind == present
-	}
-	kr, known := s.lookup(k)
-	return kr.Record, known
-}
-
-// Gaps returns a key's recorded gaps. The caller must not modify the slice.
-func (s *Store) Gaps(k terms.Key) []state.Gap {
-	if gaps, ok := s.writtenGaps(k); ok {
-		return gaps
-	}
-	kr, _ := s.lookup(k)
-	return kr.Gaps
-}
-
-// Commit records that all Raft entries up to index have been applied. It starts a flush once enough
-// keys have changed, and blocks while too many changes are unflushed.
+// Commit records that all Raft entries up to index have been applied. It starts a checkpoint or a
+// flush if one is due, and blocks while too many changes are unflushed.
 func (s *Store) Commit(index uint64, meta *state.Meta) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.panicIfFailedLocked()
-	s.requestIDs = meta.Requests.Len()
-	for s.backlog() >= 1 {
-		moved := s.progressed
-		s.mu.Unlock()
-		<-moved
-		s.mu.Lock()
-		s.panicIfFailedLocked()
+	if err := s.await(context.Background(), func() bool { return !s.mustWait() }); err != nil {
+		panic(err)
 	}
-	if len(s.flushable()) == 0 && (weight(s.frozen...)+weight(s.active) >= int(float64(s.flushAt)*s.share()) || len(s.frozen) >= frozenMax || meta.Requests.End() >= s.requestsFrozen+flushRequests) {
-		s.freeze(headOf(index, meta))
-	}
+	s.schedule(index, meta)
 }
 
-// Flush writes everything up to index to the file and waits for it.
-func (s *Store) Flush(ctx context.Context, index uint64, meta *state.Meta) error {
+// Checkpoint saves everything up to index in the file, so that a restart replays nothing, and waits
+// for it. It is much quicker than Flush.
+func (s *Store) Checkpoint(ctx context.Context, index uint64, meta *state.Meta) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.err != nil {
 		return s.err
 	}
 	s.freeze(headOf(index, meta))
-	last := s.frozen[len(s.frozen)-1]
+	return s.await(ctx, func() bool { return len(s.savable()) == 0 })
+}
+
+// Flush merges everything up to index into the file's blocks, and waits for it.
+func (s *Store) Flush(ctx context.Context, index uint64, meta *state.Meta) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.err != nil {
+		return s.err
+	}
+	s.freezeForFlush(index, meta)
 	s.awaited++
 	defer func() { s.awaited-- }()
-	for slices.Contains(s.frozen, last) {
+	return s.await(ctx, func() bool { return s.flushes == 0 })
+}
+
+// await waits until done returns true, or the store fails. The caller holds s.mu, and so does done.
+func (s *Store) await(ctx context.Context, done func() bool) error {
+	for s.err == nil && !done() {
+		if ctx.Err() != nil {
+			return fmt.Errorf("flush %s: %w", s.path, ctx.Err())
+		}
 		moved := s.progressed
 		s.mu.Unlock()
 		select {
@@ -423,18 +304,12 @@ func (s *Store) Flush(ctx context.Context, index uint64, meta *state.Meta) error
 		case <-ctx.Done():
 		}
 		s.mu.Lock()
-		if s.err != nil {
-			return s.err
-		}
-		if ctx.Err() != nil {
-			return fmt.Errorf("flush %s: %w", s.path, ctx.Err())
-		}
 	}
-	return nil
+	return s.err
 }
 
-// Close stops the flusher and closes the file. Unflushed changes are dropped, and are recovered
-// from the Raft log at the next start.
+// Close stops the writer and closes the file. The changes since the last checkpoint are dropped, and
+// are recovered from the Raft log at the next start.
 func (s *Store) Close() error {
 	var err error
 	s.once.Do(func() {
@@ -460,7 +335,7 @@ func (s *Store) Close() error {
 
 // Flushes returns the number of completed flushes and their total duration.
 func (s *Store) Flushes() (n uint64, took time.Duration) {
-	return s.flushes.Load(), time.Duration(s.flushNanos.Load())
+	return s.flushesEnded.Load(), time.Duration(s.flushNanos.Load())
 }
 
 // fail records the first failure and wakes all waiting goroutines.

@@ -503,17 +503,14 @@ func TestFlushThresholdIsRandomized(t *testing.T) {
 		meta := &state.Meta{}
 		for i := range 250 {
 			s.Put(terms.Key{Space: 1, Hi: uint64(i)}, state.Record{Floor: 1, Bound: 1})
-			s.mu.Lock()
-			before := len(s.active.records)
-			s.mu.Unlock()
 			s.Commit(uint64(i+1), meta)
 			s.mu.Lock()
-			frozen := len(s.active.records) == 0
+			scheduled := s.waiting+s.active.len() == 0
 			s.mu.Unlock()
-			if frozen != (before == c.at) {
-				t.Fatalf("drawn %v: frozen %v with %d dirty keys", c.draw, frozen, before)
+			if scheduled != (i+1 == c.at) {
+				t.Fatalf("drawn %v: flush scheduled %v with %d dirty keys", c.draw, scheduled, i+1)
 			}
-			if frozen {
+			if scheduled {
 				break
 			}
 		}

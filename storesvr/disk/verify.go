@@ -100,10 +100,11 @@ func verifyState(path string, tx *files.Tx, rep *Report) error {
 		st.Meta = *meta
 	}
 	h := sha256.New()
-	m := readView{path: path, tx: tx}
-	if m.gens, err = readJournal(path, tx); err != nil {
+	unflushed, err := readJournal(path, tx)
+	if err != nil {
 		return err
 	}
+	m := readView{path: path, tx: tx, runs: unflushed.runs}
 	records, err := m.from(terms.Key{})
 	for err == nil {
 		var kr KeyRecord

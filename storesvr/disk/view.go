@@ -15,13 +15,15 @@ import (
 // readView is a point-in-time view of the state: a read transaction on the file, and the changes
 // that were in memory. Reading it does not block writes. It must be closed.
 type readView struct {
-	path    string
-	tx      *files.Tx
-	gens    []*generation
+	path string
+	tx   *files.Tx
+	// runs and then tables hold the unflushed changes, oldest first.
+	runs    []*run
+	tables  []*table
 	readers *sync.WaitGroup
 }
 
-// openView returns a point-in-time view of the state. A non-nil argument also schedules a flush.
+// openView returns a point-in-time view of the state. A non-nil argument also schedules a checkpoint.
 func (s *Store) openView(head *head) (m readView, err error) {
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
@@ -30,12 +32,12 @@ func (s *Store) openView(head *head) (m readView, err error) {
 	if s.err != nil {
 		return m, s.err
 	}
-	if head != nil || len(s.active.records) > 0 {
+	if head != nil || s.active.len() > 0 {
 		s.freeze(head)
 	}
-	// Holding s.mu keeps the file and the in-memory changes consistent, because the flusher needs
+	// Holding s.mu keeps the file and the in-memory changes consistent, because the writer needs
 	// that lock to drop changes that it has written.
-	m.path, m.gens = s.path, slices.Clone(s.frozen)
+	m.path, m.runs, m.tables = s.path, slices.Concat(s.flushing, s.runs), s.frozen
 	if m.tx, err = s.begin(); err == nil {
 		m.readers = s.readers
 		m.readers.Add(1)
@@ -63,7 +65,11 @@ type cursor struct {
 
 // from returns a cursor positioned at the first record at or after the given key.
 func (m *readView) from(first terms.Key) (*cursor, error) {
-	c := &cursor{path: m.path, changes: changesFrom(m.gens, first), blocks: files.ReadChain(m.tx)}
+	runs := slices.Clip(m.runs)
+	for _, t := range m.tables {
+		runs = append(runs, t.inOrder())
+	}
+	c := &cursor{path: m.path, changes: changesFrom(runs, first), blocks: files.ReadChain(m.tx)}
 	err := c.blocks.SeekFloor(blockOf(first).key())
 	if err == nil && bytes.Equal(c.blocks.At.Key, files.ChainStart) {
 		err = c.blocks.Next()
@@ -97,20 +103,20 @@ func (c *cursor) next() (kr KeyRecord, more bool, err error) {
 		if err := c.fill(); err != nil {
 			return kr, false, corruptRecords(c.path, err)
 		}
-		change, changed := c.changes.peek()
-		inFile := len(c.records) > 0
+		changed, inFile := c.changes.more(), len(c.records) > 0
 		if !changed && !inFile {
 			return kr, false, nil
 		}
-		if inFile && (!changed || c.records[0].Key.Compare(change.key) <= 0) {
+		if inFile && (!changed || c.records[0].Key.Compare(c.changes.key) <= 0) {
 			kr, c.records = c.records[0], c.records[1:]
 		} else {
-			kr, inFile = KeyRecord{Key: change.key}, false
+			kr, inFile = KeyRecord{Key: c.changes.key}, false
 		}
-		if !changed || kr.Key != change.key {
+		if !changed || kr.Key != c.changes.key {
 			return kr, true, nil
 		}
-		c.changes.pop(kr.Key)
+		change := c.changes.current()
+		c.changes.advance()
 		if change.applyTo(&kr, inFile) {
 			return kr, true, nil
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"runtime/debug"
 	"slices"
 	"sync"
@@ -55,6 +56,12 @@ type fsm struct {
 	st       *state.State
 	restores uint64
 	err      error
+}
+
+// fileBackend has the methods that only a backend on a disk needs; see disk.Store.
+type fileBackend interface {
+	ReadAhead(iter.Seq[terms.Key])
+	Checkpoint(ctx context.Context, index uint64, meta *state.Meta) error
 }
 
 var _ raft.BatchingFSM = (*fsm)(nil)
@@ -163,6 +170,9 @@ func (f *fsm) apply(l *raft.Log) (rep state.Reply, visible bool, err error) {
 		}
 	}
 	f.appendedAt = l.AppendedAt
+	if store, ok := f.keys.(fileBackend); ok {
+		store.ReadAhead(keysOf(c))
+	}
 	if rep, err = f.change(l.Index, c); err != nil {
 		return rep, false, err
 	}
@@ -202,6 +212,28 @@ func metaMayChange(c state.Command) bool {
 		return slices.ContainsFunc(c.Batches, releases)
 	}
 	return true
+}
+
+// keysOf lists the keys of the commands that look up many scattered ones.
+func keysOf(c state.Command) iter.Seq[terms.Key] {
+	return func(yield func(terms.Key) bool) {
+		var batches []state.Batch
+		switch c := c.(type) {
+		case state.Batch:
+			batches = []state.Batch{c}
+		case state.Round:
+			batches = c.Batches
+		case state.Settle:
+			slices.Values(c.Keys)(yield)
+		}
+		for _, b := range batches {
+			for i := range b.Ops {
+				if !yield(b.Ops[i].Key) {
+					return
+				}
+			}
+		}
+	}
 }
 
 func releases(b state.Batch) bool {
@@ -248,7 +280,7 @@ func (s *fsmSnapshot) outdated() error {
 }
 
 func (s *fsmSnapshot) Persist(sink raft.SnapshotSink) error {
-	sum, err := snapshots.Write(stoppable{sink, s.fsm.leaving}, s.view)
+	sum, err := snapshots.Write(&pacedWriter{Writer: stoppable{sink, s.fsm.leaving}, fsm: s.fsm, since: time.Now()}, s.view)
 	if err == nil {
 		err = s.outdated()
 	}
@@ -260,7 +292,7 @@ func (s *fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 	}
 	s.fsm.taken.Add(1)
 	if s.fsm.persisted != nil {
-		s.fsm.persisted(sum.Records)
+		s.fsm.persisted(sum.Records + uint64(sum.Meta.Requests.Len()+sum.Meta.Generated.Len()))
 	}
 	s.fsm.log.Info("snapshot taken", zap.Uint64("applied", sum.Applied), zap.Uint64("keys", sum.Records), zap.Uint64("bytes", sum.Bytes))
 	return nil
@@ -393,6 +425,9 @@ func (f *fsm) flush(ctx context.Context) error {
 	defer f.mu.Unlock()
 	if f.err != nil {
 		return f.err
+	}
+	if store, ok := f.keys.(fileBackend); ok {
+		return store.Checkpoint(ctx, f.st.Applied, &f.st.Meta)
 	}
 	return f.keys.Flush(ctx, f.st.Applied, &f.st.Meta)
 }

@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"io"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -12,8 +13,8 @@ const (
 	// applied. Without it, Raft would queue up to 128 requests of MaxAppendEntries entries each.
 	applyQueueBytes = 8 << 20
 	applyQueuePoll  = 2 * time.Millisecond
-	// snapshotKeysPerEntry makes snapshots rarer as the state grows. With N keys, snapshots are at
-	// least N/snapshotKeysPerEntry log entries apart.
+	// snapshotKeysPerEntry makes snapshots rarer as the state grows. With N keys and request IDs,
+	// snapshots are at least N/snapshotKeysPerEntry log entries apart.
 	snapshotKeysPerEntry = 256
 )
 
@@ -52,4 +53,27 @@ func (g *Group) spaceSnapshots(keys uint64) {
 	if err := g.raft.ReloadConfig(c); err != nil {
 		g.log.Warn("snapshot threshold not changed", zap.Error(err))
 	}
+}
+
+// snapshotBurst is how long a snapshot is written without a pause.
+const snapshotBurst = 2 * time.Millisecond
+
+// pacedWriter leaves the processor and the disk to commits for half of the time, while there are any.
+type pacedWriter struct {
+	io.Writer
+	fsm *fsm
+	// since is the end of the last pause, and applied the applied index at its start.
+	since   time.Time
+	applied uint64
+}
+
+func (w *pacedWriter) Write(p []byte) (int, error) {
+	if worked := time.Since(w.since); worked > snapshotBurst {
+		if applied := w.fsm.appliedIndex(); applied != w.applied {
+			w.applied = applied
+			time.Sleep(min(worked, 10*snapshotBurst))
+		}
+		w.since = time.Now()
+	}
+	return w.Writer.Write(p)
 }

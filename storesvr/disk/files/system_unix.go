@@ -32,3 +32,6 @@ func Free(dir string) (uint64, error) {
 	}
 	return s.Bavail * uint64(s.Bsize), nil
 }
+
+// willNeed starts to read mapped pages from the disk, without waiting for them.
+func willNeed(pages []byte) { _ = unix.Madvise(pages, unix.MADV_WILLNEED) }

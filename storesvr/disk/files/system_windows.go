@@ -35,3 +35,5 @@ func Free(dir string) (free uint64, err error) {
 	}
 	return free, nil
 }
+
+func willNeed([]byte) {}

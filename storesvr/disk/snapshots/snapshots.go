@@ -122,8 +122,24 @@ type sealingSink struct {
 
 func (s *sealingSink) Write(b []byte) (int, error) {
 	n, err := s.SnapshotSink.Write(b)
+	before := s.meta.Size
 	s.meta.Size += int64(n)
+	if err == nil && before/syncBytes != s.meta.Size/syncBytes {
+		err = s.sync()
+	}
 	return n, err
+}
+
+// syncBytes is how often a snapshot is synced while it is written. One sync at the end would hold up
+// the Raft log's for as long as the disk needs for the whole snapshot.
+const syncBytes = 2 << 20
+
+func (s *sealingSink) sync() error {
+	f, err := os.OpenFile(filepath.Join(s.dir, s.ID()+HalfSnapshot, snapshotState), os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
 }
 
 func (s *sealingSink) Close() error {
