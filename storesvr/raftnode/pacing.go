@@ -71,7 +71,7 @@ func (w *pacedWriter) Write(p []byte) (int, error) {
 	if worked := time.Since(w.since); worked > snapshotBurst {
 		if applied := w.fsm.appliedIndex(); applied != w.applied {
 			w.applied = applied
-			time.Sleep(min(worked, 10*snapshotBurst))
+			<-time.After(min(worked, 10*snapshotBurst))
 		}
 		w.since = time.Now()
 	}

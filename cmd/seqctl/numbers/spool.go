@@ -113,7 +113,7 @@ func (r *chunkReader) next() error {
 	le, head := binary.LittleEndian, r.buffer
 	r.at = spooled{Space: terms.SpaceID(le.Uint16(head)), Position: terms.Position(le.Uint64(head[2:])), Number: int64(le.Uint64(head[10:]))}
 	if err := r.read(int(le.Uint32(head[18:]))); err != nil {
-		return fmt.Errorf("the temporary file is cut short: %v", err) //nolint:errorlint // io.EOF would end the chunk
+		return errors.New("the temporary file cannot be read: " + err.Error()) // not io.EOF, which ends the chunk
 	}
 	r.at.Key = string(r.buffer)
 	return nil
