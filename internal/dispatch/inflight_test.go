@@ -180,10 +180,10 @@ func TestUnreadReplyCountsAsKeysInFlight(t *testing.T) {
 	})
 }
 
-func TestForwardedWatchesGetAShareOfTheWatchedKeys(t *testing.T) {
+func TestForwardedWatchesAreLimitedByMaxWatchedKeys(t *testing.T) {
 	withRoomFor(t, 1000, func(ctx context.Context, p *Pipeline) {
 		const keys = 40_000
-		p.cfg.Remote, p.cfg.MaxWatchedKeys = quietRemote{}, 2*keys*forwardedWatchCost
+		p.cfg.Remote, p.cfg.MaxWatchedKeys = quietRemote{}, 2*keys
 		ended := make(chan error, 3)
 		for running := range 3 {
 			go func() {

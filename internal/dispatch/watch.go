@@ -14,10 +14,8 @@ import (
 )
 
 const (
-	// A key of a forwarded watch takes about forwardedWatchCost times the memory of one that the
-	// owner watches. forwardedWatchMin leaves room for the longest key list of an HTTP request.
-	forwardedWatchCost = 4
-	forwardedWatchMin  = 1 << 16
+	// forwardedWatchMin leaves room for the longest key list of an HTTP request.
+	forwardedWatchMin = 1 << 16
 
 	watchHeartbeat   = time.Second
 	watchIntervalMax = 10 * time.Second
@@ -125,7 +123,7 @@ func serveStream[M any](r *Request, send func(M) error, serve func(stream[M]) er
 func (r *Request) watchForwarded(opts WatchOptions, s stream[*seqpb.KeyValues]) error {
 	n := int64(len(r.Items))
 	defer r.p.watched.Add(-n)
-	limit := max(r.p.cfg.MaxWatchedKeys/forwardedWatchCost, forwardedWatchMin, r.p.cfg.MaxKeys)
+	limit := max(r.p.cfg.MaxWatchedKeys, forwardedWatchMin, r.p.cfg.MaxKeys)
 	if r.p.watched.Add(n) > int64(limit) {
 		return status.Refusef(seqpb.Code_CODE_BUSY, "this node watches at most %d keys for HTTP and gRPC clients: watch fewer, use another node, or raise max_watched_keys", limit)
 	}

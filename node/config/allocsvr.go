@@ -79,7 +79,7 @@ func (c *AllocSvr) Declare(fs *pflag.FlagSet) {
 	fs.IntVar(&c.MaxBatchKeys, "max-batch-keys", allocsvr.DefaultMaxBatchKeys, "maximum keys in one request; HTTP limits the size of the body instead")
 	fs.IntVar(&c.MaxInFlight, "max-in-flight", allocsvr.DefaultMaxInFlight, "maximum waiting requests; a request with many keys counts as several")
 	fs.IntVar(&c.MaxKeysInFlight, "max-keys-in-flight", dispatch.DefaultMaxKeysInFlight, "keys of large or waiting requests at which more are refused as busy")
-	fs.IntVar(&c.MaxWatchedKeys, "max-watched-keys", allocsvr.DefaultMaxWatchedKeys, "maximum watched keys across all subscriptions; HTTP and gRPC clients may watch a quarter as many")
+	fs.IntVar(&c.MaxWatchedKeys, "max-watched-keys", allocsvr.DefaultMaxWatchedKeys, "maximum watched keys across all subscriptions")
 	fs.DurationVar(&c.StopLinger, "stop-linger", allocsvr.DefaultStopLinger, "how long a stopping node keeps redirecting callers")
 	fs.DurationVar(&c.StopTimeout, "stop-timeout", allocsvr.DefaultStopTimeout, "time limit for releasing all sections at shutdown")
 	declareMaxMessageBytes(fs, &c.MaxMessageBytes)
