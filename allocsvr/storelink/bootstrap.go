@@ -109,8 +109,10 @@ func (m *machine) handleBootstrapIDs(now time.Duration, f bootstrapIDs) []action
 	own, contested := nameOf(m.id.ClusterID, m.id.Founding), m.contested
 	m.contested = nil
 	m.dropSuperseded(f)
-	if status.Recovered(own) {
-		contested = nil // stores that missed the recovery reject this node, which needs no remedy here
+	// A rejection needs no remedy if it came from a store that missed a recovery, or from a recovered
+	// one. Without replies that cannot be told, and the next rejection starts another poll.
+	if status.Recovered(own) || len(f) == 0 {
+		contested = nil
 	}
 	switch one := len(f) == 1; {
 	case m.phase == finished:

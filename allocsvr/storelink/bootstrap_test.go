@@ -68,6 +68,14 @@ func TestNodeNeverReturnsToStoresThatMissedARecovery(t *testing.T) {
 		p.expect(p.opened(), "hello 0/0")
 		p.expect(p.welcome(8, 1), "disconnect, connect s3") // from a store with the old ID
 	})
+	t.Run("the recovered store rejects its old session, and misses a poll", func(t *testing.T) {
+		p := newHarness(t, Identity{ClusterID: "id", Founding: "one", Session: 7, Incarnation: 3})
+		p.expect(p.handleBootstrapIDs("", "", ""), "connect s1")
+		p.expect(p.opened(), "hello 7/3")
+		p.expect(p.refuse(seqpb.RefusalCode_REFUSAL_WRONG_FOUNDING, ""), "disconnect, connect s2, doubtful")
+		p.expect(p.handleBootstrapIDs("", "", ""), "")
+		p.expect(p.handleBootstrapIDs(recovered, "", ""), "lost, disconnect, connect s3")
+	})
 	t.Run("it learns of the recovery from its arena", func(t *testing.T) {
 		p := newHarness(t, Identity{ClusterID: "id", Founding: recovered, Session: 7, Incarnation: 3})
 		p.expect(p.handleBootstrapIDs("one", "one", ""), "connect s1")

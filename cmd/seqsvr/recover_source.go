@@ -55,7 +55,7 @@ func (r *recovery) chooseSource(out io.Writer) (*source, error) {
 		}
 		fmt.Fprintf(out, "using %s, which is newer than %s\n", chosen.path, cmp.Or(r.backup, "the data in "+r.Store.Data))
 	}
-	return chosen, checkOtherBootstraps(chosen, scheduled)
+	return chosen, checkOtherBootstraps(out, chosen, scheduled)
 }
 
 // requestedSource returns the source that the command line asks for.
@@ -123,14 +123,21 @@ func (r *recovery) listBackupDir(out io.Writer) (found []*source, err error) {
 
 // checkOtherBootstraps fails if a later backup is from an unrelated bootstrap of the Set, as after
 // seqctl restore into a new cluster. Only an operator can tell which of the two is in use.
-func checkOtherBootstraps(chosen *source, scheduled []*source) error {
+func checkOtherBootstraps(out io.Writer, chosen *source, scheduled []*source) error {
+	var other *source
 	for _, s := range scheduled {
 		if s.progress.Related(chosen.progress) || s.verify() != nil {
 			continue
 		}
+		other = s
 		if s.newerThan(chosen) {
-			return fmt.Errorf("%s is newer, and from another bootstrap of this Set: pass it with --backup or, if that bootstrap was a mistake, move it out of backup_dir", s.path)
+			return fmt.Errorf("%s is newer, but from another bootstrap (cluster ID %s, not %s): if it belongs to another cluster or a mistaken bootstrap, "+
+				"move it out of backup_dir; pass it with --backup only if that bootstrap has served this Set's keys since", s.path, s.genesis.ClusterID, chosen.genesis.ClusterID)
 		}
+	}
+	if other != nil {
+		fmt.Fprintf(out, "warning: %s is from another bootstrap (cluster ID %s, not %s), and its counters are not used: they repeat unless they were restored into this one\n",
+			other.path, other.genesis.ClusterID, chosen.genesis.ClusterID)
 	}
 	return nil
 }

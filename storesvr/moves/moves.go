@@ -119,6 +119,8 @@ type driver struct {
 	svc *Service
 	ctx context.Context
 	log *zap.Logger
+	// closedNoted is set once the audit log has been told of a Set with stale ranges.
+	closedNoted bool
 }
 
 // AwaitDirectory requests the cluster's settings from the directory, and retries until it gets a

@@ -50,6 +50,7 @@ func (d *driver) checkRanges(q *seqpb.DirectoryRequest, p sets.Published) error 
 	if _, err := d.svc.commandSet(d.ctx, d.svc.Home(), state.Close{Reason: reason}); err != nil {
 		return fmt.Errorf("stop the directory Set, because %s: it could not be closed: %w", reason, err)
 	}
+	d.noteClosed(d.svc.Home(), reason)
 	return fmt.Errorf("the directory Set is closed, because %s", reason)
 }
 
@@ -59,8 +60,19 @@ func (d *driver) closeSelf(reason string) error {
 		return err
 	}
 	d.log.Error("the set is closed", zap.String("reason", reason))
-	_, err := d.svc.group.Propose(d.ctx, state.Close{Reason: reason})
-	return err
+	if _, err := d.svc.group.Propose(d.ctx, state.Close{Reason: reason}); err != nil {
+		return err
+	}
+	d.noteClosed(d.svc.cfg.Set, reason)
+	return nil
+}
+
+// noteClosed adds an entry to the audit log, once per term.
+func (d *driver) noteClosed(set, reason string) {
+	if !d.closedNoted {
+		d.closedNoted = true
+		d.svc.cfg.Events.Note(state.Event{Kind: "set closed", About: set, Detail: reason, Failed: true})
+	}
 }
 
 // disputed describes the keys that this Set owns although the map p does not say so, or returns "" if

@@ -92,6 +92,7 @@ func TestRecoveredDirectoryDoesNotTakeBackTheKeysOfAnUnknownSet(t *testing.T) {
 		recoverFirst()
 		n.expectClosed(1)
 		n.fails(ctlAt(1)+"status --check", "which Set s2 owns")
+		n.eventually(ctlAt(1) + "audit | grep 'set closed'")
 		n.fails(ctlAt(1)+"reopen --margin 1 --yes", "stays closed")
 		last := n.expectAbove(90_000_000, 2)
 
