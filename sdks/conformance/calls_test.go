@@ -75,11 +75,12 @@ func (s session) manyKeys() (keys []string) {
 	return keys
 }
 
+// A first call may be replayed too, if the SDK retried a slow attempt, so only its numbers are checked.
 func testAlloc(s session) {
 	key := s.key(`会话 "first":1, a&b+c\ 😀`)
 	s.want("current", fields{"key": key}, `"0"`)
-	s.want("alloc", fields{"key": key}, `{"first":"1","count":1,"prev":"0","replayed":false,"gap":null}`)
-	s.want("alloc", fields{"key": key, "count": 3, "request_id": "m"}, `{"first":"2","count":3,"prev":"1","replayed":false}`)
+	s.want("alloc", fields{"key": key}, `{"first":"1","count":1,"prev":"0","gap":null}`)
+	s.want("alloc", fields{"key": key, "count": 3, "request_id": "m"}, `{"first":"2","count":3,"prev":"1"}`)
 	s.want("alloc", fields{"key": key, "count": 3, "request_id": "m"}, `{"first":"2","count":3,"replayed":true}`)
 	s.refused(s.call("alloc", fields{"key": key, "count": 2, "request_id": "m"}), "invalid_argument", "")
 	s.want("diff", fields{"key": key, "last": "1"}, `{"current":"4","missing":"3","in_gaps":"0","ahead":"0"}`)
@@ -140,7 +141,7 @@ func testManyKeys(s session) {
 	const invalid = `{"error":{"kind":"invalid_argument","may_have_allocated":false}}`
 	s.want("alloc_many", fields{"keys": []string{a, "", b, tooLong}, "request_id": "m"}, `[{"ok":{"first":"1"}},`+invalid+`,{"ok":{"first":"1"}},`+invalid+`]`)
 	s.want("alloc_many", fields{"keys": []string{b}, "request_id": "m"}, `[{"ok":{"replayed":true}}]`)
-	s.want("alloc_many", fields{"keys": []string{a, a}}, `[{"ok":{"replayed":false}},{"ok":{"replayed":false}}]`)
+	s.want("alloc_many", fields{"keys": []string{a, a}}, `[{"ok":{"count":1}},{"ok":{"count":1}}]`)
 	s.want("current_many", fields{"keys": []string{a, tooLong, b}}, `[{"ok":"3"},`+invalid+`,{"ok":"1"}]`)
 	s.want("current_many", fields{"keys": []string{}}, `[]`)
 	keys := s.manyKeys()
