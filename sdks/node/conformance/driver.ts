@@ -111,7 +111,8 @@ async function run(c: Command): Promise<unknown> {
   const client = () => lookUp(clients, c.client);
   const space = () => client().space(c.space);
   const signal = c.cancel_after_ms === undefined ? undefined : AbortSignal.timeout(c.cancel_after_ms);
-  const options = { timeout: c.timeout_ms, signal, count: c.count, requestId: c.request_id, ifNone: c.if_none };
+  const options = { timeout: c.timeout_ms, signal };
+  const allocOptions = { ...options, count: c.count, requestId: c.request_id };
   switch (c.op) {
     case "open": {
       const onCall = () => hookCalls.set(c.client, (hookCalls.get(c.client) ?? 0) + 1);
@@ -128,9 +129,9 @@ async function run(c: Command): Promise<unknown> {
     case "calls":
       return hookCalls.get(c.client) ?? 0;
     case "alloc":
-      return allocation(await space().alloc(c.key, options));
+      return allocation(await space().alloc(c.key, allocOptions));
     case "alloc_many":
-      return (await space().allocMany(c.keys, options)).map((r) =>
+      return (await space().allocMany(c.keys, allocOptions)).map((r) =>
         r instanceof SeqsvrError ? failure(r) : { ok: allocation(r) },
       );
     case "current":
@@ -146,9 +147,9 @@ async function run(c: Command): Promise<unknown> {
     case "gaps":
       return (await space().gaps(c.key, options)).map(range);
     case "advance":
-      return space().advance(c.key, BigInt(c.to), options);
+      return space().advance(c.key, BigInt(c.to), { ...options, ifNone: c.if_none });
     case "new_ids":
-      return client().newIds(c.kind, options);
+      return client().newIds(c.kind, { ...options, count: c.count });
     case "parse_id":
       return client().parseId(c.kind, c.value, options);
     case "watch":

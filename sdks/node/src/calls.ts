@@ -1,9 +1,20 @@
 import { type Arguments, type Backend, Entry } from "./backend.js";
-import { checkDuration } from "./check.js";
+import { checkDuration, checkOptions } from "./check.js";
 import { SeqsvrError, UnavailableError } from "./errors.js";
 import type { CallEvent, CallOptions, ClientOptions, Operation } from "./types.js";
 
 type Stop = (kind: string, message: string, cause?: unknown) => void;
+
+const common = ["timeout", "signal"];
+const optionNames: Record<Operation, readonly string[]> = {
+  alloc: ["count", "requestId", ...common],
+  current: common,
+  diff: common,
+  gaps: common,
+  advance: ["ifNone", ...common],
+  new_ids: ["count", "name", "space", "time", "conversation", "above", ...common],
+  parse_id: common,
+};
 
 /** Runs a client's calls. A deadline or a signal ends its own call, and never the shared request. */
 export class Calls {
@@ -30,6 +41,7 @@ export class Calls {
     prepare: (input: I) => Arguments,
   ): Promise<(T | SeqsvrError)[]> {
     const started = performance.now();
+    checkOptions(options, optionNames[operation]);
     const timeout = checkDuration("timeout", options.timeout ?? this.#timeout);
     const results = new Array<T | SeqsvrError>(inputs.length);
     const entries: Entry[] = [];

@@ -54,3 +54,14 @@ export function checkList<T>(keys: Iterable<T>): T[] {
   if (typeof keys !== "object") throw invalid("the keys are not a list: put a single key in an array");
   return [...keys];
 }
+
+/** JavaScript ignores a misspelled or misplaced option, and an ignored request ID would allocate twice. */
+export function checkOptions<T>(options: T, names: readonly string[]): T {
+  if (Object.prototype.toString.call(options) !== "[object Object]") {
+    throw invalid(`the options are not an object: want { ${names.join(", ")} }`);
+  }
+  for (const name in options) {
+    if (!names.includes(name)) throw invalid(`there is no option ${JSON.stringify(name)}: want ${names.join(", ")}`);
+  }
+  return options;
+}

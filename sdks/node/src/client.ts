@@ -1,9 +1,21 @@
 import type { Backend } from "./backend.js";
 import { Calls } from "./calls.js";
-import { checkCount, checkNumber, checkText, invalid } from "./check.js";
+import { checkCount, checkNumber, checkOptions, checkText, invalid } from "./check.js";
 import { Dispatcher } from "./dispatcher.js";
 import { Space } from "./space.js";
 import type { CallOptions, ClientOptions, IdKind, IdOptions, ParsedId } from "./types.js";
+
+const optionNames: (keyof ClientOptions)[] = [
+  "urls",
+  "token",
+  "caFile",
+  "certFile",
+  "keyFile",
+  "clusterId",
+  "timeout",
+  "attemptTimeout",
+  "onCall",
+];
 
 /**
  * A client of one cluster. Share it within a process, so that concurrent calls share requests.
@@ -15,8 +27,9 @@ export class Client {
   constructor(options?: ClientOptions);
   /** @internal */
   constructor(options: ClientOptions, backend: Backend);
-  constructor(options: ClientOptions = {}, backend: Backend = new Dispatcher(options)) {
-    this.#calls = new Calls(backend, options);
+  constructor(options: ClientOptions = {}, backend?: Backend) {
+    checkOptions(options, optionNames);
+    this.#calls = new Calls(backend ?? new Dispatcher(options), options);
   }
 
   /** Returns the keys of a space, such as `conv` or `uid`. */

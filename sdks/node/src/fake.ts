@@ -1,9 +1,13 @@
 import { randomUUID } from "node:crypto";
 import type { Backend, Entry, Feed, Sink } from "./backend.js";
-import { checkCount, checkKey, checkNumber, invalid, maxNumber } from "./check.js";
+import { checkCount, checkKey, checkNumber, checkOptions, invalid, maxNumber } from "./check.js";
 import { Client } from "./client.js";
-import { RefusedError, SeqsvrError } from "./errors.js";
+import { RefusedError, SeqsvrError, UnavailableError } from "./errors.js";
 import type { Advanced, Allocation, ClientOptions, Difference, IdKind, Key, ParsedId, RecordedGap } from "./types.js";
+
+// The defaults of a cluster.
+const maxCount = 1_000_000;
+const maxUid = 2 ** 32 - 1;
 
 /** A Client for tests. It keeps its counters in memory, and has every space. */
 export class FakeClient extends Client {
@@ -11,7 +15,7 @@ export class FakeClient extends Client {
 
   constructor(options: Pick<ClientOptions, "onCall"> = {}) {
     const memory = new Memory();
-    super(options, memory);
+    super(checkOptions(options, ["onCall"]), memory);
     this.#memory = memory;
   }
 
@@ -24,7 +28,10 @@ export class FakeClient extends Client {
     );
   }
 
-  /** Makes the next calls fail with this error, and change nothing. */
+  /**
+   * Makes the next calls fail with this error. If it has `mayHaveAllocated`, they take effect first,
+   * as when a reply is lost, and an allocation's error has its request ID.
+   */
   fail(error: SeqsvrError, times = 1): void {
     this.#memory.failures.push({ error, times: checkCount(times) });
   }
@@ -39,6 +46,7 @@ class Counter {
   constructor(readonly key: string) {}
 
   alloc(count: number, requestId: string): Allocation {
+    if (count > maxCount) throw invalid(`count is ${count}: want 1 to ${maxCount}`);
     const id = canonicalId(requestId);
     const earlier = this.#requests.get(id);
     if (earlier && earlier.count !== count) throw invalid("the request ID was used with another count");
@@ -99,7 +107,8 @@ class Memory implements Backend {
     for (const entry of entries) {
       entry.attempts = 1;
       try {
-        entry.finish(failure?.error ?? this.#serve(entry));
+        if (failure?.error.mayHaveAllocated) this.#loseReply(entry, failure.error);
+        else entry.finish(failure?.error ?? this.#serve(entry));
       } catch (error) {
         if (!(error instanceof SeqsvrError)) throw error;
         entry.fail(error.kind, error.message);
@@ -130,10 +139,19 @@ class Memory implements Backend {
 
   counter(space: string, key: string): Counter {
     if (Buffer.byteLength(key) > 128) throw invalid("the key is too long: want 1 to 128 bytes");
+    if (space === "uid" && (!/^[0-9]+$/.test(key) || Number(key) > maxUid)) {
+      throw invalid(`uid ${JSON.stringify(key)} is not an integer from 0 to ${maxUid}`);
+    }
     const name = JSON.stringify([space, key]);
     const counter = this.#counters.get(name) ?? new Counter(key);
     this.#counters.set(name, counter);
     return counter;
+  }
+
+  #loseReply(entry: Entry, error: SeqsvrError): void {
+    this.#serve(entry);
+    entry.uncertain = true;
+    entry.fail(error.kind, error.message, error instanceof RefusedError ? RefusedError : UnavailableError, error.cause);
   }
 
   #serve({ operation, space, args }: Entry): unknown {

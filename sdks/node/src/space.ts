@@ -1,7 +1,7 @@
 import { randomUUID } from "node:crypto";
 import type { Arguments } from "./backend.js";
 import type { Calls } from "./calls.js";
-import { checkCount, checkKey, checkList, checkNumber, checkText } from "./check.js";
+import { checkCount, checkKey, checkList, checkNumber, checkText, invalid } from "./check.js";
 import type { SeqsvrError } from "./errors.js";
 import type { Advanced, AdvanceOptions, Allocation, AllocOptions, CallOptions } from "./types.js";
 import type { Difference, Key, RecordedGap } from "./types.js";
@@ -67,7 +67,8 @@ export class Space {
   }
 
   /** Follows the latest numbers of some keys. */
-  watch(keys: Iterable<Key> = []): Watch {
+  watch(keys: Iterable<Key> = [], ...options: never[]): Watch {
+    if (options.length > 0) throw invalid("watch takes a list of keys, and no options: end it with close()");
     return new Watch(this.name, this.#calls, keys);
   }
 }

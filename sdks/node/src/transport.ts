@@ -32,6 +32,18 @@ export interface Reply {
   text: string;
 }
 
+/** Adds the likely cause to a connection's error. */
+function explain({ code = "", message }: NodeJS.ErrnoException, awaitingReply: boolean): string {
+  const text = message || code;
+  if (/SELF_SIGNED|UNABLE_TO_GET_ISSUER|UNABLE_TO_VERIFY_LEAF|CERT_SIGNATURE_FAILURE|CERT_UNTRUSTED/.test(code)) {
+    return `${text}: set caFile or SEQ_CA to the cluster's CA certificate`;
+  }
+  if (awaitingReply && /^(HPE_|ECONNRESET|EPIPE)/.test(code)) {
+    return `no HTTP reply (${text}): check that the URL names the node's HTTP port`;
+  }
+  return text;
+}
+
 /** Sends HTTP requests over kept-alive connections. */
 export class Transport {
   readonly #http = new http.Agent({ keepAlive: true, timeout: 60_000 });
@@ -81,11 +93,12 @@ export class Transport {
         signal: request.signal,
       });
       let sent = false;
+      let answered = false;
       let heard = 0;
       const fail = (error: NodeJS.ErrnoException) => {
         clearTimeout(timer);
         outgoing.destroy();
-        reject(new Failure("unavailable", error.message || String(error.code), 0, sent));
+        reject(new Failure("unavailable", explain(error, sent && !answered), 0, sent));
       };
       // If the event loop was blocked, the reply may be waiting unread. setImmediate lets it in first.
       const timer = setTimeout(() => {
@@ -103,6 +116,7 @@ export class Transport {
         else write();
       });
       outgoing.on("response", (incoming) => {
+        answered = true;
         const clusterId = incoming.headers["seqsvr-cluster-id"] as string | undefined;
         const reply = { status: incoming.statusCode ?? 0, clusterId, text: "" };
         const streaming = stream !== undefined && reply.status === 200;

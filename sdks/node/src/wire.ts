@@ -136,7 +136,8 @@ export class Failure extends Error {
       // A proxy has answered.
     }
     const kind = status === 401 || status === 403 ? "unauthorized" : "unexpected_reply";
-    return new Failure(kind, `HTTP status ${status} without a seqsvr error: check the URL`, status, status >= 500);
+    const remedy = status === 400 ? "use https:// if the node has TLS" : "check the URL";
+    return new Failure(kind, `HTTP status ${status} without a seqsvr error: ${remedy}`, status, status >= 500);
   }
 
   get retryable(): boolean {

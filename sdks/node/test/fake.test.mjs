@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FakeClient, UnavailableError } from "../dist/src/index.js";
+import { Client, FakeClient, UnavailableError } from "../dist/src/index.js";
 
 test("the fake replays request IDs", async () => {
   const conv = new FakeClient().space("conv");
@@ -45,4 +45,44 @@ test("the fake fails on request, feeds watches and generates IDs", async () => {
   assert.deepEqual(await fake.parseId("session", id), { kind: "session", id });
   fake.close();
   assert.equal((await watch.next()).done, true);
+});
+
+const refused = { kind: "invalid_argument" };
+
+test("wrong options are refused, and allocate nothing", async () => {
+  const fake = new FakeClient();
+  const conv = fake.space("conv");
+  for (const options of ["m", 5, null, [], new Map(), { request_id: "m" }, { requestID: "m" }]) {
+    await assert.rejects(conv.alloc("a", options), refused);
+    await assert.rejects(conv.allocMany(["a"], options), refused);
+    await assert.rejects(conv.current("a", options), refused);
+    await assert.rejects(conv.currentMany(["a"], options), refused);
+    await assert.rejects(conv.diff("a", 0, options), refused);
+    await assert.rejects(conv.diffMany([["a", 0]], options), refused);
+    await assert.rejects(conv.gaps("a", options), refused);
+    await assert.rejects(conv.advance("a", 9, options), refused);
+    await assert.rejects(fake.newIds("uuid4", options), refused);
+    await assert.rejects(fake.parseId("uuid4", "x", options), { message: /option/ });
+    assert.throws(() => conv.watch(["a"], options), refused);
+    assert.throws(() => new Client(options), refused);
+    assert.throws(() => new FakeClient(options), refused);
+  }
+  assert.equal(await conv.current("a"), 0n);
+});
+
+test("the fake loses a reply, and replays the retry", async () => {
+  const fake = new FakeClient();
+  const conv = fake.space("conv");
+  fake.fail(new UnavailableError("unavailable", "lost", { mayHaveAllocated: true }));
+  const error = await conv.alloc("a").catch((e) => e);
+  assert.ok(error instanceof UnavailableError && error.mayHaveAllocated);
+  const { first, replayed } = await conv.alloc("a", { requestId: error.requestId });
+  assert.deepEqual([first, replayed], [1n, true]);
+});
+
+test("the fake has a cluster's limits", async () => {
+  const uid = new FakeClient().space("uid");
+  await assert.rejects(uid.alloc(1, { count: 1_000_001 }), refused);
+  for (const key of ["alice", -1, 2 ** 32]) await assert.rejects(uid.alloc(key), refused);
+  assert.equal((await uid.alloc(2 ** 32 - 1, { count: 1_000_000 })).last, 1_000_000n);
 });

@@ -24,7 +24,8 @@ def test_skip_and_advance_declare_gaps():
     fake = Fake()
     conv = fake.client().space("conv")
     fake.skip("conv", "a", 10)
-    assert conv.alloc("a").gap == seqsvr.Gap(1, 10, "skip")
+    assert conv.alloc("a").gap == seqsvr.Gap(1, 10)
+    assert conv.gaps("a") == [seqsvr.Gap(1, 10, "skip")]
     assert conv.advance("a", 20) == seqsvr.Advanced("a", 11, 20, True)
     assert not conv.advance("a", 30, if_none=True).raised
     assert [(gap.first, gap.last) for gap in conv.gaps("a")] == [(1, 10), (12, 20)]
@@ -90,3 +91,13 @@ def test_async_client_serves_one_loop_after_another():
     client = Fake().async_client()
     assert [asyncio.run(client.space("conv").alloc(7)).first for _ in range(2)] == [1, 2]
     assert asyncio.run(client.new_ids("segment", 2, above=50)) == ["51", "52"]
+
+
+def test_the_limits_of_a_cluster_apply():
+    with Fake().client() as client:
+        uid = client.space("uid")
+        for key, count in [(1, 1_000_001), ("alice", 1), ("-1", 1), (2**32, 1)]:
+            with pytest.raises(seqsvr.RefusedError, match="invalid_argument"):
+                uid.alloc(key, count)
+        assert uid.alloc(2**32 - 1, 1_000_000).last == 1_000_000
+        assert uid.watch(["alice"]).poll(30).error.kind == "invalid_argument"

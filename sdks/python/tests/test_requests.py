@@ -3,10 +3,13 @@
 import asyncio
 import contextlib
 import json
+import ssl
+import subprocess
 
 import pytest
 
 import seqsvr
+from seqsvr._connection import Connection
 
 
 class Node:
@@ -129,3 +132,38 @@ def test_bad_options_are_refused_without_showing_secrets(options):
     with pytest.raises(ValueError) as caught:
         seqsvr.Client(**options)
     assert "secret" not in str(caught.value)
+
+
+@with_nodes(1)
+async def test_status_400_without_a_seqsvr_error_suggests_https(conv, node):
+    node.status = 400
+    with pytest.raises(seqsvr.RefusedError, match=r"unexpected_reply.*https://"):
+        await conv.alloc("a")
+
+
+async def attempt(reply, server_tls=None):
+    async def serve(reader, writer):
+        with contextlib.closing(writer):
+            await reader.readuntil(b"\r\n\r\n")
+            writer.write(reply)
+
+    server = await asyncio.start_server(serve, "127.0.0.1", 0, ssl=server_tls)
+    with contextlib.closing(server), contextlib.closing(Connection()) as connection:
+        connection.expire_in(30)
+        await connection.connect(*server.sockets[0].getsockname(), ssl.create_default_context() if server_tls else None)
+        await connection.request("GET", "/", [("Host", "node")], b"")
+
+
+@pytest.mark.parametrize("reply", [b"", b"-ERR unknown command\r\n"])
+def test_a_missing_http_reply_suggests_the_port(reply):
+    with pytest.raises(ConnectionError, match="HTTP port"):
+        asyncio.run(attempt(reply))
+
+
+def test_an_untrusted_certificate_names_the_ca_option(tmp_path):
+    command = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=node -keyout key -out cert"
+    subprocess.run(command.split(), cwd=tmp_path, check=True, capture_output=True)
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(tmp_path / "cert", tmp_path / "key")
+    with pytest.raises(ConnectionError, match="ca_file or SEQ_CA"):
+        asyncio.run(attempt(b"", tls))

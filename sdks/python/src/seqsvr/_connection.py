@@ -7,6 +7,9 @@ from typing import Any, cast
 
 import h11
 
+# OpenSSL's codes for a missing issuer, a wrong signature, and a self-signed or untrusted certificate.
+_UNTRUSTED = (2, 7, 18, 19, 20, 21, 27)
+
 
 class Connection(asyncio.Protocol):
     """Carries one request at a time. Its methods raise OSError or h11.ProtocolError.
@@ -23,6 +26,7 @@ class Connection(asyncio.Protocol):
         self._connecting: asyncio.Future[Any] | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._changed = asyncio.Event()
+        self._heard = False
         self.error: OSError | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -30,6 +34,11 @@ class Connection(asyncio.Protocol):
         self._changed.set()
 
     def data_received(self, data: bytes) -> None:
+        # h11 would wait for the end of a head that another protocol never sends.
+        if not self._heard and not b"HTTP/".startswith(data[:5]):
+            self.close(ConnectionError("the reply is not HTTP"))
+            return
+        self._heard = True
         self._http.receive_data(data)
         self._changed.set()
 
@@ -60,7 +69,10 @@ class Connection(asyncio.Protocol):
         def finished(task: asyncio.Future[Any]) -> None:
             if not task.cancelled() and task.exception():
                 self.error = None  # this is more precise than what connection_lost has recorded
-                self.close(ConnectionError(f"cannot connect: {task.exception()}"))
+                message = f"cannot connect: {task.exception()}"
+                if getattr(task.exception(), "verify_code", None) in _UNTRUSTED:
+                    message += ": set ca_file or SEQ_CA to the cluster's CA certificate"
+                self.close(ConnectionError(message))
 
         self._connecting = asyncio.ensure_future(self._loop.create_connection(lambda: self, host, port, ssl=tls))
         self._connecting.add_done_callback(finished)
@@ -73,7 +85,11 @@ class Connection(asyncio.Protocol):
         head = h11.Request(method=method, target=target, headers=[*headers, ("Content-Length", str(len(body)))])
         self._transport.write(b"".join(self._http.send(part) or b"" for part in (head, h11.Data(body), h11.EndOfMessage())))
         while True:
-            event = await self._next_event()
+            try:
+                event = await self._next_event()
+            except (ConnectionError, h11.RemoteProtocolError) as error:
+                cause = self.error or "the reply is malformed"  # h11's message may quote the reply, and so the token
+                raise ConnectionError(f"no HTTP reply ({cause}): check that the URL names the node's HTTP port") from error
             if isinstance(event, h11.Response):
                 return event
 

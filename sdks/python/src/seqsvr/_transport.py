@@ -58,9 +58,9 @@ def _problem(status: int, body: bytes) -> Json:
         return {name: fields[name] for name in ("kind", "detail", "remedy", "may_have_allocated")}
     except (ValueError, KeyError, TypeError):
         return {
-            "kind": "unauthorized" if status in (401, 403) else "invalid_argument",
+            "kind": "unauthorized" if status in (401, 403) else "unexpected_reply",
             "detail": f"HTTP status {status} without a seqsvr error",
-            "remedy": "check the URL, its scheme and any proxy",
+            "remedy": "use https:// if the node has TLS" if status == 400 else "check the URL and any proxy",
             "may_have_allocated": status >= 500,
         }
 

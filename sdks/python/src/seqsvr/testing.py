@@ -22,6 +22,8 @@ from ._transport import Json
 __all__ = ["Fake"]
 
 _NAME_BYTES_MAX = 128
+_COUNT_MAX = 1_000_000  # this and the next are the defaults of a cluster
+_UID_MAX = 2**32 - 1
 _WATCH_POLL = 0.005
 _HYPHENATED = r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"
 _UUID = re.compile(rf"[0-9a-f]{{32}}|(?:urn:uuid:)?{_HYPHENATED}|\{{{_HYPHENATED}\}}", re.IGNORECASE)
@@ -39,6 +41,8 @@ class _Counter:
         self.value = value
 
     def alloc(self, count: int, request_id: str) -> Json:
+        if count > _COUNT_MAX:
+            raise invalid(f"count is {count}: want 1 to {_COUNT_MAX}")
         identity = uuid.UUID(request_id.lower()) if _UUID.fullmatch(request_id) else uuid.uuid5(_NAMESPACE, request_id)
         if identity.int == 0:
             raise invalid("the request ID is the nil UUID")
@@ -51,7 +55,7 @@ class _Counter:
             raise RefusedError("exhausted", "the counter would exceed 2^63-1")
         result: Json = {"first": self.value + 1, "count": count, "prev": self.value, "replayed": False}
         if self.gaps and self.gaps[-1]["to"] == self.value:
-            result["hole"] = self.gaps[-1]
+            result["hole"] = {"from": self.gaps[-1]["from"], "to": self.value}
         self.value += count
         self.allocations[identity] = result
         return result
@@ -71,7 +75,7 @@ class _Counter:
 
 
 class Fake:
-    """Counters in memory, shared by the clients that it makes. Every space exists, and has names.
+    """Counters in memory, shared by the clients that it makes. The space `uid` has uids; every other space exists, and has names.
 
     Generated IDs are unique, but only UUIDs have their real format.
     """
@@ -103,7 +107,7 @@ class Fake:
         if count < 1:
             raise ValueError("count must be positive")
         with self._lock:
-            counter = self._counters[space, str(key)]
+            counter = self._counter(space, str(key))
             counter.skip_to(counter.value + count, "skip")
 
     def fail(self, error: SeqsvrError, times: int = 1) -> None:
@@ -124,10 +128,15 @@ class Fake:
                 raise failure
             return result
 
-    def _apply(self, lane: Lane, entry: Entry) -> Json:
-        if len(entry.key.encode()) > _NAME_BYTES_MAX:
+    def _counter(self, space: str, key: str) -> _Counter:
+        if len(key.encode()) > _NAME_BYTES_MAX:
             raise invalid(f"the key has more than {_NAME_BYTES_MAX} bytes")
-        counter = self._counters[lane.space, entry.key]
+        if space == "uid" and (not re.fullmatch("[0-9]+", key) or int(key) > _UID_MAX):
+            raise invalid(f"uid {key!r} is not an integer from 0 to {_UID_MAX}")
+        return self._counters[space, key]
+
+    def _apply(self, lane: Lane, entry: Entry) -> Json:
+        counter = self._counter(lane.space, entry.key)
         arguments: Json = dict(lane.fields)
         match lane.operation:
             case "alloc":
@@ -151,9 +160,12 @@ class Fake:
         self._ids = itertools.count(max(next(self._ids), arguments.get("above", 0) + 1))
         return {"ids": [{"id": str(uuid.uuid4() if kind.startswith("uuid") else next(self._ids))} for _ in range(arguments["count"])]}
 
-    def _current(self, space: str, key: str) -> int:
+    def _update(self, space: str, key: str) -> Json:
         with self._lock:
-            return self._counters[space, key].value
+            try:
+                return {"key": key, "current": self._counter(space, key).value}
+            except RefusedError as error:
+                return {"key": key, "error": {"status": 400, "kind": error.kind, "detail": error.message, "remedy": "correct the key"}}
 
 
 class _FakeBackend:
@@ -167,7 +179,7 @@ class _FakeBackend:
     async def follow(self, space: str, keys: Collection[str], receive: Callable[[Json], None]) -> None:
         while keys:
             for key in list(keys):
-                receive({"key": key, "current": self._fake._current(space, key)})
+                receive(self._fake._update(space, key))
             await asyncio.sleep(_WATCH_POLL)
 
     def close(self) -> None:

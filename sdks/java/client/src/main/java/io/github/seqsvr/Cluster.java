@@ -122,12 +122,14 @@ final class Cluster {
         String head = head(node, request);
         Connection connection = null;
         boolean sent = false;
+        boolean answered = false;
         try {
             connection = borrow(node);
             request.onConnection.accept(connection);
             connection.prepare(node.url, tls, request.timeoutMillis);
             sent = true;
             int status = connection.exchange(head, request.body == null ? "" : request.body.get());
+            answered = true;
             String replyId = connection.header("seqsvr-cluster-id");
             if (status == 200) {
                 accept(node, replyId);
@@ -146,7 +148,7 @@ final class Cluster {
         } catch (SocketTimeoutException e) {
             throw new Failure("unavailable", "no reply within " + request.timeoutMillis + " ms", 0, sent);
         } catch (IOException e) {
-            throw new Failure("unavailable", e.toString(), 0, sent);
+            throw Failure.ofConnection(e, sent, answered);
         } catch (RuntimeException e) {
             throw sent ? Failure.malformed() : new Failure("unavailable", e.toString(), 0, false);
         } finally {

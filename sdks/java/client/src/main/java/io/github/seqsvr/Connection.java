@@ -141,7 +141,7 @@ final class Connection {
     private int readHead() throws IOException {
         String line = readLine();
         if (!line.startsWith("HTTP/1.")) {
-            throw new ProtocolException("the reply is not HTTP: check the port");
+            throw new ProtocolException("the reply is not HTTP");
         }
         headers = readFields();
         return Integer.parseInt(line, 9, 12, 10);

@@ -1,5 +1,10 @@
 package io.github.seqsvr;
 
+import java.io.IOException;
+import java.security.cert.CertPathBuilderException;
+import java.security.cert.CertPathValidatorException;
+import javax.net.ssl.SSLException;
+
 /** Why an attempt failed, for the whole request or for one key. */
 final class Failure extends Exception {
     /** The node runs 0.4.0 and has done nothing. The request can be sent again at once, in the old form. */
@@ -32,8 +37,27 @@ final class Failure extends Exception {
             return of(Json.parse(body));
         } catch (RuntimeException e) {
             String kind = status == 401 || status == 403 ? "unauthorized" : "unexpected_reply";
-            return new Failure(kind, "HTTP status " + status + " without a seqsvr error: check the URL", status, status >= 500);
+            String remedy = status == 400 ? "use https:// if the node has TLS" : "check the URL";
+            return new Failure(kind, "HTTP status " + status + " without a seqsvr error: " + remedy, status, status >= 500);
         }
+    }
+
+    /** Adds the likely cause to a connection's error. */
+    static Failure ofConnection(IOException error, boolean sent, boolean answered) {
+        String message = error.toString();
+        if (isUntrusted(error)) {
+            message += ": set caFile or SEQ_CA to the cluster's CA certificate";
+        } else if (sent && !answered && !(error instanceof SSLException)) {
+            message = "no HTTP reply (" + message + "): check that the URL names the node's HTTP port";
+        }
+        return new Failure("unavailable", message, 0, sent);
+    }
+
+    private static boolean isUntrusted(Throwable error) {
+        if (error instanceof CertPathBuilderException || error instanceof CertPathValidatorException) {
+            return true;
+        }
+        return error.getCause() != null && isUntrusted(error.getCause());
     }
 
     static Failure malformed() {

@@ -18,7 +18,10 @@ public final class FakeSeqsvrClient extends SeqsvrClient {
         ((Memory) backend).skip(space, Check.key(key), Check.number("count", count));
     }
 
-    /** Makes the next call fail with this error, and change nothing. */
+    /**
+     * Makes the next call fail with this error. If it has {@code mayHaveAllocated}, the call takes effect
+     * first, as when a reply is lost, and an allocation's exception has its request ID.
+     */
     public void fail(SeqsvrException error) {
         fail(error, 1);
     }

@@ -19,6 +19,10 @@ import java.util.regex.Pattern;
 
 /** The backend of the fake. */
 final class Memory implements Backend {
+    // The defaults of a cluster.
+    private static final int MAX_COUNT = 1_000_000;
+    private static final long MAX_UID = 0xFFFF_FFFFL;
+
     private static final String HYPHENATED = "[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}";
     private static final Pattern UUID_TEXT =
             Pattern.compile("(?i)[0-9a-f]{32}|(?:urn:uuid:)?" + HYPHENATED + "|\\{" + HYPHENATED + "\\}");
@@ -38,7 +42,11 @@ final class Memory implements Backend {
             }
             entry.beginAttempt();
             try {
-                entry.finish(failure == null ? serve(entry) : failure);
+                if (failure != null && failure.mayHaveAllocated()) {
+                    loseReply(entry, failure);
+                } else {
+                    entry.finish(failure == null ? serve(entry) : failure);
+                }
             } catch (RefusedException e) {
                 entry.refuse(e.kind(), e.getMessage());
             }
@@ -60,6 +68,16 @@ final class Memory implements Backend {
 
     synchronized void fail(SeqsvrException error, int times) {
         failures.add(Collections.nCopies(times, error));
+    }
+
+    private void loseReply(Entry entry, SeqsvrException error) {
+        serve(entry);
+        entry.markSent();
+        if (error instanceof RefusedException) {
+            entry.refuse(error.kind(), error.getMessage());
+        } else {
+            entry.abandon(error.kind(), error.getMessage());
+        }
     }
 
     private SeqsvrException nextFailure() {
@@ -91,6 +109,9 @@ final class Memory implements Backend {
     private Counter counter(String space, String key) {
         if (key.getBytes(StandardCharsets.UTF_8).length > 128) {
             throw Check.invalid("the key is too long: want 1 to 128 bytes");
+        }
+        if (space.equals("uid") && (!key.matches("0*[0-9]{1,10}") || Long.parseLong(key) > MAX_UID)) {
+            throw Check.invalid("uid \"" + key + "\" is not an integer from 0 to " + MAX_UID);
         }
         return counters.computeIfAbsent(List.of(space, key), name -> new Counter(key));
     }
@@ -155,6 +176,9 @@ final class Memory implements Backend {
         }
 
         Allocation alloc(int count, String requestId) {
+            if (count > MAX_COUNT) {
+                throw Check.invalid("count is " + count + ": want 1 to " + MAX_COUNT);
+            }
             Allocation earlier = requests.get(requestId);
             if (earlier != null && earlier.count() != count) {
                 throw Check.invalid("the request ID was used with another count");

@@ -121,9 +121,12 @@ public class SeqsvrClient implements AutoCloseable {
 
         Builder() {}
 
-        /** Sets the HTTP addresses of several nodes. The default is SEQ_URLS, or else http://localhost:7180. */
+        /**
+         * Sets the HTTP addresses of several nodes. One string may hold several, separated by commas.
+         * The default is SEQ_URLS, or else http://localhost:7180.
+         */
         public Builder urls(List<String> urls) {
-            this.urls = List.copyOf(urls);
+            this.urls = urls.stream().flatMap(text -> List.of(text.split(",")).stream()).map(String::strip).toList();
             return this;
         }
 

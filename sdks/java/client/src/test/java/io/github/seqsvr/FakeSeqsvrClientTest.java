@@ -59,4 +59,22 @@ class FakeSeqsvrClientTest {
         assertTrue(id.matches("\\w{4}(-\\w{4}){3}"));
         assertEquals(id, fake.parseId(IdKind.SESSION, id).id());
     }
+
+    @Test
+    void losesAReplyAndReplaysTheRetry() {
+        fake.fail(new UnavailableException("unavailable", "lost", true, null));
+        UnavailableException error = assertThrows(UnavailableException.class, () -> conv.alloc("a"));
+        assertTrue(error.mayHaveAllocated());
+        assertEquals(new Allocation("a", 1, 1, 0, Optional.empty(), true), conv.alloc("a", error.requestId().orElseThrow()));
+    }
+
+    @Test
+    void hasTheLimitsOfACluster() {
+        Space uid = fake.space("uid");
+        assertEquals("invalid_argument", assertThrows(RefusedException.class, () -> uid.alloc("1", 1_000_001, null)).kind());
+        for (String key : List.of("alice", "-1", "4294967296")) {
+            assertEquals("invalid_argument", assertThrows(RefusedException.class, () -> uid.alloc(key)).kind());
+        }
+        assertEquals(1_000_000, uid.alloc("4294967295", 1_000_000, null).last());
+    }
 }

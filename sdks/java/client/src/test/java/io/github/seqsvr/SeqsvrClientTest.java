@@ -5,7 +5,10 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.io.IOException;
 import java.nio.file.Path;
+import java.security.cert.CertPathBuilderException;
+import java.security.cert.CertificateException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Arrays;
@@ -17,6 +20,7 @@ import java.util.concurrent.CompletionException;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.stream.IntStream;
 import java.util.stream.LongStream;
+import javax.net.ssl.SSLException;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
@@ -218,5 +222,42 @@ class SeqsvrClientTest {
             assertTrue(errorOf(call).mayHaveAllocated());
             assertEquals("closed", assertThrows(UnavailableException.class, () -> client.space("conv").current("a")).kind());
         }
+    }
+
+    @Test
+    void urlsMayBeSeparatedByCommas() throws Exception {
+        try (MockNode down = new MockNode(request -> request.refuse(503, "unavailable"));
+                MockNode up = new MockNode(request -> false)) {
+            assertEquals(1, up.space(up.options().urls(down.url + ", " + up.url)).alloc("a").first());
+        }
+    }
+
+    @Test
+    void status400WithoutASeqsvrErrorSuggestsHttps() throws Exception {
+        try (MockNode node = new MockNode(request -> request.reply(400, "not TLS"))) {
+            SeqsvrException error = errorOf(node.space().async().alloc("a"));
+            assertEquals("unexpected_reply", error.kind());
+            assertTrue(error.getMessage().contains("https://"));
+        }
+    }
+
+    @Test
+    void aMissingHttpReplySuggestsThePort() throws Exception {
+        MockNode.Interceptor hangUp = request -> {
+            throw new IOException("closes the connection");
+        };
+        try (MockNode node = new MockNode(hangUp)) {
+            Cluster cluster = new Cluster(node.options());
+            Cluster.Request request = new Cluster.Request("/", null, 30_000, null, connection -> {});
+            Failure failure = assertThrows(Failure.class, () -> cluster.send(cluster.current(), request));
+            cluster.close();
+            assertTrue(failure.getMessage().contains("HTTP port"));
+        }
+    }
+
+    @Test
+    void anUntrustedCertificateNamesTheCaOption() {
+        IOException error = new SSLException("PKIX", new CertificateException(new CertPathBuilderException()));
+        assertTrue(Failure.ofConnection(error, false, false).getMessage().contains("caFile or SEQ_CA"));
     }
 }
