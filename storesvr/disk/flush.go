@@ -123,7 +123,7 @@ func (f *flush) merge(tx *files.Tx, blocks int) error {
 	}
 	defer func() { _ = before.Rollback() }()
 	if f.s.readsFromDisk() {
-		before.ReadAhead(f.nextBlocks(blocks))
+		before.ReadAhead(f.nextBlocks(blocks), true)
 	}
 	r, w := files.ReadChain(before), files.ChangeChain(tx)
 	// Never visit a block of keys twice in one transaction, because the second read would miss the
@@ -137,12 +137,12 @@ func (f *flush) merge(tx *files.Tx, blocks int) error {
 	return w.Settle()
 }
 
-// nextBlocks returns the block keys of the changes that a transaction of the given size may reach.
-func (f *flush) nextBlocks(blocks int) (keys [][]byte) {
+// nextBlocks returns the keys of the changes that a transaction of the given size may reach.
+func (f *flush) nextBlocks(blocks int) (keys []files.Seek) {
 	const changesPerBlock = 8
 	ahead := changesFrom(f.runs, f.next.key)
 	for ; ahead.more() && len(keys) < blocks*changesPerBlock; ahead.advance() {
-		keys = append(keys, blockOf(ahead.key).key())
+		keys = append(keys, seekOf(ahead.key))
 	}
 	return keys
 }

@@ -8,7 +8,6 @@ import (
 	"reflect"
 	"slices"
 	"testing"
-	"time"
 
 	"go.etcd.io/bbolt"
 
@@ -184,20 +183,32 @@ func TestJournalOfHotKeysIsFlushed(t *testing.T) {
 	}
 }
 
-func TestSlowLookupsTurnOnReadingAhead(t *testing.T) {
-	s := openTest(t, t.TempDir(), Options{})
-	var keys []terms.Key
-	for n := range uint64(50_000) {
-		keys = append(keys, nameKey(n))
-		s.Put(nameKey(n), rec(7))
+func TestReadingFromDiskBeginsWithPageFaultsAndEndsWithoutThem(t *testing.T) {
+	var r readAhead
+	if r.fromDisk(diskReadsMin-1) || !r.fromDisk(100) {
+		t.Fatal("it must begin only after several page faults in one entry")
 	}
-	noError(t, s.Flush(t.Context(), 1, testMeta()))
-	for range slowLookupsMin {
-		s.last.times.observe(time.Millisecond)
+	entries := 1
+	for r.fromDisk(100) {
+		entries++
 	}
-	s.ReadAhead(slices.Values(append(keys[:100:100], uid(1), terms.Key{Space: 9})))
-	if got, _ := s.Get(keys[5]); got != rec(7) || !s.readsFromDisk() {
-		t.Fatalf("%+v; reading ahead: %v", got, s.readsFromDisk())
+	if entries != diskEntries {
+		t.Errorf("it lasted for %d entries", entries)
+	}
+}
+
+func TestReadingAheadChangesNoResult(t *testing.T) {
+	s, want := openTest(t, t.TempDir(), Options{}), state.NewMapKeys()
+	keys := []terms.Key{{}, uid(1), nameKey(1), nameKey(2), {Space: 9, Hi: 1<<64 - 1}}
+	for index := range uint64(3) { // the first time, the file is empty
+		for _, entriesLeft := range []int{0, diskEntries} {
+			s.fileBytes.Store(readAheadBytes)
+			s.last.ahead = readAhead{diskReads: files.DiskReads(), entriesLeft: entriesLeft}
+			s.ReadAhead(slices.Values(keys))
+		}
+		scatter(rand.New(rand.NewPCG(7, index)), s, want)
+		checkContents(t, s, want)
+		noError(t, s.Flush(t.Context(), index+1, testMeta()))
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"math"
 	"sync"
-	"time"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
@@ -33,7 +32,7 @@ type lastBlock struct {
 	// closeAfterRead makes each lookup close its read transaction. Otherwise, the idle transaction
 	// would block a flush that has to grow the file's memory mapping.
 	closeAfterRead bool
-	times          lookupTimes
+	ahead          readAhead
 }
 
 // invalidate drops the cached block and transaction, so that the next lookup reads the latest
@@ -130,9 +129,7 @@ func (s *Store) lookup(k terms.Key) (kr KeyRecord, known bool) {
 	l.Lock()
 	defer l.Unlock()
 	if id := blockOf(k); !l.covers(id) {
-		began := time.Now()
 		s.must(s.read(func(tx *files.Tx) error { return s.corrupt(k, l.load(tx, id)) }))
-		l.times.observe(time.Since(began))
 		l.at = l.start
 	} else if k.Compare(l.key) < 0 {
 		l.at = l.start

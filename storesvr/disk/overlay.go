@@ -65,7 +65,7 @@ const (
 	// fileBytesPerKey scales that default with the file. Hashed names are scattered, so a flush
 	// rewrites most of the file, and each change pays for at most this many bytes. A start verifies
 	// the whole file, and reading the journal then takes about as long as that.
-	fileBytesPerKey = 256
+	fileBytesPerKey = 128
 )
 
 // written returns the newest change to a key's record. Its kind is recordUnchanged if there is none.

@@ -2,77 +2,97 @@ package disk
 
 import (
 	"iter"
-	"time"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 )
 
-// A lookup that misses the page cache waits for the disk, and a Raft entry makes its lookups one after
-// another. Asking the kernel for all their pages first lets the disk read them in parallel. That costs
-// time too, so it is done only after lookups have been slow.
+// A Raft entry looks up its keys one after another. In a large store, each lookup waits for memory
+// several times, and for the disk if state.db exceeds the page cache. Reading ahead for all keys of an
+// entry lets those waits overlap.
 const (
-	// slowLookup is longer than a lookup in memory takes, and shorter than a read from any disk.
-	slowLookup = 30 * time.Microsecond
-	// Reading ahead begins when slowLookupsMin lookups, and at least one in slowShare, were slow
-	// within one entry. Fewer may have been preempted.
-	slowLookupsMin, slowShare = 4, 16
-	// readAheadEntries is for how many entries it then lasts. Lookups are quick while it works, so
-	// only an entry without it can show whether it is still needed.
-	readAheadEntries = 1000
+	// readAheadKeys is how many keys are read ahead for at most, unless the disk is involved. More
+	// would not stay in the processor's cache, and come from bulk work, which is in key order.
+	readAheadKeys = 1024
+	// A file of less than readAheadBytes stays in that cache anyway.
+	readAheadBytes = 8 << 20
+	// Asking the kernel for a page costs a system call, so it begins only once the process has waited
+	// for diskReadsMin pages within one entry. It then lasts for diskEntries entries. There are few waits
+	// while it works, so only an entry without it can show whether it is still needed.
+	diskReadsMin, diskEntries = 4, 1000
 )
 
-// lookupTimes decides when to read ahead. It is guarded by the mutex of Store.last.
-type lookupTimes struct {
-	lookups, slow int
-	entriesLeft   int
+// readAhead is the state of Store.ReadAhead. It is guarded by the mutex of Store.last.
+type readAhead struct {
+	// diskReads is the value of files.DiskReads before the last entry.
+	diskReads   int64
+	entriesLeft int
+	// sum receives the bytes that are read only to load them.
+	sum uint64
 }
 
-func (t *lookupTimes) observe(took time.Duration) {
-	t.lookups++
-	if took > slowLookup {
-		t.slow++
+// fromDisk reports whether the next Raft entry should expect to read from the disk.
+func (r *readAhead) fromDisk(diskReads int64) bool {
+	if diskReads-r.diskReads >= diskReadsMin {
+		r.entriesLeft = diskEntries
+	} else if r.entriesLeft > 0 {
+		r.entriesLeft--
 	}
+	r.diskReads = diskReads
+	return r.entriesLeft > 0
 }
 
-// nextEntry reports whether to read ahead for the next Raft entry.
-func (t *lookupTimes) nextEntry() bool {
-	if t.slow >= slowLookupsMin && t.slow*slowShare >= t.lookups {
-		t.entriesLeft = readAheadEntries
-	} else if t.entriesLeft > 0 {
-		t.entriesLeft--
-	}
-	t.lookups, t.slow = 0, 0
-	return t.entriesLeft > 0
-}
-
-// ReadAhead announces the keys of the next Raft entry. It is only a hint, and changes no result.
+// ReadAhead announces the keys of the next Raft entry. It is only a hint, and changes no result. Only
+// the goroutine that applies entries may call it.
 func (s *Store) ReadAhead(keys iter.Seq[terms.Key]) {
-	s.last.Lock()
-	needed := s.last.times.nextEntry()
-	s.last.Unlock()
-	if !needed {
+	if s.fileBytes.Load() < readAheadBytes {
 		return
 	}
-	var blocks [][]byte
+	diskReads := files.DiskReads()
+	s.last.Lock()
+	fromDisk := s.last.ahead.fromDisk(diskReads)
+	s.last.Unlock()
+
+	s.seeks, s.hashes = s.seeks[:0], s.hashes[:0]
 	for k := range keys {
-		if s.written(k).kind == recordUnchanged {
-			blocks = append(blocks, blockOf(k).key())
+		if len(s.seeks) == readAheadKeys && !fromDisk {
+			return
+		}
+		if !fromDisk || s.written(k).kind == recordUnchanged {
+			s.seeks, s.hashes = append(s.seeks, seekOf(k)), append(s.hashes, hashOf(k))
 		}
 	}
+	filters := s.loadFilters(s.hashes)
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
 	s.last.Lock()
 	defer s.last.Unlock()
 	_ = s.read(func(tx *files.Tx) error { // the lookups report any damage
-		tx.ReadAhead(blocks)
+		s.last.ahead.sum += filters + uint64(tx.ReadAhead(s.seeks, fromDisk))
 		return nil
 	})
+}
+
+func seekOf(k terms.Key) files.Seek { return files.Seek{Space: uint16(k.Space), Group: blockOf(k).no} }
+
+// loadFilters reads the words of the runs' Bloom filters that lookups of the given hashes will read.
+func (o *overlay) loadFilters(hashes []uint64) (sum uint64) {
+	o.mu.RLock()
+	defer o.mu.RUnlock()
+	for _, runs := range [...][]*run{o.runs, o.flushing} {
+		for _, r := range runs {
+			for _, hash := range hashes {
+				word, _ := r.filterBits(hash)
+				sum += *word
+			}
+		}
+	}
+	return sum
 }
 
 // readsFromDisk reports whether recent lookups have waited for the disk.
 func (s *Store) readsFromDisk() bool {
 	s.last.Lock()
 	defer s.last.Unlock()
-	return s.last.times.entriesLeft > 0
+	return s.last.ahead.entriesLeft > 0
 }

@@ -71,6 +71,7 @@ func (s *Store) swap(tmp string) error {
 	s.free.Store(free)
 	s.writer = writer{}
 	size := int64(len(free.Bits)) * 64 * int64(db.Info().PageSize)
+	s.fileBytes.Store(size)
 	s.mu.Lock()
 	s.active, s.frozen, s.runs, s.flushing = newTable(0), nil, nil, nil
 	s.unsaved, s.waiting, s.flushes, s.progress, s.fileKeys = 0, 0, 0, 0, int(size/fileBytesPerKey)

@@ -54,6 +54,11 @@ type Store struct {
 	free   atomic.Pointer[files.FreePages]
 	last   lastBlock
 	writer writer
+	// fileBytes is the size of the file's pages as of the last transaction.
+	fileBytes atomic.Int64
+	// seeks and hashes are the buffers of ReadAhead.
+	seeks  []files.Seek
+	hashes []uint64
 	// The file can grow to this size before bbolt has to remap it.
 	mapped int64
 
@@ -164,6 +169,7 @@ func (s *Store) loadJournal(tx *files.Tx) error {
 		return err
 	}
 	s.writer.journal, s.runs, s.waiting = j.sum, j.runs, j.changes
+	s.fileBytes.Store(tx.Size())
 	s.fileKeys = usedBytes(tx, j.sum) / fileBytesPerKey
 	return nil
 }

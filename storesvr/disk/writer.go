@@ -124,6 +124,7 @@ func (s *Store) update(write func(*files.Tx) error) error {
 			if tx.ID() != free.Tx+1 {
 				return files.ErrHeader(s.path)
 			}
+			s.fileBytes.Store(tx.Size())
 			if tx.Size() > s.mapped/2 { // bbolt may have to remap the growing file, which waits for open read transactions
 				s.last.invalidate(true)
 			}

@@ -180,7 +180,7 @@ func (p *pageReader) tree(id uint64, bucket string, lo, hi []byte) error {
 			return err
 		}
 		keys = append(keys, key)
-		children = append(children, g.child(i))
+		children = append(children, binary.NativeEndian.Uint64(g.data[BoltPageHeader+i*PageEntry+8:]))
 	}
 	keys = append(keys, hi)
 	for i, child := range children {

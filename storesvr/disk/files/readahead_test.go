@@ -1,6 +1,7 @@
 package files
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"path/filepath"
@@ -9,13 +10,13 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-func TestReadAheadFindsTheLeafOfEachKey(t *testing.T) {
+func TestReadAheadFindsTheBlockOfEachKey(t *testing.T) {
 	db, err := OpenBolt(filepath.Join(t.TempDir(), StateFile), BoltOptions())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer db.Close()
-	key := func(n int) []byte { return binary.BigEndian.AppendUint32(nil, uint32(n)) }
+	key := func(n int) []byte { return binary.BigEndian.AppendUint64([]byte{0, byte(n / 4000)}, uint64(n%4000)) }
 	const entries = 3000 // enough for two levels of branch pages
 	err = db.Update(func(tx *bbolt.Tx) error {
 		bucket, err := tx.CreateBucket(BucketRecords)
@@ -26,11 +27,16 @@ func TestReadAheadFindsTheLeafOfEachKey(t *testing.T) {
 	})
 	err = errors.Join(err, db.View(func(bolt *bbolt.Tx) error {
 		tx := NewTx(bolt, nil)
-		tree := tx.recordTree()
+		var seeks []Seek
 		for n := range 2 * entries {
-			floor, _ := tx.Bucket(BucketRecords).Cursor().Seek(key(n - n%2))
-			if leaf, _ := tree.leafOf(key(n)); uintptr(leaf) != tx.Page(floor) || tree.branchLevels < 2 {
-				t.Fatalf("key %d is in page %d, not %d, below %d levels", n, tx.Page(floor), leaf, tree.branchLevels)
+			seeks = append(seeks, Seek{Space: uint16(n / 4000), Group: uint64(n % 4000)})
+		}
+		tx.ReadAhead(seeks, true)
+		tree := tx.recordTree()
+		for n, s := range seeks {
+			entry := s.entry(s.first)
+			if found := tree.file[entry+tree.uint32(entry+leafKeyAt):][:BlockKeyBytes]; !bytes.Equal(found, key(n-n%2)) {
+				t.Fatalf("the search for key %x ended at %x", key(n), found)
 			}
 		}
 		return nil

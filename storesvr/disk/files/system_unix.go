@@ -35,3 +35,10 @@ func Free(dir string) (uint64, error) {
 
 // willNeed starts to read mapped pages from the disk, without waiting for them.
 func willNeed(pages []byte) { _ = unix.Madvise(pages, unix.MADV_WILLNEED) }
+
+// DiskReads returns how often this process has waited for the disk to read a mapped page.
+func DiskReads() int64 {
+	var usage unix.Rusage
+	_ = unix.Getrusage(unix.RUSAGE_SELF, &usage) // fails only for a wrong argument
+	return int64(usage.Majflt)                   //nolint:unconvert // the field has 32 bits on some platforms
+}

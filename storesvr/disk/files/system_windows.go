@@ -37,3 +37,6 @@ func Free(dir string) (free uint64, err error) {
 }
 
 func willNeed([]byte) {}
+
+// DiskReads returns 0, because no store runs on Windows.
+func DiskReads() int64 { return 0 }
