@@ -42,7 +42,8 @@ func TestProcessKillSkipsNoNumbersButMachineLossReportsGap(t *testing.T) {
 	}
 	lost := ownerOf()
 	lose(t, c, "unplug", lost)
-	r, err := cl.Alloc(within(t, time.Minute), client.UID(7))
+	// The SDK may not have noticed the lost connection yet. Only a call with a request ID is then retried.
+	r, err := cl.Alloc(within(t, time.Minute), client.UID(7), client.WithRequestID([16]byte{1}))
 	must(t, err)
 	if d := r.Discontinuity; d == nil || d.From > 7 || d.To != r.First-1 || r.First < 7 {
 		t.Errorf("got %+v after the machine was lost, want a declared hole", r)
