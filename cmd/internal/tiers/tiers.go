@@ -29,7 +29,7 @@ func Store(c *config.StoreSvr, own *certs.Own, log *zap.Logger, rpc, http net.Li
 			LeaseTTL: c.LeaseTTL, RaftTimeout: c.RaftTimeout,
 			SnapshotThreshold: c.SnapshotThreshold, TrailingLogs: c.TrailingLogs, Logger: log,
 			StateFile: disk.Options{HardKeys: budget.DirtyKeys(c.StoreMemoryMB)}, RequestIDs: budget.RequestIDs(c.StoreMemoryMB),
-			Certs:     own, FoundClosed: c.FoundClosed, BackupDir: c.BackupDir, BackupEvery: c.BackupEvery, BackupKeep: c.BackupKeep,
+			Certs: own, FoundClosed: c.FoundClosed, BackupDir: c.BackupDir, BackupEvery: c.BackupEvery, BackupKeep: c.BackupKeep,
 		},
 		Dir: c.Data, RaftListen: c.RaftListen, RPC: rpc, HTTP: http,
 		MaxMessageBytes: c.MaxMessageBytes, Pprof: c.Pprof, HTTPAllowedHosts: c.HTTPAllowedHosts, LogDelay: c.TestLogDelay,
