@@ -63,9 +63,11 @@ func (r *routes) successor(answers []*foreignError) *router.Table {
 		return nil
 	}
 	servers := slices.Compact(slices.Sorted(slices.Values(r.servers)))
-	votes := map[string]int{}
+	votes, voted := map[string]int{}, map[string]bool{}
 	for _, a := range answers {
-		if slices.Contains(servers, a.addr) {
+		// A route table can list an address twice, under an old session and a new one. It has one vote.
+		if slices.Contains(servers, a.addr) && !voted[a.addr] {
+			voted[a.addr] = true
 			votes[a.table.ClusterID]++
 		}
 		if 2*votes[a.table.ClusterID] > len(servers) || lastRestore(a.table) > lastRestore(r.hub.Load()) {
