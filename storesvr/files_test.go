@@ -50,6 +50,10 @@ func newRealGroupOn(t testing.TB, n int, tune func(*Config), logs func(string, r
 			n.Kill()
 		}
 	})
+	// Until every member votes, the loss of another one leaves no quorum.
+	for id, node := range g.nodes {
+		eventually(t, 20*time.Second, id+" votes", func() bool { return !node.group.Joining() })
+	}
 	return g
 }
 
