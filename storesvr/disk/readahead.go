@@ -17,28 +17,37 @@ const (
 	// A file of less than readAheadBytes stays in that cache anyway.
 	readAheadBytes = 8 << 20
 	// Asking the kernel for a page costs a system call, so it begins only once the process has waited
-	// for diskReadsMin pages within one entry. It then lasts for diskEntries entries. There are few waits
-	// while it works, so only an entry without it can show whether it is still needed.
-	diskReadsMin, diskEntries = 4, 1000
+	// for diskReadsMin pages within one entry. There are few waits while it works, so only an entry
+	// without it can show whether it is still needed.
+	diskReadsMin = 4
+	// The first period of asking is short, because one burst of waits is common even if the file fits in
+	// the page cache. Each period after which it is still needed is followed by a longer one.
+	diskEntriesMin, diskEntriesMax = 16, 1024
 )
 
 // readAhead is the state of Store.ReadAhead. It is guarded by the mutex of Store.last.
 type readAhead struct {
 	// diskReads is the value of files.DiskReads before the last entry.
-	diskReads   int64
-	entriesLeft int
+	diskReads int64
+	// period is the number of entries in the current period of asking the kernel, or 0 outside one.
+	period, entriesLeft int
 	// sum receives the bytes that are read only to load them.
 	sum uint64
 }
 
 // fromDisk reports whether the next Raft entry should expect to read from the disk.
 func (r *readAhead) fromDisk(diskReads int64) bool {
-	if diskReads-r.diskReads >= diskReadsMin {
-		r.entriesLeft = diskEntries
-	} else if r.entriesLeft > 0 {
-		r.entriesLeft--
-	}
+	waited := diskReads-r.diskReads >= diskReadsMin
 	r.diskReads = diskReads
+	switch {
+	case r.entriesLeft > 0:
+		r.entriesLeft--
+	case waited:
+		r.period = min(max(4*r.period, diskEntriesMin), diskEntriesMax)
+		r.entriesLeft = r.period
+	default:
+		r.period = 0
+	}
 	return r.entriesLeft > 0
 }
 
@@ -94,5 +103,5 @@ func (o *overlay) loadFilters(hashes []uint64) (sum uint64) {
 func (s *Store) readsFromDisk() bool {
 	s.last.Lock()
 	defer s.last.Unlock()
-	return s.last.ahead.entriesLeft > 0
+	return s.last.ahead.period > 0
 }
