@@ -16,6 +16,12 @@ const optionNames: Record<Operation, readonly string[]> = {
   parse_id: common,
 };
 
+const oneInput = [undefined];
+
+function expire(stop: Stop, timeout: number): void {
+  stop("unavailable", `no node served the call within ${timeout} ms`);
+}
+
 /** Runs a client's calls. A deadline or a signal ends its own call, and never the shared request. */
 export class Calls {
   readonly backend: Backend;
@@ -33,24 +39,64 @@ export class Calls {
   }
 
   /** Returns a result or an error for each input. `prepare` throws if its input is invalid. */
-  async many<I, T>(
+  many<I, T>(
     operation: Operation,
     space: string,
     inputs: readonly I[],
     options: CallOptions,
     prepare: (input: I) => Arguments,
   ): Promise<(T | SeqsvrError)[]> {
-    const started = performance.now();
+    return new Promise((resolve) => this.#start<I, T>(operation, space, inputs, options, prepare, resolve));
+  }
+
+  one<T>(operation: Operation, space: string, options: CallOptions, prepare: () => Arguments): Promise<T> {
+    return new Promise((resolve, reject) => {
+      this.#start<undefined, T>(operation, space, oneInput, options, prepare, (results) => {
+        const result = results[0];
+        if (result instanceof SeqsvrError) reject(result);
+        else resolve(result as T);
+      });
+    });
+  }
+
+  /** Runs a call, and passes its results to `deliver`. It is not async, to spare each call several promises. */
+  #start<I, T>(
+    operation: Operation,
+    space: string,
+    inputs: readonly I[],
+    options: CallOptions,
+    prepare: (input: I) => Arguments,
+    deliver: (results: (T | SeqsvrError)[]) => void,
+  ): void {
     checkOptions(options, optionNames[operation]);
     const timeout = checkDuration("timeout", options.timeout ?? this.#timeout);
+    const report = this.#onCall && this.#reporter(operation, space, inputs.length);
+    const { signal } = options;
+    const cancellable = signal && this.#callsOf(signal);
     const results = new Array<T | SeqsvrError>(inputs.length);
     const entries: Entry[] = [];
-    let allDone = () => {};
-    let finished = 0;
+    let unfinished = inputs.length;
+    let timer: NodeJS.Timeout | undefined;
+
+    const stop: Stop = (kind, message, cause) => {
+      for (const entry of entries) {
+        const reason = entry.lastFailure ? `; the last failure was: ${entry.lastFailure}` : "";
+        entry.fail(kind, message + reason, UnavailableError, cause);
+      }
+    };
+    const end = () => {
+      clearTimeout(timer);
+      this.open.delete(stop);
+      cancellable?.delete(stop);
+      report?.(entries, results);
+      deliver(results);
+    };
+
     inputs.forEach((input, i) => {
       const settle = (result: unknown) => {
         results[i] = result as T | SeqsvrError;
-        if (++finished === inputs.length) allDone();
+        unfinished--;
+        if (unfinished === 0) end();
       };
       try {
         entries.push(new Entry(operation, space, prepare(input), settle));
@@ -59,46 +105,16 @@ export class Calls {
         settle(error);
       }
     });
-
-    const stop: Stop = (kind, message, cause) => {
-      for (const entry of entries) {
-        const reason = entry.lastFailure ? `; the last failure was: ${entry.lastFailure}` : "";
-        entry.fail(kind, message + reason, UnavailableError, cause);
-      }
-    };
-    const { signal } = options;
-    if (this.closed) stop("closed", "the client is closed");
+    if (inputs.length === 0) end();
+    else if (this.closed) stop("closed", "the client is closed");
     else if (signal?.aborted) stop("cancelled", "the call was cancelled", signal.reason);
     else if (entries.length > 0) this.backend.submit(entries);
 
-    if (finished < inputs.length) {
-      const cancellable = signal && this.#callsOf(signal).add(stop);
-      const timer = setTimeout(stop, timeout, "unavailable", `no node served the call within ${timeout} ms`);
+    if (unfinished > 0) {
+      timer = setTimeout(expire, timeout, stop, timeout);
       this.open.add(stop);
-      await new Promise<void>((resolve) => (allDone = resolve));
-      clearTimeout(timer);
-      this.open.delete(stop);
-      cancellable?.delete(stop);
+      cancellable?.add(stop);
     }
-    if (this.#onCall) {
-      const attempts = entries.reduce((most, entry) => Math.max(most, entry.attempts), 0);
-      const error = results.find((result) => result instanceof SeqsvrError);
-      void this.#report({
-        operation,
-        space,
-        keys: inputs.length,
-        duration: performance.now() - started,
-        attempts,
-        error,
-      });
-    }
-    return results;
-  }
-
-  async one<T>(operation: Operation, space: string, options: CallOptions, prepare: () => Arguments): Promise<T> {
-    const [result] = await this.many<undefined, T>(operation, space, [undefined], options, prepare);
-    if (result instanceof SeqsvrError) throw result;
-    return result as T;
   }
 
   close(): void {
@@ -117,6 +133,18 @@ export class Calls {
       for (const stop of calls) stop("cancelled", "the call was cancelled", signal.reason);
     });
     return calls;
+  }
+
+  /** Returns the function that ends a call's report. The hook runs later, in the async context that is current now. */
+  #reporter(operation: Operation, space: string, keys: number): (entries: Entry[], results: unknown[]) => void {
+    const started = performance.now();
+    let publish: (event: CallEvent) => void;
+    void new Promise<CallEvent>((resolve) => (publish = resolve)).then((event) => this.#report(event));
+    return (entries, results) => {
+      const attempts = entries.reduce((most, entry) => Math.max(most, entry.attempts), 0);
+      const error = results.find((result) => result instanceof SeqsvrError);
+      publish({ operation, space, keys, duration: performance.now() - started, attempts, error });
+    };
   }
 
   async #report(event: CallEvent): Promise<void> {

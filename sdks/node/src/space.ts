@@ -81,9 +81,21 @@ function allocArguments(key: Key, { count = 1, requestId }: AllocOptions): Argum
   };
 }
 
-/** The stores keep IDs with this prefix apart, so that they never push out the application's own. */
+const idEndings = Array.from({ length: 256 }, (_, i) => i.toString(16).padStart(2, "0"));
+let idStart = "";
+let idsLeft = 0;
+
+/**
+ * The stores keep IDs with this prefix apart, so that they never push out the application's own.
+ * 256 IDs share the other 66 random bits, which spares most calls the random number generator.
+ */
 function newRequestId(): string {
-  return `e55e951d-007a${randomUUID().slice(13)}`;
+  if (idsLeft === 0) {
+    idStart = `e55e951d-007a${randomUUID().slice(13, -2)}`;
+    idsLeft = idEndings.length;
+  }
+  idsLeft--;
+  return idStart + idEndings[idsLeft];
 }
 
 function diffArguments([key, last]: readonly [Key, bigint | number]): Arguments {

@@ -2,7 +2,6 @@ import { readFileSync, statSync } from "node:fs";
 import http from "node:http";
 import https from "node:https";
 import { createSecureContext, type SecureContext } from "node:tls";
-import { urlToHttpOptions } from "node:url";
 import { invalid } from "./check.js";
 import { Failure } from "./wire.js";
 
@@ -81,12 +80,12 @@ export class Transport {
   ): Promise<Reply> {
     const { body, stream, timeout } = request;
     const secure = url.protocol === "https:";
-    const { hostname, port } = urlToHttpOptions(url);
+    const hostname = url.hostname.replace(/^\[|\]$/g, ""); // an IPv6 address has brackets only in a URL
     return new Promise((resolve, reject) => {
       const outgoing = (secure ? https : http).request({
         agent: secure ? this.#https : this.#http,
         hostname,
-        port,
+        port: url.port,
         path: url.pathname.replace(/\/+$/, "") + request.path,
         method: body ? "POST" : "GET",
         headers,

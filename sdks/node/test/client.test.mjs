@@ -185,6 +185,16 @@ test("the hook runs once per call in the caller's context, and may throw", async
   assert.match((await warning)[0].message, /expected by the test/);
 });
 
+test("generated request IDs are distinct UUIDs", async (t) => {
+  const node = await mockNode(t);
+  await connect(t, [node])
+    .space("conv")
+    .allocMany(Array.from({ length: 1000 }, () => "a"));
+  const ids = node.requests.flatMap((request) => request.body.request_ids);
+  assert.equal(new Set(ids).size, 1000);
+  for (const id of ids) assert.match(id, /^e55e951d-007a-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$/);
+});
+
 test("close fails the calls in flight and later ones", async (t) => {
   const node = await mockNode(t, () => true);
   const client = connect(t, [node]);
