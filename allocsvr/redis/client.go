@@ -3,6 +3,7 @@ package redis
 import (
 	"errors"
 	"fmt"
+	"net"
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/connlimit"
@@ -29,6 +30,8 @@ type client struct {
 	chargedBytes int        // this client's share of Server.bufferedBytes
 
 	subscriptions []subscription
+	// subscribed is set while the connection is in Server.subscribers.
+	subscribed bool
 }
 
 // authorized reports whether the client is authenticated and has at least read permission.
@@ -58,6 +61,13 @@ func (c *client) chargeBuffers(buffers int) bool {
 	more := n - c.chargedBytes
 	c.chargedBytes = n
 	return more == 0 || c.s.bufferedBytes.Add(int64(more)) <= bufferedBytesMax || more < 0
+}
+
+func (s *Server) newClient(nc net.Conn) client {
+	return client{
+		s: s, id: s.ids.Add(1), authed: s.cfg.Password == "", resp: 2,
+		who: s.cfg.Guard.Login(access.Caller{Addr: nc.RemoteAddr().String()}, ""),
+	}
 }
 
 // release frees the client's parser and transaction memory after its last reply was sent.

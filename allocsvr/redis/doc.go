@@ -18,8 +18,9 @@
 //   - Other connections, such as TLS connections and all connections on systems without epoll, have
 //     one goroutine each (stream.go).
 //
-// Allocations that arrive together on a connection run as one batch, so that keys that need the
-// stores wait together, and keys of other nodes are forwarded in one call.
+// Either way, a connection takes all the input that has arrived before it runs a command. Consecutive
+// allocations run as one batch, so that keys that need the stores share a commit, and keys of other
+// nodes are forwarded in one call. Commands that arrive meanwhile form the next batch.
 //
 // Guarantees:
 //

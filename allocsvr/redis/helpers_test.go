@@ -2,6 +2,7 @@ package redis
 
 import (
 	"context"
+	"crypto/tls"
 	"net"
 	"sync"
 	"testing"
@@ -194,12 +195,36 @@ func start(t *testing.T, cfg Config) (*Server, *counters) {
 func newClient(t *testing.T, s *Server, o goredis.Options) *goredis.Client {
 	t.Helper()
 	o.Addr, o.MaxRetries = s.Addr().String(), -1
+	if s.cfg.TLS != nil {
+		o.TLSConfig = trustsOf(s)
+	}
 	c := goredis.NewClient(&o)
 	t.Cleanup(func() { c.Close() })
 	return c
 }
 
 func raw(t *testing.T, s *Server) net.Conn {
+	t.Helper()
+	return withTLSOf(s, dial(t, s))
+}
+
+func withTLSOf(s *Server, c net.Conn) net.Conn {
+	if s.cfg.TLS == nil {
+		return c
+	}
+	return tls.Client(c, trustsOf(s))
+}
+
+// trustsOf returns a client's TLS configuration for the server, or nil if it has no TLS.
+func trustsOf(s *Server) *tls.Config {
+	if s.cfg.TLS == nil {
+		return nil
+	}
+	_, trusts := testTLS()
+	return trusts
+}
+
+func dial(t *testing.T, s *Server) net.Conn {
 	t.Helper()
 	c, err := net.Dial("tcp", s.Addr().String())
 	if err != nil {
@@ -208,4 +233,13 @@ func raw(t *testing.T, s *Server) net.Conn {
 	t.Cleanup(func() { c.Close() })
 	_ = c.SetDeadline(time.Now().Add(time.Minute))
 	return c
+}
+
+func awaitConns(t *testing.T, s *Server, n int) {
+	t.Helper()
+	for end := time.Now().Add(10 * time.Second); s.crowd.Len() != n; time.Sleep(time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatalf("%d connections are left, want %d", s.crowd.Len(), n)
+		}
+	}
 }

@@ -42,8 +42,10 @@ type loop struct {
 	stopped      bool // set when the loop accepts no more commands
 	// Arrival time of the latest events.
 	now time.Time
-	// evictPending means that a connection must be closed to stay within the connection limit.
+	// evictPending means that a connection must be closed; see conn.evicted.
 	evictPending atomic.Bool
+	// pushPending means that pub/sub messages wait for a connection.
+	pushPending atomic.Bool
 
 	mu sync.Mutex
 	// inbox holds connections that are new or have finished waiting. Its length is roughly bounded
@@ -137,7 +139,7 @@ func (l *loop) broken(err error) {
 }
 
 // checkNotifications handles requests from other goroutines: new or resumed connections, timeouts,
-// evictions and shutdown.
+// evictions, messages and shutdown.
 func (l *loop) checkNotifications() {
 	stopping := l.s.serving.Err() != nil // check first, or shutdown could miss a connection added to l.inbox
 	l.mu.Lock()
@@ -158,6 +160,13 @@ func (l *loop) checkNotifications() {
 		l.each(func(c *conn) {
 			if c.evicted.Load() {
 				l.abort(c)
+			}
+		})
+	}
+	if l.pushPending.Swap(false) {
+		l.each(func(c *conn) {
+			if c.subscribed && !c.waits && len(c.unsent) == 0 { // the others return to answer by themselves
+				l.answer(c, c.rest)
 			}
 		})
 	}
@@ -299,6 +308,10 @@ func (l *loop) answer(c *conn, in []byte) {
 			l.wait(c)
 			return
 		}
+		l.s.subscribers.track(c, &c.client)
+		if v == done {
+			l.s.subscribers.deliver(c, &c.client)
+		}
 		out := l.t.w.b
 		sent, ok := l.send(c, out)
 		if !ok {
@@ -389,6 +402,7 @@ func (l *loop) closeGracefully(c *conn) {
 		return
 	}
 	c.halfClosed, c.rest = true, nil
+	l.s.subscribers.remove(c, &c.client)
 	c.release()
 	l.clearDeadline(c)
 	l.startDeadline(c)

@@ -243,15 +243,6 @@ func TestRandomPipelinesAreAnsweredInOrder(t *testing.T) {
 	wg.Wait()
 }
 
-func awaitConns(t *testing.T, s *Server, n int) {
-	t.Helper()
-	for end := time.Now().Add(10 * time.Second); s.crowd.Len() != n; time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("%d connections are left, want %d", s.crowd.Len(), n)
-		}
-	}
-}
-
 func TestPeerCanDisconnectWhileCommandIsBlocked(t *testing.T) {
 	for name, leave := range map[string]func(*net.TCPConn) error{
 		"closes": (*net.TCPConn).Close,

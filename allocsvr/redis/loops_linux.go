@@ -109,7 +109,7 @@ type conn struct {
 	// deadline is the time by which the peer must finish its command, read its replies, or close a
 	// half-closed connection.
 	deadline time.Time
-	// The evicted flag means that this connection must close to make room for another.
+	// The evicted flag means that another goroutine has asked for this connection to be closed.
 	evicted atomic.Bool
 }
 
@@ -124,8 +124,23 @@ func (c *conn) keep(rest []byte) {
 func (c *conn) close() {
 	unix.Close(c.fd)
 	c.fd = -1
+	c.s.subscribers.remove(c, &c.client)
 	c.release()
 	c.guest.Leave()
+}
+
+// wake implements subscriber.
+func (c *conn) wake() {
+	c.l.pushPending.Store(true)
+	c.l.post(nil)
+}
+
+// disconnect requests that the loop close the connection. Closing the descriptor directly is unsafe,
+// because its number may have been reused.
+func (c *conn) disconnect() {
+	c.evicted.Store(true)
+	c.l.evictPending.Store(true)
+	c.l.post(nil)
 }
 
 // limitedConn adapts a conn to the interface of the port's connection limiter.
@@ -136,12 +151,8 @@ type limitedConn struct {
 
 func (p limitedConn) RemoteAddr() net.Addr { return p.addr }
 
-// Close requests that the loop close the connection. Closing the descriptor directly is unsafe,
-// because its number may have been reused.
 func (p limitedConn) Close() error {
-	p.c.evicted.Store(true)
-	p.c.l.evictPending.Store(true)
-	p.c.l.post(nil)
+	p.c.disconnect()
 	return nil
 }
 

@@ -84,6 +84,7 @@ type Server struct {
 	cfg           Config
 	ln            net.Listener
 	loops         loops
+	subscribers   subscribers
 	wg            sync.WaitGroup
 	crowd         *connlimit.Crowd
 	ids           atomic.Int64
@@ -112,9 +113,6 @@ func Serve(ln net.Listener, cfg Config) (*Server, error) {
 	cfg.Logger = cmp.Or(cfg.Logger, zap.NewNop())
 	if cfg.Pipeline == nil {
 		cfg.Pipeline = pipelineOf(&cfg)
-	}
-	if cfg.TLS != nil {
-		ln = tls.NewListener(ln, cfg.TLS)
 	}
 	s := &Server{
 		cfg: cfg, ln: ln, accepting: make(chan struct{}),
@@ -180,11 +178,9 @@ func (s *Server) accept() {
 			continue
 		}
 		s.cfg.Guard.Await(s.serving)
-		c := client{s: s, id: s.ids.Add(1), authed: s.cfg.Password == "", resp: 2}
-		c.who = s.cfg.Guard.Login(access.Caller{Addr: nc.RemoteAddr().String()}, "")
-		if s.cfg.streams || !s.loops.take(nc, c) {
-			c.guest = s.crowd.Enter(nc)
-			s.wg.Go((&stream{client: c, nc: nc}).run)
+		c := s.newClient(nc)
+		if s.cfg.TLS != nil || s.cfg.streams || !s.loops.take(nc, c) {
+			s.wg.Go(newStream(nc, c).run)
 		}
 	}
 }

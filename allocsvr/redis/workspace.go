@@ -12,7 +12,9 @@ import (
 type workspace struct {
 	w    replies
 	args [][]byte
-	op   *dispatch.Operation
+	// burst holds input that does not fit in a stream's own buffer.
+	burst []byte
+	op    *dispatch.Operation
 	// req is shared by the commands of one pipeline. It is nil until the first command runs.
 	req *dispatch.Request
 	// Operation of the current batch of consecutive increments or single-key reads, or nil.
