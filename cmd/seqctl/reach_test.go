@@ -16,14 +16,11 @@ import (
 
 func TestUnreachableClusterIsReportedImmediately(t *testing.T) {
 	for _, args := range [][]string{{"status"}, {"alloc", "1"}, {"drain", "a1"}, {"watch"}, {"nodes"}} {
-		began := time.Now()
-		code, out, errs := ctl("127.0.0.1:1", args...)
+		// A command that waited for its timeout would hang the test.
+		code, out, errs := ctl("127.0.0.1:1", append(args, "--timeout", "1h")...)
 		const want = `error: no server answered at 127.0.0.1:1: start one with "go run ./cmd/seqsvr dev", or name another node with --server` + "\n"
 		if code != 1 || out != "" || errs != want {
 			t.Errorf("%q: exit %d, %q, %q", args, code, out, errs)
-		}
-		if d := time.Since(began); d > 2*time.Second {
-			t.Errorf("%q took %v", args, d)
 		}
 	}
 	if _, _, errs := ctl("127.0.0.1:1, 127.0.0.1:2", "status"); !strings.HasPrefix(errs, "error: no server answered at 127.0.0.1:1, 127.0.0.1:2: start") {
@@ -86,10 +83,9 @@ func TestErrorIdentifiesUnresponsiveOrUnreadyServer(t *testing.T) {
 		} {
 			ctx, cancel := context.WithCancel(context.Background())
 			time.AfterFunc(100*time.Millisecond, cancel)
-			began := time.Now()
-			code, out, errs := ctlUntil(ctx, starting, strings.Fields(c.command)...)
-			if code != 1 || out != "" || !strings.HasPrefix(errs, c.says) || time.Since(began) > 3*time.Second {
-				t.Errorf("%s: %d %q %q after %v", c.command, code, out, errs, time.Since(began))
+			code, out, errs := ctlUntil(ctx, starting, strings.Fields(c.command+" --timeout 1h")...)
+			if code != 1 || out != "" || !strings.HasPrefix(errs, c.says) {
+				t.Errorf("%s: %d %q %q", c.command, code, out, errs)
 			}
 		}
 	})

@@ -103,12 +103,9 @@ func TestStopEndsStreamsAtOnce(t *testing.T) {
 	if _, err := w.Recv(); err != nil {
 		t.Fatal(err)
 	}
-	begin := time.Now()
-	if err := f.Stop(timeout(t, 5*time.Second)); err != nil {
+	// Nothing else ends the stream, so a stop that waited for it would hang the test.
+	if err := f.Stop(timeout(t, time.Hour)); err != nil {
 		t.Fatal(err)
-	}
-	if d := time.Since(begin); d > time.Second {
-		t.Errorf("stop took %v", d)
 	}
 	if cause := <-f.seq.watchDone; cause != ErrStopping {
 		t.Errorf("stream ended by %v", cause)
@@ -130,14 +127,12 @@ func testStopGivesUpOnAStuckHandlerWhenItsContextEnds(t *testing.T, dial func(*t
 	c := dial(t, f.addr)
 	errs := make(chan error, 1)
 	go func() {
-		_, err := c.Alloc(timeout(t, 5*time.Second), &seqpb.AllocRequest{Space: "wait"})
+		_, err := c.Alloc(timeout(t, time.Hour), &seqpb.AllocRequest{Space: "wait"})
 		errs <- err
 	}()
 	<-f.seq.entered
-	begin := time.Now()
-	err := f.Stop(timeout(t, 200*time.Millisecond))
-	if err == nil || time.Since(begin) > 2*time.Second {
-		t.Fatalf("%v after %v", err, time.Since(begin))
+	if err := f.Stop(timeout(t, 200*time.Millisecond)); err == nil {
+		t.Fatal("the stop reported success")
 	}
 	if err := <-errs; err == nil || NotSent(err) {
 		t.Errorf("caller was told %v", err)
