@@ -72,6 +72,7 @@ linters:
             - "!**/storesvr/**/*.go"
             - "!**/node/internal/**/*.go"
             - "!**/chaos/internal/**/*.go"
+            - "!**/client/msglog/internal/**/*.go"
             - "!**/internal/fake/*.go"
             - "!**/internal/rebuild/*.go" # shared by seqsvr recover and the simulator
             - "!$test"

@@ -2,13 +2,14 @@ package msglog
 
 import (
 	"context"
-	"crypto/rand"
 	"database/sql"
 	"errors"
 	"fmt"
-	"time"
+	"slices"
+	"unicode/utf8"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
 // Receipt identifies a stored message.
@@ -16,22 +17,16 @@ type Receipt struct {
 	// Seq is the message's number. Do not pass it to Read as a cursor, because messages with lower
 	// numbers may not be committed yet.
 	Seq int64
-	// Duplicate reports that the message was stored already. The first body is kept.
+	// Duplicate reports that a message with this ID was stored already. The first body is kept.
 	Duplicate bool
+	// Conflict reports that the duplicate has a different body, so this call's body is not stored.
+	// Do not acknowledge it to the sender. A call with an empty body never conflicts.
+	Conflict bool
 }
 
-const numbersMax = 16
-
-var (
-	errTaken = errors.New("the number is taken")
-	errEarly = errors.New("too many lower numbers are still absent")
-)
-
-// callerError wraps an error from AppendWith's callback. Such errors are never retried.
-type callerError struct{ error }
-
 // Append stores a message. Its ID, of 1 to 255 bytes, is unique in the conversation until the message is
-// purged. After an error the message may be stored; repeat the call with the same ID.
+// purged; see Receipt.Conflict. On PostgreSQL, the ID must be UTF-8 without zero bytes. After an
+// error the message may be stored; repeat the call with the same ID.
 func (l *Log) Append(ctx context.Context, conversation, id string, body []byte) (Receipt, error) {
 	return l.AppendWith(ctx, conversation, id, body, nil)
 }
@@ -39,102 +34,76 @@ func (l *Log) Append(ctx context.Context, conversation, id string, body []byte) 
 // AppendWith is like Append, but also runs a callback in the transaction that stores the message,
 // for example to write an outbox row. If the callback fails, nothing is stored. The callback is not
 // called for a duplicate, and is called again if the commit fails. Keep it short, because the
-// conversation's readers wait for it.
+// conversation's readers wait for it. It must not append, because it could wait for itself.
 //
 // The caller cannot supply its own transaction. The Log needs to roll back when it retries, and
 // needs to see the latest commits.
 func (l *Log) AppendWith(ctx context.Context, conversation, id string, body []byte, with func(tx *sql.Tx, seq int64) error) (Receipt, error) {
-	if l.cfg.Numbers == nil {
-		return Receipt{}, errors.New("msglog: appending needs Config.Numbers")
+	conversations := []string{conversation}
+	if err := l.checkAppend(conversations, id); err != nil {
+		return Receipt{}, fmt.Errorf("msglog: %w", err)
 	}
-	var number client.Result
-	requestID := id
-	for range numbersMax {
-		var err error
-		if number, err = l.cfg.Numbers.Alloc(ctx, client.In(l.cfg.Space, conversation), client.WithRequestIDText(requestID)); err != nil {
-			return Receipt{}, fmt.Errorf("msglog: %w", err)
-		}
-		receipt, err := l.store(ctx, conversation, id, body, &number, with)
-		if err == nil {
-			return receipt, nil
-		} else if !errors.Is(err, errTaken) {
-			return Receipt{}, fmt.Errorf("msglog: appending to %q: %w", conversation, err)
-		}
-		requestID = rand.Text()
+	var receipts [1]Receipt
+	d := delivery{Log: l, id: id, body: body, with: with}
+	err := d.run(ctx, gateKey{l.db, conversationGate, l.cfg.Table, conversation, 0}, conversations, receipts[:])
+	if own, ok := errors.AsType[callerError](err); ok {
+		return Receipt{}, own.error
 	}
-	return Receipt{}, fmt.Errorf("msglog: %d numbers of %q, up to %d, were all taken: advance its counter beyond the table's, or raise Config.Grace if writers are slow",
-		numbersMax, conversation, number.First)
-}
-
-// store retries the insert until it succeeds or another row has taken the number. SQL drivers have
-// no common error for a conflict, so it queries the table after each failure.
-func (l *Log) store(ctx context.Context, conversation, id string, body []byte, number *client.Result, with func(*sql.Tx, int64) error) (Receipt, error) {
-	seq := number.First
-	for start, failures := time.Now(), 0; ; {
-		voidGap := number.Discontinuity != nil || time.Since(start) >= l.cfg.Grace
-		failure := l.insert(ctx, conversation, id, body, seq, voidGap, with)
-		if failure == nil {
-			return Receipt{Seq: seq}, nil
-		}
-		if own, ok := errors.AsType[callerError](failure); ok {
-			return Receipt{}, own.error
-		}
-		if !errors.Is(failure, errEarly) {
-			var stored int64
-			err := l.db.QueryRowContext(ctx, l.sql("SELECT seq FROM $T WHERE conversation = ? AND message_id = ?"), conversation, id).Scan(&stored)
-			if err == nil {
-				return Receipt{Seq: stored, Duplicate: true}, nil
-			}
-			if errors.Is(err, sql.ErrNoRows) {
-				if last, _, err := l.covered(ctx, l.db, conversation, seq); err == nil && last >= seq {
-					return Receipt{}, errTaken
-				}
-			}
-			if failures++; failures == failuresMax {
-				return Receipt{}, failure
-			}
-		}
-		if err := pause(ctx, start); err != nil {
-			return Receipt{}, err
-		}
-	}
-}
-
-// insert tries to store a message in one transaction. It must check for purged numbers itself:
-// their rows are deleted, so the primary key would not reject them.
-func (l *Log) insert(ctx context.Context, conversation, id string, body []byte, seq int64, voidGap bool, with func(*sql.Tx, int64) error) error {
-	tx, err := l.db.BeginTx(ctx, &sql.TxOptions{Isolation: l.dialect.isolation})
 	if err != nil {
+		return Receipt{}, fmt.Errorf("msglog: appending to %q: %w", conversation, err)
+	}
+	return receipts[0], nil
+}
+
+// fanOutMax is how many conversations share a transaction.
+const fanOutMax = 500
+
+// AppendMany stores one message in each of several distinct conversations, such as the inboxes of a
+// group's members. It normally takes one transaction per 500 conversations. The receipts are in the
+// order of the conversations.
+//
+// The call is not atomic. After an error, a receipt whose Seq is 0 means that the message may be
+// absent from that conversation; repeat the call with the same ID.
+func (l *Log) AppendMany(ctx context.Context, conversations []string, id string, body []byte) ([]Receipt, error) {
+	receipts := make([]Receipt, len(conversations))
+	if err := l.checkAppend(conversations, id); err != nil {
+		return receipts, fmt.Errorf("msglog: %w", err)
+	}
+	// seqsvr would reject such a name only after earlier transactions had used their numbers.
+	for _, c := range conversations {
+		if len(c) > terms.NameBytesMax || !utf8.ValidString(c) {
+			return receipts, fmt.Errorf("msglog: %w", invalid("the conversation %q is not a key: want UTF-8 of at most %d bytes", c, terms.NameBytesMax))
+		}
+	}
+	for from := 0; from < len(conversations); from += fanOutMax {
+		to := min(from+fanOutMax, len(conversations))
+		d := delivery{Log: l, id: id, body: body}
+		if err := d.run(ctx, gateKey{l.db, fanOutGate, l.cfg.Table, id, 0}, conversations[from:to], receipts[from:to]); err != nil {
+			return receipts, fmt.Errorf("msglog: appending to %d conversations: %w", len(conversations), err)
+		}
+	}
+	return receipts, nil
+}
+
+// checkAppend rejects what would otherwise fail after it has used a number.
+func (l *Log) checkAppend(conversations []string, id string) error {
+	if l.cfg.Numbers == nil {
+		return errors.New("appending needs Config.Numbers")
+	}
+	if err := l.checkText("message ID", id); err != nil {
 		return err
 	}
-	defer func() { _ = tx.Rollback() }()
-	if _, err := tx.ExecContext(ctx, l.sql("INSERT INTO $T (conversation, seq, last_seq, created_ms, message_id, body) VALUES (?, ?, ?, ?, ?, ?)"),
-		conversation, seq, seq, time.Now().UnixMilli(), id, body); err != nil {
-		return err
+	if _, err := client.ParseRequestID(id); err != nil {
+		return invalid("%w", err)
 	}
-	last, _, err := l.covered(ctx, tx, conversation, seq-1)
-	switch {
-	case err != nil:
-		return err
-	case last >= seq:
-		return errTaken
-	case seq-last > fenceWidth && !voidGap:
-		return errEarly
-	case seq-last > fenceWidth:
-		query, args := l.insertVoids(conversation, following(last, fenceWidth), seq-1)
-		if _, err := tx.ExecContext(ctx, query, args...); err != nil {
+	sorted := slices.Sorted(slices.Values(conversations))
+	for i, c := range sorted {
+		if err := l.checkText("conversation", c); err != nil {
 			return err
 		}
-		if _, floor, err := l.covered(ctx, tx, conversation, 0); err != nil {
-			return err
-		} else if floor > last {
-			return errEarly
+		if i > 0 && c == sorted[i-1] {
+			return invalid("the conversation %q is listed twice", c)
 		}
 	}
-	if with != nil {
-		if err := with(tx, seq); err != nil {
-			return callerError{err}
-		}
-	}
-	return tx.Commit()
+	return nil
 }

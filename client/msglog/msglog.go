@@ -20,24 +20,10 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/seqsvr/seqsvr/client"
 )
-
-// Each row covers the numbers from seq to last_seq:
-//
-//   - A message covers one number. So does a placeholder (void row), which has no message_id.
-//   - A long gap gets fenceWidth consecutive placeholders. The last one covers the rest of the gap.
-//   - The row with seq 0 covers the purged numbers. Its last_seq is called the floor.
-//
-// A slow writer must not store a message in a gap that readers have passed. Most numbers of a long
-// gap have no row of their own, so the primary key alone cannot prevent this. A writer that is more
-// than fenceWidth past the preceding row must therefore insert the placeholders too, which fails if
-// they already exist.
-
-// fenceWidth is how many placeholder rows mark a long run of unused numbers. All processes that
-// share a table must use the same value.
-const fenceWidth = 32
 
 // Dialect is the kind of database.
 type Dialect int
@@ -54,15 +40,35 @@ type dialect struct {
 	// The isolation level must let a transaction see concurrent commits. SQLite needs no setting,
 	// because it has one writer at a time.
 	isolation sql.IsolationLevel
+	lockWait  lockWait
+}
+
+// lockWait describes the setting that limits how long a statement waits for a lock.
+type lockWait struct {
+	get, set, short     string
+	endsWithTransaction bool
+	// message is part of the error that reports the timeout.
+	message string
 }
 
 var dialects = map[Dialect]dialect{
-	PostgreSQL: {`TEXT COLLATE "C"`, "BYTEA", "", "ON CONFLICT DO NOTHING", sql.LevelReadCommitted},
-	MySQL:      {"VARBINARY(255)", "LONGBLOB", " ENGINE=InnoDB", "ON DUPLICATE KEY UPDATE seq = seq", sql.LevelReadCommitted},
-	SQLite:     {"TEXT", "BLOB", "", "ON CONFLICT DO NOTHING", sql.LevelDefault},
+	PostgreSQL: {
+		`TEXT COLLATE "C"`, "BYTEA", "", "ON CONFLICT DO NOTHING", sql.LevelReadCommitted,
+		lockWait{"SHOW lock_timeout", "SET LOCAL lock_timeout = '%s'", "10ms", true, "lock timeout"},
+	},
+	MySQL: {
+		"VARBINARY(255)", "LONGBLOB", " ENGINE=InnoDB", "ON DUPLICATE KEY UPDATE seq = seq", sql.LevelReadCommitted,
+		// MySQL's minimum is one second. MariaDB executes the comment, and does not wait at all.
+		lockWait{"SELECT @@innodb_lock_wait_timeout", "SET innodb_lock_wait_timeout = %s", "1 /*M! - 1 */", false, "Error 1205"},
+	},
+	SQLite: {
+		"TEXT", "BLOB", "", "ON CONFLICT DO NOTHING", sql.LevelDefault,
+		lockWait{"PRAGMA busy_timeout", "PRAGMA busy_timeout = %s", "10", false, "database is locked"},
+	},
 }
 
-// Allocator is the part of *client.Client that a Log uses.
+// Allocator is the part of *client.Client that a Log uses. AppendMany also uses the method
+// AllocMany, if the Allocator has it.
 type Allocator interface {
 	Alloc(ctx context.Context, key client.Key, opts ...client.CallOption) (client.Result, error)
 }
@@ -135,59 +141,46 @@ func (l *Log) sql(query string) string {
 	return strings.Join(parts, "$")
 }
 
-type querier interface {
-	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
-}
-
-// covered returns the last_seq column of the last row at or before seq, and the highest purged
-// number. The first result is never less than the second.
-func (l *Log) covered(ctx context.Context, q querier, conversation string, seq int64) (last, floor int64, err error) {
-	err = q.QueryRowContext(ctx, l.sql(`SELECT
-		COALESCE((SELECT last_seq FROM $T WHERE conversation = ? AND seq <= ? ORDER BY seq DESC LIMIT 1), 0),
-		COALESCE((SELECT last_seq FROM $T WHERE conversation = ? AND seq = 0), 0)`),
-		conversation, seq, conversation).Scan(&last, &floor)
-	return max(last, floor), floor, err
-}
-
-// insertVoids builds an INSERT of one placeholder row per number in seqs. The last row also covers
-// the following numbers, through end.
-func (l *Log) insertVoids(conversation string, seqs []int64, end int64) (query string, args []any) {
-	now := time.Now().UnixMilli()
-	for _, seq := range seqs {
-		args = append(args, conversation, seq, seq, now)
+// query runs a query and calls scan for each row.
+func (l *Log) query(ctx context.Context, q querier, query string, args []any, scan func(*sql.Rows) error) error {
+	rows, err := q.QueryContext(ctx, l.sql(query), args...)
+	if err != nil {
+		return err
 	}
-	args[len(args)-2] = end
-	return l.sql("INSERT INTO $T (conversation, seq, last_seq, created_ms) VALUES (?, ?, ?, ?)" + strings.Repeat(", (?, ?, ?, ?)", len(seqs)-1)), args
-}
-
-// void marks the given numbers as unused by inserting placeholder rows. Numbers that already have a
-// row are left alone. seqs must be in ascending order.
-func (l *Log) void(ctx context.Context, conversation string, seqs []int64) (err error) {
-	query, args := l.insertVoids(conversation, seqs, seqs[len(seqs)-1])
-	for range failuresMax {
-		if _, err = l.db.ExecContext(ctx, query+" "+l.dialect.ignoreConflicts, args...); err == nil {
-			break
+	defer rows.Close()
+	for rows.Next() {
+		if err := scan(rows); err != nil {
+			return err
 		}
 	}
-	return err
+	return rows.Err()
 }
 
-// failuresMax limits the attempts to run a statement. Retries are needed because the database may
-// abort a statement to resolve a deadlock.
-const failuresMax = 8
-
-func pause(ctx context.Context, start time.Time) error {
-	select {
-	case <-time.After(min(time.Millisecond+time.Since(start)/2, 50*time.Millisecond)):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+// repeat joins n copies of an SQL fragment.
+func repeat(fragment, separator string, n int) string {
+	return fragment + strings.Repeat(separator+fragment, n-1)
 }
 
-func following(last, n int64) (seqs []int64) {
-	for i := range n {
-		seqs = append(seqs, last+1+i)
+// textBytesMax is the longest conversation name or message ID.
+const textBytesMax = 255
+
+// checkText rejects a name or an ID that the table cannot hold. Like the SDK's own checks, its error
+// matches client.ErrInvalidArgument.
+func (l *Log) checkText(what, text string) error {
+	switch {
+	case text == "" || len(text) > textBytesMax:
+		return invalid("the %s has %d bytes: want 1 to %d", what, len(text), textBytesMax)
+	case !l.storable(text):
+		return invalid("the %s %q has a zero byte or invalid UTF-8, which PostgreSQL cannot store: encode it, for example in hexadecimal", what, text)
 	}
-	return seqs
+	return nil
+}
+
+// storable reports whether the table's text columns accept every byte of a string.
+func (l *Log) storable(text string) bool {
+	return l.cfg.Dialect != PostgreSQL || (utf8.ValidString(text) && !strings.Contains(text, "\x00"))
+}
+
+func invalid(format string, args ...any) error {
+	return &client.Error{Kind: client.KindInvalidArgument, Err: fmt.Errorf(format, args...)}
 }

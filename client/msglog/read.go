@@ -5,9 +5,8 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"maps"
+	"math"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -20,21 +19,24 @@ type Message struct {
 	Time time.Time
 }
 
-// Page is the result of Read.
+// Page is the result of Read, Tail or Before.
 type Page struct {
-	// Messages is in ascending order. It is empty only if the reader has caught up.
+	// Messages is in ascending order. It is empty only if there are no more messages in the
+	// direction of the call.
 	Messages []Message
-	// Cursor is the argument for the next Read.
+	// Cursor is the argument for the Read that continues after this page.
 	Cursor int64
-	// Purged reports that history after the given cursor was purged, and has been skipped.
+	// Purged reports that history after the given cursor was purged, and has been skipped. For Tail
+	// and Before, it reports that the history before the page was purged.
 	Purged bool
 }
 
 // ErrCursorAhead means that a cursor is beyond the conversation's last row. It belongs to another
-// conversation, or the database has lost commits.
+// conversation, did not come from a Page, was sent to a lagging read replica, or the database has
+// lost commits.
 var ErrCursorAhead = errors.New("the cursor is beyond the end of the conversation")
 
-// MaxLimit is the maximum number of messages in one Read.
+// MaxLimit is the maximum number of messages in one Page.
 const MaxLimit = 1000
 
 // Read returns up to limit messages after a cursor. Pass 0 to start at the beginning. If the next
@@ -44,7 +46,10 @@ func (l *Log) Read(ctx context.Context, conversation string, cursor int64, limit
 	if cursor < 0 || limit < 1 || limit > MaxLimit {
 		return Page{}, fmt.Errorf("msglog: cursor %d and limit %d: want a cursor from 0 and a limit from 1 to %d", cursor, limit, MaxLimit)
 	}
-	page, err := l.read(ctx, conversation, cursor, limit, "body")
+	if !l.storable(conversation) {
+		return Page{}, fmt.Errorf("msglog: %w", l.checkText("conversation", conversation))
+	}
+	page, err := l.read(ctx, conversation, cursor, math.MaxInt64, limit, "body")
 	if err != nil {
 		return Page{}, fmt.Errorf("msglog: reading %q after %d: %w", conversation, cursor, err)
 	}
@@ -60,7 +65,9 @@ type row struct {
 // noBody is an SQL expression for an empty body, which avoids transferring the real one.
 const noBody = "SUBSTR(body, 1, 0)"
 
-func (l *Log) read(ctx context.Context, conversation string, cursor int64, limit int, body string) (Page, error) {
+// read returns the next page after a cursor. It neither waits for nor voids numbers above through,
+// but may return messages above it.
+func (l *Log) read(ctx context.Context, conversation string, cursor, through int64, limit int, body string) (Page, error) {
 	page := Page{Cursor: cursor}
 	start, awaited := time.Now(), int64(0)
 	for {
@@ -74,7 +81,7 @@ func (l *Log) read(ctx context.Context, conversation string, cursor int64, limit
 		before := page.Cursor
 		rows = page.advance(rows, limit)
 		switch {
-		case len(page.Messages) > 0, len(rows) == 0 && page.Cursor == before:
+		case len(page.Messages) > 0, page.Cursor >= through, len(rows) == 0 && page.Cursor == before:
 			return page, nil
 		case len(rows) == 0:
 			continue
@@ -83,16 +90,17 @@ func (l *Log) read(ctx context.Context, conversation string, cursor int64, limit
 		}
 		// Stop waiting for a missing message once the row after it is older than the grace period.
 		// The writer's clock may be ahead, so also limit the wait by the local clock.
-		var overdue []int64
+		var overdue []span
 		last := page.Cursor
 		for _, r := range rows {
-			if time.Since(r.Time) < l.cfg.Grace && (r.Seq > awaited || time.Since(start) < l.cfg.Grace) || len(overdue) > MaxLimit {
+			recent := time.Since(r.Time) < l.cfg.Grace && (r.Seq > awaited || time.Since(start) < l.cfg.Grace)
+			if recent || last >= through || len(overdue) > MaxLimit {
 				break
 			}
-			overdue, last = append(overdue, following(last, min(r.Seq-last-1, fenceWidth))...), r.last
+			overdue, last = append(overdue, following(conversation, last, min(r.Seq-last-1, through-last, fenceWidth))...), r.last
 		}
 		if len(overdue) > 0 {
-			err = l.void(ctx, conversation, overdue)
+			err = l.void(ctx, overdue)
 		} else {
 			err = pause(ctx, start)
 		}
@@ -142,65 +150,4 @@ func (l *Log) rows(ctx context.Context, conversation string, cursor int64, limit
 		all = append(all, r)
 	}
 	return all, found.Err()
-}
-
-// Unread counts the stored messages after each conversation's read position. Unused numbers are not
-// counted. The cost is proportional to the number of unread messages.
-func (l *Log) Unread(ctx context.Context, read map[string]int64) (map[string]int64, error) {
-	const perQuery = 100
-	unread := make(map[string]int64, len(read))
-	for conversations := range slices.Chunk(slices.Collect(maps.Keys(read)), perQuery) {
-		args, counts := make([]any, 0, 2*len(conversations)), make([]any, len(conversations))
-		for i, c := range conversations {
-			args, counts[i] = append(args, c, read[c]), new(int64)
-		}
-		query := "SELECT " + strings.Repeat(", (SELECT COUNT(message_id) FROM $T WHERE conversation = ? AND seq > ?)", len(conversations))[2:]
-		if err := l.db.QueryRowContext(ctx, l.sql(query), args...).Scan(counts...); err != nil {
-			return nil, fmt.Errorf("msglog: counting unread messages: %w", err)
-		}
-		for i, c := range conversations {
-			unread[c] = *counts[i].(*int64)
-		}
-	}
-	return unread, nil
-}
-
-// Purge deletes the stored messages up to a number, in one transaction, and forgets their IDs. It
-// leaves one row that records the purge for readers. Never delete rows yourself: a late writer
-// could then store a message that readers have already passed.
-func (l *Log) Purge(ctx context.Context, conversation string, through int64) error {
-	if err := l.purge(ctx, conversation, through); err != nil {
-		return fmt.Errorf("msglog: purging %q through %d: %w", conversation, through, err)
-	}
-	return nil
-}
-
-func (l *Log) purge(ctx context.Context, conversation string, through int64) (err error) {
-	// Read the range first. Reading marks its unused numbers, so a slow writer cannot add a message
-	// there during the purge.
-	var page Page
-	for more := true; more && page.Cursor < through; more = len(page.Messages) > 0 {
-		if page, err = l.read(ctx, conversation, page.Cursor, MaxLimit, noBody); err != nil {
-			return err
-		}
-	}
-	floor, _, err := l.covered(ctx, l.db, conversation, min(through, page.Cursor))
-	if err != nil || floor == 0 {
-		return err
-	}
-	if err := l.void(ctx, conversation, []int64{0}); err != nil {
-		return err
-	}
-	tx, err := l.db.BeginTx(ctx, &sql.TxOptions{Isolation: l.dialect.isolation})
-	if err != nil {
-		return err
-	}
-	defer func() { _ = tx.Rollback() }()
-	if _, err := tx.ExecContext(ctx, l.sql("UPDATE $T SET last_seq = ? WHERE conversation = ? AND seq = 0 AND last_seq < ?"), floor, conversation, floor); err != nil {
-		return err
-	}
-	if _, err := tx.ExecContext(ctx, l.sql("DELETE FROM $T WHERE conversation = ? AND seq > 0 AND seq <= ?"), conversation, floor); err != nil {
-		return err
-	}
-	return tx.Commit()
 }

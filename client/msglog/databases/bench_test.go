@@ -13,14 +13,15 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/client/clienttest"
 	"github.com/seqsvr/seqsvr/client/msglog"
 )
 
 // BenchmarkAppend compares Log.Append with numbering messages by a counter row in PostgreSQL. Both
-// use the same server, which syncs every commit.
+// use the same server, which syncs every commit, through a pool of 64 connections.
 func BenchmarkAppend(b *testing.B) {
-	const writers = 16
-	db, seqsvr := startPostgreSQL(b).open(b), startSeqsvr(b, 3, 2)
+	db, seqsvr := startPostgreSQL(b).Open(b), startSeqsvr(b, 3, 2)
+	db.SetMaxOpenConns(64)
 	addSpace(b, seqsvr, "exact:name", "--exact")
 	numbers, err := client.Dial(b.Context(), seqsvr.Addrs())
 	must(b, err)
@@ -46,9 +47,10 @@ func BenchmarkAppend(b *testing.B) {
 		{"msglog", logIn("conv")},
 		{"msglog-exact", logIn("exact")},
 	}
-	for _, rooms := range []int64{1, 10_000} {
+	for _, load := range []struct{ writers, rooms int64 }{{16, 1}, {256, 1}, {16, 10_000}, {256, 10_000}} {
+		writers, rooms := load.writers, load.rooms
 		for _, system := range systems {
-			b.Run(fmt.Sprintf("rooms=%d/%s", rooms, system.name), func(b *testing.B) {
+			b.Run(fmt.Sprintf("rooms=%d/writers=%d/%s", rooms, writers, system.name), func(b *testing.B) {
 				prefix, latencies := rand.Text(), make([]time.Duration, b.N)
 				var next atomic.Int64
 				var running sync.WaitGroup
@@ -70,6 +72,48 @@ func BenchmarkAppend(b *testing.B) {
 				b.ReportMetric(latencies[b.N*99/100].Seconds()*1000, "p99-ms")
 			})
 		}
+	}
+}
+
+// BenchmarkLongHistory shows that no call scans a conversation of 100,000 messages.
+func BenchmarkLongHistory(b *testing.B) {
+	const history = 100_000
+	for name, start := range starters {
+		b.Run(name, func(b *testing.B) {
+			ctx, d, numbers := b.Context(), start(b), clienttest.Start(b, 1).Client(b)
+			db := d.Open(b)
+			messages, err := msglog.New(db, msglog.Config{Dialect: d.Dialect, Numbers: numbers})
+			must(b, err)
+			_, err = db.Exec(messages.Schema())
+			must(b, err)
+			for from := 1; from <= history; from += 1000 {
+				var rows []string
+				for seq := from; seq < from+1000; seq++ {
+					rows = append(rows, fmt.Sprintf("('room', %d, %[1]d, 0, 'm%[1]d')", seq))
+				}
+				_, err = db.Exec("INSERT INTO messages (conversation, seq, last_seq, created_ms, message_id) VALUES " + strings.Join(rows, ", "))
+				must(b, err)
+			}
+			_, err = numbers.Advance(ctx, client.Name("conv", "room"), history)
+			must(b, err)
+			inboxes := []string{"room"}
+			for i := range 499 {
+				inboxes = append(inboxes, fmt.Sprint("inbox", i))
+			}
+			measure := func(name string, call func() (any, error)) {
+				b.Run(name, func(b *testing.B) {
+					for b.Loop() {
+						_, err := call()
+						must(b, err)
+					}
+				})
+			}
+			measure("Tail", func() (any, error) { return messages.Tail(ctx, "room", 50) })
+			measure("Before", func() (any, error) { return messages.Before(ctx, "room", history/2, 50) })
+			measure("Latest", func() (any, error) { return messages.Latest(ctx, inboxes[:1]) })
+			measure("Append", func() (any, error) { return messages.Append(ctx, "room", rand.Text(), nil) })
+			measure("AppendMany", func() (any, error) { return messages.AppendMany(ctx, inboxes, rand.Text(), nil) })
+		})
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"io"
 	"log"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"net"
 	"net/http"
@@ -28,6 +29,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/msglog"
+	"github.com/seqsvr/seqsvr/client/msglog/internal/logtest"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
@@ -200,8 +202,10 @@ func send(ctx context.Context, apps []string, message url.Values) (seq int64, er
 	return 0, cmp.Or(err, ctx.Err())
 }
 
-func follow(ctx context.Context, messages *msglog.Log, room string, limit int, finished *atomic.Bool) (history []string, err error) {
-	for cursor := int64(0); ; {
+// follow continues from a visit, or from the start if the visit is empty.
+func follow(ctx context.Context, messages *msglog.Log, room string, from visit, limit int, finished *atomic.Bool) (history []string, err error) {
+	history = slices.Clone(from.history)
+	for cursor := from.cursor; ; {
 		last := finished.Load()
 		page, err := messages.Read(ctx, room, cursor, limit)
 		if err != nil || last && len(page.Messages) == 0 {
@@ -216,27 +220,63 @@ func follow(ctx context.Context, messages *msglog.Log, room string, limit int, f
 	}
 }
 
-// Clients send through two application processes while readers follow every conversation. The test
-// delays and kills writers. Halfway through, it also kills an AllocSvr and erases its memory.
+// visit is what a device saw when it opened a conversation at its end and paged back to the start.
+type visit struct {
+	history []string
+	cursor  int64
+}
+
+func open(ctx context.Context, messages *msglog.Log, room string, limit int) (v visit, err error) {
+	page, err := messages.Tail(ctx, room, limit)
+	v.cursor = page.Cursor
+	for err == nil && len(page.Messages) > 0 {
+		for _, m := range slices.Backward(page.Messages) {
+			v.history = append(v.history, fmt.Sprint(m.Seq, ":", m.ID))
+		}
+		page, err = messages.Before(ctx, room, page.Messages[0].Seq, 2*limit)
+	}
+	slices.Reverse(v.history)
+	return v, err
+}
+
+// upTo lists the acknowledged messages with numbers up to a cursor.
+func upTo(acknowledged map[int64][]string, cursor int64) (history []string) {
+	for _, seq := range slices.Sorted(maps.Keys(acknowledged)) {
+		for _, id := range acknowledged[seq] {
+			if seq <= cursor {
+				history = append(history, fmt.Sprint(seq, ":", id))
+			}
+		}
+	}
+	return history
+}
+
+// Clients send through two application processes while readers follow every conversation, and others
+// keep opening it at its end and paging backwards. The test delays and kills writers.
+// Halfway through, it also kills an AllocSvr and erases its memory.
 func TestEveryReaderSeesEveryAcknowledgedMessageOnce(t *testing.T) {
-	const devices, messagesEach, readers = 3, 24, 3
+	const devices, messagesEach = 3, 24
 	onEachDatabase(t, func(t *testing.T, d database) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
 		defer cancel()
-		db, seqsvr := d.open(t), startSeqsvr(t, 1, 2)
+		db, seqsvr := d.Open(t), startSeqsvr(t, 1, 2)
 		var (
 			mu               sync.Mutex
 			acknowledged     = map[[2]string]map[int64][]string{}
 			histories        = map[[2]string][][]string{}
+			visits           = map[[2]string][]visit{}
 			reading, writing sync.WaitGroup
 			finished         atomic.Bool
 			kills            atomic.Int64
 		)
+		numbers, err := client.Dial(ctx, seqsvr.Addrs())
+		must(t, err)
+		defer numbers.Close()
 		defer reading.Wait()
 		defer cancel()
 		for _, table := range tables {
 			addSpace(t, seqsvr, append([]string{table.name + ":" + table.kind}, table.spaceFlags...)...)
-			messages, err := msglog.New(db, msglog.Config{Dialect: d.Dialect, Table: table.name, Grace: grace})
+			messages, err := msglog.New(db, msglog.Config{Dialect: d.Dialect, Numbers: numbers, Space: table.name, Table: table.name, Grace: grace})
 			must(t, err)
 			schema := messages.Schema()
 			if table.unfenced {
@@ -244,17 +284,48 @@ func TestEveryReaderSeesEveryAcknowledgedMessageOnce(t *testing.T) {
 			}
 			_, err = db.Exec(schema)
 			must(t, err)
-			for i := range readers * len(rooms) {
-				at := [2]string{table.name, rooms[i/readers]}
-				acknowledged[at] = map[int64][]string{}
+			for r, room := range rooms {
+				at := [2]string{table.name, room}
+				// The first writer is always overtaken, so that the control fails under any timing.
+				logtest.Eventually(t, "the space is served", func() bool {
+					_, err := numbers.Alloc(ctx, client.In(table.name, room), client.WithRequestIDText("slow"))
+					return err == nil
+				})
+				fast, err := messages.Append(ctx, room, "fast", nil)
+				must(t, err)
+				first, err := open(ctx, messages, room, 1)
+				must(t, err)
+				slow, err := messages.Append(ctx, room, "slow", nil)
+				must(t, err)
+				mu.Lock()
+				acknowledged[at] = map[int64][]string{fast.Seq: {"fast"}, slow.Seq: {"slow"}}
+				visits[at] = []visit{first}
+				mu.Unlock()
+
+				for i, from := range []visit{{}, {}, first} {
+					reading.Go(func() {
+						history, err := follow(ctx, messages, room, from, 1+i*20, &finished)
+						if err != nil {
+							t.Error(err)
+						}
+						mu.Lock()
+						defer mu.Unlock()
+						histories[at] = append(histories[at], history)
+					})
+				}
+				random := rand.New(rand.NewPCG(*seed, uint64(1000+r)))
 				reading.Go(func() {
-					history, err := follow(ctx, messages, at[1], 1+i%readers*20, &finished)
-					if err != nil {
-						t.Error(err)
+					for !finished.Load() {
+						time.Sleep(time.Duration(random.Int64N(int64(8 * grace))))
+						v, err := open(ctx, messages, room, 1+random.IntN(8))
+						if err != nil {
+							t.Error(err)
+							return
+						}
+						mu.Lock()
+						visits[at] = append(visits[at], v)
+						mu.Unlock()
 					}
-					mu.Lock()
-					defer mu.Unlock()
-					histories[at] = append(histories[at], history)
 				})
 			}
 		}
@@ -298,24 +369,25 @@ func TestEveryReaderSeesEveryAcknowledgedMessageOnce(t *testing.T) {
 			t.Error("no application process was killed")
 		}
 		for _, table := range tables {
-			var wrong []string
+			var forwards, backwards []string
 			for _, room := range rooms {
 				at := [2]string{table.name, room}
-				var want []string
-				for _, seq := range slices.Sorted(maps.Keys(acknowledged[at])) {
-					for _, id := range acknowledged[at][seq] {
-						want = append(want, fmt.Sprint(seq, ":", id))
+				for _, history := range histories[at] {
+					if want := upTo(acknowledged[at], math.MaxInt64); !slices.Equal(history, want) {
+						forwards = append(forwards, fmt.Sprintf("room %s: read %v, acknowledged %v", room, history, want))
 					}
 				}
-				for _, history := range histories[at] {
-					if !slices.Equal(history, want) {
-						wrong = append(wrong, fmt.Sprintf("room %s: read %v, acknowledged %v", room, history, want))
+				for _, v := range visits[at] {
+					if want := upTo(acknowledged[at], v.cursor); !slices.Equal(v.history, want) {
+						backwards = append(backwards, fmt.Sprintf("room %s: paged back through %v, acknowledged %v", room, v.history, want))
 					}
 				}
 			}
-			t.Logf("%s: %d of %d readers have a wrong history", table.name, len(wrong), readers*len(rooms))
-			if (len(wrong) > 0) != table.unfenced {
-				t.Errorf("seed %d, table %s: only a table without its primary key must fail: %q", *seed, table.name, wrong)
+			t.Logf("%s: wrong histories: %d forwards, %d backwards", table.name, len(forwards), len(backwards))
+			for _, wrong := range [][]string{forwards, backwards} {
+				if (len(wrong) > 0) != table.unfenced {
+					t.Errorf("seed %d, table %s: only a table without its primary key must fail: %q", *seed, table.name, wrong)
+				}
 			}
 		}
 	})
@@ -326,7 +398,7 @@ func loseOwner(t *testing.T, p *cluster.Processes, key client.Key) {
 	must(t, err)
 	defer c.Close()
 	var owner int
-	eventually(t, "the key has an owner", func() bool {
+	logtest.Eventually(t, "the key has an owner", func() bool {
 		route, _ := c.Route(t.Context(), key)
 		owner = slices.IndexFunc(p.Allocs, func(a *cluster.Process) bool { return a.ID == route.Owner })
 		return owner >= 0

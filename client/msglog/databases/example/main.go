@@ -49,7 +49,7 @@ func run(database, server string, out io.Writer) error {
 	driver, dialect := "pgx", msglog.PostgreSQL
 	if database == "" {
 		driver, dialect = "sqlite", msglog.SQLite
-		database = "file:" + filepath.Join(dir, "chat.db") + "?_pragma=busy_timeout(10000)&_pragma=journal_mode(WAL)"
+		database = "file:" + filepath.Join(dir, "chat.db") + "?_pragma=busy_timeout(10000)&_pragma=journal_mode(WAL)&_pragma=synchronous(FULL)"
 	} else if !strings.HasPrefix(database, "postgres") {
 		return errors.New("-database: want postgres://USER@HOST/DATABASE")
 	}

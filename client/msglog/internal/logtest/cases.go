@@ -1,4 +1,4 @@
-package databases
+package logtest
 
 import (
 	"context"
@@ -67,6 +67,36 @@ func (r room) reads(after int64, want string) {
 		}
 		if strings.Join(got, " ") != want {
 			r.Fatalf("after %d with limit %d: got %q, want %q", after, limit, got, want)
+		}
+	}
+}
+
+func labels(page msglog.Page) string {
+	var all []string
+	for _, m := range page.Messages {
+		all = append(all, fmt.Sprint(m.Seq, ":", m.ID))
+	}
+	return strings.Join(all, " ")
+}
+
+// pages checks the history that a reader gets by paging backwards from the end.
+func (r room) pages(want string) {
+	r.Helper()
+	for _, limit := range []int{2, 1, msglog.MaxLimit} {
+		page, err := r.log().Tail(r.Context(), r.Name(), limit)
+		got := labels(page)
+		for err == nil && len(page.Messages) > 0 && !page.Purged {
+			if len(page.Messages) > limit {
+				r.Errorf("a page of %d, with limit %d", len(page.Messages), limit)
+			}
+			page, err = r.log().Before(r.Context(), r.Name(), page.Messages[0].Seq, limit)
+			got = strings.TrimSpace(labels(page) + " " + got)
+		}
+		if page.Purged {
+			got = strings.TrimSpace("purged " + got)
+		}
+		if err != nil || got != want {
+			r.Fatalf("backwards with limit %d: got %q, %v; want %q", limit, got, err, want)
 		}
 	}
 }
@@ -161,18 +191,149 @@ var cases = map[string]func(room){
 		_, err := r.db.Exec("CREATE TABLE outbox (seq BIGINT)")
 		must(r, err)
 		for _, result := range []error{errors.New("refused"), nil, nil} {
-			_, err := r.log(1).AppendWith(r.Context(), r.Name(), "a", []byte("a\x00\xff"), func(tx *sql.Tx, seq int64) error {
+			_, err := r.log(1, 2).AppendWith(r.Context(), r.Name(), "a", []byte("a\x00\xff"), func(tx *sql.Tx, seq int64) error {
 				_, err := tx.Exec(fmt.Sprintf("INSERT INTO outbox VALUES (%d)", seq))
 				must(r, err)
 				return result
 			})
 			var rows int
 			must(r, r.db.QueryRow("SELECT COUNT(*) FROM outbox").Scan(&rows))
-			if !errors.Is(err, result) || rows != r.rows() || (rows == 1) != (result == nil) {
+			if !errors.Is(err, result) || rows != r.rows()-1 || (rows == 1) != (result == nil) {
 				r.Fatalf("got %v and %d rows, want %v", err, rows, result)
 			}
 		}
+		r.cfg.Grace = time.Hour // the refused append has voided number 1
+		r.reads(0, "2:a")
+	},
+	"a cancelled append voids its number": func(r room) {
+		r.cfg.Grace = time.Hour
+		ctx, cancel := context.WithCancel(r.Context())
+		defer cancel()
+		_, err := r.log(1).AppendWith(ctx, r.Name(), "a", nil, func(*sql.Tx, int64) error {
+			cancel()
+			return nil
+		})
+		if !errors.Is(err, context.Canceled) {
+			r.Fatalf("got %v", err)
+		}
+		r.append("b", 2, 2)
+		r.reads(0, "2:b")
+	},
+	"a duplicate voids its spare number, but not inside a long gap": func(r room) {
+		r.append("a", 1, 1)
+		r.append("a", 1, 2)
+		if n := r.rows(); n != 2 {
+			r.Fatalf("%d rows", n)
+		}
+		r.append("a", 1, 500)
+		r.append("b", 1000, 1000)
+		r.append("a", 1, 700)
+		r.append("c", 1001, 501, 701, 1001)
+		r.reads(0, "1:a 1000:b 1001:c")
+	},
+	"a repeated ID with another body is reported": func(r room) {
+		r.append("a", 1, 1)
+		for body, conflict := range map[string]bool{"a\x00\xff": false, "A\x00\xff": true, "a\x00\xfe": true, "a\x00\xff ": true, "a": true} {
+			got, err := r.log(1).Append(r.Context(), r.Name(), "a", []byte(body))
+			if err != nil || got != (msglog.Receipt{Seq: 1, Duplicate: true, Conflict: conflict}) {
+				r.Errorf("body %q: got %+v, %v", body, got, err)
+			}
+		}
 		r.reads(0, "1:a")
+	},
+	"bad IDs and names take no number": func(r room) {
+		bad := [][2]string{{r.Name(), ""}, {r.Name(), strings.Repeat("x", 256)}, {r.Name(), strings.Repeat("0", 32)}, {"", "a"}, {strings.Repeat("x", 256), "a"}}
+		if r.cfg.Dialect == msglog.PostgreSQL {
+			bad = append(bad, [2]string{r.Name(), "a\x00"}, [2]string{r.Name(), "\xff"}, [2]string{"a\x00", "a"})
+		} else {
+			r.append("\x00\xff", 1, 1)
+			r.append("\x00", 2, 2)
+			r.pages("1:\x00\xff 2:\x00")
+			latest, err := r.log().Latest(r.Context(), []string{r.Name()})
+			if err != nil || latest[r.Name()].Seq != 2 {
+				r.Errorf("got %+v, %v", latest, err)
+			}
+		}
+		// This log has no numbers, so an allocation would fail with another error.
+		log := r.log()
+		for _, b := range bad {
+			_, one := log.Append(r.Context(), b[0], b[1], nil)
+			_, many := log.AppendMany(r.Context(), []string{"good", b[0]}, b[1], nil)
+			if !errors.Is(one, client.ErrInvalidArgument) || !errors.Is(many, client.ErrInvalidArgument) {
+				r.Errorf("%q: got %v and %v", b, one, many)
+			}
+		}
+		for _, name := range []string{"good", "\xff", strings.Repeat("x", 129)} {
+			if _, err := log.AppendMany(r.Context(), []string{"good", name}, "a", nil); !errors.Is(err, client.ErrInvalidArgument) {
+				r.Errorf("fan-out to %q: got %v", name, err)
+			}
+		}
+		_, err := log.Unread(r.Context(), map[string]int64{"a\x00": 0})
+		must(r, err)
+	},
+	"the end of a conversation is fenced": func(r room) {
+		r.pages("")
+		r.append("a", 1, 1)
+		r.append("c", 3, 3)
+		r.append("e", 5, 5)
+		page, err := r.log().Tail(r.Context(), r.Name(), 2)
+		if err != nil || labels(page) != "3:c 5:e" || page.Cursor != 5 {
+			r.Fatalf("got %+v, %v", page, err)
+		}
+		r.append("d", 6, 4, 6)
+		r.append("b", 2, 2) // no reader has passed this number yet
+		r.reads(page.Cursor, "6:d")
+		r.append("g", 8, 8)
+		r.pages("1:a 2:b 3:c 5:e 6:d 8:g")
+		r.append("f", 9, 7, 9)
+		if _, err := r.log().Before(r.Context(), r.Name(), 11, 1); !errors.Is(err, msglog.ErrCursorAhead) {
+			r.Errorf("before a number beyond the end: got %v", err)
+		}
+	},
+	"the end waits only for numbers in its page": func(r room) {
+		r.cfg.Grace = time.Hour
+		r.append("b", 2, 2)
+		r.append("c", 3, 3)
+		r.append("e", 5, 5)
+		ctx, cancel := context.WithTimeout(r.Context(), 100*time.Millisecond)
+		defer cancel()
+		if page, err := r.log().Tail(ctx, r.Name(), 2); err == nil {
+			r.Fatalf("passed an absent number: %+v", page)
+		}
+		page, err := r.log().Before(r.Context(), r.Name(), 4, 2)
+		if err != nil || labels(page) != "2:b 3:c" {
+			r.Fatalf("got %+v, %v", page, err)
+		}
+	},
+	"rows of release 0.4.0 are read in both directions": func(r room) {
+		rows := []string{"0, 4, 1, NULL", "5, 5, 1, 'a'", "37, 999, 1, NULL", "1000, 1000, 1, 'b'", "1001, 1001, 1, NULL"}
+		for seq := 6; seq < 37; seq++ {
+			rows = append(rows, fmt.Sprintf("%d, %[1]d, 1, NULL", seq))
+		}
+		for _, row := range rows {
+			_, err := r.db.Exec("INSERT INTO messages (conversation, seq, last_seq, created_ms, message_id) VALUES ('" + r.Name() + "', " + row + ")")
+			must(r, err)
+		}
+		r.pages("purged 5:a 1000:b")
+		r.append("c", 1002, 4, 38, 1001, 1002)
+		r.reads(1000, "1002:c")
+		must(r, r.log().Purge(r.Context(), r.Name(), 1002))
+		r.pages("purged")
+	},
+	"the latest message skips placeholders": func(r room) {
+		start := time.Now().Truncate(time.Millisecond)
+		r.append("a", 1, 1)
+		r.append("b", 3, 3)
+		r.append("b", 3, 4)
+		names := []string{"a\x00", strings.ToUpper(r.Name())}
+		for i := range 250 {
+			names = append(names, fmt.Sprint("empty", i))
+		}
+		latest, err := r.log().Latest(r.Context(), append(names, r.Name()))
+		m := latest[r.Name()]
+		if err != nil || len(latest) != 1 || m.Seq != 3 || m.ID != "b" || string(m.Body) != "b\x00\xff" || m.Time.Before(start) {
+			r.Fatalf("got %+v, %v", latest, err)
+		}
 	},
 	"mistakes are errors": func(r room) {
 		r.append("a", 1, 1)
@@ -194,17 +355,4 @@ var cases = map[string]func(room){
 			r.Error("SQL was accepted as a table name")
 		}
 	},
-}
-
-func TestMessageLogBehavesTheSameOnEveryDatabase(t *testing.T) {
-	onEachDatabase(t, func(t *testing.T, d database) {
-		r := room{t, d.open(t), msglog.Config{Dialect: d.Dialect, Grace: 20 * time.Millisecond}}
-		for range 2 {
-			_, err := r.db.Exec(r.log().Schema())
-			must(t, err)
-		}
-		for name, test := range cases {
-			t.Run(name, func(t *testing.T) { test(room{t, r.db, r.cfg}) })
-		}
-	})
 }

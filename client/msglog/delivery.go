@@ -1,0 +1,309 @@
+package msglog
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"database/sql"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/seqsvr/seqsvr/client"
+)
+
+// numbersMax is how many numbers a message may try in one conversation.
+const numbersMax = 16
+
+// allocStall is how long an allocation may keep other conversations' appends from being admitted.
+// It takes longer if, for example, the key's owner has failed.
+const allocStall = 100 * time.Millisecond
+
+// callerError wraps an error from AppendWith's callback. Such errors are never retried.
+type callerError struct{ error }
+
+// delivery stores one message in one or more conversations. Each round allocates the missing
+// numbers and tries one transaction. Between rounds it holds no connection.
+type delivery struct {
+	*Log
+	id   string
+	body []byte
+	with func(*sql.Tx, int64) error
+
+	// pending holds the conversations in which the message is not known to be stored.
+	pending []*target
+	// unused holds the numbers that turned out not to be needed.
+	unused []*claim
+	// allocErr is the first failed allocation. The other conversations still get the message.
+	allocErr error
+}
+
+// target is a delivery's state in one conversation. Its seq is 0 while it needs a number.
+type target struct {
+	claim
+	receipt *Receipt
+	numbers int // how many it has allocated
+	// since is when the number was allocated, or a lower number was last seen to get its row.
+	since time.Time
+}
+
+// run fills in the receipts. It waits at the given gate before it allocates.
+func (d *delivery) run(ctx context.Context, key gateKey, conversations []string, receipts []Receipt) error {
+	_, leave, err := enter(ctx, key, d.conversationAppendsMax())
+	if err != nil {
+		return err
+	}
+	for i, c := range conversations {
+		d.pending = append(d.pending, &target{claim: claim{position: position{conversation: c}}, receipt: &receipts[i]})
+	}
+	// All transactions lock their rows in the same order.
+	slices.SortFunc(d.pending, func(a, b *target) int { return cmp.Compare(a.conversation, b.conversation) })
+	defer d.finish(ctx, leave)
+
+	start, failures := time.Now(), 0
+	for len(d.pending) > 0 {
+		err := d.round(ctx)
+		_, own := errors.AsType[callerError](err)
+		switch {
+		case err == nil:
+			continue
+		case own:
+			return err
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case !errors.Is(err, errFenced) && !d.isLocked(err):
+			failures++
+		}
+		if failures == failuresMax {
+			return err
+		}
+		if err := pause(ctx, start); err != nil {
+			return err
+		}
+	}
+	return d.allocErr
+}
+
+// round makes one attempt for the pending conversations. It returns nil if it has made progress.
+func (d *delivery) round(ctx context.Context) error {
+	leave, err := d.allocate(ctx)
+	if err != nil {
+		return err
+	}
+	defer leave()
+
+	// A conversation that waits at a long gap must not hold up the others.
+	for _, t := range d.pending {
+		t.voidGap = t.voidGap || time.Since(t.since) >= d.cfg.Grace
+	}
+	batch := slices.DeleteFunc(slices.Clone(d.pending), (*target).mustWait)
+	if len(batch) == 0 {
+		batch = slices.Clone(d.pending)
+	}
+	if len(batch) == 0 {
+		return nil
+	}
+	claims := make([]*claim, len(batch))
+	for i, t := range batch {
+		claims[i] = &claim{position: t.position, voidGap: t.voidGap}
+	}
+	var callback func(*sql.Tx) error
+	if d.with != nil {
+		callback = func(tx *sql.Tx) error {
+			// The application's code may be slow, and must not keep other conversations waiting.
+			leave()
+			if err := d.with(tx, batch[0].seq); err != nil {
+				return callerError{err}
+			}
+			return nil
+		}
+	}
+	failure := d.write(ctx, func(tx *sql.Tx) error { return d.insert(ctx, tx, claims, &d.id, d.body) }, callback)
+	if _, own := errors.AsType[callerError](failure); own {
+		return failure
+	}
+	progress := true
+	if failure == nil {
+		for _, t := range batch {
+			*t.receipt = Receipt{Seq: t.seq}
+		}
+	} else {
+		progress = d.diagnose(ctx, batch)
+	}
+	d.pending = slices.DeleteFunc(d.pending, func(t *target) bool { return t.receipt.Seq != 0 })
+	if progress {
+		return nil
+	}
+	return failure
+}
+
+// diagnose finds out why a transaction failed, because SQL drivers have no common error for a
+// conflict. It reports whether it found a duplicate or a taken number. If its own queries fail,
+// the next round tries again.
+func (d *delivery) diagnose(ctx context.Context, batch []*target) (found bool) {
+	positions, byName := make([]position, len(batch)), make(map[string]*target, len(batch))
+	args := []any{d.body, d.id}
+	for i, t := range batch {
+		positions[i], byName[t.conversation] = t.position, t
+		args = append(args, t.conversation)
+	}
+	// Look at the numbers first. If a concurrent call with the same ID has taken one, the second
+	// query then finds its message.
+	covers, err := d.covered(ctx, d.db, positions...)
+	if err != nil {
+		return false
+	}
+	query := "SELECT conversation, seq, body = ? FROM $T WHERE message_id = ? AND conversation IN (" + repeat("?", ", ", len(batch)) + ")"
+	err = d.query(ctx, d.db, query, args, func(rows *sql.Rows) error {
+		var conversation string
+		var seq int64
+		var same sql.NullBool
+		if err := rows.Scan(&conversation, &seq, &same); err != nil {
+			return err
+		}
+		if t := byName[conversation]; t != nil {
+			*t.receipt = Receipt{Seq: seq, Duplicate: true, Conflict: len(d.body) > 0 && !same.Bool}
+		}
+		return nil
+	})
+	if err != nil {
+		return false
+	}
+	for i, t := range batch {
+		if covers[i].last != t.last {
+			// Writers of lower numbers are making progress, so what is absent is a backlog.
+			t.since = time.Now()
+		}
+		t.last = covers[i].last
+		switch {
+		case t.taken():
+			t.seq, found = 0, true
+		case t.receipt.Duplicate:
+			found = true
+			if t.receipt.Seq != t.seq {
+				d.unused = append(d.unused, &t.claim)
+			}
+		}
+	}
+	return found
+}
+
+// allocate gets a number for each pending conversation that has none, and drops those for which it
+// cannot. It first waits for admission, so that a backlog queues without numbers. The caller calls
+// leave after its transaction.
+func (d *delivery) allocate(ctx context.Context) (leave func(), err error) {
+	var targets []*target
+	var requests []client.Request
+	for _, t := range d.pending {
+		if t.seq != 0 {
+			continue
+		}
+		if t.numbers == numbersMax {
+			d.allocErr = cmp.Or(d.allocErr, fmt.Errorf("%d numbers of %q, up to %d, were all taken: advance its counter beyond the table's, or raise Config.Grace if writers are slow",
+				numbersMax, t.conversation, t.last))
+			continue
+		}
+		requestID := d.id
+		if t.numbers > 0 {
+			requestID = rand.Text()
+		}
+		id, _ := client.ParseRequestID(requestID) // checkAppend has validated it
+		targets = append(targets, t)
+		requests = append(requests, client.Request{Key: client.In(d.cfg.Space, t.conversation), N: 1, RequestID: id})
+	}
+	leave = func() {}
+	if len(targets) > 0 {
+		_, leave, err = enter(ctx, gateKey{db: d.db, kind: admissionGate}, d.appendsMax())
+		if err != nil {
+			return nil, err
+		}
+		defer time.AfterFunc(allocStall, leave).Stop()
+	}
+	for i, number := range d.allocAll(ctx, requests) {
+		if number.Err != nil {
+			d.allocErr = cmp.Or(d.allocErr, number.Err)
+			continue
+		}
+		t := targets[i]
+		t.seq, t.last, t.voidGap = number.First, number.First-1, number.Discontinuity != nil
+		t.since = time.Now()
+		t.numbers++
+	}
+	d.pending = slices.DeleteFunc(d.pending, func(t *target) bool { return t.seq == 0 })
+	return leave, nil
+}
+
+// allocAll returns a number or an error for each request.
+func (l *Log) allocAll(ctx context.Context, requests []client.Request) []client.Result {
+	results := make([]client.Result, len(requests))
+	batcher, ok := l.cfg.Numbers.(interface {
+		AllocMany(context.Context, []client.Request) ([]client.Result, error)
+	})
+	if ok && len(requests) > 1 {
+		all, err := batcher.AllocMany(ctx, requests)
+		if len(all) == len(requests) {
+			return all
+		}
+		for i := range results {
+			results[i].Err = err
+		}
+		return results
+	}
+	for i, r := range requests {
+		result, err := l.cfg.Numbers.Alloc(ctx, r.Key, client.WithRequestID(r.RequestID))
+		results[i], results[i].Err = result, err
+	}
+	return results
+}
+
+// finish voids the numbers that the delivery will not use, so that readers need not wait for them,
+// and then calls leave. If the caller's context has ended, this continues in the background.
+func (d *delivery) finish(ctx context.Context, leave func()) {
+	for _, t := range d.pending {
+		if t.seq != 0 {
+			d.unused = append(d.unused, &t.claim)
+		}
+	}
+	if len(d.unused) == 0 {
+		leave()
+		return
+	}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		defer leave()
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+		defer cancel()
+		// If this fails, readers void the numbers after the grace period.
+		_ = d.retry(ctx, func() error { return d.voidUnused(ctx) })
+	}()
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+}
+
+// voidUnused makes one attempt to void the unused numbers. A placeholder must obey the same rules
+// as a message: inside a long gap, it would let a slow writer store the next number.
+func (d *delivery) voidUnused(ctx context.Context) error {
+	positions := make([]position, len(d.unused))
+	for i, c := range d.unused {
+		positions[i] = c.position
+	}
+	covers, err := d.covered(ctx, d.db, positions...)
+	if err != nil {
+		return err
+	}
+	var claims []*claim
+	for i, c := range d.unused {
+		c.last = covers[i].last
+		if !c.taken() && !c.mustWait() {
+			claims = append(claims, c)
+		}
+	}
+	if len(claims) == 0 {
+		return nil
+	}
+	return d.write(ctx, func(tx *sql.Tx) error { return d.insert(ctx, tx, claims, nil, nil) }, nil)
+}

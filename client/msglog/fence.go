@@ -1,0 +1,212 @@
+package msglog
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Each row covers the numbers from seq to last_seq:
+//
+//   - A message covers one number. So does a placeholder (void row), which has no message_id.
+//   - A long gap gets fenceWidth consecutive placeholders. The last one covers the rest of the gap.
+//   - The row with seq 0 covers the purged numbers. Its last_seq is called the floor.
+//
+// A slow writer must not store a message in a gap that readers have passed. Most numbers of a long
+// gap have no row of their own, so the primary key alone cannot prevent this. A writer that is more
+// than fenceWidth past the preceding row must therefore insert the placeholders too, which fails if
+// they already exist.
+//
+// docs/use/messaging.md specifies these rules for other implementations.
+
+// fenceWidth is how many placeholder rows mark a long run of unused numbers. All processes that
+// share a table must use the same value.
+const fenceWidth = 32
+
+// position is a number in a conversation.
+type position struct {
+	conversation string
+	seq          int64
+}
+
+// claim is an allocated number that has no row yet.
+type claim struct {
+	position
+	// voidGap allows the writer to void a long gap below the number.
+	voidGap bool
+	// last is the highest covered number below this one, as of the latest attempt.
+	last int64
+}
+
+func (c *claim) taken() bool     { return c.last >= c.seq }
+func (c *claim) afterGap() bool  { return c.seq-c.last > fenceWidth }
+func (c *claim) mustWait() bool  { return c.afterGap() && !c.voidGap }
+func (c *claim) below() position { return position{c.conversation, c.seq - 1} }
+
+// errFenced means that the rules forbid at least one of the rows. The claims tell which.
+var errFenced = errors.New("a number is taken, or too many lower numbers are still absent")
+
+// insert adds one row per claim, with the same ID and body. A nil ID makes them placeholders. It
+// must check for purged numbers itself: their rows are deleted, so the primary key would not reject
+// them.
+func (l *Log) insert(ctx context.Context, tx *sql.Tx, claims []*claim, id *string, body []byte) error {
+	own, below := make([]position, len(claims)), make([]position, len(claims))
+	for i, c := range claims {
+		own[i], below[i] = c.position, c.below()
+	}
+	table, args := l.positionTable(own)
+	query := "INSERT INTO $T (conversation, seq, last_seq, created_ms, message_id, body) SELECT column2, column3, column3, ?, ?, ? FROM " + table
+	if _, err := tx.ExecContext(ctx, l.sql(query), append([]any{time.Now().UnixMilli(), id, body}, args...)...); err != nil {
+		return err
+	}
+	covers, err := l.covered(ctx, tx, below...)
+	if err != nil {
+		return err
+	}
+	for i, c := range claims {
+		c.last = covers[i].last
+	}
+	var fences []span
+	for _, c := range claims {
+		if c.taken() || c.mustWait() {
+			return errFenced
+		}
+		if c.afterGap() {
+			fences = append(fences, following(c.conversation, c.last, fenceWidth)...)
+			fences[len(fences)-1].last = c.seq - 1
+		}
+	}
+	if len(fences) == 0 {
+		return nil
+	}
+	if err := l.insertVoids(ctx, tx, fences, ""); err != nil {
+		return err
+	}
+	// A concurrent purge may have deleted the rows with which the placeholders should conflict.
+	covers, err = l.covered(ctx, tx, below...)
+	if err != nil {
+		return err
+	}
+	for i, c := range claims {
+		if c.afterGap() && covers[i].floor > c.last {
+			return errFenced
+		}
+	}
+	return nil
+}
+
+// positionTable returns a derived table with a row per position. Its columns are column1 (the
+// index), column2 (the conversation) and column3 (the number).
+func (l *Log) positionTable(positions []position) (table string, args []any) {
+	for i, p := range positions {
+		args = append(args, i, p.conversation, p.seq)
+	}
+	if l.cfg.Dialect == MySQL {
+		const row = "SELECT CAST(? AS SIGNED) column1, CAST(? AS BINARY) column2, CAST(? AS SIGNED) column3"
+		return "(" + repeat(row, " UNION ALL ", len(positions)) + ") v", args
+	}
+	return "(VALUES " + repeat("(CAST(? AS BIGINT), CAST(? AS TEXT), CAST(? AS BIGINT))", ", ", len(positions)) + ") v", args
+}
+
+type querier interface {
+	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
+}
+
+// cover is the last_seq column of the last row at or before a position, and the highest purged
+// number. The first is never less than the second.
+type cover struct{ last, floor int64 }
+
+// covered returns the cover of each position, in one statement.
+func (l *Log) covered(ctx context.Context, q querier, positions ...position) ([]cover, error) {
+	const selection = `SELECT column1,
+		COALESCE((SELECT last_seq FROM $T WHERE conversation = column2 AND seq <= column3 ORDER BY seq DESC LIMIT 1), 0),
+		COALESCE((SELECT last_seq FROM $T WHERE conversation = column2 AND seq = 0), 0)`
+	var query string
+	var args []any
+	if l.cfg.Dialect == MySQL {
+		// MySQL cannot seek to a range whose bound comes from the outer query.
+		query = repeat(withPlaceholders.Replace(selection), " UNION ALL ", len(positions))
+		for i, p := range positions {
+			args = append(args, i, p.conversation, p.seq, p.conversation)
+		}
+	} else {
+		query, args = l.positionTable(positions)
+		query = selection + " FROM " + query
+	}
+	covers := make([]cover, len(positions))
+	err := l.query(ctx, q, query, args, func(rows *sql.Rows) error {
+		var i int
+		var last, floor int64
+		err := rows.Scan(&i, &last, &floor)
+		covers[i] = cover{max(last, floor), floor}
+		return err
+	})
+	return covers, err
+}
+
+var withPlaceholders = strings.NewReplacer("column1", "?", "column2", "?", "column3", "?")
+
+// span is the numbers that a placeholder covers.
+type span struct {
+	position
+	last int64
+}
+
+// following returns a span for each of the n numbers after last.
+func following(conversation string, last, n int64) (spans []span) {
+	for i := range n {
+		seq := last + 1 + i
+		spans = append(spans, span{position{conversation, seq}, seq})
+	}
+	return spans
+}
+
+// insertVoids inserts one placeholder row per span. The suffix ends each statement.
+func (l *Log) insertVoids(ctx context.Context, tx *sql.Tx, spans []span, suffix string) error {
+	const perStatement = 1024
+	now := time.Now().UnixMilli()
+	for chunk := range slices.Chunk(spans, perStatement) {
+		var args []any
+		for _, s := range chunk {
+			args = append(args, s.conversation, s.seq, s.last, now)
+		}
+		query := "INSERT INTO $T (conversation, seq, last_seq, created_ms) VALUES " + repeat("(?, ?, ?, ?)", ", ", len(chunk)) + " " + suffix
+		if _, err := tx.ExecContext(ctx, l.sql(query), args...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// void marks a conversation's absent numbers as unused, in ascending order. Numbers that already
+// have a row are left alone. On success at least the first number has a row.
+//
+// If a writer has inserted that row but not committed it, one reader polls, and the others wait
+// for that reader.
+func (l *Log) void(ctx context.Context, absent []span) error {
+	first := absent[0]
+	waiting, leave, err := enter(ctx, gateKey{l.db, absentGate, l.cfg.Table, first.conversation, first.seq}, 1)
+	if err != nil {
+		return err
+	}
+	defer leave()
+	if waiting.done.Load() {
+		return nil
+	}
+	err = l.retry(ctx, func() error {
+		_, leave, err := enter(ctx, gateKey{l.db, voidGate, l.cfg.Table, first.conversation, 0}, 1)
+		if err != nil {
+			return err
+		}
+		defer leave()
+		err = l.write(ctx, func(tx *sql.Tx) error { return l.insertVoids(ctx, tx, absent, l.dialect.ignoreConflicts) }, nil)
+		// A lock on a later number must not keep the reader from the messages before it.
+		absent = absent[:1]
+		return err
+	})
+	waiting.done.Store(err == nil)
+	return err
+}

@@ -1,0 +1,120 @@
+package logtest
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/client/clienttest"
+	"github.com/seqsvr/seqsvr/client/msglog"
+)
+
+// counter is a driver.Connector that counts statements. Its connections hide the driver's optional
+// interfaces, so database/sql prepares every statement.
+type counter struct {
+	driver     driver.Driver
+	source     string
+	statements atomic.Int64
+}
+
+func (c *counter) Driver() driver.Driver { return c.driver }
+
+func (c *counter) Connect(context.Context) (driver.Conn, error) {
+	conn, err := c.driver.Open(c.source)
+	return countedConn{conn, c}, err
+}
+
+type countedConn struct {
+	driver.Conn
+	counter *counter
+}
+
+func (c countedConn) Prepare(query string) (driver.Stmt, error) {
+	c.counter.statements.Add(1)
+	return c.Conn.Prepare(query)
+}
+
+func (c countedConn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, error) {
+	c.counter.statements.Add(3) // the isolation level, BEGIN, and COMMIT or ROLLBACK
+	return c.Conn.(driver.ConnBeginTx).BeginTx(ctx, opts)
+}
+
+func (d Database) fanOutStatements(t *testing.T) {
+	counted := &counter{driver: d.Open(t).Driver(), source: d.Source}
+	db := sql.OpenDB(counted)
+	defer db.Close()
+	log := d.newLog(t, db, newNumbers(t), 0)
+	inboxes := make([]string, 501)
+	for i := range inboxes {
+		inboxes[i] = fmt.Sprint("inbox", i)
+	}
+	const body = "\x00\xffé"
+	send := func(to []string, id string) []msglog.Receipt {
+		receipts, err := log.AppendMany(t.Context(), to, id, []byte(body))
+		must(t, err)
+		return receipts
+	}
+	for _, want := range []msglog.Receipt{{Seq: 1}, {Seq: 1, Duplicate: true}} {
+		counted.statements.Store(0)
+		if got := send(inboxes[:500], "a"); !slices.Equal(got, slices.Repeat([]msglog.Receipt{want}, 500)) {
+			t.Fatalf("got %+v, want %+v", got, want)
+		}
+		if n := counted.statements.Load(); n > 10 {
+			t.Errorf("%d statements for receipts like %+v", n, want)
+		}
+	}
+	receipts := send(inboxes, "b")
+	latest, err := log.Latest(t.Context(), inboxes)
+	must(t, err)
+	for i, inbox := range inboxes {
+		if m := latest[inbox]; m.Seq != receipts[i].Seq || m.ID != "b" || string(m.Body) != body {
+			t.Fatalf("%s has %+v, and the receipt is %+v", inbox, m, receipts[i])
+		}
+	}
+}
+
+func (d Database) fanOutStates(t *testing.T) {
+	ctx, cluster := t.Context(), clienttest.Start(t, 1)
+	numbers := cluster.Client(t, client.WithBudget(Timeout))
+	log := d.newLog(t, d.Open(t), numbers, 20*time.Millisecond)
+	key := func(name string) client.Key { return client.Name("conv", name) }
+	send := func(conversation, id, body string) {
+		_, err := log.Append(ctx, conversation, id, []byte(body))
+		must(t, err)
+	}
+	send("sent", "m", "body")
+	send("differs", "m", "other")
+	send("skipped", "earlier", "")
+	cluster.Skip(key("skipped"), 1000)
+	_, err := numbers.AllocN(ctx, key("imported"), 100)
+	must(t, err)
+	_, err = numbers.Alloc(ctx, key("voided"), client.WithRequestIDText("m"))
+	must(t, err)
+	send("voided", "later", "")
+	_, err = log.Read(ctx, "voided", 0, 1)
+	must(t, err)
+	cluster.Fail(key("refused"), client.KindExhausted)
+
+	inboxes := []string{"voided", "sent", "differs", "skipped", "imported", "refused", "nouveau é"}
+	want := []msglog.Receipt{{Seq: 3}, {Seq: 1, Duplicate: true}, {Seq: 1, Duplicate: true, Conflict: true}, {Seq: 1002}, {Seq: 101}, {}, {Seq: 1}}
+	got, err := log.AppendMany(ctx, inboxes, "m", []byte("body"))
+	if !errors.Is(err, client.ErrExhausted) || !slices.Equal(got, want) {
+		t.Fatalf("got %+v, %v; want %+v", got, err, want)
+	}
+	cluster.Heal(key("refused"))
+	got, err = log.AppendMany(ctx, inboxes, "m", []byte("body"))
+	must(t, err)
+	for i, inbox := range inboxes {
+		page, err := log.Before(ctx, inbox, got[i].Seq+1, 1)
+		if err != nil || labels(page) != fmt.Sprint(max(want[i].Seq, 1), ":m") || got[i].Duplicate == (inbox == "refused") {
+			t.Errorf("%s has %q, %v; the receipt is %+v", inbox, labels(page), err, got[i])
+		}
+	}
+}

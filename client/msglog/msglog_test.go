@@ -1,0 +1,39 @@
+package msglog_test
+
+import (
+	"testing"
+
+	_ "github.com/lib/pq"
+
+	"github.com/seqsvr/seqsvr/client/msglog"
+	"github.com/seqsvr/seqsvr/client/msglog/internal/logtest"
+	"github.com/seqsvr/seqsvr/internal/testdb"
+	"github.com/seqsvr/seqsvr/internal/testenv"
+)
+
+// The module in ./databases runs the same suite with pgx, MariaDB and SQLite. This driver has no
+// dependencies, so it adds none to the SDK.
+func TestMessageLogOnPostgreSQL(t *testing.T) {
+	testenv.Slow(t)
+	source := testdb.PostgreSQL(t, "postgres", "fsync=off")
+	logtest.Run(t, logtest.Database{Dialect: msglog.PostgreSQL, Driver: "postgres", Source: source})
+}
+
+// Existing tables and other implementations depend on this definition.
+func TestSchemaIsThatOfRelease040(t *testing.T) {
+	const want = `CREATE TABLE IF NOT EXISTS messages (
+  conversation TEXT COLLATE "C" NOT NULL,
+  seq BIGINT NOT NULL,
+  last_seq BIGINT NOT NULL,
+  created_ms BIGINT NOT NULL,
+  message_id TEXT COLLATE "C",
+  body BYTEA,
+  PRIMARY KEY (conversation, seq),
+  UNIQUE (conversation, message_id)
+)`
+	log, err := msglog.New(nil, msglog.Config{Dialect: msglog.PostgreSQL})
+	testenv.Must(t, err)
+	if got := log.Schema(); got != want {
+		t.Errorf("got %s", got)
+	}
+}

@@ -1,0 +1,131 @@
+package msglog
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+)
+
+// failuresMax limits the attempts to run a statement. Retries are needed because the database may
+// abort a statement to resolve a deadlock. Lock timeouts do not count.
+const failuresMax = 8
+
+// cleanupTimeout limits the work that continues after the caller's context has ended.
+const cleanupTimeout = 2 * time.Second
+
+// write runs the Log's statements and then the application's callback, which may be nil, in one
+// transaction. The statements wait only briefly for locks; see isLocked. The callback runs with the
+// connection's own setting.
+func (l *Log) write(ctx context.Context, statements, callback func(*sql.Tx) error) error {
+	if l.cfg.Dialect == SQLite {
+		_, leave, err := enter(ctx, gateKey{db: l.db, kind: sqliteGate}, 1)
+		if err != nil {
+			return err
+		}
+		defer leave()
+		// The context ends the transaction even if the callback hangs.
+		defer context.AfterFunc(ctx, leave)()
+	}
+
+	// A cancellation must not return the connection to the pool while its lock wait is shortened.
+	// The transaction therefore follows ctx only before and after that period.
+	txCtx, abort := context.WithCancel(context.WithoutCancel(ctx))
+	defer abort()
+	detach := context.AfterFunc(ctx, abort)
+	tx, err := l.db.BeginTx(txCtx, &sql.TxOptions{Isolation: l.dialect.isolation})
+	if !detach() {
+		return ctx.Err()
+	}
+	if err != nil {
+		return err
+	}
+	defer func() { _ = tx.Rollback() }()
+	if err := l.withShortLockWait(ctx, tx, statements, callback != nil); err != nil {
+		return err
+	}
+	defer context.AfterFunc(ctx, abort)()
+
+	if callback != nil {
+		if err := callback(tx); err != nil {
+			return err
+		}
+	}
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return tx.Commit()
+}
+
+// withShortLockWait runs statements with a short lock timeout. The server must enforce it: MySQL
+// keeps waiting for a lock after the client has disconnected.
+func (l *Log) withShortLockWait(ctx context.Context, tx *sql.Tx, statements func(*sql.Tx) error, callbackFollows bool) (err error) {
+	wait := l.dialect.lockWait
+	if callbackFollows || !wait.endsWithTransaction {
+		var previous string
+		if err := tx.QueryRowContext(ctx, wait.get).Scan(&previous); err != nil {
+			return err
+		}
+		defer func() {
+			if err != nil && wait.endsWithTransaction {
+				return
+			}
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), restoreTimeout)
+			defer cancel()
+			_, restoreErr := tx.ExecContext(ctx, fmt.Sprintf(wait.set, previous))
+			if err == nil {
+				err = restoreErr
+			}
+		}()
+	}
+	if _, err := tx.ExecContext(ctx, fmt.Sprintf(wait.set, wait.short)); err != nil {
+		return err
+	}
+	return statements(tx)
+}
+
+// restoreTimeout limits the wait for a server that stops answering while the lock wait is restored.
+// The driver then closes the connection.
+const restoreTimeout = 10 * time.Second
+
+// isLocked reports whether a statement gave up waiting for another transaction. The caller retries
+// after a pause. The package imports no driver, so it cannot use their error types.
+func (l *Log) isLocked(err error) bool {
+	var coded interface{ SQLState() string }
+	if errors.As(err, &coded) && coded.SQLState() == "55P03" {
+		return true
+	}
+	return err != nil && strings.Contains(err.Error(), l.dialect.lockWait.message)
+}
+
+// retry repeats an attempt until it succeeds, the context ends, or it has failed failuresMax times
+// for reasons other than a lock.
+func (l *Log) retry(ctx context.Context, attempt func() error) error {
+	start, failures := time.Now(), 0
+	for {
+		err := attempt()
+		if err == nil {
+			return nil
+		}
+		if !l.isLocked(err) {
+			failures++
+		}
+		if failures == failuresMax {
+			return err
+		}
+		if err := pause(ctx, start); err != nil {
+			return err
+		}
+	}
+}
+
+func pause(ctx context.Context, start time.Time) error {
+	select {
+	case <-time.After(min(time.Millisecond+time.Since(start)/2, 100*time.Millisecond)):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}

@@ -1,0 +1,117 @@
+// Package testdb starts private database servers for tests. They listen only on a Unix socket, and
+// stop when the test ends. A test is skipped if its server is not installed. The caller imports the
+// driver.
+package testdb
+
+import (
+	"bytes"
+	"database/sql"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"strconv"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
+)
+
+var must = testenv.Must
+
+const startTimeout = 2 * time.Minute
+
+// PostgreSQL starts a server with the given NAME=VALUE settings, and returns its data source name.
+func PostgreSQL(t testing.TB, driver string, settings ...string) string {
+	s := newServer(t, "postgres", "/usr/lib/postgresql/*/bin")
+	if out, err := s.command("initdb", "--no-sync", "--auth=trust", "--username=test", "--encoding=UTF8", "--no-locale", s.dir+"/data").CombinedOutput(); err != nil {
+		t.Fatalf("initdb: %v\n%s", err, out)
+	}
+	args := []string{"-D", s.dir + "/data", "-k", s.dir, "-c", "listen_addresses="}
+	for _, setting := range settings {
+		args = append(args, "-c", setting)
+	}
+	source := "postgres:///postgres?user=test&sslmode=disable&host=" + s.dir
+	s.serve(syscall.SIGQUIT, "postgres", args...)
+	s.await(driver, source, "SELECT 1")
+	return source
+}
+
+// MariaDB starts a server, and returns the data source name of an empty database.
+func MariaDB(t testing.TB, driver string) string {
+	s := newServer(t, "mariadbd", "/usr/sbin")
+	source := "unix(" + s.dir + "/socket)/"
+	s.serve(syscall.SIGKILL, "mariadbd", "--no-defaults", "--datadir="+s.dir, "--socket="+s.dir+"/socket", "--skip-networking", "--skip-grant-tables", "--innodb-log-file-size=8M")
+	s.await(driver, source, "CREATE DATABASE IF NOT EXISTS test")
+	return source + "test"
+}
+
+// server runs a database server in a private directory. It drops root privileges, because the
+// databases refuse to run as root.
+type server struct {
+	t        testing.TB
+	bin, dir string
+	user     *syscall.Credential
+}
+
+func newServer(t testing.TB, program, debianDir string) *server {
+	found, _ := filepath.Glob(filepath.Join(debianDir, program))
+	if path, err := exec.LookPath(program); err == nil {
+		found = append(found, path)
+	}
+	if len(found) == 0 {
+		t.Skipf("%s is not installed", program)
+	}
+	dir, err := os.MkdirTemp("", "db") // a socket needs a short path
+	must(t, err)
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	s := &server{t: t, bin: filepath.Dir(found[len(found)-1]), dir: dir}
+	if os.Getuid() == 0 {
+		nobody, err := user.Lookup("nobody")
+		must(t, err)
+		id, err := strconv.Atoi(nobody.Uid)
+		must(t, err)
+		must(t, os.Chown(dir, id, id))
+		s.user = &syscall.Credential{Uid: uint32(id), Gid: uint32(id)}
+	}
+	return s
+}
+
+func (s *server) command(program string, args ...string) *exec.Cmd {
+	cmd := exec.Command(filepath.Join(s.bin, program), args...)
+	cmd.Dir, cmd.SysProcAttr = s.dir, &syscall.SysProcAttr{Setpgid: true, Credential: s.user}
+	dieWithParent(cmd.SysProcAttr)
+	return cmd
+}
+
+func (s *server) serve(stop os.Signal, program string, args ...string) {
+	var log bytes.Buffer
+	cmd := s.command(program, args...)
+	cmd.Stderr = &log
+	must(s.t, cmd.Start())
+	s.t.Cleanup(func() {
+		_ = cmd.Process.Signal(stop)
+		_ = cmd.Wait()
+		if s.t.Failed() {
+			s.t.Logf("%s: %s", program, log.Bytes()[max(0, log.Len()-1500):])
+		}
+	})
+}
+
+// await repeats a statement until the server has started and executes it.
+func (s *server) await(driver, source, statement string) {
+	db, err := sql.Open(driver, source)
+	must(s.t, err)
+	defer db.Close()
+	deadline := time.Now().Add(startTimeout)
+	for range time.Tick(20 * time.Millisecond) {
+		_, err := db.Exec(statement)
+		if err == nil {
+			return
+		}
+		if time.Now().After(deadline) {
+			s.t.Fatalf("the database server did not start: %v", err)
+		}
+	}
+}
