@@ -2,18 +2,21 @@ package chaos
 
 import (
 	"context"
-	"errors"
+	"database/sql"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/google/uuid"
+	_ "github.com/lib/pq"
 
 	"github.com/seqsvr/seqsvr/chaos/history"
-	"github.com/seqsvr/seqsvr/client/examples/im" //nolint:staticcheck // deprecated, but it must keep working
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/client/msglog"
+	"github.com/seqsvr/seqsvr/internal/testdb"
 	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
@@ -28,19 +31,19 @@ func startParallel(t *testing.T, o cluster.ProcessOptions) *fleet {
 	return startProcesses(t, o)
 }
 
-// Runs the reference chat application (client/examples/im) and a chat traffic trace while AllocSvrs
+// Runs a chat on the message log and PostgreSQL, and a chat traffic trace, while AllocSvrs
 // are killed and then three machines are lost.
 func TestChatServiceSurvivesOwnerKillsAndMachineLoss(t *testing.T) {
 	testenv.Long(t)
 	f := startParallel(t, cluster.ProcessOptions{Stores: 3, Allocs: 3})
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	tr := newTraceRun(t, f)
 	c := newChat(t, f)
+	tr := newTraceRun(t, f)
 	var running sync.WaitGroup
 	running.Go(func() { tr.replay(ctx) })
 	running.Go(func() { c.write(ctx) })
-	c.follow(ctx)
+	running.Go(func() { c.follow(ctx) })
 	for i := range 3 * (1 + 3*long()) {
 		node := f.Allocs()[i%3]
 		pause(t, 300*time.Millisecond)
@@ -65,269 +68,171 @@ func TestChatServiceSurvivesOwnerKillsAndMachineLoss(t *testing.T) {
 
 type chat struct {
 	t       *testing.T
-	f       *fleet
+	numbers *client.Client
+	log     *msglog.Log
 	convs   []string
-	store   *im.Memory
-	mu      sync.Mutex
-	dropped map[string][]int64
-	strays  map[string][]im.Span
-	doomed  map[im.ID]bool // IDs of the messages that the store lost
-	sent    map[im.ID]string
-	lost    bool
-	screens []*chatScreen
-	follows sync.WaitGroup
-	end     chan struct{}
+	// end stops the writers, and written is closed once they have stopped.
+	end, written chan struct{}
+
+	mu           sync.Mutex
+	acknowledged map[string]map[int64]string // the message IDs by conversation and number
+	screens      []*chatScreen
 }
 
+// chatScreen is what one device shows of one conversation.
 type chatScreen struct {
-	*im.Device
-	name   string
-	pushed bool
-	mu     sync.Mutex
-	shown  map[string]map[int64]im.ID
-	lost   map[string][]im.Span
+	conv   string
+	cursor int64
+	shown  []msglog.Message
 }
 
 func newChat(t *testing.T, f *fleet) *chat {
-	c := &chat{t: t, f: f, store: im.NewMemory(), dropped: map[string][]int64{}, strays: map[string][]im.Span{}, doomed: map[im.ID]bool{}, sent: map[im.ID]string{}, lost: true, end: make(chan struct{})}
+	db, err := sql.Open("postgres", testdb.PostgreSQL(t, "postgres", "fsync=off"))
+	must(t, err)
+	t.Cleanup(func() { db.Close() })
+	db.SetMaxOpenConns(10)
+	db.SetMaxIdleConns(10)
+	numbers := dialClient(t, f.p.Addrs()...)
+	log, err := msglog.New(db, msglog.Config{Dialect: msglog.PostgreSQL, Numbers: numbers, Grace: 200 * time.Millisecond})
+	must(t, err)
+	_, err = db.Exec(log.Schema())
+	must(t, err)
+	c := &chat{t: t, numbers: numbers, log: log, end: make(chan struct{}), written: make(chan struct{}), acknowledged: map[string]map[int64]string{}}
 	for i := range 12 {
-		c.convs = append(c.convs, fmt.Sprintf("chat_%d", i))
+		conv := fmt.Sprintf("chat_%d", i)
+		c.convs = append(c.convs, conv)
+		c.acknowledged[conv] = map[int64]string{}
+		c.screens = append(c.screens, &chatScreen{conv: conv})
 	}
-	rng := rand.New(rand.NewPCG(3, 3))
-	c.store.Lose = func(m im.Message) bool {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		if !c.doomed[m.ID] && (!c.lost || rng.IntN(50) > 0) {
-			return false
-		}
-		c.doomed[m.ID] = true
-		if !slices.Contains(c.dropped[m.Conv], m.Seq) {
-			c.dropped[m.Conv] = append(c.dropped[m.Conv], m.Seq)
-		}
-		if m.Stray != nil {
-			c.strays[m.Conv] = append(c.strays[m.Conv], *m.Stray)
-		}
-		return true
-	}
-	c.screen("a device with pushes", true)
-	c.screen("another device with pushes", true)
-	c.screen("a device without pushes", false)
 	return c
-}
-
-func (c *chat) screen(name string, pushed bool) *chatScreen {
-	s := &chatScreen{name: name, pushed: pushed, shown: map[string]map[int64]im.ID{}, lost: map[string][]im.Span{}}
-	s.Device = &im.Device{
-		Numbers: dialClient(c.t, c.f.p.Addrs()...), Store: c.store,
-		Show: func(m im.Message) {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			if s.shown[m.Conv] == nil {
-				s.shown[m.Conv] = map[int64]im.ID{}
-			}
-			if was, ok := s.shown[m.Conv][m.Seq]; ok {
-				c.t.Errorf("%s: %s/%d was shown twice: %s, %s", name, m.Conv, m.Seq, was, m.ID)
-			}
-			s.shown[m.Conv][m.Seq] = m.ID
-		},
-		Lost: func(conv string, span im.Span) {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			s.lost[conv] = append(s.lost[conv], span)
-		},
-	}
-	c.screens = append(c.screens, s)
-	return s
-}
-
-func (c *chat) follow(ctx context.Context) {
-	for _, s := range c.screens {
-		c.follows.Go(func() {
-			if err := s.Follow(ctx, c.convs...); !errors.Is(err, context.Canceled) {
-				c.t.Errorf("%s: following ended with %v", s.name, err)
-			}
-		})
-	}
 }
 
 func (c *chat) stop() { close(c.end) }
 
+// follow keeps the screens up to date while messages are written.
+func (c *chat) follow(ctx context.Context) {
+	var following sync.WaitGroup
+	for _, s := range c.screens {
+		following.Go(func() {
+			for c.catchUp(ctx, s) {
+				select {
+				case <-c.written:
+					return
+				case <-time.After(100 * time.Millisecond):
+				}
+			}
+		})
+	}
+	following.Wait()
+}
+
+func (c *chat) catchUp(ctx context.Context, s *chatScreen) bool {
+	for {
+		page, err := c.log.Read(ctx, s.conv, s.cursor, 100)
+		if err != nil {
+			c.fail(ctx, err)
+			return false
+		}
+		s.cursor, s.shown = page.Cursor, append(s.shown, page.Messages...)
+		if len(page.Messages) == 0 {
+			return true
+		}
+	}
+}
+
+// fail reports an error, unless the test has already ended.
+func (c *chat) fail(ctx context.Context, err error) {
+	if ctx.Err() == nil {
+		c.t.Error(err)
+	}
+}
+
 func (c *chat) write(ctx context.Context) {
 	const people = 8
+	defer close(c.written)
 	var writing sync.WaitGroup
 	for p := range people {
 		writing.Go(func() {
 			rng := rand.New(rand.NewPCG(uint64(p), 7))
-			sender := &im.Sender{Numbers: dialClient(c.t, c.f.p.Addrs()...), Store: c.store, Skew: 50 * time.Millisecond, Push: c.push(rng)}
-			var given []im.Draft
-			var last im.Draft
-			for {
+			for n := 0; ctx.Err() == nil; n++ {
 				select {
 				case <-c.end:
-					for _, d := range given {
-						c.send(ctx, sender, d)
-					}
 					return
-				case <-ctx.Done():
-					return
-				case <-time.After(time.Duration(1+rng.IntN(8)) * time.Millisecond):
+				case <-time.After(time.Duration(1+rng.IntN(60)) * time.Millisecond):
 				}
-				d := im.Draft{ID: im.ID(uuid.New()), Conv: c.convs[rng.IntN(len(c.convs))], From: fmt.Sprint("person ", p), Body: "hello"}
-				switch {
-				case rng.IntN(10) < 3 && last.Conv != "":
-					d = last
-				case rng.IntN(20) == 0:
-					// Simulate a sender that crashes before it learns the outcome.
+				conv, id := c.convs[rng.IntN(len(c.convs))], fmt.Sprintf("person%d/%d", p, n)
+				if rng.IntN(20) == 0 {
+					// Simulate a sender that gives up before it learns the outcome.
 					short, cancel := context.WithTimeout(ctx, time.Duration(rng.IntN(2000))*time.Microsecond)
-					if _, err := sender.Send(short, d); err != nil {
-						given = append(given, d)
-					}
+					_, _ = c.log.Append(short, conv, id, []byte(id))
 					cancel()
-					c.note(d)
-					continue
-				case rng.IntN(20) == 0 && len(given) > 0:
-					d, given = given[0], given[1:]
 				}
-				c.note(d)
-				if !c.send(ctx, sender, d) {
-					return
+				c.send(ctx, conv, id)
+				if rng.IntN(10) < 3 {
+					c.send(ctx, conv, id)
 				}
-				last = d
 			}
 		})
 	}
 	writing.Wait()
 }
 
-func (c *chat) note(d im.Draft) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.sent[d.ID] = d.Conv
-}
-
-func (c *chat) send(ctx context.Context, s *im.Sender, d im.Draft) bool {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+// send repeats an append until it is acknowledged, as a device does.
+func (c *chat) send(ctx context.Context, conv, id string) {
+	limited, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	if _, err := s.Send(ctx, d); err != nil {
-		c.t.Errorf("a message was not sent in a minute: %v", err)
-		return false
+	receipt, err := c.log.Append(limited, conv, id, []byte(id))
+	for err != nil && limited.Err() == nil {
+		time.Sleep(20 * time.Millisecond)
+		receipt, err = c.log.Append(limited, conv, id, []byte(id))
 	}
-	return true
-}
-
-// push returns a function that delivers messages to the devices late, twice or not at all.
-func (c *chat) push(rng *rand.Rand) func(im.Message) {
-	var held []im.Message
-	return func(m im.Message) {
-		held = append(held, m)
-		rng.Shuffle(len(held), func(i, j int) { held[i], held[j] = held[j], held[i] })
-		for len(held) > 3 {
-			for _, s := range c.screens {
-				if s.pushed && rng.IntN(10) < 7 {
-					s.Push(held[0])
-					if rng.IntN(4) == 0 {
-						s.Push(held[0])
-					}
-				}
-			}
-			held = held[1:]
-		}
-	}
-}
-
-// verify compares each device's view with the stored messages. It first sends a final message to
-// each conversation, so that the devices can account for all earlier numbers.
-func (c *chat) verify(ctx context.Context) {
-	t := c.t
-	c.mu.Lock()
-	c.lost = false
-	c.mu.Unlock()
-	last := map[string]int64{}
-	sender := &im.Sender{Numbers: c.f.client, Store: c.store}
-	for _, conv := range c.convs {
-		m, err := sender.Send(ctx, im.Draft{ID: im.ID(uuid.New()), Conv: conv, Body: "bye"})
-		must(t, err)
-		last[conv] = m.Seq
-	}
-	if left, _ := c.store.Pending(ctx, ""); len(left) > 0 {
-		t.Errorf("%d drafts are pending at the end", len(left))
-	}
-	late := c.screen("a device that came late", false)
-	must(t, late.Sync(ctx, c.convs...))
-	whys := map[im.Why]int64{}
-	stored := 0
-	for _, conv := range c.convs {
-		all, err := c.store.Range(ctx, conv, 0, 1<<30)
-		must(t, err)
-		for _, s := range c.screens {
-			for end := time.Now().Add(30 * time.Second); s.Done(conv) < last[conv] && time.Now().Before(end); {
-				pause(t, 10*time.Millisecond)
-			}
-			c.compare(s, conv, last[conv], all)
-		}
-		for _, b := range late.Blanks(conv) {
-			whys[b.Why] += b.Len()
-		}
-		stored += len(all)
-	}
-	drops := 0
-	for _, d := range c.dropped {
-		drops += len(d)
-	}
-	t.Logf("%d messages sent, %d stored, %d lost by the store; without a message: %d missing, %d declared, %d stray, %d void",
-		len(c.sent), stored, drops, whys[im.Missing], whys[im.Declared], whys[im.Stray], whys[im.Void])
-	if whys[im.Missing] == 0 || whys[im.Declared] == 0 {
-		t.Errorf("this test wants messages that are lost, and holes: %v", whys)
-	}
-}
-
-func (c *chat) compare(s *chatScreen, conv string, last int64, stored []im.Message) {
-	t := c.t
-	if done := s.Done(conv); done < last {
-		t.Errorf("%s: %s is complete up to %d only, its last message is %d", s.name, conv, done, last)
+	if err != nil {
+		c.fail(ctx, fmt.Errorf("a message was not sent in a minute: %w", err))
 		return
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	shown := s.shown[conv]
-	messages := 0
-	for _, m := range stored {
-		if m.Void {
-			continue
-		}
-		messages++
-		if shown[m.Seq] != m.ID {
-			t.Errorf("%s: %s/%d is %s, and not message %s", s.name, conv, m.Seq, shown[m.Seq], m.ID)
-		}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if other, ok := c.acknowledged[conv][receipt.Seq]; receipt.Conflict || (ok && other != id) {
+		c.t.Errorf("%s: %s got %+v, and that number belongs to %q", conv, id, receipt, other)
 	}
-	dropped := c.dropped[conv]
-	for seq := range shown {
-		if slices.Contains(dropped, seq) {
-			messages++ // The device received this message before the message store lost it.
+	c.acknowledged[conv][receipt.Seq] = id
+}
+
+// verify compares the acknowledged messages with the screens, and with the history that a new
+// device gets by paging backwards. It first sends a final message to each conversation, so that
+// every machine loss is followed by a message.
+func (c *chat) verify(ctx context.Context) {
+	t := c.t
+	stored, gaps := 0, 0
+	for _, s := range c.screens {
+		c.send(ctx, s.conv, "bye")
+		c.catchUp(ctx, s)
+		var history []msglog.Message
+		page, err := c.log.Tail(ctx, s.conv, 20)
+		for err == nil && len(page.Messages) > 0 {
+			history = append(page.Messages, history...)
+			page, err = c.log.Before(ctx, s.conv, history[0].Seq, 50)
 		}
-	}
-	if len(shown) != messages {
-		t.Errorf("%s: %s has %d messages, and %d are shown", s.name, conv, messages, len(shown))
-	}
-	if n := s.Unread(conv, 0); n != int64(messages) {
-		t.Errorf("%s: %s has %d unread, want %d", s.name, conv, n, messages)
-	}
-	for _, span := range s.lost[conv] {
-		for n := span.From; n <= span.To; n++ {
-			stray := slices.ContainsFunc(c.strays[conv], func(s im.Span) bool { return s.From <= n && n <= s.To })
-			if !slices.Contains(dropped, n) && !stray {
-				t.Errorf("%s: %s/%d is said to be missing, and was never stored", s.name, conv, n)
-			}
+		must(t, err)
+
+		want := c.acknowledged[s.conv]
+		numbers := slices.Sorted(maps.Keys(want))
+		same := func(m msglog.Message, seq int64) bool {
+			return m.Seq == seq && m.ID == want[seq] && string(m.Body) == m.ID
 		}
-	}
-	// If a message was lost before the device received it, the device must show its number as a
-	// missing message, not as an unused number.
-	blanks := s.Blanks(conv)
-	for _, n := range dropped {
-		_, seen := shown[n]
-		i := slices.IndexFunc(blanks, func(b im.Blank) bool { return b.From <= n && n <= b.To })
-		if !seen && (i < 0 || blanks[i].Why == im.Void) {
-			t.Errorf("%s: %s/%d was lost, and the device says nothing of it", s.name, conv, n)
+		if !slices.EqualFunc(s.shown, numbers, same) || !slices.EqualFunc(history, numbers, same) {
+			t.Errorf("%s: %d messages were acknowledged, but they differ from the %d shown or the %d paged through", s.conv, len(want), len(s.shown), len(history))
 		}
+		unread, err := c.log.Unread(ctx, map[string]int64{s.conv: 0})
+		if err != nil || unread[s.conv] != int64(len(want)) {
+			t.Errorf("%s has %d unread, %v; want %d", s.conv, unread[s.conv], err, len(want))
+		}
+		declared, err := c.numbers.Gaps(ctx, client.Name("conv", s.conv))
+		must(t, err)
+		stored, gaps = stored+len(want), gaps+len(declared)
+	}
+	t.Logf("%d messages stored, %d declared gaps", stored, gaps)
+	if gaps == 0 {
+		t.Error("this test wants gaps from machine losses")
 	}
 }
