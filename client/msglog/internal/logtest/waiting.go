@@ -75,9 +75,6 @@ func (d Database) hungWriter(t *testing.T) {
 	})
 	<-inserted.Done()
 
-	for range repeats {
-		running.Go(func() { send("hung", "a", nil) })
-	}
 	var timeouts atomic.Int64
 	impatient, calm := context.WithCancel(ctx)
 	defer calm()
@@ -102,7 +99,12 @@ func (d Database) hungWriter(t *testing.T) {
 		})
 	}
 	Eventually(t, "the impatient readers have timed out three times", func() bool { return timeouts.Load() >= 3*readers/2 })
+	calm()
+	Eventually(t, "only the hung writer holds a connection", func() bool { return db.Stats().InUse == 1 })
 
+	for range repeats {
+		running.Go(func() { send("hung", "a", nil) })
+	}
 	for i := range otherCalls {
 		if d.Dialect == msglog.SQLite {
 			// SQLite has one write lock, so these appends succeed only after the writer resumes.
@@ -115,11 +117,9 @@ func (d Database) hungWriter(t *testing.T) {
 		_, latestErr := log.Latest(ctx, []string{"hung", "other"})
 		must(t, errors.Join(readErr, tailErr, latestErr))
 	}
-	calm()
 	// A closed connection takes a moment to leave the server, so poll. One that waits for the
 	// writer's lock would stay.
 	Eventually(t, "the server has only the pool's connections", func() bool { return d.connections(t, monitor) <= baseline+pool })
-	Eventually(t, "only the hung writer holds a connection", func() bool { return db.Stats().InUse == 1 })
 	resume()
 	running.Wait()
 }
