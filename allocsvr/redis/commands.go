@@ -49,6 +49,8 @@ const (
 	keys
 	// The paired flag marks a command that ends with any number of key-value or field-value pairs.
 	paired
+	// The scripted flag marks a command whose arguments are a script and its number of keys.
+	scripted
 )
 
 var commands map[string]*command
@@ -67,7 +69,8 @@ func init() {
 		"INCRBY":      {run: onKeys(incrBy), minArgs: 2, maxArgs: 2, kind: batched | writes | keyed},
 		"DECRBY":      {run: decrBy, refuses: decrements, minArgs: 2, maxArgs: 2, kind: batched | writes | keyed},
 		"INCRBYFLOAT": {run: onKeys(incrByFloat), minArgs: 2, maxArgs: 2, kind: writes | keyed},
-		"EVAL":        {run: eval, refuses: unknownScript, minArgs: 2, maxArgs: -1, kind: writes},
+		"EVAL":        scriptFinder(scriptByText).command(),
+		"EVALSHA":     scriptFinder(scriptByDigest).command(),
 
 		"GET":    {run: onKeys(get), minArgs: 1, maxArgs: 1, kind: batched | reads | keyed},
 		"GETEX":  {run: getExpiring, minArgs: 1, maxArgs: 3, kind: batched | reads | keyed},
@@ -152,7 +155,6 @@ func init() {
 		"HVALS":    {refused: notListed},
 		"HLEN":     {refused: notListed},
 		"HSCAN":    {refused: notListed},
-		"EVALSHA":  {refused: noScripts},
 		"SCRIPT":   {refused: noScripts},
 	}
 	for name, cmd := range commands {
@@ -205,7 +207,11 @@ func (c *client) find(args [][]byte) (cmd *command, r rejection) {
 	}
 	if r = c.denied(cmd.rule); r.reason == "" && cmd.refuses != nil {
 		if why := cmd.refuses(args[1:]); why != "" {
-			return nil, rejection{reason: fmt.Sprintf("ERR %s is refused: %s", string(name), why)}
+			prefix := "ERR "
+			if cmd.kind&scripted != 0 && string(args[2]) != "0" {
+				prefix = seedFailed // an unknown script with a key may be a framework's seed
+			}
+			return nil, rejection{reason: fmt.Sprintf("%s%s is refused: %s", prefix, string(name), why)}
 		}
 	}
 	return cmd, r

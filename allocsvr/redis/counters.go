@@ -141,6 +141,8 @@ func (c *client) fail(err error) {
 		prefix = "TRYAGAIN "
 	} else if status.CodeOf(err) == seqpb.Code_CODE_UNAUTHORIZED {
 		prefix = noPerm
+	} else if errors.As(err, &seedError{}) {
+		prefix = seedFailed
 	}
 	if errors.Is(err, context.Canceled) {
 		err = errors.New("this node is stopping")

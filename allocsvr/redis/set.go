@@ -28,7 +28,28 @@ const (
 	replyPrevious                 // replies with the counter's previous value
 )
 
-const syntaxError = "ERR syntax error"
+const (
+	syntaxError = "ERR syntax error"
+	notCounter  = notInteger + ": a counter cannot be negative, or have a sign or leading zeros"
+)
+
+// seedFailed replaces the prefix ERR when a conditional seed fails. phpredis turns ERR into false,
+// which for such a command means that the key exists, so the application would go on to count from
+// 1. It throws an exception for a prefix that it does not know.
+const seedFailed = "FAILED "
+
+// seedError marks the failure of a conditional seed.
+type seedError struct{ error }
+
+func (e seedError) Unwrap() error { return e.error }
+
+// failure returns the error to report for a command with these options.
+func (set setting) failure(err error) error {
+	if err == nil || !set.ifAbsent {
+		return err
+	}
+	return seedError{err}
+}
 
 // setTo handles the SET command and its options. Counters never expire, so expiry options are
 // validated and ignored.
@@ -77,14 +98,17 @@ func (set setting) pairs(c *client, in scope, a [][]byte) commandStatus {
 	for i := range values {
 		to, ok := rediskey.Decimal(a[2*i+1])
 		if !ok || to > uint64(terms.MaxSeq) {
-			return c.refuse(notInteger + ": a counter cannot be negative, or have a sign or leading zeros")
+			if set.ifAbsent {
+				return c.refuse(seedFailed + strings.TrimPrefix(notCounter, "ERR "))
+			}
+			return c.refuse(notCounter)
 		}
 		values[i] = terms.Seq(to)
 	}
 	// A user who may not advance counters can use SET only to create new ones.
 	seedOnly := c.who.May(access.RaiseRule)
 	if err := c.begin(dispatch.Advance).Expect(len(values)); err != nil {
-		return c.failRequest(err)
+		return c.failRequest(set.failure(err))
 	}
 	last := lastPairs(a)
 	for i, to := range values {
@@ -93,16 +117,19 @@ func (set setting) pairs(c *client, in scope, a [][]byte) commandStatus {
 		}
 		it, err := c.add(in, a[2*i])
 		if err != nil {
-			return c.failRequest(err)
+			return c.failRequest(set.failure(err))
 		}
 		it.To, it.Issued, it.IfNone = to, true, set.ifAbsent || seedOnly != nil
 	}
-	return c.later(func(r *dispatch.Request) error {
+	if err := c.t.req.Admit(); err != nil {
+		return c.failRequest(set.failure(err))
+	}
+	return c.admitted(func(r *dispatch.Request) error {
 		applied, err := set.run(r, seedOnly)
 		if err == nil {
 			set.answer(c, r.Items, applied)
 		}
-		return err
+		return set.failure(err)
 	})
 }
 

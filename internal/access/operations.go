@@ -10,7 +10,7 @@ var operations = map[string]struct {
 	endpoints []string
 }{
 	"alloc": {Rule{Allocate, Keys}, []string{"rpc Seq/Alloc", "http POST /v1/alloc", "redis INCR",
-		"redis INCRBY", "redis DECRBY", "redis INCRBYFLOAT", "redis EVAL", "redis HINCRBY", "redis HINCRBYFLOAT"}},
+		"redis INCRBY", "redis DECRBY", "redis INCRBYFLOAT", "redis EVAL", "redis EVALSHA", "redis HINCRBY", "redis HINCRBYFLOAT"}},
 	"current": {Rule{Read, Keys}, []string{"rpc Seq/Current", "http GET /v1/current", "http POST /v1/current", "redis GET", "redis MGET", "redis EXISTS", "redis TYPE", "redis TTL", "redis PTTL",
 		"redis GETEX", "redis STRLEN", "redis HGET", "redis HMGET", "redis HEXISTS", "redis HSTRLEN"}},
 	"advance": {Rule{Allocate, Keys}, []string{"rpc Seq/Advance", "http POST /v1/advance", "redis SET", "redis SETNX",
