@@ -7,6 +7,7 @@ import (
 	"crypto/subtle"
 	"encoding/hex"
 	"fmt"
+	"maps"
 	"net"
 	"path"
 	"slices"
@@ -195,71 +196,6 @@ func (c *client) tracking(a [][]byte) {
 	c.t.w.error("ERR numbers are not tracked: read them when you need them")
 }
 
-func commandCommand(c *client, a [][]byte) {
-	what := ""
-	if len(a) > 0 {
-		what = strings.ToUpper(string(a[0]))
-	}
-	switch what {
-	case "":
-		c.t.w.array(len(commands))
-		for name, cmd := range commands {
-			c.describe(name, cmd)
-		}
-	case "COUNT":
-		c.t.w.int(int64(len(commands)))
-	case "INFO":
-		c.t.w.array(len(a) - 1)
-		for _, name := range a[1:] {
-			if cmd := commands[strings.ToUpper(string(name))]; cmd != nil {
-				c.describe(string(name), cmd)
-			} else {
-				c.null()
-			}
-		}
-	case "DOCS":
-		c.pairs(0)
-	default:
-		c.t.w.error(fmt.Sprintf("ERR unknown subcommand '%s'", printable(a[0])))
-	}
-}
-
-// describe writes a command's COMMAND INFO entry, with its arity and key positions. Cluster clients
-// use the positions to choose a node.
-func (c *client) describe(name string, cmd *command) {
-	arity := int64(cmd.minArgs + 1)
-	if cmd.maxArgs != cmd.minArgs {
-		arity = -arity
-	}
-	first, last := int64(0), int64(0)
-	switch {
-	case cmd.kind&keyed != 0:
-		first, last = 1, 1
-	case cmd.kind&keys != 0:
-		first, last = 1, -1
-	}
-	c.t.w.array(6)
-	c.t.w.text(strings.ToLower(name))
-	c.t.w.int(arity)
-	switch {
-	case cmd.kind&writes != 0:
-		c.t.w.array(1)
-		c.t.w.simple("write")
-	case cmd.kind&reads != 0:
-		c.t.w.array(1)
-		c.t.w.simple("readonly")
-	default:
-		c.t.w.array(0)
-	}
-	c.t.w.int(first)
-	c.t.w.int(last)
-	step := min(first, 1)
-	if last < 0 && cmd.kind&paired != 0 {
-		step = 2
-	}
-	c.t.w.int(step)
-}
-
 // configGet handles CONFIG GET for the settings that clients and tools check at startup.
 func configGet(c *client, a [][]byte) {
 	if !strings.EqualFold(string(a[0]), "GET") || len(a) == 1 {
@@ -326,27 +262,32 @@ type member struct {
 	port       int64
 	from, last int64 // first and last hash slot, inclusive
 	myself     bool
+	// rank is the node's position in Config.Nodes.
+	rank int
 }
 
 func (s *Server) members() []member {
 	var nodes []Node
 	if s.cfg.Nodes != nil {
-		nodes = slices.Clone(s.cfg.Nodes())
+		nodes = s.cfg.Nodes()
 	}
 	if len(nodes) == 0 {
 		nodes = []Node{{ID: s.cfg.Node, Addr: s.Addr().String()}}
 	}
-	slices.SortFunc(nodes, func(a, b Node) int { return strings.Compare(a.ID, b.ID) })
-	// A node that has just restarted may be listed twice.
-	nodes = slices.CompactFunc(nodes, func(a, b Node) bool { return a.ID == b.ID })
-	members := make([]member, len(nodes))
-	for i, n := range nodes {
+	// A node that has just restarted may be listed twice. Its last entry is the current one.
+	ranks := make(map[string]int, len(nodes))
+	for rank, n := range nodes {
+		ranks[n.ID] = rank
+	}
+	members := make([]member, len(ranks))
+	for i, id := range slices.Sorted(maps.Keys(ranks)) {
+		n := nodes[ranks[id]]
 		host, port, _ := net.SplitHostPort(n.Addr)
 		number, _ := strconv.ParseInt(port, 10, 32)
 		sum := sha1.Sum([]byte(n.ID)) // Redis node IDs are 40 hexadecimal digits
 		members[i] = member{
-			id: hex.EncodeToString(sum[:]), host: host, port: number, myself: n.ID == s.cfg.Node,
-			from: int64(i * slots / len(nodes)), last: int64((i+1)*slots/len(nodes) - 1),
+			id: hex.EncodeToString(sum[:]), host: host, port: number, myself: n.ID == s.cfg.Node, rank: ranks[id],
+			from: int64(i * slots / len(members)), last: int64((i+1)*slots/len(members) - 1),
 		}
 	}
 	return members

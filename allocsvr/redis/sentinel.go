@@ -5,62 +5,70 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
-// Every node acts as a Redis Sentinel and reports itself as the master, because any node serves any
-// key. When a node fails, its clients ask the next Sentinel in their list, so no failover event is
-// ever published.
+// Every node acts as a Redis Sentinel. Any node serves any key, so the choice of a master affects
+// only availability, but clients need all Sentinels to name the same one. The master is the node
+// with the oldest session. Each node reads that from its route table, so they agree without a vote.
+// The master changes only when its session ends, and a node that returns joins the end of the line.
 
 const (
 	// defaultMaster is the master name used in the Redis documentation's examples.
 	defaultMaster = "mymaster"
-	// readyPoll is how often a node that has Sentinel clients checks whether it can serve.
-	readyPoll = 250 * time.Millisecond
+	// namesMax and nameBytesMax limit the other master names that a node remembers.
+	namesMax, nameBytesMax = 64, 256
+
+	// sentinelPoll is how often a node checks the master and its own readiness.
+	sentinelPoll = 250 * time.Millisecond
 	// unreadyPolls is the number of consecutive failed checks after which clients are disconnected.
 	// Fewer failures are normal during a leader election.
 	unreadyPolls = 8
-	// These constants limit a connection's subscription count and the length of a channel name.
-	channelsMax, channelBytesMax = 32, 64
 )
+
+// sentinelState is what a node has told its Sentinel clients.
+type sentinelState struct {
+	mu sync.Mutex
+	// master is the node that was last named. previous is the one before it, until the change has
+	// been published. An empty host means none.
+	master, previous member
+	// names are the master names that clients have asked for, the most recent last. Any name is
+	// accepted, but clients ignore the events of other names.
+	names []string
+}
 
 func sentinel(c *client, a [][]byte) {
 	s, w := c.s, &c.t.w
-	s.sentinelOnce.Do(func() { go s.disconnectWhenUnready() })
-	others := s.members()
-	at := slices.IndexFunc(others, func(m member) bool { return m.myself })
-	var self member
-	if at >= 0 {
-		self = others[at]
-		others = slices.Delete(others, at, at+1)
-	}
-	up := at >= 0 && s.ready()
-	master := func(name string) {
+	master, up := s.master()
+	others := slices.DeleteFunc(s.members(), func(m member) bool { return m.myself })
+	describeMaster := func(name string) {
 		flags := "master"
 		if !up {
 			flags = "master,s_down,o_down"
 		}
-		c.instance(self, name, flags, "role-reported", "master", "config-epoch", "0", "quorum", "1",
+		c.instance(master, name, flags, "role-reported", "master", "config-epoch", "0", "quorum", "1",
 			"num-slaves", "0", "num-other-sentinels", strconv.Itoa(len(others)))
 	}
-	switch sub, named := strings.ToUpper(string(a[0])), len(a) == 2; {
+	named := len(a) == 2
+	if named {
+		s.sentinel.remember(string(a[1]))
+	}
+	switch sub := strings.ToUpper(string(a[0])); {
 	case sub == "MASTERS" && !named:
-		names := []string{defaultMaster}
-		if name := s.cfg.Cluster; name != "" && name != defaultMaster {
-			names = append(names, name)
-		}
+		names := s.standardNames()
 		w.array(len(names))
 		for _, name := range names {
-			master(name)
+			describeMaster(name)
 		}
 	case sub == "MASTER" && named:
-		master(string(a[1]))
+		describeMaster(string(a[1]))
 	case sub == "GET-MASTER-ADDR-BY-NAME" && named && up:
 		w.array(2)
-		w.text(self.host)
-		w.text(strconv.FormatInt(self.port, 10))
+		w.text(master.host)
+		w.text(strconv.FormatInt(master.port, 10))
 	case sub == "GET-MASTER-ADDR-BY-NAME" && named:
 		c.null()
 	case sub == "SENTINELS" && named:
@@ -87,83 +95,97 @@ func (c *client) instance(m member, name, flags string, extra ...string) {
 
 func (s *Server) ready() bool { return s.cfg.Ready == nil || s.cfg.Ready() == nil }
 
-// disconnectWhenUnready makes clients fail over when this node cannot serve, by closing each
-// connection before its next command.
-func (s *Server) disconnectWhenUnready() {
-	for unready := 0; notify.Pause(s.serving, readyPoll); {
-		if unready++; s.ready() {
+// master returns the node that clients should use. If this node cannot serve, it names the next in
+// line, as the others will once its session has expired. If it knows no other, it returns itself
+// and false. Every answer is recorded, so that a client that got it hears of the next change.
+func (s *Server) master() (_ member, up bool) {
+	state := &s.sentinel
+	state.mu.Lock()
+	defer state.mu.Unlock()
+	line := s.members()
+	slices.SortFunc(line, func(a, b member) int { return a.rank - b.rank })
+	ready := s.ready()
+	at := slices.IndexFunc(line, func(m member) bool { return ready || !m.myself })
+	if at < 0 {
+		return line[0], false
+	}
+	if line[at].address() != state.master.address() {
+		state.master, state.previous = line[at], state.master
+	}
+	return line[at], true
+}
+
+// address returns the host and the port as Sentinel's events have them.
+func (m member) address() string { return m.host + " " + strconv.FormatInt(m.port, 10) }
+
+// standardNames returns the master names that every node knows.
+func (s *Server) standardNames() []string {
+	if s.cfg.Cluster == "" || s.cfg.Cluster == defaultMaster {
+		return []string{defaultMaster}
+	}
+	return []string{defaultMaster, s.cfg.Cluster}
+}
+
+func (state *sentinelState) remember(name string) {
+	if name == "" || len(name) > nameBytesMax || strings.Contains(name, " ") { // a space separates an event's fields
+		return
+	}
+	state.mu.Lock()
+	defer state.mu.Unlock()
+	state.names = append(slices.DeleteFunc(state.names, func(known string) bool { return known == name }), name)
+	if len(state.names) > namesMax {
+		state.names = slices.Delete(state.names, 0, 1)
+	}
+}
+
+// guideClients publishes changes of the master until the server stops. While this node cannot
+// serve and there is another, it also closes each connection before its next command, because some
+// clients look for the master only when they reconnect.
+func (s *Server) guideClients() {
+	started, unready := false, 0
+	for notify.Pause(s.serving, sentinelPoll) {
+		ready := s.ready()
+		started = started || ready || s.sentinel.asked()
+		if !started {
+			continue // a start is not a failover
+		}
+		_, up := s.master()
+		s.announce()
+		unready++
+		if ready {
 			unready = 0
-		} else if unready == unreadyPolls {
+		} else if up && unready%unreadyPolls == 0 {
 			s.disconnectBelow.Store(s.ids.Load() + 1)
 		}
 	}
 }
 
-type subscription struct {
-	name    string
-	pattern bool
+// asked reports whether a client has asked for a master by name.
+func (state *sentinelState) asked() bool {
+	state.mu.Lock()
+	defer state.mu.Unlock()
+	return len(state.names) > 0
 }
 
-// sentinelChannel reports whether a channel or pattern looks like Sentinel's, such as +switch-master.
-func sentinelChannel(name []byte) bool {
-	text := string(name)
-	return len(text) <= channelBytesMax && (strings.IndexAny(text, "+-") == 0 || strings.HasPrefix(text, "[-+]") || text == "switch-master" || text == "*")
-}
-
-// otherChannels rejects non-Sentinel channels, because a subscriber would wait on them forever.
-func otherChannels(names [][]byte) string {
-	if slices.ContainsFunc(names, func(name []byte) bool { return !sentinelChannel(name) }) {
-		return "there are no channels except Sentinel's, such as +switch-master"
+// announce publishes +switch-master for each master name, if the master has changed.
+func (s *Server) announce() {
+	state := &s.sentinel
+	state.mu.Lock()
+	defer state.mu.Unlock()
+	if state.previous.host == "" {
+		return
 	}
-	return ""
-}
-
-func subscribe(reply string, pattern bool) func(*client, [][]byte) {
-	return func(c *client, names [][]byte) {
-		if len(c.subscriptions)+len(names) > channelsMax {
-			c.t.w.error(fmt.Sprintf("ERR more than %d subscriptions", channelsMax))
+	change := state.previous.address() + " " + state.master.address()
+	state.previous = member{}
+	names := append(s.standardNames(), state.names...)
+	slices.Sort(names)
+	names = slices.Compact(names)
+	s.publish(func(c *client) {
+		if !c.authorized() { // its user may have been removed since it subscribed
 			return
 		}
 		for _, name := range names {
-			if sub := (subscription{string(name), pattern}); !slices.Contains(c.subscriptions, sub) {
-				c.subscriptions = append(c.subscriptions, sub)
-			}
-			c.confirm(reply, name)
+			c.notify("+switch-master", name+" "+change)
 		}
-	}
-}
-
-func unsubscribe(reply string, pattern bool) func(*client, [][]byte) {
-	return func(c *client, names [][]byte) {
-		if len(names) == 0 {
-			names = nil // do not append to the parser's arguments
-			for _, sub := range c.subscriptions {
-				if sub.pattern == pattern {
-					names = append(names, []byte(sub.name))
-				}
-			}
-		}
-		if len(names) == 0 {
-			c.confirm(reply, nil)
-		}
-		for _, name := range names {
-			c.subscriptions = slices.DeleteFunc(c.subscriptions, func(sub subscription) bool { return sub == subscription{string(name), pattern} })
-			c.confirm(reply, name)
-		}
-	}
-}
-
-// confirm acknowledges a subscribe or unsubscribe command. RESP3 uses a push message for this.
-func (c *client) confirm(reply string, name []byte) {
-	if c.resp == 3 {
-		c.t.w.raw(">3\r\n")
-	} else {
-		c.t.w.array(3)
-	}
-	if c.t.w.text(reply); name == nil {
-		c.null()
-	} else {
-		c.t.w.bulk(name)
-	}
-	c.t.w.int(int64(len(c.subscriptions)))
+	})
 }

@@ -37,7 +37,8 @@ type Config struct {
 	// Databases overrides the default mapping from database numbers to space names.
 	Databases rediskey.Databases
 	// Node is this node's ID. Nodes lists all serving nodes, so that Redis cluster clients can fail
-	// over. If Nodes is nil, only this node is listed.
+	// over, the oldest session first: that node is the Sentinel master. If Nodes is nil, only this
+	// node is listed.
 	Node  string
 	Nodes func() []Node
 	// Cluster is the cluster's name, which Sentinel clients may use as the master name.
@@ -90,9 +91,9 @@ type Server struct {
 	ids           atomic.Int64
 	bufferedBytes atomic.Int64 // total buffer memory of all clients
 
-	// sentinelOnce starts a readiness check when the first Sentinel command arrives. If this node
-	// cannot serve, clients with IDs below disconnectBelow are disconnected so that they fail over.
-	sentinelOnce    sync.Once
+	sentinel sentinelState
+	// If this node cannot serve, clients with IDs below disconnectBelow are disconnected so that
+	// they fail over.
 	disconnectBelow atomic.Int64
 
 	// Shutdown first cancels serving, to stop accepting commands. It later cancels ctx, to abort
@@ -126,6 +127,7 @@ func Serve(ln net.Listener, cfg Config) (*Server, error) {
 	}
 	cfg.Pipeline.Metrics().TrackConnections(dispatch.Redis, s.crowd.Len)
 	s.wg.Go(s.accept)
+	s.wg.Go(s.guideClients)
 	return s, nil
 }
 

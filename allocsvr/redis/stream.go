@@ -260,6 +260,9 @@ func (f *stream) closeGracefully() {
 	f.s.subscribers.remove(f, &f.client)
 	f.release()
 	f.closing = f.nc.CloseWrite() == nil
+	if f.closing && f.secure != nil {
+		_ = f.socket.CloseWrite() // Java's clients do not notice TLS's close_notify alone
+	}
 	_ = f.nc.SetReadDeadline(time.Now().Add(f.closeWait()))
 }
 

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"os/exec"
 	"slices"
 	"sync"
 	"syscall"
@@ -39,6 +40,7 @@ func needOwnNetwork(t *testing.T) {
 		t.Skip("needs root and a new network namespace, which sdks/conformance/run makes")
 	}
 	output(t, nil, "ip", "link", "set", "lo", "up")
+	t.Cleanup(func() { must(t, exec.Command("ip", "link", "set", "lo", "down").Run()) }) // for the next test
 }
 
 // cutOff drops the packets between a node and the other nodes. Clients still reach it.

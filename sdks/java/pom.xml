@@ -17,6 +17,7 @@
     <module>client</module>
     <module>spring-boot-starter</module>
     <module>conformance</module>
+    <module>redis-clients</module>
   </modules>
 
   <properties>

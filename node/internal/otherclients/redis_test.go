@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
 // tally parses the output of the test clients. Each line has the form "CLIENT/MODE KEY NUMBER".
@@ -67,12 +68,12 @@ func (y *tally) await(when string, names []string) {
 }
 
 // documentedModes returns a CLIENT/MODE name for each client and mode listed in
-// docs/reference/redis.md.
+// docs/reference/redis.md. The suite in sdks/conformance runs those for Java.
 func documentedModes(t *testing.T) (names []string) {
 	page, err := os.ReadFile("../../../docs/reference/redis.md")
 	must(t, err)
 	for line := range strings.Lines(string(page)) {
-		if cells := strings.Split(line, " | "); len(cells) == 4 && strings.HasPrefix(cells[1], "Plain") {
+		if cells := strings.Split(line, " | "); len(cells) == 4 && strings.HasPrefix(cells[1], "Plain") && !strings.HasSuffix(cells[0], "(Java)") {
 			for mode := range strings.SplitSeq(cells[1], ", ") {
 				names = append(names, strings.Fields(cells[0])[1]+"/"+strings.ToLower(mode))
 			}
@@ -106,8 +107,30 @@ func runGoRedis(t *testing.T, addr, token string, printed func(string)) {
 	}
 }
 
+// agreedMaster waits until all nodes know each other and name the same master, and returns its index.
+func agreedMaster(t *testing.T, nodes []*cluster.Process, token string) int {
+	for end := time.Now().Add(waitTimeout); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
+		named := map[string]int{}
+		for _, node := range nodes {
+			s := redis.NewSentinelClient(&redis.Options{Addr: node.RedisAddr, Password: token})
+			fields := s.Master(t.Context(), "mymaster").Val()
+			s.Close()
+			if fields["num-other-sentinels"] == fmt.Sprint(len(nodes)-1) {
+				named[fields["ip"]+":"+fields["port"]]++
+			}
+		}
+		for i, node := range nodes {
+			if named[node.RedisAddr] == len(nodes) {
+				return i
+			}
+		}
+	}
+	t.Fatal("the nodes do not agree on a master")
+	return -1
+}
+
 // The clients use the settings from docs/reference/redis.md. Except for redis-py, each client is
-// configured with only one address, that of the node which the test stops.
+// configured with only one address, that of the Sentinel master, which the test stops.
 func TestRedisClientsSurviveNodeFailure(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
@@ -121,13 +144,14 @@ func TestRedisClientsSurviveNodeFailure(t *testing.T) {
 	all := documentedModes(t)
 	failingOver := slices.DeleteFunc(slices.Clone(all), func(name string) bool { return strings.HasSuffix(name, "/plain") })
 	issued := map[string]string{}
-	for i, fault := range faults {
+	for _, fault := range faults {
 		t.Run(fault.name, func(t *testing.T) {
 			y := &tally{t: t, issued: issued, keys: map[string]map[string]int{}}
-			node, env := nodes[i], []string{"SEQ_TOKEN=" + token}
+			at := agreedMaster(t, nodes, token)
+			node, other, env := nodes[at], nodes[(at+1)%len(nodes)], []string{"SEQ_TOKEN=" + token}
 			run(t, env, y.add, "node", filepath.Join(dir, "clients.mjs"), node.RedisAddr)
 			run(t, env, y.add, filepath.Join(dir, "rueidis/program"), node.RedisAddr)
-			run(t, env, y.add, "/usr/bin/python3", "testdata/redis_py.py", node.RedisAddr, nodes[2].RedisAddr)
+			run(t, env, y.add, "/usr/bin/python3", "testdata/redis_py.py", node.RedisAddr, other.RedisAddr)
 			runGoRedis(t, node.RedisAddr, token, y.add)
 			y.await("at the start", all)
 			must(t, fault.inject(node))
