@@ -109,13 +109,18 @@ func (n *node) takeLocked(l *lane) *sentBatch {
 	var batch []*op
 	taken := 0
 	for taken < len(l.queue) && len(batch) < n.pool.opts.maxBatch {
-		o := l.queue[taken]
-		taken++
-		if o.state.CompareAndSwap(opQueued, opSent) {
-			if batch == nil {
-				batch = make([]*op, 0, min(len(l.queue)-taken+1, n.pool.opts.maxBatch))
+		run := l.queue[taken : taken+runLength(l.queue[taken:])]
+		if len(batch) > 0 && len(batch)+len(run) > n.pool.opts.maxBatch {
+			break // a run must stay in one batch
+		}
+		for _, o := range run {
+			taken++
+			if o.state.CompareAndSwap(opQueued, opSent) {
+				if batch == nil {
+					batch = make([]*op, 0, min(len(l.queue)-taken+1, n.pool.opts.maxBatch))
+				}
+				batch = append(batch, o)
 			}
-			batch = append(batch, o)
 		}
 	}
 	l.queue = slices.Delete(l.queue, 0, taken)
@@ -260,12 +265,25 @@ func (n *node) end(t *sentBatch, err error) {
 	case len(ops) > 1 && isCallerError(err):
 		// One caller's invalid request must not fail the others, so split the batch and send each
 		// half separately.
-		half := len(ops) / 2
-		n.next(t.l, append([][]*op{ops[:half:half], ops[half:]}, t.rest...))
+		n.next(t.l, append(halve(ops), t.rest...))
 	default:
 		failAll(ops, err)
 		n.next(t.l, t.rest)
 	}
+}
+
+// halve splits a batch in two. If that cuts a run, the run's second part returns to its call, which
+// sends it after the first part has been answered.
+func halve(ops []*op) [][]*op {
+	half := len(ops) / 2
+	end := half - 1 + runLength(ops[half-1:])
+	for _, o := range ops[half:end] {
+		o.deliver(opSent, reply{code: codeBounced})
+	}
+	if end == len(ops) {
+		return [][]*op{ops[:half:half]}
+	}
+	return [][]*op{ops[:half:half], ops[end:]}
 }
 
 func isCallerError(err error) bool {

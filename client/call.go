@@ -37,6 +37,7 @@ type call struct {
 	ready    []*op
 	delayed  []*op // ops waiting for their back-off to end
 	backlogs []setBacklog
+	series   []*series
 	// The outstanding slice holds the operations that are queued or in flight, by their index in
 	// the call. All other entries are nil.
 	outstanding    []*op
@@ -133,7 +134,7 @@ func (k *call) submit() {
 		}
 	}
 	for len(k.ready) > 0 && k.capacity() > 0 {
-		if len(k.ready) == 1 {
+		if len(k.ready) == 1 && k.ready[0].series == nil {
 			one := k.ready[:1:1]
 			k.ready = k.ready[:0]
 			if n := k.route(one[0], nil); n != nil && !k.hold(one[0]) {
@@ -171,6 +172,9 @@ func (k *call) submitMany(batch []*op, turn bool) {
 		last   *group
 	)
 	for _, o := range batch {
+		if !k.takeTurn(o) {
+			continue
+		}
 		var prev *node
 		if last != nil {
 			prev = last.n
@@ -191,7 +195,7 @@ func (k *call) submitMany(batch []*op, turn bool) {
 			}
 			last = &groups[i]
 		}
-		last.ops = append(last.ops, o)
+		last.ops = k.appendRun(append(last.ops, o), o)
 	}
 	for _, g := range groups {
 		k.enqueue(g.n, g.ops)
@@ -202,6 +206,9 @@ func (k *call) track(o *op) {
 	k.outstanding[o.index] = o
 	k.numOutstanding++
 	k.backlog(o.set).outstanding++
+	if o.series != nil {
+		o.series.outstanding++
+	}
 	if !o.moved.IsZero() {
 		o.moved = time.Time{}
 	}
@@ -211,6 +218,10 @@ func (k *call) untrack(o *op) {
 	k.outstanding[o.index] = nil
 	k.numOutstanding--
 	k.backlog(o.set).outstanding--
+	if o.series != nil {
+		o.series.outstanding--
+		k.resume(o.series)
+	}
 }
 
 func (k *call) enqueue(n *node, ops []*op) {
@@ -235,9 +246,7 @@ func (k *call) route(o *op, prev *node) *node {
 		k.settle(o, &reply{code: seqpb.Code_CODE_NOT_READY, cause: err})
 		return nil
 	}
-	if o.exact = exact; exact && o.method == methodAlloc && !o.hasID {
-		o.reqID, o.hasID = k.c.routes.exact.ids.Next(), true
-	}
+	k.setExact(o, exact)
 	addr := o.route(&r)
 	if addr == "" {
 		k.c.routes.refreshFor(r.Set)
@@ -248,6 +257,15 @@ func (k *call) route(o *op, prev *node) *node {
 		o.node = k.c.pool.get(addr)
 	}
 	return o.node
+}
+
+// setExact records the mode of the operation's space. In an exact space, every allocation gets a
+// request ID.
+func (k *call) setExact(o *op, exact bool) {
+	o.exact = exact
+	if exact && o.method == methodAlloc && !o.hasID {
+		o.reqID, o.hasID = k.c.routes.exact.ids.Next(), true
+	}
 }
 
 func (k *call) collect(o *op) {
@@ -272,8 +290,7 @@ func (k *call) collect(o *op) {
 // settle handles the result of one attempt. It completes the operation or schedules a retry.
 func (k *call) settle(o *op, r *reply) {
 	if r.code == seqpb.Code_CODE_OK {
-		k.unfinished--
-		k.finish(o, nil)
+		k.complete(o, nil)
 		return
 	}
 	if r.code != codeBounced {
@@ -325,8 +342,7 @@ func (k *call) fail(o *op, giveUp error) {
 	if o.node != nil {
 		e.Owner = o.node.addr
 	}
-	k.unfinished--
-	k.finish(o, e)
+	k.complete(o, e)
 }
 
 type singleCall struct {
@@ -343,6 +359,8 @@ type bulk struct {
 	call
 	ops   []op
 	slots []*op
+	// firsts is the hash table of formSeries.
+	firsts []int32
 }
 
 // bulkKeysMax is the most keys that a call may have for its memory to be reused.
@@ -372,7 +390,7 @@ func (c *Client) recycle(b *bulk) {
 	// Clear the pointers so that the pool does not keep the caller's data alive, apart from key
 	// strings.
 	b.ctx, b.finish, b.seen, b.delayed, b.backlogs = nil, nil, nil, nil, b.backlogs[:0]
-	b.strandedAt = time.Time{}
+	b.strandedAt, b.series = time.Time{}, nil
 	clear(b.slots)
 	c.bulks.Put(b)
 }

@@ -134,9 +134,9 @@ func (c *Client) AllocN(ctx context.Context, key Key, n int64, opts ...CallOptio
 }
 
 // AllocMany allocates numbers for many keys, batching the keys that have the same owner. The
-// results are in request order. If some keys fail, the error is a *PartialError, their results have
-// Err set, and the other results are valid. If any request is invalid, nothing is sent and no
-// results are returned.
+// results are in request order, and a key that appears more than once gets its numbers in that
+// order. If some keys fail, the error is a *PartialError, their results have Err set, and the other
+// results are valid. If any request is invalid, nothing is sent and no results are returned.
 func (c *Client) AllocMany(ctx context.Context, reqs []Request) ([]Result, error) {
 	out := make([]Result, len(reqs))
 	failed, err := c.many(ctx, methodAlloc, reqs, func(o *op, err error) {
@@ -231,6 +231,9 @@ func (c *Client) many(ctx context.Context, m method, reqs []Request, finish func
 			return 0, err
 		}
 		k.ready[i] = &b.ops[i]
+	}
+	if m == methodAlloc && len(reqs) > 1 {
+		b.formSeries()
 	}
 	k.begin(ctx)
 	k.run()

@@ -7,7 +7,8 @@
 // # Guarantees
 //
 //   - Numbers are unique and ordered. Each number is issued once, and a call that starts after
-//     another has returned gets a higher number for the same key.
+//     another has returned gets a higher number for the same key. The requests of one AllocMany for
+//     the same key are numbered in request order, also through retries and failover.
 //   - Numbers are contiguous. Prev is First-1, and was issued unless Discontinuity is set. Gaps
 //     lists a key's past gaps.
 //   - The client follows a key to its new owner. Planned operations (drain, restart, upgrade,

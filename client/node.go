@@ -109,13 +109,20 @@ func (n *node) bounce(elsewhere func(*op) bool) {
 
 func (n *node) bounceLocked(elsewhere func(*op) bool) {
 	for _, l := range n.lanes {
-		l.queue = slices.DeleteFunc(l.queue, func(o *op) bool {
-			if !elsewhere(o) {
-				return false
+		kept := l.queue[:0]
+		for rest := l.queue; len(rest) > 0; {
+			run := rest[:runLength(rest)]
+			rest = rest[len(run):]
+			if !elsewhere(run[0]) { // a run stays together
+				kept = append(kept, run...)
+				continue
 			}
-			o.deliver(opQueued, reply{code: codeBounced})
-			return true
-		})
+			for _, o := range run {
+				o.deliver(opQueued, reply{code: codeBounced})
+			}
+		}
+		clear(l.queue[len(kept):])
+		l.queue = kept
 	}
 }
 

@@ -54,6 +54,9 @@ type op struct {
 	callersID bool
 	reqID     [16]byte
 	hasID     bool
+	// series is nil unless the call has several allocations for this key. rank is the position in it.
+	series *series
+	rank   int
 
 	state atomic.Uint32
 	// The next field links operations of the same call, so that one channel send can deliver all
@@ -79,6 +82,7 @@ func (o *op) init(t *router.Table, k *call, m method, index int, req *Request) e
 	o.method, o.n = m, uint32(req.N)
 	o.reqID, o.hasID = req.RequestID, req.RequestID != [16]byte{}
 	o.callersID = o.hasID
+	o.series, o.rank = nil, 0
 	o.state.Store(opIdle)
 	o.reply.reset()
 	o.node, o.set, o.epoch, o.exact = nil, "", 0, false
@@ -96,6 +100,7 @@ func (o *op) clone() *op {
 	return &op{
 		call: o.call, index: o.index, key: o.key, id: o.id, space: o.space,
 		method: o.method, n: o.n, reqID: o.reqID, hasID: o.hasID, callersID: o.callersID, attempt: o.attempt,
+		series: o.series, rank: o.rank,
 	}
 }
 

@@ -295,6 +295,7 @@ func (k *call) abandon(why error) {
 		}
 	}
 	k.release()
+	k.unparkAll()
 	for _, o := range append(k.ready, k.delayed...) {
 		k.fail(o, why)
 	}

@@ -187,31 +187,40 @@ func (c *Cold) poll(now time.Time) {
 		share = crowdedShare
 	}
 	var last pending
+	var order keyOrder
 	full := false
 	rest := c.todo[:0]
 	for i := range c.todo {
 		p := &c.todo[i]
-		switch n, inFlight := len(rest), p.wait.End != nil && !closed(p.wait.End); {
-		case n > 0 && rest[n-1].key == p.key && p.replay == nil && p.commit == nil && rest[n-1].commit == nil:
-			p.follow(rest[n-1])
-		case s.needsStores(&c.asks[p.at], p):
-			if !inFlight && c.pollExact(&c.asks[p.at], p) {
-				c.answered = append(c.answered, p.at)
-				continue
-			}
+		a := &c.asks[p.at]
+		if i == 0 || p.key != order.key {
+			order = c.orderFrom(i)
+		}
+		answered := false
+		switch forbidden, inFlight := order.forbids(p), p.wait.End != nil && !closed(p.wait.End); {
+		case forbidden != nil:
+			a.Fail(forbidden)
+			answered = true
+		case c.holdBack(&order, i, rest):
+		case s.needsStores(a, p):
+			answered = !inFlight && c.pollExact(a, p)
 		case !inFlight && share <= 0 && p.wait.Raise == nil && p.replay == nil && s.cfg.Table.Serves(p.key):
 			p.follow(last)
-		case !inFlight && s.poll(&c.asks[p.at], p):
-			c.answered = append(c.answered, p.at)
-			continue
+		case !inFlight && s.poll(a, p):
+			answered = true
 		case p.wait.Room:
 			// The arena has no space for the remaining keys either.
 			share, last, full = 0, *p, true
 		case p.wait.Raise != nil:
 			share, last = share-1, *p
 		}
-		if p.wait.Passing && !now.Before(c.handOver) {
-			c.fail(p, p.wait.Late)
+		if !answered && p.wait.Passing && !now.Before(c.handOver) {
+			a.Fail(p.wait.Late)
+			answered = true
+		}
+		if answered {
+			c.answered = append(c.answered, p.at)
+			order.record(a, rest)
 		} else {
 			rest = append(rest, *p)
 		}

@@ -126,7 +126,11 @@ func (c *Cold) pollExact(a *Ask, p *pending) (answered bool) {
 	case s.cfg.Leaving != nil && s.cfg.Leaving() && !t.Serves(a.Key):
 		fail = sections.ErrStopping
 	case checkCache:
-		return s.checkCache(a, p)
+		if s.checkCache(a, p) {
+			return true
+		}
+		// After a miss, go on at once, so that the items of one key share a submission.
+		return a.token != nil && c.pollExact(a, p)
 	case p.reserved:
 		var release *sections.Advance
 		if release, p.wait, fail = t.Release(a.Key); release != nil {
@@ -157,9 +161,7 @@ func (s *Issuer) checkCache(a *Ask, p *pending) (answered bool) {
 	case was.Kind == requestid.Hit:
 		p.replay = s.startReplay(a.Key, was.First)
 		p.wait = sections.Wait{End: p.replay.done}
-	case was.Kind == requestid.Miss && a.token != nil:
-		p.wait = atOnce
-	default:
+	case a.token == nil:
 		p.wait = sections.Wait{Late: errDuplicateInFlight, Until: time.Now().Add(pollPause)}
 	}
 	return false

@@ -20,6 +20,8 @@ type pending struct {
 	original <-chan struct{}
 	// replay is the gap lookup in flight for a retried request, or nil.
 	replay *replay
+	// overtaken is set once a later item of the request has got numbers for the same key.
+	overtaken bool
 	exactState
 }
 

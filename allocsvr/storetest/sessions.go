@@ -116,8 +116,8 @@ func (l *leader) routes() *seqpb.RouteTable {
 	m := &l.state.Meta
 	set := &seqpb.SetRoutes{Name: m.Genesis.Set, Version: m.RouteVersion, Sections: uint32(len(m.Sections)), Stores: []string{"store-1"}}
 	t := &seqpb.RouteTable{Cluster: m.Genesis.Cluster, ClusterId: ClusterID, MapVersion: m.Published.Map.Version, Sets: l.otherSets(set, &m.Published)}
-	for _, sp := range m.Genesis.Spaces {
-		t.Spaces = append(t.Spaces, &seqpb.Space{Id: uint32(sp.ID), Name: sp.Name, Kind: sp.Kind.String(), MaxUid: sp.MaxUID})
+	for _, sp := range m.Spaces() {
+		t.Spaces = append(t.Spaces, &seqpb.Space{Id: uint32(sp.ID), Name: sp.Name, Kind: sp.Kind.String(), MaxUid: sp.MaxUID, Exact: sp.Exact, SwitchedMs: sp.SwitchedMS})
 	}
 	for i := range m.Sections {
 		set.Owner = append(set.Owner, uint64(m.Sections[i].Owner))

@@ -169,3 +169,26 @@ func TestMetricsCountEachPipelinedRequestButTimeTheWholeBatch(t *testing.T) {
 		}
 	})
 }
+
+func TestAllocationIsNotForwardedAfterALaterOneForItsKeyWasServed(t *testing.T) {
+	expired := status.Refusef(seqpb.Code_CODE_LEASE_EXPIRED, "no")
+	var forwarded []*Item
+	p := pipeline(func(r *Request) {
+		r.Items[0].Finish(expired)
+		r.Items[1].Finish(expired)
+		r.Items[2].Finish(nil)
+		r.Items[3].Finish(expired)
+	}, func(_ context.Context, items []*Item) error {
+		forwarded = items
+		return nil
+	})
+	_ = p.Serve(Alloc, CallerOf(t.Context(), GRPC), func(r *Request) error {
+		if err := cmp.Or(r.decodeAlloc(&seqpb.AllocRequest{Uids: []uint64{1, 2, 1, 1}}), r.Run()); err != nil {
+			t.Fatal(err)
+		}
+		if !slices.Equal(forwarded, []*Item{&r.Items[1], &r.Items[3]}) || r.Items[0].Err == nil {
+			t.Errorf("%d items were forwarded, and the first has the error %v", len(forwarded), r.Items[0].Err)
+		}
+		return nil
+	})
+}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
 const (
@@ -100,13 +102,7 @@ func (r *Request) runLocal(op *Operation) {
 func (it *Item) unserved() bool { return !it.done || it.Err != nil && misrouted(codeOf(it.Err)) }
 
 func (r *Request) forward(op *Operation) {
-	var items []*Item
-	for i := range r.Items {
-		if it := &r.Items[i]; it.unserved() {
-			it.Finish(nil)
-			items = append(items, it)
-		}
-	}
+	items := r.toForward(op)
 	if len(items) == 0 {
 		return
 	}
@@ -121,6 +117,43 @@ func (r *Request) forward(op *Operation) {
 			it.Err = forwardedError{it.Err}
 		}
 	}
+}
+
+// toForward returns the unserved items, with their errors cleared. An allocation keeps its error if
+// this node has served a later one for the same key, because it would now get a higher number.
+func (r *Request) toForward(op *Operation) (items []*Item) {
+	first := 0
+	for first < len(r.Items) && !r.Items[first].unserved() {
+		first++
+	}
+	if first == len(r.Items) {
+		return nil
+	}
+	var lastServed map[terms.Key]int
+	if op == Alloc {
+		lastServed = r.servedAfter(first)
+	}
+	for i := first; i < len(r.Items); i++ {
+		it := &r.Items[i]
+		overtaken := it.Err != nil && i < lastServed[it.Key]
+		if it.unserved() && !overtaken {
+			it.Finish(nil)
+			items = append(items, it)
+		}
+	}
+	return items
+}
+
+// servedAfter returns the index of each key's last item that got new numbers, among the items after
+// the given one.
+func (r *Request) servedAfter(first int) map[terms.Key]int {
+	last := map[terms.Key]int{}
+	for i := first + 1; i < len(r.Items); i++ {
+		if it := &r.Items[i]; it.done && it.Err == nil && !it.Replayed {
+			last[it.Key] = i
+		}
+	}
+	return last
 }
 
 // Forwards reports whether items that the local backend leaves pending are forwarded to the nodes
