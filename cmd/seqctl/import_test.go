@@ -131,3 +131,40 @@ func TestExportedCountersContinueWithoutGapsInNewCluster(t *testing.T) {
 		}
 	}
 }
+
+func TestImportNeverMergesOrRenamesCountersSilently(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	server := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1}).Endpoints().RPC
+	expectCurrent := func(key string, want int) {
+		t.Helper()
+		expectRun(t, server, "", "--space conv --output json current "+key, 0, fmt.Sprintf(`"current":%d}`, want))
+	}
+
+	const tills = "store_id,year,counter\nlyon,2030,700\nnice,2030,8\nlyon,2031,41\n"
+	for _, flags := range []string{"", "--dry-run", "--skip-invalid"} {
+		expectRun(t, server, tills, "import - "+flags, 1, "nothing was imported", `lines 2 and 4 have the same key "lyon"`, `"year"`, "--key-column 1,2")
+	}
+	expectCurrent("nice", 0)
+	expectRun(t, server, tills, "import - --key-column store_id,year", 0, "3 counters: 3 raised")
+	expectCurrent("lyon:2030", 700)
+	expectCurrent("lyon:2031", 41)
+	expectRun(t, server, tills, "--space conv export --keys - --key-column store_id,year", 0, "lyon:2031,41")
+	expectRun(t, server, tills, "import - --merge-repeated", 0, "2 counters: 2 raised", "repeated keys: 1 ")
+	expectCurrent("lyon", 700)
+	expectRun(t, server, "a:b,c,1\na,b:c,2\n", "import - --key-column 1,2 --value-column 3", 1, "--key-separator")
+	expectRun(t, server, "key,seq,updated_at\nx,9,May\nx,3,June\nx,9,July\n", "import - --output json", 0, `"imported":1,`, `"repeated":2`)
+	expectCurrent("x", 9)
+	expectRun(t, server, "uid,day,seq\n007,1,5\n7,2,6\n", "--space uid import -", 1, `the same key "7"`)
+
+	for _, spoiled := range []string{"n/a", "１２", "12 3", "012", "-4", "99999999999"} {
+		for _, header := range []string{"uid", "user_id"} {
+			expectRun(t, server, header+",seq\n"+spoiled+",5\n11,5\n", "import -", 1, "line 2", "nothing was imported")
+		}
+	}
+	expectRun(t, server, "uid,seq\nann,5\n11,5\n", "import - --skip-invalid", 1, "1 counters: 1 raised, 0 unchanged; 1 rejected")
+	expectRun(t, server, "uid,seq\nann,5\n11,5\n", "import - --dry-run --space conv", 0, "2 for space conv")
+	expectRun(t, server, "uid,seq\nann,5\n11,5\n", "import - --dry-run --key-format text", 0, "1 for space conv", "1 for space uid")
+	expectRun(t, server, "user_id,seq\nann,5\n", "import - --dry-run", 0, "1 for space conv")
+	expectRun(t, server, "sequencename,last_value\norders,5\n", "import - --dry-run", 0, "warning: pg_sequences has no last_value")
+}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strconv"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -29,6 +30,7 @@ type importing struct {
 	redis                                      redisInput
 	keys                                       keyMap
 	dry, yes, skipInvalid, ifMissing, ignoreDB bool
+	mergeRepeated                              bool
 
 	raiser          *Raiser
 	firstRejection  error
@@ -37,9 +39,16 @@ type importing struct {
 	// known holds the cluster's spaces, and spaces a summary for each that has input.
 	known  []terms.Space
 	spaces map[string]*spaceSummary
-	// The seen map detects a key that appears twice with different numbers. With --if-missing, the
-	// second number would be silently ignored.
-	seen map[client.Key]int64
+	// table is nil if the input is not a file.
+	table *counterfile.Reader
+	// repeated is the number of rows whose key an earlier row has.
+	repeated uint64
+}
+
+// importSummary is the JSON output of seqctl import.
+type importSummary struct {
+	ImportJSON
+	Repeated uint64 `json:"repeated,omitempty"`
 }
 
 type spaceSummary struct {
@@ -50,7 +59,7 @@ type spaceSummary struct {
 }
 
 func ImportCommand(a *app.App) *cobra.Command {
-	im := &importing{App: a, spaces: map[string]*spaceSummary{}, seen: map[client.Key]int64{}}
+	im := &importing{App: a, spaces: map[string]*spaceSummary{}}
 	var fileFlags, redisFlags pflag.FlagSet
 	c := &cobra.Command{
 		Use:   "import FILE.csv|- | import --redis HOST:PORT|URL --pattern 'seq:*'",
@@ -60,6 +69,7 @@ or from a Redis server, Cluster or Sentinel.
 
 All input is validated before the first write. A line may have up to 1 MiB. Counters
 are never lowered, so an import can be repeated. Take a backup afterwards.
+Rows with the same key get the highest number, unless another column tells them apart.
 
 Keys belong to --space. Without it, a decimal key is a uid and any other key is a name
 in the space conv; with --redis or --db, keys map as they do on the Redis port.
@@ -67,6 +77,7 @@ Passwords come from the URL, REDIS_PASSWORD and REDIS_SENTINEL_PASSWORD.
 The exit status is 1 if anything was rejected or there was nothing to import.`,
 		Example: `  seqctl --space conv import counters.csv --dry-run
   mysql -B -e 'SELECT id, max_seq FROM conversations' im | seqctl --space conv import -
+  seqctl --space conv import invoices.csv --key-column shop_id,year
   seqctl import --redis redis://10.0.0.5:6379/0 --pattern 'seq:*' --hashes`,
 		Args: func(_ *cobra.Command, args []string) (err error) {
 			if (len(args) == 1) == im.fromRedis() || len(args) > 1 {
@@ -91,6 +102,7 @@ The exit status is 1 if anything was rejected or there was nothing to import.`,
 	fileFlags.StringVar(&im.file.DecimalMark, "decimal-mark", "", `"." or ","; the other one separates thousands`)
 	fileFlags.BoolVar(&im.file.RoundUp, "round-up", false, "import a rounded number as its upper bound: 1.2E+15 as 1.3E+15")
 	fileFlags.BoolVar(&im.skipInvalid, "skip-invalid", false, "import the valid rows of a file that has invalid ones")
+	fileFlags.BoolVar(&im.mergeRepeated, "merge-repeated", false, "treat rows with the same key as one counter, even if they differ in other columns")
 	im.redis.declare(&redisFlags)
 	redisFlags.BoolVar(&im.ignoreDB, "ignore-db", false, "map Redis keys like those of a file, because no client will SELECT their database")
 	fs := c.Flags()
@@ -153,13 +165,13 @@ func (im *importing) run(c *cobra.Command, args []string) error {
 		err = im.checkInput()
 	}
 	if err != nil {
-		im.AsJSON(im.raiser.ImportJSON)
+		im.AsJSON(importSummary{ImportJSON: im.raiser.ImportJSON})
 		return fmt.Errorf("nothing was imported: %w", app.OneLine(err))
 	}
 	im.warnOfOldNodes(ctx)
 	im.warnOfCutover(ctx)
 	if !im.dry && !slices.Contains(args, "-") && app.IsTerminalReader(c.InOrStdin()) {
-		if err := im.Confirm(c, im.yes, fmt.Sprintf("import %d counters, which cannot be lowered again", im.spool.count)); err != nil {
+		if err := im.Confirm(c, im.yes, fmt.Sprintf("import %d counters, which cannot be lowered again", im.spool.count-im.repeated)); err != nil {
 			return err
 		}
 	}
@@ -169,6 +181,11 @@ func (im *importing) run(c *cobra.Command, args []string) error {
 func (im *importing) readFile(in io.Reader, name string, visit func(counterfile.Row) error) (string, error) {
 	r, err := counterfile.NewReader(in, im.file)
 	if err == nil {
+		im.table = r
+		if r.ListsPostgresSequences() {
+			warn(im.App, "pg_sequences has no last_value for a sequence that was repositioned and not used since, which would restart at 1: "+
+				"use the query in docs/use/import-export.md")
+		}
 		err = r.Each(visit)
 	}
 	if err != nil {
@@ -179,6 +196,9 @@ func (im *importing) readFile(in io.Reader, name string, visit func(counterfile.
 
 func (im *importing) add(row counterfile.Row) error {
 	key, err := im.keys.key(row)
+	if err == nil && im.expectsUIDs() {
+		err = im.keys.checkUID(row, key)
+	}
 	if err != nil {
 		im.reject(row, err)
 		return nil
@@ -196,12 +216,6 @@ func (im *importing) add(row counterfile.Row) error {
 		warn(im.App, "line %d: %s has leading zeros, so it is a name in space %s, as on the Redis port: if it is a uid, pass --space %s",
 			row.Line, rowName(row), key.Space(), im.keys.target.UIDs.Name)
 	}
-	if im.ifMissing {
-		if n, ok := im.seen[key]; ok && n != row.Number {
-			return fmt.Errorf("key %s has both %d and %d: --if-missing needs one number per key", rowName(row), n, row.Number)
-		}
-		im.seen[key] = row.Number
-	}
 	s := im.spaces[key.Space()]
 	if s == nil {
 		i := slices.IndexFunc(im.known, func(sp terms.Space) bool { return sp.Name == key.Space() })
@@ -218,8 +232,17 @@ func (im *importing) add(row counterfile.Row) error {
 		s.largest = row
 	}
 	// A key that does not parse gets the zero position. The servers reject it, with the reason.
-	id, _ := s.space.Parse(key.Text())
-	return im.spool.add(spooled{s.space.ID, id.Position(), key.Text(), row.Number})
+	id, parseErr := s.space.Parse(key.Text())
+	text := key.Text()
+	if s.space.Kind == terms.KindUID && parseErr == nil {
+		text = strconv.FormatUint(id.UID(), 10) // 007 and 7 are one counter
+	}
+	return im.spool.add(spooled{s.space.ID, id.Position(), text, row.Number, row.Line, row.Identity})
+}
+
+// expectsUIDs reports whether the header promises uids, and the user has not said otherwise.
+func (im *importing) expectsUIDs() bool {
+	return im.table != nil && im.table.HasUIDs() && im.file.KeyFormat != "text"
 }
 
 func (im *importing) reject(row counterfile.Row, why error) {
@@ -254,6 +277,7 @@ func (im *importing) describe(source string) {
 }
 
 // checkInput refuses a file with invalid rows, since they suggest that the others were misread too.
+// It then checks the repeated keys.
 func (im *importing) checkInput() error {
 	switch rejected := im.raiser.Rejected; {
 	case im.spool.count == 0:
@@ -261,7 +285,7 @@ func (im *importing) checkInput() error {
 	case rejected > 0 && !im.fromRedis() && !im.skipInvalid:
 		return fmt.Errorf("%w (%d of %d rows are invalid; --skip-invalid imports the others)", im.firstRejection, rejected, rejected+im.spool.count)
 	}
-	return nil
+	return im.countRepeats()
 }
 
 // warnOfOldNodes warns if a Set runs an old version that records imported numbers as gaps. It
@@ -284,21 +308,25 @@ func (im *importing) warnOfCutover(ctx context.Context) {
 }
 
 func (im *importing) write(ctx context.Context) error {
-	im.raiser.Total = im.spool.count + im.raiser.Rejected
+	im.raiser.Total = im.spool.count - im.repeated + im.raiser.Rejected
 	names := map[terms.SpaceID]string{}
 	for _, sp := range im.known {
 		names[sp.ID] = sp.Name
 	}
-	err := im.spool.each(func(c spooled) error {
+	err := im.spool.eachCounter(func(c spooled) error {
 		return im.raiser.Add(ctx, client.Target{Key: client.In(names[c.Space], c.Key), To: c.Number, Issued: true, IfNone: im.ifMissing})
 	})
 	j, endErr := im.raiser.End(ctx)
-	if !im.AsJSON(j) {
+	if !im.AsJSON(importSummary{ImportJSON: j, Repeated: im.repeated}) {
 		verb := "raised"
 		if im.dry {
 			verb = "would be raised"
 		}
-		fmt.Fprintf(&im.Out, "%d counters: %d %s, %d unchanged; %d rejected\n", j.Imported, j.Raised, verb, j.Unchanged, j.Rejected)
+		fmt.Fprintf(&im.Out, "%d counters: %d %s, %d unchanged; %d rejected", j.Imported, j.Raised, verb, j.Unchanged, j.Rejected)
+		if im.repeated > 0 {
+			fmt.Fprintf(&im.Out, "; repeated keys: %d rows merged, keeping the highest number", im.repeated)
+		}
+		fmt.Fprintln(&im.Out)
 	}
 	if err = cmp.Or(err, endErr); err != nil && ctx.Err() != nil {
 		return errors.New("the import was interrupted: it is incomplete, and safe to repeat")

@@ -125,6 +125,19 @@ func (m *keyMap) key(row counterfile.Row) (client.Key, error) {
 	return client.In(c.Space.Name, string(c.Text)), nil
 }
 
+// checkUID rejects a key from a column of uids that would be imported as a name.
+func (m *keyMap) checkUID(row counterfile.Row, key client.Key) error {
+	uids := m.target.UIDs
+	switch {
+	case m.spaceGiven || uids == nil || key.Space() == uids.Name:
+		return nil
+	case m.isPaddedUID(row, key):
+		return fmt.Errorf("key %s has leading zeros: pass --space %s if it is a uid, or --key-format text if it is a name", rowName(row), uids.Name)
+	}
+	return fmt.Errorf("key %s is in a column of uids, but is not an integer from 0 to %d: correct it, or pass --space %s if the keys are names, or --key-format text if only some are",
+		rowName(row), uids.MaxUID, key.Space())
+}
+
 // servedElsewhere detects a key that is being imported into a space where Redis clients will not
 // look. It returns the space where they will look, or "" if there is no mismatch.
 func (m *keyMap) servedElsewhere(row counterfile.Row, key client.Key) string {

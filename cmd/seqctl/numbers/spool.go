@@ -23,13 +23,23 @@ type spooled struct {
 	Position terms.Position
 	Key      string
 	Number   int64
+	// Line and Identity are those of the counterfile.Row.
+	Line     int
+	Identity uint64
 }
 
 func (c *spooled) compare(other *spooled) int {
 	if c.Space != other.Space {
 		return cmp.Compare(c.Space, other.Space)
 	}
-	return cmp.Compare(c.Position, other.Position)
+	if c.Position != other.Position {
+		return cmp.Compare(c.Position, other.Position)
+	}
+	return cmp.Or(cmp.Compare(c.Key, other.Key), cmp.Compare(c.Line, other.Line))
+}
+
+func (c *spooled) sameCounter(other *spooled) bool {
+	return c.Space == other.Space && c.Key == other.Key
 }
 
 // spool holds validated counters until all input is read, and returns them in key order. The stores
@@ -80,13 +90,15 @@ func (s *spool) flush() (err error) {
 	return err
 }
 
-// A counter is stored as its space (2 bytes), position (8), number (8), the key's length (4) and the key.
-const spooledHeadBytes = 22
+// A counter is stored as its space (2 bytes), position (8), number (8), line (8), identity (8), the
+// key's length (4) and the key.
+const spooledHeadBytes = 38
 
 func appendSpooled(b []byte, c *spooled) []byte {
 	le := binary.LittleEndian
 	b = le.AppendUint64(le.AppendUint16(b, uint16(c.Space)), uint64(c.Position))
-	b = le.AppendUint32(le.AppendUint64(b, uint64(c.Number)), uint32(len(c.Key)))
+	b = le.AppendUint64(le.AppendUint64(b, uint64(c.Number)), uint64(c.Line))
+	b = le.AppendUint32(le.AppendUint64(b, c.Identity), uint32(len(c.Key)))
 	return append(b, c.Key...)
 }
 
@@ -112,7 +124,8 @@ func (r *chunkReader) next() error {
 	}
 	le, head := binary.LittleEndian, r.buffer
 	r.at = spooled{Space: terms.SpaceID(le.Uint16(head)), Position: terms.Position(le.Uint64(head[2:])), Number: int64(le.Uint64(head[10:]))}
-	if err := r.read(int(le.Uint32(head[18:]))); err != nil {
+	r.at.Line, r.at.Identity = int(le.Uint64(head[18:])), le.Uint64(head[26:])
+	if err := r.read(int(le.Uint32(head[34:]))); err != nil {
 		return errors.New("the temporary file cannot be read: " + err.Error()) // not io.EOF, which ends the chunk
 	}
 	r.at.Key = string(r.buffer)
@@ -134,7 +147,7 @@ func (h *readerHeap) Swap(i, j int)      { (*h)[i], (*h)[j] = (*h)[j], (*h)[i] }
 func (h *readerHeap) Push(any)           { panic("readers are only removed") }
 func (h *readerHeap) Pop() any           { *h = (*h)[:len(*h)-1]; return nil }
 
-// each visits the counters in key order.
+// each visits the rows in key order, and those of one key in line order.
 func (s *spool) each(visit func(spooled) error) error {
 	if s.count == 0 {
 		return nil

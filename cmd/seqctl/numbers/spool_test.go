@@ -17,7 +17,7 @@ func TestImportBufferReturnsAllRowsInKeyOrderAndLeavesNoTemporaryFile(t *testing
 		var s spool
 		var got, want []spooled
 		for i := range n {
-			want = append(want, spooled{terms.SpaceID(1 + i%2), terms.Position(uint64(i) * 0x9e3779b97f4a7c15), strconv.Itoa(i), int64(i % 3)})
+			want = append(want, spooled{terms.SpaceID(1 + i%2), terms.Position(uint64(i) * 0x9e3779b97f4a7c15), strconv.Itoa(i), int64(i % 3), i, uint64(i % 5)})
 			if err := s.add(want[i]); err != nil {
 				t.Fatal(err)
 			}

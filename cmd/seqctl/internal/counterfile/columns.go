@@ -131,7 +131,11 @@ func (r *Reader) chooseColumns(first record) (err error) {
 	if r.key, err = r.single("key", keys, used); err != nil {
 		return err
 	}
-	if r.key == 0 && r.header.at(0).text == keyHeader && r.header.at(1).text == fieldHeader {
+	if err := r.chooseMoreKeyColumns(used); err != nil {
+		return err
+	}
+	keys = append(keys, r.moreKeys...)
+	if r.key == 0 && r.header.at(0).text == keyHeader && r.header.at(1).text == fieldHeader && len(r.moreKeys) == 0 {
 		r.field = 1
 	}
 	if o.KeysOnly {

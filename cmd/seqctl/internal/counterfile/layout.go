@@ -113,6 +113,8 @@ func (r *Reader) findLayout(head []line) error {
 	if err := r.chooseColumns(first); err != nil {
 		return err
 	}
+	r.chooseIdentity()
+	r.uids = r.holdsUIDs(records[len(above):])
 	for _, rec := range above {
 		if r.isTitle(rec, above[len(above)-1]) {
 			r.titles = append(r.titles, rec.line)
@@ -146,19 +148,24 @@ func isProse(text string) bool {
 	return len(words) > 2 || len(words) == 2 && !numberLike.MatchString(words[1])
 }
 
+func (r *Reader) columnName(i int) string {
+	if name := r.header.at(i).text; name != "" {
+		return fmt.Sprintf("column %d %.40q", i+1, name)
+	}
+	return fmt.Sprintf("column %d", i+1)
+}
+
 // Describe returns a summary of the detected encoding, delimiter and columns.
 func (r *Reader) Describe() string {
-	column := func(i int) string {
-		if name := r.header.at(i).text; name != "" {
-			return fmt.Sprintf("column %d %.40q", i+1, name)
-		}
-		return fmt.Sprintf("column %d", i+1)
+	keys := r.columnName(r.key)
+	for _, i := range r.moreKeys {
+		keys += " and " + r.columnName(i)
 	}
 	header := "no header"
 	if r.header.cells != nil {
 		header = fmt.Sprintf("header on line %d", r.header.number)
 	}
-	text := fmt.Sprintf("%s, %s-separated, %s; keys in %s, numbers in %s", r.encoding, delimiterNames[r.delimiter], header, column(r.key), column(r.value))
+	text := fmt.Sprintf("%s, %s-separated, %s; keys in %s, numbers in %s", r.encoding, delimiterNames[r.delimiter], header, keys, r.columnName(r.value))
 	if r.isNext {
 		text += ", read as the next numbers to issue"
 	}

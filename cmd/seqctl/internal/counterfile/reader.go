@@ -21,8 +21,10 @@ import (
 // Options overrides the automatic format detection. Each field except KeysOnly matches the
 // command-line flag of the same name.
 type Options struct {
-	Encoding, Delimiter    string
-	KeyColumn, ValueColumn string
+	Encoding, Delimiter string
+	// KeyColumn may list several columns, separated by commas. KeySeparator joins their values.
+	KeyColumn, KeySeparator string
+	ValueColumn             string
 	// NextColumn selects a column that holds the next number to issue, instead of the last one
 	// issued. It replaces ValueColumn.
 	NextColumn             string
@@ -41,6 +43,8 @@ func (o Options) Check() error {
 		return fmt.Errorf("--encoding %q: want a name such as utf-8, utf-16le, gbk, big5, windows-1252 or binary", o.Encoding)
 	case o.NextColumn != "" && o.ValueColumn != "":
 		return errors.New("want either --value-column or --next-column")
+	case o.KeySeparator != "" && !strings.Contains(o.KeyColumn, ","):
+		return errors.New("--key-separator needs several columns in --key-column, such as shop_id,year")
 	case o.Delimiter != "" && delimiterOf(o.Delimiter) == "":
 		return fmt.Errorf("--delimiter %q: want comma, tab, semicolon or pipe", o.Delimiter)
 	case !slices.Contains([]string{"", textKeys, integerKeys, escapedKeys}, o.KeyFormat):
@@ -59,6 +63,9 @@ type Row struct {
 	Number     int64
 	// Line is 0 for a row that does not come from a file.
 	Line int
+	// Identity is a hash of the other columns that may identify a counter. Rows with the same key and
+	// different identities are probably different counters.
+	Identity uint64
 	// Err is the reason why the row is invalid, or nil.
 	Err error
 	// Doubt is a warning that the exporting tool may have altered the key, or nil. Reader does not
@@ -79,6 +86,12 @@ type Reader struct {
 	header, shape record
 	// key, field and value are column indexes, or -1.
 	key, field, value int
+	// moreKeys holds the key's columns after the first, which the user chose as moreKeyChoices.
+	moreKeys       []int
+	moreKeyChoices []string
+	// identifying holds the columns of Row.Identity.
+	identifying []int
+	uids        bool
 	// A table is wide if it has more than two columns, and exported if seqctl export wrote its
 	// header.
 	wide, exported, quotesUnusual bool
@@ -112,6 +125,7 @@ func NewReader(in io.Reader, o Options) (*Reader, error) {
 	if r.lines.err != nil || r.isList() {
 		return r, r.lines.err
 	}
+	r.moreKeyChoices = r.splitKeyColumns(head)
 	return r, r.findLayout(head)
 }
 
@@ -171,6 +185,9 @@ func (r *Reader) parse(rec record) (row Row, err error) {
 	if err != nil && key.text != "" && r.isList() && r.options.KeyFormat == "" {
 		row.Key, row.Doubt, err = key.text, err, nil
 	}
+	if err == nil && len(r.moreKeys) > 0 {
+		row.Key, err = r.appendKeyParts(row.Key, rec)
+	}
 	if err != nil {
 		return row, err
 	}
@@ -182,6 +199,7 @@ func (r *Reader) parse(rec record) (row Row, err error) {
 	if r.options.KeysOnly {
 		return row, nil
 	}
+	row.Identity = r.identityOf(rec)
 	if row.Number, err = parseNumber(strings.TrimSpace(value.text), r.options.DecimalMark, r.options.RoundUp); err != nil {
 		if r.header.cells == nil && isPosition(key.text) && letter.MatchString(value.text) {
 			err = fmt.Errorf("%w: if the columns are swapped, pass --key-column %d", err, r.value+1)

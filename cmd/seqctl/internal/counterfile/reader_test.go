@@ -22,7 +22,7 @@ func readAll(in io.Reader, o Options) (rows []Row, err error) {
 		if row.Err != nil {
 			return fmt.Errorf("line %d: %w", row.Line, row.Err)
 		}
-		row.Line, row.Doubt = 0, nil
+		row.Line, row.Doubt, row.Identity = 0, nil, 0
 		rows = append(rows, row)
 		return nil
 	})
@@ -104,6 +104,25 @@ func TestReadsDatabaseSequenceListings(t *testing.T) {
 	for name, want := range map[string]string{"pg_sequences-unused.txt": `line 5: key "unused"`, "mariadb-unnamed.txt": "which column has the key"} {
 		if rows, err := readAll(strings.NewReader(read(name)), Options{}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, %v; want %q", name, rows, err, want)
+		}
+	}
+}
+
+func TestKeyIsBuiltFromSeveralColumns(t *testing.T) {
+	const table = "Counters of June\nshop,year,seq\na,2030,5\na,2031,7\n"
+	expectRows(t, table, Options{KeyColumn: "shop, year"}, "a:2030=5 a:2031=7")
+	expectRows(t, table, Options{KeyColumn: "year,1", KeySeparator: "/"}, "2030/a=5 2031/a=7")
+	expectRows(t, "a;2030;5", Options{KeyColumn: "1,2", ValueColumn: "3"}, "a:2030=5")
+	expectRows(t, "shop,year\na,2030", Options{KeyColumn: "shop,year", KeysOnly: true}, "a:2030=0")
+	expectRows(t, "shop,year;seq\na,b;5", Options{KeyColumn: "shop,year"}, "a,b=5")
+	for _, c := range []struct{ text, columns, want string }{
+		{table, "shop,month", `key part "month"`},
+		{table, "shop,", "which column has the key"},
+		{table + "a,,9", "shop,year", `line 5: column 2 "year": the key is empty`},
+		{table + "a,2032.0,9", "shop,year", "--key-format integer"},
+	} {
+		if rows, err := readAll(strings.NewReader(c.text), Options{KeyColumn: c.columns}); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%q by %s: got %v, %v; want %s", c.text, c.columns, rows, err, c.want)
 		}
 	}
 }
