@@ -111,8 +111,10 @@ func (r *Reader) ExplainIdentity() string {
 	for _, i := range r.identifying[:min(len(r.identifying), 10)] {
 		names = append(names, r.columnName(i))
 	}
+	columns := slices.Concat([]int{r.key}, r.moreKeys, r.identifying[:1])
+	slices.Sort(columns)
 	var example []string
-	for _, i := range slices.Concat([]int{r.key}, r.moreKeys, r.identifying[:1]) {
+	for _, i := range columns {
 		example = append(example, strconv.Itoa(i+1))
 	}
 	return fmt.Sprintf("they differ in %s: build the key from several columns, as in --key-column %s",
