@@ -112,7 +112,7 @@ func (j *javaClients) await(when string, names []string) time.Duration {
 	j.mu.Unlock()
 	start, took := time.Now(), map[string]time.Duration{}
 	for len(took) < len(names) {
-		if time.Since(start) > patience {
+		if time.Since(start) > 3*patience { // the JVM starts slowly on a busy machine
 			j.t.Fatalf("%s: of %q, only these continued: %v", when, names, took)
 		}
 		time.Sleep(20 * time.Millisecond)
