@@ -24,7 +24,7 @@ func (l *Log) Tail(ctx context.Context, conversation string, limit int) (Page, e
 // message and seq, so Before waits for absent numbers there as Read does.
 func (l *Log) Before(ctx context.Context, conversation string, seq int64, limit int) (Page, error) {
 	if seq < 1 {
-		return Page{}, fmt.Errorf("msglog: reading %q before %d: want the number of a message", conversation, seq)
+		return Page{}, fmt.Errorf("msglog: reading %q before %d: %w", conversation, seq, invalid("want the number of a message"))
 	}
 	page, err := l.lastPage(ctx, conversation, seq-1, limit)
 	if err == nil && page.Cursor < seq-1 {
@@ -45,7 +45,7 @@ const isMessage = "COALESCE(message_id, '') <> '' AND last_seq <> 0"
 // forwards from there, so that absent numbers are treated exactly as in Read.
 func (l *Log) lastPage(ctx context.Context, conversation string, through int64, limit int) (Page, error) {
 	if limit < 1 || limit > MaxLimit {
-		return Page{}, fmt.Errorf("limit %d: want 1 to %d", limit, MaxLimit)
+		return Page{}, invalid("limit %d: want 1 to %d", limit, MaxLimit)
 	}
 	if err := l.checkText("conversation", conversation); err != nil {
 		return Page{}, err

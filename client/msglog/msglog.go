@@ -168,8 +168,10 @@ const textBytesMax = 255
 // matches client.ErrInvalidArgument.
 func (l *Log) checkText(what, text string) error {
 	switch {
-	case text == "" || len(text) > textBytesMax:
-		return invalid("the %s has %d bytes: want 1 to %d", what, len(text), textBytesMax)
+	case text == "":
+		return invalid("the %s is empty", what)
+	case len(text) > textBytesMax:
+		return invalid("the %s has %d bytes, but the table holds at most %d", what, len(text), textBytesMax)
 	case !l.storable(text):
 		return invalid("the %s %q has a zero byte or invalid UTF-8, which PostgreSQL cannot store: encode it, for example in hexadecimal", what, text)
 	}
@@ -182,5 +184,5 @@ func (l *Log) storable(text string) bool {
 }
 
 func invalid(format string, args ...any) error {
-	return &client.Error{Kind: client.KindInvalidArgument, Err: fmt.Errorf(format, args...)}
+	return fmt.Errorf("%w: %w", client.ErrInvalidArgument, fmt.Errorf(format, args...))
 }

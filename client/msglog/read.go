@@ -44,7 +44,7 @@ const MaxLimit = 1000
 // if that message is being committed.
 func (l *Log) Read(ctx context.Context, conversation string, cursor int64, limit int) (Page, error) {
 	if cursor < 0 || limit < 1 || limit > MaxLimit {
-		return Page{}, fmt.Errorf("msglog: cursor %d and limit %d: want a cursor from 0 and a limit from 1 to %d", cursor, limit, MaxLimit)
+		return Page{}, fmt.Errorf("msglog: %w", invalid("cursor %d and limit %d: want a cursor from 0 and a limit from 1 to %d", cursor, limit, MaxLimit))
 	}
 	if !l.storable(conversation) {
 		return Page{}, fmt.Errorf("msglog: %w", l.checkText("conversation", conversation))

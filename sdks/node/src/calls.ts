@@ -1,5 +1,5 @@
 import { type Arguments, type Backend, Entry } from "./backend.js";
-import { checkDuration, checkOptions } from "./check.js";
+import { checkDuration, checkOptions, invalid } from "./check.js";
 import { SeqsvrError, UnavailableError } from "./errors.js";
 import type { CallEvent, CallOptions, ClientOptions, Operation } from "./types.js";
 
@@ -70,8 +70,9 @@ export class Calls {
   ): void {
     checkOptions(options, optionNames[operation]);
     const timeout = checkDuration("timeout", options.timeout ?? this.#timeout);
-    const report = this.#onCall && this.#reporter(operation, space, inputs.length);
     const { signal } = options;
+    if (signal && typeof signal.addEventListener !== "function") throw invalid("signal is not an AbortSignal");
+    const report = this.#onCall && this.#reporter(operation, space, inputs.length);
     const cancellable = signal && this.#callsOf(signal);
     const results = new Array<T | SeqsvrError>(inputs.length);
     const entries: Entry[] = [];

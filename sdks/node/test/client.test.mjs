@@ -23,6 +23,7 @@ test("concurrent calls share a request, and a bad one fails alone", async (t) =>
   assert.deepEqual(node.requests[0].body.keys, ["bad", "a", "a", "18446744073709551615"]);
   assert.match(node.requests[0].body.request_ids[0], /^e55e951d-007a-4\w{3}-[89ab]\w{3}-\w{12}$/);
   await assert.rejects(conv.allocMany("abc"), RefusedError);
+  await assert.rejects(conv.alloc("a", { signal: {} }), RefusedError);
   assert.deepEqual(await conv.allocMany([]), []);
 });
 

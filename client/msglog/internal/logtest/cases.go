@@ -268,6 +268,14 @@ var cases = map[string]func(room){
 				r.Errorf("fan-out to %q: got %v", name, err)
 			}
 		}
+		_, negative := log.Read(r.Context(), "good", -1, 1)
+		_, tooMany := log.Tail(r.Context(), "good", msglog.MaxLimit+1)
+		_, noMessage := log.Before(r.Context(), "good", 0, 1)
+		for _, err := range []error{negative, tooMany, noMessage} {
+			if !errors.Is(err, client.ErrInvalidArgument) {
+				r.Errorf("a bad read: got %v", err)
+			}
+		}
 		_, err := log.Unread(r.Context(), map[string]int64{"a\x00": 0})
 		must(r, err)
 	},
