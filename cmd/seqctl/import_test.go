@@ -149,6 +149,8 @@ func TestImportNeverMergesOrRenamesCountersSilently(t *testing.T) {
 	expectRun(t, server, tills, "import - --key-column store_id,year", 0, "3 counters: 3 raised")
 	expectCurrent("lyon:2030", 700)
 	expectCurrent("lyon:2031", 41)
+	expectRun(t, server, tills, "import - --key-column store_id,year --key-separator=", 0, "3 counters: 3 raised")
+	expectCurrent("lyon2031", 41)
 	expectRun(t, server, tills, "--space conv export --keys - --key-column store_id,year", 0, "lyon:2031,41")
 	expectRun(t, server, tills, "import - --merge-repeated", 0, "2 counters: 2 raised", "repeated keys: 1 ")
 	expectCurrent("lyon", 700)
@@ -165,6 +167,7 @@ func TestImportNeverMergesOrRenamesCountersSilently(t *testing.T) {
 	expectRun(t, server, "uid,seq\nann,5\n11,5\n", "import - --skip-invalid", 1, "1 counters: 1 raised, 0 unchanged; 1 rejected")
 	expectRun(t, server, "uid,seq\nann,5\n11,5\n", "import - --dry-run --space conv", 0, "2 for space conv")
 	expectRun(t, server, "uid,seq\nann,5\n11,5\n", "import - --dry-run --key-format text", 0, "1 for space conv", "1 for space uid")
+	expectRun(t, server, "id,seq\n21,5\n2O2,5\n", "import - --dry-run", 0, "warning: the keys are partly uids and partly names")
 	expectRun(t, server, "user_id,seq\nann,5\n", "import - --dry-run", 0, "1 for space conv")
 	expectRun(t, server, "sequencename,last_value\norders,5\n", "import - --dry-run", 0, "warning: pg_sequences has no last_value")
 }

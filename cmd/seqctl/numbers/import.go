@@ -274,6 +274,9 @@ func (im *importing) describe(source string) {
 			warn(im.App, "%d nearly exhausts key %s", s.largest.Number, rowName(s.largest))
 		}
 	}
+	if len(im.spaces) > 1 && !im.fromRedis() && im.file.KeyFormat == "" {
+		warn(im.App, "the keys are partly uids and partly names: pass --space if they are all of one kind, or --key-format text if not")
+	}
 }
 
 // checkInput refuses a file with invalid rows, since they suggest that the others were misread too.

@@ -1,7 +1,6 @@
 package counterfile
 
 import (
-	"cmp"
 	"fmt"
 	"hash/maphash"
 	"regexp"
@@ -73,7 +72,7 @@ func (r *Reader) appendKeyParts(key string, rec record) (string, error) {
 		}
 		parts = append(parts, part)
 	}
-	return strings.Join(parts, cmp.Or(r.options.KeySeparator, DefaultKeySeparator)), nil
+	return strings.Join(parts, r.options.KeySeparator), nil
 }
 
 // chooseIdentity finds the columns that may tell apart two rows with the same key.

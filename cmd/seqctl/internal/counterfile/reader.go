@@ -43,7 +43,7 @@ func (o Options) Check() error {
 		return fmt.Errorf("--encoding %q: want a name such as utf-8, utf-16le, gbk, big5, windows-1252 or binary", o.Encoding)
 	case o.NextColumn != "" && o.ValueColumn != "":
 		return errors.New("want either --value-column or --next-column")
-	case o.KeySeparator != "" && !strings.Contains(o.KeyColumn, ","):
+	case o.KeySeparator != "" && o.KeySeparator != DefaultKeySeparator && !strings.Contains(o.KeyColumn, ","):
 		return errors.New("--key-separator needs several columns in --key-column, such as shop_id,year")
 	case o.Delimiter != "" && delimiterOf(o.Delimiter) == "":
 		return fmt.Errorf("--delimiter %q: want comma, tab, semicolon or pipe", o.Delimiter)

@@ -110,10 +110,10 @@ func TestReadsDatabaseSequenceListings(t *testing.T) {
 
 func TestKeyIsBuiltFromSeveralColumns(t *testing.T) {
 	const table = "Counters of June\nshop,year,seq\na,2030,5\na,2031,7\n"
-	expectRows(t, table, Options{KeyColumn: "shop, year"}, "a:2030=5 a:2031=7")
+	expectRows(t, table, Options{KeyColumn: "shop, year", KeySeparator: ":"}, "a:2030=5 a:2031=7")
 	expectRows(t, table, Options{KeyColumn: "year,1", KeySeparator: "/"}, "2030/a=5 2031/a=7")
-	expectRows(t, "a;2030;5", Options{KeyColumn: "1,2", ValueColumn: "3"}, "a:2030=5")
-	expectRows(t, "shop,year\na,2030", Options{KeyColumn: "shop,year", KeysOnly: true}, "a:2030=0")
+	expectRows(t, "a;2030;5", Options{KeyColumn: "1,2", ValueColumn: "3"}, "a2030=5")
+	expectRows(t, "shop,year\na,2030", Options{KeyColumn: "shop,year", KeySeparator: ":", KeysOnly: true}, "a:2030=0")
 	expectRows(t, "shop,year;seq\na,b;5", Options{KeyColumn: "shop,year"}, "a,b=5")
 	for _, c := range []struct{ text, columns, want string }{
 		{table, "shop,month", `key part "month"`},
