@@ -141,8 +141,10 @@ func (l *loop) broken(err error) {
 // checkNotifications handles requests from other goroutines: new or resumed connections, timeouts,
 // evictions, messages and shutdown.
 func (l *loop) checkNotifications() {
-	stopping := l.s.serving.Err() != nil // check first, or shutdown could miss a connection added to l.inbox
 	l.mu.Lock()
+	// Check under the mutex. Before it, the loop would miss a stop that shares the pending wakeup.
+	// After it, the loop could end with a connection in l.inbox.
+	stopping := l.s.serving.Err() != nil
 	l.taken, l.inbox, l.wakePending = l.inbox, l.taken[:0], false
 	l.mu.Unlock()
 	for i, c := range l.taken {

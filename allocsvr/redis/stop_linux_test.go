@@ -100,3 +100,26 @@ func TestStopDoesNotWaitForPeersThatDoNotClose(t *testing.T) {
 		}
 	}
 }
+
+// A stop that arrives while a wakeup is pending sends no wakeup of its own.
+func TestLoopSeesAStopThatSharesAWakeup(t *testing.T) {
+	s, _ := start(t, Config{})
+	l := s.loops.all[0]
+	l.mu.Lock()
+	l.wakePending = true
+	l.poll.wake()
+	time.Sleep(20 * time.Millisecond) // lets the loop reach the mutex; the test passes without it
+	s.refuse()
+	l.mu.Unlock()
+
+	ended := func() bool {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		return l.closed
+	}
+	for deadline := time.Now().Add(30 * time.Second); !ended(); time.Sleep(time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatal("the loop still runs")
+		}
+	}
+}
