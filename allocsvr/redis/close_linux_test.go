@@ -72,25 +72,16 @@ func TestClientThatKeepsSendingAfterQuitOrErrorIsDisconnected(t *testing.T) {
 }
 
 func TestInputAfterProtocolErrorIsDiscarded(t *testing.T) {
-	h := newManualLoop(t, newCounters())
+	h := newManualStream(t, newCounters())
 	h.send([]byte("*1000000\r\n$4\r\nMGET\r\n$1\r\n1\r\n"))
 	h.want("-ERR Protocol error: invalid multibulk length: a command and at most 10000 arguments are accepted\r\n")
-	piece := make([]byte, readBytes)
-	for sent := 0; h.c.fd >= 0; {
-		if n := cap(h.c.rest) + cap(h.c.unsent) + cap(h.c.parser.spans); n != 0 {
-			t.Fatalf("%d bytes are kept", n)
-		}
-		if h.c.deadline.IsZero() {
-			t.Fatal("it may go on for ever")
-		}
-		if sent > discardMax {
-			t.Fatal("it may send without end")
-		}
-		h.send(piece)
-		sent += len(piece)
-		h.l.step()
+	if h.open || !h.f.closing {
+		t.Error("the connection is not closing")
 	}
-	if h.l.open != 0 || len(h.l.withDeadline) != 0 {
-		t.Errorf("%d connections, %d of them late", h.l.open, len(h.l.withDeadline))
+	if n := cap(h.f.partial) + cap(h.f.parser.spans); n != 0 {
+		t.Errorf("%d bytes are kept", n)
+	}
+	if h.conn.readDeadline.IsZero() {
+		t.Error("it may go on for ever")
 	}
 }

@@ -7,20 +7,11 @@
 // accepts both uids and names (keys.go). Command handlers only decode and encode. Package dispatch
 // admits, runs and forwards the requests.
 //
-// Handlers work on a client and are independent of its connection, which is served in one of two
-// ways:
-//
-//   - A few event loops, each a goroutine with its own epoll instance, serve all plain sockets
-//     (loop_linux.go). A loop reads once from a ready connection, runs the commands, and writes the
-//     replies once. A command that does not block runs on the loop and allocates no memory. If a
-//     command must wait for the stores or another node, a separate goroutine waits for it, and the
-//     loop then resumes with the connection's later commands.
-//   - Other connections, such as TLS connections and all connections on systems without epoll, have
-//     one goroutine each (stream.go).
-//
-// Either way, a connection takes all the input that has arrived before it runs a command. Consecutive
-// allocations run as one batch, so that keys that need the stores share a commit, and keys of other
-// nodes are forwarded in one call. Commands that arrive meanwhile form the next batch.
+// Each connection has a goroutine (stream.go), with or without TLS. It takes all the input that has
+// arrived, runs the commands, and writes the replies once. A command that is served from memory
+// allocates none. Consecutive allocations run as one batch, so that keys that need the stores share a
+// commit, and keys of other nodes are forwarded in one call. Commands that arrive meanwhile form the
+// next batch.
 //
 // Guarantees:
 //
@@ -28,9 +19,8 @@
 //     allow, and no more than unsentMax bytes of replies plus those of one command. A transaction
 //     counts as one command. The server stops reading from a peer that does not read its replies.
 //   - Before the server closes a connection for invalid or oversized input, it sends the reason,
-//     and reads and discards a bounded amount of remaining input (loop.closeGracefully).
+//     and reads and discards a bounded amount of remaining input (stream.closeGracefully).
 //   - A connection's commands are answered in order, and its commands on one key run in order.
-//   - An event loop blocks only in epoll_wait.
 //   - Stop answers the commands that are in flight.
 //   - A transaction runs nothing if any of its commands was rejected (client.go).
 //

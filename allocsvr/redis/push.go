@@ -10,17 +10,10 @@ type message func(*client)
 // further behind is disconnected, so that it knows that it has missed some.
 const pushesMax = 64
 
-// subscriber is a connection that can receive messages. Neither method may block.
-type subscriber interface {
-	// wake makes the connection call subscribers.deliver between two replies.
-	wake()
-	disconnect()
-}
-
 // subscribers holds the connections that have subscriptions, and the messages that wait for each.
 type subscribers struct {
 	mu      sync.Mutex
-	waiting map[subscriber][]message
+	waiting map[*stream][]message
 }
 
 // publish sends a message to every connection that has subscriptions. Messages arrive in the order
@@ -29,54 +22,54 @@ func (s *Server) publish(m message) {
 	set := &s.subscribers
 	set.mu.Lock()
 	defer set.mu.Unlock()
-	for sub, waiting := range set.waiting {
+	for f, waiting := range set.waiting {
 		if len(waiting) == pushesMax {
-			sub.disconnect()
+			f.socket.Close()
 			continue
 		}
-		set.waiting[sub] = append(waiting, m)
+		set.waiting[f] = append(waiting, m)
 		if len(waiting) == 0 {
-			sub.wake()
+			f.wake()
 		}
 	}
 }
 
 // track adds or removes a connection if its client's subscriptions require it. It must run before a
 // subscription is confirmed, so that the client gets every message that is published after that.
-func (set *subscribers) track(sub subscriber, c *client) {
-	subscribed := len(c.subscriptions) > 0
-	if subscribed == c.subscribed {
+func (set *subscribers) track(f *stream) {
+	subscribed := len(f.subscriptions) > 0
+	if subscribed == f.subscribed {
 		return
 	}
-	c.subscribed = subscribed
+	f.subscribed = subscribed
 	set.mu.Lock()
 	defer set.mu.Unlock()
 	switch {
 	case !subscribed:
-		delete(set.waiting, sub)
+		delete(set.waiting, f)
 	case set.waiting == nil:
-		set.waiting = map[subscriber][]message{sub: nil}
+		set.waiting = map[*stream][]message{f: nil}
 	default:
-		set.waiting[sub] = nil
+		set.waiting[f] = nil
 	}
 }
 
 // remove ends the subscriptions of a connection that is closing.
-func (set *subscribers) remove(sub subscriber, c *client) {
-	c.subscriptions = nil
-	set.track(sub, c)
+func (set *subscribers) remove(f *stream) {
+	f.subscriptions = nil
+	set.track(f)
 }
 
 // deliver appends a connection's waiting messages to its client's replies.
-func (set *subscribers) deliver(sub subscriber, c *client) {
-	if !c.subscribed {
+func (set *subscribers) deliver(f *stream) {
+	if !f.subscribed {
 		return
 	}
 	set.mu.Lock()
-	messages := set.waiting[sub]
-	set.waiting[sub] = nil
+	messages := set.waiting[f]
+	set.waiting[f] = nil
 	set.mu.Unlock()
 	for _, write := range messages {
-		write(c)
+		write(&f.client)
 	}
 }

@@ -93,12 +93,7 @@ func TestNodeThatCannotServeNamesAnother(t *testing.T) {
 // The master's clients may have asked another Sentinel, so it cannot tell them from plain clients.
 func TestNodeThatCannotServeKeepsClosingConnections(t *testing.T) {
 	t.Parallel()
-	inBothServingModes(t, checkConnectionsClose)
-}
-
-func checkConnectionsClose(t *testing.T, cfg Config) {
-	t.Parallel()
-	s, f := startSentinel(t, cfg, "a3")
+	s, f := startSentinel(t, Config{}, "a3")
 	for named := false; !named; time.Sleep(10 * time.Millisecond) { // the node has been ready at a poll
 		s.sentinel.mu.Lock()
 		named = s.sentinel.master.host != ""
@@ -114,11 +109,7 @@ func checkConnectionsClose(t *testing.T, cfg Config) {
 
 func TestChangeOfMasterIsPublishedOnceForEveryName(t *testing.T) {
 	t.Parallel()
-	inBothServingModes(t, checkSwitchEvents)
-}
-
-func checkSwitchEvents(t *testing.T, cfg Config) {
-	s, f := startSentinel(t, cfg, "a1")
+	s, f := startSentinel(t, Config{}, "a1")
 	expectReply(t, s, "SENTINEL get-master-addr-by-name chat", `["three", "3"]`)
 	c := raw(t, s)
 	r := bufio.NewReader(c)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -67,8 +66,7 @@ type Config struct {
 	Version string
 	Logger  *zap.Logger
 
-	linger  time.Duration // overrides lingerMax in tests
-	streams bool          // disables the event loops in tests
+	linger time.Duration // overrides lingerMax in tests
 }
 
 // lingerMax is how long the server waits for a client to close during shutdown. It is short,
@@ -84,7 +82,6 @@ const discardMax = 4 << 20
 type Server struct {
 	cfg           Config
 	ln            net.Listener
-	loops         loops
 	subscribers   subscribers
 	wg            sync.WaitGroup
 	crowd         *connlimit.Crowd
@@ -103,9 +100,7 @@ type Server struct {
 	accepting    chan struct{} // closed when the accept loop has exited
 }
 
-// Serve starts a server on ln and takes ownership of ln, even if it fails. Event loops serve plain
-// sockets where epoll is available. Other connections, such as TLS connections, have one goroutine
-// each.
+// Serve starts a server on ln and takes ownership of ln.
 func Serve(ln net.Listener, cfg Config) (*Server, error) {
 	cfg.MaxConns = cmp.Or(cfg.MaxConns, 10_000)
 	cfg.CallTimeout = cmp.Or(cfg.CallTimeout, 5*time.Second)
@@ -121,10 +116,6 @@ func Serve(ln net.Listener, cfg Config) (*Server, error) {
 	}
 	s.serving, s.refuse = context.WithCancel(context.Background())
 	s.ctx, s.kill = context.WithCancel(context.Background())
-	if err := s.loops.start(s); err != nil {
-		ln.Close()
-		return nil, fmt.Errorf("redis port: %w", err)
-	}
 	cfg.Pipeline.Metrics().TrackConnections(dispatch.Redis, s.crowd.Len)
 	s.wg.Go(s.accept)
 	s.wg.Go(s.guideClients)
@@ -145,7 +136,6 @@ func (s *Server) Stop(ctx context.Context) error {
 	s.ln.Close()
 	<-s.accepting
 	s.refuse()
-	s.loops.checkNotifications()
 	done := make(chan struct{})
 	go func() { s.wg.Wait(); close(done) }()
 	defer s.kill()
@@ -155,7 +145,6 @@ func (s *Server) Stop(ctx context.Context) error {
 	case <-ctx.Done():
 	}
 	s.kill()
-	s.loops.checkNotifications()
 	<-done
 	return ctx.Err()
 }
@@ -169,7 +158,6 @@ const acceptBackoff = 50 * time.Millisecond
 func (s *Server) accept() {
 	defer close(s.accepting)
 	for {
-		s.crowd.AwaitEvictions(s.serving) // An event loop closes a connection later, after its current command.
 		nc, err := s.ln.Accept()
 		if err != nil {
 			if errors.Is(err, net.ErrClosed) {
@@ -180,9 +168,6 @@ func (s *Server) accept() {
 			continue
 		}
 		s.cfg.Guard.Await(s.serving)
-		c := s.newClient(nc)
-		if s.cfg.TLS != nil || s.cfg.streams || !s.loops.take(nc, c) {
-			s.wg.Go(newStream(nc, c).run)
-		}
+		s.wg.Go(newStream(nc, s.newClient(nc)).run)
 	}
 }

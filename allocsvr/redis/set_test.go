@@ -14,65 +14,63 @@ import (
 )
 
 func TestRedisSetCommandIncreasesCounterButNeverLowersIt(t *testing.T) {
-	inBothServingModes(t, func(t *testing.T, cfg Config) {
-		s, _ := start(t, cfg)
-		c := raw(t, s)
-		r := bufio.NewReader(c)
-		for _, step := range [][2]string{
-			{"EXISTS room:1", ":0"},
-			{"SET room:1 5000", "+OK"},
-			{"SET room:1 5000", "+OK"},
-			{"INCR room:1", ":5001"},
-			{"SET room:1 5000", "-ERR the counter is at 5001 already: numbers are never taken back"},
-			{"GET room:1", "$4 5001"},
-			{"EXISTS room:1 room:1 room:2", ":2"},
-			{"TYPE room:1", "+string"},
-			{"TYPE room:2", "+none"},
-			{"TTL room:1", ":-1"},
-			{"PTTL room:2", ":-2"},
-			{"EXPIRE room:1 10", ":0"},
-			{"SETNX room:1 9000", ":0"},
-			{"SETNX room:2 9000", ":1"},
-			{"SETNX room:2 9000", ":0"},
-			{"INCR room:2", ":9001"},
-			{"SET room:2 9100 NX", "$-1"},
-			{"SET room:2 9100 XX EX 100", "+OK"},
-			{"SET room:3 9100 XX KEEPTTL", "$-1"},
-			{"SET room:3 7 NX PX 100", "+OK"},
-			{"SET room:3 8 GET", "$1 7"},
-			{"SET room:4 8 GET", "$-1"},
-			{"SET room:4 9 NX GET", "$1 8"},
-			{"SET 42 100", "+OK"},
-			{"INCR 42", ":101"},
-			{"SET room:4 x", "-ERR value is not an integer or out of range"},
-			{"SET room:4 1.5", "-ERR value is not an integer or out of range"},
-			{"SET room:4 -1", "-ERR value is not an integer or out of range"},
-			{"SET room:4 9223372036854775808", "-ERR value is not an integer or out of range"},
-			{"SET room:4 9 NX XX", "-ERR syntax error"},
-			{"SET room:4 9 EX", "-ERR syntax error"},
-			{"SET room:4 9 EX soon", "-ERR value is not an integer or out of range"},
-			{"SET room:4 9 FOO", "-ERR syntax error"},
-			{"SET 4294967296 9", "+OK"},
-			{"SET 4294967295 9", "-TRYAGAIN"},
-			{"GET room:4", "$1 8"},
-			{"SET room:4 0", "-ERR the counter is at 8 already"},
-			{"SETNX room:4 0", ":0"},
-			{"SETNX room:5 0", ":1"},
-			{"SET room:5 0 NX", "+OK"},
-			{"EXISTS room:5", ":0"},
-			{"SET room:4 9223372036854775807", "+OK"},
-		} {
-			_, _ = io.WriteString(c, step[0]+"\r\n")
-			got, _ := r.ReadString('\n')
-			if strings.HasPrefix(got, "$") && !strings.HasPrefix(got, "$-1") {
-				value, _ := r.ReadString('\n')
-				got = strings.TrimSpace(got) + " " + value
-			}
-			if !strings.HasPrefix(got, step[1]) {
-				t.Errorf("%s: %q, want %q", step[0], got, step[1])
-			}
+	s, _ := start(t, Config{})
+	c := raw(t, s)
+	r := bufio.NewReader(c)
+	for _, step := range [][2]string{
+		{"EXISTS room:1", ":0"},
+		{"SET room:1 5000", "+OK"},
+		{"SET room:1 5000", "+OK"},
+		{"INCR room:1", ":5001"},
+		{"SET room:1 5000", "-ERR the counter is at 5001 already: numbers are never taken back"},
+		{"GET room:1", "$4 5001"},
+		{"EXISTS room:1 room:1 room:2", ":2"},
+		{"TYPE room:1", "+string"},
+		{"TYPE room:2", "+none"},
+		{"TTL room:1", ":-1"},
+		{"PTTL room:2", ":-2"},
+		{"EXPIRE room:1 10", ":0"},
+		{"SETNX room:1 9000", ":0"},
+		{"SETNX room:2 9000", ":1"},
+		{"SETNX room:2 9000", ":0"},
+		{"INCR room:2", ":9001"},
+		{"SET room:2 9100 NX", "$-1"},
+		{"SET room:2 9100 XX EX 100", "+OK"},
+		{"SET room:3 9100 XX KEEPTTL", "$-1"},
+		{"SET room:3 7 NX PX 100", "+OK"},
+		{"SET room:3 8 GET", "$1 7"},
+		{"SET room:4 8 GET", "$-1"},
+		{"SET room:4 9 NX GET", "$1 8"},
+		{"SET 42 100", "+OK"},
+		{"INCR 42", ":101"},
+		{"SET room:4 x", "-ERR value is not an integer or out of range"},
+		{"SET room:4 1.5", "-ERR value is not an integer or out of range"},
+		{"SET room:4 -1", "-ERR value is not an integer or out of range"},
+		{"SET room:4 9223372036854775808", "-ERR value is not an integer or out of range"},
+		{"SET room:4 9 NX XX", "-ERR syntax error"},
+		{"SET room:4 9 EX", "-ERR syntax error"},
+		{"SET room:4 9 EX soon", "-ERR value is not an integer or out of range"},
+		{"SET room:4 9 FOO", "-ERR syntax error"},
+		{"SET 4294967296 9", "+OK"},
+		{"SET 4294967295 9", "-TRYAGAIN"},
+		{"GET room:4", "$1 8"},
+		{"SET room:4 0", "-ERR the counter is at 8 already"},
+		{"SETNX room:4 0", ":0"},
+		{"SETNX room:5 0", ":1"},
+		{"SET room:5 0 NX", "+OK"},
+		{"EXISTS room:5", ":0"},
+		{"SET room:4 9223372036854775807", "+OK"},
+	} {
+		_, _ = io.WriteString(c, step[0]+"\r\n")
+		got, _ := r.ReadString('\n')
+		if strings.HasPrefix(got, "$") && !strings.HasPrefix(got, "$-1") {
+			value, _ := r.ReadString('\n')
+			got = strings.TrimSpace(got) + " " + value
 		}
-	})
+		if !strings.HasPrefix(got, step[1]) {
+			t.Errorf("%s: %q, want %q", step[0], got, step[1])
+		}
+	}
 }
 
 func TestExactlyOneConcurrentSetNXSucceeds(t *testing.T) {
@@ -115,22 +113,20 @@ func TestRedisSetCommandKeepsItsOrderInPipelineAndTransaction(t *testing.T) {
 
 // A web page can make a browser send Redis commands inside an HTTP request.
 func TestCommandsInsideHTTPRequestAreNotRun(t *testing.T) {
-	inBothServingModes(t, func(t *testing.T, cfg Config) {
-		for _, in := range []string{"POST / HTTP/1.1\r\nINCR 1\r\n", "GET / HTTP/1.1\r\nHost: localhost\r\n\r\nINCR 1\r\n", "post x\r\nINCR 1\r\n"} {
-			s, l := start(t, cfg)
-			c := raw(t, s)
-			_, _ = io.WriteString(c, in)
-			got, err := io.ReadAll(c)
-			if strings.Contains(string(got), ":") && !strings.HasPrefix(string(got), "-ERR wrong number") || err != nil {
-				t.Errorf("%q: %q %v", in, got, err)
-			}
-			l.mu.Lock()
-			if len(l.last) != 0 {
-				t.Errorf("%q allocated", in)
-			}
-			l.mu.Unlock()
+	for _, in := range []string{"POST / HTTP/1.1\r\nINCR 1\r\n", "GET / HTTP/1.1\r\nHost: localhost\r\n\r\nINCR 1\r\n", "post x\r\nINCR 1\r\n"} {
+		s, l := start(t, Config{})
+		c := raw(t, s)
+		_, _ = io.WriteString(c, in)
+		got, err := io.ReadAll(c)
+		if strings.Contains(string(got), ":") && !strings.HasPrefix(string(got), "-ERR wrong number") || err != nil {
+			t.Errorf("%q: %q %v", in, got, err)
 		}
-	})
+		l.mu.Lock()
+		if len(l.last) != 0 {
+			t.Errorf("%q allocated", in)
+		}
+		l.mu.Unlock()
+	}
 }
 
 func TestClusterClientsSeeAllNodes(t *testing.T) {

@@ -11,8 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
@@ -65,25 +63,6 @@ func TestStopLosesNoRepliesWhileClientsKeepSending(t *testing.T) {
 	}
 }
 
-// Closing a socket with unread input would reset the connection and lose the reply.
-func TestStopDeliversReplyDespiteUnreadInput(t *testing.T) {
-	h := newManualLoop(t, newCounters())
-	h.send([]byte("PING\r\nIN"))
-	h.l.step()
-	h.send([]byte("CR 1\r\n"))
-	h.c.s.refuse()
-	h.l.checkNotifications()
-	h.want("+PONG\r\n")
-	if n, err := unix.Read(h.peer, make([]byte, 10)); n != 0 || err != nil {
-		t.Errorf("read %d, %v; want the end", n, err)
-	}
-	_ = unix.Shutdown(h.peer, unix.SHUT_WR)
-	h.l.step()
-	if h.l.open != 0 {
-		t.Error("left open when the peer has closed")
-	}
-}
-
 func TestStopDoesNotWaitForPeersThatDoNotClose(t *testing.T) {
 	testenv.Slow(t)
 	for _, sent := range []string{"PING\r\n", "QUIT\r\n", "*1000000\r\n", "PING\r\nINCR"} {
@@ -97,29 +76,6 @@ func TestStopDoesNotWaitForPeersThatDoNotClose(t *testing.T) {
 		defer cancel()
 		if err := s.Stop(ctx); err != nil {
 			t.Errorf("%q: %v", sent, err)
-		}
-	}
-}
-
-// A stop that arrives while a wakeup is pending sends no wakeup of its own.
-func TestLoopSeesAStopThatSharesAWakeup(t *testing.T) {
-	s, _ := start(t, Config{})
-	l := s.loops.all[0]
-	l.mu.Lock()
-	l.wakePending = true
-	l.poll.wake()
-	time.Sleep(20 * time.Millisecond) // lets the loop reach the mutex; the test passes without it
-	s.refuse()
-	l.mu.Unlock()
-
-	ended := func() bool {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		return l.closed
-	}
-	for deadline := time.Now().Add(30 * time.Second); !ended(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("the loop still runs")
 		}
 	}
 }

@@ -150,7 +150,7 @@ func (f *stream) answer(in []byte) (open bool) {
 			f.await()
 			continue
 		}
-		f.s.subscribers.track(f, &f.client)
+		f.s.subscribers.track(f)
 		if !f.send() {
 			return false
 		}
@@ -211,20 +211,18 @@ func (f *stream) returnWorkspace() {
 	f.t = nil
 }
 
-// wake implements subscriber. It needs a second goroutine, because the stream's own may be waiting
-// for input.
+// wake sends the waiting pub/sub messages between two replies, without blocking. It needs a second
+// goroutine, because the stream's own may be waiting for input.
 func (f *stream) wake() {
 	f.s.wg.Go(func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		f.takeWorkspace()
 		defer f.returnWorkspace()
-		f.s.subscribers.deliver(f, &f.client)
+		f.s.subscribers.deliver(f)
 		f.send()
 	})
 }
-
-func (f *stream) disconnect() { f.socket.Close() }
 
 // startDeadline gives the client MaxWait to finish a partial command. It clears the deadline if
 // there is no such command.
@@ -257,7 +255,7 @@ func (f *stream) interrupt() {
 // input until the client closes. It gives up after discardMax bytes or a timeout.
 func (f *stream) closeGracefully() {
 	f.partial = nil
-	f.s.subscribers.remove(f, &f.client)
+	f.s.subscribers.remove(f)
 	f.release()
 	f.closing = f.nc.CloseWrite() == nil
 	if f.closing && f.secure != nil {
@@ -278,6 +276,6 @@ func (f *stream) close() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.release()
-	f.s.subscribers.remove(f, &f.client)
+	f.s.subscribers.remove(f)
 	f.nc.Close()
 }

@@ -22,16 +22,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// inBothServingModes runs a test once with event loops, where available, and once with a goroutine
-// per connection.
-func inBothServingModes(t *testing.T, test func(t *testing.T, cfg Config)) {
-	t.Run("loop", func(t *testing.T) { test(t, Config{}) })
-	t.Run("stream", func(t *testing.T) { test(t, Config{streams: true}) })
-}
-
-// alsoWithTLS is like inBothServingModes, with a third run over TLS.
+// alsoWithTLS runs a test without TLS and with it.
 func alsoWithTLS(t *testing.T, test func(t *testing.T, cfg Config)) {
-	inBothServingModes(t, test)
+	t.Run("plain", func(t *testing.T) { test(t, Config{}) })
 	t.Run("tls", func(t *testing.T) {
 		server, _ := testTLS()
 		test(t, Config{TLS: server})
@@ -189,7 +182,7 @@ func TestPeerWithUnreadRepliesIsDisconnectedEarlyWhenBuffersAreFull(t *testing.T
 
 // Closing a socket with unread input would reset the connection and lose the reply.
 func TestStoppedStreamDeliversReplyDespiteUnreadInput(t *testing.T) {
-	s, l := start(t, Config{linger: time.Minute, streams: true})
+	s, l := start(t, Config{linger: time.Minute})
 	c := raw(t, s)
 	_, _ = io.WriteString(c, "INCR 667\r\nIN")
 	<-l.entered

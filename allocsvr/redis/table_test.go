@@ -75,12 +75,10 @@ func TestDocsListEveryCommand(t *testing.T) {
 }
 
 func TestDocumentedRepliesMatchThisServer(t *testing.T) {
-	inBothServingModes(t, func(t *testing.T, cfg Config) {
-		for _, e := range examples(t) {
-			s, _ := start(t, cfg)
-			e.try(t, "tcp", s.Addr().String(), e.here)
-		}
-	})
+	for _, e := range examples(t) {
+		s, _ := start(t, Config{})
+		e.try(t, "tcp", s.Addr().String(), e.here)
+	}
 }
 
 func TestDocumentedRepliesMatchRealRedis(t *testing.T) {

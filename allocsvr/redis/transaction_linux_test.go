@@ -44,10 +44,8 @@ func TestTransactionRunsCompletelyOrNotAtAll(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			for at := 0; at <= len(c.in); at += 1 + len(c.in)/20 {
 				l := newCounters()
-				h := newManualLoop(t, l)
-				if h.send([]byte(c.in[:at])); at > 0 {
-					h.l.step()
-				}
+				h := newManualStream(t, l)
+				h.send([]byte(c.in[:at]))
 				h.send([]byte(c.in[at:]))
 				h.want(c.want)
 				l.mu.Lock()
@@ -60,7 +58,7 @@ func TestTransactionRunsCompletelyOrNotAtAll(t *testing.T) {
 					}
 				}
 				l.mu.Unlock()
-				if h.c.tx.text != nil || h.c.tx.running || h.c.tx.open {
+				if h.f.tx.text != nil || h.f.tx.running || h.f.tx.open {
 					t.Error("something is left of it")
 				}
 			}
@@ -70,17 +68,16 @@ func TestTransactionRunsCompletelyOrNotAtAll(t *testing.T) {
 
 func TestOversizedTransactionIsAborted(t *testing.T) {
 	l := newCounters()
-	h := newManualLoop(t, l)
+	h := newManualStream(t, l)
 	h.send([]byte("MULTI\r\n"))
 	h.want("+OK\r\n")
 	command := []byte("INCR 1" + strings.Repeat(" ", 4000) + "\r\n")
-	for sent, buf := 0, make([]byte, 64<<10); sent < 2*transactionMax; sent += len(command) {
+	for sent := 0; sent < 2*transactionMax; sent += len(command) {
 		h.send(command)
-		h.l.step()
-		if len(h.c.tx.text) > transactionMax {
+		if len(h.f.tx.text) > transactionMax {
 			t.Fatal("it grows without end")
 		}
-		h.take(buf)
+		h.conn.out.Reset()
 	}
 	h.send([]byte("EXEC\r\nPING\r\n"))
 	h.want("-EXECABORT Transaction discarded because of previous errors.\r\n+PONG\r\n")
@@ -94,7 +91,7 @@ func TestOversizedTransactionIsAborted(t *testing.T) {
 func TestLargeTransactionReturnsAllReplies(t *testing.T) {
 	testenv.Slow(t)
 	l := newCounters()
-	h := newManualLoop(t, l)
+	h := newManualStream(t, l)
 	const n = 20_000
 	h.send([]byte("MULTI\r\n" + strings.Repeat("INCR 1\r\n", n) + "EXEC\r\n"))
 	want := "+OK\r\n" + strings.Repeat("+QUEUED\r\n", n) + fmt.Sprintf("*%d\r\n", n)

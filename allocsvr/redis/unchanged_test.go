@@ -56,10 +56,8 @@ func chat(t *testing.T, addr string) map[string][]int64 {
 
 func TestUnmodifiedApplicationGetsSameNumbersAsFromRedis(t *testing.T) {
 	want := chat(t, redistest.Start(t).Addr)
-	inBothServingModes(t, func(t *testing.T, cfg Config) {
-		s, _ := start(t, cfg)
-		if got := chat(t, s.Addr().String()); !reflect.DeepEqual(got, want) {
-			t.Errorf("got  %v\nwant %v", got, want)
-		}
-	})
+	s, _ := start(t, Config{})
+	if got := chat(t, s.Addr().String()); !reflect.DeepEqual(got, want) {
+		t.Errorf("got  %v\nwant %v", got, want)
+	}
 }

@@ -7,8 +7,7 @@ import (
 )
 
 // workspace holds the buffers and request state that a connection needs while its commands run. An
-// event loop shares one workspace among its connections. A connection keeps the workspace while it
-// waits for a blocking command.
+// idle connection has none.
 type workspace struct {
 	w    replies
 	args [][]byte
@@ -19,7 +18,7 @@ type workspace struct {
 	req *dispatch.Request
 	// Operation of the current batch of consecutive increments or single-key reads, or nil.
 	batching *dispatch.Operation
-	// Finishes a command that has to block. An event loop must not call it.
+	// Finishes a command that has to block.
 	waits func(*client)
 }
 
@@ -152,7 +151,7 @@ func (c *client) answerBatch() {
 	c.t.batching = nil
 }
 
-// await runs the pending blocking work. It must not be called on an event loop.
+// await runs the pending blocking work.
 func (c *client) await() {
 	c.t.waits(c)
 	c.t.waits = nil

@@ -14,7 +14,6 @@
 package connlimit
 
 import (
-	"context"
 	"net"
 	"slices"
 	"sync"
@@ -22,8 +21,6 @@ import (
 	"time"
 
 	"go.uber.org/zap"
-
-	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
 // Limits holds the connection limits of one port. Both must be above 0.
@@ -47,8 +44,6 @@ type Crowd struct {
 	// strangers counts the connections that were never active; kept counts those exempt from
 	// eviction.
 	strangers, kept int
-	// closing holds the evicted connections that have not called Leave yet.
-	closing map[*Guest]struct{}
 }
 
 // Conn is the subset of net.Conn that this package uses.
@@ -73,7 +68,7 @@ type Guest struct {
 
 // New returns a connection tracker that enforces the given limits.
 func New(l Limits, log *zap.Logger) *Crowd {
-	return &Crowd{limits: l, log: log, guests: map[*Guest]struct{}{}, closing: map[*Guest]struct{}{}, offenders: map[string]time.Time{}}
+	return &Crowd{limits: l, log: log, guests: map[*Guest]struct{}{}, offenders: map[string]time.Time{}}
 }
 
 // Enter registers a connection, and evicts others if a limit is exceeded. The caller must call
@@ -116,7 +111,6 @@ func (g *Guest) keepReserve() {
 func (c *Crowd) evictAndUnlock(out []*Guest, why ...zap.Field) {
 	for _, o := range out {
 		c.forget(o)
-		c.closing[o] = struct{}{}
 	}
 	c.mu.Unlock()
 	for _, o := range out {
@@ -127,28 +121,6 @@ func (c *Crowd) evictAndUnlock(out []*Guest, why ...zap.Field) {
 			c.log.Warn("connections evicted to admit new ones", append(why, zap.Int("closed", n), zap.String("most were from", out[0].host))...)
 		}
 	}
-}
-
-// evictionWaitMax keeps a port accepting, slowly, while evicted connections stay open.
-const evictionWaitMax = 100 * time.Millisecond
-
-// AwaitEvictions waits while evicted connections that are still open use the reserve. A port whose
-// Conn.Close only starts the closing calls it before each accept.
-func (c *Crowd) AwaitEvictions(ctx context.Context) {
-	end := time.Now().Add(evictionWaitMax)
-	for c.closingUseReserve() && time.Now().Before(end) {
-		if !notify.Pause(ctx, time.Millisecond) {
-			return
-		}
-	}
-}
-
-func (c *Crowd) closingUseReserve() bool {
-	c.mu.Lock()
-	closing := len(c.closing)
-	c.mu.Unlock()
-	capacity, _ := Capacity()
-	return closing > 0 && process.mustShrink(capacity-closing) != nil
 }
 
 // choose selects connections to evict. It finds the host with the most eligible connections, and
@@ -180,11 +152,8 @@ func (g *Guest) Heard() {
 }
 
 // Active records that the connection did useful work. It is cheap to call.
-func (g *Guest) Active() { g.ActiveAt(time.Now()) }
-
-// ActiveAt is like Active, but takes the current time instead of reading the clock.
-func (g *Guest) ActiveAt(now time.Time) {
-	g.active.Store(now.UnixNano())
+func (g *Guest) Active() {
+	g.active.Store(time.Now().UnixNano())
 	if !g.known.Load() {
 		g.crowd.mu.Lock()
 		defer g.crowd.mu.Unlock()
@@ -222,7 +191,6 @@ func (g *Guest) Leave() {
 	g.crowd.mu.Lock()
 	defer g.crowd.mu.Unlock()
 	g.crowd.forget(g)
-	delete(g.crowd.closing, g)
 }
 
 func (c *Crowd) forget(g *Guest) {

@@ -3,7 +3,7 @@ package connlimit
 import "sync"
 
 // The reserve is a quarter of the descriptor limit, within these bounds. It covers the store's
-// files, backups, event loops, and Raft's and other outgoing connections.
+// files, backups, and Raft's and other outgoing connections.
 const reserveMin, reserveMax = 64, 2048
 
 // capacityMin keeps a node reachable under a limit that leaves nothing beyond the reserve.

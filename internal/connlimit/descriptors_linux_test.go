@@ -3,8 +3,6 @@ package connlimit
 import (
 	"syscall"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"go.uber.org/zap"
 
@@ -50,25 +48,4 @@ func TestPortsShareTheDescriptorLimitAndTheFullestEvicts(t *testing.T) {
 	if process.descriptors != 0 || len(process.evictable) != 0 {
 		t.Errorf("%d descriptors of %d ports are still counted", process.descriptors, len(process.evictable))
 	}
-}
-
-func TestAcceptWaitsForEvictedConnectionsThatUseTheReserve(t *testing.T) {
-	limitDescriptors(t, 256)
-	process = usage{evictable: map[*Crowd]int{}}
-	synctest.Test(t, func(t *testing.T) {
-		c := New(Limits{All: 1000, Strangers: 1000}, zap.NewNop())
-		waited := func() time.Duration {
-			start := time.Now()
-			c.AwaitEvictions(t.Context())
-			return time.Since(start)
-		}
-		_, guests := enter(c, 193, "10.0.0.1")
-		if d := waited(); d != evictionWaitMax {
-			t.Errorf("waited %v although no evicted connection has closed", d)
-		}
-		guests[0].Leave()
-		if d := waited(); d != 0 {
-			t.Errorf("waited %v with room", d)
-		}
-	})
 }

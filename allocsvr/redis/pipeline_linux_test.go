@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"go.uber.org/zap"
-	"golang.org/x/sys/unix"
 
 	"github.com/seqsvr/seqsvr/allocsvr"
 	"github.com/seqsvr/seqsvr/internal/connlimit"
@@ -23,15 +22,36 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// manualLoop is an event loop with one connection, which the test steps manually.
-type manualLoop struct {
-	*testing.T
-	l    *loop
-	c    *conn
-	peer int
+// scriptedConn is a connection in memory. A read never waits, and a write always succeeds.
+type scriptedConn struct {
+	net.Conn
+	in, out                     bytes.Buffer
+	writes, largestWrite        int
+	readDeadline, writeDeadline time.Time
 }
 
-func newManualLoop(t *testing.T, local Local) *manualLoop {
+func (c *scriptedConn) Read(b []byte) (int, error) { return c.in.Read(b) }
+
+func (c *scriptedConn) Write(b []byte) (int, error) {
+	c.writes++
+	c.largestWrite = max(c.largestWrite, len(b))
+	return c.out.Write(b)
+}
+
+func (c *scriptedConn) SetReadDeadline(t time.Time) error  { c.readDeadline = t; return nil }
+func (c *scriptedConn) SetWriteDeadline(t time.Time) error { c.writeDeadline = t; return nil }
+func (c *scriptedConn) CloseWrite() error                  { return nil }
+func (c *scriptedConn) RemoteAddr() net.Addr               { return &net.TCPAddr{} }
+
+// manualStream is a stream that runs on the test's goroutine.
+type manualStream struct {
+	*testing.T
+	f    *stream
+	conn *scriptedConn
+	open bool
+}
+
+func newManualStream(t *testing.T, local Local) *manualStream {
 	t.Helper()
 	s := &Server{
 		crowd: connlimit.New(connlimit.Limits{All: 1, Strangers: 1}, zap.NewNop()),
@@ -40,56 +60,28 @@ func newManualLoop(t *testing.T, local Local) *manualLoop {
 		},
 	}
 	s.cfg.Pipeline = pipelineOf(&s.cfg)
-	s.serving, s.refuse = context.WithCancel(t.Context())
-	s.ctx, s.kill = context.WithCancel(t.Context())
-	l, err := newLoop(s)
-	if err != nil {
-		t.Fatal(err)
-	}
-	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	h := &manualLoop{t, l, &conn{client: client{s: s, authed: true, resp: 2}, l: l, fd: fds[0]}, fds[1]}
-	h.c.guest = s.crowd.Enter(limitedConn{h.c, nil})
-	l.join(h.c)
-	t.Cleanup(func() {
-		s.wg.Wait()
-		l.drop(h.c)
-		l.end()
-		unix.Close(h.peer)
-	})
-	return h
+	s.serving, s.ctx = t.Context(), t.Context()
+	conn := &scriptedConn{}
+	f := newStream(conn, client{s: s, authed: true, resp: 2})
+	t.Cleanup(f.guest.Leave)
+	return &manualStream{t, f, conn, true}
 }
 
-func (h *manualLoop) send(b []byte) {
-	if n, err := unix.Write(h.peer, b); n != len(b) {
-		h.Fatalf("%d of %d bytes are sent: %v", n, len(b), err)
+// send returns when the stream has read and answered the input.
+func (h *manualStream) send(b []byte) {
+	h.conn.in.Write(b)
+	for h.open && h.conn.in.Len() > 0 {
+		h.open = h.f.step()
 	}
 }
 
-func (h *manualLoop) take(b []byte) []byte {
-	n, _ := unix.Read(h.peer, b)
-	return b[:max(n, 0)]
-}
-
-// want runs the loop until the client has received the given replies, and fails on any others.
-func (h *manualLoop) want(want string) {
+// want checks and removes the replies so far.
+func (h *manualStream) want(want string) {
 	h.Helper()
-	var got []byte
-	buf := make([]byte, 64<<10)
-	for range 100 {
-		for b := h.take(buf); len(b) > 0; b = h.take(buf) {
-			got = append(got, b...)
-		}
-		if len(got) >= len(want) {
-			break
-		}
-		h.l.step()
-	}
-	if string(got) != want {
+	if got := h.conn.out.String(); got != want {
 		h.Fatalf("got %q, want %q", got, want)
 	}
+	h.conn.out.Reset()
 }
 
 // mixedCommands covers immediate, blocking, forwarded and rejected commands, in both array and
@@ -104,34 +96,21 @@ const mixedReplies = ":1\r\n:1\r\n:1000001\r\n:11\r\n-ERR value is not an intege
 func TestCommandsSplitAtAnyByteAreAnswered(t *testing.T) {
 	for at := 1; at < len(mixedCommands); at++ {
 		t.Run(fmt.Sprint(at), func(t *testing.T) {
-			h := newManualLoop(t, newCounters())
+			h := newManualStream(t, newCounters())
 			h.send([]byte(mixedCommands[:at]))
-			h.l.step()
 			h.send([]byte(mixedCommands[at:]))
 			h.want(mixedReplies)
-			if len(h.c.rest) != 0 || !h.c.deadline.IsZero() {
-				t.Errorf("%q is left, until %v", h.c.rest, h.c.deadline)
+			if len(h.f.partial) != 0 || !h.conn.readDeadline.IsZero() {
+				t.Errorf("%q is left, until %v", h.f.partial, h.conn.readDeadline)
 			}
 		})
 	}
 	t.Run("byte by byte", func(t *testing.T) {
-		h := newManualLoop(t, newCounters())
-		go func() {
-			for i := range len(mixedCommands) {
-				_, _ = unix.Write(h.peer, []byte{mixedCommands[i]})
-			}
-		}()
-		var got []byte
-		buf := make([]byte, 1<<10)
-		for range 10 * len(mixedCommands) {
-			if got = append(got, h.take(buf)...); len(got) >= len(mixedReplies) {
-				break
-			}
-			h.l.step()
+		h := newManualStream(t, newCounters())
+		for i := range len(mixedCommands) {
+			h.send([]byte{mixedCommands[i]})
 		}
-		if string(got) != mixedReplies {
-			t.Fatalf("got %q", got)
-		}
+		h.want(mixedReplies)
 	})
 }
 
@@ -288,46 +267,19 @@ func TestHalfClosedPeerGetsItsReplies(t *testing.T) {
 	}
 }
 
-func TestServerStopsReadingWhileRepliesAreUnread(t *testing.T) {
-	h := newManualLoop(t, newCounters())
-	in := []byte(strings.Repeat("INFO\r\n", 1000))
-	sent := 0
-	for len(h.c.unsent) == 0 {
-		h.send(in)
-		sent += 1000
-		h.l.step()
+// The stream reads nothing while a write waits, so this bounds the memory of a peer that does not read.
+func TestRepliesAreWrittenInBoundedPieces(t *testing.T) {
+	h := newManualStream(t, newCounters())
+	const commands, infoMax = 5000, 1000
+	h.send([]byte(strings.Repeat("INFO\r\n", commands)))
+	if n := h.conn.largestWrite; n > unsentMax+infoMax {
+		t.Errorf("%d bytes are kept for a peer that does not read", n)
 	}
-	const infoMax = 1000
-	for range 3 {
-		if n := len(h.c.unsent); n > unsentMax+infoMax {
-			t.Fatalf("%d bytes are kept for a peer that does not read", n)
-		}
-		// Further input must stay in the socket instead of the server's buffer.
-		h.send(in)
-		sent += 1000
-		h.l.post(nil)
-		h.l.step()
-		if n := len(h.c.rest); n > readBytes {
-			t.Fatalf("%d bytes are kept of what such a peer sent", n)
-		}
-	}
-	if h.c.deadline.IsZero() {
+	if h.conn.writeDeadline.IsZero() {
 		t.Error("it may do so for ever")
 	}
-	h.send([]byte("ECHO end\r\n"))
-	got, buf := []byte{}, make([]byte, 64<<10)
-	for !bytes.HasSuffix(got, []byte("$3\r\nend\r\n")) {
-		if b := h.take(buf); len(b) > 0 {
-			got = append(got, b...)
-		} else {
-			h.l.step()
-		}
-	}
-	if n := bytes.Count(got, []byte("# Server")); n != sent {
-		t.Errorf("%d replies to %d commands", n, sent)
-	}
-	if !h.c.deadline.IsZero() {
-		t.Error("it is in time, and still has a deadline")
+	if n := bytes.Count(h.conn.out.Bytes(), []byte("# Server")); n != commands {
+		t.Errorf("%d replies to %d commands", n, commands)
 	}
 }
 
@@ -437,37 +389,33 @@ func (s *warmLocal) CurrentEach(context.Context, []allocsvr.Read, time.Duration)
 	panic("it need not wait")
 }
 
-// Commands that are served from memory cost one epoll_wait, one read and one write per packet.
-func TestPacketServedFromMemoryNeedsThreeSystemCallsAndNoHeapAllocation(t *testing.T) {
+func TestPacketServedFromMemoryNeedsOneWriteAndNoHeapAllocation(t *testing.T) {
 	const name = "a_name_of_more_than_thirty_two_bytes"
 	spaces := terms.DefaultSpaces()
 	for title, in := range map[string]string{
 		"one INCR":    "*2\r\n$4\r\nINCR\r\n$2\r\n42\r\n",
 		"16 INCR":     strings.Repeat("*2\r\n$4\r\nINCR\r\n$2\r\n42\r\n", 16),
-		"300 INCR":    strings.Repeat("*2\r\n$4\r\nINCR\r\n$2\r\n42\r\n", 300),
+		"300 INCR":    strings.Repeat("INCR 42\r\n", 300),
 		"other warm":  "INCRBY 42 7\r\nGET 42\r\nMGET 1 2 3 4 5 6 7 8\r\nPING\r\nPING x\r\nECHO x\r\nSELECT 0\r\n",
 		"long names":  "SELECT 1\r\nINCR " + name + "\r\nGET " + name + "\r\nSELECT 0\r\n",
 		"blank lines": "\r\n\r\n*0\r\nPING\r\n",
 	} {
 		t.Run(title, func(t *testing.T) {
-			h := newManualLoop(t, &warmLocal{last: 1 << 40})
-			h.c.s.cfg.Spaces = func() []terms.Space { return spaces }
-			b, buf := []byte(in), make([]byte, 64<<10)
+			h := newManualStream(t, &warmLocal{last: 1 << 40})
+			h.f.s.cfg.Spaces = func() []terms.Space { return spaces }
+			b := []byte(in)
 			packet := func() {
+				h.conn.out.Reset()
 				h.send(b)
-				h.l.step()
-				if len(h.take(buf)) == 0 {
-					t.Fatal("no reply")
-				}
 			}
 			packet()
-			before, runs := h.l.calls, 0
+			before, runs := h.conn.writes, 0
 			allocs := testing.AllocsPerRun(100, func() { packet(); runs++ })
 			if allocs != 0 && !poolsDropItems {
 				t.Errorf("%v allocations", allocs)
 			}
-			if n := h.l.calls - before; n != 3*uint64(runs) {
-				t.Errorf("%d system calls for %d packets", n, runs)
+			if n := h.conn.writes - before; n != runs {
+				t.Errorf("%d writes for %d packets", n, runs)
 			}
 		})
 	}
