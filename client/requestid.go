@@ -24,22 +24,34 @@ var uuidText = regexp.MustCompile(`^(?:([[:xdigit:]]{32})|(?i:urn:uuid:)?(` + hy
 // text becomes its version 5 UUID in the namespace 5e951d00-7a3c-4b6e-9f12-c84d0b7e2a65. Empty
 // text, text longer than MaxRequestIDLength and the nil UUID are errors.
 func ParseRequestID(text string) ([16]byte, error) {
-	var id [16]byte
 	if text == "" || len(text) > MaxRequestIDLength {
-		return id, fmt.Errorf("the request ID has %d bytes: want 1 to %d", len(text), MaxRequestIDLength)
+		return [16]byte{}, fmt.Errorf("the request ID has %d bytes: want 1 to %d", len(text), MaxRequestIDLength)
 	}
-	m := uuidText.FindStringSubmatch(text)
-	if m == nil {
+	id, isUUID := parseUUID(text)
+	if !isUUID {
 		sum := sha1.Sum([]byte(requestIDNamespace + text))
 		copy(id[:], sum[:])
 		id[6], id[8] = id[6]&0x0f|0x50, id[8]&0x3f|0x80 // set the UUID version and variant bits
 		return id, nil
 	}
-	_, _ = hex.Decode(id[:], []byte(strings.ReplaceAll(m[1]+m[2]+m[3], "-", ""))) // the regexp has validated the digits
 	if id == [16]byte{} {
 		return id, errors.New("the request ID is the nil UUID: use the ID of the message")
 	}
 	return id, nil
+}
+
+func parseUUID(text string) (id [16]byte, ok bool) {
+	// The usual form avoids the regexp, which costs a microsecond for each key of an HTTP request.
+	if len(text) == 36 && text[8] == '-' && text[13] == '-' && text[18] == '-' && text[23] == '-' {
+		_, err := hex.Decode(id[:], []byte(text[:8]+text[9:13]+text[14:18]+text[19:23]+text[24:]))
+		return id, err == nil
+	}
+	m := uuidText.FindStringSubmatch(text)
+	if m == nil {
+		return id, false
+	}
+	_, _ = hex.Decode(id[:], []byte(strings.ReplaceAll(m[1]+m[2]+m[3], "-", ""))) // the regexp has validated the digits
+	return id, true
 }
 
 // WithRequestIDText is like WithRequestID for a text identifier. The call fails with

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"bytes"
 	"encoding/json"
 	"regexp"
 	"strings"
@@ -15,6 +16,11 @@ type idText string
 var jsonInteger = regexp.MustCompile(`^-?\d+$`)
 
 func (t *idText) UnmarshalJSON(b []byte) error {
+	// The decoder has validated b, so a string without escapes needs no second pass.
+	if b[0] == '"' && bytes.IndexByte(b, '\\') < 0 {
+		*t = idText(b[1 : len(b)-1])
+		return nil
+	}
 	if jsonInteger.Match(b) {
 		*t = idText(b)
 		return nil
