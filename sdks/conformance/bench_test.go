@@ -60,7 +60,9 @@ func TestThroughput(t *testing.T) {
 	primary := startRedis(t, c)
 	all := []*contestant{goContestant(t, c, primary)}
 	for _, language := range languages() {
-		s := startDriver(t, language).open(t, c.options())
+		options := c.options()
+		options["no_hook"] = true // like the Go client
+		s := startDriver(t, language).open(t, options)
 		measure := func(op string) func(time.Duration) measurement {
 			return func(warmUp time.Duration) (m measurement) {
 				s.ok(op, fields{

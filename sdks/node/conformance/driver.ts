@@ -21,6 +21,7 @@ interface Command {
   ca?: string;
   cert?: string;
   cluster_id?: string;
+  no_hook?: true;
   timeout_ms?: number;
   cancel_after_ms?: number;
   count?: number;
@@ -115,7 +116,8 @@ async function run(c: Command): Promise<unknown> {
   const allocOptions = { ...options, count: c.count, requestId: c.request_id };
   switch (c.op) {
     case "open": {
-      const onCall = () => hookCalls.set(c.client, (hookCalls.get(c.client) ?? 0) + 1);
+      const count = () => hookCalls.set(c.client, (hookCalls.get(c.client) ?? 0) + 1);
+      const onCall = c.no_hook ? undefined : count;
       const tls = { caFile: c.ca, certFile: c.cert, keyFile: c.key };
       clients.set(
         c.client,

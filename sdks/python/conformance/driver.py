@@ -66,7 +66,8 @@ def open_client(q: Json) -> None:
     options: Any = {name: q[field] for field, name in OPTIONS.items() if field in q}
     if "timeout_ms" in q:
         options["timeout"] = q["timeout_ms"] / 1000
-    options["on_call"] = lambda _: hook_calls.update([q["client"]])
+    if "no_hook" not in q:
+        options["on_call"] = lambda _: hook_calls.update([q["client"]])
     clients[q["client"]] = seqsvr.Client(**options) if BLOCKING else seqsvr.AsyncClient(**options)
 
 

@@ -107,8 +107,10 @@ final class Driver {
                 .token(text(c, "token"))
                 .caFile(path(c, "ca"))
                 .clientCertificate(path(c, "cert"), path(c, "key"))
-                .clusterId(text(c, "cluster_id"))
-                .onCall(event -> calls.incrementAndGet());
+                .clusterId(text(c, "cluster_id"));
+        if (!c.has("no_hook")) {
+            builder.onCall(event -> calls.incrementAndGet());
+        }
         if (c.has("timeout_ms")) {
             builder.timeout(Duration.ofMillis(c.number("timeout_ms")));
         }
