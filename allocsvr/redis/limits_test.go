@@ -86,9 +86,7 @@ func TestEndlessInputIsNotBuffered(t *testing.T) {
 
 func TestIncompleteCommandTimesOut(t *testing.T) {
 	testenv.Slow(t)
-	var cfg Config
-	cfg.MaxWait = 100 * time.Millisecond
-	s, _ := start(t, cfg)
+	s, _ := start(t, Config{MaxWait: 100 * time.Millisecond})
 	c := raw(t, s)
 	_, _ = io.WriteString(c, "*2\r\n$4\r\nIN")
 	if _, err := io.ReadAll(c); errors.Is(err, os.ErrDeadlineExceeded) {
@@ -103,9 +101,7 @@ func TestIncompleteCommandTimesOut(t *testing.T) {
 }
 
 func TestConnectionsThatSendNothingDoNotLockOutActiveClients(t *testing.T) {
-	var cfg Config
-	cfg.MaxConns = 16
-	s, _ := start(t, cfg)
+	s, _ := start(t, Config{MaxConns: 16})
 	ping := func(what string, c net.Conn) {
 		t.Helper()
 		_, _ = io.WriteString(c, "PING\r\n")
@@ -174,9 +170,7 @@ func parseAll(t *testing.T, b []byte, piece int) (commands []string, err error) 
 // The partial commands of all clients share one memory limit, even if the clients are authorized.
 func TestTotalBufferMemoryOfClientsIsBounded(t *testing.T) {
 	testenv.Slow(t)
-	var cfg Config
-	cfg.MaxWait = time.Minute // so that no partial command times out during the test
-	s, _ := start(t, cfg)
+	s, _ := start(t, Config{MaxWait: time.Minute}) // so that no partial command times out during the test
 	part := []byte("*10001\r\n$4\r\nMGET\r\n" + strings.Repeat("$128\r\n"+strings.Repeat("k", 128)+"\r\n", 8000))
 	refused := make(chan struct{}, 100)
 	for range cap(refused) {
@@ -208,9 +202,7 @@ func TestTotalBufferMemoryOfClientsIsBounded(t *testing.T) {
 }
 
 func TestLongCommandsRequireAuthentication(t *testing.T) {
-	var cfg Config
-	cfg.Password = "secret"
-	s, _ := start(t, cfg)
+	s, _ := start(t, Config{Password: "secret"})
 	c := raw(t, s)
 	fmt.Fprintf(c, "*12\r\n$4\r\nMGET\r\n")
 	if line, err := bufio.NewReader(c).ReadString('\n'); !strings.Contains(line, "unauthenticated") {

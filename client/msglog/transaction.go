@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
 // failuresMax limits the attempts to run a statement. Retries are needed because the database may
@@ -122,10 +124,8 @@ func (l *Log) retry(ctx context.Context, attempt func() error) error {
 }
 
 func pause(ctx context.Context, start time.Time) error {
-	select {
-	case <-time.After(min(time.Millisecond+time.Since(start)/2, 100*time.Millisecond)):
-		return nil
-	case <-ctx.Done():
+	if !notify.Pause(ctx, min(time.Millisecond+time.Since(start)/2, 100*time.Millisecond)) {
 		return ctx.Err()
 	}
+	return nil
 }

@@ -27,20 +27,22 @@ func expectRun(t *testing.T, server, stdin, args string, status int, phrases ...
 	return out.String()
 }
 
+// expectCurrent checks the counter of a name in the space conv.
+func expectCurrent(t *testing.T, server, key string, want int) {
+	t.Helper()
+	expectRun(t, server, "", "--space conv --output json current "+key, 0, fmt.Sprintf(`"current":%d}`, want))
+}
+
 func TestImportValidatesFilesAndAdvancesCounters(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	server := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1}).Endpoints().RPC
-	expectCurrent := func(key string, want int) {
-		t.Helper()
-		expectRun(t, server, "", "--space conv --output json current "+key, 0, fmt.Sprintf(`"current":%d}`, want))
-	}
 
 	expectRun(t, server, strings.Repeat("a,5\n", 5000)+"b,1.200\n", "import -", 1, "line 5001", "--decimal-mark", "nothing was imported")
 	expectRun(t, server, "", "import -", 1, "no data rows")
 	expectRun(t, server, "a,5", "import - --strip-prefix x", 2, "does not apply")
 	expectRun(t, server, "a,5", "import - --dry-run", 0, "1 would be raised")
-	expectCurrent("a", 0)
+	expectCurrent(t, server, "a", 0)
 
 	expectRun(t, server, "June\n\nmax_seq;id\n9;a\n57;a\n8;a\n0;zero\n3;42\n", "import -", 0,
 		"semicolon-separated, header on line 3", `keys in column 2 "id"`, `title on line 1: "June"`, `"a" = 57`, "1 for space uid")
@@ -50,8 +52,8 @@ func TestImportValidatesFilesAndAdvancesCounters(t *testing.T) {
 	expectRun(t, server, "b,1\nb,2\n", "import - --if-missing", 1, "both 1 and 2")
 	expectRun(t, server, "a,100\nzero,50\nb,100\n", "import - --if-missing --dry-run", 0, "1 would be raised, 2 unchanged")
 	expectRun(t, server, "a,100\nzero,50\nb,100\n", "import - --if-missing", 0, "1 raised, 2 unchanged")
-	expectCurrent("a", 57)
-	expectCurrent("b", 100)
+	expectCurrent(t, server, "a", 57)
+	expectCurrent(t, server, "b", 100)
 
 	expectRun(t, server, "0088,5", "import - --dry-run", 0, "1 for space conv", "leading zeros", "--space uid")
 	expectRun(t, server, "0088,5", "import - --space uid", 0, "1 for space uid")
@@ -136,27 +138,23 @@ func TestImportNeverMergesOrRenamesCountersSilently(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
 	server := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1}).Endpoints().RPC
-	expectCurrent := func(key string, want int) {
-		t.Helper()
-		expectRun(t, server, "", "--space conv --output json current "+key, 0, fmt.Sprintf(`"current":%d}`, want))
-	}
 
 	const tills = "store_id,year,counter\nlyon,2030,700\nnice,2030,8\nlyon,2031,41\n"
 	for _, flags := range []string{"", "--dry-run", "--skip-invalid"} {
 		expectRun(t, server, tills, "import - "+flags, 1, "nothing was imported", `lines 2 and 4 have the same key "lyon"`, `"year"`, "--key-column 1,2")
 	}
-	expectCurrent("nice", 0)
+	expectCurrent(t, server, "nice", 0)
 	expectRun(t, server, tills, "import - --key-column store_id,year", 0, "3 counters: 3 raised")
-	expectCurrent("lyon:2030", 700)
-	expectCurrent("lyon:2031", 41)
+	expectCurrent(t, server, "lyon:2030", 700)
+	expectCurrent(t, server, "lyon:2031", 41)
 	expectRun(t, server, tills, "import - --key-column store_id,year --key-separator=", 0, "3 counters: 3 raised")
-	expectCurrent("lyon2031", 41)
+	expectCurrent(t, server, "lyon2031", 41)
 	expectRun(t, server, tills, "--space conv export --keys - --key-column store_id,year", 0, "lyon:2031,41")
 	expectRun(t, server, tills, "import - --merge-repeated", 0, "2 counters: 2 raised", "repeated keys: 1 ")
-	expectCurrent("lyon", 700)
+	expectCurrent(t, server, "lyon", 700)
 	expectRun(t, server, "a:b,c,1\na,b:c,2\n", "import - --key-column 1,2 --value-column 3", 1, "--key-separator")
 	expectRun(t, server, "key,seq,updated_at\nx,9,May\nx,3,June\nx,9,July\n", "import - --output json", 0, `"imported":1,`, `"repeated":2`)
-	expectCurrent("x", 9)
+	expectCurrent(t, server, "x", 9)
 	expectRun(t, server, "uid,day,seq\n007,1,5\n7,2,6\n", "--space uid import -", 1, `the same key "7"`)
 
 	for _, spoiled := range []string{"n/a", "１２", "12 3", "012", "-4", "99999999999"} {
