@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"crypto/tls"
 	"log/slog"
 	"math/rand/v2"
 	"net"
@@ -10,7 +9,6 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/relay"
 	"github.com/seqsvr/seqsvr/internal/status"
@@ -29,6 +27,7 @@ type options struct {
 	relay     RelayMode
 	transport Transport
 	frames    framesTransport
+	tls       *tlsSettings
 	cluster   string
 	clusterID func() string
 	budget    time.Duration
@@ -70,21 +69,6 @@ func WithTokenSource(token func() string) Option {
 		}
 	}
 }
-
-// WithTLS enables TLS, which servers with certificates require. RootCAs must contain the cluster's
-// certificate authority. Set Certificates to authenticate with a client certificate. Unless
-// ServerName is set, each server's certificate must match the host in its address.
-func WithTLS(c *tls.Config) Option {
-	return func(o *options) {
-		o.frames.secure = func(conn net.Conn, addr string) (net.Conn, error) {
-			ctx, cancel := context.WithTimeout(context.Background(), tlsTimeout)
-			defer cancel()
-			return certs.Secure(ctx, conn, c, addr)
-		}
-	}
-}
-
-const tlsTimeout = 2 * time.Second
 
 // WithCluster rejects servers whose cluster has a different name. Two clusters can share a name, so
 // WithClusterID is the stricter check.
@@ -136,6 +120,11 @@ func (o *options) validate() error {
 	} {
 		if c.bad {
 			return invalid(Key{}, "option %s must be positive or non-empty", c.name)
+		}
+	}
+	if o.tls != nil {
+		if err := o.tls.load(); err != nil {
+			return invalid(Key{}, "%w", err)
 		}
 	}
 	return nil
@@ -237,7 +226,7 @@ type NotSent = status.NotSent
 type framesTransport struct {
 	dialer *relay.Dialer
 	// The secure function performs the TLS handshake on a new connection. It is nil without TLS.
-	// Using a function value keeps TLS code out of binaries that do not call WithTLS.
+	// Using a function value keeps TLS code out of binaries that use no TLS option.
 	secure func(c net.Conn, addr string) (net.Conn, error)
 	// token returns the login token. It is nil if the client does not log in.
 	token func() string
