@@ -338,7 +338,7 @@ func (k *call) fail(o *op, giveUp error) {
 	if o.maybeAllocated {
 		kind = KindUnknownResult
 	}
-	e := &Error{Kind: kind, Key: o.key, Epoch: uint64(o.epoch), Err: joinErrors(giveUp, cause), reads: o.method == methodCurrent}
+	e := &Error{Kind: kind, Key: o.key, Epoch: uint64(o.epoch), Err: joinErrors(giveUp, cause), reads: o.method == methodCurrent, callersID: o.callersID}
 	if o.node != nil {
 		e.Owner = o.node.addr
 	}

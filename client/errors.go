@@ -93,6 +93,8 @@ type Error struct {
 	// For a read-only call, the error text does not say whether a number was allocated.
 	reads bool
 	watch bool
+	// callersID is set if the caller supplied a request ID, and can therefore repeat the call.
+	callersID bool
 }
 
 func (e *Error) Error() string {
@@ -106,7 +108,11 @@ func (e *Error) Error() string {
 	if !e.reads {
 		b.WriteString(e.Kind.outcome())
 	}
-	b.WriteString(e.Kind.Remedy())
+	if e.Kind == KindUnknownResult && e.callersID {
+		b.WriteString("repeat the call with the same request id")
+	} else {
+		b.WriteString(e.Kind.Remedy())
+	}
 	return b.String()
 }
 

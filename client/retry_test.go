@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -151,6 +152,9 @@ func TestCallReportsUnknownResultWhenRetryAfterLostReplyFails(t *testing.T) {
 		_, err := c.Alloc(t.Context(), client.UID(1), client.WithRequestID([16]byte{9}))
 		if !errors.Is(err, client.ErrUnknownResult) {
 			t.Fatalf("the first attempt may have been executed, but: %v", err)
+		}
+		if !strings.HasSuffix(err.Error(), "repeat the call with the same request id") {
+			t.Errorf("the call has a request ID, but the advice is: %v", err)
 		}
 	})
 }
