@@ -49,12 +49,30 @@ func (d directory) userUpdate(ctx context.Context, q *seqpb.UserUpdate) (rep *se
 		if m.ClusterVersion() < state.RecoveryVersion {
 			return nil, errors.New("users can be changed once all nodes are upgraded")
 		}
+		if end := rotationEnd(q.Fields); end != nil {
+			var keep access.TokenHash
+			copy(keep[:], q.User.GetTokenHash())
+			next, err := end(m.Users, q.User.GetName(), keep)
+			return state.RestoreUsers{Users: next}, err
+		}
 		var invalid error
 		next, err := m.Users.Update(q.User.GetName(), func(u *access.User) {
 			invalid = cmp.Or(setFields(u, q), m.CheckKeysOf(u))
 		})
 		return state.RestoreUsers{Users: next}, cmp.Or(invalid, err)
 	})
+}
+
+// rotationEnd returns the function with which an update ends a token rotation, or nil for any other
+// update.
+func rotationEnd(fields []string) func(access.Users, string, access.TokenHash) (access.Users, error) {
+	switch strings.Join(fields, ",") {
+	case access.FieldFinishRotation:
+		return access.Users.FinishRotation
+	case access.FieldCancelRotation:
+		return access.Users.CancelRotation
+	}
+	return nil
 }
 
 func setFields(u *access.User, q *seqpb.UserUpdate) (err error) {

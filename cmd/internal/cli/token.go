@@ -18,13 +18,18 @@ func Token(file string) (string, error) {
 	if file == "" {
 		return access.TrimToken(os.Getenv(TokenVariable)), nil
 	}
+	return ReadToken("--token-file", file)
+}
+
+// ReadToken returns the token in the file that a flag names.
+func ReadToken(flag, file string) (string, error) {
 	b, err := files.ReadSettings(file)
 	if err != nil {
-		return "", Usagef("--token-file: %w", err)
+		return "", Usagef("%s: %w", flag, err)
 	}
 	token := access.TrimToken(string(b))
 	if token == "" || strings.ContainsAny(token, " \r\n") {
-		return "", Usagef("--token-file %s: %w", file, errNoToken)
+		return "", Usagef("%s %s: %w", flag, file, errNoToken)
 	}
 	return token, nil
 }

@@ -1,6 +1,7 @@
 package security
 
 import (
+	"context"
 	"fmt"
 	"strings"
 
@@ -19,8 +20,8 @@ func UserCommand(a *app.App) *cobra.Command {
 		Short: "Manage users and their roles",
 		Long: `Manage users and their roles. Adding the first user turns authentication on for all
 callers. See docs/operate/security.md for how to do that without downtime.`,
-		Example: `  seqctl user add ann --role admin > ann.token
-  seqctl --token-file ann.token user add im --role allocate --space conv > im.token
+		Example: `  seqctl user add ann --role admin --out ann.token
+  seqctl --token-file ann.token user add im --role allocate --space conv --out im.token
   seqctl --token-file ann.token user list
   seqctl --token-file ann.token user remove im`,
 	}, userAddCommand(a), userUpdateCommand(a), userRotateCommand(a), userListCommand(a), userRemoveCommand(a))
@@ -32,27 +33,28 @@ type UserJSON struct {
 	Space  string `json:"space,omitempty"`
 	Prefix string `json:"prefix,omitempty"`
 	Rate   uint32 `json:"rate,omitempty"`
-	// Token is set only in the output of user add.
+	// Token is set only in the output of user add without --out.
 	Token string `json:"token,omitempty"`
 	// HasToken is false for a user who logs in with a certificate, and for the anonymous user.
 	HasToken bool `json:"has_token"`
 }
 
 func userOf(u *seqpb.User, token string) UserJSON {
-	return UserJSON{u.Name, u.Role, u.Space, u.Prefix, u.Rate, token, u.HasToken || token != ""}
+	return UserJSON{u.Name, u.Role, u.Space, u.Prefix, u.Rate, token, u.HasToken}
 }
 
 func userAddCommand(a *app.App) *cobra.Command {
 	var u seqpb.User
 	var noToken bool
+	var out tokenFile
 	c := &cobra.Command{
 		Use:   "add NAME --role read|allocate|operate|admin",
-		Short: "Add a user and print its login token",
-		Long: `Add a user and print its login token. The token is generated locally and only its hash
-is stored, so it cannot be shown again. A user with a client certificate of the same name
+		Short: "Add a user, and print or save its login token",
+		Long: `Add a user, and print or save its login token. The token is generated locally and only its
+hash is stored, so it cannot be shown again. A user with a client certificate of the same name
 needs no token. The user "anonymous" applies to callers that have not logged in.`,
-		Example: `  seqctl user add ann --role admin > ann.token
-  seqctl user add im --role allocate --space conv --prefix im: --rate 50000 > im.token
+		Example: `  seqctl user add ann --role admin --out ann.token
+  seqctl user add im --role allocate --space conv --prefix im: --rate 50000 --out im.token
   seqctl user add anonymous --role read`,
 		Args: oneUser,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -63,34 +65,54 @@ needs no token. The user "anonymous" applies to callers that have not logged in.
 			if strings.HasSuffix(u.Name, access.OldTokenSuffix) {
 				return cli.Usagef("names that end in %s are reserved for seqctl user rotate", access.OldTokenSuffix)
 			}
-			token := ""
-			if !noToken && u.Name != access.Anonymous {
-				token = access.NewToken()
-				hash := access.HashToken(token)
-				u.TokenHash = hash[:]
-			}
-			if _, err := app.Ask(c.Context(), a, changeOfUsers, (*rpc.AdminConn).UserAdd, &seqpb.UserAddRequest{User: &u}); err != nil {
+			if err := checkPaths(c, "out"); err != nil {
 				return err
 			}
-			switch {
-			case a.AsJSON(userOf(&u, token)):
-			case token != "":
-				fmt.Fprintln(&a.Out, token)
-				fmt.Fprintf(a.Err, "This is the token of %s. It cannot be shown again.\n", u.Name)
-			}
-			return nil
+			return addUser(c.Context(), a, &u, !noToken && u.Name != access.Anonymous, out)
 		},
 	}
 	c.Flags().StringVar(&u.Role, "role", "", "read, allocate, operate or admin; each role includes those before it")
 	c.Flags().StringVar(&u.Prefix, "prefix", "", "restrict the user to names with this prefix in --space")
 	c.Flags().Uint32Var(&u.Rate, "rate", 0, "maximum calls, and numbers, per second on each node; 0 for unlimited")
 	c.Flags().BoolVar(&noToken, "no-token", false, "create no token; the user logs in with a client certificate")
+	out.declare(c)
 	c.PreRun = func(c *cobra.Command, _ []string) {
 		if c.Flags().Changed("space") {
 			u.Space = a.Space
 		}
 	}
 	return c
+}
+
+func addUser(ctx context.Context, a *app.App, u *seqpb.User, withToken bool, out tokenFile) error {
+	add := func(hash []byte) error {
+		u.TokenHash = hash
+		return changeUser(ctx, a, &seqpb.UserAddRequest{User: u})
+	}
+	if !withToken {
+		if out != "" {
+			return cli.Usagef("--out: %s gets no token", u.Name)
+		}
+		if err := add(nil); err != nil {
+			return err
+		}
+		a.AsJSON(userOf(u, ""))
+		return nil
+	}
+	token, err := out.issue(add)
+	if err != nil {
+		return err
+	}
+	u.HasToken = true
+	switch {
+	case out != "":
+		a.AsJSON(userOf(u, ""))
+		fmt.Fprintf(a.Err, "The token of %s is in %s.\n", u.Name, out)
+	case !a.AsJSON(userOf(u, token)):
+		fmt.Fprintln(&a.Out, token)
+		fmt.Fprintf(a.Err, "This is the token of %s. It cannot be shown again.\n", u.Name)
+	}
+	return nil
 }
 
 func userRemoveCommand(a *app.App) *cobra.Command {

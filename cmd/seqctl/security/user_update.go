@@ -10,8 +10,6 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/leaderconn"
-	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -59,63 +57,5 @@ connections follow within a second.`,
 }
 
 func updateUser(ctx context.Context, a *app.App, u *seqpb.User, fields ...string) error {
-	_, err := app.Ask(ctx, a, changeOfUsers, (*rpc.AdminConn).UserAdd, &seqpb.UserAddRequest{Update: &seqpb.UserUpdate{User: u, Fields: fields}})
-	return err
-}
-
-func userRotateCommand(a *app.App) *cobra.Command {
-	var finish bool
-	c := &cobra.Command{
-		Use:   "rotate NAME [--finish]",
-		Short: "Give a user a new token, while the former one stays valid",
-		Long: `Give a user a new token and print it. The former token stays valid, and is listed as the
-user NAME` + access.OldTokenSuffix + `, until --finish revokes it.`,
-		Example: `  seqctl user rotate im > im.token.new
-  seqctl user rotate im --finish      # once the application uses the new token`,
-		Args: oneUser,
-		RunE: func(c *cobra.Command, args []string) error {
-			if finish {
-				return finishUserRotation(c.Context(), a, args[0])
-			}
-			token := access.NewToken()
-			hash := access.HashToken(token)
-			if err := updateUser(c.Context(), a, &seqpb.User{Name: args[0], TokenHash: hash[:]}, "token_hash"); err != nil {
-				return err
-			}
-			if !a.AsJSON(map[string]string{"name": args[0], "token": token}) {
-				fmt.Fprintln(&a.Out, token)
-				fmt.Fprintf(a.Err, "This is the new token of %s. It cannot be shown again. To revoke the former one: seqctl user rotate %[1]s --finish\n", args[0])
-			}
-			return nil
-		},
-	}
-	c.Flags().BoolVar(&finish, "finish", false, "revoke the former token")
-	return c
-}
-
-// finishUserRotation revokes a user's previous token. It fails if there is none, so that a mistyped
-// user name does not look like a successful revocation.
-func finishUserRotation(ctx context.Context, a *app.App, name string) error {
-	former := name + access.OldTokenSuffix
-	_, err := app.Ask(ctx, a, changeOfUsers, (*rpc.AdminConn).UserRemove, &seqpb.UserRemoveRequest{Name: former})
-	if err == nil {
-		if !a.AsJSON(map[string]any{"name": name, "revoked": true}) {
-			fmt.Fprintf(&a.Out, "the former token of %s is revoked\n", name)
-		}
-		return nil
-	}
-	if leaderconn.RefusalOf(err).GetCode() != seqpb.RefusalCode_REFUSAL_INVALID {
-		return err
-	}
-	list, listErr := app.Ask(ctx, a, app.Question, (*rpc.AdminConn).UserList, &seqpb.UserListRequest{})
-	exists := func(name string) bool {
-		return slices.ContainsFunc(list.GetUsers(), func(u *seqpb.User) bool { return u.Name == name })
-	}
-	switch {
-	case listErr != nil || exists(former):
-		return err
-	case !exists(name):
-		return fmt.Errorf("there is no user %q: see seqctl user list", name)
-	}
-	return fmt.Errorf("no rotation is pending for %s: it is already finished or was never started, so there is no former token to revoke", name)
+	return changeUser(ctx, a, &seqpb.UserAddRequest{Update: &seqpb.UserUpdate{User: u, Fields: fields}})
 }

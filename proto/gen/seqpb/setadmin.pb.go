@@ -676,7 +676,9 @@ type UserUpdate struct {
 	User *User `protobuf:"bytes,1,opt,name=user" json:"user,omitempty"`
 
 	// Which of role, space, prefix, rate and token_hash to take from user. After a change of
-	// token_hash the former token stays valid, as the user NAME.old-token.
+	// token_hash the former token stays valid, as the user NAME.old-token. The single field
+	// finish_rotation revokes the former token, and cancel_rotation the new one; both fail if
+	// token_hash is given and is not that of the token that stays.
 	Fields []string `protobuf:"bytes,2,rep,name=fields" json:"fields,omitempty"`
 }
 
