@@ -18,7 +18,7 @@ func TestUnreachableClusterIsReportedImmediately(t *testing.T) {
 	for _, args := range [][]string{{"status"}, {"alloc", "1"}, {"drain", "a1"}, {"watch"}, {"nodes"}} {
 		// A command that waited for its timeout would hang the test.
 		code, out, errs := ctl("127.0.0.1:1", append(args, "--timeout", "1h")...)
-		const want = `error: no server answered at 127.0.0.1:1: start one with "go run ./cmd/seqsvr dev", or name another node with --server` + "\n"
+		const want = `error: no server answered at 127.0.0.1:1: start the node ("seqsvr dev" runs one to try out), or name another node with --server` + "\n"
 		if code != 1 || out != "" || errs != want {
 			t.Errorf("%q: exit %d, %q, %q", args, code, out, errs)
 		}

@@ -79,7 +79,11 @@ func (o *Own) load() (*loaded, error) {
 		return nil, err
 	}
 	l := &loaded{cert: cert, roots: roots, at: time.Now()}
-	if err := o.validate(l); err != nil {
+	err = o.validate(l)
+	if errors.As(err, new(*ExpiredCAError)) {
+		return nil, fmt.Errorf("%s: %w", o.files.CA, err)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("certificate %s: %w", o.files.Cert, err)
 	}
 	return l, nil
@@ -101,7 +105,7 @@ func (o *Own) validate(l *loaded) error {
 			return err
 		}
 		if n != o.name {
-			return fmt.Errorf("it was issued to %s, but this node is %s: make one with seqctl certs node", n, o.name)
+			return fmt.Errorf("it was issued to %s, but this node is %s: copy this node's own certificate and key, or make them with seqctl certs node", n, o.name)
 		}
 	}
 	return nil
@@ -199,7 +203,7 @@ func (l *loaded) verify(chain []*x509.Certificate, use x509.ExtKeyUsage) (Name, 
 		between.AddCert(c)
 	}
 	if _, err := chain[0].Verify(x509.VerifyOptions{Roots: l.roots, Intermediates: between, KeyUsages: []x509.ExtKeyUsage{use}}); err != nil {
-		return Name{}, err
+		return Name{}, nameExpiredCA(err)
 	}
 	return NameOf(chain[0])
 }

@@ -20,7 +20,7 @@ func Secure(ctx context.Context, conn net.Conn, c *tls.Config, addr string, prot
 	t := tls.Client(conn, c)
 	if err := t.HandshakeContext(ctx); err != nil {
 		conn.Close()
-		return nil, fmt.Errorf("tls with %s: %w", addr, err)
+		return nil, fmt.Errorf("tls with %s: %w", addr, nameExpiredCA(err))
 	}
 	return t, nil
 }

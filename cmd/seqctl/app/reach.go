@@ -45,7 +45,8 @@ func (a *App) reach(ctx context.Context) ([]string, error) {
 		if r.err == nil {
 			first := a.Servers[r.server]
 			rest := slices.DeleteFunc(slices.Clone(a.Servers), func(s string) bool { return s == first })
-			return append([]string{first}, rest...), nil
+			servers := append([]string{first}, rest...)
+			return servers, a.checkCA(servers)
 		}
 		failures[r.server] = r.err
 	}
@@ -66,7 +67,7 @@ func (a *App) unreached(failures []error) error {
 		}
 	}
 	if len(causes) == 0 {
-		return fmt.Errorf(`no server answered at %s: start one with "go run ./cmd/seqsvr dev", or name another node with --server`, at)
+		return fmt.Errorf(`no server answered at %s: start the node ("seqsvr dev" runs one to try out), or name another node with --server`, at)
 	}
 	return fmt.Errorf("no server answered at %s: %s: check --server and the network", at, strings.Join(causes, "; "))
 }

@@ -137,6 +137,9 @@ func certify(a *app.App, f *certsFlags, name string, sign func(*certs.Authority)
 		return fmt.Errorf("no certificate authority in %s: %w: create one with seqctl certs init, or name its "+
 			"directory with --dir", f.dir, err)
 	}
+	if err := certs.CheckCA(by.Certificate()); err != nil {
+		return err
+	}
 	pem, err := sign(by)
 	if err != nil {
 		return err

@@ -135,6 +135,10 @@ Copy each node's files to its machine afterwards. Running nodes reload them.`,
 			if end := p.Certificate().NotAfter; time.Until(end) < f.valid() {
 				fmt.Fprintf(a.Err, "warning: the CA expires first, on %s: run seqctl certs rotate-ca\n", end.Format(time.DateOnly))
 			}
+			if len(p.trusted) > 1 {
+				fmt.Fprintln(a.Err, "The new CA has signed these. A client that has not loaded the new ca.crt fails at its next connection, "+
+					"which may be days later: restart such clients before you copy the files.")
+			}
 			p.report(a, "Copy each node's certificate and key to its machine. Running nodes reload them.")
 			return nil
 		},
@@ -148,6 +152,9 @@ Copy each node's files to its machine afterwards. Running nodes reload them.`,
 func (p *pki) renew(addHosts []string, valid time.Duration) (err error) {
 	if len(p.issued) == 0 {
 		return fmt.Errorf("there are no certificates to renew beside %s", p.caDir)
+	}
+	if err := certs.CheckCA(p.Certificate()); err != nil {
+		return err
 	}
 	hosts := map[string][]string{}
 	for _, text := range addHosts {
@@ -175,6 +182,10 @@ func (p *pki) renew(addHosts []string, valid time.Duration) (err error) {
 	return nil
 }
 
+const reloadClients = `Nodes, and SDKs that were given the path of ca.crt (Go: client.WithCAFile), reread it.
+Restart every other client before you renew: Redis, HTTP and gRPC clients, Prometheus,
+proxies, and Go programs that load the file themselves.`
+
 func certsRotateCommand(a *app.App) *cobra.Command {
 	var finish bool
 	c := &cobra.Command{
@@ -183,7 +194,9 @@ func certsRotateCommand(a *app.App) *cobra.Command {
 		Long: `Replace the certificate authority (CA) of a directory written by seqsvr init or seqctl certs init.
 
 The first run adds a new CA to every ca.crt; it signs everything from then on. After seqctl certs
-renew, --finish removes the old CA. Copy the files to all nodes and clients after each step.`,
+renew, --finish removes the old CA. Copy the files to all nodes and clients after each step.
+
+` + reloadClients,
 		Example: `  seqctl certs rotate-ca cluster
   seqctl certs renew cluster
   seqctl certs rotate-ca cluster --finish`,
@@ -193,7 +206,7 @@ renew, --finish removes the old CA. Copy the files to all nodes and clients afte
 			if err != nil {
 				return err
 			}
-			step, next := p.beginRotation, "Copy ca.crt to every node and client, then run seqctl certs renew."
+			step, next := p.beginRotation, "Copy ca.crt to every node and client.\n"+reloadClients+"\nThen run seqctl certs renew."
 			if finish {
 				step, next = p.finishRotation, "Copy ca.crt to every node and client."
 			}
