@@ -45,6 +45,12 @@ func TestStatusWarnsWhileBackupIsOutdated(t *testing.T) {
 			t.Fatalf("after %q:\n%s", step.command, out)
 		}
 	}
+	for _, replaces := range []bool{false, true} {
+		code, _, errs := ctl(server, "backup", file+"2", "--timeout", "30s")
+		if code != 0 || strings.Contains(errs, "replaced "+file+"2") != replaces {
+			t.Errorf("a backup to a file that exists (%v): exit %d, %q", replaces, code, errs)
+		}
+	}
 }
 
 func TestLargeCounterJumpAndItsGapsSurviveBackupAndRestore(t *testing.T) {

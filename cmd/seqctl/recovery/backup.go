@@ -40,7 +40,8 @@ func BackupCommand(a *app.App) *cobra.Command {
 		Use:   "backup FILE [--data DIR]",
 		Short: "Write a point-in-time backup of all counters while the cluster runs",
 		Long: `Write a point-in-time backup of all counters while the cluster runs. Each Set has its
-own file: with several Sets they are FILE.s1, FILE.s2 and so on.
+own file: with several Sets they are FILE.s1, FILE.s2 and so on. An existing file is
+replaced once the new backup is complete, and the command says so.
 
 With --data the backup is read from the data directory of a stopped store, such as
 the last surviving one. The directory is not modified.`,
@@ -62,7 +63,7 @@ the last surviving one. The directory is not modified.`,
 var oneFile = app.One("the name of one file")
 
 func backupDir(a *app.App, path, dir string) error {
-	err := backup.File(path, func(w io.Writer) error { return backup.WriteFromDir(w, dir, filepath.Dir(path)) })
+	err := writeBackup(a, path, func(w io.Writer) error { return backup.WriteFromDir(w, dir, filepath.Dir(path)) })
 	if err != nil {
 		return fmt.Errorf("no backup was made of %s: %w", dir, app.OneLine(err))
 	}
@@ -85,7 +86,7 @@ func backupSets(ctx context.Context, a *app.App, file, only string) error {
 		if len(list) > 1 {
 			path += "." + s.Name
 		}
-		err := backup.File(path, func(w io.Writer) error {
+		err := writeBackup(a, path, func(w io.Writer) error {
 			return operations.AtSet(ctx, a, s, func(ctx context.Context, conn *rpc.AdminConn) (*seqpb.Refusal, error) {
 				return backupstream.Fetch(ctx, conn, &seqpb.BackupRequest{}, w)
 			})
@@ -99,6 +100,19 @@ func backupSets(ctx context.Context, a *app.App, file, only string) error {
 	}
 	if closed != nil {
 		return fmt.Errorf("no backup of set %s was made: it is closed, so its counters may be missing or stale: restore or reopen it first", strings.Join(closed, ", "))
+	}
+	return nil
+}
+
+// writeBackup reports a file that it replaces. It does not refuse, because scheduled backups write
+// to the same name each time.
+func writeBackup(a *app.App, path string, content func(io.Writer) error) error {
+	old, absent := os.Lstat(path)
+	if err := backup.File(path, content); err != nil {
+		return err
+	}
+	if absent == nil {
+		fmt.Fprintf(a.Err, "note: replaced %s, which had %d bytes and was written at %s\n", path, old.Size(), old.ModTime().UTC().Format(time.RFC3339))
 	}
 	return nil
 }
