@@ -5,22 +5,17 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
-	"strings"
 
+	"github.com/seqsvr/seqsvr/cmd/internal/adminenv"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/internal/certs"
-	"github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/internal/nodeaddr"
 	"github.com/seqsvr/seqsvr/node/config"
 )
 
 // firstSet is the default Set name, which a cluster's first Set uses.
 const firstSet = config.DefaultSet
-
-// serverLine is the line of admin/env that lists the nodes of the first Set.
-var serverLine = regexp.MustCompile(`(?m)^export SEQ_SERVER=['"]?([^'"\s]+)['"]?$`)
 
 func (p *initPlan) envPath() string { return filepath.Join(p.out, adminDir, "env") }
 
@@ -39,15 +34,11 @@ func (p *initPlan) findDirectory() error {
 	if p.set == firstSet {
 		return cli.Usagef("--set %s is the first Set: choose another name, or add nodes to it with --join", firstSet)
 	}
-	env, err := files.ReadSettings(p.envPath())
-	servers := serverLine.FindSubmatch(env)
-	if err == nil && servers == nil {
-		err = errors.New("admin/env does not set SEQ_SERVER")
-	}
+	servers, err := adminenv.Servers(p.envPath())
 	if err != nil {
 		return fmt.Errorf("%w: with --set, --out must be the directory of the first seqsvr init", err)
 	}
-	for text := range strings.SplitSeq(string(servers[1]), ",") {
+	for _, text := range servers {
 		addr, err := nodeaddr.Parse(text)
 		if err != nil {
 			return fmt.Errorf("SEQ_SERVER in %s: %w", p.envPath(), err)
@@ -62,22 +53,19 @@ func (p *initPlan) findDirectory() error {
 
 // addServers prepends the new nodes' addresses to SEQ_SERVER in the admin/env file.
 func (p *initPlan) addServers() error {
-	env, err := files.ReadSettings(p.envPath())
-	if errors.Is(err, os.ErrNotExist) {
+	servers, err := adminenv.Servers(p.envPath())
+	if errors.Is(err, os.ErrNotExist) || errors.Is(err, adminenv.ErrNoServers) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	return files.Replace(p.envPath(), serverLine.ReplaceAllFunc(env, func(line []byte) []byte {
-		servers := strings.Split(string(serverLine.FindSubmatch(line)[1]), ",")
-		for _, n := range slices.Backward(p.nodes) {
-			if !slices.Contains(servers, n.Addr.String()) {
-				servers = slices.Insert(servers, 0, n.Addr.String())
-			}
+	for _, n := range slices.Backward(p.nodes) {
+		if !slices.Contains(servers, n.Addr.String()) {
+			servers = slices.Insert(servers, 0, n.Addr.String())
 		}
-		return []byte("export SEQ_SERVER=" + shellQuote(strings.Join(servers, ",")))
-	}), 0o644)
+	}
+	return adminenv.SetServers(p.envPath(), servers)
 }
 
 // checkCurrent refuses to sign with a CA that admin/ca.crt no longer trusts, as happens after a

@@ -67,7 +67,7 @@ func NodesCommand(a *app.App) *cobra.Command {
 			return nil
 		},
 	}
-	c.AddCommand(removeNodeCommand(a), addStoreCommand(a), removeStoreCommand(a), removeAllocCommand(a))
+	c.AddCommand(removeNodeCommand(a), addStoreCommand(a), removeStoreCommand(a), removeAllocCommand(a), pruneEnvCommand(a))
 	return c
 }
 

@@ -1,0 +1,64 @@
+package operations
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/seqsvr/seqsvr/cmd/internal/adminenv"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/internal/nodeaddr"
+	"github.com/seqsvr/seqsvr/node/answers"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+func pruneEnvCommand(a *app.App) *cobra.Command {
+	return &cobra.Command{
+		Use:   "prune-env FILE",
+		Short: "Drop former members from the admin/env file of seqsvr init",
+		Long: `Drop the addresses that no member of the cluster advertises from SEQ_SERVER in the admin/env
+file of seqsvr init. A member that is down stays. seqsvr init --set gives that list to new nodes.`,
+		Example: `  seqctl nodes prune-env cluster/admin/env`,
+		Args:    app.One("the name of one file"),
+		RunE: func(c *cobra.Command, args []string) error {
+			servers, err := adminenv.Servers(args[0])
+			if err != nil {
+				return err
+			}
+			status, err := askStatus(c.Context(), a)
+			if err != nil {
+				return err
+			}
+			kept, dropped := []string{}, []string{}
+			for _, server := range servers {
+				if isMember(status, server) {
+					kept = append(kept, server)
+				} else {
+					dropped = append(dropped, server)
+				}
+			}
+			if len(kept) == 0 {
+				return fmt.Errorf("%s names no member of this cluster, so it was not changed: see seqctl nodes", args[0])
+			}
+			if err := adminenv.SetServers(args[0], kept); err != nil {
+				return err
+			}
+			if !a.AsJSON(map[string][]string{"servers": kept, "dropped": dropped}) {
+				fmt.Fprintf(&a.Out, "kept %s; dropped %s\n", strings.Join(kept, ","), app.OrText(strings.Join(dropped, ","), "none"))
+			}
+			return nil
+		},
+	}
+}
+
+// isMember reports whether a member has this client address. A node that is down is known only by
+// its store's address.
+func isMember(status *answers.Status, server string) bool {
+	addr, err := nodeaddr.Parse(server)
+	return err == nil && slices.ContainsFunc(status.Sets, func(s answers.Set) bool {
+		return slices.ContainsFunc(s.Said.Stores, func(n *seqpb.StoreStatus) bool { return n.Addr == addr.Store() }) ||
+			slices.ContainsFunc(s.Said.Allocs, func(n *seqpb.AllocStatus) bool { return n.Addr == addr.String() })
+	})
+}
