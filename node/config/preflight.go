@@ -32,6 +32,7 @@ func (c *StoreSvr) Preflight(k *Keys) error {
 // Preflight checks a valid configuration against this machine, without changing anything.
 func (c *Combined) Preflight(k *Keys) error {
 	checkDescriptors(k)
+	warnIfForeign(k, "advertise-host", c.advertiseHost)
 	a := &c.Alloc
 	problems := []error{
 		a.Security.preflight(c.allocKeys(k), a.Cluster, a.Node, a.RPCAdvertise),
@@ -41,6 +42,22 @@ func (c *Combined) Preflight(k *Keys) error {
 		problems = append(problems, checkBindable(k, l.flag, *l.listen))
 	}
 	return errors.Join(problems...)
+}
+
+// warnIfForeign warns about an IP address that no interface of this machine has. It does not check
+// names, which may resolve only once the node runs.
+func warnIfForeign(k *Keys, flag, host string) {
+	ip := net.ParseIP(host)
+	own, err := net.InterfaceAddrs()
+	if ip == nil || ip.IsLoopback() || err != nil {
+		return
+	}
+	for _, addr := range own {
+		if network, ok := addr.(*net.IPNet); ok && network.IP.Equal(ip) {
+			return
+		}
+	}
+	k.warn(flag, "%s is not an address of this machine: unless it is forwarded here, this is another node's configuration", host)
 }
 
 // descriptorsAdvised leaves room for a full RPC or Redis port and a full HTTP port.

@@ -19,6 +19,12 @@ func TestDocumentedDeploymentSurvivesLossOfEachMachine(t *testing.T) {
 		n.fails("seqctl --server 10.0.0.1:7100 --ca cluster/admin/ca.crt alloc 1", "needs a login")
 		n.fails(asAdmin+"seqctl restart n2", "restart that process instead")
 		n.run(on("10.0.0.2", "seqsvr health --config cluster/n2/seqsvr.yaml"), "ready")
+		for host, foreign := range map[string]bool{"10.0.0.2": false, "10.0.0.4": true} {
+			out := n.run(on(host, "seqsvr run --config cluster/n2/seqsvr.yaml --check-config"))
+			if strings.Contains(out, "10.0.0.2 is not an address of this machine") != foreign {
+				t.Errorf("the configuration of n2, checked on %s:\n%s", host, out)
+			}
+		}
 		n.eventually("for f in 10.0.0.3/lib/seqsvr/backups/*.seqbackup; do seqctl verify $f; done")
 
 		c := n.dialAsApp(allNodes)

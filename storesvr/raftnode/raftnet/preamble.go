@@ -128,7 +128,7 @@ func (p *Preamble) Disagrees(in *Preamble) error {
 	case in.Node == "":
 		return errors.New("its preamble has no node ID")
 	case in.Node == p.Node:
-		return fmt.Errorf("it says that it is %q, as this node is", in.Node)
+		return fmt.Errorf("it is named %q, as this node is: give each machine its own node's configuration", in.Node)
 	case in.To != "" && in.To != p.Node:
 		return fmt.Errorf("it wants %q, this node is %q", in.To, p.Node)
 	case in.Founding != "" && p.Founding != "" && in.Founding != p.Founding:
