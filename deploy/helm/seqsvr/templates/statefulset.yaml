@@ -11,7 +11,12 @@ spec:
   serviceName: {{ .Release.Name }}-nodes
   # No pod is ready without a quorum, so all must start together.
   podManagementPolicy: Parallel
-  updateStrategy: {type: {{ .Values.updateStrategy | default "RollingUpdate" }}}
+  updateStrategy:
+    type: {{ .Values.updateStrategy | default "RollingUpdate" }}
+    {{- if eq (toString .Values.updateStrategy) "OnDelete" }}
+    # Kubernetes added this field to releases of chart 0.3.0, and OnDelete does not allow it.
+    rollingUpdate: null
+    {{- end }}
   minReadySeconds: 10
   selector:
     matchLabels: {{- include "seqsvr.selector" . | nindent 6 }}
