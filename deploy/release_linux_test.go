@@ -77,7 +77,8 @@ func TestArchiveHasVersionedBinariesAndChecksum(t *testing.T) {
 	}
 }
 
-func TestPackagesInstallUpgradeAndKeepData(t *testing.T) {
+// eachPackage runs a parallel subtest for the deb and for the rpm package.
+func eachPackage(t *testing.T, test func(t *testing.T, format, file string)) {
 	for format, pattern := range map[string]string{
 		"deb": "*_ARCH.deb",
 		"rpm": "*" + map[string]string{"amd64": "x86_64", "arm64": "aarch64"}[runtime.GOARCH] + ".rpm",
@@ -88,9 +89,54 @@ func TestPackagesInstallUpgradeAndKeepData(t *testing.T) {
 			need(t, map[string]string{"deb": "dpkg", "rpm": "rpm"}[format])
 			need(t, "systemd-analyze")
 			t.Parallel()
-			t.Log(run(t, "bash", "testdata/package-lifecycle.sh", file, t.TempDir()))
+			test(t, format, file)
 		})
 	}
+}
+
+func TestPackagesInstallUpgradeAndKeepData(t *testing.T) {
+	eachPackage(t, func(t *testing.T, _, file string) {
+		t.Log(run(t, "bash", "testdata/package-lifecycle.sh", file, t.TempDir()))
+	})
+}
+
+// CI runs this test last, when it has built the releases' binaries.
+func TestUnattendedUpgradeFromReleasesKeepsConfiguration(t *testing.T) {
+	artifact(t, "*_ARCH.deb")
+	for _, commit := range strings.Fields(run(t, "../scripts/releases")) {
+		if run(t, "git", "-C", "..", "ls-tree", commit, "deploy/package") == "" {
+			continue // this release had no packages
+		}
+		bin := strings.TrimSpace(run(t, "../scripts/build-release", commit))
+		t.Run(commit, func(t *testing.T) {
+			eachPackage(t, func(t *testing.T, format, file string) {
+				t.Log(run(t, "bash", "testdata/package-lifecycle.sh", file, t.TempDir(), releasedPackage(t, bin, format)))
+			})
+		})
+	}
+}
+
+// releasedPackage packs the binaries from scripts/build-release with the package files of their
+// commit. For speed it leaves out the separate tiers and compresses little.
+func releasedPackage(t *testing.T, bin, format string) string {
+	t.Helper()
+	work, source := t.TempDir(), filepath.Join(bin, "../src")
+	programs := filepath.Join(work, "linux", runtime.GOARCH)
+	must(t, os.MkdirAll(programs, 0o755))
+	run(t, "cp", filepath.Join(bin, "seqsvr"), filepath.Join(bin, "seqctl"), programs)
+	for _, shell := range []string{"bash", "fish", "zsh"} {
+		write(t, filepath.Join(work, "completions", shell, "seqctl"), "\n")
+	}
+	config := read(t, filepath.Join(source, "deploy/package/nfpm.yaml")) + "deb: {compression: none}\nrpm: {compression: 'zstd:1'}\n"
+	nfpm, _ := filepath.Glob(filepath.Join(bin, "../../../nfpm-*/nfpm"))
+	if len(nfpm) == 0 {
+		t.Fatal("nfpm is missing: scripts/release installs it")
+	}
+	file := filepath.Join(work, "old."+format)
+	// The version must be below that of the package under test.
+	run(t, "env", "-C", source, "VERSION=0.0.0", "ARCH="+runtime.GOARCH, "WORK="+work,
+		nfpm[0], "package", "--config", write(t, filepath.Join(work, "nfpm.yaml"), config), "--target", file)
+	return file
 }
 
 func TestGoInstallBuildsVersionedBinaryFromGit(t *testing.T) {

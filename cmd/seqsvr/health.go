@@ -2,11 +2,14 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,8 +18,12 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/node/config"
 )
+
+// installedConfig is the file that the packages' service runs with.
+const installedConfig = "/etc/seqsvr/seqsvr.yaml"
 
 func healthCommand() *cobra.Command {
 	cmd := &cobra.Command{
@@ -25,8 +32,9 @@ func healthCommand() *cobra.Command {
 		Long: `Check whether the node on this machine is ready: exit with status 0 if so, else print why not.
 
 It accepts the same file, environment variables and flags as seqsvr run, and uses
-them to find the node's HTTP port and certificates. It needs no login.`,
-		Example: "  seqsvr health\n  seqsvr health --config /etc/seqsvr/seqsvr.yaml",
+them to find the node's HTTP port and certificates. If they do not name a node, it
+reads ` + installedConfig + `. It needs no login.`,
+		Example: "  sudo seqsvr health\n  seqsvr health --config cluster/n1/seqsvr.yaml",
 		Args:    cobra.NoArgs,
 	}
 	c := &config.Combined{}
@@ -35,6 +43,14 @@ them to find the node's HTTP port and certificates. It needs no login.`,
 	file := cmd.Flags().String("config", os.Getenv(configVariable), "the node's configuration file (also "+configVariable+")")
 	timeout := cmd.Flags().Duration("timeout", 3*time.Second, "time limit")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		var unreadable error
+		if *file == "" && !namesNode(cmd.Flags()) {
+			// A user who may not read the file can still check a node on the default port without TLS.
+			_, unreadable = files.ReadSettings(installedConfig)
+			if unreadable == nil {
+				*file = installedConfig
+			}
+		}
 		err := keys.Load(*file, os.LookupEnv)
 		if err == nil {
 			err = c.Locate(keys)
@@ -47,13 +63,30 @@ them to find the node's HTTP port and certificates. It needs no login.`,
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), *timeout)
 		defer cancel()
-		if err := checkReady(ctx, &c.Alloc); err != nil {
+		err = checkReady(ctx, &c.Alloc)
+		if err != nil && errors.Is(unreadable, fs.ErrPermission) {
+			err = fmt.Errorf("%w; %w", err, unreadable)
+		}
+		if errors.Is(err, fs.ErrPermission) {
+			return fmt.Errorf("%w: run this command as root or as the node's user", err)
+		}
+		if err != nil {
 			return err
 		}
 		_, err = fmt.Fprintln(cmd.OutOrStdout(), "ready")
 		return err
 	}
 	return cmd
+}
+
+// namesNode reports whether a flag or an environment variable says where the node listens, or which
+// node it is.
+func namesNode(flags *pflag.FlagSet) bool {
+	names := []string{"http", "listen", "listen-host", "advertise-host", "node", "peers", "join", "data", "tls-dir", "tls-cert"}
+	return slices.ContainsFunc(names, func(name string) bool {
+		_, inEnvironment := os.LookupEnv(config.EnvName(name))
+		return inEnvironment || flags.Changed(name)
+	})
 }
 
 func checkReady(ctx context.Context, c *config.AllocSvr) error {

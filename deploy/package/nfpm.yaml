@@ -12,7 +12,12 @@ description: |
 umask: 0o022
 contents:
   - {src: "${WORK}/linux/${ARCH}/*", dst: /usr/bin/, expand: true}
-  - {src: deploy/package/seqsvr.yaml, dst: /etc/seqsvr/seqsvr.yaml, type: config|noreplace, file_info: {mode: 0o644}}
+  # The configuration is no conffile of the deb: dpkg prompts when an edited conffile differs between
+  # two releases. postinstall.sh creates it instead. rpm never prompts, but would rename an edited
+  # file that the package no longer owns.
+  - {src: deploy/package/seqsvr.yaml, dst: /usr/share/seqsvr/seqsvr.yaml, file_info: {mode: 0o644}}
+  - {dst: /etc/seqsvr, type: dir, file_info: {mode: 0o755}, packager: deb}
+  - {src: deploy/package/seqsvr.yaml, dst: /etc/seqsvr/seqsvr.yaml, type: config|noreplace, file_info: {mode: 0o644}, packager: rpm}
   - {src: deploy/package/seqsvr.service, dst: /usr/lib/systemd/system/seqsvr.service, file_info: {mode: 0o644}}
   - {src: LICENSE, dst: /usr/share/doc/seqsvr/copyright, file_info: {mode: 0o644}}
   - {src: "${WORK}/completions/bash/*", dst: /usr/share/bash-completion/completions/, expand: true}

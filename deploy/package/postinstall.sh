@@ -8,6 +8,30 @@ getent passwd seqsvr >/dev/null ||
   useradd --system --gid seqsvr --home-dir /var/lib/seqsvr --no-create-home --shell /usr/sbin/nologin seqsvr
 [ -d /var/lib/seqsvr ] || install -d -o seqsvr -g seqsvr -m 0700 /var/lib/seqsvr
 
+config=/etc/seqsvr/seqsvr.yaml
+default=/usr/share/seqsvr/seqsvr.yaml
+
+# The default configuration has the data directory n1. Beside another node's data,
+# it would start a new cluster whose counters begin at 1.
+has_other_node() {
+  for dir in /var/lib/seqsvr/*/; do
+    if [ "$dir" != /var/lib/seqsvr/n1/ ] && [ -e "$dir/raft.db" ]; then return 0; fi
+  done
+  return 1
+}
+
+# On a first installation, dpkg passes "configure" without a former version, and rpm passes 1.
+if [ "$1" = configure ] && [ -z "${2:-}" ] && [ ! -e $config ] && [ ! -L $config ]; then
+  if has_other_node; then
+    echo "/var/lib/seqsvr has the data of a node: install that node's folder in /etc/seqsvr before you start it."
+  else
+    install -m 0644 $default $config
+  fi
+elif [ "$1" = 1 ] && [ -f $config.rpmsave ] && [ "$(cat $config)" = "$(cat $default)" ]; then
+  mv $config.rpmsave $config
+  echo "Restored $config, which rpm saved when the package was removed."
+fi
+
 if [ -d /run/systemd/system ]; then
   systemctl daemon-reload
   if systemctl --quiet is-active seqsvr; then

@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
-# Installs, runs, upgrades and removes a package: package-lifecycle.sh PACKAGE SCRATCH_DIR
+# Installs, runs, upgrades and removes a package: package-lifecycle.sh PACKAGE SCRATCH_DIR [OLD_PACKAGE]
+# With OLD_PACKAGE it upgrades a node of that release; without, it tests a first installation.
 # It works on overlays in its own namespaces, so the machine stays unchanged.
 set -euo pipefail
 [ $$ = 1 ] || exec unshare --mount --net --pid --kill-child --mount-proc bash "$0" "$@"
 trap 'echo "line $LINENO failed: $BASH_COMMAND" >&2' ERR
 set -E
-package=$1 scratch=$2
+package=$1 scratch=$2 old_package=${3:-}
 export PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=$scratch
 
 ip link set lo up
@@ -16,51 +17,106 @@ for dir in /etc /usr /var; do
 done
 cd /
 
+# Nobody answers a prompt.
+exec </dev/null
+unattended() { setsid --wait "$@"; }
+
 if [[ $package == *.deb ]]; then
-  install_package() { dpkg --no-triggers --install "$package"; }
-  remove_package() { dpkg --no-triggers --purge seqsvr; }
-  upgrade_package() {
-    dpkg-deb --raw-extract "$package" "$scratch/next"
-    sed -i 's/^Version: /&1:/' "$scratch/next/DEBIAN/control"
-    dpkg-deb -Znone --build "$scratch/next"
-    dpkg --no-triggers --install "$scratch/next.deb"
-  }
+  install_package() { unattended dpkg --no-triggers --install "$1"; }
+  reinstall_package() { install_package "$package"; }
+  remove_package() { unattended dpkg --no-triggers --remove seqsvr; }
+  purge_package() { unattended dpkg --no-triggers --purge seqsvr; }
 else
-  install_package() { rpm --nodeps --install "$package"; }
-  remove_package() { rpm --erase seqsvr; }
-  upgrade_package() { rpm --nodeps --reinstall "$package"; }
+  install_package() { unattended rpm --nodeps --upgrade "$1"; }
+  reinstall_package() { unattended rpm --nodeps --reinstall "$package"; }
+  remove_package() { unattended rpm --erase seqsvr; }
 fi
 
 unit=/usr/lib/systemd/system/seqsvr.service
+config=/etc/seqsvr/seqsvr.yaml
+as_nobody() { setpriv --reuid nobody --regid nogroup --clear-groups "$@"; }
 start() {
   local command user
   read -ra command < <(sed -n 's/^ExecStart=//p' $unit)
   user=$(sed -n 's/^User=//p' $unit)
   setpriv --reuid "$user" --regid "$user" --clear-groups --no-new-privs "${command[@]}" &
-  timeout 60 sh -c 'until seqsvr health >/dev/null 2>&1; do sleep 0.2; done'
+  timeout 60 sh -c "until seqsvr health $* >/dev/null 2>&1; do sleep 0.2; done"
 }
 stop() { kill $! && wait $!; }
 next_is() { seqctl --timeout 30s alloc 42 -o json | grep "\"first\":$1,"; }
 
-install_package
-systemd-analyze verify $unit 2>&1 | diff /dev/null -
-test -s /usr/share/bash-completion/completions/seqctl
-echo 'log_level: warn' >>/etc/seqsvr/seqsvr.yaml
-start
-next_is 1
-test "$(stat -c %U /var/lib/seqsvr/n1)" = seqsvr
+# The boot starts the enabled unit, but does not wait for it.
+check_boot_order() {
+  systemctl --root=/ enable seqsvr
+  as_nobody /usr/lib/systemd/systemd --test --system --unit=multi-user.target --no-pager 2>/dev/null |
+    awk '/-> Unit / { own = ($3 == "seqsvr.service:") } own' >"$scratch/unit"
+  grep 'WantedBy: multi-user.target' "$scratch/unit"
+  grep 'After: basic.target' "$scratch/unit"
+  test "$(grep -c 'Before: multi-user.target' "$scratch/unit")" = 0
+}
 
-upgrade_package
-next_is 2
-grep -q 'log_level: warn' /etc/seqsvr/seqsvr.yaml
-stop
-start
-next_is 3
-stop
+first_installation() {
+  install_package "$package"
+  systemd-analyze verify $unit 2>&1 | diff /dev/null -
+  check_boot_order
+  test -s /usr/share/bash-completion/completions/seqctl
+  echo 'log_level: warn' >>$config
+  start
+  as_nobody seqsvr health
+  next_is 1
+  test "$(stat -c %U /var/lib/seqsvr/n1)" = seqsvr
 
-remove_package
-test ! -e /usr/bin/seqsvr
-install_package
-start
-next_is 4
-stop
+  reinstall_package
+  next_is 2
+  grep -q 'log_level: warn' $config
+  stop
+  start
+  next_is 3
+  stop
+
+  if [[ $package == *.deb ]]; then purge_package; else remove_package; fi
+  test ! -e /usr/bin/seqsvr
+  test ! -e $config
+  install_package "$package"
+  start
+  next_is 4
+  stop
+}
+
+upgrade_from_release() {
+  local folder=$scratch/cluster/n2
+  install_package "$old_package"
+  seqsvr init --nodes n2=127.0.0.1 --out "$scratch/cluster" >/dev/null
+  install -g seqsvr -m 640 "$folder"/* /etc/seqsvr/
+  # shellcheck source=/dev/null
+  . "$scratch/cluster/admin/env"
+  start --config $config
+  next_is 1
+
+  install_package "$package"
+  reinstall_package
+  cmp "$folder/seqsvr.yaml" $config
+  test "$(stat -c '%G %a' $config)" = 'seqsvr 640'
+  seqsvr health
+  (as_nobody seqsvr health 2>&1 || true) | grep 'run this command as root'
+  stop
+  start
+  next_is 2
+  stop
+
+  remove_package
+  install_package "$package"
+  cmp "$folder/seqsvr.yaml" $config
+  start
+  next_is 3
+  stop
+  [[ $package == *.deb ]] || return 0
+
+  # The default configuration would start a new node beside this one's data.
+  purge_package
+  install_package "$package"
+  test ! -e $config
+  test -e /var/lib/seqsvr/n2/raft.db
+}
+
+if [ -n "$old_package" ]; then upgrade_from_release; else first_installation; fi

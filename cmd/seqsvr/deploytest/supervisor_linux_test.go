@@ -24,13 +24,27 @@ func TestSystemdIsNotifiedAndCrashExitCodeAllowsRestart(t *testing.T) {
 	socket, err := net.ListenPacket("unixgram", filepath.Join(s.dir, "n"))
 	s.must(err)
 	defer socket.Close()
-	p := s.start("prlimit --core=0 env NOTIFY_SOCKET=n " + setting("Environment") + " seqsvr run --data data --arena-dir shm" + freePorts)
 	s.must(socket.SetDeadline(time.Now().Add(waitTimeout)))
-	message := make([]byte, 100)
-	n, _, err := socket.ReadFrom(message)
-	if err != nil || string(message[:n]) != "READY=1" {
-		t.Fatalf("notification %q, %v", message[:n], err)
+	// awaitMessage returns the messages up to the first that has the prefix.
+	awaitMessage := func(prefix string) (all string) {
+		message := make([]byte, 4096)
+		for n := 0; !strings.HasPrefix(string(message[:n]), prefix); all += string(message[:n]) + "\n" {
+			n, _, err = socket.ReadFrom(message)
+			s.must(err)
+		}
+		return all
 	}
+	alone := s.start("env NOTIFY_SOCKET=n seqsvr run --data alone --arena-dir shm --node n2 --join 127.0.0.1:1" + freePorts)
+	if got := awaitMessage("STATUS=not ready: "); strings.Count(got, "\n") != 1 || !strings.Contains(got, "store") {
+		t.Errorf("a node without its cluster reports %q", got)
+	}
+	alone.kill()
+
+	p := s.start("prlimit --core=0 env NOTIFY_SOCKET=n " + setting("Environment") + " seqsvr run --data data --arena-dir shm" + freePorts)
+	if got := awaitMessage("STATUS=ready"); !strings.Contains(got, "READY=1\n") {
+		awaitMessage("READY=1")
+	}
+	awaitReady(p)
 	s.run("seqsvr health --http "+p.addr("http"), "ready")
 
 	s.must(p.cmd.Process.Signal(syscall.SIGSEGV))

@@ -139,6 +139,7 @@ func serve(c *cobra.Command, log *zap.Logger, stopTimeout *time.Duration, start 
 		return fmt.Errorf("not started: %w", err)
 	}
 	for {
+		endReports := reportStatus(first, log, r.Ready)
 		restarts, handsBack, failure := waitForEnd(first, r, func() {
 			fmt.Fprintf(c.OutOrStdout(), "ready %s\n", r.ReadyLine)
 			notifySystemd(log, "READY=1")
@@ -146,6 +147,7 @@ func serve(c *cobra.Command, log *zap.Logger, stopTimeout *time.Duration, start 
 				_ = syscall.Kill(os.Getpid(), syscall.SIGTERM)
 			}
 		})
+		endReports()
 		if restarts {
 			return restartInPlace(first, second, log, r, handsBack, *stopTimeout)
 		}
@@ -153,7 +155,7 @@ func serve(c *cobra.Command, log *zap.Logger, stopTimeout *time.Duration, start 
 			log.Error("stopping after a fatal error", zap.Error(failure))
 		} else {
 			log.Info("stopping")
-			notifySystemd(log, "STOPPING=1")
+			notifySystemd(log, "STOPPING=1\nSTATUS=stopping")
 		}
 		err := stop(second, r, *stopTimeout)
 		if !errors.Is(failure, syscall.ENOSPC) || second.Err() != nil {
@@ -172,6 +174,7 @@ func startWhenDiskHasSpace(ctx context.Context, log *zap.Logger, full error, sta
 		if full != nil && !told {
 			told = true
 			log.Warn("the disk is full: this node starts when space is available", zap.Error(full))
+			notifySystemd(log, "STATUS=not ready: the disk is full")
 		}
 		if full != nil && !notify.Pause(ctx, diskFullRetryInterval) {
 			return nil, full

@@ -1,16 +1,60 @@
 package daemon
 
 import (
+	"context"
 	"net"
 	"os"
+	"strings"
+	"sync"
 	"time"
 
 	"go.uber.org/zap"
+
+	"github.com/seqsvr/seqsvr/internal/notify"
 )
+
+const (
+	socketVariable = "NOTIFY_SOCKET"
+	statusInterval = time.Second
+	// statusMax keeps a message below the 4096 bytes that systemd accepts.
+	statusMax = 1000
+)
+
+// reportStatus keeps the line that systemctl status shows up to date, until the returned function
+// is called.
+func reportStatus(ctx context.Context, log *zap.Logger, ready func() error) (end func()) {
+	if os.Getenv(socketVariable) == "" {
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var reporter sync.WaitGroup
+	reporter.Go(func() {
+		for last := ""; notify.Pause(ctx, statusInterval); {
+			status := statusLine(ready())
+			if status != last {
+				notifySystemd(log, "STATUS="+status)
+				last = status
+			}
+		}
+	})
+	return func() {
+		cancel()
+		reporter.Wait()
+	}
+}
+
+// statusLine returns one line, because systemd reads each line of a message as an assignment.
+func statusLine(notReady error) string {
+	if notReady == nil {
+		return "ready"
+	}
+	line := "not ready: " + strings.ReplaceAll(notReady.Error(), "\n", "; ")
+	return strings.ToValidUTF8(line[:min(len(line), statusMax)], "")
+}
 
 // notifySystemd sends a state change as sd_notify(3) does. It does nothing without a service manager.
 func notifySystemd(log *zap.Logger, state string) {
-	socket := os.Getenv("NOTIFY_SOCKET")
+	socket := os.Getenv(socketVariable)
 	if socket == "" {
 		return
 	}
