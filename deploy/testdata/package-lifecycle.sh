@@ -52,7 +52,7 @@ check_boot_order() {
     awk '/-> Unit / { own = ($3 == "seqsvr.service:") } own' >"$scratch/unit"
   grep 'WantedBy: multi-user.target' "$scratch/unit"
   grep 'After: basic.target' "$scratch/unit"
-  test "$(grep -c 'Before: multi-user.target' "$scratch/unit")" = 0
+  test -z "$(sed -n '/Before: multi-user.target/p' "$scratch/unit")"
 }
 
 first_installation() {

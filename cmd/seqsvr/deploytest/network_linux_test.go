@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -20,6 +21,9 @@ import (
 type network struct {
 	*shell
 	nodes []*process
+	// If refusals is not nil, follow runs each command twice. The second run must succeed, or fail
+	// with one of these texts.
+	refusals []string
 }
 
 // isolated re-executes the test in new network, mount and PID namespaces, and calls body there. The
@@ -78,13 +82,47 @@ func (n *network) blocksOf(name, heading string) (blocks []string) {
 func (n *network) follow(blocks []string) (out string) {
 	servers := regexp.MustCompile(`(?m)^(.*?) +# on (\S+)$`)
 	for _, block := range blocks {
-		out = n.run(servers.ReplaceAllString(block, ""))
-		for _, m := range servers.FindAllStringSubmatch(block, -1) {
+		out = n.runCommands(servers.ReplaceAllString(block, ""))
+		starts := servers.FindAllStringSubmatch(block, -1)
+		for _, m := range starts {
 			n.nodes = append(n.nodes, n.start(on(m[2], m[1])))
 		}
 		awaitReady(n.nodes...)
+		for _, m := range starts {
+			n.repeat(on(m[2], m[1]))
+		}
 	}
 	return out
+}
+
+// runCommands runs the lines of a code block, and repeats each one if n.refusals is set.
+func (n *network) runCommands(block string) (out string) {
+	n.Helper()
+	if n.refusals == nil {
+		return n.run(block)
+	}
+	environment := ""
+	for line := range strings.Lines(block) {
+		switch {
+		case strings.HasPrefix(line, ". "):
+			environment += line
+		case strings.TrimSpace(line) != "":
+			out += n.run(environment + line)
+			n.repeat(environment + line)
+		}
+	}
+	return out
+}
+
+func (n *network) repeat(command string) {
+	n.Helper()
+	if n.refusals == nil {
+		return
+	}
+	out, err := n.try(command)
+	if err != nil && !slices.ContainsFunc(n.refusals, func(text string) bool { return strings.Contains(out, text) }) {
+		n.Errorf("repeating %s: %v\n%s", command, err, out)
+	}
 }
 
 const asAdmin = ". cluster/admin/env; "
@@ -96,7 +134,7 @@ func (n *network) tls() *tls.Config {
 }
 
 func (n *network) dialAsApp(servers string, opts ...client.Option) *client.Client {
-	return n.dial(servers, append(opts, client.WithTLS(n.tls()), client.WithToken(n.read("app.token")))...)
+	return n.dial(servers, append(opts, client.WithCAFile(filepath.Join(n.dir, "cluster/admin/ca.crt")), client.WithToken(n.read("app.token")))...)
 }
 
 // lose disconnects a machine, kills its node and erases its shared memory. It returns a function

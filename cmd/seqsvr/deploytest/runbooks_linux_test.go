@@ -1,16 +1,20 @@
 package deploytest_test
 
 import (
+	"crypto/tls"
 	"crypto/x509"
 	"fmt"
 	"math/rand/v2"
+	"net/http/httptest"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/certs"
+	"github.com/seqsvr/seqsvr/internal/certs/certstest"
 )
 
 func TestOperationsRunbooksWorkUnderLoad(t *testing.T) {
@@ -21,8 +25,17 @@ func TestOperationsRunbooksWorkUnderLoad(t *testing.T) {
 		for i := 5; i <= 9; i++ {
 			n.addMachine(i)
 		}
+		n.refusals = []string{
+			"already exists", "is another process on this port", "a rotation is under way", "no rotation is pending",
+			"there is no node", "stop this node", "mv: cannot stat", "is not wholly owned",
+		}
 		n.follow(n.blocks("Bootstrap a cluster"))
-		c := n.dialAsApp(allNodes)
+		// The application rereads its token only when the runbook says so.
+		var token atomic.Value
+		switchToken := func() { token.Store(n.read("app.token")) }
+		switchToken()
+		c := n.dial(allNodes, client.WithCAFile(filepath.Join(n.dir, "cluster/admin/ca.crt")),
+			client.WithTokenSource(func() string { return token.Load().(string) }))
 		l := n.startLoad(c)
 		step := func(page, heading string) {
 			t.Helper()
@@ -37,10 +50,33 @@ func TestOperationsRunbooksWorkUnderLoad(t *testing.T) {
 		}
 		n.run(asAdmin + "seqctl status")
 
-		changes := n.blocksOf("security", "Change a user")
+		// Only a restart makes the application connect again, and verify the new CA's certificates.
+		n.follow(n.blocksOf("security", "Rotate the CA"))
+		for _, node := range n.nodes {
+			stop(node)
+			awaitReady(node.start())
+			l.awaitAll()
+		}
+
 		n.fails(asAdmin+"seqctl --token-file app.token audit", "needs operate")
-		n.follow(changes[:1])
+		step("security", "Change a user")
 		n.eventually(asAdmin + "seqctl --token-file app.token audit")
+
+		rotation := n.blocksOf("security", "Rotate a token")
+		begin, deploy, finish, replace := rotation[:1], rotation[1:2], rotation[2:3], rotation[3:]
+		n.follow(begin)
+		n.run("cp app.token former.token; mv app.token.new lost.token")
+		n.fails(asAdmin+begin[0], "--replace")
+		n.fails(asAdmin+finish[0], "nothing was revoked")
+		n.follow(replace)
+		l.awaitAll()
+		n.follow(deploy)
+		n.eventually(asAdmin + "seqctl --token-file app.token current 1")
+		switchToken()
+		n.fails(asAdmin+replace[0], "nothing was revoked")
+		n.follow(finish)
+		n.eventually(asAdmin + "! seqctl --token-file former.token current 1 && ! seqctl --token-file lost.token current 1")
+		l.awaitAll()
 
 		l.lossy.Store(true)
 		n.lose(2)
@@ -48,9 +84,11 @@ func TestOperationsRunbooksWorkUnderLoad(t *testing.T) {
 		l.lossy.Store(false)
 		step("recovery", "Replace a dead machine")
 		n.eventually(asAdmin + "seqctl status --check")
+		n.runCommands(". cluster/admin/env\nseqctl nodes prune-env cluster/admin/env")
 
 		step("scaling", "Add a Set")
-		n.run(asAdmin + strings.ReplaceAll(n.blocksOf("scaling", "Migrate keys between Sets")[0], "$ ", ""))
+		n.run("grep -q 10.0.0.4:7110 cluster/m1/seqsvr.yaml; ! grep 10.0.0.3 cluster/admin/env cluster/m1/seqsvr.yaml")
+		n.runCommands(". cluster/admin/env\n" + strings.ReplaceAll(n.blocksOf("scaling", "Migrate keys between Sets")[0], "$ ", ""))
 		l.awaitAll()
 		if r, err := c.Route(t.Context(), client.UID(uid(0))); err != nil || r.Set != "s2" {
 			t.Fatalf("route after the move: %+v, %v", r, err)
@@ -71,10 +109,6 @@ func TestOperationsRunbooksWorkUnderLoad(t *testing.T) {
 		n.run("ip link set to-10.0.0.2 up")
 		n.refused(n.nodes[1].line, "recovered without it")
 		l.awaitAll()
-
-		l.stop()
-		n.follow(changes[1:])
-		n.eventually(asAdmin + "! seqctl --token-file app.token current 1 && seqctl --token-file app.token.new current 1")
 	})
 }
 
@@ -168,4 +202,35 @@ func TestCARotationKeepsHostNamesAndIssuesCertificatesToNewNodes(t *testing.T) {
 	s.run("test $(grep -c BEGIN c/n1/ca.crt) = 1; cp old.crt c/admin/ca.crt")
 	s.fails("seqsvr init --nodes n3=10.0.0.3 --join 10.0.0.1 --out c", "does not trust")
 	s.fails("seqctl certs renew c", "nothing was written")
+}
+
+func TestExpiredCAIsNamedAndCanBeRotated(t *testing.T) {
+	s := newShell(t)
+	s.run("seqsvr init --nodes n1=127.0.0.1:1 --out c")
+	expired := certstest.NewValidFor(t, "seqsvr", -time.Minute)
+	node := expired.Files("n1")
+	s.run(fmt.Sprintf("rm c/admin/admin.*; cp %s %s c/n1; for d in ca admin n1; do cp %s c/$d; done; cp %s/ca.key c/ca",
+		node.Cert, node.Key, node.CA, filepath.Dir(node.CA)))
+	const named = `the CA certificate "seqsvr" expired on`
+	run := "seqsvr run --config c/n1/seqsvr.yaml --data data --backup-dir backups --arena-dir shm" + freePorts
+	for _, command := range []string{run, run + " --check-config", "seqsvr health --config c/n1/seqsvr.yaml", "seqctl certs renew c", "seqctl certs client ann --dir c/ca"} {
+		s.fails(command, named)
+	}
+
+	// This server stands for a node that was started before the CA expired.
+	pair, err := certs.LoadPair(node.Cert, node.Key)
+	s.must(err)
+	running := httptest.NewUnstartedServer(nil)
+	running.TLS = &tls.Config{Certificates: []tls.Certificate{pair}}
+	running.StartTLS()
+	defer running.Close()
+	status := "seqctl --ca c/admin/ca.crt status --server " + running.Listener.Addr().String()
+	s.fails(status, named)
+	s.run("seqctl certs rotate-ca c", "Restart every other client")
+	s.fails(status, named)
+
+	s.run("seqctl certs renew c; seqctl certs client admin --dir c/ca")
+	p := s.start(run)
+	awaitReady(p)
+	s.run("seqctl --ca c/admin/ca.crt --cert c/ca/admin.crt --key c/ca/admin.key --timeout 30s status --server " + p.addr("listen"))
 }
