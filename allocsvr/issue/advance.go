@@ -27,9 +27,9 @@ type Advance struct {
 	Presence terms.Presence
 
 	begun *sections.Advance // the operation in flight, if any
-	// viaOwner is true if the last attempt went directly to the stores, as it may in an exact
-	// space. The next attempt then goes through the key's owner.
-	viaOwner bool
+	// direct is true if the last attempt went directly to the stores, as it may in an exact space. The
+	// next attempt then goes through the key's owner.
+	direct bool
 }
 
 // advancePause is the retry interval while a counter cannot be advanced yet.
@@ -38,67 +38,113 @@ const advancePause = 10 * time.Millisecond
 // Advance increases counters and never lowers one. The keys of one request are sent to the stores
 // together. The operation is idempotent.
 func (s *Issuer) Advance(ctx context.Context, asks []Advance, most time.Duration) {
-	todo := make([]pending, len(asks))
-	for i := range asks {
-		todo[i] = pending{at: i, key: asks[i].Key}
+	admitted := s.enter(len(asks))
+	if !admitted {
+		for i := range asks {
+			asks[i].fail(errBusyWaiting)
+		}
+		return
 	}
-	s.pollUntilDone(ctx, len(asks), most, todo, func(_ context.Context, todo []pending) []pending {
-		var send []*sections.Advance
-		rest := todo[:0]
-		for _, p := range todo {
-			a := &asks[p.at]
-			if a.settle() {
-				continue
-			}
-			if a.begun == nil {
-				if s.beginAdvance(a, &p.wait) {
-					continue
-				}
-				if a.begun != nil {
-					send = append(send, a.begun)
-				}
-			}
-			rest = append(rest, p)
-		}
-		s.cfg.Table.SendAdvances(send)
-		return rest
-	}, func(at int, why *status.Failure) {
-		a := &asks[at]
-		switch {
-		case a.settle():
-		case a.begun != nil:
-			a.Err = status.Refusef(seqpb.Code_CODE_UNKNOWN_RESULT, "the store group did not advance the key in time, but may still do so: retry")
-		default:
-			a.Err = why
-		}
-	})
+	defer s.leave(len(asks))
+	todo := make([]item, len(asks))
+	for i := range asks {
+		todo[i] = item{at: i, key: asks[i].Key}
+	}
+	j := &advanceJob{asks: asks}
+	j.begin(s, j, todo, most)
+	j.run(ctx)
 }
 
-// beginAdvance answers the request immediately if it can. Otherwise it tries to start a store
-// operation, and records what the caller must wait for.
-func (s *Issuer) beginAdvance(a *Advance, wait *sections.Wait) (answered bool) {
-	if a.viaOwner = !a.viaOwner && s.cfg.Table.ServesExact(a.Key); a.viaOwner {
-		a.begun = s.cfg.Table.AdvanceExact(a.Key, a.To, a.IfNone)
-		a.begun.Issued, *wait = a.Issued, sections.Wait{End: a.begun.End()}
-		return false
+// advanceJob is a request of advances.
+type advanceJob struct {
+	request
+	asks []Advance
+}
+
+// poll implements job. It does nothing while an operation is in flight. If one ended in the middle of
+// a poll, a later advance of its key could start before an earlier one.
+func (j *advanceJob) poll(now time.Time) {
+	if end := j.lastInFlight(); end != nil {
+		for i := range j.todo {
+			it := &j.todo[i]
+			if !it.inFlight() {
+				it.wait = wait{state: blocked, end: end, late: it.late}
+			}
+		}
+		return
 	}
-	begun, why, fail := s.cfg.Table.Advance(a.Key, a.To, a.IfNone)
-	switch *wait = why; {
+	var send []*sections.Advance
+	waiting := j.todo[:0]
+	for _, it := range j.todo {
+		a := &j.asks[it.at]
+		answered := a.settle()
+		switch {
+		case answered:
+			continue
+		case a.begun != nil: // An earlier call with this Advance has timed out.
+			it.wait = blockedUntil(a.begun.End())
+		default:
+			it.wait = j.s.beginAdvance(a)
+			if a.begun != nil {
+				send = append(send, a.begun)
+			}
+		}
+		if it.state != finished {
+			waiting = append(waiting, it)
+		}
+	}
+	j.todo = waiting
+	j.s.cfg.Table.SendAdvances(send)
+	j.failLateHandOvers(now)
+}
+
+// fail implements job.
+func (j *advanceJob) fail(at int, why *status.Failure) { j.asks[at].fail(why) }
+
+// expire implements job.
+func (j *advanceJob) expire(why error, _ bool) { j.timeOut(why) }
+
+// fail stops waiting for an advance. The given failure says that nothing has changed, so it applies
+// only if no operation was applied or can still be.
+func (a *Advance) fail(why *status.Failure) {
+	answered := a.settle()
+	switch {
+	case answered:
+	case a.begun != nil:
+		a.Err = status.Refusef(seqpb.Code_CODE_UNKNOWN_RESULT, "the store group did not advance the key in time, but may still do so: retry")
+	default:
+		a.Err = why
+	}
+}
+
+// beginAdvance answers the request immediately if it can, and otherwise tries to prepare a store
+// operation in a.begun. It returns the item's next state.
+func (s *Issuer) beginAdvance(a *Advance) wait {
+	a.direct = !a.direct && s.cfg.Table.ServesExact(a.Key)
+	if a.direct {
+		return a.await(s.cfg.Table.AdvanceExact(a.Key, a.To, a.IfNone))
+	}
+	begun, obstacle, fail := s.cfg.Table.Advance(a.Key, a.To, a.IfNone)
+	switch {
 	case fail != nil:
 		a.Err = fail
-	case begun != nil && begun.Settled && !s.cfg.Store.Alive():
+	case begun == nil:
+		obstacle.Until = time.Now().Add(advancePause)
+		return waitFor(obstacle)
+	case !begun.Settled:
+		return a.await(begun)
+	case !s.cfg.Store.Alive(): // The answer came from memory, which is current only under a lease.
 		a.Err = errLeaseExpired
-	case begun != nil && begun.Settled:
-		a.take(begun)
-	case begun != nil:
-		begun.Issued = a.Issued
-		a.begun, wait.End = begun, begun.End()
-		return false
 	default:
-		wait.Until = time.Now().Add(advancePause)
-		return false
+		a.take(begun)
 	}
-	return true
+	return wait{state: finished}
+}
+
+func (a *Advance) await(op *sections.Advance) wait {
+	op.Issued = a.Issued
+	a.begun = op
+	return blockedUntil(op.End())
 }
 
 func (a *Advance) take(done *sections.Advance) {
@@ -109,12 +155,7 @@ func (a *Advance) take(done *sections.Advance) {
 // settle copies the result of a finished store operation into the request. It returns false if the
 // operation is still running or must be retried.
 func (a *Advance) settle() bool {
-	if a.begun == nil {
-		return false
-	}
-	select {
-	case <-a.begun.End():
-	default:
+	if a.begun == nil || !closed(a.begun.End()) {
 		return false
 	}
 	b := a.begun

@@ -25,8 +25,8 @@ func (s *Issuer) Alloc(ctx context.Context, asks []Ask, most time.Duration) {
 // AllocReady serves requests from memory, without locking, blocking or heap allocation. It appends
 // the indexes of the requests that must wait to the given slice, which must be empty.
 //
-// A section cannot move to another node while the call runs. Every call checks the lease, because
-// the lease may have expired while the process was paused.
+// A section cannot move to another node while the call runs, because a release waits for the guard.
+// Every call checks the lease, because the lease may have expired while the process was paused.
 func (s *Issuer) AllocReady(asks []Ask, cold []int) []int {
 	in := s.cfg.Arena.Guard().Enter()
 	defer in.Exit()
@@ -58,12 +58,22 @@ func (s *Issuer) AllocReady(asks []Ask, cold []int) []int {
 			continue
 		}
 		sec := s.cfg.Table.Of(a.Key)
-		ready := sec.Open() && ours.Has(a.Key) && (behind == nil || !behind[a.Key]) && (a.ID == nil || s.begin(a).Kind == requestid.Miss)
-		switch {
-		case ready && !alive:
+		ready := sec.Open() && ours.Has(a.Key) && (behind == nil || !behind[a.Key])
+		if ready && a.ID != nil {
+			was := s.lookUpID(a)
+			ready = was.Kind == requestid.Miss
+		}
+		if ready && !alive {
 			a.Fail(errLeaseExpired)
-		case ready && key.found && s.take(in, sec, a, key.cell):
-		case !a.answered():
+			continue
+		}
+		if ready && key.found {
+			answered := s.take(in, sec, a, key.cell)
+			if answered {
+				continue
+			}
+		}
+		if !a.answered() {
 			cold = append(cold, i)
 			behind = with(behind, a.Key)
 		}
@@ -71,9 +81,10 @@ func (s *Issuer) AllocReady(asks []Ask, cold []int) []int {
 	return cold
 }
 
-func with(set map[terms.Key]bool, k terms.Key) map[terms.Key]bool {
+// with adds an element to a set, which it allocates only when the first one is added.
+func with[K comparable](set map[K]bool, k K) map[K]bool {
 	if set == nil {
-		set = map[terms.Key]bool{}
+		set = map[K]bool{}
 	}
 	set[k] = true
 	return set
@@ -101,8 +112,9 @@ type seekResult struct {
 const seekAhead = 8
 
 // take issues the numbers if enough are reserved. The caller must hold the guard, and must have
-// checked ownership and the lease.
-func (s *Issuer) take(in arena.Token, sec *sections.Section, a *Ask, cell arena.Cell) bool {
+// checked ownership and the lease. The cell never goes past its bound, which is durable, so a later
+// owner cannot issue the same numbers.
+func (s *Issuer) take(in arena.Token, sec *sections.Section, a *Ask, cell arena.Cell) (answered bool) {
 	first, left, r, fail := a.takeAndRecord(cell)
 	if fail != nil {
 		a.Fail(fail)
@@ -124,103 +136,6 @@ func (a *Ask) takeAndRecord(cell arena.Cell) (first, left terms.Seq, r arena.Tak
 	}
 	first, left, r, err := a.token.Take(cell, uint64(time.Now().UnixMilli()))
 	return first, left, r, tokenFailure(err)
-}
-
-// follow makes c wait for the same events as other. If other's range reservation fails, c does not
-// inherit the error.
-func (c *pending) follow(other pending) {
-	c.wait, c.original = other.wait, other.original
-	c.wait.Raise = nil
-}
-
-// poll answers an allocation request if it can. Otherwise it records what the request must wait
-// for.
-func (s *Issuer) poll(a *Ask, c *pending) (answered bool) {
-	s.cfg.Count.ColdLooks.Add(1)
-	if c.replay != nil {
-		c.replay.answer(a)
-		return true
-	}
-	if c.original = nil; !a.mayTake() && s.cfg.Table.Serves(a.Key) {
-		switch was := s.begin(a); {
-		case a.answered():
-			return true
-		case was.Kind == requestid.Hit:
-			c.replay = s.startReplay(a.Key, was.First)
-			c.wait = sections.Wait{End: c.replay.done}
-			return false
-		case was.Kind == requestid.Busy:
-			c.wait, c.original = sections.Wait{Late: errDuplicateInFlight}, was.Original
-			return false
-		}
-	}
-	if a.mayTake() && s.takeCold(a) {
-		return true
-	}
-	wait, fail := s.cfg.Table.Acquire(a.Key, terms.Seq(a.N), c.wait.Raise)
-	switch {
-	case fail != nil:
-		a.Fail(fail)
-		return true
-	case wait.Room && s.cfg.MakeRoom == nil:
-		a.Fail(wait.Late)
-		return true
-	case wait.Room:
-		wait.Until = time.Now().Add(s.cfg.Jitter(roomPause))
-	}
-	c.wait = wait
-	return false
-}
-
-const (
-	// crowdedShare is the maximum number of range reservations that one request may have in flight
-	// while memory is short. The limit leaves memory for other requests.
-	crowdedShare = 256
-	// roomPause is the interval at which a request polls for free arena space.
-	roomPause = 5 * time.Millisecond
-)
-
-// takeCold retries an allocation that could not be answered immediately. If numbers were skipped
-// just before the issued ones, the result reports that gap.
-func (s *Issuer) takeCold(a *Ask) (answered bool) {
-	in := s.cfg.Arena.Guard().Enter()
-	defer in.Exit()
-	if !s.cfg.Table.Serves(a.Key) {
-		return false
-	}
-	if !s.cfg.Store.Alive() {
-		a.Fail(errLeaseExpired)
-		return true
-	}
-	cell, ok := s.cfg.Arena.Find(a.Key)
-	if !ok {
-		return false
-	}
-	if s.take(in, s.cfg.Table.Of(a.Key), a, cell) {
-		return true
-	}
-	first, h, fail := s.cfg.Table.TakeFirst(in, a.Key, terms.Seq(a.N), func(floor, bound terms.Seq) (terms.Seq, *status.Failure) {
-		return a.extendTakeAndRecord(cell, floor, bound)
-	})
-	switch {
-	case fail != nil:
-		a.Fail(fail)
-	case first != 0:
-		a.Result = Result{First: first, Count: a.N, HoleFrom: h.From, HoleTo: h.To}
-	default:
-		return false
-	}
-	return true
-}
-
-// extendTakeAndRecord initializes a counter with its first reserved range and issues a.N numbers.
-// It saves the request ID, if there is one, in the same atomic step.
-func (a *Ask) extendTakeAndRecord(cell arena.Cell, floor, bound terms.Seq) (first terms.Seq, fail *status.Failure) {
-	if a.token == nil {
-		return cell.ExtendTake(floor, bound, uint64(a.N)), nil
-	}
-	first, err := a.token.ExtendTake(cell, floor, bound, uint64(time.Now().UnixMilli()))
-	return first, tokenFailure(err)
 }
 
 // mayTake reports whether numbers may be issued. A request with an ID must first hold the exclusive

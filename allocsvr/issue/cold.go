@@ -1,7 +1,69 @@
 package issue
 
+// This file has the state machine of the allocations that memory cannot answer at once.
+//
+// A request is a Cold, and each of its allocations is an item. Cold.poll takes every item as far as
+// it can go without waiting. It first runs in the caller's goroutine, and then whenever an item's
+// wait is over (wait.go).
+//
+// # States
+//
+//	state           the item waits for                                 and is polled again
+//	runnable        nothing                                            at once
+//	reserving       its key's range reservation (ordinary space)       when that ends
+//	committing      the commit of its own allocation (exact space)     when that ends
+//	replaying       the gap that belongs in a retry's reply            when the read ends
+//	blocked         its key's release, or another item's operation     when that ends
+//	duplicate       an earlier request with the same ID                when that ends, or on news
+//	awaitingOwner   the end of its section's handover                  on news, or at handOver
+//	awaitingMemory  an eviction from the full arena                    on news, or after a pause
+//	paused          the end of a migration or of a switch              on news, or after a pause
+//	finished        nothing: its Ask has numbers or an error           never
+//
+// News is any change of this node's sections, routes or lease.
+//
+// # Transitions
+//
+// Two states belong to an operation whose result only this item can read, so nothing else is decided
+// until that operation ends:
+//
+//	committing → finished                 the stores issued numbers, or refused for good
+//	committing → runnable, paused         the stores refused for now (exact.go)
+//	replaying  → finished                 (once.go)
+//
+// In the other states the item has used up nothing, and each poll routes it afresh. This is how it
+// follows a handover, a migration or a switch of its space. The first rule that applies decides:
+//
+//	 1. Order (order.go). The item fails after, or waits behind, another item for its key.
+//	 2. Exact space (exact.go) → committing. Just after a switch (switch.go), it may first go
+//	    through replaying or paused for the owner's deduplication cache, or through blocked for the
+//	    key's release.
+//	 3. Ordinary space (ordinary.go) → finished if numbers are reserved, and otherwise reserving.
+//	    Other outcomes are replaying, duplicate, blocked and awaitingMemory.
+//
+// Under rules 2 and 3, a key that this node cannot serve leads to awaitingOwner, to paused, or to a
+// failure that names the owner. The usual paths are:
+//
+//	ordinary space:  runnable → reserving → finished
+//	exact space:     runnable → committing → finished
+//
+// A timeout, a cancellation or a shutdown fails an item in any state, except as invariant 3 says.
+//
+// # Invariants
+//
+//  1. An item gets numbers at most once: from reserved numbers (takeReserved), from a commit
+//     (readCommit), or as the replay of an earlier request. Each of these finishes it.
+//  2. An item has at most one commit outstanding, and takes nothing from memory meanwhile. It leaves
+//     committing without finishing only after a refusal, which proves that the stores issued nothing.
+//  3. Every failure but UNKNOWN_RESULT means that the item issued no number. A commit that was sent
+//     therefore outlives the caller's deadline, until giveUp, and then fails with UNKNOWN_RESULT.
+//  4. The items of one key get their numbers in request order.
+//  5. An item that fails unlocks its request ID (Ask.Fail), so that a retry can run.
+//  6. One goroutine at a time uses a Cold: the caller's until Park, and the waiters' afterwards.
+//     Only Cancel may be called from others. The waiters' goroutine serves all requests, so no
+//     transition may wait for the network.
+
 import (
-	"cmp"
 	"context"
 	"slices"
 	"sync/atomic"
@@ -11,36 +73,121 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// pollPause is the polling interval for events that have no signal.
-const pollPause = 2 * time.Millisecond
+// itemState is one of the states above. Reads and advances use only runnable, blocked,
+// awaitingOwner, paused and finished.
+type itemState uint8
+
+const (
+	runnable itemState = iota
+	reserving
+	committing
+	replaying
+	blocked
+	duplicate
+	awaitingOwner
+	awaitingMemory
+	paused
+	finished
+)
+
+// An item is one key of a request, until that key is answered.
+type item struct {
+	at  int // index in the request
+	key terms.Key
+	// A transition replaces the whole wait, so nothing of the previous state remains.
+	wait
+	switching switchProgress
+	// overtaken is set once a later item of the request has got numbers for the same key.
+	overtaken bool
+}
+
+// A wait is an item's state, with the data of that state.
+type wait struct {
+	state itemState
+	// end is closed when the awaited store operation ends or, in duplicate, the earlier request. It is
+	// nil in the other states.
+	end <-chan struct{}
+	// until is the end of the pause in awaitingMemory and paused. If it is zero, only news ends it.
+	until time.Time
+	// late is the failure if time runs out in this state. Nil selects a generic one.
+	late *status.Failure
+
+	reservation *sections.Raise // in reserving
+	commit      *commit         // in committing
+	replay      *replay         // in replaying
+}
+
+// waitFor returns the state for an obstacle that the section table has reported.
+func waitFor(w sections.Wait) wait {
+	switch {
+	case w.Raise != nil:
+		return wait{state: reserving, end: w.End, reservation: w.Raise}
+	case w.End != nil:
+		return blockedUntil(w.End)
+	case w.Passing:
+		return wait{state: awaitingOwner, late: w.Late}
+	case w.Room:
+		return wait{state: awaitingMemory, until: w.Until, late: w.Late}
+	}
+	return wait{state: paused, until: w.Until, late: w.Late}
+}
+
+func blockedUntil(end <-chan struct{}) wait { return wait{state: blocked, end: end} }
+
+func pauseFor(d time.Duration, late *status.Failure) wait {
+	return wait{state: paused, until: time.Now().Add(d), late: late}
+}
+
+// onStores reports whether the wait is for an operation at the stores. Only the end of that
+// operation ends such a wait, and news does not.
+func (w *wait) onStores() bool {
+	return w.state == reserving || w.state == committing || w.state == replaying || w.state == blocked
+}
+
+// inFlight reports whether the wait is for an operation at the stores that has not ended yet.
+func (w *wait) inFlight() bool { return w.onStores() && !closed(w.end) }
+
+// follower returns a wait that ends together with w. The follower does not share w's operation, and
+// so inherits neither its result nor its failure.
+func (w *wait) follower() wait {
+	if w.onStores() {
+		return blockedUntil(w.end)
+	}
+	return *w
+}
+
+// finish ends an item whose Ask has its answer.
+func (it *item) finish() { it.wait = wait{state: finished} }
+
+func (it *item) fail(a *Ask, why error) {
+	a.Fail(why)
+	it.finish()
+}
 
 // Cold is an allocation request that cannot be served from memory and must wait for the stores.
 // After Park is called, it belongs to the Issuer's background goroutine.
 type Cold struct {
-	s    *Issuer
+	// In request.todo, the items for one key are adjacent and in request order.
+	request
 	asks []Ask
-	// todo holds the unanswered items. Items for the same key are adjacent and in request order.
-	todo []pending
-	// The answered field lists the items completed since the last progress callback.
+	// answered lists the indexes of the items that have finished since the last call of report.
 	answered []int
 	report   func(answered []int, done bool)
 
-	// These store operations are collected while the keys are checked, and then sent together.
+	// A poll collects these operations, and sends them together at its end.
 	commits  []storelink.Item
 	releases []*sections.Advance
 
-	// deadline is the caller's timeout. A key whose operation was already sent to the stores may
-	// wait longer, until giveUp. A key whose section is changing owners waits only until handOver.
-	deadline, giveUp, handOver time.Time
-	// Wakeup signals: news is closed when key ownership changes, and settled when store operations
-	// complete.
-	news, settled <-chan struct{}
-	cancelled     atomic.Bool
-	// partial lets the request return before all keys are answered. crowded is true while the
-	// request waits for free memory.
-	partial, crowded bool
+	// settled is closed by the first commit that ends after the request began.
+	settled   <-chan struct{}
+	cancelled atomic.Bool
+	// partial lets the request return before all keys are answered.
+	partial bool
+	// needsMemory is true while the request is counted in Counters.Crowded.
+	needsMemory bool
 }
 
 // AllocCold completes the allocations at the given indexes, waiting for the stores up to the given
@@ -61,27 +208,27 @@ func (s *Issuer) StartCold(asks []Ask, cold []int, most time.Duration) *Cold {
 	return s.start(asks, cold, most, false)
 }
 
-func (s *Issuer) start(asks []Ask, cold []int, most time.Duration, partial bool) *Cold {
-	if !s.enter(len(asks)) {
+// start admits a request and polls it once. It returns nil if no item is left waiting.
+func (s *Issuer) start(asks []Ask, cold []int, timeout time.Duration, partial bool) *Cold {
+	admitted := s.enter(len(asks))
+	if !admitted {
 		for _, i := range cold {
 			asks[i].Fail(errBusyWaiting)
 		}
 		return nil
 	}
 	s.cfg.Count.ColdWaits.Add(1)
-	now := time.Now()
-	c := &Cold{s: s, asks: asks, partial: partial, deadline: now.Add(most), giveUp: now.Add(max(most, s.cfg.MaxWait)), handOver: now.Add(min(handOverWait, most/2))}
 	order := slices.Clone(cold)
 	slices.SortStableFunc(order, func(a, b int) int { return asks[a].Key.Compare(asks[b].Key) })
-	c.todo, c.answered = pendings(order, func(i int) terms.Key { return asks[i].Key }), order[:0]
-	c.news, c.settled = s.signals()
-	if c.poll(now); most <= 0 {
-		c.failWaiting(func(p *pending) *status.Failure { return cmp.Or(p.wait.Late, errReserving) })
-	}
-	if c.finish() {
+	todo := newItems(order, func(i int) terms.Key { return asks[i].Key })
+
+	c := &Cold{asks: asks, answered: order[:0], partial: partial, settled: s.nextCommit()}
+	c.begin(s, c, todo, timeout)
+	if len(c.todo) == 0 {
+		c.leave()
 		return nil
 	}
-	c.answered = c.answered[:0]
+	c.answered = c.answered[:0] // The caller sees these answers before it calls Park.
 	return c
 }
 
@@ -98,36 +245,38 @@ func (c *Cold) Cancel() {
 	c.s.waiters.poke()
 }
 
+// await parks the request and blocks until it is done. It waits for that even after a cancellation,
+// because the waiters' goroutine writes to the caller's Asks.
 func (c *Cold) await(ctx context.Context) {
 	if c == nil {
 		return
 	}
-	finished := make(chan struct{})
+	allDone := make(chan struct{})
 	c.Park(func(_ []int, done bool) {
 		if done {
-			close(finished)
+			close(allDone)
 		}
 	})
 	select {
-	case <-finished:
+	case <-allDone:
 	case <-ctx.Done():
 		c.Cancel()
-		<-finished
+		<-allDone
 	}
 }
 
-func (c *Cold) step(now time.Time, news, settled <-chan struct{}) (done bool) {
-	// Do not issue numbers to a caller that has canceled or timed out.
-	switch gone := c.cancelled.Load() || c.s.stopping(); {
-	case !now.Before(c.deadline):
-		c.expire(context.DeadlineExceeded, gone || !now.Before(c.giveUp))
-	case gone:
-		c.expire(context.Canceled, true)
-	case c.due(now):
-		c.news, c.settled = news, settled
-		c.poll(now)
+// resume steps a parked request, and reports the items that have finished.
+func (c *Cold) resume(now time.Time, news <-chan struct{}) (done bool) {
+	var gone error
+	if c.cancelled.Load() {
+		gone = context.Canceled
 	}
-	if done = c.finish(); len(c.answered) > 0 {
+	c.step(now, news, gone)
+	done = len(c.todo) == 0
+	if done {
+		c.leave()
+	}
+	if len(c.answered) > 0 {
 		answered := c.answered
 		c.answered = c.answered[:0]
 		c.report(answered, done)
@@ -135,135 +284,126 @@ func (c *Cold) step(now time.Time, news, settled <-chan struct{}) (done bool) {
 	return done
 }
 
-func (c *Cold) due(now time.Time) bool {
-	for i := range c.todo {
-		p := &c.todo[i]
-		if p.wait.End != nil {
-			if closed(p.wait.End) {
-				return true
-			}
-		} else if at := c.pollAt(p); closed(c.news) || closed(p.original) || !at.IsZero() && !now.Before(at) {
-			return true
-		}
-	}
-	return false
-}
-
-// pollAt returns the time of a waiting key's next timed check, or zero if it needs none.
-func (c *Cold) pollAt(p *pending) time.Time {
-	if p.wait.Passing {
-		return c.handOver
-	}
-	return p.wait.Until
-}
-
-func (c *Cold) wakeAt(now time.Time) time.Time {
-	next := c.deadline
-	if !now.Before(next) {
-		next = c.giveUp
-	}
-	for i := range c.todo {
-		p := &c.todo[i]
-		at := c.pollAt(p)
-		switch {
-		case closed(p.wait.End) || closed(p.original):
-			return now
-		case p.original != nil || p.wait.End != nil && c.settled == nil:
-			at = now.Add(pollPause)
-		}
-		if !at.IsZero() && at.Before(next) {
-			next = at
-		}
-	}
-	return next
-}
-
-// poll answers the keys whose numbers have arrived, and starts the operations that the remaining
-// keys need.
+// poll implements job. It makes every transition that is possible now, and sends the operations
+// that the items need.
 func (c *Cold) poll(now time.Time) {
-	s := c.s
-	share := len(c.todo)
-	if s.cfg.Count.Crowded.Load() > 0 {
-		share = crowdedShare
-	}
-	var last pending
+	quota := c.s.newQuota(len(c.todo))
 	var order keyOrder
-	full := false
-	rest := c.todo[:0]
+	waiting := c.todo[:0]
 	for i := range c.todo {
-		p := &c.todo[i]
-		a := &c.asks[p.at]
-		if i == 0 || p.key != order.key {
+		it := &c.todo[i]
+		a := &c.asks[it.at]
+		if i == 0 || it.key != order.key {
 			order = c.orderFrom(i)
 		}
-		answered := false
-		switch forbidden, inFlight := order.forbids(p), p.wait.End != nil && !closed(p.wait.End); {
-		case forbidden != nil:
-			a.Fail(forbidden)
-			answered = true
-		case c.holdBack(&order, i, rest):
-		case s.needsStores(a, p):
-			answered = !inFlight && c.pollExact(a, p)
-		case !inFlight && share <= 0 && p.wait.Raise == nil && p.replay == nil && s.cfg.Table.Serves(p.key):
-			p.follow(last)
-		case !inFlight && s.poll(a, p):
-			answered = true
-		case p.wait.Room:
-			// The arena has no space for the remaining keys either.
-			share, last, full = 0, *p, true
-		case p.wait.Raise != nil:
-			share, last = share-1, *p
+
+		switch it.state {
+		case committing:
+			if closed(it.end) {
+				c.s.readCommit(a, it)
+			}
+		case replaying:
+			if closed(it.end) {
+				c.s.readReplay(a, it)
+			}
+		default:
+			inTurn := c.keepOrder(&order, i, waiting)
+			if inTurn {
+				c.route(a, it, &quota)
+			}
 		}
-		if !answered && p.wait.Passing && !now.Before(c.handOver) {
-			a.Fail(p.wait.Late)
-			answered = true
+		if c.handOverLate(it, now) {
+			it.fail(a, it.late)
 		}
-		if answered {
-			c.answered = append(c.answered, p.at)
-			order.record(a, rest)
+
+		if it.state == finished {
+			c.answered = append(c.answered, it.at)
+			order.record(a, waiting)
 		} else {
-			rest = append(rest, *p)
+			waiting = append(waiting, *it)
 		}
 	}
-	c.todo = rest
+	c.todo = waiting
 	c.send()
-	c.setCrowded(full)
-	if c.partial && len(rest) < len(c.asks) && !slices.ContainsFunc(rest, func(p pending) bool { return p.wait.End == nil }) {
-		c.failWaiting(func(*pending) *status.Failure { return errReserving })
+	c.setNeedsMemory(quota.arenaFull)
+	if c.mayReturnEarly() {
+		c.failWaiting(func(*item) *status.Failure { return errReserving })
 	}
 }
 
-func (c *Cold) setCrowded(crowded bool) {
+// route sends an item down the path that its space needs now.
+func (c *Cold) route(a *Ask, it *item, quota *quota) {
 	switch {
-	case crowded && !c.crowded:
-		c.s.cfg.Count.Crowded.Add(1)
-		c.s.cfg.MakeRoom()
-	case !crowded && c.crowded:
-		c.s.cfg.Count.Crowded.Add(-1)
+	case !c.s.needsStores(a, it):
+		c.s.pollOrdinary(a, it, quota)
+	case !it.inFlight():
+		c.pollExact(a, it)
 	}
-	c.crowded = crowded
 }
 
-func (c *Cold) fail(p *pending, why *status.Failure) {
-	c.asks[p.at].Fail(why)
-	c.answered = append(c.answered, p.at)
-}
-
-// failWaiting fails the waiting allocations, except those that the stores may still commit.
-func (c *Cold) failWaiting(why func(*pending) *status.Failure) {
-	c.todo = slices.DeleteFunc(c.todo, func(p pending) bool {
-		if p.commit == nil {
-			c.fail(&p, why(&p))
+// send queues the operations that a poll has collected. The commits form one submission, which keeps
+// their order. If the queue rejects them, they end as never sent.
+func (c *Cold) send() {
+	t := c.s.cfg.Table
+	t.SendAdvances(c.releases)
+	if fail := t.Submit(c.commits); fail != nil {
+		for _, op := range c.commits {
+			op.Done(state.OpResult{}, fail)
 		}
-		return p.commit == nil
-	})
+	}
+	c.releases, c.commits = nil, nil
 }
 
-func (c *Cold) finish() (done bool) {
-	if len(c.todo) > 0 {
+// mayReturnEarly reports whether a partial request has an answer, and has started all that its other
+// items need. Their operations go on, so a retry finds the numbers reserved.
+func (c *Cold) mayReturnEarly() bool {
+	if !c.partial || len(c.todo) == len(c.asks) {
 		return false
 	}
-	c.setCrowded(false)
+	return !slices.ContainsFunc(c.todo, func(it item) bool { return it.state != runnable && !it.onStores() })
+}
+
+// fail implements job.
+func (c *Cold) fail(at int, why *status.Failure) {
+	c.asks[at].Fail(why)
+	c.answered = append(c.answered, at)
+}
+
+// expire implements job. It is the exception of invariant 3: an item whose commit was sent keeps
+// waiting unless force is set.
+func (c *Cold) expire(why error, force bool) {
+	waiting := c.todo[:0]
+	for i := range c.todo {
+		it := &c.todo[i]
+		a := &c.asks[it.at]
+		if it.state == committing {
+			c.s.expireCommit(a, it, why, force)
+		} else {
+			it.fail(a, c.s.timeoutFailure(it.late, why))
+		}
+		if it.state == finished {
+			c.answered = append(c.answered, it.at)
+		} else {
+			waiting = append(waiting, *it)
+		}
+	}
+	c.todo = waiting
+}
+
+// setNeedsMemory keeps Counters.Crowded up to date. Eviction continues while that is above zero.
+func (c *Cold) setNeedsMemory(needs bool) {
+	switch {
+	case needs && !c.needsMemory:
+		c.s.cfg.Count.Crowded.Add(1)
+		c.s.cfg.MakeRoom()
+	case !needs && c.needsMemory:
+		c.s.cfg.Count.Crowded.Add(-1)
+	}
+	c.needsMemory = needs
+}
+
+// leave removes a request without items from the counts of waiting requests.
+func (c *Cold) leave() {
+	c.setNeedsMemory(false)
 	c.s.leave(len(c.asks))
-	return true
 }

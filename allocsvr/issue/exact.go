@@ -1,5 +1,15 @@
 package issue
 
+// In an exact space the stores issue the numbers, and this node only relays. Any node of the Set can
+// therefore serve any key, without a lease. An allocation is one OpAlloc, which always has a request
+// ID: the caller's, or one made here. The stores look that ID up before anything else, so sending an
+// allocation again never issues a second number.
+//
+// When the leader changes, an item does not notice, and stays in committing. The queue
+// (storelink/sender.go) sends every unanswered operation again, to the new leader and with the same
+// ID. If the old leader had committed it, the reply has those numbers; otherwise it has new ones. If
+// there is no reply by the caller's deadline, expireCommit decides.
+
 import (
 	"cmp"
 	"errors"
@@ -16,53 +26,27 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// In an exact (gapless) key space, every allocation is committed to the stores with a request ID,
-// so retries are safe. Any node can serve any key, without a lease.
-//
-// Just after a space switches to exact mode (see storesvr/state/exact.go), a key's owner must still
-// give back its unused numbers, and answer retries of the requests that it served before the
-// switch.
-
 // refusedPause is the delay before retrying an operation that the stores rejected temporarily.
 const refusedPause = 5 * time.Millisecond
 
-var (
-	errInDoubt  = &status.Failure{Code: seqpb.Code_CODE_UNKNOWN_RESULT, Message: "the stores did not confirm the allocation in time: retry with the same request ID"}
-	errSwitched = &status.Failure{Code: seqpb.Code_CODE_NOT_READY, Message: "the key's space is being switched; try again"}
-)
+var errInDoubt = &status.Failure{Code: seqpb.Code_CODE_UNKNOWN_RESULT, Message: "the stores did not confirm the allocation in time: retry with the same request ID"}
 
-// atOnce is a Wait that has already ended, so the request is retried immediately.
-var atOnce = func() sections.Wait {
-	done := make(chan struct{})
-	close(done)
-	return sections.Wait{End: done}
-}()
-
-// exactState tracks the progress of an allocation that the stores commit.
-type exactState struct {
-	commit *commit
-	// Set if the stores rejected the allocation because the key's owner still has reserved numbers.
-	reserved bool
-	// cacheChecked is true once the local deduplication cache was searched for the request ID
-	// without a match. storesChecked is the same for the stores.
-	cacheChecked, storesChecked bool
-}
-
-// The commit type is one allocation queued for the stores. Its result is set before the done
-// channel is closed.
+// A commit is one allocation in the queue to the stores. The queue's goroutine sets res and err, and
+// then closes done.
 type commit struct {
 	key terms.Key
 	id  [IDBytes]byte
 	n   uint32
-	// Number of send attempts, or negative once the caller has given up.
+	// sent counts the attempts, and is negative once the commit is withdrawn. Fill and withdraw race
+	// for it, so a commit that is withdrawn as never sent will never be.
 	sent atomic.Int32
 	res  state.OpResult
 	err  error
 	done chan struct{}
 }
 
-// Fill implements storelink.Item. It builds the store operation, and returns false if the
-// allocation was canceled.
+// Fill implements storelink.Item. Every attempt has the same request ID. It returns false if the
+// commit was withdrawn.
 func (c *commit) Fill(op *state.Op) bool {
 	*op = state.Op{Kind: state.OpAlloc, Key: c.key, Step: terms.Seq(c.n), ID: c.id}
 	return c.sent.Add(1) > 0
@@ -83,130 +67,111 @@ func (c *commit) withdraw(force bool) (neverSent bool) {
 	return c.sent.CompareAndSwap(0, math.MinInt32)
 }
 
-// ViaStores reports whether an allocation must be sent to the stores, which is always true in an
-// exact (gapless) space. Shortly after a space leaves exact mode, it is still true for requests
-// with an ID, because they may be retries of allocations that the stores committed.
-func (s *Issuer) ViaStores(a *Ask) bool { return viaStores(s.cfg.Table.Spaces(), a) }
-
-func viaStores(spaces *sections.Spaces, a *Ask) bool {
-	sp := spaces.EverExact(a.Key)
-	return sp != nil && (sp.Exact || a.ID != nil && sp.Overlaps())
+// inDoubt reports whether a commit that has ended may have issued numbers that its result does not
+// show. An attempt without a reply may have been applied. A later refusal normally rules that out,
+// but not one from a closed Set, which may have lost the request ID with its data.
+func (c *commit) inDoubt() bool {
+	attempts := c.sent.Load()
+	if c.err != nil {
+		return attempts > 0
+	}
+	return c.res.Refusal == state.RefusedClosed && attempts > 1
 }
 
-// needsStores reports whether the next attempt at this allocation must go to the stores.
-func (s *Issuer) needsStores(a *Ask, p *pending) bool {
-	return p.replay == nil && (p.commit != nil || s.ViaStores(a) && (!p.storesChecked || s.cfg.Table.Spaces().Exact(a.Key)))
-}
-
-// pollExact answers an allocation in an exact space, or prepares its next store operation.
-func (c *Cold) pollExact(a *Ask, p *pending) (answered bool) {
+// pollExact routes an item that the stores must answer. Usually that queues its commit.
+func (c *Cold) pollExact(a *Ask, it *item) {
 	s, t := c.s, c.s.cfg.Table
-	if p.commit != nil {
-		return s.committed(a, p)
-	}
-	if a.token != nil { // The key's space switched to exact mode during this request.
-		a.token.Abort()
-		a.token, p.cacheChecked = nil, true
-	}
-	p.original = nil
-	sp := t.Spaces().EverExact(a.Key)
-	// Shortly after a switch to or from exact mode, this request may be a retry of one that was
-	// served from memory. Only the local deduplication cache has that result.
-	checkCache := !p.cacheChecked && a.ID != nil && !a.FreshID && sp.Overlaps()
-	var fail *status.Failure
+	it.switching.unlockID(a)
+	task := s.ownerTaskFor(a, it)
+	setClosed := t.Closed()
 	switch {
-	case !t.Ranges().Has(a.Key), !t.Serves(a.Key) && (p.reserved || checkCache):
-		var epoch terms.Epoch
-		if epoch, p.wait, fail = t.Here(a.Key); epoch != 0 {
-			p.wait = atOnce
-		}
-		p.reserved = false
-	case t.Closed() != nil:
-		fail = t.Closed()
-	case s.cfg.Leaving != nil && s.cfg.Leaving() && !t.Serves(a.Key):
-		fail = sections.ErrStopping
-	case checkCache:
-		if s.checkCache(a, p) {
-			return true
-		}
-		// After a miss, go on at once, so that the items of one key share a submission.
-		return a.token != nil && c.pollExact(a, p)
-	case p.reserved:
-		var release *sections.Advance
-		if release, p.wait, fail = t.Release(a.Key); release != nil {
-			c.releases, p.wait = append(c.releases, release), sections.Wait{End: release.End()}
-		}
-		p.reserved = false
+	case !t.Ranges().Has(a.Key), task != noTask && !t.Serves(a.Key):
+		s.findOwner(a, it)
+	case setClosed != nil:
+		it.fail(a, setClosed)
+	case s.leaving() && !t.Serves(a.Key):
+		it.fail(a, sections.ErrStopping)
+	case task == searchCache:
+		c.searchCache(a, it)
+	case task == releaseKey:
+		c.releaseKey(a, it)
 	default:
-		p.commit = &commit{key: a.Key, n: a.N, done: make(chan struct{})}
-		if a.ID != nil {
-			p.commit.id = *a.ID
-		} else {
-			p.commit.id = s.ids.Next()
-		}
-		c.commits, p.wait = append(c.commits, p.commit), sections.Wait{End: p.commit.done}
+		c.addCommit(a, it)
 	}
-	if fail != nil {
-		a.Fail(fail)
-	}
-	return fail != nil
 }
 
-// checkCache searches the deduplication cache for a result that this node returned before the space
-// became exact.
-func (s *Issuer) checkCache(a *Ask, p *pending) (answered bool) {
-	switch was := s.begin(a); {
-	case a.answered():
-		return true
-	case was.Kind == requestid.Hit:
-		p.replay = s.startReplay(a.Key, was.First)
-		p.wait = sections.Wait{End: p.replay.done}
-	case a.token == nil:
-		p.wait = sections.Wait{Late: errDuplicateInFlight, Until: time.Now().Add(pollPause)}
+func (s *Issuer) leaving() bool { return s.cfg.Leaving != nil && s.cfg.Leaving() }
+
+// findOwner handles an item that needs another Set, or its key's owner. The item fails with a
+// redirect, or waits until the owner is known.
+func (s *Issuer) findOwner(a *Ask, it *item) {
+	it.switching.held = false // If that is still so, the stores will say it again.
+	epoch, obstacle, fail := s.cfg.Table.Here(a.Key)
+	switch {
+	case fail != nil:
+		it.fail(a, fail)
+	case epoch != 0: // This node has just become the owner.
+		it.wait = wait{state: runnable}
+	default:
+		it.wait = waitFor(obstacle)
 	}
-	return false
 }
 
-func (s *Issuer) committed(a *Ask, p *pending) (answered bool) {
-	c, t := p.commit, s.cfg.Table
-	p.commit = nil
-	var fail *status.Failure
-	switch res, sent := c.res, c.sent.Load(); {
-	case c.err != nil && sent > 0, res.Refusal == state.RefusedClosed && sent > 1:
-		fail = errInDoubt // an earlier attempt may have been applied
-	case c.err != nil:
-		if !errors.As(c.err, &fail) {
+// addCommit moves an item to committing. The poll sends the commit at its end.
+func (c *Cold) addCommit(a *Ask, it *item) {
+	op := &commit{key: a.Key, n: a.N, done: make(chan struct{})}
+	if a.ID != nil {
+		op.id = *a.ID
+	} else {
+		op.id = c.s.ids.Next()
+	}
+	c.commits = append(c.commits, op)
+	it.wait = wait{state: committing, end: op.done, commit: op}
+}
+
+// readCommit moves an item out of committing, once its commit has ended. It is the only source of
+// new numbers in an exact space, so none is returned before it is durable.
+//
+// A refusal covers all attempts: the stores would have found the ID of one that succeeded, and they
+// reject one that arrives later. The item can therefore be routed again, even with a new ID.
+func (s *Issuer) readCommit(a *Ask, it *item) {
+	op := it.commit
+	if op.inDoubt() {
+		it.fail(a, errInDoubt)
+		return
+	}
+	if op.err != nil { // It was never sent.
+		var fail *status.Failure
+		if !errors.As(op.err, &fail) {
 			fail = sections.ErrStopping
 		}
-	case res.Refusal == state.OK:
-		a.Result = Result{First: res.Floor + 1, Count: a.N, HoleFrom: res.HoleFrom, HoleTo: res.HoleTo, Replayed: res.Replayed && a.ID != nil}
-		if a.ID != nil {
-			// Deduplication is guaranteed only from the latest of these start times.
-			a.Since = max(a.Since, s.requestsSince(), t.Spaces().EverExact(a.Key).RequestsSinceMS())
-		}
-		t.Committed(a.N, res.HoleTo != 0)
-		return true
-	case res.Refusal == state.RefusedHeld:
-		p.reserved, p.wait = true, atOnce
-	case res.Refusal == state.RefusedKind && !t.Spaces().Exact(a.Key):
-		p.storesChecked, p.wait = true, atOnce
-	case res.Refusal == state.RefusedKind:
-		p.wait = sections.Wait{Until: time.Now().Add(refusedPause), Late: errSwitched}
-	case res.Refusal == state.RefusedRange, res.Refusal == state.RefusedFrozen:
-		p.wait = sections.Wait{Until: time.Now().Add(refusedPause), Late: sections.ErrMoving}
-	case res.Refusal == state.RefusedClosed:
-		fail = cmp.Or(t.Closed(), status.Refusef(seqpb.Code_CODE_NOT_READY, "the Set is closed: seqctl status says why"))
-	case res.Refusal == state.RefusedExhausted:
-		fail = sections.ErrExhausted
-	case res.Refusal == state.RefusedCount:
-		fail = status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "%v", &requestid.MismatchError{Key: a.Key, Was: uint32(res.Bound - res.Floor), Want: a.N})
+		it.fail(a, fail)
+		return
+	}
+	switch op.res.Refusal {
+	case state.OK:
+		s.answerFromCommit(a, &op.res)
+		it.finish()
+	case state.RefusedHeld:
+		it.refusedAsHeld()
+	case state.RefusedKind:
+		s.refusedAsOrdinary(it)
+	case state.RefusedRange, state.RefusedFrozen:
+		it.wait = pauseFor(refusedPause, sections.ErrMoving)
 	default:
-		fail = status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "the store group refuses the key: %v", res.Refusal)
+		it.fail(a, s.refusalFailure(a, &op.res))
 	}
-	if fail != nil {
-		a.Fail(fail)
+}
+
+func (s *Issuer) answerFromCommit(a *Ask, res *state.OpResult) {
+	t := s.cfg.Table
+	a.Result = Result{First: res.Floor + 1, Count: a.N, HoleFrom: res.HoleFrom, HoleTo: res.HoleTo}
+	if a.ID != nil {
+		a.Replayed = res.Replayed
+		// Deduplication is guaranteed only from the latest of these start times.
+		a.Since = max(a.Since, s.requestsSince(), t.Spaces().EverExact(a.Key).RequestsSinceMS())
 	}
-	return fail != nil
+	t.Committed(a.N, res.HoleTo != 0)
 }
 
 func (s *Issuer) requestsSince() uint64 {
@@ -216,33 +181,35 @@ func (s *Issuer) requestsSince() uint64 {
 	return 0
 }
 
-func (c *Cold) send() {
-	t := c.s.cfg.Table
-	t.SendAdvances(c.releases)
-	if fail := t.Submit(c.commits); fail != nil {
-		for _, op := range c.commits {
-			op.Done(state.OpResult{}, fail)
-		}
+// refusalFailure explains a refusal that this node cannot overcome by waiting.
+func (s *Issuer) refusalFailure(a *Ask, res *state.OpResult) *status.Failure {
+	switch res.Refusal {
+	case state.RefusedClosed:
+		return cmp.Or(s.cfg.Table.Closed(), status.Refusef(seqpb.Code_CODE_NOT_READY, "the Set is closed: seqctl status says why"))
+	case state.RefusedExhausted:
+		return sections.ErrExhausted
+	case state.RefusedCount:
+		return status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "%v", &requestid.MismatchError{Key: a.Key, Was: uint32(res.Bound - res.Floor), Want: a.N})
 	}
-	c.releases, c.commits = nil, nil
+	return status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "the store group refuses the key: %v", res.Refusal)
 }
 
-// expire fails a request that timed out or was canceled. Unless force is set, keys with an
-// operation already sent to the stores keep waiting, so that their outcome is known.
-func (c *Cold) expire(why error, force bool) {
-	rest := c.todo[:0]
-	for i := range c.todo {
-		p := &c.todo[i]
-		switch op := p.commit; {
-		case op != nil && closed(op.done) && c.s.committed(&c.asks[p.at], p):
-			c.answered = append(c.answered, p.at)
-		case p.commit == nil || op.withdraw(force):
-			c.fail(p, c.s.timeoutFailure(p.wait.Late, why))
-		case force:
-			c.fail(p, errInDoubt)
-		default:
-			rest = append(rest, *p)
+// expireCommit handles an item in committing whose caller has timed out or is gone. It reports a plain
+// timeout only if the stores cannot have issued numbers. Otherwise the item keeps waiting for the real
+// outcome or, if force is set, fails with UNKNOWN_RESULT.
+func (s *Issuer) expireCommit(a *Ask, it *item, why error, force bool) {
+	if closed(it.end) {
+		s.readCommit(a, it)
+		if it.state != finished {
+			it.fail(a, s.timeoutFailure(it.late, why))
 		}
+		return
 	}
-	c.todo = rest
+	neverSent := it.commit.withdraw(force)
+	switch {
+	case neverSent:
+		it.fail(a, s.timeoutFailure(nil, why))
+	case force:
+		it.fail(a, errInDoubt)
+	}
 }

@@ -1,10 +1,11 @@
 // Package issue allocates sequence numbers for callers.
 //
 // A request is a list of Asks. Keys with reserved numbers are answered immediately and without a
-// lock (AllocReady, alloc.go). Other keys start a range reservation and are answered after its
-// commit (cold.go). A repeated request ID gets the same numbers again (once.go). Reads (read.go)
-// and watches (watch.go) reserve nothing. One goroutine serves all waiting allocations
-// (waiters.go); reads and advances wait in the caller's goroutine (wait.go).
+// lock (AllocReady, alloc.go). The others enter the state machine of cold.go, which is the place to
+// start reading. They wait for a range reservation (ordinary.go) or for their own commit (exact.go),
+// also while their space is switched (switch.go). A repeated request ID gets the same numbers again
+// (once.go). Reads (read.go) and watches (watch.go) reserve nothing. wait.go has the waiting that
+// allocations, reads and advances share.
 //
 // Guarantees:
 //   - In an exact space (exact.go), a number is returned only after its commit. In other spaces it
@@ -123,7 +124,8 @@ type Ask struct {
 
 // Fail sets the request's error and unlocks its request ID, so that a retry can execute.
 func (a *Ask) Fail(why error) {
-	if a.Err = why; a.token != nil {
+	a.Err = why
+	if a.token != nil {
 		a.token.Abort()
 	}
 }
@@ -141,6 +143,8 @@ type Result struct {
 // Prev is the number before First.
 func (r Result) Prev() terms.Seq { return r.First - 1 }
 
+// timeoutFailure returns the failure of an item that ran out of time, and for which nothing was
+// issued. late is the failure that its state prescribes, if any.
 func (s *Issuer) timeoutFailure(late *status.Failure, err error) *status.Failure {
 	switch {
 	case s.stopping():

@@ -19,9 +19,9 @@ import (
 
 var errDuplicateInFlight = status.Refusef(seqpb.Code_CODE_BUSY, "an earlier request with this ID is still in progress")
 
-// begin looks up the request ID in the deduplication cache, and copies a cached result into a. A
+// lookUpID looks up the request ID in the deduplication cache, and copies a cached result into a. A
 // result that followed a gap is not copied: the caller must use startReplay to complete it.
-func (s *Issuer) begin(a *Ask) requestid.Outcome {
+func (s *Issuer) lookUpID(a *Ask) requestid.Outcome {
 	was, err := s.cfg.Window.Begin(s.cfg.Table.Of(a.Key).No(), a.Key, requestid.ID(*a.ID), a.N, uint64(time.Now().UnixMilli()))
 	a.token, a.Since = was.Token, max(a.Since, was.Since)
 	if sp := s.cfg.Table.Spaces().EverExact(a.Key); sp != nil {
@@ -46,7 +46,8 @@ type replay struct {
 	err   error
 }
 
-func (s *Issuer) startReplay(key terms.Key, first terms.Seq) *replay {
+// startReplay starts the read, and returns the state that waits for it.
+func (s *Issuer) startReplay(key terms.Key, first terms.Seq) wait {
 	r := &replay{first: first, done: make(chan struct{})}
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), s.cfg.MaxWait)
@@ -55,10 +56,15 @@ func (s *Issuer) startReplay(key terms.Key, first terms.Seq) *replay {
 		close(r.done)
 		s.waiters.poke()
 	}()
-	return r
+	return wait{state: replaying, end: r.done, replay: r}
 }
 
-func (r *replay) answer(a *Ask) {
+// readReplay finishes an item in replaying, once its read has ended. Without the gaps it fails,
+// because a reply without its gap would claim that no number was skipped.
+func (s *Issuer) readReplay(a *Ask, it *item) {
+	s.cfg.Count.ColdLooks.Add(1)
+	r := it.replay
+	it.finish()
 	if r.err != nil {
 		a.Err = status.Refusef(seqpb.Code_CODE_NOT_READY, "cannot read the gap to report with this repeated request: %v", r.err)
 		return

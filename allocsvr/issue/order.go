@@ -1,7 +1,6 @@
 package issue
 
 import (
-	"github.com/seqsvr/seqsvr/allocsvr/sections"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -34,53 +33,49 @@ type keyOrder struct {
 func (c *Cold) orderFrom(first int) keyOrder {
 	k := keyOrder{key: c.todo[first].key}
 	for i := first; i < len(c.todo) && c.todo[i].key == k.key; i++ {
-		if op := c.todo[i].commit; op != nil {
-			k.lastCommit, k.lastAt = op, i
+		if c.todo[i].state == committing {
+			k.lastCommit, k.lastAt = c.todo[i].commit, i
 		}
 	}
 	return k
 }
 
-// idle reports whether the item has no operation of its own whose result it needs.
-func (p *pending) idle() bool { return p.commit == nil && p.replay == nil }
-
-// forbids returns why an item must fail to keep the order, or nil.
-func (k *keyOrder) forbids(p *pending) error {
-	switch {
-	case !p.idle():
-		return nil
-	case p.overtaken:
-		return errOvertaken
+// keepOrder reports whether the item at index i may be routed now. Otherwise it fails the item, or
+// makes it wait for another item of its key. earlier holds the preceding items that are still
+// unanswered. The item must not be in committing or replaying, whose results cannot be discarded.
+func (c *Cold) keepOrder(k *keyOrder, i int, earlier []item) (inTurn bool) {
+	it := &c.todo[i]
+	a := &c.asks[it.at]
+	var previous *item
+	if n := len(earlier); n > 0 && earlier[n-1].key == it.key {
+		previous = &earlier[n-1]
 	}
-	return k.failure
+	switch {
+	case it.overtaken:
+		it.fail(a, errOvertaken)
+	case k.failure != nil:
+		it.fail(a, k.failure)
+	case i < k.lastAt:
+		// The stores refused this item, and may yet accept a later one.
+		it.wait = blockedUntil(k.lastCommit.done)
+	case previous == nil:
+		return true
+	case c.unsent(previous) && c.s.needsStores(a, it):
+		return true // Both go in one submission.
+	default:
+		it.wait = previous.follower()
+		it.switching.held = false // The previous item has the key released, if it must be.
+	}
+	return false
 }
 
-// holdBack reports whether the item at index i must wait for another item of its key, and sets its
-// wait if so. earlier holds the preceding items that are still unanswered.
-func (c *Cold) holdBack(k *keyOrder, i int, earlier []pending) bool {
-	p := &c.todo[i]
-	if !p.idle() {
-		return false
-	}
-	if i < k.lastAt {
-		p.wait = sections.Wait{End: k.lastCommit.done}
-		return true
-	}
-	if len(earlier) == 0 || earlier[len(earlier)-1].key != p.key {
-		return false
-	}
-	previous := &earlier[len(earlier)-1]
-	unsent := len(c.commits) > 0 && c.commits[len(c.commits)-1] == previous.commit
-	if unsent && c.s.needsStores(&c.asks[p.at], p) {
-		return false
-	}
-	p.follow(*previous)
-	p.reserved = false // the previous item has the key released, if it must be
-	return true
+// unsent reports whether the item's commit is the last that the current poll has collected.
+func (c *Cold) unsent(it *item) bool {
+	return len(c.commits) > 0 && c.commits[len(c.commits)-1] == it.commit
 }
 
 // record notes the outcome of an item. earlier holds the preceding items that are still unanswered.
-func (k *keyOrder) record(a *Ask, earlier []pending) {
+func (k *keyOrder) record(a *Ask, earlier []item) {
 	if a.Err != nil {
 		switch status.CodeOf(a.Err) {
 		case seqpb.Code_CODE_INVALID_ARGUMENT, seqpb.Code_CODE_EXHAUSTED: // these depend on the item

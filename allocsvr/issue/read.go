@@ -43,7 +43,11 @@ const (
 // A key that is not in memory is read from the stores. That result is used only if this node still
 // owns the key, still has its lease, and has not loaded the key in the meantime.
 func (s *Issuer) Current(ctx context.Context, reads []Read, most time.Duration) {
-	s.ReadCold(ctx, reads, s.ReadReady(reads), most)
+	if cold := s.ReadReady(reads); len(cold) > 0 {
+		waiting := slices.Clone(reads) // copy, so that the caller's slice does not escape to the heap
+		s.ReadCold(ctx, waiting, cold, most)
+		copy(reads, waiting)
+	}
 }
 
 // ReadReady answers the reads of keys that are in memory, and returns the indexes of the others.
@@ -54,7 +58,10 @@ func (s *Issuer) ReadReady(reads []Read) (cold []int) {
 		reads[i].least = 0
 		if !alive && spaces.Exact(reads[i].Key) { // Exact spaces need no lease.
 			cold = append(cold, i)
-		} else if answered, _ := s.readHeld(&reads[i], alive, ranges); !answered {
+			continue
+		}
+		answered, _ := s.readHeld(&reads[i], alive, ranges)
+		if !answered {
 			cold = append(cold, i)
 		}
 	}
@@ -72,7 +79,8 @@ func (s *Issuer) readHeld(r *Read, alive bool, ranges *sections.Ranges) (answere
 		return true, true
 	}
 	if cell, ok := s.cfg.Arena.Find(r.Key); ok {
-		switch cur, bound, closed := cell.Load(); {
+		cur, bound, closed := cell.Load()
+		switch {
 		case bound != 0 && closed:
 			// The key is being returned to the stores. Another node may already have issued more
 			// numbers, so this value is only a lower bound.
@@ -94,7 +102,8 @@ func (s *Issuer) ReadCold(ctx context.Context, reads []Read, cold []int, most ti
 // It also returns the indexes of the keys that the stores cannot answer. In an exact space, these
 // include keys whose owner still has reserved numbers.
 func (s *Issuer) lookup(ctx context.Context, keys []terms.Key, exact bool) (last []terms.Seq, presence []uint32, away []int, err error) {
-	switch session, ok := s.cfg.Store.(*storelink.Session); {
+	session, ok := s.cfg.Store.(*storelink.Session)
+	switch {
 	case ok && exact:
 		return session.LookupExact(ctx, keys)
 	case ok:
@@ -108,74 +117,121 @@ func (s *Issuer) lookup(ctx context.Context, keys []terms.Key, exact bool) (last
 
 type readFunc = func(ctx context.Context, keys []terms.Key, exact bool) (last []terms.Seq, presence []uint32, away []int, err error)
 
-func (s *Issuer) readCold(ctx context.Context, reads []Read, cold []int, most time.Duration, read readFunc) {
+func (s *Issuer) readCold(ctx context.Context, reads []Read, cold []int, timeout time.Duration, read readFunc) {
 	if len(cold) == 0 {
 		return
 	}
-	todo := pendings(cold, func(i int) terms.Key { return reads[i].Key })
-	back := readRetryMin
-	s.pollUntilDone(ctx, len(reads), most, todo, func(ctx context.Context, todo []pending) []pending {
-		pause := back
-		back = min(2*back, readRetryMax)
-		var exact, owned, rest []pending
-		for _, p := range todo {
-			if s.cfg.Table.ServesExact(p.key) && s.cfg.Table.Closed() == nil {
-				exact = append(exact, p)
-			} else {
-				owned = append(owned, p)
-			}
+	admitted := s.enter(len(reads))
+	if !admitted {
+		for _, i := range cold {
+			reads[i].fail(errBusyWaiting)
 		}
-		away, err := readStore(ctx, reads, exact, true, read)
-		for _, p := range exact {
-			if err != nil {
-				p.wait = sections.Wait{Until: time.Now().Add(pause), Late: s.ReadFailure(err)}
-				rest = append(rest, p)
-			} else if away[p.at] {
-				owned = append(owned, p)
-			}
-		}
-		return append(rest, s.readOwned(ctx, reads, owned, pause, read)...)
-	}, func(at int, why *status.Failure) { reads[at].fail(why) })
+		return
+	}
+	defer s.leave(len(reads))
+	j := &readJob{ctx: expired, reads: reads, read: read, backoff: readRetryMin}
+	if timeout > 0 {
+		var cancel context.CancelFunc
+		j.ctx, cancel = context.WithTimeout(ctx, timeout)
+		defer cancel()
+	}
+	j.begin(s, j, newItems(cold, func(i int) terms.Key { return reads[i].Key }), timeout)
+	j.run(j.ctx)
 }
 
+// readJob is a request of reads.
+type readJob struct {
+	request
+	// ctx ends at the request's deadline, and limits the calls of read.
+	ctx   context.Context
+	reads []Read
+	read  readFunc
+	// backoff is the pause after the next poll, for the keys that it fails to read.
+	backoff time.Duration
+}
+
+// poll implements job. It blocks while it reads from the stores.
+func (j *readJob) poll(time.Time) {
+	t := j.s.cfg.Table
+	pause := j.backoff
+	j.backoff = min(2*j.backoff, readRetryMax)
+	exact := j.todo[:0]
+	var owned, waiting []item
+	for _, it := range j.todo {
+		if t.ServesExact(it.key) && t.Closed() == nil {
+			exact = append(exact, it)
+		} else {
+			owned = append(owned, it)
+		}
+	}
+	away, err := j.readStore(exact, true)
+	for _, it := range exact {
+		if err != nil {
+			it.wait = pauseFor(pause, j.s.ReadFailure(err))
+			waiting = append(waiting, it)
+		} else if away[it.at] {
+			owned = append(owned, it)
+		}
+	}
+	j.todo = append(waiting, j.readOwned(owned, pause)...)
+	j.failLateHandOvers(time.Now())
+}
+
+// fail implements job.
+func (j *readJob) fail(at int, why *status.Failure) { j.reads[at].fail(why) }
+
+// expire implements job.
+func (j *readJob) expire(why error, _ bool) { j.timeOut(why) }
+
 // readOwned reads keys of ordinary spaces, which requires ownership. It returns the keys to retry.
-func (s *Issuer) readOwned(ctx context.Context, reads []Read, todo []pending, pause time.Duration, read readFunc) (rest []pending) {
-	var asked []pending
-	for _, p := range todo {
-		r := &reads[p.at]
-		epoch, wait, fail := s.cfg.Table.Here(r.Key)
-		switch r.epoch = epoch; {
+//
+// The stores' value is the last number only if nobody issued from memory meanwhile. It is therefore
+// used only if this node owned the key in one epoch before and after the read, and has not loaded it.
+func (j *readJob) readOwned(todo []item, pause time.Duration) (waiting []item) {
+	s := j.s
+	asked := todo[:0]
+	for _, it := range todo {
+		r := &j.reads[it.at]
+		epoch, obstacle, fail := s.cfg.Table.Here(r.Key)
+		r.epoch = epoch
+		switch {
 		case fail != nil:
 			r.fail(fail)
 		case epoch == 0:
-			p.wait = wait
-			rest = append(rest, p)
-		case !s.readIfHeld(r):
-			asked = append(asked, p)
+			it.wait = waitFor(obstacle)
+			waiting = append(waiting, it)
+		default:
+			answered := s.readIfHeld(r)
+			if !answered {
+				asked = append(asked, it)
+			}
 		}
 	}
-	away, err := readStore(ctx, reads, asked, false, read)
+	away, err := j.readStore(asked, false)
 	again := time.Now().Add(pause)
 	defer s.cfg.Arena.Guard().Enter().Exit()
 	alive, ranges := s.cfg.Store.Alive(), s.cfg.Table.Ranges()
-	for _, p := range asked {
-		r := &reads[p.at]
+	for _, it := range asked {
+		r := &j.reads[it.at]
 		late := sections.ErrMoving
 		if err == nil {
 			answered, ours := s.readHeld(r, alive, ranges)
-			if !answered && r.least > r.Value {
-				r.Value, r.Presence = r.least, terms.PresenceOf(true, r.least)
-			}
-			if answered || ours && !away[p.at] && s.cfg.Table.Of(r.Key).Serving() == r.epoch {
+			if answered {
 				continue
 			}
-		} else if p.wait.Late != sections.ErrMoving {
+			if r.least > r.Value {
+				r.Value, r.Presence = r.least, terms.PresenceOf(true, r.least)
+			}
+			if ours && !away[it.at] && s.cfg.Table.Of(r.Key).Serving() == r.epoch {
+				continue
+			}
+		} else if it.late != sections.ErrMoving {
 			late = s.ReadFailure(err)
 		}
-		p.wait = sections.Wait{Until: again, Late: late}
-		rest = append(rest, p)
+		it.wait = wait{state: paused, until: again, late: late}
+		waiting = append(waiting, it)
 	}
-	return rest
+	return waiting
 }
 
 // readIfHeld answers the read if the key is in memory, in which case the stores' value is stale.
@@ -188,22 +244,22 @@ func (s *Issuer) readIfHeld(r *Read) (answered bool) {
 
 // readStore reads the keys from the stores, and returns the request indexes of those that the
 // stores cannot answer now.
-func readStore(ctx context.Context, reads []Read, asked []pending, exact bool, read readFunc) (away map[int]bool, err error) {
-	away = map[int]bool{}
+func (j *readJob) readStore(asked []item, exact bool) (away map[int]bool, err error) {
 	for part := range slices.Chunk(asked, readKeysMax) {
 		keys := make([]terms.Key, len(part))
-		for j, p := range part {
-			keys[j] = p.key
+		for i, it := range part {
+			keys[i] = it.key
 		}
-		last, presence, elsewhere, err := read(ctx, keys, exact)
+		last, presence, elsewhere, err := j.read(j.ctx, keys, exact)
 		if err != nil {
 			return nil, err
 		}
-		for j, p := range part {
-			reads[p.at].Value, reads[p.at].Presence = last[j], terms.PresenceAt(presence, j)
+		for i, it := range part {
+			r := &j.reads[it.at]
+			r.Value, r.Presence = last[i], terms.PresenceAt(presence, i)
 		}
-		for _, j := range elsewhere {
-			away[part[j].at] = true
+		for _, i := range elsewhere {
+			away = with(away, part[i].at)
 		}
 	}
 	return away, nil

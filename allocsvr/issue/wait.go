@@ -1,134 +1,239 @@
 package issue
 
+// Allocations, reads and advances wait in the same way. Each is a request: a list of items, whose
+// states cold.go describes, and a job that polls them.
+//
+//	begin   polls once. Most reads end here.
+//	wakeAt  says when the request needs attention at the latest.
+//	sleep   blocks until then, or until an event.
+//	step    expires the request, or polls it if an item's wait is over.
+//
+// The last three repeat until no item is left. One goroutine repeats them for all allocations
+// (waiters.go). A read or an advance repeats them in its caller's goroutine (run), because a read
+// blocks on the stores while it polls.
+//
+// No wake-up is lost, because the channel for news is always fetched before the poll that it follows.
+
 import (
 	"cmp"
 	"context"
-	"slices"
 	"time"
 
-	"github.com/seqsvr/seqsvr/allocsvr/sections"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// pending tracks one key of a request until that key is answered.
-type pending struct {
-	at   int // index in the request
-	key  terms.Key
-	wait sections.Wait
-	// Closed when an earlier request with the same request ID finishes.
-	original <-chan struct{}
-	// replay is the gap lookup in flight for a retried request, or nil.
-	replay *replay
-	// overtaken is set once a later item of the request has got numbers for the same key.
-	overtaken bool
-	exactState
+const (
+	// handOverWait is how long a call waits during a section handover, so that its error can name the
+	// new owner.
+	handOverWait = 250 * time.Millisecond
+	// pollPause is the polling interval for events that have no signal.
+	pollPause = 2 * time.Millisecond
+	// keysPerWaitSlot is the number of keys that count as one additional request against MaxInFlight.
+	keysPerWaitSlot = 64
+)
+
+// A job is the part of a request that depends on its kind.
+type job interface {
+	// poll answers the items that it can and removes them from todo. It gives the others their wait.
+	poll(now time.Time)
+	// fail answers the item with the given index in the request. The caller removes it from todo.
+	fail(at int, why *status.Failure)
+	// expire fails the items of a request that has timed out or was canceled. It may keep some waiting,
+	// unless force is set.
+	expire(why error, force bool)
 }
 
-func pendings(list []int, key func(i int) terms.Key) []pending {
-	todo := make([]pending, len(list))
-	for j, i := range list {
-		todo[j] = pending{at: i, key: key(i)}
+// A request is a call that may have to wait.
+type request struct {
+	s   *Issuer
+	job job
+	// todo holds the unanswered items.
+	todo []item
+	// news is closed by the first change of sections, routes or the lease since the last poll began.
+	news <-chan struct{}
+
+	// handOver <= deadline <= giveUp. The caller's timeout ends at deadline. An item in awaitingOwner
+	// fails earlier, at handOver, which leaves the caller time to try another node. An item whose commit
+	// was sent may wait until giveUp.
+	handOver, deadline, giveUp time.Time
+}
+
+func newItems(indexes []int, key func(i int) terms.Key) []item {
+	todo := make([]item, len(indexes))
+	for j, i := range indexes {
+		todo[j] = item{at: i, key: key(i)}
 	}
 	return todo
 }
 
-// handOverWait is how long a call waits during a section handover, so that its error can name the
-// new owner.
-const handOverWait = 250 * time.Millisecond
-
-// pollUntilDone calls look, which returns the keys that are still unanswered, until none remain or
-// the request times out. It calls fail for each key that fails. It returns false if too many
-// requests are already waiting.
-func (s *Issuer) pollUntilDone(ctx context.Context, keys int, most time.Duration, todo []pending,
-	look func(ctx context.Context, todo []pending) []pending, fail func(at int, why *status.Failure),
-) bool {
-	if !s.enter(keys) {
-		for _, p := range todo {
-			fail(p.at, errBusyWaiting)
-		}
-		return false
+// begin polls a new request. A caller without a timeout does not wait, but the operations that the
+// poll has started go on, so that its retry can succeed.
+func (r *request) begin(s *Issuer, j job, todo []item, timeout time.Duration) {
+	now := time.Now()
+	*r = request{
+		s: s, job: j, todo: todo,
+		news:     s.cfg.News(),
+		handOver: now.Add(min(handOverWait, timeout/2)),
+		deadline: now.Add(timeout),
+		giveUp:   now.Add(max(timeout, s.cfg.MaxWait)),
 	}
-	defer s.leave(keys)
-	if most <= 0 {
-		for _, p := range look(expired, todo) {
-			fail(p.at, cmp.Or(p.wait.Late, errReserving))
-		}
-		return true
-	}
-	ctx, cancel := context.WithTimeout(ctx, most)
-	defer cancel()
-	handOver := time.Now().Add(min(handOverWait, most/2))
-	for {
-		news := s.cfg.News() // Get the channel before polling, so that no change is missed.
-		todo = slices.DeleteFunc(look(ctx, todo), func(p pending) bool {
-			if !p.wait.Passing || time.Now().Before(handOver) {
-				return false
-			}
-			fail(p.at, p.wait.Late)
-			return true
-		})
-		if len(todo) == 0 {
-			return true
-		}
-		s.await(ctx, todo, handOver, news)
-		if ctx.Err() != nil || s.stopping() {
-			for _, p := range todo {
-				fail(p.at, s.timeoutFailure(p.wait.Late, ctx.Err()))
-			}
-			return true
-		}
+	j.poll(now)
+	if timeout <= 0 {
+		r.failWaiting(func(it *item) *status.Failure { return cmp.Or(it.late, errReserving) })
 	}
 }
 
-// await blocks until the keys should be checked again. While store operations are in flight, it
-// waits only for them, so that a key blocked by a migration does not delay the other keys.
-func (s *Issuer) await(ctx context.Context, todo []pending, handOver time.Time, news <-chan struct{}) {
-	ended := false
-	var until time.Time
-	for i := range todo {
-		wait := todo[i].wait
-		if wait.End != nil {
-			ended = true
-			s.awaitAny(ctx, time.Time{}, wait.End)
+// step does what is due. It never polls for a caller that has timed out or is gone, because nobody
+// would receive the numbers. news must have been fetched before the call, and gone is the reason why
+// the caller has left, or nil.
+func (r *request) step(now time.Time, news <-chan struct{}, gone error) {
+	if gone == nil && r.s.stopping() {
+		gone = context.Canceled
+	}
+	switch {
+	case !now.Before(r.deadline):
+		force := gone != nil || !now.Before(r.giveUp)
+		r.job.expire(context.DeadlineExceeded, force)
+	case gone != nil:
+		r.job.expire(gone, true)
+	case r.due(now):
+		r.news = news
+		r.job.poll(now)
+	}
+}
+
+// due reports whether the wait of any item is over.
+func (r *request) due(now time.Time) bool {
+	for i := range r.todo {
+		it := &r.todo[i]
+		if it.state == runnable || closed(it.end) {
+			return true
+		}
+		if it.onStores() {
 			continue
 		}
-		if wait.Passing {
-			wait.Until = handOver
-		}
-		if !wait.Until.IsZero() && (until.IsZero() || wait.Until.Before(until)) {
-			until = wait.Until
+		at := r.pollAt(it)
+		if closed(r.news) || (!at.IsZero() && !now.Before(at)) {
+			return true
 		}
 	}
-	if !ended {
-		s.awaitAny(ctx, until, news)
-	}
+	return false
 }
 
-// awaitAny blocks until the event fires, the given time is reached, ctx ends or the node stops. A
-// zero time means no limit.
-func (s *Issuer) awaitAny(ctx context.Context, until time.Time, event <-chan struct{}) {
-	var due <-chan time.Time
-	if !until.IsZero() {
-		t := time.NewTimer(time.Until(until))
-		defer t.Stop()
-		due = t.C
+// pollAt returns the time at which an item's wait is over without any event, or zero if there is none.
+func (r *request) pollAt(it *item) time.Time {
+	if it.state == awaitingOwner {
+		return r.handOver
 	}
+	return it.until
+}
+
+// wakeAt returns when step must run next if no event comes first.
+func (r *request) wakeAt(now time.Time) time.Time {
+	next := r.deadline
+	if !now.Before(next) {
+		next = r.giveUp
+	}
+	for i := range r.todo {
+		it := &r.todo[i]
+		if it.state == runnable || closed(it.end) {
+			return now
+		}
+		at := r.pollAt(it)
+		unsignaled := it.state == duplicate || (it.onStores() && r.s.cfg.Settled == nil)
+		if unsignaled {
+			at = now.Add(pollPause)
+		}
+		if !at.IsZero() && at.Before(next) {
+			next = at
+		}
+	}
+	return next
+}
+
+// sleep blocks until the timer or one of the events fires, or the node stops. A nil event never fires.
+func (s *Issuer) sleep(timer *time.Timer, wake, news, committed <-chan struct{}) {
 	select {
-	case <-event:
-	case <-due:
-	case <-ctx.Done():
+	case <-timer.C:
+	case <-wake:
+	case <-news:
+	case <-committed:
 	case <-s.cfg.Stopping:
 	}
 }
 
-// keysPerWaitSlot is the number of keys that count as one additional request against MaxInFlight.
-const keysPerWaitSlot = 64
+// run completes a request in the caller's goroutine. Of the operations in flight it watches only
+// the last, so the job must be content to wait for all of them.
+func (r *request) run(ctx context.Context) {
+	if len(r.todo) == 0 {
+		return
+	}
+	timer := time.NewTimer(time.Hour)
+	defer timer.Stop()
+	news := r.news
+	for len(r.todo) > 0 {
+		// Read this before wakeAt, which notices an operation that ends in between.
+		end := r.lastInFlight()
+		now := time.Now()
+		timer.Reset(r.wakeAt(now).Sub(now))
+		r.s.sleep(timer, ctx.Done(), news, end)
+		news = r.s.cfg.News()
+		r.step(time.Now(), news, ctx.Err())
+	}
+}
+
+// lastInFlight returns the end of the last operation that an item still waits for, or nil.
+func (r *request) lastInFlight() <-chan struct{} {
+	for i := len(r.todo) - 1; i >= 0; i-- {
+		if r.todo[i].inFlight() {
+			return r.todo[i].end
+		}
+	}
+	return nil
+}
+
+// handOverLate reports whether an item has waited for its section's new owner as long as it may.
+func (r *request) handOverLate(it *item, now time.Time) bool {
+	return it.state == awaitingOwner && !now.Before(r.handOver)
+}
+
+// failWaiting fails the items for which why returns a failure. It spares those in committing, because
+// the stores may still issue their numbers.
+func (r *request) failWaiting(why func(*item) *status.Failure) {
+	waiting := r.todo[:0]
+	for i := range r.todo {
+		it := &r.todo[i]
+		fail := why(it)
+		if fail == nil || it.state == committing {
+			waiting = append(waiting, *it)
+		} else {
+			r.job.fail(it.at, fail)
+		}
+	}
+	r.todo = waiting
+}
+
+// failLateHandOvers fails the items that have waited too long for their section's new owner.
+func (r *request) failLateHandOvers(now time.Time) {
+	r.failWaiting(func(it *item) *status.Failure {
+		if r.handOverLate(it, now) {
+			return it.late
+		}
+		return nil
+	})
+}
+
+// timeOut fails the items of a request whose caller has timed out or is gone.
+func (r *request) timeOut(why error) {
+	r.failWaiting(func(it *item) *status.Failure { return r.s.timeoutFailure(it.late, why) })
+}
 
 // enter adds a request to the waiting count. It returns false if too many requests are waiting;
 // otherwise the caller must call leave later.
 func (s *Issuer) enter(keys int) bool {
-	if s.cfg.Count.Waiting.Add(s.weight(keys)) <= int64(s.cfg.MaxInFlight) {
+	waiting := s.cfg.Count.Waiting.Add(s.weight(keys))
+	if waiting <= int64(s.cfg.MaxInFlight) {
 		return true
 	}
 	s.leave(keys)
@@ -146,6 +251,7 @@ func (s *Issuer) weight(keys int) int64 {
 
 func (s *Issuer) stopping() bool { return closed(s.cfg.Stopping) }
 
+// closed reports whether a channel is closed. A nil channel is not.
 func closed(c <-chan struct{}) bool {
 	select {
 	case <-c:

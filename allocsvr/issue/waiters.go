@@ -16,11 +16,11 @@ const (
 	passPerRequest = 2 * time.Microsecond
 )
 
-// waiters holds all waiting allocations. One goroutine checks them after each commit, after each
-// change of sections or ranges, and when one of their deadlines passes.
+// waiters holds all parked allocations. One goroutine steps them after each commit, on news, and
+// when one of their times has come. A commit thus wakes one goroutine, however many callers share it.
 type waiters struct {
 	s *Issuer
-	// The wake channel, of capacity 1, forces an immediate check of all requests.
+	// wake, of capacity 1, makes the goroutine step all requests now.
 	wake chan struct{}
 
 	mu      sync.Mutex
@@ -30,21 +30,21 @@ type waiters struct {
 	wakeAt time.Time
 }
 
-// signals returns two channels. The first is closed at the next change of sections, routes or the
-// lease, and the second after the next commit.
-func (s *Issuer) signals() (news, settled <-chan struct{}) {
-	if s.cfg.Settled != nil {
-		settled = s.cfg.Settled()
+// nextCommit returns a channel that is closed when queued store operations next complete, or nil if
+// the Issuer has no such signal.
+func (s *Issuer) nextCommit() <-chan struct{} {
+	if s.cfg.Settled == nil {
+		return nil
 	}
-	return s.cfg.News(), settled
+	return s.cfg.Settled()
 }
 
 func (w *waiters) poke() { notify.Ring(w.wake) }
 
-// add registers a waiting request. It wakes the goroutine only if it would otherwise sleep too
-// long.
+// add registers a waiting request. It wakes the goroutine only if that could otherwise sleep too
+// long: past the request's time, or through an event that came before the request arrived here.
 func (w *waiters) add(c *Cold) {
-	at, news, settled := c.wakeAt(time.Now()), c.news, c.settled
+	at := c.wakeAt(time.Now())
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.arrived = append(w.arrived, c)
@@ -52,7 +52,7 @@ func (w *waiters) add(c *Cold) {
 	case !w.running:
 		w.running = true
 		go w.run()
-	case w.wakeAt.IsZero() || at.Before(w.wakeAt) || closed(news) || closed(settled):
+	case w.wakeAt.IsZero(), at.Before(w.wakeAt), closed(c.news), closed(c.settled):
 		w.poke()
 	}
 }
@@ -61,22 +61,29 @@ func (w *waiters) run() {
 	var all []*Cold
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
-	for busy := time.Now(); ; {
-		news, settled := w.s.signals() // Get the channels before checking the requests, so that no change is missed.
+	lastBusy := time.Now()
+	for {
+		// Get the channels before stepping the requests, so that no event is missed.
+		committed := w.s.nextCommit()
+		news := w.s.cfg.News()
 		now := time.Now()
+
 		w.mu.Lock()
-		all, w.arrived, w.wakeAt = append(all, w.arrived...), nil, time.Time{}
-		idle := len(all) == 0 && (now.Sub(busy) >= waitersLinger || w.s.stopping())
+		all = append(all, w.arrived...)
+		w.arrived = nil
+		w.wakeAt = time.Time{}
+		idle := len(all) == 0 && (now.Sub(lastBusy) >= waitersLinger || w.s.stopping())
 		w.running = !idle
 		w.mu.Unlock()
 		if idle {
 			return
 		}
+
 		if len(all) > 0 {
-			busy = now
+			lastBusy = now
 		}
-		all = slices.DeleteFunc(all, func(c *Cold) bool { return c.step(now, news, settled) })
-		next := busy.Add(waitersLinger)
+		all = slices.DeleteFunc(all, func(c *Cold) bool { return c.resume(now, news) })
+		next := lastBusy.Add(waitersLinger)
 		for _, c := range all {
 			if at := c.wakeAt(now); at.Before(next) {
 				next = at
@@ -85,16 +92,11 @@ func (w *waiters) run() {
 		if !next.After(now) {
 			continue
 		}
+
 		w.mu.Lock()
 		w.wakeAt = next
 		w.mu.Unlock()
 		timer.Reset(max(time.Until(next), time.Duration(len(all))*passPerRequest))
-		select {
-		case <-w.wake:
-		case <-settled:
-		case <-news:
-		case <-timer.C:
-		case <-w.s.cfg.Stopping:
-		}
+		w.s.sleep(timer, w.wake, news, committed)
 	}
 }

@@ -164,7 +164,7 @@ type watchedKey struct {
 	// memory, not from the stores.
 	known, told, held bool
 	gone              bool
-	// The unread flag is set while the key waits to be read from the stores.
+	// unread is set while the key waits to be read from the stores.
 	unread bool
 	// left is the value of Section.Left at the last poll. A change means that value may be stale.
 	left uint32
@@ -228,7 +228,8 @@ func (kw *keyWatch) pollSection(ws *watchedSection, moved bool, doubtful []int) 
 		}
 	}
 	exact := slices.ContainsFunc(ws.keys, func(i int) bool { return kw.s.cfg.Table.Spaces().Exact(kw.keys[i].key) })
-	if kw.polls = kw.polls || exact; exact || !ws.sec.Open() {
+	kw.polls = kw.polls || exact
+	if exact || !ws.sec.Open() {
 		ws.epoch = 0
 		for _, i := range ws.keys {
 			if !exact || kw.pollAll {
@@ -293,7 +294,8 @@ func (kw *keyWatch) readKeys(ctx context.Context, doubtful []int) {
 	for j, i := range doubtful[:n] {
 		k := &kw.keys[i]
 		k.unread = false
-		switch f := status.FailureOf(rs[j].Err); {
+		f := status.FailureOf(rs[j].Err)
+		switch {
 		case f == nil:
 			k.set(rs[j].Value, false)
 		case f.Code == seqpb.Code_CODE_BUSY:
