@@ -85,7 +85,8 @@ func (c *Client) AdvanceMany(ctx context.Context, targets []Target) ([]Advanced,
 	}}, keys)
 	failed := 0
 	for i, k := range keys {
-		if out[i].Key = k.key; k.cause != nil {
+		out[i].Key = k.key
+		if k.cause != nil {
 			out[i].Err = &Error{Kind: Kind(k.code), Key: k.key, Owner: k.addr, Err: k.cause}
 			failed++
 		}
@@ -129,7 +130,8 @@ func (c *Client) sendAdvance(ctx context.Context, conn Conn, batch []*retryKey, 
 	req.MapVersion, req.SetVersion = c.routes.versions(first.set)
 	for i, k := range batch {
 		t := &targets[k.index]
-		if req.To[i] = uint64(t.To); t.hashed() {
+		req.To[i] = uint64(t.To)
+		if t.hashed() {
 			req.Hashes = append(req.Hashes, t.Hash[:])
 		} else {
 			k.key.appendTo(k.id, k.space, &req.Uids, &req.Names)

@@ -16,18 +16,18 @@ type sentBatch struct {
 	l     *lane
 	set   string
 	since time.Time
-	// The last field is the latest deadline among the batch's callers. After that time, nobody
+	// last is the latest deadline among the batch's callers. After that time, nobody
 	// waits for the reply.
 	last time.Time
 	// silent is when the client stops waiting for this node and resends the batch to another. It is
-	// set only for exact (gapless) spaces, which any node can serve.
+	// set only for exact spaces, which any node can serve.
 	silent  time.Time
 	timeout uint32 // server-side timeout in milliseconds
 	// If the server rejected a batch and the client split it, rest holds the pieces to send after
 	// this one.
 	rest [][]*op
 
-	// The batch field holds the operations in request order. An entry becomes nil when it is
+	// batch holds the operations in request order. An entry becomes nil when it is
 	// answered. The node's mutex guards this field and those below.
 	batch []*op
 	// replied is set once the batch has received a reply or failed. The WithInFlight limit counts
@@ -105,6 +105,8 @@ func (n *node) nextBatch(l *lane) *sentBatch {
 	return t
 }
 
+// takeLocked forms a queue's next batch. An operation joins only by changing from opQueued to
+// opSent, so one that its caller has abandoned as unsent is never sent.
 func (n *node) takeLocked(l *lane) *sentBatch {
 	var batch []*op
 	taken := 0
@@ -115,7 +117,8 @@ func (n *node) takeLocked(l *lane) *sentBatch {
 		}
 		for _, o := range run {
 			taken++
-			if o.state.CompareAndSwap(opQueued, opSent) {
+			claimed := o.state.CompareAndSwap(opQueued, opSent)
+			if claimed {
 				if batch == nil {
 					batch = make([]*op, 0, min(len(l.queue)-taken+1, n.pool.opts.maxBatch))
 				}
@@ -193,7 +196,7 @@ type batchReply interface {
 	GetSetVersion() uint64
 }
 
-// receive delivers a reply's results to the waiting calls. The fill function decodes the reply into
+// receive delivers a reply's results to the waiting calls. fill decodes the reply into
 // their operations. receive does not block.
 func receive[R batchReply](n *node, t *sentBatch, rep R, err error, fill func([]*op, R) error) {
 	if err != nil {
@@ -243,7 +246,7 @@ func (t *sentBatch) takeLocked(index []uint32, more bool) (ops []*op, err error)
 	return ops, nil
 }
 
-// The end method unregisters a batch, and fails its unanswered operations with err. It does not
+// end unregisters a batch, and fails its unanswered operations with err. It does not
 // block.
 func (n *node) end(t *sentBatch, err error) {
 	n.mu.Lock()
@@ -291,13 +294,15 @@ func isCallerError(err error) bool {
 	return code == seqpb.Code_CODE_INVALID_ARGUMENT || code == seqpb.Code_CODE_UNAUTHORIZED
 }
 
+// failAll fails operations that were handed to the connection. Their code is UNKNOWN_RESULT unless
+// the error proves that the request was refused or not sent.
 func failAll(ops []*op, err error) {
 	for _, o := range ops {
 		o.deliver(opSent, reply{code: status.CodeOf(err), cause: err})
 	}
 }
 
-// The next method sends the next piece of a split batch if there is one, and otherwise a batch of
+// next sends the next piece of a split batch if there is one, and otherwise a batch of
 // queued operations.
 func (n *node) next(l *lane, parts [][]*op) {
 	if len(parts) == 0 {
@@ -352,7 +357,8 @@ func (n *node) checkBatches() {
 		}
 		end := t.last
 		if !t.silent.IsZero() && t.silent.Before(end) {
-			if end = t.silent; !end.After(now) && !t.gaveUp {
+			end = t.silent
+			if !end.After(now) && !t.gaveUp {
 				replied, listed := silent[t.set]
 				silent[t.set] = t.replied && (replied || !listed)
 			}

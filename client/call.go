@@ -38,7 +38,7 @@ type call struct {
 	delayed  []*op // ops waiting for their back-off to end
 	backlogs []setBacklog
 	series   []*series
-	// The outstanding slice holds the operations that are queued or in flight, by their index in
+	// outstanding holds the operations that are queued or in flight, by their index in
 	// the call. All other entries are nil.
 	outstanding    []*op
 	numOutstanding int
@@ -65,7 +65,7 @@ type setBacklog struct {
 	held        []*op
 }
 
-// The returned pointer is valid only until the next call of this method.
+// backlog returns a Set's backlog. The pointer is valid only until the next call.
 func (k *call) backlog(set string) *setBacklog {
 	for i := range k.backlogs {
 		if k.backlogs[i].set == set {
@@ -87,20 +87,29 @@ func (k *call) begin(ctx context.Context) {
 	k.deadline, k.ownTimer, k.slow = d, !ok, !ok && k.c.opts.budget < briefWait
 }
 
+// run returns once every operation has its outcome. It waits for one attempt of an operation at a
+// time, and repeats that only if it was never sent, was refused, or is idempotent.
 func (k *call) run() {
 	if err := k.ctx.Err(); err != nil {
 		k.abandon(err)
 		return
 	}
 	k.seen = k.c.routes.hub.Load()
-	for k.submit(); k.unfinished > 0; k.submit() {
+	for {
+		k.submit()
+		if k.unfinished <= 0 {
+			break
+		}
 		t, changed := k.c.routes.hub.Watch()
 		if t != k.seen {
 			k.reroute(t)
 			continue
 		}
-		if !k.slow && len(k.delayed) == 0 && k.strandedAt.IsZero() && k.awaitBriefly() {
-			continue
+		if !k.slow && len(k.delayed) == 0 && k.strandedAt.IsZero() {
+			woken := k.awaitBriefly()
+			if woken {
+				continue
+			}
 		}
 		select {
 		case o := <-k.completed:
@@ -127,7 +136,8 @@ func (k *call) run() {
 func (k *call) submit() {
 	for i := range k.backlogs {
 		c := &k.backlogs[i]
-		if n := min(len(c.held), outstandingMax(k.c.opts)-c.outstanding, k.capacity()); n > 0 && time.Now().Before(k.deadline) {
+		n := min(len(c.held), outstandingMax(k.c.opts)-c.outstanding, k.capacity())
+		if n > 0 && time.Now().Before(k.deadline) {
 			batch := c.held[:n:n]
 			c.held = c.held[n:]
 			k.submitMany(batch, true)
@@ -137,7 +147,12 @@ func (k *call) submit() {
 		if len(k.ready) == 1 && k.ready[0].series == nil {
 			one := k.ready[:1:1]
 			k.ready = k.ready[:0]
-			if n := k.route(one[0], nil); n != nil && !k.hold(one[0]) {
+			n := k.route(one[0], nil)
+			switch {
+			case n == nil:
+			case k.backlogged(one[0]):
+				k.hold(one[0])
+			default:
 				k.track(one[0])
 				k.enqueue(n, one)
 			}
@@ -150,13 +165,15 @@ func (k *call) submit() {
 	}
 }
 
-func (k *call) hold(o *op) bool {
+// backlogged reports whether a routed operation must wait in its Set's backlog.
+func (k *call) backlogged(o *op) bool {
 	c := k.backlog(o.set)
-	if c.outstanding < outstandingMax(k.c.opts) && len(c.held) == 0 {
-		return false
-	}
+	return c.outstanding >= outstandingMax(k.c.opts) || len(c.held) > 0
+}
+
+func (k *call) hold(o *op) {
+	c := k.backlog(o.set)
 	c.held = append(c.held, o)
-	return true
 }
 
 // submitMany queues operations at their nodes, in order. Pass turn=true for operations taken from a
@@ -172,7 +189,8 @@ func (k *call) submitMany(batch []*op, turn bool) {
 		last   *group
 	)
 	for _, o := range batch {
-		if !k.takeTurn(o) {
+		inTurn := k.takeTurn(o)
+		if !inTurn {
 			continue
 		}
 		var prev *node
@@ -183,7 +201,8 @@ func (k *call) submitMany(batch []*op, turn bool) {
 		if n == nil {
 			continue
 		}
-		if !turn && k.hold(o) {
+		if !turn && k.backlogged(o) {
+			k.hold(o)
 			continue
 		}
 		k.track(o)
@@ -236,7 +255,7 @@ func (k *call) enqueue(n *node, ops []*op) {
 	}
 }
 
-// The route method returns the node that should receive an operation. If there is none, it fails
+// route returns the node that should receive an operation. If there is none, it fails
 // the operation or schedules a retry, and returns nil. Passing the previous operation's node can
 // save a lookup.
 func (k *call) route(o *op, prev *node) *node {
@@ -253,14 +272,15 @@ func (k *call) route(o *op, prev *node) *node {
 		k.settle(o, &reply{code: seqpb.Code_CODE_NOT_READY, cause: fmt.Errorf("section %d of set %s has no owner yet", r.Section, r.Set)})
 		return nil
 	}
-	if o.node = prev; prev == nil || prev.addr != addr {
+	o.node = prev
+	if prev == nil || prev.addr != addr {
 		o.node = k.c.pool.get(addr)
 	}
 	return o.node
 }
 
-// setExact records the mode of the operation's space. In an exact space, every allocation gets a
-// request ID.
+// setExact records the kind of the operation's space. In an exact space, every allocation gets a
+// request ID. It keeps that ID for all attempts, on any node, so the stores number it once.
 func (k *call) setExact(o *op, exact bool) {
 	o.exact = exact
 	if exact && o.method == methodAlloc && !o.hasID {
@@ -287,7 +307,9 @@ func (k *call) collect(o *op) {
 	}
 }
 
-// settle handles the result of one attempt. It completes the operation or schedules a retry.
+// settle handles the result of one attempt. It completes the operation, or schedules a retry if
+// decide finds that safe. It remembers an unknown outcome, because a later refusal says nothing
+// about that attempt.
 func (k *call) settle(o *op, r *reply) {
 	if r.code == seqpb.Code_CODE_OK {
 		k.complete(o, nil)
@@ -297,7 +319,8 @@ func (k *call) settle(o *op, r *reply) {
 		o.code, o.cause = r.code, r.cause
 	}
 	if r.code == seqpb.Code_CODE_UNKNOWN_RESULT {
-		o.unknown, o.maybeAllocated = o.unknown+1, o.maybeAllocated || o.method == methodAlloc
+		o.unknown++
+		o.maybeAllocated = o.maybeAllocated || o.method == methodAlloc
 	}
 	elsewhere := k.c.routes.recordFailure(&o.attempt, o.id, o.callersID, r)
 	next, refresh := decide(outcome{code: r.code, idempotent: o.idempotent(), elsewhere: elsewhere, redirects: o.redirects})
@@ -325,8 +348,9 @@ func (k *call) settle(o *op, r *reply) {
 	}
 }
 
-// fail finishes an op with the error of its last attempt. The giveUp error, if not nil, explains
-// why the op is not retried, such as an expired deadline.
+// fail finishes an op with the error of its last attempt. giveUp, if not nil, explains why the op
+// is not retried, such as an expired deadline. If any attempt may have allocated, the error is
+// UnknownResult, so every other kind tells the caller that no number was issued.
 func (k *call) fail(o *op, giveUp error) {
 	kind, cause := Kind(o.code), o.cause
 	if o.code == 0 {
@@ -353,7 +377,7 @@ type singleCall struct {
 	final *op
 }
 
-// The bulk type holds the memory of a multi-key call. It is reused, because a call with a thousand
+// bulk holds the memory of a multi-key call. It is reused, because a call with a thousand
 // keys needs half a megabyte.
 type bulk struct {
 	call
@@ -366,7 +390,7 @@ type bulk struct {
 // bulkKeysMax is the most keys that a call may have for its memory to be reused.
 const bulkKeysMax = 4096
 
-// The bulk method returns memory for a call of n keys, reusing that of an earlier call if possible.
+// bulk returns memory for a call of n keys, reusing that of an earlier call if possible.
 func (c *Client) bulk(n int) *bulk {
 	b, _ := c.bulks.Get().(*bulk)
 	if b == nil || cap(b.ops) < n {

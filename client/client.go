@@ -308,7 +308,8 @@ func (c *Client) Watch(ctx context.Context, f func(*Table)) error {
 	for t := c.routes.hub.Load(); ; {
 		f(t)
 		var err error
-		if t, err = c.routes.hub.Wait(ctx, t); errors.Is(err, router.ErrHubClosed) {
+		t, err = c.routes.hub.Wait(ctx, t)
+		if errors.Is(err, router.ErrHubClosed) {
 			return &Error{Kind: KindUnavailable, Err: ErrClosed, reads: true}
 		} else if err != nil {
 			return err

@@ -39,8 +39,8 @@ func newExactNodes() *exactNodes {
 	return &exactNodes{ids: terms.NewIDSource(), chosen: map[string]string{}, avoided: map[string]time.Time{}}
 }
 
-// nodeFor returns the node that receives this client's gapless-mode calls for a Set. It returns the
-// zero Node if the Set has no nodes.
+// nodeFor returns the node that receives this client's calls for a Set's exact spaces. It returns
+// the zero Node if the Set has no nodes.
 func (e *exactNodes) nodeFor(set *router.SetRoutes, random *lockedRand) router.Node {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -98,7 +98,7 @@ func spaceOf(t *router.Table, k terms.Key) *terms.Space {
 	return nil
 }
 
-// lookup returns the route for a key. All keys of an exact (gapless) space go to one node per Set.
+// lookup returns the route for a key. All keys of an exact space go to one node per Set.
 //
 // Just after a space becomes exact, calls with a caller-supplied request ID still go to the key's
 // owner. Only the owner can deduplicate a retry of a call made before the change.
@@ -140,15 +140,15 @@ func (r *routes) avoidIfFailed(set, addr string, code seqpb.Code) {
 }
 
 // silentAt returns when the client should give up on an unanswered batch and resend it to another
-// node. Only exact (gapless) spaces allow this, so the result is zero if the batch has any other
-// key.
+// node. That is safe only in an exact space, where all nodes share the request IDs, so the result
+// is zero if the batch has any other key.
 func silentAt(batch []*op, sent time.Time) time.Time {
-	doublings, exact := 0, true
+	doublings := 0
 	for _, o := range batch {
-		doublings, exact = max(doublings, min(o.unknown, silentDoublings)), exact && o.exact
-	}
-	if !exact {
-		return time.Time{}
+		if !o.exact {
+			return time.Time{}
+		}
+		doublings = max(doublings, min(o.unknown, silentDoublings))
 	}
 	return sent.Add(silentAfter << doublings)
 }

@@ -47,7 +47,8 @@ func (c *Client) GapsMany(ctx context.Context, keys []Key) ([]KeyGaps, error) {
 	}}, todo)
 	failed := 0
 	for i, k := range todo {
-		if out[i].Key = k.key; k.cause != nil {
+		out[i].Key = k.key
+		if k.cause != nil {
 			out[i].Err = &Error{Kind: kindOfRead(k.code), Key: k.key, Owner: k.addr, Err: k.cause, reads: true}
 			failed++
 		}

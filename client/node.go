@@ -24,7 +24,7 @@ import (
 type node struct {
 	pool *pool
 	addr string
-	// The stalled field counts the batches that have been unanswered for longer than stalledAfter.
+	// stalled counts the batches that have been unanswered for longer than stalledAfter.
 	stalled atomic.Int32
 
 	mu    sync.Mutex // guards the fields below
@@ -33,11 +33,11 @@ type node struct {
 	// refs counts the users of the connection: batches in flight, subscriptions and unbatched
 	// calls. The connection stays open while the count is above 0.
 	refs int
-	// The retired field is set once the node has left the pool. The connection then closes when its
+	// retired is set once the node has left the pool. The connection then closes when its
 	// last user is done.
 	retired bool
-	// batches holds the batches in flight. The timer runs checkBatches at the time in the due
-	// field, which is zero while the timer is not set.
+	// batches holds the batches in flight. The timer runs checkBatches at due, which is
+	// zero while the timer is not set.
 	batches []*sentBatch
 	timer   *time.Timer
 	due     time.Time
@@ -46,7 +46,7 @@ type node struct {
 }
 
 // lane is a node's queue of operations that can share a batch, because they have the same method
-// and key space.
+// and space.
 type lane struct {
 	method method
 	space  terms.Space
@@ -55,7 +55,7 @@ type lane struct {
 	queue []*op
 	// workers is the number of batches sent but not yet answered. WithInFlight limits it.
 	workers int
-	// The last field is the size of the previous batch. The sent field is when that batch was sent.
+	// last is the size of the previous batch, and sent is when that batch was sent.
 	last int
 	sent time.Time
 }
@@ -165,7 +165,7 @@ func (n *node) connect() (Conn, error) {
 	return n.conn, nil
 }
 
-// retire takes the node out of service. It reroutes the queued operations, and closes the
+// retire ends the use of a node that has left the pool. It reroutes the queued operations, and closes the
 // connection once it is unused.
 func (n *node) retire() {
 	n.mu.Lock()
@@ -216,7 +216,7 @@ type pool struct {
 	base   context.Context // canceled by Close after all calls have ended
 	opts   *options
 	routes *routes
-	// The workers WaitGroup lets Client.Close wait until the queues are empty and all RPCs have
+	// workers lets Client.Close wait until the queues are empty and all RPCs have
 	// ended.
 	workers sync.WaitGroup
 
@@ -251,7 +251,7 @@ func (p *pool) stalls(addr string) int {
 	return 0
 }
 
-// The use method runs f on the connection to an address, bypassing the batch queues.
+// use runs f on the connection to an address, bypassing the batch queues.
 func (p *pool) use(addr string, f func(Conn) error) error {
 	n := p.get(addr)
 	for !n.acquire() { // the node left the pool after the lookup, so look it up again

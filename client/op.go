@@ -59,7 +59,7 @@ type op struct {
 	rank   int
 
 	state atomic.Uint32
-	// The next field links operations of the same call, so that one channel send can deliver all
+	// next links operations of the same call, so that one channel send can deliver all
 	// their results.
 	next *op
 	// reply is written by the goroutine that receives the response. The caller's goroutine must not
@@ -92,6 +92,8 @@ func (o *op) init(t *router.Table, k *call, m method, index int, req *Request) e
 	return nil
 }
 
+// idempotent reports whether the operation may be repeated after an unknown outcome. A read changes
+// nothing, and a request ID gets the same numbers for as long as the servers remember it.
 func (o *op) idempotent() bool { return o.method == methodCurrent || o.hasID }
 
 // clone copies an operation for a retry. The original cannot be reused, because a late reply may
@@ -107,11 +109,11 @@ func (o *op) clone() *op {
 // attempt is the routing and retry state of an operation. Only the caller's goroutine may access
 // it.
 type attempt struct {
-	// The node and set fields identify where the last attempt was sent.
+	// node and set identify where the last attempt was sent.
 	node  *node
 	set   string
 	epoch terms.Epoch
-	// The exact field is set if the key's space was in exact (gapless) mode at the last attempt.
+	// exact is set if the key's space was exact at the last attempt.
 	exact bool
 	history
 }
@@ -128,9 +130,9 @@ type history struct {
 	maybeAllocated bool
 	code           seqpb.Code
 	cause          error
-	// The due field is the time of the next retry.
+	// due is the time of the next retry.
 	due time.Time
-	// The moved field is when the client learned that the key had changed owner while this
+	// moved is when the client learned that the key had changed owner while this
 	// operation was in flight.
 	moved time.Time
 }
@@ -237,7 +239,7 @@ func allocReplies(batch []*op, rep *seqpb.AllocReply) error {
 			return fmt.Errorf("%w: a gap for an unknown key", errMalformed)
 		}
 		r := &batch[d.Index].reply
-		if d.From < 1 || d.From > d.To || r.code == seqpb.Code_CODE_OK && d.To != uint64(r.value)-1 {
+		if d.From < 1 || d.From > d.To || (r.code == seqpb.Code_CODE_OK && d.To != uint64(r.value)-1) {
 			return fmt.Errorf("%w: gap %d..%d before number %d", errMalformed, d.From, d.To, r.value)
 		}
 		r.gap = &Hole{From: int64(d.From), To: int64(d.To)}
@@ -287,7 +289,8 @@ var errMalformed = errors.New("malformed reply")
 // channel has room for all its outstanding operations.
 func (o *op) deliver(from opState, r reply) {
 	o.reply = r
-	if o.state.CompareAndSwap(from, opIdle) {
+	awaited := o.state.CompareAndSwap(from, opIdle)
+	if awaited {
 		o.next = nil
 		o.call.completed <- o
 	}
@@ -298,7 +301,8 @@ func (o *op) deliver(from opState, r reply) {
 func deliverAll(batch []*op) {
 	var first, last *op
 	for _, o := range batch {
-		if !o.state.CompareAndSwap(opSent, opIdle) {
+		awaited := o.state.CompareAndSwap(opSent, opIdle)
+		if !awaited {
 			continue
 		}
 		o.next = nil
@@ -317,7 +321,7 @@ func deliverAll(batch []*op) {
 	}
 }
 
-// The result method copies the allocated numbers into r, which must be a zero Result.
+// result copies the allocated numbers into r, which must be a zero Result.
 func (o *op) result(r *Result) {
 	r.Key, r.First, r.Count, r.Prev = o.key, int64(o.reply.value), int64(o.n), int64(o.reply.value)-1
 	r.Replayed, r.Repeated = o.reply.replayed && o.callersID, o.maybeAllocated

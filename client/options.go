@@ -64,7 +64,8 @@ func WithToken(token string) Option { return WithTokenSource(func() string { ret
 // request, so it must not block.
 func WithTokenSource(token func() string) Option {
 	return func(o *options) {
-		if o.frames.token = token; token != nil {
+		o.frames.token = token
+		if token != nil {
 			o.frames.token = func() string { return access.TrimToken(token()) }
 		}
 	}
@@ -81,7 +82,7 @@ func WithBudget(d time.Duration) Option { return func(o *options) { o.budget = d
 // WithMaxBatch sets the maximum number of keys in one RPC.
 func WithMaxBatch(keys int) Option { return func(o *options) { o.maxBatch = keys } }
 
-// WithInFlight limits how many unanswered batches the client may have per node and key space. Even
+// WithInFlight limits how many unanswered batches the client may have per node and space. Even
 // below the limit, the client sends a concurrent batch only if that batch is full or the previous
 // reply is overdue.
 func WithInFlight(batches int) Option { return func(o *options) { o.inFlight = batches } }
@@ -225,7 +226,7 @@ type NotSent = status.NotSent
 
 type framesTransport struct {
 	dialer *relay.Dialer
-	// The secure function performs the TLS handshake on a new connection. It is nil without TLS.
+	// secure performs the TLS handshake on a new connection. It is nil without TLS.
 	// Using a function value keeps TLS code out of binaries that use no TLS option.
 	secure func(c net.Conn, addr string) (net.Conn, error)
 	// token returns the login token. It is nil if the client does not log in.

@@ -75,9 +75,8 @@ var backoffs = map[seqpb.Code]backoff{
 	seqpb.Code_CODE_UNAVAILABLE:    {5 * time.Millisecond, 50 * time.Millisecond},
 }
 
-// delay returns the back-off before the next retry. The waits parameter counts the earlier
-// back-offs. The jitter parameter, in [0, 1), scales the delay to between 50% and 100%, which
-// spreads out retries.
+// delay returns the back-off before the next retry. waits counts the earlier back-offs. jitter, in
+// [0, 1), scales the delay to between 50% and 100%, which spreads out retries.
 func delay(code seqpb.Code, waits int, jitter float64) time.Duration {
 	b := backoffs[code]
 	d := b.longest
@@ -131,7 +130,7 @@ func (h hint) relativeTo(r *router.Route, askedSet, asked string) hint {
 	return h
 }
 
-// The route method returns the address for the next attempt. It prefers a redirect that is newer
+// route returns the address for the next attempt. It prefers a redirect that is newer
 // than the route table, and returns "" if the key has no owner.
 func (o *attempt) route(r *router.Route) string {
 	o.set, o.epoch = r.Set, r.Epoch
@@ -208,8 +207,9 @@ func (k *call) wake() {
 			k.scheduleStrandedCheck(until)
 			continue
 		}
+		left := k.leave(o)
 		switch {
-		case !k.leave(o):
+		case !left:
 		case o.idempotent():
 			k.ready = append(k.ready, o.clone())
 		default:
@@ -247,7 +247,8 @@ func (k *call) reroute(t *router.Table) {
 		case o.exact, err != nil || !r.Owned() || r.Owner.Addr == o.node.addr || o.hint.supersedes(&r):
 			o.moved = time.Time{}
 		case o.method == methodCurrent:
-			if k.leave(o) {
+			left := k.leave(o)
+			if left {
 				k.ready = append(k.ready, o.clone())
 			}
 		case o.moved.IsZero():
@@ -266,13 +267,14 @@ func (k *call) scheduleStrandedCheck(at time.Time) {
 // leave stops waiting for an operation. If the operation was already sent, its outcome becomes
 // unknown. leave returns false if the result has already arrived.
 func (k *call) leave(o *op) bool {
-	switch {
-	case o.state.CompareAndSwap(opQueued, opAbandoned):
-	case o.state.CompareAndSwap(opSent, opAbandoned):
+	neverSent := o.state.CompareAndSwap(opQueued, opAbandoned)
+	if !neverSent {
+		inFlight := o.state.CompareAndSwap(opSent, opAbandoned)
+		if !inFlight {
+			return false
+		}
 		o.code, o.cause = seqpb.Code_CODE_UNKNOWN_RESULT, errNoAnswer
 		o.maybeAllocated = o.maybeAllocated || o.method == methodAlloc
-	default:
-		return false
 	}
 	k.untrack(o)
 	k.dirty = true
@@ -286,7 +288,8 @@ func (k *call) abandon(why error) {
 		if o == nil {
 			continue
 		}
-		if k.leave(o) {
+		left := k.leave(o)
+		if left {
 			k.fail(o, why)
 			continue
 		}

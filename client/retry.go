@@ -21,11 +21,11 @@ type retryKey struct {
 	space *terms.Space
 	// variant holds per-request flags. Only keys with equal flags can share a request.
 	variant [3]bool
-	// These fields describe the last attempt. The cause field is nil after a success.
+	// These fields describe the last attempt. cause is nil after a success.
 	set, addr string
 	code      seqpb.Code
 	cause     error
-	// The exact field is set if the key's space was in exact (gapless) mode at the last attempt.
+	// exact is set if the key's space was exact at the last attempt.
 	exact bool
 }
 
@@ -101,12 +101,14 @@ func (c *Client) groupByNode(keys []*retryKey, anyNode bool) map[retryGroup][]*r
 	groups, chosen := map[retryGroup][]*retryKey{}, map[string]string{}
 	for _, k := range keys {
 		route, exact, err := c.routes.lookup(table, k.id, false)
-		if k.exact = exact; k.code == seqpb.Code_CODE_NOT_OWNER { // the chosen node refused the key, so try the key's owner
+		k.exact = exact
+		if k.code == seqpb.Code_CODE_NOT_OWNER { // the chosen node refused the key, so try the key's owner
 			route, err = table.Lookup(k.id)
 		}
 		k.set, k.addr, k.cause = route.Set, route.Owner.Addr, nil
 		if err == nil && anyNode { // send all keys of a Set to the same node
-			if k.addr = cmp.Or(chosen[k.set], k.addr); k.addr == "" {
+			k.addr = cmp.Or(chosen[k.set], k.addr)
+			if k.addr == "" {
 				k.addr = c.routes.anyOf(k.set)
 			}
 			chosen[k.set] = k.addr

@@ -21,7 +21,7 @@ const (
 	fetchTimeout = 500 * time.Millisecond
 )
 
-// The routes type keeps the client's route table up to date. It applies the updates that servers
+// routes keeps the client's route table up to date. It applies the updates that servers
 // push or attach to replies, and fetches the whole table if it still appears stale.
 type routes struct {
 	opts    *options
@@ -30,7 +30,7 @@ type routes struct {
 	pool    *pool
 	exact   *exactNodes
 
-	// The replace flag makes the client accept the next fetched table even if its version is lower
+	// replace makes the client accept the next fetched table even if its version is lower
 	// than the current one.
 	replace atomic.Bool
 
@@ -38,12 +38,12 @@ type routes struct {
 	background *sync.WaitGroup
 
 	mu sync.Mutex // guards the fields below
-	// The ending flag is set when the client is closing. No goroutine may be started after that.
+	// ending is set when the client is closing. No goroutine may be started after that.
 	ending bool
-	// The wants map holds one channel per Set for requesting a route refresh. The key "" requests
+	// wants holds one channel per Set for requesting a route refresh. The key "" requests
 	// the whole table. Each channel has capacity 1, so repeated requests are coalesced.
 	wants map[string]chan struct{}
-	// The watched field is the address of the server that pushes route updates. stopWatch cancels
+	// watched is the address of the server that pushes route updates. stopWatch cancels
 	// that subscription.
 	watched   string
 	stopWatch context.CancelFunc
@@ -68,7 +68,7 @@ func (r *routes) versions(set string) (mapVersion, setVersion uint64) {
 	return t.Map.Version, setVersion
 }
 
-// The learn method applies a route update that came with a reply. If the server's route table is
+// learn applies a route update that came with a reply. If the server's route table is
 // still newer than the client's, it requests the whole table.
 func (r *routes) learn(pb *seqpb.RouteTable, set string, mapVersion, setVersion uint64) {
 	if pb != nil && r.apply(pb) != nil {
@@ -213,7 +213,7 @@ func (r *routes) fetchFrom(ctx context.Context, addr, set string) error {
 	})
 }
 
-// The candidates method lists the servers to ask for routes, in order of preference. AllocSvrs come
+// candidates lists the servers to ask for routes, in order of preference. AllocSvrs come
 // first, starting at a random one. They are followed by the named Set's stores, or by the addresses
 // given to Dial if no Set is named. Unresponsive nodes go last.
 func (r *routes) candidates(set string) (addrs []string) {

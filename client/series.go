@@ -70,7 +70,8 @@ func (b *bulk) formSeries() {
 
 // takeTurn reports whether an operation may be sent now. Otherwise it parks or fails the operation.
 func (k *call) takeTurn(o *op) bool {
-	switch s := o.series; {
+	s := o.series
+	switch {
 	case s == nil:
 		return true
 	case o.rank < s.numbered:

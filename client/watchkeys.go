@@ -118,10 +118,10 @@ type watchedKey struct {
 	// the caller.
 	seen, dirty bool
 	stream      *keyStream
-	// The lost field is the time at which updates for the key stopped. It is zero while the key is
+	// lost is the time at which updates for the key stopped. It is zero while the key is
 	// being watched successfully.
 	lost time.Time
-	// The failure field is set when the client has timed out trying to watch the key. failureDue is
+	// failure is set when the client has timed out trying to watch the key. failureDue is
 	// true until the caller has been told.
 	failure    *Error
 	failureDue bool
@@ -200,7 +200,7 @@ type streamTarget struct {
 	space string
 }
 
-// The place method subscribes to the unwatched keys that are due for a retry. It returns the time
+// place subscribes to the unwatched keys that are due for a retry. It returns the time
 // when the next retry is due.
 func (w *keyWatch) place(t *router.Table) (next time.Time) {
 	w.mu.Lock()
@@ -248,12 +248,13 @@ func (w *keyWatch) startAll(to streamTarget, keys []int) {
 	}
 }
 
-// The route method returns the address of the node that serves a key. If there is none, it
+// route returns the address of the node that serves a key. If there is none, it
 // schedules a retry and returns "".
 func (w *keyWatch) route(t *router.Table, i int) string {
 	k := &w.keys[i]
 	r, exact, err := w.c.routes.lookup(t, k.id, false)
-	if k.exact = exact; err == nil {
+	k.exact = exact
+	if err == nil {
 		if addr := k.attempt.route(&r); addr != "" {
 			return addr
 		}
@@ -294,7 +295,8 @@ func (w *keyWatch) detachSmallStreams(to streamTarget) (keys []int) {
 func (w *keyWatch) detach(k *watchedKey) {
 	s := k.stream
 	k.stream = nil
-	if s.left--; s.left == 0 {
+	s.left--
+	if s.left == 0 {
 		s.stop()
 		delete(w.streams, s)
 	}

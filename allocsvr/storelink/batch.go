@@ -42,15 +42,17 @@ func (s *Session) depth() (int, <-chan struct{}) {
 	return 1, changed
 }
 
-// Reports whether batches on this connection can be pipelined over one stream. Older stores need a
-// separate RPC per batch.
+// streams reports whether batches on this connection can be pipelined over one stream. Older stores
+// need a separate RPC per batch.
 func (s *Session) streams(l *link) bool {
 	_, ok := l.conn.(commitstream.Dialer)
 	return ok && s.clusterVersion.Load() >= state.RoundVersion
 }
 
 // start gives a batch the next sequence number, saves that number in the arena, and sends the
-// batch. Without a leader it fails before saving, so that the arena never records an unsent batch.
+// batch. The number lets the stores reject a late attempt after its retry. It is saved first, so
+// the stores are ahead of an arena only if that is an old copy. Without a leader start fails before
+// saving, so that the arena never records an unsent batch.
 func (s *Session) start(ops []state.Op, callers int, done func(outcome func() ([]state.OpResult, error))) {
 	s.mu.Lock()
 	l := s.link
@@ -63,7 +65,7 @@ func (s *Session) start(ops []state.Op, callers int, done func(outcome func() ([
 	b := state.Batch{Session: l.id.Session, Incarnation: l.id.Incarnation, Seq: s.seq, Ops: ops}
 	s.cfg.Memory.Note(b.Session, arena.Progress{BatchSent: b.Seq})
 	b.Acked = s.cfg.Memory.Progress().BatchAcked
-	if l.stream == nil || l.stream.ctx.Err() != nil || l.stream.unary && s.streams(l) {
+	if l.stream == nil || l.stream.ctx.Err() != nil || (l.stream.unary && s.streams(l)) {
 		l.stream = s.openStream(l)
 	}
 	stream := l.stream
@@ -88,6 +90,9 @@ func (s *Session) start(ops []state.Op, callers int, done func(outcome func() ([
 	})
 }
 
+// outcome returns a batch's results only if the stores applied it. It saves the acknowledgment in
+// the arena before any result is used, so that stores which later lack the batch are recognized as
+// rolled back.
 func (s *Session) outcome(l *link, b *state.Batch, rep *seqpb.ExecuteReply) ([]state.OpResult, error) {
 	if err := s.checkRefusal(l, rep.Refusal); err != nil {
 		return nil, err
@@ -158,6 +163,7 @@ func (s *Session) openStream(l *link) *batchStream {
 	return st
 }
 
+// send calls done exactly once: with the reply, or with an error when the stream ends first.
 func (st *batchStream) send(q *seqpb.ExecuteRequest, done func(*seqpb.ExecuteReply, error)) {
 	st.mu.Lock()
 	if st.pending == nil {
@@ -165,7 +171,8 @@ func (st *batchStream) send(q *seqpb.ExecuteRequest, done func(*seqpb.ExecuteRep
 		done(nil, context.Cause(st.ctx))
 		return
 	}
-	if st.pending[q] = done; len(st.pending) == 1 {
+	st.pending[q] = done
+	if len(st.pending) == 1 {
 		st.replyTimer.Reset(st.timeout)
 	}
 	st.mu.Unlock()
@@ -176,7 +183,8 @@ func (st *batchStream) send(q *seqpb.ExecuteRequest, done func(*seqpb.ExecuteRep
 		}
 		st.mu.Lock()
 		done := st.pending[q]
-		if delete(st.pending, q); len(st.pending) == 0 {
+		delete(st.pending, q)
+		if len(st.pending) == 0 {
 			st.replyTimer.Stop()
 		} else {
 			st.replyTimer.Reset(st.timeout)

@@ -114,12 +114,14 @@ func (m *machine) handleBootstrapIDs(now time.Duration, f bootstrapIDs) []action
 	if status.Recovered(own) || len(f) == 0 {
 		contested = nil
 	}
-	switch one := len(f) == 1; {
+	one := len(f) == 1
+	ownPrevails := (one && f[own] != nil) || 2*len(f[own]) > len(m.stores)
+	switch {
 	case m.phase == finished:
 		return nil
 	case len(f) == 0:
 		// No store replied, so keep the result of the previous bootstrap ID check.
-	case own == "" && one, own != "" && (one && f[own] != nil || 2*len(f[own]) > len(m.stores)):
+	case own == "" && one, own != "" && ownPrevails:
 		if m.barred {
 			m.barred, m.phase = false, checkingBootstrap
 		}

@@ -24,8 +24,8 @@ type stream struct {
 	routed bool
 }
 
-// event is an input to the state machine. The gen field identifies the stream, and exactly one
-// other field is set.
+// event is an input to the state machine. gen identifies the stream, and exactly one other field is
+// set.
 type event struct {
 	gen     uint64
 	opened  StoreConn

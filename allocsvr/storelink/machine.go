@@ -267,7 +267,7 @@ func (m *machine) opened(gen uint64) []action {
 }
 
 func (m *machine) broken(now time.Duration, gen uint64) []action {
-	if gen != m.gen || m.phase != opening && m.phase != handshaking && m.phase != attached {
+	if gen != m.gen || (m.phase != opening && m.phase != handshaking && m.phase != attached) {
 		return nil
 	}
 	return m.leaveStream(now)
@@ -310,7 +310,7 @@ func (m *machine) close() []action {
 }
 
 func (m *machine) down(now time.Duration, gen uint64, d *seqpb.SessionDown) []action {
-	if gen != m.gen || m.phase != handshaking && m.phase != attached {
+	if gen != m.gen || (m.phase != handshaking && m.phase != attached) {
 		return nil
 	}
 	if d.Refusal != nil && d.Refusal.Code != seqpb.RefusalCode_REFUSAL_NONE {

@@ -213,6 +213,7 @@ func (q *Queue) due() (work, releases bool, wait time.Duration) {
 	return wait <= 0, false, wait
 }
 
+// settle completes items, with err if that is set and otherwise with their results.
 func (q *Queue) settle(items []Item, results []state.OpResult, err error) {
 	if len(items) == 0 {
 		return
@@ -229,9 +230,9 @@ func (q *Queue) settle(items []Item, results []state.OpResult, err error) {
 	}
 }
 
-// take adds up to n items to a batch. Urgent items go first, but each priority class is guaranteed
-// an eighth of the batch, so that none starves. The releases parameter controls whether release
-// operations may be added.
+// take adds up to n items to a batch, and keeps their order within each priority class. Urgent
+// items go first, but each class is guaranteed an eighth of the batch, so that none starves.
+// Releases are added only if releases is set, and make the batch go alone.
 func (q *Queue) take(b *batch, n int, releases bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -268,6 +269,7 @@ func (q *Queue) take(b *batch, n int, releases bool) {
 	b.alone = b.alone || left == 0
 }
 
+// abandon closes the queue and fails the items that were never sent.
 func (q *Queue) abandon() {
 	for {
 		q.mu.Lock()

@@ -39,17 +39,18 @@ func (s serial) start(ops []state.Op, _ int, done func(func() ([]state.OpResult,
 type batch struct {
 	items   []Item
 	callers int
-	// If the alone flag is set, no other batch is sent while this one is in flight.
+	// alone means that no other batch is sent while this one is in flight.
 	//
 	// A batch that releases unused numbers must also wait for all earlier batches. Otherwise a
 	// delayed reservation could undo the release.
 	alone bool
-	// When the batch was first sent, and its position in the order of sending.
+	// begun is when the batch was first sent, and order is its position in the order of sending.
 	begun   time.Time
 	order   uint64
 	outcome func() ([]state.OpResult, error)
 }
 
+// sender is the state of the queue's goroutine.
 type sender struct {
 	*Queue
 	leader pipeline
@@ -69,11 +70,18 @@ func newSender(ctx context.Context, q *Queue) *sender {
 	return &sender{Queue: q, leader: leader, backoff: q.cfg.RetryMin}
 }
 
+// run sends batches and delivers their results until the queue closes. It never gives up on a
+// batch: without a leader the depth is 0, and the batches wait for the next one. Only an item's
+// Fill can withdraw it.
 func (s *sender) run(ctx context.Context) {
 	defer close(s.done)
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
-	for s.collect(); ctx.Err() == nil; s.collect() {
+	for {
+		s.collect()
+		if ctx.Err() != nil {
+			break
+		}
 		depth, changed := s.leader.depth()
 		b, wait := s.next(depth)
 		if b != nil {
@@ -101,28 +109,26 @@ func (s *sender) run(ctx context.Context) {
 
 // next returns the batch to send now. If there is none, it returns how long to wait, where 0 means
 // indefinitely.
+//
+// It keeps the order that safety needs: a batch with a release, and a retry, are sent only when no
+// other batch is in flight, and no batch follows them until they are answered.
 func (s *sender) next(depth int) (*batch, time.Duration) {
 	idle := len(s.inFlight) == 0
-	if len(s.inFlight) >= depth || !idle && (s.inFlight[len(s.inFlight)-1].alone || len(s.failed) > 0) {
+	switch {
+	case len(s.inFlight) >= depth:
 		return nil, 0
-	}
-	if len(s.failed) > 0 {
+	case !idle && s.inFlight[len(s.inFlight)-1].alone:
+		return nil, 0
+	case !idle && len(s.failed) > 0:
+		return nil, 0
+	case len(s.failed) > 0:
 		if wait := time.Until(s.retryAt); wait > 0 {
 			return nil, wait
 		}
-		b := s.failed[0]
-		for s.failed = s.failed[1:]; len(s.failed) > 0 && len(b.items)+len(s.failed[0].items) <= s.cfg.BatchOps; s.failed = s.failed[1:] {
-			b.items, b.callers = append(b.items, s.failed[0].items...), b.callers+s.failed[0].callers
-		}
-		if b.alone = true; len(s.failed) == 0 {
-			// Add the queued items to the retried batch. After an outage, they then complete in the
-			// first commit instead of the second.
-			s.take(b, s.cfg.BatchOps-len(b.items), true)
-		}
-		return b, 0
+		return s.nextRetry(), 0
 	}
 	work, releases, wait := s.due()
-	if !work || releases && !idle {
+	if !work || (releases && !idle) {
 		return nil, wait
 	}
 	s.formed++
@@ -131,17 +137,43 @@ func (s *sender) next(depth int) (*batch, time.Duration) {
 	return b, 0
 }
 
+// nextRetry merges the oldest failed batches into one, in their original order. It is sent alone: the
+// stores may still apply an earlier attempt until they have applied this one.
+func (s *sender) nextRetry() *batch {
+	b := s.failed[0]
+	s.failed = s.failed[1:]
+	for len(s.failed) > 0 && len(b.items)+len(s.failed[0].items) <= s.cfg.BatchOps {
+		b.items = append(b.items, s.failed[0].items...)
+		b.callers += s.failed[0].callers
+		s.failed = s.failed[1:]
+	}
+	b.alone = true
+	if len(s.failed) == 0 {
+		// Add the queued items to the retried batch. After an outage, they then complete in the
+		// first commit instead of the second.
+		s.take(b, s.cfg.BatchOps-len(b.items), true)
+	}
+	return b
+}
+
+// send makes one attempt at a batch. It builds every operation anew, so a retry has no stale counter
+// and no item that was withdrawn meanwhile.
 func (s *sender) send(b *batch) {
-	ops, kept := make([]state.Op, len(b.items)), b.items[:0]
+	ops := make([]state.Op, len(b.items))
+	kept := b.items[:0]
 	var moot []Item
 	for _, it := range b.items {
-		if op := &ops[len(kept)]; it.Fill(op) {
+		op := &ops[len(kept)]
+		wanted := it.Fill(op)
+		if wanted {
 			kept = append(kept, it)
 		} else {
-			*op, moot = state.Op{}, append(moot, it)
+			*op = state.Op{}
+			moot = append(moot, it)
 		}
 	}
-	if b.items = kept; len(moot) > 0 {
+	b.items = kept
+	if len(moot) > 0 {
 		s.settle(moot, nil, ErrMoot)
 		s.cfg.Settled()
 	}
@@ -158,6 +190,9 @@ func (s *sender) send(b *batch) {
 	})
 }
 
+// collect handles the replies that have arrived. An item gets a result only from a batch that the
+// stores have applied. After any error, such as a change of leader, the batch may or may not have
+// been applied, so it is retried and its items learn nothing.
 func (s *sender) collect() {
 	s.mu.Lock()
 	answered := s.answered

@@ -115,7 +115,7 @@ type Session struct {
 
 	mu      sync.Mutex
 	link    *link          // nil while there is no leader
-	changed chan struct{}  // closed and replaced whenever the link field changes
+	changed chan struct{}  // closed and replaced whenever link changes
 	seq     terms.BatchSeq // sequence number of the last batch sent
 
 	events           chan event
@@ -193,7 +193,9 @@ func (s *Session) Abandon(reason string) bool {
 	}
 }
 
-// Alive reports whether the lease is valid now. All lease checks go through it.
+// Alive reports whether the lease is valid now. All lease checks go through it. The lease ends here
+// before the leader may reassign the node's sections, so a former owner issues no number after its
+// successor has issued a higher one.
 func (s *Session) Alive() bool {
 	h := s.lease.Load()
 	return h != nil && h.Valid(s.cfg.Clock.Now())
@@ -230,7 +232,7 @@ func (s *Session) LeaderNode() string {
 }
 
 // RequestsSince returns a time in Unix ms, as reported by the stores. They remember every request
-// ID that was used in an exact (gapless) space after that time.
+// ID that was used in an exact space after that time.
 func (s *Session) RequestsSince() uint64 { return uint64(max(0, s.requestsSince.Load())) }
 
 func (s *Session) setLink(k *link) {

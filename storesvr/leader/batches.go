@@ -43,6 +43,10 @@ func (l *Store) Execute(ctx context.Context, q *seqpb.ExecuteRequest) (*seqpb.Ex
 // StartExecute is the asynchronous form of Execute. It retains q.Batch, and commits batches in the
 // order of the calls. done is called exactly once, possibly before StartExecute returns, and must
 // not block.
+//
+// An outcome is sent only after the batch is durable on a quorum and applied, so every later leader
+// knows its numbers. A refusal means that the batch was not applied. If leadership is lost in
+// between, done gets an error, and the next leader may or may not have the batch.
 func (l *Store) StartExecute(q *seqpb.ExecuteRequest, done func(*seqpb.ExecuteReply, error)) {
 	refuse := func(r *seqpb.Refusal) {
 		l.counts.refused(r)
@@ -68,13 +72,15 @@ func (l *Store) StartExecute(q *seqpb.ExecuteRequest, done func(*seqpb.ExecuteRe
 		done(l.ackBeforeCommit(b))
 		return
 	}
-	if !notify.Take(l.executes) {
+	admitted := notify.Take(l.executes)
+	if !admitted {
 		refuse(status.Refusal(seqpb.RefusalCode_REFUSAL_BUSY, "%d batches are under way, which is the limit", executesMax))
 		return
 	}
 	l.combiner.Add(combiner.Batch{Data: data, Ops: len(b.Ops), Callers: min(int(q.Waiting), len(b.Ops)), Done: func(rep state.Reply, err error) {
 		<-l.executes
-		switch r := l.RefusalOf(err); {
+		r := l.RefusalOf(err)
+		switch {
 		case r != nil:
 			refuse(r)
 		case err != nil:
@@ -88,7 +94,8 @@ func (l *Store) StartExecute(q *seqpb.ExecuteRequest, done func(*seqpb.ExecuteRe
 func (l *Leader) executed(rep state.Reply) *seqpb.ExecuteReply {
 	l.counts.executed(&rep)
 	out := &seqpb.ExecuteReply{Outcome: codec.EncodeReply(nil, rep)}
-	if open := rep.Refusal == state.OK && rep.Detail == ""; open {
+	setOpen := rep.Refusal == state.OK && rep.Detail == ""
+	if setOpen {
 		out.Growth = l.group.Growth().Total
 	}
 	return out
@@ -103,6 +110,8 @@ func (l *Leader) roundLimit() (batches, ops int) {
 	return executesMax, batchOpsMax
 }
 
+// commitRound commits batches as one log entry, and returns their replies once it is applied. Any
+// reply that cannot be matched to its batch makes the outcome of all unknown.
 func (l *Leader) commitRound(batches []combiner.Batch) ([]state.Reply, error) {
 	if len(batches) == 1 && l.group.ClusterVersion() < state.RoundVersion {
 		rep, err := l.group.ProposeEncoded(l.ctx, batches[0].Data)
@@ -114,7 +123,8 @@ func (l *Leader) commitRound(batches []combiner.Batch) ([]state.Reply, error) {
 	}
 	encoded, size := make([][]byte, len(batches)), 64
 	for i, b := range batches {
-		encoded[i], size = b.Data, size+len(b.Data)
+		encoded[i] = b.Data
+		size += len(b.Data)
 	}
 	rep, err := l.group.ProposeEncoded(l.ctx, codec.EncodeRound(make([]byte, 0, size), round, encoded))
 	if err == nil && len(rep.Batches) != len(batches) {
@@ -123,6 +133,9 @@ func (l *Leader) commitRound(batches []combiner.Batch) ([]state.Reply, error) {
 	return rep.Batches, err
 }
 
+// checkBatch keeps out of the log what the replicas could not decode or must not accept from this
+// caller. It does not check ownership, which may change before the batch is applied: the state
+// machine's fence does.
 func (l *Store) checkBatch(q *seqpb.ExecuteRequest) (state.Batch, *seqpb.Refusal) {
 	if r := l.checkCaller(q.ClusterId, q.Founding); r != nil {
 		return state.Batch{}, r
@@ -147,7 +160,7 @@ func (l *Store) checkBatch(q *seqpb.ExecuteRequest) (state.Batch, *seqpb.Refusal
 // checkSession rejects a batch whose session has ended, whose session token is wrong, or whose
 // number is implausibly high.
 func (l *Store) checkSession(b *state.Batch, pass []byte) (r *seqpb.Refusal) {
-	if err := l.group.Read(func(st *state.State) {
+	err := l.group.Read(func(st *state.State) {
 		ses, g := st.Meta.Sessions[b.Session], &st.Meta.Genesis
 		switch {
 		case ses == nil && g.Key == "":
@@ -158,12 +171,15 @@ func (l *Store) checkSession(b *state.Batch, pass []byte) (r *seqpb.Refusal) {
 		case b.Seq > ses.LastBatch && b.Seq-ses.LastBatch > batchesMissedMax:
 			r = status.Invalid("batch %d of session %d follows batch %d: the batch number is too far ahead", b.Seq, b.Session, ses.LastBatch)
 		}
-	}); err != nil {
+	})
+	if err != nil {
 		return status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_READY, "%v", err)
 	}
 	return r
 }
 
+// acted notes that a session has sent a batch in the given incarnation, and so may have served
+// requests. An arena saved in an earlier incarnation must not resume the session after that.
 func (t *term) acted(id terms.SessionID, inc terms.Incarnation) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -146,7 +146,7 @@ func (s *situation) place(d *decision) {
 		})
 	}
 	moving := len(s.moves) - len(d.over)
-	d.balancing = balance || s.balancing && moving > 0
+	d.balancing = balance || (s.balancing && moving > 0)
 	d.forceDone = s.force && !balance && moving == 0
 }
 

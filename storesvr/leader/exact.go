@@ -15,12 +15,12 @@ import (
 )
 
 // switchPause is the delay between checks that the AllocSvrs have given back their unused numbers,
-// when a key space switches to exact (gap-free) mode.
+// when a space switches to exact.
 const switchPause = 100 * time.Millisecond
 
-// finishSwitches completes the switch of key spaces to exact (gap-free) mode, in which numbers
-// cannot be reserved in advance. It asks the AllocSvrs to give back their reserved numbers, and
-// repeats until none remain.
+// finishSwitches completes the switches of spaces to exact. It asks the AllocSvrs to release their
+// reserved numbers, and repeats until none remain. One empty scan is enough, because the state
+// machine refuses new reservations in an exact space.
 func (t settler) finishSwitches() {
 	for t.ctx.Err() == nil {
 		changed := t.l.changed.Wait()

@@ -149,6 +149,9 @@ func (l *Leader) Leading() context.Context {
 	return nil
 }
 
+// acting returns the current term, or nil unless this node leads and has applied every entry of
+// earlier terms. It may be out of date, so a write relies on its commit, and a read on
+// Linearizable.
 func (l *Leader) acting() *term {
 	if t := l.term.Load(); t != nil && t.ready.Load() {
 		return t
@@ -266,7 +269,7 @@ func (l *Leader) CheckFile(sections uint32, spaces []terms.Space) error {
 		return fmt.Errorf("sections: this node's configuration says %d, but the set was bootstrapped with %d, which "+
 			"cannot change: correct it", sections, m.Genesis.Sections)
 	}
-	// The configuration may omit key spaces that were added after bootstrap. Only the Set that
+	// The configuration may omit spaces that were added after bootstrap. Only the Set that
 	// holds the directory knows which ones those are, so other Sets require just the first space.
 	now, least := m.Spaces(), 1
 	if m.Genesis.Directory {

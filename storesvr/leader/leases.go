@@ -44,7 +44,7 @@ func (t *term) settleLease() error {
 			s := t.streams[id]
 			settled = settled && s != nil && s.ttl == m.Lease && s.gotHeartbeat
 		}
-		// While the Set is out of service, AllocSvrs may still hold leases of the old duration.
+		// While the Set is closed, AllocSvrs may still hold leases of the old duration.
 		// Remember that duration, because reopening the Set must wait for those leases to expire.
 		settled = settled && m.LeaseMax != m.Lease && m.Closed == ""
 	})
@@ -104,7 +104,7 @@ func (p *liveness) reset(now time.Duration) {
 
 func (p *liveness) silent(id terms.SessionID, now time.Duration) bool {
 	doubted, other := p.doubted[id]
-	return other && p.last[id] <= doubted || now >= p.silentAt(id)
+	return (other && p.last[id] <= doubted) || now >= p.silentAt(id)
 }
 
 // silentAt returns when the session's heartbeats become overdue, unless another one arrives first.

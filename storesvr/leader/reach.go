@@ -61,7 +61,8 @@ type reachability struct {
 func (r *reachability) record(err error, began, ended, heard time.Duration) {
 	if err == nil {
 		r.failing = false
-		if r.passes++; r.reach != unreachable || r.passes >= probesToRecover {
+		r.passes++
+		if r.reach != unreachable || r.passes >= probesToRecover {
 			r.reach = reachable
 		}
 		return
@@ -137,7 +138,7 @@ func (s *situation) awaitsProbes() bool {
 func (s *situation) avoidUnreachable(sessions []placement.Session) {
 	alternative := false
 	for _, ses := range sessions {
-		alternative = alternative || s.reach[ses.ID] == reachable && ses.Contact == placement.Heard && !ses.Draining && !ses.Leaving
+		alternative = alternative || (s.reach[ses.ID] == reachable && ses.Contact == placement.Heard && !ses.Draining && !ses.Leaving)
 	}
 	if !alternative {
 		return

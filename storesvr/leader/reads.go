@@ -41,7 +41,7 @@ func (l *Store) Read(ctx context.Context, q *seqpb.ReadRequest) (*seqpb.ReadRepl
 					bad = err
 					return
 				}
-				if !st.MaySpeak(k) || q.AnyNode && reserved(st, k) {
+				if !st.MaySpeak(k) || (q.AnyNode && reserved(st, k)) {
 					rep.Elsewhere = append(rep.Elsewhere, uint32(len(rep.Value)))
 					rep.Value = append(rep.Value, 0)
 					continue
@@ -51,7 +51,8 @@ func (l *Store) Read(ctx context.Context, q *seqpb.ReadRequest) (*seqpb.ReadRepl
 				rep.Value = append(rep.Value, uint64(value))
 			}
 		})
-		if err = errors.Join(err, bad, ctx.Err()); err != nil {
+		err = errors.Join(err, bad, ctx.Err())
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -72,7 +73,8 @@ func (l *Store) ReadGaps(ctx context.Context, q *seqpb.ReadGapsRequest) (*seqpb.
 	keys := make([]terms.Key, len(q.Keys))
 	for i, ref := range q.Keys {
 		var err error
-		if keys[i], err = status.Key(ref); err != nil {
+		keys[i], err = status.Key(ref)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -81,7 +83,7 @@ func (l *Store) ReadGaps(ctx context.Context, q *seqpb.ReadGapsRequest) (*seqpb.
 	}
 	rep := &seqpb.ReadGapsReply{}
 	for from := 0; from < len(keys) && !rep.Elsewhere; from += readAtOnce {
-		if err := l.group.Read(func(st *state.State) {
+		err := l.group.Read(func(st *state.State) {
 			for i, k := range keys[from:min(from+readAtOnce, len(keys))] {
 				if !st.MaySpeak(k) {
 					rep.Elsewhere, rep.Gaps = true, nil
@@ -91,7 +93,8 @@ func (l *Store) ReadGaps(ctx context.Context, q *seqpb.ReadGapsRequest) (*seqpb.
 					rep.Gaps = append(rep.Gaps, &seqpb.Gap{Index: uint32(from + i), From: uint64(g.From), To: uint64(g.To), Cause: g.Cause.String()})
 				}
 			}
-		}); err != nil {
+		})
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -45,7 +45,7 @@ func (t *term) resume(ctx context.Context, h *seqpb.Hello) (rep state.Reply, err
 	switch {
 	case !shows:
 		// Check the session token first. Otherwise, a forged request could make the checks below
-		// report data loss, which takes the Set out of service.
+		// report data loss, which closes the Set.
 		return rep, notResumedf("node %q did not present the token of session %d", h.Node, id)
 	case ses != nil && ses.Node != h.Node:
 		if h.Founding == "" || h.BatchAcked == 0 {
@@ -54,7 +54,8 @@ func (t *term) resume(ctx context.Context, h *seqpb.Hello) (rep state.Reply, err
 		// Two nodes have had the same session ID. IDs are never reused, so the stores' data must
 		// have been rolled back.
 		reason := fmt.Sprintf("node %q had session %d, which the stores have given to node %q since: an old copy of their data was put back", h.Node, id, ses.Node)
-		if rep, err = t.l.group.Propose(ctx, state.Close{Reason: reason}); err != nil {
+		rep, err = t.l.group.Propose(ctx, state.Close{Reason: reason})
+		if err != nil {
 			return rep, err
 		}
 		return rep, t.closed(reason)
@@ -104,7 +105,7 @@ func (t *term) closed(reason string) error {
 // (the found_closed option).
 const AwaitsRestore = status.FoundClosed
 
-// closedText explains why a Set is out of service and what the operator should do.
+// closedText explains why a Set is closed and what the operator should do.
 func closedText(reason string) string {
 	advice := "load the newest backup with seqctl restore or, if the stores' data is newer, " +
 		"run seqctl reopen, which advances all counters past what may have been issued"

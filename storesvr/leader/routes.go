@@ -27,7 +27,7 @@ func routesSince(m *state.Meta, known routesKnown) (*seqpb.RouteTable, routesKno
 	if !listed {
 		now.set = 0
 	}
-	if m.Genesis.Sections == 0 || now.mapVersion == 0 || known.mapVersion >= now.mapVersion && known.set >= now.set {
+	if m.Genesis.Sections == 0 || now.mapVersion == 0 || (known.mapVersion >= now.mapVersion && known.set >= now.set) {
 		return nil, known
 	}
 	g := &m.Genesis

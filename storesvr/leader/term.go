@@ -60,8 +60,8 @@ type term struct {
 	failedProbes map[string]bool
 	// greeting holds the names of the AllocSvrs that are in the middle of connecting.
 	greeting map[string]bool
-	// adopted holds each session's highest restart count at which the AllocSvr may have served
-	// requests. State saved at a lower restart count is too old to resume the session.
+	// adopted holds each session's highest incarnation in which the AllocSvr may have served
+	// requests. State saved in a lower incarnation is too old to resume the session.
 	adopted map[terms.SessionID]terms.Incarnation
 	// beats holds the sequence number of each session's latest heartbeat.
 	beats     map[terms.SessionID]uint64

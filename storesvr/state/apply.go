@@ -18,7 +18,8 @@ const (
 // command changes the routing, the route table's version increases to at least that index.
 func (s *State) Apply(index uint64, c Command) (rep Reply) {
 	rep.Refusal = RefusedNotFounded
-	if _, founds := c.(Genesis); founds || s.Meta.Genesis.Sections != 0 {
+	_, bootstraps := c.(Genesis)
+	if bootstraps || s.Meta.Genesis.Sections != 0 {
 		rep.Refusal = c.apply(s, max(index, s.Meta.RouteVersion+1), &rep)
 	}
 	s.Applied = index
@@ -73,7 +74,7 @@ func validGenesis(g *Genesis) bool {
 	if g.Closed == "" {
 		return len(g.Ranges) == 0
 	}
-	// A Set that replaces a lost one starts with the lost Set's key ranges, and is out of service
+	// A Set that replaces a lost one starts with the lost Set's key ranges, and is closed
 	// until it is restored.
 	return sets.IsNormal(g.Ranges) && !slices.ContainsFunc(g.Ranges, func(r sets.Range) bool { return !sets.CoverAll(sets.WholeSpaces(g.Spaces), r) })
 }
@@ -113,6 +114,13 @@ func (c SetDraining) apply(s *State, _ uint64, _ *Reply) Refusal {
 	return OK
 }
 
+// apply executes an AllocSvr's operations in order. The batch as a whole must pass admitBatch, and
+// each operation on reserved numbers must pass its section's fence. Those of exact spaces need no
+// owner, because the replicas issue the numbers themselves.
+//
+// If a reported counter contradicts its record, the batch cannot go on to release that key's
+// section or range. That would make the stored floor final, and the next owner could repeat
+// numbers.
 func (b Batch) apply(s *State, index uint64, rep *Reply) Refusal {
 	if !s.Bugs.TrustOldStore && s.isStale(b.Session, b.Incarnation, b.Acked) {
 		return s.closeAsStale(index, b.Session, b.Acked, rep)
@@ -121,14 +129,14 @@ func (b Batch) apply(s *State, index uint64, rep *Reply) Refusal {
 		return refusal
 	}
 	results := make([]OpResult, len(b.Ops))
-	// The sections in which this batch reported a counter value that contradicts the stored one.
-	var doubtful map[terms.Section]bool
-	var doubted []terms.Key
+	// The keys for which this batch reported a counter that contradicts the record, and their sections.
+	var contradicted []terms.Key
+	var contradictedIn map[terms.Section]bool
 	allocated := false
 	for i := range b.Ops {
 		op := &b.Ops[i]
 		if op.Kind == OpVacate {
-			results[i].Refusal = s.Out.vacateUnless(doubted, b.Session, op)
+			results[i].Refusal = s.Out.vacateUnless(contradicted, b.Session, op)
 			continue
 		}
 		sec, ok := s.sectionOf(op)
@@ -138,7 +146,8 @@ func (b Batch) apply(s *State, index uint64, rep *Reply) Refusal {
 		}
 		switch op.Kind {
 		case OpAlloc:
-			results[i], allocated = s.alloc(sec, op), true
+			results[i] = s.alloc(sec, op)
+			allocated = true
 			continue
 		case OpAdvanceExact:
 			results[i] = s.advanceExact(b.Session, sec, op)
@@ -158,14 +167,14 @@ func (b Batch) apply(s *State, index uint64, rep *Reply) Refusal {
 				results[i] = s.advance(b.Session, sec, op)
 			}
 			if results[i].Refusal == RefusedCur {
-				doubted = append(doubted, op.Key)
-				if doubtful == nil {
-					doubtful = map[terms.Section]bool{}
+				contradicted = append(contradicted, op.Key)
+				if contradictedIn == nil {
+					contradictedIn = map[terms.Section]bool{}
 				}
-				doubtful[sec] = true
+				contradictedIn[sec] = true
 			}
 		case OpRelease:
-			if doubtful[sec] {
+			if contradictedIn[sec] {
 				results[i].Refusal = RefusedCur
 			} else {
 				s.release(index, sec, op.Next)

@@ -33,11 +33,11 @@ type Bugs struct {
 	// HidePendingLoss leaves a lost reservation out of a key's gaps until it has been recorded.
 	HidePendingLoss bool
 
-	// ExtendWhileClosed lets a Set reserve numbers while it is out of service.
+	// ExtendWhileClosed lets a Set reserve numbers while it is closed.
 	ExtendWhileClosed bool
-	// CloseKeepsSessions keeps sessions alive when a Set is taken out of service.
+	// CloseKeepsSessions keeps sessions alive when a Set closes.
 	CloseKeepsSessions bool
-	// ForgetRaise returns a restored Set to service without adding the safety margin to its
+	// ForgetRaise reopens a restored Set without adding the restore margin to its
 	// counters.
 	ForgetRaise bool
 	// ReuseFounding gives a Set the same bootstrap ID and secret each time that it is bootstrapped.
@@ -86,10 +86,10 @@ type Bugs struct {
 	// release numbers that it knows were reserved but never issued.
 	SkipVacated bool
 	// ReopenKeepsFrozen lets a migration continue after its source Set is restored. The target
-	// Set's copy of the counters then lacks the restore's safety margin.
+	// Set's copy of the counters then lacks the restore margin.
 	ReopenKeepsFrozen bool
 	// RaiseImports injects a bug: a Set that was once restored from a backup adds that restore's
-	// safety margin to counters that migrate in later.
+	// margin to counters that migrate in later.
 	RaiseImports bool
 	// ForgetUntouched injects a bug: a migration does not tell the target Set the value at which
 	// new counters must start after a restore.

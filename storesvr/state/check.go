@@ -62,7 +62,7 @@ func checkSection(m *Meta, sec terms.Section) error {
 	}
 	last := terms.Epoch(0)
 	for _, e := range st.Unclean {
-		if e <= last || e > st.Epoch || e == st.Epoch && st.Owner != 0 {
+		if e <= last || e > st.Epoch || (e == st.Epoch && st.Owner != 0) {
 			return fmt.Errorf("state: section %d at epoch %d lists unclean epochs %v", sec, st.Epoch, st.Unclean)
 		}
 		last = e
@@ -208,7 +208,7 @@ func checkOut(m *Meta, id sets.MoveID, o *Outgoing) error {
 		return errors.New("vacated epochs out of order")
 	}
 	for i, s := range o.Waiting {
-		if m.Sessions[s] == nil || i > 0 && o.Waiting[i-1] >= s {
+		if m.Sessions[s] == nil || (i > 0 && o.Waiting[i-1] >= s) {
 			return fmt.Errorf("session %d waits, but does not exist or is out of order", s)
 		}
 	}

@@ -6,16 +6,15 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// These amounts are added to session IDs, fencing tokens and route table versions when a Set goes
-// out of service. The Set may have lost data, and must not reuse a value that it gave out before.
+// These amounts are added to session IDs, fencing tokens and route table versions when a Set
+// closes. The Set may have lost data, and must not reuse a value that it gave out before.
 const (
 	sessionsSkipped = 1 << 32
 	epochsSkipped   = 1_000_000
 	versionsSkipped = 1 << 32
 )
 
-// apply takes the Set out of service and ends all sessions. If it is already out of service, the
-// original reason is kept.
+// apply closes the Set and ends all sessions. If it is already closed, the original reason is kept.
 func (c Close) apply(s *State, index uint64, rep *Reply) Refusal {
 	if !validText(c.Reason) {
 		rep.Detail = "the reason is missing or too long"
@@ -40,7 +39,7 @@ func (c Close) apply(s *State, index uint64, rep *Reply) Refusal {
 	return OK
 }
 
-// apply returns the Set to service, and adds a safety margin to every counter. It also aborts each
+// apply reopens the Set, and adds the restore margin to every counter. It also aborts each
 // outgoing migration chunk that is not yet sealed, because the target's copy of the counters lacks
 // the margin.
 func (c Reopen) apply(s *State, index uint64, rep *Reply) Refusal {
@@ -119,7 +118,7 @@ func (s *State) closeAsStale(index uint64, id terms.SessionID, acked terms.Batch
 	return RefusedOldStore
 }
 
-// After a data loss, a safety margin is added to every counter so that no number is issued twice.
+// After a data loss, a restore margin is added to every counter so that no number is issued twice.
 // This is done lazily. Each record stores the total margin that it already includes
 // (Record.Raised). The rest is added on access, and recorded as a gap. A key without a record
 // starts at Meta.Untouched. Every access to a record that this Set serves must therefore use the
@@ -127,9 +126,9 @@ func (s *State) closeAsStale(index uint64, id terms.SessionID, acked terms.Batch
 
 // record returns a key's record, with the counter increased by any restore margin not yet
 // applied to it. It also returns the numbers skipped as a result, if any. It stores nothing.
-func (s *State) record(k terms.Key) (rec Record, hole Gap) { return s.withMargin(s.Keys.Get(k)) }
+func (s *State) record(k terms.Key) (rec Record, gap Gap) { return s.withMargin(s.Keys.Get(k)) }
 
-// withMargin adds the safety margin of any restore that the record has missed, and returns the
+// withMargin adds the margin of any restore that the record has missed, and returns the
 // skipped numbers. No AllocSvr can be serving such a key, because a restore ends all sessions.
 func (s *State) withMargin(rec Record, known bool) (Record, Gap) {
 	by := s.pendingMargin(&rec, known)
@@ -137,14 +136,14 @@ func (s *State) withMargin(rec Record, known bool) (Record, Gap) {
 		return rec, Gap{}
 	}
 	to := min(rec.Bound+by, terms.MaxSeq)
-	hole := Gap{From: rec.Floor + 1, To: to, Cause: CauseRestore, Epoch: rec.Epoch}
+	gap := Gap{From: rec.Floor + 1, To: to, Cause: CauseRestore, Epoch: rec.Epoch}
 	if to == rec.Floor {
-		hole = Gap{}
+		gap = Gap{}
 	}
 	return Record{
 		Floor: to, Bound: to, Raised: s.Meta.Raised,
-		HoleAtFloor: rec.HoleAtFloor || hole != Gap{}, Moved: rec.Moved,
-	}, hole
+		HoleAtFloor: rec.HoleAtFloor || gap != Gap{}, Moved: rec.Moved,
+	}, gap
 }
 
 func (s *State) pendingMargin(rec *Record, known bool) terms.Seq {
@@ -157,11 +156,11 @@ func (s *State) pendingMargin(rec *Record, known bool) terms.Seq {
 	return s.Meta.Raised - rec.Raised
 }
 
-// touch returns a key's record. If a restore's safety margin has not been added to the counter yet,
+// touch returns a key's record. If a restore margin has not been added to the counter yet,
 // touch first adds it and saves the record.
 func (s *State) touch(k terms.Key) (rec Record) {
-	var known bool
-	if rec, known = s.Keys.Get(k); !known || rec.Raised != s.Meta.Raised {
+	rec, known := s.Keys.Get(k)
+	if !known || rec.Raised != s.Meta.Raised {
 		s.storeMargin(k, &rec, known)
 	}
 	return rec
@@ -171,9 +170,10 @@ func (s *State) storeMargin(k terms.Key, rec *Record, known bool) {
 	if s.pendingMargin(rec, known) == 0 {
 		return
 	}
-	var hole Gap
-	if *rec, hole = s.withMargin(*rec, known); hole.To != 0 {
-		declare(s.Keys, k, hole)
+	var gap Gap
+	*rec, gap = s.withMargin(*rec, known)
+	if gap.To != 0 {
+		declare(s.Keys, k, gap)
 	}
 	s.put(k, *rec)
 }

@@ -32,7 +32,7 @@ type Genesis struct {
 	// Key is the secret from which session credentials are derived (see Genesis.Pass). Only the
 	// stores know it.
 	Key string
-	// Closed, if not empty, is the reason why the Set starts out of service.
+	// Closed, if not empty, is the reason why the Set starts closed.
 	Closed string
 	// Lease is the initial lease duration, or 0 if it is unknown.
 	Lease time.Duration
@@ -52,7 +52,7 @@ type (
 	DropStore struct{ ID string }
 )
 
-// Register creates a new session for an AllocSvr. Its incarnation (restart counter) starts at 1.
+// Register creates a new session for an AllocSvr. Its incarnation starts at 1.
 type Register struct {
 	Node, Addr, RedisAddr, HTTPAddr, Version string
 }
@@ -118,14 +118,13 @@ type Settle struct {
 	Done    bool
 }
 
-// Close takes the Set out of service. All sessions end, and range reservations are rejected with
-// RefusedClosed until the Set is reopened. AllocSvrs stop serving at the latest when their leases
-// expire.
+// Close closes the Set. All sessions end, and range reservations are rejected with RefusedClosed
+// until the Set is reopened. AllocSvrs stop serving at the latest when their leases expire.
 type Close struct{ Reason string }
 
-// Reopen returns a Set to service after a data loss, and adds Margin to every counter. Margin must
-// exceed the amount by which any counter was rolled back. The caller must first wait for all
-// earlier leases to expire. A Set that is in service returns RefusedOpen.
+// Reopen reopens a Set after a data loss, and adds Margin to every counter. Margin must exceed the
+// amount by which any counter was rolled back. The caller must first wait for all earlier leases to
+// expire. A Set that is not closed returns RefusedOpen.
 type Reopen struct {
 	Margin terms.Seq
 	// Restores lists the restore times to record. If it is not nil, Reopen also leaves the key that
@@ -239,7 +238,7 @@ const ImportMax = 4096
 // SweepMax is the maximum number of keys in one Sweep.
 const SweepMax = 4096
 
-// AddSpace adds a key space to the cluster, unless it exists. The Space.ID field is ignored.
+// AddSpace adds a space to the cluster, unless it exists. The Space.ID field is ignored.
 type AddSpace struct{ Space terms.Space }
 
 // PutMap updates this Set's cached copy of the map from key ranges to Sets, if the given one is

@@ -299,7 +299,8 @@ func (e *Events) After(number uint64) iter.Seq2[uint64, Event] {
 	return func(yield func(uint64, Event) bool) {
 		at := e.Total - uint64(len(e.List))
 		for _, ev := range e.List {
-			if at++; at > number && !yield(at, ev) {
+			at++
+			if at > number && !yield(at, ev) {
 				return
 			}
 		}
@@ -323,6 +324,6 @@ func shortened(t string) string {
 	return t[:n] + dots
 }
 
-// CheckKeysOf validates a user's key restrictions. The key space must exist, and a prefix is
+// CheckKeysOf validates a user's key restrictions. The space must exist, and a prefix is
 // allowed only for string keys.
 func (m *Meta) CheckKeysOf(u *access.User) error { return checkKeysOf(u, m.Spaces()) }

@@ -13,20 +13,19 @@ import (
 // In an exact space, the stores issue each number themselves (OpAlloc). In an ordinary space,
 // AllocSvrs reserve ranges of numbers (OpExtend).
 //
-// Switching a space's mode needs no coordination between nodes, because each mode rejects the
+// Switching a space needs no coordination between nodes, because each kind of space rejects the
 // other's operation. OpAlloc also fails for a key until its AllocSvr has released any reserved
-// range.
+// range. allocsvr/issue/switch.go has the AllocSvr's side.
 
 type (
-	// SetExact switches a key space to or from exact mode, in which the stores commit each
-	// allocation. Only the directory Set accepts the command.
+	// SetExact makes a space exact or ordinary. Only the directory Set accepts the command.
 	SetExact struct {
 		Space string
 		Exact bool
 		NowMS int64
 	}
-	// FinishSwitch records that this Set has finished switching a key space to exact mode: no key
-	// in it has reserved numbers left.
+	// FinishSwitch records that this Set has finished switching a space to exact: no key in it
+	// has reserved numbers left.
 	FinishSwitch struct {
 		Space      terms.SpaceID
 		SwitchedMS int64
@@ -55,8 +54,8 @@ func (c FinishSwitch) apply(s *State, _ uint64, _ *Reply) Refusal {
 	return OK
 }
 
-// Switching reports whether a key space is still switching to exact mode, so that some keys in this
-// Set may have reserved numbers left.
+// Switching reports whether a space is still switching to exact, so that some keys in this Set may
+// have reserved numbers left.
 func (m *Meta) Switching(sp terms.Space) bool { return sp.Exact && m.Switched[sp.ID] < sp.SwitchedMS }
 
 func (c ImportRequests) apply(s *State, _ uint64, _ *Reply) Refusal {
@@ -115,7 +114,8 @@ func (m *Meta) Reserved(k terms.Key, rec Record) bool {
 }
 
 // admitExact returns a key's record if the stores may issue its numbers directly. This Set must
-// serve the key in exact mode, and no AllocSvr may hold a reservation for it.
+// serve the key, its space must be exact, and no AllocSvr may hold a reservation for it: that
+// AllocSvr could issue the same numbers from memory.
 func (s *State) admitExact(k terms.Key) (Record, Refusal) {
 	if refusal := s.admitKey(k); refusal != OK {
 		return Record{}, refusal
@@ -130,9 +130,15 @@ func (s *State) admitExact(k terms.Key) (Record, Refusal) {
 	return rec, OK
 }
 
-// alloc issues numbers in an exact space. It checks for a duplicate request first, so a retry gets
-// the original result even if the key has since migrated to another Set. A rejection for that
-// reason thus tells the client that no earlier attempt succeeded.
+// alloc issues numbers in an exact space. The counter and the request ID change in one log entry,
+// so every leader that knows the numbers also knows the ID.
+//
+// It looks the ID up before any other check, so a retry gets the original result even if the key
+// has since migrated, or its space has become ordinary. A rejection for such a reason thus tells
+// the sender that no earlier attempt succeeded.
+//
+// The numbers follow the last one directly, unless an owner was lost with a reservation from the
+// time when the space was ordinary. That reservation becomes a gap, as in acquired.
 func (s *State) alloc(sec terms.Section, op *Op) OpResult {
 	if op.Step == 0 || op.Step > math.MaxUint32 {
 		return OpResult{Refusal: RefusedInvalid}
@@ -156,7 +162,8 @@ func (s *State) alloc(sec terms.Section, op *Op) OpResult {
 	if s.Untouched != 0 {
 		rec = s.touch(op.Key)
 	}
-	lost, last := rec.Bound > rec.Floor && s.lost(sec, op.Key, rec), rec.Floor
+	lost := rec.Bound > rec.Floor && s.lost(sec, op.Key, rec)
+	last := rec.Floor
 	if lost {
 		last = rec.Bound
 	}
@@ -186,6 +193,9 @@ func (s *State) logOf(op *Op) *requestlog.Log {
 	return &s.Requests
 }
 
+// replay returns the result of an earlier request again, with the gap that preceded it, and changes
+// nothing. A different count is refused, because the caller would take numbers that belong to
+// others.
 func (s *State) replay(op *Op, e *requestlog.Entry) OpResult {
 	res := OpResult{Floor: e.First - 1, Bound: e.First - 1 + terms.Seq(e.Count)}
 	if terms.Seq(e.Count) != op.Step {
@@ -201,6 +211,7 @@ func (s *State) replay(op *Op, e *requestlog.Entry) OpResult {
 	return res
 }
 
+// advanceExact advances a key without an owner. That is safe under the same conditions as alloc.
 func (s *State) advanceExact(session terms.SessionID, sec terms.Section, op *Op) OpResult {
 	if _, refusal := s.admitExact(op.Key); refusal != OK {
 		return OpResult{Refusal: refusal}

@@ -5,6 +5,7 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
+// session returns a live session, and refuses a sender that is not its current incarnation.
 func (m *Meta) session(id terms.SessionID, incarnation terms.Incarnation) (*SessionState, Refusal) {
 	ses, ok := m.Sessions[id]
 	if !ok {
@@ -17,10 +18,14 @@ func (m *Meta) session(id terms.SessionID, incarnation terms.Incarnation) (*Sess
 }
 
 // admitBatch rejects a batch that is a duplicate, arrives out of order, or was sent before the
-// AllocSvr reconnected. Such a batch could release numbers that have since been issued.
+// AllocSvr reconnected. Such a batch could release numbers that have since been issued. Once a
+// retry has been admitted, the attempt that it replaces can therefore never be applied.
 func (s *State) admitBatch(b *Batch) Refusal {
 	ses, refusal := s.session(b.Session, b.Incarnation)
-	if refusal == RefusedSession || refusal == RefusedIncarnation && !s.Bugs.SkipIncarnationFence {
+	if refusal == RefusedSession {
+		return refusal
+	}
+	if refusal == RefusedIncarnation && !s.Bugs.SkipIncarnationFence {
 		return refusal
 	}
 	if b.Seq <= ses.LastBatch && !s.Bugs.SkipBatchFence {
@@ -31,6 +36,9 @@ func (s *State) admitBatch(b *Batch) Refusal {
 	return OK
 }
 
+// admit is the fence: only the section's owner, in the current epoch, may reserve or release its
+// keys. The epoch matters even if the session is the same, because the section may have had another
+// owner in between.
 func (sec *SectionState) admit(session terms.SessionID, epoch terms.Epoch) Refusal {
 	switch {
 	case sec.Owner != session:
@@ -45,7 +53,7 @@ func (sec *SectionState) admit(session terms.SessionID, epoch terms.Epoch) Refus
 func (m *Meta) Owns(k terms.Key) bool { return sets.Has(m.Ranges, k.Space, k.Position()) }
 
 // MaySpeak reports whether this Set may answer reads of a key's counter. It returns false if the
-// stored value could be stale: the Set is out of service, does not own the key, or may already have
+// stored value could be stale: the Set is closed, does not own the key, or may already have
 // handed it to another Set.
 func (m *Meta) MaySpeak(k terms.Key) bool {
 	if !m.Owns(k) || m.Closed != "" {
@@ -55,7 +63,8 @@ func (m *Meta) MaySpeak(k terms.Key) bool {
 	return o == nil || o.Phase != OutSealed
 }
 
-// admitKey allows changes to a key only if this Set owns it and has not frozen it for migration.
+// admitKey allows changes to a key only if this Set owns it and has not frozen it for migration. No
+// two Sets pass this check for one key at the same time; the package comment says why.
 func (m *Meta) admitKey(k terms.Key) Refusal {
 	switch {
 	case !m.Owns(k):

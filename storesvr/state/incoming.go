@@ -73,7 +73,7 @@ func (c Import) apply(s *State, _ uint64, _ *Reply) Refusal {
 		return RefusedOldPart
 	case in != nil && (in.Range != c.Range || in.From != c.From) && !s.Bugs.ImportStalePart:
 		return RefusedOldPart
-	case (sets.OverlapAny(s.Meta.Ranges, c.Range) || in == nil && s.In.overlap(c.Range)) && !s.Bugs.ImportStalePart:
+	case (sets.OverlapAny(s.Meta.Ranges, c.Range) || (in == nil && s.In.overlap(c.Range))) && !s.Bugs.ImportStalePart:
 		return RefusedRange
 	}
 	next := Incoming{Move: c.Move, Part: c.Part, Range: c.Range, From: c.From, Phase: InImporting}
@@ -120,7 +120,7 @@ func (m *Meta) inSpaces(r sets.Range) bool {
 
 // mergeRecord stores a record from another Set unless the local one is at least as new, and reports
 // whether anything changed. Earlier restores of this Set lost none of the key's data, so their
-// safety margins are not added to the counter.
+// margins are not added to the counter.
 func (s *State) mergeRecord(kr *KeyedRecord) bool {
 	old, known := s.Keys.Get(kr.Key)
 	next := kr.record()

@@ -3,7 +3,11 @@ package state
 import "github.com/seqsvr/seqsvr/internal/terms"
 
 // extend reserves a range of numbers for a key. The owner may issue numbers up to the returned
-// bound once the log entry is durable on a quorum.
+// bound once the log entry is durable on a quorum. The caller has checked that the sender owns the
+// section in op.Epoch.
+//
+// A retry is harmless, because the range is measured from the floor and not from the previous
+// bound.
 func (s *State) extend(sec terms.Section, op *Op) OpResult {
 	switch {
 	case op.Step == 0 || op.Step > terms.MaxSeq:
@@ -39,6 +43,16 @@ func (s *State) extend(sec terms.Section, op *Op) OpResult {
 	return res
 }
 
+// acquired returns a key's record after its first reservation in a new epoch, or after a release.
+// It decides where the owner continues, and guarantees that no earlier owner has issued a number
+// above that point.
+//
+// If the previous reservation was released, or its epoch ended in a handover, Floor is the last
+// issued number, and the owner continues there without a gap. Otherwise the previous owner was
+// lost, and may have issued any number up to Bound. The owner then continues above Bound, and
+// acquired records the numbers between as a gap.
+//
+// A sender that claims to have issued more than that contradicts the record, and is refused.
 func (s *State) acquired(sec terms.Section, rec Record, op *Op) (Record, Refusal) {
 	clean := s.endedClean(sec, rec.Epoch)
 	base := rec.Bound
@@ -62,8 +76,9 @@ func (s *State) acquired(sec terms.Section, rec Record, op *Op) (Record, Refusal
 	}, OK
 }
 
-// extendedRecord returns a key's record after the same AllocSvr reserves more numbers. Op.Cur may
-// be 0, because the reply to the first reservation may have been lost.
+// extendedRecord returns a key's record after the same AllocSvr reserves more numbers. It never
+// lowers the bound, because the owner may be issuing up to it. Op.Cur may be 0, because the reply
+// to the first reservation may have been lost.
 func extendedRecord(rec Record, op *Op) (Record, Refusal) {
 	if op.Cur > rec.Bound {
 		return rec, RefusedCur
@@ -80,7 +95,9 @@ func extendedRecord(rec Record, op *Op) (Record, Refusal) {
 }
 
 // releaseKey gives back a key's reserved but unissued numbers, so that the counter continues
-// without a gap. It is the only operation that lowers Record.Bound.
+// without a gap. It is the only operation that lowers Record.Bound, which is safe because the owner
+// has closed the key before it reports op.Cur. A report that does not fit the reservation is
+// refused, and the bound stays.
 func (s *State) releaseKey(session terms.SessionID, op *Op) OpResult {
 	if !s.Owns(op.Key) && !s.Bugs.ExtendOutsideRanges {
 		return OpResult{Refusal: RefusedRange}
@@ -97,7 +114,10 @@ func (s *State) releaseKey(session terms.SessionID, op *Op) OpResult {
 	case rec.Moved && last < rec.Floor:
 		// Ignore a delayed retry. The counter has since been increased without this AllocSvr.
 		return OpResult{Floor: rec.Floor, Bound: rec.Bound}
-	case rec.Epoch != op.Epoch || last < rec.Floor || last > rec.Bound || last != rec.Floor && s.Out.hasReleasedRange(session, op.Key):
+	case rec.Epoch != op.Epoch, last < rec.Floor, last > rec.Bound:
+		return OpResult{Refusal: RefusedCur, Floor: rec.Floor, Bound: rec.Bound}
+	case last != rec.Floor && s.Out.hasReleasedRange(session, op.Key):
+		// The owner has already reported its final counters to a migration.
 		return OpResult{Refusal: RefusedCur, Floor: rec.Floor, Bound: rec.Bound}
 	}
 	s.put(op.Key, Record{
@@ -142,7 +162,9 @@ func (s *State) advance(session terms.SessionID, sec terms.Section, op *Op) OpRe
 		rec, _ = s.record(op.Key)
 	}
 	now := s.Value(op.Key)
-	if op.To <= now && !s.Bugs.AdvanceLowers || op.IfNone && now > 0 || op.IfAbsent {
+	highEnough := op.To <= now && !s.Bugs.AdvanceLowers
+	conditionFails := (op.IfNone && now > 0) || op.IfAbsent
+	if highEnough || conditionFails {
 		return OpResult{Refusal: RefusedLower, Floor: now, Bound: now, Existed: op.Issued}
 	}
 	if now > rec.Floor {
@@ -173,8 +195,9 @@ func (s *State) lost(sec terms.Section, k terms.Key, rec Record) bool {
 	return !s.held(sec, rec.Epoch) && !s.endedClean(sec, rec.Epoch) && !s.Out.vacated(sec, rec.Epoch, k)
 }
 
-// endedClean reports whether a past ownership period (epoch) of a section ended in an orderly
-// handover. If so, the records from that period hold the last issued numbers.
+// endedClean reports whether a past epoch of a section ended in a handover, or has had its gaps
+// recorded. If so, the floors from that epoch are final. Epoch 0 is that of a record without a
+// reservation.
 func (s *State) endedClean(sec terms.Section, e terms.Epoch) bool {
 	if s.Bugs.IgnoreCleanMark {
 		return e == 0
@@ -195,6 +218,7 @@ func (m *Meta) lossOf(sec terms.Section, rec Record) Gap {
 	return Gap{From: rec.Floor + 1, To: rec.Bound, Cause: CauseMachineLoss, Epoch: m.Sections[sec].Epoch}
 }
 
+// declare records a gap, which must lie above all others of the key.
 func declare(keys Keys, k terms.Key, g Gap) { keys.PutGaps(k, withGap(keys.Gaps(k), g)) }
 
 // withGap returns a copy of the list with one gap appended, which must lie above all the others.

@@ -46,9 +46,9 @@ type Meta struct {
 	// index of the table's last change.
 	RouteVersion uint64
 
-	// Closed is the reason why the Set is out of service, or empty if it is serving.
+	// Closed is the reason why the Set serves nothing, or empty if it is serving.
 	Closed string
-	// Raised is the total safety margin that restores have added to every counter. It only
+	// Raised is the total margin that restores have added to every counter. It only
 	// increases.
 	Raised terms.Seq
 	// Untouched is the counter value at which a new key starts. The numbers up to that value count
@@ -85,7 +85,7 @@ type Meta struct {
 	Lost []LostNode `since:"2"`
 	// Recovery tracks counter growth, backups and restores.
 	Recovery Recovery `since:"3"`
-	// Switched records which switches to exact mode this Set has completed. It maps each key space
+	// Switched records which switches to exact this Set has completed. It maps each space
 	// to the time (Unix ms) at which its latest such switch began. The map is never modified in
 	// place.
 	Switched map[terms.SpaceID]int64 `since:"4"`
@@ -133,7 +133,7 @@ type SectionState struct {
 type SessionState struct {
 	ID          terms.SessionID
 	Incarnation terms.Incarnation
-	// Acted is the session's restart count (Incarnation) as of its last applied batch, or 0 if it
+	// Acted is the session's incarnation as of its last applied batch, or 0 if it
 	// has none.
 	Acted terms.Incarnation
 	// LastBatch is the highest sequence number among the session's applied batches.
@@ -186,8 +186,8 @@ type Record struct {
 	// HoleAtFloor is true if a gap directly precedes the key's next number. The reply to the next
 	// reservation must include that gap, so that clients learn of it.
 	HoleAtFloor bool
-	// Moved is true if the counter was last changed by a migration, an import or an exact-mode
-	// allocation. A delayed report of a lower value from an AllocSvr is then expected, and is
+	// Moved is true if the counter was last changed by a migration, an import or an allocation in
+	// an exact space. A delayed report of a lower value from an AllocSvr is then expected, and is
 	// ignored without an error.
 	Moved bool
 }
@@ -226,7 +226,7 @@ const (
 	CauseMachineLoss Cause = 1
 	// CauseAdvance means that an operator or an import advanced the counter.
 	CauseAdvance Cause = 2
-	// CauseRestore means that the numbers were skipped as a safety margin after a data loss.
+	// CauseRestore means that the numbers were skipped as a restore margin after a data loss.
 	CauseRestore Cause = 3
 )
 
@@ -253,9 +253,9 @@ type KeyedRecord struct {
 // If this Set does not own the key, reserved numbers are exported as they are. This lets the
 // migration's checksum comparison detect a stale record.
 func Effective(st *State, k terms.Key, rec Record, gaps []Gap) KeyedRecord {
-	rec, hole := st.withMargin(rec, true)
-	if hole.To != 0 {
-		gaps = withGap(gaps, hole)
+	rec, gap := st.withMargin(rec, true)
+	if gap.To != 0 {
+		gaps = withGap(gaps, gap)
 	}
 	kr := KeyedRecord{Key: k, Floor: rec.Floor, Bound: rec.Bound, Epoch: rec.Epoch, Gaps: gaps}
 	if !st.Owns(k) {

@@ -71,7 +71,7 @@ func (m *Meta) outAt(move sets.MoveID, p sets.Part) (o *Outgoing, refusal Refusa
 	}
 	o = m.Out[move]
 	switch {
-	case move <= m.MovesEnded || o != nil && o.Part > p:
+	case move <= m.MovesEnded || (o != nil && o.Part > p):
 		return nil, RefusedOldPart
 	case o != nil && o.Part < p:
 		if o.holds() {

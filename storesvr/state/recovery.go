@@ -39,7 +39,7 @@ type Coverage struct {
 	PeakRate uint64    `json:"peak_rate"`
 	Floor    terms.Seq `json:"floor"`
 	// Ranges is a checksum of the Set's key ranges. The directory Set also includes the time of
-	// each key space's last switch to or from exact mode. Users is the version of the user list.
+	// each space's last switch to or from exact. Users is the version of the user list.
 	Ranges uint32 `json:"ranges"`
 	Users  uint64 `json:"users"`
 }

@@ -18,7 +18,7 @@ const (
 	RefusedFounded
 	// RefusedSession means that the session is unknown or has ended.
 	RefusedSession
-	// RefusedIncarnation means that the AllocSvr's restart count in the request does not match its
+	// RefusedIncarnation means that the AllocSvr's incarnation in the request does not match its
 	// session, usually because it has restarted or reconnected since.
 	RefusedIncarnation
 	// RefusedOldBatch means that this batch or a later one has already been applied.
@@ -56,8 +56,8 @@ const (
 	// RefusedDirectory means that the directory rejected the command. Reply.Detail gives the
 	// reason.
 	RefusedDirectory
-	// RefusedClosed means that the Set is out of service, and Reply.Detail gives the reason.
-	// RefusedOpen means that it is already in service.
+	// RefusedClosed means that the Set is closed, and Reply.Detail gives the reason.
+	// RefusedOpen means that it is not closed.
 	RefusedClosed
 	RefusedOpen
 	// RefusedOldArena means that the AllocSvr's shared-memory file (its arena) is an outdated copy.
@@ -68,7 +68,7 @@ const (
 	RefusedOldStore
 	// RefusedLease means that the command's lease duration is no longer the current one.
 	RefusedLease
-	// RefusedKind means that the operation does not match the key space's mode (exact or ordinary).
+	// RefusedKind means that the operation does not match the kind of space (exact or ordinary).
 	RefusedKind
 	// RefusedCount means that the request ID was used before with a different count. The result's
 	// Bound minus its Floor is the original count.
@@ -89,7 +89,7 @@ type Reply struct {
 	Results []OpResult
 	// Move is the ID of the new migration, in the reply to a StartMove command.
 	Move sets.MoveID
-	// Detail explains a rejection by the directory, or why the Set is out of service.
+	// Detail explains a rejection by the directory, or why the Set is closed.
 	Detail string
 	// RequestsSinceMS is the start time (Unix ms) of the Set's deduplication history. It is set
 	// only for a batch that contains an OpAlloc.

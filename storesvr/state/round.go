@@ -34,6 +34,8 @@ func (c Round) apply(s *State, index uint64, rep *Reply) Refusal {
 	return OK
 }
 
+// tick ages the request IDs. It uses only values from the log entry, so all replicas forget the
+// same IDs.
 func (c Round) tick(s *State) {
 	if c.AgeMS == 0 || s.Bugs.AgeByWallClock {
 		s.Requests.Tick(c.NowMS, c.RequestsMax)

@@ -13,10 +13,11 @@ func (m *Meta) Clean(sec terms.Section, e terms.Epoch) bool {
 		return false
 	}
 	st := &m.Sections[sec]
-	over := e < st.Epoch || e == st.Epoch && st.Owner == 0
+	over := e < st.Epoch || (e == st.Epoch && st.Owner == 0)
 	return over && !slices.Contains(st.Unclean, e)
 }
 
+// held reports whether the section is still owned in the given epoch.
 func (m *Meta) held(sec terms.Section, e terms.Epoch) bool {
 	st := &m.Sections[sec]
 	return st.Owner != 0 && st.Epoch == e
@@ -33,6 +34,8 @@ func (c Assign) apply(s *State, index uint64, rep *Reply) Refusal {
 	return OK
 }
 
+// give assigns a section in a new epoch. The new epoch fences off the operations of earlier owners,
+// and makes each key's next reservation go through acquired.
 func (s *State) give(index uint64, sec terms.Section, to terms.SessionID) {
 	st := &s.Meta.Sections[sec]
 	st.Owner = to
@@ -86,7 +89,7 @@ func (c Settle) apply(s *State, _ uint64, _ *Reply) Refusal {
 	for _, k := range c.Keys {
 		// Skip keys that have migrated to another Set. Recording a gap would increase the obsolete
 		// local counter, which could then win over the real one if the key migrated back.
-		if k.Section(s.Meta.Genesis.Sections) != c.Section || !s.Owns(k) && !s.Bugs.SettleLeftovers {
+		if k.Section(s.Meta.Genesis.Sections) != c.Section || (!s.Owns(k) && !s.Bugs.SettleLeftovers) {
 			continue
 		}
 		rec, _ := s.record(k)

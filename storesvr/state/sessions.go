@@ -36,7 +36,7 @@ func (c Register) apply(s *State, index uint64, rep *Reply) Refusal {
 	return OK
 }
 
-// apply increments the session's restart count, which invalidates its in-flight batches. The
+// apply increments the session's incarnation, which invalidates its in-flight batches. The
 // sender's own count may be lower if the reply to an earlier Resume was lost. That is accepted, so
 // that a leader failure does not cost the AllocSvr its session.
 func (c Resume) apply(s *State, index uint64, rep *Reply) Refusal {
