@@ -91,6 +91,9 @@ type term struct {
 	// admitFrom is when the leader begins to accept AllocSvrs; see otherSetsWait. It is constant once
 	// the term is ready.
 	admitFrom time.Duration
+	// stopped holds the sessions that a graceful stop left behind. It is constant once the term is
+	// ready.
+	stopped map[terms.SessionID]terms.Incarnation
 	// age is constant once the term is ready.
 	age requestAge
 }
@@ -160,6 +163,7 @@ func (t *term) run() {
 		if len(st.Meta.Sessions) > 0 {
 			t.returnBy = t.l.cfg.Clock.Now() + returnWait
 		}
+		t.stopped = stoppedSessions(&st.Meta)
 		t.age = requestAge{startMS: st.Requests.AgeMS, start: t.l.cfg.Clock.Now()}
 		if justRecovered(&st.Meta) {
 			t.admitFrom = t.l.cfg.Clock.Now() + otherSetsWait
@@ -377,13 +381,19 @@ func (t *term) carryOut(d *decision) error {
 	}
 	for _, e := range d.expire {
 		t.log.Warn("lease ran out", zap.Uint64("session", uint64(e.Session)))
-		node := t.nodeOf(e.Session)
-		rep, err := t.l.group.Propose(t.ctx, e)
+		var end state.Command
+		var event *state.Event
+		if err := t.l.group.Read(func(st *state.State) { end, event = endOf(&st.Meta, e, t.stopped) }); err != nil {
+			return err
+		}
+		rep, err := t.l.group.Propose(t.ctx, end)
 		if err != nil {
 			return err
 		}
 		if rep.Refusal == state.OK {
-			t.l.cfg.Events.Note(state.Event{Kind: "node lost", About: node, Detail: "its lease expired; its sections are reassigned"})
+			if event != nil {
+				t.l.cfg.Events.Note(*event)
+			}
 			t.endSession(e.Session, expired(e.Session))
 		}
 	}

@@ -59,6 +59,7 @@ func TestStoppingNodesInAnyOrderSkipsNoNumbers(t *testing.T) {
 		n.follow(n.blocks("Bootstrap a cluster"))
 		checkOrders(n, n.dialAsApp(allNodes), n.nodes, [][]int{{0, 1, 2}}, [][]int{{0}, {1}, {2}}, [][]int{{1, 2}, {0}})
 		n.eventually(asAdmin + "seqctl status --check")
+		n.run(asAdmin + "seqctl audit > events && grep 'node left' events && ! grep 'node lost' events")
 	})
 }
 
