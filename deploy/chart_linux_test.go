@@ -33,6 +33,8 @@ func TestChartRefusesBadValues(t *testing.T) {
 		"insecure=true,config.stop_timeout=soon":                               "invalid duration",
 		"insecure=true,config.store_memory_mb=4000":                            "at least 5024Mi",
 		"insecure=true,extraEnv[0].name=SEQ_STOP_TIMEOUT,extraEnv[0].value=1m": "can take 65 s",
+		"insecure=true,spaces={chat:exact}":                                    "spaces",
+		"insecure=true,spaces={c:name},config.spaces={c:name}":                 "keep one",
 		"insecure=true,replica=5":                                              "replica",
 		"insecure=true,config.data=/tmp":                                       "config.data",
 		"tls.secretName=s,serviceMonitor.enabled=true":                         "tokenSecretName",
@@ -63,6 +65,16 @@ func TestChartDoesNotBootstrapAgainAfterScalingUpFromOneNode(t *testing.T) {
 	for replicas, want := range map[string]bool{"1": true, "3": false} {
 		if got := strings.Contains(output(t, helmTemplate("insecure=true,initialReplicas=1,replicas="+replicas)), "peers:"); got != want {
 			t.Errorf("%s replicas: bootstraps is %v", replicas, got)
+		}
+	}
+}
+
+func TestChartDeclaresSpacesOnEveryPod(t *testing.T) {
+	testenv.Slow(t)
+	need(t, "helm")
+	for values, want := range map[string]int{"insecure=true": 0, "insecure=true,spaces={uid:uid,chat:name:exact}": 3} {
+		if got := strings.Count(output(t, helmTemplate(values)), "spaces:\n    - uid:uid\n    - chat:name:exact\n"); got != want {
+			t.Errorf("%s: declared %d times, want %d", values, got, want)
 		}
 	}
 }

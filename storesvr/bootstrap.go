@@ -2,12 +2,15 @@ package storesvr
 
 import (
 	"context"
+	"fmt"
+	"slices"
 
 	"github.com/google/uuid"
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/leader"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -32,7 +35,10 @@ func (n *Node) bootstrapCommands(ctx context.Context, log *zap.Logger) ([]state.
 		if g.ClusterID == "" {
 			g.ClusterID = uuid.NewString()
 		}
-		todo = append(todo, g.OwningAll())
+		var err error
+		if todo, err = n.createSpaces(ctx, g); err != nil {
+			return nil, err
+		}
 		if cfg.InitialAdmin != "" {
 			todo = append(todo, state.PutUser{User: access.User{Name: cfg.InitialAdmin, Role: access.Admin}, Key: access.NewToken()})
 		}
@@ -67,6 +73,27 @@ func (n *Node) bootstrapCommands(ctx context.Context, log *zap.Logger) ([]state.
 	// bootstrap was interrupted.
 	for _, p := range cfg.Peers {
 		todo = append(todo, state.PutStore{Node: p})
+	}
+	return todo, nil
+}
+
+// createSpaces returns the first commands of a new cluster, which create the spaces in g.
+func (n *Node) createSpaces(ctx context.Context, g state.Genesis) ([]state.Command, error) {
+	firstExact := slices.IndexFunc(g.Spaces, func(s terms.Space) bool { return s.Exact })
+	if firstExact < 0 {
+		return []state.Command{g.OwningAll()}, nil
+	}
+	if err := n.group.CheckMembersSupport(ctx, state.RoundVersion); err != nil {
+		return nil, fmt.Errorf("an exact space is declared, so all stores must support cluster version %d: %w", state.RoundVersion, err)
+	}
+	// Spaces from the first exact one on are added as seqctl would add them. A node may then omit
+	// them from its configuration, as it must if its release cannot parse the declaration.
+	initial := max(firstExact, 1)
+	added := g.Spaces[initial:]
+	g.Spaces = g.Spaces[:initial]
+	todo := []state.Command{g.OwningAll(), state.SetVersion{Version: state.RoundVersion}}
+	for _, space := range added {
+		todo = append(todo, state.AddSpace{Space: space})
 	}
 	return todo, nil
 }

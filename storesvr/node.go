@@ -93,6 +93,7 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	n.admin = admin.New(n.ctx, admin.Config{
 		Node: own, Dial: cfg.DialAdmin, DialAlloc: cfg.DialAlloc, RaftTimeout: cfg.RaftTimeout,
 		Backups: n.backups, Missing: st.Missing, Certs: cfg.Certs, InitialAdmin: cfg.InitialAdmin, BootstrapsAlone: cfg.Bootstrap && len(cfg.Peers) == 1,
+		Spaces: cfg.Spaces,
 	}, group, n.leader, n.moves)
 	n.wg.Go(func() {
 		// There is nothing to back up before the Set is bootstrapped.

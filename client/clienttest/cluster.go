@@ -11,7 +11,8 @@
 // for clients in other processes.
 //
 // The fake does not model a cluster's behavior under faults: nothing is durable, and there are no
-// leases. It has one Set, with the spaces uid and conv.
+// leases. It has one Set, with the spaces of seqsvr dev: uid, conv and chat. All behave as
+// ordinary spaces.
 package clienttest
 
 import (
@@ -22,8 +23,10 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/fake"
+	"github.com/seqsvr/seqsvr/internal/spaceconf"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/sets"
 )
 
 const sections = 1024
@@ -67,6 +70,11 @@ func start(t testing.TB, nodes int, listeners []net.Listener) *Cluster {
 		t.Fatalf("a cluster of %d nodes: want 1 or more", nodes)
 	}
 	c := &Cluster{fake: fake.New("clienttest", sections), fails: map[string]client.Kind{}}
+	c.fake.Spaces = nil
+	for _, space := range spaceconf.Development() {
+		c.fake.Spaces = append(c.fake.Spaces, space.Layout())
+	}
+	c.fake.Map = sets.Single(c.fake.Set, c.fake.Spaces)
 	c.fake.Fails = func(_ *fake.Node, key string, f *seqpb.Failure) *seqpb.Failure {
 		if kind := c.fails[key]; f == nil && kind != 0 {
 			return &seqpb.Failure{Code: seqpb.Code(kind), Message: "as the test wants"}

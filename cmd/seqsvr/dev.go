@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,6 +21,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/lease"
 	"github.com/seqsvr/seqsvr/internal/rediskey"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/spaceconf"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/node/config"
@@ -34,7 +37,8 @@ type devFlags struct {
 	steps                     config.Steps
 	logLevel                  string
 	insecure                  bool
-	redisDatabases            []string
+	redisDatabases, spaces    []string
+	spacesGiven               bool
 }
 
 const (
@@ -53,6 +57,7 @@ func devCommand() *cobra.Command {
 		Long: `Run a real cluster in this process: StoreSvrs on Raft with real files, AllocSvrs,
 and real TCP between them on loopback. For development, demonstrations and tests.
 
+Besides the default spaces uid and conv, it has the exact space chat.
 Without --data the state is in a temporary directory that is removed at exit.
 A line "ready listen=… redis=… http=…" on stdout says that it serves.`,
 		Example: `  seqsvr dev
@@ -66,6 +71,7 @@ A line "ready listen=… redis=… http=…" on stdout says that it serves.`,
 			if !c.Flags().Changed("raft-timeout") {
 				f.raftTimeout = min(f.raftTimeout, lease.RaftTimeoutMax(f.leaseTTL))
 			}
+			f.spacesGiven = c.Flags().Changed("spaces")
 			if err := f.check(); err != nil {
 				return err
 			}
@@ -78,6 +84,7 @@ A line "ready listen=… redis=… http=…" on stdout says that it serves.`,
 	fs.StringVar(&f.redis, "redis", "127.0.0.1:7379", "HOST:PORT for Redis clients; empty for none")
 	fs.StringVar(&f.http, "http", "127.0.0.1:7180", "HOST:PORT of the admin HTTP server; empty for none")
 	fs.StringSliceVar(&f.redisDatabases, "redis-databases", nil, rediskey.SettingHelp)
+	fs.StringSliceVar(&f.spaces, "spaces", spaceconf.Texts(spaceconf.Development()), spaceconf.Help)
 	fs.IntVar(&f.stores, "stores", 3, "number of StoreSvrs of each Set")
 	fs.IntVar(&f.allocs, "allocs", 2, "number of AllocSvrs of each Set")
 	fs.IntVar(&f.sets, "sets", 1, "number of Sets; the first one, s1, owns everything at first")
@@ -140,6 +147,10 @@ func runDev(ctx context.Context, f devFlags, stdout, stderr io.Writer) (err erro
 	if err != nil {
 		return cli.Usagef("--redis-databases %v", err)
 	}
+	spaces, err := spaceconf.Parse(f.spaces)
+	if err != nil {
+		return cli.Usagef("--spaces %v", err)
+	}
 	log, err := (&config.Log{Level: f.logLevel, Format: "console"}).Logger()
 	if err != nil {
 		return err
@@ -179,9 +190,14 @@ func runDev(ctx context.Context, f devFlags, stdout, stderr io.Writer) (err erro
 			arenas = m.arena
 		}
 	}
+	declared := spaces
+	if !f.spacesGiven && hasDevCluster(dir) {
+		// An earlier release created no space chat, and the user may have added others in its place.
+		declared = terms.DefaultSpaces()
+	}
 	steps, nameSteps := f.steps.Rules()
 	c, err := cluster.Start(cluster.Options{
-		Dir: dir, ArenaPath: arenas, Sets: f.sets, Stores: f.stores, Allocs: f.allocs,
+		Dir: dir, ArenaPath: arenas, Sets: f.sets, Stores: f.stores, Allocs: f.allocs, Spaces: declared,
 		Listen: f.listen, Redis: f.redis, HTTP: f.http,
 		LeaseTTL: f.leaseTTL, RaftTimeout: f.raftTimeout, Steps: steps, NameSteps: nameSteps, StopLinger: time.Millisecond,
 		Faults: true,
@@ -215,7 +231,7 @@ func runDev(ctx context.Context, f devFlags, stdout, stderr io.Writer) (err erro
 	}
 	a := c.Endpoints()
 	fmt.Fprintf(stdout, "ready listen=%s redis=%s http=%s\n", a.RPC, a.Redis, a.HTTP)
-	printHelp(stderr, a, f)
+	printHelp(stderr, a, f, spaces, c.Alloc(0).Routes().Load().Spaces)
 	fctx, cancel := context.WithCancel(first)
 	defer cancel()
 	select {
@@ -224,6 +240,12 @@ func runDev(ctx context.Context, f devFlags, stdout, stderr io.Writer) (err erro
 	case err := <-c.Failed(fctx):
 		return fmt.Errorf("a node failed: %w", err)
 	}
+}
+
+// hasDevCluster reports whether seqsvr dev has started in dir before.
+func hasDevCluster(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, "cluster.json"))
+	return err == nil
 }
 
 // quietRaft drops the log entries of Raft and its transport. With all peers in one process, every
@@ -242,7 +264,7 @@ func (c quietCore) Check(e zapcore.Entry, ce *zapcore.CheckedEntry) *zapcore.Che
 	return c.Core.Check(e, ce)
 }
 
-func printHelp(w io.Writer, a cluster.Endpoints, f devFlags) {
+func printHelp(w io.Writer, a cluster.Endpoints, f devFlags, declared, spaces []terms.Space) {
 	env := ""
 	if a.RPC != "127.0.0.1:7100" {
 		env = "SEQ_SERVER=" + a.RPC + " "
@@ -255,9 +277,14 @@ func printHelp(w io.Writer, a cluster.Endpoints, f devFlags) {
 	lines := []string{
 		"go run ./cmd/seqctl alloc 42",
 		"go run ./cmd/seqctl alloc 42 -n 100",
-		"go run ./cmd/seqctl --space conv alloc si_7_8",
-		"go run ./cmd/seqctl status",
 	}
+	for _, space := range slices.Backward(spaces) {
+		if space.Kind == terms.KindName {
+			lines = append(lines, "go run ./cmd/seqctl --space "+space.Name+" alloc si_7_8")
+			break
+		}
+	}
+	lines = append(lines, "go run ./cmd/seqctl status")
 	if f.sets > 1 {
 		lines = append(lines, "go run ./cmd/seqctl set list", "go run ./cmd/seqctl set move --from s1 --to s2 --range 0-1000 --yes")
 	}
@@ -269,6 +296,9 @@ func printHelp(w io.Writer, a cluster.Endpoints, f devFlags) {
 	}
 	if a.HTTP != "" {
 		fmt.Fprintf(w, "  curl http://%s/v1/alloc -d '{\"key\":\"42\"}'\n", a.HTTP)
+	}
+	if unmet := spaceconf.Unmet(declared, spaces); unmet != "" {
+		fmt.Fprintf(w, "\nThis cluster keeps the spaces that it had. The space %s.\n", unmet)
 	}
 	if f.data == "" {
 		fmt.Fprintf(w, "\nIts state is deleted on exit (Ctrl-C); keep it with --data DIR.\n\n")

@@ -101,6 +101,9 @@ func TestDevServesAndRemovesTemporaryFiles(t *testing.T) {
 		t.Fatalf("temporary directories: %v %v", dirs, err)
 	}
 	d.end(t)
+	if !strings.Contains(d.stderr.String(), "go run ./cmd/seqctl --space chat alloc") || strings.Contains(d.stderr.String(), "is declared exact") {
+		t.Errorf("no exact space chat: %s", d.stderr.String())
+	}
 	if !strings.Contains(d.stderr.String(), "go run ./cmd/seqctl alloc 42") {
 		t.Errorf("no commands to paste: %s", d.stderr.String())
 	}
@@ -156,7 +159,11 @@ func TestDevPersistsStateAndLocksDataDirectory(t *testing.T) {
 	testenv.Slow(t)
 	dir := t.TempDir()
 	for want := int64(1); want <= 3; want++ {
-		d := startDev(t, "--data", dir)
+		args := []string{"--data", dir}
+		if want == 1 { // as an earlier release creates it
+			args = append(args, "--spaces", "uid:uid,conv:name")
+		}
+		d := startDev(t, args...)
 		if n := d.alloc(t); n != want {
 			t.Errorf("got %d, want %d", n, want)
 		}
@@ -165,6 +172,9 @@ func TestDevPersistsStateAndLocksDataDirectory(t *testing.T) {
 			t.Errorf("a second one on the directory: exit %d, %s", code, stderr.String())
 		}
 		d.end(t)
+		if advised := strings.Contains(d.stderr.String(), "seqctl space add chat:name --exact"); advised != (want > 1) {
+			t.Errorf("start %d: %s", want, d.stderr.String())
+		}
 	}
 }
 
@@ -183,7 +193,7 @@ func TestDevFailsWhenListenAddressIsInUse(t *testing.T) {
 
 func TestDevRejectsInvalidFlags(t *testing.T) {
 	for _, args := range [][]string{
-		{"--sets", "0"}, {"--stores", "0"}, {"--allocs", "0"}, {"--lease-ttl", "1ms"}, {"--raft-timeout", "401ms"}, {"--lease-ttl", "x"}, {"--listen", "nonsense"},
+		{"--sets", "0"}, {"--spaces", "chat:exact"}, {"--stores", "0"}, {"--allocs", "0"}, {"--lease-ttl", "1ms"}, {"--raft-timeout", "401ms"}, {"--lease-ttl", "x"}, {"--listen", "nonsense"},
 		{"--listen", ""}, {"--listen", "0.0.0.0:0"}, {"--http", ":0"}, {"--redis", "127.0.0.1:99999"}, {"--log-level", "loud"}, {"--step", "0"}, {"--step-policy", "clever"}, {"--step-min", "9", "--step-max", "8"}, {"more"},
 	} {
 		var stderr bytes.Buffer

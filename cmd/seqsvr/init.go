@@ -18,6 +18,8 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/internal/nodeaddr"
+	"github.com/seqsvr/seqsvr/internal/spaceconf"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/node/config"
 )
 
@@ -30,8 +32,10 @@ type initPlan struct {
 	set         string
 	directory   []nodeaddr.Addr
 	join, hosts []string
-	days        int
-	nodes       []plannedNode
+	// spaces is the nodes' spaces setting, or nil for its default.
+	spaces []string
+	days   int
+	nodes  []plannedNode
 }
 
 type plannedNode struct {
@@ -59,6 +63,7 @@ certificate authority. The cluster requires TLS and a login from its first start
 Existing folders are never overwritten.`,
 		Example: `  seqsvr init --nodes n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3 --out cluster
   seqsvr init --nodes n1=10.0.0.1 --hosts seq.example.com --out cluster
+  seqsvr init --nodes n1=10.0.0.1 --spaces uid:uid,conv:name,chat:name:exact --out cluster
   seqsvr init --nodes n2=10.0.0.2,n3=10.0.0.3 --join 10.0.0.1 --out cluster   # add nodes later
   seqsvr init --set s2 --nodes m1=10.0.1.1,m2=10.0.1.2,m3=10.0.1.3 --out cluster   # add a Set`,
 		Args: cobra.NoArgs,
@@ -89,6 +94,7 @@ Existing folders are never overwritten.`,
 	fs.StringVar(&p.cluster, "cluster", config.DefaultCluster, "name of the cluster")
 	fs.StringSliceVar(&p.hosts, "hosts", nil, "more names or IP addresses for all node certificates, such as a load balancer's")
 	fs.StringSliceVar(&p.join, "join", nil, "add the nodes to the cluster that runs on these hosts, using the certificate authority in --out, and by default the first run's --data and --hosts")
+	fs.StringSliceVar(&p.spaces, "spaces", nil, spaceconf.Help+" (default "+strings.Join(spaceconf.Texts(terms.DefaultSpaces()), ",")+")")
 	fs.IntVar(&p.days, "days", 365, "validity of the node and admin certificates")
 	fs.StringVar(&p.set, "set", "", "name of a further Set of the cluster in --out: the nodes form it or, with --join, join it")
 	cmd.MarkFlagsMutuallyExclusive("join", "cluster")
@@ -129,13 +135,17 @@ func (p *initPlan) parseNodes(texts []string) error {
 // sharedOptions are saved next to the certificate authority, as the defaults for nodes that join
 // later.
 type sharedOptions struct {
-	Data  string   `json:"data"`
-	Hosts []string `json:"hosts"`
+	Data   string   `json:"data"`
+	Hosts  []string `json:"hosts"`
+	Spaces []string `json:"spaces,omitempty"`
 }
 
 func (p *initPlan) newCluster() bool { return len(p.join) == 0 && p.set == "" }
 
 func (p *initPlan) inherit(fs *pflag.FlagSet) error {
+	if fs.Changed("spaces") && !p.newCluster() {
+		return cli.Usagef("--spaces applies only to a new cluster: add a space to a running one with seqctl space add")
+	}
 	path := filepath.Join(p.out, caDir, optionsFile)
 	text, err := files.ReadSettings(path)
 	if p.newCluster() || errors.Is(err, os.ErrNotExist) {
@@ -145,6 +155,7 @@ func (p *initPlan) inherit(fs *pflag.FlagSet) error {
 	if err := cmp.Or(err, json.Unmarshal(text, &first)); err != nil {
 		return fmt.Errorf("read %s: %w", path, err)
 	}
+	p.spaces = first.Spaces
 	if !fs.Changed("data") {
 		p.data = first.Data
 	}
@@ -165,6 +176,11 @@ func (p *initPlan) check() error {
 	}
 	if err := nodeaddr.CheckName(p.cluster); err != nil {
 		return cli.Usagef("--cluster: %w", err)
+	}
+	if p.spaces != nil {
+		if _, err := spaceconf.Parse(p.spaces); err != nil {
+			return cli.Usagef("--spaces: %w", err)
+		}
 	}
 	if err := p.findDirectory(); err != nil {
 		return err
@@ -215,7 +231,7 @@ func (p *initPlan) printNextSteps(w io.Writer) {
 		fmt.Fprintf(w, "Register the Set, and then move keys to it with seqctl set move:\n\n  seqctl set create %s --stores %s\n\n", p.set, shellQuote(strings.Join(stores, ",")))
 	}
 	if p.newCluster() {
-		fmt.Fprintf(w, "Create a token for your application:\n\n  seqctl user add app --role allocate > app.token\n\n")
+		fmt.Fprintf(w, "Create a token for your application:\n\n  seqctl user add app --role allocate --out app.token\n\n")
 	}
 	fmt.Fprintf(w, "Keep %s off the cluster's machines. You need it to add nodes and for\nseqctl certs renew: the certificates expire in %d days.\n", path(caDir), p.days)
 	if len(p.join) > 0 {

@@ -51,9 +51,10 @@ func TestGeneratedConfigurationCanBeMovedAndReusedByOtherNodes(t *testing.T) {
 
 func TestJoiningNodesInheritOptionsOfInitialClusterSetup(t *testing.T) {
 	t.Chdir(t.TempDir())
-	expect(t, 0, "init --nodes n1=seq-0.invalid --hosts lb.invalid --data disk --out c", "user add")
+	expect(t, 0, "init --nodes n1=seq-0.invalid --hosts lb.invalid --data disk --spaces uid:uid,chat:name:exact --out c", "user add")
 	expect(t, 0, "init --nodes n2=seq-1.invalid --join seq-0.invalid --out c")
-	expect(t, 0, "run --check-config --config c/n2/seqsvr.yaml", "/disk/n2")
+	expect(t, 0, "run --check-config --config c/n2/seqsvr.yaml", "/disk/n2", "chat:name:exact")
+	expect(t, 2, "init --nodes n3=seq-2.invalid --join seq-0.invalid --spaces uid:uid --out c", "only to a new cluster")
 	pair, err := tls.LoadX509KeyPair("c/n2/n2.crt", "c/n2/n2.key")
 	noError(t, err)
 	noError(t, pair.Leaf.VerifyHostname("lb.invalid"))
@@ -78,6 +79,7 @@ func TestInitRefusesBadInput(t *testing.T) {
 		"--nodes a=10.0.0.256":         "not a host name",
 		"--nodes a=http://h":           "want HOST or HOST:PORT",
 		"--nodes a=h --hosts lb:80":    "not a host name",
+		"--nodes a=h --spaces c:exact": "NAME:name",
 		"--nodes a=h --days 0":         "want 1 to",
 		"--nodes a=localhost,b=h":      "cannot reach",
 		"--nodes a=localhost --join h": "cannot reach",

@@ -30,6 +30,8 @@ type Cluster struct {
 	Set    string
 	Map    sets.Map
 	Others []*router.SetRoutes
+	// Spaces must be covered by Map.
+	Spaces []terms.Space
 	// Version is the version of the Set's routes, and Sections holds each section's owner.
 	Version  uint64
 	Sections []router.Section
@@ -68,7 +70,7 @@ type Node struct {
 // New returns a single-Set cluster with no nodes and with unassigned sections.
 func New(name string, sections int) *Cluster {
 	return &Cluster{
-		Name: name, ID: name, Set: "s1", Map: sets.Single("s1", terms.DefaultSpaces()),
+		Name: name, ID: name, Set: "s1", Map: sets.Single("s1", terms.DefaultSpaces()), Spaces: terms.DefaultSpaces(),
 		Sections: make([]router.Section, sections), Version: 1,
 		Counters: map[string]uint64{}, Holes: map[string]*seqpb.Gap{}, Gaps: map[string][]*seqpb.Gap{}, byRequestID: map[string]allocation{},
 		hub: router.NewHub(nil), changed: make(chan struct{}),
@@ -123,7 +125,7 @@ func (c *Cluster) table() *router.Table {
 		}
 	}
 	router.SortNodes(r.Nodes)
-	t, err := router.New(c.Name, c.ID, terms.DefaultSpaces(), c.Map, append([]*router.SetRoutes{r}, c.Others...)...)
+	t, err := router.New(c.Name, c.ID, c.Spaces, c.Map, append([]*router.SetRoutes{r}, c.Others...)...)
 	if err != nil {
 		panic(err)
 	}
@@ -132,7 +134,7 @@ func (c *Cluster) table() *router.Table {
 
 // SectionOf returns a key's section. It panics if the key is invalid.
 func (c *Cluster) SectionOf(space, text string) terms.Section {
-	k, err := parse(space, text)
+	k, err := c.parse(space, text)
 	if err != nil {
 		panic(fmt.Sprintf("key %s/%s: %v", space, text, err))
 	}
@@ -144,9 +146,9 @@ type key struct {
 	id   terms.Key
 }
 
-func parse(space, text string) (key, error) {
+func (c *Cluster) parse(space, text string) (key, error) {
 	known := []string{}
-	for _, s := range terms.DefaultSpaces() {
+	for _, s := range c.Spaces {
 		if s.Name == space {
 			id, err := s.Parse(text)
 			return key{space + "/" + text, id}, err
@@ -156,7 +158,7 @@ func parse(space, text string) (key, error) {
 	return key{}, fmt.Errorf("there is no space %q, only %s", space, strings.Join(known, ", "))
 }
 
-func keysOf(space string, uids []uint64, names []string) ([]key, error) {
+func (c *Cluster) keysOf(space string, uids []uint64, names []string) ([]key, error) {
 	texts := append([]string{}, names...)
 	for _, u := range uids {
 		texts = append(texts, strconv.FormatUint(u, 10))
@@ -164,7 +166,7 @@ func keysOf(space string, uids []uint64, names []string) ([]key, error) {
 	keys := make([]key, len(texts))
 	for i, text := range texts {
 		var err error
-		if keys[i], err = parse(space, text); err != nil {
+		if keys[i], err = c.parse(space, text); err != nil {
 			return nil, status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "%v", err)
 		}
 	}

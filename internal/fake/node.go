@@ -67,7 +67,7 @@ func (n *Node) routeDelta(mapVersion, setVersion uint64) *seqpb.RouteTable {
 
 // Alloc implements seqpb.Seq.
 func (n *Node) Alloc(_ context.Context, q *seqpb.AllocRequest) (*seqpb.AllocReply, error) {
-	keys, err := keysOf(q.Space, q.Uids, q.Names)
+	keys, err := n.c.keysOf(q.Space, q.Uids, q.Names)
 	switch {
 	case err != nil:
 		return nil, err
@@ -131,7 +131,7 @@ func (n *Node) allocate(rep *seqpb.AllocReply, i uint32, key string, count uint3
 }
 
 func (n *Node) Current(_ context.Context, q *seqpb.CurrentRequest) (*seqpb.CurrentReply, error) {
-	keys, err := keysOf(q.Space, q.Uids, q.Names)
+	keys, err := n.c.keysOf(q.Space, q.Uids, q.Names)
 	if err != nil {
 		return nil, err
 	}
@@ -150,7 +150,7 @@ func (n *Node) Current(_ context.Context, q *seqpb.CurrentRequest) (*seqpb.Curre
 }
 
 func (n *Node) Advance(_ context.Context, q *seqpb.AdvanceRequest) (*seqpb.AdvanceReply, error) {
-	keys, err := keysOf(q.Space, q.Uids, q.Names)
+	keys, err := n.c.keysOf(q.Space, q.Uids, q.Names)
 	if err != nil {
 		return nil, err
 	}
@@ -184,7 +184,7 @@ func (n *Node) Advance(_ context.Context, q *seqpb.AdvanceRequest) (*seqpb.Advan
 
 func (n *Node) Gaps(_ context.Context, q *seqpb.GapsRequest) (*seqpb.GapsReply, error) {
 	uids, names := status.KeysOfGaps(q)
-	keys, err := keysOf(q.Space, uids, names)
+	keys, err := n.c.keysOf(q.Space, uids, names)
 	if err != nil {
 		return nil, err
 	}
@@ -228,7 +228,7 @@ func (n *Node) WatchRoutes(_ *seqpb.RoutesRequest, stream seqpb.Seq_WatchRoutesS
 const keepaliveInterval = time.Second
 
 func (n *Node) WatchKeys(q *seqpb.WatchKeysRequest, stream seqpb.Seq_WatchKeysServer) error {
-	keys, err := keysOf(q.Space, q.Uids, q.Names)
+	keys, err := n.c.keysOf(q.Space, q.Uids, q.Names)
 	if err != nil {
 		return err
 	}

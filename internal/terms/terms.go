@@ -156,12 +156,18 @@ func (s Space) String() string {
 	return s.Name + ":" + s.Kind.String()
 }
 
-// ParseSpace parses NAME:uid[:MAX_UID] or NAME:name. The returned space has ID 0.
+// ExactSuffix ends the declaration of an exact space.
+const ExactSuffix = ":exact"
+
+// ParseSpace parses NAME:uid[:MAX_UID] or NAME:name, and an optional ExactSuffix. The returned
+// space has ID 0.
 func ParseSpace(text string) (s Space, err error) {
-	parts := strings.Split(text, ":")
+	layout, exact := strings.CutSuffix(text, ExactSuffix)
+	parts := strings.Split(layout, ":")
 	if len(parts) < 2 {
-		return s, fmt.Errorf("%q: want NAME:uid[:MAX_UID] or NAME:name", text)
+		return s, fmt.Errorf("%q: want NAME:uid[:MAX_UID] or NAME:name, optionally followed by :exact", text)
 	}
+	s.Exact = exact
 	s.Name = parts[0]
 	if s.Kind, err = ParseKind(parts[1]); err != nil {
 		return s, fmt.Errorf("%q: %w", text, err)
@@ -174,7 +180,7 @@ func ParseSpace(text string) (s Space, err error) {
 			return s, fmt.Errorf("%q: %q is not a uid", text, parts[2])
 		}
 	case len(parts) > 2:
-		return s, fmt.Errorf("%q: too many parts", text)
+		return s, fmt.Errorf("%q: too many parts: only \"exact\" may follow NAME:uid[:MAX_UID] or NAME:name", text)
 	}
 	return s, nil
 }

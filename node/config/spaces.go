@@ -8,39 +8,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/seqsvr/seqsvr/allocsvr"
-	"github.com/seqsvr/seqsvr/internal/terms"
 )
-
-// parseSpaces parses NAME:uid[:MAX_UID] and NAME:name. The order determines the space IDs, so it
-// must not change after bootstrap.
-func parseSpaces(texts []string) ([]terms.Space, error) {
-	var spaces []terms.Space
-	seen := map[string]bool{}
-	for i, text := range texts {
-		s, err := terms.ParseSpace(text)
-		if err != nil {
-			return nil, err
-		}
-		if err := name(s.Name); err != nil {
-			return nil, fmt.Errorf("%q: the name: %w", text, err)
-		}
-		s.ID = terms.SpaceID(i + 1)
-		if seen[s.Name] {
-			return nil, fmt.Errorf("%q: a space %q is listed before it: each name once", text, s.Name)
-		}
-		seen[s.Name] = true
-		spaces = append(spaces, s)
-	}
-	return spaces, nil
-}
-
-func spaceTexts(spaces []terms.Space) []string {
-	var texts []string
-	for _, s := range spaces {
-		texts = append(texts, s.String())
-	}
-	return texts
-}
 
 // parseSpaceSettings parses NAME:KEY=VALUE[:KEY=VALUE…]. Keys that a space does not set keep the
 // node's values.

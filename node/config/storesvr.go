@@ -8,6 +8,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/budget"
 	"github.com/seqsvr/seqsvr/internal/lease"
+	"github.com/seqsvr/seqsvr/internal/spaceconf"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr"
@@ -71,7 +72,7 @@ func (c *StoreSvr) Declare(fs *pflag.FlagSet) {
 	fs.DurationVar(&c.FreezeTimeout, "freeze-timeout", sets.FreezeTimeoutDefault, "how long a migration chunk may stay frozen before this Set serves it again")
 	fs.IntVar(&c.PartKeys, "part-keys", sets.PartKeysDefault, "approximate number of keys per migration chunk")
 	fs.Uint32Var(&c.Sections, "sections", storesvr.DefaultSections, "number of sections, fixed at bootstrap")
-	fs.StringSliceVar(&c.Spaces, "spaces", spaceTexts(terms.DefaultSpaces()), "spaces to create at bootstrap, each NAME:uid[:MAX_UID] or NAME:name")
+	fs.StringSliceVar(&c.Spaces, "spaces", spaceconf.Texts(terms.DefaultSpaces()), spaceconf.Help)
 	fs.DurationVar(&c.LeaseTTL, "lease-ttl", lease.DefaultTTL, "how long an AllocSvr may serve without hearing from the leader")
 	fs.DurationVar(&c.RaftTimeout, "raft-timeout", storesvr.DefaultRaftTimeout, "Raft election timeout; at most a fifth of lease_ttl, which also caps the default")
 	fs.DurationVar(&c.StopTimeout, "stop-timeout", 10*time.Second, "time limit for a graceful shutdown")
@@ -137,10 +138,8 @@ func (c *StoreSvr) Check(k *Keys) error {
 		add(k.Problem("trailing-logs", "must be at least %d: a follower whose acknowledgments were lost needs that many entries to resynchronize with the leader", trailingLogsMin))
 	}
 	var err error
-	if c.SpaceList, err = parseSpaces(c.Spaces); err != nil {
+	if c.SpaceList, err = spaceconf.Parse(c.Spaces); err != nil {
 		add(k.Problem("spaces", "%v", err))
-	} else if len(c.SpaceList) == 0 {
-		add(k.Problem("spaces", "at least one is needed"))
 	}
 	add(c.checkPeers(k)...)
 	add(c.Security.check(k, c.endpoints())...)

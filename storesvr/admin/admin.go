@@ -12,6 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 	"github.com/seqsvr/seqsvr/storesvr/leader"
@@ -46,6 +47,8 @@ type Config struct {
 	InitialAdmin string
 	// BootstrapsAlone is true if the store is configured to bootstrap a Set with no other members.
 	BootstrapsAlone bool
+	// Spaces are the spaces that the store's configuration declares.
+	Spaces []terms.Space
 }
 
 // Conn is the part of another store's Admin service that this package calls.

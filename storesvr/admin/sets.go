@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -110,7 +111,7 @@ func (d directory) checkStore(ctx context.Context, set, addr string) error {
 	_ = d.group.Read(func(st *state.State) { own = st.Meta.Genesis.ClusterID })
 	switch {
 	case err != nil:
-		return fmt.Errorf("store %s does not answer: %w: start it first", addr, err)
+		return fmt.Errorf("store %s does not answer: %w: start it first, and give its store port, by default 7110", addr, err)
 	case rep.Cluster != d.cfg.Cluster || rep.ClusterId != "" && rep.ClusterId != own:
 		return fmt.Errorf("store %s belongs to cluster %q with id %q, not %q with id %q", addr, rep.Cluster, rep.ClusterId, d.cfg.Cluster, own)
 	case rep.ClusterId == "":
@@ -119,7 +120,20 @@ func (d directory) checkStore(ctx context.Context, set, addr string) error {
 	case len(rep.Sets) == 0 || rep.Sets[0].Name != set:
 		return fmt.Errorf("store %s does not belong to set %q", addr, set)
 	}
-	return nil
+	return checkNotAlloc(rep.Sets[0], addr)
+}
+
+// checkNotAlloc refuses the client address of a node. It answers status requests as a store does,
+// because it forwards them.
+func checkNotAlloc(set *seqpb.SetStatus, addr string) error {
+	if !slices.ContainsFunc(set.Allocs, func(n *seqpb.AllocStatus) bool { return n.Addr == addr }) {
+		return nil
+	}
+	var stores []string
+	for _, n := range set.Stores {
+		stores = append(stores, n.Addr)
+	}
+	return fmt.Errorf("%s is a client port, not a store's: use --stores %s", addr, strings.Join(stores, ","))
 }
 
 // SetMoves returns the status of migrations.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/buildinfo"
+	"github.com/seqsvr/seqsvr/internal/spaceconf"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
@@ -114,7 +115,7 @@ func (o overview) addBackups(set *seqpb.SetStatus) {
 	}
 }
 
-func (o overview) report() *seqpb.NodeReport {
+func (o overview) report(m *state.Meta) *seqpb.NodeReport {
 	r := &seqpb.NodeReport{BootstrapsAlone: o.cfg.BootstrapsAlone}
 	r.CertExpiryMs, r.CaExpiryMs = o.cfg.Certs.ExpiryMillis()
 	r.CertRefused = o.cfg.Certs.Refused()
@@ -128,6 +129,9 @@ func (o overview) report() *seqpb.NodeReport {
 		if !made.IsZero() {
 			r.BackupAgeMs = uint64(max(0, time.Since(made).Milliseconds()))
 		}
+	}
+	if m.Genesis.Sections != 0 {
+		r.SpaceUnmet = spaceconf.Unmet(o.cfg.Spaces, m.Spaces())
 	}
 	if o.cfg.Missing != nil {
 		r.DataMissing = o.cfg.Missing()
@@ -152,7 +156,7 @@ func (o overview) storeStatuses(m *state.Meta, applied uint64) []*seqpb.StoreSta
 			s.Role = "joining"
 		}
 		if self {
-			s.Applied, s.Version, s.Report = applied, buildinfo.Get().String(), o.report()
+			s.Applied, s.Version, s.Report = applied, buildinfo.Get().String(), o.report(m)
 		} else if leads {
 			s.LastContactMs = uint64(member.Silent / time.Millisecond)
 		}

@@ -116,7 +116,7 @@ func closedText(reason string) string {
 	if status.HasStaleRanges(reason) {
 		advice = status.StaleRangesRemedy
 	}
-	return "the Set is closed: " + reason + "; " + advice
+	return "the Set is closed: " + status.DescribeClosed(reason) + "; " + advice
 }
 
 func staleArena(what string) error {

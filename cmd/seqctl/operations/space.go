@@ -100,7 +100,10 @@ func spaceAddCommand(a *app.App) *cobra.Command {
 			if err != nil {
 				return cli.Usagef("%v", err)
 			}
-			s.Exact = exact
+			if s.Exact && !exact && c.Flags().Changed("exact") {
+				return cli.Usagef("%q contradicts --exact=false: drop one of them", args[0])
+			}
+			s.Exact = s.Exact || exact
 			if s, err = addSpace(c.Context(), a, s); err != nil {
 				return err
 			}

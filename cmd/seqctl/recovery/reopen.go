@@ -42,7 +42,7 @@ A Set closes itself when it detects that its stores run on stale data. With --ag
 margin is estimated as for seqctl restore, and increased if surviving AllocSvrs saw more
 growth; --margin sets it directly. Use seqctl restore instead if there is a newer backup.
 
-A Set started with found_closed has no data, so --age is refused. If no backup exists,
+A Set that waits for a restore has no data, so --age is refused. If no backup exists,
 import your counters and open it with --margin.`,
 		Example: `  seqctl reopen --age 26h
   seqctl reopen --margin 1000000 --yes`,
@@ -81,7 +81,7 @@ func reopenAll(a *app.App, c *cobra.Command, margin int64, age time.Duration, ye
 			continue
 		}
 		if margin == 0 {
-			return fmt.Errorf("set %s was bootstrapped with found_closed and has no data that --age could refer to: nothing was opened: "+
+			return fmt.Errorf("set %s was bootstrapped empty and has no data that --age could refer to: nothing was opened: "+
 				"run seqctl restore FILE or, without a backup, pass a --margin above every number ever issued", s.Name)
 		}
 		fmt.Fprintf(a.Err, "warning: set %s was bootstrapped empty: keys that were not restored or imported continue at %d\n", s.Name, margin+1)

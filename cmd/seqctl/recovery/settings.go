@@ -30,7 +30,22 @@ func (r *restoring) missingSpaces(table *client.Table) ([]terms.Space, error) {
 			}
 		}
 	}
+	r.warnOfDifferences(all)
 	return all[len(table.Spaces):], nil
+}
+
+// warnOfDifferences compares the backup's spaces with those that the cluster will have.
+func (r *restoring) warnOfDifferences(all []terms.Space) {
+	for database, saved := range r.newestSpaces() {
+		at := slices.IndexFunc(all, func(s terms.Space) bool { return s.Name == saved.Name })
+		if at != database {
+			fmt.Fprintf(r.Err, "warning: space %s was Redis database %d, and is %d in this cluster: "+
+				"set redis_databases before Redis clients return, or they use other counters\n", saved.Name, database, at)
+		}
+		if all[at].Exact && !saved.Exact {
+			fmt.Fprintf(r.Err, "note: space %s is ordinary in the backup, and stays exact in this cluster\n", saved.Name)
+		}
+	}
 }
 
 func (r *restoring) addSpaces(ctx context.Context, spaces []terms.Space) error {

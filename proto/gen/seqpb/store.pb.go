@@ -434,6 +434,9 @@ type NodeReport struct {
 
 	// Why the certificate files on disk were refused; empty if they are in use.
 	CertRefused string `protobuf:"bytes,61,opt,name=cert_refused" json:"cert_refused,omitempty"`
+
+	// Store: a space that its configuration declares exact, but that is ordinary or missing.
+	SpaceUnmet string `protobuf:"bytes,70,opt,name=space_unmet" json:"space_unmet,omitempty"`
 }
 
 func (x *NodeReport) Reset() { *x = NodeReport{} }
@@ -564,6 +567,13 @@ func (x *NodeReport) GetRedirectedMsAgo() uint64 {
 func (x *NodeReport) GetCertRefused() string {
 	if x != nil {
 		return x.CertRefused
+	}
+	return ""
+}
+
+func (x *NodeReport) GetSpaceUnmet() string {
+	if x != nil {
+		return x.SpaceUnmet
 	}
 	return ""
 }

@@ -1,0 +1,91 @@
+// Package spaceconf interprets the spaces setting, which declares the spaces that a cluster gets at
+// bootstrap. A declaration never changes a running cluster: only an operator adds or switches a
+// space there.
+package spaceconf
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/sets"
+)
+
+// Help describes the setting in the help of every command that has it.
+const Help = "spaces to create at bootstrap, each NAME:uid[:MAX_UID] or NAME:name, followed by :exact for an exact space"
+
+const nameBytesMax = 64
+
+// Parse parses the setting. The order determines the space IDs, so it must not change after
+// bootstrap.
+func Parse(texts []string) ([]terms.Space, error) {
+	if len(texts) == 0 || len(texts) > sets.SpacesMax {
+		return nil, fmt.Errorf("%d spaces: at least one is needed, and at most %d are allowed", len(texts), sets.SpacesMax)
+	}
+	var spaces []terms.Space
+	for i, text := range texts {
+		s, err := terms.ParseSpace(strings.TrimSpace(text))
+		if err != nil {
+			return nil, err
+		}
+		if s.Name == "" || len(s.Name) > nameBytesMax || strings.ContainsFunc(s.Name, invalidInName) {
+			return nil, fmt.Errorf("%q: the name: want 1 to %d letters, digits, '-', '_' and '.'", text, nameBytesMax)
+		}
+		if _, twice := named(spaces, s.Name); twice {
+			return nil, fmt.Errorf("%q: a space %q is listed before it: each name once", text, s.Name)
+		}
+		s.ID = terms.SpaceID(i + 1)
+		spaces = append(spaces, s)
+	}
+	return spaces, nil
+}
+
+func invalidInName(r rune) bool {
+	return !strings.ContainsRune("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.", r)
+}
+
+func named(spaces []terms.Space, name string) (terms.Space, bool) {
+	i := slices.IndexFunc(spaces, func(s terms.Space) bool { return s.Name == name })
+	if i < 0 {
+		return terms.Space{}, false
+	}
+	return spaces[i], true
+}
+
+// Texts formats spaces as the setting lists them.
+func Texts(spaces []terms.Space) []string {
+	var texts []string
+	for _, s := range spaces {
+		text := s.String()
+		if s.Exact {
+			text += terms.ExactSuffix
+		}
+		texts = append(texts, text)
+	}
+	return texts
+}
+
+// Development returns the spaces of seqsvr dev: the default ones, and an exact one for
+// conversations. It is not among the defaults because the position of a space is its Redis
+// database, which a new default would shift for all spaces that are added or restored later.
+func Development() []terms.Space {
+	return append(terms.DefaultSpaces(), terms.Space{ID: 3, Name: "chat", Kind: terms.KindName, Exact: true})
+}
+
+// Unmet describes, with a remedy, the first space that is declared exact but is ordinary or missing
+// in the cluster. It returns "" if there is none. A declaration without ":exact" says nothing about
+// the mode, because seqctl may have switched the space.
+func Unmet(declared, cluster []terms.Space) string {
+	for _, want := range declared {
+		have, exists := named(cluster, want.Name)
+		switch {
+		case !want.Exact || have.Exact:
+		case exists:
+			return fmt.Sprintf("%s is declared exact, but is ordinary: run seqctl space set %[1]s --exact, or change the spaces setting", want.Name)
+		default:
+			return fmt.Sprintf("%s is declared exact, but does not exist: run seqctl space add %s --exact", want.Name, want)
+		}
+	}
+	return ""
+}

@@ -1,0 +1,52 @@
+package spaceconf
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/seqsvr/seqsvr/internal/terms"
+)
+
+func TestSettingRoundTrips(t *testing.T) {
+	spaces, err := Parse([]string{"uid:uid:exact", "conv:name", " chat:name:exact", "exact:uid:9:exact"})
+	want := []string{"uid:uid:4294967295:exact", "conv:name", "chat:name:exact", "exact:uid:9:exact"}
+	if err != nil || !slices.Equal(Texts(spaces), want) || spaces[3].ID != 4 {
+		t.Errorf("%v, %v", spaces, err)
+	}
+}
+
+func TestBadDeclarationsAreRefused(t *testing.T) {
+	for text, want := range map[string]string{
+		"chat:exact":                "NAME:name",
+		"chat:name:Exact":           `only "exact"`,
+		"chat:name:exact:exact":     `only "exact"`,
+		"n:uid:exact:9":             `only "exact"`,
+		":name:exact":               "the name",
+		"a b:name":                  "the name",
+		"chat:name,chat:name:exact": "each name once",
+	} {
+		if _, err := Parse(strings.Split(text, ",")); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", text, err, want)
+		}
+	}
+}
+
+func TestOnlyExactDeclarationsCanBeUnmet(t *testing.T) {
+	exact, ordinary := Development(), Development()
+	ordinary[2].Exact = false
+	for _, c := range []struct {
+		declared, cluster []terms.Space
+		want              string
+	}{
+		{exact, exact, ""},
+		{ordinary, exact, ""},
+		{ordinary, terms.DefaultSpaces(), ""},
+		{exact, ordinary, "chat is declared exact, but is ordinary: run seqctl space set chat --exact, or change the spaces setting"},
+		{exact, terms.DefaultSpaces(), "chat is declared exact, but does not exist: run seqctl space add chat:name --exact"},
+	} {
+		if got := Unmet(c.declared, c.cluster); got != c.want {
+			t.Errorf("%q, want %q", got, c.want)
+		}
+	}
+}
