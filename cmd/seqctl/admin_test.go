@@ -42,11 +42,21 @@ func TestStatusPrintsJSONAndTable(t *testing.T) {
 			`"allocs":[{"id":"a1","addr":"10.0.0.3:7100","state":"serving","sections":1024,"keys":7,"rate":1.25,"lease_ms":1700,"session":4,"version":"v1","steps":[` +
 			`{"space":"uid","policy":"fixed","min":10000,"max":10000,"raises":2,"mean_step":10000},` +
 			`{"space":"conv","policy":"adaptive","min":10,"max":5000,"target_ms":600000,"raises":0,"mean_step":0}],"store_ms":2.5}],` +
-			`"route_version":12,"sections":1024,"unowned":0,"moving":0,"cluster_version":1}],"map_version":1,"route_version":12,"moves":[],"problems":[],"advice":[]}` + "\n"},
+			`"route_version":12,"sections":1024,"unowned":0,"moving":0,"cluster_version":1,"facts":{` +
+			`"versions":[{"version":"unknown","nodes":["n1","n2"]},{"version":"v1","nodes":["a1"]}],"tolerated_failures":0,` +
+			`"backups":{"state":"unknown"},"certificates":{"state":"unknown"},"summary":[` +
+			`{"label":"tolerates","text":"no failure: the quorum needs every running store","warn":true},{"label":"versions","text":"unknown on n1, n2; v1 on a1"},` +
+			`{"label":"exact spaces","text":"unknown"},{"label":"newest backup","text":"unknown"},{"label":"certificates","text":"unknown"}]}` +
+			`}],"map_version":1,"route_version":12,"moves":[],"problems":[],"advice":[]}` + "\n"},
 		{"status", `cluster demo  id-1  routes 12
 
 set s1  1024 sections, 0 unowned, 0 moving  routes 12
   range uid:0-4294967296
+  tolerates      no failure: the quorum needs every running store
+  versions       unknown on n1, n2; v1 on a1
+  exact spaces   unknown
+  newest backup  unknown
+  certificates   unknown
 
 STORE  ADDR           ROLE      APPLIED  LAG  CONTACT
 n1     10.0.0.1:7110  leader        500    0        -
@@ -75,7 +85,7 @@ func TestStatusPrintsProblemsFirst(t *testing.T) {
 	st := healthy()
 	st.Sets[0].Unowned = 12
 	_, out, _ := ctl(scripted(t, replies{"Status": {st}}).addr, "status")
-	if lines := strings.Split(out, "\n"); !strings.HasPrefix(lines[1], "! Set s1: 12 of 1024 sections have no owner. ") {
+	if lines := strings.Split(out, "\n"); lines[1] != "! Set s1: 12 of 1024 sections have no owner." || lines[3] != "    $ seqctl nodes" {
 		t.Error(out)
 	}
 	var a app.App

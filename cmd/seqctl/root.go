@@ -11,10 +11,6 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
-	"github.com/seqsvr/seqsvr/cmd/seqctl/numbers"
-	"github.com/seqsvr/seqsvr/cmd/seqctl/operations"
-	"github.com/seqsvr/seqsvr/cmd/seqctl/recovery"
-	"github.com/seqsvr/seqsvr/cmd/seqctl/security"
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/buildinfo"
 )
@@ -29,7 +25,7 @@ Output is a table, or with --output json one object per line. A key that begins
 with a dash goes after "--". Exit status: 0 done, 1 failed, 2 wrong usage.`,
 		Example: `  seqctl alloc 42
   seqctl alloc 42 -n 100 --output json
-  seqctl --space conv alloc si_1001_1002
+  seqctl --space chat alloc si_1001_1002
   SEQ_SERVER=10.0.0.1:7100,10.0.0.2:7100 seqctl status`,
 		Version: buildinfo.Get().String(),
 		PersistentPreRunE: func(c *cobra.Command, _ []string) error {
@@ -56,12 +52,7 @@ with a dash goes after "--". Exit status: 0 done, 1 failed, 2 wrong usage.`,
 	fs.DurationVar(&a.Timeout, "timeout", app.DefaultTimeout, "time limit; drain, watch and membership changes have none unless this is set")
 	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json"}, cobra.ShellCompDirectiveNoFileComp))
 	root.SetFlagErrorFunc(flagError)
-	root.AddCommand(
-		numbers.AllocCommand(a), numbers.CurrentCommand(a), numbers.DiffCommand(a), numbers.GapsCommand(a), numbers.AdvanceCommand(a), numbers.ImportCommand(a), numbers.ExportCommand(a), numbers.RouteCommand(a), operations.WatchCommand(a), numbers.WatchKeysCommand(a),
-		operations.StatusCommand(a), operations.NodesCommand(a), operations.VersionCommand(a), operations.DrainCommand(a), operations.UndrainCommand(a), operations.RestartCommand(a), operations.RebalanceCommand(a), operations.LeaseCommand(a),
-		recovery.BackupCommand(a), recovery.VerifyCommand(a), recovery.RestoreCommand(a), recovery.ReopenCommand(a),
-		operations.SetCommand(a), operations.SpaceCommand(a), operations.CutoverCommand(a), security.CertsCommand(a), security.UserCommand(a), security.AuditCommand(a), numbers.IDCommand(a),
-	)
+	addCommands(root, a)
 	return root
 }
 

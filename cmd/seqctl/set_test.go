@@ -82,9 +82,9 @@ func TestSetCommandsSendExpectedRequests(t *testing.T) {
 		args, out string
 		asked     any
 	}{
-		{"create s2 --stores h:1,h:2", "set map version 7\n", &seqpb.SetCreateRequest{Name: "s2", Stores: []string{"h:1", "h:2"}}},
+		{"create s2 --stores h:1,h:2", "Set s2 was added, and owns no keys yet. To give it some, see seqctl set move --help.\nset map version 7\n", &seqpb.SetCreateRequest{Name: "s2", Stores: []string{"h:1", "h:2"}}},
 		{"create s2 --stores h:1 --output json", `{"set":"s2","map_version":7}` + "\n", &seqpb.SetCreateRequest{Name: "s2", Stores: []string{"h:1"}}},
-		{"retire s2 --yes", "set map version 8\n", &seqpb.SetRetireRequest{Name: "s2"}},
+		{"retire s2 --yes", "Set s2 was removed. Its nodes can be stopped.\nset map version 8\n", &seqpb.SetRetireRequest{Name: "s2"}},
 		{"abort 3 --yes --output json", `"state":"aborting"`, &seqpb.SetAbortRequest{Id: 3}},
 		{"abort 3 --target-lost --yes --output json", `"state":"aborting"`, &seqpb.SetAbortRequest{Id: 3, TargetLost: true}},
 	} {
@@ -175,8 +175,8 @@ func TestStatusAndSetListShowMigrationsInProgress(t *testing.T) {
 		{"set list", moveAt("frozen", 40), []string{"3 to s2 frozen", "3 from s1 frozen"}},
 		{"set list", moveAt("done", 100), []string{"  3      uid:1000-4294967296"}},
 		{"status", moveAt("sealed", 40), []string{"move 3 from s1 to s2: sealed, 40 of about 100 keys, 50 keys/s, 2s left\n"}},
-		{"status", stuck, []string{"! Move 3 from s1 to s2 is stalled: no store took the call. It is retried automatically. (seqctl set status 3)\n", "move 3 from s1 to s2: copying, 40 of about 100 keys, 50 keys/s: no store"}},
-		{"status", ending, []string{"! Move 3 from s1 to s2 waits for Set s2 to confirm the abort. Bring a majority of its stores back. Only if they are lost for good: (seqctl set abort 3 --target-lost)\n"}},
+		{"status", stuck, []string{"! Move 3 from s1 to s2 is stalled: no store took the call.\n    It is retried automatically.\n    $ seqctl set status 3\n", "move 3 from s1 to s2: copying, 40 of about 100 keys, 50 keys/s: no store"}},
+		{"status", ending, []string{"! Move 3 from s1 to s2 waits for Set s2 to confirm the abort.\n    Bring a majority of its stores back.\n    Only if they are lost for good:\n    $ seqctl set abort 3 --target-lost\n"}},
 		{"set status", stuck, []string{"copying    40  100      2         31      50     -  uid:0-1000"}},
 		{"set status", aborted, []string{"aborted    40   -      2         31       -     -  uid:0-1000  an operator wanted it"}},
 	} {

@@ -4,6 +4,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/setfacts"
 	"github.com/seqsvr/seqsvr/node/health"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -43,7 +44,8 @@ type Set struct {
 	// Differ is a message that is set if the stores' copies of the counters do not match.
 	Differ string `json:"differ,omitempty"`
 	// Backup is the state of the leader's automatic backups, or nil if they are disabled.
-	Backup *Backup `json:"backup,omitempty"`
+	Backup *Backup        `json:"backup,omitempty"`
+	Facts  setfacts.Facts `json:"facts"`
 	// Said is the Set's original status report, from which the other fields are derived.
 	Said health.Set `json:"-"`
 }
@@ -126,6 +128,7 @@ func StatusOf(rep *seqpb.StatusReply, moves []Move) *Status {
 			RouteVersion: s.RouteVersion, Sections: s.Sections, Unowned: s.Unowned, Moving: s.Moving,
 			ClusterVersion: max(1, s.ClusterVersion), Closed: s.Closed, Differ: s.Differ, Backup: backupOf(s), Said: health.Set{SetStatus: s},
 		}
+		set.Facts = setfacts.Of(&set.Said, time.Now())
 		for _, n := range s.Stores {
 			set.Stores = append(set.Stores, Store{n.Id, n.Addr, n.RaftAddr, n.Role, n.Applied, n.Voter, n.LastContactMs, set.Said.IsSilent(n), n.Version})
 		}

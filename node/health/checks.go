@@ -67,7 +67,7 @@ func (s *Set) problems(now time.Time) []Problem {
 	if s.Unheard() {
 		in.add(Problem{
 			Kind: SetUnreachable, Bad: true, Command: s.startCommand("storesvr"),
-			Why: `Without a quorum its keys are not served. Start a majority of its stores with their latest data, or follow "Two of three stores are lost" in the recovery guide.`,
+			Why: "Without a quorum its keys are not served. Start a majority of its stores with their latest data, or follow " + status.QuorumRunbook + ".",
 		}, "Set %s does not answer", s.Name)
 		return in.found
 	}
@@ -101,7 +101,7 @@ func (s *inspection) checkData() {
 		s.add(Problem{
 			Kind: SetClosed, Bad: true, Command: "seqctl restore --help",
 			Why: "It issues no numbers, to prevent duplicates. " + advice,
-		}, "Set %s is closed: %s", s.Name, s.Closed)
+		}, "Set %s is closed: %s", s.Name, status.DescribeClosed(s.Closed))
 	}
 	if s.Differ != "" {
 		s.add(Problem{
@@ -134,14 +134,15 @@ func (s *inspection) checkQuorum() {
 		}
 		s.add(Problem{
 			Kind: NoQuorum, Bad: true, Command: "seqctl nodes",
-			Why: `Such stores may not vote. Start a majority with their latest data, or follow "Two of three stores are lost" in the recovery guide.`,
+			Why: "Such stores may not vote. Start a majority with their latest data, or follow " + status.QuorumRunbook + ".",
 		}, "Set %s has no quorum: %d of %d stores run on empty or stale data (%s)%s", s.Name, len(recovering), len(s.Stores), strings.Join(recovering, ", "), unreachable)
 		return
 	}
 	if s.Leader() == nil && len(down) > 0 && votersUp <= voters/2 {
 		s.add(Problem{
 			Kind: NoQuorum, Bad: true, Command: s.startCommand("storesvr"),
-			Why: "Its keys are not served once the leases expire. Start the stores; service resumes when a majority is up.",
+			Why: "Its keys are not served once the leases expire. Start the stores; service resumes when a majority is up. " +
+				"If their data is gone, use seqsvr recover as in " + status.QuorumRunbook + ".",
 		}, "Set %s has no quorum: %d of %d stores are unreachable (%s)", s.Name, len(down), len(s.Stores), strings.Join(down, ", "))
 		return
 	}
@@ -334,8 +335,8 @@ func (s *inspection) checkCertificates() {
 		}, "The certificate of "+id, r.GetCertExpiryMs())
 		if reason := r.GetCertRefused(); reason != "" {
 			s.add(Problem{
-				Kind: CertificateRefused, Node: id, Command: "seqctl certs node " + id + " HOST --dir CA_DIR",
-				Why: "The previous one stays in use until the node restarts. Replace the files before then.",
+				Kind: CertificateRefused, Node: id, Command: "seqctl certs renew DIR",
+				Why: "The previous one stays in use until the node restarts. Before then, copy both its certificate and its key, and ca.crt, to the node; renew them if they are at fault.",
 			}, "%s has refused its new certificate: %s", id, reason)
 		}
 		if ms := r.GetCaExpiryMs(); ms != 0 {

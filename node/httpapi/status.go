@@ -6,11 +6,14 @@ import (
 	"sync"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/httpd"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/node/health"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/router"
+	"github.com/seqsvr/seqsvr/sets"
 )
 
 const (
@@ -42,7 +45,22 @@ func (a *API) status(w http.ResponseWriter, r *http.Request) error {
 		o.assessHealth(s)
 		o.last, o.at = s, time.Now()
 	}
-	return writeJSON(w, o.last)
+	return writeJSON(w, statusAnswer{o.last, cookieUser(r)})
+}
+
+type statusAnswer struct {
+	*answers.Console
+	// SessionUser lets the console offer a logout.
+	SessionUser string `json:"session_user,omitempty"`
+}
+
+// cookieUser returns the request's user if it has a login cookie, and otherwise "".
+func cookieUser(r *http.Request) string {
+	login := access.LoginOf(r.Context())
+	if _, err := r.Cookie(httpd.TicketCookie); err != nil || login == nil {
+		return ""
+	}
+	return login.User()
 }
 
 // collectStatus queries all Sets concurrently. For a Set without a leader it uses the remaining
@@ -63,20 +81,25 @@ func (a *API) collectStatus(ctx context.Context) (*answers.Console, error) {
 	}
 	asked.Wait()
 	for i := range s.Sets {
-		s.RouteVersion = max(s.RouteVersion, s.Sets[i].RouteVersion)
+		set := &s.Sets[i]
+		s.RouteVersion = max(s.RouteVersion, set.RouteVersion)
+		if len(set.Ranges) == 0 && set.Said.Leader() == nil {
+			// No store with data may have answered. An empty list would say that the Set owns nothing.
+			set.Ranges = append(set.Ranges, sets.Texts(sets.Normal(t.Map.Owned(set.Name)), t.Spaces)...)
+		}
 	}
 	return s, nil
 }
 
 // collectSets queries the given Sets concurrently, and returns their status in the same order.
 func (a *API) collectSets(ctx context.Context, all []*router.SetRoutes) []answers.ConsoleSet {
-	sets := make([]answers.ConsoleSet, len(all))
+	found := make([]answers.ConsoleSet, len(all))
 	var asked sync.WaitGroup
 	for i, routes := range all {
-		asked.Go(func() { sets[i] = a.collectSetStatus(ctx, routes) })
+		asked.Go(func() { found[i] = a.collectSetStatus(ctx, routes) })
 	}
 	asked.Wait()
-	return sets
+	return found
 }
 
 // collectSetStatus queries all stores of a Set, because any of them may be the only one running.

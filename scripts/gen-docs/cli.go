@@ -59,12 +59,19 @@ func writeHelp(ctx context.Context, b *strings.Builder, dir string, command []st
 
 // subcommands returns the commands that a help text lists, except Cobra's own.
 func subcommands(help string) (names []string) {
-	_, list, _ := strings.Cut(help, "\nAvailable Commands:\n")
-	list, _, _ = strings.Cut(list, "\n\n")
-	for line := range strings.Lines(list) {
-		if name, _, _ := strings.Cut(strings.TrimSpace(line), " "); name != "help" && name != "completion" {
-			names = append(names, name)
+	_, help, _ = strings.Cut(help, "\nUsage:\n")
+	for section := range strings.SplitSeq(help, "\n\n") {
+		// Commands are listed under "Available Commands:", or under the titles of their groups.
+		title, list, titled := strings.Cut(section, ":\n")
+		if !titled || strings.HasPrefix(title, " ") || slices.Contains([]string{"Aliases", "Examples", "Flags"}, title) {
+			continue
+		}
+		for line := range strings.Lines(list) {
+			if name, _, _ := strings.Cut(strings.TrimSpace(line), " "); name != "help" && name != "completion" {
+				names = append(names, name)
+			}
 		}
 	}
+	slices.Sort(names)
 	return names
 }

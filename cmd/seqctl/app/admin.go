@@ -120,10 +120,23 @@ func (a *App) tokenRemedy() string {
 
 func (a *App) explain(err error, how AdminCall) error {
 	if e, ok := errors.AsType[*rpc.Error](err); ok && e.Answered && e.Code == seqpb.Code_CODE_UNAUTHORIZED {
+		a.contacted.Store(false)
 		return fmt.Errorf("%s: %s", e.Text, a.tokenRemedy())
 	}
 	return Explain(err, how)
 }
+
+// unavailableError reports that no leader took a call. Package outage replaces its text with the
+// cause, if it finds one.
+type unavailableError struct {
+	error
+	outcome string
+}
+
+func (e unavailableError) Unwrap() error { return e.error }
+
+// Outcome says what became of the call. It may be empty if repeating the call is safe.
+func (e unavailableError) Outcome() string { return e.outcome }
 
 // Explain converts an RPC error to a message with a remedy.
 func Explain(err error, how AdminCall) error {
@@ -135,7 +148,11 @@ func Explain(err error, how AdminCall) error {
 		case seqpb.RefusalCode_REFUSAL_BUSY:
 			remedy = "try again later"
 		}
-		return fmt.Errorf("refused: %w: %s", err, remedy)
+		err = fmt.Errorf("refused: %w: %s", err, remedy)
+		if leaderconn.Transient(r) {
+			return unavailableError{error: err}
+		}
+		return err
 	}
 	var e *rpc.Error
 	if !errors.As(err, &e) {
@@ -145,13 +162,17 @@ func Explain(err error, how AdminCall) error {
 	case e.Answered && e.Code == seqpb.Code_CODE_UNAUTHORIZED:
 		return fmt.Errorf("%s: %s", e.Text, loginRemedy)
 	case e.Answered && (e.Code == seqpb.Code_CODE_UNAVAILABLE || e.Code == seqpb.Code_CODE_NOT_READY):
-		return fmt.Errorf("the cluster is temporarily unavailable: %s: see seqctl status, and try again", e.Text)
+		return unavailableError{error: fmt.Errorf("the cluster is temporarily unavailable: %s: try again", e.Text)}
 	case e.Answered && e.Code != seqpb.Code_CODE_UNKNOWN_RESULT:
 		return fmt.Errorf("%s refused %s: %s: is it a server of this version of seqsvr?", e.Addr, e.Method, e.Text)
 	case e.NotSent:
-		return fmt.Errorf("no server answered at %s: %s: is it running, and is --server right?", e.Addr, e.Text)
+		return unavailableError{error: fmt.Errorf("no server answered at %s: %s: is it running, and is --server right?", e.Addr, e.Text)}
 	case errors.Is(err, context.DeadlineExceeded):
-		return fmt.Errorf("no answer from %s in time: a majority of the stores may be down: see seqctl status, or try a longer --timeout", e.Addr)
+		late := unavailableError{error: fmt.Errorf("no answer from %s in time: a majority of the stores may be down: check that they run, or try a longer --timeout", e.Addr)}
+		if !how.Repeatable {
+			late.outcome = OrText(how.Interrupted, "it may or may not have been done")
+		}
+		return late
 	}
 	return fmt.Errorf("the answer from %s to %s was lost: %s: %s", e.Addr, e.Method, e.Text,
 		OrText(how.Interrupted, "it may or may not have been done; see seqctl status"))

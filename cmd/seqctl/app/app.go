@@ -7,6 +7,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/term"
@@ -49,6 +50,7 @@ type App struct {
 	// Relay is the --relay flag, which controls tunneling to unreachable nodes through other nodes.
 	Relay      string
 	relayNoted *sync.Once
+	contacted  *atomic.Bool
 }
 
 func New(stdout, stderr io.Writer) *App {
@@ -56,7 +58,7 @@ func New(stdout, stderr io.Writer) *App {
 	cluster := new(rpc.FirstCluster)
 	return &App{
 		Dialer: rpc.Dialer{Cluster: cluster}, cluster: cluster,
-		Out: output{w: stdout}, Err: stderr, relayNoted: new(sync.Once),
+		Out: output{w: stdout}, Err: stderr, relayNoted: new(sync.Once), contacted: new(atomic.Bool),
 		Colours: isTerminal(stdout) && !plain,
 		bars:    isTerminal(stderr) && !plain,
 	}
@@ -127,3 +129,7 @@ func (a *App) Check() error {
 }
 
 func (a *App) JSON() bool { return a.Format == "json" }
+
+// Contacted reports whether the command has connected to a node in --server, and no node has
+// denied it access.
+func (a *App) Contacted() bool { return a.contacted.Load() }

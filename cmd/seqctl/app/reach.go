@@ -43,6 +43,7 @@ func (a *App) reach(ctx context.Context) ([]string, error) {
 	for range a.Servers {
 		r := <-answers
 		if r.err == nil {
+			a.contacted.Store(true)
 			first := a.Servers[r.server]
 			rest := slices.DeleteFunc(slices.Clone(a.Servers), func(s string) bool { return s == first })
 			servers := append([]string{first}, rest...)
@@ -143,13 +144,14 @@ func (a *App) Dial(ctx context.Context) (*client.Client, error) {
 	var notSent *status.NotSent
 	switch {
 	case errors.As(err, &refused) && refused.Code == seqpb.Code_CODE_UNAUTHORIZED:
+		a.contacted.Store(false)
 		return nil, fmt.Errorf("%s: %s", refused.Message, a.tokenRemedy())
 	case errors.As(err, &refused) && (refused.Code == seqpb.Code_CODE_NOT_READY || refused.Code == seqpb.Code_CODE_UNAVAILABLE):
-		return nil, fmt.Errorf("the server at %s does not serve yet: %s: see seqctl status, and try again", strings.Join(servers, ", "), refused.Message)
+		return nil, unavailableError{error: fmt.Errorf("the server at %s does not serve yet: %s: try again", strings.Join(servers, ", "), refused.Message)}
 	case errors.As(err, &notSent):
 		err = notSent.Err
 	}
-	return nil, fmt.Errorf("no seqsvr answered at %s: %w: check --server (and --ca, if the cluster has TLS), or try a longer --timeout", at, OneLine(err))
+	return nil, unavailableError{error: fmt.Errorf("no seqsvr answered at %s: %w: check --server (and --ca, if the cluster has TLS), or try a longer --timeout", at, OneLine(err))}
 }
 
 // OneLine joins the lines of a multi-line error.
@@ -169,15 +171,24 @@ func Failed(err error) error {
 	return OneLine(err)
 }
 
+// unservedKinds are the failures of a key that no node served. They may be symptoms of an outage.
+var unservedKinds = []client.Kind{client.KindUnavailable, client.KindNotReady, client.KindLeaseExpired}
+
 // Each prints the successful results in order, and reports the failed ones on stderr. The exit
 // status indicates a usage error only if every result failed with a usage error.
 func Each[T any](a *App, results []T, errOf func(T) error, print func(int, T)) error {
 	good, wrong, bad := 0, 0, 0
+	var unserved []error
+	var keys []string
 	for i, r := range results {
 		err := errOf(r)
 		if err == nil {
 			print(i, r)
 			good++
+			continue
+		}
+		if e, ok := errors.AsType[*client.Error](err); ok && slices.Contains(unservedKinds, e.Kind) {
+			unserved, keys = append(unserved, OneLine(err)), append(keys, KeyText(e.Key.String()))
 			continue
 		}
 		err = Failed(err)
@@ -187,6 +198,8 @@ func Each[T any](a *App, results []T, errOf func(T) error, print func(int, T)) e
 		}
 	}
 	switch {
+	case len(unserved) > 0:
+		return unavailableError{errors.Join(unserved...), "nothing was done for " + strings.Join(keys, ", ")}
 	case bad == 0:
 		return nil
 	case good == 0 && wrong == bad:

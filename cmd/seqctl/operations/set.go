@@ -115,10 +115,11 @@ owns nothing until ranges are moved to it.`,
 					return cli.Usagef("--stores %q: want HOST:PORT[,HOST:PORT…]", s)
 				}
 			}
-			return changeSets(c.Context(), a, args[0], (*rpc.AdminConn).SetCreate, &seqpb.SetCreateRequest{Name: args[0], Stores: stores})
+			done := fmt.Sprintf("Set %s was added, and owns no keys yet. To give it some, see seqctl set move --help.", args[0])
+			return changeSets(c.Context(), a, args[0], done, (*rpc.AdminConn).SetCreate, &seqpb.SetCreateRequest{Name: args[0], Stores: stores})
 		},
 	}
-	c.Flags().StringSliceVar(&stores, "stores", nil, "the rpc_advertise addresses of its StoreSvrs")
+	c.Flags().StringSliceVar(&stores, "stores", nil, "the rpc_advertise addresses of its StoreSvrs; for seqsvr run, the client port + 10")
 	return c
 }
 
@@ -134,7 +135,8 @@ func setRetireCommand(a *app.App) *cobra.Command {
 			if err := a.Confirm(c, yes, "take set "+args[0]+" out of the cluster"); err != nil {
 				return err
 			}
-			return changeSets(c.Context(), a, args[0], (*rpc.AdminConn).SetRetire, &seqpb.SetRetireRequest{Name: args[0]})
+			done := fmt.Sprintf("Set %s was removed. Its nodes can be stopped.", args[0])
+			return changeSets(c.Context(), a, args[0], done, (*rpc.AdminConn).SetRetire, &seqpb.SetRetireRequest{Name: args[0]})
 		},
 	}
 	app.YesFlag(c, &yes)
@@ -146,13 +148,13 @@ type setChangeJSON struct {
 	MapVersion uint64 `json:"map_version"`
 }
 
-func changeSets[Q any](ctx context.Context, a *app.App, name string, call func(*rpc.AdminConn, context.Context, Q) (*seqpb.SetChangeReply, error), q Q) error {
+func changeSets[Q any](ctx context.Context, a *app.App, name, done string, call func(*rpc.AdminConn, context.Context, Q) (*seqpb.SetChangeReply, error), q Q) error {
 	rep, err := app.Ask(ctx, a, app.AdminCall{Interrupted: "it may or may not have been done: see seqctl set list", See: seeSets}, call, q)
 	if err != nil {
 		return err
 	}
 	if !a.AsJSON(setChangeJSON{name, rep.MapVersion}) {
-		fmt.Fprintf(&a.Out, "set map version %d\n", rep.MapVersion)
+		fmt.Fprintf(&a.Out, "%s\nset map version %d\n", done, rep.MapVersion)
 	}
 	return nil
 }

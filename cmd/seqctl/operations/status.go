@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/outage"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/node/health"
 )
@@ -19,6 +20,9 @@ func StatusCommand(a *app.App) *cobra.Command {
 		Use:   "status",
 		Short: "Show the cluster's state and problems",
 		Long: `Show problems, each with the next command to run, then running migrations and every Set.
+A Set's summary gives the failures that it tolerates, its versions and exact spaces, the age
+of its newest scheduled backup, and the certificates that expire first. None of these
+fails --check by itself.
 
   LAG           log entries that a store is behind the leader
   CONTACT       time since a store last answered the leader
@@ -32,7 +36,7 @@ func StatusCommand(a *app.App) *cobra.Command {
 		RunE: func(c *cobra.Command, _ []string) error {
 			j, err := diagnose(c.Context(), a)
 			if j == nil {
-				return err
+				return outage.Explain(c.Context(), a, err)
 			}
 			if !a.AsJSON(j) {
 				printStatus(a, j)
@@ -65,8 +69,8 @@ func allocState(a *app.App, state string) string {
 
 func printStatus(a *app.App, j *answers.Status) {
 	fmt.Fprintf(&a.Out, "cluster %s  %s  routes %d\n", app.OrText(j.Cluster, "(unnamed)"), j.ClusterID, j.RouteVersion)
-	for _, p := range j.Problems {
-		fmt.Fprintln(&a.Out, a.BadIf(true, "! "+p))
+	for _, p := range j.Advice {
+		printProblem(a, p)
 	}
 	for i := range j.Moves {
 		m := &j.Moves[i]
@@ -74,7 +78,7 @@ func printStatus(a *app.App, j *answers.Status) {
 	}
 	for i := range j.Sets {
 		s := &j.Sets[i]
-		if s.Said.Unheard() {
+		if noneAnswers(s) {
 			fmt.Fprintf(&a.Out, "\nset %s  %s\n", s.Name, a.BadIf(true, "does not answer"))
 		} else {
 			fmt.Fprintf(&a.Out, "\nset %s  %d sections, %s, %d moving  routes %d\n", s.Name, s.Sections,
@@ -83,10 +87,23 @@ func printStatus(a *app.App, j *answers.Status) {
 		for _, r := range s.Ranges {
 			fmt.Fprintf(&a.Out, "  range %s\n", r)
 		}
+		for _, l := range s.Facts.Summary {
+			fmt.Fprintf(&a.Out, "  %-13s  %s\n", l.Label, a.BadIf(l.Warn, l.Text))
+		}
 		printStores(a, s)
 		printOwners(a, s)
 		printSteps(a, s)
 	}
+}
+
+func noneAnswers(s *answers.Set) bool {
+	return !slices.ContainsFunc(s.Stores, func(n answers.Store) bool { return !n.Unreachable })
+}
+
+// printProblem prints the problem, each sentence of its advice, and its command on lines of their own.
+func printProblem(a *app.App, p health.Problem) {
+	fmt.Fprintln(&a.Out, a.BadIf(true, "! "+p.What+"."))
+	fmt.Fprintf(&a.Out, "    %s\n    $ %s\n", strings.ReplaceAll(p.Why, ". ", ".\n    "), p.Command)
 }
 
 func printStores(a *app.App, s *answers.Set) {
@@ -115,12 +132,11 @@ func printOwners(a *app.App, s *answers.Set) {
 	t := app.NewTable("ALLOC", "ADDR", "STATE", ">SECTIONS", ">KEYS", ">RATE/S", ">LEASE")
 	for i := range s.Allocs {
 		n := &s.Allocs[i]
-		lease := millis(n.LeaseMS)
-		if s.Said.Leader() == nil {
-			lease = "-"
+		keys, rate, lease := fmt.Sprint(n.Keys), fmt.Sprintf("%.1f", n.Rate), millis(n.LeaseMS)
+		if s.Said.Leader() == nil { // Only a leader knows them.
+			keys, rate, lease = "-", "-", "-"
 		}
-		t.Row(n.ID, n.Addr, allocState(a, n.State), n.Sections, n.Keys,
-			fmt.Sprintf("%.1f", n.Rate), a.BadIf(s.Said.Expired(s.Said.Allocs[i]), lease))
+		t.Row(n.ID, n.Addr, allocState(a, n.State), n.Sections, keys, rate, a.BadIf(s.Said.Expired(s.Said.Allocs[i]), lease))
 	}
 	for _, n := range s.Lost {
 		t.Row(n.ID, n.Addr, allocState(a, health.Lost), 0, "-", "-", "-")

@@ -7,10 +7,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/outage"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/node/health"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -35,7 +36,7 @@ func completeStatus(ctx context.Context, a *app.App, rep *seqpb.StatusReply) *an
 		}
 	}
 	for _, what := range slices.Backward(unreachable) {
-		p := health.Problem{Kind: health.SetUnreachable, Bad: true, What: what, Why: "Check that a majority of its stores is running and reachable.", Command: "seqsvr run --config seqsvr.yaml # with separate tiers: storesvr"}
+		p := health.Problem{Kind: health.SetUnreachable, Bad: true, What: what, Why: "Without a quorum its keys are not served. Check that a majority of its stores is running and reachable, or follow " + status.QuorumRunbook + ".", Command: "seqsvr run --config seqsvr.yaml # with separate tiers: storesvr"}
 		j.Advice, j.Problems = slices.Insert(j.Advice, at, p), slices.Insert(j.Problems, at, p.String())
 	}
 	return j
@@ -58,7 +59,7 @@ func diagnose(ctx context.Context, a *app.App) (*answers.Status, error) {
 		return completeStatus(ctx, a, rep), nil
 	}
 	if storesDown {
-		if rep := statusFromRoutes(ctx, a); rep != nil {
+		if rep := outage.StatusFromRoutes(ctx, a); rep != nil {
 			j := answers.StatusOf(rep, nil)
 			if len(j.Problems) > 0 {
 				return j, err
@@ -68,36 +69,6 @@ func diagnose(ctx context.Context, a *app.App) (*answers.Status, error) {
 	return nil, err
 }
 
-// statusFromRoutes directly queries the stores listed in the server's routing table. It returns nil
-// if it cannot get the table.
-func statusFromRoutes(ctx context.Context, a *app.App) *seqpb.StatusReply {
-	dial, cancel := context.WithTimeout(ctx, min(a.Timeout, otherSetTimeout))
-	defer cancel()
-	cl, err := a.Dial(dial)
-	if err != nil {
-		return nil
-	}
-	defer cl.Close()
-	t := cl.Routes()
-	rep := &seqpb.StatusReply{Cluster: t.Cluster, ClusterId: t.ClusterID, MapVersion: t.Map.Version, Sets: make([]*seqpb.SetStatus, len(t.Sets))}
-	var asked sync.WaitGroup
-	for i, routes := range t.Sets {
-		asked.Go(func() {
-			set, err := askSet(ctx, a, &seqpb.SetSummary{Stores: routes.Stores})
-			if err != nil {
-				set = health.FromRoutes(routes)
-			}
-			rep.Sets[i] = set
-		})
-	}
-	asked.Wait()
-	return rep
-}
-
-// otherSetTimeout bounds the wait for one Set, so that a dead Set does not block the status of the
-// others.
-const otherSetTimeout = 2 * time.Second
-
 // addOtherSets adds the status of the cluster's other Sets to rep. It returns the migrations in
 // progress, and a message for each Set that did not answer.
 func addOtherSets(ctx context.Context, a *app.App, rep *seqpb.StatusReply) (moves []answers.Move, unheard []string) {
@@ -106,7 +77,7 @@ func addOtherSets(ctx context.Context, a *app.App, rep *seqpb.StatusReply) (move
 		return nil, nil
 	}
 	parent := ctx
-	ctx, cancel := context.WithTimeout(ctx, 2*otherSetTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 2*outage.SetTimeout)
 	defer cancel()
 	list, err := askSets(ctx, a)
 	if err == nil {
@@ -122,7 +93,7 @@ func addOtherSets(ctx context.Context, a *app.App, rep *seqpb.StatusReply) (move
 			continue
 		}
 		asked.Go(func() {
-			st, err := askSet(ctx, a, s)
+			st, err := outage.AskSet(ctx, a, s)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
@@ -144,7 +115,7 @@ func isOnlySet(ctx context.Context, a *app.App, rep *seqpb.StatusReply) bool {
 	if len(rep.Sets) != 1 || !rep.Sets[0].Directory {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, min(a.Timeout, otherSetTimeout))
+	ctx, cancel := context.WithTimeout(ctx, min(a.Timeout, outage.SetTimeout))
 	defer cancel()
 	cl, err := a.Dial(ctx)
 	if err != nil {
@@ -156,47 +127,13 @@ func isOnlySet(ctx context.Context, a *app.App, rep *seqpb.StatusReply) bool {
 
 // askSets returns the cluster's Sets. It tries each server once.
 func askSets(ctx context.Context, a *app.App) ([]*seqpb.SetSummary, error) {
-	rep, err := app.AskOnce(ctx, a, a.Servers, otherSetTimeout, (*rpc.AdminConn).SetList, &seqpb.SetListRequest{})
+	rep, err := app.AskOnce(ctx, a, a.Servers, outage.SetTimeout, (*rpc.AdminConn).SetList, &seqpb.SetListRequest{})
 	return rep.GetSets(), err
-}
-
-func askSet(ctx context.Context, a *app.App, s *seqpb.SetSummary) (*seqpb.SetStatus, error) {
-	ctx, cancel := context.WithTimeout(ctx, otherSetTimeout)
-	var asked sync.WaitGroup
-	defer asked.Wait()
-	defer cancel()
-	type result struct {
-		rep *seqpb.StatusReply
-		err error
-	}
-	// Query all stores concurrently, so that an unresponsive one does not block the others.
-	results := make(chan result, len(s.Stores))
-	for _, addr := range s.Stores {
-		asked.Go(func() {
-			rep, err := app.AskOnce(ctx, a, []string{addr}, otherSetTimeout, (*rpc.AdminConn).Status, &seqpb.StatusRequest{})
-			results <- result{rep, err}
-		})
-	}
-	var best health.Set
-	err := errors.New("no store belongs to the Set")
-	for range s.Stores {
-		if r := <-results; r.err != nil {
-			err = r.err
-		} else if len(r.rep.Sets) > 0 {
-			if best.SetStatus = r.rep.Sets[0]; best.Leader() != nil {
-				break
-			}
-		}
-	}
-	if best.SetStatus == nil {
-		return nil, err
-	}
-	return best.SetStatus, nil
 }
 
 // movesInProgress returns the migrations that have not ended. It tries each server once.
 func movesInProgress(ctx context.Context, a *app.App) (out []answers.Move, err error) {
-	rep, err := app.AskOnce(ctx, a, a.Servers, otherSetTimeout, (*rpc.AdminConn).SetMoves, &seqpb.SetMovesRequest{})
+	rep, err := app.AskOnce(ctx, a, a.Servers, outage.SetTimeout, (*rpc.AdminConn).SetMoves, &seqpb.SetMovesRequest{})
 	for _, m := range rep.GetMoves() {
 		if j := answers.MoveOf(m); j.UnderWay() {
 			out = append(out, j)

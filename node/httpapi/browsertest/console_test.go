@@ -21,7 +21,7 @@ import (
 )
 
 // pageTimeout bounds each page's lifetime. It allows for a machine that is busy with other tests.
-const pageTimeout = 60 * time.Second
+const pageTimeout = 2 * time.Minute
 
 // All tests share the built binaries and one cluster. A test that stops a cluster starts its own.
 var (
@@ -99,7 +99,7 @@ func needsBrowser(t *testing.T) {
 
 func (d *dev) open(t *testing.T, view string, scripts ...string) page {
 	ctx, cancel := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:],
-		chromedp.ExecPath("chromium"), chromedp.NoSandbox, chromedp.DisableGPU, chromedp.Flag("disable-background-networking", true))...)
+		chromedp.ExecPath("chromium"), chromedp.NoSandbox, chromedp.DisableGPU, chromedp.IgnoreCertErrors, chromedp.Flag("disable-background-networking", true))...)
 	t.Cleanup(cancel)
 	ctx, cancel = chromedp.NewContext(ctx, chromedp.WithErrorf(func(string, ...any) {})) // chromedp logs errors for event types that it does not know
 	t.Cleanup(cancel)

@@ -1,5 +1,6 @@
 // The frame: which view is shown, and the one question a second that feeds them all.
 import { $, $$, api, cluster, cmd, operand, put, shellWord, sleep } from "./lib.js";
+import * as account from "./account.js";
 import * as admin from "./admin.js";
 import * as events from "./events.js";
 import * as key from "./key.js";
@@ -12,9 +13,13 @@ const staleAfter = 4000;    // without an answer
 
 let view = "";
 
+// The demonstration allocates real numbers, so only seqsvr dev offers it.
+const development = document.documentElement.dataset.first === "try";
+$('nav a[href="#try"]').hidden = !development;
+
 function route() {
   const [want, space, ...name] = decodeURIComponent(location.hash.slice(1)).split("/");
-  view = $("#view-" + want) ? want : document.documentElement.dataset.first;
+  view = ["overview", "key"].includes(want) || (want === "try" && development) ? want : document.documentElement.dataset.first;
   for (const s of $$("main > section")) s.hidden = s.id !== "view-" + view;
   for (const a of $$("nav a")) a.hash === "#" + view ? a.setAttribute("aria-current", "page") : a.removeAttribute("aria-current");
   if (view === "key") key.open(space ? `${space} ${name.join("/")}` : "uid 42"); else key.close();
@@ -25,7 +30,8 @@ function route() {
 
 function paint() {
   document.documentElement.classList.toggle("stale", cluster.stale);
-  put($("#pulse"), !cluster.at ? "Connecting" : cluster.stale ? `${Math.round((Date.now() - cluster.at) / 1000)} s old` : "Live");
+  put($("#pulse"), !cluster.at ? cluster.refusal ? "No data" : "Connecting" : cluster.stale ? `${Math.round((Date.now() - cluster.at) / 1000)} s old` : "Live");
+  account.paint(cluster.status?.session_user);
   put($("#cluster"), cluster.status?.cluster ?? "");
   if (view === "overview") { overview.paint(); events.paint(); plots.paint(); }
   if (view === "key") key.paint();
@@ -41,11 +47,12 @@ async function look() {
     if (!document.hidden) {
       try {
         const status = await api("v1/status", undefined, staleAfter);
-        Object.assign(cluster, { status, at: Date.now(), stale: false });
+        Object.assign(cluster, { status, at: Date.now(), stale: false, refusal: null });
         if (view === "overview") { events.refresh(); plots.refresh(); }
         if (view === "key") key.refresh();
         if (view === "try") trial.refresh();
-      } catch {
+      } catch (e) {
+        cluster.refusal = e.kind ? e : null;
         cluster.stale = Date.now() - cluster.at > staleAfter;
       }
       paint();

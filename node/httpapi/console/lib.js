@@ -1,4 +1,5 @@
 // What all views share.
+import { logIn } from "./account.js";
 
 export const $ = (sel, el = document) => el.querySelector(sel);
 export const $$ = (sel, el = document) => [...el.querySelectorAll(sel)];
@@ -12,7 +13,8 @@ export const fill = (el, html) => { if (el.filled !== html) { el.filled = html; 
 export const calm = matchMedia("(prefers-reduced-motion: reduce)");
 
 // The cluster as it was when a node answered last: the page shows nothing else.
-export const cluster = { status: null, at: 0, stale: false };
+// refusal is the problem that the node answered with since then, if any.
+export const cluster = { status: null, at: 0, stale: false, refusal: null };
 export const allocs = () => cluster.status?.sets.flatMap(s => s.allocs.map(n => ({ ...n, set: s }))) ?? [];
 
 /**
@@ -43,26 +45,6 @@ export const cmd = line => {
   const full = esc(withServer(line));
   return `<span class="cmd"><code>${full}</code><button type="button" data-copy="${full}">Copy</button></span>`;
 };
-
-// Whoever must log in is asked for a token. The node gives a cookie for it, and the page forgets it.
-let login, declined = false, rejected = false;
-function logIn(why) {
-  if (declined) return false;         // until the page is loaded again
-  return login ??= new Promise(done => {
-    const ask = $("#login");
-    put($("p", ask), rejected ? "That token matches no user." : why);
-    ask.showModal();
-    ask.addEventListener("close", async () => {
-      const token = $("input", ask).value.trim();
-      $("input", ask).value = "";
-      login = undefined;
-      declined = token === "";
-      const accepted = token !== "" && (await fetch("v1/login", { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify({ token }) })).ok;
-      rejected = !accepted;
-      done(accepted);
-    }, { once: true });
-  });
-}
 
 // A failure is thrown with the fields of the problem that the node answered.
 export async function api(path, body, timeout = 8000) {

@@ -11,15 +11,14 @@ const past = new Map();     // node → { sections, fresh, freshAt, rates }
 
 export function paint() {
   const s = cluster.status;
-  if (!s) return;
+  if (!s) return paintRefusal();
   const nodes = s.sets.flatMap(set => set.allocs);
   put($("#verdict"), verdict(s));
-  put($("#rate"), num(sum(nodes, n => n.rate)));
-  put($("#keys"), num(sum(nodes, n => n.keys)));
+  const known = s.sets.some(hasLeader);      // only leaders know the load
+  put($("#rate"), known ? num(sum(nodes, n => n.rate)) : "–");
+  put($("#keys"), known ? num(sum(nodes, n => n.keys)) : "–");
   put($("#answer"), answer(nodes));
-  fill($("#problems"), problems(s).map(p => `
-    <div class="problem ${p.bad ? "bad" : ""}"><div><h2>${esc(p.what)}</h2><p>${esc(p.why)}</p></div>
-    <p class="mend">${cmd(p.command)}${p.command === "seqctl rebalance" && !cluster.stale ? `<button class="btn" data-rebalance="${esc(p.set)}">Rebalance</button>` : ""}</p></div>`).join(""));
+  paintProblems(problems(s));
   fill($("#moves"), s.moves.map(m => `<div class="move" style="--done:${Math.min(1, m.keys / Math.max(1, m.keys_total))}">
     <h2>${esc(m.ranges.map(range).join(", "))} ${m.ranges.length > 1 ? "move" : "moves"} from Set ${esc(m.from)} to ${esc(m.to)}</h2>
     <p>${esc(m.state)}, ${num(m.keys)}${m.keys_total ? " of about " + num(m.keys_total) : ""} keys${m.eta_seconds >= 1 ? `, ${num(m.eta_seconds)} s left` : ""}${m.reason ? `: ${esc(m.reason)}` : ""}</p>
@@ -32,6 +31,28 @@ export function paint() {
   fill($("#sets"), s.sets.map(set => outline(set, many)).join(""));
   paintSets(s.sets, $$("#sets > details"));
 }
+
+const hasLeader = set => set.stores.some(n => n.role === "leader");
+
+function paintProblems(list) {
+  fill($("#problems"), list.map(p => `
+    <div class="problem ${p.bad ? "bad" : ""}"><div><h2>${esc(p.what)}</h2><p>${esc(p.why)}</p></div>
+    <p class="mend">${cmd(p.command)}${p.command === "seqctl rebalance" && !cluster.stale ? `<button class="btn" data-rebalance="${esc(p.set)}">Rebalance</button>` : ""}</p></div>`).join(""));
+}
+
+// paintRefusal says why there is no status yet.
+function paintRefusal() {
+  const refusal = cluster.refusal;
+  if (!refusal) return;
+  const denied = refusal.kind === "unauthorized";
+  put($("#verdict"), denied ? "Log in to see the cluster" : "This node does not serve yet");
+  paintProblems(denied ? [] : [notReady(refusal)]);
+}
+
+const notReady = refusal => ({
+  bad: true, what: refusal.message, command: "seqctl status",
+  why: `If this lasts, its Set has no quorum. Start all initial nodes of a new cluster, or else a majority of the stores. If their data is gone, follow "Two of three stores are lost" in docs/operate/recovery.md.`,
+});
 
 // paintSets lets the browser answer the user in between, since there may be a hundred Sets.
 let round = 0;
@@ -71,11 +92,12 @@ const waits = s => sum(s.sets, set => set.unowned + sum(set.allocs.filter(n => n
 
 function problems(s) {
   if (!cluster.stale) return s.advice;
-  return [{ bad: true, what: `Showing data from ${clock(cluster.at)}`, why: "This node is not responding. The page keeps retrying; you can also open another node's console.", command: "seqctl status" }, ...s.advice];
+  const cause = cluster.refusal ? `This node answers: ${cluster.refusal.message}.` : "This node is not responding.";
+  return [{ bad: true, what: `Showing data from ${clock(cluster.at)}`, why: `${cause} The page keeps retrying; you can also open another node's console.`, command: "seqctl status" }, ...s.advice];
 }
 
 const outline = (s, many) => `<details class="set part" data-set="${esc(s.name)}" ${many ? "" : "open"}>
-  <summary><h2>Set ${esc(s.name)}</h2><span class="small"></span><span class="note"></span><span class="total r"></span></summary><div class="tiers"></div></details>`;
+  <summary><h2>Set ${esc(s.name)}</h2><span class="small"></span><span class="note"></span><span class="total r"></span></summary><dl class="facts"></dl><div class="tiers"></div></details>`;
 
 // tiers has what seldom changes, so that focus and animations outlive the rest.
 function tiers(s, i) {
@@ -96,7 +118,7 @@ function tiers(s, i) {
 // holds is what a Set has, in words where it has everything of a space.
 function holds(s) {
   if (cluster.status.sets.length === 1) return "all keys";
-  return s.ranges.map(range).join(", ") || "no ranges";
+  return s.ranges.map(range).join(", ") || (hasLeader(s) ? "no ranges" : "ranges unknown");
 }
 
 function range(r) {
@@ -112,8 +134,10 @@ function paintSet(s, el, i, busiest, follow) {
   put($("summary .small", el), holds(s));
   put($(".total", el), num(rateOf(s)) + "/s");
   const leader = s.stores.find(n => n.role === "leader");
-  put($(".note", el), cluster.stale ? `as of ${clock(cluster.at)}` : !s.served ? "unavailable" : s.moving ? `${s.moving} ${el.open ? "sections are " : ""}moving` : "");
+  put($(".note", el), cluster.stale ? `as of ${clock(cluster.at)}` : !s.served ? "unavailable" : s.moving ? `${s.moving} ${el.open ? "sections are " : ""}moving`
+    : !el.open && s.facts?.tolerated_failures === 0 ? "tolerates no failure" : "");
   if (!el.open) return;
+  fill($(".facts", el), (s.facts?.summary ?? []).map(f => `<div class="${f.warn ? "warn" : ""}"><dt class="small">${esc(f.label)}</dt><dd>${esc(f.text)}</dd></div>`).join(""));
   fill($(".tiers", el), tiers(s, i));
   $$("[data-store]", el).forEach((li, i) => {
     const n = s.stores[i], lag = leader ? leader.applied - n.applied : 0;

@@ -188,7 +188,6 @@ async function fault(name) {
 }
 
 for (const b of $$("#faults button")) {
-  b.hidden = b.id !== "lose" && document.documentElement.dataset.first !== "try";     // only a cluster to try can lose its nodes from here
   b.addEventListener("click", () => fault(b.id));
 }
 for (const p of phones) {
