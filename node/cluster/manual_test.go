@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/spaceconf"
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
@@ -26,6 +27,7 @@ func TestCommandsInDocumentationRunSuccessfully(t *testing.T) {
 	bin, work := programs(t), t.TempDir()
 	o := tolerantOptions(2)
 	o.Sets, o.Stores, o.HTTP, o.Redis = 2, 1, "127.0.0.1:0", "127.0.0.1:0"
+	o.Spaces = spaceconf.Development()
 	at := start(t, o).Endpoints()
 	_, redisPort, _ := net.SplitHostPort(at.Redis)
 	ports := strings.NewReplacer("localhost:7180", at.HTTP, "-p 7379", "-p "+redisPort)

@@ -29,7 +29,7 @@ const (
 	// Each node has its own loopback address, with these ports.
 	rpcPort, httpPort = "27100", "27180"
 	// exact is the exact space of every test cluster.
-	exact = "thread"
+	exact = "chat"
 )
 
 var must = testenv.Must

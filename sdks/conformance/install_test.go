@@ -17,7 +17,7 @@ func TestInstalledPackagesAllocate(t *testing.T) {
 	c := startCluster(t, currentBinaries(t), 3, 0)
 	reference := c.goSDK()
 	current := func(t *testing.T, key string) int64 {
-		readings, err := reference.CurrentMany(t.Context(), []client.Key{client.Name("conv", key)})
+		readings, err := reference.CurrentMany(t.Context(), []client.Key{client.Name(exact, key)})
 		must(t, err)
 		return readings[0].Current
 	}

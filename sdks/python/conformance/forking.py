@@ -8,8 +8,8 @@ import seqsvr
 
 KEY = f"fork-{uuid.uuid4()}"
 CALLS = 20
-blocking = seqsvr.Client().space("thread")
-asynchronous = seqsvr.AsyncClient().space("thread")
+blocking = seqsvr.Client().space("chat")
+asynchronous = seqsvr.AsyncClient().space("chat")
 
 
 async def allocate_with_asyncio() -> list[int]:

@@ -25,8 +25,12 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/msglog"
+	"github.com/seqsvr/seqsvr/internal/spaceconf"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
+
+// space is an exact space. Add it to your own cluster with: seqctl space add chat:name --exact
+const space = "chat"
 
 func main() {
 	database := flag.String("database", "", "PostgreSQL URL (default: a temporary SQLite file)")
@@ -60,7 +64,7 @@ func run(database, server string, out io.Writer) error {
 	defer db.Close()
 
 	if server == "" {
-		embedded, err := cluster.Start(cluster.Options{Dir: dir, Stores: 1, Allocs: 1})
+		embedded, err := cluster.Start(cluster.Options{Dir: dir, Stores: 1, Allocs: 1, Spaces: spaceconf.Development()})
 		if err != nil {
 			return err
 		}
@@ -76,7 +80,7 @@ func run(database, server string, out io.Writer) error {
 	}
 	defer numbers.Close()
 
-	messages, err := msglog.New(db, msglog.Config{Dialect: dialect, Numbers: numbers, Table: "example_messages"})
+	messages, err := msglog.New(db, msglog.Config{Dialect: dialect, Numbers: numbers, Space: space, Table: "example_messages"})
 	if err != nil {
 		return err
 	}
@@ -90,7 +94,7 @@ func chat(ctx context.Context, messages *msglog.Log, numbers *client.Client, out
 	room := "room-" + rand.Text()
 	// Simulate a writer that allocates number 1 and dies. The reader waits one second, and then
 	// marks the number as unused.
-	if _, err := numbers.Alloc(ctx, client.Name("conv", room)); err != nil {
+	if _, err := numbers.Alloc(ctx, client.Name(space, room)); err != nil {
 		return err
 	}
 	var writers errgroup.Group

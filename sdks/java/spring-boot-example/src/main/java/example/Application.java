@@ -17,7 +17,7 @@ public class Application {
     @Bean
     ApplicationRunner allocate(SeqsvrClient seqsvr, HealthEndpoint health) {
         return arguments -> {
-            System.out.println("allocated " + seqsvr.space("conv").alloc("spring").first());
+            System.out.println("allocated " + seqsvr.space("chat").alloc("spring").first());
             System.out.println("seqsvr is " + health.healthForPath("seqsvr").getStatus());
         };
     }
