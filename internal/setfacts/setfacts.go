@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
-	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 // These are the states of backups and certificates.
@@ -19,6 +18,9 @@ const (
 	off     = "off"
 	unknown = "unknown"
 )
+
+// backupsReportedSince is the first cluster version in which every store reports its own backups.
+const backupsReportedSince = 4
 
 // Set is a Set's status. health.Set implements it.
 type Set interface {
@@ -155,8 +157,7 @@ func spareAllocs(s Set) int {
 }
 
 func backups(s Set) Backups {
-	// Only from this cluster version on does every store report its own backups.
-	allReport := s.GetClusterVersion() >= state.RoundVersion
+	allReport := s.GetClusterVersion() >= backupsReportedSince
 	var b Backups
 	for _, n := range s.GetStores() {
 		every, age := n.Report.GetBackupEveryMs(), n.Report.GetBackupAgeMs()

@@ -9,19 +9,19 @@ import (
 	"strings"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/sets"
 )
 
 // Help describes the setting in the help of every command that has it.
 const Help = "spaces to create at bootstrap, each NAME:uid[:MAX_UID] or NAME:name, followed by :exact for an exact space"
 
-const nameBytesMax = 64
+// These are the directory's limits. A bootstrap that exceeded them would never finish.
+const spacesMax, nameBytesMax = 1 << 10, 64
 
 // Parse parses the setting. The order determines the space IDs, so it must not change after
 // bootstrap.
 func Parse(texts []string) ([]terms.Space, error) {
-	if len(texts) == 0 || len(texts) > sets.SpacesMax {
-		return nil, fmt.Errorf("%d spaces: at least one is needed, and at most %d are allowed", len(texts), sets.SpacesMax)
+	if len(texts) == 0 || len(texts) > spacesMax {
+		return nil, fmt.Errorf("%d spaces: at least one is needed, and at most %d are allowed", len(texts), spacesMax)
 	}
 	var spaces []terms.Space
 	for i, text := range texts {
