@@ -17,7 +17,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// drill runs the commands of a procedure in docs/operate/recovery.md against real processes.
+// drill runs the commands of a procedure in docs/operate/recovery.md or rebuild.md against real processes.
 type drill struct {
 	t      *testing.T
 	p      *Processes
@@ -56,9 +56,11 @@ var drilled = []string{
 
 func guide(t *testing.T) string {
 	t.Helper()
-	b, err := os.ReadFile("../../docs/operate/recovery.md")
+	recovery, err := os.ReadFile("../../docs/operate/recovery.md")
 	must(t, err)
-	return string(b)
+	rebuild, err := os.ReadFile("../../docs/operate/rebuild.md")
+	must(t, err)
+	return string(recovery) + "\n" + string(rebuild)
 }
 
 func TestEveryRecoveryProcedureHasATest(t *testing.T) {
