@@ -64,6 +64,9 @@ func (s *systemResults) runSteady(ctx context.Context, o *options, log func(stri
 	}
 	defer func() { err = errors.Join(err, box.close()) }()
 	box.longRun = true
+	if err := awaitIdleDisk(ctx, box.dir, steadySettle); err != nil {
+		return err
+	}
 	running, driver, err := s.startServing(ctx, box)
 	if err != nil {
 		return err

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -111,17 +112,43 @@ func (b *sandbox) largestData() (largest int64, err error) {
 	return largest, nil
 }
 
-// diskWritten returns the bytes that all programs have written to the disk that holds dir.
-func diskWritten(dir string) (uint64, error) {
+// diskStatistics returns the kernel's counters for the disk that holds dir.
+func diskStatistics(dir string) (string, error) {
 	var s unix.Stat_t
 	if err := unix.Stat(dir, &s); err != nil {
-		return 0, err
+		return "", err
 	}
 	stat, err := os.ReadFile(fmt.Sprintf("/sys/dev/block/%d:%d/stat", unix.Major(s.Dev), unix.Minor(s.Dev)))
 	if err != nil {
-		return 0, fmt.Errorf("--data must be on a block device, whose writes can be counted: %w", err)
+		return "", fmt.Errorf("--data must be on a block device, whose writes can be counted: %w", err)
 	}
-	return parseDiskWritten(string(stat))
+	return string(stat), nil
+}
+
+// diskWritten returns the bytes that all programs have written to the disk that holds dir.
+func diskWritten(dir string) (uint64, error) {
+	stat, err := diskStatistics(dir)
+	if err != nil {
+		return 0, err
+	}
+	return parseDiskWritten(stat)
+}
+
+// awaitIdleDisk waits, for at most the given time, until the disk that holds dir has nothing to do. A
+// file system may discard the blocks of the previous system's files long after they were deleted, which
+// stalls the next system's syncs.
+func awaitIdleDisk(ctx context.Context, dir string, limit time.Duration) error {
+	syscall.Sync()
+	previous := ""
+	for deadline := time.Now().Add(limit); time.Now().Before(deadline) && ctx.Err() == nil; {
+		stat, err := diskStatistics(dir)
+		if err != nil || stat == previous {
+			return err
+		}
+		previous = stat
+		time.Sleep(500 * time.Millisecond)
+	}
+	return ctx.Err()
 }
 
 func parseDiskWritten(stat string) (uint64, error) {
