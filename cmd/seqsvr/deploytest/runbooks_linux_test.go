@@ -84,7 +84,6 @@ func TestOperationsRunbooksWorkUnderLoad(t *testing.T) {
 		l.lossy.Store(false)
 		step("recovery", "Replace a dead machine")
 		n.eventually(asAdmin + "seqctl status --check")
-		n.runCommands(". cluster/admin/env\nseqctl nodes prune-env cluster/admin/env")
 
 		step("scaling", "Add a Set")
 		n.run("grep -q 10.0.0.4:7110 cluster/m1/seqsvr.yaml; ! grep 10.0.0.3 cluster/admin/env cluster/m1/seqsvr.yaml")
