@@ -93,7 +93,7 @@ type Config struct {
 	MaxInFlight int
 	// MaxWatchedKeys limits the total number of keys across all subscriptions.
 	MaxWatchedKeys int
-	// MaxWait is the timeout of a request that has no deadline of its own.
+	// MaxWait is the longest timeout of a request, and that of one without a deadline.
 	MaxWait time.Duration
 	// StopTimeout limits how long Stop may take to hand over this node's sections. StopLinger is
 	// how long Stop then keeps redirecting callers.

@@ -115,9 +115,10 @@ func (r *routes) lookup(t *router.Table, k terms.Key, callersID bool) (route rou
 }
 
 // freshIDs returns the positions of the request IDs that the client generated for a batch. They
-// matter only just after a switch, when a node sends any other ID to the key's owner.
+// matter only just after a switch to exact, when a node sends any other ID to the key's owner.
 func (r *routes) freshIDs(batch []*op) (positions []uint32) {
-	if sp := spaceOf(r.hub.Load(), batch[0].id); sp == nil || !sp.Overlaps() {
+	sp := spaceOf(r.hub.Load(), batch[0].id)
+	if sp == nil || !sp.Exact || !sp.Overlaps() {
 		return nil
 	}
 	for i, o := range batch {

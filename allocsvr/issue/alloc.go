@@ -12,8 +12,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// Alloc sets the result or error of every Ask, within the given timeout. A key that appears twice
-// gets its numbers in slice order.
+// Alloc sets the result or error of every Ask, within the given timeout or, for a commit that was
+// sent, within Config.MaxWait. A key that appears twice gets its numbers in slice order.
 func (s *Issuer) Alloc(ctx context.Context, asks []Ask, most time.Duration) {
 	if cold := s.AllocReady(asks, nil); len(cold) > 0 {
 		waiting := slices.Clone(asks) // copy, so that the caller's slice does not escape to the heap
@@ -57,11 +57,15 @@ func (s *Issuer) AllocReady(asks []Ask, cold []int) []int {
 			}
 			continue
 		}
+		if a.FreshID { // The caller knows of a switch that this node does not.
+			a.Fail(errSwitched)
+			continue
+		}
 		sec := s.cfg.Table.Of(a.Key)
 		ready := sec.Open() && ours.Has(a.Key) && (behind == nil || !behind[a.Key])
 		if ready && a.ID != nil {
 			was := s.lookUpID(a)
-			ready = was.Kind == requestid.Miss
+			ready = was.Kind == requestid.Miss && !s.switchedMeanwhile(a)
 		}
 		if ready && !alive {
 			a.Fail(errLeaseExpired)

@@ -3,7 +3,7 @@ package issue
 // In an exact space the stores issue the numbers, and this node only relays. Any node of the Set can
 // therefore serve any key, without a lease. An allocation is one OpAlloc, which always has a request
 // ID: the caller's, or one made here. The stores look that ID up before anything else, so sending an
-// allocation again never issues a second number.
+// allocation again issues no second number for as long as they keep the ID.
 //
 // When the leader changes, an item does not notice, and stays in committing. The queue
 // (storelink/sender.go) sends every unanswered operation again, to the new leader and with the same

@@ -14,7 +14,8 @@
 //     has numbers left below a durable bound.
 //   - The numbers of one Ask are consecutive and follow the key's last number. The first reply
 //     after a machine loss reports the gap. Asks for the same key are answered in order.
-//   - Waiting is bounded by each caller's timeout and by Config.MaxInFlight.
+//   - Waiting is bounded by each caller's timeout and by Config.MaxInFlight. Only a commit that was
+//     sent is awaited for longer, up to Config.MaxWait.
 //   - Watching adds no cost to allocation.
 //
 // Package sections reserves and releases ranges, and package evict chooses the keys to evict.
@@ -108,8 +109,8 @@ type Ask struct {
 	Key terms.Key
 	N   uint32
 	ID  *[IDBytes]byte
-	// FreshID is set if ID was made up after the key's space became exact, so that it cannot be in
-	// an AllocSvr's deduplication cache.
+	// FreshID is set if ID was made up after the key's space became exact. The owner's deduplication
+	// cache is not searched for it on the way to the stores (switch.go).
 	FreshID bool
 	// Either Result or Err is set on return. A request whose Err is already set is skipped.
 	Result

@@ -68,6 +68,9 @@ func (s *Issuer) takeOrReserve(a *Ask, it *item) {
 		case was.Kind == requestid.Busy:
 			it.wait = wait{state: duplicate, end: was.Original, late: errDuplicateInFlight}
 			return
+		case s.switchedMeanwhile(a):
+			it.wait = wait{state: runnable}
+			return
 		}
 	}
 	if a.mayTake() {

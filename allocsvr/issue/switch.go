@@ -13,6 +13,8 @@ package issue
 //     Any other node fails the item with a redirect, and the call is repeated at the owner.
 //   - For terms.SwitchOverlap, a caller's request ID may be the retry of a call that was served from
 //     memory. Only the owner's deduplication cache knows, so the item needs the owner for that too.
+//   - A fresh ID (Ask.FreshID) is exempt from that search. An owner that has not learned of the switch
+//     therefore refuses it: numbers from memory would be lost to a retry.
 //
 // To ordinary:
 //
@@ -60,6 +62,11 @@ func (s *Issuer) needsStores(a *Ask, it *item) bool {
 	}
 	return s.ViaStores(a)
 }
+
+// switchedMeanwhile reports whether the space has become exact since an Ask was found to be ordinary.
+// The ordinary path asks after it has locked the request ID. Until then, a copy of the request may have
+// missed the ID in the cache and gone on to the stores, so that both would get numbers.
+func (s *Issuer) switchedMeanwhile(a *Ask) bool { return s.cfg.Table.Spaces().Exact(a.Key) }
 
 // An ownerTask is what the key's owner must do before an item may be committed.
 type ownerTask uint8

@@ -67,8 +67,8 @@ func newItems(indexes []int, key func(i int) terms.Key) []item {
 	return todo
 }
 
-// begin polls a new request. A caller without a timeout does not wait, but the operations that the
-// poll has started go on, so that its retry can succeed.
+// begin polls a new request. A caller without a timeout does not wait for a reservation, which goes on
+// so that its retry can succeed. Its commits are left to expire at the next step.
 func (r *request) begin(s *Issuer, j job, todo []item, timeout time.Duration) {
 	now := time.Now()
 	*r = request{

@@ -22,7 +22,7 @@ func (s *Spaces) Exact(k terms.Key) bool {
 	return sp != nil && sp.Exact
 }
 
-// ServesExact reports whether the key is in an exact (gapless) space and is currently served by
+// ServesExact reports whether the key is in an exact space and is currently served by
 // this Set.
 func (t *Table) ServesExact(k terms.Key) bool { return t.Spaces().Exact(k) && t.Ranges().Has(k) }
 

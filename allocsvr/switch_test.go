@@ -1,0 +1,38 @@
+package allocsvr
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/allocsvr/storetest"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+// The client has learned of the switch before the owner, and the reply to its first attempt is lost.
+func TestRetryWithFreshIDSkipsNoNumberWhileOwnerLearnsOfSwitch(t *testing.T) {
+	inRig(t, storetest.Config{Auto: true, TTL: time.Minute}, func(r *rig) {
+		t := r.t
+		r.store.Apply(state.SetVersion{Version: state.MaxVersion})
+		owner := r.boot("a1")
+		owner.wantNext(t, uid(1), 1)
+		owner.net.Cut(true)
+		owner.net.Break()
+		settle()
+		r.store.Apply(state.SetExact{Space: "uid", Exact: true, NowMS: time.Now().UnixMilli()})
+		attempt := func() Ask {
+			asks := []Ask{{Key: uid(1), N: 1, ID: &[requestIDBytes]byte{1}, FreshID: true}}
+			owner.Local().AllocEach(context.Background(), asks, time.Second)
+			return asks[0]
+		}
+		attempt()
+
+		owner.net.Cut(false)
+		owner.net.Break()
+		time.Sleep(20 * time.Second)
+		if retry := attempt(); retry.Err != nil || retry.First != 2 {
+			t.Fatalf("the retry got %d, %v; want 2", retry.First, retry.Err)
+		}
+		owner.wantNext(t, uid(1), 3)
+	})
+}
