@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"reflect"
 	"slices"
 	"strings"
@@ -168,8 +169,16 @@ func TestNonIdempotentCallIsNotRetriedAfterTimeout(t *testing.T) {
 	t.Parallel()
 	s := scripted(t, replies{})
 	code, _, errs := ctl(s.addr+",127.0.0.1:1", "rebalance", "--timeout", "400ms")
-	if code != 1 || !strings.HasPrefix(errs, "error: no answer from "+s.addr+" in time") || len(s.asked()) != 1 {
-		t.Errorf("%d %q %q", code, errs, s.asked())
+	if code != 1 || !strings.HasPrefix(errs, "error: no answer from "+s.addr+" in time") {
+		t.Errorf("%d %q", code, errs)
+	}
+	var sent []string
+	for _, request := range s.asked() {
+		sent = append(sent, fmt.Sprintf("%T", request))
+	}
+	// The status request looks for the cause of the timeout, and changes nothing.
+	if got := strings.Join(sent, " "); strings.TrimSuffix(got, " *seqpb.StatusRequest") != "*seqpb.RebalanceRequest" {
+		t.Errorf("sent %s, want one rebalance request and at most one status request", got)
 	}
 }
 

@@ -89,6 +89,24 @@ func TestStatusShowsRangesOfSetThatDoesNotAnswer(t *testing.T) {
 	}
 }
 
+func TestCommandNamesSetWhoseStoresAreAllDown(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	c := cluster.StartFor(t, cluster.Options{Sets: 2, Stores: 1, Allocs: 1})
+	expect := func(want string, args ...string) {
+		t.Helper()
+		code, _, errs := ctlWithTimeout(c.Endpoints().RPC, 2*time.Second, args...)
+		if code != 1 || !strings.Contains(errs, want) || !strings.Contains(errs, status.QuorumRunbook) {
+			t.Errorf("%s: exit %d, %s", args, code, errs)
+		}
+	}
+	// The server belongs to s1, so it cannot confirm that s2 is down.
+	c.Store(1).Kill()
+	expect("no store of Set s2 answers seqctl", "backup", filepath.Join(t.TempDir(), "backup"), "--set", "s2")
+	c.Store(0).Kill()
+	expect("Set s1 has no quorum", "user", "list")
+}
+
 func TestHelpGroupsEveryCommand(t *testing.T) {
 	_, out, _ := ctl("", "--help")
 	_, ungrouped, _ := strings.Cut(out, "Additional Commands:\n")

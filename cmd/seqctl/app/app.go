@@ -131,5 +131,12 @@ func (a *App) Check() error {
 func (a *App) JSON() bool { return a.Format == "json" }
 
 // Contacted reports whether the command has connected to a node in --server, and no node has
-// denied it access.
-func (a *App) Contacted() bool { return a.contacted.Load() }
+// refused it since. Only then can an outage be the cause of its failure.
+func (a *App) Contacted() bool { return a.contacted != nil && a.contacted.Load() }
+
+// setContacted does nothing for an App that was not created by New.
+func (a *App) setContacted(contacted bool) {
+	if a.contacted != nil {
+		a.contacted.Store(contacted)
+	}
+}

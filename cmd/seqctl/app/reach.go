@@ -43,7 +43,7 @@ func (a *App) reach(ctx context.Context) ([]string, error) {
 	for range a.Servers {
 		r := <-answers
 		if r.err == nil {
-			a.contacted.Store(true)
+			a.setContacted(true)
 			first := a.Servers[r.server]
 			rest := slices.DeleteFunc(slices.Clone(a.Servers), func(s string) bool { return s == first })
 			servers := append([]string{first}, rest...)
@@ -144,7 +144,7 @@ func (a *App) Dial(ctx context.Context) (*client.Client, error) {
 	var notSent *status.NotSent
 	switch {
 	case errors.As(err, &refused) && refused.Code == seqpb.Code_CODE_UNAUTHORIZED:
-		a.contacted.Store(false)
+		a.setContacted(false)
 		return nil, fmt.Errorf("%s: %s", refused.Message, a.tokenRemedy())
 	case errors.As(err, &refused) && (refused.Code == seqpb.Code_CODE_NOT_READY || refused.Code == seqpb.Code_CODE_UNAVAILABLE):
 		return nil, unavailableError{error: fmt.Errorf("the server at %s does not serve yet: %s: try again", strings.Join(servers, ", "), refused.Message)}

@@ -2,7 +2,6 @@ package operations
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -49,8 +48,7 @@ func diagnose(ctx context.Context, a *app.App) (*answers.Status, error) {
 	storesDown := false
 	err := a.Admin(ctx, app.Question, func(ctx context.Context, c *rpc.AdminConn) (_ *seqpb.Refusal, err error) {
 		rep, err = c.Status(ctx, &seqpb.StatusRequest{})
-		var e *rpc.Error
-		if errors.As(err, &e) && !e.NotSent && (e.Answered && e.Code == seqpb.Code_CODE_UNAVAILABLE || errors.Is(err, context.DeadlineExceeded)) {
+		if outage.StoresDown(err) {
 			storesDown = true
 		}
 		return rep.GetRefusal(), err

@@ -36,12 +36,12 @@ func Explain(ctx context.Context, a *app.App, err error) error {
 	if cli.ExitCode(err) != cli.ExitFailed || refused || !a.Contacted() || ctx.Err() != nil {
 		return err
 	}
-	cause := findCause(ctx, a)
+	cause, certain := findCause(ctx, a)
 	if cause == "" {
 		return err
 	}
 	symptom, ok := errors.AsType[unavailable](err)
-	if !ok {
+	if !ok || !certain {
 		return errors.New(err.Error() + "\n" + cause)
 	}
 	if outcome := symptom.Outcome(); outcome != "" {
@@ -50,26 +50,57 @@ func Explain(ctx context.Context, a *app.App, err error) error {
 	return errors.New(strings.Replace(err.Error(), symptom.Error(), cause, 1))
 }
 
-// findCause returns "" if every Set has a leader, or if nothing can be found out.
-func findCause(ctx context.Context, a *app.App) string {
-	rep, notReady := askServers(ctx, a)
-	if rep == nil && notReady != nil {
+// findCause returns "" if every Set has a leader, or if nothing can be found out. A cause is certain
+// if a node has confirmed it. Stores that do not answer seqctl prove nothing by themselves, because
+// a firewall, a refused relay or a missing role has the same effect.
+func findCause(ctx context.Context, a *app.App) (cause string, certain bool) {
+	servers := askServers(ctx, a)
+	rep := servers.status
+	if rep == nil && servers.notReady != nil {
 		return fmt.Sprintf("the server at %s does not serve yet: %s: if this lasts, its Set has no quorum: "+
 			"start all initial nodes of a new cluster, or else a majority of the stores; if their data is gone, follow %s",
-			notReady.Addr, notReady.Text, status.QuorumRunbook)
+			servers.notReady.Addr, servers.notReady.Text, status.QuorumRunbook), true
 	}
 	// Until the map has changed, there is no other Set to ask.
 	if cause := lostQuorum(rep.GetSets()); cause != "" || (rep != nil && rep.MapVersion <= 1) {
-		return cause
+		return cause, true
 	}
-	// The first answer is the better one, because seqctl may be unable to reach the stores directly.
-	answered := func(s *seqpb.SetStatus) bool { return rep != nil && rep.Sets[0].Name == s.Name }
-	return lostQuorum(slices.DeleteFunc(StatusFromRoutes(ctx, a).GetSets(), answered))
+	direct, silent := askStores(ctx, a)
+	if rep == nil && servers.storesDown {
+		return lostQuorum(direct.GetSets()), true
+	}
+	var answered []*seqpb.SetStatus
+	var suspected []string
+	for i, set := range direct.GetSets() {
+		switch {
+		case rep != nil && rep.Sets[0].Name == set.Name:
+			// The server has reported that this Set has a leader.
+		case !silent[i]:
+			answered = append(answered, set)
+		case rep != nil:
+			// The server's answer shows that seqctl has access to administration.
+			suspected = append(suspected, fmt.Sprintf("no store of Set %s answers seqctl: if they are down, the Set has no quorum: %s", set.Name, quorumRemedy))
+		}
+	}
+	if cause := lostQuorum(answered); cause != "" {
+		return cause, true
+	}
+	return strings.Join(suspected, "\n"), false
 }
 
-// askServers returns the first status that a node in --server gives. Without one, it returns the
-// refusal of a node that has not reached its stores since it started, if there is such a node.
-func askServers(ctx context.Context, a *app.App) (rep *seqpb.StatusReply, notReady *rpc.Error) {
+const quorumRemedy = "start a majority with their latest data, or follow " + status.QuorumRunbook
+
+// serverAnswers holds what the nodes in --server answered to a status request.
+type serverAnswers struct {
+	// status is the first status that a node gave, or nil.
+	status *seqpb.StatusReply
+	// notReady is the refusal of a node that has not reached its stores since it started, or nil.
+	notReady *rpc.Error
+	// storesDown is true if a node accepted the request, but got no answer from its stores.
+	storesDown bool
+}
+
+func askServers(ctx context.Context, a *app.App) (answers serverAnswers) {
 	ctx, cancel := context.WithTimeout(ctx, min(a.Timeout, SetTimeout))
 	defer cancel()
 	var mu sync.Mutex
@@ -80,16 +111,29 @@ func askServers(ctx context.Context, a *app.App) (rep *seqpb.StatusReply, notRea
 			mu.Lock()
 			defer mu.Unlock()
 			if e, ok := errors.AsType[*rpc.Error](err); ok && e.Answered && e.Code == seqpb.Code_CODE_NOT_READY {
-				notReady = e
+				answers.notReady = e
 			}
-			if err == nil && rep == nil && len(own.Sets) > 0 {
-				rep = own
+			if StoresDown(err) {
+				answers.storesDown = true
+			}
+			if err == nil && answers.status == nil && len(own.Sets) > 0 {
+				answers.status = own
 				cancel()
 			}
 		})
 	}
 	asked.Wait()
-	return rep, notReady
+	return answers
+}
+
+// StoresDown reports whether a status request failed as it does when the node that accepted it
+// cannot reach its stores.
+func StoresDown(err error) bool {
+	e, ok := errors.AsType[*rpc.Error](err)
+	if !ok || e.NotSent {
+		return false
+	}
+	return (e.Answered && e.Code == seqpb.Code_CODE_UNAVAILABLE) || errors.Is(err, context.DeadlineExceeded)
 }
 
 func askStatus(ctx context.Context, a *app.App, addr string) (*seqpb.StatusReply, error) {
@@ -110,7 +154,7 @@ func lostQuorum(sets []*seqpb.SetStatus) string {
 		switch {
 		case i < 0 || len(set.Stores) == 0: // Without stores to ask, nothing is known.
 		case problems[i].Kind == health.NoQuorum:
-			causes = append(causes, problems[i].What+": start a majority with their latest data, or follow "+status.QuorumRunbook)
+			causes = append(causes, problems[i].What+": "+quorumRemedy)
 		default:
 			causes = append(causes, problems[i].What+": try again; if this lasts, its stores cannot form a quorum: check their logs and ports, or follow "+status.QuorumRunbook)
 		}

@@ -16,21 +16,28 @@ import (
 // StatusFromRoutes directly queries the stores listed in the server's routing table. It returns nil
 // if it cannot get the table.
 func StatusFromRoutes(ctx context.Context, a *app.App) *seqpb.StatusReply {
+	rep, _ := askStores(ctx, a)
+	return rep
+}
+
+// askStores is like StatusFromRoutes. silent[i] is true if no store of rep.Sets[i] gave a status.
+func askStores(ctx context.Context, a *app.App) (rep *seqpb.StatusReply, silent []bool) {
 	dial, cancel := context.WithTimeout(ctx, min(a.Timeout, SetTimeout))
 	defer cancel()
 	cl, err := a.Dial(dial)
 	if err != nil {
-		return nil
+		return nil, nil
 	}
 	defer cl.Close()
 	t := cl.Routes()
-	rep := &seqpb.StatusReply{Cluster: t.Cluster, ClusterId: t.ClusterID, MapVersion: t.Map.Version, Sets: make([]*seqpb.SetStatus, len(t.Sets))}
+	silent = make([]bool, len(t.Sets))
+	rep = &seqpb.StatusReply{Cluster: t.Cluster, ClusterId: t.ClusterID, MapVersion: t.Map.Version, Sets: make([]*seqpb.SetStatus, len(t.Sets))}
 	var asked sync.WaitGroup
 	for i, routes := range t.Sets {
 		asked.Go(func() {
 			set, err := AskSet(ctx, a, &seqpb.SetSummary{Stores: routes.Stores})
 			if err != nil {
-				set = health.FromRoutes(routes)
+				set, silent[i] = health.FromRoutes(routes), true
 			}
 			if len(set.Ranges) == 0 && (err != nil || set.Sections == 0) {
 				// No store with data has answered. An empty list would say that the Set owns nothing.
@@ -40,7 +47,7 @@ func StatusFromRoutes(ctx context.Context, a *app.App) *seqpb.StatusReply {
 		})
 	}
 	asked.Wait()
-	return rep
+	return rep, silent
 }
 
 // SetTimeout bounds the wait for one Set, so that a dead Set does not block the status of the
