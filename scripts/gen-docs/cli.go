@@ -59,7 +59,7 @@ func writeHelp(ctx context.Context, b *strings.Builder, dir string, command []st
 
 // subcommands returns the commands that a help text lists, except Cobra's own.
 func subcommands(help string) (names []string) {
-	_, help, _ = strings.Cut(help, "\nUsage:\n")
+	_, help, _ = strings.Cut("\n"+help, "\nUsage:\n")
 	for section := range strings.SplitSeq(help, "\n\n") {
 		// Commands are listed under "Available Commands:", or under the titles of their groups.
 		title, list, titled := strings.Cut(section, ":\n")
