@@ -192,8 +192,9 @@ func runDev(ctx context.Context, f devFlags, stdout, stderr io.Writer) (err erro
 	}
 	declared := spaces
 	if !f.spacesGiven && hasDevCluster(dir) {
-		// An earlier release created no space chat, and the user may have added others in its place.
-		declared = terms.DefaultSpaces()
+		// The cluster keeps its spaces, which an earlier release or --spaces may have chosen. The
+		// stores accept an empty list with any data, whereas nil would stand for the default spaces.
+		declared = []terms.Space{}
 	}
 	steps, nameSteps := f.steps.Rules()
 	c, err := cluster.Start(cluster.Options{
@@ -242,10 +243,14 @@ func runDev(ctx context.Context, f devFlags, stdout, stderr io.Writer) (err erro
 	}
 }
 
-// hasDevCluster reports whether seqsvr dev has started in dir before.
+// hasDevCluster reports whether dir holds the directory of a store. It does not rely on
+// cluster.json, which the user may remove, and which a failed first start may leave behind.
 func hasDevCluster(dir string) bool {
-	_, err := os.Stat(filepath.Join(dir, "cluster.json"))
-	return err == nil
+	entries, _ := os.ReadDir(dir) // cluster.Start reports an unusable directory.
+	return slices.ContainsFunc(entries, func(e os.DirEntry) bool {
+		_, used, _ := disk.LoadIdentity(filepath.Join(dir, e.Name()))
+		return used
+	})
 }
 
 // quietRaft drops the log entries of Raft and its transport. With all peers in one process, every

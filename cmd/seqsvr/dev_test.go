@@ -178,6 +178,21 @@ func TestDevPersistsStateAndLocksDataDirectory(t *testing.T) {
 	}
 }
 
+func TestDevKeepsItsSpacesWhenRestartedWithoutTheFlag(t *testing.T) {
+	testenv.Slow(t)
+	dir := t.TempDir()
+	for i, flags := range [][]string{{"--spaces", "uid:uid,orders:name"}, nil} {
+		d := startDev(t, append(flags, "--data", dir, "--stores=1", "--allocs=1")...)
+		if n := d.alloc(t); n != int64(i+1) {
+			t.Errorf("got %d, want %d", n, i+1)
+		}
+		d.end(t)
+		if !strings.Contains(d.stderr.String(), "--space orders alloc") {
+			t.Errorf("start %d has no space orders: %s", i+1, d.stderr.String())
+		}
+	}
+}
+
 func TestDevFailsWhenListenAddressIsInUse(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
