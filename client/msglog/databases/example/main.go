@@ -29,9 +29,6 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-// space is an exact space. Add it to your own cluster with: seqctl space add chat:name --exact
-const space = "chat"
-
 func main() {
 	database := flag.String("database", "", "PostgreSQL URL (default: a temporary SQLite file)")
 	server := flag.String("server", "", "HOST:PORT of seqsvr (default: an embedded cluster)")
@@ -80,6 +77,7 @@ func run(database, server string, out io.Writer) error {
 	}
 	defer numbers.Close()
 
+	space := conversationSpace(numbers)
 	messages, err := msglog.New(db, msglog.Config{Dialect: dialect, Numbers: numbers, Space: space, Table: "example_messages"})
 	if err != nil {
 		return err
@@ -87,10 +85,21 @@ func run(database, server string, out io.Writer) error {
 	if _, err := db.ExecContext(ctx, messages.Schema()); err != nil {
 		return err
 	}
-	return chat(ctx, messages, numbers, out)
+	return chat(ctx, messages, numbers, space, out)
 }
 
-func chat(ctx context.Context, messages *msglog.Log, numbers *client.Client, out io.Writer) error {
+// conversationSpace returns chat if the cluster has that space, and otherwise the default space conv.
+// Add chat to your own cluster with: seqctl space add chat:name --exact
+func conversationSpace(numbers *client.Client) string {
+	for _, space := range numbers.Routes().Spaces {
+		if space.Name == "chat" {
+			return space.Name
+		}
+	}
+	return "conv"
+}
+
+func chat(ctx context.Context, messages *msglog.Log, numbers *client.Client, space string, out io.Writer) error {
 	room := "room-" + rand.Text()
 	// Simulate a writer that allocates number 1 and dies. The reader waits one second, and then
 	// marks the number as unused.
