@@ -90,7 +90,7 @@ func TestStatusShowsRangesOfSetThatDoesNotAnswer(t *testing.T) {
 }
 
 func TestCommandNamesSetWhoseStoresAreAllDown(t *testing.T) {
-	testenv.Slow(t)
+	testenv.Long(t)
 	t.Parallel()
 	c := cluster.StartFor(t, cluster.Options{Sets: 2, Stores: 1, Allocs: 1})
 	expect := func(want string, args ...string) {
