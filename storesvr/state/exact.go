@@ -185,6 +185,21 @@ func (s *State) alloc(sec terms.Section, op *Op) OpResult {
 	return res
 }
 
+// prefetchRequests prepares the lookups of request IDs that alloc will make. It changes no state.
+func (s *State) prefetchRequests(ops []Op) {
+	var buffer [64]requestlog.Request
+	for group := range slices.Chunk(ops, len(buffer)) {
+		requests := buffer[:0]
+		for i := range group {
+			if op := &group[i]; op.Kind == OpAlloc {
+				requests = append(requests, requestlog.RequestOf(op.Key, op.ID))
+			}
+		}
+		s.Requests.Prefetch(requests)
+		s.Generated.Prefetch(requests)
+	}
+}
+
 // logOf returns the log that records an allocation's request ID.
 func (s *State) logOf(op *Op) *requestlog.Log {
 	if s.ClusterVersion() >= AgeVersion && terms.Generated(&op.ID) {

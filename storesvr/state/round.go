@@ -29,6 +29,7 @@ func (c Round) apply(s *State, index uint64, rep *Reply) Refusal {
 	}
 	rep.Batches = make([]Reply, len(c.Batches))
 	for i := range c.Batches {
+		s.prefetchRequests(c.Batches[i].Ops)
 		rep.Batches[i].Refusal = c.Batches[i].apply(s, index, &rep.Batches[i])
 	}
 	return OK

@@ -3,6 +3,9 @@ package requestlog
 import (
 	"hash/maphash"
 	"math/bits"
+	"slices"
+
+	"github.com/seqsvr/seqsvr/storesvr/internal/prefetch"
 )
 
 // index is a hash table with chaining. Each chain lists the newest entry first, so lookups stop at
@@ -25,6 +28,8 @@ const (
 	// Indexing millions of entries at once would stall commits. A larger index is therefore begun
 	// when only 1/growShare of the old one is free, and gets 2*growShare entries with each new one.
 	growShare = 16
+	// prefetchRequests is about how many cache misses a processor can wait for at once.
+	prefetchRequests = 32
 )
 
 // newIndex returns an empty table with room for more than the given number of entries.
@@ -63,13 +68,43 @@ func (l *Log) fill(x *index, limit int) {
 	start := l.Start()
 	x.end = max(x.end, start)
 	for end := min(l.End(), x.end+uint64(limit)); x.end < end; {
-		x.add(l.At(x.end).Request(), start)
+		group := make([]Request, 0, prefetchRequests)
+		for number := x.end; number < end && len(group) < cap(group); number++ {
+			group = append(group, l.At(number).Request())
+		}
+		x.prefetch(group)
+		for _, r := range group {
+			x.add(r, start)
+		}
 	}
 }
 
-func (x *index) head(r Request) (head *uint64, bit uint64) {
+// Prefetch speeds up finding and adding the given requests. A large index is not in the processor's
+// cache, and this lets the misses overlap.
+func (l *Log) Prefetch(requests []Request) {
+	if l.index == nil || l.Len() == 0 {
+		return
+	}
+	for group := range slices.Chunk(requests, prefetchRequests) {
+		l.index.prefetch(group)
+	}
+}
+
+// prefetch loads the buckets of at most prefetchRequests requests.
+func (x *index) prefetch(requests []Request) {
+	var heads [prefetchRequests]*uint64
+	for i, r := range requests {
+		heads[i], _ = x.head(r)
+	}
+	for _, head := range heads[:len(requests)] {
+		prefetch.Word(head)
+	}
+}
+
+func (x *index) head(r Request) (head *uint64, mask uint64) {
 	hash := maphash.Comparable(x.seed, [3]uint64{uint64(r.Position), r.ID[0], r.ID[1]})
-	return &x.heads[hash/filterBits&uint64(len(x.heads)-1)], 1 << (hash % filterBits)
+	mask = 1<<(hash>>56%filterBits) | 1<<(hash>>60%filterBits)
+	return &x.heads[hash&uint64(len(x.heads)-1)], mask
 }
 
 func (x *index) link(number uint64) *uint32 { return &x.links[number&uint64(len(x.links)-1)] }

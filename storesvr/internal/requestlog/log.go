@@ -161,8 +161,8 @@ func (l *Log) Retention(now time.Time) time.Duration {
 // Find returns the entry of a request, or nil.
 func (l *Log) Find(r Request) *Entry {
 	x := l.indexed()
-	head, bit := x.head(r)
-	if *head&bit == 0 {
+	head, mask := x.head(r)
+	if *head&mask != mask {
 		return nil
 	}
 	// The search stops at the first entry that has expired.
