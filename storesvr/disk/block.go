@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"math"
+	"math/bits"
 	"slices"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -77,10 +78,30 @@ func openBlock(entry *files.Link, space terms.SpaceID) blockReader {
 
 func (r *blockReader) more() bool { return len(r.rest) > 0 }
 
+// longUvarint is binary.Uvarint without a branch per byte. The distances between hashes have varying
+// lengths, which the processor cannot predict.
+func longUvarint(b []byte) (value uint64, length int) {
+	const continues = 0x8080808080808080
+	if len(b) < 8 {
+		return binary.Uvarint(b)
+	}
+	x := binary.LittleEndian.Uint64(b)
+	ends := ^x & continues
+	if ends == 0 {
+		return binary.Uvarint(b)
+	}
+	// Drop the bytes after the number. Then join its groups of 7 bits in pairs, three times.
+	x &= ends ^ (ends - 1)
+	x = x&0x007f007f007f007f | (x&0x7f007f007f007f00)>>1
+	x = x&0x00003fff00003fff | (x&0x3fff00003fff0000)>>2
+	x = x&0x000000000fffffff | (x&0x0fffffff00000000)>>4
+	return x, bits.TrailingZeros64(ends)/8 + 1
+}
+
 func (r *blockReader) next(it *item) error {
 	low, b := r.rest[0], r.rest[1:]
 	if len(b) > 0 && b[0] == 0 {
-		distance, w := binary.Uvarint(b[1:])
+		distance, w := longUvarint(b[1:])
 		if w <= 0 {
 			return errBlock
 		}
@@ -105,14 +126,15 @@ func (r *blockReader) next(it *item) error {
 func (r *blockReader) find(k terms.Key) ([]byte, error) {
 	var it item
 	for r.more() {
-		before := *r
+		group, rest := r.group.no, r.rest
 		if err := r.next(&it); err != nil {
 			return nil, err
 		}
-		if it.key.Hi < k.Hi || it.key.Hi == k.Hi && it.key.Lo < k.Lo {
+		if it.key.Hi < k.Hi || (it.key.Hi == k.Hi && it.key.Lo < k.Lo) {
 			continue
 		}
-		if *r = before; it.key == k {
+		r.group.no, r.rest = group, rest
+		if it.key == k {
 			return it.value, nil
 		}
 		break

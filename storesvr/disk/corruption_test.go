@@ -220,7 +220,20 @@ func (s *dirFixture) read(t *testing.T, d *Dir) error {
 	return s.readLog(t, d.Log)
 }
 
+// readAhead checks that a batch lookup finds the right record of a key, or leaves the key out.
+func (s *dirFixture) readAhead(t *testing.T, st *Store) {
+	keys := slices.AppendSeq(slices.Clone(s.absent), maps.Keys(s.records))
+	slices.SortFunc(keys, terms.Key.Compare)
+	for _, l := range lookUpTogether(st, keys, false) {
+		want, exists := s.records[l.key]
+		if l.isDone() && ((l.found.kind == present) != exists || l.found.record != want) {
+			t.Errorf("key %v was read ahead as %+v, want %+v", l.key, l.found, want)
+		}
+	}
+}
+
 func (s *dirFixture) readState(t *testing.T, st *Store) {
+	s.readAhead(t, st)
 	for k, want := range s.records {
 		if got, ok := st.Get(k); !ok || got != want {
 			t.Errorf("key %v: %+v %v, want %+v", k, got, ok, want)
@@ -454,6 +467,7 @@ func TestLookupDetectsCorruptChildPointer(t *testing.T) {
 		binary.NativeEndian.PutUint64(bad[at:], leaf)
 		writeInto(t, filepath.Join(dir, files.StateFile), bad)
 		d.State.last.invalidate(false)
+		s.readAhead(t, d.State)
 		errs := 0
 		try := func(read func()) {
 			if catchPanic(t, func() error { read(); return nil }) != nil {

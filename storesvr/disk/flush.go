@@ -123,7 +123,7 @@ func (f *flush) merge(tx *files.Tx, blocks int) error {
 	}
 	defer func() { _ = before.Rollback() }()
 	if f.s.readsFromDisk() {
-		before.ReadAhead(f.nextBlocks(blocks), true)
+		before.ReadAhead(f.nextBlocks(blocks), true, nil)
 	}
 	r, w := files.ReadChain(before), files.ChangeChain(tx)
 	// Never visit a block of keys twice in one transaction, because the second read would miss the

@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"slices"
 	"testing"
 
 	"go.etcd.io/bbolt"
@@ -180,47 +179,6 @@ func TestJournalOfHotKeysIsFlushed(t *testing.T) {
 	s.mu.Unlock()
 	if flushes, _ := s.Flushes(); flushes != 1 {
 		t.Errorf("%d flushes", flushes)
-	}
-}
-
-func TestReadingFromDiskBeginsWithPageFaultsAndEndsWithoutThem(t *testing.T) {
-	var r readAhead
-	if r.fromDisk(diskReadsMin - 1) {
-		t.Fatal("it must begin only after several page faults in one entry")
-	}
-	// period reports a burst of page faults, and counts the entries that then read from the disk.
-	period := func() (entries int) {
-		diskReads := r.diskReads + diskReadsMin
-		for r.fromDisk(diskReads) {
-			entries++
-		}
-		return entries
-	}
-	for _, want := range []int{diskEntriesMin, 64, 256, diskEntriesMax, diskEntriesMax} {
-		if got := period(); got != want {
-			t.Errorf("it lasted for %d entries, want %d", got, want)
-		}
-	}
-	if r.fromDisk(r.diskReads) {
-		t.Error("it went on without page faults")
-	}
-	if got := period(); got != diskEntriesMin {
-		t.Errorf("after an entry without page faults, it lasted for %d entries", got)
-	}
-}
-
-func TestReadingAheadChangesNoResult(t *testing.T) {
-	s, want := openTest(t, t.TempDir(), Options{}), state.NewMapKeys()
-	keys := []terms.Key{{}, uid(1), nameKey(1), nameKey(2), {Space: 9, Hi: 1<<64 - 1}}
-	for index := range uint64(3) { // the first time, the file is empty
-		for _, entriesLeft := range []int{0, diskEntriesMax} {
-			s.fileBytes.Store(readAheadBytes)
-			s.last.ahead = readAhead{diskReads: files.DiskReads(), entriesLeft: entriesLeft}
-			s.ReadAhead(slices.Values(keys))
-		}
-		scatter(rand.New(rand.NewPCG(7, index)), s, want)
-		checkContents(t, s, want)
-		noError(t, s.Flush(t.Context(), index+1, testMeta()))
 	}
 }
 

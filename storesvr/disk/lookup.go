@@ -32,7 +32,7 @@ type lastBlock struct {
 	// closeAfterRead makes each lookup close its read transaction. Otherwise, the idle transaction
 	// would block a flush that has to grow the file's memory mapping.
 	closeAfterRead bool
-	ahead          readAhead
+	pressure       diskPressure
 }
 
 // invalidate drops the cached block and transaction, so that the next lookup reads the latest

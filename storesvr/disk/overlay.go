@@ -200,8 +200,9 @@ func (o *overlay) schedule(index uint64, meta *state.Meta) {
 		o.freezeForFlush(index, meta)
 		return
 	}
-	// Request IDs that migrate in change no key, but they have to be replayed too.
-	writes := max(o.unsaved, int(meta.Requests.End()-min(meta.Requests.End(), o.savedRequests)))
+	// Request IDs that migrate in change no key, but they have to be replayed too. Reading ahead
+	// fills the active table without any write.
+	writes := max(o.unsaved, o.active.len(), int(meta.Requests.End()-min(meta.Requests.End(), o.savedRequests)))
 	if len(o.savable()) == 0 && (writes >= o.checkpointAt() || len(o.frozen) >= frozenMax) {
 		o.freeze(headOf(index, meta))
 	}

@@ -38,10 +38,17 @@ func hashOf(k terms.Key) uint64 {
 	return hi ^ lo
 }
 
-func (r *run) filterBits(hash uint64) (word *uint64, mask uint64) {
+func (r *run) filterWord(hash uint64) *uint64 {
 	at, _ := bits.Mul64(hash, uint64(len(r.filter)))
-	return &r.filter[at], 1<<(hash&63) | 1<<(hash>>6&63) | 1<<(hash>>12&63) | 1<<(hash>>18&63)
+	return &r.filter[at]
 }
+
+func filterMask(hash uint64) uint64 {
+	return 1<<(hash&63) | 1<<(hash>>6&63) | 1<<(hash>>12&63) | 1<<(hash>>18&63)
+}
+
+// mayHold reports false if the run has no key with the given hash.
+func (r *run) mayHold(hash uint64) bool { return filterMask(hash)&^*r.filterWord(hash) == 0 }
 
 // chunkOf returns the index of the only chunk that can hold a key, or 0 if the key precedes them all.
 func (r *run) chunkOf(k terms.Key) int {
@@ -57,10 +64,14 @@ func (r *run) find(k terms.Key, hash uint64) encodedChange {
 	if k.Compare(r.last) > 0 { // spares an import the cache miss
 		return nil
 	}
-	if word, mask := r.filterBits(hash); *word&mask != mask {
+	if !r.mayHold(hash) {
 		return nil
 	}
-	for rest := r.chunks[r.chunkOf(k)]; len(rest) > 0; {
+	return findInChunk(r.chunks[r.chunkOf(k)], k)
+}
+
+func findInChunk(chunk []byte, k terms.Key) encodedChange {
+	for rest := chunk; len(rest) > 0; {
 		var c encodedChange
 		c, rest = cutChange(rest)
 		if c.key() == k {
@@ -71,14 +82,18 @@ func (r *run) find(k terms.Key, hash uint64) encodedChange {
 }
 
 // runBuilder collects changes, which must come in ascending order of their keys.
-type runBuilder struct{ run *run }
-
-// newRunBuilder returns a builder for up to the given number of changes.
-func newRunBuilder(most int) runBuilder {
-	return runBuilder{&run{filter: make([]uint64, most/keysPerFilterWord+1)}}
+type runBuilder struct {
+	run *run
+	// hashes holds the keys that the filter still lacks. Adding many at once overlaps the cache misses.
+	hashes []uint64
 }
 
-func (b runBuilder) add(k terms.Key, c encodedChange) {
+// newRunBuilder returns a builder for up to the given number of changes.
+func newRunBuilder(most int) *runBuilder {
+	return &runBuilder{run: &run{filter: make([]uint64, most/keysPerFilterWord+1)}, hashes: make([]uint64, 0, 256)}
+}
+
+func (b *runBuilder) add(k terms.Key, c encodedChange) {
 	r := b.run
 	if n := len(r.chunks); n == 0 || len(r.chunks[n-1])+len(c) > runChunkBytes {
 		r.chunks = append(r.chunks, make([]byte, 0, max(runChunkBytes, len(c))))
@@ -86,13 +101,25 @@ func (b runBuilder) add(k terms.Key, c encodedChange) {
 	}
 	chunk := &r.chunks[len(r.chunks)-1]
 	*chunk = append(*chunk, c...)
-	word, mask := r.filterBits(hashOf(k))
-	*word |= mask
 	r.last = k
 	r.count++
+	b.hashes = append(b.hashes, hashOf(k))
+	if len(b.hashes) == cap(b.hashes) {
+		b.fillFilter()
+	}
 }
 
-func (b runBuilder) finish() *run { return b.run }
+func (b *runBuilder) fillFilter() {
+	for _, hash := range b.hashes {
+		*b.run.filterWord(hash) |= filterMask(hash)
+	}
+	b.hashes = b.hashes[:0]
+}
+
+func (b *runBuilder) finish() *run {
+	b.fillFilter()
+	return b.run
+}
 
 func countOf(runs []*run) (n int) {
 	for _, r := range runs {

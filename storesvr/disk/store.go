@@ -56,9 +56,8 @@ type Store struct {
 	writer writer
 	// fileBytes is the size of the file's pages as of the last transaction.
 	fileBytes atomic.Int64
-	// seeks and hashes are the buffers of ReadAhead.
-	seeks  []files.Seek
-	hashes []uint64
+	// batch is the buffer of ReadAhead.
+	batch lookupBatch
 	// The file can grow to this size before bbolt has to remap it.
 	mapped int64
 

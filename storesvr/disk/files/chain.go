@@ -74,15 +74,15 @@ func (tx *Tx) cursor() *chainCursor {
 	return &chainCursor{Cursor: tx.Bucket(BucketRecords).Cursor(), tx: tx}
 }
 
-// open decodes the entry under the cursor. It fails if the entry belongs to another bucket
-// or lies in a free page.
-func (c *chainCursor) open(key, sealed []byte) (Link, error) {
+// open decodes an entry of the chain. It fails if the entry belongs to another bucket or lies in a
+// free page.
+func (tx *Tx) open(key, sealed []byte) (Link, error) {
 	l, err := OpenLink(key, sealed)
 	if err == nil && len(key) != BlockKeyBytes && !bytes.Equal(key, ChainStart) {
 		err = errors.New("it belongs to another bucket")
 	}
 	if err == nil {
-		err = c.tx.Check(c.tx.Page(key))
+		err = tx.Check(tx.Page(key))
 	}
 	if err != nil {
 		return Link{}, err
@@ -97,7 +97,7 @@ func (c *chainCursor) before(key, next []byte) (Link, error) {
 	if k == nil {
 		return Link{}, ErrChain
 	}
-	l, err := c.open(k, sealed)
+	l, err := c.tx.open(k, sealed)
 	if err == nil {
 		err = l.Follows(next)
 	}
@@ -120,7 +120,7 @@ func ReadChain(tx *Tx) *Chain { return &Chain{cursor: tx.cursor()} }
 func (c *Chain) Find(key []byte) (value []byte, known bool, err error) {
 	next, sealed := c.cursor.Seek(key)
 	if bytes.Equal(next, key) {
-		l, err := c.cursor.open(next, sealed)
+		l, err := c.cursor.tx.open(next, sealed)
 		return l.Value, err == nil, err
 	}
 	_, err = c.cursor.before(key, next)
@@ -162,7 +162,7 @@ func (c *Chain) Next() error {
 func (c *Chain) take(key, sealed []byte) (err error) {
 	c.At = Link{}
 	if key != nil {
-		c.At, err = c.cursor.open(key, sealed)
+		c.At, err = c.cursor.tx.open(key, sealed)
 	}
 	return err
 }
@@ -211,7 +211,7 @@ func (w *ChainWriter) Find(key []byte) (value []byte, known bool, err error) {
 	}
 	at, sealed := w.cursor.Seek(key)
 	if bytes.Equal(at, key) {
-		w.found, err = w.cursor.open(at, sealed)
+		w.found, err = w.cursor.tx.open(at, sealed)
 		return w.found.Value, err == nil, err
 	}
 	if w.last.Key != nil {

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"math/bits"
 	"unsafe"
+
+	"github.com/seqsvr/seqsvr/storesvr/internal/prefetch"
 )
 
 // Seek is one key of BucketRecords that is about to be looked up, and the search's position.
@@ -15,29 +17,32 @@ type Seek struct {
 	// The key is in the page at offset page, among count entries from first.
 	page         uint64
 	first, count uint64
-	// sibling is the offset of the page after page, or 0 if that has another parent.
-	sibling uint64
+	// keys is the offset of a branch page's keys.
+	keys uint64
 }
 
 const (
 	// treeDepthMax stops a descent through damaged branch pages that form a cycle.
 	treeDepthMax = 16
 	// These are the offsets of fields in the entries of branch and leaf pages.
-	branchKeyAt, branchChildAt = 0, 8
-	leafKeyAt, leafValueSizeAt = 4, 12
-	cacheLineBytes             = 64
+	branchKeyAt, branchKeySizeAt, branchChildAt = 0, 4, 8
+	leafKeyAt, leafKeySizeAt, leafValueSizeAt   = 4, 8, 12
+	// leavesAtOnce is how many leaves are read together. More would not stay in the fastest cache.
+	leavesAtOnce = 32
 )
 
-// ReadAhead loads what the lookups of several keys will read into the processor's cache. One lookup is
-// a chain of cache misses. Here all searches advance together and without branches, so that their
-// misses overlap. If fromDisk is set, it first asks the kernel for all leaves at once.
+// ReadAhead searches for several keys at once, and loads the last entry at or before each into the
+// processor's cache. One search is a chain of cache misses. Here all searches advance together and
+// without branches, so that their misses overlap. If fromDisk is set, it first asks the kernel for all
+// leaves at once.
 //
-// It trusts the pages, so it must run under Guard. Damage can only make it load the wrong bytes. The
-// result is meaningless, and keeps the compiler from removing the loads.
-func (tx *Tx) ReadAhead(seeks []Seek, fromDisk bool) (sum byte) {
+// The search trusts the pages, so it must run under Guard, and damage can lead it to the wrong entry.
+// visit, if not nil, receives only entries that are intact and current, with the index of their search.
+// Such an entry proves its own contents, but not that no other entry is closer to the key.
+func (tx *Tx) ReadAhead(seeks []Seek, fromDisk bool, visit func(int, Link)) {
 	t := tx.recordTree()
 	if !t.descend(seeks) {
-		return 0
+		return
 	}
 	if fromDisk {
 		for i := range seeks {
@@ -46,26 +51,22 @@ func (tx *Tx) ReadAhead(seeks []Seek, fromDisk bool) (sum byte) {
 			}
 		}
 	}
-	t.search(seeks, leafKeyAt)
-	for i := range seeks {
-		s := &seeks[i]
-		entry := s.entry(s.first)
-		key := entry + t.uint32(entry+leafKeyAt)
-		end := min(key+BlockKeyBytes+t.uint32(entry+leafValueSizeAt), s.page+t.pageSize-1)
-		for at := key; at <= end; at += cacheLineBytes {
-			sum += t.file[at]
+	if visit == nil {
+		return
+	}
+	for first := 0; first < len(seeks); first += leavesAtOnce {
+		group := seeks[first:min(first+leavesAtOnce, len(seeks))]
+		t.searchLeaves(group)
+		for i := range group {
+			_, sealed := t.leafEntry(&group[i])
+			prefetch.Bytes(sealed)
 		}
-		// A lookup in a leaf's last entry also reads the next leaf, to check that no entry is lost.
-		if s.sibling == 0 || s.first+1 != t.count(s.page) {
-			continue
-		}
-		if fromDisk {
-			willNeed(t.file[s.sibling:][:t.pageSize])
-		} else {
-			sum += t.file[s.sibling]
+		for i := range group {
+			if entry, err := tx.open(t.leafEntry(&group[i])); err == nil {
+				visit(first+i, entry)
+			}
 		}
 	}
-	return sum
 }
 
 // recordTree reads the pages of BucketRecords directly.
@@ -91,21 +92,25 @@ func (t *recordTree) child(entry uint64) (page uint64) {
 
 func (s *Seek) entry(i uint64) uint64 { return s.page + BoltPageHeader + i*PageEntry }
 
+// leafEntry returns the key and the stored value at which a search has ended.
+func (t *recordTree) leafEntry(s *Seek) (key, sealed []byte) {
+	entry := s.entry(s.first)
+	data := t.file[entry+t.uint32(entry+leafKeyAt):]
+	keyBytes := t.uint32(entry + leafKeySizeAt)
+	return data[:keyBytes], data[keyBytes:][:t.uint32(entry+leafValueSizeAt)]
+}
+
 // descend moves each search to its leaf without touching that leaf, which may be on disk. All leaves
 // of a B+ tree are at the depth of the first. It returns false if the bucket has no pages of its own.
 func (t *recordTree) descend(seeks []Seek) bool {
 	leftmost := Seek{page: t.root * t.pageSize}
 	for i := range seeks {
-		seeks[i].page, seeks[i].sibling = leftmost.page, 0
+		seeks[i].page = leftmost.page
 	}
 	for depth := 0; depth < treeDepthMax && ParsePage(t.file[leftmost.page:]).Kind == BranchPage; depth++ {
-		t.search(seeks, branchKeyAt)
+		t.searchBranches(seeks)
 		for i := range seeks {
 			s := &seeks[i]
-			s.sibling = 0
-			if s.first+1 < t.count(s.page) {
-				s.sibling = t.child(s.entry(s.first + 1))
-			}
 			s.page = t.child(s.entry(s.first))
 		}
 		leftmost.page = t.child(leftmost.entry(0))
@@ -113,24 +118,53 @@ func (t *recordTree) descend(seeks []Seek) bool {
 	return t.root != 0
 }
 
-// search moves each search to the last entry of its page that is not above its key. keyAt is where an
-// entry holds the offset of its key.
-func (t *recordTree) search(seeks []Seek, keyAt uint64) {
-	widest := uint64(0)
+// beginSearch starts a binary search in each page, and returns how many steps the longest takes. Each
+// ends at the last entry of its page that is not above its key.
+func (t *recordTree) beginSearch(seeks []Seek) (steps int) {
+	widest := uint64(1)
 	for i := range seeks {
-		seeks[i].first, seeks[i].count = 0, t.count(seeks[i].page)
-		widest |= seeks[i].count
+		s := &seeks[i]
+		s.first = 0
+		s.count = t.count(s.page)
+		widest = max(widest, s.count)
 	}
-	for range bits.Len64(widest) {
+	return bits.Len64(widest - 1)
+}
+
+func (s *Seek) middle() uint64 { return s.first + s.count/2 }
+
+// narrow takes one step of the binary search. middle starts with the key of the middle entry.
+func (s *Seek) narrow(middle []byte) {
+	_, below := bits.Sub64(s.Group, binary.BigEndian.Uint64(middle[2:]), 0)
+	_, below = bits.Sub64(uint64(s.Space), uint64(binary.BigEndian.Uint16(middle)), below)
+	half := s.count / 2
+	s.first += half & (below - 1)
+	s.count -= half
+}
+
+// searchBranches computes where the keys are, which halves the cache misses. A branch page stores its
+// keys in a row, and all have one size, except ChainStart. A page's first key never decides a search.
+func (t *recordTree) searchBranches(seeks []Seek) {
+	steps := t.beginSearch(seeks)
+	for i := range seeks {
+		s := &seeks[i]
+		first := s.entry(0)
+		s.keys = first + t.uint32(first+branchKeyAt) + t.uint32(first+branchKeySizeAt) - BlockKeyBytes
+	}
+	for range steps {
 		for i := range seeks {
 			s := &seeks[i]
-			half := s.count / 2
-			entry := s.entry(s.first + half)
-			key := t.file[entry+t.uint32(entry+keyAt):][:BlockKeyBytes]
-			_, below := bits.Sub64(s.Group, binary.BigEndian.Uint64(key[2:]), 0)
-			_, below = bits.Sub64(uint64(s.Space), uint64(binary.BigEndian.Uint16(key)), below)
-			s.first += half & (below - 1)
-			s.count -= half
+			s.narrow(t.file[s.keys+s.middle()*BlockKeyBytes:])
+		}
+	}
+}
+
+func (t *recordTree) searchLeaves(seeks []Seek) {
+	for range t.beginSearch(seeks) {
+		for i := range seeks {
+			s := &seeks[i]
+			entry := s.entry(s.middle())
+			s.narrow(t.file[entry+t.uint32(entry+leafKeyAt):])
 		}
 	}
 }

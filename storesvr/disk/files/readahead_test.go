@@ -21,7 +21,8 @@ func TestReadAheadFindsTheBlockOfEachKey(t *testing.T) {
 	err = db.Update(func(tx *bbolt.Tx) error {
 		bucket, err := tx.CreateBucket(BucketRecords)
 		for n := 0; err == nil && n < entries; n++ {
-			err = bucket.Put(key(2*n), make([]byte, 700))
+			entry := Link{Key: key(2 * n), Value: make([]byte, 700)}
+			err = bucket.Put(entry.Key, entry.Sealed())
 		}
 		return err
 	})
@@ -31,13 +32,15 @@ func TestReadAheadFindsTheBlockOfEachKey(t *testing.T) {
 		for n := range 2 * entries {
 			seeks = append(seeks, Seek{Space: uint16(n / 4000), Group: uint64(n % 4000)})
 		}
-		tx.ReadAhead(seeks, true)
-		tree := tx.recordTree()
-		for n, s := range seeks {
-			entry := s.entry(s.first)
-			if found := tree.file[entry+tree.uint32(entry+leafKeyAt):][:BlockKeyBytes]; !bytes.Equal(found, key(n-n%2)) {
-				t.Fatalf("the search for key %x ended at %x", key(n), found)
+		visited := 0
+		tx.ReadAhead(seeks, true, func(n int, entry Link) {
+			visited++
+			if !bytes.Equal(entry.Key, key(n-n%2)) {
+				t.Fatalf("the search for key %x ended at %x", key(n), entry.Key)
 			}
+		})
+		if visited != len(seeks) {
+			t.Errorf("%d of %d searches found an entry", visited, len(seeks))
 		}
 		return nil
 	}))

@@ -36,9 +36,11 @@ func Free(dir string) (uint64, error) {
 // willNeed starts to read mapped pages from the disk, without waiting for them.
 func willNeed(pages []byte) { _ = unix.Madvise(pages, unix.MADV_WILLNEED) }
 
-// DiskReads returns how often this process has waited for the disk to read a mapped page.
+// DiskReads counts the pages that this process has read from the disk, including those it asked for
+// ahead. It adds the page faults that waited for one, because some file systems count only those.
 func DiskReads() int64 {
+	const blocksPerPage = 4096 / 512
 	var usage unix.Rusage
-	_ = unix.Getrusage(unix.RUSAGE_SELF, &usage) // fails only for a wrong argument
-	return int64(usage.Majflt)                   //nolint:unconvert // the field has 32 bits on some platforms
+	_ = unix.Getrusage(unix.RUSAGE_SELF, &usage)             // fails only for a wrong argument
+	return int64(usage.Majflt + usage.Inblock/blocksPerPage) //nolint:unconvert // the fields have 32 bits on some platforms
 }
