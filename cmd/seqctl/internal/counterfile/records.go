@@ -72,16 +72,23 @@ func (d dialect) next(l *lines) (record, bool) {
 			return record{}, false
 		}
 		ln.text = strings.TrimPrefix(ln.text, byteOrderMark) // concatenated files have several byte-order marks
-		if d.delimiter != "\n" && (ruleLine.MatchString(ln.text) || frameLine.MatchString(ln.text)) {
-			continue
-		}
-		if count := footerLine.FindStringSubmatch(ln.text); count != nil && d.delimiter != "\n" {
-			return record{line: ln, stated: count[1] + count[2]}, true
+		if d.delimiter != "\n" && mayBeDecoration(ln.text) {
+			if ruleLine.MatchString(ln.text) || frameLine.MatchString(ln.text) {
+				continue
+			}
+			if count := footerLine.FindStringSubmatch(ln.text); count != nil {
+				return record{line: ln, stated: count[1] + count[2]}, true
+			}
 		}
 		if r := d.split(ln, l); r.err != nil || r.width() > 0 || d.keysOnly && r.at(0).quoted {
 			return r, l.err == nil
 		}
 	}
+}
+
+// mayBeDecoration is true for every rule, frame and footer line. It spares most rows those patterns.
+func mayBeDecoration(text string) bool {
+	return strings.ContainsAny(text, "+|(`=")
 }
 
 func (d dialect) all(head []line) (records []record) {
