@@ -7,7 +7,7 @@ install: ## Install all programs with go install
 	go install ./cmd/...
 
 dev: ## Run a development cluster
-	go run ./cmd/seqsvr dev
+	go run ./cmd/seqsvr dev --chat
 
 test: ## Run the tests
 	go test ./...

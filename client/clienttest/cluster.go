@@ -11,7 +11,7 @@
 // for clients in other processes.
 //
 // The fake does not model a cluster's behavior under faults: nothing is durable, and there are no
-// leases. It has one Set, with the spaces of seqsvr dev: uid, conv and chat. All behave as
+// leases. It has one Set, with the spaces of seqsvr dev --chat: uid, conv and chat. All behave as
 // ordinary spaces.
 package clienttest
 

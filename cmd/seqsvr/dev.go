@@ -38,7 +38,7 @@ type devFlags struct {
 	logLevel                  string
 	insecure                  bool
 	redisDatabases, spaces    []string
-	spacesGiven               bool
+	spacesGiven, chat         bool
 }
 
 const (
@@ -57,11 +57,11 @@ func devCommand() *cobra.Command {
 		Long: `Run a real cluster in this process: StoreSvrs on Raft with real files, AllocSvrs,
 and real TCP between them on loopback. For development, demonstrations and tests.
 
-Besides the default spaces uid and conv, it has the exact space chat.
+It has the default spaces uid and conv; --chat adds the exact space chat.
 Without --data the state is in a temporary directory that is removed at exit.
 A line "ready listen=… redis=… http=…" on stdout says that it serves.`,
 		Example: `  seqsvr dev
-  seqsvr dev --data ./seq-data
+  seqsvr dev --chat --data ./seq-data
   seqsvr dev --listen 127.0.0.1:0 --redis 127.0.0.1:0 --http 127.0.0.1:0   # free ports; see the ready line
   seqsvr dev --stores 5 --allocs 4 --lease-ttl 1s
   seqsvr dev --step-policy adaptive --step-max 1000   # steps follow each key's allocation rate
@@ -84,7 +84,8 @@ A line "ready listen=… redis=… http=…" on stdout says that it serves.`,
 	fs.StringVar(&f.redis, "redis", "127.0.0.1:7379", "HOST:PORT for Redis clients; empty for none")
 	fs.StringVar(&f.http, "http", "127.0.0.1:7180", "HOST:PORT of the admin HTTP server; empty for none")
 	fs.StringSliceVar(&f.redisDatabases, "redis-databases", nil, rediskey.SettingHelp)
-	fs.StringSliceVar(&f.spaces, "spaces", spaceconf.Texts(spaceconf.Development()), spaceconf.Help)
+	fs.StringSliceVar(&f.spaces, "spaces", spaceconf.Texts(terms.DefaultSpaces()), spaceconf.Help)
+	fs.BoolVar(&f.chat, "chat", false, "give a new cluster the exact space chat, which the manual's examples use")
 	fs.IntVar(&f.stores, "stores", 3, "number of StoreSvrs of each Set")
 	fs.IntVar(&f.allocs, "allocs", 2, "number of AllocSvrs of each Set")
 	fs.IntVar(&f.sets, "sets", 1, "number of Sets; the first one, s1, owns everything at first")
@@ -150,6 +151,12 @@ func runDev(ctx context.Context, f devFlags, stdout, stderr io.Writer) (err erro
 	spaces, err := spaceconf.Parse(f.spaces)
 	if err != nil {
 		return cli.Usagef("--spaces %v", err)
+	}
+	if f.chat {
+		if f.spacesGiven {
+			return cli.Usagef("--chat cannot be combined with --spaces: add chat:name:exact to that list")
+		}
+		spaces = spaceconf.Development()
 	}
 	log, err := (&config.Log{Level: f.logLevel, Format: "console"}).Logger()
 	if err != nil {

@@ -91,7 +91,7 @@ func (d *dev) alloc(t *testing.T) int64 {
 func TestDevServesAndRemovesTemporaryFiles(t *testing.T) {
 	testenv.Slow(t)
 	t.Setenv("TMPDIR", t.TempDir())
-	d := startDev(t, "--step-policy", "adaptive", "--step-min", "7", "--step-max", "500")
+	d := startDev(t, "--chat", "--step-policy", "adaptive", "--step-min", "7", "--step-max", "500")
 	if n := d.alloc(t); n != 1 {
 		t.Errorf("got %d", n)
 	}
@@ -160,8 +160,8 @@ func TestDevPersistsStateAndLocksDataDirectory(t *testing.T) {
 	dir := t.TempDir()
 	for want := int64(1); want <= 3; want++ {
 		args := []string{"--data", dir}
-		if want == 1 { // as an earlier release creates it
-			args = append(args, "--spaces", "uid:uid,conv:name")
+		if want > 1 { // the first start must have created only the default spaces
+			args = append(args, "--chat")
 		}
 		d := startDev(t, args...)
 		if n := d.alloc(t); n != want {
@@ -208,7 +208,7 @@ func TestDevFailsWhenListenAddressIsInUse(t *testing.T) {
 
 func TestDevRejectsInvalidFlags(t *testing.T) {
 	for _, args := range [][]string{
-		{"--sets", "0"}, {"--spaces", "chat:exact"}, {"--stores", "0"}, {"--allocs", "0"}, {"--lease-ttl", "1ms"}, {"--raft-timeout", "401ms"}, {"--lease-ttl", "x"}, {"--listen", "nonsense"},
+		{"--sets", "0"}, {"--spaces", "chat:exact"}, {"--chat", "--spaces", "uid:uid"}, {"--stores", "0"}, {"--allocs", "0"}, {"--lease-ttl", "1ms"}, {"--raft-timeout", "401ms"}, {"--lease-ttl", "x"}, {"--listen", "nonsense"},
 		{"--listen", ""}, {"--listen", "0.0.0.0:0"}, {"--http", ":0"}, {"--redis", "127.0.0.1:99999"}, {"--log-level", "loud"}, {"--step", "0"}, {"--step-policy", "clever"}, {"--step-min", "9", "--step-max", "8"}, {"more"},
 	} {
 		var stderr bytes.Buffer

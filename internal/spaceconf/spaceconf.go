@@ -66,7 +66,7 @@ func Texts(spaces []terms.Space) []string {
 	return texts
 }
 
-// Development returns the spaces of seqsvr dev: the default ones, and an exact one for
+// Development returns the spaces of seqsvr dev --chat: the default ones, and an exact one for
 // conversations. It is not among the defaults because the position of a space is its Redis
 // database, which a new default would shift for all spaces that are added or restored later.
 func Development() []terms.Space {
