@@ -36,3 +36,22 @@ func TestRetryWithFreshIDSkipsNoNumberWhileOwnerLearnsOfSwitch(t *testing.T) {
 		owner.wantNext(t, uid(1), 3)
 	})
 }
+
+// The owner and its stores know only the first two of three switches, and the client knows all.
+func TestFreshIDIsNotServedFromMemoryJustAfterASwitchToOrdinary(t *testing.T) {
+	inRig(t, storetest.Config{Auto: true, TTL: time.Minute}, func(r *rig) {
+		t := r.t
+		r.store.Apply(state.SetVersion{Version: state.MaxVersion})
+		r.store.Apply(state.SetExact{Space: "uid", Exact: true, NowMS: time.Now().UnixMilli()})
+		r.store.Apply(state.SetExact{Space: "uid", Exact: false, NowMS: time.Now().UnixMilli()})
+		owner := r.boot("a1")
+		owner.wantNext(t, uid(1), 1)
+
+		asks := []Ask{{Key: uid(1), N: 1, ID: &[requestIDBytes]byte{1}, FreshID: true}}
+		owner.Local().AllocEach(context.Background(), asks, time.Second)
+		if asks[0].Err == nil {
+			t.Fatalf("got %d, which a retry would not find", asks[0].First)
+		}
+		owner.wantNext(t, uid(1), 2)
+	})
+}

@@ -285,6 +285,9 @@ func (k *call) setExact(o *op, exact bool) {
 	o.exact = exact
 	if exact && o.method == methodAlloc && !o.hasID {
 		o.reqID, o.hasID = k.c.routes.exact.ids.Next(), true
+		if sp := spaceOf(k.c.routes.hub.Load(), o.id); sp != nil {
+			o.generatedAfter = sp.SwitchedMS
+		}
 	}
 }
 

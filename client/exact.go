@@ -114,15 +114,16 @@ func (r *routes) lookup(t *router.Table, k terms.Key, callersID bool) (route rou
 	return route, true, nil
 }
 
-// freshIDs returns the positions of the request IDs that the client generated for a batch. They
-// matter only just after a switch to exact, when a node sends any other ID to the key's owner.
+// freshIDs returns the positions of a batch's request IDs that the client has generated since the
+// space last became exact. They matter only just after that switch, when a node sends any other ID to
+// the key's owner. An older ID may have been served from memory while the space was ordinary.
 func (r *routes) freshIDs(batch []*op) (positions []uint32) {
 	sp := spaceOf(r.hub.Load(), batch[0].id)
 	if sp == nil || !sp.Exact || !sp.Overlaps() {
 		return nil
 	}
 	for i, o := range batch {
-		if o.hasID && !o.callersID {
+		if o.hasID && !o.callersID && o.generatedAfter == sp.SwitchedMS {
 			positions = append(positions, uint32(i))
 		}
 	}

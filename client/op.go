@@ -43,7 +43,7 @@ const (
 type op struct {
 	call  *call
 	index int
-	// The following fields describe the request, and do not change between attempts.
+	// The following fields describe the request. Once set, they do not change between attempts.
 	key    Key
 	id     terms.Key
 	space  *terms.Space
@@ -54,6 +54,8 @@ type op struct {
 	callersID bool
 	reqID     [16]byte
 	hasID     bool
+	// generatedAfter is the SwitchedMS of the key's space when the client generated reqID.
+	generatedAfter int64
 	// series is nil unless the call has several allocations for this key. rank is the position in it.
 	series *series
 	rank   int
@@ -82,6 +84,7 @@ func (o *op) init(t *router.Table, k *call, m method, index int, req *Request) e
 	o.method, o.n = m, uint32(req.N)
 	o.reqID, o.hasID = req.RequestID, req.RequestID != [16]byte{}
 	o.callersID = o.hasID
+	o.generatedAfter = 0
 	o.series, o.rank = nil, 0
 	o.state.Store(opIdle)
 	o.reply.reset()
@@ -102,7 +105,7 @@ func (o *op) clone() *op {
 	return &op{
 		call: o.call, index: o.index, key: o.key, id: o.id, space: o.space,
 		method: o.method, n: o.n, reqID: o.reqID, hasID: o.hasID, callersID: o.callersID, attempt: o.attempt,
-		series: o.series, rank: o.rank,
+		generatedAfter: o.generatedAfter, series: o.series, rank: o.rank,
 	}
 }
 

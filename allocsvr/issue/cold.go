@@ -333,8 +333,11 @@ func (c *Cold) poll(now time.Time) {
 
 // route sends an item down the path that its space needs now.
 func (c *Cold) route(a *Ask, it *item, quota *quota) {
+	ordinary := !c.s.needsStores(a, it)
 	switch {
-	case !c.s.needsStores(a, it):
+	case ordinary && a.FreshID: // A retry would not look for numbers from memory (switch.go).
+		it.fail(a, errSwitched)
+	case ordinary:
 		c.s.pollOrdinary(a, it, quota)
 	case !it.inFlight():
 		c.pollExact(a, it)
