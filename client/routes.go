@@ -205,7 +205,8 @@ func (r *routes) fetchFrom(ctx context.Context, addr, set string) error {
 			r.switchTo(t)
 			return nil
 		}
-		if set == "" && r.replace.Swap(false) {
+		replace := set == "" && r.replace.Swap(false)
+		if replace {
 			r.hub.Replace(t)
 			return nil
 		}

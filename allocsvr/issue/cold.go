@@ -349,7 +349,8 @@ func (c *Cold) route(a *Ask, it *item, quota *quota) {
 func (c *Cold) send() {
 	t := c.s.cfg.Table
 	t.SendAdvances(c.releases)
-	if fail := t.Submit(c.commits); fail != nil {
+	fail := t.Submit(c.commits)
+	if fail != nil {
 		for _, op := range c.commits {
 			op.Done(state.OpResult{}, fail)
 		}

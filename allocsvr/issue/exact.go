@@ -85,7 +85,7 @@ func (c *Cold) pollExact(a *Ask, it *item) {
 	task := s.ownerTaskFor(a, it)
 	setClosed := t.Closed()
 	switch {
-	case !t.Ranges().Has(a.Key), task != noTask && !t.Serves(a.Key):
+	case !t.Ranges().Has(a.Key) || (task != noTask && !t.Serves(a.Key)):
 		s.findOwner(a, it)
 	case setClosed != nil:
 		it.fail(a, setClosed)
@@ -105,7 +105,7 @@ func (s *Issuer) leaving() bool { return s.cfg.Leaving != nil && s.cfg.Leaving()
 // findOwner handles an item that needs another Set, or its key's owner. The item fails with a
 // redirect, or waits until the owner is known.
 func (s *Issuer) findOwner(a *Ask, it *item) {
-	it.switching.held = false // If that is still so, the stores will say it again.
+	it.switching.held = false // If the key is still held, the stores will say it again.
 	epoch, obstacle, fail := s.cfg.Table.Here(a.Key)
 	switch {
 	case fail != nil:
@@ -174,6 +174,8 @@ func (s *Issuer) answerFromCommit(a *Ask, res *state.OpResult) {
 	t.Committed(a.N, res.HoleTo != 0)
 }
 
+// requestsSince returns the Unix time in ms from which the stores know all request IDs. Only a real
+// session reports it, because the released Store interface cannot gain a method.
 func (s *Issuer) requestsSince() uint64 {
 	if session, ok := s.cfg.Store.(*storelink.Session); ok {
 		return session.RequestsSince()

@@ -8,10 +8,10 @@
 // allocations, reads and advances share.
 //
 // Guarantees:
-//   - In an exact space (exact.go), a number is returned only after its commit. In other spaces it
-//     is returned only after these checks pass, in order and without blocking in between: the key's
-//     section is open on this node, its range belongs to the Set, the lease is valid, and the key
-//     has numbers left below a durable bound.
+//   - In an exact space (exact.go), a number is returned only after its commit. In other spaces, and
+//     until this node learns of a switch (switch.go), it is returned only after these checks pass, in
+//     order and without blocking in between: the key's section is open on this node, its range belongs
+//     to the Set, the lease is valid, and the key has numbers left below a durable bound.
 //   - The numbers of one Ask are consecutive and follow the key's last number. The first reply
 //     after a machine loss reports the gap. Asks for the same key are answered in order.
 //   - Waiting is bounded by each caller's timeout and by Config.MaxInFlight. Only a commit that was
@@ -153,9 +153,9 @@ func (s *Issuer) timeoutFailure(late *status.Failure, err error) *status.Failure
 	case late != nil:
 		return late
 	case s.cfg.Store.Leader() == "":
-		return status.Refusef(seqpb.Code_CODE_NOT_READY, "the key has no reserved numbers and the store group has no reachable leader: %v", err)
+		return status.Refusef(seqpb.Code_CODE_NOT_READY, "the key needs a commit and the store group has no reachable leader: %v", err)
 	}
-	return status.Refusef(seqpb.Code_CODE_BUSY, "the store group did not reserve a range for the key in time: %v", err)
+	return status.Refusef(seqpb.Code_CODE_BUSY, "the store group did not commit numbers for the key in time: %v", err)
 }
 
 // Failures without per-call details are preallocated, because a node without a lease may return

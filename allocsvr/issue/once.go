@@ -20,7 +20,8 @@ import (
 var errDuplicateInFlight = status.Refusef(seqpb.Code_CODE_BUSY, "an earlier request with this ID is still in progress")
 
 // lookUpID looks up the request ID in the deduplication cache, and copies a cached result into a. A
-// result that followed a gap is not copied: the caller must use startReplay to complete it.
+// result that followed a gap is not copied: the caller must use startReplay to complete it. A miss
+// locks the ID (a.token), so that no copy of the request gets numbers meanwhile.
 func (s *Issuer) lookUpID(a *Ask) requestid.Outcome {
 	was, err := s.cfg.Window.Begin(s.cfg.Table.Of(a.Key).No(), a.Key, requestid.ID(*a.ID), a.N, uint64(time.Now().UnixMilli()))
 	a.token, a.Since = was.Token, max(a.Since, was.Since)

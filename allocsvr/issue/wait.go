@@ -67,7 +67,7 @@ func newItems(indexes []int, key func(i int) terms.Key) []item {
 	return todo
 }
 
-// begin polls a new request. A caller without a timeout does not wait for a reservation, which goes on
+// begin polls a new request. With a timeout of 0, it does not wait for a reservation, which goes on
 // so that its retry can succeed. Its commits are left to expire at the next step.
 func (r *request) begin(s *Issuer, j job, todo []item, timeout time.Duration) {
 	now := time.Now()

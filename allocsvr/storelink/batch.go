@@ -52,7 +52,7 @@ func (s *Session) streams(l *link) bool {
 // start gives a batch the next sequence number, saves that number in the arena, and sends the
 // batch. The number lets the stores reject a late attempt after its retry. It is saved first, so
 // the stores are ahead of an arena only if that is an old copy. Without a leader start fails before
-// saving, so that the arena never records an unsent batch.
+// saving, so that an outage does not advance the number in the arena.
 func (s *Session) start(ops []state.Op, callers int, done func(outcome func() ([]state.OpResult, error))) {
 	s.mu.Lock()
 	l := s.link
@@ -94,8 +94,9 @@ func (s *Session) start(ops []state.Op, callers int, done func(outcome func() ([
 // the arena before any result is used, so that stores which later lack the batch are recognized as
 // rolled back.
 func (s *Session) outcome(l *link, b *state.Batch, rep *seqpb.ExecuteReply) ([]state.OpResult, error) {
-	if err := s.checkRefusal(l, rep.Refusal); err != nil {
-		return nil, err
+	refused := s.checkRefusal(l, rep.Refusal) // This may reconnect.
+	if refused != nil {
+		return nil, refused
 	}
 	if rep.Growth != 0 {
 		s.growth.Store(rep.Growth)

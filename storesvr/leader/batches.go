@@ -94,7 +94,7 @@ func (l *Store) StartExecute(q *seqpb.ExecuteRequest, done func(*seqpb.ExecuteRe
 func (l *Leader) executed(rep state.Reply) *seqpb.ExecuteReply {
 	l.counts.executed(&rep)
 	out := &seqpb.ExecuteReply{Outcome: codec.EncodeReply(nil, rep)}
-	setOpen := rep.Refusal == state.OK && rep.Detail == ""
+	setOpen := rep.Refusal == state.OK && rep.Detail == "" // A closed Set gives its reason there.
 	if setOpen {
 		out.Growth = l.group.Growth().Total
 	}

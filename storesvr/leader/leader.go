@@ -131,7 +131,8 @@ func (l *Leader) Run(found Founding, duties ...Duty) {
 }
 
 func (l *Leader) endTerm() {
-	if t := l.term.Swap(nil); t != nil {
+	t := l.term.Swap(nil)
+	if t != nil {
 		t.end()
 	}
 	l.changed.Give()

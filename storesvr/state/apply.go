@@ -125,8 +125,9 @@ func (b Batch) apply(s *State, index uint64, rep *Reply) Refusal {
 	if !s.Bugs.TrustOldStore && s.isStale(b.Session, b.Incarnation, b.Acked) {
 		return s.closeAsStale(index, b.Session, b.Acked, rep)
 	}
-	if refusal := s.admitBatch(&b); refusal != OK {
-		return refusal
+	fenced := s.admitBatch(&b)
+	if fenced != OK {
+		return fenced
 	}
 	results := make([]OpResult, len(b.Ops))
 	// The keys for which this batch reported a counter that contradicts the record, and their sections.

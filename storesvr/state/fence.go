@@ -18,8 +18,8 @@ func (m *Meta) session(id terms.SessionID, incarnation terms.Incarnation) (*Sess
 }
 
 // admitBatch rejects a batch that is a duplicate, arrives out of order, or was sent before the
-// AllocSvr reconnected. Such a batch could release numbers that have since been issued. Once a
-// retry has been admitted, the attempt that it replaces can therefore never be applied.
+// AllocSvr reconnected. Such a batch could release numbers that have since been issued. It records
+// the number of a batch that it admits, so the attempt that a retry replaces can never be applied.
 func (s *State) admitBatch(b *Batch) Refusal {
 	ses, refusal := s.session(b.Session, b.Incarnation)
 	if refusal == RefusedSession {

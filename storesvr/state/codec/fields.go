@@ -85,7 +85,7 @@ func (r reader) fields(v reflect.Value) {
 		v.SetBool(r.Bool("yes or no"))
 	case reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
 		n := r.Uvarint("number")
-		if v.OverflowUint(n) || t == seqType && n > uint64(terms.MaxSeq) {
+		if v.OverflowUint(n) || (t == seqType && n > uint64(terms.MaxSeq)) {
 			r.Fail("%d is out of range for %v", n, t)
 		}
 		v.SetUint(n)
