@@ -325,7 +325,7 @@ func (k *call) settle(o *op, r *reply) {
 		o.unknown++
 		o.maybeAllocated = o.maybeAllocated || o.method == methodAlloc
 	}
-	elsewhere := k.c.routes.recordFailure(&o.attempt, o.id, o.callersID, r)
+	elsewhere := k.c.routes.recordFailure(&o.attempt, o.id, o.hasOlderID(k.c.routes.hub.Load()), r)
 	next, refresh := decide(outcome{code: r.code, idempotent: o.idempotent(), elsewhere: elsewhere, redirects: o.redirects})
 	if refresh {
 		k.c.routes.refreshFor(o.set)

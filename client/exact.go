@@ -100,15 +100,15 @@ func spaceOf(t *router.Table, k terms.Key) *terms.Space {
 
 // lookup returns the route for a key. All keys of an exact space go to one node per Set.
 //
-// Just after a space becomes exact, calls with a caller-supplied request ID still go to the key's
-// owner. Only the owner can deduplicate a retry of a call made before the change.
-func (r *routes) lookup(t *router.Table, k terms.Key, callersID bool) (route router.Route, exact bool, err error) {
+// Just after a space becomes exact, calls whose request ID may be older than that still go to the
+// key's owner. Only the owner can deduplicate a retry of a call made before the change.
+func (r *routes) lookup(t *router.Table, k terms.Key, olderID bool) (route router.Route, exact bool, err error) {
 	route, err = t.Lookup(k)
 	sp := spaceOf(t, k)
 	if err != nil || sp == nil || !sp.Exact {
 		return route, false, err
 	}
-	if !callersID || !sp.Overlaps() {
+	if !olderID || !sp.Overlaps() {
 		route.Owner = r.exact.nodeFor(t.Set(route.Set), r.opts.rand)
 	}
 	return route, true, nil
@@ -116,14 +116,15 @@ func (r *routes) lookup(t *router.Table, k terms.Key, callersID bool) (route rou
 
 // freshIDs returns the positions of a batch's request IDs that the client has generated since the
 // space last became exact. They matter only just after that switch, when a node sends any other ID to
-// the key's owner. An older ID may have been served from memory while the space was ordinary.
+// the key's owner.
 func (r *routes) freshIDs(batch []*op) (positions []uint32) {
-	sp := spaceOf(r.hub.Load(), batch[0].id)
+	t := r.hub.Load()
+	sp := spaceOf(t, batch[0].id)
 	if sp == nil || !sp.Exact || !sp.Overlaps() {
 		return nil
 	}
 	for i, o := range batch {
-		if o.hasID && !o.callersID && o.generatedAfter == sp.SwitchedMS {
+		if o.hasID && !o.hasOlderID(t) {
 			positions = append(positions, uint32(i))
 		}
 	}
@@ -131,7 +132,17 @@ func (r *routes) freshIDs(batch []*op) (positions []uint32) {
 }
 
 func (r *routes) lookupOp(t *router.Table, o *op) (router.Route, bool, error) {
-	return r.lookup(t, o.id, o.callersID)
+	return r.lookup(t, o.id, o.hasOlderID(t))
+}
+
+// hasOlderID reports whether the request ID may have been used before the last switch of the key's
+// space, and so may have been served from the owner's memory.
+func (o *op) hasOlderID(t *router.Table) bool {
+	if o.callersID || !o.hasID {
+		return o.callersID
+	}
+	sp := spaceOf(t, o.id)
+	return sp == nil || sp.SwitchedMS != o.generatedAfter
 }
 
 func (r *routes) avoidIfFailed(set, addr string, code seqpb.Code) {

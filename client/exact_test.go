@@ -28,6 +28,9 @@ func TestGeneratedIDIsFreshOnlyUntilTheNextSwitch(t *testing.T) {
 
 	routes.hub.Replace(exactSince(now + 2)) // it was ordinary in between
 	k.setExact(retry, true)
+	if !retry.hasOlderID(routes.hub.Load()) {
+		t.Error("the retry would not go to the key's owner")
+	}
 	if got := routes.freshIDs([]*op{retry, newOp()}); !slices.Equal(got, []uint32{1}) {
 		t.Errorf("after two more switches, the fresh positions are %v", got)
 	}

@@ -142,7 +142,7 @@ func (o *attempt) route(r *router.Route) string {
 }
 
 // recordFailure reports whether a failed attempt revealed that another node owns the key.
-func (rs *routes) recordFailure(o *attempt, id terms.Key, callersID bool, r *reply) (elsewhere bool) {
+func (rs *routes) recordFailure(o *attempt, id terms.Key, olderID bool, r *reply) (elsewhere bool) {
 	if o.exact && o.node != nil {
 		rs.avoidIfFailed(o.set, o.node.addr, r.code)
 	}
@@ -151,7 +151,7 @@ func (rs *routes) recordFailure(o *attempt, id terms.Key, callersID bool, r *rep
 		return false
 	}
 	asked := o.node.addr
-	route, _, err := rs.lookup(rs.hub.Load(), id, callersID)
+	route, _, err := rs.lookup(rs.hub.Load(), id, olderID)
 	if err != nil {
 		return false
 	}
