@@ -248,7 +248,7 @@ func (s *Server) Ready() error {
 		}
 		return fmt.Errorf("%w: no session: none of the stores %v has answered as the leader", ErrNotReady, s.cfg.Stores)
 	case !s.session.Alive():
-		return fmt.Errorf("%w: the lease has run out", ErrNotReady)
+		return fmt.Errorf("%w: the lease has run out, because the stores have no quorum or are unreachable: see seqctl status", ErrNotReady)
 	}
 	if closed := sv.Closed(); closed != nil {
 		return fmt.Errorf("%w: %s", ErrNotReady, closed.Message)

@@ -52,8 +52,8 @@ func (u Users) Update(name string, change func(*User)) (Users, error) {
 
 // RotationPending returns the error for a new token of a user who still has two.
 func RotationPending(name string) error {
-	return fmt.Errorf("a rotation is pending for %s, and both tokens are valid: if the new token is lost, run seqctl user rotate %[1]s --replace; "+
-		"run --finish only once the application uses the new token", name)
+	return fmt.Errorf("a rotation is pending for %s, and both tokens are valid: if the new token is lost, run seqctl user rotate %[1]s --replace "+
+		"--keep FILE_IN_USE --out NEW_FILE; run --finish --keep FILE_IN_USE only once the application uses the new token", name)
 }
 
 // The fields of a user update that end a rotation. Each stands alone, and the update's token hash

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
@@ -169,6 +170,8 @@ func Explain(err error, how AdminCall) error {
 		return unavailableError{error: fmt.Errorf("the cluster is temporarily unavailable: %s: try again", e.Text)}
 	case e.Answered && e.Code != seqpb.Code_CODE_UNKNOWN_RESULT:
 		return fmt.Errorf("%s refused %s: %s: is it a server of this version of seqsvr?", e.Addr, e.Method, e.Text)
+	case e.NotSent && strings.Contains(e.Text, "certificate"):
+		return unavailableError{error: fmt.Errorf("no server answered at %s: %s: check --server, and that --ca, --cert and --key are the cluster's current files", e.Addr, e.Text)}
 	case e.NotSent:
 		return unavailableError{error: fmt.Errorf("no server answered at %s: %s: is it running, and is --server right?", e.Addr, e.Text)}
 	case errors.Is(err, context.DeadlineExceeded):

@@ -20,3 +20,15 @@ func TestDeniedCallNamesSourceOfToken(t *testing.T) {
 		}
 	}
 }
+
+func TestRejectedCertificatePointsToTheTLSFiles(t *testing.T) {
+	for text, want := range map[string]string{
+		"x509: certificate signed by unknown authority": "current files",
+		"remote error: tls: bad certificate":            "current files",
+		"connection refused":                            "is it running",
+	} {
+		if got := Explain(&rpc.Error{NotSent: true, Text: text}, Question).Error(); !strings.Contains(got, want) {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}

@@ -210,6 +210,10 @@ renew, --finish removes the old CA. Copy the files to all nodes and clients afte
 			if finish {
 				step, next = p.finishRotation, "Copy ca.crt to every node and client."
 			}
+			if finish && len(p.trusted) == 1 {
+				next = "warning: no rotation is under way, so no CA was removed. To start one, run this command without --finish.\n" +
+					"If you have just finished one, copy ca.crt to every node and client."
+			}
 			if err := step(); err != nil {
 				return err
 			}

@@ -177,6 +177,7 @@ func TestRecoveryCanBeKilledAndRepeated(t *testing.T) {
 func TestCARotationKeepsHostNamesAndIssuesCertificatesToNewNodes(t *testing.T) {
 	s := newShell(t)
 	s.run("seqsvr init --nodes n1=10.0.0.1 --hosts seq.example.com --out c; cp c/ca/ca.crt old.crt")
+	s.run("seqctl certs rotate-ca c --finish", "no CA was removed")
 	s.run("seqctl certs rotate-ca c")
 	s.fails("seqctl certs rotate-ca c", "under way")
 	s.fails("seqctl certs rotate-ca c --finish", "still signed by the old CA")
