@@ -14,6 +14,8 @@ import (
 
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
+
+	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
 const (
@@ -146,7 +148,7 @@ func awaitIdleDisk(ctx context.Context, dir string, limit time.Duration) error {
 			return err
 		}
 		previous = stat
-		time.Sleep(500 * time.Millisecond)
+		notify.Pause(ctx, sampleEvery)
 	}
 	return ctx.Err()
 }
