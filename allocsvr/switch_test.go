@@ -2,6 +2,7 @@ package allocsvr
 
 import (
 	"context"
+	"sync"
 	"testing"
 	"time"
 
@@ -54,4 +55,38 @@ func TestFreshIDIsNotServedFromMemoryJustAfterASwitchToOrdinary(t *testing.T) {
 		}
 		owner.wantNext(t, uid(1), 2)
 	})
+}
+
+// Two copies of a request overlap, and the space becomes exact at any moment between their steps.
+func TestConcurrentCopiesGetOneNumberDuringASwitch(t *testing.T) {
+	const delay = 10 * time.Millisecond
+	for switchAt := time.Millisecond; switchAt < 5*delay; switchAt += 3 * time.Millisecond {
+		inRig(t, storetest.Config{Auto: true, TTL: time.Minute}, func(r *rig) {
+			t := r.t
+			setExact := func(exact bool) {
+				r.store.Apply(state.SetExact{Space: "uid", Exact: exact, NowMS: time.Now().UnixMilli()})
+			}
+			r.store.Apply(state.SetVersion{Version: state.MaxVersion})
+			setExact(true)
+			setExact(false)
+			owner := r.boot("a1")
+			owner.wantNext(t, uid(1), 1)
+			owner.net.SetDelay(delay)
+
+			var copies sync.WaitGroup
+			for _, startAt := range []time.Duration{0, delay / 2} {
+				copies.Go(func() {
+					time.Sleep(startAt)
+					asks := []Ask{{Key: uid(1), N: 1, ID: &[requestIDBytes]byte{1}}}
+					owner.Local().AllocEach(context.Background(), asks, time.Second)
+					if asks[0].Err != nil || asks[0].First != 2 {
+						t.Errorf("switch after %v: got %d, %v; want 2", switchAt, asks[0].First, asks[0].Err)
+					}
+				})
+			}
+			time.Sleep(switchAt)
+			setExact(true)
+			copies.Wait()
+		})
+	}
 }

@@ -81,7 +81,6 @@ func (c *commit) inDoubt() bool {
 // pollExact routes an item that the stores must answer. Usually that queues its commit.
 func (c *Cold) pollExact(a *Ask, it *item) {
 	s, t := c.s, c.s.cfg.Table
-	it.switching.unlockID(a)
 	task := s.ownerTaskFor(a, it)
 	setClosed := t.Closed()
 	switch {
@@ -151,6 +150,7 @@ func (s *Issuer) readCommit(a *Ask, it *item) {
 	switch op.res.Refusal {
 	case state.OK:
 		s.answerFromCommit(a, &op.res)
+		a.unlockID() // The stores have recorded it.
 		it.finish()
 	case state.RefusedHeld:
 		it.refusedAsHeld()

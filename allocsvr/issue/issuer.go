@@ -126,6 +126,11 @@ type Ask struct {
 // Fail sets the request's error and unlocks its request ID, so that a retry can execute.
 func (a *Ask) Fail(why error) {
 	a.Err = why
+	a.unlockID()
+}
+
+// unlockID gives up the lock on the request ID in the deduplication cache, if the request has it.
+func (a *Ask) unlockID() {
 	if a.token != nil {
 		a.token.Abort()
 	}

@@ -39,8 +39,6 @@ var errSwitched = &status.Failure{Code: seqpb.Code_CODE_NOT_READY, Message: "the
 type switchProgress struct {
 	// held is set from a RefusedHeld until the key's release is attempted.
 	held bool
-	// notInCache is set once this node's deduplication cache has missed the request ID.
-	notInCache bool
 	// notInStores is set once the stores have missed the request ID, in a space that is now ordinary.
 	notInStores bool
 }
@@ -80,7 +78,7 @@ const (
 // ownerTaskFor returns the next task for an item that needs the stores. The cache comes first, because
 // a hit makes the commit unnecessary. It is searched after a switch in either direction.
 func (s *Issuer) ownerTaskFor(a *Ask, it *item) ownerTask {
-	mayBeCached := a.ID != nil && !a.FreshID && !it.switching.notInCache
+	mayBeCached := a.ID != nil && !a.FreshID && a.token == nil
 	switch {
 	case mayBeCached && s.cfg.Table.Spaces().EverExact(a.Key).Overlaps():
 		return searchCache
@@ -90,19 +88,11 @@ func (s *Issuer) ownerTaskFor(a *Ask, it *item) ownerTask {
 	return noTask
 }
 
-// unlockID gives up the item's lock on its request ID in the deduplication cache, because the stores
-// will record the ID instead. An item has that lock only after a miss: in searchCache, or on the
-// ordinary path before its space was switched.
-func (p *switchProgress) unlockID(a *Ask) {
-	if a.token != nil {
-		a.token.Abort()
-		a.token = nil
-		p.notInCache = true
-	}
-}
-
 // searchCache answers the retry of a call that this node served from memory. Only a miss lets the item
 // go on to the stores, which do not know that call and would issue a second number.
+//
+// The miss locks the ID until the item finishes. Otherwise a copy of the request could be served from
+// memory while this item is with the stores.
 func (c *Cold) searchCache(a *Ask, it *item) {
 	was := c.s.lookUpID(a)
 	switch {
