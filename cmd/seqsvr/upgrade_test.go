@@ -3,8 +3,10 @@ package main
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"io"
 	"maps"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -29,6 +31,37 @@ func noError(t *testing.T, err error) {
 	}
 }
 
+// retireAddresses makes a fixture start on new ports, because another test may be using its own. It
+// occupies the old ones, so that no store gets the recorded address of a store of the other Set.
+func retireAddresses(t *testing.T, dir string) {
+	t.Helper()
+	path := filepath.Join(dir, "cluster.json")
+	text, err := os.ReadFile(path)
+	if os.IsNotExist(err) {
+		return
+	}
+	noError(t, err)
+	var recorded struct{ Addrs map[string]string }
+	noError(t, json.Unmarshal(text, &recorded))
+	noError(t, os.Remove(path))
+	for _, addr := range recorded.Addrs {
+		listener, err := net.Listen("tcp", addr)
+		if err != nil {
+			continue // It is occupied already.
+		}
+		t.Cleanup(func() { listener.Close() })
+		go func() {
+			for {
+				conn, err := listener.Accept()
+				if err != nil {
+					return
+				}
+				conn.Close()
+			}
+		}()
+	}
+}
+
 func TestDevServesDataFromEarlierReleases(t *testing.T) {
 	testenv.Long(t)
 	for _, name := range append(fixtures.Names(t, "*-stopped"), fixtures.Names(t, "*-killed")...) {
@@ -36,8 +69,7 @@ func TestDevServesDataFromEarlierReleases(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 			defer cancel()
 			dir := fixtures.Extract(t, name)
-			// The ports listed in cluster.json may be in use by another test.
-			noError(t, os.RemoveAll(filepath.Join(dir, "cluster.json")))
+			retireAddresses(t, dir)
 			last := fixtures.Counters(t, dir)
 			for _, mayHaveGap := range []bool{strings.HasSuffix(name, "killed"), false} {
 				d := startDev(t, "--data", dir, "--sets=2", "--log-level=error")
