@@ -109,6 +109,8 @@ func (s *situation) isOver(m move) bool {
 	return st.Owner != m.from || st.Epoch != m.epoch
 }
 
+// leavers returns the commands that end the leaving sessions which own nothing. A session without a
+// connection is left to expire, because its AllocSvr may still resume it (see markStopped).
 func (s *situation) leavers() []state.Leave {
 	owning := map[terms.SessionID]bool{}
 	for i := range s.meta.Sections {
@@ -116,7 +118,7 @@ func (s *situation) leavers() []state.Leave {
 	}
 	var out []state.Leave
 	for _, ses := range liveSessions(s.meta) {
-		if ses.Leaving && !owning[ses.ID] {
+		if ses.Leaving && s.attached[ses.ID] && !owning[ses.ID] {
 			out = append(out, state.Leave{Session: ses.ID, Incarnation: ses.Incarnation, Done: true})
 		}
 	}

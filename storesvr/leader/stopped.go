@@ -3,7 +3,6 @@ package leader
 import (
 	"slices"
 
-	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -11,28 +10,47 @@ import (
 // end their sessions. Those sessions expire after the restart. They reserve no numbers, so their
 // nodes must not be reported as lost.
 
-// stoppedSessions returns the incarnations of the sessions that a graceful stop of the whole Set
+// stoppedSessions returns the commands that mark the sessions which a graceful stop of the whole Set
 // left behind. Such a stop leaves no section with an owner.
-func stoppedSessions(m *state.Meta) map[terms.SessionID]terms.Incarnation {
+func stoppedSessions(m *state.Meta) []state.Leave {
 	if slices.ContainsFunc(m.Sections, func(s state.SectionState) bool { return s.Owner != 0 }) {
 		return nil
 	}
-	stopped := map[terms.SessionID]terms.Incarnation{}
-	for id, session := range m.Sessions {
-		stopped[id] = session.Incarnation
+	var marks []state.Leave
+	for _, session := range liveSessions(m) {
+		if !session.Leaving {
+			marks = append(marks, state.Leave{Session: session.ID, Incarnation: session.Incarnation})
+		}
 	}
-	return stopped
+	return marks
+}
+
+// markStopped marks those sessions as leaving, before the term assigns any section. The mark is
+// replicated, because a later leader finds sections with owners and cannot tell that there was a
+// stop. An AllocSvr that resumes its session clears the mark.
+func (t *term) markStopped() error {
+	var marks []state.Leave
+	err := t.l.group.Read(func(st *state.State) { marks = stoppedSessions(&st.Meta) })
+	if err != nil {
+		return err
+	}
+	for _, mark := range marks {
+		// A refusal means that the session has ended or resumed, and needs no mark.
+		if _, err := t.l.group.Propose(t.ctx, mark); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // endOf returns the command that ends an expired session, and the event to record. The event is nil
 // for a node that stopped gracefully and has already joined again.
-func endOf(m *state.Meta, e state.Expire, stopped map[terms.SessionID]terms.Incarnation) (state.Command, *state.Event) {
+func endOf(m *state.Meta, e state.Expire) (state.Command, *state.Event) {
 	session := m.Sessions[e.Session]
 	if session == nil {
 		return e, nil
 	}
-	graceful := session.Leaving || stopped[e.Session] == session.Incarnation
-	if !graceful || len(m.Owned(e.Session)) > 0 {
+	if !session.Leaving || len(m.Owned(e.Session)) > 0 {
 		return e, &state.Event{Kind: "node lost", About: session.Node, Detail: "its lease expired; its sections are reassigned"}
 	}
 	leave := state.Leave{Session: e.Session, Incarnation: e.Incarnation, Done: true}

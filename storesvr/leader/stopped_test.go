@@ -16,7 +16,7 @@ func TestOnlyNodesThatDidNotStopGracefullyAreLost(t *testing.T) {
 	}{
 		"the whole Set was stopped":       {0, func(*state.Meta) {}, "node left"},
 		"and the node has joined again":   {0, func(m *state.Meta) { m.Sessions[2].Node = "n1" }, ""},
-		"and the node resumed, then died": {0, func(m *state.Meta) { m.Sessions[1].Incarnation++ }, "node lost"},
+		"and the node resumed, then died": {0, func(m *state.Meta) { m.Sessions[1].Leaving = false }, "node lost"},
 		"an idle node died":               {2, func(*state.Meta) {}, "node lost"},
 		"it left without a farewell":      {2, func(m *state.Meta) { m.Sessions[1].Leaving = true }, "node left"},
 		"it died while leaving":           {1, func(m *state.Meta) { m.Sessions[1].Leaving = true }, "node lost"},
@@ -25,9 +25,11 @@ func TestOnlyNodesThatDidNotStopGracefullyAreLost(t *testing.T) {
 			Sections: []state.SectionState{{Owner: c.ownerAtElection}},
 			Sessions: map[terms.SessionID]*state.SessionState{1: {ID: 1, Node: "n1", Incarnation: 1}, 2: {ID: 2, Node: "n2", Incarnation: 1}},
 		}
-		stopped := stoppedSessions(m)
+		for _, mark := range stoppedSessions(m) {
+			m.Sessions[mark.Session].Leaving = true
+		}
 		c.then(m)
-		command, event := endOf(m, state.Expire{Session: 1, Incarnation: m.Sessions[1].Incarnation}, stopped)
+		command, event := endOf(m, state.Expire{Session: 1, Incarnation: m.Sessions[1].Incarnation})
 		got := ""
 		if event != nil {
 			got = event.Kind

@@ -91,9 +91,6 @@ type term struct {
 	// admitFrom is when the leader begins to accept AllocSvrs; see otherSetsWait. It is constant once
 	// the term is ready.
 	admitFrom time.Duration
-	// stopped holds the sessions that a graceful stop left behind. It is constant once the term is
-	// ready.
-	stopped map[terms.SessionID]terms.Incarnation
 	// age is constant once the term is ready.
 	age requestAge
 }
@@ -163,7 +160,6 @@ func (t *term) run() {
 		if len(st.Meta.Sessions) > 0 {
 			t.returnBy = t.l.cfg.Clock.Now() + returnWait
 		}
-		t.stopped = stoppedSessions(&st.Meta)
 		t.age = requestAge{startMS: st.Requests.AgeMS, start: t.l.cfg.Clock.Now()}
 		if justRecovered(&st.Meta) {
 			t.admitFrom = t.l.cfg.Clock.Now() + otherSetsWait
@@ -248,6 +244,10 @@ func (t *term) prepare() bool {
 			t.log.Warn("bootstrap command failed", zap.Uint8("refusal", uint8(rep.Refusal)), zap.Error(err))
 			return false
 		}
+	}
+	if err := t.markStopped(); err != nil {
+		t.log.Warn("the sessions of stopped nodes could not be marked", zap.Error(err))
+		return false
 	}
 	return true
 }
@@ -383,7 +383,7 @@ func (t *term) carryOut(d *decision) error {
 		t.log.Warn("lease ran out", zap.Uint64("session", uint64(e.Session)))
 		var end state.Command
 		var event *state.Event
-		if err := t.l.group.Read(func(st *state.State) { end, event = endOf(&st.Meta, e, t.stopped) }); err != nil {
+		if err := t.l.group.Read(func(st *state.State) { end, event = endOf(&st.Meta, e) }); err != nil {
 			return err
 		}
 		rep, err := t.l.group.Propose(t.ctx, end)

@@ -1,0 +1,77 @@
+package storesvr
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+func (g *group) replaceLeader() {
+	id := g.leader().cfg.ID
+	g.kill(id)
+	g.leader()
+	g.start(id)
+}
+
+// stopWithTheSet leaves an AllocSvr's session behind as a graceful stop of the whole Set does.
+func (g *group) stopWithTheSet(a *alloc) {
+	eventually(g.t, time.Second, "all sections released", func() bool {
+		_, err := g.leader().leader.ReleaseAll()
+		return err == nil && a.owned() == 0
+	})
+	a.crash()
+	g.replaceLeader()
+}
+
+func isLost(t *testing.T, g *group, node string) bool {
+	return slices.ContainsFunc(metaOf(t, g.leader()).Lost, func(n state.LostNode) bool { return n.Node == node })
+}
+
+func awaitEndOfFirstSession(t *testing.T, g *group) {
+	eventually(t, 3*testTTL, "the end of the session", func() bool { return metaOf(t, g.leader()).Sessions[1] == nil })
+}
+
+func TestAllocSvrStoppedWithItsSetIsNotLost(t *testing.T) {
+	for changes := range 3 {
+		t.Run(fmt.Sprint(changes, " further leader changes"), func(t *testing.T) {
+			simulate(t, 3, nil, func(t *testing.T, g *group) {
+				g.stopWithTheSet(g.owner("a1"))
+				b := g.attach(hello("a2"))
+				eventually(t, 2*testTTL, "sections for another node", func() bool { return b.owned() > 0 })
+				if metaOf(t, g.leader()).Sessions[1] == nil {
+					t.Fatal("the session ended before its lease")
+				}
+				for range changes {
+					g.replaceLeader()
+				}
+				awaitEndOfFirstSession(t, g)
+				if isLost(t, g, "a1") {
+					t.Error("the stopped node is listed as lost")
+				}
+			})
+		})
+	}
+}
+
+func TestAllocSvrResumesAfterStopOfItsSetAndCanThenBeLost(t *testing.T) {
+	simulate(t, 3, nil, func(t *testing.T, g *group) {
+		a := g.owner("a1")
+		g.stopWithTheSet(a)
+		time.Sleep(testTTL / 2)
+		h := hello("a1")
+		h.ResumeSession, h.ResumeIncarnation = 1, 1
+		a.open(h)
+		if !a.welcome.Resumed {
+			t.Fatalf("not resumed: %+v %+v", a.welcome, a.refusal)
+		}
+		eventually(t, testTTL, "all sections back", func() bool { return a.owned() == 16 })
+		a.crash()
+		awaitEndOfFirstSession(t, g)
+		if !isLost(t, g, "a1") {
+			t.Error("the crashed node is not listed as lost")
+		}
+	})
+}
