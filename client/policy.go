@@ -243,8 +243,9 @@ func (k *call) reroute(t *router.Table) {
 			continue
 		}
 		r, _, err := k.c.routes.lookupOp(t, o)
+		ownerChanged := err == nil && r.Owned() && r.Owner.Addr != o.node.addr && !o.hint.supersedes(&r)
 		switch {
-		case o.exact, err != nil || !r.Owned() || r.Owner.Addr == o.node.addr || o.hint.supersedes(&r):
+		case o.exact || !ownerChanged: // Any node serves an exact space.
 			o.moved = time.Time{}
 		case o.method == methodCurrent:
 			left := k.leave(o)

@@ -40,8 +40,10 @@ func (t *Table) releaseExact(keys []terms.Key) []terms.Key {
 		if !t.Spaces().Exact(k) {
 			return false
 		}
-		if a, _, _ := t.Release(k); a != nil { // Skipping a busy key is safe: the leader will ask for it again.
-			releases = append(releases, a)
+		// Skipping a busy key is safe: the leader will ask for it again.
+		release, _, _ := t.Release(k)
+		if release != nil {
+			releases = append(releases, release)
 		}
 		return true
 	})
