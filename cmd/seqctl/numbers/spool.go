@@ -10,12 +10,16 @@ import (
 	"io"
 	"os"
 	"slices"
+	"sync"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// spoolChunk is how many counters a spool keeps in memory.
+// spoolChunk is how many counters a spool sorts at a time. It keeps two chunks in memory.
 const spoolChunk = 1 << 18
+
+// spoolBufferBytes is the size of a read or write. A merge needs one buffer per chunk.
+const spoolBufferBytes = 32 << 10
 
 type spooled struct {
 	// Space and Position place the counter in the order in which the stores keep keys.
@@ -48,9 +52,15 @@ func (c *spooled) sameCounter(other *spooled) bool {
 type spool struct {
 	count uint64
 	tail  []spooled
-	file  *os.File
+
+	// One chunk is sorted and written while the next is read. That goroutine owns the fields below
+	// until it ends.
+	writing sync.WaitGroup
+	full    []spooled
+	file    *os.File
 	// ends holds the offset in the file at which each chunk ends.
 	ends []int64
+	err  error
 }
 
 func (s *spool) add(c spooled) error {
@@ -59,30 +69,39 @@ func (s *spool) add(c spooled) error {
 	if len(s.tail) < spoolChunk {
 		return nil
 	}
-	if err := s.flush(); err != nil {
-		return fmt.Errorf("cannot buffer the counters: %w: set TMPDIR to a writable directory with free space", err)
+	if err := s.awaitWrite(); err != nil {
+		return err
+	}
+	s.full, s.tail = s.tail, s.full[:0]
+	s.writing.Go(func() { s.err = s.writeChunk(s.full) })
+	return nil
+}
+
+func (s *spool) awaitWrite() error {
+	s.writing.Wait()
+	if s.err != nil {
+		return fmt.Errorf("cannot buffer the counters: %w: set TMPDIR to a writable directory with free space", s.err)
 	}
 	return nil
 }
 
-func (s *spool) sortTail() {
-	slices.SortFunc(s.tail, func(a, b spooled) int { return a.compare(&b) })
+func sortChunk(chunk []spooled) {
+	slices.SortFunc(chunk, func(a, b spooled) int { return a.compare(&b) })
 }
 
-func (s *spool) flush() (err error) {
+func (s *spool) writeChunk(chunk []spooled) (err error) {
 	if s.file == nil {
 		if s.file, err = os.CreateTemp("", "seqctl-import-"); err != nil {
 			return err
 		}
 		_ = os.Remove(s.file.Name()) // unlink now, so that a killed process leaves no file
 	}
-	s.sortTail()
-	var chunk []byte
-	for i := range s.tail {
-		chunk = appendSpooled(chunk, &s.tail[i])
+	sortChunk(chunk)
+	w := bufio.NewWriterSize(s.file, spoolBufferBytes)
+	for i := range chunk {
+		_, _ = w.Write(appendSpooled(w.AvailableBuffer(), &chunk[i])) // Flush reports any error
 	}
-	s.tail = s.tail[:0]
-	if _, err := s.file.Write(chunk); err != nil {
+	if err := w.Flush(); err != nil {
 		return err
 	}
 	end, err := s.file.Seek(0, io.SeekCurrent)
@@ -149,17 +168,17 @@ func (h *readerHeap) Pop() any           { *h = (*h)[:len(*h)-1]; return nil }
 
 // each visits the rows in key order, and those of one key in line order.
 func (s *spool) each(visit func(spooled) error) error {
-	if s.count == 0 {
-		return nil
+	if err := s.awaitWrite(); err != nil {
+		return err
 	}
 	var readers readerHeap
 	if len(s.tail) > 0 {
-		s.sortTail()
+		sortChunk(s.tail)
 		readers = append(readers, &chunkReader{memory: s.tail})
 	}
 	start := int64(0)
 	for _, end := range s.ends {
-		readers = append(readers, &chunkReader{file: bufio.NewReader(io.NewSectionReader(s.file, start, end-start))})
+		readers = append(readers, &chunkReader{file: bufio.NewReaderSize(io.NewSectionReader(s.file, start, end-start), spoolBufferBytes)})
 		start = end
 	}
 	for _, r := range readers {
@@ -185,6 +204,7 @@ func (s *spool) each(visit func(spooled) error) error {
 }
 
 func (s *spool) close() {
+	s.writing.Wait()
 	if s.file != nil {
 		s.file.Close()
 		_ = os.Remove(s.file.Name()) // Windows cannot remove an open file

@@ -2,7 +2,9 @@ package numbers
 
 import (
 	"cmp"
+	"errors"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"testing"
@@ -29,6 +31,22 @@ func TestImportBufferReturnsAllRowsInKeyOrderAndLeavesNoTemporaryFile(t *testing
 		s.close()
 		if left, _ := os.ReadDir(dir); err != nil || !slices.Equal(got, want) || len(left) > 0 {
 			t.Errorf("%d counters: got %d, %v, files %v", n, len(got), err, left)
+		}
+	}
+}
+
+func TestImportBufferReturnsNoRowAfterAFailedWrite(t *testing.T) {
+	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing"))
+	for _, n := range []int{spoolChunk, spoolChunk + 1, 2 * spoolChunk} {
+		var s spool
+		for i := range n {
+			_ = s.add(spooled{Line: i}) // the failure may be reported later
+		}
+		visited := 0
+		err := s.each(func(spooled) error { visited++; return nil })
+		s.close()
+		if !errors.Is(err, os.ErrNotExist) || visited > 0 {
+			t.Errorf("%d counters: got %d, %v", n, visited, err)
 		}
 	}
 }

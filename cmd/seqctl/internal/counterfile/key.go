@@ -31,6 +31,13 @@ var (
 	unescape = strings.NewReplacer(`\\`, `\`, `\t`, "\t", `\n`, "\n", `\r`, "\r", `\0`, "\x00", `\b`, "\b", `\f`, "\f", `\v`, "\v")
 )
 
+// isPlain reports whether a key is all digits or starts with a lowercase letter. Such a key matches
+// neither reformatted nor artifact, which would take a fifth of the time to read a file.
+func isPlain(key string) bool {
+	onlyDigits := strings.TrimLeft(key, "0123456789") == ""
+	return onlyDigits || ('a' <= key[0] && key[0] <= 'z')
+}
+
 func isDamage(r rune) bool {
 	return r < ' ' && r != '\t' && r != '\n' && r != '\r' || r == '\u200b' || r == '\ufeff' || r == '\ufffd'
 }
@@ -39,6 +46,8 @@ func isDamage(r rune) bool {
 // altered. Importing it would advance the wrong counter, and leave the right one to restart at 1.
 func (r *Reader) parseKey(c cell, exact bool) (string, error) {
 	key, format := c.text, r.options.KeyFormat
+	plain := isPlain(key)
+	isReformatted := !plain && reformatted.MatchString(key)
 	switch {
 	case exact && formula.MatchString(key):
 		return strings.TrimPrefix(key, "'"), nil
@@ -48,20 +57,20 @@ func (r *Reader) parseKey(c cell, exact bool) (string, error) {
 		return "", errors.New("the key is empty")
 	case format == textKeys:
 		return key, nil
-	case artifact.MatchString(key):
+	case !plain && artifact.MatchString(key):
 		return "", fmt.Errorf("key %.60q looks like a missing value or spreadsheet markup: correct it, or pass --key-format text", key)
 	case len(key) > 1 && key[0] == '\'' && key[len(key)-1] == '\'':
 		return "", fmt.Errorf("key %.60q is in SQL quotes: export it as CSV, or pass --key-format text if they belong to it", key)
 	case format == escapedKeys:
 		return unescape.Replace(key), nil
-	case reformatted.MatchString(key) && format == integerKeys:
+	case isReformatted && format == integerKeys:
 		digits := strings.TrimPrefix(key, "-")
 		n, err := parseNumber(digits, r.options.DecimalMark, false)
 		if err != nil {
 			return "", fmt.Errorf("key %.60q is not an exact integer: export all digits, or check --decimal-mark", key)
 		}
 		return strings.TrimSuffix(key, digits) + strconv.FormatInt(n, 10), nil
-	case reformatted.MatchString(key):
+	case isReformatted:
 		return "", fmt.Errorf("key %.60q looks like a reformatted integer: pass --key-format integer to convert it, or --key-format text to keep it", key)
 	case (r.delimiter == "\t" || format == "" && r.isList()) && unescape.Replace(key) != key:
 		return "", fmt.Errorf("key %.60q may contain backslash escapes: pass --key-format escaped for mysql -B or COPY, or --key-format text", key)

@@ -1,0 +1,18 @@
+package counterfile
+
+import (
+	"regexp"
+	"testing"
+
+	"pgregory.net/rapid"
+)
+
+func TestNoSuspectKeyCountsAsPlain(t *testing.T) {
+	for _, suspect := range []*regexp.Regexp{reformatted, artifact} {
+		rapid.Check(t, func(t *rapid.T) {
+			if key := rapid.StringMatching(suspect.String()).Draw(t, "key"); isPlain(key) {
+				t.Fatalf("%q would be imported without a check", key)
+			}
+		})
+	}
+}
