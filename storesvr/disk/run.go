@@ -101,8 +101,26 @@ func (b *runBuilder) add(k terms.Key, c encodedChange) {
 	}
 	chunk := &r.chunks[len(r.chunks)-1]
 	*chunk = append(*chunk, c...)
-	r.last = k
-	r.count++
+	b.noteKey(k)
+}
+
+// addRun adds all changes of a run by sharing its chunks. No single change may follow, because add
+// would write to a shared chunk.
+func (b *runBuilder) addRun(r *run) {
+	b.run.chunks = append(b.run.chunks, r.chunks...)
+	b.run.firsts = append(b.run.firsts, r.firsts...)
+	for _, rest := range r.chunks {
+		for len(rest) > 0 {
+			var c encodedChange
+			c, rest = cutChange(rest)
+			b.noteKey(c.key())
+		}
+	}
+}
+
+func (b *runBuilder) noteKey(k terms.Key) {
+	b.run.last = k
+	b.run.count++
 	b.hashes = append(b.hashes, hashOf(k))
 	if len(b.hashes) == cap(b.hashes) {
 		b.fillFilter()
@@ -134,10 +152,26 @@ func mergeRuns(runs []*run) *run {
 		return runs[0]
 	}
 	b := newRunBuilder(countOf(runs))
+	if followEachOther(runs) {
+		for _, r := range runs {
+			b.addRun(r)
+		}
+		return b.finish()
+	}
 	for all := changesFrom(runs, terms.Key{}); all.more(); all.advance() {
 		b.add(all.key, all.encoded)
 	}
 	return b.finish()
+}
+
+// followEachOther reports whether each run begins after the end of the one before, as in bulk work.
+func followEachOther(runs []*run) bool {
+	for i := 1; i < len(runs); i++ {
+		if runs[i].count == 0 || runs[i].firsts[0].Compare(runs[i-1].last) <= 0 {
+			return false
+		}
+	}
+	return true
 }
 
 // withRun returns a list with one more run, in which each run is more than twice as large as the next.
