@@ -365,6 +365,24 @@ func TestStoppingNodeHandsOverKeysAndRedirectsCallers(t *testing.T) {
 	})
 }
 
+// A session that is left behind would be assigned sections, which nobody serves until it expires.
+func TestStopEndsASessionWhoseLeaseHasNotBegun(t *testing.T) {
+	inRig(t, storetest.Config{}, func(r *rig) {
+		a := r.boot("a1")
+		a.net.SetDelay(100 * time.Millisecond)
+		r.store.Expire("a1")
+		for r.store.SessionOf("a1") == 0 {
+			time.Sleep(time.Millisecond)
+		}
+		if err := a.Stop(context.Background()); err != nil {
+			t.Error(err)
+		}
+		if r.store.SessionOf("a1") != 0 {
+			t.Error("the new session is still there")
+		}
+	})
+}
+
 func TestStopWithoutLeaderKeepsCountersForNextProcess(t *testing.T) {
 	inRig(t, storetest.Config{TTL: time.Minute}, func(r *rig) {
 		a, _ := bootPair(r)

@@ -24,13 +24,20 @@ func (v *serving) lastEpochs() (epochs []uint64) {
 	return epochs
 }
 
-// releasedWithoutLeader returns a channel that is closed once the node owns no sections and its
-// lease has expired. Stop uses it to finish even if the stores have already shut down.
+// releasedWithoutLeader returns a channel that is closed once the node has no section, no lease and
+// no leader. Stop uses it to finish even if the stores have already shut down.
 func (s *Server) releasedWithoutLeader(ctx context.Context) <-chan struct{} {
 	done := make(chan struct{})
 	go func() {
 		for notify.Pause(ctx, releasedPoll) {
-			if sv := s.serving.Load(); sv != nil && sv.Told() && !sv.Lost() && !s.session.Alive() && sv.lastEpochs() != nil {
+			sv := s.serving.Load()
+			if sv == nil || !sv.Told() || sv.Lost() {
+				continue
+			}
+			// A new session has no lease either, until its first heartbeat is acknowledged. It must
+			// wait for the leader, which would otherwise assign sections to a node that has exited.
+			leaderless := !s.session.Alive() && s.session.Leader() == ""
+			if leaderless && sv.lastEpochs() != nil {
 				close(done)
 				return
 			}
