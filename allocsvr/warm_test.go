@@ -127,23 +127,30 @@ func TestCallerHasPriorityOverHandoverPrefetches(t *testing.T) {
 func TestHandoverPausesSoThatNewOwnerCanPrefetch(t *testing.T) {
 	testenv.Slow(t)
 	inRig(t, storetest.Config{}, func(r *rig) {
-		const keys = 5000
+		// Each of six sections is a group of its own. A group of several sections takes one batch or
+		// two, depending on the scheduler, and the pause after it is in proportion.
+		var keys []terms.Key
+		for u := uint64(0); len(keys) < 6*1024; u++ {
+			if k := uid(u); k.Section(uint32(len(allSections))) < 6 {
+				keys = append(keys, k)
+			}
+		}
 		a, b := bootPair(r)
-		for u := range uint64(keys) {
-			a.take(t, uid(u), 1)
+		for _, k := range keys {
+			a.take(t, k, 1)
 		}
 		a.net.SetDelay(5 * time.Millisecond)
 		b.net.SetDelay(5 * time.Millisecond)
 		r.store.Move("b1", allSections...)
 		worst, raised := 0, 0
-		for begun := time.Now(); raised < keys; time.Sleep(time.Millisecond) {
+		for begun := time.Now(); raised < len(keys); time.Sleep(time.Millisecond) {
 			if took := time.Since(begun); took > 1200*time.Millisecond {
-				t.Fatalf("after %v %d keys of %d have arrived", took, raised, keys)
+				t.Fatalf("after %v %d keys of %d have arrived", took, raised, len(keys))
 			}
 			cold := 0
 			raised = 0
-			for u := range uint64(keys) {
-				switch r.store.Record(uid(u)).Epoch {
+			for _, k := range keys {
+				switch r.store.Record(k).Epoch {
 				case 0:
 					cold++
 				case 2:
