@@ -2,6 +2,8 @@ package deploytest_test
 
 import (
 	"fmt"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -23,6 +25,17 @@ func (n *network) expectAbove(last int64, i int) int64 {
 		n.Fatalf("after %d: %+v, %v", last, r, err)
 	}
 	return r.First
+}
+
+// awaitReplication waits until all three stores have applied the same entries. A reply shows only that
+// two of them have an entry.
+func (n *network) awaitReplication() {
+	n.Helper()
+	applied := regexp.MustCompile(`"applied":\d+`)
+	n.await("every store to catch up", func() bool {
+		indexes := applied.FindAllString(n.run(plainCtl+"nodes --output json"), -1)
+		return len(indexes) == 3 && len(slices.Compact(indexes)) == 1
+	})
 }
 
 // startSet starts a Set of one node on a machine, and registers it with the first Set.
@@ -155,6 +168,7 @@ func TestRecoveredNodeIgnoresItsOldMembers(t *testing.T) {
 					n.run(plainCtl + "space set uid --exact")
 				}
 				last := n.expectAbove(0, 1)
+				n.awaitReplication()
 				for _, p := range n.nodes {
 					p.kill()
 				}
