@@ -18,6 +18,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/frames"
+	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -51,6 +52,7 @@ func TestEveryProtocolEnforcesAccessRules(t *testing.T) {
 	for r := access.Read; r < access.Admin; r++ {
 		logins = append(logins, login{r, u.add(&seqpb.User{Name: r.String(), Role: r.String()})})
 	}
+	logins[len(logins)-1].awaitKnown(t, p.Allocs[0].RPCAddr)
 	for _, l := range logins {
 		t.Run(l.String(), func(t *testing.T) {
 			t.Parallel()
@@ -60,6 +62,22 @@ func TestEveryProtocolEnforcesAccessRules(t *testing.T) {
 			t.Run("HTTP", func(t *testing.T) { l.tryRoutes(t, p.Allocs[0].HTTPAddr) })
 		})
 	}
+}
+
+// awaitKnown waits until a node accepts the login. The node then knows all earlier users too.
+func (l login) awaitKnown(t *testing.T, addr string) {
+	t.Helper()
+	conn, err := rpc.Dialer{}.Seq(addr)
+	must(t, err)
+	defer conn.Close()
+	eventually(t, "the node knows its users", func() bool {
+		// A node that knows no user yet accepts every call.
+		if _, err := conn.GetRoutes(within(t, callTimeout), &seqpb.RoutesRequest{}); status.CodeOf(err) != seqpb.Code_CODE_UNAUTHORIZED {
+			return false
+		}
+		_, err := conn.GetRoutes(access.WithToken(within(t, callTimeout), l.token), &seqpb.RoutesRequest{})
+		return err == nil
+	})
 }
 
 // tryCalls sends an empty request for every RPC to each node that serves it.
