@@ -62,7 +62,8 @@ func startJavaClients(t *testing.T, c *testCluster, addrs []string) *javaClients
 	trust := filepath.Join(dir, "trust.p12")
 	output(t, nil, "keytool", "-importcert", "-noprompt", "-file", c.ca(), "-keystore", trust, "-storepass", "changeit")
 	cmd := exec.CommandContext(t.Context(), "java", append([]string{
-		"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Djavax.net.ssl.trustStore=" + trust, "-Djavax.net.ssl.trustStorePassword=changeit",
+		"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData",
+		"-Djavax.net.ssl.trustStore=" + trust, "-Djavax.net.ssl.trustStorePassword=changeit",
 		"-jar", "../java/redis-clients/target/redis-clients.jar",
 	}, addrs...)...)
 	var stderr strings.Builder

@@ -38,7 +38,7 @@ func examples(t *testing.T) map[string][]string {
 	return map[string][]string{
 		"python": {"python3", dir + "seqsvr.py"},
 		"node":   {"node", dir + "seqsvr.mjs"},
-		"java":   {"java", "-XX:TieredStopAtLevel=1", "-cp", classes, "Seqsvr"},
+		"java":   {"java", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-cp", classes, "Seqsvr"},
 	}
 }
 
