@@ -109,12 +109,8 @@ func (b *runBuilder) add(k terms.Key, c encodedChange) {
 func (b *runBuilder) addRun(r *run) {
 	b.run.chunks = append(b.run.chunks, r.chunks...)
 	b.run.firsts = append(b.run.firsts, r.firsts...)
-	for _, rest := range r.chunks {
-		for len(rest) > 0 {
-			var c encodedChange
-			c, rest = cutChange(rest)
-			b.noteKey(c.key())
-		}
+	for c := newRunCursor(r.chunks); c.at != nil; c.advance() {
+		b.noteKey(c.key)
 	}
 }
 
@@ -194,6 +190,13 @@ type runCursor struct {
 	chunks [][]byte
 }
 
+// newRunCursor returns a cursor at the first change of the given chunks.
+func newRunCursor(chunks [][]byte) runCursor {
+	c := runCursor{chunks: chunks}
+	c.advance()
+	return c
+}
+
 func (c *runCursor) advance() {
 	if len(c.rest) == 0 && len(c.chunks) > 0 {
 		c.rest, c.chunks = c.chunks[0], c.chunks[1:]
@@ -219,8 +222,7 @@ type changes struct {
 func changesFrom(runs []*run, first terms.Key) *changes {
 	all := &changes{}
 	for _, r := range slices.Backward(runs) {
-		c := runCursor{chunks: r.chunks[r.chunkOf(first):]}
-		c.advance()
+		c := newRunCursor(r.chunks[r.chunkOf(first):])
 		for c.at != nil && c.key.Compare(first) < 0 {
 			c.advance()
 		}

@@ -81,7 +81,7 @@ func (s *situation) allReleased() bool {
 // The leader waits for every AllocSvr to report which sections it owned, in order to give it the
 // same sections again.
 func (s *situation) awaitsPreviousOwners() bool {
-	if s.now >= s.returnBy || slices.ContainsFunc(s.meta.Sections, func(sec state.SectionState) bool { return sec.Owner != 0 }) {
+	if s.now >= s.returnBy || anySectionHasOwner(s.meta) {
 		return false
 	}
 	// Track reports by node name, because a rebooted node has both a new and an old session.

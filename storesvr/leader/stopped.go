@@ -20,7 +20,7 @@ func stoppedSessions(m *state.Meta) []state.Leave {
 	if m.ClusterVersion() < markStoppedSince {
 		return nil
 	}
-	if slices.ContainsFunc(m.Sections, func(s state.SectionState) bool { return s.Owner != 0 }) {
+	if anySectionHasOwner(m) {
 		return nil
 	}
 	var marks []state.Leave
@@ -30,6 +30,10 @@ func stoppedSessions(m *state.Meta) []state.Leave {
 		}
 	}
 	return marks
+}
+
+func anySectionHasOwner(m *state.Meta) bool {
+	return slices.ContainsFunc(m.Sections, func(s state.SectionState) bool { return s.Owner != 0 })
 }
 
 // markStopped marks those sessions as leaving, before the term assigns any section. The mark is
