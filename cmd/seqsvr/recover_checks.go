@@ -38,7 +38,7 @@ func (r *recovery) checkCluster(ctx context.Context, out io.Writer, m *state.Met
 	if err := r.checkLeaderless(ctx, dialer, m); err != nil {
 		return err
 	}
-	if len(m.Out)+len(m.In) > 0 || m.Directory != nil && slices.ContainsFunc(m.Directory.Moves, func(move sets.Move) bool { return !move.Over() }) {
+	if migrating(m) {
 		return fmt.Errorf("keys were being moved when this data was written, so it cannot tell who owns them: %s", multiSetRemedy)
 	}
 	if m.Directory != nil {
@@ -55,13 +55,30 @@ func (r *recovery) checkCluster(ctx context.Context, out io.Writer, m *state.Met
 	return checkOwnRanges(ctx, dialer, m)
 }
 
+// migrating reports whether the data shows a migration in progress. A Set also keeps the record of a
+// migration's last chunk for some time after the end, so a record alone does not show that.
+func migrating(m *state.Meta) bool {
+	for _, chunk := range m.Out {
+		if chunk.Phase == state.OutFrozen || chunk.Phase == state.OutSealed {
+			return true
+		}
+	}
+	for _, chunk := range m.In {
+		if chunk.Phase == state.InImporting {
+			return true
+		}
+	}
+	return m.Directory != nil && m.Directory.EndedThrough() < m.Directory.LastMove
+}
+
 // checkOwnRanges fails if the directory assigns other keys to this Set than its data does. That
-// finds a migration to a Set that the data does not know.
+// finds a migration to a Set that the data does not know. If the data has the record of a migration,
+// more chunks may have followed, so the directory must answer.
 func checkOwnRanges(ctx context.Context, dialer rpc.Dialer, m *state.Meta) error {
-	home, known := m.Published.Info(m.Published.Home)
-	if m.Directory != nil || !known {
+	if m.Directory != nil {
 		return nil
 	}
+	home, _ := m.Published.Info(m.Published.Home) // without stores if the Set was never registered
 	replies := askAll(ctx, home.Stores, func(ctx context.Context, addr string) (*seqpb.DirectoryReply, error) {
 		conn, err := dialer.Sets(addr)
 		if err != nil {
@@ -70,14 +87,20 @@ func checkOwnRanges(ctx context.Context, dialer rpc.Dialer, m *state.Meta) error
 		defer conn.Close()
 		return conn.Directory(ctx, &seqpb.DirectoryRequest{MaxVersion: state.MaxVersion, Cluster: m.Genesis.Cluster, ClusterId: m.Genesis.ClusterID})
 	})
+	confirmed := false
 	for _, reply := range replies {
 		p, err := codec.DecodePublished(reply.Published)
-		if err != nil || p.Map.Version <= m.Published.Map.Version {
+		if err != nil || p.Map.Version < m.Published.Map.Version {
 			continue
 		}
-		if !slices.Equal(sets.Normal(p.Map.Owned(m.Genesis.Set)), sets.Normal(m.Ranges)) {
+		same := slices.Equal(sets.Normal(p.Map.Owned(m.Genesis.Set)), sets.Normal(m.Ranges))
+		if !same && p.Map.Version > m.Published.Map.Version {
 			return fmt.Errorf("keys were moved to or from Set %s since this data was written: %s", m.Genesis.Set, multiSetRemedy)
 		}
+		confirmed = confirmed || same
+	}
+	if !confirmed && len(m.Out)+len(m.In) > 0 {
+		return fmt.Errorf("this data was written during or just after a migration, and the directory does not confirm its key ranges: restore contact with the first Set, %s", multiSetRemedy)
 	}
 	return nil
 }
