@@ -84,8 +84,15 @@ document.addEventListener("keydown", e => {
   setTimeout(() => $("#q").select());
 });
 addEventListener("hashchange", route);
+// A Set that was closed has not been painted. That waits until after the next frame, which may have to lay out many Sets that have just opened.
 let opened = 0;
-$("#sets").addEventListener("toggle", () => { opened ||= requestAnimationFrame(() => { opened = 0; overview.paint(); }); }, true);      // a Set that was closed has not been painted
+$("#sets").addEventListener("toggle", () => {
+  opened ||= requestAnimationFrame(async () => {
+    await sleep(0);
+    opened = 0;
+    overview.paint();
+  });
+}, true);
 
 route();
 look();

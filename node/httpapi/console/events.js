@@ -60,7 +60,7 @@ function title(r) {
   const [, one, several] = facts[r.event] ?? [], names = [...r.names];
   if (!one) return `${r.user || "anonymous"}: ${r.event} ${r.about}`;
   const who = r.event === "set closed" ? [`Set ${r.set}`] : r.event.startsWith("move") ? names.map(n => `Move ${n},`) : names;
-  return `${who.length > 3 ? `${who.length} ${r.event.split(" ")[0]}s` : new Intl.ListFormat("en-GB").format(who)} ${who.length > 1 ? several : one}${r.event === "leader elected" ? ` Set ${r.set}` : ""}`;
+  return `${who.length > 3 ? `${who.length} ${r.event.split(" ")[0]}s` : listed(who)} ${who.length > 1 ? several : one}${r.event === "leader elected" ? ` Set ${r.set}` : ""}`;
 }
 
 const ago = ms => ms < 6e4 ? "just now" : ms < 36e5 ? `${Math.floor(ms / 6e4)} min ago` : `${Math.floor(ms / 36e5)} h ago`;
@@ -96,3 +96,12 @@ export function paint() {
 }
 
 $("#earlier").addEventListener("click", () => { all = !all; paint(); });
+
+/**
+ * Joins names as in "a, b and c". Intl.ListFormat would block the page while it loads its locale data.
+ * @param {string[]} names
+ * @returns {string}
+ */
+function listed(names) {
+  return names.length < 2 ? names.join("") : `${names.slice(0, -1).join(", ")} and ${names[names.length - 1]}`;
+}
