@@ -94,5 +94,8 @@ $("#sets").addEventListener("toggle", () => {
   });
 }, true);
 
-route();
-look();
+// The first view is built in its own task, because evaluating the modules is already a long one.
+setTimeout(() => {
+  route();
+  look();
+});

@@ -7,6 +7,7 @@ const samples = 60;         // of the rate, one a second
 const freshFor = 2500;      // how long a section that came is shown as new
 const setsOpen = 5;         // of more Sets only those with problems are open at first
 const breath = 4;           // milliseconds of painting at a time: the browser needs several times as long to lay it out
+const setsPerFrame = 12;    // how many new Sets the browser lays out in one frame
 const past = new Map();     // node → { sections, fresh, freshAt, rates }
 
 export function paint() {
@@ -60,8 +61,11 @@ async function paintSets(sets, all) {
   const mine = ++round, busiest = Math.max(1, ...sets.map(rateOf)), follow = all.filter(el => el.open).length <= setsOpen;
   let since = performance.now();
   for (let i = 0; i < sets.length; i++) {
+    const frameIsFull = all[i].hidden && (i + 1) % setsPerFrame === 0;
+    all[i].hidden = false;
     paintSet(sets[i], all[i], i, busiest, follow);
-    if (performance.now() - since < breath) continue;
+    if (frameIsFull) await new Promise(requestAnimationFrame);
+    else if (performance.now() - since < breath) continue;
     await sleep(0);
     if (mine !== round) return;
     since = performance.now();
@@ -96,7 +100,7 @@ function problems(s) {
   return [{ bad: true, what: `Showing data from ${clock(cluster.at)}`, why: `${cause} The page keeps retrying; you can also open another node's console.`, command: "seqctl status" }, ...s.advice];
 }
 
-const outline = (s, many) => `<details class="set part" data-set="${esc(s.name)}" ${many ? "" : "open"}>
+const outline = (s, many) => `<details class="set part" data-set="${esc(s.name)}" ${many ? "hidden" : "open"}>
   <summary><h2>Set ${esc(s.name)}</h2><span class="small"></span><span class="note"></span><span class="total r"></span></summary><dl class="facts"></dl><div class="tiers"></div></details>`;
 
 // tiers has what seldom changes, so that focus and animations outlive the rest.
