@@ -87,7 +87,7 @@ func (c *Client) AdvanceMany(ctx context.Context, targets []Target) ([]Advanced,
 	for i, k := range keys {
 		out[i].Key = k.key
 		if k.cause != nil {
-			out[i].Err = &Error{Kind: Kind(k.code), Key: k.key, Owner: k.addr, Err: k.cause}
+			out[i].Err = &Error{Kind: Kind(k.code), Key: k.key, Owner: k.addr, Err: k.cause, advances: true}
 			failed++
 		}
 	}

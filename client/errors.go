@@ -93,6 +93,8 @@ type Error struct {
 	// For a read-only call, the error text does not say whether a number was allocated.
 	reads bool
 	watch bool
+	// An advance takes no request ID, and is always safe to repeat.
+	advances bool
 	// callersID is set if the caller supplied a request ID, and can therefore repeat the call.
 	callersID bool
 }
@@ -103,6 +105,10 @@ func (e *Error) Error() string {
 	b.WriteString(": ")
 	if e.watch {
 		b.WriteString("retrying in the background")
+		return b.String()
+	}
+	if e.advances && e.Kind == KindUnknownResult {
+		b.WriteString("the counter may or may not have been advanced; repeat the call")
 		return b.String()
 	}
 	if !e.reads {

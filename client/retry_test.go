@@ -252,3 +252,17 @@ func TestBatchTimeoutIsSetByEarliestCallerDeadline(t *testing.T) {
 		}
 	})
 }
+
+// Advance stands for a node whose stores never confirm an advance.
+func (f *fakeConn) Advance(context.Context, *seqpb.AdvanceRequest) (*seqpb.AdvanceReply, error) {
+	return nil, status.Refusef(seqpb.Code_CODE_UNKNOWN_RESULT, "the stores did not confirm")
+}
+
+func TestUnconfirmedAdvanceAdvisesToRepeatIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, err := dial(t, newFake("a:1")).Advance(t.Context(), client.UID(1), 5)
+		if !errors.Is(err, client.ErrUnknownResult) || !strings.HasSuffix(err.Error(), "may or may not have been advanced; repeat the call") {
+			t.Errorf("an advance takes no request ID, but the advice is: %v", err)
+		}
+	})
+}
