@@ -51,6 +51,9 @@ func TestStatusWarnsWhileBackupIsOutdated(t *testing.T) {
 			t.Errorf("a backup to a file that exists (%v): exit %d, %q", replaces, code, errs)
 		}
 	}
+	if code, _, errs := ctl(server, "backup", t.TempDir()); code != 1 || !strings.Contains(errs, "is a directory") {
+		t.Errorf("a backup to a directory: exit %d, %q", code, errs)
+	}
 }
 
 func TestLargeCounterJumpAndItsGapsSurviveBackupAndRestore(t *testing.T) {

@@ -108,6 +108,9 @@ func backupSets(ctx context.Context, a *app.App, file, only string) error {
 // to the same name each time.
 func writeBackup(a *app.App, path string, content func(io.Writer) error) error {
 	old, absent := os.Lstat(path)
+	if absent == nil && old.IsDir() {
+		return fmt.Errorf("%s is a directory: name a file", path)
+	}
 	if err := backup.File(path, content); err != nil {
 		return err
 	}
