@@ -122,7 +122,7 @@ func (ex *exporting) addListed(c *cobra.Command) error {
 	}
 	ex.csv = counterfile.NewWriter(&ex.Out, r.HasFields())
 	return r.Each(func(row counterfile.Row) error {
-		key, err := ex.keys.key(row)
+		key, _, err := ex.keys.key(row)
 		if err == nil {
 			return ex.add(c.Context(), row, key)
 		}

@@ -70,6 +70,7 @@ or from a Redis server, Cluster or Sentinel.
 All input is validated before the first write. A line may have up to 1 MiB. Counters
 are never lowered, so an import can be repeated. Take a backup afterwards.
 Rows with the same key get the highest number, unless another column tells them apart.
+To outlast a failover, a write is retried for a minute, or for --timeout if that is longer.
 
 Keys belong to --space. Without it, a decimal key is a uid and any other key is a name
 in the space conv; with --redis or --db, keys map as they do on the Redis port.
@@ -195,7 +196,7 @@ func (im *importing) readFile(in io.Reader, name string, visit func(counterfile.
 }
 
 func (im *importing) add(row counterfile.Row) error {
-	key, err := im.keys.key(row)
+	key, id, err := im.keys.key(row)
 	if err == nil && im.expectsUIDs() {
 		err = im.keys.checkUID(row, key)
 	}
@@ -231,10 +232,8 @@ func (im *importing) add(row counterfile.Row) error {
 	if row.Number > s.largest.Number {
 		s.largest = row
 	}
-	// A key that does not parse gets the zero position. The servers reject it, with the reason.
-	id, parseErr := s.space.Parse(key.Text())
 	text := key.Text()
-	if s.space.Kind == terms.KindUID && parseErr == nil {
+	if s.space.Kind == terms.KindUID {
 		text = strconv.FormatUint(id.UID(), 10) // 007 and 7 are one counter
 	}
 	return im.spool.add(spooled{s.space.ID, id.Position(), text, row.Number, row.Line, row.Identity})

@@ -107,22 +107,23 @@ func counterIn(db rediskey.Database, row counterfile.Row) (rediskey.Counter, err
 	return db.Key([]byte(row.Key))
 }
 
-func (m *keyMap) key(row counterfile.Row) (client.Key, error) {
+// key returns a row's key, in the client's form and in the stores'.
+func (m *keyMap) key(row counterfile.Row) (client.Key, terms.Key, error) {
 	if row.Err != nil {
-		return client.Key{}, row.Err
+		return client.Key{}, terms.Key{}, row.Err
 	}
 	if uids := m.target.UIDs; m.spaceGiven && uids != nil && !row.IsField {
-		_, err := uids.Parse(row.Key)
-		return client.In(uids.Name, row.Key), err
+		id, err := uids.Parse(row.Key)
+		return client.In(uids.Name, row.Key), id, err
 	}
 	c, err := counterIn(m.target, row)
 	if err != nil {
-		return client.Key{}, err
+		return client.Key{}, terms.Key{}, err
 	}
 	if _, decimal := rediskey.Decimal(c.Text); decimal && m.larger != nil && c.Space == m.target.Names {
-		return client.Key{}, fmt.Errorf("key %s may be a name or a uid of space %s: pass --space, or --db 0 for Redis keys", row.Key, m.larger.Name)
+		return client.Key{}, terms.Key{}, fmt.Errorf("key %s may be a name or a uid of space %s: pass --space, or --db 0 for Redis keys", row.Key, m.larger.Name)
 	}
-	return client.In(c.Space.Name, string(c.Text)), nil
+	return client.In(c.Space.Name, string(c.Text)), c.Key, nil
 }
 
 // checkUID rejects a key from a column of uids that would be imported as a name.
