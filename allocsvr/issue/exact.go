@@ -131,8 +131,10 @@ func (c *Cold) addCommit(a *Ask, it *item) {
 // readCommit moves an item out of committing, once its commit has ended. It is the only source of
 // new numbers in an exact space, so none is returned before it is durable.
 //
-// A refusal covers all attempts: the stores would have found the ID of one that succeeded, and they
-// reject one that arrives later. The item can therefore be routed again, even with a new ID.
+// A refusal covers all attempts, so the item can be routed again, even with a new ID. The stores would
+// have found the ID of an attempt that succeeded, because they keep IDs for longer than a call lasts.
+// They reject an attempt that arrives later: by its batch number within a session, and otherwise
+// because this node registers a new session only once the stores no longer accept its old one.
 func (s *Issuer) readCommit(a *Ask, it *item) {
 	op := it.commit
 	if op.inDoubt() {

@@ -18,8 +18,8 @@ package issue
 //
 // To ordinary:
 //
-//   - The stores refuse new allocations (RefusedKind). The item pauses until this node has learned of
-//     the switch, and is then served by the owner, from a reservation.
+//   - The stores refuse new allocations (RefusedKind). The item pauses and asks them again until
+//     this node has learned of the switch. It is then served by the owner, from a reservation.
 //   - For terms.SwitchOverlap, a request ID may be the retry of a call that the stores committed. The
 //     item therefore goes to the stores first, which answer with the old numbers or with RefusedKind.
 //

@@ -32,7 +32,7 @@ func (t *Table) Release(k terms.Key) (*Advance, Wait, *status.Failure) {
 	return t.advance(k, 0, false, true)
 }
 
-// releaseExact gives the stores back the reserved numbers of the listed keys that are in gapless
+// releaseExact gives the stores back the reserved numbers of the listed keys that are in exact
 // spaces. It returns the other keys.
 func (t *Table) releaseExact(keys []terms.Key) []terms.Key {
 	var releases []*Advance
@@ -51,9 +51,9 @@ func (t *Table) releaseExact(keys []terms.Key) []terms.Key {
 	return keys
 }
 
-// AdvanceExact returns an operation that increases the counter of a key in an exact (gapless)
+// AdvanceExact returns an operation that increases the counter of a key in an exact
 // space. Any node may submit it. The operation has no effect, and its Settled field stays false, if
-// the key has reserved numbers, is migrating, or is no longer gapless.
+// the key has reserved numbers, is migrating, or is no longer exact.
 func (t *Table) AdvanceExact(k terms.Key, to terms.Seq, ifNone bool) *Advance {
 	return &Advance{to: to, ifNone: ifNone, exact: true, back: &keyRelease{sec: t.Of(k), key: k, done: make(chan struct{})}}
 }

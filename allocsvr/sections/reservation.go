@@ -212,7 +212,7 @@ func (e *Raise) apply(res state.OpResult) {
 	case state.RefusedNotOwner, state.RefusedEpoch:
 		e.sec.ownershipLost()
 	case state.RefusedRange, state.RefusedFrozen, state.RefusedKind:
-		// The key is migrating or its space has switched to gapless mode, so the caller must retry
+		// The key is migrating or its space has become exact, so the caller must retry
 		// after the next routing update.
 		e.moving = true
 	case state.RefusedClosed:
@@ -271,7 +271,7 @@ func ensureFailure(err error) *status.Failure {
 type Spaces struct {
 	all   []terms.Space
 	steps []*spaceSteps // indexed by space ID; nil for unknown spaces
-	// special is indexed by space ID. An entry is nil unless the space was ever in gapless mode.
+	// special is indexed by space ID. An entry is nil unless the space was ever exact.
 	special []*terms.Space
 }
 

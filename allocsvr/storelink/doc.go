@@ -16,9 +16,9 @@
 //
 // A Queue collects operations into batches, sends them (sender.go, batch.go) and delivers each
 // operation's result. It guarantees:
-//   - Several batches of reservations may be in flight, because their order does not matter. A
-//     batch with a release is sent only after all earlier batches have been applied or can no
-//     longer be applied, and no batch follows until it has been applied.
+//   - Several batches of reservations and exact allocations may be in flight, because their order
+//     does not matter. A batch with a release is sent only after all earlier batches have been
+//     applied or can no longer be applied, and no batch follows until it has been applied.
 //   - A batch whose outcome is unknown is retried with a higher sequence number. If the original
 //     arrives later, the stores reject it.
 //   - Item.Fill builds the operation anew for each attempt, so a retry never sends stale data.

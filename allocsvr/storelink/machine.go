@@ -16,8 +16,8 @@ import (
 // Protocol is the session protocol version that this node announces in its handshake.
 const Protocol = 1
 
-// Identity identifies a session and the process start (incarnation) that holds it. Its ClusterID is
-// empty until a store has reported one.
+// Identity identifies a session and its incarnation, which rises whenever the session is resumed:
+// after a restart, and after a reconnection. Its ClusterID is empty until a store has reported one.
 type Identity = arena.Identity
 
 // Peer describes this process to the stores during the handshake.

@@ -135,7 +135,7 @@ func (s *State) admitExact(k terms.Key) (Record, Refusal) {
 //
 // It looks the ID up before any other check, so a retry gets the original result even if the key
 // has since migrated, or its space has become ordinary. A rejection for such a reason thus tells
-// the sender that no earlier attempt succeeded.
+// the sender that no earlier attempt succeeded, unless that attempt's ID has expired.
 //
 // The numbers follow the last one directly, unless an owner was lost with a reservation from the
 // time when the space was ordinary. That reservation becomes a gap, as in acquired.
