@@ -43,11 +43,13 @@ func be(n uint32) []byte { return binary.BigEndian.AppendUint32(nil, n) }
 
 func TestBadInputClosesOnlyItsConnection(t *testing.T) {
 	testenv.Slow(t)
+	// Some garbage counts as a flood. The delay for that host would exceed the short handshake timeout.
+	pause := suspectPause
+	suspectPause = 0
+	t.Cleanup(func() { suspectPause = pause })
 	f := start(t, Options{HandshakeTimeout: 300 * time.Millisecond})
 	random := make([]byte, 4096)
-	for i := range random {
-		random[i] = byte(rand.Uint32())
-	}
+	_, _ = rand.NewChaCha8([32]byte{1}).Read(random)
 	cases := map[string][]byte{
 		"random bytes":                        random,
 		"an http/1 request":                   []byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n"),
@@ -56,6 +58,7 @@ func TestBadInputClosesOnlyItsConnection(t *testing.T) {
 		"half a preface":                      []byte("PRI * HTTP/2.0\r\n"),
 		"a preface and no settings":           []byte(http2.ClientPreface),
 		"a preface and garbage":               append([]byte(http2.ClientPreface), random...),
+		"a preface and data without a stream": append([]byte(http2.ClientPreface), make([]byte, http2HeadBytes)...),
 		"nothing":                             {},
 		"three bytes":                         {1, 2, 3},
 		"a framed message of 4 GB":            append(be(0xffffffff), be(0x90010001)...),
