@@ -44,9 +44,7 @@ func be(n uint32) []byte { return binary.BigEndian.AppendUint32(nil, n) }
 func TestBadInputClosesOnlyItsConnection(t *testing.T) {
 	testenv.Slow(t)
 	// Some garbage counts as a flood. The delay for that host would exceed the short handshake timeout.
-	pause := suspectPause
-	suspectPause = 0
-	t.Cleanup(func() { suspectPause = pause })
+	setSuspectPause(t, 0)
 	f := start(t, Options{HandshakeTimeout: 300 * time.Millisecond})
 	random := make([]byte, 4096)
 	_, _ = rand.NewChaCha8([32]byte{1}).Read(random)

@@ -17,13 +17,21 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
+// setSuspectPause changes suspectPause until the test ends.
+func setSuspectPause(t *testing.T, pause time.Duration) {
+	original := suspectPause
+	suspectPause = pause
+	t.Cleanup(func() { suspectPause = original })
+}
+
 func TestServerClosesConnectionsThatFloodIt(t *testing.T) {
 	testenv.Slow(t)
 	// Disable the token bucket's refill. On a busy machine, the test might otherwise send too
 	// slowly to exceed the rate limit.
-	resets, idle, pause := resetsAllowed, idleAllowed, suspectPause
-	resetsAllowed.perSecond, idleAllowed.perSecond, suspectPause = 0, 0, 0
-	t.Cleanup(func() { resetsAllowed, idleAllowed, suspectPause = resets, idle, pause })
+	resets, idle := resetsAllowed, idleAllowed
+	resetsAllowed.perSecond, idleAllowed.perSecond = 0, 0
+	t.Cleanup(func() { resetsAllowed, idleAllowed = resets, idle })
+	setSuspectPause(t, 0)
 	f := start(t, Options{})
 	const most = 200_000
 	var b bytes.Buffer
@@ -209,9 +217,7 @@ func TestIdleConnectionsDoNotLockOutClients(t *testing.T) {
 // A flooding client must not be able to resume at once by reconnecting.
 func TestReconnectAfterFloodIsDelayed(t *testing.T) {
 	testenv.Slow(t)
-	pause := suspectPause
-	suspectPause = 300 * time.Millisecond
-	t.Cleanup(func() { suspectPause = pause })
+	setSuspectPause(t, 300*time.Millisecond)
 	guard := access.NewGuard()
 	guard.Learn(access.Users{Version: 1, List: []access.User{{Name: "ann", Role: access.Admin}}})
 	f := start(t, Options{Guard: guard})
