@@ -49,6 +49,8 @@ type Meter struct {
 	// keys is indexed by a hash of the key. A collision is safe: it only overstates growth.
 	keys map[uint64]grown
 	most grown
+	// mostCreated is the highest first value of a new key in this window, since the last Cut.
+	mostCreated uint64
 }
 
 // grown is a key's growth in the current time window. The first field counts every increase since
@@ -60,14 +62,7 @@ type grown struct{ all, allocated uint64 }
 func (m *Meter) Add(now time.Time, key terms.Key, by uint64, jump bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if elapsed := now.Sub(m.began).Abs(); m.keys == nil || elapsed >= window || len(m.keys) >= windowKeys {
-		m.notePeak(now, max(elapsed, window/100))
-		if len(m.keys) < windowKeys { // a full map is reused, because the next window probably fills too
-			m.keys = make(map[uint64]grown, len(m.keys))
-		}
-		clear(m.keys)
-		m.began, m.most = now, grown{}
-	}
+	m.rotateWindow(now)
 	hash := key.Hi*0x9e3779b97f4a7c15 ^ key.Lo ^ uint64(key.Space)<<48
 	g := m.keys[hash]
 	if g.all = min(g.all+by, Unbounded); g.all > m.most.all {
@@ -82,6 +77,33 @@ func (m *Meter) Add(now time.Time, key terms.Key, by uint64, jump bool) {
 		m.notePeak(now, window)
 	}
 	m.keys[hash] = g
+}
+
+// AddCreated records that a key was created with a counter above zero, as in an import. It is much
+// cheaper than Add, because it does not remember the key: a key is created once, so it cannot grow by
+// more than the highest first value plus the highest later increase.
+func (m *Meter) AddCreated(now time.Time, by uint64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.rotateWindow(now)
+	if by = min(by, Unbounded); by > m.mostCreated {
+		m.reading.Total += by - m.mostCreated
+		m.mostCreated = by
+	}
+}
+
+// rotateWindow starts a new time window if the current one is over or full.
+func (m *Meter) rotateWindow(now time.Time) {
+	elapsed := now.Sub(m.began).Abs()
+	if m.keys != nil && elapsed < window && len(m.keys) < windowKeys {
+		return
+	}
+	m.notePeak(now, max(elapsed, window/100))
+	if len(m.keys) < windowKeys { // a full map is reused, because the next window probably fills too
+		m.keys = make(map[uint64]grown, len(m.keys))
+	}
+	clear(m.keys)
+	m.began, m.most, m.mostCreated = now, grown{}, 0
 }
 
 func (m *Meter) notePeak(now time.Time, elapsed time.Duration) {
@@ -102,7 +124,7 @@ func (m *Meter) Read() Reading {
 func (m *Meter) Cut() Reading {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.most.all = 0
+	m.most.all, m.mostCreated = 0, 0
 	for hash, g := range m.keys {
 		m.keys[hash] = grown{allocated: g.allocated}
 	}

@@ -16,18 +16,38 @@ func TestMeterNeverUnderestimatesCounterGrowth(t *testing.T) {
 		var m Meter
 		var cut Reading
 		now, since := start, map[uint64]uint64{}
+		var keys uint64
+		grew := func(t *rapid.T, key, by uint64) {
+			if since[key] += by; since[key] > m.Read().Total-cut.Total {
+				t.Fatalf("the key grew by %d, the total by %d", since[key], m.Read().Total-cut.Total)
+			}
+		}
 		t.Repeat(map[string]func(*rapid.T){
 			"wait": func(*rapid.T) { now = now.Add(4 * time.Second) },
 			"cut":  func(*rapid.T) { cut = m.Cut(); clear(since) },
+			"create": func(t *rapid.T) {
+				by := rapid.Uint64Max(1e7).Draw(t, "by")
+				keys++
+				m.AddCreated(now, by)
+				grew(t, 3+keys, by)
+			},
 			"grow": func(t *rapid.T) {
-				key, by := rapid.Uint64Max(3).Draw(t, "key"), rapid.Uint64Max(1e7).Draw(t, "by")
+				key, by := rapid.Uint64Max(3+keys).Draw(t, "key"), rapid.Uint64Max(1e7).Draw(t, "by")
 				m.Add(now, terms.Key{Hi: key}, by, rapid.Bool().Draw(t, "jump"))
-				if since[key] += by; since[key] > m.Read().Total-cut.Total {
-					t.Fatalf("the key grew by %d, the total by %d", since[key], m.Read().Total-cut.Total)
-				}
+				grew(t, key, by)
 			},
 		})
 	})
+}
+
+func TestCreatingManyKeysCountsAsTheHighestFirstValue(t *testing.T) {
+	var m Meter
+	for i := range uint64(3 * windowKeys) {
+		m.AddCreated(start, i%1000)
+	}
+	if got := m.Read(); got != (Reading{Total: 999}) {
+		t.Errorf("got %+v", got)
+	}
 }
 
 func TestPeakRateTracksFastestKeyAndIgnoresManualAdvances(t *testing.T) {

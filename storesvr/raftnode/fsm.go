@@ -79,7 +79,7 @@ func (f *fsm) load() error {
 		f.st.Meta = *meta
 	}
 	f.st.Applied = applied
-	f.st.OnGrowth = f.measure
+	f.st.OnGrowth, f.st.OnCreate = f.measure, f.measureCreated
 	f.meter.Merge(f.st.Recovery.Growth)
 	return nil
 }

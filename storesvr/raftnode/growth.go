@@ -28,6 +28,8 @@ func (g *Group) Coverage(begin bool) (c state.Coverage, open bool) {
 // timestamp, because with the current time a log replay would look like a traffic burst.
 func (f *fsm) measure(k terms.Key, by uint64, jump bool) { f.meter.Add(f.appendedAt, k, by, jump) }
 
+func (f *fsm) measureCreated(by uint64) { f.meter.AddCreated(f.appendedAt, by) }
+
 func (f *fsm) followGrowth(c state.Command) {
 	switch c := c.(type) {
 	case state.Reopen:

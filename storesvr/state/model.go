@@ -27,6 +27,8 @@ type State struct {
 	// OnGrowth, if set, is called when a key's upper bound increases. Its jump argument is false
 	// for normal traffic, and true for an explicit advance or a restore.
 	OnGrowth func(k terms.Key, by uint64, jump bool)
+	// OnCreate, if set, is called instead of OnGrowth when an advance creates a key.
+	OnCreate func(by uint64)
 }
 
 // New returns a state machine that rejects all commands until a Genesis command bootstraps it.

@@ -146,10 +146,24 @@ func (m *Meta) CutoverFence() (key terms.Key) {
 	return key
 }
 
-// grew reports a counter increase to the OnGrowth callback. It reports nothing while the Set is out
-// of service, so that loading a backup does not count as growth.
+// isGrowth reports whether a counter change counts as growth. None does while the Set is out of
+// service, which is when a backup is loaded.
+func (s *State) isGrowth(k terms.Key, from, to terms.Seq, jump bool) bool {
+	return to > from && s.Closed == "" && (!jump || k != s.CutoverFence())
+}
+
+// grew reports a counter increase to the OnGrowth callback.
 func (s *State) grew(k terms.Key, from, to terms.Seq, jump bool) {
-	if s.OnGrowth != nil && to > from && s.Closed == "" && (!jump || k != s.CutoverFence()) {
+	if s.OnGrowth != nil && s.isGrowth(k, from, to, jump) {
 		s.OnGrowth(k, uint64(to-from), jump)
+	}
+}
+
+// created reports a new key's first value to the OnCreate callback, or else to OnGrowth.
+func (s *State) created(k terms.Key, value terms.Seq) {
+	if s.OnCreate == nil {
+		s.grew(k, s.Untouched, value, true)
+	} else if s.isGrowth(k, s.Untouched, value, true) {
+		s.OnCreate(uint64(value - s.Untouched))
 	}
 }

@@ -22,7 +22,7 @@ func (s *State) create(op *Op) OpResult {
 		declare(s.Keys, op.Key, Gap{From: op.To + 1, To: floor, Cause: CauseRestore, Epoch: op.Epoch})
 	}
 	s.put(op.Key, Record{Floor: floor, Bound: floor, HoleAtFloor: floor > op.To, Moved: true})
-	s.grew(op.Key, s.Untouched, floor, true)
+	s.created(op.Key, floor)
 	return advanced(0, floor)
 }
 
