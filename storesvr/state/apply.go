@@ -203,8 +203,8 @@ func (m *Meta) sectionOf(op *Op) (terms.Section, bool) {
 func (m *Meta) validKey(k terms.Key) bool {
 	spaces := m.Spaces()
 	for i := range spaces {
-		if spaces[i].Has(k) {
-			return true
+		if spaces[i].ID == k.Space {
+			return spaces[i].Has(k)
 		}
 	}
 	return false

@@ -94,7 +94,12 @@ func (m *Meta) RequestsSinceMS() int64 {
 }
 
 func allocates(b Batch) bool {
-	return slices.ContainsFunc(b.Ops, func(op Op) bool { return op.Kind == OpAlloc })
+	for i := range b.Ops { // by index, because an Op is large
+		if b.Ops[i].Kind == OpAlloc {
+			return true
+		}
+	}
+	return false
 }
 
 func (m *Meta) exact(k terms.Key) bool {
@@ -113,21 +118,22 @@ func (m *Meta) Reserved(k terms.Key, rec Record) bool {
 	return rec.Epoch != 0 && m.held(k.Section(m.Genesis.Sections), rec.Epoch)
 }
 
-// admitExact returns a key's record if the stores may issue its numbers directly. This Set must
-// serve the key, its space must be exact, and no AllocSvr may hold a reservation for it: that
-// AllocSvr could issue the same numbers from memory.
-func (s *State) admitExact(k terms.Key) (Record, Refusal) {
+// admitExact returns a key's record, and whether it is stored, if the stores may issue its numbers
+// directly. This Set must serve the key, its space must be exact, and no AllocSvr may hold a
+// reservation for it: that AllocSvr could issue the same numbers from memory.
+func (s *State) admitExact(k terms.Key) (rec Record, exists bool, _ Refusal) {
 	if refusal := s.admitKey(k); refusal != OK {
-		return Record{}, refusal
+		return Record{}, false, refusal
 	}
 	if !s.exact(k) {
-		return Record{}, RefusedKind
+		return Record{}, false, RefusedKind
 	}
-	rec, _ := s.record(k)
+	rec, exists = s.Keys.Get(k)
+	rec, _ = s.withMargin(rec, exists)
 	if s.Reserved(k, rec) {
-		return rec, RefusedHeld
+		return rec, exists, RefusedHeld
 	}
-	return rec, OK
+	return rec, exists, OK
 }
 
 // alloc issues numbers in an exact space. The counter and the request ID change in one log entry,
@@ -155,7 +161,7 @@ func (s *State) alloc(sec terms.Section, op *Op) OpResult {
 	if s.Closed != "" {
 		return OpResult{Refusal: RefusedClosed}
 	}
-	rec, refusal := s.admitExact(op.Key)
+	rec, _, refusal := s.admitExact(op.Key)
 	if refusal != OK {
 		return OpResult{Refusal: refusal}
 	}
@@ -228,8 +234,10 @@ func (s *State) replay(op *Op, e *requestlog.Entry) OpResult {
 
 // advanceExact advances a key without an owner. That is safe under the same conditions as alloc.
 func (s *State) advanceExact(session terms.SessionID, sec terms.Section, op *Op) OpResult {
-	if _, refusal := s.admitExact(op.Key); refusal != OK {
+	_, exists, refusal := s.admitExact(op.Key)
+	if refusal != OK {
 		return OpResult{Refusal: refusal}
 	}
-	return s.advance(session, sec, &Op{Key: op.Key, To: op.To, IfNone: op.IfNone, Issued: op.Issued, IfAbsent: op.IfAbsent})
+	ownerless := Op{Key: op.Key, To: op.To, IfNone: op.IfNone, Issued: op.Issued, IfAbsent: op.IfAbsent}
+	return s.advanceAdmitted(session, sec, &ownerless, exists)
 }

@@ -141,13 +141,19 @@ func onlyGapAbove(keys Keys, k terms.Key, rec Record, cur terms.Seq) bool {
 // advance increases a key's counter. No AllocSvr other than the sender may hold a reserved range
 // for the key.
 func (s *State) advance(session terms.SessionID, sec terms.Section, op *Op) OpResult {
-	if op.To > terms.MaxSeq {
-		return OpResult{Refusal: RefusedInvalid}
-	}
 	if refusal := s.admitKey(op.Key); refusal != OK && !s.Bugs.ExtendOutsideRanges {
 		return OpResult{Refusal: refusal}
 	}
-	if _, exists := s.Keys.Get(op.Key); op.Issued && !exists && op.Cur == 0 {
+	_, exists := s.Keys.Get(op.Key)
+	return s.advanceAdmitted(session, sec, op, exists)
+}
+
+// advanceAdmitted is advance for a key that this Set may change, and that the caller has looked up.
+func (s *State) advanceAdmitted(session terms.SessionID, sec terms.Section, op *Op, exists bool) OpResult {
+	if op.To > terms.MaxSeq {
+		return OpResult{Refusal: RefusedInvalid}
+	}
+	if op.Issued && !exists && op.Cur == 0 {
 		return s.create(op)
 	}
 	rec := s.touch(op.Key)
