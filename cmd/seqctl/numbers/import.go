@@ -187,7 +187,7 @@ func (im *importing) readFile(in io.Reader, name string, visit func(counterfile.
 			warn(im.App, "pg_sequences has no last_value for a sequence that was repositioned and not used since, which would restart at 1: "+
 				"use the query in docs/use/import-export.md")
 		}
-		err = r.Each(visit)
+		err = pipelined(r.Each, visit)
 	}
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", name, err)

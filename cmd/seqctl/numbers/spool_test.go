@@ -3,10 +3,12 @@ package numbers
 import (
 	"cmp"
 	"errors"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -32,6 +34,26 @@ func TestImportBufferReturnsAllRowsInKeyOrderAndLeavesNoTemporaryFile(t *testing
 		if left, _ := os.ReadDir(dir); err != nil || !slices.Equal(got, want) || len(left) > 0 {
 			t.Errorf("%d counters: got %d, %v, files %v", n, len(got), err, left)
 		}
+	}
+}
+
+func TestImportBufferOrdersLongKeysOfOnePositionByKeyAndLine(t *testing.T) {
+	t.Setenv("TMPDIR", t.TempDir())
+	var s spool
+	defer s.close()
+	var got, want []spooled
+	padding := strings.Repeat("k", 2*spoolBufferBytes)
+	for line := spoolChunkBytes/len(padding) + 10; line > 0; line-- {
+		c := spooled{math.MaxUint16, math.MaxUint64, strconv.Itoa(line%7) + padding, math.MaxInt64, line, math.MaxUint64}
+		want = append(want, c)
+		if err := s.add(c); err != nil {
+			t.Fatal(err)
+		}
+	}
+	slices.SortFunc(want, func(a, b spooled) int { return cmp.Or(cmp.Compare(a.Key[0], b.Key[0]), cmp.Compare(a.Line, b.Line)) })
+	err := s.each(func(c spooled) error { got = append(got, c); return nil })
+	if err != nil || !slices.Equal(got, want) || len(s.ends) != 1 {
+		t.Errorf("got %d of %d counters, with %d chunks in the file: %v", len(got), len(want), len(s.ends), err)
 	}
 }
 

@@ -142,7 +142,7 @@ func (r *Reader) Each(visit func(Row) error) error {
 		var row Row
 		var err error
 		switch {
-		case rec.stated == strconv.Itoa(rows):
+		case rec.stated != "" && rec.stated == strconv.Itoa(rows):
 			rows = 0
 			continue
 		case rec.stated != "":
