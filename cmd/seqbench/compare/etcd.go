@@ -89,8 +89,15 @@ func (e *etcdCluster) connect(ctx context.Context, timeout time.Duration) (bench
 func (e *etcdCluster) prefill(ctx context.Context, n int) error {
 	c := newEtcdClient(callTimeout)
 	defer c.CloseIdleConnections()
-	return fillInBatches(ctx, n, 2*batchTarget, func(names []string) error {
-		return c.put(ctx, e.box.addr(int(e.leader.Load())), names, make([]uint64, len(names)))
+	// A large etcd can stall for longer than its request timeout. A repeated put only raises a counter.
+	const attempts = 3
+	return fillInBatches(ctx, n, 2*batchTarget, func(names []string) (err error) {
+		for range attempts {
+			if err = c.put(ctx, e.box.addr(int(e.leader.Load())), names, make([]uint64, len(names))); err == nil {
+				break
+			}
+		}
+		return err
 	})
 }
 
