@@ -39,12 +39,16 @@ func openWatch(t *testing.T, method, url, body string) events {
 
 func (e events) until(prefix string) {
 	e.t.Helper()
+	var lastData string // a server that ends a stream says why
 	for e.lines.Scan() {
 		if strings.HasPrefix(e.lines.Text(), prefix) {
 			return
 		}
+		if strings.HasPrefix(e.lines.Text(), "data:") {
+			lastData = e.lines.Text()
+		}
 	}
-	e.t.Fatalf("the stream ended without %s: %v", prefix, e.lines.Err())
+	e.t.Fatalf("the stream ended without %s, after %q: %v", prefix, lastData, e.lines.Err())
 }
 
 // rest returns the lines up to the end of the stream, which the server must bring about.
