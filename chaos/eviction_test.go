@@ -29,6 +29,7 @@ func TestEvictionUnderMemoryPressureCausesNoGaps(t *testing.T) {
 	for range 4 {
 		clients = append(clients, dialClient(t, f.p.Addrs()...))
 	}
+	rng := rand.New(rand.NewPCG(1, 0))
 	for round := int64(1); round <= 3; round++ {
 		parts := slices.Collect(slices.Chunk(keys, batch))
 		took, longest := inParts(t, len(clients), len(parts), func(caller, part int) {
@@ -37,7 +38,7 @@ func TestEvictionUnderMemoryPressureCausesNoGaps(t *testing.T) {
 			}
 		})
 		t.Logf("round %d: %s, and meanwhile %s", round, pace(len(keys), batch, took, longest), warm())
-		rand.Shuffle(len(keys), func(i, j int) { keys[i], keys[j] = keys[j], keys[i] })
+		rng.Shuffle(len(keys), func(i, j int) { keys[i], keys[j] = keys[j], keys[i] })
 	}
 	if n := most(); n == 0 || n > uint64(len(keys)*3/4) {
 		t.Errorf("up to %d of %d keys were held at a time: that is no lack of room", n, len(keys))

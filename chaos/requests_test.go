@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	mathrand "math/rand/v2"
 	"os/exec"
 	"strings"
 	"sync"
@@ -51,10 +50,11 @@ func (f *fleet) idProtocols(t *testing.T) []idProtocol {
 		t.Cleanup(func() { _ = conn.Close() })
 		conns = append(conns, conn)
 	}
+	rng := testenv.SharedRand(1)
 	return []idProtocol{{
 		name: "sdk",
 		alloc: func(t *testing.T, conv string, n int64, id [16]byte) (idResult, error) {
-			r, err := clients[mathrand.IntN(len(clients))].AllocN(t.Context(), client.Name("conv", conv), n, client.WithRequestID(id))
+			r, err := clients[rng.IntN(len(clients))].AllocN(t.Context(), client.Name("conv", conv), n, client.WithRequestID(id))
 			return idResult{r.First, r.Replayed, r.WindowSince}, err
 		},
 		isInvalid: func(err error) bool { return errors.Is(err, client.ErrInvalidArgument) },
@@ -63,7 +63,7 @@ func (f *fleet) idProtocols(t *testing.T) []idProtocol {
 		alloc: func(t *testing.T, conv string, n int64, id [16]byte) (idResult, error) {
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 			defer cancel()
-			conn := conns[mathrand.IntN(len(conns))]
+			conn := conns[rng.IntN(len(conns))]
 			rep, err := conn.Alloc(ctx, &seqpb.AllocRequest{Space: "conv", Names: []string{conv}, Counts: []uint32{uint32(n)}, RequestIds: [][]byte{id[:]}})
 			if err != nil {
 				return idResult{}, err

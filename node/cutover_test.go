@@ -29,8 +29,10 @@ type counters struct {
 	at map[string]terms.Seq
 }
 
+var delays = testenv.SharedRand(1)
+
 // randomDelay sleeps briefly, so that concurrent calls interleave.
-func randomDelay() { time.Sleep(rand.N(300 * time.Microsecond)) }
+func randomDelay() { time.Sleep(time.Duration(delays.IntN(300)) * time.Microsecond) }
 
 func (c *counters) Alloc(_ context.Context, items []*dispatch.Item) error {
 	c.mu.Lock()
@@ -134,8 +136,9 @@ func TestNumbersStayConsecutiveDuringMigrationFromRedisAndRollback(t *testing.T)
 	var over atomic.Bool
 	for i := range callers {
 		wg.Go(func() {
+			rng := rand.New(rand.NewPCG(1, uint64(i)))
 			for !over.Load() {
-				key := fmt.Sprint("seq:", rand.IntN(keys))
+				key := fmt.Sprint("seq:", rng.IntN(keys))
 				if i%3 == 2 {
 					if n, err := direct.Incr(ctx, key).Result(); err == nil {
 						c.record(key, n, 1)
@@ -143,7 +146,7 @@ func TestNumbersStayConsecutiveDuringMigrationFromRedisAndRollback(t *testing.T)
 						c.refused.Add(1)
 					}
 				} else {
-					calls := []*dispatch.Item{allocOf(key, 1+rand.Uint32N(3)), allocOf(key, 1), allocOf("own", 1)}
+					calls := []*dispatch.Item{allocOf(key, 1+rng.Uint32N(3)), allocOf(key, 1), allocOf("own", 1)}
 					nodes[i%3].Alloc(ctx, calls)
 					for _, k := range calls {
 						if k.Err != nil {

@@ -121,8 +121,9 @@ func TestFindSucceedsWhileOtherNamesAreAddedAndFreed(t *testing.T) {
 	}
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
-	for range 2 {
+	for reader := range uint64(2) {
 		wg.Go(func() {
+			rng := rand.New(rand.NewPCG(1, reader))
 			for {
 				select {
 				case <-stop:
@@ -130,7 +131,7 @@ func TestFindSucceedsWhileOtherNamesAreAddedAndFreed(t *testing.T) {
 				default:
 				}
 				tok := a.Guard().Enter()
-				k := key(rand.Uint64N(stay))
+				k := key(rng.Uint64N(stay))
 				c, ok := a.Find(k)
 				if !ok {
 					t.Errorf("%s is not found", k)

@@ -61,7 +61,7 @@ func TestNoDuplicatesOrGapsWhileKeysAreEvictedAndReloaded(t *testing.T) {
 		epochs[i].epoch = 1
 	}
 
-	takeSlow := func(i int, n uint64) terms.Seq {
+	takeSlow := func(rng *rand.Rand, i int, n uint64) terms.Seq {
 		e := &epochs[key(i).Section(testSections)]
 		e.RLock()
 		defer e.RUnlock()
@@ -82,7 +82,7 @@ func TestNoDuplicatesOrGapsWhileKeysAreEvictedAndReloaded(t *testing.T) {
 			case TakeEmpty:
 				cur, max, _ := c.Load()
 				floor, bound := stores[i].extend(cur)
-				if max == 0 && rand.IntN(2) == 0 {
+				if max == 0 && rng.IntN(2) == 0 {
 					if first := c.ExtendTake(floor, bound, n); first != 0 {
 						return first
 					}
@@ -98,11 +98,12 @@ func TestNoDuplicatesOrGapsWhileKeysAreEvictedAndReloaded(t *testing.T) {
 	var merge sync.Mutex
 	var stopped atomic.Bool
 	var takersWG, othersWG sync.WaitGroup
-	for range takers {
+	for taker := range takers {
 		takersWG.Go(func() {
+			rng := rand.New(rand.NewPCG(1, uint64(taker)))
 			var mine [keys][]terms.Seq
 			for range perTaker {
-				i, n := rand.IntN(keys), uint64(1+rand.IntN(3))
+				i, n := rng.IntN(keys), uint64(1+rng.IntN(3))
 				tok := g.Enter()
 				var first terms.Seq
 				r := TakeClosed
@@ -111,7 +112,7 @@ func TestNoDuplicatesOrGapsWhileKeysAreEvictedAndReloaded(t *testing.T) {
 				}
 				tok.Exit()
 				if r != TakeOK {
-					first = takeSlow(i, n)
+					first = takeSlow(rng, i, n)
 				}
 				for j := range n {
 					mine[i] = append(mine[i], first+terms.Seq(j))
@@ -124,7 +125,7 @@ func TestNoDuplicatesOrGapsWhileKeysAreEvictedAndReloaded(t *testing.T) {
 			}
 		})
 	}
-	evict := func(i int) {
+	evict := func(rng *rand.Rand, i int) {
 		e := &epochs[key(i).Section(testSections)]
 		e.RLock()
 		defer e.RUnlock()
@@ -148,7 +149,7 @@ func TestNoDuplicatesOrGapsWhileKeysAreEvictedAndReloaded(t *testing.T) {
 		if max != 0 {
 			stores[i].release(t, cur)
 		}
-		if rand.IntN(2) == 0 {
+		if rng.IntN(2) == 0 {
 			a.Free(key(i))
 		} else if max != 0 {
 			c.Reopen(stores[i].extend(0))
@@ -183,17 +184,19 @@ func TestNoDuplicatesOrGapsWhileKeysAreEvictedAndReloaded(t *testing.T) {
 		}
 	}
 	othersWG.Go(func() {
+		rng := rand.New(rand.NewPCG(2, 0))
 		for !stopped.Load() {
-			if rand.IntN(4) == 0 {
-				move(terms.Section(rand.IntN(2)))
+			if rng.IntN(4) == 0 {
+				move(terms.Section(rng.IntN(2)))
 			} else {
-				evict(rand.IntN(keys))
+				evict(rng, rng.IntN(keys))
 			}
 		}
 	})
 	othersWG.Go(func() { // prefetches ranges for random keys
+		rng := rand.New(rand.NewPCG(3, 0))
 		for !stopped.Load() {
-			i := rand.IntN(keys)
+			i := rng.IntN(keys)
 			e := &epochs[key(i).Section(testSections)]
 			e.RLock()
 			slow[i].Lock()

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"slices"
@@ -29,6 +28,8 @@ type application struct {
 
 func (a *application) use(addr string) { a.addr.Store(&addr) }
 
+var applicationKeys = testenv.SharedRand(1)
+
 func (a *application) run(ctx context.Context) {
 	c := map[string]*goredis.Client{}
 	for ctx.Err() == nil {
@@ -37,7 +38,7 @@ func (a *application) run(ctx context.Context) {
 			c[at] = goredis.NewClient(&goredis.Options{Addr: at, MaxRetries: -1})
 			defer c[at].Close()
 		}
-		key := fmt.Sprint("im:seq:", rand.IntN(4))
+		key := fmt.Sprint("im:seq:", applicationKeys.IntN(4))
 		switch n, err := c[at].Incr(context.Background(), key).Result(); {
 		case err == nil:
 			a.got[key] = append(a.got[key], n)
