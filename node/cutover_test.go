@@ -29,10 +29,9 @@ type counters struct {
 	at map[string]terms.Seq
 }
 
-var delays = testenv.SharedRand(1)
-
-// randomDelay sleeps briefly, so that concurrent calls interleave.
-func randomDelay() { time.Sleep(time.Duration(delays.IntN(300)) * time.Microsecond) }
+// randomDelay sleeps briefly, so that concurrent calls interleave. It uses the global generator, because
+// a seeded one would need a lock, which could hide a data race from the detector.
+func randomDelay() { time.Sleep(rand.N(300 * time.Microsecond)) }
 
 func (c *counters) Alloc(_ context.Context, items []*dispatch.Item) error {
 	c.mu.Lock()
