@@ -7,7 +7,7 @@ import "fmt"
 func (im *importing) countRepeats() error {
 	var previous spooled
 	started := false
-	return im.spool.each(func(c spooled) error {
+	return im.spool.eachSharingPlace(func(c spooled) error {
 		if !started || !c.sameCounter(&previous) {
 			previous, started = c, true
 			return nil

@@ -2,7 +2,6 @@ package numbers
 
 import (
 	"bytes"
-	"cmp"
 	"container/heap"
 	"errors"
 	"fmt"
@@ -29,16 +28,6 @@ type spooled struct {
 	// Line and Identity are those of the counterfile.Row.
 	Line     int
 	Identity uint64
-}
-
-func (c *spooled) compare(other *spooled) int {
-	if c.Space != other.Space {
-		return cmp.Compare(c.Space, other.Space)
-	}
-	if c.Position != other.Position {
-		return cmp.Compare(c.Position, other.Position)
-	}
-	return cmp.Or(cmp.Compare(c.Key, other.Key), cmp.Compare(c.Line, other.Line))
 }
 
 func (c *spooled) sameCounter(other *spooled) bool {
@@ -103,13 +92,38 @@ func (s *spool) writeChunk(c *chunk) (err error) {
 type readerHeap []*chunkReader
 
 func (h *readerHeap) Len() int           { return len(*h) }
-func (h *readerHeap) Less(i, j int) bool { return (*h)[i].at.compare(&(*h)[j].at) < 0 }
+func (h *readerHeap) Less(i, j int) bool { return (*h)[i].precedes((*h)[j]) }
 func (h *readerHeap) Swap(i, j int)      { (*h)[i], (*h)[j] = (*h)[j], (*h)[i] }
 func (h *readerHeap) Push(any)           { panic("readers are only removed") }
 func (h *readerHeap) Pop() any           { *h = (*h)[:len(*h)-1]; return nil }
 
 // each visits the rows in key order, and those of one key in line order.
 func (s *spool) each(visit func(spooled) error) error {
+	return s.eachEncoded(func(e encodedCounter) error { return visit(e.decode()) })
+}
+
+// eachSharingPlace is like each, but leaves out the rows that are alone in their place, and so have a
+// key of their own. It does not decode those, which makes it much quicker.
+func (s *spool) eachSharingPlace(visit func(spooled) error) error {
+	var first encodedCounter // the first row of the current place
+	visitedFirst := false
+	return s.eachEncoded(func(e encodedCounter) error {
+		if first == nil || first.place() != e.place() {
+			first, visitedFirst = append(first[:0], e...), false
+			return nil
+		}
+		if !visitedFirst {
+			visitedFirst = true
+			if err := visit(first.decode()); err != nil {
+				return err
+			}
+		}
+		return visit(e.decode())
+	})
+}
+
+// eachEncoded merges the chunks. visit must not retain its argument.
+func (s *spool) eachEncoded(visit func(encodedCounter) error) error {
 	if err := s.awaitWrite(); err != nil {
 		return err
 	}

@@ -6,121 +6,148 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
-	"slices"
 
+	"github.com/seqsvr/seqsvr/internal/keyorder"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
 // spoolBufferBytes is the size of a read or write. A merge needs one buffer per chunk.
 const spoolBufferBytes = 32 << 10
 
-// A counter is stored as a head, which is the size of the rest in 4 bytes, then its position in 8 bytes,
-// its space, number, line and identity as varints, and its key.
-const spooledHeadBytes = 4
+// encodedCounter starts with a spooled counter in this form:
+//
+//	size of it all (4 bytes) · position (8) · space (2) · number, line and identity (uvarints) · key
+//
+// The fields of fixed size are its head.
+type encodedCounter []byte
+
+const (
+	positionAt       = 4
+	spaceAt          = 12
+	spooledHeadBytes = 14
+)
 
 func appendSpooled(b []byte, c *spooled) []byte {
 	head := len(b)
 	b = binary.LittleEndian.AppendUint32(b, 0)
 	b = binary.LittleEndian.AppendUint64(b, uint64(c.Position))
-	for _, field := range [...]uint64{uint64(c.Space), uint64(c.Number), uint64(c.Line), c.Identity} {
+	b = binary.LittleEndian.AppendUint16(b, uint16(c.Space))
+	for _, field := range [...]uint64{uint64(c.Number), uint64(c.Line), c.Identity} {
 		b = binary.AppendUvarint(b, field)
 	}
 	b = append(b, c.Key...)
-	binary.LittleEndian.PutUint32(b[head:], uint32(len(b)-head-spooledHeadBytes))
+	binary.LittleEndian.PutUint32(b[head:], uint32(len(b)-head))
 	return b
 }
 
-// spooledBytes returns the size of the encoded counter at the start of b, which must hold its head.
-func spooledBytes(b []byte) int { return spooledHeadBytes + int(binary.LittleEndian.Uint32(b)) }
+func (e encodedCounter) size() int { return int(binary.LittleEndian.Uint32(e)) }
 
-// decodeSpooled returns the counter at the start of b.
-func decodeSpooled(b []byte) spooled {
-	b = b[spooledHeadBytes:spooledBytes(b)]
-	position, b := binary.LittleEndian.Uint64(b), b[8:]
-	var fields [4]uint64
+func (e encodedCounter) place() keyorder.Place {
+	return keyorder.Place{
+		Position: terms.Position(binary.LittleEndian.Uint64(e[positionAt:])),
+		Space:    terms.SpaceID(binary.LittleEndian.Uint16(e[spaceAt:])),
+	}
+}
+
+func (e encodedCounter) decode() spooled {
+	place, b := e.place(), e[spooledHeadBytes:e.size()]
+	var fields [3]uint64
 	for i := range fields {
 		var size int
 		fields[i], size = binary.Uvarint(b)
 		b = b[size:]
 	}
 	return spooled{
-		Space:    terms.SpaceID(fields[0]),
-		Position: terms.Position(position),
+		Space:    place.Space,
+		Position: place.Position,
 		Key:      string(b),
-		Number:   int64(fields[1]),
-		Line:     int(fields[2]),
-		Identity: fields[3],
+		Number:   int64(fields[0]),
+		Line:     int(fields[1]),
+		Identity: fields[2],
 	}
+}
+
+// compareAtSamePlace orders two counters that have the same place.
+func compareAtSamePlace(a, b encodedCounter) int {
+	first, second := a.decode(), b.decode()
+	return cmp.Or(cmp.Compare(first.Key, second.Key), cmp.Compare(first.Line, second.Line))
 }
 
 // chunk holds unsorted counters in memory. It keeps them encoded, so the garbage collector has no
 // pointers to follow, and sorting moves only their places.
 type chunk struct {
-	encoded []byte
-	places  []place
-}
-
-// place is the part of a counter that nearly always decides its order, and its offset in the chunk.
-type place struct {
-	position terms.Position
-	offset   uint32
-	space    terms.SpaceID
+	encoded encodedCounter
+	// The Item of a place is the counter's offset in encoded.
+	places []keyorder.Place
 }
 
 func (c *chunk) add(counter *spooled) {
-	c.places = append(c.places, place{counter.Position, uint32(len(c.encoded)), counter.Space})
+	c.places = append(c.places, keyorder.Place{Position: counter.Position, Item: uint32(len(c.encoded)), Space: counter.Space})
 	c.encoded = appendSpooled(c.encoded, counter)
 }
 
 // emptied returns an empty chunk that reuses the memory of c.
 func (c *chunk) emptied() chunk { return chunk{c.encoded[:0], c.places[:0]} }
 
-func (c *chunk) compare(a, b place) int {
-	if a.space != b.space {
-		return cmp.Compare(a.space, b.space)
-	}
-	if a.position != b.position {
-		return cmp.Compare(a.position, b.position)
-	}
-	first, second := decodeSpooled(c.encoded[a.offset:]), decodeSpooled(c.encoded[b.offset:])
-	return first.compare(&second)
-}
-
 func (c *chunk) writeSorted(to io.Writer) error {
-	slices.SortFunc(c.places, c.compare)
+	keyorder.Sort(c.places, func(a, b uint32) int { return compareAtSamePlace(c.encoded[a:], c.encoded[b:]) })
 	w := bufio.NewWriterSize(to, spoolBufferBytes)
 	for _, p := range c.places {
-		rest := c.encoded[p.offset:]
-		_, _ = w.Write(rest[:spooledBytes(rest)]) // Flush reports any error
+		rest := c.encoded[p.Item:]
+		_, _ = w.Write(rest[:rest.size()]) // Flush reports any error
 	}
 	return w.Flush()
 }
 
 // chunkReader reads what chunk.writeSorted wrote.
 type chunkReader struct {
-	at     spooled
-	from   *bufio.Reader
-	buffer []byte
+	// at is the current counter. It is valid until the next call to next.
+	at    encodedCounter
+	place keyorder.Place
+
+	from io.Reader
+	// unread is the part of buffer after the current counter.
+	buffer, unread []byte
 }
 
 func newChunkReader(from io.Reader) *chunkReader {
-	return &chunkReader{from: bufio.NewReaderSize(from, spoolBufferBytes)}
+	return &chunkReader{from: from, buffer: make([]byte, spoolBufferBytes)}
 }
 
 // next moves to the next counter. It returns io.EOF after the last.
 func (r *chunkReader) next() error {
-	head, err := r.from.Peek(spooledHeadBytes)
-	if len(head) == 0 {
+	if err := r.fill(spooledHeadBytes); err != nil {
 		return err
 	}
-	if err == nil {
-		size := spooledBytes(head)
-		r.buffer = slices.Grow(r.buffer[:0], size)[:size]
-		_, err = io.ReadFull(r.from, r.buffer)
+	size := encodedCounter(r.unread).size()
+	if err := r.fill(size); err != nil {
+		return err
 	}
-	if err != nil {
+	r.at, r.unread = r.unread[:size], r.unread[size:]
+	r.place = r.at.place()
+	return nil
+}
+
+// fill reads until unread has at least the given size. It returns io.EOF only if no byte is left.
+func (r *chunkReader) fill(size int) error {
+	if len(r.unread) >= size {
+		return nil
+	}
+	if size > len(r.buffer) {
+		r.buffer = make([]byte, size)
+	}
+	kept := copy(r.buffer, r.unread)
+	n, err := io.ReadAtLeast(r.from, r.buffer[kept:], size-kept)
+	r.unread = r.buffer[:kept+n]
+	if err != nil && (len(r.unread) > 0 || !errors.Is(err, io.EOF)) {
 		return errors.New("the temporary file cannot be read: " + err.Error()) // not io.EOF, which ends the chunk
 	}
-	r.at = decodeSpooled(r.buffer)
-	return nil
+	return err
+}
+
+func (r *chunkReader) precedes(other *chunkReader) bool {
+	if r.place != other.place {
+		return r.place.Compare(other.place) < 0
+	}
+	return compareAtSamePlace(r.at, other.at) < 0
 }

@@ -1,8 +1,10 @@
 package numbers
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
+	"io"
 	"math"
 	"os"
 	"path/filepath"
@@ -69,6 +71,43 @@ func TestImportBufferReturnsNoRowAfterAFailedWrite(t *testing.T) {
 		s.close()
 		if !errors.Is(err, os.ErrNotExist) || visited > 0 {
 			t.Errorf("%d counters: got %d, %v", n, visited, err)
+		}
+	}
+}
+
+func TestImportBufferFindsRowsThatShareAPlaceAcrossChunks(t *testing.T) {
+	t.Setenv("TMPDIR", t.TempDir())
+	var s spool
+	defer s.close()
+	rows := make([]spooled, spoolChunk)
+	for i := range rows {
+		rows[i] = spooled{Space: 1, Position: terms.Position(i), Key: "a"}
+	}
+	rows = append(rows,
+		spooled{Space: 1, Position: 0, Key: "a"},
+		spooled{Space: 1, Position: 7, Key: "b"},
+		spooled{Space: 1, Position: 7, Key: "a"},
+		spooled{Space: 2, Position: spoolChunk - 1, Key: "a"})
+	for line, c := range rows {
+		c.Line = line
+		if err := s.add(c); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var lines []int
+	err := s.eachSharingPlace(func(c spooled) error { lines = append(lines, c.Line); return nil })
+	if want := []int{0, spoolChunk, 7, spoolChunk + 2, spoolChunk + 1}; err != nil || !slices.Equal(lines, want) {
+		t.Errorf("lines %v, %v; want %v", lines, err, want)
+	}
+}
+
+func TestTruncatedChunkIsAnErrorAndNotItsEnd(t *testing.T) {
+	whole := appendSpooled(nil, &spooled{Key: "key", Number: 5})
+	for cut := range len(whole) {
+		r := newChunkReader(bytes.NewReader(slices.Concat(whole, whole[:cut])))
+		first, second := r.next(), r.next()
+		if first != nil || second == nil || errors.Is(second, io.EOF) != (cut == 0) {
+			t.Errorf("cut after %d bytes: %v, then %v", cut, first, second)
 		}
 	}
 }
