@@ -122,10 +122,32 @@ func (r *blockReader) next(it *item) error {
 	return nil
 }
 
+// skipGroupsBelow passes the keys of lower groups without decoding them. It handles only what is
+// usual for names: a key that begins a group, with a short value. It stops at any other, and before the
+// last key of the block.
+func (r *blockReader) skipGroupsBelow(group uint64) {
+	const headBytesMax = 2 + binary.MaxVarintLen64 + 1
+	no, b := r.group.no, r.rest
+	for len(b) >= headBytesMax && b[1] == 0 {
+		distance, w := longUvarint(b[2:])
+		if w <= 0 || no+distance >= group {
+			break
+		}
+		n := int(b[2+w])
+		size := 2 + w + 1 + n%2*8 + n/2
+		if n >= 0x80 || size >= len(b) {
+			break
+		}
+		no, b = no+distance, b[size:]
+	}
+	r.group.no, r.rest = no, b
+}
+
 // find skips the keys below k, and returns k's value or nil.
 func (r *blockReader) find(k terms.Key) ([]byte, error) {
 	var it item
 	for r.more() {
+		r.skipGroupsBelow(blockOf(k).no)
 		group, rest := r.group.no, r.rest
 		if err := r.next(&it); err != nil {
 			return nil, err
@@ -185,7 +207,7 @@ func (p *packer) add(kr *KeyRecord) {
 }
 
 // merge applies changes, sorted by key, to a block's keys and collects the result.
-func (p *packer) merge(old blockReader, changed []keyedChange) (err error) {
+func (p *packer) merge(old blockReader, changed []keyedChange) error {
 	var it item
 	for old.more() {
 		if err := old.next(&it); err != nil {
@@ -199,12 +221,8 @@ func (p *packer) merge(old blockReader, changed []keyedChange) (err error) {
 			p.items = append(p.items, it)
 			continue
 		}
-		kr := KeyRecord{Key: it.key}
-		if kr.Record, kr.Gaps, err = codec.DecodeRecord(it.value); err != nil {
+		if err := p.update(it.value, &changed[0]); err != nil {
 			return err
-		}
-		if changed[0].applyTo(&kr, true) {
-			p.add(&kr)
 		}
 		changed = changed[1:]
 	}
@@ -214,10 +232,27 @@ func (p *packer) merge(old blockReader, changed []keyedChange) (err error) {
 	return nil
 }
 
+// insert applies a change to a key that has no record. The change then holds the whole value.
 func (p *packer) insert(c *keyedChange) {
-	if kr := (KeyRecord{Key: c.key}); c.applyTo(&kr, false) {
+	if c.encoded.kind() == present {
+		p.items = append(p.items, item{c.key, c.encoded.value()})
+	}
+}
+
+// update applies a change to a key's stored value. It decodes them only if a part of that value remains.
+func (p *packer) update(old []byte, c *keyedChange) (err error) {
+	if c.encoded.changesRecord() && (c.encoded.changesGaps() || !codec.HasGaps(old)) {
+		p.insert(c)
+		return nil
+	}
+	kr := KeyRecord{Key: c.key}
+	if kr.Record, kr.Gaps, err = codec.DecodeRecord(old); err != nil {
+		return err
+	}
+	if c.encoded.mustDecode().applyTo(&kr, true) {
 		p.add(&kr)
 	}
+	return nil
 }
 
 // pack encodes the collected keys as database entries (blocks) and passes each to the callback,

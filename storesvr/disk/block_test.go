@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"maps"
@@ -85,6 +86,52 @@ func TestMergingChangesIntoStorageBlockMatchesReferenceMap(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestMergeKeepsThePartOfAValueThatAChangeLeavesOut(t *testing.T) {
+	old, changed := []state.Gap{{From: 1, To: 2, Cause: state.CauseAdvance}}, []state.Gap{{From: 3, To: 4, Cause: state.CauseAdvance}}
+	k, record := uid(5), recordChange{rec(9), present}
+	for name, c := range map[string]struct {
+		change change
+		want   KeyRecord
+	}{
+		"record":       {change{recordChange: record}, KeyRecord{k, rec(9), old}},
+		"gaps":         {change{gaps: &changed}, KeyRecord{k, rec(5), changed}},
+		"both":         {change{record, &changed}, KeyRecord{k, rec(9), changed}},
+		"no more gaps": {change{record, new([]state.Gap)}, KeyRecord{k, rec(9), nil}},
+	} {
+		var before, after packer
+		before.add(&KeyRecord{k, rec(5), old})
+		before.encode(blockOf(k), before.items, math.MaxInt)
+		noError(t, after.merge(blockReader{blockOf(k), before.block}, []keyedChange{{k, appendChange(nil, k, c.change)}}))
+		after.encode(blockOf(k), after.items, math.MaxInt)
+		if got, err := blockOf(k).records(nil, after.block); err != nil || !reflect.DeepEqual(got, []KeyRecord{c.want}) {
+			t.Errorf("%s: %+v, %v; want %+v", name, got, err, c.want)
+		}
+	}
+}
+
+func TestBlockSearchFindsKeysOfEveryShapeAndNoOthers(t *testing.T) {
+	rng := rand.New(rand.NewPCG(8, 9))
+	for range 300 {
+		var p packer
+		k := terms.Key{Space: 1}
+		for range 1 + rng.IntN(40) {
+			k.Hi, k.Lo = k.Hi+2+rng.Uint64()>>(7+rng.IntN(57)), rng.Uint64N(3)
+			p.items = append(p.items, item{k, bytes.Repeat([]byte{byte(rng.IntN(3))}, 1+rng.IntN(80))})
+		}
+		p.encode(blockID{space: 1}, p.items, math.MaxInt)
+		find := func(k terms.Key) []byte {
+			value, err := (&blockReader{blockID{space: 1}, p.block}).find(k)
+			noError(t, err)
+			return value
+		}
+		for _, it := range p.items {
+			if !bytes.Equal(find(it.key), it.value) || find(terms.Key{Space: 1, Hi: it.key.Hi + 1}) != nil {
+				t.Fatalf("key %v is not found, or its absent neighbour is", it.key)
+			}
+		}
+	}
 }
 
 // FuzzBlock checks that arbitrary block contents are either rejected or decoded into valid records.

@@ -30,8 +30,8 @@ type change struct {
 }
 
 type keyedChange struct {
-	key terms.Key
-	change
+	key     terms.Key
+	encoded encodedChange
 }
 
 // over combines a change with an older one.
@@ -46,7 +46,7 @@ func (c change) over(old change) change {
 }
 
 // applyTo applies the change to a key's record, and reports whether the record exists afterwards.
-func (c *change) applyTo(kr *KeyRecord, known bool) bool {
+func (c change) applyTo(kr *KeyRecord, known bool) bool {
 	if c.gaps != nil {
 		kr.Gaps = *c.gaps
 	}
@@ -65,14 +65,14 @@ type encodedChange []byte
 
 const changeHeadBytes = files.KeyBytes + 2
 
-func appendChange(dst []byte, c *keyedChange) []byte {
+func appendChange(dst []byte, k terms.Key, c change) []byte {
 	var gaps []state.Gap
 	var gapsChange byte
 	if c.gaps != nil {
 		gaps, gapsChange = *c.gaps, 1
 	}
 	value := codec.EncodeRecord(make([]byte, 0, 64), c.record, gaps)
-	dst = append(files.AppendKey(dst, c.key), byte(c.kind), gapsChange)
+	dst = append(files.AppendKey(dst, k), byte(c.kind), gapsChange)
 	return append(binary.AppendUvarint(dst, uint64(len(value))), value...)
 }
 
@@ -86,18 +86,21 @@ func cutChange(chunk []byte) (first encodedChange, rest []byte) {
 	return chunk[:end], chunk[end:]
 }
 
-func (e encodedChange) key() terms.Key {
-	k, _ := files.DecodeKey(e[:files.KeyBytes]) // fails only for a wrong length
-	return k
+func (e encodedChange) key() terms.Key { return files.KeyAt(e) }
+
+// value returns the record and the gaps, encoded as in a block.
+func (e encodedChange) value() []byte {
+	_, w := binary.Uvarint(e[changeHeadBytes:])
+	return e[changeHeadBytes+w:]
 }
 
-func (e encodedChange) changesRecord() bool { return changeKind(e[files.KeyBytes]) != recordUnchanged }
+func (e encodedChange) kind() changeKind    { return changeKind(e[files.KeyBytes]) }
+func (e encodedChange) changesRecord() bool { return e.kind() != recordUnchanged }
 func (e encodedChange) changesGaps() bool   { return e[files.KeyBytes+1] != 0 }
 
 func (e encodedChange) decode() (c change, err error) {
-	_, w := binary.Uvarint(e[changeHeadBytes:])
-	record, gaps, err := codec.DecodeRecord(e[changeHeadBytes+w:])
-	c.recordChange = recordChange{record, changeKind(e[files.KeyBytes])}
+	record, gaps, err := codec.DecodeRecord(e.value())
+	c.recordChange = recordChange{record, e.kind()}
 	if e.changesGaps() {
 		c.gaps = new(gaps)
 	}
@@ -118,5 +121,5 @@ func (e encodedChange) over(old encodedChange) encodedChange {
 	if e.changesRecord() && (e.changesGaps() || !old.changesGaps()) {
 		return e
 	}
-	return appendChange(nil, &keyedChange{e.key(), e.mustDecode().over(old.mustDecode())})
+	return appendChange(nil, e.key(), e.mustDecode().over(old.mustDecode()))
 }

@@ -56,10 +56,14 @@ func (b *lookupBatch) isDense(fileBytes int64) bool {
 	return neighbours > len(b.lookups)/2
 }
 
-func (b *lookupBatch) searchTable(t *table) {
+func (b *lookupBatch) prefetchSlots(t *table) {
 	for i := range b.lookups {
 		prefetch.Word(&t.slots[b.lookups[i].hash&uint64(len(t.slots)-1)])
 	}
+}
+
+func (b *lookupBatch) searchTable(t *table) {
+	b.prefetchSlots(t)
 	for i := range b.lookups {
 		if l := &b.lookups[i]; !l.isDone() {
 			l.found = t.find(l.key, l.hash)
@@ -68,12 +72,14 @@ func (b *lookupBatch) searchTable(t *table) {
 }
 
 func (b *lookupBatch) searchRun(r *run) {
-	for i := range b.lookups {
-		prefetch.Word(r.filterWord(b.lookups[i].hash))
+	if r.filter != nil {
+		for i := range b.lookups {
+			prefetch.Word(r.filterWord(b.lookups[i].hash))
+		}
 	}
 	b.candidates = b.candidates[:0]
 	for i := range b.lookups {
-		if l := &b.lookups[i]; r.mayHold(l.hash) && !l.isDone() {
+		if l := &b.lookups[i]; r.mayHold(&l.key, l.hash) && !l.isDone() {
 			l.chunk = 0
 			b.candidates = append(b.candidates, l)
 		}

@@ -60,6 +60,7 @@ func (s *Store) ReadAhead(keys iter.Seq[terms.Key]) {
 	fromDisk := s.last.pressure.isHigh()
 	s.last.Unlock()
 	if b.isDense(fileBytes) && !fromDisk {
+		s.prefetchTables(b)
 		return
 	}
 	s.searchMemory(b)
@@ -72,6 +73,16 @@ func (s *Store) ReadAhead(keys iter.Seq[terms.Key]) {
 			s.active.set(l.key, l.found)
 		}
 	}
+}
+
+// prefetchTables prepares single lookups. Even keys in order are scattered over the tables.
+func (o *overlay) prefetchTables(b *lookupBatch) {
+	o.mu.RLock()
+	defer o.mu.RUnlock()
+	for _, t := range o.frozen {
+		b.prefetchSlots(t)
+	}
+	b.prefetchSlots(o.active)
 }
 
 // searchMemory finds the unflushed records, in the same order as written does.

@@ -4,7 +4,9 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/seqsvr/seqsvr/internal/keyorder"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/storesvr/internal/prefetch"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -39,6 +41,8 @@ const (
 	slotIndexBits = 24
 	slotIndexMask = 1<<slotIndexBits - 1
 	tableSlotsMin = 64
+	// entriesAtOnce is how many entries are loaded together, so that their cache misses overlap.
+	entriesAtOnce = 64
 )
 
 // newTable returns a table with room for about the given number of keys. It grows if necessary.
@@ -112,41 +116,31 @@ func (t *table) inOrder() *run {
 	t.sorting.Do(func() {
 		b := newRunBuilder(t.len())
 		var encoded []byte
-		for _, p := range t.placesInOrder() {
-			e := &t.entries[p.index]
-			c := keyedChange{e.key, change{recordChange: e.recordChange}}
-			if gaps, ok := t.gaps[e.key]; ok {
-				c.gaps = new(gaps)
+		for group := range slices.Chunk(t.placesInOrder(), entriesAtOnce) {
+			for _, p := range group {
+				prefetch.Word(&t.entries[p.Item].key.Lo)
 			}
-			encoded = appendChange(encoded[:0], &c)
-			b.add(e.key, encoded)
+			for _, p := range group {
+				e := &t.entries[p.Item]
+				c := change{recordChange: e.recordChange}
+				if gaps, ok := t.gaps[e.key]; ok {
+					c.gaps = new(gaps)
+				}
+				encoded = appendChange(encoded[:0], e.key, c)
+				b.add(e.key, encoded)
+			}
 		}
 		t.sorted = b.finish()
 	})
 	return t.sorted
 }
 
-// place is the part of an entry that nearly always decides its order. Sorting these moves far less
-// memory than sorting entries.
-type place struct {
-	hi    uint64
-	index uint32
-	space terms.SpaceID
-}
-
-func (t *table) placesInOrder() []place {
-	places := make([]place, t.len())
+func (t *table) placesInOrder() []keyorder.Place {
+	places := make([]keyorder.Place, t.len())
 	for i := range t.entries {
-		places[i] = place{t.entries[i].key.Hi, uint32(i), t.entries[i].key.Space}
+		k := &t.entries[i].key
+		places[i] = keyorder.Place{Position: k.Position(), Item: uint32(i), Space: k.Space}
 	}
-	slices.SortFunc(places, func(a, b place) int {
-		switch {
-		case a.space != b.space || a.hi == b.hi:
-			return t.entries[a.index].key.Compare(t.entries[b.index].key)
-		case a.hi < b.hi:
-			return -1
-		}
-		return 1
-	})
+	keyorder.Sort(places, func(a, b uint32) int { return t.entries[a].key.Compare(t.entries[b].key) })
 	return places
 }

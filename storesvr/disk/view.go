@@ -115,7 +115,7 @@ func (c *cursor) next() (kr KeyRecord, more bool, err error) {
 		if !changed || kr.Key != c.changes.key {
 			return kr, true, nil
 		}
-		change := c.changes.current()
+		change := c.changes.encoded.mustDecode()
 		c.changes.advance()
 		if change.applyTo(&kr, inFile) {
 			return kr, true, nil

@@ -51,11 +51,16 @@ func DecodeKey(b []byte) (terms.Key, error) {
 	if len(b) != KeyBytes {
 		return terms.Key{}, fmt.Errorf("key of %d bytes, want %d", len(b), KeyBytes)
 	}
+	return KeyAt(b), nil
+}
+
+// KeyAt returns the key at the start of b, which must have at least KeyBytes.
+func KeyAt(b []byte) terms.Key {
 	return terms.Key{
 		Space: terms.SpaceID(binary.BigEndian.Uint16(b)),
 		Hi:    binary.BigEndian.Uint64(b[2:]),
 		Lo:    binary.BigEndian.Uint64(b[10:]),
-	}, nil
+	}
 }
 
 // Seal appends a checksum to a value. The checksum also covers the key, to detect a value that is

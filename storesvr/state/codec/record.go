@@ -39,6 +39,9 @@ func EncodeRecord(dst []byte, rec state.Record, gaps []state.Gap) []byte {
 	return dst
 }
 
+// HasGaps reports whether a record that EncodeRecord wrote includes gaps.
+func HasGaps(record []byte) bool { return len(record) > 0 && record[0]&recordGaps != 0 }
+
 // DecodeRecord reads what EncodeRecord wrote; its error is a *pack.Error.
 func DecodeRecord(b []byte) (rec state.Record, gaps []state.Gap, err error) {
 	r := newReader("record", b)
