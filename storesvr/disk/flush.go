@@ -103,7 +103,7 @@ func (f *flush) noteProgress() {
 		s.progress = float64(f.next.passed) / float64(countOf(f.runs))
 		return
 	}
-	s.writer.flush, s.flushing, s.progress, s.fileKeys = nil, nil, 0, f.fileBytes/fileBytesPerKey
+	s.writer.flush, s.flushing, s.progress, s.liveBytes = nil, nil, 0, f.fileBytes
 	s.flushes -= f.requests
 	s.flushesEnded.Add(1)
 	s.flushNanos.Add(int64(time.Since(f.began)))

@@ -38,8 +38,9 @@ type overlay struct {
 	waiting int
 	// spread is the draw of Options.Spread for the next flush.
 	spread float64
-	// fileKeys is a number of changes that is cheap to read at a start, next to the rest of the file.
-	fileKeys int
+	// liveBytes is the size of the file's live data at the start, or before the last transaction of the
+	// latest flush.
+	liveBytes int
 	// flushes counts the flushes that have been scheduled and have not ended. progress is that of the
 	// running one, from 0 to 1.
 	flushes  int
@@ -147,6 +148,13 @@ func (o *overlay) Dirty() int {
 	return o.active.len() + keysOf(o.frozen) + countOf(o.runs) + countOf(o.flushing)
 }
 
+// LiveBytes estimates the size of the flushed state.
+func (o *overlay) LiveBytes() int {
+	o.mu.RLock()
+	defer o.mu.RUnlock()
+	return o.liveBytes
+}
+
 func keysOf(tables []*table) (n int) {
 	for _, t := range tables {
 		n += t.len()
@@ -170,7 +178,7 @@ func (o *overlay) flushKeys() int {
 	if o.opts.FlushKeys > 0 {
 		return o.opts.FlushKeys
 	}
-	return max(1, min(o.opts.HardKeys/4, max(flushKeysMin, o.fileKeys)))
+	return max(1, min(o.opts.HardKeys/4, max(flushKeysMin, o.liveBytes/fileBytesPerKey)))
 }
 
 // checkpointAt returns the number of writes that starts a checkpoint. The caller holds o.mu.

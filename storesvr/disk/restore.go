@@ -74,7 +74,7 @@ func (s *Store) swap(tmp string) error {
 	s.fileBytes.Store(size)
 	s.mu.Lock()
 	s.active, s.frozen, s.runs, s.flushing = newTable(0), nil, nil, nil
-	s.unsaved, s.waiting, s.flushes, s.progress, s.fileKeys = 0, 0, 0, 0, int(size/fileBytesPerKey)
+	s.unsaved, s.waiting, s.flushes, s.progress, s.liveBytes = 0, 0, 0, 0, int(size)
 	s.signal()
 	s.mu.Unlock()
 	// Close the old file in the background, once its readers are done. Waiting here could deadlock,

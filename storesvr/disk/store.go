@@ -169,7 +169,7 @@ func (s *Store) loadJournal(tx *files.Tx) error {
 	}
 	s.writer.journal, s.runs, s.waiting = j.sum, j.runs, j.changes
 	s.fileBytes.Store(tx.Size())
-	s.fileKeys = usedBytes(tx, j.sum) / fileBytesPerKey
+	s.liveBytes = usedBytes(tx, j.sum)
 	return nil
 }
 

@@ -42,10 +42,13 @@ type fsm struct {
 	// fit, if not nil, makes the Raft log consistent with a newly installed snapshot.
 	fit func(*raft.SnapshotMeta) error
 	// leaving is closed when the node stops, which aborts any snapshot in progress.
-	leaving   <-chan struct{}
-	taken     atomic.Uint64
-	persisted func(keys uint64)
-	applying  atomic.Pointer[raft.Log]
+	leaving  <-chan struct{}
+	taken    atomic.Uint64
+	applying atomic.Pointer[raft.Log]
+	// snapshotKeys is the number of keys and request IDs in the last snapshot that this process took.
+	snapshotKeys atomic.Uint64
+	// sized, if not nil, receives an estimate of the current number after each batch of entries.
+	sized func(keys uint64)
 	// meter tracks how fast the counters grow. appendedAt is the timestamp of the log entry being
 	// applied.
 	meter      growth.Meter
@@ -61,6 +64,7 @@ type fsm struct {
 // fileBackend has the methods that only a backend on a disk needs; see disk.Store.
 type fileBackend interface {
 	ReadAhead(iter.Seq[terms.Key])
+	LiveBytes() int
 	Checkpoint(ctx context.Context, index uint64, meta *state.Meta) error
 }
 
@@ -149,6 +153,9 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	}
 	if visible {
 		f.changed()
+	}
+	if f.sized != nil {
+		f.sized(f.estimateKeys())
 	}
 	return out
 }
@@ -291,9 +298,7 @@ func (s *fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 		return errors.Join(err, sink.Cancel())
 	}
 	s.fsm.taken.Add(1)
-	if s.fsm.persisted != nil {
-		s.fsm.persisted(sum.Records + uint64(sum.Meta.Requests.Len()+sum.Meta.Generated.Len()))
-	}
+	s.fsm.snapshotKeys.Store(sum.Records + uint64(sum.Meta.Requests.Len()+sum.Meta.Generated.Len()))
 	s.fsm.log.Info("snapshot taken", zap.Uint64("applied", sum.Applied), zap.Uint64("keys", sum.Records), zap.Uint64("bytes", sum.Bytes))
 	return nil
 }

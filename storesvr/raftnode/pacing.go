@@ -16,6 +16,8 @@ const (
 	// snapshotKeysPerEntry makes snapshots rarer as the state grows. With N keys and request IDs,
 	// snapshots are at least N/snapshotKeysPerEntry log entries apart.
 	snapshotKeysPerEntry = 256
+	// fileBytesPerName is about what a name or a request ID takes in state.db. Uids take less.
+	fileBytesPerName = 32
 )
 
 // pacedLog makes a follower accept entries no faster than it applies them.
@@ -44,12 +46,27 @@ func (g *Group) overloaded() bool {
 	return queued*uint64(len(l.Data)) > applyQueueBytes && time.Since(g.raft.LastContact()) < g.cfg.Timeout
 }
 
+// estimateKeys returns about how many keys and request IDs the state has. A snapshot counts them. The
+// size of the file covers a process that has not taken one, and a state that has grown since.
+func (f *fsm) estimateKeys() uint64 {
+	keys := f.snapshotKeys.Load()
+	if store, ok := f.keys.(fileBackend); ok {
+		return max(keys, uint64(max(0, store.LiveBytes()))/fileBytesPerName)
+	}
+	return keys
+}
+
+// spaceSnapshots sets Raft's snapshot threshold for a state of the given size.
 func (g *Group) spaceSnapshots(keys uint64) {
 	if !g.logs.Running.Load() {
 		return
 	}
 	c := g.raft.ReloadableConfig()
-	c.SnapshotThreshold = max(g.cfg.SnapshotThreshold, keys/snapshotKeysPerEntry)
+	threshold := max(g.cfg.SnapshotThreshold, keys/snapshotKeysPerEntry)
+	if threshold == c.SnapshotThreshold {
+		return
+	}
+	c.SnapshotThreshold = threshold
 	if err := g.raft.ReloadConfig(c); err != nil {
 		g.log.Warn("snapshot threshold not changed", zap.Error(err))
 	}

@@ -54,7 +54,7 @@ func (g *Group) start(tr raft.Transport) error {
 	g.logs = &guard.Log{LogStore: g.st.Log, Fail: g.fail, Applied: g.fsm.appliedIndex}
 	g.logs.Watermark, _ = g.st.Log.(guard.Watermark)
 	g.logs.Commit = g.commitIndex
-	g.fsm.fit, g.fsm.persisted = g.logs.Fit, g.spaceSnapshots
+	g.fsm.fit, g.fsm.sized = g.logs.Fit, g.spaceSnapshots
 	peers := &guard.Transport{Transport: tr, Log: &g.logs.Writing, Max: g.cfg.Timeout / guard.StuckShare, Contact: g.contact, Leaving: g.leaving, Leads: g.leadsTerm, Acks: g.acks}
 	g.pipelines = &peers.Open
 	g.newcomer = guard.NewNewcomer(peers, quietTimeouts*g.cfg.Timeout, g.log, g.term, g.join, g.host.follow)

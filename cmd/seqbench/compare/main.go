@@ -70,7 +70,7 @@ func command() *cobra.Command {
 	fs.DurationVar(&o.steady.duration, "steady-duration", 2*time.Minute, "steady: time of the saturated run on the full store; the paced run takes half of it")
 	fs.IntVar(&o.steady.flushes, "flushes", 2, "steady: seqsvr's saturated run goes on until each node has done this many flushes")
 	fs.IntVar(&o.steady.snapshots, "snapshots", 1, "steady: the same for snapshots")
-	fs.DurationVar(&o.steady.limit, "steady-limit", 10*time.Minute, "steady: time after which that run stops waiting for flushes and snapshots")
+	fs.DurationVar(&o.steady.limit, "steady-limit", 15*time.Minute, "steady: time after which that run stops waiting for flushes and snapshots")
 	return cmd
 }
 
