@@ -103,7 +103,7 @@ func TestImportBufferFindsRowsThatShareAPlaceAcrossChunks(t *testing.T) {
 
 func TestTruncatedChunkIsAnErrorAndNotItsEnd(t *testing.T) {
 	whole := appendSpooled(nil, &spooled{Key: "key", Number: 5})
-	for cut := range len(whole) {
+	for cut := range whole {
 		r := newChunkReader(bytes.NewReader(slices.Concat(whole, whole[:cut])))
 		first, second := r.next(), r.next()
 		if first != nil || second == nil || errors.Is(second, io.EOF) != (cut == 0) {
