@@ -2,7 +2,6 @@ package chaos
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -87,22 +86,12 @@ func (f *fleet) removeStore(id string) error {
 	})
 }
 
-// changeStores sends a membership change, retrying while there is no leader or the leader is not
-// ready. Such refusals change nothing.
+// changeStores sends a membership change.
 func (f *fleet) changeStores(ask func(*rpc.AdminConn) (*seqpb.StoreChangeReply, error)) error {
-	for begin := time.Now(); ; time.Sleep(50 * time.Millisecond) {
-		err := f.admin(func(c *rpc.AdminConn) (*seqpb.Refusal, error) {
-			rep, err := ask(c)
-			return rep.GetRefusal(), err
-		})
-		if no := (*refusedError)(nil); errors.As(err, &no) && time.Since(begin) < readyWithin {
-			switch no.Code {
-			case seqpb.RefusalCode_REFUSAL_NOT_LEADER, seqpb.RefusalCode_REFUSAL_NOT_READY:
-				continue
-			}
-		}
-		return err
-	}
+	return f.admin(func(c *rpc.AdminConn) (*seqpb.Refusal, error) {
+		rep, err := ask(c)
+		return rep.GetRefusal(), err
+	})
 }
 
 // wantMembers waits until exactly the given stores are voters and there is one leader.

@@ -2,6 +2,7 @@ package chaos
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -133,8 +134,23 @@ type refusedError struct{ *seqpb.Refusal }
 
 func (e *refusedError) Error() string { return "refused: " + e.Message }
 
-// admin sends an admin request to a running store, and follows its redirect to the leader.
+// admin sends an admin request, and retries while there is no leader or the leader is not ready. Such
+// refusals change nothing, and a slow disk can cause an election at any time.
 func (f *fleet) admin(ask func(*rpc.AdminConn) (*seqpb.Refusal, error)) error {
+	for begin := time.Now(); ; time.Sleep(50 * time.Millisecond) {
+		err := f.adminOnce(ask)
+		if no := (*refusedError)(nil); errors.As(err, &no) && time.Since(begin) < readyWithin {
+			switch no.Code {
+			case seqpb.RefusalCode_REFUSAL_NOT_LEADER, seqpb.RefusalCode_REFUSAL_NOT_READY:
+				continue
+			}
+		}
+		return err
+	}
+}
+
+// adminOnce sends an admin request to a running store, and follows its redirect to the leader.
+func (f *fleet) adminOnce(ask func(*rpc.AdminConn) (*seqpb.Refusal, error)) error {
 	for _, p := range f.p.Stores {
 		if !p.Running() {
 			continue
