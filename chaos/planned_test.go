@@ -139,13 +139,10 @@ func (e *refusedError) Error() string { return "refused: " + e.Message }
 func (f *fleet) admin(ask func(*rpc.AdminConn) (*seqpb.Refusal, error)) error {
 	for begin := time.Now(); ; time.Sleep(50 * time.Millisecond) {
 		err := f.adminOnce(ask)
-		if no := (*refusedError)(nil); errors.As(err, &no) && time.Since(begin) < readyWithin {
-			switch no.Code {
-			case seqpb.RefusalCode_REFUSAL_NOT_LEADER, seqpb.RefusalCode_REFUSAL_NOT_READY:
-				continue
-			}
+		var no *refusedError
+		if !errors.As(err, &no) || !leaderconn.Transient(no.Refusal) || time.Since(begin) >= readyWithin {
+			return err
 		}
-		return err
 	}
 }
 
