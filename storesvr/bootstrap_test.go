@@ -1,11 +1,13 @@
 package storesvr
 
 import (
+	"maps"
 	"testing"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 func TestNewSetWaitsForRestoreIfAnyStoreIsConfiguredToWait(t *testing.T) {
@@ -19,6 +21,34 @@ func TestNewSetWaitsForRestoreIfAnyStoreIsConfiguredToWait(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestNextLeaderRegistersStoresThatTheBootstrapLeftOut(t *testing.T) {
+	simulate(t, 5, nil, func(t *testing.T, g *group) {
+		first := g.leader()
+		g.allJoin()
+		want := metaOf(t, first).Stores
+		others := g.others(first.cfg.ID)
+		removed := others[0]
+		delete(want, removed)
+		if err := first.group.RemoveMember(t.Context(), removed); err != nil {
+			t.Fatal(err)
+		}
+		g.kill(removed)
+		// Only the first leader stays registered, as if it had lost its leadership right after that entry.
+		for _, id := range others {
+			if rep, err := first.group.Propose(t.Context(), state.DropStore{ID: id}); err != nil || rep.Refusal != state.OK {
+				t.Fatal(rep, err)
+			}
+		}
+		g.kill(first.cfg.ID)
+
+		next := g.leader()
+		time.Sleep(5 * time.Second)
+		if got := metaOf(t, next).Stores; !maps.Equal(got, want) {
+			t.Errorf("registered stores: %v, want %v", got, want)
+		}
+	})
 }
 
 func TestStatusDistinguishesWipedStoresFromUnreachableStores(t *testing.T) {
