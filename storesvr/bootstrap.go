@@ -13,7 +13,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/leader"
-	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -70,31 +69,7 @@ func (n *Node) bootstrapCommands(ctx context.Context, log *zap.Logger) ([]state.
 		}
 		todo = append(todo, state.PutMap{Published: p})
 	}
-	// Register the stores last. A later leader that finds no stores registered then knows that the
-	// bootstrap was interrupted. If only some are missing, registerPeers adds them.
-	for _, p := range cfg.Peers {
-		todo = append(todo, state.PutStore{Node: p})
-	}
 	return todo, nil
-}
-
-// registerPeers runs on the leader and registers the initial stores that an interrupted bootstrap left
-// out. Such a store votes, but its node never becomes ready. A store that was removed is no longer in
-// the Raft configuration, so it stays out.
-func (n *Node) registerPeers(ctx context.Context, log *zap.Logger) {
-	for _, peer := range n.cfg.Peers {
-		var registered bool
-		if err := n.group.Read(func(st *state.State) { _, registered = st.Meta.Stores[peer.ID] }); err != nil {
-			return
-		}
-		isPeer := func(m raftnode.Member) bool { return m.ID == peer.ID && m.RaftAddr == peer.RaftAddr }
-		if registered || !slices.ContainsFunc(n.group.Members(), isPeer) {
-			continue
-		}
-		if _, err := n.group.Propose(ctx, state.PutStore{Node: peer}); err != nil && ctx.Err() == nil {
-			log.Warn("could not register a store", zap.String("node", peer.ID), zap.Error(err))
-		}
-	}
 }
 
 // createSpaces returns the first commands of a new cluster, which create the spaces in g.

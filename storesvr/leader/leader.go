@@ -50,7 +50,8 @@ type Node struct {
 // documented as optional.
 type Config struct {
 	Node
-	// Peers is used to look up the leader's address until the Set is bootstrapped.
+	// Peers are the initial stores, which the leader registers. Until then, the leader's address
+	// is looked up in this list.
 	Peers     []state.StoreNode
 	Placement placement.Limits
 	Clock     clock.Clock

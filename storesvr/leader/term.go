@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -189,67 +188,6 @@ func (t *term) run() {
 		case <-timer.C:
 		}
 	}
-}
-
-// prepare waits until all committed Raft entries are applied, and then bootstraps the Set if
-// needed.
-func (t *term) prepare() bool {
-	l := t.l
-	if err := l.group.CatchUp(t.ctx); err != nil {
-		if t.ctx.Err() == nil {
-			t.log.Warn("catching up failed", zap.Error(err))
-		}
-		return false
-	}
-	var founded, interrupted, converted bool
-	var self state.StoreNode
-	var newer string
-	if err := l.group.Read(func(st *state.State) {
-		founded, self = st.Meta.Genesis.Sections != 0, st.Meta.Stores[l.cfg.Self.ID]
-		converted = founded && st.Lease == 0
-		interrupted = founded && !converted && len(st.Meta.Stores) == 0
-		if founded && st.Closed == "" && l.cfg.NewerBackup != nil {
-			newer = l.cfg.NewerBackup(st)
-		}
-	}); err != nil {
-		return false
-	}
-	var todo []state.Command
-	if !founded || interrupted {
-		var err error
-		if todo, err = t.bootstrap(t.ctx, t.log); err != nil {
-			if t.ctx.Err() == nil {
-				t.log.Warn("the set could not be bootstrapped", zap.Error(err))
-			}
-			return false
-		}
-	}
-	if interrupted {
-		todo = todo[1:] // an earlier, interrupted bootstrap already committed the first command
-	}
-	if converted {
-		todo = l.completeFormat1()
-	}
-	if newer != "" {
-		reason := status.NewerBackup(l.cfg.Self.ID, filepath.Base(newer))
-		t.log.Error("the set is closed", zap.String("reason", reason))
-		todo = append(todo, state.Close{Reason: reason})
-	}
-	if self != l.cfg.Self {
-		todo = append(todo, state.PutStore{Node: l.cfg.Self})
-	}
-	for _, c := range todo {
-		rep, err := l.group.Propose(t.ctx, c)
-		if err != nil || rep.Refusal != state.OK {
-			t.log.Warn("bootstrap command failed", zap.Uint8("refusal", uint8(rep.Refusal)), zap.Error(err))
-			return false
-		}
-	}
-	if err := t.markStopped(); err != nil {
-		t.log.Warn("the sessions of stopped nodes could not be marked", zap.Error(err))
-		return false
-	}
-	return true
 }
 
 // step makes and carries out one decision. It returns the delay until the next step.

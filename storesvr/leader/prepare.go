@@ -1,0 +1,93 @@
+package leader
+
+import (
+	"maps"
+	"path/filepath"
+	"slices"
+
+	"go.uber.org/zap"
+
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/storesvr/raftnode"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+// prepare waits until all committed Raft entries are applied, and then bootstraps the Set if
+// needed.
+func (t *term) prepare() bool {
+	l := t.l
+	if err := l.group.CatchUp(t.ctx); err != nil {
+		if t.ctx.Err() == nil {
+			t.log.Warn("catching up failed", zap.Error(err))
+		}
+		return false
+	}
+	var founded, interrupted, converted bool
+	var stores map[string]state.StoreNode
+	var newer string
+	if err := l.group.Read(func(st *state.State) {
+		founded, stores = st.Meta.Genesis.Sections != 0, maps.Clone(st.Meta.Stores)
+		converted = founded && st.Lease == 0
+		interrupted = founded && !converted && len(stores) == 0
+		if founded && st.Closed == "" && l.cfg.NewerBackup != nil {
+			newer = l.cfg.NewerBackup(st)
+		}
+	}); err != nil {
+		return false
+	}
+	var todo []state.Command
+	if !founded || interrupted {
+		var err error
+		if todo, err = t.bootstrap(t.ctx, t.log); err != nil {
+			if t.ctx.Err() == nil {
+				t.log.Warn("the set could not be bootstrapped", zap.Error(err))
+			}
+			return false
+		}
+	}
+	if interrupted {
+		todo = todo[1:] // an earlier, interrupted bootstrap already committed the first command
+	}
+	if converted {
+		todo = l.completeFormat1()
+	}
+	if newer != "" {
+		reason := status.NewerBackup(l.cfg.Self.ID, filepath.Base(newer))
+		t.log.Error("the set is closed", zap.String("reason", reason))
+		todo = append(todo, state.Close{Reason: reason})
+	}
+	// Register the stores last. A later leader that finds none registered then knows that the
+	// bootstrap was interrupted.
+	todo = append(todo, l.registrations(stores)...)
+	for _, c := range todo {
+		rep, err := l.group.Propose(t.ctx, c)
+		if err != nil || rep.Refusal != state.OK {
+			t.log.Warn("bootstrap command failed", zap.Uint8("refusal", uint8(rep.Refusal)), zap.Error(err))
+			return false
+		}
+	}
+	if err := t.markStopped(); err != nil {
+		t.log.Warn("the sessions of stopped nodes could not be marked", zap.Error(err))
+		return false
+	}
+	return true
+}
+
+// registrations returns the commands that record this store's addresses, and add the configured
+// peers that are not registered yet. Such a peer votes, but its node is not ready until it is
+// registered. A store that was removed no longer votes, so it stays out.
+func (l *Leader) registrations(registered map[string]state.StoreNode) []state.Command {
+	var todo []state.Command
+	members := l.group.Members()
+	for _, peer := range l.cfg.Peers {
+		_, known := registered[peer.ID]
+		votes := slices.ContainsFunc(members, func(m raftnode.Member) bool { return m.ID == peer.ID && m.Voter })
+		if votes && !known && peer.ID != l.cfg.Self.ID {
+			todo = append(todo, state.PutStore{Node: peer})
+		}
+	}
+	if registered[l.cfg.Self.ID] != l.cfg.Self {
+		todo = append(todo, state.PutStore{Node: l.cfg.Self})
+	}
+	return todo
+}
