@@ -35,7 +35,7 @@ func startFleet(t *testing.T, o fleetOptions) *fleet {
 	defer cancel()
 	begin := time.Now()
 	p, err := cluster.StartProcesses(ctx, cluster.ProcessOptions{
-		Bin: binDir, Dir: t.TempDir(), Stores: o.stores, Allocs: o.allocs, Redis: o.redis, LeaseTTL: leaseTTL, LogLevel: "info", Settings: o.settings,
+		Bin: binDir, Dir: cluster.MemoryDir(t), Stores: o.stores, Allocs: o.allocs, Redis: o.redis, LeaseTTL: leaseTTL, LogLevel: "info", Settings: o.settings,
 	})
 	must(t, err)
 	t.Cleanup(func() {

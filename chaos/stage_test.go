@@ -23,7 +23,7 @@ func startProcesses(t *testing.T, o cluster.ProcessOptions) *fleet {
 	}
 	o.Bin, o.LeaseTTL = binDir, leaseTTL
 	if o.Dir == "" {
-		o.Dir = t.TempDir()
+		o.Dir = cluster.MemoryDir(t)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), readyWithin)
 	defer cancel()

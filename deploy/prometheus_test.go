@@ -121,7 +121,7 @@ func addUser(t *testing.T, admin *rpc.AdminConn, name, role string) (token strin
 	hash := access.HashToken(token)
 	rep, err := admin.UserAdd(t.Context(), &seqpb.UserAddRequest{User: &seqpb.User{Name: name, Role: role, TokenHash: hash[:]}})
 	if err != nil || rep.Refusal != nil {
-		t.Fatalf("add user %s: %v, %v", name, rep, err)
+		t.Fatalf("add user %s: %v, %v", name, rep.GetRefusal(), err)
 	}
 	return token
 }
@@ -155,7 +155,7 @@ func TestPrometheusMonitorsACluster(t *testing.T) {
 	sdk, err := client.Dial(t.Context(), c.Addrs(), client.WithTLS(secure))
 	must(t, err)
 	defer sdk.Close()
-	admin, err := rpc.Dialer{TLS: secure}.Admin(c.Alloc(0).Leader())
+	admin, err := rpc.Dialer{TLS: secure}.Admin(c.Endpoints().RPC)
 	must(t, err)
 	defer admin.Close()
 	addUser(t, admin, "admin", "admin")

@@ -36,6 +36,7 @@ func warmCluster(b testing.TB, uids int) (*client.Client, *Cluster) {
 
 func started(b testing.TB, o Options) (*client.Client, *Cluster) {
 	b.Helper()
+	set(&o.Dir, b.TempDir())
 	c := StartFor(b, o)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()

@@ -166,35 +166,6 @@ func Start(o Options) (_ *Cluster, err error) {
 	return c, i.save()
 }
 
-// T is the subset of testing.TB that StartFor uses.
-type T interface {
-	Helper()
-	Fatal(args ...any)
-	Cleanup(f func())
-	TempDir() string
-}
-
-// StartFor starts a cluster for a test, waits until it is ready, and kills it when the test ends.
-// It uses a temporary directory unless o.Dir is set.
-func StartFor(t T, o Options) *Cluster {
-	t.Helper()
-	if o.Dir == "" {
-		o.Dir = t.TempDir()
-	}
-	set(&o.StopLinger, time.Millisecond)
-	c, err := Start(o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(c.Kill)
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	if err := c.WaitReady(ctx); err != nil {
-		t.Fatal(err)
-	}
-	return c
-}
-
 func setName(n int) string { return fmt.Sprintf("s%d", n+1) }
 
 // storeName returns the name of a Set's n-th store: s1, s2 and so on if there is one Set, and

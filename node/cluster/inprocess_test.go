@@ -61,7 +61,7 @@ func TestClusterRestartSkipsNoNumbers(t *testing.T) {
 		"after a kill": func(_ *testing.T, c *Cluster) { c.Kill() },
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir := t.TempDir()
+			dir := MemoryDir(t)
 			var want int64
 			for range 3 {
 				c := start(t, Options{Dir: dir})
@@ -82,7 +82,7 @@ func TestClusterRestartSkipsNoNumbers(t *testing.T) {
 func TestStoresKeepTheirNamesWhenDataDirectoryIsReused(t *testing.T) {
 	testenv.Slow(t)
 	for _, name := range []string{"n1", "s1"} {
-		dir := t.TempDir()
+		dir := MemoryDir(t)
 		if name == "s1" {
 			must(t, os.Mkdir(filepath.Join(dir, "s3"), 0o755))
 		}
@@ -98,7 +98,7 @@ func TestStoresKeepTheirNamesWhenDataDirectoryIsReused(t *testing.T) {
 
 func TestCountersContinueAfterRestartOnOtherPorts(t *testing.T) {
 	testenv.Slow(t)
-	dir := t.TempDir()
+	dir := MemoryDir(t)
 	c := start(t, Options{Dir: dir})
 	for want := int64(1); want <= 3; want++ {
 		if r := alloc(t, dial(t, c), 7); r.First != want {
@@ -128,7 +128,7 @@ func TestCountersContinueAfterRestartOnOtherPorts(t *testing.T) {
 
 func TestDataDirectoryIsLockedByRunningCluster(t *testing.T) {
 	testenv.Slow(t)
-	dir := t.TempDir()
+	dir := MemoryDir(t)
 	c := start(t, Options{Dir: dir})
 	_, err := Start(Options{Dir: dir})
 	var inUse *InUseError

@@ -130,7 +130,7 @@ func nameRune(r rune) rune {
 
 // arenaDir creates a directory for arenas in shared memory or, failing that, in dir.
 func arenaDir(dir string) (string, error) {
-	if d, err := os.MkdirTemp("/dev/shm", "seqsvr-test-"); err == nil {
+	if d, err := os.MkdirTemp(sharedMemory, "seqsvr-test-"); err == nil {
 		return d, nil
 	}
 	d := filepath.Join(dir, "arenas")

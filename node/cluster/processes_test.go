@@ -33,7 +33,7 @@ func buildOnce() func(t *testing.T) string {
 
 func startProcesses(t *testing.T, o ProcessOptions) *Processes {
 	t.Helper()
-	o.Bin, o.Dir = programs(t), t.TempDir()
+	o.Bin, o.Dir = programs(t), MemoryDir(t)
 	ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)
 	defer cancel()
 	begin := time.Now()

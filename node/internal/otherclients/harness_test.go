@@ -51,7 +51,7 @@ func startProcesses(t *testing.T) ([]*cluster.Process, string) {
 	must(t, cluster.BuildPrograms(t.Context(), bin, "storesvr", "allocsvr"))
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	p, err := cluster.StartProcesses(ctx, cluster.ProcessOptions{Bin: bin, Dir: t.TempDir(), Allocs: 3, Sections: 16, Redis: true})
+	p, err := cluster.StartProcesses(ctx, cluster.ProcessOptions{Bin: bin, Dir: cluster.MemoryDir(t), Allocs: 3, Sections: 16, Redis: true})
 	must(t, err)
 	t.Cleanup(p.Stop)
 	return p.Allocs, addUser(t, rpc.Dialer{}, p.Allocs[0].RPCAddr)
