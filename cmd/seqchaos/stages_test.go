@@ -46,6 +46,8 @@ func TestCheckCommandFailsIfSimulatorFoundViolation(t *testing.T) {
 
 func TestChaosRunInjectsRequestedFaults(t *testing.T) {
 	testenv.Long(t)
+	// A lease that ran out on a busy machine would cause gaps that no injected fault explains.
+	const longLease = "--lease-ttl=4s"
 	bin := t.TempDir()
 	if err := cluster.BuildPrograms(t.Context(), bin, "seqchaos", "storesvr", "allocsvr"); err != nil {
 		t.Fatal(err)
@@ -53,7 +55,7 @@ func TestChaosRunInjectsRequestedFaults(t *testing.T) {
 	t.Run("exact", func(t *testing.T) {
 		t.Parallel()
 		dir := t.TempDir()
-		cmd := exec.Command(filepath.Join(bin, "seqchaos"), "--exact", "--faults=lose-alloc", "--duration=6s", "--keys=30", "--seed=1", "--rate=20", "--report", dir)
+		cmd := exec.Command(filepath.Join(bin, "seqchaos"), "--exact", "--faults=lose-alloc", "--duration=6s", "--keys=30", "--seed=1", "--rate=20", longLease, "--report", dir)
 		cmd.Stderr = os.Stderr
 		out, err := cmd.Output()
 		var r check.Report
@@ -70,7 +72,7 @@ func TestChaosRunInjectsRequestedFaults(t *testing.T) {
 			t.Skip(err)
 		}
 		t.Parallel()
-		cmd := exec.Command(filepath.Join(bin, "seqchaos"), "--exact", "--faults", powerLossFault, "--duration=4s", "--keys=30", "--seed=1", "--rate=20", "--report", t.TempDir())
+		cmd := exec.Command(filepath.Join(bin, "seqchaos"), "--exact", "--faults", powerLossFault, "--duration=4s", "--keys=30", "--seed=1", "--rate=20", longLease, "--report", t.TempDir())
 		cmd.Stderr = os.Stderr
 		out, err := cmd.Output()
 		var r check.Report
@@ -89,7 +91,7 @@ func TestChaosRunInjectsRequestedFaults(t *testing.T) {
 				t.Skip(noSandbox)
 			}
 			t.Parallel()
-			cmd := exec.Command(filepath.Join(bin, "seqchaos"), "--faults", tc.fault, "--duration", tc.duration, "--seed=1", "--rate=20", "--report", t.TempDir())
+			cmd := exec.Command(filepath.Join(bin, "seqchaos"), "--faults", tc.fault, "--duration", tc.duration, "--seed=1", "--rate=20", longLease, "--report", t.TempDir())
 			cmd.Stderr = os.Stderr
 			out, err := cmd.Output()
 			var r check.Report

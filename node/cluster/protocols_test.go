@@ -204,7 +204,7 @@ func TestAdminHTTP(t *testing.T) {
 // An AllocSvr forwards admin calls to the current leader, also after a leader change.
 func TestAdminCallsAreForwardedToNewLeader(t *testing.T) {
 	testenv.Slow(t)
-	c := start(t, Options{})
+	c := start(t, tolerantOptions(2))
 	conn, err := rpc.Dialer{}.Admin(c.Endpoints().RPC)
 	must(t, err)
 	defer conn.Close()

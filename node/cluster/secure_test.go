@@ -25,7 +25,7 @@ import (
 func startSecure(t *testing.T, ca *certstest.Authority) *Cluster {
 	t.Helper()
 	c := StartFor(t, Options{
-		Name: ca.Cluster(), Redis: "127.0.0.1:0", HTTP: "127.0.0.1:0",
+		Name: ca.Cluster(), Redis: "127.0.0.1:0", HTTP: "127.0.0.1:0", LeaseTTL: 5 * time.Second, RaftTimeout: time.Second,
 		Store: func(s *node.StoreConfig) { s.Certs = ca.Own(s.ID) },
 		Alloc: func(a *node.AllocConfig) { a.Certs = ca.Own(a.Node) },
 	})

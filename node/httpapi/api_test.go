@@ -18,11 +18,12 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m, rpctest.IgnoreKitex()...) }
 
-// start starts an in-process cluster, and returns it with the URL of its first HTTP port.
+// start starts an in-process cluster, and returns it with the URL of its first HTTP port. Its
+// timeouts are long, so that it keeps its leader and leases on a busy machine.
 func start(t *testing.T) (*cluster.Cluster, string) {
 	t.Helper()
 	c := cluster.StartFor(t, cluster.Options{
-		HTTP: "127.0.0.1:0", RaftTimeout: 200 * time.Millisecond,
+		HTTP: "127.0.0.1:0", LeaseTTL: 5 * time.Second, RaftTimeout: time.Second,
 	})
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
 	return c, "http://" + c.Endpoints().HTTP
