@@ -56,7 +56,7 @@ func TestThroughput(t *testing.T) {
 	if *benchRounds == 0 {
 		t.Skip("a benchmark: use scripts/bench-sdks")
 	}
-	c := startCluster(t, currentBinaries(t), 3, 0)
+	c := startClusterIn(t, t.TempDir(), currentBinaries(t), 3, 0) // the rates must include the disk
 	primary := startRedis(t, c)
 	all := []*contestant{goContestant(t, c, primary)}
 	for _, language := range languages() {

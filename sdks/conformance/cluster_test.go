@@ -87,7 +87,12 @@ var clusters atomic.Int32
 
 func startCluster(t *testing.T, bin string, size int, firstGroup uint32) *testCluster {
 	t.Helper()
-	c := &testCluster{t: t, bin: bin, dir: filepath.Join(t.TempDir(), "cluster")}
+	return startClusterIn(t, cluster.MemoryDir(t), bin, size, firstGroup)
+}
+
+func startClusterIn(t *testing.T, dir, bin string, size int, firstGroup uint32) *testCluster {
+	t.Helper()
+	c := &testCluster{t: t, bin: bin, dir: filepath.Join(dir, "cluster")}
 	var list []string
 	number := clusters.Add(1)
 	for i := range size {
