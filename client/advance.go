@@ -45,7 +45,8 @@ type Advanced struct {
 // set.
 func (a *Advanced) Existed() bool { return a.presence.Exists(terms.Seq(a.Before)) }
 
-// Raised reports whether this call advanced the key.
+// Raised reports whether this call advanced the key. If a reply was lost and the client retried, it
+// describes the last attempt, so it can be false although an earlier attempt advanced the key.
 func (a *Advanced) Raised() bool { return a.Current > a.Before }
 
 // Advance increases a key's counter to at least the given value. It never lowers a counter, so it
