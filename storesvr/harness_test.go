@@ -18,6 +18,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/clock"
 	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testlog"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/admin"
 	"github.com/seqsvr/seqsvr/storesvr/moves"
@@ -105,7 +106,7 @@ func testConfig(id string, n int) Config {
 
 func testLogger(t testing.TB) *zap.Logger {
 	if testing.Verbose() {
-		return zaptest.NewLogger(t, zaptest.Level(zap.InfoLevel))
+		return testlog.New(t, zaptest.Level(zap.InfoLevel))
 	}
 	return zap.NewNop()
 }

@@ -10,11 +10,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"go.uber.org/zap/zaptest"
-
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testlog"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -310,7 +309,7 @@ func carry(t *testing.T, n *network, each int) (released []terms.Section, arrive
 		t.Error("section 5 has a window")
 	}
 	c := NewCarrier(Config{
-		ClusterID: "c", Session: 1, Window: table, Dial: n.dial, Logger: zaptest.NewLogger(t),
+		ClusterID: "c", Session: 1, Window: table, Dial: n.dial, Logger: testlog.New(t),
 		Sent: func(x, y int) { arrived, failed = arrived+x, failed+y },
 	})
 	start := time.Now()

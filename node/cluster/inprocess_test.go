@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
-	"go.uber.org/zap/zaptest"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/rpc/rpctest"
 	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/internal/testlog"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m, rpctest.IgnoreKitex()...) }
@@ -25,7 +25,7 @@ func start(t *testing.T, o Options) *Cluster {
 	if o.RaftTimeout == 0 {
 		o.RaftTimeout = 200 * time.Millisecond
 	}
-	o.Logger = zaptest.NewLogger(t)
+	o.Logger = testlog.New(t)
 	begin := time.Now()
 	c := StartFor(t, o)
 	t.Logf("ready after %v", time.Since(begin))
