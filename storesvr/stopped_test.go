@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -74,4 +75,35 @@ func TestAllocSvrResumesAfterStopOfItsSetAndCanThenBeLost(t *testing.T) {
 			t.Error("the crashed node is not listed as lost")
 		}
 	})
+}
+
+// missWelcome commits a registration whose AllocSvr has stopped waiting for the reply.
+func (g *group) missWelcome(node string) terms.SessionID {
+	rep, err := g.leader().group.Propose(g.t.Context(), state.Register{Node: node, Addr: hello(node).Addr})
+	if err != nil || rep.Refusal != state.OK {
+		g.t.Fatalf("%s was not registered: %v, %v", node, rep.Refusal, err)
+	}
+	return rep.Session.ID
+}
+
+func TestSessionOfAMissedWelcomeEndsWhenItsNodeRegistersAgain(t *testing.T) {
+	for changes := range 2 {
+		t.Run(fmt.Sprint(changes, " leader changes"), func(t *testing.T) {
+			simulate(t, 3, nil, func(t *testing.T, g *group) {
+				g.owner("a1")
+				first, second := g.missWelcome("a2"), g.missWelcome("a2")
+				for range changes {
+					g.replaceLeader()
+				}
+				a := g.attach(hello("a2"))
+				eventually(t, testTTL/5, "the end of the unused sessions, before their leases", func() bool {
+					sessions := metaOf(t, g.leader()).Sessions
+					return sessions[first] == nil && sessions[second] == nil
+				})
+				if metaOf(t, g.leader()).Sessions[terms.SessionID(a.welcome.Session)] == nil {
+					t.Error("the session in use has ended too")
+				}
+			})
+		})
+	}
 }

@@ -70,6 +70,8 @@ type decision struct {
 	over   []move
 	expire []state.Expire
 	leave  []state.Leave
+	// unused lists the sessions to end because their AllocSvrs never learned of them.
+	unused []state.Leave
 	assign []state.Assignment
 	// revoke lists the section handovers that must be started or given a new target.
 	revoke    []move
@@ -97,7 +99,7 @@ func decide(s *situation) decision {
 	if len(d.expire) > 0 {
 		return d
 	}
-	d.leave = s.leavers()
+	d.leave, d.unused = s.leavers(), s.unusedSessions()
 	if !s.awaitsPreviousOwners() && !s.awaitsProbes() {
 		s.place(&d)
 	}
@@ -119,6 +121,27 @@ func (s *situation) leavers() []state.Leave {
 	var out []state.Leave
 	for _, ses := range liveSessions(s.meta) {
 		if ses.Leaving && s.attached[ses.ID] && !owning[ses.ID] {
+			out = append(out, state.Leave{Session: ses.ID, Incarnation: ses.Incarnation, Done: true})
+		}
+	}
+	return out
+}
+
+// unusedSessions returns the commands that end the sessions whose welcome did not arrive, for example
+// because a slow disk delayed it past the handshake's timeout. The AllocSvr has since registered
+// again. If such a session were left to expire, a healthy node would count as lost.
+func (s *situation) unusedSessions() []state.Leave {
+	newest := map[string]terms.SessionID{}
+	for id, ses := range s.meta.Sessions {
+		newest[ses.Node] = max(newest[ses.Node], id)
+	}
+	var out []state.Leave
+	for _, ses := range liveSessions(s.meta) {
+		if ses.ID == newest[ses.Node] || s.attached[ses.ID] {
+			continue
+		}
+		used := ses.Incarnation > 1 || ses.LastBatch > 0 || ses.Leaving || s.loads[ses.ID] != nil
+		if !used && len(s.meta.Owned(ses.ID)) == 0 {
 			out = append(out, state.Leave{Session: ses.ID, Incarnation: ses.Incarnation, Done: true})
 		}
 	}

@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -138,5 +139,33 @@ func TestReleasedSectionGoesToPlannedNextOwner(t *testing.T) {
 	l.fillNext(&other)
 	if other.Ops[0].Next != 0 {
 		t.Error("a move of another session was followed")
+	}
+}
+
+func TestOnlyReplacedSessionsWithoutAnyUseEndEarly(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*situation, *state.SessionState)
+		ends   bool
+	}{
+		"never used":        {func(*situation, *state.SessionState) {}, true},
+		"not replaced":      {func(_ *situation, old *state.SessionState) { old.Node = "other" }, false},
+		"connected":         {func(s *situation, old *state.SessionState) { s.attached[old.ID] = true }, false},
+		"sent a heartbeat":  {func(s *situation, old *state.SessionState) { s.loads[old.ID] = &load{} }, false},
+		"sent a batch":      {func(_ *situation, old *state.SessionState) { old.LastBatch = 1 }, false},
+		"resumed":           {func(_ *situation, old *state.SessionState) { old.Incarnation = 2 }, false},
+		"stopped":           {func(_ *situation, old *state.SessionState) { old.Leaving = true }, false},
+		"owns some section": {func(s *situation, old *state.SessionState) { s.meta.Sections[0].Owner = old.ID }, false},
+	} {
+		s := newSituation(2)
+		old := &state.SessionState{ID: 1, Incarnation: 1, Node: s.meta.Sessions[2].Node}
+		s.meta.Sessions[old.ID] = old
+		c.change(s, old)
+		var want []state.Leave
+		if c.ends {
+			want = []state.Leave{{Session: old.ID, Incarnation: 1, Done: true}}
+		}
+		if got := decide(s).unused; !slices.Equal(got, want) {
+			t.Errorf("%s: ends %v, want %v", name, got, want)
+		}
 	}
 }

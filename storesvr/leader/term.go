@@ -347,6 +347,16 @@ func (t *term) carryOut(d *decision) error {
 			t.endSession(v.Session, &seqpb.SessionDown{Goodbye: &seqpb.Goodbye{}})
 		}
 	}
+	for _, v := range d.unused {
+		rep, err := t.l.group.Propose(t.ctx, v)
+		if err != nil {
+			return err
+		}
+		if rep.Refusal == state.OK {
+			t.log.Info("unused session ended", zap.Uint64("session", uint64(v.Session)))
+			t.endSession(v.Session, expired(v.Session))
+		}
+	}
 	if len(d.assign) > 0 {
 		rep, err := t.l.group.Propose(t.ctx, state.Assign{Assignments: d.assign})
 		if err != nil {
