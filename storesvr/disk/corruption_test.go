@@ -224,7 +224,7 @@ func (s *dirFixture) read(t *testing.T, d *Dir) error {
 func (s *dirFixture) readAhead(t *testing.T, st *Store) {
 	keys := slices.AppendSeq(slices.Clone(s.absent), maps.Keys(s.records))
 	slices.SortFunc(keys, terms.Key.Compare)
-	for _, l := range lookUpTogether(st, keys, false) {
+	for _, l := range slices.Concat(lookUpTogether(st, keys, scatteredInCache), lookUpTogether(st, keys, inKeyOrder)) {
 		want, exists := s.records[l.key]
 		if l.isDone() && ((l.found.kind == present) != exists || l.found.record != want) {
 			t.Errorf("key %v was read ahead as %+v, want %+v", l.key, l.found, want)

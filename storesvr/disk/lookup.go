@@ -80,8 +80,17 @@ func (l *lastBlock) load(tx *files.Tx, id blockID) error {
 			l.through = following.group.no - 1
 		}
 	}
-	l.known = true
+	l.known, l.at = true, l.start
 	return nil
+}
+
+// find returns the stored value of a key that the block covers, or nil.
+func (l *lastBlock) find(k terms.Key) ([]byte, error) {
+	if k.Compare(l.key) < 0 {
+		l.at = l.start
+	}
+	l.key = k
+	return l.at.find(k)
 }
 
 // read calls f in a read transaction. The caller must hold both s.dbMu and the mutex of s.last.
@@ -130,12 +139,8 @@ func (s *Store) lookup(k terms.Key) (kr KeyRecord, known bool) {
 	defer l.Unlock()
 	if id := blockOf(k); !l.covers(id) {
 		s.must(s.read(func(tx *files.Tx) error { return s.corrupt(k, l.load(tx, id)) }))
-		l.at = l.start
-	} else if k.Compare(l.key) < 0 {
-		l.at = l.start
 	}
-	l.key = k
-	kept, err := l.at.find(k)
+	kept, err := l.find(k)
 	if kept != nil {
 		kr.Record, kr.Gaps, err = codec.DecodeRecord(kept)
 	}

@@ -39,7 +39,7 @@ func (b *lookupBatch) reset(keys iter.Seq[terms.Key]) {
 }
 
 // isDense reports whether most keys probably share a block with the key before them, as in bulk work.
-// Single lookups are faster then, because they read each block once.
+// searchInOrder is faster than searchBlocks then.
 func (b *lookupBatch) isDense(fileBytes int64) bool {
 	hashesPerBlock := math.MaxUint64 / uint64(fileBytes) * blockBytes
 	neighbours := 0
@@ -56,14 +56,10 @@ func (b *lookupBatch) isDense(fileBytes int64) bool {
 	return neighbours > len(b.lookups)/2
 }
 
-func (b *lookupBatch) prefetchSlots(t *table) {
+func (b *lookupBatch) searchTable(t *table) {
 	for i := range b.lookups {
 		prefetch.Word(&t.slots[b.lookups[i].hash&uint64(len(t.slots)-1)])
 	}
-}
-
-func (b *lookupBatch) searchTable(t *table) {
-	b.prefetchSlots(t)
 	for i := range b.lookups {
 		if l := &b.lookups[i]; !l.isDone() {
 			l.found = t.find(l.key, l.hash)
@@ -120,6 +116,27 @@ func (b *lookupBatch) searchBlocks(tx *files.Tx, fromDisk bool) {
 	})
 }
 
+// searchInOrder reads each block once for all the consecutive keys that it covers.
+func (b *lookupBatch) searchInOrder(tx *files.Tx, block *lastBlock) error {
+	for i := range b.lookups {
+		l := &b.lookups[i]
+		if l.isDone() {
+			continue
+		}
+		if id := blockOf(l.key); !block.covers(id) {
+			if err := block.load(tx, id); err != nil {
+				return err
+			}
+		}
+		value, err := block.find(l.key)
+		if err != nil {
+			return err
+		}
+		l.found = changeTo(value)
+	}
+	return nil
+}
+
 func seekOf(k terms.Key) files.Seek { return files.Seek{Space: uint16(k.Space), Group: blockOf(k).no} }
 
 // provenBy returns what one verified block proves about a key, or the zero value if it proves nothing.
@@ -134,6 +151,12 @@ func provenBy(entry *files.Link, k terms.Key) recordChange {
 	if err != nil || !block.more() {
 		return recordChange{}
 	}
+	return changeTo(value)
+}
+
+// changeTo returns the change that leaves a key with its stored value, which is nil if it has none. It
+// returns the zero change if the value is damaged.
+func changeTo(value []byte) recordChange {
 	if value == nil {
 		return recordChange{kind: absent}
 	}

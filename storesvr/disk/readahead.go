@@ -59,12 +59,15 @@ func (s *Store) ReadAhead(keys iter.Seq[terms.Key]) {
 	s.last.pressure.note(diskReads, len(b.lookups))
 	fromDisk := s.last.pressure.isHigh()
 	s.last.Unlock()
-	if b.isDense(fileBytes) && !fromDisk {
-		s.prefetchTables(b)
-		return
-	}
 	s.searchMemory(b)
-	s.searchFile(b, fromDisk)
+	switch {
+	case fromDisk:
+		s.searchFile(b, scatteredOnDisk)
+	case b.isDense(fileBytes):
+		s.searchFile(b, inKeyOrder)
+	default:
+		s.searchFile(b, scatteredInCache)
+	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -73,16 +76,6 @@ func (s *Store) ReadAhead(keys iter.Seq[terms.Key]) {
 			s.active.set(l.key, l.found)
 		}
 	}
-}
-
-// prefetchTables prepares single lookups. Even keys in order are scattered over the tables.
-func (o *overlay) prefetchTables(b *lookupBatch) {
-	o.mu.RLock()
-	defer o.mu.RUnlock()
-	for _, t := range o.frozen {
-		b.prefetchSlots(t)
-	}
-	b.prefetchSlots(o.active)
 }
 
 // searchMemory finds the unflushed records, in the same order as written does.
@@ -100,13 +93,26 @@ func (o *overlay) searchMemory(b *lookupBatch) {
 	}
 }
 
-func (s *Store) searchFile(b *lookupBatch, fromDisk bool) {
+// accessPattern is how the keys of a batch lie in the file. It affects the speed of a search, and no
+// record that it finds.
+type accessPattern int
+
+const (
+	scatteredInCache accessPattern = iota
+	scatteredOnDisk
+	inKeyOrder
+)
+
+func (s *Store) searchFile(b *lookupBatch, pattern accessPattern) {
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
 	s.last.Lock()
 	defer s.last.Unlock()
 	_ = s.read(func(tx *files.Tx) error { // the single lookups report any damage
-		b.searchBlocks(tx, fromDisk)
+		if pattern == inKeyOrder {
+			return b.searchInOrder(tx, &s.last)
+		}
+		b.searchBlocks(tx, pattern == scatteredOnDisk)
 		return nil
 	})
 }

@@ -19,11 +19,11 @@ func readAheadAnyway(s *Store, keys []terms.Key) {
 }
 
 // lookUpTogether returns what reading ahead finds, without changing the store.
-func lookUpTogether(s *Store, keys []terms.Key, fromDisk bool) []lookup {
+func lookUpTogether(s *Store, keys []terms.Key, pattern accessPattern) []lookup {
 	var b lookupBatch
 	b.reset(slices.Values(keys))
 	s.searchMemory(&b)
-	s.searchFile(&b, fromDisk)
+	s.searchFile(&b, pattern)
 	return b.lookups
 }
 
@@ -39,12 +39,14 @@ func scatteredKeys() []terms.Key {
 func TestBatchLookupFindsTheNewestRecordInEveryPlace(t *testing.T) {
 	s, want := openTest(t, t.TempDir(), Options{}), state.NewMapKeys()
 	rng := rand.New(rand.NewPCG(1, 2))
+	sorted := scatteredKeys()
+	slices.SortFunc(sorted, terms.Key.Compare)
 	check := func(place string) {
-		for _, fromDisk := range []bool{false, true} {
-			for _, l := range lookUpTogether(s, scatteredKeys(), fromDisk) {
+		for _, pattern := range []accessPattern{scatteredInCache, scatteredOnDisk, inKeyOrder} {
+			for _, l := range lookUpTogether(s, slices.Concat(scatteredKeys(), sorted), pattern) {
 				record, exists := want.Get(l.key)
 				if (l.found.kind == present) != exists || l.found.record != record {
-					t.Fatalf("%s, key %v: %+v, want %+v, %v", place, l.key, l.found, record, exists)
+					t.Fatalf("%s, pattern %d, key %v: %+v, want %+v, %v", place, pattern, l.key, l.found, record, exists)
 				}
 			}
 		}
