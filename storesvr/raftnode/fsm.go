@@ -50,9 +50,10 @@ type fsm struct {
 	// sized, if not nil, receives an estimate of the current number after each batch of entries.
 	sized func(keys uint64)
 	// meter tracks how fast the counters grow. appendedAt is the timestamp of the log entry being
-	// applied.
-	meter      growth.Meter
-	appendedAt time.Time
+	// applied, and mostCreated the highest first value of the keys that it has created.
+	meter       growth.Meter
+	appendedAt  time.Time
+	mostCreated uint64
 
 	mu sync.RWMutex
 	// Log replay skips the entries up to st.Applied, because the state already includes them.
@@ -244,7 +245,12 @@ func keysOf(c state.Command) iter.Seq[terms.Key] {
 }
 
 func releases(b state.Batch) bool {
-	return slices.ContainsFunc(b.Ops, func(op state.Op) bool { return op.Kind == state.OpRelease || op.Kind == state.OpVacate })
+	for i := range b.Ops { // by index, because an Op is large
+		if kind := b.Ops[i].Kind; kind == state.OpRelease || kind == state.OpVacate {
+			return true
+		}
+	}
+	return false
 }
 
 // Snapshot captures a view of the current state, which Persist writes later.

@@ -28,9 +28,15 @@ func (g *Group) Coverage(begin bool) (c state.Coverage, open bool) {
 // timestamp, because with the current time a log replay would look like a traffic burst.
 func (f *fsm) measure(k terms.Key, by uint64, jump bool) { f.meter.Add(f.appendedAt, k, by, jump) }
 
-func (f *fsm) measureCreated(by uint64) { f.meter.AddCreated(f.appendedAt, by) }
+// measureCreated keeps a new key's first value for followGrowth. Only the highest of an entry matters.
+func (f *fsm) measureCreated(by uint64) { f.mostCreated = max(f.mostCreated, by) }
 
+// followGrowth updates the meter after a command has been applied.
 func (f *fsm) followGrowth(c state.Command) {
+	if f.mostCreated > 0 {
+		f.meter.AddCreated(f.appendedAt, f.mostCreated)
+		f.mostCreated = 0
+	}
 	switch c := c.(type) {
 	case state.Reopen:
 		f.meter.Cut()
