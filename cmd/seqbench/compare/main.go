@@ -66,7 +66,7 @@ func command() *cobra.Command {
 	fs.StringVar(&o.data, "data", "/var/tmp", "directory for the servers' temporary data, on the disk to measure")
 	fs.StringVar(&o.out, "out", "dist/comparison", "directory for comparison.md, comparison.json and comparison.svg")
 	fs.IntVar(&o.steady.names, "names", 10_000_000, "steady: number of names to prefill and use")
-	fs.DurationVar(&o.steady.prefillLimit, "prefill-limit", 10*time.Minute, "steady: time after which a system's prefill is given up")
+	fs.DurationVar(&o.steady.prefillLimit, "prefill-limit", 20*time.Minute, "steady: time after which a system's prefill is given up")
 	fs.DurationVar(&o.steady.duration, "steady-duration", 2*time.Minute, "steady: time of the saturated run on the full store; the paced run takes half of it")
 	fs.IntVar(&o.steady.flushes, "flushes", 2, "steady: seqsvr's saturated run goes on until each node has done this many flushes")
 	fs.IntVar(&o.steady.snapshots, "snapshots", 1, "steady: the same for snapshots")
