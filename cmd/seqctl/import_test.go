@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -168,4 +169,33 @@ func TestImportNeverMergesOrRenamesCountersSilently(t *testing.T) {
 	expectRun(t, server, "id,seq\n21,5\n2O2,5\n", "import - --dry-run", 0, "warning: the keys are partly uids and partly names")
 	expectRun(t, server, "user_id,seq\nann,5\n", "import - --dry-run", 0, "1 for space conv")
 	expectRun(t, server, "sequencename,last_value\norders,5\n", "import - --dry-run", 0, "warning: pg_sequences has no last_value")
+}
+
+// interruptingWriter interrupts a command at its first output.
+type interruptingWriter struct {
+	text      strings.Builder
+	interrupt context.CancelFunc
+}
+
+func (w *interruptingWriter) Write(p []byte) (int, error) {
+	w.interrupt()
+	return w.text.Write(p)
+}
+
+func TestInterruptedImportSaysThatItsCountsMayBeTooLow(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	server := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1}).Endpoints().RPC
+	var rows, out strings.Builder
+	for i := range 100_000 {
+		fmt.Fprintf(&rows, "name-%d,5\n", i)
+	}
+	// With JSON output, the first message comes between the validation and the first write.
+	ctx, interrupt := context.WithCancel(t.Context())
+	errs := &interruptingWriter{interrupt: interrupt}
+	args := strings.Fields("--timeout 30s --output json --server " + server + " import -")
+	code := runUntil(ctx, args, strings.NewReader(rows.String()), &out, errs)
+	if text := errs.text.String(); code != 1 || !strings.Contains(text, "more counters may have been raised") || !strings.Contains(text, "safe to repeat") {
+		t.Errorf("exit %d: %s", code, text)
+	}
 }

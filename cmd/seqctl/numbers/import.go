@@ -330,7 +330,11 @@ func (im *importing) write(ctx context.Context) error {
 		}
 		fmt.Fprintln(&im.Out)
 	}
-	if err = cmp.Or(err, endErr); err != nil && ctx.Err() != nil {
+	err = cmp.Or(err, endErr)
+	if err != nil && !im.dry {
+		warn(im.App, "more counters may have been raised: the counts leave out writes that were not confirmed")
+	}
+	if err != nil && ctx.Err() != nil {
 		return errors.New("the import was interrupted: it is incomplete, and safe to repeat")
 	} else if err != nil {
 		return fmt.Errorf("the import is incomplete, and safe to repeat: %w", app.OneLine(err))
