@@ -27,6 +27,7 @@ fails --check by itself.
   LAG           log entries that a store is behind the leader
   CONTACT       time since a store last answered the leader
   LEASE         remaining lease of an AllocSvr
+  ALLOCS        AllocSvrs that use these steps for the space
   RESERVATIONS  range reservations in the current sessions
   MEAN          average numbers per reservation`,
 		Example: `  seqctl status
