@@ -96,6 +96,16 @@ func TestConsoleHasNoSeriousAccessibilityViolations(t *testing.T) {
 	}
 }
 
+// addEndMarkers is a script that adds a button at each end of the page and focuses the first, so that
+// a test can tab through all controls without leaving the page. A tab past the last control moves
+// the focus to the browser, which blurs the page asynchronously, possibly after the next key press.
+const addEndMarkers = `{
+	const button = textContent => Object.assign(document.createElement("button"), {textContent});
+	document.body.prepend(button("start of page"));
+	document.body.append(button("end of page"));
+	document.body.firstChild.focus();
+}`
+
 // Every control must be reachable without a mouse, and show a visible focus.
 func TestConsoleIsUsableByKeyboard(t *testing.T) {
 	p := open(t, "#overview")
@@ -106,19 +116,23 @@ func TestConsoleIsUsableByKeyboard(t *testing.T) {
 	p.sees("#record", "conv tabbed")
 	p.run(`location.hash = "#overview"`)
 	p.sees("#verdict", "served")
+	p.run(addEndMarkers)
 	reached := map[string]bool{}
-	for range 40 {
+	for presses := 0; !reached["end of page"]; presses++ {
+		if presses == 40 {
+			t.Fatalf("tabbing does not reach the end of the page, only %v", reached)
+		}
 		var at string
 		p.do(chromedp.KeyEvent("\t"), chromedp.Evaluate(`{
 			const a = document.activeElement;
 			getComputedStyle(a).outlineStyle === "none" ? "unseen: " + a.outerHTML : (a.getAttribute("aria-label") || a.textContent).trim();
 		}`, &at))
 		if strings.HasPrefix(at, "unseen") && !strings.Contains(at, "<body") {
-			t.Errorf("the focus is not to be seen: %s", at)
+			t.Errorf("the focus is not visible: %s", at)
 		}
 		reached[at] = true
 	}
-	for _, want := range []string{"Overview", "Drain a1", "Drain a2", "Rebalance Set s1", "Copy"} {
+	for _, want := range []string{"seqsvr dev", "Overview", "Drain a1", "Drain a2", "Rebalance Set s1", "Copy"} {
 		if !reached[want] {
 			t.Errorf("tabbing does not reach %q, only %v", want, reached)
 		}
