@@ -120,7 +120,8 @@ type Result struct {
 	// Discontinuity is the gap just before First, or nil if there is none. A machine loss, for
 	// example, causes a gap. Only the first allocation after a gap reports it.
 	Discontinuity *Hole
-	// Replayed is set if the numbers were allocated by an earlier call with the same request ID.
+	// Replayed is set if the numbers were allocated by an earlier request with the same request ID.
+	// That may be an earlier attempt of this call, so it does not show that they were used.
 	Replayed bool
 	// Repeated is set if the client resent the request after an attempt with an unknown outcome.
 	// The server normally deduplicates such a retry.
