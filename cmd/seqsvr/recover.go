@@ -90,7 +90,7 @@ func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 	}
 	assumed.Announce(out, "the data of "+source.Made.Format(time.RFC3339))
 	for _, e := range journal.MissedBy([]backup.Summary{*source}) {
-		fmt.Fprintf(out, "the data predates the restore of %s: adding its margin of %d\n", time.UnixMilli(e.TimeMS).UTC().Format(time.RFC3339), e.Margin)
+		fmt.Fprintf(out, "the data may predate the restore of %s: adding its margin of %d\n", time.UnixMilli(e.TimeMS).UTC().Format(time.RFC3339), e.Margin)
 		plan.Reopens = append(plan.Reopens, rebuild.Reopen{TimeMS: e.TimeMS, Margin: terms.Seq(e.Margin)})
 	}
 	fmt.Fprintf(out, "assuming that the other nodes of Set %s are gone, and that no other machine has recovered or restored it since\n", source.Set)

@@ -37,7 +37,7 @@ func (r *restoring) carryEarlier(paths []string) (err error) {
 
 func (r *restoring) announceEarlier() {
 	for _, e := range r.earlier {
-		fmt.Fprintf(r.Err, "the backup predates the restore of %s: adding its margin of %d\n", time.UnixMilli(e.TimeMS).UTC().Format(time.RFC3339), e.Margin)
+		fmt.Fprintf(r.Err, "the backup may predate the restore of %s: adding its margin of %d\n", time.UnixMilli(e.TimeMS).UTC().Format(time.RFC3339), e.Margin)
 	}
 	fmt.Fprintf(r.Err, "assuming that %s lists every restore since the backup; after an unlisted restore or reopen, numbers and IDs "+
 		"can repeat: for each one, run this command again with --close before writers return\n", strings.Join(r.journal.Paths, ", "))
