@@ -175,8 +175,11 @@ func (r *Reader) parse(rec record) (row Row, err error) {
 		return row, fmt.Errorf("%.60q may be a title, a header or a data row: correct it, pass --skip-lines %d, or name the columns with --key-column and --value-column",
 			strings.TrimSpace(rec.text), r.shape.number-1)
 	case len(rec.cells) != len(r.shape.cells) && (r.wide || rec.width() != r.shape.width()), !r.wide && r.hasStrayCell(rec):
-		return row, fmt.Errorf("%.60q does not have the columns of line %d: quote text that contains a %s, or check --delimiter",
-			strings.TrimSpace(rec.text), r.shape.number, delimiterNames[r.delimiter])
+		advice := "quote text that contains a " + delimiterNames[r.delimiter]
+		if len(rec.cells) < len(r.shape.cells) {
+			advice = "add the missing ones"
+		}
+		return row, fmt.Errorf("%.60q does not have the columns of line %d: %s, or check --delimiter", strings.TrimSpace(rec.text), r.shape.number, advice)
 	}
 	key, field, value := rec.at(r.key), rec.at(r.field), rec.at(r.value)
 	exported := r.exported && !value.quoted

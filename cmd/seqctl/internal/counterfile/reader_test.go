@@ -203,6 +203,19 @@ func TestErrorForAmbiguousInputShowsLineAndSuggestsFlag(t *testing.T) {
 	}
 }
 
+func TestErrorForMalformedRowNamesItsCause(t *testing.T) {
+	for text, want := range map[string]string{
+		"a,1\n\"b,2\nc,3": "not closed before the end of the input",
+		"a,1\n\"b,2\n" + strings.Repeat("c,3\n", MaxRowBytes/4): "not closed within the limit of 1 MiB",
+		"a,1\nb\nc,3":     "add the missing ones",
+		"a,1\nb,c,2\nd,3": "quote text that contains a comma",
+	} {
+		if _, err := readAll(strings.NewReader(text), Options{}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%.20q: got %v, want %q", text, err, want)
+		}
+	}
+}
+
 func TestInvalidRowsCauseErrorInsteadOfBeingSkipped(t *testing.T) {
 	for text, want := range map[string]string{
 		"": "no data rows", "key,seq\n": "no data rows", "PK\x03\x04": "workbook",

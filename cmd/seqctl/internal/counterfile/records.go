@@ -131,7 +131,11 @@ func (d dialect) split(first line, l *lines) record {
 			}
 			ln, ok := l.next()
 			if inside, size = ln.text, size+len(ln.text); !ok || size > MaxRowBytes {
-				r.err = fmt.Errorf("line %d: a quote is not closed within the limit of %d MiB: if it is part of the text, pass --no-quotes", first.number, MaxRowBytes>>20)
+				where := "before the end of the input"
+				if ok {
+					where = fmt.Sprintf("within the limit of %d MiB", MaxRowBytes>>20)
+				}
+				r.err = fmt.Errorf("line %d: a quote is not closed %s: if it is part of the text, pass --no-quotes", first.number, where)
 				if l.err == nil {
 					l.err = r.err
 				}
