@@ -80,6 +80,15 @@ func TestMetricsReportRoleAndActivity(t *testing.T) {
 	})
 }
 
+func TestMetricsReportTheStoresRequestIDCapacity(t *testing.T) {
+	simulate(t, 3, func(c *Config) { c.RequestIDs = 1234 }, func(t *testing.T, g *group) {
+		g.leader()
+		if got := gather(t, g.follower())["seqsvr_store_request_ids_capacity"]; got != 1234 {
+			t.Errorf("the capacity is %v, want 1234", got)
+		}
+	})
+}
+
 func TestMetricsReportFlushesAndSnapshots(t *testing.T) {
 	testenv.Slow(t)
 	g := newRealGroup(t, 1, func(c *Config) { c.StateFile.FlushKeys = 100 })

@@ -321,7 +321,8 @@ func (s *inspection) checkExactSpaces() {
 	if ms := s.ShortRequestWindowMs; ms != 0 {
 		s.add(Problem{
 			Kind: RequestWindowShort, Command: "seqctl status",
-			Why: "Its stores ran out of room for request IDs, so a later retry gets a new number. Increase store_memory_mb on each store and restart them in turn, or add a Set.",
+			Why: "Its stores ran out of room for request IDs, so a later retry gets a new number. " +
+				"Increase store_memory_mb on the stores with the lowest seqsvr_store_request_ids_capacity and restart them in turn, or add a Set.",
 		}, "Set %s deduplicates retries in exact spaces for %v instead of 20m0s", s.Name, time.Duration(ms/1000)*time.Second)
 	}
 }
