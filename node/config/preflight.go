@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"github.com/seqsvr/seqsvr/internal/budget"
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/connlimit"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
@@ -17,6 +18,7 @@ import (
 // Preflight checks a valid configuration against this machine, without changing anything.
 func (c *AllocSvr) Preflight(k *Keys) error {
 	checkDescriptors(k)
+	checkMemory(k, "arena_max_mb", c.ArenaMaxMB, budget.MachineBytes())
 	arenaDir, _ := filepath.Split(c.Arena)
 	return errors.Join(
 		c.Security.preflight(k, c.Cluster, c.Node, c.RPCAdvertise), checkPorts(k, c.endpoints()),
@@ -26,12 +28,14 @@ func (c *AllocSvr) Preflight(k *Keys) error {
 // Preflight checks a valid configuration against this machine, without changing anything.
 func (c *StoreSvr) Preflight(k *Keys) error {
 	checkDescriptors(k)
+	checkMemory(k, "store_memory_mb", c.StoreMemoryMB, budget.MachineBytes())
 	return errors.Join(c.Security.preflight(k, c.Cluster, c.Node, c.RPCAdvertise), checkPorts(k, c.endpoints()), c.checkDirs(k))
 }
 
 // Preflight checks a valid configuration against this machine, without changing anything.
 func (c *Combined) Preflight(k *Keys) error {
 	checkDescriptors(k)
+	checkMemory(k, "store_memory_mb plus arena_max_mb", c.Store.StoreMemoryMB+c.Alloc.ArenaMaxMB, budget.MachineBytes())
 	warnIfForeign(k, "advertise-host", c.advertiseHost)
 	a := &c.Alloc
 	problems := []error{
@@ -68,6 +72,15 @@ func checkDescriptors(k *Keys) {
 		*k.warnings = append(*k.warnings, fmt.Errorf(
 			"the limit of %d open files allows only %d connections on all ports together: raise it to %d or more (ulimit -n, LimitNOFILE)",
 			limit, capacity, descriptorsAdvised))
+	}
+}
+
+// checkMemory warns if the named settings allow more memory than there is. A machineBytes of 0 means
+// that the amount is unknown.
+func checkMemory(k *Keys, settings string, mb int, machineBytes uint64) {
+	if machineMB := int(machineBytes >> 20); machineMB != 0 && mb > machineMB {
+		*k.warnings = append(*k.warnings, fmt.Errorf(
+			"%s is %d, but this machine or container has %d MB, so the node can run out of memory under load", settings, mb, machineMB))
 	}
 }
 
