@@ -7,9 +7,11 @@ import (
 	"io"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
@@ -75,11 +77,18 @@ type MemoryKeys struct {
 	cuts atomic.Int64
 }
 
-// close panics if a read view is still open, because closing a real state file would then block
-// forever.
+// cutsWaitMax is how long close waits for read views before it considers them leaked.
+const cutsWaitMax = 10 * time.Second
+
+// close waits for the open read views, as a real state file does, because a request may still be
+// reading one. It panics if one stays open, because a real state file would then block forever.
 func (m *MemoryKeys) close() {
-	if n := m.cuts.Load(); n != 0 {
-		panic(fmt.Sprintf("%d cuts of a storage that is closed are still open", n))
+	ctx, cancel := context.WithTimeout(context.Background(), cutsWaitMax)
+	defer cancel()
+	for m.cuts.Load() != 0 {
+		if !notify.Pause(ctx, time.Millisecond) {
+			panic(fmt.Sprintf("%d read views are still open %v after the storage was closed", m.cuts.Load(), cutsWaitMax))
+		}
 	}
 }
 
