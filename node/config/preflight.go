@@ -18,7 +18,7 @@ import (
 // Preflight checks a valid configuration against this machine, without changing anything.
 func (c *AllocSvr) Preflight(k *Keys) error {
 	checkDescriptors(k)
-	checkMemory(k, "arena_max_mb", c.ArenaMaxMB, budget.MachineBytes())
+	checkMemory(k, "arena_max_mb", c.ArenaMaxMB)
 	arenaDir, _ := filepath.Split(c.Arena)
 	return errors.Join(
 		c.Security.preflight(k, c.Cluster, c.Node, c.RPCAdvertise), checkPorts(k, c.endpoints()),
@@ -28,14 +28,14 @@ func (c *AllocSvr) Preflight(k *Keys) error {
 // Preflight checks a valid configuration against this machine, without changing anything.
 func (c *StoreSvr) Preflight(k *Keys) error {
 	checkDescriptors(k)
-	checkMemory(k, "store_memory_mb", c.StoreMemoryMB, budget.MachineBytes())
+	checkMemory(k, "store_memory_mb", c.StoreMemoryMB)
 	return errors.Join(c.Security.preflight(k, c.Cluster, c.Node, c.RPCAdvertise), checkPorts(k, c.endpoints()), c.checkDirs(k))
 }
 
 // Preflight checks a valid configuration against this machine, without changing anything.
 func (c *Combined) Preflight(k *Keys) error {
 	checkDescriptors(k)
-	checkMemory(k, "store_memory_mb plus arena_max_mb", c.Store.StoreMemoryMB+c.Alloc.ArenaMaxMB, budget.MachineBytes())
+	checkMemory(k, "store_memory_mb plus arena_max_mb", c.Store.StoreMemoryMB+c.Alloc.ArenaMaxMB)
 	warnIfForeign(k, "advertise-host", c.advertiseHost)
 	a := &c.Alloc
 	problems := []error{
@@ -75,10 +75,9 @@ func checkDescriptors(k *Keys) {
 	}
 }
 
-// checkMemory warns if the named settings allow more memory than there is. A machineBytes of 0 means
-// that the amount is unknown.
-func checkMemory(k *Keys, settings string, mb int, machineBytes uint64) {
-	if machineMB := int(machineBytes >> 20); machineMB != 0 && mb > machineMB {
+// checkMemory warns if the named settings allow more memory than the machine is known to have.
+func checkMemory(k *Keys, settings string, mb int) {
+	if machineMB := int(budget.MachineBytes() >> 20); machineMB != 0 && mb > machineMB {
 		*k.warnings = append(*k.warnings, fmt.Errorf(
 			"%s is %d, but this machine or container has %d MB, so the node can run out of memory under load", settings, mb, machineMB))
 	}
