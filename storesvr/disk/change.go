@@ -86,6 +86,15 @@ func cutChange(chunk []byte) (first encodedChange, rest []byte) {
 	return chunk[:end], chunk[end:]
 }
 
+// firstChange returns the first change of a valid chunk that is not empty.
+func firstChange(chunk []byte) encodedChange {
+	if n := chunk[changeHeadBytes]; n < 0x80 {
+		return chunk[:changeHeadBytes+1+int(n)]
+	}
+	first, _ := cutChange(chunk)
+	return first
+}
+
 func (e encodedChange) key() terms.Key { return files.KeyAt(e) }
 
 // value returns the record and the gaps, encoded as in a block.

@@ -9,7 +9,6 @@ import (
 	"go.etcd.io/bbolt"
 	berrors "go.etcd.io/bbolt/errors"
 
-	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 )
 
@@ -71,11 +70,12 @@ type journal struct {
 	// changes counts the stored changes. The runs have fewer if keys repeat.
 	changes int
 
-	// reading holds the chunks of the run that is being read, and last is its newest key.
-	reading     [][]byte
-	readingKeys int
-	last        terms.Key
+	// unmerged holds the newest runs, whose chunks are still in the file. The last is being read.
+	unmerged []*run
 }
+
+// unmergedMax is how many of the journal's runs are merged in one pass.
+const unmergedMax = 8
 
 func readJournal(path string, tx *files.Tx) (*journal, error) {
 	meta := func(key []byte) []byte { // nil if missing or damaged
@@ -96,7 +96,7 @@ func readJournal(path string, tx *files.Tx) (*journal, error) {
 	if err != nil {
 		return nil, &files.CorruptError{Path: path, What: "flush journal", Err: err}
 	}
-	j.endRun()
+	j.merge()
 	return j, nil
 }
 
@@ -116,33 +116,35 @@ func (j *journal) readChunk(number, chunk []byte) error {
 		if _, err := c.decode(); err != nil {
 			return err
 		}
-		if j.readingKeys > 0 && c.key().Compare(j.last) <= 0 {
+		if len(j.unmerged) == 0 || c.key().Compare(j.reading().last) <= 0 {
 			if !isFirst {
 				return errJournal
 			}
-			j.endRun()
+			j.beginRun()
 		}
-		j.last = c.key()
-		j.readingKeys++
+		r := j.reading()
+		if isFirst {
+			r.chunks, r.firsts = append(r.chunks, chunk), append(r.firsts, c.key())
+		}
+		r.last = c.key()
+		r.count++
+		j.changes++
 	}
-	j.reading = append(j.reading, chunk)
 	return nil
 }
 
-// endRun copies the run that is being read out of the file.
-func (j *journal) endRun() {
-	if j.readingKeys == 0 {
-		return
+func (j *journal) reading() *run { return j.unmerged[len(j.unmerged)-1] }
+
+func (j *journal) beginRun() {
+	if len(j.unmerged) == unmergedMax {
+		j.merge()
 	}
-	b := newRunBuilder(j.readingKeys)
-	for _, rest := range j.reading {
-		for len(rest) > 0 {
-			var c encodedChange
-			c, rest = cutChange(rest)
-			b.add(c.key(), c)
-		}
+	j.unmerged = append(j.unmerged, &run{})
+}
+
+// merge copies the unmerged runs out of the file.
+func (j *journal) merge() {
+	if len(j.unmerged) > 0 {
+		j.runs, j.unmerged = withRun(j.runs, interleave(j.unmerged)), nil
 	}
-	j.runs = withRun(j.runs, b.finish())
-	j.changes += j.readingKeys
-	j.reading, j.readingKeys = nil, 0
 }

@@ -5,9 +5,9 @@ import (
 	"math"
 	"math/bits"
 
+	"github.com/seqsvr/seqsvr/internal/prefetch"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
-	"github.com/seqsvr/seqsvr/storesvr/internal/prefetch"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
@@ -58,7 +58,7 @@ func (b *lookupBatch) isDense(fileBytes int64) bool {
 
 func (b *lookupBatch) searchTable(t *table) {
 	for i := range b.lookups {
-		prefetch.Word(&t.slots[b.lookups[i].hash&uint64(len(t.slots)-1)])
+		prefetch.Line(&t.slots[b.lookups[i].hash&uint64(len(t.slots)-1)])
 	}
 	for i := range b.lookups {
 		if l := &b.lookups[i]; !l.isDone() {
@@ -70,7 +70,7 @@ func (b *lookupBatch) searchTable(t *table) {
 func (b *lookupBatch) searchRun(r *run) {
 	if r.filter != nil {
 		for i := range b.lookups {
-			prefetch.Word(r.filterWord(b.lookups[i].hash))
+			prefetch.Line(r.filterWord(b.lookups[i].hash))
 		}
 	}
 	b.candidates = b.candidates[:0]
@@ -89,7 +89,11 @@ func (b *lookupBatch) searchRun(r *run) {
 			_, below = bits.Sub64(l.key.Hi, first.Hi, below)
 			_, below = bits.Sub64(uint64(l.key.Space), uint64(first.Space), below)
 			l.chunk += half & (below - 1)
+			prefetch.Line(&r.firsts[l.chunk+(count-half)/2])
 		}
+	}
+	for _, l := range b.candidates {
+		prefetch.Line(&r.chunks[l.chunk])
 	}
 	for _, l := range b.candidates {
 		prefetch.Bytes(r.chunks[l.chunk])

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
+	"github.com/seqsvr/seqsvr/internal/prefetch"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
@@ -24,6 +25,8 @@ type run struct {
 const (
 	// runChunkBytes limits a chunk, unless one change is larger. A lookup reads half a chunk.
 	runChunkBytes = 512
+	// chunksPerBuffer is how many chunks of a long run share an allocation.
+	chunksPerBuffer = 64
 	// keysPerFilterWord gives about 1% of false positives.
 	keysPerFilterWord = 5
 )
@@ -76,12 +79,12 @@ func (r *run) find(k terms.Key, hash uint64) encodedChange {
 }
 
 func findInChunk(chunk []byte, k terms.Key) encodedChange {
-	for rest := chunk; len(rest) > 0; {
-		var c encodedChange
-		c, rest = cutChange(rest)
+	for len(chunk) > 0 {
+		c := firstChange(chunk)
 		if c.key() == k {
 			return c
 		}
+		chunk = chunk[len(c):]
 	}
 	return nil
 }
@@ -90,7 +93,11 @@ func findInChunk(chunk []byte, k terms.Key) encodedChange {
 // run without a filter.
 type runBuilder struct {
 	run run
-	// hashes holds the keys that the filter still lacks. Adding many at once overlaps the cache misses.
+	// free is the unused part of a buffer for several chunks. Its first used bytes are the chunk that is
+	// being filled.
+	free []byte
+	used int
+	// hashes holds the keys that the filter still lacks, while their words are loaded.
 	hashes []uint64
 }
 
@@ -101,20 +108,35 @@ func newRunBuilder(most int) *runBuilder {
 
 func (b *runBuilder) add(k terms.Key, c encodedChange) {
 	r := &b.run
-	if n := len(r.chunks); n == 0 || len(r.chunks[n-1])+len(c) > runChunkBytes {
-		r.chunks = append(r.chunks, make([]byte, 0, max(runChunkBytes, len(c))))
-		r.firsts = append(r.firsts, k)
+	if b.used == 0 || b.used+len(c) > runChunkBytes {
+		b.beginChunk(k, len(c))
 	}
-	chunk := &r.chunks[len(r.chunks)-1]
-	*chunk = append(*chunk, c...)
+	b.used += copy(b.free[b.used:], c)
 	r.last = k
 	r.count++
 	if r.filter == nil {
 		return
 	}
-	b.hashes = append(b.hashes, hashOf(k))
 	if len(b.hashes) == cap(b.hashes) {
 		b.fillFilter()
+	}
+	hash := hashOf(k)
+	prefetch.Line(r.filterWord(hash))
+	b.hashes = append(b.hashes, hash)
+}
+
+func (b *runBuilder) beginChunk(first terms.Key, firstBytes int) {
+	b.endChunk()
+	if size := max(runChunkBytes, firstBytes); len(b.free) < size {
+		b.free = make([]byte, max(size, min(len(b.run.chunks), chunksPerBuffer)*runChunkBytes))
+	}
+	b.run.firsts = append(b.run.firsts, first)
+}
+
+func (b *runBuilder) endChunk() {
+	if b.used > 0 {
+		b.run.chunks = append(b.run.chunks, b.free[:b.used:b.used])
+		b.free, b.used = b.free[b.used:], 0
 	}
 }
 
@@ -126,6 +148,7 @@ func (b *runBuilder) fillFilter() {
 }
 
 func (b *runBuilder) finish() *run {
+	b.endChunk()
 	b.fillFilter()
 	return new(b.run)
 }

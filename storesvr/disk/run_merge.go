@@ -1,8 +1,10 @@
 package disk
 
 import (
+	"cmp"
 	"slices"
 
+	"github.com/seqsvr/seqsvr/internal/prefetch"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
@@ -89,35 +91,48 @@ func withRun(runs []*run, added *run) []*run {
 	return append(slices.Clone(runs[:keep]), merged)
 }
 
-// runCursor reads one run. At its end, at is nil.
+// runCursor reads one run.
 type runCursor struct {
-	key    terms.Key
-	at     encodedChange
-	rest   []byte
+	// The current change is chunk[from:to].
+	key      terms.Key
+	from, to int
+	chunk    []byte
+	// chunks holds the chunks after the current one.
 	chunks [][]byte
+	// age is 0 for the newest of the runs that are read together.
+	age int
 }
 
-// newRunCursor returns a cursor at the first change of the given chunks.
-func newRunCursor(chunks [][]byte) runCursor {
-	c := runCursor{chunks: chunks}
-	c.advance()
-	return c
+func (c *runCursor) change() encodedChange { return c.chunk[c.from:c.to] }
+
+// advance moves to the next change, and reports whether there is one.
+func (c *runCursor) advance() bool {
+	if c.to == len(c.chunk) {
+		if len(c.chunks) == 0 {
+			return false
+		}
+		c.chunk, c.chunks, c.to = c.chunks[0], c.chunks[1:], 0
+		if len(c.chunks) > 0 {
+			prefetch.Bytes(c.chunks[0])
+		}
+	}
+	next := firstChange(c.chunk[c.to:])
+	c.key, c.from, c.to = next.key(), c.to, c.to+len(next)
+	return true
 }
 
-func (c *runCursor) advance() {
-	if len(c.rest) == 0 && len(c.chunks) > 0 {
-		c.rest, c.chunks = c.chunks[0], c.chunks[1:]
+func (c *runCursor) precedes(other *runCursor) bool {
+	if c.key.Space == other.key.Space && c.key.Hi != other.key.Hi {
+		return c.key.Hi < other.key.Hi
 	}
-	c.at, c.rest = cutChange(c.rest)
-	if c.at != nil {
-		c.key = c.at.key()
-	}
+	return cmp.Or(c.key.Compare(other.key), c.age-other.age) < 0
 }
 
 // changes reads several runs in key order, and combines the changes to each key.
 type changes struct {
-	// cursors holds the newest run first.
-	cursors []runCursor
+	// cursors holds the runs that have changes left, with the lowest key first, and the newest run first
+	// among equal keys.
+	cursors []*runCursor
 	// key and encoded are the current key and its change. At the end, encoded is nil.
 	key     terms.Key
 	encoded encodedChange
@@ -128,12 +143,15 @@ type changes struct {
 // changesFrom returns an iterator that starts at the given key. The runs must be oldest first.
 func changesFrom(runs []*run, first terms.Key) *changes {
 	all := &changes{}
-	for _, r := range slices.Backward(runs) {
-		c := newRunCursor(r.chunks[r.chunkOf(first):])
-		for c.at != nil && c.key.Compare(first) < 0 {
-			c.advance()
+	for i, r := range runs {
+		c := &runCursor{chunks: r.chunks[r.chunkOf(first):], age: len(runs) - 1 - i}
+		for c.advance() {
+			if c.key.Compare(first) >= 0 {
+				all.cursors = slices.Insert(all.cursors, 0, c)
+				all.sortFirst()
+				break
+			}
 		}
-		all.cursors = append(all.cursors, c)
 	}
 	all.advance()
 	return all
@@ -145,28 +163,29 @@ func (all *changes) current() keyedChange { return keyedChange{all.key, all.enco
 
 // advance moves to the next key.
 func (all *changes) advance() {
-	all.encoded = nil
-	var lowest *runCursor
-	for i := range all.cursors {
-		if c := &all.cursors[i]; c.at != nil && (lowest == nil || c.key.Compare(lowest.key) < 0) {
-			lowest = c
-		}
-	}
-	if lowest == nil {
+	if len(all.cursors) == 0 {
+		all.encoded = nil
 		return
 	}
-	all.key = lowest.key
-	for i := range all.cursors {
-		c := &all.cursors[i]
-		if c.at == nil || c.key != all.key {
-			continue
-		}
-		if all.encoded == nil {
-			all.encoded = c.at
-		} else {
-			all.encoded = all.encoded.over(c.at)
-		}
+	all.key, all.encoded = all.cursors[0].key, all.cursors[0].change()
+	for {
 		all.passed++
-		c.advance()
+		if all.cursors[0].advance() {
+			all.sortFirst()
+		} else {
+			all.cursors = all.cursors[1:]
+		}
+		if len(all.cursors) == 0 || all.cursors[0].key != all.key {
+			return
+		}
+		all.encoded = all.encoded.over(all.cursors[0].change())
+	}
+}
+
+// sortFirst moves the first cursor to its place among the others.
+func (all *changes) sortFirst() {
+	cursors := all.cursors
+	for i := 1; i < len(cursors) && cursors[i].precedes(cursors[i-1]); i++ {
+		cursors[i], cursors[i-1] = cursors[i-1], cursors[i]
 	}
 }

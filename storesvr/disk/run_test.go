@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"maps"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"testing"
 
@@ -99,6 +100,76 @@ func TestJoiningRunsHasTheResultOfInterleavingThem(t *testing.T) {
 		for i, chunk := range got.chunks {
 			if first := encodedChange(chunk).key(); got.firsts[i] != first {
 				t.Fatalf("chunk %d starts at %v, but is indexed under %v", i, first, got.firsts[i])
+			}
+		}
+	}
+}
+
+func TestChangesOfManyRunsAreReadInOrderFromAnyKey(t *testing.T) {
+	rng := rand.New(rand.NewPCG(7, 8))
+	drawKey := func() terms.Key {
+		return terms.Key{Space: terms.SpaceID(1 + rng.IntN(2)), Hi: rng.Uint64N(40), Lo: rng.Uint64N(3)}
+	}
+	for range 200 {
+		var runs []*run
+		want := map[terms.Key]KeyRecord{}
+		for i := range rng.IntN(12) {
+			changed := newTable(0)
+			for range rng.IntN(150) {
+				kr := KeyRecord{Key: drawKey(), Record: rec(terms.Seq(i))}
+				if rng.IntN(10) == 0 { // from a few bytes to more than a chunk
+					for n := range terms.Seq(1 + rng.IntN(150)) {
+						kr.Gaps = append(kr.Gaps, state.Gap{From: 2*n + 1, To: 2*n + 1, Cause: state.CauseAdvance})
+					}
+					changed.gaps[kr.Key] = kr.Gaps
+				} else {
+					kr.Gaps = want[kr.Key].Gaps
+				}
+				changed.put(kr.Key, kr.Record)
+				want[kr.Key] = kr
+			}
+			runs = append(runs, changed.inOrder())
+		}
+		first := drawKey()
+		maps.DeleteFunc(want, func(k terms.Key, _ KeyRecord) bool { return k.Compare(first) < 0 })
+		sorted := slices.SortedFunc(maps.Values(want), func(a, b KeyRecord) int { return a.Key.Compare(b.Key) })
+		for _, source := range [][]*run{runs, {interleave(runs)}} {
+			var got []KeyRecord
+			for all := changesFrom(source, first); all.more(); all.advance() {
+				kr := KeyRecord{Key: all.key}
+				all.encoded.mustDecode().applyTo(&kr, false)
+				got = append(got, kr)
+			}
+			if !reflect.DeepEqual(got, sorted) {
+				t.Fatalf("%d runs from %v: got %v, want %v", len(source), first, got, sorted)
+			}
+		}
+	}
+}
+
+func TestJournalOfManyCheckpointsKeepsTheNewestChanges(t *testing.T) {
+	rng := rand.New(rand.NewPCG(9, 10))
+	for _, checkpoints := range []uint64{1, unmergedMax, unmergedMax + 1, 3*unmergedMax + 2} {
+		dir, want := t.TempDir(), state.NewMapKeys()
+		s := openTest(t, dir, Options{})
+		for index := range checkpoints {
+			for range 100 {
+				k := uid(rng.Uint64N(500))
+				s.Put(k, rec(terms.Seq(index)))
+				want.Put(k, rec(terms.Seq(index)))
+			}
+			noError(t, s.Checkpoint(t.Context(), index+1, testMeta()))
+		}
+		waiting := s.waiting
+		noError(t, s.Close())
+		s = openTest(t, dir, Options{})
+		if s.waiting != waiting {
+			t.Errorf("after %d checkpoints: %d changes wait for a flush, want %d", checkpoints, s.waiting, waiting)
+		}
+		for n := range uint64(500) {
+			got, found := s.Get(uid(n))
+			if record, exists := want.Get(uid(n)); got != record || found != exists {
+				t.Fatalf("after %d checkpoints: uid %d has %+v, want %+v", checkpoints, n, got, record)
 			}
 		}
 	}

@@ -1,12 +1,11 @@
 package disk
 
 import (
-	"slices"
 	"sync"
 
 	"github.com/seqsvr/seqsvr/internal/keyorder"
+	"github.com/seqsvr/seqsvr/internal/prefetch"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/storesvr/internal/prefetch"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -41,8 +40,8 @@ const (
 	slotIndexBits = 24
 	slotIndexMask = 1<<slotIndexBits - 1
 	tableSlotsMin = 64
-	// entriesAtOnce is how many entries are loaded together, so that their cache misses overlap.
-	entriesAtOnce = 64
+	// entriesAhead is how many entries are loaded while an earlier one is encoded.
+	entriesAhead = 8
 )
 
 // newTable returns a table with room for about the given number of keys. It grows if necessary.
@@ -116,19 +115,20 @@ func (t *table) inOrder() *run {
 	t.sorting.Do(func() {
 		b := newRunBuilder(t.len())
 		var encoded []byte
-		for group := range slices.Chunk(t.placesInOrder(), entriesAtOnce) {
-			for _, p := range group {
-				prefetch.Word(&t.entries[p.Item].key.Lo)
+		places := t.placesInOrder()
+		for i, p := range places {
+			if i+entriesAhead < len(places) {
+				ahead := &t.entries[places[i+entriesAhead].Item]
+				prefetch.Line(&ahead.key)
+				prefetch.Line(&ahead.kind) // an entry may span two lines
 			}
-			for _, p := range group {
-				e := &t.entries[p.Item]
-				c := change{recordChange: e.recordChange}
-				if gaps, ok := t.gaps[e.key]; ok {
-					c.gaps = new(gaps)
-				}
-				encoded = appendChange(encoded[:0], e.key, c)
-				b.add(e.key, encoded)
+			e := &t.entries[p.Item]
+			c := change{recordChange: e.recordChange}
+			if gaps, ok := t.gaps[e.key]; ok {
+				c.gaps = new(gaps)
 			}
+			encoded = appendChange(encoded[:0], e.key, c)
+			b.add(e.key, encoded)
 		}
 		t.sorted = b.finish()
 	})

@@ -3,9 +3,10 @@ package files
 import (
 	"encoding/binary"
 	"math/bits"
+	"slices"
 	"unsafe"
 
-	"github.com/seqsvr/seqsvr/storesvr/internal/prefetch"
+	"github.com/seqsvr/seqsvr/internal/prefetch"
 )
 
 // Seek is one key of BucketRecords that is about to be looked up, and the search's position.
@@ -17,8 +18,8 @@ type Seek struct {
 	// The key is in the page at offset page, among count entries from first.
 	page         uint64
 	first, count uint64
-	// keys is the offset of a branch page's keys.
-	keys uint64
+	// keys is the offset of a branch page's keys, and next that of the key for the next comparison.
+	keys, next uint64
 }
 
 const (
@@ -27,8 +28,12 @@ const (
 	// These are the offsets of fields in the entries of branch and leaf pages.
 	branchKeyAt, branchKeySizeAt, branchChildAt = 0, 4, 8
 	leafKeyAt, leafKeySizeAt, leafValueSizeAt   = 4, 8, 12
-	// leavesAtOnce is how many leaves are read together. More would not stay in the fastest cache.
-	leavesAtOnce = 32
+	// pagesAtOnce is how many pages are searched together. More would not stay in the fastest cache.
+	pagesAtOnce = 32
+	// entriesAhead is how many entries are loaded while an earlier one is verified and visited.
+	entriesAhead = 2
+	// leafHeadBytes covers the header of a usual leaf, and the positions and sizes of its entries.
+	leafHeadBytes = BoltPageHeader + 7*PageEntry
 )
 
 // ReadAhead searches for several keys at once, and loads the last entry at or before each into the
@@ -54,14 +59,17 @@ func (tx *Tx) ReadAhead(seeks []Seek, fromDisk bool, visit func(int, Link)) {
 	if visit == nil {
 		return
 	}
-	for first := 0; first < len(seeks); first += leavesAtOnce {
-		group := seeks[first:min(first+leavesAtOnce, len(seeks))]
+	for first := 0; first < len(seeks); first += pagesAtOnce {
+		group := seeks[first:min(first+pagesAtOnce, len(seeks))]
 		t.searchLeaves(group)
-		for i := range group {
-			_, sealed := t.leafEntry(&group[i])
-			prefetch.Bytes(sealed)
-		}
-		for i := range group {
+		for i := -entriesAhead; i < len(group); i++ {
+			if ahead := i + entriesAhead; ahead < len(group) {
+				_, sealed := t.leafEntry(&group[ahead])
+				prefetch.Bytes(sealed)
+			}
+			if i < 0 {
+				continue
+			}
 			if entry, err := tx.open(t.leafEntry(&group[i])); err == nil {
 				visit(first+i, entry)
 			}
@@ -108,10 +116,8 @@ func (t *recordTree) descend(seeks []Seek) bool {
 		seeks[i].page = leftmost.page
 	}
 	for depth := 0; depth < treeDepthMax && ParsePage(t.file[leftmost.page:]).Kind == BranchPage; depth++ {
-		t.searchBranches(seeks)
-		for i := range seeks {
-			s := &seeks[i]
-			s.page = t.child(s.entry(s.first))
+		for group := range slices.Chunk(seeks, pagesAtOnce) {
+			t.searchBranches(group)
 		}
 		leftmost.page = t.child(leftmost.entry(0))
 	}
@@ -121,6 +127,9 @@ func (t *recordTree) descend(seeks []Seek) bool {
 // beginSearch starts a binary search in each page, and returns how many steps the longest takes. Each
 // ends at the last entry of its page that is not above its key.
 func (t *recordTree) beginSearch(seeks []Seek) (steps int) {
+	for i := range seeks {
+		prefetch.Bytes(t.file[seeks[i].page:][:leafHeadBytes])
+	}
 	widest := uint64(1)
 	for i := range seeks {
 		s := &seeks[i]
@@ -133,29 +142,45 @@ func (t *recordTree) beginSearch(seeks []Seek) (steps int) {
 
 func (s *Seek) middle() uint64 { return s.first + s.count/2 }
 
-// narrow takes one step of the binary search. middle starts with the key of the middle entry.
-func (s *Seek) narrow(middle []byte) {
+// narrow takes one step of the binary search, with the key of the middle entry.
+func (s *Seek) narrow(middle *[BlockKeyBytes]byte) {
 	_, below := bits.Sub64(s.Group, binary.BigEndian.Uint64(middle[2:]), 0)
-	_, below = bits.Sub64(uint64(s.Space), uint64(binary.BigEndian.Uint16(middle)), below)
+	_, below = bits.Sub64(uint64(s.Space), uint64(binary.BigEndian.Uint16(middle[:])), below)
 	half := s.count / 2
 	s.first += half & (below - 1)
 	s.count -= half
 }
 
-// searchBranches computes where the keys are, which halves the cache misses. A branch page stores its
-// keys in a row, and all have one size, except ChainStart. A page's first key never decides a search.
+func (t *recordTree) key(at uint64) *[BlockKeyBytes]byte {
+	return (*[BlockKeyBytes]byte)(t.file[at : at+BlockKeyBytes])
+}
+
+// searchBranches moves each search one level down. It computes where the keys are, which halves the
+// cache misses. A branch page stores its keys in a row, and all have one size, except ChainStart. A
+// page's first key never decides a search.
 func (t *recordTree) searchBranches(seeks []Seek) {
 	steps := t.beginSearch(seeks)
 	for i := range seeks {
 		s := &seeks[i]
 		first := s.entry(0)
 		s.keys = first + t.uint32(first+branchKeyAt) + t.uint32(first+branchKeySizeAt) - BlockKeyBytes
+		s.next = s.keys + s.middle()*BlockKeyBytes
+		prefetch.Line(&t.file[s.next])
 	}
 	for range steps {
 		for i := range seeks {
 			s := &seeks[i]
-			s.narrow(t.file[s.keys+s.middle()*BlockKeyBytes:])
+			s.narrow(t.key(s.next))
+			s.next = s.keys + s.middle()*BlockKeyBytes
+			prefetch.Line(&t.file[s.next])
 		}
+	}
+	for i := range seeks {
+		prefetch.Line(&t.file[seeks[i].entry(seeks[i].first)])
+	}
+	for i := range seeks {
+		s := &seeks[i]
+		s.page = t.child(s.entry(s.first))
 	}
 }
 
@@ -164,7 +189,11 @@ func (t *recordTree) searchLeaves(seeks []Seek) {
 		for i := range seeks {
 			s := &seeks[i]
 			entry := s.entry(s.middle())
-			s.narrow(t.file[entry+t.uint32(entry+leafKeyAt):])
+			s.next = entry + t.uint32(entry+leafKeyAt)
+			prefetch.Line(&t.file[s.next])
+		}
+		for i := range seeks {
+			seeks[i].narrow(t.key(seeks[i].next))
 		}
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"math/bits"
 	"slices"
 
-	"github.com/seqsvr/seqsvr/storesvr/internal/prefetch"
+	"github.com/seqsvr/seqsvr/internal/prefetch"
 )
 
 // index is a hash table with chaining. Each chain lists the newest entry first, so lookups stop at
@@ -97,7 +97,7 @@ func (x *index) prefetch(requests []Request) {
 		heads[i], _ = x.head(r)
 	}
 	for _, head := range heads[:len(requests)] {
-		prefetch.Word(head)
+		prefetch.Line(head)
 	}
 }
 

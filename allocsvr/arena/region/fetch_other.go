@@ -1,7 +1,0 @@
-//go:build !amd64
-
-package region
-
-import "sync/atomic"
-
-func FetchLine(*atomic.Uint64) {}
