@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"os"
@@ -89,18 +90,12 @@ func (d *Dir) open(want Identity, o Options) error {
 	if err := removeTempFiles(d.Path); err != nil {
 		return err
 	}
-	if d.Log, err = raftlog.Open(d.Path, !id.Formatted); err != nil {
-		return err
-	}
-	if d.logFile, err = os.Stat(filepath.Join(d.Path, files.RaftFile)); err != nil {
-		return err
-	}
 	if !id.Formatted {
-		if err := Create(d.Path); err != nil {
+		if err := d.createFiles(); err != nil {
 			return err
 		}
 	}
-	if d.State, err = Open(d.Path, o); err != nil {
+	if err := d.openFiles(o); err != nil {
 		return err
 	}
 	_, meta, err := d.State.Load()
@@ -115,6 +110,32 @@ func (d *Dir) open(want Identity, o Options) error {
 		return d.identity.Save(d.Path)
 	}
 	return nil
+}
+
+// createFiles creates the log and the state file, or finishes doing so.
+func (d *Dir) createFiles() error {
+	log, err := raftlog.Open(d.Path, true)
+	if err != nil {
+		return err
+	}
+	if err := log.Close(); err != nil {
+		return err
+	}
+	return Create(d.Path)
+}
+
+// openFiles opens the log and the state file at the same time, because verifying each can take seconds.
+func (d *Dir) openFiles(o Options) (err error) {
+	var stateErr error
+	var opening sync.WaitGroup
+	opening.Go(func() { d.State, stateErr = Open(d.Path, o) })
+	d.Log, err = raftlog.Open(d.Path, false)
+	opening.Wait()
+	if err := cmp.Or(err, stateErr); err != nil {
+		return err
+	}
+	d.logFile, err = os.Stat(filepath.Join(d.Path, files.RaftFile))
+	return err
 }
 
 // asideDir is the subdirectory that keeps the files of a diverged replica for diagnosis.
