@@ -63,7 +63,7 @@ const (
 	frozenMax = 16
 	// flushKeysMin is the default of Options.FlushKeys for a small file, if memory allows. A start
 	// reads a journal of twice as many changes in a few seconds.
-	flushKeysMin = 2 << 20
+	flushKeysMin = 3 << 20
 	// fileBytesPerKey scales that default with the file. Hashed names are scattered, so a flush
 	// rewrites most of the file, and each change pays for at most this many bytes. A start verifies
 	// the whole file, and reading the journal then takes about as long as that.
