@@ -47,6 +47,8 @@ type manager struct {
 	// The manager pauses between two groups of section releases, until this timer fires.
 	rest    *time.Timer
 	resting bool
+	// issued is how many numbers this node had issued when the last pause began.
+	issued uint64
 	// The number of sections that are waiting to be released.
 	left    int
 	freezes freezes

@@ -41,13 +41,15 @@ import (
 // unavailable for about one batch, however large the handover. After each group the manager pauses
 // for restShare times as long as the group took, up to restMax. The next owner uses the pause to
 // prefetch the keys; without it, cold keys would pile up until nearly every caller waited. The
-// pause also leaves CPU and disk time for callers. A stopping node shortens the pauses to spread
-// its sections over the time that it has left.
+// pause also leaves CPU and disk time for callers. A node without callers pauses only for
+// idleRestShare times as long, which is enough for the prefetch. A stopping node shortens the pauses
+// to spread its sections over the time that it has left.
 const (
 	groupKeys     = 1024
 	groupRequests = 250_000
 	groupSections = 256
 	restShare     = 20
+	idleRestShare = 4
 	restMax       = 500 * time.Millisecond
 )
 
@@ -209,7 +211,7 @@ func (k *manager) keep(rel *release) {
 // shutdown deadline.
 func (k *manager) startPause() {
 	took := time.Since(k.closed)
-	rest := min(restShare*took, restMax)
+	rest := k.restAfter(took)
 	if by := k.t.releaseDeadline.Load(); by != nil {
 		rest = min(rest, time.Until(*by)/time.Duration(k.left+1)-took)
 	}
@@ -217,6 +219,20 @@ func (k *manager) startPause() {
 		k.resting = true
 		k.rest.Reset(rest)
 	}
+}
+
+// restAfter returns the pause after a group of sections that took the given time to release. The node
+// counts as idle if it has issued no number since the previous call.
+func (k *manager) restAfter(took time.Duration) time.Duration {
+	issued := k.t.ExactIssued()
+	for i := range k.t.sections {
+		issued += k.t.sections[i].Taken()
+	}
+	if issued == k.issued {
+		return min(idleRestShare*took, restMax)
+	}
+	k.issued = issued
+	return min(restShare*took, restMax)
 }
 
 const (
