@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"syscall"
 	"time"
 
@@ -19,6 +20,8 @@ const (
 	// steadySettle limits the wait for the background work that the prefill leaves.
 	steadySettle = 30 * time.Second
 	sampleEvery  = 500 * time.Millisecond
+	// scrapeEvery spaces the reads of seqsvr's metrics in the saturated run, which the empty store is spared.
+	scrapeEvery = 3 * time.Second
 )
 
 // steadySystems have a bulk path and settings for a long run.
@@ -31,23 +34,42 @@ type steadyOptions struct {
 
 // steadyResult is one system's steady-state run. The figures of a step that was not reached are 0.
 type steadyResult struct {
-	EmptyRate    float64 `json:"empty_per_second"`
-	EmptyP99     float64 `json:"empty_paced_p99_ms"`
-	PrefillRate  float64 `json:"prefill_per_second"`
-	FullRate     float64 `json:"full_per_second"`
-	FullSeconds  float64 `json:"full_seconds"`
-	FullP99      float64 `json:"full_paced_p99_ms"`
-	BytesWritten float64 `json:"bytes_written_per_number_and_node"`
+	EmptyRate    float64      `json:"empty_per_second"`
+	EmptyP99     float64      `json:"empty_paced_p99_ms"`
+	EmptyRounds  []emptyRound `json:"empty_rounds"`
+	PrefillRate  float64      `json:"prefill_per_second"`
+	FullRate     float64      `json:"full_per_second"`
+	FullSeconds  float64      `json:"full_seconds"`
+	FullP99      float64      `json:"full_paced_p99_ms"`
+	BytesWritten float64      `json:"bytes_written_per_number_and_node"`
 	// The sizes are those of the largest node, in bytes.
 	DataSize   int64        `json:"data_bytes"`
 	PeakMemory memory       `json:"peak_memory"`
 	Store      *storeResult `json:"store,omitempty"`
 }
 
-// steadyRun measures one system, first empty and then with all names.
+// emptyRound is one measurement of a new, empty system.
+type emptyRound struct {
+	Rate float64 `json:"per_second"`
+	P99  float64 `json:"paced_p99_ms"`
+}
+
+// addEmpty updates the figures for the empty store. The rate is a mean, like that of the full store's
+// long run. The p99 is a median, because one stall decides that of a short run.
+func (r *steadyResult) addEmpty(round emptyRound) {
+	r.EmptyRounds = append(r.EmptyRounds, round)
+	r.EmptyRate = 0
+	for _, e := range r.EmptyRounds {
+		r.EmptyRate += e.Rate / float64(len(r.EmptyRounds))
+	}
+	r.EmptyP99 = spreadOf(r.EmptyRounds, func(e emptyRound) float64 { return e.P99 }).median
+}
+
+// steadyRun measures a system that has just been started.
 type steadyRun struct {
-	box    *sandbox
-	driver bench.Driver
+	box     *sandbox
+	running deployment
+	driver  bench.Driver
 	// store is nil unless the system is seqsvr.
 	store  *storeWatch
 	result *steadyResult
@@ -57,34 +79,44 @@ type steadyRun struct {
 	shortfalls error
 }
 
-func (s *systemResults) runSteady(ctx context.Context, o *options, log func(string)) (err error) {
-	box, err := newSandbox(o)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, box.close()) }()
-	box.longRun = true
-	if err := awaitIdleDisk(ctx, box.dir, steadySettle); err != nil {
-		return err
-	}
-	running, driver, err := s.startServing(ctx, box)
-	if err != nil {
-		return err
-	}
+// runSteady measures empty systems both before and after the full one, because the speed of a shared
+// host drifts within minutes.
+func (s *systemResults) runSteady(ctx context.Context, o *options, log func(string)) error {
+	type step = func(*steadyRun, context.Context) error
+	empty := slices.Repeat([]step{(*steadyRun).runEmpty}, o.rounds)
 	s.Steady = &steadyResult{}
-	r := &steadyRun{box: box, driver: driver, result: s.Steady, log: log}
-	if _, ok := running.(*seqsvrCluster); ok {
-		r.store = &storeWatch{box: box}
+	var shortfalls error
+	for _, measure := range slices.Concat(empty, []step{(*steadyRun).runFull}, empty) {
+		box, err := newSandbox(o)
+		if err != nil {
+			return errors.Join(shortfalls, err)
+		}
+		r := &steadyRun{box: box, result: s.Steady, log: log}
+		if err = r.start(ctx, s.system); err == nil {
+			err = measure(r, ctx)
+		}
+		shortfalls = errors.Join(shortfalls, r.shortfalls)
+		if err := errors.Join(err, box.close()); err != nil {
+			return errors.Join(shortfalls, err)
+		}
 	}
-	err = r.run(ctx, running.(prefiller))
-	return errors.Join(r.shortfalls, err)
+	return shortfalls
 }
 
-func (r *steadyRun) run(ctx context.Context, p prefiller) error {
-	if err := r.measureEmpty(ctx); err != nil {
-		return fmt.Errorf("empty: %w", err)
+func (r *steadyRun) start(ctx context.Context, s system) (err error) {
+	r.box.longRun = true
+	if err := awaitIdleDisk(ctx, r.box.dir, steadySettle); err != nil {
+		return err
 	}
-	if err := r.prefill(ctx, p); err != nil {
+	r.running, r.driver, err = s.startServing(ctx, r.box)
+	if _, ok := r.running.(*seqsvrCluster); ok {
+		r.store = &storeWatch{box: r.box}
+	}
+	return err
+}
+
+func (r *steadyRun) runFull(ctx context.Context) error {
+	if err := r.prefill(ctx, r.running.(prefiller)); err != nil {
 		return fmt.Errorf("prefill: %w", err)
 	}
 	if err := r.measureFull(ctx); err != nil {
@@ -105,19 +137,19 @@ func (r *steadyRun) run(ctx context.Context, p prefiller) error {
 	return nil
 }
 
-func (r *steadyRun) measureEmpty(ctx context.Context) error {
+func (r *steadyRun) runEmpty(ctx context.Context) error {
 	settle(ctx, r.box, shortSettle)
 	paced, err := r.load(ctx, steadyRate, r.box.duration, nil)
 	if err != nil {
-		return err
+		return fmt.Errorf("empty, paced: %w", err)
 	}
-	r.result.EmptyP99 = paced.Latency.P99 / 1e3
 	saturated, err := r.load(ctx, 0, r.box.duration, nil)
 	if err != nil {
-		return err
+		return fmt.Errorf("empty: %w", err)
 	}
-	r.result.EmptyRate = saturated.PerSecond
-	r.log(fmt.Sprintf("empty: %s/s, p99 %s ms", figure(r.result.EmptyRate), figure(r.result.EmptyP99)))
+	round := emptyRound{Rate: saturated.PerSecond, P99: paced.Latency.P99 / 1e3}
+	r.result.addEmpty(round)
+	r.log(fmt.Sprintf("empty: %s/s, p99 %s ms", figure(round.Rate), figure(round.P99)))
 	return nil
 }
 
@@ -149,7 +181,12 @@ func (r *steadyRun) measureFull(ctx context.Context) error {
 			return err
 		}
 		limit = max(o.duration, o.limit)
+		var sampled time.Duration
 		enough = func(elapsed time.Duration) (bool, error) {
+			if elapsed < sampled+scrapeEvery {
+				return false, nil
+			}
+			sampled = elapsed
 			err := r.store.sample(ctx)
 			return elapsed >= o.duration && r.store.result().reached(o), err
 		}

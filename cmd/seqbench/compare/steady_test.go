@@ -105,6 +105,16 @@ func TestFlushesAreThoseOfTheSlowestNodeDuringTheRun(t *testing.T) {
 	}
 }
 
+func TestEmptyRoundsGiveTheMeanRateAndTheMedianP99(t *testing.T) {
+	var r steadyResult
+	for _, round := range []emptyRound{{Rate: 300, P99: 900}, {Rate: 300, P99: 10}, {Rate: 900, P99: 20}} {
+		r.addEmpty(round)
+	}
+	if r.EmptyRate != 500 || r.EmptyP99 != 20 {
+		t.Errorf("got %v/s and a p99 of %v ms, want 500 and 20", r.EmptyRate, r.EmptyP99)
+	}
+}
+
 func TestSteadyTablesKeepThePartsThatWereMeasured(t *testing.T) {
 	r := newResults(&options{systems: []string{"seqsvr", "nats", "etcd"}, workloads: []string{steadyWorkload}, steady: steadyOptions{names: 1000}})
 	r.Systems[0].Steady = &steadyResult{EmptyRate: 4000, FullRate: 3000, FullSeconds: 120, EmptyP99: 10, FullP99: 15, Store: &storeResult{2, 1, 5000, 4600, 7}}
