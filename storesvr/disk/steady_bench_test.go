@@ -31,6 +31,10 @@ func BenchmarkSteadyState(b *testing.B) {
 		}
 		index++
 		s.Commit(index, meta)
+		// Without Raft, updates would outrun the flushes, which would then be rarer than in a cluster.
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		noError(b, s.await(b.Context(), func() bool { return s.flushes == 0 }))
 	}
 	var keys []terms.Key
 	for n := range uint64(names) {
