@@ -34,14 +34,16 @@ type steadyOptions struct {
 
 // steadyResult is one system's steady-state run. The figures of a step that was not reached are 0.
 type steadyResult struct {
-	EmptyRate    float64      `json:"empty_per_second"`
-	EmptyP99     float64      `json:"empty_paced_p99_ms"`
-	EmptyRounds  []emptyRound `json:"empty_rounds"`
-	PrefillRate  float64      `json:"prefill_per_second"`
-	FullRate     float64      `json:"full_per_second"`
-	FullSeconds  float64      `json:"full_seconds"`
-	FullP99      float64      `json:"full_paced_p99_ms"`
-	BytesWritten float64      `json:"bytes_written_per_number_and_node"`
+	EmptyRate      float64      `json:"empty_per_second"`
+	EmptyP99       float64      `json:"empty_paced_p99_ms"`
+	EmptyRounds    []emptyRound `json:"empty_rounds"`
+	PrefillRate    float64      `json:"prefill_per_second"`
+	FullRate       float64      `json:"full_per_second"`
+	FullSeconds    float64      `json:"full_seconds"`
+	FullP99        float64      `json:"full_paced_p99_ms"`
+	FullSteal      float64      `json:"full_steal_percent"`
+	FullPacedSteal float64      `json:"full_paced_steal_percent"`
+	BytesWritten   float64      `json:"bytes_written_per_number_and_node"`
 	// The sizes are those of the largest node, in bytes.
 	DataSize   int64        `json:"data_bytes"`
 	PeakMemory memory       `json:"peak_memory"`
@@ -50,8 +52,10 @@ type steadyResult struct {
 
 // emptyRound is one measurement of a new, empty system.
 type emptyRound struct {
-	Rate float64 `json:"per_second"`
-	P99  float64 `json:"paced_p99_ms"`
+	Rate       float64 `json:"per_second"`
+	P99        float64 `json:"paced_p99_ms"`
+	Steal      float64 `json:"steal_percent"`
+	PacedSteal float64 `json:"paced_steal_percent"`
 }
 
 // addEmpty updates the figures for the empty store. The rate is a mean, like that of the full store's
@@ -126,8 +130,8 @@ func (r *steadyRun) runFull(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("full, paced: %w", err)
 	}
-	r.result.FullP99 = paced.Latency.P99 / 1e3
-	r.log(fmt.Sprintf("full: p99 %s ms", figure(r.result.FullP99)))
+	r.result.FullP99, r.result.FullPacedSteal = paced.Latency.P99/1e3, paced.steal
+	r.log(fmt.Sprintf("full: p99 %s ms (steal %.0f%%)", figure(r.result.FullP99), paced.steal))
 	if r.store == nil {
 		return nil
 	}
@@ -147,9 +151,9 @@ func (r *steadyRun) runEmpty(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("empty: %w", err)
 	}
-	round := emptyRound{Rate: saturated.PerSecond, P99: paced.Latency.P99 / 1e3}
+	round := emptyRound{Rate: saturated.PerSecond, P99: paced.Latency.P99 / 1e3, Steal: saturated.steal, PacedSteal: paced.steal}
 	r.result.addEmpty(round)
-	r.log(fmt.Sprintf("empty: %s/s, p99 %s ms", figure(round.Rate), figure(round.P99)))
+	r.log(fmt.Sprintf("empty: %s/s (steal %.0f%%), p99 %s ms (steal %.0f%%)", figure(round.Rate), round.Steal, figure(round.P99), round.PacedSteal))
 	return nil
 }
 
@@ -202,14 +206,15 @@ func (r *steadyRun) measureFull(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.result.FullRate, r.result.FullSeconds = report.PerSecond, report.Seconds
+	r.result.FullRate, r.result.FullSeconds, r.result.FullSteal = report.PerSecond, report.Seconds, report.steal
 	syscall.Sync()
 	after, err := diskWritten(r.box.dir)
 	if err != nil {
 		return err
 	}
 	r.result.BytesWritten = float64(after-before) / float64(len(r.box.processes)) / float64(report.Allocations)
-	r.log(fmt.Sprintf("full: %s/s for %.0f s, %s bytes per number and node", figure(report.PerSecond), report.Seconds, figure(r.result.BytesWritten)))
+	r.log(fmt.Sprintf("full: %s/s for %.0f s (steal %.0f%%), %s bytes per number and node",
+		figure(report.PerSecond), report.Seconds, report.steal, figure(r.result.BytesWritten)))
 	if r.store != nil {
 		r.result.Store = r.store.result()
 		if !r.result.Store.reached(o) {
@@ -245,14 +250,20 @@ func (r *steadyRun) measureRestart(ctx context.Context) error {
 	return nil
 }
 
+// steadyLoad is the result of one load.
+type steadyLoad struct {
+	*bench.Report
+	steal float64
+}
+
 // load is drive after a warm-up. A rate of 0 saturates the system.
-func (r *steadyRun) load(ctx context.Context, rate float64, limit time.Duration, enough func(time.Duration) (bool, error)) (*bench.Report, error) {
+func (r *steadyRun) load(ctx context.Context, rate float64, limit time.Duration, enough func(time.Duration) (bool, error)) (*steadyLoad, error) {
 	return r.drive(ctx, bench.Load{Rate: rate, Warmup: steadyWarmup, Duration: limit}, enough)
 }
 
 // drive uses all names uniformly, for the load's duration or until enough, if set, returns true.
 // It records the servers' memory meanwhile.
-func (r *steadyRun) drive(ctx context.Context, l bench.Load, enough func(elapsed time.Duration) (bool, error)) (*bench.Report, error) {
+func (r *steadyRun) drive(ctx context.Context, l bench.Load, enough func(elapsed time.Duration) (bool, error)) (*steadyLoad, error) {
 	r.seed++
 	l.FirstKey, l.Keys, l.Callers, l.Seed, l.NoVerify = steadyFirstKey, r.box.steady.names, r.box.callers, r.seed, true
 	loadCtx, stopLoad := context.WithCancel(ctx)
@@ -262,8 +273,10 @@ func (r *steadyRun) drive(ctx context.Context, l bench.Load, enough func(elapsed
 		defer stopLoad()
 		watchErr = r.watch(loadCtx, done, enough)
 	}
+	before, beforeErr := machineCPU()
 	report, err := bench.Run(loadCtx, r.driver, l)
-	err = errors.Join(err, watchErr, ctx.Err())
+	after, afterErr := machineCPU()
+	err = errors.Join(err, watchErr, beforeErr, afterErr, ctx.Err())
 	if err != nil {
 		return nil, err
 	}
@@ -273,7 +286,7 @@ func (r *steadyRun) drive(ctx context.Context, l bench.Load, enough func(elapsed
 	if report.Allocations == 0 {
 		return nil, errors.New("no call was measured: raise the duration")
 	}
-	return report, nil
+	return &steadyLoad{Report: report, steal: stealPercent(before, after)}, nil
 }
 
 func (r *steadyRun) watch(ctx context.Context, done <-chan struct{}, enough func(time.Duration) (bool, error)) error {

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/procfs"
+
 	"github.com/seqsvr/seqsvr/cmd/internal/bench"
 )
 
@@ -75,6 +77,17 @@ func TestParseDiskWritten(t *testing.T) {
 	}
 	if _, err := parseDiskWritten("1 2 3"); err == nil {
 		t.Error("short statistics were accepted")
+	}
+}
+
+func TestStealIsAShareOfAllCPUTimeSinceTheFirstReading(t *testing.T) {
+	before := procfs.CPUStat{User: 100, Idle: 100, Steal: 100}
+	after := procfs.CPUStat{User: 104, System: 1, Idle: 103, Steal: 102}
+	if got := stealPercent(before, after); got != 20 {
+		t.Errorf("got %v%%, want 20%%", got)
+	}
+	if got := stealPercent(after, after); got != 0 {
+		t.Errorf("got %v%% of no time", got)
 	}
 }
 

@@ -162,3 +162,25 @@ func parseDiskWritten(stat string) (uint64, error) {
 	sectors, err := strconv.ParseUint(fields[sectorsWritten], 10, 64)
 	return sectors * sectorSize, err
 }
+
+// machineCPU returns the time that all processors have spent in each state.
+func machineCPU() (procfs.CPUStat, error) {
+	fs, err := procfs.NewDefaultFS()
+	if err != nil {
+		return procfs.CPUStat{}, err
+	}
+	stat, err := fs.Stat()
+	return stat.CPUTotal, err
+}
+
+// stealPercent returns the share of CPU time between two readings that a virtual machine's host withheld.
+func stealPercent(before, after procfs.CPUStat) float64 {
+	total := func(s procfs.CPUStat) float64 {
+		return s.User + s.Nice + s.System + s.Idle + s.Iowait + s.IRQ + s.SoftIRQ + s.Steal
+	}
+	elapsed := total(after) - total(before)
+	if elapsed <= 0 {
+		return 0
+	}
+	return 100 * (after.Steal - before.Steal) / elapsed
+}
