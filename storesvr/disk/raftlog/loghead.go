@@ -45,6 +45,12 @@ func (h *logHead) add(index, sum uint64) {
 	h.Sum += sum
 }
 
+// remove takes an entry out of the count and the sum. It leaves the index range as it is.
+func (h *logHead) remove(sum uint64) {
+	h.Count--
+	h.Sum -= sum
+}
+
 // errNoHead reports a log file that was created but never written, as after a crash.
 var errNoHead = errors.New("it has no head")
 

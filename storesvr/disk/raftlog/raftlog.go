@@ -11,6 +11,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
@@ -32,6 +33,8 @@ type Log struct {
 	writing sync.Mutex
 	// broken is the error of the first failed write. Nothing is written after it.
 	broken error
+	// appendedAt is the time of the last StoreLogs.
+	appendedAt time.Time
 
 	mu   sync.RWMutex
 	head logHead
@@ -49,9 +52,6 @@ const (
 	// recentLarge more entries have been written.
 	largeEntryBytes = 16 << 10
 	recentLarge     = 8
-	// compactEntries limits the entries that compaction removes per transaction, so that appends do
-	// not wait long.
-	compactEntries = 2048
 )
 
 var (
@@ -126,17 +126,6 @@ func (r *Log) write(h logHead, entries []*raft.Log, publish func()) error {
 	return nil
 }
 
-// eraseDeleted physically removes the entries that are marked as deleted. It also runs at startup,
-// in case a crash interrupted a deletion.
-func (r *Log) eraseDeleted() error {
-	gone := r.head.Deleted
-	if gone == (indexRange{}) {
-		return nil
-	}
-	r.head.Deleted = indexRange{}
-	return r.transact(func() error { return r.db.DeleteRange(gone.From, gone.To) })
-}
-
 // FirstIndex is 0 if the log is empty.
 func (r *Log) FirstIndex() (uint64, error) {
 	r.mu.RLock()
@@ -191,12 +180,12 @@ func (r *Log) StoreLog(l *raft.Log) error { return r.StoreLogs([]*raft.Log{l}) }
 func (r *Log) StoreLogs(logs []*raft.Log) error {
 	r.writing.Lock()
 	defer r.writing.Unlock()
+	r.appendedAt = time.Now()
 	sums := make(map[uint64]uint64, len(logs))
 	h, stored := r.head, make([]*raft.Log, len(logs), len(logs)+1)
 	for i, l := range logs {
 		if old, replaced := r.sums[l.Index]; replaced {
-			h.Count--
-			h.Sum -= old
+			h.remove(old)
 		}
 		stored[i], sums[l.Index] = withChecksum(*l)
 		h.add(l.Index, sums[l.Index])
@@ -226,54 +215,6 @@ func (r *Log) NoteCommitted(index uint64) {
 // Committed returns the highest index known to be committed, including one persisted before a
 // restart.
 func (r *Log) Committed() uint64 { return r.committed.Load() }
-
-// DeleteRange deletes the entries in [from, to]. It returns a *files.CommittedError instead of
-// truncating a suffix that contains committed entries. Deleting the whole log is allowed, because a
-// snapshot replaces it.
-func (r *Log) DeleteRange(from, to uint64) error {
-	for {
-		r.mu.RLock()
-		first, last := r.head.First, r.head.Last
-		r.mu.RUnlock()
-		if from > first || to >= last || to < first+compactEntries {
-			return r.deleteRange(from, to)
-		}
-		if err := r.deleteRange(from, first+compactEntries-1); err != nil {
-			return err
-		}
-	}
-}
-
-func (r *Log) deleteRange(from, to uint64) error {
-	r.writing.Lock()
-	defer r.writing.Unlock()
-	if h, committed := &r.head, r.Committed(); from > h.First && from <= min(h.Last, committed) && to >= h.Last {
-		return &files.CommittedError{Path: r.path, From: from, Committed: committed}
-	}
-	if err := r.markDeleted(indexRange{from, min(to, headIndex-1)}); err != nil {
-		return err
-	}
-	return r.eraseDeleted()
-}
-
-// markDeleted durably records that the given entries are deleted, without erasing them yet. This is
-// the commit point of the deletion.
-func (r *Log) markDeleted(gone indexRange) error {
-	h := logHead{Stable: r.head.Stable, Deleted: gone}
-	for index, sum := range r.sums {
-		if !gone.has(index) {
-			h.add(index, sum)
-		}
-	}
-	return r.write(h, nil, func() {
-		maps.DeleteFunc(r.sums, func(index, _ uint64) bool { return gone.has(index) })
-		for i := range r.recent {
-			if gone.has(r.recent[i].Index) {
-				r.recent[i] = raft.Log{}
-			}
-		}
-	})
-}
 
 // errNotFound has the exact text that Raft matches to detect a value that was never stored.
 var errNotFound = errors.New("not found")

@@ -1,0 +1,147 @@
+package raftlog
+
+import (
+	"maps"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+)
+
+// Compaction deletes the oldest entries after a snapshot. Appends wait for each of its transactions,
+// so it works in small batches, and pauses between them while entries are being appended.
+const (
+	// compactEntries is the size of a batch.
+	compactEntries = 256
+	// A pause lasts compactPauseFactor times as long as the batch did, and at most compactPauseMax.
+	compactPauseFactor = 4
+	compactPauseMax    = 50 * time.Millisecond
+	// Compaction does not pause if nothing was appended for idleAfter. A shutdown, or a truncation
+	// that waits for the compaction, stops the appends and so also the pauses.
+	idleAfter = 100 * time.Millisecond
+)
+
+// DeleteRange deletes the entries in [from, to]. It returns a *files.CommittedError instead of
+// truncating a suffix that contains committed entries. Deleting the whole log is allowed, because a
+// snapshot replaces it.
+func (r *Log) DeleteRange(from, to uint64) error {
+	c := compaction{log: r, gone: indexRange{from, to}}
+	for {
+		deleted, err := c.deleteBatch()
+		if err != nil {
+			return err
+		}
+		if !deleted {
+			return r.deleteRange(from, to)
+		}
+		<-time.After(c.pause)
+	}
+}
+
+// compaction is the progress of one DeleteRange.
+type compaction struct {
+	log  *Log
+	gone indexRange
+	// last is the log's last index at the previous batch, or 0 before the first one.
+	last uint64
+	// pause is how long to wait before the next batch.
+	pause time.Duration
+}
+
+// deleteBatch deletes the next batch. It returns false if the rest must be deleted at once: it is
+// less than a batch, or it is not a contiguous prefix that leaves some entries in the log.
+func (c *compaction) deleteBatch() (deleted bool, err error) {
+	r := c.log
+	r.writing.Lock()
+	defer r.writing.Unlock()
+	first, last := r.head.First, r.head.Last
+	next := first + compactEntries
+	if c.last != 0 && last > c.last {
+		// The batch grows by the entries appended since the previous one, so that the log shrinks
+		// under any load.
+		next += last - c.last
+	}
+	c.last = last
+	if _, stored := r.sums[next]; !stored || c.gone.From > first || c.gone.To >= last || c.gone.To < next {
+		return false, nil
+	}
+
+	start := time.Now()
+	if err := r.markDeletedBefore(next); err != nil {
+		return false, err
+	}
+	if err := r.eraseDeleted(); err != nil {
+		return false, err
+	}
+	c.pause = 0
+	if start.Sub(r.appendedAt) < idleAfter {
+		c.pause = min(compactPauseFactor*time.Since(start), compactPauseMax)
+	}
+	return true, nil
+}
+
+func (r *Log) deleteRange(from, to uint64) error {
+	r.writing.Lock()
+	defer r.writing.Unlock()
+	if h, committed := &r.head, r.Committed(); from > h.First && from <= min(h.Last, committed) && to >= h.Last {
+		return &files.CommittedError{Path: r.path, From: from, Committed: committed}
+	}
+	if err := r.markDeleted(indexRange{from, min(to, headIndex-1)}); err != nil {
+		return err
+	}
+	return r.eraseDeleted()
+}
+
+// markDeleted durably records that the given entries are deleted, without erasing them yet. This is
+// the commit point of the deletion.
+func (r *Log) markDeleted(gone indexRange) error {
+	h := logHead{Stable: r.head.Stable, Deleted: gone}
+	for index, sum := range r.sums {
+		if !gone.has(index) {
+			h.add(index, sum)
+		}
+	}
+	return r.write(h, nil, func() {
+		maps.DeleteFunc(r.sums, func(index, _ uint64) bool { return gone.has(index) })
+		r.uncache(gone)
+	})
+}
+
+// markDeletedBefore is markDeleted for the entries before next, which must be a stored entry. Its cost
+// does not depend on the length of the log.
+func (r *Log) markDeletedBefore(next uint64) error {
+	h := r.head
+	gone := indexRange{h.First, next - 1}
+	h.First, h.Deleted = next, gone
+	for index := gone.From; index <= gone.To; index++ {
+		if sum, stored := r.sums[index]; stored {
+			h.remove(sum)
+		}
+	}
+	return r.write(h, nil, func() {
+		for index := gone.From; index <= gone.To; index++ {
+			delete(r.sums, index)
+		}
+		r.uncache(gone)
+	})
+}
+
+func (r *Log) uncache(gone indexRange) {
+	for i := range r.recent {
+		if gone.has(r.recent[i].Index) {
+			r.recent[i] = raft.Log{}
+		}
+	}
+}
+
+// eraseDeleted physically removes the entries that are marked as deleted. It also runs at startup,
+// in case a crash interrupted a deletion.
+func (r *Log) eraseDeleted() error {
+	gone := r.head.Deleted
+	if gone == (indexRange{}) {
+		return nil
+	}
+	r.head.Deleted = indexRange{}
+	return r.transact(func() error { return r.db.DeleteRange(gone.From, gone.To) })
+}
