@@ -4,6 +4,8 @@ package testenv
 import (
 	"os"
 	"testing"
+
+	"github.com/seqsvr/seqsvr/internal/ports"
 )
 
 // Slow marks a test that takes more than about 300 ms. It skips the test under -short, unless
@@ -15,7 +17,7 @@ func Slow(t testing.TB) {
 	}
 }
 
-// Long skips a test that takes more than about six seconds, unless SEQ_ALL is set, as it is in CI.
+// Long skips a test that takes more than about six seconds, unless SEQ_ALL is set, as .ci/full does.
 // SEQ_LONG, which selects soak runs, implies SEQ_ALL.
 func Long(t testing.TB) {
 	t.Helper()
@@ -31,4 +33,13 @@ func Must(t testing.TB, err error) {
 	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+// FreeAddr returns a loopback address for a server that starts later, or for one that is absent.
+// A test that keeps its listener open can use port 0 instead.
+func FreeAddr(t testing.TB) string {
+	t.Helper()
+	addrs, err := ports.Free(1)
+	Must(t, err)
+	return addrs[0]
 }

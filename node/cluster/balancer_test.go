@@ -13,6 +13,7 @@ import (
 
 	goredis "github.com/redis/go-redis/v9"
 
+	"github.com/seqsvr/seqsvr/internal/ports"
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
@@ -31,7 +32,7 @@ func TestRedisClientSurvivesNodeLossBehindHAProxy(t *testing.T) {
 		t.Fatal("there is no balancer on the page")
 	}
 	p := startProcesses(t, ProcessOptions{Redis: true})
-	free, err := freeAddrs(1)
+	free, err := ports.Free(1)
 	must(t, err)
 	addresses := []string{":6379", free[0]}
 	for i, m := range p.Allocs[:2] {

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/seqsvr/seqsvr/internal/files"
+	"github.com/seqsvr/seqsvr/internal/ports"
 )
 
 // info holds a cluster directory's file lock and saved metadata.
@@ -120,9 +121,8 @@ func (i *info) addr(name string) string {
 			return last
 		}
 	}
-	if ln, err := listenLow(); err == nil {
-		defer ln.Close()
-		return ln.Addr().String()
+	if addrs, err := ports.Free(1); err == nil {
+		return addrs[0]
 	}
 	return "127.0.0.1:0"
 }

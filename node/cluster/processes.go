@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/ports"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -220,7 +221,7 @@ func (p *Processes) newAlloc(id, set string) (*Process, error) {
 }
 
 func (p *Processes) addrsFor(m *Process) ([]string, error) {
-	addrs, err := freeAddrs(3)
+	addrs, err := ports.Free(3)
 	if err != nil || p.opts.Host == nil {
 		return addrs, err
 	}

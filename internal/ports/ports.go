@@ -1,4 +1,5 @@
-package cluster
+// Package ports allocates loopback ports for development clusters and tests.
+package ports
 
 import (
 	"errors"
@@ -54,7 +55,7 @@ func (b *block) next() int {
 	return b.first + 1 + b.used%(blockPorts-1)
 }
 
-func listenLow() (net.Listener, error) {
+func listen() (net.Listener, error) {
 	b, err := ownBlock()
 	if err != nil {
 		return nil, err
@@ -71,11 +72,11 @@ func listenLow() (net.Listener, error) {
 	return nil, fmt.Errorf("no free port between %d and %d", b.first, b.first+blockPorts)
 }
 
-// freeAddrs returns n distinct free addresses. It keeps each port open until it has found them all.
-func freeAddrs(n int) ([]string, error) {
+// Free returns n distinct free addresses. It keeps each port open until it has found them all.
+func Free(n int) ([]string, error) {
 	var addrs []string
 	for range n {
-		ln, err := listenLow()
+		ln, err := listen()
 		if err != nil {
 			return nil, err
 		}

@@ -1,12 +1,16 @@
-package cluster
+package ports
 
-import "testing"
+import (
+	"testing"
+)
 
 func TestEachProcessGetsItsOwnPortRange(t *testing.T) {
 	taken := map[int]bool{}
 	for range 5 {
 		b, err := claimBlock()
-		must(t, err)
+		if err != nil {
+			t.Fatal(err)
+		}
 		defer b.claim.Close()
 		for range 3 * blockPorts {
 			if p := b.next(); p <= b.first || p >= b.first+blockPorts {
