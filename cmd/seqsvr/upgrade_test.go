@@ -88,7 +88,13 @@ func TestDevServesDataFromEarlierReleases(t *testing.T) {
 					checkUsersAndCutover(ctx, t, d)
 				}
 				if strings.HasPrefix(name, "format5") {
-					checkRequestIDIsKnown(ctx, t, c)
+					checkRequestIDIsKnown(ctx, t, c, "room:1", "first")
+				}
+				if strings.Contains(name, "-version") { // written at cluster version 5 or later
+					checkRequestIDIsKnown(ctx, t, c, "room:3", generatedID)
+					if strings.HasSuffix(name, "killed") {
+						checkRequestIDIsKnown(ctx, t, c, "room:4", "only-in-log")
+					}
 				}
 				noError(t, c.Close())
 				d.end(t)
@@ -141,10 +147,13 @@ func checkCountersContinue(ctx context.Context, t *testing.T, c *client.Client, 
 	}
 }
 
-func checkRequestIDIsKnown(ctx context.Context, t *testing.T, c *client.Client) {
-	r, err := c.AllocN(ctx, client.Name("chat", "room:1"), 4, client.WithRequestIDText("first"))
+// generatedID is the request ID in the fixtures that has the prefix of generated IDs.
+const generatedID = "e55e951d-007a-0000-0000-000000000001"
+
+func checkRequestIDIsKnown(ctx context.Context, t *testing.T, c *client.Client, key, id string) {
+	r, err := c.AllocN(ctx, client.Name("chat", key), 4, client.WithRequestIDText(id))
 	if err != nil || r.First != 1 || !r.Replayed {
-		t.Errorf("retry of a request from before the upgrade: %+v, %v", r, err)
+		t.Errorf("retry of request %s from before the upgrade: %+v, %v", id, r, err)
 	}
 }
 
@@ -174,7 +183,7 @@ func TestBackupsFromEarlierReleasesAreReadable(t *testing.T) {
 			t.Errorf("%s: uid %d stood at %d, the backup has %d, %v", name, uid, want, got, err)
 		}
 	}
-	for _, name := range fixtures.Names(t, "format[^1]-stopped") {
+	for _, name := range fixtures.Names(t, "format[^1]*-stopped") {
 		released, err := os.ReadFile(filepath.Join(fixtures.Extract(t, name), "backup.s2"))
 		noError(t, err)
 		check(name, bytes.NewReader(released), 42, 101)
@@ -185,5 +194,21 @@ func TestBackupsFromEarlierReleasesAreReadable(t *testing.T) {
 		var offline bytes.Buffer
 		noError(t, backup.WriteFromDir(&offline, filepath.Join(dir, "s1"), t.TempDir()))
 		check(name, &offline, 13800000000, fixtures.Counters(t, dir)[fixtures.Key{Space: "uid", Text: "13800000000"}])
+	}
+}
+
+func TestBackupOfClusterVersion5HasItsExactCounters(t *testing.T) {
+	released, err := os.ReadFile(filepath.Join(fixtures.Extract(t, "format5-version5-stopped"), "backup.s1"))
+	noError(t, err)
+	var counters []int64
+	summary, err := backup.Read(bytes.NewReader(released), func(c backup.Counter) error {
+		if c.Space.Exact {
+			counters = append(counters, int64(c.Most))
+		}
+		return nil
+	})
+	noError(t, err)
+	if summary.Meta.Version != 5 || !slices.Equal(counters, []int64{4, 4}) {
+		t.Errorf("cluster version %d with the exact counters %v, want 5 with two counters at 4", summary.Meta.Version, counters)
 	}
 }
