@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -20,14 +21,17 @@ type upgradeRig struct {
 	*cluster.Processes
 	t                   *testing.T
 	oldBin, newBin, dir string
+	newLoad             string // the load generator that is built with the current SDK
 }
 
 func TestRollingUpgrade(t *testing.T) {
-	releases, newBin := filepath.SplitList(os.Getenv("SEQ_UPGRADE_FROM")), t.TempDir()
+	releases := filepath.SplitList(os.Getenv("SEQ_UPGRADE_FROM"))
 	if len(releases) == 0 {
 		t.Skip("needs the binaries of a release: run scripts/rolling-upgrade")
 	}
-	if out, err := exec.Command("go", "build", "-o", newBin, "../cmd/storesvr", "../cmd/allocsvr", "../cmd/seqctl", "./internal/upgradeload").CombinedOutput(); err != nil {
+	newBin := testenv.Binaries(t, "storesvr", "allocsvr", "seqctl")
+	newLoad := filepath.Join(t.TempDir(), "upgradeload")
+	if out, err := exec.Command("go", "build", "-o", newLoad, "./internal/upgradeload").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	// The test clusters are mostly idle, so the upgrades from different old versions run in
@@ -36,19 +40,19 @@ func TestRollingUpgrade(t *testing.T) {
 		t.Run(fmt.Sprintf("from %.7s", filepath.Base(filepath.Dir(oldBin))), func(t *testing.T) {
 			t.Parallel()
 			t.Run("stores first, AllocSvrs restart in place", func(t *testing.T) {
-				r := startUpgradeRig(t, oldBin, newBin)
+				r := startUpgradeRig(t, oldBin, newBin, newLoad)
 				r.roll(slices.Concat(r.Stores, r.Allocs), true)
 			})
 			t.Run("Set by Set, AllocSvrs first and drained", func(t *testing.T) {
-				r := startUpgradeRig(t, oldBin, newBin)
+				r := startUpgradeRig(t, oldBin, newBin, newLoad)
 				r.roll(slices.Concat(r.AllocsOf("s2"), r.StoresOf("s2"), r.AllocsOf("s1"), r.StoresOf("s1")), false)
 			})
 		})
 	}
 }
 
-func startUpgradeRig(t *testing.T, oldBin, newBin string) *upgradeRig {
-	r := &upgradeRig{t: t, oldBin: oldBin, newBin: newBin, dir: t.TempDir()}
+func startUpgradeRig(t *testing.T, oldBin, newBin, newLoad string) *upgradeRig {
+	r := &upgradeRig{t: t, oldBin: oldBin, newBin: newBin, newLoad: newLoad, dir: t.TempDir()}
 	var err error
 	r.Processes, err = cluster.StartProcesses(t.Context(), cluster.ProcessOptions{
 		Bin: oldBin, Dir: t.TempDir(), Sets: 2,
@@ -106,9 +110,9 @@ func (r *upgradeRig) upgraded() bool {
 }
 
 // startLoad starts a load generator. The returned function stops it and returns its output.
-func (r *upgradeRig) startLoad(bin string) func() string {
+func (r *upgradeRig) startLoad(generator string) func() string {
 	var out bytes.Buffer
-	cmd := exec.CommandContext(r.t.Context(), filepath.Join(bin, "upgradeload"), r.Addrs()...)
+	cmd := exec.CommandContext(r.t.Context(), generator, r.Addrs()...)
 	cmd.Stdout, cmd.Stderr = &out, os.Stderr
 	stdin, err := cmd.StdinPipe()
 	must(r.t, err)
@@ -116,7 +120,7 @@ func (r *upgradeRig) startLoad(bin string) func() string {
 	return func() string {
 		must(r.t, stdin.Close())
 		if err := cmd.Wait(); err != nil || out.Len() == 0 {
-			r.t.Fatalf("the load with the SDK of %s failed: %v", bin, err)
+			r.t.Fatalf("the load of %s failed: %v", generator, err)
 		}
 		return out.String()
 	}
@@ -127,7 +131,7 @@ func (r *upgradeRig) roll(order []*cluster.Process, inPlace bool) {
 	// Find out whether the old and new binaries support the same cluster version.
 	declared, _ := os.ReadFile(filepath.Join(r.oldBin, "../src/storesvr/state/version.go"))
 	sameVersion := bytes.Contains(declared, fmt.Appendf(nil, "const MaxVersion = %d\n", state.MaxVersion))
-	stopOld, stopNew := r.startLoad(r.oldBin), r.startLoad(r.newBin)
+	stopOld, stopNew := r.startLoad(filepath.Join(r.oldBin, "upgradeload")), r.startLoad(r.newLoad)
 	for i, m := range order {
 		// Migrate a key range before each node's upgrade, using the old and the new seqctl in turn.
 		r.seqctl([]string{r.oldBin, r.newBin}[i%2], "set", "move", "--yes", "--from", "s1", "--to", "s2", "--range", fmt.Sprintf("%d-%d", i*10000, (i+1)*10000))
@@ -144,13 +148,12 @@ func (r *upgradeRig) roll(order []*cluster.Process, inPlace bool) {
 		must(t, r.WaitReady(ctx))
 		time.Sleep(time.Second)
 	}
-	for deadline := time.Now().Add(time.Minute); !r.upgraded(); time.Sleep(200 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("the cluster version was not raised after the last node")
-		}
-	}
+	testenv.Eventually(t, time.Minute, "both Sets have the newest cluster version", r.upgraded)
 	r.checkReleasedSeqctl()
-	if !sameVersion {
+	if sameVersion {
+		r.rollBack(r.Stores[0])
+		r.rollBack(r.Allocs[0])
+	} else {
 		r.refusesDowngrade(r.Stores[0], "format")
 		r.refusesDowngrade(r.Allocs[0], "upgrade its binary")
 	}
@@ -167,6 +170,15 @@ func (r *upgradeRig) checkReleasedSeqctl() {
 		r.seqctl(bin, "verify", file+".s1")
 		r.seqctl(bin, "verify", file+".s2")
 	}
+}
+
+// rollBack restarts a node with the old binary, which must work unless the cluster version has risen.
+func (r *upgradeRig) rollBack(m *cluster.Process) {
+	t, ctx := r.t, r.t.Context()
+	must(t, m.Term(ctx))
+	r.install(m.ID, filepath.Join(r.oldBin, m.Program))
+	must(t, m.StartReady(ctx))
+	must(t, r.WaitReady(ctx))
 }
 
 func (r *upgradeRig) refusesDowngrade(m *cluster.Process, reason string) {
