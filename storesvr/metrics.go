@@ -7,15 +7,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/seqsvr/seqsvr/internal/certs/expiry"
+	"github.com/seqsvr/seqsvr/internal/statefile"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/leader"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
-
-type flusher interface {
-	Dirty() int
-	Flushes() (n uint64, took time.Duration)
-}
 
 var storeDescs []*prometheus.Desc
 
@@ -114,7 +110,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 			gauge(descBackupAge, time.Since(made).Seconds())
 		}
 	}
-	if f, ok := n.st.Keys.(flusher); ok {
+	if f, ok := n.st.Keys.(statefile.Backend[*state.Meta]); ok {
 		gauge(descDirty, float64(f.Dirty()))
 		count, took := f.Flushes()
 		ch <- prometheus.MustNewConstSummary(descFlush, count, took.Seconds(), nil)

@@ -3,6 +3,7 @@ package disk
 import (
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/statefile"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 )
@@ -107,6 +108,9 @@ func (f *flush) noteProgress() {
 	s.flushes -= f.requests
 	s.flushesEnded.Add(1)
 	s.flushNanos.Add(int64(time.Since(f.began)))
+	if counts := statefile.TuningOf(s).Counts; counts != nil {
+		counts.Flushes.Add(1)
+	}
 }
 
 // usedBytes estimates the size of a file without its free pages and its journal.

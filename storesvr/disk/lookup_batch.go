@@ -38,6 +38,16 @@ func (b *lookupBatch) reset(keys iter.Seq[terms.Key]) {
 	}
 }
 
+// records returns how many lookups have found a record so far.
+func (b *lookupBatch) records() (n int64) {
+	for i := range b.lookups {
+		if b.lookups[i].found.kind == present {
+			n++
+		}
+	}
+	return n
+}
+
 // isDense reports whether most keys probably share a block with the key before them, as in bulk work.
 // searchInOrder is faster than searchBlocks then.
 func (b *lookupBatch) isDense(fileBytes int64) bool {

@@ -1,10 +1,12 @@
 package disk
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/statefile"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -22,6 +24,7 @@ import (
 // and never modifies them, so a view can keep them.
 type overlay struct {
 	opts Options
+	tuningHook
 
 	mu     sync.RWMutex
 	active *table
@@ -53,6 +56,9 @@ type overlay struct {
 
 	wake chan struct{}
 }
+
+// tuningHook keeps the name of the embedded field unexported.
+type tuningHook = statefile.Hook
 
 const (
 	// checkpointWrites is the number of writes after which a checkpoint starts. It keeps the replay
@@ -183,7 +189,9 @@ func (o *overlay) flushKeys() int {
 }
 
 // checkpointAt returns the number of writes that starts a checkpoint. The caller holds o.mu.
-func (o *overlay) checkpointAt() int { return min(checkpointWrites, (o.flushKeys()+1)/2) }
+func (o *overlay) checkpointAt() int {
+	return cmp.Or(statefile.TuningOf(o).CheckpointWrites, min(checkpointWrites, (o.flushKeys()+1)/2))
+}
 
 // backlog returns the changes that wait for the next flush, as a fraction of their limit. Writers block
 // at 1. The limit rises as the running flush progresses, which avoids one long stall. The caller holds

@@ -1,9 +1,11 @@
 package disk
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 
+	"github.com/seqsvr/seqsvr/internal/statefile"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 )
@@ -48,7 +50,8 @@ func (p *diskPressure) isHigh() bool { return p.level > diskReadsMax*keysPerDisk
 // Only the goroutine that applies entries may call it, so no key changes meanwhile.
 func (s *Store) ReadAhead(keys iter.Seq[terms.Key]) {
 	fileBytes := s.fileBytes.Load()
-	if fileBytes < readAheadBytes {
+	tuning := statefile.TuningOf(s)
+	if fileBytes < cmp.Or(tuning.ReadAheadBytes, readAheadBytes) {
 		return
 	}
 	b := &s.batch
@@ -60,6 +63,10 @@ func (s *Store) ReadAhead(keys iter.Seq[terms.Key]) {
 	fromDisk := s.last.pressure.isHigh()
 	s.last.Unlock()
 	s.searchMemory(b)
+	if counts := tuning.Counts; counts != nil {
+		inMemory := b.records()
+		defer func() { counts.ReadAhead.Add(b.records() - inMemory) }()
+	}
 	switch {
 	case fromDisk:
 		s.searchFile(b, scatteredOnDisk)

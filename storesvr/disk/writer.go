@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/statefile"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 )
 
@@ -105,6 +106,9 @@ func (s *Store) checkpoint(tables []*table) error {
 		runs = nil
 	} else if added.count > 0 {
 		runs = withRun(runs, added)
+		if counts := statefile.TuningOf(s).Counts; counts != nil {
+			counts.Checkpoints.Add(1)
+		}
 	}
 	s.mu.Lock()
 	s.frozen, s.runs = slices.Clone(s.frozen[len(tables):]), runs

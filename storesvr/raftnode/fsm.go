@@ -16,6 +16,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/growth"
+	"github.com/seqsvr/seqsvr/internal/statefile"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
@@ -63,11 +64,7 @@ type fsm struct {
 }
 
 // fileBackend has the methods that only a backend on a disk needs; see disk.Store.
-type fileBackend interface {
-	ReadAhead(iter.Seq[terms.Key])
-	LiveBytes() int
-	Checkpoint(ctx context.Context, index uint64, meta *state.Meta) error
-}
+type fileBackend = statefile.Backend[*state.Meta]
 
 var _ raft.BatchingFSM = (*fsm)(nil)
 

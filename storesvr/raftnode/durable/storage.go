@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/statefile"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
@@ -111,6 +112,8 @@ func OpenDisk(dir string, want disk.Identity, log *zap.Logger, o disk.Options) (
 }
 
 type diskBackend struct{ *disk.Store }
+
+var _ statefile.Backend[*state.Meta] = diskBackend{}
 
 func (b diskBackend) Snapshot(index uint64, meta *state.Meta) (SnapshotView, error) {
 	return b.Store.Snapshot(index, meta)
