@@ -14,6 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/sim/journal"
 	"github.com/seqsvr/seqsvr/chaos/sim/network"
 	"github.com/seqsvr/seqsvr/chaos/sim/random"
+	"github.com/seqsvr/seqsvr/internal/statefile"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -40,7 +41,10 @@ const (
 
 // Cluster is a simulated cluster. It runs inside a testing/synctest bubble, on simulated time.
 type Cluster struct {
-	evicted atomic.Uint64
+	evicted    atomic.Uint64
+	fileCounts statefile.Counts
+	// streamed counts the batches that were answered over a commit stream.
+	streamed atomic.Int64
 	// These count the faults of losesData that have begun and ended.
 	dataLossesBegun, dataLossesEnded atomic.Int64
 
@@ -190,9 +194,7 @@ func (c *Cluster) startAlloc(id string) {
 		Region: h.region, BootID: fmt.Sprintf("%s-boot-%d", id, h.boot),
 		Steps: c.opt.steps(), MaxN: uint32(min(c.opt.Step*20, 100_000)), IdleAfter: c.opt.IdleAfter,
 		Clock: h.clock, Logger: journal.Logger(c.events, id),
-		Dial: func(addr string) (allocsvr.StoreConn, error) {
-			return allocStoreConn{network.StoreConn(c.net.Dial(p, addr))}, nil
-		},
+		Dial:     func(addr string) (allocsvr.StoreConn, error) { return c.dialStore(p, addr), nil },
 		DialPeer: func(addr string) (allocsvr.PeerConn, error) { return network.PeerConn(c.net.Dial(p, addr)), nil },
 		Bugs:     c.opt.Bugs.Alloc,
 	})
@@ -290,12 +292,6 @@ func (c *Cluster) flipBit(id string, at float64, bit int) {
 }
 
 const pageBytes = 4096
-
-type allocStoreConn struct{ network.StoreConn }
-
-func (a allocStoreConn) Session(ctx context.Context) (allocsvr.SessionStream, error) {
-	return a.StoreConn.Session(ctx)
-}
 
 // skewedClock is a machine's clock. It runs at its own rate, and may jump forward as CLOCK_BOOTTIME
 // does after a suspend. It never goes backward.

@@ -67,7 +67,7 @@ func TestSimulatorDetectsReturnToStoresThatMissedARecovery(t *testing.T) {
 	for seed := uint64(1); seed <= defectSeeds; seed++ {
 		opt := recoveries(t)
 		opt.Seed, opt.Bugs.Alloc.ForgetRecoveries, opt.Weather = seed, true, network.Calm()
-		if rep := Run(t, opt); slices.ContainsFunc(rep.Violations, func(v string) bool { return strings.Contains(v, "reorder") || strings.Contains(v, "duplicate") }) {
+		if rep := simulate(t, opt); slices.ContainsFunc(rep.Violations, func(v string) bool { return strings.Contains(v, "reorder") || strings.Contains(v, "duplicate") }) {
 			return
 		}
 	}
@@ -187,7 +187,8 @@ func findDefects(t *testing.T, defects []defect) {
 			for seed := uint64(1); seed <= defectSeeds; seed++ {
 				opt := d.options
 				opt.Seed, opt.Bugs, opt.Weather = seed, d.bugs, network.Calm()
-				rep := Run(t, opt)
+				opt.unaryCommits = true
+				rep := simulate(t, opt)
 				if slices.ContainsFunc(rep.Violations, func(v string) bool { return strings.Contains(v, d.want) }) {
 					t.Logf("caught with seed %d: %q", seed, rep.Violations[0])
 					return

@@ -13,6 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
+	"github.com/seqsvr/seqsvr/storesvr/raftnode/guard"
 )
 
 // memoryDrive is an in-memory disk that never loses a write.
@@ -73,11 +74,7 @@ func copyLog(to, from durable.Storage) error {
 			return err
 		}
 	}
-	type watermark interface {
-		NoteCommitted(uint64)
-		Committed() uint64
-	}
-	to.Log.(watermark).NoteCommitted(from.Log.(watermark).Committed())
+	to.Log.(guard.Watermark).NoteCommitted(from.Log.(guard.Watermark).Committed())
 	return to.Log.StoreLogs(logs)
 }
 
@@ -103,11 +100,7 @@ func copySnapshot(to, from durable.Storage) error {
 // files, and loses unflushed records.
 type fileDrive string
 
-// flushKeys is small, so that a store writes changed keys to its state file often.
-const flushKeys = 10
-
 func (d fileDrive) open(cfg storesvr.Config) (durable.Storage, error) {
-	cfg.StateFile = disk.Options{FlushKeys: flushKeys, Spread: func() float64 { return 0.5 }}
 	return storesvr.OpenDisk(string(d), cfg)
 }
 

@@ -47,12 +47,20 @@
 // report which parts of a file are on disk, separate runs cut the power to all stores at once
 // (power_linux_test.go).
 //
+// Each store on real files draws its thresholds for read-ahead, checkpoints and flushes from the seed,
+// and one in eight keeps production's (statefile.go). The seed also selects the AllocSvrs that
+// pipeline their batches over a commit stream (storeconns.go). Raft's own requests are not pipelined.
+//
 // # Reproducing a run
 //
 // The seed determines the fault schedule and what happens to the nth message of each link (package
 // random). It does not determine how goroutines interleave within one instant of simulated time, or
 // Raft's election timers. A seed therefore always reproduces the schedule, and usually a failure.
-// Repeat the seed with -count, and read the event log that a failed run writes.
+// Repeat the seed with -count, and read the event log that a failed run writes. A failed test prints
+// the command.
+//
+// Random runs start at the seed -from, which defaults to SEQ_SEED, or else to 1. Scripted scenarios,
+// and tests that must detect a defect or reproduce a race, keep their own seeds.
 //
 //	go test ./chaos/sim                                        150 failovers and the scripted scenarios
 //	go test ./chaos/sim -run ViolateNothing -failovers=10000   10,000 failovers

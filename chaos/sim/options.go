@@ -71,6 +71,9 @@ type Options struct {
 	// snapshotEvery is how often the stores check whether to take a Raft snapshot; 0 means their
 	// default.
 	snapshotEvery time.Duration
+	// unaryCommits makes every AllocSvr send each batch in a call of its own, for tests that need
+	// single batches to be lost, delayed or duplicated.
+	unaryCommits bool
 	// newDrive, if set, creates each store's disk in a subdirectory of Options.Files.
 	newDrive func(dir string) drive
 	// atEnd, if set, is called just before the run's final allocations.
@@ -154,7 +157,13 @@ type Report struct {
 	Violations []string
 	// Log is the file with the last events of a run that had a violation.
 	Log string
+
+	paths pathCounts
 }
+
+// pathCounts tells how often a run took production's optional paths; see statefile.Counts and
+// Cluster.streamed.
+type pathCounts struct{ readAhead, checkpoints, flushes, streamed int64 }
 
 // OK reports whether the run had no violations.
 func (r *Report) OK() bool { return len(r.Violations) == 0 }

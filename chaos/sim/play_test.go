@@ -138,7 +138,8 @@ func (p *play) background(f func()) { p.wg.Go(f) }
 // runPlay runs a scripted scenario and returns the violations found.
 func runPlay(t *testing.T, seed uint64, tr trap, bugs Bugs) []string {
 	t.Helper()
-	opt := Options{Seed: seed, Bugs: bugs, Allocs: 2, Spares: -1, Weather: network.Calm(), Step: 1000}
+	logRepeatOnFailure(t, seed)
+	opt := Options{Seed: seed, Bugs: bugs, Allocs: 2, Spares: -1, Weather: network.Calm(), Step: 1000, unaryCommits: true}
 	if tr.tune != nil {
 		tr.tune(&opt)
 	}

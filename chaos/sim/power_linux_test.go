@@ -19,6 +19,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/disk/raftlog"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
+	"github.com/seqsvr/seqsvr/storesvr/raftnode/guard"
 )
 
 // poweredDrive simulates power cuts on a real directory. It keeps a copy of each file as of the
@@ -147,6 +148,8 @@ type poweredLog struct {
 	d *poweredDrive
 }
 
+var _ guard.Watermark = (*poweredLog)(nil)
+
 func (l *poweredLog) changed(err error) error {
 	l.d.awaitNote(files.RaftFile)
 	return err
@@ -226,9 +229,9 @@ func withPowerCuts(t *testing.T, opt Options) Options {
 
 func TestPowerCutLosesNoAcknowledgedWrites(t *testing.T) {
 	testenv.Slow(t)
-	rep := Run(t, withPowerCuts(t, Options{Seed: 1}))
+	rep := simulate(t, withPowerCuts(t, Options{Seed: *fromFlag}))
 	checkReport(t, rep)
-	if rep.Faults["power-cut"] == 0 {
+	if rep.Faults["power-cut"] == 0 && usesDefaultSeeds() {
 		t.Error("there was no power cut")
 	}
 	t.Log(summary([]Report{rep}))
@@ -237,7 +240,7 @@ func TestPowerCutLosesNoAcknowledgedWrites(t *testing.T) {
 func TestSimulatorDetectsStoreThatSkipsSync(t *testing.T) {
 	testenv.Long(t)
 	for seed := uint64(1); seed <= defectSeeds; seed++ {
-		rep := Run(t, withPowerCuts(t, Options{Seed: seed, Bugs: Bugs{ForgetSync: true}}))
+		rep := simulate(t, withPowerCuts(t, Options{Seed: seed, Bugs: Bugs{ForgetSync: true}}))
 		for _, v := range rep.Violations {
 			if strings.Contains(v, "duplicate") || strings.Contains(v, "was issued, the durable bound is") {
 				t.Logf("caught with seed %d: %s", seed, v)

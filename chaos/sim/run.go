@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -51,6 +50,7 @@ func (c *Cluster) run(rep *Report) {
 		rep.Violations = append(rep.Violations, "clients: "+err.Error())
 	} else {
 		c.fill()
+		c.padStateFiles()
 		c.drive(rep, clients)
 		for _, cl := range clients {
 			_ = cl.Close()
@@ -61,7 +61,7 @@ func (c *Cluster) run(rep *Report) {
 }
 
 const (
-	// crowdHost creates the extra keys of Options.Crowd. Its calls are not recorded.
+	// crowdHost creates the extra keys of Options.Crowd and padStateFiles. Its calls are not recorded.
 	crowdHost = "crowd"
 	// crowdFirst is the uid of the first filler key, and crowdBatch is the number of filler keys
 	// per request.
@@ -211,6 +211,12 @@ func (c *Cluster) stopAndCheck(rep *Report) {
 		}
 	}
 	rep.Evicted = c.evicted.Load()
+	rep.paths = pathCounts{
+		readAhead:   c.fileCounts.ReadAhead.Load(),
+		checkpoints: c.fileCounts.Checkpoints.Load(),
+		flushes:     c.fileCounts.Flushes.Load(),
+		streamed:    c.streamed.Load(),
+	}
 	rep.NumbersLost, rep.ExactKeys = verdict.NumbersLost, verdict.ExactKeys
 	rep.Unserved = map[string]time.Duration{}
 	for name, ms := range verdict.MaxUnavailableMS {
@@ -269,14 +275,14 @@ func (c *Cluster) dial(host string, no uint64) (*client.Client, error) {
 }
 
 func (c *Cluster) dump() string {
-	name := filepath.Join(os.TempDir(), fmt.Sprintf("seqsvr-sim-%d.log", c.opt.Seed))
-	f, err := os.Create(name)
+	// Several runs may have the same seed.
+	f, err := os.CreateTemp("", fmt.Sprintf("seqsvr-sim-%d-*.log", c.opt.Seed))
 	if err != nil {
 		return err.Error()
 	}
 	defer f.Close()
 	c.events.Dump(f)
-	return name
+	return f.Name()
 }
 
 // uidOf returns the i-th uid of a run. The uids are spaced so that they span several sections, with

@@ -22,7 +22,6 @@ import (
 
 var (
 	seedFlag      = flag.Uint64("seed", 0, "simulate this seed only")
-	fromFlag      = flag.Uint64("from", 1, "the first seed to simulate")
 	dumpFlag      = flag.Bool("dump", false, "write the events of each scripted play to a file")
 	setsFlag      = flag.Bool("sets", false, "simulate every seed with two Sets")
 	exactFlag     = flag.Bool("exact", false, "simulate every seed with an exact space and switches")
@@ -34,8 +33,7 @@ func checkReport(t *testing.T, rep Report) {
 	if rep.OK() {
 		return
 	}
-	t.Errorf("seed %d: %d violations, the first:\n%s\nevents: %s\nagain: go test ./chaos/sim -run TestSimulatedFailoversViolateNothing -seed=%d",
-		rep.Seed, len(rep.Violations), rep.Violations[0], rep.Log, rep.Seed)
+	t.Errorf("seed %d: %d violations, the first:\n%s\nevents: %s", rep.Seed, len(rep.Violations), rep.Violations[0], rep.Log)
 	for _, v := range rep.Violations[1:min(len(rep.Violations), 5)] {
 		t.Log(v)
 	}
@@ -68,7 +66,7 @@ func varied(t *testing.T, seed uint64) Options {
 func TestSimulatedFailoversViolateNothing(t *testing.T) {
 	testenv.Slow(t)
 	if *seedFlag != 0 {
-		rep := Run(t, varied(t, *seedFlag))
+		rep := simulate(t, varied(t, *seedFlag))
 		checkReport(t, rep)
 		t.Log(summary([]Report{rep}))
 		return
@@ -87,7 +85,7 @@ func TestSimulatedFailoversViolateNothing(t *testing.T) {
 			for forced.Load() < failovers() && !t.Failed() {
 				seed := next.Add(1)
 				t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
-					rep := Run(t, varied(t, seed))
+					rep := simulate(t, varied(t, seed))
 					checkReport(t, rep)
 					forced.Add(int64(rep.Failovers))
 					mu.Lock()
@@ -101,18 +99,24 @@ func TestSimulatedFailoversViolateNothing(t *testing.T) {
 	t.Logf("%s, in %.1f s", summary(all), time.Since(start).Seconds())
 }
 
-func runSeeds(t *testing.T, opt Options, seeds int, look func(*testing.T, Report)) {
+// runSeeds checks the guarantees for consecutive seeds. With the default seeds, it also calls
+// checkCoverage, which verifies that a run did enough of what the test is about.
+func runSeeds(t *testing.T, opt Options, seeds int, checkCoverage func(*testing.T, Report)) {
 	t.Helper()
-	for seed := range uint64(seeds) {
-		t.Run(fmt.Sprintf("seed=%d", seed+1), func(t *testing.T) {
+	for i := range uint64(seeds) {
+		seed := *fromFlag + i
+		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			t.Parallel()
 			opt := opt
-			opt.Seed = seed + 1
-			rep := Run(t, opt)
+			opt.Seed = seed
+			rep := simulate(t, opt)
 			checkReport(t, rep)
 			t.Log(summary([]Report{rep}))
-			if look != nil {
-				look(t, rep)
+			if opt.Lossless && rep.NumbersLost != 0 {
+				t.Errorf("%d numbers were lost", rep.NumbersLost)
+			}
+			if checkCoverage != nil && usesDefaultSeeds() {
+				checkCoverage(t, rep)
 			}
 		})
 	}
@@ -123,8 +127,8 @@ func TestCrashesAndElectionsLoseNoNumber(t *testing.T) {
 	w := network.Rough()
 	w.Loss, w.Duplicate = 0.01, 0.05
 	runSeeds(t, Options{Faults: LosslessFaults(), Lossless: true, Weather: w, IdleAfter: 200 * time.Millisecond}, 6, func(t *testing.T, rep Report) {
-		if rep.NumbersLost != 0 || rep.Failovers < 10 || rep.Evicted < 20 {
-			t.Errorf("%d numbers were lost in %d failovers and %d evictions", rep.NumbersLost, rep.Failovers, rep.Evicted)
+		if rep.Failovers < 10 || rep.Evicted < 20 {
+			t.Errorf("only %d failovers and %d evictions", rep.Failovers, rep.Evicted)
 		}
 	})
 }
@@ -191,7 +195,7 @@ func TestSimulatorDetectsKeyUnavailableAtEndOfRun(t *testing.T) {
 		"nobody is missing": nil,
 	} {
 		t.Run(name, func(t *testing.T) {
-			rep := Run(t, Options{Seed: 1, Faults: Faults{"kill-alloc": 1}, Duration: 5 * time.Second, Weather: network.Calm(), atEnd: atEnd})
+			rep := simulate(t, Options{Seed: 1, Faults: Faults{"kill-alloc": 1}, Duration: 5 * time.Second, Weather: network.Calm(), atEnd: atEnd})
 			noticed := slices.ContainsFunc(rep.Violations, func(v string) bool { return strings.Contains(v, "not served when every lease had ended") })
 			if noticed != (atEnd != nil) {
 				t.Errorf("violations: %q", rep.Violations)
@@ -226,9 +230,9 @@ func TestCorruptStoreFilesCauseNoDuplicates(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it takes long under the race detector, and runs without -short")
 	}
-	for seed := range uint64(4) {
-		opt := onFiles(t, Options{Seed: seed + 1, Faults: Faults{"rot": 6, "kill-leader": 1, "kill-alloc": 1, "lose-alloc": 1}})
-		rep := Run(t, opt)
+	for i := range uint64(4) {
+		opt := onFiles(t, Options{Seed: *fromFlag + i, Faults: Faults{"rot": 6, "kill-leader": 1, "kill-alloc": 1, "lose-alloc": 1}})
+		rep := simulate(t, opt)
 		checkReport(t, rep)
 		t.Log(summary([]Report{rep}))
 	}
@@ -241,16 +245,16 @@ func TestSimulatedFailoversWithManyKeysPerSectionKeepAllGuarantees(t *testing.T)
 		t.Skip("it takes long under the race detector, and runs without -short")
 	}
 	opt := onFiles(t, Options{
-		Seed: 1, Crowd: 100_000, Sections: 1, Duration: 20 * time.Second,
+		Seed: *fromFlag, Crowd: 100_000, Sections: 1, Duration: 20 * time.Second,
 		Faults: Faults{"drain": 3, "kill-alloc": 2, "lose-alloc": 1, "kill-leader": 2, "wipe-store": 1, "restart-alloc": 1, "replace-store": 1}, SpareStores: 1,
 	})
-	rep := Run(t, opt)
+	rep := simulate(t, opt)
 	checkReport(t, rep)
 	t.Log(summary([]Report{rep}))
 }
 
 func TestSimulatorDetectsKeyDeletedFromOneReplica(t *testing.T) {
-	rep := Run(t, onFiles(t, Options{Seed: 1, Faults: Faults{"kill-alloc": 1}, Duration: 5 * time.Second, Weather: network.Calm(), atEnd: func(c *Cluster) {
+	rep := simulate(t, onFiles(t, Options{Seed: 1, Faults: Faults{"kill-alloc": 1}, Duration: 5 * time.Second, Weather: network.Calm(), atEnd: func(c *Cluster) {
 		id := c.members(c.sets[0])[0]
 		c.stopStore(id)
 		d := c.swapDisk(id, nil).(fileDrive)
@@ -288,6 +292,10 @@ func summary(all []Report) string {
 		sum.Evicted += r.Evicted
 		sum.Moves += r.Moves
 		sum.Parts += r.Parts
+		sum.paths.readAhead += r.paths.readAhead
+		sum.paths.checkpoints += r.paths.checkpoints
+		sum.paths.flushes += r.paths.flushes
+		sum.paths.streamed += r.paths.streamed
 		worst = max(worst, r.Recovery)
 		for name, n := range r.Faults {
 			sum.Faults[name] += n
@@ -297,6 +305,8 @@ func summary(all []Report) string {
 	for _, name := range slices.Sorted(maps.Keys(sum.Faults)) {
 		faults = append(faults, fmt.Sprintf("%s %d", name, sum.Faults[name]))
 	}
-	return fmt.Sprintf("%d clusters, %d failovers (%d processes resumed, %d sessions expired, %d leaders elected), %s simulated, %d of %d operations answered, %d numbers declared lost, %d keys evicted, %d moves between sets done in %d parts, slowest recovery %s (%s)",
-		len(all), sum.Failovers, sum.Resumed, sum.Expired, sum.Elected, sum.Simulated.Round(time.Second), sum.Answered, sum.Operations, sum.NumbersLost, sum.Evicted, sum.Moves, sum.Parts, worst.Round(time.Millisecond), strings.Join(faults, ", "))
+	paths := fmt.Sprintf("%d records read ahead, %d checkpoints, %d flushes, %d batches streamed",
+		sum.paths.readAhead, sum.paths.checkpoints, sum.paths.flushes, sum.paths.streamed)
+	return fmt.Sprintf("%d clusters, %d failovers (%d processes resumed, %d sessions expired, %d leaders elected), %s simulated, %d of %d operations answered, %d numbers declared lost, %d keys evicted, %d moves between sets done in %d parts, %s, slowest recovery %s (%s)",
+		len(all), sum.Failovers, sum.Resumed, sum.Expired, sum.Elected, sum.Simulated.Round(time.Second), sum.Answered, sum.Operations, sum.NumbersLost, sum.Evicted, sum.Moves, sum.Parts, paths, worst.Round(time.Millisecond), strings.Join(faults, ", "))
 }

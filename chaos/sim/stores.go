@@ -95,12 +95,9 @@ func (c *Cluster) tryStore(id string) error {
 	if len(c.sets) > 1 {
 		c.configureMultiSet(&cfg, h, p)
 	}
-	storage, err := h.disk.open(cfg)
+	storage, err := c.openStorage(h, cfg)
 	if err != nil {
 		return err
-	}
-	if !h.standalone {
-		storage.Keys = watchedKeys{storage.Keys, h.set.name, c}
 	}
 	node, err := storesvr.Start(cfg, storage, tr)
 	if err != nil {

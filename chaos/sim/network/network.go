@@ -449,5 +449,9 @@ func (d describe) String() string {
 	if d.m.Copy {
 		kind = "copy"
 	}
-	return fmt.Sprintf("%s→%s %s %s %s", d.m.From, d.m.To, d.m.Method, kind, journal.Brief(d.m.Body))
+	body := d.m.Body
+	if r, ok := body.(*commitReply); ok {
+		kind, body = "reply", r.reply
+	}
+	return fmt.Sprintf("%s→%s %s %s %s", d.m.From, d.m.To, d.m.Method, kind, journal.Brief(body))
 }
