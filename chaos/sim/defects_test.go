@@ -44,6 +44,7 @@ var defects = []defect{
 }
 
 func TestSimulatorDetectsStaleReadsAndWrongCounts(t *testing.T) {
+	t.Parallel()
 	findDefects(t, []defect{
 		{
 			name: "late replies confirm a leader", want: "stale read",
@@ -64,6 +65,7 @@ func recoveries(t *testing.T) Options {
 
 func TestSimulatorDetectsReturnToStoresThatMissedARecovery(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	for seed := uint64(1); seed <= defectSeeds; seed++ {
 		opt := recoveries(t)
 		opt.Seed, opt.Bugs.Alloc.ForgetRecoveries, opt.Weather = seed, true, network.Calm()
@@ -76,6 +78,7 @@ func TestSimulatorDetectsReturnToStoresThatMissedARecovery(t *testing.T) {
 
 func TestGuaranteesHoldWithLateRepliesAndRecoveries(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	for fault, opt := range map[string]Options{
 		"late-replies": {Faults: Faults{"late-replies": 1}, ExactKeys: 2, Duration: 30 * time.Second},
 		"recover":      recoveries(t),
@@ -164,9 +167,11 @@ func (p *play) tryAlloc(node string, uid uint64, patience time.Duration) {
 }
 
 func TestMultiMachineFailureScenariosFailWithSafeguardDisabled(t *testing.T) {
+	t.Parallel()
 	expectViolations(t, disasterTraps)
 }
 func TestMultiMachineFailureScenariosPassWithSafeguardsEnabled(t *testing.T) {
+	t.Parallel()
 	expectNoViolations(t, disasterTraps)
 }
 
@@ -175,6 +180,7 @@ func TestMultiMachineFailureScenariosPassWithSafeguardsEnabled(t *testing.T) {
 const defectSeeds = 8
 
 func TestSimulatorDetectsDuplicateNumbersCausedByInjectedBugs(t *testing.T) {
+	t.Parallel()
 	findDefects(t, defects)
 }
 

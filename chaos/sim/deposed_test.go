@@ -18,6 +18,7 @@ import (
 // elected.
 func TestADeposedLeaderStopsReplicating(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	scenario := trap{
 		tune: func(o *Options) { o.Sections, o.Stores = 1, 5 },
 		play: func(p *play) {

@@ -13,6 +13,7 @@ import (
 // Seed 1 keeps the stores in files, seed 2 keeps them in memory, and seed 4 runs two Sets.
 func TestExactSpacesHaveNoGapsUnderFaultsAndModeChanges(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	for _, seed := range []uint64{seedLike(1), seedLike(2), seedLike(4)} {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			t.Parallel()
@@ -35,6 +36,7 @@ func TestExactSpacesHaveNoGapsUnderFaultsAndModeChanges(t *testing.T) {
 // off.
 func TestSwitchingExactModeIsSafeWhenNodesSeeTheChangeLate(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	for _, seed := range []uint64{22, 72, 236} {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			t.Parallel()
@@ -47,6 +49,7 @@ func TestSwitchingExactModeIsSafeWhenNodesSeeTheChangeLate(t *testing.T) {
 
 func TestGuaranteesHoldWhenStoreRollbackUndoesSwitchToExactMode(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	runSeeds(t, Options{
 		Faults:    Faults{"switch-space": 6, "old-stores": 1},
 		ExactKeys: 2, WithID: 0.5, Duration: 60 * time.Second, GapMin: 10 * time.Millisecond, GapMax: time.Second,
@@ -59,6 +62,7 @@ func TestGuaranteesHoldWhenStoreRollbackUndoesSwitchToExactMode(t *testing.T) {
 
 func TestTogglingExactModeLosesNoNumbersAndFailsNoCalls(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	runSeeds(t, Options{
 		Faults: Faults{"switch-space": 4, "restart-alloc": 1}, Lossless: true, Planned: true, Weather: network.Calm(),
 		ExactKeys: 2, WithID: 0.5, Repeat: 0.5, IdleAfter: 200 * time.Millisecond, Duration: 15 * time.Second, GapMin: 10 * time.Millisecond, GapMax: time.Second,
@@ -70,6 +74,7 @@ func TestTogglingExactModeLosesNoNumbersAndFailsNoCalls(t *testing.T) {
 }
 
 func TestSimulatorDetectsBugsInjectedIntoExactMode(t *testing.T) {
+	t.Parallel()
 	only := func(faults Faults) Options {
 		return Options{Faults: faults, UIDs: -1, Names: -1, ExactKeys: 6, WithID: 1, Repeat: 0.3, Duration: 15 * time.Second, snapshotEvery: time.Second}
 	}

@@ -12,6 +12,7 @@ import (
 // be lost.
 func TestMigrationsLoseNoNumbersAcrossCrashes(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	w := network.Rough()
 	w.Loss, w.Duplicate = 0.01, 0.05
 	runSeeds(t, Options{
@@ -27,6 +28,7 @@ func TestMigrationsLoseNoNumbersAcrossCrashes(t *testing.T) {
 // Migrations run together with other planned operations, so no call may fail.
 func TestMigrationsFailNoCalls(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	runSeeds(t, Options{
 		Sets: 2, Faults: Faults{"migrate": 8, "drain": 1, "restart-alloc": 1}, Lossless: true, Planned: true, Weather: network.Calm(),
 		GapMin: 500 * time.Millisecond, GapMax: 2 * time.Second, Duration: 30 * time.Second, Allocs: 2,

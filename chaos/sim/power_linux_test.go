@@ -229,6 +229,7 @@ func withPowerCuts(t *testing.T, opt Options) Options {
 
 func TestPowerCutLosesNoAcknowledgedWrites(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	rep := simulate(t, withPowerCuts(t, Options{Seed: *fromFlag}))
 	checkReport(t, rep)
 	if rep.Faults["power-cut"] == 0 && usesDefaultSeeds() {
@@ -239,6 +240,7 @@ func TestPowerCutLosesNoAcknowledgedWrites(t *testing.T) {
 
 func TestSimulatorDetectsStoreThatSkipsSync(t *testing.T) {
 	testenv.Long(t)
+	t.Parallel()
 	for seed := uint64(1); seed <= defectSeeds; seed++ {
 		rep := simulate(t, withPowerCuts(t, Options{Seed: seed, Bugs: Bugs{ForgetSync: true}}))
 		for _, v := range rep.Violations {

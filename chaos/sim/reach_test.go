@@ -12,6 +12,7 @@ import (
 // around the blocked port.
 func TestKeysStayAvailableWhenPortIsBlocked(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	for fault, limit := range map[string]time.Duration{"block-alloc-port": 7 * time.Second, "block-leader-port": 5 * time.Second} {
 		t.Run(fault, func(t *testing.T) {
 			o := Options{

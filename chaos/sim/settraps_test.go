@@ -129,8 +129,10 @@ var setTraps = []trap{
 }
 
 func TestPostMigrationScenariosFailWithSafeguardDisabled(t *testing.T) {
+	t.Parallel()
 	expectViolations(t, setTraps)
 }
 func TestPostMigrationScenariosPassWithSafeguardsEnabled(t *testing.T) {
+	t.Parallel()
 	expectNoViolations(t, setTraps)
 }

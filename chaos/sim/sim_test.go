@@ -124,6 +124,7 @@ func runSeeds(t *testing.T, opt Options, seeds int, checkCoverage func(*testing.
 
 func TestCrashesAndElectionsLoseNoNumber(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	w := network.Rough()
 	w.Loss, w.Duplicate = 0.01, 0.05
 	runSeeds(t, Options{Faults: LosslessFaults(), Lossless: true, Weather: w, IdleAfter: 200 * time.Millisecond}, 6, func(t *testing.T, rep Report) {
@@ -135,6 +136,7 @@ func TestCrashesAndElectionsLoseNoNumber(t *testing.T) {
 
 func TestPlannedOperationsLoseNothingAndFailNoCall(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	runSeeds(t, Options{Faults: PlannedFaults(), Lossless: true, Planned: true, Weather: network.Calm(), IdleAfter: 200 * time.Millisecond, GapMin: time.Second, GapMax: 3 * time.Second}, 4, nil)
 }
 
@@ -142,6 +144,7 @@ func TestPlannedOperationsLoseNothingAndFailNoCall(t *testing.T) {
 // node, so at least one other node must not be drained.
 func TestPlannedOperationsPreserveRequestDeduplication(t *testing.T) {
 	testenv.Long(t)
+	t.Parallel()
 	for name, faults := range map[string]Faults{
 		"drains":   {"drain": 1},
 		"restarts": {"scale-out": 3, "scale-in": 3, "restart-alloc": 4, "rolling-restart": 2},
@@ -157,6 +160,7 @@ func TestPlannedOperationsPreserveRequestDeduplication(t *testing.T) {
 
 func TestKeysOfLostMachineAreServedAgainSoonAfterLeaseExpires(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	ttl := 2 * time.Second
 	runSeeds(t, Options{
 		TTL: ttl, Faults: Faults{"lose-alloc": 1}, Weather: network.Calm(), CallTimeout: 5 * time.Second, GapMin: 6 * time.Second, GapMax: 8 * time.Second,
@@ -166,6 +170,7 @@ func TestKeysOfLostMachineAreServedAgainSoonAfterLeaseExpires(t *testing.T) {
 
 func TestCrashedAllocSvrServesAgainSoonAfterRestart(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	// The process stays dead for up to 800 ms, and then has 300 ms to start serving again.
 	runSeeds(t, Options{
 		Faults: Faults{"kill-alloc": 1}, Lossless: true, Weather: network.Calm(), CallTimeout: 5 * time.Second, GapMin: 3 * time.Second, GapMax: 4 * time.Second,
@@ -175,6 +180,7 @@ func TestCrashedAllocSvrServesAgainSoonAfterRestart(t *testing.T) {
 
 func TestRetriedRequestsGetSameResultAcrossCrashes(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	w := network.Rough()
 	w.Loss = 0.01
 	runSeeds(t, Options{
@@ -186,6 +192,7 @@ func TestRetriedRequestsGetSameResultAcrossCrashes(t *testing.T) {
 
 // The final check must report an unavailable key, even if the key was served earlier.
 func TestSimulatorDetectsKeyUnavailableAtEndOfRun(t *testing.T) {
+	t.Parallel()
 	for name, atEnd := range map[string]func(*Cluster){
 		"nobody serves": func(c *Cluster) {
 			for _, id := range c.runningAllocs() {
@@ -208,6 +215,7 @@ func TestSimulatorDetectsKeyUnavailableAtEndOfRun(t *testing.T) {
 // can detect the rollback.
 func TestRollbackOfAllStoresCausesNoDuplicates(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	runSeeds(t, Options{
 		Faults: Faults{"old-stores": 3, "kill-alloc": 2, "lose-alloc": 1, "drain": 1, "kill-leader": 1}, IdleAfter: 200 * time.Millisecond,
 	}, 6, nil)
@@ -227,6 +235,7 @@ func onFiles(t *testing.T, opt Options) Options {
 
 func TestCorruptStoreFilesCauseNoDuplicates(t *testing.T) {
 	testenv.Long(t)
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it takes long under the race detector, and runs without -short")
 	}
@@ -254,6 +263,7 @@ func TestSimulatedFailoversWithManyKeysPerSectionKeepAllGuarantees(t *testing.T)
 }
 
 func TestSimulatorDetectsKeyDeletedFromOneReplica(t *testing.T) {
+	t.Parallel()
 	rep := simulate(t, onFiles(t, Options{Seed: 1, Faults: Faults{"kill-alloc": 1}, Duration: 5 * time.Second, Weather: network.Calm(), atEnd: func(c *Cluster) {
 		id := c.members(c.sets[0])[0]
 		c.stopStore(id)

@@ -491,6 +491,7 @@ func TestFailoverScenariosPassWithSafeguardsEnabled(t *testing.T) { expectNoViol
 // A restarted AllocSvr tries twice to resume its session, but both replies are lost. The leader
 // then crashes. The next leader must still accept the AllocSvr, and no number may be skipped.
 func TestRestartedAllocSvrSkipsNoNumbersWhenLeaderRepliesAreLost(t *testing.T) {
+	t.Parallel()
 	lost := trap{name: "lost resumptions", tune: oneSection, play: func(p *play) {
 		node, _ := p.mustAlloc(one, 5, 5*time.Second)
 		first, twice := p.leader(), newSignal()
@@ -526,6 +527,7 @@ func (p *play) routesAt(node string) uint64 {
 
 // Route updates are incremental, so a node that misses one must fetch the whole table.
 func TestNodeFetchesFullRouteTableAfterMissedUpdate(t *testing.T) {
+	t.Parallel()
 	missed := trap{name: "missed route", tune: func(o *Options) { o.Sections, o.Allocs, o.Spares = 4, 2, 2 }, play: func(p *play) {
 		node, _ := p.mustAlloc(one, 5, 5*time.Second)
 		time.Sleep(time.Second)

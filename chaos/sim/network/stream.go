@@ -65,8 +65,8 @@ type lane[T any, P pointer[T]] struct {
 	method     string
 	sender     *end
 	receiver   *end
-	queue      chan item[P]
-	out        chan item[P]
+	queue      chan *item[P]
+	out        chan *item[P]
 	timeout    time.Duration
 	breakAfter time.Duration
 }
@@ -74,7 +74,7 @@ type lane[T any, P pointer[T]] struct {
 func newLane[T any, P pointer[T]](n *Network, from, to, method string, sender, receiver *end) *lane[T, P] {
 	return &lane[T, P]{
 		net: n, from: from, to: to, method: method, sender: sender, receiver: receiver,
-		queue: make(chan item[P], streamQueue), out: make(chan item[P], streamQueue),
+		queue: make(chan *item[P], streamQueue), out: make(chan *item[P], streamQueue),
 	}
 }
 
@@ -92,7 +92,7 @@ func (l *lane[T, P]) put(it item[P]) error {
 	}
 	it.sentAt = time.Now()
 	select {
-	case l.queue <- it:
+	case l.queue <- &it:
 		return nil
 	case <-l.sender.ctx.Done():
 		return l.sender.reason()
@@ -114,7 +114,7 @@ func (l *lane[T, P]) recv() (P, error) {
 	}
 }
 
-func (l *lane[T, P]) take(it item[P]) (P, error) {
+func (l *lane[T, P]) take(it *item[P]) (P, error) {
 	if !l.net.passGate(l.to) {
 		return nil, ErrReset
 	}
@@ -133,7 +133,7 @@ func (l *lane[T, P]) take(it item[P]) (P, error) {
 func (l *lane[T, P]) pump() {
 	n := l.net
 	for {
-		var it item[P]
+		var it *item[P]
 		select {
 		case it = <-l.queue:
 		case <-l.receiver.ctx.Done():
