@@ -46,6 +46,7 @@ func TestEveryAlertHasATestAndARunbook(t *testing.T) {
 func TestAlertRulesPassPromtoolTests(t *testing.T) {
 	testenv.Slow(t)
 	need(t, "promtool")
+	testenv.DependOnSources(t)
 	if out, err := exec.CommandContext(t.Context(), "promtool", "test", "rules", "prometheus/alerts_test.yml").CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}

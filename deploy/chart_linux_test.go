@@ -1,7 +1,6 @@
 package deploy
 
 import (
-	"cmp"
 	"fmt"
 	"net"
 	"os/exec"
@@ -14,13 +13,20 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
+// needChart prepares a test in which Helm reads the chart's sources.
+func needChart(t *testing.T) {
+	t.Helper()
+	need(t, "helm")
+	testenv.DependOnSources(t)
+}
+
 func helmTemplate(values string, flags ...string) *exec.Cmd {
 	return exec.Command("helm", append([]string{"template", "seq", "helm/seqsvr", "--namespace", "chat", "--set", values}, flags...)...)
 }
 
 func TestChartRefusesBadValues(t *testing.T) {
 	testenv.Slow(t)
-	need(t, "helm")
+	needChart(t)
 	for values, want := range map[string]string{
 		"replicas=3":                                                           "tls.secretName",
 		"insecure=true,tls.secretName=s":                                       "either",
@@ -47,7 +53,7 @@ func TestChartRefusesBadValues(t *testing.T) {
 
 func TestChartRejectsMemoryLimitTooSmallForKeyCache(t *testing.T) {
 	testenv.Slow(t)
-	need(t, "helm")
+	needChart(t)
 	for limit, fits := range map[string]bool{
 		`"1.25Gi"`: true, `"1279Mi"`: false, `"1.3G"`: false, `"2e9"`: true, `"3000m"`: false,
 		"1342177280": true, "1342177279": false, "null": true,
@@ -61,7 +67,7 @@ func TestChartRejectsMemoryLimitTooSmallForKeyCache(t *testing.T) {
 
 func TestChartDoesNotBootstrapAgainAfterScalingUpFromOneNode(t *testing.T) {
 	testenv.Slow(t)
-	need(t, "helm")
+	needChart(t)
 	for replicas, want := range map[string]bool{"1": true, "3": false} {
 		if got := strings.Contains(output(t, helmTemplate("insecure=true,initialReplicas=1,replicas="+replicas)), "peers:"); got != want {
 			t.Errorf("%s replicas: bootstraps is %v", replicas, got)
@@ -71,7 +77,7 @@ func TestChartDoesNotBootstrapAgainAfterScalingUpFromOneNode(t *testing.T) {
 
 func TestChartDeclaresSpacesOnEveryPod(t *testing.T) {
 	testenv.Slow(t)
-	need(t, "helm")
+	needChart(t)
 	for values, want := range map[string]int{"insecure=true": 0, "insecure=true,spaces={uid:uid,chat:name:exact}": 3} {
 		if got := strings.Count(output(t, helmTemplate(values)), "spaces:\n    - uid:uid\n    - chat:name:exact\n"); got != want {
 			t.Errorf("%s: declared %d times, want %d", values, got, want)
@@ -81,7 +87,7 @@ func TestChartDeclaresSpacesOnEveryPod(t *testing.T) {
 
 func TestChartDelaysPodShutdownForEndpointRemoval(t *testing.T) {
 	testenv.Slow(t)
-	need(t, "helm")
+	needChart(t)
 	for version, want := range map[string]string{"1.30.0": "sleep: {seconds: 5}", "1.29.0": "stop_linger: 5s"} {
 		if !strings.Contains(output(t, helmTemplate("insecure=true", "--kube-version", version)), want) {
 			t.Errorf("Kubernetes %s: no %q", version, want)
@@ -93,12 +99,11 @@ func TestChartDelaysPodShutdownForEndpointRemoval(t *testing.T) {
 // the server, and the path of its kubeconfig file.
 func startAPIServer(t *testing.T) (kubectl func(stdin string, args ...string) error, kubeconfig string) {
 	dir := t.TempDir()
-	etcd, peer, api := listen(t), listen(t), listen(t)
-	must(t, cmp.Or(etcd.Close(), peer.Close(), api.Close()))
-	etcdURL, key := "http://"+etcd.Addr().String(), write(t, dir+"/key", run(t, "openssl", "genrsa"))
-	_, port, _ := net.SplitHostPort(api.Addr().String())
+	etcd, peer, api := testenv.FreeAddr(t), testenv.FreeAddr(t), testenv.FreeAddr(t)
+	etcdURL, key := "http://"+etcd, write(t, dir+"/key", run(t, "openssl", "genrsa"))
+	_, port, _ := net.SplitHostPort(api)
 	for _, args := range [][]string{
-		{"etcd", "--log-level=error", "--listen-client-urls=" + etcdURL, "--advertise-client-urls=" + etcdURL, "--listen-peer-urls=http://" + peer.Addr().String()},
+		{"etcd", "--log-level=error", "--listen-client-urls=" + etcdURL, "--advertise-client-urls=" + etcdURL, "--listen-peer-urls=http://" + peer},
 		{
 			"kube-apiserver", "--etcd-servers=" + etcdURL, "--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", "--secure-port=" + port,
 			"--endpoint-reconciler-type=none", "--cert-dir=.", "--token-auth-file=" + write(t, dir+"/tokens", "token,admin,1,system:masters"),
@@ -114,7 +119,7 @@ func startAPIServer(t *testing.T) (kubectl func(stdin string, args ...string) er
 clusters: [{name: test, cluster: {server: "https://%s", certificate-authority: %q}}]
 users: [{name: test, user: {token: token}}]
 contexts: [{name: test, context: {cluster: test, user: test, namespace: chat}}]
-current-context: test`, api.Addr(), dir+"/apiserver.crt"))
+current-context: test`, api, dir+"/apiserver.crt"))
 	kubectl = func(stdin string, args ...string) error {
 		cmd := exec.CommandContext(t.Context(), "kubectl", append(args, "--kubeconfig="+kubeconfig, "--warnings-as-errors")...)
 		cmd.Stdin, cmd.Env = strings.NewReader(stdin), []string{"HOME=" + dir}
@@ -123,13 +128,14 @@ current-context: test`, api.Addr(), dir+"/apiserver.crt"))
 		}
 		return nil
 	}
-	retry(t, func() error { return kubectl("", "get", "--raw", "/readyz") })
+	testenv.EventuallySucceeds(t, waitLimit, func() error { return kubectl("", "get", "--raw", "/readyz") })
 	return kubectl, kubeconfig
 }
 
 func TestChartPassesAPIServerValidation(t *testing.T) {
 	testenv.Long(t)
-	for _, program := range []string{"helm", "etcd", "kube-apiserver", "kubectl", "openssl"} {
+	needChart(t)
+	for _, program := range []string{"etcd", "kube-apiserver", "kubectl", "openssl"} {
 		need(t, program)
 	}
 	t.Parallel()
@@ -203,7 +209,7 @@ func (p probe) check(c *container) error {
 func awaitProbes(all []*container, probes ...probe) {
 	for _, c := range all {
 		for _, p := range probes {
-			retry(c.t, func() error { return p.check(c) })
+			testenv.EventuallySucceeds(c.t, waitLimit, func() error { return p.check(c) })
 		}
 	}
 }
@@ -216,7 +222,7 @@ type release struct {
 }
 
 func newRelease(t *testing.T, replicas int) *release {
-	need(t, "helm")
+	needChart(t)
 	need(t, "curl")
 	var pods, hosts, nodes []string
 	for i := range replicas {
@@ -257,7 +263,7 @@ func (r *release) install(values string) *podContainer {
 	return &spec
 }
 
-func TestChartClusterStartsRestartsAndScalesUp(t *testing.T) {
+func TestDistChartClusterStartsRestartsAndScalesUp(t *testing.T) {
 	r := newRelease(t, 5)
 	spec, all, hosts, operator := r.install("replicas=5"), r.pods, r.hosts, r.operator
 	spec.start(all[:3]...)
@@ -268,7 +274,7 @@ func TestChartClusterStartsRestartsAndScalesUp(t *testing.T) {
 	}
 	spec.start(all[3:5]...)
 	operator.expectNext(hosts[4], 4)
-	retry(t, func() error {
+	testenv.EventuallySucceeds(t, waitLimit, func() error {
 		out, err := operator.command("seqctl", "--server", hosts[0]+":7100", "status", "--check", "-o", "json").CombinedOutput()
 		if strings.Count(string(out), `"follower"`) != 4 {
 			return fmt.Errorf("want five stores: %s", out)

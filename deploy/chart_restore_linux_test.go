@@ -6,10 +6,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// TestChartRestoresThroughAPodThatIsNotReady follows the recovery procedures in kubernetes.md.
-func TestChartRestoresThroughAPodThatIsNotReady(t *testing.T) {
+// TestDistChartRestoresThroughAPodThatIsNotReady follows the recovery procedures in kubernetes.md.
+func TestDistChartRestoresThroughAPodThatIsNotReady(t *testing.T) {
 	r := newRelease(t, 3)
 	operator := r.operator
 	// As with kubectl port-forward, localhost reaches one pod, and the pods' own names are
@@ -29,7 +31,7 @@ func TestChartRestoresThroughAPodThatIsNotReady(t *testing.T) {
 	for _, volume := range []string{"backups", "data"} {
 		source := r.pods[1].dir + "/var/lib/seqsvr/" + volume + "/node"
 		if volume == "backups" {
-			retry(t, func() error { _, err := newestBackup(source); return err })
+			testenv.EventuallySucceeds(t, waitLimit, func() error { _, err := newestBackup(source); return err })
 		}
 		stopAll(r.pods...)
 		run(t, "cp", "-a", source, operator.dir+"/tmp/"+volume)
@@ -43,7 +45,7 @@ func TestChartRestoresThroughAPodThatIsNotReady(t *testing.T) {
 		for _, pod := range r.pods {
 			pod.start(spec.Args)
 		}
-		retry(t, func() error {
+		testenv.EventuallySucceeds(t, waitLimit, func() error {
 			if out, _ := r.pods[0].command("seqsvr", "health").CombinedOutput(); !strings.Contains(string(out), "seqctl restore") {
 				return fmt.Errorf("not waiting for a restore: %s", out)
 			}

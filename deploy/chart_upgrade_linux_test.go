@@ -5,6 +5,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // checkUpgrades runs Helm against the real StatefulSet controller. There is no kubelet, so it sets the pods' status itself.
@@ -32,13 +34,13 @@ func checkUpgrades(t *testing.T, kubeconfig string) {
 	}
 	setReady := func(pod, ready string) {
 		patch := fmt.Sprintf(`{"status":{"phase":"Running","conditions":[{"type":"Ready","status":%q,"lastTransitionTime":"2020-01-01T00:00:00Z"}]}}`, ready)
-		retry(t, func() error {
+		testenv.EventuallySucceeds(t, waitLimit, func() error {
 			return command("kubectl", "patch", "pod", pod, "--subresource=status", "--patch", patch).Run()
 		})
 	}
 	awaitImages := func(want string) {
 		t.Helper()
-		retry(t, func() error {
+		testenv.EventuallySucceeds(t, waitLimit, func() error {
 			got := output(t, command("kubectl", "get", "pods", "--selector=app.kubernetes.io/instance=up", "--output=jsonpath={.items[*].spec.containers[0].image}"))
 			if got = strings.ReplaceAll(got, "seqsvr:", ""); got != want {
 				return fmt.Errorf("the pods have the versions %q, want %q", got, want)

@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 type image struct {
@@ -91,7 +93,7 @@ func (c *container) start(args []string) {
 }
 
 func (c *container) awaitHealthy() {
-	retry(c.t, func() error { return c.command(c.Config.Healthcheck.Test[1:]...).Run() })
+	testenv.EventuallySucceeds(c.t, waitLimit, func() error { return c.command(c.Config.Healthcheck.Test[1:]...).Run() })
 }
 
 // stopAll stops containers gracefully and discards their shared memory.
@@ -116,14 +118,14 @@ func (c *container) expectNext(server string, want int) {
 	}
 }
 
-func TestImageHasCARoots(t *testing.T) {
+func TestDistImageHasCARoots(t *testing.T) {
 	roots, err := os.ReadFile(filepath.Join(unpackImage(t).root, "etc/ssl/certs/ca-certificates.crt"))
 	if n := strings.Count(string(roots), "BEGIN CERTIFICATE"); err != nil || n < 50 {
 		t.Errorf("%d certificates, %v", n, err)
 	}
 }
 
-func TestImageRunsASingleNode(t *testing.T) {
+func TestDistImageRunsASingleNode(t *testing.T) {
 	c := unpackImage(t).containers(t, "node")[0]
 	if c.Config.User != "65532:65532" {
 		t.Errorf("the image runs as %q", c.Config.User)
@@ -145,7 +147,7 @@ func TestImageRunsASingleNode(t *testing.T) {
 	}
 }
 
-func TestComposeFileStartsACluster(t *testing.T) {
+func TestDistComposeFileStartsACluster(t *testing.T) {
 	need(t, "docker-compose")
 	names := []string{"n1", "n2", "n3"}
 	all := unpackImage(t).containers(t, names...)

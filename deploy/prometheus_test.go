@@ -52,13 +52,12 @@ func startPrometheus(t *testing.T, ca []byte, token string, targets []string) *p
 	} {
 		must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
-	ln := listen(t)
-	must(t, ln.Close())
-	cmd := exec.CommandContext(t.Context(), "prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data", "--log.level=warn", "--web.listen-address="+ln.Addr().String())
+	addr := testenv.FreeAddr(t)
+	cmd := exec.CommandContext(t.Context(), "prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data", "--log.level=warn", "--web.listen-address="+addr)
 	cmd.Dir, cmd.Stderr = dir, t.Output()
 	must(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Wait() })
-	return &prometheus{t, ln.Addr().String(), func() {}}
+	return &prometheus{t, addr, func() {}}
 }
 
 // hasData fails unless the query returns a sample that is a number.
@@ -83,16 +82,13 @@ func (p *prometheus) hasData(query string) error {
 
 func (p *prometheus) await(query string) {
 	p.t.Helper()
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) {
+	testenv.EventuallySucceeds(p.t, time.Minute, func() error {
 		p.load()
-		err := p.hasData(query)
-		if err == nil {
-			return
+		if err := p.hasData(query); err != nil {
+			return fmt.Errorf("%s: %w", query, err)
 		}
-		if time.Now().After(deadline) {
-			p.t.Fatalf("%s: %v", query, err)
-		}
-	}
+		return nil
+	})
 }
 
 func firing(alert, labels string) string {

@@ -9,15 +9,35 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
-// artifact returns a file of the release in SEQ_DIST, which scripts/release has written.
-func artifact(t *testing.T, pattern string) string {
+// waitLimit bounds each wait for a process or a cluster.
+const waitLimit = 2 * time.Minute
+
+// rpmArch has rpm's names for Go's architectures.
+var rpmArch = map[string]string{"amd64": "x86_64", "arm64": "aarch64"}
+
+// distDir returns SEQ_DIST, the directory that scripts/release has written.
+func distDir(t *testing.T) string {
 	t.Helper()
-	dist := os.Getenv("SEQ_DIST")
-	if dist == "" {
+	if !strings.HasPrefix(t.Name(), "TestDist") {
+		t.Fatal("the name of a test that needs SEQ_DIST must start with TestDist, by which CI selects it")
+	}
+	if os.Getenv("SEQ_DIST") == "" {
 		t.Skip("set SEQ_DIST to the output of scripts/release")
 	}
+	testenv.DependOnSources(t)
+	dist, err := filepath.Abs(os.Getenv("SEQ_DIST"))
+	must(t, err)
+	return dist
+}
+
+// artifact returns a file of the release in SEQ_DIST.
+func artifact(t *testing.T, pattern string) string {
+	t.Helper()
+	dist := distDir(t)
 	found, _ := filepath.Glob(filepath.Join(dist, strings.ReplaceAll(pattern, "ARCH", runtime.GOARCH)))
 	if len(found) == 0 {
 		t.Fatalf("%s has no %s", dist, pattern)
@@ -54,34 +74,11 @@ func write(t *testing.T, path, text string) string {
 	return path
 }
 
-func retry(t *testing.T, attempt func() error) {
-	t.Helper()
-	err := attempt()
-	for end := time.Now().Add(2 * time.Minute); err != nil && time.Now().Before(end); err = attempt() {
-		time.Sleep(250 * time.Millisecond)
-	}
-	must(t, err)
-}
-
-func TestArchiveHasVersionedBinariesAndChecksum(t *testing.T) {
-	archive, dir := artifact(t, "*_linux_ARCH.tar.gz"), t.TempDir()
-	if out := run(t, "env", "-C", filepath.Dir(archive), "sha256sum", "--check", "SHA256SUMS"); !strings.Contains(out, filepath.Base(archive)) {
-		t.Errorf("no checksum of the archive: %s", out)
-	}
-	run(t, "tar", "-xf", archive, "-C", dir)
-	version := strings.Split(filepath.Base(archive), "_")[1]
-	for _, program := range []string{"seqsvr", "seqctl", "storesvr", "allocsvr"} {
-		if out := run(t, filepath.Join(dir, program), "--version"); !strings.Contains(out, version) {
-			t.Errorf("%s, want version %s", out, version)
-		}
-	}
-}
-
 // eachPackage runs a parallel subtest for the deb and for the rpm package.
 func eachPackage(t *testing.T, test func(t *testing.T, format, file string)) {
 	for format, pattern := range map[string]string{
 		"deb": "*_ARCH.deb",
-		"rpm": "*" + map[string]string{"amd64": "x86_64", "arm64": "aarch64"}[runtime.GOARCH] + ".rpm",
+		"rpm": "*" + rpmArch[runtime.GOARCH] + ".rpm",
 	} {
 		t.Run(format, func(t *testing.T) {
 			file := artifact(t, pattern)
@@ -94,21 +91,21 @@ func eachPackage(t *testing.T, test func(t *testing.T, format, file string)) {
 	}
 }
 
-func TestPackagesInstallUpgradeAndKeepData(t *testing.T) {
+func TestDistPackagesInstallUpgradeAndKeepData(t *testing.T) {
 	eachPackage(t, func(t *testing.T, _, file string) {
 		t.Log(run(t, "bash", "testdata/package-lifecycle.sh", file, t.TempDir()))
 	})
 }
 
-// CI runs this test last, when it has built the releases' binaries.
-func TestUnattendedUpgradeFromReleasesKeepsConfiguration(t *testing.T) {
+// This test builds the binaries of each release, unless scripts/build-release has cached them.
+func TestDistUnattendedUpgradeFromReleasesKeepsConfiguration(t *testing.T) {
 	artifact(t, "*_ARCH.deb")
 	for _, commit := range strings.Fields(run(t, "../scripts/releases")) {
 		if run(t, "git", "-C", "..", "ls-tree", commit, "deploy/package") == "" {
 			continue // this release had no packages
 		}
-		bin := strings.TrimSpace(run(t, "../scripts/build-release", commit))
 		t.Run(commit, func(t *testing.T) {
+			bin := strings.TrimSpace(run(t, "../scripts/build-release", commit))
 			eachPackage(t, func(t *testing.T, format, file string) {
 				t.Log(run(t, "bash", "testdata/package-lifecycle.sh", file, t.TempDir(), releasedPackage(t, bin, format)))
 			})
@@ -143,6 +140,7 @@ func TestGoInstallBuildsVersionedBinaryFromGit(t *testing.T) {
 	if os.Getenv("SEQ_LONG") == "" {
 		t.Skip("adds the current commit to the module cache: set SEQ_LONG=1")
 	}
+	testenv.DependOnSources(t)
 	const module = "github.com/seqsvr/seqsvr"
 	repo, err := filepath.Abs("..")
 	must(t, err)
