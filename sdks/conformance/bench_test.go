@@ -19,6 +19,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
@@ -107,7 +108,7 @@ func startRedis(t *testing.T, c *testCluster) *redis.Client {
 	}
 	primary := redis.NewClient(&redis.Options{Addr: c.nodes[0].host + ":" + port, TLSConfig: c.tls(), PoolSize: benchCallers})
 	t.Cleanup(func() { primary.Close() })
-	eventually(t, "the Redis replicas", func() bool {
+	testenv.Eventually(t, patience, "the Redis replicas", func() bool {
 		return strings.Count(primary.Info(t.Context(), "replication").Val(), "state=online") == 2
 	})
 	return primary

@@ -34,7 +34,7 @@ func testCalls(t *testing.T, c *testCluster, drivers []*driver) {
 }
 
 func TestCalls(t *testing.T) {
-	c, drivers := startCluster(t, currentBinaries(t), 3, 0), startDrivers(t)
+	c, drivers := startCluster(t, currentBinaries(t), 3), startDrivers(t)
 	testCalls(t, c, drivers)
 	forEach(t, "LargeWatch", drivers, func(t *testing.T, d *driver) {
 		s := d.open(t, c.options())
@@ -49,8 +49,8 @@ func TestCalls(t *testing.T) {
 }
 
 func TestServersOf040(t *testing.T) {
-	currentBinaries(t)
-	c, drivers := startCluster(t, output(t, nil, "../../scripts/build-release", "568ab3ea"), 3, 0), startDrivers(t)
+	needSDKs(t)
+	c, drivers := startCluster(t, output(t, nil, "../../scripts/build-release", "568ab3ea"), 3), startDrivers(t)
 	testCalls(t, c, drivers)
 	forEach(t, "SaysWhatIsMissing", drivers, func(t *testing.T, d *driver) {
 		s := d.open(t, c.options())

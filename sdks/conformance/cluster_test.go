@@ -38,6 +38,7 @@ var must = testenv.Must
 type testCluster struct {
 	t        *testing.T
 	bin, dir string
+	flags    []string // for seqsvr run
 	nodes    []*testNode
 	token    string
 	web      *http.Client
@@ -65,34 +66,43 @@ func output(t *testing.T, env []string, command ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-func eventually(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for end := time.Now().Add(patience); !done(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("timed out waiting for %s", what)
-		}
-	}
+func TestMain(m *testing.M) {
+	m.Run()
+	testenv.RemoveBinaries()
 }
 
-// currentBinaries returns the directory into which the script run has built this tree's binaries.
-func currentBinaries(t *testing.T) string {
-	bin := os.Getenv("SEQSVR_BIN")
-	if bin == "" || os.Getenv("SEQ_SDKS") == "" {
+// needSDKs skips the test unless the script run has prepared the SDKs.
+func needSDKs(t *testing.T) {
+	t.Helper()
+	if len(languages()) == 0 {
 		t.Skip("needs other languages: use sdks/conformance/run")
 	}
-	return bin
+	testenv.DependOnSources(t)
+}
+
+// currentBinaries returns the directory of this tree's binaries.
+func currentBinaries(t *testing.T) string {
+	needSDKs(t)
+	return testenv.Binaries(t, "seqsvr", "seqctl")
 }
 
 var clusters atomic.Int32
 
-func startCluster(t *testing.T, bin string, size int, firstGroup uint32) *testCluster {
+// startCluster starts a cluster whose timeouts tolerate the stalls of a busy machine.
+func startCluster(t *testing.T, bin string, size int) *testCluster {
 	t.Helper()
-	return startClusterIn(t, cluster.MemoryDir(t), bin, size, firstGroup)
+	return startClusterIn(t, cluster.MemoryDir(t), bin, size, 0, "--lease-ttl=5s", "--raft-timeout=1s")
 }
 
-func startClusterIn(t *testing.T, dir, bin string, size int, firstGroup uint32) *testCluster {
+// startFailoverCluster starts three nodes with the default timeouts, each with its own group ID.
+func startFailoverCluster(t *testing.T, bin string) *testCluster {
 	t.Helper()
-	c := &testCluster{t: t, bin: bin, dir: filepath.Join(dir, "cluster")}
+	return startClusterIn(t, cluster.MemoryDir(t), bin, 3, 4001)
+}
+
+func startClusterIn(t *testing.T, dir, bin string, size int, firstGroup uint32, flags ...string) *testCluster {
+	t.Helper()
+	c := &testCluster{t: t, bin: bin, dir: filepath.Join(dir, "cluster"), flags: flags}
 	var list []string
 	number := clusters.Add(1)
 	for i := range size {
@@ -112,7 +122,7 @@ func startClusterIn(t *testing.T, dir, bin string, size int, firstGroup uint32) 
 		c.start(n)
 	}
 	c.awaitReady()
-	eventually(t, "the exact space", func() bool { // refused until all nodes have reported their versions
+	testenv.Eventually(t, patience, "the exact space", func() bool { // refused until all nodes have reported their versions
 		cmd := exec.Command(bin+"/seqctl", "space", "add", exact+":name", "--exact")
 		cmd.Env = c.adminEnv()
 		return cmd.Run() == nil
@@ -126,6 +136,7 @@ func (c *testCluster) start(n *testNode) {
 	must(c.t, err)
 	defer log.Close()
 	n.cmd = exec.Command(c.bin+"/seqsvr", "run", "--config", filepath.Join(c.dir, n.name, "seqsvr.yaml"), "--arena-dir", n.arenas)
+	n.cmd.Args = append(n.cmd.Args, c.flags...)
 	n.cmd.Env, n.cmd.Stderr, n.cmd.SysProcAttr = []string{}, log, cluster.ChildAttr()
 	if n.group != 0 {
 		n.cmd.SysProcAttr.Credential = &syscall.Credential{Gid: n.group}
@@ -154,7 +165,7 @@ func (c *testCluster) stop() {
 func (c *testCluster) awaitStatus(path, token string, status int) (header http.Header) {
 	c.t.Helper()
 	for _, n := range c.nodes {
-		eventually(c.t, fmt.Sprintf("status %d from %s%s", status, n.name, path), func() bool {
+		testenv.Eventually(c.t, patience, fmt.Sprintf("status %d from %s%s", status, n.name, path), func() bool {
 			r, err := http.NewRequest(http.MethodGet, n.url()+path, nil)
 			must(c.t, err)
 			r.Header.Set("Authorization", "Bearer "+token)

@@ -22,7 +22,7 @@ func concatenate(t *testing.T, to string, files ...string) {
 
 // testCredentials ends with a CA rotation, after which the cluster's other clients are outdated.
 func testCredentials(t *testing.T, c *testCluster, drivers []*driver) {
-	other, bothCAs := startCluster(t, c.bin, 1, 0), filepath.Join(t.TempDir(), "both.crt")
+	other, bothCAs := startCluster(t, c.bin, 1), filepath.Join(t.TempDir(), "both.crt")
 	concatenate(t, bothCAs, other.ca(), c.ca())
 	id := c.id()
 	forEach(t, "ClusterID", drivers, func(t *testing.T, d *driver) {

@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
@@ -257,7 +258,7 @@ func (s session) updates() []message {
 
 func (s session) awaitUpdate(what string, match func(message) bool) {
 	s.t.Helper()
-	eventually(s.t, s.name+" to see "+what, func() bool {
+	testenv.Eventually(s.t, patience, s.name+" to see "+what, func() bool {
 		for _, m := range s.updates() {
 			if match(m) {
 				return true

@@ -59,7 +59,7 @@ func (c *testCluster) cutOff(n *testNode) {
 func TestNodeFailures(t *testing.T) {
 	bin := currentBinaries(t)
 	needOwnNetwork(t)
-	c, drivers := startCluster(t, bin, 3, 4001), startDrivers(t)
+	c, drivers := startFailoverCluster(t, bin), startDrivers(t)
 	signal := func(s syscall.Signal) func(*testNode) {
 		return func(n *testNode) { must(t, n.cmd.Process.Signal(s)) }
 	}

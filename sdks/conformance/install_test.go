@@ -14,7 +14,7 @@ import (
 // TestInstalledPackagesAllocate runs each README's first example, and the other programs of
 // try-install, from the built artifact in an empty project.
 func TestInstalledPackagesAllocate(t *testing.T) {
-	c := startCluster(t, currentBinaries(t), 3, 0)
+	c := startCluster(t, currentBinaries(t), 3)
 	reference := c.goSDK()
 	current := func(t *testing.T, key string) int64 {
 		readings, err := reference.CurrentMany(t.Context(), []client.Key{client.Name(exact, key)})
@@ -28,7 +28,7 @@ func TestInstalledPackagesAllocate(t *testing.T) {
 			version, artifacts := os.Getenv("SEQ_DIST_VERSION"), os.Getenv("SEQ_DIST")
 			if version == "" {
 				version, artifacts = "0.0.0-test", t.TempDir()
-				output(t, nil, filepath.Join("..", language, "build"), version, artifacts)
+				output(t, []string{"MAVEN_ARGS=--offline"}, filepath.Join("..", language, "build"), version, artifacts)
 			}
 			before := map[string]int64{}
 			for _, key := range keys[language] {

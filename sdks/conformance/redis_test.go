@@ -20,6 +20,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
@@ -60,7 +61,7 @@ type javaClients struct {
 func startJavaClients(t *testing.T, c *testCluster, addrs []string) *javaClients {
 	dir := t.TempDir()
 	trust := filepath.Join(dir, "trust.p12")
-	output(t, nil, "keytool", "-importcert", "-noprompt", "-file", c.ca(), "-keystore", trust, "-storepass", "changeit")
+	output(t, nil, "keytool", "-J-XX:-UsePerfData", "-importcert", "-noprompt", "-file", c.ca(), "-keystore", trust, "-storepass", "changeit")
 	cmd := exec.CommandContext(t.Context(), "java", append([]string{
 		"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData",
 		"-Djavax.net.ssl.trustStore=" + trust, "-Djavax.net.ssl.trustStorePassword=changeit",
@@ -112,19 +113,19 @@ func (j *javaClients) await(when string, names []string) time.Duration {
 	clear(j.counts)
 	j.mu.Unlock()
 	start, took := time.Now(), map[string]time.Duration{}
-	for len(took) < len(names) {
-		if time.Since(start) > 3*patience { // the JVM starts slowly on a busy machine
-			j.t.Fatalf("%s: of %q, only these continued: %v", when, names, took)
-		}
-		time.Sleep(20 * time.Millisecond)
+	testenv.EventuallySucceeds(j.t, 3*patience, func() error { // the JVM starts slowly on a busy machine
 		j.mu.Lock()
+		defer j.mu.Unlock()
 		for _, name := range names {
 			if took[name] == 0 && j.counts[name] > rooms {
 				took[name] = time.Since(start).Round(10 * time.Millisecond)
 			}
 		}
-		j.mu.Unlock()
-	}
+		if len(took) < len(names) {
+			return fmt.Errorf("%s: of %q, only these continued: %v", when, names, took)
+		}
+		return nil
+	})
 	j.t.Logf("%s: %v", when, took)
 	return slices.Max(slices.Collect(maps.Values(took)))
 }
@@ -166,7 +167,7 @@ func (c *testCluster) sentinel(n *testNode) *redis.SentinelClient {
 
 // agreedMaster waits until all nodes name the same master, and know each other.
 func (c *testCluster) agreedMaster() (master *testNode) {
-	eventually(c.t, "the nodes to agree on a master", func() bool {
+	testenv.Eventually(c.t, patience, "the nodes to agree on a master", func() bool {
 		named := map[string]int{}
 		for _, n := range c.nodes {
 			s := c.sentinel(n)
@@ -215,7 +216,7 @@ func TestNodeFailuresWithJavaRedisClients(t *testing.T) {
 	}
 	needOwnNetwork(t)
 	quiet := os.Getenv("SEQ_LONG") != ""
-	c := startCluster(t, bin, 3, 4001)
+	c := startFailoverCluster(t, bin)
 	first := c.agreedMaster()
 	addrs := []string{first.redisAddr()}
 	for _, n := range c.nodes {

@@ -16,6 +16,7 @@
   <modules>
     <module>client</module>
     <module>spring-boot-starter</module>
+    <module>spring-boot-example</module>
     <module>conformance</module>
     <module>redis-clients</module>
   </modules>
@@ -58,7 +59,7 @@
         <artifactId>maven-surefire-plugin</artifactId>
         <version>3.5.4</version>
         <configuration>
-          <argLine>-XX:TieredStopAtLevel=1</argLine>
+          <argLine>-XX:TieredStopAtLevel=1 -XX:-UsePerfData</argLine>
           <redirectTestOutputToFile>true</redirectTestOutputToFile>
         </configuration>
       </plugin>
