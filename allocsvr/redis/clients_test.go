@@ -3,7 +3,6 @@ package redis
 import (
 	"context"
 	"net"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"testing"
@@ -17,38 +16,40 @@ import (
 func TestPythonGoAndNodeClientLibrariesWork(t *testing.T) {
 	testenv.Long(t)
 	if testing.Short() {
-		t.Skip("builds and fetches clients")
+		t.Skip("builds a client")
 	}
-	for name, c := range map[string]struct {
-		prepare, use []string
-	}{
-		"python": {[]string{"/usr/bin/python3", "-c", "import redis"}, []string{"/usr/bin/python3", "client.py"}},
-		"go":     {[]string{"go", "list", "-deps", "."}, []string{"go", "run", "."}},
-		"node":   {[]string{"npm", "install", "--no-audit", "--no-fund", "--ignore-scripts"}, []string{"node", "client.js"}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			dir := t.TempDir()
-			if err := os.CopyFS(dir, os.DirFS(filepath.Join("testdata/clients", name))); err != nil {
-				t.Fatal(err)
-			}
-			run := func(args ...string) ([]byte, error) {
-				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-				defer cancel()
-				cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-				cmd.Dir = dir
-				return cmd.CombinedOutput()
-			}
-			if out, err := run(c.prepare...); err != nil {
-				t.Skipf("its clients are not here, and cannot be fetched: %q: %v %s", c.prepare, err, out)
-			}
-			s, _ := start(t, Config{})
-			host, port, err := net.SplitHostPort(s.Addr().String())
-			if err != nil {
-				t.Fatal(err)
-			}
-			if out, err := run(append(c.use, host, port)...); err != nil {
-				t.Errorf("%v\n%s", err, out)
-			}
-		})
+	testenv.DependOnSources(t)
+	t.Run("python", func(t *testing.T) {
+		testenv.NeedPythonModule(t, "redis")
+		runClientProgram(t, "python", nil, "/usr/bin/python3", "client.py")
+	})
+	t.Run("go", func(t *testing.T) {
+		testenv.NeedGoModules(t, "testdata/clients/go", ".")
+		program := filepath.Join(t.TempDir(), "client")
+		build := exec.CommandContext(t.Context(), "go", "-C", "testdata/clients/go", "build", "-buildvcs=false", "-o", program, ".")
+		if out, err := build.CombinedOutput(); err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
+		runClientProgram(t, "go", nil, program)
+	})
+	t.Run("node", func(t *testing.T) {
+		runClientProgram(t, "node", []string{"NODE_PATH=" + testenv.NodeModules(t)}, "node", "client.js")
+	})
+}
+
+// runClientProgram starts a server, and runs the program in the language's directory with the
+// server's host and port as its last arguments.
+func runClientProgram(t *testing.T, language string, env []string, program string, args ...string) {
+	t.Helper()
+	s, _ := start(t, Config{})
+	host, port, err := net.SplitHostPort(s.Addr().String())
+	testenv.Must(t, err)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, program, append(args, host, port)...)
+	cmd.Dir = filepath.Join("testdata/clients", language)
+	cmd.Env = append(cmd.Environ(), env...)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Errorf("%v\n%s", err, out)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/reflect/protodesc"
 	"google.golang.org/protobuf/types/descriptorpb"
 
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/descriptors"
 )
 
@@ -111,10 +112,7 @@ func FuzzReflection(f *testing.F) {
 }
 
 func TestGrpcurlCanListAndDescribeServices(t *testing.T) {
-	grpcurl, err := exec.LookPath("grpcurl")
-	if err != nil {
-		t.Skip("grpcurl is not on the PATH")
-	}
+	testenv.NeedPrograms(t, "grpcurl")
 	s, err := Listen("127.0.0.1:0", Services{Seq: newFakeSeq()}, Options{})
 	if err != nil {
 		t.Fatal(err)
@@ -128,7 +126,7 @@ func TestGrpcurlCanListAndDescribeServices(t *testing.T) {
 		{[]string{"list", "seqsvr.v1.Seq"}, "seqsvr.v1.Seq.Alloc"},
 		{[]string{"describe", "seqsvr.v1.AllocReply"}, "repeated .seqsvr.v1.Discontinuity discontinuities"},
 	} {
-		out, err := exec.Command(grpcurl, append([]string{"-plaintext", s.Addr().String()}, c.args...)...).CombinedOutput()
+		out, err := exec.Command("grpcurl", append([]string{"-plaintext", s.Addr().String()}, c.args...)...).CombinedOutput()
 		if err != nil || !strings.Contains(string(out), c.want) {
 			t.Errorf("grpcurl %q: %s %v", c.args, out, err)
 		}

@@ -12,26 +12,14 @@ import (
 
 func TestOpenAPIDocumentPassesLinter(t *testing.T) {
 	testenv.Slow(t)
-	if testing.Short() {
-		t.Skip("fetches a linter")
-	}
-	description, err := filepath.Abs("openapi.json")
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir := t.TempDir()
-	run := func(name string, args ...string) ([]byte, error) {
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-		defer cancel()
-		cmd := exec.CommandContext(ctx, name, args...)
-		cmd.Dir, cmd.Env = dir, append(cmd.Environ(), "REDOCLY_TELEMETRY=off", "REDOCLY_SUPPRESS_UPDATE_NOTICE=true")
-		return cmd.CombinedOutput()
-	}
-	if out, err := run("npm", "install", "--no-audit", "--no-fund", "--ignore-scripts", "@redocly/cli@2.83.0"); err != nil {
-		t.Skipf("the linter is not here, and cannot be fetched: %v %s", err, out)
-	}
+	linter := filepath.Join(testenv.NodeModules(t), ".bin/redocly")
+	testenv.DependOnSources(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
 	// Skip the lint rule that requires a 4xx response: the "default" response covers all errors.
-	if out, err := run(filepath.Join(dir, "node_modules/.bin/redocly"), "lint", description, "--max-problems=20", "--skip-rule=operation-4xx-response"); err != nil {
+	cmd := exec.CommandContext(ctx, linter, "lint", "openapi.json", "--max-problems=20", "--skip-rule=operation-4xx-response")
+	cmd.Env = append(cmd.Environ(), "REDOCLY_TELEMETRY=off", "REDOCLY_SUPPRESS_UPDATE_NOTICE=true", "TMPDIR="+t.TempDir())
+	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
 }

@@ -27,7 +27,7 @@ import (
 
 func startCluster(t *testing.T) *cluster.Cluster {
 	t.Helper()
-	return cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1, LeaseTTL: 10 * time.Second})
+	return cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1, LeaseTTL: 10 * time.Second, RaftTimeout: time.Second})
 }
 
 var must = testenv.Must
@@ -65,9 +65,7 @@ func TestBundledKitexClientsCanCallCluster(t *testing.T) {
 	if err != nil || added.Refusal != nil {
 		t.Fatalf("UserAdd: %v, %v", added, err)
 	}
-	for deadline := time.Now().Add(time.Minute); !c.Alloc(0).Guard().HasUsers() && time.Now().Before(deadline); {
-		time.Sleep(10 * time.Millisecond)
-	}
+	testenv.Eventually(t, time.Minute, "the AllocSvr to learn of the user", c.Alloc(0).Guard().HasUsers)
 	if err := run(io.Discard, addr, ""); err == nil {
 		t.Error("the example ran without a token")
 	}
@@ -82,6 +80,8 @@ func TestExampleWorksWithClientsGeneratedInAnotherModule(t *testing.T) {
 		t.Skip("builds the generator and a program")
 	}
 	const root = "../../../"
+	testenv.NeedGoModules(t, root, "github.com/cloudwego/kitex/tool/cmd/kitex")
+	testenv.DependOnSources(t)
 	dir := t.TempDir()
 	rename := strings.NewReplacer(
 		"module github.com/seqsvr/seqsvr", "module example.com/app",
@@ -97,6 +97,7 @@ func TestExampleWorksWithClientsGeneratedInAnotherModule(t *testing.T) {
 		var stderr strings.Builder
 		cmd := exec.CommandContext(t.Context(), name, args...)
 		cmd.Dir, cmd.Stderr = dir, &stderr
+		cmd.Env = append(cmd.Environ(), "GOPROXY=off")
 		out, err := cmd.Output()
 		if err != nil {
 			t.Fatalf("%v: %v\n%s%s", cmd, err, out, &stderr)

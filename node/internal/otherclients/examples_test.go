@@ -30,11 +30,9 @@ func examples(t *testing.T) map[string][]string {
 		}
 		must(t, os.WriteFile(dir+name, source, 0o600))
 	}
-	needs(t, "python3", "--version")
-	needs(t, "node", "--version")
-	needs(t, "javac", "--version")
+	testenv.NeedPrograms(t, "python3", "node", "javac", "java")
 	classes := t.TempDir()
-	build(t, "javac", "-d", classes, dir+"Seqsvr.java")
+	build(t, "javac", "-J-XX:-UsePerfData", "-d", classes, dir+"Seqsvr.java")
 	return map[string][]string{
 		"python": {"python3", dir + "seqsvr.py"},
 		"node":   {"node", dir + "seqsvr.mjs"},
@@ -120,14 +118,12 @@ func TestExampleClientsUseTLSAndDoNotRoundLargeNumbers(t *testing.T) {
 	t.Parallel()
 	commands, ca := examples(t), certstest.New(t, "prod")
 	c := cluster.StartFor(t, cluster.Options{
-		Name: ca.Cluster(), Stores: 1, Allocs: 1, HTTP: "127.0.0.1:0", LeaseTTL: time.Minute,
+		Name: ca.Cluster(), Stores: 1, Allocs: 1, HTTP: "127.0.0.1:0", LeaseTTL: time.Minute, RaftTimeout: time.Second,
 		Store: func(s *node.StoreConfig) { s.Certs = ca.Own(s.ID) },
 		Alloc: func(a *node.AllocConfig) { a.Certs = ca.Own(a.Node) },
 	})
 	token := addUser(t, rpc.Dialer{TLS: ca.Client(ca.Of("app", time.Hour))}, c.Endpoints().RPC) + "\n"
-	for !c.Alloc(0).Guard().HasUsers() {
-		time.Sleep(10 * time.Millisecond)
-	}
+	testenv.Eventually(t, waitTimeout, "the AllocSvr to learn of the user", c.Alloc(0).Guard().HasUsers)
 	sdk, err := client.Dial(t.Context(), c.Addrs(), client.WithTLS(ca.Client()), client.WithToken(token))
 	must(t, err)
 	defer sdk.Close()

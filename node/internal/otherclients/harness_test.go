@@ -24,11 +24,9 @@ const waitTimeout = 90 * time.Second
 
 var must = testenv.Must
 
-func needs(t *testing.T, command ...string) {
-	t.Helper()
-	if out, err := exec.Command(command[0], command[1:]...).CombinedOutput(); err != nil {
-		t.Skipf("needs %q: %v %s", command, err, out)
-	}
+func TestMain(m *testing.M) {
+	m.Run()
+	testenv.RemoveBinaries()
 }
 
 func addUser(t *testing.T, dialer rpc.Dialer, addr string) string {
@@ -47,8 +45,7 @@ func addUser(t *testing.T, dialer rpc.Dialer, addr string) string {
 
 func startProcesses(t *testing.T) ([]*cluster.Process, string) {
 	t.Helper()
-	bin := t.TempDir()
-	must(t, cluster.BuildPrograms(t.Context(), bin, "storesvr", "allocsvr"))
+	bin := testenv.Binaries(t, "storesvr", "allocsvr")
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	p, err := cluster.StartProcesses(ctx, cluster.ProcessOptions{Bin: bin, Dir: cluster.MemoryDir(t), Allocs: 3, Sections: 16, Redis: true})

@@ -48,12 +48,10 @@ func (y *tally) await(when string, names []string) {
 	y.mu.Lock()
 	y.keys = map[string]map[string]int{}
 	y.mu.Unlock()
-	start := time.Now()
-	for names = slices.Clone(names); len(names) > 0; time.Sleep(50 * time.Millisecond) {
-		if time.Since(start) > waitTimeout {
-			y.t.Fatalf("%s: no progress of %q", when, names)
-		}
+	names = slices.Clone(names)
+	took := testenv.EventuallySucceeds(y.t, waitTimeout, func() error {
 		y.mu.Lock()
+		defer y.mu.Unlock()
 		names = slices.DeleteFunc(names, func(name string) bool {
 			for room := range rooms {
 				if y.keys[name][fmt.Sprint("room:", room)] < 2 {
@@ -62,9 +60,12 @@ func (y *tally) await(when string, names []string) {
 			}
 			return true
 		})
-		y.mu.Unlock()
-	}
-	y.t.Logf("%s: all clients continued within %v", when, time.Since(start).Round(time.Second))
+		if len(names) > 0 {
+			return fmt.Errorf("%s: no progress of %q", when, names)
+		}
+		return nil
+	})
+	y.t.Logf("%s: all clients continued within %v", when, took.Round(time.Second))
 }
 
 // documentedModes returns a CLIENT/MODE name for each client and mode listed in
@@ -109,7 +110,8 @@ func runGoRedis(t *testing.T, addr, token string, printed func(string)) {
 
 // agreedMaster waits until all nodes know each other and name the same master, and returns its index.
 func agreedMaster(t *testing.T, nodes []*cluster.Process, token string) int {
-	for end := time.Now().Add(waitTimeout); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
+	var master int
+	testenv.Eventually(t, waitTimeout, "the nodes to agree on a master", func() bool {
 		named := map[string]int{}
 		for _, node := range nodes {
 			s := redis.NewSentinelClient(&redis.Options{Addr: node.RedisAddr, Password: token})
@@ -119,14 +121,10 @@ func agreedMaster(t *testing.T, nodes []*cluster.Process, token string) int {
 				named[fields["ip"]+":"+fields["port"]]++
 			}
 		}
-		for i, node := range nodes {
-			if named[node.RedisAddr] == len(nodes) {
-				return i
-			}
-		}
-	}
-	t.Fatal("the nodes do not agree on a master")
-	return -1
+		master = slices.IndexFunc(nodes, func(node *cluster.Process) bool { return named[node.RedisAddr] == len(nodes) })
+		return master >= 0
+	})
+	return master
 }
 
 // The clients use the settings from docs/reference/redis.md. Except for redis-py, each client is
@@ -134,11 +132,11 @@ func agreedMaster(t *testing.T, nodes []*cluster.Process, token string) int {
 func TestRedisClientsSurviveNodeFailure(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
+	testenv.NeedPythonModule(t, "redis")
+	testenv.NeedGoModules(t, "testdata/rueidis", ".")
 	dir := t.TempDir()
 	must(t, os.CopyFS(dir, os.DirFS("testdata")))
-	needs(t, "/usr/bin/python3", "-c", "import redis")
-	needs(t, "npm", "install", "--prefix", dir, "--no-audit", "--no-fund", "--ignore-scripts", "--prefer-offline")
-	needs(t, "go", "-C", filepath.Join(dir, "rueidis"), "mod", "download", "github.com/redis/rueidis", "golang.org/x/sys")
+	must(t, os.Symlink(testenv.NodeModules(t), filepath.Join(dir, "node_modules"))) // ES modules ignore NODE_PATH
 	build(t, "go", "-C", filepath.Join(dir, "rueidis"), "build", "-o", "program", ".")
 	nodes, token := startProcesses(t)
 	all := documentedModes(t)
