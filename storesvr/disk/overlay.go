@@ -24,7 +24,8 @@ import (
 // and never modifies them, so a view can keep them.
 type overlay struct {
 	opts Options
-	tuningHook
+
+	tuningHook //nolint:unused // statefile.TuningOf calls its method
 
 	mu     sync.RWMutex
 	active *table
@@ -58,7 +59,7 @@ type overlay struct {
 }
 
 // tuningHook keeps the name of the embedded field unexported.
-type tuningHook = statefile.Hook
+type tuningHook = statefile.Hook //nolint:unused // see the field
 
 const (
 	// checkpointWrites is the number of writes after which a checkpoint starts. It keeps the replay
