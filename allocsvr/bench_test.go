@@ -14,6 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
 	"github.com/seqsvr/seqsvr/internal/clock"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -35,11 +36,7 @@ func warmServer(b testing.TB, uids int, change ...func(*Config)) *Server {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() { _ = s.shutdown(true); store.Close() })
-	for deadline := time.Now().Add(20 * time.Second); s.Ready() != nil; time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			b.Fatal(s.Ready())
-		}
-	}
+	testenv.EventuallySucceeds(b, 20*time.Second, s.Ready)
 	for at := 0; at < uids; at += DefaultMaxBatchKeys {
 		req := &seqpb.AllocRequest{Space: "uid"}
 		for u := at; u < min(uids, at+DefaultMaxBatchKeys); u++ {

@@ -2,7 +2,6 @@ package allocsvr
 
 import (
 	"context"
-	"math/rand/v2"
 	"strings"
 	"sync"
 	"testing"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -32,7 +32,7 @@ func TestMachineLossSkipsAtMostOneReservedRange(t *testing.T) {
 				if largest != step {
 					t.Fatalf("the test is about steps of %d", step)
 				}
-				rng := rand.New(rand.NewPCG(1, 2))
+				rng := testenv.Rand(1, 2)
 				last := terms.Seq(0)
 				for round := range 300 {
 					k := uid(uint64(round % 3))

@@ -30,7 +30,7 @@ type backend struct {
 func TestBulkAllocationsReadsAndWatchesWorkOverEachProtocol(t *testing.T) {
 	testenv.Long(t)
 	w := startProxies(t, "a1", "a2")
-	f := startParallel(t, cluster.ProcessOptions{Stores: 3, Allocs: 2, Redis: true, Settings: func(node string) map[string]string {
+	f := startParallel(t, cluster.ProcessOptions{LeaseTTL: productionLease, Stores: 3, Allocs: 2, Redis: true, Settings: func(node string) map[string]string {
 		if w[node] == nil {
 			return nil
 		}

@@ -35,8 +35,8 @@ func TestBitFlipsInNodeFilesAreDetectedOrHarmless(t *testing.T) {
 	testenv.Long(t)
 	flips := 12 + 88*long()
 	w := &bitRotCluster{
-		fleet: startParallel(t, cluster.ProcessOptions{Stores: 1, Allocs: 1}),
-		r:     rand.New(rand.NewPCG(9, 10)), last: map[client.Key]int64{}, outcomes: map[string]int{},
+		fleet: startParallel(t, cluster.ProcessOptions{LeaseTTL: productionLease, Stores: 1, Allocs: 1}),
+		r:     testenv.Rand(9, 10), last: map[client.Key]int64{}, outcomes: map[string]int{},
 	}
 	w.store, w.alloc = w.p.Stores[0], w.p.Allocs[0]
 	for i := range 60 {
@@ -46,7 +46,7 @@ func TestBitFlipsInNodeFilesAreDetectedOrHarmless(t *testing.T) {
 	for i := range 3 {
 		must(t, w.next(t, 0))
 		// A backup leaves a snapshot in the store's directory.
-		out, err := exec.CommandContext(t.Context(), buildBinary(t, "seqctl"), "--server", w.alloc.RPCAddr, "backup", filepath.Join(t.TempDir(), strconv.Itoa(i))).CombinedOutput()
+		out, err := exec.CommandContext(t.Context(), testenv.Binary(t, "seqctl"), "--server", w.alloc.RPCAddr, "backup", filepath.Join(t.TempDir(), strconv.Itoa(i))).CombinedOutput()
 		if err != nil {
 			t.Fatalf("backup: %v, %s", err, out)
 		}

@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"testing"
@@ -35,7 +34,7 @@ func startParallel(t *testing.T, o cluster.ProcessOptions) *fleet {
 // are killed and then three machines are lost.
 func TestChatServiceSurvivesOwnerKillsAndMachineLoss(t *testing.T) {
 	testenv.Long(t)
-	f := startParallel(t, cluster.ProcessOptions{Stores: 3, Allocs: 3})
+	f := startParallel(t, cluster.ProcessOptions{LeaseTTL: productionLease, Stores: 3, Allocs: 3})
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	c := newChat(t, f)
@@ -153,7 +152,7 @@ func (c *chat) write(ctx context.Context) {
 	var writing sync.WaitGroup
 	for p := range people {
 		writing.Go(func() {
-			rng := rand.New(rand.NewPCG(uint64(p), 7))
+			rng := testenv.Rand(uint64(p), 7)
 			for n := 0; ctx.Err() == nil; n++ {
 				select {
 				case <-c.end:

@@ -70,7 +70,7 @@ func TestTenMillionKeysAreServedWithMemoryForTwoMillion(t *testing.T) {
 // arenaOf returns options for a cluster with one AllocSvr whose arena has the given size in
 // megabytes.
 func arenaOf(mb int) cluster.ProcessOptions {
-	return cluster.ProcessOptions{Stores: 3, Allocs: 1, Settings: func(node string) map[string]string {
+	return cluster.ProcessOptions{LeaseTTL: productionLease, Stores: 3, Allocs: 1, Settings: func(node string) map[string]string {
 		if node[0] != 'a' {
 			return nil
 		}

@@ -3,6 +3,7 @@ package chaos
 import (
 	"context"
 	"crypto/rand"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
 type conversation struct {
@@ -55,11 +57,12 @@ func (c *conversation) runCallers(t *testing.T, clients []*client.Client, caller
 func (c *conversation) awaitResults(t *testing.T, n int64) {
 	t.Helper()
 	until := c.many.Load() + n
-	for deadline := time.Now().Add(30 * time.Second); c.many.Load() < until; pause(t, 10*time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("%d answers in 30 s, want %d", c.many.Load()-until+n, n)
+	testenv.EventuallySucceeds(t, 30*time.Second, func() error {
+		if got := c.many.Load(); got < until {
+			return fmt.Errorf("%d answers, want %d", got-until+n, n)
 		}
-	}
+		return nil
+	})
 }
 
 // Checks that no number was issued twice. The missing numbers are returned in two lists: reported
@@ -103,7 +106,7 @@ func TestHotKeyNumbersAreAllAccountedForAfterKillAndMachineLoss(t *testing.T) {
 		}
 		return map[string]string{"spaces": "['conv:step_policy=adaptive:step_max=5000:step_target=1s']"}
 	}
-	f := startFleet(t, fleetOptions{stores: 3, allocs: 2, settings: settings})
+	f := startProcesses(t, cluster.ProcessOptions{LeaseTTL: productionLease, Stores: 3, Allocs: 2, Settings: settings})
 	var clients []*client.Client
 	for range 4 {
 		clients = append(clients, dialClient(t, f.p.Addrs()...))

@@ -3,7 +3,6 @@ package chaos
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"testing"
 	"time"
 
@@ -28,10 +27,10 @@ func TestDevModeNeverRepeatsNumberAcrossKills(t *testing.T) {
 	defer stop()
 	done := make(chan error, 1)
 	go func() {
-		cfg := load.Config{Clients: 4, Keys: keys, Seed: 3, Rate: 100, Timeout: 10 * time.Second}
+		cfg := load.Config{Clients: 4, Keys: keys, Seed: testenv.Seed(3), Rate: 100, Timeout: 10 * time.Second}
 		done <- load.Run(ctx, cfg, rec, func(i int) load.Target { return targets[i] })
 	}()
-	rng := rand.New(rand.NewPCG(3, 0))
+	rng := testenv.Rand(3, 0)
 	for range kills {
 		pause(t, 200*time.Millisecond+time.Duration(rng.Int64N(int64(600*time.Millisecond))))
 		end := rec.Fault(history.Fault{Name: "kill-dev", Losses: 1})

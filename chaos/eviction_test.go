@@ -2,7 +2,6 @@ package chaos
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"testing"
 
@@ -29,7 +28,7 @@ func TestEvictionUnderMemoryPressureCausesNoGaps(t *testing.T) {
 	for range 4 {
 		clients = append(clients, dialClient(t, f.p.Addrs()...))
 	}
-	rng := rand.New(rand.NewPCG(1, 0))
+	rng := testenv.Rand(1, 0)
 	for round := int64(1); round <= 3; round++ {
 		parts := slices.Collect(slices.Chunk(keys, batch))
 		took, longest := inParts(t, len(clients), len(parts), func(caller, part int) {

@@ -4,11 +4,13 @@ import (
 	"context"
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/seqsvr/seqsvr/chaos/faults"
 	"github.com/seqsvr/seqsvr/chaos/load"
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/lease"
+	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/internal/testenv/tolerant"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
@@ -18,25 +20,20 @@ type fleet struct {
 	client *client.Client
 }
 
-type fleetOptions struct {
-	stores, allocs int
-	redis          bool
-	settings       func(node string) map[string]string
-}
+// productionLease gives a cluster production's timeouts. Tests of failovers and handovers use it,
+// because their bounds are promised for those timeouts.
+const productionLease = lease.DefaultTTL
 
-const leaseTTL = 2 * time.Second
-
-func startFleet(t *testing.T, o fleetOptions) *fleet {
+func startProcesses(t *testing.T, o cluster.ProcessOptions) *fleet {
 	t.Helper()
-	for _, name := range []string{"storesvr", "allocsvr"} {
-		buildBinary(t, name)
+	o.Bin = testenv.Binaries(t, "storesvr", "allocsvr")
+	o.LeaseTTL, o.RaftTimeout = tolerant.Timeouts(o.LeaseTTL, o.RaftTimeout, o.Stores)
+	if o.Dir == "" {
+		o.Dir = cluster.MemoryDir(t)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), readyWithin)
 	defer cancel()
-	begin := time.Now()
-	p, err := cluster.StartProcesses(ctx, cluster.ProcessOptions{
-		Bin: binDir, Dir: cluster.MemoryDir(t), Stores: o.stores, Allocs: o.allocs, Redis: o.redis, LeaseTTL: leaseTTL, LogLevel: "info", Settings: o.settings,
-	})
+	p, err := cluster.StartProcesses(ctx, o)
 	must(t, err)
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -44,8 +41,7 @@ func startFleet(t *testing.T, o fleetOptions) *fleet {
 		}
 		p.Stop()
 	})
-	t.Logf("%d storesvr and %d allocsvr processes ready after %v", o.stores, o.allocs, time.Since(begin).Round(time.Millisecond))
-	return &fleet{Cluster: faults.Processes(p, leaseTTL), p: p, client: dialClient(t, p.Addrs()...)}
+	return &fleet{Cluster: faults.Processes(p, o.LeaseTTL), p: p, client: dialClient(t, p.Addrs()...)}
 }
 
 // targets returns n clients, each with its own connections.

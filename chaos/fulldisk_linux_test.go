@@ -31,7 +31,7 @@ func TestStoreLogsFullDiskAndRecoversWhenSpaceIsFreed(t *testing.T) {
 			t.Errorf("unmount %s: %v", small, err)
 		}
 	})
-	f := startProcesses(t, cluster.ProcessOptions{Dir: dir, Stores: 3, Allocs: 2})
+	f := startProcesses(t, cluster.ProcessOptions{LeaseTTL: productionLease, Dir: dir, Stores: 3, Allocs: 2})
 	c := clients{targets: f.targets(t, 4), keys: 40, rate: 100, mix: load.Mix{Alloc: 9, AllocMany: 1}, timeout: 10 * time.Second}
 	s1 := f.p.Stores[0]
 	filler := filepath.Join(small, "filler")

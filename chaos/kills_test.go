@@ -11,6 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 	"github.com/seqsvr/seqsvr/chaos/load"
 	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
 // mixedKeys returns n keys. Half are uids, some adjacent and some far apart, and half are names.
@@ -49,7 +50,7 @@ func checkHistory(t *testing.T, h *history.History, o check.Options) *check.Repo
 // one AllocSvr, which is not restarted.
 func TestGuaranteesHoldAfterLeaderAndOwnerAreKilled(t *testing.T) {
 	testenv.Slow(t)
-	f := startFleet(t, fleetOptions{stores: 3, allocs: 2})
+	f := startProcesses(t, cluster.ProcessOptions{LeaseTTL: productionLease, Stores: 3, Allocs: 2})
 	keys := mixedKeys(50)
 	rec := history.NewRecorder()
 	targets := f.targets(t, 8)
@@ -60,7 +61,7 @@ func TestGuaranteesHoldAfterLeaderAndOwnerAreKilled(t *testing.T) {
 	done := make(chan error, 1)
 	go noteStalls(ctx, rec, 2, f.LeaseTTL())
 	go func() {
-		done <- load.Run(ctx, load.Config{Clients: 8, Keys: keys, Seed: 1, Rate: 200}, rec, func(i int) load.Target { return targets[i] })
+		done <- load.Run(ctx, load.Config{Clients: 8, Keys: keys, Seed: testenv.Seed(1), Rate: 200}, rec, func(i int) load.Target { return targets[i] })
 	}()
 
 	pause(t, calm)
@@ -89,7 +90,7 @@ func TestGuaranteesHoldAfterLeaderAndOwnerAreKilled(t *testing.T) {
 // Injects each kind of process fault once, in random order.
 func TestGuaranteesHoldUnderEveryProcessFault(t *testing.T) {
 	testenv.Long(t)
-	f := startFleet(t, fleetOptions{stores: 3, allocs: 3})
+	f := startProcesses(t, cluster.ProcessOptions{LeaseTTL: productionLease, Stores: 3, Allocs: 3})
 	keys := mixedKeys(60)
 	rec := history.NewRecorder()
 	targets := f.targets(t, 6)
@@ -102,10 +103,10 @@ func TestGuaranteesHoldUnderEveryProcessFault(t *testing.T) {
 	done := make(chan error, 1)
 	go noteStalls(ctx, rec, 3, f.LeaseTTL())
 	go func() {
-		cfg := load.Config{Clients: 6, Keys: keys, Seed: 2, Rate: 100, Timeout: 10 * time.Second}
+		cfg := load.Config{Clients: 6, Keys: keys, Seed: testenv.Seed(2), Rate: 100, Timeout: 10 * time.Second}
 		done <- load.Run(ctx, cfg, rec, func(i int) load.Target { return targets[i] })
 	}()
-	must(t, faults.Run(t.Context(), faults.Config{Names: names, Seed: 2, Count: len(names) * (1 + 2*long()), Calm: time.Second}, f, rec))
+	must(t, faults.Run(t.Context(), faults.Config{Names: names, Seed: testenv.Seed(2), Count: len(names) * (1 + 2*long()), Calm: time.Second}, f, rec))
 	stop()
 	must(t, <-done)
 	must(t, load.Finish(t.Context(), rec, keys, targets[0]))

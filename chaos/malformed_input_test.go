@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"os"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -67,7 +67,7 @@ func sendMalformedInput(t *testing.T, f *fleet) {
 // malformedInputs returns the inputs by name. Each function writes until it is done or the peer
 // closes the connection.
 func malformedInputs() map[string]func(io.Writer) {
-	rng := rand.New(rand.NewPCG(5, 5))
+	rng := testenv.Rand(5, 5)
 	random := make([]byte, 64<<10)
 	for i := range random {
 		random[i] = byte(rng.Uint32())

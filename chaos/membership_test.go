@@ -20,7 +20,7 @@ import (
 // rejected.
 func TestStoresAreAddedReplacedAndRemovedUnderLoad(t *testing.T) {
 	testenv.Long(t)
-	f := startFleet(t, fleetOptions{stores: 3, allocs: 2})
+	f := startProcesses(t, cluster.ProcessOptions{LeaseTTL: productionLease, Stores: 3, Allocs: 2})
 	c := clients{targets: f.targets(t, 4), keys: 50, rate: 100, timeout: 10 * time.Second}
 	h := f.underLoad(t, c, func(s *stage) {
 		s.planned("add-store", "s4", func() { s.addStore() })

@@ -51,15 +51,13 @@ type killStats struct{ kills, hits int }
 // step; short mode picks one step per process.
 func TestMigrationSurvivesKillOfAnyParticipantInAnyStep(t *testing.T) {
 	testenv.Long(t)
-	f := startSets(t, cluster.ProcessOptions{Sets: 3}, map[string]string{"part_keys": "300"})
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	f := startSets(t, cluster.ProcessOptions{LeaseTTL: productionLease, Sets: 3}, map[string]string{"part_keys": "300"})
 	const warm = 2000
 	allocAll(t, f.client, warm, 1)
 	c := clients{targets: f.targets(t, 4), keys: 100, rate: 50, timeout: 10 * time.Second}
 	h := f.underLoad(t, c, func(s *stage) {
 		f.move(t, "s1", "s2", halfOf(s.no))
-		k := &moveKills{stage: s, at: "s2", rng: rand.New(rand.NewPCG(seed, 1)), starting: 50 * time.Millisecond, tries: map[string]*killStats{}}
+		k := &moveKills{stage: s, at: "s2", rng: testenv.Rand(1, 1), starting: 50 * time.Millisecond, tries: map[string]*killStats{}}
 		k.probe = f.probeOwnership(t, []uint64{5, s.no<<20 + 2}, "s1", "s2", "s3")
 		if long() == 1 {
 			for _, late := range []bool{false, true} {
@@ -314,7 +312,7 @@ func (k *moveKills) seqctl(ctx context.Context, args ...string) *ctlRun {
 	k.t.Helper()
 	r := &ctlRun{ended: make(chan struct{})}
 	servers := append(k.f.p.Addrs(), k.f.p.StoreAddrs()...)
-	r.cmd = exec.CommandContext(ctx, buildBinary(k.t, "seqctl"), append([]string{"--server", strings.Join(servers, ","), "--timeout", "30s"}, args...)...)
+	r.cmd = exec.CommandContext(ctx, testenv.Binary(k.t, "seqctl"), append([]string{"--server", strings.Join(servers, ","), "--timeout", "30s"}, args...)...)
 	r.cmd.Stdout, r.cmd.Stderr = &r.out, &r.err
 	must(k.t, r.cmd.Start())
 	go func() {

@@ -26,7 +26,7 @@ func TestPlannedHandoverCausesBriefDowntimeAndNoGaps(t *testing.T) {
 		keys /= 50
 	}
 	f := startProcesses(t, cluster.ProcessOptions{
-		Stores: 3, Allocs: 2, Sections: sections,
+		LeaseTTL: productionLease, Stores: 3, Allocs: 2, Sections: sections,
 		Settings: func(string) map[string]string { return map[string]string{"log_level": "debug"} },
 	})
 	from, to := f.p.Allocs[0], f.p.Allocs[1]

@@ -11,12 +11,13 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 	"github.com/seqsvr/seqsvr/chaos/load"
 	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
 // Runs each kind of owner failure, and a leader failure, against one cluster.
 func TestNumbersStayUniqueAndOrderedWhenAllocSvrsFail(t *testing.T) {
 	testenv.Long(t)
-	f := startFleet(t, fleetOptions{stores: 3, allocs: 3})
+	f := startProcesses(t, cluster.ProcessOptions{LeaseTTL: productionLease, Stores: 3, Allocs: 3})
 	// Use few keys, so that each is called often and its downtime is measured precisely.
 	c := clients{targets: f.targets(t, 8), keys: 30, rate: 150, timeout: 10 * time.Second}
 	t.Run("a killed process goes on where it was", func(t *testing.T) { killAndRestart(t, f, c) })
@@ -63,7 +64,7 @@ func killAndRestart(t *testing.T, f *fleet, c clients) {
 				t.Logf("%s was killed and is ready again after %v", node, time.Since(begin).Round(time.Millisecond))
 				pause(t, time.Second)
 				begin = time.Now()
-				must(t, exec.Command(buildBinary(t, "allocsvr"), "--version").Run())
+				must(t, exec.Command(testenv.Binary(t, "allocsvr"), "--version").Run())
 				starts = append(starts, time.Since(begin))
 			})
 		})

@@ -19,7 +19,7 @@ import (
 // call may fail.
 func TestPlannedMaintenanceLosesNoNumbersAndFailsNoCalls(t *testing.T) {
 	testenv.Long(t)
-	f := startFleet(t, fleetOptions{stores: 3, allocs: 3})
+	f := startProcesses(t, cluster.ProcessOptions{LeaseTTL: productionLease, Stores: 3, Allocs: 3})
 	c := clients{targets: f.targets(t, 8), keys: 100, rate: 100, timeout: 10 * time.Second}
 	h := f.underLoad(t, c, func(s *stage) {
 		during(1, func(int) {
@@ -84,16 +84,12 @@ func (f *fleet) until(t *testing.T, what string, is func(*seqpb.SetStatus) bool)
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	for {
-		rep, err := f.p.Status(ctx)
-		if err == nil && is(rep.Sets[0]) {
-			return
+	testenv.EventuallySucceeds(t, time.Minute, func() error {
+		if rep, err := f.p.Status(ctx); err != nil || !is(rep.Sets[0]) {
+			return fmt.Errorf("waiting for: %s; %v, %v", what, rep, err)
 		}
-		if ctx.Err() != nil {
-			t.Fatalf("waited in vain for: %s; %v, %v", what, rep, err)
-		}
-		pause(t, 20*time.Millisecond)
-	}
+		return nil
+	})
 }
 
 func (s *stage) drain(node string) *seqpb.DrainProgress { return s.f.drain(s.t, node) }

@@ -8,13 +8,14 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
 // A Redis Cluster client discovers all nodes from one, and fails over when a node dies. Every
 // counter must keep increasing.
 func TestRedisClusterClientFailsOverToAnotherNode(t *testing.T) {
 	testenv.Slow(t)
-	f := startFleet(t, fleetOptions{stores: 3, allocs: 3, redis: true})
+	f := startProcesses(t, cluster.ProcessOptions{LeaseTTL: productionLease, Stores: 3, Allocs: 3, Redis: true})
 	// By default this client reloads the cluster topology only once a minute.
 	c := goredis.NewClusterClient(&goredis.ClusterOptions{Addrs: []string{f.p.Allocs[0].RedisAddr}, ClusterStateReloadInterval: time.Second})
 	t.Cleanup(func() { _ = c.Close() })
@@ -22,16 +23,17 @@ func TestRedisClusterClientFailsOverToAnotherNode(t *testing.T) {
 	incr := func(within time.Duration) {
 		t.Helper()
 		for i := range last {
-			for deadline := time.Now().Add(within); ; pause(t, 50*time.Millisecond) {
+			testenv.EventuallySucceeds(t, within, func() error {
 				n, err := c.Incr(t.Context(), fmt.Sprintf("room:%d", i)).Result()
-				if err == nil && n > last[i] {
-					last[i] = n
-					break
+				if err != nil {
+					return fmt.Errorf("room:%d: %w", i, err)
 				}
-				if err == nil || time.Now().After(deadline) {
-					t.Fatalf("room:%d: %d, %v, after %d", i, n, err, last[i])
+				if n <= last[i] {
+					t.Fatalf("room:%d: %d after %d", i, n, last[i])
 				}
-			}
+				last[i] = n
+				return nil
+			})
 		}
 	}
 	incr(10 * time.Second)
@@ -43,12 +45,11 @@ func TestRedisClusterClientFailsOverToAnotherNode(t *testing.T) {
 	begin := time.Now()
 	incr(30 * time.Second)
 	t.Logf("all counters went on %v after a node was killed", time.Since(begin).Round(time.Millisecond))
-	for deadline := time.Now().Add(10 * time.Second); ; pause(t, 50*time.Millisecond) {
-		if slots, err = c.ClusterSlots(t.Context()).Result(); err == nil && len(slots) == 2 { //nolint:staticcheck // as above
-			return
+	testenv.EventuallySucceeds(t, 10*time.Second, func() error {
+		slots, err := c.ClusterSlots(t.Context()).Result() //nolint:staticcheck // as above
+		if err != nil || len(slots) != 2 {
+			return fmt.Errorf("%v %v: the dead node is still there", slots, err)
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%v %v: the dead node is still there", slots, err)
-		}
-	}
+		return nil
+	})
 }

@@ -29,7 +29,7 @@ import (
 // and all other keys are still served.
 func TestRedisClientsReachKeysOfEverySetThroughAnyNode(t *testing.T) {
 	testenv.Long(t)
-	f := startSets(t, cluster.ProcessOptions{Sets: 2, Allocs: 2, Redis: true}, map[string]string{"part_keys": "500"})
+	f := startSets(t, cluster.ProcessOptions{LeaseTTL: productionLease, Sets: 2, Allocs: 2, Redis: true}, map[string]string{"part_keys": "500"})
 	const warm = 2000
 	allocAll(t, f.client, warm, 1)
 	one, two := f.p.AllocsOf("s1")[0], f.p.AllocsOf("s2")[0]
@@ -142,15 +142,13 @@ func (f *fleet) redisWithoutSet(t *testing.T, at *cluster.Process, set string, l
 		must(t, p.Start())
 	}
 	must(t, f.p.WaitReady(t.Context()))
-	for deadline := time.Now().Add(30 * time.Second); ; pause(t, 50*time.Millisecond) {
+	testenv.EventuallySucceeds(t, 30*time.Second, func() error {
 		n, err := incr(r, lost)
-		if err == nil && n > 3 {
-			return
+		if err == nil && n <= 3 {
+			t.Fatalf("when its Set is back, the key continues with %d", n)
 		}
-		if err == nil || time.Now().After(deadline) {
-			t.Fatalf("when its set is back, the key goes on with %d, %v", n, err)
-		}
-	}
+		return err
+	})
 }
 
 // countByTool runs redis-cli INCR repeatedly until stopped is closed, and returns the numbers.

@@ -16,6 +16,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -78,7 +79,7 @@ func (f *fleet) idProtocols(t *testing.T) []idProtocol {
 // ID.
 func TestRequestIDsDeduplicateOverEachProtocol(t *testing.T) {
 	testenv.Long(t)
-	f := startFleet(t, fleetOptions{stores: 3, allocs: 2, redis: true, settings: func(node string) map[string]string {
+	f := startProcesses(t, cluster.ProcessOptions{LeaseTTL: productionLease, Stores: 3, Allocs: 2, Redis: true, Settings: func(node string) map[string]string {
 		if node[0] != 'a' {
 			return nil
 		}
@@ -204,7 +205,7 @@ func overfill(t *testing.T, f *fleet, d idProtocol) {
 // checkNameValidation sends invalid names, and a name of the maximum length, over each protocol.
 func checkNameValidation(t *testing.T, f *fleet) {
 	const space = "conv"
-	seqctl := buildBinary(t, "seqctl")
+	seqctl := testenv.Binary(t, "seqctl")
 	redis := goredis.NewClient(&goredis.Options{Addr: f.p.Allocs[0].RedisAddr, DB: 1, MaxRetries: -1, Protocol: 2})
 	defer func() { _ = redis.Close() }()
 	conn, err := rpc.Dialer{}.Seq(f.p.Allocs[0].RPCAddr)
@@ -256,7 +257,7 @@ func checkNameValidation(t *testing.T, f *fleet) {
 // checkSeqctlRequestID checks that seqctl replays a call with the same request ID, and rejects the
 // ID with a different count.
 func checkSeqctlRequestID(t *testing.T, f *fleet) {
-	seqctl := buildBinary(t, "seqctl")
+	seqctl := testenv.Binary(t, "seqctl")
 	call := func(n string) (string, error) {
 		out, err := exec.CommandContext(t.Context(), seqctl, "--server", f.p.Addrs()[0], "--space", "conv", "--output", "json",
 			"alloc", "by-hand", "-n", n, "--request-id", "6f1c1a52-3b0e-4a3c-9d55-0a9b6f2b7c11").CombinedOutput()

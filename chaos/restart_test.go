@@ -45,8 +45,8 @@ func (in binaryLinks) copyOf(path, name string) string {
 // test can swap their binaries.
 func startUpgradable(t *testing.T) (*fleet, binaryLinks) {
 	in := binaryLinks{t, t.TempDir()}
-	old := buildBinary(t, "allocsvr")
-	return startProcesses(t, cluster.ProcessOptions{Stores: 3, Allocs: 3, Redis: true, Wrap: func(node string, argv []string) []string {
+	old := testenv.Binary(t, "allocsvr")
+	return startProcesses(t, cluster.ProcessOptions{LeaseTTL: productionLease, Stores: 3, Allocs: 3, Redis: true, Wrap: func(node string, argv []string) []string {
 		if strings.HasPrefix(node, "a") {
 			in.install(node, old)
 			argv[0] = in.link(node)
@@ -92,7 +92,7 @@ func (s *stage) restartInPlace(p *cluster.Process, next string) {
 func TestRestartInPlaceLosesNoNumbersAndFailsNoCalls(t *testing.T) {
 	testenv.Long(t)
 	f, in := startUpgradable(t)
-	next := in.copyOf(buildBinary(t, "allocsvr"), "next")
+	next := in.copyOf(testenv.Binary(t, "allocsvr"), "next")
 	c := clients{targets: f.targets(t, 8), keys: 100, rate: 100, timeout: 10 * time.Second}
 	h := f.underLoad(t, c, func(s *stage) {
 		for _, p := range f.p.Allocs {

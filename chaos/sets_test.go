@@ -221,7 +221,7 @@ func (f *fleet) memory(t *testing.T) (of map[string]int, total int) {
 // may fail. Long mode uses a million keys and ten round trips.
 func TestMigratingKeysToAnotherSetAndBackUnderLoadLosesNoNumbers(t *testing.T) {
 	testenv.Long(t)
-	f := startSets(t, cluster.ProcessOptions{Sets: 2}, nil)
+	f := startSets(t, cluster.ProcessOptions{LeaseTTL: productionLease, Sets: 2}, nil)
 	warm, rounds := 20_000, 1
 	if long() == 1 {
 		warm, rounds = 1_000_000, 10
@@ -348,7 +348,7 @@ func TestADestroyedSetLeavesTheOtherServing(t *testing.T) {
 // destroySet returns the latency of calls for the surviving Set's keys before and after the other
 // Set is destroyed.
 func destroySet(t *testing.T, warmUp, span time.Duration) (before, without latency) {
-	f := startSets(t, cluster.ProcessOptions{Sets: 2}, nil)
+	f := startSets(t, cluster.ProcessOptions{LeaseTTL: productionLease, Sets: 2}, nil)
 	allocAll(t, f.client, 20_000, 1)
 	f.move(t, "s1", "s2", []*seqpb.Range{{Space: uidSpace, Lo: 0, Last: 999}})
 	c := clients{targets: f.targets(t, 4), keys: 200, rate: 100, timeout: 10 * time.Second}

@@ -13,12 +13,13 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/testdata"
 	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
 // The subtests share one cluster, into which no faults are injected.
 func TestHealthyClusterHandlesBulkLoadAndBadInput(t *testing.T) {
 	testenv.Long(t)
-	f := startFleet(t, fleetOptions{stores: 3, allocs: 2, redis: true})
+	f := startProcesses(t, cluster.ProcessOptions{Stores: 3, Allocs: 2, Redis: true})
 	t.Run("100 000 uids touched once read back right", func(t *testing.T) { touchAndRead(t, f) })
 	t.Run("a day of chat leaves every conversation without a hole", func(t *testing.T) { replayTrace(t, f) })
 	t.Run("bad input is refused at each door", func(t *testing.T) { sendMalformedInput(t, f) })

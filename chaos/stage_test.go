@@ -10,33 +10,10 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/chaos/check"
-	"github.com/seqsvr/seqsvr/chaos/faults"
 	"github.com/seqsvr/seqsvr/chaos/history"
 	"github.com/seqsvr/seqsvr/chaos/load"
-	"github.com/seqsvr/seqsvr/node/cluster"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
-
-func startProcesses(t *testing.T, o cluster.ProcessOptions) *fleet {
-	t.Helper()
-	for _, name := range []string{"storesvr", "allocsvr"} {
-		buildBinary(t, name)
-	}
-	o.Bin, o.LeaseTTL = binDir, leaseTTL
-	if o.Dir == "" {
-		o.Dir = cluster.MemoryDir(t)
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), readyWithin)
-	defer cancel()
-	p, err := cluster.StartProcesses(ctx, o)
-	must(t, err)
-	t.Cleanup(func() {
-		if t.Failed() {
-			p.Logs(t.Output(), 4<<10)
-		}
-		p.Stop()
-	})
-	return &fleet{Cluster: faults.Processes(p, leaseTTL), p: p, client: dialClient(t, p.Addrs()...)}
-}
 
 // stage is one test scenario run under load. Its history is checked independently of other stages.
 type stage struct {
@@ -108,7 +85,7 @@ func (f *fleet) underLoad(t *testing.T, c clients, act func(*stage)) *history.Hi
 	defer stop()
 	done := make(chan error, 1)
 	go func() {
-		cfg := load.Config{Clients: len(c.targets), Keys: keys, Seed: 1, Rate: c.rate, Mix: c.mix, Timeout: c.timeout}
+		cfg := load.Config{Clients: len(c.targets), Keys: keys, Seed: testenv.Seed(1), Rate: c.rate, Mix: c.mix, Timeout: c.timeout}
 		done <- load.Run(ctx, cfg, rec, func(i int) load.Target { return c.targets[i] })
 	}()
 	pause(t, calm)

@@ -25,10 +25,10 @@ import (
 // disk has failed must exit with an explanation.
 func TestStoreFaultsFailNoCallsForKeysInMemory(t *testing.T) {
 	testenv.Long(t)
-	dir := t.TempDir()
+	dir := cluster.MemoryDir(t)
 	delay := func(node string) string { return filepath.Join(dir, node+".delay") }
 	f := startProcesses(t, cluster.ProcessOptions{
-		Dir: dir, Stores: 3, Allocs: 2,
+		LeaseTTL: productionLease, Dir: dir, Stores: 3, Allocs: 2,
 		Settings: func(node string) map[string]string {
 			if strings.HasPrefix(node, "s") {
 				return map[string]string{"test_log_delay": delay(node)}

@@ -3,7 +3,6 @@ package chaos
 import (
 	"cmp"
 	"context"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"testing"
@@ -14,6 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 	"github.com/seqsvr/seqsvr/chaos/load"
 	"github.com/seqsvr/seqsvr/internal/testdata"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // traceRun replays a trace of chat traffic. It resends 30% of the messages with the same request
@@ -36,7 +36,7 @@ func newTraceRun(t *testing.T, f *fleet) *traceRun {
 	if long() == 0 {
 		sends = sends[:8000]
 	}
-	rng := rand.New(rand.NewPCG(30, 30))
+	rng := testenv.Rand(30, 30)
 	type placed struct {
 		testdata.Send
 		at float64

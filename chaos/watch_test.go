@@ -3,12 +3,13 @@ package chaos
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
+	"fmt"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -72,9 +73,8 @@ func (b *backend) awaitAtLeastCurrent(t *testing.T, w *watcher, keys []client.Ke
 	defer cancel()
 	now, err := b.client.CurrentMany(ctx, keys)
 	must(t, err)
-	behind := -1
-	for behind != 0 {
-		behind = 0
+	testenv.EventuallySucceeds(t, 30*time.Second, func() error {
+		behind := 0
 		w.locked(func() {
 			for _, r := range now {
 				if told, ok := w.told[r.Key]; !ok || told < r.Current {
@@ -82,11 +82,11 @@ func (b *backend) awaitAtLeastCurrent(t *testing.T, w *watcher, keys []client.Ke
 				}
 			}
 		})
-		if ctx.Err() != nil {
-			t.Fatalf("of %d keys the newest number was not told in 30 s", behind)
+		if behind > 0 {
+			return fmt.Errorf("the watcher lacks the newest number of %d keys", behind)
 		}
-		pause(t, 5*time.Millisecond)
-	}
+		return nil
+	})
 	return now
 }
 
@@ -198,7 +198,7 @@ func (b *backend) watchAcrossFailures(t *testing.T) {
 	defer stop()
 	for i := range 2 {
 		writing.Go(func() {
-			rng := rand.New(rand.NewPCG(uint64(i), 11))
+			rng := testenv.Rand(uint64(i), 11)
 			for ctx.Err() == nil {
 				reqs := make([]client.Request, 50)
 				for j := range reqs {

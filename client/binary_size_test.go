@@ -19,6 +19,7 @@ func TestSDKStaysWithinDependencyAndBinarySizeLimits(t *testing.T) {
 	}
 	const modulesMax, bytesMax = 10, 14 << 20
 	program := filepath.Join(t.TempDir(), "small")
+	testenv.DependOnSources(t)
 	if out, err := exec.Command("go", "build", "-o", program, "./testdata/small").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}

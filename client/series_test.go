@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -49,7 +49,7 @@ func TestRepeatedKeyIsNumberedInRequestOrder(t *testing.T) {
 			time.AfterFunc(300*time.Millisecond, func() { f.change(func() { f.moveAll("b:1"); f.Push() }) })
 		},
 		"batches are refused at random": func(f *fakeCluster, a *fakeNode) {
-			random := rand.New(rand.NewPCG(1, 2))
+			random := testenv.Rand(1, 2)
 			f.change(func() {
 				a.refuse = func([]string) error {
 					if random.IntN(3) == 0 {

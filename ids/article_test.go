@@ -1,11 +1,12 @@
 package ids
 
 import (
-	"math/rand/v2"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // article is the reference implementation for TimeSlots: a line-by-line port of
@@ -74,7 +75,7 @@ func TestTimeSlotsMatchReferenceAlgorithm(t *testing.T) {
 		time.Sleep(48 * time.Hour)
 		g, a := slots(t, newCluster(), 3), &article{}
 		noon := time.Date(2000, 1, 3, 12, 0, 0, 0, beijing)
-		r := rand.New(rand.NewPCG(1, 2))
+		r := testenv.Rand(1, 2)
 		for i := range 300_000 {
 			message := noon.Add(time.Duration(r.Int64N(int64(time.Hour))))
 			if i%2 == 0 { // crowd half of the messages into 20 seconds, so that those seconds run out of IDs

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/seqsvr/seqsvr/internal/testenv/property"
 )
 
 func TestSnowflakeIDsSpreadEvenlyOverShardsAtLowRate(t *testing.T) {
@@ -64,7 +66,7 @@ func TestFiftyProcessesGetSessionIDsBeforeAndAfterARestore(t *testing.T) {
 }
 
 func TestProcessesNeverGetSameWorkerAndSequenceNumbers(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	property.Check(t, func(rt *rapid.T) {
 		plain := newCluster()
 		sharing := &sharingCluster{RestorableCounter: restoredCluster{cluster: plain}}
 		line := timeline{sequenceBits: 8, lanes: sessionLanes}

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/seqsvr/seqsvr/internal/testenv/property"
 )
 
 func sessions(t testing.TB, c Counter) *Sessions {
@@ -77,7 +79,7 @@ func TestParseSessionIDRejectsMalformedText(t *testing.T) {
 }
 
 func TestSessionIDOrderMatchesTextAndTimeOrder(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		any := rapid.Custom(func(t *rapid.T) SessionID {
 			return sessionID(moment{
 				rapid.Int64Range(0, 1<<42-1).Draw(t, "tick"), rapid.Uint32Range(0, 15).Draw(t, "worker"), rapid.Uint32Range(0, 255).Draw(t, "sequence"),

@@ -76,14 +76,14 @@ func TestIDsStayUniqueAcrossRestartsClockChangesAndMachineLoss(t *testing.T) {
 				var processes sync.WaitGroup
 				for p := range uint64(4) {
 					processes.Go(func() {
-						r := rand.New(rand.NewPCG(p, 0))
+						r := testenv.Rand(p, 0)
 						for made.Load() < int64(total) {
 							m := start(t, c)
 							starts.Add(1)
 							life := total/40 + r.IntN(total/20)
 							var callers sync.WaitGroup
 							for caller := range uint64(3) {
-								r := rand.New(rand.NewPCG(p, 1+caller))
+								r := testenv.Rand(p, 1+caller)
 								callers.Go(func() {
 									batch := make([]int64, 0, 1000)
 									for i := range life / 3 {

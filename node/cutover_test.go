@@ -92,11 +92,13 @@ func (c *callerGroup) record(key string, last int64, n uint32) {
 // awaitProgress waits until each caller has started and finished another call.
 func (c *callerGroup) awaitProgress(t *testing.T) {
 	for i := range c.calls {
-		for from := c.calls[i].Load(); c.calls[i].Load() < from+2; time.Sleep(time.Millisecond) {
+		want := c.calls[i].Load() + 2
+		testenv.Eventually(t, time.Minute, "the caller makes progress", func() bool {
 			if t.Failed() {
 				t.FailNow()
 			}
-		}
+			return c.calls[i].Load() >= want
+		})
 	}
 }
 
@@ -135,7 +137,7 @@ func TestNumbersStayConsecutiveDuringMigrationFromRedisAndRollback(t *testing.T)
 	var over atomic.Bool
 	for i := range callers {
 		wg.Go(func() {
-			rng := rand.New(rand.NewPCG(1, uint64(i)))
+			rng := testenv.Rand(1, uint64(i))
 			for !over.Load() {
 				key := fmt.Sprint("seq:", rng.IntN(keys))
 				if i%3 == 2 {

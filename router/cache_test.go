@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/seqsvr/seqsvr/internal/testenv/property"
 )
 
 func TestRouteCacheFileRoundTrips(t *testing.T) {
@@ -36,7 +38,7 @@ func TestRouteCacheFileRoundTrips(t *testing.T) {
 }
 
 func TestRandomRouteTableEncodingRoundTrips(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		w := newReferenceSet("s1")
 		for range rapid.IntRange(0, 20).Draw(t, "steps") {
 			w.step(t)

@@ -10,6 +10,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/sets"
 	"pgregory.net/rapid"
+
+	"github.com/seqsvr/seqsvr/internal/testenv/property"
 )
 
 // referenceSet simulates the stores: it applies random changes to one Set and can build the exact
@@ -94,7 +96,7 @@ func (h *subscriber) receive(t *rapid.T, d Delta, whole func() Delta) {
 }
 
 func TestRouteUpdatesInAnyOrderConvergeToSameTable(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		w := newReferenceSet("s1")
 		near, far := subscriber{&Table{}}, subscriber{&Table{}}
 		var sentNear, sentFar []Delta

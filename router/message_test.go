@@ -11,6 +11,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
 	"pgregory.net/rapid"
+
+	"github.com/seqsvr/seqsvr/internal/testenv/property"
 )
 
 // staggeredTable returns a table in which section i last changed at version i+1.
@@ -183,7 +185,7 @@ func TestMergeRejectsOwnerMissingFromNodeList(t *testing.T) {
 func TestRandomMessagesNeverProduceInvalidRouteTable(t *testing.T) {
 	small := rapid.Uint64Range(0, 12)
 	table := staggeredTable(t)
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		s := &seqpb.SetRoutes{
 			Name:     rapid.SampledFrom([]string{"s1", "s2", ""}).Draw(t, "name"),
 			Version:  small.Draw(t, "version"),

@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv/property"
 )
 
 func testDirectory(t testing.TB) *Directory {
@@ -321,7 +322,7 @@ func checkRandomChanges(t *rapid.T) {
 }
 
 func TestDirectoryInvariantsHoldUnderRandomChanges(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) { checkRandomChanges(t) })
+	property.Check(t, func(t *rapid.T) { checkRandomChanges(t) })
 }
 
 func TestMigrationPauseHistogramDoesNotUnderestimateP99(t *testing.T) {

@@ -9,6 +9,8 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"pgregory.net/rapid"
+
+	"github.com/seqsvr/seqsvr/internal/testenv/property"
 )
 
 var testSpaces = []terms.Space{
@@ -17,7 +19,7 @@ var testSpaces = []terms.Space{
 }
 
 func TestRangeTextRoundTrips(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		edge := rapid.SampledFrom([]uint64{0, 1, math.MaxUint64 - 1, math.MaxUint64})
 		pos := rapid.OneOf(rapid.Uint64(), edge)
 		a, b := pos.Draw(t, "a"), pos.Draw(t, "b")
@@ -128,7 +130,7 @@ func TestMapValidationErrorIdentifiesInvalidEntries(t *testing.T) {
 
 // This test compares Assemble and Lookup with a linear scan of each Set's ranges.
 func TestLookupMatchesLinearScan(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		cuts := rapid.SliceOfNDistinct(rapid.Uint64Range(1, 9999), 0, 8, rapid.ID[uint64]).Draw(t, "cuts")
 		cuts = append(cuts, 0, 10000)
 		slices.Sort(cuts)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -111,7 +112,7 @@ func (g *group) owners(nodes ...string) (all []*alloc) {
 		all = append(all, g.attach(hello(n)))
 	}
 	share, odd := 16/len(nodes), 16%len(nodes)
-	eventually(g.t, 10*time.Second, "balance", func() bool {
+	testenv.Eventually(g.t, 10*time.Second, "balance", func() bool {
 		for _, a := range all {
 			if n := a.owned(); n < share-odd || n > share+odd {
 				return false

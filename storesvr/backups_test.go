@@ -72,7 +72,7 @@ func TestLaggingStoreWritesNoBackup(t *testing.T) {
 				}
 				lagging.Store(nil)
 				g.setCut(id, false)
-				eventually(t, time.Minute, "a backup after catching up", func() bool { return keeper.Covers() != before })
+				testenv.Eventually(t, time.Minute, "a backup after catching up", func() bool { return keeper.Covers() != before })
 			})
 		})
 	}
@@ -81,7 +81,7 @@ func TestLaggingStoreWritesNoBackup(t *testing.T) {
 func TestLeaderReplicatesNewPeakAllocationRate(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		g.owner("a1").extend(uid(1), 50_000)
-		eventually(t, time.Minute, "the peak rate in a follower's state", func() bool { return metaOf(t, g.follower()).Recovery.Growth.Peak == 5000 })
+		testenv.Eventually(t, time.Minute, "the peak rate in a follower's state", func() bool { return metaOf(t, g.follower()).Recovery.Growth.Peak == 5000 })
 	})
 }
 

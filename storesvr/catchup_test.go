@@ -27,7 +27,7 @@ func TestRestartedStoreCatchesUpQuickly(t *testing.T) {
 			time.Sleep(down)
 			a.extend(k, 100)
 			n := g.start(id)
-			eventually(t, time.Second, "what was missed in "+down.String(), func() bool {
+			testenv.Eventually(t, time.Second, "what was missed in "+down.String(), func() bool {
 				known := false
 				_ = n.group.Read(func(st *state.State) { _, known = st.Keys.Get(k) })
 				return known

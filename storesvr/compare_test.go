@@ -49,7 +49,7 @@ func TestStoreStopsWhenItDivergesFromMajority(t *testing.T) {
 		time.Sleep(time.Second)
 		odd := g.follower()
 		corruptKey(t, odd.st, 7)
-		eventually(t, time.Minute, "its end", func() bool { return odd.group.Err() != nil })
+		testenv.Eventually(t, time.Minute, "its end", func() bool { return odd.group.Err() != nil })
 		if err := odd.group.Err(); !errors.As(err, new(*raftnode.DifferError)) || odd.st.Identity.Identity().Discard == "" {
 			t.Errorf("%v, identity %+v", err, odd.st.Identity.Identity())
 		}
@@ -69,7 +69,7 @@ func TestStoresReportDivergenceWhenNoMajorityAgrees(t *testing.T) {
 		time.Sleep(time.Second)
 		corruptKey(t, g.disks["n1"], 7)
 		corruptKey(t, g.disks["n2"], 8)
-		eventually(t, time.Minute, "a word of it", func() bool { return g.leader().group.Differ() != "" })
+		testenv.Eventually(t, time.Minute, "a word of it", func() bool { return g.leader().group.Differ() != "" })
 		time.Sleep(time.Minute)
 		for id, n := range g.nodes {
 			if err := n.group.Err(); err != nil || !strings.Contains(n.group.Differ(), "no majority") {
@@ -84,7 +84,7 @@ func TestStoresReportDivergenceWhenNoMajorityAgrees(t *testing.T) {
 				g.disks[id].Keys.PutGaps(uid(key), good.Gaps(uid(key)))
 			}
 		}
-		eventually(t, time.Minute, "peace", func() bool { return g.leader().group.Differ() == "" })
+		testenv.Eventually(t, time.Minute, "peace", func() bool { return g.leader().group.Differ() == "" })
 	})
 }
 
@@ -95,7 +95,7 @@ func TestDivergedStoreResyncsOnRestart(t *testing.T) {
 	w.extend(0, 500, 100)
 	odd := g.follower()
 	id := odd.cfg.ID
-	eventually(t, 20*time.Second, "the follower has all", func() bool { _, ok := odd.st.Keys.Get(uid(499)); return ok })
+	testenv.Eventually(t, 20*time.Second, "the follower has all", func() bool { _, ok := odd.st.Keys.Get(uid(499)); return ok })
 	corruptKey(t, odd.st, 7)
 	w.propose(state.Compare{Limit: 1000})
 	select {
@@ -108,7 +108,7 @@ func TestDivergedStoreResyncsOnRestart(t *testing.T) {
 	}
 	g.kill(id)
 	again := g.mustStart(id)
-	eventually(t, 30*time.Second, "it takes part again", func() bool { return again.st.Identity.Identity().Joined })
+	testenv.Eventually(t, 30*time.Second, "it takes part again", func() bool { return again.st.Identity.Identity().Joined })
 	sameState(t, g.leader(), again, 500)
 	if _, err := os.Stat(filepath.Join(g.dirs[id], "put-aside", "state.db")); err != nil {
 		t.Errorf("the old state is not kept: %v", err)

@@ -129,7 +129,7 @@ func TestBootstrapWaitsForAllInitialPeers(t *testing.T) {
 		}
 		g.start("n3")
 		g.leader()
-		eventually(t, 10*time.Second, "all are ready", func() bool {
+		testenv.Eventually(t, 10*time.Second, "all are ready", func() bool {
 			for _, n := range g.nodes {
 				if n.Ready() != nil {
 					return false
@@ -237,7 +237,7 @@ func TestStoreRestartedFromOldDataCannotHelpElectLeader(t *testing.T) {
 					t.Fatalf("the new leader lacks what was committed: %+v", r)
 				}
 				sameState(t, lead, g.nodes[old], 10)
-				eventually(t, 10*time.Second, "the old copy is up to date and votes", func() bool { return g.disks[old].Identity.Identity().Joined })
+				testenv.Eventually(t, 10*time.Second, "the old copy is up to date and votes", func() bool { return g.disks[old].Identity.Identity().Joined })
 			})
 		})
 	}
@@ -295,7 +295,7 @@ func TestStoreCannotVoteAfterRevertingToItsPreviousDisk(t *testing.T) {
 		last := g.disks[wiped]
 		g.wipe(wiped)
 		g.start(wiped)
-		eventually(t, 10*time.Second, "it follows the leader", func() bool { return g.disks[wiped].Identity.Identity().Followed })
+		testenv.Eventually(t, 10*time.Second, "it follows the leader", func() bool { return g.disks[wiped].Identity.Identity().Followed })
 		g.kill(stale)
 		newWriter(t, first).extend(0, 10, 100)
 		g.kill(first.cfg.ID)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -57,7 +58,7 @@ func TestDrainMovesAllSectionsWithoutGaps(t *testing.T) {
 		if rep, err := g.leader().admin.Undrain(t.Context(), &seqpb.DrainRequest{Node: "a1"}); err != nil || rep.Refusal != nil {
 			t.Fatalf("%v %v", rep, err)
 		}
-		eventually(t, time.Minute, "balance again", func() bool { return a.owned() == 8 && b.owned() == 8 })
+		testenv.Eventually(t, time.Minute, "balance again", func() bool { return a.owned() == 8 && b.owned() == 8 })
 	})
 }
 
@@ -71,7 +72,7 @@ func TestRequestToGiveUpSectionNamesItsNextOwner(t *testing.T) {
 			defer a.mu.Unlock()
 			return a.directive
 		}
-		eventually(t, 5*time.Second, "revocation", func() bool { return len(revoked().Revoke) > 0 })
+		testenv.Eventually(t, 5*time.Second, "revocation", func() bool { return len(revoked().Revoke) > 0 })
 		d := revoked()
 		if len(d.NextSession) != len(d.Revoke) || len(d.NextEpoch) != len(d.Revoke) || len(d.Next) != 1 {
 			t.Fatalf("%+v", d)
@@ -85,7 +86,7 @@ func TestRequestToGiveUpSectionNamesItsNextOwner(t *testing.T) {
 			}
 		}
 		b.crash()
-		eventually(t, 10*time.Second, "another plan", func() bool {
+		testenv.Eventually(t, 10*time.Second, "another plan", func() bool {
 			d := revoked()
 			return len(d.Revoke) == 0 || d.NextSession[0] == 0
 		})
@@ -154,6 +155,6 @@ func TestRebalanceDryRunMovesNothing(t *testing.T) {
 		if rep, err = g.leader().admin.Rebalance(t.Context(), &seqpb.RebalanceRequest{}); err != nil || rep.Moves != 8 {
 			t.Fatalf("%v %v", rep, err)
 		}
-		eventually(t, 5*time.Second, "balance", func() bool { return a.owned() == 8 && b.owned() == 8 })
+		testenv.Eventually(t, 5*time.Second, "balance", func() bool { return a.owned() == 8 && b.owned() == 8 })
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 	"go.uber.org/goleak"
 
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -73,7 +74,7 @@ func TestPartlyRecoveredStoreCannotHelpElectLeader(t *testing.T) {
 				g.kill(witness)
 				g.disks[witness] = durable.MemoryStorage()
 				g.start(witness)
-				eventually(t, 20*time.Second, "the wiped one has the beginning", func() bool {
+				testenv.Eventually(t, 20*time.Second, "the wiped one has the beginning", func() bool {
 					last, _ := g.disks[witness].Log.LastIndex()
 					return last >= raftnode.MaxAppendEntries
 				})
@@ -82,7 +83,7 @@ func TestPartlyRecoveredStoreCannotHelpElectLeader(t *testing.T) {
 				g.requireNoLeader(t)
 				g.start(first.cfg.ID)
 				sameState(t, g.leader(), g.nodes[witness], entries)
-				eventually(t, 10*time.Second, "the wiped one joins", func() bool { return g.disks[witness].Identity.Identity().Joined })
+				testenv.Eventually(t, 10*time.Second, "the wiped one joins", func() bool { return g.disks[witness].Identity.Identity().Joined })
 			})
 		})
 	}
@@ -90,7 +91,7 @@ func TestPartlyRecoveredStoreCannotHelpElectLeader(t *testing.T) {
 
 func (g *group) allJoin() {
 	g.t.Helper()
-	eventually(g.t, 10*time.Second, "all have joined", func() bool {
+	testenv.Eventually(g.t, 10*time.Second, "all have joined", func() bool {
 		for _, d := range g.disks {
 			if !d.Identity.Identity().Joined {
 				return false

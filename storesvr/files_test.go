@@ -3,7 +3,6 @@ package storesvr
 import (
 	"context"
 	"errors"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -39,7 +38,7 @@ func newRealGroupOn(t testing.TB, n int, tune func(*Config), logs func(string, r
 	g := &realGroup{t: t, dirs: map[string]string{}, nodes: map[string]*Node{}, tune: tune, logs: logs}
 	for i := range n {
 		id := nodeID(i)
-		g.peers = append(g.peers, state.StoreNode{ID: id, RaftAddr: listenFree(t), RPCAddr: rpcAddr(id)})
+		g.peers = append(g.peers, state.StoreNode{ID: id, RaftAddr: testenv.FreeAddr(t), RPCAddr: rpcAddr(id)})
 		g.dirs[id] = t.TempDir()
 	}
 	for _, p := range g.peers {
@@ -52,7 +51,7 @@ func newRealGroupOn(t testing.TB, n int, tune func(*Config), logs func(string, r
 	})
 	// Until every member votes, the loss of another one leaves no quorum.
 	for id, node := range g.nodes {
-		eventually(t, 20*time.Second, id+" votes", func() bool { return !node.group.Joining() })
+		testenv.Eventually(t, 20*time.Second, id+" votes", func() bool { return !node.group.Joining() })
 	}
 	return g
 }
@@ -122,7 +121,7 @@ func (g *realGroup) kill(id string) {
 func (g *realGroup) leader() *Node {
 	g.t.Helper()
 	var found *Node
-	eventually(g.t, 20*time.Second, "a leader", func() bool {
+	testenv.Eventually(g.t, 20*time.Second, "a leader", func() bool {
 		for _, n := range g.nodes {
 			if ok, _ := n.Leading(); ok {
 				found = n
@@ -199,7 +198,7 @@ func sameState(t *testing.T, lead, n *Node, keys uint64) {
 	// The leader can commit more entries at any time, so wait until both nodes are at the same Raft
 	// index.
 	var got, want state.Meta
-	eventually(t, 20*time.Second, "the node catches up", func() bool {
+	testenv.Eventually(t, 20*time.Second, "the node catches up", func() bool {
 		var gotAt, wantAt uint64
 		var gotErr, wantErr error
 		want, wantAt, wantErr = stateOf(lead)
@@ -292,7 +291,7 @@ func TestWipedFollowerRejoinsFromSnapshot(t *testing.T) {
 	for i := range uint64(60) {
 		w.extend(i*10, i*10+20, 100)
 	}
-	eventually(t, 20*time.Second, "a snapshot that replaces the log", func() bool {
+	testenv.Eventually(t, 20*time.Second, "a snapshot that replaces the log", func() bool {
 		first, err := lead.st.Log.FirstIndex()
 		return err == nil && first > 30
 	})
@@ -308,7 +307,7 @@ func TestWipedFollowerRejoinsFromSnapshot(t *testing.T) {
 	if err != nil || len(list) == 0 {
 		t.Fatalf("it did not come from a snapshot: %v %v", list, err)
 	}
-	eventually(t, 20*time.Second, "it takes part again", func() bool { return n.st.Identity.Identity().Joined })
+	testenv.Eventually(t, 20*time.Second, "it takes part again", func() bool { return n.st.Identity.Identity().Joined })
 	// The rejoined store must vote again, so the group keeps committing after losing the other
 	// follower.
 	for id := range g.nodes {
@@ -332,7 +331,7 @@ func TestStartFailsWhenSnapshotsAreMissing(t *testing.T) {
 	g := newRealGroup(t, 1, func(c *Config) { c.SnapshotThreshold, c.TrailingLogs, c.SnapshotInterval = 1, 1, 20*time.Millisecond })
 	n := g.leader()
 	newWriter(t, n).extend(0, 10, 10)
-	eventually(t, 20*time.Second, "the log is shortened", func() bool { f, err := n.st.Log.FirstIndex(); return err == nil && f > 1 })
+	testenv.Eventually(t, 20*time.Second, "the log is shortened", func() bool { f, err := n.st.Log.FirstIndex(); return err == nil && f > 1 })
 	g.stop("n1")
 	if err := os.RemoveAll(filepath.Join(g.dirs["n1"], "snapshots")); err != nil {
 		t.Fatal(err)
@@ -448,16 +447,6 @@ func TestNodeStopsOnUndecodableLogEntry(t *testing.T) {
 	case <-time.After(10 * time.Second):
 		t.Fatal("the entry was skipped after the restart")
 	}
-}
-
-func listenFree(b testing.TB) string {
-	b.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		b.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
 }
 
 func TestStartFailsWhenConfigContradictsStoredState(t *testing.T) {

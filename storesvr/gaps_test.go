@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -15,7 +16,7 @@ func TestLeaderRecordsGapsAfterOwnerCrash(t *testing.T) {
 		}
 		a.crash()
 		n := g.leader()
-		eventually(t, 10*time.Second, "settling", func() bool {
+		testenv.Eventually(t, 10*time.Second, "settling", func() bool {
 			m := metaOf(t, n)
 			for _, s := range m.Sections {
 				if s.Owner != 0 || len(s.Unclean) > 0 || s.Epoch == 0 {
@@ -52,13 +53,13 @@ func TestNewOwnerIsToldWhichKeysCrashedOwnerHeld(t *testing.T) {
 		}
 		a.crash()
 		b := g.attach(hello("b1"))
-		eventually(t, 2*testTTL, "all sections at the next owner", func() bool { return b.owned() == 16 })
-		eventually(t, 100*time.Millisecond, "all keys told", func() bool {
+		testenv.Eventually(t, 2*testTTL, "all sections at the next owner", func() bool { return b.owned() == 16 })
+		testenv.Eventually(t, 100*time.Millisecond, "all keys told", func() bool {
 			b.mu.Lock()
 			defer b.mu.Unlock()
 			return len(b.lostKeys) == keys
 		})
-		eventually(t, 10*time.Second, "no unclean epoch", func() bool {
+		testenv.Eventually(t, 10*time.Second, "no unclean epoch", func() bool {
 			for _, s := range metaOf(t, g.leader()).Sections {
 				if len(s.Unclean) > 0 {
 					return false

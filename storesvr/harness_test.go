@@ -250,21 +250,6 @@ func atLeader[R leaderconn.Reply](g *group, n *Node, call func(*admin.Service) (
 
 func (directAdmin) Close() error { return nil }
 
-func eventually(t testing.TB, within time.Duration, what string, ok func() bool) time.Duration {
-	t.Helper()
-	start := time.Now()
-	for time.Since(start) < within {
-		if ok() {
-			return time.Since(start)
-		}
-		time.Sleep(time.Millisecond)
-	}
-	if !ok() {
-		t.Fatalf("not within %v: %s", within, what)
-	}
-	return within
-}
-
 func uid(n uint64) terms.Key { return terms.Key{Space: 1, Hi: n} }
 
 func metaOf(t *testing.T, n *Node) state.Meta {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/clock"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -19,7 +20,7 @@ func TestSectionsAreReassignedAfterLeaseExpires(t *testing.T) {
 		sec := k.Section(16)
 		epoch := a.epoch(sec)
 		a.setQuiet(true)
-		took := eventually(t, 10*time.Second, "take-over", func() bool { return b.owned() == 16 })
+		took := testenv.Eventually(t, 10*time.Second, "take-over", func() bool { return b.owned() == 16 })
 		if took < testTTL-testTTL/5 || took > testTTL+500*time.Millisecond {
 			t.Errorf("taken over after %v, the lease is %v", took, testTTL)
 		}
@@ -54,7 +55,7 @@ func TestOwnerKeepsSectionsAcrossLeaderChanges(t *testing.T) {
 				t.Fatalf("round %d: welcome %+v refusal %+v", round, a.welcome, a.refusal)
 			}
 			g.start(old.cfg.ID)
-			eventually(t, time.Second, "directive", func() bool { return a.owned() == 16 })
+			testenv.Eventually(t, time.Second, "directive", func() bool { return a.owned() == 16 })
 			if e := a.epoch(3); e != 1 {
 				t.Fatalf("round %d: epoch %d", round, e)
 			}
@@ -74,7 +75,7 @@ func TestNewLeaderWaitsFullLeaseBeforeExpiringSession(t *testing.T) {
 			g.kill(old.cfg.ID)
 			<-a.done
 			n := g.leader()
-			took := eventually(t, 10*time.Second, "expiry", func() bool { return len(metaOf(t, n).Sessions) == 0 })
+			took := testenv.Eventually(t, 10*time.Second, "expiry", func() bool { return len(metaOf(t, n).Sessions) == 0 })
 			if early := took < testTTL; early != bug {
 				t.Errorf("bug %v: the new leader expired the session after %v", bug, took)
 			}
@@ -87,7 +88,7 @@ func TestDeposedLeaderDoesNotAcknowledgeHeartbeats(t *testing.T) {
 	for _, bug := range []bool{false, true} {
 		simulate(t, 3, func(c *Config) { c.Bugs.SkipVerifyLeader = bug }, func(t *testing.T, g *group) {
 			a := g.attach(hello("a1"))
-			eventually(t, time.Second, "an acknowledgement", func() bool { a.mu.Lock(); defer a.mu.Unlock(); return a.acked > 0 })
+			testenv.Eventually(t, time.Second, "an acknowledgement", func() bool { a.mu.Lock(); defer a.mu.Unlock(); return a.acked > 0 })
 			n := g.leader()
 			a.setQuiet(true)
 			time.Sleep(100 * time.Millisecond)
@@ -126,7 +127,7 @@ func TestLeaderClockJumpDoesNotExpireSessions(t *testing.T) {
 			t.Fatalf("told %v, %d sections, epoch %d", a.refusal, a.owned(), a.epoch(3))
 		}
 		a.setQuiet(true)
-		eventually(t, 2*testTTL, "a real silence still ends the lease", func() bool { return len(metaOf(t, g.leader()).Sessions) == 0 })
+		testenv.Eventually(t, 2*testTTL, "a real silence still ends the lease", func() bool { return len(metaOf(t, g.leader()).Sessions) == 0 })
 	})
 }
 
@@ -157,7 +158,7 @@ func TestChangingLeaseTTLKeepsSectionOwners(t *testing.T) {
 			if w := a.welcome; !w.Resumed || w.TtlMs != uint32(ttl.Milliseconds()) || w.MarginMs != w.TtlMs/10 || w.HeartbeatMs != w.TtlMs/5 {
 				t.Fatalf("welcome %+v", w)
 			}
-			eventually(t, 2*time.Second, "settled", func() bool { return metaOf(t, g.leader()).LeaseMax == ttl })
+			testenv.Eventually(t, 2*time.Second, "settled", func() bool { return metaOf(t, g.leader()).LeaseMax == ttl })
 			if a.epoch(3) != 1 {
 				t.Error("a section was given away")
 			}
@@ -175,7 +176,7 @@ func TestShorteningLeaseTTLHonorsOutstandingLeases(t *testing.T) {
 	for _, bug := range []bool{false, true} {
 		simulate(t, 3, func(c *Config) { c.LeaseTTL, c.Bugs.ForgetLongLease = long, bug }, func(t *testing.T, g *group) {
 			a, b := g.attach(hello("a1")), g.attach(hello("a2"))
-			eventually(t, time.Minute, "sections for both", func() bool { return a.owned() == 8 && b.owned() == 8 })
+			testenv.Eventually(t, time.Minute, "sections for both", func() bool { return a.owned() == 8 && b.owned() == 8 })
 			a.crash() // simulate a partitioned AllocSvr that keeps serving
 			last := time.Now()
 			setLease(t, g, 2*time.Second)
@@ -184,11 +185,11 @@ func TestShorteningLeaseTTLHonorsOutstandingLeases(t *testing.T) {
 			g.kill(old.cfg.ID)
 			b.awaitReconnect()
 			g.start(old.cfg.ID)
-			eventually(t, time.Minute, "all sections", func() bool { return b.owned() == 16 })
+			testenv.Eventually(t, time.Minute, "all sections", func() bool { return b.owned() == 16 })
 			if early := time.Since(last) < long; early != bug {
 				t.Errorf("bug %v: the sections went after %v", bug, time.Since(last))
 			}
-			eventually(t, 5*time.Second, "settled", func() bool { return metaOf(t, g.leader()).LeaseMax == 2*time.Second })
+			testenv.Eventually(t, 5*time.Second, "settled", func() bool { return metaOf(t, g.leader()).LeaseMax == 2*time.Second })
 		})
 	}
 }

@@ -263,7 +263,7 @@ func TestMemberAnnouncesItsNewAddress(t *testing.T) {
 		g.kill(id)
 		g.tune = func(c *Config) { c.RPCAddr = "elsewhere:1" }
 		g.start(id)
-		eventually(t, 10*time.Second, "the new address", func() bool { return metaOf(t, lead).Stores[id].RPCAddr == "elsewhere:1" })
+		testenv.Eventually(t, 10*time.Second, "the new address", func() bool { return metaOf(t, lead).Stores[id].RPCAddr == "elsewhere:1" })
 	})
 }
 

@@ -103,7 +103,7 @@ func TestMetricsReportFlushesAndSnapshots(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.extend(10, 210, 100) // more keys than the highest threshold
-	eventually(t, 20*time.Second, "the flush ends", func() bool {
+	testenv.Eventually(t, 20*time.Second, "the flush ends", func() bool {
 		got = gather(t, n)
 		return got["seqsvr_store_overlay_dirty_keys"] == 0 && got["seqsvr_store_flush_seconds"] > 0
 	})

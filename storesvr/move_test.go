@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/admin"
 	"github.com/seqsvr/seqsvr/storesvr/moves"
@@ -214,7 +215,7 @@ func (w *multiSet) status(id uint64) *seqpb.MoveStatus {
 
 func (w *multiSet) await(id uint64, within time.Duration, want string) *seqpb.MoveStatus {
 	w.t.Helper()
-	eventually(w.t, within, fmt.Sprintf("move %d %s: %v", id, want, w.status(id)), func() bool { return w.status(id).State == want })
+	testenv.Eventually(w.t, within, fmt.Sprintf("move %d %s: %v", id, want, w.status(id)), func() bool { return w.status(id).State == want })
 	return w.status(id)
 }
 

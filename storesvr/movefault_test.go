@@ -51,7 +51,7 @@ func TestMigrationSurvivesLeaderLossAtEachStep(t *testing.T) {
 						time.Sleep(50 * time.Millisecond)
 					})
 					id := w.move("s2", "s3", uids(0, 599))
-					eventually(t, 10*time.Second, "a death", func() bool { return died.Load() })
+					testenv.Eventually(t, 10*time.Second, "a death", func() bool { return died.Load() })
 					time.Sleep(time.Second)
 					w.of[who].start(victim)
 					for _, o := range []*alloc{a, b, c} {
@@ -79,16 +79,16 @@ func TestKeysPausedForMigrationResumeIfOwnerDoesNotReleaseThemInTime(t *testing.
 		id := w.move("s1", "s2", uids(0, 199))
 		n := w.of["s1"].leader()
 		frozen := func() bool { return len(metaOf(t, n).Out) == 1 && metaOf(t, n).Out[1].Phase == state.OutFrozen }
-		eventually(t, time.Second, "a freeze", frozen)
+		testenv.Eventually(t, time.Second, "a freeze", frozen)
 		if r := a.extend(uid(0), 200); r.Refusal != state.RefusedFrozen {
 			t.Fatalf("raised while frozen: %+v", r)
 		}
-		took := eventually(t, 10*time.Second, "a thaw", func() bool { return !frozen() })
+		took := testenv.Eventually(t, 10*time.Second, "a thaw", func() bool { return !frozen() })
 		if took < 2*time.Second || took > 4*time.Second {
 			t.Errorf("thawed after %v, the limit is %v", took, sets.FreezeTimeoutDefault)
 		}
-		eventually(t, time.Second, "service", func() bool { return a.extend(uid(0), 200).Refusal == state.OK })
-		eventually(t, time.Second, "the reason", func() bool {
+		testenv.Eventually(t, time.Second, "service", func() bool { return a.extend(uid(0), 200).Refusal == state.OK })
+		testenv.Eventually(t, time.Second, "the reason", func() bool {
 			m := w.status(id)
 			return m.State != "done" && strings.Contains(m.Reason, "vacate")
 		})
@@ -112,7 +112,7 @@ func TestMigratingKeysStayPausedUntilCrashedCoordinatorReturns(t *testing.T) {
 			time.Sleep(50 * time.Millisecond)
 		})
 		id := w.move("s2", "s3", uids(0, 199))
-		eventually(t, 10*time.Second, "the seal", sealed.Load)
+		testenv.Eventually(t, 10*time.Second, "the seal", sealed.Load)
 		time.Sleep(time.Minute)
 		n := w.of["s2"].leader()
 		if o := metaOf(t, n).Out[2]; o == nil || o.Phase != state.OutSealed {
@@ -136,7 +136,7 @@ func TestSourceServesMigratingKeysAgainWhenTargetStaysUnreachable(t *testing.T) 
 		a.fill(20)
 		cut := w.atNth("Freeze", 1, func() { w.setDown("s2", true) })
 		id := w.move("s1", "s2", uids(0, 199))
-		eventually(t, 10*time.Second, "the loss", cut.Load)
+		testenv.Eventually(t, 10*time.Second, "the loss", cut.Load)
 		n := w.of["s1"].leader()
 		phase := func() (p state.OutPhase) {
 			if o := metaOf(t, n).Out[sets.MoveID(id)]; o != nil {
@@ -144,11 +144,11 @@ func TestSourceServesMigratingKeysAgainWhenTargetStaysUnreachable(t *testing.T) 
 			}
 			return p
 		}
-		eventually(t, time.Second, "a seal", func() bool { return phase() == state.OutSealed })
+		testenv.Eventually(t, time.Second, "a seal", func() bool { return phase() == state.OutSealed })
 		if r := a.extend(uid(0), 200); r.Refusal != state.RefusedFrozen {
 			t.Fatalf("raised while sealed: %+v", r)
 		}
-		took := eventually(t, time.Minute, "a thaw", func() bool { return phase() != state.OutSealed })
+		took := testenv.Eventually(t, time.Minute, "a thaw", func() bool { return phase() != state.OutSealed })
 		if phase() != state.OutThawed || took < sets.FreezeTimeoutDefault || took > 3*sets.FreezeTimeoutDefault {
 			t.Errorf("%v after %v, the limit of a freeze is %v", phase(), took, sets.FreezeTimeoutDefault)
 		}
@@ -260,7 +260,7 @@ func TestNewSetCopiesClusterSettingsFromFirstSet(t *testing.T) {
 		if one.Genesis.ClusterID != two.Genesis.ClusterID || len(two.Genesis.Spaces) != len(one.Genesis.Spaces) || len(two.Ranges) != 0 || two.Directory != nil {
 			t.Errorf("%+v", two.Genesis)
 		}
-		eventually(t, time.Minute, "the map", func() bool {
+		testenv.Eventually(t, time.Minute, "the map", func() bool {
 			m := metaOf(t, w.of["s2"].leader())
 			return m.Published.Map.Version == metaOf(t, w.of["s1"].leader()).Published.Map.Version && m.Published.Map.Has("s2")
 		})

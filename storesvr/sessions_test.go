@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/router"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -48,7 +49,7 @@ func TestSessionResumesAfterHandshakeRepliesAreLost(t *testing.T) {
 		if !a.welcome.Resumed || a.welcome.Incarnation != 5 {
 			t.Fatalf("%+v %+v", a.welcome, a.refusal)
 		}
-		eventually(t, time.Second, "an acknowledgement", func() bool { a.mu.Lock(); defer a.mu.Unlock(); return a.acked > 0 })
+		testenv.Eventually(t, time.Second, "an acknowledgement", func() bool { a.mu.Lock(); defer a.mu.Unlock(); return a.acked > 0 })
 		a.crash()
 		b := g.attach(h)
 		if b.welcome.GetResumed() || b.welcome.GetNotResumed() == "" || b.welcome.Session == 1 {
@@ -150,7 +151,7 @@ func TestLeavingAllocSvrHandsOverSectionsWithoutGap(t *testing.T) {
 		}
 		// The other AllocSvr has its own stream, so it may learn of its new sections slightly
 		// later.
-		eventually(t, 100*time.Millisecond, "all sections with the other", func() bool { return b.owned() == 16 })
+		testenv.Eventually(t, 100*time.Millisecond, "all sections with the other", func() bool { return b.owned() == 16 })
 		if r := b.extend(k, 10); r.Floor != 57 || r.HoleTo != 0 {
 			t.Fatalf("%+v", r)
 		}

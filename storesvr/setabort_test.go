@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -42,7 +43,7 @@ func TestTargetOfAbortedMigrationDiscardsPartialImportWhenItReconnects(t *testin
 			t.Errorf("a set that answers was given up: %v", rep)
 		}
 		close(goOn)
-		eventually(t, 10*time.Second, "the loss", cut.Load)
+		testenv.Eventually(t, 10*time.Second, "the loss", cut.Load)
 		if rep := w.abort(id, false); rep.Refusal != nil {
 			t.Fatal(rep)
 		}
@@ -66,7 +67,7 @@ func TestTargetOfAbortedMigrationDiscardsPartialImportWhenItReconnects(t *testin
 			t.Fatalf("the target is not in the middle of its part: %+v", in)
 		}
 		w.setDown("s2", false)
-		eventually(t, 10*time.Second, "the target lets go", func() bool {
+		testenv.Eventually(t, 10*time.Second, "the target lets go", func() bool {
 			in := metaOf(t, n).In[1]
 			return in == nil || in.Phase == state.InDiscarded
 		})
@@ -84,7 +85,7 @@ func TestMigrationTargetDiscardsPartialImportEvenIfAbortRecordWasPruned(t *testi
 		a.fill(60)
 		cut := w.atNth("Freeze", 2, func() { w.setDown("s2", true) })
 		id := w.move("s1", "s2", uids(0, 599))
-		eventually(t, 10*time.Second, "the loss", cut.Load)
+		testenv.Eventually(t, 10*time.Second, "the loss", cut.Load)
 		if rep := w.abort(id, true); rep.Refusal != nil || rep.Move.State != "aborted" {
 			t.Fatal(rep)
 		}
@@ -102,7 +103,7 @@ func TestMigrationTargetDiscardsPartialImportEvenIfAbortRecordWasPruned(t *testi
 			t.Fatalf("the target is not in the middle of its part: %+v", in)
 		}
 		w.setDown("s2", false)
-		eventually(t, 30*time.Second, "the target lets go, and forgets the move", func() bool {
+		testenv.Eventually(t, 30*time.Second, "the target lets go, and forgets the move", func() bool {
 			m := metaOf(t, n)
 			return m.In[1] == nil && m.MovesEnded >= 1
 		})
@@ -119,7 +120,7 @@ func TestMigrationCannotBeForciblyAbortedOnceTargetOwnsKeys(t *testing.T) {
 		a.fill(20)
 		cut := w.atNth("Activate", 1, func() { w.setDown("s2", true) })
 		id := w.move("s1", "s2", uids(0, 599))
-		eventually(t, 10*time.Second, "the loss", cut.Load)
+		testenv.Eventually(t, 10*time.Second, "the loss", cut.Load)
 		time.Sleep(10 * time.Second)
 		if rep := w.abort(id, true); !strings.Contains(rep.GetRefusal().GetMessage(), "restore it from a backup") {
 			t.Errorf("a committed part was given up: %v", rep)

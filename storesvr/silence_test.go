@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -33,7 +34,7 @@ func TestDrainingNodeKeepsSectionsWhileOthersAreUnresponsive(t *testing.T) {
 			t.Errorf("a1 has %d of 8 sections, and nobody else is heard of", n)
 		}
 		b.setQuiet(false)
-		eventually(t, testTTL/5+20*time.Millisecond, "a2 is heard of again and has all", func() bool { return b.owned() == 16 })
+		testenv.Eventually(t, testTTL/5+20*time.Millisecond, "a2 is heard of again and has all", func() bool { return b.owned() == 16 })
 	})
 }
 
@@ -41,7 +42,7 @@ func TestBalancingSkipsUnresponsiveNode(t *testing.T) {
 	simulate(t, 1, noCoolDown, func(t *testing.T, g *group) {
 		a, b := g.pair()
 		setDraining(t, g, "a2", true)
-		eventually(t, time.Second, "a2 is empty", func() bool { return a.owned() == 16 })
+		testenv.Eventually(t, time.Second, "a2 is empty", func() bool { return a.owned() == 16 })
 		b.setQuiet(true)
 		time.Sleep(untilSilent)
 		setDraining(t, g, "a2", false)
@@ -50,7 +51,7 @@ func TestBalancingSkipsUnresponsiveNode(t *testing.T) {
 			t.Errorf("a1 has %d of 16 sections, and nobody else is heard of", n)
 		}
 		b.setQuiet(false)
-		eventually(t, testTTL/5+20*time.Millisecond, "a2 is heard of again and has its share", func() bool { return b.owned() == 8 })
+		testenv.Eventually(t, testTTL/5+20*time.Millisecond, "a2 is heard of again and has its share", func() bool { return b.owned() == 8 })
 	})
 }
 
@@ -62,12 +63,12 @@ func TestFailoverPrefersResponsiveNodes(t *testing.T) {
 		a.setQuiet(true)
 		time.Sleep(testTTL - untilSilent - testTTL/5)
 		b.setQuiet(true)
-		eventually(t, testTTL, "take-over", func() bool { return b.owned()+c.owned() == 16 })
+		testenv.Eventually(t, testTTL, "take-over", func() bool { return b.owned()+c.owned() == 16 })
 		if n := c.owned(); n != had+lost {
 			t.Errorf("a3 was given %d of %d sections, the others a silent node", n-had, lost)
 		}
 		b.setQuiet(false)
-		eventually(t, 5*time.Second, "a2 is heard of again and has its share", func() bool { return b.owned() >= 7 })
+		testenv.Eventually(t, 5*time.Second, "a2 is heard of again and has its share", func() bool { return b.owned() >= 7 })
 	})
 }
 
@@ -79,7 +80,7 @@ func TestFailoverUsesUnresponsiveNodeAsLastResort(t *testing.T) {
 		a.setQuiet(true)
 		time.Sleep(testTTL - untilSilent - testTTL/5)
 		b.setQuiet(true)
-		eventually(t, testTTL, "take-over", func() bool { return b.owned() == 16 })
+		testenv.Eventually(t, testTTL, "take-over", func() bool { return b.owned() == 16 })
 	})
 }
 
@@ -108,13 +109,13 @@ func TestSectionHandoverPicksAnotherNodeWhenTargetIsUnresponsive(t *testing.T) {
 					}
 					return to
 				}
-				eventually(t, time.Second, "to both", func() bool { return len(heads()) == 2 })
+				testenv.Eventually(t, time.Second, "to both", func() bool { return len(heads()) == 2 })
 				silences(t, g, b)
 				within := untilSilent + 20*time.Millisecond
 				if name == "replaced" {
 					within = 20 * time.Millisecond
 				}
-				eventually(t, within, "to a3 alone", func() bool { to := heads(); return len(to) == 1 && to["a3:7000"] })
+				testenv.Eventually(t, within, "to a3 alone", func() bool { to := heads(); return len(to) == 1 && to["a3:7000"] })
 			})
 		})
 	}

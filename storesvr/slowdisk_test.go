@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -47,7 +48,7 @@ func TestLeaderWithStalledDiskIsReplacedWithinLease(t *testing.T) {
 			written <- err
 		}()
 		// The timeout allows for one split vote.
-		took := eventually(t, testTTL*3/4, "another leader", func() bool {
+		took := testenv.Eventually(t, testTTL*3/4, "another leader", func() bool {
 			for id, n := range g.nodes {
 				if ok, _ := n.Leading(); ok && id != old.cfg.ID {
 					return true

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -65,7 +66,7 @@ func TestSetStopsServingWhenAllocSvrHasNewerStateThanStores(t *testing.T) {
 			simulate(t, 3, nil, func(t *testing.T, g *group) {
 				a := g.attach(hello("a1"))
 				b := g.attach(hello("a2"))
-				eventually(t, 20*time.Second, "sections for both", func() bool { return a.owned() == 8 && b.owned() == 8 })
+				testenv.Eventually(t, 20*time.Second, "sections for both", func() bool { return a.owned() == 8 && b.owned() == 8 })
 				a.extend(a.anyKey(), 100)
 				a.crash()
 				h := a.resumeHello()
@@ -74,7 +75,7 @@ func TestSetStopsServingWhenAllocSvrHasNewerStateThanStores(t *testing.T) {
 				if r := c.refusal; r.GetCode() != seqpb.RefusalCode_REFUSAL_SESSION_EXPIRED || !strings.Contains(r.Message, "old copy") || !strings.Contains(r.Message, "seqctl reopen") {
 					t.Errorf("the witness is told %+v", r)
 				}
-				took := eventually(t, time.Second, "the end of the other session", func() bool { r, _ := b.lastReceived(); return r != nil })
+				took := testenv.Eventually(t, time.Second, "the end of the other session", func() bool { r, _ := b.lastReceived(); return r != nil })
 				if took > 100*time.Millisecond {
 					t.Errorf("the other AllocSvr was told after %v", took)
 				}
@@ -84,8 +85,8 @@ func TestSetStopsServingWhenAllocSvrHasNewerStateThanStores(t *testing.T) {
 				}
 				// An AllocSvr that reconnects learns why the Set is out of service.
 				d := g.attach(hello("a2"))
-				eventually(t, 5*time.Second, "the reason", func() bool { _, dir := d.lastReceived(); return strings.Contains(dir.GetClosed(), "seqctl reopen") })
-				eventually(t, 5*time.Second, "sections", func() bool { return d.owned() > 0 })
+				testenv.Eventually(t, 5*time.Second, "the reason", func() bool { _, dir := d.lastReceived(); return strings.Contains(dir.GetClosed(), "seqctl reopen") })
+				testenv.Eventually(t, 5*time.Second, "sections", func() bool { return d.owned() > 0 })
 				r, err := d.execute(state.Op{Kind: state.OpExtend, Key: d.anyKey(), Epoch: d.epoch(d.anyKey().Section(16)), Step: 10})
 				if err != nil || r.Results[0].Refusal != state.RefusedClosed {
 					t.Errorf("a raise in a closed set: %+v %v", r, err)
@@ -103,7 +104,7 @@ func TestLeaderRejectsDifferentBootstrapID(t *testing.T) {
 			t.Fatal("the set has no founding")
 		}
 		for _, each := range g.nodes {
-			eventually(t, time.Second, "its founding", func() bool {
+			testenv.Eventually(t, time.Second, "its founding", func() bool {
 				rep, err := each.leader.Store().Founding(t.Context(), &seqpb.FoundingRequest{})
 				return err == nil && rep.Founding == own.Founding && rep.ClusterId == own.ClusterID && rep.Set == testSet
 			})

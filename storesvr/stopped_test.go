@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -19,7 +20,7 @@ func (g *group) replaceLeader() {
 
 // stopWithTheSet leaves an AllocSvr's session behind as a graceful stop of the whole Set does.
 func (g *group) stopWithTheSet(a *alloc) {
-	eventually(g.t, time.Second, "all sections released", func() bool {
+	testenv.Eventually(g.t, time.Second, "all sections released", func() bool {
 		_, err := g.leader().leader.ReleaseAll()
 		return err == nil && a.owned() == 0
 	})
@@ -32,7 +33,7 @@ func isLost(t *testing.T, g *group, node string) bool {
 }
 
 func awaitEndOfFirstSession(t *testing.T, g *group) {
-	eventually(t, 3*testTTL, "the end of the session", func() bool { return metaOf(t, g.leader()).Sessions[1] == nil })
+	testenv.Eventually(t, 3*testTTL, "the end of the session", func() bool { return metaOf(t, g.leader()).Sessions[1] == nil })
 }
 
 func TestAllocSvrStoppedWithItsSetIsNotLost(t *testing.T) {
@@ -41,7 +42,7 @@ func TestAllocSvrStoppedWithItsSetIsNotLost(t *testing.T) {
 			simulate(t, 3, nil, func(t *testing.T, g *group) {
 				g.stopWithTheSet(g.owner("a1"))
 				b := g.attach(hello("a2"))
-				eventually(t, 2*testTTL, "sections for another node", func() bool { return b.owned() > 0 })
+				testenv.Eventually(t, 2*testTTL, "sections for another node", func() bool { return b.owned() > 0 })
 				if metaOf(t, g.leader()).Sessions[1] == nil {
 					t.Fatal("the session ended before its lease")
 				}
@@ -68,7 +69,7 @@ func TestAllocSvrResumesAfterStopOfItsSetAndCanThenBeLost(t *testing.T) {
 		if !a.welcome.Resumed {
 			t.Fatalf("not resumed: %+v %+v", a.welcome, a.refusal)
 		}
-		eventually(t, testTTL, "all sections back", func() bool { return a.owned() == 16 })
+		testenv.Eventually(t, testTTL, "all sections back", func() bool { return a.owned() == 16 })
 		a.crash()
 		awaitEndOfFirstSession(t, g)
 		if !isLost(t, g, "a1") {
@@ -96,7 +97,7 @@ func TestSessionOfAMissedWelcomeEndsWhenItsNodeRegistersAgain(t *testing.T) {
 					g.replaceLeader()
 				}
 				a := g.attach(hello("a2"))
-				eventually(t, testTTL/5, "the end of the unused sessions, before their leases", func() bool {
+				testenv.Eventually(t, testTTL/5, "the end of the unused sessions, before their leases", func() bool {
 					sessions := metaOf(t, g.leader()).Sessions
 					return sessions[first] == nil && sessions[second] == nil
 				})

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/seqsvr/seqsvr/internal/testenv/property"
 )
 
 // An update in progress is marked by a deliberate change to the counter's checksum. A single-bit
@@ -59,7 +61,7 @@ func TestChecksumDetectsEverySingleBitFlip(t *testing.T) {
 }
 
 func TestChecksummedWordsRoundTripAndAreNeverZero(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		value := rapid.Uint64Range(0, valueMask).Draw(t, "value")
 		flag := rapid.Bool().Draw(t, "flag")
 		salt := rapid.Uint64().Draw(t, "salt")

@@ -123,7 +123,7 @@ func TestFindSucceedsWhileOtherNamesAreAddedAndFreed(t *testing.T) {
 	var wg sync.WaitGroup
 	for reader := range uint64(2) {
 		wg.Go(func() {
-			rng := rand.New(rand.NewPCG(1, reader))
+			rng := testenv.Rand(1, reader)
 			for {
 				select {
 				case <-stop:
@@ -163,6 +163,7 @@ func TestMemoryPerNameIsCloseTo32Bytes(t *testing.T) {
 	o.MaxBytes = 1 << 30
 	a := openArena(t, o)
 	const n = 200_000
+	// The bound below is for these keys, so SEQ_SEED does not vary them.
 	rng := rand.NewChaCha8([32]byte{1})
 	var b [16]byte
 	for range n {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // store is a minimal model of StoreSvr for one key. It decides which numbers may be issued.
@@ -100,7 +101,7 @@ func TestNoDuplicatesOrGapsWhileKeysAreEvictedAndReloaded(t *testing.T) {
 	var takersWG, othersWG sync.WaitGroup
 	for taker := range takers {
 		takersWG.Go(func() {
-			rng := rand.New(rand.NewPCG(1, uint64(taker)))
+			rng := testenv.Rand(1, uint64(taker))
 			var mine [keys][]terms.Seq
 			for range perTaker {
 				i, n := rng.IntN(keys), uint64(1+rng.IntN(3))
@@ -184,7 +185,7 @@ func TestNoDuplicatesOrGapsWhileKeysAreEvictedAndReloaded(t *testing.T) {
 		}
 	}
 	othersWG.Go(func() {
-		rng := rand.New(rand.NewPCG(2, 0))
+		rng := testenv.Rand(2, 0)
 		for !stopped.Load() {
 			if rng.IntN(4) == 0 {
 				move(terms.Section(rng.IntN(2)))
@@ -194,7 +195,7 @@ func TestNoDuplicatesOrGapsWhileKeysAreEvictedAndReloaded(t *testing.T) {
 		}
 	})
 	othersWG.Go(func() { // prefetches ranges for random keys
-		rng := rand.New(rand.NewPCG(3, 0))
+		rng := testenv.Rand(3, 0)
 		for !stopped.Load() {
 			i := rng.IntN(keys)
 			e := &epochs[key(i).Section(testSections)]

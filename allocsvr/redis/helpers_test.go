@@ -3,6 +3,7 @@ package redis
 import (
 	"context"
 	"crypto/tls"
+	"fmt"
 	"net"
 	"sync"
 	"testing"
@@ -14,6 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -237,9 +239,10 @@ func dial(t *testing.T, s *Server) net.Conn {
 
 func awaitConns(t *testing.T, s *Server, n int) {
 	t.Helper()
-	for end := time.Now().Add(10 * time.Second); s.crowd.Len() != n; time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("%d connections are left, want %d", s.crowd.Len(), n)
+	testenv.EventuallySucceeds(t, 10*time.Second, func() error {
+		if left := s.crowd.Len(); left != n {
+			return fmt.Errorf("%d connections are left, want %d", left, n)
 		}
-	}
+		return nil
+	})
 }

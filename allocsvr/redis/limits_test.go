@@ -184,11 +184,12 @@ func TestTotalBufferMemoryOfClientsIsBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 		// A rejected client's memory is released immediately.
-		for began := time.Now(); s.bufferedBytes.Load() > bufferedBytesMax; time.Sleep(time.Millisecond) {
-			if time.Since(began) > 10*time.Second {
-				t.Fatalf("%d bytes are kept", s.bufferedBytes.Load())
+		testenv.EventuallySucceeds(t, 10*time.Second, func() error {
+			if kept := s.bufferedBytes.Load(); kept > bufferedBytesMax {
+				return fmt.Errorf("%d bytes are kept", kept)
 			}
-		}
+			return nil
+		})
 	}
 	select {
 	case <-refused:

@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"os"
 	"strings"
@@ -167,7 +166,7 @@ func TestRandomPipelinesAreAnsweredInOrder(t *testing.T) {
 	var wg sync.WaitGroup
 	for client := range 4 {
 		wg.Go(func() {
-			rng := rand.New(rand.NewPCG(7, uint64(client)))
+			rng := testenv.Rand(7, uint64(client))
 			c := raw(t, s)
 			r := bufio.NewReader(c)
 			last := map[int]int{}

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // conversation returns a function that sends a command on one connection and returns the reply.
@@ -94,11 +96,11 @@ func TestNodeThatCannotServeNamesAnother(t *testing.T) {
 func TestNodeThatCannotServeKeepsClosingConnections(t *testing.T) {
 	t.Parallel()
 	s, f := startSentinel(t, Config{}, "a3")
-	for named := false; !named; time.Sleep(10 * time.Millisecond) { // the node has been ready at a poll
+	testenv.Eventually(t, time.Minute, "the node has been ready at a poll", func() bool {
 		s.sentinel.mu.Lock()
-		named = s.sentinel.master.host != ""
-		s.sentinel.mu.Unlock()
-	}
+		defer s.sentinel.mu.Unlock()
+		return s.sentinel.master.host != ""
+	})
 	f.down.Store(true)
 	for range 2 {
 		for say := conversation(t, s); say("PING") != "closed"; {

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // example is one row of the command tables in docs/reference/redis.md.
@@ -116,15 +118,14 @@ func redisServer(t *testing.T) string {
 		_ = server.Process.Kill()
 		_ = server.Wait()
 	})
-	for end := time.Now().Add(30 * time.Second); ; time.Sleep(10 * time.Millisecond) {
-		if c, err := net.Dial("unix", at); err == nil {
-			c.Close()
-			return at
+	testenv.EventuallySucceeds(t, 30*time.Second, func() error {
+		c, err := net.Dial("unix", at)
+		if err != nil {
+			return err
 		}
-		if time.Now().After(end) {
-			t.Fatal("redis-server does not answer")
-		}
-	}
+		return c.Close()
+	})
+	return at
 }
 
 func (e example) try(t *testing.T, network, addr string, want []string) {

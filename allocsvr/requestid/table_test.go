@@ -12,6 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv/property"
 )
 
 func TestRetryGetsSameNumbers(t *testing.T) {
@@ -330,7 +331,7 @@ func TestCacheMatchesMapModelUnderRandomOperations(t *testing.T) {
 		at    uint64
 	}
 	outer := t
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		f := newFixture(outer, rapid.SampledFrom([]int{0, 3 * pageEntries}).Draw(t, "max"))
 		defer func() { _ = f.a.Close(false) }()
 		model := map[request]answer{}

@@ -7,10 +7,11 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv/property"
 )
 
 func TestAdaptiveStepsStayWithinTheirBounds(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		least := terms.Seq(rapid.Uint64Range(1, 1000).Draw(t, "min"))
 		s := Steps{
 			Adaptive: true, Min: least, Max: least + terms.Seq(rapid.Uint64Range(0, 1<<30).Draw(t, "more")),

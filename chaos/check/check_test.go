@@ -3,7 +3,6 @@ package check
 import (
 	"bytes"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -333,7 +332,7 @@ func TestCheckHandlesMillionOperationsInSeconds(t *testing.T) {
 		t.Skip("long")
 	}
 	const keys, each = 200, 5000
-	rng := rand.New(rand.NewPCG(1, 2))
+	rng := testenv.Rand(1, 2)
 	h := &history.History{Ops: make([]history.Op, 0, keys*each)}
 	for k := range keys {
 		key := fmt.Sprintf("uid/%d", k)

@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/seqsvr/seqsvr/chaos/history"
+	"github.com/seqsvr/seqsvr/internal/testenv/property"
 )
 
 // counter is the state of porcupine's model of one key.
@@ -87,7 +88,7 @@ func accepts(h *history.History) (bool, *Report) {
 // changed results.
 func TestCheckerAgreesWithPorcupineOnSmallHistories(t *testing.T) {
 	good, bad := 0, 0
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		h := generate(t, oracleParams{keys: 1, ops: 9, nMax: 3, reads: true, unknown: true})
 		for range rapid.IntRange(0, 3).Draw(t, "changes") {
 			change(t, h)
@@ -110,7 +111,7 @@ func TestCheckerAgreesWithPorcupineOnSmallHistories(t *testing.T) {
 
 func TestCheckerAgreesWithPorcupineOnHistoriesWithGaps(t *testing.T) {
 	good, bad := 0, 0
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		h := generate(t, oracleParams{keys: 1, ops: 9, nMax: 3, reads: true, losses: true})
 		h.Faults = nil
 		for range rapid.IntRange(0, 2).Draw(t, "changes") {

@@ -7,12 +7,13 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/seqsvr/seqsvr/chaos/history"
+	"github.com/seqsvr/seqsvr/internal/testenv/property"
 )
 
 var everything = oracleParams{keys: 2, ops: 40, nMax: 4, reads: true, unknown: true, requests: true, losses: true, ledger: true}
 
 func TestHistoriesOfACorrectServiceAlwaysPass(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		h := generate(t, everything)
 		if r := Check(h, Options{}); !r.OK {
 			t.Fatalf("%v\n%v", r.Err(), dump(h))
@@ -84,7 +85,7 @@ func TestCheckDetectsEachInjectedViolation(t *testing.T) {
 			applied := 0
 			// A random history may have no place for this violation, so try several times.
 			for tries := 0; tries < 20 && applied == 0; tries++ {
-				rapid.Check(t, func(t *rapid.T) {
+				property.Check(t, func(t *rapid.T) {
 					h := generate(t, m.params)
 					if !m.apply(t, h) {
 						return

@@ -56,6 +56,7 @@ func repeatCommand(test string, seed uint64) string {
 
 // logRepeatOnFailure prints the command that repeats the test, if it has failed by its end.
 func logRepeatOnFailure(t *testing.T, seed uint64) {
+	_ = os.Getenv("SEQ_SEED") // Go's test cache does not see what TestMain reads
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("repeat seed %d: %s", seed, repeatCommand(t.Name(), seed))

@@ -3,6 +3,7 @@ package main
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,8 +15,12 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/seqchaos/internal/sandbox"
 	"github.com/seqsvr/seqsvr/internal/powercut"
 	"github.com/seqsvr/seqsvr/internal/testenv"
-	"github.com/seqsvr/seqsvr/node/cluster"
 )
+
+func TestMain(m *testing.M) {
+	defer testenv.RemoveBinaries()
+	m.Run()
+}
 
 func TestFaultThatCannotBeInjectedMakesTheRunIncomplete(t *testing.T) {
 	t.Setenv("PATH", "")
@@ -48,14 +53,12 @@ func TestChaosRunInjectsRequestedFaults(t *testing.T) {
 	testenv.Long(t)
 	// A lease that ran out on a busy machine would cause gaps that no injected fault explains.
 	const longLease = "--lease-ttl=4s"
-	bin := t.TempDir()
-	if err := cluster.BuildPrograms(t.Context(), bin, "seqchaos", "storesvr", "allocsvr"); err != nil {
-		t.Fatal(err)
-	}
+	bin := testenv.Binaries(t, "seqchaos", "storesvr", "allocsvr")
+	seed := fmt.Sprint("--seed=", testenv.Seed(1))
 	t.Run("exact", func(t *testing.T) {
 		t.Parallel()
 		dir := t.TempDir()
-		cmd := exec.Command(filepath.Join(bin, "seqchaos"), "--exact", "--faults=lose-alloc", "--duration=6s", "--keys=30", "--seed=1", "--rate=20", longLease, "--report", dir)
+		cmd := exec.Command(filepath.Join(bin, "seqchaos"), "--exact", "--faults=lose-alloc", "--duration=6s", "--keys=30", seed, "--rate=20", longLease, "--report", dir)
 		cmd.Stderr = os.Stderr
 		out, err := cmd.Output()
 		var r check.Report
@@ -72,7 +75,7 @@ func TestChaosRunInjectsRequestedFaults(t *testing.T) {
 			t.Skip(err)
 		}
 		t.Parallel()
-		cmd := exec.Command(filepath.Join(bin, "seqchaos"), "--exact", "--faults", powerLossFault, "--duration=4s", "--keys=30", "--seed=1", "--rate=20", longLease, "--report", t.TempDir())
+		cmd := exec.Command(filepath.Join(bin, "seqchaos"), "--exact", "--faults", powerLossFault, "--duration=4s", "--keys=30", seed, "--rate=20", longLease, "--report", t.TempDir())
 		cmd.Stderr = os.Stderr
 		out, err := cmd.Output()
 		var r check.Report
@@ -91,7 +94,7 @@ func TestChaosRunInjectsRequestedFaults(t *testing.T) {
 				t.Skip(noSandbox)
 			}
 			t.Parallel()
-			cmd := exec.Command(filepath.Join(bin, "seqchaos"), "--faults", tc.fault, "--duration", tc.duration, "--seed=1", "--rate=20", longLease, "--report", t.TempDir())
+			cmd := exec.Command(filepath.Join(bin, "seqchaos"), "--faults", tc.fault, "--duration", tc.duration, seed, "--rate=20", longLease, "--report", t.TempDir())
 			cmd.Stderr = os.Stderr
 			out, err := cmd.Output()
 			var r check.Report

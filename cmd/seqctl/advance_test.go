@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"net"
 	"os"
 	"os/exec"
@@ -122,15 +123,16 @@ func TestAdvanceImportAndRestoreNeverDecreaseCounters(t *testing.T) {
 		if code, out, errs := ctl(server, "restore", file, "--close", "--margin", "20000", "--yes"); code != 0 {
 			t.Fatalf("%s%s", out, errs)
 		}
-		for deadline := time.Now().Add(20 * time.Second); ; {
+		testenv.EventuallySucceeds(t, 20*time.Second, func() error {
 			var next answers.Allocated
 			_, out, errs := ctl(server, "alloc", "777", "--output", "json")
 			if json.Unmarshal([]byte(out), &next) == nil && next.First > 20_000 {
-				break
+				return nil
 			}
-			if next.First != 0 || time.Now().After(deadline) {
+			if next.First != 0 {
 				t.Fatalf("after the restore: %s%s", out, errs)
 			}
-		}
+			return errors.New(out + errs)
+		})
 	})
 }

@@ -39,7 +39,7 @@ func startRandomCutover(t *testing.T) *cutoverRig {
 
 func TestRedisCutoverCommandsInRandomOrderIssueNoDuplicates(t *testing.T) {
 	testenv.Long(t)
-	r, rnd := startRandomCutover(t), rand.New(rand.NewPCG(1, 1))
+	r, rnd := startRandomCutover(t), testenv.Rand(1, 1)
 	var issued sync.Map
 	increment := func(c *redis.Client, key string) error {
 		n, err := c.Incr(context.Background(), key).Result()
@@ -75,7 +75,7 @@ func TestRedisCutoverCommandsInRandomOrderIssueNoDuplicates(t *testing.T) {
 
 func TestRandomRedisRollbacksNeverRepeatNumbersIssuedBySeqsvr(t *testing.T) {
 	testenv.Slow(t)
-	r, rnd := startRandomCutover(t), rand.New(rand.NewPCG(2, 2))
+	r, rnd := startRandomCutover(t), testenv.Rand(2, 2)
 	r.expectReply(r.old, "SAVE", "OK")
 	ours := map[string]int64{}
 	for range 100 {

@@ -72,18 +72,9 @@ func (r *cutoverRig) expectReply(c *redis.Client, command, want string) {
 	}
 }
 
-func (r *cutoverRig) await(what string, done func() bool) {
-	r.t.Helper()
-	for end := time.Now().Add(time.Minute); !done(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			r.t.Fatalf("timed out waiting for %s", what)
-		}
-	}
-}
-
 func (r *cutoverRig) awaitServed(key string) {
 	r.t.Helper()
-	r.await("the Redis port", func() bool { return r.port.Exists(r.t.Context(), key).Err() == nil })
+	testenv.Eventually(r.t, time.Minute, "the Redis port", func() bool { return r.port.Exists(r.t.Context(), key).Err() == nil })
 }
 
 // rollBack kills Redis and restarts it from its last SAVE.
@@ -237,7 +228,7 @@ func TestCutoverRepeatsNoNumbersAfterFailoverToStaleReplica(t *testing.T) {
 	host, port, _ := net.SplitHostPort(r.redis.Addr)
 	replica := redistest.Start(t, "--replicaof", host, port)
 	stale := r.connect(replica.Addr, 0)
-	r.await("replication", func() bool { return stale.Get(t.Context(), "seq:1").Val() == "57" })
+	testenv.Eventually(r.t, time.Minute, "replication", func() bool { return stale.Get(t.Context(), "seq:1").Val() == "57" })
 	r.expectReply(stale, "REPLICAOF NO ONE", "OK")
 	r.expectReply(r.port, "INCRBY seq:1 100", "157")
 	r.expectReply(r.port, "SETNX seq:2 9", "1")
@@ -257,7 +248,7 @@ func TestCutoverRepeatsNoNumbersAfterFailoverToStaleReplica(t *testing.T) {
 
 func (r *cutoverRig) awaitCutoverProblem(want bool) {
 	r.t.Helper()
-	r.await(fmt.Sprint("cutover_failing to be ", want), func() bool {
+	testenv.Eventually(r.t, time.Minute, fmt.Sprint("cutover_failing to be ", want), func() bool {
 		_, out, _ := ctl(r.server, "status", "--output", "json")
 		return strings.Contains(out, "cutover_failing") == want
 	})
@@ -271,8 +262,8 @@ func TestCutoverSurvivesFailoverAndLossOfRedis(t *testing.T) {
 	replica := redistest.Start(t, "--replicaof", host, port)
 	r.expectReply(r.old, "SET seq:1 57", "OK")
 	r.succeeds("start", "here")
-	r.await("a failover", func() bool { return r.old.Do(t.Context(), "FAILOVER").Err() == nil })
-	r.await("its end", func() bool { return strings.Contains(r.old.Info(t.Context()).Val(), "no-failover") })
+	testenv.Eventually(r.t, time.Minute, "a failover", func() bool { return r.old.Do(t.Context(), "FAILOVER").Err() == nil })
+	testenv.Eventually(r.t, time.Minute, "its end", func() bool { return strings.Contains(r.old.Info(t.Context()).Val(), "no-failover") })
 	r.expectReply(r.port, "INCR seq:1", "read-only replica")
 	r.redis = replica
 	r.succeeds("start")

@@ -26,7 +26,7 @@ type exactCluster struct {
 func startExact(t *testing.T, o cluster.Options) exactCluster {
 	testenv.Slow(t)
 	t.Parallel()
-	o.LeaseTTL, o.RaftTimeout, o.Sections = 10*time.Second, time.Second, 8
+	o.LeaseTTL, o.Sections = 10*time.Second, 8
 	c := exactCluster{Cluster: cluster.StartFor(t, o), t: t}
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	t.Cleanup(cancel)

@@ -45,20 +45,17 @@ func expectReply(t *testing.T, addr string, db int, command, want string) {
 
 func awaitReply(t *testing.T, addr, command, phrase string) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !strings.Contains(redisReply(t, addr, 0, command), phrase); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("%s at %s never returned %q", command, addr, phrase)
+	testenv.EventuallySucceeds(t, time.Minute, func() error {
+		if reply := redisReply(t, addr, 0, command); !strings.Contains(reply, phrase) {
+			return fmt.Errorf("%s at %s returned %q, want %q", command, addr, reply, phrase)
 		}
-	}
+		return nil
+	})
 }
 
 func unusedPort(t *testing.T) string {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ln.Close()
-	return fmt.Sprint(ln.Addr().(*net.TCPAddr).Port)
+	_, port, _ := net.SplitHostPort(testenv.FreeAddr(t))
+	return port
 }
 
 func hostAndPort(addr string) string { return strings.Replace(addr, ":", " ", 1) }

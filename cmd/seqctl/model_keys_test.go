@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 type modelKey struct {
@@ -89,7 +90,7 @@ func (m *model) retry() {
 
 func (m *model) seed() {
 	k := &modelKey{space: "conv", name: m.unique("seeded"), high: m.drawJump()}
-	m.eventually(func() error { return m.port.Exists(m.ctx, k.name).Err() })
+	testenv.EventuallySucceeds(m.t, modelTimeout, func() error { return m.port.Exists(m.ctx, k.name).Err() })
 	if set, err := m.port.SetNX(m.ctx, k.name, k.high, 0).Result(); !set {
 		m.t.Fatalf("SETNX of an unused key had no effect: %v", err)
 	}
@@ -117,7 +118,7 @@ func (m *model) addSpace() {
 	m.seqctl("space add %s:%s --exact=%t", k.space, rapid.SampledFrom([]string{"name", "uid:18446744073709551615"}).Draw(m.t, "kind"), m.exact[k.space])
 	m.seqctl("--space %s alloc %s", k.space, k.name)
 	k.high, m.keys = 1, append(m.keys, k)
-	m.eventually(func() error { _, err := m.sdk.Current(m.ctx, k.key()); return err })
+	testenv.EventuallySucceeds(m.t, modelTimeout, func() error { _, err := m.sdk.Current(m.ctx, k.key()); return err })
 }
 
 // switchSpace toggles a space's exact mode between two allocations, and checks that their numbers
@@ -144,7 +145,7 @@ func (m *model) forgetPositions() {
 }
 
 func (m *model) checkSpaces() {
-	m.eventually(func() error {
+	testenv.EventuallySucceeds(m.t, modelTimeout, func() error {
 		for _, s := range m.sdk.Routes().Spaces {
 			if s.Exact != m.exact[s.Name] {
 				return fmt.Errorf("space %s has exact=%t", s.Name, s.Exact)
@@ -155,7 +156,7 @@ func (m *model) checkSpaces() {
 }
 
 func (m *model) diff(key client.Key) (d client.Difference, unread int64) {
-	m.eventually(func() error {
+	testenv.EventuallySucceeds(m.t, modelTimeout, func() error {
 		all, err := m.sdk.Diff(m.ctx, []client.Mark{{Key: key}})
 		if err != nil {
 			return err
@@ -185,7 +186,7 @@ func (m *model) checkKeys() {
 func (m *model) checkUnusedKey() {
 	name := m.unique("unused")
 	var exists int64
-	m.eventually(func() (err error) { exists, err = m.port.Exists(m.ctx, name).Result(); return err })
+	testenv.EventuallySucceeds(m.t, modelTimeout, func() (err error) { exists, err = m.port.Exists(m.ctx, name).Result(); return err })
 	if d, unread := m.diff(client.Name("conv", name)); exists != 0 || unread != 0 || d.Unused() != (d.Current > 0) {
 		m.t.Fatalf("an unused key has EXISTS %d and %+v", exists, d)
 	}

@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/node/health"
 )
@@ -36,7 +37,7 @@ func (m *model) move() {
 		what = "--range 0-4294967296"
 	}
 	m.seqctl("set move --from %s --to %s %s --yes", from, to, what)
-	m.eventually(func() error {
+	testenv.EventuallySucceeds(m.t, modelTimeout, func() error {
 		if m.setOf(k) != to {
 			return errors.New("the routes do not show the move")
 		}
@@ -75,7 +76,7 @@ func (m *model) checkUsers() {
 	}
 	for _, addr := range m.cluster.Addrs() {
 		for _, token := range append([]string{""}, m.tokens...) {
-			m.eventually(func() error {
+			testenv.EventuallySucceeds(m.t, modelTimeout, func() error {
 				sdk, err := client.Dial(m.ctx, []string{addr}, client.WithToken(token))
 				if err == nil {
 					_ = sdk.Close()
@@ -114,7 +115,7 @@ func (m *model) checkCutover() {
 		return
 	}
 	var n int64
-	m.eventually(func() (err error) { n, err = m.port.Incr(m.ctx, m.migrating.name).Result(); return err })
+	testenv.EventuallySucceeds(m.t, modelTimeout, func() (err error) { n, err = m.port.Incr(m.ctx, m.migrating.name).Result(); return err })
 	m.issued(m.migrating, n, 1)
 	n, err := m.old.Incr(m.ctx, m.migrating.name).Result()
 	if (err == nil) != (m.side == "redis") {
@@ -181,7 +182,7 @@ func (m *model) restore() {
 	}
 	m.runRestore("")
 	m.tokens, m.exact = tokens, maps.Clone(m.savedExact)
-	m.eventually(func() error {
+	testenv.EventuallySucceeds(m.t, modelTimeout, func() error {
 		_, err := m.try("set create s2 --stores %s", m.secondStore)
 		return err
 	})

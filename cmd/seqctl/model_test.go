@@ -20,6 +20,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/redistest"
 	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/internal/testenv/property"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/node/cluster"
@@ -30,9 +31,9 @@ import (
 // feature, add an action here and check its invariant in model.check.
 func TestModel(t *testing.T) {
 	testenv.Long(t)
-	defaults := map[string]string{"rapid.seed": "1", "rapid.checks": "4", "rapid.steps": "30", "rapid.nofailfile": "true"}
+	defaults := map[string]string{"rapid.checks": "4", "rapid.steps": "30"}
 	if os.Getenv("SEQ_LONG") != "" {
-		defaults["rapid.seed"], defaults["rapid.checks"] = "0", "200"
+		defaults["rapid.checks"] = "200"
 	}
 	flag.Visit(func(f *flag.Flag) { delete(defaults, f.Name) })
 	for name, value := range defaults {
@@ -49,8 +50,8 @@ func TestModel(t *testing.T) {
 		t.Log("redis-server is not on the PATH: cutovers are left out")
 	}
 	ran := map[string]int{}
-	rapid.Check(t, func(rt *rapid.T) {
-		m := newModel(rt, t.TempDir(), old)
+	property.Check(t, func(rt *rapid.T) {
+		m := newModel(rt, cluster.MemoryDir(t), old)
 		actions := map[string]func(*rapid.T){"": func(*rapid.T) { m.check() }}
 		for name, action := range map[string]func(){
 			"allocate": m.allocate, "retry": m.retry, "seed": m.seed, "import": m.importFile, "advance": m.advance,
@@ -182,15 +183,6 @@ func (m *model) must(err error) {
 	}
 }
 
-func (m *model) eventually(try func() error) {
-	m.t.Helper()
-	err := try()
-	for deadline := time.Now().Add(modelTimeout); err != nil && time.Now().Before(deadline); err = try() {
-		time.Sleep(20 * time.Millisecond)
-	}
-	m.must(err)
-}
-
 func (m *model) try(format string, args ...any) (string, error) {
 	command := fmt.Sprintf(format, args...)
 	words := append(strings.Fields(command), "--timeout", modelTimeout.String())
@@ -220,7 +212,7 @@ func (m *model) seqctl(format string, args ...any) string {
 
 func (m *model) awaitStatus(want func(*answers.Set) bool) (st answers.Status) {
 	m.t.Helper()
-	m.eventually(func() error {
+	testenv.EventuallySucceeds(m.t, modelTimeout, func() error {
 		out, err := m.try("status --output json")
 		if st = (answers.Status{}); json.Unmarshal([]byte(out), &st) != nil || len(st.Sets) == 0 {
 			return fmt.Errorf("no status: %w", err)

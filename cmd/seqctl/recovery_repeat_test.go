@@ -39,7 +39,7 @@ func TestRestoringOneBackupTwiceRepeatsNoNumbers(t *testing.T) {
 	} {
 		c.Kill()
 		var err error
-		if c, err = cluster.Start(cluster.Options{Dir: t.TempDir(), Stores: 1, Store: func(c *node.StoreConfig) { c.FoundClosed = true }}); err != nil {
+		if c, err = cluster.Start(cluster.Options{Dir: cluster.MemoryDir(t), Stores: 1, Store: func(c *node.StoreConfig) { c.FoundClosed = true }}); err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(c.Kill)

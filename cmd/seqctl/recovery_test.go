@@ -61,7 +61,7 @@ func TestLargeCounterJumpAndItsGapsSurviveBackupAndRestore(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	start := func(closed bool) *cluster.Cluster {
-		c, err := cluster.Start(cluster.Options{Dir: t.TempDir(), Stores: 1, Store: func(c *node.StoreConfig) { c.BackupDir, c.FoundClosed = dir, closed }})
+		c, err := cluster.Start(cluster.Options{Dir: cluster.MemoryDir(t), Stores: 1, Store: func(c *node.StoreConfig) { c.BackupDir, c.FoundClosed = dir, closed }})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -150,16 +150,18 @@ func TestRolledBackStoreIsDetectedWhenNewerBackupExists(t *testing.T) {
 
 func awaitBackup(t *testing.T, dir, phrase string) string {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
+	var found string
+	testenv.Eventually(t, time.Minute, "a backup with "+phrase, func() bool {
 		files, _ := filepath.Glob(filepath.Join(dir, "*.seqbackup"))
 		for _, file := range files {
 			if _, out, _ := ctl("127.0.0.1:1", "verify", file); strings.Contains(out, phrase) {
-				return file
+				found = file
+				return true
 			}
 		}
-	}
-	t.Fatalf("no backup has %s", phrase)
-	return ""
+		return false
+	})
+	return found
 }
 
 func TestVerifyCommandCountsKeysThatAreOnlyInRaftLog(t *testing.T) {

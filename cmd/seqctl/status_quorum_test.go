@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -15,15 +16,15 @@ import (
 // awaitStatus returns the first output of seqctl status that satisfies done.
 func awaitStatus(t *testing.T, server string, done func(out string) bool) string {
 	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(50 * time.Millisecond) {
-		_, out, errs := ctl(server, "status")
-		if done(out) {
-			return out
+	var out, errs string
+	testenv.EventuallySucceeds(t, 30*time.Second, func() error {
+		_, out, errs = ctl(server, "status")
+		if !done(out) {
+			return errors.New(out + errs)
 		}
-		if time.Now().After(deadline) {
-			t.Fatal(out, errs)
-		}
-	}
+		return nil
+	})
+	return out
 }
 
 func TestStatusListsLostQuorumAsFirstProblem(t *testing.T) {

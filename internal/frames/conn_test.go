@@ -340,16 +340,17 @@ func TestKeepaliveClosesConnectionToUnresponsivePeer(t *testing.T) {
 		got <- err
 	}()
 	var conn *conn
-	for waiting := 0; waiting == 0; time.Sleep(time.Millisecond) {
+	testenv.Eventually(t, time.Minute, "the call awaits its reply", func() bool {
 		c.mu.Lock()
 		conn = c.conn
 		c.mu.Unlock()
-		if conn != nil {
-			conn.mu.Lock()
-			waiting = len(conn.waiters)
-			conn.mu.Unlock()
+		if conn == nil {
+			return false
 		}
-	}
+		conn.mu.Lock()
+		defer conn.mu.Unlock()
+		return len(conn.waiters) > 0
+	})
 	conn.check() // simulate the keepalive interval passing
 	conn.check() // simulate the ping timeout passing
 	if err := <-got; !unknown(err) || !errors.Is(err, errPeerSilent) {

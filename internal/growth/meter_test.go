@@ -7,12 +7,13 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv/property"
 )
 
 var start = time.Unix(1_800_000_000, 0)
 
 func TestMeterNeverUnderestimatesCounterGrowth(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		var m Meter
 		var cut Reading
 		now, since := start, map[uint64]uint64{}

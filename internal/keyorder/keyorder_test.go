@@ -7,12 +7,13 @@ import (
 	"testing"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 func hashes(r *rand.Rand, _ int) Place { return Place{Position: terms.Position(r.Uint64())} }
 
 func placesOf(n int, draw func(*rand.Rand, int) Place) []Place {
-	r := rand.New(rand.NewPCG(1, uint64(n)))
+	r := testenv.Rand(1, uint64(n))
 	places := make([]Place, n)
 	for i := range places {
 		places[i] = draw(r, i)

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/seqsvr/seqsvr/internal/testenv/property"
 )
 
 const (
@@ -16,7 +18,7 @@ const (
 // sequence of heartbeats, the holder must stop serving before the leader considers the lease
 // expired.
 func TestLeaseHolderStopsBeforeLeaderConsidersLeaseExpired(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		skew := rapid.Float64Range(1-float64(margin)/float64(ttl)+0.001, 1.1).Draw(t, "holder rate / leader rate")
 		leaderRate := rapid.Float64Range(0.9, 1.1).Draw(t, "leader rate")
 		offset := time.Duration(rapid.Int64Range(0, int64(time.Hour)).Draw(t, "holder clock offset"))
@@ -56,7 +58,7 @@ func TestLeaseHolderStopsBeforeLeaderConsidersLeaseExpired(t *testing.T) {
 // A lease that the old leader renewed just before the election must have ended by the time the new
 // leader expires the session.
 func TestNewLeaderWaitsForLeasesOfItsPredecessor(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		skew := rapid.Float64Range(0.95, 1.05).Draw(t, "holder rate / leader rate")
 		sent := time.Duration(rapid.Int64Range(0, int64(time.Minute)).Draw(t, "sent"))
 		led := sent + time.Duration(rapid.Int64Range(0, int64(time.Second)).Draw(t, "election"))

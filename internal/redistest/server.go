@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // Server is a redis-server process that is killed when the test ends.
@@ -27,23 +29,14 @@ func Start(t testing.TB, options ...string) *Server {
 	if _, err := exec.LookPath("redis-server"); err != nil {
 		t.Skip("redis-server is not on the PATH: Debian's package of that name has it")
 	}
-	s := &Server{t: t}
+	s := &Server{t: t, Addr: testenv.FreeAddr(t)}
 	t.Cleanup(s.Kill)
-	for range 5 { // retry, because another process may take the port first
-		ln, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		s.Addr = ln.Addr().String()
-		ln.Close()
-		_, port, _ := net.SplitHostPort(s.Addr)
-		s.args = append([]string{"--port", port, "--bind", "127.0.0.1", "--save", "", "--dir", t.TempDir()}, options...)
-		if s.run() {
-			return s
-		}
+	_, port, _ := net.SplitHostPort(s.Addr)
+	s.args = append([]string{"--port", port, "--bind", "127.0.0.1", "--save", "", "--dir", t.TempDir()}, options...)
+	if !s.run() {
+		t.Fatal("redis-server does not start")
 	}
-	t.Fatal("redis-server does not start")
-	return nil
+	return s
 }
 
 // run starts the process, and reports whether it became ready before exiting.

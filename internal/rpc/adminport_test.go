@@ -49,12 +49,7 @@ func TestAdminPortIsDiscoveredThroughClientPort(t *testing.T) {
 }
 
 func TestErrorNamesUnreachableAdminPort(t *testing.T) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	gone := ln.Addr().String()
-	ln.Close()
+	gone := testenv.FreeAddr(t)
 	f := start(t, Options{Admin: gone})
 	c, err := Dialer{}.Admin(f.addr)
 	if err != nil {

@@ -7,7 +7,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
-	"math/rand/v2"
 	"net"
 	"testing"
 	"time"
@@ -46,8 +45,7 @@ func TestBadInputClosesOnlyItsConnection(t *testing.T) {
 	// Some garbage counts as a flood. The delay for that host would exceed the short handshake timeout.
 	setSuspectPause(t, 0)
 	f := start(t, Options{HandshakeTimeout: 300 * time.Millisecond})
-	random := make([]byte, 4096)
-	_, _ = rand.NewChaCha8([32]byte{1}).Read(random)
+	random := testenv.RandomBytes(1, 4096)
 	cases := map[string][]byte{
 		"random bytes":                        random,
 		"an http/1 request":                   []byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n"),

@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 	"errors"
+	"fmt"
 	"runtime"
 	"syscall"
 	"testing"
@@ -61,11 +62,12 @@ func TestConnectionsToADeadAddressAreDropped(t *testing.T) {
 	if call(sending, 100*time.Millisecond) == nil {
 		t.Fatalf("the server still answers, on one of %d connections", open(sending))
 	}
-	for end := time.Now().Add(time.Minute); open(idle)+open(sending) > 0; time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("still open: %d idle, %d with unacknowledged data", open(idle), open(sending))
+	testenv.EventuallySucceeds(t, time.Minute, func() error {
+		if open(idle)+open(sending) > 0 {
+			return fmt.Errorf("still open: %d idle, %d with unacknowledged data", open(idle), open(sending))
 		}
-	}
+		return nil
+	})
 	if err := errors.Join(call(idle, time.Minute), call(sending, time.Minute)); err != nil {
 		t.Errorf("after reconnecting: %v", err)
 	}

@@ -4,12 +4,13 @@ import (
 	"bytes"
 	"errors"
 	"io"
-	"math/rand/v2"
 	"net"
 	"os"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 func connected(t *testing.T) (raw net.Conn, peer *net.TCPConn) {
@@ -30,8 +31,7 @@ func connected(t *testing.T) (raw net.Conn, peer *net.TCPConn) {
 
 func TestRawIOTransfersMoreThanTheSocketBuffers(t *testing.T) {
 	raw, peer := connected(t)
-	sent := make([]byte, 32<<20)
-	rand.NewChaCha8([32]byte{}).Read(sent)
+	sent := testenv.RandomBytes(1, 32<<20)
 	go func() {
 		io.CopyN(peer, peer, int64(len(sent)))
 		peer.Close()

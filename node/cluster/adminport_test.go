@@ -20,6 +20,7 @@ func (l wildcardListener) Addr() net.Addr {
 
 func TestClientPortServesAdminRPCsOnlyOnLoopbackOrIfEnabled(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	const ok, unimplemented = "0", "12"
 	for name, tc := range map[string]struct {
 		public  bool

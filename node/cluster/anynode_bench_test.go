@@ -4,7 +4,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/rpc"
@@ -16,7 +15,7 @@ import (
 // directly.
 func BenchmarkAnyNode(b *testing.B) {
 	const keys, callers = 100, 4
-	sdk, c := started(b, Options{Allocs: 3, LeaseTTL: 5 * time.Second, RaftTimeout: time.Second})
+	sdk, c := started(b, Options{Allocs: 3})
 	conn, err := rpc.Dialer{}.Seq(c.Endpoints().RPC)
 	if err != nil {
 		b.Fatal(err)

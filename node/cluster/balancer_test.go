@@ -13,7 +13,7 @@ import (
 
 	goredis "github.com/redis/go-redis/v9"
 
-	"github.com/seqsvr/seqsvr/internal/ports"
+	"github.com/seqsvr/seqsvr/internal/lease"
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
@@ -31,10 +31,9 @@ func TestRedisClientSurvivesNodeLossBehindHAProxy(t *testing.T) {
 	if text == nil {
 		t.Fatal("there is no balancer on the page")
 	}
-	p := startProcesses(t, ProcessOptions{Redis: true})
-	free, err := ports.Free(1)
-	must(t, err)
-	addresses := []string{":6379", free[0]}
+	p := startProcesses(t, ProcessOptions{Redis: true, LeaseTTL: lease.DefaultTTL})
+	addr := testenv.FreeAddr(t)
+	addresses := []string{":6379", addr}
 	for i, m := range p.Allocs[:2] {
 		_, port, _ := net.SplitHostPort(m.HTTPAddr)
 		addresses = append(addresses, fmt.Sprintf("10.0.0.%d:7379 port 7180", i+1), m.RedisAddr+" port "+port)
@@ -48,21 +47,22 @@ func TestRedisClientSurvivesNodeLossBehindHAProxy(t *testing.T) {
 		_ = balancer.Process.Kill()
 		_ = balancer.Wait()
 	})
-	r := goredis.NewClient(&goredis.Options{Addr: free[0]})
+	r := goredis.NewClient(&goredis.Options{Addr: addr})
 	defer r.Close()
 	var last int64
 	incr := func(what string) {
 		t.Helper()
-		for deadline := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
+		testenv.EventuallySucceeds(t, time.Minute, func() error {
 			n, err := r.Incr(t.Context(), "im:seq:channel:7").Result()
-			if err == nil && n > last {
-				last = n
-				return
+			if err != nil {
+				return fmt.Errorf("%s: %w", what, err)
 			}
-			if err == nil || time.Now().After(deadline) {
-				t.Fatalf("%s: %d, %v, after %d", what, n, err, last)
+			if n <= last {
+				t.Fatalf("%s: %d after %d", what, n, last)
 			}
-		}
+			last = n
+			return nil
+		})
 	}
 	incr("at first")
 	for _, m := range p.Allocs[:2] {

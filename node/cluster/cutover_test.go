@@ -67,9 +67,9 @@ func withApplications(t *testing.T, apps []*application, do func()) (failed int6
 	for _, a := range apps {
 		wg.Go(func() { a.run(ctx) })
 	}
-	awaitProgress(apps)
+	awaitProgress(t, apps)
 	do()
-	awaitProgress(apps)
+	awaitProgress(t, apps)
 	cancel()
 	wg.Wait()
 	for _, a := range apps {
@@ -78,15 +78,16 @@ func withApplications(t *testing.T, apps []*application, do func()) (failed int6
 	return failed
 }
 
-func awaitProgress(apps []*application) {
+func awaitProgress(t *testing.T, apps []*application) {
 	for _, a := range apps {
-		awaitMore(&a.calls, 5)
+		awaitMore(t, &a.calls, 5)
 	}
 }
 
-func awaitMore(count *atomic.Int64, more int64) {
-	for from := count.Load(); count.Load() < from+more; time.Sleep(time.Millisecond) {
-	}
+func awaitMore(t *testing.T, count *atomic.Int64, more int64) {
+	t.Helper()
+	want := count.Load() + more
+	testenv.Eventually(t, time.Minute, "the application makes progress", func() bool { return count.Load() >= want })
 }
 
 func numbersOf(apps []*application) map[string][]int64 {
@@ -148,12 +149,12 @@ func TestMigrationFromRedisAndRollbackSucceedUnderLoad(t *testing.T) {
 		seqctl("start --redis 10.0.0.5:6379 --pattern 'im:seq:*'")
 		for i, a := range apps[:5] {
 			a.use(p.Allocs[i%2].RedisAddr)
-			awaitProgress(apps)
+			awaitProgress(t, apps)
 		}
 		for range 2 {
 			refused := straggler.refused.Load()
 			seqctl("here --yes")
-			if awaitProgress(apps); straggler.refused.Load() == refused {
+			if awaitProgress(t, apps); straggler.refused.Load() == refused {
 				t.Error("the old server still counts")
 			}
 			seqctl("back")
@@ -167,11 +168,11 @@ func TestMigrationFromRedisAndRollbackSucceedUnderLoad(t *testing.T) {
 		ctx := t.Context()
 		seqctl("here --yes")
 		must(t, p.Allocs[1].Restart(ctx))
-		awaitProgress(apps)
+		awaitProgress(t, apps)
 		old.Stop()
 		time.Sleep(time.Second)
 		old.Again()
-		awaitProgress(apps)
+		awaitProgress(t, apps)
 		seqctl("back")
 		restarted := make(chan error)
 		go func() { restarted <- p.Allocs[0].Restart(ctx) }()
@@ -187,7 +188,7 @@ func TestMigrationFromRedisAndRollbackSucceedUnderLoad(t *testing.T) {
 	failed = withApplications(t, apps[:5], func() {
 		seqctl("end --yes")
 		old.Kill()
-		awaitProgress(apps[:5])
+		awaitProgress(t, apps[:5])
 	})
 	if now := countMissing(t, apps); now != missing || failed != 0 {
 		t.Errorf("%d numbers more are missing, %d calls failed", now-missing, failed)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/lease"
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
@@ -37,6 +38,7 @@ func newDrill(t *testing.T, o ProcessOptions) *drill {
 		}
 		return nil
 	}
+	o.LeaseTTL = lease.DefaultTTL // the procedures wait for elections and for leases to end
 	d.p = startProcesses(t, o)
 	return d
 }
@@ -185,16 +187,13 @@ func (d *drill) awaitOwners() {
 	d.t.Helper()
 	ctx, cancel := context.WithTimeout(d.t.Context(), time.Minute)
 	defer cancel()
-	for {
+	testenv.EventuallySucceeds(d.t, time.Minute, func() error {
 		rep, err := d.p.Status(ctx)
 		if err == nil && len(rep.Sets) > 0 && len(rep.Sets[0].Allocs) > 0 && settled(rep) == nil {
-			return
+			return nil
 		}
-		if ctx.Err() != nil {
-			d.t.Fatalf("no owners: %v, %v", rep, err)
-		}
-		time.Sleep(50 * time.Millisecond)
-	}
+		return fmt.Errorf("no owners: %v, %v", rep, err)
+	})
 }
 
 func TestRecoveryProceduresForLostStores(t *testing.T) {
@@ -261,15 +260,10 @@ func (d *drill) awaitClosed() {
 	d.t.Helper()
 	ctx, cancel := context.WithTimeout(d.t.Context(), time.Minute)
 	defer cancel()
-	for {
-		if rep, err := d.p.Status(ctx); err == nil && len(rep.Sets) > 0 && rep.Sets[0].Closed != "" {
-			return
-		}
-		if ctx.Err() != nil {
-			d.t.Fatal("nobody noticed the old copies")
-		}
-		time.Sleep(50 * time.Millisecond)
-	}
+	testenv.Eventually(d.t, time.Minute, "the Set is closed", func() bool {
+		rep, err := d.p.Status(ctx)
+		return err == nil && len(rep.Sets) > 0 && rep.Sets[0].Closed != ""
+	})
 }
 
 func TestRecoveryProceduresForLostSet(t *testing.T) {

@@ -192,7 +192,7 @@ func (l logins) expect(t *testing.T, probes map[string]probe, at Endpoints, inva
 
 func TestEveryProtocolRejectsBadTokensEvenWithStaleOrMissingUserList(t *testing.T) {
 	testenv.Long(t)
-	o := tolerantOptions(2)
+	o := Options{Allocs: 2}
 	o.Redis, o.HTTP, o.Sections, o.LeaseTTL = "127.0.0.1:0", "127.0.0.1:0", 16, 30*time.Second
 	var noStores bool
 	o.Alloc = func(cfg *node.AllocConfig) {
@@ -211,7 +211,7 @@ func TestEveryProtocolRejectsBadTokensEvenWithStaleOrMissingUserList(t *testing.
 	u.token = u.add(&seqpb.User{Name: "boss", Role: "admin"})
 	var l logins
 	l.revoked = u.add(&seqpb.User{Name: "former", Role: "admin"})
-	eventually(t, "the nodes have the token that will be revoked", func() bool {
+	testenv.Eventually(t, waitTimeout, "the nodes have the token that will be revoked", func() bool {
 		cached, _ := access.DecodeUsers(mustRead(t, cacheFile))
 		var stored int
 		_ = store.node.Inspect(func(_ uint64, st *state.State) { stored = len(st.Meta.Users.List) })
@@ -219,7 +219,7 @@ func TestEveryProtocolRejectsBadTokensEvenWithStaleOrMissingUserList(t *testing.
 	})
 	cachedBeforeRevocation := mustRead(t, cacheFile)
 	must(t, stopAll(within(t, waitTimeout), "store", c.stores[2:]))
-	eventually(t, "the other stores have a leader", func() bool { return probeAdmin(within(t, waitTimeout), c.Endpoints(), u.token) == admitted })
+	testenv.Eventually(t, waitTimeout, "the other stores have a leader", func() bool { return probeAdmin(within(t, waitTimeout), c.Endpoints(), u.token) == admitted })
 	u.remove("former")
 	l.valid = u.add(&seqpb.User{Name: "new", Role: "admin"})
 
@@ -243,7 +243,9 @@ func TestEveryProtocolRejectsBadTokensEvenWithStaleOrMissingUserList(t *testing.
 		}
 	}
 	storeReady := func() { must(t, store.node.WaitReady(within(t, 3*waitTimeout))) }
-	allocReady := func() { eventually(t, "the AllocSvr serves", func() bool { return alloc.node.Ready() == nil }) }
+	allocReady := func() {
+		testenv.Eventually(t, waitTimeout, "the AllocSvr serves", func() bool { return alloc.node.Ready() == nil })
+	}
 	closed, changing, open := [2][]answer{{retryable}, {retryable}},
 		[2][]answer{{retryable, rejected, noAnswer}, {retryable, admitted, noAnswer}}, [2][]answer{{rejected}, {admitted}}
 
@@ -284,7 +286,8 @@ func TestEveryProtocolRejectsBadTokensEvenWithStaleOrMissingUserList(t *testing.
 
 func TestNewSetReceivesUserListBeforeServing(t *testing.T) {
 	testenv.Slow(t)
-	o := tolerantOptions(1)
+	t.Parallel()
+	o := Options{Allocs: 1}
 	o.Stores = 1
 	c := start(t, o)
 	usersOf(t, c.Endpoints().RPC).add(&seqpb.User{Name: "boss", Role: "admin"})

@@ -10,6 +10,7 @@ import (
 
 	goredis "github.com/redis/go-redis/v9"
 
+	"github.com/seqsvr/seqsvr/internal/lease"
 	"github.com/seqsvr/seqsvr/internal/redistest"
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
@@ -46,7 +47,7 @@ func countDuplicates(t *testing.T, addrs []string, fault func(apps []*applicatio
 		time.Sleep(time.Second)
 		fault(apps)
 		for _, a := range apps {
-			awaitMore(&a.given, 50)
+			awaitMore(t, &a.given, 50)
 		}
 	})
 	for _, got := range numbersOf(apps) {
@@ -72,7 +73,7 @@ func loseRedisMaster(t *testing.T, lags bool) (twice, numbers int) {
 		if lags {
 			link.cut()
 			time.Sleep(replicationStall)
-			awaitProgress(apps)
+			awaitProgress(t, apps)
 		}
 		master.Kill()
 		must(t, r.ReplicaOf(t.Context(), "NO", "ONE").Err())
@@ -83,7 +84,7 @@ func loseRedisMaster(t *testing.T, lags bool) (twice, numbers int) {
 // survives.
 func loseAllocSvr(t *testing.T) (twice, numbers int) {
 	t.Helper()
-	p := startProcesses(t, ProcessOptions{Redis: true})
+	p := startProcesses(t, ProcessOptions{Redis: true, LeaseTTL: lease.DefaultTTL})
 	each := func(do func(*Process) error, nodes ...*Process) {
 		t.Helper()
 		for _, m := range nodes {

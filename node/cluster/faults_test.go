@@ -24,7 +24,7 @@ func lose(t *testing.T, c *Cluster, how, node string) {
 
 func TestProcessKillSkipsNoNumbersButMachineLossReportsGap(t *testing.T) {
 	testenv.Long(t)
-	o := tolerantOptions(2)
+	o := Options{Allocs: 2}
 	o.Faults, o.HTTP = true, "127.0.0.1:0"
 	c := start(t, o)
 	cl := dial(t, c)
@@ -70,6 +70,7 @@ func (f *faults) count() int {
 
 func TestFaultEndpointsAreAbsentUnlessEnabled(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	c := start(t, Options{HTTP: "127.0.0.1:0"})
 	hc := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	for _, how := range []string{"kill", "unplug"} {

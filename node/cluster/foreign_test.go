@@ -19,7 +19,7 @@ import (
 
 func uidOwnedBy(t *testing.T, cl *client.Client, owner string) (uid uint64) {
 	t.Helper()
-	eventually(t, owner+" has a section", func() bool {
+	testenv.Eventually(t, waitTimeout, owner+" has a section", func() bool {
 		for i := range uint64(64) {
 			uid = i * terms.BlockSize
 			if r, err := cl.Route(t.Context(), client.UID(uid)); err == nil && r.Owner == owner {
@@ -35,6 +35,7 @@ func uidOwnedBy(t *testing.T, cl *client.Client, owner string) (uid uint64) {
 // on its address.
 func TestNodeOfAnotherClusterAtReusedAddressServesNoRequests(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	o := Options{Stores: 1, Allocs: 2, Sections: 16, LeaseTTL: time.Minute, Redis: "127.0.0.1:0", HTTP: "127.0.0.1:0"}
 	o.Alloc = func(cfg *node.AllocConfig) { cfg.Neighbours, cfg.MaxWait = nil, 500*time.Millisecond }
 	c := start(t, o)
@@ -46,7 +47,7 @@ func TestNodeOfAnotherClusterAtReusedAddressServesNoRequests(t *testing.T) {
 		defer cl.Close()
 		clients[name] = cl
 	}
-	eventually(t, "the sections are spread", func() bool {
+	testenv.Eventually(t, waitTimeout, "the sections are spread", func() bool {
 		owned := map[terms.SessionID]int{}
 		for _, s := range clients["direct"].Routes().Sets[0].Sections {
 			owned[s.Owner]++

@@ -1,20 +1,21 @@
 package cluster
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/lease"
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 func TestStatusReportsFaults(t *testing.T) {
 	testenv.Long(t)
-	p := startProcesses(t, ProcessOptions{})
+	p := startProcesses(t, ProcessOptions{LeaseTTL: lease.DefaultTTL})
 	a1, a2 := p.Allocs[0], p.Allocs[1]
 	ok := func(err error) {
 		t.Helper()
@@ -23,16 +24,14 @@ func TestStatusReportsFaults(t *testing.T) {
 	// Repeat a seqctl command until its exit status and output match, or the timeout expires.
 	expect := func(patience time.Duration, args string, code int, pattern string) {
 		t.Helper()
-		for deadline := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
-			cmd := exec.CommandContext(t.Context(), filepath.Join(programs(t), "seqctl"), strings.Fields("--server "+a1.RPCAddr+" "+args)...)
+		testenv.EventuallySucceeds(t, patience, func() error {
+			cmd := exec.CommandContext(t.Context(), testenv.Binary(t, "seqctl"), strings.Fields("--server "+a1.RPCAddr+" "+args)...)
 			out, err := cmd.CombinedOutput()
 			if cmd.ProcessState.ExitCode() == code && regexp.MustCompile("(?s)"+pattern).Match(out) {
-				return
+				return nil
 			}
-			if time.Now().After(deadline) {
-				t.Fatalf("seqctl %s: %v, want status %d and %q:\n%s", args, err, code, pattern, out)
-			}
-		}
+			return fmt.Errorf("seqctl %s: %v, want status %d and %q:\n%s", args, err, code, pattern, out)
+		})
 	}
 	const once, soon = 0, time.Minute
 	expect(soon, "status --check", 0, "a2")

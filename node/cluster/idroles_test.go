@@ -11,13 +11,14 @@ import (
 
 func TestRaisingMinimumOfUsedIDGeneratorRequiresPermission(t *testing.T) {
 	testenv.Slow(t)
-	o := tolerantOptions(1)
+	t.Parallel()
+	o := Options{Allocs: 1}
 	o.Stores, o.HTTP = 1, "127.0.0.1:0"
 	c := start(t, o)
 	u := usersOf(t, c.Endpoints().RPC)
 	u.token = u.add(&seqpb.User{Name: "boss", Role: "admin"})
 	app := u.add(&seqpb.User{Name: "app", Role: "allocate"})
-	eventually(t, "the node knows its users", func() bool { return len(c.Alloc(0).Guard().Users().List) == 2 })
+	testenv.Eventually(t, waitTimeout, "the node knows its users", func() bool { return len(c.Alloc(0).Guard().Users().List) == 2 })
 	for i, step := range []struct {
 		token, above string
 		allowed      bool

@@ -18,13 +18,16 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testlog"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m, rpctest.IgnoreKitex()...) }
+func TestMain(m *testing.M) {
+	exit := goleak.Cleanup(func(code int) {
+		testenv.RemoveBinaries()
+		os.Exit(code)
+	})
+	goleak.VerifyTestMain(m, append(rpctest.IgnoreKitex(), exit)...)
+}
 
 func start(t *testing.T, o Options) *Cluster {
 	t.Helper()
-	if o.RaftTimeout == 0 {
-		o.RaftTimeout = 200 * time.Millisecond
-	}
 	o.Logger = testlog.New(t)
 	begin := time.Now()
 	c := StartFor(t, o)
@@ -56,6 +59,7 @@ func alloc(t *testing.T, cl *client.Client, uid uint64) client.Result {
 
 func TestClusterRestartSkipsNoNumbers(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	for name, end := range map[string]func(*testing.T, *Cluster){
 		"after a stop": stop,
 		"after a kill": func(_ *testing.T, c *Cluster) { c.Kill() },
@@ -81,6 +85,7 @@ func TestClusterRestartSkipsNoNumbers(t *testing.T) {
 
 func TestStoresKeepTheirNamesWhenDataDirectoryIsReused(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	for _, name := range []string{"n1", "s1"} {
 		dir := MemoryDir(t)
 		if name == "s1" {
@@ -128,6 +133,7 @@ func TestCountersContinueAfterRestartOnOtherPorts(t *testing.T) {
 
 func TestDataDirectoryIsLockedByRunningCluster(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	dir := MemoryDir(t)
 	c := start(t, Options{Dir: dir})
 	_, err := Start(Options{Dir: dir})

@@ -2,38 +2,19 @@ package cluster
 
 import (
 	"context"
-	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/internal/testenv/tolerant"
 )
-
-// programs returns the directory of the binaries, which it builds once for all tests of the
-// package.
-var programs = buildOnce()
-
-func buildOnce() func(t *testing.T) string {
-	var dir string
-	return func(t *testing.T) string {
-		t.Helper()
-		if dir == "" {
-			d, err := os.MkdirTemp("", "seqsvr-bin-")
-			must(t, err)
-			ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
-			defer cancel()
-			must(t, BuildPrograms(ctx, d, "storesvr", "allocsvr", "seqctl"))
-			dir = d
-		}
-		return dir
-	}
-}
 
 func startProcesses(t *testing.T, o ProcessOptions) *Processes {
 	t.Helper()
-	o.Bin, o.Dir = programs(t), MemoryDir(t)
+	o.Bin, o.Dir = testenv.Binaries(t, "storesvr", "allocsvr", "seqctl"), MemoryDir(t)
+	o.LeaseTTL, o.RaftTimeout = tolerant.Timeouts(o.LeaseTTL, o.RaftTimeout, o.Stores)
 	ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)
 	defer cancel()
 	begin := time.Now()
@@ -53,6 +34,7 @@ func startProcesses(t *testing.T, o ProcessOptions) *Processes {
 
 func TestProcessClusterSkipsNoNumbersAcrossRestarts(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	p := startProcesses(t, ProcessOptions{Redis: true})
 	ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)
 	defer cancel()
@@ -106,8 +88,9 @@ func TestProcessClusterSkipsNoNumbersAcrossRestarts(t *testing.T) {
 
 func TestFailedProcessStartReportsCause(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	_, err := StartProcesses(context.Background(), ProcessOptions{
-		Bin: programs(t), Dir: t.TempDir(), Stores: 1, Allocs: 1,
+		Bin: testenv.Binaries(t, "storesvr", "allocsvr"), Dir: t.TempDir(), Stores: 1, Allocs: 1,
 		Settings: func(node string) map[string]string {
 			if node == "a1" {
 				return map[string]string{"stpe": "5"}
@@ -122,6 +105,7 @@ func TestFailedProcessStartReportsCause(t *testing.T) {
 
 func TestDataDirectoryOfAnotherClusterIsRejected(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	name := "one"
 	p := startProcesses(t, ProcessOptions{Stores: 1, Allocs: 1, Settings: func(string) map[string]string {
 		return map[string]string{"cluster": name}

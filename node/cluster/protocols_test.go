@@ -31,6 +31,7 @@ func within(t *testing.T, d time.Duration) context.Context {
 // The client connects to one node only, which must forward requests for the other node's keys.
 func TestRedisServesEveryKeyAtAnyNode(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	c := start(t, Options{Redis: "127.0.0.1:0", HTTP: "127.0.0.1:0"})
 	ctx := within(t, 30*time.Second)
 	r := goredis.NewClient(&goredis.Options{Addr: c.Endpoints().Redis, MaxRetries: -1, Protocol: 2})
@@ -66,7 +67,8 @@ func TestRedisServesEveryKeyAtAnyNode(t *testing.T) {
 
 func TestGRPCServesEveryKeyAtAnyNode(t *testing.T) {
 	testenv.Slow(t)
-	c := start(t, tolerantOptions(3))
+	t.Parallel()
+	c := start(t, Options{Allocs: 3})
 	cl := dial(t, c)
 	ctx := within(t, 30*time.Second)
 	conn, err := rpc.Dialer{}.Seq(c.Endpoints().RPC)
@@ -79,7 +81,7 @@ func TestGRPCServesEveryKeyAtAnyNode(t *testing.T) {
 		q.Uids, q.Counts = append(q.Uids, uid), append(q.Counts, uint32(i+1))
 		q.RequestIds = append(q.RequestIds, []byte{byte(i), 15: 1})
 	}
-	eventually(t, "each node has some of the keys", func() bool {
+	testenv.Eventually(t, waitTimeout, "each node has some of the keys", func() bool {
 		owners := map[string]bool{}
 		for _, uid := range q.Uids {
 			route, err := cl.Route(ctx, client.UID(uid))
@@ -165,7 +167,8 @@ func watchAll(t *testing.T, conn *rpc.SeqConn, uids, want []uint64) {
 // Clients in any language must be able to handle an error by its standard gRPC status code.
 func TestGRPCSingleKeyFailureReturnsStatusCode(t *testing.T) {
 	testenv.Slow(t)
-	c := start(t, tolerantOptions(1))
+	t.Parallel()
+	c := start(t, Options{Allocs: 1})
 	ctx := within(t, 30*time.Second)
 	conn, err := rpc.Dialer{}.Seq(c.Endpoints().RPC)
 	must(t, err)
@@ -185,6 +188,7 @@ func TestGRPCSingleKeyFailureReturnsStatusCode(t *testing.T) {
 
 func TestAdminHTTP(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	c := start(t, Options{HTTP: "127.0.0.1:0"})
 	alloc(t, dial(t, c), 1)
 	hc := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
@@ -204,7 +208,8 @@ func TestAdminHTTP(t *testing.T) {
 // An AllocSvr forwards admin calls to the current leader, also after a leader change.
 func TestAdminCallsAreForwardedToNewLeader(t *testing.T) {
 	testenv.Slow(t)
-	c := start(t, tolerantOptions(2))
+	t.Parallel()
+	c := start(t, Options{Allocs: 2})
 	conn, err := rpc.Dialer{}.Admin(c.Endpoints().RPC)
 	must(t, err)
 	defer conn.Close()
@@ -232,16 +237,10 @@ func TestAdminCallsAreForwardedToNewLeader(t *testing.T) {
 	}
 }
 
-// tolerantOptions returns options with long timeouts, so that the cluster keeps its leader and
-// leases on a busy machine.
-func tolerantOptions(allocs int) Options {
-	return Options{Allocs: allocs, LeaseTTL: 5 * time.Second, RaftTimeout: time.Second}
-}
-
 // Allocations stay consecutive while nodes are drained one after the other.
 func TestDrainUnderLoadFailsNoCalls(t *testing.T) {
 	testenv.Slow(t)
-	c := start(t, tolerantOptions(3))
+	c := start(t, Options{Allocs: 3})
 	cl := dial(t, c)
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -273,7 +272,7 @@ func TestDrainUnderLoadFailsNoCalls(t *testing.T) {
 
 func TestRequestIDsAreRememberedAcrossDrainsUnderLoad(t *testing.T) {
 	testenv.Slow(t)
-	c := start(t, tolerantOptions(3))
+	c := start(t, Options{Allocs: 3})
 	cl := dial(t, c)
 	type request struct {
 		uid   uint64

@@ -17,14 +17,14 @@ import (
 // allocations.
 func TestRateLimitAppliesToEveryProtocol(t *testing.T) {
 	testenv.Slow(t)
-	o := tolerantOptions(1)
+	o := Options{Allocs: 1}
 	o.Stores, o.Redis, o.HTTP = 1, "127.0.0.1:0", "127.0.0.1:0"
 	c := start(t, o)
 	at, ctx := c.Endpoints(), within(t, 30*time.Second)
 	u := usersOf(t, at.RPC)
 	u.token = u.add(&seqpb.User{Name: "boss", Role: "admin"})
 	slow := u.add(&seqpb.User{Name: "slow", Role: "allocate", Rate: 1})
-	eventually(t, "the node knows its users", func() bool { return len(c.Alloc(0).Guard().Users().List) == 2 })
+	testenv.Eventually(t, waitTimeout, "the node knows its users", func() bool { return len(c.Alloc(0).Guard().Users().List) == 2 })
 
 	conn, err := rpc.Dialer{}.Seq(at.RPC)
 	must(t, err)

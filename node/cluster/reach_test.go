@@ -79,7 +79,7 @@ func sectionsOf(t *testing.T, c *Cluster, id string) int {
 
 func awaitProblem(t *testing.T, c *Cluster, kind health.Kind, id string) (found health.Problem) {
 	t.Helper()
-	eventually(t, string(kind)+" is reported for "+id, func() bool {
+	testenv.Eventually(t, waitTimeout, string(kind)+" is reported for "+id, func() bool {
 		_, set := leaderView(t, c)
 		problems := health.Problems([]health.Set{{SetStatus: set}}, nil, time.Now())
 		i := slices.IndexFunc(problems, func(p health.Problem) bool { return p.Kind == kind && p.Node == id })
@@ -106,7 +106,7 @@ func TestSectionsMoveOffUnreachableNodeAndBack(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
 	walls := map[string]*firewall{}
-	o := tolerantOptions(2)
+	o := Options{Allocs: 2}
 	o.Stores, o.Sections = 1, 16
 	o.Alloc = func(cfg *node.AllocConfig) {
 		walls[cfg.Node] = &firewall{Listener: cfg.RPC}
@@ -114,12 +114,12 @@ func TestSectionsMoveOffUnreachableNodeAndBack(t *testing.T) {
 	}
 	c := start(t, o)
 	cl := dial(t, c)
-	eventually(t, "a2 has its share", func() bool { return sectionsOf(t, c, "a2") == 8 })
+	testenv.Eventually(t, waitTimeout, "a2 has its share", func() bool { return sectionsOf(t, c, "a2") == 8 })
 	countOnce(t, cl, 1)
 
 	walls["a2"].block(true)
 	awaitProblem(t, c, health.AddressUnreachable, "a2")
-	eventually(t, "a1 has all sections", func() bool { return sectionsOf(t, c, "a1") == 16 })
+	testenv.Eventually(t, waitTimeout, "a1 has all sections", func() bool { return sectionsOf(t, c, "a1") == 16 })
 	countOnce(t, cl, 2)
 
 	// If no AllocSvr is reachable, the leader does not reassign any section.
@@ -132,7 +132,7 @@ func TestSectionsMoveOffUnreachableNodeAndBack(t *testing.T) {
 	}
 
 	walls["a2"].block(false)
-	eventually(t, "a2 has all sections", func() bool { return sectionsOf(t, c, "a2") == 16 })
+	testenv.Eventually(t, waitTimeout, "a2 has all sections", func() bool { return sectionsOf(t, c, "a2") == 16 })
 	countOnce(t, cl, 3)
 }
 
@@ -141,7 +141,7 @@ func TestANodeWithAWrongAddressGetsNoSections(t *testing.T) {
 	t.Parallel()
 	ca := certstest.New(t, "prod")
 	var addrOfA1 string
-	o := tolerantOptions(1)
+	o := Options{Allocs: 1}
 	o.Name, o.Stores, o.Sections = ca.Cluster(), 1, 16
 	o.Store = func(cfg *node.StoreConfig) { cfg.Certs = ca.Own(cfg.ID) }
 	o.Alloc = func(cfg *node.AllocConfig) {
@@ -178,7 +178,7 @@ func TestLeaderStepsDownWhenAllocSvrsCannotReachIt(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
 	walls := map[string]*firewall{}
-	o := tolerantOptions(2)
+	o := Options{Allocs: 2}
 	o.Store = func(cfg *node.StoreConfig) {
 		walls[cfg.ID] = &firewall{Listener: cfg.RPC}
 		cfg.RPC = walls[cfg.ID]
@@ -188,9 +188,9 @@ func TestLeaderStepsDownWhenAllocSvrsCannotReachIt(t *testing.T) {
 	for round := range int64(2) {
 		countOnce(t, cl, round+1)
 		var blocked *member[*node.Store]
-		eventually(t, "there is a leader", func() bool { blocked, _ = leaderView(t, c); return blocked != nil })
+		testenv.Eventually(t, waitTimeout, "there is a leader", func() bool { blocked, _ = leaderView(t, c); return blocked != nil })
 		walls[blocked.id].block(true)
-		eventually(t, "the AllocSvrs have another leader", func() bool {
+		testenv.Eventually(t, waitTimeout, "the AllocSvrs have another leader", func() bool {
 			return !slices.ContainsFunc(c.allocs, func(m *member[*node.Alloc]) bool {
 				return m.node.Leader() == "" || m.node.Leader() == blocked.rpcAddr
 			})
@@ -222,7 +222,7 @@ func TestNodeRejectsAndReportsRenewedCertificateThatOmitsItsAddress(t *testing.T
 	for _, id := range nodes {
 		ca.Files(id)
 	}
-	eventually(t, "the corrected certificates are accepted", func() bool {
+	testenv.Eventually(t, waitTimeout, "the corrected certificates are accepted", func() bool {
 		_, set := leaderView(t, c)
 		return !slices.ContainsFunc(health.Problems([]health.Set{{SetStatus: set}}, nil, time.Now()), func(p health.Problem) bool {
 			return p.Kind == health.CertificateRefused

@@ -44,7 +44,8 @@ func (l login) allowed(r access.Rule) bool { return r.Role == access.Node || l.r
 // against real processes.
 func TestEveryProtocolEnforcesAccessRules(t *testing.T) {
 	testenv.Slow(t)
-	p := startProcesses(t, ProcessOptions{Stores: 1, Allocs: 1, Redis: true, LeaseTTL: 5 * time.Second, RaftTimeout: time.Second,
+	t.Parallel()
+	p := startProcesses(t, ProcessOptions{Stores: 1, Allocs: 1, Redis: true,
 		Settings: func(string) map[string]string { return map[string]string{"pprof": "true"} }})
 	u := usersOf(t, p.Allocs[0].RPCAddr)
 	u.token = u.add(&seqpb.User{Name: "admin", Role: "admin"})
@@ -70,7 +71,7 @@ func (l login) awaitKnown(t *testing.T, addr string) {
 	conn, err := rpc.Dialer{}.Seq(addr)
 	must(t, err)
 	defer conn.Close()
-	eventually(t, "the node knows its users", func() bool {
+	testenv.Eventually(t, waitTimeout, "the node knows its users", func() bool {
 		// A node that knows no user yet accepts every call.
 		if _, err := conn.GetRoutes(within(t, callTimeout), &seqpb.RoutesRequest{}); status.CodeOf(err) != seqpb.Code_CODE_UNAUTHORIZED {
 			return false

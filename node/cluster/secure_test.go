@@ -25,7 +25,7 @@ import (
 func startSecure(t *testing.T, ca *certstest.Authority) *Cluster {
 	t.Helper()
 	c := StartFor(t, Options{
-		Name: ca.Cluster(), Redis: "127.0.0.1:0", HTTP: "127.0.0.1:0", LeaseTTL: 5 * time.Second, RaftTimeout: time.Second,
+		Name: ca.Cluster(), Redis: "127.0.0.1:0", HTTP: "127.0.0.1:0",
 		Store: func(s *node.StoreConfig) { s.Certs = ca.Own(s.ID) },
 		Alloc: func(a *node.AllocConfig) { a.Certs = ca.Own(a.Node) },
 	})
@@ -41,6 +41,7 @@ func redisClient(addr string, secure *tls.Config) *goredis.Client {
 
 func TestEveryPortIsSecuredByCertificates(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	ca := certstest.New(t, "prod")
 	c := startSecure(t, ca)
 	at := c.Endpoints()
@@ -183,6 +184,7 @@ func TestCertificatesAreReplacedWithoutAFailedCall(t *testing.T) {
 // A client certificate acts as a login for the user named in it. Unknown names are rejected.
 func TestClientCertificateAuthenticatesUser(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	ca := certstest.New(t, "prod")
 	c := startSecure(t, ca)
 	at, ctx := c.Endpoints(), within(t, 60*time.Second)
@@ -195,7 +197,7 @@ func TestClientCertificateAuthenticatesUser(t *testing.T) {
 			t.Fatalf("%s: %v, %v", u.Name, rep.GetRefusal(), err)
 		}
 	}
-	eventually(t, "the nodes know their users", func() bool {
+	testenv.Eventually(t, waitTimeout, "the nodes know their users", func() bool {
 		return len(c.Alloc(0).Guard().Users().List) == 2 && len(c.Alloc(1).Guard().Users().List) == 2
 	})
 	sdk, err := client.Dial(ctx, c.Addrs(), client.WithTLS(ann))

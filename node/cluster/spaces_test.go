@@ -15,7 +15,8 @@ import (
 // Clients and nodes that are already running learn of a new space without a restart.
 func TestASpaceAddedToARunningClusterIsServedAtOnce(t *testing.T) {
 	testenv.Slow(t)
-	o := tolerantOptions(2)
+	t.Parallel()
+	o := Options{Allocs: 2}
 	o.Sets, o.Stores = 2, 1
 	c := start(t, o)
 	cl, ctx := dial(t, c), within(t, 60*time.Second)
@@ -61,7 +62,8 @@ func TestASpaceAddedToARunningClusterIsServedAtOnce(t *testing.T) {
 
 func TestUIDsAbove32BitsAllocateLikeOtherUIDs(t *testing.T) {
 	testenv.Slow(t)
-	o := tolerantOptions(2)
+	t.Parallel()
+	o := Options{Allocs: 2}
 	o.Spaces = []terms.Space{{ID: 1, Name: terms.DefaultSpace, Kind: terms.KindUID, MaxUID: math.MaxUint64}}
 	c := start(t, o)
 	cl, ctx := dial(t, c), within(t, 60*time.Second)

@@ -5,6 +5,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/testenv/tolerant"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 )
 
@@ -25,11 +26,15 @@ type T interface {
 
 // StartFor starts a cluster for a test, waits until it is ready, and kills it when the test ends.
 // Unless o.Dir is set, it uses a [MemoryDir]. A benchmark should therefore set o.Dir.
+//
+// By default the cluster tolerates a busy machine: its lease is 5 s, and the election timeout of
+// several stores is 1 s. With a shorter o.LeaseTTL, it has production's election timeout.
 func StartFor(t T, o Options) *Cluster {
 	t.Helper()
 	if o.Dir == "" {
 		o.Dir = MemoryDir(t)
 	}
+	o.LeaseTTL, o.RaftTimeout = tolerant.Timeouts(o.LeaseTTL, o.RaftTimeout, o.Stores)
 	set(&o.StopLinger, time.Millisecond)
 	c, err := Start(o)
 	if err != nil {

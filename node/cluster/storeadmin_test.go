@@ -12,7 +12,8 @@ import (
 
 func TestFollowersForwardAdminRPCs(t *testing.T) {
 	testenv.Slow(t)
-	c := start(t, tolerantOptions(2))
+	t.Parallel()
+	c := start(t, Options{Allocs: 2})
 	n := 0
 	if leading, _ := c.Store(0).Leading(); leading {
 		n = 1
@@ -46,7 +47,7 @@ func TestFollowersForwardAdminRPCs(t *testing.T) {
 	u := usersOf(t, c.Endpoints().RPC)
 	u.token = u.add(&seqpb.User{Name: "admin", Role: "admin"})
 	reader := u.add(&seqpb.User{Name: "reader", Role: "read"})
-	eventually(t, "the follower rejects a reader", func() bool {
+	testenv.Eventually(t, waitTimeout, "the follower rejects a reader", func() bool {
 		r, err := follower.Undrain(access.WithToken(ctx, reader), a1)
 		if err == nil && r.Refusal == nil {
 			t.Fatal("a reader undrained a node")

@@ -63,34 +63,26 @@ func (u *users) remove(name string) {
 // waitTimeout bounds waits that normally take under a second, with room for a stalled machine.
 const waitTimeout = 10 * time.Second
 
-func eventually(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(waitTimeout); !done(); {
-		if time.Now().After(deadline) {
-			t.Fatalf("%v later, still not: %s", waitTimeout, what)
-		}
-		time.Sleep(readyPoll)
-	}
-}
-
 // Just after the first user is created, a node may not know yet that logins are required. It must
 // still forward the caller's token to the leader.
 func TestNodeWithoutUserListForwardsCallerToken(t *testing.T) {
 	testenv.Slow(t)
-	o := tolerantOptions(1)
+	t.Parallel()
+	o := Options{Allocs: 1}
 	o.Stores = 1
 	c := start(t, o)
 	u := usersOf(t, c.Endpoints().RPC)
 	u.token = u.add(&seqpb.User{Name: "boss", Role: "admin"})
 	guard := c.Alloc(0).Guard()
-	eventually(t, "the node knows its users", guard.HasUsers)
+	testenv.Eventually(t, waitTimeout, "the node knows its users", guard.HasUsers)
 	guard.Replace(access.Users{})
 	u.add(&seqpb.User{Name: "im", Role: "allocate"})
 }
 
 func TestOneTokenWorksOnEveryProtocol(t *testing.T) {
 	testenv.Slow(t)
-	o := tolerantOptions(2)
+	t.Parallel()
+	o := Options{Allocs: 2}
 	o.Sets, o.Stores, o.Redis, o.HTTP = 2, 1, "127.0.0.1:0", "127.0.0.1:0"
 	c := start(t, o)
 	at, ctx := c.Endpoints(), within(t, 60*time.Second)
@@ -105,11 +97,11 @@ func TestOneTokenWorksOnEveryProtocol(t *testing.T) {
 	alloc(t, old, 1)
 	u.token = boss
 	u.remove(access.Anonymous)
-	eventually(t, "who has not logged in is refused on an open connection", func() bool {
+	testenv.Eventually(t, waitTimeout, "who has not logged in is refused on an open connection", func() bool {
 		_, err := old.Alloc(ctx, client.UID(1))
 		return errors.Is(err, client.ErrUnauthorized)
 	})
-	eventually(t, "the nodes of every Set know the users", func() bool {
+	testenv.Eventually(t, waitTimeout, "the nodes of every Set know the users", func() bool {
 		for _, m := range c.allocs {
 			if m.node.Guard().Users().Version != 4 { // the test has changed the user list four times
 				return false
@@ -243,11 +235,11 @@ func TestOneTokenWorksOnEveryProtocol(t *testing.T) {
 		}()
 		must(t, r.Incr(ctx, "im:1").Err())
 		u.remove("im")
-		eventually(t, "the SDK's connection is refused", func() bool {
+		testenv.Eventually(t, waitTimeout, "the SDK's connection is refused", func() bool {
 			_, err := cl.Alloc(ctx, client.Name("conv", "im:1"))
 			return errors.Is(err, client.ErrUnauthorized)
 		})
-		eventually(t, "the Redis connection is refused", func() bool { return r.Incr(ctx, "im:1").Err() != nil })
+		testenv.Eventually(t, waitTimeout, "the Redis connection is refused", func() bool { return r.Incr(ctx, "im:1").Err() != nil })
 		select {
 		case err := <-ended:
 			if !strings.Contains(err.Error(), "removed") {
@@ -261,14 +253,15 @@ func TestOneTokenWorksOnEveryProtocol(t *testing.T) {
 
 func TestNodeUsesCachedUsersWhileStoresAreDown(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	dir := t.TempDir()
-	o := tolerantOptions(1)
+	o := Options{Allocs: 1}
 	o.Dir, o.Stores = dir, 1
 	c := start(t, o)
 	u := usersOf(t, c.Endpoints().RPC)
 	u.token = u.add(&seqpb.User{Name: "boss", Role: "admin"})
 	m := c.allocs[0]
-	eventually(t, "the node knows its user", m.node.Guard().HasUsers)
+	testenv.Eventually(t, waitTimeout, "the node knows its user", m.node.Guard().HasUsers)
 	c.stores[0].running = false
 	c.stores[0].node.Kill()
 	m.running = false
@@ -290,13 +283,14 @@ func TestNodeUsesCachedUsersWhileStoresAreDown(t *testing.T) {
 // Operator actions and node events of all Sets appear in one event log.
 func TestEventLogRecordsOperatorActionsAndNodeEvents(t *testing.T) {
 	testenv.Slow(t)
-	o := tolerantOptions(1)
+	t.Parallel()
+	o := Options{Allocs: 1}
 	o.Sets, o.Stores, o.HTTP, o.LeaseTTL, o.RaftTimeout = 2, 1, "127.0.0.1:0", 2*time.Second, 400*time.Millisecond
 	c := start(t, o)
 	at := c.Endpoints()
 	u := usersOf(t, at.RPC)
 	u.token = u.add(&seqpb.User{Name: "boss", Role: "admin"})
-	eventually(t, "the node knows its user", c.Alloc(0).Guard().HasUsers)
+	testenv.Eventually(t, waitTimeout, "the node knows its user", c.Alloc(0).Guard().HasUsers)
 	admin, err := rpc.Dialer{}.Admin(at.RPC)
 	must(t, err)
 	defer admin.Close()

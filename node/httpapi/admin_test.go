@@ -13,21 +13,20 @@ import (
 
 func TestAdminRequestsReachSetThatOwnsNoKeys(t *testing.T) {
 	testenv.Slow(t)
-	c := cluster.StartFor(t, cluster.Options{Sets: 2, Stores: 1, Allocs: 2, HTTP: "127.0.0.1:0", RaftTimeout: 200 * time.Millisecond})
+	t.Parallel()
+	c := cluster.StartFor(t, cluster.Options{Sets: 2, Stores: 1, Allocs: 2, HTTP: "127.0.0.1:0"})
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
 	url := "http://" + c.Endpoints().HTTP
 	post := func(action, body string, status int, want string) {
 		t.Helper()
 		// Retry, because the node may not know about the second Set yet.
-		for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(20 * time.Millisecond) {
+		testenv.EventuallySucceeds(t, 20*time.Second, func() error {
 			a := call(t, "POST", url+"/v1/admin/"+action, body)
 			if a.status == status && strings.Contains(fmt.Sprint(a.body), want) {
-				return
+				return nil
 			}
-			if time.Now().After(deadline) {
-				t.Fatalf("%s %s: %d %v, want %d with %q", action, body, a.status, a.body, status, want)
-			}
-		}
+			return fmt.Errorf("%s %s: %d %v, want %d with %q", action, body, a.status, a.body, status, want)
+		})
 	}
 	post("drain", `{"node":"a3"}`, 200, "node:a3")
 	post("undrain", `{"node":"a3"}`, 200, "node:a3")

@@ -3,6 +3,7 @@ package httpapi_test
 import (
 	"bufio"
 	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
 	"strings"
@@ -23,7 +24,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m, rpctest.IgnoreKitex()...)
 func start(t *testing.T) (*cluster.Cluster, string) {
 	t.Helper()
 	c := cluster.StartFor(t, cluster.Options{
-		HTTP: "127.0.0.1:0", LeaseTTL: 5 * time.Second, RaftTimeout: time.Second,
+		HTTP: "127.0.0.1:0",
 	})
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
 	return c, "http://" + c.Endpoints().HTTP
@@ -65,6 +66,7 @@ func call(t *testing.T, method, url, body string, header ...string) answer {
 
 func TestResponsesMatchOpenAPISchema(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	_, at := start(t)
 	doc := call(t, "GET", at+"/openapi.json", "").body
 	for _, c := range []struct {
@@ -137,6 +139,7 @@ func TestResponsesMatchOpenAPISchema(t *testing.T) {
 
 func TestWatchStreamsNewNumbers(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	_, at := start(t)
 	resp, err := http.Get(at + "/v1/watch?space=conv&key=a&key=b")
 	if err != nil {
@@ -166,20 +169,21 @@ func TestWatchStreamsNewNumbers(t *testing.T) {
 
 func TestStatusAnswersWithoutAQuorum(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	c, at := start(t)
 	call(t, "GET", at+"/v1/status", "")
 	c.Store(1).Kill()
 	c.Store(2).Kill()
 	var advice map[string]any
-	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+	testenv.EventuallySucceeds(t, 20*time.Second, func() error {
 		s := call(t, "GET", at+"/v1/status", "").body
 		set := s["sets"].([]any)[0].(map[string]any)
 		if all := s["advice"].([]any); len(all) > 0 {
 			advice = all[0].(map[string]any)
 		}
 		if set["served"] == false && advice != nil && strings.Contains(advice["what"].(string), "no quorum: 2 of 3 stores are unreachable (n2, n3)") {
-			return
+			return nil
 		}
-	}
-	t.Fatalf("the status does not say that the quorum is lost, but %v", advice)
+		return fmt.Errorf("the status does not say that the quorum is lost, but %v", advice)
+	})
 }

@@ -28,6 +28,7 @@ func outcomes(a answer, field string) string {
 
 func TestPartialRequestServesItsValidKeys(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	_, at := start(t)
 	doc := call(t, "GET", at+"/openapi.json", "").body
 	for _, c := range []struct{ path, body, field, want string }{
@@ -74,6 +75,7 @@ func TestTimeoutAlsoEndsTheWaitForACommit(t *testing.T) {
 
 func TestErrorsNameTheCauseWithoutEchoingLargeInput(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	_, at := start(t)
 	large := strings.Repeat("x", 200<<10)
 	for _, c := range []struct{ path, body, want string }{
@@ -97,6 +99,7 @@ func TestErrorsNameTheCauseWithoutEchoingLargeInput(t *testing.T) {
 
 func TestRequestForAnotherClusterIsRefused(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	_, at := start(t)
 	const header = "Seqsvr-Cluster-Id"
 	resp, err := http.Get(at + "/v1/current?key=1")
@@ -121,6 +124,7 @@ func TestRequestForAnotherClusterIsRefused(t *testing.T) {
 
 func TestKeyThatLooksLikeAFieldIsNotQuoted(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	_, at := start(t)
 	a := call(t, "POST", at+"/v1/alloc?numbers=string", `{"space":"conv","key":"\"first\":1,\\"}`)
 	if a.body["key"] != `"first":1,\` || a.body["first"] != "1" {

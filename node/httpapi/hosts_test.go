@@ -15,6 +15,7 @@ import (
 
 func TestHostHeaderMustMatchAllowedHostsOrCertificate(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	ca := certstest.New(t, "prod")
 	c := cluster.StartFor(t, cluster.Options{
 		Name: ca.Cluster(), Stores: 1, Allocs: 1, HTTP: "127.0.0.1:0",

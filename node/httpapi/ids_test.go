@@ -10,6 +10,7 @@ import (
 
 func TestIDsAreGeneratedAndParsedOverHTTP(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	_, at := start(t)
 	doc := call(t, "GET", at+"/openapi.json", "").body
 	described := func(method, path string) map[string]any {
@@ -61,6 +62,7 @@ func TestIDsAreGeneratedAndParsedOverHTTP(t *testing.T) {
 
 func TestNamedIDGeneratorsAreIndependentAndHonorMinimumValue(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	_, at := start(t)
 	next := func(kind, body string) any {
 		made := call(t, "POST", at+"/v1/ids/"+kind, body)

@@ -13,6 +13,7 @@ import (
 
 func TestResponsesEncodeNumbersAsStringsOnRequest(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	_, at := start(t)
 	// The key is named `"first":1`, to check that the server does not quote numbers inside strings.
 	expand := strings.NewReplacer("KEY", `"key":"\"first\":1"`, "BIG", "154181560360603648").Replace
@@ -44,6 +45,7 @@ func TestResponsesEncodeNumbersAsStringsOnRequest(t *testing.T) {
 
 func TestPostRejectsQueryParametersThatConflictWithBody(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	_, at := start(t)
 	for _, c := range []struct{ path, body, want string }{
 		{"alloc?space=conv", `{"key":"55"}`, "space is in the query"},

@@ -13,6 +13,7 @@ import (
 
 func TestSameRequestIDIsDeduplicatedAcrossBodyHeaderAndSDK(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	c, at := start(t)
 	sdk, err := client.Dial(t.Context(), c.Addrs())
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 
 func TestBatchEndpointsHandleThousandKeysInOneCall(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	_, at := start(t)
 	keys, last := make([]string, 1000), make([]int, 1000)
 	for i := range keys {

@@ -75,6 +75,7 @@ func startWithExactSpace(t *testing.T) (*cluster.Cluster, string) {
 
 func TestWatchByPostTakesManyKeysAndRefusesInvalidOnesAlone(t *testing.T) {
 	testenv.Slow(t)
+	t.Parallel()
 	_, at := startWithExactSpace(t)
 	keys := []string{""}
 	for i := range 3000 {

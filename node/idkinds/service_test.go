@@ -56,7 +56,7 @@ func call(h http.RoundTripper, addr, method string, q, reply message) error {
 
 func TestIDsAreUniqueAcrossConcurrentCallersAndNodes(t *testing.T) {
 	testenv.Slow(t)
-	c := cluster.StartFor(t, cluster.Options{RaftTimeout: 200 * time.Millisecond})
+	c := cluster.StartFor(t, cluster.Options{})
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	h := &http.Transport{Protocols: new(http.Protocols)}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"maps"
 	"math"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -18,6 +17,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/internal/testenv/property"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -36,7 +36,7 @@ func drawRecord(rt *rapid.T) state.Record {
 }
 
 func TestMergingChangesIntoStorageBlockMatchesReferenceMap(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	property.Check(t, func(rt *rapid.T) {
 		id := blockID{space: 7, no: rapid.Uint64Max(1<<56-1).Draw(rt, "no")}
 		var block []byte
 		want := map[terms.Key]KeyRecord{}
@@ -112,7 +112,7 @@ func TestMergeKeepsThePartOfAValueThatAChangeLeavesOut(t *testing.T) {
 }
 
 func TestBlockSearchFindsKeysOfEveryShapeAndNoOthers(t *testing.T) {
-	rng := rand.New(rand.NewPCG(8, 9))
+	rng := testenv.Rand(8, 9)
 	for range 300 {
 		var p packer
 		k := terms.Key{Space: 1}
@@ -166,7 +166,7 @@ func FuzzBlock(f *testing.F) {
 
 func TestCursorReturnsRecordsInKeyOrder(t *testing.T) {
 	testenv.Slow(t)
-	rapid.Check(t, func(rt *rapid.T) {
+	property.Check(t, func(rt *rapid.T) {
 		dir, err := os.MkdirTemp("", "disk")
 		if err != nil {
 			t.Fatal(err)
@@ -286,7 +286,7 @@ func TestGetFindsKeysInAnyLookupOrder(t *testing.T) {
 	if err := s.Flush(t.Context(), 1, testMeta()); err != nil {
 		t.Fatal(err)
 	}
-	rng := rand.New(rand.NewPCG(1, 2))
+	rng := testenv.Rand(1, 2)
 	for range 20 * keys {
 		u := rng.Uint64N(keys)
 		for range rng.IntN(5) {

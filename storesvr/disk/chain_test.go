@@ -10,6 +10,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/internal/testenv/property"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -68,7 +69,7 @@ func TestStateChecksumCoversEveryRecordField(t *testing.T) {
 // Runs of adjacent keys are added and deleted, so that a single flush empties whole pages.
 func TestStateFileStaysValidAfterBulkInsertsAndDeletes(t *testing.T) {
 	testenv.Slow(t)
-	rapid.Check(t, func(rt *rapid.T) {
+	property.Check(t, func(rt *rapid.T) {
 		dir, err := os.MkdirTemp("", "chain")
 		if err != nil {
 			rt.Fatal(err)

@@ -57,7 +57,7 @@ func newDirFixture(t *testing.T) *dirFixture {
 		}
 	}
 	must(err)
-	r := rand.New(rand.NewPCG(1, 2))
+	r := testenv.Rand(1, 2)
 	m := testMeta()
 	for i := range m.Sections {
 		m.Sections[i].Epoch = 1
@@ -355,7 +355,7 @@ func TestCorruptionInClosedFilesIsDetectedOrHarmless(t *testing.T) {
 	names := slices.Sorted(maps.Keys(s.files))
 	names = slices.DeleteFunc(names, func(n string) bool { return len(s.files[n]) == 0 })
 	refused, harmless := map[string]int{}, map[string]int{}
-	r := rand.New(rand.NewPCG(3, 4))
+	r := testenv.Rand(3, 4)
 	for i := range corruptionTrials(t) {
 		name := files.StateFile
 		if i%2 == 0 {
@@ -400,7 +400,7 @@ func TestCorruptionInOpenFilesIsDetectedOrHarmless(t *testing.T) {
 	testenv.Slow(t)
 	s := newDirFixture(t)
 	found, harmless := map[string]int{}, map[string]int{}
-	r := rand.New(rand.NewPCG(5, 6))
+	r := testenv.Rand(5, 6)
 	for i := range corruptionTrials(t) {
 		name := []string{files.StateFile, files.RaftFile}[i%2]
 		bad, what := damage(r, s.files[name])
@@ -460,7 +460,7 @@ func TestLookupDetectsCorruptChildPointer(t *testing.T) {
 		}
 	}
 	found := 0
-	r := rand.New(rand.NewPCG(7, 8))
+	r := testenv.Rand(7, 8)
 	for range corruptionTrials(t) {
 		at, leaf := numbers[r.IntN(len(numbers))], leaves[r.IntN(len(leaves))]
 		bad := bytes.Clone(good)

@@ -2,7 +2,6 @@ package disk
 
 import (
 	"errors"
-	"math/rand/v2"
 	"os"
 	"syscall"
 	"testing"
@@ -15,7 +14,7 @@ import (
 func TestStoreCommitsAndReadsWithoutFreeDescriptors(t *testing.T) {
 	dir := t.TempDir()
 	s, want := openTest(t, dir, Options{}), state.NewMapKeys()
-	scatter(rand.New(rand.NewPCG(1, 1)), s, want)
+	scatter(testenv.Rand(1, 1), s, want)
 
 	var was syscall.Rlimit
 	testenv.Must(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &was))

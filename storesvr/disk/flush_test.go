@@ -98,7 +98,7 @@ func crashed(t *testing.T, s *Store) string {
 
 func TestFlushSurvivesCrashAfterEachTransaction(t *testing.T) {
 	testenv.Slow(t)
-	rng, want, dir := rand.New(rand.NewPCG(1, 2)), state.NewMapKeys(), t.TempDir()
+	rng, want, dir := testenv.Rand(1, 2), state.NewMapKeys(), t.TempDir()
 	for index := uint64(1); index <= 4; index++ {
 		s := openTest(t, dir, Options{})
 		scatter(rng, s, want)
@@ -124,7 +124,7 @@ func TestFlushSurvivesCrashAfterEachTransaction(t *testing.T) {
 // Checkpoints go on during a flush. The end of the flush must keep their changes in the journal.
 func TestCheckpointsBetweenTheStepsOfAFlushSurviveCrashes(t *testing.T) {
 	testenv.Slow(t)
-	rng, want := rand.New(rand.NewPCG(5, 6)), state.NewMapKeys()
+	rng, want := testenv.Rand(5, 6), state.NewMapKeys()
 	s := openTest(t, t.TempDir(), Options{})
 	scatter(rng, s, want)
 	f := manualFlush(t, s, 1, testMeta())
@@ -215,7 +215,7 @@ func TestOpenRejectsDamagedFlushJournal(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := openTest(t, t.TempDir(), Options{})
-			scatter(rand.New(rand.NewPCG(3, 4)), s, state.NewMapKeys())
+			scatter(testenv.Rand(3, 4), s, state.NewMapKeys())
 			dir := crashAfterStep(t, manualFlush(t, s, 1, testMeta()))
 			db, err := files.OpenBolt(filepath.Join(dir, files.StateFile), stateOptions())
 			noError(t, err)

@@ -2,12 +2,12 @@ package disk
 
 import (
 	"encoding/binary"
-	"math/rand/v2"
 	"reflect"
 	"slices"
 	"testing"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -38,7 +38,7 @@ func scatteredKeys() []terms.Key {
 
 func TestBatchLookupFindsTheNewestRecordInEveryPlace(t *testing.T) {
 	s, want := openTest(t, t.TempDir(), Options{}), state.NewMapKeys()
-	rng := rand.New(rand.NewPCG(1, 2))
+	rng := testenv.Rand(1, 2)
 	sorted := scatteredKeys()
 	slices.SortFunc(sorted, terms.Key.Compare)
 	check := func(place string) {
@@ -78,7 +78,7 @@ func TestReadingAheadChangesNoResult(t *testing.T) {
 		if stored := len(recordsOf(want, everyKey)); s.active.len() < stored {
 			t.Fatalf("%d of %d keys were read ahead", s.active.len(), stored)
 		}
-		scatter(rand.New(rand.NewPCG(7, index)), s, want)
+		scatter(testenv.Rand(7, index), s, want)
 		readAheadAnyway(s, scatteredKeys())
 		checkContents(t, s, want)
 		save := s.Flush
@@ -172,7 +172,7 @@ func TestDiskPressureFollowsTheShareOfLookupsThatRead(t *testing.T) {
 }
 
 func TestLongUvarintMatchesTheStandardDecoder(t *testing.T) {
-	rng := rand.New(rand.NewPCG(3, 4))
+	rng := testenv.Rand(3, 4)
 	for range 20_000 {
 		b := binary.AppendUvarint(nil, rng.Uint64()>>rng.IntN(64))
 		b = binary.LittleEndian.AppendUint64(b, rng.Uint64())

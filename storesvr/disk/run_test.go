@@ -3,12 +3,12 @@ package disk
 import (
 	"bytes"
 	"maps"
-	"math/rand/v2"
 	"reflect"
 	"slices"
 	"testing"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -86,7 +86,7 @@ func TestRunsOfBulkWorkShareTheirChunks(t *testing.T) {
 }
 
 func TestJoiningRunsHasTheResultOfInterleavingThem(t *testing.T) {
-	rng := rand.New(rand.NewPCG(5, 6))
+	rng := testenv.Rand(5, 6)
 	draw := func(floor terms.Seq) *run {
 		first := rng.Uint64N(200)
 		return runOfUIDs(first, first+1+rng.Uint64N(200), floor)
@@ -106,7 +106,7 @@ func TestJoiningRunsHasTheResultOfInterleavingThem(t *testing.T) {
 }
 
 func TestChangesOfManyRunsAreReadInOrderFromAnyKey(t *testing.T) {
-	rng := rand.New(rand.NewPCG(7, 8))
+	rng := testenv.Rand(7, 8)
 	drawKey := func() terms.Key {
 		return terms.Key{Space: terms.SpaceID(1 + rng.IntN(2)), Hi: rng.Uint64N(40), Lo: rng.Uint64N(3)}
 	}
@@ -148,7 +148,7 @@ func TestChangesOfManyRunsAreReadInOrderFromAnyKey(t *testing.T) {
 }
 
 func TestJournalOfManyCheckpointsKeepsTheNewestChanges(t *testing.T) {
-	rng := rand.New(rand.NewPCG(9, 10))
+	rng := testenv.Rand(9, 10)
 	for _, checkpoints := range []uint64{1, unmergedMax, unmergedMax + 1, 3*unmergedMax + 2} {
 		dir, want := t.TempDir(), state.NewMapKeys()
 		s := openTest(t, dir, Options{})

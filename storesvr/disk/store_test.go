@@ -15,6 +15,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/internal/testenv/property"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
@@ -112,7 +113,7 @@ func churn(rt *rapid.T, s *Store, want *state.MapKeys, index *uint64) {
 
 func TestReadsSeeLatestChangeInMemoryOrOnDisk(t *testing.T) {
 	testenv.Slow(t)
-	rapid.Check(t, func(rt *rapid.T) {
+	property.Check(t, func(rt *rapid.T) {
 		dir, err := os.MkdirTemp("", "disk")
 		if err != nil {
 			t.Fatal(err)

@@ -8,6 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv/property"
 )
 
 func TestUnownedSectionsAreAssignedAtOnceAndEvenly(t *testing.T) {
@@ -217,7 +218,7 @@ func TestSectionMoveIsRedirectedWhenDestinationMissesHeartbeats(t *testing.T) {
 // For any cluster, the planned moves must be valid and must eventually even out the load. Every
 // section must end up on a node that is neither draining nor stopping.
 func TestRebalancingConvergesForRandomClusters(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		c := newCluster(rapid.IntRange(1, 120).Draw(t, "sections"))
 		n := rapid.IntRange(1, 6).Draw(t, "sessions")
 		for id := 1; id <= n; id++ {

@@ -5,12 +5,12 @@ import (
 	"context"
 	"errors"
 	"io"
-	"math/rand/v2"
 	"testing"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -58,7 +58,7 @@ func TestStateSizeIsKnownWithoutASnapshot(t *testing.T) {
 
 	store := open()
 	empty := reported(store)
-	rng := rand.New(rand.NewPCG(1, 2))
+	rng := testenv.Rand(1, 2)
 	for range names {
 		store.Put(terms.Key{Space: 2, Hi: rng.Uint64(), Lo: rng.Uint64()}, state.Record{Floor: 50, Bound: 50})
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/pack"
 	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/internal/testenv/property"
 	. "github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
@@ -29,14 +30,14 @@ func TestMetadataOfSimulatedClustersSurvivesEncodingAndDecoding(t *testing.T) {
 			}
 		}
 	}
-	t.Run("of Sets with moves between them", rapid.MakeCheck(func(t *rapid.T) {
+	t.Run("of Sets with moves between them", property.MakeCheck(func(t *rapid.T) {
 		w := movesOf(rapid.Uint64().Draw(t, "seed"), Bugs{})
 		w.run(200)
 		for _, s := range w.sets {
 			readsBack(t, s.Meta.Clone())
 		}
 	}))
-	t.Run("of one Set", rapid.MakeCheck(func(t *rapid.T) {
+	t.Run("of one Set", property.MakeCheck(func(t *rapid.T) {
 		w := seeded(rapid.Uint64().Draw(t, "seed"), Bugs{})
 		w.apply(PutStore{StoreNode{ID: rapid.String().Draw(t, "store"), RaftAddr: rapid.String().Draw(t, "address")}})
 		w.run(300)

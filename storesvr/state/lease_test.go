@@ -1,17 +1,17 @@
 package state_test
 
 import (
-	"math/rand/v2"
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	. "github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 // leaseExceedsMax simulates random changes of the lease duration, and reports whether any
 // outstanding lease was ever longer than Meta.LeaseMax.
 func leaseExceedsMax(seed uint64, bugs Bugs) bool {
-	r := rand.New(rand.NewPCG(seed, 5))
+	r := testenv.Rand(seed, 5)
 	s := New(NewMapKeys())
 	s.Apply(1, sampleCommands()[0])
 	s.Bugs = bugs

@@ -3,7 +3,6 @@ package state_test
 import (
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"testing"
 
@@ -388,7 +387,7 @@ func (w *moveWorld) thaw(set string) {
 }
 
 func movesOf(seed uint64, bugs Bugs) *moveWorld {
-	return newMoveWorld(bugs, rand.New(rand.NewPCG(seed, 4)).IntN)
+	return newMoveWorld(bugs, testenv.Rand(seed, 4).IntN)
 }
 
 func TestRandomizedMigrationsIssueUniqueOrderedNumbers(t *testing.T) {

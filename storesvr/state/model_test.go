@@ -1,7 +1,6 @@
 package state_test
 
 import (
-	"math/rand/v2"
 	"testing"
 
 	"github.com/seqsvr/seqsvr/internal/testenv"
@@ -9,7 +8,7 @@ import (
 )
 
 func seeded(seed uint64, bugs Bugs) *world {
-	return newWorld(bugs, rand.New(rand.NewPCG(seed, 0)).IntN)
+	return newWorld(bugs, testenv.Rand(seed, 0).IntN)
 }
 
 func TestRandomizedClustersIssueUniqueOrderedNumbers(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testenv/property"
 )
 
 // trueHistory records what really happened in a simulated conversation.
@@ -83,7 +84,7 @@ func (l *trueHistory) has(n int64) bool {
 }
 
 func TestOnlyLostMessagesAreReportedAsMissing(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		l := drawHistory(t)
 		var c Chain
 		shown := map[int64]int{}

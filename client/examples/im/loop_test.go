@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 // screen is a Device that records the messages shown and the losses reported.
@@ -212,7 +212,7 @@ func TestFollowReceivesMessagesAndMakesNoCallsWhenIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, store := newNumbers(), NewMemory()
 		dev := newScreen(n, store)
-		rng := rand.New(rand.NewPCG(1, 1))
+		rng := testenv.Rand(1, 1)
 		s := &Sender{Numbers: n, Store: store, Push: func(m Message) {
 			if rng.IntN(3) > 0 {
 				dev.Push(m)

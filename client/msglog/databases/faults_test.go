@@ -11,7 +11,6 @@ import (
 	"log"
 	"maps"
 	"math"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/url"
@@ -30,6 +29,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/msglog"
 	"github.com/seqsvr/seqsvr/client/msglog/internal/logtest"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
@@ -57,23 +57,11 @@ type appConfig struct {
 
 const appVariable = "MSGLOG_TEST_APP"
 
-var bin string
-
-var buildBinaries = sync.OnceValue(func() error {
-	build := exec.Command("go", "-C", "../../..", "build", "-o", bin, "./cmd/storesvr", "./cmd/allocsvr", "./cmd/seqctl")
-	build.Stderr = os.Stderr
-	return build.Run()
-})
-
 func TestMain(m *testing.M) {
 	if config := os.Getenv(appVariable); config != "" {
 		log.Fatal(serveApp(config))
 	}
-	var err error
-	if bin, err = os.MkdirTemp("", "msglog"); err != nil {
-		log.Fatal(err)
-	}
-	defer os.RemoveAll(bin)
+	defer testenv.RemoveBinaries()
 	m.Run()
 }
 
@@ -168,10 +156,10 @@ func startApp(t *testing.T, cfg appConfig, kills *atomic.Int64) string {
 }
 
 func startSeqsvr(t testing.TB, stores, allocs int) *cluster.Processes {
-	must(t, buildBinaries())
+	o := cluster.ProcessOptions{Bin: testenv.Binaries(t, "storesvr", "allocsvr"), Dir: t.TempDir(), Stores: stores, Allocs: allocs, Sections: 16}
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	p, err := cluster.StartProcesses(ctx, cluster.ProcessOptions{Bin: bin, Dir: t.TempDir(), Stores: stores, Allocs: allocs, Sections: 16})
+	p, err := cluster.StartProcesses(ctx, o)
 	must(t, err)
 	t.Cleanup(p.Stop)
 	return p
@@ -179,7 +167,7 @@ func startSeqsvr(t testing.TB, stores, allocs int) *cluster.Processes {
 
 func addSpace(t testing.TB, p *cluster.Processes, args ...string) {
 	args = append([]string{"--server", p.Addrs()[0], "--timeout", "1m", "space", "add"}, args...)
-	if out, err := exec.Command(filepath.Join(bin, "seqctl"), args...).CombinedOutput(); err != nil {
+	if out, err := exec.Command(testenv.Binary(t, "seqctl"), args...).CombinedOutput(); err != nil {
 		t.Fatalf("seqctl %q: %v: %s", args, err, out)
 	}
 }
@@ -287,7 +275,7 @@ func TestEveryReaderSeesEveryAcknowledgedMessageOnce(t *testing.T) {
 			for r, room := range rooms {
 				at := [2]string{table.name, room}
 				// The first writer is always overtaken, so that the control fails under any timing.
-				logtest.Eventually(t, "the space is served", func() bool {
+				testenv.Eventually(t, logtest.Timeout, "the space is served", func() bool {
 					_, err := numbers.Alloc(ctx, client.In(table.name, room), client.WithRequestIDText("slow"))
 					return err == nil
 				})
@@ -313,7 +301,7 @@ func TestEveryReaderSeesEveryAcknowledgedMessageOnce(t *testing.T) {
 						histories[at] = append(histories[at], history)
 					})
 				}
-				random := rand.New(rand.NewPCG(*seed, uint64(1000+r)))
+				random := testenv.Rand(*seed, uint64(1000+r))
 				reading.Go(func() {
 					for !finished.Load() {
 						time.Sleep(time.Duration(random.Int64N(int64(8 * grace))))
@@ -334,7 +322,7 @@ func TestEveryReaderSeesEveryAcknowledgedMessageOnce(t *testing.T) {
 
 		write := func(half int) {
 			for i := range devices * len(tables) {
-				random := rand.New(rand.NewPCG(*seed, uint64(2*i+half)))
+				random := testenv.Rand(*seed, uint64(2*i+half))
 				writing.Go(func() {
 					for n := range messagesEach / 2 {
 						at, id := [2]string{tables[i/devices].name, rooms[n%len(rooms)]}, fmt.Sprintf("m%d.%d.%d", half, i, n)
@@ -398,7 +386,7 @@ func loseOwner(t *testing.T, p *cluster.Processes, key client.Key) {
 	must(t, err)
 	defer c.Close()
 	var owner int
-	logtest.Eventually(t, "the key has an owner", func() bool {
+	testenv.Eventually(t, logtest.Timeout, "the key has an owner", func() bool {
 		route, _ := c.Route(t.Context(), key)
 		owner = slices.IndexFunc(p.Allocs, func(a *cluster.Process) bool { return a.ID == route.Owner })
 		return owner >= 0
@@ -409,6 +397,7 @@ func loseOwner(t *testing.T, p *cluster.Processes, key client.Key) {
 
 func TestExampleProgramRunsOnSQLiteAndPostgreSQL(t *testing.T) {
 	program := filepath.Join(t.TempDir(), "example")
+	testenv.DependOnSources(t)
 	if out, err := exec.Command("go", "build", "-o", program, "./example").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}

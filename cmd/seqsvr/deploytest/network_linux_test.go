@@ -26,13 +26,20 @@ type network struct {
 	refusals []string
 }
 
+// isolatedVariable is set for a test that runs in its own namespaces.
+const isolatedVariable = "DEPLOYTEST_ISOLATED"
+
 // isolated re-executes the test in new network, mount and PID namespaces, and calls body there. The
 // namespaces are destroyed when the test ends.
 func isolated(t *testing.T, body func(*network)) {
 	testenv.Long(t)
 	s := newShell(t)
-	if os.Getenv(binVariable) != "" {
+	if os.Getenv(isolatedVariable) != "" {
 		s.run("mount -t tmpfs none /run; ip link set lo up; ip link add lan type bridge; ip addr add 10.0.0.100/24 dev lan; ip link set lan up")
+		// These tests stop and lose machines, so they keep production's timeouts. Their data is in
+		// memory, because a busy disk would cause elections.
+		s.dir, s.settings = "/run/deploytest", nil
+		s.must(os.Mkdir(s.dir, 0o755))
 		n := &network{shell: s}
 		for i := 1; i <= 4; i++ {
 			n.addMachine(i)
@@ -45,7 +52,7 @@ func isolated(t *testing.T, body func(*network)) {
 		t.Skipf("needs root, unshare and ip: %s", out)
 	}
 	cmd := exec.CommandContext(t.Context(), "unshare", append(unshare, os.Args[0], "-test.v", "-test.timeout=5m", "-test.run=^"+t.Name()+"$")...)
-	cmd.Env = append(os.Environ(), binVariable+"="+bin)
+	cmd.Env = append(os.Environ(), isolatedVariable+"=1", "SEQSVR_BIN="+s.bin)
 	out, err := cmd.CombinedOutput()
 	t.Logf("%s", out)
 	s.must(err)

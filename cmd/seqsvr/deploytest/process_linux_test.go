@@ -3,7 +3,7 @@ package deploytest_test
 
 import (
 	"bytes"
-	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,49 +14,34 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/testenv"
-	"github.com/seqsvr/seqsvr/node/cluster"
+	"github.com/seqsvr/seqsvr/internal/testenv/tolerant"
 )
-
-// binVariable passes the directory of the built binaries to a test that is re-executed in its own
-// namespaces.
-const binVariable = "DEPLOYTEST_BIN"
 
 // waitTimeout bounds every wait, only to keep a failing test from hanging.
 const waitTimeout = time.Minute
 
-var (
-	bin   = os.Getenv(binVariable)
-	build = sync.OnceValue(func() error {
-		if os.Getenv(binVariable) != "" {
-			return nil
-		}
-		return cluster.BuildPrograms(context.Background(), bin, "seqsvr", "seqctl", "storesvr", "allocsvr")
-	})
-)
-
 func TestMain(m *testing.M) {
-	if bin == "" {
-		var err error
-		if bin, err = os.MkdirTemp("", "deploytest"); err != nil {
-			panic(err)
-		}
-		defer func() { _ = os.RemoveAll(bin) }()
-	}
+	defer testenv.RemoveBinaries()
 	m.Run()
 }
 
 type shell struct {
 	*testing.T
-	dir     string
-	prelude string
+	bin, dir string
+	// settings are environment variables for every command.
+	settings []string
+	prelude  string
 }
 
 func newShell(t *testing.T) *shell {
 	testenv.Slow(t)
 	t.Parallel()
-	s := &shell{T: t, dir: t.TempDir()}
-	s.must(build())
-	return s
+	return &shell{
+		T:        t,
+		bin:      testenv.Binaries(t, "seqsvr", "seqctl", "storesvr", "allocsvr"),
+		dir:      t.TempDir(),
+		settings: []string{"SEQ_LEASE_TTL=" + tolerant.LeaseTTL.String()},
+	}
 }
 
 func (s *shell) must(err error) {
@@ -75,7 +60,7 @@ func (s *shell) read(name string) string {
 
 func (s *shell) command(script string) *exec.Cmd {
 	cmd := exec.CommandContext(s.Context(), "sh", "-ec", s.prelude+script)
-	cmd.Dir, cmd.Env = s.dir, []string{"PATH=" + bin + ":" + os.Getenv("PATH")}
+	cmd.Dir, cmd.Env = s.dir, append([]string{"PATH=" + s.bin + ":" + os.Getenv("PATH")}, s.settings...)
 	return cmd
 }
 
@@ -107,21 +92,16 @@ func (s *shell) fails(script, want string) {
 
 func (s *shell) await(what string, done func() bool) {
 	s.Helper()
-	for end := time.Now().Add(waitTimeout); !done(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			s.Fatalf("timed out waiting for %s", what)
-		}
-	}
+	testenv.Eventually(s, waitTimeout, what, done)
 }
 
 func (s *shell) eventually(script string) {
 	s.Helper()
-	s.await(script, func() bool {
-		_, err := s.try(script)
-		if err != nil {
-			time.Sleep(200 * time.Millisecond)
+	testenv.EventuallySucceeds(s, waitTimeout, func() error {
+		if out, err := s.try(script); err != nil {
+			return fmt.Errorf("%s: %w\n%s", script, err, out)
 		}
-		return err == nil
+		return nil
 	})
 }
 

@@ -4,7 +4,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
-	"math/rand/v2"
 	"net/http/httptest"
 	"path/filepath"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/certs/certstest"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 func TestOperationsRunbooksWorkUnderLoad(t *testing.T) {
@@ -136,7 +136,7 @@ func TestRecoveryCanBeKilledAndRepeated(t *testing.T) {
 
 		began := time.Now()
 		n.run(offline, "assuming that no counter grew")
-		took, random := time.Since(began), rand.New(rand.NewPCG(1, 2))
+		took, random := time.Since(began), testenv.Rand(1, 2)
 		for range 10 {
 			p := n.start(offline)
 			time.Sleep(time.Duration(random.Int64N(int64(took))))

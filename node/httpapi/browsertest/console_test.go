@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -18,6 +19,9 @@ import (
 	cdp "github.com/chromedp/cdproto/page"
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/internal/testenv/tolerant"
 )
 
 // pageTimeout bounds each page's lifetime. It allows for a machine that is busy with other tests.
@@ -25,8 +29,9 @@ const pageTimeout = 2 * time.Minute
 
 // All tests share the built binaries and one cluster. A test that stops a cluster starts its own.
 var (
-	bin     string
-	cluster *dev
+	bin          string
+	cluster      *dev
+	startCluster sync.Once
 )
 
 type dev struct {
@@ -35,7 +40,8 @@ type dev struct {
 }
 
 func startDev(args ...string) *dev {
-	c := exec.Command(filepath.Join(bin, "seqsvr"), append([]string{"dev", "--redis", ""}, args...)...)
+	common := []string{"dev", "--redis", "", "--lease-ttl", tolerant.LeaseTTL.String(), "--raft-timeout", tolerant.RaftTimeout.String()}
+	c := exec.Command(filepath.Join(bin, "seqsvr"), append(common, args...)...)
 	out, err := c.StdoutPipe()
 	if err != nil {
 		panic(err)
@@ -56,26 +62,12 @@ func (d *dev) stop() {
 	_ = d.process.Wait()
 }
 
-func TestMain(m *testing.M) { os.Exit(run(m)) }
-
-func run(m *testing.M) int {
-	if _, err := exec.LookPath("chromium"); err != nil {
-		return m.Run()
+func TestMain(m *testing.M) {
+	defer testenv.RemoveBinaries()
+	m.Run()
+	if cluster != nil {
+		cluster.stop()
 	}
-	dir, err := os.MkdirTemp("", "seqsvr-browser-")
-	if err != nil {
-		panic(err)
-	}
-	defer os.RemoveAll(dir)
-	bin = dir
-	build := exec.Command("go", "build", "-o", dir, "./cmd/seqsvr", "./cmd/seqctl")
-	build.Dir, build.Stderr = "../../..", os.Stderr
-	if err := build.Run(); err != nil {
-		panic(err)
-	}
-	cluster = startDev("--listen", "127.0.0.1:0", "--http", "127.0.0.1:0")
-	defer cluster.stop()
-	return m.Run()
 }
 
 // page is a console view in its own browser tab. An uncaught script exception fails the test.
@@ -90,11 +82,17 @@ func open(t *testing.T, view string, scripts ...string) page {
 	return cluster.open(t, view, scripts...)
 }
 
+// needsBrowser skips the test without Chromium, and otherwise sets bin and cluster.
 func needsBrowser(t *testing.T) {
 	t.Helper()
-	if cluster == nil {
+	if _, err := exec.LookPath("chromium"); err != nil {
 		t.Skip("chromium is not installed")
 	}
+	binaries := testenv.Binaries(t, "seqsvr", "seqctl")
+	startCluster.Do(func() {
+		bin = binaries
+		cluster = startDev("--listen", "127.0.0.1:0", "--http", "127.0.0.1:0")
+	})
 }
 
 func (d *dev) open(t *testing.T, view string, scripts ...string) page {
@@ -136,13 +134,13 @@ func (p page) click(selector string) {
 func (p page) sees(selector, text string) {
 	p.Helper()
 	var got string
-	for p.ctx.Err() == nil {
-		if chromedp.Run(p.ctx, chromedp.Text(selector, &got, chromedp.ByQuery)) == nil && strings.Contains(got, text) {
-			return
+	deadline, _ := p.ctx.Deadline()
+	testenv.EventuallySucceeds(p, time.Until(deadline), func() error {
+		if chromedp.Run(p.ctx, chromedp.Text(selector, &got, chromedp.ByQuery)) != nil || !strings.Contains(got, text) {
+			return fmt.Errorf("%s shows %q, not %q", selector, got, text)
 		}
-		time.Sleep(50 * time.Millisecond)
-	}
-	p.Fatalf("%s shows %q, not %q", selector, got, text)
+		return nil
+	})
 }
 
 func TestChatDemoDetectsAndFetchesLostMessage(t *testing.T) {
@@ -188,7 +186,7 @@ func TestChatDemoDoesNotWaitForNumbersSkippedAfterMachineLoss(t *testing.T) {
 func TestConsoleReconnectsAfterServerRestart(t *testing.T) {
 	needsBrowser(t)
 	data := t.TempDir()
-	d := startDev("--data", data, "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0")
+	d := startDev("--data", data, "--listen", testenv.FreeAddr(t), "--http", testenv.FreeAddr(t))
 	defer func() { d.stop() }()
 	p := d.open(t, "#overview")
 	p.sees("#verdict", "Every key is served")

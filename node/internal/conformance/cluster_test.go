@@ -82,15 +82,6 @@ type fixture struct {
 
 var must = testenv.Must
 
-func await(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for end := time.Now().Add(waitTimeout); !done(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("timed out waiting for " + what)
-		}
-	}
-}
-
 func start(t *testing.T) *fixture {
 	f := &fixture{web: &http.Client{Transport: &http.Transport{}, Timeout: waitTimeout}, Cluster: cluster.StartFor(t, cluster.Options{
 		Sets: 2, Stores: 1, Allocs: nodes / 2, Sections: sections, Redis: "127.0.0.1:0", HTTP: "127.0.0.1:0",
@@ -112,7 +103,7 @@ func start(t *testing.T) *fixture {
 	if err != nil || rep.Refusal != nil {
 		t.Fatal(rep, err)
 	}
-	await(t, "the move", func() bool {
+	testenv.Eventually(t, waitTimeout, "the move", func() bool {
 		rep, err := f.conn.SetMoves(t.Context(), &seqpb.SetMovesRequest{})
 		return err == nil && len(rep.Moves) == 1 && rep.Moves[0].State == "done"
 	})
@@ -123,7 +114,7 @@ func start(t *testing.T) *fixture {
 	}
 	f.awaitNodes(t, "an even share of sections", func(a *node.Alloc) bool { return a.Stats().Serving == sections/2 })
 	for i := range nodes {
-		await(t, "the final routes", func() bool {
+		testenv.Eventually(t, waitTimeout, "the final routes", func() bool {
 			table, owned := f.Alloc(i).Routes().Load(), 0
 			for section := range uint64(sections) {
 				if r, _ := table.Lookup(terms.Key{Space: 1, Hi: uint64(i/2)<<31 + section<<8}); r.Owner.Addr == f.Addrs()[i] {
@@ -140,7 +131,7 @@ func start(t *testing.T) *fixture {
 func (f *fixture) awaitNodes(t *testing.T, what string, done func(*node.Alloc) bool) {
 	t.Helper()
 	for i := range nodes {
-		await(t, what, func() bool { return done(f.Alloc(i)) })
+		testenv.Eventually(t, waitTimeout, what, func() bool { return done(f.Alloc(i)) })
 	}
 }
 

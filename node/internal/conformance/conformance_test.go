@@ -253,7 +253,7 @@ func (f *fixture) testMetrics(t *testing.T) {
 	if connections("frames") == 0 || connections("http") == 0 {
 		t.Error("the connections of the SDK and of the scraper are not counted")
 	}
-	await(t, "closed connections to leave the gauge", func() bool { return connections("redis")+connections("grpc") == 0 })
+	testenv.Eventually(t, waitTimeout, "closed connections to leave the gauge", func() bool { return connections("redis")+connections("grpc") == 0 })
 	raw, err := net.Dial("tcp", f.Endpoints().Redis)
 	must(t, err)
 	defer raw.Close()
@@ -262,7 +262,7 @@ func (f *fixture) testMetrics(t *testing.T) {
 	defer conn.Close()
 	_, err = conn.GetRoutes(t.Context(), &seqpb.RoutesRequest{})
 	must(t, err)
-	await(t, "new connections to be counted", func() bool { return connections("redis") == 1 && connections("grpc") == 1 })
+	testenv.Eventually(t, waitTimeout, "new connections to be counted", func() bool { return connections("redis") == 1 && connections("grpc") == 1 })
 }
 
 // testCutover checks that protocols other than Redis reject keys that are being migrated from a

@@ -39,6 +39,7 @@ func (l library) run(t *testing.T, addr string, args ...string) string {
 
 func TestClientLibrariesGetSameResultsAsFromRedis(t *testing.T) {
 	testenv.Slow(t)
+	testenv.DependOnSources(t)
 	for name, l := range libraries {
 		t.Run(name, func(t *testing.T) {
 			if exec.Command(l.probe[0], l.probe[1:]...).Run() != nil {

@@ -3,7 +3,6 @@ package rediscompat
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
@@ -56,7 +55,7 @@ func TestRandomCommandsMatchRedis(t *testing.T) {
 	testenv.Slow(t)
 	theirs := connect(t, redis.Options{Addr: redistest.Start(t).Addr, DB: 3})
 	ours := connect(t, redis.Options{Addr: start(t).Endpoints().Redis, DB: 3})
-	rnd := rand.New(rand.NewPCG(1, 2))
+	rnd := testenv.Rand(1, 2)
 	shapes := []string{"%d000", "1380000%04d", "im:seq:%d", "\xac\xed\x00\x05%d", strings.Repeat("x", 1000) + "%d"}
 	for step := range 2000 {
 		round := 1 + step/20 // switch to new keys often, so that many commands hit a missing key
@@ -121,11 +120,7 @@ func TestUserWithAllocateRoleCanInitializeButNotOverwriteCounters(t *testing.T) 
 		}
 	}
 	app := connect(t, redis.Options{Addr: c.Endpoints().Redis, Username: "app", Password: "secret", ConnMaxLifetime: time.Nanosecond})
-	for end := time.Now().Add(time.Minute); !strings.HasPrefix(do(t, app, "GET", "other"), "NOPERM"); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("the node did not learn of the user")
-		}
-	}
+	testenv.Eventually(t, time.Minute, "the node knows the user", func() bool { return strings.HasPrefix(do(t, app, "GET", "other"), "NOPERM") })
 	expect(t, app,
 		"SETNX im:a 57 -> 1", "SETNX im:a 99 -> 0", "SET im:a 99 -> NOPERM", "INCR im:a -> 58",
 		`SETEX im:b 60 157 -> "OK"`, "GETSET im:b 200 -> NOPERM", "INCR im:b -> 158",

@@ -13,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/internal/testenv/property"
 )
 
 type raftStore interface {
@@ -23,7 +24,7 @@ type raftStore interface {
 func TestLogBehavesLikeRaftBoltdb(t *testing.T) {
 	testenv.Slow(t)
 	dirs := t.TempDir
-	rapid.Check(t, func(t *rapid.T) {
+	property.Check(t, func(t *rapid.T) {
 		dir := dirs()
 		ours, err := Open(dir, true)
 		if err != nil {

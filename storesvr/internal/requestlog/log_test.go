@@ -1,12 +1,12 @@
 package requestlog
 
 import (
-	"math/rand/v2"
 	"reflect"
 	"testing"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 func request(n uint64) Request {
@@ -39,7 +39,7 @@ func reparsed(t *testing.T, l *Log) Log {
 }
 
 func TestReloadedLogMatchesOriginal(t *testing.T) {
-	random := rand.New(rand.NewPCG(1, 2))
+	random := testenv.Rand(1, 2)
 	var original, reloaded Log
 	var now int64
 	for range 60 {

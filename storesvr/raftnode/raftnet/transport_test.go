@@ -96,12 +96,7 @@ func TestHandshakeRejectsMismatchedPeerWithReason(t *testing.T) {
 
 func TestGarbageOnTheRaftPortIsRefusedInBoundedMemory(t *testing.T) {
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	cfg := TransportConfig{RaftAddr: ln.Addr().String(), Logger: zap.NewNop()}
-	ln.Close()
+	cfg := TransportConfig{RaftAddr: testenv.FreeAddr(t), Logger: zap.NewNop()}
 	tr, err := NewTransport(cfg, cfg.RaftAddr)
 	if err != nil {
 		t.Fatal(err)
@@ -160,7 +155,7 @@ func TestStalledHandshakesTimeOutAndDoNotBlockPeers(t *testing.T) {
 		defer c.Close()
 		conns = append(conns, c)
 	}
-	eventually(t, 5*time.Second, "all slots are taken", func() bool { return l.handshaking.Len() == handshakesMax })
+	testenv.Eventually(t, 5*time.Second, "all slots are taken", func() bool { return l.handshaking.Len() == handshakesMax })
 	peer := testLayer(t, "n2", "c", "s1")
 	c, err := peer.Dial(l.advertised, time.Second)
 	if err != nil {
@@ -170,23 +165,8 @@ func TestStalledHandshakesTimeOutAndDoNotBlockPeers(t *testing.T) {
 	// Sending a byte does not extend the handshake's deadline.
 	start := time.Now()
 	conns[len(conns)-1].Write([]byte("S"))
-	eventually(t, handshakeTimeout+3*time.Second, "the slots are free again", func() bool { return l.handshaking.Len() == 0 })
+	testenv.Eventually(t, handshakeTimeout+3*time.Second, "the slots are free again", func() bool { return l.handshaking.Len() == 0 })
 	if took := time.Since(start); took > handshakeTimeout+2*time.Second {
 		t.Errorf("slots were held for %v", took)
 	}
-}
-
-func eventually(t *testing.T, within time.Duration, what string, ok func() bool) time.Duration {
-	t.Helper()
-	start := time.Now()
-	for time.Since(start) < within {
-		if ok() {
-			return time.Since(start)
-		}
-		time.Sleep(time.Millisecond)
-	}
-	if !ok() {
-		t.Fatalf("not within %v: %s", within, what)
-	}
-	return within
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/pack"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testenv/property"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -40,13 +41,13 @@ func roundTrip[T any](t *rapid.T, v T, enc func([]byte, T) []byte, dec func([]by
 }
 
 func TestEncodingsRoundTrip(t *testing.T) {
-	t.Run("command", rapid.MakeCheck(func(t *rapid.T) {
+	t.Run("command", property.MakeCheck(func(t *rapid.T) {
 		roundTrip(t, genAnyCommand.Draw(t, "command"), EncodeCommand, DecodeCommand)
 	}))
-	t.Run("reply", rapid.MakeCheck(func(t *rapid.T) {
+	t.Run("reply", property.MakeCheck(func(t *rapid.T) {
 		roundTrip(t, genReply.Draw(t, "reply"), EncodeReply, DecodeReply)
 	}))
-	t.Run("record", rapid.MakeCheck(func(t *rapid.T) {
+	t.Run("record", property.MakeCheck(func(t *rapid.T) {
 		rec := state.Record{Floor: genSeq.Draw(t, "floor"), Epoch: genEpoch.Draw(t, "epoch"), HoleAtFloor: rapid.Bool().Draw(t, "hole")}
 		rec.Bound = rec.Floor
 		if rec.Epoch != 0 {
@@ -62,10 +63,10 @@ func TestEncodingsRoundTrip(t *testing.T) {
 			return k, err
 		})
 	}))
-	t.Run("records", rapid.MakeCheck(func(t *rapid.T) {
+	t.Run("records", property.MakeCheck(func(t *rapid.T) {
 		roundTrip(t, someOf(t, genKeyed), EncodeRecords, DecodeRecords)
 	}))
-	t.Run("a map", rapid.MakeCheck(func(t *rapid.T) {
+	t.Run("a map", property.MakeCheck(func(t *rapid.T) {
 		roundTrip(t, genPublished.Draw(t, "map"), func(b []byte, p sets.Published) []byte { return EncodePublished(b, &p) }, DecodePublished)
 	}))
 }

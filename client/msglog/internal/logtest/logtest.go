@@ -58,14 +58,3 @@ func Run(t *testing.T, d Database) {
 		})
 	}
 }
-
-// Eventually polls until a condition holds.
-func Eventually(t testing.TB, what string, done func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(Timeout)
-	for tick := time.Tick(20 * time.Millisecond); !done(); <-tick {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
-}

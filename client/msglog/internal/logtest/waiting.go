@@ -13,6 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/clienttest"
 	"github.com/seqsvr/seqsvr/client/msglog"
+	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
 const pool = 10
@@ -98,9 +99,9 @@ func (d Database) hungWriter(t *testing.T) {
 			}
 		})
 	}
-	Eventually(t, "the impatient readers have timed out three times", func() bool { return timeouts.Load() >= 3*readers/2 })
+	testenv.Eventually(t, Timeout, "the impatient readers have timed out three times", func() bool { return timeouts.Load() >= 3*readers/2 })
 	calm()
-	Eventually(t, "only the hung writer holds a connection", func() bool { return db.Stats().InUse == 1 })
+	testenv.Eventually(t, Timeout, "only the hung writer holds a connection", func() bool { return db.Stats().InUse == 1 })
 
 	for range repeats {
 		running.Go(func() { send("hung", "a", nil) })
@@ -119,7 +120,7 @@ func (d Database) hungWriter(t *testing.T) {
 	}
 	// A closed connection takes a moment to leave the server, so poll. One that waits for the
 	// writer's lock would stay.
-	Eventually(t, "the server has only the pool's connections", func() bool { return d.connections(t, monitor) <= baseline+pool })
+	testenv.Eventually(t, Timeout, "the server has only the pool's connections", func() bool { return d.connections(t, monitor) <= baseline+pool })
 	resume()
 	running.Wait()
 }
@@ -215,7 +216,7 @@ func (d Database) stalledKey(t *testing.T) {
 	for i := range 20 {
 		running.Go(func() { _, _ = log.Append(ctx, "stalled", fmt.Sprint(i), nil) })
 	}
-	Eventually(t, "an allocation stalls", func() bool { return stalled.Load() > 0 })
+	testenv.Eventually(t, Timeout, "an allocation stalls", func() bool { return stalled.Load() > 0 })
 	_, err := log.Append(ctx, "served", "a", nil)
 	must(t, err)
 }

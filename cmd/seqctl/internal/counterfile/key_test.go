@@ -5,11 +5,13 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/seqsvr/seqsvr/internal/testenv/property"
 )
 
 func TestNoSuspectKeyCountsAsPlain(t *testing.T) {
 	for _, suspect := range []*regexp.Regexp{reformatted, artifact} {
-		rapid.Check(t, func(t *rapid.T) {
+		property.Check(t, func(t *rapid.T) {
 			if key := rapid.StringMatching(suspect.String()).Draw(t, "key"); isPlain(key) {
 				t.Fatalf("%q would be imported without a check", key)
 			}
