@@ -1,4 +1,4 @@
-.PHONY: build install dev test test-short test-all test-sdks race lint fmt generate tools ci release clean help
+.PHONY: build install dev test test-short test-all test-sdks race check lint fmt generate tools ci ci-full release clean help
 
 build: ## Build all programs into bin/
 	go build -o bin/ ./cmd/...
@@ -25,7 +25,15 @@ test-sdks: ## Check and test the SDKs for Java, Node.js and Python
 race: ## Run the quick tests with the race detector
 	go test -race -short ./...
 
-lint: ## Run the linters (after make tools)
+# The same build settings as in CI, so that both use one build cache.
+check lint: export CGO_ENABLED = 0
+check lint: export GOFLAGS += -trimpath
+
+check: lint ## Run all linters and type checkers, and check generated files and the API (after make tools)
+	scripts/check-api "$$(scripts/releases | tail -n 1)"
+	sdks/check lint
+
+lint: ## Like check, without the API and the SDKs
 	scripts/lint
 
 fmt: ## Format the Go code
@@ -38,8 +46,11 @@ generate: ## Regenerate the RPC code and the reference pages
 tools: ## Install the programs that CI needs
 	.ci/install
 
-ci: ## Run everything that CI runs
+ci: ## Run the gate that every change must pass
 	.ci/run
+
+ci-full: ## Run the nightly checks, or some of them: make ci-full PART=race
+	.ci/full $(PART)
 
 release: ## Build the release artifacts: make release VERSION=1.2.3
 	scripts/release "$$VERSION"

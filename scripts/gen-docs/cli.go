@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -16,11 +17,13 @@ const cliIntro = "# Command-line reference\n\n" +
 	"The help text of [seqctl](#seqctl), [seqsvr](#seqsvr), [seqbench](#seqbench) and [seqchaos](#seqchaos). " +
 	"Global flags and `--help` are listed once, with the parent command. For `allocsvr` and `storesvr`, see [configuration](configuration.md).\n"
 
-// cliPage builds the binaries into dir and runs them to collect their help texts. Their commands
-// are defined in main packages, which cannot be imported.
+// cliPage builds the binaries into dir, unless SEQSVR_BIN has them, and runs them to collect their
+// help texts. Their commands are defined in main packages, which cannot be imported.
 func cliPage(ctx context.Context, dir string) (string, error) {
 	binaries := []string{"seqctl", "seqsvr", "seqbench", "seqchaos"}
-	if err := cluster.BuildPrograms(ctx, dir, binaries...); err != nil {
+	if built := os.Getenv("SEQSVR_BIN"); built != "" {
+		dir = built
+	} else if err := cluster.BuildPrograms(ctx, dir, binaries...); err != nil {
 		return "", err
 	}
 	var b strings.Builder
