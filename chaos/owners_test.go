@@ -41,49 +41,43 @@ func unserved(t *testing.T, r *check.Report, name string) time.Duration {
 	return time.Duration(r.MaxUnavailableMS[name]) * time.Millisecond
 }
 
-// tries is how often a test that misses its time limit is run, since the machine may be busy.
-const tries = 3
-
 // killAndRestart kills and restarts AllocSvrs, and checks the median downtime against a limit. The
 // limit is extended if a busy test machine makes processes slow to start.
 func killAndRestart(t *testing.T, f *fleet, c clients) {
 	const limit, programStart = 300 * time.Millisecond, 100 * time.Millisecond
-	var median, start time.Duration
-	for range tries {
-		var starts []time.Duration
-		kills := 0
-		h := f.underLoad(t, c, func(s *stage) {
-			during(5, func(i int) {
-				node := f.Allocs()[i%len(f.Allocs())]
-				begin := time.Now()
-				s.inject(history.Fault{Name: killNo(i), Node: node}, func() {
-					must(t, f.Kill(node))
-					must(t, f.Start(s.ctx, node))
-				})
-				kills++
-				t.Logf("%s was killed and is ready again after %v", node, time.Since(begin).Round(time.Millisecond))
-				pause(t, time.Second)
-				begin = time.Now()
-				must(t, exec.Command(testenv.Binary(t, "allocsvr"), "--version").Run())
-				starts = append(starts, time.Since(begin))
+	var starts []time.Duration
+	kills := 0
+	h := f.underLoad(t, c, func(s *stage) {
+		during(5, func(i int) {
+			node := f.Allocs()[i%len(f.Allocs())]
+			begin := time.Now()
+			s.inject(history.Fault{Name: killNo(i), Node: node}, func() {
+				must(t, f.Kill(node))
+				must(t, f.Start(s.ctx, node))
 			})
+			kills++
+			t.Logf("%s was killed and is ready again after %v", node, time.Since(begin).Round(time.Millisecond))
+			pause(t, time.Second)
+			begin = time.Now()
+			must(t, exec.Command(testenv.Binary(t, "allocsvr"), "--version").Run())
+			starts = append(starts, time.Since(begin))
 		})
-		r := checkHistory(t, h, check.Options{})
-		if r.NumbersLost > 0 || r.DeclaredGaps > 0 {
-			t.Fatalf("%d numbers lost in %d holes, though the arenas were there", r.NumbersLost, r.DeclaredGaps)
-		}
-		var times []time.Duration
-		for i := range kills {
-			times = append(times, unserved(t, r, killNo(i)))
-		}
-		slices.Sort(times)
-		slices.Sort(starts)
-		median, start = times[kills/2], starts[len(starts)/2]
-		t.Logf("%d kills: a key went unserved for %v (median; %v to %v); a program that does nothing takes %v",
-			kills, median, times[0], times[kills-1], start.Round(time.Millisecond))
-		if median < limit || long() == 0 && median < limit+max(0, start-programStart) {
-			return
-		}
+	})
+	r := checkHistory(t, h, check.Options{})
+	if r.NumbersLost > 0 || r.DeclaredGaps > 0 {
+		t.Fatalf("%d numbers lost in %d holes, though the arenas were there", r.NumbersLost, r.DeclaredGaps)
+	}
+	var times []time.Duration
+	for i := range kills {
+		times = append(times, unserved(t, r, killNo(i)))
+	}
+	slices.Sort(times)
+	slices.Sort(starts)
+	median, start := times[kills/2], starts[len(starts)/2]
+	t.Logf("%d kills: a key went unserved for %v (median; %v to %v); a program that does nothing takes %v",
+		kills, median, times[0], times[kills-1], start.Round(time.Millisecond))
+	if median < limit || long() == 0 && median < limit+max(0, start-programStart) {
+		return
 	}
 	t.Errorf("a key goes unserved for %v (median) when its owner is killed and restarted, %v are allowed", median, limit)
 }
@@ -94,36 +88,33 @@ func killNo(i int) string { return fmt.Sprintf("kill-alloc %d", i+1) }
 
 func loseMachines(t *testing.T, f *fleet, c clients) {
 	limit := f.LeaseTTL() + 500*time.Millisecond
-	var worst time.Duration
-	for try := range tries {
-		h := f.underLoad(t, c, func(s *stage) {
-			during(1, func(i int) {
-				// Pick a different node each time, because the leader temporarily assigns no
-				// sections to a node that fails repeatedly.
-				node := f.Allocs()[(try+i)%len(f.Allocs())]
-				s.inject(history.Fault{Name: "lose-alloc", Node: node, Losses: 1}, func() {
-					must(t, f.Kill(node))
-					must(t, f.LoseMemory(node))
-					pause(t, f.LeaseTTL()+time.Second)
-				})
-				must(t, f.Start(s.ctx, node))
-				must(t, f.p.WaitReady(s.ctx))
-				pause(t, time.Second)
+	h := f.underLoad(t, c, func(s *stage) {
+		during(1, func(i int) {
+			// Pick a different node each time, because the leader temporarily assigns no
+			// sections to a node that fails repeatedly.
+			node := f.Allocs()[i%len(f.Allocs())]
+			s.inject(history.Fault{Name: "lose-alloc", Node: node, Losses: 1}, func() {
+				must(t, f.Kill(node))
+				must(t, f.LoseMemory(node))
+				pause(t, f.LeaseTTL()+time.Second)
 			})
+			must(t, f.Start(s.ctx, node))
+			must(t, f.p.WaitReady(s.ctx))
+			pause(t, time.Second)
 		})
-		// Each machine loss may skip at most one reservation step per key. The gap must be both
-		// reported to a client and recorded by the stores.
-		r := checkHistory(t, h, check.Options{Settle: time.Second})
-		declaredInLedger(t, h)
-		if r.DeclaredGaps == 0 {
-			t.Error("no key was lost with the machine: the test shows nothing")
-		}
-		if worst = unserved(t, r, "lose-alloc"); worst <= limit {
-			return
-		}
-		t.Logf("try %d: a key went unserved for %v", try+1, worst)
+	})
+	// Each machine loss may skip at most one reservation step per key. The gap must be both
+	// reported to a client and recorded by the stores.
+	r := checkHistory(t, h, check.Options{Settle: time.Second})
+	declaredInLedger(t, h)
+	if r.DeclaredGaps == 0 {
+		t.Error("no key was lost with the machine: the test shows nothing")
 	}
-	t.Errorf("a key goes unserved for %v when its owner's machine is lost, %v are allowed", worst, limit)
+	worst := unserved(t, r, "lose-alloc")
+	t.Logf("a key went unserved for %v", worst)
+	if worst > limit {
+		t.Errorf("a key goes unserved for %v when its owner's machine is lost, %v are allowed", worst, limit)
+	}
 }
 
 // declaredInLedger checks that the stores recorded every gap that was reported to a client. The

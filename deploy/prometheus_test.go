@@ -141,7 +141,6 @@ func TestPrometheusMonitorsACluster(t *testing.T) {
 	dir := t.TempDir()
 	c := cluster.StartFor(t, cluster.Options{
 		Name: "prod", HTTP: "127.0.0.1:0", ArenaPath: func(name string) string { return filepath.Join(dir, name) },
-		LeaseTTL: 5 * time.Second, RaftTimeout: time.Second, // no election on a busy machine
 		Store: func(s *node.StoreConfig) {
 			s.HTTP, s.BackupDir, s.BackupEvery = listen(t), dir, time.Hour
 			s.Certs = monitored(s.ID, s.HTTP)

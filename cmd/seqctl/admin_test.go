@@ -144,7 +144,7 @@ func TestAdminCallsRetryDuringElection(t *testing.T) {
 	if code, _, errs := ctl(s.addr, "undrain", "a1"); code != 0 || len(s.asked()) != 3 {
 		t.Errorf("%d %s %q", code, errs, s.asked())
 	}
-	if code, out, errs := ctlWithTimeout(s.addr, 300*time.Millisecond, "status"); code != 1 || out != "" || errs != "error: refused: there is no leader: try again\n" {
+	if code, out, errs := ctlWithTimeout(s.addr, 2*time.Second, "status"); code != 1 || out != "" || errs != "error: refused: there is no leader: try again\n" {
 		t.Errorf("%d %q %q", code, out, errs)
 	}
 }
@@ -250,7 +250,7 @@ func TestWatchPrintsChangesUntilInterrupted(t *testing.T) {
 	if code := <-ended; code != 0 {
 		t.Errorf("exit %d", code)
 	}
-	if code, text, errs := ctlWithTimeout(server, 300*time.Millisecond, "watch"); code != 0 || errs != "" || !strings.HasSuffix(text, "  node1 511, node2 513\n") || !strings.Contains(text, "  set s1  routes ") {
+	if code, text, errs := ctlWithTimeout(server, 2*time.Second, "watch"); code != 0 || errs != "" || !strings.HasSuffix(text, "  node1 511, node2 513\n") || !strings.Contains(text, "  set s1  routes ") {
 		t.Errorf("%d %q %q", code, text, errs)
 	}
 }

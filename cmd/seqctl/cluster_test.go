@@ -51,11 +51,7 @@ func TestCommandsPrintExpectedOutputOnRealCluster(t *testing.T) {
 	t.Run("one server that answers is enough", func(t *testing.T) {
 		for _, servers := range []string{"127.0.0.1:1," + server, server + ",127.0.0.1:1", silentServer(t) + "," + server} {
 			for _, args := range [][]string{{"alloc", "3"}, {"status"}, {"undrain", "a1"}} {
-				code, errs := 1, ""
-				for timeout := time.Second; code != 0 && timeout < 10*time.Second; timeout *= 2 { // a stalled machine may exceed a short timeout
-					code, _, errs = ctl(servers, append(args, "--timeout", timeout.String())...)
-				}
-				if code != 0 {
+				if code, _, errs := ctlWithTimeout(servers, 4*time.Second, args...); code != 0 {
 					t.Errorf("%s %q: %d %s", servers, args, code, errs)
 				}
 			}

@@ -65,9 +65,9 @@ func TestErrorIdentifiesUnresponsiveOrUnreadyServer(t *testing.T) {
 	}{
 		{at, "alloc 1", "error: no seqsvr answered at " + at, time.Second},
 		{at, "status", "error: no answer from " + at + " in time", 300 * time.Millisecond},
-		{starting, "alloc 1", "error: the server at " + starting + " does not serve yet: this node has not received the user list", 300 * time.Millisecond},
+		{starting, "alloc 1", "error: the server at " + starting + " does not serve yet: this node has not received the user list", 2 * time.Second},
 		{starting, "status", "error: the server at " + starting + " does not serve yet: this node has not received the user list", 2 * time.Second},
-		{starting, "watch-keys 1", "error: the server at " + starting + " does not serve yet: this node has not received the user list", 300 * time.Millisecond},
+		{starting, "watch-keys 1", "error: the server at " + starting + " does not serve yet: this node has not received the user list", 2 * time.Second},
 	} {
 		if code, out, errs := ctlWithTimeout(c.server, c.timeout, strings.Fields(c.command)...); code != 1 || out != "" || !strings.HasPrefix(errs, c.says) || strings.Count(errs, "\n") != 1 {
 			t.Errorf("%s: %d %q %q", c.command, code, out, errs)

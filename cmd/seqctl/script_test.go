@@ -110,17 +110,9 @@ func ctl(server string, args ...string) (code int, stdout, stderr string) {
 	return ctlUntil(context.Background(), server, args...)
 }
 
-// ctlWithTimeout runs a command with --timeout. It reruns the command if a stalled machine made it
-// overshoot the timeout, so the command must be idempotent.
+// ctlWithTimeout runs a command with --timeout.
 func ctlWithTimeout(server string, timeout time.Duration, args ...string) (code int, stdout, stderr string) {
-	for range 5 {
-		began := time.Now()
-		code, stdout, stderr = ctl(server, append(args, "--timeout", timeout.String())...)
-		if time.Since(began) < timeout+timeout/4 {
-			break
-		}
-	}
-	return code, stdout, stderr
+	return ctl(server, append(args, "--timeout", timeout.String())...)
 }
 
 func ctlUntil(ctx context.Context, server string, args ...string) (code int, stdout, stderr string) {

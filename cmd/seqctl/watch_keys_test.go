@@ -131,7 +131,7 @@ func TestWatchKeysPrintsHumanReadableLines(t *testing.T) {
 	want(w.provokeMissedValues(cl, client.UID(42), "missed"), `42  \d+  \+\d+  values in between were missed`)
 	w.interrupt()
 	advance(t, cl, client.UID(42), 2e9)
-	if code, text, errs := ctlWithTimeout(server, 300*time.Millisecond, "watch-keys", "42"); code != 0 || errs != "" || !strings.HasSuffix(text, "  42  2000000000\n") {
+	if code, text, errs := ctlWithTimeout(server, 2*time.Second, "watch-keys", "42"); code != 0 || errs != "" || !strings.HasSuffix(text, "  42  2000000000\n") {
 		t.Errorf("%d %q %q", code, text, errs)
 	}
 }
