@@ -22,7 +22,7 @@ prepare() {
   work=$(mktemp -d)
   chmod 755 "$work" # some tests run servers as other users
   trap clean_up EXIT
-  tree_before=$(git status --porcelain)
+  git status --porcelain >"$work/status"
 
   # A release is built like this too. With -trimpath, clones at different paths share the build cache.
   export CGO_ENABLED=0 GOFLAGS=-trimpath
@@ -54,7 +54,7 @@ test_with_race_detector() {
 # finish fails if the checks have changed the checkout.
 finish() {
   step 'the checkout is unchanged'
-  diff <(echo "$tree_before") <(git status --porcelain)
+  git status --porcelain | diff "$work/status" -
   printf '%s passed in %d s\n' "$1" "$SECONDS"
 }
 
