@@ -101,6 +101,7 @@ func (d *dev) open(t *testing.T, view string, scripts ...string) page {
 	t.Cleanup(cancel)
 	ctx, cancel = chromedp.NewContext(ctx, chromedp.WithErrorf(func(string, ...any) {})) // chromedp logs errors for event types that it does not know
 	t.Cleanup(cancel)
+	startBrowser(t, ctx)
 	ctx, cancel = context.WithTimeout(ctx, pageTimeout)
 	t.Cleanup(cancel)
 	chromedp.ListenTarget(ctx, func(event any) {
@@ -117,6 +118,18 @@ func (d *dev) open(t *testing.T, view string, scripts ...string) page {
 	}
 	p.do(chromedp.Navigate(d.address + view))
 	return p
+}
+
+// startBrowser starts the context's browser, and closes it gracefully when the test ends. A killed
+// browser would leave its temporary files behind.
+func startBrowser(t *testing.T, browser context.Context) {
+	t.Helper()
+	testenv.Must(t, chromedp.Run(browser))
+	t.Cleanup(func() {
+		ctx, cancel := context.WithTimeout(browser, pageTimeout)
+		defer cancel()
+		testenv.Must(t, chromedp.Cancel(ctx))
+	})
 }
 
 func (p page) do(actions ...chromedp.Action) {

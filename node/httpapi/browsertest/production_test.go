@@ -105,7 +105,8 @@ func TestConsoleOfProductionClusterFromHealthyToNoQuorum(t *testing.T) {
 	p.sees("#login p", "needs a login")
 	p.logIn(token)
 	p.sees("#verdict", "Every key is served")
-	for _, fact := range []string{"1 failure", "devel", "chat", " old, on n", "expires in 89 days; the CA expires in 3649 days"} {
+	version := strings.Fields(c.shell("seqsvr --version"))[1]
+	for _, fact := range []string{"1 failure", version, "chat", " old, on n", "expires in 89 days; the CA expires in 3649 days"} {
 		p.sees(".facts", fact)
 	}
 	p.do(chromedp.WaitNotVisible(`nav a[href="#try"]`, chromedp.ByQuery))
