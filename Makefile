@@ -27,7 +27,7 @@ race: ## Run the quick tests with the race detector
 
 # The same build settings as in CI, so that both use one build cache.
 check lint: export CGO_ENABLED = 0
-check lint: export GOFLAGS += -trimpath
+check lint: export GOFLAGS := $(shell go env GOFLAGS) -trimpath
 
 check: lint ## Run all linters and type checkers, and check generated files and the API (after make tools)
 	scripts/check-api "$$(scripts/releases | tail -n 1)"

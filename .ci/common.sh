@@ -25,7 +25,8 @@ prepare() {
   git status --porcelain >"$work/status"
 
   # A release is built like this too. With -trimpath, clones at different paths share the build cache.
-  export CGO_ENABLED=0 GOFLAGS=-trimpath
+  GOFLAGS="$(go env GOFLAGS) -trimpath"
+  export GOFLAGS CGO_ENABLED=0
   export SEQSVR_BIN=$work/bin SEQ_TEST_TMPDIR=$work/tmp
   export GO_TEST='strict go test' # for the scripts that run tests
   unset SEQ_ALL SEQ_LONG
