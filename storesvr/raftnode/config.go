@@ -89,7 +89,7 @@ func (g *Group) raftConfig() *raft.Config {
 	// The node has already loaded its state from disk, so Raft must not restore a snapshot.
 	c.NoSnapshotRestoreOnStart = true
 	c.NoLegacyTelemetry = true
-	c.NotifyCh = g.leads
+	c.NotifyCh = g.leadership
 	c.Logger = zaplog.New(g.log.Named("raft"))
 	return c
 }

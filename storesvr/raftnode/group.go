@@ -31,7 +31,7 @@ type Group struct {
 	introducer raftnet.Introducer
 	waits      atomic.Pointer[string]
 	compared   *comparison
-	leads      chan bool
+	leadership chan bool
 	pipelines  *guard.Pipelines
 
 	leaveOnce sync.Once
@@ -88,7 +88,7 @@ func (g *Group) Scan(f disk.Filter, after terms.Key, limit int) (Page, error) {
 
 // Leads returns a channel that reports each time this node gains or loses leadership. It must have
 // exactly one reader.
-func (g *Group) Leads() <-chan bool { return g.leads }
+func (g *Group) Leads() <-chan bool { return g.leadership }
 
 // CatchUp waits until all committed entries are applied. A new leader must call it first.
 func (g *Group) CatchUp(ctx context.Context) error {

@@ -28,8 +28,11 @@ type calls struct {
 	transferTimeoutTerm atomic.Uint64
 	contact             *guard.Contacts
 	acks                *quorum.Acks
-	checks              quorum.Shared
-	clusterVersion      func() uint32
+	// wantHeartbeats asks sendHeartbeats for a round of heartbeats.
+	wantHeartbeats chan struct{}
+	// verifyTurn is used only by the injected bug QueueVerifyLeader.
+	verifyTurn     chan struct{}
+	clusterVersion func() uint32
 }
 
 const enqueueTimeout = time.Second
@@ -97,6 +100,10 @@ func proposalError(err error) error {
 
 // await runs a blocking Raft call, and stops waiting when ctx is canceled or the node stops. The
 // call itself continues in the background, and Group.Leave waits for it.
+//
+// Raft completes the future of a proposal, a barrier or a membership change when the entry is
+// committed or the leader steps down, and a leader that cannot reach a majority steps down. Only for
+// these may ctx last as long as the node. Any other future needs a deadline or a caller who can leave.
 func (c *calls) await(ctx context.Context, call func() error) error {
 	if err := ctx.Err(); err != nil {
 		return err

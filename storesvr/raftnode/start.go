@@ -20,10 +20,10 @@ import (
 func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Group, error) {
 	g := &Group{
 		calls: calls{cfg: cfg, inFlight: notify.NewGate(), leaving: make(chan struct{}), failure: notify.NewFailure(), contact: guard.NewContacts(), acks: quorum.NewAcks()},
-		st:    st, log: cfg.Logger, leads: make(chan bool, 16),
+		st:    st, log: cfg.Logger, leadership: make(chan bool, 16),
 	}
 	g.clusterVersion = g.ClusterVersion
-	g.checks.Run = g.confirmLeadership
+	g.wantHeartbeats, g.verifyTurn = make(chan struct{}, 1), make(chan struct{}, 1)
 	g.compared = newComparison(g)
 	g.host = &host{Group: g, existingMembers: map[string]string{}, reportedAddrs: map[string]string{}}
 	if err := g.start(tr); err != nil {
@@ -75,6 +75,7 @@ func (g *Group) start(tr raft.Transport) error {
 	stable.Running.Store(true)
 	g.raft.RegisterObserver(g.contact.Observer)
 	g.wg.Go(g.watch)
+	g.wg.Go(g.sendHeartbeats)
 	if g.introducer != nil {
 		g.introducer.SetHost(g.host)
 	}
@@ -172,5 +173,5 @@ func (g *Group) term() uint64 {
 }
 
 func (g *Group) leadsTerm(term uint64) bool {
-	return g.logs.Running.Load() && g.raft.State() == raft.Leader && g.raft.CurrentTerm() == term
+	return g.logs.Running.Load() && g.leads(term)
 }

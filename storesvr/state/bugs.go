@@ -10,6 +10,9 @@ type Bugs struct {
 	SkipVerifyLeader bool
 	// CountLateReplies confirms leadership with replies to requests from before the check began.
 	CountLateReplies bool
+	// QueueVerifyLeader makes each leadership check wait, without a limit, for Raft's own check and for
+	// the one before it.
+	QueueVerifyLeader bool
 	// SkipLeaderWait lets a new leader immediately expire the sessions that it has not heard from.
 	SkipLeaderWait bool
 	// SkipSeal injects a bug: migrating keys go to the target Set before the source Set has

@@ -1,7 +1,6 @@
 package quorum
 
 import (
-	"errors"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -32,26 +31,5 @@ func TestOnlyFreshRepliesOfVotersInTheSameTermConfirmALeader(t *testing.T) {
 	expect("a reply that was overtaken", true)
 	if acks.Confirm(check, 5, "leader", members[1:]) {
 		t.Error("a leader that has removed itself counts as a voter")
-	}
-}
-
-func TestCallersShareTheNextCheckButNeverARunningOne(t *testing.T) {
-	began, results := make(chan struct{}), make(chan error)
-	shared := Shared{Run: func() error {
-		began <- struct{}{}
-		return <-results
-	}}
-	first := shared.Join()
-	<-began
-	second, third := shared.Join(), shared.Join()
-	if second == first || third != second {
-		t.Fatal("the later callers must share one new check")
-	}
-	results <- nil
-	<-began
-	results <- raft.ErrNotLeader
-	<-second.Done
-	if first.Err != nil || !errors.Is(second.Err, raft.ErrNotLeader) {
-		t.Errorf("results: %v, %v", first.Err, second.Err)
 	}
 }
