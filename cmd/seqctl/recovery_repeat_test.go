@@ -56,3 +56,28 @@ func TestRestoringOneBackupTwiceRepeatsNoNumbers(t *testing.T) {
 	}
 	expectRun(t, server, "", restore, 1, "restore journal", "nothing was advanced")
 }
+
+func TestRestoreEndsAboveTheBackupsNextToTheGivenOne(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	old, newest := filepath.Join(dir, "old.seqbackup"), filepath.Join(dir, "newest.seqbackup")
+	lost := cluster.StartFor(t, cluster.Options{Stores: 1})
+	for _, command := range []string{"advance 1 --to 57", "backup " + old, "advance 1 --to 50000000", "backup " + newest} {
+		expectRun(t, lost.Endpoints().RPC, "", command, 0)
+	}
+	lost.Kill()
+	intact, err := os.ReadFile(newest)
+	testenv.Must(t, err)
+
+	server := cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC
+	restore := "restore --timeout 1m --yes --margin 1000 " + old
+	testenv.Must(t, os.WriteFile(newest, intact[:len(intact)-1], 0o600))
+	expectRun(t, server, "", restore, 1, "may have newer data", "--exclude "+newest)
+	expectRun(t, server, "", restore+" --exclude "+newest, 0, "leaving out")
+	expectRun(t, server, "", "current 1 -o json", 0, `"current":1057`)
+
+	testenv.Must(t, os.WriteFile(newest, intact, 0o600))
+	expectRun(t, server, "", restore, 0, "also restoring "+newest)
+	expectRun(t, server, "", "current 1 -o json", 0, `"current":50001000`)
+	expectRun(t, server, "", "restore --yes --margin 1000 -o json "+newest, 0, `"keys":1,`)
+}

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -14,6 +16,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/cmd/internal/restores"
 	"github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/internal/rebuild"
@@ -25,15 +28,19 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// salvageFile is a temporary backup of the node's own data, kept in its data directory during a
-// recovery.
-const salvageFile = "recovery.seqbackup"
+// A recovery keeps these temporary files in the data directory: a backup of the node's own data, and
+// the maximum of all copies.
+const (
+	salvageFile = ".backup-own"
+	mergedFile  = ".backup-merged"
+)
 
 // recovery holds the settings of seqsvr recover, and rebuilds the data directory before the node
 // starts.
 type recovery struct {
 	*config.Combined
-	backup       string
+	backups      []string
+	exclude      copies.Exclusions
 	margin       restores.MarginFlag
 	yes, noStart bool
 }
@@ -45,8 +52,10 @@ func recoverCommand() *cobra.Command {
   sudo -u seqsvr seqsvr recover --config /etc/seqsvr/seqsvr.yaml --no-start   # then: systemctl start seqsvr`, r, r.Combined)
 	cmd.Long = `Rebuild a Set that has lost its quorum on this node, and run it. Stop the node first.
 
-The node becomes the Set's only member, with its own data or that of --backup. If backup_dir
-holds a newer backup, that is used instead. Every counter advances by the restore margin, which
+The node becomes the Set's only member. Each counter takes its maximum over all copies that the
+command can see: the data directory, backup_dir, and each --backup with the backups next to it.
+The command refuses while a copy that may be newer is unreadable, or another member that has
+data is running. --exclude overrides that. Every counter then advances by the restore margin, which
 is declared as a gap. The old files stay in the data directory, under ` + disk.AsidePrefix + `TIME.
 Other nodes join when they start on empty directories; with data from before, they are refused.
 The command is safe to repeat.
@@ -54,7 +63,8 @@ The command is safe to repeat.
 It accepts the same file, environment variables and flags as seqsvr run.`
 	fs := cmd.Flags()
 	fs.VisitAll(func(f *pflag.Flag) { f.Hidden = f.Name != "config" && f.Name != "data" })
-	fs.StringVar(&r.backup, "backup", "", "recover from this backup instead of the node's data")
+	fs.StringArrayVar(&r.backups, "backup", nil, "a backup `FILE` to recover from, besides the node's own copies; can be repeated")
+	fs.StringArrayVar((*[]string)(&r.exclude), "exclude", nil, "leave out the file, directory or running member of this `NAME`; can be repeated")
 	fs.Var(&r.margin, "margin", "amount to add to every counter (default: estimated from the data's age, as for seqctl restore)")
 	fs.BoolVar(&r.yes, "yes", false, "do not ask for confirmation")
 	fs.BoolVar(&r.noStart, "no-start", false, "exit afterwards, so that a service manager can start the node")
@@ -63,47 +73,53 @@ It accepts the same file, environment variables and flags as seqsvr run.`
 
 // Prepare implements daemon.Preparer.
 func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
-	dir, out := r.Store.Data, cmd.ErrOrStderr()
+	ctx, dir, out := cmd.Context(), r.Store.Data, cmd.ErrOrStderr()
 	if err := r.claimDirectory(); err != nil {
 		return false, err
 	}
-	defer func() { _ = os.Remove(filepath.Join(dir, salvageFile)) }()
-	chosen, err := r.chooseSource(out)
+	defer func() { _ = r.removeTemporaryFiles() }()
+	all, err := r.gatherCopies(ctx, out)
 	if err != nil {
 		return false, err
 	}
-	source := chosen.summary
-	if err := r.checkCluster(cmd.Context(), out, source.Meta); err != nil {
-		return false, err
-	}
-	assumed, err := r.chooseMargin(source)
-	if err != nil {
+	if err := r.checkCluster(ctx, out, all[0].Meta, storeAddresses(all)); err != nil {
 		return false, err
 	}
 	journal, err := restores.ReadJournal(r.journalPaths())
 	if err != nil {
 		return false, err
 	}
-	plan := rebuild.Plan{
-		Backup: chosen.path, Meta: source.Meta, Supersedes: r.newestBootstrapID(source),
-		Self: state.StoreNode{ID: r.Store.Node, RaftAddr: r.Store.RaftAdvertise, RPCAddr: r.Store.RPCAdvertise},
+	earlier, err := carryEarlier(out, &journal, all)
+	if err != nil {
+		return false, err
 	}
-	assumed.Announce(out, "the data of "+source.Made.Format(time.RFC3339))
-	for _, e := range journal.MissedBy([]backup.Summary{*source}) {
-		fmt.Fprintf(out, "the data may predate the restore of %s: adding its margin of %d\n", time.UnixMilli(e.TimeMS).UTC().Format(time.RFC3339), e.Margin)
-		plan.Reopens = append(plan.Reopens, rebuild.Reopen{TimeMS: e.TimeMS, Margin: terms.Seq(e.Margin)})
+	merged, err := r.merge(ctx, out, all)
+	if err != nil {
+		return false, err
 	}
-	fmt.Fprintf(out, "assuming that the other nodes of Set %s are gone, and that no other machine has recovered or restored it since\n", source.Set)
-	what := fmt.Sprintf("make %s the only member of Set %s, with %d counters; the skipped numbers are declared as a gap", r.Store.Node, source.Set, source.Keys)
+	_ = os.Remove(filepath.Join(dir, salvageFile)) // only to make room
+	since, peak := dataAge(all, merged)
+	assumed, err := r.chooseMargin(since, peak)
+	if err != nil {
+		return false, err
+	}
+	data, g := "the data of "+cmp.Or(since, all[0].AsOf()).Format(time.RFC3339), merged.Meta.Genesis
+	assumed.Announce(out, data)
+	fmt.Fprintf(out, "assuming that the other nodes of Set %s are gone, and that no other machine has recovered or restored it since\n", g.Set)
+	what := fmt.Sprintf("make %s the only member of Set %s, with %d counters; the skipped numbers are declared as a gap", r.Store.Node, g.Set, merged.Keys)
 	if err := cli.Confirm(cmd.InOrStdin(), out, r.yes, what); err != nil {
 		return false, err
 	}
 
-	now, g := time.Now().UnixMilli(), source.Meta.Genesis
-	plan.Reopens = append(plan.Reopens, rebuild.Reopen{TimeMS: now, Margin: terms.Seq(assumed.Margin)})
-	plan.Event = state.Event{
-		TimeMS: now, Kind: "recover", Set: g.Set, About: r.Store.Node,
-		Detail: fmt.Sprintf("from the data of %s, with a margin of %d", source.Made.Format(time.RFC3339), assumed.Margin),
+	now := time.Now().UnixMilli()
+	plan := rebuild.Plan{
+		Backup: filepath.Join(dir, mergedFile), Meta: merged.Meta, Supersedes: r.newestBootstrapID(all),
+		Self:    state.StoreNode{ID: r.Store.Node, RaftAddr: r.Store.RaftAdvertise, RPCAddr: r.Store.RPCAdvertise},
+		Reopens: append(earlier, rebuild.Reopen{TimeMS: now, Margin: terms.Seq(assumed.Margin)}),
+		Event: state.Event{
+			TimeMS: now, Kind: "recover", Set: g.Set, About: r.Store.Node,
+			Detail: fmt.Sprintf("from %s, with a margin of %d", data, assumed.Margin),
+		},
 	}
 	aside, err := disk.Replace(dir, func(empty string) error {
 		if err := plan.Build(empty); err != nil {
@@ -120,7 +136,7 @@ func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("the recovery is incomplete: %w: nothing is lost: run it again", err)
 	}
-	fmt.Fprintf(out, "Set %s is recovered; the old data is in %s\n", source.Set, aside)
+	fmt.Fprintf(out, "Set %s is recovered; the old data is in %s\n", g.Set, aside)
 	return !r.noStart, nil
 }
 
@@ -141,33 +157,57 @@ func (r *recovery) claimDirectory() error {
 	if err := disk.FinishReplace(dir); err != nil {
 		return fmt.Errorf("%w: stop this node before you recover it", err)
 	}
-	// Remove any temporary backup files that an interrupted recovery left behind.
+	return r.removeTemporaryFiles()
+}
+
+// removeTemporaryFiles also removes those that an interrupted recovery left behind.
+func (r *recovery) removeTemporaryFiles() error {
+	dir := r.Store.Data
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
-		if strings.HasPrefix(e.Name(), ".backup-") || strings.HasPrefix(e.Name(), "."+salvageFile) {
+		// A file that is still being written has another leading dot.
+		if strings.HasPrefix(e.Name(), ".backup-") || strings.HasPrefix(e.Name(), "..backup-") {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
 		}
 	}
 	return err
 }
 
-func (r *recovery) chooseMargin(source *backup.Summary) (restores.Assumption, error) {
+func (r *recovery) chooseMargin(since time.Time, peak uint64) (restores.Assumption, error) {
 	if r.margin != 0 {
 		return restores.Assumption{Margin: int64(r.margin)}, nil
 	}
-	if source.Meta.Closed != "" || source.Made.IsZero() {
+	if since.IsZero() {
 		return restores.Assumption{}, errors.New("the age of the data is unknown, because the Set was closed or its log is empty: " +
 			"pass a newer --backup, or a --margin above the largest growth of any key")
 	}
-	age, err := restores.AgeOf(source.Made, time.Now())
-	return restores.Estimate(source.PeakRate(), age), err
+	age, err := restores.AgeOf(since, time.Now())
+	return restores.Estimate(peak, age), err
+}
+
+// carryEarlier gives each copy the margins of the restores that it does not include. It returns the
+// restores that the first copy has missed. Their margins are left out, because the merge adds them.
+func carryEarlier(out io.Writer, journal *restores.Journal, all []*copies.Copy) (missed []rebuild.Reopen, err error) {
+	for i, c := range all {
+		summary := c.Summary
+		summary.Made = c.AsOf()
+		for _, e := range journal.MissedBy([]backup.Summary{summary}) {
+			if terms.Seq(e.Margin) > terms.MaxSeq-c.Missed {
+				return nil, errors.New("the margins in the restore journal exceed the largest number: nothing was changed: repair the journal")
+			}
+			c.Missed += terms.Seq(e.Margin)
+			if i == 0 {
+				fmt.Fprintf(out, "the data may predate the restore of %s: adding its margin of %d\n", time.UnixMilli(e.TimeMS).UTC().Format(time.RFC3339), e.Margin)
+				missed = append(missed, rebuild.Reopen{TimeMS: e.TimeMS})
+			}
+		}
+	}
+	return missed, nil
 }
 
 // journalPaths returns the backup paths next to which the log of earlier restores may be stored.
-func (r *recovery) journalPaths() (paths []string) {
-	if r.backup != "" {
-		paths = append(paths, r.backup)
-	}
+func (r *recovery) journalPaths() []string {
+	paths := slices.Clone(r.backups)
 	if dir := r.Store.BackupDir; dir != "" && files.MkdirAll(dir, 0o700) == nil {
 		paths = append(paths, filepath.Join(dir, salvageFile))
 	}
@@ -175,12 +215,17 @@ func (r *recovery) journalPaths() (paths []string) {
 }
 
 // newestBootstrapID returns the latest ID under which this Set was created or recovered, according
-// to the backup and the data directory. The recovery must pick a later ID, even if the clock was
+// to the copies and the data directory. The recovery must pick a later ID, even if the clock was
 // set back.
-func (r *recovery) newestBootstrapID(source *backup.Summary) string {
-	old := cmp.Or(source.Meta.Genesis.Founding, source.Meta.Genesis.ClusterID)
-	if id, _, _ := disk.LoadIdentity(r.Store.Data); status.Supersedes(id.Founding, old) {
+func (r *recovery) newestBootstrapID(all []*copies.Copy) string {
+	newest := all[0].Progress().BootstrapID
+	for _, c := range all {
+		if id := c.Progress().BootstrapID; status.Supersedes(id, newest) {
+			newest = id
+		}
+	}
+	if id, _, _ := disk.LoadIdentity(r.Store.Data); status.Supersedes(id.Founding, newest) {
 		return id.Founding
 	}
-	return old
+	return newest
 }

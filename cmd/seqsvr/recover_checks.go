@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -11,6 +12,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -25,8 +27,9 @@ const (
 	multiSetRemedy = `use newer data, or follow "A Set's data predates a migration" in docs/operate/recovery.md`
 )
 
-// checkCluster refuses the recovery if it would leave two Raft groups serving the same keys.
-func (r *recovery) checkCluster(ctx context.Context, out io.Writer, m *state.Meta) error {
+// checkCluster refuses the recovery if it would leave two Raft groups serving the same keys, or
+// lose the data of a running member. It asks the given stores and the configured ones.
+func (r *recovery) checkCluster(ctx context.Context, out io.Writer, m *state.Meta, stores []string) error {
 	own, err := r.Alloc.Security.Open(r.Alloc.Cluster, r.Alloc.Node, zap.NewNop())
 	if err != nil {
 		return err
@@ -35,7 +38,7 @@ func (r *recovery) checkCluster(ctx context.Context, out io.Writer, m *state.Met
 	if own != nil {
 		dialer.TLS = own.ToNodes()
 	}
-	if err := r.checkLeaderless(ctx, dialer, m); err != nil {
+	if err := r.checkMembers(ctx, out, dialer, m, stores); err != nil {
 		return err
 	}
 	if migrating(m) {
@@ -112,9 +115,19 @@ func setNames(m *state.Meta) (names []string) {
 	return names
 }
 
-func (r *recovery) checkLeaderless(ctx context.Context, dialer rpc.Dialer, m *state.Meta) error {
-	addrs := slices.Concat(r.Alloc.Stores, m.StoreAddresses())
+func storeAddresses(all []*copies.Copy) (addrs []string) {
+	for _, c := range all {
+		addrs = append(addrs, c.Meta.StoreAddresses()...)
+	}
+	return addrs
+}
+
+// checkMembers fails if another member runs the Set, or is up and has data. A store without a leader
+// has not applied the end of its log, so nothing that it reports could prove its data to be older.
+func (r *recovery) checkMembers(ctx context.Context, out io.Writer, dialer rpc.Dialer, m *state.Meta, stores []string) error {
+	addrs := slices.Concat(r.Alloc.Stores, stores)
 	slices.Sort(addrs)
+	var running []string
 	for _, reply := range askAll(ctx, slices.Compact(addrs), func(ctx context.Context, addr string) (*seqpb.FoundingReply, error) {
 		conn, err := dialer.Store(addr)
 		if err != nil {
@@ -129,7 +142,19 @@ func (r *recovery) checkLeaderless(ctx context.Context, dialer rpc.Dialer, m *st
 			return fmt.Errorf("%s leads a Set %s that was bootstrapped again: load the backup with seqctl restore, or stop its nodes and move their data aside", reply.Node, reply.Set)
 		case reply.Members != nil, status.Supersedes(reply.Founding, m.Genesis.Founding):
 			return fmt.Errorf("%s still runs Set %s, so nothing was recovered: start this node with seqsvr run, on an empty directory if its data is lost or refused", reply.Node, reply.Set)
+		default:
+			running = append(running, reply.Node)
 		}
+	}
+	slices.Sort(running)
+	for _, node := range slices.Compact(running) {
+		node = cmp.Or(node, "unnamed") // releases up to 0.3.0 do not send their name
+		if !r.exclude.Has(node) {
+			return fmt.Errorf("%[1]s is running, and may have newer data of Set %[2]s: nothing was changed: stop %[1]s, save its data with "+
+				"seqctl backup %[1]s.seqbackup --data DIR, and repeat this command with --backup %[1]s.seqbackup; or give that data up with %[3]s",
+				node, m.Genesis.Set, copies.Flag(node))
+		}
+		fmt.Fprintf(out, "leaving out %s: numbers that only it has can repeat\n", node)
 	}
 	return nil
 }

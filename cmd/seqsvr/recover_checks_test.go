@@ -87,7 +87,7 @@ func TestRecoveryAcceptsTheRecordOfAFinishedMigration(t *testing.T) {
 				m.In = state.Incomings{1: {Move: 1, Part: 1, Phase: c.in}}
 			}
 			r := &recovery{Combined: &config.Combined{}}
-			err = r.checkCluster(t.Context(), io.Discard, m)
+			err = r.checkCluster(t.Context(), io.Discard, m, nil)
 			if (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 				t.Errorf("got %v, want %q", err, c.want)
 			}

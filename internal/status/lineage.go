@@ -54,7 +54,8 @@ func (l *Lineage) Note(id string) {
 func (l *Lineage) Superseded(id string) bool { return Supersedes(l.newest[origin(id)], id) }
 
 // Progress places a copy of a Set's data, such as a backup or a store's directory, in the Set's
-// history. It involves no clock.
+// history. It involves no clock. A newer copy can have lower counters, if it stems from a recovery from
+// old data.
 type Progress struct {
 	BootstrapID string
 	// Floor is the value at which new counters start. Every restore and reopen increases it.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/backupstream"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/operations"
@@ -50,7 +51,7 @@ the last surviving one. The directory is not modified.`,
 		Args: oneFile,
 		RunE: func(c *cobra.Command, args []string) error {
 			if dir != "" {
-				return backupDir(a, args[0], dir)
+				return backupDir(c.Context(), a, args[0], dir)
 			}
 			return backupSets(c.Context(), a, args[0], set)
 		},
@@ -62,12 +63,12 @@ the last surviving one. The directory is not modified.`,
 
 var oneFile = app.One("the name of one file")
 
-func backupDir(a *app.App, path, dir string) error {
+func backupDir(ctx context.Context, a *app.App, path, dir string) error {
 	err := writeBackup(a, path, func(w io.Writer) error { return backup.WriteFromDir(w, dir, filepath.Dir(path)) })
 	if err != nil {
 		return fmt.Errorf("no backup was made of %s: %w", dir, app.OneLine(err))
 	}
-	return verifyAndReport(a, path)
+	return verifyAndReport(ctx, a, path)
 }
 
 func backupSets(ctx context.Context, a *app.App, file, only string) error {
@@ -94,7 +95,7 @@ func backupSets(ctx context.Context, a *app.App, file, only string) error {
 		if err != nil {
 			return fmt.Errorf("no backup of set %s was made: %w", s.Name, app.OneLine(err))
 		}
-		if err := verifyAndReport(a, path); err != nil {
+		if err := verifyAndReport(ctx, a, path); err != nil {
 			return err
 		}
 	}
@@ -121,15 +122,15 @@ func writeBackup(a *app.App, path string, content func(io.Writer) error) error {
 }
 
 // verifyAndReport reads a new backup back, as a restore would, and prints its summary.
-func verifyAndReport(a *app.App, path string) error {
-	j, s, err := readBackup(path)
+func verifyAndReport(ctx context.Context, a *app.App, path string) error {
+	c, err := readBackup(ctx, path)
 	if err != nil {
 		return err
 	}
-	if err := checkWasOpen(path, &s); err != nil {
+	if err := checkWasOpen(path, &c.Summary); err != nil {
 		fmt.Fprintf(a.Err, "warning: %v\n", err)
 	}
-	if !a.AsJSON(j) {
+	if j := describe(c); !a.AsJSON(j) {
 		fmt.Fprintf(&a.Out, "%s  set %s, %d keys, %d bytes, as of %s\n", j.File, j.Set, j.Keys, j.Bytes, j.Made)
 	}
 	return nil
@@ -145,25 +146,18 @@ func checkWasOpen(path string, s *backup.Summary) error {
 		"use an earlier backup, or restore it with a --margin above every number that a key may have reached", path, s.Set)
 }
 
-func readBackup(path string) (j backupJSON, s backup.Summary, err error) {
-	f, err := os.Open(path)
+func readBackup(ctx context.Context, path string) (*copies.Copy, error) {
+	c, err := copies.ReadNamed(ctx, path)
 	if errors.Is(err, fs.ErrNotExist) {
 		if ofSets, _ := filepath.Glob(path + ".*"); len(ofSets) > 0 {
 			err = fmt.Errorf("there is no %s: each Set has a file of its own: use %s", path, strings.Join(ofSets, " "))
 		}
 	}
-	if err != nil {
-		return j, s, err
-	}
-	defer f.Close()
-	if s, err = backup.Read(f, nil); err != nil {
-		return j, s, fmt.Errorf("%s: %w", path, err)
-	}
-	st, err := f.Stat()
-	if err != nil {
-		return j, s, err
-	}
-	return backupJSON{File: path, Set: s.Set, Keys: s.Keys, Checksum: s.Checksum, Bytes: st.Size(), Made: s.Made.Format(time.RFC3339), PeakRate: s.PeakRate()}, s, nil
+	return c, err
+}
+
+func describe(c *copies.Copy) backupJSON {
+	return backupJSON{File: c.Name, Set: c.Set, Keys: c.Keys, Checksum: c.Checksum, Bytes: c.Bytes, Made: c.Made.Format(time.RFC3339), PeakRate: c.PeakRate()}
 }
 
 func VerifyCommand(a *app.App) *cobra.Command {
@@ -173,15 +167,15 @@ func VerifyCommand(a *app.App) *cobra.Command {
 		Example: `  seqctl verify /backups/chat.seqbackup
   seqctl verify /var/lib/seqsvr/s2`,
 		Args: oneFile,
-		RunE: func(_ *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, args []string) error {
 			var j backupJSON
 			var err error
 			if st, missing := os.Stat(args[0]); missing == nil && st.IsDir() {
 				j, err = verifyDir(args[0])
 			} else {
-				var s backup.Summary
-				if j, s, err = readBackup(args[0]); err == nil {
-					err = checkWasOpen(args[0], &s)
+				var c *copies.Copy
+				if c, err = readBackup(cmd.Context(), args[0]); err == nil {
+					j, err = describe(c), checkWasOpen(args[0], &c.Summary)
 				}
 			}
 			if err != nil {

@@ -4,21 +4,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"strconv"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/numbers"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-func (r *restoring) advanceAll(ctx context.Context, cl *client.Client, paths []string) (err error) {
+func (r *restoring) advanceAll(ctx context.Context, cl *client.Client) (err error) {
 	to := numbers.NewRaiser(r.App, cl, "restore", false)
 	to.Total = r.Keys
-	for i, path := range paths {
-		if err = r.advanceFromFile(ctx, to, path, r.files[i].Meta.CutoverFence()); err != nil {
+	for _, file := range r.files {
+		if err = r.advanceFromFile(ctx, to, file); err != nil {
 			break
 		}
 	}
@@ -30,8 +30,9 @@ func (r *restoring) advanceAll(ctx context.Context, cl *client.Client, paths []s
 	return err
 }
 
-func (r *restoring) advanceFromFile(ctx context.Context, to *numbers.Raiser, path string, fence terms.Key) error {
-	f, err := os.Open(path)
+func (r *restoring) advanceFromFile(ctx context.Context, to *numbers.Raiser, file *copies.Copy) error {
+	fence := file.Meta.CutoverFence()
+	f, err := file.Open(ctx)
 	if err != nil {
 		return err
 	}

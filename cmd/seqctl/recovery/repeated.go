@@ -11,6 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/node/answers"
+	"github.com/seqsvr/seqsvr/storesvr/backup"
 )
 
 func (r *restoring) reopens() bool {
@@ -23,7 +24,11 @@ func (r *restoring) carryEarlier(paths []string) (err error) {
 	if r.journal, err = restores.ReadJournal(paths); err != nil {
 		return err
 	}
-	for _, e := range r.journal.MissedBy(r.files) {
+	var summaries []backup.Summary
+	for _, f := range r.files {
+		summaries = append(summaries, f.Summary)
+	}
+	for _, e := range r.journal.MissedBy(summaries) {
 		if e.TargetID == r.clusterID && !r.reopens() {
 			continue // that restore already raised this cluster's counters
 		}
@@ -63,8 +68,7 @@ func (r *restoring) record(at time.Time) {
 // avoid repeating IDs.
 func (r *restoring) restoreTimes(now time.Time) []int64 {
 	times := []int64{now.UnixMilli()}
-	for i := range r.files {
-		f := &r.files[i]
+	for _, f := range r.files {
 		times = append(times, f.Meta.Recovery.Restores...)
 		if f.Untouched > f.Meta.Recovery.Floor {
 			times = append(times, f.Made.UnixMilli())

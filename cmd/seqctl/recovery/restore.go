@@ -12,6 +12,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/cmd/internal/restores"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/numbers"
@@ -22,7 +23,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
-	"github.com/seqsvr/seqsvr/storesvr/backup"
 )
 
 type restoreJSON struct {
@@ -45,7 +45,9 @@ type restoring struct {
 	yes, close bool
 	sets       []answers.Set
 	closed     map[string]bool
-	files      []backup.Summary
+	exclude    copies.Exclusions
+	// files are the backups to load: the given ones, and those next to them that are ahead.
+	files []*copies.Copy
 	// made is the time of the oldest backup file. untouched is the initial counter value for keys
 	// that are not in the backup.
 	made      time.Time
@@ -75,6 +77,10 @@ Each key advances to its highest number in the backup plus the restore margin, w
 covers numbers issued since. Counters never decrease, so the command can be repeated.
 Take a new backup afterwards: the old one does not cover the advanced counters.
 
+No counter ends below a backup that lies next to a given one (*.seqbackup*): if it is
+ahead, it is restored too. The command refuses while one that may be newer is unreadable.
+--exclude overrides both.
+
 A closed Set (found_closed) serves nothing until the restore opens it; keys missing from
 the backup then also start above the margin. In an open Set only the keys in the backup
 are advanced; --close closes all Sets first.
@@ -99,28 +105,39 @@ peak rate of the busiest key (at least 10,000). A key that grew by more repeats 
 	}
 	c.Flags().Var(&r.margin, "margin", "restore margin: the amount added to every counter in the backup")
 	c.Flags().BoolVar(&r.close, "close", false, "close all Sets first, so that keys missing from the backup are advanced too")
+	c.Flags().StringArrayVar((*[]string)(&r.exclude), "exclude", nil, "leave out the nearby backup, or the directory, of this `NAME`; can be repeated")
 	app.YesFlag(c, &r.yes)
 	return c
 }
 
 func (r *restoring) run(c *cobra.Command, paths []string) error {
 	ctx := c.Context()
-	if err := r.read(paths); err != nil {
+	if err := r.read(ctx, paths); err != nil {
 		return err
 	}
 	if err := r.inspectSets(ctx); err != nil {
 		return err
 	}
+	var table *client.Table
+	if err := r.withClient(ctx, func(cl *client.Client) error {
+		table = cl.Routes()
+		return nil
+	}); err != nil {
+		return err
+	}
+	r.clusterID = table.ClusterID
+	if err := r.addNeighbors(ctx); err != nil {
+		return err
+	}
+	if err := r.checkMissingSets(); err != nil {
+		return err
+	}
 	if err := r.setMargin(); err != nil {
 		return err
 	}
-	var spaces []terms.Space
-	if err := r.withClient(ctx, func(cl *client.Client) (err error) {
-		r.clusterID = cl.Routes().ClusterID
-		r.sameCluster = r.clusterID == r.settings().Genesis.ClusterID
-		spaces, err = r.missingSpaces(cl.Routes())
-		return err
-	}); err != nil {
+	r.sameCluster = r.clusterID == r.settings().Genesis.ClusterID
+	spaces, err := r.missingSpaces(table)
+	if err != nil {
 		return err
 	}
 	if err := r.carryEarlier(paths); err != nil {
@@ -136,7 +153,7 @@ func (r *restoring) run(c *cobra.Command, paths []string) error {
 			return err
 		}
 	}
-	if err := r.load(ctx, spaces, paths); err != nil {
+	if err := r.load(ctx, spaces); err != nil {
 		return r.incomplete(ctx, err)
 	}
 	if err := r.openAll(ctx); err != nil {
@@ -166,24 +183,27 @@ func (r *restoring) incomplete(ctx context.Context, err error) error {
 }
 
 // read verifies all backup files. It runs before any counter is advanced.
-func (r *restoring) read(paths []string) error {
-	var sums []string
+func (r *restoring) read(ctx context.Context, paths []string) error {
 	for _, path := range paths {
-		_, s, err := readBackup(path)
+		c, err := readBackup(ctx, path)
 		if err == nil && r.margin == 0 {
-			err = checkWasOpen(path, &s)
+			err = checkWasOpen(path, &c.Summary)
 		}
 		if err != nil {
 			return err
 		}
-		r.files, r.Keys, sums = append(r.files, s), r.Keys+s.Keys, append(sums, s.Checksum)
-		r.untouched = max(r.untouched, s.Untouched)
-		if r.made.IsZero() || s.Made.Before(r.made) {
-			r.made = s.Made
-		}
+		r.add(c)
 	}
-	r.Checksum = strings.Join(sums, ",")
 	return nil
+}
+
+func (r *restoring) add(c *copies.Copy) {
+	r.files, r.Keys = append(r.files, c), r.Keys+c.Keys
+	r.Checksum = strings.TrimPrefix(r.Checksum+","+c.Checksum, ",")
+	r.untouched = max(r.untouched, c.Untouched)
+	if r.made.IsZero() || !c.Made.IsZero() && c.Made.Before(r.made) {
+		r.made = c.Made
+	}
 }
 
 func (r *restoring) withClient(ctx context.Context, use func(*client.Client) error) error {
@@ -197,11 +217,11 @@ func (r *restoring) withClient(ctx context.Context, use func(*client.Client) err
 	return use(cl)
 }
 
-func (r *restoring) load(ctx context.Context, spaces []terms.Space, paths []string) error {
+func (r *restoring) load(ctx context.Context, spaces []terms.Space) error {
 	if err := r.addSpaces(ctx, spaces); err != nil {
 		return err
 	}
-	if err := r.withClient(ctx, func(cl *client.Client) error { return r.advanceAll(ctx, cl, paths) }); err != nil {
+	if err := r.withClient(ctx, func(cl *client.Client) error { return r.advanceAll(ctx, cl) }); err != nil {
 		return err
 	}
 	return r.resumeCutover(ctx)
@@ -227,9 +247,6 @@ func (r *restoring) inspectSets(ctx context.Context) (err error) {
 	if r.sets, err = operations.AllSets(ctx, r.App, ""); err != nil {
 		return err
 	}
-	if err := r.checkMissingSets(); err != nil {
-		return err
-	}
 	if i := slices.IndexFunc(r.sets, func(s answers.Set) bool { return s.Said.Directory }); i >= 0 {
 		r.replacement = status.AwaitsRestore(r.sets[i].Closed)
 		r.sets = slices.Concat(r.sets[:i], r.sets[i+1:], r.sets[i:i+1])
@@ -247,7 +264,7 @@ func (r *restoring) checkMissingSets() error {
 	for _, f := range r.files {
 		for _, name := range f.Sets {
 			here := slices.ContainsFunc(r.sets, func(s answers.Set) bool { return s.Name == name })
-			if !here && len(f.Meta.Published.Map.Owned(name)) > 0 && !slices.ContainsFunc(r.files, func(f backup.Summary) bool { return f.Set == name }) {
+			if !here && len(f.Meta.Published.Map.Owned(name)) > 0 && !slices.ContainsFunc(r.files, func(f *copies.Copy) bool { return f.Set == name }) {
 				return fmt.Errorf("the backup is from a cluster that had a set %s, which this one does not have: "+
 					"nothing was advanced: back it up (seqctl backup --set %s), stop its nodes, and restore all backups "+
 					"together", name, name)

@@ -2,6 +2,8 @@ package deploytest_test
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -91,7 +93,7 @@ func TestRecoveryUsesANewerBackupInItsBackupDir(t *testing.T) {
 			if flags == "" {
 				n.run("cp -a image 10.0.0.1/lib/data")
 			}
-			n.run(recoverLine(node, flags), "using /var/lib/backups/", "which is newer than")
+			n.run(recoverLine(node, flags), "using counters of /var/lib/backups/")
 			startAll(node)
 			last = n.expectAbove(last, 1)
 		}
@@ -99,7 +101,73 @@ func TestRecoveryUsesANewerBackupInItsBackupDir(t *testing.T) {
 
 		node.kill()
 		n.run("rm -r 10.0.0.1/lib/data; cp -a image 10.0.0.1/lib/data; truncate -s -10 10.0.0.1/lib/backups/*.seqbackup")
-		n.fails(recoverLine(node, ""), "backup_dir has newer data that cannot be read")
+		n.fails(recoverLine(node, ""), "manual.seqbackup may have newer data, but cannot be read")
+	})
+}
+
+func TestSecondRecoveryKeepsTheCountersOfTheGivenBackup(t *testing.T) {
+	isolated(t, func(n *network) {
+		node := n.start(plain(1, "n1", "--backup-dir /var/lib/backups"))
+		awaitReady(node)
+		n.run("mkdir old new;" + ctlAt(1) + "alloc 7;" + ctlAt(1) + "backup old/chat.seqbackup")
+		n.run(ctlAt(1) + "advance 7 --to 50000000;" + ctlAt(1) + "backup new/chat.seqbackup")
+		node.kill()
+		n.run("rm -r 10.0.0.1/lib/data 10.0.0.1/lib/backups")
+		n.run(recoverLine(node, "--backup old/chat.seqbackup"))
+		startAll(node)
+		n.eventually("ls 10.0.0.1/lib/backups/*.seqbackup")
+		n.run(ctlAt(1) + "advance 8 --to 70000000")
+		stop(node)
+
+		n.run(recoverLine(node, "--backup new/chat.seqbackup"), "using counters of new/chat.seqbackup")
+		startAll(node)
+		n.expectAbove(50_000_000, 1)
+		if r, err := n.dial("10.0.0.1:7100").Alloc(n.Context(), client.UID(8)); err != nil || r.First <= 70_000_000 {
+			n.Fatalf("a key that was used between the recoveries: %+v, %v", r, err)
+		}
+	})
+}
+
+func TestRecoveryRefusesWhileAMemberWithDataRuns(t *testing.T) {
+	isolated(t, func(n *network) {
+		n.startPlain("")
+		n.run(plainCtl + "alloc 7;" + plainCtl + "backup nightly.seqbackup;" + plainCtl + "advance 7 --to 50000000")
+		n.awaitReplication()
+		n.nodes[0].kill()
+		n.nodes[2].kill()
+		n.run("rm -r 10.0.0.[13]/lib/data")
+		line := func(flags string) string { return recoverLine(n.nodes[0], "--backup nightly.seqbackup "+flags) }
+		n.eventually(line("") + " 2>&1 | grep 'n2 is running, and may have newer data'") // once n2 no longer leads
+		n.run(line("--exclude n2"), "leaving out n2")
+
+		n.nodes[1].kill()
+		n.run("mkdir saved; seqctl backup saved/n2.seqbackup --data 10.0.0.2/lib/data")
+		n.run(line("--backup saved/n2.seqbackup"))
+		startAll(n.nodes[0])
+		n.expectAbove(50_000_000, 1)
+	})
+}
+
+func TestRecoveryRefusesWhileTheNewestBackupIsDamaged(t *testing.T) {
+	isolated(t, func(n *network) {
+		node := n.start(plain(1, "n1", "--backup-dir /var/lib/backups"))
+		awaitReady(node)
+		stop(node)
+		n.run("cp -a 10.0.0.1/lib/data image")
+		startAll(node)
+		n.run(ctlAt(1) + "advance 7 --to 50000000;" + ctlAt(1) + "backup intact")
+		node.kill()
+		n.run("rm -r 10.0.0.1/lib/data 10.0.0.1/lib/backups; mkdir 10.0.0.1/lib/backups; mv image 10.0.0.1/lib/data")
+
+		const exclude = "--exclude /var/lib/backups/newest.seqbackup"
+		intact := n.read("intact")
+		for _, at := range []int{20, strings.Index(intact, "\n") + 200, len(intact) - 3} { // header, metadata, trailer
+			damaged := []byte(intact)
+			damaged[at] ^= 1
+			n.must(os.WriteFile(filepath.Join(n.dir, "10.0.0.1/lib/backups/newest.seqbackup"), damaged, 0o600))
+			n.fails(recoverLine(node, ""), exclude)
+		}
+		n.run(recoverLine(node, exclude), "leaving out /var/lib/backups/newest.seqbackup")
 	})
 }
 

@@ -1,0 +1,180 @@
+package copies
+
+import (
+	"context"
+	"io"
+	"slices"
+
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+// Share is what one copy contributes to a merge.
+type Share struct {
+	// Leads is true if the copy proves that a counter got further than the preceding copies know, and
+	// no other copy is ahead of it for that counter. Those copies then do not continue its history.
+	Leads bool
+	// Excess is the most by which one of its reserved ranges exceeds that of the leading copy.
+	Excess terms.Seq
+	// ForeignSpace names a space whose counters could not be merged, because the first copy lacks it or
+	// defines it differently.
+	ForeignSpace string
+}
+
+// Merged is the result of a merge.
+type Merged struct {
+	Meta *state.Meta
+	Keys uint64
+	// Shares has an element for each copy.
+	Shares []Share
+}
+
+// Merge writes a snapshot that has each key's maximum over all copies, and the settings of the first.
+// Keys outside the first copy's ranges belong to other Sets, and are not merged. It needs constant
+// memory.
+//
+// A key's gaps are those of the copy that has issued the most. The numbers from there to the maximum
+// are stored as a reserved range, so that the restore margin, which must follow, declares them as a gap.
+func Merge(ctx context.Context, w io.Writer, all []*Copy) (*Merged, error) {
+	m := &merger{Merged: Merged{Shares: make([]Share, len(all))}, fence: all[0].Meta.CutoverFence()}
+	m.mergeMeta(all)
+	for i, c := range all {
+		cur := newCursor(ctx, c, &m.Shares[i], m.Meta)
+		defer cur.stop()
+		if err := cur.advance(); err != nil {
+			return nil, err
+		}
+		m.cursors = append(m.cursors, cur)
+	}
+	sum, err := snapshots.Write(w, m)
+	m.Keys = sum.Records
+	return &m.Merged, err
+}
+
+// merger is the snapshots.Source of a merge.
+type merger struct {
+	Merged
+	applied uint64
+	fence   terms.Key
+	cursors []*cursor
+}
+
+func (m *merger) Head() (uint64, *state.Meta) { return m.applied, m.Meta }
+
+func (m *merger) mergeMeta(all []*Copy) {
+	meta := all[0].Meta.Clone()
+	m.Meta = &meta
+	highest := 0
+	for i, c := range all {
+		if c.Untouched > all[highest].Untouched {
+			highest = i
+		}
+		meta.Untouched = max(meta.Untouched, c.withMissed(c.Untouched))
+		meta.Raised = max(meta.Raised, c.withMissed(c.Meta.Raised))
+		if meta.ClusterVersion() >= state.RecoveryVersion {
+			meta.Recovery.Restores = slices.Concat(meta.Recovery.Restores, c.Meta.Recovery.Restores)
+		}
+		if c.Progress().Related(all[0].Progress()) {
+			m.passVersionsOf(c)
+		}
+	}
+	m.Shares[highest].Leads = true
+	slices.Sort(meta.Recovery.Restores)
+	meta.Recovery.Restores = slices.Compact(meta.Recovery.Restores)
+}
+
+// passVersionsOf raises the version numbers to those of a copy. Nodes and clients may have cached
+// them, and would ignore lower ones.
+func (m *merger) passVersionsOf(c *Copy) {
+	meta := m.Meta
+	m.applied = max(m.applied, c.Applied)
+	meta.RouteVersion = max(meta.RouteVersion, c.Meta.RouteVersion)
+	meta.NextSession = max(meta.NextSession, c.Meta.NextSession)
+	for i := range min(len(meta.Sections), len(c.Meta.Sections)) {
+		meta.Sections[i].Epoch = max(meta.Sections[i].Epoch, c.Meta.Sections[i].Epoch)
+	}
+	if meta.Directory != nil {
+		meta.Directory.Map.Version = max(meta.Directory.Map.Version, c.Meta.Published.Map.Version)
+		meta.Published = meta.Directory.Published
+		meta.Users.Version = max(meta.Users.Version, c.Meta.Users.Version)
+	}
+}
+
+func (c *Copy) withMissed(n terms.Seq) terms.Seq {
+	return min(n+min(c.Missed, terms.MaxSeq), terms.MaxSeq)
+}
+
+func (m *merger) Each(emit func(terms.Key, state.Record, []state.Gap) error) error {
+	for {
+		key, ok := m.lowestKey()
+		if !ok {
+			return nil
+		}
+		if n, ok := m.maximum(key); ok {
+			if err := emit(key, m.record(n), n.gaps); err != nil {
+				return err
+			}
+		}
+		for _, c := range m.cursors {
+			if !c.has(key) {
+				continue
+			}
+			if err := c.advance(); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+func (c *cursor) has(key terms.Key) bool { return !c.done && c.at.key == key }
+
+func (m *merger) lowestKey() (key terms.Key, ok bool) {
+	for _, c := range m.cursors {
+		if !c.done && (!ok || c.at.key.Compare(key) < 0) {
+			key, ok = c.at.key, true
+		}
+	}
+	return key, ok
+}
+
+// maximum merges the counters of the key at which some cursors stand.
+func (m *merger) maximum(key terms.Key) (n counter, ok bool) {
+	cursors := m.cursors
+	if !m.Meta.Owns(key) {
+		cursors = cursors[:1]
+	}
+	var leader *cursor
+	for _, c := range cursors {
+		if c.has(key) && (leader == nil || c.at.issued > leader.at.issued) {
+			leader = c
+		}
+	}
+	if leader == nil {
+		return n, false
+	}
+	n, leader.Leads = leader.at, true
+	if key == m.fence { // a status, to which no margin applies
+		return n, true
+	}
+	for _, c := range cursors {
+		switch {
+		case c.has(key):
+			n.most = max(n.most, c.withMissed(c.at.most))
+			c.Excess = max(c.Excess, c.at.most-min(c.at.most, leader.at.most))
+		case c.Untouched+c.Missed > n.most && c.Meta.Owns(key):
+			// In this copy's history, the key may have been used after the backup.
+			n.most = c.withMissed(c.Untouched)
+		}
+	}
+	return n, true
+}
+
+func (m *merger) record(n counter) state.Record {
+	rec := state.Record{Floor: n.issued, Bound: n.most, Raised: m.Meta.Raised}
+	rec.HoleAtFloor = len(n.gaps) > 0 && n.gaps[len(n.gaps)-1].To == n.issued
+	if rec.Bound > rec.Floor {
+		rec.Epoch = 1 // a reserved range needs an epoch, and a recovery ends this one
+	}
+	return rec
+}
