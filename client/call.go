@@ -280,7 +280,8 @@ func (k *call) route(o *op, prev *node) *node {
 }
 
 // setExact records the kind of the operation's space. In an exact space, every allocation gets a
-// request ID. It keeps that ID for all attempts, on any node, so the stores number it once.
+// request ID. It keeps that ID for all attempts, on any node, so the stores number it once. If
+// they may have evicted it, they refuse it, and an operation with an unanswered attempt fails.
 func (k *call) setExact(o *op, exact bool) {
 	o.exact = exact
 	if exact && o.method == methodAlloc && !o.hasID {
@@ -324,6 +325,13 @@ func (k *call) settle(o *op, r *reply) {
 	if r.code == seqpb.Code_CODE_UNKNOWN_RESULT {
 		o.unknown++
 		o.maybeAllocated = o.maybeAllocated || o.method == methodAlloc
+	}
+	if r.code == seqpb.Code_CODE_REQUEST_ID_EXPIRED && !o.callersID && !o.maybeAllocated {
+		// The generated ID waited so long that later ones were used and evicted. No attempt has
+		// allocated, so the operation is retried with a new one, as after any temporary refusal.
+		o.hasID = false
+		k.settle(o, &reply{code: seqpb.Code_CODE_BUSY, cause: r.cause})
+		return
 	}
 	elsewhere := k.c.routes.recordFailure(&o.attempt, o.id, o.hasOlderID(k.c.routes.hub.Load()), r)
 	next, refresh := decide(outcome{code: r.code, idempotent: o.idempotent(), elsewhere: elsewhere, redirects: o.redirects})

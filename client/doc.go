@@ -37,6 +37,8 @@
 //	Unauthorized     the credentials do not allow it     check them; never retried
 //	UnknownResult    sent but not answered: a number     read Current, or use
 //	                 may have been issued and lost       WithRequestID and retry
+//	RequestIDExpired the caller passed on a generated    use IDs of your own; never
+//	                 ID that the stores have evicted     retried
 //	NotOwner         the owner was not found             retried
 //	StaleEpoch       the owner was just replaced         retried
 //	LeaseExpired     the owner cannot reach the stores   retried

@@ -25,20 +25,23 @@ const (
 	KindExhausted       = Kind(seqpb.Code_CODE_EXHAUSTED)
 	KindUnauthorized    = Kind(seqpb.Code_CODE_UNAUTHORIZED)
 	KindUnavailable     = Kind(seqpb.Code_CODE_UNAVAILABLE)
+	// KindRequestIDExpired occurs only for a caller that passes on an ID which another SDK generated.
+	KindRequestIDExpired = Kind(seqpb.Code_CODE_REQUEST_ID_EXPIRED)
 )
 
 // These sentinel errors are for use with errors.Is.
 var (
-	ErrNotOwner        error = KindNotOwner
-	ErrStaleEpoch      error = KindStaleEpoch
-	ErrLeaseExpired    error = KindLeaseExpired
-	ErrBusy            error = KindBusy
-	ErrNotReady        error = KindNotReady
-	ErrUnknownResult   error = KindUnknownResult
-	ErrInvalidArgument error = KindInvalidArgument
-	ErrExhausted       error = KindExhausted
-	ErrUnauthorized    error = KindUnauthorized
-	ErrUnavailable     error = KindUnavailable
+	ErrNotOwner         error = KindNotOwner
+	ErrStaleEpoch       error = KindStaleEpoch
+	ErrLeaseExpired     error = KindLeaseExpired
+	ErrBusy             error = KindBusy
+	ErrNotReady         error = KindNotReady
+	ErrUnknownResult    error = KindUnknownResult
+	ErrInvalidArgument  error = KindInvalidArgument
+	ErrExhausted        error = KindExhausted
+	ErrUnauthorized     error = KindUnauthorized
+	ErrUnavailable      error = KindUnavailable
+	ErrRequestIDExpired error = KindRequestIDExpired
 )
 
 // ErrClosed is wrapped in the KindUnavailable error that calls on a closed Client return.
@@ -71,6 +74,8 @@ func (k Kind) Remedy() string {
 		return "the key has no numbers left"
 	case KindUnauthorized:
 		return "check the credentials"
+	case KindRequestIDExpired:
+		return "an earlier attempt may have allocated; supply your own request id to retry for longer"
 	}
 	return unknownKind
 }

@@ -56,6 +56,7 @@ type fakeNode struct {
 	arrivals   int   // Alloc requests received, whether executed or not
 	batches    []int // number of keys in each Alloc or Current request
 	timeouts   []uint32
+	requestIDs []string
 	fetches    []time.Time
 	watches    int
 	gapsAsked  int
@@ -267,6 +268,9 @@ func (f *fakeConn) StartAlloc(deadline time.Time, req *seqpb.AllocRequest, told 
 		f.n.c.change(func() {
 			held = f.n.held
 			f.n.timeouts = append(f.n.timeouts, req.TimeoutMs)
+			for _, id := range req.RequestIds {
+				f.n.requestIDs = append(f.n.requestIDs, string(id))
+			}
 		})
 		if err := f.taken(texts(req.Uids, req.Names)); err != nil {
 			return nil, err

@@ -29,7 +29,10 @@ import (
 // refusedPause is the delay before retrying an operation that the stores rejected temporarily.
 const refusedPause = 5 * time.Millisecond
 
-var errInDoubt = &status.Failure{Code: seqpb.Code_CODE_UNKNOWN_RESULT, Message: "the stores did not confirm the allocation in time: retry with the same request ID"}
+var (
+	errInDoubt = &status.Failure{Code: seqpb.Code_CODE_UNKNOWN_RESULT, Message: "the stores did not confirm the allocation in time: retry with the same request ID"}
+	errEvicted = &status.Failure{Code: seqpb.Code_CODE_REQUEST_ID_EXPIRED, Message: "the stores no longer keep generated request IDs as old as this one"}
+)
 
 // A commit is one allocation in the queue to the stores. The queue's goroutine sets res and err, and
 // then closes done.
@@ -69,13 +72,14 @@ func (c *commit) withdraw(force bool) (neverSent bool) {
 
 // inDoubt reports whether a commit that has ended may have issued numbers that its result does not
 // show. An attempt without a reply may have been applied. A later refusal normally rules that out,
-// but not one from a closed Set, which may have lost the request ID with its data.
+// but not if the stores may have evicted the request ID, or are closed and may have lost it with
+// their data.
 func (c *commit) inDoubt() bool {
 	attempts := c.sent.Load()
 	if c.err != nil {
 		return attempts > 0
 	}
-	return c.res.Refusal == state.RefusedClosed && attempts > 1
+	return (c.res.Refusal == state.RefusedClosed || c.res.Refusal == state.RefusedEvicted) && attempts > 1
 }
 
 // pollExact routes an item that the stores must answer. Usually that queues its commit.
@@ -132,7 +136,7 @@ func (c *Cold) addCommit(a *Ask, it *item) {
 // new numbers in an exact space, so none is returned before it is durable.
 //
 // A refusal covers all attempts, so the item can be routed again, even with a new ID. The stores would
-// have found the ID of an attempt that succeeded, because they keep IDs for longer than a call lasts.
+// have found the ID of an attempt that succeeded, or said that they may have evicted it (inDoubt).
 // They reject an attempt that arrives later: by its batch number within a session, and otherwise
 // because this node registers a new session only once the stores no longer accept its old one.
 func (s *Issuer) readCommit(a *Ask, it *item) {
@@ -160,6 +164,12 @@ func (s *Issuer) readCommit(a *Ask, it *item) {
 		s.refusedAsOrdinary(it)
 	case state.RefusedRange, state.RefusedFrozen:
 		it.wait = pauseFor(refusedPause, sections.ErrMoving)
+	case state.RefusedEvicted:
+		if a.ID != nil {
+			it.fail(a, errEvicted)
+		} else { // This node made the ID up, and sent it only once. The next commit gets a new one.
+			it.wait = wait{state: runnable}
+		}
 	default:
 		it.fail(a, s.refusalFailure(a, &op.res))
 	}

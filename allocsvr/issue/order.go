@@ -78,7 +78,7 @@ func (c *Cold) unsent(it *item) bool {
 func (k *keyOrder) record(a *Ask, earlier []item) {
 	if a.Err != nil {
 		switch status.CodeOf(a.Err) {
-		case seqpb.Code_CODE_INVALID_ARGUMENT, seqpb.Code_CODE_EXHAUSTED: // these depend on the item
+		case seqpb.Code_CODE_INVALID_ARGUMENT, seqpb.Code_CODE_EXHAUSTED, seqpb.Code_CODE_REQUEST_ID_EXPIRED: // these depend on the item
 		case seqpb.Code_CODE_UNKNOWN_RESULT: // it would be untrue of items that were never sent
 			k.failure = errBehindDoubt
 		default:

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"os"
 	"runtime/debug"
+	"time"
 )
 
 const (
@@ -25,8 +26,14 @@ const (
 	keyBytes = 90
 	// idBytes is the memory of one request ID and its share of the index, doubled likewise.
 	idBytes = 104
-	// generatedMax is enough generated request IDs for a minute at 35,000 allocations a second.
-	generatedMax = 2 << 20
+
+	// GeneratedKept is how long generated request IDs are kept if there is room. It is twice as long as
+	// a call lasts by default.
+	GeneratedKept = time.Minute
+	// generatedUsual is enough of them for that time at 35,000 allocations a second.
+	generatedUsual = 2 << 20
+	// generatedSlack is room for those that arrive before the capacity is next computed.
+	generatedSlack = 1 << 14
 )
 
 // variableBytes returns the part of a budget that is not fixed. If mb is 0, DefaultMB applies.
@@ -39,13 +46,15 @@ func DirtyKeys(mb int) int { return variableBytes(mb) * keysPercent / 100 / keyB
 // megabytes. It leaves room for the generated ones.
 func RequestIDs(mb int) int {
 	all := variableBytes(mb) * (100 - keysPercent) / 100 / idBytes
-	return all - min(all/5, generatedMax)
+	return all - min(all/5, generatedUsual)
 }
 
 // GeneratedIDs returns how many generated request IDs a Set may keep, beside a capacity for the
-// applications' IDs of which used are taken. They get a quarter more, and what is free.
-func GeneratedIDs(capacity, used uint64) uint64 {
-	return min(generatedMax, capacity/4+capacity-min(used, capacity))
+// applications' IDs of which used are taken. They get the room that RequestIDs leaves, and what is
+// free. They exceed generatedUsual only for the young ones, which are younger than GeneratedKept.
+func GeneratedIDs(capacity, used, young uint64) uint64 {
+	room := min(capacity/4, generatedUsual) + capacity - min(used, capacity)
+	return min(room, max(generatedUsual, young+generatedSlack))
 }
 
 // LimitRuntime makes the garbage collector work harder near the budget, unless

@@ -19,11 +19,22 @@ func TestEightGigabytesKeepRequestIDsForTwentyMinutesAtTenThousandASecond(t *tes
 	}
 }
 
+func TestYoungGeneratedIDsUseAllFreeRoom(t *testing.T) {
+	const young = 6_000_000 // a minute at 100,000 a second
+	capacity := uint64(RequestIDs(2730))
+	if got := GeneratedIDs(capacity, 0, young); got <= young {
+		t.Errorf("room for %d of %d young IDs", got, young)
+	}
+	if got := GeneratedIDs(capacity, 0, 1000); got != generatedUsual {
+		t.Errorf("room for %d IDs, of which few are young", got)
+	}
+}
+
 func TestLimitsFitTheirBudget(t *testing.T) {
 	for _, mb := range []int{MinMB, DefaultMB, 2500, MaxMB} {
 		capacity := uint64(RequestIDs(mb))
 		for _, used := range []uint64{0, capacity / 2, capacity} {
-			ids := int(used + GeneratedIDs(capacity, used))
+			ids := int(used + GeneratedIDs(capacity, used, capacity*2))
 			if need := fixedMB + (DirtyKeys(mb)*keyBytes+ids*idBytes)>>20; need > mb {
 				t.Errorf("a budget of %d MB allows %d MB", mb, need)
 			}

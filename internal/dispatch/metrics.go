@@ -18,7 +18,7 @@ var LatencyBounds = [...]time.Duration{
 }
 
 const (
-	codeCount = seqpb.Code_CODE_UNAVAILABLE + 1
+	codeCount = seqpb.Code_CODE_REQUEST_ID_EXPIRED + 1
 	// The counters are split into shardCount shards to avoid cache-line contention between CPUs.
 	shardCount = 8
 )

@@ -38,16 +38,17 @@ const (
 // statusOf maps seqsvr codes to gRPC codes. Several share one gRPC code, so the message starts with
 // the name of the exact code.
 var statusOf = map[seqpb.Code]uint32{
-	seqpb.Code_CODE_NOT_OWNER:        grpcFailedPrecondition,
-	seqpb.Code_CODE_STALE_EPOCH:      grpcAborted,
-	seqpb.Code_CODE_LEASE_EXPIRED:    grpcUnavailable,
-	seqpb.Code_CODE_BUSY:             grpcResourceExhausted,
-	seqpb.Code_CODE_NOT_READY:        grpcUnavailable,
-	seqpb.Code_CODE_UNKNOWN_RESULT:   grpcUnknown,
-	seqpb.Code_CODE_INVALID_ARGUMENT: grpcInvalidArgument,
-	seqpb.Code_CODE_EXHAUSTED:        grpcOutOfRange,
-	seqpb.Code_CODE_UNAUTHORIZED:     grpcUnauthenticated,
-	seqpb.Code_CODE_UNAVAILABLE:      grpcUnavailable,
+	seqpb.Code_CODE_NOT_OWNER:          grpcFailedPrecondition,
+	seqpb.Code_CODE_STALE_EPOCH:        grpcAborted,
+	seqpb.Code_CODE_LEASE_EXPIRED:      grpcUnavailable,
+	seqpb.Code_CODE_BUSY:               grpcResourceExhausted,
+	seqpb.Code_CODE_NOT_READY:          grpcUnavailable,
+	seqpb.Code_CODE_UNKNOWN_RESULT:     grpcUnknown,
+	seqpb.Code_CODE_INVALID_ARGUMENT:   grpcInvalidArgument,
+	seqpb.Code_CODE_EXHAUSTED:          grpcOutOfRange,
+	seqpb.Code_CODE_UNAUTHORIZED:       grpcUnauthenticated,
+	seqpb.Code_CODE_UNAVAILABLE:        grpcUnavailable,
+	seqpb.Code_CODE_REQUEST_ID_EXPIRED: grpcAborted,
 }
 
 const codePrefix = "CODE_"

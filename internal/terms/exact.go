@@ -55,3 +55,11 @@ func (s *IDSource) Next() [16]byte {
 
 // Generated reports whether a request ID has the prefix of generated IDs.
 func Generated(id *[16]byte) bool { return string(id[:len(generatedPrefix)]) == generatedPrefix }
+
+// Counted reports whether a request ID is a generated one that counts up: its client uses the IDs
+// that differ from it only in the last two bytes in ascending order. The stores can then recognize
+// one that they have evicted. IDSource marks such IDs with UUID version 0, and other SDKs with 8.
+func Counted(id *[16]byte) bool {
+	version := id[6] >> 4
+	return Generated(id) && (version == 0 || version == 8)
+}

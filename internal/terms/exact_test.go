@@ -13,3 +13,16 @@ func TestRetryDetectionRestartsWhenSpaceChangesMode(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyGeneratedIDsOfVersion0Or8AreCounted(t *testing.T) {
+	id := NewIDSource().Next()
+	for version := range byte(16) {
+		if got := Counted(&id); got != (version == 0 || version == 8) {
+			t.Errorf("version %d: counted is %t", version, got)
+		}
+		id[6] += 0x10
+	}
+	if Counted(&[16]byte{1}) {
+		t.Error("an application's ID is counted")
+	}
+}

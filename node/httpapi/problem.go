@@ -99,7 +99,7 @@ func httpStatus(k client.Kind) int {
 		return http.StatusBadRequest
 	case client.KindUnauthorized:
 		return http.StatusForbidden
-	case client.KindExhausted:
+	case client.KindExhausted, client.KindRequestIDExpired:
 		return http.StatusConflict
 	case client.KindBusy:
 		return http.StatusTooManyRequests

@@ -47,6 +47,10 @@ func TestAllocResponseReportsUncertainOutcomeAndSkippedNumbers(t *testing.T) {
 				t.Errorf("%v with another key: %d %v", kind, status, all)
 			}
 		}
+		cluster.Fail(client.UID(42), client.KindRequestIDExpired)
+		if status, p := post(`{"key":"42","request_id":"e55e951d-007a-8000-8000-000000010005"}`); status != http.StatusConflict || p["kind"] != "request_id_expired" {
+			t.Errorf("an expired request ID: %d %v", status, p)
+		}
 		cluster.Heal(client.UID(42))
 		cluster.Skip(client.UID(7), 100)
 		if _, a := post(`{"key":"7"}`); a["discontinuity"] != true || dig(a, "hole")["to"] != 100.0 {

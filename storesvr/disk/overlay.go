@@ -34,7 +34,7 @@ type overlay struct {
 	runs, flushing []*run
 
 	// unsaved counts the writes since the last checkpoint was scheduled. A restart replays about as
-	// many from the Raft log. savedRequests is the end of the request IDs at that time.
+	// many from the Raft log. savedRequests is the number of request IDs ever added at that time.
 	unsaved       int
 	savedRequests uint64
 	// waiting counts the changed keys that were frozen since the last flush was scheduled, once per
@@ -220,7 +220,8 @@ func (o *overlay) schedule(index uint64, meta *state.Meta) {
 	}
 	// Request IDs that migrate in change no key, but they have to be replayed too. Reading ahead
 	// fills the active table without any write.
-	writes := max(o.unsaved, o.active.len(), int(meta.Requests.End()-min(meta.Requests.End(), o.savedRequests)))
+	requests := meta.Requests.End() + meta.Generated.End()
+	writes := max(o.unsaved, o.active.len(), int(requests-min(requests, o.savedRequests)))
 	if len(o.savable()) == 0 && (writes >= o.checkpointAt() || len(o.frozen) >= frozenMax) {
 		o.freeze(headOf(index, meta))
 	}
@@ -247,7 +248,7 @@ func (o *overlay) freeze(head *head) {
 	o.frozen = append(slices.Clip(o.frozen), o.active)
 	o.active = newTable(min(o.active.len(), checkpointWrites) * 9 / 8) // the next one probably fills alike
 	if head != nil {
-		o.unsaved, o.savedRequests = 0, head.requests.requests.End()
+		o.unsaved, o.savedRequests = 0, head.requests.requests.End()+head.requests.generated.End()
 		notify.Ring(o.wake)
 	}
 }

@@ -1,25 +1,37 @@
 package leader
 
 import (
+	"context"
+	"sync"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/budget"
 	"github.com/seqsvr/seqsvr/internal/clock"
+	"github.com/seqsvr/seqsvr/storesvr/internal/requestlog"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// requestAge continues the clock on which request IDs age. It stands still between two terms, which
-// only keeps IDs longer.
-type requestAge struct {
-	// startMS is the age that the state had at the time start of the leader's monotonic clock.
+// ageClock is one term's part of the clock on which request IDs age, which package requestlog defines.
+// It starts with the term's first reading, at the age that the state has then. No time before that
+// counts, be it an election, an idle period or a period at an older cluster version.
+type ageClock struct {
+	mu      sync.Mutex
+	running bool
+	// startMS is the age at the time start of the leader's monotonic clock.
 	startMS int64
 	start   time.Duration
 }
 
-// at returns the age at a time of the leader's clock. It is never 0, which would mean "none".
-func (a requestAge) at(now time.Duration) int64 {
-	return max(1, a.startMS+(now-a.start).Milliseconds())
+// read returns the age for a round. It is never 0, which would mean "none".
+func (c *ageClock) read(log *requestlog.Log, now time.Duration) int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	// A log that was never used ignores the readings, so the clock must not run ahead of it.
+	if !c.running || !log.Used() {
+		c.running, c.startMS, c.start = true, log.AgeMS, now
+	}
+	return max(1, c.startMS+(now-c.start).Milliseconds())
 }
 
 // newRound returns a round without batches. It carries all that decides which request IDs are
@@ -37,9 +49,24 @@ func (l *Leader) newRound() (state.Round, error) {
 			round.RequestsMax = min(capacity, st.Requests.Capacity)
 		}
 		if st.ClusterVersion() >= state.AgeVersion {
-			round.AgeMS = t.age.at(l.cfg.Clock.Now())
-			round.GeneratedMax = budget.GeneratedIDs(round.RequestsMax, uint64(st.Requests.Len()))
+			round.AgeMS = t.age.read(&st.Requests, l.cfg.Clock.Now())
+			young := st.Generated.LenSince(round.AgeMS - budget.GeneratedKept.Milliseconds())
+			round.GeneratedMax = budget.GeneratedIDs(round.RequestsMax, uint64(st.Requests.Len()), uint64(young))
 		}
 	})
 	return round, err
+}
+
+// StampRequests commits an empty round, which brings the age and the capacity of the request logs up
+// to date. It must precede any other command that adds request IDs, or they would be as old as the
+// Set's last round.
+func (l *Leader) StampRequests(ctx context.Context) error {
+	if l.cfg.Bugs.ImportAtOldAge {
+		return nil
+	}
+	round, err := l.newRound()
+	if err == nil {
+		_, err = l.group.Propose(ctx, round)
+	}
+	return err
 }

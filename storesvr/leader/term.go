@@ -90,8 +90,8 @@ type term struct {
 	// admitFrom is when the leader begins to accept AllocSvrs; see otherSetsWait. It is constant once
 	// the term is ready.
 	admitFrom time.Duration
-	// age is constant once the term is ready.
-	age requestAge
+	// age has its own lock.
+	age ageClock
 }
 
 func (l *Leader) beginTerm(found Founding, duties []Duty) *term {
@@ -159,7 +159,6 @@ func (t *term) run() {
 		if len(st.Meta.Sessions) > 0 {
 			t.returnBy = t.l.cfg.Clock.Now() + returnWait
 		}
-		t.age = requestAge{startMS: st.Requests.AgeMS, start: t.l.cfg.Clock.Now()}
 		if justRecovered(&st.Meta) {
 			t.admitFrom = t.l.cfg.Clock.Now() + otherSetsWait
 		}

@@ -13,34 +13,48 @@ import (
 )
 
 // exportRequests returns a page of a range's request IDs. The generated ones are included, because a
-// call that is being retried may follow its key to the target Set.
-func (svc *Service) exportRequests(r sets.Range, cursor uint64) (*seqpb.ExportReply, error) {
+// call that is being retried may follow its key to the target Set. Unless apart is set, the page is
+// for a Set below cluster version 6, and has both kinds in one list.
+func (svc *Service) exportRequests(r sets.Range, cursor uint64, apart bool) (*seqpb.ExportReply, error) {
 	rep := &seqpb.ExportReply{}
 	var requests, generated requestlog.Log
+	var marks []uint64
 	if err := svc.group.Read(func(st *state.State) {
-		requests, generated, rep.RequestIdsSinceMs = st.Requests.Clone(), st.Generated.Clone(), st.RequestsSinceMS()
+		requests, generated, marks = st.Requests.Clone(), st.Generated.Clone(), st.Evicted.Marks()
+		rep.RequestIdsSinceMs = st.RequestsSinceMS()
 	}); err != nil {
 		return nil, err
 	}
+	addToRecords := func(e requestlog.Entry) {
+		e.Counted = false
+		rep.Records = e.Append(rep.Records)
+	}
+	addGenerated := addToRecords
+	if apart {
+		addGenerated = func(e requestlog.Entry) { rep.GeneratedIds = e.Append(rep.GeneratedIds) }
+	}
 	// The caller treats the cursor as opaque. It holds the low 32 bits of a position in each log.
-	inRequests := exportLog(rep, r, &requests, uint32(cursor))
-	inGenerated := exportLog(rep, r, &generated, uint32(cursor>>32))
+	inRequests := exportLog(rep, r, &requests, uint32(cursor), addToRecords)
+	inGenerated := exportLog(rep, r, &generated, uint32(cursor>>32), addGenerated)
 	rep.RequestIdsNext = uint64(uint32(inRequests)) | inGenerated<<32
 	rep.Done = inRequests == requests.End() && inGenerated == generated.End()
+	if apart && rep.Done { // The last page's marks also cover what was evicted between two pages.
+		rep.EvictedMarks, rep.EvictedMs = requestlog.AppendMarks(nil, marks), requests.EvictedMS
+	}
 	return rep, nil
 }
 
 // exportLog adds entries to a page until it is full, and returns the position at which it stopped. It
 // starts at the position with the given low bits, or at the oldest entry if there is no such position.
 // Sending an entry twice is harmless.
-func exportLog(page *seqpb.ExportReply, r sets.Range, log *requestlog.Log, from uint32) uint64 {
+func exportLog(page *seqpb.ExportReply, r sets.Range, log *requestlog.Log, from uint32, add func(requestlog.Entry)) uint64 {
 	n, end := log.Start(), log.End()
 	if behind := uint64(uint32(end) - from); from != 0 && behind <= end-n {
 		n = end - behind
 	}
 	for ; n < end && page.Count < state.ImportMax; n++ {
 		if e := log.At(n); r.Contains(e.Space, e.Position) {
-			page.Records = e.Append(page.Records)
+			add(*e)
 			page.Count++
 		}
 	}
@@ -51,17 +65,24 @@ func exportLog(page *seqpb.ExportReply, r sets.Range, log *requestlog.Log, from 
 // gets the same numbers there. It runs once before writes are stopped, and again afterwards for the
 // IDs added meanwhile.
 func (v *mover) copyRequests(s *chunkCopy) error {
-	everExact := false
+	var everExact, apart bool
 	if err := v.svc.group.Read(func(st *state.State) {
 		everExact = slices.ContainsFunc(st.Spaces(), func(sp terms.Space) bool { return sp.ID == s.r.Space && (sp.Exact || sp.SwitchedMS != 0) })
+		apart = st.MarksEvicted() // This is the directory Set, which raises its cluster version last.
 	}); err != nil || !everExact {
 		return err
 	}
 	for done := false; !done; {
-		q := &seqpb.ExportRequest{ClusterId: v.svc.clusterID(), Set: v.from, Range: s.r.Message(), RequestIds: true, RequestIdsFrom: s.requestsFrom}
+		q := &seqpb.ExportRequest{
+			ClusterId: v.svc.clusterID(), Set: v.from, Range: s.r.Message(),
+			RequestIds: true, RequestIdsFrom: s.requestsFrom, GeneratedApart: apart,
+		}
 		rep, err := askSet(v.ctx, v.svc.client, v.from, exportTimeout, func(ctx context.Context, c Conn) (*seqpb.ExportReply, error) { return c.Export(ctx, q) })
-		if err == nil && (rep.Count > 0 || !s.imported) {
-			err = v.command(v.to, state.ImportRequests{Move: v.id, Part: s.part, NowMS: clock.Wall(v.svc.cfg.Clock).UnixMilli(), SinceMS: rep.RequestIdsSinceMs, Entries: string(rep.Records)})
+		if err == nil && (rep.Count > 0 || len(rep.EvictedMarks) > 0 || !s.imported) {
+			err = v.command(v.to, state.ImportRequests{
+				Move: v.id, Part: s.part, NowMS: clock.Wall(v.svc.cfg.Clock).UnixMilli(), SinceMS: rep.RequestIdsSinceMs,
+				Entries: string(rep.Records), Generated: string(rep.GeneratedIds), EvictedMarks: string(rep.EvictedMarks), EvictedMS: rep.EvictedMs,
+			})
 		}
 		if err != nil {
 			return err

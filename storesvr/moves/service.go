@@ -121,9 +121,7 @@ func (svc *Service) Command(ctx context.Context, q *seqpb.SetCommandRequest) (*s
 		return refuse(status.Refusal(seqpb.RefusalCode_REFUSAL_BUSY, "%d commands of other sets are under way, which is the limit", setCommandsMax))
 	}
 	defer func() { <-svc.setCommands }()
-	// Reuse the encoded bytes, because encoding thousands of records again is slow. Copy the bytes,
-	// because the caller owns the buffer.
-	rep, err := svc.group.ProposeEncoded(ctx, slices.Clone(q.Command))
+	rep, err := svc.propose(ctx, c, q.Command)
 	if r := svc.leader.RefusalOf(err); r != nil {
 		return refuse(r)
 	}
@@ -134,6 +132,17 @@ func (svc *Service) Command(ctx context.Context, q *seqpb.SetCommandRequest) (*s
 		svc.counts.Imported.Add(uint64(len(c.Records)))
 	}
 	return &seqpb.SetCommandReply{Outcome: codec.EncodeReply(nil, rep)}, nil
+}
+
+// propose commits a command of a migration. It reuses the encoded bytes, because encoding thousands
+// of records again is slow, and copies them, because the caller owns the buffer.
+func (svc *Service) propose(ctx context.Context, c state.Command, encoded []byte) (state.Reply, error) {
+	if _, addsRequests := c.(state.ImportRequests); addsRequests {
+		if err := svc.leader.StampRequests(ctx); err != nil {
+			return state.Reply{}, err
+		}
+	}
+	return svc.group.ProposeEncoded(ctx, slices.Clone(encoded))
 }
 
 // readCommand decodes a command from another Set. It accepts only migration commands, store address
@@ -277,7 +286,7 @@ func (svc *Service) Export(ctx context.Context, q *seqpb.ExportRequest) (*seqpb.
 		return refuse(r)
 	}
 	if q.RequestIds {
-		return svc.exportRequests(r, q.RequestIdsFrom)
+		return svc.exportRequests(r, q.RequestIdsFrom, q.GeneratedApart)
 	}
 	if q.CountOnly {
 		return svc.countKeys(r, after)

@@ -230,6 +230,6 @@ func (m *Meta) Clone() Meta {
 	}
 	// Migration entries are immutable, so a shallow copy is enough.
 	c.Out, c.In = maps.Clone(m.Out), maps.Clone(m.In)
-	c.Requests, c.Generated = m.Requests.Clone(), m.Generated.Clone()
+	c.Requests, c.Generated, c.Evicted = m.Requests.Clone(), m.Generated.Clone(), m.Evicted.Clone()
 	return c
 }

@@ -101,6 +101,10 @@ type Bugs struct {
 	TrustOwnRanges bool
 	// AgeByWallClock ages request IDs by the wall clocks of the leaders that write to a Set.
 	AgeByWallClock bool
+	// ImportAtOldAge makes migrated request IDs as old as the target Set's last round.
+	ImportAtOldAge bool
+	// ForgetEvictions treats a generated request ID that was evicted as a new one.
+	ForgetEvictions bool
 	// SnapshotWithoutRequests leaves the request IDs of exact spaces out of snapshots.
 	SnapshotWithoutRequests bool
 }

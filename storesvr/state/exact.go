@@ -3,7 +3,6 @@ package state
 import (
 	"maps"
 	"math"
-	"slices"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/sets"
@@ -30,16 +29,6 @@ type (
 		Space      terms.SpaceID
 		SwitchedMS int64
 	}
-	// ImportRequests copies the request IDs of a migration chunk into the target Set, for
-	// deduplication.
-	ImportRequests struct {
-		Move sets.MoveID
-		Part sets.Part
-		// The source Set remembers all request IDs from SinceMS (Unix ms) onward.
-		NowMS, SinceMS int64
-		// Entries holds the request IDs and their results, as encoded by package requestlog.
-		Entries string
-	}
 )
 
 func (c SetExact) apply(s *State, index uint64, rep *Reply) Refusal {
@@ -57,41 +46,6 @@ func (c FinishSwitch) apply(s *State, _ uint64, _ *Reply) Refusal {
 // Switching reports whether a space is still switching to exact, so that some keys in this Set may
 // have reserved numbers left.
 func (m *Meta) Switching(sp terms.Space) bool { return sp.Exact && m.Switched[sp.ID] < sp.SwitchedMS }
-
-func (c ImportRequests) apply(s *State, _ uint64, _ *Reply) Refusal {
-	in, refusal := s.inAt(c.Move, c.Part)
-	if refusal != OK {
-		return refusal
-	}
-	if in == nil || in.Phase != InImporting {
-		return RefusedOldPart
-	}
-	entries, err := requestlog.ParseEntries([]byte(c.Entries))
-	if err != nil || slices.ContainsFunc(entries, func(e requestlog.Entry) bool { return !in.Range.Contains(e.Space, e.Position) }) {
-		return RefusedInvalid
-	}
-	if s.ClusterVersion() < AgeVersion || s.Bugs.AgeByWallClock {
-		s.Requests.Tick(c.NowMS, 0)
-	} else { // NowMS is from another Set's clock, so it must not age this Set's IDs
-		s.Requests.Advance(max(c.NowMS, s.Requests.NowMS), s.Requests.AgeMS, 0)
-	}
-	s.Requests.SinceMS = max(s.Requests.SinceMS, c.SinceMS)
-	for _, e := range entries {
-		if s.Requests.Find(e.Request()) == nil {
-			s.Requests.Add(e)
-		}
-	}
-	return OK
-}
-
-// RequestsSinceMS returns the time (Unix ms) before which request IDs may have been forgotten.
-func (m *Meta) RequestsSinceMS() int64 {
-	since := max(m.Requests.SinceMS, m.Requests.NowMS-requestlog.Window.Milliseconds())
-	if n := len(m.Recovery.Restores); n > 0 {
-		since = max(since, m.Recovery.Restores[n-1])
-	}
-	return since
-}
 
 func allocates(b Batch) bool {
 	for i := range b.Ops { // by index, because an Op is large
@@ -141,7 +95,8 @@ func (s *State) admitExact(k terms.Key) (rec Record, exists bool, _ Refusal) {
 //
 // It looks the ID up before any other check, so a retry gets the original result even if the key
 // has since migrated, or its space has become ordinary. A rejection for such a reason thus tells
-// the sender that no earlier attempt succeeded, unless that attempt's ID has expired.
+// the sender that no earlier attempt succeeded, unless that attempt's ID has been dropped. For a
+// generated ID that counts up, the rejection is then RefusedEvicted.
 //
 // The numbers follow the last one directly, unless an owner was lost with a reservation from the
 // time when the space was ordinary. That reservation becomes a gap, as in acquired.
@@ -151,12 +106,12 @@ func (s *State) alloc(sec terms.Section, op *Op) OpResult {
 	}
 	request := requestlog.RequestOf(op.Key, op.ID)
 	log := s.logOf(op)
-	earlier := log.Find(request)
-	if earlier == nil && log != &s.Requests {
-		earlier = s.Requests.Find(request) // it may have been migrated, or recorded before AgeVersion
-	}
-	if earlier != nil {
+	if earlier := s.findRequest(log, request); earlier != nil {
 		return s.replay(op, earlier)
+	}
+	counted := s.MarksEvicted() && terms.Counted(&op.ID)
+	if counted && s.Evicted.Covers(request) && !s.Bugs.ForgetEvictions {
+		return OpResult{Refusal: RefusedEvicted}
 	}
 	if s.Closed != "" {
 		return OpResult{Refusal: RefusedClosed}
@@ -187,31 +142,10 @@ func (s *State) alloc(sec terms.Section, op *Op) OpResult {
 	rec.HoleAtFloor, rec.Moved = false, true
 	s.put(op.Key, rec.releasedAt(res.Bound))
 	s.grew(op.Key, last, res.Bound, false)
-	log.Add(request.Answered(last+1, uint32(op.Step)))
+	entry := request.Answered(last+1, uint32(op.Step))
+	entry.Counted = counted
+	s.markEvicted(log.Add(entry))
 	return res
-}
-
-// prefetchRequests prepares the lookups of request IDs that alloc will make. It changes no state.
-func (s *State) prefetchRequests(ops []Op) {
-	var buffer [64]requestlog.Request
-	for group := range slices.Chunk(ops, len(buffer)) {
-		requests := buffer[:0]
-		for i := range group {
-			if op := &group[i]; op.Kind == OpAlloc {
-				requests = append(requests, requestlog.RequestOf(op.Key, op.ID))
-			}
-		}
-		s.Requests.Prefetch(requests)
-		s.Generated.Prefetch(requests)
-	}
-}
-
-// logOf returns the log that records an allocation's request ID.
-func (s *State) logOf(op *Op) *requestlog.Log {
-	if s.ClusterVersion() >= AgeVersion && terms.Generated(&op.ID) {
-		return &s.Generated
-	}
-	return &s.Requests
 }
 
 // replay returns the result of an earlier request again, with the gap that preceded it, and changes

@@ -97,6 +97,8 @@ type Meta struct {
 	// Generated is like Requests, for the IDs that SDKs and servers generate (see terms.Generated).
 	// They are kept apart so that they do not push out the applications' IDs.
 	Generated requestlog.Log `since:"never"`
+	// Evicted covers the IDs that Generated has dropped.
+	Evicted requestlog.Evicted `since:"6"`
 }
 
 // Spaces returns the cluster's spaces, including those added after bootstrap.

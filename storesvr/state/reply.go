@@ -73,6 +73,9 @@ const (
 	// RefusedCount means that the request ID was used before with a different count. The result's
 	// Bound minus its Floor is the original count.
 	RefusedCount
+	// RefusedEvicted means that the generated request ID may have been used and evicted. Unlike other
+	// refusals, it says nothing about earlier attempts.
+	RefusedEvicted
 )
 
 // Reply is the result of Apply.
@@ -154,6 +157,7 @@ var refusalNames = [...]string{
 	RefusedLease:       "not the present length of leases",
 	RefusedKind:        "other kind of space",
 	RefusedCount:       "request id used with another count",
+	RefusedEvicted:     "request id may have been evicted",
 }
 
 func (r Refusal) String() string { return nameOf("refusal", uint8(r), refusalNames[:]) }

@@ -15,16 +15,16 @@ type Round struct {
 	NowMS       int64
 	RequestsMax uint64
 	Batches     []Batch
-	// AgeMS is the leader's reading of the clock on which request IDs age. Each leader continues that
-	// clock on its own monotonic one, so no wall clock can expire an ID. If it is 0, IDs age by the
-	// steps of NowMS.
+	// AgeMS is the leader's reading of the clock on which request IDs age; see package requestlog. It
+	// is 0 in a round that was proposed below AgeVersion.
 	AgeMS int64 `since:"5"`
 	// GeneratedMax is the capacity of Meta.Generated.
 	GeneratedMax uint64 `since:"5"`
 }
 
 func (c Round) apply(s *State, index uint64, rep *Reply) Refusal {
-	if s.Requests.Used() || slices.ContainsFunc(c.Batches, allocates) {
+	precedesImport := len(c.Batches) == 0 && s.MarksEvicted()
+	if s.Requests.Used() || precedesImport || slices.ContainsFunc(c.Batches, allocates) {
 		c.tick(s)
 	}
 	rep.Batches = make([]Reply, len(c.Batches))
@@ -38,10 +38,13 @@ func (c Round) apply(s *State, index uint64, rep *Reply) Refusal {
 // tick ages the request IDs. It uses only values from the log entry, so all replicas forget the
 // same IDs.
 func (c Round) tick(s *State) {
+	if c.AgeMS == 0 && s.MarksEvicted() { // The version rose after the round was proposed.
+		c.AgeMS = max(1, s.Requests.AgeMS)
+	}
 	if c.AgeMS == 0 || s.Bugs.AgeByWallClock {
 		s.Requests.Tick(c.NowMS, c.RequestsMax)
 		return
 	}
 	s.Requests.Advance(c.NowMS, c.AgeMS, c.RequestsMax)
-	s.Generated.Advance(c.NowMS, c.AgeMS, c.GeneratedMax)
+	s.markEvicted(s.Generated.Advance(c.NowMS, c.AgeMS, c.GeneratedMax))
 }

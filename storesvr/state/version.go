@@ -2,11 +2,19 @@ package state
 
 // MaxVersion is the highest cluster version that this binary understands.
 // docs/develop/storage-formats.md describes how to add one.
-const MaxVersion = 5
+const MaxVersion = 6
 
 // AgeVersion is the cluster version from which request IDs age on a monotonic clock, and generated
 // ones are kept apart.
 const AgeVersion = 5
+
+// evictedVersion is the cluster version from which a Set refuses the generated request IDs that it may
+// have evicted, and keeps generated ones apart in a migration.
+const evictedVersion = 6
+
+// MarksEvicted reports whether the cluster version has Meta.Evicted, and the fields of ImportRequests
+// that go with it.
+func (m *Meta) MarksEvicted() bool { return m.ClusterVersion() >= evictedVersion }
 
 // ClusterVersion is the version that every node of the Set understands. No
 // command or field of a later version is replicated.

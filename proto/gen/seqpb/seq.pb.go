@@ -23,6 +23,10 @@ const (
 	Code_CODE_EXHAUSTED        Code = 8
 	Code_CODE_UNAUTHORIZED     Code = 9
 	Code_CODE_UNAVAILABLE      Code = 10
+
+	// The request ID is a generated one that the stores may have evicted. This attempt allocated
+	// nothing, but an earlier one may have.
+	Code_CODE_REQUEST_ID_EXPIRED Code = 11
 )
 
 // Enum value maps for Code.
@@ -38,20 +42,22 @@ var Code_name = map[int32]string{
 	8:  "CODE_EXHAUSTED",
 	9:  "CODE_UNAUTHORIZED",
 	10: "CODE_UNAVAILABLE",
+	11: "CODE_REQUEST_ID_EXPIRED",
 }
 
 var Code_value = map[string]int32{
-	"CODE_OK":               0,
-	"CODE_NOT_OWNER":        1,
-	"CODE_STALE_EPOCH":      2,
-	"CODE_LEASE_EXPIRED":    3,
-	"CODE_BUSY":             4,
-	"CODE_NOT_READY":        5,
-	"CODE_UNKNOWN_RESULT":   6,
-	"CODE_INVALID_ARGUMENT": 7,
-	"CODE_EXHAUSTED":        8,
-	"CODE_UNAUTHORIZED":     9,
-	"CODE_UNAVAILABLE":      10,
+	"CODE_OK":                 0,
+	"CODE_NOT_OWNER":          1,
+	"CODE_STALE_EPOCH":        2,
+	"CODE_LEASE_EXPIRED":      3,
+	"CODE_BUSY":               4,
+	"CODE_NOT_READY":          5,
+	"CODE_UNKNOWN_RESULT":     6,
+	"CODE_INVALID_ARGUMENT":   7,
+	"CODE_EXHAUSTED":          8,
+	"CODE_UNAUTHORIZED":       9,
+	"CODE_UNAVAILABLE":        10,
+	"CODE_REQUEST_ID_EXPIRED": 11,
 }
 
 func (x Code) String() string {

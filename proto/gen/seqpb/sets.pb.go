@@ -225,6 +225,9 @@ type ExportRequest struct {
 	// Return the range's request IDs instead of its records, from this position in the Set's list of them.
 	RequestIds     bool   `protobuf:"varint,10,opt,name=request_ids" json:"request_ids,omitempty"`
 	RequestIdsFrom uint64 `protobuf:"varint,11,opt,name=request_ids_from" json:"request_ids_from,omitempty"`
+
+	// With request_ids: use the fields of the reply that need cluster version 6.
+	GeneratedApart bool `protobuf:"varint,12,opt,name=generated_apart" json:"generated_apart,omitempty"`
 }
 
 func (x *ExportRequest) Reset() { *x = ExportRequest{} }
@@ -296,6 +299,13 @@ func (x *ExportRequest) GetRequestIdsFrom() uint64 {
 	return 0
 }
 
+func (x *ExportRequest) GetGeneratedApart() bool {
+	if x != nil {
+		return x.GeneratedApart
+	}
+	return false
+}
+
 type ExportReply struct {
 	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
 
@@ -316,6 +326,14 @@ type ExportReply struct {
 	// With request_ids: the position to resume from, and since when (Unix ms) the Set's list is complete.
 	RequestIdsNext    uint64 `protobuf:"varint,10,opt,name=request_ids_next" json:"request_ids_next,omitempty"`
 	RequestIdsSinceMs int64  `protobuf:"varint,11,opt,name=request_ids_since_ms" json:"request_ids_since_ms,omitempty"`
+
+	// With generated_apart: the generated request IDs, which count includes and records does not.
+	GeneratedIds []byte `protobuf:"bytes,12,opt,name=generated_ids" json:"generated_ids,omitempty"`
+
+	// With generated_apart, on the last page: the marks of the generated IDs that the Set has evicted,
+	// and the time (Unix ms) of the newest other ID that it has evicted.
+	EvictedMarks []byte `protobuf:"bytes,13,opt,name=evicted_marks" json:"evicted_marks,omitempty"`
+	EvictedMs    int64  `protobuf:"varint,14,opt,name=evicted_ms" json:"evicted_ms,omitempty"`
 }
 
 func (x *ExportReply) Reset() { *x = ExportReply{} }
@@ -383,6 +401,27 @@ func (x *ExportReply) GetRequestIdsNext() uint64 {
 func (x *ExportReply) GetRequestIdsSinceMs() int64 {
 	if x != nil {
 		return x.RequestIdsSinceMs
+	}
+	return 0
+}
+
+func (x *ExportReply) GetGeneratedIds() []byte {
+	if x != nil {
+		return x.GeneratedIds
+	}
+	return nil
+}
+
+func (x *ExportReply) GetEvictedMarks() []byte {
+	if x != nil {
+		return x.EvictedMarks
+	}
+	return nil
+}
+
+func (x *ExportReply) GetEvictedMs() int64 {
+	if x != nil {
+		return x.EvictedMs
 	}
 	return 0
 }

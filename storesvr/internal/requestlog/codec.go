@@ -14,7 +14,10 @@ import (
 //	header: the fields of Header in order (8 each) · number of entries (8)
 //	chunk:  NowMS (8) · AgeMS (8) · entries
 //	entry:  key position (8) · request ID (16) · first number (8) · count (4) · key space (2)
+//
+// The top bit of the first number, which no number uses, is Entry.Counted.
 const (
+	countedBit     = 1 << 63
 	chunkHeadBytes = 16
 	// EntryBytes is the size of an encoded entry.
 	EntryBytes = 38
@@ -44,8 +47,12 @@ func (c *Chunk) Append(b []byte) []byte {
 
 // Append encodes the entry and appends it to b.
 func (e *Entry) Append(b []byte) []byte {
+	first := uint64(e.First)
+	if e.Counted {
+		first |= countedBit
+	}
 	b = le.AppendUint64(le.AppendUint64(le.AppendUint64(b, uint64(e.Position)), e.ID[0]), e.ID[1])
-	return le.AppendUint16(le.AppendUint32(le.AppendUint64(b, uint64(e.First)), e.Count), uint16(e.Space))
+	return le.AppendUint16(le.AppendUint32(le.AppendUint64(b, first), e.Count), uint16(e.Space))
 }
 
 // ParseEntries decodes a list of entries.
@@ -55,11 +62,13 @@ func ParseEntries(b []byte) ([]Entry, error) {
 	}
 	entries := make([]Entry, 0, len(b)/EntryBytes)
 	for ; len(b) > 0; b = b[EntryBytes:] {
+		first := le.Uint64(b[24:])
 		e := Entry{
 			Position: terms.Position(le.Uint64(b)), ID: [2]uint64{le.Uint64(b[8:]), le.Uint64(b[16:])},
-			First: terms.Seq(le.Uint64(b[24:])), Count: le.Uint32(b[32:]), Space: terms.SpaceID(le.Uint16(b[36:])),
+			First: terms.Seq(first &^ countedBit), Counted: first&countedBit != 0,
+			Count: le.Uint32(b[32:]), Space: terms.SpaceID(le.Uint16(b[36:])),
 		}
-		if e.First == 0 || e.First > terms.MaxSeq || e.Count == 0 {
+		if e.First == 0 || e.Count == 0 {
 			return nil, fmt.Errorf("a request ID with %d numbers from %d", e.Count, e.First)
 		}
 		entries = append(entries, e)
@@ -99,4 +108,19 @@ func Parse(encodedHead []byte, nextChunk func(number uint64) ([]byte, error)) (l
 		l.Chunks, left = append(l.Chunks, c), left-want
 	}
 	return l, nil
+}
+
+// AppendMarks appends the encoding of marks of Evicted: 8 bytes each.
+func AppendMarks(b []byte, marks []uint64) []byte {
+	b, _ = binary.Append(b, le, marks) // cannot fail for fixed-size values
+	return b
+}
+
+// ParseMarks decodes the output of AppendMarks.
+func ParseMarks(b []byte) ([]uint64, error) {
+	marks := make([]uint64, len(b)/8)
+	if n, err := binary.Decode(b, le, marks); err != nil || n != len(b) {
+		return nil, fmt.Errorf("%d bytes is not a valid size for a list of marks", len(b))
+	}
+	return marks, nil
 }

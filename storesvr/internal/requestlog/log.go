@@ -5,11 +5,26 @@
 // Entries are appended in chunks, and the oldest chunk is dropped when it is older than Window or
 // when the Log is over its capacity. Written entries never change, so a Clone is cheap, and a flush
 // writes only the chunks that are new.
+//
+// # Age
+//
+// An entry's age is the time that its Set's leaders have measured, each on its own monotonic clock,
+// since the entry was added to this Log. It is never more than the time since the request was first
+// sent, so an ID expires late but never early. Two rules make that so:
+//
+//   - The Log's clock (Header.AgeMS) moves only by the time between two readings of one leader. It
+//     stands still across elections and restarts, and no wall clock and no other Set affects it.
+//   - Entries are added only just after a reading: an allocation's by the round that carries it, and a
+//     migration's after an empty round. A migrated entry thus starts again at age 0.
+//
+// Below cluster version 5 the clock follows the wall clock instead; see Log.Tick. Unix times serve
+// only to tell users how far back the Log is complete.
 package requestlog
 
 import (
 	"encoding/binary"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -47,6 +62,8 @@ type Entry struct {
 	First    terms.Seq
 	Count    uint32
 	Space    terms.SpaceID
+	// Counted is set if Evicted must mark the ID when it is dropped. Cluster version 6 introduced it.
+	Counted bool
 }
 
 // Request returns the request for which the entry's numbers were allocated.
@@ -68,8 +85,8 @@ type Chunk struct {
 type Header struct {
 	// First is the number of the oldest chunk. Chunks are numbered from 0.
 	First uint64
-	// NowMS is the leader's Unix time in milliseconds at the last call to Advance. AgeMS is a
-	// monotonic clock that is used to expire entries.
+	// NowMS is the leader's Unix time in milliseconds at the last call to Advance. AgeMS is the
+	// clock on which entries age.
 	NowMS, AgeMS int64
 	// SinceMS is a Unix time in milliseconds. Requests older than that may be missing from the log.
 	SinceMS int64
@@ -109,6 +126,12 @@ func (l *Log) Len() int {
 	return 0
 }
 
+// LenSince returns the number of entries in the chunks that were added to at or after the given age.
+func (l *Log) LenSince(ageMS int64) int {
+	older := sort.Search(len(l.Chunks), func(i int) bool { return l.Chunks[i].AgeMS >= ageMS })
+	return max(0, l.Len()-older*ChunkEntries)
+}
+
 // Start returns the index of the oldest log entry. The first entry ever added has index 0.
 func (l *Log) Start() uint64 { return l.First * ChunkEntries }
 
@@ -120,14 +143,14 @@ func (l *Log) At(number uint64) *Entry {
 	return &l.Chunks[number/ChunkEntries-l.First].Entries[number%ChunkEntries]
 }
 
-// Advance sets the log's clocks and drops expired chunks. The age never goes back. A nonzero capacity
-// replaces the current limit.
-func (l *Log) Advance(nowMS, ageMS int64, capacity uint64) {
+// Advance sets the log's clocks and returns the chunks that this drops. The age never goes back. A
+// nonzero capacity replaces the current limit.
+func (l *Log) Advance(nowMS, ageMS int64, capacity uint64) (dropped []Chunk) {
 	l.NowMS, l.AgeMS = nowMS, max(l.AgeMS, ageMS)
 	if capacity != 0 {
 		l.Capacity = capacity
 	}
-	l.trim()
+	return l.trim()
 }
 
 // Tick is Advance for log entries from before cluster version 5, which age by the wall clock.
@@ -136,18 +159,20 @@ func (l *Log) Tick(nowMS int64, capacity uint64) {
 	l.Advance(nowMS, l.AgeMS+step, capacity)
 }
 
-func (l *Log) trim() {
+func (l *Log) trim() (dropped []Chunk) {
 	for len(l.Chunks) > 1 {
 		oldest := l.Chunks[0]
 		if expired := l.AgeMS-oldest.AgeMS > Window.Milliseconds(); !expired {
 			if l.Capacity == 0 || uint64(l.Len()-ChunkEntries) < l.Capacity {
-				return
+				break
 			}
 			l.EvictedMS = oldest.NowMS
 		}
+		dropped = append(dropped, oldest)
 		l.Chunks[0] = Chunk{}
 		l.Chunks, l.First, l.SinceMS = l.Chunks[1:], l.First+1, max(l.SinceMS, oldest.NowMS+1)
 	}
+	return dropped
 }
 
 // Retention returns how long entries are currently kept: Window, or less after an eviction.
@@ -179,15 +204,17 @@ func (l *Log) Find(r Request) *Entry {
 	return nil
 }
 
-// Add appends an entry. Its request must not be in the log already.
-func (l *Log) Add(e Entry) {
+// Add appends an entry, and returns the chunks that this drops. Its request must not be in the log
+// already.
+func (l *Log) Add(e Entry) (dropped []Chunk) {
 	x := l.indexed()
 	if n := len(l.Chunks); n == 0 || len(l.Chunks[n-1].Entries) == ChunkEntries {
 		l.Chunks = append(l.Chunks, Chunk{Entries: make([]Entry, 0, ChunkEntries)})
-		l.trim()
+		dropped = l.trim()
 	}
 	x.add(e.Request(), l.Start())
 	last := &l.Chunks[len(l.Chunks)-1]
 	last.Entries, last.NowMS, last.AgeMS = append(last.Entries, e), l.NowMS, l.AgeMS
 	l.growIndex()
+	return dropped
 }

@@ -29,6 +29,19 @@ func check(t *testing.T, l *Log) {
 	}
 }
 
+func TestLenSinceCountsWholeChunks(t *testing.T) {
+	var l Log
+	for age := range int64(3) {
+		l.Advance(0, age, 0)
+		fill(&l, ChunkEntries)
+	}
+	for age, want := range []int{3 * ChunkEntries, 2 * ChunkEntries, ChunkEntries, 0} {
+		if got := l.LenSince(int64(age)); got != want {
+			t.Errorf("since %d: %d entries, want %d", age, got, want)
+		}
+	}
+}
+
 func reparsed(t *testing.T, l *Log) Log {
 	t.Helper()
 	parsed, err := Parse(l.AppendHead(nil), func(n uint64) ([]byte, error) { return l.Chunks[n-l.First].Append(nil), nil })
