@@ -1,0 +1,404 @@
+package msglog_test
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/lib/pq"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/client/msglog"
+	"github.com/seqsvr/seqsvr/client/msglog/internal/logtest"
+	"github.com/seqsvr/seqsvr/internal/testdb"
+	"github.com/seqsvr/seqsvr/internal/testenv"
+)
+
+var must = testenv.Must
+
+func functionsFile(t *testing.T) string {
+	text, err := os.ReadFile("postgresql.sql")
+	must(t, err)
+	return string(text)
+}
+
+func TestSQLFileHasTheSchemaOfTheGoPackage(t *testing.T) {
+	log, err := msglog.New(nil, msglog.Config{Dialect: msglog.PostgreSQL})
+	must(t, err)
+	if !strings.Contains(functionsFile(t), log.Schema()+";") {
+		t.Errorf("postgresql.sql lacks %s", log.Schema())
+	}
+}
+
+func TestSQLFunctions(t *testing.T) {
+	testenv.Slow(t)
+	source := testdb.PostgreSQL(t, "postgres", "fsync=off", "msglog.grace_ms=0")
+	db := logtest.Database{Driver: "postgres", Source: source}.Open(t)
+	for range 2 {
+		_, err := db.Exec(functionsFile(t))
+		must(t, err)
+	}
+	for name, test := range map[string]func(sqlRoom){
+		"duplicates":                        sqlRoom.duplicates,
+		"an absent number is voided":        sqlRoom.absentNumber,
+		"the grace period":                  sqlRoom.gracePeriod,
+		"long gaps":                         sqlRoom.longGaps,
+		"history":                           sqlRoom.history,
+		"a purge by the Go package":         sqlRoom.purge,
+		"a hung writer holds no other call": sqlRoom.hungWriter,
+		"uncommitted rows are never passed": sqlRoom.uncommitted,
+		"bad arguments":                     sqlRoom.badArguments,
+		"another schema":                    sqlRoom.otherSchema,
+		"races with the Go package":         sqlRoom.races,
+	} {
+		t.Run(name, func(t *testing.T) { test(sqlRoom{t, db, db}) })
+	}
+}
+
+type querier interface {
+	Query(query string, args ...any) (*sql.Rows, error)
+	QueryRow(query string, args ...any) *sql.Row
+}
+
+// sqlRoom calls the functions for the conversation that is named after its test.
+type sqlRoom struct {
+	*testing.T
+	db *sql.DB
+	q  querier
+}
+
+// begin returns a room whose calls share a transaction that has run the statement.
+func (r sqlRoom) begin(statement string) (sqlRoom, *sql.Tx) {
+	tx, err := r.db.Begin()
+	must(r, err)
+	r.Cleanup(func() { tx.Rollback() })
+	_, err = tx.Exec(statement)
+	must(r, err)
+	return sqlRoom{r.T, r.db, tx}, tx
+}
+
+func (r sqlRoom) try(number int64, id, body string) (outcome string, stored int64, err error) {
+	err = r.q.QueryRow("SELECT outcome, coalesce(stored_seq, 0) FROM msglog_append($1, $2, $3, $4)", r.Name(), number, id, []byte(body)).Scan(&outcome, &stored)
+	return outcome, stored, err
+}
+
+func (r sqlRoom) append(number int64, id, body, want string) {
+	r.Helper()
+	outcome, stored, err := r.try(number, id, body)
+	if got := strings.TrimSuffix(fmt.Sprint(outcome, " ", stored), " 0"); err != nil || got != want {
+		r.Fatalf("appending %s as %d: got %q, %v; want %q", id, number, got, err, want)
+	}
+}
+
+func (r sqlRoom) store(numbers ...int64) {
+	r.Helper()
+	for _, n := range numbers {
+		r.append(n, fmt.Sprint("m", n), "", fmt.Sprint("stored ", n))
+	}
+}
+
+type sqlPage struct {
+	cursor          int64
+	waiting, purged bool
+	numbers         []int64
+}
+
+// page makes a call such as "read($1, 0)".
+func (r sqlRoom) page(call string) (p sqlPage, err error) {
+	rows, err := r.q.Query("SELECT next_cursor, waiting, purged, seq FROM msglog_"+call, r.Name())
+	if err != nil {
+		return p, err
+	}
+	defer rows.Close()
+	for rows.Next() {
+		var seq sql.NullInt64
+		if err := rows.Scan(&p.cursor, &p.waiting, &p.purged, &seq); err != nil {
+			return p, err
+		}
+		if seq.Valid {
+			p.numbers = append(p.numbers, seq.Int64)
+		}
+	}
+	return p, rows.Err()
+}
+
+// sees checks a page, which is written as "purged [1 2] 2 waiting".
+func (r sqlRoom) sees(call, want string) {
+	r.Helper()
+	p, err := r.page(call)
+	got := fmt.Sprint(p.numbers, p.cursor)
+	if p.purged {
+		got = "purged " + got
+	}
+	if p.waiting {
+		got += " waiting"
+	}
+	if err != nil || got != want {
+		r.Fatalf("%s: got %q, %v; want %q", call, got, err, want)
+	}
+}
+
+func (r sqlRoom) refuses(call, want string) {
+	r.Helper()
+	if _, err := r.page(call); err == nil || !strings.Contains(err.Error(), want) {
+		r.Errorf("%s: got %v, want an error with %q", call, err, want)
+	}
+}
+
+func (r sqlRoom) duplicates() {
+	r.append(1, "a", "body", "stored 1")
+	r.append(1, "a", "body", "duplicate 1")
+	r.append(1, "a", "", "duplicate 1")
+	r.append(1, "b", "body", "taken")
+	r.append(2, "a", "other", "conflict 1")
+	r.store(3)
+	r.sees("read($1, 0)", "[1 3] 3") // the unused number has its void already
+}
+
+func (r sqlRoom) absentNumber() {
+	r.sees("read($1, 0)", "[] 0")
+	r.store(1, 3, 6)
+	r.sees("read($1, 0)", "[1] 1 waiting")
+	r.sees("read($1, 1, 1)", "[3] 3")
+	r.sees("read($1, 3)", "[6] 6")
+	r.append(2, "late", "", "taken")
+	r.sees("read($1, 6)", "[] 6")
+	r.store(7) // a number without a later row is never voided
+}
+
+func (r sqlRoom) gracePeriod() {
+	r.store(1, 3)
+	patient, tx := r.begin("SET LOCAL msglog.grace_ms = 3600000")
+	for range 2 {
+		patient.sees("read($1, 0)", "[1] 1 waiting")
+	}
+	patient.append(100, "early", "", "wait")
+	must(r, tx.Commit())
+	r.store(2, 5)
+
+	_, err := r.db.Exec("UPDATE messages SET created_ms = created_ms + 86400000 WHERE conversation = $1", r.Name())
+	must(r, err)
+	patient, tx = r.begin("SET LOCAL msglog.grace_ms = 3600000")
+	patient.sees("read($1, 0)", "[1 2 3] 3 waiting")
+	must(r, tx.Commit())
+	r.sees("read($1, 3)", "[5] 5") // the writer's clock was a day ahead
+}
+
+func (r sqlRoom) longGaps() {
+	const last = 1<<63 - 1
+	r.store(1, 1000, last)
+	r.sees("read($1, 0)", fmt.Sprint([]int64{1, 1000, last}, last))
+	for _, n := range []int64{2, 33, 34, 500, 999, last - 1} {
+		r.append(n, "late", "", "taken")
+	}
+	r.sees(fmt.Sprintf("read($1, %d)", last), fmt.Sprint("[] ", last))
+	r.sees("before($1, 1000)", "[1] 999")
+	var rows int
+	must(r, r.db.QueryRow("SELECT count(*) FROM messages WHERE conversation = $1", r.Name()).Scan(&rows))
+	if rows != 3+2*32 {
+		r.Errorf("three messages and two gaps take %d rows", rows)
+	}
+}
+
+func (r sqlRoom) history() {
+	r.sees("tail($1)", "[] 0")
+	r.store(1, 2, 4, 5, 7)
+	r.sees("before($1, 5, 2)", "[] 2 waiting")
+	r.sees("before($1, 5, 2)", "[2 4] 4")
+	r.sees("before($1, 2)", "[1] 1")
+	r.sees("before($1, 1)", "[] 0")
+	r.sees("tail($1, 2)", "[5 7] 7")
+	r.store(9)
+	r.sees("tail($1, 2)", "[7] 7 waiting")
+	r.sees("read($1, 7)", "[9] 9")
+	for n := range int64(250) {
+		r.store(10 + n)
+	}
+	if p, err := r.page("read($1, 0, 1000)"); err != nil || len(p.numbers) != 256 || p.cursor != 259 {
+		r.Errorf("got %+v, %v", p, err)
+	}
+
+	var unread string
+	must(r, r.db.QueryRow("SELECT string_agg(unread::text, ' ') FROM msglog_unread($1, $2)",
+		pq.Array([]string{r.Name(), "empty", r.Name()}), pq.Array([]int64{2, 0, 258})).Scan(&unread))
+	if unread != "254 0 1" {
+		r.Errorf("the unread counts are %s", unread)
+	}
+}
+
+func (r sqlRoom) goLog(numbers msglog.Allocator) *msglog.Log {
+	log, err := msglog.New(r.db, msglog.Config{Dialect: msglog.PostgreSQL, Numbers: numbers, Grace: time.Millisecond})
+	must(r, err)
+	return log
+}
+
+func (r sqlRoom) purge() {
+	r.store(1, 3, 4, 5)
+	must(r, r.goLog(nil).Purge(r.Context(), r.Name(), 4))
+	for n := range int64(4) {
+		r.append(n+1, "late", "", "taken")
+	}
+	r.sees("read($1, 1)", "purged [5] 5")
+	r.sees("read($1, 4)", "[5] 5")
+	r.sees("tail($1)", "purged [5] 5")
+	r.sees("before($1, 5)", "purged [] 4")
+}
+
+// Every call returns while the writer hangs, so none of them keeps a connection.
+func (r sqlRoom) hungWriter() {
+	hung, tx := r.begin("SELECT 1")
+	hung.store(3)
+	r.store(2, 4)
+	r.sees("read($1, 0)", "[] 0 waiting")
+	for range 2 {
+		r.sees("read($1, 0)", "[2] 2 waiting")
+	}
+	r.sees("tail($1)", "[2] 2 waiting")
+	r.sees("before($1, 4)", "[] 2 waiting")
+	r.append(3, "m3", "", "wait")
+	r.store(5)
+	must(r, tx.Commit())
+	r.append(3, "m3", "", "duplicate 3")
+	r.sees("read($1, 2)", "[3 4 5] 5")
+}
+
+func (r sqlRoom) uncommitted() {
+	r.store(2)
+	reader, tx := r.begin("SELECT 1")
+	reader.sees("read($1, 0)", "[] 0 waiting")
+	reader.refuses("read($1, 0)", "has written")
+	must(r, tx.Rollback())
+
+	writer, tx := r.begin("SELECT 1")
+	writer.store(1)
+	writer.refuses("tail($1)", "has written")
+	must(r, tx.Rollback())
+	r.store(1)
+	r.sees("read($1, 0)", "[1 2] 2")
+
+	isolated, _ := r.begin("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+	if _, _, err := isolated.try(3, "a", ""); err == nil || !strings.Contains(err.Error(), "READ COMMITTED") {
+		r.Errorf("appending with an old snapshot: got %v", err)
+	}
+}
+
+func (r sqlRoom) badArguments() {
+	r.store(1)
+	for call, want := range map[string]string{
+		"read($1, 2)": "beyond the end", "before($1, 3)": "beyond the end",
+		"read($1, -1)": "a cursor is", "read($1, NULL)": "a cursor is", "before($1, 0)": "at least 1",
+		"read($1, 0, 1001)": "1 to 1000", "tail($1, 0)": "1 to 1000", "before($1, 1, NULL)": "1 to 1000",
+		"tail(left($1, 0))": "a conversation has",
+	} {
+		r.refuses(call, want)
+	}
+	for id, number := range map[string]int64{"": 2, strings.Repeat("é", 128): 2, "a": 0} {
+		if _, _, err := r.try(number, id, ""); err == nil || !strings.Contains(err.Error(), "msglog: a") {
+			r.Errorf("appending %.10q as %d: got %v", id, number, err)
+		}
+	}
+	if _, err := r.db.Exec("SELECT * FROM msglog_unread('{a,b}', '{1}')"); err == nil {
+		r.Error("two conversations with one read position were accepted")
+	}
+}
+
+func (r sqlRoom) otherSchema() {
+	_, tx := r.begin("CREATE SCHEMA inboxes; SET LOCAL search_path = inboxes;" + functionsFile(r.T))
+	must(r, tx.Commit())
+	var outcome string
+	must(r, r.db.QueryRow("SELECT outcome FROM inboxes.msglog_append($1, 1, 'a', '')", r.Name()).Scan(&outcome))
+	var seq int64
+	must(r, r.db.QueryRow("SELECT seq FROM inboxes.msglog_tail($1)", r.Name()).Scan(&seq))
+	r.sees("read($1, 0)", "[] 0")
+}
+
+// jumpyCounter abandons some numbers, and sometimes a long run of them.
+type jumpyCounter struct{ calls, last atomic.Int64 }
+
+func (c *jumpyCounter) Alloc(context.Context, client.Key, ...client.CallOption) (client.Result, error) {
+	step := int64(1)
+	switch calls := c.calls.Add(1); {
+	case calls%23 == 0:
+		step = 100
+	case calls%5 == 0:
+		step = 2
+	}
+	return client.Result{First: c.last.Add(step), Count: 1}, nil
+}
+
+// With almost no grace, readers and writers of both kinds keep racing for the same numbers.
+func (r sqlRoom) races() {
+	const writers, each = 4, 50
+	ctx, cancel := context.WithTimeout(r.Context(), logtest.Timeout)
+	defer cancel()
+	numbers := &jumpyCounter{}
+	log := r.goLog(numbers)
+	send := func(viaGo bool, id string) (outcome string, err error) {
+		if viaGo {
+			// An append gives up after 16 taken numbers, which is possible here.
+			_, err := log.Append(ctx, r.Name(), id, nil)
+			if err != nil && strings.Contains(err.Error(), "were all taken") {
+				return "taken", nil
+			}
+			return "stored", err
+		}
+		number, _ := numbers.Alloc(ctx, client.Key{})
+		for outcome = "wait"; outcome == "wait" && err == nil; {
+			outcome, _, err = r.try(number.First, id, "")
+		}
+		return outcome, err
+	}
+	var running sync.WaitGroup
+	for w := range writers {
+		running.Go(func() {
+			for i := 0; i < each && ctx.Err() == nil; {
+				outcome, err := send(w == 0, fmt.Sprint(w, "/", i))
+				if err != nil {
+					r.Error(err)
+					cancel()
+				}
+				if outcome != "taken" {
+					i++
+				}
+			}
+		})
+	}
+	seen := make([][]int64, 3)
+	for reader := range seen {
+		running.Go(func() {
+			for p := (sqlPage{}); len(seen[reader]) < writers*each && ctx.Err() == nil; {
+				var err error
+				if reader == 0 {
+					var page msglog.Page
+					page, err = log.Read(ctx, r.Name(), p.cursor, 7)
+					p = sqlPage{cursor: page.Cursor}
+					for _, m := range page.Messages {
+						p.numbers = append(p.numbers, m.Seq)
+					}
+				} else {
+					p, err = r.page(fmt.Sprintf("read($1, %d, 7)", p.cursor))
+				}
+				if err != nil {
+					r.Error(err)
+					cancel()
+				}
+				seen[reader] = append(seen[reader], p.numbers...)
+			}
+		})
+	}
+	running.Wait()
+	var stored []int64
+	must(r, r.db.QueryRow("SELECT array_agg(seq ORDER BY seq) FROM messages WHERE conversation = $1 AND message_id IS NOT NULL", r.Name()).Scan(pq.Array(&stored)))
+	for reader, got := range seen {
+		if !slices.Equal(got, stored) || len(stored) != writers*each {
+			r.Errorf("reader %d got %v of %v", reader, got, stored)
+		}
+	}
+}
