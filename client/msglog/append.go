@@ -56,7 +56,7 @@ func (l *Log) AppendWith(ctx context.Context, conversation, id string, body []by
 }
 
 // fanOutMax is how many conversations share a transaction.
-const fanOutMax = 500
+const fanOutMax = listMax
 
 // AppendMany stores one message in each of several distinct conversations, such as the inboxes of a
 // group's members. It normally takes one transaction per 500 conversations. The receipts are in the

@@ -143,10 +143,8 @@ func (d *delivery) round(ctx context.Context) error {
 // the next round tries again.
 func (d *delivery) diagnose(ctx context.Context, batch []*target) (found bool) {
 	positions, byName := make([]position, len(batch)), make(map[string]*target, len(batch))
-	args := []any{d.body, d.id}
 	for i, t := range batch {
 		positions[i], byName[t.conversation] = t.position, t
-		args = append(args, t.conversation)
 	}
 	// Look at the numbers first. If a concurrent call with the same ID has taken one, the second
 	// query then finds its message.
@@ -154,8 +152,9 @@ func (d *delivery) diagnose(ctx context.Context, batch []*target) (found bool) {
 	if err != nil {
 		return false
 	}
-	query := "SELECT conversation, seq, body = ? FROM $T WHERE message_id = ? AND conversation IN (" + repeat("?", ", ", len(batch)) + ")"
-	err = d.query(ctx, d.db, query, args, func(rows *sql.Rows) error {
+	condition, args := d.inConversations(positions)
+	query := "SELECT conversation, seq, body = ? FROM $T WHERE message_id = ? AND " + condition
+	err = d.query(ctx, d.db, query, append([]any{d.body, d.id}, args...), func(rows *sql.Rows) error {
 		var conversation string
 		var seq int64
 		var same sql.NullBool
@@ -305,5 +304,5 @@ func (d *delivery) voidUnused(ctx context.Context) error {
 	if len(claims) == 0 {
 		return nil
 	}
-	return d.write(ctx, func(tx *sql.Tx) error { return d.insert(ctx, tx, claims, nil, nil) }, nil)
+	return d.writeVoids(ctx, func(tx *sql.Tx) error { return d.insert(ctx, tx, claims, nil, nil) })
 }

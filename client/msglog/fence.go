@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -57,8 +56,8 @@ func (l *Log) insert(ctx context.Context, tx *sql.Tx, claims []*claim, id *strin
 	for i, c := range claims {
 		own[i], below[i] = c.position, c.below()
 	}
-	table, args := l.positionTable(own)
-	query := "INSERT INTO $T (conversation, seq, last_seq, created_ms, message_id, body) SELECT column2, column3, column3, ?, ?, ? FROM " + table
+	from, args := l.spanTable(spansAt(own))
+	query := "INSERT INTO $T (conversation, seq, last_seq, created_ms, message_id, body) SELECT column2, column3, column3, ?, ?, ? FROM " + from
 	if _, err := tx.ExecContext(ctx, l.sql(query), append([]any{time.Now().UnixMilli(), id, body}, args...)...); err != nil {
 		return err
 	}
@@ -98,19 +97,6 @@ func (l *Log) insert(ctx context.Context, tx *sql.Tx, claims []*claim, id *strin
 	return nil
 }
 
-// positionTable returns a derived table with a row per position. Its columns are column1 (the
-// index), column2 (the conversation) and column3 (the number).
-func (l *Log) positionTable(positions []position) (table string, args []any) {
-	for i, p := range positions {
-		args = append(args, i, p.conversation, p.seq)
-	}
-	if l.cfg.Dialect == MySQL {
-		const row = "SELECT CAST(? AS SIGNED) column1, CAST(? AS BINARY) column2, CAST(? AS SIGNED) column3"
-		return "(" + repeat(row, " UNION ALL ", len(positions)) + ") v", args
-	}
-	return "(VALUES " + repeat("(CAST(? AS BIGINT), CAST(? AS TEXT), CAST(? AS BIGINT))", ", ", len(positions)) + ") v", args
-}
-
 type querier interface {
 	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
 }
@@ -124,18 +110,7 @@ func (l *Log) covered(ctx context.Context, q querier, positions ...position) ([]
 	const selection = `SELECT column1,
 		COALESCE((SELECT last_seq FROM $T WHERE conversation = column2 AND seq <= column3 ORDER BY seq DESC LIMIT 1), 0),
 		COALESCE((SELECT last_seq FROM $T WHERE conversation = column2 AND seq = 0), 0)`
-	var query string
-	var args []any
-	if l.cfg.Dialect == MySQL {
-		// MySQL cannot seek to a range whose bound comes from the outer query.
-		query = repeat(withPlaceholders.Replace(selection), " UNION ALL ", len(positions))
-		for i, p := range positions {
-			args = append(args, i, p.conversation, p.seq, p.conversation)
-		}
-	} else {
-		query, args = l.positionTable(positions)
-		query = selection + " FROM " + query
-	}
+	query, args := l.forEach(selection, positions)
 	covers := make([]cover, len(positions))
 	err := l.query(ctx, q, query, args, func(rows *sql.Rows) error {
 		var i int
@@ -146,8 +121,6 @@ func (l *Log) covered(ctx context.Context, q querier, positions ...position) ([]
 	})
 	return covers, err
 }
-
-var withPlaceholders = strings.NewReplacer("column1", "?", "column2", "?", "column3", "?")
 
 // span is the numbers that a placeholder covers.
 type span struct {
@@ -166,14 +139,11 @@ func following(conversation string, last, n int64) (spans []span) {
 
 // insertVoids inserts one placeholder row per span. The suffix ends each statement.
 func (l *Log) insertVoids(ctx context.Context, tx *sql.Tx, spans []span, suffix string) error {
-	const perStatement = 1024
-	now := time.Now().UnixMilli()
-	for chunk := range slices.Chunk(spans, perStatement) {
-		var args []any
-		for _, s := range chunk {
-			args = append(args, s.conversation, s.seq, s.last, now)
-		}
-		query := "INSERT INTO $T (conversation, seq, last_seq, created_ms) VALUES " + repeat("(?, ?, ?, ?)", ", ", len(chunk)) + " " + suffix
+	for chunk := range slices.Chunk(spans, listMax) {
+		from, args := l.spanTable(chunk)
+		// Without a WHERE clause, SQLite would read the suffix as the condition of a join.
+		query := "INSERT INTO $T (conversation, seq, last_seq, created_ms) SELECT column2, column3, column4, ? FROM " + from + " WHERE TRUE " + suffix
+		args = append([]any{time.Now().UnixMilli()}, args...)
 		if _, err := tx.ExecContext(ctx, l.sql(query), args...); err != nil {
 			return err
 		}
@@ -202,11 +172,38 @@ func (l *Log) void(ctx context.Context, absent []span) error {
 			return err
 		}
 		defer leave()
-		err = l.write(ctx, func(tx *sql.Tx) error { return l.insertVoids(ctx, tx, absent, l.dialect.ignoreConflicts) }, nil)
+		err = l.writeVoids(ctx, func(tx *sql.Tx) error {
+			if err := l.failIfLocked(ctx, tx, absent); err != nil {
+				return err
+			}
+			return l.insertVoids(ctx, tx, absent, l.dialect.ignoreConflicts)
+		})
 		// A lock on a later number must not keep the reader from the messages before it.
 		absent = absent[:1]
 		return err
 	})
 	waiting.done.Store(err == nil)
 	return err
+}
+
+// writeVoids runs one void attempt. A hung fan-out can block a reader in each of its conversations,
+// so all attempts together get only a part of the pool.
+func (l *Log) writeVoids(ctx context.Context, statements func(*sql.Tx) error) error {
+	_, leave, err := enter(ctx, gateKey{db: l.db, kind: allVoidsGate}, l.voidsMax())
+	if err != nil {
+		return err
+	}
+	defer leave()
+	return l.write(ctx, statements, nil)
+}
+
+// failIfLocked spares MySQL 8 its shortest lock wait of a second, during which the void attempts of
+// other conversations would queue. Older versions and MariaDB ignore the comment.
+func (l *Log) failIfLocked(ctx context.Context, tx *sql.Tx, absent []span) error {
+	if l.cfg.Dialect != MySQL {
+		return nil
+	}
+	const query = "SELECT COUNT(*) FROM $T WHERE conversation = ? AND seq BETWEEN ? AND ? /*!80001 FOR UPDATE NOWAIT */"
+	first, last := absent[0], absent[len(absent)-1]
+	return tx.QueryRowContext(ctx, l.sql(query), first.conversation, first.seq, last.seq).Scan(new(int))
 }

@@ -27,6 +27,7 @@ const (
 	admissionGate                    // the appends between allocation and the first transaction
 	absentGate                       // the readers that wait for one absent number
 	voidGate                         // the readers' void attempts in one conversation
+	allVoidsGate                     // the void attempts of all conversations
 	sqliteGate                       // all write transactions on SQLite
 )
 
@@ -82,6 +83,9 @@ func (l *Log) appendsMax() int {
 	}
 	return pool
 }
+
+// voidsMax is how many void attempts may hold connections at once.
+func (l *Log) voidsMax() int { return max(l.appendsMax()/4, 1) }
 
 // conversationAppendsMax is how many appends to one conversation may be under way. It leaves half
 // of the pool to other conversations. It does not exceed fenceWidth, so that a process's own

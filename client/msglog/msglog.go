@@ -47,23 +47,23 @@ type dialect struct {
 type lockWait struct {
 	get, set, short     string
 	endsWithTransaction bool
-	// message is part of the error that reports the timeout.
-	message string
+	// messages has a part of each error that reports a lock.
+	messages []string
 }
 
 var dialects = map[Dialect]dialect{
 	PostgreSQL: {
 		`TEXT COLLATE "C"`, "BYTEA", "", "ON CONFLICT DO NOTHING", sql.LevelReadCommitted,
-		lockWait{"SHOW lock_timeout", "SET LOCAL lock_timeout = '%s'", "10ms", true, "lock timeout"},
+		lockWait{"SHOW lock_timeout", "SET LOCAL lock_timeout = '%s'", "10ms", true, []string{"lock timeout"}},
 	},
 	MySQL: {
 		"VARBINARY(255)", "LONGBLOB", " ENGINE=InnoDB", "ON DUPLICATE KEY UPDATE seq = seq", sql.LevelReadCommitted,
 		// MySQL's minimum is one second. MariaDB executes the comment, and does not wait at all.
-		lockWait{"SELECT @@innodb_lock_wait_timeout", "SET innodb_lock_wait_timeout = %s", "1 /*M! - 1 */", false, "Error 1205"},
+		lockWait{"SELECT @@innodb_lock_wait_timeout", "SET innodb_lock_wait_timeout = %s", "1 /*M! - 1 */", false, []string{"Error 1205", "Error 3572"}},
 	},
 	SQLite: {
 		"TEXT", "BLOB", "", "ON CONFLICT DO NOTHING", sql.LevelDefault,
-		lockWait{"PRAGMA busy_timeout", "PRAGMA busy_timeout = %s", "10", false, "database is locked"},
+		lockWait{"PRAGMA busy_timeout", "PRAGMA busy_timeout = %s", "10", false, []string{"database is locked"}},
 	},
 }
 
@@ -154,11 +154,6 @@ func (l *Log) query(ctx context.Context, q querier, query string, args []any, sc
 		}
 	}
 	return rows.Err()
-}
-
-// repeat joins n copies of an SQL fragment.
-func repeat(fragment, separator string, n int) string {
-	return fragment + strings.Repeat(separator+fragment, n-1)
 }
 
 // textBytesMax is the longest conversation name or message ID.

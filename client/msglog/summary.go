@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"fmt"
 	"iter"
-	"maps"
 	"slices"
 	"time"
 )
@@ -13,21 +12,21 @@ import (
 // Unread counts the stored messages after each conversation's read position. Unused numbers are not
 // counted. The cost is proportional to the number of unread messages.
 func (l *Log) Unread(ctx context.Context, read map[string]int64) (map[string]int64, error) {
-	unread := make(map[string]int64, len(read))
-	for c := range read {
-		unread[c] = 0
+	const count = "SELECT column1, (SELECT COUNT(message_id) FROM $T WHERE conversation = column2 AND seq > column3)"
+	unread, positions := make(map[string]int64, len(read)), make([]position, 0, len(read))
+	for c, seq := range read {
+		unread[c], positions = 0, append(positions, position{c, seq})
 	}
-	for conversations := range l.chunks(slices.Collect(maps.Keys(read))) {
-		args, counts := make([]any, 0, 2*len(conversations)), make([]any, len(conversations))
-		for i, c := range conversations {
-			args, counts[i] = append(args, c, read[c]), new(int64)
-		}
-		query := "SELECT " + repeat("(SELECT COUNT(message_id) FROM $T WHERE conversation = ? AND seq > ?)", ", ", len(conversations))
-		if err := l.db.QueryRowContext(ctx, l.sql(query), args...).Scan(counts...); err != nil {
+	for chunk := range l.chunks(positions) {
+		query, args := l.forEach(count, chunk)
+		err := l.query(ctx, l.db, query, args, func(rows *sql.Rows) error {
+			var i, n int64
+			err := rows.Scan(&i, &n)
+			unread[chunk[i].conversation] = n
+			return err
+		})
+		if err != nil {
 			return nil, fmt.Errorf("msglog: counting unread messages: %w", err)
-		}
-		for i, c := range conversations {
-			unread[c] = *counts[i].(*int64)
 		}
 	}
 	return unread, nil
@@ -37,15 +36,15 @@ func (l *Log) Unread(ctx context.Context, read map[string]int64) (map[string]int
 // conversations. Those without messages are absent from the result. It never waits for a writer, so
 // its numbers are not cursors; use Tail to open a conversation.
 func (l *Log) Latest(ctx context.Context, conversations []string) (map[string]Message, error) {
-	const newest = "SELECT * FROM (SELECT conversation, seq, created_ms, message_id, body FROM $T WHERE conversation = ? AND " +
+	const newest = "SELECT * FROM (SELECT conversation, seq, created_ms, message_id, body FROM $T WHERE conversation = column2 AND " +
 		isMessage + " ORDER BY seq DESC LIMIT 1) newest"
-	latest := make(map[string]Message, len(conversations))
-	for chunk := range l.chunks(conversations) {
-		args := make([]any, len(chunk))
-		for i, c := range chunk {
-			args[i] = c
-		}
-		err := l.query(ctx, l.db, repeat(newest, " UNION ALL ", len(chunk)), args, func(rows *sql.Rows) error {
+	latest, positions := make(map[string]Message, len(conversations)), make([]position, len(conversations))
+	for i, c := range conversations {
+		positions[i].conversation = c
+	}
+	for chunk := range l.chunks(positions) {
+		query, args := l.forEach(newest, chunk)
+		err := l.query(ctx, l.db, query, args, func(rows *sql.Rows) error {
 			var conversation string
 			var m Message
 			var created int64
@@ -63,8 +62,7 @@ func (l *Log) Latest(ctx context.Context, conversations []string) (map[string]Me
 
 // chunks divides conversations into one group per query. It leaves out names that the table cannot
 // hold: they have no messages, and would fail the query for the others.
-func (l *Log) chunks(conversations []string) iter.Seq[[]string] {
-	const perQuery = 100
-	storable := slices.DeleteFunc(slices.Clone(conversations), func(c string) bool { return !l.storable(c) })
-	return slices.Chunk(storable, perQuery)
+func (l *Log) chunks(positions []position) iter.Seq[[]position] {
+	const perQuery = 128
+	return slices.Chunk(slices.DeleteFunc(positions, func(p position) bool { return !l.storable(p.conversation) }), perQuery)
 }

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -99,7 +100,7 @@ func (l *Log) isLocked(err error) bool {
 	if errors.As(err, &coded) && coded.SQLState() == "55P03" {
 		return true
 	}
-	return err != nil && strings.Contains(err.Error(), l.dialect.lockWait.message)
+	return err != nil && slices.ContainsFunc(l.dialect.lockWait.messages, func(m string) bool { return strings.Contains(err.Error(), m) })
 }
 
 // retry repeats an attempt until it succeeds, the context ends, or it has failed failuresMax times

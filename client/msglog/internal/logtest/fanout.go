@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -19,9 +20,11 @@ import (
 // counter is a driver.Connector that counts statements. Its connections hide the driver's optional
 // interfaces, so database/sql prepares every statement.
 type counter struct {
-	driver     driver.Driver
-	source     string
-	statements atomic.Int64
+	driver       driver.Driver
+	source       string
+	statements   atomic.Int64
+	texts        sync.Map
+	transactions gauge
 }
 
 func (c *counter) Driver() driver.Driver { return c.driver }
@@ -38,12 +41,33 @@ type countedConn struct {
 
 func (c countedConn) Prepare(query string) (driver.Stmt, error) {
 	c.counter.statements.Add(1)
+	c.counter.texts.Store(query, true)
 	return c.Conn.Prepare(query)
 }
 
 func (c countedConn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, error) {
 	c.counter.statements.Add(3) // the isolation level, BEGIN, and COMMIT or ROLLBACK
-	return c.Conn.(driver.ConnBeginTx).BeginTx(ctx, opts)
+	tx, err := c.Conn.(driver.ConnBeginTx).BeginTx(ctx, opts)
+	if err != nil {
+		return nil, err
+	}
+	c.counter.transactions.add(1)
+	return countedTx{tx, c.counter}, nil
+}
+
+type countedTx struct {
+	driver.Tx
+	counter *counter
+}
+
+func (tx countedTx) Commit() error {
+	defer tx.counter.transactions.add(-1)
+	return tx.Tx.Commit()
+}
+
+func (tx countedTx) Rollback() error {
+	defer tx.counter.transactions.add(-1)
+	return tx.Tx.Rollback()
 }
 
 func (d Database) fanOutStatements(t *testing.T) {

@@ -1,0 +1,111 @@
+package msglog
+
+import (
+	"math/bits"
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// A statement's text must not depend on the exact length of a list. Drivers such as pgx keep each
+// text prepared on each connection, and the server keeps its plan: hundreds of texts take hundreds
+// of megabytes. PostgreSQL therefore gets lists as arrays. The other databases get them padded to
+// one of a few lengths.
+
+// listMax is the longest list in one statement. SQLite allows no more terms in a UNION.
+const listMax = 500
+
+// paddedLength returns the power of two at or above n, up to listMax.
+func paddedLength(n int) int { return min(1<<bits.Len(uint(n-1)), listMax) }
+
+// spanTable returns the end of a SELECT statement, after FROM, that yields a row per span. Its
+// columns are column1 (the index), column2 (the conversation), column3 (the number) and column4
+// (the last number).
+func (l *Log) spanTable(spans []span) (from string, args []any) {
+	// With an array, PostgreSQL would plan even a single append anew each time.
+	if l.cfg.Dialect == PostgreSQL && len(spans) > 1 {
+		const text, numbers = "CAST(CAST(? AS TEXT) AS TEXT[])", "CAST(CAST(? AS TEXT) AS BIGINT[])"
+		return "(SELECT n - 1 column1, c column2, s column3, l column4 FROM unnest(" + text + ", " + numbers + ", " + numbers + ") WITH ORDINALITY u(c, s, l, n)) v", []any{
+			array(spans, func(s span) string { return s.conversation }),
+			array(spans, func(s span) string { return strconv.FormatInt(s.seq, 10) }),
+			array(spans, func(s span) string { return strconv.FormatInt(s.last, 10) }),
+		}
+	}
+	for i, s := range spans {
+		args = append(args, i, s.conversation, s.seq, s.last)
+	}
+	length := paddedLength(len(spans))
+	for range length - len(spans) {
+		args = append(args, -1, "", 0, 0)
+	}
+	rows := "VALUES " + repeat("(CAST(? AS BIGINT), CAST(? AS TEXT), CAST(? AS BIGINT), CAST(? AS BIGINT))", ", ", length)
+	if l.cfg.Dialect == MySQL {
+		const row = "SELECT CAST(? AS SIGNED) column1, CAST(? AS BINARY) column2, CAST(? AS SIGNED) column3, CAST(? AS SIGNED) column4"
+		rows = repeat(row, " UNION ALL ", length)
+	}
+	return "(SELECT * FROM (" + rows + ") padded WHERE column1 >= 0) v", args
+}
+
+var positionColumn = regexp.MustCompile(`column[123]`)
+
+// forEach returns a query that runs a selection for each position, and may repeat the last one. The
+// selection refers to the position by the first three columns of spanTable.
+func (l *Log) forEach(selection string, positions []position) (query string, args []any) {
+	if l.cfg.Dialect == PostgreSQL {
+		from, args := l.spanTable(spansAt(positions))
+		return "SELECT selected.* FROM " + from + ", LATERAL (" + selection + ") selected", args
+	}
+	// SQLite has no LATERAL, and MySQL cannot seek to a range whose bound comes from the outer query.
+	columns, length := positionColumn.FindAllString(selection, -1), paddedLength(len(positions))
+	for i := range length {
+		i = min(i, len(positions)-1)
+		for _, column := range columns {
+			switch column {
+			case "column1":
+				args = append(args, i)
+			case "column2":
+				args = append(args, positions[i].conversation)
+			default:
+				args = append(args, positions[i].seq)
+			}
+		}
+	}
+	return repeat(positionColumn.ReplaceAllString(selection, "?"), " UNION ALL ", length), args
+}
+
+// inConversations returns the condition that a row is in the conversation of one of the positions.
+func (l *Log) inConversations(positions []position) (condition string, args []any) {
+	if l.cfg.Dialect == PostgreSQL {
+		return "conversation = ANY (CAST(CAST(? AS TEXT) AS TEXT[]))", []any{array(positions, func(p position) string { return p.conversation })}
+	}
+	for i := range paddedLength(len(positions)) {
+		args = append(args, positions[min(i, len(positions)-1)].conversation)
+	}
+	return "conversation IN (" + repeat("?", ", ", len(args)) + ")", args
+}
+
+// spansAt returns spans of one number each.
+func spansAt(positions []position) []span {
+	spans := make([]span, len(positions))
+	for i, p := range positions {
+		spans[i] = span{p, p.seq}
+	}
+	return spans
+}
+
+var escapeElement = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
+
+// array returns PostgreSQL's text form of an array, because database/sql has no portable way to
+// pass a slice.
+func array[T any](items []T, text func(T) string) string {
+	elements := make([]string, len(items))
+	for i, item := range items {
+		elements[i] = `"` + escapeElement.Replace(text(item)) + `"`
+	}
+	return "{" + strings.Join(elements, ",") + "}"
+}
+
+// repeat joins n copies of an SQL fragment.
+func repeat(fragment, separator string, n int) string {
+	return fragment + strings.Repeat(separator+fragment, n-1)
+}
