@@ -231,7 +231,7 @@ func (p *initPlan) printNextSteps(w io.Writer) {
 		fmt.Fprintf(w, "Register the Set, and then move keys to it with seqctl set move:\n\n  seqctl set create %s --stores %s\n\n", p.set, shellQuote(strings.Join(stores, ",")))
 	}
 	if p.newCluster() {
-		fmt.Fprintf(w, "Create a token for your application:\n\n  seqctl user add app --role allocate --out app.token\n\n")
+		fmt.Fprintf(w, "Write your application's addresses, CA and token to an environment file:\n\n  seqctl user add app --role allocate --env app.env\n\n")
 	}
 	fmt.Fprintf(w, "Keep %s off the cluster's machines. You need it to add nodes and for\nseqctl certs renew: the certificates expire in %d days.\n", path(caDir), p.days)
 	if len(p.join) > 0 {

@@ -61,7 +61,7 @@ func TestJoiningNodesInheritOptionsOfInitialClusterSetup(t *testing.T) {
 
 	var steps strings.Builder
 	(&initPlan{join: []string{"h"}}).printNextSteps(&steps)
-	if strings.Contains(steps.String(), "app.token") {
+	if strings.Contains(steps.String(), "app.env") {
 		t.Errorf("the steps for a joining node overwrite the application's token:\n%s", &steps)
 	}
 }

@@ -46,6 +46,11 @@ func (e unsureError) Unwrap() error { return e.error }
 // The token is on disk before the cluster learns of it, so it cannot be lost. It gets the file's
 // name only afterwards, so that the file never holds a token that is not valid.
 func (f tokenFile) issue(register func(hash []byte) error) (token string, err error) {
+	return f.issueAs("--out", func(token string) string { return token }, register)
+}
+
+// issueAs is like issue, for the file of another flag, whose text contains the token.
+func (f tokenFile) issueAs(flag string, text func(token string) string, register func(hash []byte) error) (token string, err error) {
 	token = access.NewToken()
 	hash := access.HashToken(token)
 	if f == "" {
@@ -53,11 +58,11 @@ func (f tokenFile) issue(register func(hash []byte) error) (token string, err er
 	}
 	path := string(f)
 	if _, err := os.Lstat(path); err == nil {
-		return "", fmt.Errorf("%s already exists, and may hold a token in use: nothing was changed: move it away, or choose another --out", path)
+		return "", fmt.Errorf("%s already exists, and may hold a token in use: nothing was changed: move it away, or choose another %s", path, flag)
 	}
 	pending := fmt.Sprintf("%s.unconfirmed-%x", path, hash[:4])
-	if err := createPrivate(pending, token); err != nil {
-		return "", fmt.Errorf("--out %s cannot be written: %w: nothing was changed", path, err)
+	if err := createPrivate(pending, text(token)); err != nil {
+		return "", fmt.Errorf("%s %s cannot be written: %w: nothing was changed", flag, path, err)
 	}
 	err = register(hash[:])
 	if errors.As(err, new(unsureError)) {
@@ -66,7 +71,7 @@ func (f tokenFile) issue(register func(hash []byte) error) (token string, err er
 	if err != nil {
 		return "", errors.Join(err, os.Remove(pending))
 	}
-	if err := createPrivate(path, token); err != nil {
+	if err := createPrivate(path, text(token)); err != nil {
 		return "", fmt.Errorf("the token is valid, and is in %s instead of %s: %w", pending, path, err)
 	}
 	return token, os.Remove(pending)

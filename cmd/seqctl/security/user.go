@@ -47,14 +47,19 @@ func userAddCommand(a *app.App) *cobra.Command {
 	var u seqpb.User
 	var noToken bool
 	var out tokenFile
+	var env string
 	c := &cobra.Command{
 		Use:   "add NAME --role read|allocate|operate|admin",
 		Short: "Add a user, and print or save its login token",
 		Long: `Add a user, and print or save its login token. The token is generated locally and only its
 hash is stored, so it cannot be shown again. A user with a client certificate of the same name
-needs no token. The user "anonymous" applies to callers that have not logged in.`,
+needs no token. The user "anonymous" applies to callers that have not logged in.
+
+With --env, the token goes into an environment file for the Java, Node.js and Python SDKs, together
+with the HTTP addresses of the running nodes, the path of the CA file and the cluster ID.`,
 		Example: `  seqctl user add ann --role admin --out ann.token
   seqctl user add im --role allocate --space conv --prefix im: --rate 50000 --out im.token
+  seqctl user add app --role allocate --env app.env
   seqctl user add anonymous --role read`,
 		Args: oneUser,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -65,10 +70,19 @@ needs no token. The user "anonymous" applies to callers that have not logged in.
 			if strings.HasSuffix(u.Name, access.OldTokenSuffix) {
 				return cli.Usagef("names that end in %s are reserved for seqctl user rotate", access.OldTokenSuffix)
 			}
-			if err := checkPaths(c, "out"); err != nil {
+			if err := checkPaths(c, "out", "env"); err != nil {
 				return err
 			}
-			return addUser(c.Context(), a, &u, !noToken && u.Name != access.Anonymous, out)
+			withToken := !noToken && u.Name != access.Anonymous
+			switch {
+			case env == "":
+				return addUser(c.Context(), a, &u, withToken, out)
+			case out != "":
+				return cli.Usagef("give --out or --env, not both: the environment file has the token")
+			case !withToken:
+				return cli.Usagef("--env: %s gets no token", u.Name)
+			}
+			return addUserWithEnv(c.Context(), a, &u, env)
 		},
 	}
 	c.Flags().StringVar(&u.Role, "role", "", "read, allocate, operate or admin; each role includes those before it")
@@ -76,6 +90,7 @@ needs no token. The user "anonymous" applies to callers that have not logged in.
 	c.Flags().Uint32Var(&u.Rate, "rate", 0, "maximum calls, and numbers, per second on each node; 0 for unlimited")
 	c.Flags().BoolVar(&noToken, "no-token", false, "create no token; the user logs in with a client certificate")
 	out.declare(c)
+	c.Flags().StringVar(&env, "env", "", "write an application's environment, with the token, to this new file, readable only by you; never overwrites")
 	c.PreRun = func(c *cobra.Command, _ []string) {
 		if c.Flags().Changed("space") {
 			u.Space = a.Space
