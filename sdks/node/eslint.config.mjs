@@ -6,6 +6,7 @@ export default defineConfig(
   { ignores: ["dist"] },
   js.configs.recommended,
   { files: ["test/**"], languageOptions: { globals: { AbortController: "readonly", URL: "readonly" } } },
+  { files: ["examples/**"], rules: { "no-undef": "off" } }, // the type checker knows the globals
   {
     files: ["**/*.ts"],
     extends: [ts.configs.recommendedTypeChecked],

@@ -1,7 +1,7 @@
 // Lets the suite in sdks/conformance drive this package, with one JSON object per line.
 import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
-import { type Allocation, Client, type Gap, type IdKind, SeqsvrError, type Watch } from "../src/index.js";
+import { type Allocation, Client, FakeClient, type Gap, type IdKind, SeqsvrError, type Watch } from "../src/index.js";
 
 /** The fields of all commands. */
 interface Command {
@@ -22,7 +22,11 @@ interface Command {
   cert?: string;
   cluster_id?: string;
   no_hook?: true;
+  fake?: true;
+  name?: string;
+  conversation?: string;
   timeout_ms?: number;
+  attempt_timeout_ms?: number;
   cancel_after_ms?: number;
   count?: number;
   request_id?: string;
@@ -119,9 +123,10 @@ async function run(c: Command): Promise<unknown> {
       const count = () => hookCalls.set(c.client, (hookCalls.get(c.client) ?? 0) + 1);
       const onCall = c.no_hook ? undefined : count;
       const tls = { caFile: c.ca, certFile: c.cert, keyFile: c.key };
+      const cluster = { urls: c.urls, token: c.token, ...tls, clusterId: c.cluster_id, timeout: c.timeout_ms };
       clients.set(
         c.client,
-        new Client({ urls: c.urls, token: c.token, ...tls, clusterId: c.cluster_id, timeout: c.timeout_ms, onCall }),
+        c.fake ? new FakeClient({ onCall }) : new Client({ ...cluster, attemptTimeout: c.attempt_timeout_ms, onCall }),
       );
       return {};
     }
@@ -143,15 +148,15 @@ async function run(c: Command): Promise<unknown> {
         r instanceof SeqsvrError ? failure(r) : { ok: r },
       );
     case "diff": {
-      const { current, missing, inGaps, ahead } = await space().diff(c.key, BigInt(c.last), options);
+      const { current, missing, inGaps, ahead } = await space().diff(c.key, c.last, options);
       return { current, missing, in_gaps: inGaps, ahead };
     }
     case "gaps":
       return (await space().gaps(c.key, options)).map(range);
     case "advance":
-      return space().advance(c.key, BigInt(c.to), { ...options, ifNone: c.if_none });
+      return space().advance(c.key, c.to, { ...options, ifNone: c.if_none });
     case "new_ids":
-      return client().newIds(c.kind, { ...options, count: c.count });
+      return client().newIds(c.kind, { ...options, count: c.count, name: c.name, conversation: c.conversation });
     case "parse_id":
       return client().parseId(c.kind, c.value, options);
     case "watch":

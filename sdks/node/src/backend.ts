@@ -1,6 +1,7 @@
 // What the public classes need from a cluster, or from the fake.
 import { RefusedError, SeqsvrError } from "./errors.js";
 import type { Operation } from "./types.js";
+import type { Failure } from "./wire.js";
 
 /** The checked arguments for one key of a call, or for a call of an ID operation. */
 export interface Arguments {
@@ -8,6 +9,8 @@ export interface Arguments {
   key: string;
   count?: number;
   requestId?: string;
+  /** Whether the client made the request ID. */
+  generatedId?: boolean;
   last?: bigint;
   /** The body fields that all keys of a request have in common. */
   shared?: Record<string, unknown>;
@@ -23,6 +26,10 @@ export class Entry {
   inFlight = false;
   /** Whether an earlier attempt may have taken effect. */
   uncertain = false;
+  /** How many earlier attempts are still listening for their replies. */
+  overdueAttempts = 0;
+  /** A refusal that takes effect unless an overdue attempt succeeds. */
+  refusal: Failure | undefined;
 
   constructor(
     readonly operation: Operation,
@@ -30,6 +37,10 @@ export class Entry {
     readonly args: Arguments,
     private readonly settle: (result: unknown) => void,
   ) {}
+
+  get sendable(): boolean {
+    return !this.done && !this.refusal;
+  }
 
   /** Delivers a result or a SeqsvrError. Only the first one counts. */
   finish(result: unknown): void {
@@ -47,8 +58,9 @@ export class Entry {
 
 /** The receiving end of a watch. */
 export interface Sink {
-  has(key: string): boolean;
   value(key: string, current: bigint): void;
+  /** Makes the key's next value count even if it is lower, because another cluster reports it. */
+  forget(key: string): void;
   /** Reports a key that cannot be watched, and removes it. */
   drop(key: string, error: SeqsvrError): void;
   fail(error: SeqsvrError): void;
@@ -56,8 +68,10 @@ export interface Sink {
 
 /** The sending end of a watch. */
 export interface Feed {
-  /** Replaces the watched keys, and reports their current values. An empty list stops the feed. */
-  follow(keys: string[]): void;
+  /** Starts to report a key, beginning with its current value. */
+  add(key: string): void;
+  remove(key: string): void;
+  close(): void;
 }
 
 export interface Backend {

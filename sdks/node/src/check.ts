@@ -1,6 +1,6 @@
 // Checks of arguments that could spoil a request shared with other callers. The servers check the rest.
 import { RefusedError } from "./errors.js";
-import type { Key } from "./types.js";
+import type { Integer, Key } from "./types.js";
 
 export const maxNumber = 2n ** 63n - 1n;
 const maxTextBytes = 4096;
@@ -29,10 +29,11 @@ export function checkKey(key: Key): string {
   return checkText("the key (1 to 128 bytes)", text, maxKeyBytes);
 }
 
-export function checkNumber(what: string, value: bigint | number): bigint {
-  const exact = typeof value === "bigint" || Number.isSafeInteger(value);
+export function checkNumber(what: string, given: Integer): bigint {
+  const value = typeof given === "string" && /^\d{1,32}$/.test(given) ? BigInt(given) : given;
+  const exact = typeof value === "bigint" || (typeof value === "number" && Number.isSafeInteger(value));
   if (!exact || value < 0 || value > maxNumber) {
-    throw invalid(`${what} is invalid: want an integer from 0 to 2^63-1, as a bigint above 2^53`);
+    throw invalid(`${what} is invalid: want an integer from 0 to 2^63-1, as a bigint or a decimal string above 2^53`);
   }
   return BigInt(value);
 }

@@ -1,6 +1,7 @@
 import type { OutgoingHttpHeaders } from "node:http";
 import { checkDuration, invalid } from "./check.js";
-import { type Reply, type Request, Transport } from "./transport.js";
+import { Latency } from "./latency.js";
+import { type Reply, type Request, type TlsFiles, Transport } from "./transport.js";
 import type { ClientOptions } from "./types.js";
 import { Failure } from "./wire.js";
 
@@ -25,16 +26,26 @@ export const oldNode = new Failure("unsupported", "the node runs release 0.4.0",
 export class Cluster {
   /** The node that gets all requests until it fails. Any node serves any key. */
   current: Node;
+  /** How often the client has moved to another cluster. */
+  switches = 0;
+  /** The part of an attempt's time that is left for the network, in milliseconds. */
+  readonly transitTime: number;
+  readonly #latencies = new Map<string, Latency>();
   readonly #nodes: Node[];
   readonly #transport: Transport;
-  readonly #token: () => string;
+  readonly #token: () => string | Promise<string>;
   readonly #attemptTimeout: number;
   readonly #pinned: boolean;
   #clusterId: string | undefined;
 
   constructor(options: ClientOptions) {
     const env = (name: string) => process.env[name]?.trim() || undefined;
-    const urls = options.urls ?? env("SEQ_URLS") ?? "http://localhost:7180";
+    const files = {
+      ca: options.caFile ?? env("SEQ_CA"),
+      cert: options.certFile ?? env("SEQ_CERT"),
+      key: options.keyFile ?? env("SEQ_KEY"),
+    };
+    const urls = options.urls ?? env("SEQ_URLS") ?? defaultUrl(files);
     const list = (typeof urls === "string" ? urls.split(",") : urls).filter((url) => url.trim() !== "");
     this.#nodes = list.map((url, i) => new Node(parseUrl(url, i)));
     const first = this.#nodes[Math.floor(Math.random() * this.#nodes.length)];
@@ -47,17 +58,25 @@ export class Cluster {
     this.#clusterId = headerText("the cluster ID", options.clusterId ?? env("SEQ_CLUSTER_ID") ?? "") || undefined;
     this.#pinned = this.#clusterId !== undefined;
     this.#attemptTimeout = checkDuration("attemptTimeout", options.attemptTimeout ?? 700);
-    this.#transport = new Transport({
-      ca: options.caFile ?? env("SEQ_CA"),
-      cert: options.certFile ?? env("SEQ_CERT"),
-      key: options.keyFile ?? env("SEQ_KEY"),
-    });
+    this.transitTime = (this.#attemptTimeout * 3) / 7;
+    this.#transport = new Transport(files);
   }
 
-  /** The time for an attempt doubles with each further round of failures after two, so a slow cluster still serves. */
-  attemptTimeout(failures: number): number {
+  /**
+   * The time for an attempt covers the recent replies on its topic. It also doubles with each further
+   * round of failures after two, so that a cluster which has suddenly become slow still serves.
+   */
+  attemptTimeout(failures: number, topic = ""): number {
     const rounds = Math.floor(failures / Math.max(3, this.#nodes.length));
-    return Math.min(this.#attemptTimeout * 2 ** Math.min(3, Math.max(0, rounds - 1)), 2 ** 30);
+    const doubled = this.#attemptTimeout * 2 ** Math.max(0, rounds - 1);
+    const measured = (this.#latencies.get(topic)?.bound ?? 0) + this.transitTime;
+    return Math.ceil(Math.min(Math.max(doubled, measured), 8 * this.#attemptTimeout, 2 ** 30));
+  }
+
+  recordLatency(topic: string, milliseconds: number): void {
+    const latency = this.#latencies.get(topic) ?? new Latency();
+    this.#latencies.set(topic, latency);
+    latency.record(milliseconds);
   }
 
   backoff(failures: number): number {
@@ -65,7 +84,8 @@ export class Cluster {
   }
 
   /** Leaves a node: for longer if it gave no usable answer than if it reported a passing error. */
-  avoid(node: Node, failure: Failure): void {
+  avoid(node: Node, failure: Failure, address: string | undefined): void {
+    this.#transport.leave(node.url, address, failure.status === 0);
     node.avoidUntil = performance.now() + (failure.status === 0 || failure.status === 421 ? 10_000 : 1000);
     if (node === this.current) {
       // Never the same node, or one that is cut off but answers could keep the client.
@@ -77,11 +97,12 @@ export class Cluster {
   /** Returns the body of a successful reply, or rejects with a Failure. */
   async send(node: Node, request: Request): Promise<string> {
     const wasOld = node.old;
+    const headers = this.#headers(await this.#currentToken(request.timeout));
     const accept = (reply: Reply) => {
       node.mismatch = undefined;
       this.#clusterId ??= reply.clusterId;
     };
-    const reply = await this.#transport.send(node.url, this.#headers(), request, accept);
+    const reply = await this.#transport.send(node.url, headers, request, accept);
     if (reply.status === 200) {
       if (this.#pinned && !reply.clusterId) throw this.#unchecked(node);
       accept(reply);
@@ -104,15 +125,28 @@ export class Cluster {
     this.#transport.close();
   }
 
-  #headers(): OutgoingHttpHeaders {
+  /** A token function that hangs must not hold its request's keys for good. */
+  async #currentToken(timeout: number): Promise<string> {
+    let timer: NodeJS.Timeout | undefined;
+    try {
+      const token = this.#token();
+      if (typeof token === "string") return headerText("the token", token);
+      const late = new Failure("unavailable", `the token function gave no token within ${timeout} ms`, 408);
+      const expiry = new Promise<never>((_, reject) => (timer = setTimeout(reject, timeout, late)));
+      return headerText("the token", await Promise.race([token, expiry]));
+    } catch (error) {
+      throw error instanceof Failure
+        ? error
+        : new Failure("unauthorized", `the token function failed: ${String(error)}`, 401);
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+
+  #headers(token: string): OutgoingHttpHeaders {
     const headers: OutgoingHttpHeaders = { "content-type": "application/json" };
     if (this.#clusterId) headers["seqsvr-cluster-id"] = this.#clusterId;
-    try {
-      const token = headerText("the token", this.#token());
-      if (token) headers.authorization = `Bearer ${token}`;
-    } catch (error) {
-      throw new Failure("unauthorized", `the token function failed: ${String(error)}`, 401);
-    }
+    if (token) headers.authorization = `Bearer ${token}`;
     return headers;
   }
 
@@ -129,12 +163,21 @@ export class Cluster {
     }
     // A restore changes the ID on all nodes. A minority is more likely another cluster at a reused address.
     const votes = this.#nodes.filter((other) => other.mismatch && other.mismatch.clusterId === clusterId);
-    if (clusterId && 2 * votes.length > this.#nodes.length) {
+    if (clusterId && clusterId !== this.#clusterId && 2 * votes.length > this.#nodes.length) {
+      const change = `the cluster ID has changed from ${this.#clusterId} to ${clusterId}`;
+      process.emitWarning(`${change}, so numbers may repeat: set clusterId to refuse other clusters`, "SeqsvrWarning");
       this.#clusterId = clusterId;
+      this.switches++;
       for (const other of this.#nodes) other.mismatch = undefined;
     }
     return failure;
   }
+}
+
+/** The default has no TLS, so it would expose the token of a cluster that has. */
+function defaultUrl({ ca, cert }: TlsFiles): string {
+  if (ca || cert) throw invalid("TLS is configured, but no address: set urls or SEQ_URLS to the nodes' https:// URLs");
+  return "http://localhost:7180";
 }
 
 /** The errors do not quote the URL, because it may hold a password. */
@@ -149,7 +192,8 @@ function parseUrl(text: string, index: number): URL {
   return url;
 }
 
-function headerText(what: string, text: string): string {
+function headerText(what: string, text: unknown): string {
+  if (typeof text !== "string") throw invalid(`${what} has the type ${typeof text}: want a string`);
   const trimmed = text.trim();
   if (/[^ -~]/.test(trimmed)) throw invalid(`${what} has a character that is not printable ASCII`);
   return trimmed;

@@ -1,26 +1,19 @@
 // Coalesces entries into requests, and retries them.
 //
 // An entry waits in the *line* of its key. A line is in exactly one state: ready in a lane, held by
-// a request, or pausing before a retry. So a key is never in two requests, and keeps its order.
+// a request, or pausing before a retry. So a key keeps its order: only an overdue request can still
+// be under way, and each later one starts with the same entries.
 // A *lane* has the lines whose first entries can share a request.
+import { Attempt, type Job } from "./attempt.js";
 import type { Backend, Entry, Feed, Sink } from "./backend.js";
-import { Cluster, type Node, oldNode } from "./cluster.js";
+import { Cluster } from "./cluster.js";
 import { StreamFeed } from "./feed.js";
 import type { ClientOptions } from "./types.js";
-import { decoders, encode, Failure, hasKeys, maxKeyListBytes, pathOf, type Result, sizeOf } from "./wire.js";
+import { hasKeys, maxKeyListBytes, sizeOf } from "./wire.js";
 
 const maxKeys = 1000;
 const maxRequests = 32;
 const requestsPerLane = 2;
-
-interface Job {
-  readonly entry: Entry;
-  /** Jobs can share a request if their groups are equal. */
-  group: string;
-  /** The most keys in this job's next request. */
-  limit: number;
-  failures: number;
-}
 
 interface Line {
   readonly name: string;
@@ -56,7 +49,7 @@ export class Dispatcher implements Backend {
       const scope = hasKeys(operation) ? `${space.length} ${space}` : `#${this.#idCalls++}`;
       const group = `${operation} ${scope} ${operation === "advance" ? JSON.stringify(args.shared) : ""}`;
       const name = `${operation === "advance" ? "alloc" : operation} ${scope} ${args.key}`;
-      const job = { entry, group, limit: maxKeys, failures: 0 };
+      const job = { entry, group, limit: maxKeys, failures: 0, slow: false };
       const line = this.#lines.get(name);
       if (line) {
         line.jobs.push(job);
@@ -78,7 +71,7 @@ export class Dispatcher implements Backend {
 
   /** Puts a line into the lane of its first unfinished job, or forgets it. */
   #release(line: Line): void {
-    const head = line.jobs.find((job) => !job.entry.done);
+    const head = line.jobs.find((job) => job.entry.sendable);
     if (!head) {
       this.#lines.delete(line.name);
       return;
@@ -120,10 +113,10 @@ export class Dispatcher implements Backend {
     lane.requests++;
     this.#requests++;
     this.#schedule(lane);
-    const failures = await this.#attempt(jobs);
+    const failures = jobs[0] ? await new Attempt(this.#cluster, jobs[0].entry, jobs).run() : 0;
     lane.requests--;
     this.#requests--;
-    const failed = new Set(failures > 0 ? jobs.filter((job) => !job.entry.done) : []);
+    const failed = new Set(failures > 0 ? jobs.filter((job) => job.entry.sendable) : []);
     const pausing: Line[] = [];
     for (const line of lines) {
       if (failed.size > 0 && line.jobs.some((job) => failed.has(job))) pausing.push(line);
@@ -134,69 +127,6 @@ export class Dispatcher implements Backend {
       setTimeout(() => pausing.forEach((line) => this.#release(line)), this.#cluster.backoff(failures)).unref();
     }
     this.#schedule(lane);
-  }
-
-  /** Sends one request. Returns the highest failure count among the jobs that it failed, or 0. */
-  async #attempt(jobs: Job[]): Promise<number> {
-    const head = jobs[0]?.entry;
-    if (!head) return 0;
-    const node = this.#cluster.current;
-    const old = node.old;
-    if (old && jobs.some((job) => job.entry.args.count !== head.args.count)) {
-      for (const job of jobs) job.group += ` count ${job.entry.args.count}`;
-      return 0;
-    }
-    const timeout = this.#cluster.attemptTimeout(Math.max(...jobs.map((job) => job.failures)));
-    const body = () => {
-      jobs = jobs.filter((job) => !job.entry.done);
-      const entries = jobs.map((job) => job.entry);
-      for (const entry of entries) entry.inFlight = true;
-      return encode(head, entries, old, timeout);
-    };
-    for (const job of jobs) job.entry.attempts++;
-
-    let outcomes: unknown[];
-    try {
-      const request = { path: pathOf(head), body: head.operation === "parse_id" ? undefined : body, timeout };
-      const text = await this.#cluster.send(node, request);
-      outcomes = decode(head, jobs.length, text);
-    } catch (error) {
-      const failure = error instanceof Failure ? error : new Failure("unavailable", "the reply is malformed", 0, true);
-      // One key can make a node of 0.4.0 refuse the whole request. Halving finds that key.
-      const split = jobs.length > 1 && (failure.status === 400 || failure.status === 403);
-      if (split || failure === oldNode) {
-        for (const job of jobs) {
-          job.entry.inFlight = false;
-          if (split) job.limit = Math.ceil(jobs.length / 2);
-        }
-        return 0;
-      }
-      outcomes = jobs.map(() => failure);
-    }
-    return this.#settle(node, jobs, outcomes);
-  }
-
-  #settle(node: Node, jobs: Job[], outcomes: unknown[]): number {
-    let failures = 0;
-    jobs.forEach((job, i) => {
-      const { entry } = job;
-      const outcome = outcomes[i];
-      entry.inFlight = false;
-      if (!(outcome instanceof Failure)) {
-        entry.finish(outcome);
-        return;
-      }
-      entry.uncertain ||= outcome.uncertain;
-      if (!outcome.retryable) {
-        entry.fail(outcome.kind, outcome.message);
-        return;
-      }
-      if (failures === 0) this.#cluster.avoid(node, outcome);
-      entry.lastFailure = `${node.url.host}: ${outcome.message}`;
-      job.failures++;
-      failures = Math.max(failures, job.failures);
-    });
-    return failures;
   }
 }
 
@@ -211,19 +141,11 @@ function take(lane: Lane): { lines: Line[]; jobs: Job[] } {
     lane.ready.delete(line);
     lines.push(line);
     for (const job of line.jobs) {
-      if (job.entry.done) continue;
+      if (!job.entry.sendable) continue;
       if (job.group !== lane.group || full()) break;
       jobs.push(job);
       bytes += sizeOf(job.entry);
     }
   }
   return { lines, jobs };
-}
-
-/** Returns a value or a Failure for each key, or throws if the reply is malformed. */
-function decode({ operation }: Entry, count: number, text: string): unknown[] {
-  const reply = JSON.parse(text) as Result & { results: Result[] };
-  if (!hasKeys(operation)) return [decoders[operation](reply)];
-  if (reply.results.length !== count) throw new RangeError("wrong number of results");
-  return reply.results.map((result) => (result.error ? Failure.of(result.error) : decoders[operation](result)));
 }

@@ -24,7 +24,7 @@ export class SeqsvrError extends Error {
 
 /**
  * The call is wrong or not allowed, so a retry cannot help. The kinds include `invalid_argument`,
- * `unauthorized`, `exhausted`, `wrong_cluster` and `unsupported`.
+ * `unauthorized`, `exhausted`, `wrong_cluster`, `unsupported` and `unknown_result`.
  */
 export class RefusedError extends SeqsvrError {
   override name = "RefusedError";

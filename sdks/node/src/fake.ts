@@ -1,9 +1,9 @@
-import { randomUUID } from "node:crypto";
 import type { Backend, Entry, Feed, Sink } from "./backend.js";
 import { checkCount, checkKey, checkNumber, checkOptions, invalid, maxNumber } from "./check.js";
 import { Client } from "./client.js";
 import { RefusedError, SeqsvrError, UnavailableError } from "./errors.js";
-import type { Advanced, Allocation, ClientOptions, Difference, IdKind, Key, ParsedId, RecordedGap } from "./types.js";
+import { FakeIds, type IdRequest, parseId } from "./fakeids.js";
+import type { Advanced, Allocation, ClientOptions, Difference, IdKind, Integer, Key, RecordedGap } from "./types.js";
 
 // The defaults of a cluster.
 const maxCount = 1_000_000;
@@ -20,7 +20,7 @@ export class FakeClient extends Client {
   }
 
   /** Skips a key's next numbers, as the loss of a machine can. The next allocation reports the gap. */
-  skip(space: string, key: Key, count: bigint | number): void {
+  skip(space: string, key: Key, count: Integer): void {
     const counter = this.#memory.counter(space, checkKey(key));
     counter.advance(
       checkNumber("the new counter", counter.current + checkNumber("count", count)),
@@ -37,15 +37,16 @@ export class FakeClient extends Client {
   }
 }
 
+/** A result without its key. One counter has several keys, such as the uids 30 and 030. */
+type Keyless<T> = Omit<T, "key">;
+
 class Counter {
   current = 0n;
   readonly gaps: RecordedGap[] = [];
-  readonly sinks = new Set<Sink>();
-  readonly #requests = new Map<string, Allocation>();
+  readonly listeners = new Set<() => void>();
+  readonly #requests = new Map<string, Keyless<Allocation>>();
 
-  constructor(readonly key: string) {}
-
-  alloc(count: number, requestId: string): Allocation {
+  alloc(count: number, requestId: string): Keyless<Allocation> {
     if (count > maxCount) throw invalid(`count is ${count}: want 1 to ${maxCount}`);
     const id = canonicalId(requestId);
     const earlier = this.#requests.get(id);
@@ -54,7 +55,7 @@ class Counter {
     const prev = this.current;
     const last = prev + BigInt(count);
     if (last > maxNumber) throw new RefusedError("exhausted", "the counter would exceed 2^63-1");
-    const allocation: Allocation = { key: this.key, first: prev + 1n, last, count, prev, replayed: false };
+    const allocation: Keyless<Allocation> = { first: prev + 1n, last, count, prev, replayed: false };
     const gap = this.gaps.at(-1);
     if (gap?.to === prev) allocation.gap = { from: gap.from, to: gap.to };
     this.#requests.set(id, { ...allocation });
@@ -63,7 +64,7 @@ class Counter {
   }
 
   /** Declares a gap, unless the cause is undefined. */
-  advance(to: bigint, cause: string | undefined): Advanced {
+  advance(to: bigint, cause: string | undefined): Keyless<Advanced> {
     const before = this.current;
     if (to > before) {
       const gap = this.gaps.at(-1);
@@ -71,15 +72,14 @@ class Counter {
       else if (cause) this.gaps.push({ from: before + 1n, to, cause });
       this.#set(to);
     }
-    return { key: this.key, before, current: this.current, raised: to > before };
+    return { before, current: this.current, raised: to > before };
   }
 
-  diff(last: bigint): Difference {
-    const { key, current } = this;
+  diff(last: bigint): Keyless<Difference> {
+    const { current } = this;
     const positive = (n: bigint) => (n > 0n ? n : 0n);
     const inGaps = this.gaps.reduce((sum, gap) => sum + positive(gap.to - last) - positive(gap.from - 1n - last), 0n);
     return {
-      key,
       last,
       current,
       missing: positive(current - last),
@@ -91,15 +91,14 @@ class Counter {
 
   #set(current: bigint): void {
     this.current = current;
-    for (const sink of this.sinks) sink.value(this.key, current);
+    for (const listener of this.listeners) listener();
   }
 }
 
 class Memory implements Backend {
   readonly failures: { error: SeqsvrError; times: number }[] = [];
   readonly #counters = new Map<string, Counter>();
-  readonly #ids = new Map<string, ParsedId>();
-  #lastId = 0n;
+  readonly #ids = new FakeIds();
 
   submit(entries: Entry[]): void {
     const failure = this.failures[0];
@@ -117,22 +116,23 @@ class Memory implements Backend {
   }
 
   feed(space: string, sink: Sink): Feed {
-    const followed = new Set<Counter>();
-    const follow = (keys: string[]) => {
-      for (const counter of followed) counter.sinks.delete(sink);
-      followed.clear();
-      for (const key of keys) {
-        try {
-          const counter = this.counter(space, key);
-          followed.add(counter);
-          counter.sinks.add(sink);
-          sink.value(key, counter.current);
-        } catch (error) {
-          sink.drop(key, error as SeqsvrError);
-        }
+    const subscriptions = new Map<string, () => void>();
+    const add = (key: string) => {
+      try {
+        const counter = this.counter(space, key);
+        const listener = () => sink.value(key, counter.current);
+        counter.listeners.add(listener);
+        subscriptions.set(key, () => counter.listeners.delete(listener));
+        listener();
+      } catch (error) {
+        sink.drop(key, error as SeqsvrError);
       }
     };
-    return { follow };
+    const remove = (key: string) => {
+      subscriptions.get(key)?.();
+      subscriptions.delete(key);
+    };
+    return { add, remove, close: () => [...subscriptions.keys()].forEach(remove) };
   }
 
   close(): void {}
@@ -142,8 +142,8 @@ class Memory implements Backend {
     if (space === "uid" && (!/^[0-9]+$/.test(key) || Number(key) > maxUid)) {
       throw invalid(`uid ${JSON.stringify(key)} is not an integer from 0 to ${maxUid}`);
     }
-    const name = JSON.stringify([space, key]);
-    const counter = this.#counters.get(name) ?? new Counter(key);
+    const name = JSON.stringify([space, space === "uid" ? Number(key) : key]);
+    const counter = this.#counters.get(name) ?? new Counter();
     this.#counters.set(name, counter);
     return counter;
   }
@@ -156,41 +156,27 @@ class Memory implements Backend {
 
   #serve({ operation, space, args }: Entry): unknown {
     const { key, count = 1, requestId = "", last = 0n, shared = {} } = args;
-    if (operation === "new_ids") {
-      const above = BigInt((shared.above as string | undefined) ?? 0);
-      if (above > this.#lastId) this.#lastId = above;
-      return Array.from({ length: shared.count as number }, () => this.#newId(key as IdKind));
+    if (operation === "new_ids") return this.#ids.generate(key as IdKind, shared as unknown as IdRequest);
+    if (operation === "parse_id") {
+      const [kind, id = ""] = key.split("/").map(decodeURIComponent);
+      return parseId(kind as IdKind, id);
     }
-    if (operation === "parse_id") return this.#ids.get(key) ?? invalid("the fake has not generated this ID");
     const counter = this.counter(space, key);
     switch (operation) {
       case "alloc":
-        return counter.alloc(count, requestId);
+        return { key, ...counter.alloc(count, requestId) };
       case "current":
         return counter.current;
       case "diff":
-        return counter.diff(last);
+        return { key, ...counter.diff(last) };
       case "gaps":
         return counter.gaps.map((gap) => ({ ...gap }));
       case "advance": {
         const to = BigInt(shared.to as string);
-        return shared.if_none
-          ? counter.advance(counter.current === 0n ? to : 0n, undefined)
-          : counter.advance(to, "advance");
+        if (shared.if_none) return { key, ...counter.advance(counter.current === 0n ? to : 0n, undefined) };
+        return { key, ...counter.advance(to, "advance") };
       }
     }
-  }
-
-  /** The IDs are unique and have their kind's syntax, but encode no time or worker. */
-  #newId(kind: IdKind): string {
-    const number = ++this.#lastId;
-    let id = String(number);
-    if (kind === "uuid4") id = randomUUID();
-    else if (kind === "uuid7") id = `00000000-0000-7000-8000-${number.toString(16).padStart(12, "0")}`;
-    else if (kind === "session") id = id.padStart(16, "0").replace(/.{4}\B/g, "$&-");
-    else if (!["snowflake", "segment", "timeslot"].includes(kind)) throw invalid("there is no such kind of ID");
-    this.#ids.set(`${kind}/${id}`, { kind, id });
-    return id;
   }
 }
 

@@ -1,22 +1,24 @@
-import { setMaxListeners } from "node:events";
-import { setTimeout as sleep } from "node:timers/promises";
 import type { Feed, Sink } from "./backend.js";
-import { type Cluster, type Node, oldNode } from "./cluster.js";
-import { RefusedError } from "./errors.js";
-import { Failure, maxKeyListBytes, type Result } from "./wire.js";
+import type { Cluster } from "./cluster.js";
+import { EventStream } from "./stream.js";
+import { maxKeyListBytes } from "./wire.js";
 
+/** How long changes of the keys are collected, in milliseconds. */
 const changeDelay = 20;
-const minStreamAge = 100;
-const maxOldPathBytes = 12_000;
-/** A watch retries forever, so a wrong address or CA would otherwise go unnoticed. */
-const failuresBeforeWarning = 12;
+/** The stream that takes the joins is established once it has this many keys. */
+const fewKeys = 128;
 
-/** Feeds a watch from event streams: one, unless the keys exceed a request body. */
+/**
+ * Feeds a watch from event streams. A stream's keys are fixed, so new keys get a small stream, and
+ * the established ones stay open. Streams of similar size are merged, which keeps their number
+ * logarithmic and resends each key only a few times.
+ */
 export class StreamFeed implements Feed {
-  #keys: string[] = [];
-  #streams = new AbortController();
-  /** When each stream first delivered something, or Infinity. */
-  #openedAt: number[] = [];
+  #streams: EventStream[] = [];
+  /** The small stream that is reopened with each join. */
+  #joins: EventStream | undefined;
+  /** The keys that have no stream yet. */
+  readonly #waiting = new Set<string>();
   #timer: NodeJS.Timeout | undefined;
 
   constructor(
@@ -25,110 +27,62 @@ export class StreamFeed implements Feed {
     private readonly sink: Sink,
   ) {}
 
-  follow(keys: string[]): void {
-    this.#keys = keys;
-    if (keys.length === 0 || this.#openedAt.length === 0) this.#reopen();
-    else this.#timer ??= setInterval(() => this.#reopenIfSettled(), changeDelay);
+  add(key: string): void {
+    this.#waiting.add(key);
+    this.#changed();
   }
 
-  /** A stream gets time to deliver its first values, or steady changes of the keys would starve it. */
-  #reopenIfSettled(): void {
-    if (this.#openedAt.every((time) => performance.now() - time >= minStreamAge)) this.#reopen();
+  remove(key: string): void {
+    this.#waiting.delete(key);
+    for (const stream of this.#streams) stream.keys.delete(key);
+    this.#changed();
   }
 
-  #reopen(): void {
-    clearInterval(this.#timer);
+  close(): void {
+    clearTimeout(this.#timer);
+    for (const stream of this.#streams) stream.stop();
+    this.#streams = [];
+  }
+
+  #changed(): void {
+    this.#timer ??= setTimeout(() => this.#rearrange(), this.#streams.length === 0 ? 0 : changeDelay);
+  }
+
+  #rearrange(): void {
     this.#timer = undefined;
-    this.#streams.abort();
-    this.#streams = new AbortController();
-    setMaxListeners(0, this.#streams.signal);
-    const parts = partition(this.#keys);
-    const openedAt = parts.map(() => Infinity);
-    this.#openedAt = openedAt;
-    parts.forEach((keys, i) => {
-      const opened = () => (openedAt[i] = Math.min(openedAt[i] ?? 0, performance.now()));
-      void this.#run(keys, this.#streams.signal, opened).then(opened);
-    });
+    const replaced = this.#toReplace();
+    // A stream gets time to deliver its first values, or steady changes of the keys would starve it.
+    if (replaced.some((stream) => !stream.settled)) return this.#changed();
+
+    const keys = [...this.#waiting, ...replaced.flatMap((stream) => [...stream.keys])];
+    const isFirst = this.#streams.length === 0;
+    this.#waiting.clear();
+    for (const stream of replaced) stream.stop();
+    const opened = partition(keys).map((part) => new EventStream(this.cluster, this.space, this.sink, part));
+    this.#streams = [...this.#streams.filter((stream) => !replaced.includes(stream)), ...opened];
+    if (keys.length > 0) this.#joins = !isFirst && keys.length < fewKeys ? opened[0] : undefined;
   }
 
-  /** Keeps one stream open, on one node after another. */
-  async #run(keys: string[], signal: AbortSignal, opened: () => void): Promise<void> {
-    let failures = 0;
-    const wanted = () => !signal.aborted && keys.some((key) => this.sink.has(key));
-    while (wanted()) {
-      keys = keys.filter((key) => this.sink.has(key));
-      const node = this.cluster.current;
-      const failure = await this.#stream(node, keys, this.cluster.attemptTimeout(failures), signal, (gotValue) => {
-        opened();
-        if (gotValue) failures = 0;
-      });
-      if (failure === oldNode || !wanted()) continue;
-      if (!failure.retryable) {
-        this.sink.fail(new RefusedError(failure.kind, failure.message));
-        return;
-      }
-      this.cluster.avoid(node, failure);
-      failures++;
-      if (failures === failuresBeforeWarning) {
-        process.emitWarning(`a watch is still retrying: ${node.url.host}: ${failure.message}`, "SeqsvrWarning");
-      }
-      await sleep(this.cluster.backoff(failures), undefined, { signal }).catch(() => {});
-    }
-  }
-
-  /** Reads a stream until it ends, and returns the reason. */
-  async #stream(
-    node: Node,
-    keys: string[],
-    timeout: number,
-    signal: AbortSignal,
-    heard: (gotValue: boolean) => void,
-  ): Promise<Failure> {
-    const { space, sink } = this;
-    const old = node.old;
-    let rest = "";
-    const stream = (text: string) => {
-      heard(false);
-      const lines = (rest + text).split("\n");
-      rest = lines.pop() ?? "";
-      for (const line of lines.filter((line) => line.startsWith("data:"))) {
-        const event = JSON.parse(line.slice("data:".length)) as Result;
-        const failure = event.error && Failure.of(event.error);
-        if (!failure) {
-          heard(true);
-          sink.value(event.key, BigInt(event.current));
-        } else if (!failure.retryable) {
-          sink.drop(event.key, new RefusedError(failure.kind, failure.message));
-        } else if (old) {
-          throw failure; // A node of 0.4.0 keeps the stream open when it is cut off from the cluster.
-        }
-      }
-    };
-    const path = "/v1/watch?numbers=string";
-    const heartbeat = Math.min(1000, Math.max(100, Math.round((timeout * 5) / 14)));
-    const body = () => JSON.stringify({ space, keys, partial: true, heartbeat_ms: heartbeat });
-    let request = { path, body: body as typeof body | undefined, timeout, stream, signal };
-    if (old) {
-      const query = new URLSearchParams([["space", space], ...keys.map((key): [string, string] => ["key", key])]);
-      // Its heartbeat comes only once a second.
-      request = { ...request, path: `${path}&${query.toString()}`, body: undefined, timeout: timeout + 1000 };
-      if (request.path.length > maxOldPathBytes) {
-        return new Failure(
-          "unsupported",
-          `${node.url.host} cannot watch this many keys: upgrade it to a release after 0.4.0`,
-          400,
-        );
+  /** Returns the streams whose keys move to a new stream, together with the waiting ones. */
+  #toReplace(): EventStream[] {
+    const replaced = this.#streams.filter((stream) => stream.sparse);
+    let size = replaced.reduce((sum, stream) => sum + stream.keys.size, this.#waiting.size);
+    if (size === 0) return replaced;
+    const others = this.#streams.filter((stream) => !stream.sparse);
+    const joins = others.filter((stream) => stream === this.#joins);
+    const established = others.filter((stream) => stream !== this.#joins).sort((a, b) => a.keys.size - b.keys.size);
+    for (const stream of [...joins, ...established]) {
+      const similar = size >= fewKeys && stream.keys.size < 2 * size && stream.bytes < maxKeyListBytes / 2;
+      if (stream === this.#joins || similar) {
+        replaced.push(stream);
+        size += stream.keys.size;
       }
     }
-    try {
-      await this.cluster.send(node, request);
-      return new Failure("unavailable", "the node ended the stream", 503);
-    } catch (error) {
-      return error as Failure;
-    }
+    return replaced;
   }
 }
 
+/** Divides keys into lists that fit a request body. */
 function partition(keys: string[]): string[][] {
   const parts: string[][] = [];
   let bytes = Infinity;

@@ -1,10 +1,10 @@
-import { randomUUID } from "node:crypto";
 import type { Arguments } from "./backend.js";
 import type { Calls } from "./calls.js";
 import { checkCount, checkKey, checkList, checkNumber, checkText, invalid } from "./check.js";
 import type { SeqsvrError } from "./errors.js";
+import { newRequestId } from "./requestid.js";
 import type { Advanced, AdvanceOptions, Allocation, AllocOptions, CallOptions } from "./types.js";
-import type { Difference, Key, RecordedGap } from "./types.js";
+import type { Difference, Integer, Key, RecordedGap } from "./types.js";
 import { Watch } from "./watch.js";
 
 /**
@@ -41,13 +41,13 @@ export class Space {
   }
 
   /** Compares the last number that a reader has, 0 for none, with the key's counter. */
-  diff(key: Key, last: bigint | number, options: CallOptions = {}): Promise<Difference> {
+  diff(key: Key, last: Integer, options: CallOptions = {}): Promise<Difference> {
     return this.#calls.one("diff", this.name, options, () => diffArguments([key, last]));
   }
 
   /** Takes pairs of a key and its last number, such as a Map or the result of Object.entries. */
   async diffMany(
-    cursors: Iterable<readonly [Key, bigint | number]>,
+    cursors: Iterable<readonly [Key, Integer]>,
     options: CallOptions = {},
   ): Promise<(Difference | SeqsvrError)[]> {
     return this.#calls.many("diff", this.name, checkList(cursors), options, diffArguments);
@@ -59,7 +59,7 @@ export class Space {
   }
 
   /** Increases a key's counter to at least `to`. */
-  advance(key: Key, to: bigint | number, options: AdvanceOptions = {}): Promise<Advanced> {
+  advance(key: Key, to: Integer, options: AdvanceOptions = {}): Promise<Advanced> {
     return this.#calls.one("advance", this.name, options, () => ({
       key: checkKey(key),
       shared: { to: String(checkNumber("to", to)), if_none: options.ifNone ?? false },
@@ -78,26 +78,10 @@ function allocArguments(key: Key, { count = 1, requestId }: AllocOptions): Argum
     key: checkKey(key),
     count: checkCount(count),
     requestId: requestId === undefined ? newRequestId() : checkText("the request ID (1 to 255 bytes)", requestId, 255),
+    generatedId: requestId === undefined,
   };
 }
 
-const idEndings = Array.from({ length: 256 }, (_, i) => i.toString(16).padStart(2, "0"));
-let idStart = "";
-let idsLeft = 0;
-
-/**
- * The stores keep IDs with this prefix apart, so that they never push out the application's own.
- * 256 IDs share the other 66 random bits, which spares most calls the random number generator.
- */
-function newRequestId(): string {
-  if (idsLeft === 0) {
-    idStart = `e55e951d-007a${randomUUID().slice(13, -2)}`;
-    idsLeft = idEndings.length;
-  }
-  idsLeft--;
-  return idStart + idEndings[idsLeft];
-}
-
-function diffArguments([key, last]: readonly [Key, bigint | number]): Arguments {
+function diffArguments([key, last]: readonly [Key, Integer]): Arguments {
   return { key: checkKey(key), last: checkNumber("last", last) };
 }

@@ -2,6 +2,7 @@ import { readFileSync, statSync } from "node:fs";
 import http from "node:http";
 import https from "node:https";
 import { createSecureContext, type SecureContext } from "node:tls";
+import { Addresses } from "./addresses.js";
 import { invalid } from "./check.js";
 import { Failure } from "./wire.js";
 
@@ -12,17 +13,24 @@ export interface TlsFiles {
 }
 
 export interface Request {
+  method: "GET" | "POST";
   path: string;
   /**
-   * Makes the body of a POST. It runs only when the connection is ready, so that a call which ends
-   * earlier is certain to have allocated nothing.
+   * Makes the body, or returns undefined if the request is no longer wanted. It runs only when the
+   * connection is ready, so that a call which ends earlier is certain to have allocated nothing.
    */
-  body?: (() => string) | undefined;
+  body: () => string | undefined;
   /** The milliseconds that the whole exchange may take, or the longest silence in a stream. */
   timeout: number;
+  /** Runs whenever the timeout passes after the request was sent, and can grant as much time again. */
+  keepWaiting?: () => boolean;
   /** Takes a successful reply piece by piece. */
   stream?: (text: string) => void;
   signal?: AbortSignal;
+  /** The IP address that the request went to. The transport sets it. */
+  address?: string | undefined;
+  /** Fails the request at once. The transport sets it. */
+  abort?: () => void;
 }
 
 export interface Reply {
@@ -48,6 +56,7 @@ export class Transport {
   readonly #http = new http.Agent({ keepAlive: true, timeout: 60_000 });
   // A resumed TLS session would skip the check against a changed CA file.
   readonly #https = new https.Agent({ keepAlive: true, timeout: 60_000, maxCachedSessions: 0 });
+  readonly #addresses = new Map<string, Addresses>();
   readonly #files: TlsFiles;
   #version = "";
   #context: SecureContext | undefined;
@@ -87,14 +96,17 @@ export class Transport {
         hostname,
         port: url.port,
         path: url.pathname.replace(/\/+$/, "") + request.path,
-        method: body ? "POST" : "GET",
+        method: request.method,
+        lookup: this.#addressesOf(url).resolver((address) => (request.address = address)),
         headers,
         signal: request.signal,
       });
       let sent = false;
       let answered = false;
+      let failed = false;
       let heard = 0;
       const fail = (error: NodeJS.ErrnoException) => {
+        failed = true;
         clearTimeout(timer);
         outgoing.destroy();
         reject(new Failure("unavailable", explain(error, sent && !answered), 0, sent));
@@ -102,13 +114,21 @@ export class Transport {
       // If the event loop was blocked, the reply may be waiting unread. setImmediate lets it in first.
       const timer = setTimeout(() => {
         const before = heard;
-        setImmediate(() => heard === before && fail(new Error(`no reply within ${timeout} ms`)));
+        setImmediate(() => {
+          if (heard !== before || failed) return;
+          if (sent && request.keepWaiting?.()) timer.refresh();
+          else fail(new Error(`no reply within ${timeout} ms`));
+        });
       }, timeout);
       const write = () => {
         if (outgoing.destroyed) return;
+        request.address = outgoing.socket?.remoteAddress;
+        const content = body();
+        if (content === undefined) return fail(new Error("the calls have ended"));
         sent = true;
-        outgoing.end(body?.());
+        outgoing.end(content);
       };
+      request.abort = () => fail(new Error("an earlier attempt was answered first"));
       outgoing.on("error", fail);
       outgoing.on("socket", (socket) => {
         if (socket.connecting) socket.once(secure ? "secureConnect" : "connect", write);
@@ -143,9 +163,31 @@ export class Transport {
     });
   }
 
+  /**
+   * Makes the next connections prefer the name's other addresses. If the address was `silent`, its
+   * idle connections have probably broken too, and each would cost a timeout to find out.
+   */
+  leave(url: URL, address: string | undefined, silent: boolean): void {
+    if (address === undefined) return;
+    const addresses = this.#addressesOf(url);
+    addresses.failed(address);
+    if (!silent && !addresses.several) return;
+    const secure = url.protocol === "https:";
+    const port = Number(url.port || (secure ? 443 : 80));
+    for (const socket of Object.values((secure ? this.#https : this.#http).freeSockets).flat()) {
+      if (socket?.remoteAddress === address && socket.remotePort === port) socket.destroy();
+    }
+  }
+
   close(): void {
     this.#http.destroy();
     this.#https.destroy();
+  }
+
+  #addressesOf(url: URL): Addresses {
+    const addresses = this.#addresses.get(url.host) ?? new Addresses();
+    this.#addresses.set(url.host, addresses);
+    return addresses;
   }
 
   #loadTls(): void {

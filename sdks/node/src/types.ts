@@ -3,11 +3,14 @@ import type { SeqsvrError } from "./errors.js";
 /** A name, or a uid. Give a uid above 2^53 as a bigint or a string. */
 export type Key = string | number | bigint;
 
+/** A sequence number. Give one above 2^53 as a bigint or a decimal string. */
+export type Integer = bigint | number | string;
+
 export interface ClientOptions {
-  /** The HTTP addresses of several nodes. Default: `SEQ_URLS`, or else `http://localhost:7180`. */
+  /** The HTTP addresses of several nodes. Default: `SEQ_URLS`, or else, without TLS files, `http://localhost:7180`. */
   urls?: string | readonly string[] | undefined;
   /** The token, or a function that is asked for it before each request. Default: `SEQ_TOKEN`. */
-  token?: string | (() => string) | undefined;
+  token?: string | (() => string | Promise<string>) | undefined;
   /** A PEM file of trusted certificate authorities, reread when it changes. Default: `SEQ_CA`. */
   caFile?: string | undefined;
   /** A PEM file with the client certificate, reread when it changes. Default: `SEQ_CERT`. */
@@ -18,7 +21,7 @@ export interface ClientOptions {
   clusterId?: string | undefined;
   /** The milliseconds that a call may take, including retries. Default: 10,000. */
   timeout?: number | undefined;
-  /** The milliseconds after which a silent node is left. It grows while all nodes fail. Default: 700. */
+  /** The least milliseconds of silence before another node is tried too. It grows with slow replies. Default: 700. */
   attemptTimeout?: number | undefined;
   /** Runs after each call, in the caller's async context. Its exceptions become process warnings. */
   onCall?: ((event: CallEvent) => unknown) | undefined;
@@ -57,7 +60,7 @@ export interface IdOptions extends CallOptions {
   /** For `session`: the message's conversation. */
   conversation?: string | undefined;
   /** For `segment`: the IDs are greater than this. */
-  above?: bigint | number | undefined;
+  above?: Integer | undefined;
 }
 
 /** A range of skipped numbers. Both ends are inclusive. */

@@ -17,7 +17,6 @@ export class Watch implements AsyncIterableIterator<Update> {
   readonly #stop = () => this.close();
   #readers: (() => void)[] = [];
   #closed = false;
-  #changed = false;
   #failure: SeqsvrError | undefined;
 
   /** @internal */
@@ -25,14 +24,15 @@ export class Watch implements AsyncIterableIterator<Update> {
     if (calls.closed) throw new UnavailableError("closed", "the client is closed");
     this.#calls = calls;
     this.#feed = calls.backend.feed(space, {
-      has: (key) => this.#latest.has(key),
       value: (key, current) => {
         if (current <= (this.#latest.get(key) ?? current)) return;
         this.#latest.set(key, current);
         this.#push({ key, current });
       },
+      forget: (key) => this.#latest.set(key, -1n),
       drop: (key, error) => {
-        if (this.#latest.delete(key)) this.#push({ key, error });
+        this.remove([key]);
+        this.#push({ key, error });
       },
       fail: (error) => {
         this.#failure = error;
@@ -51,7 +51,7 @@ export class Watch implements AsyncIterableIterator<Update> {
         const key = checkKey(given);
         if (this.#latest.has(key)) continue;
         this.#latest.set(key, -1n);
-        this.#keysChanged();
+        this.#feed.add(key);
       } catch (error) {
         this.#push({ key: String(given), error: error as SeqsvrError });
       }
@@ -62,7 +62,7 @@ export class Watch implements AsyncIterableIterator<Update> {
   remove(keys: Iterable<Key>): void {
     for (const key of checkList(keys)) {
       this.#unread.delete(String(key));
-      if (this.#latest.delete(String(key))) this.#keysChanged();
+      if (this.#latest.delete(String(key))) this.#feed.remove(String(key));
     }
   }
 
@@ -71,7 +71,7 @@ export class Watch implements AsyncIterableIterator<Update> {
     this.#closed = true;
     this.#latest.clear();
     this.#unread.clear();
-    this.#feed.follow([]);
+    this.#feed.close();
     this.#calls.open.delete(this.#stop);
     this.#wake();
   }
@@ -96,15 +96,6 @@ export class Watch implements AsyncIterableIterator<Update> {
 
   [Symbol.asyncIterator](): this {
     return this;
-  }
-
-  #keysChanged(): void {
-    if (this.#changed) return;
-    this.#changed = true;
-    queueMicrotask(() => {
-      this.#changed = false;
-      this.#feed.follow([...this.#latest.keys()]);
-    });
   }
 
   #push(update: Update): void {

@@ -4,6 +4,8 @@ import type { Advanced, Allocation, Difference, Gap, IdKind, Operation, ParsedId
 
 /** Nodes accept bodies of 256 KiB. The rest is left for the fields that the keys have in common. */
 export const maxKeyListBytes = 200_000;
+/** The longest that a node may work on a request, in milliseconds. */
+export const maxNodeTimeout = 5000;
 
 export interface Problem {
   status: number;
@@ -57,13 +59,13 @@ export function sizeOf({ args }: Entry): number {
 }
 
 /** Encodes entries that agree with `head`. Nodes of 0.4.0 are `old`, and need equal counts too. */
-export function encode(head: Entry, entries: Entry[], old: boolean, timeout: number): string {
+export function encode(head: Entry, entries: Entry[], old: boolean, nodeTimeout: number): string {
   const { operation, space, args } = head;
-  if (!hasKeys(operation)) return JSON.stringify(args.shared);
+  if (!hasKeys(operation)) return args.shared ? JSON.stringify(args.shared) : "";
   const body: Record<string, unknown> = { space, keys: entries.map((e) => e.args.key), ...args.shared };
   if (!old) {
     body.partial = true;
-    body.timeout_ms = Math.min(5000, Math.ceil((timeout * 4) / 7)); // so that a waiting node answers in time
+    body.timeout_ms = Math.min(maxNodeTimeout, Math.ceil(nodeTimeout));
   }
   if (operation === "alloc") {
     body.request_ids = entries.map((e) => e.args.requestId);

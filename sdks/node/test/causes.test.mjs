@@ -12,7 +12,11 @@ async function attempt(t, scheme, server) {
   const transport = new Transport({});
   t.after(() => server.close());
   t.after(() => transport.close());
-  return transport.send(new URL(`${scheme}://127.0.0.1:${server.address().port}`), {}, { path: "/", timeout: 30_000 });
+  return transport.send(
+    new URL(`${scheme}://127.0.0.1:${server.address().port}`),
+    {},
+    { method: "GET", path: "/", body: () => "", timeout: 30_000 },
+  );
 }
 
 test("status 400 without a seqsvr error suggests https", async (t) => {

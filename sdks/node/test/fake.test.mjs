@@ -42,7 +42,7 @@ test("the fake fails on request, feeds watches and generates IDs", async () => {
   assert.deepEqual(await fake.newIds("segment", { count: 2, above: 10 }), ["11", "12"]);
   const [id] = await fake.newIds("session");
   assert.match(id, /^\w{4}(-\w{4}){3}$/);
-  assert.deepEqual(await fake.parseId("session", id), { kind: "session", id });
+  assert.equal((await fake.parseId("session", id)).id, id);
   fake.close();
   assert.equal((await watch.next()).done, true);
 });

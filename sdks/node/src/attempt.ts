@@ -1,0 +1,189 @@
+import type { Entry } from "./backend.js";
+import { type Cluster, type Node, oldNode } from "./cluster.js";
+import { newRequestId } from "./requestid.js";
+import type { Request } from "./transport.js";
+import { decoders, encode, Failure, hasKeys, maxNodeTimeout, pathOf, type Result } from "./wire.js";
+
+/** How many waits of silence an attempt outlasts before its connection is closed. */
+const maxWaits = 8;
+
+/** An entry, with what its earlier attempts have shown about how to send it. */
+export interface Job {
+  readonly entry: Entry;
+  /** Jobs can share a request if their groups are equal. */
+  group: string;
+  /** The most keys in this job's next request. */
+  limit: number;
+  failures: number;
+  /** Whether a node has reported that it could not serve this very key in time. */
+  slow: boolean;
+  /** The request that holds the job's line. */
+  request?: Request | undefined;
+}
+
+/**
+ * One request for jobs of the same group, and what its reply means for each of them.
+ *
+ * An attempt without a reply after its wait is *overdue*. Its jobs are then retried as after any
+ * failure, but it keeps listening, and the first result for an entry counts.
+ */
+export class Attempt {
+  readonly #node: Node;
+  #sentAt = 0;
+  #waits = 0;
+
+  constructor(
+    private readonly cluster: Cluster,
+    private readonly head: Entry,
+    private jobs: Job[],
+  ) {
+    this.#node = cluster.current;
+  }
+
+  /** Resolves when the attempt ends or is overdue, with the highest failure count among the jobs that it failed, or 0. */
+  run(): Promise<number> {
+    const { cluster, head } = this;
+    const old = this.#node.old;
+    if (old && this.jobs.some((job) => job.entry.args.count !== head.args.count)) {
+      for (const job of this.jobs) job.group += ` count ${job.entry.args.count}`;
+      return Promise.resolve(0);
+    }
+    for (const job of this.jobs) job.entry.attempts++;
+    const wait = cluster.attemptTimeout(Math.max(...this.jobs.map((job) => job.failures)), topicOf(head));
+    const body = () => {
+      this.jobs = this.jobs.filter((job) => job.entry.sendable);
+      if (this.jobs.length === 0) return undefined;
+      const entries = this.jobs.map((job) => job.entry);
+      for (const entry of entries) entry.inFlight = true;
+      this.#sentAt = performance.now();
+      return encode(head, entries, old, this.#nodeTimeout(wait));
+    };
+    return new Promise((resolve) => {
+      const keepWaiting = () => {
+        if (this.#waits++ === 0) resolve(this.#overdue(request));
+        return this.#waits < maxWaits && this.jobs.some((job) => !job.entry.done);
+      };
+      const method = head.operation === "parse_id" ? "GET" : "POST";
+      const request: Request = { method, path: pathOf(head), body, timeout: wait, keepWaiting };
+      for (const job of this.jobs) job.request = request;
+      void this.#send(request).then((reply) => {
+        if (this.#waits === 0) resolve(this.#settle(request, reply));
+        else this.#settleLate(request, reply);
+      });
+    });
+  }
+
+  /**
+   * A node gives up before the wait ends, so that one slow key does not hold back the others'
+   * results. If there are no such others, it may finish a slow commit instead. A resend to a node that
+   * is cut off should fail early, so it gets that time only once a node has found the key slow.
+   */
+  #nodeTimeout(wait: number): number {
+    const alone = this.jobs.every((job) => job.failures === 0 && job.entry.args.key === this.head.args.key);
+    return alone || this.jobs.every((job) => job.slow) ? maxNodeTimeout : wait - this.cluster.transitTime;
+  }
+
+  /** Returns a value or a Failure for each job, or the Failure of the whole request. */
+  async #send(request: Request): Promise<unknown[] | Failure> {
+    try {
+      const text = await this.cluster.send(this.#node, request);
+      return decode(this.head, this.jobs.length, text);
+    } catch (error) {
+      return error instanceof Failure ? error : new Failure("unavailable", "the reply is malformed", 0, true);
+    }
+  }
+
+  #overdue(request: Request): number {
+    for (const job of this.jobs) job.entry.overdueAttempts++;
+    return this.#settle(request, new Failure("unavailable", `no reply within ${request.timeout} ms`, 0, true));
+  }
+
+  #settle(request: Request, reply: unknown[] | Failure): number {
+    for (const job of this.jobs) job.request = undefined;
+    const whole = reply instanceof Failure;
+    // One key can make a node of 0.4.0 refuse the whole request. Halving finds that key.
+    const split = whole && this.jobs.length > 1 && (reply.status === 400 || reply.status === 403);
+    if (split || reply === oldNode) {
+      for (const job of this.jobs) {
+        job.entry.inFlight = false;
+        if (split) job.limit = Math.ceil(this.jobs.length / 2);
+      }
+      return 0;
+    }
+    if (!whole) this.#measure(request, reply);
+    let failures = 0;
+    this.jobs.forEach((job, i) => {
+      const { entry } = job;
+      const outcome = whole ? reply : reply[i];
+      entry.inFlight = false;
+      if (!(outcome instanceof Failure)) {
+        entry.finish(outcome);
+        return;
+      }
+      entry.uncertain ||= outcome.uncertain;
+      if (!outcome.retryable) {
+        refuse(entry, outcome);
+        return;
+      }
+      if (failures === 0) this.cluster.avoid(this.#node, outcome, request.address);
+      entry.lastFailure = `${this.#node.url.host}: ${outcome.message}`;
+      job.slow ||= !whole;
+      job.failures++;
+      failures = Math.max(failures, job.failures);
+    });
+    return failures;
+  }
+
+  /**
+   * Takes only the results from an overdue attempt, because its jobs have passed to the next one. That
+   * one may have gone to a failed node, so it is given up if this node has proved to be the quicker.
+   */
+  #settleLate(request: Request, reply: unknown[] | Failure): void {
+    if (!(reply instanceof Failure) && this.jobs.some((job) => !job.entry.done)) this.#measure(request, reply);
+    this.jobs.forEach((job, i) => {
+      const { entry } = job;
+      const outcome = reply instanceof Failure ? reply : reply[i];
+      if (!(outcome instanceof Failure) && !entry.done) {
+        entry.finish(outcome);
+        this.cluster.current = this.#node;
+        job.request?.abort?.();
+      }
+      entry.overdueAttempts--;
+      if (entry.refusal) refuse(entry, entry.refusal);
+    });
+  }
+
+  /** A sample is at most the wait, so that one outage does not slow the next failover much. */
+  #measure(request: Request, outcomes: unknown[]): void {
+    if (outcomes.some((outcome) => outcome instanceof Failure)) return;
+    this.cluster.recordLatency(topicOf(this.head), Math.min(performance.now() - this.#sentAt, request.timeout));
+  }
+}
+
+/** Latency is estimated for each operation and space, because only some of them wait for a commit. */
+function topicOf({ operation, space }: Entry): string {
+  return `${operation} ${space}`;
+}
+
+/** Applies a failure that repeating the same request cannot mend. */
+function refuse(entry: Entry, failure: Failure): void {
+  if (failure.kind !== "request_id_expired") {
+    entry.fail(failure.kind, failure.message);
+  } else if (entry.overdueAttempts > 0) {
+    entry.refusal = failure;
+  } else if (entry.uncertain) {
+    entry.fail("unknown_result", "an earlier attempt may have allocated, and the cluster has forgotten its request ID");
+  } else if (entry.args.generatedId) {
+    entry.args.requestId = newRequestId(); // The old one has allocated nothing, so the entry is sent again.
+  } else {
+    entry.fail(failure.kind, failure.message);
+  }
+}
+
+/** Returns a value or a Failure for each key, or throws if the reply is malformed. */
+function decode({ operation }: Entry, count: number, text: string): unknown[] {
+  const reply = JSON.parse(text) as Result & { results: Result[] };
+  if (!hasKeys(operation)) return [decoders[operation](reply)];
+  if (reply.results.length !== count) throw new RangeError("wrong number of results");
+  return reply.results.map((result) => (result.error ? Failure.of(result.error) : decoders[operation](result)));
+}

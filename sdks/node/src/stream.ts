@@ -1,0 +1,138 @@
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Sink } from "./backend.js";
+import { type Cluster, type Node, oldNode } from "./cluster.js";
+import { RefusedError } from "./errors.js";
+import type { Request } from "./transport.js";
+import { Failure, type Result } from "./wire.js";
+
+const maxOldPathBytes = 12_000;
+/** A watch retries forever, so a wrong address or CA would otherwise go unnoticed. */
+const failuresBeforeWarning = 12;
+/** How long the first values may take after a stream's first byte, in milliseconds. */
+const settlingTime = 1000;
+
+/** Keeps one event stream open, on one node after another. */
+export class EventStream {
+  /** The keys that are still wanted. The node reports the removed ones too, until the next connection. */
+  readonly keys: Set<string>;
+  /** The size of the first request's key list. */
+  readonly bytes: number;
+  readonly #initialKeys: number;
+  readonly #stopper = new AbortController();
+  #events = 0;
+  #firstHeardAt = Infinity;
+  #failures = 0;
+  #clusterSwitches: number;
+
+  constructor(
+    private readonly cluster: Cluster,
+    private readonly space: string,
+    private readonly sink: Sink,
+    keys: string[],
+  ) {
+    this.keys = new Set(keys);
+    this.bytes = Buffer.byteLength(JSON.stringify(keys));
+    this.#initialKeys = keys.length;
+    this.#clusterSwitches = cluster.switches;
+    void this.#run();
+  }
+
+  /** Whether most of the keys have been removed. */
+  get sparse(): boolean {
+    return 2 * this.keys.size < this.#initialKeys;
+  }
+
+  /** Whether the stream has had its chance to report each key. */
+  get settled(): boolean {
+    if (this.keys.size === 0 || this.#events >= this.#initialKeys) return true;
+    return performance.now() - this.#firstHeardAt >= settlingTime;
+  }
+
+  stop(): void {
+    this.#stopper.abort();
+  }
+
+  get #wanted(): boolean {
+    return !this.#stopper.signal.aborted && this.keys.size > 0;
+  }
+
+  async #run(): Promise<void> {
+    const { cluster } = this;
+    while (this.#wanted) {
+      if (this.#clusterSwitches !== cluster.switches) {
+        this.#clusterSwitches = cluster.switches;
+        for (const key of this.keys) this.sink.forget(key);
+      }
+      const node = cluster.current;
+      const request = this.#request(node);
+      const failure = await this.#read(node, request);
+      if (failure === oldNode || !this.#wanted) continue;
+      if (!failure.retryable) {
+        this.sink.fail(new RefusedError(failure.kind, failure.message));
+        return;
+      }
+      cluster.avoid(node, failure, request.address);
+      this.#failures++;
+      if (this.#failures === failuresBeforeWarning) {
+        process.emitWarning(`a watch is still retrying: ${node.url.host}: ${failure.message}`, "SeqsvrWarning");
+      }
+      await sleep(cluster.backoff(this.#failures), undefined, { signal: this.#stopper.signal }).catch(() => {});
+    }
+  }
+
+  #request({ old }: Node): Request {
+    const { space } = this;
+    const keys = [...this.keys];
+    const timeout = this.cluster.attemptTimeout(this.#failures);
+    const path = "/v1/watch?numbers=string";
+    const common = { stream: this.#reader(old), signal: this.#stopper.signal };
+    if (old) {
+      const query = new URLSearchParams([["space", space], ...keys.map((key): [string, string] => ["key", key])]);
+      // Its heartbeat comes only once a second.
+      return { ...common, method: "GET", path: `${path}&${query.toString()}`, body: () => "", timeout: timeout + 1000 };
+    }
+    const heartbeat = Math.min(1000, Math.max(100, Math.round((timeout * 5) / 14)));
+    const body = () => JSON.stringify({ space, keys, partial: true, heartbeat_ms: heartbeat });
+    return { ...common, method: "POST", path, body, timeout };
+  }
+
+  /** Reads a stream until it ends, and returns the reason. */
+  async #read(node: Node, request: Request): Promise<Failure> {
+    if (request.path.length > maxOldPathBytes) {
+      const message = `${node.url.host} cannot watch this many keys: upgrade it to a release after 0.4.0`;
+      return new Failure("unsupported", message, 400);
+    }
+    try {
+      await this.cluster.send(node, request);
+      return new Failure("unavailable", "the node ended the stream", 503);
+    } catch (error) {
+      return error as Failure;
+    }
+  }
+
+  /** Returns the function that takes one connection's text. */
+  #reader(old: boolean): (text: string) => void {
+    let rest = "";
+    return (text) => {
+      this.#firstHeardAt = Math.min(this.#firstHeardAt, performance.now());
+      const lines = (rest + text).split("\n");
+      rest = lines.pop() ?? "";
+      for (const line of lines) {
+        if (line.startsWith("data:")) this.#handle(JSON.parse(line.slice("data:".length)) as Result, old);
+      }
+    };
+  }
+
+  #handle(event: Result, old: boolean): void {
+    this.#events++;
+    const failure = event.error && Failure.of(event.error);
+    if (!failure) {
+      this.#failures = 0;
+      if (this.keys.has(event.key)) this.sink.value(event.key, BigInt(event.current));
+    } else if (!failure.retryable) {
+      if (this.keys.has(event.key)) this.sink.drop(event.key, new RefusedError(failure.kind, failure.message));
+    } else if (old) {
+      throw failure; // A node of 0.4.0 keeps the stream open when it is cut off from the cluster.
+    }
+  }
+}
