@@ -11,6 +11,7 @@ from dataclasses import asdict
 from typing import Any
 
 import seqsvr
+from seqsvr.testing import Fake
 
 Json = dict[str, Any]
 
@@ -50,7 +51,9 @@ def encode(value: Any) -> Any:
         case seqsvr.Allocation():
             numbers = {"first": str(value.first), "count": value.count, "prev": str(value.prev)}
             return {**numbers, "replayed": value.replayed, "gap": encode(value.gap)}
-        case seqsvr.Difference() | seqsvr.Advanced() | seqsvr.ParsedId():
+        case seqsvr.ParsedId():
+            return asdict(value)
+        case seqsvr.Difference() | seqsvr.Advanced():
             return {name: encode(field) for name, field in asdict(value).items()}
         case list():
             return [encode(item) for item in value]
@@ -66,9 +69,14 @@ def open_client(q: Json) -> None:
     options: Any = {name: q[field] for field, name in OPTIONS.items() if field in q}
     if "timeout_ms" in q:
         options["timeout"] = q["timeout_ms"] / 1000
+    if "attempt_timeout_ms" in q:
+        options["attempt_timeout"] = q["attempt_timeout_ms"] / 1000
     if "no_hook" not in q:
         options["on_call"] = lambda _: hook_calls.update([q["client"]])
-    clients[q["client"]] = seqsvr.Client(**options) if BLOCKING else seqsvr.AsyncClient(**options)
+    if "fake" in q:
+        clients[q["client"]] = Fake().client(options["on_call"]) if BLOCKING else Fake().async_client(options["on_call"])
+    else:
+        clients[q["client"]] = seqsvr.Client(**options) if BLOCKING else seqsvr.AsyncClient(**options)
 
 
 async def forward_updates(name: str, watch: Any) -> None:
@@ -93,9 +101,9 @@ async def serve_space(q: Json, space: Any) -> Any:
         case "current" | "gaps":
             return encode(await invoke(getattr(space, q["op"]), q["key"], timeout=timeout))
         case "diff":
-            return encode(await invoke(space.diff, q["key"], int(q["last"]), timeout=timeout))
+            return encode(await invoke(space.diff, q["key"], q["last"], timeout=timeout))
         case "advance":
-            return encode(await invoke(space.advance, q["key"], int(q["to"]), if_none=q.get("if_none", False), timeout=timeout))
+            return encode(await invoke(space.advance, q["key"], q["to"], if_none=q.get("if_none", False), timeout=timeout))
         case "watch":
             watches[q["watch"]] = await invoke(space.watch, q["keys"])
             spawn(forward_updates(q["watch"], watches[q["watch"]]))
@@ -114,7 +122,9 @@ async def serve(q: Json) -> Any:
         case "calls":
             return hook_calls[q["client"]]
         case "new_ids":
-            return await invoke(clients[q["client"]].new_ids, q["kind"], q.get("count", 1))
+            return await invoke(
+                clients[q["client"]].new_ids, q["kind"], q.get("count", 1), name=q.get("name"), conversation=q.get("conversation")
+            )
         case "parse_id":
             return encode(await invoke(clients[q["client"]].parse_id, q["kind"], q["value"]))
         case "watch_add" | "watch_remove":

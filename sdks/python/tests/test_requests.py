@@ -9,6 +9,7 @@ import subprocess
 import pytest
 
 import seqsvr
+from seqsvr._addresses import Addresses
 from seqsvr._connection import Connection
 
 
@@ -150,7 +151,9 @@ async def attempt(reply, server_tls=None):
     server = await asyncio.start_server(serve, "127.0.0.1", 0, ssl=server_tls)
     with contextlib.closing(server), contextlib.closing(Connection()) as connection:
         connection.expire_in(30)
-        await connection.connect(*server.sockets[0].getsockname(), ssl.create_default_context() if server_tls else None)
+        await connection.connect(
+            Addresses("127.0.0.1"), server.sockets[0].getsockname()[1], ssl.create_default_context() if server_tls else None
+        )
         await connection.request("GET", "/", [("Host", "node")], b"")
 
 

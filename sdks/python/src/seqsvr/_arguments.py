@@ -1,11 +1,14 @@
 """Checks of the arguments that would otherwise spoil a request shared with other callers."""
 
-import os
+import re
 from collections.abc import Iterable
+from uuid import UUID
 
 from ._errors import invalid
 
-Key = str | int
+Key = str | int | UUID
+RequestId = str | UUID
+Number = int | str
 
 COUNT_MAX = 2**32 - 1
 NUMBER_MAX = 2**63 - 1
@@ -14,6 +17,8 @@ REQUEST_ID_BYTES_MAX = 255
 
 
 def text(name: str, value: object, bytes_max: int) -> str:
+    if isinstance(value, UUID):
+        return str(value)
     if not isinstance(value, str):
         raise invalid(f"{name} has type {type(value).__name__}: want str")
     try:
@@ -25,8 +30,8 @@ def text(name: str, value: object, bytes_max: int) -> str:
     return value
 
 
-def key_text(key: Key) -> str:
-    return text("the key", str(key) if type(key) is int else key, KEY_BYTES_MAX)
+def key_text(key: Key, name: str = "the key") -> str:
+    return text(name, str(key) if type(key) is int else key, KEY_BYTES_MAX)
 
 
 def key_list(keys: Iterable[Key]) -> list[Key]:
@@ -41,10 +46,6 @@ def integer(name: str, value: object, low: int, high: int) -> int:
     return value
 
 
-def new_request_id() -> str:
-    """Returns a version 4 UUID with 74 random bits.
-
-    The stores keep IDs with this prefix in a cache of their own, where they cannot displace the application's.
-    """
-    digits = os.urandom(10).hex()
-    return f"e55e951d-007a-4{digits[:3]}-{'89ab'[int(digits[3], 16) & 3]}{digits[4:7]}-{digits[7:19]}"
+def number(name: str, value: Number) -> int:
+    """Checks a sequence number, which JSON often carries as a decimal string."""
+    return integer(name, int(value) if isinstance(value, str) and re.fullmatch("[0-9]{1,32}", value) else value, 0, NUMBER_MAX)

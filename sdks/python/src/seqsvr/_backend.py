@@ -1,11 +1,12 @@
 """What a client needs from a cluster, real or fake."""
 
-import asyncio
 from collections.abc import Callable, Collection
-from typing import NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol
 
-from ._errors import SeqsvrError
-from ._transport import Attempt, Json
+from ._errors import RefusedError, SeqsvrError, UnavailableError
+
+Json = dict[str, Any]
+Outcome = Json | SeqsvrError
 
 
 class Lane(NamedTuple):
@@ -20,42 +21,124 @@ class Lane(NamedTuple):
 
 
 class Entry:
-    """One key of a call. Its future gets the key's JSON result or its error."""
+    """One key of a call, from its submission to its outcome.
 
-    __slots__ = ("alone", "attempt", "attempts", "cause", "deadline", "failures", "future", "in_doubt", "key", "number", "request_id")
+    It belongs to the event loop, but the thread of a blocking caller may abandon it. No lock is needed:
+    the loop sets `in_flight` and then reads `abandoned`, and the caller does the opposite. So an entry
+    that is reported as not allocated is never sent.
+    """
 
-    def __init__(self, future: asyncio.Future[Json | SeqsvrError], deadline: float) -> None:
-        self.future = future
+    __slots__ = (
+        "_on_finish",
+        "abandoned",
+        "attempts",
+        "cause",
+        "deadline",
+        "generated_id",
+        "in_doubt",
+        "in_flight",
+        "key",
+        "number",
+        "outcome",
+        "overdue_attempts",
+        "refusal",
+        "request_id",
+    )
+
+    def __init__(self, deadline: float, on_finish: Callable[[], None]) -> None:
+        self._on_finish = on_finish
         self.deadline = deadline
         self.key = ""
         self.number = 0
         """The count of an allocation, or the last number of a diff."""
         self.request_id = ""
-        self.attempt: Attempt | None = None
-        """The request in flight."""
+        self.generated_id = False
+        self.outcome: Outcome | None = None
+        self.abandoned = False
         self.attempts = 0
-        self.failures = 0
         self.cause = "no node has answered yet"
+        self.in_flight = False
+        """Whether a node may be working on the entry right now."""
         self.in_doubt = False
-        self.alone = False
+        """Whether an earlier attempt may have taken effect."""
+        self.overdue_attempts = 0
+        """How many earlier attempts are still listening for their replies."""
+        self.refusal: RefusedError | None = None
+        """A refusal that takes effect unless an overdue attempt succeeds."""
+
+    @property
+    def done(self) -> bool:
+        return self.abandoned or self.outcome is not None
+
+    @property
+    def sendable(self) -> bool:
+        return not self.abandoned and self.outcome is None and self.refusal is None
+
+    def mark_sent(self) -> bool:
+        """Reports whether the entry may be part of a request that is written now."""
+        if self.sendable:
+            self.in_flight = True
+        return self.sendable
+
+    def attempt_failed(self, may_have_allocated: bool) -> None:
+        self.in_doubt |= may_have_allocated
+        self.in_flight = False
+
+    def finish(self, outcome: Outcome) -> None:
+        """Only the first outcome counts."""
+        if self.outcome is None:
+            self.outcome = outcome
+            self._on_finish()
 
     def fail(self, error: SeqsvrError) -> None:
-        """Completes the entry with its own copy of the error, because an exception holds a traceback."""
-        if self.future.done():
-            return
-        in_doubt = self.in_doubt or (self.attempt is not None and self.attempt.in_doubt)
-        allocated = bool(self.request_id) and (in_doubt or error.may_have_allocated)
-        self.future.set_result(type(error)(error.kind, error.message, allocated, self.request_id or None))
+        self.finish(self._own(error))
+
+    def expire(self) -> None:
+        self.finish(self._timeout())
+
+    def abandon(self) -> Outcome:
+        """Ends the entry from any thread, and returns its outcome or else a timeout."""
+        self.abandoned = True
+        return self._timeout() if self.outcome is None else self.outcome
+
+    def _timeout(self) -> SeqsvrError:
+        return self._own(UnavailableError("unavailable", f"the timeout has passed: {self.cause}"))
+
+    def _own(self, error: SeqsvrError) -> SeqsvrError:
+        """Returns the entry's own copy of an error, because an exception holds a traceback."""
+        allocated = bool(self.request_id) and (self.in_flight or self.in_doubt or error.may_have_allocated)
+        return type(error)(error.kind, error.message, allocated, self.request_id or None)
+
+
+class Sink(NamedTuple):
+    """The receiving end of a watch."""
+
+    receive: Callable[[Json], None]
+    """Takes a key's value or refusal."""
+    forget: Callable[[Collection[str]], None]
+    """Makes the keys' next values count even if they are lower, because another cluster reports them."""
+    fail: Callable[[BaseException], None]
+    """Ends the watch."""
+
+
+class Feed(Protocol):
+    """The sending end of a watch."""
+
+    def add(self, key: str) -> None:
+        """Starts to report a key, beginning with its current value."""
+
+    def remove(self, key: str) -> None: ...
+
+    def close(self) -> None: ...
 
 
 class Backend(Protocol):
     """Serves the calls of one client on one event loop."""
 
     def submit(self, lane: Lane, entry: Entry) -> None:
-        """Arranges for the entry's future to complete by its deadline."""
+        """Arranges for the entry to finish by its deadline."""
 
-    async def follow(self, space: str, keys: Collection[str], receive: Callable[[Json], None]) -> None:
-        """Reports values and refusals of the keys until none is left. The collection may change."""
+    def feed(self, space: str, sink: Sink) -> Feed: ...
 
     def close(self) -> None:
         """Fails the pending entries and releases the connections."""

@@ -1,51 +1,95 @@
-"""The event loop on which the blocking clients of a process run."""
+"""The event loop on which the blocking clients of a process send their requests."""
+
+from __future__ import annotations
 
 import asyncio
 import os
 import selectors
-import threading
 from collections.abc import Coroutine
 from typing import TypeVar
+
+from ._config import log
+from ._errors import UnavailableError
+from ._threads import new_signal, start_thread, unpatched
 
 T = TypeVar("T")
 
 
 class _Background:
+    """The loop of one process.
+
+    A forked child is recognized by its process ID, because servers such as uWSGI skip Python's fork hooks.
+    """
+
     def __init__(self) -> None:
-        self._lock = threading.Lock()
+        self.pid = os.getpid()
+        self.children: dict[int, _Background] = {}
+        self._lock = unpatched("_thread", "allocate_lock")()
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._thread: threading.Thread | None = None
 
-    def run(self, call: Coroutine[object, None, T]) -> T:
-        if threading.current_thread() is self._thread:
-            call.close()
-            raise RuntimeError("a hook or token function must not call a blocking client")
-        future = asyncio.run_coroutine_threadsafe(call, self._loop or self._start())
-        try:
-            return future.result()
-        finally:
-            future.cancel()  # has an effect only after an interruption, such as KeyboardInterrupt
-
-    def _start(self) -> asyncio.AbstractEventLoop:
+    def loop(self) -> asyncio.AbstractEventLoop:
         with self._lock:
             if self._loop is None:
-                # Unlike epoll, poll has no kernel state that a forked child would share.
-                selector = selectors.PollSelector() if hasattr(selectors, "PollSelector") else selectors.SelectSelector()
-                loop = asyncio.SelectorEventLoop(selector)
-                self._thread = threading.Thread(target=loop.run_forever, name="seqsvr", daemon=True)
-                self._thread.start()
-                self._loop = loop
+                started = asyncio.SelectorEventLoop(_selector())
+                start_thread("seqsvr", lambda: _serve(started))
+                self._loop = started
             return self._loop
 
 
-# The last element belongs to this process. A forked child has no thread for the others. It keeps
-# them referenced, because collecting them would run the cleanup code of the parent's calls.
-_backgrounds = [_Background()]
+def _selector() -> selectors.BaseSelector:
+    """Unlike epoll, poll has no kernel state that a forked child would share."""
+    if not hasattr(selectors, "PollSelector"):
+        return selectors.SelectSelector()
 
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=lambda: _backgrounds.append(_Background()))
+    class NativePollSelector(selectors.PollSelector):
+        _selector_cls = unpatched("select", "poll")  # gevent's would belong to the thread that creates it
+
+    return NativePollSelector()
 
 
-def run(call: Coroutine[object, None, T]) -> T:
-    """Runs a coroutine in the background, with the caller's context variables, and waits for it."""
-    return _backgrounds[-1].run(call)
+def _serve(served: asyncio.AbstractEventLoop) -> None:
+    while True:
+        try:
+            served.run_forever()
+        except (SystemExit, KeyboardInterrupt):  # the only exceptions that a task passes on to its loop
+            log.exception("restarting the background loop")
+
+
+# A forked child keeps its ancestors' loops referenced, because collecting them would run the cleanup code of their calls.
+_first = _Background()
+
+
+def loop() -> asyncio.AbstractEventLoop:
+    """Returns this process's loop, for a caller that is about to wait for it."""
+    background, pid = _first, os.getpid()
+    while background.children or background.pid != pid:
+        # Unlike a lock, setdefault cannot be caught in the middle by a fork.
+        background = next(iter(background.children.values()), None) or background.children.setdefault(pid, _Background())
+    current = background.loop()
+    if asyncio._get_running_loop() is current:
+        raise RuntimeError("a token function must not call a blocking client")
+    return current
+
+
+def run(work: Coroutine[object, None, T], seconds: float) -> T:
+    """Runs a coroutine in the background, and waits for it for a limited time."""
+    try:
+        current = loop()
+    except BaseException:
+        work.close()
+        raise
+    finished = new_signal()
+    tasks: list[asyncio.Task[T]] = []
+
+    def start() -> None:
+        tasks.append(current.create_task(work))
+        tasks[0].add_done_callback(lambda _: finished.set())
+
+    current.call_soon_threadsafe(start)
+    try:
+        if not finished.wait(seconds):
+            raise UnavailableError("unavailable", "the client's background thread does not respond: check that no token function blocks")
+    except BaseException:  # also an interruption, such as KeyboardInterrupt
+        current.call_soon_threadsafe(lambda: tasks[0].cancel())
+        raise
+    return tasks[0].result()

@@ -3,27 +3,38 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import os
+import time as clock
 from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime
 from typing import TYPE_CHECKING, TypeVar
 
-from ._arguments import Key, key_list
+from . import _background as background
+from . import _calls as calls
+from ._arguments import Key, Number, RequestId, key_list
 from ._async import AsyncClient, AsyncSpace
-from ._background import run
-from ._config import Options
+from ._calls import Call, Plan, only
+from ._config import Options, positive
 from ._errors import SeqsvrError, UnavailableError
 from ._results import Advanced, Allocation, Difference, Gap, ParsedId, Update
+from ._threads import new_signal
 from ._watch import AsyncWatch
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 T = TypeVar("T")
+K = TypeVar("K", bound=Key)
+
+PATIENCE = 10.0  # seconds for a step of the background thread that involves no node
 
 
-async def _apply(function: Callable[[], T]) -> T:
-    return function()
+def _apply(function: Callable[[], T]) -> T:
+    async def work() -> T:
+        return function()
+
+    return background.run(work(), PATIENCE)
 
 
 class Client:
@@ -37,7 +48,7 @@ class Client:
 
     def space(self, name: str) -> Space:
         """Returns the calls on the keys of one space."""
-        return Space(self._client.space(name))
+        return Space(self, self._client.space(name))
 
     def new_ids(
         self,
@@ -47,22 +58,20 @@ class Client:
         name: str | None = None,
         space: str | None = None,
         time: datetime | None = None,
-        conversation: str | None = None,
-        above: int | None = None,
+        conversation: Key | None = None,
+        above: Number | None = None,
         timeout: float | None = None,
     ) -> list[str]:
         """Generates IDs of a kind: snowflake, segment, timeslot, session, uuid4 or uuid7."""
-        return run(
-            self._client.new_ids(kind, count, name=name, space=space, time=time, conversation=conversation, above=above, timeout=timeout)
-        )
+        return only(self._run(calls.new_ids(kind, count, name, space, time, conversation, above), timeout))
 
-    def parse_id(self, kind: str, value: str, *, timeout: float | None = None) -> ParsedId:
+    def parse_id(self, kind: str, value: Key, *, timeout: float | None = None) -> ParsedId:
         """Validates a generated ID and decodes its fields."""
-        return run(self._client.parse_id(kind, value, timeout=timeout))
+        return only(self._run(calls.parse_id(kind, value), timeout))
 
     def close(self) -> None:
         """Fails pending calls, ends watches and closes the connections."""
-        run(self._client.close())
+        background.run(self._client.close(), PATIENCE)
 
     def __enter__(self) -> Client:
         return self
@@ -70,64 +79,77 @@ class Client:
     def __exit__(self, *exc_info: object) -> None:
         self.close()
 
+    def _run(self, plan: Plan[T], timeout: float | None) -> list[T | SeqsvrError]:
+        """The caller keeps the deadline itself, so the call ends in time whatever becomes of the background thread."""
+        client, loop, finished = self._client, background.loop(), new_signal()
+        call = Call(plan, positive("timeout", timeout, client._timeout), finished.set)
+        interrupted = True
+        try:
+            loop.call_soon_threadsafe(client._submit, call, loop)
+            finished.wait(max(0, call.deadline - clock.monotonic()))
+            interrupted = False
+        finally:
+            results = call.conclude(client._on_call, interrupted)
+        return results
+
 
 class Space:
     """The calls on one space. Those that end in `_many` return a result or an error for each key."""
 
-    def __init__(self, space: AsyncSpace) -> None:
+    def __init__(self, client: Client, space: AsyncSpace) -> None:
+        self._client = client
         self._space = space
         self.name = space.name
 
-    def alloc(self, key: Key, count: int = 1, *, request_id: str | None = None, timeout: float | None = None) -> Allocation:
+    def alloc(self, key: Key, count: int = 1, *, request_id: RequestId | None = None, timeout: float | None = None) -> Allocation:
         """Allocates `count` consecutive numbers.
 
         Pass the message's ID as `request_id`, so that a retry after a crash gets the same numbers.
         Without one, the client makes its own for its retries.
         """
-        return run(self._space.alloc(key, count, request_id=request_id, timeout=timeout))
+        return only(self._client._run(calls.alloc(self.name, [key], count, request_id), timeout))
 
     def alloc_many(
-        self, keys: Iterable[Key], count: int = 1, *, request_id: str | None = None, timeout: float | None = None
+        self, keys: Iterable[Key], count: int = 1, *, request_id: RequestId | None = None, timeout: float | None = None
     ) -> list[Allocation | SeqsvrError]:
         """Allocates for each key. The request ID applies to all of them."""
-        # A lazy iterable is consumed here, because it may block or belong to this thread.
-        return run(self._space.alloc_many(key_list(keys), count, request_id=request_id, timeout=timeout))
+        return self._client._run(calls.alloc(self.name, keys, count, request_id), timeout)
 
     def current(self, key: Key, *, timeout: float | None = None) -> int:
         """Returns the last number issued, or 0."""
-        return run(self._space.current(key, timeout=timeout))
+        return only(self._client._run(calls.current(self.name, [key]), timeout))
 
     def current_many(self, keys: Iterable[Key], *, timeout: float | None = None) -> list[int | SeqsvrError]:
         """Returns the last number of each key."""
-        return run(self._space.current_many(key_list(keys), timeout=timeout))
+        return self._client._run(calls.current(self.name, keys), timeout)
 
-    def diff(self, key: Key, last: int, *, timeout: float | None = None) -> Difference:
+    def diff(self, key: Key, last: Number, *, timeout: float | None = None) -> Difference:
         """Counts the numbers issued after `last`, the highest number that a reader has."""
-        return run(self._space.diff(key, last, timeout=timeout))
+        return only(self._client._run(calls.diff(self.name, [(key, last)]), timeout))
 
-    def diff_many(self, last: Mapping[str, int] | Mapping[int, int], *, timeout: float | None = None) -> list[Difference | SeqsvrError]:
+    def diff_many(self, last: Mapping[K, Number], *, timeout: float | None = None) -> list[Difference | SeqsvrError]:
         """Like `diff`, for a mapping from keys to last numbers. The results are in its order."""
-        return run(self._space.diff_many(last, timeout=timeout))
+        return self._client._run(calls.diff(self.name, last.items()), timeout)
 
     def gaps(self, key: Key, *, timeout: float | None = None) -> list[Gap]:
         """Returns the key's declared gaps, ascending."""
-        return run(self._space.gaps(key, timeout=timeout))
+        return only(self._client._run(calls.gaps(self.name, key), timeout))
 
-    def advance(self, key: Key, to: int, *, if_none: bool = False, timeout: float | None = None) -> Advanced:
+    def advance(self, key: Key, to: Number, *, if_none: bool = False, timeout: float | None = None) -> Advanced:
         """Raises the counter to at least `to`, and declares the skipped numbers a gap.
 
         With `if_none`, it changes only a key without numbers, and declares no gap.
         """
-        return run(self._space.advance(key, to, if_none=if_none, timeout=timeout))
+        return only(self._client._run(calls.advance(self.name, key, to, if_none), timeout))
 
     def watch(self, keys: Iterable[Key] = ()) -> Watch:
         """Starts a watch."""
-        listed = key_list(keys)
-        return Watch(run(_apply(lambda: self._space.watch(listed))))
+        listed = key_list(keys)  # a lazy iterable may block, or belong to this thread
+        return Watch(_apply(lambda: self._space.watch(listed)))
 
 
 class Watch:
-    """Yields each key's current number, and then higher ones, over one stream.
+    """Yields each key's current number, and then higher ones.
 
     A slow reader gets only the latest number of each key. The watch reconnects until it is closed,
     and raises RefusedError if the cluster refuses it as a whole. Any thread can change or close it.
@@ -140,27 +162,27 @@ class Watch:
     def add(self, keys: Iterable[Key]) -> None:
         """Starts to watch more keys. An invalid key yields an update with an error."""
         watch, listed = self._own(), key_list(keys)
-        run(_apply(lambda: watch.add(listed)))
+        _apply(lambda: watch.add(listed))
 
     def remove(self, keys: Iterable[Key]) -> None:
         """Stops watching keys, and discards their unread updates."""
         watch, listed = self._own(), key_list(keys)
-        run(_apply(lambda: watch.remove(listed)))
+        _apply(lambda: watch.remove(listed))
 
     def poll(self, timeout: float) -> Update | None:
         """Returns the next update, or None if the watch is closed or has none within the timeout."""
-        return run(_next_within(self._own(), timeout))
+        return background.run(_next_within(self._own(), timeout), max(0, timeout) + PATIENCE)
 
     def close(self) -> None:
         """Ends the iteration."""
         if self._pid == os.getpid():
-            run(_apply(self._watch.close))
+            _apply(self._watch.close)
 
     def __iter__(self) -> Watch:
         return self
 
     def __next__(self) -> Update:
-        update = run(_next(self._own()))
+        update = background.run(_next(self._own()), math.inf)
         if update is None:
             raise StopIteration
         return update

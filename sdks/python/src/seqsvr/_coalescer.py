@@ -1,95 +1,113 @@
-"""Merges concurrent calls into requests, and retries them until their deadlines."""
+"""Merges concurrent calls into requests, and retries them until their deadlines.
+
+An entry waits in the line of its key. A line is in exactly one state: ready in a queue, held by a
+request, or pausing before a retry. So a key keeps its order: only an overdue request can still be
+under way, and each later one starts with the same entries.
+"""
 
 import asyncio
 import math
 import time
 from collections import deque
+from collections.abc import Hashable
 
+from ._attempt import Attempt, Job
 from ._backend import Entry, Lane
-from ._errors import RefusedError, SeqsvrError, UnavailableError, closed
-from ._nodes import AVOID_ANSWERED, backoff
-from ._transport import Attempt, Json, OldNodeError, RetryableError, Transport, describe, refusal, retryable
+from ._errors import closed
+from ._nodes import backoff
+from ._transport import Transport
 
-SENDERS_MAX = 2  # requests in flight for each queue
+REQUESTS_MAX = 2  # in flight for each queue
 KEYS_MAX = 1000
 BYTES_MAX = 200_000  # nodes accept 256 KiB
 SWEEP_PAUSE = 0.02  # the shortest time between two searches for expired entries
 
 
+class _Line:
+    __slots__ = ("jobs", "name")
+
+    def __init__(self, name: Hashable, job: Job) -> None:
+        self.name = name
+        self.jobs = [job]
+
+
 class _Queue:
+    """The lines whose first entries can share a request."""
+
     def __init__(self, lane: Lane, retries: bool) -> None:
         self.lane = lane
         self.retries = retries
-        self.waiting: deque[Entry] = deque()
-        self.senders = 0
+        self.ready: deque[_Line] = deque()
+        self.requests = 0
         self.starting = False
 
-    def take(self, old_node: bool) -> list[Entry]:
-        """Removes the entries for one request, and drops those whose callers have left."""
-        batch: list[Entry] = []
+    def take(self, old_node: bool) -> tuple[list[_Line], list[Job]]:
+        """Removes lines, and returns them with as many of their first jobs as fit in a request."""
+        lines: list[_Line] = []
+        batch: list[Job] = []
         size = 0
-        while self.waiting and len(batch) < KEYS_MAX:
-            entry = self.waiting[0]
-            if not entry.future.done():
+        while self.ready:
+            lines.append(self.ready.popleft())
+            for job in lines[-1].jobs:
+                entry = job.entry
+                if not entry.sendable:
+                    continue
+                if job.lane != self.lane:
+                    break
                 size += 6 * (len(entry.key) + len(entry.request_id)) + 30  # as if every character were escaped
-                if batch and (size > BYTES_MAX or entry.alone or batch[0].alone):
-                    break
-                if batch and old_node and self.lane.operation == "alloc" and entry.number != batch[0].number:
-                    break
-                batch.append(entry)
-            self.waiting.popleft()
-        return batch
+                if batch and (size > BYTES_MAX or len(batch) == KEYS_MAX or not self._may_share(batch[0], job, old_node)):
+                    if batch[-1] not in lines[-1].jobs:
+                        self.ready.appendleft(lines.pop())
+                    return lines, batch
+                batch.append(job)
+        return lines, batch
 
-
-def _body(lane: Lane, batch: list[Entry], attempt: Attempt) -> Json | None:
-    if lane.path:
-        return dict(lane.fields) or None
-    body: Json = {"space": lane.space, "keys": [e.key for e in batch], **dict(lane.fields)}
-    if not attempt.old:
-        # The node gives up before the client does, so that one slow key does not fail the others.
-        body.update(partial=True, timeout_ms=min(5000, math.ceil(attempt.timeout * 1000 * 4 / 7)))
-    if lane.operation == "diff":
-        body["last"] = [e.number for e in batch]
-    elif lane.operation == "alloc":
-        body["request_ids"] = [e.request_id for e in batch]
-        counts = [e.number for e in batch]
-        if len(set(counts)) == 1:
-            body["n"] = counts[0]
-        else:
-            body["counts"] = counts
-    return body
+    def _may_share(self, first: Job, job: Job, old_node: bool) -> bool:
+        if first.alone or job.alone:
+            return False
+        return not old_node or self.lane.operation != "alloc" or first.entry.number == job.entry.number
 
 
 class Coalescer:
-    """Sends a call at once if its queue has a free sender, and otherwise with the next request.
+    """Sends a call at once if its queue has room for a request, and otherwise with the next one.
 
     Retries have queues of their own, so that keys which keep failing do not delay new calls.
-    A deadline or a cancellation completes only the caller's future, and never affects a request.
     """
 
     def __init__(self, transport: Transport) -> None:
         self._transport = transport
         self._loop = asyncio.get_running_loop()
+        self._lines: dict[Hashable, _Line] = {}
         self._queues: dict[tuple[Lane, bool], _Queue] = {}
         self._senders: set[asyncio.Task[None]] = set()
-        self._pending: set[Entry] = set()
+        self._refused: list[Entry] = []
+        """The entries that have left their lines, and only wait for an overdue attempt."""
         self._sweeper: asyncio.TimerHandle | None = None
         self._next_sweep = math.inf
 
     def submit(self, lane: Lane, entry: Entry) -> None:
-        self._pending.add(entry)
         if entry.deadline < self._next_sweep:
             self._sweep_at(entry.deadline)
-        self._enqueue(lane, entry)
+        # A key's writes share a line, and reads do not wait for them. ID calls share nothing.
+        name = entry if lane.path else ("alloc" if lane.operation == "advance" else lane.operation, lane.space, entry.key)
+        line = self._lines.get(name)
+        if line:
+            line.jobs.append(Job(lane, entry))
+        else:
+            line = self._lines[name] = _Line(name, Job(lane, entry))
+            self._enqueue(line)
 
     def close(self) -> None:
-        for entry in self._pending:
+        for entry in self._pending():
             entry.fail(closed())
-        self._pending.clear()
         if self._sweeper:
             self._sweeper.cancel()
         for sender in self._senders:
             sender.cancel()
+
+    def _pending(self) -> list[Entry]:
+        self._refused = [entry for entry in self._refused if not entry.done]
+        return [job.entry for line in self._lines.values() for job in line.jobs if not job.entry.done] + self._refused
 
     def _sweep_at(self, when: float) -> None:
         """One timer serves all deadlines, because a timer per call would cost as much as the call."""
@@ -99,109 +117,64 @@ class Coalescer:
         self._sweeper = self._loop.call_later(when - time.monotonic(), self._sweep)
 
     def _sweep(self) -> None:
-        now = time.monotonic()
-        for entry in self._pending:
+        now, earliest = time.monotonic(), math.inf
+        for entry in self._pending():
             if entry.deadline <= now:
-                entry.fail(UnavailableError("unavailable", f"the timeout has passed: {entry.cause}"))
-        self._pending = {entry for entry in self._pending if not entry.future.done()}
-        self._next_sweep = math.inf
-        if self._pending:
-            self._sweep_at(max(now + SWEEP_PAUSE, min(entry.deadline for entry in self._pending)))
-
-    def _enqueue(self, lane: Lane, entry: Entry) -> None:
-        retries = entry.failures > 0
-        queue = self._queues.get((lane, retries))
-        if queue is None:
-            queue = self._queues[lane, retries] = _Queue(lane, retries)
-        queue.waiting.append(entry)
-        if not queue.starting:
-            self._add_sender(queue)
-
-    def _add_sender(self, queue: _Queue) -> None:
-        """The task starts after the callers that are ready to run, whose entries it then carries."""
-        if queue.senders < SENDERS_MAX:
-            queue.senders += 1
-            queue.starting = True
-            sender = self._loop.create_task(self._drain(queue))
-            self._senders.add(sender)
-            sender.add_done_callback(self._senders.discard)
-
-    async def _drain(self, queue: _Queue) -> None:
-        await asyncio.sleep(0)  # a loop with an eager task factory starts the task at once
-        queue.starting = False
-        try:
-            while batch := queue.take(self._transport.nodes.current.old):
-                if queue.waiting and not queue.starting:
-                    self._add_sender(queue)
-                await self._send(queue.lane, batch)
-        finally:
-            queue.senders -= 1
-            if queue.senders == 0:
-                del self._queues[queue.lane, queue.retries]
-
-    async def _send(self, lane: Lane, batch: list[Entry]) -> None:
-        attempt = Attempt(self._transport.nodes, max(entry.failures for entry in batch))
-        for entry in batch:
-            entry.attempt = attempt
-            entry.attempts += 1
-
-        def parse(response: Json) -> list[Json]:
-            results: list[Json] = [response] if lane.path else response["results"]
-            if len(results) != len(batch):
-                raise ValueError("wrong number of results")
-            return results
-
-        try:
-            results = await self._transport.call(attempt, lane.path or "/v1/" + lane.operation, _body(lane, batch, attempt), parse)
-        except OldNodeError:
-            self._resend(lane, batch)
-        except RetryableError as error:
-            for entry in batch:
-                entry.cause = str(error)
-                entry.in_doubt |= attempt.in_doubt
-            self._retry(lane, batch)
-        except RefusedError as error:
-            self._refused(lane, batch, error, attempt)
-        else:
-            self._deliver(lane, batch, results, attempt)
-
-    def _refused(self, lane: Lane, batch: list[Entry], error: RefusedError, attempt: Attempt) -> None:
-        if attempt.old and len(batch) > 1:  # an old node refuses the whole request for one bad key
-            for entry in batch:
-                entry.alone = True
-            self._resend(lane, batch)
-            return
-        for entry in batch:
-            self._fail(entry, error)
-
-    def _deliver(self, lane: Lane, batch: list[Entry], results: list[Json], attempt: Attempt) -> None:
-        failed = []
-        for entry, result in zip(batch, results, strict=True):
-            problem = result.get("error")
-            if problem is None:
-                self._pending.discard(entry)
-                if not entry.future.done():
-                    entry.future.set_result(result)
-            elif retryable(problem["status"]):
-                entry.cause = f"{attempt.node.url}: {describe(problem)}"
-                entry.in_doubt |= problem["may_have_allocated"]
-                failed.append(entry)
+                entry.expire()
             else:
-                self._fail(entry, refusal(problem))
-        if failed:
-            self._transport.nodes.avoid(attempt.node, AVOID_ANSWERED)
-            self._retry(lane, failed)
+                earliest = min(earliest, entry.deadline)
+        self._next_sweep = math.inf
+        if earliest < math.inf:
+            self._sweep_at(max(now + SWEEP_PAUSE, earliest))
 
-    def _fail(self, entry: Entry, error: SeqsvrError) -> None:
-        self._pending.discard(entry)
-        entry.fail(error)
+    def _enqueue(self, line: _Line) -> None:
+        """Puts a line into the queue of its first unfinished job, or forgets it."""
+        self._refused += [job.entry for job in line.jobs if job.entry.refusal]
+        line.jobs = [job for job in line.jobs if job.entry.sendable]
+        if not line.jobs:
+            del self._lines[line.name]
+            return
+        name = line.jobs[0].lane, line.jobs[0].failures > 0
+        queue = self._queues.get(name)
+        if queue is None:
+            queue = self._queues[name] = _Queue(*name)
+        queue.ready.append(line)
+        self._schedule(queue)
 
-    def _retry(self, lane: Lane, entries: list[Entry]) -> None:
-        for entry in entries:
-            entry.failures += 1
-        self._loop.call_later(backoff(min(entry.failures for entry in entries)), self._resend, lane, entries)
+    def _schedule(self, queue: _Queue) -> None:
+        if queue.ready and not queue.starting and queue.requests < REQUESTS_MAX:
+            queue.requests += 1
+            queue.starting = True
+            self._loop.call_soon(self._send, queue)  # the callers that are ready to run join this request
+        elif queue.requests == 0:
+            del self._queues[queue.lane, queue.retries]
 
-    def _resend(self, lane: Lane, entries: list[Entry]) -> None:
-        for entry in entries:
-            if not entry.future.done():
-                self._enqueue(lane, entry)
+    def _send(self, queue: _Queue) -> None:
+        queue.starting = False
+        lines, batch = queue.take(self._transport.nodes.current.old)
+        self._schedule(queue)
+        if not batch:
+            self._release(queue, lines, [])
+            return
+        attempt = Attempt(self._transport, batch, lambda failed: self._release(queue, lines, failed))
+        sender = self._loop.create_task(attempt.run())
+        self._senders.add(sender)
+        sender.add_done_callback(self._senders.discard)
+        sender.add_done_callback(lambda _: attempt.end())
+
+    def _release(self, queue: _Queue, lines: list[_Line], failed: list[Job]) -> None:
+        retried = {job for job in failed if job.entry.sendable}
+        pausing = []
+        for line in lines:
+            if retried and not retried.isdisjoint(line.jobs):
+                pausing.append(line)
+            else:
+                self._enqueue(line)
+        if pausing:
+            self._loop.call_later(backoff(min(job.failures for job in retried)), self._resume, pausing)
+        queue.requests -= 1
+        self._schedule(queue)
+
+    def _resume(self, lines: list[_Line]) -> None:
+        for line in lines:
+            self._enqueue(line)

@@ -14,29 +14,31 @@ Path = str | os.PathLike[str]
 
 
 class Options(TypedDict, total=False):
-    """The keyword arguments of `Client` and `AsyncClient`."""
+    """The keyword arguments of `Client` and `AsyncClient`. None selects the default."""
 
-    urls: str | Sequence[str]
-    """The nodes' HTTP addresses. Default: SEQ_URLS, separated by commas, or http://localhost:7180."""
-    token: str | Callable[[], str]
+    urls: str | Sequence[str] | None
+    """The nodes' HTTP addresses. Default: SEQ_URLS, separated by commas, or else, without TLS files, http://localhost:7180."""
+    token: str | Callable[[], str] | None
     """A user's token, or a function that is called for each request. Default: SEQ_TOKEN."""
-    ca_file: Path
+    ca_file: Path | None
     """The certificate authorities to trust. Default: SEQ_CA, or those of the system."""
-    cert_file: Path
+    cert_file: Path | None
     """A client certificate. Default: SEQ_CERT."""
-    key_file: Path
+    key_file: Path | None
     """The certificate's key. Default: SEQ_KEY."""
-    cluster_id: str
+    cluster_id: str | None
     """The only cluster to use. Default: SEQ_CLUSTER_ID, or the first cluster that answers."""
-    timeout: float
+    timeout: float | None
     """Seconds for a call, including retries. Default: 10."""
-    attempt_timeout: float
-    """Seconds of silence before another node is tried; grows if all nodes are slow. Default: 0.7."""
-    on_call: Callable[[CallEvent], None]
-    """Runs after each call, with the caller's context variables. It must not block."""
+    attempt_timeout: float | None
+    """The least seconds of silence before another node is tried too; grows with slow replies. Default: 0.7."""
+    on_call: Callable[[CallEvent], None] | None
+    """Runs after each call, on the caller's thread or task. With `AsyncClient`, it must not block."""
 
 
-def positive(name: str, seconds: float) -> float:
+def positive(name: str, seconds: float | None, default: float) -> float:
+    if seconds is None:
+        return default
     if not 0 < seconds < float("inf"):
         raise ValueError(f"{name} is {seconds}: want a positive number of seconds")
     return seconds
@@ -54,7 +56,9 @@ class Credentials:
     """Supplies the token and the TLS context. The TLS files are read again when they change."""
 
     def __init__(self, options: Options) -> None:
-        token = options.get("token", os.environ.get("SEQ_TOKEN", ""))
+        token = options.get("token")
+        if token is None:
+            token = os.environ.get("SEQ_TOKEN", "")
         self._token = token if callable(token) else header_value("the token", token)
         self._ca = options.get("ca_file") or os.environ.get("SEQ_CA") or None
         self._cert = options.get("cert_file") or os.environ.get("SEQ_CERT") or None
@@ -66,6 +70,10 @@ class Credentials:
         self._versions: list[tuple[int, int, int]] = []
         if self._files:
             self.tls()
+
+    @property
+    def has_tls(self) -> bool:
+        return bool(self._files)
 
     def token(self) -> str:
         return header_value("the token", self._token()) if callable(self._token) else self._token

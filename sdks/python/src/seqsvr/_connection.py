@@ -3,9 +3,12 @@
 import asyncio
 import os
 import ssl
+from collections.abc import Callable
 from typing import Any, cast
 
 import h11
+
+from ._addresses import Addresses
 
 # OpenSSL's codes for a missing issuer, a wrong signature, and a self-signed or untrusted certificate.
 _UNTRUSTED = (2, 7, 18, 19, 20, 21, 27)
@@ -27,6 +30,7 @@ class Connection(asyncio.Protocol):
         self._timer: asyncio.TimerHandle | None = None
         self._changed = asyncio.Event()
         self._heard = False
+        self.address = ""
         self.error: OSError | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -59,13 +63,36 @@ class Connection(asyncio.Protocol):
         if self._transport:
             self._transport.abort()
 
-    def expire_in(self, seconds: float) -> None:
-        """Replaces the connection's deadline."""
+    def expire_in(self, seconds: float, keep_waiting: Callable[[], bool] = lambda: False) -> None:
+        """Replaces the connection's deadline. When it passes, `keep_waiting` can grant as much time again."""
+
+        def expired() -> None:
+            if keep_waiting():
+                self.expire_in(seconds, keep_waiting)
+            else:
+                self.close(TimeoutError(f"no answer in {seconds:.1f} s"))
+
         if self._timer:
             self._timer.cancel()
-        self._timer = self._loop.call_later(seconds, lambda: self.close(TimeoutError(f"no answer in {seconds:.1f} s")))
+        self._timer = self._loop.call_later(seconds, expired)
 
-    async def connect(self, host: str, port: int, tls: ssl.SSLContext | None) -> None:
+    async def connect(self, addresses: Addresses, port: int, tls: ssl.SSLContext | None) -> None:
+        """Connects to the first address that accepts."""
+
+        async def try_addresses() -> None:
+            *others, last = await addresses.resolve()
+            for address in others:
+                try:
+                    return await try_address(address)
+                except OSError as error:
+                    if isinstance(error, ssl.SSLError) or self.error:
+                        raise
+            await try_address(last)
+
+        async def try_address(address: str) -> None:
+            self.address = address
+            await self._loop.create_connection(lambda: self, address, port, ssl=tls, server_hostname=addresses.host if tls else None)
+
         def finished(task: asyncio.Future[Any]) -> None:
             if not task.cancelled() and task.exception():
                 self.error = None  # this is more precise than what connection_lost has recorded
@@ -74,7 +101,7 @@ class Connection(asyncio.Protocol):
                     message += ": set ca_file or SEQ_CA to the cluster's CA certificate"
                 self.close(ConnectionError(message))
 
-        self._connecting = asyncio.ensure_future(self._loop.create_connection(lambda: self, host, port, ssl=tls))
+        self._connecting = asyncio.ensure_future(try_addresses())
         self._connecting.add_done_callback(finished)
         while self._transport is None:
             await self._wait()

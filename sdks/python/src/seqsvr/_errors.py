@@ -17,7 +17,7 @@ class SeqsvrError(Exception):
 
     def __str__(self) -> str:
         text = f"{self.kind}: {self.message}"
-        if self.may_have_allocated:
+        if self.may_have_allocated and self.kind != "unknown_result":
             text += f" (a number may have been allocated: retry with request ID {self.request_id!r})"
         return text
 
@@ -25,7 +25,7 @@ class SeqsvrError(Exception):
 class RefusedError(SeqsvrError):
     """Repeating the call cannot help.
 
-    The usual kinds are invalid_argument, unauthorized, exhausted, wrong_cluster and unsupported.
+    The usual kinds are invalid_argument, unauthorized, exhausted, wrong_cluster, unsupported and unknown_result.
     """
 
 

@@ -3,9 +3,11 @@
 import os
 import random
 import time
+from collections import defaultdict
 from urllib.parse import urlsplit
 
-from ._config import Options, header_value, positive
+from ._addresses import Addresses
+from ._config import Options, header_value, log, positive
 from ._errors import RefusedError
 
 # How long a failed node is avoided, in seconds. One that answered may only be waiting for an election.
@@ -16,7 +18,7 @@ OLD_FOR = 60.0
 
 
 class Node:
-    """One address, and what its last answers showed."""
+    """One URL, and what its last answers showed."""
 
     def __init__(self, url: str) -> None:
         parts = urlsplit(url)
@@ -27,6 +29,7 @@ class Node:
         self.url = url.rstrip("/")
         self.secure = parts.scheme == "https"
         self.host = parts.hostname
+        self.addresses = Addresses(self.host)
         self.port = parts.port or (443 if self.secure else 80)
         self.authority = header_value("a URL", parts.netloc)
         self.prefix = parts.path.rstrip("/")
@@ -40,11 +43,30 @@ class Node:
         return time.monotonic() < self.old_until
 
 
+class Latency:
+    """Estimates how long a reply may take, as TCP does (RFC 6298)."""
+
+    def __init__(self) -> None:
+        self._mean = 0.0
+        self._deviation = 0.0
+
+    def record(self, sample: float) -> None:
+        self._deviation += (abs(sample - self._mean) - self._deviation) / 4
+        self._mean += (sample - self._mean) / 8
+
+    @property
+    def bound(self) -> float:
+        """The margin is at least half of the mean, because steady replies shrink the deviation to nothing."""
+        return self._mean + max(4 * self._deviation, self._mean / 2)
+
+
 class Nodes:
     """Sends everything to one node until it fails, so that calls share requests."""
 
-    def __init__(self, options: Options) -> None:
-        urls = options.get("urls", os.environ.get("SEQ_URLS") or "http://localhost:7180")
+    def __init__(self, options: Options, has_tls: bool) -> None:
+        urls = options.get("urls")
+        if urls is None:
+            urls = os.environ.get("SEQ_URLS") or _default_url(has_tls)
         if isinstance(urls, str):
             urls = urls.split(",")
         self._all = [Node(url) for url in dict.fromkeys(url.strip() for url in urls) if url]
@@ -52,14 +74,28 @@ class Nodes:
             raise ValueError("urls is empty")
         random.SystemRandom().shuffle(self._all)
         self.current = self._all[0]
-        self.cluster_id = header_value("cluster_id", options.get("cluster_id", os.environ.get("SEQ_CLUSTER_ID", "")))
+        cluster_id = options.get("cluster_id")
+        self.cluster_id = header_value("cluster_id", os.environ.get("SEQ_CLUSTER_ID", "") if cluster_id is None else cluster_id)
         self.pinned = bool(self.cluster_id)
-        self._attempt_timeout = positive("attempt_timeout", options.get("attempt_timeout", 0.7))
+        self.switches = 0
+        """How often the client has moved to another cluster."""
+        self._attempt_timeout = positive("attempt_timeout", options.get("attempt_timeout"), 0.7)
+        self.transit_time = self._attempt_timeout * 3 / 7
+        """The part of an attempt's time that is left for the network."""
+        self._latencies: defaultdict[str, Latency] = defaultdict(Latency)
 
-    def attempt_timeout(self, failures: int) -> float:
-        """Stays short for two rounds of the nodes, which outlast an election, and then doubles in case the cluster is slow."""
+    def attempt_timeout(self, failures: int, topic: str) -> float:
+        """Covers the recent replies on the topic.
+
+        It stays so for two rounds of the nodes, which outlast an election, and then doubles in case the cluster has become slow.
+        """
         rounds = failures // max(3, len(self._all))
-        return self._attempt_timeout * (1 << min(3, max(0, rounds - 1)))
+        doubled = self._attempt_timeout * (1 << min(3, max(0, rounds - 1)))
+        measured = self._latencies[topic].bound + self.transit_time if topic in self._latencies else 0
+        return min(max(doubled, measured), 8 * self._attempt_timeout)
+
+    def record_latency(self, topic: str, seconds: float) -> None:
+        self._latencies[topic].record(seconds)
 
     def avoid(self, node: Node, seconds: float) -> None:
         node.avoid_until = time.monotonic() + seconds
@@ -77,8 +113,18 @@ class Nodes:
         if self.pinned:
             if all(n.refusal for n in self._all):
                 raise refusal
-        elif other_cluster and 2 * sum(n.other_cluster == other_cluster for n in self._all) > len(self._all):
+        elif other_cluster not in ("", self.cluster_id) and 2 * sum(n.other_cluster == other_cluster for n in self._all) > len(self._all):
+            advice = "set cluster_id to refuse other clusters"
+            log.warning("the cluster ID has changed from %s to %s, so numbers may repeat: %s", self.cluster_id, other_cluster, advice)
             self.cluster_id = other_cluster  # a restore has replaced the cluster
+            self.switches += 1
+
+
+def _default_url(has_tls: bool) -> str:
+    """The default has no TLS, so it would expose the token of a cluster that has."""
+    if has_tls:
+        raise ValueError("TLS is configured, but no address: set urls or SEQ_URLS to the nodes' https:// URLs")
+    return "http://localhost:7180"
 
 
 def backoff(failures: int) -> float:

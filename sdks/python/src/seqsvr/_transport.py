@@ -1,18 +1,19 @@
-"""Single attempts: sends a request to a node, and classifies the outcome."""
+"""Sends a request to a node, and classifies the outcome."""
 
 import json
 import time
 from collections.abc import Callable
-from typing import Any
+from typing import TypeVar
 
 import h11
 
+from ._backend import Json
 from ._config import Credentials
 from ._connection import Connection
 from ._errors import RefusedError, invalid
 from ._nodes import AVOID_ANSWERED, AVOID_SILENT, OLD_FOR, Node, Nodes
 
-Json = dict[str, Any]
+T = TypeVar("T")
 
 CLUSTER_HEADER = "seqsvr-cluster-id"
 IDLE_SECONDS = 60.0  # nodes close a connection after two idle minutes
@@ -28,15 +29,25 @@ class OldNodeError(Exception):
     """The node runs 0.4.0 or earlier, and has done nothing. Repeat the request in the older form."""
 
 
-class Attempt:
-    """One request to the current node."""
+class Request:
+    """One HTTP request to a node."""
 
-    def __init__(self, nodes: Nodes, failures: int) -> None:
-        self.node = nodes.current
-        self.old = self.node.old
-        self.timeout = nodes.attempt_timeout(failures)
+    def __init__(self, node: Node, path: str, body: Callable[[], Json | None], timeout: float) -> None:
+        self.node = node
+        self.old = node.old
+        self.path = path
+        self.body = body
+        """Returns the fields of a POST, none for a GET, or None if the request is no longer wanted.
+
+        It runs only when the connection is ready, so that a call which ends earlier is certain to have allocated nothing.
+        """
+        self.timeout = timeout
+        self.keep_waiting: Callable[[], bool] = lambda: False
+        """Runs whenever the timeout passes after the request was written, and can grant as much time again."""
+        self.connection: Connection | None = None
         self.in_doubt = False
         """True from the moment the request is written until the node says what it did."""
+        self.avoided = False
 
 
 def retryable(status: int) -> bool:
@@ -68,7 +79,7 @@ def _problem(status: int, body: bytes) -> Json:
 class Transport:
     """Holds the connections of one event loop.
 
-    An attempt raises RefusedError, RetryableError or OldNodeError, and updates the choice of node.
+    A request raises RefusedError, RetryableError or OldNodeError, and updates the choice of node.
     """
 
     def __init__(self, nodes: Nodes, credentials: Credentials) -> None:
@@ -77,64 +88,82 @@ class Transport:
         self._idle: dict[Node, list[Connection]] = {}
 
     def close(self) -> None:
-        for node in list(self._idle):
-            self._drop_idle(node)
+        for idle in self._idle.values():
+            for connection in idle:
+                connection.close()
+        self._idle.clear()
 
-    async def call(self, attempt: Attempt, path: str, body: Json | None, parse: Callable[[Json], Any]) -> Any:
-        """Sends a POST, or a GET if there is no body, and returns the parsed response."""
+    def avoid(self, request: Request, seconds: float) -> None:
+        """Leaves the node that has failed a request, and makes the next connections prefer its name's other addresses."""
+        if request.avoided:
+            return
+        request.avoided = True
+        node = request.node
+        self.nodes.avoid(node, seconds)
+        if request.connection is None:
+            return
+        address = request.connection.address
+        node.addresses.failed(address)
+        # The idle connections to a silent address have probably broken too, and each would cost a timeout to find out.
+        if seconds == AVOID_SILENT or node.addresses.several:
+            for idle in self._idle.get(node, []):
+                if idle.address == address:
+                    idle.close()
+
+    async def call(self, request: Request, parse: Callable[[Json], T]) -> T:
+        """Returns the parsed response."""
         connection = None
         try:
-            connection = await self._open(attempt, path, body)
+            connection = await self._open(request)
             result = parse(json.loads(await connection.read_all()))
         except (OSError, h11.ProtocolError, ValueError, KeyError, TypeError) as error:
-            raise self._broken(attempt, error) from None
+            raise self._broken(request, error) from None
         finally:
             if connection:
-                self._release(attempt.node, connection)
-        attempt.in_doubt = False
+                self._release(request.node, connection)
         return result
 
-    async def stream(self, attempt: Attempt, path: str, body: Json | None, receive: Callable[[Json], None]) -> None:
+    async def stream(self, request: Request, receive: Callable[[list[Json]], None]) -> None:
         """Passes on the data of server-sent events until the node ends the stream."""
         connection = None
         try:
-            connection = await self._open(attempt, path, body)
+            connection = await self._open(request)
             rest = b""
             while part := await connection.read():
-                connection.expire_in(attempt.timeout)
+                connection.expire_in(request.timeout)
                 *lines, rest = (rest + part).split(b"\n")
-                for line in lines:
-                    if line.startswith(b"data:"):
-                        receive(json.loads(line[5:]))
+                receive([json.loads(line[5:]) for line in lines if line.startswith(b"data:")])
         except (OSError, h11.ProtocolError, ValueError, KeyError, TypeError) as error:
-            raise self._broken(attempt, error) from None
+            raise self._broken(request, error) from None
         finally:
             if connection:
                 connection.close()
 
-    async def _open(self, attempt: Attempt, path: str, body: Json | None) -> Connection:
+    async def _open(self, request: Request) -> Connection:
         """Returns a connection whose response has status 200 and an unread body."""
-        node = attempt.node
-        if attempt.old and self.nodes.pinned:
-            raise self._cannot_check(node)
+        node = request.node
+        if request.old and self.nodes.pinned:
+            raise self._cannot_check(request)
         headers = self._headers(node)
-        connection = self._take_idle(node)
-        fresh = connection is None
-        connection = connection or Connection()
+        idle = self._take_idle(node)
+        connection = request.connection = idle or Connection()
         try:
-            connection.expire_in(attempt.timeout)
-            if fresh:
-                await connection.connect(node.host, node.port, self._credentials.tls() if node.secure else None)
-            method, content = ("GET", b"") if body is None else ("POST", _encode(body).encode())
-            attempt.in_doubt = True
-            response = await connection.request(method, node.prefix + path, headers, content)
+            connection.expire_in(request.timeout, lambda: request.in_doubt and request.keep_waiting())
+            if idle is None:
+                await connection.connect(node.addresses, node.port, self._credentials.tls() if node.secure else None)
+            body = request.body()
+            if body is None:
+                raise RetryableError("the calls have ended")
+            method, content = ("POST", _encode(body).encode()) if body else ("GET", b"")
+            request.in_doubt = True
+            response = await connection.request(method, node.prefix + request.path, headers, content)
             cluster_id = dict(response.headers).get(CLUSTER_HEADER.encode(), b"").decode("ascii")
             if response.status_code != 200:
                 problem = _problem(response.status_code, await connection.read_all())
-                attempt.in_doubt = problem["may_have_allocated"]
-                raise self._rejected(attempt, response.status_code, problem, cluster_id)
+                request.in_doubt = problem["may_have_allocated"]
+                raise self._rejected(request, response.status_code, problem, cluster_id)
             if self.nodes.pinned and not cluster_id:
-                raise self._cannot_check(node)
+                raise self._cannot_check(request)
         except BaseException:
             self._release(node, connection)
             raise
@@ -145,7 +174,7 @@ class Transport:
         headers = [("Host", node.authority), ("Content-Type", "application/json")]
         try:
             token = self._credentials.token()
-        except Exception as error:  # the user's function, whose message might contain the token
+        except (Exception, SystemExit) as error:  # the user's function, whose message might contain the token
             raise invalid(f"the token function gave no usable token: {type(error).__name__}") from None
         if token:
             headers.append(("Authorization", "Bearer " + token))
@@ -153,31 +182,31 @@ class Transport:
             headers.append((CLUSTER_HEADER, self.nodes.cluster_id))
         return headers
 
-    def _rejected(self, attempt: Attempt, status: int, problem: Json, cluster_id: str) -> Exception:
-        node = attempt.node
+    def _rejected(self, request: Request, status: int, problem: Json, cluster_id: str) -> Exception:
+        node = request.node
         unknown = "unknown field" in problem["detail"] or problem["detail"] == "there is no POST /v1/watch"
-        if unknown and not cluster_id and not attempt.old:
+        if unknown and not cluster_id and not request.old:
             node.old_until = time.monotonic() + OLD_FOR
             return OldNodeError()
         if not retryable(status):
             return refusal(problem)
-        self.nodes.avoid(node, AVOID_SILENT if status == 421 else AVOID_ANSWERED)
+        self.avoid(request, AVOID_SILENT if status == 421 else AVOID_ANSWERED)
         if problem["kind"] == "wrong_cluster":
             self.nodes.unusable(node, refusal(problem), cluster_id)
         return RetryableError(f"{node.url}: {describe(problem)}")
 
-    def _cannot_check(self, node: Node) -> RetryableError:
+    def _cannot_check(self, request: Request) -> RetryableError:
+        node = request.node
         message = f"{node.url} cannot check the cluster ID: upgrade it to a release after 0.4.0"
-        self.nodes.avoid(node, AVOID_SILENT)
+        self.avoid(request, AVOID_SILENT)
         self.nodes.unusable(node, RefusedError("unsupported", message))
         return RetryableError(message)
 
-    def _broken(self, attempt: Attempt, error: Exception) -> RetryableError:
-        self.nodes.avoid(attempt.node, AVOID_SILENT)
-        attempt.node.refusal = None
-        self._drop_idle(attempt.node)
+    def _broken(self, request: Request, error: Exception) -> RetryableError:
+        self.avoid(request, AVOID_SILENT)
+        request.node.refusal = None
         cause = str(error) if isinstance(error, OSError) else f"broken response ({type(error).__name__})"
-        return RetryableError(f"{attempt.node.url}: {cause}")
+        return RetryableError(f"{request.node.url}: {cause}")
 
     def _take_idle(self, node: Node) -> Connection | None:
         idle = self._idle.get(node, [])
@@ -192,8 +221,4 @@ class Transport:
             connection.expire_in(IDLE_SECONDS)
             self._idle.setdefault(node, []).append(connection)
         else:
-            connection.close()
-
-    def _drop_idle(self, node: Node) -> None:
-        for connection in self._idle.pop(node, []):
             connection.close()

@@ -1,23 +1,22 @@
 """An in-memory cluster for the tests of an application."""
 
 import asyncio
-import itertools
 import re
-import threading
 import uuid
 from collections import defaultdict, deque
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from urllib.parse import unquote
 
-from ._arguments import NUMBER_MAX
+from ._arguments import NUMBER_MAX, Key
 from ._async import AsyncClient
-from ._backend import Backend, Entry, Lane
+from ._backend import Backend, Entry, Feed, Json, Lane, Sink
 from ._blocking import Client
 from ._config import Options
 from ._errors import RefusedError, SeqsvrError, invalid
+from ._fakeids import FakeIds, parse
 from ._results import CallEvent
-from ._transport import Json
+from ._threads import unpatched
 
 __all__ = ["Fake"]
 
@@ -37,7 +36,10 @@ class _Counter:
     allocations: dict[uuid.UUID, Json] = field(default_factory=dict)
 
     def skip_to(self, value: int, cause: str) -> None:
-        self.gaps.append({"from": self.value + 1, "to": value, "cause": cause})
+        if self.gaps and self.gaps[-1]["to"] == self.value:
+            self.gaps[-1] = {**self.gaps[-1], "to": value}
+        else:
+            self.gaps.append({"from": self.value + 1, "to": value, "cause": cause})
         self.value = value
 
     def alloc(self, count: int, request_id: str) -> Json:
@@ -75,16 +77,13 @@ class _Counter:
 
 
 class Fake:
-    """Counters in memory, shared by the clients that it makes. The space `uid` has uids; every other space exists, and has names.
-
-    Generated IDs are unique, but only UUIDs have their real format.
-    """
+    """Counters in memory, shared by the clients that it makes. The space `uid` has uids; every other space exists, and has names."""
 
     def __init__(self) -> None:
-        self._lock = threading.Lock()
+        self._lock = unpatched("_thread", "allocate_lock")()
         self._counters: defaultdict[tuple[str, str], _Counter] = defaultdict(_Counter)
         self._failures: deque[SeqsvrError] = deque()
-        self._ids = itertools.count(1)
+        self._ids = FakeIds()
 
     def async_client(self, on_call: Callable[[CallEvent], None] | None = None) -> AsyncClient:
         """Returns an asyncio client of this fake."""
@@ -102,7 +101,7 @@ class Fake:
         client._client = self.async_client(on_call)
         return client
 
-    def skip(self, space: str, key: str | int, count: int) -> None:
+    def skip(self, space: str, key: Key, count: int) -> None:
         """Declares the key's next `count` numbers a gap, as the loss of a machine would."""
         if count < 1:
             raise ValueError("count must be positive")
@@ -133,7 +132,7 @@ class Fake:
             raise invalid(f"the key has more than {_NAME_BYTES_MAX} bytes")
         if space == "uid" and (not re.fullmatch("[0-9]+", key) or int(key) > _UID_MAX):
             raise invalid(f"uid {key!r} is not an integer from 0 to {_UID_MAX}")
-        return self._counters[space, key]
+        return self._counters[space, str(int(key)) if space == "uid" else key]
 
     def _apply(self, lane: Lane, entry: Entry) -> Json:
         counter = self._counter(lane.space, entry.key)
@@ -151,14 +150,10 @@ class Fake:
                 return {"current": counter.value}
 
     def _generate(self, lane: Lane) -> Json:
-        kind, _, value = lane.path.removeprefix("/v1/ids/").partition("/")
-        if kind not in ("snowflake", "segment", "timeslot", "session", "uuid4", "uuid7"):
-            raise invalid(f"there is no kind of ID {kind!r}")
-        if value:
-            return {"kind": kind, "id": unquote(value)}
-        arguments: Json = dict(lane.fields)
-        self._ids = itertools.count(max(next(self._ids), arguments.get("above", 0) + 1))
-        return {"ids": [{"id": str(uuid.uuid4() if kind.startswith("uuid") else next(self._ids))} for _ in range(arguments["count"])]}
+        kind, _, value = map(unquote, lane.path.removeprefix("/v1/ids/").partition("/"))
+        if lane.operation == "parse_id":
+            return parse(kind, value)
+        return {"ids": [{"id": text} for text in self._ids.generate(kind, dict(lane.fields))]}
 
     def _update(self, space: str, key: str) -> Json:
         with self._lock:
@@ -174,13 +169,33 @@ class _FakeBackend:
 
     def submit(self, lane: Lane, entry: Entry) -> None:
         entry.attempts = 1
-        entry.future.set_result(self._fake._serve(lane, entry))
+        entry.finish(self._fake._serve(lane, entry))
 
-    async def follow(self, space: str, keys: Collection[str], receive: Callable[[Json], None]) -> None:
-        while keys:
-            for key in list(keys):
-                receive(self._fake._update(space, key))
-            await asyncio.sleep(_WATCH_POLL)
+    def feed(self, space: str, sink: Sink) -> Feed:
+        return _FakeFeed(self._fake, space, sink)
 
     def close(self) -> None:
         """Does nothing, because calls never wait."""
+
+
+class _FakeFeed:
+    """Polls, because the fake's clients may run on different threads."""
+
+    def __init__(self, fake: Fake, space: str, sink: Sink) -> None:
+        self._keys: dict[str, None] = {}
+        self._poller = asyncio.create_task(self._poll(fake, space, sink))
+
+    def add(self, key: str) -> None:
+        self._keys[key] = None
+
+    def remove(self, key: str) -> None:
+        self._keys.pop(key, None)
+
+    def close(self) -> None:
+        self._poller.cancel()
+
+    async def _poll(self, fake: Fake, space: str, sink: Sink) -> None:
+        while True:
+            await asyncio.sleep(_WATCH_POLL)
+            for key in list(self._keys):
+                sink.receive(fake._update(space, key))

@@ -1,0 +1,194 @@
+"""One request for jobs of the same lane, and what its reply means for each of them."""
+
+import math
+import time
+from collections.abc import Callable
+
+from ._backend import Entry, Json, Lane
+from ._errors import RefusedError
+from ._nodes import AVOID_ANSWERED, AVOID_SILENT
+from ._requestid import new_request_id
+from ._transport import OldNodeError, Request, RetryableError, Transport, describe, refusal, retryable
+
+WAITS_MAX = 8  # how many waits of silence an attempt outlasts before its connection is closed
+NODE_TIMEOUT_MAX = 5.0  # the longest that a node may work on a request
+
+
+class Job:
+    """An entry, with what its earlier attempts have shown about how to send it."""
+
+    __slots__ = ("alone", "entry", "failures", "lane", "request", "slow")
+
+    def __init__(self, lane: Lane, entry: Entry) -> None:
+        self.lane = lane
+        self.entry = entry
+        self.alone = bool(lane.path)
+        self.failures = 0
+        self.request: Request | None = None
+        """The request that holds the job's line."""
+        self.slow = False
+        """Whether a node has reported that it could not serve this very key in time."""
+
+
+class Attempt:
+    """Calls `release` once, when the attempt ends or is overdue, with the jobs that must pause before a retry.
+
+    An attempt without a reply after its wait is overdue. Its jobs are then retried as after any
+    failure, but it keeps listening, and the first result for an entry counts.
+    """
+
+    def __init__(self, transport: Transport, jobs: list[Job], release: Callable[[list[Job]], None]) -> None:
+        self._transport = transport
+        self._nodes = transport.nodes
+        self._jobs = jobs
+        self._release = release
+        self._lane = jobs[0].lane
+        # Latency is estimated for each operation and space, because only some of them wait for a commit.
+        self._topic = f"{self._lane.operation} {self._lane.space}"
+        self._waits = 0
+        self._failed: list[Job] = []
+        self._sent_at = 0.0
+        wait = self._nodes.attempt_timeout(max(job.failures for job in jobs), self._topic)
+        self._request = Request(self._nodes.current, self._lane.path or "/v1/" + self._lane.operation, self._body, wait)
+        self._request.keep_waiting = self._keep_waiting
+
+    async def run(self) -> None:
+        for job in self._jobs:
+            job.entry.attempts += 1
+            job.request = self._request
+        reply: list[Json] | Exception
+        try:
+            reply = await self._transport.call(self._request, self._parse)
+        except (OldNodeError, RetryableError, RefusedError) as error:
+            reply = error
+        if self._waits == 0:
+            self._failed = self._settle(reply)
+        elif isinstance(reply, list):
+            self._deliver_late(reply)
+
+    def end(self) -> None:
+        """Must follow `run`, even if that was cancelled."""
+        for job in self._jobs:
+            if self._waits > 0:
+                job.entry.overdue_attempts -= 1
+                if job.entry.refusal:
+                    _refuse(job.entry, job.entry.refusal)
+            elif job.entry.in_flight and not job.entry.done:
+                job.entry.attempt_failed(may_have_allocated=True)
+        if self._waits == 0:
+            self._release(self._failed)
+
+    def _body(self) -> Json | None:
+        self._jobs = [job for job in self._jobs if job.entry.mark_sent()]
+        if not self._jobs:
+            return None
+        self._sent_at = time.monotonic()
+        lane, entries = self._lane, [job.entry for job in self._jobs]
+        if lane.path:
+            return dict(lane.fields)
+        body: Json = {"space": lane.space, "keys": [e.key for e in entries], **dict(lane.fields)}
+        if not self._request.old:
+            body.update(partial=True, timeout_ms=math.ceil(self._node_timeout() * 1000))
+        if lane.operation == "diff":
+            body["last"] = [e.number for e in entries]
+        elif lane.operation == "alloc":
+            body["request_ids"] = [e.request_id for e in entries]
+            counts = [e.number for e in entries]
+            if len(set(counts)) == 1:
+                body["n"] = counts[0]
+            else:
+                body["counts"] = counts
+        return body
+
+    def _node_timeout(self) -> float:
+        """A node gives up before the wait ends, so that one slow key does not hold back the others' results.
+
+        If there are no such others, it may finish a slow commit instead. A resend to a node that is cut off
+        should fail early, so it gets that time only once a node has found the key slow.
+        """
+        key = self._jobs[0].entry.key
+        if all(job.failures == 0 and job.entry.key == key for job in self._jobs) or all(job.slow for job in self._jobs):
+            return NODE_TIMEOUT_MAX
+        return min(NODE_TIMEOUT_MAX, self._request.timeout - self._nodes.transit_time)
+
+    def _parse(self, response: Json) -> list[Json]:
+        results: list[Json] = [response] if self._lane.path else response["results"]
+        if len(results) != len(self._jobs):
+            raise ValueError("wrong number of results")
+        if self._awaited() and not any("error" in result for result in results):
+            # A sample is at most the wait, so that one outage does not slow the next failover much.
+            self._nodes.record_latency(self._topic, min(time.monotonic() - self._sent_at, self._request.timeout))
+        return results
+
+    def _awaited(self) -> bool:
+        return any(not job.entry.done for job in self._jobs)
+
+    def _keep_waiting(self) -> bool:
+        self._waits += 1
+        if self._waits == 1:
+            for job in self._jobs:
+                job.entry.overdue_attempts += 1
+            self._transport.avoid(self._request, AVOID_SILENT)
+            self._release(self._settle(RetryableError(f"{self._request.node.url}: no answer in {self._request.timeout:.1f} s")))
+        return self._waits < WAITS_MAX and self._awaited()
+
+    def _settle(self, reply: list[Json] | Exception) -> list[Job]:
+        for job in self._jobs:
+            job.request = None
+        if isinstance(reply, list):
+            return self._deliver(reply)
+        for job in self._jobs:
+            job.entry.attempt_failed(self._request.in_doubt)
+            if isinstance(reply, RetryableError):
+                job.entry.cause = str(reply)
+                job.failures += 1
+            elif isinstance(reply, RefusedError) and self._request.old and len(self._jobs) > 1:
+                job.alone = True  # an old node refuses the whole request for one bad key
+            elif isinstance(reply, RefusedError):
+                _refuse(job.entry, reply)
+        return self._jobs if isinstance(reply, RetryableError) else []
+
+    def _deliver(self, results: list[Json]) -> list[Job]:
+        failed = []
+        for job, result in zip(self._jobs, results, strict=True):
+            problem = result.get("error")
+            if problem is None:
+                job.entry.finish(result)
+                continue
+            job.entry.attempt_failed(problem.get("may_have_allocated", False))
+            if retryable(problem["status"]):
+                job.entry.cause = f"{self._request.node.url}: {describe(problem)}"
+                job.failures += 1
+                job.slow = True
+                failed.append(job)
+            else:
+                _refuse(job.entry, refusal(problem))
+        if failed:
+            self._transport.avoid(self._request, AVOID_ANSWERED)
+        return failed
+
+    def _deliver_late(self, results: list[Json]) -> None:
+        """Takes only the results from an overdue attempt, because its jobs have passed to the next one.
+
+        That one may have gone to a failed node, so it is given up if this node has proved to be the quicker.
+        """
+        for job, result in zip(self._jobs, results, strict=True):
+            if "error" not in result and not job.entry.done:
+                job.entry.finish(result)
+                self._nodes.current = self._request.node
+                if job.request and job.request.connection:
+                    job.request.connection.close(ConnectionError("an earlier attempt was answered first"))
+
+
+def _refuse(entry: Entry, error: RefusedError) -> None:
+    """Applies a failure that repeating the same request cannot mend."""
+    if error.kind != "request_id_expired":
+        entry.fail(error)
+    elif entry.overdue_attempts > 0:
+        entry.refusal = error
+    elif entry.in_doubt:
+        entry.fail(RefusedError("unknown_result", "an earlier attempt may have allocated, and the cluster has forgotten its request ID"))
+    elif entry.generated_id:
+        entry.request_id = new_request_id()  # The old one has allocated nothing, so the entry is sent again.
+    else:
+        entry.fail(error)

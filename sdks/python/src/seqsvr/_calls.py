@@ -1,0 +1,156 @@
+"""The calls that both clients make: their arguments as entries, and their outcomes as results."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, fields
+from datetime import datetime
+from typing import Any, Generic, TypeVar
+from urllib.parse import quote
+
+from ._arguments import COUNT_MAX, KEY_BYTES_MAX, REQUEST_ID_BYTES_MAX, Key, Number, RequestId, integer, key_list, key_text, number, text
+from ._backend import Entry, Json, Lane, Outcome
+from ._config import log
+from ._errors import SeqsvrError
+from ._requestid import new_request_id
+from ._results import Advanced, Allocation, CallEvent, Difference, Gap, ParsedId
+
+T = TypeVar("T")
+
+
+@dataclass(slots=True)
+class Plan(Generic[T]):
+    """What a call asks for, and how each key's result is read."""
+
+    lane: Lane
+    items: Sequence[tuple[Key, Number]]
+    """Each key with its count or last number."""
+    convert: Callable[[Json], T]
+    request_id: RequestId | None = None
+
+
+class Call(Generic[T]):
+    """A plan under way. Its timeout or cancellation ends its own entries, and never a shared request."""
+
+    def __init__(self, plan: Plan[T], timeout: float, on_finish: Callable[[], None]) -> None:
+        self._plan = plan
+        self._start = time.monotonic()
+        self._on_finish = on_finish
+        self._unfinished = len(plan.items)
+        self.lane = plan.lane
+        self.deadline = self._start + timeout
+        self.entries = [self._entry(key, amount) for key, amount in plan.items]
+        if not self.entries:
+            on_finish()
+
+    def conclude(self, hook: Callable[[CallEvent], None] | None, cancelled: bool) -> list[T | SeqsvrError]:
+        """Ends the call on the caller's thread, and returns a result or an error for each key."""
+        outcomes = [entry.abandon() for entry in self.entries]
+        if hook:
+            self._report(hook, [SeqsvrError("cancelled", "the caller was cancelled")] if cancelled else outcomes)
+        return [outcome if isinstance(outcome, SeqsvrError) else self._plan.convert(outcome) for outcome in outcomes]
+
+    def _entry(self, key: Key, amount: Number) -> Entry:
+        entry, request_id = Entry(self.deadline, self._entry_finished), self._plan.request_id
+        try:
+            if not self.lane.path:
+                entry.key = key_text(key)
+            if self.lane.operation == "alloc":
+                entry.number = integer("count", amount, 1, COUNT_MAX)
+                entry.generated_id = request_id is None
+                entry.request_id = new_request_id() if request_id is None else text("request_id", request_id, REQUEST_ID_BYTES_MAX)
+            elif self.lane.operation == "diff":
+                entry.number = number("last", amount)
+        except SeqsvrError as error:
+            entry.fail(error)
+        return entry
+
+    def _entry_finished(self) -> None:
+        self._unfinished -= 1
+        if self._unfinished == 0:
+            self._on_finish()
+
+    def _report(self, hook: Callable[[CallEvent], None], outcomes: Sequence[Outcome]) -> None:
+        error = next((outcome for outcome in outcomes if isinstance(outcome, SeqsvrError)), None)
+        attempts = max((entry.attempts for entry in self.entries), default=0)
+        keys = 0 if self.lane.path else len(self.entries)
+        try:
+            hook(CallEvent(self.lane.operation, self.lane.space, keys, time.monotonic() - self._start, attempts, error))
+        except Exception:
+            log.exception("the on_call hook failed")
+
+
+def only(results: list[T | SeqsvrError]) -> T:
+    """Returns the result of a call with one key, or raises its error."""
+    result = results[0]
+    if isinstance(result, SeqsvrError):
+        raise result
+    return result
+
+
+def alloc(space: str, keys: Iterable[Key], count: int, request_id: RequestId | None) -> Plan[Allocation]:
+    return Plan(Lane("alloc", space), [(key, count) for key in key_list(keys)], _allocation, request_id)
+
+
+def current(space: str, keys: Iterable[Key]) -> Plan[int]:
+    return Plan(Lane("current", space), [(key, 0) for key in key_list(keys)], lambda result: int(result["current"]))
+
+
+def diff(space: str, cursors: Iterable[tuple[Key, Number]]) -> Plan[Difference]:
+    return Plan(Lane("diff", space), list(cursors), _difference)
+
+
+def gaps(space: str, key: Key) -> Plan[list[Gap]]:
+    return Plan(Lane("gaps", space), [(key, 0)], lambda result: [_gap(gap) for gap in result["gaps"]])
+
+
+def advance(space: str, key: Key, to: Number, if_none: bool) -> Plan[Advanced]:
+    lane = Lane("advance", space, (("to", number("to", to)), ("if_none", bool(if_none))))
+    return Plan(lane, [(key, 0)], lambda result: Advanced(result["key"], result["before"], result["current"], result["raised"]))
+
+
+def new_ids(
+    kind: str, count: int, name: str | None, space: str | None, at: datetime | None, conversation: Key | None, above: Number | None
+) -> Plan[list[str]]:
+    body: Json = {"count": integer("count", count, 1, COUNT_MAX)}
+    for field, value in (("name", name), ("space", space)):
+        if value is not None:
+            body[field] = text(field, value, KEY_BYTES_MAX)
+    if conversation is not None:
+        body["conversation"] = key_text(conversation, "conversation")
+    if at is not None:
+        body["time"] = at.astimezone().isoformat()
+    if above is not None:
+        body["above"] = number("above", above)
+    lane = Lane("new_ids", space or "", tuple(body.items()), "/v1/ids/" + _segment("the kind", kind))
+    return Plan(lane, [("", 0)], lambda result: [item["id"] for item in result["ids"]])
+
+
+def parse_id(kind: str, value: Key) -> Plan[ParsedId]:
+    return Plan(Lane("parse_id", "", (), f"/v1/ids/{_segment('the kind', kind)}/{_segment('the ID', value)}"), [("", 0)], _parsed_id)
+
+
+def _segment(name: str, value: Key) -> str:
+    return quote(key_text(value, name), safe="").replace(".", "%2E")
+
+
+def _gap(gap: Json) -> Gap:
+    return Gap(gap["from"], gap["to"], gap.get("cause", ""))
+
+
+def _allocation(result: Json) -> Allocation:
+    gap = _gap(result["hole"]) if "hole" in result else None
+    return Allocation(result["key"], result["first"], result["count"], result["prev"], gap, result["replayed"])
+
+
+def _difference(result: Json) -> Difference:
+    in_gaps = result["in_holes"] if result["in_holes"] >= 0 else None
+    return Difference(
+        result["key"], result["last"], result["current"], result["missing"], in_gaps, result.get("ahead", 0), result.get("unused", False)
+    )
+
+
+def _parsed_id(result: Json) -> ParsedId:
+    values: list[Any] = [result.get(field.name) for field in fields(ParsedId)]
+    return ParsedId(*values)

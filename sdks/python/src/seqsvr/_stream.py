@@ -1,0 +1,102 @@
+"""One event stream of a watch."""
+
+import asyncio
+import logging
+import math
+import time
+from urllib.parse import urlencode
+
+from ._backend import Json, Sink
+from ._config import log
+from ._errors import RefusedError
+from ._nodes import AVOID_ANSWERED, backoff
+from ._transport import OldNodeError, Request, RetryableError, Transport, describe, retryable
+
+WARN_EVERY = 30  # consecutive failures of a watch, which has no other way to report them
+SETTLING_TIME = 1.0  # how long the first values may take after the stream's first bytes
+# An old node has a heartbeat every second, and takes the keys of a watch only in the URL.
+OLD_HEARTBEAT = 1.0
+OLD_URL_MAX = 12_000
+
+
+class EventStream:
+    """Keeps one stream open, and moves it to another node when it ends or falls silent."""
+
+    def __init__(self, transport: Transport, space: str, sink: Sink, keys: list[str], size: int) -> None:
+        self._transport = transport
+        self._space = space
+        self._sink = sink
+        self.keys = dict.fromkeys(keys)
+        """The keys that are still wanted. The node reports the removed ones too, until the next connection."""
+        self.bytes = size
+        """The size of the first request's key list."""
+        self._initial_keys = len(keys)
+        self._events = 0
+        self._first_heard_at = math.inf
+        self._failures = 0
+        self._old = False
+        self._task = asyncio.create_task(self._run())
+        self._task.add_done_callback(self._ended)
+
+    @property
+    def sparse(self) -> bool:
+        """Whether most of the keys have been removed."""
+        return 2 * len(self.keys) < self._initial_keys
+
+    @property
+    def settled(self) -> bool:
+        """Whether the stream has had its chance to report each key."""
+        return not self.keys or self._events >= self._initial_keys or time.monotonic() - self._first_heard_at >= SETTLING_TIME
+
+    def stop(self) -> None:
+        self._task.cancel()
+
+    def _ended(self, task: asyncio.Task[None]) -> None:
+        if not task.cancelled() and (error := task.exception()):
+            self._sink.fail(error)
+
+    async def _run(self) -> None:
+        nodes = self._transport.nodes
+        switches = nodes.switches
+        while self.keys:
+            if switches != nodes.switches:
+                switches = nodes.switches
+                self._sink.forget(self.keys)
+            request = self._request()
+            try:
+                await self._transport.stream(request, self._receive)
+                if self.keys:
+                    self._transport.avoid(request, AVOID_ANSWERED)
+            except OldNodeError:
+                continue
+            except RetryableError as error:
+                level = logging.WARNING if self._failures % WARN_EVERY == WARN_EVERY - 1 else logging.DEBUG
+                log.log(level, "reconnecting a watch of space %s: %s", self._space, error)
+            self._failures += 1
+            await asyncio.sleep(backoff(self._failures))
+
+    def _request(self) -> Request:
+        """Allows the node enough time between heartbeats."""
+        nodes, keys = self._transport.nodes, list(self.keys)
+        node, timeout = nodes.current, nodes.attempt_timeout(self._failures, "watch")
+        self._old = node.old
+        if not self._old:
+            # The node may take as long again to find that it cannot read the counters.
+            heartbeat_ms = min(1000, max(100, round(timeout * 1000 * 5 / 14)))
+            body = {"partial": True, "space": self._space, "keys": keys, "heartbeat_ms": heartbeat_ms}
+            return Request(node, "/v1/watch", lambda: body, max(timeout, heartbeat_ms * 14 / 5 / 1000))
+        path = "/v1/watch?" + urlencode({"space": self._space, "key": keys}, doseq=True)
+        if len(path) > OLD_URL_MAX:
+            raise RefusedError("unsupported", f"{node.url} cannot watch so many keys: upgrade it to a release after 0.4.0")
+        return Request(node, path, dict, timeout + OLD_HEARTBEAT)
+
+    def _receive(self, events: list[Json]) -> None:
+        self._first_heard_at = min(self._first_heard_at, time.monotonic())
+        self._events += len(events)
+        for event in events:
+            problem = event.get("error")
+            if problem is None or not retryable(problem["status"]):
+                self._failures = 0
+                self._sink.receive(event)
+            elif self._old:  # unlike a newer node, it keeps the stream open when it is cut off
+                raise ConnectionError(describe(problem))

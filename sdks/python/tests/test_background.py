@@ -1,0 +1,114 @@
+"""Tests of the blocking client's background thread, and of name resolution."""
+
+import asyncio
+import json
+import os
+import socket
+import subprocess
+import sys
+import threading
+import uuid
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+import pytest
+
+import seqsvr
+from seqsvr import _background
+from seqsvr._requestid import new_request_id
+
+
+class Node(ThreadingHTTPServer):
+    """Gives every key the number 1, and records the keys."""
+
+    def __init__(self) -> None:
+        self.keys: list[str] = []
+        node = self
+
+        class Handler(BaseHTTPRequestHandler):
+            def do_POST(self) -> None:
+                keys = json.loads(self.rfile.read(int(self.headers["Content-Length"])))["keys"]
+                node.keys += keys
+                results = [{"key": key, "first": 1, "count": 1, "prev": 0, "replayed": False} for key in keys]
+                self.wfile.write(b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n" + json.dumps({"results": results}).encode())
+
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.url = f"http://localhost:{self.server_port}"
+
+
+@pytest.fixture
+def node() -> Iterator[Node]:
+    with Node() as server:
+        threading.Thread(target=server.serve_forever, args=[0.01]).start()
+        yield server
+        server.shutdown()
+
+
+def test_a_call_ends_by_its_deadline_while_the_thread_is_stuck_and_is_never_sent(node: Node) -> None:
+    released = threading.Event()
+    with seqsvr.Client(urls=node.url, attempt_timeout=60) as client:
+        _background.loop().call_soon_threadsafe(released.wait)
+        try:
+            with pytest.raises(seqsvr.UnavailableError) as caught:
+                client.space("conv").alloc("ended", timeout=0.05)
+        finally:
+            released.set()
+        client.space("conv").alloc("later")
+    assert (caught.value.may_have_allocated, node.keys) == (False, ["later"])
+
+
+def test_the_thread_survives_an_exit(node: Node) -> None:
+    with seqsvr.Client(urls=node.url) as client:
+        _background.loop().call_soon_threadsafe(sys.exit)
+        assert client.space("conv").alloc("a").first == 1
+
+
+def test_a_thread_can_connect_after_the_main_thread_has_ended(node: Node) -> None:
+    program = """
+import threading, seqsvr
+def consume():
+    threading.main_thread().join()
+    print(seqsvr.Client().space("conv").alloc("a").first)
+threading.Thread(target=consume).start()
+"""
+    env = {"PYTHONPATH": str(Path(seqsvr.__file__).parents[1]), "SEQ_URLS": node.url}
+    assert subprocess.run([sys.executable, "-c", program], env=env, capture_output=True, timeout=60).stdout == b"1\n"
+
+
+def test_names_are_resolved_while_the_default_executor_is_full(node: Node) -> None:
+    async def main() -> int:
+        released = threading.Event()
+        asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
+        busy = asyncio.get_running_loop().run_in_executor(None, released.wait)
+        try:
+            async with seqsvr.AsyncClient(urls=node.url) as client:
+                return (await client.space("conv").alloc("a")).first
+        finally:
+            released.set()
+            await busy
+
+    assert asyncio.run(main()) == 1
+
+
+def test_a_name_that_does_not_resolve_is_the_cause(monkeypatch: pytest.MonkeyPatch) -> None:
+    def fail(*args: object, **kwargs: object) -> None:
+        raise socket.gaierror("no such name")
+
+    monkeypatch.setattr(socket, "getaddrinfo", fail)
+    with seqsvr.Client(urls="http://localhost:1") as client, pytest.raises(seqsvr.UnavailableError, match="no such name"):
+        client.space("conv").alloc("a", timeout=1)
+
+
+def test_a_forked_child_makes_request_ids_of_its_own() -> None:
+    parent = new_request_id()
+    if (child := os.fork()) == 0:
+        os._exit(new_request_id()[:-4] == parent[:-4])
+    assert os.waitpid(child, 0)[1] == 0
+
+
+def test_uuids_and_none_are_accepted(node: Node) -> None:
+    room = uuid.uuid4()
+    with seqsvr.Client(urls=node.url, token=None, cluster_id=None, timeout=None) as client:
+        assert client.space("conv").alloc(room, request_id=uuid.uuid4()).key == str(room)
