@@ -53,15 +53,19 @@ func TestDistFilesOpenWithTheirTools(t *testing.T) {
 func (d distribution) openers() map[string]opener {
 	v := d.version
 	openers := map[string]opener{
-		"SHA256SUMS":                                      d.openChecksums,
-		"seqsvr-" + v + ".tgz":                            d.openChart,
-		"seqsvr-node-" + v + ".tgz":                       d.openNodePackage,
-		"seqsvr-parent-" + v + ".pom":                     d.openPOM,
-		"seqsvr-client-" + v + ".pom":                     d.openPOM,
-		"seqsvr-client-" + v + ".jar":                     jarOpener("SeqsvrClient"),
-		"seqsvr-spring-boot-starter-" + v + ".pom":        d.openPOM,
-		"seqsvr-spring-boot-starter-" + v + ".jar":        jarOpener("spring/SeqsvrAutoConfiguration"),
-		"seqsvr-" + wheelVersion(v) + "-py3-none-any.whl": d.openWheel,
+		"SHA256SUMS":                                       d.openChecksums,
+		"seqsvr-" + v + ".tgz":                             d.openChart,
+		"seqsvr-node-" + v + ".tgz":                        d.openNodePackage,
+		"seqsvr-parent-" + v + ".pom":                      d.openPOM,
+		"seqsvr-client-" + v + ".pom":                      d.openPOM,
+		"seqsvr-client-" + v + ".jar":                      jarOpener("SeqsvrClient.class"),
+		"seqsvr-client-" + v + "-sources.jar":              jarOpener("SeqsvrClient.java"),
+		"seqsvr-client-" + v + "-javadoc.jar":              jarOpener("SeqsvrClient.html"),
+		"seqsvr-spring-boot-starter-" + v + ".pom":         d.openPOM,
+		"seqsvr-spring-boot-starter-" + v + ".jar":         jarOpener("spring/SeqsvrAutoConfiguration.class"),
+		"seqsvr-spring-boot-starter-" + v + "-sources.jar": jarOpener("spring/SeqsvrAutoConfiguration.java"),
+		"seqsvr-spring-boot-starter-" + v + "-javadoc.jar": jarOpener("spring/SeqsvrAutoConfiguration.html"),
+		"seqsvr-" + wheelVersion(v) + "-py3-none-any.whl":  d.openWheel,
 	}
 	for _, p := range d.platforms() {
 		openers[p.archiveName()] = p.openArchive
@@ -161,9 +165,9 @@ func (d distribution) openPOM(t *testing.T, file string) {
 	expectText(t, report, " "+d.version+"\n")
 }
 
-func jarOpener(class string) opener {
+func jarOpener(entry string) opener {
 	return func(t *testing.T, file string) {
-		expectText(t, run(t, "jar", "-J-XX:-UsePerfData", "--list", "--file", file), "io/github/seqsvr/"+class+".class\n")
+		expectText(t, run(t, "jar", "-J-XX:-UsePerfData", "--list", "--file", file), "io/github/seqsvr/"+entry+"\n")
 	}
 }
 

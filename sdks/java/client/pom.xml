@@ -7,6 +7,7 @@
     <version>0.0.0-dev</version>
   </parent>
   <artifactId>seqsvr-client</artifactId>
+  <name>seqsvr client</name>
 
   <build>
     <plugins>
@@ -19,6 +20,12 @@
             </manifestEntries>
           </archive>
         </configuration>
+      </plugin>
+      <plugin>
+        <artifactId>maven-source-plugin</artifactId>
+      </plugin>
+      <plugin>
+        <artifactId>maven-javadoc-plugin</artifactId>
       </plugin>
     </plugins>
   </build>

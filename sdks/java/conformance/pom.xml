@@ -20,6 +20,12 @@
       <artifactId>jedis</artifactId>
       <version>5.2.0</version>
     </dependency>
+    <!-- For examples/Chat.java. -->
+    <dependency>
+      <groupId>org.postgresql</groupId>
+      <artifactId>postgresql</artifactId>
+      <version>42.7.8</version>
+    </dependency>
   </dependencies>
 
   <build>
@@ -29,7 +35,7 @@
         <artifactId>maven-jar-plugin</artifactId>
         <configuration>
           <archive>
-            <!-- The jar finds Jedis in the local repository. -->
+            <!-- The jar finds its dependencies in the local repository. -->
             <manifest>
               <addClasspath>true</addClasspath>
               <classpathLayoutType>repository</classpathLayoutType>

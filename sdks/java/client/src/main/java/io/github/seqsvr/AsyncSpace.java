@@ -6,7 +6,6 @@ import java.util.Collection;
 import java.util.Collections;
 import java.util.List;
 import java.util.Map;
-import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.IntFunction;
 
@@ -95,7 +94,7 @@ public final class AsyncSpace {
     Call<Allocation> allocCall(Collection<String> keys, int count, String requestId) {
         List<String> list = new ArrayList<>(keys);
         return call(Operation.ALLOC, list, i -> {
-            String id = requestId == null ? newRequestId() : Check.text("the request ID (1 to 255 bytes)", requestId, 255);
+            String id = requestId == null ? null : Check.text("the request ID (1 to 255 bytes)", requestId, 255);
             return new Entry.Arguments(Check.key(list.get(i)), Check.count(count), id, 0, Map.of());
         });
     }
@@ -127,10 +126,5 @@ public final class AsyncSpace {
 
     private <T> Call<T> call(Operation operation, List<String> keys, IntFunction<Entry.Arguments> prepare) {
         return new Call<>(client, operation, name, keys, timeoutMillis, prepare);
-    }
-
-    /** The stores keep IDs with this prefix apart, so that they never push out the application's own. */
-    private static String newRequestId() {
-        return "e55e951d-007a" + UUID.randomUUID().toString().substring(13);
     }
 }

@@ -6,19 +6,38 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.function.Function;
+import java.util.function.IntConsumer;
 
-/** One request for jobs of the same group, and what its reply means for each of them. */
+/**
+ * One request for jobs of the same group, and what its reply means for each of them.
+ *
+ * <p>An attempt without a reply after its wait is <i>overdue</i>. Its jobs are then retried as after any
+ * failure, but it keeps listening, and the first result for an entry counts.
+ */
 final class Attempt {
+    /** How many waits of silence an attempt outlasts before its connection is closed. */
+    private static final int MAX_WAITS = 8;
+    /** The longest that a node may work on a request. */
+    private static final int MAX_NODE_TIMEOUT_MILLIS = 5000;
+
     private final Cluster cluster;
     private final Cluster.Node node;
     private final boolean old;
     private final List<Job> jobs;
+    private final IntConsumer onOverdue;
     private Entry head;
-    private int timeoutMillis;
+    private Connection connection;
+    private int waitMillis;
+    private int waits;
+    private long sentAt;
+    /** Whether the node has answered for each key, and not for the request as a whole. */
+    private boolean itemized;
 
-    Attempt(Cluster cluster, List<Job> jobs) {
+    /** {@code onOverdue} takes over the jobs, and gets the same count as {@link #settle} returns. */
+    Attempt(Cluster cluster, List<Job> jobs, IntConsumer onOverdue) {
         this.cluster = cluster;
         this.jobs = jobs;
+        this.onOverdue = onOverdue;
         node = cluster.current();
         old = node.isOld();
     }
@@ -38,16 +57,18 @@ final class Attempt {
             job.entry.beginAttempt();
             failures = Math.max(failures, job.failures);
         }
-        timeoutMillis = cluster.attemptTimeout(failures);
-        String path = head.operation.hasKeys() ? "/v1/" + head.operation.text : "/v1/ids/" + head.args.key();
-        Cluster.Request request = new Cluster.Request(
-                path, head.operation == Operation.PARSE_ID ? null : this::encode, timeoutMillis, null, connection -> {});
+        waitMillis = cluster.attemptTimeout(failures, topic());
+        Cluster.Request request = new Cluster.Request(head.operation.method(), head.operation.path(head.args.key()),
+                this::encode, waitMillis, this::keepWaiting, null, this::use);
         try {
-            return decode(cluster.send(node, request));
+            List<Object> outcomes = decode(cluster.send(node, request));
+            itemized = true;
+            measure(outcomes);
+            return outcomes;
         } catch (Failure failure) {
             // One key can make a node of 0.4.0 refuse the whole request. Halving finds that key.
             boolean split = jobs.size() > 1 && (failure.status == 400 || failure.status == 403);
-            if (!split && failure != Failure.OLD_NODE) {
+            if (isOverdue() || !split && failure != Failure.OLD_NODE) {
                 return Collections.nCopies(jobs.size(), failure);
             }
             for (Job job : jobs) {
@@ -55,61 +76,15 @@ final class Attempt {
                 job.limit = split ? (jobs.size() + 1) / 2 : job.limit;
             }
             return List.of();
-        }
-    }
-
-    private boolean countsAreEqual() {
-        return jobs.stream().allMatch(job -> job.entry.args.count() == head.args.count());
-    }
-
-    private String encode() {
-        Map<String, Object> body = new HashMap<>(head.args.shared());
-        if (!head.operation.hasKeys()) {
-            return Json.write(body);
-        }
-        jobs.removeIf(job -> !job.entry.markSent());
-        body.put("space", head.space);
-        body.put("keys", column(Entry.Arguments::key));
-        if (!old) {
-            body.put("partial", true);
-            body.put("timeout_ms", Math.min(5000, timeoutMillis / 7 * 4 + 1)); // so that a waiting node answers in time
-        }
-        if (head.operation == Operation.ALLOC) {
-            body.put("request_ids", column(Entry.Arguments::requestId));
-            if (countsAreEqual()) {
-                body.put("n", head.args.count());
-            } else {
-                body.put("counts", column(Entry.Arguments::count));
+        } finally {
+            if (!isOverdue()) {
+                jobs.forEach(job -> job.connection = null);
             }
-        } else if (head.operation == Operation.DIFF) {
-            body.put("last", column(Entry.Arguments::last));
         }
-        return Json.write(body);
     }
 
-    private List<Object> column(Function<Entry.Arguments, Object> field) {
-        List<Object> values = new ArrayList<>(jobs.size());
-        for (Job job : jobs) {
-            values.add(field.apply(job.entry.args));
-        }
-        return values;
-    }
-
-    /** Returns a value or a Failure for each job. */
-    private List<Object> decode(String text) throws Failure {
-        List<Object> outcomes = new ArrayList<>(jobs.size());
-        try {
-            Json reply = Json.parse(text);
-            for (Json result : head.operation.hasKeys() ? reply.list("results", Json.class) : List.of(reply)) {
-                outcomes.add(result.has("error") ? Failure.of(result.object("error")) : head.operation.decode(result));
-            }
-        } catch (RuntimeException e) {
-            throw Failure.malformed();
-        }
-        if (outcomes.size() != jobs.size()) {
-            throw Failure.malformed();
-        }
-        return outcomes;
+    boolean isOverdue() {
+        return waits > 0;
     }
 
     /** Returns the highest failure count among the jobs that must pause before a retry, or 0. */
@@ -123,15 +98,140 @@ final class Attempt {
             }
             job.entry.attemptFailed(failure, node.url.getAuthority());
             if (!failure.retryable()) {
-                job.entry.refuse(failure.kind, failure.getMessage());
+                job.entry.refused(failure);
                 continue;
             }
             if (failures == 0) {
-                cluster.avoid(node, failure);
+                cluster.avoid(node, failure, connection);
             }
+            job.slow |= itemized;
             job.failures++;
             failures = Math.max(failures, job.failures);
         }
         return failures;
+    }
+
+    /**
+     * Takes only the results from an overdue attempt, because its jobs have passed to the next one. That
+     * one may have gone to a failed node, so it is given up if this node has proved to be the quicker.
+     */
+    void settleLate(List<Object> outcomes) {
+        for (int i = 0; i < outcomes.size(); i++) {
+            Job job = jobs.get(i);
+            if (!(outcomes.get(i) instanceof Failure) && !job.entry.isDone()) {
+                cluster.returnTo(node);
+                job.entry.finish(outcomes.get(i));
+                Connection next = job.connection;
+                if (next != null) {
+                    next.close();
+                }
+            }
+            job.entry.overdueAttemptEnded();
+        }
+    }
+
+    private void use(Connection used) {
+        connection = used;
+        jobs.forEach(job -> job.connection = used);
+    }
+
+    private boolean keepWaiting() {
+        waits++;
+        if (waits == 1) {
+            for (Job job : jobs) {
+                job.connection = null;
+                job.entry.attemptIsOverdue();
+            }
+            onOverdue.accept(settle(Collections.nCopies(jobs.size(), Failure.silence(waitMillis, true))));
+        }
+        return waits < MAX_WAITS && isAwaited();
+    }
+
+    private boolean isAwaited() {
+        return jobs.stream().anyMatch(job -> !job.entry.isDone());
+    }
+
+    /** Latency is estimated for each operation and space, because only some of them wait for a commit. */
+    private String topic() {
+        return head.operation.text + " " + head.space;
+    }
+
+    /** A sample is at most the wait, so that one outage does not slow the next failover much. */
+    private void measure(List<Object> outcomes) {
+        if (isAwaited() && outcomes.stream().noneMatch(Failure.class::isInstance)) {
+            cluster.recordLatency(topic(), Math.min(Threads.now() - sentAt, waitMillis));
+        }
+    }
+
+    private boolean countsAreEqual() {
+        return jobs.stream().allMatch(job -> job.entry.args.count() == head.args.count());
+    }
+
+    /** Returns null if all calls have ended. */
+    private String encode() {
+        jobs.removeIf(job -> !job.entry.markSent());
+        if (jobs.isEmpty()) {
+            return null;
+        }
+        sentAt = Threads.now();
+        Map<String, Object> body = new HashMap<>(head.args.shared());
+        if (!head.operation.hasKeys()) {
+            return body.isEmpty() ? "" : Json.write(body);
+        }
+        body.put("space", head.space);
+        body.put("keys", column(entry -> entry.args.key()));
+        if (!old) {
+            body.put("partial", true);
+            body.put("timeout_ms", nodeTimeout());
+        }
+        if (head.operation == Operation.ALLOC) {
+            body.put("request_ids", column(Entry::requestId));
+            if (countsAreEqual()) {
+                body.put("n", head.args.count());
+            } else {
+                body.put("counts", column(entry -> entry.args.count()));
+            }
+        } else if (head.operation == Operation.DIFF) {
+            body.put("last", column(entry -> entry.args.last()));
+        }
+        return Json.write(body);
+    }
+
+    /**
+     * A node gives up before the wait ends, so that one slow key does not hold back the others'
+     * results. If there are no such others, it may finish a slow commit instead. A resend to a node that
+     * is cut off should fail early, so it gets that time only once a node has found the key slow.
+     */
+    private int nodeTimeout() {
+        boolean alone = jobs.stream().allMatch(job -> job.failures == 0 && job.entry.args.key().equals(head.args.key()));
+        if (alone || jobs.stream().allMatch(job -> job.slow)) {
+            return MAX_NODE_TIMEOUT_MILLIS;
+        }
+        return Math.min(MAX_NODE_TIMEOUT_MILLIS, waitMillis - cluster.transitMillis());
+    }
+
+    private List<Object> column(Function<Entry, Object> field) {
+        List<Object> values = new ArrayList<>(jobs.size());
+        for (Job job : jobs) {
+            values.add(field.apply(job.entry));
+        }
+        return values;
+    }
+
+    /** Returns a value or a Failure for each job. */
+    private List<Object> decode(String text) throws Failure {
+        List<Object> outcomes = new ArrayList<>(jobs.size());
+        try {
+            Json reply = Json.parse(head.operation == Operation.READY ? "{}" : text); // that reply is plain text
+            for (Json result : head.operation.hasKeys() ? reply.list("results", Json.class) : List.of(reply)) {
+                outcomes.add(result.has("error") ? Failure.of(result.object("error")) : head.operation.decode(result));
+            }
+        } catch (RuntimeException e) {
+            throw Failure.malformed();
+        }
+        if (outcomes.size() != jobs.size()) {
+            throw Failure.malformed();
+        }
+        return outcomes;
     }
 }

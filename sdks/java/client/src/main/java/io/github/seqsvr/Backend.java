@@ -1,5 +1,6 @@
 package io.github.seqsvr;
 
+import java.util.Collection;
 import java.util.List;
 
 /** What the public classes need from a cluster, or from the fake. */
@@ -13,7 +14,12 @@ interface Backend {
 
     /** The sending end of a watch. */
     interface Feed {
-        /** Tells the feed to read {@link Watch#keys()} again, and to report their current values. No keys stop it. */
-        void keysChanged();
+        /**
+         * Tells the feed that keys were added or removed. It asks the watch which, so that concurrent changes may
+         * arrive in any order, and reports the current values of the added ones.
+         */
+        void keysChanged(Collection<String> keys);
+
+        void close();
     }
 }

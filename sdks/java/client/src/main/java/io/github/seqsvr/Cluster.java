@@ -3,6 +3,8 @@ package io.github.seqsvr;
 import java.io.ByteArrayOutputStream;
 import java.io.IOException;
 import java.io.OutputStream;
+import java.net.InetAddress;
+import java.net.SocketException;
 import java.net.SocketTimeoutException;
 import java.net.URI;
 import java.net.URISyntaxException;
@@ -12,10 +14,12 @@ import java.util.ArrayList;
 import java.util.Comparator;
 import java.util.Deque;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedDeque;
 import java.util.concurrent.ThreadLocalRandom;
+import java.util.function.BooleanSupplier;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
 
@@ -27,6 +31,7 @@ final class Cluster {
     static final class Node {
         final URL url;
         private final String prefix;
+        private final Addresses addresses;
         private final Deque<Connection> idle = new ConcurrentLinkedDeque<>();
         private volatile long oldUntil = Long.MIN_VALUE;
         private long avoidUntil = Long.MIN_VALUE;
@@ -36,6 +41,7 @@ final class Cluster {
         Node(URL url) {
             this.url = url;
             prefix = url.getPath().replaceAll("/+$", "");
+            addresses = new Addresses(url.getHost());
         }
 
         /** Tells whether the node was recently found to run 0.4.0, which rejects the newer request fields. */
@@ -47,28 +53,31 @@ final class Cluster {
     /**
      * One HTTP request.
      *
-     * @param body makes the body of a POST; null for a GET. It runs only when the connection is ready, so
-     *     that a call which ends earlier is certain to have allocated nothing.
+     * @param body makes the body, or returns null if the request is no longer wanted. It runs only when the
+     *     connection is ready, so that a call which ends earlier is certain to have allocated nothing.
      * @param timeoutMillis the longest silence
+     * @param keepWaiting runs whenever the timeout passes after the request was sent, and can grant as much time again
      * @param stream takes a successful reply as it arrives, or null
      * @param onConnection gets the connection before it is used, so that another thread can close it
      */
-    record Request(
-            String path, Supplier<String> body, int timeoutMillis, OutputStream stream, Consumer<Connection> onConnection) {}
+    record Request(String method, String path, Supplier<String> body, int timeoutMillis, BooleanSupplier keepWaiting,
+            OutputStream stream, Consumer<Connection> onConnection) {}
 
     private final List<Node> nodes = new ArrayList<>();
     private final Set<Connection> connections = ConcurrentHashMap.newKeySet();
+    private final Map<String, Latency> latencies = new ConcurrentHashMap<>();
     private final Tls tls;
     private final Supplier<String> token;
     private final int attemptTimeoutMillis;
     private final boolean pinned;
-    // The monitor guards changes of these two fields, and each node's avoidUntil and otherId.
+    // The monitor guards changes of these three fields, and each node's avoidUntil and otherId.
     private volatile Node current;
     private volatile String clusterId;
+    private volatile int switches;
     private volatile boolean closed;
 
     Cluster(SeqsvrClient.Builder options) {
-        for (String url : options.urls) {
+        for (String url : options.urls == null ? defaultUrls(options) : options.urls) {
             if (!url.isBlank()) {
                 nodes.add(new Node(parseUrl(url.strip(), nodes.size() + 1)));
             }
@@ -90,10 +99,34 @@ final class Cluster {
         return current;
     }
 
-    /** The time for an attempt doubles with each further round of failures after two, so a slow cluster still serves. */
-    int attemptTimeout(int failures) {
+    synchronized void returnTo(Node node) {
+        current = node;
+    }
+
+    /** Returns how often the client has moved to another cluster. */
+    int switches() {
+        return switches;
+    }
+
+    /**
+     * The time for an attempt covers the recent replies on its topic. It also doubles with each further
+     * round of failures after two, so that a cluster which has suddenly become slow still serves.
+     */
+    int attemptTimeout(int failures, String topic) {
         int rounds = failures / Math.max(3, nodes.size());
-        return attemptTimeoutMillis << Math.min(3, Math.max(0, rounds - 1));
+        int doubled = attemptTimeoutMillis << Math.min(3, Math.max(0, rounds - 1));
+        Latency latency = latencies.get(topic);
+        long measured = latency == null ? 0 : latency.bound() + transitMillis();
+        return (int) Math.min(Math.max(doubled, measured), 8L * attemptTimeoutMillis);
+    }
+
+    /** Returns the part of an attempt's time that is left for the network. */
+    int transitMillis() {
+        return attemptTimeoutMillis * 3 / 7;
+    }
+
+    void recordLatency(String topic, long millis) {
+        latencies.computeIfAbsent(topic, name -> new Latency()).record(millis);
     }
 
     static long backoff(int failures) {
@@ -101,14 +134,15 @@ final class Cluster {
         return ThreadLocalRandom.current().nextInt(most / 2, most + 1);
     }
 
-    /** Leaves a node: for longer if it gave no usable answer than if it reported a passing error. */
-    synchronized void avoid(Node node, Failure failure) {
+    /**
+     * Leaves a node: for longer if it gave no usable answer than if it reported a passing error.
+     *
+     * @param used the connection that failed, or null
+     */
+    synchronized void avoid(Node node, Failure failure, Connection used) {
         node.avoidUntil = Threads.now() + (failure.status == 0 || failure.status == 421 ? 10_000 : 1000);
-        if (failure.status == 0) {
-            // The other connections have probably broken too, and each would cost a timeout to find out.
-            for (Connection idle = node.idle.poll(); idle != null; idle = node.idle.poll()) {
-                discard(idle);
-            }
+        if (used != null) {
+            leaveAddress(node, used.address, failure.status == 0);
         }
         if (node == current) {
             // Never the same node, or one that is cut off but answers could keep the client.
@@ -124,14 +158,17 @@ final class Cluster {
         boolean sent = false;
         boolean answered = false;
         try {
-            connection = borrow(node);
-            request.onConnection.accept(connection);
-            connection.prepare(node.url, tls, request.timeoutMillis);
+            connection = borrow(node, request);
+            connection.setTimeout(request.timeoutMillis, request.keepWaiting);
+            String content = request.body.get();
+            if (content == null) {
+                throw new Failure("unavailable", "the calls have ended", 0, false);
+            }
             sent = true;
-            int status = connection.exchange(head, request.body == null ? "" : request.body.get());
+            int status = connection.exchange(head, content);
             answered = true;
             String replyId = connection.header("seqsvr-cluster-id");
-            if (status == 200) {
+            if (status == 200 && request.path.startsWith("/v1/")) { // only the API names its cluster
                 accept(node, replyId);
             }
             ByteArrayOutputStream body = new ByteArrayOutputStream();
@@ -146,7 +183,7 @@ final class Cluster {
             }
             return text;
         } catch (SocketTimeoutException e) {
-            throw new Failure("unavailable", "no reply within " + request.timeoutMillis + " ms", 0, sent);
+            throw Failure.silence(request.timeoutMillis, sent);
         } catch (IOException e) {
             throw Failure.ofConnection(e, sent, answered);
         } catch (RuntimeException e) {
@@ -163,19 +200,55 @@ final class Cluster {
         connections.forEach(this::discard);
     }
 
-    private Connection borrow(Node node) throws IOException {
+    /**
+     * Makes the next connections prefer the name's other addresses. If the address was silent, its idle
+     * connections have probably broken too, and each would cost a timeout to find out.
+     */
+    private void leaveAddress(Node node, InetAddress address, boolean silent) {
+        node.addresses.failed(address);
+        if (silent || node.addresses.areSeveral()) {
+            for (Connection idle : node.idle) {
+                if (idle.address.equals(address) && node.idle.remove(idle)) {
+                    discard(idle);
+                }
+            }
+        }
+    }
+
+    /** Returns an idle connection, or a new one to the first address that accepts it. */
+    private Connection borrow(Node node, Request request) throws IOException {
         for (Connection idle = node.idle.poll(); idle != null; idle = node.idle.poll()) {
             if (idle.isReusable()) {
+                request.onConnection.accept(idle);
                 return idle;
             }
             discard(idle);
         }
-        Connection connection = new Connection();
+        SocketException refusal = null;
+        for (InetAddress address : node.addresses.resolve()) {
+            try {
+                return connect(node, address, request);
+            } catch (SocketException e) {
+                refusal = e;
+            }
+        }
+        throw refusal;
+    }
+
+    private Connection connect(Node node, InetAddress address, Request request) throws IOException {
+        Connection connection = new Connection(address);
         connections.add(connection);
         if (closed) {
             discard(connection);
         }
-        return connection;
+        request.onConnection.accept(connection);
+        try {
+            connection.connect(node.url, tls, request.timeoutMillis);
+            return connection;
+        } catch (IOException | RuntimeException e) {
+            discard(connection);
+            throw e;
+        }
     }
 
     private void discard(Connection connection) {
@@ -191,7 +264,7 @@ final class Cluster {
             throw new Failure("unauthorized", "the token supplier failed: " + e, 401, false);
         }
         String id = clusterId;
-        return (request.body == null ? "GET " : "POST ") + node.prefix + request.path + " HTTP/1.1\r\n"
+        return request.method + " " + node.prefix + request.path + " HTTP/1.1\r\n"
                 + "Host: " + node.url.getAuthority() + "\r\nContent-Type: application/json\r\n"
                 + (bearer.isEmpty() ? "" : "Authorization: Bearer " + bearer + "\r\n")
                 + (id.isEmpty() ? "" : "Seqsvr-Cluster-Id: " + id + "\r\n");
@@ -237,11 +310,23 @@ final class Cluster {
         }
         // A restore changes the ID on all nodes. A minority is more likely another cluster at a reused address.
         long votes = nodes.stream().filter(other -> otherId.equals(other.otherId)).count();
-        if (!otherId.isEmpty() && 2 * votes > nodes.size()) {
+        if (!otherId.isEmpty() && !otherId.equals(clusterId) && 2 * votes > nodes.size()) {
+            String change = "the cluster ID has changed from " + clusterId + " to " + otherId;
+            String advice = ", so numbers may repeat: set clusterId to refuse other clusters";
+            SeqsvrClient.LOG.log(System.Logger.Level.WARNING, change + advice);
             clusterId = otherId;
+            switches++;
             nodes.forEach(other -> other.otherId = null);
         }
         return failure;
+    }
+
+    /** The default has no TLS, so it would expose the token of a cluster that has. */
+    private static List<String> defaultUrls(SeqsvrClient.Builder options) {
+        if (options.caFile != null || options.certFile != null || options.sslContext != null) {
+            throw Check.invalid("TLS is configured, but no address: set urls or SEQ_URLS to the nodes' https:// URLs");
+        }
+        return List.of("http://localhost:7180");
     }
 
     /** The errors do not quote the URL, because it may hold a password. */

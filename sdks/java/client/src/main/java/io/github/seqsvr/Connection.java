@@ -2,12 +2,15 @@ package io.github.seqsvr;
 
 import java.io.BufferedInputStream;
 import java.io.EOFException;
+import java.io.FilterInputStream;
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.OutputStream;
+import java.net.InetAddress;
 import java.net.InetSocketAddress;
 import java.net.ProtocolException;
 import java.net.Socket;
+import java.net.SocketTimeoutException;
 import java.net.URL;
 import java.nio.ByteBuffer;
 import java.nio.channels.SocketChannel;
@@ -17,6 +20,7 @@ import java.util.HashMap;
 import java.util.Locale;
 import java.util.Map;
 import java.util.concurrent.Future;
+import java.util.function.BooleanSupplier;
 import javax.net.ssl.SSLParameters;
 import javax.net.ssl.SSLSocket;
 
@@ -31,28 +35,28 @@ final class Connection {
     /** A request of this size fits in the socket's buffer, so writing it cannot block. */
     private static final int SMALL_REQUEST_BYTES = 8 * 1024;
 
+    final InetAddress address;
+
     private final SocketChannel channel = SocketChannel.open();
     private final byte[] buffer = new byte[8192];
     private Socket socket;
     private InputStream in;
+    private BooleanSupplier keepWaiting;
     private Map<String, String> headers;
     private boolean reusable;
     private long idleSince;
 
-    Connection() throws IOException {}
+    Connection(InetAddress address) throws IOException {
+        this.address = address;
+    }
 
-    /** Connects unless that is done, and sets the longest wait for each later step. */
-    void prepare(URL url, Tls tls, int timeoutMillis) throws IOException {
-        if (socket != null) {
-            socket.setSoTimeout(timeoutMillis);
-            return;
-        }
+    void connect(URL url, Tls tls, int timeoutMillis) throws IOException {
         String host = url.getHost().replace("[", "").replace("]", "");
         int port = url.getPort() < 0 ? url.getDefaultPort() : url.getPort();
         socket = channel.socket();
         socket.setTcpNoDelay(true);
         socket.setSoTimeout(timeoutMillis);
-        socket.connect(new InetSocketAddress(host, port), timeoutMillis);
+        socket.connect(new InetSocketAddress(address, port), timeoutMillis);
         if (url.getProtocol().equals("https")) {
             SSLSocket secure = (SSLSocket) tls.socketFactory().createSocket(socket, host, port, true);
             SSLParameters parameters = secure.getSSLParameters();
@@ -61,7 +65,13 @@ final class Connection {
             secure.startHandshake();
             socket = secure;
         }
-        in = new BufferedInputStream(socket.getInputStream());
+        in = new BufferedInputStream(new PatientInput(socket.getInputStream()));
+    }
+
+    /** Sets the longest wait for each later step. When a read has waited so long, {@code keepWaiting} can renew it. */
+    void setTimeout(int timeoutMillis, BooleanSupplier keepWaiting) throws IOException {
+        socket.setSoTimeout(timeoutMillis);
+        this.keepWaiting = keepWaiting;
     }
 
     /** Sends a request, whose head lacks only the length. Returns the status after reading the reply's head. */
@@ -185,6 +195,26 @@ final class Connection {
             }
             out.write(buffer, 0, n);
             left -= n;
+        }
+    }
+
+    /** Handles timeouts below the buffer and the parser, so that a reply can continue after one. */
+    private final class PatientInput extends FilterInputStream {
+        PatientInput(InputStream source) {
+            super(source);
+        }
+
+        @Override
+        public int read(byte[] bytes, int offset, int length) throws IOException {
+            while (true) {
+                try {
+                    return super.read(bytes, offset, length);
+                } catch (SocketTimeoutException e) {
+                    if (!keepWaiting.getAsBoolean()) {
+                        throw e;
+                    }
+                }
+            }
         }
     }
 }

@@ -13,8 +13,9 @@ import java.util.Set;
  * Coalesces entries into requests, and retries them.
  *
  * <p>An entry waits in the <i>line</i> of its key. A line is in exactly one state: ready in a lane, held
- * by a request, or pausing before a retry. So a key is never in two requests, and keeps its order.
- * A <i>lane</i> has the lines whose first entries can share a request.
+ * by a request, or pausing before a retry. So a key keeps its order: only an overdue request can still
+ * be under way, and each later one starts with the same entries. A <i>lane</i> has the lines whose
+ * first entries can share a request.
  *
  * <p>The monitor guards the lines and lanes. A job belongs to the thread that holds its line.
  */
@@ -97,7 +98,7 @@ final class Dispatcher implements Backend {
 
     /** Puts a line into the lane of its first unfinished job, or forgets it. */
     private synchronized void release(Line line) {
-        while (!line.jobs.isEmpty() && line.jobs.element().entry.isDone()) {
+        while (!line.jobs.isEmpty() && !line.jobs.element().entry.isSendable()) {
             line.jobs.remove();
         }
         Job head = line.jobs.peek();
@@ -117,16 +118,31 @@ final class Dispatcher implements Backend {
             lanes.remove(lane.name);
         }
         if (!runnable.isEmpty() && taking == 0 && workers < MAX_REQUESTS) {
-            workers++;
-            taking++;
-            Threads.POOL.execute(this::work);
+            addWorker();
         }
+    }
+
+    private void addWorker() {
+        try {
+            Threads.POOL.execute(this::work);
+        } catch (OutOfMemoryError e) {
+            // The calls are queued, so they must not throw. A later worker serves them, or they reach their timeouts.
+            SeqsvrClient.LOG.log(System.Logger.Level.WARNING, "cannot start a thread", e);
+            return;
+        }
+        workers++;
+        taking++;
     }
 
     private void work() {
         for (Batch batch = take(); batch != null; batch = take()) {
-            Attempt attempt = new Attempt(cluster, batch.jobs);
+            Batch held = batch;
+            Attempt attempt = new Attempt(cluster, batch.jobs, failures -> retire(held, failures));
             List<Object> outcomes = attempt.send();
+            if (attempt.isOverdue()) {
+                attempt.settleLate(outcomes);
+                return;
+            }
             synchronized (this) {
                 taking++; // the callers' next calls are left for this worker
             }
@@ -135,6 +151,12 @@ final class Dispatcher implements Backend {
                 deliveries.await();
             }
         }
+    }
+
+    /** Frees the lines and the place of a worker whose attempt is overdue. Its thread only listens from now on. */
+    private synchronized void retire(Batch batch, int failures) {
+        workers--;
+        finish(batch, failures);
     }
 
     /** Takes as many jobs of the next lane as fit in a request. Null ends the worker. */
@@ -156,7 +178,7 @@ final class Dispatcher implements Backend {
                 if (!job.group.equals(lane.name.group) || !hasRoom(batch, bytes)) {
                     break;
                 }
-                if (!job.entry.isDone()) {
+                if (job.entry.isSendable()) {
                     batch.jobs.add(job);
                     bytes += job.size();
                 }
@@ -174,7 +196,7 @@ final class Dispatcher implements Backend {
     private synchronized void finish(Batch batch, int failures) {
         List<Line> pausing = new ArrayList<>();
         for (Line line : batch.lines) {
-            if (failures > 0 && line.jobs.stream().anyMatch(job -> job.failures > 0 && !job.entry.isDone())) {
+            if (failures > 0 && line.jobs.stream().anyMatch(job -> job.failures > 0 && job.entry.isSendable())) {
                 pausing.add(line);
             } else {
                 release(line);

@@ -9,6 +9,7 @@ final class Entry {
      * The checked arguments.
      *
      * @param key for the ID operations, the path below /v1/ids/
+     * @param requestId the application's request ID, or null
      * @param shared the body fields that all keys of a request have in common
      */
     record Arguments(String key, int count, String requestId, long last, Map<String, Object> shared) {
@@ -26,6 +27,11 @@ final class Entry {
     private volatile boolean done;
     private boolean inFlight;
     private boolean uncertain;
+    private String requestId;
+    /** How many earlier attempts are still listening for their replies. */
+    private int overdueAttempts;
+    /** A refusal that takes effect unless an overdue attempt succeeds. */
+    private volatile Failure refusal;
     private int attempts;
     private String lastFailure;
 
@@ -34,10 +40,19 @@ final class Entry {
         this.space = space;
         this.args = args;
         this.settle = settle;
+        requestId = operation == Operation.ALLOC && args.requestId == null ? RequestIds.next() : args.requestId;
     }
 
     boolean isDone() {
         return done;
+    }
+
+    boolean isSendable() {
+        return !done && refusal == null;
+    }
+
+    synchronized String requestId() {
+        return requestId;
     }
 
     synchronized int attempts() {
@@ -48,9 +63,9 @@ final class Entry {
         attempts++;
     }
 
-    /** Returns false if the entry is done, and must be left out of the request. */
+    /** Returns false if the entry must be left out of the request. */
     synchronized boolean markSent() {
-        inFlight = !done;
+        inFlight = isSendable();
         return inFlight;
     }
 
@@ -58,6 +73,32 @@ final class Entry {
         inFlight = false;
         uncertain |= failure.uncertain;
         lastFailure = node + ": " + failure.getMessage();
+    }
+
+    synchronized void attemptIsOverdue() {
+        overdueAttempts++;
+    }
+
+    synchronized void overdueAttemptEnded() {
+        overdueAttempts--;
+        if (refusal != null) {
+            refused(refusal);
+        }
+    }
+
+    /** Applies a failure that repeating the same request cannot mend. */
+    synchronized void refused(Failure failure) {
+        if (!failure.kind.equals("request_id_expired")) {
+            refuse(failure.kind, failure.getMessage());
+        } else if (overdueAttempts > 0) {
+            refusal = failure;
+        } else if (uncertain) {
+            refuse("unknown_result", "an earlier attempt may have allocated, and the cluster has forgotten its request ID");
+        } else if (args.requestId == null) {
+            requestId = RequestIds.next(); // The old one has allocated nothing, so the entry is sent again.
+        } else {
+            refuse(failure.kind, failure.getMessage());
+        }
     }
 
     /** Delivers a value or a SeqsvrException. Only the first one counts. */
@@ -69,13 +110,13 @@ final class Entry {
     }
 
     synchronized void refuse(String kind, String message) {
-        finish(new RefusedException(kind, message, mayHaveAllocated(), args.requestId));
+        finish(new RefusedException(kind, message, mayHaveAllocated(), requestId));
     }
 
     synchronized void abandon(String kind, String message) {
         if (!done) {
             String reason = lastFailure == null ? "" : "; the last failure was: " + lastFailure;
-            finish(new UnavailableException(kind, message + reason, mayHaveAllocated(), args.requestId));
+            finish(new UnavailableException(kind, message + reason, mayHaveAllocated(), requestId));
         }
     }
 

@@ -60,6 +60,10 @@ final class Failure extends Exception {
         return error.getCause() != null && isUntrusted(error.getCause());
     }
 
+    static Failure silence(int millis, boolean sent) {
+        return new Failure("unavailable", "no reply within " + millis + " ms", 0, sent);
+    }
+
     static Failure malformed() {
         return new Failure("unavailable", "the reply is malformed", 0, true);
     }

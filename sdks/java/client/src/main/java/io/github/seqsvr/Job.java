@@ -17,6 +17,10 @@ final class Job {
     /** The most keys in this job's next request. */
     int limit = MAX_KEYS;
     int failures;
+    /** Whether a node has reported that it could not serve this very key in time. */
+    boolean slow;
+    /** The connection of the attempt that holds the job's line, or null. An overdue attempt may close it. */
+    volatile Connection connection;
 
     Job(Entry entry) {
         this.entry = entry;
@@ -30,7 +34,7 @@ final class Job {
 
     /** Returns an upper bound of the bytes that the job adds to a body: an escaped character takes six. */
     int size() {
-        String requestId = entry.args.requestId();
+        String requestId = entry.requestId();
         return 6 * (entry.args.key().length() + (requestId == null ? 0 : requestId.length())) + 32;
     }
 }

@@ -1,20 +1,20 @@
 package io.github.seqsvr;
 
+import java.net.URLDecoder;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
+import java.util.Collection;
 import java.util.Collections;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
-import java.util.Objects;
 import java.util.Optional;
 import java.util.OptionalLong;
 import java.util.Queue;
 import java.util.Set;
-import java.util.UUID;
 import java.util.regex.Pattern;
 
 /** The backend of the fake. */
@@ -27,11 +27,10 @@ final class Memory implements Backend {
     private static final Pattern UUID_TEXT =
             Pattern.compile("(?i)[0-9a-f]{32}|(?:urn:uuid:)?" + HYPHENATED + "|\\{" + HYPHENATED + "\\}");
 
-    private final Map<List<String>, Counter> counters = new HashMap<>();
+    private final Map<List<Object>, Counter> counters = new HashMap<>();
     private final Queue<List<SeqsvrException>> failures = new ArrayDeque<>();
-    private final Map<String, ParsedId> ids = new HashMap<>();
+    private final FakeIds ids = new FakeIds();
     private int failuresUsed;
-    private long lastId;
 
     @Override
     public synchronized void submit(List<Entry> entries) {
@@ -55,7 +54,7 @@ final class Memory implements Backend {
 
     @Override
     public Feed feed(String space, Watch watch) {
-        return () -> follow(space, watch);
+        return new MemoryFeed(space, watch);
     }
 
     @Override
@@ -63,7 +62,7 @@ final class Memory implements Backend {
 
     synchronized void skip(String space, String key, long count) {
         Counter counter = counter(space, key);
-        counter.advance(Math.addExact(counter.current, count), "skipped by the test");
+        counter.advance(key, Math.addExact(counter.current, count), "skipped by the test");
     }
 
     synchronized void fail(SeqsvrException error, int times) {
@@ -93,19 +92,6 @@ final class Memory implements Backend {
         return repeated.get(0);
     }
 
-    private synchronized void follow(String space, Watch watch) {
-        counters.values().forEach(counter -> counter.watches.remove(watch));
-        for (String key : watch.keys()) {
-            try {
-                Counter counter = counter(space, key);
-                counter.watches.add(watch);
-                watch.value(key, counter.current);
-            } catch (RefusedException e) {
-                watch.drop(key, e);
-            }
-        }
-    }
-
     private Counter counter(String space, String key) {
         if (key.getBytes(StandardCharsets.UTF_8).length > 128) {
             throw Check.invalid("the key is too long: want 1 to 128 bytes");
@@ -113,43 +99,32 @@ final class Memory implements Backend {
         if (space.equals("uid") && (!key.matches("0*[0-9]{1,10}") || Long.parseLong(key) > MAX_UID)) {
             throw Check.invalid("uid \"" + key + "\" is not an integer from 0 to " + MAX_UID);
         }
-        return counters.computeIfAbsent(List.of(space, key), name -> new Counter(key));
+        Object identity = space.equals("uid") ? Long.valueOf(key) : key; // the uids 30 and 030 are one
+        return counters.computeIfAbsent(List.of(space, identity), name -> new Counter());
     }
 
     private Object serve(Entry entry) {
         Entry.Arguments args = entry.args;
-        Counter counter = entry.operation.hasKeys() ? counter(entry.space, args.key()) : null;
+        String key = args.key();
+        Counter counter = entry.operation.hasKeys() ? counter(entry.space, key) : null;
         return switch (entry.operation) {
-            case ALLOC -> counter.alloc(args.count(), canonicalId(args.requestId()));
+            case ALLOC -> counter.alloc(key, args.count(), canonicalId(entry.requestId()));
             case CURRENT -> counter.current;
-            case DIFF -> counter.diff(args.last());
+            case DIFF -> counter.diff(key, args.last());
             case GAPS -> List.copyOf(counter.gaps);
             case ADVANCE -> {
                 long to = (Long) args.shared().get("to");
                 boolean ifNone = (Boolean) args.shared().get("if_none");
-                yield ifNone ? counter.advance(counter.current == 0 ? to : 0, null) : counter.advance(to, "advance");
+                yield ifNone ? counter.advance(key, counter.current == 0 ? to : 0, null) : counter.advance(key, to, "advance");
             }
-            case NEW_IDS -> newIds(IdKind.valueOf(args.key().toUpperCase(Locale.ROOT)), args.shared());
-            case PARSE_ID -> Objects.requireNonNullElse(ids.get(args.key()), Check.invalid("the fake has not generated this ID"));
+            case NEW_IDS -> ids.generate(kind(key), args.shared());
+            case PARSE_ID -> FakeIds.parse(kind(key), URLDecoder.decode(key.split("/")[1], StandardCharsets.UTF_8));
+            case READY -> true;
         };
     }
 
-    /** The IDs are unique and have their kind's syntax, but encode no time or worker. */
-    private List<String> newIds(IdKind kind, Map<String, Object> options) {
-        lastId = Math.max(lastId, (Long) options.getOrDefault("above", 0L));
-        List<String> made = new ArrayList<>();
-        while (made.size() < (Integer) options.get("count")) {
-            lastId++;
-            String id = switch (kind) {
-                case UUID4 -> UUID.randomUUID().toString();
-                case UUID7 -> new UUID(0x7000, Long.MIN_VALUE | lastId).toString();
-                case SESSION -> String.format("%016X", lastId).replaceAll(".{4}\\B", "$0-");
-                default -> Long.toString(lastId);
-            };
-            ids.put(kind.text() + "/" + id, new ParsedId(kind, id, null, null, null, null, null, null));
-            made.add(id);
-        }
-        return made;
+    private static IdKind kind(String path) {
+        return IdKind.valueOf(path.split("/")[0].toUpperCase(Locale.ROOT));
     }
 
     /** All spellings of a UUID are one request ID. */
@@ -164,18 +139,50 @@ final class Memory implements Backend {
         return digits;
     }
 
+    private record Subscription(Watch watch, String key) {}
+
+    private final class MemoryFeed implements Feed {
+        private final String space;
+        private final Watch watch;
+
+        MemoryFeed(String space, Watch watch) {
+            this.space = space;
+            this.watch = watch;
+        }
+
+        @Override
+        public void keysChanged(Collection<String> keys) {
+            synchronized (Memory.this) {
+                keys.forEach(this::follow);
+            }
+        }
+
+        @Override
+        public void close() {
+            synchronized (Memory.this) {
+                counters.values().forEach(counter -> counter.subscriptions.removeIf(each -> each.watch == watch));
+            }
+        }
+
+        /** A removed key stays subscribed, and the watch ignores its values. */
+        private void follow(String key) {
+            try {
+                Counter counter = counter(space, key);
+                counter.subscriptions.add(new Subscription(watch, key));
+                watch.value(key, counter.current);
+            } catch (RefusedException e) {
+                watch.drop(key, e);
+            }
+        }
+    }
+
     private static final class Counter {
-        private final String key;
         private final List<Gap> gaps = new ArrayList<>();
-        private final Set<Watch> watches = new HashSet<>();
+        private final Set<Subscription> subscriptions = new HashSet<>();
         private final Map<String, Allocation> requests = new HashMap<>();
         private long current;
 
-        Counter(String key) {
-            this.key = key;
-        }
-
-        Allocation alloc(int count, String requestId) {
+        Allocation alloc(String key, int count, String requestId) {
             if (count > MAX_COUNT) {
                 throw Check.invalid("count is " + count + ": want 1 to " + MAX_COUNT);
             }
@@ -197,7 +204,7 @@ final class Memory implements Backend {
         }
 
         /** Declares a gap, unless the cause is null. */
-        Advanced advance(long to, String cause) {
+        Advanced advance(String key, long to, String cause) {
             long before = current;
             if (to > before) {
                 if (cause != null) {
@@ -210,7 +217,7 @@ final class Memory implements Backend {
             return new Advanced(key, before, current, to > before);
         }
 
-        Difference diff(long last) {
+        Difference diff(String key, long last) {
             long inGaps = gaps.stream().mapToLong(gap -> Math.max(0, gap.to() - Math.max(last, gap.from() - 1))).sum();
             long missing = Math.max(0, current - last);
             return new Difference(key, last, current, missing, OptionalLong.of(inGaps), Math.max(0, last - current), false);
@@ -222,7 +229,7 @@ final class Memory implements Backend {
 
         private void set(long value) {
             current = value;
-            watches.forEach(watch -> watch.value(key, value));
+            subscriptions.forEach(each -> each.watch.value(each.key, value));
         }
     }
 }

@@ -7,12 +7,23 @@ import java.util.OptionalLong;
 
 /** The operations of the HTTP API, and how their results are read. */
 enum Operation {
-    ALLOC, CURRENT, DIFF, GAPS, ADVANCE, NEW_IDS, PARSE_ID;
+    ALLOC, CURRENT, DIFF, GAPS, ADVANCE, NEW_IDS, PARSE_ID, READY;
 
     final String text = name().toLowerCase(Locale.ROOT);
 
     boolean hasKeys() {
-        return this != NEW_IDS && this != PARSE_ID;
+        return this != NEW_IDS && this != PARSE_ID && this != READY;
+    }
+
+    String method() {
+        return this == PARSE_ID || this == READY ? "GET" : "POST";
+    }
+
+    String path(String key) {
+        if (this == READY) {
+            return "/readyz";
+        }
+        return hasKeys() ? "/v1/" + text : "/v1/ids/" + key;
     }
 
     Object decode(Json r) {
@@ -29,6 +40,7 @@ enum Operation {
             case PARSE_ID -> new ParsedId(IdKind.valueOf(r.text("kind").toUpperCase(Locale.ROOT)), r.text("id"),
                     r.has("time") ? Instant.parse(r.text("time")) : null, r.numberOrNull("worker"), r.numberOrNull("node"),
                     r.numberOrNull("sequence"), r.numberOrNull("conversation_type"), r.numberOrNull("conversation"));
+            case READY -> true;
         };
     }
 

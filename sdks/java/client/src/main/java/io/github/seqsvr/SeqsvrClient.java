@@ -6,7 +6,6 @@ import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
-import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
@@ -75,6 +74,17 @@ public class SeqsvrClient implements AutoCloseable {
         return parseIdCall(kind, id).future();
     }
 
+    /**
+     * Throws unless the cluster accepts the client's credentials and a node is ready to serve. It needs no
+     * permission for any key. Each of the two steps may take the timeout.
+     */
+    public void ping(Duration timeout) {
+        int millis = Check.millis("timeout", timeout);
+        // Every user may parse an ID.
+        new Call<>(this, Operation.PARSE_ID, "", List.of(""), millis, i -> new Entry.Arguments("segment/1", Map.of())).await();
+        new Call<>(this, Operation.READY, "", List.of(""), millis, i -> new Entry.Arguments("", Map.of())).await();
+    }
+
     /** Closes the connections. Unfinished calls fail with the kind closed, and watches end. */
     @Override
     public void close() {
@@ -107,7 +117,7 @@ public class SeqsvrClient implements AutoCloseable {
 
     /** The options of a client. Those that are not set come from the environment. */
     public static final class Builder {
-        List<String> urls = List.of(Objects.requireNonNullElse(env("SEQ_URLS"), "http://localhost:7180").split(","));
+        List<String> urls = env("SEQ_URLS") == null ? null : List.of(env("SEQ_URLS").split(","));
         String token = env("SEQ_TOKEN");
         Supplier<String> tokenSupplier;
         Path caFile = envPath("SEQ_CA");
@@ -123,7 +133,7 @@ public class SeqsvrClient implements AutoCloseable {
 
         /**
          * Sets the HTTP addresses of several nodes. One string may hold several, separated by commas.
-         * The default is SEQ_URLS, or else http://localhost:7180.
+         * The default is SEQ_URLS, or else, without TLS settings, http://localhost:7180.
          */
         public Builder urls(List<String> urls) {
             this.urls = urls.stream().flatMap(text -> List.of(text.split(",")).stream()).map(String::strip).toList();
@@ -179,7 +189,7 @@ public class SeqsvrClient implements AutoCloseable {
             return this;
         }
 
-        /** Sets the silence after which a node is left. It grows while all nodes fail. The default is 700 ms. */
+        /** Sets the least silence before another node is tried too. It grows with slow replies. The default is 700 ms. */
         public Builder attemptTimeout(Duration attemptTimeout) {
             attemptTimeoutMillis = Check.millis("attemptTimeout", attemptTimeout);
             return this;

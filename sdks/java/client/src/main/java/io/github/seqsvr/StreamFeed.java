@@ -1,27 +1,32 @@
 package io.github.seqsvr;
 
-import java.io.ByteArrayOutputStream;
-import java.io.IOException;
-import java.io.OutputStream;
-import java.net.URLEncoder;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
+import java.util.Collection;
+import java.util.Comparator;
+import java.util.LinkedHashSet;
 import java.util.List;
-import java.util.Map;
+import java.util.Set;
 
-/** Feeds a watch from event streams: one, unless the keys exceed a request body. */
+/**
+ * Feeds a watch from event streams. A stream's keys are fixed, so new keys get a small stream, and
+ * the established ones stay open. Streams of similar size are merged, which keeps their number
+ * logarithmic and resends each key only a few times.
+ */
 final class StreamFeed implements Backend.Feed {
     private static final int CHANGE_DELAY_MILLIS = 20;
-    private static final int MIN_STREAM_AGE_MILLIS = 100;
-    private static final int MAX_OLD_PATH_BYTES = 12_000;
-    /** A watch retries forever, so a wrong address or CA would otherwise go unnoticed. */
-    private static final int FAILURES_BEFORE_WARNING = 12;
+    /** The stream that takes the joins is established once it has this many keys. */
+    private static final int FEW_KEYS = 128;
 
     private final Cluster cluster;
     private final String space;
     private final Watch watch;
     private final List<EventStream> streams = new ArrayList<>();
-    private boolean reopenScheduled;
+    /** The keys that have no stream yet. */
+    private final Set<String> waiting = new LinkedHashSet<>();
+    /** The small stream that is reopened with each join, or null. */
+    private EventStream joins;
+    private boolean scheduled;
 
     StreamFeed(Cluster cluster, String space, Watch watch) {
         this.cluster = cluster;
@@ -30,153 +35,88 @@ final class StreamFeed implements Backend.Feed {
     }
 
     @Override
-    public synchronized void keysChanged() {
-        if (watch.isEmpty()) {
-            reopen();
-        } else if (!reopenScheduled) {
-            reopenScheduled = true;
-            Threads.after(streams.isEmpty() ? 0 : CHANGE_DELAY_MILLIS, this::reopenIfSettled);
+    public synchronized void keysChanged(Collection<String> keys) {
+        for (String key : keys) {
+            streams.forEach(stream -> stream.keys.remove(key));
+            if (watch.has(key)) {
+                waiting.add(key);
+            } else {
+                waiting.remove(key);
+            }
         }
+        schedule();
     }
 
-    /** A stream gets time to deliver its first values, or steady changes of the keys would starve it. */
-    private synchronized void reopenIfSettled() {
-        reopenScheduled = false;
-        if (streams.stream().allMatch(stream -> stream.openedAt <= Threads.now() - MIN_STREAM_AGE_MILLIS)) {
-            reopen();
-        } else {
-            keysChanged();
-        }
-    }
-
-    private void reopen() {
+    @Override
+    public synchronized void close() {
         streams.forEach(EventStream::stop);
         streams.clear();
-        int bytes = Cluster.MAX_KEY_LIST_BYTES;
-        for (String key : watch.keys()) {
-            if (bytes >= Cluster.MAX_KEY_LIST_BYTES) {
-                streams.add(new EventStream());
-                bytes = 0;
-            }
-            streams.get(streams.size() - 1).keys.add(key);
-            bytes += Json.write(key).getBytes(StandardCharsets.UTF_8).length + 1;
-        }
-        streams.forEach(Threads.POOL::execute);
+        waiting.clear();
     }
 
-    /** Keeps one stream open, on one node after another, and reads the bytes that are written to it as events. */
-    private final class EventStream extends OutputStream implements Runnable {
-        private final List<String> keys = new ArrayList<>();
-        private final ByteArrayOutputStream line = new ByteArrayOutputStream();
-        /** When the stream first delivered something. */
-        private volatile long openedAt = Long.MAX_VALUE;
-        private volatile boolean stopped;
-        private volatile Connection connection;
-        private boolean old;
-        private int failures;
+    private void schedule() {
+        if (!scheduled) {
+            scheduled = true;
+            Threads.after(streams.isEmpty() ? 0 : CHANGE_DELAY_MILLIS, this::rearrange);
+        }
+    }
 
-        @Override
-        public void run() {
-            try {
-                while (isWanted()) {
-                    Cluster.Node node = cluster.current();
-                    Failure failure = read(node);
-                    if (failure == Failure.OLD_NODE || !isWanted()) {
-                        continue;
-                    }
-                    if (!failure.retryable()) {
-                        watch.fail(failure.refusal());
-                        return;
-                    }
-                    cluster.avoid(node, failure);
-                    failures++;
-                    if (failures == FAILURES_BEFORE_WARNING) {
-                        String cause = node.url.getAuthority() + ": " + failure.getMessage();
-                        SeqsvrClient.LOG.log(System.Logger.Level.WARNING, "a watch is still retrying: " + cause);
-                    }
-                    Thread.sleep(Cluster.backoff(failures));
-                }
-            } catch (InterruptedException e) {
-                watch.fail(new UnavailableException("cancelled", "the watch's thread was interrupted"));
-            } finally {
-                openedAt = Long.MIN_VALUE;
+    private synchronized void rearrange() {
+        scheduled = false;
+        List<EventStream> replaced = toReplace();
+        // A stream gets time to deliver its first values, or steady changes of the keys would starve it.
+        if (!replaced.stream().allMatch(EventStream::isSettled)) {
+            schedule();
+            return;
+        }
+        boolean isFirst = streams.isEmpty();
+        List<String> keys = new ArrayList<>(waiting);
+        waiting.clear();
+        for (EventStream stream : replaced) {
+            stream.stop();
+            streams.remove(stream);
+            keys.addAll(stream.keys);
+        }
+        for (List<String> part : partition(keys)) {
+            EventStream stream = new EventStream(cluster, space, watch, part);
+            streams.add(stream);
+            joins = !isFirst && keys.size() < FEW_KEYS ? stream : null;
+            Threads.POOL.execute(stream);
+        }
+    }
+
+    /** Returns the streams whose keys move to a new stream, together with the waiting ones. */
+    private List<EventStream> toReplace() {
+        List<EventStream> replaced = new ArrayList<>(streams.stream().filter(EventStream::isSparse).toList());
+        int size = waiting.size() + replaced.stream().mapToInt(stream -> stream.keys.size()).sum();
+        if (size == 0) {
+            return replaced;
+        }
+        List<EventStream> others = new ArrayList<>(streams);
+        others.removeAll(replaced);
+        others.sort(Comparator.comparingInt(stream -> stream == joins ? 0 : stream.keys.size()));
+        for (EventStream stream : others) {
+            boolean similar = size >= FEW_KEYS && stream.keys.size() < 2 * size && stream.bytes < Cluster.MAX_KEY_LIST_BYTES / 2;
+            if (stream == joins || similar) {
+                replaced.add(stream);
+                size += stream.keys.size();
             }
         }
+        return replaced;
+    }
 
-        void stop() {
-            stopped = true;
-            if (connection != null) {
-                connection.close();
+    /** Divides keys into lists that fit a request body. */
+    private static List<List<String>> partition(List<String> keys) {
+        List<List<String>> parts = new ArrayList<>();
+        int bytes = Cluster.MAX_KEY_LIST_BYTES;
+        for (String key : keys) {
+            if (bytes >= Cluster.MAX_KEY_LIST_BYTES) {
+                parts.add(new ArrayList<>());
+                bytes = 0;
             }
+            parts.get(parts.size() - 1).add(key);
+            bytes += Json.write(key).getBytes(StandardCharsets.UTF_8).length + 1;
         }
-
-        private boolean isWanted() {
-            keys.removeIf(key -> !watch.has(key));
-            return !stopped && !keys.isEmpty();
-        }
-
-        private void use(Connection next) {
-            connection = next;
-            if (stopped) {
-                next.close();
-            }
-        }
-
-        /** Reads a stream until it ends, and returns the reason. */
-        private Failure read(Cluster.Node node) {
-            old = node.isOld();
-            line.reset();
-            try {
-                cluster.send(node, request(node));
-                return new Failure("unavailable", "the node ended the stream", 503, false);
-            } catch (Failure failure) {
-                return failure;
-            }
-        }
-
-        private Cluster.Request request(Cluster.Node node) throws Failure {
-            int timeout = cluster.attemptTimeout(failures);
-            if (!old) {
-                long heartbeat = Math.min(1000, Math.max(100, timeout * 5L / 14));
-                Map<String, Object> body = Map.of("space", space, "keys", keys, "partial", true, "heartbeat_ms", heartbeat);
-                return new Cluster.Request("/v1/watch", () -> Json.write(body), timeout, this, this::use);
-            }
-            StringBuilder path = new StringBuilder("/v1/watch?space=").append(URLEncoder.encode(space, StandardCharsets.UTF_8));
-            keys.forEach(key -> path.append("&key=").append(URLEncoder.encode(key, StandardCharsets.UTF_8)));
-            if (path.length() > MAX_OLD_PATH_BYTES) {
-                String message = node.url.getAuthority() + " cannot watch this many keys: upgrade it to a release after 0.4.0";
-                throw new Failure("unsupported", message, 400, false);
-            }
-            // Its heartbeat comes only once a second.
-            return new Cluster.Request(path.toString(), null, timeout + 1000, this, this::use);
-        }
-
-        @Override
-        public void write(int b) throws IOException {
-            if (b != '\n') {
-                line.write(b);
-                return;
-            }
-            openedAt = Math.min(openedAt, Threads.now());
-            String text = line.toString(StandardCharsets.UTF_8);
-            line.reset();
-            if (text.startsWith("data:")) {
-                handle(Json.parse(text.substring("data:".length())));
-            }
-        }
-
-        private void handle(Json event) throws IOException {
-            if (!event.has("error")) {
-                failures = 0;
-                watch.value(event.text("key"), event.number("current"));
-                return;
-            }
-            Failure failure = Failure.of(event.object("error"));
-            if (!failure.retryable()) {
-                watch.drop(event.text("key"), failure.refusal());
-            } else if (old) {
-                throw new IOException(failure); // a node of 0.4.0 keeps the stream open when it is cut off from the cluster
-            }
-        }
+        return parts;
     }
 }

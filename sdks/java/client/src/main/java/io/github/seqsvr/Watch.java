@@ -1,6 +1,7 @@
 package io.github.seqsvr;
 
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.Collection;
 import java.util.Iterator;
 import java.util.LinkedHashMap;
@@ -9,6 +10,7 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 import java.util.stream.Stream;
@@ -25,6 +27,8 @@ public final class Watch implements Iterable<Result<Long>>, AutoCloseable {
     /** The highest number seen for each watched key, or -1. */
     private final Map<String, Long> latest = new LinkedHashMap<>();
     private final Map<String, Result<Long>> unread = new LinkedHashMap<>();
+    /** Readers wait on this latch, because waiting on the monitor would pin a virtual thread's carrier before Java 24. */
+    private CountDownLatch change = new CountDownLatch(1);
     private boolean closed;
     private SeqsvrException failure;
 
@@ -40,36 +44,36 @@ public final class Watch implements Iterable<Result<Long>>, AutoCloseable {
 
     /** Starts to watch more keys. */
     public void add(Collection<String> keys) {
-        boolean changed = false;
+        List<String> added = new ArrayList<>();
         synchronized (this) {
             if (closed) {
                 throw new UnavailableException("closed", "the watch or its client is closed");
             }
             for (String key : keys) {
                 try {
-                    changed |= latest.putIfAbsent(Check.key(key), -1L) == null;
+                    if (latest.putIfAbsent(Check.key(key), -1L) == null) {
+                        added.add(key);
+                    }
                 } catch (RefusedException e) {
                     push(new Result<>(key, null, e));
                 }
             }
         }
-        if (changed) {
-            feed.keysChanged();
-        }
+        feed.keysChanged(added);
     }
 
     /** Stops watching some keys, and discards their unread updates. */
     public void remove(Collection<String> keys) {
-        boolean changed = false;
+        List<String> removed = new ArrayList<>();
         synchronized (this) {
             for (String key : keys) {
                 unread.remove(key);
-                changed |= latest.remove(key) != null;
+                if (latest.remove(key) != null) {
+                    removed.add(key);
+                }
             }
         }
-        if (changed) {
-            feed.keysChanged();
-        }
+        feed.keysChanged(removed);
     }
 
     /** Waits for the next update. The result is empty after the timeout, or if the watch is closed. */
@@ -100,19 +104,15 @@ public final class Watch implements Iterable<Result<Long>>, AutoCloseable {
             closed = true;
             latest.clear();
             unread.clear();
-            notifyAll();
+            change.countDown();
         }
         client.watches.remove(this);
-        feed.keysChanged();
+        feed.close();
     }
 
     /** Returns the keys that are being watched. */
     public synchronized List<String> keys() {
         return List.copyOf(latest.keySet());
-    }
-
-    synchronized boolean isEmpty() {
-        return latest.isEmpty();
     }
 
     synchronized boolean has(String key) {
@@ -126,10 +126,19 @@ public final class Watch implements Iterable<Result<Long>>, AutoCloseable {
         }
     }
 
-    synchronized void drop(String key, SeqsvrException error) {
-        if (latest.remove(key) != null) {
+    /** Makes the key's next value count even if it is lower, because another cluster reports it. */
+    synchronized void forget(String key) {
+        latest.replace(key, -1L);
+    }
+
+    void drop(String key, SeqsvrException error) {
+        synchronized (this) {
+            if (latest.remove(key) == null) {
+                return;
+            }
             push(new Result<>(key, null, error));
         }
+        feed.keysChanged(List.of(key));
     }
 
     void fail(SeqsvrException error) {
@@ -141,7 +150,7 @@ public final class Watch implements Iterable<Result<Long>>, AutoCloseable {
 
     private void push(Result<Long> update) {
         unread.put(update.key(), update);
-        notifyAll();
+        change.countDown();
     }
 
     private Result<Long> takeOrCancel() {
@@ -153,14 +162,27 @@ public final class Watch implements Iterable<Result<Long>>, AutoCloseable {
         }
     }
 
-    private synchronized Result<Long> take(long nanos) throws InterruptedException {
+    private Result<Long> take(long nanos) throws InterruptedException {
         long start = System.nanoTime();
-        for (long left = nanos; unread.isEmpty() && !closed && left > 0; left = nanos - (System.nanoTime() - start)) {
-            TimeUnit.NANOSECONDS.timedWait(this, left);
+        while (true) {
+            CountDownLatch awaited;
+            long left = nanos - (System.nanoTime() - start);
+            synchronized (this) {
+                if (failure != null) {
+                    throw failure;
+                }
+                if (!unread.isEmpty()) {
+                    return unread.remove(unread.keySet().iterator().next());
+                }
+                if (closed || nanos <= 0 || left <= 0) {
+                    return null;
+                }
+                if (change.getCount() == 0) {
+                    change = new CountDownLatch(1);
+                }
+                awaited = change;
+            }
+            awaited.await(left, TimeUnit.NANOSECONDS);
         }
-        if (failure != null) {
-            throw failure;
-        }
-        return unread.isEmpty() ? null : unread.remove(unread.keySet().iterator().next());
     }
 }

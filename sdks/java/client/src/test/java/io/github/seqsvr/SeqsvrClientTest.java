@@ -45,7 +45,7 @@ class SeqsvrClientTest {
             assertEquals(odd, results.get(6).get().key());
             assertEquals(1, node.requests.size());
             assertEquals("/tools/seq/v1/alloc", node.requests.get(0).exchange().getRequestURI().toString());
-            assertTrue(node.requests.get(0).body().list("request_ids", String.class).get(0).startsWith("e55e951d-007a-4"));
+            assertTrue(node.requests.get(0).body().list("request_ids", String.class).get(0).startsWith("e55e951d-007a-8"));
             assertEquals(List.of(), conv.async().allocMany(List.of()).join());
         }
     }
@@ -225,6 +225,27 @@ class SeqsvrClientTest {
     }
 
     @Test
+    void aPingNeedsCredentialsAndAReadyNode() throws Exception {
+        AtomicReference<Integer> readiness = new AtomicReference<>(503);
+        MockNode.Interceptor probes = request -> {
+            if (request.exchange().getRequestURI().getPath().equals("/readyz")) {
+                return request.reply(readiness.get(), "text");
+            }
+            request.exchange().getResponseHeaders().set("Seqsvr-Cluster-Id", "one");
+            String parsed = Json.write(Map.of("kind", "segment", "id", "1"));
+            return request.header("Authorization") == null ? request.refuse(401, "unauthorized") : request.reply(200, parsed);
+        };
+        try (MockNode node = new MockNode(probes);
+                SeqsvrClient client = node.options().token("t").clusterId("one").build();
+                SeqsvrClient stranger = node.options().build()) {
+            assertThrows(UnavailableException.class, () -> client.ping(Duration.ofMillis(500)));
+            readiness.set(200);
+            client.ping(Duration.ofSeconds(30));
+            assertThrows(RefusedException.class, () -> stranger.ping(Duration.ofSeconds(30)));
+        }
+    }
+
+    @Test
     void urlsMayBeSeparatedByCommas() throws Exception {
         try (MockNode down = new MockNode(request -> request.refuse(503, "unavailable"));
                 MockNode up = new MockNode(request -> false)) {
@@ -248,7 +269,7 @@ class SeqsvrClientTest {
         };
         try (MockNode node = new MockNode(hangUp)) {
             Cluster cluster = new Cluster(node.options());
-            Cluster.Request request = new Cluster.Request("/", null, 30_000, null, connection -> {});
+            Cluster.Request request = new Cluster.Request("GET", "/", () -> "", 30_000, () -> false, null, connection -> {});
             Failure failure = assertThrows(Failure.class, () -> cluster.send(cluster.current(), request));
             cluster.close();
             assertTrue(failure.getMessage().contains("HTTP port"));

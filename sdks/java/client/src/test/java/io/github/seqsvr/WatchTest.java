@@ -1,6 +1,7 @@
 package io.github.seqsvr;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNotNull;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -13,6 +14,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.locks.LockSupport;
 import java.util.logging.Logger;
 import java.util.stream.Collectors;
 import java.util.stream.IntStream;
@@ -93,6 +95,19 @@ class WatchTest {
         } finally {
             logger.setFilter(null);
         }
+    }
+
+    /** On Java 21, a virtual thread that waits on a monitor holds its carrier, and one that is parked does not. */
+    @Test
+    void aReaderIsParkedWithoutAMonitor() throws Exception {
+        Watch watch = new FakeSeqsvrClient().space("conv").watch(List.of());
+        Thread reader = new Thread(() -> watch.forEach(update -> {}));
+        reader.start();
+        MockNode.until(() -> reader.getState() == Thread.State.TIMED_WAITING);
+        assertNotNull(LockSupport.getBlocker(reader));
+        assertEquals(List.of(), watch.keys()); // this needs the monitor
+        watch.close();
+        reader.join();
     }
 
     @Test

@@ -50,13 +50,13 @@ final class Driver {
             case "calls" -> CompletableFuture.completedFuture(hookCalls.get(c.text("client")).get());
             case "new_ids" -> {
                 SeqsvrClient client = client(c);
-                IdOptions options = IdOptions.count(count(c));
+                IdOptions options = idOptions(c);
                 yield call(c, () -> client.newIds(kind(c), options), () -> client.newIdsAsync(kind(c), options));
             }
             case "parse_id" -> {
                 SeqsvrClient client = client(c);
                 yield call(c, () -> client.parseId(kind(c), c.text("value")), () -> client.parseIdAsync(kind(c), c.text("value")))
-                        .thenApply(parsed -> Map.of("kind", parsed.kind().text(), "id", parsed.id()));
+                        .thenApply(Driver::parsedId);
             }
             case "watch_add" -> now(() -> watches.get(c.text("watch")).add(keys(c)));
             case "watch_remove" -> now(() -> watches.get(c.text("watch")).remove(keys(c)));
@@ -102,17 +102,25 @@ final class Driver {
     private SeqsvrClient open(Json c) {
         AtomicInteger calls = new AtomicInteger();
         hookCalls.put(c.text("client"), calls);
+        if (c.has("fake")) {
+            return new FakeSeqsvrClient(event -> calls.incrementAndGet());
+        }
         SeqsvrClient.Builder builder = SeqsvrClient.builder()
-                .urls(c.list("urls", String.class))
                 .token(text(c, "token"))
                 .caFile(path(c, "ca"))
                 .clientCertificate(path(c, "cert"), path(c, "key"))
                 .clusterId(text(c, "cluster_id"));
+        if (c.has("urls")) {
+            builder.urls(c.list("urls", String.class));
+        }
         if (!c.has("no_hook")) {
             builder.onCall(event -> calls.incrementAndGet());
         }
         if (c.has("timeout_ms")) {
             builder.timeout(Duration.ofMillis(c.number("timeout_ms")));
+        }
+        if (c.has("attempt_timeout_ms")) {
+            builder.attemptTimeout(Duration.ofMillis(c.number("attempt_timeout_ms")));
         }
         return builder.build();
     }
@@ -173,6 +181,22 @@ final class Driver {
 
     private static IdKind kind(Json c) {
         return IdKind.valueOf(c.text("kind").toUpperCase(Locale.ROOT));
+    }
+
+    private static IdOptions idOptions(Json c) {
+        IdOptions options = IdOptions.count(count(c));
+        options = c.has("name") ? options.name(c.text("name")) : options;
+        return c.has("conversation") ? options.conversation(c.text("conversation")) : options;
+    }
+
+    private static Object parsedId(ParsedId parsed) {
+        Map<String, Object> fields = new HashMap<>(Map.of("kind", parsed.kind().text(), "id", parsed.id()));
+        fields.put("time", parsed.time() == null ? null : parsed.time().toString());
+        fields.put("worker", parsed.worker());
+        fields.put("node", parsed.node());
+        fields.put("sequence", parsed.sequence());
+        fields.put("conversation", parsed.conversation());
+        return fields;
     }
 
     private static Object allocation(Allocation a) {

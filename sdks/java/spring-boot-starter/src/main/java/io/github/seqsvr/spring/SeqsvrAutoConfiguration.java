@@ -1,9 +1,7 @@
 package io.github.seqsvr.spring;
 
-import io.github.seqsvr.Result;
 import io.github.seqsvr.SeqsvrClient;
 import java.nio.file.Path;
-import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import org.springframework.beans.factory.ObjectProvider;
@@ -48,12 +46,6 @@ public class SeqsvrAutoConfiguration {
         return name == null || name.isBlank() ? null : Path.of(name);
     }
 
-    /** Reads a counter, which tests the connection, the credentials and the cluster. Returns no details if all is well. */
-    private static Map<String, String> problem(SeqsvrClient client, SeqsvrProperties.Health probe) {
-        Result<Long> result = client.space(probe.space()).withTimeout(probe.timeout()).currentMany(List.of(probe.key())).get(0);
-        return result.isOk() ? Map.of() : Map.of("kind", result.error().kind(), "error", result.error().getMessage());
-    }
-
     @Configuration(proxyBeanMethods = false)
     @ConditionalOnClass(name = BOOT_4_INDICATOR)
     @ConditionalOnExpression(HEALTH_ENABLED)
@@ -61,8 +53,9 @@ public class SeqsvrAutoConfiguration {
         @Bean
         @ConditionalOnMissingBean(name = "seqsvrHealthIndicator")
         HealthIndicator seqsvrHealthIndicator(SeqsvrClient client, SeqsvrProperties properties) {
+            HealthProbe probe = new HealthProbe(client, properties.health());
             return () -> {
-                Map<String, String> problem = problem(client, properties.health());
+                Map<String, String> problem = probe.problem();
                 return Health.status(problem.isEmpty() ? "UP" : "DOWN").withDetails(problem).build();
             };
         }
@@ -77,8 +70,9 @@ public class SeqsvrAutoConfiguration {
         @ConditionalOnMissingBean(name = "seqsvrHealthIndicator")
         org.springframework.boot.actuate.health.HealthIndicator seqsvrHealthIndicator(
                 SeqsvrClient client, SeqsvrProperties properties) {
+            HealthProbe probe = new HealthProbe(client, properties.health());
             return () -> {
-                Map<String, String> problem = problem(client, properties.health());
+                Map<String, String> problem = probe.problem();
                 String status = problem.isEmpty() ? "UP" : "DOWN";
                 return org.springframework.boot.actuate.health.Health.status(status).withDetails(problem).build();
             };

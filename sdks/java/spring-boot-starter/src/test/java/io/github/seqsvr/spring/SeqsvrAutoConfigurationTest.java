@@ -7,6 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.seqsvr.FakeSeqsvrClient;
+import io.github.seqsvr.RefusedException;
 import io.github.seqsvr.SeqsvrClient;
 import io.github.seqsvr.UnavailableException;
 import java.util.Map;
@@ -38,6 +39,27 @@ class SeqsvrAutoConfigurationTest {
             fake.fail(new UnavailableException("unavailable", "down"));
             assertEquals(Status.DOWN, indicator.health().getStatus());
             assertEquals(Status.UP, indicator.health().getStatus());
+        }
+    }
+
+    @Test
+    void onlyAChosenKeyMustBeReadable() {
+        FakeSeqsvrClient fake = new FakeSeqsvrClient();
+        RefusedException refusal = new RefusedException("unauthorized", "restricted");
+        try (var context = start(Map.of(), beans -> beans.registerBean(SeqsvrClient.class, () -> fake))) {
+            HealthIndicator indicator = context.getBean(HealthIndicator.class);
+            fake.fail(refusal, 2); // the token is not valid at all
+            assertEquals(Status.DOWN, indicator.health().getStatus());
+            fake.fail(refusal);
+            assertEquals(Status.UP, indicator.health().getStatus());
+            fake.fail(new UnavailableException("unavailable", "down"));
+            assertEquals(Status.DOWN, indicator.health().getStatus());
+        }
+        FakeSeqsvrClient other = new FakeSeqsvrClient();
+        Map<String, Object> chosen = Map.of("seqsvr.health.space", "chat");
+        try (var context = start(chosen, beans -> beans.registerBean(SeqsvrClient.class, () -> other))) {
+            other.fail(refusal);
+            assertEquals(Status.DOWN, context.getBean(HealthIndicator.class).health().getStatus());
         }
     }
 

@@ -1,0 +1,168 @@
+package io.github.seqsvr;
+
+import java.io.ByteArrayOutputStream;
+import java.io.IOException;
+import java.io.OutputStream;
+import java.net.URLEncoder;
+import java.nio.charset.StandardCharsets;
+import java.util.Collections;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.atomic.AtomicLong;
+
+/** Keeps one stream open, on one node after another, and reads the bytes that are written to it as events. */
+final class EventStream extends OutputStream implements Runnable {
+    private static final int MAX_OLD_PATH_BYTES = 12_000;
+    /** A watch retries forever, so a wrong address or CA would otherwise go unnoticed. */
+    private static final int FAILURES_BEFORE_WARNING = 12;
+    /** How long the first values may take after the stream's first line. */
+    private static final int SETTLING_MILLIS = 1000;
+
+    /** The keys that are still wanted. The node reports the removed ones too, until the next connection. */
+    final Set<String> keys;
+    /** The size of the first request's key list. */
+    final int bytes;
+
+    private final Cluster cluster;
+    private final String space;
+    private final Watch watch;
+    private final int initialKeys;
+    private final ByteArrayOutputStream line = new ByteArrayOutputStream();
+    private final AtomicLong events = new AtomicLong();
+    private volatile long firstHeardAt = Long.MAX_VALUE;
+    private volatile boolean stopped;
+    private volatile Connection connection;
+    private boolean old;
+    private int failures;
+    private int clusterSwitches;
+
+    EventStream(Cluster cluster, String space, Watch watch, List<String> keys) {
+        this.cluster = cluster;
+        this.space = space;
+        this.watch = watch;
+        this.keys = Collections.synchronizedSet(new LinkedHashSet<>(keys));
+        bytes = Json.write(keys).getBytes(StandardCharsets.UTF_8).length;
+        initialKeys = keys.size();
+        clusterSwitches = cluster.switches();
+    }
+
+    /** Tells whether most of the keys have been removed. */
+    boolean isSparse() {
+        return 2 * keys.size() < initialKeys;
+    }
+
+    /** Tells whether the stream has had its chance to report each key. */
+    boolean isSettled() {
+        return keys.isEmpty() || events.get() >= initialKeys || firstHeardAt <= Threads.now() - SETTLING_MILLIS;
+    }
+
+    void stop() {
+        stopped = true;
+        Connection open = connection;
+        if (open != null) {
+            open.close();
+        }
+    }
+
+    @Override
+    public void run() {
+        try {
+            for (List<String> wanted = wanted(); !wanted.isEmpty(); wanted = wanted()) {
+                if (clusterSwitches != cluster.switches()) {
+                    clusterSwitches = cluster.switches();
+                    wanted.forEach(watch::forget);
+                }
+                Cluster.Node node = cluster.current();
+                Failure failure = read(node, wanted);
+                if (failure == Failure.OLD_NODE || stopped || keys.isEmpty()) {
+                    continue;
+                }
+                if (!failure.retryable()) {
+                    watch.fail(failure.refusal());
+                    return;
+                }
+                cluster.avoid(node, failure, connection);
+                failures++;
+                if (failures == FAILURES_BEFORE_WARNING) {
+                    String cause = node.url.getAuthority() + ": " + failure.getMessage();
+                    SeqsvrClient.LOG.log(System.Logger.Level.WARNING, "a watch is still retrying: " + cause);
+                }
+                Thread.sleep(Cluster.backoff(failures));
+            }
+        } catch (InterruptedException e) {
+            watch.fail(new UnavailableException("cancelled", "the watch's thread was interrupted"));
+        }
+    }
+
+    @Override
+    public void write(int b) throws IOException {
+        if (b != '\n') {
+            line.write(b);
+            return;
+        }
+        firstHeardAt = Math.min(firstHeardAt, Threads.now());
+        String text = line.toString(StandardCharsets.UTF_8);
+        line.reset();
+        if (text.startsWith("data:")) {
+            handle(Json.parse(text.substring("data:".length())));
+        }
+    }
+
+    private List<String> wanted() {
+        return stopped ? List.of() : List.copyOf(keys);
+    }
+
+    private void use(Connection next) {
+        connection = next;
+        if (stopped) {
+            next.close();
+        }
+    }
+
+    /** Reads a stream until it ends, and returns the reason. */
+    private Failure read(Cluster.Node node, List<String> wanted) {
+        old = node.isOld();
+        connection = null;
+        line.reset();
+        try {
+            cluster.send(node, request(node, wanted));
+            return new Failure("unavailable", "the node ended the stream", 503, false);
+        } catch (Failure failure) {
+            return failure;
+        }
+    }
+
+    private Cluster.Request request(Cluster.Node node, List<String> wanted) throws Failure {
+        int timeout = cluster.attemptTimeout(failures, "watch");
+        if (!old) {
+            long heartbeat = Math.min(1000, Math.max(100, timeout * 5L / 14));
+            Map<String, Object> body = Map.of("space", space, "keys", wanted, "partial", true, "heartbeat_ms", heartbeat);
+            return new Cluster.Request("POST", "/v1/watch", () -> Json.write(body), timeout, () -> false, this, this::use);
+        }
+        StringBuilder path = new StringBuilder("/v1/watch?space=").append(URLEncoder.encode(space, StandardCharsets.UTF_8));
+        wanted.forEach(key -> path.append("&key=").append(URLEncoder.encode(key, StandardCharsets.UTF_8)));
+        if (path.length() > MAX_OLD_PATH_BYTES) {
+            String message = node.url.getAuthority() + " cannot watch this many keys: upgrade it to a release after 0.4.0";
+            throw new Failure("unsupported", message, 400, false);
+        }
+        // Its heartbeat comes only once a second.
+        return new Cluster.Request("GET", path.toString(), () -> "", timeout + 1000, () -> false, this, this::use);
+    }
+
+    private void handle(Json event) throws IOException {
+        events.incrementAndGet();
+        if (!event.has("error")) {
+            failures = 0;
+            watch.value(event.text("key"), event.number("current"));
+            return;
+        }
+        Failure failure = Failure.of(event.object("error"));
+        if (!failure.retryable()) {
+            watch.drop(event.text("key"), failure.refusal());
+        } else if (old) {
+            throw new IOException(failure); // a node of 0.4.0 keeps the stream open when it is cut off from the cluster
+        }
+    }
+}

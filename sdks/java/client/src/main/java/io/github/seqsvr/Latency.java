@@ -1,0 +1,17 @@
+package io.github.seqsvr;
+
+/** Estimates how long a reply may take, as TCP does (RFC 6298). Times are in milliseconds. */
+final class Latency {
+    private double mean;
+    private double deviation;
+
+    synchronized void record(double sample) {
+        deviation += (Math.abs(sample - mean) - deviation) / 4;
+        mean += (sample - mean) / 8;
+    }
+
+    /** The margin is at least half of the mean, because steady replies shrink the deviation to nothing. */
+    synchronized long bound() {
+        return Math.round(mean + Math.max(4 * deviation, mean / 2));
+    }
+}
