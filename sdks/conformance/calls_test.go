@@ -7,7 +7,10 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
+
+	"github.com/google/uuid"
 
 	"github.com/seqsvr/seqsvr/client"
 )
@@ -19,17 +22,35 @@ func testCalls(t *testing.T, c *testCluster, drivers []*driver) {
 	run := func(name string, test func(session)) {
 		forEach(t, name, drivers, func(t *testing.T, d *driver) { test(d.open(t, c.options())) })
 	}
+	testWithoutCluster(run)
+	run("RequestIDsOfGo", func(s session) { testRequestIDs(s, reference) })
+	run("MissingSpace", testMissingSpace)
+	forEach(t, "BadCallsFailAlone", drivers, func(t *testing.T, d *driver) {
+		testBadCallsFailAlone(d.open(t, c.options().with(fields{"token": restricted})))
+	})
+}
+
+// testWithoutCluster runs the tests that the fakes must pass too.
+func testWithoutCluster(run func(name string, test func(session))) {
 	for _, space := range []string{exact, "conv"} {
 		run("Alloc/"+space, func(s session) { testAlloc(s.in(space)) })
 		run("LargeNumbersAndGaps/"+space, func(s session) { testLargeNumbersAndGaps(s.in(space)) })
+		run("AdjacentGaps/"+space, func(s session) { testAdjacentGaps(s.in(space)) })
 		run("Watch/"+space, func(s session) { testWatch(s.in(space)) })
 	}
-	run("RequestIDsOfGo", func(s session) { testRequestIDs(s, reference) })
 	run("ManyKeys", testManyKeys)
+	run("OrderOfOneKey", testOrderOfOneKey)
+	run("Uids", func(s session) { testUids(s.in("uid")) })
 	run("Refusals", testRefusals)
 	run("IDs", testIDs)
-	forEach(t, "BadCallsFailAlone", drivers, func(t *testing.T, d *driver) {
-		testBadCallsFailAlone(d.open(t, c.options().with(fields{"token": restricted})))
+	run("IDFields", testIDFields)
+}
+
+func TestFakes(t *testing.T) {
+	needSDKs(t)
+	drivers := startDrivers(t)
+	testWithoutCluster(func(name string, test func(session)) {
+		forEach(t, name, drivers, func(t *testing.T, d *driver) { test(d.open(t, fields{"fake": true})) })
 	})
 }
 
@@ -45,6 +66,8 @@ func TestCalls(t *testing.T) {
 		s.awaitValue(keys[len(keys)-1], 1)
 	})
 	t.Run("Proxy", func(t *testing.T) { testThroughProxy(t, c, drivers) })
+	t.Run("Resends", func(t *testing.T) { testResends(t, c, drivers) })
+	t.Run("Connections", func(t *testing.T) { testConnections(t, c, drivers) })
 	t.Run("Credentials", func(t *testing.T) { testCredentials(t, c, drivers) })
 }
 
@@ -148,27 +171,62 @@ func testManyKeys(s session) {
 	s.want("alloc_many", fields{"keys": keys}, "["+strings.Repeat(`{"ok":{"first":"1"}},`, len(keys)-1)+`{"ok":{"first":"1"}}]`)
 }
 
-func testRefusals(s session) {
-	s.refused(s.in("rooms").call("alloc", fields{"key": "a"}), "invalid_argument", `no space "rooms"`)
-	s.refused(s.call("alloc", fields{"key": "a", "request_id": strings.Repeat("x", 256)}), "invalid_argument", "")
-	s.refused(s.call("alloc", fields{"key": "a", "count": 1_000_001}), "invalid_argument", "1000000")
-	s.want("current", fields{"key": "a"}, `"0"`)
-	s.in("uid").want("current", fields{"key": "42"}, `"0"`)
-	s.in("rooms").ok("watch", fields{"keys": []string{"a"}}, nil)
-	s.in("rooms").awaitUpdate("the missing space", func(m message) bool { return m.Error != nil && m.Error.Kind == "invalid_argument" })
-	s.ok("close", nil, nil)
+func testAdjacentGaps(s session) {
+	key := s.key("a")
+	s.want("advance", fields{"key": key, "to": "5"}, `{"raised":true}`)
+	s.want("advance", fields{"key": key, "to": "9"}, `{"before":"5"}`)
+	s.want("gaps", fields{"key": key}, `[{"from":"1","to":"9"}]`)
+	s.want("alloc", fields{"key": key}, `{"first":"10","gap":{"from":"1","to":"9"}}`)
 }
 
-func testIDs(s session) {
-	for _, kind := range []string{"snowflake", "segment", "uuid7"} {
-		var ids []string
-		s.ok("new_ids", fields{"kind": kind, "count": 3, "space": nil}, &ids)
-		if len(slices.Compact(slices.Clone(ids))) != 3 {
-			s.t.Fatalf("%s: got %q, want three IDs", kind, ids)
-		}
-		s.want("parse_id", fields{"kind": kind, "value": ids[0]}, fmt.Sprintf(`{"kind":%q,"id":%q}`, kind, ids[0]))
+// testOrderOfOneKey has more items than fit in one request.
+func testOrderOfOneKey(s session) {
+	const items = 2500
+	var want []string
+	for i := range items {
+		want = append(want, `{"ok":`+first(i+1)+`}`)
 	}
-	s.refused(s.call("new_ids", fields{"kind": "other", "count": 1, "space": nil}), "invalid_argument", "")
+	s.want("alloc_many", fields{"keys": slices.Repeat([]string{s.key("a")}, items)}, "["+strings.Join(want, ",")+"]")
+	if strings.HasSuffix(s.driver.name, "blocking") { // its threads call in any order
+		return
+	}
+	for i, m := range s.driver.send(slices.Repeat([]fields{s.request("alloc", fields{"key": s.key("b")})}, items)...) {
+		if s.check(m, first(i+1)); s.t.Failed() {
+			return
+		}
+	}
+}
+
+var uids atomic.Int32
+
+func testUids(s session) {
+	uid := fmt.Sprint(uids.Add(1))
+	s.ok("watch", fields{"keys": []string{"00" + uid}}, nil)
+	s.want("alloc", fields{"key": uid}, first(1))
+	s.want("alloc", fields{"key": "0" + uid}, first(2))
+	s.awaitValue("00"+uid, 2)
+	for _, key := range []string{"alice", "-1", "4294967296"} {
+		s.refused(s.call("alloc", fields{"key": key}), "invalid_argument", "")
+	}
+}
+
+func testRefusals(s session) {
+	s.refused(s.call("alloc", fields{"key": "a", "request_id": strings.Repeat("x", 256)}), "invalid_argument", "")
+	s.refused(s.call("alloc", fields{"key": "a", "request_id": uuid.Nil}), "invalid_argument", "")
+	s.refused(s.call("alloc", fields{"key": "a", "count": 1_000_001}), "invalid_argument", "1000000")
+	s.refused(s.call("diff", fields{"key": "a", "last": "-1"}), "invalid_argument", "")
+	s.refused(s.call("diff", fields{"key": "a", "last": "0x10"}), "invalid_argument", "")
+	s.refused(s.call("advance", fields{"key": "a", "to": "9223372036854775808"}), "invalid_argument", "")
+	s.want("current", fields{"key": "a"}, `"0"`)
+	s.ok("close", nil, nil)
+	s.refused(s.call("alloc", fields{"key": "a"}), "closed", "")
+}
+
+func testMissingSpace(s session) {
+	s = s.in("rooms")
+	s.refused(s.call("alloc", fields{"key": "a"}), "invalid_argument", `no space "rooms"`)
+	s.ok("watch", fields{"keys": []string{"a"}}, nil)
+	s.awaitUpdate("the missing space", func(m message) bool { return m.Error != nil && m.Error.Kind == "invalid_argument" })
 }
 
 // testBadCallsFailAlone mixes calls that the server refuses into a burst of valid ones.

@@ -8,6 +8,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"log"
 	"net/http"
 	"os"
 	"os/exec"
@@ -30,6 +31,8 @@ const (
 	rpcPort, httpPort = "27100", "27180"
 	// exact is the exact space of every test cluster.
 	exact = "chat"
+	// sharedName is a host name in the certificates of all nodes.
+	sharedName = "seqsvr.test"
 )
 
 var must = testenv.Must
@@ -67,6 +70,9 @@ func output(t *testing.T, env []string, command ...string) string {
 }
 
 func TestMain(m *testing.M) {
+	if len(os.Args) == 5 && os.Args[1] == goChatArgument {
+		log.Fatal(goChat(os.Args[2], os.Args[3], os.Args[4]))
+	}
 	m.Run()
 	testenv.RemoveBinaries()
 }
@@ -115,7 +121,7 @@ func startClusterIn(t *testing.T, dir, bin string, size int, firstGroup uint32, 
 		}
 		c.nodes, list = append(c.nodes, n), append(list, n.name+"="+n.host+":"+rpcPort)
 	}
-	output(t, nil, bin+"/seqsvr", "init", "--nodes", strings.Join(list, ","), "--data", "data", "--out", c.dir)
+	output(t, nil, bin+"/seqsvr", "init", "--nodes", strings.Join(list, ","), "--hosts", sharedName, "--data", "data", "--out", c.dir)
 	c.web = &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{TLSClientConfig: c.tls(), DisableKeepAlives: true}}
 	t.Cleanup(c.stop)
 	for _, n := range c.nodes {
@@ -229,6 +235,11 @@ func (c *testCluster) urls() (all []string) {
 // options are the fields of a driver's open request for this cluster.
 func (c *testCluster) options() fields {
 	return fields{"urls": c.urls(), "token": c.token, "ca": c.ca(), "timeout_ms": patience.Milliseconds() / 2}
+}
+
+// appEnv is the environment of an application.
+func (c *testCluster) appEnv() []string {
+	return []string{"SEQ_URLS=" + strings.Join(c.urls(), ","), "SEQ_TOKEN=" + c.token, "SEQ_CA=" + c.ca()}
 }
 
 // goSDK returns a Go client, which is the reference for the others.

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -38,6 +39,12 @@ func testCredentials(t *testing.T, c *testCluster, drivers []*driver) {
 	forEach(t, "UntrustedServer", drivers, func(t *testing.T, d *driver) {
 		s := d.open(t, c.options().with(fields{"ca": other.ca()}))
 		s.refused(s.call("alloc", fields{"key": "a", "timeout_ms": 1000}), "unavailable", "")
+	})
+	forEach(t, "NoDefaultAddressWithTLS", drivers, func(t *testing.T, d *driver) {
+		m := d.send(c.options().with(fields{"op": "open", "client": "default", "urls": nil}))[0]
+		if m.Error == nil || !strings.Contains(m.Error.Message, "SEQ_URLS") {
+			t.Errorf("opening a client with a CA and a token, but no address: got %v", m)
+		}
 	})
 	certificate := fields{"token": nil, "cert": c.dir + "/admin/admin.crt", "key": c.dir + "/admin/admin.key"}
 	forEach(t, "ClientCertificate", drivers, func(t *testing.T, d *driver) {

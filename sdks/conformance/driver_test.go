@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -85,11 +86,17 @@ func startDrivers(t *testing.T) (all []*driver) {
 }
 
 func startDriver(t *testing.T, language string, variant ...string) *driver {
+	return startDriverUnder(t, nil, language, variant...)
+}
+
+// startDriverUnder puts a command, such as unshare, in front of the driver.
+func startDriverUnder(t *testing.T, wrapper []string, language string, variant ...string) *driver {
 	d := &driver{
 		name:    strings.Join(append([]string{language}, variant...), "-"),
 		replies: map[int]chan message{}, updates: map[string][]message{},
 	}
-	cmd := exec.Command(filepath.Join("..", language, "driver"), variant...)
+	command := slices.Concat(wrapper, []string{filepath.Join("..", language, "driver")}, variant)
+	cmd := exec.Command(command[0], command[1:]...)
 	var stderr strings.Builder
 	cmd.Stderr, cmd.SysProcAttr = &stderr, cluster.ChildAttr()
 	stdout, err := cmd.StdoutPipe()

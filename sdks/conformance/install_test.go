@@ -3,8 +3,10 @@
 package conformance
 
 import (
+	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -21,7 +23,16 @@ func TestInstalledPackagesAllocate(t *testing.T) {
 		must(t, err)
 		return readings[0].Current
 	}
-	env := []string{"SEQ_URLS=" + strings.Join(c.urls(), ","), "SEQ_TOKEN=" + c.token, "SEQ_CA=" + c.ca()}
+	// The applications get their environment from seqctl, with a token for only one space.
+	file := filepath.Join(t.TempDir(), "app.env")
+	c.seqctl("user", "add", "im", "--role", "allocate", "--space", exact, "--env", file)
+	env := strings.Fields(output(t, nil, "env", "-i", "sh", "-ac", `. "$0" && env | grep ^SEQ_`, file))
+	for _, n := range c.nodes {
+		if !strings.Contains(strings.Join(env, " "), n.url()) || !slices.Contains(env, "SEQ_CLUSTER_ID="+c.id()) {
+			t.Fatalf("the environment lacks %s or the cluster ID", n.name)
+		}
+	}
+	c.awaitStatus(readPath, tokenPattern.FindString(strings.Join(env, " ")), http.StatusOK)
 	keys := map[string][]string{"java": {"alice:bob", "spring"}, "node": {"alice:bob", "commonjs"}, "python": {"alice:bob"}}
 	for _, language := range languages() {
 		t.Run(language, func(t *testing.T) {

@@ -3,10 +3,13 @@
 package conformance
 
 import (
+	"bytes"
 	"crypto/tls"
+	"encoding/json"
 	"fmt"
 	"io"
 	"log"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -19,11 +22,87 @@ import (
 
 // proxy stands in front of a node, under a path prefix, and can lose or hold its replies.
 type proxy struct {
+	url                   string
 	requests, connections atomic.Int32
 	// lose is how many of the next replies are replaced by a closed connection.
 	lose atomic.Int32
 	// Replies wait while hold is locked.
 	hold sync.RWMutex
+	// script, unless it is nil, serves the requests instead.
+	script atomic.Pointer[func(*exchange)]
+}
+
+// exchange is a request to a proxy that has a script.
+type exchange struct {
+	// n counts the requests since the script was set, from 1.
+	n    int
+	body struct {
+		Keys       []string `json:"keys"`
+		RequestIDs []string `json:"request_ids"`
+		TimeoutMs  int      `json:"timeout_ms"`
+	}
+	w       http.ResponseWriter
+	r       *http.Request
+	forward http.Handler
+}
+
+// ask passes the request to the node, and returns a function that passes the reply to the client.
+func (x *exchange) ask() (answer func()) {
+	reply := httptest.NewRecorder()
+	x.forward.ServeHTTP(reply, x.r)
+	return func() {
+		maps.Copy(x.w.Header(), reply.Header())
+		x.w.WriteHeader(reply.Code)
+		x.w.Write(reply.Body.Bytes())
+	}
+}
+
+// failKeys answers as a node that has an error for each key.
+func (x *exchange) failKeys(status int, kind string, mayHaveAllocated bool) {
+	var results []fields
+	for _, key := range x.body.Keys {
+		problem := fields{"status": status, "kind": kind, "detail": kind, "remedy": "none", "may_have_allocated": mayHaveAllocated}
+		results = append(results, fields{"key": key, "error": problem})
+	}
+	json.NewEncoder(x.w).Encode(fields{"results": results})
+}
+
+// await reports whether the channel was closed before the client left.
+func (x *exchange) await(event <-chan struct{}) bool {
+	select {
+	case <-event:
+		return true
+	case <-x.r.Context().Done():
+		return false
+	}
+}
+
+// follow sets the script, and returns the count of its requests.
+func (p *proxy) follow(script func(*exchange)) *atomic.Int32 {
+	var count atomic.Int32
+	counted := func(x *exchange) {
+		x.n = int(count.Add(1))
+		script(x)
+	}
+	p.script.Store(&counted)
+	return &count
+}
+
+func (p *proxy) handler(forward http.Handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		script := p.script.Load()
+		if script == nil {
+			forward.ServeHTTP(w, r)
+			return
+		}
+		x := &exchange{w: w, r: r, forward: forward}
+		text, err := io.ReadAll(r.Body)
+		if err != nil || json.Unmarshal(text, &x.body) != nil {
+			panic(http.ErrAbortHandler)
+		}
+		r.Body = io.NopCloser(bytes.NewReader(text))
+		(*script)(x)
+	}
 }
 
 func openThroughProxy(t *testing.T, c *testCluster, d *driver) (*proxy, session) {
@@ -48,7 +127,7 @@ func openThroughProxy(t *testing.T, c *testCluster, d *driver) (*proxy, session)
 	listener, err := net.Listen("tcp", n.host+":0")
 	must(t, err)
 	server := &httptest.Server{Listener: listener, TLS: &tls.Config{Certificates: []tls.Certificate{certificate}}, Config: &http.Server{
-		Handler: http.StripPrefix("/seq", forward), ErrorLog: quiet,
+		Handler: http.StripPrefix("/seq", p.handler(forward)), ErrorLog: quiet,
 		ConnState: func(_ net.Conn, state http.ConnState) {
 			if state == http.StateNew {
 				p.connections.Add(1)
@@ -57,7 +136,8 @@ func openThroughProxy(t *testing.T, c *testCluster, d *driver) (*proxy, session)
 	}}
 	server.StartTLS()
 	t.Cleanup(server.Close)
-	s := d.open(t, c.options().with(fields{"urls": []string{server.URL + "/seq/"}}))
+	p.url = server.URL + "/seq/"
+	s := d.open(t, c.options().with(fields{"urls": []string{p.url}}))
 	s.want("alloc", fields{"key": s.key("warm")}, first(1))
 	p.requests.Store(0)
 	p.connections.Store(0)

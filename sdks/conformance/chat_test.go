@@ -1,0 +1,265 @@
+//go:build linux
+
+package conformance
+
+import (
+	"bufio"
+	"database/sql"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/lib/pq"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testdb"
+	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/node/cluster"
+)
+
+// TestChat has each language's chat example, and the Go package, write and read one room.
+func TestChat(t *testing.T) {
+	c := startCluster(t, currentBinaries(t), 3)
+	_, port, _ := net.SplitHostPort(testenv.FreeAddr(t))
+	t.Setenv("PGPORT", port)
+	db, err := sql.Open("postgres", testdb.PostgreSQL(t, "postgres", "fsync=off", "listen_addresses=127.0.0.1"))
+	must(t, err)
+	t.Cleanup(func() { db.Close() })
+	functions, err := os.ReadFile("../../client/msglog/postgresql.sql")
+	must(t, err)
+	start := func(t *testing.T, functions, space string, languages []string) *chat {
+		_, err := db.Exec("DROP TABLE IF EXISTS messages;" + functions)
+		must(t, err)
+		r := &chat{t: t, cluster: c, numbers: c.goSDK(), db: db, port: port, space: space, room: t.Name()}
+		for _, language := range languages {
+			r.readers, r.writers = append(r.readers, r.start(language, "follow")), append(r.writers, r.start(language, "send"))
+		}
+		r.marker = r.start("go", "send")
+		r.catchUp()
+		return r
+	}
+
+	for _, space := range []string{exact, "conv"} {
+		t.Run(space, func(t *testing.T) {
+			r := start(t, string(functions), space, append(languages(), "go"))
+			for i := range r.writers {
+				r.delayWriter(i, func() {})
+				r.killWriter(i)
+			}
+			r.delayWriter(0, r.loseNode)
+			if wrong := r.wrongReaders(); len(wrong) > 0 {
+				t.Error(strings.Join(wrong, "\n"))
+			}
+		})
+	}
+	t.Run("FailsWithoutTheFence", func(t *testing.T) {
+		const fence = "blocked := following.seq - 1 > reached;"
+		if !strings.Contains(string(functions), fence) {
+			t.Fatalf("the functions lack %q", fence)
+		}
+		r := start(t, strings.Replace(string(functions), fence, "", 1), exact, languages())
+		r.delayWriter(0, func() {})
+		if wrong := r.wrongReaders(); len(wrong) != len(r.readers) {
+			t.Errorf("only %d of %d readers missed the late message", len(wrong), len(r.readers))
+		}
+	})
+}
+
+// chat is a room with a writer and a reader in each language.
+type chat struct {
+	t                        *testing.T
+	cluster                  *testCluster
+	numbers                  *client.Client
+	db                       *sql.DB
+	port, space, room        string
+	readers, writers, killed []*chatter
+	// marker is a further writer, which is never disturbed.
+	marker   *chatter
+	messages int
+}
+
+// chatter is a chat program. It reaches the database through a relay of its own.
+type chatter struct {
+	language string
+	cmd      *exec.Cmd
+	stdin    io.Writer
+	relay    *relay
+	// sent has the texts that a writer was given. It prints a number for each.
+	sent []string
+
+	mu    sync.Mutex
+	lines []string
+}
+
+func (p *chatter) printed() []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.lines
+}
+
+func (r *chat) start(language, command string) *chatter {
+	args := map[string][]string{
+		"go":     {os.Args[0], goChatArgument},
+		"node":   {"node", "../node/examples/chat.mjs"},
+		"python": {"../python/.venv/bin/python", "../python/examples/chat.py"},
+		"java": {"java", "-XX:-UsePerfData", "-XX:TieredStopAtLevel=1", "-cp", "../java/client/target/classes:../java/conformance/target/driver.jar",
+			"../java/examples/Chat.java"},
+	}[language]
+	p := &chatter{language: language, relay: startRelayTo(r.t, "127.0.0.1", r.port)}
+	_, port, _ := net.SplitHostPort(p.relay.addr)
+	p.cmd = exec.Command(args[0], append(args[1:], command, r.space, r.room)...)
+	p.cmd.Env = slices.Concat(os.Environ(), r.cluster.appEnv(), []string{
+		"SEQ_SERVER=" + strings.Join(r.cluster.addrs(), ","), "PYTHONPATH=../python/src",
+		"PGHOST=127.0.0.1", "PGPORT=" + port, "PGUSER=test", "PGDATABASE=postgres", "JDBC_URL=jdbc:postgresql://" + p.relay.addr + "/postgres?user=test",
+	})
+	var stderr strings.Builder
+	p.cmd.Stderr, p.cmd.SysProcAttr = &stderr, cluster.ChildAttr()
+	stdout, err := p.cmd.StdoutPipe()
+	must(r.t, err)
+	p.stdin, err = p.cmd.StdinPipe()
+	must(r.t, err)
+	must(r.t, p.cmd.Start())
+	var reader sync.WaitGroup
+	reader.Go(func() {
+		for lines := bufio.NewScanner(stdout); lines.Scan(); {
+			p.mu.Lock()
+			p.lines = append(p.lines, lines.Text())
+			p.mu.Unlock()
+		}
+	})
+	r.t.Cleanup(func() {
+		p.cmd.Process.Kill()
+		reader.Wait()
+		p.cmd.Wait()
+		if r.t.Failed() {
+			r.t.Logf("%s %s wrote: %.2000s", language, command, stderr.String())
+		}
+	})
+	return p
+}
+
+func (r *chat) send(w *chatter) (text string) {
+	r.messages++
+	text = fmt.Sprintf("message %d from %s", r.messages, w.language)
+	w.sent = append(w.sent, text)
+	_, err := fmt.Fprintf(w.stdin, "m%d %s\n", r.messages, text)
+	must(r.t, err)
+	return text
+}
+
+// sendBursts makes the writers, except one, send concurrently.
+func (r *chat) sendBursts(except *chatter) {
+	for range 10 {
+		for _, w := range r.writers {
+			if w != except {
+				r.send(w)
+			}
+		}
+	}
+}
+
+func (r *chat) awaitWriter(w *chatter) {
+	testenv.Eventually(r.t, patience, "the "+w.language+" writer", func() bool { return len(w.printed()) == len(w.sent) })
+}
+
+func (r *chat) catchUp() { r.catchUpWithout(nil) }
+
+// catchUpWithout sends messages, and waits until every reader has one that follows them all.
+func (r *chat) catchUpWithout(stalled *chatter) {
+	r.sendBursts(stalled)
+	for _, w := range r.writers {
+		if w != stalled {
+			r.awaitWriter(w)
+		}
+	}
+	text := r.send(r.marker)
+	for _, p := range r.readers {
+		testenv.Eventually(r.t, patience, "the "+p.language+" reader to print "+text, func() bool {
+			return slices.ContainsFunc(p.printed(), func(line string) bool { return strings.HasSuffix(line, text) })
+		})
+	}
+}
+
+// stall lets a writer take a number, and holds up its insert until the relay is unlocked.
+func (r *chat) stall(w *chatter) (unlock func()) {
+	current := func() int64 {
+		n, err := r.numbers.Current(r.t.Context(), client.Name(r.space, r.room))
+		must(r.t, err)
+		return n
+	}
+	before := current()
+	w.relay.hold.Lock()
+	unlock = sync.OnceFunc(w.relay.hold.Unlock)
+	r.t.Cleanup(unlock)
+	r.send(w)
+	testenv.Eventually(r.t, patience, "the "+w.language+" writer's number", func() bool { return current() > before })
+	return unlock
+}
+
+// delayWriter lets a message reach the database only after the readers have passed its number.
+func (r *chat) delayWriter(i int, meanwhile func()) {
+	resume := r.stall(r.writers[i])
+	meanwhile()
+	r.catchUpWithout(r.writers[i])
+	resume()
+	r.catchUp()
+}
+
+// killWriter kills a writer that has a number. Nobody repeats its message.
+func (r *chat) killWriter(i int) {
+	w := r.writers[i]
+	unlock := r.stall(w)
+	must(r.t, w.cmd.Process.Kill())
+	w.relay.silenced.Store(w.relay.accepted.Load())
+	unlock()
+	r.killed = append(r.killed, w)
+	r.writers[i] = r.start(w.language, "send")
+	r.catchUp()
+}
+
+// loseNode takes the room's node away under load, and starts it again without its arena.
+func (r *chat) loseNode() {
+	var route struct{ Owner string }
+	must(r.t, json.Unmarshal([]byte(r.cluster.seqctl("route", r.room, "--space", "conv", "--output", "json")), &route))
+	n := r.cluster.nodes[slices.IndexFunc(r.cluster.nodes, func(n *testNode) bool { return n.name == route.Owner })]
+	r.sendBursts(r.writers[0])
+	r.cluster.kill(n)
+	must(r.t, os.RemoveAll(n.arenas))
+	must(r.t, os.Mkdir(n.arenas, 0o700))
+	r.sendBursts(r.writers[0])
+	r.cluster.start(n)
+	r.cluster.awaitReady()
+}
+
+// wrongReaders describes the readers whose output is not exactly the table's messages. It also
+// checks that the table has every acknowledged message, once.
+func (r *chat) wrongReaders() (wrong []string) {
+	var stored []string
+	var skipped int64
+	must(r.t, r.db.QueryRow(`SELECT array_agg(seq || ' ' || convert_from(body, 'UTF8') ORDER BY seq), max(seq) - count(*)
+		FROM messages WHERE message_id IS NOT NULL`).Scan(pq.Array(&stored), &skipped))
+	r.t.Logf("%d messages are stored, and %d numbers are unused", len(stored), skipped)
+	if want := r.messages - len(r.killed); len(stored) != want {
+		r.t.Errorf("%d messages are stored, want %d", len(stored), want)
+	}
+	for _, w := range slices.Concat(r.writers, r.killed) {
+		for i, number := range w.printed() {
+			if !slices.Contains(stored, number+" "+w.sent[i]) {
+				r.t.Errorf("%q was acknowledged as number %s, but is not stored there", w.sent[i], number)
+			}
+		}
+	}
+	for _, p := range r.readers {
+		if got := p.printed(); !slices.Equal(got, stored) {
+			wrong = append(wrong, fmt.Sprintf("the %s reader got %d messages that differ from the %d stored ones", p.language, len(got), len(stored)))
+		}
+	}
+	return wrong
+}

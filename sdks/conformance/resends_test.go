@@ -1,0 +1,192 @@
+//go:build linux
+
+package conformance
+
+import (
+	"fmt"
+	"net/http"
+	"regexp"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// slowCommit exceeds the SDKs' first wait of 0.7 s.
+const slowCommit = 900 * time.Millisecond
+
+// commitSlowly answers as a node whose commits are slow: it gives up when its timeout passes.
+func commitSlowly(x *exchange) {
+	limit, committed := time.Duration(x.body.TimeoutMs)*time.Millisecond, time.After(slowCommit)
+	answer := x.ask()
+	if limit < slowCommit {
+		time.Sleep(limit)
+		x.failKeys(http.StatusGatewayTimeout, "unknown_result", true)
+		return
+	}
+	<-committed
+	answer()
+}
+
+func (x *exchange) refuseExpiredID() { x.failKeys(http.StatusConflict, "request_id_expired", false) }
+
+func testResends(t *testing.T, c *testCluster, drivers []*driver) {
+	run := func(name string, test func(*proxy, session)) {
+		forEach(t, name, drivers, func(t *testing.T, d *driver) { test(openThroughProxy(t, c, d)) })
+	}
+	run("FirstAttemptIsStillHeard", func(p *proxy, s session) { testLateFirstReply(p, s, func(x *exchange) { x.await(nil) }) })
+	run("FirstAttemptOutranksAnExpiredID", func(p *proxy, s session) { testLateFirstReply(p, s, (*exchange).refuseExpiredID) })
+	forEach(t, "ReturnToTheNodeThatAnswered", drivers, func(t *testing.T, d *driver) { testReturnToNode(t, c, d) })
+	run("SlowCommitsOfOneKey", func(p *proxy, s session) { testSlowCommits(p, s, []string{s.key("a")}) })
+	run("SlowCommitsOfManyKeys", func(p *proxy, s session) { testSlowCommits(p, s, []string{s.key("a"), s.key("b")}) })
+	run("ExpiredIDs", testExpiredIDs)
+	run("GeneratedIDsCountUp", testGeneratedIDs)
+	run("OrderAcrossLostReplies", func(p *proxy, s session) {
+		p.lose.Store(2)
+		testOrderOfOneKey(s)
+	})
+}
+
+// testLateFirstReply answers the first attempt only after the second has begun, and no other successfully.
+func testLateFirstReply(p *proxy, s session, serveResend func(*exchange)) {
+	resent := make(chan struct{})
+	p.follow(func(x *exchange) {
+		if x.n == 1 {
+			answer := x.ask()
+			if x.await(resent) {
+				answer()
+			}
+			return
+		}
+		if x.n == 2 {
+			time.AfterFunc(100*time.Millisecond, func() { close(resent) })
+		}
+		serveResend(x)
+	})
+	s.want("alloc", fields{"key": s.key("a")}, `{"first":"1","replayed":false}`)
+}
+
+// testReturnToNode has two addresses. The first one used answers late, and the other never does.
+func testReturnToNode(t *testing.T, c *testCluster, d *driver) {
+	a, _ := openThroughProxy(t, c, d)
+	b, _ := openThroughProxy(t, c, d)
+	var slow atomic.Pointer[proxy]
+	var unanswered atomic.Int32
+	resent, givenUp := make(chan struct{}), make(chan time.Duration, 1)
+	for _, p := range []*proxy{a, b} {
+		p.follow(func(x *exchange) {
+			slow.CompareAndSwap(nil, p)
+			if slow.Load() == p {
+				answer := x.ask()
+				if x.await(resent) {
+					answer()
+				}
+			} else if start := time.Now(); unanswered.Add(1) == 1 {
+				close(resent)
+				x.await(nil)
+				givenUp <- time.Since(start)
+			}
+		})
+	}
+	const wait = 3 * time.Second
+	s := d.open(t, c.options().with(fields{"urls": []string{a.url, b.url}, "attempt_timeout_ms": wait.Milliseconds()}))
+	for i := range 3 {
+		s.want("alloc", fields{"key": s.key("a")}, first(i+1))
+	}
+	if held := <-givenUp; held >= wait-100*time.Millisecond || unanswered.Load() != 1 {
+		t.Errorf("the silent node got %d requests, of which the first was kept for %v", unanswered.Load(), held)
+	}
+}
+
+func testSlowCommits(p *proxy, s session, keys []string) {
+	const learning, measured = 3, 5
+	requests := p.follow(commitSlowly)
+	for i := range learning + measured {
+		if i == learning {
+			requests.Store(0)
+		}
+		s.ok("alloc_many", fields{"keys": keys}, nil)
+	}
+	if got := requests.Load(); got != measured {
+		s.t.Errorf("%d calls took %d requests", measured, got)
+	}
+	p.script.Store(nil)
+	s.want("current", fields{"key": keys[0]}, fmt.Sprintf(`"%d"`, learning+measured))
+}
+
+func testExpiredIDs(p *proxy, s session) {
+	// The first attempt allocates, but its reply is lost.
+	p.follow(func(x *exchange) {
+		if x.n == 1 {
+			x.ask()
+			panic(http.ErrAbortHandler)
+		}
+		x.refuseExpiredID()
+	})
+	m := s.call("alloc", fields{"key": s.key("lost")})
+	if e := m.Error; e == nil || e.Kind != "unknown_result" || !e.MayHaveAllocated {
+		s.t.Errorf("a resend with an expired ID got %v", m)
+	}
+
+	// An ID that has expired before its first use is replaced, if it is the client's own.
+	var expired sync.Map
+	p.follow(func(x *exchange) {
+		if x.n == 1 {
+			expired.Store(x.body.RequestIDs[0], true)
+		}
+		if _, found := expired.Load(x.body.RequestIDs[0]); found {
+			x.refuseExpiredID()
+		} else {
+			x.ask()()
+		}
+	})
+	s.want("alloc", fields{"key": s.key("unused")}, first(1))
+	p.follow((*exchange).refuseExpiredID)
+	s.refused(s.call("alloc", fields{"key": s.key("given"), "request_id": "m"}), "request_id_expired", "")
+}
+
+var generatedID = regexp.MustCompile(`^(e55e951d-007a-8[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{8})([0-9a-f]{4})$`)
+
+// testGeneratedIDs takes more IDs than one run has. No node sees them.
+func testGeneratedIDs(p *proxy, s session) {
+	const calls, keysEach = 7, 10_000
+	var mu sync.Mutex
+	runs := map[string]map[uint64]bool{}
+	p.follow(func(x *exchange) {
+		mu.Lock()
+		defer mu.Unlock()
+		for _, id := range x.body.RequestIDs {
+			parts := generatedID.FindStringSubmatch(id)
+			if parts == nil {
+				s.t.Errorf("%s is not the format of a generated ID", id)
+				break
+			}
+			count, _ := strconv.ParseUint(parts[2], 16, 16)
+			if runs[parts[1]] == nil {
+				runs[parts[1]] = map[uint64]bool{}
+			}
+			runs[parts[1]][count] = true
+		}
+		x.failKeys(http.StatusBadRequest, "invalid_argument", false)
+	})
+	keys := make([]string, keysEach)
+	for i := range keys {
+		keys[i] = strconv.Itoa(i)
+	}
+	for range calls {
+		s.ok("alloc_many", fields{"keys": keys}, nil)
+	}
+	mu.Lock()
+	defer mu.Unlock()
+	distinct := 0
+	for run, counts := range runs {
+		distinct += len(counts)
+		if !counts[0] && !counts[0xffff] {
+			s.t.Errorf("the run %s neither begins with 0000 nor ends with ffff", run)
+		}
+	}
+	if distinct != calls*keysEach || len(runs) > 3 {
+		s.t.Errorf("%d allocations had %d different IDs, in %d runs", calls*keysEach, distinct, len(runs))
+	}
+}

@@ -1,0 +1,134 @@
+//go:build linux
+
+package conformance
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testenv"
+)
+
+// awaitValues waits until the watch has reported at least the wanted value for each key.
+func (s session) awaitValues(what string, want map[string]int64) {
+	s.t.Helper()
+	seen, checked := 0, 0
+	reached := map[string]bool{}
+	testenv.Eventually(s.t, patience, s.name+" to see "+what, func() bool {
+		updates := s.updates()
+		for _, m := range updates[checked:] {
+			if m.Error != nil {
+				s.t.Fatalf("the watch reported %v", m)
+			}
+			if value, wanted := want[m.Key]; wanted && m.Current >= value && !reached[m.Key] {
+				reached[m.Key] = true
+				seen++
+			}
+		}
+		checked = len(updates)
+		return seen == len(want)
+	})
+}
+
+// TestWatchOfAGateway watches 20,000 rooms, while ten more join each second and rooms get messages.
+func TestWatchOfAGateway(t *testing.T) {
+	// The joins fill the small stream twice, so that they include a merge.
+	const rooms, joins, joinBytesMax = 20_000, 270, 50_000
+	c := startCluster(t, currentBinaries(t), 3)
+	reference := c.goSDK()
+	var drivers []*driver
+	for _, language := range languages() {
+		drivers = append(drivers, startDriver(t, language))
+	}
+	var started atomic.Int32
+	forEach(t, "Joins", drivers, func(t *testing.T, d *driver) {
+		r := startRelay(t, c.nodes[int(started.Add(1))%len(c.nodes)])
+		// On a busy machine, a late heartbeat would reopen a stream, which is not the cost of a join.
+		s := d.open(t, c.options().with(fields{"urls": []string{"https://" + r.addr}, "attempt_timeout_ms": 10_000}))
+		newRoom := func(i int) string { return uuid.NewSHA1(uuid.Nil, []byte(s.key(fmt.Sprint(i)))).String() }
+		var keys []string
+		want := map[string]int64{}
+		for i := range rooms {
+			keys = append(keys, newRoom(i))
+			want[keys[i]] = 0
+		}
+		s.ok("watch", fields{"keys": keys}, nil)
+		s.awaitValues("all rooms", want)
+
+		bytesBefore, established := r.bytes.Load(), r.accepted.Load()
+		random, tick := testenv.Rand(1, 0), time.Tick(100*time.Millisecond)
+		for i := range joins {
+			<-tick
+			joined := newRoom(rooms + i)
+			s.ok("watch_add", fields{"keys": []string{joined}}, nil)
+			keys = append(keys, joined)
+			// The room that has just joined gets a message too, while its stream is being opened.
+			for _, key := range []string{joined, keys[rooms+random.IntN(i+1)], keys[random.IntN(rooms)]} {
+				number, err := reference.Alloc(t.Context(), client.Name(exact, key))
+				must(t, err)
+				want[key] = number.First
+			}
+		}
+		s.awaitValues("every update", want)
+		each := (r.bytes.Load() - bytesBefore) / joins
+		t.Logf("a join took %d bytes in both directions, and %d streams are open", each, r.open.Load())
+		if each > joinBytesMax {
+			t.Errorf("a join took %d bytes, want at most %d", each, joinBytesMax)
+		}
+		for number := range established {
+			if _, ended := r.ended.Load(number + 1); ended {
+				t.Errorf("the established stream %d was closed", number+1)
+			}
+		}
+		streamsAtMost := func(limit int64) {
+			testenv.Eventually(t, patience, fmt.Sprint("at most ", limit, " streams"), func() bool { return r.open.Load() <= limit })
+		}
+		streamsAtMost(established + 2)
+
+		// The streams of rooms that have left are closed, and a room that returns is reported again.
+		s.ok("watch_remove", fields{"keys": keys[1:]}, nil)
+		streamsAtMost(1)
+		s.ok("watch_add", fields{"keys": keys[1:2]}, nil)
+		last := map[string]int64{}
+		for _, key := range keys[:2] {
+			number, err := reference.Alloc(t.Context(), client.Name(exact, key))
+			must(t, err)
+			last[key] = number.First
+		}
+		s.awaitValues("the remaining rooms", last)
+	})
+}
+
+// TestWatchFollowsANewCluster replaces the cluster at the only address by one with lower counters.
+func TestWatchFollowsANewCluster(t *testing.T) {
+	needSDKs(t)
+	forEach(t, "Lower", startDrivers(t), func(t *testing.T, d *driver) {
+		var replaced atomic.Bool
+		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			id, current := "old", "50"
+			if replaced.Load() {
+				id, current = "new", "3"
+			}
+			w.Header().Set("Seqsvr-Cluster-Id", id)
+			if expected := r.Header.Get("Seqsvr-Cluster-Id"); expected != "" && expected != id {
+				w.WriteHeader(http.StatusMisdirectedRequest)
+				fmt.Fprint(w, `{"status":421,"kind":"wrong_cluster","detail":"","remedy":"","may_have_allocated":false}`)
+				return
+			}
+			fmt.Fprintf(w, "data: {\"key\":\"a\",\"current\":%s}\n\n", current)
+		}))
+		t.Cleanup(node.Close)
+		s := d.open(t, fields{"urls": []string{node.URL}})
+		s.ok("watch", fields{"keys": []string{"a"}}, nil)
+		s.awaitValue("a", 50)
+		replaced.Store(true)
+		s.awaitValue("a", 3)
+	})
+}
