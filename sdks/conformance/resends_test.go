@@ -6,11 +6,15 @@ import (
 	"fmt"
 	"net/http"
 	"regexp"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
 // slowCommit exceeds the SDKs' first wait of 0.7 s.
@@ -142,8 +146,50 @@ func testExpiredIDs(p *proxy, s session) {
 		}
 	})
 	s.want("alloc", fields{"key": s.key("unused")}, first(1))
-	p.follow((*exchange).refuseExpiredID)
+	requests := p.follow((*exchange).refuseExpiredID)
 	s.refused(s.call("alloc", fields{"key": s.key("given"), "request_id": "m"}), "request_id_expired", "")
+	s.refused(s.call("alloc", fields{"key": s.key("endless"), "timeout_ms": 1000}), "unavailable", "")
+	if n := requests.Load(); n > 20 {
+		s.t.Errorf("a node that refuses every ID got %d requests in a second", n)
+	}
+}
+
+// TestResendAfterAnEviction loses a reply, and holds up the resends until the stores have evicted their ID.
+func TestResendAfterAnEviction(t *testing.T) {
+	// A store with this memory keeps fewer generated IDs than the flood has.
+	const memory, flood, batch = "--store-memory-mb=200", 300_000, 1000
+	c := startClusterIn(t, cluster.MemoryDir(t), currentBinaries(t), 1, 0, "--lease-ttl=5s", "--raft-timeout=1s", memory)
+	evicted := make(chan struct{})
+	var allocated, calls sync.WaitGroup
+	defer calls.Wait()
+	defer close(evicted)
+	for _, d := range startDrivers(t) {
+		p, s := openThroughProxy(t, c, d)
+		allocated.Add(1)
+		p.follow(func(x *exchange) {
+			if x.n == 1 {
+				x.ask()
+				allocated.Done()
+				panic(http.ErrAbortHandler)
+			}
+			if x.await(evicted) {
+				x.ask()()
+			}
+		})
+		calls.Go(func() {
+			m := s.call("alloc", fields{"key": s.key("a"), "timeout_ms": patience.Milliseconds()})
+			if e := m.Error; e == nil || e.Kind != "unknown_result" || !e.MayHaveAllocated {
+				t.Errorf("%s: the resend got %v", d.name, m)
+			}
+			s.want("current", fields{"key": s.key("a")}, `"1"`)
+		})
+	}
+	allocated.Wait()
+	reference := c.goSDK()
+	for range flood / batch {
+		_, err := reference.AllocMany(t.Context(), slices.Repeat([]client.Request{{Key: client.Name(exact, "flood"), N: 1}}, batch))
+		must(t, err)
+	}
 }
 
 var generatedID = regexp.MustCompile(`^(e55e951d-007a-8[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{8})([0-9a-f]{4})$`)

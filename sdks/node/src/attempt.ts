@@ -123,7 +123,7 @@ export class Attempt {
       entry.uncertain ||= outcome.uncertain;
       if (!outcome.retryable) {
         refuse(entry, outcome);
-        return;
+        if (!entry.sendable) return;
       }
       if (failures === 0) this.cluster.avoid(this.#node, outcome, request.address);
       entry.lastFailure = `${this.#node.url.host}: ${outcome.message}`;

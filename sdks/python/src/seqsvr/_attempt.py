@@ -156,13 +156,14 @@ class Attempt:
                 job.entry.finish(result)
                 continue
             job.entry.attempt_failed(problem.get("may_have_allocated", False))
-            if retryable(problem["status"]):
-                job.entry.cause = f"{self._request.node.url}: {describe(problem)}"
-                job.failures += 1
-                job.slow = True
-                failed.append(job)
-            else:
+            if not retryable(problem["status"]):
                 _refuse(job.entry, refusal(problem))
+                if not job.entry.sendable:
+                    continue
+            job.entry.cause = f"{self._request.node.url}: {describe(problem)}"
+            job.failures += 1
+            job.slow = True
+            failed.append(job)
         if failed:
             self._transport.avoid(self._request, AVOID_ANSWERED)
         return failed

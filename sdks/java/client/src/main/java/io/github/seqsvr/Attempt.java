@@ -99,7 +99,9 @@ final class Attempt {
             job.entry.attemptFailed(failure, node.url.getAuthority());
             if (!failure.retryable()) {
                 job.entry.refused(failure);
-                continue;
+                if (!job.entry.isSendable()) {
+                    continue;
+                }
             }
             if (failures == 0) {
                 cluster.avoid(node, failure, connection);
