@@ -7,6 +7,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/jumps"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -27,6 +28,8 @@ type Target struct {
 	// records no gap for them. The key is created if it does not exist, even if To is 0. If IfNone
 	// is also set, an existing key is never changed.
 	Issued bool
+	// Force overrides the limit that a space may have on jumps. It needs the operate role.
+	Force bool
 }
 
 // Advanced is the result of advancing one Target.
@@ -79,7 +82,7 @@ func (c *Client) AdvanceMany(ctx context.Context, targets []Target) ([]Advanced,
 		if err != nil {
 			return nil, err
 		}
-		keys[i] = retryKey{index: i, key: t.Key, id: id, space: space, variant: [3]bool{t.IfNone, t.Issued, t.hashed()}}
+		keys[i] = retryKey{index: i, key: t.Key, id: id, space: space, variant: [4]bool{t.IfNone, t.Issued, t.Force, t.hashed()}}
 	}
 	c.retry(ctx, retrier{batchMax: advanceBatchMax, send: func(ctx context.Context, conn Conn, batch []*retryKey) error {
 		return c.sendAdvance(ctx, conn, batch, targets, out)
@@ -124,7 +127,14 @@ func (c *Client) sendAdvance(ctx context.Context, conn Conn, batch []*retryKey, 
 		return status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "this transport cannot advance counters")
 	}
 	first := batch[0]
-	req := &seqpb.AdvanceRequest{Space: first.space.Name, IfNone: targets[first.index].IfNone, Issued: targets[first.index].Issued, To: make([]uint64, len(batch))}
+	flags, origin := &targets[first.index], jumps.OriginOf(ctx)
+	req := &seqpb.AdvanceRequest{
+		Space: first.space.Name, To: make([]uint64, len(batch)),
+		IfNone: flags.IfNone, Issued: flags.Issued, Force: flags.Force, Forwarded: origin.Forwarded,
+	}
+	if job := origin.Job; job.ID != "" {
+		req.Job = &seqpb.AdvanceJob{Kind: job.Kind, Id: job.ID, Summary: job.Summary}
+	}
 	if at, ok := ctx.Deadline(); ok {
 		req.TimeoutMs = timeoutMillis(min(time.Until(at), c.opts.budget))
 	}

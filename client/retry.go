@@ -20,7 +20,7 @@ type retryKey struct {
 	id    terms.Key
 	space *terms.Space
 	// variant holds per-request flags. Only keys with equal flags can share a request.
-	variant [3]bool
+	variant [4]bool
 	// These fields describe the last attempt. cause is nil after a success.
 	set, addr string
 	code      seqpb.Code
@@ -93,7 +93,7 @@ func (c *Client) sendGroup(ctx context.Context, r retrier, group []*retryKey) {
 
 type retryGroup struct {
 	addr, set, space string
-	variant          [3]bool
+	variant          [4]bool
 }
 
 func (c *Client) groupByNode(keys []*retryKey, anyNode bool) map[retryGroup][]*retryKey {

@@ -122,6 +122,15 @@ func (f *adminForwarder) Status(ctx context.Context, q *seqpb.StatusRequest) (*s
 	return f.unaryCalls.Status(ctx, q)
 }
 
+// recordEvent adds an entry to the audit log. Stores of older releases ignore it.
+func (f *adminForwarder) recordEvent(ctx context.Context, e *seqpb.Event) error {
+	rep, err := f.Events(ctx, &seqpb.EventsRequest{Record: e, Limit: 1})
+	if err == nil && leaderconn.Transient(rep.GetRefusal()) {
+		return errors.New(rep.Refusal.Message)
+	}
+	return err
+}
+
 // Restart forwards the request to the leader. A request to restart this node is redirected instead,
 // because this node would stop before it could relay the reply.
 func (f *adminForwarder) Restart(ctx context.Context, q *seqpb.RestartRequest) (*seqpb.RestartReply, error) {

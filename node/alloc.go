@@ -24,6 +24,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/node/httpapi"
 	"github.com/seqsvr/seqsvr/node/idkinds"
+	"github.com/seqsvr/seqsvr/node/internal/jumpaudit"
 	"github.com/seqsvr/seqsvr/node/internal/remote"
 	"github.com/seqsvr/seqsvr/node/internal/traffic"
 )
@@ -73,6 +74,7 @@ type Alloc struct {
 	forward    *forward
 	ids        *idkinds.Service
 	admin      *adminForwarder
+	auditor    *jumpaudit.Auditor
 	neighbours *Neighbours
 }
 
@@ -118,6 +120,7 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 	undo.add(a.admin.conns.Close)
 	a.forward = newForward(as, append([]string{cfg.Addr}, cfg.Stores...), cfg.Cluster, cfg.Logger)
 	a.ids = idkinds.NewService(a.forward.client)
+	a.auditor = jumpaudit.Start(a.admin.recordEvent, cfg.Logger)
 	undo.add(a.closeClient)
 	pipeline := a.newPipeline(&cfg)
 	a.admin.traffic = traffic.Record(pipeline.Metrics().Snapshot)
@@ -172,6 +175,7 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 func (a *Alloc) newPipeline(cfg *AllocConfig) *dispatch.Pipeline {
 	p := a.PipelineConfig()
 	p.Remote, p.Metrics, p.Ready = remote.SDK(a.forward.client), dispatch.NewMetrics(), a.Ready
+	p.Audit = a.auditor.Note
 	p.MaxKeysInFlight, p.MaxWatchedKeys = cfg.MaxKeysInFlight, cmp.Or(cfg.MaxWatchedKeys, allocsvr.DefaultMaxWatchedKeys)
 	if cfg.Neighbours != nil {
 		p.Local = withNeighbours{p.Local, cfg.Neighbours}
@@ -232,6 +236,7 @@ func (a *Alloc) durableReplicas() int {
 }
 
 func (a *Alloc) closeClient() {
+	a.auditor.Close()
 	a.ids.Close()
 	a.forward.close()
 	if a.cutover != nil {

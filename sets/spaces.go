@@ -74,3 +74,22 @@ func (d *Directory) SetExact(name string, exact bool, nowMS int64, has []terms.S
 	next.Spaces[i].Exact, next.Spaces[i].SwitchedMS = exact, max(nowMS, has[i].SwitchedMS+1)
 	return d.publish(next)
 }
+
+// SetMaxJump limits how far one operation may raise a counter of the named space. It does nothing if
+// the limit is unchanged.
+func (d *Directory) SetMaxJump(name string, limit terms.Seq, has []terms.Space) error {
+	i := slices.IndexFunc(has, func(s terms.Space) bool { return s.Name == name })
+	switch {
+	case i < 0:
+		return refuse("there is no space %q", name)
+	case limit > terms.MaxSeq:
+		return refuse("a max_jump of %d is above the largest number", limit)
+	case has[i].MaxJump == limit:
+		return nil
+	}
+	next := d.Published
+	next.Spaces = slices.Clone(has)
+	next.Spaces[i].MaxJump = limit
+	next.Spaces[i].Revision++
+	return d.publish(next)
+}

@@ -115,8 +115,8 @@ type Config struct {
 	// InitialAdmin names an administrator that is created without a token at bootstrap. If it is
 	// empty, none is created.
 	InitialAdmin string
-	// BackupDir is the directory to which the node writes a backup every BackupEvery. The newest
-	// BackupKeep backups are kept. An empty BackupDir disables scheduled backups.
+	// BackupDir is the directory to which the node writes a backup every BackupEvery. BackupKeep
+	// of those are kept, and as many triggered ones. An empty BackupDir disables scheduled backups.
 	BackupDir   string
 	BackupEvery time.Duration
 	BackupKeep  int

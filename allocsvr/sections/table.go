@@ -161,7 +161,7 @@ func newer(all, old []terms.Space) bool {
 		return len(all) > len(old)
 	}
 	for i := range all {
-		if all[i].SwitchedMS > old[i].SwitchedMS {
+		if all[i].SwitchedMS > old[i].SwitchedMS || all[i].Revision > old[i].Revision {
 			return true
 		}
 	}

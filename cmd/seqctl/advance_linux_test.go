@@ -33,13 +33,16 @@ func terminalWith(t *testing.T, line string) *os.File {
 	return terminal
 }
 
-func TestAdvancingCounterToItsMaximumAsksForConfirmation(t *testing.T) {
+func TestHugeAdvanceAsksForConfirmation(t *testing.T) {
 	const highest, snowflake = "9223372036854775807", "1541815603606036480"
 	server := clienttest.Listen(t, 1).Addrs()[0]
 	for key, c := range []struct {
 		to, answer, want string
 		asks             bool
-	}{{highest, "n", "0", true}, {highest, "y", highest, true}, {highest + " --yes", "n", highest, false}, {snowflake, "n", snowflake, false}} {
+	}{
+		{highest, "n", "0", true}, {highest, "y", highest, true}, {highest + " --yes", "n", highest, false},
+		{snowflake, "n", "0", true}, {"999999999", "n", "999999999", false},
+	} {
 		var out strings.Builder
 		runUntil(t.Context(), strings.Fields(fmt.Sprintf("--server %s advance %d --to %s", server, key, c.to)), terminalWith(t, c.answer), &out, &out)
 		if strings.Contains(out.String(), "[y/N]") != c.asks {

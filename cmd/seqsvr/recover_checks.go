@@ -137,6 +137,8 @@ func (r *recovery) checkMembers(ctx context.Context, out io.Writer, dialer rpc.D
 		return conn.Founding(ctx, &seqpb.FoundingRequest{})
 	}) {
 		switch {
+		case reply.Set == "" && reply.HasLog: // It has restarted, and cannot apply its log without a leader.
+			running = append(running, reply.Node)
 		case reply.Set != m.Genesis.Set:
 		case reply.Members != nil && reply.ClusterId != m.Genesis.ClusterID:
 			return fmt.Errorf("%s leads a Set %s that was bootstrapped again: load the backup with seqctl restore, or stop its nodes and move their data aside", reply.Node, reply.Set)

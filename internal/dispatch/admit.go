@@ -61,11 +61,11 @@ func (r *Request) checkSize(keys int) error {
 	return nil
 }
 
-// authorize makes the per-key permission checks. Advancing an existing counter needs a higher role,
-// and a user may be restricted to a space or key prefix.
+// authorize makes the per-key permission checks. Advancing an existing counter, or forcing an advance,
+// needs a higher role. A user may be restricted to a space or key prefix.
 func (r *Request) authorize(items []Item) error {
 	login := r.caller.Login
-	if r.op == Advance && slices.ContainsFunc(items, func(it Item) bool { return !it.IfNone }) {
+	if r.op == Advance && slices.ContainsFunc(items, func(it Item) bool { return !it.IfNone || it.Force }) {
 		if err := login.May(access.RaiseRule); err != nil {
 			return err
 		}

@@ -6,6 +6,7 @@
 //   - admit.go validates and authorizes it, charges its quota and checks for a Redis cutover.
 //   - inflight.go refuses its keys if the node has too many in flight.
 //   - run.go and watch.go execute it on this node, or forward each key to its owner.
+//   - jumps.go limits and audits advances.
 //   - metrics.go records the outcome.
 //
 // Guarantees:

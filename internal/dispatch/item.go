@@ -31,9 +31,9 @@ type Item struct {
 	N  uint32
 	// FreshID is set if ID was made up after the key's space became exact.
 	FreshID bool
-	// IfNone, Issued and To are the arguments of Advance; see client.Target.
-	IfNone, Issued bool
-	To             terms.Seq
+	// IfNone, Issued, Force and To are the arguments of Advance; see client.Target.
+	IfNone, Issued, Force bool
+	To                    terms.Seq
 
 	// Err is the item's error. The results below are valid only if it is nil.
 	Err error

@@ -74,6 +74,9 @@ func checkAlloc(cfg *Config, items []Item) (cost uint64, err error) {
 		if it.N == 0 || it.N > cfg.MaxCount {
 			return 0, invalid("count %d is outside the allowed range: want 1 to %d", it.N, cfg.MaxCount)
 		}
+		if limit := it.Space.MaxJump; limit != 0 && terms.Seq(it.N) > limit {
+			return 0, invalid("count %d exceeds the max_jump of space %s, which is %d", it.N, it.Space.Name, limit)
+		}
 		// An all-zero request ID is probably an unset UUID. Deduplication would give all such
 		// requests the same number.
 		if it.ID != nil && *it.ID == (RequestID{}) {

@@ -82,6 +82,8 @@ type Config struct {
 	// Ready returns why the node cannot serve, or nil. A watch ends if the node stays unready. The
 	// field may be nil.
 	Ready func() error
+	// Audit receives large and refused advances. It must not block, and may be nil.
+	Audit func(Jump)
 	// Metrics may be nil, in which case nothing is recorded.
 	Metrics *Metrics
 	// MaxKeys limits the keys of a request, and MaxCount the numbers for one key.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/jumps"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -65,6 +66,9 @@ type Request struct {
 }
 
 type progress struct {
+	// Origin tells how an advance is audited.
+	Origin jumps.Origin
+
 	err error
 	// deadline is set when the request first blocks.
 	deadline time.Time

@@ -66,6 +66,15 @@ func (r *Request) run(op *Operation) error {
 }
 
 func (r *Request) runBlocking(op *Operation) {
+	if op == Advance {
+		r.runAdvance()
+	} else {
+		r.runStage(op)
+	}
+}
+
+// runStage answers the pending items, here or at their owners.
+func (r *Request) runStage(op *Operation) {
 	r.runLocal(op)
 	if r.Forwards() {
 		r.forward(op)

@@ -2,9 +2,11 @@ package dispatch
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/jumps"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -104,7 +106,12 @@ func (r *Request) decodeAdvance(q *seqpb.AdvanceRequest) (err error) {
 		return invalid("%d numbers for %d keys: give one each", len(q.To), len(r.Items))
 	}
 	for i, to := range q.To {
-		r.Items[i].To, r.Items[i].IfNone, r.Items[i].Issued = terms.Seq(to), q.IfNone, q.Issued
+		it := &r.Items[i]
+		it.To, it.IfNone, it.Issued, it.Force = terms.Seq(to), q.IfNone, q.Issued, q.Force
+	}
+	r.Origin.Forwarded = q.Forwarded
+	if job := q.Job; job != nil && jumps.IsJob(job.Kind) && job.Id != "" {
+		r.Origin.Job = jumps.Job{Kind: job.Kind, ID: fmt.Sprintf("%.40s", job.Id), Summary: fmt.Sprintf("%.160s", job.Summary)}
 	}
 	return nil
 }

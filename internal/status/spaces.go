@@ -17,7 +17,10 @@ func Spaces(spaces []terms.Space) []*seqpb.Space {
 	}
 	out := make([]*seqpb.Space, 0, len(spaces))
 	for _, s := range spaces {
-		out = append(out, &seqpb.Space{Id: uint32(s.ID), Name: s.Name, Kind: s.Kind.String(), MaxUid: s.MaxUID, Unhashed: s.Unhashed, Exact: s.Exact, SwitchedMs: s.SwitchedMS})
+		out = append(out, &seqpb.Space{
+			Id: uint32(s.ID), Name: s.Name, Kind: s.Kind.String(), MaxUid: s.MaxUID, Unhashed: s.Unhashed,
+			Exact: s.Exact, SwitchedMs: s.SwitchedMS, MaxJump: uint64(s.MaxJump), Revision: s.Revision,
+		})
 	}
 	return out
 }
@@ -41,7 +44,10 @@ func ParseSpaces(pb []*seqpb.Space) ([]terms.Space, error) {
 		if err != nil {
 			return nil, Malformedf("spaces", "%q: %v", s.Name, err)
 		}
-		out = append(out, terms.Space{ID: terms.SpaceID(s.Id), Name: s.Name, Kind: kind, MaxUID: s.MaxUid, Unhashed: s.Unhashed, Exact: s.Exact, SwitchedMS: s.SwitchedMs})
+		out = append(out, terms.Space{
+			ID: terms.SpaceID(s.Id), Name: s.Name, Kind: kind, MaxUID: s.MaxUid, Unhashed: s.Unhashed,
+			Exact: s.Exact, SwitchedMS: s.SwitchedMs, MaxJump: terms.Seq(s.MaxJump), Revision: s.Revision,
+		})
 	}
 	return out, nil
 }

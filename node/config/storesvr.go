@@ -82,7 +82,7 @@ func (c *StoreSvr) Declare(fs *pflag.FlagSet) {
 	fs.BoolVar(&c.FoundClosed, "found-closed", false, "bootstrap the Set closed: it serves nothing until a backup is restored (seqctl restore)")
 	fs.StringVar(&c.BackupDir, "backup-dir", "", "directory for scheduled backups, preferably on another disk; empty for none")
 	fs.DurationVar(&c.BackupEvery, "backup-every", storesvr.DefaultBackupEvery, "how often a backup is made")
-	fs.IntVar(&c.BackupKeep, "backup-keep", storesvr.DefaultBackupKeep, "how many of this node's backups are kept")
+	fs.IntVar(&c.BackupKeep, "backup-keep", storesvr.DefaultBackupKeep, "how many of this node's scheduled backups are kept, and how many triggered ones")
 	declareMaxMessageBytes(fs, &c.MaxMessageBytes)
 	declareAllowedHosts(fs, &c.HTTPAllowedHosts)
 	fs.BoolVar(&c.Pprof, "pprof", false, "serve /debug/pprof on the admin HTTP server")

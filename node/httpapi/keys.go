@@ -30,6 +30,7 @@ type advanceRequest struct {
 	batch
 	To     json.Number `json:"to"`
 	IfNone bool        `json:"if_none"`
+	Force  bool        `json:"force"`
 }
 
 type advanced struct {
@@ -103,7 +104,7 @@ func (a *API) advance(x *exchange) (any, error) {
 		return nil, badRequest("to is %.40q: want an integer from 0 to %d", q.To, terms.MaxSeq)
 	}
 	err = x.setKeys(func(_ int, it *dispatch.Item) error {
-		it.To, it.IfNone = terms.Seq(to), q.IfNone
+		it.To, it.IfNone, it.Force = terms.Seq(to), q.IfNone, q.Force
 		return nil
 	})
 	if err != nil {

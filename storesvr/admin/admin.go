@@ -114,6 +114,8 @@ type node struct {
 	// users serializes changes to the user list, so that concurrent changes do not overwrite each
 	// other.
 	users sync.Mutex
+	// recording serializes the events of AllocSvrs, so that a job is recorded once.
+	recording sync.Mutex
 }
 
 // leading returns a context that ends with the current leadership, or an error if this node is not

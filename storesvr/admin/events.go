@@ -2,17 +2,24 @@ package admin
 
 import (
 	"context"
+	"slices"
 
+	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/jumps"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Events returns the newest events of the whole cluster.
-func (d directory) Events(_ context.Context, q *seqpb.EventsRequest) (rep *seqpb.EventsReply, err error) {
+// Events returns the newest events of the whole cluster, or records one for an AllocSvr.
+func (d directory) Events(ctx context.Context, q *seqpb.EventsRequest) (rep *seqpb.EventsReply, err error) {
 	rep = &seqpb.EventsReply{}
 	defer d.refused(&rep.Refusal, &err)
 	if err := d.requireDirectoryLeader(); err != nil {
 		return rep, err
+	}
+	if q.Record != nil {
+		return rep, d.record(ctx, q.Record)
 	}
 	var log state.Events
 	if err := d.group.Read(func(st *state.State) { log = st.Meta.Events }); err != nil {
@@ -28,4 +35,25 @@ func (d directory) Events(_ context.Context, q *seqpb.EventsRequest) (rep *seqpb
 		rep.Events = rep.Events[n-int(q.Limit):]
 	}
 	return rep, nil
+}
+
+// record appends an AllocSvr's event. Every node that takes part in a job reports it, and only the
+// first report is kept.
+func (d directory) record(ctx context.Context, e *seqpb.Event) error {
+	if !access.LoginOf(ctx).IsNode() {
+		return status.Invalidf("only nodes can add to the audit log")
+	}
+	event := state.Event{TimeMS: int64(e.TimeMs), Kind: e.Kind, Set: e.Set, About: e.About, User: e.User, From: e.From, Detail: e.Detail, Failed: e.Failed}
+	d.recording.Lock()
+	defer d.recording.Unlock()
+	known := false
+	err := d.group.Read(func(st *state.State) {
+		known = jumps.IsJob(e.Kind) && slices.ContainsFunc(st.Events.List, func(old state.Event) bool {
+			return old.Kind == e.Kind && old.About == e.About && old.User == e.User
+		})
+	})
+	if err != nil || known {
+		return err
+	}
+	return d.commit(ctx, state.Note{Events: []state.Event{event}})
 }

@@ -8,8 +8,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -17,6 +15,7 @@ import (
 
 	durable "github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/retention"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -24,7 +23,7 @@ import (
 // KeeperConfig configures a Keeper.
 type KeeperConfig struct {
 	// Dir is the backup directory; if it is empty, no backups are made. Every is the interval
-	// between backups, and Keep is how many are retained.
+	// between scheduled backups. Keep is how many of them are retained, and how many triggered ones.
 	Dir   string
 	Every time.Duration
 	Keep  int
@@ -165,7 +164,7 @@ func (k *Keeper) loadNewest() {
 	if len(files) == 0 {
 		return
 	}
-	f, err := os.Open(files[len(files)-1])
+	f, err := os.Open(filepath.Join(k.cfg.Dir, files[len(files)-1]))
 	if err != nil {
 		return
 	}
@@ -237,28 +236,22 @@ func (k *Keeper) noteFailure(err error) {
 	k.failures++
 }
 
-const (
-	fileSuffix = ".seqbackup"
-	fileTime   = "20060102T150405Z"
-)
-
 // FilePrefix begins the name of every backup that a store's Keeper writes.
 func FilePrefix(set, node string) string { return set + "-" + node + "-" }
 
-func (k *Keeper) prefix() string { return FilePrefix(k.cfg.Set, k.cfg.Node) }
+func (k *Keeper) policy() retention.Policy {
+	return retention.Policy{Prefix: FilePrefix(k.cfg.Set, k.cfg.Node), Every: k.cfg.Every, Keep: k.cfg.Keep}
+}
 
-// files returns the paths of this store's backups, oldest first. Matching the prefix is not enough,
-// because the prefix of store "n1" also matches the files of store "n1-2".
-func (k *Keeper) files() []string {
-	var files []string
+// files returns the names of this store's backups, oldest first.
+func (k *Keeper) files() (names []string) {
 	entries, _ := os.ReadDir(k.cfg.Dir)
 	for _, e := range entries {
-		rest, own := strings.CutPrefix(e.Name(), k.prefix())
-		if _, err := time.Parse(fileTime+fileSuffix, rest); own && err == nil {
-			files = append(files, filepath.Join(k.cfg.Dir, e.Name()))
+		if _, own := k.policy().Time(e.Name()); own {
+			names = append(names, e.Name())
 		}
 	}
-	return files
+	return names
 }
 
 func (k *Keeper) write(ctx context.Context) (err error) {
@@ -266,7 +259,7 @@ func (k *Keeper) write(ctx context.Context) (err error) {
 	if err := durable.MkdirAll(k.cfg.Dir, 0o700); err != nil {
 		return err
 	}
-	path := filepath.Join(k.cfg.Dir, k.prefix()+time.Now().UTC().Format(fileTime)+fileSuffix)
+	path := filepath.Join(k.cfg.Dir, k.policy().Name(time.Now()))
 	if err := File(path, func(w io.Writer) error {
 		h, err = Write(ctx, w, k.cfg.Set, k.from)
 		return err
@@ -275,12 +268,8 @@ func (k *Keeper) write(ctx context.Context) (err error) {
 	}
 	k.note(h, path)
 	k.cfg.Logger.Info("backup made", zap.String("file", path), zap.Time("made", h.Made))
-	// Delete backups with future timestamps first. They were made while the clock was wrong.
-	files := k.files()
-	this := slices.Index(files, path) + 1
-	files = append(files[this:], files[:this]...)
-	for _, old := range files[:max(0, len(files)-k.cfg.Keep)] {
-		if err := os.Remove(old); err != nil {
+	for _, old := range k.policy().Expired(k.files(), filepath.Base(path)) {
+		if err := os.Remove(filepath.Join(k.cfg.Dir, old)); err != nil {
 			return fmt.Errorf("remove an old backup: %w", err)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/retention"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 )
 
@@ -65,7 +66,7 @@ func TestBackupSchedulerReplacesFilesDatedInTheFuture(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		put := func(prefix string, made time.Time) string {
-			path := filepath.Join(dir, prefix+made.Format(fileTime)+fileSuffix)
+			path := filepath.Join(dir, prefix+made.Format(retention.TimeLayout)+retention.Suffix)
 			if err := errors.Join(os.WriteFile(path, nil, 0o600), os.Chtimes(path, made, made)); err != nil {
 				t.Fatal(err)
 			}
@@ -85,7 +86,7 @@ func TestBackupSchedulerReplacesFilesDatedInTheFuture(t *testing.T) {
 			t.Errorf("the newest is of %v ago", age)
 		}
 		files := k.files()
-		if len(files) != 2 || !strings.Contains(files[1], made.UTC().Format(fileTime)) {
+		if len(files) != 2 || !strings.Contains(files[1], made.UTC().Format(retention.TimeLayout)) {
 			t.Errorf("kept %q, want the newest two", files)
 		}
 		if _, err := os.Stat(others); err != nil {

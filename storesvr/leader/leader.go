@@ -184,7 +184,7 @@ func (l *Leader) Address() string {
 // Founding returns the bootstrap ID of this store's Set. Any store can serve the call, but only the
 // leader includes the member list.
 func (l *Store) Founding(context.Context, *seqpb.FoundingRequest) (*seqpb.FoundingReply, error) {
-	rep := &seqpb.FoundingReply{Node: l.cfg.Self.ID, RaftAddr: l.cfg.Self.RaftAddr}
+	rep := &seqpb.FoundingReply{Node: l.cfg.Self.ID, RaftAddr: l.cfg.Self.RaftAddr, HasLog: len(l.group.Members()) > 0}
 	if raft := l.group.Status(); raft.Leads {
 		rep.Members = &seqpb.MemberList{Term: raft.Term}
 		for _, m := range l.group.Members() {

@@ -10,6 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/internal/jumps"
 )
 
 // ImportJSON is the JSON summary of an import: how many counters had each outcome.
@@ -48,6 +49,8 @@ type Raiser struct {
 	dry bool
 	// Total is the expected number of counters, or 0 if it is unknown.
 	Total uint64
+	// Job makes all advances one entry of the audit log.
+	Job jumps.Job
 
 	batch []client.Target
 	// Batches that must be applied, in order, before the current batch.
@@ -122,7 +125,7 @@ func (r *Raiser) runBatch(ctx context.Context, earlier [][]client.Target, batch 
 	if r.dry {
 		results, err = r.preview(ctx, batch)
 	} else {
-		results, err = r.advance(ctx, earlier, batch)
+		results, err = r.advance(jumps.WithOrigin(ctx, jumps.Origin{Job: r.Job}), earlier, batch)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -176,6 +179,13 @@ func (r *Raiser) preview(ctx context.Context, batch []client.Target) ([]client.A
 	}
 	if err := r.previewRefused(ctx, batch, out); err != nil {
 		return nil, err
+	}
+	for i := range out {
+		space, _ := r.Cl.Routes().Space(batch[i].Key.Space())
+		if jump := out[i].Current - out[i].Before; out[i].Err == nil && !batch[i].Force && space.MaxJump != 0 && jump > int64(space.MaxJump) {
+			out[i].Err = fmt.Errorf("%w: key %s would jump by %d, which exceeds the max_jump of its space: pass --force if that is intended",
+				client.ErrInvalidArgument, app.KeyText(batch[i].Key.Text()), jump)
+		}
 	}
 	return out, nil
 }

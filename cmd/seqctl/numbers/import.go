@@ -17,6 +17,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/counterfile"
+	"github.com/seqsvr/seqsvr/internal/jumps"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -30,7 +31,7 @@ type importing struct {
 	redis                                      redisInput
 	keys                                       keyMap
 	dry, yes, skipInvalid, ifMissing, ignoreDB bool
-	mergeRepeated                              bool
+	mergeRepeated, force                       bool
 
 	raiser          *Raiser
 	firstRejection  error
@@ -115,6 +116,7 @@ The exit status is 1 if anything was rejected or there was nothing to import.`,
 	fs.StringVar(&im.redis.user, "user", "", "Redis user name")
 	fs.BoolVar(&im.ifMissing, "if-missing", false, "leave existing counters unchanged, even if they are lower")
 	fs.BoolVar(&im.dry, "dry-run", false, "show how the input is read and what would change")
+	fs.BoolVar(&im.force, "force", false, "override the limits that spaces have on jumps")
 	app.YesFlag(c, &im.yes)
 	c.MarkFlagsMutuallyExclusive("hashes", "hash-field")
 	return c
@@ -311,12 +313,17 @@ func (im *importing) warnOfCutover(ctx context.Context) {
 
 func (im *importing) write(ctx context.Context) error {
 	im.raiser.Total = im.spool.count - im.repeated + im.raiser.Rejected
+	var highest int64
+	for _, s := range im.spaces {
+		highest = max(highest, s.largest.Number)
+	}
+	im.raiser.Job = jumps.NewJob(jumps.Import, fmt.Sprintf("%d counters, up to %d", im.spool.count-im.repeated, highest))
 	names := map[terms.SpaceID]string{}
 	for _, sp := range im.known {
 		names[sp.ID] = sp.Name
 	}
 	err := im.spool.eachCounter(func(c spooled) error {
-		return im.raiser.Add(ctx, client.Target{Key: client.In(names[c.Space], c.Key), To: c.Number, Issued: true, IfNone: im.ifMissing})
+		return im.raiser.Add(ctx, client.Target{Key: client.In(names[c.Space], c.Key), To: c.Number, Issued: true, IfNone: im.ifMissing, Force: im.force})
 	})
 	j, endErr := im.raiser.End(ctx)
 	if !im.AsJSON(importSummary{ImportJSON: j, Repeated: im.repeated}) {

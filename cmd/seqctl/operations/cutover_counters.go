@@ -6,16 +6,20 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/internal/dispatch"
+	"github.com/seqsvr/seqsvr/internal/jumps"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-type clusterCounters struct{ *client.Client }
+type clusterCounters struct {
+	*client.Client
+	job jumps.Job
+}
 
 func dialCounters(ctx context.Context, a *app.App) (clusterCounters, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
 	cl, err := a.Dial(ctx)
-	return clusterCounters{cl}, err
+	return clusterCounters{cl, jumps.NewJob(jumps.Cutover, "counters copied from Redis")}, err
 }
 
 func (c clusterCounters) Spaces(context.Context) ([]terms.Space, error) {
@@ -33,9 +37,10 @@ func (c clusterCounters) Advance(ctx context.Context, items []*dispatch.Item) er
 	defer cancel()
 	targets := make([]client.Target, len(items))
 	for i, it := range items {
-		targets[i] = client.Target{Key: client.In(it.Space.Name, it.Text()), To: int64(it.To), Issued: it.Issued}
+		// Redis has issued these numbers, so no limit may keep a counter below them.
+		targets[i] = client.Target{Key: client.In(it.Space.Name, it.Text()), To: int64(it.To), Issued: it.Issued, Force: true}
 	}
-	results, err := c.AdvanceMany(ctx, targets)
+	results, err := c.AdvanceMany(jumps.WithOrigin(ctx, jumps.Origin{Job: c.job}), targets)
 	if err != nil {
 		return app.Failed(err)
 	}

@@ -36,10 +36,12 @@ type spaceJSON struct {
 	// MaxUID is set only for uid spaces.
 	MaxUID uint64 `json:"max_uid,omitempty"`
 	Exact  bool   `json:"exact"`
+	// MaxJump is set only if the space limits jumps.
+	MaxJump uint64 `json:"max_jump,omitempty"`
 }
 
 func spaceOf(s terms.Space) spaceJSON {
-	j := spaceJSON{Name: s.Name, Kind: s.Kind.String(), Exact: s.Exact}
+	j := spaceJSON{Name: s.Name, Kind: s.Kind.String(), Exact: s.Exact, MaxJump: uint64(s.MaxJump)}
 	if s.Kind == terms.KindUID {
 		j.MaxUID = s.MaxUID
 	}
@@ -61,17 +63,20 @@ func spaceListCommand(a *app.App) *cobra.Command {
 				return err
 			}
 			defer cl.Close()
-			t := app.NewTable("SPACE", "KEYS", "EXACT", "?>LARGEST")
+			t := app.NewTable("SPACE", "KEYS", "EXACT", "?>LARGEST", "?>MAX JUMP")
 			for _, s := range cl.Routes().Spaces {
 				j := spaceOf(s)
 				if a.AsJSON(j) {
 					continue
 				}
-				largest := ""
+				largest, maxJump := "", ""
 				if s.Kind == terms.KindUID {
 					largest = fmt.Sprint(s.MaxUID)
 				}
-				t.Row(j.Name, j.Kind+"s", map[bool]string{true: "yes", false: "no"}[s.Exact], largest)
+				if s.MaxJump != 0 {
+					maxJump = fmt.Sprint(s.MaxJump)
+				}
+				t.Row(j.Name, j.Kind+"s", map[bool]string{true: "yes", false: "no"}[s.Exact], largest, maxJump)
 			}
 			a.PrintTable(t)
 			return nil
@@ -119,34 +124,64 @@ func spaceAddCommand(a *app.App) *cobra.Command {
 
 func spaceSetCommand(a *app.App) *cobra.Command {
 	var exact bool
+	var maxJump uint64
 	cmd := &cobra.Command{
-		Use:   "set NAME --exact=true|false",
-		Short: "Make a space exact or ordinary while it serves",
-		Long: `Make a space exact or ordinary while it serves. No number is skipped.
+		Use:   "set NAME [--exact=true|false] [--max-jump N]",
+		Short: "Make a space exact or ordinary, or limit its jumps, while it serves",
+		Long: `Make a space exact or ordinary, or limit its jumps, while it serves. No number is skipped.
 
 With --exact, the command returns once all reserved ranges have been released. If it
-is interrupted the switch goes on; run it again to wait for the end.`,
+is interrupted the switch goes on; run it again to wait for the end.
+
+With --max-jump, no operation may raise a counter by more than N, in any protocol.
+An operator can override that with advance --force and import --force.`,
 		Example: `  seqctl space set conv --exact
-  seqctl space set conv --exact=false`,
+  seqctl space set conv --exact=false
+  seqctl space set conv --max-jump 1000000`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return cli.Usagef("want one space, and --exact or --exact=false")
+				return cli.Usagef("want one space, and --exact, --exact=false or --max-jump N")
 			}
 			return nil
 		},
-		RunE: func(c *cobra.Command, args []string) error {
-			if !c.Flags().Changed("exact") {
-				return cli.Usagef("nothing to change: give --exact or --exact=false")
+		RunE: func(c *cobra.Command, args []string) (err error) {
+			switches, limits := c.Flags().Changed("exact"), c.Flags().Changed("max-jump")
+			if !switches && !limits {
+				return cli.Usagef("nothing to change: give --exact or --exact=false, or --max-jump N")
 			}
-			s, err := SetExact(c.Context(), a, args[0], exact)
-			if err == nil && !a.AsJSON(spaceOf(s)) {
+			var s terms.Space
+			if limits {
+				if s, err = SetMaxJump(c.Context(), a, args[0], terms.Seq(maxJump)); err != nil {
+					return err
+				}
+			}
+			if switches {
+				if s, err = SetExact(c.Context(), a, args[0], exact); err != nil {
+					return err
+				}
+			}
+			if a.AsJSON(spaceOf(s)) {
+				return nil
+			}
+			if limits && maxJump == 0 {
+				fmt.Fprintf(&a.Out, "space %s does not limit jumps now\n", s.Name)
+			} else if limits {
+				fmt.Fprintf(&a.Out, "space %s limits jumps to %d now\n", s.Name, maxJump)
+			}
+			if switches {
 				fmt.Fprintf(&a.Out, "space %s is %s now\n", s.Name, map[bool]string{true: "exact", false: "ordinary"}[exact])
 			}
-			return err
+			return nil
 		},
 	}
 	cmd.Flags().BoolVar(&exact, "exact", false, "commit each allocation (true), or serve from reserved ranges (false)")
+	cmd.Flags().Uint64Var(&maxJump, "max-jump", 0, "the most by which one operation may raise a counter; 0 for no limit")
 	return cmd
+}
+
+// SetMaxJump limits the jumps in a space, and waits until the nodes enforce the limit.
+func SetMaxJump(ctx context.Context, a *app.App, name string, limit terms.Seq) (terms.Space, error) {
+	return putSpace(ctx, a, &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: name, MaxJump: uint64(limit)}, Change: true, ChangeMaxJump: true})
 }
 
 // AddSpace adds a space and waits until it can be used.
@@ -178,14 +213,18 @@ func SetExact(ctx context.Context, a *app.App, name string, exact bool) (terms.S
 }
 
 func putSpace(ctx context.Context, a *app.App, q *seqpb.SpaceAddRequest) (terms.Space, error) {
-	if q.Change || q.Space.Exact { // older servers would silently ignore a request for exact mode
+	feature, version := "exact spaces", uint32(state.RoundVersion)
+	if q.ChangeMaxJump {
+		feature, version = "limits on jumps", state.MaxJumpVersion
+	}
+	if q.Change || q.Space.Exact { // older servers would ignore or misread the request
 		all, err := AllSets(ctx, a, "")
 		if err != nil {
 			return terms.Space{}, err
 		}
-		if i := slices.IndexFunc(all, func(s answers.Set) bool { return s.ClusterVersion < state.RoundVersion }); i >= 0 {
-			return terms.Space{}, fmt.Errorf("exact spaces need cluster version %d, and set %s is at version %d: finish upgrading all nodes first",
-				state.RoundVersion, all[i].Name, all[i].ClusterVersion)
+		if i := slices.IndexFunc(all, func(s answers.Set) bool { return s.ClusterVersion < version }); i >= 0 {
+			return terms.Space{}, fmt.Errorf("%s need cluster version %d, and set %s is at version %d: finish upgrading all nodes first",
+				feature, version, all[i].Name, all[i].ClusterVersion)
 		}
 	}
 	how := app.AdminCall{Interrupted: "it may or may not have been done: see seqctl space list", See: "seqctl space list"}
@@ -243,7 +282,9 @@ func lacksSpace(ctx context.Context, a *app.App, addr string, space terms.Space)
 		call, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(a.Timeout, 2*time.Second))
 		routes, err := conn.GetRoutes(call, &seqpb.RoutesRequest{})
 		cancel()
-		if err != nil || slices.ContainsFunc(routes.Spaces, func(s *seqpb.Space) bool { return s.Name == space.Name && s.SwitchedMs >= space.SwitchedMS }) {
+		if err != nil || slices.ContainsFunc(routes.Spaces, func(s *seqpb.Space) bool {
+			return s.Name == space.Name && s.SwitchedMs >= space.SwitchedMS && s.Revision >= space.Revision
+		}) {
 			return false
 		}
 		if !notify.Pause(ctx, 10*time.Millisecond) {

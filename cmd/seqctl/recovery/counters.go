@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"time"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/numbers"
+	"github.com/seqsvr/seqsvr/internal/jumps"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -17,6 +19,7 @@ import (
 func (r *restoring) advanceAll(ctx context.Context, cl *client.Client) (err error) {
 	to := numbers.NewRaiser(r.App, cl, "restore", false)
 	to.Total = r.Keys
+	to.Job = jumps.NewJob(jumps.Restore, fmt.Sprintf("%d counters as of %s, with a margin of %d", r.Keys, r.made.Format(time.RFC3339), r.Margin))
 	for _, file := range r.files {
 		if err = r.advanceFromFile(ctx, to, file); err != nil {
 			break
@@ -42,6 +45,7 @@ func (r *restoring) advanceFromFile(ctx context.Context, to *numbers.Raiser, fil
 		if err != nil {
 			return fmt.Errorf("key %v of space %s: %w", c.Key, c.Space.Name, err)
 		}
+		target.Force = true // No limit may keep a counter below the backup.
 		// If the key's Set is not serving, do not add the safety margin here. The Set adds it to
 		// all of its counters when it resumes.
 		if !r.closed[set] && c.Key != fence {

@@ -56,9 +56,17 @@ func (r *restoring) addSpaces(ctx context.Context, spaces []terms.Space) error {
 		r.Spaces = append(r.Spaces, space.Name)
 	}
 	for _, saved := range r.newestSpaces() {
-		// Restore exact mode only for a new cluster or a newly added space. An existing space may
+		// Restore settings only for a new cluster or a newly added space. An existing space may
 		// have been reconfigured since the backup.
-		if saved.Exact && (r.takesSettings() || slices.Contains(r.Spaces, saved.Name)) {
+		if !r.takesSettings() && !slices.Contains(r.Spaces, saved.Name) {
+			continue
+		}
+		if saved.MaxJump != 0 {
+			if _, err := operations.SetMaxJump(ctx, r.App, saved.Name, saved.MaxJump); err != nil {
+				return fmt.Errorf("limit the jumps in space %s: %w", saved.Name, err)
+			}
+		}
+		if saved.Exact {
 			if _, err := operations.SetExact(ctx, r.App, saved.Name, true); err != nil {
 				return fmt.Errorf("make space %s exact: %w", saved.Name, err)
 			}

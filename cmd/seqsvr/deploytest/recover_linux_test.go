@@ -138,6 +138,10 @@ func TestRecoveryRefusesWhileAMemberWithDataRuns(t *testing.T) {
 		n.run("rm -r 10.0.0.[13]/lib/data")
 		line := func(flags string) string { return recoverLine(n.nodes[0], "--backup nightly.seqbackup "+flags) }
 		n.eventually(line("") + " 2>&1 | grep 'n2 is running, and may have newer data'") // once n2 no longer leads
+		n.nodes[1].kill()
+		n.nodes[1].start()
+		n.eventually("curl -s 10.0.0.2:7180/healthz")
+		n.fails(line(""), "n2 is running") // although it has not applied its log
 		n.run(line("--exclude n2"), "leaving out n2")
 
 		n.nodes[1].kill()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/dispatch"
+	"github.com/seqsvr/seqsvr/internal/jumps"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -89,8 +90,9 @@ func (dial SDK) Current(ctx context.Context, items []*dispatch.Item) error {
 }
 
 func (dial SDK) Advance(ctx context.Context, items []*dispatch.Item) error {
+	ctx = jumps.WithOrigin(ctx, jumps.Origin{Forwarded: true})
 	return forward(ctx, dial, items, (*client.Client).AdvanceMany, func(it *dispatch.Item) client.Target {
-		t := client.Target{Key: keyOf(it), To: int64(it.To), IfNone: it.IfNone, Issued: it.Issued}
+		t := client.Target{Key: keyOf(it), To: int64(it.To), IfNone: it.IfNone, Issued: it.Issued, Force: it.Force}
 		if it.Hashed() {
 			t.Hash = it.Key.Hash()
 		}

@@ -579,6 +579,15 @@ type AdvanceRequest struct {
 	// Another system issued the numbers, so they are not a gap. Creates missing keys, also
 	// at 0. With if_none, a key that exists at 0 is left alone too.
 	Issued bool `protobuf:"varint,10,opt,name=issued" json:"issued,omitempty"`
+
+	// Override the space's max_jump. Needs the operate role.
+	Force bool `protobuf:"varint,11,opt,name=force" json:"force,omitempty"`
+
+	// The import, restore or cutover that this call is part of, for the audit log.
+	Job *AdvanceJob `protobuf:"bytes,12,opt,name=job" json:"job,omitempty"`
+
+	// Between nodes: the caller audits the advance.
+	Forwarded bool `protobuf:"varint,13,opt,name=forwarded" json:"forwarded,omitempty"`
 }
 
 func (x *AdvanceRequest) Reset() { *x = AdvanceRequest{} }
@@ -655,6 +664,62 @@ func (x *AdvanceRequest) GetIssued() bool {
 		return x.Issued
 	}
 	return false
+}
+
+func (x *AdvanceRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
+func (x *AdvanceRequest) GetJob() *AdvanceJob {
+	if x != nil {
+		return x.Job
+	}
+	return nil
+}
+
+func (x *AdvanceRequest) GetForwarded() bool {
+	if x != nil {
+		return x.Forwarded
+	}
+	return false
+}
+
+// AdvanceJob is a command that advances many counters. All calls with one id share an audit entry.
+type AdvanceJob struct {
+	// "import", "restore" or "cutover"
+	Kind    string `protobuf:"bytes,1,opt,name=kind" json:"kind,omitempty"`
+	Id      string `protobuf:"bytes,2,opt,name=id" json:"id,omitempty"`
+	Summary string `protobuf:"bytes,3,opt,name=summary" json:"summary,omitempty"`
+}
+
+func (x *AdvanceJob) Reset() { *x = AdvanceJob{} }
+
+func (x *AdvanceJob) Marshal(in []byte) ([]byte, error) { return prutal.MarshalAppend(in, x) }
+
+func (x *AdvanceJob) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
+
+func (x *AdvanceJob) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *AdvanceJob) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *AdvanceJob) GetSummary() string {
+	if x != nil {
+		return x.Summary
+	}
+	return ""
 }
 
 type AdvanceReply struct {
@@ -943,6 +1008,12 @@ type Space struct {
 
 	// When exact was last changed (Unix ms); 0 for never.
 	SwitchedMs int64 `protobuf:"varint,7,opt,name=switched_ms" json:"switched_ms,omitempty"`
+
+	// The most by which one operation may raise a counter; 0 for no limit.
+	MaxJump uint64 `protobuf:"varint,8,opt,name=max_jump" json:"max_jump,omitempty"`
+
+	// Grows with each change of max_jump.
+	Revision uint64 `protobuf:"varint,9,opt,name=revision" json:"revision,omitempty"`
 }
 
 func (x *Space) Reset() { *x = Space{} }
@@ -996,6 +1067,20 @@ func (x *Space) GetExact() bool {
 func (x *Space) GetSwitchedMs() int64 {
 	if x != nil {
 		return x.SwitchedMs
+	}
+	return 0
+}
+
+func (x *Space) GetMaxJump() uint64 {
+	if x != nil {
+		return x.MaxJump
+	}
+	return 0
+}
+
+func (x *Space) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
 	}
 	return 0
 }

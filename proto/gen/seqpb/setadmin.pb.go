@@ -14,6 +14,9 @@ type SpaceAddRequest struct {
 
 	// Add nothing, but set space.exact on the existing space of that name.
 	Change bool `protobuf:"varint,2,opt,name=change" json:"change,omitempty"`
+
+	// With change: set space.max_jump instead. Needs cluster version 6.
+	ChangeMaxJump bool `protobuf:"varint,3,opt,name=change_max_jump" json:"change_max_jump,omitempty"`
 }
 
 func (x *SpaceAddRequest) Reset() { *x = SpaceAddRequest{} }
@@ -32,6 +35,13 @@ func (x *SpaceAddRequest) GetSpace() *Space {
 func (x *SpaceAddRequest) GetChange() bool {
 	if x != nil {
 		return x.Change
+	}
+	return false
+}
+
+func (x *SpaceAddRequest) GetChangeMaxJump() bool {
+	if x != nil {
+		return x.ChangeMaxJump
 	}
 	return false
 }
@@ -936,6 +946,9 @@ type EventsRequest struct {
 
 	// Return at most this many of the newest events; 0 for all.
 	Limit uint32 `protobuf:"varint,2,opt,name=limit" json:"limit,omitempty"`
+
+	// From an AllocSvr: append this event, and return none.
+	Record *Event `protobuf:"bytes,3,opt,name=record" json:"record,omitempty"`
 }
 
 func (x *EventsRequest) Reset() { *x = EventsRequest{} }
@@ -956,6 +969,13 @@ func (x *EventsRequest) GetLimit() uint32 {
 		return x.Limit
 	}
 	return 0
+}
+
+func (x *EventsRequest) GetRecord() *Event {
+	if x != nil {
+		return x.Record
+	}
+	return nil
 }
 
 type EventsReply struct {

@@ -1427,6 +1427,9 @@ type FoundingReply struct {
 
 	// Set only by the leader.
 	Members *MemberList `protobuf:"bytes,12,opt,name=members" json:"members,omitempty"`
+
+	// The store has a Raft log, even if it has applied none of it since it started.
+	HasLog bool `protobuf:"varint,13,opt,name=has_log" json:"has_log,omitempty"`
 }
 
 func (x *FoundingReply) Reset() { *x = FoundingReply{} }
@@ -1475,6 +1478,13 @@ func (x *FoundingReply) GetMembers() *MemberList {
 		return x.Members
 	}
 	return nil
+}
+
+func (x *FoundingReply) GetHasLog() bool {
+	if x != nil {
+		return x.HasLog
+	}
+	return false
 }
 
 // MemberList is the Raft configuration of a leader's term.
