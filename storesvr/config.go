@@ -120,6 +120,8 @@ type Config struct {
 	BackupDir   string
 	BackupEvery time.Duration
 	BackupKeep  int
+	// BackupURL, if set, is an s3:// URL to which the backups are also uploaded.
+	BackupURL string
 	// StateFile limits the changes held in memory before they are written to disk. Zero fields take
 	// their defaults.
 	StateFile disk.Options

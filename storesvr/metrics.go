@@ -46,7 +46,7 @@ var (
 
 	descBackupAge      = storeDesc("backup_age_seconds", "Age of this store's newest scheduled backup.")
 	descBackupInterval = storeDesc("backup_interval_seconds", "Configured time between scheduled backups.")
-	descBackupFailures = storeDesc("backup_failures_total", "Scheduled backups that failed.")
+	descBackupFailures = storeDesc("backup_failures_total", "Scheduled backups that failed, and failed attempts to bring the bucket up to date.")
 	descBackupOutdated = storeDesc("backup_outdated", "1 if the newest backup that this store knows no longer covers the Set. Absent before the first backup or restore.")
 	descRequests       = storeDesc("request_ids", "Request IDs of exact spaces that the Set remembers.")
 	descRequestsMax    = storeDesc("request_ids_capacity", "Request IDs of applications that fit this store's store_memory_mb. The smallest in a Set is its limit.")
@@ -105,7 +105,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	}
 	if every := n.backups.Every(); every > 0 {
 		gauge(descBackupInterval, every.Seconds())
-		counter(descBackupFailures, n.backups.Failures())
+		counter(descBackupFailures, n.backups.Failures()+n.uploads.Failures())
 		if made, _ := n.backups.Newest(); !made.IsZero() {
 			gauge(descBackupAge, time.Since(made).Seconds())
 		}

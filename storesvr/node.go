@@ -1,6 +1,7 @@
 package storesvr
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,8 +14,10 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/certs/expiry"
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/retention"
 	"github.com/seqsvr/seqsvr/storesvr/admin"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
+	"github.com/seqsvr/seqsvr/storesvr/internal/offsite"
 	"github.com/seqsvr/seqsvr/storesvr/leader"
 	"github.com/seqsvr/seqsvr/storesvr/moves"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
@@ -37,6 +40,7 @@ type Node struct {
 	moves     *moves.Service
 	admin     *admin.Service
 	backups   *backup.Keeper
+	uploads   *offsite.Uploader
 	clusterID atomic.Pointer[string]
 
 	// ctx ends when the node begins to stop.
@@ -57,7 +61,9 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 		spaces = nil // an added Set fetches its key spaces from the directory Set
 	}
 	cfg = cfg.withDefaults()
-	if err := cfg.validate(); err != nil {
+	policy := retention.Policy{Prefix: backup.FilePrefix(cfg.Set, cfg.ID), Every: cfg.BackupEvery, Keep: cfg.BackupKeep}
+	uploads, badURL := offsite.New(cfg.BackupDir, cfg.BackupURL, policy, cfg.Logger)
+	if err := cmp.Or(cfg.validate(), badURL); err != nil {
 		if c, ok := tr.(raft.WithClose); ok {
 			err = errors.Join(err, c.Close())
 		}
@@ -70,7 +76,7 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{
-		cfg: cfg, st: st, log: cfg.Logger, group: group, changed: changed,
+		cfg: cfg, st: st, log: cfg.Logger, group: group, changed: changed, uploads: uploads,
 		stopped: make(chan struct{}), failed: make(chan error, 1),
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
@@ -93,8 +99,11 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	n.admin = admin.New(n.ctx, admin.Config{
 		Node: own, Dial: cfg.DialAdmin, DialAlloc: cfg.DialAlloc, RaftTimeout: cfg.RaftTimeout,
 		Backups: n.backups, Missing: st.Missing, Certs: cfg.Certs, InitialAdmin: cfg.InitialAdmin, BootstrapsAlone: cfg.Bootstrap && len(cfg.Peers) == 1,
-		Spaces: cfg.Spaces,
+		Spaces: cfg.Spaces, UploadFailure: uploads.Failure,
 	}, group, n.leader, n.moves)
+	if uploads != nil {
+		n.wg.Go(func() { uploads.Run(n.ctx) })
+	}
 	n.wg.Go(func() {
 		// There is nothing to back up before the Set is bootstrapped.
 		if n.backups.Every() > 0 && n.WaitReady(n.ctx) == nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/cmd/internal/restores"
+	"github.com/seqsvr/seqsvr/internal/bucket"
 	"github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/internal/rebuild"
 	"github.com/seqsvr/seqsvr/internal/status"
@@ -49,11 +50,12 @@ func recoverCommand() *cobra.Command {
 	r := &recovery{Combined: &config.Combined{}}
 	cmd := nodeCommand("recover", "Rebuild a Set that has lost its quorum on this node, and run it", `  seqsvr recover --config /etc/seqsvr/seqsvr.yaml
   seqsvr recover --config /etc/seqsvr/seqsvr.yaml --backup chat.seqbackup
+  seqsvr recover --config /etc/seqsvr/seqsvr.yaml --backup s3://backups/chat
   sudo -u seqsvr seqsvr recover --config /etc/seqsvr/seqsvr.yaml --no-start   # then: systemctl start seqsvr`, r, r.Combined)
 	cmd.Long = `Rebuild a Set that has lost its quorum on this node, and run it. Stop the node first.
 
 The node becomes the Set's only member. Each counter takes its maximum over all copies that the
-command can see: the data directory, backup_dir, and each --backup with the backups next to it.
+command can see: the data directory, backup_dir, backup_url, and each --backup with its neighbors.
 The command refuses while a copy that may be newer is unreadable, or another member that has
 data is running. --exclude overrides that. Every counter then advances by the restore margin, which
 is declared as a gap. The old files stay in the data directory, under ` + disk.AsidePrefix + `TIME.
@@ -63,8 +65,8 @@ The command is safe to repeat.
 It accepts the same file, environment variables and flags as seqsvr run.`
 	fs := cmd.Flags()
 	fs.VisitAll(func(f *pflag.Flag) { f.Hidden = f.Name != "config" && f.Name != "data" })
-	fs.StringArrayVar(&r.backups, "backup", nil, "a backup `FILE` to recover from, besides the node's own copies; can be repeated")
-	fs.StringArrayVar((*[]string)(&r.exclude), "exclude", nil, "leave out the file, directory or running member of this `NAME`; can be repeated")
+	fs.StringArrayVar(&r.backups, "backup", nil, "a backup `FILE`, or the s3:// URL of one or of its folder, to recover from besides the node's own copies; can be repeated")
+	fs.StringArrayVar((*[]string)(&r.exclude), "exclude", nil, "leave out the file, directory, bucket or running member of this `NAME`; can be repeated")
 	fs.Var(&r.margin, "margin", "amount to add to every counter (default: estimated from the data's age, as for seqctl restore)")
 	fs.BoolVar(&r.yes, "yes", false, "do not ask for confirmation")
 	fs.BoolVar(&r.noStart, "no-start", false, "exit afterwards, so that a service manager can start the node")
@@ -210,6 +212,9 @@ func (r *recovery) journalPaths() []string {
 	paths := slices.Clone(r.backups)
 	if dir := r.Store.BackupDir; dir != "" && files.MkdirAll(dir, 0o700) == nil {
 		paths = append(paths, filepath.Join(dir, salvageFile))
+	}
+	if u, err := bucket.Parse(r.Store.BackupURL); err == nil && !r.exclude.Has(r.Store.BackupURL) {
+		paths = append(paths, u.Join(salvageFile).String())
 	}
 	return paths
 }

@@ -21,6 +21,10 @@ import (
 // current settings.
 func (r *recovery) gatherCopies(ctx context.Context, out io.Writer) ([]*copies.Copy, error) {
 	list := &copies.List{Cluster: r.Store.Cluster, Set: r.Store.Set, Exclude: r.exclude, Notes: out}
+	var err error
+	if r.backups, err = copies.Expand(ctx, r.backups, r.Store.Set, r.exclude); err != nil {
+		return nil, err
+	}
 	for _, name := range r.backups {
 		c, err := copies.ReadNamed(ctx, name)
 		if err != nil {
@@ -34,6 +38,13 @@ func (r *recovery) gatherCopies(ctx context.Context, out io.Writer) ([]*copies.C
 	ownErr := r.addOwnData(ctx, list)
 	if r.Store.BackupDir != "" {
 		list.Search(ctx, copies.Dir(r.Store.BackupDir))
+	}
+	if r.Store.BackupURL != "" {
+		place, err := copies.Bucket(r.Store.BackupURL)
+		if err != nil {
+			return nil, err
+		}
+		list.Search(ctx, place)
 	}
 	if len(given) == 0 && ownErr != nil {
 		remedy := "use another node, or pass the newest backup with --backup"

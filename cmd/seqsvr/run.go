@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,8 +16,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/config"
-	"github.com/seqsvr/seqsvr/storesvr/backup"
-	"github.com/seqsvr/seqsvr/storesvr/disk"
 )
 
 const (
@@ -82,15 +78,7 @@ func startNode(c *config.Combined, log *zap.Logger) (*daemon.Running, error) {
 	}
 	store, alloc := tiers.Store(&c.Store, own, log, lns[4], nil), tiers.Alloc(a, own, log, lns[0], lns[1], lns[2], lns[3])
 	store.InitialAdmin = c.InitialAdmin
-	if store.Bootstrap && hasBackups(&c.Store) {
-		// Existing backups mean that the cluster has issued numbers before. If every node has lost
-		// its data, the cluster must wait for a restore instead of restarting the counters at 1.
-		store.FoundClosed = true
-		if _, hasData, _ := disk.LoadIdentity(store.Dir); !hasData {
-			log.Warn("this node has backups but no data: unless its peers have the data, the cluster waits for seqctl restore or seqsvr recover; "+
-				"to start again at 1, remove both directories", zap.String("data", store.Dir), zap.String("backup_dir", store.BackupDir))
-		}
-	}
+	tiers.CloseIfBackedUp(&store)
 	n, err := node.StartCombined(store, alloc)
 	if err != nil {
 		return nil, err
@@ -99,9 +87,4 @@ func startNode(c *config.Combined, log *zap.Logger) (*daemon.Running, error) {
 		Ready: n.Ready, Failed: n.Failed(), Stop: n.Stop,
 		ReadyLine: fmt.Sprintf("listen=%s redis=%s http=%s", alloc.Addr, alloc.RedisAddr, alloc.HTTPAddr),
 	}, nil
-}
-
-func hasBackups(c *config.StoreSvr) bool {
-	entries, _ := os.ReadDir(c.BackupDir)
-	return slices.ContainsFunc(entries, func(e os.DirEntry) bool { return strings.HasPrefix(e.Name(), backup.FilePrefix(c.Set, c.Node)) })
 }

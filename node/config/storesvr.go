@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/seqsvr/seqsvr/internal/bucket"
 	"github.com/seqsvr/seqsvr/internal/budget"
 	"github.com/seqsvr/seqsvr/internal/lease"
 	"github.com/seqsvr/seqsvr/internal/spaceconf"
@@ -31,7 +32,7 @@ type StoreSvr struct {
 	PartKeys                           int
 	SnapshotThreshold, TrailingLogs    uint64
 	FoundClosed                        bool
-	BackupDir                          string
+	BackupDir, BackupURL               string
 	BackupEvery                        time.Duration
 	BackupKeep                         int
 	StoreMemoryMB                      int
@@ -81,6 +82,7 @@ func (c *StoreSvr) Declare(fs *pflag.FlagSet) {
 	fs.IntVar(&c.StoreMemoryMB, "store-memory-mb", 0, "memory budget of the store in MB, from 200 to 16384, without the page cache; 0 for a third of the machine's or container's memory, or less beside a large arena, but at least 400")
 	fs.BoolVar(&c.FoundClosed, "found-closed", false, "bootstrap the Set closed: it serves nothing until a backup is restored (seqctl restore)")
 	fs.StringVar(&c.BackupDir, "backup-dir", "", "directory for scheduled backups, preferably on another disk; empty for none")
+	fs.StringVar(&c.BackupURL, "backup-url", "", "also upload the backups in backup_dir to s3://BUCKET/FOLDER[?endpoint=URL&region=NAME], with the usual AWS credentials; empty for none")
 	fs.DurationVar(&c.BackupEvery, "backup-every", storesvr.DefaultBackupEvery, "how often a backup is made")
 	fs.IntVar(&c.BackupKeep, "backup-keep", storesvr.DefaultBackupKeep, "how many of this node's scheduled backups are kept, and how many triggered ones")
 	declareMaxMessageBytes(fs, &c.MaxMessageBytes)
@@ -122,6 +124,11 @@ func (c *StoreSvr) Check(k *Keys) error {
 	add(atLeast(k, "stop-timeout", c.StopTimeout, stopTimeoutMin)...)
 	add(checkMaxMessageBytes(k, c.MaxMessageBytes)...)
 	add(atLeast(k, "backup-every", c.BackupEvery, backupEveryMin)...)
+	if _, err := bucket.Parse(c.BackupURL); c.BackupURL != "" && err != nil {
+		add(k.Problem("backup-url", "%v", err))
+	} else if c.BackupURL != "" && c.BackupDir == "" {
+		add(k.Problem("backup-url", "needs backup_dir, from which the backups are uploaded"))
+	}
 	if c.BackupKeep < 1 {
 		add(k.Problem("backup-keep", "must be at least 1"))
 	}

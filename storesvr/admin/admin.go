@@ -38,6 +38,8 @@ type Config struct {
 	RaftTimeout time.Duration
 	// Backups writes this node's scheduled backups.
 	Backups *backup.Keeper
+	// UploadFailure says why the backups do not reach their bucket. It may be nil.
+	UploadFailure func() string
 	// Missing returns the path of a data file that was deleted or replaced while in use, or "".
 	Missing func() string
 	// Certs are the node's certificates, for the status report. It is nil without TLS.

@@ -125,6 +125,9 @@ func (o overview) report(m *state.Meta) *seqpb.NodeReport {
 	r.BackupCovers, r.BackupOutdated = o.BackupCoverage()
 	if k := o.cfg.Backups; k != nil && k.Every() > 0 {
 		made, failure := k.Newest()
+		if failure == "" && o.cfg.UploadFailure != nil {
+			failure = o.cfg.UploadFailure()
+		}
 		r.BackupEveryMs, r.BackupFailure = uint64(k.Every().Milliseconds()), failure
 		if !made.IsZero() {
 			r.BackupAgeMs = uint64(max(0, time.Since(made).Milliseconds()))

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/bucket"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
@@ -34,9 +35,20 @@ type Copy struct {
 	file  string
 }
 
-// ReadNamed verifies a backup that the operator has named.
+// ReadNamed verifies a backup that the operator has named by its path or URL.
 func ReadNamed(ctx context.Context, name string) (*Copy, error) {
-	c, err := Read(ctx, Dir(filepath.Dir(name)), name)
+	var place Place = Dir(filepath.Dir(name))
+	if bucket.IsURL(name) {
+		u, err := bucket.Parse(name)
+		if err != nil {
+			return nil, err
+		}
+		folder, _ := u.Split()
+		if place, err = openBucket(folder); err != nil {
+			return nil, err
+		}
+	}
+	c, err := Read(ctx, place, name)
 	if err != nil && !errors.As(err, new(*fs.PathError)) {
 		err = fmt.Errorf("%s: %w", name, err)
 	}

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/seqsvr/seqsvr/internal/bucket"
+	"github.com/seqsvr/seqsvr/internal/retention"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 )
 
@@ -85,7 +87,12 @@ func (l *List) Search(ctx context.Context, place Place) {
 // only files that are named like backups are opened.
 func (l *List) SearchBeside(ctx context.Context, c *Copy) { l.search(ctx, c.place, namedLikeBackup) }
 
-func namedLikeBackup(name string) bool { return strings.Contains(path.Base(name), ".seqbackup") }
+func namedLikeBackup(name string) bool {
+	if u, err := bucket.Parse(name); err == nil {
+		name = u.Key
+	}
+	return strings.Contains(path.Base(name), retention.Suffix)
+}
 
 func (l *List) search(ctx context.Context, place Place, wanted func(name string) bool) {
 	if !l.firstSight(place.String()) || l.Excludes(place.String()) {

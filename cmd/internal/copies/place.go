@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/seqsvr/seqsvr/internal/bucket"
 )
 
 // Place holds backups. The names that it lists are complete, such as paths or URLs.
@@ -43,8 +45,8 @@ func (Dir) Open(_ context.Context, name string) (io.ReadCloser, error) { return 
 
 // canonical returns one spelling for all names of the same file or directory.
 func canonical(name string) string {
-	if strings.Contains(name, "://") {
-		return strings.TrimSuffix(name, "/")
+	if u, err := bucket.Parse(name); err == nil {
+		return u.Plain()
 	}
 	if target, err := filepath.EvalSymlinks(name); err == nil {
 		name = target

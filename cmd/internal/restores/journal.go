@@ -4,18 +4,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
-	"path/filepath"
 	"slices"
 
-	"github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 )
-
-// journalName is the file that logs restores. It is kept next to the backups, so that it survives
-// if the restored cluster is lost too.
-const journalName = ".seqsvr-restores.json"
 
 // Entry is the journal's record of one restore from a backup.
 type Entry struct {
@@ -41,10 +34,7 @@ type Journal struct {
 // ReadJournal reads the journals that lie next to the given backup files.
 func ReadJournal(backups []string) (j Journal, err error) {
 	for _, file := range backups {
-		if target, err := filepath.EvalSymlinks(file); err == nil {
-			file = target
-		}
-		path := filepath.Join(filepath.Dir(file), journalName)
+		path := journalBeside(file)
 		if slices.Contains(j.Paths, path) {
 			continue
 		}
@@ -61,7 +51,7 @@ func ReadJournal(backups []string) (j Journal, err error) {
 }
 
 func readEntries(path string) (entries []Entry, err error) {
-	text, err := files.ReadSettings(path)
+	text, err := readJournalFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -87,9 +77,13 @@ func (j *Journal) Put(e Entry) {
 }
 
 // Write replaces all of the journal files.
-func (j *Journal) Write() (err error) {
+func (j *Journal) Write() error {
+	text, err := json.Marshal(j.entries)
+	if err != nil {
+		return err
+	}
 	for _, path := range j.Paths {
-		err = errors.Join(err, files.Write(path, files.Private, func(w io.Writer) error { return json.NewEncoder(w).Encode(j.entries) }))
+		err = errors.Join(err, writeJournalFile(path, append(text, '\n')))
 	}
 	return err
 }

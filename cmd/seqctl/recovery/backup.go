@@ -13,10 +13,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/backupstream"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/operations"
+	"github.com/seqsvr/seqsvr/internal/bucket"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
@@ -50,6 +52,9 @@ the last surviving one. The directory is not modified.`,
   seqctl backup what-is-left.seqbackup --data /var/lib/seqsvr/s2`,
 		Args: oneFile,
 		RunE: func(c *cobra.Command, args []string) error {
+			if bucket.IsURL(args[0]) {
+				return cli.Usagef("this command writes a local file: for backups in a bucket, give the nodes the setting backup_url")
+			}
 			if dir != "" {
 				return backupDir(c.Context(), a, args[0], dir)
 			}
@@ -164,33 +169,41 @@ func VerifyCommand(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "verify FILE-OR-DIR",
 		Short: "Verify a backup, or the data directory of a stopped store",
+		Long: `Verify a backup, or the data directory of a stopped store. A backup can be named by an
+s3:// URL. That of a folder stands for each Set's newest backup in it.`,
 		Example: `  seqctl verify /backups/chat.seqbackup
+  seqctl verify s3://backups/chat
   seqctl verify /var/lib/seqsvr/s2`,
 		Args: oneFile,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			var j backupJSON
-			var err error
-			if st, missing := os.Stat(args[0]); missing == nil && st.IsDir() {
-				j, err = verifyDir(args[0])
-			} else {
-				var c *copies.Copy
-				if c, err = readBackup(cmd.Context(), args[0]); err == nil {
-					j, err = describe(c), checkWasOpen(args[0], &c.Summary)
-				}
+		RunE: func(c *cobra.Command, args []string) error {
+			names, err := copies.Expand(c.Context(), args, "", nil)
+			for _, name := range names {
+				err = errors.Join(err, verify(c.Context(), a, name))
 			}
-			if err != nil {
-				return err
-			}
-			if !a.AsJSON(j) {
-				fmt.Fprintf(&a.Out, "%s  good: set %s, %d keys, checksum %s", j.File, j.Set, j.Keys, j.Checksum)
-				if j.Made != "" {
-					fmt.Fprintf(&a.Out, ", as of %s, peak rate %d per second", j.Made, j.PeakRate)
-				}
-				fmt.Fprintln(&a.Out)
-			}
-			return nil
+			return err
 		},
 	}
+}
+
+func verify(ctx context.Context, a *app.App, name string) (err error) {
+	var j backupJSON
+	if st, missing := os.Stat(name); missing == nil && st.IsDir() {
+		j, err = verifyDir(name)
+	} else {
+		var c *copies.Copy
+		if c, err = readBackup(ctx, name); err == nil {
+			j, err = describe(c), checkWasOpen(name, &c.Summary)
+		}
+	}
+	if err != nil || a.AsJSON(j) {
+		return err
+	}
+	fmt.Fprintf(&a.Out, "%s  good: set %s, %d keys, checksum %s", j.File, j.Set, j.Keys, j.Checksum)
+	if j.Made != "" {
+		fmt.Fprintf(&a.Out, ", as of %s, peak rate %d per second", j.Made, j.PeakRate)
+	}
+	fmt.Fprintln(&a.Out)
+	return nil
 }
 
 // verifyDir checks a store's files and counts its keys, including those in Raft log entries that

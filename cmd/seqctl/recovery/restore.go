@@ -77,6 +77,8 @@ Each key advances to its highest number in the backup plus the restore margin, w
 covers numbers issued since. Counters never decrease, so the command can be repeated.
 Take a new backup afterwards: the old one does not cover the advanced counters.
 
+FILE can be an s3:// URL. That of a folder stands for each Set's newest backup in it.
+
 No counter ends below a backup that lies next to a given one (*.seqbackup*): if it is
 ahead, it is restored too. The command refuses while one that may be newer is unreadable.
 --exclude overrides both.
@@ -94,6 +96,7 @@ users and its running cutover.
 The default margin is 2,000,000 plus, for each second of the backup's age, ten times the
 peak rate of the busiest key (at least 10,000). A key that grew by more repeats numbers.`,
 		Example: `  seqctl restore /backups/chat.seqbackup
+  seqctl restore s3://backups/chat
   seqctl restore chat.seqbackup.s1 chat.seqbackup.s2 --margin 5000000 --yes`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
@@ -112,6 +115,10 @@ peak rate of the busiest key (at least 10,000). A key that grew by more repeats 
 
 func (r *restoring) run(c *cobra.Command, paths []string) error {
 	ctx := c.Context()
+	paths, err := copies.Expand(ctx, paths, "", r.exclude)
+	if err != nil {
+		return err
+	}
 	if err := r.read(ctx, paths); err != nil {
 		return err
 	}

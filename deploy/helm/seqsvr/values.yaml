@@ -29,6 +29,14 @@ persistence:
   data: {size: 10Gi, storageClass: ""}
   backups: {size: 10Gi, storageClass: ""}
 
+# Backups are also uploaded to this folder, such as s3://backups/chat. Add
+# ?endpoint=https://HOST:PORT for a server other than Amazon's.
+backupURL: ""
+# A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. For workload
+# identity, leave it empty and name the pods' ServiceAccount instead.
+backupSecretName: ""
+serviceAccountName: ""
+
 # Memory for active counters and request IDs. It counts against the memory limit,
 # which must be higher by 256 MiB, or by config.store_memory_mb if that is set.
 arenaMB: 1024

@@ -107,6 +107,10 @@ disruption budgets do not apply to it. So refuse an upgrade that could take the 
 {{- $config := dict "data" "/var/lib/seqsvr/data/node" "backup_dir" "/var/lib/seqsvr/backups/node" "arena_max_mb" (int .Values.arenaMB) "log_format" "json" }}
 {{- $config = merge $config (ternary (dict "insecure" true) (dict "tls_dir" "/etc/seqsvr-tls" "initial_admin" "admin") .Values.insecure) }}
 {{- if not (include "seqsvr.hasSleepAction" .) }}{{ $_ := set $config "stop_linger" (print (include "seqsvr.stopDelay" .) "s") }}{{ end }}
+{{- with .Values.backupURL }}
+  {{- if include "seqsvr.setting" (list $ "backup_url" "") }}{{ fail "backup_url is also set in config or extraEnv: keep one" }}{{ end }}
+  {{- $_ := set $config "backup_url" . }}
+{{- end }}
 {{- with .Values.spaces }}
   {{- if include "seqsvr.setting" (list $ "spaces" "") }}{{ fail "spaces is also set in config or extraEnv: keep one" }}{{ end }}
   {{- $_ := set $config "spaces" . }}

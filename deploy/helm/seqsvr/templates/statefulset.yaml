@@ -26,6 +26,9 @@ spec:
       annotations: {{ merge (dict "checksum/config" (include "seqsvr.config" . | sha256sum)) .Values.podAnnotations | toJson }}
     spec:
       automountServiceAccountToken: false
+      {{- with .Values.serviceAccountName }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       enableServiceLinks: false
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
       priorityClassName: {{ .Values.priorityClassName | quote }}
@@ -62,6 +65,10 @@ spec:
             {{- range .Values.extraEnv }}
             - {{ toJson . }}
             {{- end }}
+          {{- with .Values.backupSecretName }}
+          envFrom:
+            - secretRef: {name: {{ quote . }}}
+          {{- end }}
           ports:
             - {name: client, containerPort: 7100}
             - {name: http, containerPort: 7180}

@@ -1,0 +1,102 @@
+package deploytest_test
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/seqsvr/seqsvr/internal/bucket/buckettest"
+	"github.com/seqsvr/seqsvr/internal/testenv"
+)
+
+// loopbackCluster is three nodes that upload their backups. Each has a directory for all its disks.
+type loopbackCluster struct {
+	*shell
+	nodes []*process
+	ctl   string
+}
+
+func newLoopbackCluster(t *testing.T, endpoint string) *loopbackCluster {
+	c := &loopbackCluster{shell: newShell(t)}
+	c.settings = append(c.settings, buckettest.Env()...)
+	c.settings = append(c.settings, "AWS_ENDPOINT_URL=http://"+endpoint)
+	var peers, flags, servers []string
+	for i := 1; i <= 3; i++ {
+		raft, store, client := testenv.FreeAddr(t), testenv.FreeAddr(t), testenv.FreeAddr(t)
+		peers, servers = append(peers, fmt.Sprintf("n%d=%s/%s", i, raft, store)), append(servers, client)
+		flags = append(flags, fmt.Sprintf("--node n%[1]d --data m%[1]d/data --backup-dir m%[1]d/backups --arena-dir m%[1]d/shm --listen %s "+
+			"--raft-listen %s --store-listen %s --admin-listen %s --redis= --http=", i, client, raft, store, testenv.FreeAddr(t)))
+	}
+	c.ctl = "seqctl --timeout 1m --server " + strings.Join(servers, ",") + " "
+	c.run("mkdir -p m1/shm m2/shm m3/shm")
+	for _, own := range flags {
+		c.nodes = append(c.nodes, c.start("seqsvr run --backup-url s3://backups/chat --peers "+strings.Join(peers, ",")+" "+own))
+	}
+	awaitReady(c.nodes...)
+	return c
+}
+
+func (c *loopbackCluster) loseEverything() {
+	for _, p := range c.nodes {
+		p.kill()
+	}
+	c.run("rm -r m1 m2 m3; mkdir -p m1/shm m2/shm m3/shm")
+}
+
+func (c *loopbackCluster) allocAbove(last int64) int64 {
+	c.Helper()
+	out := c.run(c.ctl + "alloc 7 --output json")
+	first, _ := strconv.ParseInt(regexp.MustCompile(`"first":(\d+)`).FindStringSubmatch(out)[1], 10, 64)
+	if first <= last {
+		c.Fatalf("after %d: %s", last, out)
+	}
+	return first
+}
+
+func TestClusterIsRestoredFromTheBucketAlone(t *testing.T) {
+	testenv.Long(t)
+	c := newLoopbackCluster(t, buckettest.Start(t))
+	c.run(c.ctl + "advance 7 --to 5000000000")
+	last := c.allocAbove(5_000_000_000)
+	c.eventually("seqctl verify s3://backups/chat | grep ' 1 keys'")
+	c.fails("seqctl verify s3://backups/other", "it has no backup")
+	c.fails("AWS_SECRET_ACCESS_KEY=wrong seqctl verify s3://backups/chat", "signature")
+
+	page, err := os.ReadFile("../../../docs/operate/recovery.md")
+	c.must(err)
+	_, runbook, _ := strings.Cut(string(page), "### All machines are lost")
+	runbook = regexp.MustCompile("(?s)```sh\n(.*?)```").FindStringSubmatch(runbook)[1]
+	for range 2 { // The second loss may come before the restored cluster has uploaded anything.
+		c.loseEverything()
+		for _, p := range c.nodes {
+			p.start()
+		}
+		c.eventually(c.ctl + "status | grep 'is closed'")
+		c.run(strings.ReplaceAll(runbook, "seqctl ", c.ctl))
+		last = c.allocAbove(last)
+	}
+
+	// recover counts the bucket among its copies, and refuses while it cannot see it.
+	c.run(c.ctl + "backup old")
+	c.run(c.ctl + "advance 7 --to 9000000000;" + c.ctl + "advance 8 --to 9000000000")
+	last = c.allocAbove(last)
+	c.eventually("seqctl verify s3://backups/chat | grep ' 2 keys'")
+	c.loseEverything()
+	line := recoverLine(c.nodes[0], "--backup old")
+	c.fails("AWS_SECRET_ACCESS_KEY=wrong "+line, "--exclude s3://backups/chat")
+	c.run(line, "using counters of s3://backups/chat/s1-")
+	startAll(c.nodes...)
+	c.allocAbove(last)
+}
+
+func TestUnreachableBucketIsReportedWhileTheClusterServes(t *testing.T) {
+	testenv.Long(t)
+	c := newLoopbackCluster(t, testenv.FreeAddr(t))
+	c.allocAbove(0)
+	c.eventually("ls m1/backups/*.seqbackup")
+	c.eventually(c.ctl + "status | grep 'the bucket s3://backups/chat is not up to date.*connection refused'")
+	c.fails(c.ctl+"status --check", "backups fail on")
+}

@@ -1,0 +1,162 @@
+// Package offsite copies a store's backups from its backup directory to a bucket.
+//
+// It shares nothing with the store but that directory, so a slow or unreachable bucket delays neither
+// serving nor the local backups.
+package offsite
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/seqsvr/seqsvr/internal/bucket"
+	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/retention"
+)
+
+const (
+	// dirPoll is how soon a new backup is noticed.
+	dirPoll = time.Second
+	// bucketPoll is how soon an unreachable bucket or a deleted object is noticed between backups.
+	bucketPoll = time.Minute
+	retryAfter = 5 * time.Second
+)
+
+// Uploader keeps a bucket up to date. A nil Uploader never fails.
+type Uploader struct {
+	dir    string
+	folder *bucket.Folder
+	policy retention.Policy
+	log    *zap.Logger
+
+	failure  atomic.Pointer[string]
+	failures atomic.Uint64
+}
+
+// New returns an Uploader, or nil if url is empty. It makes no request.
+func New(dir, url string, policy retention.Policy, log *zap.Logger) (*Uploader, error) {
+	if url == "" {
+		return nil, nil
+	}
+	parsed, err := bucket.Parse(url)
+	if err != nil {
+		return nil, fmt.Errorf("backup URL: %w", err)
+	}
+	folder, err := bucket.Open(parsed)
+	return &Uploader{dir: dir, folder: folder, policy: policy, log: log}, err
+}
+
+// Failure says why the bucket is not up to date, or is empty.
+func (u *Uploader) Failure() string {
+	if u == nil {
+		return ""
+	}
+	if failure := u.failure.Load(); failure != nil {
+		return *failure
+	}
+	return ""
+}
+
+// Failures counts the attempts that failed.
+func (u *Uploader) Failures() uint64 {
+	if u == nil {
+		return 0
+	}
+	return u.failures.Load()
+}
+
+// Run uploads backups until ctx ends.
+func (u *Uploader) Run(ctx context.Context) {
+	defer u.folder.Close()
+	var synced []string
+	var due time.Time
+	for notify.Pause(ctx, dirPoll) {
+		local := u.localBackups()
+		if slices.Equal(local, synced) && time.Now().Before(due) {
+			continue
+		}
+		err := u.sync(ctx, local)
+		if ctx.Err() != nil {
+			return
+		}
+		synced, due = local, time.Now().Add(bucketPoll)
+		if err == nil {
+			u.failure.Store(nil)
+			continue
+		}
+		due = time.Now().Add(retryAfter)
+		u.failures.Add(1)
+		failure := fmt.Sprintf("the bucket %s is not up to date: %v", u.folder.URL.Plain(), err)
+		if u.failure.Swap(&failure) == nil {
+			u.log.Error("backups are not uploaded; retrying", zap.Stringer("url", u.folder.URL), zap.Error(err))
+		}
+	}
+}
+
+func (u *Uploader) localBackups() (names []string) {
+	entries, _ := os.ReadDir(u.dir) // The store reports an unusable directory.
+	for _, e := range entries {
+		if _, own := u.policy.Time(e.Name()); own {
+			names = append(names, e.Name())
+		}
+	}
+	return names
+}
+
+// sync uploads the backups that the bucket lacks, newest first. Only then does it delete old ones.
+func (u *Uploader) sync(ctx context.Context, local []string) error {
+	remote, err := u.folder.List(ctx)
+	if err != nil {
+		return err
+	}
+	missing := slices.DeleteFunc(slices.Clone(local), func(name string) bool { return slices.Contains(remote, name) })
+	expired := u.policy.Expired(slices.Concat(remote, missing), u.policy.Name(time.Now()))
+	for _, name := range slices.Backward(missing) {
+		if slices.Contains(expired, name) {
+			continue
+		}
+		// A file is gone only if a newer one has replaced it. The next round uploads that.
+		if err := u.upload(ctx, name); errors.Is(err, fs.ErrNotExist) {
+			return nil
+		} else if err != nil {
+			return fmt.Errorf("upload %s: %w", name, err)
+		}
+	}
+	if len(local) == 0 {
+		return nil // This node has lost its disk, and the bucket may have the only copies.
+	}
+	for _, name := range expired {
+		if !slices.Contains(remote, name) {
+			continue
+		}
+		if err := u.folder.Remove(ctx, name); err != nil {
+			return fmt.Errorf("delete %s: %w", name, err)
+		}
+	}
+	return nil
+}
+
+func (u *Uploader) upload(ctx context.Context, name string) error {
+	f, err := os.Open(filepath.Join(u.dir, name))
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	if err := u.folder.Put(ctx, name, f, info.Size()); err != nil {
+		return err
+	}
+	u.log.Info("backup uploaded", zap.Stringer("url", u.folder.URL.Join(name)))
+	return nil
+}
