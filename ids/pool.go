@@ -25,6 +25,8 @@ type pool struct {
 	// The number of values in the pool, and in each of its counters. The second must divide the
 	// first.
 	size, perCounter uint32
+	// firstCounter is the number of counters below the pool, whose values belong to other clusters.
+	firstCounter uint32
 	// No process can have reserved values from this pool before this time.
 	earliestClaim time.Time
 	// For a pool of time-slot IDs, the start of the minute that it covers. Otherwise zero.
@@ -36,7 +38,7 @@ type pool struct {
 func (p pool) take(ctx context.Context, at *uint32, n uint32) (first, count uint32, err error) {
 	counters := p.size / p.perCounter
 	for range counters {
-		key := p.key + "/" + strconv.Itoa(int(*at))
+		key := p.key + "/" + strconv.Itoa(int(p.firstCounter+*at))
 		number, err := p.counter.Alloc(ctx, key, n)
 		if err == nil {
 			number, err = p.aboveFloor(ctx, key, *at, number, n)
@@ -49,7 +51,7 @@ func (p pool) take(ctx context.Context, at *uint32, n uint32) (first, count uint
 		}
 		if number <= uint64(p.perCounter) {
 			first := uint32(number) - 1
-			return *at*p.perCounter + first, min(n, p.perCounter-first), nil
+			return (p.firstCounter+*at)*p.perCounter + first, min(n, p.perCounter-first), nil
 		}
 		*at = (*at + 1) % counters
 	}

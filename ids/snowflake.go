@@ -88,7 +88,7 @@ func NewSnowflake(c Counter, name string, l Layout) (*Snowflake, error) {
 	workers := uint32(1) << l.WorkerBits
 	return &Snowflake{layout: l, line: timeline{
 		clock: newClock(), epoch: l.Epoch.UnixNano(), unit: int64(l.Unit),
-		ticks: 1 << l.TimeBits, sequenceBits: l.SequenceBits, scatter: 1<<l.SequenceBits - 1,
+		ticks: 1 << l.TimeBits, sequenceBits: l.SequenceBits, scatter: 1<<l.SequenceBits - 1, ranged: true,
 		workers: pool{counter: c, key: key, size: workers, perCounter: max(1, workers/16)},
 		claims:  newClaims(),
 	}}, nil

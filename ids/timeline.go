@@ -25,6 +25,8 @@ type timeline struct {
 	lanes *[16]uint32
 	// A bit mask that limits the random sequence number with which each clock tick starts.
 	scatter int64
+	// ranged is true if the cluster's range of Snowflake workers applies.
+	ranged bool
 
 	cursor atomic.Pointer[cursor]
 	claims *claims
@@ -165,6 +167,12 @@ func (l *timeline) claim(c *cursor, from *ownedMinute, number int64) func(contex
 			return nil
 		}
 		workers := l.workers
+		if l.ranged { // Look it up for each minute, so that a running generator follows a change.
+			var err error
+			if workers, err = workers.ownWorkers(); err != nil {
+				return err
+			}
+		}
 		workers.key += "/" + strconv.FormatInt(number, 10)
 		workers.earliestClaim = l.time(m.from).Add(-claimLead)
 		claimed, err := l.takeLane(ctx, workers)

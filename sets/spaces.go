@@ -75,21 +75,28 @@ func (d *Directory) SetExact(name string, exact bool, nowMS int64, has []terms.S
 	return d.publish(next)
 }
 
-// SetMaxJump limits how far one operation may raise a counter of the named space. It does nothing if
-// the limit is unchanged.
-func (d *Directory) SetMaxJump(name string, limit terms.Seq, has []terms.Space) error {
+// ConfigureSpace lets change set the named space's MaxJump or Workers. It does nothing if they stay the
+// same.
+func (d *Directory) ConfigureSpace(name string, has []terms.Space, change func(*terms.Space)) error {
 	i := slices.IndexFunc(has, func(s terms.Space) bool { return s.Name == name })
-	switch {
-	case i < 0:
+	if i < 0 {
 		return refuse("there is no space %q", name)
-	case limit > terms.MaxSeq:
-		return refuse("a max_jump of %d is above the largest number", limit)
-	case has[i].MaxJump == limit:
-		return nil
 	}
+	s := has[i]
+	change(&s)
+	switch {
+	case s == has[i]:
+		return nil
+	case s.MaxJump > terms.MaxSeq:
+		return refuse("a max_jump of %d is above the largest number", s.MaxJump)
+	case !s.Workers.Valid():
+		return refuse("the workers %s are not whole blocks within 0-1023", s.Workers)
+	case s.Workers != terms.Workers{} && s.Kind != terms.KindName:
+		return refuse("space %q has uids, and ID generators count in a space of names", name)
+	}
+	s.Revision++
 	next := d.Published
 	next.Spaces = slices.Clone(has)
-	next.Spaces[i].MaxJump = limit
-	next.Spaces[i].Revision++
+	next.Spaces[i] = s
 	return d.publish(next)
 }

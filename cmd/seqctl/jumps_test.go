@@ -25,10 +25,18 @@ func awaitAudit(t *testing.T, server, text string) (log string) {
 
 func startUpgraded(t *testing.T, o cluster.Options) (server string) {
 	server = cluster.StartFor(t, o).Endpoints().RPC
-	testenv.Eventually(t, time.Minute, "the cluster version", func() bool {
-		return strings.Contains(expectRun(t, server, "", "status -o json", 0), fmt.Sprintf(`"cluster_version":%d`, state.MaxVersion))
-	})
+	awaitUpgrade(t, server)
 	return server
+}
+
+// awaitUpgrade waits until a new cluster has raised its version.
+func awaitUpgrade(t *testing.T, server string) {
+	t.Helper()
+	testenv.Eventually(t, time.Minute, "the cluster version", func() bool {
+		var out strings.Builder
+		runUntil(t.Context(), []string{"--server", server, "status", "-o", "json"}, nil, &out, &out)
+		return strings.Contains(out.String(), fmt.Sprintf(`"cluster_version":%d`, state.MaxVersion))
+	})
 }
 
 func TestJumpLimitHoldsUntilItIsForcedAndSurvivesARestore(t *testing.T) {

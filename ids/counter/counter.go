@@ -23,6 +23,12 @@ func (c counter) Alloc(ctx context.Context, key string, n uint32) (uint64, error
 	return c.alloc(ctx, key, n)
 }
 
+// SnowflakeWorkers implements ids.RangedCounter.
+func (c counter) SnowflakeWorkers() (from, to uint32) {
+	space, _ := c.client.Routes().Space(c.space)
+	return space.Workers.Bounds()
+}
+
 // sharedRequest is a fixed request ID, so the cluster treats calls from all processes as retries of
 // one call and gives them the same number. It must never change.
 var sharedRequest = [16]byte([]byte("ids/shared-claim"))

@@ -20,6 +20,7 @@ func Spaces(spaces []terms.Space) []*seqpb.Space {
 		out = append(out, &seqpb.Space{
 			Id: uint32(s.ID), Name: s.Name, Kind: s.Kind.String(), MaxUid: s.MaxUID, Unhashed: s.Unhashed,
 			Exact: s.Exact, SwitchedMs: s.SwitchedMS, MaxJump: uint64(s.MaxJump), Revision: s.Revision,
+			WorkersFrom: s.Workers.From, WorkersTo: s.Workers.To,
 		})
 	}
 	return out
@@ -47,6 +48,7 @@ func ParseSpaces(pb []*seqpb.Space) ([]terms.Space, error) {
 		out = append(out, terms.Space{
 			ID: terms.SpaceID(s.Id), Name: s.Name, Kind: kind, MaxUID: s.MaxUid, Unhashed: s.Unhashed,
 			Exact: s.Exact, SwitchedMS: s.SwitchedMs, MaxJump: terms.Seq(s.MaxJump), Revision: s.Revision,
+			Workers: terms.Workers{From: s.WorkersFrom, To: s.WorkersTo},
 		})
 	}
 	return out, nil

@@ -146,9 +146,11 @@ type Space struct {
 	Exact bool `since:"4"`
 	// SwitchedMS is when Exact was last changed, in Unix ms; 0 for never. It only grows.
 	SwitchedMS int64 `since:"4"`
-	// MaxJump is the most by which one operation may raise a counter, or 0 for no limit. Revision grows
-	// with each change of it.
-	MaxJump  Seq    `since:"6"`
+	// MaxJump is the most by which one operation may raise a counter, or 0 for no limit.
+	MaxJump Seq `since:"6"`
+	// Workers are the Snowflake workers that generators may claim from this space.
+	Workers Workers `since:"6"`
+	// Revision grows with each change of MaxJump or Workers.
 	Revision uint64 `since:"6"`
 }
 
@@ -198,7 +200,8 @@ func (s Space) Declared() Space {
 
 // Layout returns a copy of the space in which the settings that can change later are cleared.
 func (s Space) Layout() Space {
-	s.Exact, s.SwitchedMS, s.MaxJump, s.Revision = false, 0, 0, 0
+	s.Exact, s.SwitchedMS = false, 0
+	s.MaxJump, s.Workers, s.Revision = 0, Workers{}, 0
 	return s
 }
 

@@ -68,25 +68,26 @@ func (d directory) changeMap(ctx context.Context, c state.Command, rep *seqpb.Se
 	return d.group.Read(func(st *state.State) { rep.MapVersion = st.Meta.Published.Map.Version })
 }
 
-// SpaceAdd adds a key space, or changes a space's exact mode or its jump limit. The change reaches
+// SpaceAdd adds a key space, or changes one of a space's settings. The change reaches
 // the nodes as part of the Set map.
 func (d directory) SpaceAdd(ctx context.Context, q *seqpb.SpaceAddRequest) (rep *seqpb.SpaceAddReply, err error) {
 	rep = &seqpb.SpaceAddReply{}
 	name := q.Space.GetName()
-	what, about := "add space", name+":"+q.Space.GetKind()
-	if q.Change {
-		what, about = "set space", fmt.Sprintf("%s exact=%t", name, q.Space.GetExact())
-	}
-	if q.Change && q.ChangeMaxJump {
-		about = fmt.Sprintf("%s max_jump=%d", name, q.Space.GetMaxJump())
+	what, about := "set space", fmt.Sprintf("%s exact=%t", name, q.Space.GetExact())
+	var c state.Command = state.SetExact{Space: name, Exact: q.Space.GetExact(), NowMS: time.Now().UnixMilli()}
+	switch {
+	case !q.Change:
+		what, about = "add space", name+":"+q.Space.GetKind()
+	case q.ChangeMaxJump:
+		limit := terms.Seq(q.Space.GetMaxJump())
+		c, about = state.SetMaxJump{Space: name, Limit: limit}, fmt.Sprintf("%s max_jump=%d", name, limit)
+	case q.ChangeWorkers:
+		workers := terms.Workers{From: q.Space.GetWorkersFrom(), To: q.Space.GetWorkersTo()}
+		c, about = state.SetWorkers{Space: name, Workers: workers}, fmt.Sprintf("%s snowflake_workers=%s", name, workers)
 	}
 	defer d.audit(ctx, what, about, &rep.Refusal, &err)
 	if err := d.requireDirectoryLeader(); err != nil {
 		return rep, err
-	}
-	var c state.Command = state.SetExact{Space: name, Exact: q.Space.GetExact(), NowMS: time.Now().UnixMilli()}
-	if q.ChangeMaxJump {
-		c = state.SetMaxJump{Space: name, Limit: terms.Seq(q.Space.GetMaxJump())}
 	}
 	if !q.Change {
 		kind, err := terms.ParseKind(q.Space.GetKind())

@@ -39,7 +39,7 @@ type Coverage struct {
 	PeakRate uint64    `json:"peak_rate"`
 	Floor    terms.Seq `json:"floor"`
 	// Ranges is a checksum of the Set's key ranges. The directory Set also includes the time of
-	// each space's last switch to or from exact, and its jump limit. Users is the version of the user list.
+	// each space's last switch to or from exact, and its revision. Users is the version of the user list.
 	Ranges uint32 `json:"ranges"`
 	Users  uint64 `json:"users"`
 }
@@ -54,8 +54,8 @@ func (m *Meta) Coverage(r growth.Reading, now time.Time) Coverage {
 		if sp.SwitchedMS != 0 && m.Directory != nil {
 			ranges = fmt.Appendf(ranges, "%d@%d,", sp.ID, sp.SwitchedMS)
 		}
-		if sp.MaxJump != 0 && m.Directory != nil {
-			ranges = fmt.Appendf(ranges, "%d+%d,", sp.ID, sp.MaxJump)
+		if sp.Revision != 0 && m.Directory != nil {
+			ranges = fmt.Appendf(ranges, "%d+%d,", sp.ID, sp.Revision)
 		}
 	}
 	c := Coverage{

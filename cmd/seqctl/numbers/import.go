@@ -17,6 +17,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/counterfile"
+	"github.com/seqsvr/seqsvr/ids"
 	"github.com/seqsvr/seqsvr/internal/jumps"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -31,7 +32,7 @@ type importing struct {
 	redis                                      redisInput
 	keys                                       keyMap
 	dry, yes, skipInvalid, ifMissing, ignoreDB bool
-	mergeRepeated, force                       bool
+	mergeRepeated, force, segments             bool
 
 	raiser          *Raiser
 	firstRejection  error
@@ -80,6 +81,7 @@ The exit status is 1 if anything was rejected or there was nothing to import.`,
 		Example: `  seqctl --space conv import counters.csv --dry-run
   mysql -B -e 'SELECT id, max_seq FROM conversations' im | seqctl --space conv import -
   seqctl --space conv import invoices.csv --key-column shop_id,year
+  seqctl import leaf_alloc.tsv --segments
   seqctl import --redis redis://10.0.0.5:6379/0 --pattern 'seq:*' --hashes`,
 		Args: func(_ *cobra.Command, args []string) (err error) {
 			if (len(args) == 1) == im.fromRedis() || len(args) > 1 {
@@ -105,6 +107,7 @@ The exit status is 1 if anything was rejected or there was nothing to import.`,
 	fileFlags.BoolVar(&im.file.RoundUp, "round-up", false, "import a rounded number as its upper bound: 1.2E+15 as 1.3E+15")
 	fileFlags.BoolVar(&im.skipInvalid, "skip-invalid", false, "import the valid rows of a file that has invalid ones")
 	fileFlags.BoolVar(&im.mergeRepeated, "merge-repeated", false, "treat rows with the same key as one counter, even if they differ in other columns")
+	fileFlags.BoolVar(&im.segments, "segments", false, "the keys are names of segment ID generators, as in Leaf's table: start each above its number")
 	im.redis.declare(&redisFlags)
 	redisFlags.BoolVar(&im.ignoreDB, "ignore-db", false, "map Redis keys like those of a file, because no client will SELECT their database")
 	fs := c.Flags()
@@ -156,6 +159,9 @@ func (im *importing) run(c *cobra.Command, args []string) error {
 	if err := im.keys.resolve(ctx, im.App, fs, cl.Routes(), (im.fromRedis() || fs.Changed("db")) && !ignoreDB); err != nil {
 		return err
 	}
+	if im.segments && (im.keys.target.Names == nil || fs.Changed("db")) {
+		return errors.New("nothing was imported: segment generators count in a space of names, conv by default: name one with --space, and omit --db")
+	}
 	im.known = cl.Routes().Spaces
 	im.raiser = NewRaiser(im.App, cl, "import", im.dry)
 	defer im.spool.close()
@@ -189,6 +195,10 @@ func (im *importing) readFile(in io.Reader, name string, visit func(counterfile.
 			warn(im.App, "pg_sequences has no last_value for a sequence that was repositioned and not used since, which would restart at 1: "+
 				"use the query in docs/use/import-export.md")
 		}
+		if r.ListsSegments() && !im.segments {
+			warn(im.App, "this looks like the table of a segment ID service, but the import sets plain counters, and segment IDs "+
+				"under these names would start at 1: pass --segments to seed those generators")
+		}
 		err = pipelined(r.Each, visit)
 	}
 	if err != nil {
@@ -198,8 +208,11 @@ func (im *importing) readFile(in io.Reader, name string, visit func(counterfile.
 }
 
 func (im *importing) add(row counterfile.Row) error {
+	if im.segments {
+		row = segmentRow(row)
+	}
 	key, id, err := im.keys.key(row)
-	if err == nil && im.expectsUIDs() {
+	if err == nil && im.expectsUIDs() && !im.segments {
 		err = im.keys.checkUID(row, key)
 	}
 	if err != nil {
@@ -239,6 +252,20 @@ func (im *importing) add(row counterfile.Row) error {
 		text = strconv.FormatUint(id.UID(), 10) // 007 and 7 are one counter
 	}
 	return im.spool.add(spooled{s.space.ID, id.Position(), text, row.Number, row.Line, row.Identity})
+}
+
+// segmentRow replaces the name of a segment generator by the key of its counter.
+func segmentRow(row counterfile.Row) counterfile.Row {
+	switch {
+	case row.Err != nil:
+	case row.IsField:
+		row.Err = errors.New("a segment generator has no fields")
+	case row.Number > ids.SegmentFloorMax:
+		row.Err = fmt.Errorf("%d is too large for segment IDs: want at most 2^62", row.Number)
+	default:
+		row.Key, row.Err = ids.SegmentKey(row.Key)
+	}
+	return row
 }
 
 // expectsUIDs reports whether the header promises uids, and the user has not said otherwise.

@@ -38,12 +38,17 @@ type spaceJSON struct {
 	Exact  bool   `json:"exact"`
 	// MaxJump is set only if the space limits jumps.
 	MaxJump uint64 `json:"max_jump,omitempty"`
+	// SnowflakeWorkers is set only if the space restricts them.
+	SnowflakeWorkers string `json:"snowflake_workers,omitempty"`
 }
 
 func spaceOf(s terms.Space) spaceJSON {
 	j := spaceJSON{Name: s.Name, Kind: s.Kind.String(), Exact: s.Exact, MaxJump: uint64(s.MaxJump)}
 	if s.Kind == terms.KindUID {
 		j.MaxUID = s.MaxUID
+	}
+	if s.Workers != (terms.Workers{}) {
+		j.SnowflakeWorkers = s.Workers.String()
 	}
 	return j
 }
@@ -63,7 +68,7 @@ func spaceListCommand(a *app.App) *cobra.Command {
 				return err
 			}
 			defer cl.Close()
-			t := app.NewTable("SPACE", "KEYS", "EXACT", "?>LARGEST", "?>MAX JUMP")
+			t := app.NewTable("SPACE", "KEYS", "EXACT", "?>LARGEST", "?>MAX JUMP", "?WORKERS")
 			for _, s := range cl.Routes().Spaces {
 				j := spaceOf(s)
 				if a.AsJSON(j) {
@@ -76,7 +81,7 @@ func spaceListCommand(a *app.App) *cobra.Command {
 				if s.MaxJump != 0 {
 					maxJump = fmt.Sprint(s.MaxJump)
 				}
-				t.Row(j.Name, j.Kind+"s", map[bool]string{true: "yes", false: "no"}[s.Exact], largest, maxJump)
+				t.Row(j.Name, j.Kind+"s", map[bool]string{true: "yes", false: "no"}[s.Exact], largest, maxJump, j.SnowflakeWorkers)
 			}
 			a.PrintTable(t)
 			return nil
@@ -122,68 +127,6 @@ func spaceAddCommand(a *app.App) *cobra.Command {
 	return cmd
 }
 
-func spaceSetCommand(a *app.App) *cobra.Command {
-	var exact bool
-	var maxJump uint64
-	cmd := &cobra.Command{
-		Use:   "set NAME [--exact=true|false] [--max-jump N]",
-		Short: "Make a space exact or ordinary, or limit its jumps, while it serves",
-		Long: `Make a space exact or ordinary, or limit its jumps, while it serves. No number is skipped.
-
-With --exact, the command returns once all reserved ranges have been released. If it
-is interrupted the switch goes on; run it again to wait for the end.
-
-With --max-jump, no operation may raise a counter by more than N, in any protocol.
-An operator can override that with advance --force and import --force.`,
-		Example: `  seqctl space set conv --exact
-  seqctl space set conv --exact=false
-  seqctl space set conv --max-jump 1000000`,
-		Args: func(_ *cobra.Command, args []string) error {
-			if len(args) != 1 {
-				return cli.Usagef("want one space, and --exact, --exact=false or --max-jump N")
-			}
-			return nil
-		},
-		RunE: func(c *cobra.Command, args []string) (err error) {
-			switches, limits := c.Flags().Changed("exact"), c.Flags().Changed("max-jump")
-			if !switches && !limits {
-				return cli.Usagef("nothing to change: give --exact or --exact=false, or --max-jump N")
-			}
-			var s terms.Space
-			if limits {
-				if s, err = SetMaxJump(c.Context(), a, args[0], terms.Seq(maxJump)); err != nil {
-					return err
-				}
-			}
-			if switches {
-				if s, err = SetExact(c.Context(), a, args[0], exact); err != nil {
-					return err
-				}
-			}
-			if a.AsJSON(spaceOf(s)) {
-				return nil
-			}
-			if limits && maxJump == 0 {
-				fmt.Fprintf(&a.Out, "space %s does not limit jumps now\n", s.Name)
-			} else if limits {
-				fmt.Fprintf(&a.Out, "space %s limits jumps to %d now\n", s.Name, maxJump)
-			}
-			if switches {
-				fmt.Fprintf(&a.Out, "space %s is %s now\n", s.Name, map[bool]string{true: "exact", false: "ordinary"}[exact])
-			}
-			return nil
-		},
-	}
-	cmd.Flags().BoolVar(&exact, "exact", false, "commit each allocation (true), or serve from reserved ranges (false)")
-	cmd.Flags().Uint64Var(&maxJump, "max-jump", 0, "the most by which one operation may raise a counter; 0 for no limit")
-	return cmd
-}
-
-// SetMaxJump limits the jumps in a space, and waits until the nodes enforce the limit.
-func SetMaxJump(ctx context.Context, a *app.App, name string, limit terms.Seq) (terms.Space, error) {
-	return putSpace(ctx, a, &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: name, MaxJump: uint64(limit)}, Change: true, ChangeMaxJump: true})
-}
-
 // AddSpace adds a space and waits until it can be used.
 func AddSpace(ctx context.Context, a *app.App, s terms.Space) error {
 	_, err := addSpace(ctx, a, s)
@@ -214,8 +157,8 @@ func SetExact(ctx context.Context, a *app.App, name string, exact bool) (terms.S
 
 func putSpace(ctx context.Context, a *app.App, q *seqpb.SpaceAddRequest) (terms.Space, error) {
 	feature, version := "exact spaces", uint32(state.RoundVersion)
-	if q.ChangeMaxJump {
-		feature, version = "limits on jumps", state.MaxJumpVersion
+	if q.ChangeMaxJump || q.ChangeWorkers {
+		feature, version = "these settings", state.SpaceSettingsVersion
 	}
 	if q.Change || q.Space.Exact { // older servers would ignore or misread the request
 		all, err := AllSets(ctx, a, "")

@@ -66,6 +66,11 @@ func (r *restoring) addSpaces(ctx context.Context, spaces []terms.Space) error {
 				return fmt.Errorf("limit the jumps in space %s: %w", saved.Name, err)
 			}
 		}
+		if saved.Workers != (terms.Workers{}) {
+			if _, err := operations.SetWorkers(ctx, r.App, saved.Name, saved.Workers); err != nil {
+				return fmt.Errorf("restrict the Snowflake workers of space %s: %w", saved.Name, err)
+			}
+		}
 		if saved.Exact {
 			if _, err := operations.SetExact(ctx, r.App, saved.Name, true); err != nil {
 				return fmt.Errorf("make space %s exact: %w", saved.Name, err)

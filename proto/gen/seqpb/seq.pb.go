@@ -1012,8 +1012,12 @@ type Space struct {
 	// The most by which one operation may raise a counter; 0 for no limit.
 	MaxJump uint64 `protobuf:"varint,8,opt,name=max_jump" json:"max_jump,omitempty"`
 
-	// Grows with each change of max_jump.
+	// Grows with each change of max_jump or the workers.
 	Revision uint64 `protobuf:"varint,9,opt,name=revision" json:"revision,omitempty"`
+
+	// Snowflake generators claim only workers_from <= worker < workers_to; both are 0 for all.
+	WorkersFrom uint32 `protobuf:"varint,10,opt,name=workers_from" json:"workers_from,omitempty"`
+	WorkersTo   uint32 `protobuf:"varint,11,opt,name=workers_to" json:"workers_to,omitempty"`
 }
 
 func (x *Space) Reset() { *x = Space{} }
@@ -1081,6 +1085,20 @@ func (x *Space) GetMaxJump() uint64 {
 func (x *Space) GetRevision() uint64 {
 	if x != nil {
 		return x.Revision
+	}
+	return 0
+}
+
+func (x *Space) GetWorkersFrom() uint32 {
+	if x != nil {
+		return x.WorkersFrom
+	}
+	return 0
+}
+
+func (x *Space) GetWorkersTo() uint32 {
+	if x != nil {
+		return x.WorkersTo
 	}
 	return 0
 }

@@ -15,8 +15,9 @@ type SpaceAddRequest struct {
 	// Add nothing, but set space.exact on the existing space of that name.
 	Change bool `protobuf:"varint,2,opt,name=change" json:"change,omitempty"`
 
-	// With change: set space.max_jump instead. Needs cluster version 6.
+	// With change: set space.max_jump, or the space's workers, instead. Needs cluster version 6.
 	ChangeMaxJump bool `protobuf:"varint,3,opt,name=change_max_jump" json:"change_max_jump,omitempty"`
+	ChangeWorkers bool `protobuf:"varint,4,opt,name=change_workers" json:"change_workers,omitempty"`
 }
 
 func (x *SpaceAddRequest) Reset() { *x = SpaceAddRequest{} }
@@ -42,6 +43,13 @@ func (x *SpaceAddRequest) GetChange() bool {
 func (x *SpaceAddRequest) GetChangeMaxJump() bool {
 	if x != nil {
 		return x.ChangeMaxJump
+	}
+	return false
+}
+
+func (x *SpaceAddRequest) GetChangeWorkers() bool {
+	if x != nil {
+		return x.ChangeWorkers
 	}
 	return false
 }

@@ -437,6 +437,9 @@ type NodeReport struct {
 
 	// Store: a space that its configuration declares exact, but that is ordinary or missing.
 	SpaceUnmet string `protobuf:"bytes,70,opt,name=space_unmet" json:"space_unmet,omitempty"`
+
+	// AllocSvr: the nodes whose Redis port it cannot reach.
+	RedisUnreachable []string `protobuf:"bytes,90,rep,name=redis_unreachable" json:"redis_unreachable,omitempty"`
 }
 
 func (x *NodeReport) Reset() { *x = NodeReport{} }
@@ -576,6 +579,13 @@ func (x *NodeReport) GetSpaceUnmet() string {
 		return x.SpaceUnmet
 	}
 	return ""
+}
+
+func (x *NodeReport) GetRedisUnreachable() []string {
+	if x != nil {
+		return x.RedisUnreachable
+	}
+	return nil
 }
 
 // SpaceSteps describes one space's step policy and its reservation counts.

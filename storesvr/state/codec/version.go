@@ -26,8 +26,8 @@ func commandSince(c state.Command) byte {
 		return state.RecoveryVersion
 	case state.Round, state.SetExact, state.FinishSwitch, state.ImportRequests:
 		return state.RoundVersion
-	case state.SetMaxJump:
-		return state.MaxJumpVersion
+	case state.SetMaxJump, state.SetWorkers:
+		return state.SpaceSettingsVersion
 	}
 	return 1
 }

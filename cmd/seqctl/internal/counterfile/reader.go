@@ -134,6 +134,16 @@ func (r *Reader) isList() bool { return r.options.KeysOnly && r.options.KeyColum
 // HasFields reports whether the table has a column of hash fields.
 func (r *Reader) HasFields() bool { return r.field >= 0 }
 
+// ListsSegments reports whether the table is that of a segment ID service such as Leaf or TinyID.
+func (r *Reader) ListsSegments() bool {
+	if r.value < 0 || normalize(r.header.at(r.value).text) != normalize("max_id") {
+		return false
+	}
+	return slices.ContainsFunc(r.header.cells, func(c cell) bool {
+		return slices.Contains([]string{normalize("biz_tag"), normalize("biz_type"), "step"}, normalize(c.text))
+	})
+}
+
 // Each calls visit for every row, valid or not. Input without rows is an error.
 func (r *Reader) Each(visit func(Row) error) error {
 	empty, rows := errNoRows, 0

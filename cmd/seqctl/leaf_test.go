@@ -1,0 +1,44 @@
+package main
+
+import (
+	"path/filepath"
+	"testing"
+
+	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/node"
+	"github.com/seqsvr/seqsvr/node/cluster"
+)
+
+func TestImportSeedsSegmentGeneratorsOrPointsThemOut(t *testing.T) {
+	t.Parallel()
+	const table = "biz_tag\tmax_id\tstep\norders\t52000\t2000\n42\t700\t100\n"
+	server := cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC
+	expectRun(t, server, table, "import -", 0, "pass --segments")
+	expectRun(t, server, table, "import - --segments", 0, "2 raised")
+	expectRun(t, server, "", "id new segment --name orders -o json", 0, `"52001"`)
+	expectRun(t, server, "", "id new segment --name 42 -o json", 0, `"701"`)
+	expectRun(t, server, table, "--space uid import - --segments", 1, "space of names")
+	expectRun(t, server, "a,9000000000000000000\n", "import - --segments", 1, "nothing was imported")
+}
+
+func TestSnowflakeWorkersStayInTheirRangeAfterARestore(t *testing.T) {
+	t.Parallel()
+	const newID = "id new snowflake --timeout 1m -o json"
+	server := startUpgraded(t, cluster.Options{Stores: 1})
+	expectRun(t, server, "", "space set conv --snowflake-workers 100-200", 2, "blocks of 64")
+	expectRun(t, server, "", "space set uid --snowflake-workers 0-511", 1, "space of names")
+	expectRun(t, server, "", "space set conv --snowflake-workers 256-511", 0, "256-511")
+	file := filepath.Join(t.TempDir(), "b")
+	expectRun(t, server, "", "backup "+file, 0)
+	expectRun(t, server, "", newID, 0, `"worker":256`)
+
+	// A restore withholds the lower half of the cluster's own workers.
+	closed, err := cluster.Start(cluster.Options{Dir: cluster.MemoryDir(t), Stores: 1, Store: func(c *node.StoreConfig) { c.FoundClosed = true }})
+	testenv.Must(t, err)
+	t.Cleanup(closed.Kill)
+	server = closed.Endpoints().RPC
+	awaitUpgrade(t, server)
+	expectRun(t, server, "", "restore --timeout 1m --yes "+file, 0)
+	expectRun(t, server, "", "space list -o json", 0, `"snowflake_workers":"256-511"`)
+	expectRun(t, server, "", newID, 0, `"worker":384`)
+}
