@@ -52,6 +52,11 @@ BEGIN
   END IF;
 END $$;
 
+-- Returns the conversations in which the current transaction has inserted rows.
+CREATE OR REPLACE FUNCTION _msglog_written() RETURNS text[] LANGUAGE sql AS $$
+  SELECT coalesce(nullif(current_setting('msglog.written', true), ''), '{}')::text[]
+$$;
+
 -- Returns the highest purged number.
 CREATE OR REPLACE FUNCTION _msglog_floor(room text) RETURNS bigint
 LANGUAGE plpgsql STABLE SET search_path FROM CURRENT AS $$
@@ -96,7 +101,7 @@ BEGIN
       RAISE SQLSTATE 'ML000';
     END IF;
   END IF;
-  PERFORM set_config('msglog.uncommitted', 'on', true);
+  PERFORM set_config('msglog.written', (_msglog_written() || room)::text, true);
   RETURN true;
 EXCEPTION WHEN SQLSTATE 'ML000' OR unique_violation OR lock_not_available OR deadlock_detected THEN
   RETURN false;
@@ -117,7 +122,7 @@ BEGIN
   ORDER BY absent LIMIT most
   ON CONFLICT DO NOTHING;
   IF FOUND THEN
-    PERFORM set_config('msglog.uncommitted', 'on', true);
+    PERFORM set_config('msglog.written', (_msglog_written() || room)::text, true);
   END IF;
   RETURN true;
 EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -186,8 +191,8 @@ BEGIN
   PERFORM _msglog_require(most BETWEEN 1 AND 1000, 'a page has 1 to 1000 messages');
   -- A cursor must pass only committed rows: after a rollback, a message could take their place.
   -- For the same reason, the numbers that this call voids count only for the next one.
-  IF current_setting('msglog.uncommitted', true) = 'on' THEN
-    RAISE invalid_transaction_state USING MESSAGE = 'msglog: this transaction has written to the log, and cannot read it',
+  IF room = ANY (_msglog_written()) THEN
+    RAISE invalid_transaction_state USING MESSAGE = 'msglog: this transaction has written to the conversation, and cannot read it',
       HINT = 'Commit after each call, or use autocommit.';
   END IF;
 

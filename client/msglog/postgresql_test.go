@@ -278,6 +278,7 @@ func (r sqlRoom) uncommitted() {
 
 	writer, tx := r.begin("SELECT 1")
 	writer.store(1)
+	writer.sees("tail($1 || 'other')", "[] 0")
 	writer.refuses("tail($1)", "has written")
 	must(r, tx.Rollback())
 	r.store(1)
