@@ -134,7 +134,12 @@ func warnAboutSingleNode(cfg *StoreConfig, stores int) {
 
 func (n *Combined) storeReady() error {
 	if n.member.Load() {
-		return nil
+		// A hung disk must hold up rolling restarts. A leader stays ready, because it keeps leading only
+		// if the others are no better, and a load balancer needs one node for the keys in memory.
+		if leads, _ := n.store.Leading(); leads {
+			return nil
+		}
+		return n.store.Writable()
 	}
 	if err := n.store.Ready(); err != nil {
 		return err

@@ -39,12 +39,14 @@ type group struct {
 	n    int
 	tune func(*Config)
 	// optional wrapper for each node's transport
-	wrap  func(*raft.InmemTransport) raft.Transport
-	mu    sync.Mutex
-	nodes map[string]*Node
-	trs   map[string]*raft.InmemTransport
-	wires map[string]*wire
-	disks map[string]durable.Storage
+	wrap func(*raft.InmemTransport) raft.Transport
+	// likeTCP makes requests time out, and heartbeats bypass the other requests, as in production.
+	likeTCP bool
+	mu      sync.Mutex
+	nodes   map[string]*Node
+	trs     map[string]*raft.InmemTransport
+	wires   map[string]*wire
+	disks   map[string]durable.Storage
 	// nodes that are partitioned from all others
 	cut    map[string]bool
 	allocs []*alloc
@@ -120,6 +122,9 @@ func (g *group) start(id string) *Node {
 		g.tune(&cfg)
 	}
 	_, tr := raft.NewInmemTransport(raft.ServerAddress(raftAddr(id)))
+	if g.likeTCP {
+		_, tr = raft.NewInmemTransportWithTimeout(tr.LocalAddr(), raftnet.IOTimeout)
+	}
 	g.mu.Lock()
 	g.trs[id] = tr
 	g.mu.Unlock()

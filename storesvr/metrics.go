@@ -44,6 +44,10 @@ var (
 	descParts     = storeDesc("move_parts_total", "Migration chunks that this node completed as coordinator, by outcome (moved, aborted).", "outcome")
 	descMapOf     = storeDesc("set_map_version", "Version of the Set map, as applied here.")
 
+	descLogPending = storeDesc("log_sync_pending_seconds", "How long the current write to the Raft log has taken; 0 if there is none.")
+	descRoundTrip  = storeDesc("peer_round_trip_seconds", "Typical time of a heartbeat to a follower. Only the leader exports it.", "peer")
+	descElections  = storeDesc("elections_total", "Elections in which this store has voted, for itself or for another.")
+
 	descBackupAge      = storeDesc("backup_age_seconds", "Age of this store's newest scheduled backup.")
 	descBackupInterval = storeDesc("backup_interval_seconds", "Configured time between scheduled backups.")
 	descBackupFailures = storeDesc("backup_failures_total", "Scheduled backups that failed, and failed attempts to bring the bucket up to date.")
@@ -65,6 +69,7 @@ func (c collector) Describe(ch chan<- *prometheus.Desc) {
 		ch <- d
 	}
 	c.n.moves.Counts().Frozen.Describe(ch)
+	c.n.group.Speeds().Writes.Describe(ch)
 	ch <- expiry.Desc
 }
 
@@ -86,6 +91,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	} else if at := group.LastContact; !at.IsZero() { // zero until the first contact with a leader
 		gauge(descContact, time.Since(at).Seconds())
 	}
+	n.collectSpeeds(ch)
 	var requests int
 	var retention time.Duration
 	gauge(descDiffer, oneIf(n.group.Differ() != ""))
@@ -140,6 +146,16 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	refused("request", &did.Requests, requestKind)
 	refused("batch", &did.RefusedBatches, fenced)
 	refused("operation", &did.RefusedOps, fenced)
+}
+
+func (n *Node) collectSpeeds(ch chan<- prometheus.Metric) {
+	speeds := n.group.Speeds()
+	speeds.Writes.Collect(ch)
+	ch <- prometheus.MustNewConstMetric(descLogPending, prometheus.GaugeValue, speeds.Disk.Pending.Seconds())
+	ch <- prometheus.MustNewConstMetric(descElections, prometheus.CounterValue, float64(speeds.Elections))
+	for peer, roundTrip := range speeds.RoundTrips {
+		ch <- prometheus.MustNewConstMetric(descRoundTrip, prometheus.GaugeValue, roundTrip.Seconds(), peer)
+	}
 }
 
 func (n *Node) collectState(gauge func(*prometheus.Desc, float64)) {

@@ -113,7 +113,7 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	n.wg.Go(func() { expiry.Log(n.ctx, cfg.Certs, n.log) })
 	n.wg.Go(func() { own.Events.Run(n.ctx, n.moves.Note) })
 	n.wg.Go(func() {
-		n.leader.Run(n.bootstrapCommands, append(n.moves.Duties(), n.admin.HandOverIfUnreached, n.enableVersion, n.recordGrowth, n.updateRaftAddress)...)
+		n.leader.Run(n.bootstrapCommands, append(n.moves.Duties(), n.admin.HandOverIfUnreached, n.admin.HandOverIfOutpaced, n.enableVersion, n.recordGrowth, n.updateRaftAddress)...)
 	})
 	n.wg.Go(n.reportFailure)
 	if cfg.Guard != nil {

@@ -13,13 +13,16 @@ import (
 // ErrNotReady is wrapped by every error that Ready returns.
 var ErrNotReady = errors.New("store is not ready")
 
-// Ready returns nil if the node participates in a bootstrapped Set that has a leader.
+// Ready returns nil if the node can write, and participates in a bootstrapped Set that has a leader.
 func (n *Node) Ready() error {
 	if err := n.group.Err(); err != nil {
 		return fmt.Errorf("%w: it has failed: %w", ErrNotReady, err)
 	}
 	if n.ctx.Err() != nil {
 		return fmt.Errorf("%w: %w", ErrNotReady, raftnode.ErrStopping)
+	}
+	if err := n.Writable(); err != nil {
+		return err
 	}
 	id := n.group.Status().Leader
 	if why := n.group.Waits(); id == "" && why != "" {
@@ -40,6 +43,14 @@ func (n *Node) Ready() error {
 	}
 	if !founded || n.cfg.Guard.Ready() != nil {
 		return fmt.Errorf("%w: it has not caught up with the leader yet", ErrNotReady)
+	}
+	return nil
+}
+
+// Writable returns an error that wraps ErrNotReady while the node's disk hangs.
+func (n *Node) Writable() error {
+	if disk := n.group.Speeds().Disk; disk.Stalled {
+		return fmt.Errorf("%w: a write to its disk has been pending for %v", ErrNotReady, disk.Pending.Round(time.Second))
 	}
 	return nil
 }

@@ -1,8 +1,12 @@
 package storesvr
 
 import (
+	"errors"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -10,38 +14,245 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/seqsvr/seqsvr/internal/setfacts"
 	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/node/answers"
+	"github.com/seqsvr/seqsvr/node/health"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
+// slowDisk makes each append and each vote take some time.
 type slowDisk struct {
 	raft.LogStore
-	delay *atomic.Int64
+	raft.StableStore
+	delay atomic.Int64
 }
 
-func (d slowDisk) StoreLogs(l []*raft.Log) error {
-	time.Sleep(time.Duration(d.delay.Load()))
+// hung is a delay that no test waits for.
+const hung = time.Hour
+
+func (d *slowDisk) set(delay time.Duration) { d.delay.Store(int64(delay)) }
+
+func (d *slowDisk) wait() {
+	for began := time.Now(); time.Since(began) < time.Duration(d.delay.Load()); {
+		time.Sleep(time.Millisecond)
+	}
+}
+
+func (d *slowDisk) StoreLogs(l []*raft.Log) error {
+	d.wait()
 	return d.LogStore.StoreLogs(l)
+}
+
+func (d *slowDisk) Set(key, value []byte) error {
+	d.wait()
+	return d.StableStore.Set(key, value)
+}
+
+// onSlowDisks runs three stores whose disks are fast until the test slows them.
+func onSlowDisks(t *testing.T, play func(t *testing.T, g *group, disks map[string]*slowDisk)) {
+	synctest.Test(t, func(t *testing.T) {
+		g := emptyGroup(t, 3, nil)
+		g.likeTCP = true
+		disks := map[string]*slowDisk{}
+		for id, st := range g.disks {
+			disks[id] = &slowDisk{LogStore: st.Log, StableStore: st.Stable}
+			st.Log, st.Stable = disks[id], disks[id]
+			g.disks[id] = st
+		}
+		defer time.Sleep(2 * time.Minute) // the timeout of a leadership transfer's request
+		defer g.stop()
+		defer setAll(disks, 0)
+		g.startAll()
+		g.leader()
+		time.Sleep(time.Second)
+		play(t, g, disks)
+	})
+}
+
+func setAll(disks map[string]*slowDisk, delay time.Duration) {
+	for _, d := range disks {
+		d.set(delay)
+	}
+}
+
+// commitTime commits an entry, and returns how long that took.
+func commitTime(t *testing.T, n *Node) time.Duration {
+	t.Helper()
+	began := time.Now()
+	if _, err := n.group.Propose(t.Context(), state.SetDraining{Node: "x", Draining: true}); err != nil {
+		t.Fatal(err)
+	}
+	return time.Since(began)
+}
+
+func (g *group) followers() (first, second string) {
+	ids := slices.DeleteFunc(slices.Sorted(maps.Keys(g.nodes)), func(id string) bool { return id == g.leader().cfg.ID })
+	return ids[0], ids[1]
+}
+
+func TestCommitWaitsForOneWriteAndAlwaysForTheLeaders(t *testing.T) {
+	onSlowDisks(t, func(t *testing.T, g *group, disks map[string]*slowDisk) {
+		const write = 10 * time.Millisecond
+		lead := g.leader()
+		setAll(disks, write)
+		if took := commitTime(t, lead); took != write {
+			t.Errorf("a commit took %v, and a write %v", took, write)
+		}
+		disks[lead.cfg.ID].set(5 * write)
+		if took := commitTime(t, lead); took != 5*write {
+			t.Errorf("a commit took %v, and the leader's write %v", took, 5*write)
+		}
+	})
+}
+
+func TestStoresElectOnDisksOfAnySpeed(t *testing.T) {
+	for _, write := range []time.Duration{140 * time.Millisecond, 400 * time.Millisecond, time.Second} {
+		onSlowDisks(t, func(t *testing.T, g *group, disks map[string]*slowDisk) {
+			old := g.leader()
+			setAll(disks, write) // No store has measured that yet.
+			g.setCut(old.cfg.ID, true)
+			began := time.Now()
+			commitTime(t, g.leader())
+			if took := time.Since(began); took > 2*time.Second+16*write {
+				t.Errorf("with writes of %v, the first commit came after %v", write, took)
+			}
+		})
+	}
+}
+
+func TestLeaderStaysWhileNoOtherDiskIsFaster(t *testing.T) {
+	for _, write := range []time.Duration{400 * time.Millisecond, 3 * time.Second} {
+		onSlowDisks(t, func(t *testing.T, g *group, disks map[string]*slowDisk) {
+			lead := g.leader()
+			_, term := lead.Leading()
+			setAll(disks, write)
+			for range 30 {
+				commitTime(t, lead)
+			}
+			if leads, now := lead.Leading(); !leads || now != term {
+				t.Errorf("with writes of %v: leads %v in term %d, began in %d", write, leads, now, term)
+			}
+			if kinds := problemsOf(t, lead); kinds != "disk_slow:n1 disk_slow:n2 disk_slow:n3" {
+				t.Errorf("problems: %s", kinds)
+			}
+		})
+	}
+}
+
+func TestSlowLeaderHandsOverOnlyIfAMajorityIsFaster(t *testing.T) {
+	onSlowDisks(t, func(t *testing.T, g *group, disks map[string]*slowDisk) {
+		lead := g.leader()
+		slow, _ := g.followers()
+		keepBusy := func() {
+			for end := time.Now().Add(15 * time.Second); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
+				_, _ = g.leader().group.Propose(t.Context(), state.SetDraining{Node: "x", Draining: true})
+			}
+		}
+		disks[lead.cfg.ID].set(60 * time.Millisecond)
+		disks[slow].set(60 * time.Millisecond)
+		if keepBusy(); g.leader() != lead {
+			t.Fatal("the leader gave way, although every majority has a slow disk")
+		}
+		disks[slow].set(0)
+		if keepBusy(); commitTime(t, g.leader()) != 0 {
+			t.Error("commits still wait for the slow disk")
+		}
+	})
+}
+
+func TestStoppingLeaderHandsOverToItsFastestFollower(t *testing.T) {
+	for _, delay := range []time.Duration{240 * time.Millisecond, hung} {
+		for _, slowIsFirst := range []bool{true, false} {
+			onSlowDisks(t, func(t *testing.T, g *group, disks map[string]*slowDisk) {
+				lead := g.leader()
+				fast, slow := g.followers()
+				if slowIsFirst {
+					fast, slow = slow, fast
+				}
+				disks[slow].set(delay) // The Set is idle, so both followers are up to date.
+				lead.transferLeadership(t.Context())
+				if got := lead.group.Status().Leader; got != fast {
+					t.Errorf("%q leads after the transfer, want %s", got, fast)
+				}
+			})
+		}
+	}
+}
+
+// problemsOf returns the disk problems that a store reports for its Set.
+func problemsOf(t *testing.T, n *Node) string {
+	t.Helper()
+	rep, err := n.admin.Status(t.Context(), &seqpb.StatusRequest{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var kinds []string
+	for _, p := range answers.StatusOf(rep, nil).Advice {
+		if p.Kind == health.DiskSlow || p.Kind == health.DiskStalled || p.Kind == health.NoLeader {
+			kinds = append(kinds, string(p.Kind)+":"+p.Node)
+		}
+	}
+	return strings.Join(kinds, " ")
+}
+
+func TestHungDiskOfIdleFollowerIsNamedAndNotCountedOn(t *testing.T) {
+	onSlowDisks(t, func(t *testing.T, g *group, disks map[string]*slowDisk) {
+		lead := g.leader()
+		bad, good := g.followers()
+		disks[bad].set(hung)
+		time.Sleep(11 * time.Second)
+		if kinds := problemsOf(t, lead); kinds != "disk_stalled:"+bad {
+			t.Errorf("problems: %s", kinds)
+		}
+		rep, _ := lead.admin.Status(t.Context(), &seqpb.StatusRequest{})
+		if spare := setfacts.SpareStores(&health.Set{SetStatus: rep.Sets[0]}); spare != 0 {
+			t.Errorf("the quorum can lose %d stores", spare)
+		}
+		if err := g.nodes[bad].Ready(); !errors.Is(err, ErrNotReady) {
+			t.Errorf("readiness: %v", err)
+		}
+		if rep, _ := lead.admin.RemoveStore(t.Context(), &seqpb.RemoveStoreRequest{Id: good}); rep.Refusal == nil {
+			t.Error("the healthy follower was removed")
+		}
+		if rep, _ := lead.admin.Rebalance(t.Context(), &seqpb.RebalanceRequest{Leader: bad}); rep.Refusal.GetCode() != seqpb.RefusalCode_REFUSAL_INVALID {
+			t.Errorf("moving the leadership there: %v", rep)
+		}
+		disks[bad].set(0)
+		time.Sleep(time.Second)
+		if kinds := problemsOf(t, lead); kinds != "" || g.nodes[bad].Ready() != nil {
+			t.Errorf("after the disk has recovered: %s", kinds)
+		}
+	})
+}
+
+func TestLeaderWithHungDiskKeepsRenewingLeasesIfNoOtherCanLead(t *testing.T) {
+	onSlowDisks(t, func(t *testing.T, g *group, disks map[string]*slowDisk) {
+		lead := g.leader()
+		gone, _ := g.followers()
+		g.setCut(gone, true)
+		disks[lead.cfg.ID].set(hung)
+		entry := lead.group.Raft().Barrier(0)
+		time.Sleep(3 * time.Second)
+		if err := lead.group.Verify(t.Context()); err != nil {
+			t.Error(err)
+		}
+		disks[lead.cfg.ID].set(0)
+		if err := entry.Error(); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 // A leader whose disk takes 2 s per write cannot renew leases in time. Another store must take over
 // well before they expire.
 func TestLeaderWithStalledDiskIsReplacedWithinLease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		g := emptyGroup(t, 3, nil)
-		delays := map[string]*atomic.Int64{}
-		for id, d := range g.disks {
-			delays[id] = &atomic.Int64{}
-			d.Log = slowDisk{d.Log, delays[id]}
-			g.disks[id] = d
-		}
-		defer time.Sleep(30 * time.Second)
-		defer g.stop()
-		g.startAll()
+	onSlowDisks(t, func(t *testing.T, g *group, disks map[string]*slowDisk) {
 		old := g.leader()
 		g.owner("a1")
-		delays[old.cfg.ID].Store(int64(2 * time.Second))
+		disks[old.cfg.ID].set(2 * time.Second)
 		written := make(chan error, 1)
 		go func() {
 			_, err := old.group.Propose(t.Context(), state.SetDraining{Node: "x", Draining: true})
@@ -59,6 +270,9 @@ func TestLeaderWithStalledDiskIsReplacedWithinLease(t *testing.T) {
 		t.Logf("another one leads after %v", took)
 		if err := <-written; err == nil {
 			t.Error("a leader that had been replaced acknowledged a write")
+		}
+		if leads, _ := old.Leading(); leads {
+			t.Error("the replaced leader says that it leads")
 		}
 	})
 }

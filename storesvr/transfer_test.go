@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 )
 
@@ -85,5 +86,44 @@ func transferToUnreachablePeers(t *testing.T) {
 			t.Fatalf("%s leads", lead.cfg.ID)
 		}
 		newWriter(t, first).extend(1, 2, 100)
+	})
+}
+
+func TestOperatorMovesTheLeadership(t *testing.T) {
+	simulate(t, 3, nil, func(t *testing.T, g *group) {
+		target := g.follower()
+		time.Sleep(time.Second)
+		move := func(id string) *seqpb.RebalanceReply {
+			rep, err := g.leader().admin.Rebalance(t.Context(), &seqpb.RebalanceRequest{Leader: id, DryRun: true})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return rep
+		}
+		if rep := move("nobody"); rep.Refusal.GetCode() != seqpb.RefusalCode_REFUSAL_INVALID {
+			t.Errorf("an unknown store: %v", rep)
+		}
+		if rep := move(target.cfg.ID); rep.Refusal.GetCode() != seqpb.RefusalCode_REFUSAL_NOT_READY {
+			t.Errorf("the old leader: %v", rep)
+		}
+		if rep := move(target.cfg.ID); rep.Leader != target.cfg.ID || g.leader() != target {
+			t.Errorf("the new leader: %v", rep)
+		}
+	})
+}
+
+func TestLeaderDeposedByAHeartbeatAppendsNothingInTheNewTerm(t *testing.T) {
+	onSlowDisks(t, func(t *testing.T, g *group, _ map[string]*slowDisk) {
+		old, other := g.leader(), g.follower()
+		g.setCut(old.cfg.ID, true)
+		synctest.Wait()
+		r := old.group.Raft()
+		last, reply := r.LastIndex(), make(chan raft.RPCResponse, 1)
+		header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(other.cfg.ID), Addr: []byte(other.cfg.RaftAddr)}
+		g.wires[old.cfg.ID].heartbeatHandler()(raft.RPC{Command: &raft.AppendEntriesRequest{RPCHeader: header, Term: r.CurrentTerm() + 1}, RespChan: reply})
+		<-reply
+		if err := r.Barrier(0).Error(); !errors.Is(err, raft.ErrNotLeader) || r.LastIndex() != last {
+			t.Errorf("got %v, and the log grew from %d to %d", err, last, r.LastIndex())
+		}
 	})
 }

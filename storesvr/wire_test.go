@@ -4,9 +4,11 @@ import (
 	"errors"
 	"io"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/seqsvr/seqsvr/storesvr/internal/quorum"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/raftnet"
 )
 
@@ -20,7 +22,8 @@ type wire struct {
 	mu   sync.Mutex
 	host raftnet.Host
 	// peer processes that have completed the handshake, by address
-	met map[string]raftnet.Host
+	met       map[string]raftnet.Host
+	heartbeat func(raft.RPC)
 }
 
 var errUnreachable = errors.New("nobody answers")
@@ -80,7 +83,42 @@ func (w *wire) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.Ap
 	if err := w.connect(to); err != nil {
 		return err
 	}
+	if w.g.likeTCP && quorum.IsHeartbeat(q) {
+		return w.sendHeartbeat(string(id), q, r)
+	}
 	return w.Transport.AppendEntries(id, to, q, r)
+}
+
+func (w *wire) SetHeartbeatHandler(handle func(raft.RPC)) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.heartbeat = handle
+}
+
+func (w *wire) heartbeatHandler() func(raft.RPC) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.heartbeat
+}
+
+func (w *wire) sendHeartbeat(to string, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
+	w.g.mu.Lock()
+	peer := w.g.wires[to]
+	w.g.mu.Unlock()
+	if peer == nil {
+		return errUnreachable
+	}
+	reply := make(chan raft.RPCResponse, 1)
+	peer.heartbeatHandler()(raft.RPC{Command: q, RespChan: reply})
+	select {
+	case a := <-reply:
+		if a.Error == nil {
+			*r = *a.Response.(*raft.AppendEntriesResponse)
+		}
+		return a.Error
+	case <-time.After(raftnet.IOTimeout):
+		return errUnreachable
+	}
 }
 
 func (w *wire) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {

@@ -23,7 +23,7 @@ func healthy() *seqpb.StatusReply {
 		Name: "s1", Ranges: []string{"uid:0-4294967296"}, RouteVersion: 12, Sections: 1024,
 		Stores: []*seqpb.StoreStatus{
 			{Id: "n1", Addr: "10.0.0.1:7110", RaftAddr: "10.0.0.1:7120", Role: "leader", Applied: 500, Voter: true},
-			{Id: "n2", Addr: "10.0.0.2:7110", RaftAddr: "10.0.0.2:7120", Role: "follower", Applied: 498, LastContactMs: 31, Voter: true},
+			{Id: "n2", Addr: "10.0.0.2:7110", RaftAddr: "10.0.0.2:7120", Role: "follower", Applied: 498, LastContactMs: 31, RoundTripUs: 1500, Voter: true},
 		},
 		Allocs: []*seqpb.AllocStatus{
 			{Id: "a1", Addr: "10.0.0.3:7100", State: "serving", Sections: 1024, Keys: 7, Rate: 1.25, LeaseMs: 1700, Session: 4, Version: "v1", StoreMs: 2.5, Steps: []*seqpb.SpaceSteps{
@@ -39,7 +39,7 @@ func TestStatusPrintsJSONAndTable(t *testing.T) {
 	golden(t, s.addr, []struct{ args, want string }{
 		{"status --output json", `{"cluster":"demo","cluster_id":"id-1","sets":[{"name":"s1","ranges":["uid:0-4294967296"],` +
 			`"stores":[{"id":"n1","addr":"10.0.0.1:7110","raft_addr":"10.0.0.1:7120","role":"leader","applied":500,"voter":true,"last_contact_ms":0},` +
-			`{"id":"n2","addr":"10.0.0.2:7110","raft_addr":"10.0.0.2:7120","role":"follower","applied":498,"voter":true,"last_contact_ms":31}],` +
+			`{"id":"n2","addr":"10.0.0.2:7110","raft_addr":"10.0.0.2:7120","role":"follower","applied":498,"voter":true,"last_contact_ms":31,"round_trip_ms":1.5}],` +
 			`"allocs":[{"id":"a1","addr":"10.0.0.3:7100","state":"serving","sections":1024,"keys":7,"rate":1.25,"lease_ms":1700,"session":4,"version":"v1","steps":[` +
 			`{"space":"uid","policy":"fixed","min":10000,"max":10000,"raises":2,"mean_step":10000},` +
 			`{"space":"conv","policy":"adaptive","min":10,"max":5000,"target_ms":600000,"raises":0,"mean_step":0}],"store_ms":2.5}],` +
@@ -59,9 +59,9 @@ set s1  1024 sections, 0 unowned, 0 moving  routes 12
   newest backup  unknown
   certificates   unknown
 
-STORE  ADDR           ROLE      APPLIED  LAG  CONTACT
-n1     10.0.0.1:7110  leader        500    0        -
-n2     10.0.0.2:7110  follower      498    2     31ms
+STORE  ADDR           ROLE      APPLIED  LAG  CONTACT  WRITE    RTT
+n1     10.0.0.1:7110  leader        500    0        -      -      -
+n2     10.0.0.2:7110  follower      498    2     31ms      -  1.5ms
 
 ALLOC  ADDR           STATE    SECTIONS  KEYS  RATE/S  LEASE
 a1     10.0.0.3:7100  serving      1024     7     1.2   1.7s

@@ -81,7 +81,7 @@ func Of(s Set, now time.Time) Facts {
 	if s.GetClockMs() != 0 && s.GetSections() != 0 { // A store with data has answered.
 		f.ExactSpaces = append([]string{}, s.GetExactSpaces()...)
 	}
-	stores, allocs := spareStores(s), spareAllocs(s)
+	stores, allocs := SpareStores(s), spareAllocs(s)
 	if s.Leader() != nil {
 		f.ToleratedFailures = new(max(0, min(stores, allocs)))
 	}
@@ -131,14 +131,14 @@ func versions(s Set) []Version {
 	return all
 }
 
-// spareStores returns how many stores the quorum can still lose.
-func spareStores(s Set) int {
+// SpareStores returns how many stores the quorum can still lose. It is negative without a quorum.
+func SpareStores(s Set) int {
 	var voters, up int
 	for _, n := range s.GetStores() {
 		if n.Voter {
 			voters++
 		}
-		if n.Voter && n.Role != "joining" && !s.IsSilent(n) {
+		if n.Voter && n.Role != "joining" && !s.IsSilent(n) && n.Report.GetDiskStalledMs() == 0 {
 			up++
 		}
 	}

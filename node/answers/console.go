@@ -51,6 +51,8 @@ type ConsoleStore struct {
 	LastContactMS uint64 `json:"last_contact_ms"`
 	// Silent is true if neither the leader nor this node can reach the store.
 	Silent bool `json:"silent"`
+	// Disk is as in Store.
+	Disk string `json:"disk,omitempty"`
 }
 
 // ConsoleAlloc is an AllocSvr.
@@ -90,7 +92,7 @@ func ConsoleSetOf(said health.Set) ConsoleSet {
 		Facts: setfacts.Of(&said, time.Now()),
 	}
 	for _, n := range said.Stores {
-		s.Stores = append(s.Stores, ConsoleStore{ID: n.Id, Addr: n.Addr, Role: n.Role, Applied: n.Applied, LastContactMS: n.LastContactMs, Silent: said.IsSilent(n)})
+		s.Stores = append(s.Stores, ConsoleStore{ID: n.Id, Addr: n.Addr, Role: n.Role, Applied: n.Applied, LastContactMS: n.LastContactMs, Silent: said.IsSilent(n), Disk: diskOf(n)})
 	}
 	for _, n := range said.Allocs {
 		s.Allocs = append(s.Allocs, ConsoleAlloc{n.Id, n.Addr, said.State(n), n.Sections, n.Keys, n.Rate, n.LeaseMs, n.HttpAddr, n.Version, n.StoreMs})

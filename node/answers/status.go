@@ -64,6 +64,22 @@ type Store struct {
 	LastContactMS uint64 `json:"last_contact_ms"`
 	Unreachable   bool   `json:"unreachable,omitempty"`
 	Version       string `json:"version,omitempty"`
+	// Disk is "stalled" or "slow" if the store reports that, and otherwise empty.
+	Disk string `json:"disk,omitempty"`
+	// WriteMS is how long a write to the Raft log usually takes, and RoundTripMS how long a heartbeat
+	// from the leader does. Each is 0 if it is unknown.
+	WriteMS     float64 `json:"write_ms,omitempty"`
+	RoundTripMS float64 `json:"round_trip_ms,omitempty"`
+}
+
+func diskOf(n *seqpb.StoreStatus) string {
+	switch {
+	case n.Report.GetDiskStalledMs() > 0:
+		return "stalled"
+	case n.Report.GetDiskSlow():
+		return "slow"
+	}
+	return ""
 }
 
 // LostAlloc is an AllocSvr whose lease expired.
@@ -130,7 +146,11 @@ func StatusOf(rep *seqpb.StatusReply, moves []Move) *Status {
 		}
 		set.Facts = setfacts.Of(&set.Said, time.Now())
 		for _, n := range s.Stores {
-			set.Stores = append(set.Stores, Store{n.Id, n.Addr, n.RaftAddr, n.Role, n.Applied, n.Voter, n.LastContactMs, set.Said.IsSilent(n), n.Version})
+			set.Stores = append(set.Stores, Store{
+				ID: n.Id, Addr: n.Addr, RaftAddr: n.RaftAddr, Role: n.Role, Applied: n.Applied, Voter: n.Voter,
+				LastContactMS: n.LastContactMs, Unreachable: set.Said.IsSilent(n), Version: n.Version,
+				Disk: diskOf(n), WriteMS: float64(n.Report.GetLogWriteUs()) / 1000, RoundTripMS: float64(n.RoundTripUs) / 1000,
+			})
 		}
 		for _, n := range s.Lost {
 			set.Lost = append(set.Lost, LostAlloc{n.Id, n.Addr})

@@ -26,6 +26,8 @@ const (
 	NoLeader            Kind = "no_leader"
 	StoreUnreachable    Kind = "store_unreachable"
 	StoreLagging        Kind = "store_lagging"
+	DiskStalled         Kind = "disk_stalled"
+	DiskSlow            Kind = "disk_slow"
 	UnsafeBootstrap     Kind = "unsafe_bootstrap"
 	BackupFailing       Kind = "backup_failing"
 	BackupOverdue       Kind = "backup_overdue"
@@ -74,6 +76,7 @@ func (s *Set) problems(now time.Time) []Problem {
 	in.checkData()
 	in.checkFiles()
 	in.checkQuorum()
+	in.checkDisks()
 	if s.Leader() != nil { // Only a leader reports the data that these checks need.
 		in.checkReplication()
 		in.checkBootstrap()
@@ -164,7 +167,7 @@ func (s *inspection) checkQuorum() {
 func (s *inspection) checkReplication() {
 	for _, n := range s.Stores {
 		switch lag := s.Lag(n); {
-		case s.IsSilent(n):
+		case s.IsSilent(n), n.Report.GetDiskStalledMs() > 0:
 		case n.Applied == 0 && lag > 0:
 			s.add(Problem{Kind: StoreLagging, Node: n.Id, Command: "seqctl nodes", Why: "It may be starting, or its RPC port may be blocked."},
 				"Set %s: store %s does not report its progress", s.Name, n.Id)

@@ -37,6 +37,11 @@ func TestProblemsAreReportedMostSevereFirst(t *testing.T) {
 		{"owner without sections", func(s *seqpb.SetStatus) { s.Allocs[0].State = "idle" }, []string{"a1 has no sections"}},
 		{"lagging follower", func(s *seqpb.SetStatus) { s.Stores[0].Applied = 50_498 }, []string{"Set s1: store n2 is 50000 entries behind"}},
 		{"follower that does not answer", func(s *seqpb.SetStatus) { s.Stores[1].Applied = 0 }, []string{"Set s1: store n2 does not report its progress"}},
+		{"stalled disk", func(s *seqpb.SetStatus) {
+			s.Stores[0].Applied, s.Stores[1].Report = 50_498, &seqpb.NodeReport{DiskStalledMs: 7400, DiskSlow: true}
+		}, []string{"Set s1: store n2 cannot write: its disk has not answered for 7s"}},
+		{"slow disk", func(s *seqpb.SetStatus) { s.Stores[1].Report = &seqpb.NodeReport{DiskSlow: true, LogWriteUs: 240_300} },
+			[]string{"Set s1: the disk of store n2 is slow: a write takes 240ms"}},
 		{"silent follower", func(s *seqpb.SetStatus) { s.Stores[1].LastContactMs, s.Stores[1].Applied = 75_400, 0 },
 			[]string{"Set s1: store n2 is unreachable"}},
 		{"election with a majority up", func(s *seqpb.SetStatus) {

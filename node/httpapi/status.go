@@ -20,8 +20,9 @@ const (
 	// statusCacheTTL is how long a status is cached, so that many open consoles put no more load on
 	// the cluster than one.
 	statusCacheTTL = 500 * time.Millisecond
-	// storeTimeout bounds the wait for one store, so that a dead store does not block the status.
-	storeTimeout = time.Second
+	// storeTimeout bounds the wait for one store, so that a dead store does not block the status. It
+	// covers a new connection to a distant leader, and the leader's own to its followers.
+	storeTimeout = 2 * time.Second
 )
 
 // overview caches the latest cluster status and, for each Set, the time when all its leases will

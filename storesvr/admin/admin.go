@@ -21,7 +21,12 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-const peerTimeout = 500 * time.Millisecond
+const (
+	// nearPeerTimeout limits a call to a store on the same network.
+	nearPeerTimeout = 500 * time.Millisecond
+	// callRoundTrips is how many round trips a call on a new TLS connection may take.
+	callRoundTrips = 5
+)
 
 // errNobodyToAsk means that no store address is known, or that this node cannot dial other stores.
 var errNobodyToAsk = errors.New("no store is available")
@@ -118,6 +123,11 @@ type node struct {
 	users sync.Mutex
 	// recording serializes the events of AllocSvrs, so that a job is recorded once.
 	recording sync.Mutex
+}
+
+// peerTimeout limits a call to another store.
+func (n *node) peerTimeout() time.Duration {
+	return nearPeerTimeout + callRoundTrips*n.group.Speeds().RoundTrip
 }
 
 // leading returns a context that ends with the current leadership, or an error if this node is not

@@ -36,7 +36,7 @@ func (s members) Announce() {
 		if !changed || s.leader.Leading() != nil {
 			continue
 		}
-		err := conns.Once(s.ctx, via, true, leaderconn.Within(peerTimeout, s.announceTo))
+		err := conns.Once(s.ctx, via, true, leaderconn.Within(s.peerTimeout(), s.announceTo))
 		if errors.Is(err, errStaleReplica) || errors.Is(err, errNoMember) {
 			s.log.Error("the new addresses are not announced", zap.Error(err))
 			t.Reset(time.Minute)

@@ -183,6 +183,9 @@ func knowsNode(m *state.Meta, node string) bool {
 // Rebalance balances the sections immediately, even if the imbalance is small or a node was
 // recently lost. A dry run only reports the plan.
 func (a *allocs) Rebalance(ctx context.Context, q *seqpb.RebalanceRequest) (rep *seqpb.RebalanceReply, err error) {
+	if q.Leader != "" {
+		return members{a.node}.moveLeader(ctx, q.Leader)
+	}
 	rep = &seqpb.RebalanceReply{}
 	if q.DryRun {
 		defer a.refused(&rep.Refusal, &err)

@@ -2,11 +2,17 @@ package admin
 
 import (
 	"context"
+	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -48,7 +54,7 @@ func (o overview) reachedFollower(ctx context.Context, timeout time.Duration) st
 		}
 		var addr string
 		_ = o.group.Read(func(st *state.State) { addr = st.Meta.Stores[member.ID].RPCAddr })
-		bounded, cancel := context.WithTimeout(ctx, timeout)
+		bounded, cancel := context.WithTimeout(ctx, timeout+callRoundTrips*o.group.Speeds().RoundTrip)
 		s, err := o.cfg.ownStatus(bounded, addr, member.ID)
 		cancel()
 		// The follower reports when it last redirected an AllocSvr to this leader. That suggests a
@@ -64,3 +70,50 @@ func (o overview) reachedFollower(ctx context.Context, timeout time.Duration) st
 // redirectIsRecent is how long a follower's redirect counts as proof that AllocSvrs can reach that
 // follower. It must exceed the AllocSvr's connection timeout.
 const redirectIsRecent = 3 * time.Second
+
+// outpacedPoll is how often a leader compares its disk with its followers'.
+const outpacedPoll = time.Second
+
+// HandOverIfOutpaced transfers leadership when the followers have been much faster than this leader's
+// disk for some seconds, because every commit waits for that disk. A disk that hangs cannot take part
+// in a transfer; package guard handles that case.
+func (o overview) HandOverIfOutpaced(ctx context.Context, log *zap.Logger) {
+	for notify.Pause(ctx, outpacedPoll) {
+		speeds := o.group.Speeds()
+		if !speeds.Outpaced {
+			continue
+		}
+		log.Warn("this leader's disk is much slower than its followers': transferring leadership", zap.Duration("write", speeds.Disk.Typical))
+		if err := o.group.Transfer(ctx); err != nil && ctx.Err() == nil {
+			log.Warn("the leadership transfer failed", zap.Error(err))
+			notify.Pause(ctx, time.Minute) // Raft refuses proposals during an attempt
+		}
+	}
+}
+
+// moveLeader makes a store the leader. Any other leader only transfers leadership, and the caller must
+// repeat the request on the new one.
+func (s members) moveLeader(ctx context.Context, id string) (rep *seqpb.RebalanceReply, err error) {
+	rep = &seqpb.RebalanceReply{}
+	defer s.audit(ctx, "move leader", id, &rep.Refusal, &err)
+	if rep.Refusal = s.leader.Linearizable(ctx); rep.Refusal != nil {
+		return rep, nil
+	}
+	if id == s.cfg.Self.ID {
+		rep.Leader = id
+		return rep, nil
+	}
+	all := s.group.Members()
+	i := slices.IndexFunc(all, func(m raftnode.Member) bool { return m.ID == id })
+	switch {
+	case i < 0:
+		return rep, status.Invalidf("there is no store %q: members are %s", id, strings.Join(memberTexts(all), ", "))
+	case !all[i].Voter || !s.isResponsive(ctx, all[i]):
+		return rep, status.Invalidf("store %q cannot lead, because it is unreachable, is catching up or cannot write: see seqctl status", id)
+	}
+	if err := s.group.TransferTo(ctx, id); err != nil {
+		return rep, fmt.Errorf("leadership transfer failed: %w", err)
+	}
+	rep.Refusal = status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_READY, "store %q has transferred leadership: ask the next leader", s.cfg.Self.ID)
+	return rep, nil
+}

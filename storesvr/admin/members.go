@@ -91,7 +91,7 @@ func (s members) waitCaughtUp(ctx, leading context.Context, id, addr string) err
 	}
 	target := s.group.Status().Applied
 	for {
-		pctx, cancel := context.WithTimeout(ctx, peerTimeout)
+		pctx, cancel := context.WithTimeout(ctx, s.peerTimeout())
 		applied, err := s.cfg.appliedBy(pctx, addr, id)
 		cancel()
 		if err == nil && applied >= target {
@@ -118,7 +118,7 @@ func (s members) waitKnown(ctx, leading context.Context) {
 			continue
 		}
 		wg.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+			ctx, cancel := context.WithTimeout(ctx, s.peerTimeout())
 			defer cancel()
 			_ = s.waitCaughtUp(ctx, leading, m.ID, addr)
 		})
@@ -190,8 +190,8 @@ func (s members) checkRemove(ctx context.Context, id string) error {
 	return nil
 }
 
-// isResponsive reports whether a member is up, by sending it a request. Raft's own view is not
-// enough, because Raft notices a failure only after a timeout.
+// isResponsive reports whether a member is up and can write, by sending it a request. Raft's own view
+// is not enough, because Raft notices a failure only after a timeout, and a hung disk not at all.
 func (s members) isResponsive(ctx context.Context, m raftnode.Member) bool {
 	if m.Silent != 0 {
 		return false
@@ -203,10 +203,10 @@ func (s members) isResponsive(ctx context.Context, m raftnode.Member) bool {
 	if s.cfg.Dial == nil || addr == "" {
 		return true // the member cannot be probed, so trust Raft's view
 	}
-	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.peerTimeout())
 	defer cancel()
-	_, err = s.cfg.appliedBy(ctx, addr, m.ID)
-	return err == nil
+	own, err := s.cfg.ownStatus(ctx, addr, m.ID)
+	return err == nil && own.GetReport().GetDiskStalledMs() == 0
 }
 
 func (s members) addrOf(m raftnode.Member) (addr string, err error) {

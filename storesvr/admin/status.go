@@ -24,7 +24,7 @@ func (o overview) Status(ctx context.Context, q *seqpb.StatusRequest) (*seqpb.St
 	if !q.GetLocal() && o.leader.Leading() == nil {
 		// Allow twice the usual timeout, because the leader may spend one timeout on an
 		// unresponsive store.
-		pctx, cancel := context.WithTimeout(ctx, 2*peerTimeout)
+		pctx, cancel := context.WithTimeout(ctx, 2*o.peerTimeout())
 		defer cancel()
 		leader := o.leader.Address()
 		if leader == o.cfg.Self.RPCAddr {
@@ -117,6 +117,11 @@ func (o overview) addBackups(set *seqpb.SetStatus) {
 
 func (o overview) report(m *state.Meta) *seqpb.NodeReport {
 	r := &seqpb.NodeReport{BootstrapsAlone: o.cfg.BootstrapsAlone}
+	disk := o.group.Speeds().Disk
+	r.LogWriteUs, r.DiskSlow = uint64(disk.Typical.Microseconds()), disk.Slow
+	if disk.Stalled {
+		r.DiskStalledMs = uint64(disk.Pending.Milliseconds())
+	}
 	r.CertExpiryMs, r.CaExpiryMs = o.cfg.Certs.ExpiryMillis()
 	r.CertRefused = o.cfg.Certs.Refused()
 	if ago, ok := o.leader.SinceRedirect(); ok {
@@ -145,6 +150,7 @@ func (o overview) report(m *state.Meta) *seqpb.NodeReport {
 func (o overview) storeStatuses(m *state.Meta, applied uint64) []*seqpb.StoreStatus {
 	leader := o.group.Status().Leader
 	leads := o.leader.Leading() != nil
+	roundTrips := o.group.Speeds().RoundTrips
 	var out []*seqpb.StoreStatus
 	for _, member := range o.group.Members() {
 		s := &seqpb.StoreStatus{
@@ -162,6 +168,7 @@ func (o overview) storeStatuses(m *state.Meta, applied uint64) []*seqpb.StoreSta
 			s.Applied, s.Version, s.Report = applied, buildinfo.Get().String(), o.report(m)
 		} else if leads {
 			s.LastContactMs = uint64(member.Silent / time.Millisecond)
+			s.RoundTripUs = uint64(roundTrips[member.ID].Microseconds())
 		}
 		out = append(out, s)
 	}
@@ -171,7 +178,7 @@ func (o overview) storeStatuses(m *state.Meta, applied uint64) []*seqpb.StoreSta
 // probe asks every other store for its status and fills in the list. It returns one error per
 // store.
 func (o overview) probe(ctx context.Context, stores []*seqpb.StoreStatus) (failed []error) {
-	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, o.peerTimeout())
 	defer cancel()
 	failed = make([]error, len(stores))
 	var probes sync.WaitGroup

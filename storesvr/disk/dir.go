@@ -26,6 +26,9 @@ type Dir struct {
 	// logFile is the file info of raft.db when it was opened, used to detect that it was replaced.
 	logFile fs.FileInfo
 
+	// saving is held while the identity is written, and mu while it is read or replaced. A hung disk
+	// must not block readers, or the node could not report it.
+	saving   sync.Mutex
 	mu       sync.Mutex
 	identity Identity
 }
@@ -259,8 +262,8 @@ func (d *Dir) Identity() Identity {
 // SaveIdentity lets the callback modify the identity, and saves the result if it changed. See
 // Identity.Learn.
 func (d *Dir) SaveIdentity(learn func(*Identity)) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+	d.saving.Lock()
+	defer d.saving.Unlock()
 	id, err := d.identity.Learn(learn)
 	if err != nil || reflect.DeepEqual(id, d.identity) {
 		return err
@@ -268,6 +271,8 @@ func (d *Dir) SaveIdentity(learn func(*Identity)) error {
 	if err := id.Save(d.Path); err != nil {
 		return err
 	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	d.identity = id
 	return nil
 }

@@ -156,7 +156,7 @@ func (l *Leader) Leading() context.Context {
 // earlier terms. It may be out of date, so a write relies on its commit, and a read on
 // Linearizable.
 func (l *Leader) acting() *term {
-	if t := l.term.Load(); t != nil && t.ready.Load() {
+	if t := l.term.Load(); t != nil && t.ready.Load() && l.group.IsLeader() {
 		return t
 	}
 	return nil

@@ -93,3 +93,18 @@ func (g *Group) raftConfig() *raft.Config {
 	c.Logger = zaplog.New(g.log.Named("raft"))
 	return c
 }
+
+// reconfigure changes the settings that Raft can change while it runs.
+func (g *Group) reconfigure(change func(*raft.ReloadableConfig)) {
+	g.reconfiguring.Lock()
+	defer g.reconfiguring.Unlock()
+	old := g.raft.ReloadableConfig()
+	changed := old
+	change(&changed)
+	if changed == old {
+		return
+	}
+	if err := g.raft.ReloadConfig(changed); err != nil {
+		g.log.Warn("raft's settings were not changed", zap.Error(err))
+	}
+}

@@ -3,7 +3,8 @@
 //
 // No other package calls hashicorp/raft, apart from the four subpackages that adapt it: guard
 // enforces assumptions that the library does not check, raftnet connects the stores, durable
-// provides persistent storage, and zaplog adapts its logging.
+// provides persistent storage, and zaplog adapts its logging. Package logwriter decides when the log
+// is written.
 //
 // Guarantees:
 //   - A result from Propose means that a quorum has the command on disk and this node has applied

@@ -13,6 +13,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
+	"github.com/seqsvr/seqsvr/storesvr/internal/logwriter"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/guard"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/raftnet"
@@ -33,6 +34,13 @@ type Group struct {
 	compared   *comparison
 	leadership chan bool
 	pipelines  *guard.Pipelines
+	transport  *logwriter.Transport
+
+	// votes counts the elections in which this node has voted, and voted signals each one.
+	votes atomic.Uint64
+	voted chan struct{}
+	// reconfiguring is held while Raft's settings are changed.
+	reconfiguring sync.Mutex
 
 	leaveOnce sync.Once
 	leaveErr  error
@@ -70,7 +78,7 @@ func (g *Group) Status() Status {
 	_, leader := g.raft.LeaderWithID()
 	applied, restored := g.fsm.progress()
 	return Status{
-		Term: g.raft.CurrentTerm(), Leads: g.raft.State() == raft.Leader, Leader: string(leader),
+		Term: g.raft.CurrentTerm(), Leads: g.IsLeader(), Leader: string(leader),
 		LastContact: g.raft.LastContact(), Applied: applied, Taken: g.fsm.taken.Load(), Restored: restored,
 	}
 }
@@ -89,6 +97,10 @@ func (g *Group) Scan(f disk.Filter, after terms.Key, limit int) (Page, error) {
 // Leads returns a channel that reports each time this node gains or loses leadership. It must have
 // exactly one reader.
 func (g *Group) Leads() <-chan bool { return g.leadership }
+
+// IsLeader reports whether Raft considers this node the leader. Unlike the channel of Leads, it is
+// current even while the disk blocks Raft's main loop.
+func (g *Group) IsLeader() bool { return g.raft.State() == raft.Leader }
 
 // CatchUp waits until all committed entries are applied. A new leader must call it first.
 func (g *Group) CatchUp(ctx context.Context) error {
@@ -175,6 +187,7 @@ func (g *Group) leave(ctx context.Context) error {
 
 func (g *Group) shutdown() error {
 	over := g.raft.Shutdown()
+	g.writer.Stop()
 	g.pipelines.Close()
 	return over.Error()
 }

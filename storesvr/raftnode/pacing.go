@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"go.uber.org/zap"
 )
 
 const (
@@ -61,15 +60,9 @@ func (g *Group) spaceSnapshots(keys uint64) {
 	if !g.logs.Running.Load() {
 		return
 	}
-	c := g.raft.ReloadableConfig()
-	threshold := max(g.cfg.SnapshotThreshold, keys/snapshotKeysPerEntry)
-	if threshold == c.SnapshotThreshold {
-		return
-	}
-	c.SnapshotThreshold = threshold
-	if err := g.raft.ReloadConfig(c); err != nil {
-		g.log.Warn("snapshot threshold not changed", zap.Error(err))
-	}
+	g.reconfigure(func(c *raft.ReloadableConfig) {
+		c.SnapshotThreshold = max(g.cfg.SnapshotThreshold, keys/snapshotKeysPerEntry)
+	})
 }
 
 // snapshotBurst is how long a snapshot is written without a pause.

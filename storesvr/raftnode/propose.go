@@ -11,6 +11,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/internal/logwriter"
 	"github.com/seqsvr/seqsvr/storesvr/internal/quorum"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/guard"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -28,6 +29,7 @@ type calls struct {
 	transferTimeoutTerm atomic.Uint64
 	contact             *guard.Contacts
 	acks                *quorum.Acks
+	writer              *logwriter.Writer
 	// wantHeartbeats asks sendHeartbeats for a round of heartbeats.
 	wantHeartbeats chan struct{}
 	// verifyTurn is used only by the injected bug QueueVerifyLeader.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/internal/logwriter"
 	"github.com/seqsvr/seqsvr/storesvr/internal/quorum"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/guard"
@@ -20,7 +21,7 @@ import (
 func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Group, error) {
 	g := &Group{
 		calls: calls{cfg: cfg, inFlight: notify.NewGate(), leaving: make(chan struct{}), failure: notify.NewFailure(), contact: guard.NewContacts(), acks: quorum.NewAcks()},
-		st:    st, log: cfg.Logger, leadership: make(chan bool, 16),
+		st:    st, log: cfg.Logger, leadership: make(chan bool, 16), voted: make(chan struct{}, 1),
 	}
 	g.clusterVersion = g.ClusterVersion
 	g.wantHeartbeats, g.verifyTurn = make(chan struct{}, 1), make(chan struct{}, 1)
@@ -56,6 +57,7 @@ func (g *Group) start(tr raft.Transport) error {
 	g.logs.Commit = g.commitIndex
 	g.fsm.fit, g.fsm.sized = g.logs.Fit, g.spaceSnapshots
 	peers := &guard.Transport{Transport: tr, Log: &g.logs.Writing, Max: g.cfg.Timeout / guard.StuckShare, Contact: g.contact, Leaving: g.leaving, Leads: g.leadsTerm, Acks: g.acks}
+	peers.FollowersWait = func(term uint64) bool { return g.writer.Followers().AreWaiting(term, g.servers(), peers.Max) }
 	g.pipelines = &peers.Open
 	g.newcomer = guard.NewNewcomer(peers, quietTimeouts*g.cfg.Timeout, g.log, g.term, g.join, g.host.follow)
 	snaps := &guard.Snapshots{SnapshotStore: g.st.Snapshots, Applied: g.raftApplied, Arriving: &g.newcomer.Arriving}
@@ -64,18 +66,24 @@ func (g *Group) start(tr raft.Transport) error {
 	}
 	stable := &guard.Stable{StableStore: g.st.Stable, Fail: g.fail}
 	var err error
-	if g.raft, err = newRaft(g.raftConfig(), g.fsm, pacedLog{g.logs, g}, stable, snaps, g.newcomer); err != nil {
+	if g.writer, err = g.newWriter(stable); err != nil {
+		return errors.Join(err, guard.CloseTransport(g.newcomer))
+	}
+	g.transport = logwriter.NewTransport(g.newcomer, g.writer, g.cfg.Bugs.CountUnwrittenEntries)
+	if g.raft, err = newRaft(g.raftConfig(), g.fsm, pacedLog{g.writer, g}, g.writer, snaps, g.transport); err != nil {
 		// Prefer the recorded storage error, because Raft's error has lost its type.
 		if cause := g.failure.Err(); cause != nil {
 			err = fmt.Errorf("start raft: %w", cause)
 		}
-		return errors.Join(err, guard.CloseTransport(g.newcomer))
+		return errors.Join(err, g.transport.Close())
 	}
 	g.logs.Running.Store(true)
 	stable.Running.Store(true)
 	g.raft.RegisterObserver(g.contact.Observer)
 	g.wg.Go(g.watch)
+	g.wg.Go(g.writer.Run)
 	g.wg.Go(g.sendHeartbeats)
+	g.wg.Go(g.adaptTimeouts)
 	if g.introducer != nil {
 		g.introducer.SetHost(g.host)
 	}
@@ -83,6 +91,17 @@ func (g *Group) start(tr raft.Transport) error {
 	g.wg.Go(g.compared.run)
 	g.wg.Go(func() { g.contact.Run(g.leaving) })
 	return nil
+}
+
+func (g *Group) newWriter(stable raft.StableStore) (*logwriter.Writer, error) {
+	stage := g.st.Stage
+	if stage == nil {
+		stage = stable.SetUint64
+	}
+	return logwriter.New(logwriter.Config{
+		Log: g.logs, Stable: stable, Stage: stage, Leads: g.leadsTerm, Members: g.servers, Voting: g.noteVote,
+		Follows: func() bool { return g.logs.Running.Load() && g.raft.State() == raft.Follower },
+	})
 }
 
 // raftApplied returns the index of the last applied log entry. Once Raft is running, its internal

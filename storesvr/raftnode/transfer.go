@@ -19,27 +19,62 @@ const transferPause = time.Millisecond
 
 var errTransferOnce = errors.New("a leadership transfer already timed out in this term: stop this store to force an election")
 
-// Transfer hands leadership to the most up-to-date peer, so that clients need not wait for an
-// election timeout. It retries when it hits a dead connection to a restarted peer.
+// Transfer hands leadership to the fastest follower, so that clients need not wait for an election
+// timeout. It retries when it hits a dead connection to a restarted peer.
 func (c *calls) Transfer(ctx context.Context) error { return c.TransferTo(ctx, "") }
 
 // TransferTo is like Transfer, but hands leadership to the member with the given ID if that member
 // exists.
 func (c *calls) TransferTo(ctx context.Context, id string) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, 4*c.electionTimeout())
+	defer cancel()
+	if id == "" {
+		id = string(c.fastestFollower(ctx))
+	}
 	start := c.raft.LeadershipTransfer
 	for _, s := range c.servers() {
 		if string(s.ID) == id {
 			start = func() raft.Future { return c.raft.LeadershipTransferToServer(s.ID, s.Address) }
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, 4*c.cfg.Timeout)
-	defer cancel()
 	for range transferTries {
 		if err = c.transfer(ctx, start); err == nil || ctx.Err() != nil || c.raft.State() != raft.Leader {
 			break
 		}
 	}
+	if err == nil {
+		c.awaitSuccessor(ctx)
+	}
 	return err
+}
+
+// fastestFollower returns the voter that stores a new entry first, or "" if none answers.
+func (c *calls) fastestFollower(ctx context.Context) raft.ServerID {
+	var candidates []raft.ServerID
+	for _, m := range c.Members() {
+		if m.Voter && m.Silent == 0 && m.ID != c.cfg.ID {
+			candidates = append(candidates, raft.ServerID(m.ID))
+		}
+	}
+	if len(candidates) > 1 {
+		// On a quiet Set, a disk may have slowed down or hung since the last entry.
+		ctx, cancel := context.WithTimeout(ctx, c.electionTimeout())
+		defer cancel()
+		_ = c.await(ctx, func() error { return c.raft.Barrier(enqueueTimeout).Error() })
+	}
+	return c.writer.Followers().Fastest(candidates)
+}
+
+// awaitSuccessor waits for one election. Raft reports a transfer as done when the successor asks for
+// votes. A node that stopped then would take its vote with it, and leave the election to a slower one.
+func (c *calls) awaitSuccessor(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, c.electionTimeout())
+	defer cancel()
+	for {
+		if _, leader := c.raft.LeaderWithID(); leader != "" || !notify.Pause(ctx, transferPause) {
+			return
+		}
+	}
 }
 
 // transfer makes one attempt to transfer leadership. It refuses if an earlier attempt timed out in

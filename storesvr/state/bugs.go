@@ -6,6 +6,9 @@ package state
 type Bugs struct {
 	// AckBeforeCommit replies to a batch without waiting for a quorum.
 	AckBeforeCommit bool
+	// CountUnwrittenEntries lets Raft count a follower's acknowledgment before the leader has written
+	// the same entries.
+	CountUnwrittenEntries bool
 	// SkipVerifyLeader acknowledges heartbeats and answers reads without asking a quorum.
 	SkipVerifyLeader bool
 	// CountLateReplies confirms leadership with replies to requests from before the check began.

@@ -47,6 +47,14 @@ func AtSet(ctx context.Context, a *app.App, s *answers.Set, do app.Do) error {
 	return a.At(ctx, ctx, storeAddrs(s), app.AdminCall{See: "seqctl status"}, do)
 }
 
+// atLeaderOf runs an admin call on the leader of one of the cluster's Sets.
+func atLeaderOf(ctx context.Context, a *app.App, cluster *answers.Status, s *answers.Set, do app.Do) error {
+	if len(cluster.Sets) == 1 { // The server forwards the call, so seqctl need not reach the stores.
+		return a.Admin(ctx, app.AdminCall{}, do)
+	}
+	return AtSet(ctx, a, s, do)
+}
+
 // atSetOf runs an admin call on the leader of the Set that the named AllocSvr belongs to. It tries
 // the Set of the --server addresses first.
 func atSetOf(parent context.Context, a *app.App, node string, how app.AdminCall, do app.Do) error {

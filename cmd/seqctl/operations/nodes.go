@@ -67,7 +67,7 @@ func NodesCommand(a *app.App) *cobra.Command {
 			return nil
 		},
 	}
-	c.AddCommand(removeNodeCommand(a), addStoreCommand(a), removeStoreCommand(a), removeAllocCommand(a), pruneEnvCommand(a))
+	c.AddCommand(removeNodeCommand(a), addStoreCommand(a), removeStoreCommand(a), removeAllocCommand(a), moveLeaderCommand(a), pruneEnvCommand(a))
 	return c
 }
 
@@ -177,10 +177,7 @@ func removeAlloc(ctx context.Context, a *app.App, node string) error {
 		if !slices.ContainsFunc(j.Sets[i].Lost, func(n answers.LostAlloc) bool { return n.ID == node }) {
 			continue
 		}
-		if len(j.Sets) == 1 { // The server forwards the call, so seqctl need not reach the stores.
-			return a.Admin(ctx, app.AdminCall{}, remove)
-		}
-		return AtSet(ctx, a, &j.Sets[i], remove)
+		return atLeaderOf(ctx, a, j, &j.Sets[i], remove)
 	}
 	return fmt.Errorf("there is no lost AllocSvr %q: see seqctl nodes; a running one leaves the cluster when it is stopped", node)
 }

@@ -26,6 +26,8 @@ fails --check by itself.
 
   LAG           log entries that a store is behind the leader
   CONTACT       time since a store last answered the leader
+  WRITE         typical time of a write to a store's Raft log
+  RTT           typical round trip from the leader to a store
   LEASE         remaining lease of an AllocSvr
   ALLOCS        AllocSvrs that use these steps for the space
   RESERVATIONS  range reservations in the current sessions
@@ -57,6 +59,9 @@ const unreachable = "unreachable"
 func storeState(a *app.App, n *answers.Store) string {
 	if n.Unreachable {
 		return a.BadIf(true, unreachable)
+	}
+	if n.Disk != "" {
+		return a.BadIf(true, n.Role+", disk "+n.Disk)
 	}
 	return n.Role
 }
@@ -108,7 +113,7 @@ func printProblem(a *app.App, p health.Problem) {
 }
 
 func printStores(a *app.App, s *answers.Set) {
-	t := app.NewTable("STORE", "ADDR", "ROLE", ">APPLIED", ">LAG", ">CONTACT")
+	t := app.NewTable("STORE", "ADDR", "ROLE", ">APPLIED", ">LAG", ">CONTACT", ">WRITE", ">RTT")
 	for i := range s.Stores {
 		n, said := &s.Stores[i], s.Said.Stores[i]
 		lag := s.Said.Lag(said)
@@ -123,10 +128,18 @@ func printStores(a *app.App, s *answers.Set) {
 				behind = a.BadIf(lag > health.LagMax, lag)
 			}
 		}
-		t.Row(n.ID, n.Addr, storeState(a, n), applied, behind, a.BadIf(n.Unreachable, contact))
+		t.Row(n.ID, n.Addr, storeState(a, n), applied, behind, a.BadIf(n.Unreachable, contact), measured(n.WriteMS), measured(n.RoundTripMS))
 	}
 	fmt.Fprintln(&a.Out)
 	a.PrintTable(t)
+}
+
+// measured formats a time in milliseconds, of which 0 means unknown.
+func measured(ms float64) string {
+	if ms == 0 {
+		return "-"
+	}
+	return fmt.Sprintf("%.1fms", ms)
 }
 
 func printOwners(a *app.App, s *answers.Set) {

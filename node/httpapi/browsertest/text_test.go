@@ -67,3 +67,15 @@ func TestConsoleShowsErrorRateAsUnknownDuringOutage(t *testing.T) {
 	p.run(`fetch = () => Promise.reject(new Error("cut off")); 0`)
 	p.sees(errors, "unknown")
 }
+
+func TestConsoleMarksAStoreThatCannotWrite(t *testing.T) {
+	p := open(t, "#overview", `{
+		const ask = fetch;
+		fetch = async (path, o) => {
+			const body = await (await ask(path, o)).json();
+			if (path === "v1/status") body.sets[0].stores[0].disk = "stalled";
+			return Response.json(body);
+		};
+	}`)
+	p.sees("[data-store].silent", "cannot write")
+}

@@ -145,8 +145,8 @@ function paintSet(s, el, i, busiest, follow) {
   fill($(".tiers", el), tiers(s, i));
   $$("[data-store]", el).forEach((li, i) => {
     const n = s.stores[i], lag = leader ? leader.applied - n.applied : 0;
-    li.className = n.silent ? "silent" : n === leader ? "leads" : "";
-    put($("span", li), n.silent ? "unreachable" : n === leader ? "leader" : !leader ? "no leader" : n.role === "joining" ? "joining" : lag > 0 ? `${num(lag)} behind` : "in sync");
+    li.className = n.silent || n.disk === "stalled" ? "silent" : n === leader ? "leads" : "";
+    put($("span", li), n.silent ? "unreachable" : n.disk === "stalled" ? "cannot write" : n === leader ? "leader" : !leader ? "no leader" : n.role === "joining" ? "joining" : lag > 0 ? `${num(lag)} behind` : "in sync");
     $("i", li).style.setProperty("--behind", lag > 0 ? "3px" : "0px");
   });
   put($(".answer", el), cluster.status.sets.length > 1 ? answer(s.allocs) : "");

@@ -487,6 +487,9 @@ type StoreStatus struct {
 
 	// As in Member.
 	Generation string `protobuf:"bytes,20,opt,name=generation" json:"generation,omitempty"`
+
+	// The leader's round trip to this store; 0 if it is unknown.
+	RoundTripUs uint64 `protobuf:"varint,90,opt,name=round_trip_us" json:"round_trip_us,omitempty"`
 }
 
 func (x *StoreStatus) Reset() { *x = StoreStatus{} }
@@ -570,6 +573,13 @@ func (x *StoreStatus) GetGeneration() string {
 		return x.Generation
 	}
 	return ""
+}
+
+func (x *StoreStatus) GetRoundTripUs() uint64 {
+	if x != nil {
+		return x.RoundTripUs
+	}
+	return 0
 }
 
 type AllocStatus struct {
@@ -819,6 +829,10 @@ type RebalanceRequest struct {
 
 	// From a stopping store that the quorum needs: leave all sections unowned for a moment.
 	ReleaseAll bool `protobuf:"varint,2,opt,name=release_all" json:"release_all,omitempty"`
+
+	// Move the leadership to this store, and no sections. Set dry_run too, so that an older leader
+	// changes nothing.
+	Leader string `protobuf:"bytes,3,opt,name=leader" json:"leader,omitempty"`
 }
 
 func (x *RebalanceRequest) Reset() { *x = RebalanceRequest{} }
@@ -841,6 +855,13 @@ func (x *RebalanceRequest) GetReleaseAll() bool {
 	return false
 }
 
+func (x *RebalanceRequest) GetLeader() string {
+	if x != nil {
+		return x.Leader
+	}
+	return ""
+}
+
 type RebalanceReply struct {
 	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
 	Moves   uint32   `protobuf:"varint,2,opt,name=moves" json:"moves,omitempty"`
@@ -851,6 +872,9 @@ type RebalanceReply struct {
 
 	// For release_all: some sections still have owners, so ask again.
 	Releasing bool `protobuf:"varint,5,opt,name=releasing" json:"releasing,omitempty"`
+
+	// For a request with a leader: that store, which now leads.
+	Leader string `protobuf:"bytes,6,opt,name=leader" json:"leader,omitempty"`
 }
 
 func (x *RebalanceReply) Reset() { *x = RebalanceReply{} }
@@ -892,6 +916,13 @@ func (x *RebalanceReply) GetReleasing() bool {
 		return x.Releasing
 	}
 	return false
+}
+
+func (x *RebalanceReply) GetLeader() string {
+	if x != nil {
+		return x.Leader
+	}
+	return ""
 }
 
 type AddStoreRequest struct {

@@ -440,6 +440,15 @@ type NodeReport struct {
 
 	// AllocSvr: the nodes whose Redis port it cannot reach.
 	RedisUnreachable []string `protobuf:"bytes,90,rep,name=redis_unreachable" json:"redis_unreachable,omitempty"`
+
+	// Store: how long a write to its Raft log usually takes.
+	LogWriteUs uint64 `protobuf:"varint,100,opt,name=log_write_us" json:"log_write_us,omitempty"`
+
+	// Store: how long the current write has taken, if that is long enough to call the disk stalled.
+	DiskStalledMs uint64 `protobuf:"varint,101,opt,name=disk_stalled_ms" json:"disk_stalled_ms,omitempty"`
+
+	// Store: every write of the last seconds was slow.
+	DiskSlow bool `protobuf:"varint,102,opt,name=disk_slow" json:"disk_slow,omitempty"`
 }
 
 func (x *NodeReport) Reset() { *x = NodeReport{} }
@@ -586,6 +595,27 @@ func (x *NodeReport) GetRedisUnreachable() []string {
 		return x.RedisUnreachable
 	}
 	return nil
+}
+
+func (x *NodeReport) GetLogWriteUs() uint64 {
+	if x != nil {
+		return x.LogWriteUs
+	}
+	return 0
+}
+
+func (x *NodeReport) GetDiskStalledMs() uint64 {
+	if x != nil {
+		return x.DiskStalledMs
+	}
+	return 0
+}
+
+func (x *NodeReport) GetDiskSlow() bool {
+	if x != nil {
+		return x.DiskSlow
+	}
+	return false
 }
 
 // SpaceSteps describes one space's step policy and its reservation counts.

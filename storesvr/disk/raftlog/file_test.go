@@ -92,3 +92,31 @@ func TestGoldenLogFileFormatIsUnchanged(t *testing.T) {
 		return nil
 	}))
 }
+
+func TestStagedNumberIsStoredOnlyWithTheNextWrite(t *testing.T) {
+	dir, key := t.TempDir(), []byte("CurrentTerm")
+	log := logOf(t, dir, 1)
+	reopened := func() uint64 {
+		must(t, log.Close())
+		var err error
+		log, err = Open(dir, false)
+		must(t, err)
+		term, _ := log.GetUint64(key)
+		return term
+	}
+	defer func() { log.Close() }()
+	must(t, log.StageUint64(key, 7))
+	if term := reopened(); term != 0 {
+		t.Errorf("without a write, the term is %d", term)
+	}
+	must(t, log.StageUint64(key, 8))
+	must(t, log.Set([]byte("LastVoteCand"), []byte("n2")))
+	if term := reopened(); term != 8 {
+		t.Errorf("after a vote, the term is %d", term)
+	}
+	must(t, log.StageUint64(key, 9))
+	must(t, log.StoreLogs(nil))
+	if term := reopened(); term != 9 {
+		t.Errorf("after an append, the term is %d", term)
+	}
+}

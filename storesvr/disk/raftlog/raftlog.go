@@ -35,6 +35,8 @@ type Log struct {
 	broken error
 	// appendedAt is the time of the last StoreLogs.
 	appendedAt time.Time
+	// staged holds values of the stable store that the next write includes.
+	staged map[string][]byte
 
 	mu   sync.RWMutex
 	head logHead
@@ -62,7 +64,7 @@ var (
 // Open opens the raft.db file in dir. It creates a missing file only if the create parameter is
 // true.
 func Open(dir string, create bool) (*Log, error) {
-	r := &Log{path: filepath.Join(dir, files.RaftFile)}
+	r := &Log{path: filepath.Join(dir, files.RaftFile), staged: map[string][]byte{}}
 	var err error
 	r.head, r.sums, err = ReadLog(r.path, nil)
 	if begun := errors.Is(err, errNoHead) || errors.Is(err, os.ErrNotExist); err != nil && !(begun && create) {
@@ -110,6 +112,11 @@ func (r *Log) transact(tx func() error) error {
 // in-memory summary and runs the optional callback, both under the same lock.
 func (r *Log) write(h logHead, entries []*raft.Log, publish func()) error {
 	h.Committed = r.committed.Load()
+	if len(r.staged) > 0 {
+		h.Stable = maps.Clone(h.Stable)
+		maps.Copy(h.Stable, r.staged)
+		clear(r.staged)
+	}
 	text, err := json.Marshal(h)
 	if err != nil {
 		return err
@@ -223,10 +230,17 @@ var errNotFound = errors.New("not found")
 func (r *Log) Set(k, v []byte) error {
 	r.writing.Lock()
 	defer r.writing.Unlock()
-	h := r.head
-	h.Stable = maps.Clone(h.Stable)
-	h.Stable[string(k)] = slices.Clone(v)
-	return r.write(h, nil, nil)
+	r.staged[string(k)] = slices.Clone(v)
+	return r.write(r.head, nil, nil)
+}
+
+// StageUint64 is like SetUint64, but the number takes effect only with the next write of any kind, in
+// the same transaction.
+func (r *Log) StageUint64(k []byte, v uint64) error {
+	r.writing.Lock()
+	defer r.writing.Unlock()
+	r.staged[string(k)] = binary.BigEndian.AppendUint64(nil, v)
+	return r.broken
 }
 
 // Get returns a value from Raft's stable store.

@@ -19,9 +19,13 @@ const (
 	// With at least busyCallers concurrent callers, each commit is briefly delayed so that more
 	// requests can share it.
 	busyCallers = 12
-	// waitMax is the longest that a commit is delayed to wait for more callers. The delay is also
-	// limited to the duration of the last commit.
-	waitMax = 4 * time.Millisecond
+	// A commit is delayed by at most nearWait plus half the duration of the last one, which grows with
+	// the network's round trip as the callers' way back does. It is never delayed by more than that
+	// whole duration.
+	nearWait = 4 * time.Millisecond
+	// If the callers do not come back in that time, they probably do not wait for their replies. The
+	// next shortWaits commits are then delayed by at most nearWait.
+	shortWaits = 16
 )
 
 // Batch is an AllocSvr's batch that is waiting to be committed.
@@ -55,6 +59,10 @@ type Combiner struct {
 	deadline time.Time
 	// lastCallers is how many callers were waiting when the previous commit ended.
 	lastCallers int
+	// shortWaitsLeft is how many more commits may wait only for nearWait. waitsLong is set if the next
+	// one may wait longer.
+	shortWaitsLeft int
+	waitsLong      bool
 }
 
 // New returns a Combiner. The limit function returns how many batches and operations one commit can
@@ -102,6 +110,9 @@ func (c *Combiner) gather() []Batch {
 	for len(c.queue) > 0 && c.callers < c.expected && len(c.queue) < maxBatches {
 		wait := time.Until(c.deadline)
 		if wait <= 0 {
+			if c.waitsLong {
+				c.shortWaitsLeft = shortWaits
+			}
 			break
 		}
 		c.mu.Unlock()
@@ -136,7 +147,12 @@ func (c *Combiner) expect(answered []Batch, took time.Duration) {
 	for _, b := range answered {
 		callers += b.Callers
 	}
-	c.expected, c.deadline = 0, time.Now().Add(min(took, waitMax))
+	wait := min(took, nearWait+took/2)
+	if c.shortWaitsLeft > 0 {
+		c.shortWaitsLeft--
+		wait = min(wait, nearWait)
+	}
+	c.expected, c.deadline, c.waitsLong = 0, time.Now().Add(wait), wait > nearWait
 	// Delay only if the last two commits both had many callers, because one burst may not repeat.
 	if min(callers, c.lastCallers) >= busyCallers {
 		c.expected = min(callers*15/16, maxOps/2)

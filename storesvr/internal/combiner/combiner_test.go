@@ -110,3 +110,58 @@ func TestCommitErrorIsReportedToEveryBatch(t *testing.T) {
 		t.Errorf("got %v and %v", a, b)
 	}
 }
+
+func slowCommits(took time.Duration, seen func(round []Batch)) *Combiner {
+	return New(func(round []Batch) ([]state.Reply, error) {
+		seen(round)
+		time.Sleep(took)
+		return make([]state.Reply, len(round)), nil
+	}, limit(1000, 4096))
+}
+
+func timeCall(c *Combiner) time.Duration {
+	began, done := time.Now(), make(chan struct{})
+	c.Add(Batch{Ops: 1, Callers: 1, Done: func(state.Reply, error) { close(done) }})
+	<-done
+	return time.Since(began)
+}
+
+func TestDistantCallersShareOneCommit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const callers, calls, took, wayBack = 64, 100, 24 * time.Millisecond, 12 * time.Millisecond
+		commits := 0
+		c := slowCommits(took, func([]Batch) { commits++ })
+		var wg sync.WaitGroup
+		for id := range callers {
+			wg.Go(func() {
+				time.Sleep(time.Duration(id) * 2 * took / callers)
+				for range calls {
+					timeCall(c)
+					time.Sleep(wayBack)
+				}
+			})
+		}
+		wg.Wait()
+		if commits > calls*5/4 {
+			t.Errorf("%d commits for %d calls of each caller", commits, calls)
+		}
+	})
+}
+
+func TestCallersOnAScheduleAreRarelyDelayed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const calls, took = 2000, 100 * time.Millisecond
+		c := slowCommits(took, func([]Batch) {})
+		var total atomic.Int64
+		var wg sync.WaitGroup
+		for range calls {
+			wg.Go(func() { total.Add(int64(timeCall(c))) })
+			time.Sleep(5 * time.Millisecond)
+		}
+		wg.Wait()
+		// Without any delay, a call waits for half of the running commit and for its own.
+		if mean := time.Duration(total.Load() / calls); mean > took*16/10 {
+			t.Errorf("a call takes %v, and a commit %v", mean, took)
+		}
+	})
+}

@@ -14,6 +14,11 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
+// IsHeartbeat identifies a heartbeat by the same rule as Raft's own transport.
+func IsHeartbeat(q *raft.AppendEntriesRequest) bool {
+	return q.PrevLogEntry == 0 && q.PrevLogTerm == 0 && len(q.Entries) == 0 && q.LeaderCommitIndex == 0
+}
+
 // Mark is a point in the order in which a leader sends its requests.
 type Mark uint64
 

@@ -20,8 +20,11 @@ import (
 
 // Storage is the persistent state of a Raft node.
 type Storage struct {
-	Log       raft.LogStore
-	Stable    raft.StableStore
+	Log    raft.LogStore
+	Stable raft.StableStore
+	// Stage sets a number of Stable with the next write to Log or Stable. If it is nil, each number
+	// takes a write of its own.
+	Stage     func(key []byte, value uint64) error
 	Snapshots raft.SnapshotStore
 	Keys      Backend
 	Identity  IdentityStore
@@ -101,6 +104,7 @@ func OpenDisk(dir string, want disk.Identity, log *zap.Logger, o disk.Options) (
 	return Storage{
 		Log:       d.Log,
 		Stable:    d.Log,
+		Stage:     d.Log.StageUint64,
 		Snapshots: snaps,
 		Keys:      diskBackend{d.State},
 		Identity:  d,

@@ -12,11 +12,10 @@ import (
 )
 
 // StuckShare limits a log write to 1/StuckShare of the Raft timeout. A leader whose write takes
-// longer stops sending heartbeats, so that another store takes over.
+// longer stops sending heartbeats if its followers are faster, so that one of them takes over.
 const StuckShare = 2
 
-// writeTimer records when the current log write began. Raft writes entries only in its main loop,
-// so at most one write is in progress.
+// writeTimer records when the current log write began. At most one write is in progress.
 type writeTimer struct{ since atomic.Pointer[time.Time] }
 
 func (w *writeTimer) begin() (end func()) {
@@ -41,6 +40,9 @@ type Transport struct {
 	raft.Transport
 	Log *writeTimer
 	Max time.Duration
+	// FollowersWait, if set, reports whether the followers have finished the write that the leader of a
+	// term is stuck in. Otherwise their disks are no better, and the leader keeps sending.
+	FollowersWait func(term uint64) bool
 	// Open tracks the open pipelines, so that a stopping node can close them.
 	Open Pipelines
 	// Contact tracks the unresponsive peers. Closing Leaving cancels all waits for those peers.
@@ -54,8 +56,8 @@ type Transport struct {
 	Acks *quorum.Acks
 }
 
-func (s *Transport) stuck() error {
-	if d := s.Log.elapsed(); d > s.Max {
+func (s *Transport) stuck(term uint64) error {
+	if d := s.Log.elapsed(); d > s.Max && (s.FollowersWait == nil || s.FollowersWait(term)) {
 		return fmt.Errorf("a write to the raft log has been pending for %v: another store should lead; check this one's disk", d.Round(time.Millisecond))
 	}
 	return nil
@@ -68,15 +70,15 @@ func (s *Transport) stuck() error {
 // follower answers a heartbeat, and then sends the entries again.
 func (s *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) error {
 	for {
-		if err := errors.Join(s.deposed(q.Term), s.stuck()); err != nil {
+		if err := errors.Join(s.deposed(q.Term), s.stuck(q.Term)); err != nil {
 			return err
 		}
 		sent := time.Now()
 		err := s.send(id, to, q, r)
-		if isHeartbeat(q) && s.deposed(q.Term) == nil {
+		if quorum.IsHeartbeat(q) && s.deposed(q.Term) == nil {
 			s.Contact.heartbeat(id, sent, err)
 		}
-		if err == nil || isHeartbeat(q) || !s.Contact.await(id, s.Leaving) {
+		if err == nil || quorum.IsHeartbeat(q) || !s.Contact.await(id, s.Leaving) {
 			return err
 		}
 	}
@@ -92,11 +94,6 @@ func (s *Transport) send(id raft.ServerID, to raft.ServerAddress, q *raft.Append
 		s.Acks.Record(id, sent, q.Term)
 	}
 	return err
-}
-
-// isHeartbeat identifies a heartbeat by the same rule as Raft's own transport.
-func isHeartbeat(q *raft.AppendEntriesRequest) bool {
-	return q.PrevLogEntry == 0 && q.PrevLogTerm == 0 && len(q.Entries) == 0 && q.LeaderCommitIndex == 0
 }
 
 // AppendEntriesPipeline opens a pipeline that stops sending when the leader is deposed or its disk
@@ -118,7 +115,7 @@ type stuckPipeline struct {
 }
 
 func (p *stuckPipeline) AppendEntries(q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	if err := errors.Join(p.s.deposed(q.Term), p.s.stuck()); err != nil {
+	if err := errors.Join(p.s.deposed(q.Term), p.s.stuck(q.Term)); err != nil {
 		return nil, err
 	}
 	return p.AppendPipeline.AppendEntries(q, r)

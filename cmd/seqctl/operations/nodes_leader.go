@@ -1,0 +1,59 @@
+package operations
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/internal/adminrpc"
+	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/node/answers"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+type leaderJSON struct {
+	Set    string `json:"set"`
+	Leader string `json:"leader"`
+}
+
+func moveLeaderCommand(a *app.App) *cobra.Command {
+	return &cobra.Command{
+		Use:   "move-leader NODE",
+		Short: "Make a store the leader of its Set",
+		Long: `Make a store the leader of its Set, for example the one nearest to the applications.
+Calls that need a commit wait for one election. The choice is not kept: a later election
+may choose any store, and a leader whose disk is much slower than the others' hands over.`,
+		Example: `  seqctl nodes move-leader n2
+  seqctl nodes move-leader n2 --output json`,
+		Args: app.OneNode,
+		RunE: func(c *cobra.Command, args []string) error { return moveLeader(c.Context(), a, args[0]) },
+	}
+}
+
+func moveLeader(ctx context.Context, a *app.App, node string) error {
+	j, err := askStatus(ctx, a)
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(j.Sets, func(s answers.Set) bool {
+		return slices.ContainsFunc(s.Stores, func(n answers.Store) bool { return n.ID == node })
+	})
+	if i < 0 {
+		return fmt.Errorf("there is no store %q: see seqctl nodes", node)
+	}
+	var rep *seqpb.RebalanceReply
+	move := adminrpc.Unary(&rep, (*rpc.AdminConn).Rebalance, &seqpb.RebalanceRequest{Leader: node, DryRun: true})
+	if err := atLeaderOf(ctx, a, j, &j.Sets[i], move); err != nil {
+		return err
+	}
+	if rep.Leader != node {
+		return fmt.Errorf("the leader of Set %s runs a release that cannot move the leadership: upgrade it, or restart it so that another store leads", j.Sets[i].Name)
+	}
+	if !a.AsJSON(leaderJSON{j.Sets[i].Name, node}) {
+		fmt.Fprintf(&a.Out, "%s leads Set %s\n", node, j.Sets[i].Name)
+	}
+	return nil
+}
