@@ -21,8 +21,12 @@ import (
 
 const (
 	// surveyEvery is how often a running node checks whether it was removed or replaced.
-	surveyEvery   = 2 * time.Second
-	surveyTimeout = 300 * time.Millisecond
+	surveyEvery = 2 * time.Second
+	// surveyTimeout limits the first call to a store, because an unresponsive one delays the start by
+	// that long. The limit doubles each time that it is reached, up to surveyDoublings times: a new
+	// connection to a distant leader takes longer.
+	surveyTimeout   = 300 * time.Millisecond
+	surveyDoublings = 3
 )
 
 // ErrRefused is wrapped by the error of a node that is not allowed to be a member of its Set.
@@ -53,6 +57,8 @@ type admission struct {
 	// mustJoin is set if the leader does not list this store as a Raft voter at its current
 	// address.
 	mustJoin atomic.Bool
+	// timeouts maps a store's address to the number of calls to it that have timed out.
+	timeouts sync.Map
 }
 
 // checkPeers refuses to start if the configuration lists several peers but the data directory
@@ -104,7 +110,9 @@ func (a *admission) survey(ctx context.Context, also string) []*seqpb.FoundingRe
 }
 
 func (a *admission) callStore(ctx context.Context, addr string) *seqpb.FoundingReply {
-	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
+	stored, _ := a.timeouts.Load(addr)
+	timeouts, _ := stored.(int)
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout<<min(timeouts, surveyDoublings))
 	defer cancel()
 	conn, err := a.dialer.Store(addr)
 	if err != nil {
@@ -113,6 +121,9 @@ func (a *admission) callStore(ctx context.Context, addr string) *seqpb.FoundingR
 	defer conn.Close()
 	reply, err := conn.Founding(ctx, &seqpb.FoundingRequest{})
 	if err != nil {
+		if deadline, _ := ctx.Deadline(); !time.Now().Before(deadline) {
+			a.timeouts.Store(addr, timeouts+1)
+		}
 		return nil
 	}
 	return reply

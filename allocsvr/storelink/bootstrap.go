@@ -22,8 +22,9 @@ const (
 	// bootstrapPollRetry applies instead after a store did not reply.
 	bootstrapPollEvery, bootstrapPollRetry = 5 * time.Second, time.Second
 	// bootstrapPollTimeout limits the wait for a store's reply. An unresponsive store delays
-	// startup by this long.
-	bootstrapPollTimeout = 300 * time.Millisecond
+	// startup by this long. The limit doubles after each poll that reaches it, up to
+	// bootstrapPollTimeoutMax, because a new connection to a distant store takes longer.
+	bootstrapPollTimeout, bootstrapPollTimeoutMax = 300 * time.Millisecond, 1200 * time.Millisecond
 )
 
 // bootstrapIDs maps each bootstrap ID to the addresses of the stores that reported it.
@@ -41,8 +42,13 @@ func (f bootstrapIDs) String() string {
 }
 
 func (s *Session) watchBootstrapIDs(ctx context.Context) {
+	timeout := bootstrapPollTimeout
 	for ctx.Err() == nil {
-		f, all := s.pollBootstrapIDs(ctx)
+		began := time.Now()
+		f, all := s.pollBootstrapIDs(ctx, timeout)
+		if time.Since(began) >= timeout {
+			timeout = min(2*timeout, bootstrapPollTimeoutMax)
+		}
 		s.post(ctx, event{foundings: f})
 		wait := bootstrapPollRetry
 		if all {
@@ -63,8 +69,8 @@ func (s *Session) watchBootstrapIDs(ctx context.Context) {
 	}
 }
 
-func (s *Session) pollBootstrapIDs(ctx context.Context) (f bootstrapIDs, all bool) {
-	ctx, cancel := context.WithTimeout(ctx, bootstrapPollTimeout)
+func (s *Session) pollBootstrapIDs(ctx context.Context, timeout time.Duration) (f bootstrapIDs, all bool) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	type answer struct{ addr, name string }
 	answers := make(chan answer, len(s.cfg.Stores))

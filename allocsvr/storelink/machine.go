@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
+	"github.com/seqsvr/seqsvr/internal/latency"
 	"github.com/seqsvr/seqsvr/internal/lease"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -155,6 +156,10 @@ type machine struct {
 	renewed bool
 	// The round-trip time of the last acknowledged heartbeat.
 	answered time.Duration
+	// renewals measures those times.
+	renewals latency.Estimate
+	// neverRenewed is set from the timeout of a stream's first heartbeat until the next renewal.
+	neverRenewed bool
 	// directive is the version of the last section assignment received on this stream.
 	directive uint64
 }
@@ -176,15 +181,27 @@ func (m *machine) wake() (at time.Duration, ok bool) {
 	case attached:
 		at = m.nextBeat
 		if len(m.unacked) > 0 {
-			at = min(at, m.unacked[0]+m.replyTimeout())
+			at = min(at, m.unacked[0]+m.renewalTimeout())
 		}
 		return at, true
 	}
 	return 0, false
 }
 
-// replyTimeout is how long to wait for a store's reply before trying another store.
-func (m *machine) replyTimeout() time.Duration { return m.ttl / 4 }
+// replyTimeout is how long to wait for a store's reply before trying another store. It follows the
+// time that renewals take, as far as the lease leaves time to reach another leader.
+func (m *machine) replyTimeout() time.Duration {
+	return min(max(m.ttl/4, m.renewals.Limit()), m.ttl/2)
+}
+
+// renewalTimeout is like replyTimeout, for a heartbeat. A leader that answered the handshake but no
+// heartbeat may only be far away, so the next stream waits as long as it can.
+func (m *machine) renewalTimeout() time.Duration {
+	if m.neverRenewed {
+		return m.ttl / 2
+	}
+	return m.replyTimeout()
+}
 
 func (m *machine) tick(now time.Duration) []action {
 	switch {
@@ -193,7 +210,8 @@ func (m *machine) tick(now time.Duration) []action {
 	case (m.phase == opening || m.phase == handshaking) && now >= m.until:
 		m.timeouts++
 		return m.leaveSilentStore(now)
-	case m.phase == attached && len(m.unacked) > 0 && now >= m.unacked[0]+m.replyTimeout():
+	case m.phase == attached && len(m.unacked) > 0 && now >= m.unacked[0]+m.renewalTimeout():
+		m.neverRenewed = !m.renewed
 		return m.leaveSilentStore(now)
 	case m.phase == attached && now >= m.nextBeat:
 		return []action{m.heartbeat(now)}
@@ -206,7 +224,7 @@ func (m *machine) try(now time.Duration) []action {
 	if m.barred || m.tries > len(m.stores) {
 		m.tries = 0
 		m.phase = backingOff
-		m.until = now + m.jitter(min(backOffMin<<min(m.rests/backOffRepeats, 10), m.replyTimeout()))
+		m.until = now + m.jitter(min(backOffMin<<min(m.rests/backOffRepeats, 10), m.ttl/4))
 		m.rests++
 		return nil
 	}
@@ -415,6 +433,8 @@ func (m *machine) ack(now time.Duration, number uint64) bool {
 		return false
 	}
 	m.answered = now - m.unacked[number-first]
+	m.renewals.Add(m.answered)
+	m.neverRenewed = false
 	m.unacked = m.unacked[number-first+1:]
 	m.lease.Acked(number)
 	return true

@@ -336,3 +336,22 @@ func TestLeaseRenewalIsReportedOncePerStream(t *testing.T) {
 	p.welcome(5, 2)
 	p.expect(ack(3), "renewed")
 }
+
+// A renewal through a distant leader takes three round trips, which can exceed a quarter of the lease.
+func TestSessionWaitsForRenewalsAsLongAsTheyTake(t *testing.T) {
+	p := newHarness(t, Identity{})
+	p.attach(7, 1)
+	p.expect(p.tick(400*time.Millisecond), "beat 2")
+	p.expect(p.tick(100*time.Millisecond), "disconnect, connect s2")
+	p.opened()
+	p.welcome(7, 2)
+	for beat := uint64(3); beat < 30; beat++ {
+		p.expect(p.tick(p.m.nextBeat-p.now), fmt.Sprint("beat ", beat+1))
+		p.expect(p.tick(200*time.Millisecond), "")
+		p.ack(beat)
+		if !p.valid() {
+			t.Fatalf("no lease after heartbeat %d", beat)
+		}
+	}
+	p.expect(p.tick(time.Second), "disconnect, connect s3")
+}
