@@ -19,8 +19,8 @@ type sentBatch struct {
 	// last is the latest deadline among the batch's callers. After that time, nobody
 	// waits for the reply.
 	last time.Time
-	// silent is when the client stops waiting for this node and resends the batch to another. It is
-	// set only for exact spaces, which any node can serve.
+	// silent is when the client resends the operations to another node. It is set only for exact
+	// spaces, which any node can serve.
 	silent  time.Time
 	timeout uint32 // server-side timeout in milliseconds
 	// If the server rejected a batch and the client split it, rest holds the pieces to send after
@@ -36,6 +36,8 @@ type sentBatch struct {
 	started Started
 	gaveUp  bool
 	stalled bool
+	// overdue is set once the operations have been replaced by listeners; see overdue.go.
+	overdue bool
 }
 
 const (
@@ -48,7 +50,7 @@ const (
 	lateAfter = 2 * time.Millisecond
 	// serverWaitMax caps the timeout sent to a server. Older servers may hold a whole batch's reply
 	// for this long. It must be less than strandedAfter, or the client could give up before the
-	// reply arrives.
+	// reply arrives. That does not apply to reads; see serverWait.
 	serverWaitMax = 400 * time.Millisecond
 )
 
@@ -139,12 +141,31 @@ func (n *node) newBatchLocked(l *lane, batch []*op) *sentBatch {
 	l.sent = t.since
 	var first time.Time
 	first, t.last = deadlines(batch)
-	t.timeout = timeoutMillis(min(first.Sub(t.since), serverWaitMax))
-	t.silent = silentAt(batch, t.since)
+	silentAfter := n.pool.routes.exact.silentAfter(batch)
+	if silentAfter > 0 {
+		t.silent = t.since.Add(silentAfter)
+	}
+	t.timeout = timeoutMillis(min(first.Sub(t.since), serverWait(batch, silentAfter)))
 	n.batches = append(n.batches, t)
 	n.wakeLocked(t.since.Add(stalledAfter), t.since)
 	n.wakeLocked(t.last, t.since)
 	return t
+}
+
+// serverWait returns the longest that the server should wait for a batch's keys. An allocation's
+// commit goes on after that time. A read's does not, so reads get more time with each retry, and as
+// much as their Set usually needs: distant stores would otherwise never answer one.
+func serverWait(batch []*op, silentAfter time.Duration) time.Duration {
+	if batch[0].method != methodCurrent {
+		return serverWaitMax
+	}
+	doublings := 0
+	for _, o := range batch {
+		if o.code == seqpb.Code_CODE_BUSY {
+			doublings = max(doublings, min(o.waits, silentDoublings))
+		}
+	}
+	return max(serverWaitMax<<doublings, silentAfter)
 }
 
 // workerEnds drops a reference to the connection, and closes the connection if it is no longer
@@ -206,6 +227,7 @@ func receive[R batchReply](n *node, t *sentBatch, rep R, err error, fill func([]
 	n.pool.routes.learn(rep.GetRoutes(), t.set, rep.GetMapVersion(), rep.GetSetVersion())
 	n.mu.Lock()
 	ops, err := t.takeLocked(rep.GetIndex(), rep.GetMore())
+	overdue := t.overdue
 	first := rep.GetMore() && !t.replied
 	if first {
 		t.replied = true
@@ -215,10 +237,16 @@ func receive[R batchReply](n *node, t *sentBatch, rep R, err error, fill func([]
 	if err == nil {
 		err = fill(ops, rep)
 	}
-	if err == nil {
-		deliverAll(ops)
-	} else {
+	if err == nil && !t.silent.IsZero() && slices.ContainsFunc(ops, (*op).succeeded) {
+		n.pool.routes.exact.answered(t.set, time.Since(t.since))
+	}
+	switch {
+	case err != nil:
 		failAll(ops, err)
+	case overdue:
+		deliverLate(ops)
+	default:
+		deliverAll(ops)
 	}
 	switch {
 	case !rep.GetMore():
@@ -336,7 +364,8 @@ func (n *node) wakeLocked(at, now time.Time) {
 }
 
 // checkBatches handles batches whose replies are late. As the delay grows, it sends the next batch,
-// then refreshes the routes, and finally cancels the late batch.
+// then refreshes the routes, then lets the operations try another node, and finally cancels the late
+// batch.
 func (n *node) checkBatches() {
 	var start []*lane
 	n.mu.Lock()
@@ -344,6 +373,7 @@ func (n *node) checkBatches() {
 	n.due = time.Time{}
 	refresh := false
 	var over []*sentBatch
+	var retries []retry
 	silent := map[string]bool{}
 	for _, t := range n.batches {
 		next := t.since.Add(stalledAfter)
@@ -355,18 +385,23 @@ func (n *node) checkBatches() {
 			}
 			next = now.Add(stalledAfter)
 		}
-		end := t.last
-		if !t.silent.IsZero() && t.silent.Before(end) {
-			end = t.silent
-			if !end.After(now) && !t.gaveUp {
-				replied, listed := silent[t.set]
-				silent[t.set] = t.replied && (replied || !listed)
-			}
-		}
-		if !end.After(now) {
+		mayFallSilent := !t.silent.IsZero() && !t.overdue && !t.gaveUp
+		switch {
+		case !t.last.After(now), t.overdue && !t.hasListener():
 			over = n.giveUpLocked(t, over)
-		} else if end.Before(next) {
-			next = end
+		case mayFallSilent && !t.silent.After(now):
+			replied, listed := silent[t.set]
+			silent[t.set] = t.replied && (replied || !listed)
+			if t.started == nil { // The batch is still being sent, so its operations are in use.
+				over = n.giveUpLocked(t, over)
+			} else {
+				retries = append(retries, n.listenLocked(t))
+			}
+		case mayFallSilent && t.silent.Before(next):
+			next = t.silent
+		}
+		if t.last.After(now) && t.last.Before(next) {
+			next = t.last
 		}
 		n.wakeLocked(next, now)
 	}
@@ -377,6 +412,9 @@ func (n *node) checkBatches() {
 	}
 	for set, replied := range silent {
 		n.avoidSilent(set, replied)
+	}
+	for _, r := range retries {
+		n.retry(r)
 	}
 	for _, t := range over {
 		t.started.Cancel()

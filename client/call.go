@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -49,6 +50,7 @@ type call struct {
 	// dirty is set once the call has stopped waiting for an operation. Another goroutine may still
 	// write to that operation, so the call's memory must not be reused.
 	dirty bool
+	late  lateResults
 	// finish receives the final outcome of an op; err is nil or an *Error.
 	finish func(o *op, err error)
 }
@@ -95,6 +97,11 @@ func (k *call) run() {
 		return
 	}
 	k.seen = k.c.routes.hub.Load()
+	defer func() {
+		if k.dirty { // A call with listeners is dirty, and so is never used again.
+			k.late.unwanted.Store(true)
+		}
+	}()
 	for {
 		k.submit()
 		if k.unfinished <= 0 {
@@ -114,6 +121,8 @@ func (k *call) run() {
 		select {
 		case o := <-k.completed:
 			k.collect(o)
+		case <-k.late.arrived:
+			k.collectLate()
 		case <-k.arm():
 			if !time.Now().Before(k.deadline) {
 				k.abandon(context.DeadlineExceeded)
@@ -323,6 +332,7 @@ func (k *call) settle(o *op, r *reply) {
 		o.code, o.cause = r.code, r.cause
 	}
 	if r.code == seqpb.Code_CODE_UNKNOWN_RESULT {
+		k.dirty = k.dirty || errors.Is(r.cause, errOverdue)
 		o.unknown++
 		o.maybeAllocated = o.maybeAllocated || o.method == methodAlloc
 	}

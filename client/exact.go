@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/latency"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/router"
@@ -14,10 +15,11 @@ import (
 // Each allocation has a request ID, so it is safe to retry on the new node.
 
 const (
-	// silentAfter is how long the client waits for a reply before it tries another node. The wait
-	// doubles with each retry, to allow for slow disks.
+	// The client waits for a reply for as long as recent ones took, but at least silentAfter, before it
+	// also tries another node. The wait doubles with each retry, up to silentAfterMax.
 	silentAfter     = 250 * time.Millisecond
 	silentDoublings = 3
+	silentAfterMax  = silentAfter << silentDoublings
 	// The client avoids a node for avoidFailed if the node did not reply. It uses the shorter
 	// avoidSlow if the node could not commit, which may be due only to a leader election.
 	avoidFailed = 10 * time.Second
@@ -33,10 +35,12 @@ type exactNodes struct {
 	// may be used again.
 	chosen  map[string]string
 	avoided map[string]time.Time
+	// latencies measures each Set's successful replies.
+	latencies map[string]latency.Estimate
 }
 
 func newExactNodes() *exactNodes {
-	return &exactNodes{ids: terms.NewIDSource(), chosen: map[string]string{}, avoided: map[string]time.Time{}}
+	return &exactNodes{ids: terms.NewIDSource(), chosen: map[string]string{}, avoided: map[string]time.Time{}, latencies: map[string]latency.Estimate{}}
 }
 
 // nodeFor returns the node that receives this client's calls for a Set's exact spaces. It returns
@@ -87,6 +91,23 @@ func (e *exactNodes) prefer(set, addr string) {
 	if time.Now().After(e.avoided[addr]) {
 		e.chosen[set] = addr
 	}
+}
+
+// answered records a node's successful reply.
+func (e *exactNodes) answered(set string, took time.Duration) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	estimate := e.latencies[set]
+	estimate.Add(took)
+	e.latencies[set] = estimate
+}
+
+// patience returns how long a Set may take to reply.
+func (e *exactNodes) patience(set string) time.Duration {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	estimate := e.latencies[set]
+	return min(max(estimate.Limit(), silentAfter), silentAfterMax)
 }
 
 func spaceOf(t *router.Table, k terms.Key) *terms.Space {
@@ -152,18 +173,18 @@ func (r *routes) avoidIfFailed(set, addr string, code seqpb.Code) {
 	}
 }
 
-// silentAt returns when the client should give up on an unanswered batch and resend it to another
-// node. That is safe only in an exact space, where all nodes share the request IDs, so the result
-// is zero if the batch has any other key.
-func silentAt(batch []*op, sent time.Time) time.Time {
+// silentAfter returns how long the client waits for a batch's reply before it sends the operations to
+// another node too. That is safe only in an exact space, where all nodes share the request IDs, so the
+// result is zero if the batch has any other key.
+func (e *exactNodes) silentAfter(batch []*op) time.Duration {
 	doublings := 0
 	for _, o := range batch {
 		if !o.exact {
-			return time.Time{}
+			return 0
 		}
 		doublings = max(doublings, min(o.unknown, silentDoublings))
 	}
-	return sent.Add(silentAfter << doublings)
+	return min(e.patience(batch[0].set)<<doublings, silentAfterMax)
 }
 
 func (n *node) avoidSilent(set string, replied bool) {

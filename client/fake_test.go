@@ -53,16 +53,17 @@ type fakeNode struct {
 	// The hint field, if set, overrides the owner address in NOT_OWNER replies.
 	hint *string
 
-	arrivals   int   // Alloc requests received, whether executed or not
-	batches    []int // number of keys in each Alloc or Current request
-	timeouts   []uint32
-	requestIDs []string
-	fetches    []time.Time
-	watches    int
-	gapsAsked  int
-	keyWatches int
-	keysOpen   int
-	open       int
+	arrivals     int   // Alloc requests received, whether executed or not
+	batches      []int // number of keys in each Alloc or Current request
+	timeouts     []uint32
+	readTimeouts []uint32
+	requestIDs   []string
+	fetches      []time.Time
+	watches      int
+	gapsAsked    int
+	keyWatches   int
+	keysOpen     int
+	open         int
 	// streams holds the cancel function of each open stream.
 	streams map[*context.CancelCauseFunc]struct{}
 }
@@ -328,6 +329,7 @@ func (f *fakeConn) answerLater(ctx context.Context, req *seqpb.AllocRequest, rep
 
 func (f *fakeConn) StartCurrent(deadline time.Time, req *seqpb.CurrentRequest, told func(*seqpb.CurrentReply, error)) client.Started {
 	return startCall(deadline, told, func(ctx context.Context) (*seqpb.CurrentReply, error) {
+		f.n.c.change(func() { f.n.readTimeouts = append(f.n.readTimeouts, req.TimeoutMs) })
 		err := f.arrive(ctx)
 		if err == nil {
 			err = f.taken(texts(req.Uids, req.Names))

@@ -60,6 +60,9 @@ type op struct {
 	series *series
 	rank   int
 
+	// listensFor is set only in a listener, which receives a late reply for that operation.
+	listensFor *op
+
 	state atomic.Uint32
 	// next links operations of the same call, so that one channel send can deliver all
 	// their results.

@@ -7,6 +7,7 @@ const briefWait = 40 * time.Millisecond
 
 func (k *call) makeChannel(n int) {
 	k.completed, k.tick, k.ticking = make(chan *op, n+1), nil, false
+	k.late.arrived = make(chan struct{}, 1)
 }
 
 // awaitBriefly is the fast path of waiting for a reply: it avoids creating a deadline timer and
