@@ -122,6 +122,7 @@ func newCluster(opt Options) *Cluster {
 			c.allocs[id] = &allocHost{id: id, set: set, ended: closedChan(), clock: clock()}
 		}
 	}
+	c.drawSpeeds()
 	return c
 }
 

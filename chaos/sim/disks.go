@@ -16,7 +16,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/guard"
 )
 
-// memoryDrive is an in-memory disk that never loses a write.
+// memoryDrive is an in-memory disk that never loses a finished write.
 type memoryDrive struct{ durable.Storage }
 
 func (c *Cluster) newDrive() drive {

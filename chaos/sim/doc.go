@@ -33,6 +33,10 @@
 // Set from one store and bring its old members back (recover.go). The stores' times of day differ in
 // every run.
 //
+// Each machine draws its write time and its distance from the seed, and a crash loses the write in
+// progress. In odd seeds, disks also slow down or hang, and leaders lose entries that they have
+// replicated but not written (speeds.go).
+//
 // Single ports are blocked in one direction (faults.go), and another cluster of the same name takes
 // a lost AllocSvr's address (foreign.go).
 //
@@ -43,7 +47,7 @@
 // turn exact mode on and off in the other spaces (exact.go).
 //
 // Every sixth seed keeps its stores in real files (disks.go), where a crash loses unflushed records
-// and bits may flip. Other seeds use in-memory disks, which keep everything. Where the kernel can
+// and bits may flip. Other seeds use in-memory disks, which keep every finished write. Where the kernel can
 // report which parts of a file are on disk, separate runs cut the power to all stores at once
 // (power_linux_test.go).
 //

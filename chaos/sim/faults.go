@@ -137,6 +137,9 @@ var actions = map[string]action{
 		}
 		return ok
 	}},
+	"slow-disks":   {inject: injectSlowDisks},
+	"hung-disk":    {inject: injectHungDisk},
+	"lost-writes":  {inject: injectLostWrites},
 	"foreign-node": {weight: 3, inject: injectForeignNode},
 	"loss-burst": {weight: 4, inject: func(x *nemesis) bool {
 		d := x.r.Between(300*time.Millisecond, 3*time.Second)

@@ -68,6 +68,7 @@ type Options struct {
 	// after the faults end.
 	Patience time.Duration
 
+	speeds speeds
 	// snapshotEvery is how often the stores check whether to take a Raft snapshot; 0 means their
 	// default.
 	snapshotEvery time.Duration
@@ -191,7 +192,9 @@ func Varied(seed uint64) Options {
 	// Even seeds keep their schedule, because tests replay some of them.
 	if seed%2 == 1 {
 		o.Faults["late-replies"], o.Faults["recover"] = 6, 3
+		o.Faults["slow-disks"], o.Faults["hung-disk"], o.Faults["lost-writes"] = 3, 4, 4
 	}
+	o.speeds = speedsOf(seed, o.TTL)
 	if seed%setsEvery == 0 {
 		o = o.inTwoSets()
 	}

@@ -143,7 +143,8 @@ func (c *Cluster) drive(rep *Report, clients []*client.Client) {
 	c.checkFinalAvailability(load.SDK(clients[0]))
 }
 
-// finalCheckTimeout is the time within which an idle, healthy cluster must serve all keys.
+// finalCheckTimeout is the time within which an idle, healthy cluster must serve all keys,
+// if its disks and its network take no time.
 const finalCheckTimeout = time.Second
 
 // checkFinalAvailability verifies that every key has recovered, by allocating from it once more. It
@@ -161,7 +162,9 @@ func (c *Cluster) checkFinalAvailability(target load.Target) {
 	if c.opt.atEnd != nil {
 		c.opt.atEnd(c)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), finalCheckTimeout)
+	// The keys are asked for one after another, and each may need a read and a commit.
+	perKey := 2*c.opt.speeds.writeMax + 6*c.opt.speeds.roundTripMax
+	ctx, cancel := context.WithTimeout(context.Background(), finalCheckTimeout+time.Duration(len(c.keys()))*perKey)
 	defer cancel()
 	if err := load.Finish(ctx, c.recorder, c.keys(), target); err != nil {
 		c.monitor.violation("not served when every lease had ended or was renewed: %v", err)

@@ -20,6 +20,9 @@ type storeHost struct {
 	set   *simSet
 	clock *skewedClock
 	disk  drive
+	speed *diskSpeed
+	// died is closed when the current process crashes.
+	died chan struct{}
 	// The peers field is the store's configured peer list. If it is empty, the store waits to be
 	// added to a Set.
 	peers []string
@@ -99,12 +102,13 @@ func (c *Cluster) tryStore(id string) error {
 	if err != nil {
 		return err
 	}
-	node, err := storesvr.Start(cfg, storage, tr)
+	died := make(chan struct{})
+	node, err := storesvr.Start(cfg, h.speed.timed(storage, died), tr)
 	if err != nil {
 		return err
 	}
 	c.mu.Lock()
-	h.proc, h.node = p, node
+	h.proc, h.node, h.died = p, node, died
 	c.mu.Unlock()
 	c.net.Listen(p, node.Leader().Store(), node.Leader().Routes(), node.Admin(), node.Moves(), tr)
 	return nil
@@ -116,6 +120,7 @@ func raftAddr(id string) string { return id + ":7101" }
 func (c *Cluster) crashStore(id string, silent bool) {
 	c.endStore(id, func(h *storeHost) {
 		c.net.Kill(h.proc, silent)
+		close(h.died)
 		h.node.Kill()
 		h.proc.Handlers.Wait()
 	})

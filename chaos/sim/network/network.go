@@ -116,6 +116,8 @@ type host struct {
 	proc *Process
 	// The gate channel is non-nil while the host is paused, and is closed when the host resumes.
 	gate chan struct{}
+	// distance is added to the delay of every message from or to the host.
+	distance time.Duration
 }
 
 // link is one direction between two hosts.
@@ -297,6 +299,13 @@ func (n *Network) SetWeather(w Weather) {
 	n.mu.Unlock()
 }
 
+// SetDistance delays every message from or to a host by d, in addition to the weather.
+func (n *Network) SetDistance(host string, d time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.hostLocked(host).distance = d
+}
+
 // Hook installs a function that decides what happens to each message. The function must not block.
 func (n *Network) Hook(f func(*Message) Verdict) {
 	n.mu.Lock()
@@ -349,12 +358,14 @@ func (n *Network) plan(m *Message) plan {
 	l.sent++
 	r := random.New(n.seed, l.name, l.sent)
 	w, hook := n.weather, n.hook
+	distance := n.hostLocked(m.From).distance + n.hostLocked(m.To).distance
 	n.mu.Unlock()
 
 	p := plan{delay: r.Between(w.DelayMin, w.DelayMax), waitsOut: r.Chance(0.5)}
 	if r.Chance(w.Straggle) {
 		p.delay = r.Between(w.DelayMax, w.StraggleMax)
 	}
+	p.delay += distance
 	p.lost = r.Chance(w.Loss)
 	if r.Chance(w.Duplicate) {
 		p.again = r.Between(time.Millisecond, w.DuplicateMax)

@@ -15,6 +15,9 @@ import (
 // raftTimeout is the timeout of a Raft RPC. The request may still arrive afterward.
 const raftTimeout = 500 * time.Millisecond
 
+// diskTimeout is how long an RPC waits while the peer works on it, as the real transport does.
+const diskTimeout = raftnet.IOTimeout
+
 // heldTimeout is how long an RPC waits from the moment that a hook holds its reply. The real transport waits
 // even longer, so a reply can arrive after an election.
 const heldTimeout = 2 * time.Second
@@ -30,6 +33,8 @@ type raftTransport struct {
 
 	mu   sync.Mutex
 	host raftnet.Host
+	// heartbeat answers heartbeats beside the consumer, which may be waiting for the disk.
+	heartbeat func(raft.RPC)
 	// The met map holds the peers with which the connection handshake has been completed.
 	met map[*Process]bool
 }
@@ -86,13 +91,47 @@ func (t *raftTransport) meet(peer *Process, at *raftTransport, args any) (p raft
 	return p, nil
 }
 
-func (t *raftTransport) Consumer() <-chan raft.RPC          { return t.consumer }
-func (t *raftTransport) LocalAddr() raft.ServerAddress      { return t.addr }
-func (t *raftTransport) SetHeartbeatHandler(func(raft.RPC)) {}
+func (t *raftTransport) Consumer() <-chan raft.RPC     { return t.consumer }
+func (t *raftTransport) LocalAddr() raft.ServerAddress { return t.addr }
 func (t *raftTransport) EncodePeer(_ raft.ServerID, a raft.ServerAddress) []byte {
 	return []byte(a)
 }
 func (t *raftTransport) DecodePeer(b []byte) raft.ServerAddress { return raft.ServerAddress(b) }
+
+func (t *raftTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.heartbeat = handle
+}
+
+// serve passes a request to Raft and waits for the reply. It returns false if the process dies first.
+func (t *raftTransport) serve(request any, data []byte) (response raft.RPCResponse, ok bool) {
+	reply := make(chan raft.RPCResponse, 1)
+	rpc := raft.RPC{Command: request, RespChan: reply}
+	if data != nil {
+		rpc.Reader = bytes.NewReader(data)
+	}
+	t.mu.Lock()
+	heartbeat := t.heartbeat
+	t.mu.Unlock()
+	consumer := t.consumer
+	if q, ok := request.(*raft.AppendEntriesRequest); ok && heartbeat != nil && q.PrevLogEntry == 0 && len(q.Entries) == 0 && q.LeaderCommitIndex == 0 {
+		heartbeat(rpc)
+		consumer = nil
+	}
+	for {
+		select {
+		case consumer <- rpc:
+			consumer = nil
+		case response = <-reply:
+			return response, t.proc.ctx.Err() == nil
+		case <-t.proc.ctx.Done():
+			return response, false
+		case <-t.net.down:
+			return response, false
+		}
+	}
+}
 
 func (t *raftTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
@@ -142,7 +181,7 @@ func raftCall[R any](t *raftTransport, to raft.ServerAddress, what string, args 
 	m := &Message{From: t.proc.Host, To: hostOf(string(to)), Addr: string(to), Method: "Raft " + what, Body: args}
 	flight := n.plan(m)
 	done := make(chan answer[*R], 1)
-	timer := time.NewTimer(timeout)
+	timer, deadline := time.NewTimer(timeout), time.Now().Add(timeout)
 	defer timer.Stop()
 	ok := n.spawn(func() {
 		if !n.carry(m, flight) {
@@ -171,42 +210,34 @@ func raftCall[R any](t *raftTransport, to raft.ServerAddress, what string, args 
 			}
 			return
 		}
-		reply := make(chan raft.RPCResponse, 1)
-		rpc := raft.RPC{Command: args, RespChan: reply}
-		if data != nil {
-			rpc.Reader = bytes.NewReader(data)
+		extend := func(d time.Duration) {
+			if timer.Stop() {
+				timer.Reset(d)
+			}
 		}
-		select {
-		case at.consumer <- rpc:
-		case <-peer.ctx.Done():
-			return
-		case <-n.down:
+		left := time.Until(deadline)
+		extend(max(left, diskTimeout))
+		a, served := at.serve(args, data)
+		extend(left)
+		if !served {
 			return
 		}
-		select {
-		case a := <-reply:
-			back := &Message{From: m.To, To: m.From, Method: m.Method, Reply: true, Body: a.Response}
-			if peer.ctx.Err() != nil {
-				return
-			}
-			flight := n.plan(back)
-			if flight.verdict.Hold != nil && timer.Stop() {
-				timer.Reset(heldTimeout)
-			}
-			if !n.carry(back, flight) {
-				return
-			}
-			r, isReply := a.Response.(*R)
-			switch {
-			case a.Error != nil:
-				done <- answer[*R]{err: a.Error}
-			case !isReply:
-				done <- answer[*R]{err: fmt.Errorf("simulated network: raft answered %T", a.Response)}
-			default:
-				done <- answer[*R]{reply: r}
-			}
-		case <-peer.ctx.Done():
-		case <-n.down:
+		back := &Message{From: m.To, To: m.From, Method: m.Method, Reply: true, Body: a.Response}
+		flight := n.plan(back)
+		if flight.verdict.Hold != nil {
+			extend(heldTimeout)
+		}
+		if !n.carry(back, flight) {
+			return
+		}
+		r, isReply := a.Response.(*R)
+		switch {
+		case a.Error != nil:
+			done <- answer[*R]{err: a.Error}
+		case !isReply:
+			done <- answer[*R]{err: fmt.Errorf("simulated network: raft answered %T", a.Response)}
+		default:
+			done <- answer[*R]{reply: r}
 		}
 	})
 	if !ok {
