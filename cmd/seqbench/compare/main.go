@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"os/signal"
 	"slices"
 	"strings"
@@ -29,6 +30,9 @@ type options struct {
 	duration, warmup   time.Duration
 	bin, data, out     string
 	steady             steadyOptions
+	delays             delays
+	// start starts a server.
+	start func(*exec.Cmd) error
 }
 
 func main() {
@@ -52,6 +56,12 @@ func command() *cobra.Command {
 			if err := o.check(); err != nil {
 				return err
 			}
+			if o.delays.roundTrip > 0 && os.Getenv(inNamespace) == "" {
+				return repeatInOwnNetwork(cmd)
+			}
+			if err := o.applyDelays(); err != nil {
+				return err
+			}
 			return compare(cmd.Context(), &o, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
@@ -65,6 +75,8 @@ func command() *cobra.Command {
 	fs.StringVar(&o.bin, "bin", "", "directory with seqsvr and seqctl (the script builds them by default)")
 	fs.StringVar(&o.data, "data", "/var/tmp", "directory for the servers' temporary data, on the disk to measure")
 	fs.StringVar(&o.out, "out", "dist/comparison", "directory for comparison.md, comparison.json and comparison.svg")
+	fs.DurationVar(&o.delays.roundTrip, "round-trip", 0, "time added to each round trip, between servers and from the client; needs root")
+	fs.DurationVar(&o.delays.sync, "sync-time", 0, "time added to each fsync and fdatasync of a server")
 	fs.IntVar(&o.steady.names, "names", 10_000_000, "steady: number of names to prefill and use")
 	fs.DurationVar(&o.steady.prefillLimit, "prefill-limit", 20*time.Minute, "steady: time after which a system's prefill is given up")
 	fs.DurationVar(&o.steady.duration, "steady-duration", 2*time.Minute, "steady: time of the saturated run on the full store; the paced run takes half of it")
@@ -72,6 +84,26 @@ func command() *cobra.Command {
 	fs.IntVar(&o.steady.snapshots, "snapshots", 1, "steady: the same for snapshots")
 	fs.DurationVar(&o.steady.limit, "steady-limit", 15*time.Minute, "steady: time after which that run stops waiting for flushes and snapshots")
 	return cmd
+}
+
+func repeatInOwnNetwork(cmd *cobra.Command) error {
+	again := inOwnNetwork(cmd.Context(), os.Args[1:]...)
+	again.Stdout, again.Stderr = cmd.OutOrStdout(), cmd.ErrOrStderr()
+	if err := again.Start(); err != nil {
+		return fmt.Errorf("--round-trip needs a network namespace, and so root: %w", err)
+	}
+	return again.Wait()
+}
+
+func (o *options) applyDelays() (err error) {
+	o.start = (*exec.Cmd).Start
+	if o.delays.sync > 0 {
+		o.start, err = delaySyncs(o.delays.sync)
+	}
+	if err == nil && o.delays.roundTrip > 0 {
+		err = delayLoopback(o.delays.roundTrip)
+	}
+	return err
 }
 
 func (o *options) runs(workload string) bool { return slices.Contains(o.workloads, workload) }
@@ -84,6 +116,8 @@ func (o *options) check() error {
 		return cli.Usagef("--callers %d: want 1 to %d", o.callers, maxCallers)
 	case o.duration <= 0:
 		return cli.Usagef("--duration %v: want a positive duration", o.duration)
+	case min(o.delays.roundTrip, o.delays.sync) < 0 || max(o.delays.roundTrip, o.delays.sync) > delayMax:
+		return cli.Usagef("--round-trip and --sync-time: want 0 to %v", delayMax)
 	case o.warmup < 0:
 		return cli.Usagef("--warmup %v: want zero or a positive duration", o.warmup)
 	}

@@ -22,6 +22,7 @@ func (r *results) markdown() string {
 	fmt.Fprintf(&b, "%s CPU: %s.\n", r.method(), r.CPU)
 	if len(r.Workloads) > 0 {
 		r.metricTable(&b, "Numbers per second", rateOf)
+		r.metricTable(&b, "Median latency (ms)", p50Of)
 		r.metricTable(&b, "p99 latency (ms)", p99Of)
 		r.metricTable(&b, "Server CPU time per number (µs)", cpuOf)
 	}

@@ -26,6 +26,9 @@ type results struct {
 	Warmup    float64          `json:"warmup_seconds"`
 	Workloads []workload       `json:"workloads"`
 	Systems   []*systemResults `json:"systems"`
+	// RoundTripMS and SyncMS are the added delays.
+	RoundTripMS float64 `json:"round_trip_ms,omitempty"`
+	SyncMS      float64 `json:"sync_ms,omitempty"`
 	// SteadyNames is 0 unless the steady workload was selected.
 	SteadyNames int `json:"steady_names,omitempty"`
 }
@@ -44,6 +47,7 @@ func newResults(o *options) *results {
 	r := &results{
 		Started: time.Now(), CPU: cpuModel(), Cores: runtime.NumCPU(),
 		Rounds: o.rounds, Callers: o.callers, Seconds: o.duration.Seconds(), Warmup: o.warmup.Seconds(),
+		RoundTripMS: o.delays.roundTrip.Seconds() * 1000, SyncMS: o.delays.sync.Seconds() * 1000,
 	}
 	if o.runs(steadyWorkload) {
 		r.SteadyNames = o.steady.names
@@ -97,10 +101,14 @@ func spreadOf[T any](rounds []T, field func(T) float64) spread {
 }
 
 func (r *results) method() string {
-	if r.SteadyNames > 0 && len(r.Workloads) == 0 {
-		return fmt.Sprintf("The client and all servers share %d cores.", r.Cores)
+	text := fmt.Sprintf("The client and all servers share %d cores.", r.Cores)
+	if r.SteadyNames == 0 || len(r.Workloads) > 0 {
+		text = fmt.Sprintf("Medians of %d × %g s with %d callers. %s", r.Rounds, r.Seconds, r.Callers, text)
 	}
-	return fmt.Sprintf("Medians of %d × %g s with %d callers. The client and all servers share %d cores.", r.Rounds, r.Seconds, r.Callers, r.Cores)
+	if r.RoundTripMS > 0 || r.SyncMS > 0 {
+		text += fmt.Sprintf(" Each round trip takes %g ms longer, and each sync %g ms.", r.RoundTripMS, r.SyncMS)
+	}
+	return text
 }
 
 func (r *results) save(dir string) error {

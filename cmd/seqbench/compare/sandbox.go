@@ -131,7 +131,7 @@ func (b *sandbox) spawn(name, program string, args ...string) error {
 	defer log.Close()
 	p := &process{name: name, cmd: b.command(program, args...), exited: make(chan struct{})}
 	p.cmd.Stdout, p.cmd.Stderr = log, log
-	if err := p.cmd.Start(); err != nil {
+	if err := b.start(p.cmd); err != nil {
 		return err
 	}
 	go func() {
