@@ -147,7 +147,7 @@ func TestChartPassesAPIServerValidation(t *testing.T) {
 	// test.
 	for _, values := range []string{
 		"insecure=true",
-		"tls.secretName=s,replicas=5,antiAffinity.required=false,image.tag=2,podAnnotations.a=b,extraEnv[0].name=A,tolerations[0].key=a",
+		"tls.secretName=s,replicas=5,antiAffinity.required=false,zoneSpread=required,image.tag=2,podAnnotations.a=b,extraEnv[0].name=A,tolerations[0].key=a",
 	} {
 		manifests = output(t, helmTemplate(values))
 		must(t, kubectl(manifests, "apply", "--validate=strict", "--filename=-"))
@@ -281,4 +281,14 @@ func TestDistChartClusterStartsRestartsAndScalesUp(t *testing.T) {
 		}
 		return err
 	})
+}
+
+func TestChartSpreadsPodsOverZonesWithoutRequiringAny(t *testing.T) {
+	need(t, "helm")
+	for values, want := range map[string]string{"": "ScheduleAnyway", ",zoneSpread=required": "DoNotSchedule", ",zoneSpread=none": ""} {
+		_, constraint, _ := strings.Cut(output(t, helmTemplate("insecure=true"+values)), "topology.kubernetes.io/zone\n          maxSkew: 1\n          whenUnsatisfiable: ")
+		if got, _, _ := strings.Cut(constraint, "\n"); got != want {
+			t.Errorf("with %q: got %q, want %q", values, got, want)
+		}
+	}
 }

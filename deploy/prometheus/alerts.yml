@@ -55,6 +55,37 @@ groups:
           summary: "Store {{ $labels.node_id }} of Set {{ $labels.set }} is unreachable"
           runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrstoreunreachable
 
+      - alert: SeqsvrDiskStalled
+        expr: max by (job, set, node_id) (seqsvr_health_problem{kind="disk_stalled"})
+        for: 15s
+        labels: {severity: critical}
+        annotations:
+          summary: "Store {{ $labels.node_id }} of Set {{ $labels.set }} cannot write"
+          runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrdiskstalled
+
+      - alert: SeqsvrDiskSlow
+        expr: histogram_quantile(0.5, rate(seqsvr_store_log_sync_seconds_bucket[5m])) > 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Most writes to the Raft log of {{ $labels.instance }} take over 100 ms"
+          runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrdiskslow
+
+      - alert: SeqsvrPeerRoundTripHigh
+        expr: seqsvr_store_peer_round_trip_seconds > 0.2
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The round trip from {{ $labels.instance }} to {{ $labels.peer }} is above 200 ms"
+          runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrpeerroundtriphigh
+
+      - alert: SeqsvrFrequentElections
+        expr: increase(seqsvr_store_elections_total[15m]) > 5
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has voted in more than 5 elections within 15 minutes"
+          runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrfrequentelections
+
       - alert: SeqsvrAllocLost
         expr: max by (job, set, node_id) (seqsvr_health_problem{kind="alloc_lost"})
         for: 15s
@@ -135,7 +166,7 @@ groups:
       - alert: SeqsvrProblem
         expr: |
           max by (job, set, kind, node_id, severity) (seqsvr_health_problem{
-            kind!~"no_quorum|no_leader|store_unreachable|alloc_lost|arena_full|arena_deleted|request_window_short|certificate_expiring|ca_expiring|backup_failing|backup_overdue|backup_outdated"
+            kind!~"no_quorum|no_leader|store_unreachable|disk_stalled|disk_slow|alloc_lost|arena_full|arena_deleted|request_window_short|certificate_expiring|ca_expiring|backup_failing|backup_overdue|backup_outdated"
           })
         for: 2m
         annotations:

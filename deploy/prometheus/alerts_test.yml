@@ -296,3 +296,63 @@ tests:
             exp_annotations:
               summary: Set s1 reports data_deleted
               runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrproblem
+
+  - interval: 1m
+    input_series:
+      - series: 'seqsvr_health_problem{job="seqsvr",instance="n1",set="s1",kind="disk_stalled",node_id="n2",severity="warning"}'
+        values: _x10 1x50
+    alert_rule_test:
+      - {alertname: SeqsvrDiskStalled, eval_time: 9m, exp_alerts: []}
+      - alertname: SeqsvrDiskStalled
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: seqsvr, set: s1, node_id: n2, severity: critical}
+            exp_annotations:
+              summary: Store n2 of Set s1 cannot write
+              runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrdiskstalled
+
+  - interval: 1m
+    input_series:
+      - series: 'seqsvr_store_log_sync_seconds_bucket{job="seqsvr",instance="n1",le="0.1"}'
+        values: 0+100x9 900x50
+      - series: 'seqsvr_store_log_sync_seconds_bucket{job="seqsvr",instance="n1",le="0.25"}'
+        values: 0+100x60
+      - series: 'seqsvr_store_log_sync_seconds_bucket{job="seqsvr",instance="n1",le="+Inf"}'
+        values: 0+100x60
+    alert_rule_test:
+      - {alertname: SeqsvrDiskSlow, eval_time: 9m, exp_alerts: []}
+      - alertname: SeqsvrDiskSlow
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: seqsvr, instance: n1, severity: warning}
+            exp_annotations:
+              summary: Most writes to the Raft log of n1 take over 100 ms
+              runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrdiskslow
+
+  - interval: 1m
+    input_series:
+      - series: 'seqsvr_store_peer_round_trip_seconds{job="seqsvr",instance="n1",peer="n2"}'
+        values: 0.15x9 0.25x50
+    alert_rule_test:
+      - {alertname: SeqsvrPeerRoundTripHigh, eval_time: 9m, exp_alerts: []}
+      - alertname: SeqsvrPeerRoundTripHigh
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: seqsvr, instance: n1, peer: n2, severity: warning}
+            exp_annotations:
+              summary: The round trip from n1 to n2 is above 200 ms
+              runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrpeerroundtriphigh
+
+  - interval: 1m
+    input_series:
+      - series: 'seqsvr_store_elections_total{job="seqsvr",instance="n1"}'
+        values: 0 1 2 3x6 4+1x50
+    alert_rule_test:
+      - {alertname: SeqsvrFrequentElections, eval_time: 9m, exp_alerts: []}
+      - alertname: SeqsvrFrequentElections
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: seqsvr, instance: n1, severity: warning}
+            exp_annotations:
+              summary: n1 has voted in more than 5 elections within 15 minutes
+              runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrfrequentelections

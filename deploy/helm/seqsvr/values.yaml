@@ -49,6 +49,8 @@ antiAffinity:
   # With false, pods may share a machine, whose loss can then take the quorum.
   required: true
   topologyKey: kubernetes.io/hostname
+# Spread the pods over zones: preferred also works without zones, required does not, and none is off.
+zoneSpread: preferred
 nodeSelector: {}
 tolerations: []
 podAnnotations: {}

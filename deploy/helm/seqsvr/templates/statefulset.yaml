@@ -45,6 +45,14 @@ spec:
             - weight: 100
               podAffinityTerm: {{ toJson $apart }}
           {{- end }}
+      {{- $zones := .Values.zoneSpread | default "preferred" }}
+      {{- if ne $zones "none" }}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: {{ ternary "DoNotSchedule" "ScheduleAnyway" (eq $zones "required") }}
+          labelSelector: {{ toJson $apart.labelSelector }}
+      {{- end }}
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
