@@ -2,6 +2,7 @@ package pack
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"math"
 
@@ -15,6 +16,15 @@ type Error struct {
 	What    string
 	Offset  int
 	Problem string
+	// Newer is set if the input's format version is above those that this binary reads. Input whose
+	// checksum matches is then from a newer release.
+	Newer bool
+}
+
+// IsNewer reports whether err is, or wraps, an Error for a newer format version.
+func IsNewer(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.Newer
 }
 
 func (e *Error) Error() string {
@@ -72,6 +82,7 @@ func (r *Reader) Format(oldest, newest byte) byte {
 		known = fmt.Sprintf("%d to %d", oldest, newest)
 	}
 	r.FailAt(0, "format version %d, this binary reads %s", v, known)
+	r.err.Newer = v > newest
 	return 0
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/budget"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/internal/newer"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -190,13 +191,17 @@ func openState(path string) (db *bbolt.DB, free *files.FreePages, err error) {
 func checkStateFile(path string) error {
 	var last files.Link
 	format := -1
-	var bad error
+	var bad, tooNew error
 	err := files.ReadPages(path, func(bucket string, key, value []byte) (err error) {
 		switch bucket {
 		case string(files.BucketMeta):
 			value, err = files.Unseal(key, value)
 			if err == nil && bytes.Equal(key, files.KeyFormat) && len(value) == 4 {
 				format = int(binary.LittleEndian.Uint32(value))
+			}
+			if err == nil && bytes.Equal(key, files.KeyState) {
+				_, _, decoding := files.DecodeHead(value)
+				tooNew = newer.Error(path, decoding)
 			}
 		case string(files.BucketRecords):
 			before := last
@@ -217,6 +222,8 @@ func checkStateFile(path string) error {
 		return err
 	case format >= 0 && format != files.StateFormat && format != formatWithoutJournal:
 		return files.WrongFormat(path, format, files.StateFormat)
+	case tooNew != nil: // It may also have entries that this binary does not know.
+		return tooNew
 	case bad != nil:
 		return bad
 	case format < 0:
@@ -225,6 +232,14 @@ func checkStateFile(path string) error {
 		return &files.CorruptError{Path: path, What: "the end of its records", Err: files.ErrChain}
 	}
 	return nil
+}
+
+// undecodable returns the error for a value that has the right checksum, but cannot be decoded.
+func undecodable(path, what string, decoding error) error {
+	if err := newer.Error(path, decoding); err != nil {
+		return err
+	}
+	return &files.CorruptError{Path: path, What: what, Err: decoding}
 }
 
 func readHead(path string, tx *files.Tx) (uint64, *state.Meta, error) {
@@ -241,7 +256,7 @@ func readHead(path string, tx *files.Tx) (uint64, *state.Meta, error) {
 	}
 	applied, m, err := files.DecodeHead(v)
 	if err != nil {
-		return 0, nil, &files.CorruptError{Path: path, What: "meta state", Err: err}
+		return 0, nil, undecodable(path, "meta state", err)
 	}
 	return applied, m, readRequests(path, tx, m)
 }

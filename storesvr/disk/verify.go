@@ -145,7 +145,7 @@ func verifyLog(path string, rep *Report) error {
 			return nil
 		}
 		if _, err := codec.DecodeCommand(l.Data); err != nil {
-			return &files.CorruptError{Path: path, What: fmt.Sprintf("command of log entry %d", l.Index), Err: err}
+			return undecodable(path, fmt.Sprintf("command of log entry %d", l.Index), err)
 		}
 		return nil
 	})

@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
+	"github.com/seqsvr/seqsvr/storesvr/internal/newer"
 	"github.com/seqsvr/seqsvr/storesvr/internal/requestlog"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/guard"
@@ -165,8 +167,9 @@ func (f *fsm) apply(l *raft.Log) (rep state.Reply, visible bool, err error) {
 	}
 	c, derr := codec.DecodeCommand(l.Data)
 	if derr != nil {
-		return rep, false, f.failed(fmt.Errorf("log entry %d of term %d: %w: it was written by a newer binary, or is "+
-			"damaged; run the version that the other nodes run", l.Index, l.Term, derr))
+		entry := fmt.Sprintf("log entry %d of term %d", l.Index, l.Term)
+		damaged := fmt.Errorf("%s: %w: it is damaged; %s", entry, derr, files.RemedyWipe)
+		return rep, false, f.failed(cmp.Or(newer.Error(entry, derr), damaged))
 	}
 	g, founds := c.(state.Genesis)
 	if founds && f.st.Meta.Genesis.Sections == 0 {
@@ -434,10 +437,19 @@ func (f *fsm) flush(ctx context.Context) error {
 	if f.err != nil {
 		return f.err
 	}
-	if store, ok := f.keys.(fileBackend); ok {
-		return store.Checkpoint(ctx, f.st.Applied, &f.st.Meta)
+	store, ok := f.keys.(fileBackend)
+	if !ok {
+		return f.keys.Flush(ctx, f.st.Applied, &f.st.Meta)
 	}
-	return f.keys.Flush(ctx, f.st.Applied, &f.st.Meta)
+	if err := store.Checkpoint(ctx, f.st.Applied, &f.st.Meta); err != nil || f.st.ClusterVersion() >= state.AgeVersion {
+		return err
+	}
+	// Release 0.4.0 can still open this data, and needs several times the memory for a journal.
+	if err := f.keys.Flush(ctx, f.st.Applied, &f.st.Meta); err != nil {
+		return fmt.Errorf("the state is saved, but its journal is not merged, so a rollback to 0.4.0 needs more memory; "+
+			"to avoid that, start and stop this binary with a longer stop_timeout: %w", err)
+	}
+	return nil
 }
 
 // scan reads a page of records and the Set's metadata, both as of the same log entry. New entries

@@ -12,6 +12,8 @@ import (
 
 	"go.etcd.io/bbolt"
 	berrors "go.etcd.io/bbolt/errors"
+
+	"github.com/seqsvr/seqsvr/internal/pack"
 )
 
 const (
@@ -55,7 +57,7 @@ func BoltError(path, op string, err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.As(err, &ce):
+	case errors.As(err, &ce), pack.IsNewer(err):
 		return err
 	case errors.Is(err, berrors.ErrTimeout):
 		return &InUseError{Path: path}

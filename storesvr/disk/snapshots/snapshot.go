@@ -10,6 +10,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/internal/newer"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
@@ -213,6 +214,9 @@ func (c *chunkReader) head() (uint64, *state.Meta, error) {
 		return 0, nil, &files.SnapshotError{What: fmt.Sprintf("expected the head chunk, found a chunk of kind %d", kind)}
 	}
 	applied, meta, err := files.DecodeHead(payload)
+	if tooNew := newer.Error("the snapshot or backup", err); tooNew != nil {
+		return 0, nil, tooNew
+	}
 	if err != nil {
 		return 0, nil, &files.SnapshotError{What: "head", Err: err}
 	}
