@@ -37,6 +37,8 @@
 // progress. In odd seeds, disks also slow down or hang, and leaders lose entries that they have
 // replicated but not written (speeds.go).
 //
+// Odd seeds also pause clients, and shrink a Set to one store and grow it again (members.go).
+//
 // Single ports are blocked in one direction (faults.go), and another cluster of the same name takes
 // a lost AllocSvr's address (foreign.go).
 //
@@ -45,6 +47,10 @@
 //
 // Some runs also have an exact space, whose keys must get exactly the numbers 1..n. These runs also
 // turn exact mode on and off in the other spaces (exact.go).
+//
+// Separate runs last for over an hour. They mix long idle periods with migrations, elections,
+// membership changes and paused clients, and check that every request ID younger than the window
+// replays, and that no number is skipped in silence (requestids_test.go).
 //
 // Every sixth seed keeps its stores in real files (disks.go), where a crash loses unflushed records
 // and bits may flip. Other seeds use in-memory disks, which keep every finished write. Where the kernel can

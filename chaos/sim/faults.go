@@ -71,6 +71,15 @@ var actions = map[string]action{
 		})
 		return true
 	}},
+	"shrink-set": {inject: injectShrinkSet},
+	"pause-client": {inject: func(x *nemesis) bool {
+		d := x.r.Between(100*time.Millisecond, 2*x.c.opt.CallTimeout)
+		id, ok := x.idle(x.c.clientHosts())
+		if ok {
+			x.pauseHost("pause-client", id, d)
+		}
+		return ok
+	}},
 	"pause-leader": {weight: 6, inject: func(x *nemesis) bool {
 		d := x.r.Between(400*time.Millisecond, 2*x.c.opt.TTL)
 		id, ok := x.store(true)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"sort"
+	"strings"
 	"sync"
 
 	"github.com/seqsvr/seqsvr/chaos/history"
@@ -42,7 +43,7 @@ func newMonitor(events *journal.Ring, rec *history.Recorder) *monitor {
 // other messages.
 func (m *monitor) arrived(srv *network.Process, msg *network.Message) network.Answerer {
 	req, ok := msg.Body.(*seqpb.AllocRequest)
-	if !ok || msg.From == crowdHost {
+	if !ok || strings.HasPrefix(msg.From, crowdHost) {
 		return nil
 	}
 	f := &trackedAlloc{m: m, by: srv.Host, req: req, copied: msg.Copy}

@@ -124,8 +124,12 @@ func (x *nemesis) addStore(set *simSet, in string) {
 // replaceStore follows docs/operate/rebuild.md. The new store must catch up first, because it may be
 // unable to vote until then, and removing the old store may trigger an election that needs its vote.
 func (x *nemesis) replaceStore(set *simSet, out, in string) {
-	c := x.c
 	x.addStore(set, in)
+	x.c.removeStore(set, out)
+}
+
+// removeStore removes a store from its Set, and stops it.
+func (c *Cluster) removeStore(set *simSet, out string) {
 	c.changeMembers(set, "remove "+out, func(ctx context.Context, a network.AdminConn) (*seqpb.StoreChangeReply, error) {
 		rep, err := a.RemoveStore(ctx, &seqpb.RemoveStoreRequest{Id: out})
 		if err != nil && strings.Contains(err.Error(), "stop this store") {

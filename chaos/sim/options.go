@@ -75,6 +75,8 @@ type Options struct {
 	// unaryCommits makes every AllocSvr send each batch in a call of its own, for tests that need
 	// single batches to be lost, delayed or duplicated.
 	unaryCommits bool
+	// requestIDs is how many of the applications' request IDs a store keeps; 0 means its default.
+	requestIDs int
 	// newDrive, if set, creates each store's disk in a subdirectory of Options.Files.
 	newDrive func(dir string) drive
 	// atEnd, if set, is called just before the run's final allocations.
@@ -191,6 +193,7 @@ func Varied(seed uint64) Options {
 	}
 	// Even seeds keep their schedule, because tests replay some of them.
 	if seed%2 == 1 {
+		o.Faults["shrink-set"], o.Faults["pause-client"] = 2, 3
 		o.Faults["late-replies"], o.Faults["recover"] = 6, 3
 		o.Faults["slow-disks"], o.Faults["hung-disk"], o.Faults["lost-writes"] = 3, 4, 4
 	}

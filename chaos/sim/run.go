@@ -61,7 +61,8 @@ func (c *Cluster) run(rep *Report) {
 }
 
 const (
-	// crowdHost creates the extra keys of Options.Crowd and padStateFiles. Its calls are not recorded.
+	// crowdHost creates the extra keys of Options.Crowd and padStateFiles. Its calls are not recorded,
+	// nor are those of hosts whose names begin with it.
 	crowdHost = "crowd"
 	// crowdFirst is the uid of the first filler key, and crowdBatch is the number of filler keys
 	// per request.
@@ -259,7 +260,7 @@ func (c *Cluster) dialClients() ([]*client.Client, error) {
 	return clients, errors.Join(errs...)
 }
 
-func (c *Cluster) dial(host string, no uint64) (*client.Client, error) {
+func (c *Cluster) dial(host string, no uint64, more ...client.Option) (*client.Client, error) {
 	var servers []string
 	for _, id := range c.allocIDs() {
 		servers = append(servers, rpcAddr(id))
@@ -267,9 +268,11 @@ func (c *Cluster) dial(host string, no uint64) (*client.Client, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), c.opt.Patience)
 	defer cancel()
 	for {
-		cl, err := client.Dial(ctx, servers,
+		options := []client.Option{
 			client.WithTransport(network.Transport{Net: c.net, From: c.net.Start(host), LostIsNotSent: c.opt.Bugs.LostIsNotSent, AnyCluster: c.opt.Bugs.AnyCluster}),
-			client.WithCluster(clusterName), client.WithSeed(c.opt.Seed*100+no))
+			client.WithCluster(clusterName), client.WithSeed(c.opt.Seed*100 + no),
+		}
+		cl, err := client.Dial(ctx, servers, append(options, more...)...)
 		if err == nil || ctx.Err() != nil {
 			return cl, err
 		}

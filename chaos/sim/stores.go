@@ -87,7 +87,7 @@ func (c *Cluster) tryStore(id string) error {
 		ID: id, Cluster: clusterName, Set: h.set.name, ClusterID: clusterID,
 		RPCAddr: rpcAddr(id), RaftAddr: raftAddr(id), HTTPAddr: id + ":7180",
 		Peers: peers, Bootstrap: len(peers) > 0,
-		Sections: c.opt.Sections, Spaces: terms.DefaultSpaces(), LeaseTTL: c.opt.TTL,
+		Sections: c.opt.Sections, Spaces: terms.DefaultSpaces(), LeaseTTL: c.opt.TTL, RequestIDs: c.opt.requestIDs,
 		// Keep at least one AppendEntries batch of log entries after a snapshot. The leader may
 		// have to resend a batch whose acknowledgment was lost.
 		SnapshotThreshold: 200, TrailingLogs: 150, SnapshotInterval: c.opt.snapshotEvery,
