@@ -27,8 +27,8 @@ const (
 	// idBytes is the memory of one request ID and its share of the index, doubled likewise.
 	idBytes = 104
 
-	// GeneratedKept is how long generated request IDs are kept if there is room. It is twice as long as
-	// a call lasts by default.
+	// GeneratedKept is how long generated request IDs are kept if there is room. No call lasts as long
+	// by default.
 	GeneratedKept = time.Minute
 	// generatedUsual is enough of them for that time at 35,000 allocations a second.
 	generatedUsual = 2 << 20
