@@ -160,6 +160,7 @@ func TestRequestIDsLastTheirWindowAcrossRestartsAndElections(t *testing.T) {
 			id := g.leader().cfg.ID
 			g.kill(id)
 			g.start(id)
+			<-a.done // The stream ends a moment after its leader.
 			a.ensureSession(t)
 			a.requireOutcomes(t, ops, outcomes{replayed: len(ops)})
 		}
