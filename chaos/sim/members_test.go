@@ -24,6 +24,6 @@ func TestSimulatorDetectsALeadershipCheckThatWaitsForARemovedStore(t *testing.T)
 	findDefects(t, []defect{{
 		name: "checks queue behind Raft's own", want: "not available",
 		bugs:    Bugs{Store: state.Bugs{QueueVerifyLeader: true}},
-		options: Options{Faults: Faults{"shrink-set": 1}, Duration: 15 * time.Second},
+		options: Options{Faults: Faults{"shrink-set": 1}, Duration: 45 * time.Second},
 	}})
 }
