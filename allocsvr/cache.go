@@ -25,7 +25,7 @@ func cachedRoutes(cfg *Config, log *zap.Logger) (*router.Table, error) {
 	if cfg.DataDir == "" {
 		return nil, nil
 	}
-	if err := os.MkdirAll(cfg.DataDir, 0o755); err != nil {
+	if err := files.MkdirAll(cfg.DataDir, 0o755); err != nil {
 		return nil, fmt.Errorf("allocsvr %s: data directory: %w", cfg.Node, err)
 	}
 	t, err := router.Load(filepath.Join(cfg.DataDir, routesFile))

@@ -53,7 +53,8 @@ type Server struct {
 	load            loadTracker
 	report          atomic.Pointer[seqpb.NodeReport]
 
-	cutoverFailure atomic.Value // the error message, as a string
+	cutoverFailure   atomic.Value // the error message, as a string
+	redisUnreachable atomic.Value // the names of nodes, as a []string
 
 	leaving atomic.Bool
 	ended   chan struct{} // closed when the leader has ended the session

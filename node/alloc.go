@@ -25,6 +25,7 @@ import (
 	"github.com/seqsvr/seqsvr/node/httpapi"
 	"github.com/seqsvr/seqsvr/node/idkinds"
 	"github.com/seqsvr/seqsvr/node/internal/jumpaudit"
+	"github.com/seqsvr/seqsvr/node/internal/redisprobe"
 	"github.com/seqsvr/seqsvr/node/internal/remote"
 	"github.com/seqsvr/seqsvr/node/internal/traffic"
 )
@@ -71,6 +72,7 @@ type Alloc struct {
 	http       *httpd.Server
 	redis      *redis.Server
 	cutover    *cutover
+	redisProbe *redisprobe.Prober
 	forward    *forward
 	ids        *idkinds.Service
 	admin      *adminForwarder
@@ -121,6 +123,7 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 	a.forward = newForward(as, append([]string{cfg.Addr}, cfg.Stores...), cfg.Cluster, cfg.Logger)
 	a.ids = idkinds.NewService(a.forward.client)
 	a.auditor = jumpaudit.Start(a.admin.recordEvent, cfg.Logger)
+	a.redisProbe = redisprobe.Start(a.redisTargets, a.ReportRedisUnreachable)
 	undo.add(a.closeClient)
 	pipeline := a.newPipeline(&cfg)
 	a.admin.traffic = traffic.Record(pipeline.Metrics().Snapshot)
@@ -208,19 +211,6 @@ func (a *Alloc) spaces() []terms.Space {
 	return nil
 }
 
-func (a *Alloc) redisNodes() (nodes []redis.Node) {
-	if t := a.Routes().Load(); t != nil {
-		for _, set := range t.Sets {
-			for _, n := range set.Nodes {
-				if n.RedisAddr != "" {
-					nodes = append(nodes, redis.Node{ID: n.ID, Addr: n.RedisAddr})
-				}
-			}
-		}
-	}
-	return nodes
-}
-
 // durableReplicas returns how many followers are guaranteed to store a write, in the smallest Set.
 // The result is rounded down, because a newly added store may not be a Raft voter yet.
 func (a *Alloc) durableReplicas() int {
@@ -237,6 +227,7 @@ func (a *Alloc) durableReplicas() int {
 
 func (a *Alloc) closeClient() {
 	a.auditor.Close()
+	a.redisProbe.Close()
 	a.ids.Close()
 	a.forward.close()
 	if a.cutover != nil {

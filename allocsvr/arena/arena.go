@@ -8,10 +8,10 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/KimMachineGun/automemlimit/memlimit"
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
+	"github.com/seqsvr/seqsvr/internal/cgroup"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
@@ -91,7 +91,7 @@ func Open(o Options) (*Arena, error) {
 	if o.MaxBytes <= 0 {
 		o.MaxBytes, wanted = DefaultMaxBytes, DefaultMaxBytes
 		if o.Region == nil {
-			o.MaxBytes = defaultLimit(memlimit.FromCgroup)
+			o.MaxBytes = defaultLimit(cgroup.MemoryLimit)
 		}
 	}
 	if o.Logger == nil {

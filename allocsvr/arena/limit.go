@@ -4,7 +4,6 @@ import (
 	"math"
 	"path/filepath"
 
-	"github.com/KimMachineGun/automemlimit/memlimit"
 	"golang.org/x/sys/unix"
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
@@ -12,7 +11,7 @@ import (
 
 // defaultLimit caps the arena at half of the cgroup's memory limit, because the arena's tmpfs pages
 // and the process's own memory both count against that limit.
-func defaultLimit(cgroup memlimit.Provider) int64 {
+func defaultLimit(cgroup func() (uint64, error)) int64 {
 	limit, err := cgroup()
 	if err != nil || limit == 0 {
 		return DefaultMaxBytes

@@ -14,7 +14,8 @@ import (
 // Every node acts as a Redis Sentinel. Any node serves any key, so the choice of a master affects
 // only availability, but clients need all Sentinels to name the same one. The master is the node
 // with the oldest session. Each node reads that from its route table, so they agree without a vote.
-// The master changes only when its session ends, and a node that returns joins the end of the line.
+// A node that returns joins the end of the line. A node is passed over while it is drained, or while
+// its Redis port is unreachable, which each node probes.
 
 const (
 	// defaultMaster is the master name used in the Redis documentation's examples.

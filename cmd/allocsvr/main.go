@@ -42,6 +42,7 @@ const example = `  allocsvr --config /etc/seqsvr/allocsvr.yaml
     --stores 10.0.0.1:7110,10.0.0.2:7110,10.0.0.3:7110`
 
 func start(c *config.AllocSvr, log *zap.Logger) (*daemon.Running, error) {
+	tiers.KeepOwner(c.Data, log)
 	own, err := c.Security.Open(c.Cluster, c.Node, log)
 	if err != nil {
 		return nil, err

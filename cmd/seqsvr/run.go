@@ -67,6 +67,7 @@ func startNode(c *config.Combined, log *zap.Logger) (*daemon.Running, error) {
 	if err != nil {
 		return nil, err
 	}
+	tiers.KeepOwner(c.Store.Data, log)
 	for _, dir := range []string{c.Store.Data, filepath.Dir(a.Arena)} {
 		if err := files.MkdirAll(dir, 0o700); err != nil {
 			return nil, err

@@ -27,6 +27,7 @@ const example = `  storesvr --config /etc/seqsvr/storesvr.yaml
     --peers s1=10.0.0.1:7120/10.0.0.1:7110,s2=10.0.0.2:7120/10.0.0.2:7110,s3=10.0.0.3:7120/10.0.0.3:7110`
 
 func start(c *config.StoreSvr, log *zap.Logger) (*daemon.Running, error) {
+	tiers.KeepOwner(c.Data, log)
 	own, err := c.Security.Open(c.Cluster, c.Node, log)
 	if err != nil {
 		return nil, err

@@ -1,15 +1,16 @@
 package budget
 
 import (
-	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/pbnjay/memory"
+
+	"github.com/seqsvr/seqsvr/internal/cgroup"
 )
 
 // MachineBytes returns the memory of the machine, or the limit of this process's container if that is
 // less. It returns 0 if neither is known.
 func MachineBytes() uint64 {
 	total := memory.TotalMemory()
-	if limit, err := memlimit.FromCgroup(); err == nil && limit != 0 && (total == 0 || limit < total) {
+	if limit, _ := cgroup.MemoryLimit(); limit != 0 && (total == 0 || limit < total) {
 		return limit
 	}
 	return total

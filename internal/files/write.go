@@ -20,6 +20,7 @@ func Write(path string, mode os.FileMode, content func(io.Writer) error) error {
 	if err != nil {
 		return err
 	}
+	Own(f.Name())
 	err = content(f)
 	if err == nil && mode != Private { // The file is already private, and some network file systems refuse chmod.
 		err = f.Chmod(mode)
@@ -52,15 +53,19 @@ func Replace(path string, b []byte, mode os.FileMode) error {
 
 // MkdirAll is like os.MkdirAll, but the directories that it creates survive a power failure.
 func MkdirAll(dir string, mode os.FileMode) error {
+	var top string       // the highest directory that is created
 	var parents []string // the directories that gain an entry
 	for d := filepath.Clean(dir); d != filepath.Dir(d); d = filepath.Dir(d) {
 		if _, err := os.Stat(d); !errors.Is(err, fs.ErrNotExist) {
 			break
 		}
-		parents = append(parents, filepath.Dir(d))
+		top, parents = d, append(parents, filepath.Dir(d))
 	}
 	if err := os.MkdirAll(dir, mode); err != nil {
 		return err
+	}
+	if top != "" {
+		Own(top)
 	}
 	for _, parent := range parents {
 		if err := SyncDir(parent); err != nil {

@@ -13,7 +13,6 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/budget"
 )
 
 // Combined is the configuration of seqsvr run, which runs a StoreSvr and an AllocSvr in one
@@ -96,7 +95,7 @@ func (c *Combined) Check(k *Keys) error {
 	a, s := &c.Alloc, &c.Store
 	s.Node, a.Data, a.Arena = a.Node, filepath.Join(s.Data, "cache"), c.arenaPath()
 	if s.StoreMemoryMB == 0 {
-		s.StoreMemoryMB = budget.ForMachine(budget.MachineBytes(), a.ArenaMaxMB)
+		s.StoreMemoryMB = defaultStoreMemory(k, a.ArenaMaxMB)
 	}
 
 	problems := checkDistinct(k, c.listeners())

@@ -11,6 +11,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/budget"
 	"github.com/seqsvr/seqsvr/internal/certs"
+	"github.com/seqsvr/seqsvr/internal/cgroup"
 	"github.com/seqsvr/seqsvr/internal/connlimit"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 )
@@ -208,4 +209,13 @@ func checkNotDev(dir string) error {
 		return fmt.Errorf("%s belongs to seqsvr dev: choose another directory, and move the counters with seqctl backup and restore", dir)
 	}
 	return nil
+}
+
+// defaultStoreMemory returns the default of store_memory_mb. It warns if a limit may have been missed.
+func defaultStoreMemory(k *Keys, arenaMB int) int {
+	mb := budget.ForMachine(budget.MachineBytes(), arenaMB)
+	if _, err := cgroup.MemoryLimit(); err != nil {
+		k.warn("store-memory-mb", "the default of %d may exceed a memory limit that cannot be read (%v): set it", mb, err)
+	}
+	return mb
 }

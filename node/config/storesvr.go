@@ -133,7 +133,7 @@ func (c *StoreSvr) Check(k *Keys) error {
 		add(k.Problem("backup-keep", "must be at least 1"))
 	}
 	if c.StoreMemoryMB == 0 {
-		c.StoreMemoryMB = budget.ForMachine(budget.MachineBytes(), 0)
+		c.StoreMemoryMB = defaultStoreMemory(k, 0)
 	}
 	if mb := c.StoreMemoryMB; mb < budget.MinMB || mb > budget.MaxMB {
 		add(k.Problem("store-memory-mb", "%d is outside [%d, %d]", mb, budget.MinMB, budget.MaxMB))

@@ -46,6 +46,7 @@ const (
 	CAExpiring          Kind = "ca_expiring"
 	MoveStalled         Kind = "move_stalled"
 	CutoverFailing      Kind = "cutover_failing"
+	RedisUnreachable    Kind = "redis_unreachable"
 )
 
 // A certificate that expires within expiryCritical is reported as a critical problem.
@@ -84,6 +85,7 @@ func (s *Set) problems(now time.Time) []Problem {
 		in.checkBackupCoverage()
 		in.checkAllocs()
 		in.checkCutover()
+		in.checkRedisPorts()
 		in.checkArenas()
 		in.checkExactSpaces()
 	}

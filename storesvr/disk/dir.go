@@ -148,7 +148,7 @@ const asideDir = "put-aside"
 // interruption.
 func quarantine(dir string) error {
 	aside := filepath.Join(dir, asideDir)
-	if err := os.MkdirAll(aside, 0o700); err != nil {
+	if err := durable.MkdirAll(aside, 0o700); err != nil {
 		return &files.IOError{Path: aside, Op: "create", Err: err}
 	}
 	for _, name := range []string{files.StateFile, files.RaftFile, snapshots.SnapshotsDir} {

@@ -149,9 +149,9 @@ func TestOpenDirRejectsForeignIncompleteOrCorruptDirectory(t *testing.T) {
 	}
 	empty := func([]byte) []byte { return nil }
 	half := func(b []byte) []byte { return b[:len(b)/2] }
-	cut := func(b []byte) []byte { return b[:4*os.Getpagesize()] }
+	cut := func(b []byte) []byte { return b[:4*4096] }
 	zeroPages := func(b []byte) []byte { // zeroes every page except the two header pages
-		clear(b[2*os.Getpagesize():])
+		clear(b[2*4096:])
 		return b
 	}
 	noise := func(b []byte) []byte {

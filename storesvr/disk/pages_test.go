@@ -16,7 +16,7 @@ import (
 // loop forever, or lose the last transaction.
 func TestOpenDirRejectsCorruptPageStructure(t *testing.T) {
 	s := newDirFixture(t)
-	size := os.Getpagesize()
+	size := 4096
 	good := append(bytes.Clone(s.files[files.StateFile]), make([]byte, size)...) // restore trailing zeros that the fixture trimmed from the last page
 	e := binary.NativeEndian
 	pageAt := func(b []byte, id uint64) []byte { return b[int(id)*size:] }

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/seqsvr/seqsvr/internal/files"
 )
 
 // File is a Region backed by a shared file mapping. In /dev/shm, the content survives process
@@ -80,9 +82,15 @@ func (r *File) Lock() error {
 // meantime.
 func lockFile(path string) (*os.File, error) {
 	for range 100 {
-		f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, 0o600)
+		// In a sticky directory, Linux refuses O_CREATE for another user's file even to root. Root may use
+		// the file if it belongs to the user for whom it runs.
+		flags := os.O_RDWR | unix.O_NOFOLLOW
+		if !files.Kept(path) {
+			flags |= os.O_CREATE
+		}
+		f, err := os.OpenFile(path, flags, 0o600)
 		if err != nil {
-			return nil, fmt.Errorf("cannot open arena: %w: its folder must exist and be writable by this user", err)
+			return nil, fmt.Errorf("cannot open arena: %w: its folder must exist, and this user must be able to write there and to the file", err)
 		}
 		mine, err := f.Stat()
 		if err == nil && !mine.Mode().IsRegular() {
@@ -99,6 +107,7 @@ func lockFile(path string) (*os.File, error) {
 		}
 		there, err := os.Lstat(path)
 		if err == nil && os.SameFile(mine, there) {
+			files.Own(path)
 			return f, nil
 		}
 		if cerr := f.Close(); cerr != nil {

@@ -20,9 +20,6 @@ type StatusRequest struct {
 
 	// Between stores, with local: ask no other store. Otherwise two stores that both act as leader would query each other forever.
 	NoProbes bool `protobuf:"varint,50,opt,name=no_probes" json:"no_probes,omitempty"`
-
-	// An AllocSvr answers with its own busiest keys, spaces and users only. Needs the operate role.
-	Top bool `protobuf:"varint,90,opt,name=top" json:"top,omitempty"`
 }
 
 func (x *StatusRequest) Reset() { *x = StatusRequest{} }
@@ -59,13 +56,6 @@ func (x *StatusRequest) GetNoProbes() bool {
 	return false
 }
 
-func (x *StatusRequest) GetTop() bool {
-	if x != nil {
-		return x.Top
-	}
-	return false
-}
-
 type StatusReply struct {
 	Refusal    *Refusal         `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
 	Cluster    string           `protobuf:"bytes,2,opt,name=cluster" json:"cluster,omitempty"`
@@ -77,7 +67,6 @@ type StatusReply struct {
 	// For a liveness request: the store is shutting down; its vote does not count.
 	Stopping bool `protobuf:"varint,14,opt,name=stopping" json:"stopping,omitempty"`
 	Joining  bool `protobuf:"varint,15,opt,name=joining" json:"joining,omitempty"`
-	Top      *Top `protobuf:"bytes,90,opt,name=top" json:"top,omitempty"`
 }
 
 func (x *StatusReply) Reset() { *x = StatusReply{} }
@@ -140,97 +129,6 @@ func (x *StatusReply) GetJoining() bool {
 		return x.Joining
 	}
 	return false
-}
-
-func (x *StatusReply) GetTop() *Top {
-	if x != nil {
-		return x.Top
-	}
-	return nil
-}
-
-// Top lists the busiest keys, spaces and users of the last seconds, the busiest first.
-type Top struct {
-	Keys   []*TopEntry `protobuf:"bytes,1,rep,name=keys" json:"keys,omitempty"`
-	Spaces []*TopEntry `protobuf:"bytes,2,rep,name=spaces" json:"spaces,omitempty"`
-	Users  []*TopEntry `protobuf:"bytes,3,rep,name=users" json:"users,omitempty"`
-}
-
-func (x *Top) Reset() { *x = Top{} }
-
-func (x *Top) Marshal(in []byte) ([]byte, error) { return prutal.MarshalAppend(in, x) }
-
-func (x *Top) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
-
-func (x *Top) GetKeys() []*TopEntry {
-	if x != nil {
-		return x.Keys
-	}
-	return nil
-}
-
-func (x *Top) GetSpaces() []*TopEntry {
-	if x != nil {
-		return x.Spaces
-	}
-	return nil
-}
-
-func (x *Top) GetUsers() []*TopEntry {
-	if x != nil {
-		return x.Users
-	}
-	return nil
-}
-
-// TopEntry is an estimate from samples. Its rates count each key of a request.
-type TopEntry struct {
-	Space            string  `protobuf:"bytes,1,opt,name=space" json:"space,omitempty"`
-	Key              string  `protobuf:"bytes,2,opt,name=key" json:"key,omitempty"`
-	User             string  `protobuf:"bytes,3,opt,name=user" json:"user,omitempty"`
-	PerSecond        float64 `protobuf:"fixed64,4,opt,name=per_second" json:"per_second,omitempty"`
-	RefusedPerSecond float64 `protobuf:"fixed64,5,opt,name=refused_per_second" json:"refused_per_second,omitempty"`
-}
-
-func (x *TopEntry) Reset() { *x = TopEntry{} }
-
-func (x *TopEntry) Marshal(in []byte) ([]byte, error) { return prutal.MarshalAppend(in, x) }
-
-func (x *TopEntry) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
-
-func (x *TopEntry) GetSpace() string {
-	if x != nil {
-		return x.Space
-	}
-	return ""
-}
-
-func (x *TopEntry) GetKey() string {
-	if x != nil {
-		return x.Key
-	}
-	return ""
-}
-
-func (x *TopEntry) GetUser() string {
-	if x != nil {
-		return x.User
-	}
-	return ""
-}
-
-func (x *TopEntry) GetPerSecond() float64 {
-	if x != nil {
-		return x.PerSecond
-	}
-	return 0
-}
-
-func (x *TopEntry) GetRefusedPerSecond() float64 {
-	if x != nil {
-		return x.RefusedPerSecond
-	}
-	return 0
 }
 
 // TrafficSample counts the requests that one AllocSvr finished in one interval.

@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/bbolt"
 	berrors "go.etcd.io/bbolt/errors"
 
+	durable "github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/internal/pack"
 )
 
@@ -20,8 +21,11 @@ const (
 	// BoltMmapBytes reserves address space so that a growing file rarely has to be remapped.
 	// Remapping waits for a running snapshot's read transaction, and blocks all other reads
 	// meanwhile. The reservation uses no physical memory.
-	BoltMmapBytes   = 16 << 30
-	boltFilePerm    = 0o600
+	BoltMmapBytes = 16 << 30
+	boltFilePerm  = 0o600
+	// pageBytes is the page size of new files. A commit writes whole pages, so the kernel's size, which
+	// is 64 KiB on some machines, would multiply the writes. An existing file keeps its own.
+	pageBytes       = 4096
 	BoltLockTimeout = time.Second
 )
 
@@ -31,6 +35,7 @@ const (
 func BoltOptions() *bbolt.Options {
 	return &bbolt.Options{
 		Timeout:         BoltLockTimeout,
+		PageSize:        pageBytes,
 		NoFreelistSync:  true,
 		FreelistType:    bbolt.FreelistMapType,
 		InitialMmapSize: BoltMmapBytes,
@@ -48,6 +53,7 @@ func OpenBolt(path string, o *bbolt.Options) (db *bbolt.DB, err error) {
 		db, err = bbolt.Open(path, boltFilePerm, o)
 		return err
 	})
+	durable.Own(path)
 	return db, BoltError(path, "open", err)
 }
 

@@ -1,8 +1,14 @@
 package files
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"strconv"
+
+	durable "github.com/seqsvr/seqsvr/internal/files"
 )
 
 // RefusedError reports a directory whose identity or format does not match this node.
@@ -61,7 +67,20 @@ type IOError struct {
 }
 
 func (e *IOError) Error() string {
+	if errors.Is(e.Err, fs.ErrPermission) {
+		return fmt.Sprintf("%s: %s failed: %v: %s", e.Path, e.Op, e.Err, ownerAdvice(e.Path))
+	}
 	return fmt.Sprintf("%s: %s failed: %v: check the disk and its free space, then start the node again", e.Path, e.Op, e.Err)
+}
+
+// ownerAdvice names the owner of a path, or of its nearest parent that can be examined.
+func ownerAdvice(path string) string {
+	uid, ok := durable.Owner(path)
+	for !ok && path != filepath.Dir(path) {
+		path = filepath.Dir(path)
+		uid, ok = durable.Owner(path)
+	}
+	return fmt.Sprintf("%s belongs to user %d, and this process runs as user %d: correct the owner or the mode, and delete nothing", path, uid, os.Geteuid())
 }
 
 func (e *IOError) Unwrap() error { return e.Err }

@@ -4,6 +4,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	durable "github.com/seqsvr/seqsvr/internal/files"
 )
 
 // lockTimeout gives the kernel time to release the lock of a previous process that was just killed.
@@ -19,6 +21,7 @@ func LockDir(dir string) (*Lock, error) {
 	if err != nil {
 		return nil, &IOError{Path: path, Op: "open", Err: err}
 	}
+	durable.Own(path)
 	deadline := time.Now().Add(lockTimeout)
 	tick := time.NewTicker(lockTimeout / 20)
 	defer tick.Stop()

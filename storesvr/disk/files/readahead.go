@@ -3,6 +3,7 @@ package files
 import (
 	"encoding/binary"
 	"math/bits"
+	"os"
 	"slices"
 	"unsafe"
 
@@ -52,7 +53,9 @@ func (tx *Tx) ReadAhead(seeks []Seek, fromDisk bool, visit func(int, Link)) {
 	if fromDisk {
 		for i := range seeks {
 			if i == 0 || seeks[i].page != seeks[i-1].page {
-				willNeed(t.file[seeks[i].page:][:t.pageSize])
+				// The range must begin at one of the kernel's pages, which can be larger than the file's.
+				page := int(seeks[i].page)
+				willNeed(t.file[page-page%os.Getpagesize() : page+int(t.pageSize)])
 			}
 		}
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+	durable "github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 )
 
@@ -98,6 +99,7 @@ func openStore(path string, readOnly bool) (db *raftboltdb.BoltStore, err error)
 		db, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: o, MsgpackUseNewTimeFormat: true})
 		return err
 	})
+	durable.Own(path)
 	return db, files.BoltError(path, "open", err)
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+	durable "github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 )
 
@@ -51,6 +52,7 @@ func Open(dir string, retain int, log hclog.Logger) (*Snapshots, error) {
 	if s.FileSnapshotStore, err = raft.NewFileSnapshotStoreWithLogger(dir, retain, log); err != nil {
 		return nil, &files.IOError{Path: s.dir, Op: "open", Err: err}
 	}
+	durable.Own(s.dir)
 	return s, nil
 }
 
@@ -107,6 +109,7 @@ func (s *Snapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Co
 	if err != nil {
 		return nil, err
 	}
+	durable.Own(filepath.Join(s.dir, sink.ID()+HalfSnapshot))
 	return &sealingSink{SnapshotSink: sink, dir: s.dir, meta: raft.SnapshotMeta{
 		Version: v, ID: sink.ID(), Index: index, Term: term, Configuration: c, ConfigurationIndex: cindex,
 	}}, nil

@@ -20,6 +20,7 @@ import (
 	"os"
 	"path/filepath"
 
+	durable "github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 )
@@ -48,7 +49,7 @@ func Stage(dir string, format int, build BuildState) error {
 		return err
 	}
 	staging := filepath.Join(dir, stagingDir)
-	if err := os.Mkdir(staging, 0o700); err != nil {
+	if err := durable.MkdirAll(staging, 0o700); err != nil {
 		return &files.IOError{Path: staging, Op: "create", Err: err}
 	}
 	if err := converters[format](dir, staging, build); err != nil {
