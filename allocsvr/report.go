@@ -2,6 +2,7 @@ package allocsvr
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -20,7 +21,9 @@ func (s *Server) ArenaDeleted() bool { return s.arena.Deleted() }
 func (s *Server) ReportCutoverFailure(reason string) { s.cutoverFailure.Store(reason) }
 
 // ReportRedisUnreachable records the nodes whose Redis port this node cannot reach, for health checks.
-func (s *Server) ReportRedisUnreachable(nodes []string) { s.redisUnreachable.Store(nodes) }
+func (s *Server) ReportRedisUnreachable(nodes []string) {
+	s.redisUnreachable.Store(strings.Join(nodes, ","))
+}
 
 // updateReports periodically refreshes the health report, so that heartbeats never block on the
 // file system.
@@ -32,7 +35,7 @@ func (s *Server) updateReports(ctx context.Context, arenaPath string) {
 		r.CertExpiryMs, r.CaExpiryMs = s.cfg.Certificate.ExpiryMillis()
 		r.CertRefused = s.cfg.Certificate.Refused()
 		r.CutoverFailure, _ = s.cutoverFailure.Load().(string)
-		r.RedisUnreachable, _ = s.redisUnreachable.Load().([]string)
+		r.RedisUnreachable, _ = s.redisUnreachable.Load().(string)
 		effective, configured := s.window.Retention(uint64(time.Now().UnixMilli()))
 		r.RequestWindowEffectiveMs, r.RequestWindowMs = effective.Milliseconds(), configured.Milliseconds()
 

@@ -54,7 +54,7 @@ type Server struct {
 	report          atomic.Pointer[seqpb.NodeReport]
 
 	cutoverFailure   atomic.Value // the error message, as a string
-	redisUnreachable atomic.Value // the names of nodes, as a []string
+	redisUnreachable atomic.Value // the names of nodes, as one string
 
 	leaving atomic.Bool
 	ended   chan struct{} // closed when the leader has ended the session

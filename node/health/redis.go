@@ -1,6 +1,9 @@
 package health
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 // checkRedisPorts reports a running node whose Redis port no other node of its Set can reach.
 func (s *inspection) checkRedisPorts() {
@@ -12,7 +15,7 @@ func (s *inspection) checkRedisPorts() {
 		for _, other := range s.Allocs {
 			switch {
 			case other == n || other.State == Silent:
-			case slices.Contains(other.Report.GetRedisUnreachable(), n.Id):
+			case slices.Contains(strings.Split(other.Report.GetRedisUnreachable(), ","), n.Id):
 				failing++
 			default:
 				reaching++

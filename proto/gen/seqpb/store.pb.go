@@ -438,8 +438,9 @@ type NodeReport struct {
 	// Store: a space that its configuration declares exact, but that is ordinary or missing.
 	SpaceUnmet string `protobuf:"bytes,70,opt,name=space_unmet" json:"space_unmet,omitempty"`
 
-	// AllocSvr: the nodes whose Redis port it cannot reach.
-	RedisUnreachable []string `protobuf:"bytes,90,rep,name=redis_unreachable" json:"redis_unreachable,omitempty"`
+	// AllocSvr: the nodes whose Redis port it cannot reach, separated by commas. A list would make
+	// the Go type incomparable.
+	RedisUnreachable string `protobuf:"bytes,90,opt,name=redis_unreachable" json:"redis_unreachable,omitempty"`
 
 	// Store: how long a write to its Raft log usually takes.
 	LogWriteUs uint64 `protobuf:"varint,100,opt,name=log_write_us" json:"log_write_us,omitempty"`
@@ -590,11 +591,11 @@ func (x *NodeReport) GetSpaceUnmet() string {
 	return ""
 }
 
-func (x *NodeReport) GetRedisUnreachable() []string {
+func (x *NodeReport) GetRedisUnreachable() string {
 	if x != nil {
 		return x.RedisUnreachable
 	}
-	return nil
+	return ""
 }
 
 func (x *NodeReport) GetLogWriteUs() uint64 {
