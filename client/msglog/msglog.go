@@ -51,7 +51,7 @@ type lockWait struct {
 	messages []string
 }
 
-var dialects = map[Dialect]dialect{
+var dialects = map[Dialect]*dialect{
 	PostgreSQL: {
 		`TEXT COLLATE "C"`, "BYTEA", "", "ON CONFLICT DO NOTHING", sql.LevelReadCommitted,
 		lockWait{"SHOW lock_timeout", "SET LOCAL lock_timeout = '%s'", "10ms", true, []string{"lock timeout"}},
@@ -93,7 +93,7 @@ type Config struct {
 type Log struct {
 	db      *sql.DB
 	cfg     Config
-	dialect dialect
+	dialect *dialect
 }
 
 var tableName = regexp.MustCompile(`^[A-Za-z_]\w*(\.[A-Za-z_]\w*)?$`)
