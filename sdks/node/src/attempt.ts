@@ -49,7 +49,10 @@ export class Attempt {
       return Promise.resolve(0);
     }
     for (const job of this.jobs) job.entry.attempts++;
-    const wait = cluster.attemptTimeout(Math.max(...this.jobs.map((job) => job.failures)), topicOf(head));
+    const failures = Math.max(...this.jobs.map((job) => job.failures));
+    // A failover may meet two bad nodes in a row, so a resend waits longer only for slow keys.
+    const adaptive = failures === 0 || this.jobs.every((job) => job.slow);
+    const wait = cluster.attemptTimeout(failures, adaptive ? topicOf(head) : "");
     const body = () => {
       this.jobs = this.jobs.filter((job) => job.entry.sendable);
       if (this.jobs.length === 0) return undefined;

@@ -48,7 +48,10 @@ class Attempt:
         self._waits = 0
         self._failed: list[Job] = []
         self._sent_at = 0.0
-        wait = self._nodes.attempt_timeout(max(job.failures for job in jobs), self._topic)
+        failures = max(job.failures for job in jobs)
+        # A failover may meet two bad nodes in a row, so a resend waits longer only for slow keys.
+        adaptive = failures == 0 or all(job.slow for job in jobs)
+        wait = self._nodes.attempt_timeout(failures, self._topic if adaptive else "")
         self._request = Request(self._nodes.current, self._lane.path or "/v1/" + self._lane.operation, self._body, wait)
         self._request.keep_waiting = self._keep_waiting
 

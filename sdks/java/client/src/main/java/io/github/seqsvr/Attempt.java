@@ -57,7 +57,9 @@ final class Attempt {
             job.entry.beginAttempt();
             failures = Math.max(failures, job.failures);
         }
-        waitMillis = cluster.attemptTimeout(failures, topic());
+        // A failover may meet two bad nodes in a row, so a resend waits longer only for slow keys.
+        boolean adaptive = failures == 0 || jobs.stream().allMatch(job -> job.slow);
+        waitMillis = cluster.attemptTimeout(failures, adaptive ? topic() : "");
         Cluster.Request request = new Cluster.Request(head.operation.method(), head.operation.path(head.args.key()),
                 this::encode, waitMillis, this::keepWaiting, null, this::use);
         try {
