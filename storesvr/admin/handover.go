@@ -109,7 +109,7 @@ func (s members) moveLeader(ctx context.Context, id string) (rep *seqpb.Rebalanc
 	case i < 0:
 		return rep, status.Invalidf("there is no store %q: members are %s", id, strings.Join(memberTexts(all), ", "))
 	case !all[i].Voter || !s.isResponsive(ctx, all[i]):
-		return rep, status.Invalidf("store %q cannot lead, because it is unreachable, is catching up or cannot write: see seqctl status", id)
+		return rep, status.Invalidf("store %q cannot lead, because it is unreachable, is catching up or cannot write", id)
 	}
 	if err := s.group.TransferTo(ctx, id); err != nil {
 		return rep, fmt.Errorf("leadership transfer failed: %w", err)

@@ -56,6 +56,10 @@ func newDisk() *Disk {
 func (d *Disk) begin() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if time.Since(d.since) >= probeAfter {
+		// Writes this rare would take minutes to outweigh the older ones.
+		d.typical = latency.Estimate{}
+	}
 	d.writing, d.since = true, time.Now()
 }
 

@@ -173,3 +173,22 @@ func TestOnlyAnIdleDiskIsTested(t *testing.T) {
 		r.expectWrites("1 entries", "0 entries")
 	})
 }
+
+func TestWriteTimeOfAnIdleDiskIsThatOfItsLastTest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDisk()
+		write := func(took time.Duration) {
+			d.begin()
+			time.Sleep(took)
+			d.end()
+		}
+		for range 20 {
+			write(time.Millisecond)
+		}
+		time.Sleep(probeAfter)
+		write(200 * time.Millisecond)
+		if s := d.State(); s.Typical != 200*time.Millisecond || s.Slow {
+			t.Errorf("after one slow write: %+v", s)
+		}
+	})
+}
