@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,8 +22,10 @@ const writeTime = 10 * time.Millisecond
 type testDisk struct {
 	*raft.InmemStore
 	staged string
-	writes []string
 	err    error
+
+	mu     sync.Mutex
+	writes []string
 }
 
 func (d *testDisk) stage(key []byte, value uint64) error {
@@ -32,6 +35,8 @@ func (d *testDisk) stage(key []byte, value uint64) error {
 
 func (d *testDisk) write(what string) error {
 	time.Sleep(writeTime)
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	d.writes, d.staged = append(d.writes, d.staged+what), ""
 	return d.err
 }
@@ -86,6 +91,8 @@ func (r *rig) appendWaits(entry raft.Log) bool {
 
 func (r *rig) expectWrites(want ...string) {
 	r.t.Helper()
+	r.disk.mu.Lock()
+	defer r.disk.mu.Unlock()
 	if !slices.Equal(r.disk.writes, want) {
 		r.t.Errorf("wrote %q, want %q", r.disk.writes, want)
 	}
