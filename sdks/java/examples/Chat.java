@@ -52,7 +52,8 @@ public class Chat {
                     if (page.getObject("seq") == null) {
                         Thread.sleep(PAUSE_MILLIS);
                     } else {
-                        System.out.println(page.getLong("seq") + " " + new String(page.getBytes("body"), UTF_8));
+                        byte[] body = page.getBytes("body");
+                        System.out.println(page.getLong("seq") + " " + (body == null ? "" : new String(body, UTF_8)));
                     }
                     read.setLong(2, page.getLong("next_cursor"));
                 }
@@ -61,6 +62,10 @@ public class Chat {
     }
 
     public static void main(String[] args) throws Exception {
+        if (args.length != 3 || !args[0].matches("send|follow")) {
+            System.err.println("usage: Chat.java send|follow SPACE ROOM");
+            System.exit(1);
+        }
         try (Connection db = DriverManager.getConnection(System.getenv("JDBC_URL"));
                 SeqsvrClient client = SeqsvrClient.create()) { // reads the SEQ_* variables
             if (args[0].equals("follow")) {

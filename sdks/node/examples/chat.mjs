@@ -9,6 +9,10 @@ import { Client } from "seqsvr";
 
 const pause = 50;
 const [command, spaceName = "", room = ""] = process.argv.slice(2);
+if (!room || (command !== "send" && command !== "follow")) {
+  console.error("usage: chat.mjs send|follow SPACE ROOM");
+  process.exit(1);
+}
 const db = new pg.Pool({ allowExitOnIdle: true }); // reads the PG* variables
 const space = new Client().space(spaceName); // reads the SEQ_* variables
 
@@ -36,7 +40,7 @@ async function follow() {
     const { rows } = await db.query("SELECT * FROM msglog_read($1, $2)", [room, cursor]);
     for (const { seq, body } of rows) {
       if (seq === null) await sleep(pause);
-      else console.log(seq, body.toString());
+      else console.log(seq, body?.toString() ?? "");
     }
     cursor = rows[0].next_cursor;
   }

@@ -37,7 +37,7 @@ def follow(db: psycopg.Connection, room: str) -> None:
             if seq is None:
                 time.sleep(PAUSE)
             else:
-                print(seq, body.decode(), flush=True)
+                print(seq, (body or b"").decode(errors="replace"), flush=True)
         cursor = rows[0][0]
 
 
@@ -46,9 +46,13 @@ def main(command: str, space: str, room: str) -> None:
         if command == "follow":
             follow(db, room)
         for line in sys.stdin:
-            message_id, _, text = line.rstrip("\n").partition(" ")
+            message_id, _, text = line.rstrip("\r\n").partition(" ")
             print(send(db, client.space(space), room, message_id, text), flush=True)
 
 
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    match sys.argv[1:]:
+        case ["send" | "follow" as command, space, room]:
+            main(command, space, room)
+        case _:
+            sys.exit(__doc__)
