@@ -157,7 +157,11 @@ func TestRecoveryCanBeKilledAndRepeated(t *testing.T) {
 		fromBackup := strings.Replace(offline, "--yes", "--yes --backup chat.seqbackup", 1)
 		for life := range 2 {
 			n.nodes[0].kill()
-			n.fails(fromBackup, "newer data than the backup")
+			n.run(fromBackup, "which is newer than chat.seqbackup")
+			startAll(n.nodes[0])
+			advances(fmt.Sprint("recovery ", life, " from the backup and newer data"))
+
+			n.nodes[0].kill()
 			n.run("rm -r 10.0.0.1/lib/data")
 			n.fails(offline, "--backup")
 			n.run(fromBackup)
