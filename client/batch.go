@@ -161,9 +161,7 @@ func serverWait(batch []*op, silentAfter time.Duration) time.Duration {
 	}
 	doublings := 0
 	for _, o := range batch {
-		if o.code == seqpb.Code_CODE_BUSY {
-			doublings = max(doublings, min(o.waits, silentDoublings))
-		}
+		doublings = max(doublings, min(o.busyWaits, silentDoublings))
 	}
 	return max(serverWaitMax<<doublings, silentAfter)
 }

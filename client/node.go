@@ -79,6 +79,7 @@ func (n *node) enqueue(ops []*op) (refused []*op, retired bool) {
 				break
 			}
 		}
+		o.busyWaits = o.waitsIfBusy()
 		o.state.Store(opQueued)
 		l.queue = append(l.queue, o)
 	}

@@ -63,6 +63,10 @@ type op struct {
 	// listensFor is set only in a listener, which receives a late reply for that operation.
 	listensFor *op
 
+	// busyWaits is copied from the history when the operation is queued, because the goroutine that
+	// sends it must not read the history.
+	busyWaits int
+
 	state atomic.Uint32
 	// next links operations of the same call, so that one channel send can deliver all
 	// their results.
@@ -141,6 +145,14 @@ type history struct {
 	// moved is when the client learned that the key had changed owner while this
 	// operation was in flight.
 	moved time.Time
+}
+
+// waitsIfBusy returns the number of back-offs if the last attempt got BUSY, and otherwise 0.
+func (h *history) waitsIfBusy() int {
+	if h.code != seqpb.Code_CODE_BUSY {
+		return 0
+	}
+	return h.waits
 }
 
 func (n *node) allocRequest(t *sentBatch) *seqpb.AllocRequest {
