@@ -82,7 +82,7 @@ A line "ready listen=… redis=… http=…" on stdout says that it serves.`,
 	fs.StringVar(&f.data, "data", "", "directory to keep the state in (default: a temporary one)")
 	fs.StringVar(&f.listen, "listen", "127.0.0.1:7100", "HOST:PORT for clients (the SDK and gRPC) and seqctl")
 	fs.StringVar(&f.redis, "redis", "127.0.0.1:7379", "HOST:PORT for Redis clients; empty for none")
-	fs.StringVar(&f.http, "http", "127.0.0.1:7180", "HOST:PORT of the admin HTTP server; empty for none")
+	fs.StringVar(&f.http, "http", "127.0.0.1:7180", "HOST:PORT for the HTTP API, console, metrics and health checks; empty for none")
 	fs.StringSliceVar(&f.redisDatabases, "redis-databases", nil, rediskey.SettingHelp)
 	fs.StringSliceVar(&f.spaces, "spaces", spaceconf.Texts(terms.DefaultSpaces()), spaceconf.Help)
 	fs.BoolVar(&f.chat, "chat", false, "give a new cluster the exact space chat, which the manual's examples use")

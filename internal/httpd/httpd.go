@@ -1,4 +1,4 @@
-// Package httpd is a node's admin HTTP server. It serves liveness, readiness, metrics, the version,
+// Package httpd is a node's HTTP server. It serves liveness, readiness, metrics, the version,
 // optional profiles, and an API handler supplied by the caller.
 //
 // It is meant for operator and backend networks, not for the public internet.

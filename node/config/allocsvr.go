@@ -84,7 +84,7 @@ func (c *AllocSvr) Declare(fs *pflag.FlagSet) {
 	fs.DurationVar(&c.StopTimeout, "stop-timeout", allocsvr.DefaultStopTimeout, "time limit for releasing all sections at shutdown")
 	declareMaxMessageBytes(fs, &c.MaxMessageBytes)
 	declareAllowedHosts(fs, &c.HTTPAllowedHosts)
-	fs.BoolVar(&c.Pprof, "pprof", false, "serve /debug/pprof on the admin HTTP server")
+	fs.BoolVar(&c.Pprof, "pprof", false, "serve /debug/pprof on the HTTP port")
 	c.Security.declare(fs)
 	c.Log.declare(fs)
 }
@@ -97,7 +97,7 @@ func (c *AllocSvr) endpoints() []endpoint {
 			listen: &c.AdminListen, advertise: &c.AdminAdvertise, optional: true},
 		{flag: "redis", what: "HOST:PORT for clients that speak the Redis protocol; empty for none",
 			listen: &c.RedisListen, advertise: &c.RedisAdvertise, optional: true},
-		{flag: "http", what: "HOST:PORT of the admin HTTP server; empty for none",
+		{flag: "http", what: "HOST:PORT for the HTTP API, console, metrics and health checks; empty for none",
 			listen: &c.HTTPListen, advertise: &c.HTTPAdvertise, optional: true},
 	}
 }

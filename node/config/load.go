@@ -40,11 +40,13 @@ func NewKeys(fs *pflag.FlagSet, declare func(*pflag.FlagSet)) *Keys {
 	return &Keys{fs: own, source: map[string]string{}, warnings: new([]error)}
 }
 
-// Secret marks a setting whose value is never printed and is not accepted on the command line.
+// Secret marks a setting whose value is never printed and is not accepted on the command line. It
+// adds that to the setting's help text.
 func Secret(fs *pflag.FlagSet, name string) {
 	if err := fs.SetAnnotation(name, secretAnnotation, []string{"true"}); err != nil {
 		panic(err)
 	}
+	fs.Lookup(name).Usage += "; refused as a flag: set " + EnvName(name) + ", or use the configuration file"
 }
 
 func isSecret(f *pflag.Flag) bool { return len(f.Annotations[secretAnnotation]) > 0 }

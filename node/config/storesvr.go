@@ -87,7 +87,7 @@ func (c *StoreSvr) Declare(fs *pflag.FlagSet) {
 	fs.IntVar(&c.BackupKeep, "backup-keep", storesvr.DefaultBackupKeep, "how many of this node's scheduled backups are kept, and how many triggered ones")
 	declareMaxMessageBytes(fs, &c.MaxMessageBytes)
 	declareAllowedHosts(fs, &c.HTTPAllowedHosts)
-	fs.BoolVar(&c.Pprof, "pprof", false, "serve /debug/pprof on the admin HTTP server")
+	fs.BoolVar(&c.Pprof, "pprof", false, "serve /debug/pprof on the HTTP port")
 	fs.StringVar(&c.TestLogDelay, "test-log-delay", "", "for tests of slow disks only, never in production: each write to the Raft log takes longer by the duration in this file, e.g. 2s")
 	c.Security.declare(fs)
 	c.Log.declare(fs)
@@ -99,7 +99,7 @@ func (c *StoreSvr) endpoints() []endpoint {
 			listen: &c.RPCListen, advertise: &c.RPCAdvertise, fixedPort: true},
 		{flag: "raft", def: "127.0.0.1:7120", what: "HOST:PORT for the other StoreSvrs of the Set",
 			listen: &c.RaftListen, advertise: &c.RaftAdvertise, fixedPort: true},
-		{flag: "http", what: "HOST:PORT of the admin HTTP server; empty for none",
+		{flag: "http", what: "HOST:PORT for metrics and health checks; empty for none",
 			listen: &c.HTTPListen, advertise: &c.HTTPAdvertise, optional: true},
 	}
 }

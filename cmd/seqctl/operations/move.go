@@ -29,9 +29,9 @@ func setMoveCommand(a *app.App) *cobra.Command {
 fails. The range is in --space, and HI is exclusive. Repeat --range for several, or
 pass --all for everything that the Set owns.
 
-Keys move in chunks, each frozen for some milliseconds. Ctrl-C leaves the migration
-running: seqctl set status shows it, seqctl set abort stops it. Chunks that have
-already moved stay with the target.`,
+Keys move in chunks, each frozen for tens of milliseconds. Ctrl-C leaves the
+migration running: seqctl set status shows it, seqctl set abort stops it. Chunks that
+have already moved stay with the target.`,
 		Example: `  seqctl set move --from s1 --to s2 --range 0-1000000 --dry-run
   seqctl set move --from s1 --to s2 --range 0-1000000
   seqctl --space conv set move --from s1 --to s2 --range 0-9223372036854775808 --yes
