@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"math"
-	"math/bits"
 	"slices"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -78,31 +77,10 @@ func openBlock(entry *files.Link, space terms.SpaceID) blockReader {
 
 func (r *blockReader) more() bool { return len(r.rest) > 0 }
 
-// longUvarint is binary.Uvarint without a branch per byte. The distances between hashes have varying
-// lengths, which the processor cannot predict.
-func longUvarint(b []byte) (value uint64, length int) {
-	if len(b) >= 8 {
-		if value, length = uvarintOfWord(binary.LittleEndian.Uint64(b)); length <= 8 {
-			return value, length
-		}
-	}
-	return binary.Uvarint(b)
-}
-
-// uvarintOfWord decodes the number at the start of 8 bytes. The length is 9 if it does not end in them.
-func uvarintOfWord(x uint64) (value uint64, length int) {
-	ends := ^x & 0x8080808080808080
-	// Drop the bytes after the number. Then join its groups of 7 bits in pairs, three times.
-	x &= ends ^ (ends - 1)
-	x = x&0x007f007f007f007f | (x&0x7f007f007f007f00)>>1
-	x = x&0x00003fff00003fff | (x&0x3fff00003fff0000)>>2
-	return x&0x000000000fffffff | (x&0x0fffffff00000000)>>4, bits.TrailingZeros64(ends)>>3 + 1
-}
-
 func (r *blockReader) next(it *item) error {
 	low, b := r.rest[0], r.rest[1:]
 	if len(b) > 0 && b[0] == 0 {
-		distance, w := longUvarint(b[1:])
+		distance, w := binary.Uvarint(b[1:])
 		if w <= 0 {
 			return errBlock
 		}
@@ -123,34 +101,10 @@ func (r *blockReader) next(it *item) error {
 	return nil
 }
 
-// skipGroupsBelow passes the keys of lower groups without decoding them. It handles only what is
-// usual for names: a key that begins a group, with a short value. It stops at any other, and before the
-// last key of the block.
-func (r *blockReader) skipGroupsBelow(group uint64) {
-	// This loop is the hottest of a lookup. It keeps an index, which is faster than slicing.
-	const headBytesMax = 2 + 8 + 1
-	no, at := r.group.no, 0
-	for at+headBytesMax <= len(r.rest) {
-		head := r.rest[at : at+headBytesMax]
-		distance, w := uvarintOfWord(binary.LittleEndian.Uint64(head[2:]))
-		if head[1] != 0 || w > 8 || no+distance >= group {
-			break
-		}
-		n := int(head[2+w])
-		end := at + 2 + w + 1 + n&1*8 + n>>1
-		if n >= 0x80 || end >= len(r.rest) {
-			break
-		}
-		no, at = no+distance, end
-	}
-	r.group.no, r.rest = no, r.rest[at:]
-}
-
 // find skips the keys below k, and returns k's value or nil.
 func (r *blockReader) find(k terms.Key) ([]byte, error) {
 	var it item
 	for r.more() {
-		r.skipGroupsBelow(blockOf(k).no)
 		group, rest := r.group.no, r.rest
 		if err := r.next(&it); err != nil {
 			return nil, err

@@ -25,7 +25,8 @@
 // hashed, so it is as rare as two limits allow: the memory of the unflushed changes (HardKeys), and
 // the time that a start takes to read the journal (FlushKeys). Nothing else starts one. It runs in
 // small transactions with pauses, and the replicas of a group flush at different times. Writes are
-// throttled if it falls behind. overlay.go describes where a change is held until then.
+// throttled if it falls behind. DESIGN.md shows where a change is held until then, and gives the
+// order of the locks.
 //
 // If a branch page of state.db is corrupted at run time so that it points to itself, bbolt follows
 // the cycle until the process crashes. The next start then rejects the file.

@@ -3,17 +3,14 @@ package disk
 import (
 	"iter"
 	"math"
-	"math/bits"
 
-	"github.com/seqsvr/seqsvr/internal/prefetch"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
-// lookupBatch looks up many keys together. It takes each step for all keys before the next step, so
-// that their cache misses overlap. The first record found for a key is kept, so the caller must search
-// the newest changes first.
+// lookupBatch looks up many keys together, so that their cache misses in the file overlap. The first
+// record found for a key is kept, so the caller must search the memory before the file.
 type lookupBatch struct {
 	lookups []lookup
 	// candidates and seeks are buffers for the lookups that take part in one search.
@@ -23,10 +20,7 @@ type lookupBatch struct {
 
 type lookup struct {
 	key   terms.Key
-	hash  uint64
 	found recordChange
-	// chunk is the position of the search in a run.
-	chunk uint64
 }
 
 func (l *lookup) isDone() bool { return l.found.kind != recordUnchanged }
@@ -34,7 +28,7 @@ func (l *lookup) isDone() bool { return l.found.kind != recordUnchanged }
 func (b *lookupBatch) reset(keys iter.Seq[terms.Key]) {
 	b.lookups = b.lookups[:0]
 	for k := range keys {
-		b.lookups = append(b.lookups, lookup{key: k, hash: hashOf(k)})
+		b.lookups = append(b.lookups, lookup{key: k})
 	}
 }
 
@@ -64,55 +58,6 @@ func (b *lookupBatch) isDense(fileBytes int64) bool {
 		}
 	}
 	return neighbours > len(b.lookups)/2
-}
-
-func (b *lookupBatch) searchTable(t *table) {
-	for i := range b.lookups {
-		prefetch.Line(&t.slots[b.lookups[i].hash&uint64(len(t.slots)-1)])
-	}
-	for i := range b.lookups {
-		if l := &b.lookups[i]; !l.isDone() {
-			l.found = t.find(l.key, l.hash)
-		}
-	}
-}
-
-func (b *lookupBatch) searchRun(r *run) {
-	if r.filter != nil {
-		for i := range b.lookups {
-			prefetch.Line(r.filterWord(b.lookups[i].hash))
-		}
-	}
-	b.candidates = b.candidates[:0]
-	for i := range b.lookups {
-		if l := &b.lookups[i]; r.mayHold(&l.key, l.hash) && !l.isDone() {
-			l.chunk = 0
-			b.candidates = append(b.candidates, l)
-		}
-	}
-	// This is the binary search of run.chunkOf, without branches.
-	for count := uint64(len(r.firsts)); count > 1; count -= count / 2 {
-		half := count / 2
-		for _, l := range b.candidates {
-			first := &r.firsts[l.chunk+half]
-			_, below := bits.Sub64(l.key.Lo, first.Lo, 0)
-			_, below = bits.Sub64(l.key.Hi, first.Hi, below)
-			_, below = bits.Sub64(uint64(l.key.Space), uint64(first.Space), below)
-			l.chunk += half & (below - 1)
-			prefetch.Line(&r.firsts[l.chunk+(count-half)/2])
-		}
-	}
-	for _, l := range b.candidates {
-		prefetch.Line(&r.chunks[l.chunk])
-	}
-	for _, l := range b.candidates {
-		prefetch.Bytes(r.chunks[l.chunk])
-	}
-	for _, l := range b.candidates {
-		if c := findInChunk(r.chunks[l.chunk], l.key); c != nil {
-			l.found = c.mustDecode().recordChange
-		}
-	}
 }
 
 func (b *lookupBatch) searchBlocks(tx *files.Tx, fromDisk bool) {

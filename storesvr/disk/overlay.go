@@ -81,6 +81,11 @@ const (
 func (o *overlay) written(k terms.Key) recordChange {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
+	return o.newestRecord(k)
+}
+
+// newestRecord searches the places of unflushed changes, newest first. The caller holds o.mu.
+func (o *overlay) newestRecord(k terms.Key) recordChange {
 	hash := hashOf(k)
 	w := o.active.find(k, hash)
 	for i := len(o.frozen) - 1; i >= 0 && w.kind == recordUnchanged; i-- {

@@ -3,7 +3,6 @@ package disk
 import (
 	"cmp"
 	"iter"
-	"slices"
 
 	"github.com/seqsvr/seqsvr/internal/statefile"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -47,6 +46,9 @@ func (p *diskPressure) isHigh() bool { return p.level > diskReadsMax*keysPerDisk
 // already has, so it alters no result. Keys that it leaves out are looked up singly later, which also
 // reports any damage.
 //
+// It is thus also a write: a key that the entry only reads, as for a retry, is journalled and flushed
+// like any changed key.
+//
 // Only the goroutine that applies entries may call it, so no key changes meanwhile.
 func (s *Store) ReadAhead(keys iter.Seq[terms.Key]) {
 	fileBytes := s.fileBytes.Load()
@@ -85,18 +87,12 @@ func (s *Store) ReadAhead(keys iter.Seq[terms.Key]) {
 	}
 }
 
-// searchMemory finds the unflushed records, in the same order as written does.
+// searchMemory finds the unflushed records.
 func (o *overlay) searchMemory(b *lookupBatch) {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
-	b.searchTable(o.active)
-	for _, t := range slices.Backward(o.frozen) {
-		b.searchTable(t)
-	}
-	for _, runs := range [...][]*run{o.runs, o.flushing} {
-		for _, r := range slices.Backward(runs) {
-			b.searchRun(r)
-		}
+	for i := range b.lookups {
+		b.lookups[i].found = o.newestRecord(b.lookups[i].key)
 	}
 }
 

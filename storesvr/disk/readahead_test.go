@@ -1,7 +1,6 @@
 package disk
 
 import (
-	"encoding/binary"
 	"reflect"
 	"slices"
 	"testing"
@@ -167,19 +166,6 @@ func TestDiskPressureFollowsTheShareOfLookupsThatRead(t *testing.T) {
 		}
 		if p.isHigh() != phase.wantHigh {
 			t.Errorf("after %s: high is %v", phase.name, p.isHigh())
-		}
-	}
-}
-
-func TestLongUvarintMatchesTheStandardDecoder(t *testing.T) {
-	rng := testenv.Rand(3, 4)
-	for range 20_000 {
-		b := binary.AppendUvarint(nil, rng.Uint64()>>rng.IntN(64))
-		b = binary.LittleEndian.AppendUint64(b, rng.Uint64())
-		b = b[:rng.IntN(len(b)+1)]
-		want, wantLength := binary.Uvarint(b)
-		if got, length := longUvarint(b); got != want || length != wantLength {
-			t.Fatalf("%x: %d in %d bytes, want %d in %d", b, got, length, want, wantLength)
 		}
 	}
 }

@@ -75,11 +75,7 @@ func (r *run) find(k terms.Key, hash uint64) encodedChange {
 	if !r.mayHold(&k, hash) {
 		return nil
 	}
-	return findInChunk(r.chunks[r.chunkOf(k)], k)
-}
-
-func findInChunk(chunk []byte, k terms.Key) encodedChange {
-	for len(chunk) > 0 {
+	for chunk := r.chunks[r.chunkOf(k)]; len(chunk) > 0; {
 		c := firstChange(chunk)
 		if c.key() == k {
 			return c

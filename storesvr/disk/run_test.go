@@ -66,12 +66,8 @@ func TestRunsOfBulkWorkShareTheirChunks(t *testing.T) {
 	if &merged.chunks[0][0] != &older.chunks[0][0] || last(merged) != last(newer) {
 		t.Error("chunks outside the overlap were copied")
 	}
-	var b lookupBatch
+	o := overlay{active: newTable(0), runs: []*run{merged}}
 	for n := range uint64(2100) {
-		b.lookups = append(b.lookups, lookup{key: uid(n), hash: hashOf(uid(n))})
-	}
-	b.searchRun(merged)
-	for n, l := range b.lookups {
 		var want recordChange
 		switch {
 		case n >= 100 && n < 1000:
@@ -79,8 +75,8 @@ func TestRunsOfBulkWorkShareTheirChunks(t *testing.T) {
 		case n >= 1000 && n < 2000:
 			want = recordChange{rec(2), present}
 		}
-		if l.found != want || (merged.find(l.key, l.hash) != nil) != l.isDone() {
-			t.Fatalf("uid %d: %+v, want %+v", n, l.found, want)
+		if got := o.written(uid(n)); got != want {
+			t.Fatalf("uid %d: %+v, want %+v", n, got, want)
 		}
 	}
 }

@@ -1,10 +1,10 @@
 package disk
 
 import (
+	"cmp"
+	"slices"
 	"sync"
 
-	"github.com/seqsvr/seqsvr/internal/keyorder"
-	"github.com/seqsvr/seqsvr/internal/prefetch"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -40,8 +40,6 @@ const (
 	slotIndexBits = 24
 	slotIndexMask = 1<<slotIndexBits - 1
 	tableSlotsMin = 64
-	// entriesAhead is how many entries are loaded while an earlier one is encoded.
-	entriesAhead = 8
 )
 
 // newTable returns a table with room for about the given number of keys. It grows if necessary.
@@ -115,14 +113,8 @@ func (t *table) inOrder() *run {
 	t.sorting.Do(func() {
 		b := newRunBuilder(t.len())
 		var encoded []byte
-		places := t.placesInOrder()
-		for i, p := range places {
-			if i+entriesAhead < len(places) {
-				ahead := &t.entries[places[i+entriesAhead].Item]
-				prefetch.Line(&ahead.key)
-				prefetch.Line(&ahead.kind) // an entry may span two lines
-			}
-			e := &t.entries[p.Item]
+		for _, p := range t.placesInOrder() {
+			e := &t.entries[p.entry]
 			c := change{recordChange: e.recordChange}
 			if gaps, ok := t.gaps[e.key]; ok {
 				c.gaps = new(gaps)
@@ -135,12 +127,24 @@ func (t *table) inOrder() *run {
 	return t.sorted
 }
 
-func (t *table) placesInOrder() []keyorder.Place {
-	places := make([]keyorder.Place, t.len())
+// A place is the part of an entry's key that nearly always decides its order. Sorting places moves far
+// less memory than sorting entries.
+type place struct {
+	hi    uint64
+	entry uint32
+	space terms.SpaceID
+}
+
+func (t *table) placesInOrder() []place {
+	places := make([]place, t.len())
 	for i := range t.entries {
-		k := &t.entries[i].key
-		places[i] = keyorder.Place{Position: k.Position(), Item: uint32(i), Space: k.Space}
+		places[i] = place{t.entries[i].key.Hi, uint32(i), t.entries[i].key.Space}
 	}
-	keyorder.Sort(places, func(a, b uint32) int { return t.entries[a].key.Compare(t.entries[b].key) })
+	slices.SortFunc(places, func(a, b place) int {
+		if a.space == b.space && a.hi != b.hi {
+			return cmp.Compare(a.hi, b.hi)
+		}
+		return t.entries[a.entry].key.Compare(t.entries[b.entry].key)
+	})
 	return places
 }

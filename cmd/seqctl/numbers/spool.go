@@ -2,6 +2,7 @@ package numbers
 
 import (
 	"bytes"
+	"container/heap"
 	"errors"
 	"fmt"
 	"io"
@@ -87,21 +88,18 @@ func (s *spool) writeChunk(c *chunk) (err error) {
 	return err
 }
 
-// readerHeap is a binary heap with the reader of the lowest key first. The indirect calls of
-// container/heap would take longer than the rest of the merge.
+// readerHeap implements heap.Interface, with the reader of the lowest key first.
 type readerHeap []*chunkReader
 
-// sink moves a reader down to its place.
-func (h readerHeap) sink(at int) {
-	for child := 2*at + 1; child < len(h); at, child = child, 2*child+1 {
-		if child+1 < len(h) && h[child+1].precedes(h[child]) {
-			child++
-		}
-		if !h[child].precedes(h[at]) {
-			return
-		}
-		h[at], h[child] = h[child], h[at]
-	}
+func (h readerHeap) Len() int           { return len(h) }
+func (h readerHeap) Less(i, j int) bool { return h[i].precedes(h[j]) }
+func (h readerHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
+func (h *readerHeap) Push(r any)        { *h = append(*h, r.(*chunkReader)) }
+
+func (h *readerHeap) Pop() any {
+	last := (*h)[len(*h)-1]
+	*h = (*h)[:len(*h)-1]
+	return last
 }
 
 // each visits the rows in key order, and those of one key in line order.
@@ -152,20 +150,19 @@ func (s *spool) eachEncoded(visit func(encodedCounter) error) error {
 			return err
 		}
 	}
-	for at := len(readers) / 2; at >= 0; at-- {
-		readers.sink(at)
-	}
+	heap.Init(&readers)
 	for len(readers) > 0 {
 		if err := visit(readers[0].at); err != nil {
 			return err
 		}
-		if err := readers[0].next(); errors.Is(err, io.EOF) {
-			last := len(readers) - 1
-			readers[0], readers = readers[last], readers[:last]
-		} else if err != nil {
+		switch err := readers[0].next(); {
+		case err == nil:
+			heap.Fix(&readers, 0)
+		case errors.Is(err, io.EOF):
+			heap.Pop(&readers)
+		default:
 			return err
 		}
-		readers.sink(0)
 	}
 	return nil
 }

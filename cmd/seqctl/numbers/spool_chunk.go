@@ -6,8 +6,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"slices"
 
-	"github.com/seqsvr/seqsvr/internal/keyorder"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
@@ -42,15 +42,31 @@ func appendSpooled(b []byte, c *spooled) []byte {
 
 func (e encodedCounter) size() int { return int(binary.LittleEndian.Uint32(e)) }
 
-func (e encodedCounter) place() keyorder.Place {
-	return keyorder.Place{
-		Position: terms.Position(binary.LittleEndian.Uint64(e[positionAt:])),
-		Space:    terms.SpaceID(binary.LittleEndian.Uint16(e[spaceAt:])),
+// A place is the part of a counter that nearly always decides its order.
+type place struct {
+	position terms.Position
+	// offset is where the counter starts in its chunk, while that is being sorted.
+	offset uint32
+	space  terms.SpaceID
+}
+
+// compare orders places as the stores keep keys. It ignores their offsets.
+func (p place) compare(other place) int {
+	if p.space != other.space {
+		return cmp.Compare(p.space, other.space)
+	}
+	return cmp.Compare(p.position, other.position)
+}
+
+func (e encodedCounter) place() place {
+	return place{
+		position: terms.Position(binary.LittleEndian.Uint64(e[positionAt:])),
+		space:    terms.SpaceID(binary.LittleEndian.Uint16(e[spaceAt:])),
 	}
 }
 
 func (e encodedCounter) decode() spooled {
-	place, b := e.place(), e[spooledHeadBytes:e.size()]
+	at, b := e.place(), e[spooledHeadBytes:e.size()]
 	var fields [3]uint64
 	for i := range fields {
 		var size int
@@ -58,8 +74,8 @@ func (e encodedCounter) decode() spooled {
 		b = b[size:]
 	}
 	return spooled{
-		Space:    place.Space,
-		Position: place.Position,
+		Space:    at.space,
+		Position: at.position,
 		Key:      string(b),
 		Number:   int64(fields[0]),
 		Line:     int(fields[1]),
@@ -77,12 +93,11 @@ func compareAtSamePlace(a, b encodedCounter) int {
 // pointers to follow, and sorting moves only their places.
 type chunk struct {
 	encoded encodedCounter
-	// The Item of a place is the counter's offset in encoded.
-	places []keyorder.Place
+	places  []place
 }
 
 func (c *chunk) add(counter *spooled) {
-	c.places = append(c.places, keyorder.Place{Position: counter.Position, Item: uint32(len(c.encoded)), Space: counter.Space})
+	c.places = append(c.places, place{position: counter.Position, offset: uint32(len(c.encoded)), space: counter.Space})
 	c.encoded = appendSpooled(c.encoded, counter)
 }
 
@@ -90,10 +105,15 @@ func (c *chunk) add(counter *spooled) {
 func (c *chunk) emptied() chunk { return chunk{c.encoded[:0], c.places[:0]} }
 
 func (c *chunk) writeSorted(to io.Writer) error {
-	keyorder.Sort(c.places, func(a, b uint32) int { return compareAtSamePlace(c.encoded[a:], c.encoded[b:]) })
+	slices.SortFunc(c.places, func(a, b place) int {
+		if order := a.compare(b); order != 0 {
+			return order
+		}
+		return compareAtSamePlace(c.encoded[a.offset:], c.encoded[b.offset:])
+	})
 	w := bufio.NewWriterSize(to, spoolBufferBytes)
 	for _, p := range c.places {
-		rest := c.encoded[p.Item:]
+		rest := c.encoded[p.offset:]
 		_, _ = w.Write(rest[:rest.size()]) // Flush reports any error
 	}
 	return w.Flush()
@@ -103,7 +123,7 @@ func (c *chunk) writeSorted(to io.Writer) error {
 type chunkReader struct {
 	// at is the current counter. It is valid until the next call to next.
 	at    encodedCounter
-	place keyorder.Place
+	place place
 
 	from io.Reader
 	// unread is the part of buffer after the current counter.
@@ -147,7 +167,7 @@ func (r *chunkReader) fill(size int) error {
 
 func (r *chunkReader) precedes(other *chunkReader) bool {
 	if r.place != other.place {
-		return r.place.Compare(other.place) < 0
+		return r.place.compare(other.place) < 0
 	}
 	return compareAtSamePlace(r.at, other.at) < 0
 }
