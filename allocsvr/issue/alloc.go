@@ -134,7 +134,7 @@ func (s *Issuer) take(in arena.Token, sec *sections.Section, a *Ask, cell arena.
 
 // takeAndRecord issues numbers and atomically records the request ID, if there is one.
 func (a *Ask) takeAndRecord(cell arena.Cell) (first, left terms.Seq, r arena.TakeResult, fail *status.Failure) {
-	if a.token == nil {
+	if !a.holdsIDLock() {
 		first, left, r = cell.Take(uint64(a.N))
 		return first, left, r, nil
 	}
@@ -144,6 +144,6 @@ func (a *Ask) takeAndRecord(cell arena.Cell) (first, left terms.Seq, r arena.Tak
 
 // mayTake reports whether numbers may be issued. A request with an ID must first hold the exclusive
 // right to execute that ID.
-func (a *Ask) mayTake() bool { return a.ID == nil || a.token != nil }
+func (a *Ask) mayTake() bool { return a.ID == nil || a.holdsIDLock() }
 
 func (a *Ask) answered() bool { return a.Err != nil || a.First != 0 }

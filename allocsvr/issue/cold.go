@@ -48,6 +48,7 @@ package issue
 //	exact space:     runnable → committing → finished
 //
 // A timeout, a cancellation or a shutdown fails an item in any state, except as invariant 3 says.
+// The scripts in testdata/traces show each state, step by step.
 //
 // # Invariants
 //
@@ -284,6 +285,9 @@ func (c *Cold) resume(now time.Time, news <-chan struct{}) (done bool) {
 	return done
 }
 
+// trace is nil except in tests, which use it to see the items' states after each poll.
+var trace func(*Cold)
+
 // poll implements job. It makes every transition that is possible now, and sends the operations
 // that the items need.
 func (c *Cold) poll(now time.Time) {
@@ -328,6 +332,9 @@ func (c *Cold) poll(now time.Time) {
 	c.setNeedsMemory(quota.arenaFull)
 	if c.mayReturnEarly() {
 		c.failWaiting(func(*item) *status.Failure { return errReserving })
+	}
+	if trace != nil {
+		trace(c)
 	}
 }
 

@@ -37,22 +37,46 @@ var (
 // A commit is one allocation in the queue to the stores. The queue's goroutine sets res and err, and
 // then closes done.
 type commit struct {
-	key terms.Key
-	id  [IDBytes]byte
-	n   uint32
-	// sent counts the attempts, and is negative once the commit is withdrawn. Fill and withdraw race
-	// for it, so a commit that is withdrawn as never sent will never be.
-	sent atomic.Int32
+	key  terms.Key
+	id   [IDBytes]byte
+	n    uint32
+	sent attempts
 	res  state.OpResult
 	err  error
 	done chan struct{}
+}
+
+// attempts is the state of a commit in the queue: never sent, sent a number of times, or withdrawn.
+// The queue's goroutine and the item's race to change it, so a commit that is withdrawn as never sent
+// will never be.
+type attempts struct {
+	// n is the number of attempts, and negative once the commit is withdrawn.
+	n atomic.Int32
+}
+
+// withdrawn is so low that the attempts that the queue still begins leave it negative.
+const withdrawn = math.MinInt32
+
+// begin counts an attempt. It returns false if the commit is withdrawn, and must not be sent.
+func (a *attempts) begin() bool { return a.n.Add(1) > 0 }
+
+// count returns the number of attempts, or 0 once the commit is withdrawn.
+func (a *attempts) count() int32 { return max(a.n.Load(), 0) }
+
+// withdraw cancels a commit that was never sent, and reports whether it did. If force is true, it also
+// prevents retries of one that was sent.
+func (a *attempts) withdraw(force bool) (neverSent bool) {
+	if force {
+		return a.n.Swap(withdrawn) == 0
+	}
+	return a.n.CompareAndSwap(0, withdrawn)
 }
 
 // Fill implements storelink.Item. Every attempt has the same request ID. It returns false if the
 // commit was withdrawn.
 func (c *commit) Fill(op *state.Op) bool {
 	*op = state.Op{Kind: state.OpAlloc, Key: c.key, Step: terms.Seq(c.n), ID: c.id}
-	return c.sent.Add(1) > 0
+	return c.sent.begin()
 }
 
 // Done implements storelink.Item.
@@ -61,25 +85,16 @@ func (c *commit) Done(res state.OpResult, err error) {
 	close(c.done)
 }
 
-// withdraw cancels the operation if it was never sent, and reports whether it did. If force is
-// true, it also prevents retries of an operation that was sent.
-func (c *commit) withdraw(force bool) (neverSent bool) {
-	if force {
-		return c.sent.Swap(math.MinInt32) == 0
-	}
-	return c.sent.CompareAndSwap(0, math.MinInt32)
-}
-
 // inDoubt reports whether a commit that has ended may have issued numbers that its result does not
 // show. An attempt without a reply may have been applied. A later refusal normally rules that out,
 // but not if the stores may have evicted the request ID, or are closed and may have lost it with
 // their data.
 func (c *commit) inDoubt() bool {
-	attempts := c.sent.Load()
+	sent := c.sent.count()
 	if c.err != nil {
-		return attempts > 0
+		return sent > 0
 	}
-	return (c.res.Refusal == state.RefusedClosed || c.res.Refusal == state.RefusedEvicted) && attempts > 1
+	return (c.res.Refusal == state.RefusedClosed || c.res.Refusal == state.RefusedEvicted) && sent > 1
 }
 
 // pollExact routes an item that the stores must answer. Usually that queues its commit.
@@ -186,10 +201,14 @@ func (s *Issuer) answerFromCommit(a *Ask, res *state.OpResult) {
 	t.Committed(a.N, res.HoleTo != 0)
 }
 
-// requestsSince returns the Unix time in ms from which the stores know all request IDs. Only a real
-// session reports it, because the released Store interface cannot gain a method.
+// requestKeeper is the optional method of a Store. The released Store interface cannot gain it.
+type requestKeeper interface{ RequestsSince() uint64 }
+
+var _ requestKeeper = (*storelink.Session)(nil)
+
+// requestsSince returns the Unix time in ms from which the stores know all request IDs.
 func (s *Issuer) requestsSince() uint64 {
-	if session, ok := s.cfg.Store.(*storelink.Session); ok {
+	if session, ok := s.cfg.Store.(requestKeeper); ok {
 		return session.RequestsSince()
 	}
 	return 0
@@ -219,7 +238,7 @@ func (s *Issuer) expireCommit(a *Ask, it *item, why error, force bool) {
 		}
 		return
 	}
-	neverSent := it.commit.withdraw(force)
+	neverSent := it.commit.sent.withdraw(force)
 	switch {
 	case neverSent:
 		it.fail(a, s.timeoutFailure(nil, why))

@@ -129,9 +129,13 @@ func (a *Ask) Fail(why error) {
 	a.unlockID()
 }
 
+// holdsIDLock reports whether an unanswered request has missed the deduplication cache, and so has the
+// exclusive right to execute its ID.
+func (a *Ask) holdsIDLock() bool { return a.token != nil }
+
 // unlockID gives up the lock on the request ID in the deduplication cache, if the request has it.
 func (a *Ask) unlockID() {
-	if a.token != nil {
+	if a.holdsIDLock() {
 		a.token.Abort()
 	}
 }

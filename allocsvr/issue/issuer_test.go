@@ -20,3 +20,23 @@ func TestLargeRequestCountsAsSeveralTowardConcurrencyLimit(t *testing.T) {
 		t.Errorf("%d requests for one key may wait, and %d were refused", n, s.cfg.Count.Busy.Load())
 	}
 }
+
+func TestWithdrawnCommitIsNotSent(t *testing.T) {
+	for name, c := range map[string]struct {
+		sentBefore                int
+		force, neverSent, resends bool
+	}{
+		"queued":         {neverSent: true},
+		"queued, forced": {force: true, neverSent: true},
+		"sent":           {sentBefore: 1, resends: true},
+		"sent, forced":   {sentBefore: 2, force: true},
+	} {
+		var a attempts
+		for range c.sentBefore {
+			a.begin()
+		}
+		if neverSent, resends := a.withdraw(c.force), a.begin(); neverSent != c.neverSent || resends != c.resends {
+			t.Errorf("%s: never sent is %v, and sent afterwards is %v", name, neverSent, resends)
+		}
+	}
+}

@@ -133,7 +133,7 @@ func (s *Issuer) takeReserved(a *Ask) (answered bool) {
 // extendTakeAndRecord initializes a counter with its first reserved range and issues a.N numbers.
 // It saves the request ID, if there is one, in the same atomic step.
 func (a *Ask) extendTakeAndRecord(cell arena.Cell, floor, bound terms.Seq) (first terms.Seq, fail *status.Failure) {
-	if a.token == nil {
+	if !a.holdsIDLock() {
 		return cell.ExtendTake(floor, bound, uint64(a.N)), nil
 	}
 	first, err := a.token.ExtendTake(cell, floor, bound, uint64(time.Now().UnixMilli()))

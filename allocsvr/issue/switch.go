@@ -23,6 +23,9 @@ package issue
 //   - For terms.SwitchOverlap, a request ID may be the retry of a call that the stores committed. The
 //     item therefore goes to the stores first, which answer with the old numbers or with RefusedKind.
 //
+// Each node measures terms.SwitchOverlap on its own wall clock, from the time that the switch records.
+// A clock that is ahead shortens it there.
+//
 // An item that is in committing during a switch stays there: the order of the Raft log decides whether
 // it gets numbers or a refusal.
 
@@ -78,7 +81,7 @@ const (
 // ownerTaskFor returns the next task for an item that needs the stores. The cache comes first, because
 // a hit makes the commit unnecessary. It is searched after a switch in either direction.
 func (s *Issuer) ownerTaskFor(a *Ask, it *item) ownerTask {
-	mayBeCached := a.ID != nil && !a.FreshID && a.token == nil
+	mayBeCached := a.ID != nil && !a.FreshID && !a.holdsIDLock()
 	switch {
 	case mayBeCached && s.cfg.Table.Spaces().EverExact(a.Key).Overlaps():
 		return searchCache
@@ -100,7 +103,7 @@ func (c *Cold) searchCache(a *Ask, it *item) {
 		it.finish()
 	case was.Kind == requestid.Hit:
 		it.wait = c.s.startReplay(a.Key, was.First)
-	case a.token == nil: // The original is in flight, or the cache is being handed over.
+	case !a.holdsIDLock(): // The original is in flight, or the cache is being handed over.
 		it.wait = pauseFor(pollPause, errDuplicateInFlight)
 	default:
 		// After a miss, go on at once, so that the items of one key share a submission.
