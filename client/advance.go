@@ -121,6 +121,8 @@ type advancingConn interface {
 	Advance(context.Context, *seqpb.AdvanceRequest) (*seqpb.AdvanceReply, error)
 }
 
+var _ advancingConn = framesConn{}
+
 func (c *Client) sendAdvance(ctx context.Context, conn Conn, batch []*retryKey, targets []Target, out []Advanced) error {
 	raising, ok := conn.(advancingConn)
 	if !ok {

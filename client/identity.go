@@ -24,6 +24,8 @@ type clusterTransport interface {
 	ForCluster(id func() string) Transport
 }
 
+var _ clusterTransport = framesTransport{}
+
 func (t framesTransport) ForCluster(id func() string) Transport {
 	t.cluster = id
 	return t

@@ -6,6 +6,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr"
 	"github.com/seqsvr/seqsvr/internal/commitstream"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/storesvr/leader"
 )
 
 // localStore is a StoreSvr in the AllocSvr's own process, and its advertised address.
@@ -42,6 +43,9 @@ func (c storeConn) Session(ctx context.Context) (allocsvr.SessionStream, error) 
 
 // The AllocSvr needs this optional interface to have several write batches in flight at once.
 var _ commitstream.Dialer = gatedConn{}
+
+// The RPC server offers commit streams only if the store service has this optional interface.
+var _ commitstream.Executor = (*leader.Store)(nil)
 
 // CommitStream implements commitstream.Dialer.
 func (c storeConn) CommitStream() commitstream.Stream {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/storesvr/internal/backupsource"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 )
 
@@ -19,6 +20,12 @@ type backupSource struct {
 	*raftnode.Group
 	node *Node
 }
+
+var (
+	_ backupsource.Measured = backupSource{}
+	_ backupsource.Replica  = backupSource{}
+	_ backupsource.Follower = backupSource{}
+)
 
 // AwaitCurrent waits until this store has applied everything that the leader had applied at the
 // time of the call. A follower must ask the leader for its index, because receiving heartbeats does

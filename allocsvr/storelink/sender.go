@@ -24,6 +24,8 @@ type pipeline interface {
 	start(ops []state.Op, callers int, done func(outcome func() ([]state.OpResult, error)))
 }
 
+var _ pipeline = (*Session)(nil)
+
 type serial struct {
 	ctx context.Context
 	Executor

@@ -14,6 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/sim/journal"
 	"github.com/seqsvr/seqsvr/chaos/sim/network"
 	"github.com/seqsvr/seqsvr/chaos/sim/random"
+	"github.com/seqsvr/seqsvr/internal/clock"
 	"github.com/seqsvr/seqsvr/internal/statefile"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -313,6 +314,8 @@ const wallSkewMax = 90 * time.Second
 
 // Wall returns the machine's time of day; see clock.Wall.
 func (c *skewedClock) Wall() time.Time { return time.Now().Add(c.ahead) }
+
+var _ clock.Simulated = (*skewedClock)(nil)
 
 // driftMax is the largest relative error of a clock's rate. Leases tolerate clocks that differ by
 // 10%, so (1 − driftMax)/(1 + driftMax) must exceed 0.9.

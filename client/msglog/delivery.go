@@ -233,12 +233,17 @@ func (d *delivery) allocate(ctx context.Context) (leave func(), err error) {
 	return leave, nil
 }
 
+// batchAllocator is the optional method of an Allocator that gives a fan-out all its numbers in one call.
+type batchAllocator interface {
+	AllocMany(context.Context, []client.Request) ([]client.Result, error)
+}
+
+var _ batchAllocator = (*client.Client)(nil)
+
 // allocAll returns a number or an error for each request.
 func (l *Log) allocAll(ctx context.Context, requests []client.Request) []client.Result {
 	results := make([]client.Result, len(requests))
-	batcher, ok := l.cfg.Numbers.(interface {
-		AllocMany(context.Context, []client.Request) ([]client.Result, error)
-	})
+	batcher, ok := l.cfg.Numbers.(batchAllocator)
 	if ok && len(requests) > 1 {
 		all, err := batcher.AllocMany(ctx, requests)
 		if len(all) == len(requests) {

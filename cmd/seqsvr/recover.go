@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/cmd/internal/cli/daemon"
 	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/cmd/internal/restores"
 	"github.com/seqsvr/seqsvr/internal/bucket"
@@ -72,6 +73,8 @@ It accepts the same file, environment variables and flags as seqsvr run.`
 	fs.BoolVar(&r.noStart, "no-start", false, "exit afterwards, so that a service manager can start the node")
 	return cmd
 }
+
+var _ daemon.Preparer = (*recovery)(nil)
 
 // Prepare implements daemon.Preparer.
 func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {

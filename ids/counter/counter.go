@@ -19,6 +19,14 @@ type counter struct {
 	space  string
 }
 
+// The generators find these by type assertion.
+var (
+	_ ids.AdvancingCounter  = counter{}
+	_ ids.RangedCounter     = counter{}
+	_ ids.RestorableCounter = counter{}
+	_ ids.SharingCounter    = counter{}
+)
+
 func (c counter) Alloc(ctx context.Context, key string, n uint32) (uint64, error) {
 	return c.alloc(ctx, key, n)
 }

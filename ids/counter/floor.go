@@ -6,10 +6,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/ids"
 )
-
-var _ ids.RestorableCounter = counter{}
 
 // Floor implements ids.RestorableCounter. It returns how many numbers the key skipped at its start
 // because the cluster was restored from a backup. That count is fixed by the key's first

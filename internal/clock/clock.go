@@ -21,10 +21,13 @@ func Go() Clock { return goClock{start: time.Now()} }
 
 func (c goClock) Now() time.Duration { return time.Since(c.start) }
 
+// Simulated is the optional method of a Clock whose machine has its own time of day.
+type Simulated interface{ Wall() time.Time }
+
 // Wall returns the time of day on the machine that has the given clock, which may be nil. Only a
 // simulated machine differs from time.Now.
 func Wall(c Clock) time.Time {
-	if simulated, ok := c.(interface{ Wall() time.Time }); ok {
+	if simulated, ok := c.(Simulated); ok {
 		return simulated.Wall()
 	}
 	return time.Now()

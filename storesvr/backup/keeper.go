@@ -17,6 +17,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/retention"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/storesvr/internal/backupsource"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -202,7 +203,7 @@ func (k *Keeper) awaitDue(ctx context.Context, rest time.Duration) bool {
 // current reports whether the store has caught up with the leader and the Set is in service.
 // Otherwise, a backup would have a recent timestamp but could hold outdated counters.
 func (k *Keeper) current(ctx context.Context) bool {
-	replica, ok := k.from.(interface{ AwaitCurrent(context.Context) error })
+	replica, ok := k.from.(backupsource.Follower)
 	if !ok {
 		return true
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
+	"github.com/seqsvr/seqsvr/storesvr/internal/backupsource"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -22,10 +23,13 @@ type Source interface {
 	Backup(context.Context) (made time.Time, r io.ReadCloser, err error)
 }
 
+var (
+	_ backupsource.Measured = (*raftnode.Group)(nil)
+	_ backupsource.Replica  = (*raftnode.Group)(nil)
+)
+
 func coverageOf(from Source, begin bool) (c state.Coverage, open bool) {
-	if measured, ok := from.(interface {
-		Coverage(bool) (state.Coverage, bool)
-	}); ok {
+	if measured, ok := from.(backupsource.Measured); ok {
 		return measured.Coverage(begin)
 	}
 	return c, true
@@ -41,7 +45,7 @@ func WriteFor(ctx context.Context, w io.Writer, set string, from Source, version
 	covers, _ := coverageOf(from, true)
 	made, r, err := from.Backup(ctx)
 	h := Heading{Made: made.UTC(), Set: set, Covers: covers}
-	if replica, ok := from.(interface{ Status() raftnode.Status }); ok {
+	if replica, ok := from.(backupsource.Replica); ok {
 		h.Applied = replica.Status().Applied
 	}
 	if err != nil {

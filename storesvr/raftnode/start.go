@@ -9,6 +9,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/disk/raftlog"
 	"github.com/seqsvr/seqsvr/storesvr/internal/logwriter"
 	"github.com/seqsvr/seqsvr/storesvr/internal/quorum"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
@@ -194,3 +195,12 @@ func (g *Group) term() uint64 {
 func (g *Group) leadsTerm(term uint64) bool {
 	return g.logs.Running.Load() && g.leads(term)
 }
+
+// The group and Raft find these optional methods by type assertion, and run without them if they are
+// missing.
+var (
+	_ guard.Watermark   = (*raftlog.Log)(nil)
+	_ guard.Watermark   = (*durable.MemoryLog)(nil)
+	_ logwriter.Network = (*raftnet.Transport)(nil)
+	_ logwriter.Network = (*guard.Transport)(nil)
+)

@@ -36,9 +36,7 @@ func Check(s *State) error {
 	if err := checkSets(m); err != nil {
 		return err
 	}
-	each, ok := s.Keys.(interface {
-		Each(func(terms.Key, Record) bool)
-	})
+	each, ok := s.Keys.(listedKeys)
 	if !ok {
 		return nil
 	}
@@ -228,3 +226,10 @@ func checkIn(m *Meta, id sets.MoveID, in *Incoming) error {
 	}
 	return nil
 }
+
+// listedKeys is the optional method of Keys without which Check examines only the metadata.
+type listedKeys interface {
+	Each(func(terms.Key, Record) bool)
+}
+
+var _ listedKeys = (*MapKeys)(nil)

@@ -27,6 +27,8 @@ type gapDeclarer interface {
 	gaps(ctx context.Context, name string) ([]span, error)
 }
 
+var _ gapDeclarer = (*seqsvrCluster)(nil)
+
 // killTest kills the serving process under load. If restart is set, the process is restarted
 // immediately.
 func killTest(ctx context.Context, box *sandbox, d deployment, restart bool, round int) (killResult, error) {
