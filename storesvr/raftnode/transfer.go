@@ -17,7 +17,10 @@ const transferTries = raftnet.PoolMax + 1
 
 const transferPause = time.Millisecond
 
-var errTransferOnce = errors.New("a leadership transfer already timed out in this term: stop this store to force an election")
+var (
+	errTransferOnce = errors.New("a leadership transfer already timed out in this term: stop this store to force an election")
+	errNoSuccessor  = errors.New("no other voter answers")
+)
 
 // Transfer hands leadership to the fastest follower, so that clients need not wait for an election
 // timeout. It retries when it hits a dead connection to a restarted peer.
@@ -29,7 +32,9 @@ func (c *calls) TransferTo(ctx context.Context, id string) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, 4*c.electionTimeout())
 	defer cancel()
 	if id == "" {
-		id = string(c.fastestFollower(ctx))
+		if id, err = c.fastestFollower(ctx); err != nil {
+			return err
+		}
 	}
 	start := c.raft.LeadershipTransfer
 	for _, s := range c.servers() {
@@ -48,21 +53,40 @@ func (c *calls) TransferTo(ctx context.Context, id string) (err error) {
 	return err
 }
 
-// fastestFollower returns the voter that stores a new entry first, or "" if none answers.
-func (c *calls) fastestFollower(ctx context.Context) raft.ServerID {
-	var candidates []raft.ServerID
-	for _, m := range c.Members() {
-		if m.Voter && m.Silent == 0 && m.ID != c.cfg.ID {
-			candidates = append(candidates, raft.ServerID(m.ID))
+// fastestFollower returns the voter that stores a new entry first, or "" to leave the choice to Raft.
+// It fails as soon as no voter answers, as happens when the whole Set stops.
+func (c *calls) fastestFollower(ctx context.Context) (string, error) {
+	if only := c.answeringVoters(); len(only) == 1 {
+		return string(only[0]), nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.electionTimeout())
+	defer cancel()
+	// On a quiet Set, a disk may have slowed down or hung since the last entry. The future is ignored:
+	// without a majority it lasts until this node steps down, and a stop would have to wait for it.
+	newEntry := c.raft.LastIndex() + 1
+	c.raft.Barrier(enqueueTimeout)
+	// Only a failed heartbeat shows that a follower has stopped.
+	notify.Ring(c.wantHeartbeats)
+	for c.raft.State() == raft.Leader {
+		candidates := c.answeringVoters()
+		if len(candidates) == 0 {
+			return "", errNoSuccessor
+		}
+		fastest, acknowledged := c.writer.Followers().Fastest(candidates)
+		if acknowledged >= newEntry || !notify.Pause(ctx, transferPause) {
+			return string(fastest), nil
 		}
 	}
-	if len(candidates) > 1 {
-		// On a quiet Set, a disk may have slowed down or hung since the last entry.
-		ctx, cancel := context.WithTimeout(ctx, c.electionTimeout())
-		defer cancel()
-		_ = c.await(ctx, func() error { return c.raft.Barrier(enqueueTimeout).Error() })
+	return "", ErrNotLeader
+}
+
+func (c *calls) answeringVoters() (ids []raft.ServerID) {
+	for _, m := range c.Members() {
+		if m.Voter && m.Silent == 0 && m.ID != c.cfg.ID {
+			ids = append(ids, raft.ServerID(m.ID))
+		}
 	}
-	return c.writer.Followers().Fastest(candidates)
+	return ids
 }
 
 // awaitSuccessor waits for one election. Raft reports a transfer as done when the successor asks for

@@ -108,8 +108,8 @@ func (f *Followers) AreFaster(term uint64, members []raft.Server) bool {
 }
 
 // Fastest returns the candidate that has acknowledged the most entries, and among equals the one that
-// usually does so first. It returns "" if none has acknowledged any.
-func (f *Followers) Fastest(candidates []raft.ServerID) (fastest raft.ServerID) {
+// usually does so first, with the index of its last entry. It returns "" if none has acknowledged any.
+func (f *Followers) Fastest(candidates []raft.ServerID) (fastest raft.ServerID, acknowledged uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	best := &follower{}
@@ -122,7 +122,7 @@ func (f *Followers) Fastest(candidates []raft.ServerID) (fastest raft.ServerID) 
 			fastest, best = id, p
 		}
 	}
-	return fastest
+	return fastest, best.acknowledged
 }
 
 // RoundTrip returns the typical time of a heartbeat to a follower, or 0 if it is unknown.
