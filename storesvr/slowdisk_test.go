@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/setfacts"
 	"github.com/seqsvr/seqsvr/internal/testenv"
 	"github.com/seqsvr/seqsvr/node/answers"
@@ -27,17 +28,27 @@ import (
 type slowDisk struct {
 	raft.LogStore
 	raft.StableStore
-	delay atomic.Int64
+	delay   atomic.Int64
+	changed *notify.Signal
 }
 
 // hung is a delay that no test waits for.
 const hung = time.Hour
 
-func (d *slowDisk) set(delay time.Duration) { d.delay.Store(int64(delay)) }
+// set changes the delay, also that of the write in progress.
+func (d *slowDisk) set(delay time.Duration) {
+	d.delay.Store(int64(delay))
+	d.changed.Give()
+}
 
 func (d *slowDisk) wait() {
-	for began := time.Now(); time.Since(began) < time.Duration(d.delay.Load()); {
-		time.Sleep(time.Millisecond)
+	for began := time.Now(); ; {
+		changed := d.changed.Wait()
+		select {
+		case <-time.After(time.Duration(d.delay.Load()) - time.Since(began)):
+			return
+		case <-changed:
+		}
 	}
 }
 
@@ -58,7 +69,7 @@ func onSlowDisks(t *testing.T, play func(t *testing.T, g *group, disks map[strin
 		g.likeTCP = true
 		disks := map[string]*slowDisk{}
 		for id, st := range g.disks {
-			disks[id] = &slowDisk{LogStore: st.Log, StableStore: st.Stable}
+			disks[id] = &slowDisk{LogStore: st.Log, StableStore: st.Stable, changed: notify.NewSignal()}
 			st.Log, st.Stable = disks[id], disks[id]
 			g.disks[id] = st
 		}
@@ -108,17 +119,41 @@ func TestCommitWaitsForOneWriteAndAlwaysForTheLeaders(t *testing.T) {
 	})
 }
 
+// Raft draws its timeouts between one and two times their setting. The bounds hold for every draw.
 func TestStoresElectOnDisksOfAnySpeed(t *testing.T) {
-	for _, write := range []time.Duration{140 * time.Millisecond, 400 * time.Millisecond, time.Second} {
+	const ms = time.Millisecond
+	for _, writes := range [][2]time.Duration{
+		{0, 0}, {140 * ms, 140 * ms}, {400 * ms, 400 * ms}, {time.Second, time.Second},
+		{0, 400 * ms}, {400 * ms, 0}, {0, 2 * time.Second}, {2 * time.Second, 0},
+	} {
 		onSlowDisks(t, func(t *testing.T, g *group, disks map[string]*slowDisk) {
 			old := g.leader()
-			setAll(disks, write) // No store has measured that yet.
+			_, oldTerm := old.Leading()
+			first, second := g.followers()
+			// No store has measured these times yet.
+			disks[first].set(writes[0])
+			disks[second].set(writes[1])
 			g.setCut(old.cfg.ID, true)
 			began := time.Now()
-			commitTime(t, g.leader())
-			if took := time.Since(began); took > 2*time.Second+16*write {
-				t.Errorf("with writes of %v, the first commit came after %v", write, took)
+			next := g.leader()
+			took := time.Since(began)
+
+			// A candidate may lose one round before it knows the slower disk. If the disks are alike, the
+			// first round shows that to both stores.
+			rounds := 3
+			if writes[0] == writes[1] {
+				rounds = 2
 			}
+			if _, term := next.Leading(); term-oldTerm > uint64(rounds) {
+				t.Errorf("with writes of %v, the election took %d rounds", writes, term-oldTerm)
+			}
+			// A follower notices within three timeouts that it has no leader, and a round has a write on
+			// each store. The new leader then commits two entries before it serves.
+			round := 3*next.group.Raft().ReloadableConfig().HeartbeatTimeout + writes[0] + writes[1]
+			if limit := time.Duration(rounds)*round + 2*max(writes[0], writes[1]) + 10*ms; took > limit {
+				t.Errorf("with writes of %v, a store led after %v, want at most %v", writes, took, limit)
+			}
+			commitTime(t, next)
 		})
 	}
 }
@@ -279,20 +314,19 @@ func TestLeaderWithStalledDiskIsReplacedWithinLease(t *testing.T) {
 
 func TestInjectedWriteDelayIsReadFromFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "delay")
-	st := durable.DelayWrites(durable.MemoryStorage(), file)
-	took := func() time.Duration {
-		begin := time.Now()
-		if err := st.Log.StoreLogs([]*raft.Log{{Index: 1}}); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		st := durable.DelayWrites(durable.MemoryStorage(), file)
+		for text, want := range map[string]time.Duration{"60ms\n": 60 * time.Millisecond, "": 0, "soon": 0} {
+			if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			began := time.Now()
+			if err := st.Log.StoreLogs([]*raft.Log{{Index: 1}}); err != nil {
+				t.Fatal(err)
+			}
+			if took := time.Since(began); took != want {
+				t.Errorf("%q: a write took %v, want %v", text, took, want)
+			}
 		}
-		return time.Since(begin)
-	}
-	for text, slow := range map[string]bool{"60ms\n": true, "": false, "soon": false} {
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if d := took(); slow != (d >= 60*time.Millisecond) {
-			t.Errorf("%q: a write took %v", text, d)
-		}
-	}
+	})
 }

@@ -36,9 +36,9 @@ type Group struct {
 	pipelines  *guard.Pipelines
 	transport  *logwriter.Transport
 
-	// votes counts the elections in which this node has voted, and voted signals each one.
-	votes atomic.Uint64
-	voted chan struct{}
+	// votes counts the elections in which this node has voted.
+	votes     atomic.Uint64
+	voteTimes voteTimes
 	// reconfiguring is held while Raft's settings are changed.
 	reconfiguring sync.Mutex
 

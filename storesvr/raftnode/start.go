@@ -22,7 +22,7 @@ import (
 func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Group, error) {
 	g := &Group{
 		calls: calls{cfg: cfg, inFlight: notify.NewGate(), leaving: make(chan struct{}), failure: notify.NewFailure(), contact: guard.NewContacts(), acks: quorum.NewAcks()},
-		st:    st, log: cfg.Logger, leadership: make(chan bool, 16), voted: make(chan struct{}, 1),
+		st:    st, log: cfg.Logger, leadership: make(chan bool, 16),
 	}
 	g.clusterVersion = g.ClusterVersion
 	g.wantHeartbeats, g.verifyTurn = make(chan struct{}, 1), make(chan struct{}, 1)
@@ -84,7 +84,7 @@ func (g *Group) start(tr raft.Transport) error {
 	g.wg.Go(g.watch)
 	g.wg.Go(g.writer.Run)
 	g.wg.Go(g.sendHeartbeats)
-	g.wg.Go(g.adaptTimeouts)
+	g.wg.Go(g.adaptElectionTimeout)
 	if g.introducer != nil {
 		g.introducer.SetHost(g.host)
 	}
@@ -100,7 +100,8 @@ func (g *Group) newWriter(stable raft.StableStore) (*logwriter.Writer, error) {
 		stage = stable.SetUint64
 	}
 	return logwriter.New(logwriter.Config{
-		Log: g.logs, Stable: stable, Stage: stage, Leads: g.leadsTerm, Members: g.servers, Voting: g.noteVote,
+		Log: g.logs, Stable: stable, Stage: stage, Leads: g.leadsTerm, Members: g.servers,
+		Voting: func() { g.votes.Add(1) }, VoteTook: g.noteVoteTime,
 		Follows: func() bool { return g.logs.Running.Load() && g.raft.State() == raft.Follower },
 	})
 }

@@ -71,6 +71,9 @@ func (t *Transport) receive() {
 		case <-t.closed:
 			return
 		}
+		if t.refusePreVote(rpc) {
+			continue
+		}
 		// After an error the node stops, and closing the network ends the request.
 		if t.storeTermOf(rpc.Command) == nil {
 			t.pass(rpc)
@@ -83,6 +86,18 @@ func (t *Transport) pass(rpc raft.RPC) {
 	case t.requests <- rpc:
 	case <-t.closed:
 	}
+}
+
+// refusePreVote answers a pre-vote that arrives while this node writes a vote, and reports whether it
+// did. An election is under way then. Raft would grant the request after the write, even for the term
+// of its own candidacy, so on slow disks most rounds would end in a split vote.
+func (t *Transport) refusePreVote(rpc raft.RPC) bool {
+	q, ok := rpc.Command.(*raft.RequestPreVoteRequest)
+	if !ok || !t.writer.voting.Load() {
+		return false
+	}
+	rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: raft.RPCHeader{ProtocolVersion: q.ProtocolVersion}, Term: q.Term}, nil)
+	return true
 }
 
 // storeTermOf implements rule 4.
@@ -142,6 +157,16 @@ func (t *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, q *r
 		return errDiskBehind
 	}
 	return t.Network.RequestPreVote(id, to, q, r)
+}
+
+// RequestVote asks for a vote. It reports the time of the answer even if Raft has given up on it.
+func (t *Transport) RequestVote(id raft.ServerID, to raft.ServerAddress, q *raft.RequestVoteRequest, r *raft.RequestVoteResponse) error {
+	sent := time.Now()
+	if err := t.Network.RequestVote(id, to, q, r); err != nil {
+		return err
+	}
+	t.writer.timeVote(sent)
+	return nil
 }
 
 // AppendEntries sends entries or a heartbeat, and returns the reply when Raft may count it.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -43,6 +44,8 @@ type Config struct {
 	Members func() []raft.Server
 	// Voting is called before a vote is written.
 	Voting func()
+	// VoteTook is told how long this node took to write a vote, or a peer to answer a request for one.
+	VoteTook func(time.Duration)
 }
 
 // Writer is the log store and the stable store of Raft. Run must be running while the node may lead.
@@ -57,6 +60,8 @@ type Writer struct {
 	written *notify.Signal
 	// ended is set by Stop, or by the first write that fails.
 	ended *notify.Failure
+	// voting is set while a vote waits for the disk.
+	voting atomic.Bool
 
 	mu sync.Mutex
 	// pending holds the entries that follow the durable log, in order.
@@ -215,6 +220,9 @@ func (w *Writer) Set(key, candidate []byte) error {
 		return errUnknownKey(key)
 	}
 	w.cfg.Voting()
+	w.voting.Store(true)
+	defer w.voting.Store(false)
+	defer w.timeVote(time.Now())
 	w.mu.Lock()
 	voteTerm := w.voteTerm
 	w.mu.Unlock()
@@ -230,6 +238,8 @@ func (w *Writer) Set(key, candidate []byte) error {
 		return w.cfg.Stable.Set(key, candidate)
 	})
 }
+
+func (w *Writer) timeVote(began time.Time) { w.cfg.VoteTook(time.Since(began)) }
 
 // errUnknownKey reports a version of the library whose writes this package does not know.
 func errUnknownKey(key []byte) error { return fmt.Errorf("raft stores the unknown value %q", key) }

@@ -67,7 +67,7 @@ func run(t *testing.T, play func(r *rig)) {
 		must(t, r.disk.SetUint64([]byte(keyTerm), 3))
 		var err error
 		r.Writer, err = New(Config{
-			Log: r.disk, Stable: r.disk, Stage: r.disk.stage, Voting: func() {},
+			Log: r.disk, Stable: r.disk, Stage: r.disk.stage, Voting: func() {}, VoteTook: func(time.Duration) {},
 			Leads:   func(uint64) bool { return r.leads },
 			Follows: func() bool { return !r.leads },
 			Members: func() []raft.Server { return r.members },
