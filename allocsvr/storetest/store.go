@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/clock"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -251,6 +252,9 @@ func (l *leader) directive(id terms.SessionID) *seqpb.Directive {
 	for _, o := range l.state.Owned(id) {
 		d.Section = append(d.Section, uint32(o.Section))
 		d.Epoch = append(d.Epoch, uint64(o.Epoch))
+		if l.state.Sections[o.Section].Packed {
+			d.Parcels = append(d.Parcels, status.Parcel(o.Section, l.state.Parcels[o.Section]))
+		}
 		if to, ok := l.revoking[o.Section]; ok {
 			d.Revoke = append(d.Revoke, uint32(o.Section))
 			ses := l.state.Meta.Sessions[to]

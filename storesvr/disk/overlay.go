@@ -2,6 +2,7 @@ package disk
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"sync"
 
@@ -237,12 +238,13 @@ type head struct {
 	// encoded is the applied index and the metadata, in the format of files.EncodeHead.
 	encoded  []byte
 	requests *requestLogs
+	parcels  parcels
 	// flushes counts the requests to flush once this checkpoint is written.
 	flushes int
 }
 
 func headOf(index uint64, meta *state.Meta) *head {
-	return &head{encoded: files.EncodeStoredHead(index, meta), requests: requestLogsOf(meta)}
+	return &head{encoded: files.EncodeStoredHead(index, meta), requests: requestLogsOf(meta), parcels: maps.Clone(meta.Parcels)}
 }
 
 // freeze makes the active table immutable and starts a new one. It also schedules a checkpoint, unless

@@ -161,6 +161,6 @@ func (b *builder) Finish() error {
 		return err
 	}
 	return files.BoltError(b.path, "restore", b.db.Update(func(tx *bbolt.Tx) error {
-		return errors.Join(requestLogsOf(b.meta).write(tx), putMeta(tx, files.KeyState, b.head))
+		return errors.Join(requestLogsOf(b.meta).write(tx), parcels(b.meta.Parcels).write(tx), putMeta(tx, files.KeyState, b.head))
 	}))
 }

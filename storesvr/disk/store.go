@@ -208,7 +208,7 @@ func checkStateFile(path string) error {
 			if last, err = files.OpenLink(key, value); err == nil && !bytes.Equal(key, files.ChainStart) {
 				err = before.Follows(key)
 			}
-		case string(bucketJournal), string(bucketRequests): // other functions verify these two buckets
+		case string(bucketJournal), string(bucketRequests), string(bucketParcels): // other functions verify these buckets
 		default:
 			err = files.ErrChain
 		}
@@ -257,6 +257,9 @@ func readHead(path string, tx *files.Tx) (uint64, *state.Meta, error) {
 	applied, m, err := files.DecodeHead(v)
 	if err != nil {
 		return 0, nil, undecodable(path, "meta state", err)
+	}
+	if m.Parcels, err = readParcels(path, tx); err != nil {
+		return 0, nil, err
 	}
 	return applied, m, readRequests(path, tx, m)
 }

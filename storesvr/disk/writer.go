@@ -71,7 +71,7 @@ func (s *Store) writeOnce() (worked bool, pause time.Duration, err error) {
 }
 
 // checkpoint appends the oldest frozen tables to the journal, in one transaction with the applied
-// index, the metadata and the request IDs.
+// index, the metadata, the request IDs and the parcels.
 func (s *Store) checkpoint(tables []*table) error {
 	var sorted []*run
 	for _, t := range tables {
@@ -87,7 +87,7 @@ func (s *Store) checkpoint(tables []*table) error {
 		f = s.newFlush(append(slices.Clip(s.runs), added))
 	}
 	err := s.update(func(tx *files.Tx) error {
-		if err := errors.Join(head.requests.write(tx.Tx), putHead(tx.Tx, head.encoded)); err != nil {
+		if err := errors.Join(head.requests.write(tx.Tx), head.parcels.write(tx.Tx), putHead(tx.Tx, head.encoded)); err != nil {
 			return err
 		}
 		if f != nil {

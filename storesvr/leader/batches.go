@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/parcel"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -77,7 +78,7 @@ func (l *Store) StartExecute(q *seqpb.ExecuteRequest, done func(*seqpb.ExecuteRe
 		refuse(status.Refusal(seqpb.RefusalCode_REFUSAL_BUSY, "%d batches are under way, which is the limit", executesMax))
 		return
 	}
-	l.combiner.Add(combiner.Batch{Data: data, Ops: len(b.Ops), Callers: min(int(q.Waiting), len(b.Ops)), Done: func(rep state.Reply, err error) {
+	l.combiner.Add(combiner.Batch{Data: data, Ops: weightOf(&b), Callers: min(int(q.Waiting), len(b.Ops)), Done: func(rep state.Reply, err error) {
 		<-l.executes
 		r := l.RefusalOf(err)
 		switch {
@@ -89,6 +90,15 @@ func (l *Store) StartExecute(q *seqpb.ExecuteRequest, done func(*seqpb.ExecuteRe
 			done(l.executed(rep), nil)
 		}
 	}})
+}
+
+// weightOf returns how much of a log entry a batch takes, in operations.
+func weightOf(b *state.Batch) int {
+	weight := 0
+	for i := range b.Ops {
+		weight += parcel.Weight(len(b.Ops[i].Packed))
+	}
+	return weight
 }
 
 func (l *Leader) executed(rep state.Reply) *seqpb.ExecuteReply {
@@ -150,6 +160,10 @@ func (l *Store) checkBatch(q *seqpb.ExecuteRequest) (state.Batch, *seqpb.Refusal
 	b, ok := c.(state.Batch)
 	if !ok {
 		return state.Batch{}, status.Invalid("a %T is not a batch of an allocsvr", c)
+	}
+	if q.Batch[0] >= state.ParcelVersion && l.group.ClusterVersion() < state.ParcelVersion {
+		// In a round, it would make the other batches fail too.
+		return state.Batch{}, status.Invalid("a batch of cluster version %d, which is not enabled", q.Batch[0])
 	}
 	if len(b.Ops) > batchOpsMax {
 		return state.Batch{}, status.Invalid("a batch of %d ops, at most %d are allowed", len(b.Ops), batchOpsMax)

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -121,6 +122,9 @@ func (t *term) directive(st *stream, m *state.Meta) *seqpb.Directive {
 		}
 		d.Section = append(d.Section, uint32(i))
 		d.Epoch = append(d.Epoch, uint64(s.Epoch))
+		if s.Packed {
+			d.Parcels = append(d.Parcels, status.Parcel(terms.Section(i), m.Parcels[terms.Section(i)]))
+		}
 		if mv, ok := t.moves[terms.Section(i)]; ok && mv.from == s.Owner && mv.epoch == s.Epoch {
 			d.Revoke = append(d.Revoke, uint32(i))
 			t.addNextOwner(d, m, mv)

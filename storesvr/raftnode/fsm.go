@@ -246,7 +246,7 @@ func keysOf(c state.Command) iter.Seq[terms.Key] {
 
 func releases(b state.Batch) bool {
 	for i := range b.Ops { // by index, because an Op is large
-		if kind := b.Ops[i].Kind; kind == state.OpRelease || kind == state.OpVacate {
+		if kind := b.Ops[i].Kind; kind == state.OpRelease || kind == state.OpVacate || kind == state.OpSpill || kind == state.OpAccept {
 			return true
 		}
 	}

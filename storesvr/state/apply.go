@@ -154,31 +154,32 @@ func (b Batch) apply(s *State, index uint64, rep *Reply) Refusal {
 			results[i] = s.advanceExact(b.Session, sec, op)
 			continue
 		}
-		if refusal := s.Sections[sec].admit(b.Session, op.Epoch); refusal != OK && !s.Bugs.SkipEpochFence {
-			results[i] = OpResult{Refusal: refusal, SectionEpoch: s.Meta.Sections[sec].Epoch}
+		st := &s.Sections[sec]
+		if refusal := st.admit(b.Session, op.Epoch); refusal != OK && !s.Bugs.SkipEpochFence {
+			results[i] = OpResult{Refusal: refusal, SectionEpoch: st.Epoch}
 			continue
 		}
-		switch op.Kind {
-		case OpExtend:
-			results[i] = s.extend(sec, op)
-		case OpReturn, OpAdvance:
-			if op.Kind == OpReturn {
-				results[i] = s.releaseKey(b.Session, op)
-			} else {
-				results[i] = s.advance(b.Session, sec, op)
-			}
-			if results[i].Refusal == RefusedCur {
+		switch {
+		case op.Kind.onParcel():
+			results[i] = s.takeParcel(index, b.Session, sec, op)
+		case st.Packed:
+			results[i].Refusal = RefusedHeld
+		case op.Kind == OpPack:
+			results[i].Refusal = s.pack(sec, op)
+		case op.Kind == OpRelease && contradictedIn[sec]:
+			results[i].Refusal = RefusedCur
+		case op.Kind == OpRelease && op.Keys > 0:
+			results[i] = s.handOver(index, b.Session, sec, op)
+		case op.Kind == OpRelease:
+			s.release(index, sec, op.Next)
+		default:
+			results[i] = s.changeKey(b.Session, sec, *op)
+			if op.Kind != OpExtend && results[i].Refusal == RefusedCur {
 				contradicted = append(contradicted, op.Key)
 				if contradictedIn == nil {
 					contradictedIn = map[terms.Section]bool{}
 				}
 				contradictedIn[sec] = true
-			}
-		case OpRelease:
-			if contradictedIn[sec] {
-				results[i].Refusal = RefusedCur
-			} else {
-				s.release(index, sec, op.Next)
 			}
 		}
 		results[i].SectionEpoch = s.Meta.Sections[sec].Epoch
@@ -190,11 +191,25 @@ func (b Batch) apply(s *State, index uint64, rep *Reply) Refusal {
 	return OK
 }
 
+// changeKey applies an owner's operation on one key, which has passed the fence.
+func (s *State) changeKey(session terms.SessionID, sec terms.Section, op Op) OpResult {
+	if inherited := s.Sections[sec].Inherited; inherited != 0 {
+		op.Epoch = inherited
+	}
+	switch op.Kind {
+	case OpExtend:
+		return s.extend(sec, &op)
+	case OpReturn:
+		return s.releaseKey(session, &op)
+	}
+	return s.advance(session, sec, &op)
+}
+
 func (m *Meta) sectionOf(op *Op) (terms.Section, bool) {
 	switch op.Kind {
 	case OpExtend, OpReturn, OpAdvance, OpAlloc, OpAdvanceExact:
 		return op.Key.Section(m.Genesis.Sections), m.validKey(op.Key)
-	case OpRelease:
+	case OpRelease, OpPack, OpFetch, OpSpill, OpAccept:
 		return op.Section, int(op.Section) < len(m.Sections)
 	}
 	return 0, false
@@ -230,6 +245,7 @@ func (m *Meta) Clone() Meta {
 	}
 	// Migration entries are immutable, so a shallow copy is enough.
 	c.Out, c.In = maps.Clone(m.Out), maps.Clone(m.In)
+	c.Parcels = maps.Clone(m.Parcels)
 	c.Requests, c.Generated, c.Evicted = m.Requests.Clone(), m.Generated.Clone(), m.Evicted.Clone()
 	return c
 }

@@ -110,4 +110,11 @@ type Bugs struct {
 	ForgetEvictions bool
 	// SnapshotWithoutRequests leaves the request IDs of exact spaces out of snapshots.
 	SnapshotWithoutRequests bool
+	// ForgetInheritance declares no gaps for the reservations that a lost owner had inherited.
+	ForgetInheritance bool
+	// PackFrozenKeys leaves the keys of a migrating range in parcels.
+	PackFrozenKeys bool
+	// AcceptOutdatedParcel lets an owner accept a parcel from which keys were released after it had
+	// fetched them.
+	AcceptOutdatedParcel bool
 }

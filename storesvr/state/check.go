@@ -55,6 +55,8 @@ func checkSection(m *Meta, sec terms.Section) error {
 		return fmt.Errorf("state: section %d is owned by session %d, which does not exist", sec, st.Owner)
 	case st.Owner != 0 && st.Epoch == 0:
 		return fmt.Errorf("state: section %d is owned at epoch 0", sec)
+	case st.Inherited > st.Epoch || st.Packed && st.Inherited == 0 || st.Inherited != 0 && st.Owner == 0 && !st.Packed:
+		return fmt.Errorf("state: section %d has reservations that nobody holds: %+v", sec, *st)
 	case st.Changed > m.RouteVersion:
 		return fmt.Errorf("state: section %d changed at %d, after route version %d", sec, st.Changed, m.RouteVersion)
 	}

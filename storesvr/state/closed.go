@@ -33,6 +33,9 @@ func (c Close) apply(s *State, index uint64, rep *Reply) Refusal {
 	s.Meta.NextSession += sessionsSkipped
 	for i := range s.Meta.Sections {
 		st := &s.Meta.Sections[i]
+		if st.Packed { // An owner may have accepted the parcel in the part of the history that was lost.
+			s.forfeit(index, terms.Section(i))
+		}
 		st.Epoch += epochsSkipped
 		s.sectionChanged(index, st)
 	}

@@ -174,8 +174,8 @@ const (
 	// counter becomes Op.Cur, the last issued number.
 	OpReturn OpKind = 2
 	// OpRelease gives up a section, and assigns it to Op.Next if that is set. The sender must first
-	// send an OpReturn for each key. OpRelease fails if an OpReturn in the same batch contradicted
-	// the stored counter.
+	// send a parcel with Op.Keys counters, or else an OpReturn for each key. OpRelease fails if an
+	// OpReturn in the same batch contradicted the stored counter.
 	OpRelease OpKind = 3
 	// OpVacate reports that the sender has stopped serving a chunk of migrating keys. The sender
 	// must first send an OpReturn for each key. OpVacate fails if an OpReturn in the same batch
@@ -193,6 +193,15 @@ const (
 	// OpAdvanceExact is like OpAdvance for a key in an exact space. The sender need not own the
 	// key's section, and Op.Epoch and Op.Cur are 0.
 	OpAdvanceExact OpKind = 7
+	// OpPack stores Op.Packed as part number Op.Part of a section's parcel (see parcels.go).
+	OpPack OpKind = 8
+	// OpFetch returns a part of a packed section's parcel.
+	OpFetch OpKind = 9
+	// OpSpill releases the keys of a part that the new owner cannot load, and leaves the part empty.
+	OpSpill OpKind = 10
+	// OpAccept ends a handover: the new owner has loaded the parcel, and may serve the section. It
+	// fails with RefusedCur unless the parcel still has Op.Keys counters.
+	OpAccept OpKind = 11
 )
 
 // Op is one operation of a batch. Fields that a kind does not use are not
@@ -207,10 +216,10 @@ type Op struct {
 	// IfAbsent makes an advance fail with RefusedLower if the key exists. It is used together with
 	// the Issued flag.
 	IfAbsent bool `since:"2"`
-	// Section is the section that an OpRelease releases.
+	// Section is the section of an OpRelease, or of an operation on a parcel.
 	Section terms.Section
 	Epoch   terms.Epoch
-	// Key is the key to operate on. It is unused by OpRelease and OpVacate.
+	// Key is the key to operate on. It is unused by OpVacate and the operations on a section.
 	Key terms.Key
 	// Cur is the last number that the owner issued, or 0 if it does not have the key in memory.
 	Cur terms.Seq
@@ -222,10 +231,14 @@ type Op struct {
 	// in. A session that is unknown, draining or stopping counts as none.
 	Next terms.SessionID
 	// Move and Part identify the migration and the chunk of keys that an OpVacate applies to.
+	// In a parcel, Part is the position of a part, from 0.
 	Move sets.MoveID
 	Part sets.Part
 	// ID is the request ID of an OpAlloc.
 	ID [16]byte `since:"4"`
+	// Packed is a part of a parcel, and Keys is the number of counters in the whole parcel.
+	Packed string `since:"6"`
+	Keys   uint64 `since:"6"`
 }
 
 // MovesVersion is the version of the migration protocol. It increases whenever a Set must support a

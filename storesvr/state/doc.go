@@ -12,6 +12,8 @@
 // the current fencing token (epoch). Numbers are unique (G1) because of these checks, and because a
 // reservation is durable before it is used. No clock is involved.
 //
+// A planned handover passes a section's reservations on to its next owner (parcels.go).
+//
 // # Migration between Sets
 //
 // A Set changes a key only if it owns the key's range and has not frozen it for migration
@@ -31,8 +33,8 @@
 // The target also learns of every number that was issued:
 //   - An AllocSvr may have issued numbers that the records do not show yet. The seal therefore
 //     waits until each AllocSvr that owned a section at the freeze has reported its final counters,
-//     or has lost its session. A later owner cannot reserve numbers in the range. A restarted
-//     AllocSvr knows from its shared memory whether it has reported.
+//     or has lost its session. A later owner can neither reserve numbers in the range nor
+//     inherit any. A restarted AllocSvr knows from its shared memory whether it has reported.
 //   - If a session ends before it reports, its reserved numbers are exported as gaps. If it ends
 //     afterwards (Outgoing.Vacated), the records do not change, so their checksum stays valid.
 //   - Once a session has reported, any different counter value from it is rejected (RefusedCur).

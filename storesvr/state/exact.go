@@ -66,8 +66,8 @@ func (m *Meta) exact(k terms.Key) bool {
 	return false
 }
 
-// Reserved reports whether the current owner of the key's section has a reserved range for the key,
-// and so may have issued numbers that the record does not show.
+// Reserved reports whether the owner or the parcel of the key's section has a reserved range for the
+// key, and so may have issued numbers that the record does not show.
 func (m *Meta) Reserved(k terms.Key, rec Record) bool {
 	return rec.Epoch != 0 && m.held(k.Section(m.Genesis.Sections), rec.Epoch)
 }

@@ -47,7 +47,7 @@ func (s *State) extend(sec terms.Section, op *Op) OpResult {
 // It decides where the owner continues, and guarantees that no earlier owner has issued a number
 // above that point.
 //
-// If the previous reservation was released, or its epoch ended in a handover, Floor is the last
+// If the previous reservation was released, alone or with its section, Floor is the last
 // issued number, and the owner continues there without a gap. Otherwise the previous owner was
 // lost, and may have issued any number up to Bound. The owner then continues above Bound, and
 // acquired records the numbers between as a gap.

@@ -99,6 +99,10 @@ type Meta struct {
 	Generated requestlog.Log `since:"never"`
 	// Evicted covers the IDs that Generated has dropped.
 	Evicted requestlog.Evicted `since:"6"`
+	// Parcels holds the packed counters of the sections that are being handed over (see parcels.go).
+	// It is stored like Requests, and backups leave it out too. A list of parts is never changed in
+	// place.
+	Parcels map[terms.Section][]string `since:"never"`
 }
 
 // Spaces returns the cluster's spaces, including those added after bootstrap.
@@ -131,6 +135,11 @@ type SectionState struct {
 	Unclean []terms.Epoch
 	// Changed is the route table version at which the section's owner or epoch last changed.
 	Changed uint64
+	// Inherited is the epoch of the reservations that the section has kept through its handovers, or
+	// 0 if it has kept none. New reservations get that epoch too.
+	Inherited terms.Epoch `since:"6"`
+	// Packed is set while the section's counters are in Meta.Parcels, and no AllocSvr serves them.
+	Packed bool `since:"6"`
 }
 
 // SessionState is one registered AllocSvr.
@@ -181,8 +190,8 @@ type Record struct {
 	Floor terms.Seq
 	// Bound is the highest number that may have been issued.
 	Bound terms.Seq
-	// Epoch is the fencing token of the AllocSvr that last reserved numbers for the key. It is 0
-	// once the unused numbers have been released.
+	// Epoch is the fencing token of the AllocSvr that last reserved numbers for the key, or the one
+	// that it inherited. It is 0 once the unused numbers have been released.
 	Epoch terms.Epoch
 	// Raised is the total amount that restores from backup have added to this counter. Restores
 	// update counters lazily, so it lags behind Meta.Raised until the key is next accessed.

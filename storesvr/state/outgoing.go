@@ -99,6 +99,7 @@ func (c Freeze) apply(s *State, index uint64, _ *Reply) Refusal {
 	case !sets.CoverAll(m.Ranges, c.Range) || m.Out.overlap(c.Range):
 		return RefusedRange
 	}
+	s.unpackFrozen(index, c.Range)
 	m.Out[c.Move] = &Outgoing{
 		Move: c.Move, Part: c.Part, Range: c.Range, To: c.To, Phase: OutFrozen, Waiting: m.owners(), Frozen: index,
 	}
@@ -254,6 +255,9 @@ func (s *State) endWaiting(session terms.SessionID) {
 		owned := s.Owned(session)
 		if len(owned) == 0 || s.Bugs.ForgetVacated {
 			continue
+		}
+		for i := range owned {
+			owned[i].Epoch = s.Sections[owned[i].Section].reservingEpoch()
 		}
 		left := *o
 		left.Vacated = slices.Concat(o.Vacated, owned)

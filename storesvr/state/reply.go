@@ -127,6 +127,11 @@ type OpResult struct {
 	Existed bool `since:"2"`
 	// Replayed is set if an OpAlloc returned the numbers of an earlier request with the same ID.
 	Replayed bool `since:"4"`
+	// Packed is the part that an OpFetch asked for.
+	Packed string `since:"6"`
+	// Backlog is how many keys of earlier handovers their new owners have yet to load. It is set by an
+	// OpRelease that passes a parcel to another session.
+	Backlog uint64 `since:"6"`
 }
 
 var refusalNames = [...]string{

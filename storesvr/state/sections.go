@@ -13,14 +13,14 @@ func (m *Meta) Clean(sec terms.Section, e terms.Epoch) bool {
 		return false
 	}
 	st := &m.Sections[sec]
-	over := e < st.Epoch || (e == st.Epoch && st.Owner == 0)
-	return over && !slices.Contains(st.Unclean, e)
+	return e <= st.Epoch && !m.held(sec, e) && !slices.Contains(st.Unclean, e)
 }
 
-// held reports whether the section is still owned in the given epoch.
+// held reports whether the reservations of the given epoch are still valid, because the section's
+// owner or its parcel has them.
 func (m *Meta) held(sec terms.Section, e terms.Epoch) bool {
 	st := &m.Sections[sec]
-	return st.Owner != 0 && st.Epoch == e
+	return (st.Owner != 0 || st.Packed) && st.reservingEpoch() == e
 }
 
 func (c Assign) apply(s *State, index uint64, rep *Reply) Refusal {
@@ -35,7 +35,7 @@ func (c Assign) apply(s *State, index uint64, rep *Reply) Refusal {
 }
 
 // give assigns a section in a new epoch. The new epoch fences off the operations of earlier owners,
-// and makes each key's next reservation go through acquired.
+// and, unless the section is packed, makes each key's next reservation go through acquired.
 func (s *State) give(index uint64, sec terms.Section, to terms.SessionID) {
 	st := &s.Meta.Sections[sec]
 	st.Owner = to
@@ -45,9 +45,16 @@ func (s *State) give(index uint64, sec terms.Section, to terms.SessionID) {
 	s.sectionChanged(index, st)
 }
 
-// release records an orderly handover of a section. The stored counter of every key in the section
-// is then taken as its last issued number.
+// release records an orderly handover of a section without a parcel. The stored counter of every
+// key in the section is then taken as its last issued number.
 func (s *State) release(index uint64, sec terms.Section, next terms.SessionID) {
+	s.Sections[sec].Inherited = 0
+	s.setParcel(sec, nil)
+	s.reassign(index, sec, next)
+}
+
+// reassign takes a section from its owner, and gives it to the next session if that is eligible.
+func (s *State) reassign(index uint64, sec terms.Section, next terms.SessionID) {
 	st := &s.Meta.Sections[sec]
 	st.Owner = 0
 	s.sectionChanged(index, st)
@@ -57,16 +64,22 @@ func (s *State) release(index uint64, sec terms.Section, next terms.SessionID) {
 }
 
 // lose records that a section's owner disappeared without a handover, so that its reserved numbers
-// become gaps.
+// become gaps. The owner of a packed section has issued nothing, so its parcel waits for the next.
 func (s *State) lose(index uint64, sec terms.Section) {
 	st := &s.Meta.Sections[sec]
-	st.Owner = 0
-	s.LostEpochs[sec] = st.Epoch
-	if !slices.Contains(st.Unclean, st.Epoch) {
-		// Copy the slice, because a snapshot may share it.
-		st.Unclean = append(slices.Clone(st.Unclean), st.Epoch)
+	if !st.Packed {
+		s.LostEpochs[sec] = st.Epoch
+		if s.Bugs.ForgetInheritance {
+			st.Inherited = 0
+		}
+		if e := st.reservingEpoch(); !slices.Contains(st.Unclean, e) {
+			// Copy the slice, because a snapshot may share it.
+			st.Unclean = append(slices.Clone(st.Unclean), e)
+		}
+		st.Inherited = 0
+		s.setParcel(sec, nil)
 	}
-	s.sectionChanged(index, st)
+	s.reassign(index, sec, 0)
 }
 
 func (m *Meta) sectionChanged(index uint64, st *SectionState) {

@@ -993,6 +993,9 @@ type Directive struct {
 
 	// Why the Set is closed, and how to reopen it; empty: it is open.
 	Closed string `protobuf:"bytes,10,opt,name=closed" json:"closed,omitempty"`
+
+	// The owned sections whose counters must be fetched and accepted before they are served.
+	Parcels []*Parcel `protobuf:"bytes,12,rep,name=parcels" json:"parcels,omitempty"`
 }
 
 func (x *Directive) Reset() { *x = Directive{} }
@@ -1076,6 +1079,49 @@ func (x *Directive) GetClosed() string {
 		return x.Closed
 	}
 	return ""
+}
+
+func (x *Directive) GetParcels() []*Parcel {
+	if x != nil {
+		return x.Parcels
+	}
+	return nil
+}
+
+// Parcel announces the packed counters of a section.
+type Parcel struct {
+	Section uint32 `protobuf:"varint,1,opt,name=section" json:"section,omitempty"`
+	Parts   uint32 `protobuf:"varint,2,opt,name=parts" json:"parts,omitempty"`
+
+	// The size of the largest part.
+	PartBytes uint32 `protobuf:"varint,3,opt,name=part_bytes" json:"part_bytes,omitempty"`
+}
+
+func (x *Parcel) Reset() { *x = Parcel{} }
+
+func (x *Parcel) Marshal(in []byte) ([]byte, error) { return prutal.MarshalAppend(in, x) }
+
+func (x *Parcel) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
+
+func (x *Parcel) GetSection() uint32 {
+	if x != nil {
+		return x.Section
+	}
+	return 0
+}
+
+func (x *Parcel) GetParts() uint32 {
+	if x != nil {
+		return x.Parts
+	}
+	return 0
+}
+
+func (x *Parcel) GetPartBytes() uint32 {
+	if x != nil {
+		return x.PartBytes
+	}
+	return 0
 }
 
 // FrozenRange is one chunk of a migration to another Set.

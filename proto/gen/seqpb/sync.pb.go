@@ -87,6 +87,7 @@ type Difference struct {
 	Missing uint64 `protobuf:"varint,2,opt,name=missing" json:"missing,omitempty"`
 
 	// How many of those lie in declared gaps; -1 if the stores did not answer in time.
+	// A gap may contain issued numbers, so an unread count is exact only if this is 0.
 	InHoles int64 `protobuf:"varint,3,opt,name=in_holes" json:"in_holes,omitempty"`
 
 	// How far last is above current.

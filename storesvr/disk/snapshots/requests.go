@@ -44,7 +44,8 @@ func (c *chunkReader) requests(want byte) (l requestlog.Log, err error) {
 	return l, nil
 }
 
-// CopyWithoutRequests copies a snapshot, but leaves out its request IDs.
+// CopyWithoutRequests copies a snapshot, but leaves out its request IDs and parcels. A restore uses
+// neither, because they may be out of date.
 func CopyWithoutRequests(w io.Writer, r io.Reader) error {
 	in, out := &chunkReader{r: bufio.NewReaderSize(r, chunkTarget)}, &chunkWriter{w: w}
 	header := make([]byte, len(SnapshotMagic)+4)
@@ -66,7 +67,7 @@ func CopyWithoutRequests(w io.Writer, r io.Reader) error {
 				return err
 			}
 			return out.trailer()
-		case kind != chunkRequests && kind != chunkGenerated:
+		case kind != chunkRequests && kind != chunkGenerated && kind != chunkParcel:
 			err = out.chunk(kind, payload)
 		}
 	}

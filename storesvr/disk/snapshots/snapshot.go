@@ -20,9 +20,9 @@ import (
 //	kind (1 byte) · payload length (4, little-endian) · CRC32C of kind, length and payload (4) · payload
 //
 // The chunks appear in this order: one head chunk with the applied index and the meta state; the
-// request IDs of exact spaces, if any (their header, then their chunks); the records with their
-// gaps, in key order; and a trailer with the totals and the checksum of everything before it.
-// Nothing follows the trailer.
+// request IDs of exact spaces, if any (their header, then their chunks); the parcels, if any; the
+// records with their gaps, in key order; and a trailer with the totals and the checksum of
+// everything before it. Nothing follows the trailer.
 const (
 	SnapshotMagic   = "SEQSNAP\n"
 	snapshotVersion = 2
@@ -33,6 +33,8 @@ const (
 	chunkRequests = 4
 	// Cluster version 5 introduced chunkGenerated.
 	chunkGenerated = 5
+	// Cluster version 6 introduced chunkParcel.
+	chunkParcel = 6
 
 	chunkHeaderBytes = 1 + 4 + 4
 	// chunkTarget is the size at which a chunk of records is written. chunkMax is the largest chunk
@@ -113,6 +115,9 @@ func Write(w io.Writer, src Source) (Summary, error) {
 		return c.sum, err
 	}
 	if err := c.requests(chunkGenerated, &c.sum.Meta.Generated); err != nil {
+		return c.sum, err
+	}
+	if err := c.parcels(c.sum.Meta.Parcels); err != nil {
 		return c.sum, err
 	}
 	var value []byte
@@ -223,7 +228,10 @@ func (c *chunkReader) head() (uint64, *state.Meta, error) {
 	if meta.Requests, err = c.requests(chunkRequests); err != nil {
 		return 0, nil, err
 	}
-	meta.Generated, err = c.requests(chunkGenerated)
+	if meta.Generated, err = c.requests(chunkGenerated); err != nil {
+		return 0, nil, err
+	}
+	meta.Parcels, err = c.parcels(len(meta.Sections))
 	return applied, meta, err
 }
 

@@ -18,6 +18,8 @@ const (
 	// Cluster version 2 introduced opIssued and opIfAbsent.
 	opIssued   = 0x40
 	opIfAbsent = 0x80
+	// opPacked marks an OpRelease with a parcel. Cluster version 6 introduced it.
+	opPacked = 0x20
 	// The minimum encoded sizes of a batch, an op and a result.
 	batchBytesMin  = 5
 	opBytesMin     = 4
@@ -30,6 +32,9 @@ func EncodeRound(dst []byte, c state.Round, batches [][]byte) []byte {
 	version := byte(state.RoundVersion)
 	if c.AgeMS != 0 || c.GeneratedMax != 0 {
 		version = state.AgeVersion
+	}
+	for _, b := range batches {
+		version = max(version, b[0])
 	}
 	dst = binary.AppendVarint(append(dst, version, tagRound), c.NowMS)
 	dst = pack.Uvarint(dst, c.RequestsMax)
@@ -85,6 +90,9 @@ func putOp(dst []byte, op *state.Op) []byte {
 	if op.IfNone && advances(op.Kind) {
 		head |= opIfNone
 	}
+	if op.Kind == state.OpRelease && op.Keys != 0 {
+		head |= opPacked
+	}
 	if op.Issued {
 		head |= opIssued
 	}
@@ -103,9 +111,18 @@ func putOp(dst []byte, op *state.Op) []byte {
 		return pack.Uvarint(pack.Uvarint(putKey(dst, op.Key), op.Cur), op.To)
 	case state.OpVacate:
 		return pack.Uvarint(pack.Uvarint(dst, op.Move), op.Part)
-	default:
-		return pack.Uvarint(pack.Uvarint(dst, op.Section), op.Next)
+	case state.OpPack:
+		return pack.Texts(pack.Uvarint(pack.Uvarint(dst, op.Section), op.Part), op.Packed)
+	case state.OpFetch, state.OpSpill:
+		return pack.Uvarint(pack.Uvarint(dst, op.Section), op.Part)
+	case state.OpAccept:
+		return pack.Uvarint(pack.Uvarint(dst, op.Section), op.Keys)
 	}
+	dst = pack.Uvarint(pack.Uvarint(dst, op.Section), op.Next)
+	if head&opPacked != 0 {
+		dst = pack.Uvarint(dst, op.Keys)
+	}
+	return dst
 }
 
 func advances(k state.OpKind) bool { return k == state.OpAdvance || k == state.OpAdvanceExact }
@@ -120,7 +137,7 @@ func (r reader) op(op *state.Op) {
 		head &^= opIssued | opIfAbsent
 	}
 	switch {
-	case op.Kind >= state.OpAlloc && r.version < state.RoundVersion:
+	case op.Kind >= state.OpAlloc && r.version < state.RoundVersion, op.Kind >= state.OpPack && r.version < state.ParcelVersion:
 		r.FailAt(at, "op kind %d is not part of version %d", op.Kind, r.version)
 	case head&^opFingerprint == byte(state.OpAlloc):
 		op.Key, op.Step = r.key(head&opFingerprint != 0), r.seq("count")
@@ -137,6 +154,17 @@ func (r reader) op(op *state.Op) {
 		op.Cur, op.To = r.seq("cur"), r.seq("target")
 	case head == byte(state.OpRelease):
 		op.Section, op.Next = terms.Section(r.Uint32("section")), terms.SessionID(r.Uvarint("session"))
+	case head == byte(state.OpRelease)|opPacked && r.version >= state.ParcelVersion:
+		op.Section, op.Next = terms.Section(r.Uint32("section")), terms.SessionID(r.Uvarint("session"))
+		if op.Keys = r.Uvarint("keys"); op.Keys == 0 {
+			r.Fail("a parcel without keys")
+		}
+	case head == byte(state.OpPack):
+		op.Section, op.Part, op.Packed = terms.Section(r.Uint32("section")), sets.Part(r.Uint32("part")), r.Text("counters")
+	case head == byte(state.OpFetch), head == byte(state.OpSpill):
+		op.Section, op.Part = terms.Section(r.Uint32("section")), sets.Part(r.Uint32("part"))
+	case head == byte(state.OpAccept):
+		op.Section, op.Keys = terms.Section(r.Uint32("section")), r.Uvarint("keys")
 	case head == byte(state.OpVacate):
 		op.Move, op.Part = sets.MoveID(r.Uvarint("move")), sets.Part(r.Uint32("part"))
 	default:
@@ -155,10 +183,14 @@ const (
 	resultReplayed = 0x80
 )
 
-func putResults(dst []byte, results []state.OpResult) []byte {
+func putResults(dst []byte, results []state.OpResult, version byte) []byte {
 	dst = pack.Len(dst, len(results))
 	for i := range results {
-		dst = putResult(dst, &results[i])
+		res := &results[i]
+		dst = putResult(dst, res)
+		if version >= state.ParcelVersion {
+			dst = pack.Uvarint(pack.Texts(dst, res.Packed), res.Backlog)
+		}
 	}
 	return dst
 }
@@ -219,5 +251,8 @@ func (r reader) result(res *state.OpResult) {
 		if res.HoleFrom == 0 || res.HoleFrom > res.HoleTo {
 			r.Fail("invalid gap %d..%d", res.HoleFrom, res.HoleTo)
 		}
+	}
+	if r.version >= state.ParcelVersion {
+		res.Packed, res.Backlog = r.Text("counters"), r.Uvarint("backlog")
 	}
 }

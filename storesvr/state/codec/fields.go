@@ -50,7 +50,7 @@ func putFields(dst []byte, v reflect.Value, version byte) []byte {
 		case recordsType:
 			return putKeyedRecords(dst, v.Interface().([]state.KeyedRecord))
 		case resultsType:
-			return putResults(dst, v.Interface().([]state.OpResult))
+			return putResults(dst, v.Interface().([]state.OpResult), version)
 		}
 		return putItems(pack.Len(dst, v.Len()), v, version)
 	case reflect.Map:

@@ -41,6 +41,16 @@ var (
 			{Kind: state.OpAdvanceExact, Key: uid(27), To: 28, IfNone: true, Issued: true},
 		},
 	}
+	samplesSince6 = map[reflect.Type]any{
+		resultsType: []state.OpResult{{Packed: "29"}, {Backlog: 30}},
+		reflect.TypeFor[[]state.Op](): []state.Op{
+			{Kind: state.OpPack, Epoch: 31, Section: 32, Part: 33, Packed: "34"},
+			{Kind: state.OpRelease, Epoch: 35, Section: 36, Next: 37, Keys: 38},
+			{Kind: state.OpFetch, Epoch: 39, Section: 40, Part: 41},
+			{Kind: state.OpSpill, Epoch: 42, Section: 43, Part: 44},
+			{Kind: state.OpAccept, Epoch: 45, Section: 46, Keys: 47},
+		},
+	}
 	samples = map[reflect.Type]any{
 		recordsType: sampleRecords,
 		resultsType: []state.OpResult{
@@ -99,6 +109,9 @@ func (s *sampler) fill(v reflect.Value, path string) {
 			v.Set(reflect.AppendSlice(v, reflect.ValueOf(more)))
 		}
 		if more, ok := samplesSince4[t]; ok && s.version >= 4 {
+			v.Set(reflect.AppendSlice(v, reflect.ValueOf(more)))
+		}
+		if more, ok := samplesSince6[t]; ok && s.version >= 6 {
 			v.Set(reflect.AppendSlice(v, reflect.ValueOf(more)))
 		}
 	case reflect.Map:

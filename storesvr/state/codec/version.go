@@ -112,10 +112,12 @@ func opsVersion(ops []state.Op) byte {
 	version := byte(1)
 	for i := range ops {
 		switch op := &ops[i]; {
+		case op.Kind >= state.OpPack || op.Keys != 0:
+			return state.ParcelVersion
 		case op.Kind == state.OpAlloc || op.Kind == state.OpAdvanceExact:
-			return state.RoundVersion
+			version = state.RoundVersion
 		case op.Issued || op.IfAbsent:
-			version = 2
+			version = max(version, 2)
 		}
 	}
 	return version
@@ -125,10 +127,12 @@ func resultsVersion(results []state.OpResult) byte {
 	version := byte(1)
 	for i := range results {
 		switch res := &results[i]; {
+		case res.Packed != "" || res.Backlog != 0:
+			return state.ParcelVersion
 		case res.Replayed:
-			return state.RoundVersion
+			version = state.RoundVersion
 		case res.Existed:
-			version = 2
+			version = max(version, 2)
 		}
 	}
 	return version
