@@ -75,7 +75,7 @@ func TestDisablingEachSafetyRuleCausesDuplicates(t *testing.T) {
 			close(stop)
 			wg.Wait()
 		}},
-		{"never reopen a closing section", Bugs{ReopenClosing: true}, func(t *testing.T, r *rig, a, b *node, l *duplicateCounter) {
+		{"never reopen a closing section", Bugs{ReopenClosing: true, NoParcels: true}, func(t *testing.T, r *rig, a, b *node, l *duplicateCounter) {
 			for range 57 {
 				l.allocFromAny(uid(1), a)
 			}
@@ -96,7 +96,7 @@ func TestDisablingEachSafetyRuleCausesDuplicates(t *testing.T) {
 				l.allocFromAny(uid(1), b)
 			}
 		}},
-		{"forget a key only after its acknowledged hand-back", Bugs{ForgetBeforeAck: true}, func(t *testing.T, r *rig, a, b *node, l *duplicateCounter) {
+		{"forget a key only after its acknowledged hand-back", Bugs{ForgetBeforeAck: true, NoParcels: true}, func(t *testing.T, r *rig, a, b *node, l *duplicateCounter) {
 			for range 57 {
 				l.allocFromAny(uid(1), a)
 			}
@@ -107,7 +107,7 @@ func TestDisablingEachSafetyRuleCausesDuplicates(t *testing.T) {
 				l.allocFromAny(uid(1), b)
 			}
 		}},
-		{"issue nothing from the list of keys", Bugs{WarmWithoutRaise: true}, func(t *testing.T, r *rig, a, b *node, l *duplicateCounter) {
+		{"issue nothing from the list of keys", Bugs{WarmWithoutRaise: true, NoParcels: true}, func(t *testing.T, r *rig, a, b *node, l *duplicateCounter) {
 			l.allocFromAny(uid(1), a)
 			r.store.Move("b1", 0)
 			settle()
@@ -118,7 +118,7 @@ func TestDisablingEachSafetyRuleCausesDuplicates(t *testing.T) {
 		for _, broken := range []bool{false, true} {
 			l := &duplicateCounter{}
 			inRig(t, storetest.Config{}, func(r *rig) {
-				bugs := Bugs{}
+				bugs := Bugs{NoParcels: sc.bugs.NoParcels}
 				if broken {
 					bugs = sc.bugs
 				}

@@ -116,6 +116,10 @@ type SpaceConfig struct {
 	// limits their number, within Config.WindowEntriesMax.
 	Window           time.Duration
 	WindowEntriesMax int
+	// Resident keeps the space's keys in memory until that runs short, and writes a key only when its
+	// step runs out. After a machine loss, a gap then contains the numbers that the key has issued since
+	// that write.
+	Resident bool
 }
 
 // Default values for Config.
@@ -221,6 +225,8 @@ func (c *Config) stepsOf(space terms.Space) sections.Steps {
 	}
 	return c.Steps
 }
+
+func (c *Config) isResident(space terms.Space) bool { return c.Spaces[space.Name].Resident }
 
 func (c *Config) windowsOf(spaces []terms.Space) map[terms.SpaceID]requestid.SpaceOptions {
 	windows := map[terms.SpaceID]requestid.SpaceOptions{}

@@ -90,7 +90,7 @@ func TestStoppingNodeTransfersRequestIDsToNextOwner(t *testing.T) {
 
 func TestStoppingNodeSkipsRequestIDTransferWhenOutOfTime(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b := r.boot("a1", func(c *Config) { c.StopTimeout = 10 * time.Second }), r.boot("b1")
+		a, b := r.boot("a1", withoutParcels, func(c *Config) { c.StopTimeout = 10 * time.Second }), r.boot("b1")
 		r.store.Assign("a1")
 		settle()
 		// Create so many request IDs that each of the 8 sections is sent in a separate message.

@@ -323,7 +323,7 @@ func TestRestartedProcessFreesKeysThatMigratedAway(t *testing.T) {
 func TestConcurrentDrainAndMigrationSkipNoNumbers(t *testing.T) {
 	for _, first := range []string{"drain", "freeze"} {
 		inRig(t, storetest.Config{}, func(r *rig) {
-			a, b := bootPair(r, noPeerTransfer)
+			a, b := bootPair(r, withoutParcels, noPeerTransfer)
 			for i, k := range keyPerSection() {
 				a.take(t, k, uint32(i+1))
 			}

@@ -37,9 +37,9 @@ func keyPerSection() []terms.Key {
 	return ks
 }
 
-func TestDrainSavesLastNumberOfEveryKey(t *testing.T) {
+func TestDrainWithoutParcelsSavesLastNumberOfEveryKey(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b := bootPair(r, noPeerTransfer)
+		a, b := bootPair(r, withoutParcels, noPeerTransfer)
 		for i, k := range keyPerSection() {
 			a.take(t, k, uint32(i+1))
 		}
@@ -224,7 +224,7 @@ func TestRestartedProcessFinishesInterruptedHandover(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inRig(t, storetest.Config{}, func(r *rig) {
-				a, b := bootPair(r)
+				a, b := bootPair(r, withoutParcels)
 				var ks []terms.Key
 				req := &seqpb.AllocRequest{Space: "uid"}
 				for i := range uint64(c.keys) {
@@ -436,7 +436,7 @@ func TestRejectedNodeReportsFailure(t *testing.T) {
 // The node must give up and start a new session, which makes its keys available again.
 func TestNodeStartsNewSessionIfHandoverKeepsFailing(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
-		a, _ := bootPair(r)
+		a, _ := bootPair(r, withoutParcels)
 		k := uid(1)
 		a.wantNext(t, k, 1)
 		a.take(t, k, 56)

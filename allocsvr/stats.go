@@ -46,6 +46,8 @@ type Stats struct {
 	Discontinuities uint64
 	// Released counts the sections that this node has given up.
 	Released uint64
+	// Loaded counts the counters that arrived with their sections, and Spilled those that did not fit.
+	Loaded, Spilled uint64
 	// Evicted counts the keys removed from memory because they were idle or memory was full.
 	// Returning is the number of evictions that the stores have not confirmed yet.
 	Evicted   uint64
@@ -84,6 +86,7 @@ func (s *Server) Stats() Stats {
 		WindowsSent: s.sectionCounters.WindowsSent.Load(), WindowsUnsent: s.sectionCounters.WindowsUnsent.Load(), WindowsTaken: s.sectionCounters.WindowsTaken.Load(),
 	}
 	st.RequestWindowEffective, st.RequestWindow = s.window.Retention(uint64(time.Now().UnixMilli()))
+	st.Loaded, st.Spilled = s.sectionCounters.Loaded.Load(), s.sectionCounters.Spilled.Load()
 	st.Allocated = s.sectionCounters.Exact.Load()
 	sv := s.serving.Load()
 	if sv == nil {
@@ -224,6 +227,8 @@ var metrics = []metric{
 	gauge("request_window_effective_seconds", "Age of the youngest request ID that was evicted early, or the configured window if there is none.", func(s *Stats) float64 { return s.RequestWindowEffective.Seconds() }),
 	gauge("request_window_seconds", "Configured deduplication window; during early eviction, that of the space most affected.", func(s *Stats) float64 { return s.RequestWindow.Seconds() }),
 	counter("request_ids_forgotten_total", "Request IDs evicted because the deduplication cache was full.", func(s *Stats) float64 { return float64(s.RequestIDsForgotten) }),
+	counter("handover_keys_loaded_total", "Counters that arrived with their sections and are served from memory.", func(s *Stats) float64 { return float64(s.Loaded) }),
+	counter("handover_keys_spilled_total", "Counters that arrived with their sections, did not fit in the arena, and were written to the stores.", func(s *Stats) float64 { return float64(s.Spilled) }),
 	counter("windows_sent_total", "Deduplication caches sent to a section's next owner.", func(s *Stats) float64 { return float64(s.WindowsSent) }),
 	counter("windows_unsent_total", "Deduplication caches that could not be sent to a section's next owner.", func(s *Stats) float64 { return float64(s.WindowsUnsent) }),
 	counter("windows_taken_total", "Deduplication caches received from a section's previous owner.", func(s *Stats) float64 { return float64(s.WindowsTaken) }),

@@ -20,7 +20,7 @@ func largeSteps(c *Config) { c.Steps = sections.Fixed(10_000) }
 
 func TestNewOwnerPrefetchesKeysAfterHandover(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b := bootPair(r, largeSteps)
+		a, b := bootPair(r, withoutParcels, largeSteps)
 		for u := range uint64(many) {
 			a.take(t, uid(u), 7)
 		}
@@ -44,7 +44,7 @@ func TestNewOwnerPrefetchesKeysAfterHandover(t *testing.T) {
 // range for it.
 func TestPrefetchAfterHandoverReservesSmallRange(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b := bootPair(r, largeSteps)
+		a, b := bootPair(r, withoutParcels, largeSteps)
 		a.take(t, uid(1), 57)
 		r.store.Move("b1", allSections...)
 		settle()
@@ -89,7 +89,7 @@ func TestNewOwnerPrefetchesKeysAfterFailover(t *testing.T) {
 // nothing is prefetched, but the numbers are still correct.
 func TestHandoverSkipsNoNumbersWhenPrefetchListIsLost(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b := bootPair(r)
+		a, b := bootPair(r, withoutParcels)
 		r.peers.Hook(func(*seqpb.TakeWindowRequest) bool { return false })
 		for _, k := range keyPerSection() {
 			a.take(t, k, 5)
@@ -107,7 +107,7 @@ func TestHandoverSkipsNoNumbersWhenPrefetchListIsLost(t *testing.T) {
 
 func TestCallerHasPriorityOverHandoverPrefetches(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		a, b := bootPair(r)
+		a, b := bootPair(r, withoutParcels)
 		for u := range uint64(many) {
 			a.take(t, uid(u), 1)
 		}
@@ -135,7 +135,7 @@ func TestHandoverPausesSoThatNewOwnerCanPrefetch(t *testing.T) {
 				keys = append(keys, k)
 			}
 		}
-		a, b := bootPair(r)
+		a, b := bootPair(r, withoutParcels)
 		for _, k := range keys {
 			a.take(t, k, 1)
 		}
@@ -170,7 +170,7 @@ func TestHandoverPausesSoThatNewOwnerCanPrefetch(t *testing.T) {
 func TestStopHandsOverGraduallyButWithinItsTimeout(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		const limit = time.Second
-		a, _ := bootPair(r, func(c *Config) { c.StopTimeout = limit })
+		a, _ := bootPair(r, withoutParcels, func(c *Config) { c.StopTimeout = limit })
 		for u := range uint64(many) {
 			a.take(t, uid(u), 7)
 		}

@@ -78,6 +78,14 @@ func (a *Arena) Shelves(s terms.Section) []Shelf {
 // Section returns the section that the page belongs to.
 func (sh Shelf) Section() terms.Section { return sh.sec.no }
 
+// Space returns the space of the page's keys.
+func (sh Shelf) Space() terms.SpaceID {
+	if sh.uids != nil {
+		return sh.id.space
+	}
+	return sh.space
+}
+
 // Look scans the page and calls f for each key, including uninitialized keys. If the age parameter
 // is true, it also updates how long each key has been idle. Only one goroutine may scan at a time,
 // and it must hold the Guard.
@@ -111,14 +119,18 @@ func (sh Shelf) Look(age bool, f func(h Held)) {
 // Counters calls f with the position, key and last issued number of each active counter in the
 // page. Unlike Look, it never updates the keys' idle times. The caller must hold the Guard.
 func (sh Shelf) Counters(f func(place int, k terms.Key, cur terms.Seq)) {
-	if !sh.present() {
-		return
-	}
-	sh.each(func(i int, k terms.Key, c Cell) {
+	sh.Cells(func(i int, k terms.Key, c Cell) {
 		if cur, bound, closed := c.Load(); bound != 0 && !closed {
 			f(i, k, cur)
 		}
 	})
+}
+
+// Cells is like Counters, but also visits closed and uninitialized keys.
+func (sh Shelf) Cells(f func(place int, k terms.Key, c Cell)) {
+	if sh.present() {
+		sh.each(f)
+	}
 }
 
 func (sh Shelf) each(f func(i int, k terms.Key, c Cell)) {

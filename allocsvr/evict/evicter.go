@@ -185,8 +185,8 @@ func (v *Evicter) next() (arena.Shelf, bool) {
 	return sh, true
 }
 
-// scanShelf scans one page and starts evicting its idle keys. If the room parameter is true, memory
-// is short, and a page without recently used keys is evicted entirely.
+// scanShelf scans one page and starts evicting its idle keys, unless their space is resident. If the
+// room parameter is true, memory is short, and a page without recently used keys is evicted entirely.
 func (v *Evicter) scanShelf(sh arena.Shelf, now time.Duration, room bool) []storelink.Item {
 	defer v.cfg.Arena.Guard().Enter().Exit()
 	v.held, v.picked = v.held[:0], v.picked[:0]
@@ -203,8 +203,9 @@ func (v *Evicter) scanShelf(sh arena.Shelf, now time.Duration, room bool) []stor
 	} else if open {
 		v.pace.keep(youngest)
 	}
+	resident := v.cfg.Table.Spaces().Resident(sh.Space())
 	for _, h := range v.held {
-		if whole || h.Closed || v.pace.idle(h.Age, now) {
+		if whole || h.Closed || !resident && v.pace.idle(h.Age, now) {
 			v.picked = append(v.picked, h)
 		}
 	}

@@ -2,8 +2,8 @@
 // each with an epoch, and the key ranges that belong to its Set.
 //
 // A Table belongs to one session. Its manager goroutine reconciles the local state with the
-// leader's latest section assignment: it opens sections, releases them (release.go), and releases
-// ranges that migrate to another Set (freeze.go). section.go has the per-call checks, and
+// leader's latest section assignment: it opens sections (load.go), releases them (release.go), and
+// releases ranges that migrate to another Set (freeze.go). section.go has the per-call checks, and
 // reservation.go reserves ranges for keys. Only key_release.go, release.go and freeze.go give
 // unused numbers back to the stores.
 //

@@ -49,9 +49,10 @@ type manager struct {
 	resting bool
 	// issued is how many numbers this node had issued when the last pause began.
 	issued uint64
-	// The number of sections that are waiting to be released.
-	left    int
+	// backlog is the lowest state.OpResult.Backlog of the current group.
+	backlog uint64
 	freezes freezes
+	loads   loads
 
 	carrier  *requestid.Carrier // nil if deduplication caches are not transferred
 	warmer   *warmer
@@ -64,7 +65,7 @@ type event struct {
 	// rel is the section release that finished. It is nil if the event is a loss of ownership.
 	rel *release
 	// If set, the manager goroutine only runs this function and ignores the other fields.
-	then func()
+	then func(context.Context)
 }
 
 func newManager(t *Table) *manager {
@@ -73,6 +74,7 @@ func newManager(t *Table) *manager {
 		t: t, stop: stop, log: t.log.With(zap.Uint64("session", uint64(t.cfg.Session))),
 		done: make(chan struct{}), wake: make(chan struct{}, 1),
 		releases: map[terms.Section]*release{}, endedEpoch: map[terms.Section]terms.Epoch{}, doubts: map[terms.Section]int{},
+		loads: loads{of: map[terms.Section]*load{}},
 	}
 	if t.cfg.DialPeer != nil {
 		k.carrier = k.newCarrier()
@@ -116,6 +118,7 @@ func (k *manager) run(ctx context.Context) {
 			return
 		case <-k.retry.C:
 			k.retryInconsistent()
+			k.abandonFailedLoads()
 		case <-k.rest.C:
 			k.resting = false
 		case <-k.wake:
@@ -133,8 +136,11 @@ func (k *manager) run(ctx context.Context) {
 		if d != nil {
 			k.applyDirective(ctx, d)
 			k.appliedVersion.Store(d.Version)
-			k.t.told.Store(true)
+			if len(k.loads.of) == 0 {
+				k.t.told.Store(true)
+			}
 		}
+		k.sendFetches()
 		k.warmer.enqueueKeys(k.t.releaseExact(held))
 		k.t.cfg.Changed()
 	}
@@ -157,6 +163,10 @@ func (k *manager) applyDirective(ctx context.Context, d *seqpb.Directive) {
 	for _, no := range d.Revoke {
 		revoked[terms.Section(no)] = true
 	}
+	parcels := make(map[terms.Section]*seqpb.Parcel, len(d.Parcels))
+	for _, p := range d.Parcels {
+		parcels[terms.Section(p.Section)] = p
+	}
 	var dropped []terms.Section
 	for i := range k.t.sections {
 		sec := &k.t.sections[i]
@@ -164,7 +174,7 @@ func (k *manager) applyDirective(ctx context.Context, d *seqpb.Directive) {
 			continue
 		}
 		// Do not drop a section that is being released. It is removed when the stores reply.
-		if ph, _ := sec.State(); ph == Serving || ph == Absent && k.t.cfg.Arena.SectionKeys(sec.no) > 0 {
+		if ph, _ := sec.State(); ph == Serving || ph == Loading || ph == Absent && k.t.cfg.Arena.SectionKeys(sec.no) > 0 {
 			dropped = append(dropped, sec.no)
 		}
 	}
@@ -177,7 +187,7 @@ func (k *manager) applyDirective(ctx context.Context, d *seqpb.Directive) {
 		if !ok || e <= k.endedEpoch[no] {
 			continue
 		}
-		if k.open(ctx, no, e); k.wantsRelease(no, e, revoked[no]) {
+		if k.open(ctx, no, e, parcels[no]); k.wantsRelease(no, e, revoked[no]) {
 			handBack = append(handBack, no)
 		}
 	}
@@ -190,8 +200,8 @@ func (k *manager) applyDirective(ctx context.Context, d *seqpb.Directive) {
 }
 
 // open starts serving an assigned section, unless this node already stopped serving it in the same
-// epoch.
-func (k *manager) open(ctx context.Context, no terms.Section, e terms.Epoch) {
+// epoch. If the section has a parcel, it starts loading that instead.
+func (k *manager) open(ctx context.Context, no terms.Section, e terms.Epoch, p *seqpb.Parcel) {
 	sec := &k.t.sections[no]
 	ph, at := sec.State()
 	switch {
@@ -219,6 +229,10 @@ func (k *manager) open(ctx context.Context, no terms.Section, e terms.Epoch) {
 			return
 		}
 		held = k.takeOver(no, e)
+	}
+	if p != nil {
+		k.startLoad(sec, e, p)
+		return
 	}
 	if sec.start(e) {
 		k.warmer.arrived(arrival{sec: sec, epoch: e, keys: held})
@@ -315,6 +329,8 @@ func (k *manager) forget(no terms.Section, e terms.Epoch) {
 	k.endedEpoch[no] = max(k.endedEpoch[no], e)
 	delete(k.releases, no)
 	delete(k.doubts, no)
+	delete(k.loads.of, no)
+	k.t.sections[no].floors.reset()
 	k.t.cfg.Arena.CloseSection(no)
 	k.t.cfg.Arena.FreeSection(no)
 	k.t.sections[no].markAbsent()
@@ -322,7 +338,7 @@ func (k *manager) forget(no terms.Section, e terms.Epoch) {
 
 func (k *manager) handleEvent(ctx context.Context, e event) {
 	if e.then != nil {
-		e.then()
+		e.then(ctx)
 		return
 	}
 	if e.rel == nil {

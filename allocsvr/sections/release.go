@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -21,14 +22,17 @@ import (
 //
 //	shut      block new callers (in memory)
 //	guard     wait until current callers have left the arena guard
-//	close     close the section permanently, then each key, which yields its exact last
-//	          number (in the arena)
-//	transfer  send the deduplication cache and the key list to the next owner
-//	return    send one OpReturn per key
-//	release   send one OpRelease, in or after the last of those batches, which ends the epoch
-//	          cleanly and assigns the section to the next owner
-//	keep      keep the cache and key list for a while, in case the section returns
+//	close     close the section permanently (in the arena)
+//	pack      read the counters into a parcel (pack.go)
+//	transfer  send the deduplication cache to the next owner
+//	send      send one OpPack per part of the parcel
+//	release   send one OpRelease, in or after the last of those batches, which assigns the section
+//	          and its parcel to the next owner (load.go)
+//	keep      keep the cache for a while, in case the section returns
 //	free      free the keys' memory once the stores have acknowledged everything
+//
+// Below state.ParcelVersion there is no parcel. Each key is closed, which yields its exact last
+// number, and released with an OpReturn. The next owner is sent the list of keys to prefetch.
 //
 // If the process dies before the close, nothing has been sent and the next process keeps serving
 // the section. If it dies after the close, the next process releases the section again; all these
@@ -37,13 +41,16 @@ import (
 // If the state machine rejects a key's release as inconsistent, the epoch must not end cleanly. The
 // state machine enforces this within a batch, and release.inconsistent across batches.
 //
-// Sections close in groups of up to groupKeys keys and groupRequests request IDs, so that each is
-// unavailable for about one batch, however large the handover. After each group the manager pauses
-// for restShare times as long as the group took, up to restMax. The next owner uses the pause to
-// prefetch the keys; without it, cold keys would pile up until nearly every caller waited. The
-// pause also leaves CPU and disk time for callers. A node without callers pauses only for
-// idleRestShare times as long, which is enough for the prefetch. A stopping node shortens the pauses
-// to spread its sections over the time that it has left.
+// Sections close in groups of limited keys and request IDs, so that each is unavailable for only a
+// few batches, however large the handover. The manager pauses after a packed group only if the next
+// owners have fallen behind.
+//
+// After any other group it pauses for restShare times as long as the group took, up to restMax. The
+// next owner uses the pause to prefetch the keys; without it, cold keys would pile up until nearly
+// every caller waited. The pause also leaves CPU and disk time for callers. A node without callers
+// pauses only for idleRestShare times as long, which is enough for the prefetch.
+//
+// A stopping node shortens the pauses to spread its sections over the time that it has left.
 const (
 	groupKeys     = 1024
 	groupRequests = 250_000
@@ -58,7 +65,11 @@ type release struct {
 	sec   terms.Section
 	epoch terms.Epoch
 	ops   int
-	held  []terms.Key
+	// held lists the keys that are released one by one, and packed counts those in the parcel.
+	held   []terms.Key
+	packed uint64
+	// backlog is the state.OpResult.Backlog of the section's release.
+	backlog uint64
 	// warm is true if the next owner was sent the list of keys to prefetch.
 	warm bool
 	// hurried is true if the transfer of the deduplication cache is skipped to meet the shutdown
@@ -74,24 +85,27 @@ type release struct {
 func (k *manager) startReleases(ctx context.Context, secs []terms.Section, next map[terms.Section]requestid.Target) {
 	if len(secs) > 0 && k.outstanding == 0 && !k.resting {
 		n, keys, requests := 0, 0, 0
+		keysMax := groupKeys
+		if k.packs() {
+			keysMax = packedGroupKeys
+		}
 		for n < len(secs) && n < groupSections {
 			keys += int(k.t.cfg.Arena.SectionKeys(secs[n]))
 			if !k.tooLateFor(secs[n]) {
 				requests += k.t.cfg.Window.SectionEntries(secs[n])
 			}
-			if n > 0 && (keys > groupKeys || requests > groupRequests) {
+			if n > 0 && (keys > keysMax || requests > groupRequests) {
 				break
 			}
 			n++
 		}
-		k.left = len(secs) - n
 		k.closeGroup(ctx, secs[:n], next)
 	}
 }
 
 func (k *manager) closeGroup(ctx context.Context, secs []terms.Section, next map[terms.Section]requestid.Target) {
 	bugs := &k.t.cfg.Bugs
-	k.closed = time.Now()
+	k.closed, k.backlog = time.Now(), math.MaxUint64
 	if !bugs.HandBackBeforeClose {
 		for _, no := range secs {
 			k.t.sections[no].shut()
@@ -106,22 +120,22 @@ func (k *manager) closeGroup(ctx context.Context, secs []terms.Section, next map
 		_, e := k.t.sections[no].State()
 		rel := &release{t: k.t, sec: no, epoch: e}
 		k.releases[no] = rel
-		items := k.closeSection(rel)
+		closeSection := k.closeSection
+		if k.packs() {
+			closeSection = k.packSection
+		}
+		items := closeSection(rel)
 		rel.ops, rel.held = len(items), heldOf(items)
 		k.outstanding += rel.ops
-		k.log.Debug("section closed", zap.Uint32("section", uint32(no)), zap.Uint64("epoch", uint64(e)), zap.Int("keys", rel.ops-1))
+		k.log.Debug("section closed", zap.Uint32("section", uint32(no)), zap.Uint64("epoch", uint64(e)), zap.Int("keys", rel.keys()))
 		if k.tooLateFor(no) {
 			k.t.cfg.Count.WindowsUnsent.Add(1)
 			k.log.Warn("deduplication cache not transferred: stop_timeout is running out", zap.Uint32("section", uint32(no)))
 			rel.hurried = true
 		}
 		if to := next[no]; !rel.hurried && k.needsTransfer(rel, to) {
-			rel.warm = rel.ops > 1
-			along = append(along, requestid.Item{Section: no, Target: to, Held: rel.held, Then: func() {
-				// Submit fails only if the queue is closed, which means that the node is shutting
-				// down.
-				_ = k.t.cfg.Queue.Submit(storelink.HandBack, items...)
-			}})
+			rel.warm = len(rel.held) > 0
+			along = append(along, requestid.Item{Section: no, Target: to, Held: rel.held, Then: func() { k.submit(items...) }})
 		} else if k.t.cfg.Queue.Submit(storelink.HandBack, items...) != nil {
 			return
 		}
@@ -187,10 +201,13 @@ func (k *manager) released(ctx context.Context, rel *release) {
 	if k.t.cfg.Bugs.HandBackBeforeClose {
 		k.t.sections[rel.sec].shut()
 	}
-	if rel.warm && k.outstanding == 0 {
-		k.startPause()
+	if rel.packed > 0 {
+		k.backlog = min(k.backlog, rel.backlog)
 	}
-	log.Debug("section released", zap.Int("keys", rel.ops-1))
+	if k.outstanding == 0 {
+		k.startPause(rel)
+	}
+	log.Debug("section released", zap.Int("keys", rel.keys()))
 	k.t.cfg.Count.Released.Add(1)
 	if !rel.hurried {
 		k.keep(rel)
@@ -207,13 +224,25 @@ func (k *manager) keep(rel *release) {
 	}
 }
 
-// startPause delays the release of the next group of sections. The pause is shortened to meet a
-// shutdown deadline.
-func (k *manager) startPause() {
+// startPause delays the release of the group that follows the one with the given last release. The
+// pause is shortened to meet a shutdown deadline.
+func (k *manager) startPause(last *release) {
 	took := time.Since(k.closed)
-	rest := k.restAfter(took)
-	if by := k.t.releaseDeadline.Load(); by != nil {
-		rest = min(rest, time.Until(*by)/time.Duration(k.left+1)-took)
+	var rest time.Duration
+	if last.warm {
+		rest = k.restAfter(took)
+	} else if k.backlog != math.MaxUint64 {
+		rest = restForBacklog(k.backlog)
+	}
+	if by := k.t.releaseDeadline.Load(); by != nil && rest > 0 {
+		// The leader revokes only some sections at a time, but all must be released by the deadline.
+		serving := 0
+		for i := range k.t.sections {
+			if k.t.sections[i].Open() {
+				serving++
+			}
+		}
+		rest = min(rest, time.Until(*by)/time.Duration(serving+1)-took)
 	}
 	if rest > 0 {
 		k.resting = true
@@ -270,6 +299,8 @@ func (k *manager) retryInconsistent() {
 	}
 }
 
+func (rel *release) keys() int { return len(rel.held) + int(rel.packed) }
+
 func (rel *release) current() bool { return !rel.t.lost.Load() && !rel.abandoned.Load() }
 
 // returnItem releases one key as part of a section release.
@@ -318,7 +349,7 @@ func (it *releaseItem) Fill(op *state.Op) bool {
 	if !rel.current() || rel.inconsistent.Load() {
 		return false
 	}
-	*op = state.Op{Kind: state.OpRelease, Epoch: rel.epoch, Section: rel.sec}
+	*op = state.Op{Kind: state.OpRelease, Epoch: rel.epoch, Section: rel.sec, Keys: rel.packed}
 	return true
 }
 
@@ -336,6 +367,7 @@ func (it *releaseItem) Done(res state.OpResult, err error) {
 		rel.t.log.Error("release refused", zap.Uint32("section", uint32(rel.sec)), zap.Stringer("refusal", res.Refusal))
 		rel.inconsistent.Store(true)
 	}
+	rel.backlog = res.Backlog
 	rel.t.manager.event(event{sec: rel.sec, epoch: rel.epoch, rel: rel})
 }
 
@@ -367,11 +399,11 @@ func nextOwners(d *seqpb.Directive) map[terms.Section]requestid.Target {
 func (k *manager) needsTransfer(rel *release, to requestid.Target) bool {
 	bugs := &k.t.cfg.Bugs
 	return k.carrier != nil && to.To != 0 && !bugs.HandBackBeforeClose && !bugs.ReopenClosing && !bugs.ForgetBeforeAck &&
-		(rel.ops > 1 || k.t.cfg.Window.Used(rel.sec))
+		(len(rel.held) > 0 || k.t.cfg.Window.Used(rel.sec))
 }
 
 func heldOf(items []storelink.Item) []terms.Key {
-	keys := make([]terms.Key, 0, len(items))
+	var keys []terms.Key
 	for _, it := range items {
 		if it, ok := it.(*returnItem); ok {
 			keys = append(keys, it.key)

@@ -272,8 +272,12 @@ type Spaces struct {
 	all   []terms.Space
 	steps []*spaceSteps // indexed by space ID; nil for unknown spaces
 	// special is indexed by space ID. An entry is nil unless the space was ever exact.
-	special []*terms.Space
+	special  []*terms.Space
+	resident []bool // indexed by space ID
 }
+
+// Resident reports whether a space's keys stay in memory while they are idle.
+func (s *Spaces) Resident(id terms.SpaceID) bool { return int(id) < len(s.resident) && s.resident[id] }
 
 // Have reports whether the key's space exists.
 func (s *Spaces) Have(k terms.Key) bool {

@@ -16,7 +16,8 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// State is a section's lifecycle state on this node: Absent → Serving → Closing → Absent.
+// State is a section's lifecycle state on this node: Absent → Serving → Closing → Absent. A section
+// that arrives with its counters is Loading before it is Serving.
 type State uint8
 
 // The states of a section.
@@ -26,6 +27,8 @@ const (
 	// Closing means that this node is giving up the section. It cannot serve the section again
 	// unless the leader reassigns it in a later epoch.
 	Closing
+	// Loading means that this node is copying the section's counters from the stores.
+	Loading
 )
 
 // Section is this process's state for one section. Its lock guards the lifecycle state and the
@@ -53,7 +56,8 @@ type Section struct {
 	// The keys that are not served because the stores and the arena disagree about their counters.
 	doubted map[terms.Key]bool
 
-	left atomic.Uint32
+	left   atomic.Uint32
+	floors sweptSection
 }
 
 // Hole is a gap: the range of numbers skipped before the first number of a key's new reservation.

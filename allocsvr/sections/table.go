@@ -18,7 +18,8 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// Config configures a Table. All fields except DialPeer and Bugs are required.
+// Config configures a Table. All fields except Resident, ClusterVersion, DialPeer and Bugs are
+// required.
 type Config struct {
 	// The leader supplies ClusterID, Set, Session, Spaces and Sections when the session starts.
 	ClusterID, Set string
@@ -36,6 +37,11 @@ type Config struct {
 	Routes *router.Hub
 	// Steps returns the step policy of a space.
 	Steps func(terms.Space) Steps
+	// Resident reports whether a space's keys stay in memory while they are idle, without their last
+	// numbers being recorded.
+	Resident func(terms.Space) bool
+	// ClusterVersion returns the Set's cluster version. If it is nil, counters are not packed.
+	ClusterVersion func() uint32
 	// DialPeer connects to the next owner of a section. If it is nil, request IDs are not
 	// transferred.
 	DialPeer requestid.DialPeer
@@ -75,7 +81,12 @@ type Bugs struct {
 	// WarmWithoutHole injects a bug: after a machine loss, the new owner does not report the gaps
 	// of the keys that it prefetched.
 	WarmWithoutHole bool
-	Arena           arena.Bugs
+	// ReopenPackedKeys injects a bug: a section's new owner issues from the reservations of keys whose
+	// release the previous owner had begun.
+	ReopenPackedKeys bool
+	// NoParcels is safe. It makes the node release each key on its own, as it does during an upgrade.
+	NoParcels bool
+	Arena     arena.Bugs
 }
 
 // Table holds the sections of one session. Each new session gets a new Table, and nothing in the
@@ -152,7 +163,12 @@ func (t *Table) Session() terms.SessionID { return t.cfg.Session }
 func (t *Table) updateSpaces(all []terms.Space) {
 	if old := t.Spaces(); newer(all, old.all) {
 		t.cfg.Arena.Know(all)
-		t.spaces.Store(old.withSpaces(all, t.cfg.Steps))
+		next := old.withSpaces(all, t.cfg.Steps)
+		next.resident = make([]bool, len(next.steps))
+		for _, sp := range all {
+			next.resident[sp.ID] = t.cfg.Resident != nil && t.cfg.Resident(sp)
+		}
+		t.spaces.Store(next)
 	}
 }
 
@@ -205,7 +221,8 @@ func (t *Table) Held(keys []terms.Key) {
 // releases started by that directive may still be in flight.
 func (t *Table) CarriedOut() uint64 { return t.manager.appliedVersion.Load() }
 
-// Told reports whether this node has applied its first section assignment from the leader.
+// Told reports whether this node has applied its first section assignment from the leader, and
+// loaded the counters of those sections.
 func (t *Table) Told() bool { return t.told.Load() }
 
 // Routed updates the Table's key ranges and key spaces from the latest route table.
@@ -285,6 +302,8 @@ type Counters struct {
 	// WindowsSent counts the deduplication caches sent to a section's next owner, and WindowsUnsent
 	// those that could not be sent. WindowsTaken counts those received.
 	WindowsSent, WindowsUnsent, WindowsTaken atomic.Uint64
+	// Loaded counts the counters that arrived with their sections, and Spilled those that did not fit.
+	Loaded, Spilled atomic.Uint64
 }
 
 func rangesOf(t *router.Table, set string, frozen []sets.Range) *Ranges {

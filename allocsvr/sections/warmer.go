@@ -9,8 +9,8 @@ import (
 )
 
 // When this node takes over a section, the warmer reserves numbers in advance for the keys that the
-// previous owner had in memory. The key list comes from that owner in a planned handover, and from
-// the leader after a machine loss. The list affects only latency: the first call for an unlisted
+// previous owner had in memory. The key list comes from the leader after a machine loss, and from
+// that owner in a handover without a parcel. The list affects only latency: the first call for an unlisted
 // key waits for a reservation.
 const (
 	// warmStep limits a key's first prefetch after a change of owner. It is small because the key

@@ -46,6 +46,13 @@ type Item interface {
 	Done(res state.OpResult, err error)
 }
 
+// Heavy is an item in the HandBack lane that takes more than one operation's share of a batch.
+type Heavy interface {
+	Item
+	// Weight returns how many operations the item counts as.
+	Weight() int
+}
+
 // ErrMoot is the result of an item that was no longer needed when its batch was formed.
 var ErrMoot = errors.New("no longer wanted")
 
@@ -239,8 +246,10 @@ func (q *Queue) take(b *batch, n int, releases bool) {
 	var have, share [lanes]int
 	left := n
 	for l := range q.lane {
-		if releases || Lane(l) != HandBack {
+		if Lane(l) != HandBack {
 			have[l] = len(q.lane[l])
+		} else if releases {
+			have[l] = q.releasesThatFit(b)
 		}
 		share[l] = min(have[l], n/8)
 		left -= share[l]
@@ -254,9 +263,13 @@ func (q *Queue) take(b *batch, n int, releases bool) {
 			b.callers += k
 		case HandBack:
 			b.alone = b.alone || k > 0
+			for _, it := range q.lane[l][:k] {
+				b.heavy += heavyWeight(it)
+			}
 		}
 		b.items = append(b.items, q.lane[l][:k]...)
 		q.flying += k
+		clear(q.lane[l][:k]) // The items may be large.
 		q.lane[l] = q.lane[l][k:]
 		if len(q.lane[l]) == 0 {
 			q.lane[l] = nil
@@ -267,6 +280,29 @@ func (q *Queue) take(b *batch, n int, releases bool) {
 	// A full batch may have left operations on the same keys in the queue. To keep them in order,
 	// send no other batch until this one completes.
 	b.alone = b.alone || left == 0
+}
+
+// releasesThatFit returns how many of the queued releases the weight of a batch allows. The first heavy
+// item always fits. The caller must hold q.mu.
+func (q *Queue) releasesThatFit(b *batch) int {
+	queued := q.lane[HandBack]
+	queued = queued[:min(len(queued), q.cfg.BatchOps)]
+	heavy := b.heavy
+	for i, it := range queued {
+		weight := heavyWeight(it)
+		if heavy > 0 && weight > 0 && heavy+weight > q.cfg.BatchOps {
+			return i
+		}
+		heavy += weight
+	}
+	return len(queued)
+}
+
+func heavyWeight(it Item) int {
+	if h, ok := it.(Heavy); ok {
+		return h.Weight()
+	}
+	return 0
 }
 
 // abandon closes the queue and fails the items that were never sent.

@@ -41,6 +41,8 @@ func (s serial) start(ops []state.Op, _ int, done func(func() ([]state.OpResult,
 type batch struct {
 	items   []Item
 	callers int
+	// heavy is the total weight of the Heavy items.
+	heavy int
 	// alone means that no other batch is sent while this one is in flight.
 	//
 	// A batch that releases unused numbers must also wait for all earlier batches. Otherwise a
@@ -147,6 +149,7 @@ func (s *sender) nextRetry() *batch {
 	for len(s.failed) > 0 && len(b.items)+len(s.failed[0].items) <= s.cfg.BatchOps {
 		b.items = append(b.items, s.failed[0].items...)
 		b.callers += s.failed[0].callers
+		b.heavy += s.failed[0].heavy
 		s.failed = s.failed[1:]
 	}
 	b.alone = true

@@ -34,8 +34,10 @@ type initPlan struct {
 	join, hosts []string
 	// spaces is the nodes' spaces setting, or nil for its default.
 	spaces []string
-	days   int
-	nodes  []plannedNode
+	// resident lists the resident spaces of the cluster that the nodes join.
+	resident []string
+	days     int
+	nodes    []plannedNode
 }
 
 type plannedNode struct {
@@ -135,9 +137,10 @@ func (p *initPlan) parseNodes(texts []string) error {
 // sharedOptions are saved next to the certificate authority, as the defaults for nodes that join
 // later.
 type sharedOptions struct {
-	Data   string   `json:"data"`
-	Hosts  []string `json:"hosts"`
-	Spaces []string `json:"spaces,omitempty"`
+	Data     string   `json:"data"`
+	Hosts    []string `json:"hosts"`
+	Spaces   []string `json:"spaces,omitempty"`
+	Resident []string `json:"resident,omitempty"`
 }
 
 func (p *initPlan) newCluster() bool { return len(p.join) == 0 && p.set == "" }
@@ -155,7 +158,7 @@ func (p *initPlan) inherit(fs *pflag.FlagSet) error {
 	if err := cmp.Or(err, json.Unmarshal(text, &first)); err != nil {
 		return fmt.Errorf("read %s: %w", path, err)
 	}
-	p.spaces = first.Spaces
+	p.spaces, p.resident = first.Spaces, first.Resident
 	if !fs.Changed("data") {
 		p.data = first.Data
 	}

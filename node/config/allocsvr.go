@@ -74,7 +74,7 @@ func (c *AllocSvr) Declare(fs *pflag.FlagSet) {
 	fs.StringVar(&c.Data, "data", "", "directory for the cached routes and user list; empty for none")
 	c.Steps.Declare(fs)
 	c.Requests.declare(fs)
-	fs.StringSliceVar(&c.Spaces, "spaces", nil, "per-space overrides of step_…, request_window and request_entries_max, each NAME:KEY=VALUE[:KEY=VALUE…]")
+	fs.StringSliceVar(&c.Spaces, "spaces", nil, "per-space settings, each NAME:KEY=VALUE[:KEY=VALUE…]: resident=true, which keeps idle keys in memory and writes a key only when its step runs out, and overrides of step_…, request_window and request_entries_max")
 	fs.Uint32Var(&c.MaxN, "max-n", allocsvr.DefaultMaxN, "maximum numbers per key in one request")
 	fs.IntVar(&c.MaxBatchKeys, "max-batch-keys", allocsvr.DefaultMaxBatchKeys, "maximum keys in one request; HTTP limits the size of the body instead")
 	fs.IntVar(&c.MaxInFlight, "max-in-flight", allocsvr.DefaultMaxInFlight, "maximum waiting requests; a request with many keys counts as several")

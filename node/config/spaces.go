@@ -39,6 +39,7 @@ func (c *AllocSvr) spaceSettings(settings []string) (sp allocsvr.SpaceConfig, er
 	fs := pflag.NewFlagSet("", pflag.ContinueOnError)
 	steps.Declare(fs)
 	requests.declare(fs)
+	fs.BoolVar(&sp.Resident, "resident", false, "")
 	steps, requests = c.Steps, c.Requests // declaring the flags reset both to their defaults
 	changed := map[string]bool{}
 	for _, s := range settings {
@@ -48,7 +49,7 @@ func (c *AllocSvr) spaceSettings(settings []string) (sp allocsvr.SpaceConfig, er
 		case !ok:
 			return sp, fmt.Errorf("%q: want KEY=VALUE", s)
 		case f == nil || strings.Contains(key, "-"):
-			return sp, fmt.Errorf("%q is not a per-space setting: want step_policy, step, step_min, step_max, step_target, request_window or request_entries_max", key)
+			return sp, fmt.Errorf("%q is not a per-space setting: want step_policy, step, step_min, step_max, step_target, request_window, request_entries_max or resident", key)
 		case changed[key]:
 			return sp, fmt.Errorf("%s is given twice", key)
 		}

@@ -1,6 +1,7 @@
 package deploytest_test
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -141,5 +142,75 @@ func TestNodeStartedOnLoopbackCanLaterBeJoinedOverNetwork(t *testing.T) {
 		startAll(first)
 		stop(second)
 		n.run("seqctl --server 10.0.0.3:7100 --token-file token --timeout 30s -o json alloc 42", `"first":2,`)
+	})
+}
+
+// advanceAll allocates once from each of the first uids, and expects the same number for all.
+func advanceAll(s *shell, c *client.Client, uids uint64, want int64) {
+	s.Helper()
+	const batch = 5000
+	for first := uint64(0); first < uids; first += batch {
+		requests := make([]client.Request, batch)
+		for i := range requests {
+			requests[i] = client.Request{Key: client.UID(first + uint64(i)), N: 1}
+		}
+		ctx, cancel := context.WithTimeout(s.Context(), waitTimeout)
+		results, err := c.AllocMany(ctx, requests)
+		cancel()
+		s.must(err)
+		for _, r := range results {
+			if r.First != want {
+				s.Fatalf("%v got %d, want %d", r.Key, r.First, want)
+			}
+		}
+	}
+}
+
+// storeOperations returns the operations that the running processes have committed as leaders.
+func storeOperations(n *network) (sum float64) {
+	n.Helper()
+	for i := range n.nodes {
+		metrics := n.run(fmt.Sprintf("curl -s 10.0.0.%d:7180/metrics", i+1))
+		_, line, found := strings.Cut(metrics, "\nseqsvr_store_operations_total ")
+		if !found {
+			n.Fatalf("node %d has no count of operations", i+1)
+		}
+		var count float64
+		_, err := fmt.Sscan(line, &count)
+		n.must(err)
+		sum += count
+	}
+	return sum
+}
+
+func TestStopsWithMillionsOfKeysSkipNothingAndWriteNoKey(t *testing.T) {
+	testenv.Long(t)
+	const uids = 3_000_000
+	isolated(t, func(n *network) {
+		for i := 1; i <= 3; i++ {
+			n.nodes = append(n.nodes, n.start(on(fmt.Sprint("10.0.0.", i), fmt.Sprintf(
+				"seqsvr run --insecure --data /var/lib/seqsvr --node n%d --peers n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3 --space-settings uid:resident=true", i))))
+		}
+		awaitReady(n.nodes...)
+		c := n.dial(allNodes)
+		n.awaitOwners(c, 3)
+		advanceAll(n.shell, c, uids, 1)
+
+		stop(n.nodes...)
+		n.run("rm -f */shm/*")
+		startAll(n.nodes...)
+		advanceAll(n.shell, c, uids, 2)
+		if ops := storeOperations(n); ops > uids/100 {
+			t.Errorf("%v store operations since the restart of all nodes", ops)
+		}
+
+		for _, p := range n.nodes {
+			stop(p)
+			startAll(p)
+		}
+		advanceAll(n.shell, c, uids, 3)
+		if ops := storeOperations(n); ops > uids/100 {
+			t.Errorf("%v store operations since the rolling restart", ops)
+		}
 	})
 }

@@ -1,0 +1,321 @@
+package allocsvr
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/allocsvr/storetest"
+	"github.com/seqsvr/seqsvr/internal/parcel"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/sets"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+// withoutParcels makes a node hand over its sections as it does beside nodes of earlier releases.
+func withoutParcels(c *Config) { c.Bugs.NoParcels = true }
+
+func resident(c *Config) { c.Spaces = map[string]SpaceConfig{"uid": {Resident: true}} }
+
+func everyUID(i uint64) uint64 { return i }
+
+// operations counts the operations that the store has applied, all of them if no kind is given.
+func (r *rig) operations(kinds ...state.OpKind) (n int) {
+	for _, b := range r.store.Executed() {
+		for i := range b.Ops {
+			for _, kind := range kinds {
+				if b.Ops[i].Kind == kind {
+					n++
+				}
+			}
+		}
+		if kinds == nil {
+			n += len(b.Ops)
+		}
+	}
+	return n
+}
+
+func TestHandoverCostsAFewOperationsPerSectionAndKeepsKeysInMemory(t *testing.T) {
+	const keys = 20_000
+	for name, change := range map[string]func(*Config){"resident": resident, "recorded": func(*Config) {}} {
+		t.Run(name, func(t *testing.T) {
+			inRig(t, storetest.Config{}, func(r *rig) {
+				a, b := bootPair(r, change)
+				touchAll(t, a, keys, everyUID, 1)
+				conv, _ := terms.DefaultSpaces()[1].NameKey("room")
+				a.take(t, conv, 3)
+				time.Sleep(time.Minute)
+
+				before := r.operations()
+				for _, to := range []string{"b1", "a1", "b1"} {
+					r.store.Move(to, allSections...)
+					time.Sleep(time.Minute)
+				}
+				touchAll(t, b, keys, everyUID, 2)
+				b.wantNext(t, conv, 4)
+				// Each section is packed, released, fetched and accepted.
+				if got, want := r.operations()-before, 3*4*len(allSections); got != want {
+					t.Errorf("%d operations, want %d", got, want)
+				}
+				if st := b.Stats(); st.Loaded != 2*(keys+1) || st.Raises != 0 || a.Stats().Keys != 0 {
+					t.Errorf("the new owner has %+v, and the old one %d keys", st, a.Stats().Keys)
+				}
+			})
+		})
+	}
+}
+
+func TestNewOwnerRecordsTheQuietKeysThatTheOldOneHadNot(t *testing.T) {
+	inRig(t, storetest.Config{}, func(r *rig) {
+		a, _ := bootPair(r)
+		a.take(t, uid(1), 5)
+		a.take(t, uid(2), 5)
+		time.Sleep(time.Minute)
+		a.take(t, uid(2), 2)
+		before := r.operations(state.OpExtend)
+		r.store.Move("b1", allSections...)
+		time.Sleep(time.Minute)
+		if writes, floor := r.operations(state.OpExtend)-before, r.store.Record(uid(2)).Floor; writes != 1 || floor != 7 {
+			t.Errorf("%d writes, and the floor is %d; want 1 and 7", writes, floor)
+		}
+	})
+}
+
+func TestLossOfAnOwnerDeclaresGapsForInheritedReservations(t *testing.T) {
+	inRig(t, storetest.Config{}, func(r *rig) {
+		a, b := bootPair(r, resident)
+		a.take(t, uid(1), 5)
+		r.store.Move("b1", allSections...)
+		settle()
+		b.wantNext(t, uid(1), 6)
+		b.Kill()
+		r.store.Expire("b1")
+		r.store.Assign("a1")
+		settle()
+		if res := a.take(t, uid(1), 1); res.First != 101 || res.HoleFrom != 1 || res.HoleTo != 100 {
+			t.Errorf("got %+v, want 101 after the gap 1..100", res)
+		}
+	})
+}
+
+func TestParcelOutlivesAnOwnerThatIsLostBeforeAcceptingIt(t *testing.T) {
+	inRig(t, storetest.Config{}, func(r *rig) {
+		a, b := bootPair(r)
+		a.take(t, uid(1), 5)
+		b.Kill()
+		r.store.Move("b1", 0)
+		time.Sleep(time.Second)
+		r.store.Expire("b1")
+		time.Sleep(time.Hour)
+		r.store.Assign("a1")
+		settle()
+		a.wantNext(t, uid(1), 6)
+	})
+}
+
+// A section of this many keys takes several batches to send.
+const manyBatches = 180_000
+
+func TestCrashAfterAnyBatchOfAHandoverSkipsNothing(t *testing.T) {
+	inRig(t, storetest.Config{Sections: 1}, func(r *rig) {
+		from, to := bootPair(r, resident)
+		touchAll(t, from, manyBatches, everyUID, 1)
+		next := terms.Seq(2)
+		// Each message takes 1 ms.
+		for after := time.Millisecond; after <= 11*time.Millisecond; after += time.Millisecond {
+			r.store.Move(to.name, 0)
+			time.Sleep(after)
+			from.Kill()
+			to.Kill()
+			from, to = r.boot(to.name, resident), r.boot(from.name, resident)
+			time.Sleep(200 * time.Millisecond)
+			for u := uint64(0); u < manyBatches; u += parcel.PartKeys {
+				from.wantNext(t, uid(u), next)
+			}
+			if from.Stats().Keys != manyBatches || to.Stats().Keys != 0 {
+				t.Fatalf("after %v: the new owner has %d keys, the old one %d", after, from.Stats().Keys, to.Stats().Keys)
+			}
+			next++
+		}
+		if n := r.operations(state.OpReturn, state.OpSpill); n != 0 {
+			t.Errorf("%d operations released keys", n)
+		}
+	})
+}
+
+func TestRetriedBatchesOfAParcelDoNotGrow(t *testing.T) {
+	inRig(t, storetest.Config{Sections: 1}, func(r *rig) {
+		a, b := bootPair(r, resident)
+		touchAll(t, a, manyBatches, everyUID, 1)
+		a.net.Fates(storetest.LoseReply, storetest.LoseRequest, storetest.LoseReply, storetest.Copy)
+		b.net.Fates(storetest.LoseReply, storetest.Copy)
+		r.store.Move("b1", 0)
+		time.Sleep(time.Second)
+		touchAll(t, b, manyBatches, everyUID, 2)
+		r.store.Redeliver(a.net)
+		r.store.Redeliver(b.net)
+		b.wantNext(t, uid(0), 3)
+		for _, batch := range r.store.Executed() {
+			bytes := 0
+			for i := range batch.Ops {
+				bytes += len(batch.Ops[i].Packed)
+			}
+			if bytes > 512<<10 {
+				t.Errorf("a batch carries %d bytes", bytes)
+			}
+		}
+	})
+}
+
+func TestKeysThatDoNotFitAtTheNewOwnerAreReleasedWithoutGap(t *testing.T) {
+	const keys = 40_000
+	sparse := func(i uint64) uint64 { return i/32<<terms.BlockShift | i%32 }
+	small := func(c *Config) { c.ArenaMaxBytes = 2 << 20 }
+	for _, crashAfter := range []time.Duration{4, 8, 12, 16, 1000} {
+		t.Run(fmt.Sprintf("crash after %d ms", crashAfter), func(t *testing.T) {
+			inRig(t, storetest.Config{Sections: 1}, func(r *rig) {
+				a := r.boot("a1", resident)
+				r.store.Assign("a1")
+				b := r.boot("b1", resident, small)
+				touchAll(t, a, keys, sparse, 1)
+				r.store.Move("b1", 0)
+				time.Sleep(crashAfter * time.Millisecond)
+				b.Kill()
+				b = r.boot("b1", resident, small)
+				time.Sleep(time.Second)
+				if held := b.Stats().Keys; held == 0 || r.operations(state.OpSpill) == 0 {
+					t.Errorf("%d keys were loaded, and %d parts spilled", held, r.operations(state.OpSpill))
+				}
+				for i := uint64(0); i < keys; i += 100 {
+					b.wantNext(t, uid(sparse(i)), 2)
+					if bound := r.store.Record(uid(sparse(i))).Bound; bound < 2 {
+						t.Fatalf("key %d issued 2, and its stored bound is %d", i, bound)
+					}
+				}
+			})
+		})
+	}
+}
+
+// The stores have released the key, so its old reservation must not come back to life.
+func TestKeyWhoseEvictionWasUnansweredIsReservedAgainAfterHandover(t *testing.T) {
+	inRig(t, storetest.Config{}, func(r *rig) {
+		a, b := bootPair(r, idleAfter(time.Second))
+		a.take(t, uid(1), 5)
+		a.net.Fates(storetest.LoseReply)
+		for r.store.Record(uid(1)).Epoch != 0 {
+			time.Sleep(time.Millisecond)
+		}
+		r.store.Move("b1", 0)
+		settle()
+		if st := b.Stats(); st.Loaded != 1 || st.Keys != 0 {
+			t.Errorf("%d keys were loaded, and %d are still held", st.Loaded, st.Keys)
+		}
+		b.wantNext(t, uid(1), 6)
+		if bound := r.store.Record(uid(1)).Bound; bound != 105 {
+			t.Errorf("the stored bound is %d, want 105", bound)
+		}
+	})
+}
+
+func TestMigrationGetsTheLastNumbersAtEveryStepOfAHandover(t *testing.T) {
+	moving, staying := uid(1), uid(200)
+	for _, to := range []string{"b1", ""} {
+		for after := time.Duration(0); after < 12*time.Millisecond; after += 500 * time.Microsecond {
+			inRig(t, storetest.Config{}, func(r *rig) {
+				a, b := bootPair(r)
+				a.take(t, moving, 5)
+				a.take(t, staying, 7)
+				r.store.Move(to, 0)
+				time.Sleep(after)
+				part := r.store.Freeze(sets.Range{Space: moving.Space, Last: 100})
+				for part.Waiting() > 0 {
+					time.Sleep(100 * time.Microsecond)
+				}
+				if got := r.store.Export(moving); got.Floor != 5 || len(got.Gaps) > 0 {
+					t.Errorf("frozen after %v: exported %+v", after, got)
+				}
+				part.Thaw()
+				settle()
+				r.store.Assign("b1")
+				settle()
+				b.wantNext(t, moving, 6)
+				b.wantNext(t, staying, 8)
+				if bound := r.store.Record(moving).Bound; bound < 6 {
+					t.Errorf("frozen after %v: 6 was issued, and the stored bound is %d", after, bound)
+				}
+			})
+		}
+	}
+}
+
+func TestParcelThatContradictsTheStoresBecomesGaps(t *testing.T) {
+	inRig(t, storetest.Config{}, func(r *rig) {
+		a, b := bootPair(r)
+		a.take(t, uid(1), 5)
+		a.take(t, uid(200), 5)
+		r.store.Move("", 0)
+		settle()
+		r.store.Put(uid(1), state.Record{Floor: 50, Bound: 100, Epoch: 1})
+		part := r.store.Freeze(sets.Range{Space: 1, Last: 100})
+		part.Thaw()
+		r.store.Assign("b1")
+		settle()
+		for _, k := range []terms.Key{uid(1), uid(200)} {
+			if res := b.take(t, k, 1); res.First != 101 || res.HoleTo != 100 {
+				t.Errorf("key %v: got %+v, want 101 after a gap", k, res)
+			}
+		}
+	})
+}
+
+func TestRestoreDiscardsParcels(t *testing.T) {
+	inRig(t, storetest.Config{}, func(r *rig) {
+		a, b := bootPair(r)
+		a.take(t, uid(1), 5)
+		r.store.Move("", 0)
+		settle()
+		r.store.Apply(state.Close{Reason: "a restore"})
+		r.store.Apply(state.Reopen{})
+		b.net.Break()
+		time.Sleep(time.Second)
+		r.store.Assign("b1")
+		settle()
+		if res := b.take(t, uid(1), 1); res.First != 101 || res.HoleTo != 100 {
+			t.Errorf("got %+v, want 101 after a gap", res)
+		}
+	})
+}
+
+func TestResidentKeysStayInMemoryAndAreWrittenOncePerStep(t *testing.T) {
+	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
+		a := r.boot("a1", resident, idleAfter(time.Minute))
+		conv, _ := terms.DefaultSpaces()[1].NameKey("room")
+		a.take(t, conv, 1)
+		time.Sleep(10 * time.Minute)
+		if a.holds(conv) {
+			t.Error("an idle key of another space is still held")
+		}
+		before := r.operations()
+		for want := terms.Seq(1); want <= 40; want++ {
+			a.wantNext(t, uid(1), want)
+			time.Sleep(3 * time.Minute)
+		}
+		if n := r.operations() - before; n != 1 {
+			t.Errorf("%d operations, want 1", n)
+		}
+	})
+}
+
+func TestResidentKeysAreEvictedWhenMemoryRunsShort(t *testing.T) {
+	inRig(t, storetest.Config{Auto: true, Sections: 64}, func(r *rig) {
+		a := r.boot("a1", resident, func(c *Config) { c.ArenaMaxBytes = 2 << 20 })
+		sparse := func(i uint64) uint64 { return i/20<<terms.BlockShift | i%20 }
+		touchAll(t, a, 20_000, sparse, 1)
+		touchAll(t, a, 20_000, sparse, 2)
+		if st := a.Stats(); st.Evicted == 0 {
+			t.Errorf("nothing was evicted: %+v", st)
+		}
+	})
+}

@@ -1,0 +1,101 @@
+package sections
+
+import (
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/seqsvr/seqsvr/allocsvr/arena"
+	"github.com/seqsvr/seqsvr/allocsvr/storelink"
+	"github.com/seqsvr/seqsvr/internal/parcel"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/sets"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+const (
+	// packedGroupKeys replaces groupKeys if the counters are packed.
+	packedGroupKeys = 64 << 10
+	// backlogRest is the pause for each group that the next owners are behind, beyond the first.
+	backlogRest = 50 * time.Millisecond
+)
+
+// packs reports whether sections are handed over with their counters packed. Until all nodes of the
+// Set understand parcels, each key is released on its own.
+func (k *manager) packs() bool {
+	cfg := &k.t.cfg
+	return cfg.ClusterVersion != nil && cfg.ClusterVersion() >= state.ParcelVersion && !cfg.Bugs.NoParcels
+}
+
+// packSection closes a section, which no caller may still be using. It returns one operation for
+// each part of its parcel, followed by the section's release.
+//
+// It does not close the keys. A closed key is thus one whose own release had begun, also for a
+// process that packs the section again after a crash.
+func (k *manager) packSection(rel *release) []storelink.Item {
+	cfg := &k.t.cfg
+	if !cfg.Bugs.HandBackBeforeClose {
+		cfg.Arena.CloseSection(rel.sec)
+	}
+	recorded := k.t.sections[rel.sec].floors.recordedIn(rel.epoch)
+	var b parcel.Builder
+	in := cfg.Arena.Guard().Enter()
+	for _, shelf := range cfg.Arena.Shelves(rel.sec) {
+		isRecorded := recorded.on(shelf)
+		shelf.Cells(func(place int, key terms.Key, c arena.Cell) {
+			cur, bound, closed := c.Load()
+			if bound == 0 {
+				return // The key has issued nothing here, so the stores know its last number.
+			}
+			b.Add(parcel.Counter{
+				Key: key, Cur: cur, Bound: bound, Closed: closed && !cfg.Bugs.ReopenPackedKeys, Recorded: isRecorded(place, key, cur),
+			})
+		})
+	}
+	in.Exit()
+
+	parts := b.Parts()
+	rel.packed = parcel.Keys(parts...)
+	items := make([]storelink.Item, 0, len(parts)+1)
+	for i, part := range parts {
+		items = append(items, &packItem{rel: rel, position: sets.Part(i), part: part})
+	}
+	return append(items, (*releaseItem)(rel))
+}
+
+// restForBacklog returns how long to pause so that the next owners can catch up. They fall behind if
+// they lack memory, and a section is unavailable until its new owner has loaded it.
+func restForBacklog(keys uint64) time.Duration {
+	groups := time.Duration(keys / packedGroupKeys)
+	return min((groups-1)*backlogRest, restMax)
+}
+
+// packItem sends one part of a parcel.
+type packItem struct {
+	rel      *release
+	position sets.Part
+	part     string
+}
+
+var _ storelink.Heavy = (*packItem)(nil)
+
+// Weight implements storelink.Heavy.
+func (it *packItem) Weight() int { return parcel.Weight(len(it.part)) }
+
+// Fill implements storelink.Item.
+func (it *packItem) Fill(op *state.Op) bool {
+	*op = state.Op{Kind: state.OpPack, Epoch: it.rel.epoch, Section: it.rel.sec, Part: it.position, Packed: it.part}
+	return it.rel.current()
+}
+
+// Done implements storelink.Item.
+func (it *packItem) Done(res state.OpResult, err error) {
+	if err != nil || res.Refusal == state.OK || notOwned(res.Refusal) {
+		return
+	}
+	it.rel.t.log.Error("packed counters refused", zap.Uint32("section", uint32(it.rel.sec)), zap.Stringer("refusal", res.Refusal))
+	it.rel.inconsistent.Store(true)
+}
+
+// notOwned reports whether the stores refused an operation because its epoch has ended.
+func notOwned(r state.Refusal) bool { return r == state.RefusedNotOwner || r == state.RefusedEpoch }
