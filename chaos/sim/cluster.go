@@ -16,6 +16,7 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/sim/random"
 	"github.com/seqsvr/seqsvr/internal/clock"
 	"github.com/seqsvr/seqsvr/internal/statefile"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -190,6 +191,8 @@ func (c *Cluster) startAlloc(id string) {
 		i := slices.Index(h.set.allocs, id)
 		stores = stores[i : i+1]
 	}
+	bugs := c.opt.Bugs.Alloc
+	bugs.NoParcels = c.opt.noParcels
 	p := c.net.Start(id)
 	srv, err := allocsvr.Start(allocsvr.Config{
 		Node: id, Cluster: clusterName, Addr: rpcAddr(id), Stores: stores,
@@ -198,7 +201,8 @@ func (c *Cluster) startAlloc(id string) {
 		Clock: h.clock, Logger: journal.Logger(c.events, id),
 		Dial:     func(addr string) (allocsvr.StoreConn, error) { return c.dialStore(p, addr), nil },
 		DialPeer: func(addr string) (allocsvr.PeerConn, error) { return network.PeerConn(c.net.Dial(p, addr)), nil },
-		Bugs:     c.opt.Bugs.Alloc,
+		Spaces:   map[string]allocsvr.SpaceConfig{terms.DefaultSpace: {Resident: c.opt.resident}},
+		Bugs:     bugs,
 	})
 	if err != nil {
 		c.monitor.violation("alloc %s does not start: %v", id, err)

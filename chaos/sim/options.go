@@ -75,6 +75,10 @@ type Options struct {
 	// unaryCommits makes every AllocSvr send each batch in a call of its own, for tests that need
 	// single batches to be lost, delayed or duplicated.
 	unaryCommits bool
+	// noParcels makes the AllocSvrs release each key of a section on its own, as during an upgrade.
+	noParcels bool
+	// resident makes the uid space resident.
+	resident bool
 	// requestIDs is how many of the applications' request IDs a store keeps; 0 means its default.
 	requestIDs int
 	// newDrive, if set, creates each store's disk in a subdirectory of Options.Files.
@@ -197,6 +201,10 @@ func Varied(seed uint64) Options {
 		o.Faults["late-replies"], o.Faults["recover"] = 6, 3
 		o.Faults["slow-disks"], o.Faults["hung-disk"], o.Faults["lost-writes"] = 3, 4, 4
 	}
+	if seed%4 == 3 {
+		o.Faults["broken-handover"] = 8
+	}
+	o.noParcels, o.resident = seed%5 == 0, seed%3 == 0
 	o.speeds = speedsOf(seed, o.TTL)
 	if seed%setsEvery == 0 {
 		o = o.inTwoSets()

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 
@@ -100,7 +101,7 @@ func (o *owners) applied(set string, index uint64, m *state.Meta) {
 		if t.acted[was.session] && slices.Contains(st.Unclean, was.epoch) {
 			o.lost(terms.Section(i), was)
 		}
-		*was = tenure{epoch: st.Epoch, changed: st.Changed, since: o.c.recorder.Stamp()}
+		*was = tenure{epoch: cmp.Or(st.Inherited, st.Epoch), changed: st.Changed, since: o.c.recorder.Stamp()}
 		if ses := m.Sessions[st.Owner]; ses != nil {
 			was.node, was.session = ses.Node, ses.ID
 		}

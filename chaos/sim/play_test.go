@@ -16,7 +16,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
-	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
 // The play type runs a scripted scenario. The network is reliable, there are no random faults, and
@@ -98,38 +97,6 @@ func (p *play) must(ok bool, format string, args ...any) {
 		p.events.Dump(p.t.Output())
 		p.t.Fatalf(format, args...)
 	}
-}
-
-// batchOf decodes the batch of an Execute request. It returns nil for any other message.
-func batchOf(m *network.Message) *state.Batch {
-	if m == nil {
-		return nil
-	}
-	req, ok := m.Body.(*seqpb.ExecuteRequest)
-	if !ok {
-		return nil
-	}
-	cmd, err := codec.DecodeCommand(req.Batch)
-	if err != nil {
-		return nil
-	}
-	b, ok := cmd.(state.Batch)
-	if !ok {
-		return nil
-	}
-	return &b
-}
-
-func has(b *state.Batch, kind state.OpKind) bool {
-	if b == nil {
-		return false
-	}
-	for i := range b.Ops {
-		if b.Ops[i].Kind == kind {
-			return true
-		}
-	}
-	return false
 }
 
 // background runs f concurrently with the script. The scenario waits for f before it ends.

@@ -180,7 +180,7 @@ var traps = []trap{
 		name: "ignore the clean mark",
 		want: "excess loss",
 		bugs: Bugs{Store: state.Bugs{IgnoreCleanMark: true}},
-		tune: oneSection,
+		tune: oneSectionWithoutParcels,
 		play: func(p *play) {
 			node, _ := p.mustAlloc(one, 5, 5*time.Second)
 			lost := p.loseFirst(func(m *network.Message) bool { return m.Reply && has(batchOf(m.Request), state.OpExtend) })
@@ -304,7 +304,7 @@ var traps = []trap{
 		name: "reopen a closing section",
 		want: "duplicate",
 		bugs: Bugs{Alloc: allocsvr.Bugs{ReopenClosing: true}},
-		tune: oneSection,
+		tune: oneSectionWithoutParcels,
 		play: func(p *play) {
 			node, _ := p.mustAlloc(one, 5, 5*time.Second)
 			release, held := newSignal(), newSignal()
@@ -341,7 +341,7 @@ var traps = []trap{
 		name: "forget a key before its hand-back is acknowledged",
 		want: "duplicate",
 		bugs: Bugs{Alloc: allocsvr.Bugs{ForgetBeforeAck: true}},
-		tune: oneSection,
+		tune: oneSectionWithoutParcels,
 		play: func(p *play) {
 			node, _ := p.mustAlloc(one, 5, 5*time.Second)
 			lost := p.loseFirst(func(m *network.Message) bool { return !m.Reply && has(batchOf(m), state.OpReturn) })
@@ -356,7 +356,7 @@ var traps = []trap{
 		name: "issue numbers of a key that was only heard of",
 		want: "duplicate",
 		bugs: Bugs{Alloc: allocsvr.Bugs{WarmWithoutRaise: true}},
-		tune: oneSection,
+		tune: oneSectionWithoutParcels,
 		play: func(p *play) {
 			node, _ := p.mustAlloc(one, 5, 5*time.Second)
 			p.drain(node, nil)

@@ -49,7 +49,15 @@ func Brief(body any) string {
 			case state.OpReturn:
 				s += fmt.Sprintf(" return(%s e%d cur=%d)", op.Key, op.Epoch, op.Cur)
 			case state.OpRelease:
-				s += fmt.Sprintf(" release(section %d e%d)", op.Section, op.Epoch)
+				s += fmt.Sprintf(" release(section %d e%d keys=%d)", op.Section, op.Epoch, op.Keys)
+			case state.OpPack:
+				s += fmt.Sprintf(" pack(section %d e%d part %d)", op.Section, op.Epoch, op.Part)
+			case state.OpFetch:
+				s += fmt.Sprintf(" fetch(section %d e%d part %d)", op.Section, op.Epoch, op.Part)
+			case state.OpSpill:
+				s += fmt.Sprintf(" spill(section %d e%d part %d)", op.Section, op.Epoch, op.Part)
+			case state.OpAccept:
+				s += fmt.Sprintf(" accept(section %d e%d keys=%d)", op.Section, op.Epoch, op.Keys)
 			}
 		}
 		return s
