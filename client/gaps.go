@@ -110,8 +110,8 @@ type Difference struct {
 	Current int64
 	// Missing is how many numbers the consumer has not seen: Current minus Last.
 	Missing int64
-	// InHoles counts the unseen numbers that lie in gaps (see Client.Gaps). Such numbers were
-	// probably never issued. It is -1 if the client could not read the gaps.
+	// InHoles counts the unseen numbers that lie in gaps (see Client.Gaps). Some of them may have
+	// been issued. It is -1 if the client could not read the gaps.
 	InHoles int64
 	// Ahead is how far Last exceeds the key's counter. A value above 0 means that the consumer has
 	// confused two keys or two clusters. Missing is then 0.

@@ -39,7 +39,7 @@ func TestKeyCommandsPrintTablesByDefault(t *testing.T) {
 		{"current 42", "KEY  CURRENT\n42       100\n"},
 		{"gaps 42", "key 42 has no gaps\n"},
 		{"advance 42 --to 110", "42  raised from 100 to 110\n"},
-		{"diff 42=100 42=111", "KEY  LAST  CURRENT  MISSING  NOTE\n42    100      110       10  10 of them in gaps: most were never issued\n42    111      110        0  ahead by 1: such numbers were never issued\n"},
+		{"diff 42=100 42=111", "KEY  LAST  CURRENT  MISSING  NOTE\n42    100      110       10  10 of them in gaps, which may contain issued numbers: the count is not exact\n42    111      110        0  ahead by 1: such numbers were never issued\n"},
 		{"gaps 42", "KEY  FROM   TO  CAUSE\n42    101  110  advance\n"},
 	})
 	if _, out, _ := ctl(server, "--space", "conv", "current", "a\x1b[31m\nb"); !strings.Contains(out, `"a\x1b[31m\nb"`) || strings.Count(out, "\n") != 2 {

@@ -57,8 +57,8 @@ type Difference struct {
 	Last    int64  `json:"last"`
 	Current int64  `json:"current"`
 	Missing int64  `json:"missing"`
-	// InHoles counts the missing numbers that the cluster recorded as skipped, and so probably
-	// never issued. It is -1 if the stores could not be queried.
+	// InHoles counts the missing numbers that the cluster recorded as gaps, which may contain
+	// issued numbers. It is -1 if the stores could not be queried. Only with 0 is Missing exact.
 	InHoles int64 `json:"in_holes"`
 	// Ahead is how far the consumer's last number is above the key's current value, or 0.
 	Ahead int64 `json:"ahead,omitempty"`

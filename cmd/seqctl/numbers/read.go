@@ -49,7 +49,7 @@ func missingNote(d *answers.Difference) string {
 	case d.Unused:
 		return "no known use: the key starts above the gap of a restore"
 	case d.InHoles > 0:
-		return fmt.Sprintf("%d of them in gaps: most were never issued", d.InHoles)
+		return fmt.Sprintf("%d of them in gaps, which may contain issued numbers: the count is not exact", d.InHoles)
 	case d.InHoles < 0:
 		return "the stores could not say how many of them are in gaps"
 	}

@@ -94,7 +94,10 @@ export interface Difference {
   current: bigint;
   /** How many numbers lie above `last`. */
   missing: bigint;
-  /** How many of the missing numbers lie in gaps, or null if the gaps could not be read. */
+  /**
+   * How many of the missing numbers lie in gaps, or null if the gaps could not be read. Gaps may
+   * contain issued numbers, so an unread count is exact only if this is 0.
+   */
   inGaps: bigint | null;
   /** How far `last` exceeds the counter. Above 0, the reader has confused two keys or clusters. */
   ahead: bigint;

@@ -43,7 +43,10 @@ class Difference:
     current: int
     missing: int
     in_gaps: int | None
-    """How many of the missing numbers lie in gaps, or None if that is not known."""
+    """How many of the missing numbers lie in gaps, or None if that is not known.
+
+    Gaps may contain issued numbers, so an unread count is exact only if this is 0.
+    """
     ahead: int
     """How far `last` is above the counter."""
     unused: bool
