@@ -2,6 +2,7 @@ package storesvr
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -27,7 +28,12 @@ func (n *Node) bootstrapCommands(ctx context.Context, log *zap.Logger) ([]state.
 		g.Founding, g.Key = cfg.Set, cfg.Set
 	}
 	var todo []state.Command
-	closed := n.group.FoundClosed()
+	// The Raft group may be older than this process, whose search for backups has then begun anew. A
+	// bootstrap that was interrupted after its first command has made this decision already.
+	closed, doubt := n.group.BootstrapMode()
+	if doubt != "" && !n.bootstrapped() {
+		return nil, errors.New(doubt)
+	}
 	if closed {
 		g.Closed = leader.AwaitsRestore
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/moves"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
+	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 const (
@@ -71,7 +72,13 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	}
 	cfg.Logger = cfg.Logger.With(zap.String("set", cfg.Set), zap.String("store", cfg.ID))
 	changed := notify.NewSignal()
-	group, err := raftnode.Start(cfg.raftNode(changed), st, tr)
+	groupConfig := cfg.raftNode(changed)
+	var search *offsite.Search
+	if uploads != nil && !cfg.FoundClosed {
+		search = uploads.NewSearch(cfg.Set)
+		groupConfig.EarlierBackups = search.Result
+	}
+	group, err := raftnode.Start(groupConfig, st, tr)
 	if err != nil {
 		return nil, err
 	}
@@ -104,6 +111,9 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	if uploads != nil {
 		n.wg.Go(func() { uploads.Run(n.ctx) })
 	}
+	if search != nil {
+		n.wg.Go(func() { search.Run(n.ctx, n.bootstrapped) })
+	}
 	n.wg.Go(func() {
 		// There is nothing to back up before the Set is bootstrapped.
 		if n.backups.Every() > 0 && n.WaitReady(n.ctx) == nil {
@@ -125,6 +135,13 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	}
 	n.log.Info("store started", zap.Uint64("applied", n.group.Status().Applied), zap.String("raft", n.cfg.RaftAddr))
 	return n, nil
+}
+
+// bootstrapped reports whether this node has ever applied the first command of its Set. After a crash,
+// the identity knows that before the state does.
+func (n *Node) bootstrapped() (yes bool) {
+	_ = n.group.Read(func(st *state.State) { yes = st.Meta.Genesis.Sections != 0 })
+	return yes || n.st.Identity.Identity().Founding != ""
 }
 
 func (n *Node) reportFailure() {

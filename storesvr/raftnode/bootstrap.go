@@ -27,6 +27,9 @@ import (
 // Members that were added later are not polled. If they are running, they contact this node within
 // one election, so the node waits that long.
 //
+// If all members have lost their disks, only backups show that the Set existed. No member bootstraps
+// it open while any of them has not finished looking for backups.
+//
 // All initial members may bootstrap concurrently, because they write the same first entry. A member
 // that finds the Set already running waits for the leader to contact it.
 
@@ -46,7 +49,22 @@ const (
 // FoundClosed reports whether a newly bootstrapped Set must stay out of service until it is
 // restored from a backup. A request from one initial member is enough, because the others may not
 // know that backups exist.
-func (g *Group) FoundClosed() bool { return g.cfg.FoundClosed || g.host.peerWantsClosed.Load() }
+func (g *Group) FoundClosed() bool {
+	closed, _ := g.BootstrapMode()
+	return closed
+}
+
+// BootstrapMode is like FoundClosed, but also returns the reason if this node cannot tell yet. It
+// must then not bootstrap the Set.
+func (g *Group) BootstrapMode() (closed bool, doubt string) {
+	if g.cfg.FoundClosed || g.host.peerWantsClosed.Load() {
+		return true, ""
+	}
+	if g.cfg.EarlierBackups == nil {
+		return false, ""
+	}
+	return g.cfg.EarlierBackups()
+}
 
 func (h *host) firstMembers() (c raft.Configuration) {
 	for _, p := range h.cfg.Peers {
@@ -133,7 +151,11 @@ func (h *host) pollInitialMembers() string {
 		}
 	}
 	wg.Wait()
-	reasons = slices.DeleteFunc(append(reasons, h.bootstrapBlockers()...), func(r string) bool { return r == "" })
+	blockers := h.bootstrapBlockers()
+	if _, doubt := h.BootstrapMode(); len(blockers) == 0 { // Backups do not matter if a peer has the data.
+		reasons = append(reasons, doubt)
+	}
+	reasons = slices.DeleteFunc(append(reasons, blockers...), func(r string) bool { return r == "" })
 	if len(reasons) == 0 && !h.cfg.PeersAreAll && h.newcomer.IsQuiet() {
 		return "it is waiting briefly for members that were added later"
 	}
@@ -147,6 +169,8 @@ func (h *host) pollInitialMember(s raft.Server, own []string) string {
 		return fmt.Sprintf("%s has not confirmed that it is also empty (%v)", s.ID, err)
 	case p.Unborn && !slices.Equal(p.Founders, own):
 		return fmt.Sprintf("%s would bootstrap it with %v, this node with %v: give both the same peers and bootstrap", s.ID, p.Founders, own)
+	case p.Unborn && p.SeeksBackups && !h.FoundClosed():
+		return fmt.Sprintf("%s is still looking for backups of the Set, and its log says why", s.ID)
 	}
 	return ""
 }

@@ -52,6 +52,10 @@ type Config struct {
 	// FoundClosed requests that a new Set serve nothing until it is restored or reopened. It takes
 	// effect even if another store bootstraps the Set.
 	FoundClosed bool
+	// EarlierBackups, if not nil, reports whether backups of the Set exist, which has the effect of
+	// FoundClosed. While that is unknown, doubt says why, and no Set is bootstrapped open. It must not
+	// block.
+	EarlierBackups func() (found bool, doubt string)
 	// Timeout is how long a follower waits to hear from the leader before it starts an election.
 	Timeout time.Duration
 	// SnapshotThreshold, TrailingLogs and SnapshotInterval are documented in storesvr.Config.

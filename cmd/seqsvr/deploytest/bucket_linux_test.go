@@ -2,10 +2,15 @@ package deploytest_test
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"regexp"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/seqsvr/seqsvr/internal/bucket/buckettest"
@@ -16,10 +21,17 @@ import (
 type loopbackCluster struct {
 	*shell
 	nodes []*process
+	http  []string
 	ctl   string
 }
 
 func newLoopbackCluster(t *testing.T, endpoint string) *loopbackCluster {
+	c := startLoopbackCluster(t, endpoint)
+	awaitReady(c.nodes...)
+	return c
+}
+
+func startLoopbackCluster(t *testing.T, endpoint string) *loopbackCluster {
 	c := &loopbackCluster{shell: newShell(t)}
 	c.settings = append(c.settings, buckettest.Env()...)
 	c.settings = append(c.settings, "AWS_ENDPOINT_URL=http://"+endpoint)
@@ -27,15 +39,15 @@ func newLoopbackCluster(t *testing.T, endpoint string) *loopbackCluster {
 	for i := 1; i <= 3; i++ {
 		raft, store, client := testenv.FreeAddr(t), testenv.FreeAddr(t), testenv.FreeAddr(t)
 		peers, servers = append(peers, fmt.Sprintf("n%d=%s/%s", i, raft, store)), append(servers, client)
+		c.http = append(c.http, testenv.FreeAddr(t))
 		flags = append(flags, fmt.Sprintf("--node n%[1]d --data m%[1]d/data --backup-dir m%[1]d/backups --arena-dir m%[1]d/shm --listen %s "+
-			"--raft-listen %s --store-listen %s --admin-listen %s --redis= --http=", i, client, raft, store, testenv.FreeAddr(t)))
+			"--raft-listen %s --store-listen %s --admin-listen %s --redis= --http %s", i, client, raft, store, testenv.FreeAddr(t), c.http[i-1]))
 	}
 	c.ctl = "seqctl --timeout 1m --server " + strings.Join(servers, ",") + " "
 	c.run("mkdir -p m1/shm m2/shm m3/shm")
 	for _, own := range flags {
 		c.nodes = append(c.nodes, c.start("seqsvr run --backup-url s3://backups/chat --peers "+strings.Join(peers, ",")+" "+own))
 	}
-	awaitReady(c.nodes...)
 	return c
 }
 
@@ -92,11 +104,57 @@ func TestClusterIsRestoredFromTheBucketAlone(t *testing.T) {
 	c.allocAbove(last)
 }
 
-func TestUnreachableBucketIsReportedWhileTheClusterServes(t *testing.T) {
+func TestUnreachableBucketDelaysOnlyASetWithoutData(t *testing.T) {
 	testenv.Long(t)
-	c := newLoopbackCluster(t, testenv.FreeAddr(t))
-	c.allocAbove(0)
-	c.eventually("ls m1/backups/*.seqbackup")
-	c.eventually(c.ctl + "status | grep 'the bucket s3://backups/chat is not up to date.*connection refused'")
+	var outage atomic.Bool
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: buckettest.Start(t)})
+	gate := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if outage.Load() {
+			panic(http.ErrAbortHandler)
+		}
+		proxy.ServeHTTP(w, r)
+	}))
+	t.Cleanup(gate.Close)
+	c := newLoopbackCluster(t, gate.Listener.Addr().String())
+	c.run(c.ctl + "advance 7 --to 5000000000")
+	last := c.allocAbove(5_000_000_000)
+	c.eventually("seqctl verify s3://backups/chat | grep ' 1 keys'")
+
+	// Nodes with data start and serve, and so does one that has lost its disk.
+	outage.Store(true)
+	stop(c.nodes...)
+	c.run("rm -r m3; mkdir -p m3/shm")
+	startAll(c.nodes...)
+	last = c.allocAbove(last)
+	c.eventually(c.ctl + "status | grep 'the bucket s3://backups/chat is not up to date'")
 	c.fails(c.ctl+"status --check", "backups fail on")
+
+	// The first two nodes have no bucket, so only the third can make them wait.
+	c.loseEverything()
+	for _, p := range c.nodes[:2] {
+		p.line += " --backup-url="
+	}
+	for _, p := range c.nodes {
+		p.log = &logBuffer{}
+		p.start()
+	}
+	const doubt = "it is unknown whether s3://backups/chat has backups of the Set"
+	for i, why := range []string{"n3 is still looking for backups", "n3 is still looking for backups", doubt} {
+		c.await(why, func() bool { return strings.Contains(c.nodes[i].log.String(), why) })
+	}
+	c.eventually("curl -s http://" + c.http[2] + "/readyz | grep '" + doubt + ".*found_closed.*without backup_url'")
+
+	outage.Store(false)
+	c.eventually(c.ctl + "status | grep 'is closed'")
+	c.run(c.ctl + "restore s3://backups/chat --yes")
+	c.allocAbove(last)
+}
+
+func TestFoundClosedOnOneNodeEndsTheWaitForTheBucket(t *testing.T) {
+	c := startLoopbackCluster(t, testenv.FreeAddr(t))
+	c.eventually("curl -s http://" + c.http[0] + "/readyz | grep 'it is unknown whether.*connection refused'")
+	c.nodes[0].kill()
+	c.nodes[0].line += " --found-closed"
+	c.nodes[0].start()
+	c.eventually(c.ctl + "status | grep 'is closed'")
 }

@@ -28,6 +28,8 @@ const (
 	// bucketPoll is how soon an unreachable bucket or a deleted object is noticed between backups.
 	bucketPoll = time.Minute
 	retryAfter = 5 * time.Second
+	// searchRetry is shorter than retryAfter, because a new Set waits for the answer.
+	searchRetry = 2 * time.Second
 )
 
 // Uploader keeps a bucket up to date. A nil Uploader never fails.
