@@ -26,7 +26,7 @@ var (
 	punctuation  = regexp.MustCompile(`[-_.()*\s]+`)
 	// The following patterns match normalized column names: lowercase, with words separated by
 	// spaces.
-	otherName = regexp.MustCompile(`^(step|increment|cache|cycle)\b|\b(min|minimum|first|start|next|read|ack|acked|prev)(seq)?\b|\b(at|time|date|notes?|comments?|remarks?|(member|unread) count)$|最小|已读|备注`)
+	otherName = regexp.MustCompile(`^(step|increment|cache|cycle)\b|\b(min|minimum|first|start|next|read|ack|acked|prev)(seq)?\b|\b(at|time|date|notes?|comments?|descriptions?|remarks?|(member|unread) count)$|最小|已读|备注`)
 	valueName = regexp.MustCompile(`^([a-z ]*(seq|sequence|counter)( ?(no|num|number|value))?|seq ?id|((max|maximum|last|latest|current|curr?|now) ?)((msg|message) )?(id|value|val|number|num|no|issued)?|value|val|number|num|count|n|\p{Han}*(序号|序列号|计数|值))$`)
 	keyName   = regexp.MustCompile(`^(([a-z]+ )*(id|uid|uuid|key|name)|(conversation|conv|user|room|chat|channel|group|session|topic|thread|stream)(id)?|biz tag|(sequence|seq|table)name|(会话|用户|群|群组|房间) ?(id)?|键|名称)$`)
 	nextName  = regexp.MustCompile(`^(([a-z]+ )*next ?((msg|message|free) )?(seq|sequence|id|value|val|number|num|no)?|auto increment|下一\p{Han}*)$`)

@@ -57,7 +57,8 @@ func (r *Reader) isHeader(rec record) bool {
 	if o.KeysOnly {
 		return rec.named(o.KeyColumn, keyRole) != nil && !isPosition(o.KeyColumn)
 	}
-	return !rec.hasNumber() && rec.named(o.KeyColumn, keyRole) != nil && rec.named(o.ValueColumn, valueRole) != nil
+	hasCounter := rec.named(o.ValueColumn, valueRole) != nil || rec.named(o.ValueColumn, nextRole) != nil
+	return !rec.hasNumber() && rec.named(o.KeyColumn, keyRole) != nil && hasCounter
 }
 
 // mayBeHeader reports whether the record just above the data could be a header. It is more lenient

@@ -56,6 +56,7 @@ var equivalentFiles = []string{
 	",key,seq\n0,a,1200\n1,b,7\n",
 	"seq,slug\n1200,a\n7,b\n",
 	"biz_tag,max_id,step,description\na,1200,2000,x\nb,7,2000,\n",
+	"biz_tag,max_id,step,description\na,1200,2000,\nb,7,2000,x\n",
 	"conversation_id,type,max_seq\na,1,1200\nb,2,7\n",
 	"name,max_value\na,1200\nb,7\n",
 	"slug,last_id\na,1200\nb,7\n",
@@ -104,6 +105,16 @@ func TestReadsDatabaseSequenceListings(t *testing.T) {
 	for name, want := range map[string]string{"pg_sequences-unused.txt": `line 5: key "unused"`, "mariadb-unnamed.txt": "which column has the key"} {
 		if rows, err := readAll(strings.NewReader(read(name)), Options{}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, %v; want %q", name, rows, err, want)
+		}
+	}
+}
+
+// MySQL lists a table without such a column with NULL.
+func TestNullInTheFirstRowDoesNotHideTheHeader(t *testing.T) {
+	const table = "table_name,auto_increment\nlogs,NULL\norders,58\n"
+	for options, want := range map[Options]string{{}: "pass --next-column 2", {NextColumn: "2"}: "line 2", {NextColumn: "auto_increment"}: "line 2"} {
+		if rows, err := readAll(strings.NewReader(table), options); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%+v: got %v, %v; want %q", options, rows, err, want)
 		}
 	}
 }
