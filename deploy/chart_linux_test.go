@@ -10,6 +10,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/seqsvr/seqsvr/internal/budget"
 	"github.com/seqsvr/seqsvr/internal/testenv"
 )
 
@@ -61,6 +62,29 @@ func TestChartRejectsMemoryLimitTooSmallForKeyCache(t *testing.T) {
 		out, err := helmTemplate("insecure=true", "--set-json", "resources.limits.memory="+limit).CombinedOutput()
 		if fits && err != nil || !fits && !strings.Contains(string(out), "at least 1280Mi") {
 			t.Errorf("limit %s: %v, %.300s", limit, err, out)
+		}
+	}
+}
+
+func TestChartFitsTheStoresMemoryToThePod(t *testing.T) {
+	testenv.Slow(t)
+	needChart(t)
+	for values, want := range map[string]int{
+		"":                               budget.ForMachine(3<<30, 1024),
+		"resources.limits.memory=2Gi":    budget.ForMachine(2<<30, 1024),
+		"resources.limits.memory=64Gi":   budget.MaxMB,
+		"resources.limits.memory=1280Mi": 256,
+		"resources.limits=null,resources.requests.memory=6Gi":   budget.ForMachine(6<<30, 1024),
+		"resources.limits=null,resources.requests.memory=512Mi": budget.DefaultMB,
+		"config.store_memory_mb=700":                            700,
+		"resources=null":                                        0,
+	} {
+		got := 0
+		if _, rest, set := strings.Cut(output(t, helmTemplate("insecure=true,"+values)), " store_memory_mb: "); set {
+			_, _ = fmt.Sscan(rest, &got)
+		}
+		if got != want {
+			t.Errorf("%s: store_memory_mb is %d, want %d", values, got, want)
 		}
 	}
 }

@@ -39,6 +39,7 @@ serviceAccountName: ""
 
 # Memory for active counters and request IDs. It counts against the memory limit,
 # which must be higher by 256 MiB, or by config.store_memory_mb if that is set.
+# Otherwise the chart derives store_memory_mb from the limit, or else from the request.
 arenaMB: 1024
 # No CPU limit: throttling delays lease renewals.
 resources:

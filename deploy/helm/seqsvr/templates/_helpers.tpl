@@ -19,7 +19,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- $units := dict "" 1 "m" 1e-3 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "E" 1e18 "Ki" 0x1p10 "Mi" 0x1p20 "Gi" 0x1p30 "Ti" 0x1p40 "Pi" 0x1p50 "Ei" 0x1p60 }}
 {{- $number := regexFind "^[+]?[0-9.]+([eE][-+]?[0-9]+)?" (toString .) }}
 {{- $unit := get $units (trimPrefix $number (toString .)) }}
-{{- if not (and $number $unit) }}{{ fail (printf "resources.limits.memory: %v is not a quantity such as 3Gi" .) }}{{ end }}
+{{- if not (and $number $unit) }}{{ fail (printf "resources: the memory %v is not a quantity such as 3Gi" .) }}{{ end }}
 {{- divf (mulf $number $unit) 0x1p20 | int64 }}
 {{- end }}
 
@@ -32,6 +32,20 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
   {{- if and (eq .name (print "SEQ_" (upper $key))) .value }}{{ $value = .value }}{{ end }}
 {{- end }}
 {{- ternary (int64 $value) $value (kindIs "float64" $value) }}
+{{- end }}
+
+{{/*
+The server's default store_memory_mb for the pod's memory, but never more than the limit leaves beside
+the arena. The server cannot see a request, and would budget a third of the machine.
+*/}}
+{{- define "seqsvr.storeMemoryMB" -}}
+{{- $limit := ((.Values.resources).limits).memory }}
+{{- with $limit | default ((.Values.resources).requests).memory }}
+  {{- $total := include "seqsvr.mebibytes" . | int64 }}
+  {{- $left := sub $total $.Values.arenaMB }}
+  {{- $mb := min (div $total 3) (div (mul $left 2) 3) 16384 | max 400 }}
+  {{- ternary $mb (min $mb $left) (empty $limit) }}
+{{- end }}
 {{- end }}
 
 {{/* A Go duration in whole seconds. */}}
@@ -107,6 +121,9 @@ disruption budgets do not apply to it. So refuse an upgrade that could take the 
 {{- $config := dict "data" "/var/lib/seqsvr/data/node" "backup_dir" "/var/lib/seqsvr/backups/node" "arena_max_mb" (int .Values.arenaMB) "log_format" "json" }}
 {{- $config = merge $config (ternary (dict "insecure" true) (dict "tls_dir" "/etc/seqsvr-tls" "initial_admin" "admin") .Values.insecure) }}
 {{- if not (include "seqsvr.hasSleepAction" .) }}{{ $_ := set $config "stop_linger" (print (include "seqsvr.stopDelay" .) "s") }}{{ end }}
+{{- if not (include "seqsvr.setting" (list $ "store_memory_mb" "")) }}
+  {{- with include "seqsvr.storeMemoryMB" . }}{{ $_ := set $config "store_memory_mb" (int .) }}{{ end }}
+{{- end }}
 {{- with .Values.backupURL }}
   {{- if include "seqsvr.setting" (list $ "backup_url" "") }}{{ fail "backup_url is also set in config or extraEnv: keep one" }}{{ end }}
   {{- $_ := set $config "backup_url" . }}
