@@ -69,6 +69,8 @@ type Stats struct {
 	Batches, BatchRetries uint64
 	Queued                int
 	LeaseRemaining        time.Duration
+	// Operations counts the operations in the batches.
+	Operations uint64
 	// Heartbeat is the round-trip time of the last heartbeat to the store leader.
 	Heartbeat time.Duration
 }
@@ -87,7 +89,7 @@ func (s *Server) Stats() Stats {
 	}
 	st.RequestWindowEffective, st.RequestWindow = s.window.Retention(uint64(time.Now().UnixMilli()))
 	st.Loaded, st.Spilled = s.sectionCounters.Loaded.Load(), s.sectionCounters.Spilled.Load()
-	st.Allocated = s.sectionCounters.Exact.Load()
+	st.Allocated, st.Operations = s.sectionCounters.Exact.Load(), q.Ops
 	sv := s.serving.Load()
 	if sv == nil {
 		return st

@@ -9,6 +9,7 @@ import (
 
 	kitex "github.com/cloudwego/kitex/client"
 
+	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/adminrpc"
 	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/rpc"
@@ -114,8 +115,14 @@ func (f *adminForwarder) Call(ctx context.Context, method string, request, respo
 	return f.callStore(ctx, adminrpc.RetryOf(request.(args).GetFirstArgument()), remoteCall(method, request, response))
 }
 
-// Status answers requests for traffic samples locally, and forwards all others.
+// Status answers requests for traffic samples and for the busiest keys locally, and forwards all others.
 func (f *adminForwarder) Status(ctx context.Context, q *seqpb.StatusRequest) (*seqpb.StatusReply, error) {
+	if q.GetTop() {
+		if err := access.LoginOf(ctx).May(access.TopRule); err != nil {
+			return nil, err
+		}
+		return &seqpb.StatusReply{Top: f.traffic.Top.Estimate(time.Now())}, nil
+	}
 	if q.GetTraffic() {
 		return &seqpb.StatusReply{Traffic: f.traffic.Samples()}, nil
 	}

@@ -126,7 +126,8 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 	a.redisProbe = redisprobe.Start(a.redisTargets, a.ReportRedisUnreachable)
 	undo.add(a.closeClient)
 	pipeline := a.newPipeline(&cfg)
-	a.admin.traffic = traffic.Record(pipeline.Metrics().Snapshot)
+	a.admin.traffic = traffic.Record(pipeline.Metrics().Snapshot, a.work)
+	pipeline.Metrics().Top = a.admin.traffic.Top
 	undo.add(a.admin.traffic.Close)
 	if err = cfg.openAdmin(); err != nil {
 		return nil, err
@@ -202,6 +203,11 @@ func (c *AllocConfig) openAdmin() (err error) {
 		c.AdminAddr = ":" + port
 	}
 	return nil
+}
+
+func (a *Alloc) work() traffic.Work {
+	stats := a.Stats()
+	return traffic.Work{Numbers: stats.Allocated, StoreWrites: stats.Operations}
 }
 
 func (a *Alloc) spaces() []terms.Space {

@@ -21,8 +21,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// This test measures a complete node over real sockets, with metrics, access control and rate
-// limiting enabled.
+// This test measures a complete node over real sockets, with metrics, access control, rate
+// limiting and the sampling for seqctl top enabled.
 func TestRequestsForInMemoryKeysMakeNoHeapAllocations(t *testing.T) {
 	testenv.Slow(t)
 	c := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1, Redis: "127.0.0.1:0", LeaseTTL: 10 * time.Second})

@@ -261,7 +261,7 @@ func (c *client) reject(r rejection) commandStatus {
 	if r.unauthorized {
 		code = seqpb.Code_CODE_UNAUTHORIZED
 	}
-	c.s.cfg.Pipeline.Metrics().Reject(dispatch.Redis, c.t.op, code)
+	c.s.cfg.Pipeline.Metrics().Reject(dispatch.Redis, c.t.op, c.who, code)
 	c.t.w.error(r.reason)
 	return done
 }

@@ -9,7 +9,7 @@ import (
 
 // refuseEarly rejects a command that arrives before the node has loaded its users.
 func (c *client) refuseEarly(name []byte, why error) commandStatus {
-	c.s.cfg.Pipeline.Metrics().Reject(dispatch.Redis, c.t.op, status.CodeOf(why))
+	c.s.cfg.Pipeline.Metrics().Reject(dispatch.Redis, c.t.op, c.who, status.CodeOf(why))
 	if bytes.EqualFold(name, []byte("EVAL")) {
 		c.t.w.error(scriptFailed + why.Error())
 		return done

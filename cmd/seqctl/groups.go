@@ -28,7 +28,7 @@ func addCommands(root *cobra.Command, a *app.App) {
 	group("Import and export",
 		numbers.AdvanceCommand(a), numbers.ImportCommand(a), numbers.ExportCommand(a), operations.CutoverCommand(a))
 	group("Inspect the cluster",
-		operations.StatusCommand(a), operations.VersionCommand(a), numbers.RouteCommand(a), operations.WatchCommand(a), security.AuditCommand(a))
+		operations.StatusCommand(a), operations.TopCommand(a), operations.VersionCommand(a), numbers.RouteCommand(a), operations.WatchCommand(a), security.AuditCommand(a))
 	group("Change the cluster",
 		operations.NodesCommand(a), operations.DrainCommand(a), operations.UndrainCommand(a), operations.RestartCommand(a),
 		operations.RebalanceCommand(a), operations.LeaseCommand(a), operations.SpaceCommand(a), operations.SetCommand(a))

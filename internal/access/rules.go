@@ -38,6 +38,9 @@ const (
 	HTTP = "http "
 )
 
+// TopRule guards the lists of the busiest keys, which reveal the keys and names of all users.
+var TopRule = Rule{Operate, Whole}
+
 // rules holds the rule of every RPC, Redis command and HTTP route. An endpoint that is missing from
 // this map is denied to all callers and fails the tests of its protocol.
 var rules = withOperations(map[string]Rule{
@@ -124,6 +127,7 @@ var rules = withOperations(map[string]Rule{
 
 	"http GET /v1/status":           {Read, Any},
 	"http GET /v1/traffic":          {Read, Any},
+	"http GET /v1/top":              TopRule,
 	"http GET /v1/events":           {Operate, Whole},
 	"http POST /v1/login":           {Open, Any},
 	"http POST /v1/logout":          {Open, Any},

@@ -7,7 +7,7 @@
 //   - inflight.go refuses its keys if the node has too many in flight.
 //   - run.go and watch.go execute it on this node, or forward each key to its owner.
 //   - jumps.go limits and audits advances.
-//   - metrics.go records the outcome.
+//   - metrics.go records the outcome, and sample.go samples the keys.
 //
 // Guarantees:
 //   - The caller's role is checked first, so validation errors reveal nothing to an unauthorized
@@ -15,5 +15,6 @@
 //   - No backend sees a key that has not passed the checks in admit.go.
 //   - A key is forwarded only after a failure that allocated nothing. Forwarding uses the frames
 //     protocol, whose requests are never forwarded, so a request takes at most one extra hop.
-//   - Alloc and Current on cached local keys take no lock and allocate no memory.
+//   - Alloc and Current on cached local keys allocate no memory. They take a lock only if they are
+//     sampled, which is rare under load.
 package dispatch

@@ -52,6 +52,8 @@ type Item struct {
 	Presence terms.Presence
 
 	done bool
+	// forwarded is set once the item has been sent to its owner.
+	forwarded bool
 }
 
 // Pending reports whether the item still needs an answer from the local backend.

@@ -4,6 +4,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/top"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -26,6 +28,9 @@ const (
 // Metrics counts and times requests. Recording costs two clock readings and three atomic
 // additions per batch of requests. A nil Metrics records nothing.
 type Metrics struct {
+	// Top receives samples of the keys, unless it is nil. Set it before the first request.
+	Top *top.Sampler
+
 	epoch       time.Time
 	shards      [shardCount][len(protocols)][]counters
 	connections [len(protocols)]atomic.Pointer[func() int]
@@ -51,9 +56,10 @@ func NewMetrics() *Metrics {
 
 // Reject counts a request that was refused before it reached the pipeline. No latency is recorded.
 // Reject does nothing if op is nil.
-func (m *Metrics) Reject(p Protocol, op *Operation, code seqpb.Code) {
+func (m *Metrics) Reject(p Protocol, op *Operation, login *access.Login, code seqpb.Code) {
 	if m != nil && op != nil {
 		m.shards[0][p][op.index].codes[code].Add(1)
+		m.sampleRejection(op, login)
 	}
 }
 

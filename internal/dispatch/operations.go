@@ -16,8 +16,10 @@ type Operation struct {
 	check func(*Config, []Item) (cost uint64, err error)
 	// duringCutover allows the operation even on keys that are being migrated from Redis.
 	duringCutover bool
-	local         func(Local, *Request) error
-	remote        func(Remote, context.Context, []*Item) error
+	// routine marks what the SDK does by itself, which does not count as its user's load.
+	routine bool
+	local   func(Local, *Request) error
+	remote  func(Remote, context.Context, []*Item) error
 
 	index int
 	rule  access.Rule
@@ -33,8 +35,8 @@ var (
 	Route   = register(Operation{name: "route", check: checkRead})
 	Watch   = register(Operation{name: "watch", check: checkRead})
 
-	GetRoutes   = register(Operation{name: "get_routes"})
-	WatchRoutes = register(Operation{name: "watch_routes"})
+	GetRoutes   = register(Operation{name: "get_routes", routine: true})
+	WatchRoutes = register(Operation{name: "watch_routes", routine: true})
 	NewIDs      = register(Operation{name: "new_ids"})
 	ParseID     = register(Operation{name: "parse_id"})
 )

@@ -134,15 +134,23 @@ func (r *Request) Record(err error) {
 	}
 	r.recorded = true
 	if r.Independent {
+		anyFailed := false
 		for i := range r.Items {
 			r.tally.add(r.op, r.Items[i].Err)
+			anyFailed = anyFailed || r.Items[i].Err != nil
 		}
+		r.sample(nil, anyFailed)
 		return
 	}
 	if err == nil {
-		err = r.Err()
+		err = r.err
 	}
-	r.tally.add(r.op, err)
+	first := err
+	if first == nil {
+		first = r.Err()
+	}
+	r.tally.add(r.op, first)
+	r.sample(err, first != nil)
 }
 
 // End records the request and releases it, along with its items.

@@ -119,6 +119,7 @@ func (r *Request) forward(op *Operation) {
 	defer cancel()
 	err := op.remote(r.remote(), ctx, items)
 	for _, it := range items {
+		it.forwarded = true
 		if err != nil {
 			it.Err = err
 		}

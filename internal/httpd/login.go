@@ -29,7 +29,7 @@ const TicketCookie = "seqsvr-login"
 
 // Guarded authorizes each request before h serves it. deny writes the response for a rejected
 // request.
-func Guarded(g *access.Guard, route string, h http.Handler, deny func(http.ResponseWriter, error)) http.Handler {
+func Guarded(g *access.Guard, route string, h http.Handler, deny func(http.ResponseWriter, *access.Login, error)) http.Handler {
 	rule := access.RuleOf(access.HTTP, route)
 	if g == nil {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -46,7 +46,7 @@ func Guarded(g *access.Guard, route string, h http.Handler, deny func(http.Respo
 			if l.User() == "" && StatusOf(err) != http.StatusServiceUnavailable {
 				w.Header().Set("WWW-Authenticate", "Bearer")
 			}
-			deny(w, err)
+			deny(w, l, err)
 			return
 		}
 		if rule.Role != access.Open {
@@ -62,7 +62,9 @@ func Guarded(g *access.Guard, route string, h http.Handler, deny func(http.Respo
 	})
 }
 
-func refuse(w http.ResponseWriter, err error) { http.Error(w, err.Error(), StatusOf(err)) }
+func refuse(w http.ResponseWriter, _ *access.Login, err error) {
+	http.Error(w, err.Error(), StatusOf(err))
+}
 
 // StatusOf returns the HTTP status for an authorization error. It is 401 if the caller must log in.
 func StatusOf(err error) int {

@@ -290,7 +290,7 @@ func (s *Server) middleware(lim *limits, guard *access.Guard, metrics *dispatch.
 			// error.
 			if err = cmp.Or(s.checkCluster(ctx, ri.Invocation().ServiceName(), args.Stream), err); err != nil {
 				markRejected(ctx)
-				metrics.Reject(dispatch.GRPC, dispatch.OperationOf(access.RPC, endpointOf(ri)), seqstatus.CodeOf(err))
+				metrics.Reject(dispatch.GRPC, dispatch.OperationOf(access.RPC, endpointOf(ri)), access.LoginOf(ctx), seqstatus.CodeOf(err))
 				return encodeStatus(err).Err()
 			}
 			markAuthorized(ctx)

@@ -96,6 +96,7 @@ func (a *API) routes() []route {
 		a.operation("GET", "/v1/ids/{kind}/{id}", a.parseID),
 		{"GET", "/v1/status", a.status},
 		{"GET", "/v1/traffic", a.recentTraffic},
+		{"GET", "/v1/top", a.busiest},
 		{"GET", "/v1/events", a.events},
 		{"POST", "/v1/login", a.login},
 		{"POST", "/v1/logout", a.logout},
@@ -139,8 +140,8 @@ func New(cfg Config) *API {
 func (a *API) handle(pattern string, serve http.HandlerFunc) {
 	a.patterns = append(a.patterns, pattern)
 	op := dispatch.OperationOf(access.HTTP, pattern)
-	a.mux.Handle(pattern, httpd.Guarded(a.cfg.Guard, pattern, serve, func(w http.ResponseWriter, err error) {
-		a.cfg.Pipeline.Metrics().Reject(dispatch.HTTP, op, status.CodeOf(err))
+	a.mux.Handle(pattern, httpd.Guarded(a.cfg.Guard, pattern, serve, func(w http.ResponseWriter, login *access.Login, err error) {
+		a.cfg.Pipeline.Metrics().Reject(dispatch.HTTP, op, login, status.CodeOf(err))
 		writeProblem(w, err)
 	}))
 }

@@ -118,6 +118,8 @@ func TestResponsesMatchOpenAPISchema(t *testing.T) {
 		{"GET", "/v1/watch?key=abc", "", 400, "kind", "invalid_argument"},
 		{"POST", "/v1/admin/drain", `{"node":"nobody"}`, 400, "kind", "invalid_argument"},
 		{"POST", "/v1/admin/abort", `{"id":"7"}`, 400, "kind", "invalid_argument"},
+		{"GET", "/v1/top", "", 200, "", nil},
+		{"GET", "/v1/top?limit=101", "", 400, "kind", "invalid_argument"},
 		{"GET", "/v1/nothing", "", 404, "kind", "not_found"},
 	} {
 		a := call(t, c.method, at+c.path, c.body)

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/httpd"
 )
 
@@ -35,7 +36,9 @@ func (a *API) serveFaults() {
 				writeProblem(w, err)
 			}
 		})
-		a.mux.Handle(pattern, httpd.Guarded(a.cfg.Guard, "POST /v1/admin/drain", serve, writeProblem))
+		a.mux.Handle(pattern, httpd.Guarded(a.cfg.Guard, "POST /v1/admin/drain", serve, func(w http.ResponseWriter, _ *access.Login, err error) {
+			writeProblem(w, err)
+		}))
 	}
 }
 

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/top"
+	"github.com/seqsvr/seqsvr/node/health"
 	"github.com/seqsvr/seqsvr/node/internal/traffic"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/router"
@@ -50,16 +52,14 @@ func (a *API) recentTraffic(w http.ResponseWriter, r *http.Request) error {
 func (a *API) gatherTraffic(ctx context.Context, routes *router.Table) *trafficReply {
 	now := time.Now()
 	reply := &trafficReply{TimeMS: now.UnixMilli(), WindowMS: traffic.Window.Milliseconds(), Missing: []string{}}
-	nodes := map[string]string{} // keyed by address, because a restarted node can briefly have two sessions
-	for _, set := range routes.Sets {
-		for _, n := range set.Nodes {
-			nodes[n.Addr] = n.ID
-		}
+	nodes := a.findAllocSvrs(ctx, routes)
+	for _, set := range nodes.UnknownSets {
+		reply.Missing = append(reply.Missing, "Set "+set)
 	}
 	var samples []*seqpb.TrafficSample
 	var mu sync.Mutex
 	var asked sync.WaitGroup
-	for addr, id := range nodes {
+	for addr, id := range nodes.Names {
 		asked.Go(func() {
 			rep, err := a.askStatus(ctx, addr, &seqpb.StatusRequest{Traffic: true})
 			mu.Lock()
@@ -74,4 +74,12 @@ func (a *API) gatherTraffic(ctx context.Context, routes *router.Table) *trafficR
 	slices.Sort(reply.Missing)
 	reply.Points = traffic.Merge(samples, now)
 	return reply
+}
+
+func (a *API) findAllocSvrs(ctx context.Context, routes *router.Table) top.Nodes {
+	var sets []*seqpb.SetStatus
+	for _, set := range routes.Sets {
+		sets = append(sets, health.FromRoutes(set))
+	}
+	return top.FindNodes(ctx, sets, a.askStatus)
 }

@@ -1,10 +1,12 @@
 package app
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/olekukonko/tablewriter"
 	"github.com/olekukonko/tablewriter/tw"
@@ -16,10 +18,26 @@ func (a *App) AsJSON(v any) bool {
 	if !a.JSON() {
 		return false
 	}
-	e := json.NewEncoder(&a.Out)
+	var line bytes.Buffer
+	e := json.NewEncoder(&line)
 	e.SetEscapeHTML(false)
-	_ = e.Encode(v) // a.Out records write errors, and encoding cannot fail
+	_ = e.Encode(v)                                  // encoding cannot fail
+	_, _ = a.Out.Write(escapeControls(line.Bytes())) // a.Out records write errors
 	return true
+}
+
+// escapeControls escapes the control characters that JSON allows in a string, but on which some
+// terminals act.
+func escapeControls(text []byte) []byte {
+	var escaped []byte
+	for {
+		i := bytes.IndexFunc(text, func(r rune) bool { return r >= 0x7f && r <= 0x9f })
+		if i < 0 {
+			return append(escaped, text...)
+		}
+		r, size := utf8.DecodeRune(text[i:])
+		escaped, text = fmt.Appendf(append(escaped, text[:i]...), `\u%04x`, r), text[i+size:]
+	}
 }
 
 // KeyText returns a key for display, quoted if it contains line breaks or other control characters.

@@ -6,6 +6,7 @@ import * as events from "./events.js";
 import * as key from "./key.js";
 import * as overview from "./overview.js";
 import * as plots from "./plots.js";
+import * as top from "./top.js";
 import * as trial from "./try.js";
 
 const every = 1000;         // between two looks at the cluster
@@ -19,12 +20,13 @@ $('nav a[href="#try"]').hidden = !development;
 
 function route() {
   const [want, space, ...name] = decodeURIComponent(location.hash.slice(1)).split("/");
-  view = ["overview", "key"].includes(want) || (want === "try" && development) ? want : document.documentElement.dataset.first;
+  view = ["overview", "top", "key"].includes(want) || (want === "try" && development) ? want : document.documentElement.dataset.first;
   for (const s of $$("main > section")) s.hidden = s.id !== "view-" + view;
   for (const a of $$("nav a")) a.hash === "#" + view ? a.setAttribute("aria-current", "page") : a.removeAttribute("aria-current");
   if (view === "key") key.open(space ? `${space} ${name.join("/")}` : "uid 42"); else key.close();
+  if (view === "top") top.refresh();
   if (view === "try") trial.refresh();
-  document.title = { overview: "seqsvr", key: `${key.shown()?.name ?? "Key"} · seqsvr`, try: "Try it · seqsvr" }[view];
+  document.title = { overview: "seqsvr", top: "Top · seqsvr", key: `${key.shown()?.name ?? "Key"} · seqsvr`, try: "Try it · seqsvr" }[view];
   paint();
 }
 
@@ -34,10 +36,11 @@ function paint() {
   account.paint(cluster.status?.session_user);
   put($("#cluster"), cluster.status?.cluster ?? "");
   if (view === "overview") { overview.paint(); events.paint(); plots.paint(); }
+  if (view === "top") top.paint();
   if (view === "key") key.paint();
   if (view === "try") trial.drawService();
   const k = key.shown();
-  const same = { overview: "seqctl status", key: k && `seqctl ${k.space === "uid" ? "" : `--space ${shellWord(k.space)} `}route ${operand(k.name)}`, try: `seqctl --space conv alloc ${trial.conversation}` }[view];
+  const same = { overview: "seqctl status", top: "seqctl top", key: k && `seqctl ${k.space === "uid" ? "" : `--space ${shellWord(k.space)} `}route ${operand(k.name)}`, try: `seqctl --space conv alloc ${trial.conversation}` }[view];
   const html = same ? `<span>Equivalent command</span>${cmd(same)}${view === "try" ? `<a href="#key/conv/${trial.conversation}">Key details</a>` : ""}` : "";
   if ($("#same").filled !== html) { $("#same").filled = html; $("#same").innerHTML = html; }
 }
@@ -49,6 +52,7 @@ async function look() {
         const status = await api("v1/status", undefined, staleAfter);
         Object.assign(cluster, { status, at: Date.now(), stale: false, refusal: null });
         if (view === "overview") { events.refresh(); plots.refresh(); }
+        if (view === "top") top.refresh();
         if (view === "key") key.refresh();
         if (view === "try") trial.refresh();
       } catch (e) {

@@ -1,9 +1,9 @@
 // @ts-check
-// The overview's plots of request rate, error rate and p99 latency.
-import { $, api, clock, cluster, fill, num, put, sleep } from "./lib.js";
+// The overview's plots of request rate, error rate and p99 latency, and its store writes per number.
+import { $, api, clock, cluster, fill, num, put, sleep, sum } from "./lib.js";
 
 /** @typedef {"requests_per_second" | "errors_per_second" | "p99_ms"} Field */
-/** @typedef {{time_ms: number} & Partial<Record<Field, number>>} Point */
+/** @typedef {{time_ms: number, numbers_per_second: number, store_writes_per_second: number} & Partial<Record<Field, number>>} Point */
 /** @typedef {{time_ms: number, window_ms: number, points: Point[], missing: string[]}} Traffic */
 /** @typedef {{field: Field, title: string, unit: string}} Plot */
 
@@ -14,6 +14,7 @@ const plots = [
   { field: "p99_ms", title: "p99 latency", unit: " ms" },
 ];
 const refreshMS = 2500;
+const writesWindowMS = 60_000;
 let loading = false, failed = false;
 /** @type {Traffic | undefined} */
 let latestTraffic;
@@ -70,10 +71,21 @@ function figure(traffic, { field, title, unit }) {
     <p class="small times"><time>${clock(traffic.time_ms - traffic.window_ms)}</time><time>${clock(traffic.time_ms)}</time></p></figure>`;
 }
 
+/**
+ * Averages over a minute, because reservations and releases come in bursts.
+ * @param {Traffic} traffic
+ */
+function writesPerNumber({ points, time_ms }) {
+  const recent = points.filter(point => time_ms - point.time_ms < writesWindowMS);
+  const numbers = sum(recent, (/** @type {Point} */ point) => point.numbers_per_second);
+  return numbers > 0 ? format(sum(recent, (/** @type {Point} */ point) => point.store_writes_per_second) / numbers) : "–";
+}
+
 /** Draws the last known traffic, with the cluster's current state. */
 export function paint() {
   const traffic = latestTraffic;
   if (traffic) fill($("#plots"), plots.map(plot => figure(traffic, plot)).join(""));
+  put($("#writes"), traffic && !failed && !cluster.stale ? writesPerNumber(traffic) : "–");
   put($("#plots-note"), [
     failed ? "The plots could not be updated." : traffic?.missing.length ? `No data from ${traffic.missing.join(", ")}.` : "",
     outage() ? "Calls that fail before they reach a node are not counted." : "",

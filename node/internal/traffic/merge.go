@@ -19,6 +19,9 @@ type Point struct {
 	Errors   float64 `json:"errors_per_second"`
 	// P99MS is 0 if no request was timed.
 	P99MS float64 `json:"p99_ms,omitempty"`
+
+	Numbers     float64 `json:"numbers_per_second"`
+	StoreWrites float64 `json:"store_writes_per_second"`
 }
 
 // Merge sums all nodes' samples into one point per interval, oldest first, going back by Window.
@@ -31,6 +34,8 @@ func Merge(samples []*seqpb.TrafficSample, now time.Time) []Point {
 		c := sums[s.EndMs]
 		c.requests += s.Requests
 		c.errors += s.Errors
+		c.Numbers += s.Numbers
+		c.StoreWrites += s.StoreWrites
 		for i, n := range s.Latency {
 			c.latency[min(i, len(c.latency)-1)] += n
 		}
@@ -39,10 +44,15 @@ func Merge(samples []*seqpb.TrafficSample, now time.Time) []Point {
 	points := []Point{}
 	for _, end := range slices.Sorted(maps.Keys(sums)) {
 		c := sums[end]
-		points = append(points, Point{end, float64(c.requests) / Interval.Seconds(), float64(c.errors) / Interval.Seconds(), float64(c.p99()) / float64(time.Millisecond)})
+		points = append(points, Point{
+			TimeMS: end, Requests: perSecond(c.requests), Errors: perSecond(c.errors), P99MS: float64(c.p99()) / float64(time.Millisecond),
+			Numbers: perSecond(c.Numbers), StoreWrites: perSecond(c.StoreWrites),
+		})
 	}
 	return points
 }
+
+func perSecond(n uint64) float64 { return float64(n) / Interval.Seconds() }
 
 // p99 interpolates within a bucket, like Prometheus's histogram_quantile.
 func (c *counts) p99() time.Duration {

@@ -1,4 +1,5 @@
-// Package traffic keeps a few minutes of an AllocSvr's request metrics, for display in the console.
+// Package traffic keeps a few minutes of an AllocSvr's request metrics, and samples of its keys, for
+// the console and seqctl top.
 package traffic
 
 import (
@@ -9,6 +10,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/top"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -19,13 +21,20 @@ const (
 	Window = 5 * time.Minute
 )
 
+// Work counts the numbers that a node has issued, and the operations that the stores have committed for it.
+type Work struct{ Numbers, StoreWrites uint64 }
+
 type counts struct {
+	Work
 	requests, errors uint64
 	latency          [len(dispatch.LatencyBounds) + 1]uint64
 }
 
 // Recorder samples request metrics in the background.
 type Recorder struct {
+	// Top is the sampler for the node's requests. The Recorder ends its periods.
+	Top *top.Sampler
+
 	stop context.CancelFunc
 	done sync.WaitGroup
 
@@ -34,17 +43,24 @@ type Recorder struct {
 	samples []*seqpb.TrafficSample
 }
 
-// Record starts a Recorder that periodically samples the given function's cumulative counters.
-func Record(snapshot func() []dispatch.Series) *Recorder {
+// Record starts a Recorder that periodically samples the given functions' cumulative counters.
+func Record(snapshot func() []dispatch.Series, work func() Work) *Recorder {
 	ctx, stop := context.WithCancel(context.Background())
-	r := &Recorder{stop: stop}
+	r := &Recorder{stop: stop, Top: top.NewSampler(time.Now())}
+	r.done.Go(func() {
+		for notify.Pause(ctx, top.Period) {
+			r.Top.Rotate(time.Now())
+		}
+	})
 	r.done.Go(func() {
 		for {
 			end := time.Now().Truncate(Interval).Add(Interval)
 			if !notify.Pause(ctx, time.Until(end)) {
 				return
 			}
-			r.add(end, total(snapshot()))
+			now := total(snapshot())
+			now.Work = work()
+			r.add(end, now)
 		}
 	})
 	return r
@@ -67,6 +83,9 @@ func (r *Recorder) add(end time.Time, now counts) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := &seqpb.TrafficSample{EndMs: end.UnixMilli(), Requests: now.requests - r.last.requests, Errors: now.errors - r.last.errors}
+	if now.Numbers >= r.last.Numbers { // A new session counts its numbers from 0.
+		s.Numbers, s.StoreWrites = now.Numbers-r.last.Numbers, now.StoreWrites-r.last.StoreWrites
+	}
 	for i, n := range now.latency {
 		s.Latency = append(s.Latency, n-r.last.latency[i])
 	}

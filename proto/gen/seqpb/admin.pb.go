@@ -20,6 +20,9 @@ type StatusRequest struct {
 
 	// Between stores, with local: ask no other store. Otherwise two stores that both act as leader would query each other forever.
 	NoProbes bool `protobuf:"varint,50,opt,name=no_probes" json:"no_probes,omitempty"`
+
+	// An AllocSvr answers with its own busiest keys, spaces and users only. Needs the operate role.
+	Top bool `protobuf:"varint,90,opt,name=top" json:"top,omitempty"`
 }
 
 func (x *StatusRequest) Reset() { *x = StatusRequest{} }
@@ -56,6 +59,13 @@ func (x *StatusRequest) GetNoProbes() bool {
 	return false
 }
 
+func (x *StatusRequest) GetTop() bool {
+	if x != nil {
+		return x.Top
+	}
+	return false
+}
+
 type StatusReply struct {
 	Refusal    *Refusal         `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
 	Cluster    string           `protobuf:"bytes,2,opt,name=cluster" json:"cluster,omitempty"`
@@ -67,6 +77,7 @@ type StatusReply struct {
 	// For a liveness request: the store is shutting down; its vote does not count.
 	Stopping bool `protobuf:"varint,14,opt,name=stopping" json:"stopping,omitempty"`
 	Joining  bool `protobuf:"varint,15,opt,name=joining" json:"joining,omitempty"`
+	Top      *Top `protobuf:"bytes,90,opt,name=top" json:"top,omitempty"`
 }
 
 func (x *StatusReply) Reset() { *x = StatusReply{} }
@@ -131,6 +142,86 @@ func (x *StatusReply) GetJoining() bool {
 	return false
 }
 
+func (x *StatusReply) GetTop() *Top {
+	if x != nil {
+		return x.Top
+	}
+	return nil
+}
+
+// Top estimates the requests that one AllocSvr finished in the last seconds.
+type Top struct {
+	Entries []*TopEntry `protobuf:"bytes,1,rep,name=entries" json:"entries,omitempty"`
+}
+
+func (x *Top) Reset() { *x = Top{} }
+
+func (x *Top) Marshal(in []byte) ([]byte, error) { return prutal.MarshalAppend(in, x) }
+
+func (x *Top) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
+
+func (x *Top) GetEntries() []*TopEntry {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+// TopEntry is one user's use of one key. Its rates count each key of a request.
+type TopEntry struct {
+	// Empty for requests without keys.
+	Space string `protobuf:"bytes,1,opt,name=space" json:"space,omitempty"`
+
+	// Empty for the sum of the space's keys that are not listed.
+	Key  string `protobuf:"bytes,2,opt,name=key" json:"key,omitempty"`
+	User string `protobuf:"bytes,3,opt,name=user" json:"user,omitempty"`
+
+	// Includes the refusals.
+	PerSecond        float64 `protobuf:"fixed64,4,opt,name=per_second" json:"per_second,omitempty"`
+	RefusedPerSecond float64 `protobuf:"fixed64,5,opt,name=refused_per_second" json:"refused_per_second,omitempty"`
+}
+
+func (x *TopEntry) Reset() { *x = TopEntry{} }
+
+func (x *TopEntry) Marshal(in []byte) ([]byte, error) { return prutal.MarshalAppend(in, x) }
+
+func (x *TopEntry) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
+
+func (x *TopEntry) GetSpace() string {
+	if x != nil {
+		return x.Space
+	}
+	return ""
+}
+
+func (x *TopEntry) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *TopEntry) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *TopEntry) GetPerSecond() float64 {
+	if x != nil {
+		return x.PerSecond
+	}
+	return 0
+}
+
+func (x *TopEntry) GetRefusedPerSecond() float64 {
+	if x != nil {
+		return x.RefusedPerSecond
+	}
+	return 0
+}
+
 // TrafficSample counts the requests that one AllocSvr finished in one interval.
 type TrafficSample struct {
 	// The end of the interval (Unix ms).
@@ -140,6 +231,10 @@ type TrafficSample struct {
 
 	// Per bucket of seqsvr_request_duration_seconds; not cumulative.
 	Latency []uint64 `protobuf:"varint,4,rep,packed,name=latency" json:"latency,omitempty"`
+
+	// The numbers that it issued, and the operations that the stores committed for it.
+	Numbers     uint64 `protobuf:"varint,5,opt,name=numbers" json:"numbers,omitempty"`
+	StoreWrites uint64 `protobuf:"varint,6,opt,name=store_writes" json:"store_writes,omitempty"`
 }
 
 func (x *TrafficSample) Reset() { *x = TrafficSample{} }
@@ -174,6 +269,20 @@ func (x *TrafficSample) GetLatency() []uint64 {
 		return x.Latency
 	}
 	return nil
+}
+
+func (x *TrafficSample) GetNumbers() uint64 {
+	if x != nil {
+		return x.Numbers
+	}
+	return 0
+}
+
+func (x *TrafficSample) GetStoreWrites() uint64 {
+	if x != nil {
+		return x.StoreWrites
+	}
+	return 0
 }
 
 type SetStatus struct {

@@ -1,0 +1,119 @@
+package operations
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/top"
+	"github.com/seqsvr/seqsvr/node/health"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+// usersShown is how many users of a key or a space fit in a table's row.
+const usersShown = 3
+
+// TopCommand is seqctl top.
+func TopCommand(a *app.App) *cobra.Command {
+	var rows int
+	c := &cobra.Command{
+		Use:   "top",
+		Short: "Show the busiest keys, spaces and users, with their refusals",
+		Long: `Show the busiest keys, spaces and users of the last 10 to 20 seconds, over all nodes
+and protocols. Each key of a request counts once, and the rates include the refusals.
+Under load they are estimates from samples. It needs the role operate.`,
+		Example: `  seqctl top
+  seqctl top --limit 50 -o json
+  watch seqctl top`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			if rows < 1 || rows > top.RowsMax {
+				return cli.Usagef("--limit %d: want 1 to %d", rows, top.RowsMax)
+			}
+			return a.WithClient(c.Context(), nil, func(ctx context.Context, cl *client.Client, _ []client.Key) error {
+				return showTop(ctx, a, cl.Routes(), rows)
+			})
+		},
+	}
+	c.Flags().IntVar(&rows, "limit", top.DefaultRows, "rows of each list, at most "+strconv.Itoa(top.RowsMax))
+	return c
+}
+
+func showTop(ctx context.Context, a *app.App, routes *client.Table, rows int) error {
+	ask := func(ctx context.Context, addr string, q *seqpb.StatusRequest) (*seqpb.StatusReply, error) {
+		return app.AskOnce(ctx, a, []string{addr}, a.Timeout, (*rpc.AdminConn).Status, q)
+	}
+	var sets []*seqpb.SetStatus
+	for _, set := range routes.Sets {
+		sets = append(sets, health.FromRoutes(set))
+	}
+	nodes := top.FindNodes(ctx, sets, ask)
+	if len(nodes.Names) == 0 {
+		return errors.New("no AllocSvr is running: see seqctl status")
+	}
+	report := top.Gather(ctx, nodes, ask, rows)
+	if len(report.Missing) == len(nodes.Names)+len(nodes.UnknownSets) {
+		return fmt.Errorf("no node reported: %s", report.Missing[0].Cause)
+	}
+	if !a.AsJSON(report) {
+		printTop(a, report)
+	}
+	if len(report.Missing) == 0 {
+		return nil
+	}
+	var names []string
+	for _, m := range report.Missing {
+		names = append(names, m.Node)
+	}
+	return fmt.Errorf("the lists lack the requests of %s: %s", strings.Join(names, ", "), report.Missing[0].Cause)
+}
+
+func printTop(a *app.App, r *top.Report) {
+	if len(r.Users) == 0 {
+		fmt.Fprintf(&a.Out, "no requests in the last %v\n", top.Period)
+		return
+	}
+	keys := app.NewTable("KEY", "SPACE", ">PER SECOND", ">REFUSED", "USERS")
+	for _, row := range r.Keys {
+		keys.Row(app.KeyText(row.Key), row.Space, perSecond(row.PerSecond), perSecond(row.RefusedPerSecond), usersText(row.Users))
+	}
+	spaces := app.NewTable("SPACE", ">PER SECOND", ">REFUSED", "USERS")
+	for _, row := range r.Spaces {
+		spaces.Row(row.Space, perSecond(row.PerSecond), perSecond(row.RefusedPerSecond), usersText(row.Users))
+	}
+	users := app.NewTable("USER", ">PER SECOND", ">REFUSED")
+	for _, row := range r.Users {
+		users.Row(row.User, perSecond(row.PerSecond), perSecond(row.RefusedPerSecond))
+	}
+	if len(r.Keys) > 0 {
+		a.PrintTable(keys)
+		fmt.Fprintln(&a.Out)
+	}
+	if len(r.Spaces) > 0 {
+		a.PrintTable(spaces)
+		fmt.Fprintln(&a.Out)
+	}
+	a.PrintTable(users)
+}
+
+func perSecond(rate float64) string {
+	if rate > 0 && rate < 10 {
+		return fmt.Sprintf("%.2g", rate)
+	}
+	return fmt.Sprintf("%.0f", rate)
+}
+
+func usersText(users []string) string {
+	if more := len(users) - usersShown; more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(users[:usersShown], ", "), more)
+	}
+	return strings.Join(users, ", ")
+}

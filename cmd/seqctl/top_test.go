@@ -1,0 +1,103 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/internal/top"
+	"github.com/seqsvr/seqsvr/node/cluster"
+)
+
+func tokenOf(t *testing.T, server, args string) string {
+	t.Helper()
+	var user struct{ Token string }
+	testenv.Must(t, json.Unmarshal([]byte(expectRun(t, server, "", "-o json "+args, 0)), &user))
+	return user.Token
+}
+
+func tokenFlag(t *testing.T, token string) string {
+	path := filepath.Join(t.TempDir(), "token")
+	testenv.Must(t, os.WriteFile(path, []byte(token), 0o600))
+	return "--token-file " + path + " "
+}
+
+func TestTopNamesTheFiveHottestKeysOfAZipfLoadAndTheirUser(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	c := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 3})
+	server := c.Endpoints().RPC
+	admin := tokenFlag(t, tokenOf(t, server, "user add root --role admin"))
+	reader := tokenOf(t, server, admin+"user add viewer --role read")
+	token := tokenOf(t, server, admin+"user add chat --role allocate")
+	for i := range 3 {
+		testenv.Eventually(t, time.Minute, "the users", func() bool { return len(c.Alloc(i).Guard().Users().List) == 3 })
+	}
+	sdk, err := client.Dial(t.Context(), c.Addrs(), client.WithToken(token), client.WithBudget(time.Minute))
+	testenv.Must(t, err)
+	defer sdk.Close()
+
+	// The load goes on until top agrees, so that neither a stall nor an unlucky sample fails the test.
+	zipf := rand.NewZipf(rand.New(rand.NewPCG(1, 1)), 1.3, 1, 1_000_000)
+	batch := make([]client.Request, 500)
+	testenv.EventuallySucceeds(t, 2*time.Minute, func() error {
+		for range 100 { // That is more than the nodes keep samples of.
+			for i := range batch {
+				batch[i] = client.Request{Key: client.Name("conv", fmt.Sprint("room:", zipf.Uint64())), N: 1}
+			}
+			_, err := sdk.AllocMany(t.Context(), batch)
+			testenv.Must(t, err)
+		}
+		var report top.Report
+		testenv.Must(t, json.Unmarshal([]byte(expectRun(t, server, "", admin+"top --limit 5 -o json", 0)), &report))
+		var got []string
+		for _, row := range report.Keys {
+			got = append(got, fmt.Sprint(row.Space, " ", row.Key, " ", row.Users))
+		}
+		want := []string{"conv room:0 [chat]", "conv room:1 [chat]", "conv room:2 [chat]", "conv room:3 [chat]", "conv room:4 [chat]"}
+		if !slices.Equal(got, want) || report.Users[0].User != "chat" || report.Spaces[0].Space != "conv" {
+			return fmt.Errorf("%+v", report)
+		}
+		return nil
+	})
+
+	if out := expectRun(t, server, "", tokenFlag(t, reader)+"top", 1, "this needs operate"); out != "" {
+		t.Errorf("a reader sees %q", out)
+	}
+	expectRun(t, server, "", admin+"top --limit 101", 2, "want 1 to 100")
+}
+
+func TestTopCoversAllSetsAndPrintsKeysAsText(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	c := cluster.StartFor(t, cluster.Options{Sets: 2, Stores: 1, Allocs: 1})
+	server := c.Endpoints().RPC
+	expectRun(t, server, "", "top", 0, "no requests in the last 10s")
+	expectRun(t, server, "", "set move --from s1 --to s2 --range 1000-2000 --yes", 0)
+	const hostile = "a\x1b[2J\u009b31m\x07\x7f"
+	testenv.EventuallySucceeds(t, time.Minute, func() error {
+		expectRun(t, server, "", "alloc 1500", 0)
+		expectRun(t, server, "", "--space conv alloc "+hostile, 0)
+		table, line := expectRun(t, server, "", "top", 0), expectRun(t, server, "", "top -o json", 0)
+		if strings.ContainsAny(table+line, "\x1b\u009b\x07\x7f") {
+			t.Fatalf("control characters in %q or %q", table, line)
+		}
+		var report top.Report
+		testenv.Must(t, json.Unmarshal([]byte(line), &report))
+		if !slices.ContainsFunc(report.Keys, func(r top.Row) bool { return r.Key == hostile }) ||
+			!strings.Contains(table, strconv.Quote(hostile)) || !regexp.MustCompile(`(?m)^1500 +uid .* anonymous$`).MatchString(table) {
+			return fmt.Errorf("%s%s", table, line)
+		}
+		return nil
+	})
+}

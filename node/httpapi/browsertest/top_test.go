@@ -1,0 +1,83 @@
+package browsertest
+
+import (
+	"encoding/json"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+)
+
+// keepAllocating makes the page allocate from the given names for as long as it is open.
+func (p page) keepAllocating(names ...string) {
+	p.Helper()
+	list, err := json.Marshal(names)
+	if err != nil {
+		p.Fatal(err)
+	}
+	p.run(`(async () => {
+		for (;;) {
+			await fetch("/v1/alloc", {method: "POST", body: JSON.stringify({space: "conv", keys: ` + string(list) + `})}).catch(() => {});
+			await new Promise(done => setTimeout(done, 50));
+		}
+	})()`)
+}
+
+func TestTopViewShowsTheBusiestKeysAsText(t *testing.T) {
+	p := open(t, "#top")
+	const markup = `<img src=x onerror="window.ran=1">&amp;'/#%`
+	p.keepAllocating(markup, markup, markup, "a\x1b[2J\u202eb")
+	p.sees(`[data-top="keys"] tbody tr:first-child`, markup)
+	p.sees(`[data-top="keys"]`, `a\u{1b}[2J\u{202e}b`)
+	p.sees(`[data-top="spaces"]`, "conv")
+	p.sees(`[data-top="users"]`, "anonymous")
+	p.sees("#same", "top")
+	var harmless bool
+	if p.do(chromedp.Evaluate(`!window.ran && !document.querySelector("#busiest img")`, &harmless)); !harmless {
+		t.Error("a key became markup")
+	}
+	p.run(axe)
+	p.checkAccessibility("the busiest keys")
+	p.look("top")
+
+	// The script clicks, because each update replaces the link.
+	p.run(`[...document.querySelectorAll("#busiest a")].find(a => a.textContent.startsWith("<img")).click()`)
+	p.sees("#facts", "served by")
+	var shown string
+	if p.do(chromedp.Value("#q", &shown, chromedp.ByQuery)); shown != "conv "+markup {
+		t.Errorf("the link leads to %q", shown)
+	}
+}
+
+func TestTopViewIsForOperatorsAndShowsRefusals(t *testing.T) {
+	needsBrowser(t)
+	d := startDev("--listen", "127.0.0.1:0", "--http", "127.0.0.1:0", "--stores", "1", "--allocs", "1")
+	t.Cleanup(d.stop)
+	admin := seqctl(t, "", "--server", d.server, "user", "add", "root", "--role", "admin")
+	reader := seqctl(t, admin, "--server", d.server, "user", "add", "viewer", "--role", "read")
+	p := d.open(t, "#top")
+	p.sees("#login p", "needs a login")
+	p.logIn(reader)
+	p.sees("#top-note", "this needs operate")
+
+	p.click("#account")
+	p.sees("#login p", "needs a login")
+	p.logIn(admin)
+	p.run(`setInterval(() => fetch("/v1/alloc", {method: "POST", credentials: "omit", headers: {Authorization: "Bearer ` + reader + `"}, body: '{"key":"7"}'}), 100)`)
+	p.sees(`[data-top="users"] tr:has(b)`, "viewer")
+}
+
+func TestOverviewShowsStoreWritesPerNumber(t *testing.T) {
+	p := open(t, "#overview")
+	p.keepAllocating("writes")
+	p.do(chromedp.Poll(`Number(document.querySelector("#writes").textContent) >= 0`, nil, chromedp.WithPollingTimeout(pageTimeout)))
+	p.look("overview-writes")
+	p.run(`{
+		const ask = fetch, point = {requests_per_second: 1, errors_per_second: 0};
+		fetch = (path, o) => path !== "v1/traffic" ? ask(path, o) : Promise.resolve(Response.json({time_ms: 1e6, window_ms: 3e5, missing: [], points: [
+			{...point, time_ms: 1e6 - 9e4, numbers_per_second: 1, store_writes_per_second: 500},
+			{...point, time_ms: 1e6 - 1e4, numbers_per_second: 30000, store_writes_per_second: 0},
+			{...point, time_ms: 1e6 - 5e3, numbers_per_second: 10000, store_writes_per_second: 6},
+		]}));
+	}`)
+	p.sees("#writes", "0.00015")
+}

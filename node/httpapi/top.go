@@ -1,0 +1,27 @@
+package httpapi
+
+import (
+	"context"
+	"net/http"
+	"strconv"
+
+	"github.com/seqsvr/seqsvr/internal/top"
+)
+
+// busiest serves the busiest keys, spaces and users, in lists of up to ?limit=N rows.
+func (a *API) busiest(w http.ResponseWriter, r *http.Request) error {
+	rows := top.DefaultRows
+	if text := r.URL.Query().Get("limit"); text != "" {
+		var err error
+		if rows, err = strconv.Atoi(text); err != nil || rows < 1 || rows > top.RowsMax {
+			return badRequest("limit %.40q: want 1 to %d", text, top.RowsMax)
+		}
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), callTimeout)
+	defer cancel()
+	c, err := a.cfg.Client(ctx)
+	if err != nil {
+		return notAllocated(err)
+	}
+	return writeJSON(w, top.Gather(ctx, a.findAllocSvrs(ctx, c.Routes()), a.askStatus, rows))
+}
