@@ -31,6 +31,7 @@ persistence:
 
 # Backups are also uploaded to this folder, such as s3://backups/chat. Add
 # ?endpoint=https://HOST:PORT for a server other than Amazon's.
+# A new cluster is not ready until its pods can list that folder.
 backupURL: ""
 # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. For workload
 # identity, leave it empty and name the pods' ServiceAccount instead.

@@ -40,7 +40,7 @@ func TestTopViewShowsTheBusiestKeysAsText(t *testing.T) {
 	p.look("top")
 
 	// The script clicks, because each update replaces the link.
-	p.run(`[...document.querySelectorAll("#busiest a")].find(a => a.textContent.startsWith("<img")).click()`)
+	p.do(chromedp.Poll(`[...document.querySelectorAll("#busiest a")].some(a => a.textContent.startsWith("<img") && !a.click())`, nil, chromedp.WithPollingTimeout(pageTimeout)))
 	p.sees("#facts", "served by")
 	var shown string
 	if p.do(chromedp.Value("#q", &shown, chromedp.ByQuery)); shown != "conv "+markup {
