@@ -254,6 +254,7 @@ func TestConsoleDrainsAndUndrainsNode(t *testing.T) {
 	p.click(`[data-alloc="a2"] button`)
 	p.click("#ask .main")
 	p.sees("#done", "a2 takes sections again")
+	p.run(`document.querySelector("#earlier").click()`) // Other tests' events may have pushed out the election.
 	p.sees("#events", "leads Set s1")
 	p.sees("#events", ": drain a2")
 	p.sees("#events", "0 lost")
