@@ -33,7 +33,11 @@ const isolatedVariable = "DEPLOYTEST_ISOLATED"
 // namespaces are destroyed when the test ends.
 func isolated(t *testing.T, body func(*network)) {
 	testenv.Long(t)
-	s := newShell(t)
+	newShell(t).isolate(body)
+}
+
+func (s *shell) isolate(body func(*network)) {
+	t := s.T
 	if os.Getenv(isolatedVariable) != "" {
 		s.run("mount -t tmpfs none /run; ip link set lo up; ip link add lan type bridge; ip addr add 10.0.0.100/24 dev lan; ip link set lan up")
 		// These tests stop and lose machines, so they keep production's timeouts. Their data is in

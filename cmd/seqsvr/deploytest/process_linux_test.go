@@ -36,6 +36,11 @@ type shell struct {
 func newShell(t *testing.T) *shell {
 	testenv.Slow(t)
 	t.Parallel()
+	return newSerialShell(t)
+}
+
+// newSerialShell is for a test that keeps the processors busy, and so must not run beside the others.
+func newSerialShell(t *testing.T) *shell {
 	return &shell{
 		T:        t,
 		bin:      testenv.Binaries(t, "seqsvr", "seqctl", "storesvr", "allocsvr"),
