@@ -48,18 +48,6 @@ func (s withMeta) Head() (uint64, *state.Meta) {
 	return applied, s.meta
 }
 
-// withoutInheritance marks inherited reservations as lost, which they are after a restore. An older
-// binary would take them for released.
-func withoutInheritance(m *state.Meta) *state.Meta {
-	c := m.Clone()
-	for i := range c.Sections {
-		if st := &c.Sections[i]; st.Inherited != 0 {
-			st.Unclean, st.Inherited, st.Packed = append(st.Unclean, st.Inherited), 0, false
-		}
-	}
-	return &c
-}
-
 // writeDowngraded writes a backup that a binary of an older cluster version can read.
 func writeDowngraded(w io.Writer, h Heading, snapshot io.Reader, version uint32) error {
 	source, err := snapshots.NewSource(snapshot)
@@ -67,7 +55,7 @@ func writeDowngraded(w io.Writer, h Heading, snapshot io.Reader, version uint32)
 		return err
 	}
 	_, full := source.Head()
-	reduced, err := codec.MetaAtVersion(withoutInheritance(full), version)
+	reduced, err := codec.MetaAtVersion(full, version)
 	if err != nil {
 		return err
 	}
