@@ -198,6 +198,33 @@ func TestKeysThatDoNotFitAtTheNewOwnerAreReleasedWithoutGap(t *testing.T) {
 	}
 }
 
+func TestNodeThatStopsWhileItLoadsLeavesTheParcelToTheNextOwner(t *testing.T) {
+	declined := 0
+	for after := time.Millisecond; after < 10*time.Millisecond; after += time.Millisecond {
+		inRig(t, storetest.Config{}, func(r *rig) {
+			a, b := bootPair(r)
+			a.take(t, uid(1), 5)
+			r.store.Move("", 0)
+			settle()
+			r.store.Assign("b1", 0)
+			time.Sleep(after - time.Millisecond)
+			b.net.Fates(storetest.Deliver, storetest.LoseReply)
+			r.store.Move("", 0)
+			settle()
+			if st := b.Stats(); st.Keys != 0 || st.Serving != 0 {
+				t.Errorf("after %v: the node still has %+v", after, st)
+			}
+			r.store.Assign("a1", 0)
+			settle()
+			a.wantNext(t, uid(1), 6)
+			declined += r.operations(state.OpDecline)
+		})
+	}
+	if declined == 0 {
+		t.Error("no parcel was declined")
+	}
+}
+
 // The stores have released the key, so its old reservation must not come back to life.
 func TestKeyWhoseEvictionWasUnansweredIsReservedAgainAfterHandover(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {

@@ -153,6 +153,11 @@ func (n *Combined) Ready() error { return errors.Join(n.storeReady(), n.alloc.Re
 // Failed delivers the first fatal error of the StoreSvr or the AllocSvr.
 func (n *Combined) Failed() <-chan error { return n.failed }
 
+// A node with directReleaseKeys keys does not hand them to other nodes if the Set loses its quorum with
+// this stop. They would load the keys only to release them again, for which the time may not suffice.
+// A smaller node does, so that its request IDs outlive a short outage.
+const directReleaseKeys = 1_000_000
+
 // Stop releases the AllocSvr's sections and then stops the store.
 func (n *Combined) Stop(ctx context.Context) error {
 	n.cancel()
@@ -167,6 +172,9 @@ func (n *Combined) Stop(ctx context.Context) error {
 		var cancel context.CancelFunc
 		release, cancel = n.admission.untilLeaderless(ctx, n.alloc.Leader)
 		defer cancel()
+	}
+	if !n.storeFailed.Load() && n.alloc.Stats().Keys >= directReleaseKeys {
+		_ = n.store.releaseIfNeeded(ctx) // Shutdown repeats this step, and reports its error.
 	}
 	err := n.alloc.Stop(release)
 	if storeErr := n.store.Shutdown(ctx); storeErr != nil {

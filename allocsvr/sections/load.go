@@ -27,6 +27,9 @@ import (
 //	accept   send an OpAccept, after which the arena has the only copy of the counters
 //	serve    open the section to callers
 //
+// If the section is revoked meanwhile and has no next owner, the Set is stopping. The node then declines
+// the parcel, because loading and packing it again could outlast the stop's timeout.
+//
 // If the process dies before the OpAccept is applied, the leader announces the parcel to the next
 // process, which starts over. Otherwise that process finds all counters in the arena.
 
@@ -52,6 +55,7 @@ type load struct {
 	closed []arena.Held
 	// unrecorded lists the keys, outside resident spaces, whose last number the stores may lack.
 	unrecorded []terms.Key
+	declined   bool
 	// failure is why the section can never be served in this session, or empty.
 	failure string
 }
@@ -104,7 +108,7 @@ func (k *manager) sendFetches() {
 	for len(k.loads.unsent) > 0 && k.loads.queued < fetchWeightMax {
 		it := k.loads.unsent[0]
 		k.loads.unsent = k.loads.unsent[1:]
-		if k.isCurrent(it.load) {
+		if k.isCurrent(it.load) && !it.load.declined {
 			k.loads.queued += it.Weight()
 			items = append(items, it)
 		}
@@ -126,7 +130,7 @@ func (k *manager) answered(ctx context.Context, it *loadItem, res state.OpResult
 		k.loads.queued -= it.Weight()
 	}
 	switch {
-	case !k.isCurrent(ld):
+	case !k.isCurrent(ld), ld.declined && it.kind != state.OpDecline:
 	case notOwned(res.Refusal):
 		k.dropAll(ctx, []terms.Section{ld.sec.no})
 	case it.kind == state.OpAccept && res.Refusal == state.RefusedCur:
@@ -136,6 +140,9 @@ func (k *manager) answered(ctx context.Context, it *loadItem, res state.OpResult
 		ld.failure = fmt.Sprintf("the counters of section %d cannot be loaded: %v", ld.sec.no, res.Refusal)
 		k.log.Error("session abandoned; its sections fail over to other nodes", zap.String("reason", ld.failure))
 		k.abandonFailedLoads()
+	case it.kind == state.OpDecline:
+		k.keep(&release{sec: ld.sec.no, epoch: ld.epoch})
+		k.forget(ld.sec.no, ld.epoch)
 	case it.kind == state.OpAccept:
 		k.serveLoaded(ctx, ld)
 	case it.kind == state.OpFetch && !k.loadPart(ld, res.Packed):
@@ -149,6 +156,14 @@ func (k *manager) answered(ctx context.Context, it *loadItem, res state.OpResult
 func (k *manager) acceptIfLoaded(ld *load) {
 	if ld.partsLeft == 0 {
 		k.submit(&loadItem{k: k, load: ld, kind: state.OpAccept, keys: ld.keys})
+	}
+}
+
+// decline gives up a section that is being loaded, unless its OpAccept is already on its way.
+func (k *manager) decline(no terms.Section) {
+	if ld := k.loads.of[no]; ld != nil && ld.partsLeft > 0 && !ld.declined {
+		ld.declined = true
+		k.submit(&loadItem{k: k, load: ld, kind: state.OpDecline})
 	}
 }
 
@@ -241,7 +256,7 @@ func (k *manager) serveLoaded(ctx context.Context, ld *load) {
 	}
 }
 
-// loadItem is an OpFetch, an OpSpill or an OpAccept.
+// loadItem is an OpFetch, an OpSpill, an OpAccept or an OpDecline.
 type loadItem struct {
 	k    *manager
 	load *load

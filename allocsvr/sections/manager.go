@@ -192,6 +192,11 @@ func (k *manager) applyDirective(ctx context.Context, d *seqpb.Directive) {
 		}
 	}
 	next := nextOwners(d)
+	for _, no := range d.Revoke {
+		if next[terms.Section(no)].To == 0 {
+			k.decline(terms.Section(no))
+		}
+	}
 	if k.carrier != nil {
 		k.carrier.Plan(next)
 	}

@@ -98,6 +98,8 @@ func (l *leader) apply(c state.Command) state.Reply {
 	return l.state.Apply(l.index, c)
 }
 
+func givesUp(kind state.OpKind) bool { return kind == state.OpRelease || kind == state.OpDecline }
+
 func (l *leader) execute(req *seqpb.ExecuteRequest) *seqpb.ExecuteReply {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -112,19 +114,17 @@ func (l *leader) execute(req *seqpb.ExecuteRequest) *seqpb.ExecuteReply {
 	if err != nil || !ok || req.ClusterId != ClusterID {
 		return &seqpb.ExecuteReply{Refusal: &seqpb.Refusal{Code: seqpb.RefusalCode_REFUSAL_INVALID, Message: fmt.Sprint(err)}}
 	}
-	released := false
 	for i := range b.Ops {
 		if op := &b.Ops[i]; op.Kind == state.OpRelease {
 			op.Next = l.revoking[op.Section]
-			released = true
 		}
 	}
 	before := l.state.Meta.RouteVersion
 	rep := l.apply(b)
 	l.executed = append(l.executed, b)
-	if released && rep.Refusal == state.OK {
+	if rep.Refusal == state.OK {
 		for i := range b.Ops {
-			if b.Ops[i].Kind == state.OpRelease && rep.Results[i].Refusal == state.OK {
+			if givesUp(b.Ops[i].Kind) && rep.Results[i].Refusal == state.OK {
 				delete(l.revoking, b.Ops[i].Section)
 			}
 		}

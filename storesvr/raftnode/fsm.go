@@ -246,7 +246,8 @@ func keysOf(c state.Command) iter.Seq[terms.Key] {
 
 func releases(b state.Batch) bool {
 	for i := range b.Ops { // by index, because an Op is large
-		if kind := b.Ops[i].Kind; kind == state.OpRelease || kind == state.OpVacate || kind == state.OpSpill || kind == state.OpAccept {
+		switch b.Ops[i].Kind {
+		case state.OpRelease, state.OpVacate, state.OpSpill, state.OpAccept, state.OpDecline:
 			return true
 		}
 	}

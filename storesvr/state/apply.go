@@ -209,7 +209,7 @@ func (m *Meta) sectionOf(op *Op) (terms.Section, bool) {
 	switch op.Kind {
 	case OpExtend, OpReturn, OpAdvance, OpAlloc, OpAdvanceExact:
 		return op.Key.Section(m.Genesis.Sections), m.validKey(op.Key)
-	case OpRelease, OpPack, OpFetch, OpSpill, OpAccept:
+	case OpRelease, OpPack, OpFetch, OpSpill, OpAccept, OpDecline:
 		return op.Section, int(op.Section) < len(m.Sections)
 	}
 	return 0, false

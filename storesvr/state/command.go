@@ -202,6 +202,8 @@ const (
 	// OpAccept ends a handover: the new owner has loaded the parcel, and may serve the section. It
 	// fails with RefusedCur unless the parcel still has Op.Keys counters.
 	OpAccept OpKind = 11
+	// OpDecline gives up a packed section, whose parcel then waits for another owner.
+	OpDecline OpKind = 12
 )
 
 // Op is one operation of a batch. Fields that a kind does not use are not

@@ -16,8 +16,8 @@ import (
 //	                OpPack…, OpRelease                       OpFetch…, OpAccept
 //	served by A  ──────────────────────►  packed, for B or  ──────────────────────►  served by B
 //	     │                                for nobody yet                                  │
-//	     │ A is lost                        ▲    │ B is lost                              │ B is lost
-//	     ▼                                  └────┘ no gap                                 ▼
+//	     │ A is lost                        ▲    │ B is lost, or                          │ B is lost
+//	     ▼                                  └────┘ OpDecline: no gap                      ▼
 //	    gaps                                                                             gaps
 //
 // Invariants:
@@ -45,7 +45,9 @@ func (st *SectionState) reservingEpoch() terms.Epoch {
 }
 
 // onParcel reports whether an operation is one of those with which an owner takes a parcel.
-func (k OpKind) onParcel() bool { return k == OpFetch || k == OpSpill || k == OpAccept }
+func (k OpKind) onParcel() bool {
+	return k == OpFetch || k == OpSpill || k == OpAccept || k == OpDecline
+}
 
 func (m *Meta) setParcel(sec terms.Section, parts []string) {
 	if len(parts) > 0 {
@@ -109,6 +111,9 @@ func (s *State) takeParcel(index uint64, session terms.SessionID, sec terms.Sect
 		return OpResult{} // This is a retry.
 	case !st.Packed:
 		return OpResult{Refusal: RefusedInvalid}
+	case op.Kind == OpDecline:
+		s.reassign(index, sec, 0)
+		return OpResult{}
 	case len(parts) == 0:
 		// Only a backup lacks its parcels, and a restore closes the Set. Even so, never take a missing
 		// parcel for an empty one.

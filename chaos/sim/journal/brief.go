@@ -56,6 +56,8 @@ func Brief(body any) string {
 				s += fmt.Sprintf(" fetch(section %d e%d part %d)", op.Section, op.Epoch, op.Part)
 			case state.OpSpill:
 				s += fmt.Sprintf(" spill(section %d e%d part %d)", op.Section, op.Epoch, op.Part)
+			case state.OpDecline:
+				s += fmt.Sprintf(" decline(section %d e%d)", op.Section, op.Epoch)
 			case state.OpAccept:
 				s += fmt.Sprintf(" accept(section %d e%d keys=%d)", op.Section, op.Epoch, op.Keys)
 			}

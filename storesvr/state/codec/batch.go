@@ -22,7 +22,7 @@ const (
 	opPacked = 0x20
 	// The minimum encoded sizes of a batch, an op and a result.
 	batchBytesMin  = 5
-	opBytesMin     = 4
+	opBytesMin     = 3
 	resultBytesMin = 4
 )
 
@@ -117,6 +117,8 @@ func putOp(dst []byte, op *state.Op) []byte {
 		return pack.Uvarint(pack.Uvarint(dst, op.Section), op.Part)
 	case state.OpAccept:
 		return pack.Uvarint(pack.Uvarint(dst, op.Section), op.Keys)
+	case state.OpDecline:
+		return pack.Uvarint(dst, op.Section)
 	}
 	dst = pack.Uvarint(pack.Uvarint(dst, op.Section), op.Next)
 	if head&opPacked != 0 {
@@ -165,6 +167,8 @@ func (r reader) op(op *state.Op) {
 		op.Section, op.Part = terms.Section(r.Uint32("section")), sets.Part(r.Uint32("part"))
 	case head == byte(state.OpAccept):
 		op.Section, op.Keys = terms.Section(r.Uint32("section")), r.Uvarint("keys")
+	case head == byte(state.OpDecline):
+		op.Section = terms.Section(r.Uint32("section"))
 	case head == byte(state.OpVacate):
 		op.Move, op.Part = sets.MoveID(r.Uvarint("move")), sets.Part(r.Uint32("part"))
 	default:

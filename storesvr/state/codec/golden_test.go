@@ -49,6 +49,7 @@ var (
 			{Kind: state.OpFetch, Epoch: 39, Section: 40, Part: 41},
 			{Kind: state.OpSpill, Epoch: 42, Section: 43, Part: 44},
 			{Kind: state.OpAccept, Epoch: 45, Section: 46, Keys: 47},
+			{Kind: state.OpDecline, Epoch: 48, Section: 49},
 		},
 	}
 	samples = map[reflect.Type]any{
@@ -164,6 +165,15 @@ func TestGoldenCommandAndMetadataEncodingsAreUnchanged(t *testing.T) {
 		pin(t, g, version, state.Meta{}, func(b []byte, m state.Meta) []byte { return EncodeMeta(b, &m) }, decodeUnchecked)
 		pin(t, g, version, sets.Published{}, func(b []byte, p sets.Published) []byte { return EncodePublished(b, &p) }, decodeUnchecked)
 		sampleOf(g, version, state.Record{})
+	}
+}
+
+func TestEachOperationDecodesInABatchOfItsOwn(t *testing.T) {
+	for kind := state.OpExtend; kind <= state.OpDecline; kind++ {
+		want := state.Batch{Ops: []state.Op{{Kind: kind}}}
+		if got, err := DecodeCommand(EncodeCommand(nil, want)); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("kind %d: decoded %+v, %v", kind, got, err)
+		}
 	}
 }
 
