@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"iter"
 
+	"github.com/seqsvr/seqsvr/internal/prefetch"
 	"github.com/seqsvr/seqsvr/internal/statefile"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
@@ -21,6 +22,8 @@ const (
 	// diskReadsMax limits how long one burst of reads keeps the store asking. Bursts are common even if
 	// the file fits in the page cache.
 	diskReadsMax = 64
+	// keysAhead is how many keys are loaded while an earlier one is searched for in memory.
+	keysAhead = 4
 )
 
 // diskPressure tells whether lookups need the disk. It is a leaky bucket, which the process's disk reads
@@ -92,7 +95,26 @@ func (o *overlay) searchMemory(b *lookupBatch) {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
 	for i := range b.lookups {
+		if i+keysAhead < len(b.lookups) {
+			o.prefetch(hashOf(b.lookups[i+keysAhead].key))
+		}
 		b.lookups[i].found = o.newestRecord(b.lookups[i].key)
+	}
+}
+
+// prefetch loads what a search for a key reads first in each place. It changes no result. The caller
+// holds o.mu.
+func (o *overlay) prefetch(hash uint64) {
+	o.active.prefetch(hash)
+	for _, t := range o.frozen {
+		t.prefetch(hash)
+	}
+	for _, runs := range [...][]*run{o.runs, o.flushing} {
+		for _, r := range runs {
+			if r.filter != nil {
+				prefetch.Line(r.filterWord(hash))
+			}
+		}
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/seqsvr/seqsvr/internal/prefetch"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -75,6 +76,8 @@ func (t *table) slotOf(k terms.Key, hash uint64) *uint32 {
 		}
 	}
 }
+
+func (t *table) prefetch(hash uint64) { prefetch.Line(&t.slots[hash&uint64(len(t.slots)-1)]) }
 
 // find returns the change to the record of a key with the given hash, or the zero value.
 func (t *table) find(k terms.Key, hash uint64) recordChange {
