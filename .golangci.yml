@@ -73,7 +73,7 @@ linters:
             - "!**/node/internal/**/*.go"
             - "!**/chaos/internal/**/*.go"
             - "!**/client/msglog/internal/**/*.go"
-            - "!**/internal/fake/*.go"
+            - "!**/internal/testkit/fake/*.go"
             - "!**/internal/rebuild/*.go" # shared by seqsvr recover and the simulator
             - "!$test"
           allow:
@@ -192,7 +192,7 @@ linters:
           files:
             - "**/client/*.go"
             - "**/client/clienttest/*.go"
-            - "**/internal/fake/*.go"
+            - "**/internal/testkit/fake/*.go"
             - "**/internal/frames/*.go"
             - "**/internal/pack/*.go"
             - "**/internal/status/*.go"
@@ -209,7 +209,7 @@ linters:
           files:
             - "**/client/*.go"
             - "**/client/clienttest/*.go"
-            - "**/internal/fake/*.go"
+            - "**/internal/testkit/fake/*.go"
             - "**/internal/frames/*.go"
             - "!$test"
           deny:

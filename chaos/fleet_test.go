@@ -9,8 +9,8 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/load"
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/lease"
-	"github.com/seqsvr/seqsvr/internal/testenv"
-	"github.com/seqsvr/seqsvr/internal/testenv/tolerant"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv/tolerant"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 

@@ -12,8 +12,8 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/faults"
 	"github.com/seqsvr/seqsvr/chaos/history"
 	"github.com/seqsvr/seqsvr/chaos/load"
-	"github.com/seqsvr/seqsvr/internal/testdata"
-	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/internal/testkit/testdata"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 // traceRun replays a trace of chat traffic. It resends 30% of the messages with the same request

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 // checkUpgrades runs Helm against the real StatefulSet controller. There is no kubelet, so it sets the pods' status itself.

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 var releasedPrograms = []string{"seqsvr", "seqctl", "storesvr", "allocsvr"}

@@ -11,7 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 	"pgregory.net/rapid"
 
-	"github.com/seqsvr/seqsvr/internal/testenv/property"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv/property"
 )
 
 // referenceSet simulates the stores: it applies random changes to one Set and can build the exact

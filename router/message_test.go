@@ -12,7 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 	"pgregory.net/rapid"
 
-	"github.com/seqsvr/seqsvr/internal/testenv/property"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv/property"
 )
 
 // staggeredTable returns a table in which section i last changed at version i+1.

@@ -10,7 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"pgregory.net/rapid"
 
-	"github.com/seqsvr/seqsvr/internal/testenv/property"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv/property"
 )
 
 var testSpaces = []terms.Space{

@@ -69,7 +69,7 @@ jobs:
             /go/pkg/mod
             ~/.cache/seqsvr-ci/tools
             ~/.cache/seqsvr-ci/npm
-          key: tools-${{ hashFiles('.ci/install', '**/go.sum', 'internal/testenv/npm/package-lock.json') }}
+          key: tools-${{ hashFiles('.ci/install', '**/go.sum', 'internal/testkit/testenv/npm/package-lock.json') }}
       # A saved cache never changes, so the key has the week: build results follow the code without
       # filling the repository's quota.
       - id: week

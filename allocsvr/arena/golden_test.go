@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
-	"github.com/seqsvr/seqsvr/internal/golden"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testkit/golden"
 )
 
 // The format must stay stable, because an upgraded binary reuses the arena of the previous version.

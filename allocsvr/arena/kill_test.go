@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 const killEnv = "SEQSVR_ARENA_KILL_TEST"

@@ -9,7 +9,7 @@ import (
 
 	goredis "github.com/redis/go-redis/v9"
 
-	"github.com/seqsvr/seqsvr/internal/redistest"
+	"github.com/seqsvr/seqsvr/internal/testkit/redistest"
 )
 
 // chat simulates a chat backend that numbers its messages. It initializes missing counters from its

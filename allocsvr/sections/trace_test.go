@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testdata"
+	"github.com/seqsvr/seqsvr/internal/testkit/testdata"
 )
 
 // traceResult measures how a reservation size policy performs on the chat traffic trace.

@@ -7,7 +7,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/seqsvr/seqsvr/chaos/history"
-	"github.com/seqsvr/seqsvr/internal/testenv/property"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv/property"
 )
 
 var everything = oracleParams{keys: 2, ops: 40, nMax: 4, reads: true, unknown: true, requests: true, losses: true, ledger: true}

@@ -3,7 +3,7 @@ package sim
 import (
 	"testing"
 
-	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 // Production finds these paths by type assertion or enters them at a threshold, so a simulation

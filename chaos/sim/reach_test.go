@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/chaos/sim/network"
-	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 // The port stays blocked for up to 10 s. The downtime limits are shorter, so the cluster must work

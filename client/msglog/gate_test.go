@@ -5,7 +5,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func TestGateLimitsItsHoldersAndIsForgottenWhenIdle(t *testing.T) {

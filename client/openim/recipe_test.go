@@ -13,7 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/client/clienttest"
 	"github.com/seqsvr/seqsvr/client/openim"
 	"github.com/seqsvr/seqsvr/client/openim/internal/database"
-	"github.com/seqsvr/seqsvr/internal/redistest"
+	"github.com/seqsvr/seqsvr/internal/testkit/redistest"
 )
 
 type numbers struct {

@@ -14,7 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/seqchaos/internal/sandbox"
 	"github.com/seqsvr/seqsvr/internal/notify"
-	"github.com/seqsvr/seqsvr/internal/powercut"
+	"github.com/seqsvr/seqsvr/internal/testkit/powercut"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 

@@ -19,7 +19,7 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/history"
 	"github.com/seqsvr/seqsvr/chaos/sim"
 	"github.com/seqsvr/seqsvr/cmd/seqchaos/internal/sandbox"
-	"github.com/seqsvr/seqsvr/internal/powercut"
+	"github.com/seqsvr/seqsvr/internal/testkit/powercut"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 

@@ -13,8 +13,8 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/check"
 	"github.com/seqsvr/seqsvr/chaos/history"
 	"github.com/seqsvr/seqsvr/cmd/seqchaos/internal/sandbox"
-	"github.com/seqsvr/seqsvr/internal/powercut"
-	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/internal/testkit/powercut"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func TestMain(m *testing.M) {

@@ -4,7 +4,7 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/seqsvr/seqsvr/internal/golden"
+	"github.com/seqsvr/seqsvr/internal/testkit/golden"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 

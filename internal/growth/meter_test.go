@@ -7,7 +7,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testenv/property"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv/property"
 )
 
 var start = time.Unix(1_800_000_000, 0)

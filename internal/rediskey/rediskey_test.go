@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/seqsvr/seqsvr/internal/golden"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testkit/golden"
 )
 
 func TestCounterNamesMatchGoldenFile(t *testing.T) {

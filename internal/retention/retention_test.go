@@ -7,7 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/seqsvr/seqsvr/internal/testenv/property"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv/property"
 )
 
 func TestTriggeredBackupsNeverDisplaceScheduledOnes(t *testing.T) {

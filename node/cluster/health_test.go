@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/lease"
-	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func TestStatusReportsFaults(t *testing.T) {

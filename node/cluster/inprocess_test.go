@@ -14,8 +14,8 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/rpc/rpctest"
-	"github.com/seqsvr/seqsvr/internal/testenv"
-	"github.com/seqsvr/seqsvr/internal/testlog"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/internal/testkit/testlog"
 )
 
 func TestMain(m *testing.M) {

@@ -5,7 +5,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/testenv/tolerant"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv/tolerant"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 )
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/testdata"
+	"github.com/seqsvr/seqsvr/internal/testkit/testdata"
 )
 
 // params configures a trace. The defaults produce the committed trace.

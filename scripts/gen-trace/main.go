@@ -1,4 +1,4 @@
-// Command gen-trace writes internal/testdata/chat-trace.txt.gz, a synthetic day of chat traffic.
+// Command gen-trace writes internal/testkit/testdata/chat-trace.txt.gz, a synthetic day of chat traffic.
 // The output is deterministic for given flags, and a test checks that the committed trace matches
 // it.
 //
@@ -12,12 +12,12 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/seqsvr/seqsvr/internal/testdata"
+	"github.com/seqsvr/seqsvr/internal/testkit/testdata"
 )
 
 func main() {
 	p := defaults()
-	out := flag.String("out", "internal/testdata/chat-trace.txt.gz", "file to write")
+	out := flag.String("out", "internal/testkit/testdata/chat-trace.txt.gz", "file to write")
 	flag.Uint64Var(&p.seed, "seed", p.seed, "seed")
 	flag.IntVar(&p.conversations, "conversations", p.conversations, "how many conversations")
 	flag.IntVar(&p.messages, "messages", p.messages, "how many different messages")

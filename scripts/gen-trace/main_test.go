@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/seqsvr/seqsvr/internal/testdata"
+	"github.com/seqsvr/seqsvr/internal/testkit/testdata"
 )
 
 func TestCheckedInChatTraceMatchesGeneratorOutput(t *testing.T) {

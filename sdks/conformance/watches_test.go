@@ -13,7 +13,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 // awaitValues waits until the watch has reported at least the wanted value for each key.

@@ -8,7 +8,7 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/seqsvr/seqsvr/internal/fixtures"
+	"github.com/seqsvr/seqsvr/internal/testkit/fixtures"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"

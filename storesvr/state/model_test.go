@@ -3,7 +3,7 @@ package state_test
 import (
 	"testing"
 
-	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	. "github.com/seqsvr/seqsvr/storesvr/state"
 )
 

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
-	"github.com/seqsvr/seqsvr/internal/rediscutover"
+	"github.com/seqsvr/seqsvr/internal/redis/rediscutover"
 )
 
 func cutoverHereCommand(a *app.App) *cobra.Command {

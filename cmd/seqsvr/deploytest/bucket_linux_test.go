@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"github.com/seqsvr/seqsvr/internal/bucket/buckettest"
-	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 // loopbackCluster is three nodes that upload their backups. Each has a directory for all its disks.

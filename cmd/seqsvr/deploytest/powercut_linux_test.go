@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/seqsvr/seqsvr/internal/powercut"
+	"github.com/seqsvr/seqsvr/internal/testkit/powercut"
 )
 
 func TestFilesReportedAsWrittenSurviveAPowerCut(t *testing.T) {

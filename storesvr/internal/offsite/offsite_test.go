@@ -18,7 +18,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/bucket/buckettest"
 	"github.com/seqsvr/seqsvr/internal/retention"
-	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 // relay passes connections on to a server, and cuts each after the client has sent limit bytes.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/pack"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/internal/testenv/property"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv/property"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )

@@ -15,7 +15,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/counterfile"
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/redispin"
+	"github.com/seqsvr/seqsvr/internal/redis/redispin"
 )
 
 // scanCount is how many keys or fields Redis examines for one reply.

@@ -17,7 +17,7 @@ import (
 	"os/exec"
 	"testing"
 
-	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func TestServerStarts(t *testing.T) {
@@ -43,8 +43,8 @@ func smallRepository(t *testing.T) string {
 		"nested/process_test.go":  {Data: []byte(processTest)},
 		"nested/go.mod":           {Data: []byte(nestedModule)},
 	}))
-	for _, name := range []string{"testenv", "ports"} {
-		Must(t, os.CopyFS(filepath.Join(root, "internal", name), os.DirFS("../"+name)))
+	for _, name := range []string{"testkit/testenv", "ports"} {
+		Must(t, os.CopyFS(filepath.Join(root, "internal", name), os.DirFS("../../"+name)))
 	}
 	// Go caches no result that depends on a file that has just been written.
 	past := time.Now().Add(-time.Hour)

@@ -10,7 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/redispin"
+	"github.com/seqsvr/seqsvr/internal/redis/redispin"
 )
 
 // Begin records the start of the cutover in Redis. Requests for the keys being migrated fail from

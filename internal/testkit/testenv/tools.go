@@ -75,7 +75,7 @@ func NodeModules(t testing.TB) string {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(installed, npmLock) {
-		skipMissing(t, "the packages of internal/testenv/npm")
+		skipMissing(t, "the packages of internal/testkit/testenv/npm")
 	}
 	return filepath.Join(dir, "node_modules")
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/seqsvr/seqsvr/internal/redistest"
+	"github.com/seqsvr/seqsvr/internal/testkit/redistest"
 )
 
 // switching simulates a proxy that switches servers while the client's connection stays open.

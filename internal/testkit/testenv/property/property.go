@@ -10,7 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/seqsvr/seqsvr/internal/testenv"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 // Check is rapid.Check with the seed of SEQ_SEED, unless -rapid.seed or RAPID_SEED gives one.
