@@ -115,7 +115,7 @@ func TestParcelOutlivesAnOwnerThatIsLostBeforeAcceptingIt(t *testing.T) {
 }
 
 // A section of this many keys takes several batches to send.
-const manyBatches = 180_000
+const manyBatches = 280_000
 
 func TestCrashAfterAnyBatchOfAHandoverSkipsNothing(t *testing.T) {
 	inRig(t, storetest.Config{Sections: 1}, func(r *rig) {

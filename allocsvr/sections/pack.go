@@ -16,6 +16,8 @@ import (
 const (
 	// packedGroupKeys replaces groupKeys if the counters are packed.
 	packedGroupKeys = 64 << 10
+	// finalGroupKeys applies to sections without a next owner, which nobody would serve sooner anyway.
+	finalGroupKeys = 1 << 20
 	// backlogRest is the pause for each group that the next owners are behind, beyond the first.
 	backlogRest = 50 * time.Millisecond
 )

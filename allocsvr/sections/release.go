@@ -86,7 +86,10 @@ func (k *manager) startReleases(ctx context.Context, secs []terms.Section, next 
 	if len(secs) > 0 && k.outstanding == 0 && !k.resting {
 		n, keys, requests := 0, 0, 0
 		keysMax := groupKeys
-		if k.packs() {
+		switch {
+		case k.packs() && len(next) == 0:
+			keysMax = finalGroupKeys
+		case k.packs():
 			keysMax = packedGroupKeys
 		}
 		for n < len(secs) && n < groupSections {

@@ -3,7 +3,8 @@
 //
 // A part is a format byte, the number of counters (2 bytes, little-endian), the counters, and a
 // CRC-32C of all that. A counter is a byte of flags, the space if it changes, the key unless it is
-// the next uid, the last issued number, and how many reserved numbers follow it.
+// the next uid, the last issued number, and how many reserved numbers follow it unless the bound is
+// that of the previous counter.
 package parcel
 
 import (
@@ -33,6 +34,7 @@ const (
 	flagNewSpace
 	flagHashed
 	flagNextUID
+	flagSameBound
 	flagsEnd
 )
 
@@ -55,13 +57,13 @@ type Builder struct {
 	parts []string
 	part  []byte
 	keys  uint16
-	last  terms.Key
+	last  Counter
 }
 
 // Add appends a counter.
 func (b *Builder) Add(c Counter) {
 	if b.keys == 0 {
-		b.part, b.last = append(b.part[:0], format, 0, 0), terms.Key{}
+		b.part, b.last = append(b.part[:0], format, 0, 0), Counter{}
 	}
 	at := len(b.part)
 	b.part = append(b.part, 0)
@@ -72,7 +74,7 @@ func (b *Builder) Add(c Counter) {
 	if c.Recorded {
 		flags |= flagRecorded
 	}
-	if c.Key.Space != b.last.Space {
+	if c.Key.Space != b.last.Key.Space {
 		flags |= flagNewSpace
 		b.part = pack.Uvarint(b.part, c.Key.Space)
 	}
@@ -81,14 +83,18 @@ func (b *Builder) Add(c Counter) {
 		flags |= flagHashed
 		b.part = binary.BigEndian.AppendUint64(b.part, c.Key.Hi)
 		b.part = binary.BigEndian.AppendUint64(b.part, c.Key.Lo)
-	case c.Key.Hi == b.last.Hi+1:
+	case c.Key.Hi == b.last.Key.Hi+1:
 		flags |= flagNextUID
 	default:
 		b.part = pack.Uvarint(b.part, c.Key.Hi)
 	}
 	b.part = pack.Uvarint(b.part, c.Cur)
-	b.part = pack.Uvarint(b.part, c.Bound-c.Cur)
-	b.part[at], b.last = flags, c.Key
+	if c.Bound == b.last.Bound {
+		flags |= flagSameBound
+	} else {
+		b.part = pack.Uvarint(b.part, c.Bound-c.Cur)
+	}
+	b.part[at], b.last = flags, c
 	b.keys++
 	if b.keys == PartKeys {
 		b.endPart()
@@ -138,10 +144,10 @@ func Decode(dst []Counter, part string) ([]Counter, error) {
 	r.Format(format, format)
 	r.Copy("count", make([]byte, 2))
 	all := dst
-	var last terms.Key
+	var last Counter
 	for range Keys(part) {
-		c := readCounter(r, last)
-		all, last = append(all, c), c.Key
+		last = readCounter(r, last)
+		all = append(all, last)
 	}
 	if err := r.End(); err != nil {
 		return dst, err
@@ -149,12 +155,12 @@ func Decode(dst []Counter, part string) ([]Counter, error) {
 	return all, nil
 }
 
-func readCounter(r *pack.Reader, last terms.Key) Counter {
+func readCounter(r *pack.Reader, last Counter) Counter {
 	flags := r.Byte("flags")
 	if flags >= flagsEnd {
 		r.Fail("unknown flags %#x", flags)
 	}
-	c := Counter{Key: terms.Key{Space: last.Space}, Closed: flags&flagClosed != 0, Recorded: flags&flagRecorded != 0}
+	c := Counter{Key: terms.Key{Space: last.Key.Space}, Closed: flags&flagClosed != 0, Recorded: flags&flagRecorded != 0}
 	if flags&flagNewSpace != 0 {
 		c.Key.Space = r.SpaceID()
 	}
@@ -163,13 +169,16 @@ func readCounter(r *pack.Reader, last terms.Key) Counter {
 		c.Key.Hi = r.Fixed64("key")
 		c.Key.Lo = r.Fixed64("key")
 	case flags&flagNextUID != 0:
-		c.Key.Hi = last.Hi + 1
+		c.Key.Hi = last.Key.Hi + 1
 	default:
 		c.Key.Hi = r.Uvarint("uid")
 	}
 	c.Cur = terms.Seq(r.Limited("counter", uint64(terms.MaxSeq)))
-	c.Bound = c.Cur + terms.Seq(r.Limited("reserved numbers", uint64(terms.MaxSeq-c.Cur)))
-	if c.Bound == 0 {
+	c.Bound = last.Bound
+	if flags&flagSameBound == 0 {
+		c.Bound = c.Cur + terms.Seq(r.Limited("reserved numbers", uint64(terms.MaxSeq-c.Cur)))
+	}
+	if c.Bound == 0 || c.Bound < c.Cur {
 		r.Fail("key %v has no reservation", c.Key)
 	}
 	return c

@@ -62,7 +62,7 @@ func TestAnyCountersSurviveEncoding(t *testing.T) {
 func TestPartsAreLimited(t *testing.T) {
 	var want []Counter
 	for i := range 2*PartKeys + 1 { // Each counter has the largest encoding.
-		want = append(want, Counter{Key: terms.Key{Space: math.MaxUint16 - terms.SpaceID(i%2), Lo: 1}, Cur: terms.MaxSeq / 2, Bound: terms.MaxSeq})
+		want = append(want, Counter{Key: terms.Key{Space: math.MaxUint16 - terms.SpaceID(i%2), Lo: 1}, Cur: terms.MaxSeq / 2, Bound: terms.MaxSeq - terms.Seq(i)})
 	}
 	parts := build(want)
 	if len(parts) != 3 || len(parts[0]) != PartBytesMax || Keys(parts...) != uint64(len(want)) {
