@@ -62,6 +62,13 @@ type AdvancingCounter interface {
 	Advance(ctx context.Context, key string, to uint64) error
 }
 
+// LimitedCounter is a Counter that limits the size of an allocation.
+type LimitedCounter interface {
+	Counter
+	// CountMax returns the most numbers that one allocation may issue, or 0 for no limit.
+	CountMax() int64
+}
+
 // SegmentFloorMax is the largest value that StartAbove accepts, so that a mistake cannot exhaust
 // the counter.
 const SegmentFloorMax = 1 << 62
@@ -119,6 +126,9 @@ func (g *Segments) fetch(s *segment) func(context.Context) error {
 			return nil
 		}
 		size := s.nextSize(time.Now())
+		if limited, ok := g.counter.(LimitedCounter); ok && limited.CountMax() > 0 {
+			size = min(size, limited.CountMax())
+		}
 		first, err := g.counter.Alloc(ctx, g.key, uint32(size))
 		if err != nil {
 			return fmt.Errorf("counter %s: %w", g.key, err)

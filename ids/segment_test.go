@@ -3,6 +3,7 @@ package ids
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -98,4 +99,29 @@ func TestSegmentsFailDuringOutageAndRecoverAfterwards(t *testing.T) {
 			must[int64](t)(g.Next(t.Context()))
 		}
 	})
+}
+
+// limited refuses large allocations, like a space with a limit on jumps.
+type limited struct{ issued uint64 }
+
+func (*limited) CountMax() int64 { return 25 }
+
+func (l *limited) Alloc(_ context.Context, _ string, n uint32) (uint64, error) {
+	if int64(n) > l.CountMax() {
+		return 0, ErrInvalid
+	}
+	return atomic.AddUint64(&l.issued, uint64(n)) - uint64(n) + 1, nil
+}
+
+func TestSegmentsStayWithinTheLimitOfTheirCounter(t *testing.T) {
+	g, err := NewSegments(&limited{}, "orders")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer g.Close()
+	for want := int64(1); want <= 1000; want++ {
+		if id, err := g.Next(t.Context()); id != want || err != nil {
+			t.Fatalf("got %d, %v; want %d", id, err, want)
+		}
+	}
 }

@@ -22,6 +22,7 @@ type counter struct {
 // The generators find these by type assertion.
 var (
 	_ ids.AdvancingCounter  = counter{}
+	_ ids.LimitedCounter    = counter{}
 	_ ids.RangedCounter     = counter{}
 	_ ids.RestorableCounter = counter{}
 	_ ids.SharingCounter    = counter{}
@@ -35,6 +36,12 @@ func (c counter) Alloc(ctx context.Context, key string, n uint32) (uint64, error
 func (c counter) SnowflakeWorkers() (from, to uint32) {
 	space, _ := c.client.Routes().Space(c.space)
 	return space.Workers.Bounds()
+}
+
+// CountMax implements ids.LimitedCounter.
+func (c counter) CountMax() int64 {
+	space, _ := c.client.Routes().Space(c.space)
+	return int64(space.MaxJump)
 }
 
 // sharedRequest is a fixed request ID, so the cluster treats calls from all processes as retries of
