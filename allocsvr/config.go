@@ -245,7 +245,7 @@ func (c *Config) checkSpaces(spaces []terms.Space) error {
 	}
 	for name := range c.Spaces {
 		if !slices.Contains(known, name) {
-			return fmt.Errorf("the configuration of allocsvr %s names space %q, but the cluster has %v: correct its spaces", c.Node, name, known)
+			return fmt.Errorf("the configuration of allocsvr %s names space %q, but the cluster has %v: correct space_settings (spaces for a separate AllocSvr)", c.Node, name, known)
 		}
 	}
 	return nil

@@ -7,7 +7,7 @@ const QuorumRunbook = `"Two of three stores are lost" in docs/operate/recovery.m
 // only one of its two causes, and cannot be changed.
 func DescribeClosed(reason string) string {
 	if AwaitsRestore(reason) {
-		return "it was bootstrapped without data and waits for a restore, because a node has earlier backups in backup_dir or the setting found_closed"
+		return "it was bootstrapped without data and waits for a restore, because a node has earlier backups in backup_dir or at backup_url, or has the setting found_closed"
 	}
 	return reason
 }
