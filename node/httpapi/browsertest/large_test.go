@@ -47,6 +47,21 @@ func TestConsoleStaysResponsiveWithHundredSets(t *testing.T) {
 	}
 }
 
+// This script makes the console pause for 50 ms after each Set, so that a new status always arrives
+// before all Sets are painted.
+const slowPainting = `{
+	let now = 0;
+	performance.now = () => now += 1000;
+	const later = setTimeout;
+	setTimeout = (run, ms) => later(run, Math.max(ms, 50));
+}`
+
+func TestSlowBrowserPaintsEverySet(t *testing.T) {
+	needsBrowser(t)
+	p := cluster.open(t, "#overview", large, slowPainting)
+	p.do(chromedp.Poll(`document.querySelector('[data-set="s100"] .total')?.textContent.endsWith("/s")`, nil, chromedp.WithPollingTimeout(0)))
+}
+
 // TestMeasureConsoleCPUCosts prints a cluster's CPU usage with and without an open console:
 // FIGURES=1 go test -run Costs -v .
 func TestMeasureConsoleCPUCosts(t *testing.T) {

@@ -56,11 +56,15 @@ const notReady = refusal => ({
 });
 
 // paintSets lets the browser answer the user in between, since there may be a hundred Sets.
-let round = 0;
+// A new round goes on where it has interrupted the last, or a slow browser would never reach the last Sets.
+let round = 0, resumeAt = 0;
 async function paintSets(sets, all) {
   const mine = ++round, busiest = Math.max(1, ...sets.map(rateOf)), follow = all.filter(el => el.open).length <= setsOpen;
   let since = performance.now();
-  for (let i = 0; i < sets.length; i++) {
+  const first = resumeAt;
+  for (let painted = 0; painted < sets.length; painted++) {
+    const i = (first + painted) % sets.length;
+    resumeAt = i + 1;
     const frameIsFull = all[i].hidden && (i + 1) % setsPerFrame === 0;
     all[i].hidden = false;
     paintSet(sets[i], all[i], i, busiest, follow);
@@ -70,6 +74,7 @@ async function paintSets(sets, all) {
     if (mine !== round) return;
     since = performance.now();
   }
+  resumeAt = 0;
 }
 
 // answer is how long stores take until a bound is on their disks, for the node that waits the longest.
