@@ -98,7 +98,12 @@ func TestFramesProtocolServesGapAndRouteQueries(t *testing.T) {
 		t.Errorf("a handler's bug: %v", err)
 	}
 	// A blocked handler is canceled when the caller's deadline passes.
-	_, err = c.Gaps(timeout(t, 50*time.Millisecond), &seqpb.GapsRequest{Name: "wait"})
+	// On a busy machine, a short call may end before it is sent.
+	for limit := 50 * time.Millisecond; limit < 10*time.Second; limit *= 2 {
+		if _, err = c.Gaps(timeout(t, limit), &seqpb.GapsRequest{Name: "wait"}); !notSent(err) {
+			break
+		}
+	}
 	if !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("at its deadline: %v", err)
 	}

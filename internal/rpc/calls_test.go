@@ -125,7 +125,14 @@ func TestTimedOutCallHasUnknownOutcome(t *testing.T) {
 
 func testTimedOutCallHasUnknownOutcome(t *testing.T, dial func(*testing.T, string) caller) {
 	f := start(t, Options{})
-	_, err := dial(t, f.addr).Alloc(timeout(t, 50*time.Millisecond), &seqpb.AllocRequest{Space: "wait"})
+	c := dial(t, f.addr)
+	var err error
+	// On a busy machine, a short call may end before it is sent.
+	for limit := 50 * time.Millisecond; limit < 10*time.Second; limit *= 2 {
+		if _, err = c.Alloc(timeout(t, limit), &seqpb.AllocRequest{Space: "wait"}); !NotSent(err) {
+			break
+		}
+	}
 	var e *Error
 	if !errors.As(err, &e) || e.NotSent || e.Answered || !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("%#v", err)

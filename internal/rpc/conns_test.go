@@ -31,6 +31,10 @@ func TestCloseLeavesNoConnection(t *testing.T) {
 			}
 		}},
 		{"after a call that ran out of time", func(t *testing.T, c *SeqConn) {
+			// Connect first, because the short call may end before it has done so.
+			if _, err := c.GetRoutes(context.Background(), &seqpb.RoutesRequest{}); err != nil {
+				t.Fatal(err)
+			}
 			if _, err := c.Alloc(timeout(t, 20*time.Millisecond), &seqpb.AllocRequest{Space: "wait"}); err == nil {
 				t.Fatal("answered")
 			}

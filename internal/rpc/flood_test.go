@@ -225,6 +225,8 @@ func TestReconnectAfterFloodIsDelayed(t *testing.T) {
 		began, h := time.Now(), dialH2(t, f.addr)
 		defer h.c.Close()
 		for ; calls <= refusedCallsMax; calls++ {
+			// Each call has its own deadline, so that a slow flood is not taken for one that was cut off.
+			_ = h.c.SetDeadline(time.Now().Add(time.Minute))
 			id := h.open(t, "/seqsvr.v1.Seq/GetRoutes")
 			if h.WriteData(id, true, grpcMessage(nil)) != nil {
 				break
