@@ -10,8 +10,8 @@ import (
 // It is called concurrently. After an error, any of the increments may have happened.
 type Driver func(names []string, numbers []uint64) error
 
-// Load describes a benchmark run. Its keys must never have been used before. Its fields match
-// seqbench's flags.
+// Load describes a benchmark run. Unless NoVerify is set, its keys must never have been used
+// before. Its fields match seqbench's flags.
 type Load struct {
 	Workload, Dist   string
 	Callers, Keys    int
@@ -19,6 +19,8 @@ type Load struct {
 	Rate             float64
 	Warmup, Duration time.Duration
 	Touch, NoVerify  bool
+	// UIDs makes the driver's names decimal numbers.
+	UIDs bool
 	// Prepared, if set, is called after the keys have been set up and before the warm-up.
 	Prepared func()
 	// Observe, if set, is called when the measurement starts. Its channel is closed when the
@@ -37,7 +39,7 @@ func Run(ctx context.Context, d Driver, l Load) (*Report, error) {
 		firstKey: l.FirstKey, seed: l.Seed, rate: l.Rate,
 		warmup: l.Warmup, duration: l.Duration, touch: l.Touch, noVerify: l.NoVerify,
 	}
-	m := newMeasurement(c, &driverTarget{d, &keyset{first: l.FirstKey, names: true}})
+	m := newMeasurement(c, &driverTarget{d, &keyset{first: l.FirstKey, names: !l.UIDs}})
 	if err := m.prepare(ctx); err != nil {
 		return nil, err
 	}

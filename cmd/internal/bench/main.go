@@ -104,6 +104,10 @@ func (m *measurement) conclusion(r *reportJSON, stderr io.Writer) error {
 		}
 		return fmt.Errorf("%d violations of the guarantees, %d of them listed above: unless another client uses the keys (see --first-key), the target is at fault", r.Violations, len(m.verify.found))
 	}
+	if r.MissedSchedule {
+		fmt.Fprintf(stderr, "warning: the schedule was missed: %s of %s allocations per second were made, so the latencies show a growing backlog: lower --rate, or raise --callers\n",
+			thousands(r.PerSecond), thousands(r.Rate))
+	}
 	switch {
 	case r.Errors > 0 && r.Allocations == 0:
 		return fmt.Errorf("all %d allocations failed, the first: %s: check that the target is healthy", r.Errors, r.FirstError)

@@ -43,6 +43,10 @@ type reportJSON struct {
 	PartlyVerified int    `json:"partly_verified_keys,omitempty"`
 	Violations     int    `json:"violations,omitempty"`
 	FirstError     string `json:"first_error,omitempty"`
+	// UnsentCalls counts the calls that Rate had scheduled and that were still waiting for a free caller
+	// at the end. MissedSchedule is set if they are too many for the results to describe that rate.
+	UnsentCalls    int64 `json:"unsent_calls,omitempty"`
+	MissedSchedule bool  `json:"missed_schedule,omitempty"`
 }
 
 type latencyJSON struct {
@@ -68,6 +72,10 @@ func (m *measurement) report(measured time.Duration, interrupted bool) *reportJS
 	if s := measured.Seconds(); s > 0 {
 		r.PerSecond = math.Round(float64(r.Allocations)/s*10) / 10
 	}
+	if m.measuring.Load() {
+		r.UnsentCalls = m.unsent.Load()
+		r.MissedSchedule = float64(r.UnsentCalls) > m.unsentMax()
+	}
 	if every := c.sampling(); every > 1 {
 		r.LatencySampled = every
 	}
@@ -79,6 +87,15 @@ func (m *measurement) report(measured time.Duration, interrupted bool) *reportJS
 		r.FirstError = oneLine(m.firstErr)
 	}
 	return r
+}
+
+// unsentShareMax is the share of the scheduled calls that may remain unsent, beyond one of each caller.
+const unsentShareMax = 0.01
+
+func (m *measurement) unsentMax() float64 {
+	keysPerCall, _ := m.cfg.keysPerCall()
+	scheduled := m.cfg.rate / keysPerCall * m.ended.Sub(m.began).Seconds()
+	return float64(m.cfg.callers) + unsentShareMax*scheduled
 }
 
 func (r *reportJSON) print(w io.Writer, format string) error {
@@ -103,6 +120,9 @@ func (r *reportJSON) print(w io.Writer, format string) error {
 	row("load", "%s", load)
 	row("allocations", "%s in %.2f s", thousands(float64(r.Allocations)), r.Seconds)
 	row("per second", "%s", thousands(r.PerSecond))
+	if r.MissedSchedule {
+		row("schedule", "MISSED: %s calls were never sent", thousands(float64(r.UnsentCalls)))
+	}
 	row("errors", "%s", thousands(float64(r.Errors)))
 	l := r.Latency
 	note := ""

@@ -21,6 +21,10 @@ type measurement struct {
 	began     time.Time
 	stop      chan struct{}
 	stopped   atomic.Bool
+	// ended is safe to read once m.stopped is true.
+	ended time.Time
+	// unsent counts the calls that were due during the measurement, but whose callers never got to them.
+	unsent atomic.Int64
 
 	mu       sync.Mutex
 	firstErr error
@@ -67,6 +71,7 @@ func (m *measurement) run(ctx context.Context, live func(*measurement)) (measure
 		notify.Pause(ctx, m.cfg.duration)
 	}
 	interrupted = ctx.Err() != nil
+	m.ended = time.Now()
 	m.stopped.Store(true)
 	close(m.stop)
 	callers.Wait()
@@ -88,6 +93,9 @@ func (m *measurement) callerLoop(n int, start time.Time) {
 	stripe, tally := m.latency.stripe(n), &m.tallies[n]
 	keys, chat := make([]int, most), m.cfg.isChat()
 	pace := newPace(m.cfg, n, start)
+	if pace != nil {
+		defer func() { m.unsent.Add(pace.dueBetween(m.began, m.ended)) }()
+	}
 	every := m.cfg.sampling()
 	var back backOff
 	for calls := 0; !m.stopped.Load(); calls++ {
@@ -160,6 +168,12 @@ func (p *pace) next(stop <-chan struct{}) time.Time {
 		return time.Time{}
 	}
 	return due
+}
+
+// dueBetween returns how many of the calls that remain are scheduled in the given period.
+func (p *pace) dueBetween(from, to time.Time) int64 {
+	before := func(t time.Time) int64 { return max(0, int64((t.Sub(p.due)+p.every-1)/p.every)) }
+	return before(to) - before(from)
 }
 
 type worker struct {

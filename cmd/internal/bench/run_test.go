@@ -40,6 +40,38 @@ func TestLatencyIncludesTimeSpentWaitingForStalledCall(t *testing.T) {
 	})
 }
 
+func TestMissedScheduleIsReported(t *testing.T) {
+	for _, c := range []struct {
+		call, warmup time.Duration
+		unsent       int64
+	}{
+		{call: 19 * time.Millisecond},
+		// Each caller begins 244 of its 500 calls.
+		{call: 41 * time.Millisecond, unsent: 512},
+		// The callers never get past the calls of the warm-up.
+		{call: 410 * time.Millisecond, warmup: time.Second + time.Millisecond, unsent: 1000},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f := &fake{delay: func(int) time.Duration { return c.call }}
+			r, stderr, err := runFake(t, f, config{callers: 2, keys: 10, warmup: c.warmup, duration: 10 * time.Second, rate: 100})
+			if err != nil {
+				t.Fatal(err)
+			}
+			var table strings.Builder
+			if err := r.print(&table, "table"); err != nil {
+				t.Fatal(err)
+			}
+			missed := c.unsent > 0
+			if r.UnsentCalls != c.unsent || r.MissedSchedule != missed {
+				t.Errorf("calls of %v: got %+v, want %d unsent calls", c.call, r, c.unsent)
+			}
+			if strings.Contains(stderr, "schedule was missed") != missed || strings.Contains(table.String(), "MISSED") != missed {
+				t.Errorf("calls of %v:\n%s%s", c.call, &table, stderr)
+			}
+		})
+	}
+}
+
 func TestWarmUpIsCheckedButNotMeasured(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{delay: func(int) time.Duration { return time.Millisecond }}

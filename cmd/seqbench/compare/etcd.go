@@ -91,7 +91,7 @@ func (e *etcdCluster) prefill(ctx context.Context, n int) error {
 	defer c.CloseIdleConnections()
 	// A large etcd can stall for longer than its request timeout. A repeated put only raises a counter.
 	const attempts = 3
-	return fillInBatches(ctx, n, 2*batchTarget, func(names []string) (err error) {
+	return fillInBatches(ctx, n, 2*batchTarget, steadyName, func(names []string) (err error) {
 		for range attempts {
 			if err = c.put(ctx, e.box.addr(int(e.leader.Load())), names, make([]uint64, len(names))); err == nil {
 				break

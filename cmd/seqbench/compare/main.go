@@ -27,6 +27,7 @@ const (
 type options struct {
 	systems, workloads []string
 	rounds, callers    int
+	users              int
 	duration, warmup   time.Duration
 	bin, data, out     string
 	steady             steadyOptions
@@ -77,6 +78,7 @@ func command() *cobra.Command {
 	fs.StringVar(&o.out, "out", "dist/comparison", "directory for comparison.md, comparison.json and comparison.svg")
 	fs.DurationVar(&o.delays.roundTrip, "round-trip", 0, "time added to each round trip, between servers and from the client; needs root")
 	fs.DurationVar(&o.delays.sync, "sync-time", 0, "time added to each fsync and fdatasync of a server")
+	fs.IntVar(&o.users, "users", 5_000_000, "users, users-paced: number of uids")
 	fs.IntVar(&o.steady.names, "names", 10_000_000, "steady: number of names to prefill and use")
 	fs.DurationVar(&o.steady.prefillLimit, "prefill-limit", 20*time.Minute, "steady: time after which a system's prefill is given up")
 	fs.DurationVar(&o.steady.duration, "steady-duration", 2*time.Minute, "steady: time of the saturated run on the full store; the paced run takes half of it")
@@ -114,6 +116,8 @@ func (o *options) check() error {
 		return cli.Usagef("--rounds %d: want at least 1", o.rounds)
 	case o.callers < 1 || o.callers > maxCallers:
 		return cli.Usagef("--callers %d: want 1 to %d", o.callers, maxCallers)
+	case o.users < 1 || o.users > maxNames:
+		return cli.Usagef("--users %d: want 1 to %d", o.users, maxNames)
 	case o.duration <= 0:
 		return cli.Usagef("--duration %v: want a positive duration", o.duration)
 	case min(o.delays.roundTrip, o.delays.sync) < 0 || max(o.delays.roundTrip, o.delays.sync) > delayMax:

@@ -24,7 +24,9 @@ func (r *results) markdown() string {
 		r.metricTable(&b, "Numbers per second", rateOf)
 		r.metricTable(&b, "Median latency (ms)", p50Of)
 		r.metricTable(&b, "p99 latency (ms)", p99Of)
+		r.metricTable(&b, "p99.9 latency (ms)", p999Of)
 		r.metricTable(&b, "Server CPU time per number (µs)", cpuOf)
+		r.operationsTable(&b)
 	}
 	if slices.ContainsFunc(r.Systems, func(s *systemResults) bool { return len(s.Kills) > 0 }) {
 		r.killTable(&b)
@@ -59,9 +61,26 @@ func (r *results) metricTable(b *strings.Builder, title string, field func(sampl
 			} else if n < r.Rounds {
 				cell += fmt.Sprintf(" (%d of %d rounds)", n, r.Rounds)
 			}
+			if s.Medians[w.Name].MissedSchedule {
+				cell += " (missed the schedule)"
+			}
 			fmt.Fprintf(b, " %s |", cell)
 		}
 		b.WriteString("\n")
+	}
+}
+
+func (r *results) operationsTable(b *strings.Builder) {
+	var rows strings.Builder
+	for _, s := range r.Systems {
+		for _, w := range r.Workloads {
+			if operations := s.Medians[w.Name].StoreOperations; operations != nil {
+				fmt.Fprintf(&rows, "| %s | %s | %.5f |\n", s.Title, w.Title, *operations)
+			}
+		}
+	}
+	if rows.Len() > 0 {
+		b.WriteString("\n## Store operations per number\n\n| System | Workload | Operations |\n|---|---|---:|\n" + rows.String())
 	}
 }
 

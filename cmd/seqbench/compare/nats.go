@@ -118,5 +118,5 @@ func (n *natsCluster) prefill(ctx context.Context, count int) error {
 	if err != nil {
 		return err
 	}
-	return fillInBatches(ctx, count, batchTarget, func(names []string) error { return increment(names, make([]uint64, len(names))) })
+	return fillInBatches(ctx, count, batchTarget, steadyName, func(names []string) error { return increment(names, make([]uint64, len(names))) })
 }

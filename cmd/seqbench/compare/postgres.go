@@ -174,7 +174,7 @@ func shareOut(last map[string]uint64, names []string, numbers []uint64) {
 }
 
 func (p *postgresPair) prefill(ctx context.Context, n int) error {
-	err := fillInBatches(ctx, n, postgresFillBatch, func(names []string) error {
+	err := fillInBatches(ctx, n, postgresFillBatch, steadyName, func(names []string) error {
 		_, err := p.pool.Exec(ctx, postgresFill, names)
 		return err
 	})

@@ -22,7 +22,7 @@ func steadyName(i int) string { return "bench-" + strconv.FormatUint(steadyFirst
 
 // fillInBatches passes each of the first n names to send once, in concurrent batches and nearly in
 // key order.
-func fillInBatches(ctx context.Context, n, size int, send func(names []string) error) error {
+func fillInBatches(ctx context.Context, n, size int, name func(int) string, send func(names []string) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var next, stored atomic.Int64
@@ -36,7 +36,7 @@ func fillInBatches(ctx context.Context, n, size int, send func(names []string) e
 				}
 				names := make([]string, min(size, n-first))
 				for i := range names {
-					names[i] = steadyName(first + i)
+					names[i] = name(first + i)
 				}
 				if err := send(names); err != nil {
 					cancel(err)

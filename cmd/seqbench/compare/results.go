@@ -31,6 +31,8 @@ type results struct {
 	SyncMS      float64 `json:"sync_ms,omitempty"`
 	// SteadyNames is 0 unless the steady workload was selected.
 	SteadyNames int `json:"steady_names,omitempty"`
+	// Users is 0 unless a users workload was selected.
+	Users int `json:"users,omitempty"`
 }
 
 type systemResults struct {
@@ -51,6 +53,9 @@ func newResults(o *options) *results {
 	}
 	if o.runs(steadyWorkload) {
 		r.SteadyNames = o.steady.names
+	}
+	if o.runsUsers() {
+		r.Users = o.users
 	}
 	for _, w := range workloads {
 		if slices.Contains(o.workloads, w.Name) {
@@ -77,12 +82,21 @@ func cpuModel() string {
 func rateOf(s sample) float64 { return s.PerSecond }
 func p50Of(s sample) float64  { return s.P50 }
 func p99Of(s sample) float64  { return s.P99 }
+func p999Of(s sample) float64 { return s.P999 }
 func cpuOf(s sample) float64  { return s.CPU }
 
 func (s *systemResults) add(workload string, m sample) {
 	all := append(s.Samples[workload], m)
 	s.Samples[workload] = all
-	s.Medians[workload] = sample{spreadOf(all, rateOf).median, spreadOf(all, p50Of).median, spreadOf(all, p99Of).median, spreadOf(all, cpuOf).median}
+	median := func(field func(sample) float64) float64 { return spreadOf(all, field).median }
+	summary := sample{
+		PerSecond: median(rateOf), P50: median(p50Of), P99: median(p99Of), P999: median(p999Of), CPU: median(cpuOf),
+		MissedSchedule: m.MissedSchedule || s.Medians[workload].MissedSchedule,
+	}
+	if m.StoreOperations != nil {
+		summary.StoreOperations = new(median(func(s sample) float64 { return *s.StoreOperations }))
+	}
+	s.Medians[workload] = summary
 }
 
 type spread struct{ low, median, high float64 }
@@ -104,6 +118,9 @@ func (r *results) method() string {
 	text := fmt.Sprintf("The client and all servers share %d cores.", r.Cores)
 	if r.SteadyNames == 0 || len(r.Workloads) > 0 {
 		text = fmt.Sprintf("Medians of %d × %g s with %d callers. %s", r.Rounds, r.Seconds, r.Callers, text)
+	}
+	if r.Users > 0 {
+		text += fmt.Sprintf(" There are %s users.", commas(r.Users))
 	}
 	if r.RoundTripMS > 0 || r.SyncMS > 0 {
 		text += fmt.Sprintf(" Each round trip takes %g ms longer, and each sync %g ms.", r.RoundTripMS, r.SyncMS)

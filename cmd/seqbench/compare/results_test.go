@@ -46,6 +46,21 @@ func TestReportShowsMediansAndTotalsAndFlagsMissingRounds(t *testing.T) {
 	}
 }
 
+func TestReportShowsStoreOperationsAndAnyMissedSchedule(t *testing.T) {
+	r := newResults(&options{systems: []string{"seqsvr", "redis"}, workloads: []string{"users-paced"}, rounds: 3, users: 5000})
+	for round, operations := range []float64{0.5, 0, 0.0002} {
+		r.Systems[0].add("users-paced", sample{P999: 3, StoreOperations: &operations})
+		r.Systems[1].add("users-paced", sample{P999: 4, MissedSchedule: round == 0})
+	}
+	for _, want := range []string{
+		"5,000 users", "| seqsvr | 3.0 |\n| Redis, unsynced | 4.0 (missed the schedule) |", "| seqsvr | Many users at 20,000/s | 0.00020 |\n\n",
+	} {
+		if got := r.markdown(); !strings.Contains(got, want) {
+			t.Errorf("want %q in\n%s", want, got)
+		}
+	}
+}
+
 func TestComparisonIsMarkedIncompleteIfServerIsNotInstalled(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("PATH", dir)
@@ -64,7 +79,7 @@ func TestComparisonIsMarkedIncompleteIfServerIsNotInstalled(t *testing.T) {
 }
 
 func TestBadFlagsAreUsageErrors(t *testing.T) {
-	for _, arg := range []string{"--systems=etcd,zookeeper", "--systems=", "--workloads=hot", "--rounds=0", "--callers=1001", "--duration=0s", "--warmup=-1s"} {
+	for _, arg := range []string{"--systems=etcd,zookeeper", "--systems=", "--workloads=hot", "--rounds=0", "--users=0", "--callers=1001", "--duration=0s", "--warmup=-1s"} {
 		var stderr strings.Builder
 		flag, _, _ := strings.Cut(arg, "=")
 		if code := cli.Run(t.Context(), command(), []string{arg}, &stderr); code != cli.ExitUsage || !strings.Contains(stderr.String(), flag) {

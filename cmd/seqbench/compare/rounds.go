@@ -109,7 +109,7 @@ func (s *systemResults) runRound(ctx context.Context, o *options, selected []wor
 	}
 	log("started")
 	for _, w := range selected {
-		m, err := w.measure(ctx, o, box, driver, round)
+		m, err := w.measure(ctx, o, box, running, driver, round)
 		if err != nil {
 			return fmt.Errorf("%s: %w", w.Name, err)
 		}

@@ -36,6 +36,8 @@ type sandbox struct {
 	closers   []func()
 	// longRun selects the settings for the steady workload.
 	longRun bool
+	// usersFilled is set once the uids of the users workloads exist.
+	usersFilled bool
 	// user runs the commands; nil means the current user.
 	user *syscall.Credential
 }

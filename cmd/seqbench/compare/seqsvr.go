@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strconv"
 	"strings"
 	"time"
 
@@ -20,9 +21,10 @@ import (
 const space = "conv"
 
 type seqsvrCluster struct {
-	box *sandbox
-	tls cli.TLS
-	sdk *client.Client
+	box   *sandbox
+	tls   cli.TLS
+	exact bool
+	sdk   *client.Client
 }
 
 func seqsvrPeers(box *sandbox) string {
@@ -34,14 +36,19 @@ func startSeqsvr(ctx context.Context, box *sandbox) (deployment, error) {
 	return s, s.start(ctx)
 }
 
-// startSeqsvrExact starts seqsvr with the benchmark's space in exact mode, in which the SDK gives
+// startSeqsvrExact starts seqsvr with the benchmark's spaces in exact mode, in which the SDK gives
 // every call a request ID.
 func startSeqsvrExact(ctx context.Context, box *sandbox) (deployment, error) {
-	s, err := startSeqsvr(ctx, box)
-	if err == nil {
-		_, err = box.output("seqctl", "space", "set", space, "--exact", "--server", box.addr(0))
+	s := &seqsvrCluster{box: box, exact: true}
+	if err := s.start(ctx); err != nil {
+		return nil, err
 	}
-	return s, err
+	for _, name := range []string{space, client.DefaultSpace} {
+		if _, err := box.output("seqctl", "space", "set", name, "--exact", "--server", box.addr(0)); err != nil {
+			return nil, err
+		}
+	}
+	return s, nil
 }
 
 func startSeqsvrTLS(ctx context.Context, box *sandbox) (deployment, error) {
@@ -54,16 +61,24 @@ func startSeqsvrTLS(ctx context.Context, box *sandbox) (deployment, error) {
 	return s, s.start(ctx)
 }
 
+// servesMetrics reports whether the nodes get an HTTP port. The benchmark reads it only without TLS.
+func (s *seqsvrCluster) servesMetrics() bool {
+	return s.tls.CA == "" && (s.box.longRun || s.box.runsUsers())
+}
+
 func (s *seqsvrCluster) start(ctx context.Context) error {
 	box := s.box
 	for i, name := range eachNode(nodeName) {
 		httpAddr := ""
-		if box.longRun {
+		if s.servesMetrics() {
 			httpAddr = seqsvrHTTP(box, i)
 		}
 		args := []string{
 			"run", "--node", name, "--peers", seqsvrPeers(box), "--listen", box.addr(i),
 			"--redis=", "--http=" + httpAddr, "--data", box.file(name), "--arena-dir", box.shm,
+		}
+		if box.runsUsers() && !s.exact {
+			args = append(args, "--space-settings", client.DefaultSpace+":resident=true")
 		}
 		if s.tls.CA != "" {
 			args = append(args, "--tls-dir", box.file("tls", name), "--initial-admin", "admin")
@@ -131,15 +146,26 @@ func (s *seqsvrCluster) connect(ctx context.Context, _ time.Duration) (bench.Dri
 	return s.increment, nil
 }
 
+// keyOf returns a uid for a decimal number, and otherwise a name of the benchmark's space.
+func keyOf(name string) client.Key {
+	// Looking at the first byte spares names the cost of an error.
+	if name[0] <= '9' {
+		if uid, err := strconv.ParseUint(name, 10, 64); err == nil {
+			return client.UID(uid)
+		}
+	}
+	return client.Name(space, name)
+}
+
 func (s *seqsvrCluster) increment(names []string, numbers []uint64) error {
 	if len(names) == 1 {
-		r, err := s.sdk.Alloc(context.Background(), client.Name(space, names[0]))
+		r, err := s.sdk.Alloc(context.Background(), keyOf(names[0]))
 		numbers[0] = uint64(r.First)
 		return err
 	}
 	requests := make([]client.Request, len(names))
 	for i, name := range names {
-		requests[i] = client.Request{Key: client.Name(space, name), N: 1}
+		requests[i] = client.Request{Key: keyOf(name), N: 1}
 	}
 	replies, err := s.sdk.AllocMany(context.Background(), requests)
 	for i, r := range replies {

@@ -27,7 +27,7 @@ func (s *storeResult) reached(o steadyOptions) bool {
 	return s.Flushes >= o.flushes && s.Snapshots >= o.snapshots
 }
 
-type storeMetrics struct{ flushes, snapshots, unflushed, applied int }
+type storeMetrics struct{ flushes, snapshots, unflushed, applied, operations int }
 
 // storeWatch follows the metrics of seqsvr's nodes.
 type storeWatch struct {
@@ -134,6 +134,7 @@ func parseStoreMetrics(text string) (m storeMetrics, err error) {
 		"seqsvr_store_snapshots_total":     &m.snapshots,
 		"seqsvr_store_overlay_dirty_keys":  &m.unflushed,
 		"seqsvr_store_applied_index":       &m.applied,
+		"seqsvr_store_operations_total":    &m.operations,
 	}
 	for line := range strings.Lines(text) {
 		end := strings.IndexAny(line, "{ ")

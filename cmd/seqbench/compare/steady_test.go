@@ -28,7 +28,7 @@ func TestPrefillStoresEachNameThatTheLoadUsesOnce(t *testing.T) {
 		}
 		return nil
 	}
-	err := fillInBatches(t.Context(), n, 4, func(names []string) error { return increment(names, make([]uint64, len(names))) })
+	err := fillInBatches(t.Context(), n, 4, steadyName, func(names []string) error { return increment(names, make([]uint64, len(names))) })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,12 +47,12 @@ func TestPrefillStoresEachNameThatTheLoadUsesOnce(t *testing.T) {
 
 func TestUnfinishedPrefillIsAnError(t *testing.T) {
 	full := errors.New("disk full")
-	if err := fillInBatches(t.Context(), 100, 1, func([]string) error { return full }); !errors.Is(err, full) {
+	if err := fillInBatches(t.Context(), 100, 1, steadyName, func([]string) error { return full }); !errors.Is(err, full) {
 		t.Errorf("got %v, want the server's error", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := fillInBatches(ctx, 100, 1, func([]string) error { return nil }); !errors.Is(err, context.Canceled) {
+	if err := fillInBatches(ctx, 100, 1, steadyName, func([]string) error { return nil }); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v, want the context's error", err)
 	}
 }
@@ -96,10 +96,11 @@ func TestParseStoreMetrics(t *testing.T) {
 seqsvr_store_flush_seconds_sum 9.5
 seqsvr_store_flush_seconds_count{set="a b"} 2
 seqsvr_store_snapshots_total 1
+seqsvr_store_operations_total 9
 seqsvr_store_overlay_dirty_keys 1.5e+06
 `
 	got, err := parseStoreMetrics(most + "seqsvr_store_applied_index 77\n")
-	if want := (storeMetrics{2, 1, 1_500_000, 77}); got != want || err != nil {
+	if want := (storeMetrics{2, 1, 1_500_000, 77, 9}); got != want || err != nil {
 		t.Errorf("got %+v, %v, want %+v", got, err, want)
 	}
 	if _, err := parseStoreMetrics(most); err == nil {

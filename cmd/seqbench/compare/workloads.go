@@ -17,7 +17,8 @@ type workload struct {
 	load  bench.Load
 }
 
-// The workloads run in this order. Each uses its own keys, and all keys have the same length.
+// The workloads run in this order. All names have the same length, and only the uids are used by more
+// than one workload.
 var workloads = []workload{
 	{"warm", "100,000 warm names", bench.Load{FirstKey: 1e10, Keys: 100_000, Touch: true}},
 	{"zipf", "Zipf over 2 million names, cold start", bench.Load{FirstKey: 2e10, Keys: 2_000_000, Dist: "zipf"}},
@@ -25,6 +26,8 @@ var workloads = []workload{
 	{"chat", "Chat", bench.Load{FirstKey: 4e10, Keys: 1_000_000, Dist: "zipf", Workload: "chat"}},
 	{"chat-paced", "Chat at 2,000/s", bench.Load{FirstKey: 6e10, Keys: 1_000_000, Dist: "zipf", Workload: "chat", Rate: 2000}},
 	{"new", "Only new names", bench.Load{FirstKey: 5e10, Keys: 1 << 30, Dist: "unique", NoVerify: true}},
+	{"users-paced", "Many users at 20,000/s", bench.Load{FirstKey: usersFirstKey, UIDs: true, NoVerify: true, Rate: 20_000}},
+	{"users", "Many users", bench.Load{FirstKey: usersFirstKey, UIDs: true, NoVerify: true}},
 }
 
 func workloadNames() (names []string) {
@@ -39,34 +42,69 @@ type sample struct {
 	PerSecond float64 `json:"per_second"`
 	P50       float64 `json:"p50_ms"`
 	P99       float64 `json:"p99_ms"`
+	P999      float64 `json:"p99_9_ms"`
 	CPU       float64 `json:"server_cpu_us_per_number"`
+	// StoreOperations is per number. It is measured only for seqsvr's users workloads.
+	StoreOperations *float64 `json:"store_operations_per_number,omitempty"`
+	// MissedSchedule is set if the system fell behind a paced workload.
+	MissedSchedule bool `json:"missed_schedule,omitempty"`
 }
 
-func (w workload) measure(ctx context.Context, o *options, box *sandbox, d bench.Driver, round int) (sample, error) {
+func (w workload) measure(ctx context.Context, o *options, box *sandbox, running deployment, d bench.Driver, round int) (sample, error) {
 	l := w.load
 	l.Callers, l.Warmup, l.Duration, l.Seed = o.callers, o.warmup, o.duration, uint64(round)
 	if l.Dist == "unique" {
 		d = expectOnes(d)
 	}
-	var cpu time.Duration
-	var cpuErr error
+	if l.UIDs {
+		if err := fillUsers(ctx, box, d); err != nil {
+			return sample{}, err
+		}
+		l.Keys, d = o.users, expectPrefilled(d)
+	}
+	cluster, isSeqsvr := running.(*seqsvrCluster)
+	countsOperations := l.UIDs && isSeqsvr && cluster.servesMetrics()
+	var before, after work
+	var errBefore, errAfter error
 	l.Observe = func(done <-chan struct{}) {
-		before, errBefore := box.cpuTime()
+		before, errBefore = workOf(ctx, box, countsOperations)
 		<-done
-		after, errAfter := box.cpuTime()
-		cpu, cpuErr = after-before, errors.Join(errBefore, errAfter)
+		after, errAfter = workOf(ctx, box, countsOperations)
 	}
 	l.Prepared = func() { settle(ctx, box, shortSettle) }
 	r, err := bench.Run(ctx, d, l)
-	switch err = errors.Join(err, cpuErr, ctx.Err()); {
+	switch err = errors.Join(err, errBefore, errAfter, ctx.Err()); {
 	case err != nil:
 		return sample{}, err
 	case r.FirstError != "":
 		return sample{}, fmt.Errorf("calls failed, the first: %s", r.FirstError)
+	case r.Allocations == 0 && r.MissedSchedule:
+		return sample{}, errors.New("the system never caught up with the calls of the warm-up: lower --warmup")
 	case r.Allocations == 0:
 		return sample{}, errors.New("no call was measured: raise --duration")
 	}
-	return sample{r.PerSecond, r.Latency.P50 / 1e3, r.Latency.P99 / 1e3, float64(cpu.Microseconds()) / float64(r.Allocations)}, nil
+	s := sample{
+		PerSecond: r.PerSecond, P50: r.Latency.P50 / 1e3, P99: r.Latency.P99 / 1e3, P999: r.Latency.P999 / 1e3,
+		CPU: float64((after.cpu - before.cpu).Microseconds()) / float64(r.Allocations), MissedSchedule: r.MissedSchedule,
+	}
+	if countsOperations {
+		s.StoreOperations = new(float64(after.operations-before.operations) / float64(r.Allocations))
+	}
+	return s, nil
+}
+
+// work is what the servers have done since they started.
+type work struct {
+	cpu        time.Duration
+	operations int
+}
+
+func workOf(ctx context.Context, box *sandbox, withOperations bool) (w work, err error) {
+	w.cpu, err = box.cpuTime()
+	if err == nil && withOperations {
+		w.operations, err = storeOperations(ctx, box)
+	}
+	return w, err
 }
 
 const shortSettle = 2 * time.Second

@@ -1,0 +1,49 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/seqsvr/seqsvr/cmd/internal/bench"
+)
+
+// The users workloads model inboxes: millions of uids, each of which is used rarely. They share their
+// uids, which are filled once in each round.
+const (
+	usersFirstKey = 1e9 // Uids have 32 bits, which leaves room for maxNames.
+	usersBatch    = 1000
+)
+
+func (o *options) runsUsers() bool {
+	return slices.ContainsFunc(workloads, func(w workload) bool { return w.load.UIDs && o.runs(w.Name) })
+}
+
+func userName(i int) string { return strconv.FormatUint(usersFirstKey+uint64(i), 10) }
+
+// fillUsers gives each uid its first number, unless an earlier workload of the round has done so.
+func fillUsers(ctx context.Context, box *sandbox, d bench.Driver) error {
+	if box.usersFilled {
+		return nil
+	}
+	increment := expectOnes(d)
+	err := fillInBatches(ctx, box.users, usersBatch, userName, func(names []string) error {
+		return increment(names, make([]uint64, len(names)))
+	})
+	if err != nil {
+		return fmt.Errorf("fill: %w", err)
+	}
+	box.usersFilled = true
+	return nil
+}
+
+// storeOperations returns how many operations seqsvr's stores have committed.
+func storeOperations(ctx context.Context, box *sandbox) (total int, err error) {
+	w := storeWatch{box: box}
+	err = w.sample(ctx)
+	for _, node := range w.last {
+		total += node.operations
+	}
+	return total, err
+}
