@@ -139,6 +139,22 @@ func testTimedOutCallHasUnknownOutcome(t *testing.T, dial func(*testing.T, strin
 	}
 }
 
+// lateTimer is a context whose timer has not fired yet at its deadline.
+type lateTimer struct {
+	context.Context
+	deadline time.Time
+}
+
+func (c lateTimer) Deadline() (time.Time, bool) { return c.deadline, true }
+
+func TestDeadlineThatTheServerNoticesFirstIsReportedAsSuch(t *testing.T) {
+	c := dialSeq(t, start(t, Options{}).addr)
+	ctx := lateTimer{timeout(t, time.Minute), time.Now().Add(50 * time.Millisecond)}
+	if _, err := c.Alloc(ctx, &seqpb.AllocRequest{Space: "wait"}); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("%#v", err)
+	}
+}
+
 func TestConnectionRefusedIsReportedAsNotSent(t *testing.T) {
 	overEach(t, testConnectionRefusedIsReportedAsNotSent)
 }

@@ -154,7 +154,16 @@ func (c carrier) Call(ctx context.Context, method string, request, response any)
 	if err == nil && pin != nil {
 		pin.Learn(clusterOf(header))
 	}
-	return classify(method, c.addr, err, ctx.Err())
+	return classify(method, c.addr, err, errorOf(ctx))
+}
+
+// errorOf is like ctx.Err, but does not wait for the context's timer. The server has the deadline too,
+// and on a busy machine its error can arrive first.
+func errorOf(ctx context.Context) error {
+	if deadline, ok := ctx.Deadline(); ok && ctx.Err() == nil && !time.Now().Before(deadline) {
+		return context.DeadlineExceeded
+	}
+	return ctx.Err()
 }
 
 // openStream opens a stream that ends when ctx ends, the connection is closed, or the caller
@@ -170,7 +179,7 @@ func openStream[S any](ctx context.Context, l *link, method string, open func(co
 	if err != nil {
 		defer l.calls.Done()
 		unhook()
-		err = classify(method, l.addr, err, ctx.Err())
+		err = classify(method, l.addr, err, errorOf(ctx))
 		cancel()
 		return none, nil, err
 	}
@@ -205,7 +214,7 @@ func (f *lifetime) receive(recv func() error) error {
 	if err == nil {
 		return nil
 	}
-	ctxErr := f.ctx.Err()
+	ctxErr := errorOf(f.ctx)
 	f.cancel()
 	if errors.Is(err, io.EOF) {
 		return err
