@@ -109,6 +109,24 @@ async def test_a_proxys_error_is_retried_with_the_same_id_and_leaves_doubt(conv,
     assert first["request_ids"] == again["request_ids"] == [caught.value.request_id]
 
 
+def test_a_refusing_address_does_not_keep_the_client_through_its_connection(monkeypatch):
+    async def look_up(host):
+        return ["127.0.0.1", "127.0.0.2"]
+
+    async def main():
+        refusing, healthy = Node(), Node()
+        refusing.status = 503
+        async with await asyncio.start_server(refusing.serve, "127.0.0.1", 0) as first:
+            port = first.sockets[0].getsockname()[1]
+            second = await asyncio.start_server(healthy.serve, "127.0.0.2", port)
+            async with second, seqsvr.AsyncClient(urls=[f"http://seqsvr.test:{port}"], attempt_timeout=60, timeout=10) as client:
+                assert (await client.space("conv").alloc("a")).first == 1
+        assert (refusing.requests.qsize(), healthy.requests.qsize()) == (1, 1)
+
+    monkeypatch.setattr("seqsvr._addresses._look_up", look_up)
+    asyncio.run(main())
+
+
 @with_nodes(3)
 async def test_only_a_majority_of_the_addresses_changes_the_cluster(conv, *nodes):
     await conv.alloc("a")

@@ -165,6 +165,8 @@ class Transport:
             if self.nodes.pinned and not cluster_id:
                 raise self._cannot_check(request)
         except BaseException:
+            if request.avoided and node.addresses.several:
+                connection.close()  # the next attempt would reuse it, and never try another address
             self._release(node, connection)
             raise
         self.nodes.accepted(node, cluster_id)
