@@ -312,10 +312,20 @@ func (c *Cluster) inspect(set *simSet, f func(*state.State)) bool {
 	return node != nil && node.Inspect(func(_ uint64, st *state.State) { f(st) }) == nil
 }
 
-// issuedBeyond returns the largest amount by which a key's last issued number exceeds the limit
-// that the stores hold for that key.
+// issuedBeyond returns the largest amount by which a key's last issued or read number exceeds the
+// limit that the stores hold for that key.
 func (c *Cluster) issuedBeyond(set *simSet) (most terms.Seq) {
 	last := c.monitor.last()
+	// A read can show a number that no AllocSvr has sent, such as one of an exact allocation whose call
+	// had timed out.
+	ops := c.recorder.History().Ops
+	for i := range ops {
+		if o := &ops[i]; o.Kind == history.Current && o.Outcome == history.OK {
+			if k, err := parseKey(o.Key); err == nil {
+				last[k] = max(last[k], terms.Seq(o.Value))
+			}
+		}
+	}
 	compare := func(st *state.State) {
 		for k, n := range last {
 			knows := st.Meta.Untouched
