@@ -38,6 +38,8 @@ type overlay struct {
 	// many from the Raft log. savedRequests is the number of request IDs ever added at that time.
 	unsaved       int
 	savedRequests uint64
+	// savedParcelBytes is the least size that the parcels have had since then.
+	savedParcelBytes int
 	// waiting counts the changed keys that were frozen since the last flush was scheduled, once per
 	// table. It bounds both their memory and the journal that a restart has to read.
 	waiting int
@@ -66,6 +68,8 @@ const (
 	// checkpointWrites is the number of writes after which a checkpoint starts. It keeps the replay
 	// short, and each transaction small enough not to delay the Raft log's.
 	checkpointWrites = 56 << 10
+	// checkpointParcelBytes is the least growth of the parcels that starts a checkpoint.
+	checkpointParcelBytes = 32 << 20
 	// frozenMax limits the frozen tables, because a lookup may have to search them all, and every
 	// view adds one. Reaching the limit starts a checkpoint.
 	frozenMax = 16
@@ -228,9 +232,19 @@ func (o *overlay) schedule(index uint64, meta *state.Meta) {
 	// fills the active table without any write.
 	requests := meta.Requests.End() + meta.Generated.End()
 	writes := max(o.unsaved, o.active.len(), int(requests-min(requests, o.savedRequests)))
-	if len(o.savable()) == 0 && (writes >= o.checkpointAt() || len(o.frozen) >= frozenMax) {
+	grown := o.parcelsHaveGrown(parcels(meta.Parcels).bytes())
+	if len(o.savable()) == 0 && (writes >= o.checkpointAt() || len(o.frozen) >= frozenMax || grown) {
 		o.freeze(headOf(index, meta))
 	}
+}
+
+// parcelsHaveGrown reports whether the parcels need a checkpoint. They change no key, and in a stop
+// of the Set they grow to all counters. A transaction needs twice the memory of what it writes, so it
+// must not be left to write them all. The caller holds o.mu.
+func (o *overlay) parcelsHaveGrown(size int) bool {
+	o.savedParcelBytes = min(o.savedParcelBytes, size)
+	// Each checkpoint also reads the saved parcels, so the steps grow with them.
+	return size-o.savedParcelBytes >= max(checkpointParcelBytes, size/8)
 }
 
 // head holds the data that a checkpoint writes in addition to the changed keys.
@@ -256,6 +270,7 @@ func (o *overlay) freeze(head *head) {
 	o.active = newTable(min(o.active.len(), checkpointWrites) * 9 / 8) // the next one probably fills alike
 	if head != nil {
 		o.unsaved, o.savedRequests = 0, head.requests.requests.End()+head.requests.generated.End()
+		o.savedParcelBytes = head.parcels.bytes()
 		notify.Ring(o.wake)
 	}
 }

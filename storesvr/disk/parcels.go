@@ -20,6 +20,15 @@ var bucketParcels, keyParcels = []byte("parcels"), []byte("parcels")
 // parcels is a value of state.Meta.Parcels.
 type parcels map[terms.Section][]string
 
+func (p parcels) bytes() (n int) {
+	for _, parts := range p {
+		for _, part := range parts {
+			n += len(part)
+		}
+	}
+	return n
+}
+
 const partKeyBytes = 8
 
 func partKey(sec terms.Section, part int) []byte {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -58,6 +59,29 @@ func TestParcelsSurviveRestartsAndSnapshots(t *testing.T) {
 			wantParcels(t, other, want)
 		}
 		mustClose(t, other)
+	}
+}
+
+func TestGrowingParcelsStartCheckpoints(t *testing.T) {
+	s, meta := openTest(t, t.TempDir(), Options{}), testMeta()
+	defer mustClose(t, s)
+	quarter := strings.Repeat("x", checkpointParcelBytes/4)
+	var saved []uint64
+	// The parcels grow, are loaded by their owners, and grow again.
+	for i, quarters := range []int{1, 3, 4, 7, 1, 4, 5} {
+		meta.Parcels = parcels{0: slices.Repeat([]string{quarter}, quarters)}
+		s.Commit(uint64(i+1), meta)
+		s.mu.Lock()
+		err := s.await(t.Context(), func() bool { return len(s.savable()) == 0 })
+		s.mu.Unlock()
+		applied, _, loadErr := s.Load()
+		if err := errors.Join(err, loadErr); err != nil {
+			t.Fatal(err)
+		}
+		saved = append(saved, applied)
+	}
+	if want := []uint64{0, 0, 3, 3, 3, 3, 7}; !slices.Equal(saved, want) {
+		t.Errorf("the saved index was %v, want %v", saved, want)
 	}
 }
 
