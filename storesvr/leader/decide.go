@@ -73,6 +73,8 @@ type decision struct {
 	// unused lists the sessions to end because their AllocSvrs never learned of them.
 	unused []state.Leave
 	assign []state.Assignment
+	// awaitsLoads is true if more sections will be assigned once the AllocSvrs have loaded these.
+	awaitsLoads bool
 	// revoke lists the section handovers that must be started or given a new target.
 	revoke    []move
 	balancing bool
@@ -170,6 +172,7 @@ func (s *situation) place(d *decision) {
 			section: m.Section, epoch: s.meta.Sections[m.Section].Epoch, from: m.From, to: m.To,
 		})
 	}
+	s.paceLoads(d)
 	moving := len(s.moves) - len(d.over)
 	d.balancing = balance || (s.balancing && moving > 0)
 	d.forceDone = s.force && !balance && moving == 0

@@ -1,11 +1,13 @@
 package leader
 
 import (
+	"maps"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/lease"
+	"github.com/seqsvr/seqsvr/internal/parcel"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -41,6 +43,42 @@ func TestUnownedSectionsAreAssignedOnlyToConnectedSessions(t *testing.T) {
 	if d := decide(s); len(d.assign) != 2 || d.assign[0].To != 1 {
 		t.Fatalf("%+v", d)
 	}
+}
+
+func TestPackedSectionsAreAssignedAsFastAsTheyAreLoaded(t *testing.T) {
+	var b parcel.Builder
+	for uid := range uint64(loadingKeysMax / 2) {
+		b.Add(parcel.Counter{Key: terms.Key{Space: 1, Hi: uid}, Cur: 1, Bound: 1})
+	}
+	parts := b.Parts()
+	s := newSituation(make([]terms.SessionID, 7)...)
+	s.meta.Parcels = map[terms.Section][]string{}
+	for sec := range terms.Section(6) { // The last section has nothing to load.
+		s.meta.Sections[sec].Packed, s.meta.Parcels[sec] = true, parts
+	}
+	step := func(want map[terms.SessionID]int, awaitsLoads bool) {
+		t.Helper()
+		d, got := decide(s), map[terms.SessionID]int{}
+		for _, a := range d.assign {
+			s.meta.Sections[a.Section].Owner = a.To
+			got[a.To]++
+		}
+		if !maps.Equal(got, want) || d.awaitsLoads != awaitsLoads {
+			t.Fatalf("assigned %v and waits: %v; want %v and %v", got, d.awaitsLoads, want, awaitsLoads)
+		}
+	}
+	s.join(1)
+	step(map[terms.SessionID]int{1: 3}, true)
+	step(nil, true)
+	s.join(2)
+	step(map[terms.SessionID]int{2: 2}, true)
+	for sec := range s.meta.Sections {
+		if st := &s.meta.Sections[sec]; st.Owner != 0 {
+			st.Packed = false
+			delete(s.meta.Parcels, terms.Section(sec))
+		}
+	}
+	step(map[terms.SessionID]int{1: 1, 2: 1}, false)
 }
 
 func TestLeaderExpiresSessionsBeforeAssigningSections(t *testing.T) {

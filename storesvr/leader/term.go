@@ -246,6 +246,9 @@ func (t *term) decide() (d decision, next time.Duration, err error) {
 		} else if at, ok := t.book.Next(live); ok {
 			next = min(next, max(at-now, stepMin))
 		}
+		if d.awaitsLoads {
+			next = min(next, retryPause)
+		}
 		for i := range d.revoke {
 			d.revoke[i].permit = permitOf(&st.Meta, &d.revoke[i])
 		}
