@@ -95,8 +95,8 @@ type Config struct {
 	MaxWatchedKeys int
 	// MaxWait is the longest timeout of a request, and that of one without a deadline.
 	MaxWait time.Duration
-	// StopTimeout limits how long Stop may take to hand over this node's sections. StopLinger is
-	// how long Stop then keeps redirecting callers.
+	// StopTimeout limits how long Stop may go on without releasing a section. StopLinger is how
+	// long Stop keeps redirecting callers after the last one.
 	StopLinger, StopTimeout time.Duration
 
 	Clock  clock.Clock

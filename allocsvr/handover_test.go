@@ -401,6 +401,32 @@ func TestStopWithoutLeaderKeepsCountersForNextProcess(t *testing.T) {
 	})
 }
 
+func TestStopOutlastsItsTimeoutWhileSectionsAreReleased(t *testing.T) {
+	const sectionCount, timeout = 1024, 2 * time.Second
+	inRig(t, storetest.Config{Auto: true, Sections: sectionCount, TTL: time.Minute}, func(r *rig) {
+		a := r.boot("a1", func(c *Config) { c.StopTimeout = timeout })
+		var keys []terms.Key
+		for sec := uint64(0); sec < sectionCount; sec += 100 {
+			keys = append(keys, uid(sec<<terms.BlockShift))
+		}
+		for _, k := range keys {
+			a.take(t, k, 57)
+		}
+		a.net.SetDelay(timeout / 6)
+		start := time.Now()
+		if err := a.Stop(context.Background()); err != nil {
+			t.Fatal(err)
+		}
+		if took := time.Since(start); took <= timeout {
+			t.Fatalf("the stop took only %v, which tests nothing", took)
+		}
+		b := r.boot("b1")
+		for _, k := range keys {
+			b.wantNext(t, k, 58)
+		}
+	})
+}
+
 func TestRestartOfSingleNodeLeavesNoGap(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
 		a := r.boot("a1")

@@ -22,6 +22,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/lease"
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/watchdog"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/router"
 )
@@ -180,9 +181,9 @@ func (s *Server) Leader() string { return s.session.Leader() }
 func (s *Server) ClusterVersion() uint32 { return s.session.ClusterVersion() }
 
 // Stop hands over all sections and shuts down. During the handover, and for StopLinger afterwards,
-// callers are redirected to the new owners. If StopTimeout passes or ctx ends first, Stop shuts
-// down anyway and returns an error. It then keeps the arena so that the next process can resume
-// from it.
+// callers are redirected to the new owners. If no section is released for StopTimeout, or if ctx
+// ends, Stop shuts down anyway and returns an error. It then keeps the arena so that the next
+// process can resume from it.
 func (s *Server) Stop(ctx context.Context) error {
 	s.leaving.Store(true)
 	sv := s.serving.Load()
@@ -190,10 +191,15 @@ func (s *Server) Stop(ctx context.Context) error {
 		// This process never served, so keep whatever the previous process left in the arena.
 		return s.shutdown(false)
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.StopTimeout)
+	// A supervisor may kill the process soon after StopTimeout, so aim to finish before then.
+	planned := s.cfg.StopTimeout
+	if by, ok := ctx.Deadline(); ok {
+		planned = min(planned, time.Until(by))
+	}
+	sv.Hurry(time.Now().Add(planned - planned/4)) // Keep the last quarter for retries.
+	ctx, cancel := watchdog.WithTimeout(ctx, s.cfg.StopTimeout)
 	defer cancel()
-	by, _ := ctx.Deadline()
-	sv.Hurry(by.Add(-time.Until(by) / 4)) // Keep the last quarter of the timeout for retries.
+	go watchdog.Follow(ctx, s.sectionCounters.Released.Load)
 	s.session.Leave("stop")
 	select {
 	case <-s.ended:

@@ -9,6 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/adminrpc"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/watchdog"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -21,10 +22,15 @@ const (
 // Shutdown stops the store before its machine is turned off. If the Set would lose its quorum, the
 // AllocSvrs first save their exact counters in the stores, so that no numbers are skipped.
 func (s *Store) Shutdown(ctx context.Context) error {
+	// Keep a tenth of the time for stopping the store itself.
 	release := ctx
+	var cancel context.CancelFunc
 	if deadline, ok := ctx.Deadline(); ok {
-		var cancel context.CancelFunc
-		release, cancel = context.WithTimeout(ctx, time.Until(deadline)*9/10)
+		release, cancel = context.WithTimeout(release, time.Until(deadline)*9/10)
+		defer cancel()
+	}
+	if left, ok := watchdog.Left(ctx); ok {
+		release, cancel = watchdog.WithTimeout(release, left*9/10)
 		defer cancel()
 	}
 	return errors.Join(s.releaseIfNeeded(release), s.Stop(ctx))
@@ -39,6 +45,9 @@ func (s *Store) releaseIfNeeded(ctx context.Context) error {
 		return nil
 	}
 	s.log.Info("the Set has no quorum without this store: releasing all sections first")
+	following, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go watchdog.Follow(following, s.sectionsWithoutOwner)
 	for {
 		reply, err := s.askRelease(ctx)
 		answered := err == nil && reply.GetRefusal() == nil
@@ -50,6 +59,17 @@ func (s *Store) releaseIfNeeded(ctx context.Context) error {
 			return fmt.Errorf("not all sections were released (%w): start the stores again before rebooting an AllocSvr's machine, and raise stop_timeout", ctx.Err())
 		}
 	}
+}
+
+func (s *Store) sectionsWithoutOwner() (n uint64) {
+	_ = s.Inspect(func(_ uint64, st *state.State) { // A store that has failed makes no progress.
+		for i := range st.Sections {
+			if st.Sections[i].Owner == 0 {
+				n++
+			}
+		}
+	})
+	return n
 }
 
 func (s *Store) askRelease(ctx context.Context) (*seqpb.RebalanceReply, error) {

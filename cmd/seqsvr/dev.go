@@ -23,6 +23,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/spaceconf"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/watchdog"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/node/config"
@@ -217,7 +218,7 @@ func runDev(ctx context.Context, f devFlags, stdout, stderr io.Writer) (err erro
 	}
 	stopped := make(chan error, 1)
 	defer func() {
-		sctx, cancel := context.WithTimeout(second, stopTimeout)
+		sctx, cancel := watchdog.WithTimeout(second, stopTimeout)
 		defer cancel()
 		go func() { stopped <- c.Stop(sctx) }()
 		select {

@@ -6,7 +6,7 @@ name: seqsvr
 x-node: &node
   image: ${SEQSVR_IMAGE:?name the image, such as seqsvr:1.2.3}
   restart: unless-stopped
-  stop_grace_period: 45s
+  stop_grace_period: 10m
   shm_size: 1gb
   read_only: true
   tmpfs: ["/tmp:mode=1777"]

@@ -81,7 +81,7 @@ func (c *AllocSvr) Declare(fs *pflag.FlagSet) {
 	fs.IntVar(&c.MaxKeysInFlight, "max-keys-in-flight", dispatch.DefaultMaxKeysInFlight, "keys of large or waiting requests at which more are refused as busy")
 	fs.IntVar(&c.MaxWatchedKeys, "max-watched-keys", allocsvr.DefaultMaxWatchedKeys, "maximum watched keys across all subscriptions")
 	fs.DurationVar(&c.StopLinger, "stop-linger", allocsvr.DefaultStopLinger, "how long a stopping node keeps redirecting callers")
-	fs.DurationVar(&c.StopTimeout, "stop-timeout", allocsvr.DefaultStopTimeout, "time limit for releasing all sections at shutdown")
+	fs.DurationVar(&c.StopTimeout, "stop-timeout", allocsvr.DefaultStopTimeout, "how long a shutdown may go on without releasing a section")
 	declareMaxMessageBytes(fs, &c.MaxMessageBytes)
 	declareAllowedHosts(fs, &c.HTTPAllowedHosts)
 	fs.BoolVar(&c.Pprof, "pprof", false, "serve /debug/pprof on the HTTP port")

@@ -17,7 +17,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// leaveTimeout covers a graceful stop with the default stop_timeout.
+// leaveTimeout covers the graceful stop of all but the largest nodes.
 const leaveTimeout = 45 * time.Second
 
 func removeNodeCommand(a *app.App) *cobra.Command {

@@ -57,8 +57,9 @@ nodeSelector: {}
 tolerations: []
 podAnnotations: {}
 priorityClassName: ""
-# It must cover stop_timeout (25s), stop_linger and 5 s for leaving the Service.
-terminationGracePeriodSeconds: 45
+# It must cover stop_timeout (25s), stop_linger and 5 s for leaving the Service. A stop
+# takes longer only while it saves many millions of counters, and a kill would lose those.
+terminationGracePeriodSeconds: 600
 # With OnDelete, an upgrade restarts nothing, and you delete the pods one at a time.
 updateStrategy: RollingUpdate
 

@@ -23,6 +23,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/buildinfo"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/watchdog"
 	"github.com/seqsvr/seqsvr/node/config"
 )
 
@@ -157,7 +158,7 @@ func serve(c *cobra.Command, log *zap.Logger, stopTimeout *time.Duration, start 
 			log.Info("stopping")
 			notifySystemd(log, "STOPPING=1\nSTATUS=stopping")
 		}
-		err := stop(second, r, *stopTimeout)
+		err := stop(second, log, r, *stopTimeout)
 		if !errors.Is(failure, syscall.ENOSPC) || second.Err() != nil {
 			return errors.Join(failure, err)
 		}
@@ -190,23 +191,29 @@ func startWhenDiskHasSpace(ctx context.Context, log *zap.Logger, full error, sta
 // stopGrace is the extra time allowed for cleanup after the shutdown timeout has expired.
 const stopGrace = 10 * time.Second
 
-func stop(second context.Context, r *Running, timeout time.Duration) error {
-	ctx, cancel := context.WithTimeout(second, timeout)
+// stop gives up once the server has released no section for the given time.
+func stop(second context.Context, log *zap.Logger, r *Running, timeout time.Duration) error {
+	ctx, cancel := watchdog.WithTimeout(second, timeout)
 	defer cancel()
-	overdue := time.NewTimer(timeout + stopGrace)
-	defer overdue.Stop()
+	go extendStopTimeout(ctx, log)
 	stopped := make(chan error, 1)
 	go func() { stopped <- r.Stop(ctx) }()
-	select {
-	case err := <-stopped:
-		if err != nil {
-			err = fmt.Errorf("graceful shutdown failed: %w", err)
+	expired := ctx.Done()
+	var overdue <-chan time.Time
+	for {
+		select {
+		case err := <-stopped:
+			if err != nil {
+				err = fmt.Errorf("graceful shutdown failed: %w", err)
+			}
+			return err
+		case <-expired:
+			expired, overdue = nil, time.After(stopGrace)
+		case <-overdue:
+			return fmt.Errorf("graceful shutdown failed: timed out after %v without progress: other nodes take over when its lease expires", timeout+stopGrace)
+		case <-second.Done():
+			return fmt.Errorf("stopped at once: %w: other nodes take over when its lease expires", cli.ErrForced)
 		}
-		return err
-	case <-overdue.C:
-		return fmt.Errorf("graceful shutdown failed: timed out after %v: other nodes take over when its lease expires", timeout+stopGrace)
-	case <-second.Done():
-		return fmt.Errorf("stopped at once: %w: other nodes take over when its lease expires", cli.ErrForced)
 	}
 }
 

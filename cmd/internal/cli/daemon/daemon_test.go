@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"os/signal"
 	"strings"
@@ -19,6 +20,9 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/internal/watchdog"
 	"github.com/seqsvr/seqsvr/node/config"
 )
 
@@ -151,7 +155,7 @@ func TestHungShutdownTimesOut(t *testing.T) {
 		hangs := make(chan struct{})
 		defer close(hangs)
 		began := time.Now()
-		err := stop(t.Context(), &Running{Stop: func(context.Context) error { <-hangs; return nil }}, time.Minute)
+		err := stop(t.Context(), zap.NewNop(), &Running{Stop: func(context.Context) error { <-hangs; return nil }}, time.Minute)
 		if took := time.Since(began); err == nil || took < time.Minute || took > 2*time.Minute {
 			t.Errorf("%v after %v", err, took)
 		}
@@ -170,6 +174,30 @@ func TestSecondSignalForcesExitWhenShutdownHangs(t *testing.T) {
 	}()
 	if code, text := runServer(context.Background(), f, w); code != 1 || !strings.Contains(text, "interrupted again") {
 		t.Errorf("%d %q", code, text)
+	}
+}
+
+func TestStopGoesOnWhileItProgressesAndTellsSystemd(t *testing.T) {
+	t.Chdir(t.TempDir()) // A socket's path must be short.
+	socket, err := net.ListenPacket("unixgram", "notify")
+	testenv.Must(t, err)
+	defer socket.Close()
+	t.Setenv(socketVariable, "notify")
+	synctest.Test(t, func(t *testing.T) {
+		const timeout = time.Second
+		start := time.Now()
+		err := stop(t.Context(), zap.NewNop(), &Running{Stop: func(ctx context.Context) error {
+			go watchdog.Follow(ctx, func() uint64 { return uint64(time.Since(start)) })
+			notify.Pause(ctx, 2*(timeout+stopGrace))
+			return ctx.Err()
+		}}, timeout)
+		testenv.Must(t, err)
+	})
+	message := make([]byte, 100)
+	testenv.Must(t, socket.SetDeadline(time.Now().Add(time.Minute)))
+	n, _, err := socket.ReadFrom(message)
+	if got := string(message[:n]); got != "EXTEND_TIMEOUT_USEC=20000000" {
+		t.Errorf("systemd got %q, %v", got, err)
 	}
 }
 

@@ -153,7 +153,7 @@ func restartInPlace(first, second context.Context, log *zap.Logger, r *Running, 
 	next, err := nextBinary()
 	if !handsBack {
 		r.Yield()
-	} else if failure := stop(second, r, timeout); failure != nil {
+	} else if failure := stop(second, log, r, timeout); failure != nil {
 		// The failed stop may have left counters in shared memory. The new binary may be unable to
 		// read them, so restart with the old binary.
 		next, err = self, failure

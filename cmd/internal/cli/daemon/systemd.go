@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"os"
 	"strings"
@@ -18,6 +19,8 @@ const (
 	statusInterval = time.Second
 	// statusMax keeps a message below the 4096 bytes that systemd accepts.
 	statusMax = 1000
+	// extendInterval is how often a stopping server asks for more time.
+	extendInterval = 5 * time.Second
 )
 
 // reportStatus keeps the line that systemctl status shows up to date, until the returned function
@@ -40,6 +43,14 @@ func reportStatus(ctx context.Context, log *zap.Logger, ready func() error) (end
 	return func() {
 		cancel()
 		reporter.Wait()
+	}
+}
+
+// extendStopTimeout keeps systemd from killing a server that is still stopping, until ctx ends. Each
+// extension also covers the cleanup that follows.
+func extendStopTimeout(ctx context.Context, log *zap.Logger) {
+	for notify.Pause(ctx, extendInterval) {
+		notifySystemd(log, fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", (2*extendInterval+stopGrace).Microseconds()))
 	}
 }
 

@@ -1,0 +1,40 @@
+package cluster
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/internal/watchdog"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+func TestStoreGetsMoreTimeToStopWhileSectionsAreReleased(t *testing.T) {
+	const limit = time.Hour
+	c := start(t, Options{Stores: 1, Allocs: 2, LeaseTTL: time.Minute})
+	testenv.Eventually(t, time.Minute, "both AllocSvrs own sections", func() bool {
+		owners := map[uint64]bool{}
+		must(t, c.Store(0).Inspect(func(_ uint64, st *state.State) {
+			for _, sec := range st.Sections {
+				owners[uint64(sec.Owner)] = true
+			}
+		}))
+		return len(owners) == 2 && !owners[0]
+	})
+	// The store waits for this node's sections, while the other node releases its own.
+	c.Alloc(1).Kill()
+
+	ctx, cancel := watchdog.WithTimeout(context.Background(), limit)
+	begin, stopped := time.Now(), make(chan error)
+	go func() { stopped <- c.Store(0).Shutdown(ctx) }()
+	defer func() {
+		cancel()
+		<-stopped
+	}()
+	testenv.Eventually(t, time.Minute, "the time starts again", func() bool {
+		elapsed := time.Since(begin)
+		left, _ := watchdog.Left(ctx)
+		return elapsed+left > limit
+	})
+}
