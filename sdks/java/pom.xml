@@ -46,6 +46,7 @@
           <version>3.3.1</version>
           <executions>
             <execution>
+              <phase>package</phase>
               <goals>
                 <goal>jar-no-fork</goal>
               </goals>
@@ -66,6 +67,7 @@
           </configuration>
           <executions>
             <execution>
+              <phase>package</phase>
               <goals>
                 <goal>jar</goal>
               </goals>
