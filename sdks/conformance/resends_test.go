@@ -42,6 +42,7 @@ func testResends(t *testing.T, c *testCluster, drivers []*driver) {
 	run("FirstAttemptIsStillHeard", func(p *proxy, s session) { testLateFirstReply(p, s, func(x *exchange) { x.await(nil) }) })
 	run("FirstAttemptOutranksAnExpiredID", func(p *proxy, s session) { testLateFirstReply(p, s, (*exchange).refuseExpiredID) })
 	forEach(t, "ReturnToTheNodeThatAnswered", drivers, func(t *testing.T, d *driver) { testReturnToNode(t, c, d) })
+	forEach(t, "ShortWaitAfterAFailover", drivers, func(t *testing.T, d *driver) { testWaitAfterFailover(t, c, d) })
 	run("SlowCommitsOfOneKey", func(p *proxy, s session) { testSlowCommits(p, s, []string{s.key("a")}) })
 	run("SlowCommitsOfManyKeys", func(p *proxy, s session) { testSlowCommits(p, s, []string{s.key("a"), s.key("b")}) })
 	run("ExpiredIDs", testExpiredIDs)
@@ -100,6 +101,50 @@ func testReturnToNode(t *testing.T, c *testCluster, d *driver) {
 	}
 	if held := <-givenUp; held >= wait-100*time.Millisecond || unanswered.Load() != 1 {
 		t.Errorf("the silent node got %d requests, of which the first was kept for %v", unanswered.Load(), held)
+	}
+}
+
+// testWaitAfterFailover checks that one node's late reply does not make the client patient with the
+// next node, which may be frozen. A request for two keys shows the client's wait in its timeout_ms.
+func testWaitAfterFailover(t *testing.T, c *testCluster, d *driver) {
+	const waitMs, shortTimeoutMs = 3500, 2000 // 3/7 of the wait are left for the network
+	a, _ := openThroughProxy(t, c, d)
+	b, _ := openThroughProxy(t, c, d)
+	s := d.open(t, c.options().with(fields{"urls": []string{a.url, b.url}, "attempt_timeout_ms": waitMs}))
+	var requests, timeoutMs atomic.Int64
+	resent := make(chan struct{})
+	script := func(x *exchange) {
+		switch requests.Add(1) {
+		case 1: // The first node answers late, which raises the estimate.
+			answer := x.ask()
+			if x.await(resent) {
+				answer()
+			}
+		case 2:
+			close(resent)
+			x.await(nil)
+		case 3: // The client moves to the second node, which serves nothing yet.
+			x.failKeys(http.StatusServiceUnavailable, "not_ready", false)
+		case 4:
+			x.failKeys(http.StatusBadRequest, "invalid_argument", false)
+		default:
+			timeoutMs.Store(int64(x.body.TimeoutMs))
+			x.ask()()
+		}
+	}
+	a.follow(script)
+	b.follow(script)
+	s.want("alloc", fields{"key": s.key("a")}, first(1))
+	s.refused(s.call("alloc", fields{"key": s.key("a")}), "invalid_argument", "")
+
+	twoKeys := fields{"keys": []string{s.key("b"), s.key("c")}}
+	s.ok("alloc_many", twoKeys, nil)
+	if got := timeoutMs.Load(); got != shortTimeoutMs {
+		t.Errorf("a node that had served nothing got %d ms, want %d", got, shortTimeoutMs)
+	}
+	s.ok("alloc_many", twoKeys, nil)
+	if got := timeoutMs.Load(); got <= shortTimeoutMs {
+		t.Errorf("a node that had served a request got %d ms, want more than %d", got, shortTimeoutMs)
 	}
 }
 

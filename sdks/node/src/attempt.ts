@@ -50,8 +50,9 @@ export class Attempt {
     }
     for (const job of this.jobs) job.entry.attempts++;
     const failures = Math.max(...this.jobs.map((job) => job.failures));
-    // A failover may meet two bad nodes in a row, so a resend waits longer only for slow keys.
-    const adaptive = failures === 0 || this.jobs.every((job) => job.slow);
+    // A failover may meet two bad nodes in a row, and the late replies of the first raise the estimate.
+    // So only slow keys wait longer in a resend, or for a node that has not proved itself yet.
+    const adaptive = (failures === 0 && this.#node.proven) || this.jobs.every((job) => job.slow);
     const wait = cluster.attemptTimeout(failures, adaptive ? topicOf(head) : "");
     const body = () => {
       this.jobs = this.jobs.filter((job) => job.entry.sendable);
@@ -159,6 +160,7 @@ export class Attempt {
   /** A sample is at most the wait, so that one outage does not slow the next failover much. */
   #measure(request: Request, outcomes: unknown[]): void {
     if (outcomes.some((outcome) => outcome instanceof Failure)) return;
+    this.#node.proven = true;
     this.cluster.recordLatency(topicOf(this.head), Math.min(performance.now() - this.#sentAt, request.timeout));
   }
 }

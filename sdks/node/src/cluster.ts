@@ -8,6 +8,8 @@ import { Failure } from "./wire.js";
 export class Node {
   avoidUntil = 0;
   oldUntil = 0;
+  /** Whether the node has served a request since the client last moved to it from another node. */
+  proven = false;
   /** Set while the node's latest answer shows that it may belong to another cluster. */
   mismatch: { clusterId: string | undefined } | undefined;
 
@@ -91,6 +93,7 @@ export class Cluster {
       // Never the same node, or one that is cut off but answers could keep the client.
       const others = this.#nodes.filter((other) => other !== node);
       this.current = others.sort((a, b) => a.avoidUntil - b.avoidUntil)[0] ?? node;
+      if (this.current !== node) this.current.proven = false;
     }
   }
 

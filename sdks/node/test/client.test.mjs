@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { execFile } from "node:child_process";
 import { once } from "node:events";
+import { performance } from "node:perf_hooks";
 import process from "node:process";
 import { test } from "node:test";
 import { inspect, promisify } from "node:util";
@@ -91,6 +92,36 @@ test("calls leave dead, silent and broken nodes", async (t) => {
   const conv = connect(t, [dead, silent, broken, good], { attemptTimeout: 100 }).space("conv");
   assert.equal((await conv.alloc("a")).key, "a");
   assert.equal(new Set([silent, broken, good].flatMap((n) => n.requests.map((r) => r.body.request_ids[0]))).size, 1);
+});
+
+test("a slow reply from the node that was left does not lengthen the wait for the next one", async (t) => {
+  let now = 0;
+  t.mock.method(performance, "now", () => now);
+  let elect;
+  const election = new Promise((resolve) => (elect = resolve));
+  const streams = [];
+  const intercept = ({ url }, response) => (url.startsWith("/v1/watch") ? streams.push(response) : election);
+  const nodes = [await mockNode(t, intercept), await mockNode(t, intercept)];
+  const conv = connect(t, nodes, { attemptTimeout: 7000 }).space("conv");
+
+  // During an election, the watch takes the client to the other node. Then the first one answers.
+  conv.watch(["a"]);
+  const slow = conv.alloc("a");
+  await until(() => nodes.some((node) => node.requests.length === 2));
+  const next = nodes.find((node) => node.requests.length === 0);
+  streams[0].end();
+  await until(() => streams.length === 2);
+  now += 6000;
+  elect(false);
+  await slow;
+
+  // A request for two keys gives the node its wait less 3000 ms, and at most 5000 ms.
+  await conv.allocMany(["a", "b"]);
+  await conv.allocMany(["a", "b"]);
+  assert.deepEqual(
+    next.requests.slice(1).map((request) => request.body.timeout_ms),
+    [4000, 5000],
+  );
 });
 
 test("an error says whether a number may have been allocated", async (t) => {

@@ -49,8 +49,9 @@ class Attempt:
         self._failed: list[Job] = []
         self._sent_at = 0.0
         failures = max(job.failures for job in jobs)
-        # A failover may meet two bad nodes in a row, so a resend waits longer only for slow keys.
-        adaptive = failures == 0 or all(job.slow for job in jobs)
+        # A failover may meet two bad nodes in a row, and the late replies of the first raise the estimate.
+        # So only slow keys wait longer in a resend, or for a node that has not proved itself yet.
+        adaptive = (failures == 0 and self._nodes.current.proven) or all(job.slow for job in jobs)
         wait = self._nodes.attempt_timeout(failures, self._topic if adaptive else "")
         self._request = Request(self._nodes.current, self._lane.path or "/v1/" + self._lane.operation, self._body, wait)
         self._request.keep_waiting = self._keep_waiting
@@ -119,6 +120,7 @@ class Attempt:
         if len(results) != len(self._jobs):
             raise ValueError("wrong number of results")
         if self._awaited() and not any("error" in result for result in results):
+            self._request.node.proven = True
             # A sample is at most the wait, so that one outage does not slow the next failover much.
             self._nodes.record_latency(self._topic, min(time.monotonic() - self._sent_at, self._request.timeout))
         return results

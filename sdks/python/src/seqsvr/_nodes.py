@@ -35,6 +35,8 @@ class Node:
         self.prefix = parts.path.rstrip("/")
         self.avoid_until = 0.0
         self.old_until = 0.0
+        self.proven = False
+        """Whether the node has served a request since the client last moved to it from another node."""
         self.other_cluster = ""
         self.refusal: RefusedError | None = None
 
@@ -101,6 +103,8 @@ class Nodes:
         node.avoid_until = time.monotonic() + seconds
         if node is self.current:
             self.current = min((n for n in self._all if n is not node), key=lambda n: n.avoid_until, default=node)
+            if self.current is not node:
+                self.current.proven = False
 
     def accepted(self, node: Node, cluster_id: str) -> None:
         """Records that a node served a request. The first such node decides the cluster."""

@@ -57,8 +57,9 @@ final class Attempt {
             job.entry.beginAttempt();
             failures = Math.max(failures, job.failures);
         }
-        // A failover may meet two bad nodes in a row, so a resend waits longer only for slow keys.
-        boolean adaptive = failures == 0 || jobs.stream().allMatch(job -> job.slow);
+        // A failover may meet two bad nodes in a row, and the late replies of the first raise the estimate.
+        // So only slow keys wait longer in a resend, or for a node that has not proved itself yet.
+        boolean adaptive = failures == 0 && node.proven || jobs.stream().allMatch(job -> job.slow);
         waitMillis = cluster.attemptTimeout(failures, adaptive ? topic() : "");
         Cluster.Request request = new Cluster.Request(head.operation.method(), head.operation.path(head.args.key()),
                 this::encode, waitMillis, this::keepWaiting, null, this::use);
@@ -163,6 +164,7 @@ final class Attempt {
     /** A sample is at most the wait, so that one outage does not slow the next failover much. */
     private void measure(List<Object> outcomes) {
         if (isAwaited() && outcomes.stream().noneMatch(Failure.class::isInstance)) {
+            node.proven = true;
             cluster.recordLatency(topic(), Math.min(Threads.now() - sentAt, waitMillis));
         }
     }

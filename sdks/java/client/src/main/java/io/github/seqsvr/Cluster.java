@@ -30,6 +30,8 @@ final class Cluster {
 
     static final class Node {
         final URL url;
+        /** Whether the node has served a request since the client last moved to it from another node. */
+        volatile boolean proven;
         private final String prefix;
         private final Addresses addresses;
         private final Deque<Connection> idle = new ConcurrentLinkedDeque<>();
@@ -146,7 +148,12 @@ final class Cluster {
         }
         if (node == current) {
             // Never the same node, or one that is cut off but answers could keep the client.
-            current = nodes.stream().filter(other -> other != node).min(Comparator.comparingLong(n -> n.avoidUntil)).orElse(node);
+            Node next = nodes.stream().filter(other -> other != node)
+                    .min(Comparator.comparingLong(n -> n.avoidUntil)).orElse(node);
+            if (next != node) {
+                next.proven = false;
+            }
+            current = next;
         }
     }
 
