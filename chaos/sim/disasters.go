@@ -36,7 +36,9 @@ func injectStaleArena(x *nemesis) bool {
 		defer end()
 		x.sleep(x.c.opt.TTL) // wait for a session with the current leader
 		copied := x.c.copyArena(id)
-		x.sleep(age)
+		if !x.sleep(age) {
+			return // The run is ending. Nothing can detect a copy that is younger than the last heartbeat.
+		}
 		x.c.crashAlloc(id, false)
 		x.sleep(down)
 		x.c.replaceArena(id, copied, reboot)
