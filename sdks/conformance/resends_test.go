@@ -193,10 +193,24 @@ func testExpiredIDs(p *proxy, s session) {
 	s.want("alloc", fields{"key": s.key("unused")}, first(1))
 	requests := p.follow((*exchange).refuseExpiredID)
 	s.refused(s.call("alloc", fields{"key": s.key("given"), "request_id": "m"}), "request_id_expired", "")
-	s.refused(s.call("alloc", fields{"key": s.key("endless"), "timeout_ms": 1000}), "unavailable", "")
+	// This call may rightly report a possible allocation, if its deadline falls while a request is in flight.
+	m = s.call("alloc", fields{"key": s.key("endless"), "timeout_ms": 1000})
+	if m.Error == nil || m.Error.Kind != "unavailable" {
+		s.t.Errorf("a node that refuses every ID gave %v", m)
+	}
 	if n := requests.Load(); n > 20 {
 		s.t.Errorf("a node that refuses every ID got %d requests in a second", n)
 	}
+
+	// The refused IDs themselves have allocated nothing.
+	p.follow(func(x *exchange) {
+		if x.n <= 3 {
+			x.refuseExpiredID()
+		} else {
+			x.failKeys(http.StatusBadRequest, "invalid_argument", false)
+		}
+	})
+	s.refused(s.call("alloc", fields{"key": s.key("refused")}), "invalid_argument", "")
 }
 
 // TestResendAfterAnEviction loses a reply, and holds up the resends until the stores have evicted their ID.
