@@ -23,43 +23,21 @@ func firstTable(t *testing.T, page, title string) (rows [][]string) {
 	return rows
 }
 
-// measured returns one figure of the performance page.
-func measured(t *testing.T, title, system, column string) string {
-	t.Helper()
-	rows := firstTable(t, "docs/reference/performance.md", title)
-	row := slices.IndexFunc(rows, func(cells []string) bool { return strings.HasPrefix(cells[0], system) })
-	at := slices.Index(rows[0], column)
-	if row < 0 || at < 0 {
-		t.Fatalf("the table under %q has no %q for %q", title, column, system)
+// figuresOf returns the figures of a summary table, and each peer's product.
+func figuresOf(rows [][]string) (figures []string) {
+	figure := regexp.MustCompile(`^[\d,.]+( s)?`)
+	product := regexp.MustCompile(`PostgreSQL|Redis|etcd|NATS`)
+	for _, row := range rows[1:] {
+		figures = append(figures, figure.FindString(row[1]), figure.FindString(row[2]), product.FindString(row[2]))
 	}
-	return leadingFigure(rows[row][at])
-}
-
-func leadingFigure(cell string) string {
-	return regexp.MustCompile(`^[\d,.]+( s\b)?`).FindString(cell)
+	return figures
 }
 
 func TestREADMEsQuoteThePerformancePage(t *testing.T) {
-	sources := []struct{ title, column, own, peer string }{
-		{"A full store", "Numbers per second", "seqsvr, exact space", "PostgreSQL"},
-		{"Compared with other systems", "Chat", "seqsvr, exact space", "Redis with fsync, two replicas"},
-		{"Compared with other systems", "100,000 warm names", "seqsvr, ordinary space", "Redis with fsync, two replicas"},
-		{"Machine loss", "Median outage", "seqsvr, exact space", "etcd"},
-	}
+	want := figuresOf(firstTable(t, "docs/reference/performance.md", "Summary"))
 	for readme, title := range map[string]string{"README.md": "Performance", "docs/README.zh-CN.md": "性能"} {
-		rows := firstTable(t, readme, title)[1:]
-		if len(rows) != len(sources) {
-			t.Fatalf("%s has %d figures, want %d", readme, len(rows), len(sources))
-		}
-		for i, s := range sources {
-			got := []string{leadingFigure(rows[i][1]), leadingFigure(rows[i][2])}
-			want := []string{measured(t, s.title, s.own, s.column), measured(t, s.title, s.peer, s.column)}
-			if !slices.Equal(got, want) || slices.Contains(want, "") {
-				t.Errorf("%s: %q has %q, but the performance page has %q", readme, rows[i][0], got, want)
-			}
-			if product := strings.Fields(s.peer)[0]; !strings.Contains(rows[i][2], product) {
-				t.Errorf("%s: %q does not name %s", readme, rows[i][0], product)
-			}
+		if got := figuresOf(firstTable(t, readme, title)); !slices.Equal(got, want) || slices.Contains(want, "") {
+			t.Errorf("%s has %q, but the performance page has %q", readme, got, want)
 		}
 	}
 }

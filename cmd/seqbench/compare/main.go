@@ -45,7 +45,12 @@ func main() {
 }
 
 func command() *cobra.Command {
-	var o options
+	cmd := comparisonCommand(&options{})
+	cmd.AddCommand(publishCommand())
+	return cmd
+}
+
+func comparisonCommand(o *options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bench-compare",
 		Short: "Benchmark seqsvr against Redis, MariaDB segments, NATS, etcd and PostgreSQL on this machine",
@@ -63,7 +68,7 @@ func command() *cobra.Command {
 			if err := o.applyDelays(); err != nil {
 				return err
 			}
-			return compare(cmd.Context(), &o, cmd.OutOrStdout(), cmd.ErrOrStderr())
+			return compare(cmd.Context(), o, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
 	fs := cmd.Flags()

@@ -91,7 +91,7 @@ func (r *results) panel(c *canvas, w workload, x, y int, highest float64) {
 
 func (s system) color() string {
 	switch {
-	case strings.HasPrefix(s.Name, "seqsvr"):
+	case s.isSeqsvr():
 		return colorSeqsvr
 	case s.Replicated:
 		return colorReplicated

@@ -1,0 +1,216 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+)
+
+// A part is one run of the comparison, which fills one section of the performance page.
+type part struct {
+	name    string
+	systems []string
+	flags   string
+}
+
+var replicatedPeers = []string{"redis-wait", "nats", "etcd", "postgres"}
+
+var parts = []part{
+	{"inboxes", []string{"seqsvr", "seqsvr-exact", "redis-wait", "postgres", "redis", "redis-sync"},
+		"--workloads users-paced,users --users 10000000 --callers 512 --rounds 3 --duration 30s"},
+	{"conversations", steadySystems, "--workloads steady --names 10000000 --callers 512 --rounds 1"},
+	{"short", systemNames(), "--workloads warm,zipf,chat,new,kill --callers 64 --rounds 3 --duration 5s"},
+	{"cloud", slices.Concat([]string{"seqsvr", "seqsvr-exact"}, replicatedPeers),
+		"--workloads chat,chat-paced --callers 64 --rounds 3 --duration 10s --round-trip 2ms --sync-time 2ms --data /dev/shm"},
+}
+
+const (
+	// sdksPart is measured by scripts/bench-sdks.
+	sdksPart = "sdks"
+	// trialFlags follow a part's flags, and so override them.
+	trialFlags = "--rounds 1 --duration 500ms --users 20000 --names 20000 --steady-duration 2s --flushes 0 --snapshots 0"
+)
+
+type publishOptions struct {
+	parts, without       []string
+	bin, data, out, root string
+	trial                bool
+}
+
+func partNames() (names []string) {
+	for _, p := range parts {
+		names = append(names, p.name)
+	}
+	return append(names, sdksPart)
+}
+
+func publishCommand() *cobra.Command {
+	var o publishOptions
+	cmd := &cobra.Command{
+		Use:   "publish",
+		Short: "Measure every published figure, and write the performance page, its chart and the READMEs' tables",
+		Long: `Measure every published figure, and write the performance page, its chart and the
+READMEs' tables. Run it as root in the repository, on an idle machine.
+
+Each part keeps its results in --out. After a failure, repeat that part with --parts.
+Nothing is published until all parts are complete, and from one machine and one build.`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := o.check(); err != nil {
+				return err
+			}
+			return o.run(cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr())
+		},
+	}
+	fs := cmd.Flags()
+	fs.StringSliceVar(&o.parts, "parts", partNames(), "parts to measure; the others are read from --out, and all of them if this is empty")
+	fs.StringVar(&o.bin, "bin", "", "directory with seqsvr and seqctl (the script builds them by default)")
+	fs.StringVar(&o.data, "data", "/var/tmp", "directory for the servers' temporary data, on the disk to measure")
+	fs.StringVar(&o.out, "out", "dist/performance", "directory for the parts' results")
+	fs.StringVar(&o.root, "root", ".", "the repository")
+	fs.BoolVar(&o.trial, "trial", false, "test the setup with tiny loads; the results and pages go to the folder trial in --out")
+	fs.StringSliceVar(&o.without, "without", nil, "other systems to leave out of a trial")
+	return cmd
+}
+
+func (o *publishOptions) check() error {
+	if len(o.without) > 0 && !o.trial {
+		return cli.Usagef("--without needs --trial: the published page shows every system")
+	}
+	if len(o.without) > 0 {
+		others := slices.DeleteFunc(systemNames(), func(name string) bool { return system{Name: name}.isSeqsvr() })
+		if err := checkNames("without", o.without, others); err != nil {
+			return err
+		}
+	}
+	if _, err := os.Stat(filepath.Join(o.root, pagePath)); err != nil {
+		return cli.Usagef("--root %s is not the repository: %v", o.root, err)
+	}
+	if len(o.parts) == 0 {
+		return nil
+	}
+	return checkNames("parts", o.parts, partNames())
+}
+
+func (o *publishOptions) run(ctx context.Context, stdout, progress io.Writer) error {
+	target := o.root
+	if o.trial {
+		o.out = filepath.Join(o.out, "trial")
+		target = o.out
+	}
+	// A failed part does not stop the others, which take long. Loading the results reports it.
+	var failed []string
+	for _, name := range partNames() {
+		if !slices.Contains(o.parts, name) {
+			continue
+		}
+		fmt.Fprintf(progress, "measuring %s\n", name)
+		if err := o.measure(ctx, name, progress); ctx.Err() != nil {
+			return fmt.Errorf("interrupted in the part %s: nothing is published", name)
+		} else if err != nil {
+			fmt.Fprintf(progress, "warning: %s: %v\n", name, err)
+			failed = append(failed, name)
+		}
+	}
+	if len(failed) > 0 {
+		return fmt.Errorf("nothing is published: repeat the failed parts with --parts %s", strings.Join(failed, ","))
+	}
+	figures, err := loadFigures(o.out)
+	if err != nil {
+		return fmt.Errorf("nothing is published: %w", err)
+	}
+	files, err := figures.render(os.DirFS(o.root))
+	if err != nil {
+		return err
+	}
+	for _, f := range files {
+		path := filepath.Join(target, f.path)
+		if err := writeFile(path, f.text); err != nil {
+			return err
+		}
+		fmt.Fprintln(stdout, "wrote", path)
+	}
+	return nil
+}
+
+// measure runs a part in a process of its own, because the delays need their own network namespace.
+func (o *publishOptions) measure(ctx context.Context, name string, progress io.Writer) error {
+	dir := filepath.Join(o.out, name)
+	if err := os.RemoveAll(dir); err != nil { // an older result must not stand in for a failed run
+		return err
+	}
+	if name == sdksPart {
+		return o.measureSDKs(ctx, dir, progress)
+	}
+	self, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	p := parts[slices.Index(partNames(), name)]
+	cmd := gentleCommand(ctx, self, slices.Concat([]string{"--bin", o.bin, "--data", o.data, "--out", dir}, o.argsOf(p))...)
+	cmd.Stderr = progress
+	return cmd.Run()
+}
+
+func (o *publishOptions) argsOf(p part) []string {
+	systems := slices.DeleteFunc(slices.Clone(p.systems), func(name string) bool { return slices.Contains(o.without, name) })
+	flags := "--systems " + strings.Join(systems, ",") + " " + p.flags
+	if o.trial {
+		flags += " " + trialFlags
+	}
+	return strings.Fields(flags)
+}
+
+func (o *publishOptions) measureSDKs(ctx context.Context, dir string, progress io.Writer) error {
+	rounds := "7"
+	if o.trial {
+		rounds = "1"
+	}
+	built := &systemResults{system: system{programs: []string{"seqsvr"}}}
+	if err := built.readVersions(ctx, &options{bin: o.bin}); err != nil {
+		return err
+	}
+	script, err := filepath.Abs(filepath.Join(o.root, "scripts/bench-sdks"))
+	if err != nil {
+		return err
+	}
+	cmd := gentleCommand(ctx, script, rounds)
+	if o.bin != "" {
+		bin, err := filepath.Abs(o.bin)
+		if err != nil {
+			return err
+		}
+		cmd.Env = append(cmd.Environ(), "SEQSVR_BIN="+bin)
+	}
+	var output bytes.Buffer
+	cmd.Stdout, cmd.Stderr = io.MultiWriter(&output, progress), progress
+	if err := cmd.Run(); err != nil {
+		return err
+	}
+	return saveSDKs(dir, output.String(), built.Versions[0])
+}
+
+// gentleCommand returns a command that can stop its servers and remove their data when ctx ends.
+func gentleCommand(ctx context.Context, program string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, program, args...)
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	return cmd
+}
+
+func writeFile(path, text string) error {
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return err
+	}
+	return os.WriteFile(path, []byte(text), 0o644)
+}
