@@ -25,7 +25,7 @@ func firstTable(t *testing.T, page, title string) (rows [][]string) {
 
 // figuresOf returns the figures of a summary table, and each peer's product.
 func figuresOf(rows [][]string) (figures []string) {
-	figure := regexp.MustCompile(`^[\d,.]+( s)?`)
+	figure := regexp.MustCompile(`^[\d,.]+( m?s)?`)
 	product := regexp.MustCompile(`PostgreSQL|Redis|etcd|NATS`)
 	for _, row := range rows[1:] {
 		figures = append(figures, figure.FindString(row[1]), figure.FindString(row[2]), product.FindString(row[2]))
@@ -34,10 +34,12 @@ func figuresOf(rows [][]string) (figures []string) {
 }
 
 func TestREADMEsQuoteThePerformancePage(t *testing.T) {
-	want := figuresOf(firstTable(t, "docs/reference/performance.md", "Summary"))
-	for readme, title := range map[string]string{"README.md": "Performance", "docs/README.zh-CN.md": "性能"} {
-		if got := figuresOf(firstTable(t, readme, title)); !slices.Equal(got, want) || slices.Contains(want, "") {
-			t.Errorf("%s has %q, but the performance page has %q", readme, got, want)
-		}
+	summary := firstTable(t, "docs/reference/performance.md", "Summary")
+	if got := firstTable(t, "README.md", "Performance"); !slices.EqualFunc(got, summary, slices.Equal) {
+		t.Errorf("README.md has the table %q, but the performance page has %q", got, summary)
+	}
+	want := figuresOf(summary)
+	if got := figuresOf(firstTable(t, "docs/README.zh-CN.md", "性能")); !slices.Equal(got, want) || slices.Contains(want, "") {
+		t.Errorf("the Chinese README has %q, but the performance page has %q", got, want)
 	}
 }

@@ -6,7 +6,11 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/bench"
 )
 
-const batchTarget = 1000
+const (
+	batchTarget = 1000
+	// overlappingBatches is how many batches may be in flight if the network or the syncs are delayed.
+	overlappingBatches = 4
+)
 
 type queuedCall struct {
 	names   []string
@@ -16,22 +20,43 @@ type queuedCall struct {
 
 // coalesce merges concurrent calls into batches, without waiting for a batch to fill. It sends one
 // batch at a time, because on loopback more concurrency only makes the batches smaller.
-func coalesce(box *sandbox, send bench.Driver) bench.Driver {
+func coalesce(box *sandbox, send bench.Driver) bench.Driver { return coalesceOver(box, 1, send) }
+
+// coalesceOverlapping is coalesce for a server that can work on several batches with the same names. If
+// there are delays, a call would otherwise spend much of its time waiting for the batch before it.
+func coalesceOverlapping(box *sandbox, send bench.Driver) bench.Driver {
+	if box.delays == (delays{}) {
+		return coalesce(box, send)
+	}
+	return coalesceOver(box, overlappingBatches, send)
+}
+
+func coalesceOver(box *sandbox, senders int, send bench.Driver) bench.Driver {
 	queue := make(chan queuedCall, maxCallers)
 	box.onClose(func() { close(queue) })
+	slots := make(chan struct{}, senders)
 	go func() {
 		for first := range queue {
+			slots <- struct{}{}
 			runtime.Gosched() // let more calls arrive, so that the batch is larger
 			calls, names := []queuedCall{first}, append([]string(nil), first.names...)
 			for len(queue) > 0 && len(names) < batchTarget {
 				c := <-queue
 				calls, names = append(calls, c), append(names, c.names...)
 			}
-			numbers := make([]uint64, len(names))
-			err := send(names, numbers)
-			for _, c := range calls {
-				numbers = numbers[copy(c.numbers, numbers):]
-				c.done <- err
+			answer := func() {
+				numbers := make([]uint64, len(names))
+				err := send(names, numbers)
+				for _, c := range calls {
+					numbers = numbers[copy(c.numbers, numbers):]
+					c.done <- err
+				}
+				<-slots
+			}
+			if senders == 1 {
+				answer()
+			} else {
+				go answer()
 			}
 		}
 	}()

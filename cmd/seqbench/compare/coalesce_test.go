@@ -9,9 +9,15 @@ import (
 )
 
 func TestEachCallerInMergedBatchGetsItsOwnNumbers(t *testing.T) {
+	for _, senders := range []int{1, overlappingBatches} {
+		checkMergedBatches(t, senders)
+	}
+}
+
+func checkMergedBatches(t *testing.T, senders int) {
 	var box sandbox
 	defer box.close()
-	d := coalesce(&box, func(names []string, numbers []uint64) error {
+	d := coalesceOver(&box, senders, func(names []string, numbers []uint64) error {
 		for i, name := range names {
 			numbers[i], _ = strconv.ParseUint(name, 10, 64)
 		}

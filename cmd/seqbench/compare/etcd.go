@@ -71,7 +71,7 @@ func (e *etcdCluster) connect(ctx context.Context, timeout time.Duration) (bench
 	put := func(names []string, numbers []uint64) error {
 		return c.put(ctx, e.box.addr(int(e.leader.Load())), names, numbers)
 	}
-	return coalesce(e.box, func(names []string, numbers []uint64) error {
+	return coalesceOverlapping(e.box, func(names []string, numbers []uint64) error {
 		groups := splitDuplicates(names) // A transaction may write a key only once.
 		errs := make([]error, len(groups))
 		var wg sync.WaitGroup

@@ -74,7 +74,7 @@ func comparisonCommand(o *options) *cobra.Command {
 	fs := cmd.Flags()
 	fs.StringSliceVar(&o.systems, "systems", systemNames(), "systems to measure")
 	fs.StringSliceVar(&o.workloads, "workloads", []string{"warm", "zipf", "chat", "new", killWorkload}, "any of "+strings.Join(workloadNames(), ", "))
-	fs.IntVar(&o.rounds, "rounds", 3, "how often each system is started and measured; steady: how often an empty one is, both before and after the full one")
+	fs.IntVar(&o.rounds, "rounds", 3, "how often each system is started and measured; steady: how often an empty one is, both before and after the full one, which may be 0")
 	fs.IntVar(&o.callers, "callers", 64, "number of concurrent callers")
 	fs.DurationVar(&o.duration, "duration", 10*time.Second, "measured time per workload and round")
 	fs.DurationVar(&o.warmup, "warmup", 300*time.Millisecond, "unmeasured time before each workload")
@@ -89,6 +89,7 @@ func comparisonCommand(o *options) *cobra.Command {
 	fs.DurationVar(&o.steady.duration, "steady-duration", 2*time.Minute, "steady: time of the saturated run on the full store; the paced run takes half of it")
 	fs.IntVar(&o.steady.flushes, "flushes", 2, "steady: seqsvr's saturated run goes on until each node has done this many flushes")
 	fs.IntVar(&o.steady.snapshots, "snapshots", 1, "steady: the same for snapshots")
+	fs.BoolVar(&o.steady.backup, "backup", false, "steady: that run includes a seqctl backup, for which the leader takes a snapshot")
 	fs.DurationVar(&o.steady.limit, "steady-limit", 15*time.Minute, "steady: time after which that run stops waiting for flushes and snapshots")
 	return cmd
 }
@@ -117,8 +118,8 @@ func (o *options) runs(workload string) bool { return slices.Contains(o.workload
 
 func (o *options) check() error {
 	switch {
-	case o.rounds < 1:
-		return cli.Usagef("--rounds %d: want at least 1", o.rounds)
+	case o.rounds < 0 || o.rounds == 0 && !slices.Equal(o.workloads, []string{steadyWorkload}):
+		return cli.Usagef("--rounds %d: want at least 1, or 0 for the steady workload alone", o.rounds)
 	case o.callers < 1 || o.callers > maxCallers:
 		return cli.Usagef("--callers %d: want 1 to %d", o.callers, maxCallers)
 	case o.users < 1 || o.users > maxNames:

@@ -9,8 +9,10 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -21,25 +23,38 @@ import (
 type part struct {
 	name    string
 	systems []string
-	flags   string
+	// trialFlags follow flags in a trial, and so override them.
+	flags, trialFlags string
 }
 
-var replicatedPeers = []string{"redis-wait", "nats", "etcd", "postgres"}
-
+// The parts with ten million keys leave out etcd and NATS, each of which takes about ten minutes to fill.
 var parts = []part{
-	{"inboxes", []string{"seqsvr", "seqsvr-exact", "redis-wait", "postgres", "redis", "redis-sync"},
-		"--workloads users-paced,users --users 10000000 --callers 512 --rounds 3 --duration 30s"},
-	{"conversations", steadySystems, "--workloads steady --names 10000000 --callers 512 --rounds 1"},
-	{"short", systemNames(), "--workloads warm,zipf,chat,new,kill --callers 64 --rounds 3 --duration 5s"},
-	{"cloud", slices.Concat([]string{"seqsvr", "seqsvr-exact"}, replicatedPeers),
-		"--workloads chat,chat-paced --callers 64 --rounds 3 --duration 10s --round-trip 2ms --sync-time 2ms --data /dev/shm"},
+	{
+		"inboxes", []string{"seqsvr", "redis-wait", "redis", "redis-sync"},
+		"--workloads users-paced,users --users 10000000 --callers 512 --rounds 3 --duration 6s",
+		"--users 20000 --rounds 2 --duration 1s --warmup 0s",
+	},
+	{
+		"conversations", []string{"seqsvr-exact", "redis-wait", "postgres"},
+		"--workloads steady --names 10000000 --callers 512 --rounds 0 --steady-duration 60s --flushes 2 --snapshots 0 --backup",
+		"--names 20000 --steady-duration 2s --flushes 0",
+	},
+	{
+		"short", []string{"seqsvr", "seqsvr-exact", "redis-wait", "nats", "etcd", "postgres", "redis", "redis-sync", "segments"},
+		"--workloads warm,chat,new,kill --callers 64 --rounds 3 --duration 2s",
+		"--rounds 1 --duration 500ms",
+	},
+	{
+		"cloud", []string{"seqsvr", "seqsvr-exact", "redis-wait", "nats", "etcd", "postgres"},
+		"--workloads chat,chat-paced --callers 64 --rounds 3 --duration 4s --round-trip 2ms --sync-time 2ms --data /dev/shm",
+		"--rounds 1 --duration 1s --warmup 0s",
+	},
 }
 
 const (
 	// sdksPart is measured by scripts/bench-sdks.
-	sdksPart = "sdks"
-	// trialFlags follow a part's flags, and so override them.
-	trialFlags = "--rounds 1 --duration 500ms --users 20000 --names 20000 --steady-duration 2s --flushes 0 --snapshots 0"
+	sdksPart   = "sdks"
+	sdksRounds = 3
 )
 
 type publishOptions struct {
@@ -116,12 +131,14 @@ func (o *publishOptions) run(ctx context.Context, stdout, progress io.Writer) er
 			continue
 		}
 		fmt.Fprintf(progress, "measuring %s\n", name)
+		began := time.Now()
 		if err := o.measure(ctx, name, progress); ctx.Err() != nil {
 			return fmt.Errorf("interrupted in the part %s: nothing is published", name)
 		} else if err != nil {
 			fmt.Fprintf(progress, "warning: %s: %v\n", name, err)
 			failed = append(failed, name)
 		}
+		fmt.Fprintf(progress, "%s took %v\n", name, time.Since(began).Round(time.Second))
 	}
 	if len(failed) > 0 {
 		return fmt.Errorf("nothing is published: repeat the failed parts with --parts %s", strings.Join(failed, ","))
@@ -167,15 +184,15 @@ func (o *publishOptions) argsOf(p part) []string {
 	systems := slices.DeleteFunc(slices.Clone(p.systems), func(name string) bool { return slices.Contains(o.without, name) })
 	flags := "--systems " + strings.Join(systems, ",") + " " + p.flags
 	if o.trial {
-		flags += " " + trialFlags
+		flags += " " + p.trialFlags
 	}
 	return strings.Fields(flags)
 }
 
 func (o *publishOptions) measureSDKs(ctx context.Context, dir string, progress io.Writer) error {
-	rounds := "7"
+	rounds := sdksRounds
 	if o.trial {
-		rounds = "1"
+		rounds = 1
 	}
 	built := &systemResults{system: system{programs: []string{"seqsvr"}}}
 	if err := built.readVersions(ctx, &options{bin: o.bin}); err != nil {
@@ -185,7 +202,7 @@ func (o *publishOptions) measureSDKs(ctx context.Context, dir string, progress i
 	if err != nil {
 		return err
 	}
-	cmd := gentleCommand(ctx, script, rounds)
+	cmd := gentleCommand(ctx, script, strconv.Itoa(rounds))
 	if o.bin != "" {
 		bin, err := filepath.Abs(o.bin)
 		if err != nil {
@@ -198,7 +215,7 @@ func (o *publishOptions) measureSDKs(ctx context.Context, dir string, progress i
 	if err := cmd.Run(); err != nil {
 		return err
 	}
-	return saveSDKs(dir, output.String(), built.Versions[0])
+	return saveSDKs(dir, output.String(), built.Versions[0], rounds)
 }
 
 // gentleCommand returns a command that can stop its servers and remove their data when ctx ends.

@@ -26,6 +26,7 @@ type origin struct {
 
 type sdkResults struct {
 	Origin origin `json:"origin"`
+	Rounds int    `json:"rounds"`
 	Table  string `json:"table"`
 }
 
@@ -34,12 +35,12 @@ const sdksFile = "sdks.json"
 var sdkTable = regexp.MustCompile(`(?m)^\| SDK \|.*\n\|-.*\n(\|.*\n)+`)
 
 // saveSDKs keeps the table in the output of scripts/bench-sdks.
-func saveSDKs(dir, output, version string) error {
+func saveSDKs(dir, output, version string, rounds int) error {
 	table := strings.TrimSpace(sdkTable.FindString(output))
 	if table == "" {
 		return errors.New("scripts/bench-sdks printed no table")
 	}
-	encoded, err := json.Marshal(sdkResults{origin{cpuModel(), runtime.NumCPU(), version}, table})
+	encoded, err := json.Marshal(sdkResults{origin{cpuModel(), runtime.NumCPU(), version}, rounds, table})
 	if err != nil {
 		return err
 	}
@@ -48,8 +49,10 @@ func saveSDKs(dir, output, version string) error {
 
 func (r *results) origin() origin {
 	o := origin{CPU: r.CPU, Cores: r.Cores}
-	if s := r.system("seqsvr-exact"); len(s.Versions) > 0 {
-		o.Version = s.Versions[0]
+	for _, s := range r.Systems {
+		if s.isSeqsvr() && len(s.Versions) > 0 {
+			o.Version = s.Versions[0]
+		}
 	}
 	return o
 }
@@ -117,16 +120,16 @@ func (r *results) headlineOf(own string, value func(*systemResults) float64, low
 	return h
 }
 
-// Headlines returns the figures of the READMEs: conversations, chat, inboxes and the outage.
+// Headlines returns the figures of the READMEs: inboxes, conversations, latency on cloud disks and the outage.
 func (f *figures) Headlines() []headline {
-	rate := func(workload string) func(*systemResults) float64 {
-		return func(s *systemResults) float64 { return s.Medians[workload].PerSecond }
-	}
+	users := func(s *systemResults) float64 { return s.Medians["users"].PerSecond }
 	full := func(s *systemResults) float64 { return s.steadyOrZero().FullRate }
+	// The latency without pauses is one that every system has: none can fall behind a schedule.
+	latency := func(s *systemResults) float64 { return s.Medians["chat"].P50 }
 	return []headline{
+		f.Inboxes.headlineOf("seqsvr", users, false, measured),
 		f.Conversations.headlineOf("seqsvr-exact", full, false, measured),
-		f.Short.headlineOf("seqsvr-exact", rate("chat"), false, measured),
-		f.Inboxes.headlineOf("seqsvr", rate("users"), false, measured),
+		f.Cloud.headlineOf("seqsvr-exact", latency, true, milliseconds),
 		f.Short.headlineOf("seqsvr-exact", (*systemResults).outage, true, seconds),
 	}
 }
@@ -138,3 +141,5 @@ func (s *systemResults) outage() float64 {
 func (s system) isSeqsvr() bool { return strings.HasPrefix(s.Name, "seqsvr") }
 
 func seconds(x float64) string { return fmt.Sprintf("%.1f s", x) }
+
+func milliseconds(x float64) string { return figure(x) + " ms" }

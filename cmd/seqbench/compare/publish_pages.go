@@ -4,7 +4,9 @@ import (
 	"embed"
 	"fmt"
 	"io/fs"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"text/template"
 )
@@ -19,7 +21,7 @@ const (
 //go:embed templates
 var templateFiles embed.FS
 
-var templates = template.Must(template.New("").Funcs(template.FuncMap{"commas": commas}).ParseFS(templateFiles, "templates/*"))
+var templates = template.Must(template.New("").Funcs(template.FuncMap{"commas": commas, "seconds": seconds}).ParseFS(templateFiles, "templates/*"))
 
 type renderedFile struct{ path, text string }
 
@@ -72,12 +74,21 @@ func (r *results) table(columns []string, cells func(*systemResults) []string) s
 	return strings.TrimSpace(b.String())
 }
 
-// latency formats a latency of a paced workload, which only measures a queue if the system fell behind.
-func (s sample) latency(field func(sample) float64) string {
-	if s.MissedSchedule {
-		return "fell behind"
+const fellBehind = "fell behind"
+
+// pacedLatency formats a median latency of a paced workload. If the system fell behind in half of the
+// rounds or more, the median only measures a queue.
+func (s *systemResults) pacedLatency(workload string, field func(sample) float64) string {
+	missed := spreadOf(s.Samples[workload], func(m sample) float64 {
+		if m.MissedSchedule {
+			return 1
+		}
+		return 0
+	})
+	if missed.median > 0 {
+		return fellBehind
 	}
-	return measured(field(s))
+	return measured(field(s.Medians[workload]))
 }
 
 func (s sample) rateAndP99() string {
@@ -86,26 +97,42 @@ func (s sample) rateAndP99() string {
 
 // InboxTable is the table of the users workloads.
 func (f *figures) InboxTable() string {
-	columns := []string{"Highest rate", "p50 (ms)", "p99 (ms)", "p99.9 (ms)", "Store operations per number"}
+	columns := []string{"Highest rate", "Range of the rounds", "p50 (ms)", "p99 (ms)", "p99.9 (ms)"}
 	return f.Inboxes.table(columns, func(s *systemResults) []string {
-		paced, operations := s.Medians["users-paced"], ""
-		if paced.StoreOperations != nil {
-			operations = fmt.Sprintf("%.4f", *paced.StoreOperations)
+		const paced = "users-paced"
+		rate := spreadOf(s.Samples["users"], rateOf)
+		return []string{
+			measured(rate.median), figure(rate.low) + "–" + figure(rate.high),
+			s.pacedLatency(paced, p50Of), s.pacedLatency(paced, p99Of), s.pacedLatency(paced, p999Of),
 		}
-		return []string{measured(s.Medians["users"].PerSecond), paced.latency(p50Of), paced.latency(p99Of), paced.latency(p999Of), operations}
 	})
+}
+
+// InboxOperations is the resident space's store operations per number.
+func (f *figures) InboxOperations() string {
+	operations := f.Inboxes.system("seqsvr").Medians["users-paced"].StoreOperations
+	if operations == nil {
+		return notMeasured
+	}
+	return fmt.Sprintf("%.4f", *operations)
 }
 
 // ConversationTable is the table of the steady workload.
 func (f *figures) ConversationTable() string {
-	columns := []string{"Highest rate", "p99 (ms)", "Bytes written per number and node", "Names loaded per second", "Restart after `kill -9` (s)"}
+	columns := []string{"Highest rate", "Measured for (s)", "p99 (ms)", "Names loaded per second"}
 	return f.Conversations.table(columns, func(s *systemResults) []string {
-		m, restart := s.steadyOrZero(), notMeasured
-		if m.Store != nil {
-			restart = measured(m.Store.Restart)
+		m := s.steadyOrZero()
+		p99 := measured(m.FullP99)
+		if m.FullMissedSchedule {
+			p99 = fellBehind
 		}
-		return []string{measured(m.FullRate), measured(m.FullP99), measured(m.BytesWritten), measured(m.PrefillRate), restart}
+		return []string{measured(m.FullRate), fmt.Sprintf("%.0f", m.FullSeconds), p99, measured(m.PrefillRate)}
 	})
+}
+
+// ExactRun is the exact space's run of the steady workload.
+func (f *figures) ExactRun() steadyResult {
+	return f.Conversations.system("seqsvr-exact").steadyOrZero()
 }
 
 // ShortTable is the table of the short workloads.
@@ -124,10 +151,10 @@ func (f *figures) ShortTable() string {
 
 // CloudTable is the table of the run with delays.
 func (f *figures) CloudTable() string {
-	columns := []string{"p50 at 2,000 calls/s (ms)", "p99 at 2,000 calls/s (ms)", "p50 without pauses (ms)", "p99 without pauses (ms)"}
+	columns := []string{"p50 (ms)", "p99 (ms)", "Paced p50 (ms)", "Paced p99 (ms)"}
 	return f.Cloud.table(columns, func(s *systemResults) []string {
-		paced, busy := s.Medians["chat-paced"], s.Medians["chat"]
-		return []string{paced.latency(p50Of), paced.latency(p99Of), measured(busy.P50), measured(busy.P99)}
+		busy := s.Medians["chat"]
+		return []string{measured(busy.P50), measured(busy.P99), s.pacedLatency("chat-paced", p50Of), s.pacedLatency("chat-paced", p99Of)}
 	})
 }
 
@@ -143,6 +170,19 @@ func (f *figures) FailureTable() string {
 			sum.Repeated, sum.Skipped, sum.Undeclared = sum.Repeated+k.Repeated, sum.Skipped+k.Skipped, sum.Undeclared+k.Undeclared
 		}
 		return []string{commas(sum.Repeated), commas(sum.Skipped), commas(sum.Undeclared), seconds(s.outage())}
+	})
+}
+
+var (
+	sdkNames = strings.NewReplacer("| go |", "| Go |", "| java |", "| Java, asynchronous calls |", "| node |", "| Node.js |", "| python |", "| Python, asyncio |")
+	sdkRate  = regexp.MustCompile(`\d{4,}`)
+)
+
+// SDKTable is the table of scripts/bench-sdks, with names and rates in the style of the other tables.
+func (f *figures) SDKTable() string {
+	return sdkRate.ReplaceAllStringFunc(sdkNames.Replace(f.SDKs.Table), func(digits string) string {
+		rate, _ := strconv.ParseFloat(digits, 64) // Digits always parse.
+		return figure(rate)
 	})
 }
 

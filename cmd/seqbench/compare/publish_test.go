@@ -4,6 +4,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -11,7 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 )
 
-const sdkOutput = "| SDK | Numbers per second |\n|---|--:|\n| go | 15 |\nPASS\n"
+const sdkOutput = "| SDK | Numbers per second |\n|---|--:|\n| go | 15249 |\nPASS\n"
 
 // optionsOf parses a part's flags as the comparison does.
 func optionsOf(t *testing.T, p part, trial bool) *options {
@@ -43,7 +44,7 @@ func measuredRepository(t *testing.T, spoil func(part string, r *results)) (root
 		"docs/README.zh-CN.md": {Data: []byte("# Top\n\n## 性能\n\nold\n\n## 限制\n")},
 	})
 	if err == nil {
-		err = saveSDKs(filepath.Join(root, "dist", sdksPart), sdkOutput, "seqsvr 1")
+		err = saveSDKs(filepath.Join(root, "dist", sdksPart), sdkOutput, "seqsvr 1", 3)
 	}
 	rates := map[string]float64{"redis": 9000, "redis-wait": 8000, "postgres": 7000, "seqsvr": 6000, "seqsvr-exact": 5000}
 	outages := map[string]float64{"redis": 0.1, "seqsvr-exact": 0.5, "etcd": 1.5}
@@ -53,9 +54,9 @@ func measuredRepository(t *testing.T, spoil func(part string, r *results)) (root
 		for _, s := range r.Systems {
 			rate := max(rates[s.Name], 1000)
 			for _, w := range r.Workloads {
-				s.add(w.Name, sample{PerSecond: rate, P50: 1, P99: 2, P999: 3, MissedSchedule: s.Name == "postgres"})
+				s.add(w.Name, sample{PerSecond: rate, P50: 9000 / rate, P99: 2, P999: 3, MissedSchedule: s.Name == "postgres"})
 			}
-			s.Versions, s.Steady = []string{"seqsvr 1"}, &steadyResult{FullRate: rate}
+			s.Versions, s.Steady = []string{"seqsvr 1"}, &steadyResult{FullRate: rate, Store: &storeResult{Flushes: 2}}
 			if s.Fault != faultNone {
 				s.Kills = []killResult{{Outage: 3, Repeated: 1}, {Outage: 3, Repeated: 2}}
 			}
@@ -103,13 +104,13 @@ func TestPublishedFiguresHaveTheirBestReplicatedPeer(t *testing.T) {
 		}
 		first = contents(t, root, "README.md")
 	}
-	headlines := []string{"| 5,000 | 7,000: PostgreSQL", "| 5,000 | 8,000: Redis, 2 replicas", "| 6,000 | 8,000: Redis, 2 replicas", "| 0.5 s | 1.5 s: etcd |"}
+	headlines := []string{"| 1.8 ms | 1.1 ms: Redis, 2 replicas", "| 5,000 | 8,000: Redis, 2 replicas", "| 6,000 | 8,000: Redis, 2 replicas", "| 0.5 s | 1.5 s: etcd |"}
 	for path, own := range map[string][]string{
-		"README.md":            {"# Top\n\n## Performance\n\nIn", "|\n\n## Limits\n"},
-		"docs/README.zh-CN.md": {"|\n\n## 限制\n"},
+		"README.md":            {"# Top\n\n## Performance\n\nIn", ".\n\n## Limits\n"},
+		"docs/README.zh-CN.md": {"。\n\n## 限制\n"},
 		pagePath: {
-			"| Redis, unsynced | 9,000 | 1.0 | 2.0 | 3.0 |", "| PostgreSQL, 1 standby | 7,000 | fell behind |",
-			"| NATS JetStream | 3 | 0 | 0 | 3.0 s |", "| go | 15 |\n\n",
+			"| Redis, unsynced | 9,000 | 9,000–9,000 | 1.0 | 2.0 | 3.0 |", "| PostgreSQL, 1 standby | 1.3 | 2.0 | fell behind |",
+			"| NATS JetStream | 3 | 0 | 0 | 3.0 s |", "| Go | 15,200 |\n\n",
 		},
 	} {
 		text := contents(t, root, path)
@@ -137,6 +138,49 @@ func TestNothingIsPublishedFromIncompleteOrMixedResults(t *testing.T) {
 		})
 		if code, stderr := publishFrom(t, root); code != cli.ExitFailed || !strings.Contains(stderr, want) || contents(t, root, pagePath) != "old" {
 			t.Errorf("%s: exit %d: %s", want, code, stderr)
+		}
+	}
+}
+
+func TestBuildsWithTheSameVersionAreToldApart(t *testing.T) {
+	versionOf := func(build string) string {
+		bin := t.TempDir()
+		if err := os.WriteFile(filepath.Join(bin, "seqsvr"), []byte("#!/bin/sh\necho seqsvr devel # "+build+"\n"), 0o755); err != nil {
+			t.Fatal(err)
+		}
+		s := &systemResults{system: system{programs: []string{"seqsvr"}}}
+		if err := s.readVersions(t.Context(), &options{bin: bin}); err != nil {
+			t.Fatal(err)
+		}
+		return s.Versions[0]
+	}
+	if first, again, other := versionOf("a"), versionOf("a"), versionOf("b"); first != again || first == other {
+		t.Errorf("got %q and %q for one build, and %q for another", first, again, other)
+	}
+}
+
+func TestOnlyTheUsersWorkloadsShareAStart(t *testing.T) {
+	for workloads, want := range map[string][]roundRange{
+		"users-paced,users": {{1, 2}},
+		"users,new":         {{1, 1}, {2, 2}},
+		"users,kill":        {{1, 1}, {2, 2}},
+	} {
+		o := options{rounds: 2, workloads: strings.Split(workloads, ",")}
+		if got := o.roundsPerStart(); !slices.Equal(got, want) {
+			t.Errorf("%s: got %v, want %v", workloads, got, want)
+		}
+	}
+}
+
+func TestOneLateRoundOfThreeLeavesTheMedianLatency(t *testing.T) {
+	s := &systemResults{Medians: map[string]sample{}, Samples: map[string][]sample{}}
+	for _, round := range []struct {
+		sample
+		want string
+	}{{sample{P99: 2}, "2.0"}, {sample{P99: 900, MissedSchedule: true}, fellBehind}, {sample{P99: 3}, "3.0"}} {
+		s.add("paced", round.sample)
+		if got := s.pacedLatency("paced", p99Of); got != round.want {
+			t.Errorf("got %q, want %q", got, round.want)
 		}
 	}
 }

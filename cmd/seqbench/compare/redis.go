@@ -44,7 +44,7 @@ func (r redisServer) victim(context.Context) (*process, error) { return r.box.pr
 
 func (r redisServer) connect(ctx context.Context, timeout time.Duration) (bench.Driver, error) {
 	c := dialRedis(r.box, 0, timeout)
-	return coalesce(r.box, func(names []string, numbers []uint64) error {
+	return coalesceOverlapping(r.box, func(names []string, numbers []uint64) error {
 		p := c.Pipeline()
 		queueIncrements(ctx, p, names)
 		return execIncrements(ctx, p, numbers)

@@ -16,9 +16,15 @@ import (
 const sentinelConfig = `bind %[1]s
 port %[2]s
 sentinel monitor counters %[1]s %[3]s 2
-sentinel down-after-milliseconds counters 1000
+`
+
+// sentinelFastFailover is only for runs with the kill test. With millions of keys, it would take a fork or
+// a slow sync for a failure.
+const sentinelFastFailover = `sentinel down-after-milliseconds counters 1000
 sentinel failover-timeout counters 3000
 `
+
+const redisFillBatch = 5000
 
 // redisReplicated is a primary, two replicas and three Sentinels.
 type redisReplicated struct{ box *sandbox }
@@ -26,7 +32,8 @@ type redisReplicated struct{ box *sandbox }
 func startRedisReplicated(ctx context.Context, box *sandbox) (deployment, error) {
 	primary := dialRedis(box, 0, time.Second)
 	for i := range replicas {
-		settings := append([]string{"--repl-diskless-sync-delay", "0"}, redisSynced...)
+		// With a limit on its buffer, a replica that lags in a prefill would be dropped and copied anew.
+		settings := append([]string{"--repl-diskless-sync-delay", "0", "--client-output-buffer-limit", "replica 0 0 0"}, redisSynced...)
 		if i > 0 {
 			settings = append(settings, "--replicaof", loopback, box.port(0))
 		}
@@ -45,7 +52,11 @@ func startRedisReplicated(ctx context.Context, box *sandbox) (deployment, error)
 		}
 		name := "sentinel-" + node
 		config := box.file(name + ".conf")
-		if err := os.WriteFile(config, fmt.Appendf(nil, sentinelConfig, loopback, box.port(replicas+i), box.port(0)), 0o600); err != nil {
+		text := fmt.Sprintf(sentinelConfig, loopback, box.port(replicas+i), box.port(0))
+		if box.runs(killWorkload) {
+			text += sentinelFastFailover
+		}
+		if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 			return nil, err
 		}
 		if err := box.spawn(name, "redis-server", config, "--sentinel"); err != nil {
@@ -81,17 +92,28 @@ func (r redisReplicated) connect(ctx context.Context, timeout time.Duration) (be
 		ReadTimeout: 2 * timeout, PoolSize: maxCallers, MaxRetries: -1,
 	})
 	r.box.onClose(func() { c.Close() })
-	return coalesce(r.box, func(names []string, numbers []uint64) error {
-		p := c.Pipeline()
-		queueIncrements(ctx, p, names)
-		wait := p.Do(ctx, "WAIT", 1, timeout.Milliseconds()) // The primary plus one replica form a majority.
-		if err := execIncrements(ctx, p, numbers); err != nil {
-			return err
-		}
-		acknowledged, err := wait.Int()
-		if err == nil && acknowledged == 0 {
-			return errors.New("no replica acknowledged the write")
-		}
-		return err
+	return coalesceOverlapping(r.box, func(names []string, numbers []uint64) error {
+		return incrementAndWait(ctx, c, timeout, names, numbers)
 	}), nil
+}
+
+func (r redisReplicated) prefill(ctx context.Context, n int) error {
+	c := dialRedis(r.box, 0, 2*callTimeout)
+	return fillInBatches(ctx, n, redisFillBatch, steadyName, func(names []string) error {
+		return incrementAndWait(ctx, c, callTimeout, names, make([]uint64, len(names)))
+	})
+}
+
+func incrementAndWait(ctx context.Context, c *redis.Client, timeout time.Duration, names []string, numbers []uint64) error {
+	p := c.Pipeline()
+	queueIncrements(ctx, p, names)
+	wait := p.Do(ctx, "WAIT", 1, timeout.Milliseconds()) // The primary plus one replica form a majority.
+	if err := execIncrements(ctx, p, numbers); err != nil {
+		return err
+	}
+	acknowledged, err := wait.Int()
+	if err == nil && acknowledged == 0 {
+		return errors.New("no replica acknowledged the write")
+	}
+	return err
 }

@@ -2,9 +2,11 @@ package main
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -52,9 +54,9 @@ func compare(ctx context.Context, o *options, stdout, progress io.Writer) error 
 	}
 	if len(r.Workloads) > 0 || o.runs(killWorkload) {
 		order := slices.Clone(installed)
-		for round := 1; round <= o.rounds; round++ {
+		for _, rounds := range o.roundsPerStart() {
 			for _, s := range order {
-				step(fmt.Sprintf("%s, round %d", s.Name, round), func(log func(string)) error { return s.runRound(ctx, o, r.Workloads, round, log) })
+				step(fmt.Sprintf("%s, %s", s.Name, rounds), func(log func(string)) error { return s.runRounds(ctx, o, r.Workloads, rounds, log) })
 			}
 			slices.Reverse(order)
 		}
@@ -92,32 +94,78 @@ func (s *systemResults) readVersions(ctx context.Context, o *options) error {
 			return fmt.Errorf("cannot run %s: %w: install it, or omit the system from --systems", program, err)
 		}
 		line, _, _ := strings.Cut(string(out), "\n")
+		if program == "seqsvr" {
+			digest, err := digestOf(o.path(program))
+			if err != nil {
+				return err
+			}
+			line += ", " + digest
+		}
 		s.Versions = append(s.Versions, line)
 	}
 	return nil
 }
 
-func (s *systemResults) runRound(ctx context.Context, o *options, selected []workload, round int, log func(string)) (err error) {
+// digestOf identifies a program's build. Its version does not: every build without version control
+// information reports "devel".
+func digestOf(program string) (string, error) {
+	path, err := exec.LookPath(program)
+	if err != nil {
+		return "", err
+	}
+	binary, err := os.ReadFile(path)
+	return fmt.Sprintf("SHA-256 %.6x", sha256.Sum256(binary)), err
+}
+
+// roundRange holds the rounds that share one start of a system.
+type roundRange struct{ first, last int }
+
+func (r roundRange) String() string {
+	if r.first == r.last {
+		return fmt.Sprintf("round %d", r.first)
+	}
+	return fmt.Sprintf("rounds %d to %d", r.first, r.last)
+}
+
+// roundsPerStart gives each round a new system, because most workloads need unused names. The users
+// workloads do not, and their fill takes longer than their rounds.
+func (o *options) roundsPerStart() (starts []roundRange) {
+	if o.runsOnlyUsers() {
+		return []roundRange{{1, o.rounds}}
+	}
+	for round := 1; round <= o.rounds; round++ {
+		starts = append(starts, roundRange{round, round})
+	}
+	return starts
+}
+
+func (s *systemResults) runRounds(ctx context.Context, o *options, selected []workload, rounds roundRange, log func(string)) (err error) {
 	box, err := newSandbox(o)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, box.close()) }()
+	if o.runsUsers() {
+		// The previous system has left large files to discard. A --data in memory has no disk to wait for.
+		_ = awaitIdleDisk(ctx, box.dir, usersSettle)
+	}
 	running, driver, err := s.startServing(ctx, box)
 	if err != nil {
 		return err
 	}
 	log("started")
-	for _, w := range selected {
-		m, err := w.measure(ctx, o, box, running, driver, round)
-		if err != nil {
-			return fmt.Errorf("%s: %w", w.Name, err)
+	for round := rounds.first; round <= rounds.last; round++ {
+		for _, w := range selected {
+			m, err := w.measure(ctx, o, box, running, driver, round)
+			if err != nil {
+				return fmt.Errorf("%s: %w", w.Name, err)
+			}
+			s.add(w.Name, m)
+			log(fmt.Sprintf("%s: %s/s, p99 %s ms, CPU %s µs", w.Name, figure(m.PerSecond), figure(m.P99), figure(m.CPU)))
 		}
-		s.add(w.Name, m)
-		log(fmt.Sprintf("%s: %s/s, p99 %s ms, CPU %s µs", w.Name, figure(m.PerSecond), figure(m.P99), figure(m.CPU)))
 	}
 	if o.runs(killWorkload) && s.Fault != faultNone {
-		k, err := killTest(ctx, box, running, !s.Replicated, round)
+		k, err := killTest(ctx, box, running, !s.Replicated, rounds.last)
 		if err != nil {
 			return fmt.Errorf("kill: %w", err)
 		}

@@ -153,6 +153,16 @@ func (b *sandbox) process(name string) (*process, error) {
 	return nil, fmt.Errorf("no server is named %q", name)
 }
 
+// nodes returns how many servers hold the data, which leaves out Redis's Sentinels.
+func (b *sandbox) nodes() (n int) {
+	for _, name := range eachNode(nodeName) {
+		if _, err := b.process(name); err == nil {
+			n++
+		}
+	}
+	return n
+}
+
 func (p *process) running() bool {
 	select {
 	case <-p.exited:

@@ -5,9 +5,9 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
+	"os/exec"
 	"strconv"
 	"strings"
 	"time"
@@ -187,22 +187,29 @@ func (s *seqsvrCluster) gaps(ctx context.Context, name string) (spans []span, er
 
 func (s *seqsvrCluster) prefill(ctx context.Context, n int) error {
 	cmd := s.box.command("seqctl", "import", "-", "--yes", "--space", space, "--server", s.box.addr(0))
+	input, counters := io.Pipe()
+	defer input.Close()
+	go func() { counters.CloseWithError(writeCounters(counters, n)) }()
+	cmd.Stdin = input
+	if err := runUntilDone(ctx, cmd); err != nil {
+		return fmt.Errorf("seqctl import: %w", err)
+	}
+	return nil
+}
+
+// runUntilDone runs a command, and kills it if ctx ends first. An error has the end of its output.
+func runUntilDone(ctx context.Context, cmd *exec.Cmd) error {
 	var output bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &output, &output
-	input, err := cmd.StdinPipe()
-	if err != nil {
-		return err
-	}
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	stop := context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() }) // The import may have just ended.
+	stop := context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() }) // The command may have just ended.
 	defer stop()
-	writeErr := errors.Join(writeCounters(input, n), input.Close())
 	if err := cmd.Wait(); err != nil {
-		return fmt.Errorf("seqctl import: %w: %s", err, output.Bytes()[max(0, output.Len()-600):])
+		return fmt.Errorf("%w: %s", err, output.Bytes()[max(0, output.Len()-600):])
 	}
-	return writeErr
+	return nil
 }
 
 func writeCounters(to io.Writer, n int) error {

@@ -6,6 +6,7 @@ import (
 	"io"
 	"math"
 	"net/http"
+	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -76,6 +77,17 @@ func (w *storeWatch) fullest() (node, unflushed int) {
 		}
 	}
 	return node, unflushed
+}
+
+// backUp makes the leader take a snapshot, and discards the backup. By themselves, the nodes of a large
+// store take one only after many minutes of full load.
+func (w *storeWatch) backUp(ctx context.Context, limit time.Duration) error {
+	file := w.box.file("steady.seqbackup")
+	cmd := w.box.command("seqctl", "backup", file, "--timeout", limit.String(), "--server", w.box.addr(0))
+	if err := runUntilDone(ctx, cmd); err != nil {
+		return fmt.Errorf("seqctl backup: %w", err)
+	}
+	return os.Remove(file)
 }
 
 // restart kills a node, starts it again, and returns how long it took to be ready and to apply

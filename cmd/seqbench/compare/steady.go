@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -25,25 +27,28 @@ const (
 )
 
 // steadySystems have a bulk path and settings for a long run.
-var steadySystems = []string{"seqsvr", "seqsvr-exact", "nats", "etcd", "postgres"}
+var steadySystems = []string{"seqsvr", "seqsvr-exact", "redis-wait", "nats", "etcd", "postgres"}
 
 type steadyOptions struct {
 	names, flushes, snapshots     int
 	duration, limit, prefillLimit time.Duration
+	backup                        bool
 }
 
 // steadyResult is one system's steady-state run. The figures of a step that was not reached are 0.
 type steadyResult struct {
-	EmptyRate      float64      `json:"empty_per_second"`
-	EmptyP99       float64      `json:"empty_paced_p99_ms"`
-	EmptyRounds    []emptyRound `json:"empty_rounds"`
-	PrefillRate    float64      `json:"prefill_per_second"`
-	FullRate       float64      `json:"full_per_second"`
-	FullSeconds    float64      `json:"full_seconds"`
-	FullP99        float64      `json:"full_paced_p99_ms"`
-	FullSteal      float64      `json:"full_steal_percent"`
-	FullPacedSteal float64      `json:"full_paced_steal_percent"`
-	BytesWritten   float64      `json:"bytes_written_per_number_and_node"`
+	EmptyRate          float64      `json:"empty_per_second"`
+	EmptyP99           float64      `json:"empty_paced_p99_ms"`
+	EmptyRounds        []emptyRound `json:"empty_rounds"`
+	PrefillRate        float64      `json:"prefill_per_second"`
+	FullRate           float64      `json:"full_per_second"`
+	FullSeconds        float64      `json:"full_seconds"`
+	FullP99            float64      `json:"full_paced_p99_ms"`
+	FullPacedSeconds   float64      `json:"full_paced_seconds"`
+	FullMissedSchedule bool         `json:"full_missed_schedule,omitempty"`
+	FullSteal          float64      `json:"full_steal_percent"`
+	FullPacedSteal     float64      `json:"full_paced_steal_percent"`
+	BytesWritten       float64      `json:"bytes_written_per_number_and_node"`
 	// The sizes are those of the largest node, in bytes.
 	DataSize   int64        `json:"data_bytes"`
 	PeakMemory memory       `json:"peak_memory"`
@@ -131,6 +136,7 @@ func (r *steadyRun) runFull(ctx context.Context) error {
 		return fmt.Errorf("full, paced: %w", err)
 	}
 	r.result.FullP99, r.result.FullPacedSteal = paced.Latency.P99/1e3, paced.steal
+	r.result.FullPacedSeconds, r.result.FullMissedSchedule = paced.Seconds, paced.MissedSchedule
 	r.log(fmt.Sprintf("full: p99 %s ms (steal %.0f%%)", figure(r.result.FullP99), paced.steal))
 	if r.store == nil {
 		return nil
@@ -180,6 +186,7 @@ func (r *steadyRun) measureFull(ctx context.Context) error {
 	o := r.box.steady
 	limit := o.duration
 	var enough func(time.Duration) (bool, error)
+	var backedUp atomic.Bool
 	if r.store != nil {
 		if err := r.store.begin(ctx); err != nil {
 			return err
@@ -192,7 +199,7 @@ func (r *steadyRun) measureFull(ctx context.Context) error {
 			}
 			sampled = elapsed
 			err := r.store.sample(ctx)
-			return elapsed >= o.duration && r.store.result().reached(o), err
+			return elapsed >= o.duration && r.store.result().reached(o) && backedUp.Load(), err
 		}
 	}
 	// The disk's count includes the warm-up, so there is none here. The syncs charge delayed writes
@@ -202,8 +209,17 @@ func (r *steadyRun) measureFull(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	var backup sync.WaitGroup
+	var backupErr error
+	backup.Go(func() {
+		defer backedUp.Store(true)
+		if r.store != nil && o.backup {
+			backupErr = r.store.backUp(ctx, limit)
+		}
+	})
 	report, err := r.drive(ctx, bench.Load{Duration: limit}, enough)
-	if err != nil {
+	backup.Wait()
+	if err := errors.Join(err, backupErr); err != nil {
 		return err
 	}
 	r.result.FullRate, r.result.FullSeconds, r.result.FullSteal = report.PerSecond, report.Seconds, report.steal
@@ -212,7 +228,7 @@ func (r *steadyRun) measureFull(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.result.BytesWritten = float64(after-before) / float64(len(r.box.processes)) / float64(report.Allocations)
+	r.result.BytesWritten = float64(after-before) / float64(r.box.nodes()) / float64(report.Allocations)
 	r.log(fmt.Sprintf("full: %s/s for %.0f s (steal %.0f%%), %s bytes per number and node",
 		figure(report.PerSecond), report.Seconds, report.steal, figure(r.result.BytesWritten)))
 	if r.store != nil {

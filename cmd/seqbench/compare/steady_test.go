@@ -147,7 +147,7 @@ func TestSteadyTablesKeepThePartsThatWereMeasured(t *testing.T) {
 }
 
 func TestSteadyRefusesBadFlags(t *testing.T) {
-	for _, flag := range []string{"--systems=redis", "--names=0", "--prefill-limit=0s", "--flushes=-1"} {
+	for _, flag := range []string{"--systems=redis", "--rounds=-1", "--names=0", "--prefill-limit=0s", "--flushes=-1"} {
 		cmd := command()
 		cmd.SetOut(io.Discard)
 		cmd.SetErr(io.Discard)

@@ -5,24 +5,32 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/bench"
 )
 
 // The users workloads model inboxes: millions of uids, each of which is used rarely. They share their
-// uids, which are filled once in each round.
+// uids, which are filled once after each start of a system.
 const (
 	usersFirstKey = 1e9 // Uids have 32 bits, which leaves room for maxNames.
 	usersBatch    = 1000
+	// usersSettle limits the wait for background work, such as Redis's rewrite of its log.
+	usersSettle = 10 * time.Second
 )
 
 func (o *options) runsUsers() bool {
 	return slices.ContainsFunc(workloads, func(w workload) bool { return w.load.UIDs && o.runs(w.Name) })
 }
 
+func (o *options) runsOnlyUsers() bool {
+	others := slices.ContainsFunc(workloads, func(w workload) bool { return !w.load.UIDs && o.runs(w.Name) })
+	return o.runsUsers() && !others && !o.runs(killWorkload)
+}
+
 func userName(i int) string { return strconv.FormatUint(usersFirstKey+uint64(i), 10) }
 
-// fillUsers gives each uid its first number, unless an earlier workload of the round has done so.
+// fillUsers gives each uid its first number, unless an earlier workload or round has done so.
 func fillUsers(ctx context.Context, box *sandbox, d bench.Driver) error {
 	if box.usersFilled {
 		return nil
@@ -35,6 +43,7 @@ func fillUsers(ctx context.Context, box *sandbox, d bench.Driver) error {
 		return fmt.Errorf("fill: %w", err)
 	}
 	box.usersFilled = true
+	settle(ctx, box, usersSettle)
 	return nil
 }
 

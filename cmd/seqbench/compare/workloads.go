@@ -56,7 +56,9 @@ func (w workload) measure(ctx context.Context, o *options, box *sandbox, running
 	if l.Dist == "unique" {
 		d = expectOnes(d)
 	}
+	settleLimit := shortSettle
 	if l.UIDs {
+		settleLimit = usersSettle
 		if err := fillUsers(ctx, box, d); err != nil {
 			return sample{}, err
 		}
@@ -71,7 +73,7 @@ func (w workload) measure(ctx context.Context, o *options, box *sandbox, running
 		<-done
 		after, errAfter = workOf(ctx, box, countsOperations)
 	}
-	l.Prepared = func() { settle(ctx, box, shortSettle) }
+	l.Prepared = func() { settle(ctx, box, settleLimit) }
 	r, err := bench.Run(ctx, d, l)
 	switch err = errors.Join(err, errBefore, errAfter, ctx.Err()); {
 	case err != nil:
