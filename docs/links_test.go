@@ -38,7 +38,7 @@ func files(t *testing.T, extensions ...string) (names []string) {
 		switch {
 		case err != nil:
 			return err
-		case d.IsDir() && (d.Name() == ".git" || d.Name() == "node_modules"):
+		case d.IsDir() && (d.Name() == ".git" || d.Name() == "node_modules" || name == "dist"):
 			return fs.SkipDir
 		case d.Type().IsRegular() && slices.Contains(extensions, path.Ext(name)):
 			names = append(names, name)
