@@ -84,7 +84,13 @@ func walkScenario(weather network.Weather) trap {
 func (w *walk) mustDial(host string, no uint64) *client.Client {
 	c, err := w.dial(host, no, client.WithBudget(walkTimeout))
 	w.must(err == nil, "dial: %v", err)
-	return c
+	// The space was just added, and the client refuses it until the new routes have arrived.
+	for end := time.Now().Add(walkTimeout); ; time.Sleep(10 * time.Millisecond) {
+		if _, err = c.Current(context.Background(), client.In(exactSpace.Name, "unused")); err == nil {
+			return c
+		}
+		w.must(time.Now().Before(end), "the new space is not served: %v", err)
+	}
 }
 
 func (w *walk) run() {
@@ -139,7 +145,9 @@ func requestsFor(prefix string, n int, id [16]byte) []client.Request {
 func (w *walk) sendBurst(round int) {
 	b := burst{requests: requestsFor("burst-", burstKeys, [16]byte{1, byte(round)}), sent: time.Now()}
 	b.results = w.mustAllocMany(b.requests)
-	w.bursts = append(w.bursts, b)
+	if len(b.results) > 0 { // Otherwise the call has failed, which is a violation already.
+		w.bursts = append(w.bursts, b)
+	}
 }
 
 func (w *walk) mustAllocMany(requests []client.Request) []client.Result {
