@@ -85,12 +85,11 @@ func (w *walk) mustDial(host string, no uint64) *client.Client {
 	c, err := w.dial(host, no, client.WithBudget(walkTimeout))
 	w.must(err == nil, "dial: %v", err)
 	// The space was just added, and the client refuses it until the new routes have arrived.
-	for end := time.Now().Add(walkTimeout); ; time.Sleep(10 * time.Millisecond) {
-		if _, err = c.Current(context.Background(), client.In(exactSpace.Name, "unused")); err == nil {
-			return c
-		}
-		w.must(time.Now().Before(end), "the new space is not served: %v", err)
-	}
+	testenv.EventuallySucceeds(w.t, walkTimeout, func() error {
+		_, err := c.Current(context.Background(), client.In(exactSpace.Name, "unused"))
+		return err
+	})
+	return c
 }
 
 func (w *walk) run() {
