@@ -10,7 +10,8 @@ import (
 )
 
 // Gaps lists the recorded gaps of a key in ascending order. A reader that was offline can use them
-// to explain missing numbers. Very old gaps may be merged.
+// to explain missing numbers, but not to skip any: a gap can contain messages. Very old gaps may
+// be merged.
 func (c *Client) Gaps(ctx context.Context, key Key) ([]Gap, error) {
 	out, err := c.GapsMany(ctx, []Key{key})
 	if out == nil {
@@ -128,7 +129,8 @@ type Difference struct {
 func (d Difference) Unused() bool { return d.unused }
 
 // Unread returns how many unseen numbers were certainly issued, which excludes those in gaps. ok is
-// false if the key or its gaps could not be read.
+// false if the key or its gaps could not be read. A gap can contain all of a key's messages, so use
+// Missing, and never this count, to decide whether to read.
 func (d Difference) Unread() (n int64, ok bool) {
 	if d.Err != nil || d.InHoles < 0 {
 		return 0, false

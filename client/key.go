@@ -139,7 +139,8 @@ type Result struct {
 // Last returns the last number allocated.
 func (r *Result) Last() int64 { return r.First + r.Count - 1 }
 
-// Hole is a gap: the numbers From to To (inclusive) may never have been issued.
+// Hole is a gap: the numbers From to To (inclusive) may never have been issued. It can also
+// contain issued numbers and their messages, so readers must read through it.
 type Hole struct{ From, To int64 }
 
 // Reading is the result of reading a key's counter. Current is the last number issued, or 0 if
@@ -159,7 +160,7 @@ type Reading struct {
 func (r Reading) Exists() bool { return r.presence.Exists(terms.Seq(r.Current)) }
 
 // Gap is a recorded gap in a key's history: the numbers From to To (inclusive) may never have been
-// issued.
+// issued. Like a Hole, it can contain messages, so readers must read through it.
 type Gap struct {
 	From, To int64
 	// Cause is a human-readable reason, such as "machine loss".

@@ -35,7 +35,7 @@ const (
 type Why uint8
 
 const (
-	// Declared means that the number lies in a gap that seqsvr recorded, so it was probably never
+	// Declared means that the number lies in a gap that seqsvr recorded, so it may never have been
 	// issued.
 	Declared Why = iota + 1
 	// Void means that the sender has marked the number as unused.
@@ -270,7 +270,8 @@ func (c *Chain) Unread(read int64) int64 {
 
 // Badge estimates the unread count without loading messages, for example for a conversation list.
 // It counts the numbers after the read position, excluding gaps. The estimate includes numbers that
-// were issued but never used, and omits the few messages inside gaps. Unread gives the exact count.
+// were issued but never used, and omits the messages inside gaps, which can be all of them.
+// Unread gives the exact count.
 func Badge(current, read int64, gaps []client.Gap) int64 {
 	unread := Span{read + 1, current}
 	n := max(0, unread.Len())

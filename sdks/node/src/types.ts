@@ -63,7 +63,10 @@ export interface IdOptions extends CallOptions {
   above?: Integer | undefined;
 }
 
-/** A range of skipped numbers. Both ends are inclusive. */
+/**
+ * A range of numbers that may never have been issued. Both ends are inclusive. A gap can also
+ * contain issued numbers and their messages, so readers must read through it.
+ */
 export interface Gap {
   from: bigint;
   to: bigint;
@@ -81,7 +84,7 @@ export interface Allocation {
   count: number;
   /** The key's counter before this allocation. */
   prev: bigint;
-  /** The numbers that were skipped directly before `first`, if any. */
+  /** The gap that ends directly before `first`, if any. It can contain messages. */
   gap?: Gap;
   /** Whether an earlier attempt with the same request ID allocated these numbers. It may be this call's own. */
   replayed: boolean;
@@ -92,7 +95,7 @@ export interface Difference {
   key: string;
   last: bigint;
   current: bigint;
-  /** How many numbers lie above `last`. */
+  /** How many numbers lie above `last`. Read whenever this is above 0, even if all lie in gaps. */
   missing: bigint;
   /**
    * How many of the missing numbers lie in gaps, or null if the gaps could not be read. Gaps may

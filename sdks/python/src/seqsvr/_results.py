@@ -7,7 +7,10 @@ from ._errors import SeqsvrError
 
 @dataclass(frozen=True, slots=True)
 class Gap:
-    """The numbers from `first` to `last`, inclusive, may never have been issued."""
+    """The numbers from `first` to `last`, inclusive, may never have been issued.
+
+    A gap can also contain issued numbers and their messages, so readers must read through it.
+    """
 
     first: int
     last: int
@@ -24,7 +27,7 @@ class Allocation:
     prev: int
     """The number before `first`. It was issued, unless `gap` contains it."""
     gap: Gap | None
-    """The gap that ends just before `first`."""
+    """The gap that ends just before `first`. It can contain messages."""
     replayed: bool
     """Whether an earlier request with the same request ID was given these numbers."""
 
@@ -42,6 +45,7 @@ class Difference:
     last: int
     current: int
     missing: int
+    """How many numbers lie above `last`. Read whenever this is above 0, even if all lie in gaps."""
     in_gaps: int | None
     """How many of the missing numbers lie in gaps, or None if that is not known.
 
