@@ -144,7 +144,7 @@ func verifyLog(path string, rep *Report) error {
 		if l.Type != raft.LogCommand {
 			return nil
 		}
-		if _, err := codec.DecodeCommand(l.Data); err != nil {
+		if _, err := codec.DecodeEntry(l.Data); err != nil {
 			return undecodable(path, fmt.Sprintf("command of log entry %d", l.Index), err)
 		}
 		return nil

@@ -173,7 +173,7 @@ func replayLog(dir string, st *state.State, keys *disk.Store) (last time.Time, e
 			return &files.CorruptError{Path: filepath.Join(dir, files.RaftFile), What: fmt.Sprintf("entries %d to %d are missing", next, l.Index-1)}
 		}
 		next = l.Index + 1
-		c, err := codec.DecodeCommand(l.Data)
+		c, err := codec.DecodeEntry(l.Data)
 		if err != nil {
 			return fmt.Errorf("log entry %d: %w", l.Index, err)
 		}

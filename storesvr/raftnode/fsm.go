@@ -165,7 +165,7 @@ func (f *fsm) apply(l *raft.Log) (rep state.Reply, visible bool, err error) {
 	if l.Index <= f.appliedIndex() {
 		return rep, false, f.stopped() // skip an applied entry without decoding it, which speeds up log replay
 	}
-	c, derr := codec.DecodeCommand(l.Data)
+	c, derr := codec.DecodeEntry(l.Data)
 	if derr != nil {
 		entry := fmt.Sprintf("log entry %d of term %d", l.Index, l.Term)
 		damaged := fmt.Errorf("%s: %w: it is damaged; %s", entry, derr, files.RemedyWipe)

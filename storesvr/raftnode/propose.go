@@ -33,8 +33,9 @@ type calls struct {
 	// wantHeartbeats asks sendHeartbeats for a round of heartbeats.
 	wantHeartbeats chan struct{}
 	// verifyTurn is used only by the injected bug QueueVerifyLeader.
-	verifyTurn     chan struct{}
-	clusterVersion func() uint32
+	verifyTurn chan struct{}
+	// admit is Group.admitEntry.
+	admit func(data []byte) error
 }
 
 const enqueueTimeout = time.Second
@@ -62,10 +63,10 @@ func (c *calls) Propose(ctx context.Context, cmd state.Command) (state.Reply, er
 	return c.ProposeEncoded(ctx, codec.EncodeCommand(nil, cmd))
 }
 
-// ProposeEncoded is like Propose for a command that is already validly encoded. The caller must not
+// ProposeEncoded is like Propose for a command that is already encoded. The caller must not
 // reuse the slice.
 func (c *calls) ProposeEncoded(ctx context.Context, data []byte) (state.Reply, error) {
-	if err := c.checkEnabled(data); err != nil {
+	if err := c.admit(data); err != nil {
 		return state.Reply{}, err
 	}
 	var rep state.Reply

@@ -24,7 +24,7 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Group, error) {
 		calls: calls{cfg: cfg, inFlight: notify.NewGate(), leaving: make(chan struct{}), failure: notify.NewFailure(), contact: guard.NewContacts(), acks: quorum.NewAcks()},
 		st:    st, log: cfg.Logger, leadership: make(chan bool, 16),
 	}
-	g.clusterVersion = g.ClusterVersion
+	g.admit = g.admitEntry
 	g.wantHeartbeats, g.verifyTurn = make(chan struct{}, 1), make(chan struct{}, 1)
 	g.compared = newComparison(g)
 	g.host = &host{Group: g, existingMembers: map[string]string{}, reportedAddrs: map[string]string{}}

@@ -7,7 +7,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/raftnet"
 	"github.com/seqsvr/seqsvr/storesvr/state"
-	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
 // ClusterVersion is the Set's cluster version, as far as this node has applied the log.
@@ -19,23 +18,16 @@ func (g *Group) ClusterVersion() uint32 {
 
 // checkEnabled rejects a command that needs a higher cluster version than the Set has, because some
 // node might not understand it.
-func (c *calls) checkEnabled(data []byte) error {
-	if len(data) == 0 || data[0] == 1 {
+func (g *Group) checkEnabled(cmd state.Command, needed uint32) error {
+	enabled := g.ClusterVersion()
+	if needed <= max(1, enabled) {
 		return nil
-	}
-	needed, enabled := uint32(data[0]), c.clusterVersion()
-	if needed <= enabled {
-		return nil
-	}
-	cmd, err := codec.DecodeCommand(data)
-	if err != nil {
-		return err
 	}
 	switch cmd.(type) {
 	case state.SetVersion, state.Genesis:
 		return nil
 	}
-	return status.Invalidf("this operation needs cluster version %d, and set %q is at version %d: finish upgrading all nodes first", needed, c.cfg.Set, enabled)
+	return status.Invalidf("this operation needs cluster version %d, and set %q is at version %d: finish upgrading all nodes first", needed, g.cfg.Set, enabled)
 }
 
 // CheckMembersSupport asks every other member, voter or not, whether it understands a cluster version.

@@ -61,7 +61,14 @@ func EncodeCommand(dst []byte, c state.Command) []byte {
 }
 
 // DecodeCommand reads what EncodeCommand wrote; its error is a *pack.Error.
-func DecodeCommand(b []byte) (c state.Command, err error) {
+func DecodeCommand(b []byte) (c state.Command, err error) { return decodeCommand(b, false) }
+
+// DecodeEntry is DecodeCommand for an entry of the log. Releases up to 0.6.0 could commit a jump limit
+// or a restore margin above terms.MaxSeq. Such an entry is not damaged: it decodes, and the state machine
+// rejects it.
+func DecodeEntry(b []byte) (state.Command, error) { return decodeCommand(b, true) }
+
+func decodeCommand(b []byte, logged bool) (c state.Command, err error) {
 	r := newVersionedReader("command", b)
 	switch tag := int(r.Byte("command kind")); {
 	case r.Bad():
@@ -70,6 +77,10 @@ func DecodeCommand(b []byte) (c state.Command, err error) {
 	case tag == tagRound:
 		c = r.round()
 	case tag < len(commands) && commands[tag] != nil:
+		switch commands[tag].(type) {
+		case state.SetMaxJump, state.Reopen:
+			r.anySeq = logged
+		}
 		v := reflect.New(reflect.TypeOf(commands[tag])).Elem()
 		r.fields(v)
 		c = v.Interface().(state.Command)

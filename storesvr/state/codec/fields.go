@@ -85,8 +85,11 @@ func (r reader) fields(v reflect.Value) {
 		v.SetBool(r.Bool("yes or no"))
 	case reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
 		n := r.Uvarint("number")
-		if v.OverflowUint(n) || (t == seqType && n > uint64(terms.MaxSeq)) {
+		if v.OverflowUint(n) {
 			r.Fail("%d is out of range for %v", n, t)
+		}
+		if t == seqType && n > uint64(terms.MaxSeq) && !r.anySeq {
+			r.Fail("%d is above the largest number, %d", n, terms.MaxSeq)
 		}
 		v.SetUint(n)
 	case reflect.Int, reflect.Int64:
@@ -175,6 +178,8 @@ func leastBytes(t reflect.Type) (n int) {
 type reader struct {
 	*pack.Reader
 	version byte
+	// anySeq accepts fields above terms.MaxSeq.
+	anySeq bool
 }
 
 func newReader(what string, b []byte) reader { return reader{Reader: pack.NewReader(what, b)} }
