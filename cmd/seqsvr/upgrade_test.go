@@ -96,6 +96,9 @@ func TestDevServesDataFromEarlierReleases(t *testing.T) {
 						checkRequestIDIsKnown(ctx, t, c, "room:4", "only-in-log")
 					}
 				}
+				if sp, _ := c.Routes().Space("orders"); strings.Contains(name, "-version6") && (sp.MaxJump != 1e6 || sp.Workers.From != 512) {
+					t.Errorf("the space has the max_jump %d and the workers %s", sp.MaxJump, sp.Workers)
+				}
 				noError(t, c.Close())
 				d.end(t)
 			}

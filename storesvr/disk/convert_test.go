@@ -220,3 +220,21 @@ func TestConversionRejectsCorruptDataWithoutChangingIt(t *testing.T) {
 		}
 	}
 }
+
+func TestFixturesOfClusterVersion6HaveParcels(t *testing.T) {
+	for _, name := range []string{"format5-version6-stopped", "format5-version6-wide"} {
+		parcels := 0
+		for _, dir := range storeDirs(t, name) {
+			d, err := OpenDir(dir, identityOf(t, dir), Options{})
+			noError(t, err)
+			applied, _, err := d.State.Load()
+			noError(t, err)
+			snapshot, _ := newestSnapshot(t, dir)
+			parcels += len(replayLog(t, d.Log, max(applied, snapshot)).st.Parcels)
+			noError(t, d.Close())
+		}
+		if parcels == 0 {
+			t.Errorf("%s has no parcel in a state file or a snapshot", name)
+		}
+	}
+}
