@@ -50,6 +50,9 @@ type target struct {
 
 // run fills in the receipts. It waits at the given gate before it allocates.
 func (d *delivery) run(ctx context.Context, key gateKey, conversations []string, receipts []Receipt) error {
+	if err := d.checkTable(ctx); err != nil {
+		return err
+	}
 	_, leave, err := enter(ctx, key, d.conversationAppendsMax())
 	if err != nil {
 		return err
@@ -152,9 +155,8 @@ func (d *delivery) diagnose(ctx context.Context, batch []*target) (found bool) {
 	if err != nil {
 		return false
 	}
-	condition, args := d.inConversations(positions)
-	query := "SELECT conversation, seq, body = ? FROM $T WHERE message_id = ? AND " + condition
-	err = d.query(ctx, d.db, query, append([]any{d.body, d.id}, args...), func(rows *sql.Rows) error {
+	from, args := d.messagesWithID(d.id, positions)
+	err = d.query(ctx, d.db, "SELECT conversation, seq, body = ? FROM "+from, append([]any{d.body}, args...), func(rows *sql.Rows) error {
 		var conversation string
 		var seq int64
 		var same sql.NullBool

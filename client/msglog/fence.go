@@ -109,7 +109,7 @@ type cover struct{ last, floor int64 }
 func (l *Log) covered(ctx context.Context, q querier, positions ...position) ([]cover, error) {
 	const selection = `SELECT column1,
 		COALESCE((SELECT last_seq FROM $T WHERE conversation = column2 AND seq <= column3 ORDER BY seq DESC LIMIT 1), 0),
-		COALESCE((SELECT last_seq FROM $T WHERE conversation = column2 AND seq = 0), 0)`
+		COALESCE((SELECT last_seq FROM $T WHERE conversation = column2 AND ` + purgeMarker + `), 0)`
 	query, args := l.forEach(selection, positions)
 	covers := make([]cover, len(positions))
 	err := l.query(ctx, q, query, args, func(rows *sql.Rows) error {

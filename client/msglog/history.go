@@ -50,12 +50,15 @@ func (l *Log) lastPage(ctx context.Context, conversation string, through int64, 
 	if err := l.checkText("conversation", conversation); err != nil {
 		return Page{}, err
 	}
+	if err := l.checkTable(ctx); err != nil {
+		return Page{}, err
+	}
 	var page Page
 	var end, floor int64
 	err := l.db.QueryRowContext(ctx, l.sql(`SELECT
 		COALESCE((SELECT seq - 1 FROM $T WHERE conversation = ? AND seq <= ? AND `+isMessage+` ORDER BY seq DESC LIMIT 1 OFFSET ?), 0),
 		COALESCE((SELECT last_seq FROM $T WHERE conversation = ? ORDER BY seq DESC LIMIT 1), 0),
-		COALESCE((SELECT last_seq FROM $T WHERE conversation = ? AND seq = 0), 0)`),
+		COALESCE((SELECT last_seq FROM $T WHERE conversation = ? AND `+purgeMarker+`), 0)`),
 		conversation, through, limit-1, conversation, conversation).Scan(&page.Cursor, &end, &floor)
 	if err != nil {
 		return Page{}, err

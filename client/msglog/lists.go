@@ -73,15 +73,20 @@ func (l *Log) forEach(selection string, positions []position) (query string, arg
 	return repeat(positionColumn.ReplaceAllString(selection, "?"), " UNION ALL ", length), args
 }
 
-// inConversations returns the condition that a row is in the conversation of one of the positions.
-func (l *Log) inConversations(positions []position) (condition string, args []any) {
+// messagesWithID returns the end of a SELECT statement, after FROM, that yields the messages with an
+// ID in the conversations of the positions.
+func (l *Log) messagesWithID(id string, positions []position) (from string, args []any) {
 	if l.cfg.Dialect == PostgreSQL {
-		return "conversation = ANY (CAST(CAST(? AS TEXT) AS TEXT[]))", []any{array(positions, func(p position) string { return p.conversation })}
+		// The range and the order select the index of the IDs, also with stale statistics.
+		const each = "unnest(CAST(CAST(? AS TEXT) AS TEXT[])) given(column2), LATERAL (SELECT conversation, seq, body FROM $T " +
+			"WHERE conversation = column2 AND message_id BETWEEN ? AND ? ORDER BY message_id LIMIT 1) earlier"
+		return each, []any{array(positions, func(p position) string { return p.conversation }), id, id}
 	}
+	args = []any{id}
 	for i := range paddedLength(len(positions)) {
 		args = append(args, positions[min(i, len(positions)-1)].conversation)
 	}
-	return "conversation IN (" + repeat("?", ", ", len(args)) + ")", args
+	return "$T WHERE message_id = ? AND conversation IN (" + repeat("?", ", ", len(args)-1) + ")", args
 }
 
 // spansAt returns spans of one number each.

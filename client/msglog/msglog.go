@@ -19,6 +19,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 	"unicode/utf8"
 
@@ -94,6 +95,8 @@ type Log struct {
 	db      *sql.DB
 	cfg     Config
 	dialect *dialect
+	// checked is set once checkTable has succeeded.
+	checked *atomic.Bool
 }
 
 var tableName = regexp.MustCompile(`^[A-Za-z_]\w*(\.[A-Za-z_]\w*)?$`)
@@ -110,7 +113,7 @@ func New(db *sql.DB, cfg Config) (*Log, error) {
 	case cfg.Grace < 0:
 		return nil, fmt.Errorf("msglog: the grace period %v is negative", cfg.Grace)
 	}
-	return &Log{db, cfg, d}, nil
+	return &Log{db, cfg, d, new(atomic.Bool)}, nil
 }
 
 // Schema returns the statement that creates the table unless it exists. You can add indexes,
@@ -128,13 +131,36 @@ func (l *Log) Schema() string {
 )%s`, l.cfg.Table, l.dialect.text, l.dialect.blob, l.dialect.tableOptions)
 }
 
+// checkTable refuses a read-only caller, and a table without its unique keys, on PostgreSQL. Either
+// would otherwise seem to work until a writer is slow. The statement inserts nothing.
+func (l *Log) checkTable(ctx context.Context) error {
+	if l.cfg.Dialect != PostgreSQL || l.checked.Load() {
+		return nil
+	}
+	const insert = "INSERT INTO $T (conversation, seq, last_seq, created_ms) SELECT NULL, 0, 0, 0 WHERE FALSE ON CONFLICT "
+	const both = "WITH numbers AS (" + insert + "(conversation, seq) DO NOTHING) " + insert + "(conversation, message_id) DO NOTHING"
+	if _, err := l.db.ExecContext(ctx, l.sql(both)); err != nil {
+		return fmt.Errorf("checking that the table %s has the keys of Log.Schema and accepts inserts, which readers need too: %w", l.cfg.Table, cmp.Or(ctx.Err(), err))
+	}
+	l.checked.Store(true)
+	return nil
+}
+
+// PostgreSQL plans for an average conversation. If it expects a page to take all the rows, it sorts
+// them instead of following the index. With a limit that it cannot see, it expects to need a tenth.
+var hideLimits = strings.NewReplacer("LIMIT ?", "LIMIT (SELECT CAST(? AS BIGINT))", "OFFSET ?", "OFFSET (SELECT CAST(? AS BIGINT))")
+
+// purgeMarker ends a query for the row with seq 0. The order keeps a planner with stale statistics
+// from searching the whole conversation through the index of the IDs.
+const purgeMarker = "seq <= 0 ORDER BY seq LIMIT 1"
+
 // sql replaces $T with the table name, and converts the ? placeholders for PostgreSQL.
 func (l *Log) sql(query string) string {
 	query = strings.ReplaceAll(query, "$T", l.cfg.Table)
 	if l.cfg.Dialect != PostgreSQL {
 		return query
 	}
-	parts := strings.Split(query, "?")
+	parts := strings.Split(hideLimits.Replace(query), "?")
 	for i := 1; i < len(parts); i++ {
 		parts[i] = strconv.Itoa(i) + parts[i]
 	}

@@ -4,11 +4,17 @@
 --
 --   psql --single-transaction --set ON_ERROR_STOP=1 --file postgresql.sql
 --
--- Running this file again keeps the messages. The functions use the table in the schema in which
--- they were created.
+-- Running this file again keeps the messages. It is one statement, so it installs all or nothing.
+-- The functions use the table in the schema in which they were created.
 --
 -- No function sleeps, or waits more than 10 ms for a lock. It tells its caller to repeat the call
 -- instead, so that a hung writer cannot fill a connection pool with the calls of its conversation.
+
+DO $install$
+DECLARE
+  lacking text;
+  callable regprocedure;
+BEGIN
 
 CREATE TABLE IF NOT EXISTS messages (
   conversation TEXT COLLATE "C" NOT NULL,
@@ -21,18 +27,66 @@ CREATE TABLE IF NOT EXISTS messages (
   UNIQUE (conversation, message_id)
 );
 
--- Helpers. Applications do not call the functions whose names begin with an underscore.
+-- The table may have existed. Without its unique keys, calls would succeed and readers lose messages.
+WITH columns AS (
+  SELECT attname, attnotnull, replace(atttypid::regtype::text, 'character varying', 'text') AS type
+  FROM pg_attribute WHERE attrelid = (quote_ident(current_schema()) || '.messages')::regclass
+), keys AS (
+  SELECT pg_get_indexdef(indexrelid, 1, true) || ', ' || pg_get_indexdef(indexrelid, 2, true) AS names
+  FROM pg_index WHERE indrelid = (quote_ident(current_schema()) || '.messages')::regclass
+    AND indisunique AND indimmediate AND indisvalid AND indnkeyatts = 2 AND indpred IS NULL
+    AND pg_get_indexdef(indexrelid) !~ 'NULLS NOT DISTINCT'
+)
+SELECT string_agg(part, ', ') INTO lacking FROM (
+  SELECT 'the column ' || name || ' ' || type || CASE WHEN nullable THEN ' NULL' ELSE '' END
+  FROM (VALUES ('conversation', 'text', false), ('seq', 'bigint', false), ('last_seq', 'bigint', false),
+    ('created_ms', 'bigint', false), ('message_id', 'text', true), ('body', 'bytea', true)) wanted(name, type, nullable)
+  WHERE NOT EXISTS (SELECT FROM columns WHERE attname = name AND columns.type = wanted.type AND NOT (nullable AND attnotnull))
+  UNION ALL
+  SELECT 'PRIMARY KEY (conversation, seq)' WHERE NOT EXISTS (SELECT FROM keys WHERE names = 'conversation, seq')
+  UNION ALL
+  SELECT 'UNIQUE (conversation, message_id)'
+  WHERE NOT EXISTS (SELECT FROM keys WHERE names IN ('conversation, message_id', 'message_id, conversation'))
+) parts(part);
+IF lacking IS NOT NULL THEN
+  RAISE invalid_table_definition USING MESSAGE = 'msglog: the table ' || current_schema() || '.messages lacks ' || lacking,
+    HINT = 'If the table has another use, put another schema first in search_path. Partition only by conversation.';
+END IF;
+
+-- The owner can replace this function, and later installations keep it. Only a superuser could store
+-- the setting msglog.grace_ms, which overrides it.
+BEGIN
+  CREATE FUNCTION msglog_grace_ms() RETURNS integer LANGUAGE sql AS 'SELECT 1000';
+EXCEPTION WHEN duplicate_function THEN
+  NULL;
+END;
+
+-- Helpers. Applications do not call the functions whose names begin with an underscore. They run
+-- with the settings that the end of this file gives to the calls.
+
+-- These are helpers of release 0.6.0.
+FOR callable IN
+  SELECT oid FROM pg_proc WHERE pronamespace = quote_ident(current_schema())::regnamespace
+    AND proname || '(' || oidvectortypes(proargtypes) || ')' IN
+      ('_msglog_check(text)', '_msglog_floor(text)', '_msglog_insert(text, bigint, text, bytea)', '_msglog_void(text, bigint, integer)')
+LOOP
+  EXECUTE 'DROP FUNCTION ' || callable;
+END LOOP;
 
 CREATE OR REPLACE FUNCTION _msglog_now() RETURNS bigint LANGUAGE sql AS $$
   SELECT (extract(epoch FROM clock_timestamp()) * 1000)::bigint
 $$;
 
+CREATE OR REPLACE FUNCTION _msglog_grace() RETURNS bigint LANGUAGE sql AS $$
+  SELECT coalesce(nullif(current_setting('msglog.grace_ms', true), '')::bigint, msglog_grace_ms())
+$$;
+
 -- Tells whether a row is older than the grace period. So is one from the distant future, because a
 -- writer's wrong clock must not stop the readers.
 CREATE OR REPLACE FUNCTION _msglog_overdue(created_ms bigint) RETURNS boolean
-LANGUAGE plpgsql SET search_path FROM CURRENT AS $$
+LANGUAGE plpgsql AS $$
 BEGIN
-  RETURN abs(_msglog_now() - created_ms) >= coalesce(nullif(current_setting('msglog.grace_ms', true), '')::bigint, 1000);
+  RETURN abs(_msglog_now() - created_ms) >= _msglog_grace();
 END $$;
 
 CREATE OR REPLACE FUNCTION _msglog_require(holds boolean, problem text) RETURNS void LANGUAGE plpgsql AS $$
@@ -42,13 +96,22 @@ BEGIN
   END IF;
 END $$;
 
-CREATE OR REPLACE FUNCTION _msglog_check(room text) RETURNS void
-LANGUAGE plpgsql SET search_path FROM CURRENT AS $$
+CREATE OR REPLACE FUNCTION _msglog_check(rooms text[]) RETURNS void
+LANGUAGE plpgsql AS $$
 BEGIN
-  PERFORM _msglog_require(octet_length(room) BETWEEN 1 AND 255, 'a conversation has 1 to 255 bytes');
+  PERFORM _msglog_require(count(*) = 0, 'a conversation has 1 to 255 bytes')
+  FROM unnest(rooms) room WHERE coalesce(octet_length(room), 0) NOT BETWEEN 1 AND 255;
   -- An older snapshot would hide the voids that a writer must see.
   IF current_setting('transaction_isolation') <> 'read committed' THEN
     RAISE invalid_transaction_state USING MESSAGE = 'msglog: the isolation level must be READ COMMITTED';
+  END IF;
+  -- A reader that cannot insert would otherwise work until a writer dies.
+  IF current_setting('transaction_read_only')::boolean THEN
+    RAISE read_only_sql_transaction USING MESSAGE = 'msglog: the transaction is read-only, but even readers insert rows',
+      HINT = 'Call the primary server, in a read-write transaction.';
+  END IF;
+  IF NOT has_any_column_privilege('messages', 'INSERT') THEN
+    RAISE insufficient_privilege USING MESSAGE = 'msglog: the role lacks INSERT on the table messages, but even readers insert rows';
   END IF;
 END $$;
 
@@ -57,82 +120,142 @@ CREATE OR REPLACE FUNCTION _msglog_written() RETURNS text[] LANGUAGE sql AS $$
   SELECT coalesce(nullif(current_setting('msglog.written', true), ''), '{}')::text[]
 $$;
 
--- Returns the highest purged number.
-CREATE OR REPLACE FUNCTION _msglog_floor(room text) RETURNS bigint
-LANGUAGE plpgsql STABLE SET search_path FROM CURRENT AS $$
-BEGIN
-  RETURN coalesce((SELECT last_seq FROM messages WHERE conversation = room AND seq = 0), 0);
-END $$;
-
--- Returns the highest number that the rows up to a number cover. STABLE gives both queries one snapshot.
-CREATE OR REPLACE FUNCTION _msglog_covered(room text, number bigint) RETURNS bigint
-LANGUAGE plpgsql STABLE SET search_path FROM CURRENT AS $$
-BEGIN
-  RETURN greatest(_msglog_floor(room),
-    (SELECT last_seq FROM messages WHERE conversation = room AND seq <= number ORDER BY seq DESC LIMIT 1));
-END $$;
-
--- Inserts a message, or a void if the ID is null. Returns false, and changes nothing, if the number
--- or the ID is taken, another transaction is using them, or too many lower numbers are still absent.
-CREATE OR REPLACE FUNCTION _msglog_insert(room text, number bigint, id text, content bytea) RETURNS boolean
-LANGUAGE plpgsql SET search_path FROM CURRENT SET lock_timeout = '10ms' AS $$
+-- Adds conversations to that list. It joins the texts, because parsing a long list is slow.
+CREATE OR REPLACE FUNCTION _msglog_note_written(rooms text[]) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-  below bigint;
+  opening text := coalesce(left(nullif(current_setting('msglog.written', true), ''), -1) || ',', '{');
 BEGIN
+  PERFORM set_config('msglog.written', opening || substr(rooms[:]::text, 2), true);
+END $$;
+
+-- Returns one row: the highest number that the rows up to a number cover, the highest purged number,
+-- and the time of the last of those rows. The planner inlines this function into its caller's query.
+CREATE OR REPLACE FUNCTION _msglog_cover(room text, number bigint) RETURNS TABLE (covered bigint, floor bigint, created_ms bigint)
+LANGUAGE sql STABLE AS $$
+  SELECT greatest(previous.last_seq, marker.last_seq, 0), coalesce(marker.last_seq, 0), previous.created_ms
+  FROM (SELECT) one
+  LEFT JOIN (SELECT last_seq, created_ms FROM messages WHERE conversation = room AND seq <= number ORDER BY seq DESC LIMIT 1) previous ON true
+  LEFT JOIN (SELECT last_seq FROM messages WHERE conversation = room AND seq <= 0 ORDER BY seq LIMIT 1) marker ON true
+$$;
+
+CREATE OR REPLACE FUNCTION _msglog_covered(room text, number bigint) RETURNS bigint
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN (SELECT covered FROM _msglog_cover(room, number));
+END $$;
+
+-- Raises ML000 if another writer is doing the same work, so that at most one of them waits for a
+-- row lock. Only a transaction's first write takes part, because the server's lock table is small.
+CREATE OR REPLACE FUNCTION _msglog_claim(VARIADIC work text[]) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+  IF current_setting('msglog.written', true) <> '' THEN
+    RETURN;
+  END IF;
+  IF NOT pg_try_advisory_xact_lock(hashtextextended(current_schema() || work::text, 0)) THEN
+    RAISE SQLSTATE 'ML000';
+  END IF;
+END $$;
+
+-- Inserts a message, or a void if the ID is null, into each of one or more conversations. Returns
+-- false, and changes nothing, if in any of them the number or the ID is taken, another transaction
+-- is using them, or too many lower numbers are still absent.
+CREATE OR REPLACE FUNCTION _msglog_store(rooms text[], numbers bigint[], id text, content bytea) RETURNS boolean
+LANGUAGE plpgsql SET lock_timeout = '10ms' AS $$
+DECLARE
+  now_ms bigint := _msglog_now();
+  refused boolean;
+  gap_rooms text[];
+  gap_belows bigint[];
+  gap_ends bigint[];
+BEGIN
+  PERFORM _msglog_claim(rooms[1], id);
+  -- All transactions lock their rows in the same order.
   INSERT INTO messages (conversation, seq, last_seq, created_ms, message_id, body)
-  VALUES (room, number, number, _msglog_now(), id, content);
+  SELECT room, number, number, now_ms, id, content FROM unnest(rooms, numbers) given(room, number) ORDER BY room COLLATE "C";
+
   -- Purged numbers, and most of a long gap, have no rows that the primary key could protect. This
   -- check must follow the insert, so that it sees a purge that has just deleted the number's row.
-  below := _msglog_covered(room, number - 1);
-  IF below >= number THEN
+  -- While lower numbers keep getting their rows, the absent ones are a backlog and not a gap.
+  SELECT bool_or(covered >= number OR NOT _msglog_overdue(created_ms)), array_agg(room), array_agg(covered), array_agg(number - 1)
+  INTO refused, gap_rooms, gap_belows, gap_ends
+  FROM unnest(rooms, numbers) given(room, number), _msglog_cover(room, number - 1)
+  WHERE number - covered NOT BETWEEN 1 AND 32;
+  IF refused THEN
     RAISE SQLSTATE 'ML000';
   END IF;
 
-  IF number - below > 32 THEN
-    -- While lower numbers keep getting their rows, the absent ones are a backlog and not a gap.
-    IF NOT _msglog_overdue((SELECT created_ms FROM messages WHERE conversation = room AND seq < number ORDER BY seq DESC LIMIT 1)) THEN
-      RAISE SQLSTATE 'ML000';
-    END IF;
+  IF gap_rooms IS NOT NULL THEN
+    PERFORM _msglog_claim(gap_rooms[1]);
     -- A slow writer inside the gap has to insert one of these rows too, so one of the two fails.
     INSERT INTO messages (conversation, seq, last_seq, created_ms)
-    SELECT room, below + i, CASE WHEN i = 32 THEN number - 1 ELSE below + i END, _msglog_now() FROM generate_series(1, 32) i;
+    SELECT room, below + i, CASE WHEN i = 32 THEN gap_end ELSE below + i END, now_ms
+    FROM unnest(gap_rooms, gap_belows, gap_ends) gaps(room, below, gap_end), generate_series(1, 32) i
+    ORDER BY room COLLATE "C", i;
     -- A concurrent purge may have deleted the rows with which they should conflict.
-    IF _msglog_floor(room) > below THEN
+    IF EXISTS (SELECT FROM unnest(gap_rooms, gap_belows) gaps(room, below), _msglog_cover(room, 0) WHERE floor > below) THEN
       RAISE SQLSTATE 'ML000';
     END IF;
   END IF;
-  PERFORM set_config('msglog.written', (_msglog_written() || room)::text, true);
+  PERFORM _msglog_note_written(rooms);
   RETURN true;
 EXCEPTION WHEN SQLSTATE 'ML000' OR unique_violation OR lock_not_available OR deadlock_detected THEN
   RETURN false;
 END $$;
 
--- Voids absent numbers after a cursor, up to a count, if the rows that follow them are overdue.
--- Returns false if another transaction is using one of them.
-CREATE OR REPLACE FUNCTION _msglog_void(room text, after bigint, most integer) RETURNS boolean
-LANGUAGE plpgsql SET search_path FROM CURRENT SET lock_timeout = '10ms' AS $$
+-- Voids those of the numbers that have no row. Returns false if another transaction is using one.
+CREATE OR REPLACE FUNCTION _msglog_fill(room text, numbers bigint[]) RETURNS boolean
+LANGUAGE plpgsql SET lock_timeout = '1ms' AS $$
 BEGIN
   INSERT INTO messages (conversation, seq, last_seq, created_ms)
-  SELECT room, absent, absent, _msglog_now()
-  FROM (
-    SELECT seq, created_ms, lag(last_seq, 1, after) OVER (ORDER BY seq) AS previous
-    FROM (SELECT seq, last_seq, created_ms FROM messages WHERE conversation = room AND seq > after ORDER BY seq LIMIT most) later
-  ) holes, generate_series(previous + 1, previous + least(seq - 1 - previous, 32)) absent
-  WHERE seq - 1 > previous AND _msglog_overdue(created_ms)
-  ORDER BY absent LIMIT most
+  SELECT room, number, number, _msglog_now() FROM unnest(numbers) number
   ON CONFLICT DO NOTHING;
   IF FOUND THEN
-    PERFORM set_config('msglog.written', (_msglog_written() || room)::text, true);
+    PERFORM _msglog_note_written(ARRAY[room]);
   END IF;
   RETURN true;
 EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
   RETURN false;
 END $$;
 
+-- Tells whether a reader can void numbers without waiting. Only an insert can find that out, and it
+-- waits itself, so all readers of a database share two slots for it. The trial is always rolled back,
+-- which frees the slot even if the caller never commits.
+CREATE OR REPLACE FUNCTION _msglog_may_void(room text, numbers bigint[]) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+  unlocked boolean := false;
+BEGIN
+  IF pg_try_advisory_xact_lock(hashtext('msglog'), hashtext(room) & 1) THEN
+    unlocked := _msglog_fill(room, numbers);
+  END IF;
+  RAISE SQLSTATE 'ML000';
+EXCEPTION WHEN SQLSTATE 'ML000' THEN
+  RETURN unlocked;
+END $$;
+
+-- Tries to void the absent numbers after a cursor, if the rows that follow them are overdue.
+CREATE OR REPLACE FUNCTION _msglog_void(room text, after bigint) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+  numbers bigint[];
+BEGIN
+  SELECT array_agg(absent ORDER BY absent) INTO numbers
+  FROM (
+    SELECT seq, created_ms, lag(last_seq, 1, after) OVER (ORDER BY seq) AS previous
+    FROM (SELECT seq, last_seq, created_ms FROM messages WHERE conversation = room AND seq > after ORDER BY seq LIMIT 100) later
+  ) holes, generate_series(previous + 1, previous + least(seq - 1 - previous, 32)) absent
+  WHERE seq - 1 > previous AND _msglog_overdue(created_ms);
+  IF numbers IS NULL OR NOT _msglog_may_void(room, ARRAY[numbers[1]]) THEN
+    RETURN;
+  END IF;
+  IF NOT _msglog_fill(room, numbers) THEN
+    -- A lock on a later number must not keep the reader from the messages before it.
+    PERFORM _msglog_fill(room, ARRAY[numbers[1]]);
+  END IF;
+END $$;
+
 -- Follows consecutive rows from a cursor, until it has passed so many messages or reaches the
 -- number "through". It is blocked if an absent number stops it while a later row exists.
 CREATE OR REPLACE FUNCTION _msglog_scan(room text, after bigint, through bigint, most integer, OUT reached bigint, OUT blocked boolean)
-LANGUAGE plpgsql STABLE SET search_path FROM CURRENT AS $$
+LANGUAGE plpgsql STABLE AS $$
 DECLARE
   following record;
 BEGIN
@@ -161,7 +284,7 @@ END $$;
 -- Returns the cursor from which the last messages up to a number follow. With "message_id IS NOT
 -- NULL" alone, the planner may choose the index of the IDs, and sort the whole conversation.
 CREATE OR REPLACE FUNCTION _msglog_start(room text, through bigint, most integer) RETURNS bigint
-LANGUAGE plpgsql STABLE SET search_path FROM CURRENT AS $$
+LANGUAGE plpgsql STABLE AS $$
 BEGIN
   RETURN coalesce((
     SELECT seq - 1 FROM messages WHERE conversation = room AND seq <= through AND coalesce(message_id, '') <> '' AND last_seq <> 0
@@ -170,7 +293,7 @@ END $$;
 
 -- A page has one row for each message, in ascending order, or else one row whose message columns
 -- are null. The first three columns are the same in all rows.
-DO $$ BEGIN
+BEGIN
   CREATE TYPE msglog_page AS (
     next_cursor bigint, -- the cursor for the msglog_read that continues after this page
     waiting boolean,    -- an absent number holds messages back: call again after a pause
@@ -179,15 +302,15 @@ DO $$ BEGIN
   );
 EXCEPTION WHEN duplicate_object THEN
   NULL;
-END $$;
+END;
 
 -- Returns the first messages after a cursor or, unless "through" is null, the last ones up to that number.
 CREATE OR REPLACE FUNCTION _msglog_page(room text, after bigint, through bigint, most integer) RETURNS SETOF msglog_page
-LANGUAGE plpgsql SET search_path FROM CURRENT AS $$
+LANGUAGE plpgsql AS $$
 DECLARE
   scan record;
 BEGIN
-  PERFORM _msglog_check(room);
+  PERFORM _msglog_check(ARRAY[room]);
   PERFORM _msglog_require(most BETWEEN 1 AND 1000, 'a page has 1 to 1000 messages');
   -- A cursor must pass only committed rows: after a rollback, a message could take their place.
   -- For the same reason, the numbers that this call voids count only for the next one.
@@ -198,10 +321,7 @@ BEGIN
 
   scan := _msglog_scan(room, after, coalesce(through, 9223372036854775807), CASE WHEN through IS NULL THEN most ELSE 2147483647 END);
   IF scan.blocked THEN
-    IF NOT _msglog_void(room, scan.reached, 1000) THEN
-      -- A lock on a later number must not keep the reader from the messages before it.
-      PERFORM _msglog_void(room, scan.reached, 1);
-    END IF;
+    PERFORM _msglog_void(room, scan.reached);
     IF through IS NOT NULL THEN
       most := 0; -- The page must adjoin the messages that the caller has.
     END IF;
@@ -211,7 +331,8 @@ BEGIN
 
   scan.reached := least(scan.reached, through);
   RETURN QUERY
-  SELECT scan.reached, scan.blocked, _msglog_floor(room) > after, m.seq, m.message_id COLLATE "default", m.body, m.created_ms
+  SELECT scan.reached, scan.blocked, (SELECT floor FROM _msglog_cover(room, 0)) > after,
+    m.seq, m.message_id::text COLLATE "default", m.body, m.created_ms
   FROM (SELECT) one LEFT JOIN (
     SELECT * FROM messages
     WHERE conversation = room AND seq > after AND seq <= scan.reached AND coalesce(message_id, '') <> ''
@@ -230,51 +351,113 @@ END $$;
 --   taken      Readers have passed the number. Allocate another, with a new request ID.
 --   wait       Repeat the call with the same number, after a pause.
 CREATE OR REPLACE FUNCTION msglog_append(room text, number bigint, id text, content bytea, OUT outcome text, OUT stored_seq bigint)
-LANGUAGE plpgsql SET search_path FROM CURRENT AS $$
-DECLARE
-  taken boolean;
+LANGUAGE plpgsql AS $$
 BEGIN
-  PERFORM _msglog_check(room);
-  PERFORM _msglog_require(number > 0, 'a number is at least 1');
+  SELECT one.outcome, one.stored_seq INTO outcome, stored_seq FROM msglog_append_many(ARRAY[room], ARRAY[number], id, content) one;
+END $$;
+
+-- Stores one message in several conversations, each under its own number. Returns an outcome of
+-- msglog_append for each, in the order of the arrays.
+CREATE OR REPLACE FUNCTION msglog_append_many(rooms text[], numbers bigint[], id text, content bytea)
+RETURNS TABLE (room text, outcome text, stored_seq bigint) LANGUAGE plpgsql AS $$
+DECLARE
+  outcomes text[];
+  seqs bigint[];
+  usable boolean[]; -- whether the rules allow a row under the number
+  part record;
+  place integer;
+BEGIN
+  PERFORM _msglog_check(rooms);
+  PERFORM _msglog_require(cardinality(rooms) = cardinality(numbers) AND coalesce(array_ndims(rooms), 1) = 1, 'each conversation needs one number');
+  PERFORM _msglog_require(0 < ALL (numbers), 'a number is at least 1');
   PERFORM _msglog_require(octet_length(id) BETWEEN 1 AND 255, 'a message ID has 1 to 255 bytes');
-  IF _msglog_insert(room, number, id, content) THEN
-    outcome := 'stored';
-    stored_seq := number;
+  PERFORM _msglog_require(count(DISTINCT name COLLATE "C") = count(*), 'a conversation is listed twice') FROM unnest(rooms) name;
+  IF cardinality(rooms) = 0 OR _msglog_store(rooms, numbers, id, content) THEN
+    RETURN QUERY SELECT name, 'stored', number FROM unnest(rooms, numbers) given(name, number);
     RETURN;
   END IF;
 
-  -- Look at the number first. If a concurrent call with the same ID has taken it, the second query
-  -- then finds its message.
-  taken := _msglog_covered(room, number) >= number;
-  SELECT seq, CASE WHEN content <> '' AND body IS DISTINCT FROM content THEN 'conflict' ELSE 'duplicate' END
-  INTO stored_seq, outcome FROM messages WHERE conversation = room AND message_id = id;
-  IF NOT FOUND THEN
-    outcome := CASE WHEN taken THEN 'taken' ELSE 'wait' END;
-  ELSIF NOT taken THEN
-    -- The number is not needed. If this fails, readers void it after the grace period.
-    PERFORM _msglog_insert(room, number, NULL, NULL);
-  END IF;
+  -- This is one query, so if a concurrent call with the same ID has taken a number, it finds the message too.
+  SELECT array_agg(CASE
+      WHEN earlier.differs THEN 'conflict'
+      WHEN earlier.seq IS NOT NULL THEN 'duplicate'
+      WHEN covered >= number THEN 'taken'
+      ELSE 'wait' END ORDER BY i),
+    array_agg(earlier.seq ORDER BY i),
+    array_agg(covered < number AND (number - covered <= 32 OR _msglog_overdue(created_ms) IS NOT FALSE) ORDER BY i)
+  INTO outcomes, seqs, usable
+  FROM unnest(rooms, numbers) WITH ORDINALITY given(name, number, i)
+  CROSS JOIN _msglog_cover(name, number)
+  LEFT JOIN LATERAL (
+    SELECT seq, content <> '' AND body IS DISTINCT FROM content AS differs
+    FROM messages WHERE conversation = name AND message_id BETWEEN id AND id ORDER BY message_id LIMIT 1
+  ) earlier ON true;
+
+  -- The numbers of duplicates are not needed. If this fails, readers void them after the grace period.
+  PERFORM _msglog_store(array_agg(name), array_agg(number), NULL, NULL)
+  FROM unnest(rooms, numbers, seqs, usable) given(name, number, seq, free) WHERE free AND seq IS NOT NULL HAVING count(*) > 0;
+
+  -- No query can tell which conversation is locked, so store the rest in parts. Each repeated call
+  -- narrows the waiting part down.
+  FOR part IN
+    SELECT array_agg(name) AS names, array_agg(number) AS seqs, array_agg(i) AS places
+    FROM (
+      SELECT name, number, i, ntile(8) OVER (ORDER BY name COLLATE "C") AS eighth
+      FROM unnest(rooms, numbers, seqs, usable) WITH ORDINALITY given(name, number, seq, free, i)
+      WHERE free AND seq IS NULL AND cardinality(rooms) > 1
+    ) rest GROUP BY eighth ORDER BY eighth
+  LOOP
+    CONTINUE WHEN NOT _msglog_store(part.names, part.seqs, id, content);
+    FOREACH place IN ARRAY part.places LOOP
+      outcomes[place] := 'stored';
+    END LOOP;
+  END LOOP;
+  RETURN QUERY
+  SELECT name, result, CASE WHEN result = 'stored' THEN number ELSE seq END
+  FROM unnest(rooms, numbers, outcomes, seqs) given(name, number, result, seq);
 END $$;
 
 -- Returns the messages after a cursor, which is 0 or the next_cursor of a page.
 CREATE OR REPLACE FUNCTION msglog_read(room text, after bigint, most integer DEFAULT 100) RETURNS SETOF msglog_page
-LANGUAGE plpgsql SET search_path FROM CURRENT AS $$
+LANGUAGE plpgsql AS $$
 BEGIN
   PERFORM _msglog_require(after >= 0, 'a cursor is 0, or the next_cursor of a page');
   RETURN QUERY SELECT * FROM _msglog_page(room, after, NULL, most);
 END $$;
 
+-- Like msglog_read, for a reader to which seqsvr reported the number "issued" waited_ms ago. Repeat
+-- the call until the cursor reaches that number. After the grace period it voids the number, so a
+-- late writer has to take a new one, which the reader's watch reports.
+CREATE OR REPLACE FUNCTION msglog_follow(room text, after bigint, issued bigint, waited_ms double precision, most integer DEFAULT 100)
+RETURNS SETOF msglog_page LANGUAGE plpgsql AS $$
+DECLARE
+  page msglog_page;
+  needed bigint[];
+BEGIN
+  PERFORM _msglog_require(issued >= 0 AND waited_ms IS NOT NULL, 'pass the number that seqsvr reported, and the milliseconds since then');
+  FOR page IN SELECT * FROM msglog_read(room, after, most) LOOP
+    IF page.seq IS NULL AND NOT page.waiting AND page.next_cursor < issued THEN
+      page.waiting := true;
+      needed := ARRAY(SELECT page.next_cursor + generate_series(1, least(issued - 1 - page.next_cursor, 32))) || issued;
+      IF waited_ms >= _msglog_grace() AND _msglog_may_void(room, needed) THEN
+        PERFORM _msglog_store(ARRAY[room], ARRAY[issued], NULL, NULL);
+      END IF;
+    END IF;
+    RETURN NEXT page;
+  END LOOP;
+END $$;
+
 -- Returns the newest messages, as far as no absent number holds them back. Continue with
 -- msglog_read in either case: a busy conversation nearly always has an absent number near its end.
 CREATE OR REPLACE FUNCTION msglog_tail(room text, most integer DEFAULT 100) RETURNS SETOF msglog_page
-LANGUAGE plpgsql SET search_path FROM CURRENT AS $$
+LANGUAGE plpgsql AS $$
 BEGIN
   RETURN QUERY SELECT * FROM _msglog_page(room, _msglog_start(room, 9223372036854775807, most), NULL, most);
 END $$;
 
 -- Returns the last messages below a message's number. A waiting page has none: repeat the call.
 CREATE OR REPLACE FUNCTION msglog_before(room text, number bigint, most integer DEFAULT 100) RETURNS SETOF msglog_page
-LANGUAGE plpgsql SET search_path FROM CURRENT AS $$
+LANGUAGE plpgsql AS $$
 BEGIN
   PERFORM _msglog_require(number > 0, 'a number is at least 1');
   RETURN QUERY SELECT * FROM _msglog_page(room, _msglog_start(room, number - 1, most), number - 1, most);
@@ -282,11 +465,72 @@ END $$;
 
 -- Counts the stored messages after each conversation's read position, in the order of the arrays.
 CREATE OR REPLACE FUNCTION msglog_unread(rooms text[], positions bigint[]) RETURNS TABLE (room text, unread bigint)
-LANGUAGE plpgsql STABLE SET search_path FROM CURRENT AS $$
+LANGUAGE plpgsql STABLE AS $$
 BEGIN
   PERFORM _msglog_require(cardinality(rooms) = cardinality(positions) AND array_position(positions, NULL) IS NULL,
     'each conversation needs one read position');
   RETURN QUERY
-  SELECT given.name, (SELECT count(message_id) FROM messages WHERE conversation = given.name AND seq > given.read_up_to)
+  SELECT given.name, (
+    SELECT count(message_id) FROM (SELECT message_id FROM messages WHERE conversation = given.name AND seq > given.read_up_to ORDER BY seq) later)
   FROM unnest(rooms, positions) WITH ORDINALITY given(name, read_up_to, i) ORDER BY given.i;
 END $$;
+
+-- Returns the last stored message of each conversation that has one, in the order of the array. It
+-- never waits for a writer, so its numbers are not cursors.
+CREATE OR REPLACE FUNCTION msglog_latest(rooms text[]) RETURNS TABLE (room text, seq bigint, message_id text, body bytea, created_ms bigint)
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN QUERY
+  SELECT given.name, newest.seq, newest.message_id::text COLLATE "default", newest.body, newest.created_ms
+  FROM unnest(rooms) WITH ORDINALITY given(name, i), LATERAL (
+    SELECT * FROM messages m WHERE m.conversation = given.name AND coalesce(m.message_id, '') <> '' ORDER BY m.seq DESC LIMIT 1
+  ) newest ORDER BY given.i;
+END $$;
+
+-- Deletes the messages up to a number, and forgets their IDs. Returns "purged", or "wait" if nothing
+-- was deleted: commit, and repeat the call after a pause.
+CREATE OR REPLACE FUNCTION msglog_purge(room text, through bigint, OUT outcome text)
+LANGUAGE plpgsql SET lock_timeout = '10ms' AS $$
+DECLARE
+  scan record;
+  new_floor bigint;
+BEGIN
+  PERFORM _msglog_check(ARRAY[room]);
+  PERFORM _msglog_require(through >= 0, 'the number to purge through is at least 0');
+  -- Every number of the range needs its row first, so that no slow writer is still storing one.
+  scan := _msglog_scan(room, 0, through, 2147483647);
+  IF scan.blocked THEN
+    PERFORM _msglog_void(room, scan.reached);
+    outcome := 'wait';
+    RETURN;
+  END IF;
+
+  new_floor := _msglog_covered(room, least(through, scan.reached));
+  IF new_floor > 0 THEN
+    INSERT INTO messages (conversation, seq, last_seq, created_ms) VALUES (room, 0, new_floor, _msglog_now())
+    ON CONFLICT (conversation, seq) DO UPDATE SET last_seq = new_floor WHERE messages.last_seq < new_floor;
+    DELETE FROM messages WHERE conversation = room AND seq > 0 AND seq <= new_floor;
+    PERFORM _msglog_note_written(ARRAY[room]);
+  END IF;
+  outcome := 'purged';
+EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+  outcome := 'wait';
+END $$;
+
+-- These settings last for the duration of a call.
+--
+-- The path names the schema itself, because "$user" would mean the caller. Unless pg_temp is listed,
+-- a temporary table comes first.
+--
+-- Statistics describe an average conversation, and can be stale. Each query above therefore asks for
+-- the order of one index, with a range even for a single row, and the planner may not get that order
+-- otherwise. It gives the remaining small sorts a huge cost, which must not start the JIT compiler.
+FOR callable IN
+  SELECT oid FROM pg_proc WHERE pronamespace = quote_ident(current_schema())::regnamespace
+    AND proname ~ '^msglog_(append|append_many|read|follow|tail|before|unread|latest|purge)$'
+LOOP
+  EXECUTE 'ALTER FUNCTION ' || callable || ' SET search_path = ' || quote_ident(current_schema()) || ', pg_temp'
+    || ' SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off SET plan_cache_mode = force_generic_plan';
+END LOOP;
+
+END $install$;

@@ -54,11 +54,21 @@ func TestSQLFunctions(t *testing.T) {
 		"a purge by the Go package":         sqlRoom.purge,
 		"a hung writer holds no other call": sqlRoom.hungWriter,
 		"uncommitted rows are never passed": sqlRoom.uncommitted,
+		"fan-out":                           sqlRoom.fanOut,
+		"fan-out beside a locked inbox":     sqlRoom.fanOutBesideLock,
+		"following":                         sqlRoom.follow,
+		"a purge in SQL":                    sqlRoom.purgeInSQL,
+		"latest messages":                   sqlRoom.latest,
+		"few calls wait for a hung writer":  sqlRoom.fewWait,
+		"foreign tables":                    sqlRoom.foreignTables,
+		"the owner's schema and grace":      sqlRoom.ownerSchema,
+		"read-only callers":                 sqlRoom.readOnly,
+		"an upgrade from 0.6.0":             sqlRoom.upgrade,
 		"bad arguments":                     sqlRoom.badArguments,
 		"another schema":                    sqlRoom.otherSchema,
 		"races with the Go package":         sqlRoom.races,
 	} {
-		t.Run(name, func(t *testing.T) { test(sqlRoom{t, db, db}) })
+		t.Run(name, func(t *testing.T) { test(sqlRoom{t, source, db, db}) })
 	}
 }
 
@@ -70,8 +80,9 @@ type querier interface {
 // sqlRoom calls the functions for the conversation that is named after its test.
 type sqlRoom struct {
 	*testing.T
-	db *sql.DB
-	q  querier
+	source string
+	db     *sql.DB
+	q      querier
 }
 
 // begin returns a room whose calls share a transaction that has run the statement.
@@ -81,7 +92,7 @@ func (r sqlRoom) begin(statement string) (sqlRoom, *sql.Tx) {
 	r.Cleanup(func() { tx.Rollback() })
 	_, err = tx.Exec(statement)
 	must(r, err)
-	return sqlRoom{r.T, r.db, tx}, tx
+	return sqlRoom{r.T, r.source, r.db, tx}, tx
 }
 
 func (r sqlRoom) try(number int64, id, body string) (outcome string, stored int64, err error) {
@@ -371,19 +382,22 @@ func (r sqlRoom) races() {
 			}
 		})
 	}
-	seen := make([][]int64, 3)
+	seen := make([][]int64, 4)
 	for reader := range seen {
 		running.Go(func() {
 			for p := (sqlPage{}); len(seen[reader]) < writers*each && ctx.Err() == nil; {
 				var err error
-				if reader == 0 {
+				switch reader {
+				case 0:
 					var page msglog.Page
 					page, err = log.Read(ctx, r.Name(), p.cursor, 7)
 					p = sqlPage{cursor: page.Cursor}
 					for _, m := range page.Messages {
 						p.numbers = append(p.numbers, m.Seq)
 					}
-				} else {
+				case 1:
+					p, err = r.page(fmt.Sprintf("follow($1, %d, %d, 0, 7)", p.cursor, numbers.last.Load()))
+				default:
 					p, err = r.page(fmt.Sprintf("read($1, %d, 7)", p.cursor))
 				}
 				if err != nil {

@@ -69,6 +69,9 @@ const noBody = "SUBSTR(body, 1, 0)"
 // but may return messages above it.
 func (l *Log) read(ctx context.Context, conversation string, cursor, through int64, limit int, body string) (Page, error) {
 	page := Page{Cursor: cursor}
+	if err := l.checkTable(ctx); err != nil {
+		return page, err
+	}
 	start, awaited := time.Now(), int64(0)
 	for {
 		rows, err := l.rows(ctx, conversation, page.Cursor, limit, body)
@@ -131,7 +134,7 @@ func (p *Page) advance(rows []row, limit int) []row {
 func (l *Log) rows(ctx context.Context, conversation string, cursor int64, limit int, body string) (all []row, err error) {
 	const columns = "SELECT seq, last_seq, created_ms, message_id, "
 	found, err := l.db.QueryContext(ctx, l.sql(
-		columns+noBody+" AS body FROM $T WHERE conversation = ? AND seq = 0 UNION ALL "+
+		"SELECT * FROM ("+columns+noBody+" AS body FROM $T WHERE conversation = ? AND "+purgeMarker+") marker UNION ALL "+
 			"SELECT * FROM ("+columns+body+" AS body FROM $T WHERE conversation = ? AND seq > ? ORDER BY seq LIMIT ?) later UNION ALL "+
 			"SELECT * FROM ("+columns+noBody+" AS body FROM $T WHERE conversation = ? AND seq <= ? ORDER BY seq DESC LIMIT 1) earlier ORDER BY seq"),
 		conversation, conversation, cursor, limit, conversation, cursor)

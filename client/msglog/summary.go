@@ -12,7 +12,12 @@ import (
 // Unread counts the stored messages after each conversation's read position. Unused numbers are not
 // counted. The cost is proportional to the number of unread messages.
 func (l *Log) Unread(ctx context.Context, read map[string]int64) (map[string]int64, error) {
-	const count = "SELECT column1, (SELECT COUNT(message_id) FROM $T WHERE conversation = column2 AND seq > column3)"
+	count := "SELECT column1, (SELECT COUNT(message_id) FROM $T WHERE conversation = column2 AND seq > column3)"
+	if l.cfg.Dialect == PostgreSQL {
+		// The order and the hidden null limit select the primary key; see hideLimits.
+		count = "SELECT column1, COUNT(message_id) FROM (SELECT message_id FROM $T WHERE conversation = column2 AND seq > column3 " +
+			"ORDER BY seq LIMIT (SELECT CAST(NULL AS BIGINT))) later"
+	}
 	unread, positions := make(map[string]int64, len(read)), make([]position, 0, len(read))
 	for c, seq := range read {
 		unread[c], positions = 0, append(positions, position{c, seq})

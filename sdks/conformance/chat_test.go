@@ -15,6 +15,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/lib/pq"
 
@@ -54,17 +55,25 @@ func TestChat(t *testing.T) {
 				r.killWriter(i)
 			}
 			r.delayWriter(0, r.loseNode)
+			r.awaitIdleReaders()
 			if wrong := r.wrongReaders(); len(wrong) > 0 {
 				t.Error(strings.Join(wrong, "\n"))
 			}
 		})
 	}
+	t.Run("Gateway", func(t *testing.T) {
+		_, err := db.Exec("DROP TABLE IF EXISTS messages;" + string(functions))
+		must(t, err)
+		testGateway(&chat{t: t, cluster: c, numbers: c.goSDK(), db: db, port: port, space: "uid", room: "1"})
+	})
 	t.Run("FailsWithoutTheFence", func(t *testing.T) {
 		const fence = "blocked := following.seq - 1 > reached;"
 		if !strings.Contains(string(functions), fence) {
 			t.Fatalf("the functions lack %q", fence)
 		}
-		r := start(t, strings.Replace(string(functions), fence, "", 1), exact, languages())
+		// On a slow machine, the readers would otherwise void the number before a later message exists.
+		const patient = "CREATE OR REPLACE FUNCTION msglog_grace_ms() RETURNS integer LANGUAGE sql AS 'SELECT 3600000'"
+		r := start(t, strings.Replace(string(functions), fence, "", 1)+patient, exact, languages())
 		r.delayWriter(0, func() {})
 		if wrong := r.wrongReaders(); len(wrong) != len(r.readers) {
 			t.Errorf("only %d of %d readers missed the late message", len(wrong), len(r.readers))
@@ -190,7 +199,7 @@ func (r *chat) catchUpWithout(stalled *chatter) {
 // stall lets a writer take a number, and holds up its insert until the relay is unlocked.
 func (r *chat) stall(w *chatter) (unlock func()) {
 	current := func() int64 {
-		n, err := r.numbers.Current(r.t.Context(), client.Name(r.space, r.room))
+		n, err := r.numbers.Current(r.t.Context(), client.In(r.space, r.room))
 		must(r.t, err)
 		return n
 	}
@@ -215,27 +224,58 @@ func (r *chat) delayWriter(i int, meanwhile func()) {
 // killWriter kills a writer that has a number. Nobody repeats its message.
 func (r *chat) killWriter(i int) {
 	w := r.writers[i]
+	r.killWithNumber(w)
+	r.writers[i] = r.start(w.language, "send")
+	r.catchUp()
+}
+
+func (r *chat) killWithNumber(w *chatter) {
 	unlock := r.stall(w)
 	must(r.t, w.cmd.Process.Kill())
 	w.relay.silenced.Store(w.relay.accepted.Load())
 	unlock()
 	r.killed = append(r.killed, w)
-	r.writers[i] = r.start(w.language, "send")
-	r.catchUp()
+}
+
+// awaitIdleReaders abandons the room's last number, and waits until no reader uses the database.
+func (r *chat) awaitIdleReaders() {
+	_, err := r.numbers.Alloc(r.t.Context(), client.In(r.space, r.room))
+	must(r.t, err)
+	traffic := func() (bytes int64) {
+		for _, p := range r.readers {
+			bytes += p.relay.bytes.Load()
+		}
+		return bytes
+	}
+	testenv.Eventually(r.t, patience, "the readers to stop querying", func() bool {
+		before := traffic()
+		time.Sleep(500 * time.Millisecond)
+		return traffic() == before
+	})
+}
+
+// owner returns the node that serves the room's key in a space.
+func (r *chat) owner(space string) *testNode {
+	var route struct{ Owner string }
+	must(r.t, json.Unmarshal([]byte(r.cluster.seqctl("route", r.room, "--space", space, "--output", "json")), &route))
+	return r.cluster.nodes[slices.IndexFunc(r.cluster.nodes, func(n *testNode) bool { return n.name == route.Owner })]
 }
 
 // loseNode takes the room's node away under load, and starts it again without its arena.
 func (r *chat) loseNode() {
-	var route struct{ Owner string }
-	must(r.t, json.Unmarshal([]byte(r.cluster.seqctl("route", r.room, "--space", "conv", "--output", "json")), &route))
-	n := r.cluster.nodes[slices.IndexFunc(r.cluster.nodes, func(n *testNode) bool { return n.name == route.Owner })]
+	n := r.owner("conv")
 	r.sendBursts(r.writers[0])
-	r.cluster.kill(n)
-	must(r.t, os.RemoveAll(n.arenas))
-	must(r.t, os.Mkdir(n.arenas, 0o700))
+	r.destroy(n)
 	r.sendBursts(r.writers[0])
 	r.cluster.start(n)
 	r.cluster.awaitReady()
+}
+
+// destroy kills a node, and erases its arena.
+func (r *chat) destroy(n *testNode) {
+	r.cluster.kill(n)
+	must(r.t, os.RemoveAll(n.arenas))
+	must(r.t, os.Mkdir(n.arenas, 0o700))
 }
 
 // wrongReaders describes the readers whose output is not exactly the table's messages. It also

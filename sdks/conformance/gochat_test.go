@@ -10,7 +10,6 @@ import (
 	"io"
 	"os"
 	"strings"
-	"time"
 
 	_ "github.com/lib/pq"
 
@@ -40,16 +39,18 @@ func goChat(command, space, room string) error {
 	if err != nil {
 		return err
 	}
-	for page := (msglog.Page{}); command == "follow"; time.Sleep(50 * time.Millisecond) {
-		if page, err = log.Read(ctx, room, page.Cursor, 100); err != nil {
-			return err
-		}
-		for _, m := range page.Messages {
-			fmt.Println(m.Seq, string(m.Body))
-		}
+	if command == "follow" {
+		return goFollow(ctx, numbers, log, space, room)
 	}
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		id, text, _ := strings.Cut(lines.Text(), " ")
+		if command == "fan-out" {
+			if err := fanOut(ctx, db, numbers, id); err != nil {
+				return err
+			}
+			fmt.Println(id)
+			continue
+		}
 		receipt, err := log.Append(ctx, room, id, []byte(text))
 		if err != nil {
 			return err
@@ -57,4 +58,26 @@ func goChat(command, space, room string) error {
 		fmt.Println(receipt.Seq)
 	}
 	return io.EOF
+}
+
+func goFollow(ctx context.Context, numbers *client.Client, log *msglog.Log, space, room string) error {
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	var cursor int64
+	fail(numbers.WatchKeys(ctx, []client.Key{client.In(space, room)}, func(news client.KeyNews) {
+		for _, reading := range news.Readings {
+			for cursor < reading.Current {
+				page, err := log.Follow(ctx, room, cursor, reading.Current, 100)
+				if err != nil {
+					fail(err)
+					return
+				}
+				for _, m := range page.Messages {
+					fmt.Println(m.Seq, string(m.Body))
+				}
+				cursor = page.Cursor
+			}
+		}
+	}))
+	return context.Cause(ctx)
 }

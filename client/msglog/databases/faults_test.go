@@ -239,6 +239,20 @@ func upTo(acknowledged map[int64][]string, cursor int64) (history []string) {
 	return history
 }
 
+// withoutFence changes the control's table, so that a void does not stop a late writer.
+func withoutFence(dialect msglog.Dialect, schema string) string {
+	if dialect != msglog.PostgreSQL {
+		return strings.Replace(schema, "PRIMARY KEY (conversation, seq),", "", 1)
+	}
+	// Here the log refuses a table without its primary key.
+	return schema + `;
+		CREATE FUNCTION delete_void() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+			DELETE FROM unfenced WHERE conversation = NEW.conversation AND seq = NEW.seq AND last_seq = seq AND message_id IS NULL;
+			RETURN NEW;
+		END $$;
+		CREATE TRIGGER late BEFORE INSERT ON unfenced FOR EACH ROW WHEN (NEW.message_id IS NOT NULL) EXECUTE FUNCTION delete_void()`
+}
+
 // Clients send through two application processes while readers follow every conversation, and others
 // keep opening it at its end and paging backwards. The test delays and kills writers.
 // Halfway through, it also kills an AllocSvr and erases its memory.
@@ -268,7 +282,7 @@ func TestEveryReaderSeesEveryAcknowledgedMessageOnce(t *testing.T) {
 			must(t, err)
 			schema := messages.Schema()
 			if table.unfenced {
-				schema = strings.Replace(schema, "PRIMARY KEY (conversation, seq),", "", 1)
+				schema = withoutFence(d.Dialect, schema)
 			}
 			_, err = db.Exec(schema)
 			must(t, err)

@@ -1,11 +1,13 @@
 import static java.nio.charset.StandardCharsets.UTF_8;
 
+import io.github.seqsvr.Result;
 import io.github.seqsvr.SeqsvrClient;
 import io.github.seqsvr.Space;
 import java.sql.Connection;
 import java.sql.DriverManager;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
+import java.util.List;
 import java.util.Scanner;
 
 /**
@@ -42,11 +44,23 @@ public class Chat {
         }
     }
 
-    static void follow(Connection db, String room) throws Exception {
-        try (PreparedStatement read = db.prepareStatement("SELECT * FROM msglog_read(?, ?)")) {
-            read.setString(1, room);
-            read.setLong(2, 0);
-            while (true) {
+    static void follow(Connection db, Space space, String room) throws Exception {
+        long cursor = 0;
+        for (Result<Long> update : space.watch(List.of(room))) {
+            cursor = printThrough(db, room, cursor, update.get());
+        }
+    }
+
+    /** A number is reported before its message is stored, so this reads until the cursor reaches it. */
+    static long printThrough(Connection db, String room, long after, long issued) throws Exception {
+        long cursor = after;
+        long reported = System.nanoTime();
+        try (PreparedStatement read = db.prepareStatement("SELECT * FROM msglog_follow(?, ?, ?, ?)")) {
+            while (cursor < issued) {
+                read.setString(1, room);
+                read.setLong(2, cursor);
+                read.setLong(3, issued);
+                read.setLong(4, (System.nanoTime() - reported) / 1_000_000);
                 ResultSet page = read.executeQuery();
                 while (page.next()) {
                     if (page.getObject("seq") == null) {
@@ -55,10 +69,11 @@ public class Chat {
                         byte[] body = page.getBytes("body");
                         System.out.println(page.getLong("seq") + " " + (body == null ? "" : new String(body, UTF_8)));
                     }
-                    read.setLong(2, page.getLong("next_cursor"));
+                    cursor = page.getLong("next_cursor");
                 }
             }
         }
+        return cursor;
     }
 
     public static void main(String[] args) throws Exception {
@@ -69,7 +84,7 @@ public class Chat {
         try (Connection db = DriverManager.getConnection(System.getenv("JDBC_URL"));
                 SeqsvrClient client = SeqsvrClient.create()) { // reads the SEQ_* variables
             if (args[0].equals("follow")) {
-                follow(db, args[2]);
+                follow(db, client.space(args[1]), args[2]);
             }
             Scanner input = new Scanner(System.in, UTF_8);
             while (input.hasNext()) {

@@ -36,13 +36,19 @@ async function send(id, text) {
 }
 
 async function follow() {
-  for (let cursor = "0"; ;) {
-    const { rows } = await db.query("SELECT * FROM msglog_read($1, $2)", [room, cursor]);
-    for (const { seq, body } of rows) {
-      if (seq === null) await sleep(pause);
-      else console.log(seq, body?.toString() ?? "");
+  let cursor = 0n;
+  for await (const { current, error } of space.watch([room])) {
+    if (error) throw error;
+    // A number is reported before its message is stored.
+    for (const reported = performance.now(); cursor < current;) {
+      const values = [room, cursor, current, performance.now() - reported];
+      const { rows } = await db.query("SELECT * FROM msglog_follow($1, $2, $3, $4)", values);
+      for (const { seq, body } of rows) {
+        if (seq === null) await sleep(pause);
+        else console.log(seq, body?.toString() ?? "");
+      }
+      cursor = BigInt(rows[0].next_cursor);
     }
-    cursor = rows[0].next_cursor;
   }
 }
 

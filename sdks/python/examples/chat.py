@@ -29,22 +29,27 @@ def send(db: psycopg.Connection, space: seqsvr.Space, room: str, message_id: str
     raise TimeoutError(f"{room} is blocked")
 
 
-def follow(db: psycopg.Connection, room: str) -> None:
+def follow(db: psycopg.Connection, space: seqsvr.Space, room: str) -> None:
     cursor = 0
-    while True:
-        rows = db.execute("SELECT next_cursor, seq, body FROM msglog_read(%s, %s)", (room, cursor)).fetchall()
-        for _, seq, body in rows:
-            if seq is None:
-                time.sleep(PAUSE)
-            else:
-                print(seq, (body or b"").decode(errors="replace"), flush=True)
-        cursor = rows[0][0]
+    for update in space.watch([room]):
+        if update.error:
+            raise update.error
+        reported = time.monotonic()
+        while cursor < update.current:  # a number is reported before its message is stored
+            values = (room, cursor, update.current, (time.monotonic() - reported) * 1000)
+            rows = db.execute("SELECT next_cursor, seq, body FROM msglog_follow(%s, %s, %s, %s)", values).fetchall()
+            for _, seq, body in rows:
+                if seq is None:
+                    time.sleep(PAUSE)
+                else:
+                    print(seq, (body or b"").decode(errors="replace"), flush=True)
+            cursor = rows[0][0]
 
 
 def main(command: str, space: str, room: str) -> None:
     with psycopg.connect(autocommit=True) as db, seqsvr.Client() as client:  # they read PG* and SEQ_* variables
         if command == "follow":
-            follow(db, room)
+            follow(db, client.space(space), room)
         for line in sys.stdin:
             message_id, _, text = line.rstrip("\r\n").partition(" ")
             print(send(db, client.space(space), room, message_id, text), flush=True)

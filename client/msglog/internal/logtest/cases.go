@@ -138,6 +138,30 @@ var cases = map[string]func(room){
 		r.append("a", 1, 1)
 		r.reads(0, "1:a 2:b")
 	},
+	"a follower waits for the reported number": func(r room) {
+		r.cfg.Grace = time.Hour
+		ctx, cancel := context.WithTimeout(r.Context(), 50*time.Millisecond)
+		defer cancel()
+		if page, err := r.log().Follow(ctx, r.Name(), 0, 1, 10); err == nil {
+			r.Fatalf("followed past an absent number: %+v", page)
+		}
+		r.append("a", 1, 1)
+		if page, err := r.log().Follow(r.Context(), r.Name(), 0, 9999, 10); err != nil || labels(page) != "1:a" {
+			r.Fatalf("got %+v, %v", page, err)
+		}
+	},
+	"a follower reaches an abandoned number and the end of a gap": func(r room) {
+		cursor := int64(0)
+		for _, issued := range []int64{1, 5, 10000} {
+			page, err := r.log().Follow(r.Context(), r.Name(), cursor, issued, 10)
+			if err != nil || page.Cursor != issued {
+				r.Fatalf("following to %d: got %+v, %v", issued, page, err)
+			}
+			r.append(fmt.Sprint("late", issued), issued+1, cursor+1, max(issued-1, 1), issued, issued+1)
+			cursor = issued + 1
+		}
+		r.reads(0, "2:late1 6:late5 10001:late10000")
+	},
 	"a clock that is ahead only delays": func(r room) {
 		r.append("b", 2, 2)
 		_, err := r.db.Exec("UPDATE messages SET created_ms = 2 * created_ms WHERE conversation = '" + r.Name() + "'")

@@ -1,0 +1,151 @@
+package msglog_test
+
+import (
+	"fmt"
+	"net/url"
+	"os"
+	"regexp"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/seqsvr/seqsvr/client/msglog/internal/logtest"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+)
+
+// connect returns a room whose connections have a setting.
+func (r sqlRoom) connect(setting string) sqlRoom {
+	db := logtest.Database{Driver: "postgres", Source: r.source + "&options=" + url.QueryEscape("-c "+setting)}.Open(r)
+	return sqlRoom{r.T, r.source, db, db}
+}
+
+// Without lock timeouts, a call that waits at all keeps waiting, and can be counted.
+func (r sqlRoom) fewWait() {
+	const calls = 10
+	r = r.connect("search_path=patient")
+	r.exec("CREATE SCHEMA patient;" + regexp.MustCompile(`lock_timeout = '\w+'`).ReplaceAllString(functionsFile(r.T), "lock_timeout = 0"))
+	for call, most := range map[string]int64{
+		"read('1', 0 * $1)":                        1,
+		"read($1, 0)":                              2,
+		"follow($1, 2, 3, 0)":                      2,
+		"append('1', 4 + $1, 'hung1', '')":         1,
+		"append('1', 100 + $1, $1::int::text, '')": 1,
+	} {
+		r.exec("TRUNCATE messages; SELECT msglog_append(i::text, 2, 'later', '') FROM generate_series(0, 9) i")
+		_, hung := r.begin("INSERT INTO messages SELECT i, n, n, 0, 'hung' || n FROM generate_series(0, 9) i, generate_series(1, 3, 2) n")
+		var running sync.WaitGroup
+		var returned atomic.Int64
+		for i := range calls {
+			running.Go(func() {
+				if _, err := r.db.Exec("SELECT msglog_"+call, i); err != nil {
+					r.Error(err)
+				}
+				returned.Add(1)
+			})
+		}
+		var waiting int64
+		testenv.Eventually(r, logtest.Timeout, "each call has returned or waits", func() bool {
+			done := returned.Load()
+			must(r, r.db.QueryRow("SELECT count(*) FROM pg_locks WHERE NOT granted AND locktype = 'transactionid'").Scan(&waiting))
+			return done+waiting == calls
+		})
+		must(r, hung.Commit())
+		running.Wait()
+		if waiting > most {
+			r.Errorf("%s: %d of %d calls waited, want at most %d", call, waiting, calls, most)
+		}
+	}
+
+	// Readers that never commit keep no slot.
+	r.exec("TRUNCATE messages; SELECT msglog_append(i::text, 2, 'later', '') FROM generate_series(0, 9) i")
+	r.begin("SELECT msglog_read(i::text, 0) FROM generate_series(0, 9) i")
+	r.absentNumber()
+}
+
+func (r sqlRoom) foreignTables() {
+	r = r.connect("search_path=existing")
+	schema := r.goLog(nil).Schema()
+	create := func(table string) { r.exec("DROP SCHEMA IF EXISTS existing CASCADE; CREATE SCHEMA existing;" + table) }
+	for _, c := range []struct {
+		right, wrong, want string
+		goRefuses          bool
+	}{
+		{"last_seq", "other", "column last_seq bigint", true},
+		{"seq)", "seq, created_ms)", "PRIMARY KEY", true},
+		{"message_id)", "message_id, created_ms)", "UNIQUE", true},
+		{"seq BIGINT", "seq INTEGER", "column seq bigint", false},
+		{"BYTEA", "BYTEA NOT NULL", "column body bytea NULL", false},
+		{"seq)", "seq) DEFERRABLE", "PRIMARY KEY", false},
+		{"UNIQUE", "UNIQUE NULLS NOT DISTINCT", "UNIQUE", false},
+	} {
+		create(strings.Replace(schema, c.right, c.wrong, 1))
+		_, err := r.db.Exec(functionsFile(r.T))
+		r.failsWith(err, c.want)
+		if c.goRefuses {
+			_, err = r.goLog(&jumpyCounter{}).Append(r.Context(), "room", "a", nil)
+			r.failsWith(err, "the keys of Log.Schema")
+		}
+	}
+	create(schema + " PARTITION BY HASH (conversation); ALTER TABLE messages ADD sender text")
+	for i := range 2 {
+		r.exec(fmt.Sprintf("CREATE TABLE part%d PARTITION OF messages FOR VALUES WITH (MODULUS 2, REMAINDER %[1]d)", i))
+	}
+	r.exec(functionsFile(r.T))
+	r.purgeInSQL()
+}
+
+// The owner is no superuser, and installs through "$user" in the default path. The schema public has a log too.
+func (r sqlRoom) ownerSchema() {
+	r.exec(`CREATE ROLE "Chat"; CREATE ROLE web; CREATE SCHEMA AUTHORIZATION "Chat"; GRANT ALL ON messages TO web`)
+	owner := r.connect("role=Chat")
+	owner.exec(functionsFile(r.T))
+	owner.exec(`GRANT USAGE ON SCHEMA "Chat" TO web; GRANT SELECT, INSERT ON messages TO web;
+		CREATE OR REPLACE FUNCTION msglog_grace_ms() RETURNS integer LANGUAGE sql AS 'SELECT 5000'`)
+	owner.exec(functionsFile(r.T))
+
+	web, tx := r.begin("SET LOCAL ROLE web; SET LOCAL msglog.grace_ms = ''; CREATE TEMP TABLE messages (LIKE messages) ON COMMIT DROP")
+	web.yields(`(SELECT waiting FROM "Chat".msglog_follow($1, 0, 1, 4999))`, "(t)", r.Name())
+	web.yields(`"Chat".msglog_append($1, 1, 'a', '')`, "(stored,1)", r.Name())
+	web.yields("current_setting('enable_sort')", "on")
+	must(r, tx.Commit())
+	owner.sees("read($1, 0)", "[1] 1")
+	r.sees("read($1, 0)", "[] 0")
+	r.yields("(SELECT DISTINCT proname FROM pg_proc WHERE proname ~ '^msglog' AND proconfig IS NULL)", "(msglog_grace_ms)")
+
+	r.exec(`ALTER SCHEMA "Chat" RENAME TO renamed`)
+	_, err := r.db.Exec("SELECT renamed.msglog_append('room', 1, 'a', '')")
+	r.failsWith(err, "does not exist")
+}
+
+func (r sqlRoom) readOnly() {
+	r.exec("CREATE ROLE viewer; GRANT SELECT ON messages TO viewer")
+	r.store(1)
+	for setting, want := range map[string]string{"default_transaction_read_only=on": "is read-only", "role=viewer": "lacks INSERT"} {
+		reader := r.connect(setting)
+		for _, call := range []string{"read($1, 0)", "tail($1)", "before($1, 1)", "follow($1, 0, 1, 0)"} {
+			reader.refuses(call, want)
+		}
+		reader.yields("(SELECT seq, unread FROM msglog_latest(ARRAY[$1]), msglog_unread(ARRAY[$1], '{0}'))", "(1,1)", r.Name())
+		log := reader.goLog(nil)
+		_, err := log.Read(r.Context(), r.Name(), 0, 1)
+		r.failsWith(err, "accepts inserts")
+		_, err = log.Tail(r.Context(), "empty", 1)
+		r.failsWith(err, "accepts inserts")
+	}
+}
+
+func (r sqlRoom) upgrade() {
+	released, err := os.ReadFile("testdata/postgresql-0.6.0.sql")
+	must(r, err)
+	r = r.connect("search_path=upgraded")
+	r.exec("CREATE SCHEMA upgraded;" + string(released))
+	r.store(1, 100, 102)
+	r.sees("read($1, 0, 1)", "[1] 1")
+	r.exec("CREATE VIEW lobby AS SELECT * FROM msglog_tail('lobby');" + functionsFile(r.T))
+	r.append(103, "m1", "", "duplicate 1")
+	r.append(50, "late", "", "taken")
+	r.store(101)
+	r.sees("follow($1, 0, 103, 0)", "[1 100 101 102] 103")
+	const functions = "SELECT proname, proargtypes, prosrc FROM pg_proc WHERE pronamespace::regnamespace::text = "
+	r.yields("("+functions+"'upgraded' EXCEPT "+functions+"'public')", "")
+}
