@@ -47,6 +47,31 @@ func TestRestartedNodeIgnoresOutdatedSharedMemory(t *testing.T) {
 	}
 }
 
+func TestNewLeaderRecognizesAnOutdatedArenaOfAResidentSpace(t *testing.T) {
+	for _, firstBatch := range []storetest.Fate{storetest.Deliver, storetest.LoseRequest} {
+		inRig(t, storetest.Config{Auto: true}, func(r *rig) {
+			n := r.boot("a", resident)
+			n.take(t, uid(1), 10)
+			time.Sleep(time.Minute)
+			if batches := len(r.store.Executed()); batches != 2 {
+				t.Errorf("%d batches for one call, want 2", batches)
+			}
+			old := n.memory.Clone()
+			n.net.Fates(firstBatch)
+			n.take(t, uid(1), 20)
+			time.Sleep(9 * time.Second) // By now, another space has recorded the number.
+			n.Kill()
+			n.memory = old
+			r.store.PutBack(r.store.Data())
+			n = r.boot("a", resident)
+			time.Sleep(3 * time.Second) // Wait for the previous session's lease to expire.
+			if got := n.take(t, uid(1), 1); got.First != 101 || got.HoleTo != 100 {
+				t.Errorf("got %+v, want 101 after a declared gap", got)
+			}
+		})
+	}
+}
+
 // oneStream is a StoreConn that allows only one session stream to be opened.
 type oneStream struct {
 	StoreConn

@@ -140,7 +140,9 @@ func (t *Table) sweptShelves(sec *Section) []arena.Shelf {
 
 // recordFloors persists the last numbers of idle keys until ctx ends.
 func (t *Table) recordFloors(ctx context.Context) {
+	var witnessed witness
 	for pause := sweepEvery; notify.Pause(ctx, pause) && !t.lost.Load(); {
+		t.witnessNumbers(&witnessed)
 		began, rested := time.Now(), time.Duration(0)
 		var records []storelink.Item
 		for i := range t.sections {

@@ -182,7 +182,7 @@ func (s *sender) send(b *batch) {
 		s.settle(moot, nil, ErrMoot)
 		s.cfg.Settled()
 	}
-	if len(kept) == 0 {
+	if len(kept) == 0 && !slices.Contains(moot, Item(emptyBatch{})) {
 		return
 	}
 	s.inFlight = append(s.inFlight, b)
