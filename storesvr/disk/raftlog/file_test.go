@@ -120,3 +120,18 @@ func TestStagedNumberIsStoredOnlyWithTheNextWrite(t *testing.T) {
 		t.Errorf("after an append, the term is %d", term)
 	}
 }
+
+func TestCompactionDoesNotStoreHalfAVote(t *testing.T) {
+	key := []byte("LastVoteTerm")
+	log := logOf(t, t.TempDir(), 2*compactEntries)
+	defer log.Close()
+	must(t, log.StageUint64(key, 7))
+	must(t, log.DeleteRange(1, compactEntries+10))
+	if term, _ := log.GetUint64(key); term != 0 {
+		t.Errorf("term %d is stored without its candidate", term)
+	}
+	must(t, log.Set([]byte("LastVoteCand"), []byte("n2")))
+	if term, _ := log.GetUint64(key); term != 7 {
+		t.Errorf("the vote is stored with term %d", term)
+	}
+}

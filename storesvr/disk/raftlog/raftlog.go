@@ -36,7 +36,7 @@ type Log struct {
 	broken error
 	// appendedAt is the time of the last StoreLogs.
 	appendedAt time.Time
-	// staged holds values of the stable store that the next write includes.
+	// staged holds values of the stable store that the next append or Set includes.
 	staged map[string][]byte
 
 	mu   sync.RWMutex
@@ -114,11 +114,6 @@ func (r *Log) transact(tx func() error) error {
 // in-memory summary and runs the optional callback, both under the same lock.
 func (r *Log) write(h logHead, entries []*raft.Log, publish func()) error {
 	h.Committed = r.committed.Load()
-	if len(r.staged) > 0 {
-		h.Stable = maps.Clone(h.Stable)
-		maps.Copy(h.Stable, r.staged)
-		clear(r.staged)
-	}
 	text, err := json.Marshal(h)
 	if err != nil {
 		return err
@@ -133,6 +128,18 @@ func (r *Log) write(h logHead, entries []*raft.Log, publish func()) error {
 		publish()
 	}
 	return nil
+}
+
+// takeStaged returns the summary with the staged values. A deletion must not use it: a compaction runs
+// beside a vote, and would store the vote's term without its candidate.
+func (r *Log) takeStaged() logHead {
+	h := r.head
+	if len(r.staged) > 0 {
+		h.Stable = maps.Clone(h.Stable)
+		maps.Copy(h.Stable, r.staged)
+		clear(r.staged)
+	}
+	return h
 }
 
 // FirstIndex is 0 if the log is empty.
@@ -191,7 +198,7 @@ func (r *Log) StoreLogs(logs []*raft.Log) error {
 	defer r.writing.Unlock()
 	r.appendedAt = time.Now()
 	sums := make(map[uint64]uint64, len(logs))
-	h, stored := r.head, make([]*raft.Log, len(logs), len(logs)+1)
+	h, stored := r.takeStaged(), make([]*raft.Log, len(logs), len(logs)+1)
 	for i, l := range logs {
 		if old, replaced := r.sums[l.Index]; replaced {
 			h.remove(old)
@@ -233,10 +240,10 @@ func (r *Log) Set(k, v []byte) error {
 	r.writing.Lock()
 	defer r.writing.Unlock()
 	r.staged[string(k)] = slices.Clone(v)
-	return r.write(r.head, nil, nil)
+	return r.write(r.takeStaged(), nil, nil)
 }
 
-// StageUint64 is like SetUint64, but the number takes effect only with the next write of any kind, in
+// StageUint64 is like SetUint64, but the number takes effect only with the next append or Set, in
 // the same transaction.
 func (r *Log) StageUint64(k []byte, v uint64) error {
 	r.writing.Lock()

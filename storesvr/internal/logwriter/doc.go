@@ -40,4 +40,20 @@
 // Writer measures its writes, and rewrites the log's summary when it is idle, so that a bad disk
 // shows without traffic. Transport measures the followers. An acknowledgment that it holds back for
 // long proves that the follower is faster than the leader (followers.go).
+//
+// # Assumptions about hashicorp/raft
+//
+// The library documents none of these. library_test.go tests each, and names the version whose source
+// was checked against them.
+//
+//   - It stores only the three values of a vote, and the vote's term before its candidate.
+//   - Only replies to requests with entries, and to snapshots, count towards a commit.
+//   - Only its main loop appends, and a configuration takes effect after its StoreLogs.
+//   - Entries stay unchanged after StoreLogs has returned.
+//   - Every election but a transfer begins with a pre-vote.
+//   - A heartbeat is a request with four zero fields (quorum.IsHeartbeat).
+//   - VerifyLeader sends heartbeats at once.
+//   - Each round of an election reads ElectionTimeout again.
+//   - When HeartbeatTimeout falls, a follower checks its last contact at once, and a candidate restarts
+//     its timer if ElectionTimeout has changed.
 package logwriter

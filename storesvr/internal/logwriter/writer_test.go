@@ -62,6 +62,14 @@ type rig struct {
 
 // run starts a Writer on a node that leads three voters in term 3.
 func run(t *testing.T, play func(r *rig)) {
+	runWithoutBackground(t, func(r *rig) {
+		go r.Run()
+		play(r)
+	})
+}
+
+// runWithoutBackground is like run, but entries stay pending until another write takes them along.
+func runWithoutBackground(t *testing.T, play func(r *rig)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &rig{t: t, disk: &testDisk{InmemStore: raft.NewInmemStore()}, leads: true, members: []raft.Server{{ID: "a"}, {ID: "b"}, {ID: "c"}}}
 		must(t, r.disk.SetUint64([]byte(keyTerm), 3))
@@ -73,7 +81,6 @@ func run(t *testing.T, play func(r *rig)) {
 			Members: func() []raft.Server { return r.members },
 		})
 		must(t, err)
-		go r.Run()
 		defer time.Sleep(time.Second)
 		defer r.Stop()
 		play(r)
@@ -128,15 +135,15 @@ func TestOnlyALeaderWithAnotherVoterWritesInTheBackground(t *testing.T) {
 	}
 }
 
-func TestPendingEntriesAreWrittenBeforeANodeVotesTruncatesOrFollows(t *testing.T) {
+func TestPendingEntriesAreWrittenBeforeANodeVotesOrTruncates(t *testing.T) {
 	for last, step := range map[string]func(r *rig) error{
-		"LastVoteTerm=0 vote for b": func(r *rig) error { return r.Set([]byte(keyCandidate), []byte("b")) },
-		"deletion":                  func(r *rig) error { return r.DeleteRange(1, 1) },
-		"CurrentTerm=4 0 entries":   func(r *rig) error { return r.storeTerm(4) },
+		"LastVoteTerm=3 vote for b": func(r *rig) error {
+			return errors.Join(r.SetUint64([]byte(keyVoteTerm), 3), r.Set([]byte(keyCandidate), []byte("b")))
+		},
+		"deletion": func(r *rig) error { return r.DeleteRange(1, 1) },
 	} {
-		run(t, func(r *rig) {
+		runWithoutBackground(t, func(r *rig) {
 			r.appendWaits(raft.Log{Index: 1})
-			synctest.Wait()
 			must(r.t, step(r))
 			r.expectWrites("1 entries", last)
 		})
@@ -151,6 +158,9 @@ func TestVoteIsOneWriteAndATermNeverFalls(t *testing.T) {
 		r.expectWrites()
 		must(r.t, r.Set([]byte(keyCandidate), []byte("b")))
 		must(r.t, r.storeTerm(5))
+		if err := r.Set([]byte(keyCandidate), []byte("c")); !errors.Is(err, errNoVoteTerm) {
+			r.t.Errorf("a candidate without a new term: %v", err)
+		}
 		r.expectWrites("CurrentTerm=5 LastVoteTerm=4 vote for b")
 	})
 }

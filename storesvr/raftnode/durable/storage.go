@@ -22,7 +22,7 @@ import (
 type Storage struct {
 	Log    raft.LogStore
 	Stable raft.StableStore
-	// Stage sets a number of Stable with the next write to Log or Stable. If it is nil, each number
+	// Stage sets a number of Stable with the next append or Set. If it is nil, each number
 	// takes a write of its own.
 	Stage     func(key []byte, value uint64) error
 	Snapshots raft.SnapshotStore
