@@ -85,6 +85,7 @@ func (g *Group) start(tr raft.Transport) error {
 	g.wg.Go(g.writer.Run)
 	g.wg.Go(g.sendHeartbeats)
 	g.wg.Go(g.adaptElectionTimeout)
+	g.wg.Go(g.watchLeader)
 	if g.introducer != nil {
 		g.introducer.SetHost(g.host)
 	}

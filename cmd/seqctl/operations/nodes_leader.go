@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -33,7 +34,14 @@ may choose any store, and a leader whose disk is much slower than the others' ha
 	}
 }
 
+// moveLeaderTimeout replaces the default of --timeout. The leader that is moved is often a distant
+// one, and the command takes dozens of round trips to it.
+const moveLeaderTimeout = 20 * time.Second
+
 func moveLeader(ctx context.Context, a *app.App, node string) error {
+	if !a.TimeoutGiven {
+		a.Timeout = max(a.Timeout, moveLeaderTimeout)
+	}
 	j, err := askStatus(ctx, a)
 	if err != nil {
 		return err
