@@ -119,6 +119,21 @@ func TestWatchSendsInitialValuesAndThenChanges(t *testing.T) {
 	})
 }
 
+func TestWatchReportsAnAdvanceThatNoNumberFollows(t *testing.T) {
+	inRig(t, storetest.Config{}, func(r *rig) {
+		a, _ := bootPair(r)
+		a.take(t, uid(0), 1) // Only this key is in memory.
+		w := a.watch(t, uid(0), uid(1))
+		w.until("first values", func() bool { return len(w.values) == 2 })
+		for _, to := range []uint64{777, 999} {
+			for i := range uint32(2) {
+				a.advance(t, Advance{Key: uid(uint64(i)), To: terms.Seq(to)})
+				w.until("the advance", func() bool { return w.values[i] == to })
+			}
+		}
+	})
+}
+
 func TestSlowWatcherGetsLatestValueAndNumberOfMissedUpdates(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, _ := bootPair(r)

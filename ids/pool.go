@@ -37,6 +37,7 @@ type pool struct {
 // search starts at counter *at, and stores its final position there.
 func (p pool) take(ctx context.Context, at *uint32, n uint32) (first, count uint32, err error) {
 	counters := p.size / p.perCounter
+	n = withinLimit(p.counter, n)
 	for range counters {
 		key := p.key + "/" + strconv.Itoa(int(p.firstCounter+*at))
 		number, err := p.counter.Alloc(ctx, key, n)
@@ -56,6 +57,16 @@ func (p pool) take(ctx context.Context, at *uint32, n uint32) (first, count uint
 		*at = (*at + 1) % counters
 	}
 	return 0, 0, ErrUsedUp
+}
+
+// withinLimit returns n, or the size of the counter's largest allocation if that is smaller.
+func withinLimit(c Counter, n uint32) uint32 {
+	if limited, ok := c.(LimitedCounter); ok {
+		if most := limited.CountMax(); most > 0 && most < int64(n) {
+			return uint32(most)
+		}
+	}
+	return n
 }
 
 func counterKey(name, kind string) (string, error) {

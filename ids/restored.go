@@ -82,6 +82,7 @@ func (p pool) aboveFloor(ctx context.Context, key string, at uint32, number uint
 		if extra >= n {
 			extra = min(extra-n, p.perCounter/skipStepsMax)
 		}
+		extra = max(n, withinLimit(counter, extra+n)) - n
 		if number, err = counter.Alloc(ctx, key, extra+n); err != nil {
 			return 0, fmt.Errorf("skip the shares withheld after a restore: %w", err)
 		}

@@ -123,3 +123,37 @@ func TestTimeSlotsNeverRepeatAfterRestores(t *testing.T) {
 		})
 	}
 }
+
+// limitedCluster refuses large allocations, like a space with a limit on jumps.
+type limitedCluster struct {
+	restoredCluster
+	limit int64
+}
+
+func (c limitedCluster) CountMax() int64 { return c.limit }
+
+func (c limitedCluster) Alloc(ctx context.Context, key string, n uint32) (uint64, error) {
+	if int64(n) > c.limit {
+		return 0, ErrInvalid
+	}
+	return c.restoredCluster.Alloc(ctx, key, n)
+}
+
+func TestClaimsStayWithinTheLimitOfTheirCounter(t *testing.T) {
+	for _, limit := range []int64{1, 7, 100, 1 << 40} {
+		g := must[*TimeSlots](t)(NewTimeSlots(t.Context(), limitedCluster{restoredCluster{cluster: newCluster()}, limit}, "messages", 1))
+		seen, now := map[int64]bool{}, time.Now()
+		for range 3000 {
+			seen[must[int64](t)(g.Next(t.Context(), now))] = true
+		}
+		if g.Close(); len(seen) != 3000 {
+			t.Errorf("limit %d: %d different time-slot IDs", limit, len(seen))
+		}
+
+		restored := restoredCluster{newCluster(), 17_000, []time.Time{now}}
+		p := pool{counter: limitedCluster{restored, limit}, key: "k", size: 5000, perCounter: 1000}
+		if first, _, err := p.take(t.Context(), new(uint32), 1); first != 2500 || err != nil {
+			t.Errorf("limit %d: after a restore, the first share is %d: %v", limit, first, err)
+		}
+	}
+}

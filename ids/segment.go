@@ -125,10 +125,7 @@ func (g *Segments) fetch(s *segment) func(context.Context) error {
 		if s.next.Load() != nil {
 			return nil
 		}
-		size := s.nextSize(time.Now())
-		if limited, ok := g.counter.(LimitedCounter); ok && limited.CountMax() > 0 {
-			size = min(size, limited.CountMax())
-		}
+		size := int64(withinLimit(g.counter, uint32(s.nextSize(time.Now()))))
 		first, err := g.counter.Alloc(ctx, g.key, uint32(size))
 		if err != nil {
 			return fmt.Errorf("counter %s: %w", g.key, err)

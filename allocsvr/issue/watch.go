@@ -151,10 +151,11 @@ type keyWatch struct {
 type watchedSection struct {
 	sec  *sections.Section
 	keys []int
-	// epoch and taken record the section's state at the last poll. While both stay the same, no
-	// number was issued, so its keys need not be read.
+	// epoch, taken and left record the section's state at the last poll. While they stay the same, no
+	// number was issued and no counter advanced, so its keys need not be read.
 	epoch terms.Epoch
 	taken uint64
+	left  uint32
 }
 
 type watchedKey struct {
@@ -247,12 +248,12 @@ func (kw *keyWatch) pollSection(ws *watchedSection, moved bool, doubtful []int) 
 	}
 	// Read the section's total before the keys' counters. An allocation updates its counter first
 	// and the total second, so a change that this poll misses is seen by the next one.
-	taken := ws.sec.Taken()
+	taken, left := ws.sec.Taken(), ws.sec.Left()
 	fresh := epoch != ws.epoch
-	if !fresh && !moved && taken == ws.taken {
+	if !fresh && !moved && taken == ws.taken && left == ws.left {
 		return doubtful
 	}
-	ws.epoch, ws.taken = epoch, taken
+	ws.epoch, ws.taken, ws.left = epoch, taken, left
 	for _, i := range ws.keys {
 		k := &kw.keys[i]
 		if !kw.ranges.Has(k.key) {
@@ -265,8 +266,8 @@ func (kw *keyWatch) pollSection(ws *watchedSection, moved bool, doubtful []int) 
 				continue
 			}
 		}
-		// The key is not in memory. Its stored value can have changed only if it was evicted or
-		// migrated since the last poll, and either event changes ws.sec.Left().
+		// The key is not in memory. Its stored value can have changed only if it was evicted,
+		// advanced or migrated since the last poll, and each of these changes ws.sec.Left().
 		n := ws.sec.Left()
 		if fresh || k.held || !k.known || n != k.left {
 			doubt(i)

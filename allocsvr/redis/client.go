@@ -8,6 +8,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/connlimit"
 	"github.com/seqsvr/seqsvr/internal/rediskey"
+	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
 // client is the per-connection state that command handlers use. Only one goroutine uses it at a
@@ -23,6 +24,7 @@ type client struct {
 	resp         int // RESP protocol version, 2 or 3
 	space        int // the database number
 	db           rediskey.Database
+	dbSource     *terms.Space // identifies the list of spaces that db points into
 	name         string
 	tx           transaction
 	parser       parser

@@ -25,8 +25,7 @@ func onFields(h handler) func(*client, [][]byte) commandStatus {
 	return func(c *client, a [][]byte) commandStatus { return h(c, scope{hash: a[0], inHash: true}, a[1:]) }
 }
 
-// useDatabase selects a database by number. The lookup can be cached, because existing spaces never
-// change.
+// useDatabase selects a database by number.
 func (c *client) useDatabase(n int) error {
 	spaces := c.s.cfg.Spaces()
 	if len(spaces) == 0 {
@@ -36,12 +35,13 @@ func (c *client) useDatabase(n int) error {
 	if err != nil {
 		return err
 	}
-	c.space, c.db = n, db
+	c.space, c.db, c.dbSource = n, db, &spaces[0]
 	return nil
 }
 
 func (c *client) counter(in scope, text []byte) (rediskey.Counter, error) {
-	if c.db.Names == nil { // retry the lookup: a space for string keys may exist by now
+	// A list of spaces is never changed in place. A new one may have more spaces, or other settings.
+	if spaces := c.s.cfg.Spaces(); len(spaces) == 0 || &spaces[0] != c.dbSource {
 		if err := c.useDatabase(c.space); err != nil {
 			return rediskey.Counter{}, err
 		}

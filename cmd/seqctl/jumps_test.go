@@ -52,7 +52,11 @@ func TestJumpLimitHoldsUntilItIsForcedAndSurvivesARestore(t *testing.T) {
 		fmt.Fprintf(&rows, "room%d,%d\n", i, 5_000_000+i)
 	}
 	expectRun(t, server, rows.String(), "--space chat import - --dry-run", 1, "5000 rejected")
-	expectRun(t, server, "a,5\nb,5000\n", "--space chat import -", 1, "1 raised", "1 rejected")
+	expectRun(t, server, "a,5\nb,5000\n", "--space chat import -", 1, "nothing was imported", "1 rejected by max_jump")
+	expectRun(t, server, "", "--space chat current a -o json", 0, `"current":0`)
+	expectRun(t, server, "a,5\nb,5000\n", "--space chat import - --skip-invalid", 1, "1 raised", "1 rejected")
+	expectRun(t, server, "a,1005\n", "--space chat import -", 0, "1 raised")
+	expectRun(t, server, "", "space set chat --max-jump 9999999999999999999", 1, "above the largest number")
 	expectRun(t, server, rows.String(), "--space conv import -", 0, "5000 raised")
 	expectRun(t, server, rows.String(), "--space chat import - --force", 0, "5000 raised")
 	log := awaitAudit(t, server, "forced past max_jump: chat room")

@@ -105,7 +105,6 @@ The exit status is 1 if anything was rejected or there was nothing to import.`,
 	fileFlags.StringVar(&im.file.NextColumn, "next-column", "", "like --value-column, for a column of the numbers to issue next")
 	fileFlags.StringVar(&im.file.DecimalMark, "decimal-mark", "", `"." or ","; the other one separates thousands`)
 	fileFlags.BoolVar(&im.file.RoundUp, "round-up", false, "import a rounded number as its upper bound: 1.2E+15 as 1.3E+15")
-	fileFlags.BoolVar(&im.skipInvalid, "skip-invalid", false, "import the valid rows of a file that has invalid ones")
 	fileFlags.BoolVar(&im.mergeRepeated, "merge-repeated", false, "treat rows with the same key as one counter, even if they differ in other columns")
 	fileFlags.BoolVar(&im.segments, "segments", false, "the keys are names of segment ID generators, as in Leaf's table: start each above its number")
 	im.redis.declare(&redisFlags)
@@ -119,6 +118,7 @@ The exit status is 1 if anything was rejected or there was nothing to import.`,
 	fs.StringVar(&im.redis.user, "user", "", "Redis user name")
 	fs.BoolVar(&im.ifMissing, "if-missing", false, "leave existing counters unchanged, even if they are lower")
 	fs.BoolVar(&im.dry, "dry-run", false, "show how the input is read and what would change")
+	fs.BoolVar(&im.skipInvalid, "skip-invalid", false, "import the other rows if some are invalid or exceed a limit on jumps")
 	fs.BoolVar(&im.force, "force", false, "override the limits that spaces have on jumps")
 	app.YesFlag(c, &im.yes)
 	c.MarkFlagsMutuallyExclusive("hashes", "hash-field")
@@ -172,6 +172,9 @@ func (im *importing) run(c *cobra.Command, args []string) error {
 	if err == nil {
 		im.describe(description)
 		err = im.checkInput()
+	}
+	if err == nil {
+		err = im.checkJumps(ctx)
 	}
 	if err != nil {
 		im.AsJSON(importSummary{ImportJSON: im.raiser.ImportJSON})
@@ -338,6 +341,17 @@ func (im *importing) warnOfCutover(ctx context.Context) {
 	}
 }
 
+// eachTarget visits the advance of every counter.
+func (im *importing) eachTarget(visit func(client.Target) error) error {
+	names := map[terms.SpaceID]string{}
+	for _, sp := range im.known {
+		names[sp.ID] = sp.Name
+	}
+	return im.spool.eachCounter(func(c spooled) error {
+		return visit(client.Target{Key: client.In(names[c.Space], c.Key), To: c.Number, Issued: true, IfNone: im.ifMissing, Force: im.force})
+	})
+}
+
 func (im *importing) write(ctx context.Context) error {
 	im.raiser.Total = im.spool.count - im.repeated + im.raiser.Rejected
 	var highest int64
@@ -345,13 +359,7 @@ func (im *importing) write(ctx context.Context) error {
 		highest = max(highest, s.largest.Number)
 	}
 	im.raiser.Job = jumps.NewJob(jumps.Import, fmt.Sprintf("%d counters, up to %d", im.spool.count-im.repeated, highest))
-	names := map[terms.SpaceID]string{}
-	for _, sp := range im.known {
-		names[sp.ID] = sp.Name
-	}
-	err := im.spool.eachCounter(func(c spooled) error {
-		return im.raiser.Add(ctx, client.Target{Key: client.In(names[c.Space], c.Key), To: c.Number, Issued: true, IfNone: im.ifMissing, Force: im.force})
-	})
+	err := im.eachTarget(func(t client.Target) error { return im.raiser.Add(ctx, t) })
 	j, endErr := im.raiser.End(ctx)
 	if !im.AsJSON(importSummary{ImportJSON: j, Repeated: im.repeated}) {
 		verb := "raised"

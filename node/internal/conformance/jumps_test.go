@@ -101,6 +101,20 @@ func TestEveryProtocolLimitsAndAuditsJumps(t *testing.T) {
 		}
 	})
 
+	t.Run("an open Redis connection follows a change", func(t *testing.T) {
+		conn := goredis.NewClient(&goredis.Options{Addr: f.Endpoints().Redis, Password: admin.token(), ReadTimeout: waitTimeout, PoolSize: 1})
+		defer conn.Close()
+		for _, most := range []uint64{100, 99, 0} {
+			f.limitJumps(t, "conv", most)
+			for i := range 16 { // Some keys are local, and the others are forwarded.
+				if err := conn.IncrBy(t.Context(), fmt.Sprint("im:pooled", i), 100).Err(); (err != nil) != (most == 99) {
+					t.Errorf("with a max_jump of %d: %v", most, err)
+				}
+			}
+		}
+		must(t, conn.IncrBy(t.Context(), "im:pooled", 101).Err())
+	})
+
 	t.Run("users cannot write to the audit log", func(t *testing.T) {
 		rep, err := f.conn.Events(t.Context(), &seqpb.EventsRequest{Record: &seqpb.Event{Kind: "advance"}})
 		if err != nil || rep.Refusal == nil {
