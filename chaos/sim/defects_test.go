@@ -193,7 +193,6 @@ func findDefects(t *testing.T, defects []defect) {
 			for seed := uint64(1); seed <= defectSeeds; seed++ {
 				opt := d.options
 				opt.Seed, opt.Bugs, opt.Weather = seed, d.bugs, network.Calm()
-				opt.unaryCommits = true
 				rep := simulate(t, opt)
 				if slices.ContainsFunc(rep.Violations, func(v string) bool { return strings.Contains(v, d.want) }) {
 					t.Logf("caught with seed %d: %q", seed, rep.Violations[0])

@@ -61,8 +61,8 @@
 // (power_linux_test.go).
 //
 // Each store on real files draws its thresholds for read-ahead, checkpoints and flushes from the seed,
-// and one in eight keeps production's (statefile.go). The seed also selects the AllocSvrs that
-// pipeline their batches over a commit stream (storeconns.go). Raft's own requests are not pipelined.
+// and one in eight keeps production's (statefile.go). Raft's requests and the AllocSvrs' batches are
+// pipelined as in production. Every tenth seed makes a call for each batch, as with older stores.
 //
 // # Reproducing a run
 //

@@ -41,7 +41,6 @@ func TestSwitchingExactModeIsSafeWhenNodesSeeTheChangeLate(t *testing.T) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			t.Parallel()
 			opt := varied(t, seed).withExact()
-			opt.unaryCommits = true // streams would change the timing that these seeds were chosen for
 			checkReport(t, simulate(t, opt))
 		})
 	}

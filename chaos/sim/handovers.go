@@ -54,7 +54,6 @@ func requestWith(kind state.OpKind) func(*network.Message) bool {
 	return func(m *network.Message) bool { return !m.Reply && has(batchOf(m), kind) }
 }
 
-// replyTo matches only the replies of batches that were sent in calls of their own.
 func replyTo(kind state.OpKind) func(*network.Message) bool {
 	return func(m *network.Message) bool { return m.Reply && has(batchOf(m.Request), kind) }
 }

@@ -199,7 +199,7 @@ func TestBrokenHandoversAmongOtherOperationsKeepAllGuarantees(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			opt.Faults["broken-handover"] = 8
-			opt.Duration, opt.GapMin, opt.GapMax, opt.unaryCommits = 30*time.Second, 50*time.Millisecond, 500*time.Millisecond, true
+			opt.Duration, opt.GapMin, opt.GapMax = 30*time.Second, 50*time.Millisecond, 500*time.Millisecond
 			runSeeds(t, opt, 2, nil)
 		})
 	}

@@ -1,8 +1,13 @@
 package sim
 
 import (
+	"sync"
 	"testing"
+	"time"
 
+	"github.com/hashicorp/raft"
+
+	"github.com/seqsvr/seqsvr/chaos/sim/network"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -30,5 +35,29 @@ func TestThresholdsVaryBySeedAndIncludeTheDefaults(t *testing.T) {
 	}
 	if len(seen) < 10 || !seen[thresholds{}] {
 		t.Errorf("50 seeds gave only %+v", seen)
+	}
+}
+
+func TestScenariosPipelineEntriesAndBatches(t *testing.T) {
+	t.Parallel()
+	scenario := trap{tune: oneSection, play: func(p *play) {
+		p.mustAlloc(one, 5, 5*time.Second)
+		time.Sleep(time.Second)
+		var methods sync.Map
+		p.net.Hook(func(m *network.Message) network.Verdict {
+			if q, ok := m.Body.(*raft.AppendEntriesRequest); ok && len(q.Entries) > 0 || batchOf(m) != nil {
+				methods.Store(m.Method, true)
+			}
+			return network.Verdict{Exact: true}
+		})
+		p.mustAlloc(one+1, 5, 5*time.Second)
+		for method, want := range map[string]bool{"Commit": true, "Raft pipelined append": true, "Execute": false, "Raft append": false} {
+			if _, used := methods.Load(method); used != want {
+				t.Errorf("%s was used: %v", method, used)
+			}
+		}
+	}}
+	for _, v := range runPlay(t, 1, scenario, Bugs{}) {
+		t.Error(v)
 	}
 }

@@ -106,7 +106,7 @@ func (p *play) background(f func()) { p.wg.Go(f) }
 func runPlay(t *testing.T, seed uint64, tr trap, bugs Bugs) []string {
 	t.Helper()
 	logRepeatOnFailure(t, seed)
-	opt := Options{Seed: seed, Bugs: bugs, Allocs: 2, Spares: -1, Weather: network.Calm(), Step: 1000, unaryCommits: true}
+	opt := Options{Seed: seed, Bugs: bugs, Allocs: 2, Spares: -1, Weather: network.Calm(), Step: 1000}
 	if tr.tune != nil {
 		tr.tune(&opt)
 	}

@@ -67,7 +67,7 @@ func walkScenario(weather network.Weather) trap {
 	return trap{
 		tune: func(o *Options) {
 			o.Sets, o.ExactKeys, o.PartKeys, o.requestIDs = 2, 1, burstKeys, walkCapacity
-			o.Weather, o.unaryCommits = weather, false
+			o.Weather = weather
 			o.TTL = 10 * time.Second // Fewer heartbeats make idle time cheaper.
 		},
 		play: func(p *play) {

@@ -58,7 +58,7 @@ func TestSlowDisksAndDistantNodesMakeProgress(t *testing.T) {
 				Faults: Faults{c.fault: 1}, speeds: c.speeds, Weather: network.Calm(), ExactKeys: 4, Lossless: true,
 				Duration: 40 * time.Second, GapMin: 8 * time.Second, GapMax: 12 * time.Second, CallTimeout: 10 * time.Second, Rate: 5,
 			}
-			runSeeds(t, opt, 2, func(t *testing.T, rep Report) {
+			checkSeeds(t, opt, 2, func(t *testing.T, rep Report) {
 				if failed := rep.Operations - rep.Answered; failed > 0 {
 					t.Errorf("%d of %d calls failed", failed, rep.Operations)
 				}

@@ -9,6 +9,8 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
+const commitMethod = "Commit"
+
 // commitReply names its batch by its position in the stream, because the leader may answer out of
 // order.
 type commitReply struct {
@@ -49,13 +51,29 @@ func (c conn) CommitStream() commitstream.Stream {
 	ctx, cancel := context.WithCancel(c.From.ctx)
 	s := &commitStream{cancel: cancel, pending: map[uint64]commitDone{}}
 	s.connect = sync.OnceValues(func() (*commitClient, error) {
-		client, err := open(c, ctx, "Commit", commitHandler)
-		if err == nil && !c.net.spawn(func() { s.receive(client) }) {
+		client, err := open(c, ctx, commitMethod, commitHandler)
+		if err != nil {
+			return nil, err
+		}
+		client.s.up.late = c.executeLate
+		if !c.net.spawn(func() { s.receive(client) }) {
 			return nil, ErrReset
 		}
-		return client, err
+		return client, nil
 	})
 	return s
+}
+
+// executeLate gives the store a batch whose reply nobody awaits. The fence must reject it if it is outdated.
+func (c conn) executeLate(q *seqpb.ExecuteRequest) {
+	p := c.net.enter(c.addr)
+	if p == nil {
+		return
+	}
+	defer p.Handlers.Done()
+	if leader, ok := service[commitstream.Executor](p); ok {
+		leader.StartExecute(q, func(*seqpb.ExecuteReply, error) {})
+	}
 }
 
 func (s *commitStream) StartExecute(q *seqpb.ExecuteRequest, done commitDone) {
@@ -127,7 +145,8 @@ func commitHandler(p *Process) func(*commitServer) error {
 					stream.s.down.finish(err) // an AllocSvr closes its stream at the first error anyway
 					return
 				}
-				_ = stream.Send(&commitReply{batch, reply}) // the AllocSvr notices a broken stream itself
+				request := &Message{From: stream.s.up.from, To: p.Host, Method: commitMethod, Body: q}
+				_ = stream.s.down.answer(request, &commitReply{batch, reply}) // the AllocSvr notices a broken stream itself
 			})
 		}
 	}

@@ -58,7 +58,7 @@ type Message struct {
 	Addr string
 	// Method is the RPC's name, or "Raft" and the type of the request.
 	Method string
-	// Reply is set for the reply to a unary call.
+	// Reply is set for the reply to a unary call or to a batch.
 	Reply bool
 	// Request is the request that a reply belongs to.
 	Request *Message

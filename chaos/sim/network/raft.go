@@ -23,8 +23,7 @@ const diskTimeout = raftnet.IOTimeout
 const heldTimeout = 2 * time.Second
 
 // raftTransport delivers each request to the peer's consumer channel, like raft.InmemTransport, but
-// through the simulated network. Requests are copied. It does not support pipelining, so Raft sends
-// one request at a time to each follower.
+// through the simulated network. Requests are copied.
 type raftTransport struct {
 	net      *Network
 	proc     *Process
@@ -133,11 +132,11 @@ func (t *raftTransport) serve(request any, data []byte) (response raft.RPCRespon
 	}
 }
 
-func (t *raftTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
-	return nil, raft.ErrPipelineReplicationNotSupported
+func (t *raftTransport) AppendEntries(_ raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	return raftCall(t, to, "append", copyAppend(args), nil, raftTimeout, resp)
 }
 
-func (t *raftTransport) AppendEntries(_ raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func copyAppend(args *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	c := *args
 	c.Entries = make([]*raft.Log, len(args.Entries))
 	for i, l := range args.Entries {
@@ -146,7 +145,7 @@ func (t *raftTransport) AppendEntries(_ raft.ServerID, to raft.ServerAddress, ar
 		e.Extensions = bytes.Clone(l.Extensions)
 		c.Entries[i] = &e
 	}
-	return raftCall(t, to, "append", &c, nil, raftTimeout, resp)
+	return &c
 }
 
 func (t *raftTransport) RequestVote(_ raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
@@ -174,6 +173,14 @@ func (t *raftTransport) InstallSnapshot(_ raft.ServerID, to raft.ServerAddress, 
 }
 
 func raftCall[R any](t *raftTransport, to raft.ServerAddress, what string, args any, data []byte, timeout time.Duration, resp *R) error {
+	return raftExchange(t, to, what, args, timeout, resp, func(at *raftTransport) (raft.RPCResponse, bool) { return at.serve(args, data) })
+}
+
+// raftExchange carries a request to the peer, calls serve there, and carries the reply back.
+func raftExchange[R any](
+	t *raftTransport, to raft.ServerAddress, what string, args any, timeout time.Duration, resp *R,
+	serve func(at *raftTransport) (raft.RPCResponse, bool),
+) error {
 	n := t.net
 	if t.proc.ctx.Err() != nil {
 		return ErrReset
@@ -217,7 +224,7 @@ func raftCall[R any](t *raftTransport, to raft.ServerAddress, what string, args 
 		}
 		left := time.Until(deadline)
 		extend(max(left, diskTimeout))
-		a, served := at.serve(args, data)
+		a, served := serve(at)
 		extend(left)
 		if !served {
 			return

@@ -69,6 +69,8 @@ type lane[T any, P pointer[T]] struct {
 	out        chan *item[P]
 	timeout    time.Duration
 	breakAfter time.Duration
+	// late, if set, takes a message that arrives after the stream has ended, or for a second time.
+	late func(P)
 }
 
 func newLane[T any, P pointer[T]](n *Network, from, to, method string, sender, receiver *end) *lane[T, P] {
@@ -78,8 +80,11 @@ func newLane[T any, P pointer[T]](n *Network, from, to, method string, sender, r
 	}
 }
 
-func (l *lane[T, P]) send(body P) error {
-	m := &Message{From: l.from, To: l.to, Method: l.method, Body: clone[T, P](body)}
+func (l *lane[T, P]) send(body P) error { return l.answer(nil, body) }
+
+// answer sends a message that hooks see as the reply to a request, unless that is nil.
+func (l *lane[T, P]) answer(request *Message, body P) error {
+	m := &Message{From: l.from, To: l.to, Method: l.method, Reply: request != nil, Request: request, Body: clone[T, P](body)}
 	return l.put(item[P]{m: m, body: m.Body.(P), plan: l.net.plan(m)})
 }
 
@@ -141,6 +146,11 @@ func (l *lane[T, P]) pump() {
 		case <-n.down:
 			return
 		}
+		if it.plan.lost && l.method == commitMethod {
+			n.events.Add("lost        %s", describe{it.m})
+			return // Nothing overtakes it, so the stream is silent until the AllocSvr gives it up.
+		}
+		l.repeat(it)
 		if it.plan.verdict.Drop {
 			continue
 		}
@@ -163,6 +173,10 @@ func (l *lane[T, P]) pump() {
 		if it.m != nil {
 			n.events.Add("stream      %s", describe{it.m})
 		}
+		if l.late != nil && it.m != nil && l.receiver.ctx.Err() != nil {
+			l.late(it.body)
+			return
+		}
 		select {
 		case l.out <- it:
 		case <-l.receiver.ctx.Done():
@@ -171,6 +185,22 @@ func (l *lane[T, P]) pump() {
 			return
 		}
 	}
+}
+
+// repeat delivers the copy of a message, if its plan has one.
+func (l *lane[T, P]) repeat(it *item[P]) {
+	n, again := l.net, it.plan.verdict.Again
+	if l.late == nil || again == nil && it.plan.again == 0 {
+		return
+	}
+	m := *it.m
+	m.Addr, m.Copy = l.addr, true
+	body := clone[T, P](it.body)
+	n.spawn(func() {
+		if n.carry(&m, plan{delay: it.plan.delay + it.plan.again, waitsOut: true, verdict: Verdict{Hold: again}}) {
+			l.late(body)
+		}
+	})
 }
 
 // cross blocks while the network between the stream's two ends is partitioned. It returns false if
