@@ -9,6 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/requestid"
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
+	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
@@ -45,6 +46,9 @@ type Evicter struct {
 	aging   bool // whether the current scan updates key ages
 	pressed bool
 	crowded bool
+	behind  bool // whether the last step found as many keys to evict as it might
+	// forCallers bounds the evictions for which callers wait. Unlike the node's gate, it never shrinks.
+	forCallers bulk.Gate
 	// closed counts the key evictions started so far. For each page being evicted, leaving holds
 	// the value of closed that includes the page's last key.
 	closed  int64
@@ -58,13 +62,10 @@ type Evicter struct {
 }
 
 const (
-	// stepShelves and stepKeys limit the pages scanned and the keys evicted in one step.
-	stepShelves = 256
-	stepKeys    = 4096
-	// returningMax limits the evictions that the stores have not confirmed yet.
-	returningMax = 2 * storelink.DefaultBatchOps
+	// stepShelves limits the pages scanned in one step.
+	stepShelves = 512
 	// stepEvery is the normal interval between steps, and hurriedEvery the interval under memory
-	// pressure.
+	// pressure or with evictions left to do.
 	stepEvery    = time.Second
 	hurriedEvery = 5 * time.Millisecond
 )
@@ -114,7 +115,7 @@ func (v *Evicter) run(ctx context.Context) {
 		if !v.cfg.Table.Lost() {
 			v.step(ctx)
 		}
-		if v.pressed || v.cfg.Crowded.Load() > 0 {
+		if v.pressed || v.behind || v.cfg.Crowded.Load() > 0 {
 			t.Reset(min(tick, hurriedEvery))
 		} else {
 			t.Reset(tick)
@@ -146,8 +147,16 @@ func (v *Evicter) step(ctx context.Context) {
 			v.lapped = now
 		}
 	}
+	v.behind = false
+	if !v.lapping {
+		return
+	}
+	piece, err := v.enter(ctx)
+	if err != nil {
+		return
+	}
 	var items []storelink.Item
-	for n := 0; v.lapping && n < stepShelves && len(items) < stepKeys && v.cfg.Returning.Load() < returningMax; n++ {
+	for n := 0; n < stepShelves && len(items) < piece.Keys; n++ {
 		room := v.pressed && used-int64(len(v.leaving)) > g.low
 		if !room && !v.aging {
 			break
@@ -160,13 +169,24 @@ func (v *Evicter) step(ctx context.Context) {
 		}
 		items = append(items, v.scanShelf(sh, now.Sub(v.begun), room)...)
 	}
-	if len(items) == 0 {
-		return
+	v.behind = len(items) >= piece.Keys
+	if len(items) > 0 {
+		// This fails only if the session has ended, in which case nothing is sent.
+		_ = v.cfg.Arena.Guard().Wait(ctx)
 	}
-	// This fails only if the session has ended, in which case nothing is sent.
-	_ = v.cfg.Arena.Guard().Wait(ctx)
 	// This fails only if the node is shutting down.
-	_ = v.cfg.Queue.Submit(storelink.HandBack, items...)
+	_ = v.cfg.Queue.SubmitPiece(piece, storelink.HandBack, items)
+}
+
+// enter waits for the permission to evict keys, but not for so long that freed memory stays unused.
+func (v *Evicter) enter(ctx context.Context) (*bulk.Piece, error) {
+	gate, wait := v.cfg.Queue.Gate(), stepEvery
+	if v.crowded {
+		gate, wait = &v.forCallers, hurriedEvery
+	}
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	return gate.Enter(ctx, bulk.PieceKeys)
 }
 
 func (v *Evicter) next() (arena.Shelf, bool) {

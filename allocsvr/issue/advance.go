@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
+	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -35,9 +36,13 @@ type Advance struct {
 // advancePause is the retry interval while a counter cannot be advanced yet.
 const advancePause = 10 * time.Millisecond
 
-// Advance increases counters and never lowers one. The keys of one request are sent to the stores
-// together. The operation is idempotent.
-func (s *Issuer) Advance(ctx context.Context, asks []Advance, most time.Duration) {
+// bulkAdvanceKeys is the size from which a request counts as bulk work, as those of an import do.
+const bulkAdvanceKeys = 128
+
+var errBulkLate = status.Refusef(seqpb.Code_CODE_BUSY, "the stores are busy with other work, and the key was not advanced: try again")
+
+// Advance increases counters and never lowers one. The operation is idempotent.
+func (s *Issuer) Advance(ctx context.Context, asks []Advance, timeout time.Duration) {
 	admitted := s.enter(len(asks))
 	if !admitted {
 		for i := range asks {
@@ -46,12 +51,32 @@ func (s *Issuer) Advance(ctx context.Context, asks []Advance, most time.Duration
 		return
 	}
 	defer s.leave(len(asks))
+	if len(asks) < bulkAdvanceKeys {
+		s.advanceTogether(ctx, asks, timeout)
+		return
+	}
+	deadline := time.Now().Add(timeout)
+	inTime, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	unsent := asks
+	_ = bulk.Each(inTime, s.cfg.Table.Gate(), asks, func(piece []Advance) error {
+		s.advanceTogether(ctx, piece, max(0, time.Until(deadline)))
+		unsent = unsent[len(piece):]
+		return inTime.Err()
+	})
+	for i := range unsent {
+		unsent[i].fail(errBulkLate)
+	}
+}
+
+// advanceTogether sends all keys to the stores at once, and waits for their results.
+func (s *Issuer) advanceTogether(ctx context.Context, asks []Advance, timeout time.Duration) {
 	todo := make([]item, len(asks))
 	for i := range asks {
 		todo[i] = item{at: i, key: asks[i].Key}
 	}
 	j := &advanceJob{asks: asks}
-	j.begin(s, j, todo, most)
+	j.begin(s, j, todo, timeout)
 	j.run(ctx)
 }
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
+	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
@@ -40,7 +41,11 @@ func (t *Table) releaseExact(keys []terms.Key) []terms.Key {
 		if !t.Spaces().Exact(k) {
 			return false
 		}
-		// Skipping a busy key is safe: the leader will ask for it again.
+		// Skipping a key is safe: the leader will ask for it again. It paces its requests, unless it is
+		// of an older release.
+		if t.cfg.Count.Returning.Load() >= bulk.IdleKeys {
+			return true
+		}
 		release, _, _ := t.Release(k)
 		if release != nil {
 			releases = append(releases, release)

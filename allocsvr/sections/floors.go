@@ -9,6 +9,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
+	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -27,10 +28,6 @@ const (
 	quietSweeps = 2
 	// After a slow scan, pause for this multiple of the scan's duration.
 	sweepRest = 30
-	// Updates are queued in groups of recordsMax, with a pause after each group. A larger group
-	// would slow down the client calls in the same Raft commit.
-	recordsMax  = 500
-	recordPause = 20 * time.Millisecond
 )
 
 // mark detects idle keys. Its upper 14 bits are a hash of a key and its counter, and its lower 2
@@ -146,9 +143,9 @@ func (t *Table) recordFloors(ctx context.Context) {
 		began, rested := time.Now(), time.Duration(0)
 		var records []storelink.Item
 		for i := range t.sections {
-			if records = t.sweep(&t.sections[i], records); len(records) >= recordsMax {
+			if records = t.sweep(&t.sections[i], records); len(records) >= bulk.BusyKeys {
 				from := time.Now()
-				full := len(records) - len(records)%recordsMax
+				full := len(records) - len(records)%bulk.BusyKeys
 				t.sendRecords(ctx, records[:full])
 				records, rested = records[full:], rested+time.Since(from)
 			}
@@ -159,16 +156,19 @@ func (t *Table) recordFloors(ctx context.Context) {
 	}
 }
 
-// sendRecords queues the updates of idle keys at a limited rate, and waits while the queue has a backlog.
+// sendRecords queues the updates of idle keys as bulk work.
 func (t *Table) sendRecords(ctx context.Context, records []storelink.Item) {
-	for len(records) > 0 {
-		n := min(len(records), recordsMax)
-		if t.cfg.Queue.Stats().Queued < storelink.DefaultBatchOps && t.cfg.Queue.Submit(storelink.Prefetch, records[:n]...) == nil {
-			records = records[n:]
-		}
-		if !notify.Pause(ctx, recordPause) {
+	for len(records) > 0 && ctx.Err() == nil {
+		piece, err := t.Gate().Enter(ctx, len(records))
+		if err != nil {
 			return
 		}
+		err = t.cfg.Queue.SubmitPiece(piece, storelink.Prefetch, records[:piece.Keys])
+		if err != nil {
+			notify.Pause(ctx, storelink.DefaultRetryMax) // The queue is full of prefetches.
+			continue
+		}
+		records = records[piece.Keys:]
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
 	"github.com/seqsvr/seqsvr/allocsvr/requestid"
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
+	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -154,6 +155,9 @@ func (t *Table) Close() {
 	t.Lose()
 	t.manager.close()
 }
+
+// Gate returns the gate of this node's bulk work.
+func (t *Table) Gate() *bulk.Gate { return t.cfg.Queue.Gate() }
 
 // Session returns the session that owns the sections.
 func (t *Table) Session() terms.SessionID { return t.cfg.Session }

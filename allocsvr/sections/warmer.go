@@ -17,9 +17,6 @@ const (
 	// may no longer be in use, and a machine loss would skip all its reserved numbers. Later
 	// prefetches have the normal size.
 	warmStep terms.Seq = 100
-	// warmBatch is the number of keys prefetched at a time. A client's request has priority over
-	// prefetches, so it waits for at most one such batch.
-	warmBatch = 2 * groupKeys
 	// warmKeysMax limits the keys waiting to be prefetched. Further keys are reserved on demand.
 	warmKeysMax = 1 << 20
 )
@@ -81,34 +78,43 @@ func (w *warmer) enqueueKeys(keys []terms.Key) {
 
 func (w *warmer) run(ctx context.Context) {
 	defer close(w.done)
-	for {
-		raises, more := w.batch()
-		w.t.cfg.Queue.Hurry()
-		for _, r := range raises {
-			select {
-			case <-r.done:
-			case <-ctx.Done():
-				return
-			}
-		}
-		if more {
+	for ctx.Err() == nil {
+		w.mu.Lock()
+		waiting := w.waiting
+		w.mu.Unlock()
+		if waiting > 0 {
+			w.prefetchPiece(ctx, waiting)
 			continue
 		}
 		select {
 		case <-w.wake:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// prefetchPiece prefetches some of the waiting keys as bulk work, and waits for the stores' answer.
+func (w *warmer) prefetchPiece(ctx context.Context, waiting int) {
+	piece, err := w.t.Gate().Enter(ctx, waiting)
+	if err != nil {
+		return
+	}
+	defer piece.Done()
+	raises := w.start(piece.Keys)
+	w.t.cfg.Queue.Hurry()
+	for _, r := range raises {
+		select {
+		case <-r.done:
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// batch starts the next batch of prefetches. more is true if further keys may be waiting.
-func (w *warmer) batch() (raises []*Raise, more bool) {
-	for n := 0; n < warmBatch; {
-		a, ok := w.next(warmBatch - n)
-		if !ok {
-			return raises, n > 0
-		}
+// start queues the prefetches of the next keys, which must be waiting.
+func (w *warmer) start(keys int) (raises []*Raise) {
+	for n := 0; n < keys; {
+		a := w.next(keys - n)
 		n += len(a.keys)
 		if _, used, limit := w.t.cfg.Arena.Usage(); used > limit/4*3 {
 			continue // Keep the remaining arena space for keys that callers request.
@@ -119,25 +125,22 @@ func (w *warmer) batch() (raises []*Raise, more bool) {
 			}
 		}
 	}
-	return raises, true
+	return raises
 }
 
-func (w *warmer) next(n int) (arrival, bool) {
+func (w *warmer) next(n int) arrival {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if len(w.arrivals) == 0 {
-		w.arrivals = nil
-		return arrival{}, false
-	}
 	first := &w.arrivals[0]
 	a := *first
 	n = min(n, len(a.keys))
 	a.keys, first.keys = a.keys[:n], a.keys[n:]
 	if len(first.keys) == 0 {
+		*first = arrival{}
 		w.arrivals = w.arrivals[1:]
 	}
 	w.waiting -= n
-	return a, true
+	return a
 }
 
 // reserve prefetches a key that no caller has requested yet. It returns nil if no reservation is

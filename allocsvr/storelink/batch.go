@@ -98,6 +98,9 @@ func (s *Session) outcome(l *link, b *state.Batch, rep *seqpb.ExecuteReply) ([]s
 	if refused != nil {
 		return nil, refused
 	}
+	if rep.CallersWaiting {
+		s.gate.NoteCallers()
+	}
 	if rep.Growth != 0 {
 		s.growth.Store(rep.Growth)
 	}

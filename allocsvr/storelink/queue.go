@@ -10,6 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -108,7 +109,8 @@ const tookWeight = 8
 // Queue collects items into batches; see the package comment. It owns one
 // goroutine, which Close ends.
 type Queue struct {
-	cfg QueueConfig
+	cfg  QueueConfig
+	gate *bulk.Gate
 
 	mu       sync.Mutex
 	lane     [lanes][]Item
@@ -140,6 +142,7 @@ func NewQueue(cfg QueueConfig) *Queue {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	q := &Queue{cfg: cfg, wake: make(chan struct{}, 1), cancel: cancel, done: make(chan struct{})}
+	q.gate = gateOf(cfg.Executor)
 	go newSender(ctx, q).run(ctx)
 	return q
 }

@@ -185,6 +185,9 @@ func (s *sender) send(b *batch) {
 	if len(kept) == 0 && !slices.Contains(moot, Item(emptyBatch{})) {
 		return
 	}
+	if b.callers > 0 {
+		s.gate.NoteCallers()
+	}
 	s.inFlight = append(s.inFlight, b)
 	s.leader.start(ops[:len(kept)], b.callers, func(outcome func() ([]state.OpResult, error)) {
 		s.mu.Lock()

@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
+	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/clock"
 	"github.com/seqsvr/seqsvr/internal/lease"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -112,6 +113,8 @@ type Session struct {
 	clusterVersion atomic.Uint32
 	growth         atomic.Uint64
 	requestsSince  atomic.Int64
+	// gate learns of other nodes' callers from the leader's replies.
+	gate bulk.Gate
 
 	mu      sync.Mutex
 	link    *link          // nil while there is no leader

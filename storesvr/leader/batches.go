@@ -64,6 +64,9 @@ func (l *Store) StartExecute(q *seqpb.ExecuteRequest, done func(*seqpb.ExecuteRe
 		return
 	}
 	t.acted(b.Session, b.Incarnation)
+	if q.Waiting > 0 {
+		l.gate.NoteCallers()
+	}
 	data := q.Batch
 	if slices.ContainsFunc(b.Ops, func(op state.Op) bool { return op.Kind == state.OpRelease }) {
 		t.fillNext(&b)
@@ -103,7 +106,7 @@ func weightOf(b *state.Batch) int {
 
 func (l *Leader) executed(rep state.Reply) *seqpb.ExecuteReply {
 	l.counts.executed(&rep)
-	out := &seqpb.ExecuteReply{Outcome: codec.EncodeReply(nil, rep)}
+	out := &seqpb.ExecuteReply{Outcome: codec.EncodeReply(nil, rep), CallersWaiting: l.gate.Busy()}
 	setOpen := rep.Refusal == state.OK && rep.Detail == "" // A closed Set gives its reason there.
 	if setOpen {
 		out.Growth = l.group.Growth().Total

@@ -6,9 +6,9 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -17,6 +17,13 @@ import (
 // switchPause is the delay between checks that the AllocSvrs have given back their unused numbers,
 // when a space switches to exact.
 const switchPause = 100 * time.Millisecond
+
+// The leader looks every recallPoll whether the keys that it has asked for are released. After
+// recallWait it goes on, and leaves them to the next scan.
+const (
+	recallPoll = 2 * time.Millisecond
+	recallWait = time.Second
+)
 
 // finishSwitches completes the switches of spaces to exact. It asks the AllocSvrs to release their
 // reserved numbers, and repeats until none remain. One empty scan is enough, because the state
@@ -54,25 +61,40 @@ func (t settler) recall(sp terms.Space) (found bool, err error) {
 	whole := sets.Whole(sp)
 	f := disk.Filter{Within: &whole, Match: func(_ terms.Section, r state.Record) bool { return r.Epoch != 0 }}
 	for after, done := (terms.Key{}), false; !done; {
-		page, err := t.l.group.Scan(f, after, settlePage)
+		page, err := t.scanPiece(f, after)
 		if err != nil {
 			return false, err
 		}
 		after, done = page.Next, page.Done
-		reserved := map[terms.SessionID][]*seqpb.KeyRef{}
-		for _, kr := range page.Records {
-			if k := kr.Key; page.Meta.Owns(k) && page.Meta.Reserved(k, kr.Record) {
-				owner := page.Meta.Sections[k.Section(page.Meta.Genesis.Sections)].Owner
-				reserved[owner] = append(reserved[owner], &seqpb.KeyRef{Space: uint32(k.Space), Hi: k.Hi, Lo: k.Lo})
-			}
-		}
-		for owner, keys := range reserved {
-			found = true
-			t.tellOwner(owner, keys)
-		}
-		if !done && !notify.Pause(t.ctx, settlePause) {
-			return false, t.ctx.Err()
+		held := slices.DeleteFunc(page.Records, func(kr disk.KeyRecord) bool {
+			return !page.Meta.Owns(kr.Key) || !page.Meta.Reserved(kr.Key, kr.Record)
+		})
+		found = found || len(held) > 0
+		err = bulk.Each(t.ctx, &t.l.gate, held, func(piece []disk.KeyRecord) error { return t.recallPiece(&page.Meta, piece) })
+		if err != nil {
+			return false, err
 		}
 	}
 	return found, nil
+}
+
+// recallPiece asks the owners to release keys, and waits until they have. An owner releases its keys
+// in order, so the last one stands for all.
+func (t settler) recallPiece(m *state.Meta, piece []disk.KeyRecord) error {
+	var pending []terms.Key
+	for owner, keys := range keysByOwner(m, piece) {
+		if t.tellOwner(owner, keys) {
+			pending = append(pending, keys[len(keys)-1])
+		}
+	}
+	deadline := time.Now().Add(recallWait)
+	for len(pending) > 0 && time.Now().Before(deadline) && notify.Pause(t.ctx, recallPoll) {
+		err := t.l.group.Read(func(st *state.State) {
+			pending = slices.DeleteFunc(pending, func(k terms.Key) bool { return !reserved(st, k) })
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return t.ctx.Err()
 }

@@ -5,18 +5,22 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
+	"github.com/seqsvr/seqsvr/storesvr/placement"
+	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 const (
-	settlePage = 4096
-	// settlePause throttles the scan for skipped numbers, so that it does not slow down serving.
-	settlePause = 10 * time.Millisecond
+	settlePage  = 4096
 	settleRetry = time.Second
+	// settleHeldMax limits the keys that a scan collects before it records their gaps. A command covers
+	// one section, and the keys of a page may lie in hundreds.
+	settleHeldMax = 256 << 10
 )
 
 // uncleanEpoch identifies a period of section ownership that ended without the owner releasing the
@@ -82,26 +86,26 @@ func atRisk(todo map[uncleanEpoch]bool) disk.Filter {
 // One scan is enough, because an AllocSvr cannot reserve more numbers after losing a section.
 func (t settler) settle(todo map[uncleanEpoch]bool) error {
 	f := atRisk(todo)
-	began, keys := time.Now(), 0
+	began, keys, held := time.Now(), 0, 0
+	found := map[uncleanEpoch][]terms.Key{}
 	for after, done := (terms.Key{}), false; !done; {
-		page, err := t.l.group.Scan(f, after, settlePage)
+		page, err := t.scanPiece(f, after)
 		if err != nil {
 			return err
 		}
 		after, done = page.Next, page.Done
-		found := map[uncleanEpoch][]terms.Key{}
 		for _, kr := range page.Records {
 			u := uncleanEpoch{kr.Key.Section(page.Meta.Genesis.Sections), kr.Record.Epoch}
 			found[u] = append(found[u], kr.Key)
 		}
 		keys += len(page.Records)
-		for _, u := range sortedUnclean(found) {
-			if _, err := t.l.group.Propose(t.ctx, state.Settle{Section: u.section, Epoch: u.epoch, Keys: found[u]}); err != nil {
+		held += len(page.Records)
+		if done || held >= settleHeldMax {
+			if err := t.recordGaps(found); err != nil {
 				return err
 			}
-		}
-		if !done && !notify.Pause(t.ctx, settlePause) {
-			return t.ctx.Err()
+			clear(found)
+			held = 0
 		}
 	}
 	for _, u := range sortedUnclean(todo) {
@@ -111,6 +115,45 @@ func (t settler) settle(todo map[uncleanEpoch]bool) error {
 	}
 	t.log.Info("recorded the gaps of lost owners", zap.Int("epochs", len(todo)), zap.Int("keys", keys), zap.Duration("took", time.Since(began)))
 	return nil
+}
+
+// scanPiece reads a page of records as bulk work, because a scan keeps a processor busy.
+func (t settler) scanPiece(f disk.Filter, after terms.Key) (raftnode.Page, error) {
+	if err := t.ctx.Err(); err != nil {
+		return raftnode.Page{}, err
+	}
+	piece, err := t.l.gate.Enter(t.ctx, settlePage)
+	if err != nil {
+		return raftnode.Page{}, err
+	}
+	defer piece.Done()
+	return t.l.group.Scan(f, after, settlePage)
+}
+
+func (t settler) recordGaps(found map[uncleanEpoch][]terms.Key) error {
+	for _, u := range sortedUnclean(found) {
+		err := bulk.Each(t.ctx, &t.l.gate, found[u], func(keys []terms.Key) error {
+			t.noteWarmCallers()
+			_, err := t.l.group.Propose(t.ctx, state.Settle{Section: u.section, Epoch: u.epoch, Keys: keys})
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// noteWarmCallers also counts the callers who are served from memory as waiting. They may share
+// processors with the stores, and nobody waits for the gaps to be recorded.
+func (t settler) noteWarmCallers() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, ld := range t.loads {
+		if ld.rate >= placement.RatePerUnit {
+			t.l.gate.NoteCallers()
+		}
+	}
 }
 
 const (
@@ -136,13 +179,7 @@ func (t settler) sendHeldKeys(todo map[uncleanEpoch]bool) error {
 			return err
 		}
 		after, done = page.Next, page.Done
-		held := map[terms.SessionID][]*seqpb.KeyRef{}
-		for _, kr := range page.Records {
-			k := kr.Key
-			owner := page.Meta.Sections[k.Section(page.Meta.Genesis.Sections)].Owner
-			held[owner] = append(held[owner], &seqpb.KeyRef{Space: uint32(k.Space), Hi: k.Hi, Lo: k.Lo})
-		}
-		for id, keys := range held {
+		for id, keys := range keysByOwner(&page.Meta, page.Records) {
 			told = t.tellOwner(id, keys) || told
 		}
 	}
@@ -175,19 +212,36 @@ func (t settler) awaitOwners(todo map[uncleanEpoch]bool) bool {
 	}
 }
 
+func keysByOwner(m *state.Meta, records []disk.KeyRecord) map[terms.SessionID][]terms.Key {
+	keys := map[terms.SessionID][]terms.Key{}
+	for _, kr := range records {
+		owner := m.Sections[kr.Key.Section(m.Genesis.Sections)].Owner
+		keys[owner] = append(keys[owner], kr.Key)
+	}
+	return keys
+}
+
+func keyRef(k terms.Key) *seqpb.KeyRef {
+	return &seqpb.KeyRef{Space: uint32(k.Space), Hi: k.Hi, Lo: k.Lo}
+}
+
 // tellOwner passes keys to a session's stream. It returns false if the session has no stream or the
 // stream does not accept them in time.
-func (t settler) tellOwner(id terms.SessionID, keys []*seqpb.KeyRef) bool {
+func (t settler) tellOwner(id terms.SessionID, keys []terms.Key) bool {
 	t.mu.Lock()
 	st := t.streams[id]
 	t.mu.Unlock()
 	if st == nil {
 		return false
 	}
+	refs := make([]*seqpb.KeyRef, len(keys))
+	for i, k := range keys {
+		refs[i] = keyRef(k)
+	}
 	late := time.NewTimer(streamWait)
 	defer late.Stop()
 	select {
-	case st.held <- keys:
+	case st.held <- refs:
 		return true
 	case <-late.C:
 	case <-t.ctx.Done():

@@ -11,6 +11,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/clock"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/spaceconf"
@@ -91,7 +92,11 @@ type Leader struct {
 	streamsN chan struct{}
 	executes chan struct{}
 	combiner *combiner.Combiner
+	gate     bulk.Gate
 }
+
+// Gate returns the gate of the bulk work that this store proposes.
+func (l *Leader) Gate() *bulk.Gate { return &l.gate }
 
 // Store implements the Store service, which AllocSvrs call.
 type Store struct{ *Leader }

@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -16,8 +18,6 @@ import (
 )
 
 const (
-	// importsMax limits the Import commands that one migration has in flight.
-	importsMax = 4
 	// releaseWait limits one long poll that waits for the AllocSvrs to stop serving the keys being
 	// migrated.
 	releaseWait   = time.Second
@@ -95,38 +95,42 @@ func (v *mover) copyOf(m *sets.Move) (*chunkCopy, error) {
 
 // importAll sends records to the target Set. When it opens a new migration chunk, it sends a
 // command even if there are no records, so that the target learns of the chunk.
-func (v *mover) importAll(s *chunkCopy, records []state.KeyedRecord, open bool) error {
+func (v *mover) importAll(gate *bulk.Gate, s *chunkCopy, records []state.KeyedRecord, open bool) error {
 	send := func(chunk []state.KeyedRecord) error {
 		return v.command(v.to, state.Import{Move: v.id, Part: s.part, Range: s.r, From: v.from, Records: chunk, Untouched: s.untouched})
 	}
 	if open && len(records) == 0 {
 		return send(nil)
 	}
-	return sendChunks(records, send)
+	return sendChunks(v.ctx, gate, records, send)
 }
 
-// sendChunks sends records in commands that fit the size limits, with at most importsMax in flight.
-func sendChunks(records []state.KeyedRecord, send func([]state.KeyedRecord) error) (failed error) {
-	errs, flying := make(chan error, importsMax), 0
-	for flying > 0 || len(records) > 0 && failed == nil {
-		if flying == importsMax || len(records) == 0 || failed != nil {
-			if err := <-errs; failed == nil {
-				failed = err
-			}
-			flying--
-			continue
+// sendChunks sends records in commands that fit the size limits, as fast as the gate allows.
+func sendChunks(ctx context.Context, gate *bulk.Gate, records []state.KeyedRecord, send func([]state.KeyedRecord) error) error {
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	var sending sync.WaitGroup
+	for len(records) > 0 && ctx.Err() == nil {
+		piece, err := gate.Enter(ctx, min(len(records), state.ImportMax))
+		if err != nil {
+			break
 		}
 		n, bytes := 0, 0
-		for n < len(records) && n < state.ImportMax && bytes < exportBytesMax {
+		for n < piece.Keys && bytes < exportBytesMax {
 			bytes += exportBytes(&records[n])
 			n++
 		}
 		chunk := records[:n]
 		records = records[n:]
-		flying++
-		go func() { errs <- send(chunk) }()
+		sending.Go(func() {
+			defer piece.Done()
+			if err := send(chunk); err != nil {
+				fail(err)
+			}
+		})
 	}
-	return failed
+	sending.Wait()
+	return context.Cause(ctx)
 }
 
 func (v *mover) awaitReleased(s *chunkCopy) error {
@@ -156,7 +160,8 @@ func (v *mover) syncAndCompare(s *chunkCopy) error {
 	}
 	raised := now.untouched > s.untouched
 	s.untouched = now.untouched
-	if err := v.importAll(s, changedRecords(s.records, now.records), raised); err != nil {
+	// Callers wait for the frozen keys, so these records take a gate that never shrinks.
+	if err := v.importAll(&bulk.Gate{}, s, changedRecords(s.records, now.records), raised); err != nil {
 		return err
 	}
 	if err := v.copyRequests(s); err != nil {

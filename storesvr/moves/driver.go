@@ -11,6 +11,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -100,6 +101,9 @@ type mover struct {
 	id       sets.MoveID
 	from, to string
 	prog     *progress
+
+	// gate paces the copying of records. It gives way to the callers of both Sets.
+	gate bulk.Gate
 
 	cur *chunkCopy
 	// maybeSealed is set if the source Set may be blocking writes until it learns the chunk's
@@ -224,7 +228,7 @@ func (v *mover) driveToCommit(m *sets.Move) error {
 	}
 	v.prog.state("copying")
 	if !s.imported {
-		if err := v.importAll(s, s.records, true); err != nil {
+		if err := v.importAll(&v.gate, s, s.records, true); err != nil {
 			return v.orAbort(s, err)
 		}
 		if err := v.copyRequests(s); err != nil {
@@ -358,7 +362,10 @@ func (v *mover) at(step string) {
 
 func (v *mover) command(set string, c state.Command) error {
 	v.at(commandText(c))
-	rep, err := v.svc.commandSet(v.ctx, set, c)
+	rep, busy, err := v.svc.commandBusySet(v.ctx, set, c)
+	if busy {
+		v.gate.NoteCallers()
+	}
 	if err == nil && rep.Refusal != state.OK {
 		err = &refusedError{set, commandText(c), rep.Refusal, rep.Detail}
 	}

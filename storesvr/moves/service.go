@@ -131,7 +131,7 @@ func (svc *Service) Command(ctx context.Context, q *seqpb.SetCommandRequest) (*s
 	if c, ok := c.(state.Import); ok && rep.Refusal == state.OK {
 		svc.counts.Imported.Add(uint64(len(c.Records)))
 	}
-	return &seqpb.SetCommandReply{Outcome: codec.EncodeReply(nil, rep)}, nil
+	return &seqpb.SetCommandReply{Outcome: codec.EncodeReply(nil, rep), CallersWaiting: svc.leader.Gate().Busy()}, nil
 }
 
 // propose commits a command of a migration. It reuses the encoded bytes, because encoding thousands

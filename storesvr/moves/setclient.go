@@ -93,12 +93,19 @@ func (c *client) HasDirectory() (yes bool) {
 }
 
 func (c *client) commandSet(ctx context.Context, set string, cmd state.Command) (state.Reply, error) {
+	outcome, _, err := c.commandBusySet(ctx, set, cmd)
+	return outcome, err
+}
+
+// commandBusySet also reports whether callers are waiting for that Set's stores.
+func (c *client) commandBusySet(ctx context.Context, set string, cmd state.Command) (outcome state.Reply, busy bool, err error) {
 	q := &seqpb.SetCommandRequest{ClusterId: c.clusterID(), Set: set, Command: codec.EncodeCommand(nil, cmd)}
 	rep, err := askSet(ctx, c, set, commandTimeout, func(ctx context.Context, to Conn) (*seqpb.SetCommandReply, error) { return to.Command(ctx, q) })
 	if err != nil {
-		return state.Reply{}, err
+		return state.Reply{}, false, err
 	}
-	return codec.DecodeReply(rep.Outcome)
+	outcome, err = codec.DecodeReply(rep.Outcome)
+	return outcome, rep.CallersWaiting, err
 }
 
 // Note commits events to the event log in the directory Set.

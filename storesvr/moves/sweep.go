@@ -1,11 +1,13 @@
 package moves
 
 import (
+	"errors"
 	"slices"
 	"time"
 
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/sets"
@@ -17,10 +19,6 @@ const (
 	// sweepAfter is how long a Set's key ranges must stay unchanged before it deletes the records
 	// of migrated keys. The delay avoids slowing down a running migration.
 	sweepAfter = 5 * time.Second
-	// sweepPage is how many keys one Sweep command deletes, and sweepPause is the delay between
-	// commands.
-	sweepPage  = 1024
-	sweepPause = 50 * time.Millisecond
 	sweepRetry = time.Second
 )
 
@@ -84,30 +82,34 @@ func (d *driver) sweep(own []sets.Range) (swept int, err error) {
 	}
 	for _, gone := range left {
 		for after, done := (terms.Key{}), false; !done; {
-			page, err := svc.group.Scan(disk.Filter{Within: &gone}, after, sweepPage)
+			page, err := svc.group.Scan(disk.Filter{Within: &gone}, after, state.SweepMax)
 			if err != nil {
 				return swept, err
 			}
 			after, done = page.Next, page.Done
-			if len(page.Records) == 0 {
-				continue
+			err = bulk.Each(d.ctx, svc.leader.Gate(), page.Records, d.deleteRecords)
+			if errors.Is(err, errRangesChanged) {
+				return swept, nil // the caller starts over
 			}
-			c := state.Sweep{Keys: make([]terms.Key, 0, len(page.Records))}
-			for _, kr := range page.Records {
-				c.Keys = append(c.Keys, kr.Key)
-			}
-			rep, err := svc.group.Propose(d.ctx, c)
 			if err != nil {
 				return swept, err
 			}
-			if rep.Refusal != state.OK {
-				return swept, nil // the Set's key ranges have changed, so the caller starts over
-			}
 			swept += len(page.Records)
-			if !notify.Pause(d.ctx, sweepPause) {
-				return swept, d.ctx.Err()
-			}
 		}
 	}
 	return swept, nil
+}
+
+var errRangesChanged = errors.New("the Set's key ranges have changed")
+
+func (d *driver) deleteRecords(records []disk.KeyRecord) error {
+	c := state.Sweep{Keys: make([]terms.Key, len(records))}
+	for i, kr := range records {
+		c.Keys[i] = kr.Key
+	}
+	rep, err := d.svc.group.Propose(d.ctx, c)
+	if err == nil && rep.Refusal != state.OK {
+		return errRangesChanged
+	}
+	return err
 }

@@ -185,6 +185,9 @@ func (x *SetCommandRequest) GetCommand() []byte {
 type SetCommandReply struct {
 	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
 	Outcome []byte   `protobuf:"bytes,2,opt,name=outcome" json:"outcome,omitempty"`
+
+	// As in ExecuteReply.
+	CallersWaiting bool `protobuf:"varint,3,opt,name=callers_waiting" json:"callers_waiting,omitempty"`
 }
 
 func (x *SetCommandReply) Reset() { *x = SetCommandReply{} }
@@ -205,6 +208,13 @@ func (x *SetCommandReply) GetOutcome() []byte {
 		return x.Outcome
 	}
 	return nil
+}
+
+func (x *SetCommandReply) GetCallersWaiting() bool {
+	if x != nil {
+		return x.CallersWaiting
+	}
+	return false
 }
 
 type ExportRequest struct {

@@ -403,6 +403,10 @@ type NodeReport struct {
 	ArenaDeleted    bool  `protobuf:"varint,4,opt,name=arena_deleted" json:"arena_deleted,omitempty"`
 	ArenaLimitBytes int64 `protobuf:"varint,5,opt,name=arena_limit_bytes" json:"arena_limit_bytes,omitempty"`
 
+	// What the keys of resident spaces take of the arena, and what keys may take before some are evicted.
+	ArenaResidentBytes int64 `protobuf:"varint,6,opt,name=arena_resident_bytes" json:"arena_resident_bytes,omitempty"`
+	ArenaCapacityBytes int64 `protobuf:"varint,7,opt,name=arena_capacity_bytes" json:"arena_capacity_bytes,omitempty"`
+
 	// The configured deduplication window, and what early eviction leaves of it.
 	RequestWindowMs          int64 `protobuf:"varint,30,opt,name=request_window_ms" json:"request_window_ms,omitempty"`
 	RequestWindowEffectiveMs int64 `protobuf:"varint,31,opt,name=request_window_effective_ms" json:"request_window_effective_ms,omitempty"`
@@ -489,6 +493,20 @@ func (x *NodeReport) GetArenaDeleted() bool {
 func (x *NodeReport) GetArenaLimitBytes() int64 {
 	if x != nil {
 		return x.ArenaLimitBytes
+	}
+	return 0
+}
+
+func (x *NodeReport) GetArenaResidentBytes() int64 {
+	if x != nil {
+		return x.ArenaResidentBytes
+	}
+	return 0
+}
+
+func (x *NodeReport) GetArenaCapacityBytes() int64 {
+	if x != nil {
+		return x.ArenaCapacityBytes
 	}
 	return 0
 }
@@ -632,6 +650,12 @@ type SpaceSteps struct {
 	// The reservations since the session began, and their total size.
 	Raises  uint64 `protobuf:"varint,6,opt,name=raises" json:"raises,omitempty"`
 	Numbers uint64 `protobuf:"varint,7,opt,name=numbers" json:"numbers,omitempty"`
+
+	// The space's keys stay in memory while they are idle. Releases up to 0.6.0 do not report it.
+	Resident bool `protobuf:"varint,8,opt,name=resident" json:"resident,omitempty"`
+
+	// The space is resident, but has lost keys in the last minutes because the arena ran short.
+	Evicting bool `protobuf:"varint,9,opt,name=evicting" json:"evicting,omitempty"`
 }
 
 func (x *SpaceSteps) Reset() { *x = SpaceSteps{} }
@@ -687,6 +711,20 @@ func (x *SpaceSteps) GetNumbers() uint64 {
 		return x.Numbers
 	}
 	return 0
+}
+
+func (x *SpaceSteps) GetResident() bool {
+	if x != nil {
+		return x.Resident
+	}
+	return false
+}
+
+func (x *SpaceSteps) GetEvicting() bool {
+	if x != nil {
+		return x.Evicting
+	}
+	return false
 }
 
 // Leaving asks that every section be moved away, since the process wants to
@@ -996,6 +1034,9 @@ type Directive struct {
 
 	// The owned sections whose counters must be fetched and accepted before they are served.
 	Parcels []*Parcel `protobuf:"bytes,12,rep,name=parcels" json:"parcels,omitempty"`
+
+	// The owned sections that still have records of a lost owner, which the session may take over.
+	Lost []uint32 `protobuf:"varint,13,rep,packed,name=lost" json:"lost,omitempty"`
 }
 
 func (x *Directive) Reset() { *x = Directive{} }
@@ -1084,6 +1125,13 @@ func (x *Directive) GetClosed() string {
 func (x *Directive) GetParcels() []*Parcel {
 	if x != nil {
 		return x.Parcels
+	}
+	return nil
+}
+
+func (x *Directive) GetLost() []uint32 {
+	if x != nil {
+		return x.Lost
 	}
 	return nil
 }
@@ -1288,6 +1336,9 @@ type ExecuteReply struct {
 
 	// The Set's total counter growth after the batch; 0 while the Set is closed.
 	Growth uint64 `protobuf:"varint,3,opt,name=growth" json:"growth,omitempty"`
+
+	// Callers of any AllocSvr have just waited for the stores, so bulk work should give way.
+	CallersWaiting bool `protobuf:"varint,4,opt,name=callers_waiting" json:"callers_waiting,omitempty"`
 }
 
 func (x *ExecuteReply) Reset() { *x = ExecuteReply{} }
@@ -1315,6 +1366,13 @@ func (x *ExecuteReply) GetGrowth() uint64 {
 		return x.Growth
 	}
 	return 0
+}
+
+func (x *ExecuteReply) GetCallersWaiting() bool {
+	if x != nil {
+		return x.CallersWaiting
+	}
+	return false
 }
 
 type KeyRef struct {
@@ -1357,6 +1415,9 @@ type ReadRequest struct {
 
 	// The caller need not own the keys. Those with a reservation are then listed in elsewhere.
 	AnyNode bool `protobuf:"varint,4,opt,name=any_node" json:"any_node,omitempty"`
+
+	// Selects the keys by a scan instead. The reply then has only `granted`.
+	Granted *GrantedScan `protobuf:"bytes,5,opt,name=granted" json:"granted,omitempty"`
 }
 
 func (x *ReadRequest) Reset() { *x = ReadRequest{} }
@@ -1393,6 +1454,85 @@ func (x *ReadRequest) GetAnyNode() bool {
 	return false
 }
 
+func (x *ReadRequest) GetGranted() *GrantedScan {
+	if x != nil {
+		return x.Granted
+	}
+	return nil
+}
+
+// GrantedScan selects the keys of one space for which a session holds a reservation that follows a gap.
+type GrantedScan struct {
+	Session  uint64   `protobuf:"varint,1,opt,name=session" json:"session,omitempty"`
+	Space    uint32   `protobuf:"varint,2,opt,name=space" json:"space,omitempty"`
+	Sections []uint32 `protobuf:"varint,3,rep,packed,name=sections" json:"sections,omitempty"`
+
+	// GrantedPage.next of the previous page; unset for the first.
+	After *KeyRef `protobuf:"bytes,4,opt,name=after" json:"after,omitempty"`
+}
+
+func (x *GrantedScan) Reset() { *x = GrantedScan{} }
+
+func (x *GrantedScan) Marshal(in []byte) ([]byte, error) { return prutal.MarshalAppend(in, x) }
+
+func (x *GrantedScan) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
+
+func (x *GrantedScan) GetSession() uint64 {
+	if x != nil {
+		return x.Session
+	}
+	return 0
+}
+
+func (x *GrantedScan) GetSpace() uint32 {
+	if x != nil {
+		return x.Space
+	}
+	return 0
+}
+
+func (x *GrantedScan) GetSections() []uint32 {
+	if x != nil {
+		return x.Sections
+	}
+	return nil
+}
+
+func (x *GrantedScan) GetAfter() *KeyRef {
+	if x != nil {
+		return x.After
+	}
+	return nil
+}
+
+type GrantedPage struct {
+	// The counters, in the encoding of internal/parcel.
+	Parts [][]byte `protobuf:"bytes,1,rep,name=parts" json:"parts,omitempty"`
+
+	// Unset on the last page.
+	Next *KeyRef `protobuf:"bytes,2,opt,name=next" json:"next,omitempty"`
+}
+
+func (x *GrantedPage) Reset() { *x = GrantedPage{} }
+
+func (x *GrantedPage) Marshal(in []byte) ([]byte, error) { return prutal.MarshalAppend(in, x) }
+
+func (x *GrantedPage) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
+
+func (x *GrantedPage) GetParts() [][]byte {
+	if x != nil {
+		return x.Parts
+	}
+	return nil
+}
+
+func (x *GrantedPage) GetNext() *KeyRef {
+	if x != nil {
+		return x.Next
+	}
+	return nil
+}
+
 type ReadReply struct {
 	Refusal *Refusal `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
 
@@ -1404,7 +1544,8 @@ type ReadReply struct {
 	Elsewhere []uint32 `protobuf:"varint,3,rep,packed,name=elsewhere" json:"elsewhere,omitempty"`
 
 	// As in CurrentReply.
-	Presence []uint32 `protobuf:"varint,4,rep,packed,name=presence" json:"presence,omitempty"`
+	Presence []uint32     `protobuf:"varint,4,rep,packed,name=presence" json:"presence,omitempty"`
+	Granted  *GrantedPage `protobuf:"bytes,5,opt,name=granted" json:"granted,omitempty"`
 }
 
 func (x *ReadReply) Reset() { *x = ReadReply{} }
@@ -1437,6 +1578,13 @@ func (x *ReadReply) GetElsewhere() []uint32 {
 func (x *ReadReply) GetPresence() []uint32 {
 	if x != nil {
 		return x.Presence
+	}
+	return nil
+}
+
+func (x *ReadReply) GetGranted() *GrantedPage {
+	if x != nil {
+		return x.Granted
 	}
 	return nil
 }

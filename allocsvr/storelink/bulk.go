@@ -1,0 +1,57 @@
+package storelink
+
+import (
+	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+func gateOf(e Executor) *bulk.Gate {
+	if s, ok := e.(*Session); ok {
+		return &s.gate
+	}
+	return &bulk.Gate{}
+}
+
+// Gate returns the gate that this node's bulk work must pass before it is submitted.
+func (q *Queue) Gate() *bulk.Gate { return q.gate }
+
+// SubmitPiece is like Submit for bulk work. It ends the piece once the items are answered or refused.
+func (q *Queue) SubmitPiece(p *bulk.Piece, l Lane, items []Item) error {
+	if len(items) == 0 {
+		p.Done()
+		return nil
+	}
+	left := &pieceLeft{piece: p, items: len(items)}
+	wrapped := make([]Item, len(items))
+	for i, it := range items {
+		wrapped[i] = pieceItem{it, left}
+	}
+	err := q.Submit(l, wrapped...)
+	if err != nil {
+		p.Done()
+		return err
+	}
+	if l == Prefetch {
+		q.Hurry()
+	}
+	return nil
+}
+
+// pieceLeft counts the unanswered items of a piece. Only the queue's goroutine changes it.
+type pieceLeft struct {
+	piece *bulk.Piece
+	items int
+}
+
+type pieceItem struct {
+	Item
+	left *pieceLeft
+}
+
+func (it pieceItem) Done(res state.OpResult, err error) {
+	it.Item.Done(res, err)
+	it.left.items--
+	if it.left.items == 0 {
+		it.left.piece.Done()
+	}
+}
