@@ -86,7 +86,7 @@ type Config struct {
 	RaftTimeout time.Duration
 	// SnapshotThreshold is the number of log entries between snapshots, checked about every
 	// SnapshotInterval. TrailingLogs is how many entries the log keeps after a snapshot. A large
-	// state raises the threshold to about one entry per 256 keys.
+	// state raises the threshold to about one entry per 256 keys. Large entries lower both numbers.
 	//
 	// TrailingLogs should be at least twice raftnode.MaxAppendEntries, to cover all entries that
 	// the leader may resend. A follower that has already discarded a resent entry is stuck until

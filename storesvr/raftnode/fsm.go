@@ -51,7 +51,8 @@ type fsm struct {
 	// snapshotKeys is the number of keys and request IDs in the last snapshot that this process took.
 	snapshotKeys atomic.Uint64
 	// sized, if not nil, receives an estimate of the current number after each batch of entries.
-	sized func(keys uint64)
+	sized   func(keys uint64)
+	logSize logSize
 	// meter tracks how fast the counters grow. appendedAt is the timestamp of the log entry being
 	// applied, and mostCreated the highest first value of the keys that it has created.
 	meter       growth.Meter
@@ -154,6 +155,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	if visible {
 		f.changed()
 	}
+	f.logSize.add(logs)
 	if f.sized != nil {
 		f.sized(f.estimateKeys())
 	}
@@ -270,6 +272,7 @@ func (f *fsm) Snapshot() (snap raft.FSMSnapshot, err error) {
 	if err != nil {
 		return nil, err
 	}
+	f.logSize.noteSnapshot()
 	return &fsmSnapshot{fsm: f, view: v, applied: f.st.Applied, restores: f.restores}, nil
 }
 

@@ -91,6 +91,7 @@ func (g *Group) start(tr raft.Transport) error {
 	}
 	g.wg.Go(g.host.runPeerExchange)
 	g.wg.Go(g.compared.run)
+	g.wg.Go(g.compactByBytes)
 	g.wg.Go(func() { g.contact.Run(g.leaving) })
 	return nil
 }
