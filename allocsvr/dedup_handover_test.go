@@ -89,6 +89,14 @@ func TestStoppingNodeTransfersRequestIDsToNextOwner(t *testing.T) {
 }
 
 func TestStoppingNodeSkipsRequestIDTransferWhenOutOfTime(t *testing.T) {
+	stopWithSlowTransfers(t, 10*time.Second, 4)
+}
+
+func TestStopThatOutlastsItsTimeoutKeepsAllRequestIDs(t *testing.T) {
+	stopWithSlowTransfers(t, time.Hour, 8)
+}
+
+func stopWithSlowTransfers(t *testing.T, deadline time.Duration, wantCaches uint64) {
 	inRig(t, storetest.Config{}, func(r *rig) {
 		a, b := r.boot("a1", withoutParcels, func(c *Config) { c.StopTimeout = 10 * time.Second }), r.boot("b1")
 		r.store.Assign("a1")
@@ -104,15 +112,17 @@ func TestStoppingNodeSkipsRequestIDTransferWhenOutOfTime(t *testing.T) {
 			}
 		}
 		r.peers.SetDelay(2 * time.Second)
-		if err := a.Stop(context.Background()); err != nil {
+		ctx, cancel := context.WithTimeout(context.Background(), deadline)
+		defer cancel()
+		if err := a.Stop(ctx); err != nil {
 			t.Fatal(err)
 		}
 		settle()
 		for block := range uint64(64) {
 			b.wantNext(t, uid(block*terms.BlockSize), 2)
 		}
-		if taken := b.Stats().WindowsTaken; taken != 4 {
-			t.Errorf("%d caches arrived, want the 4 that there was time for", taken)
+		if taken := b.Stats().WindowsTaken; taken != wantCaches {
+			t.Errorf("%d caches arrived, want the %d that there was time for", taken, wantCaches)
 		}
 	})
 }

@@ -82,7 +82,7 @@ func (l *leader) Welcomed(w *seqpb.Welcome) error {
 		Arena: l.arena, Queue: l.queue, Window: l.window, Routes: l.hub, Steps: l.cfg.stepsOf, DialPeer: l.cfg.DialPeer,
 		Resident: l.cfg.isResident, ClusterVersion: l.session.ClusterVersion,
 		Count: &l.sectionCounters, Logger: l.log, Changed: l.notifyChange, Abandon: l.session.Abandon,
-		Bugs: l.cfg.Bugs,
+		OutOfTime: l.outOfTime, Bugs: l.cfg.Bugs,
 	})}
 	next.evicter = evict.Start(evict.Config{
 		Window: l.window,

@@ -58,14 +58,16 @@ type Server struct {
 	redisUnreachable atomic.Value // the names of nodes, as one string
 
 	leaving atomic.Bool
-	ended   chan struct{} // closed when the leader has ended the session
-	endOnce sync.Once
-	die     context.CancelFunc
-	dying   <-chan struct{} // closed at shutdown to unblock waiting callers and stop goroutines
-	dieOnce sync.Once
-	down    chan struct{} // closed when shutdown is complete
-	failed  chan error
-	wg      sync.WaitGroup
+	// stopping is the context that limits Stop, or nil before that.
+	stopping atomic.Pointer[context.Context]
+	ended    chan struct{} // closed when the leader has ended the session
+	endOnce  sync.Once
+	die      context.CancelFunc
+	dying    <-chan struct{} // closed at shutdown to unblock waiting callers and stop goroutines
+	dieOnce  sync.Once
+	down     chan struct{} // closed when shutdown is complete
+	failed   chan error
+	wg       sync.WaitGroup
 
 	mu      sync.Mutex
 	failure error
@@ -199,6 +201,7 @@ func (s *Server) Stop(ctx context.Context) error {
 	sv.Hurry(time.Now().Add(planned - planned/4)) // Keep the last quarter for retries.
 	ctx, cancel := watchdog.WithTimeout(ctx, s.cfg.StopTimeout)
 	defer cancel()
+	s.stopping.Store(&ctx)
 	go watchdog.Follow(ctx, s.sectionCounters.Released.Load)
 	s.session.Leave("stop")
 	select {
@@ -211,6 +214,20 @@ func (s *Server) Stop(ctx context.Context) error {
 		return errors.Join(err, s.shutdown(false))
 	}
 	return s.shutdown(true)
+}
+
+// outOfTime reports whether Stop is in the last quarter of StopTimeout. Unless its caller has set a
+// deadline, that time starts again with each released section.
+func (s *Server) outOfTime() bool {
+	ctx := s.stopping.Load()
+	if ctx == nil {
+		return false
+	}
+	left, _ := watchdog.Left(*ctx)
+	if by, ok := (*ctx).Deadline(); ok {
+		left = min(left, time.Until(by))
+	}
+	return left < s.cfg.StopTimeout/4
 }
 
 // Kill shuts down immediately without notifying any other node, like a crash. It keeps the arena.

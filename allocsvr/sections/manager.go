@@ -48,9 +48,7 @@ type manager struct {
 	rest    *time.Timer
 	resting bool
 	// issued is how many numbers this node had issued when the last pause began.
-	issued uint64
-	// backlog is the lowest state.OpResult.Backlog of the current group.
-	backlog uint64
+	issued  uint64
 	freezes freezes
 	loads   loads
 

@@ -4,13 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
 
-	"github.com/seqsvr/seqsvr/allocsvr/arena"
 	"github.com/seqsvr/seqsvr/allocsvr/requestid"
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -31,8 +29,7 @@ import (
 //	keep      keep the cache for a while, in case the section returns
 //	free      free the keys' memory once the stores have acknowledged everything
 //
-// Below state.ParcelVersion there is no parcel. Each key is closed, which yields its exact last
-// number, and released with an OpReturn. The next owner is sent the list of keys to prefetch.
+// Below state.ParcelVersion there is no parcel (release_v5.go).
 //
 // If the process dies before the close, nothing has been sent and the next process keeps serving
 // the section. If it dies after the close, the next process releases the section again; all these
@@ -42,22 +39,10 @@ import (
 // state machine enforces this within a batch, and release.inconsistent across batches.
 //
 // Sections close in groups of limited keys and request IDs, so that each is unavailable for only a
-// few batches, however large the handover. The manager pauses after a packed group only if the next
-// owners have fallen behind.
-//
-// After any other group it pauses for restShare times as long as the group took, up to restMax. The
-// next owner uses the pause to prefetch the keys; without it, cold keys would pile up until nearly
-// every caller waited. The pause also leaves CPU and disk time for callers. A node without callers
-// pauses only for idleRestShare times as long, which is enough for the prefetch.
-//
-// A stopping node shortens the pauses to spread its sections over the time that it has left.
+// few batches, however large the handover. The leader revokes no more than the next owners can load.
 const (
-	groupKeys     = 1024
 	groupRequests = 250_000
 	groupSections = 256
-	restShare     = 20
-	idleRestShare = 4
-	restMax       = 500 * time.Millisecond
 )
 
 type release struct {
@@ -68,8 +53,6 @@ type release struct {
 	// held lists the keys that are released one by one, and packed counts those in the parcel.
 	held   []terms.Key
 	packed uint64
-	// backlog is the state.OpResult.Backlog of the section's release.
-	backlog uint64
 	// warm is true if the next owner was sent the list of keys to prefetch.
 	warm bool
 	// hurried is true if the transfer of the deduplication cache is skipped to meet the shutdown
@@ -108,7 +91,7 @@ func (k *manager) startReleases(ctx context.Context, secs []terms.Section, next 
 
 func (k *manager) closeGroup(ctx context.Context, secs []terms.Section, next map[terms.Section]requestid.Target) {
 	bugs := &k.t.cfg.Bugs
-	k.closed, k.backlog = time.Now(), math.MaxUint64
+	k.closed = time.Now()
 	if !bugs.HandBackBeforeClose {
 		for _, no := range secs {
 			k.t.sections[no].shut()
@@ -148,39 +131,11 @@ func (k *manager) closeGroup(ctx context.Context, secs []terms.Section, next map
 	}
 }
 
-// tooLateFor reports whether a section's deduplication cache is too large to transfer now that the
-// shutdown deadline has passed. Waiting for the transfer could make the shutdown time out, which
-// would cause gaps.
+// tooLateFor reports whether a section's deduplication cache is too large to transfer in the time that
+// a shutdown has left. Waiting for the transfer could make it time out, which would cause gaps.
 func (k *manager) tooLateFor(no terms.Section) bool {
-	by := k.t.releaseDeadline.Load()
-	return by != nil && time.Now().After(*by) && k.t.cfg.Window.SectionEntries(no) > groupRequests/groupSections
-}
-
-// closeSection stops all keys of a section from issuing numbers. It returns one release operation
-// per key, followed by one for the section.
-func (k *manager) closeSection(rel *release) []storelink.Item {
-	bugs := &k.t.cfg.Bugs
-	sloppy := bugs.HandBackBeforeClose || bugs.ReopenClosing
-	if !sloppy {
-		k.t.cfg.Arena.CloseSection(rel.sec)
-	}
-	items := make([]storelink.Item, 0, k.t.cfg.Arena.SectionKeys(rel.sec)+1)
-	k.t.cfg.Arena.Each(rel.sec, func(key terms.Key, c arena.Cell) bool {
-		cur, bound, _ := c.Load()
-		if bound == 0 {
-			// This key issued no numbers, so it needs no release operation of its own.
-			return true
-		}
-		if !sloppy {
-			cur = c.Close()
-		}
-		items = append(items, &returnItem{rel: rel, key: key, cur: cur})
-		return true
-	})
-	if bugs.ForgetBeforeAck {
-		k.t.cfg.Arena.FreeSection(rel.sec)
-	}
-	return append(items, (*releaseItem)(rel))
+	cfg := &k.t.cfg
+	return cfg.OutOfTime != nil && cfg.OutOfTime() && cfg.Window.SectionEntries(no) > groupRequests/groupSections
 }
 
 // reopen serves a closing section again. This is unsafe and exists only for Bugs.ReopenClosing.
@@ -204,11 +159,8 @@ func (k *manager) released(ctx context.Context, rel *release) {
 	if k.t.cfg.Bugs.HandBackBeforeClose {
 		k.t.sections[rel.sec].shut()
 	}
-	if rel.packed > 0 {
-		k.backlog = min(k.backlog, rel.backlog)
-	}
-	if k.outstanding == 0 {
-		k.startPause(rel)
+	if k.outstanding == 0 && rel.warm {
+		k.startPause()
 	}
 	log.Debug("section released", zap.Int("keys", rel.keys()))
 	k.t.cfg.Count.Released.Add(1)
@@ -225,46 +177,6 @@ func (k *manager) keep(rel *release) {
 	if e.Since != 0 || len(e.Held) > 0 {
 		k.t.stage.Keep(rel.sec, rel.epoch+1, e)
 	}
-}
-
-// startPause delays the release of the group that follows the one with the given last release. The
-// pause is shortened to meet a shutdown deadline.
-func (k *manager) startPause(last *release) {
-	took := time.Since(k.closed)
-	var rest time.Duration
-	if last.warm {
-		rest = k.restAfter(took)
-	} else if k.backlog != math.MaxUint64 {
-		rest = restForBacklog(k.backlog)
-	}
-	if by := k.t.releaseDeadline.Load(); by != nil && rest > 0 {
-		// The leader revokes only some sections at a time, but all must be released by the deadline.
-		serving := 0
-		for i := range k.t.sections {
-			if k.t.sections[i].Open() {
-				serving++
-			}
-		}
-		rest = min(rest, time.Until(*by)/time.Duration(serving+1)-took)
-	}
-	if rest > 0 {
-		k.resting = true
-		k.rest.Reset(rest)
-	}
-}
-
-// restAfter returns the pause after a group of sections that took the given time to release. The node
-// counts as idle if it has issued no number since the previous call.
-func (k *manager) restAfter(took time.Duration) time.Duration {
-	issued := k.t.ExactIssued()
-	for i := range k.t.sections {
-		issued += k.t.sections[i].Taken()
-	}
-	if issued == k.issued {
-		return min(idleRestShare*took, restMax)
-	}
-	k.issued = issued
-	return min(restShare*took, restMax)
 }
 
 const (
@@ -306,44 +218,6 @@ func (rel *release) keys() int { return len(rel.held) + int(rel.packed) }
 
 func (rel *release) current() bool { return !rel.t.lost.Load() && !rel.abandoned.Load() }
 
-// returnItem releases one key as part of a section release.
-type returnItem struct {
-	rel  *release
-	key  terms.Key
-	cur  terms.Seq
-	sent bool
-}
-
-// Fill implements storelink.Item.
-func (it *returnItem) Fill(op *state.Op) bool {
-	if !it.rel.current() || it.sent && it.rel.t.cfg.Bugs.ForgetBeforeAck {
-		return false
-	}
-	it.sent = true
-	*op = state.Op{Kind: state.OpReturn, Epoch: it.rel.epoch, Key: it.key, Cur: it.cur}
-	return true
-}
-
-// Done implements storelink.Item.
-func (it *returnItem) Done(res state.OpResult, err error) {
-	if err != nil {
-		return
-	}
-	switch res.Refusal {
-	case state.OK:
-	case state.RefusedRange:
-		// The key has migrated to another Set. This node had already released it but missed the
-		// reply, so nothing is lost.
-	case state.RefusedNotOwner, state.RefusedEpoch:
-		// Either an earlier attempt released the section and its reply was lost, or this session
-		// never owned the section.
-	default:
-		it.rel.t.log.Error("key release refused", zap.Stringer("key", it.key), zap.Stringer("refusal", res.Refusal),
-			zap.Uint64("cur", uint64(it.cur)), zap.Uint64("floor", uint64(res.Floor)), zap.Uint64("bound", uint64(res.Bound)))
-		it.rel.inconsistent.Store(true)
-	}
-}
-
 type releaseItem release
 
 // Fill implements storelink.Item.
@@ -370,7 +244,6 @@ func (it *releaseItem) Done(res state.OpResult, err error) {
 		rel.t.log.Error("release refused", zap.Uint32("section", uint32(rel.sec)), zap.Stringer("refusal", res.Refusal))
 		rel.inconsistent.Store(true)
 	}
-	rel.backlog = res.Backlog
 	rel.t.manager.event(event{sec: rel.sec, epoch: rel.epoch, rel: rel})
 }
 
@@ -403,14 +276,4 @@ func (k *manager) needsTransfer(rel *release, to requestid.Target) bool {
 	bugs := &k.t.cfg.Bugs
 	return k.carrier != nil && to.To != 0 && !bugs.HandBackBeforeClose && !bugs.ReopenClosing && !bugs.ForgetBeforeAck &&
 		(len(rel.held) > 0 || k.t.cfg.Window.Used(rel.sec))
-}
-
-func heldOf(items []storelink.Item) []terms.Key {
-	var keys []terms.Key
-	for _, it := range items {
-		if it, ok := it.(*returnItem); ok {
-			keys = append(keys, it.key)
-		}
-	}
-	return keys
 }

@@ -19,8 +19,8 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// Config configures a Table. All fields except Resident, ClusterVersion, DialPeer and Bugs are
-// required.
+// Config configures a Table. All fields except Resident, ClusterVersion, DialPeer, OutOfTime and Bugs
+// are required.
 type Config struct {
 	// The leader supplies ClusterID, Set, Session, Spaces and Sections when the session starts.
 	ClusterID, Set string
@@ -54,6 +54,8 @@ type Config struct {
 	// Abandon abandons the session. It returns false if the request could not be delivered and must
 	// be retried.
 	Abandon func(reason string) bool
+	// OutOfTime reports whether the node is stopping, and is about to give up releasing its sections.
+	OutOfTime func() bool
 
 	Bugs Bugs
 }

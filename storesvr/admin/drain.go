@@ -77,6 +77,8 @@ type drainWatch struct {
 	had map[terms.Section]terms.Epoch
 	// sections that were taken from the AllocSvr before it had released them
 	lost map[terms.Section]bool
+	// repeated is set if the node was draining already, so that any packed section may be from it.
+	repeated bool
 }
 
 func (a *allocs) watchNode(node string) *drainWatch {
@@ -109,6 +111,7 @@ func (w *drainWatch) begin(ctx context.Context) error {
 	case !others:
 		return status.Invalidf("%q is the only allocsvr that may serve: start another one, or undrain one, first", w.node)
 	case already:
+		w.repeated = true
 		return nil
 	}
 	_, err := w.leader.Decree(ctx, state.SetDraining{Node: w.node, Draining: true})
@@ -123,11 +126,15 @@ func (w *drainWatch) progress() (*seqpb.DrainProgress, error) {
 		draining = m.Draining[w.node]
 		for i := range m.Sections {
 			sec := &m.Sections[i]
-			if o := m.Sessions[sec.Owner]; o != nil && o.Node == w.node {
+			e, had := w.had[terms.Section(i)]
+			// A section remains until its next owner serves it.
+			o := m.Sessions[sec.Owner]
+			loading := o != nil && sec.Packed && (had || w.repeated)
+			if loading || o != nil && o.Node == w.node {
 				p.Remaining++
 			}
-			if e, had := w.had[terms.Section(i)]; had {
-				if sec.Epoch != e || sec.Owner == 0 {
+			if had {
+				if !loading && (sec.Epoch != e || sec.Owner == 0) {
 					p.Moved++
 				}
 				if st.LostEpochs[terms.Section(i)] == e {

@@ -113,6 +113,17 @@ func (s *situation) isOver(m move) bool {
 	return st.Owner != m.from || st.Epoch != m.epoch
 }
 
+// moving counts the handovers in progress. One lasts until the next owner serves the section.
+func (s *situation) moving() int {
+	n, _ := loading(s.meta)
+	for _, m := range s.moves {
+		if !s.isOver(m) && !s.meta.Sections[m.section].Packed {
+			n++
+		}
+	}
+	return n
+}
+
 // leavers returns the commands that end the leaving sessions which own nothing. A session without a
 // connection is left to expire, because its AllocSvr may still resume it (see markStopped).
 func (s *situation) leavers() []state.Leave {
@@ -173,7 +184,8 @@ func (s *situation) place(d *decision) {
 		})
 	}
 	s.paceLoads(d)
-	moving := len(s.moves) - len(d.over)
+	s.paceHandovers(d, in.Sections)
+	moving := s.moving()
 	d.balancing = balance || (s.balancing && moving > 0)
 	d.forceDone = s.force && !balance && moving == 0
 }

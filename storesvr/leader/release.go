@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/lease"
-	"github.com/seqsvr/seqsvr/internal/parcel"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
@@ -23,9 +22,6 @@ const (
 	// releaseReportedSince is the first cluster version in which heartbeats confirm that an
 	// AllocSvr has given up its sections.
 	releaseReportedSince = 3
-	// loadingKeysMax is how many packed keys an AllocSvr may have yet to load before it is assigned no
-	// further packed section. It loads that many in about a second.
-	loadingKeysMax = 1 << 20
 )
 
 // ReleaseAll makes all AllocSvrs release their sections, because the Set is about to lose its
@@ -94,32 +90,6 @@ func (s *situation) awaitsPreviousOwners() bool {
 		reported[session.Node] = reported[session.Node] || s.loads[id] != nil
 	}
 	return slices.Contains(slices.Collect(maps.Values(reported)), false)
-}
-
-// paceLoads postpones the assignment of packed sections to AllocSvrs that are still loading others.
-// After a restart of the Set, the first AllocSvr would otherwise get all counters, which may not fit
-// in its arena. No caller waits longer for this, because a section is not served until it is loaded.
-func (s *situation) paceLoads(d *decision) {
-	if len(d.assign) == 0 {
-		return
-	}
-	loading := map[terms.SessionID]uint64{}
-	for sec, parts := range s.meta.Parcels {
-		if st := &s.meta.Sections[sec]; st.Packed {
-			loading[st.Owner] += parcel.Keys(parts...)
-		}
-	}
-	var now []state.Assignment
-	for _, a := range d.assign {
-		keys := parcel.Keys(s.meta.Parcels[a.Section]...)
-		if keys > 0 && loading[a.To] >= loadingKeysMax {
-			d.awaitsLoads = true
-			continue
-		}
-		loading[a.To] += keys
-		now = append(now, a)
-	}
-	d.assign = now
 }
 
 // previousOwner returns the session that last owned a section, or 0 if unknown. That session is the

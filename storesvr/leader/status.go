@@ -86,7 +86,10 @@ func (l *Leader) Moving() int {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return len(t.moves)
+	moving := 0
+	// A state machine failure is reported elsewhere.
+	_ = l.group.Read(func(st *state.State) { moving = t.situation(&st.Meta, l.cfg.Clock.Now()).moving() })
+	return moving
 }
 
 // Rebalance balances the sections immediately, even if the imbalance is below the usual threshold
@@ -97,9 +100,9 @@ func (l *Leader) Rebalance(rep *seqpb.RebalanceReply, dry bool) error {
 		return raftnode.ErrNotLeader
 	}
 	t.mu.Lock()
-	rep.Moving = uint32(len(t.moves))
 	err := l.group.Read(func(st *state.State) {
 		s := t.situation(&st.Meta, l.cfg.Clock.Now())
+		rep.Moving = uint32(s.moving())
 		s.force = true
 		// Remove the limit on concurrent handovers, so that the reply lists every planned handover.
 		s.limits.MovingMax = len(st.Meta.Sections) + 1

@@ -130,7 +130,7 @@ type OpResult struct {
 	// Packed is the part that an OpFetch asked for.
 	Packed string `since:"6"`
 	// Backlog is how many keys of earlier handovers their new owners have yet to load. It is set by an
-	// OpRelease that passes a parcel to another session.
+	// OpRelease that passes a parcel to another session. Only release 0.6.0 reads it.
 	Backlog uint64 `since:"6"`
 }
 
