@@ -18,7 +18,7 @@ import (
 
 func TestKeyAtMaximumValueDoesNotFailOtherWaitingKeys(t *testing.T) {
 	const requests, each, perPage = 4, 7500, 16
-	inRig(t, storetest.Config{Sections: 64}, func(r *rig) {
+	inRig(t, storetest.Config{Sections: pageEach}, func(r *rig) {
 		uidOf := func(i uint64) terms.Key { return uid(i/perPage<<terms.BlockShift | i%perPage) }
 		for i := uint64(0); i < requests*each; i += 3 {
 			r.store.Put(uidOf(i), state.Record{Floor: terms.MaxSeq, Bound: terms.MaxSeq})

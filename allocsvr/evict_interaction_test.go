@@ -168,7 +168,7 @@ func TestWatcherSeesNumbersIssuedBeforeEviction(t *testing.T) {
 // One request contains a key that is being migrated, and more new keys than fit in memory. Only the
 // migrating key may fail.
 func TestMigratingKeyDoesNotBlockOtherKeysWhenMemoryIsFull(t *testing.T) {
-	inRig(t, storetest.Config{Sections: 8}, func(r *rig) {
+	inRig(t, storetest.Config{Sections: pageEach}, func(r *rig) {
 		a := r.boot("a1", func(c *Config) { c.ArenaMaxBytes = 2 << 20 })
 		r.store.Assign("a1")
 		settle()

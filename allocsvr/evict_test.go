@@ -107,12 +107,12 @@ func touchAll(t *testing.T, n *node, keys uint64, uidOf func(uint64) uint64, wan
 	}
 }
 
-// The 2 MiB arena holds at most 20,000 of the 100,000 keys.
+// The 2 MiB arena holds at most 33,000 of the 140,000 keys.
 func TestNodeServesMoreKeysThanFitInMemory(t *testing.T) {
 	testenv.Slow(t)
-	keys, arenaBytes, perPage := uint64(100_000), int64(2<<20), uint64(80)
+	keys, arenaBytes, perPage := uint64(140_000), int64(2<<20), uint64(80)
 	if os.Getenv("SEQ_LONG") != "" {
-		keys, arenaBytes, perPage = 10_000_000, 34<<20, 256 // This arena holds 2.1 million keys.
+		keys, arenaBytes, perPage = 10_000_000, 68<<20, 256 // This arena holds 2.1 million keys.
 	}
 	cfg := storetest.Config{Auto: true, Sections: 64}
 	inRig(t, cfg, func(r *rig) {
@@ -134,7 +134,7 @@ func TestNodeServesMoreKeysThanFitInMemory(t *testing.T) {
 }
 
 func TestLeastRecentlyUsedPagesAreEvictedFirst(t *testing.T) {
-	inRig(t, storetest.Config{Auto: true, Sections: 8}, func(r *rig) {
+	inRig(t, storetest.Config{Auto: true, Sections: pageEach}, func(r *rig) {
 		a := r.boot("a1", func(c *Config) { c.ArenaMaxBytes = 2 << 20 })
 		hot := func() {
 			for i := range uint64(20) {

@@ -99,8 +99,8 @@ func TestWaitingKeysAreNotPolledExcessivelyWhenMemoryIsFull(t *testing.T) {
 	for name, c := range map[string]overflowLoad{
 		"dense":                    {sections: 64, arenaMB: 4, each: 100_000, perPage: 80, callers: 4, batch: 2000},
 		"large calls":              {sections: 256, arenaMB: 3, each: 100_000, perPage: 250, callers: 6, batch: 5000},
-		"a page each":              {sections: 64, arenaMB: 4, each: 10_000, perPage: 1, callers: 8, batch: 1000},
-		"fewer pages than callers": {sections: 64, arenaMB: 2, each: 10_000, perPage: 3, callers: 400, batch: 50},
+		"a page each":              {sections: pageEach, arenaMB: 4, each: 10_000, perPage: 1, callers: 8, batch: 1000},
+		"fewer pages than callers": {sections: pageEach, arenaMB: 2, each: 10_000, perPage: 3, callers: 400, batch: 50},
 	} {
 		t.Run(name, func(t *testing.T) {
 			keys := 4 * c.each

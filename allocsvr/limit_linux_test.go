@@ -17,7 +17,7 @@ func TestKeysAreEvictedWhenFileSystemIsNearlyFull(t *testing.T) {
 		t.Skip("cannot mount a tmpfs:", err)
 	}
 	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
-	inRig(t, storetest.Config{Auto: true, Sections: 64}, func(r *rig) {
+	inRig(t, storetest.Config{Auto: true, Sections: pageEach}, func(r *rig) {
 		a := r.boot("a1", func(c *Config) {
 			c.IdleAfter = time.Minute
 			c.Region, c.ArenaPath, c.ArenaMaxBytes = nil, filepath.Join(dir, "arena"), 0

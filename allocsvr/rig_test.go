@@ -20,6 +20,8 @@ import (
 const (
 	requestIDBytes = issue.IDBytes
 	handOverWait   = 250 * time.Millisecond
+	// With pageEach sections, each block of a test's uids needs a page of its own, so few fill an arena.
+	pageEach = 3000
 )
 
 // rig is a test store and its AllocSvrs, running in a synctest bubble. Nodes still running at the

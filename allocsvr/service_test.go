@@ -255,7 +255,7 @@ func TestAnyNodeCanListGapsOfAKey(t *testing.T) {
 }
 
 func TestNewKeysGetBusyErrorWhenMemoryIsFullAndEvictionIsOff(t *testing.T) {
-	inRig(t, auto, func(r *rig) {
+	inRig(t, storetest.Config{Auto: true, Sections: pageEach}, func(r *rig) {
 		a := r.boot("a1", func(c *Config) { c.ArenaMaxBytes, c.ArenaHighWater = 3<<20, -1 })
 		req := &seqpb.AllocRequest{Space: "uid"}
 		for i := range uint64(2000) {

@@ -60,7 +60,7 @@ func TestTenMillionKeysAreServedWithMemoryForTwoMillion(t *testing.T) {
 	for part := range 10 {
 		must(t, takeEach(t, f.client, some(part*keys/10+batch/2), 2))
 	}
-	if n, limit := most(), uint64(mb*256*256); n == 0 || n > limit {
+	if n, limit := most(), uint64(mb*256*128); n == 0 || n > limit {
 		t.Errorf("up to %d keys were held at a time, the arena is for %d", n, limit)
 	} else {
 		t.Logf("up to %d keys were held at a time", n)

@@ -35,7 +35,7 @@ type Options struct {
 	Bugs   Bugs
 }
 
-// DefaultMaxBytes is the default size limit, enough for about 67 million consecutive uids.
+// DefaultMaxBytes is the default size limit, enough for about 30 million keys.
 const DefaultMaxBytes = 1 << 30
 
 // Bugs disables individual safeguards so that tests can show that the simulator detects the
@@ -140,6 +140,11 @@ func (a *Arena) Previous() (Identity, error) {
 	m, err := verify(a.region, a.opts, a.guard, a.owner)
 	if err != nil {
 		return Identity{}, err
+	}
+	if m.header.format == format2 {
+		if err := m.convertFormat2(a.region); err != nil {
+			return Identity{}, fmt.Errorf("convert arena %s: %w", a.region.Name(), err)
+		}
 	}
 	a.verified = m
 	return m.identity(), nil

@@ -245,7 +245,7 @@ func TestFullArenaReturnsFullError(t *testing.T) {
 
 func wantFull(t *testing.T, a *Arena, limit int64) {
 	t.Helper()
-	for i := range uint64(1000) {
+	for i := range uint64(100_000) {
 		_, err := a.Ensure(uid(i << 8))
 		if err == nil {
 			continue
@@ -260,7 +260,7 @@ func wantFull(t *testing.T, a *Arena, limit int64) {
 		if _, _, r := c.Take(1); r != TakeOK {
 			t.Fatal(r)
 		}
-		a.Free(uid(1 << 8))
+		a.Free(uid((i - testSections) << 8))
 		ensure(t, a, uid(i<<8))
 		return
 	}

@@ -1,6 +1,7 @@
 package arena
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -48,7 +49,7 @@ func BenchmarkTakeUniform(b *testing.B) {
 }
 
 // BenchmarkTakeByKeys measures how the cost of issuing a number grows with the number of keys. With
-// SEQ_LONG set, it needs up to 1.6 GB of /dev/shm.
+// SEQ_LONG set, it needs up to 3.3 GB of /dev/shm.
 func BenchmarkTakeByKeys(b *testing.B) {
 	sizes := []uint64{1e4, 1e5, 1e6}
 	if os.Getenv("SEQ_LONG") != "" {
@@ -57,7 +58,7 @@ func BenchmarkTakeByKeys(b *testing.B) {
 	for _, keys := range sizes {
 		b.Run(fmt.Sprintf("keys=%d", keys), func(b *testing.B) {
 			o := testOptions(nil)
-			o.Path, o.MaxBytes = filepath.Join("/dev/shm", "seqsvr-bench.arena"), 2<<30
+			o.Path, o.MaxBytes = filepath.Join("/dev/shm", "seqsvr-bench.arena"), 4<<30
 			a := openArena(b, o)
 			defer func() { _ = a.Close(true) }()
 			for i := range keys {
@@ -72,6 +73,46 @@ func BenchmarkTakeByKeys(b *testing.B) {
 			}
 		})
 	}
+}
+
+// BenchmarkNodeOfALargeSet measures a node with a third of the sections of ten million uids.
+func BenchmarkNodeOfALargeSet(b *testing.B) {
+	const sections, keys = 341, 3_333_333
+	o := testOptions(nil)
+	o.Path, o.MaxBytes = filepath.Join("/dev/shm", "seqsvr-bench.arena"), 1<<30
+	a := openArena(b, o)
+	defer func() { _ = a.Close(true) }()
+	err := a.Reset(testIdentity, sections, testSpaces)
+	for s := range terms.Section(sections) {
+		err = errors.Join(err, a.OpenSection(s, 1))
+	}
+	if err != nil {
+		b.Fatal(err)
+	}
+	for i := range uint64(keys) {
+		ensure(b, a, uid(i)).Extend(0, terms.MaxSeq)
+	}
+	b.Run("batch of 16", func(b *testing.B) {
+		rng := rand.New(rand.NewPCG(1, 2))
+		batch := make([]terms.Key, PrefetchMax)
+		for b.Loop() {
+			for i := range batch {
+				batch[i] = uid(rng.Uint64() % keys)
+			}
+			a.Prefetch(batch)
+			for _, k := range batch {
+				c, _ := a.Find(k)
+				c.Take(1)
+			}
+		}
+	})
+	b.Run("restart", func(b *testing.B) {
+		for b.Loop() {
+			if _, err := verify(a.region, o, a.guard, a.owner); err != nil {
+				b.Fatal(err)
+			}
+		}
+	})
 }
 
 func BenchmarkTakeOneKey(b *testing.B) {
@@ -103,7 +144,7 @@ func TestLookingUpAndIncrementingCounterMakeNoHeapAllocation(t *testing.T) {
 
 func TestPrefetchingLookupFindsExistingKeysAndAddsNone(t *testing.T) {
 	var none Arena
-	if _, ok := none.Seek(uid(1)); ok {
+	if _, ok := none.Find(uid(1)); ok {
 		t.Fatal("an arena that is not ready found a key")
 	}
 	a := heapArena(t)
@@ -115,34 +156,29 @@ func TestPrefetchingLookupFindsExistingKeysAndAddsNone(t *testing.T) {
 		k     terms.Key
 		bound terms.Seq
 	}{{u, 10}, {n, 20}} {
-		cell, ok := a.Seek(c.k)
+		cell, ok := a.Find(c.k)
 		if cur, bound, closed := cell.Load(); !ok || cur != 0 || bound != c.bound || closed {
 			t.Errorf("%v: found %v, %d %d %v", c.k, ok, cur, bound, closed)
 		}
 	}
 	for _, k := range []terms.Key{uid(1 << 40), name(t, "hall"), {Space: 999}, {}} {
-		if _, ok := a.Seek(k); ok {
+		if _, ok := a.Find(k); ok {
 			t.Errorf("%v was never added, and found", k)
 		}
 	}
-	unused, ok := a.Seek(uid(124)) // uid 124 is on the same page as uid 123
-	if _, _, r := unused.Take(1); ok && r != TakeClosed {
-		t.Errorf("an unused cell gave %v", r)
-	}
+	a.Prefetch([]terms.Key{u, uid(124)})
 	if _, ok := a.Find(uid(124)); ok {
-		t.Error("Seek added a key")
+		t.Error("Prefetch added a key")
 	}
 }
 
-// The allocation path looks up counters before it checks ownership, so it can hold a counter from a
-// section that has since been reassigned.
 func TestStaleCounterHandleIssuesNoNumbersAfterSectionIsReassigned(t *testing.T) {
 	a := heapArena(t)
 	u, n := uid(123), name(t, "room")
 	for _, k := range []terms.Key{u, n} {
 		ensure(t, a, k).Extend(0, 10)
 		in := a.Guard().Enter()
-		cell, ok := a.Seek(k)
+		cell, ok := a.Find(k)
 		sec := k.Section(testSections)
 		epoch, _ := a.Section(sec)
 		if err := a.OpenSection(sec, epoch+1); err != nil || !ok {

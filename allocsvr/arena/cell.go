@@ -93,6 +93,9 @@ func (c Cell) Take(n uint64) (first, left terms.Seq, r TakeResult) {
 		}
 		cur := w & valueMask
 		if w>>valueBits != check15(cur, c.salt) {
+			if isGap(w, c.salt) {
+				return 0, 0, TakeEmpty
+			}
 			c.awaitNote(w)
 			continue
 		}
@@ -142,6 +145,9 @@ func (c Cell) decode(w, m uint64) (cur, max terms.Seq, closed bool) {
 		return 0, 0, false
 	}
 	value, closed, ok := unseal(w, c.salt)
+	if !ok && isGap(w, c.salt) {
+		return 0, 0, false
+	}
 	if !ok && !isPending(w, c.salt) {
 		c.corrupt(w)
 	}
@@ -174,6 +180,7 @@ func (c Cell) ExtendTake(floor, bound terms.Seq, n uint64) (first terms.Seq) {
 // extend applies a range reservation. If it is the key's first reservation, extend also issues n
 // numbers and returns the first of them. Otherwise it returns 0.
 func (c Cell) extend(floor, bound terms.Seq, n uint64, note *Note) (first terms.Seq, ok bool) {
+	c.dropGap()
 	w, m := c.w[0].Load(), c.w[1].Load()
 	cur, max, closed := c.decode(w, m)
 	if w == 0 || closed {
@@ -229,6 +236,7 @@ func (c Cell) extend(floor, bound terms.Seq, n uint64, note *Note) (first terms.
 // before returning the key to the stores. Close is idempotent.
 func (c Cell) Close() (cur terms.Seq) {
 	defer c.lock().Unlock()
+	c.dropGap()
 	for {
 		w, m := c.w[0].Load(), c.w[1].Load()
 		cur, _, closed := c.decode(w, m)

@@ -8,13 +8,16 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv/property"
 )
 
-// An update in progress is marked by a deliberate change to the counter's checksum. A single-bit
-// error must never cause the same change.
+// An update in progress, or a gap, is marked by a deliberate change to the counter's checksum. A
+// single-bit error must never cause the same change.
 func TestCounterWithOneCorruptBitDoesNotLookLikeUnfinishedWrite(t *testing.T) {
 	const ones = 1<<15 - 1
-	bit, mul := uint64(pendingBit), mulValue
-	distance := bit * mul >> 49
-	for _, pending := range []uint64{distance, -distance & ones} {
+	mul := mulValue
+	var distances []uint64
+	for _, bits := range []uint64{pendingBit, gapBit, gapBit - pendingBit} {
+		distances = append(distances, bits*mul>>49, -(bits*mul>>49)&ones)
+	}
+	for _, pending := range distances {
 		near := func(v uint64) bool { // values within 2 count as equal, to allow for rounding
 			d := (v - pending) & ones
 			return d <= 2 || d >= ones-1

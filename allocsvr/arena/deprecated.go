@@ -48,3 +48,6 @@ func (a *Arena) NoteRecordsSince(s terms.Section, ms uint64) { a.Records.NoteSin
 func (a *Arena) OnAdopt(resumed func(sections uint32), commit func(Intent) error) {
 	a.Records.OnAdopt(resumed, commit)
 }
+
+// Deprecated: Use Arena.Prefetch and Arena.Find.
+func (a *Arena) Seek(k terms.Key) (Cell, bool) { return a.Find(k) }

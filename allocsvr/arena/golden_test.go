@@ -27,10 +27,16 @@ func TestArenaFormatMatchesGoldenFiles(t *testing.T) {
 	for i := range pageWords {
 		written = binary.LittleEndian.AppendUint64(written, r.Words(0, pageBytes)[i].Load())
 	}
-	g.Check("header", bytes.TrimRight(written, "\x00"))
+	g.Check("header-3", bytes.TrimRight(written, "\x00"))
 	if h, err := readHeader(r); err != nil || !reflect.DeepEqual(h.body, want) || h.incarnation != 3 {
 		t.Errorf("read %+v, %v", h, err)
 	}
+
+	labelAsFormat2(r)
+	for _, word := range []int{wordVersion, wordCRC} {
+		binary.LittleEndian.PutUint64(written[word*8:], r.Words(0, pageBytes)[word].Load())
+	}
+	g.Check("header", bytes.TrimRight(written, "\x00"))
 
 	words := func(values ...uint64) (b []byte) {
 		for _, v := range values {
@@ -40,6 +46,8 @@ func TestArenaFormatMatchesGoldenFiles(t *testing.T) {
 	}
 	salt := saltOf(terms.Key{Space: 2, Hi: 3, Lo: 4})
 	g.Check("cell", words(seal(57, false, salt), seal(57, true, salt), sealPending(57, salt), sealMax(10000)))
-	g.Check("slot", words(dirEntry{kind: kindSparseUIDs, space: 2, no: 3}.word(4)))
+	g.Check("gap", words(sealGap(57, salt)))
+	g.Check("hash", words(hashOf(terms.Key{Hi: 3}), hashOf(terms.Key{Hi: 3, Lo: 4})))
+	g.Check("slot", words(dirEntry{kind: kindUIDs, space: 2, no: 3}.word(4)))
 	g.Check("sizes", words(pageBytes, extentBytes, intentBytes, sectionWords, cellWords, nameEntryWords, dirEntryWords))
 }

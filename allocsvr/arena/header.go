@@ -11,9 +11,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// FormatVersion is the version of the file format. Files of other versions are never read, so the
-// format may change freely.
-const FormatVersion = 2
+// FormatVersion is the version of the file format. A file of format 2 is converted (format2.go), and
+// others are never read.
+const FormatVersion = 3
 
 // Heritage returns a compatibility string made of the arguments and the file format version. A new
 // process can reuse an arena only if it computes the same string as the process that wrote it.
@@ -167,6 +167,7 @@ type header struct {
 	body
 	incarnation terms.Incarnation
 	extents     uint32
+	format      uint32
 	bytes       int64
 }
 
@@ -199,12 +200,13 @@ func readHeader(r region.Region) (h header, err error) {
 		return bad(ReasonMagic, 0, 8, "magic %#x", m)
 	}
 	v := words[wordVersion].Load()
-	if version := uint32(v); version != FormatVersion {
+	h.format = uint32(v)
+	if h.format != FormatVersion && h.format != format2 {
 		reason := ReasonOldFormat
-		if version > FormatVersion {
+		if h.format > FormatVersion {
 			reason = ReasonNewFormat
 		}
-		return bad(reason, 8, 4, "format %d, this binary has %d", version, FormatVersion)
+		return bad(reason, 8, 4, "format %d, this binary has %d", h.format, FormatVersion)
 	}
 	h.bytes = int64(v >> 32)
 	if h.bytes < pageBytes || h.bytes%pageBytes != 0 || h.bytes > size {

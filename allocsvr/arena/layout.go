@@ -17,13 +17,12 @@ import (
 //	extents        each has one directory page and 256 data pages, called slots
 //
 // A slot holds one of the following:
-//   - the counters of 256 consecutive uids, 16 bytes each;
-//   - 128 hashed keys of one section with their counters, 32 bytes each;
+//   - 128 keys of one section and space with their counters, 32 bytes each;
 //   - request IDs and results of one section, which the arena does not interpret.
 //
 // The directory page describes each slot in two words:
 //
-//	word 0: which block of uids, or which section, the slot belongs to
+//	word 0: which section, and which of its hash tables, the slot belongs to
 //	word 1: [checksum:32][space:16][kind:8][0:8], or 0 if the slot is free
 //
 // Word 1 is written last when a slot is allocated, and first when it is freed.
@@ -33,7 +32,6 @@ const (
 	extentSlots    = 256
 	extentBytes    = pageBytes * (1 + extentSlots)
 	dirEntryWords  = 2
-	cellsPerPage   = terms.BlockSize
 	cellWords      = 2
 	sectionWords   = 2
 	namesPerSlot   = 128
@@ -60,16 +58,16 @@ func (e extent) entry(i int) *[dirEntryWords]atomic.Uint64 {
 	return (*[dirEntryWords]atomic.Uint64)(e.dir[i*dirEntryWords:])
 }
 
-// A page that holds counters normally has kind terms.KindUID or terms.KindName. The remaining page
-// kinds follow.
+// A page of names has kind terms.KindName. The remaining page kinds follow.
 const (
-	kindRecords    terms.Kind = 3 // pages of the deduplication cache
-	kindSparseUIDs terms.Kind = 4 // large uids, which are hashed like names
+	kindUIDBlock            = terms.KindUID // only in format 2
+	kindRecords  terms.Kind = 3             // pages of the deduplication cache
+	kindUIDs     terms.Kind = 4
 )
 
 func nameSlotKind(space terms.Kind) terms.Kind {
 	if space == terms.KindUID {
-		return kindSparseUIDs
+		return kindUIDs
 	}
 	return space
 }
@@ -82,7 +80,7 @@ type dirEntry struct {
 }
 
 func (d dirEntry) spaceKind() terms.Kind {
-	if d.kind == kindSparseUIDs {
+	if d.kind == kindUIDs {
 		return terms.KindUID
 	}
 	return d.kind
@@ -99,7 +97,7 @@ func readDirEntry(w *[dirEntryWords]atomic.Uint64, slot uint32) (d dirEntry, ok 
 		return dirEntry{}, true
 	}
 	d = dirEntry{kind: terms.Kind(meta >> 8), space: terms.SpaceID(meta >> 16), no: w[0].Load()}
-	return d, terms.KindUID <= d.kind && d.kind <= kindSparseUIDs && d.word(slot) == meta
+	return d, kindUIDBlock <= d.kind && d.kind <= kindUIDs && d.word(slot) == meta
 }
 
 func nameEntry(p *page, i int) *[nameEntryWords]atomic.Uint64 {
@@ -127,7 +125,8 @@ type slotPool struct {
 	free    []uint32
 	limbo   []limboSlot // freed slots that may still have readers, oldest first
 	used    int
-	records int // slots used by the deduplication cache
+	records int                   // slots used by the deduplication cache
+	bySpace map[terms.SpaceID]int // slots used by keys
 }
 
 type limboSlot struct {
@@ -173,6 +172,8 @@ func (p *slotPool) count(d dirEntry, n int) {
 	p.used += n
 	if d.kind == kindRecords {
 		p.records += n
+	} else {
+		p.bySpace[d.space] += n
 	}
 }
 

@@ -24,7 +24,9 @@ type memory struct {
 	// Region.Words later would race with Region.Grow.
 	incarnation *atomic.Uint64
 
-	indexMu sync.Mutex // guards changes to spaces and to their page indexes
+	spacesMu sync.Mutex // guards changes to spaces
+	// uidPages lists each section's pages of format 2, until they are converted.
+	uidPages map[terms.Section][]uidPage
 
 	unsettledMu sync.Mutex
 	unsettled   []*section // sections whose freed entries may still have readers; no duplicates
@@ -32,7 +34,6 @@ type memory struct {
 
 type space struct {
 	terms.Space
-	pages pageIndex
 	names []nameSet // indexed by section
 }
 
@@ -47,6 +48,7 @@ func newMemory(h header, r region.Region, guard *Guard, owner *cellOwner, bytesM
 	m.intents = table[tableBytesFor(h.sections)/8:]
 	m.pool = &slotPool{
 		region: r, guard: guard, bytesMax: bytesMax, dir: directoryOf(r), front: h.frontBytes(), counter: &front[wordExtents],
+		bySpace: map[terms.SpaceID]int{},
 	}
 	for i := range h.extents {
 		m.pool.extents = append(m.pool.extents, extentOf(r.Words(h.frontBytes()+int64(i)*extentBytes, extentBytes)))
@@ -66,8 +68,8 @@ func newMemory(h header, r region.Region, guard *Guard, owner *cellOwner, bytesM
 
 // addSpaces registers the spaces that are new. Concurrent readers see either all of them or none.
 func (m *memory) addSpaces(spaces []terms.Space) {
-	m.indexMu.Lock()
-	defer m.indexMu.Unlock()
+	m.spacesMu.Lock()
+	defer m.spacesMu.Unlock()
 	next := slices.Clone(*m.spaces.Load())
 	for _, s := range spaces {
 		for len(next) <= int(s.ID) {
@@ -101,20 +103,9 @@ func (a *Arena) Stats() Stats {
 
 func (m *memory) stats() Stats {
 	var st Stats
-	for _, sp := range *m.spaces.Load() {
-		if sp != nil {
-			st.IndexBytes += sp.pages.bytes()
-		}
-	}
 	for _, s := range m.sections {
 		st.Keys += s.keys.Load()
 		s.mu.Lock()
-		st.IndexBytes += int64(len(s.pages)) * pageMetaBytes
-		for _, meta := range s.pages {
-			if meta.marks != nil {
-				st.IndexBytes += cellsPerPage / 2
-			}
-		}
 		for _, t := range m.tables(s) {
 			st.IndexBytes += t.bytes()
 		}
@@ -126,6 +117,3 @@ func (m *memory) stats() Stats {
 	st.Reserved, st.Limit = m.pool.reserved(), m.pool.limit
 	return st
 }
-
-// pageMetaBytes is the approximate size of a pageMeta and its map entry.
-const pageMetaBytes = 88

@@ -7,8 +7,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
-// nameSet is a hash index of the names in one section and space. The 32-byte entries (hash and
-// counter) never move, because a reader may be using them. Only the index is rebuilt.
+// nameSet is a hash index of the keys in one section and space. A uid is stored like a name, so it
+// takes the same memory however the uids are spread. The 32-byte entries (key and counter) never move,
+// because a reader may be using them. Only the index is rebuilt.
 //
 // A table holds up to nameTableMax names, so that an index item (a lane) fits in 16 bits:
 // [tag:4][entry number + 1:12]. Four lanes are read as one word. The tag, four bits of the hash,
@@ -50,9 +51,11 @@ type nameTable struct {
 }
 
 type nameSlotMeta struct {
-	bits  [namesPerSlot / 64]uint64
-	slot  uint32
-	taken uint8
+	bits [namesPerSlot / 64]uint64
+	// vacant is a span in which the page has no key; see Arena.EachIn.
+	vacant span
+	slot   uint32
+	taken  uint8
 	// The leaving flag is set while this page is being evicted. New names go elsewhere if possible.
 	leaving bool
 }
@@ -62,15 +65,25 @@ type limboName struct {
 	stamp uint64
 }
 
-func laneTag(lo uint64) uint64 { return lo >> 60 << 12 }
+// hashOf returns the hash that places a key in the tables. It is part of the file format.
+func hashOf(k terms.Key) uint64 {
+	if k.Lo != 0 {
+		return k.Lo
+	}
+	h := k.Hi * mulValue
+	h = (h ^ h>>32) * mulSpace
+	return h ^ h>>32
+}
 
-func homeWord(lo uint64, words int) int { return int(uint64(uint32(lo)) * uint64(words) >> 32) }
+func laneTag(hash uint64) uint64 { return hash >> 60 << 12 }
+
+func homeWord(hash uint64, words int) int { return int(uint64(uint32(hash)) * uint64(words) >> 32) }
 
 func (s *nameSet) find(k terms.Key) *[nameEntryWords]atomic.Uint64 {
-	tables := s.all()
-	for at := firstTable(); at.index(k.Lo) < len(tables); at = at.next() {
-		if t := tables[at.index(k.Lo)]; t != nil {
-			if e, _ := t.find(k); e != nil {
+	tables, hash := s.all(), hashOf(k)
+	for at := firstTable(); at.index(hash) < len(tables); at = at.next() {
+		if t := tables[at.index(hash)]; t != nil {
+			if e, _ := t.find(k, hash); e != nil {
 				return e
 			}
 		}
@@ -93,7 +106,7 @@ func firstTable() level { return level{0, 1} }
 func (l level) next() level { return level{l.base + l.size, l.size * 4} }
 
 // index returns the position of the table that the hash selects in this level.
-func (l level) index(lo uint64) int { return l.base + int(lo>>32)&(l.size-1) }
+func (l level) index(hash uint64) int { return l.base + int(hash>>32)&(l.size-1) }
 
 // The at method returns table i, creating it if necessary. The caller must hold the section's lock.
 func (s *nameSet) at(i int) *nameTable {
@@ -114,9 +127,9 @@ func (s *nameSet) at(i int) *nameTable {
 
 // tableForInsert returns the hash table in which to store a new name, and that table's index. The
 // caller must hold the section's lock.
-func (s *nameSet) tableForInsert(lo uint64, guard *Guard, give func(uint32)) (t *nameTable, i int) {
+func (s *nameSet) tableForInsert(hash uint64, guard *Guard, give func(uint32)) (t *nameTable, i int) {
 	for l := firstTable(); ; l = l.next() {
-		i = l.index(lo)
+		i = l.index(hash)
 		t = s.at(i)
 		t.settle(guard, give)
 		if !t.full() {
@@ -126,12 +139,12 @@ func (s *nameSet) tableForInsert(lo uint64, guard *Guard, give func(uint32)) (t 
 }
 
 // isCandidateTable reports whether a lookup of the given hash would search table i.
-func isCandidateTable(i int, lo uint64) bool {
+func isCandidateTable(i int, hash uint64) bool {
 	l := firstTable()
 	for i >= l.base+l.size {
 		l = l.next()
 	}
-	return l.index(lo) == i
+	return l.index(hash) == i
 }
 
 // nameSlotNumber packs a section, a hash table index and a page index into one word:
@@ -144,10 +157,10 @@ func splitNameSlotNumber(no uint64) (s terms.Section, table, slot int) {
 	return terms.Section(no), int(no >> 32 & 0xFFFFFF), int(no >> 56)
 }
 
-func (t *nameTable) find(k terms.Key) (e *[nameEntryWords]atomic.Uint64, local int) {
+func (t *nameTable) find(k terms.Key, hash uint64) (e *[nameEntryWords]atomic.Uint64, local int) {
 	words := *t.index.Load()
-	tag := laneTag(k.Lo)
-	i := homeWord(k.Lo, len(words))
+	tag := laneTag(hash)
+	i := homeWord(hash, len(words))
 	for range words {
 		w := words[i].Load()
 		end := false
@@ -189,18 +202,18 @@ func newNameTable() *nameTable {
 }
 
 // indexPut adds an entry to the index. The entry's hash must already be stored.
-func (t *nameTable) indexPut(lo uint64, local int) {
+func (t *nameTable) indexPut(hash uint64, local int) {
 	words := *t.index.Load()
 	if n := len(words) * lanes; (t.live+t.dropped+1)*10 > n*9 {
-		words = t.reindex()
+		words = t.reindex(t.live + 1)
 	}
-	indexPlace(words, lo, local, &t.dropped)
+	indexPlace(words, hash, local, &t.dropped)
 	t.live++
 }
 
-func indexPlace(words []atomic.Uint64, lo uint64, local int, dropped *int) {
-	lane := laneTag(lo) | uint64(local+1)
-	i := homeWord(lo, len(words))
+func indexPlace(words []atomic.Uint64, hash uint64, local int, dropped *int) {
+	lane := laneTag(hash) | uint64(local+1)
+	i := homeWord(hash, len(words))
 	for {
 		w := words[i].Load()
 		for l := 0; l < lanes*laneBits; l += laneBits {
@@ -219,10 +232,10 @@ func indexPlace(words []atomic.Uint64, lo uint64, local int, dropped *int) {
 	}
 }
 
-func (t *nameTable) indexDrop(lo uint64, local int) {
+func (t *nameTable) indexDrop(hash uint64, local int) {
 	words := *t.index.Load()
-	lane := laneTag(lo) | uint64(local+1)
-	i := homeWord(lo, len(words))
+	lane := laneTag(hash) | uint64(local+1)
+	i := homeWord(hash, len(words))
 	for range words {
 		w := words[i].Load()
 		at, end := -1, false
@@ -251,17 +264,17 @@ func (t *nameTable) indexDrop(lo uint64, local int) {
 	panic("arena: a name is missing from its index")
 }
 
-// reindex rebuilds the index with spare capacity and without tombstones.
-func (t *nameTable) reindex() []atomic.Uint64 {
+// reindex rebuilds the index for the given number of keys, with spare capacity and without tombstones.
+func (t *nameTable) reindex(keys int) []atomic.Uint64 {
 	old := *t.index.Load()
-	n := max(4, ((t.live+1)*5/4+lanes-1)/lanes)
+	n := max(4, (keys*5/4+lanes-1)/lanes)
 	words := make([]atomic.Uint64, n)
 	t.dropped = 0
 	for i := range old {
 		for w := old[i].Load(); w != 0; w >>= laneBits {
 			if local := int(w&0xFFF) - 1; local >= 0 {
 				e := nameEntry(t.slots[local/namesPerSlot].Load(), local%namesPerSlot)
-				indexPlace(words, e[1].Load(), local, &t.dropped)
+				indexPlace(words, hashOf(terms.Key{Hi: e[0].Load(), Lo: e[1].Load()}), local, &t.dropped)
 			}
 		}
 	}
@@ -329,6 +342,7 @@ func (t *nameTable) mark(local int) {
 	m := &t.meta[local/namesPerSlot]
 	j := local % namesPerSlot
 	m.bits[j/64] |= 1 << (j % 64)
+	m.vacant = span{}
 	m.taken++
 	t.taken++
 }
@@ -351,7 +365,7 @@ func (t *nameTable) settle(guard *Guard, give func(slot uint32)) {
 }
 
 func (t *nameTable) bytes() int64 {
-	n := int64(len(*t.index.Load()))*8 + int64(cap(t.meta))*24 + nameTableSlots*8 + 104
+	n := int64(len(*t.index.Load()))*8 + int64(cap(t.meta))*40 + nameTableSlots*8 + 104
 	if t.marks != nil {
 		n += nameTableSlots * 8
 		for _, m := range t.marks {

@@ -199,3 +199,16 @@ func BenchmarkFindName(b *testing.B) {
 		})
 	}
 }
+
+func TestUIDTakesTheSameMemoryAtAnyDensity(t *testing.T) {
+	const keys = 40_000
+	for _, stride := range []uint64{1, 3, 100, 256, 1000, 1 << 16, 1 << 40} {
+		a := heapArena(t)
+		for i := range uint64(keys) {
+			ensure(t, a, uid(i*stride))
+		}
+		if st := a.Stats(); st.Keys != keys || st.Bytes+st.IndexBytes > 40*keys || a.SpaceBytes(1) != st.Bytes {
+			t.Errorf("one uid in %d: %+v", stride, st)
+		}
+	}
+}

@@ -10,33 +10,42 @@ import (
 // PrefetchMax is the maximum number of keys for one call of Prefetch.
 const PrefetchMax = 16
 
-// Prefetch loads the counters of hashed keys into the CPU cache. Each lookup is a chain of cache
-// misses, so the lookups are interleaved to let the misses overlap. Only the first hash table of
-// each section is searched. The caller must hold the Guard.
+// prefetchLevels is how many levels of tables Prefetch searches. They hold 86,000 keys per section.
+const prefetchLevels = 3
+
+// Prefetch loads the counters of keys into the CPU cache. Each lookup is a chain of cache misses, so
+// the lookups are interleaved to let the misses overlap. The caller must hold the Guard.
 func (a *Arena) Prefetch(keys []terms.Key) {
 	m := a.mem.Load()
 	if m == nil {
 		return
 	}
 	type lookup struct {
-		table    *nameTable
-		lo, word uint64
+		table      *nameTable
+		hash, word uint64
 	}
-	lookups := make([]lookup, 0, PrefetchMax)
+	lookups := make([]lookup, 0, PrefetchMax*prefetchLevels)
 	for _, k := range keys {
-		if sp := m.space(k.Space); sp != nil && !sp.inPages(k) {
-			if tables := sp.names[k.Section(m.header.sections)].all(); len(tables) > 0 && tables[0] != nil {
-				lookups = append(lookups, lookup{table: tables[0], lo: k.Lo})
+		sp := m.space(k.Space)
+		if sp == nil {
+			continue
+		}
+		tables, hash := sp.names[k.Section(m.header.sections)].all(), hashOf(k)
+		at := firstTable()
+		for range prefetchLevels {
+			if i := at.index(hash); i < len(tables) && tables[i] != nil {
+				lookups = append(lookups, lookup{table: tables[i], hash: hash})
 			}
+			at = at.next()
 		}
 	}
 	for i := range lookups {
 		l := &lookups[i]
 		words := *l.table.index.Load()
-		l.word = words[homeWord(l.lo, len(words))].Load()
+		l.word = words[homeWord(l.hash, len(words))].Load()
 	}
 	for _, l := range lookups {
-		if local := firstTagged(l.word, l.lo); local >= 0 {
+		if local := firstTagged(l.word, l.hash); local >= 0 {
 			if p := l.table.slots[local/namesPerSlot].Load(); p != nil {
 				region.FetchLine(&nameEntry(p, local%namesPerSlot)[0])
 			}
@@ -47,9 +56,9 @@ func (a *Arena) Prefetch(keys []terms.Key) {
 // firstTagged searches the four index items packed in word for the hash's 4-bit tag. It returns the
 // first match's entry number, or -1. It avoids branches, whose mispredictions would slow down
 // prefetching.
-func firstTagged(word, lo uint64) int {
+func firstTagged(word, hash uint64) int {
 	const eachLane = 0x0001_0001_0001_0001
-	differ := (word ^ laneTag(lo)*eachLane) >> 12 & (0xF * eachLane)
+	differ := (word ^ laneTag(hash)*eachLane) >> 12 & (0xF * eachLane)
 	same := ^(differ + 0xF*eachLane) >> 4 & eachLane
 	return int(word>>bits.TrailingZeros64(same)&0xFFF) - 1
 }

@@ -163,7 +163,7 @@ func TestInvalidArenaIsRejectedWithCorrectReason(t *testing.T) {
 		"other node":      {ReasonNode, func(_ *region.Heap, o *Options) { o.Node = "a2" }},
 		"other boot":      {ReasonBoot, func(_ *region.Heap, o *Options) { o.BootID = "boot-2" }},
 		"older format": {ReasonOldFormat, func(h *region.Heap, _ *Options) {
-			word(h, wordVersion*8).Store(pageBytes<<32 | (FormatVersion - 1))
+			word(h, wordVersion*8).Store(pageBytes<<32 | (format2 - 1))
 		}},
 		"newer format": {ReasonNewFormat, func(h *region.Heap, _ *Options) {
 			word(h, wordVersion*8).Store(pageBytes<<32 | (FormatVersion + 1))
@@ -199,7 +199,7 @@ func TestInvalidArenaIsRejectedWithCorrectReason(t *testing.T) {
 			word(h, front).Store(12345)
 		}},
 		"directory of other spaces": {ReasonCell, func(h *region.Heap, _ *Options) {
-			d := dirEntry{kind: terms.KindUID, space: 4}
+			d := dirEntry{kind: kindUIDs, space: 4}
 			word(h, front).Store(0)
 			word(h, front+8).Store(d.word(0))
 		}},
@@ -209,25 +209,25 @@ func TestInvalidArenaIsRejectedWithCorrectReason(t *testing.T) {
 			word(h, front+16*200+8).Store(d.word(200))
 		}},
 		"a page moved": {ReasonCell, func(h *region.Heap, _ *Options) {
-			// Relabel the page, so that its counters appear to belong to other uids.
-			d := dirEntry{kind: terms.KindUID, space: 1, no: 64}
+			// Relabel the page, so that its counters appear to belong to another section.
+			d := dirEntry{kind: kindUIDs, space: 1, no: nameSlotNumber(1, 0, 9)}
 			word(h, front).Store(d.no)
 			word(h, front+8).Store(d.word(0))
 		}},
 		"cur": {ReasonCell, func(h *region.Heap, _ *Options) {
-			off := front + pageBytes
+			off := front + pageBytes + 16
 			word(h, off).Store(load(h, off) + 1)
 		}},
 		"a parity": {ReasonCell, func(h *region.Heap, _ *Options) {
-			off := front + pageBytes + 8
+			off := front + pageBytes + 24
 			word(h, off).Store(load(h, off) ^ 1)
 		}},
 		"cur beyond max": {ReasonCell, func(h *region.Heap, _ *Options) {
-			word(h, front+pageBytes).Store(seal(100, false, saltOf(uid(0))))
-			word(h, front+pageBytes+8).Store(sealMax(99))
+			word(h, front+pageBytes+16).Store(seal(100, false, saltOf(uid(0))))
+			word(h, front+pageBytes+24).Store(sealMax(99))
 		}},
 		"an opened cell": {ReasonCell, func(h *region.Heap, _ *Options) {
-			off := front + pageBytes + 16
+			off := front + pageBytes + 48
 			word(h, off).Store(load(h, off) &^ flagBit)
 		}},
 	} {

@@ -1,10 +1,8 @@
 package arena
 
 import (
-	"cmp"
 	"fmt"
 	"iter"
-	"slices"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
@@ -107,15 +105,7 @@ func (a *Arena) SectionKeys(s terms.Section) int64 {
 	return sec.keys.Load()
 }
 
-type slotList struct {
-	uids  []listedPage
-	names []listedNames
-}
-
-type listedPage struct {
-	id  pageID
-	mem *page
-}
+type slotList []listedNames
 
 type listedNames struct {
 	space       terms.SpaceID
@@ -126,16 +116,10 @@ type listedNames struct {
 // list returns the slots that hold the section's keys. The caller must hold the section's lock.
 func (m *memory) list(s *section) slotList {
 	var l slotList
-	for id, meta := range s.pages {
-		l.uids = append(l.uids, listedPage{id, meta.mem})
-	}
-	slices.SortFunc(l.uids, func(a, b listedPage) int {
-		return cmp.Or(cmp.Compare(a.id.space, b.id.space), cmp.Compare(a.id.block, b.id.block))
-	})
 	for at, t := range m.tables(s) {
 		for i := range t.slots {
 			if p := t.slots[i].Load(); p != nil {
-				l.names = append(l.names, listedNames{at.space, at.table, i, p})
+				l = append(l, listedNames{at.space, at.table, i, p})
 			}
 		}
 	}
@@ -163,31 +147,11 @@ func (m *memory) tables(s *section) iter.Seq2[tableAt, *nameTable] {
 }
 
 func (l slotList) each(m *memory, f func(terms.Key, Cell) bool) {
-	for _, p := range l.uids {
-		if !eachUID(m, p.id, p.mem, f) {
-			return
-		}
-	}
-	for _, n := range l.names {
+	for _, n := range l {
 		if !eachName(m, n.space, n.mem, f) {
 			return
 		}
 	}
-}
-
-func eachUID(m *memory, id pageID, p *page, f func(terms.Key, Cell) bool) bool {
-	k := terms.Key{Space: id.space}
-	for i := range uint64(cellsPerPage) {
-		w := uidCell(p, i)
-		if w[0].Load() == 0 {
-			continue
-		}
-		k.Hi = id.block<<terms.BlockShift | i
-		if !f(k, m.cell(w, k)) {
-			return false
-		}
-	}
-	return true
 }
 
 func eachName(m *memory, space terms.SpaceID, p *page, f func(terms.Key, Cell) bool) bool {
@@ -225,10 +189,6 @@ func (a *Arena) FreeSection(s terms.Section) {
 // may still hold them. The caller must hold the section's lock.
 func (m *memory) forget(s *section) {
 	m.list(s).each(m, func(_ terms.Key, c Cell) bool { c.Close(); return true })
-	for id, meta := range s.pages {
-		m.dropPage(s, id, meta)
-	}
-	s.pages = nil
 	for _, t := range m.tables(s) {
 		for j := range t.slots {
 			if t.slots[j].Load() != nil {
@@ -271,37 +231,20 @@ func (a *Arena) Free(k terms.Key) {
 
 // free discards one key. The caller must hold the section's lock.
 func (m *memory) free(s *section, sp *space, k terms.Key) {
-	if sp.inPages(k) {
-		id := pageID{k.Space, k.Hi >> terms.BlockShift}
-		meta := s.pages[id]
-		if meta == nil {
-			return
-		}
-		c := m.cell(uidCell(meta.mem, k.Hi), k)
-		if c.w[0].Load() == 0 {
-			return
-		}
-		c.clear()
-		s.keys.Add(-1)
-		if meta.used--; meta.used == 0 {
-			m.dropPage(s, id, meta)
-		}
-		return
-	}
+	hash := hashOf(k)
 	tables := sp.names[s.no].all()
-	for l := firstTable(); l.index(k.Lo) < len(tables); l = l.next() {
-		t := tables[l.index(k.Lo)]
+	for l := firstTable(); l.index(hash) < len(tables); l = l.next() {
+		t := tables[l.index(hash)]
 		if t == nil {
 			continue
 		}
-		e, local := t.find(k)
+		e, local := t.find(k, hash)
 		if e == nil {
 			continue
 		}
-		t.indexDrop(k.Lo, local)
+		t.indexDrop(hash, local)
+		// The entry keeps its key. A concurrent reader would take a zeroed one for that of uid 0.
 		m.cell(nameCell(e), k).clear()
-		e[0].Store(0)
-		e[1].Store(0)
 		s.keys.Add(-1)
 		t.limbo = append(t.limbo, limboName{uint16(local), m.guard.stamp()})
 		t.settle(m.guard, m.pool.give)

@@ -1,10 +1,6 @@
 package arena
 
-import (
-	"sync/atomic"
-
-	"github.com/seqsvr/seqsvr/internal/terms"
-)
+import "github.com/seqsvr/seqsvr/internal/terms"
 
 // Shelf is a handle to one page of keys, the unit that eviction scans and frees. The handle may be
 // kept indefinitely: once its page is freed, it has no keys.
@@ -17,10 +13,7 @@ type Shelf struct {
 	m   *memory
 	sec *section
 	mem *page
-	// These fields are set for a page of uids.
-	uids *pageMeta
-	id   pageID
-	// These fields locate a page of names.
+	// These fields locate the page.
 	space       terms.SpaceID
 	table, slot int
 }
@@ -65,11 +58,7 @@ func (a *Arena) Shelves(s terms.Section) []Shelf {
 	sec.mu.Lock()
 	defer sec.mu.Unlock()
 	var out []Shelf
-	l := m.list(sec)
-	for _, p := range l.uids {
-		out = append(out, Shelf{m: m, sec: sec, mem: p.mem, uids: sec.pages[p.id], id: p.id})
-	}
-	for _, n := range l.names {
+	for _, n := range m.list(sec) {
 		out = append(out, Shelf{m: m, sec: sec, mem: n.mem, space: n.space, table: n.table, slot: n.slot})
 	}
 	return out
@@ -79,12 +68,7 @@ func (a *Arena) Shelves(s terms.Section) []Shelf {
 func (sh Shelf) Section() terms.Section { return sh.sec.no }
 
 // Space returns the space of the page's keys.
-func (sh Shelf) Space() terms.SpaceID {
-	if sh.uids != nil {
-		return sh.id.space
-	}
-	return sh.space
-}
+func (sh Shelf) Space() terms.SpaceID { return sh.space }
 
 // Look scans the page and calls f for each key, including uninitialized keys. If the age parameter
 // is true, it also updates how long each key has been idle. Only one goroutine may scan at a time,
@@ -111,7 +95,8 @@ func (sh Shelf) Look(age bool, f func(h Held)) {
 		}
 		f(Held{Key: k, Cell: c, Closed: closed, Age: int(m >> markBits)})
 	}
-	if sh.each(see); open && sh.uids == nil {
+	sh.each(see)
+	if open {
 		sh.leave(false)
 	}
 }
@@ -134,16 +119,6 @@ func (sh Shelf) Cells(f func(place int, k terms.Key, c Cell)) {
 }
 
 func (sh Shelf) each(f func(i int, k terms.Key, c Cell)) {
-	if sh.uids != nil {
-		k := terms.Key{Space: sh.id.space}
-		for i := range uint64(cellsPerPage) {
-			if w := uidCell(sh.mem, i); w[0].Load() != 0 {
-				k.Hi = sh.id.block<<terms.BlockShift | i
-				f(int(i), k, sh.m.cell(w, k))
-			}
-		}
-		return
-	}
 	k := terms.Key{Space: sh.space}
 	for i := range namesPerSlot {
 		e := nameEntry(sh.mem, i)
@@ -157,20 +132,13 @@ func (sh Shelf) each(f func(i int, k terms.Key, c Cell)) {
 func (sh Shelf) present() bool {
 	sh.sec.mu.Lock()
 	defer sh.sec.mu.Unlock()
-	if sh.uids != nil {
-		return sh.sec.pages[sh.id] == sh.uids
-	}
 	tables := sh.m.space(sh.space).names[sh.sec.no].all()
 	return sh.table < len(tables) && tables[sh.table] != nil && tables[sh.table].slots[sh.slot].Load() == sh.mem
 }
 
 // Leave makes new keys go to other pages if possible. Call it before evicting all of this page's
 // keys. Look undoes it if it finds that a key in the page is still being served.
-func (sh Shelf) Leave() {
-	if sh.uids == nil {
-		sh.leave(true)
-	}
-}
+func (sh Shelf) Leave() { sh.leave(true) }
 
 func (sh Shelf) leave(leaving bool) {
 	sh.sec.mu.Lock()
@@ -186,15 +154,6 @@ func (sh Shelf) leave(leaving bool) {
 func (sh Shelf) marks() marks {
 	sh.sec.mu.Lock()
 	defer sh.sec.mu.Unlock()
-	if sh.uids != nil {
-		if sh.sec.pages[sh.id] != sh.uids {
-			return nil
-		}
-		if sh.uids.marks == nil {
-			sh.uids.marks = (*[cellsPerPage / 2]uint8)(newMarks(cellsPerPage, func(i int) *[cellWords]atomic.Uint64 { return uidCell(sh.mem, uint64(i)) }))
-		}
-		return sh.uids.marks[:]
-	}
 	tables := sh.m.space(sh.space).names[sh.sec.no].all()
 	if sh.table >= len(tables) || tables[sh.table] == nil {
 		return nil
@@ -207,15 +166,15 @@ func (sh Shelf) marks() marks {
 		t.marks = new([nameTableSlots]*[namesPerSlot / 2]uint8)
 	}
 	if t.marks[sh.slot] == nil {
-		t.marks[sh.slot] = (*[namesPerSlot / 2]uint8)(newMarks(namesPerSlot, func(i int) *[cellWords]atomic.Uint64 { return nameCell(nameEntry(sh.mem, i)) }))
+		t.marks[sh.slot] = newMarks(sh.mem)
 	}
 	return t.marks[sh.slot][:]
 }
 
-func newMarks(n int, cell func(int) *[cellWords]atomic.Uint64) marks {
-	m := make(marks, n/2)
-	for i := range n {
-		m.set(i, ^uint8(cell(i)[0].Load())&markNumber)
+func newMarks(p *page) *[namesPerSlot / 2]uint8 {
+	m := new([namesPerSlot / 2]uint8)
+	for i := range namesPerSlot {
+		marks(m[:]).set(i, ^uint8(nameCell(nameEntry(p, i))[0].Load())&markNumber)
 	}
 	return m
 }
@@ -231,4 +190,15 @@ func (a *Arena) Usage() (keys, used, limit int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return int64(p.used - p.records), int64(p.used), p.limitPages()
+}
+
+// SpaceBytes returns the size of the pages that hold a space's keys.
+func (a *Arena) SpaceBytes(id terms.SpaceID) int64 {
+	m := a.mem.Load()
+	if m == nil {
+		return 0
+	}
+	m.pool.mu.Lock()
+	defer m.pool.mu.Unlock()
+	return int64(m.pool.bySpace[id]) * pageBytes
 }

@@ -1,8 +1,11 @@
 package arena
 
 import (
+	"cmp"
 	"fmt"
 	"math"
+	"runtime"
+	"sync"
 	"sync/atomic"
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
@@ -33,7 +36,28 @@ func verify(r region.Region, o Options, guard *Guard, owner *cellOwner) (*memory
 	if err := v.slots(); err != nil {
 		return nil, err
 	}
+	if err := v.m.eachSection(v.keys); err != nil {
+		return nil, err
+	}
 	return v.m, nil
+}
+
+// eachSection calls f for all sections, on all processors, because a restart must end within the lease.
+// It returns the error of the lowest section.
+func (m *memory) eachSection(f func(*section) error) error {
+	errs := make([]error, len(m.sections))
+	workers := min(runtime.GOMAXPROCS(0), len(m.sections))
+	var next atomic.Int64
+	var running sync.WaitGroup
+	for range workers {
+		running.Go(func() {
+			for i := next.Add(1) - 1; i < int64(len(errs)); i = next.Add(1) - 1 {
+				errs[i] = f(m.sections[i])
+			}
+		})
+	}
+	running.Wait()
+	return cmp.Or(errs...)
 }
 
 type verifier struct {
@@ -112,7 +136,6 @@ func (v *verifier) slots() error {
 	p.fresh = n // treat all slots as previously used, because free ones may not be zeroed
 	for slot := range n {
 		d, ok := readDirEntry(p.entry(slot), slot)
-		off := v.offset(slot)
 		if !ok {
 			if v.lenient {
 				p.entry(slot)[1].Store(0)
@@ -143,10 +166,10 @@ func (v *verifier) slots() error {
 			return v.bad(ReasonDirectory, v.dirOffset(slot), dirEntryWords*8, "slot %d holds a %s of space %d, which has %ss", slot, d.spaceKind(), d.space, sp.Kind)
 		}
 		var err error
-		if d.kind == terms.KindUID {
-			err = v.uidPage(slot, off, sp, d)
+		if d.kind == kindUIDBlock {
+			err = v.uidPage(slot, sp, d)
 		} else {
-			err = v.nameSlot(slot, off, sp, d)
+			err = v.nameSlot(slot, sp, d)
 		}
 		if err != nil {
 			return err
@@ -179,36 +202,6 @@ func (v *verifier) openedSection(no terms.Section, slot uint32) (*section, error
 	return s, nil
 }
 
-func (v *verifier) uidPage(slot uint32, off int64, sp *space, d dirEntry) error {
-	if d.no > sp.MaxUID>>terms.BlockShift {
-		return v.bad(ReasonDirectory, v.dirOffset(slot), dirEntryWords*8, "slot %d has uids from %d×256, beyond the largest of its space", slot, d.no)
-	}
-	s, err := v.openedSection(terms.SectionOf(terms.Position(d.no<<terms.BlockShift), v.m.header.sections), slot)
-	if err != nil {
-		return err
-	}
-	id := pageID{d.space, d.no}
-	if other := s.pages[id]; other != nil {
-		return v.bad(ReasonDirectory, v.dirOffset(slot), dirEntryWords*8, "slots %d and %d have the same uids", other.slot, slot)
-	}
-	mem := v.m.pool.at(slot)
-	meta := v.m.addPage(s, id, slot, mem)
-	for i := range uint64(cellsPerPage) {
-		k := terms.Key{Space: d.space, Hi: d.no<<terms.BlockShift | i}
-		used, err := v.cell(uidCell(mem, i), k, off+int64(i)*cellWords*8)
-		if err != nil {
-			return err
-		}
-		if used {
-			meta.used++
-		}
-	}
-	// An empty page is valid here. A crash can leave one behind while a key is being added or
-	// freed.
-	s.keys.Add(int64(meta.used))
-	return nil
-}
-
 // addRecordPage adds a page of the deduplication cache to its section. The cache itself verifies
 // the page's content.
 func (v *verifier) addRecordPage(slot uint32, d dirEntry) error {
@@ -223,26 +216,45 @@ func (v *verifier) addRecordPage(slot uint32, d dirEntry) error {
 	return nil
 }
 
-func (v *verifier) nameSlot(slot uint32, off int64, sp *space, d dirEntry) error {
+func (v *verifier) nameSlot(slot uint32, sp *space, d dirEntry) error {
 	no, table, first := splitNameSlotNumber(d.no)
 	if int(no) >= len(v.m.sections) || first >= nameTableSlots {
 		return v.bad(ReasonDirectory, v.dirOffset(slot), dirEntryWords*8, "slot %d has names of section %d of %d", slot, no, len(v.m.sections))
 	}
-	s, err := v.openedSection(no, slot)
-	if err != nil {
+	if _, err := v.openedSection(no, slot); err != nil {
 		return err
 	}
-	mem := v.m.pool.at(slot)
-	set := &sp.names[no]
-	t := set.at(table)
+	t := sp.names[no].at(table)
 	if t.slots[first].Load() != nil {
 		return v.bad(ReasonDirectory, v.dirOffset(slot), dirEntryWords*8, "slots %d and %d have the same place in a name table", t.meta[first].slot, slot)
 	}
-	t.addSlot(first, slot, mem)
-	first *= namesPerSlot
+	t.addSlot(first, slot, v.m.pool.at(slot))
+	return nil
+}
+
+// keys verifies and indexes the keys of a section, whose pages are known.
+func (v *verifier) keys(s *section) error {
+	for at, t := range v.m.tables(s) {
+		t.reindex(len(t.meta) * namesPerSlot)
+		for i := range t.meta {
+			if t.slots[i].Load() == nil {
+				continue
+			}
+			if err := v.keysOfPage(s, at, t, i); err != nil {
+				return err
+			}
+		}
+		s.keys.Add(int64(t.live))
+	}
+	return nil
+}
+
+func (v *verifier) keysOfPage(s *section, in tableAt, t *nameTable, page int) error {
+	set := &v.m.space(in.space).names[s.no]
+	mem, off, first := t.slots[page].Load(), v.offset(t.meta[page].slot), page*namesPerSlot
 	for i := range namesPerSlot {
 		e := nameEntry(mem, i)
-		k := terms.Key{Space: d.space, Hi: e[0].Load(), Lo: e[1].Load()}
+		k := terms.Key{Space: in.space, Hi: e[0].Load(), Lo: e[1].Load()}
 		at := off + int64(i)*nameEntryWords*8
 		used, err := v.cell(nameCell(e), k, at+16)
 		if err != nil {
@@ -254,15 +266,14 @@ func (v *verifier) nameSlot(slot uint32, off int64, sp *space, d dirEntry) error
 		if k.Section(v.m.header.sections) != s.no {
 			return v.bad(ReasonCell, at, nameEntryWords*8, "a name of section %d is stored in section %d", k.Section(v.m.header.sections), s.no)
 		}
-		if !isCandidateTable(table, k.Lo) || first+i >= nameTableMax {
+		if !isCandidateTable(in.table, hashOf(k)) || first+i >= nameTableMax {
 			return v.bad(ReasonCell, at, nameEntryWords*8, "a name is stored in the wrong table")
 		}
 		if set.find(k) != nil {
 			return v.bad(ReasonCell, at, nameEntryWords*8, "the same name twice")
 		}
 		t.mark(first + i)
-		t.indexPut(k.Lo, first+i)
-		s.keys.Add(1)
+		t.indexPut(hashOf(k), first+i)
 	}
 	return nil
 }
@@ -280,6 +291,9 @@ func (v *verifier) cell(w *[cellWords]atomic.Uint64, k terms.Key, off int64) (us
 	cur, closed, ok := unseal(value, salt)
 	if !ok && isPending(value, salt) && v.pending[k] {
 		ok = true
+	}
+	if !ok && isGap(value, salt) {
+		cur, ok = bound&valueMask, true // The word holds no counter.
 	}
 	if !ok && v.lenient {
 		w[0].Store(seal(cur, closed, salt))

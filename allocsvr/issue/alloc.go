@@ -14,15 +14,15 @@ import (
 
 // Alloc sets the result or error of every Ask, within the given timeout or, for a commit that was
 // sent, within Config.MaxWait. A key that appears twice gets its numbers in slice order.
-func (s *Issuer) Alloc(ctx context.Context, asks []Ask, most time.Duration) {
+func (s *Issuer) Alloc(ctx context.Context, asks []Ask, timeout time.Duration) {
 	if cold := s.AllocReady(asks, nil); len(cold) > 0 {
 		waiting := slices.Clone(asks) // copy, so that the caller's slice does not escape to the heap
-		s.AllocCold(ctx, waiting, cold, most)
+		s.AllocCold(ctx, waiting, cold, timeout)
 		copy(asks, waiting)
 	}
 }
 
-// AllocReady serves requests from memory, without locking, blocking or heap allocation. It appends
+// AllocReady serves requests from memory, without waiting or heap allocation. It appends
 // the indexes of the requests that must wait to the given slice, which must be empty.
 //
 // A section cannot move to another node while the call runs, because a release waits for the guard.
@@ -30,21 +30,11 @@ func (s *Issuer) Alloc(ctx context.Context, asks []Ask, most time.Duration) {
 func (s *Issuer) AllocReady(asks []Ask, cold []int) []int {
 	in := s.cfg.Arena.Guard().Enter()
 	defer in.Exit()
-	s.prefetch(asks)
-	var ahead [seekAhead]seekResult
-	for i := range asks[:min(seekAhead, len(asks))] {
-		ahead[i].cell, ahead[i].found = s.cfg.Arena.Seek(asks[i].Key)
-	}
-	alive, ours, spaces := s.cfg.Store.Alive(), s.cfg.Table.Ranges(), s.cfg.Table.Spaces()
+	alive, ranges, spaces := s.cfg.Store.Alive(), s.cfg.Table.Ranges(), s.cfg.Table.Spaces()
 	var behind map[terms.Key]bool // keys that must wait; repeats of them wait too, to preserve order
 	for i := range asks {
-		at := &ahead[i%seekAhead]
-		key := *at
-		if i+seekAhead < len(asks) {
-			if (i+seekAhead)%arena.PrefetchMax == 0 {
-				s.prefetch(asks[i+seekAhead:])
-			}
-			at.cell, at.found = s.cfg.Arena.Seek(asks[i+seekAhead].Key)
+		if i%arena.PrefetchMax == 0 {
+			s.prefetch(asks[i:])
 		}
 		a := &asks[i]
 		if a.Err != nil {
@@ -62,17 +52,17 @@ func (s *Issuer) AllocReady(asks []Ask, cold []int) []int {
 			continue
 		}
 		sec := s.cfg.Table.Of(a.Key)
-		ready := sec.Open() && ours.Has(a.Key) && (behind == nil || !behind[a.Key])
+		ready := sec.Open() && ranges.Has(a.Key) && (behind == nil || !behind[a.Key])
 		if ready && a.ID != nil {
-			was := s.lookUpID(a)
-			ready = was.Kind == requestid.Miss && !s.switchedMeanwhile(a)
+			earlier := s.lookUpID(a)
+			ready = earlier.Kind == requestid.Miss && !s.switchedMeanwhile(a)
 		}
 		if ready && !alive {
 			a.Fail(errLeaseExpired)
 			continue
 		}
-		if ready && key.found {
-			answered := s.take(in, sec, a, key.cell)
+		if ready {
+			answered := s.takeFromArena(in, sec, a)
 			if answered {
 				continue
 			}
@@ -94,9 +84,9 @@ func with[K comparable](set map[K]bool, k K) map[K]bool {
 	return set
 }
 
-// prefetch loads the next names of a batch into the CPU cache.
+// prefetch loads the next keys of a batch into the CPU cache.
 func (s *Issuer) prefetch(asks []Ask) {
-	if len(asks) < 2 || asks[0].Key.Lo == 0 {
+	if len(asks) < 2 {
 		return
 	}
 	keys := make([]terms.Key, 0, arena.PrefetchMax)
@@ -106,14 +96,21 @@ func (s *Issuer) prefetch(asks []Ask) {
 	s.cfg.Arena.Prefetch(keys)
 }
 
-type seekResult struct {
-	cell  arena.Cell
-	found bool
+// takeFromArena is like take, and also serves a key that was taken over together with its gap.
+func (s *Issuer) takeFromArena(in arena.Token, sec *sections.Section, a *Ask) (answered bool) {
+	cell, found := s.cfg.Arena.Find(a.Key)
+	if !found {
+		return false
+	}
+	answered = s.take(in, sec, a, cell)
+	if answered {
+		return true
+	}
+	if gapFrom, _, _ := cell.Gap(); gapFrom == 0 {
+		return false
+	}
+	return s.takeAfterGap(in, a, cell)
 }
-
-// seekAhead is the number of keys whose memory is loaded while the current key is served. It is
-// about the number of cache misses that a CPU can have outstanding.
-const seekAhead = 8
 
 // take issues the numbers if enough are reserved. The caller must hold the guard, and must have
 // checked ownership and the lease. The cell never goes past its bound, which is durable, so a later

@@ -115,7 +115,12 @@ func (s *Issuer) takeReserved(a *Ask) (answered bool) {
 	if answered {
 		return true
 	}
-	// A reservation that follows a gap is not in the cell yet, so that its first number reports the gap.
+	return s.takeAfterGap(in, a, cell)
+}
+
+// takeAfterGap issues the first numbers of a reservation that follows a gap, and reports that gap. Such
+// a reservation is withheld from take, under whose conditions this must be called.
+func (s *Issuer) takeAfterGap(in arena.Token, a *Ask, cell arena.Cell) (answered bool) {
 	first, gap, fail := s.cfg.Table.TakeFirst(in, a.Key, terms.Seq(a.N), func(floor, bound terms.Seq) (terms.Seq, *status.Failure) {
 		return a.extendTakeAndRecord(cell, floor, bound)
 	})

@@ -22,9 +22,9 @@ type Read struct {
 	Presence terms.Presence
 
 	epoch terms.Epoch // the section's epoch before the store read, compared again after it
-	// least is the last number seen in memory, and the result is never lower. The stores can lag
+	// seenInMemory is the key's last number in the arena, and the result is never lower. The stores can lag
 	// behind it while the key is being evicted or handed over.
-	least terms.Seq
+	seenInMemory terms.Seq
 }
 
 func (r *Read) fail(f *status.Failure) { r.Value, r.Err = 0, f }
@@ -42,10 +42,10 @@ const (
 //
 // A key that is not in memory is read from the stores. That result is used only if this node still
 // owns the key, still has its lease, and has not loaded the key in the meantime.
-func (s *Issuer) Current(ctx context.Context, reads []Read, most time.Duration) {
+func (s *Issuer) Current(ctx context.Context, reads []Read, timeout time.Duration) {
 	if cold := s.ReadReady(reads); len(cold) > 0 {
 		waiting := slices.Clone(reads) // copy, so that the caller's slice does not escape to the heap
-		s.ReadCold(ctx, waiting, cold, most)
+		s.ReadCold(ctx, waiting, cold, timeout)
 		copy(reads, waiting)
 	}
 }
@@ -55,7 +55,7 @@ func (s *Issuer) ReadReady(reads []Read) (cold []int) {
 	defer s.cfg.Arena.Guard().Enter().Exit()
 	alive, ranges, spaces := s.cfg.Store.Alive(), s.cfg.Table.Ranges(), s.cfg.Table.Spaces()
 	for i := range reads {
-		reads[i].least = 0
+		reads[i].seenInMemory = 0
 		if !alive && spaces.Exact(reads[i].Key) { // Exact spaces need no lease.
 			cold = append(cold, i)
 			continue
@@ -70,7 +70,7 @@ func (s *Issuer) ReadReady(reads []Read) (cold []int) {
 
 // readHeld answers the read if the key is in the arena. Its second result reports whether this node
 // serves the key. The caller must hold the guard.
-func (s *Issuer) readHeld(r *Read, alive bool, ranges *sections.Ranges) (answered, ours bool) {
+func (s *Issuer) readHeld(r *Read, alive bool, ranges *sections.Ranges) (answered, served bool) {
 	if !s.cfg.Table.Of(r.Key).Open() || !ranges.Has(r.Key) {
 		return false, false
 	}
@@ -80,11 +80,14 @@ func (s *Issuer) readHeld(r *Read, alive bool, ranges *sections.Ranges) (answere
 	}
 	if cell, ok := s.cfg.Arena.Find(r.Key); ok {
 		cur, bound, closed := cell.Load()
+		if bound == 0 && !closed {
+			_, cur, bound = cell.Gap()
+		}
 		switch {
 		case bound != 0 && closed:
 			// The key is being returned to the stores. Another node may already have issued more
 			// numbers, so this value is only a lower bound.
-			r.least = max(r.least, cur)
+			r.seenInMemory = max(r.seenInMemory, cur)
 		case bound != 0:
 			r.Value, r.Presence = cur, terms.PresenceOf(true, cur)
 			return true, true
@@ -94,14 +97,14 @@ func (s *Issuer) readHeld(r *Read, alive bool, ranges *sections.Ranges) (answere
 }
 
 // ReadCold answers the reads at the given indexes, waiting for the stores if necessary.
-func (s *Issuer) ReadCold(ctx context.Context, reads []Read, cold []int, most time.Duration) {
-	s.readCold(ctx, reads, cold, most, s.lookup)
+func (s *Issuer) ReadCold(ctx context.Context, reads []Read, cold []int, timeout time.Duration) {
+	s.readCold(ctx, reads, cold, timeout, s.lookup)
 }
 
 // lookup reads the keys' last numbers from the stores and, if supported, whether each key exists.
 // It also returns the indexes of the keys that the stores cannot answer. In an exact space, these
 // include keys whose owner still has reserved numbers.
-func (s *Issuer) lookup(ctx context.Context, keys []terms.Key, exact bool) (last []terms.Seq, presence []uint32, away []int, err error) {
+func (s *Issuer) lookup(ctx context.Context, keys []terms.Key, exact bool) (last []terms.Seq, presence []uint32, unanswered []int, err error) {
 	session, ok := s.cfg.Store.(*storelink.Session)
 	switch {
 	case ok && exact:
@@ -111,11 +114,11 @@ func (s *Issuer) lookup(ctx context.Context, keys []terms.Key, exact bool) (last
 	case exact:
 		return nil, nil, nil, errors.New("this store link cannot read exact spaces")
 	}
-	last, away, err = s.cfg.Store.Read(ctx, keys)
-	return last, nil, away, err
+	last, unanswered, err = s.cfg.Store.Read(ctx, keys)
+	return last, nil, unanswered, err
 }
 
-type readFunc = func(ctx context.Context, keys []terms.Key, exact bool) (last []terms.Seq, presence []uint32, away []int, err error)
+type readFunc = func(ctx context.Context, keys []terms.Key, exact bool) (last []terms.Seq, presence []uint32, unanswered []int, err error)
 
 func (s *Issuer) readCold(ctx context.Context, reads []Read, cold []int, timeout time.Duration, read readFunc) {
 	if len(cold) == 0 {
@@ -164,12 +167,12 @@ func (j *readJob) poll(time.Time) {
 			owned = append(owned, it)
 		}
 	}
-	away, err := j.readStore(exact, true)
+	unanswered, err := j.readStore(exact, true)
 	for _, it := range exact {
 		if err != nil {
 			it.wait = pauseFor(pause, j.s.ReadFailure(err))
 			waiting = append(waiting, it)
-		} else if away[it.at] {
+		} else if unanswered[it.at] {
 			owned = append(owned, it)
 		}
 	}
@@ -207,28 +210,28 @@ func (j *readJob) readOwned(todo []item, pause time.Duration) (waiting []item) {
 			}
 		}
 	}
-	away, err := j.readStore(asked, false)
-	again := time.Now().Add(pause)
+	unanswered, err := j.readStore(asked, false)
+	retryAt := time.Now().Add(pause)
 	defer s.cfg.Arena.Guard().Enter().Exit()
 	alive, ranges := s.cfg.Store.Alive(), s.cfg.Table.Ranges()
 	for _, it := range asked {
 		r := &j.reads[it.at]
-		late := sections.ErrMoving
+		onTimeout := sections.ErrMoving
 		if err == nil {
-			answered, ours := s.readHeld(r, alive, ranges)
+			answered, served := s.readHeld(r, alive, ranges)
 			if answered {
 				continue
 			}
-			if r.least > r.Value {
-				r.Value, r.Presence = r.least, terms.PresenceOf(true, r.least)
+			if r.seenInMemory > r.Value {
+				r.Value, r.Presence = r.seenInMemory, terms.PresenceOf(true, r.seenInMemory)
 			}
-			if ours && !away[it.at] && s.cfg.Table.Of(r.Key).Serving() == r.epoch {
+			if served && !unanswered[it.at] && s.cfg.Table.Of(r.Key).Serving() == r.epoch {
 				continue
 			}
 		} else if it.late != sections.ErrMoving {
-			late = s.ReadFailure(err)
+			onTimeout = s.ReadFailure(err)
 		}
-		it.wait = wait{state: paused, until: again, late: late}
+		it.wait = wait{state: paused, until: retryAt, late: onTimeout}
 		waiting = append(waiting, it)
 	}
 	return waiting
@@ -244,7 +247,7 @@ func (s *Issuer) readIfHeld(r *Read) (answered bool) {
 
 // readStore reads the keys from the stores, and returns the request indexes of those that the
 // stores cannot answer now.
-func (j *readJob) readStore(asked []item, exact bool) (away map[int]bool, err error) {
+func (j *readJob) readStore(asked []item, exact bool) (unanswered map[int]bool, err error) {
 	for part := range slices.Chunk(asked, readKeysMax) {
 		keys := make([]terms.Key, len(part))
 		for i, it := range part {
@@ -259,10 +262,10 @@ func (j *readJob) readStore(asked []item, exact bool) (away map[int]bool, err er
 			r.Value, r.Presence = last[i], terms.PresenceAt(presence, i)
 		}
 		for _, i := range elsewhere {
-			away = with(away, part[i].at)
+			unanswered = with(unanswered, part[i].at)
 		}
 	}
-	return away, nil
+	return unanswered, nil
 }
 
 // ReadFailure converts the error of a failed store read to a Failure.

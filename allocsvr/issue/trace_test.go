@@ -245,13 +245,15 @@ func (s *script) alloc(t *testing.T, d *datadriven.TestData, n *node) {
 	}()
 }
 
-// fill asks for keys that each need a page of their own, more than the arena has.
+// fill asks for more keys than the arena holds, none of them in the first section.
 func fill(t *testing.T, n *node) {
-	asks := make([]issue.Ask, 1000)
-	for i := range asks {
-		asks[i] = issue.Ask{Key: uid(uint64(1000+i) << terms.BlockShift), N: 1}
+	asks := make([]issue.Ask, 5000)
+	for part := range uint64(7) {
+		for i := range asks {
+			asks[i] = issue.Ask{Key: uid((8*uint64(i) + part + 1) << terms.BlockShift), N: 1}
+		}
+		n.Local().AllocEach(t.Context(), asks, 0)
 	}
-	n.Local().AllocEach(t.Context(), asks, 0)
 }
 
 func describe(asks []issue.Ask) string {

@@ -53,9 +53,9 @@ func TestCacheShrinksWhenCountersNeedArenaSpace(t *testing.T) {
 	if effective, configured := f.table.Retention(now); effective != configured {
 		t.Fatalf("retention %v before any eviction", effective)
 	}
-	for block := range uint64(200) {
+	for u := range uint64(200 * 128) {
 		in := f.a.Guard().Enter()
-		_, err := f.a.Ensure(uid(block * terms.BlockSize))
+		_, err := f.a.Ensure(uid(u))
 		in.Exit()
 		check(t, err)
 		f.table.Trim(now)

@@ -102,9 +102,8 @@ func (k *manager) closeRange(f *freeze) (l rangeScan, items []storelink.Item) {
 		sec.mu.Lock()
 		defer sec.mu.Unlock()
 		serving := sec.serving()
-		k.t.cfg.Arena.Each(no, func(key terms.Key, c arena.Cell) bool {
+		k.t.cfg.Arena.EachIn(no, f.rng.Space, f.rng.Lo, f.rng.Last, func(key terms.Key, c arena.Cell) bool {
 			switch {
-			case !f.rng.Contains(key.Space, key.Position()):
 			case !serving:
 				l.elsewhere++
 			case sec.doubted[key]:

@@ -58,7 +58,7 @@ type config struct {
 	target, server, workload, mode, dist, space, histogram, seconds, output string
 
 	callers, batch, keys, db  int
-	firstKey, seed            uint64
+	firstKey, spread, seed    uint64
 	duration, warmup, timeout time.Duration
 	// rate is in allocations per second; 0 means unlimited.
 	rate            float64
@@ -97,6 +97,8 @@ func (c *config) check() error {
 		return cli.Usagef("--keys %d: at most %d can be verified: add --no-verify", c.keys, keysVerifiedMax)
 	case c.firstKey > math.MaxInt64:
 		return cli.Usagef("--first-key %d: want at most %d", c.firstKey, math.MaxInt64)
+	case c.spread > math.MaxInt64/uint64(c.keys):
+		return cli.Usagef("--spread %d: want at most %d for %d keys", c.spread, math.MaxInt64/uint64(c.keys), c.keys)
 	case c.duration <= 0:
 		return cli.Usagef("--duration %v: want a positive duration, like 10s", c.duration)
 	case c.warmup < 0:

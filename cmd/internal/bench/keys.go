@@ -11,18 +11,23 @@ import (
 // keys by index.
 type keyset struct {
 	first uint64
-	// chosen is an explicit list of the uids to use. If it is nil, the uids are consecutive.
+	// If spread is above 1, each key is a random one of that many consecutive uids, the same in every run.
+	spread uint64
+	// chosen, if not nil, is an explicit list of the uids to use.
 	chosen []uint64
 	names  bool
 }
 
 func newKeyset(c *config) *keyset {
-	return &keyset{first: c.firstKey, names: c.space != client.DefaultSpace}
+	return &keyset{first: c.firstKey, spread: c.spread, names: c.space != client.DefaultSpace}
 }
 
 func (k *keyset) uid(i int) uint64 {
 	if k.chosen != nil {
 		return k.chosen[i]
+	}
+	if k.spread > 1 {
+		return k.first + uint64(i)*k.spread + rand.NewPCG(uint64(i), k.spread).Uint64()%k.spread
 	}
 	return k.first + uint64(i)
 }

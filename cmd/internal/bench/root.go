@@ -81,6 +81,7 @@ reports the results so far. Exit status: 0 done, 1 failed or wrong numbers seen,
 	fs.IntVar(&c.callers, "callers", 50, "number of concurrent callers")
 	fs.IntVar(&c.batch, "batch", 100, "keys per call in batch mode")
 	fs.IntVar(&c.keys, "keys", 1_000_000, "how many keys are used")
+	fs.Uint64Var(&c.spread, "spread", 1, "scatter the keys: use a random one of every so many")
 	fs.Uint64Var(&c.firstKey, "first-key", 1, "the first of the keys; the others follow it; outside the space uid, key N is the name bench-N")
 	fs.StringVar(&c.dist, "dist", "uniform", "how keys are chosen: uniform, zipf (exponent 1.1), or unique (no key twice until a caller has used its share of --keys)")
 	fs.DurationVar(&c.duration, "duration", 10*time.Second, "how long to measure")

@@ -100,8 +100,8 @@ func kindOfSpace(cl *client.Client, c *config, ks *keyset) error {
 
 func checkKeyRange(space terms.Space, c *config, ks *keyset) error {
 	ks.names = space.Kind == terms.KindName
-	if last := c.firstKey + uint64(c.keys) - 1; !ks.names && last > space.MaxUID {
-		return cli.Usagef("--first-key %d --keys %d: the last key is above %d, the largest of space %s: lower --first-key or --keys", c.firstKey, c.keys, space.MaxUID, space.Name)
+	if last := ks.uid(c.keys - 1); !ks.names && last > space.MaxUID {
+		return cli.Usagef("--first-key %d --keys %d: the last key is above %d, the largest of space %s: lower --first-key, --keys or --spread", c.firstKey, c.keys, space.MaxUID, space.Name)
 	}
 	return nil
 }

@@ -66,7 +66,7 @@ func (p *grpcTarget) choose(c *config) error {
 	}
 	owners := map[string]bool{}
 	chosen := []uint64{}
-	probe := &keyset{first: p.ks.first, names: p.ks.names}
+	probe := &keyset{first: p.ks.first, spread: p.ks.spread, names: p.ks.names}
 	for i, lookups := 0, 0; len(chosen) < c.keys; i, lookups = i+1, lookups+1 {
 		if lookups >= c.keys+foreignKeysMax || probe.uid(i) > last {
 			return fmt.Errorf("the node at %s owns %d of the keys %d to %d, %d are wanted: name one of %s in --server, or use fewer --keys",
@@ -84,7 +84,7 @@ func (p *grpcTarget) choose(c *config) error {
 		switch {
 		case owned && r.Owner.Addr == c.servers[0]:
 			chosen = append(chosen, probe.uid(i))
-		case !p.ks.names:
+		case !p.ks.names && p.ks.spread <= 1:
 			// Skip the rest of this block of uids, which all belong to the same node.
 			i += int(terms.BlockSize - 1 - probe.uid(i)%terms.BlockSize)
 		}

@@ -1,6 +1,8 @@
 package bench
 
 import (
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -137,4 +139,15 @@ func TestRunWithVerificationDisabledIsNotReportedAsVerified(t *testing.T) {
 			t.Errorf("%v %+v", err, r)
 		}
 	})
+}
+
+func TestSpreadKeysAreDistinctAndIrregular(t *testing.T) {
+	ks := &keyset{first: 1000, spread: 90}
+	offsets := map[uint64]bool{}
+	for i := range 2000 {
+		offsets[ks.uid(i)-1000-90*uint64(i)] = true
+	}
+	if most := slices.Max(slices.Collect(maps.Keys(offsets))); len(offsets) != 90 || most != 89 {
+		t.Errorf("%d offsets up to %d, want all from 0 to 89", len(offsets), most)
+	}
 }

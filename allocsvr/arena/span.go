@@ -1,0 +1,54 @@
+package arena
+
+import (
+	"math"
+
+	"github.com/seqsvr/seqsvr/internal/terms"
+)
+
+// span is the positions from lo up to, but not including, end. The zero value is empty.
+type span struct{ lo, end terms.Position }
+
+// EachIn is like Each for the keys of one space whose positions lie from lo to last.
+//
+// A migration asks for one small range after another, and scattered keys put each range in all sections.
+// A page therefore remembers how far its next key is, and is not read again until a range reaches it.
+func (a *Arena) EachIn(s terms.Section, space terms.SpaceID, lo, last terms.Position, f func(k terms.Key, c Cell) bool) {
+	defer a.guard.Enter().Exit()
+	m := a.mem.Load()
+	sec, err := m.section(s)
+	if err != nil {
+		return
+	}
+	for _, h := range m.keysIn(sec, space, lo, last) {
+		if !f(h.Key, h.Cell) {
+			return
+		}
+	}
+}
+
+func (m *memory) keysIn(s *section, space terms.SpaceID, lo, last terms.Position) (found []Held) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for at, t := range m.tables(s) {
+		for i := range t.meta {
+			p, vacant := t.slots[i].Load(), &t.meta[i].vacant
+			if at.space != space || p == nil || vacant.lo <= lo && last < vacant.end {
+				continue
+			}
+			next := terms.Position(math.MaxUint64)
+			eachName(m, space, p, func(k terms.Key, c Cell) bool {
+				if k.Position() > last {
+					next = min(next, k.Position())
+				} else if k.Position() >= lo {
+					found = append(found, Held{Key: k, Cell: c})
+				}
+				return true
+			})
+			if last < next {
+				*vacant = span{last + 1, next}
+			}
+		}
+	}
+	return found
+}
