@@ -80,7 +80,7 @@ func (l *leader) Welcomed(w *seqpb.Welcome) error {
 	next := &serving{cfg: &l.cfg, hub: l.hub, Table: sections.New(sections.Config{
 		ClusterID: w.ClusterId, Set: w.Set, Session: id.Session, Pass: w.Pass, Spaces: spaces, Sections: w.Sections, Addr: l.cfg.Addr,
 		Arena: l.arena, Queue: l.queue, Window: l.window, Routes: l.hub, Steps: l.cfg.stepsOf, DialPeer: l.cfg.DialPeer,
-		Resident: l.cfg.isResident, ClusterVersion: l.session.ClusterVersion,
+		Resident: l.cfg.isResident, ClusterVersion: l.session.ClusterVersion, ReadGranted: l.session.ReadGranted,
 		Count: &l.sectionCounters, Logger: l.log, Changed: l.notifyChange, Abandon: l.session.Abandon,
 		OutOfTime: l.outOfTime, Bugs: l.cfg.Bugs,
 	})}
@@ -234,7 +234,7 @@ func (l *leader) Load(hb *seqpb.Heartbeat) {
 	load := l.load.sample(l.arena, sv)
 	hb.Keys, hb.Rate = uint64(load.keys), load.rate
 	hb.StoreMs = float64(l.queue.Stats().Took) / float64(time.Millisecond)
-	hb.Steps = stepsPB(sv.Spaces().Steps())
+	hb.Steps = sv.spaceReports()
 	hb.Section, hb.SectionKeys, hb.SectionRate = load.section, load.sectionKeys, load.sectionRate
 }
 

@@ -338,11 +338,20 @@ func TestResidentKeysStayInMemoryAndAreWrittenOncePerStep(t *testing.T) {
 func TestResidentKeysAreEvictedWhenMemoryRunsShort(t *testing.T) {
 	inRig(t, storetest.Config{Auto: true, Sections: 64}, func(r *rig) {
 		a := r.boot("a1", resident, func(c *Config) { c.ArenaMaxBytes = 2 << 20 })
-		sparse := func(i uint64) uint64 { return i/20<<terms.BlockShift | i%20 }
-		touchAll(t, a, 20_000, sparse, 1)
-		touchAll(t, a, 20_000, sparse, 2)
+		touchAll(t, a, 40_000, everyUID, 1)
+		touchAll(t, a, 40_000, everyUID, 2)
 		if st := a.Stats(); st.Evicted == 0 {
 			t.Errorf("nothing was evicted: %+v", st)
+		}
+		for _, want := range []bool{true, false} {
+			time.Sleep(2 * reportEvery)
+			if spaces := a.serving.Load().spaceReports(); !spaces[0].Resident || spaces[0].Evicting != want || spaces[1].Resident {
+				t.Errorf("reported %+v and %+v, want evicting: %v", spaces[0], spaces[1], want)
+			}
+			time.Sleep(10 * time.Minute)
+		}
+		if report := a.report.Load(); report.ArenaResidentBytes != a.Stats().ArenaBytes || report.ArenaCapacityBytes != 230*4096 {
+			t.Errorf("reported %+v", report)
 		}
 	})
 }

@@ -7,6 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/allocsvr/arena"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -39,6 +40,8 @@ func (s *Server) updateReports(ctx context.Context, arenaPath string) {
 		effective, configured := s.window.Retention(uint64(time.Now().UnixMilli()))
 		r.RequestWindowEffectiveMs, r.RequestWindowMs = effective.Milliseconds(), configured.Milliseconds()
 
+		r.ArenaResidentBytes, r.ArenaCapacityBytes = s.residentBytes()
+
 		// Report a full arena only if eviction frees nothing while requests wait for space, or if
 		// eviction is disabled.
 		_, used, limit := s.arena.Usage()
@@ -66,4 +69,40 @@ func (s *Server) currentReport() *seqpb.NodeReport {
 	}
 	r.Growth = s.session.Growth()
 	return &r
+}
+
+// residentBytes returns what the keys of resident spaces take of the arena, and how much keys may take
+// before some are evicted.
+func (s *Server) residentBytes() (used, capacity int64) {
+	sv := s.serving.Load()
+	if sv == nil {
+		return 0, 0
+	}
+	spaces := sv.Spaces()
+	for _, sp := range spaces.All() {
+		if spaces.Resident(sp.ID) {
+			used += s.arena.SpaceBytes(sp.ID)
+		}
+	}
+	_, _, pages := s.arena.Usage()
+	if s.cfg.ArenaHighWater > 0 {
+		pages = pages * int64(s.cfg.ArenaHighWater) / 100
+	}
+	return used, pages * arena.PageWords * 8
+}
+
+// spaceReports describes how this node serves each space.
+func (v *serving) spaceReports() []*seqpb.SpaceSteps {
+	var reports []*seqpb.SpaceSteps
+	spaces := v.Spaces()
+	for _, l := range spaces.Steps() {
+		sp, _ := spaces.Named(l.Space)
+		resident := spaces.Resident(sp.ID)
+		reports = append(reports, &seqpb.SpaceSteps{
+			Space: l.Space, Adaptive: l.Steps.Adaptive, Min: uint64(l.Steps.Least()), Max: uint64(l.Steps.Largest()),
+			TargetMs: uint64(l.Steps.Target.Milliseconds()), Raises: l.Raises, Numbers: l.Numbers,
+			Resident: resident, Evicting: resident && v.evicter.Squeezed(sp.ID),
+		})
+	}
+	return reports
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
 	"github.com/seqsvr/seqsvr/internal/certs/expiry"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 // Stats is a snapshot of a Server's counters and gauges.
@@ -180,17 +179,6 @@ func (b *loadTracker) lastRate() float64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.rate
-}
-
-func stepsPB(all []sections.SpaceSteps) []*seqpb.SpaceSteps {
-	var pbs []*seqpb.SpaceSteps
-	for _, l := range all {
-		pbs = append(pbs, &seqpb.SpaceSteps{
-			Space: l.Space, Adaptive: l.Steps.Adaptive, Min: uint64(l.Steps.Least()), Max: uint64(l.Steps.Largest()),
-			TargetMs: uint64(l.Steps.Target.Milliseconds()), Raises: l.Raises, Numbers: l.Numbers,
-		})
-	}
-	return pbs
 }
 
 // metric exposes one field of Stats to Prometheus.

@@ -2,6 +2,7 @@ package evict
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
 	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
 // Config configures an Evicter.
@@ -37,6 +39,9 @@ type Evicter struct {
 	stop context.CancelFunc
 	done chan struct{}
 	wake chan struct{} // capacity 1; signaled when a request needs arena space
+
+	// squeezed maps a space's ID to the time when it last lost a page for lack of memory.
+	squeezed sync.Map
 
 	// Only the eviction goroutine accesses the remaining fields.
 	pace    pace
@@ -89,6 +94,12 @@ func (v *Evicter) Close() {
 
 // MakeRoom wakes the evicter to free arena space for waiting requests.
 func (v *Evicter) MakeRoom() { notify.Ring(v.wake) }
+
+// Squeezed reports whether keys of a space were evicted for lack of memory in the last five minutes.
+func (v *Evicter) Squeezed(space terms.SpaceID) bool {
+	at, ok := v.squeezed.Load(space)
+	return ok && time.Since(at.(time.Time)) < 5*time.Minute
+}
 
 func (v *Evicter) run(ctx context.Context) {
 	defer close(v.done)
@@ -220,6 +231,7 @@ func (v *Evicter) scanShelf(sh arena.Shelf, now time.Duration, room bool) []stor
 	whole := room && open && v.pace.evictable(youngest, v.crowded)
 	if whole {
 		sh.Leave()
+		v.squeezed.Store(sh.Space(), time.Now())
 	} else if open {
 		v.pace.keep(youngest)
 	}

@@ -18,7 +18,8 @@
 //     beyond what callers requested (reservation.go).
 //   - The first numbers after a gap are returned together with the gap (Table.TakeFirst).
 //
-// floors.go records the last numbers of idle keys, and exact.go supports exact (gapless) spaces.
+// takeover.go loads the keys of a lost owner, floors.go records the last numbers of idle keys, and
+// exact.go supports exact spaces.
 //
 // A section's lock is private to this package. It is never held while waiting, and is not needed to
 // issue numbers that are already reserved.

@@ -132,6 +132,7 @@ func (ev *keyRelease) Done(res state.OpResult, err error) {
 			t.manager.nudge() // Wake the manager, because a migration may be waiting for this key.
 		}
 	}()
+	t.released.addKey(ev.key)
 	t.cfg.Count.Returning.Add(-1)
 	if t.cfg.Bugs.ForgetBeforeAck {
 		return

@@ -52,9 +52,10 @@ type manager struct {
 	freezes freezes
 	loads   loads
 
-	carrier  *requestid.Carrier // nil if deduplication caches are not transferred
-	warmer   *warmer
-	recorder sync.WaitGroup
+	carrier    *requestid.Carrier // nil if deduplication caches are not transferred
+	warmer     *warmer
+	takeovers  *takeovers
+	background sync.WaitGroup
 }
 
 type event struct {
@@ -78,8 +79,10 @@ func newManager(t *Table) *manager {
 		k.carrier = k.newCarrier()
 	}
 	k.warmer = newWarmer(t)
+	k.takeovers = newTakeovers(t)
 	go k.run(ctx)
-	k.recorder.Go(func() { t.recordFloors(ctx) })
+	k.background.Go(func() { k.takeovers.run(ctx) })
+	k.background.Go(func() { t.recordFloors(ctx) })
 	return k
 }
 
@@ -87,7 +90,7 @@ func newManager(t *Table) *manager {
 func (k *manager) close() {
 	k.stop()
 	<-k.done
-	k.recorder.Wait()
+	k.background.Wait()
 	k.warmer.close()
 	if k.carrier != nil {
 		k.carrier.Close()
@@ -189,6 +192,7 @@ func (k *manager) applyDirective(ctx context.Context, d *seqpb.Directive) {
 			handBack = append(handBack, no)
 		}
 	}
+	k.takeovers.add(d.Lost)
 	next := nextOwners(d)
 	for _, no := range d.Revoke {
 		if next[terms.Section(no)].To == 0 {
@@ -231,7 +235,7 @@ func (k *manager) open(ctx context.Context, no terms.Section, e terms.Epoch, p *
 			k.log.Error("section cannot be opened", zap.Uint32("section", uint32(no)), zap.Uint64("epoch", uint64(e)), zap.Error(err))
 			return
 		}
-		held = k.takeOver(no, e)
+		held = k.receive(no, e)
 	}
 	if p != nil {
 		k.startLoad(sec, e, p)
@@ -363,10 +367,10 @@ func (k *manager) newCarrier() *requestid.Carrier {
 	})
 }
 
-// takeOver imports the deduplication cache that a section's previous owner sent, if any, and
+// receive imports the deduplication cache that a section's previous owner sent, if any, and
 // returns the keys that owner had in memory. Call it after opening the section in the arena and
 // before serving it.
-func (k *manager) takeOver(no terms.Section, e terms.Epoch) (held []terms.Key) {
+func (k *manager) receive(no terms.Section, e terms.Epoch) (held []terms.Key) {
 	window, ok := k.t.stage.Open(no, e)
 	if !ok || window.Since == 0 {
 		return window.Held

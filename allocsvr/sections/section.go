@@ -67,6 +67,20 @@ type Hole struct {
 	floor, bound terms.Seq
 }
 
+// hole returns the gap that a key's next number must report. That of a takeover is in the key's cell.
+// The caller must hold sec.mu and the arena guard.
+func (sec *Section) hole(k terms.Key) (Hole, bool) {
+	if h, ok := sec.holes[k]; ok {
+		return h, true
+	}
+	cell, ok := sec.t.cfg.Arena.Find(k)
+	if !ok {
+		return Hole{}, false
+	}
+	from, floor, bound := cell.Gap()
+	return Hole{From: from, To: floor, floor: floor, bound: bound}, from != 0
+}
+
 // No returns the index of the section.
 func (sec *Section) No() terms.Section { return sec.no }
 
@@ -316,7 +330,7 @@ func (t *Table) Acquire(k terms.Key, n terms.Seq, last *Raise) (Wait, *status.Fa
 		return Wait{}, ensureFailure(err)
 	}
 	cur, bound, closed := cell.Load()
-	if h, ok := sec.holes[k]; ok {
+	if h, ok := sec.hole(k); ok {
 		cur, bound = h.floor, h.bound
 	}
 	switch {
@@ -356,7 +370,7 @@ func (t *Table) TakeFirst(in arena.Token, k terms.Key, n terms.Seq, take func(fl
 	sec := t.Of(k)
 	sec.mu.Lock()
 	defer sec.mu.Unlock()
-	h, ok := sec.holes[k]
+	h, ok := sec.hole(k)
 	if !ok || !sec.serving() || h.bound-h.floor < n {
 		return 0, Hole{}, nil
 	}

@@ -1,6 +1,7 @@
 package sections
 
 import (
+	"context"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -19,8 +20,8 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// Config configures a Table. All fields except Resident, ClusterVersion, DialPeer, OutOfTime and Bugs
-// are required.
+// Config configures a Table. All fields except Resident, ClusterVersion, ReadGranted, DialPeer,
+// OutOfTime and Bugs are required.
 type Config struct {
 	// The leader supplies ClusterID, Set, Session, Spaces and Sections when the session starts.
 	ClusterID, Set string
@@ -43,6 +44,8 @@ type Config struct {
 	Resident func(terms.Space) bool
 	// ClusterVersion returns the Set's cluster version. If it is nil, counters are not packed.
 	ClusterVersion func() uint32
+	// ReadGranted reads the counters of a takeover. If it is nil, lost keys are prefetched one by one.
+	ReadGranted func(context.Context, *seqpb.GrantedScan) (*seqpb.GrantedPage, error)
 	// DialPeer connects to the next owner of a section. If it is nil, request IDs are not
 	// transferred.
 	DialPeer requestid.DialPeer
@@ -87,6 +90,8 @@ type Bugs struct {
 	// ReopenPackedKeys injects a bug: a section's new owner issues from the reservations of keys whose
 	// release the previous owner had begun.
 	ReopenPackedKeys bool
+	// ReviveReleasedKeys injects a bug: a takeover loads keys that were released after it had read them.
+	ReviveReleasedKeys bool
 	// NoParcels is safe. It makes the node release each key on its own, as it does during an upgrade.
 	NoParcels bool
 	Arena     arena.Bugs
@@ -102,6 +107,7 @@ type Table struct {
 	taken    *taken
 	manager  *manager
 	stage    *requestid.Stage
+	released releaseWatch
 	// Set when the session no longer owns its sections, before any section is dropped. It is never
 	// cleared.
 	lost atomic.Bool
@@ -279,6 +285,7 @@ func (t *Table) returned(next *Ranges) (back []sets.Range) {
 func (t *Table) freeze(frozen []sets.Range) {
 	t.rangesMu.Lock()
 	defer t.rangesMu.Unlock()
+	t.released.addRanges(frozen)
 	t.frozen, t.left = frozen, sets.Normal(slices.Concat(t.left, frozen))
 	if t.ranges.Load() != nil {
 		t.ranges.Store(rangesOf(t.cfg.Routes.Load(), t.cfg.Set, frozen))

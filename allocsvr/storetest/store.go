@@ -3,10 +3,12 @@ package storetest
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/clock"
+	"github.com/seqsvr/seqsvr/internal/parcel"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -143,6 +145,9 @@ func (l *leader) read(req *seqpb.ReadRequest) *seqpb.ReadReply {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	rep := &seqpb.ReadReply{}
+	if req.Granted != nil {
+		rep.Granted = l.granted(req.Granted)
+	}
 	for i, k := range req.Keys {
 		if key := keyOf(k); l.state.MaySpeak(key) {
 			value, presence := l.state.Lookup(key)
@@ -153,6 +158,25 @@ func (l *leader) read(req *seqpb.ReadRequest) *seqpb.ReadReply {
 		}
 	}
 	return rep
+}
+
+// granted returns all counters of a takeover in one page. It finds none if the keys cannot be listed.
+func (l *leader) granted(q *seqpb.GrantedScan) *seqpb.GrantedPage {
+	var b parcel.Builder
+	if keys, ok := l.state.Keys.(*state.MapKeys); ok {
+		keys.Each(func(k terms.Key, rec state.Record) bool {
+			c, ok := l.state.GrantedCounter(terms.SessionID(q.Session), k, rec, keys.Gaps(k))
+			if ok && uint32(k.Space) == q.Space && slices.Contains(q.Sections, uint32(k.Section(l.cfg.Sections))) {
+				b.Add(c)
+			}
+			return true
+		})
+	}
+	page := &seqpb.GrantedPage{}
+	for _, part := range b.Parts() {
+		page.Parts = append(page.Parts, []byte(part))
+	}
+	return page
 }
 
 func (l *leader) readGaps(req *seqpb.ReadGapsRequest) *seqpb.ReadGapsReply {
@@ -252,6 +276,9 @@ func (l *leader) directive(id terms.SessionID) *seqpb.Directive {
 	for _, o := range l.state.Owned(id) {
 		d.Section = append(d.Section, uint32(o.Section))
 		d.Epoch = append(d.Epoch, uint64(o.Epoch))
+		if len(l.state.Sections[o.Section].Unclean) > 0 {
+			d.Lost = append(d.Lost, uint32(o.Section))
+		}
 		if l.state.Sections[o.Section].Packed {
 			d.Parcels = append(d.Parcels, status.Parcel(o.Section, l.state.Parcels[o.Section]))
 		}

@@ -332,6 +332,7 @@ func (c *Cluster) issuedBeyond(set *simSet) (most terms.Seq) {
 		for k, n := range last {
 			knows := st.Meta.Untouched
 			if rec, ok := st.Keys.Get(k); ok {
+				rec, _ = st.Granted(k, rec, nil)
 				knows = st.Meta.MostIssued(rec)
 			}
 			if n > knows {

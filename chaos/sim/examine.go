@@ -144,6 +144,7 @@ func (c *Cluster) compareIssued(found []*replica) {
 		}
 		m, most := &found[i].meta, found[i].meta.Untouched
 		if rec, ok := found[i].records[k]; ok {
+			rec, _ = m.Granted(k, rec, nil)
 			most = m.MostIssued(rec)
 		}
 		if most < last {

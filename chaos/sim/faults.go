@@ -288,6 +288,7 @@ var actions = map[string]action{
 	"replace-store":   {weight: 3, inject: injectReplaceStore},
 	"set-lease":       {weight: 2, inject: injectSetLease},
 	"broken-handover": {inject: injectBrokenHandover},
+	"broken-takeover": {inject: injectBrokenTakeover},
 	"advance":         {inject: injectAdvance},
 	"switch-space":    {inject: injectSwitchSpace},
 	"migrate":         {weight: 30, sets: true, inject: injectMigrate},

@@ -4,7 +4,7 @@
 // A part is a format byte, the number of counters (2 bytes, little-endian), the counters, and a
 // CRC-32C of all that. A counter is a byte of flags, the space if it changes, the key unless it is
 // the next uid, the last issued number, and how many reserved numbers follow it unless the bound is
-// that of the previous counter.
+// that of the previous counter. From cluster version 7, the length of a gap may follow.
 package parcel
 
 import (
@@ -25,7 +25,7 @@ const (
 	format          = 1
 	headBytes       = 1 + 2
 	sumBytes        = 4
-	counterBytesMax = 1 + 3 + 16 + 9 + 9
+	counterBytesMax = 1 + 3 + 16 + 9 + 9 // A counter with a gap has few reserved numbers, and is no larger.
 )
 
 const (
@@ -35,6 +35,7 @@ const (
 	flagHashed
 	flagNextUID
 	flagSameBound
+	flagGap
 	flagsEnd
 )
 
@@ -45,6 +46,8 @@ type Counter struct {
 	Key terms.Key
 	// Cur is the last issued number, and Bound the last reserved one, which is not 0.
 	Cur, Bound terms.Seq
+	// GapFrom, if not 0, is the start of a gap that ends at Cur. The key's next number must report it.
+	GapFrom terms.Seq
 	// Closed means that the key was being released. The stores may have ended its reservation, so it
 	// must issue nothing, and be released again.
 	Closed bool
@@ -93,6 +96,10 @@ func (b *Builder) Add(c Counter) {
 		flags |= flagSameBound
 	} else {
 		b.part = pack.Uvarint(b.part, c.Bound-c.Cur)
+	}
+	if c.GapFrom != 0 {
+		flags |= flagGap
+		b.part = pack.Uvarint(b.part, c.Cur-c.GapFrom)
 	}
 	b.part[at], b.last = flags, c
 	b.keys++
@@ -177,6 +184,12 @@ func readCounter(r *pack.Reader, last Counter) Counter {
 	c.Bound = last.Bound
 	if flags&flagSameBound == 0 {
 		c.Bound = c.Cur + terms.Seq(r.Limited("reserved numbers", uint64(terms.MaxSeq-c.Cur)))
+	}
+	if flags&flagGap != 0 {
+		c.GapFrom = c.Cur - terms.Seq(r.Limited("gap", uint64(c.Cur)))
+		if c.GapFrom == 0 {
+			r.Fail("key %v has a gap from 0", c.Key)
+		}
 	}
 	if c.Bound == 0 || c.Bound < c.Cur {
 		r.Fail("key %v has no reservation", c.Key)

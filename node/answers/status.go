@@ -118,12 +118,13 @@ type Steps struct {
 	Raises   uint64  `json:"raises"`
 	MeanStep float64 `json:"mean_step"`
 	Numbers  uint64  `json:"-"`
+	Resident bool    `json:"resident,omitempty"`
 }
 
 func stepsOf(pbs []*seqpb.SpaceSteps) []Steps {
 	all := []Steps{}
 	for _, s := range pbs {
-		j := Steps{Space: s.Space, Policy: "fixed", Min: s.Min, Max: s.Max, TargetMS: s.TargetMs, Raises: s.Raises, Numbers: s.Numbers}
+		j := Steps{Space: s.Space, Policy: "fixed", Min: s.Min, Max: s.Max, TargetMS: s.TargetMs, Raises: s.Raises, Numbers: s.Numbers, Resident: s.Resident}
 		if s.Adaptive {
 			j.Policy = "adaptive"
 		}

@@ -87,6 +87,7 @@ func (s *Set) problems(now time.Time) []Problem {
 		in.checkCutover()
 		in.checkRedisPorts()
 		in.checkArenas()
+		in.checkResidentSpaces()
 		in.checkExactSpaces()
 	}
 	in.checkLost()

@@ -54,6 +54,7 @@ func writeDowngraded(w io.Writer, h Heading, snapshot io.Reader, version uint32)
 	if err != nil {
 		return err
 	}
+	source = granted{source}
 	_, full := source.Head()
 	reduced, err := codec.MetaAtVersion(full, version)
 	if err != nil {

@@ -12,7 +12,6 @@ import (
 	durable "github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
-	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 	"github.com/seqsvr/seqsvr/storesvr/internal/backupsource"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -58,7 +57,7 @@ func WriteFor(ctx context.Context, w io.Writer, set string, from Source, version
 	if _, err := w.Write(h.line()); err != nil {
 		return h, err
 	}
-	return h, snapshots.CopyWithoutRequests(w, r)
+	return h, copyState(w, r)
 }
 
 // WriteFromDir writes a backup from the data directory of a stopped store. It keeps a temporary
@@ -93,7 +92,7 @@ func WriteFromDir(w io.Writer, dir, scratch string) (err error) {
 	if _, err := w.Write(Heading{Made: made.UTC(), Set: id.Set}.line()); err != nil {
 		return err
 	}
-	return snapshots.CopyWithoutRequests(w, body)
+	return copyState(w, body)
 }
 
 // File atomically creates a private file with the content that f writes. If it returns nil, the

@@ -164,7 +164,7 @@ func (l *Store) checkBatch(q *seqpb.ExecuteRequest) (state.Batch, *seqpb.Refusal
 	if !ok {
 		return state.Batch{}, status.Invalid("a %T is not a batch of an allocsvr", c)
 	}
-	if q.Batch[0] >= state.ParcelVersion && l.group.ClusterVersion() < state.ParcelVersion {
+	if q.Batch[0] >= state.ParcelVersion && l.group.ClusterVersion() < uint32(q.Batch[0]) {
 		// In a round, it would make the other batches fail too.
 		return state.Batch{}, status.Invalid("a batch of cluster version %d, which is not enabled", q.Batch[0])
 	}

@@ -207,3 +207,32 @@ func TestOnlyReplacedSessionsWithoutAnyUseEndEarly(t *testing.T) {
 		}
 	}
 }
+
+func TestHandoversWaitUntilEarlierOnesAreServed(t *testing.T) {
+	var b parcel.Builder
+	for uid := range uint64(movingKeysMax) {
+		b.Add(parcel.Counter{Key: terms.Key{Space: 1, Hi: uid}, Cur: 1, Bound: 1})
+	}
+	s := newSituation(1, 1, 1)
+	s.join(2)
+	s.meta.Sessions[1].Leaving = true
+	large := sectionLoad{keys: movingKeysMax}
+	s.loads[1] = &load{sections: map[terms.Section]sectionLoad{0: large, 1: large, 2: large}}
+	step := func(when string, revoked int) {
+		t.Helper()
+		d := decide(s)
+		for _, m := range d.revoke {
+			s.moves[m.section] = m
+		}
+		if len(d.revoke) != revoked || s.moving() != 1 {
+			t.Fatalf("%s: revoked %v, and %d are moving", when, d.revoke, s.moving())
+		}
+	}
+	step("at first", 1)
+	step("before the release", 0)
+	s.meta.Sections[0] = state.SectionState{Owner: 2, Epoch: 2, Packed: true}
+	s.meta.Parcels = map[terms.Section][]string{0: b.Parts()}
+	step("before the acceptance", 0)
+	s.meta.Sections[0].Packed, s.meta.Parcels = false, nil
+	step("afterwards", 1)
+}

@@ -122,6 +122,9 @@ func (t *term) directive(st *stream, m *state.Meta) *seqpb.Directive {
 		}
 		d.Section = append(d.Section, uint32(i))
 		d.Epoch = append(d.Epoch, uint64(s.Epoch))
+		if len(s.Unclean) > 0 {
+			d.Lost = append(d.Lost, uint32(i))
+		}
 		if s.Packed {
 			d.Parcels = append(d.Parcels, status.Parcel(terms.Section(i), m.Parcels[terms.Section(i)]))
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/placement"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
@@ -58,16 +59,20 @@ func (t settler) run() {
 }
 
 func (t settler) unclean() map[uncleanEpoch]bool {
-	todo := map[uncleanEpoch]bool{}
+	var todo map[uncleanEpoch]bool
 	// A state machine failure is reported elsewhere.
-	_ = t.l.group.Read(func(st *state.State) {
-		for i := range st.Meta.Sections {
-			for _, e := range st.Meta.Sections[i].Unclean {
-				todo[uncleanEpoch{terms.Section(i), e}] = true
-			}
-		}
-	})
+	_ = t.l.group.Read(func(st *state.State) { todo = uncleanOf(&st.Meta) })
 	return todo
+}
+
+func uncleanOf(m *state.Meta) map[uncleanEpoch]bool {
+	all := map[uncleanEpoch]bool{}
+	for i := range m.Sections {
+		for _, e := range m.Sections[i].Unclean {
+			all[uncleanEpoch{terms.Section(i), e}] = true
+		}
+	}
+	return all
 }
 
 // atRisk returns a filter that selects the keys for which the given crashed AllocSvrs had reserved
@@ -93,6 +98,9 @@ func (t settler) settle(todo map[uncleanEpoch]bool) error {
 		if err != nil {
 			return err
 		}
+		if keys > 0 && held == 0 && len(uncleanOf(&page.Meta)) > len(todo) {
+			return nil // Start over, so that the keys of the new loss are loaded first.
+		}
 		after, done = page.Next, page.Done
 		for _, kr := range page.Records {
 			u := uncleanEpoch{kr.Key.Section(page.Meta.Genesis.Sections), kr.Record.Epoch}
@@ -109,6 +117,7 @@ func (t settler) settle(todo map[uncleanEpoch]bool) error {
 		}
 	}
 	for _, u := range sortedUnclean(todo) {
+		// The epochs of a section end in ascending order, as its grants require.
 		if _, err := t.l.group.Propose(t.ctx, state.Settle{Section: u.section, Epoch: u.epoch, Done: true}); err != nil {
 			return err
 		}
@@ -172,19 +181,23 @@ func (t settler) sendHeldKeys(todo map[uncleanEpoch]bool) error {
 	if !t.awaitOwners(todo) {
 		return t.ctx.Err()
 	}
-	told := false
-	for after, done := (terms.Key{}), false; !done; {
-		page, err := t.l.group.Scan(atRisk(todo), after, settlePage)
-		if err != nil {
-			return err
-		}
-		after, done = page.Next, page.Done
-		for id, keys := range keysByOwner(&page.Meta, page.Records) {
-			told = t.tellOwner(id, keys) || told
+	spaces, loading := t.prefetchedSpaces()
+	for _, sp := range spaces {
+		f := atRisk(todo)
+		f.Within = new(sets.Whole(sp))
+		for after, done := (terms.Key{}), false; !done; {
+			page, err := t.scanPiece(f, after)
+			if err != nil {
+				return err
+			}
+			after, done = page.Next, page.Done
+			for id, keys := range keysByOwner(&page.Meta, page.Records) {
+				loading = t.tellOwner(id, keys) || loading
+			}
 		}
 	}
-	if told {
-		notify.Pause(t.ctx, prefetchWait)
+	if loading {
+		t.awaitLoads()
 	}
 	return t.ctx.Err()
 }

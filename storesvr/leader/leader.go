@@ -87,6 +87,8 @@ type Leader struct {
 	// contacted is when an AllocSvr last sent a message, or else when this node became the leader.
 	contacted  atomic.Int64
 	redirected atomic.Pointer[redirect]
+	// grantedReads counts the pages that AllocSvrs have read for their takeovers.
+	grantedReads atomic.Uint64
 
 	streams  *notify.Gate
 	streamsN chan struct{}

@@ -29,6 +29,10 @@ func (l *Store) Read(ctx context.Context, q *seqpb.ReadRequest) (*seqpb.ReadRepl
 	if r := l.checkCaller(q.ClusterId, q.Founding); r != nil {
 		return &seqpb.ReadReply{Refusal: r}, nil
 	}
+	if q.Granted != nil {
+		page, err := l.readGranted(q.Granted)
+		return &seqpb.ReadReply{Granted: page}, err
+	}
 	rep := &seqpb.ReadReply{Value: make([]uint64, 0, len(q.Keys))}
 	// The lock is released between groups of keys, so later groups may see newer state. The read of
 	// each key is still linearizable.

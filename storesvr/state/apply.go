@@ -164,6 +164,8 @@ func (b Batch) apply(s *State, index uint64, rep *Reply) Refusal {
 			results[i] = s.takeParcel(index, b.Session, sec, op)
 		case st.Packed:
 			results[i].Refusal = RefusedHeld
+		case op.Kind == OpTakeOver:
+			results[i].Refusal = s.takeOver(sec, op)
 		case op.Kind == OpPack:
 			results[i].Refusal = s.pack(sec, op)
 		case op.Kind == OpRelease && contradictedIn[sec]:
@@ -209,7 +211,7 @@ func (m *Meta) sectionOf(op *Op) (terms.Section, bool) {
 	switch op.Kind {
 	case OpExtend, OpReturn, OpAdvance, OpAlloc, OpAdvanceExact:
 		return op.Key.Section(m.Genesis.Sections), m.validKey(op.Key)
-	case OpRelease, OpPack, OpFetch, OpSpill, OpAccept, OpDecline:
+	case OpRelease, OpPack, OpFetch, OpSpill, OpAccept, OpDecline, OpTakeOver:
 		return op.Section, int(op.Section) < len(m.Sections)
 	}
 	return 0, false

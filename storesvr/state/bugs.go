@@ -117,4 +117,6 @@ type Bugs struct {
 	// AcceptOutdatedParcel lets an owner accept a parcel from which keys were released after it had
 	// fetched them.
 	AcceptOutdatedParcel bool
+	// DropGrants ends a takeover without storing its reservations in the records.
+	DropGrants bool
 }

@@ -67,11 +67,17 @@ func checkSection(m *Meta, sec terms.Section) error {
 		}
 		last = e
 	}
+	for _, g := range st.Grants {
+		if !slices.Contains(st.Unclean, g.Lost) || g.To <= g.Lost || g.To > st.Epoch || g.Step == 0 {
+			return fmt.Errorf("state: section %d at epoch %d with unclean epochs %v has the grant %+v", sec, st.Epoch, st.Unclean, g)
+		}
+	}
 	return nil
 }
 
 // CheckKey verifies the invariants of one key.
 func CheckKey(s *State, k terms.Key, rec Record, gaps []Gap) error {
+	rec, gaps = s.Granted(k, rec, gaps)
 	bad := func(what string) error {
 		return fmt.Errorf("state: key %v: %s: record %+v, ledger %+v", k, what, rec, gaps)
 	}

@@ -129,7 +129,7 @@ func (s *State) closeAsStale(index uint64, id terms.SessionID, acked terms.Batch
 
 // record returns a key's record, with the counter increased by any restore margin not yet
 // applied to it. It also returns the numbers skipped as a result, if any. It stores nothing.
-func (s *State) record(k terms.Key) (rec Record, gap Gap) { return s.withMargin(s.Keys.Get(k)) }
+func (s *State) record(k terms.Key) (rec Record, gap Gap) { return s.withMargin(s.keys().Get(k)) }
 
 // withMargin adds the margin of any restore that the record has missed, and returns the
 // skipped numbers. No AllocSvr can be serving such a key, because a restore ends all sessions.
@@ -162,7 +162,7 @@ func (s *State) pendingMargin(rec *Record, known bool) terms.Seq {
 // touch returns a key's record. If a restore margin has not been added to the counter yet,
 // touch first adds it and saves the record.
 func (s *State) touch(k terms.Key) (rec Record) {
-	rec, known := s.Keys.Get(k)
+	rec, known := s.keys().Get(k)
 	if !known || rec.Raised != s.Meta.Raised {
 		s.storeMargin(k, &rec, known)
 	}
@@ -176,7 +176,7 @@ func (s *State) storeMargin(k terms.Key, rec *Record, known bool) {
 	var gap Gap
 	*rec, gap = s.withMargin(*rec, known)
 	if gap.To != 0 {
-		declare(s.Keys, k, gap)
+		declare(s.keys(), k, gap)
 	}
 	s.put(k, *rec)
 }
@@ -184,14 +184,14 @@ func (s *State) storeMargin(k terms.Key, rec *Record, known bool) {
 // put stores a record, whose counter must already include the increases from all restores.
 func (s *State) put(k terms.Key, rec Record) {
 	rec.Raised = s.Meta.Raised
-	s.Keys.Put(k, rec)
+	s.keys().Put(k, rec)
 }
 
 // Gaps returns a key's gaps. It includes those that are not stored yet, but that Lookup already
 // skips: a restore margin, and the reservation of a lost owner. The caller must not modify the
 // slice.
 func (s *State) Gaps(k terms.Key) []Gap {
-	gaps := s.Keys.Gaps(k)
+	gaps := s.keys().Gaps(k)
 	rec, margin := s.record(k)
 	if margin.To != 0 {
 		return withGap(gaps, margin)

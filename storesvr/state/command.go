@@ -204,6 +204,9 @@ const (
 	OpAccept OpKind = 11
 	// OpDecline gives up a packed section, whose parcel then waits for another owner.
 	OpDecline OpKind = 12
+	// OpTakeOver reserves Op.Step numbers for every key of Op.Key.Space that a lost owner of the section
+	// held (see grants.go).
+	OpTakeOver OpKind = 13
 )
 
 // Op is one operation of a batch. Fields that a kind does not use are not

@@ -12,7 +12,8 @@
 // the current fencing token (epoch). Numbers are unique (G1) because of these checks, and because a
 // reservation is durable before it is used. No clock is involved.
 //
-// A planned handover passes a section's reservations on to its next owner (parcels.go).
+// A planned handover passes a section's reservations on to its next owner (parcels.go). After a
+// loss, the next owner reserves numbers for all of the section's keys at once (grants.go).
 //
 // # Migration between Sets
 //

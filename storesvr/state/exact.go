@@ -69,6 +69,7 @@ func (m *Meta) exact(k terms.Key) bool {
 // Reserved reports whether the owner or the parcel of the key's section has a reserved range for the
 // key, and so may have issued numbers that the record does not show.
 func (m *Meta) Reserved(k terms.Key, rec Record) bool {
+	rec, _ = m.granted(k, rec)
 	return rec.Epoch != 0 && m.held(k.Section(m.Genesis.Sections), rec.Epoch)
 }
 
@@ -82,7 +83,7 @@ func (s *State) admitExact(k terms.Key) (rec Record, exists bool, _ Refusal) {
 	if !s.exact(k) {
 		return Record{}, false, RefusedKind
 	}
-	rec, exists = s.Keys.Get(k)
+	rec, exists = s.keys().Get(k)
 	rec, _ = s.withMargin(rec, exists)
 	if s.Reserved(k, rec) {
 		return rec, exists, RefusedHeld
@@ -136,7 +137,7 @@ func (s *State) alloc(sec terms.Section, op *Op) OpResult {
 	}
 	res := OpResult{Floor: last, Bound: last + op.Step}
 	if rec.HoleAtFloor {
-		res.HoleFrom, res.HoleTo, res.HoleCause = gapEndingAt(s.Keys.Gaps(op.Key), last)
+		res.HoleFrom, res.HoleTo, res.HoleCause = gapEndingAt(s.keys().Gaps(op.Key), last)
 	}
 	// Set Moved so that a delayed report of a lower counter from an AllocSvr is ignored.
 	rec.HoleAtFloor, rec.Moved = false, true
@@ -157,7 +158,7 @@ func (s *State) replay(op *Op, e *requestlog.Entry) OpResult {
 		res.Refusal = RefusedCount
 		return res
 	}
-	gaps := s.Keys.Gaps(op.Key)
+	gaps := s.keys().Gaps(op.Key)
 	for len(gaps) > 0 && gaps[len(gaps)-1].To > res.Floor {
 		gaps = gaps[:len(gaps)-1]
 	}

@@ -38,7 +38,7 @@ func (s *State) extend(sec terms.Section, op *Op) OpResult {
 	}
 	res := OpResult{Floor: rec.Floor, Bound: rec.Bound}
 	if rec.HoleAtFloor {
-		res.HoleFrom, res.HoleTo, res.HoleCause = gapEndingAt(s.Keys.Gaps(op.Key), rec.Floor)
+		res.HoleFrom, res.HoleTo, res.HoleCause = gapEndingAt(s.keys().Gaps(op.Key), rec.Floor)
 	}
 	return res
 }
@@ -104,7 +104,7 @@ func (s *State) releaseKey(session terms.SessionID, op *Op) OpResult {
 	}
 	rec := s.touch(op.Key)
 	last := op.Cur
-	if onlyGapAbove(s.Keys, op.Key, rec, op.Cur) {
+	if onlyGapAbove(s.keys(), op.Key, rec, op.Cur) {
 		last = rec.Floor
 	}
 	switch {
@@ -144,7 +144,7 @@ func (s *State) advance(session terms.SessionID, sec terms.Section, op *Op) OpRe
 	if refusal := s.admitKey(op.Key); refusal != OK && !s.Bugs.ExtendOutsideRanges {
 		return OpResult{Refusal: refusal}
 	}
-	_, exists := s.Keys.Get(op.Key)
+	_, exists := s.keys().Get(op.Key)
 	return s.advanceAdmitted(session, sec, op, exists)
 }
 
@@ -177,7 +177,7 @@ func (s *State) advanceAdmitted(session terms.SessionID, sec terms.Section, op *
 		rec = s.declareLost(sec, op.Key, rec)
 	}
 	if !op.Issued {
-		declare(s.Keys, op.Key, Gap{From: now + 1, To: op.To, Cause: CauseAdvance, Epoch: op.Epoch})
+		declare(s.keys(), op.Key, Gap{From: now + 1, To: op.To, Cause: CauseAdvance, Epoch: op.Epoch})
 	}
 	rec.HoleAtFloor, rec.Moved = !op.Issued, rec.Moved || op.Issued
 	s.put(op.Key, rec.releasedAt(op.To))
@@ -214,7 +214,7 @@ func (s *State) endedClean(sec terms.Section, e terms.Epoch) bool {
 // declareLost records the numbers that a crashed owner had reserved as a gap. It returns the record
 // with the counter moved past them, which the caller must store.
 func (s *State) declareLost(sec terms.Section, k terms.Key, rec Record) Record {
-	declare(s.Keys, k, s.lossOf(sec, rec))
+	declare(s.keys(), k, s.lossOf(sec, rec))
 	rec.Floor = rec.Bound
 	rec.HoleAtFloor = true
 	return rec

@@ -140,6 +140,8 @@ type SectionState struct {
 	Inherited terms.Epoch `since:"6"`
 	// Packed is set while the section's counters are in Meta.Parcels, and no AllocSvr serves them.
 	Packed bool `since:"6"`
+	// Grants lists the takeovers of the epochs in Unclean (see grants.go). It is never changed in place.
+	Grants []Grant `since:"7"`
 }
 
 // SessionState is one registered AllocSvr.
@@ -211,7 +213,7 @@ func (r Record) releasedAt(last terms.Seq) Record {
 }
 
 // MostIssued returns the highest number that may have been issued for a key, including any increase
-// from a restore. Backups store this value.
+// from a restore. Backups store this value. The record must have passed Meta.Granted.
 func (m *Meta) MostIssued(rec Record) terms.Seq {
 	return min(rec.Bound+(m.Raised-rec.Raised), terms.MaxSeq)
 }
@@ -266,6 +268,7 @@ type KeyedRecord struct {
 // If this Set does not own the key, reserved numbers are exported as they are. This lets the
 // migration's checksum comparison detect a stale record.
 func Effective(st *State, k terms.Key, rec Record, gaps []Gap) KeyedRecord {
+	rec, gaps = st.Granted(k, rec, gaps)
 	rec, gap := st.withMargin(rec, true)
 	if gap.To != 0 {
 		gaps = withGap(gaps, gap)

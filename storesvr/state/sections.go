@@ -99,26 +99,36 @@ func (c Settle) apply(s *State, _ uint64, _ *Reply) Refusal {
 	if at < 0 {
 		return RefusedEpoch
 	}
+	// Records of an earlier epoch may still be read as reservations of this one.
+	if c.Done && slices.ContainsFunc(st.Grants, func(g Grant) bool { return g.To == c.Epoch }) {
+		return RefusedHeld
+	}
 	for _, k := range c.Keys {
 		// Skip keys that have migrated to another Set. Recording a gap would increase the obsolete
 		// local counter, which could then win over the real one if the key migrated back.
 		if k.Section(s.Meta.Genesis.Sections) != c.Section || (!s.Owns(k) && !s.Bugs.SettleLeftovers) {
 			continue
 		}
+		if !s.Bugs.DropGrants {
+			s.keys().store(k)
+		}
 		rec, _ := s.record(k)
+		// A grant may have passed the key on to an owner that was lost too.
+		lostAgain := len(st.Grants) > 0 && slices.Contains(st.Unclean, rec.Epoch)
 		switch {
-		case rec.Epoch != c.Epoch || rec.Floor == rec.Bound:
-		case s.Out.vacated(c.Section, c.Epoch, k) && !s.Bugs.SkipVacated:
+		case rec.Epoch != c.Epoch && !lostAgain, rec.Floor == rec.Bound:
+		case s.Out.vacated(c.Section, rec.Epoch, k) && !s.Bugs.SkipVacated:
 			// The AllocSvr reported this key's last issued number before it crashed, so there is no
 			// gap. Release the reserved numbers now, because aborting the migration would erase the
 			// evidence of that report.
 			s.put(k, rec.releasedAt(rec.Floor))
-		case !s.Out.vacated(c.Section, c.Epoch, k):
+		case !s.Out.vacated(c.Section, rec.Epoch, k):
 			s.put(k, s.declareLost(c.Section, k, rec))
 		}
 	}
 	if c.Done {
 		st.Unclean = slices.Concat(st.Unclean[:at], st.Unclean[at+1:])
+		st.dropGrants(c.Epoch)
 	}
 	return OK
 }

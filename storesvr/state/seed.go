@@ -4,7 +4,7 @@ import "github.com/seqsvr/seqsvr/internal/terms"
 
 // Lookup is like Value, and also reports whether the key exists.
 func (s *State) Lookup(k terms.Key) (terms.Seq, terms.Presence) {
-	rec, exists := s.Keys.Get(k)
+	rec, exists := s.keys().Get(k)
 	rec, _ = s.withMargin(rec, exists)
 	value := rec.Floor
 	if s.lost(k.Section(s.Genesis.Sections), k, rec) {
@@ -19,7 +19,7 @@ func (s *State) Lookup(k terms.Key) (terms.Seq, terms.Presence) {
 func (s *State) create(op *Op) OpResult {
 	floor := max(op.To, s.Untouched)
 	if floor > op.To {
-		declare(s.Keys, op.Key, Gap{From: op.To + 1, To: floor, Cause: CauseRestore, Epoch: op.Epoch})
+		declare(s.keys(), op.Key, Gap{From: op.To + 1, To: floor, Cause: CauseRestore, Epoch: op.Epoch})
 	}
 	s.put(op.Key, Record{Floor: floor, Bound: floor, HoleAtFloor: floor > op.To, Moved: true})
 	s.created(op.Key, floor)

@@ -168,7 +168,7 @@ func printSteps(a *app.App, s *answers.Set) {
 	for i := range s.Allocs {
 		for _, st := range s.Allocs[i].Steps {
 			at := slices.IndexFunc(lines, func(l *line) bool {
-				return l.Space == st.Space && l.Policy == st.Policy && l.Min == st.Min && l.Max == st.Max && l.TargetMS == st.TargetMS
+				return l.Space == st.Space && l.Policy == st.Policy && l.Min == st.Min && l.Max == st.Max && l.TargetMS == st.TargetMS && l.Resident == st.Resident
 			})
 			if at < 0 {
 				at = len(lines)
@@ -186,6 +186,9 @@ func printSteps(a *app.App, s *answers.Set) {
 		policy := fmt.Sprintf("%s %d", l.Policy, l.Min)
 		if l.Max != l.Min {
 			policy += fmt.Sprintf("-%d, %v", l.Max, time.Duration(l.TargetMS)*time.Millisecond)
+		}
+		if l.Resident {
+			policy += ", resident"
 		}
 		if slices.Contains(s.Said.GetExactSpaces(), l.Space) {
 			policy = "none (exact)"

@@ -200,7 +200,14 @@ func (c *chunkReader) chunk() (kind byte, payload []byte, before Summary, err er
 	return h[0], c.buf, before, nil
 }
 
-func (c *chunkReader) head() (uint64, *state.Meta, error) {
+// ReadMeta returns a snapshot's metadata, without its request IDs and parcels. It may read beyond it.
+func ReadMeta(r io.Reader) (*state.Meta, error) {
+	c := &chunkReader{r: bufio.NewReader(r)}
+	_, meta, err := c.meta()
+	return meta, err
+}
+
+func (c *chunkReader) meta() (uint64, *state.Meta, error) {
 	b := make([]byte, len(SnapshotMagic)+4)
 	if err := c.read(b); err != nil {
 		return 0, nil, err
@@ -224,6 +231,14 @@ func (c *chunkReader) head() (uint64, *state.Meta, error) {
 	}
 	if err != nil {
 		return 0, nil, &files.SnapshotError{What: "head", Err: err}
+	}
+	return applied, meta, nil
+}
+
+func (c *chunkReader) head() (uint64, *state.Meta, error) {
+	applied, meta, err := c.meta()
+	if err != nil {
+		return 0, nil, err
 	}
 	if meta.Requests, err = c.requests(chunkRequests); err != nil {
 		return 0, nil, err

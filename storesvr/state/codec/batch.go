@@ -119,6 +119,8 @@ func putOp(dst []byte, op *state.Op) []byte {
 		return pack.Uvarint(pack.Uvarint(dst, op.Section), op.Keys)
 	case state.OpDecline:
 		return pack.Uvarint(dst, op.Section)
+	case state.OpTakeOver:
+		return pack.Uvarint(pack.Uvarint(pack.Uvarint(dst, op.Section), op.Key.Space), op.Step)
 	}
 	dst = pack.Uvarint(pack.Uvarint(dst, op.Section), op.Next)
 	if head&opPacked != 0 {
@@ -169,6 +171,8 @@ func (r reader) op(op *state.Op) {
 		op.Section, op.Keys = terms.Section(r.Uint32("section")), r.Uvarint("keys")
 	case head == byte(state.OpDecline):
 		op.Section = terms.Section(r.Uint32("section"))
+	case head == byte(state.OpTakeOver) && r.version >= state.GrantVersion:
+		op.Section, op.Key.Space, op.Step = terms.Section(r.Uint32("section")), r.SpaceID(), r.seq("step")
 	case head == byte(state.OpVacate):
 		op.Move, op.Part = sets.MoveID(r.Uvarint("move")), sets.Part(r.Uint32("part"))
 	default:

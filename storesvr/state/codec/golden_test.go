@@ -52,6 +52,9 @@ var (
 			{Kind: state.OpDecline, Epoch: 48, Section: 49},
 		},
 	}
+	samplesSince7 = map[reflect.Type]any{
+		reflect.TypeFor[[]state.Op](): []state.Op{{Kind: state.OpTakeOver, Epoch: 50, Section: 51, Key: terms.Key{Space: 52}, Step: 53}},
+	}
 	samples = map[reflect.Type]any{
 		recordsType: sampleRecords,
 		resultsType: []state.OpResult{
@@ -115,6 +118,9 @@ func (s *sampler) fill(v reflect.Value, path string) {
 		if more, ok := samplesSince6[t]; ok && s.version >= 6 {
 			v.Set(reflect.AppendSlice(v, reflect.ValueOf(more)))
 		}
+		if more, ok := samplesSince7[t]; ok && s.version >= 7 {
+			v.Set(reflect.AppendSlice(v, reflect.ValueOf(more)))
+		}
 	case reflect.Map:
 		key, value := reflect.New(t.Key()).Elem(), reflect.New(t.Elem()).Elem()
 		s.fill(key, path+".key")
@@ -169,7 +175,7 @@ func TestGoldenCommandAndMetadataEncodingsAreUnchanged(t *testing.T) {
 }
 
 func TestEachOperationDecodesInABatchOfItsOwn(t *testing.T) {
-	for kind := state.OpExtend; kind <= state.OpDecline; kind++ {
+	for kind := state.OpExtend; kind <= state.OpTakeOver; kind++ {
 		want := state.Batch{Ops: []state.Op{{Kind: kind}}}
 		if got, err := DecodeCommand(EncodeCommand(nil, want)); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("kind %d: decoded %+v, %v", kind, got, err)

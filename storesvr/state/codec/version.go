@@ -112,10 +112,12 @@ func opsVersion(ops []state.Op) byte {
 	version := byte(1)
 	for i := range ops {
 		switch op := &ops[i]; {
+		case op.Kind == state.OpTakeOver:
+			return state.GrantVersion
 		case op.Kind >= state.OpPack || op.Keys != 0:
-			return state.ParcelVersion
+			version = state.ParcelVersion
 		case op.Kind == state.OpAlloc || op.Kind == state.OpAdvanceExact:
-			version = state.RoundVersion
+			version = max(version, state.RoundVersion)
 		case op.Issued || op.IfAbsent:
 			version = max(version, 2)
 		}

@@ -1,0 +1,106 @@
+package allocsvr
+
+import (
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/allocsvr/storetest"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+func (r *rig) failOver(lost *node, to string) {
+	lost.Kill()
+	r.store.Expire(lost.name)
+	r.store.Assign(to)
+	settle()
+}
+
+func (n *node) wantAfterGap(t *testing.T, k terms.Key, from, to terms.Seq) {
+	t.Helper()
+	if r := n.take(t, k, 1); r.First != to+1 || r.HoleFrom != from || r.HoleTo != to {
+		t.Fatalf("%s: key %v: got %+v, want the gap %d..%d", n.name, k, r, from, to)
+	}
+}
+
+func TestTakeoverCostsOneOperationPerSectionAndServesFromMemory(t *testing.T) {
+	const keys = 5000
+	inRig(t, storetest.Config{}, func(r *rig) {
+		a, b := bootPair(r, resident)
+		touchAll(t, a, keys, everyUID, 1)
+		before := r.operations()
+		r.failOver(a, "b1")
+		b.net.Cut(true)
+		for u := range uint64(keys) {
+			b.wantCurrent(t, uid(u), 100)
+			b.wantAfterGap(t, uid(u), 1, 100)
+			b.wantNext(t, uid(u), 102)
+		}
+		if got := r.operations() - before; got != len(allSections) {
+			t.Errorf("%d operations, want %d", got, len(allSections))
+		}
+	})
+}
+
+func TestUnreportedGapsStayInMemoryThroughRestartsHandoversAndLosses(t *testing.T) {
+	inRig(t, storetest.Config{}, func(r *rig) {
+		a, b := bootPair(r, resident)
+		c := r.boot("c1", resident)
+		touchAll(t, a, 4, everyUID, 1)
+		r.failOver(a, "b1")
+		b.wantAfterGap(t, uid(0), 1, 100)
+
+		b.Kill()
+		b = r.boot("b1", resident)
+		b.wantNext(t, uid(0), 102)
+		b.wantAfterGap(t, uid(1), 1, 100)
+
+		r.store.Move("c1", allSections...)
+		settle()
+		c.wantAfterGap(t, uid(2), 1, 100)
+		time.Sleep(time.Minute)
+		c.wantNext(t, uid(1), 102)
+
+		r.failOver(c, "b1")
+		for u := range uint64(4) {
+			b.wantAfterGap(t, uid(u), 1, 200)
+		}
+		if n := r.operations(state.OpExtend); n != 4 {
+			t.Errorf("%d reservations, want the first 4", n)
+		}
+	})
+}
+
+func TestFirstCallAfterATakeoverMayExceedTheGrantAndBeRetried(t *testing.T) {
+	inRig(t, storetest.Config{}, func(r *rig) {
+		a, b := bootPair(r, resident)
+		touchAll(t, a, 2, everyUID, 1)
+		r.failOver(a, "b1")
+		for u, count := range []uint32{1, 5000} {
+			for _, replayed := range []bool{false, true} {
+				got, err := b.AllocOne(t.Context(), uid(uint64(u)), count, rid(1))
+				if want := (Result{First: 101, Count: count, HoleFrom: 1, HoleTo: 100, Replayed: replayed}); err != nil || got != want {
+					t.Errorf("got %+v, %v; want %+v", got, err, want)
+				}
+			}
+			b.wantNext(t, uid(uint64(u)), 101+terms.Seq(count))
+		}
+	})
+}
+
+func TestLostKeysThatDoNotFitAreLoadedWhenTheyAreUsed(t *testing.T) {
+	const keys = 40_000
+	inRig(t, storetest.Config{}, func(r *rig) {
+		a := r.boot("a1", resident)
+		r.store.Assign("a1")
+		b := r.boot("b1", resident, func(c *Config) { c.ArenaMaxBytes = 2 << 20 })
+		touchAll(t, a, keys, everyUID, 1)
+		r.failOver(a, "b1")
+		if held := b.Stats().Keys; held < keys/2 || held == keys {
+			t.Errorf("%d keys were loaded", held)
+		}
+		for u := uint64(0); u < keys; u += 97 {
+			b.wantAfterGap(t, uid(u), 1, 100)
+		}
+	})
+}

@@ -1,0 +1,71 @@
+package health
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+const (
+	residentDiffers  Kind = "resident_differs"
+	residentEvicting Kind = "resident_evicting"
+	arenaNoSpare     Kind = "arena_no_spare"
+)
+
+const enlargeArenas = "Increase arena_max_mb and restart the nodes in turn, or add a node."
+
+func (s *inspection) checkResidentSpaces() {
+	// Releases up to 0.6.0 report nothing about resident spaces.
+	known := slices.DeleteFunc(slices.Clone(s.Allocs), func(n *seqpb.AllocStatus) bool { return n.Report.GetArenaCapacityBytes() == 0 })
+	resident, others := map[string][]string{}, map[string][]string{}
+	for _, n := range known {
+		for _, sp := range n.Steps {
+			if sp.Resident {
+				resident[sp.Space] = append(resident[sp.Space], n.Id)
+			} else {
+				others[sp.Space] = append(others[sp.Space], n.Id)
+			}
+			if sp.Evicting {
+				s.add(Problem{
+					Kind: residentEvicting, Node: n.Id, Command: s.restartCommand(n.Id),
+					Why: "Its arena is too small, so those keys cost two store writes when they are used. " + enlargeArenas,
+				}, "%s evicts keys of the resident space %s", n.Id, sp.Space)
+			}
+		}
+	}
+	for _, space := range slices.Sorted(maps.Keys(resident)) {
+		if len(others[space]) > 0 {
+			s.add(Problem{
+				Kind: residentDiffers, Command: s.restartCommand(others[space][0]),
+				Why: "Its writes and gaps depend on which node has a key. Give all nodes the same setting, and restart them in turn.",
+			}, "Set %s: space %s is resident on %s, but not on %s", s.Name, space, strings.Join(resident[space], ", "), strings.Join(others[space], ", "))
+		}
+	}
+	if len(known) == len(s.Allocs) && s.Moving == 0 { // A moving section is in two arenas.
+		s.checkSpareRoom()
+	}
+}
+
+// checkSpareRoom reports if the resident keys need all arenas. Sections are spread evenly, so the
+// smallest arena decides.
+func (s *inspection) checkSpareRoom() {
+	var total int64
+	var capacities []int64
+	for _, n := range s.Allocs {
+		total += n.Report.ArenaResidentBytes
+		if n.State == "serving" || n.State == "idle" {
+			capacities = append(capacities, n.Report.ArenaCapacityBytes)
+		}
+	}
+	if len(capacities) < 2 {
+		return
+	}
+	if need, have := total/int64(len(capacities)-1), slices.Min(capacities); need > have {
+		s.add(Problem{
+			Kind: arenaNoSpare, Command: "seqctl nodes",
+			Why: "If one stops or is lost, the keys that do not fit wait for the stores when they are used. " + enlargeArenas,
+		}, "Set %s: the other arenas cannot hold a node's resident keys: each would need %d MB, and the smallest has room for %d", s.Name, need>>20+1, have>>20)
+	}
+}
