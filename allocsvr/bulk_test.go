@@ -19,7 +19,7 @@ func TestBulkWorkShrinksWhileCallersWait(t *testing.T) {
 		for i := range asks {
 			asks[i] = Advance{Key: uid(uint64(i)), To: 50}
 		}
-		a.AdvanceEach(t.Context(), asks, time.Second)
+		a.AdvanceEach(context.Background(), asks, time.Second)
 		if slices.ContainsFunc(asks, func(a Advance) bool { return a.Err != nil || a.Now != 50 }) {
 			t.Error("the import is incomplete")
 		}

@@ -1,6 +1,7 @@
 package allocsvr
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -78,7 +79,7 @@ func TestFirstCallAfterATakeoverMayExceedTheGrantAndBeRetried(t *testing.T) {
 		r.failOver(a, "b1")
 		for u, count := range []uint32{1, 5000} {
 			for _, replayed := range []bool{false, true} {
-				got, err := b.AllocOne(t.Context(), uid(uint64(u)), count, rid(1))
+				got, err := b.AllocOne(context.Background(), uid(uint64(u)), count, rid(1))
 				if want := (Result{First: 101, Count: count, HoleFrom: 1, HoleTo: 100, Replayed: replayed}); err != nil || got != want {
 					t.Errorf("got %+v, %v; want %+v", got, err, want)
 				}

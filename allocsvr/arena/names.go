@@ -48,14 +48,14 @@ type nameTable struct {
 	// The marks field holds each key's idle-detection state. It is nil before the first eviction
 	// scan.
 	marks *[nameTableSlots]*[namesPerSlot / 2]uint8
+	// vacant holds, for each page, a span in which it has no key. It is nil before Arena.EachIn.
+	vacant []span
 }
 
 type nameSlotMeta struct {
-	bits [namesPerSlot / 64]uint64
-	// vacant is a span in which the page has no key; see Arena.EachIn.
-	vacant span
-	slot   uint32
-	taken  uint8
+	bits  [namesPerSlot / 64]uint64
+	slot  uint32
+	taken uint8
 	// The leaving flag is set while this page is being evicted. New names go elsewhere if possible.
 	leaving bool
 }
@@ -342,7 +342,9 @@ func (t *nameTable) mark(local int) {
 	m := &t.meta[local/namesPerSlot]
 	j := local % namesPerSlot
 	m.bits[j/64] |= 1 << (j % 64)
-	m.vacant = span{}
+	if t.vacant != nil {
+		t.vacant[local/namesPerSlot] = span{}
+	}
 	m.taken++
 	t.taken++
 }
@@ -365,7 +367,7 @@ func (t *nameTable) settle(guard *Guard, give func(slot uint32)) {
 }
 
 func (t *nameTable) bytes() int64 {
-	n := int64(len(*t.index.Load()))*8 + int64(cap(t.meta))*40 + nameTableSlots*8 + 104
+	n := int64(len(*t.index.Load()))*8 + int64(cap(t.meta))*24 + int64(len(t.vacant))*16 + nameTableSlots*8 + 128
 	if t.marks != nil {
 		n += nameTableSlots * 8
 		for _, m := range t.marks {

@@ -31,9 +31,15 @@ func (m *memory) keysIn(s *section, space terms.SpaceID, lo, last terms.Position
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for at, t := range m.tables(s) {
+		if at.space != space {
+			continue
+		}
+		if t.vacant == nil {
+			t.vacant = make([]span, nameTableSlots)
+		}
 		for i := range t.meta {
-			p, vacant := t.slots[i].Load(), &t.meta[i].vacant
-			if at.space != space || p == nil || vacant.lo <= lo && last < vacant.end {
+			p, vacant := t.slots[i].Load(), &t.vacant[i]
+			if p == nil || vacant.lo <= lo && last < vacant.end {
 				continue
 			}
 			next := terms.Position(math.MaxUint64)

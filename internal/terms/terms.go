@@ -42,7 +42,7 @@ const MaxSeq Seq = 1<<63 - 1
 // BlockShift is the base-2 logarithm of BlockSize.
 const BlockShift = 8
 
-// BlockSize is the number of consecutive uids that share a section and a page of shared memory.
+// BlockSize is the number of consecutive uids that share a section.
 const BlockSize = 1 << BlockShift
 
 // NameBytesMax is the longest name accepted, in bytes.

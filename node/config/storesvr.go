@@ -78,7 +78,7 @@ func (c *StoreSvr) Declare(fs *pflag.FlagSet) {
 	fs.DurationVar(&c.RaftTimeout, "raft-timeout", storesvr.DefaultRaftTimeout, "Raft election timeout; at most a fifth of lease_ttl, which also caps the default")
 	fs.DurationVar(&c.StopTimeout, "stop-timeout", 10*time.Second, "how long a shutdown may go on without progress")
 	fs.Uint64Var(&c.SnapshotThreshold, "snapshot-threshold", storesvr.DefaultSnapshotThreshold, "log entries between snapshots; at least one per 256 keys")
-	fs.Uint64Var(&c.TrailingLogs, "trailing-logs", storesvr.DefaultTrailingLogs, "log entries kept after a snapshot, for followers that lag")
+	fs.Uint64Var(&c.TrailingLogs, "trailing-logs", storesvr.DefaultTrailingLogs, "log entries kept after a snapshot, for followers that lag; fewer if they are large")
 	fs.IntVar(&c.StoreMemoryMB, "store-memory-mb", 0, "memory budget of the store in MB, from 200 to 16384, without the page cache; 0 for a third of the machine's or container's memory, or less beside a large arena, but at least 400")
 	fs.BoolVar(&c.FoundClosed, "found-closed", false, "bootstrap the Set closed: it serves nothing until a backup is restored (seqctl restore)")
 	fs.StringVar(&c.BackupDir, "backup-dir", "", "directory for scheduled backups, preferably on another disk; empty for none")

@@ -83,6 +83,11 @@ func (c clientConn) Gaps(ctx context.Context, req *seqpb.GapsRequest) (*seqpb.Ga
 	return rep, c.notSent(err)
 }
 
+func (c clientConn) Advance(ctx context.Context, req *seqpb.AdvanceRequest) (*seqpb.AdvanceReply, error) {
+	rep, err := unary(ctx, conn(c.SeqConn), "Advance", seqpb.Seq.Advance, req)
+	return rep, c.notSent(err)
+}
+
 func (c clientConn) GetRoutes(ctx context.Context, req *seqpb.RoutesRequest) (*seqpb.RouteTable, error) {
 	rep, err := c.SeqConn.GetRoutes(ctx, req)
 	return rep, c.notSent(err)
