@@ -4,8 +4,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
-	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/parcel"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -37,19 +38,22 @@ func TestPartThatFitsOnlyInPartLeavesNoKeyInTheArena(t *testing.T) {
 	inRig(t, storetest.Config{Sections: 1}, func(r *rig) {
 		a := r.boot("a1", resident)
 		r.store.Assign("a1")
-		b := r.boot("b1", resident, func(c *Config) { c.ArenaMaxBytes = 2 << 20 })
-		touchAll(t, a, 1000, func(i uint64) uint64 { return i << terms.BlockShift }, 1)
+		b := r.boot("b1", resident, func(c *Config) { c.Region, c.ArenaHighWater = region.NewHeap("full", 2<<20), -1 })
+		const keys = 8 * parcel.PartKeys // The last part fills the file system.
+		touchAll(t, a, keys, everyUID, 1)
 		r.store.Move("b1", 0)
 		for r.operations(state.OpAccept) == 0 {
 			time.Sleep(time.Millisecond)
 		}
-		if st := b.Stats(); st.Spilled != 1000 || st.Keys != 0 {
+		if st := b.Stats(); st.Spilled != parcel.PartKeys || st.Keys != keys-parcel.PartKeys {
 			t.Errorf("%d keys were released, and %d are held", st.Spilled, st.Keys)
 		}
 		settle()
-		b.wantNext(t, uid(0), 2)
-		if bound := r.store.Record(uid(0)).Bound; bound < 2 {
-			t.Errorf("2 was issued, and the stored bound is %d", bound)
+		for u := uint64(0); u < keys; u += 100 {
+			b.wantNext(t, uid(u), 2)
+			if bound := r.store.Record(uid(u)).Bound; bound < 2 {
+				t.Errorf("2 was issued, and the stored bound is %d", bound)
+			}
 		}
 	})
 }
