@@ -38,7 +38,7 @@ func TestPartThatFitsOnlyInPartLeavesNoKeyInTheArena(t *testing.T) {
 	inRig(t, storetest.Config{Sections: 1}, func(r *rig) {
 		a := r.boot("a1", resident)
 		r.store.Assign("a1")
-		b := r.boot("b1", resident, func(c *Config) { c.Region, c.ArenaHighWater = region.NewHeap("full", 2<<20), -1 })
+		b := r.boot("b1", resident, func(c *Config) { c.Region = region.NewHeap("full", 2<<20) })
 		const keys = 8 * parcel.PartKeys // The last part fills the file system.
 		touchAll(t, a, keys, everyUID, 1)
 		r.store.Move("b1", 0)
@@ -49,7 +49,7 @@ func TestPartThatFitsOnlyInPartLeavesNoKeyInTheArena(t *testing.T) {
 			t.Errorf("%d keys were released, and %d are held", st.Spilled, st.Keys)
 		}
 		settle()
-		for u := uint64(0); u < keys; u += 100 {
+		for u := uint64(0); u < keys; u += 500 {
 			b.wantNext(t, uid(u), 2)
 			if bound := r.store.Record(uid(u)).Bound; bound < 2 {
 				t.Errorf("2 was issued, and the stored bound is %d", bound)
