@@ -36,6 +36,13 @@ func TestUserAddPrintsTokenAndSendsOnlyItsHash(t *testing.T) {
 			t.Errorf("seqctl %s: exit %d, %q", args, code, out)
 		}
 	}
+	if code, _, _ := ctl(s.addr, strings.Fields("--space chat user add app --role read --space uid")...); code != 0 || added().Space != "chat,uid" {
+		t.Errorf("two spaces: exit %d, sent %+v", code, added())
+	}
+	code, _, _ = ctl(s.addr, strings.Fields("user update app --space conv --space uid")...)
+	if q := s.asked()[len(s.asked())-1].(*seqpb.UserAddRequest).Update; code != 0 || q.GetUser().GetSpace() != "conv,uid" {
+		t.Errorf("an update to two spaces: exit %d, sent %+v", code, q)
+	}
 	golden(t, s.addr, []struct{ args, want string }{
 		{"user list", `USER       ROLE      SPACE  PREFIX  RATE/S  LOGIN
 im         allocate  conv   im:         50  token

@@ -172,6 +172,17 @@ func TestGuardEnforcesRolesAndKeyRestrictions(t *testing.T) {
 	}
 }
 
+func TestUserOfSeveralSpacesMayUseOnlyThose(t *testing.T) {
+	g := NewGuard()
+	g.Learn(listOf(t, adminUser, User{Name: "app", Role: Allocate, Space: "chat,uid", Token: HashToken("a")}))
+	l := g.Login(Caller{}, "a")
+	for space, allowed := range map[string]bool{"chat": true, "uid": true, "conv": false, "id": false, "chat,uid": false, "": false} {
+		if err := l.Key(space, nil); (err == nil) != allowed {
+			t.Errorf("space %q: got %v", space, err)
+		}
+	}
+}
+
 func TestRemovingUserRevokesOpenLoginsAndStreams(t *testing.T) {
 	u := listOf(t, adminUser, User{Name: "app", Role: Read, Token: HashToken("a")})
 	g := NewGuard()

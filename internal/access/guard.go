@@ -299,7 +299,7 @@ func (l *Login) Key(space string, name []byte) error {
 		return nil
 	}
 	u := l.resolve().user
-	if u == nil || !u.restricted() || space == u.Space && len(name) >= len(u.Prefix) && string(name[:len(u.Prefix)]) == u.Prefix {
+	if u == nil || !u.restricted() || u.mayUse(space) && len(name) >= len(u.Prefix) && string(name[:len(u.Prefix)]) == u.Prefix {
 		return nil
 	}
 	return u.restrictionError()

@@ -24,8 +24,9 @@ const (
 type User struct {
 	Name string
 	Role Role
-	// Space and Prefix restrict the user to the keys of one space, and to names that begin with the
-	// prefix. An empty value means no restriction.
+	// Space and Prefix restrict the user to the keys of some spaces, and to names that begin with the
+	// prefix. An empty value means no restriction. Commas separate the spaces, so a node of 0.6.0
+	// takes a list for an unknown space, and refuses every key.
 	Space, Prefix string
 	// Rate limits the user's calls and allocated numbers per second on each node. Zero means
 	// unlimited.
@@ -35,6 +36,16 @@ type User struct {
 }
 
 func (u *User) restricted() bool { return u.Space != "" }
+
+// mayUse reports whether a space is one of those to which the user is restricted.
+func (u *User) mayUse(space string) bool {
+	for allowed := range strings.SplitSeq(u.Space, ",") {
+		if allowed == space {
+			return true
+		}
+	}
+	return false
+}
 
 // Users is the cluster's user list. While it is empty, every caller may do everything. The list is
 // never changed in place, so a copy of the struct is a snapshot.
@@ -132,7 +143,7 @@ func (u *User) check() error {
 	case u.Role < Read || u.Role > Admin:
 		return fmt.Errorf("user %q: %v is not a user role", u.Name, u.Role)
 	case len(u.Space) > nameMax || len(u.Prefix) > prefixMax:
-		return fmt.Errorf("user %q: the space or the prefix is too long", u.Name)
+		return fmt.Errorf("user %q: the list of spaces or the prefix is too long: want at most %d and %d bytes", u.Name, nameMax, prefixMax)
 	case u.Prefix != "" && u.Space == "":
 		return fmt.Errorf("user %q: a prefix requires a space", u.Name)
 	case u.Name == Anonymous && u.Token != (TokenHash{}):

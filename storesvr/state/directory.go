@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/seqsvr/seqsvr/internal/access"
@@ -175,7 +176,7 @@ func changeUsers(s *State, rep *Reply, change func(access.Users) (access.Users, 
 
 func (c PutUser) apply(s *State, _ uint64, rep *Reply) Refusal {
 	return changeUsers(s, rep, func(u access.Users) (access.Users, error) {
-		if err := checkKeysOf(&c.User, s.Spaces()); err != nil {
+		if err := s.CheckKeysOf(&c.User); err != nil {
 			return u, err
 		}
 		return u.Add(c.User, c.Key)
@@ -209,22 +210,6 @@ func (c PutUsers) apply(s *State, _ uint64, _ *Reply) Refusal {
 		s.Users = c.Users
 	}
 	return OK
-}
-
-func checkKeysOf(u *access.User, spaces []terms.Space) error {
-	if u.Space == "" {
-		return nil
-	}
-	for _, sp := range spaces {
-		if sp.Name != u.Space {
-			continue
-		}
-		if u.Prefix != "" && sp.Kind != terms.KindName {
-			return fmt.Errorf("space %q has no names, so a prefix cannot be used with it", u.Space)
-		}
-		return nil
-	}
-	return fmt.Errorf("there is no space %q", u.Space)
 }
 
 // EncodedUsers returns the wire encoding of the user list, or nil if there has never been a user.
@@ -324,6 +309,27 @@ func shortened(t string) string {
 	return t[:n] + dots
 }
 
-// CheckKeysOf validates a user's key restrictions. The space must exist, and a prefix is
+// spaceListVersion is the cluster version from which a user can be restricted to several spaces.
+const spaceListVersion = 7
+
+// CheckKeysOf validates a user's key restrictions. Each space must exist, and a prefix is
 // allowed only for string keys.
-func (m *Meta) CheckKeysOf(u *access.User) error { return checkKeysOf(u, m.Spaces()) }
+func (m *Meta) CheckKeysOf(u *access.User) error {
+	if u.Space == "" {
+		return nil
+	}
+	names, spaces := strings.Split(u.Space, ","), m.Spaces()
+	if len(names) > 1 && m.ClusterVersion() < spaceListVersion {
+		return fmt.Errorf("user %q can have several spaces once all nodes are upgraded", u.Name)
+	}
+	for _, name := range names {
+		i := slices.IndexFunc(spaces, func(sp terms.Space) bool { return sp.Name == name })
+		if i < 0 {
+			return fmt.Errorf("there is no space %q", name)
+		}
+		if u.Prefix != "" && spaces[i].Kind != terms.KindName {
+			return fmt.Errorf("space %q has no names, so a prefix cannot be used with it", name)
+		}
+	}
+	return nil
+}

@@ -48,6 +48,27 @@ func TestUsersCanBeChangedOnlyInTheClusterDirectory(t *testing.T) {
 	}
 }
 
+func TestSeveralSpacesOfAUserNeedVersion7AndAreEachChecked(t *testing.T) {
+	s := directorySet()
+	s.Apply(2, PutUser{User: adminUsers(1).List[0], Key: "k"})
+	for i, c := range []struct {
+		version                 uint32
+		spaces, prefix, refusal string
+	}{
+		{6, "conv,uid", "", "upgraded"},
+		{7, "conv,other", "", `no space "other"`},
+		{7, "conv,", "", `no space ""`},
+		{7, "conv,uid", "a", "no names"},
+		{7, "conv,uid", "", ""},
+	} {
+		s.Apply(uint64(3+2*i), SetVersion{Version: c.version})
+		r := s.Apply(uint64(4+2*i), PutUser{User: access.User{Name: "app", Role: access.Read, Space: c.spaces, Prefix: c.prefix}})
+		if (r.Refusal == OK) != (c.refusal == "") || !strings.Contains(r.Detail, c.refusal) {
+			t.Errorf("%+v: got %+v", c, r)
+		}
+	}
+}
+
 func TestEventLogIsBoundedAndSurvivesEncoding(t *testing.T) {
 	testenv.Slow(t)
 	s := directorySet()

@@ -59,7 +59,7 @@ With --env, the token goes into an environment file for the Java, Node.js and Py
 with the HTTP addresses of the running nodes, the path of the CA file and the cluster ID.`,
 		Example: `  seqctl user add ann --role admin --out ann.token
   seqctl user add im --role allocate --space conv --prefix im: --rate 50000 --out im.token
-  seqctl user add app --role allocate --env app.env
+  seqctl user add app --role allocate --space chat --space uid --env app.env
   seqctl user add anonymous --role read`,
 		Args: oneUser,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -91,12 +91,14 @@ with the HTTP addresses of the running nodes, the path of the CA file and the cl
 	c.Flags().BoolVar(&noToken, "no-token", false, "create no token; the user logs in with a client certificate")
 	out.declare(c)
 	c.Flags().StringVar(&env, "env", "", "write an application's environment, with the token, to this new file, readable only by you; never overwrites")
-	c.PreRun = func(c *cobra.Command, _ []string) {
-		if c.Flags().Changed("space") {
-			u.Space = a.Space
-		}
-	}
+	declareSpaces(c, &u)
 	return c
+}
+
+// declareSpaces replaces the global --space, which keeps only its last value, with a repeatable flag.
+func declareSpaces(c *cobra.Command, u *seqpb.User) {
+	spaces := c.Flags().StringArray("space", nil, "restrict the user to this `space`; repeat it for several")
+	c.PreRun = func(*cobra.Command, []string) { u.Space = strings.Join(*spaces, ",") }
 }
 
 func addUser(ctx context.Context, a *app.App, u *seqpb.User, withToken bool, out tokenFile) error {

@@ -26,7 +26,7 @@ connections follow within a second.`,
   seqctl user update im --all-spaces --rate 0`,
 		Args: oneUser,
 		RunE: func(c *cobra.Command, args []string) error {
-			u.Name, u.Space = args[0], a.Space
+			u.Name = args[0]
 			fields := slices.DeleteFunc([]string{"role", "space", "prefix", "rate"}, func(f string) bool { return !c.Flags().Changed(f) })
 			if allSpaces && (slices.Contains(fields, "space") || u.Prefix != "") {
 				return cli.Usagef("--all-spaces cannot be combined with --space or --prefix")
@@ -53,6 +53,7 @@ connections follow within a second.`,
 	c.Flags().StringVar(&u.Prefix, "prefix", "", `restrict the user to names with this prefix; "" for all of its space`)
 	c.Flags().Uint32Var(&u.Rate, "rate", 0, "maximum calls, and numbers, per second on each node; 0 for unlimited")
 	c.Flags().BoolVar(&allSpaces, "all-spaces", false, "lift the restriction to a space and a prefix")
+	declareSpaces(c, &u)
 	return c
 }
 
