@@ -148,7 +148,12 @@ func (l *Log) checkTable(ctx context.Context) error {
 
 // PostgreSQL plans for an average conversation. If it expects a page to take all the rows, it sorts
 // them instead of following the index. With a limit that it cannot see, it expects to need a tenth.
-var hideLimits = strings.NewReplacer("LIMIT ?", "LIMIT (SELECT CAST(? AS BIGINT))", "OFFSET ?", "OFFSET (SELECT CAST(? AS BIGINT))")
+// The conversation is hidden too, because a tenth of a huge one would justify scanning the table.
+var hideValues = strings.NewReplacer(
+	"LIMIT ?", "LIMIT (SELECT CAST(? AS BIGINT))",
+	"OFFSET ?", "OFFSET (SELECT CAST(? AS BIGINT))",
+	"conversation = ?", "conversation = (SELECT CAST(? AS TEXT))",
+)
 
 // purgeMarker ends a query for the row with seq 0. The order keeps a planner with stale statistics
 // from searching the whole conversation through the index of the IDs.
@@ -160,7 +165,7 @@ func (l *Log) sql(query string) string {
 	if l.cfg.Dialect != PostgreSQL {
 		return query
 	}
-	parts := strings.Split(hideLimits.Replace(query), "?")
+	parts := strings.Split(hideValues.Replace(query), "?")
 	for i := 1; i < len(parts); i++ {
 		parts[i] = strconv.Itoa(i) + parts[i]
 	}

@@ -43,6 +43,10 @@ func testRowsRead(t *testing.T, rows int) {
 	}
 	r.checkRowsRead("fresh statistics", "group", large)
 
+	r.exec("SET effective_cache_size = '64kB'")
+	r.checkRowsRead("a table much larger than the cache", "group", large)
+	r.exec("RESET effective_cache_size")
+
 	r.exec("INSERT INTO messages SELECT 'new', n, n, 1, 'm' || n FROM generate_series(1, 5000) n")
 	r.checkRowsRead("statistics without the conversation", "new", 5000)
 }

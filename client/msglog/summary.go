@@ -14,7 +14,7 @@ import (
 func (l *Log) Unread(ctx context.Context, read map[string]int64) (map[string]int64, error) {
 	count := "SELECT column1, (SELECT COUNT(message_id) FROM $T WHERE conversation = column2 AND seq > column3)"
 	if l.cfg.Dialect == PostgreSQL {
-		// The order and the hidden null limit select the primary key; see hideLimits.
+		// The order and the hidden null limit select the primary key; see hideValues.
 		count = "SELECT column1, COUNT(message_id) FROM (SELECT message_id FROM $T WHERE conversation = column2 AND seq > column3 " +
 			"ORDER BY seq LIMIT (SELECT CAST(NULL AS BIGINT))) later"
 	}
