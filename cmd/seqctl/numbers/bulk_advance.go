@@ -191,13 +191,14 @@ func (r *Raiser) preview(ctx context.Context, batch []client.Target) ([]client.A
 }
 
 // previewRefused fetches the values of keys that servers refuse to read during a migration from
-// Redis. A request to raise a counter to 0 is allowed, changes nothing and returns the value.
+// Redis, and of fingerprints. A request to raise a counter to 0 is allowed,
+// changes nothing and returns the value.
 func (r *Raiser) previewRefused(ctx context.Context, batch []client.Target, out []client.Advanced) error {
 	var refused []int
 	var probes []client.Target
 	for i := range out {
-		if errors.Is(out[i].Err, client.ErrInvalidArgument) {
-			refused, probes = append(refused, i), append(probes, client.Target{Key: batch[i].Key})
+		if errors.Is(out[i].Err, client.ErrInvalidArgument) || batch[i].Hash != [16]byte{} {
+			refused, probes = append(refused, i), append(probes, client.Target{Key: batch[i].Key, Hash: batch[i].Hash})
 		}
 	}
 	if len(probes) == 0 {

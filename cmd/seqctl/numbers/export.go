@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -14,12 +15,16 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/counterfile"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/storesvr/backup"
 )
 
 type exportJSON struct {
 	Key    string  `json:"key"`
 	Field  *string `json:"field,omitempty"`
 	Number int64   `json:"number"`
+	// Fingerprint is set if the key's name is unknown.
+	Fingerprint string `json:"fingerprint,omitempty"`
 }
 
 // exporting is the state of seqctl export. It reads counters from the AllocSvrs, because the stores
@@ -29,6 +34,9 @@ type exporting struct {
 	list string
 	file counterfile.Options
 	keys keyMap
+	all  bool
+	// listed has the counters of the key list.
+	listed map[terms.Key]bool
 
 	client *client.Client
 	csv    *counterfile.Writer
@@ -41,9 +49,9 @@ type exporting struct {
 
 // ExportCommand returns seqctl export.
 func ExportCommand(a *app.App) *cobra.Command {
-	ex := &exporting{App: a, file: counterfile.Options{KeysOnly: true}}
+	ex := &exporting{App: a, file: counterfile.Options{KeysOnly: true}, listed: map[terms.Key]bool{}}
 	c := &cobra.Command{
-		Use:   "export [--keys FILE]",
+		Use:   "export [--keys FILE] [--all]",
 		Short: "Write counters as CSV that import reads",
 		Long: `Write the last issued numbers to standard output, as key,number CSV that import reads.
 Stop the writers first, and import with the same --space or --db.
@@ -51,7 +59,9 @@ Stop the writers first, and import with the same --space or --db.
 Without --keys, all uids of --space are exported, which needs the admin role. Names are
 stored as fingerprints, so they need --keys: one key per line, or a table with
 --key-column. A table with the header key,field lists fields of Redis hashes.
-Keys that were never used are reported and left out.`,
+Keys that were never used are reported and left out. So are counters that the list
+lacks, unless --all adds them: uids as such, and names by fingerprint. Counting them
+needs the admin role too.`,
 		Example: `  seqctl export > uids.csv
   seqctl --space conv export --keys conversations.txt > conversations.csv
   seqctl export --db 0 --keys hash-fields.csv > hashes.csv`,
@@ -59,6 +69,7 @@ Keys that were never used are reported and left out.`,
 		RunE: func(c *cobra.Command, _ []string) error { return ex.run(c) },
 	}
 	c.Flags().StringVar(&ex.list, "keys", "", `file that lists the keys to export ("-" is standard input)`)
+	c.Flags().BoolVar(&ex.all, "all", false, "also export the counters that --keys does not list; names get a fingerprint and an upper bound")
 	declareKeyFileFlags(c.Flags(), &ex.file)
 	ex.keys.declare(c.Flags())
 	return c
@@ -81,14 +92,22 @@ func (ex *exporting) run(c *cobra.Command) (err error) {
 	}
 	switch {
 	case fs.Changed("keys"):
-		err = ex.addListed(c)
+		if err = ex.addListed(c); err == nil {
+			err = ex.addUnlisted(ctx)
+		}
+	case ex.all:
+		ex.csv = counterfile.NewWriter(&ex.Out, false, true)
+		err = ex.addUnlisted(ctx)
 	case ex.keys.target.UIDs == nil:
-		return cli.Usagef("space %s stores only fingerprints of its names: list the names with --keys FILE", ex.keys.target.Names.Name)
+		return cli.Usagef("space %s stores only fingerprints of its names: list the names with --keys FILE, or pass --all", ex.keys.target.Names.Name)
 	default:
 		err = ex.addUIDs(ctx)
 	}
 	if err == nil {
 		err = ex.flush(ctx)
+	}
+	if err == nil && ex.exported > 0 && !ex.JSON() {
+		err = ex.csv.Flush()
 	}
 	if err == nil {
 		err = ex.Out.Sync()
@@ -120,10 +139,11 @@ func (ex *exporting) addListed(c *cobra.Command) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", inputName(ex.list), err)
 	}
-	ex.csv = counterfile.NewWriter(&ex.Out, r.HasFields())
+	ex.csv = counterfile.NewWriter(&ex.Out, r.HasFields(), ex.all)
 	return r.Each(func(row counterfile.Row) error {
-		key, _, err := ex.keys.key(row)
+		key, id, err := ex.keys.key(row)
 		if err == nil {
+			ex.listed[id] = true
 			return ex.add(c.Context(), row, key)
 		}
 		if isListHeader(row) {
@@ -139,24 +159,38 @@ func isListHeader(row counterfile.Row) bool { return row.Line == 1 && counterfil
 
 func (ex *exporting) addUIDs(ctx context.Context) error {
 	space := ex.keys.target.UIDs.Name
-	found, err := listUIDs(ctx, ex.App, space)
+	var uids []uint64
+	others := 0
+	floor, err := eachStored(ctx, ex.App, func(c backup.Counter) error {
+		if c.Space.Name == space {
+			uids = append(uids, c.Key.UID())
+		} else {
+			others++
+		}
+		return nil
+	})
 	if err != nil {
 		return err
 	}
-	if found.others > 0 && !ex.keys.spaceGiven {
-		warn(ex.App, "exporting space %s only: %d keys in other spaces need --space or --keys", space, found.others)
+	if others > 0 && !ex.keys.spaceGiven {
+		warn(ex.App, "exporting space %s only: %d keys in other spaces need --space or --keys", space, others)
 	}
-	if found.floor > 0 {
-		warn(ex.App, "after a restore, unlisted uids may have issued numbers up to %d: use --keys to include them", found.floor)
+	if floor > 0 {
+		warn(ex.App, "after a restore, unlisted uids may have issued numbers up to %d: use --keys to include them", floor)
 	}
-	ex.csv = counterfile.NewWriter(&ex.Out, false)
-	for _, uid := range found.uids {
-		text := strconv.FormatUint(uid, 10)
-		if err := ex.add(ctx, counterfile.Row{Key: text}, client.In(space, text)); err != nil {
+	ex.csv = counterfile.NewWriter(&ex.Out, false, false)
+	slices.Sort(uids)
+	for _, uid := range slices.Compact(uids) {
+		if err := ex.addUID(ctx, space, uid); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (ex *exporting) addUID(ctx context.Context, space string, uid uint64) error {
+	text := strconv.FormatUint(uid, 10)
+	return ex.add(ctx, counterfile.Row{Key: text}, client.In(space, text))
 }
 
 func (ex *exporting) add(ctx context.Context, row counterfile.Row, key client.Key) error {
@@ -207,7 +241,7 @@ func (ex *exporting) write(row counterfile.Row) error {
 	if !utf8.ValidString(row.Key) || !utf8.ValidString(row.Field) {
 		return fmt.Errorf("JSON cannot represent the binary key %s: omit --output json", rowName(row))
 	}
-	j := exportJSON{Key: row.Key, Number: row.Number}
+	j := exportJSON{Key: row.Key, Number: row.Number, Fingerprint: row.Fingerprint}
 	if row.IsField {
 		j.Field = &row.Field
 	}

@@ -250,11 +250,11 @@ func (im *importing) add(row counterfile.Row) error {
 	if row.Number > s.largest.Number {
 		s.largest = row
 	}
-	text := key.Text()
+	text := cmp.Or(row.Fingerprint, key.Text())
 	if s.space.Kind == terms.KindUID {
 		text = strconv.FormatUint(id.UID(), 10) // 007 and 7 are one counter
 	}
-	return im.spool.add(spooled{s.space.ID, id.Position(), text, row.Number, row.Line, row.Identity})
+	return im.spool.add(spooled{s.space.ID, id.Position(), text, row.Number, row.Line, row.Identity, row.Fingerprint != ""})
 }
 
 // segmentRow replaces the name of a segment generator by the key of its counter.
@@ -348,7 +348,7 @@ func (im *importing) eachTarget(visit func(client.Target) error) error {
 		names[sp.ID] = sp.Name
 	}
 	return im.spool.eachCounter(func(c spooled) error {
-		return visit(client.Target{Key: client.In(names[c.Space], c.Key), To: c.Number, Issued: true, IfNone: im.ifMissing, Force: im.force})
+		return visit(client.Target{Key: client.In(names[c.Space], c.Key), Hash: c.hash(), To: c.Number, Issued: true, IfNone: im.ifMissing, Force: im.force})
 	})
 }
 

@@ -112,6 +112,9 @@ func (m *keyMap) key(row counterfile.Row) (client.Key, terms.Key, error) {
 	if row.Err != nil {
 		return client.Key{}, terms.Key{}, row.Err
 	}
+	if row.Fingerprint != "" {
+		return m.fingerprintKey(row.Fingerprint)
+	}
 	if uids := m.target.UIDs; m.spaceGiven && uids != nil && !row.IsField {
 		id, err := uids.Parse(row.Key)
 		return client.In(uids.Name, row.Key), id, err

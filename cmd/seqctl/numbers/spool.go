@@ -28,10 +28,12 @@ type spooled struct {
 	// Line and Identity are those of the counterfile.Row.
 	Line     int
 	Identity uint64
+	// IsFingerprint is true if Key is the text of a fingerprint.
+	IsFingerprint bool
 }
 
 func (c *spooled) sameCounter(other *spooled) bool {
-	return c.Space == other.Space && c.Key == other.Key
+	return c.Space == other.Space && c.Key == other.Key && c.IsFingerprint == other.IsFingerprint
 }
 
 // spool holds validated counters until all input is read, and returns them in key order. The stores

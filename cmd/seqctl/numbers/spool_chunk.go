@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 
+	"github.com/seqsvr/seqsvr/internal/pack"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
@@ -16,7 +17,8 @@ const spoolBufferBytes = 32 << 10
 
 // encodedCounter starts with a spooled counter in this form:
 //
-//	size of it all (4 bytes) · position (8) · space (2) · number, line and identity (uvarints) · key
+//	size of it all (4 bytes) · position (8) · space (2) · number, line and identity (uvarints) ·
+//	whether the key is a fingerprint (1) · key
 //
 // The fields of fixed size are its head.
 type encodedCounter []byte
@@ -35,7 +37,7 @@ func appendSpooled(b []byte, c *spooled) []byte {
 	for _, field := range [...]uint64{uint64(c.Number), uint64(c.Line), c.Identity} {
 		b = binary.AppendUvarint(b, field)
 	}
-	b = append(b, c.Key...)
+	b = append(pack.Bool(b, c.IsFingerprint), c.Key...)
 	binary.LittleEndian.PutUint32(b[head:], uint32(len(b)-head))
 	return b
 }
@@ -74,12 +76,13 @@ func (e encodedCounter) decode() spooled {
 		b = b[size:]
 	}
 	return spooled{
-		Space:    at.space,
-		Position: at.position,
-		Key:      string(b),
-		Number:   int64(fields[0]),
-		Line:     int(fields[1]),
-		Identity: fields[2],
+		Space:         at.space,
+		Position:      at.position,
+		Key:           string(b[1:]),
+		Number:        int64(fields[0]),
+		Line:          int(fields[1]),
+		Identity:      fields[2],
+		IsFingerprint: b[0] != 0,
 	}
 }
 

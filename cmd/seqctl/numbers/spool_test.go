@@ -23,7 +23,7 @@ func TestImportBufferReturnsAllRowsInKeyOrderAndLeavesNoTemporaryFile(t *testing
 		var s spool
 		var got, want []spooled
 		for i := range n {
-			want = append(want, spooled{terms.SpaceID(1 + i%2), terms.Position(uint64(i) * 0x9e3779b97f4a7c15), strconv.Itoa(i), int64(i % 3), i, uint64(i % 5)})
+			want = append(want, spooled{terms.SpaceID(1 + i%2), terms.Position(uint64(i) * 0x9e3779b97f4a7c15), strconv.Itoa(i), int64(i % 3), i, uint64(i % 5), i%2 == 0})
 			if err := s.add(want[i]); err != nil {
 				t.Fatal(err)
 			}
@@ -46,7 +46,7 @@ func TestImportBufferOrdersLongKeysOfOnePositionByKeyAndLine(t *testing.T) {
 	var got, want []spooled
 	padding := strings.Repeat("k", 2*spoolBufferBytes)
 	for line := spoolChunkBytes/len(padding) + 10; line > 0; line-- {
-		c := spooled{math.MaxUint16, math.MaxUint64, strconv.Itoa(line%7) + padding, math.MaxInt64, line, math.MaxUint64}
+		c := spooled{math.MaxUint16, math.MaxUint64, strconv.Itoa(line%7) + padding, math.MaxInt64, line, math.MaxUint64, false}
 		want = append(want, c)
 		if err := s.add(c); err != nil {
 			t.Fatal(err)

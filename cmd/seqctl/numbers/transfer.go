@@ -1,6 +1,7 @@
 package numbers
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -56,5 +57,5 @@ func rowName(row counterfile.Row) string {
 	if row.IsField {
 		return fmt.Sprintf("%.100q field %.100q", row.Key, row.Field)
 	}
-	return fmt.Sprintf("%.100q", row.Key)
+	return fmt.Sprintf("%.100q", cmp.Or(row.Fingerprint, row.Key))
 }

@@ -170,7 +170,7 @@ func (r *Reader) possibleCounters(named, columns []int, first record) []int {
 	return slices.DeleteFunc(columns, func(i int) bool {
 		role, text := roleOf(r.header.at(i).text), first.at(i).text
 		numeric := text == "" || numberLike.MatchString(text) || missing.MatchString(text)
-		rival := len(named) > 0 && role == unknownRole && name(i) != "" && i != r.field && numeric && (vague || counterWord.MatchString(name(i)))
+		rival := len(named) > 0 && role == unknownRole && name(i) != "" && name(i) != fingerprintHeader && i != r.field && numeric && (vague || counterWord.MatchString(name(i)))
 		return !slices.Contains(named, i) && role != nextRole && !rival
 	})
 }

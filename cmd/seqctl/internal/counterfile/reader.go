@@ -61,6 +61,8 @@ type Row struct {
 	Key, Field string
 	IsField    bool
 	Number     int64
+	// Fingerprint replaces Key in a row that seqctl export wrote for a counter whose name it did not know.
+	Fingerprint string
 	// Line is 0 for a row that does not come from a file.
 	Line int
 	// Identity is a hash of the other columns that may identify a counter. Rows with the same key and
@@ -194,7 +196,12 @@ func (r *Reader) parse(rec record) (row Row, err error) {
 	key, field, value := rec.at(r.key), rec.at(r.field), rec.at(r.value)
 	exported := r.exported && !value.quoted
 	r.padded = r.padded || key.padded
-	row.Key, err = r.parseKey(key, exported && key.quoted)
+	if key.text == "" && r.header.at(r.value-1).text == fingerprintHeader {
+		row.Fingerprint = rec.at(r.value - 1).text
+	}
+	if row.Fingerprint == "" {
+		row.Key, err = r.parseKey(key, exported && key.quoted)
+	}
 	if err != nil && key.text != "" && r.isList() && r.options.KeyFormat == "" {
 		row.Key, row.Doubt, err = key.text, err, nil
 	}

@@ -280,7 +280,7 @@ func TestReaderParsesKeyListsWithoutNumbers(t *testing.T) {
 func expectRoundTrip(t *testing.T, rows []Row) string {
 	t.Helper()
 	var file bytes.Buffer
-	w := NewWriter(&file, slices.ContainsFunc(rows, func(r Row) bool { return r.IsField }))
+	w := NewWriter(&file, slices.ContainsFunc(rows, func(r Row) bool { return r.IsField }), false)
 	for _, row := range rows {
 		w.Write(row)
 	}

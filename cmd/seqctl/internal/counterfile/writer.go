@@ -8,41 +8,46 @@ import (
 	"strings"
 )
 
-const keyHeader, fieldHeader = "key", "field"
+const keyHeader, fieldHeader, fingerprintHeader = "key", "field", "fingerprint"
 
-func headerLine(fields bool) string {
-	if fields {
-		return keyHeader + "," + fieldHeader + ",number"
-	}
-	return keyHeader + ",number"
-}
+var exportHeader = regexp.MustCompile(`^key(,field)?(,fingerprint)?,number$`)
 
-func isExportHeader(text string) bool {
-	text = strings.TrimSpace(text)
-	return text == headerLine(false) || text == headerLine(true)
-}
+func isExportHeader(text string) bool { return exportHeader.MatchString(strings.TrimSpace(text)) }
 
 // Writer writes counters as CSV that Reader reads back unchanged. It prefixes an apostrophe to keys
 // that a spreadsheet would evaluate as formulas, and Reader removes that prefix.
 type Writer struct {
-	out    *bufio.Writer
-	fields bool
+	out                  *bufio.Writer
+	fields, fingerprints bool
 }
 
-// NewWriter starts a table, optionally with a column of hash fields.
-func NewWriter(out io.Writer, fields bool) *Writer {
-	w := &Writer{bufio.NewWriter(out), fields}
-	fmt.Fprintln(w.out, headerLine(fields))
+// NewWriter starts a table, optionally with columns for hash fields and fingerprints.
+func NewWriter(out io.Writer, fields, fingerprints bool) *Writer {
+	w := &Writer{bufio.NewWriter(out), fields, fingerprints}
+	header := keyHeader
+	if fields {
+		header += "," + fieldHeader
+	}
+	if fingerprints {
+		header += "," + fingerprintHeader
+	}
+	fmt.Fprintln(w.out, header+",number")
 	return w
 }
 
 // Write adds a row.
 func (w *Writer) Write(row Row) error {
-	cells := quote(row.Key)
+	cells := ""
+	if row.Fingerprint == "" {
+		cells = quote(row.Key)
+	}
 	if row.IsField {
 		cells += "," + quote(row.Field)
 	} else if w.fields {
 		cells += ","
+	}
+	if w.fingerprints {
+		cells += "," + row.Fingerprint
 	}
 	_, err := fmt.Fprintf(w.out, "%s,%d\n", cells, row.Number)
 	return err

@@ -1,0 +1,33 @@
+package main
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/seqsvr/seqsvr/node/cluster"
+)
+
+func TestExportCountsOrIncludesUnlistedCounters(t *testing.T) {
+	t.Parallel()
+	from, to := cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC, cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC
+	expectRun(t, from, "a,5\nb,6\nc,7\n9,8\n", "import -", 0)
+	expectRun(t, from, "a\n", "--space conv export --keys -", 0, "left out 2 counters")
+	expectRun(t, to, "", "space add other:name", 0)
+	for i, flags := range [][]string{{"--keys", write(t, "keys", "a\n")}, {"--keys", write(t, "fields", "key,field\na,\n")}, nil} {
+		code, table, errs := ctl(from, append([]string{"export", "--all", "--timeout", "30s"}, flags...)...)
+		if code != 0 || strings.Contains(errs, "left out") {
+			t.Fatalf("exit %d, %s", code, errs)
+		}
+		expectRun(t, to, table, "--space other import -", 1, `called "conv"`)
+		expectRun(t, to, strings.Replace(table, "@", "0@", 1), "import -", 1, "not a fingerprint")
+		expectRun(t, to, table, "import - --dry-run", 0, fmt.Sprintf("4 counters: %d would be raised", []int{4, 0, 0}[i]))
+		expectRun(t, to, table, "import -", 0)
+		expectRun(t, to, "a\nb\nc\n9\n", "export --keys -", 0, "a,5\nb,6\nc,7\n9,8\n")
+	}
+	file := filepath.Join(t.TempDir(), "b")
+	expectRun(t, from, "", "backup "+file, 0)
+	expectRun(t, from, "", "restore --yes --close --margin 100 "+file, 0)
+	expectRun(t, from, "", "export --all", 1, "up to 100")
+}

@@ -1,0 +1,48 @@
+package numbers
+
+import (
+	"encoding/hex"
+	"fmt"
+	"strings"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/terms"
+)
+
+// fingerprintText identifies a counter whose name is unknown, as HEX@SPACE. A fingerprint depends on the
+// name of its space, so it is valid only there.
+func fingerprintText(space string, key terms.Key) string {
+	return fmt.Sprintf("%x@%s", key.Hash(), space)
+}
+
+// targetSpace returns the named space if keys map to it, and otherwise nil.
+func (m *keyMap) targetSpace(name string) *terms.Space {
+	for _, space := range []*terms.Space{m.target.UIDs, m.target.Names} {
+		if space != nil && space.Name == name {
+			return space
+		}
+	}
+	return nil
+}
+
+// fingerprintKey is like key, for the text of a fingerprint. The client's form has only the space.
+func (m *keyMap) fingerprintKey(text string) (client.Key, terms.Key, error) {
+	digits, name, found := strings.Cut(text, "@")
+	hash, err := hex.DecodeString(digits)
+	if err != nil || !found || len(hash) != 16 || [16]byte(hash) == [16]byte{} {
+		return client.Key{}, terms.Key{}, fmt.Errorf("%.100q is not a fingerprint that seqctl export has written", text)
+	}
+	space := m.targetSpace(name)
+	if space == nil || space.Kind != terms.KindName {
+		return client.Key{}, terms.Key{}, fmt.Errorf("the fingerprint is valid only in a space of names called %.64q: pass that as --space", name)
+	}
+	return client.Name(name, ""), space.KeyOfHash([16]byte(hash)), nil
+}
+
+// hash returns the counter's client.Target.Hash.
+func (c *spooled) hash() (hash [16]byte) {
+	if c.IsFingerprint {
+		_, _ = hex.Decode(hash[:], []byte(c.Key[:hex.EncodedLen(len(hash))])) // It was validated before it was spooled.
+	}
+	return hash
+}
