@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"io/fs"
 	"net/http"
 	"os"
 	"strings"
@@ -22,19 +21,23 @@ const (
 	attempts = 3
 	// callTimeout bounds a request that transfers little.
 	callTimeout = 20 * time.Second
-	// slowestUpload is the rate, in bytes per second, below which an upload counts as stalled.
-	slowestUpload = 100 << 10
 )
+
+// styles has the values of URL.Style.
+var styles = map[string]minio.BucketLookupType{"": minio.BucketLookupAuto, "host": minio.BucketLookupDNS, "path": minio.BucketLookupPath}
 
 // Folder is a folder of a bucket.
 type Folder struct {
 	URL       URL
 	client    *minio.Core
 	transport *http.Transport
+	role      *role
 }
 
 // Open returns a Folder. It makes no request.
-func Open(u URL) (*Folder, error) {
+func Open(u URL) (*Folder, error) { return open(u, stallTimeout) }
+
+func open(u URL, stall time.Duration) (*Folder, error) {
 	endpoint := u.Endpoint
 	if endpoint == nil {
 		var err error
@@ -47,21 +50,24 @@ func Open(u URL) (*Folder, error) {
 	if err != nil {
 		return nil, err
 	}
+	failWhenStalled(transport, stall)
+	// These are in the order of the AWS tools. The first that has credentials is used.
+	last := &role{IAM: credentials.IAM{Client: &http.Client{Transport: transport, Timeout: 5 * time.Second}}}
+	sources := []credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}, last}
+	style := u.Style
+	if style == "" && strings.HasSuffix(endpoint.Hostname(), ".myqcloud.com") {
+		style = "host" // Tencent COS refuses the other style, which the library does not know.
+	}
 	client, err := minio.NewCore(endpoint.Host, &minio.Options{
-		Creds: credentials.NewChainCredentials(credentialSources(transport)), Secure: secure, Transport: transport,
+		Creds: credentials.NewChainCredentials(sources), Secure: secure, Transport: transport, BucketLookup: styles[style],
 		Region: cmp.Or(u.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")), MaxRetries: attempts,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", u, err)
 	}
-	return &Folder{URL: u, client: client, transport: transport}, nil
-}
-
-// credentialSources lists the sources in the order of the AWS tools. The first that has credentials is
-// used. The last covers web identity tokens, containers and instance roles.
-func credentialSources(transport http.RoundTripper) []credentials.Provider {
-	role := &credentials.IAM{Client: &http.Client{Transport: transport, Timeout: 5 * time.Second}}
-	return []credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}, role}
+	// The library turns Amazon's host names into dual-stack ones, which bypass private endpoints.
+	client.SetS3EnableDualstack(endpoint.String() == defaultEndpoint || strings.Contains(endpoint.Host, ".dualstack."))
+	return &Folder{URL: u, client: client, transport: transport, role: last}, nil
 }
 
 // Close closes the idle connections.
@@ -74,7 +80,7 @@ func (f *Folder) List(ctx context.Context) (names []string, err error) {
 	prefix := strings.TrimPrefix(f.URL.Key+"/", "/")
 	for object := range f.client.ListObjectsIter(ctx, f.URL.Bucket, minio.ListObjectsOptions{Prefix: prefix}) {
 		if object.Err != nil {
-			return nil, object.Err
+			return nil, f.explain(object.Err)
 		}
 		if name := strings.TrimPrefix(object.Key, prefix); name != "" && !strings.HasSuffix(name, "/") {
 			names = append(names, name)
@@ -83,26 +89,16 @@ func (f *Folder) List(ctx context.Context) (names []string, err error) {
 	return names, ctx.Err() // The library ends the list without an error when the context ends.
 }
 
-// Get opens an object. If there is none, the error wraps fs.ErrNotExist.
-func (f *Folder) Get(ctx context.Context, name string) (io.ReadCloser, error) {
-	r, _, _, err := f.client.GetObject(ctx, f.URL.Bucket, f.URL.Join(name).Key, minio.GetObjectOptions{})
-	if err != nil && minio.ToErrorResponse(err).Code == minio.NoSuchKey {
-		return nil, fs.ErrNotExist
-	}
-	return r, err
-}
-
-// Put stores an object. The server checks its checksum, and shows it only when it is complete.
+// Put stores an object. The server checks its checksum, and shows it only when it is complete. A large
+// one is sent in parts, and only a part that fails is repeated.
 func (f *Folder) Put(ctx context.Context, name string, r io.Reader, size int64) error {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout+time.Duration(size/slowestUpload)*time.Second)
-	defer cancel()
 	_, err := f.client.Client.PutObject(ctx, f.URL.Bucket, f.URL.Join(name).Key, r, size, minio.PutObjectOptions{SendContentMd5: true})
-	return err
+	return f.explain(err)
 }
 
 // Remove deletes an object.
 func (f *Folder) Remove(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	return f.client.RemoveObject(ctx, f.URL.Bucket, f.URL.Join(name).Key, minio.RemoveObjectOptions{})
+	return f.explain(f.client.RemoveObject(ctx, f.URL.Bucket, f.URL.Join(name).Key, minio.RemoveObjectOptions{}))
 }

@@ -15,12 +15,15 @@ const scheme = "s3://"
 // IsURL reports whether a name refers to a bucket, and not to a local file.
 func IsURL(name string) bool { return strings.HasPrefix(name, scheme) }
 
-// URL names an object or a folder: s3://BUCKET/KEY?endpoint=URL&region=NAME. The parameters are optional.
+// URL names an object or a folder: s3://BUCKET/KEY?endpoint=URL&region=NAME&style=host. The parameters
+// are optional.
 type URL struct {
 	Bucket, Key string
 	// Endpoint is nil for the default.
 	Endpoint *url.URL
 	Region   string
+	// Style says where a request names the bucket. It is a key of styles.
+	Style string
 }
 
 // Parse parses a URL. Its errors never repeat the text, which may contain a secret by mistake.
@@ -35,6 +38,9 @@ func Parse(text string) (URL, error) {
 	if err := s3utils.CheckValidBucketName(u.Host); err != nil {
 		return URL{}, fmt.Errorf("%w: want s3://BUCKET/FOLDER, and name another server with ?endpoint=https://HOST:PORT", err)
 	}
+	if u.Port() != "" || strings.Contains(u.Path, "&endpoint=") {
+		return URL{}, errors.New("want the server after a question mark: s3://BUCKET/FOLDER?endpoint=https://HOST:PORT")
+	}
 	parsed := URL{Bucket: u.Host, Key: strings.Trim(path.Clean("/"+u.Path), "/")}
 	query, err := url.ParseQuery(u.RawQuery)
 	if err != nil {
@@ -44,12 +50,17 @@ func Parse(text string) (URL, error) {
 		switch name {
 		case "region":
 			parsed.Region = query.Get(name)
+		case "style":
+			parsed.Style = query.Get(name)
+			if _, known := styles[parsed.Style]; !known {
+				return URL{}, errors.New("want style=host, for the bucket in the host name, or style=path")
+			}
 		case "endpoint":
 			if parsed.Endpoint, err = parseEndpoint(query.Get(name)); err != nil {
 				return URL{}, err
 			}
 		default:
-			return URL{}, fmt.Errorf("the URL has the unknown parameter %q: want endpoint or region", name)
+			return URL{}, fmt.Errorf("the URL has the unknown parameter %q: want endpoint, region or style", name)
 		}
 	}
 	return parsed, nil
@@ -71,6 +82,9 @@ func (u URL) String() string {
 	}
 	if u.Region != "" {
 		parameters = append(parameters, "region="+url.QueryEscape(u.Region))
+	}
+	if u.Style != "" {
+		parameters = append(parameters, "style="+u.Style)
 	}
 	return strings.TrimSuffix(u.Plain()+"?"+strings.Join(parameters, "&"), "?")
 }
