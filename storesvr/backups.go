@@ -6,14 +6,20 @@ import (
 	"fmt"
 	"time"
 
+	"go.uber.org/zap"
+
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/storesvr/internal/backupsource"
+	"github.com/seqsvr/seqsvr/storesvr/internal/offsite"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
+	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 const (
 	catchUpTimeout = 2 * time.Second
 	catchUpPoll    = 20 * time.Millisecond
+	rollbackPoll   = 250 * time.Millisecond
 )
 
 type backupSource struct {
@@ -53,4 +59,35 @@ func (s backupSource) AwaitCurrent(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// ownData describes this store's data to the uploader.
+func (n *Node) ownData() (d offsite.Data) {
+	_ = n.group.Read(func(st *state.State) { d = offsite.DataOf(&st.Meta, st.Applied) })
+	return d
+}
+
+// closeIfBehindBucket closes the Set when the bucket has a newer backup. A local backup is checked
+// before the Set serves, but an outage of the bucket must not delay that.
+func (n *Node) closeIfBehindBucket(ctx context.Context, log *zap.Logger) {
+	if n.uploads == nil {
+		return
+	}
+	elected := n.ownData()
+	confirmed := func() offsite.Data {
+		if n.leader.Linearizable(ctx) != nil {
+			return offsite.Data{}
+		}
+		return n.ownData()
+	}
+	for pause := time.Duration(0); notify.Pause(ctx, pause); pause = rollbackPoll {
+		if n.uploads.NewerThan(elected, n.ownData) == "" {
+			continue
+		}
+		if name := n.uploads.NewerThan(elected, confirmed); name != "" {
+			reason := status.NewerBackup("the backup_url of "+n.cfg.ID, name)
+			_, err := n.leader.Decree(ctx, state.Close{Reason: reason})
+			log.Error("closing the set", zap.String("reason", reason), zap.Error(err))
+		}
+	}
 }

@@ -49,6 +49,7 @@ var (
 	descElections  = storeDesc("elections_total", "Elections in which this store has voted, for itself or for another.")
 
 	descBackupAge      = storeDesc("backup_age_seconds", "Age of this store's newest scheduled backup.")
+	descUploadAge      = storeDesc("backup_upload_age_seconds", "Age of this store's newest backup in the bucket. Absent while it knows of none.")
 	descBackupInterval = storeDesc("backup_interval_seconds", "Configured time between scheduled backups.")
 	descBackupFailures = storeDesc("backup_failures_total", "Scheduled backups that failed, and failed attempts to bring the bucket up to date.")
 	descBackupOutdated = storeDesc("backup_outdated", "1 if the newest backup that this store knows no longer covers the Set. Absent before the first backup or restore.")
@@ -112,6 +113,9 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	if every := n.backups.Every(); every > 0 {
 		gauge(descBackupInterval, every.Seconds())
 		counter(descBackupFailures, n.backups.Failures()+n.uploads.Failures())
+		if _, made := n.uploads.Newest(); !made.IsZero() {
+			gauge(descUploadAge, time.Since(made).Seconds())
+		}
 		if made, _ := n.backups.Newest(); !made.IsZero() {
 			gauge(descBackupAge, time.Since(made).Seconds())
 		}

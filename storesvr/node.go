@@ -106,10 +106,10 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	n.admin = admin.New(n.ctx, admin.Config{
 		Node: own, Dial: cfg.DialAdmin, DialAlloc: cfg.DialAlloc, RaftTimeout: cfg.RaftTimeout,
 		Backups: n.backups, Missing: st.Missing, Certs: cfg.Certs, InitialAdmin: cfg.InitialAdmin, BootstrapsAlone: cfg.Bootstrap && len(cfg.Peers) == 1,
-		Spaces: cfg.Spaces, UploadFailure: uploads.Failure,
+		Spaces: cfg.Spaces, UploadFailure: uploads.Failure, NewestUpload: uploads.Newest,
 	}, group, n.leader, n.moves)
 	if uploads != nil {
-		n.wg.Go(func() { uploads.Run(n.ctx) })
+		n.wg.Go(func() { uploads.Run(n.ctx, n.ownData) })
 	}
 	if search != nil {
 		n.wg.Go(func() { search.Run(n.ctx, n.bootstrapped) })
@@ -123,7 +123,7 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	n.wg.Go(func() { expiry.Log(n.ctx, cfg.Certs, n.log) })
 	n.wg.Go(func() { own.Events.Run(n.ctx, n.moves.Note) })
 	n.wg.Go(func() {
-		n.leader.Run(n.bootstrapCommands, append(n.moves.Duties(), n.admin.HandOverIfUnreached, n.admin.HandOverIfOutpaced, n.enableVersion, n.recordGrowth, n.updateRaftAddress)...)
+		n.leader.Run(n.bootstrapCommands, append(n.moves.Duties(), n.admin.HandOverIfUnreached, n.admin.HandOverIfOutpaced, n.enableVersion, n.recordGrowth, n.closeIfBehindBucket, n.updateRaftAddress)...)
 	})
 	n.wg.Go(n.reportFailure)
 	if cfg.Guard != nil {

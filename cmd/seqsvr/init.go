@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/internal/bucket"
 	"github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/internal/nodeaddr"
 	"github.com/seqsvr/seqsvr/internal/spaceconf"
@@ -27,6 +28,7 @@ const maxInitNodes = 9
 
 type initPlan struct {
 	out, data, cluster string
+	backupURL          string
 	// set is the name of a Set being added to an existing cluster, and directory holds the
 	// addresses of that cluster's first Set. Both are empty otherwise.
 	set         string
@@ -93,6 +95,7 @@ Existing folders are never overwritten.`,
 	fs.StringSliceVar(&nodes, "nodes", nil, "the machines, each NAME=HOST[:CLIENT_PORT]; three or five for fault tolerance")
 	fs.StringVar(&p.out, "out", "", "directory to write to")
 	fs.StringVar(&p.data, "data", "/var/lib/seqsvr", "directory on each machine for data and backups; a relative one is inside the node's folder")
+	fs.StringVar(&p.backupURL, "backup-url", "", "s3://BUCKET/FOLDER to which the nodes upload their backups; added nodes and Sets inherit it")
 	fs.StringVar(&p.cluster, "cluster", config.DefaultCluster, "name of the cluster")
 	fs.StringSliceVar(&p.hosts, "hosts", nil, "more names or IP addresses for all node certificates, such as a load balancer's")
 	fs.StringSliceVar(&p.join, "join", nil, "add the nodes to the cluster that runs on these hosts, using the certificate authority in --out, and by default the first run's --data and --hosts")
@@ -137,10 +140,11 @@ func (p *initPlan) parseNodes(texts []string) error {
 // sharedOptions are saved next to the certificate authority, as the defaults for nodes that join
 // later.
 type sharedOptions struct {
-	Data     string   `json:"data"`
-	Hosts    []string `json:"hosts"`
-	Spaces   []string `json:"spaces,omitempty"`
-	Resident []string `json:"resident,omitempty"`
+	Data      string   `json:"data"`
+	Hosts     []string `json:"hosts"`
+	Spaces    []string `json:"spaces,omitempty"`
+	Resident  []string `json:"resident,omitempty"`
+	BackupURL string   `json:"backup_url,omitempty"`
 }
 
 func (p *initPlan) newCluster() bool { return len(p.join) == 0 && p.set == "" }
@@ -162,6 +166,9 @@ func (p *initPlan) inherit(fs *pflag.FlagSet) error {
 	if !fs.Changed("data") {
 		p.data = first.Data
 	}
+	if !fs.Changed("backup-url") {
+		p.backupURL = first.BackupURL
+	}
 	if !fs.Changed("hosts") {
 		p.hosts = first.Hosts
 	}
@@ -179,6 +186,9 @@ func (p *initPlan) check() error {
 	}
 	if err := nodeaddr.CheckName(p.cluster); err != nil {
 		return cli.Usagef("--cluster: %w", err)
+	}
+	if _, err := bucket.Parse(p.backupURL); err != nil && p.backupURL != "" {
+		return cli.Usagef("--backup-url: %w", err)
 	}
 	if p.spaces != nil {
 		if _, err := spaceconf.Parse(p.spaces); err != nil {

@@ -52,9 +52,12 @@ func TestGeneratedConfigurationCanBeMovedAndReusedByOtherNodes(t *testing.T) {
 
 func TestJoiningNodesInheritOptionsOfInitialClusterSetup(t *testing.T) {
 	t.Chdir(t.TempDir())
-	expect(t, 0, "init --nodes n1=seq-0.invalid --hosts lb.invalid --data disk --spaces uid:uid,chat:name:exact --out c", "user add")
+	expect(t, 0, "init --nodes n1=seq-0.invalid --hosts lb.invalid --data disk --spaces uid:uid,chat:name:exact --backup-url s3://backups/chat --out c", "user add")
 	expect(t, 0, "init --nodes n2=seq-1.invalid --join seq-0.invalid --out c")
-	expect(t, 0, "run --check-config --config c/n2/seqsvr.yaml", "/disk/n2", "chat:name:exact")
+	expect(t, 0, "run --check-config --config c/n2/seqsvr.yaml", "/disk/n2", "chat:name:exact", "s3://backups/chat")
+	expect(t, 0, "init --nodes m1=seq-5.invalid --set s2 --out c")
+	expect(t, 0, "run --check-config --config c/m1/seqsvr.yaml", "s3://backups/chat")
+	expect(t, 2, "init --nodes m2=seq-6.invalid --set s3 --backup-url s3://localhost:9000/chat --out c", "after a question mark")
 	expect(t, 2, "init --nodes n3=seq-2.invalid --join seq-0.invalid --spaces uid:uid --out c", "only to a new cluster")
 	pair, err := tls.LoadX509KeyPair("c/n2/n2.crt", "c/n2/n2.key")
 	noError(t, err)

@@ -7,7 +7,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -19,7 +18,6 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli/daemon"
 	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/cmd/internal/restores"
-	"github.com/seqsvr/seqsvr/internal/bucket"
 	"github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/internal/rebuild"
 	"github.com/seqsvr/seqsvr/internal/status"
@@ -66,7 +64,7 @@ The command is safe to repeat.
 It accepts the same file, environment variables and flags as seqsvr run.`
 	fs := cmd.Flags()
 	fs.VisitAll(func(f *pflag.Flag) { f.Hidden = f.Name != "config" && f.Name != "data" })
-	fs.StringArrayVar(&r.backups, "backup", nil, "a backup `FILE`, or the s3:// URL of one or of its folder, to recover from besides the node's own copies; can be repeated")
+	fs.StringArrayVar(&r.backups, "backup", nil, "a backup `FILE`, a folder of them, or the s3:// URL of either, to recover from besides the node's own copies; can be repeated")
 	fs.StringArrayVar((*[]string)(&r.exclude), "exclude", nil, "leave out the file, directory, bucket or running member of this `NAME`; can be repeated")
 	fs.Var(&r.margin, "margin", "amount to add to every counter (default: estimated from the data's age, as for seqctl restore)")
 	fs.BoolVar(&r.yes, "yes", false, "do not ask for confirmation")
@@ -83,14 +81,21 @@ func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 		return false, err
 	}
 	defer func() { _ = r.removeTemporaryFiles() }()
-	all, err := r.gatherCopies(ctx, out)
+	survey := &copies.Survey{Exclude: r.exclude, Notes: out}
+	defer survey.Close()
+	chosen, err := r.plan(ctx, survey)
 	if err != nil {
 		return false, err
 	}
-	if err := r.checkCluster(ctx, out, all[0].Meta, storeAddresses(all)); err != nil {
+	chosen.Print(out)
+	all := chosen.ForMerge()
+	if err := r.checkCluster(ctx, out, all[0].Meta, storeAddresses(chosen)); err != nil {
 		return false, err
 	}
-	journal, err := restores.ReadJournal(r.journalPaths())
+	if backups := r.Store.BackupDir; backups != "" && !r.exclude.Has(backups) {
+		_ = files.MkdirAll(backups, 0o700) // Writing the journal reports a failure.
+	}
+	journal, err := restores.ReadJournal(survey.Journals)
 	if err != nil {
 		return false, err
 	}
@@ -103,6 +108,7 @@ func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 		return false, err
 	}
 	_ = os.Remove(filepath.Join(dir, salvageFile)) // only to make room
+	survey.Close()
 	since, peak := dataAge(all, merged)
 	assumed, err := r.chooseMargin(since, peak)
 	if err != nil {
@@ -208,18 +214,6 @@ func carryEarlier(out io.Writer, journal *restores.Journal, all []*copies.Copy) 
 		}
 	}
 	return missed, nil
-}
-
-// journalPaths returns the backup paths next to which the log of earlier restores may be stored.
-func (r *recovery) journalPaths() []string {
-	paths := slices.Clone(r.backups)
-	if dir := r.Store.BackupDir; dir != "" && files.MkdirAll(dir, 0o700) == nil {
-		paths = append(paths, filepath.Join(dir, salvageFile))
-	}
-	if u, err := bucket.Parse(r.Store.BackupURL); err == nil && !r.exclude.Has(r.Store.BackupURL) {
-		paths = append(paths, u.Join(salvageFile).String())
-	}
-	return paths
 }
 
 // newestBootstrapID returns the latest ID under which this Set was created or recovered, according

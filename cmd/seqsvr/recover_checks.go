@@ -115,9 +115,11 @@ func setNames(m *state.Meta) (names []string) {
 	return names
 }
 
-func storeAddresses(all []*copies.Copy) (addrs []string) {
-	for _, c := range all {
-		addrs = append(addrs, c.Meta.StoreAddresses()...)
+func storeAddresses(p *copies.Plan) (addrs []string) {
+	for _, c := range p.Visible {
+		if p.Owns(c) && c.Set == p.Base.Set {
+			addrs = append(addrs, c.Meta.StoreAddresses()...)
+		}
 	}
 	return addrs
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,68 +9,46 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"reflect"
 	"time"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 )
 
-// gatherCopies returns every copy of the Set's data that this node can see. The first has the most
-// current settings.
-func (r *recovery) gatherCopies(ctx context.Context, out io.Writer) ([]*copies.Copy, error) {
-	list := &copies.List{Cluster: r.Store.Cluster, Set: r.Store.Set, Exclude: r.exclude, Notes: out}
-	var err error
-	if r.backups, err = copies.Expand(ctx, r.backups, r.Store.Set, r.exclude); err != nil {
+// plan surveys every copy that this node can see, and decides which to merge.
+func (r *recovery) plan(ctx context.Context, survey *copies.Survey) (*copies.Plan, error) {
+	if err := survey.AddNamed(ctx, r.backups); err != nil {
 		return nil, err
 	}
-	for _, name := range r.backups {
-		c, err := copies.ReadNamed(ctx, name)
-		if err != nil {
-			return nil, err
+	q := copies.Request{Cluster: r.Store.Cluster, Recover: r.Store.Set, Margin: terms.Seq(r.margin), Exclude: r.exclude}
+	ownErr := r.addOwnData(ctx, survey, &q)
+	for _, folder := range []string{r.Store.BackupDir, r.Store.BackupURL} {
+		if folder == "" {
+			continue
 		}
-		if err := list.Add(c); err != nil {
+		if err := survey.AddFolder(ctx, folder, copies.Nearby); err != nil {
 			return nil, err
 		}
 	}
-	given := list.Copies
-	ownErr := r.addOwnData(ctx, list)
-	if r.Store.BackupDir != "" {
-		list.Search(ctx, copies.Dir(r.Store.BackupDir))
-	}
-	if r.Store.BackupURL != "" {
-		place, err := copies.Bucket(r.Store.BackupURL)
-		if err != nil {
-			return nil, err
-		}
-		list.Search(ctx, place)
-	}
-	if len(given) == 0 && ownErr != nil {
-		remedy := "use another node, or pass the newest backup with --backup"
-		if n := len(list.Copies); n > 0 {
-			remedy += ", such as " + list.Copies[n-1].Name
+	survey.WarnOfUnmatched(r.Store.Data)
+	if len(r.backups) == 0 && ownErr != nil {
+		remedy := "use another node, or pass a backup or its folder with --backup"
+		if folder := cmp.Or(r.Store.BackupURL, r.Store.BackupDir); folder != "" {
+			remedy += ", such as " + copies.Quote(folder)
 		}
 		return nil, fmt.Errorf("the data in %s cannot be recovered: %w: %s", r.Store.Data, ownErr, remedy)
 	}
-	for _, c := range given {
-		list.SearchBeside(ctx, c)
-	}
-	if err := list.Refusal(); err != nil {
-		return nil, err
-	}
-	named := list.Copies[0]
-	copies.BySettings(list.Copies, named)
-	announceSettings(out, list.Copies, named)
-	return list.Copies, nil
+	return copies.Prepare(ctx, survey, q, r.Store.Data)
 }
 
-// addOwnData adds the node's data directory to the list. It returns an error if a recovery needs
-// another copy besides.
-func (r *recovery) addOwnData(ctx context.Context, list *copies.List) error {
+// addOwnData adds the node's data directory to the survey, and its cluster ID to q. It returns an error if
+// a recovery needs another copy besides.
+func (r *recovery) addOwnData(ctx context.Context, survey *copies.Survey, q *copies.Request) error {
 	dir := r.Store.Data
-	if list.Excludes(dir) {
+	if survey.Excludes(dir) {
 		return errors.New("it is excluded")
 	}
 	if !hasStoreFiles(dir) {
@@ -82,19 +61,21 @@ func (r *recovery) addOwnData(ctx context.Context, list *copies.List) error {
 	}
 	var own *copies.Copy
 	if err == nil {
-		own, err = copies.Read(ctx, copies.Dir(dir), path)
+		own, err = copies.ReadNamed(ctx, path, survey.Notes)
 	}
-	if err == nil {
-		own.Name = dir
-		err = list.Add(own)
+	if err == nil && (own.Set != q.Recover || own.Meta.Genesis.Cluster != q.Cluster) {
+		err = fmt.Errorf("it is from Set %s of %s, but this node is configured for Set %s of %s", own.Set, own.Whose(), q.Recover, q.Cluster)
 	}
 	if err != nil {
-		list.AddUnreadable(dir, err)
+		survey.Copies = append(survey.Copies, &copies.Copy{Name: dir, Err: err})
 		return err
 	}
+	own.Name, own.Origin = dir, copies.OwnData
+	survey.Copies = append(survey.Copies, own)
 	if status.AwaitsRestore(own.Meta.Closed) {
 		return errors.New("it was bootstrapped empty")
 	}
+	q.ClusterID = own.ID()
 	return nil
 }
 
@@ -105,24 +86,6 @@ func hasStoreFiles(dir string) bool {
 		}
 	}
 	return false
-}
-
-// announceSettings tells the operator about settings that the recovery does not keep.
-func announceSettings(out io.Writer, all []*copies.Copy, named *copies.Copy) {
-	first := all[0]
-	if first != named {
-		fmt.Fprintf(out, "taking the spaces, key ranges and users from %s, which is newer than %s\n", first.Name, named.Name)
-		if !reflect.DeepEqual(first.Meta.Users.List, named.Meta.Users.List) {
-			fmt.Fprintln(out, "warning: the two have different users: check seqctl user list afterwards")
-		}
-	}
-	for _, c := range all {
-		if !c.Progress().Related(first.Progress()) && c.AsOf().After(first.AsOf()) && !status.AwaitsRestore(c.Meta.Closed) {
-			fmt.Fprintf(out, "warning: %s is newer, but from another bootstrap (cluster ID %s, not %s): only its counters are used; "+
-				"to keep its settings too, pass it as the first --backup\n", c.Name, c.Meta.Genesis.ClusterID, first.Meta.Genesis.ClusterID)
-			return
-		}
-	}
 }
 
 // merge writes each key's maximum to mergedFile.

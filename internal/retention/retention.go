@@ -34,6 +34,12 @@ func (p Policy) Time(name string) (made time.Time, own bool) {
 	return made, own && err == nil
 }
 
+// TimeIn returns the time in the name of any store's backup, or the zero time.
+func TimeIn(name string) time.Time {
+	made, _ := time.Parse(TimeLayout+Suffix, name[strings.LastIndex(name, "-")+1:])
+	return made
+}
+
 // Expired returns the names to delete, now that the backup with the name newest has been made.
 //
 // A backup counts as scheduled if a whole interval has passed since the last scheduled one. However

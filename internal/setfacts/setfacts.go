@@ -63,6 +63,10 @@ type Backups struct {
 	// Node has the newest backup. It is empty if none is known.
 	Node  string `json:"node,omitempty"`
 	AgeMS uint64 `json:"age_ms,omitempty"`
+	// UploadURL is the folder with the newest upload, or empty if no store uploads. UploadAgeMS is 0 if
+	// there is no upload yet.
+	UploadURL   string `json:"upload_url,omitempty"`
+	UploadAgeMS uint64 `json:"upload_age_ms,omitempty"`
 }
 
 // Certificates describes the certificates that expire first.
@@ -88,6 +92,9 @@ func Of(s Set, now time.Time) Facts {
 	f.Summary = []Line{
 		toleranceLine(f.ToleratedFailures, stores), versionsLine(f.Versions), exactLine(f.ExactSpaces),
 		backupLine(f.Backups), certificateLine(f.Certificates, now),
+	}
+	if f.Backups.UploadURL != "" {
+		f.Summary = slices.Insert(f.Summary, len(f.Summary)-1, uploadLine(f.Backups))
 	}
 	f.Summary = append(f.Summary, unmetLines(s)...)
 	return f
@@ -173,6 +180,9 @@ func backups(s Set) Backups {
 		}
 		if age != 0 && (b.Node == "" || age < b.AgeMS) {
 			b.Node, b.AgeMS = n.Id, age
+		}
+		if age := n.Report.GetUploadAgeMs(); b.UploadURL == "" || age != 0 && (b.UploadAgeMS == 0 || age < b.UploadAgeMS) {
+			b.UploadURL, b.UploadAgeMS = n.Report.GetUploadUrl(), age
 		}
 	}
 	if b.State == "" && allReport {

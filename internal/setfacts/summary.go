@@ -84,6 +84,14 @@ func backupLine(b Backups) Line {
 	return l
 }
 
+func uploadLine(b Backups) Line {
+	age := "none yet"
+	if b.UploadAgeMS != 0 {
+		age = rounded(time.Duration(b.UploadAgeMS)*time.Millisecond) + " old"
+	}
+	return Line{Label: "newest upload", Text: age + ", in " + b.UploadURL}
+}
+
 func certificateLine(c Certificates, now time.Time) Line {
 	l := Line{Label: "certificates"}
 	switch c.State {

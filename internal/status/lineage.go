@@ -1,10 +1,13 @@
 package status
 
 import (
+	"cmp"
 	"crypto/rand"
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
 // A Set gets a unique bootstrap ID when it is created. Disaster recovery replaces that ID with
@@ -63,6 +66,18 @@ type Progress struct {
 	// Applied is the Raft index of the copy. A rollback makes indexes repeat, so it orders only
 	// copies with the same Floor.
 	Applied uint64
+}
+
+// ProgressOf returns a copy's Progress. Data of the first release has no bootstrap ID.
+func ProgressOf(clusterID, bootstrapID string, floor terms.Seq, applied uint64) Progress {
+	return Progress{BootstrapID: cmp.Or(bootstrapID, clusterID), Floor: uint64(floor), Applied: applied}
+}
+
+// Replaced reports whether the cluster with the given ancestors has replaced the one that made a backup.
+// If the backup is later than the restore, both clusters have run side by side, as in a rehearsal.
+func Replaced(ancestors map[string]int64, clusterID string, made time.Time) bool {
+	restoredMS, known := ancestors[clusterID]
+	return known && made.UnixMilli() <= restoredMS
 }
 
 // Related reports whether two copies descend from the same bootstrap. Only then are they ordered.

@@ -205,15 +205,20 @@ func (s *inspection) checkBackups() {
 				age = s.now.Sub(time.UnixMilli(int64(s.BackupMs)))
 			}
 		}
+		uploadAge := time.Duration(r.GetUploadAgeMs()) * time.Millisecond
 		p := Problem{Node: n.Id, Command: "seqctl backup FILE", Why: "The older the backup, the more numbers a restore has to skip."}
 		switch {
 		case every == 0:
+		case r.GetUploadUrl() != "" && strings.Contains(failure, r.GetUploadUrl()):
+			s.add(uploadProblem(BackupFailing, n.Id), "Set %s: backups fail on %s: %s", s.Name, n.Id, failure)
 		case failure != "":
 			p.Kind = BackupFailing
 			s.add(p, "Set %s: backups fail on %s: %s", s.Name, n.Id, failure)
 		case age > 2*every+time.Minute:
 			p.Kind = BackupOverdue
 			s.add(p, "Set %s: the newest backup is %v old on %s, but the interval is %v", s.Name, age.Round(time.Second), n.Id, every)
+		case uploadAge > 2*every+time.Minute:
+			s.add(uploadProblem(BackupOverdue, n.Id), "Set %s: the newest upload of %s is %v old, but the interval is %v", s.Name, n.Id, uploadAge.Round(time.Second), every)
 		}
 	}
 }

@@ -110,6 +110,7 @@ func Problems(sets []Set, moves []*seqpb.MoveStatus, now time.Time) []Problem {
 	for i := range sets {
 		found = append(found, sets[i].problems(now)...)
 	}
+	found = append(found, checkUploads(sets)...)
 	for _, m := range moves {
 		found = append(found, checkMove(m, sets)...)
 	}

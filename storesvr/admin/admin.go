@@ -45,6 +45,8 @@ type Config struct {
 	Backups *backup.Keeper
 	// UploadFailure says why the backups do not reach their bucket. It may be nil.
 	UploadFailure func() string
+	// NewestUpload returns the bucket's folder, and the time of this node's newest backup in it. It may be nil.
+	NewestUpload func() (url string, made time.Time)
 	// Missing returns the path of a data file that was deleted or replaced while in use, or "".
 	Missing func() string
 	// Certs are the node's certificates, for the status report. It is nil without TLS.

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -31,6 +32,10 @@ func (t thisSet) reopenCommand(q *seqpb.ReopenSetRequest, rep *seqpb.ReopenSetRe
 		if c.Restores = new(q.Details.GetRestoresMs()); len(*c.Restores) == 0 {
 			c.Restores = &[]int64{time.Now().UnixMilli()}
 		}
+	}
+	if ancestors := maps.Clone(q.Details.GetAncestors()); len(ancestors) > 0 && m.ClusterVersion() >= state.LineageVersion {
+		maps.Copy(ancestors, m.Recovery.Ancestors)
+		c.Ancestors = &ancestors
 	}
 	return c, nil
 }

@@ -138,6 +138,12 @@ func (o overview) report(m *state.Meta) *seqpb.NodeReport {
 			r.BackupAgeMs = uint64(max(0, time.Since(made).Milliseconds()))
 		}
 	}
+	if o.cfg.NewestUpload != nil {
+		var made time.Time
+		if r.UploadUrl, made = o.cfg.NewestUpload(); !made.IsZero() {
+			r.UploadAgeMs = uint64(max(1, time.Since(made).Milliseconds()))
+		}
+	}
 	if m.Genesis.Sections != 0 {
 		r.SpaceUnmet = spaceconf.Unmet(o.cfg.Spaces, m.Spaces())
 	}

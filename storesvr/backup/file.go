@@ -106,7 +106,9 @@ func Read(r io.Reader, each func(Counter) error) (s Summary, err error) {
 // ReadHistory is like Read, but gives the callback two more values per key: the last number known
 // to be issued, and the gaps (ranges of skipped numbers).
 func ReadHistory(r io.Reader, each func(c Counter, issued terms.Seq, gaps []state.Gap) error) (s Summary, err error) {
-	b := bufio.NewReaderSize(r, headingMax)
+	in := &input{from: r}
+	defer func() { err = in.explain(err) }()
+	b := bufio.NewReaderSize(in, headingMax)
 	h, err := readHeading(b)
 	if err != nil {
 		return s, err
@@ -118,15 +120,57 @@ func ReadHistory(r io.Reader, each func(c Counter, issued terms.Seq, gaps []stat
 		return s, sink.failed
 	}
 	if err != nil {
-		var bad *files.SnapshotError
-		if errors.As(err, &bad) {
-			err = fmt.Errorf("%w: %w", ErrNotOne, err)
-		}
 		return s, err
 	}
 	s.Meta, s.Keys, s.Sets = sum.Meta, sum.Records, sum.Meta.Published.Map.Sets
 	s.Untouched, s.Checksum = sum.Meta.Untouched, fmt.Sprintf("%08x", sum.Checksum)
 	return s, nil
+}
+
+// ReadHead reads only the header and the metadata of a backup, which have their own checksums. The
+// summary lacks Keys and Checksum. After an error, it still has its Heading if that is intact. applied
+// is the Raft index of the data.
+func ReadHead(r io.Reader) (s Summary, applied uint64, err error) {
+	in := &input{from: r}
+	defer func() { err = in.explain(err) }()
+	b := bufio.NewReaderSize(in, headingMax)
+	h, err := readHeading(b)
+	if err != nil {
+		return s, 0, err
+	}
+	s.Heading = h.Heading
+	source, err := snapshots.NewSource(b)
+	if err != nil {
+		return s, 0, err
+	}
+	applied, s.Meta = source.Head()
+	h.Newer.restore(s.Meta)
+	s.Sets, s.Untouched = s.Meta.Published.Map.Sets, s.Meta.Untouched
+	return s, applied, nil
+}
+
+// input tells a failure to read from damage in what was read.
+type input struct {
+	from    io.Reader
+	failure error
+}
+
+func (in *input) Read(b []byte) (int, error) {
+	n, err := in.from.Read(b)
+	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
+		in.failure = err
+	}
+	return n, err
+}
+
+func (in *input) explain(err error) error {
+	if err != nil && in.failure != nil {
+		return in.failure
+	}
+	if errors.As(err, new(*files.SnapshotError)) {
+		return fmt.Errorf("%w: %w", ErrNotOne, err)
+	}
+	return err
 }
 
 type reader struct {

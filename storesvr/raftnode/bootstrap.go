@@ -166,7 +166,7 @@ func (h *host) pollInitialMember(s raft.Server, own []string) string {
 	p, err := h.handshake(s)
 	switch {
 	case err != nil:
-		return fmt.Sprintf("%s has not confirmed that it is also empty (%v)", s.ID, err)
+		return fmt.Sprintf("%s has not confirmed that it is also empty (%v): start it or, if it is gone for good, use seqsvr recover", s.ID, err)
 	case p.Unborn && !slices.Equal(p.Founders, own):
 		return fmt.Sprintf("%s would bootstrap it with %v, this node with %v: give both the same peers and bootstrap", s.ID, p.Founders, own)
 	case p.Unborn && p.SeeksBackups && !h.FoundClosed():

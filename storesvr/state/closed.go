@@ -77,6 +77,9 @@ func (c Reopen) apply(s *State, index uint64, rep *Reply) Refusal {
 	if c.Restores != nil {
 		s.addRestores(*c.Restores)
 	}
+	if c.Ancestors != nil {
+		s.Recovery.Ancestors = *c.Ancestors
+	}
 	if s.OnGrowth != nil {
 		s.OnGrowth(terms.Key{}, uint64(c.Margin), true)
 	}

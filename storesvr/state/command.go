@@ -130,6 +130,8 @@ type Reopen struct {
 	// Restores lists the restore times to record. If it is not nil, Reopen also leaves the key that
 	// stores the Redis migration's status unchanged. The pointer keeps Reopen comparable with ==.
 	Restores *[]int64 `since:"3"`
+	// Ancestors, if not nil, replaces Recovery.Ancestors.
+	Ancestors *map[string]int64 `since:"7"`
 }
 
 // SetLease changes the lease duration. SettleLease follows once all leases with the old duration

@@ -15,6 +15,9 @@ import (
 // RecoveryVersion is the cluster version that introduced the Recovery type.
 const RecoveryVersion = 3
 
+// LineageVersion is the cluster version that introduced Recovery.Ancestors.
+const LineageVersion = 7
+
 const restoresKept = 16
 
 // Recovery is what a Set records about its backups and restores.
@@ -27,6 +30,9 @@ type Recovery struct {
 	// counters since the last restore.
 	Restores []int64
 	Floor    terms.Seq
+	// Ancestors maps the ID of each cluster that this one was restored from, directly or not, to the
+	// time of that restore (Unix ms). The map is never changed in place.
+	Ancestors map[string]int64 `since:"7"`
 }
 
 // Coverage summarizes a Set's state at the time of a backup. Backup headers store it as JSON.

@@ -1,14 +1,10 @@
 package copies
 
 import (
-	"bytes"
-	"cmp"
-	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
-	"path/filepath"
+	"os"
 	"slices"
 	"time"
 
@@ -16,13 +12,31 @@ import (
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
-	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 )
 
-// Copy is a verified backup of a Set.
+// Origin says how a command came to see a copy.
+type Origin int
+
+// These are the origins, from the weakest claim to the strongest.
+const (
+	// Nearby is a copy next to a named one, or in the node's backup_dir or backup_url.
+	Nearby Origin = iota
+	// InFolder is a copy in a folder that the operator has named.
+	InFolder
+	// OwnData is the data directory of the node that is recovered.
+	OwnData
+	// Named is a file that the operator has named.
+	Named
+)
+
+// Copy is a backup of a Set.
 type Copy struct {
 	// Name identifies the copy in messages and for --exclude.
-	Name string
+	Name   string
+	Origin Origin
+	// Err says why the copy cannot be used. Its Heading and Meta are still set if they are intact.
+	Err error
+	// Summary has its Keys and Checksum once the copy is verified.
 	backup.Summary
 	// Applied is the Raft index of its data.
 	Applied uint64
@@ -33,73 +47,39 @@ type Copy struct {
 
 	place Place
 	file  string
+	// download holds the verified bytes of a copy in a bucket, if there was room for them.
+	download *os.File
 }
 
-// ReadNamed verifies a backup that the operator has named by its path or URL.
-func ReadNamed(ctx context.Context, name string) (*Copy, error) {
-	var place Place = Dir(filepath.Dir(name))
-	if bucket.IsURL(name) {
-		u, err := bucket.Parse(name)
-		if err != nil {
-			return nil, err
-		}
-		folder, _ := u.Split()
-		if place, err = openBucket(folder); err != nil {
-			return nil, err
-		}
-	}
-	c, err := Read(ctx, place, name)
-	if err != nil && !errors.As(err, new(*fs.PathError)) {
-		err = fmt.Errorf("%s: %w", name, err)
-	}
-	return c, err
+// ID returns the ID of the copy's cluster.
+func (c *Copy) ID() string { return c.Meta.Genesis.ClusterID }
+
+// Whose names the copy's cluster.
+func (c *Copy) Whose() string {
+	return fmt.Sprintf("cluster %s (ID %s)", c.Meta.Genesis.Cluster, c.ID())
 }
 
-// Read verifies a backup. After an error, the copy still has its Heading if that is intact.
-func Read(ctx context.Context, place Place, file string) (*Copy, error) {
-	c := &Copy{Name: file, place: place, file: file}
-	r, err := c.Open(ctx)
-	if err != nil {
-		return c, err
+func (c *Copy) remote() bool { return bucket.IsURL(c.file) }
+
+// namedErr returns Err with the copy's name.
+func (c *Copy) namedErr() error {
+	if c.Err == nil || errors.As(c.Err, new(*fs.PathError)) {
+		return c.Err
 	}
-	defer r.Close()
-	// The summary lacks the Raft index, so decode the start a second time.
-	start := &recorder{}
-	if c.Summary, err = backup.Read(io.TeeReader(r, start), start.stop); err != nil {
-		return c, err
-	}
-	_, snapshot, _ := bytes.Cut(start.kept, []byte("\n"))
-	source, err := snapshots.NewSource(bytes.NewReader(snapshot))
-	if err != nil {
-		return c, err
-	}
-	c.Applied, _ = source.Head()
-	c.Bytes = start.written
-	return c, nil
+	return fmt.Errorf("%s: %w", c.Name, c.Err)
 }
 
-// recorder counts the bytes of a backup, and keeps them until the first counter is decoded.
-type recorder struct {
-	kept    []byte
-	written int64
-	stopped bool
+func filter(all []*Copy, wanted func(*Copy) bool) []*Copy {
+	return slices.DeleteFunc(slices.Clone(all), func(c *Copy) bool { return !wanted(c) })
 }
 
-func (r *recorder) Write(b []byte) (int, error) {
-	if !r.stopped {
-		r.kept = append(r.kept, b...)
+// first returns the first copy that is wanted, or nil.
+func first(all []*Copy, wanted func(*Copy) bool) *Copy {
+	if i := slices.IndexFunc(all, wanted); i >= 0 {
+		return all[i]
 	}
-	r.written += int64(len(b))
-	return len(b), nil
-}
-
-func (r *recorder) stop(backup.Counter) error {
-	r.stopped = true
 	return nil
 }
-
-// Open returns the backup's bytes.
-func (c *Copy) Open(ctx context.Context) (io.ReadCloser, error) { return c.place.Open(ctx, c.file) }
 
 // AsOf returns the time up to which the copy covers all issued numbers. A recovery raises all
 // counters, so that is the time of the last recovery if it is later than the data.
@@ -116,13 +96,5 @@ func (c *Copy) Dated() bool { return c.Meta.Closed == "" && !c.AsOf().IsZero() }
 // Progress places the copy in the history of its Set.
 func (c *Copy) Progress() status.Progress {
 	g := &c.Meta.Genesis
-	return status.Progress{BootstrapID: cmp.Or(g.Founding, g.ClusterID), Floor: uint64(c.Untouched), Applied: c.Applied}
-}
-
-// continues reports whether c was taken from the same Raft log as the backup with the given header, no
-// earlier, and with no restore between them. That backup then has nothing to add.
-func (c *Copy) continues(h *backup.Heading) bool {
-	own := c.Progress()
-	return h.Applied > 0 && h.Covers.BootstrapID == own.BootstrapID && h.Covers.Floor == c.Untouched &&
-		h.Applied <= own.Applied && !h.Made.After(c.Made)
+	return status.ProgressOf(g.ClusterID, g.Founding, c.Untouched, c.Applied)
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/seqsvr/seqsvr/internal/bucket"
+	"github.com/seqsvr/seqsvr/internal/retention"
 )
 
 // Place holds backups. The names that it lists are complete, such as paths or URLs.
@@ -18,6 +19,8 @@ type Place interface {
 	String() string
 	List(ctx context.Context) (names []string, err error)
 	Open(ctx context.Context, name string) (io.ReadCloser, error)
+	// Peek is like Open, for a caller that reads only the start.
+	Peek(ctx context.Context, name string) (io.ReadCloser, error)
 }
 
 // Dir is a directory of backups.
@@ -42,6 +45,45 @@ func (d Dir) List(context.Context) (names []string, err error) {
 
 // Open implements Place.
 func (Dir) Open(_ context.Context, name string) (io.ReadCloser, error) { return os.Open(name) }
+
+// Peek implements Place.
+func (d Dir) Peek(ctx context.Context, name string) (io.ReadCloser, error) { return d.Open(ctx, name) }
+
+// IsFolder reports whether a path or URL names a place, and not one backup.
+func IsFolder(name string) bool {
+	if bucket.IsURL(name) {
+		return !namedLikeBackup(name)
+	}
+	info, err := os.Stat(name)
+	return err == nil && info.IsDir()
+}
+
+// placeOf returns the named place or, if isFile is set, the one that holds the named file.
+func placeOf(name string, isFile bool) (Place, error) {
+	if !bucket.IsURL(name) {
+		if isFile {
+			name = filepath.Dir(name)
+		}
+		return Dir(name), nil
+	}
+	u, err := bucket.Parse(name)
+	if err != nil {
+		return nil, err
+	}
+	if isFile {
+		u, _ = u.Split()
+	}
+	return openBucket(u)
+}
+
+func baseName(name string) string {
+	if u, err := bucket.Parse(name); err == nil {
+		name = u.Key
+	}
+	return filepath.Base(name)
+}
+
+func namedLikeBackup(name string) bool { return strings.Contains(baseName(name), retention.Suffix) }
 
 // canonical returns one spelling for all names of the same file or directory.
 func canonical(name string) string {

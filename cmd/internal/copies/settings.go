@@ -7,13 +7,13 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// BySettings sorts copies by how current their settings are, which are the spaces, key ranges and
+// bySettings sorts copies by how current their settings are, which are the spaces, key ranges and
 // users. Unlike counters, settings have no maximum, so a recovery takes them from the first copy.
 //
 // That copy descends from the same bootstrap as the one that the operator has named. Migrations and
 // spaces are never undone, so a copy that knows more of them precedes even a later one, which must
 // stem from a recovery from old data.
-func BySettings(all []*Copy, named *Copy) {
+func bySettings(all []*Copy, named *Copy) {
 	related := func(c *Copy) bool { return c.Progress().Related(named.Progress()) }
 	slices.SortStableFunc(all, func(a, b *Copy) int {
 		if !related(a) || !related(b) {
@@ -50,4 +50,11 @@ func (c *Copy) lastMigration() sets.MoveID {
 		last = max(last, id)
 	}
 	return last
+}
+
+// ForMerge returns the copies to load, Base first, and the others by how current their settings are.
+func (p *Plan) ForMerge() []*Copy {
+	others := filter(p.Load, func(c *Copy) bool { return c != p.Base })
+	bySettings(others, p.Base)
+	return append([]*Copy{p.Base}, others...)
 }

@@ -2,7 +2,6 @@ package restores
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -69,7 +68,7 @@ func (m *MarginFlag) Type() string { return "N" }
 func (m *MarginFlag) Set(text string) error {
 	v, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || v < 1 || terms.Seq(v) > terms.MaxSeq/2 {
-		return errors.New("want a restore margin of at least 1")
+		return fmt.Errorf("want a restore margin of at least 1, and at most %d", terms.MaxSeq/2)
 	}
 	*m = MarginFlag(v)
 	return nil

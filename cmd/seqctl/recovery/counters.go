@@ -42,6 +42,9 @@ func (r *restoring) advanceFromFile(ctx context.Context, to *numbers.Raiser, fil
 	defer f.Close()
 	_, err = backup.ReadHistory(f, func(c backup.Counter, issued terms.Seq, gaps []state.Gap) error {
 		target, set, err := locate(to.Cl.Routes(), c)
+		if err != nil && !r.plan.Owns(file) || r.spared[set] { // This cluster need not have another's keys.
+			return nil
+		}
 		if err != nil {
 			return fmt.Errorf("key %v of space %s: %w", c.Key, c.Space.Name, err)
 		}
@@ -59,7 +62,10 @@ func (r *restoring) advanceFromFile(ctx context.Context, to *numbers.Raiser, fil
 // The locate function maps a counter in the backup to a key and a Set in this cluster. It matches
 // key spaces by name, because their IDs can differ between clusters.
 func locate(table *client.Table, c backup.Counter) (t client.Target, set string, err error) {
-	space, _ := table.Space(c.Space.Name)
+	space, ok := table.Space(c.Space.Name)
+	if !ok || space.Kind != c.Space.Kind {
+		return t, "", errors.New("the cluster has no such space")
+	}
 	key := space.KeyOfHash(c.Key.Hash())
 	if c.Space.Kind == terms.KindName {
 		t.Key, t.Hash = client.Name(c.Space.Name, ""), c.Key.Hash()

@@ -46,7 +46,10 @@ type restoring struct {
 	sets       []answers.Set
 	closed     map[string]bool
 	exclude    copies.Exclusions
-	// files are the backups to load: the given ones, and those next to them that are ahead.
+	plan       *copies.Plan
+	// spared has the open Sets whose counters the restore leaves alone.
+	spared map[string]bool
+	// files are the plan's backups, without those that concern only spared Sets.
 	files []*copies.Copy
 	// made is the time of the oldest backup file. untouched is the initial counter value for keys
 	// that are not in the backup.
@@ -77,11 +80,11 @@ Each key advances to its highest number in the backup plus the restore margin, w
 covers numbers issued since. Counters never decrease, so the command can be repeated.
 Take a new backup afterwards: the old one does not cover the advanced counters.
 
-FILE can be an s3:// URL. That of a folder stands for each Set's newest backup in it.
-
+FILE can be a folder, or the s3:// URL of a backup or folder. The command prints its plan.
 No counter ends below a backup that lies next to a given one (*.seqbackup*): if it is
-ahead, it is restored too. The command refuses while one that may be newer is unreadable.
---exclude overrides both.
+ahead, it is restored too. The command refuses while one that may be newer is unreadable,
+or no backup covers the keys of a closed Set. --exclude overrides these. If a folder has
+the backups of several clusters, name a file of the right one.
 
 A closed Set (found_closed) serves nothing until the restore opens it; keys missing from
 the backup then also start above the margin. In an open Set only the keys in the backup
@@ -108,18 +111,16 @@ peak rate of the busiest key (at least 10,000). A key that grew by more repeats 
 	}
 	c.Flags().Var(&r.margin, "margin", "restore margin: the amount added to every counter in the backup")
 	c.Flags().BoolVar(&r.close, "close", false, "close all Sets first, so that keys missing from the backup are advanced too")
-	c.Flags().StringArrayVar((*[]string)(&r.exclude), "exclude", nil, "leave out the nearby backup, or the directory, of this `NAME`; can be repeated")
+	c.Flags().StringArrayVar((*[]string)(&r.exclude), "exclude", nil, "leave out the nearby backup, the directory, or the Set without a backup, of this `NAME`; can be repeated")
 	app.YesFlag(c, &r.yes)
 	return c
 }
 
 func (r *restoring) run(c *cobra.Command, paths []string) error {
 	ctx := c.Context()
-	paths, err := copies.Expand(ctx, paths, "", r.exclude)
-	if err != nil {
-		return err
-	}
-	if err := r.read(ctx, paths); err != nil {
+	survey := &copies.Survey{Exclude: r.exclude, Notes: r.Err}
+	defer survey.Close()
+	if err := survey.AddNamed(ctx, paths); err != nil {
 		return err
 	}
 	if err := r.inspectSets(ctx); err != nil {
@@ -133,21 +134,11 @@ func (r *restoring) run(c *cobra.Command, paths []string) error {
 		return err
 	}
 	r.clusterID = table.ClusterID
-	if err := r.addNeighbors(ctx); err != nil {
+	if err := r.makePlan(ctx, survey, table); err != nil {
 		return err
 	}
-	if err := r.checkMissingSets(); err != nil {
-		return err
-	}
-	if err := r.setMargin(); err != nil {
-		return err
-	}
-	r.sameCluster = r.clusterID == r.settings().Genesis.ClusterID
-	spaces, err := r.missingSpaces(table)
+	spaces, err := r.check(table, survey.Journals)
 	if err != nil {
-		return err
-	}
-	if err := r.carryEarlier(paths); err != nil {
 		return err
 	}
 	r.assumed.Announce(r.Err, "the backup of "+r.made.Format(time.RFC3339))
@@ -178,6 +169,18 @@ func (r *restoring) run(c *cobra.Command, paths []string) error {
 	return nil
 }
 
+// check sets the margin, and returns the spaces to add. It changes nothing in the cluster.
+func (r *restoring) check(table *client.Table, journals []string) ([]terms.Space, error) {
+	if err := r.setMargin(); err != nil {
+		return nil, err
+	}
+	r.sameCluster = r.clusterID == r.settings().Genesis.ClusterID
+	if err := r.carryEarlier(journals); err != nil {
+		return nil, err
+	}
+	return r.missingSpaces(table)
+}
+
 func (r *restoring) incomplete(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		err = errors.New("interrupted")
@@ -187,21 +190,6 @@ func (r *restoring) incomplete(ctx context.Context, err error) error {
 		state += ", and closed Sets issue no numbers until it finishes"
 	}
 	return fmt.Errorf("the restore is incomplete: %w: %s; run it again to continue", app.OneLine(err), state)
-}
-
-// read verifies all backup files. It runs before any counter is advanced.
-func (r *restoring) read(ctx context.Context, paths []string) error {
-	for _, path := range paths {
-		c, err := readBackup(ctx, path)
-		if err == nil && r.margin == 0 {
-			err = checkWasOpen(path, &c.Summary)
-		}
-		if err != nil {
-			return err
-		}
-		r.add(c)
-	}
-	return nil
 }
 
 func (r *restoring) add(c *copies.Copy) {
@@ -265,22 +253,6 @@ func (r *restoring) inspectSets(ctx context.Context) (err error) {
 	return nil
 }
 
-// checkMissingSets refuses a restore that leaves out a Set of the original cluster. That Set may
-// still be running, and two clusters would then serve the same keys.
-func (r *restoring) checkMissingSets() error {
-	for _, f := range r.files {
-		for _, name := range f.Sets {
-			here := slices.ContainsFunc(r.sets, func(s answers.Set) bool { return s.Name == name })
-			if !here && len(f.Meta.Published.Map.Owned(name)) > 0 && !slices.ContainsFunc(r.files, func(f *copies.Copy) bool { return f.Set == name }) {
-				return fmt.Errorf("the backup is from a cluster that had a set %s, which this one does not have: "+
-					"nothing was advanced: back it up (seqctl backup --set %s), stop its nodes, and restore all backups "+
-					"together", name, name)
-			}
-		}
-	}
-	return nil
-}
-
 func (r *restoring) confirmationText() string {
 	text := fmt.Sprintf("advance %d counters to their values in the backup of %s, plus %d; the skipped numbers are declared as a gap", r.Keys, r.made.Format(time.RFC3339), r.Margin)
 	if r.close {
@@ -292,7 +264,7 @@ func (r *restoring) confirmationText() string {
 func (r *restoring) closeAll(ctx context.Context) error {
 	for i := range r.sets {
 		s := &r.sets[i]
-		q := &seqpb.CloseSetRequest{Reason: "a backup is being restored"}
+		q := &seqpb.CloseSetRequest{Reason: closedForRestore}
 		err := operations.AtSet(ctx, r.App, s, adminrpc.Unary(new(*seqpb.CloseSetReply), (*rpc.AdminConn).CloseSet, q))
 		if err != nil {
 			return r.incomplete(ctx, fmt.Errorf("set %s may not have been closed: %w", s.Name, err))
@@ -315,6 +287,7 @@ func (r *restoring) openAll(ctx context.Context) error {
 		if !r.closed[s.Name] {
 			continue
 		}
+		q.Details.Ancestors = r.plan.Ancestors(r.clusterID, now)
 		if q.Margin += uint64(r.untouched) + uint64(r.carried); s.Said.Directory {
 			q.Details.Users, q.Details.UsersClusterId = saved.EncodedUsers(), saved.Genesis.ClusterID
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/operations"
 	"github.com/seqsvr/seqsvr/internal/rpc"
@@ -20,8 +21,11 @@ var restoreStep = app.AdminCall{Interrupted: "run the restore again", See: "seqc
 // determines their Redis database numbers.
 func (r *restoring) missingSpaces(table *client.Table) ([]terms.Space, error) {
 	all := slices.Clone(table.Spaces)
-	for i := range r.files {
-		for _, saved := range r.files[i].Meta.Spaces() {
+	for _, file := range append([]*copies.Copy{r.plan.Base}, r.files...) {
+		if !r.plan.Owns(file) {
+			continue
+		}
+		for _, saved := range file.Meta.Spaces() {
 			at := slices.IndexFunc(all, func(s terms.Space) bool { return s.Name == saved.Name })
 			if at < 0 {
 				all = append(all, saved)
@@ -31,12 +35,23 @@ func (r *restoring) missingSpaces(table *client.Table) ([]terms.Space, error) {
 		}
 	}
 	r.warnOfDifferences(all)
+	r.warnOfForeignSpaces(all)
 	return all[len(table.Spaces):], nil
+}
+
+func (r *restoring) warnOfForeignSpaces(all []terms.Space) {
+	for _, file := range r.files {
+		for _, saved := range file.Meta.Spaces() {
+			if !slices.ContainsFunc(all, func(s terms.Space) bool { return s.Name == saved.Name && s.Kind == saved.Kind }) {
+				fmt.Fprintf(r.Err, "warning: leaving out space %s of %s, which is from another cluster: name that file to restore it\n", saved.Name, file.Name)
+			}
+		}
+	}
 }
 
 // warnOfDifferences compares the backup's spaces with those that the cluster will have.
 func (r *restoring) warnOfDifferences(all []terms.Space) {
-	for database, saved := range r.newestSpaces() {
+	for database, saved := range r.settings().Spaces() {
 		at := slices.IndexFunc(all, func(s terms.Space) bool { return s.Name == saved.Name })
 		if at != database {
 			fmt.Fprintf(r.Err, "warning: space %s was Redis database %d, and is %d in this cluster: "+
@@ -55,7 +70,7 @@ func (r *restoring) addSpaces(ctx context.Context, spaces []terms.Space) error {
 		}
 		r.Spaces = append(r.Spaces, space.Name)
 	}
-	for _, saved := range r.newestSpaces() {
+	for _, saved := range r.settings().Spaces() {
 		// Restore settings only for a new cluster or a newly added space. An existing space may
 		// have been reconfigured since the backup.
 		if !r.takesSettings() && !slices.Contains(r.Spaces, saved.Name) {
@@ -82,26 +97,8 @@ func (r *restoring) addSpaces(ctx context.Context, spaces []terms.Space) error {
 
 func (r *restoring) takesSettings() bool { return r.replacement || !r.sameCluster && r.close }
 
-func (r *restoring) newestSpaces() []terms.Space {
-	newest := r.files[0].Meta
-	for i := range r.files {
-		if m := r.files[i].Meta; m.Published.Map.Version > newest.Published.Map.Version {
-			newest = m
-		}
-	}
-	return newest.Spaces()
-}
-
-// settings returns the metadata of the backup file that has the newest user list and cutover state.
-func (r *restoring) settings() *state.Meta {
-	newest := r.files[0].Meta
-	for i := range r.files {
-		if m := r.files[i].Meta; m.Users.Version > newest.Users.Version {
-			newest = m
-		}
-	}
-	return newest
-}
+// settings returns the metadata that supplies the spaces' settings, the users and the cutover.
+func (r *restoring) settings() *state.Meta { return r.plan.Base.Meta }
 
 // resumeCutover resumes a migration from Redis that was in progress when the backup was taken. It
 // runs before the new cluster starts serving.

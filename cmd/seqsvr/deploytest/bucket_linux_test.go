@@ -74,12 +74,14 @@ func TestClusterIsRestoredFromTheBucketAlone(t *testing.T) {
 	c.run(c.ctl + "advance 7 --to 5000000000")
 	last := c.allocAbove(5_000_000_000)
 	c.eventually("seqctl verify s3://backups/chat | grep ' 1 keys'")
+	c.eventually(c.ctl + "status | grep 'newest upload.* old, in s3://backups/chat'")
+	c.eventually("curl -s http://" + c.http[0] + "/metrics | grep ^seqsvr_store_backup_upload_age_seconds")
 	c.fails("seqctl verify s3://backups/other", "it has no backup")
 	c.fails("AWS_SECRET_ACCESS_KEY=wrong seqctl verify s3://backups/chat", "signature")
 
 	page, err := os.ReadFile("../../../docs/operate/recovery.md")
 	c.must(err)
-	_, runbook, _ := strings.Cut(string(page), "### All machines are lost")
+	_, runbook, _ := strings.Cut(string(page), "### The nodes have already restarted empty")
 	runbook = regexp.MustCompile("(?s)```sh\n(.*?)```").FindStringSubmatch(runbook)[1]
 	for range 2 { // The second loss may come before the restored cluster has uploaded anything.
 		c.loseEverything()

@@ -97,7 +97,7 @@ func TestOperationsRunbooksWorkUnderLoad(t *testing.T) {
 		n.lose(1)
 		n.lose(3)
 		n.nodes[0].kill()
-		runbook := n.blocksOf("recovery", "Two of three stores are lost")
+		runbook := n.blocksOf("recovery", "Recover lost data")
 		n.follow(runbook[:1])
 		l.awaitAll()
 		l.lossy.Store(false)

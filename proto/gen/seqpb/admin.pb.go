@@ -1123,6 +1123,9 @@ type RestoreDetails struct {
 	// Directory Set only: the backup's encoded users and cutover, and its cluster ID.
 	Users          []byte `protobuf:"bytes,2,opt,name=users" json:"users,omitempty"`
 	UsersClusterId string `protobuf:"bytes,3,opt,name=users_cluster_id" json:"users_cluster_id,omitempty"`
+
+	// The IDs of the clusters that this one replaces, each with the time of its restore (Unix ms).
+	Ancestors map[string]int64 `protobuf:"bytes,4,rep,name=ancestors" json:"ancestors,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 }
 
 func (x *RestoreDetails) Reset() { *x = RestoreDetails{} }
@@ -1150,6 +1153,13 @@ func (x *RestoreDetails) GetUsersClusterId() string {
 		return x.UsersClusterId
 	}
 	return ""
+}
+
+func (x *RestoreDetails) GetAncestors() map[string]int64 {
+	if x != nil {
+		return x.Ancestors
+	}
+	return nil
 }
 
 type ReopenSetReply struct {

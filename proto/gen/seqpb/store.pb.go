@@ -430,6 +430,10 @@ type NodeReport struct {
 	BackupAgeMs   uint64 `protobuf:"varint,51,opt,name=backup_age_ms" json:"backup_age_ms,omitempty"`
 	BackupFailure string `protobuf:"bytes,52,opt,name=backup_failure" json:"backup_failure,omitempty"`
 
+	// Store: the folder to which it uploads its backups, and the age of its newest one there; 0 for none.
+	UploadUrl   string `protobuf:"bytes,54,opt,name=upload_url" json:"upload_url,omitempty"`
+	UploadAgeMs uint64 `protobuf:"varint,55,opt,name=upload_age_ms" json:"upload_age_ms,omitempty"`
+
 	// Store: a file of its data directory that was deleted or replaced while it runs.
 	DataMissing string `protobuf:"bytes,53,opt,name=data_missing" json:"data_missing,omitempty"`
 
@@ -579,6 +583,20 @@ func (x *NodeReport) GetBackupFailure() string {
 		return x.BackupFailure
 	}
 	return ""
+}
+
+func (x *NodeReport) GetUploadUrl() string {
+	if x != nil {
+		return x.UploadUrl
+	}
+	return ""
+}
+
+func (x *NodeReport) GetUploadAgeMs() uint64 {
+	if x != nil {
+		return x.UploadAgeMs
+	}
+	return 0
 }
 
 func (x *NodeReport) GetDataMissing() string {

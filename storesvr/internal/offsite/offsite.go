@@ -1,10 +1,11 @@
 // Package offsite copies a store's backups from its backup directory to a bucket.
 //
-// It shares nothing with the store but that directory, so a slow or unreachable bucket delays neither
-// serving nor the local backups.
+// The store never waits for it, so a slow or unreachable bucket delays neither serving nor the local
+// backups.
 package offsite
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -41,6 +43,11 @@ type Uploader struct {
 
 	failure  atomic.Pointer[string]
 	failures atomic.Uint64
+	// newest is the time of this store's newest backup in the bucket, in Unix ms.
+	newest   atomic.Int64
+	contents contents
+	// keepsAll logs that the store may not delete.
+	keepsAll sync.Once
 }
 
 // New returns an Uploader, or nil if url is empty. It makes no request.
@@ -56,7 +63,7 @@ func New(dir, url string, policy retention.Policy, log *zap.Logger) (*Uploader, 
 	return &Uploader{dir: dir, folder: folder, policy: policy, log: log}, err
 }
 
-// Failure says why the bucket is not up to date, or is empty.
+// Failure says why the bucket may not restore the Set, or is empty.
 func (u *Uploader) Failure() string {
 	if u == nil {
 		return ""
@@ -75,21 +82,36 @@ func (u *Uploader) Failures() uint64 {
 	return u.failures.Load()
 }
 
-// Run uploads backups until ctx ends.
-func (u *Uploader) Run(ctx context.Context) {
+// Newest returns the folder's URL, and the time of this store's newest backup in it, if one is known.
+func (u *Uploader) Newest() (url string, made time.Time) {
+	if u == nil {
+		return "", made
+	}
+	if ms := u.newest.Load(); ms != 0 {
+		made = time.UnixMilli(ms)
+	}
+	return u.folder.URL.Plain(), made
+}
+
+// Run uploads backups until ctx ends. own describes the store's current data.
+func (u *Uploader) Run(ctx context.Context, own func() Data) {
 	defer u.folder.Close()
 	var synced []string
 	var due time.Time
-	for notify.Pause(ctx, dirPoll) {
+	for pause := time.Duration(0); notify.Pause(ctx, pause); pause = dirPoll {
 		local := u.localBackups()
 		if slices.Equal(local, synced) && time.Now().Before(due) {
 			continue
 		}
-		err := u.sync(ctx, local)
+		blind := own().clusterID == ""
+		err := u.sync(ctx, local, own)
 		if ctx.Err() != nil {
 			return
 		}
 		synced, due = local, time.Now().Add(bucketPoll)
+		if blind || u.contents.incomplete {
+			due = time.Now().Add(retryAfter)
+		}
 		if err == nil {
 			u.failure.Store(nil)
 			continue
@@ -97,8 +119,11 @@ func (u *Uploader) Run(ctx context.Context) {
 		due = time.Now().Add(retryAfter)
 		u.failures.Add(1)
 		failure := fmt.Sprintf("the bucket %s is not up to date: %v", u.folder.URL.Plain(), err)
+		if errors.Is(err, errObstructed) {
+			failure = fmt.Sprintf("the bucket %s %v", u.folder.URL.Plain(), err)
+		}
 		if u.failure.Swap(&failure) == nil {
-			u.log.Error("backups are not uploaded; retrying", zap.Stringer("url", u.folder.URL), zap.Error(err))
+			u.log.Error("the bucket may not restore this Set; retrying", zap.Stringer("url", u.folder.URL), zap.Error(err))
 		}
 	}
 }
@@ -114,13 +139,18 @@ func (u *Uploader) localBackups() (names []string) {
 }
 
 // sync uploads the backups that the bucket lacks, newest first. Only then does it delete old ones.
-func (u *Uploader) sync(ctx context.Context, local []string) error {
+func (u *Uploader) sync(ctx context.Context, local []string, own func() Data) error {
 	remote, err := u.folder.List(ctx)
 	if err != nil {
 		return err
 	}
+	unread := u.contents.refresh(ctx, u.folder, remote) // This error must not hold up the uploads.
+	data := own()
+	// Retention sees only the files that the store's data continues. Another cluster can use the same names.
+	continued := u.contents.continuedBy(data)
+	defer func() { u.noteNewest(continued) }()
 	missing := slices.DeleteFunc(slices.Clone(local), func(name string) bool { return slices.Contains(remote, name) })
-	expired := u.policy.Expired(slices.Concat(remote, missing), u.policy.Name(time.Now()))
+	expired := u.policy.Expired(slices.Concat(continued, missing), u.policy.Name(time.Now()))
 	for _, name := range slices.Backward(missing) {
 		if slices.Contains(expired, name) {
 			continue
@@ -131,15 +161,33 @@ func (u *Uploader) sync(ctx context.Context, local []string) error {
 		} else if err != nil {
 			return fmt.Errorf("upload %s: %w", name, err)
 		}
+		continued = append(continued, name)
 	}
-	if len(local) == 0 {
-		return nil // This node has lost its disk, and the bucket may have the only copies.
+	if len(local) > 0 && data.open { // Otherwise, the bucket may have the only good copies.
+		err = u.remove(ctx, slices.DeleteFunc(expired, func(name string) bool { return slices.Contains(missing, name) }))
 	}
-	for _, name := range expired {
-		if !slices.Contains(remote, name) {
-			continue
+	return cmp.Or(unread, u.contents.obstacle(data), err)
+}
+
+func (u *Uploader) noteNewest(names []string) {
+	var newest int64
+	for _, name := range names {
+		if made, own := u.policy.Time(name); own {
+			newest = max(newest, made.UnixMilli())
 		}
-		if err := u.folder.Remove(ctx, name); err != nil {
+	}
+	u.newest.Store(newest)
+}
+
+// remove accepts a denial, because withholding that right is a usual way to protect backups.
+func (u *Uploader) remove(ctx context.Context, names []string) error {
+	for _, name := range names {
+		if err := u.folder.Remove(ctx, name); bucket.IsDenied(err) {
+			u.keepsAll.Do(func() {
+				u.log.Info("old backups stay in the bucket, because deleting is denied; expire them with a lifecycle rule")
+			})
+			return nil
+		} else if err != nil {
 			return fmt.Errorf("delete %s: %w", name, err)
 		}
 	}

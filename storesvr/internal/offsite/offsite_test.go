@@ -18,6 +18,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/bucket/buckettest"
 	"github.com/seqsvr/seqsvr/internal/retention"
+	"github.com/seqsvr/seqsvr/internal/testkit/backuptest"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -65,8 +66,10 @@ func TestInterruptedUploadsAreReportedInvisibleAndRepeated(t *testing.T) {
 		return u
 	}
 	direct, relayed := open(server), open(relay(t, server, &limit))
+	set := backuptest.New("prod", "a")
+	own := dataOf(set)
 	write := func(age time.Duration, size int) (name string, content []byte) {
-		name, content = policy.Name(time.Now().Add(-age)), bytes.Repeat([]byte("counters"), size/8)
+		name, content = policy.Name(time.Now().Add(-age)), append(set.Backup(time.Now()), bytes.Repeat([]byte("counters"), size/8)...)
 		testenv.Must(t, os.WriteFile(filepath.Join(dir, name), content, 0o600))
 		return name, content
 	}
@@ -78,12 +81,12 @@ func TestInterruptedUploadsAreReportedInvisibleAndRepeated(t *testing.T) {
 	}
 	oldest, _ := write(9*time.Hour, 800)
 	older, _ := write(8*time.Hour, 800)
-	testenv.Must(t, direct.sync(t.Context(), direct.localBackups()))
+	testenv.Must(t, direct.sync(t.Context(), direct.localBackups(), own))
 	expect(oldest, older)
 
 	limit.Store(300 << 10)
 	small, _ := write(7*time.Hour, 1<<20)
-	if err := relayed.sync(t.Context(), relayed.localBackups()); err == nil {
+	if err := relayed.sync(t.Context(), relayed.localBackups(), own); err == nil {
 		t.Fatal("the upload was not interrupted")
 	}
 	expect(oldest, older)
@@ -91,7 +94,7 @@ func TestInterruptedUploadsAreReportedInvisibleAndRepeated(t *testing.T) {
 	large, content := write(time.Hour, 20<<20) // an upload in several parts
 	ctx, stop := context.WithCancel(t.Context())
 	var running sync.WaitGroup
-	running.Go(func() { relayed.Run(ctx) })
+	running.Go(func() { relayed.Run(ctx, own) })
 	defer running.Wait()
 	defer stop()
 	testenv.Eventually(t, time.Minute, "the report", func() bool { return strings.Contains(relayed.Failure(), "upload "+large) })

@@ -1,0 +1,165 @@
+package copies
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/status"
+)
+
+var errNoBackup = errors.New("it has no backup to use: name a folder that backup_url has named, or a *.seqbackup in it")
+
+// lineage has the copies whose cluster is known, newest first.
+type lineage []*Copy
+
+func (l lineage) newest(id string) *Copy { return first(l, func(c *Copy) bool { return c.ID() == id }) }
+
+// replaced reports whether one cluster was restored from another, which has made no backup since.
+func (l lineage) replaced(successor, id string) bool {
+	made := l.newest(id).Made
+	return slices.ContainsFunc(l, func(c *Copy) bool { return c.ID() == successor && status.Replaced(c.Meta.Recovery.Ancestors, id, made) })
+}
+
+// current returns the first copy of each cluster among some copies, unless another of them has replaced it.
+func (l lineage) current(among []*Copy) []*Copy {
+	clusters := onePerCluster(among)
+	current := filter(clusters, func(c *Copy) bool {
+		return !slices.ContainsFunc(clusters, func(other *Copy) bool { return l.replaced(other.ID(), c.ID()) })
+	})
+	if len(current) == 0 { // They were restored into each other.
+		return clusters
+	}
+	return current
+}
+
+func onePerCluster(all []*Copy) (firsts []*Copy) {
+	for _, c := range all {
+		if lineage(firsts).newest(c.ID()) == nil {
+			firsts = append(firsts, c)
+		}
+	}
+	return firsts
+}
+
+// identify decides whose backups are loaded. It returns the copy that stands for that cluster.
+func (p *Plan) identify(all []*Copy) (anchor *Copy, err error) {
+	q := &p.request
+	known := lineage(filter(newestFirst(all), func(c *Copy) bool { return c.Meta != nil }))
+	named := filter(all, func(c *Copy) bool { return c.Origin == Named })
+	for _, c := range named {
+		if g := &c.Meta.Genesis; q.Recover != "" && (g.Cluster != q.Cluster || g.Set != q.Recover) {
+			return nil, fmt.Errorf("%s is from Set %s of cluster %s, but this node is configured for Set %s of %s", c.Name, g.Set, g.Cluster, q.Recover, q.Cluster)
+		}
+	}
+	if len(named) > 0 {
+		anchor = known.current(named)[0]
+	} else if anchor, err = p.chooseCluster(known); errors.Is(err, errNoBackup) {
+		return nil, cmp.Or(p.checkUnreadable(all), err)
+	} else if err != nil {
+		return nil, err
+	}
+
+	p.chosen, p.own = map[string]bool{}, map[string]bool{}
+	for _, c := range known.current(append(named, anchor)) {
+		p.chosen[c.ID()] = true
+	}
+	for _, c := range onePerCluster(known) {
+		for id := range p.chosen {
+			if c.ID() == id || known.replaced(id, c.ID()) || known.replaced(c.ID(), id) {
+				p.own[c.ID()] = true
+			}
+		}
+		if c.ID() == q.ClusterID || lineage(named).newest(c.ID()) != nil {
+			p.own[c.ID()] = true
+		}
+		if !p.concerns(c, anchor) {
+			p.note("ignoring the backups of %s", c.Whose())
+		} else if c.ID() != anchor.ID() && c.Dated() && c.Made.After(known.newest(anchor.ID()).Made) {
+			p.note("warning: %s is newer, but from %s: for its users and settings, name it instead", c.Name, c.Whose())
+		} else if len(named) == 0 && known.replaced(anchor.ID(), c.ID()) {
+			p.note("assuming that this cluster has replaced %s; if it was a rehearsal, name %s instead", c.Whose(), Quote(c.Name))
+		}
+	}
+	return anchor, nil
+}
+
+// chooseCluster chooses where the operator has named no file. It refuses to guess.
+func (p *Plan) chooseCluster(known lineage) (*Copy, error) {
+	q := &p.request
+	offered := filter(known, func(c *Copy) bool { return c.Origin != Nearby && !status.AwaitsRestore(c.Meta.Closed) })
+	if len(offered) == 0 {
+		return nil, fmt.Errorf("the folder cannot be restored: %w", errNoBackup)
+	}
+	if c := lineage(offered).newest(q.ClusterID); c != nil {
+		return c, nil
+	}
+	fitting := known.current(filter(offered, func(c *Copy) bool { return q.Cluster == "" || c.Meta.Genesis.Cluster == q.Cluster }))
+	// A cluster that has lost only part of its data needs its own backups.
+	needsOwn := q.ClusterID != "" && slices.ContainsFunc(q.Sets, func(s TargetSet) bool { return s.Lost })
+	problem := "the folder has no backup of this cluster, " + q.Cluster
+	switch {
+	case len(fitting) == 1 && !needsOwn:
+		return fitting[0], nil
+	case len(fitting) > 1:
+		problem = "the folder has backups of several clusters"
+	case q.Recover != "":
+		return nil, fmt.Errorf("%s, but one of %s: nothing was changed: name another folder, or correct the setting cluster", problem, offered[0].Whose())
+	default:
+		fitting = known.current(offered)
+	}
+	var choices []string
+	var advised []*Copy
+	for _, cluster := range fitting {
+		if c := first(offered, func(c *Copy) bool { return c.ID() == cluster.ID() && p.canBeBase(c) }); c != nil {
+			advised = append(advised, c)
+			choices = append(choices, fmt.Sprintf("%s for %s, as of %s", Quote(c.Name), c.Whose(), c.Made.Format(time.RFC3339)))
+		}
+	}
+	if advised == nil {
+		return nil, fmt.Errorf("%s, but %w", problem, errNoBackup)
+	}
+	return nil, &adviceError{fmt.Errorf("%s: nothing was changed: in place of the folder, name %s", problem, strings.Join(choices, "; or ")), advised}
+}
+
+// concerns reports whether a copy may hold numbers that the target has issued. A cluster of the same name
+// may: it can be a restore that recorded no lineage, or a start at 1 by mistake. Its counters are
+// loaded, because raising a counter never repeats a number.
+func (p *Plan) concerns(c, anchor *Copy) bool {
+	return c.Meta == nil || p.Owns(c) || c.Meta.Genesis.Cluster == anchor.Meta.Genesis.Cluster
+}
+
+func (p *Plan) canBeBase(c *Copy) bool {
+	return c.Err == nil && (p.request.Recover == "" || c.Set == p.request.Recover)
+}
+
+// chooseBase takes the settings from the most current copy of the anchor's cluster.
+func (p *Plan) chooseBase(anchor *Copy) error {
+	candidates := filter(p.Visible, func(c *Copy) bool { return c.ID() == anchor.ID() && p.canBeBase(c) })
+	if len(candidates) == 0 {
+		return fmt.Errorf("%s has no usable backup of Set %s here: nothing was changed: name a file of that Set", anchor.Whose(), cmp.Or(p.request.Recover, anchor.Set))
+	}
+	if p.request.Recover == "" {
+		p.Base = slices.MaxFunc(candidates, func(a, b *Copy) int {
+			return cmp.Or(cmp.Compare(a.Meta.Users.Version, b.Meta.Users.Version), cmp.Compare(a.Meta.Published.Map.Version, b.Meta.Published.Map.Version))
+		})
+		return nil
+	}
+	if !slices.Contains(candidates, anchor) {
+		anchor = cmp.Or(first(candidates, (*Copy).Dated), candidates[0])
+	}
+	bySettings(candidates, anchor)
+	if p.Base = candidates[0]; p.Base.Meta.Users.Version != anchor.Meta.Users.Version {
+		p.note("warning: %s may have other users than %s: check seqctl user list afterwards", p.Base.Name, anchor.Name)
+	}
+	p.Visible = filter(p.Visible, p.bearsOnBase)
+	return nil
+}
+
+// bearsOnBase reports whether a copy may have keys of the Set that is recovered.
+func (p *Plan) bearsOnBase(c *Copy) bool {
+	return c.Set == p.Base.Set || c.Meta == nil || c.Ranges().Overlaps(p.Base.Ranges())
+}

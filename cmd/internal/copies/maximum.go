@@ -1,0 +1,117 @@
+package copies
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/bucket"
+	"github.com/seqsvr/seqsvr/internal/growth"
+	"github.com/seqsvr/seqsvr/internal/retention"
+)
+
+// clockSlack is how far the dates of two stores' backups may disagree with their order in the log.
+const clockSlack = 10 * time.Second
+
+// sameLog reports whether c was taken from the same Raft log as old, with no restore between them. The
+// header of a backup of a stopped store does not say, because its last entries may be uncommitted.
+func (c *Copy) sameLog(old *Copy) bool {
+	return old.Heading.Applied > 0 && c.Set == old.Set && c.Meta.Closed == "" &&
+		old.Covers.BootstrapID == c.Meta.Genesis.Founding && old.Covers.Floor == c.Untouched && (old.Meta == nil || old.ID() == c.ID())
+}
+
+func (c *Copy) index() uint64 { return cmp.Or(c.Applied, c.Heading.Applied) }
+
+// follows reports whether c is from no earlier in the same log. Indexes repeat after a rollback, so the
+// date and the recorded growth must agree.
+func (c *Copy) follows(old *Copy) bool {
+	grown := max(c.Covers.Growth, c.Meta.Recovery.Growth.Total)
+	later := !old.Made.After(c.Made) || old.Err == nil && old.index() < c.Applied && old.Made.Sub(c.Made) < clockSlack
+	return c != old && c.sameLog(old) && old.index() <= c.Applied && later && old.Covers.Growth <= grown+growth.BaseMargin/2
+}
+
+// showsRollbackOf reports whether the log went back after old was made.
+func (c *Copy) showsRollbackOf(old *Copy) bool {
+	return c.sameLog(old) && c.Applied < old.index() && c.Made.Sub(old.Made) > clockSlack
+}
+
+// receivedFrom reports whether the keys that c shares with old were migrated to c's Set afterwards, and
+// have been through no restore since.
+func (c *Copy) receivedFrom(old *Copy) bool {
+	return c.ID() == old.ID() && c.Set != old.Set && c.Meta.Closed == "" && c.Made.After(old.Made) &&
+		c.Meta.Published.Map.Version > old.Meta.Published.Map.Version && c.lastMigration() >= old.lastMigration() &&
+		!slices.ContainsFunc(c.Meta.Recovery.Restores, func(ms int64) bool { return ms >= old.Made.UnixMilli() })
+}
+
+// continuation returns a later copy of the same Set if the heads show that old adds nothing to the
+// others, and otherwise nil.
+func (p *Plan) continuation(old *Copy, others []*Copy) *Copy {
+	later := first(others, func(c *Copy) bool { return c.follows(old) })
+	if later == nil || first(p.Visible, func(c *Copy) bool { return c.showsRollbackOf(old) }) != nil {
+		return nil
+	}
+	if old.Meta == nil { // Only a checksum of its ranges is known.
+		return first(others, func(c *Copy) bool {
+			return c.follows(old) && (c.lastMigration() == 0 || c.Covers.Ranges == old.Covers.Ranges)
+		})
+	}
+	rest := old.Ranges()
+	for _, c := range others {
+		if c.follows(old) || c.receivedFrom(old) {
+			if rest = rest.without(c.Ranges()); len(rest) == 0 {
+				return later
+			}
+		}
+	}
+	return nil
+}
+
+// required reports whether a copy is loaded even if it seems to add nothing.
+func (p *Plan) required(c *Copy) bool { return c == p.Base || c.Origin >= OwnData }
+
+func (p *Plan) leaveOutContinued() {
+	p.Load = slices.Clone(p.Visible)
+	for i, c := range slices.Backward(p.Visible) {
+		if !p.required(c) && p.continuation(c, p.Load) != nil {
+			p.Load = slices.Delete(p.Load, i, i+1)
+		}
+	}
+}
+
+// checkUnreadable refuses while a copy that may be ahead cannot be read.
+func (p *Plan) checkUnreadable(all []*Copy) error {
+	var problems, flags []string
+	archived := 0
+	for _, c := range filter(all, func(c *Copy) bool { return c.Err != nil }) {
+		switch later := p.continuation(c, p.Visible); {
+		case p.Base != nil && p.request.Recover != "" && !p.bearsOnBase(c):
+		case later != nil:
+			p.note("%s cannot be read, but %s continues it: %v", c.Name, later.Name, c.Err)
+		case errors.Is(c.Err, bucket.ErrArchived) && p.hasLaterByName(c):
+			archived++
+		default:
+			problems = append(problems, fmt.Sprintf("%s may have newer data, but cannot be read (%v)", c.Name, c.Err))
+			flags = append(flags, Flag(c.Name))
+		}
+	}
+	if archived > 0 {
+		p.note("assuming that %d archived backups add nothing, because their names show that they are older", archived)
+	}
+	if problems == nil {
+		return nil
+	}
+	return errors.New(strings.Join(problems, "; ") + ": nothing was changed: make it readable, or repeat the command with " +
+		strings.Join(flags, " ") + ", and with another node's newest backup or a --margin that covers what is lost")
+}
+
+// hasLaterByName reports whether a store's name for old shows that its Set has a later, readable copy.
+func (p *Plan) hasLaterByName(old *Copy) bool {
+	name := baseName(old.Name)
+	made := retention.TimeIn(name)
+	return !made.IsZero() && slices.ContainsFunc(p.Visible, func(c *Copy) bool {
+		return p.Owns(c) && c.Dated() && strings.HasPrefix(name, c.Set+"-") && c.Made.After(made)
+	})
+}

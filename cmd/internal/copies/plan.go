@@ -1,0 +1,129 @@
+package copies
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/terms"
+)
+
+// Request is what a command knows of its target, and what the operator has allowed. The zero Request
+// stands for a new, closed cluster of any name, which is what seqctl verify assumes.
+type Request struct {
+	// Cluster is the target's name. ClusterID is empty unless the target has data of its own.
+	Cluster, ClusterID string
+	// Sets lists the Sets of a running target.
+	Sets []TargetSet
+	// Recover names the Set that seqsvr recover rebuilds.
+	Recover string
+	// Margin and Exclude are the flags of these names.
+	Margin  terms.Seq
+	Exclude Exclusions
+}
+
+// TargetSet is a Set of the cluster that is restored.
+type TargetSet struct {
+	Name   string
+	Ranges Ranges
+	// Closed is true if the restore will open the Set. Lost is true if its counters are missing or stale.
+	Closed, Lost bool
+}
+
+// Plan says what to load.
+type Plan struct {
+	// Base supplies the users and settings.
+	Base *Copy
+	// Load has Base, and every other copy to load, newest first.
+	Load []*Copy
+	// Visible has every readable copy that concerns the target, whether it is loaded or not.
+	Visible []*Copy
+
+	request Request
+	// chosen has the IDs of the clusters whose backups the operator has asked for. own adds their
+	// ancestors and successors.
+	chosen, own map[string]bool
+	notes       []string
+}
+
+// Decide applies the package's rules. It does no I/O, and does not change the copies.
+func Decide(all []*Copy, q Request) (*Plan, error) {
+	if c := first(all, func(c *Copy) bool { return c.Origin == Named && c.Err != nil }); c != nil {
+		return nil, c.namedErr()
+	}
+	p := &Plan{request: q}
+	anchor, err := p.identify(all)
+	if err != nil {
+		return nil, err
+	}
+	all = filter(newestFirst(all), func(c *Copy) bool { return p.concerns(c, anchor) })
+	p.Visible = filter(all, func(c *Copy) bool { return c.Err == nil })
+	noBase := p.chooseBase(anchor)
+	p.leaveOutContinued()
+	if err = cmp.Or(p.checkUnreadable(all), noBase); err == nil {
+		err = p.checkCoverage()
+	}
+	if err != nil {
+		return nil, &adviceError{err, filter(p.Visible, p.isRead)}
+	}
+	return p, nil
+}
+
+// adviceError is a refusal whose advice holds only if some copies are intact.
+type adviceError struct {
+	error
+	reliesOn []*Copy
+}
+
+func newestFirst(all []*Copy) []*Copy {
+	return slices.SortedStableFunc(slices.Values(all), func(a, b *Copy) int { return b.Made.Compare(a.Made) })
+}
+
+// Owns reports whether a copy is from the cluster that is restored, an ancestor or a successor. Any other
+// supplies only counters.
+func (p *Plan) Owns(c *Copy) bool { return p.own[c.ID()] }
+
+// Ancestors returns the lineage of a cluster into which the plan is restored at the given time.
+func (p *Plan) Ancestors(targetID string, now time.Time) map[string]int64 {
+	ancestors := map[string]int64{}
+	own := filter(p.Visible, p.Owns)
+	for _, c := range own {
+		maps.Copy(ancestors, c.Meta.Recovery.Ancestors)
+	}
+	for _, c := range own {
+		ancestors[c.ID()] = max(ancestors[c.ID()], now.UnixMilli(), c.Made.UnixMilli())
+	}
+	delete(ancestors, targetID)
+	return ancestors
+}
+
+func (p *Plan) note(format string, args ...any) {
+	p.notes = append(p.notes, fmt.Sprintf(format, args...))
+}
+
+// Print describes the plan to the operator.
+func (p *Plan) Print(w io.Writer) {
+	fmt.Fprintf(w, "plan for %s, with the settings of %s:\n", p.Base.Whose(), p.Base.Name)
+	for _, c := range p.Load {
+		what := fmt.Sprintf("%s: Set %s, as of %s", c.Name, c.Set, c.AsOf().Format(time.RFC3339))
+		if !p.Owns(c) {
+			what += ", only the counters, because it is from another " + c.Whose()
+		} else if c.ID() != p.Base.ID() {
+			what += ", from " + c.Whose()
+		}
+		if c.Origin == Nearby || !p.Owns(c) {
+			fmt.Fprintf(w, "  also restoring %s; --exclude leaves it out\n", what)
+		} else {
+			fmt.Fprintf(w, "  restoring %s\n", what)
+		}
+	}
+	if others := len(p.Visible) - len(p.Load); others > 0 {
+		fmt.Fprintf(w, "  copies that add nothing to these: %d\n", others)
+	}
+	for _, note := range p.notes {
+		fmt.Fprintln(w, note)
+	}
+}

@@ -1,0 +1,105 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/cmd/internal/copies"
+	"github.com/seqsvr/seqsvr/internal/bucket/buckettest"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testkit/backuptest"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/node"
+	"github.com/seqsvr/seqsvr/node/cluster"
+)
+
+func TestRestoreDownloadsOneOfEighteenBackups(t *testing.T) {
+	store, set := buckettest.StartMemory(t), backuptest.New("prod", "a")
+	server := cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC
+	size := 0
+	for i := range 18 {
+		for uid := range uint64(3000) {
+			set.UIDs[uid] += 100
+		}
+		set.Applied++
+		content := set.Backup(time.Now().Add(time.Duration(i-18) * time.Minute))
+		store.Put(fmt.Sprintf("%02d.seqbackup", i), content)
+		size = len(content)
+	}
+	expectRun(t, server, "", "restore --yes "+store.URL, 1, "no backup of this cluster", "17.seqbackup")
+	refused := map[string]int{}
+	for _, name := range store.Names() {
+		refused[name] = store.Sent(name)
+	}
+	expectRun(t, server, "", "restore --yes --margin 5 "+strings.Replace(store.URL, "?", "/17.seqbackup?", 1), 0, "plan for cluster prod (ID a)")
+	expectRun(t, server, "", "current 7 -o json", 0, `"current":1805`)
+	halves := 0
+	for name, before := range refused {
+		halves += 2 * (store.Sent(name) - before) / size
+	}
+	if halves != 2 {
+		t.Errorf("the restore has downloaded %d halves of a file, want one whole file", halves)
+	}
+}
+
+func TestBackupArrivesWhereItIsSent(t *testing.T) {
+	t.Parallel()
+	server := cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC
+	expectRun(t, server, "", "alloc 7", 0)
+	code, out, errs := ctl(server, "backup", "-", "--timeout", "30s")
+	if code != 0 || !strings.Contains(errs, fmt.Sprintf(" 1 keys, %d bytes", len(out))) {
+		t.Fatalf("exit %d, %s", code, errs)
+	}
+	file, link := write(t, "piped", out), filepath.Join(t.TempDir(), "link")
+	expectRun(t, server, "", "verify "+file, 0, " 1 keys")
+	expectRun(t, server, "", "verify -", 1, "standard input")
+
+	expectRun(t, server, "", "alloc 8", 0)
+	testenv.Must(t, os.Symlink(file, link))
+	expectRun(t, server, "", "backup "+link, 0)
+	expectRun(t, server, "", "verify "+file, 0, " 2 keys")
+}
+
+func TestRestoreOfOneSetTouchesAnotherOnlyIfItIsBehind(t *testing.T) {
+	t.Parallel()
+	server := cluster.StartFor(t, cluster.Options{Stores: 1, Sets: 2}).Endpoints().RPC
+	file := filepath.Join(t.TempDir(), "chat.seqbackup")
+	for _, command := range []string{"set move --from s1 --to s2 --range 0-10 --yes", "advance 7 --to 5", "advance 70 --to 5", "backup " + file} {
+		expectRun(t, server, "", command, 0)
+	}
+	expectRun(t, server, "", "backup -", 2, "pass --set")
+	restore := "restore --yes --margin 100 " + file + ".s2"
+	expectRun(t, server, "", restore, 0, "Set s1 is open and ahead")
+	expectRun(t, server, "", "current 7 70 -o json", 0, `"7","current":105`, `"70","current":5`)
+
+	c, err := copies.ReadNamed(t.Context(), file+".s1", io.Discard)
+	testenv.Must(t, err)
+	ahead := backuptest.Set{Meta: *c.Meta, Applied: c.Applied, UIDs: map[uint64]terms.Seq{70: 9000}}
+	testenv.Must(t, os.WriteFile(c.Name, ahead.Backup(c.Made), 0o600))
+	expectRun(t, server, "", restore, 0)
+	expectRun(t, server, "", "current 70 -o json", 0, `"current":9100`)
+}
+
+func TestNewerBackupInTheBucketClosesTheSet(t *testing.T) {
+	store, dir := buckettest.StartMemory(t), t.TempDir()
+	c := cluster.StartFor(t, cluster.Options{Stores: 1, Store: func(c *node.StoreConfig) { c.BackupDir, c.BackupURL = dir, store.URL }})
+	own, err := copies.ReadNamed(t.Context(), awaitBackup(t, dir, " 0 keys"), io.Discard)
+	testenv.Must(t, err)
+	ahead := backuptest.Set{Meta: *own.Meta, Applied: own.Applied + 1e6, UIDs: map[uint64]terms.Seq{7: 9000}}
+	testenv.Must(t, c.RestartStores(t.Context(), "s1", func(string) error {
+		store.Put("ahead.seqbackup", ahead.Backup(time.Now()))
+		return nil
+	}))
+	server := c.Endpoints().RPC
+	testenv.Eventually(t, 30*time.Second, "the Set to close", func() bool {
+		_, out, _ := ctl(server, "status")
+		return strings.Contains(out, "newer backup, ahead.seqbackup")
+	})
+	expectRun(t, server, "", "restore --yes --margin 100 "+store.URL, 0, "open again")
+	expectRun(t, server, "", "alloc 7 -o json", 0, `"first":9101`)
+}
