@@ -128,6 +128,9 @@ func (r *Request) decodeHashes(q *seqpb.AdvanceRequest) error {
 		if len(h) != 16 {
 			return invalid("hash %d has %d bytes, want 16", i, len(h))
 		}
+		if [16]byte(h) == [16]byte{} {
+			return invalid("hash %d is all zeros, which is the hash of no name", i)
+		}
 		r.Add(sp, sp.KeyOfHash([16]byte(h)), nil)
 	}
 	return nil

@@ -41,6 +41,9 @@ func (r *restoring) advanceFromFile(ctx context.Context, to *numbers.Raiser, fil
 	}
 	defer f.Close()
 	_, err = backup.ReadHistory(f, func(c backup.Counter, issued terms.Seq, gaps []state.Gap) error {
+		if c.Space.Kind == terms.KindName && c.Key.Hash() == [16]byte{} {
+			return nil // No name has this hash. Releases up to 0.6.0 let a caller advance it.
+		}
 		target, set, err := locate(to.Cl.Routes(), c)
 		if err != nil && !r.plan.Owns(file) || r.spared[set] { // This cluster need not have another's keys.
 			return nil
