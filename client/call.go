@@ -294,7 +294,7 @@ func (k *call) route(o *op, prev *node) *node {
 func (k *call) setExact(o *op, exact bool) {
 	o.exact = exact
 	if exact && o.method == methodAlloc && !o.hasID {
-		o.reqID, o.hasID = k.c.routes.exact.ids.Next(), true
+		o.reqID, o.hasID = k.c.routes.exact.ids.next(), true
 		if sp := spaceOf(k.c.routes.hub.Load(), o.id); sp != nil {
 			o.generatedAfter = sp.SwitchedMS
 		}
@@ -339,6 +339,7 @@ func (k *call) settle(o *op, r *reply) {
 	if r.code == seqpb.Code_CODE_REQUEST_ID_EXPIRED && !o.callersID && !o.maybeAllocated {
 		// The generated ID waited so long that later ones were used and evicted. No attempt has
 		// allocated, so the operation is retried with a new one, as after any temporary refusal.
+		k.c.routes.exact.ids.expired(o.reqID)
 		o.hasID = false
 		k.settle(o, &reply{code: seqpb.Code_CODE_BUSY, cause: r.cause})
 		return
@@ -384,6 +385,7 @@ func (k *call) fail(o *op, giveUp error) {
 		kind = KindUnknownResult
 	}
 	e := &Error{Kind: kind, Key: o.key, Epoch: uint64(o.epoch), Err: joinErrors(giveUp, cause), reads: o.method == methodCurrent, callersID: o.callersID}
+	e.expired = o.maybeAllocated && o.code == seqpb.Code_CODE_REQUEST_ID_EXPIRED
 	if o.node != nil {
 		e.Owner = o.node.addr
 	}

@@ -48,6 +48,8 @@
 //	Unavailable      the node is unreachable, or the     retried
 //	                 client is closed (ErrClosed)
 //
+// An UnknownResult also matches ErrRequestIDExpired if no retry can resolve it.
+//
 // If a key changes owner while a call hangs on the old owner, the client does not wait for the
 // deadline. After half a second it retries the call on the new owner if the call is idempotent, and
 // otherwise fails it with UnknownResult.
@@ -61,6 +63,6 @@
 //
 // # Limitations
 //
-// The client does not hedge requests, cache numbers or prefetch them. Every number is the owner's
+// The client does not cache numbers or prefetch them. Every number is the owner's
 // answer to the call that returns it.
 package client

@@ -102,6 +102,8 @@ type Error struct {
 	advances bool
 	// callersID is set if the caller supplied a request ID, and can therefore repeat the call.
 	callersID bool
+	// expired is set if the result stays unknown, because the stores have evicted the request ID.
+	expired bool
 }
 
 func (e *Error) Error() string {
@@ -119,9 +121,12 @@ func (e *Error) Error() string {
 	if !e.reads {
 		b.WriteString(e.Kind.outcome())
 	}
-	if e.Kind == KindUnknownResult && e.callersID {
+	switch {
+	case e.expired:
+		b.WriteString("a retry cannot tell which; supply your own request id to retry for longer")
+	case e.Kind == KindUnknownResult && e.callersID:
 		b.WriteString("repeat the call with the same request id")
-	} else {
+	default:
 		b.WriteString(e.Kind.Remedy())
 	}
 	return b.String()
@@ -155,6 +160,9 @@ func (e *Error) cause() string {
 // SeqCode returns the error's protocol code. A server that uses this client can pass the code on to
 // its own callers.
 func (e *Error) SeqCode() seqpb.Code { return seqpb.Code(e.Kind) }
+
+// Is makes an unknown result that no retry can resolve match ErrRequestIDExpired too.
+func (e *Error) Is(target error) bool { return e.expired && target == ErrRequestIDExpired }
 
 // Unwrap returns the sentinel error of the kind, such as ErrBusy, and the underlying cause.
 func (e *Error) Unwrap() []error {

@@ -28,7 +28,7 @@ const (
 
 // exactNodes chooses, for each Set, the node that receives the calls for exact spaces.
 type exactNodes struct {
-	ids *terms.IDSource
+	ids requestIDs
 
 	mu sync.Mutex
 	// chosen maps each Set to the node in use. avoided maps each failed node to the time when it
@@ -40,7 +40,7 @@ type exactNodes struct {
 }
 
 func newExactNodes() *exactNodes {
-	return &exactNodes{ids: terms.NewIDSource(), chosen: map[string]string{}, avoided: map[string]time.Time{}, latencies: map[string]latency.Estimate{}}
+	return &exactNodes{chosen: map[string]string{}, avoided: map[string]time.Time{}, latencies: map[string]latency.Estimate{}}
 }
 
 // nodeFor returns the node that receives this client's calls for a Set's exact spaces. It returns

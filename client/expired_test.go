@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -55,7 +56,10 @@ func TestExpiredRequestIDIsReplacedOnlyIfNoAttemptCanHaveAllocated(t *testing.T)
 				if !errors.Is(err, c.want) || n.arrivals != c.attempts || time.Since(began) > time.Second {
 					t.Errorf("%d attempts in %v: %v", n.arrivals, time.Since(began), err)
 				}
-				if replaced := n.requestIDs[0] != n.requestIDs[n.arrivals-1]; replaced != (c.want == nil) {
+				if errors.Is(err, client.ErrRequestIDExpired) != (c.want != nil) {
+					t.Errorf("the error does not say that a retry is useless: %v", err)
+				}
+				if replaced := !terms.SameRun([16]byte([]byte(n.requestIDs[0])), [16]byte([]byte(n.requestIDs[n.arrivals-1]))); replaced != (c.want == nil) {
 					t.Errorf("the attempts had the IDs %x", n.requestIDs)
 				}
 			})

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -181,10 +182,11 @@ func testExpiredIDs(p *proxy, s session) {
 	// An ID that has expired before its first use is replaced, if it is the client's own.
 	var expired sync.Map
 	p.follow(func(x *exchange) {
+		run := generatedID.ReplaceAllString(x.body.RequestIDs[0], "$1") // Another process is ahead in it.
 		if x.n == 1 {
-			expired.Store(x.body.RequestIDs[0], true)
+			expired.Store(run, true)
 		}
-		if _, found := expired.Load(x.body.RequestIDs[0]); found {
+		if _, found := expired.Load(run); found {
 			x.refuseExpiredID()
 		} else {
 			x.ask()()
@@ -251,13 +253,13 @@ func TestResendAfterAnEviction(t *testing.T) {
 	}
 }
 
-var generatedID = regexp.MustCompile(`^(e55e951d-007a-8[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{8})([0-9a-f]{4})$`)
+var generatedID = regexp.MustCompile(`^e55e951d-007a-9[0-9a-f]{3}-([0-7][0-9a-f]{3}-[0-9a-f]{2})[0-9a-f]{6}([0-9a-f]{4})$`)
 
 // testGeneratedIDs takes more IDs than one run has. No node sees them.
 func testGeneratedIDs(p *proxy, s session) {
 	const calls, keysEach = 7, 10_000
 	var mu sync.Mutex
-	runs := map[string]map[uint64]bool{}
+	runs, salted := map[string]map[uint64]bool{}, map[string]bool{}
 	p.follow(func(x *exchange) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -272,6 +274,7 @@ func testGeneratedIDs(p *proxy, s session) {
 				runs[parts[1]] = map[uint64]bool{}
 			}
 			runs[parts[1]][count] = true
+			salted[strings.TrimSuffix(id, parts[2])] = true
 		}
 		x.failKeys(http.StatusBadRequest, "invalid_argument", false)
 	})
@@ -284,6 +287,9 @@ func testGeneratedIDs(p *proxy, s session) {
 	}
 	mu.Lock()
 	defer mu.Unlock()
+	if len(salted) < calls {
+		s.t.Errorf("%d calls drew %d salts, so copies of the process would share IDs", calls, len(salted))
+	}
 	distinct := 0
 	for run, counts := range runs {
 		distinct += len(counts)

@@ -110,8 +110,7 @@ func (s *State) alloc(sec terms.Section, op *Op) OpResult {
 	if earlier := s.findRequest(log, request); earlier != nil {
 		return s.replay(op, earlier)
 	}
-	counted := s.MarksEvicted() && terms.Counted(&op.ID)
-	if counted && s.Evicted.Covers(request) && !s.Bugs.ForgetEvictions {
+	if s.mayHaveEvicted(&op.ID, request) && !s.Bugs.ForgetEvictions {
 		return OpResult{Refusal: RefusedEvicted}
 	}
 	if s.Closed != "" {
@@ -144,8 +143,8 @@ func (s *State) alloc(sec terms.Section, op *Op) OpResult {
 	s.put(op.Key, rec.releasedAt(res.Bound))
 	s.grew(op.Key, last, res.Bound, false)
 	entry := request.Answered(last+1, uint32(op.Step))
-	entry.Counted = counted
-	s.markEvicted(log.Add(entry))
+	entry.Counted = s.MarksEvicted() && terms.Counted(&op.ID)
+	s.markEvicted(log, log.Add(entry))
 	return res
 }
 

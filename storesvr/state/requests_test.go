@@ -64,3 +64,24 @@ func TestRoundProposedBeforeTheVersionRoseKeepsItsGeneratedIDs(t *testing.T) {
 		t.Errorf("the retry got %+v", res)
 	}
 }
+
+func TestSaltedIDsOfARunGetTheirOwnNumbersAndShareOneMark(t *testing.T) {
+	// Replicas of 0.6.0 apply the same log at version 6, and mark none.
+	for version, marks := range map[uint32]int{6: 0, MaxVersion: 1} {
+		w := newExactOwner(t)
+		w.apply(SetVersion{Version: version})
+		var ids [][16]byte
+		for i := range uint16(4000) {
+			own, uuid4 := [16]byte{1, 9: byte(i), 10: byte(i >> 8)}, terms.SaltedID(uint32(i), 0, 0)
+			uuid4[6], uuid4[8] = 0x40, 0x80
+			ids = append(ids, terms.SaltedID(7, uint64(i)<<16, i/2), own, uuid4) // two copies of a process
+		}
+		round := Round{AgeMS: 1, GeneratedMax: 1024, RequestsMax: 1024}
+		if last := w.allocAt(round, ids...); int(last.Bound) != len(ids) || len(w.Evicted.Marks()) != marks {
+			t.Errorf("version %d: %d numbers, and %d marks", version, last.Bound, len(w.Evicted.Marks()))
+		}
+		if res := w.allocAt(round, ids[3]); (res.Refusal == RefusedEvicted) != (marks > 0) {
+			t.Errorf("version %d: the retry got %+v", version, res)
+		}
+	}
+}

@@ -46,5 +46,5 @@ func (c Round) tick(s *State) {
 		return
 	}
 	s.Requests.Advance(c.NowMS, c.AgeMS, c.RequestsMax)
-	s.markEvicted(s.Generated.Advance(c.NowMS, c.AgeMS, c.GeneratedMax))
+	s.markEvicted(&s.Generated, s.Generated.Advance(c.NowMS, c.AgeMS, c.GeneratedMax))
 }

@@ -1,6 +1,6 @@
 import type { Entry } from "./backend.js";
 import { type Cluster, type Node, oldNode } from "./cluster.js";
-import { newRequestId } from "./requestid.js";
+import { endRunOf, newRequestId } from "./requestid.js";
 import type { Request } from "./transport.js";
 import { decoders, encode, Failure, hasKeys, maxNodeTimeout, pathOf, type Result } from "./wire.js";
 
@@ -179,6 +179,7 @@ function refuse(entry: Entry, failure: Failure): void {
   } else if (entry.uncertain) {
     entry.fail("unknown_result", "an earlier attempt may have allocated, and the cluster has forgotten its request ID");
   } else if (entry.args.generatedId) {
+    endRunOf(entry.args.requestId);
     entry.args.requestId = newRequestId(); // The old one has allocated nothing, so the entry is sent again.
   } else {
     entry.fail(failure.kind, failure.message);

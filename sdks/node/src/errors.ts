@@ -9,7 +9,7 @@ export class SeqsvrError extends Error {
   override name = "SeqsvrError";
   /** The cause in machine-readable form, such as `invalid_argument` or `unavailable`. */
   readonly kind: string;
-  /** Whether the call may have used numbers. If so, repeat it with `requestId` to get them. */
+  /** Whether the call may have used numbers. After an `UnavailableError`, repeat it with `requestId` to get them. */
   readonly mayHaveAllocated: boolean;
   /** The allocation's request ID, whether given or generated. */
   readonly requestId: string | undefined;

@@ -22,7 +22,7 @@ test("concurrent calls share a request, and a bad one fails alone", async (t) =>
   assert.equal(node.requests.length, 1);
   assert.equal(node.requests[0].url, "/tools/seq/v1/alloc?numbers=string");
   assert.deepEqual(node.requests[0].body.keys, ["bad", "a", "a", "18446744073709551615"]);
-  assert.match(node.requests[0].body.request_ids[0], /^e55e951d-007a-8\w{3}-[89ab]\w{3}-\w{12}$/);
+  assert.match(node.requests[0].body.request_ids[0], /^e55e951d-007a-9\w{3}-[0-7]\w{3}-\w{12}$/);
   await assert.rejects(conv.allocMany("abc"), RefusedError);
   await assert.rejects(conv.alloc("a", { signal: {} }), RefusedError);
   assert.deepEqual(await conv.allocMany([]), []);
@@ -234,7 +234,7 @@ test("generated request IDs are distinct UUIDs", async (t) => {
     .allocMany(Array.from({ length: 1000 }, () => "a"));
   const ids = node.requests.flatMap((request) => request.body.request_ids);
   assert.equal(new Set(ids).size, 1000);
-  for (const id of ids) assert.match(id, /^e55e951d-007a-8[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$/);
+  for (const id of ids) assert.match(id, /^e55e951d-007a-9[0-9a-f]{3}-[0-7][0-9a-f]{3}-[0-9a-f]{12}$/);
 });
 
 test("close fails the calls in flight and later ones", async (t) => {

@@ -104,8 +104,23 @@ def test_a_name_that_does_not_resolve_is_the_cause(monkeypatch: pytest.MonkeyPat
 def test_a_forked_child_makes_request_ids_of_its_own() -> None:
     parent = new_request_id()
     if (child := os.fork()) == 0:
-        os._exit(new_request_id()[:-4] == parent[:-4])
+        os._exit(new_request_id()[19:26] == parent[19:26])
     assert os.waitpid(child, 0)[1] == 0
+
+
+def test_copies_of_a_process_with_its_pid_share_no_request_id(monkeypatch: pytest.MonkeyPatch) -> None:
+    pid = os.getpid()
+    monkeypatch.setattr(os, "getpid", lambda: pid)
+    new_request_id()
+    read, write = os.pipe()
+    for _ in range(3):
+        if (child := os.fork()) == 0:
+            os.write(write, f"{new_request_id()}\n".encode())
+            os._exit(0)
+        os.waitpid(child, 0)
+    os.close(write)
+    with os.fdopen(read) as ids:
+        assert len(set(ids)) == 3
 
 
 def test_uuids_and_none_are_accepted(node: Node) -> None:

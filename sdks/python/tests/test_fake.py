@@ -41,7 +41,7 @@ def test_lost_reply_is_recovered_with_the_request_id_of_the_error():
     error = pickle.loads(pickle.dumps(caught.value))
     assert error.may_have_allocated
     assert error.request_id.startswith("e55e951d-007a-")
-    assert uuid.UUID(error.request_id).version == 8
+    assert str(uuid.UUID(error.request_id)) == error.request_id
     assert conv.alloc("a", request_id=error.request_id).replayed
 
 

@@ -3,6 +3,8 @@ package requestlog
 import (
 	"slices"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
 const (
@@ -19,7 +21,7 @@ const (
 // A client's IDs count up (see terms.Counted), so one mark stands for all that were dropped of a run:
 // the highest. This needs no clock of the client, and also stops a first attempt that arrives long
 // after its retry. A mark covers an ID that was never used only if the client has sent a later one,
-// and the Log has dropped that already.
+// and the Log has dropped that already, or if another client has the same run (see terms.Salted).
 //
 // Like Log, it is replicated state. IDs are given by their last 8 bytes.
 type Evicted struct {
@@ -62,6 +64,21 @@ func (v *Evicted) Add(dropped []Chunk, ageMS int64) {
 		for i := range c.Entries {
 			if e := &c.Entries[i]; e.Counted {
 				v.mark(e.ID[1], ageMS)
+			}
+		}
+	}
+}
+
+// CoversSalted is Covers for a salted ID.
+func (v *Evicted) CoversSalted(r Request) bool { return v.covers(r.ID[1] &^ terms.SaltBits) }
+
+// AddSalted is Add for the salted IDs among generated ones. They need no flag in their entries: the
+// other IDs that are not counted are standard UUIDs, in which the top bit is set.
+func (v *Evicted) AddSalted(dropped []Chunk, ageMS int64) {
+	for _, c := range dropped {
+		for i := range c.Entries {
+			if e := &c.Entries[i]; !e.Counted && e.ID[1]>>63 == 0 {
+				v.mark(e.ID[1]&^terms.SaltBits, ageMS)
 			}
 		}
 	}

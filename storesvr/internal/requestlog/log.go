@@ -175,12 +175,24 @@ func (l *Log) trim() (dropped []Chunk) {
 	return dropped
 }
 
+// CompleteSinceMS returns the Unix time from which the log has every request.
+func (l *Log) CompleteSinceMS() int64 { return l.corrected(l.SinceMS) }
+
+// corrected returns the time of a dropped entry. If that is far in the future, the clock has been set
+// back since. The entry is then dated by the age of the oldest chunk, which is newer.
+func (l *Log) corrected(droppedMS int64) int64 {
+	if droppedMS <= l.NowMS+Window.Milliseconds() || len(l.Chunks) == 0 {
+		return droppedMS
+	}
+	return l.NowMS - (l.AgeMS - l.Chunks[0].AgeMS) + 1
+}
+
 // Retention returns how long entries are currently kept: Window, or less after an eviction.
 func (l *Log) Retention(now time.Time) time.Duration {
 	if l.EvictedMS == 0 {
 		return Window
 	}
-	return min(max(now.Sub(time.UnixMilli(l.EvictedMS)), time.Millisecond), Window)
+	return min(max(now.Sub(time.UnixMilli(l.corrected(l.EvictedMS))), time.Millisecond), Window)
 }
 
 // Find returns the entry of a request, or nil.

@@ -133,3 +133,16 @@ func TestParsingRejectsDamagedRequestLog(t *testing.T) {
 		}
 	}
 }
+
+func TestWindowRecoversAfterAFastClockIsCorrected(t *testing.T) {
+	const now, month, minute = 1_800_000_000_000, 30 * 24 * 3_600_000, 60_000
+	var l Log
+	l.Advance(now+month, 1, ChunkEntries)
+	for i := range uint64(3 * ChunkEntries) {
+		l.Add(Entry{ID: [2]uint64{i, i}, First: 1, Count: 1})
+	}
+	l.Advance(now+minute, 1+minute, 0)
+	if since, kept := l.CompleteSinceMS(), l.Retention(time.UnixMilli(now+minute)); since != now+1 || kept.Round(time.Second) != time.Minute {
+		t.Errorf("a minute after an eviction at %d: complete since %d, and kept for %v", int64(now), since, kept)
+	}
+}

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from ._backend import Entry, Json, Lane
 from ._errors import RefusedError
 from ._nodes import AVOID_ANSWERED, AVOID_SILENT
-from ._requestid import new_request_id
+from ._requestid import end_run_of, new_request_id
 from ._transport import OldNodeError, Request, RetryableError, Transport, describe, refusal, retryable
 
 WAITS_MAX = 8  # how many waits of silence an attempt outlasts before its connection is closed
@@ -195,6 +195,7 @@ def _refuse(entry: Entry, error: RefusedError) -> None:
     elif entry.in_doubt:
         entry.fail(RefusedError("unknown_result", "an earlier attempt may have allocated, and the cluster has forgotten its request ID"))
     elif entry.generated_id:
+        end_run_of(entry.request_id)
         entry.request_id = new_request_id()  # The old one has allocated nothing, so the entry is sent again.
     else:
         entry.fail(error)

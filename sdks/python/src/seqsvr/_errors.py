@@ -5,7 +5,7 @@ class SeqsvrError(Exception):
     """A call failed.
 
     If `may_have_allocated` is true, a number may have been issued without reaching the caller.
-    Repeat the call with `request_id` to get that number.
+    Repeat the call with `request_id` to get that number, unless the error is a RefusedError.
     """
 
     def __init__(self, kind: str, message: str, may_have_allocated: bool = False, request_id: str | None = None) -> None:

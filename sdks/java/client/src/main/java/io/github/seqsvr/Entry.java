@@ -95,6 +95,7 @@ final class Entry {
         } else if (uncertain) {
             refuse("unknown_result", "an earlier attempt may have allocated, and the cluster has forgotten its request ID");
         } else if (args.requestId == null) {
+            RequestIds.endRunOf(requestId);
             requestId = RequestIds.next(); // The old one has allocated nothing, so the entry is sent again.
         } else {
             refuse(failure.kind, failure.getMessage());

@@ -45,7 +45,7 @@ class SeqsvrClientTest {
             assertEquals(odd, results.get(6).get().key());
             assertEquals(1, node.requests.size());
             assertEquals("/tools/seq/v1/alloc", node.requests.get(0).exchange().getRequestURI().toString());
-            assertTrue(node.requests.get(0).body().list("request_ids", String.class).get(0).startsWith("e55e951d-007a-8"));
+            assertTrue(node.requests.get(0).body().list("request_ids", String.class).get(0).startsWith("e55e951d-007a-9"));
             assertEquals(List.of(), conv.async().allocMany(List.of()).join());
         }
     }
