@@ -9,14 +9,15 @@ import (
 
 	kitex "github.com/cloudwego/kitex/client"
 
-	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/adminrpc"
 	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/rpc/controlforms"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/node/internal/traffic"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/admin"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb/control"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/setadmin"
 )
 
@@ -30,7 +31,7 @@ const (
 	statusTimeout = 2 * time.Second
 )
 
-// adminForwarder implements an AllocSvr's Admin and SetAdmin services. It forwards calls to its
+// adminForwarder implements an AllocSvr's administration services. It forwards calls to its
 // Set's leader, or to the directory's leader if they concern all Sets.
 type adminForwarder struct {
 	unaryCalls
@@ -50,12 +51,16 @@ func newAdminForwarder(as rpc.Dialer, node string, leader func() string, addrs [
 type unaryCalls struct {
 	*admin.Calls
 	*setAdminCalls
+	*controlCalls
 }
 
-type setAdminCalls = setadmin.Calls
+type (
+	setAdminCalls = setadmin.Calls
+	controlCalls  = control.Calls
+)
 
 func unaryCallsOf(c kitex.Client) unaryCalls {
-	return unaryCalls{admin.NewCalls(c), setadmin.NewCalls(c)}
+	return unaryCalls{admin.NewCalls(c), setadmin.NewCalls(c), control.NewCalls(c)}
 }
 
 type (
@@ -66,13 +71,19 @@ type (
 	}
 )
 
-var adminMethods, setAdminMethods = admin.NewServiceInfo().Methods, setadmin.NewServiceInfo().Methods
+var (
+	adminMethods    = admin.NewServiceInfo().Methods
+	setAdminMethods = setadmin.NewServiceInfo().Methods
+	controlMethods  = control.NewServiceInfo().Methods
+)
 
 func remoteCall(method string, request, response any) adminrpc.Attempt {
 	return func(ctx context.Context, c *rpc.AdminConn) (*seqpb.Refusal, error) {
 		service := c.Admin
 		if setAdminMethods[method] != nil {
 			service = c.SetAdmin
+		} else if controlMethods[method] != nil {
+			service = c.Control
 		}
 		// Give each attempt its own reply buffer, because one that timed out may still write to it.
 		r := reflect.New(reflect.TypeOf(response).Elem()).Interface().(result)
@@ -118,10 +129,7 @@ func (f *adminForwarder) Call(ctx context.Context, method string, request, respo
 // Status answers requests for traffic samples and for the busiest keys locally, and forwards all others.
 func (f *adminForwarder) Status(ctx context.Context, q *seqpb.StatusRequest) (*seqpb.StatusReply, error) {
 	if q.GetTop() {
-		if err := access.LoginOf(ctx).May(access.TopRule); err != nil {
-			return nil, err
-		}
-		return &seqpb.StatusReply{Top: f.traffic.Top.Estimate(time.Now())}, nil
+		return controlforms.ServeTop(ctx, f)
 	}
 	if q.GetTraffic() {
 		return &seqpb.StatusReply{Traffic: f.traffic.Samples()}, nil
@@ -129,9 +137,14 @@ func (f *adminForwarder) Status(ctx context.Context, q *seqpb.StatusRequest) (*s
 	return f.unaryCalls.Status(ctx, q)
 }
 
+// Top reports this node's busiest keys, spaces and users.
+func (f *adminForwarder) Top(context.Context, *seqpb.TopRequest) (*seqpb.TopReply, error) {
+	return &seqpb.TopReply{Entries: f.traffic.Top.Estimate(time.Now()).Entries}, nil
+}
+
 // recordEvent adds an entry to the audit log. Stores of older releases ignore it.
 func (f *adminForwarder) recordEvent(ctx context.Context, e *seqpb.Event) error {
-	rep, err := f.Events(ctx, &seqpb.EventsRequest{Record: e, Limit: 1})
+	rep, err := f.RecordEvent(ctx, &seqpb.RecordEventRequest{Event: e})
 	if err == nil && leaderconn.Transient(rep.GetRefusal()) {
 		return errors.New(rep.Refusal.Message)
 	}

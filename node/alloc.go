@@ -133,7 +133,7 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 		return nil, err
 	}
 	opts := rpc.Options{MaxMessageBytes: cfg.MaxMessageBytes, TLS: portTLS(cfg.Certs, rpc.ALPN), Guard: a.Guard(), Identity: a.Server, Logger: cfg.Logger}
-	if a.inner, err = rpc.Serve(cfg.Admin, rpc.Services{Admin: a.admin, SetAdmin: a.admin, Peer: a.Server}, opts); err != nil {
+	if a.inner, err = rpc.Serve(cfg.Admin, rpc.Services{Admin: a.admin, SetAdmin: a.admin, Control: a.admin, Peer: a.Server}, opts); err != nil {
 		return nil, err
 	}
 	undo.add(func() { stopNow(a.inner.Stop) })
@@ -141,7 +141,7 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 	opts.Relay = relayGate{&cfg, a.Guard(), a.Routes(), as}.open
 	services := rpc.Services{Seq: pipeline.Seq(dispatch.Frames), GRPCSeq: pipeline.Seq(dispatch.GRPC), Ids: pipeline.IDs(a.ids), Sync: pipeline.Sync()}
 	if cfg.servesAdminOnRPC() {
-		services.Admin, services.SetAdmin = a.admin, a.admin
+		services.Admin, services.SetAdmin, services.Control = a.admin, a.admin, a.admin
 	}
 	if a.rpc, err = rpc.Serve(cfg.RPC, services, opts); err != nil {
 		return nil, err

@@ -15,7 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/admin"
 )
 
-// storeAdmin implements a StoreSvr's Admin and SetAdmin services. Clients of version 0.1.0 do not
+// storeAdmin implements a StoreSvr's administration services. Clients of version 0.1.0 do not
 // follow redirects to the leader. A follower therefore forwards the RPCs that exist in that
 // version.
 type storeAdmin struct {
@@ -45,7 +45,7 @@ func (s *storeAdmin) follow(ctx context.Context, r *seqpb.Refusal, attempt admin
 
 // Call runs a unary RPC on this store. Some RPCs are forwarded if this store is not the leader.
 func (s *storeAdmin) Call(ctx context.Context, method string, request, response any) error {
-	local := cmp.Or(adminMethods[method], setAdminMethods[method]).Handler()
+	local := cmp.Or(adminMethods[method], setAdminMethods[method], controlMethods[method]).Handler()
 	if err := local(ctx, s.Service, request, response); err != nil || !slices.Contains(followedMethods, method) {
 		return err
 	}

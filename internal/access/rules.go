@@ -71,6 +71,11 @@ var rules = withOperations(map[string]Rule{
 	"rpc SetAdmin/CutoverGet":   {Operate, Whole},
 	"rpc SetAdmin/Events":       {Operate, Whole},
 
+	"rpc Control/MoveLeader":  {Operate, Whole},
+	"rpc Control/Top":         TopRule,
+	"rpc Control/RecordEvent": {Operate, Whole}, // the handler also requires a node
+	"rpc Control/SpaceSet":    {Admin, Whole},
+
 	"rpc Store/Session":   {Node, Any},
 	"rpc Store/Execute":   {Node, Any},
 	"rpc Store/Read":      {Node, Any},

@@ -22,9 +22,11 @@ func (r Retry) Safe() bool { return r >= Idempotent }
 func RetryOf(request any) Retry {
 	switch q := request.(type) {
 	case *seqpb.StatusRequest, *seqpb.SetListRequest, *seqpb.SetMovesRequest, *seqpb.UserListRequest,
-		*seqpb.CutoverGetRequest, *seqpb.EventsRequest, *seqpb.SetLeaseRequest, *seqpb.CloseSetRequest:
+		*seqpb.CutoverGetRequest, *seqpb.EventsRequest, *seqpb.SetLeaseRequest, *seqpb.CloseSetRequest, *seqpb.TopRequest:
 		return Quick
-	case *seqpb.SetAbortRequest, *seqpb.SpaceAddRequest:
+	case *seqpb.RecordEventRequest: // A repeated audit entry is better than a missing one.
+		return Quick
+	case *seqpb.SetAbortRequest, *seqpb.SpaceAddRequest, *seqpb.SpaceSetRequest, *seqpb.MoveLeaderRequest:
 		return Idempotent
 	case *seqpb.DrainRequest:
 		return onlyIf(!q.GetRemove(), Quick)

@@ -9,7 +9,7 @@ import (
 )
 
 func TestEveryAdminRPCIsClassifiedAsSafeOrUnsafeToRetry(t *testing.T) {
-	for _, service := range []reflect.Type{reflect.TypeFor[seqpb.Admin](), reflect.TypeFor[seqpb.SetAdmin]()} {
+	for _, service := range []reflect.Type{reflect.TypeFor[seqpb.Admin](), reflect.TypeFor[seqpb.SetAdmin](), reflect.TypeFor[seqpb.Control]()} {
 		for i := range service.NumMethod() {
 			method := service.Method(i)
 			request := method.Type.In(0)

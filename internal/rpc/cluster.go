@@ -68,7 +68,7 @@ func (s *Server) checkCluster(ctx context.Context, service string, reply interfa
 	}
 	md, _ := metadata.FromIncomingContext(ctx)
 	own, expected := s.identity.ClusterID(), clusterOf(md)
-	if expected == "" && own != "" && (service == "Admin" || service == "SetAdmin") {
+	if expected == "" && own != "" && (service == "Admin" || service == "SetAdmin" || service == "Control") {
 		return reply.SetHeader(metadata.Pairs(clusterHeader, own))
 	}
 	return status.CheckCluster(own, expected)

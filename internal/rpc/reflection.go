@@ -38,6 +38,7 @@ func allServices(svc Services) []servedService {
 		{"seqsvr.v1.Peer", svc.Peer != nil},
 		{"seqsvr.v1.Seq", svc.Seq != nil},
 		{"seqsvr.v1.SetAdmin", svc.SetAdmin != nil},
+		{"seqsvr.v1.Control", svc.Control != nil},
 		{"seqsvr.v1.Sets", svc.Sets != nil},
 		{"seqsvr.v1.Store", svc.Store != nil},
 		{"seqsvr.v1.Sync", svc.Sync != nil},

@@ -31,6 +31,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/tcp"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/admin"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb/control"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/ids"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/peer"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/seq"
@@ -50,6 +51,7 @@ type Services struct {
 	Peer     seqpb.Peer
 	Sets     seqpb.Sets
 	SetAdmin seqpb.SetAdmin
+	Control  seqpb.Control
 	Ids      seqpb.Ids
 	Sync     seqpb.Sync
 }
@@ -212,6 +214,9 @@ func (svc *Services) register(k kitex.Server) error {
 	}
 	if svc.SetAdmin != nil {
 		errs = append(errs, setadmin.RegisterService(k, svc.SetAdmin))
+	}
+	if svc.Control != nil {
+		errs = append(errs, control.RegisterService(k, svc.Control))
 	}
 	if svc.Ids != nil {
 		errs = append(errs, ids.RegisterService(k, svc.Ids))

@@ -6,8 +6,10 @@ import (
 
 	kitex "github.com/cloudwego/kitex/client"
 
+	"github.com/seqsvr/seqsvr/internal/rpc/controlforms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/admin"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb/control"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/peer"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/seq"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/setadmin"
@@ -25,6 +27,7 @@ type (
 	peerCalls     = peer.Calls
 	adminCalls    = admin.Calls
 	setAdminCalls = setadmin.Calls
+	controlCalls  = control.Calls
 )
 
 // SeqConn calls the Seq service of one AllocSvr over gRPC, as clients in other languages do. The
@@ -150,13 +153,14 @@ func (d Dialer) Peer(addr string) (*PeerConn, error) {
 	return &PeerConn{l, peer.NewCalls(c)}, err
 }
 
-// AdminConn calls the services Admin and SetAdmin of any node.
+// AdminConn calls the services Admin, SetAdmin and Control of any node.
 type AdminConn struct {
 	*link
 	*adminCalls
 	*setAdminCalls
-	// Admin and SetAdmin are the underlying Kitex clients, which can call a method by its name.
-	Admin, SetAdmin kitex.Client
+	*controlCalls
+	// Admin, SetAdmin and Control are the underlying Kitex clients, which can call a method by its name.
+	Admin, SetAdmin, Control kitex.Client
 }
 
 // Admin returns a client for the admin services of the node at addr, which connects to the node's
@@ -167,7 +171,14 @@ func (d Dialer) Admin(addr string) (*AdminConn, error) {
 		return nil, err
 	}
 	s, err := l.carry(setadmin.NewServiceInfo())
-	return &AdminConn{l, admin.NewCalls(a), setadmin.NewCalls(s), a, s}, err
+	if err != nil {
+		return nil, err
+	}
+	c := &AdminConn{link: l, adminCalls: admin.NewCalls(a), setAdminCalls: setadmin.NewCalls(s), Admin: a, SetAdmin: s}
+	current, err := l.carry(control.NewServiceInfo())
+	c.Control = controlFallback{current, controlforms.OldServer(c)}
+	c.controlCalls = control.NewCalls(c.Control)
+	return c, err
 }
 
 // Backup streams the Set's state.

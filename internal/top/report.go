@@ -41,7 +41,7 @@ type Missing struct {
 }
 
 // Gather asks the AllocSvrs, and returns lists of up to the given number of rows.
-func Gather(ctx context.Context, nodes Nodes, ask Ask, rows int) *Report {
+func Gather(ctx context.Context, nodes Nodes, ask func(ctx context.Context, addr string) (*seqpb.TopReply, error), rows int) *Report {
 	var entries []*seqpb.TopEntry
 	missing := []Missing{}
 	for _, set := range nodes.UnknownSets {
@@ -51,16 +51,16 @@ func Gather(ctx context.Context, nodes Nodes, ask Ask, rows int) *Report {
 	var asked sync.WaitGroup
 	for addr, name := range nodes.Names {
 		asked.Go(func() {
-			rep, err := ask(ctx, addr, &seqpb.StatusRequest{Top: true})
+			rep, err := ask(ctx, addr)
 			mu.Lock()
 			defer mu.Unlock()
 			switch {
 			case err != nil:
 				missing = append(missing, Missing{name, err.Error()})
-			case rep.Top == nil: // It has returned the cluster's status instead.
-				missing = append(missing, Missing{name, "its release takes no samples"})
+			case rep.Refusal != nil:
+				missing = append(missing, Missing{name, rep.Refusal.Message})
 			default:
-				entries = append(entries, rep.Top.Entries...)
+				entries = append(entries, rep.Entries...)
 			}
 		})
 	}

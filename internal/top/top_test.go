@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/rpc/controlforms"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -40,8 +41,8 @@ func reportOf(now time.Time, samplers ...*Sampler) *Report {
 	for i, s := range samplers {
 		nodes[fmt.Sprint(i)], byAddr[fmt.Sprint(i)] = fmt.Sprint(i), s
 	}
-	return Gather(context.Background(), Nodes{Names: nodes}, func(_ context.Context, addr string, _ *seqpb.StatusRequest) (*seqpb.StatusReply, error) {
-		return &seqpb.StatusReply{Top: byAddr[addr].Estimate(now)}, nil
+	return Gather(context.Background(), Nodes{Names: nodes}, func(_ context.Context, addr string) (*seqpb.TopReply, error) {
+		return &seqpb.TopReply{Entries: byAddr[addr].Estimate(now).Entries}, nil
 	}, RowsMax)
 }
 
@@ -157,14 +158,28 @@ func TestNodesOfAllSetsAreAskedOrNamedAsMissing(t *testing.T) {
 		}
 		return replies[addr], nil
 	}
+	askTop := func(ctx context.Context, addr string) (*seqpb.TopReply, error) {
+		return controlforms.OldServer(statusConn{addr: addr, ask: ask}).Top(ctx, &seqpb.TopRequest{})
+	}
 	r := Gather(t.Context(), FindNodes(t.Context(), []*seqpb.SetStatus{
 		{Name: "s1", Stores: stores("down", "idle store", "store")},
 		{Name: "s2", Stores: stores("down"), Allocs: []*seqpb.AllocStatus{{Id: "a3", Addr: "down"}}},
 		{Name: "s3", Stores: stores("down")},
 		{Name: "s4", Stores: stores("idle store")},
-	}, ask), ask, DefaultRows)
+	}, ask), askTop, DefaultRows)
 	want := []Missing{{"Set s3", "none of its AllocSvrs is known"}, {"a2", "its release takes no samples"}, {"a3", "no route"}}
 	if !slices.Equal(r.Missing, want) || len(r.Users) != 1 {
 		t.Errorf("%+v", r)
 	}
+}
+
+// statusConn is a node that answers only status requests.
+type statusConn struct {
+	controlforms.Conn
+	addr string
+	ask  Ask
+}
+
+func (c statusConn) Status(ctx context.Context, q *seqpb.StatusRequest) (*seqpb.StatusReply, error) {
+	return c.ask(ctx, c.addr, q)
 }

@@ -44,7 +44,7 @@ func TestClientPortServesAdminRPCsOnlyOnLoopbackOrIfEnabled(t *testing.T) {
 					a.RPC = wildcardListener{a.RPC}
 				}
 			}})
-			for method, want := range map[string]string{"Admin/Status": tc.want, "SetAdmin/SetList": tc.want, "Peer/TakeWindow": unimplemented} {
+			for method, want := range map[string]string{"Admin/Status": tc.want, "SetAdmin/SetList": tc.want, "Control/Top": tc.want, "Peer/TakeWindow": unimplemented} {
 				if got := grpcStatusOf(t, c.Endpoints().RPC, method); got != want {
 					t.Errorf("%s: gRPC status %q, want %s", method, got, want)
 				}

@@ -90,7 +90,7 @@ func (l login) tryCalls(t *testing.T, p *Processes) {
 	store, alloc := p.Stores[0].RPCAddr, p.Allocs[0].RPCAddr
 	admin := adminOf(t, alloc)
 	at := map[string][]string{"Store": {store}, "Sets": {store}, "Peer": {admin}, "Ids": {alloc}, "Seq": {alloc}, "Sync": {alloc}, "Admin": {store, admin, alloc}, "SetAdmin": {store, admin, alloc},
-		"Health": {store, alloc, admin}, "ServerReflection": {store, alloc, admin}}
+		"Control": {store, admin, alloc}, "Health": {store, alloc, admin}, "ServerReflection": {store, alloc, admin}}
 	for _, name := range access.Names(access.RPC) {
 		service, _, _ := strings.Cut(name, "/")
 		rule := access.RuleOf(access.RPC, name)

@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/seqsvr/seqsvr/internal/top"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 // busiest serves the busiest keys, spaces and users, in lists of up to ?limit=N rows.
@@ -23,5 +24,16 @@ func (a *API) busiest(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return notAllocated(err)
 	}
-	return writeJSON(w, top.Gather(ctx, a.findAllocSvrs(ctx, c.Routes()), a.askStatus, rows))
+	return writeJSON(w, top.Gather(ctx, a.findAllocSvrs(ctx, c.Routes()), a.askTop, rows))
+}
+
+func (a *API) askTop(ctx context.Context, addr string) (*seqpb.TopReply, error) {
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	conn, err := a.cfg.Dialer.Admin(addr)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	return conn.Top(ctx, &seqpb.TopRequest{})
 }

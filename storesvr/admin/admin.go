@@ -91,7 +91,7 @@ func (c *Config) ask(ctx context.Context, addr string, q *seqpb.StatusRequest) (
 	return conn.Status(ctx, q)
 }
 
-// Service implements the Admin and SetAdmin services. Each embedded type implements one group of
+// Service implements the Admin, SetAdmin and Control services. Each embedded type implements one group of
 // operations.
 type Service struct {
 	members
@@ -99,17 +99,19 @@ type Service struct {
 	thisSet
 	directory
 	overview
+	control
 }
 
 var (
 	_ seqpb.Admin    = (*Service)(nil)
+	_ seqpb.Control  = (*Service)(nil)
 	_ seqpb.SetAdmin = (*Service)(nil)
 )
 
 // New makes a Service, which serves until ctx ends.
 func New(ctx context.Context, cfg Config, g *raftnode.Group, l *leader.Leader, m *moves.Service) *Service {
 	n := &node{cfg: cfg, ctx: ctx, log: cfg.Logger, group: g, leader: l, moves: m}
-	return &Service{members: members{n}, allocs: allocs{node: n}, thisSet: thisSet{n}, directory: directory{n}, overview: overview{n}}
+	return &Service{members: members{n}, allocs: allocs{node: n}, thisSet: thisSet{n}, directory: directory{n}, overview: overview{n}, control: control{n}}
 }
 
 type node struct {

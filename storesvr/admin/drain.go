@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/rpc/controlforms"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -191,7 +192,7 @@ func knowsNode(m *state.Meta, node string) bool {
 // recently lost. A dry run only reports the plan.
 func (a *allocs) Rebalance(ctx context.Context, q *seqpb.RebalanceRequest) (rep *seqpb.RebalanceReply, err error) {
 	if q.Leader != "" {
-		return members{a.node}.moveLeader(ctx, q.Leader)
+		return controlforms.ServeMoveLeader(ctx, control{a.node}, q)
 	}
 	rep = &seqpb.RebalanceReply{}
 	if q.DryRun {

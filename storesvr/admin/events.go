@@ -6,20 +6,21 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/jumps"
+	"github.com/seqsvr/seqsvr/internal/rpc/controlforms"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// Events returns the newest events of the whole cluster, or records one for an AllocSvr.
+// Events returns the newest events of the whole cluster.
 func (d directory) Events(ctx context.Context, q *seqpb.EventsRequest) (rep *seqpb.EventsReply, err error) {
+	if q.Record != nil {
+		return controlforms.ServeRecordEvent(ctx, control(d), q)
+	}
 	rep = &seqpb.EventsReply{}
 	defer d.refused(&rep.Refusal, &err)
 	if err := d.requireDirectoryLeader(); err != nil {
 		return rep, err
-	}
-	if q.Record != nil {
-		return rep, d.record(ctx, q.Record)
 	}
 	var log state.Events
 	if err := d.group.Read(func(st *state.State) { log = st.Meta.Events }); err != nil {

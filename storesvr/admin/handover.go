@@ -93,14 +93,13 @@ func (o overview) HandOverIfOutpaced(ctx context.Context, log *zap.Logger) {
 
 // moveLeader makes a store the leader. Any other leader only transfers leadership, and the caller must
 // repeat the request on the new one.
-func (s members) moveLeader(ctx context.Context, id string) (rep *seqpb.RebalanceReply, err error) {
-	rep = &seqpb.RebalanceReply{}
+func (s members) moveLeader(ctx context.Context, id string) (rep *seqpb.MoveLeaderReply, err error) {
+	rep = &seqpb.MoveLeaderReply{}
 	defer s.audit(ctx, "move leader", id, &rep.Refusal, &err)
 	if rep.Refusal = s.leader.Linearizable(ctx); rep.Refusal != nil {
 		return rep, nil
 	}
 	if id == s.cfg.Self.ID {
-		rep.Leader = id
 		return rep, nil
 	}
 	all := s.group.Members()

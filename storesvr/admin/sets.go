@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
+	"github.com/seqsvr/seqsvr/internal/rpc/controlforms"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -68,44 +68,40 @@ func (d directory) changeMap(ctx context.Context, c state.Command, rep *seqpb.Se
 	return d.group.Read(func(st *state.State) { rep.MapVersion = st.Meta.Published.Map.Version })
 }
 
-// SpaceAdd adds a key space, or changes one of a space's settings. The change reaches
-// the nodes as part of the Set map.
+// SpaceAdd adds a key space.
 func (d directory) SpaceAdd(ctx context.Context, q *seqpb.SpaceAddRequest) (rep *seqpb.SpaceAddReply, err error) {
+	if q.Change {
+		return controlforms.ServeSpaceSet(ctx, control(d), q)
+	}
 	rep = &seqpb.SpaceAddReply{}
 	name := q.Space.GetName()
-	what, about := "set space", fmt.Sprintf("%s exact=%t", name, q.Space.GetExact())
-	var c state.Command = state.SetExact{Space: name, Exact: q.Space.GetExact(), NowMS: time.Now().UnixMilli()}
-	switch {
-	case !q.Change:
-		what, about = "add space", name+":"+q.Space.GetKind()
-	case q.ChangeMaxJump:
-		limit := terms.Seq(q.Space.GetMaxJump())
-		c, about = state.SetMaxJump{Space: name, Limit: limit}, fmt.Sprintf("%s max_jump=%d", name, limit)
-	case q.ChangeWorkers:
-		workers := terms.Workers{From: q.Space.GetWorkersFrom(), To: q.Space.GetWorkersTo()}
-		c, about = state.SetWorkers{Space: name, Workers: workers}, fmt.Sprintf("%s snowflake_workers=%s", name, workers)
-	}
-	defer d.audit(ctx, what, about, &rep.Refusal, &err)
+	defer d.audit(ctx, "add space", name+":"+q.Space.GetKind(), &rep.Refusal, &err)
 	if err := d.requireDirectoryLeader(); err != nil {
 		return rep, err
 	}
-	if !q.Change {
-		kind, err := terms.ParseKind(q.Space.GetKind())
-		if err != nil {
-			return rep, status.Invalidf("%v", err)
-		}
-		c = state.AddSpace{Space: terms.Space{Name: name, Kind: kind, MaxUID: q.Space.GetMaxUid(), Exact: q.Space.GetExact()}}
+	kind, err := terms.ParseKind(q.Space.GetKind())
+	if err != nil {
+		return rep, status.Invalidf("%v", err)
 	}
+	space := terms.Space{Name: name, Kind: kind, MaxUID: q.Space.GetMaxUid(), Exact: q.Space.GetExact()}
+	rep.Space, err = d.commitSpace(ctx, name, state.AddSpace{Space: space})
+	return rep, err
+}
+
+// commitSpace commits a command that adds or changes a space, and returns the space. The change
+// reaches the nodes as part of the Set map.
+func (d directory) commitSpace(ctx context.Context, name string, c state.Command) (space *seqpb.Space, err error) {
 	if err := d.commit(ctx, c); err != nil {
-		return rep, err
+		return nil, err
 	}
-	return rep, d.group.Read(func(st *state.State) {
+	err = d.group.Read(func(st *state.State) {
 		for _, s := range status.Spaces(st.Meta.Spaces()) {
 			if s.Name == name {
-				rep.Space = s
+				space = s
 			}
 		}
 	})
+	return space, err
 }
 
 // checkStore verifies that the store at addr is bootstrapped and belongs to this cluster and the

@@ -52,13 +52,10 @@ func moveLeader(ctx context.Context, a *app.App, node string) error {
 	if i < 0 {
 		return fmt.Errorf("there is no store %q: see seqctl nodes", node)
 	}
-	var rep *seqpb.RebalanceReply
-	move := adminrpc.Unary(&rep, (*rpc.AdminConn).Rebalance, &seqpb.RebalanceRequest{Leader: node, DryRun: true})
+	var rep *seqpb.MoveLeaderReply
+	move := adminrpc.Unary(&rep, (*rpc.AdminConn).MoveLeader, &seqpb.MoveLeaderRequest{Store: node})
 	if err := atLeaderOf(ctx, a, j, &j.Sets[i], move); err != nil {
 		return err
-	}
-	if rep.Leader != node {
-		return fmt.Errorf("the leader of Set %s runs a release that cannot move the leadership: upgrade it, or restart it so that another store leads", j.Sets[i].Name)
 	}
 	if !a.AsJSON(leaderJSON{j.Sets[i].Name, node}) {
 		fmt.Fprintf(&a.Out, "%s leads Set %s\n", node, j.Sets[i].Name)

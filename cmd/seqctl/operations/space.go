@@ -134,12 +134,22 @@ func AddSpace(ctx context.Context, a *app.App, s terms.Space) error {
 }
 
 func addSpace(ctx context.Context, a *app.App, s terms.Space) (terms.Space, error) {
-	return putSpace(ctx, a, &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: s.Name, Kind: s.Kind.String(), MaxUid: s.MaxUID, Exact: s.Exact}})
+	if s.Exact {
+		if err := requireVersion(ctx, a, "exact spaces", state.RoundVersion); err != nil {
+			return terms.Space{}, err
+		}
+	}
+	q := &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: s.Name, Kind: s.Kind.String(), MaxUid: s.MaxUID, Exact: s.Exact}}
+	rep, err := app.Ask(ctx, a, spaceCall, (*rpc.AdminConn).SpaceAdd, q)
+	if err != nil {
+		return terms.Space{}, err
+	}
+	return confirmSpace(ctx, a, rep.Space)
 }
 
 // SetExact turns a space's exact mode on or off, and waits until every Set has switched.
 func SetExact(ctx context.Context, a *app.App, name string, exact bool) (terms.Space, error) {
-	s, err := putSpace(ctx, a, &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: name, Exact: exact}, Change: true})
+	s, err := changeSpace(ctx, a, &seqpb.Space{Name: name, Exact: exact}, status.SettingExact)
 	for err == nil {
 		var all []answers.Set
 		if all, err = AllSets(ctx, a, ""); err != nil {
@@ -155,27 +165,39 @@ func SetExact(ctx context.Context, a *app.App, name string, exact bool) (terms.S
 	return s, err
 }
 
-func putSpace(ctx context.Context, a *app.App, q *seqpb.SpaceAddRequest) (terms.Space, error) {
+var spaceCall = app.AdminCall{Interrupted: "it may or may not have been done: see seqctl space list", See: "seqctl space list"}
+
+func changeSpace(ctx context.Context, a *app.App, to *seqpb.Space, setting string) (terms.Space, error) {
 	feature, version := "exact spaces", uint32(state.RoundVersion)
-	if q.ChangeMaxJump || q.ChangeWorkers {
+	if setting != status.SettingExact {
 		feature, version = "these settings", state.SpaceSettingsVersion
 	}
-	if q.Change || q.Space.Exact { // older servers would ignore or misread the request
-		all, err := AllSets(ctx, a, "")
-		if err != nil {
-			return terms.Space{}, err
-		}
-		if i := slices.IndexFunc(all, func(s answers.Set) bool { return s.ClusterVersion < version }); i >= 0 {
-			return terms.Space{}, fmt.Errorf("%s need cluster version %d, and set %s is at version %d: finish upgrading all nodes first",
-				feature, version, all[i].Name, all[i].ClusterVersion)
-		}
+	if err := requireVersion(ctx, a, feature, version); err != nil {
+		return terms.Space{}, err
 	}
-	how := app.AdminCall{Interrupted: "it may or may not have been done: see seqctl space list", See: "seqctl space list"}
-	rep, err := app.Ask(ctx, a, how, (*rpc.AdminConn).SpaceAdd, q)
+	rep, err := app.Ask(ctx, a, spaceCall, (*rpc.AdminConn).SpaceSet, &seqpb.SpaceSetRequest{Space: to, Setting: setting})
 	if err != nil {
 		return terms.Space{}, err
 	}
-	spaces, err := status.ParseSpaces([]*seqpb.Space{rep.Space})
+	return confirmSpace(ctx, a, rep.Space)
+}
+
+// requireVersion refuses a feature whose request older servers would ignore or misread.
+func requireVersion(ctx context.Context, a *app.App, feature string, version uint32) error {
+	all, err := AllSets(ctx, a, "")
+	if err != nil {
+		return err
+	}
+	if i := slices.IndexFunc(all, func(s answers.Set) bool { return s.ClusterVersion < version }); i >= 0 {
+		return fmt.Errorf("%s need cluster version %d, and set %s is at version %d: finish upgrading all nodes first",
+			feature, version, all[i].Name, all[i].ClusterVersion)
+	}
+	return nil
+}
+
+// confirmSpace returns the space of a reply, once the servers know it.
+func confirmSpace(ctx context.Context, a *app.App, recorded *seqpb.Space) (terms.Space, error) {
+	spaces, err := status.ParseSpaces([]*seqpb.Space{recorded})
 	if err != nil {
 		return terms.Space{}, err
 	}

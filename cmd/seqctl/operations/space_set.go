@@ -9,6 +9,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -91,10 +92,10 @@ func (s *spaceSettings) run(c *cobra.Command, args []string) error {
 
 // SetMaxJump limits the jumps in a space, and waits until the nodes know the limit.
 func SetMaxJump(ctx context.Context, a *app.App, name string, limit terms.Seq) (terms.Space, error) {
-	return putSpace(ctx, a, &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: name, MaxJump: uint64(limit)}, Change: true, ChangeMaxJump: true})
+	return changeSpace(ctx, a, &seqpb.Space{Name: name, MaxJump: uint64(limit)}, status.SettingMaxJump)
 }
 
 // SetWorkers restricts a space's Snowflake workers, and waits until the nodes know the range.
 func SetWorkers(ctx context.Context, a *app.App, name string, w terms.Workers) (terms.Space, error) {
-	return putSpace(ctx, a, &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: name, WorkersFrom: w.From, WorkersTo: w.To}, Change: true, ChangeWorkers: true})
+	return changeSpace(ctx, a, &seqpb.Space{Name: name, WorkersFrom: w.From, WorkersTo: w.To}, status.SettingWorkers)
 }

@@ -59,7 +59,10 @@ func showTop(ctx context.Context, a *app.App, routes *client.Table, rows int) er
 	if len(nodes.Names) == 0 {
 		return errors.New("no AllocSvr is running: see seqctl status")
 	}
-	report := top.Gather(ctx, nodes, ask, rows)
+	askTop := func(ctx context.Context, addr string) (*seqpb.TopReply, error) {
+		return app.AskOnce(ctx, a, []string{addr}, a.Timeout, (*rpc.AdminConn).Top, &seqpb.TopRequest{})
+	}
+	report := top.Gather(ctx, nodes, askTop, rows)
 	if len(report.Missing) == len(nodes.Names)+len(nodes.UnknownSets) {
 		return fmt.Errorf("no node reported: %s", report.Missing[0].Cause)
 	}

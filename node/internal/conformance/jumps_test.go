@@ -116,6 +116,9 @@ func TestEveryProtocolLimitsAndAuditsJumps(t *testing.T) {
 	})
 
 	t.Run("users cannot write to the audit log", func(t *testing.T) {
+		if rep, err := f.conn.RecordEvent(t.Context(), &seqpb.RecordEventRequest{Event: &seqpb.Event{Kind: "advance"}}); err != nil || rep.Refusal == nil {
+			t.Errorf("%v, %v", rep, err)
+		}
 		rep, err := f.conn.Events(t.Context(), &seqpb.EventsRequest{Record: &seqpb.Event{Kind: "advance"}})
 		if err != nil || rep.Refusal == nil {
 			t.Errorf("%v, %v", rep, err)

@@ -21,7 +21,7 @@ type StatusRequest struct {
 	// Between stores, with local: ask no other store. Otherwise two stores that both act as leader would query each other forever.
 	NoProbes bool `protobuf:"varint,50,opt,name=no_probes" json:"no_probes,omitempty"`
 
-	// An AllocSvr answers with its own busiest keys, spaces and users only. Needs the operate role.
+	// The older form of Control.Top. Needs the operate role.
 	Top bool `protobuf:"varint,90,opt,name=top" json:"top,omitempty"`
 }
 
@@ -837,8 +837,7 @@ type RebalanceRequest struct {
 	// From a stopping store that the quorum needs: leave all sections unowned for a moment.
 	ReleaseAll bool `protobuf:"varint,2,opt,name=release_all" json:"release_all,omitempty"`
 
-	// Move the leadership to this store, and no sections. Set dry_run too, so that an older leader
-	// changes nothing.
+	// The older form of Control.MoveLeader. Set dry_run too, so that a leader before 0.6.0 changes nothing.
 	Leader string `protobuf:"bytes,3,opt,name=leader" json:"leader,omitempty"`
 }
 

@@ -12,7 +12,7 @@ type SpaceAddRequest struct {
 	// The cluster assigns the space's id.
 	Space *Space `protobuf:"bytes,1,opt,name=space" json:"space,omitempty"`
 
-	// Add nothing, but set space.exact on the existing space of that name.
+	// The older form of Control.SpaceSet: set space.exact on the existing space of that name.
 	Change bool `protobuf:"varint,2,opt,name=change" json:"change,omitempty"`
 
 	// With change: set space.max_jump, or the space's workers, instead. Needs cluster version 6.
@@ -955,7 +955,7 @@ type EventsRequest struct {
 	// Return at most this many of the newest events; 0 for all.
 	Limit uint32 `protobuf:"varint,2,opt,name=limit" json:"limit,omitempty"`
 
-	// From an AllocSvr: append this event, and return none.
+	// The older form of Control.RecordEvent: append this event, and return none.
 	Record *Event `protobuf:"bytes,3,opt,name=record" json:"record,omitempty"`
 }
 

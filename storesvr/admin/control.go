@@ -1,0 +1,66 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+// control implements the Control service.
+type control struct{ *node }
+
+// MoveLeader makes a store the leader.
+func (c control) MoveLeader(ctx context.Context, q *seqpb.MoveLeaderRequest) (*seqpb.MoveLeaderReply, error) {
+	return members(c).moveLeader(ctx, q.Store)
+}
+
+// Top refuses, because a store does not see the clients' requests.
+func (control) Top(context.Context, *seqpb.TopRequest) (*seqpb.TopReply, error) {
+	return &seqpb.TopReply{Refusal: status.Refusal(seqpb.RefusalCode_REFUSAL_INVALID, "a store takes no samples: ask an AllocSvr")}, nil
+}
+
+// RecordEvent appends an AllocSvr's event to the audit log.
+func (c control) RecordEvent(ctx context.Context, q *seqpb.RecordEventRequest) (rep *seqpb.RecordEventReply, err error) {
+	rep = &seqpb.RecordEventReply{}
+	defer c.refused(&rep.Refusal, &err)
+	if err := c.requireDirectoryLeader(); err != nil {
+		return rep, err
+	}
+	if q.Event == nil {
+		return rep, status.Invalidf("the request has no event")
+	}
+	return rep, directory(c).record(ctx, q.Event)
+}
+
+// SpaceSet changes one setting of a space.
+func (c control) SpaceSet(ctx context.Context, q *seqpb.SpaceSetRequest) (rep *seqpb.SpaceSetReply, err error) {
+	rep = &seqpb.SpaceSetReply{}
+	name := q.Space.GetName()
+	var command state.Command
+	var about string
+	switch q.Setting {
+	case status.SettingExact:
+		command = state.SetExact{Space: name, Exact: q.Space.GetExact(), NowMS: time.Now().UnixMilli()}
+		about = fmt.Sprintf("%s exact=%t", name, q.Space.GetExact())
+	case status.SettingMaxJump:
+		limit := terms.Seq(q.Space.GetMaxJump())
+		command, about = state.SetMaxJump{Space: name, Limit: limit}, fmt.Sprintf("%s max_jump=%d", name, limit)
+	case status.SettingWorkers:
+		workers := terms.Workers{From: q.Space.GetWorkersFrom(), To: q.Space.GetWorkersTo()}
+		command, about = state.SetWorkers{Space: name, Workers: workers}, fmt.Sprintf("%s snowflake_workers=%s", name, workers)
+	default:
+		rep.Refusal = status.UnknownSetting(q.Setting)
+		return rep, nil
+	}
+	defer c.audit(ctx, "set space", about, &rep.Refusal, &err)
+	if err := c.requireDirectoryLeader(); err != nil {
+		return rep, err
+	}
+	rep.Space, err = directory(c).commitSpace(ctx, name, command)
+	return rep, err
+}
