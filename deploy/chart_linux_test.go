@@ -86,6 +86,26 @@ func TestChartFitsTheStoresMemoryToThePod(t *testing.T) {
 		if got != want {
 			t.Errorf("%s: store_memory_mb is %d, want %d", values, got, want)
 		}
+		if strings.Contains(constraint, "minDomains: 3") != (want == "DoNotSchedule") {
+			t.Errorf("with %q: want three zones exactly if they are required", values)
+		}
+	}
+}
+
+const podExtras = `insecure=true,podLabels.team=chat,podLabels.app\.kubernetes\.io/name=hijacked,` +
+	"extraVolumes[0].name=roots,extraVolumes[0].secret.secretName=roots,extraVolumeMounts[0].name=roots,extraVolumeMounts[0].mountPath=/roots," +
+	"podSecurityContext.runAsNonRoot=true,podSecurityContext.runAsUser=1234,podSecurityContext.seccompProfile.type=RuntimeDefault"
+
+func TestChartTakesPodLabelsVolumesAndASecurityContext(t *testing.T) {
+	need(t, "helm")
+	manifests := output(t, helmTemplate(podExtras))
+	for text, want := range map[string]bool{
+		`"team":"chat"`: true, `"secretName":"roots"`: true, `"mountPath":"/roots"`: true, `"runAsUser":1234`: true,
+		"hijacked": false, "runAsUser: 65532": false,
+	} {
+		if strings.Contains(manifests, text) != want {
+			t.Errorf("contains %s: got %t", text, !want)
+		}
 	}
 }
 
@@ -172,6 +192,7 @@ func TestChartPassesAPIServerValidation(t *testing.T) {
 	for _, values := range []string{
 		"insecure=true",
 		"tls.secretName=s,replicas=5,antiAffinity.required=false,zoneSpread=required,image.tag=2,podAnnotations.a=b,extraEnv[0].name=A,tolerations[0].key=a",
+		podExtras,
 	} {
 		manifests = output(t, helmTemplate(values))
 		must(t, kubectl(manifests, "apply", "--validate=strict", "--filename=-"))

@@ -23,6 +23,8 @@ spaces: []
 # More settings of "seqsvr run", such as {lease_ttl: 3s}.
 config: {}
 extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
 
 # One volume of each kind per pod. Uninstalling keeps them.
 persistence:
@@ -33,8 +35,8 @@ persistence:
 # ?endpoint=https://HOST:PORT for a server other than Amazon's.
 # A new cluster is not ready until its pods can list that folder.
 backupURL: ""
-# A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. For workload
-# identity, leave it empty and name the pods' ServiceAccount instead.
+# A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. For an AWS
+# role, leave it empty and name the pods' ServiceAccount instead.
 backupSecretName: ""
 serviceAccountName: ""
 
@@ -51,14 +53,19 @@ antiAffinity:
   # With false, pods may share a machine, whose loss can then take the quorum.
   required: true
   topologyKey: kubernetes.io/hostname
-# Spread the pods over zones: preferred also works without zones, required does not, and none is off.
+# Spread the pods over zones: preferred also works without zones, and none is off.
+# required needs three zones, which Kubernetes enforces from 1.27.
 zoneSpread: preferred
 nodeSelector: {}
 tolerations: []
 podAnnotations: {}
+podLabels: {}
+# Replaces the whole default context, which runs as user and group 65532.
+podSecurityContext: {}
 priorityClassName: ""
 # It must cover stop_timeout (25s), stop_linger and 5 s for leaving the Service. A stop
 # takes longer only while it saves many millions of counters, and a kill would lose those.
+# helm upgrade --reuse-values keeps the 45 of chart 0.5.0.
 terminationGracePeriodSeconds: 600
 # With OnDelete, an upgrade restarts nothing, and you delete the pods one at a time.
 updateStrategy: RollingUpdate

@@ -22,7 +22,7 @@ spec:
     matchLabels: {{- include "seqsvr.selector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "seqsvr.labels" . | nindent 8 }}
+      labels: {{ merge (include "seqsvr.labels" . | fromYaml) (.Values.podLabels | default dict) | toJson }}
       annotations: {{ merge (dict "checksum/config" (include "seqsvr.config" . | sha256sum)) .Values.podAnnotations | toJson }}
     spec:
       automountServiceAccountToken: false
@@ -51,8 +51,15 @@ spec:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: {{ ternary "DoNotSchedule" "ScheduleAnyway" (eq $zones "required") }}
+          {{- if eq $zones "required" }}
+          # Otherwise two zones satisfy the constraint, and one of them holds a quorum.
+          minDomains: 3
+          {{- end }}
           labelSelector: {{ toJson $apart.labelSelector }}
       {{- end }}
+      {{- with .Values.podSecurityContext }}
+      securityContext: {{ toJson . }}
+      {{- else }}
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -60,6 +67,7 @@ spec:
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
+      {{- end }}
       containers:
         - name: seqsvr
           image: {{ printf "%s:%v" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
@@ -115,6 +123,9 @@ spec:
             {{- if .Values.tls.secretName }}
             - {name: tls, mountPath: /etc/seqsvr-tls, readOnly: true}
             {{- end }}
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
         # An emptyDir outlives a crashed container.
         - name: arena
@@ -126,6 +137,9 @@ spec:
         {{- with .Values.tls.secretName }}
         - name: tls
           secret: {secretName: {{ quote . }}, defaultMode: 0440}
+        {{- end }}
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
         {{- end }}
   volumeClaimTemplates:
     {{- range $name, $volume := .Values.persistence }}
