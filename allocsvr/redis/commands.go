@@ -103,7 +103,7 @@ func init() {
 		"PEXPIRE":   {run: nonBlocking(expire), minArgs: 2, maxArgs: 3, kind: writes | keyed},
 		"EXPIREAT":  {run: nonBlocking(expire), minArgs: 2, maxArgs: 3, kind: writes | keyed},
 		"PEXPIREAT": {run: nonBlocking(expire), minArgs: 2, maxArgs: 3, kind: writes | keyed},
-		"PERSIST":   {run: nonBlocking(expire), minArgs: 1, maxArgs: 1, kind: writes | keyed},
+		"PERSIST":   {run: nonBlocking(persist), minArgs: 1, maxArgs: 1, kind: writes | keyed},
 
 		"MULTI":   {run: nonBlocking(multi), kind: notQueued},
 		"EXEC":    {run: execute, kind: notQueued},

@@ -84,7 +84,7 @@ func get(c *client, in scope, a [][]byte) commandStatus {
 // getExpiring handles GETEX key [EX seconds | PX … | EXAT … | PXAT … | PERSIST].
 func getExpiring(c *client, a [][]byte) commandStatus {
 	if len(a) == 3 || len(a) == 2 && !strings.EqualFold(string(a[1]), "PERSIST") {
-		if refusal := checkExpiry(a[1:]); refusal != "" {
+		if refusal := c.ignoreExpiry(a[1:]); refusal != "" {
 			return c.refuse(refusal)
 		}
 	}
@@ -109,7 +109,13 @@ func answerTTL(c *client, reads []dispatch.Item) {
 }
 
 // expire replies 0, which means that no expiry was set, because counters never expire.
-func expire(c *client, _ [][]byte) { c.t.w.int(0) }
+func expire(c *client, _ [][]byte) {
+	c.warnOfLifetime()
+	c.t.w.int(0)
+}
+
+// persist replies that the key had no lifetime.
+func persist(c *client, _ [][]byte) { c.t.w.int(0) }
 
 // value writes a counter as a string, or as null if it does not exist.
 func (c *client) value(v terms.Seq, exists bool) {

@@ -88,6 +88,8 @@ type Server struct {
 	ids           atomic.Int64
 	bufferedBytes atomic.Int64 // total buffer memory of all clients
 
+	lifetimeWarning sync.Once
+
 	sentinel sentinelState
 	// If this node cannot serve, clients with IDs below disconnectBelow are disconnected so that
 	// they fail over.

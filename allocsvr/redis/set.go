@@ -65,7 +65,7 @@ func setTo(c *client, a [][]byte) commandStatus {
 			how.reply = replyPrevious
 		case "KEEPTTL":
 		default:
-			if refusal := checkExpiry(options); refusal != "" {
+			if refusal := c.ignoreExpiry(options); refusal != "" {
 				return c.refuse(refusal)
 			}
 			options = options[1:]
@@ -77,15 +77,23 @@ func setTo(c *client, a [][]byte) commandStatus {
 	return how.pairs(c, scope{}, a[:2])
 }
 
-// checkExpiry validates an option such as EX 10.
-func checkExpiry(option [][]byte) (refusal string) {
+// ignoreExpiry validates an option such as EX 10, which has no effect.
+func (c *client) ignoreExpiry(option [][]byte) (refusal string) {
 	if len(option) < 2 || !slices.Contains([]string{"EX", "PX", "EXAT", "PXAT"}, strings.ToUpper(string(option[0]))) {
 		return syntaxError
 	}
 	if n, ok := rediskey.Decimal(option[1]); !ok || n == 0 {
 		return notInteger
 	}
+	c.warnOfLifetime()
 	return ""
+}
+
+// warnOfLifetime logs the first lifetime that this server ignores.
+func (c *client) warnOfLifetime() {
+	c.s.lifetimeWarning.Do(func() {
+		c.s.cfg.Logger.Warn("ignored a lifetime from a Redis client, because counters never expire; further ones are not logged")
+	})
 }
 
 // setExpiring handles SETEX and PSETEX, whose arguments are key, time and value.

@@ -84,6 +84,15 @@ func TestRedisClientsContinueCountersImportedFromRedis(t *testing.T) {
 		expectReply(t, to.Redis, 0, "INCR 1005", "58")
 	})
 
+	t.Run("lifetimes", func(t *testing.T) {
+		old := redistest.Start(t).Addr
+		expectReply(t, old, 0, "SET daily 5 EX 86400", "OK")
+		expectReply(t, old, 0, "SET lasting 5", "OK")
+		expectRun(t, to.RPC, "", "import --redis "+old, 0, "ignored the lifetime of 1 matching")
+		expectReply(t, old, 0, "ACL SETUSER default -pttl", "OK")
+		expectRun(t, to.RPC, "", "import --redis "+old, 0, "refuses PTTL")
+	})
+
 	t.Run("any key and hash fields, in and out again", func(t *testing.T) {
 		keys := []string{"42", "13800000000", "\xac\xed\x00k", strings.Repeat("k", 1024)}
 		expectReply(t, old, 0, "MSET zero 0 "+strings.Join(keys, " 57 ")+" 57", "OK")

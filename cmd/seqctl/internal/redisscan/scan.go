@@ -82,6 +82,12 @@ func (s Source) Scan(ctx context.Context, sel Selection, visit func(counterfile.
 	for _, reason := range slices.Sorted(maps.Keys(sc.skipped)) {
 		text += fmt.Sprintf("\nskipped %d: %s", sc.skipped[reason], reason)
 	}
+	if sc.expiring > 0 {
+		text += fmt.Sprintf("\nignored the lifetime of %d matching keys: counters never expire", sc.expiring)
+	}
+	if sc.lifetimesHidden {
+		text += "\nRedis refuses PTTL, so keys may have lifetimes: counters never expire"
+	}
 	return text, nil
 }
 
@@ -91,6 +97,9 @@ type scanner struct {
 	visit   func(counterfile.Row) error
 	matched int
 	skipped map[string]int
+	// expiring counts the matching keys that have a lifetime.
+	expiring        int
+	lifetimesHidden bool
 }
 
 func (s *scanner) scan(ctx context.Context) error {
@@ -137,7 +146,30 @@ func (s *scanner) read(ctx context.Context, keys []string) error {
 			return err
 		}
 	}
-	return nil
+	return s.countLifetimes(ctx, keys)
+}
+
+// countLifetimes does not fail if an ACL forbids PTTL, because the counters do not depend on it.
+func (s *scanner) countLifetimes(ctx context.Context, keys []string) error {
+	if s.lifetimesHidden {
+		return nil
+	}
+	pipe := s.client.Pipeline()
+	lifetimes := make([]*redis.DurationCmd, len(keys))
+	for i, key := range keys {
+		lifetimes[i] = pipe.PTTL(ctx, key)
+	}
+	_, err := pipe.Exec(ctx)
+	if errors.As(err, new(redis.Error)) {
+		s.lifetimesHidden = true
+		return nil
+	}
+	for _, left := range lifetimes {
+		if left.Val() > 0 {
+			s.expiring++
+		}
+	}
+	return err
 }
 
 func (s *scanner) report(ctx context.Context, key, kind string, value redis.Cmder) error {
