@@ -34,7 +34,7 @@ func TestBulkAllocationsReadsAndWatchesWorkOverEachProtocol(t *testing.T) {
 		if w[node] == nil {
 			return nil
 		}
-		return map[string]string{"rpc_advertise": w[node].addr()}
+		return map[string]string{"rpc_advertise": w[node].Addr()}
 	}})
 	for _, a := range f.p.Allocs {
 		w[a.ID].connect(a.RPCAddr)
@@ -162,7 +162,7 @@ func (b *backend) readMany(t *testing.T) {
 	})
 	t.Run("grpc", func(t *testing.T) {
 		began := time.Now()
-		rep, err := b.conn(t, b.proxies["a1"].addr()).Current(ctx, &seqpb.CurrentRequest{Space: "conv", Names: names})
+		rep, err := b.conn(t, b.proxies["a1"].Addr()).Current(ctx, &seqpb.CurrentRequest{Space: "conv", Names: names})
 		must(t, err)
 		if len(rep.Failures) > 0 {
 			t.Errorf("%d keys were not answered: %v", len(rep.Failures), rep.Failures[0])
@@ -241,7 +241,7 @@ func (b *backend) fanOutOverLostAnswers(t *testing.T) {
 		return stayed
 	}))
 	t.Run("grpc", b.withStableOwners(func(t *testing.T) bool {
-		conn := b.conn(t, b.proxies["a1"].addr())
+		conn := b.conn(t, b.proxies["a1"].Addr())
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
 		_, err := conn.Current(ctx, &seqpb.CurrentRequest{Space: "uid", Uids: []uint64{0}})
@@ -381,7 +381,7 @@ func (b *backend) fanOutWithOwnerDown(t *testing.T) (stayed bool) {
 	req := &seqpb.AllocRequest{Space: "uid", Uids: b.uids(group)}
 	cctx, ccancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer ccancel()
-	rep, err := b.conn(t, b.proxies["a1"].addr()).Alloc(cctx, req)
+	rep, err := b.conn(t, b.proxies["a1"].Addr()).Alloc(cctx, req)
 	must(t, err)
 	if len(rep.Failures) > 0 {
 		t.Fatalf("%d keys failed: %v", len(rep.Failures), rep.Failures[0])

@@ -327,21 +327,9 @@ func TestADestroyedSetLeavesTheOtherServing(t *testing.T) {
 		destroySet(t, 500*time.Millisecond, 2*time.Second)
 		return
 	}
-	const attempts = 3
-	for attempt := 1; ; attempt++ {
-		var before, without latency
-		if !t.Run(fmt.Sprintf("attempt %d", attempt), func(t *testing.T) {
-			before, without = destroySet(t, 5*time.Second, 20*time.Second)
-		}) {
-			return
-		}
-		switch {
-		case without.p99 <= before.p99*3/2:
-			return
-		case attempt == attempts:
-			t.Fatalf("p99 is %v with a Set destroyed, %v before, at the last of %d attempts: at most 1.5 times that is allowed", without.p99, before.p99, attempts)
-		}
-		t.Logf("p99 is %v with a Set destroyed, %v before: measured again", without.p99, before.p99)
+	before, without := destroySet(t, 5*time.Second, 20*time.Second)
+	if without.p99 > before.p99*3/2 {
+		t.Errorf("p99 is %v with a Set destroyed, %v before: at most 1.5 times that is allowed", without.p99, before.p99)
 	}
 }
 

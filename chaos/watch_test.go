@@ -130,7 +130,7 @@ func (b *backend) watchSlowly(t *testing.T) {
 	b.awaitCurrent(t, sdk, keys)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	plain, err := b.conn(t, b.proxies["a1"].addr()).WatchKeys(ctx, &seqpb.WatchKeysRequest{Space: "uid", Uids: uids})
+	plain, err := b.conn(t, b.proxies["a1"].Addr()).WatchKeys(ctx, &seqpb.WatchKeysRequest{Space: "uid", Uids: uids})
 	must(t, err)
 	defer func() { _ = plain.Close() }()
 	told := make([]uint64, len(uids))

@@ -1,10 +1,8 @@
 package cluster
 
 import (
-	"io"
 	"net"
 	"slices"
-	"sync"
 	"testing"
 	"time"
 
@@ -12,6 +10,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/lease"
 	"github.com/seqsvr/seqsvr/internal/testkit/redistest"
+	"github.com/seqsvr/seqsvr/internal/testkit/tcpproxy"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -61,8 +60,8 @@ func countDuplicates(t *testing.T, addrs []string, fault func(apps []*applicatio
 func loseRedisMaster(t *testing.T, lags bool) (twice, numbers int) {
 	t.Helper()
 	master := redistest.Start(t, "--repl-diskless-sync-delay", "0")
-	link := newWire(t, master.Addr)
-	host, port, _ := net.SplitHostPort(link.ln.Addr().String())
+	link := tcpproxy.Start(t, master.Addr)
+	host, port, _ := net.SplitHostPort(link.Addr())
 	replica := redistest.Start(t, "--replicaof", host, port)
 	r := goredis.NewClient(&goredis.Options{Addr: replica.Addr})
 	defer r.Close()
@@ -71,7 +70,7 @@ func loseRedisMaster(t *testing.T, lags bool) (twice, numbers int) {
 	}
 	return countDuplicates(t, []string{master.Addr, replica.Addr}, func(apps []*application) {
 		if lags {
-			link.cut()
+			link.Close()
 			time.Sleep(replicationStall)
 			awaitProgress(t, apps)
 		}
@@ -98,46 +97,4 @@ func loseAllocSvr(t *testing.T) (twice, numbers int) {
 		each((*Process).RemoveArena, p.Allocs[0])
 		each((*Process).Resume, p.Stores[:2]...)
 	})
-}
-
-// wire is a TCP proxy that can be cut, which drops the data in transit.
-type wire struct {
-	ln net.Listener
-	mu sync.Mutex
-	cs []net.Conn
-}
-
-func newWire(t *testing.T, to string) *wire {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	w := &wire{ln: ln}
-	t.Cleanup(w.cut)
-	go func() {
-		for {
-			a, err := ln.Accept()
-			if err != nil {
-				return
-			}
-			b, err := net.Dial("tcp", to)
-			if err != nil {
-				a.Close()
-				return
-			}
-			w.mu.Lock()
-			w.cs = append(w.cs, a, b)
-			w.mu.Unlock()
-			go func() { _, _ = io.Copy(a, b) }()
-			go func() { _, _ = io.Copy(b, a) }()
-		}
-	}()
-	return w
-}
-
-func (w *wire) cut() {
-	w.ln.Close()
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, c := range w.cs {
-		c.Close()
-	}
 }

@@ -24,9 +24,9 @@ const (
 	stallMax = 2 * time.Second
 	// faultDuration exceeds stallMax, so that a client which merely waits for the node fails.
 	faultDuration = 2500 * time.Millisecond
-	// Raft's timeouts are random, and a split vote can use up stallMax whatever a client does. A round
-	// that exceeds stallMax is therefore repeated if the Go SDK waited for longer than longElection.
-	longElection, roundsMax = 1500 * time.Millisecond, 3
+	// Raft's timeouts are random, and a split vote can use up stallMax whatever a client does. If the
+	// Go SDK waited for longer than longElection, the excess is the election's and is not counted.
+	longElection = 1500 * time.Millisecond
 	// callPause keeps the load light, so that the stalls are those of the faults.
 	callPause = 25 * time.Millisecond
 )
@@ -75,15 +75,12 @@ func TestNodeFailures(t *testing.T) {
 		{"CutOff", c.cutOff, func(*testNode) { output(t, nil, "iptables", "-F", "OUTPUT") }},
 	} {
 		t.Run(f.name, func(t *testing.T) {
-			for round := 1; ; round++ {
-				outage, stall := f.run(t, c, drivers)
-				switch {
-				case stall <= stallMax:
-					return
-				case outage <= longElection || round == roundsMax:
-					t.Fatalf("an SDK stalled for %v, and the Go SDK for %v", stall, outage)
-				}
-				t.Logf("repeating the round, because the Go SDK also stalled for %v", outage)
+			outage, stall := f.run(t, c, drivers)
+			if stall-max(0, outage-longElection) > stallMax {
+				t.Fatalf("an SDK stalled for %v, and the Go SDK for %v", stall, outage)
+			}
+			if outage >= faultDuration {
+				t.Fatalf("the Go SDK stalled for %v, which is as long as the fault", outage)
 			}
 		})
 	}

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"github.com/seqsvr/seqsvr/internal/testkit/tcpproxy"
 )
 
 // relay passes TCP connections to a server, as a balancer does. It counts their bytes, including those of TLS.
@@ -24,48 +26,23 @@ type relay struct {
 func startRelay(t *testing.T, n *testNode) *relay { return startRelayTo(t, n.host, httpPort) }
 
 func startRelayTo(t *testing.T, host, port string) *relay {
-	listener, err := net.Listen("tcp", host+":0")
-	must(t, err)
-	t.Cleanup(func() { listener.Close() })
-	r := &relay{addr: listener.Addr().String()}
-	go func() {
-		for {
-			front, err := listener.Accept()
-			if err != nil {
-				return
+	p := tcpproxy.Listen(t, host)
+	r := &relay{addr: p.Addr()}
+	p.Serve(func(client net.Conn) {
+		r.open.Add(1)
+		defer r.open.Add(-1)
+		number := r.accepted.Add(1)
+		defer r.ended.Store(number, true)
+		filter := func(data []byte) ([]byte, bool) {
+			r.bytes.Add(int64(len(data)))
+			r.hold.RLock()
+			defer r.hold.RUnlock()
+			if number <= r.silenced.Load() {
+				return nil, true
 			}
-			r.open.Add(1)
-			go r.serve(front, net.JoinHostPort(host, port), r.accepted.Add(1))
+			return data, true
 		}
-	}()
+		p.Pass(client, net.JoinHostPort(host, port), filter, filter)
+	})
 	return r
-}
-
-func (r *relay) serve(front net.Conn, target string, number int64) {
-	defer r.open.Add(-1)
-	defer r.ended.Store(number, true)
-	defer front.Close()
-	back, err := net.Dial("tcp", target)
-	if err != nil {
-		return
-	}
-	go r.pass(back, front, number)
-	r.pass(front, back, number)
-}
-
-func (r *relay) pass(to, from net.Conn, number int64) {
-	defer to.Close()
-	buffer := make([]byte, 32<<10)
-	for {
-		n, err := from.Read(buffer)
-		if err != nil {
-			return
-		}
-		r.bytes.Add(int64(n))
-		r.hold.RLock()
-		if number > r.silenced.Load() {
-			to.Write(buffer[:n])
-		}
-		r.hold.RUnlock()
-	}
 }

@@ -2,14 +2,13 @@ package deploytest_test
 
 import (
 	"fmt"
-	"io"
-	"net"
 	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/seqsvr/seqsvr/internal/relay"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/testkit/tcpproxy"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -23,22 +22,7 @@ func (p *process) addr(name string) string {
 
 // mapPort forwards a new port to addr, as docker run -p does.
 func (s *shell) mapPort(addr string) string {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	s.must(err)
-	s.Cleanup(func() { ln.Close() })
-	pipe := func(to, from net.Conn) {
-		_, _ = io.Copy(to, from)
-		to.Close()
-	}
-	go func() {
-		for in, err := ln.Accept(); err == nil; in, err = ln.Accept() {
-			if out, err := net.Dial("tcp", addr); err == nil {
-				go pipe(in, out)
-				go pipe(out, in)
-			}
-		}
-	}()
-	return ln.Addr().String()
+	return tcpproxy.Start(s.T, addr).Addr()
 }
 
 // seqctl must relay through the mapped port, not dial the nodes' advertised loopback addresses.
