@@ -41,7 +41,7 @@ type Item struct {
 	Value terms.Seq
 	// Before is the counter's value before the Alloc or Advance operation.
 	Before terms.Seq
-	// Gaps lists the ranges of numbers that the key has skipped. Alloc reports only a range that
+	// Gaps lists the key's ranges whose numbers may not have been issued. Alloc reports only one that
 	// ends just before the allocated numbers.
 	Gaps []status.Gap
 	// WindowSinceMs is the Unix time since which request IDs are remembered.

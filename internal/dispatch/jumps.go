@@ -58,7 +58,7 @@ func (r *Request) refuseJumps() {
 	}
 	for i := range r.Items {
 		if it := &r.Items[i]; it.Pending() && (it.Force || !it.exceedsLimit(0)) {
-			it.Finish(nil)
+			it.pause()
 			paused = append(paused, it)
 		}
 	}
@@ -81,10 +81,16 @@ func (r *Request) refuseJumps() {
 		if refusal != nil && r.caller.Protocol == Redis { // MSET must not apply in part
 			it.Finish(refusal)
 		} else {
-			it.done = false
+			it.resume()
 		}
 	}
 }
+
+// pause keeps an item out of the stages that run before resume.
+func (it *Item) pause() { it.Finish(nil) }
+
+// resume makes an item pending again, after pause or after a stage that only read it.
+func (it *Item) resume() { it.done = false }
 
 // jumpError marks the refusal of an advance that exceeds its space's limit.
 type jumpError string

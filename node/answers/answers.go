@@ -17,14 +17,14 @@ type Allocated struct {
 	Prev          int64  `json:"prev"`
 	Discontinuity bool   `json:"discontinuity"`
 	Replayed      bool   `json:"replayed"`
-	// Hole is the range of skipped numbers directly before the first allocated number. It is set
+	// Hole is the gap directly before the first allocated number. It is set
 	// only if Discontinuity is true.
 	Hole *Hole `json:"hole,omitempty"`
 	// WindowSince is a timestamp. Retries are detected only for requests first sent after it.
 	WindowSince string `json:"window_since,omitempty"`
 }
 
-// Hole is a range of skipped sequence numbers. Both bounds are inclusive.
+// Hole is a gap: a range whose numbers may or may not have been issued. Both bounds are inclusive.
 type Hole struct {
 	From int64 `json:"from"`
 	To   int64 `json:"to"`
@@ -78,7 +78,7 @@ type Gaps struct {
 	Gaps []Gap  `json:"gaps"`
 }
 
-// Gap is an inclusive range of skipped sequence numbers, with the reason why they were skipped.
+// Gap is an inclusive range of numbers that may or may not have been issued, with its cause.
 type Gap struct {
 	From  int64  `json:"from"`
 	To    int64  `json:"to"`

@@ -51,8 +51,9 @@ func writeHelp(ctx context.Context, b *strings.Builder, dir string, command []st
 	if len(command) > 1 {
 		help = strings.TrimSuffix(helpFlag.ReplaceAllString(help, ""), "\nFlags:\n")
 	}
+	help, commands := cutSubcommands(help)
 	fmt.Fprintf(b, "\n#%s %s\n\n```text\n%s\n```\n", strings.Repeat("#", len(command)), title, strings.TrimSpace(help))
-	for _, sub := range subcommands(help) {
+	for _, sub := range commands {
 		if err := writeHelp(ctx, b, dir, slices.Concat(command, []string{sub})); err != nil {
 			return err
 		}
@@ -60,21 +61,29 @@ func writeHelp(ctx context.Context, b *strings.Builder, dir string, command []st
 	return nil
 }
 
-// subcommands returns the commands that a help text lists, except Cobra's own.
-func subcommands(help string) (names []string) {
-	_, help, _ = strings.Cut("\n"+help, "\nUsage:\n")
+// cutSubcommands returns the commands that a help text lists, except Cobra's own. It reduces the lists
+// to names, because each command's own section repeats its summary.
+func cutSubcommands(help string) (rest string, names []string) {
+	intro, help, _ := strings.Cut("\n"+help, "\nUsage:\n")
+	var sections []string
 	for section := range strings.SplitSeq(help, "\n\n") {
-		// Commands are listed under "Available Commands:", or under the titles of their groups.
-		title, list, titled := strings.Cut(section, ":\n")
-		if !titled || strings.HasPrefix(title, " ") || slices.Contains([]string{"Aliases", "Examples", "Flags"}, title) {
+		if strings.HasPrefix(section, `Use "`) {
 			continue
 		}
-		for line := range strings.Lines(list) {
-			if name, _, _ := strings.Cut(strings.TrimSpace(line), " "); name != "help" && name != "completion" {
-				names = append(names, name)
+		// Commands are listed under "Available Commands:", or under the titles of their groups.
+		title, list, titled := strings.Cut(section, ":\n")
+		if titled && !strings.HasPrefix(title, " ") && !slices.Contains([]string{"Aliases", "Examples", "Flags"}, title) {
+			var listed []string
+			for line := range strings.Lines(list) {
+				name, _, _ := strings.Cut(strings.TrimSpace(line), " ")
+				listed = append(listed, name)
 			}
+			section = title + ":\n  " + strings.Join(listed, ", ")
+			names = append(names, listed...)
 		}
+		sections = append(sections, section)
 	}
+	names = slices.DeleteFunc(names, func(name string) bool { return name == "help" || name == "completion" })
 	slices.Sort(names)
-	return names
+	return intro + "\nUsage:\n" + strings.Join(sections, "\n\n"), names
 }

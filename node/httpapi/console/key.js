@@ -13,7 +13,7 @@ export function close() {
 
 export function open(text) {
   close();
-  const [, space, name] = text.trim().match(/^(?:(\S+)[\s/]+)?(.*)$/), of = space || (/^\d+$/.test(name) ? "uid" : "conv");
+  const [, space, name] = text.trim().match(/^(?:(\S+)[\s/]+)?(.*)$/s), of = space || (/^\d+$/.test(name) ? "uid" : "conv");
   put($("#hint"), "Enter a uid, such as 42, or a space and a key, such as conv si_1_2.");
   $("#hint").classList.remove("wrong");
   if (!name) return;
