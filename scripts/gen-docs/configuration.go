@@ -17,11 +17,14 @@ const configurationIntro = "# Configuration\n\n" +
 	"and environment variables that resemble a setting cause a warning. See [deployment](../operate/deployment.md) for sample files.\n"
 
 func configurationPage() string {
-	return configurationIntro + settings("seqsvr run", new(config.Combined).Declare) +
-		settings("allocsvr", new(config.AllocSvr).Declare) + settings("storesvr", new(config.StoreSvr).Declare)
+	combined := settings("seqsvr run", new(config.Combined).Declare, "")
+	return configurationIntro + combined +
+		settings("allocsvr", new(config.AllocSvr).Declare, combined) + settings("storesvr", new(config.StoreSvr).Declare, combined)
 }
 
-func settings(server string, declare func(*pflag.FlagSet)) string {
+// settings returns a server's section. It only names the settings whose rows are in the section of seqsvr run.
+func settings(server string, declare func(*pflag.FlagSet), combined string) string {
+	var shared []string
 	var b strings.Builder
 	fmt.Fprintf(&b, "\n## %s\n\n| Setting | Type | Default | Description |\n|---|---|---|---|\n", server)
 	fs := pflag.NewFlagSet(server, pflag.ContinueOnError)
@@ -34,7 +37,16 @@ func settings(server string, declare func(*pflag.FlagSet)) string {
 		if value != "" {
 			value = "`" + value + "`"
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", strings.ReplaceAll(f.Name, "-", "_"), kind, value, cell(f.Usage))
+		name := "`" + strings.ReplaceAll(f.Name, "-", "_") + "`"
+		row := fmt.Sprintf("| %s | %s | %s | %s |\n", name, kind, value, cell(f.Usage))
+		if strings.Contains(combined, row) {
+			shared = append(shared, name)
+		} else {
+			b.WriteString(row)
+		}
 	})
+	if len(shared) > 0 {
+		fmt.Fprintf(&b, "\nIt also has these settings of [seqsvr run](#seqsvr-run): %s.\n", strings.Join(shared, ", "))
+	}
 	return b.String()
 }

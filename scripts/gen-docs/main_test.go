@@ -23,7 +23,10 @@ func TestCheckModeReportsOutdatedDocPageWithoutRewritingIt(t *testing.T) {
 }
 
 func TestSubcommandsAreParsedFromHelpText(t *testing.T) {
-	got := subcommands("Usage:\n  x [command]\n\nAvailable Commands:\n  add-store  Add\n  help  Help\n  list  List\n\nFlags:\n  -h\n")
+	rest, got := cutSubcommands("Usage:\n  x [command]\n\nAvailable Commands:\n  add-store  Add\n  help  Help\n  list  List\n\nFlags:\n  -h\n")
+	if want := "\nUsage:\n  x [command]\n\nAvailable Commands:\n  add-store, help, list\n\nFlags:\n  -h\n"; rest != want {
+		t.Errorf("got %q, want %q", rest, want)
+	}
 	if want := []string{"add-store", "list"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
