@@ -86,9 +86,6 @@ func TestChartFitsTheStoresMemoryToThePod(t *testing.T) {
 		if got != want {
 			t.Errorf("%s: store_memory_mb is %d, want %d", values, got, want)
 		}
-		if strings.Contains(constraint, "minDomains: 3") != (want == "DoNotSchedule") {
-			t.Errorf("with %q: want three zones exactly if they are required", values)
-		}
 	}
 }
 
@@ -334,6 +331,9 @@ func TestChartSpreadsPodsOverZonesWithoutRequiringAny(t *testing.T) {
 		_, constraint, _ := strings.Cut(output(t, helmTemplate("insecure=true"+values)), "topology.kubernetes.io/zone\n          maxSkew: 1\n          whenUnsatisfiable: ")
 		if got, _, _ := strings.Cut(constraint, "\n"); got != want {
 			t.Errorf("with %q: got %q, want %q", values, got, want)
+		}
+		if strings.Contains(constraint, "minDomains: 3") != (want == "DoNotSchedule") {
+			t.Errorf("with %q: want three zones exactly if they are required", values)
 		}
 	}
 }

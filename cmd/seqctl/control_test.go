@@ -11,7 +11,6 @@ import (
 )
 
 func TestControlCallsAndTheirReleasedFormsAgree(t *testing.T) {
-	t.Parallel()
 	conn, err := rpc.Dialer{}.Admin(startExact(t, cluster.Options{Stores: 1}).Endpoints().RPC)
 	testenv.Must(t, err)
 	defer conn.Close()
