@@ -64,7 +64,7 @@ func recoveries(t *testing.T) Options {
 }
 
 func TestSimulatorDetectsReturnToStoresThatMissedARecovery(t *testing.T) {
-	testenv.Slow(t)
+	testenv.Long(t)
 	t.Parallel()
 	for seed := uint64(1); seed <= defectSeeds; seed++ {
 		opt := recoveries(t)

@@ -265,7 +265,7 @@ func TestRequestIDsLastTheirWindowThroughIdlePeriodsPausesAndMigrations(t *testi
 }
 
 func TestSimulatorDetectsLostRequestIDs(t *testing.T) {
-	testenv.Slow(t)
+	testenv.Long(t)
 	t.Parallel()
 	for want, bugs := range map[string]state.Bugs{
 		"not replayed":       {ImportAtOldAge: true},
