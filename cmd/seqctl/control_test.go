@@ -15,7 +15,7 @@ func TestControlCallsAndTheirReleasedFormsAgree(t *testing.T) {
 	testenv.Must(t, err)
 	defer conn.Close()
 	for i, c := range []seqpb.Control{conn, controlforms.OldServer(conn)} {
-		to := &seqpb.Space{Name: "conv", Exact: i == 1, MaxJump: uint64(100 + i), WorkersFrom: 1, WorkersTo: uint32(5 + i)}
+		to := &seqpb.Space{Name: "conv", Exact: i == 1, MaxJump: uint64(100 + i), WorkersTo: 256 << i}
 		var got *seqpb.Space
 		for _, setting := range []string{"max_jump", "workers", "exact"} {
 			rep, err := c.SpaceSet(t.Context(), &seqpb.SpaceSetRequest{Space: to, Setting: setting})
