@@ -227,7 +227,27 @@ func (s *situation) placementInput() placement.Input {
 		}
 		in.Sections[i] = p
 	}
+	estimateUnowned(in.Sections)
 	return in
+}
+
+// estimateUnowned gives the sections without an owner, whose load nobody reports, the mean load of the
+// others. If they weighed nothing, a slightly lighter node would get most of a lost node's keys.
+func estimateUnowned(sections []placement.Section) {
+	var owned, keys uint64
+	var rate float64
+	for i := range sections {
+		if sec := &sections[i]; sec.Owner != 0 {
+			owned++
+			keys += sec.Keys
+			rate += sec.Rate
+		}
+	}
+	for i := range sections {
+		if sec := &sections[i]; sec.Owner == 0 && owned > 0 {
+			sec.Keys, sec.Rate = keys/owned, rate/float64(owned)
+		}
+	}
 }
 
 // measuredAfter is how long a new owner must serve a section before its moving average of the

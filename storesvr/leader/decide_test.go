@@ -236,3 +236,16 @@ func TestHandoversWaitUntilEarlierOnesAreServed(t *testing.T) {
 	s.meta.Sections[0].Packed, s.meta.Parcels = false, nil
 	step("afterwards", 1)
 }
+
+func TestLostSectionsAreSharedAmongNodesOfSimilarLoad(t *testing.T) {
+	s := newSituation(1, 2, 0, 0, 0, 0)
+	s.loads[1] = &load{sections: map[terms.Section]sectionLoad{0: {keys: 100_000}}}
+	s.loads[2] = &load{sections: map[terms.Section]sectionLoad{1: {keys: 110_000}}}
+	got := map[terms.SessionID]int{}
+	for _, a := range decide(s).assign {
+		got[a.To]++
+	}
+	if got[1] != 2 || got[2] != 2 {
+		t.Errorf("assigned %v", got)
+	}
+}
