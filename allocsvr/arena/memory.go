@@ -77,6 +77,9 @@ func (m *memory) addSpaces(spaces []terms.Space) {
 		}
 		if next[s.ID] == nil {
 			next[s.ID] = &space{Space: s, names: make([]nameSet, len(m.sections))}
+			for i := range m.sections {
+				next[s.ID].names[i].roomy = s.Kind == terms.KindUID
+			}
 		}
 	}
 	m.spaces.Store(&next)

@@ -14,7 +14,8 @@ import (
 // A table holds up to nameTableMax names, so that an index item (a lane) fits in 16 bits:
 // [tag:4][entry number + 1:12]. Four lanes are read as one word. The tag, four bits of the hash,
 // rules out most wrong entries without reading them. At 90% load the index costs about 2.5 bytes
-// per name.
+// per name. The tables of uids stay half empty instead, which takes 4 to 8 bytes, because a call for a
+// uid does so little else that longer searches would show.
 //
 // Larger sections add levels of 4, 16, … tables. A name's hash selects one table per level, and
 // the name is stored in the first of these that has space. A lookup therefore checks one table per
@@ -23,6 +24,7 @@ import (
 // Readers take no lock. Writers hold the section's lock.
 type nameSet struct {
 	tables atomic.Pointer[[]*nameTable]
+	roomy  bool
 }
 
 const (
@@ -40,6 +42,7 @@ type nameTable struct {
 	slots [nameTableSlots]atomic.Pointer[page]
 	index atomic.Pointer[[]atomic.Uint64]
 
+	roomy   bool // whether the index stays half empty
 	meta    []nameSlotMeta
 	taken   int         // entries in use, including freed ones that a reader may still hold
 	live    int         // entries in the index
@@ -76,6 +79,21 @@ func hashOf(k terms.Key) uint64 {
 }
 
 func laneTag(hash uint64) uint64 { return hash >> 60 << 12 }
+
+// The next three functions search the four lanes of a word without branches, whose mispredictions would
+// cost more than the search.
+const eachLane = 0x0001_0001_0001_0001
+
+// taggedLanes sets the lowest bit of each lane that has the hash's tag.
+func taggedLanes(word, hash uint64) uint64 {
+	differ := (word ^ laneTag(hash)*eachLane) >> 12 & (0xF * eachLane)
+	return ^(differ + 0xF*eachLane) >> 4 & eachLane
+}
+
+// entryOfLane returns the entry number in the first of the tagged lanes, or -1 if it has none.
+func entryOfLane(word, tagged uint64) int { return int(word>>bits.TrailingZeros64(tagged)&0xFFF) - 1 }
+
+func hasEmptyLane(word uint64) bool { return (word-eachLane)&^word&(eachLane<<(laneBits-1)) != 0 }
 
 func homeWord(hash uint64, words int) int { return int(uint64(uint32(hash)) * uint64(words) >> 32) }
 
@@ -121,6 +139,7 @@ func (s *nameSet) at(i int) *nameTable {
 	next := make([]*nameTable, n)
 	copy(next, tables)
 	next[i] = newNameTable()
+	next[i].roomy = s.roomy
 	s.tables.Store(&next)
 	return next[i]
 }
@@ -159,22 +178,14 @@ func splitNameSlotNumber(no uint64) (s terms.Section, table, slot int) {
 
 func (t *nameTable) find(k terms.Key, hash uint64) (e *[nameEntryWords]atomic.Uint64, local int) {
 	words := *t.index.Load()
-	tag := laneTag(hash)
 	i := homeWord(hash, len(words))
 	for range words {
 		w := words[i].Load()
-		end := false
-		for range lanes {
-			lane := w & 0xFFFF
-			w >>= laneBits
-			if lane == laneEmpty {
-				end = true
+		for same := taggedLanes(w, hash); same != 0; same &= same - 1 {
+			local := entryOfLane(w, same)
+			if local < 0 {
 				continue
 			}
-			if lane&0xF000 != tag || lane&0xFFF == 0 {
-				continue
-			}
-			local := int(lane&0xFFF) - 1
 			p := t.slots[local/namesPerSlot].Load()
 			if p == nil {
 				continue
@@ -184,7 +195,7 @@ func (t *nameTable) find(k terms.Key, hash uint64) (e *[nameEntryWords]atomic.Ui
 				return e, local
 			}
 		}
-		if end {
+		if hasEmptyLane(w) {
 			return nil, 0
 		}
 		if i++; i == len(words) {
@@ -204,7 +215,7 @@ func newNameTable() *nameTable {
 // indexPut adds an entry to the index. The entry's hash must already be stored.
 func (t *nameTable) indexPut(hash uint64, local int) {
 	words := *t.index.Load()
-	if n := len(words) * lanes; (t.live+t.dropped+1)*10 > n*9 {
+	if n := len(words) * lanes; (t.live+t.dropped+1)*10 > n*9 || t.roomy && (t.live+1)*2 > n {
 		words = t.reindex(t.live + 1)
 	}
 	indexPlace(words, hash, local, &t.dropped)
@@ -268,6 +279,9 @@ func (t *nameTable) indexDrop(hash uint64, local int) {
 func (t *nameTable) reindex(keys int) []atomic.Uint64 {
 	old := *t.index.Load()
 	n := max(4, (keys*5/4+lanes-1)/lanes)
+	if t.roomy {
+		n = max(4, (2<<bits.Len(uint(keys-1)))/lanes)
+	}
 	words := make([]atomic.Uint64, n)
 	t.dropped = 0
 	for i := range old {
@@ -291,7 +305,7 @@ func (t *nameTable) takeEntry(newSlot func(i int) (uint32, *page, error)) (local
 	for i := range t.meta {
 		if t.slots[i].Load() == nil {
 			empty = min(empty, i)
-		} else if t.meta[i].leaving {
+		} else if t.meta[i].leaving || t.meta[i].taken == namesPerSlot {
 			continue
 		} else if local, ok := t.takeFrom(i); ok {
 			return local, nil

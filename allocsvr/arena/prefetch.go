@@ -1,8 +1,6 @@
 package arena
 
 import (
-	"math/bits"
-
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
@@ -53,12 +51,5 @@ func (a *Arena) Prefetch(keys []terms.Key) {
 	}
 }
 
-// firstTagged searches the four index items packed in word for the hash's 4-bit tag. It returns the
-// first match's entry number, or -1. It avoids branches, whose mispredictions would slow down
-// prefetching.
-func firstTagged(word, hash uint64) int {
-	const eachLane = 0x0001_0001_0001_0001
-	differ := (word ^ laneTag(hash)*eachLane) >> 12 & (0xF * eachLane)
-	same := ^(differ + 0xF*eachLane) >> 4 & eachLane
-	return int(word>>bits.TrailingZeros64(same)&0xFFF) - 1
-}
+// firstTagged returns the entry number of the first lane that has the hash's tag, or -1.
+func firstTagged(word, hash uint64) int { return entryOfLane(word, taggedLanes(word, hash)) }

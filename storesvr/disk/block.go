@@ -121,24 +121,6 @@ func (r *blockReader) find(k terms.Key) ([]byte, error) {
 	return nil, nil
 }
 
-func (id blockID) records(out []KeyRecord, block []byte) ([]KeyRecord, error) {
-	if len(block) == 0 {
-		return nil, errBlock
-	}
-	var it item
-	for r := (blockReader{id, block}); r.more(); {
-		if err := r.next(&it); err != nil {
-			return nil, err
-		}
-		record, gaps, err := codec.DecodeRecord(it.value)
-		if err != nil {
-			return nil, err
-		}
-		out = append(out, KeyRecord{it.key, record, gaps})
-	}
-	return out, nil
-}
-
 func appendItem(block []byte, group blockID, it *item) []byte {
 	block = append(block, byte(it.key.Hi))
 	if distance := blockOf(it.key).no - group.no; distance != 0 {

@@ -20,6 +20,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv/property"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
 	"github.com/seqsvr/seqsvr/storesvr/state"
+	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
 func drawRecord(rt *rapid.T) state.Record {
@@ -296,4 +297,22 @@ func TestGetFindsKeysInAnyLookupOrder(t *testing.T) {
 			u += rng.Uint64N(3)
 		}
 	}
+}
+
+func (id blockID) records(out []KeyRecord, block []byte) ([]KeyRecord, error) {
+	if len(block) == 0 {
+		return nil, errBlock
+	}
+	var it item
+	for r := (blockReader{id, block}); r.more(); {
+		if err := r.next(&it); err != nil {
+			return nil, err
+		}
+		record, gaps, err := codec.DecodeRecord(it.value)
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, KeyRecord{it.key, record, gaps})
+	}
+	return out, nil
 }

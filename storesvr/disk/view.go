@@ -1,7 +1,6 @@
 package disk
 
 import (
-	"bytes"
 	"slices"
 	"sync"
 
@@ -53,78 +52,6 @@ func (m *readView) Close() {
 		m.tx = nil
 		m.readers.Done()
 	}
-}
-
-// cursor iterates over the records of a readView in key order.
-type cursor struct {
-	path            string
-	changes         *changes
-	blocks          *files.Chain
-	records, buffer []KeyRecord
-}
-
-// from returns a cursor positioned at the first record at or after the given key.
-func (m *readView) from(first terms.Key) (*cursor, error) {
-	runs := slices.Clip(m.runs)
-	for _, t := range m.tables {
-		runs = append(runs, t.inOrder())
-	}
-	c := &cursor{path: m.path, changes: changesFrom(runs, first), blocks: files.ReadChain(m.tx)}
-	err := c.blocks.SeekFloor(blockOf(first).key())
-	if err == nil && bytes.Equal(c.blocks.At.Key, files.ChainStart) {
-		err = c.blocks.Next()
-	}
-	if err == nil {
-		err = c.fill()
-	}
-	if err != nil {
-		return nil, corruptRecords(m.path, err)
-	}
-	for len(c.records) > 0 && c.records[0].Key.Compare(first) < 0 {
-		c.records = c.records[1:]
-	}
-	return c, nil
-}
-
-func (c *cursor) fill() (err error) {
-	at := &c.blocks.At
-	if len(c.records) > 0 || at.Key == nil {
-		return nil
-	}
-	if c.buffer, err = readBlockID(at.Key).records(c.buffer[:0], at.Value); err != nil {
-		return err
-	}
-	c.records = c.buffer
-	return c.blocks.Next()
-}
-
-func (c *cursor) next() (kr KeyRecord, more bool, err error) {
-	for {
-		if err := c.fill(); err != nil {
-			return kr, false, corruptRecords(c.path, err)
-		}
-		changed, inFile := c.changes.more(), len(c.records) > 0
-		if !changed && !inFile {
-			return kr, false, nil
-		}
-		if inFile && (!changed || c.records[0].Key.Compare(c.changes.key) <= 0) {
-			kr, c.records = c.records[0], c.records[1:]
-		} else {
-			kr, inFile = KeyRecord{Key: c.changes.key}, false
-		}
-		if !changed || kr.Key != c.changes.key {
-			return kr, true, nil
-		}
-		change := c.changes.encoded.mustDecode()
-		c.changes.advance()
-		if change.applyTo(&kr, inFile) {
-			return kr, true, nil
-		}
-	}
-}
-
-func corruptRecords(path string, err error) error {
-	return &files.CorruptError{Path: path, What: "records", Err: err}
 }
 
 // View is a point-in-time view of the state after one Raft entry. It must be closed.
@@ -213,38 +140,68 @@ func (s *Store) Cut(f Filter, after terms.Key, limit int) *Cut {
 	return &Cut{readView: m, store: s, filter: f, after: after, limit: limit}
 }
 
-// pageStepsMax limits how many keys a scan examines before it returns a page of results.
-const pageStepsMax = 64 << 10
+const (
+	// pageStepsMax limits how many keys a scan examines before it returns a page of results. Passing by
+	// passedPerStep keys of other sections costs as much as examining one.
+	pageStepsMax  = 64 << 10
+	passedPerStep = 4
+	// A page with largePage records probably fills up, so it gets all its memory at once.
+	largePage = 1024
+)
 
 // Read returns the records and the key after which the next page starts. done reports that the scan
 // is complete. A page may be short or empty even if done is false.
 func (c *Cut) Read() (page []KeyRecord, next terms.Key, done bool) {
 	defer c.Close()
-	next = c.after
-	c.store.must(files.BoltError(c.path, "read", files.Guard(c.path, "read", func() error {
-		records, err := c.from(c.filter.first(c.after))
-		for steps := 0; err == nil && steps < pageStepsMax; steps++ {
-			kr, more, err := records.next()
-			if err != nil {
-				return err
-			}
-			if done = !more || c.filter.beyond(kr.Key); done {
-				return nil
-			}
-			if kr.Key == c.after && c.after != (terms.Key{}) {
-				continue
-			}
-			if c.filter.Wants(kr.Key, kr.Record) {
-				if len(page) == c.limit {
-					return nil
-				}
-				page = append(page, kr)
-			}
-			next = kr.Key
-		}
+	c.store.must(files.BoltError(c.path, "read", files.Guard(c.path, "read", func() (err error) {
+		page, next, done, err = c.read()
 		return err
 	})))
 	return page, next, done
+}
+
+func (c *Cut) read() (page []KeyRecord, next terms.Key, done bool, err error) {
+	next = c.after
+	keys, err := c.from(c.filter.first(c.after))
+	if err != nil {
+		return nil, next, false, err
+	}
+	listed := make([]bool, c.filter.Sections)
+	for sec := range listed {
+		listed[sec] = c.filter.Of[terms.Section(sec)]
+	}
+	for steps, passed := 0, 0; steps+passed/passedPerStep < pageStepsMax; {
+		more, err := keys.nextKey()
+		switch {
+		case !more || c.filter.beyond(keys.key):
+			return page, next, err == nil, err
+		case keys.key == c.after && c.after != terms.Key{}:
+			continue
+		case c.filter.Of != nil && !listed[keys.key.Section(c.filter.Sections)]:
+			passed++
+			next = keys.key
+			continue
+		}
+		kr, exists, err := keys.record()
+		if err != nil {
+			return page, next, false, err
+		}
+		if !exists {
+			continue // Replicas flush a deletion at different times, and must cut the same pages.
+		}
+		if c.filter.Wants(kr.Key, kr.Record) {
+			if len(page) == c.limit {
+				break
+			}
+			if len(page) == largePage {
+				page = slices.Grow(page, min(c.limit, pageStepsMax)-largePage)
+			}
+			page = append(page, kr)
+		}
+		steps++
+		next = kr.Key
+	}
+	return page, next, false, nil
 }
 
 // Digest returns a checksum of a page of records, for comparing replicas. The checksums of all
