@@ -74,6 +74,7 @@ linters:
             - "!**/chaos/internal/**/*.go"
             - "!**/client/msglog/internal/**/*.go"
             - "!**/internal/testkit/fake/*.go"
+            - "!**/internal/testkit/backuptest/*.go" # shared by the tests of the stores and of the tools
             - "!**/internal/rebuild/*.go" # shared by seqsvr recover and the simulator
             - "!$test"
           allow:

@@ -152,8 +152,11 @@ func (p *Plan) chooseBase(anchor *Copy) error {
 		anchor = cmp.Or(first(candidates, (*Copy).Dated), candidates[0])
 	}
 	bySettings(candidates, anchor)
-	if p.Base = candidates[0]; p.Base.Meta.Users.Version != anchor.Meta.Users.Version {
-		p.note("warning: %s may have other users than %s: check seqctl user list afterwards", p.Base.Name, anchor.Name)
+	if p.Base = candidates[0]; p.Base != anchor {
+		p.note("taking the spaces, key ranges and users from %s, which is newer than %s", p.Base.Name, anchor.Name)
+	}
+	if p.Base.Meta.Users.Version != anchor.Meta.Users.Version {
+		p.note("warning: the two may have different users: check seqctl user list afterwards")
 	}
 	p.Visible = filter(p.Visible, p.bearsOnBase)
 	return nil
