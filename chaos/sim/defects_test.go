@@ -186,7 +186,7 @@ func TestSimulatorDetectsDuplicateNumbersCausedByInjectedBugs(t *testing.T) {
 
 func findDefects(t *testing.T, defects []defect) {
 	t.Helper()
-	testenv.Slow(t)
+	testenv.Long(t)
 	for _, d := range defects {
 		t.Run(d.name, func(t *testing.T) {
 			t.Parallel()

@@ -69,6 +69,9 @@ var validCalls = map[string][]validCall{
 		{call: `Drain {"node": "a2"}`, after: `Undrain {"node": "a2"}`},
 		{call: `Undrain {"node": "a2"}`},
 		{call: `Rebalance {}`},
+		{call: `MoveLeader {"store": "s1-1"}`},
+		{call: `Top {}`},
+		{call: `RecordEvent {"event": {"kind": "advance"}}`},
 		{call: `Restart {"node": "a2"}`, refused: "shares its process"},
 		{call: `AddStore {"id": "s9", "raft_addr": "$STORE", "addr": "$STORE"}`, after: `RemoveStore {"id": "s9"}`},
 		{call: `RemoveStore {"id": "s1-1"}`, refused: "is the last one"},
@@ -81,6 +84,7 @@ var validCalls = map[string][]validCall{
 		{call: `SpaceAdd {"space": {"name": "conv", "exact": true}, "change": true}`},
 		{call: `SpaceAdd {"space": {"name": "conv", "max_jump": $N}, "change": true, "change_max_jump": true}`},
 		{call: `SpaceAdd {"space": {"name": "conv", "workers_to": 512}, "change": true, "change_workers": true}`},
+		{call: `SpaceSet {"space": {"name": "conv", "max_jump": $N}, "setting": "max_jump"}`},
 	},
 	"sets": {
 		{call: retireSet, after: createSet},
