@@ -52,7 +52,8 @@ func writeHelp(ctx context.Context, b *strings.Builder, dir string, command []st
 		help = strings.TrimSuffix(helpFlag.ReplaceAllString(help, ""), "\nFlags:\n")
 	}
 	help, commands := cutSubcommands(help)
-	help = strings.Replace(help, "Usage:\n  "+title+" [flags]\n\n", "", 1) // it only repeats the heading
+	// A usage without arguments only repeats the heading.
+	help = regexp.MustCompile(`Usage:\n(  `+title+` \[(flags|command)\]\n)+\n`).ReplaceAllString(help, "")
 	fmt.Fprintf(b, "\n#%s %s\n\n```text\n%s\n```\n", strings.Repeat("#", len(command)), title, strings.TrimSpace(help))
 	for _, sub := range commands {
 		if err := writeHelp(ctx, b, dir, slices.Concat(command, []string{sub})); err != nil {
