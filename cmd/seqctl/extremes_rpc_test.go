@@ -80,9 +80,14 @@ func extremesOf(t *testing.T, message protoreflect.MessageDescriptor) (all []ext
 		if f.Message() != nil {
 			for _, inner := range extremesOf(t, f.Message()) {
 				add("."+inner.name, func(m protoreflect.Message) {
-					if f.IsList() {
+					switch {
+					case f.IsMap():
+						entry := dynamicpb.NewMessage(f.Message())
+						inner.apply(entry)
+						m.Mutable(f).Map().Set(entry.Get(f.MapKey()).MapKey(), entry.Get(f.MapValue()))
+					case f.IsList():
 						inner.apply(listOf(m, f).Get(0).Message())
-					} else {
+					default:
 						inner.apply(m.Mutable(f).Message())
 					}
 				})
