@@ -54,3 +54,29 @@ func TestBulkWorkShrinksWhileCallersWait(t *testing.T) {
 		})
 	}
 }
+
+func TestImportThatWaitsForAMigrationHoldsUpNoOther(t *testing.T) {
+	inRig(t, auto, func(r *rig) {
+		a := r.boot("a1")
+		r.store.Freeze(migratingRange)
+		settle()
+		a.take(t, uid(1<<30), 1)
+		advance := func(first uint64, timeout time.Duration) error {
+			asks := make([]Advance, bulk.BusyKeys)
+			for i := range asks {
+				asks[i] = Advance{Key: uid(first + uint64(i)), To: 50}
+			}
+			a.AdvanceEach(context.Background(), asks, timeout)
+			return asks[0].Err
+		}
+		frozen := make(chan error)
+		go func() { frozen <- advance(1, time.Second) }()
+		settle()
+		if err := advance(1<<20, 100*time.Millisecond); err != nil {
+			t.Error(err)
+		}
+		if <-frozen == nil {
+			t.Error("a frozen key was advanced")
+		}
+	})
+}

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
+	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
 	"github.com/seqsvr/seqsvr/allocsvr/evict"
 	"github.com/seqsvr/seqsvr/allocsvr/issue"
 	"github.com/seqsvr/seqsvr/allocsvr/requestid"
@@ -125,6 +126,11 @@ func Start(cfg Config) (*Server, error) {
 		Arena: s.arena, EntriesMax: cfg.WindowEntriesMax, FillPercent: cfg.ArenaHighWater - evict.Hysteresis, Window: cfg.Window, Logger: log,
 	})
 	previous, err := s.arena.Previous()
+	if errors.As(err, new(*region.FullError)) {
+		err = fmt.Errorf("%w; its counters are intact: you can also start the earlier release and stop it gracefully, "+
+			"or remove the file and accept a gap for each of its keys", err)
+		return nil, errors.Join(err, s.arena.Close(false))
+	}
 	if err != nil && !errors.Is(err, arena.ErrNone) {
 		log.Warn("arena of an earlier process is not used; a new session starts empty", zap.Error(err))
 	}

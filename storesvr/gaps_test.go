@@ -16,10 +16,15 @@ func TestLeaderRecordsGapsAfterOwnerCrash(t *testing.T) {
 		}
 		a.crash()
 		n := g.leader()
+		time.Sleep(time.Minute)
+		if s := metaOf(t, n).Sections[0]; s.Owner != 0 || len(s.Unclean) != 1 {
+			t.Errorf("before there is a next owner: %+v", s)
+		}
+		g.attach(hello("b1"))
 		testenv.Eventually(t, 10*time.Second, "settling", func() bool {
 			m := metaOf(t, n)
 			for _, s := range m.Sections {
-				if s.Owner != 0 || len(s.Unclean) > 0 || s.Epoch == 0 {
+				if s.Owner == 0 || len(s.Unclean) > 0 {
 					return false
 				}
 			}

@@ -143,7 +143,7 @@ func (a *Arena) Previous() (Identity, error) {
 	}
 	if m.header.format == format2 {
 		if err := m.convertFormat2(a.region); err != nil {
-			return Identity{}, fmt.Errorf("convert arena %s: %w", a.region.Name(), err)
+			return Identity{}, fmt.Errorf("convert the arena of an earlier release: %w", err)
 		}
 	}
 	a.verified = m

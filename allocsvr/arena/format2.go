@@ -18,6 +18,7 @@ type uidPage struct {
 	block uint64
 	slot  uint32
 	mem   *page
+	keys  int
 }
 
 // cell returns the key and the counter at a place in the page.
@@ -37,8 +38,12 @@ func (v *verifier) uidPage(slot uint32, sp *space, d dirEntry) error {
 	p := uidPage{space: d.space, block: d.no, slot: slot, mem: v.m.pool.at(slot)}
 	for i := range uint64(terms.BlockSize) {
 		k, w := p.cell(i)
-		if _, err := v.cell(w, k, v.offset(slot)+int64(i)*cellWords*8); err != nil {
+		used, err := v.cell(w, k, v.offset(slot)+int64(i)*cellWords*8)
+		if err != nil {
 			return err
+		}
+		if used {
+			p.keys++
 		}
 	}
 	if v.m.uidPages == nil {
@@ -52,12 +57,18 @@ func (v *verifier) uidPage(slot uint32, sp *space, d dirEntry) error {
 // meanwhile, so that no process resumes from an arena that lacks counters.
 //
 // Consecutive uids need twice the room afterwards. The arena may outgrow its limit for that, because
-// eviction can then release them without a gap.
+// eviction can then release them without a gap. If the file system lacks the room, the error is a
+// *region.FullError, and the arena keeps its format and counters.
 func (m *memory) convertFormat2(r region.Region) error {
-	header := r.Words(0, pageBytes)
-	header[wordMagic].Store(0)
 	limit := m.pool.bytesMax
 	m.pool.bytesMax = math.MaxInt64
+	for short := m.pagesToConvert() - len(m.pool.free); short > 0; short -= extentSlots {
+		if err := m.pool.grow(); err != nil {
+			return err
+		}
+	}
+	header := r.Words(0, pageBytes)
+	header[wordMagic].Store(0)
 	if err := m.eachSection(m.convertSection); err != nil {
 		return err
 	}
@@ -68,6 +79,24 @@ func (m *memory) convertFormat2(r region.Region) error {
 	header[wordCRC].Store(headerCRC(headerText(r, m.header.bytes)))
 	header[wordMagic].Store(magic)
 	return nil
+}
+
+// pagesToConvert returns how many more pages the conversion may need at any moment.
+func (m *memory) pagesToConvert() (pages int) {
+	for no, old := range m.uidPages {
+		bySpace := map[terms.SpaceID]int{}
+		for _, p := range old {
+			bySpace[p.space] += p.keys
+		}
+		need := 0
+		for _, keys := range bySpace {
+			// Each table has one page that is partly filled, and a full table leads to four others.
+			tables := 1 + 4*((keys+int(m.sections[no].keys.Load()))/nameTableMax)
+			need += keys/namesPerSlot + tables
+		}
+		pages += max(0, need-len(old))
+	}
+	return pages
 }
 
 func (m *memory) convertSection(s *section) error {

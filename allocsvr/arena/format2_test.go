@@ -2,6 +2,7 @@ package arena
 
 import (
 	"errors"
+	"sync"
 	"testing"
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
@@ -61,7 +62,7 @@ func TestFullArenaOfFormat2KeepsAllCounters(t *testing.T) {
 	}
 }
 
-func TestPartlyConvertedArenaIsNeverResumed(t *testing.T) {
+func TestArenaWithoutRoomForItsConversionStaysIntact(t *testing.T) {
 	o := testOptions(region.NewHeap("heap", 3<<20))
 	fullArenaOfFormat2(t, o, terms.BlockSize)
 	a, err := Open(o)
@@ -69,9 +70,25 @@ func TestPartlyConvertedArenaIsNeverResumed(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer a.Close(false)
-	if _, err := a.Previous(); !errors.As(err, new(*region.FullError)) {
-		t.Fatalf("the conversion on a full file system: %v", err)
+	for range 2 {
+		if _, err := a.Previous(); !errors.As(err, new(*region.FullError)) {
+			t.Fatalf("the conversion on a full file system: %v", err)
+		}
 	}
-	_, err = a.Previous()
-	wantUntrusted(t, err, ReasonTorn)
+}
+
+func TestArenaIsNotResumedDuringItsConversion(t *testing.T) {
+	o := testOptions(region.NewHeap("heap", 2<<20))
+	fullArenaOfFormat2(t, o, 1)
+	a, err := Open(o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer a.Close(false)
+	var during error
+	a.owner.stored = sync.OnceFunc(func() { _, during = readHeader(o.Region) })
+	if _, err := a.Previous(); err != nil {
+		t.Fatal(err)
+	}
+	wantUntrusted(t, during, ReasonTorn)
 }

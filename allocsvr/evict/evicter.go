@@ -40,6 +40,8 @@ type Evicter struct {
 	done chan struct{}
 	wake chan struct{} // capacity 1; signaled when a request needs arena space
 
+	// stopWaiting ends the wait at the node's gate.
+	stopWaiting atomic.Pointer[context.CancelFunc]
 	// squeezed maps a space's ID to the time when it last lost a page for lack of memory.
 	squeezed sync.Map
 
@@ -93,7 +95,12 @@ func (v *Evicter) Close() {
 }
 
 // MakeRoom wakes the evicter to free arena space for waiting requests.
-func (v *Evicter) MakeRoom() { notify.Ring(v.wake) }
+func (v *Evicter) MakeRoom() {
+	notify.Ring(v.wake)
+	if stop := v.stopWaiting.Swap(nil); stop != nil {
+		(*stop)()
+	}
+}
 
 // Squeezed reports whether keys of a space were evicted for lack of memory in the last five minutes.
 func (v *Evicter) Squeezed(space terms.SpaceID) bool {
@@ -197,6 +204,9 @@ func (v *Evicter) enter(ctx context.Context) (*bulk.Piece, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
+	if !v.crowded {
+		v.stopWaiting.Store(&cancel)
+	}
 	return gate.Enter(ctx, bulk.PieceKeys)
 }
 

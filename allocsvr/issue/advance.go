@@ -2,10 +2,10 @@ package issue
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
-	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -52,30 +52,36 @@ func (s *Issuer) Advance(ctx context.Context, asks []Advance, timeout time.Durat
 	}
 	defer s.leave(len(asks))
 	if len(asks) < bulkAdvanceKeys {
-		s.advanceTogether(ctx, asks, timeout)
+		s.advanceTogether(ctx, asks, timeout, func() {})
 		return
 	}
 	deadline := time.Now().Add(timeout)
 	inTime, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	unsent := asks
-	_ = bulk.Each(inTime, s.cfg.Table.Gate(), asks, func(piece []Advance) error {
-		s.advanceTogether(ctx, piece, max(0, time.Until(deadline)))
-		unsent = unsent[len(piece):]
-		return inTime.Err()
-	})
-	for i := range unsent {
-		unsent[i].fail(errBulkLate)
+	for len(asks) > 0 {
+		piece, err := s.cfg.Table.Gate().Enter(inTime, len(asks))
+		if err != nil {
+			break
+		}
+		s.advanceTogether(ctx, asks[:piece.Keys], max(0, time.Until(deadline)), sync.OnceFunc(piece.Done))
+		asks = asks[piece.Keys:]
+		if inTime.Err() != nil {
+			break
+		}
+	}
+	for i := range asks {
+		asks[i].fail(errBulkLate)
 	}
 }
 
 // advanceTogether sends all keys to the stores at once, and waits for their results.
-func (s *Issuer) advanceTogether(ctx context.Context, asks []Advance, timeout time.Duration) {
+func (s *Issuer) advanceTogether(ctx context.Context, asks []Advance, timeout time.Duration, storesDone func()) {
+	defer storesDone()
 	todo := make([]item, len(asks))
 	for i := range asks {
 		todo[i] = item{at: i, key: asks[i].Key}
 	}
-	j := &advanceJob{asks: asks}
+	j := &advanceJob{asks: asks, storesDone: storesDone}
 	j.begin(s, j, todo, timeout)
 	j.run(ctx)
 }
@@ -84,6 +90,9 @@ func (s *Issuer) advanceTogether(ctx context.Context, asks []Advance, timeout ti
 type advanceJob struct {
 	request
 	asks []Advance
+	// storesDone is called whenever the job has nothing to send. Keys that wait for a migration or a
+	// handover must not hold up other bulk work.
+	storesDone func()
 }
 
 // poll implements job. It does nothing while an operation is in flight. If one ended in the middle of
@@ -119,6 +128,9 @@ func (j *advanceJob) poll(now time.Time) {
 		}
 	}
 	j.todo = waiting
+	if len(send) == 0 {
+		j.storesDone()
+	}
 	j.s.cfg.Table.SendAdvances(send)
 	j.failLateHandOvers(now)
 }

@@ -55,11 +55,12 @@ func (s *inspection) checkSpareRoom() {
 	var capacities []int64
 	for _, n := range s.Allocs {
 		total += n.Report.ArenaResidentBytes
-		if n.State == "serving" || n.State == "idle" {
-			capacities = append(capacities, n.Report.ArenaCapacityBytes)
-		}
+		capacities = append(capacities, n.Report.ArenaCapacityBytes)
 	}
-	if len(capacities) < 2 {
+	// While a node is out, the spare room is in use, as intended.
+	nodeOut := len(s.Lost) > 0 || slices.ContainsFunc(s.Stores, s.IsSilent) ||
+		slices.ContainsFunc(s.Allocs, func(n *seqpb.AllocStatus) bool { return n.State != "serving" })
+	if nodeOut || len(capacities) < 2 {
 		return
 	}
 	if need, have := total/int64(len(capacities)-1), slices.Min(capacities); need > have {

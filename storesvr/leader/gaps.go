@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"errors"
 	"time"
 
 	"go.uber.org/zap"
@@ -40,7 +41,7 @@ func (t settler) run() {
 	for t.ctx.Err() == nil {
 		changed := t.l.changed.Wait()
 		todo := t.unclean()
-		if len(todo) == 0 {
+		if len(todo) == 0 || !t.haveOwners(todo) {
 			select {
 			case <-t.ctx.Done():
 			case <-changed:
@@ -51,7 +52,7 @@ func (t settler) run() {
 		if err == nil {
 			err = t.settle(todo)
 		}
-		if err != nil && t.ctx.Err() == nil {
+		if err != nil && !errors.Is(err, errNewLoss) && t.ctx.Err() == nil {
 			t.log.Warn("could not record the gaps of lost owners", zap.Error(err))
 			notify.Pause(t.ctx, settleRetry)
 		}
@@ -98,9 +99,6 @@ func (t settler) settle(todo map[uncleanEpoch]bool) error {
 		if err != nil {
 			return err
 		}
-		if keys > 0 && held == 0 && len(uncleanOf(&page.Meta)) > len(todo) {
-			return nil // Start over, so that the keys of the new loss are loaded first.
-		}
 		after, done = page.Next, page.Done
 		for _, kr := range page.Records {
 			u := uncleanEpoch{kr.Key.Section(page.Meta.Genesis.Sections), kr.Record.Epoch}
@@ -109,7 +107,7 @@ func (t settler) settle(todo map[uncleanEpoch]bool) error {
 		keys += len(page.Records)
 		held += len(page.Records)
 		if done || held >= settleHeldMax {
-			if err := t.recordGaps(found); err != nil {
+			if err := t.recordGaps(found, len(todo)); err != nil {
 				return err
 			}
 			clear(found)
@@ -139,8 +137,14 @@ func (t settler) scanPiece(f disk.Filter, after terms.Key) (raftnode.Page, error
 	return t.l.group.Scan(f, after, settlePage)
 }
 
-func (t settler) recordGaps(found map[uncleanEpoch][]terms.Key) error {
+// errNewLoss makes the settler start over, so that the keys of that loss are loaded first.
+var errNewLoss = errors.New("another owner was lost")
+
+func (t settler) recordGaps(found map[uncleanEpoch][]terms.Key, epochs int) error {
 	for _, u := range sortedUnclean(found) {
+		if len(t.unclean()) > epochs {
+			return errNewLoss
+		}
 		err := bulk.Each(t.ctx, &t.l.gate, found[u], func(keys []terms.Key) error {
 			t.noteWarmCallers()
 			_, err := t.l.group.Propose(t.ctx, state.Settle{Section: u.section, Epoch: u.epoch, Keys: keys})
@@ -166,9 +170,7 @@ func (t settler) noteWarmCallers() {
 }
 
 const (
-	// After an AllocSvr crash, the leader waits up to ownersWait for the sections to be reassigned.
-	// It then waits up to streamWait to send each new owner the keys to prefetch.
-	ownersWait = time.Second
+	// streamWait is how long the leader waits to send an owner a list of keys.
 	streamWait = time.Second
 	// prefetchWait gives new owners time to load a crashed AllocSvr's keys before the leader scans
 	// them. Loading a key already records its skipped numbers, so the scan has less to do.
@@ -178,9 +180,6 @@ const (
 // sendHeldKeys tells the successors of a crashed AllocSvr which keys it was using. They can then
 // reserve numbers before clients ask. The message is only an optimization and may be lost.
 func (t settler) sendHeldKeys(todo map[uncleanEpoch]bool) error {
-	if !t.awaitOwners(todo) {
-		return t.ctx.Err()
-	}
 	spaces, loading := t.prefetchedSpaces()
 	for _, sp := range spaces {
 		f := atRisk(todo)
@@ -202,27 +201,16 @@ func (t settler) sendHeldKeys(todo map[uncleanEpoch]bool) error {
 	return t.ctx.Err()
 }
 
-func (t settler) awaitOwners(todo map[uncleanEpoch]bool) bool {
-	late := time.NewTimer(ownersWait)
-	defer late.Stop()
-	for {
-		changed, all := t.l.changed.Wait(), true
-		_ = t.l.group.Read(func(st *state.State) {
-			for u := range todo {
-				all = all && st.Meta.Sections[u.section].Owner != 0
-			}
-		})
-		if all {
-			return true
+// haveOwners reports whether the lost sections have been reassigned. Until then their records stay as
+// they are, because only those tell the next owners which keys to load.
+func (t settler) haveOwners(todo map[uncleanEpoch]bool) bool {
+	all := true
+	_ = t.l.group.Read(func(st *state.State) {
+		for u := range todo {
+			all = all && st.Meta.Sections[u.section].Owner != 0
 		}
-		select {
-		case <-changed:
-		case <-late.C:
-			return false
-		case <-t.ctx.Done():
-			return false
-		}
-	}
+	})
+	return all
 }
 
 func keysByOwner(m *state.Meta, records []disk.KeyRecord) map[terms.SessionID][]terms.Key {
