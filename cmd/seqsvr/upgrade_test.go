@@ -77,7 +77,11 @@ func TestDevServesDataFromEarlierReleases(t *testing.T) {
 				noError(t, err)
 				checkCountersContinue(ctx, t, c, last, mayHaveGap)
 				for _, k := range []client.Key{client.UID(9), client.Name("conv", "lost")} {
-					if gaps, err := c.Gaps(ctx, k); err != nil || len(gaps) != 1 || gaps[0].From != 1 {
+					want := 1
+					if name == "format5-version6-killed" && k.Text() == "lost" {
+						want = 2 // A parcel carried its reservation to the machine that was lost at the end.
+					}
+					if gaps, err := c.Gaps(ctx, k); err != nil || len(gaps) != want || gaps[0].From != 1 {
 						t.Errorf("gaps of %v: %+v, %v", k, gaps, err)
 					}
 				}
