@@ -10,9 +10,9 @@ import (
 	kitex "github.com/cloudwego/kitex/client"
 
 	"github.com/seqsvr/seqsvr/internal/adminrpc"
+	"github.com/seqsvr/seqsvr/internal/controlforms"
 	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/rpc"
-	"github.com/seqsvr/seqsvr/internal/rpc/controlforms"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/node/internal/traffic"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"

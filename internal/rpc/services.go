@@ -6,7 +6,7 @@ import (
 
 	kitex "github.com/cloudwego/kitex/client"
 
-	"github.com/seqsvr/seqsvr/internal/rpc/controlforms"
+	"github.com/seqsvr/seqsvr/internal/controlforms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/admin"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb/control"

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/rpc/controlforms"
+	"github.com/seqsvr/seqsvr/internal/controlforms"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/access"
-	"github.com/seqsvr/seqsvr/internal/rpc/controlforms"
+	"github.com/seqsvr/seqsvr/internal/controlforms"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
