@@ -7,8 +7,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/parcel"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 type progress struct {
@@ -59,6 +62,42 @@ func TestDrainMovesAllSectionsWithoutGaps(t *testing.T) {
 			t.Fatalf("%v %v", rep, err)
 		}
 		testenv.Eventually(t, time.Minute, "balance again", func() bool { return a.owned() == 8 && b.owned() == 8 })
+	})
+}
+
+func TestDrainLastsUntilTheNextOwnerServes(t *testing.T) {
+	simulate(t, 1, nil, func(t *testing.T, g *group) {
+		a, b := g.pair()
+		k := a.anyKey()
+		sec := k.Section(16)
+		var packed parcel.Builder
+		packed.Add(parcel.Counter{Key: k, Cur: 57, Bound: a.extend(k, 100).Bound})
+		send := func(from *alloc, op state.Op) {
+			op.Section, op.Epoch = sec, from.epoch(sec)
+			if rep, err := from.execute(op); err != nil || rep.Refusal != state.OK || rep.Results[0].Refusal != state.OK {
+				t.Fatalf("%+v: %+v, %v", op, rep, err)
+			}
+		}
+		a.setKeep(true)
+		done := make(chan error, 2)
+		startDrain := func() {
+			go func() { done <- g.leader().admin.Drain(&seqpb.DrainRequest{Node: "a1"}, &progress{ctx: t.Context()}) }()
+			time.Sleep(time.Second)
+		}
+		startDrain()
+		send(a, state.Op{Kind: state.OpPack, Packed: packed.Parts()[0]})
+		send(a, state.Op{Kind: state.OpRelease, Next: terms.SessionID(b.welcome.Session), Keys: 1})
+		a.drop(k)
+		a.setKeep(false)
+		testenv.Eventually(t, 5*time.Second, "all sections have a new owner", func() bool { return b.owned() == 16 })
+		startDrain()
+		if moving := g.leader().leader.Moving(); len(done) > 0 || moving != 1 {
+			t.Fatalf("before the last section is loaded, %d drains have ended and %d sections are moving", len(done), moving)
+		}
+		send(b, state.Op{Kind: state.OpAccept, Keys: 1})
+		if err := errors.Join(<-done, <-done); err != nil {
+			t.Fatal(err)
+		}
 	})
 }
 

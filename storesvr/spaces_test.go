@@ -4,7 +4,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/spaceconf"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -44,4 +46,27 @@ func TestDeclaredExactSpacesAreCreatedOnceAndNeverSwitched(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestSwitchRecallsOnePieceOfKeysAtATime(t *testing.T) {
+	simulate(t, 1, nil, func(t *testing.T, g *group) {
+		a := g.owner("a1")
+		for batch := range uint64(6) {
+			var ops []state.Op
+			for i := range uint64(1000) {
+				k := uid(batch*1000 + i)
+				ops = append(ops, state.Op{Kind: state.OpExtend, Key: k, Epoch: a.epoch(k.Section(16)), Step: 100})
+			}
+			if _, err := a.execute(ops...); err != nil {
+				t.Fatal(err)
+			}
+		}
+		g.mustPropose(state.SetExact{Space: "uid", Exact: true, NowMS: time.Now().UnixMilli()})
+		time.Sleep(900 * time.Millisecond)
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		if asked := len(a.lostKeys); asked == 0 || asked > bulk.PieceKeys {
+			t.Errorf("an owner that has released nothing was asked for %d keys", asked)
+		}
+	})
 }
