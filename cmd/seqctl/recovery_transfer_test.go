@@ -103,3 +103,11 @@ func TestNewerBackupInTheBucketClosesTheSet(t *testing.T) {
 	expectRun(t, server, "", "restore --yes --margin 100 "+store.URL, 0, "open again")
 	expectRun(t, server, "", "alloc 7 -o json", 0, `"first":9101`)
 }
+
+func TestChecksumFilesAreNeitherAdvisedNorRestored(t *testing.T) {
+	name := strings.TrimSuffix(write(t, "chat.seqbackup.s1", string(backuptest.New("prod", "a").Backup(time.Now()))), ".s1")
+	testenv.Must(t, os.WriteFile(name+".s1.sha256", nil, 0o600))
+	server := cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC
+	expectRun(t, server, "", "restore "+name, 1, "use "+name+".s1\n")
+	expectRun(t, server, "", "restore --yes "+name+".s1 "+name+".s1.sha256", 0, "ignoring the checksum")
+}

@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,17 +22,26 @@ const progressEvery = 5 * time.Second
 
 // ReadNamed verifies one backup, given by its path or URL. It reports its progress to notes.
 func ReadNamed(ctx context.Context, name string, notes io.Writer) (*Copy, error) {
-	c, err := peekNamed(ctx, name)
-	if err != nil {
-		return nil, err
+	c := &Copy{Name: name, Origin: Named, place: Dir(""), file: name}
+	if !IsPipe(name) {
+		var err error
+		if c, err = peekNamed(ctx, name); err != nil {
+			return nil, err
+		}
 	}
 	c.Err = c.verify(ctx, notes, "")
 	return c, c.namedErr()
 }
 
+// IsPipe reports whether the named file can be read only once.
+func IsPipe(name string) bool {
+	info, err := os.Stat(name)
+	return err == nil && info.Mode().Type() == fs.ModeNamedPipe
+}
+
 func peekNamed(ctx context.Context, name string) (*Copy, error) {
-	if name == "-" {
-		return nil, errors.New("a backup cannot be read from standard input: save it to a file, which may be compressed with gzip")
+	if name == "-" || IsPipe(name) {
+		return nil, errors.New("a backup cannot be read from standard input or a pipe here: save it to a file, which may be compressed with gzip")
 	}
 	place, err := placeOf(name, true)
 	if err != nil {
@@ -39,7 +49,8 @@ func peekNamed(ctx context.Context, name string) (*Copy, error) {
 	}
 	c := &Copy{Name: name, Origin: Named, place: place, file: name}
 	if c.Err = c.readHead(ctx); errors.Is(c.Err, fs.ErrNotExist) {
-		if ofSets, _ := filepath.Glob(name + ".*"); len(ofSets) > 0 {
+		ofSets, _ := filepath.Glob(name + ".*")
+		if ofSets = slices.DeleteFunc(ofSets, companion.MatchString); len(ofSets) > 0 {
 			return nil, fmt.Errorf("there is no %s: each Set has a file of its own: use %s", name, strings.Join(ofSets, " "))
 		}
 	}
@@ -71,7 +82,7 @@ func (c *Copy) verify(ctx context.Context, notes io.Writer, scratch string) erro
 		}
 	}
 	whole, err := backup.Read(io.TeeReader(r, t), nil)
-	if err == nil && !whole.Made.Equal(c.Made) {
+	if err == nil && c.Meta != nil && !whole.Made.Equal(c.Made) {
 		err = errors.New("it was replaced while the command ran")
 	}
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"sync"
 
 	"github.com/seqsvr/seqsvr/internal/retention"
+	"github.com/seqsvr/seqsvr/storesvr/backup"
 )
 
 // parallelHeads is how many heads are read at a time.
@@ -41,6 +42,10 @@ func (s *Survey) AddNamed(ctx context.Context, names []string) error {
 			continue
 		}
 		c, err := peekNamed(ctx, name)
+		if len(names) > 1 && errors.Is(err, backup.ErrNotOne) && c.Set == "" && companion.MatchString(baseName(name)) {
+			fmt.Fprintf(s.Notes, "ignoring the checksum or signature %s\n", name) // FILE.* matches these too.
+			continue
+		}
 		if err != nil {
 			return err
 		}

@@ -55,6 +55,9 @@ func (v *verifying) run(ctx context.Context, name string) error {
 		}
 		return err
 	}
+	if copies.IsPipe(name) {
+		return v.file(ctx, name)
+	}
 	survey := &copies.Survey{Exclude: v.exclude, Notes: v.Err}
 	defer survey.Close()
 	if err := survey.AddNamed(ctx, []string{name}); err != nil {
@@ -65,17 +68,24 @@ func (v *verifying) run(ctx context.Context, name string) error {
 	if copies.IsFolder(name) {
 		return v.folder(ctx, survey, q)
 	}
-	c, err := copies.ReadNamed(ctx, name, v.Err)
-	if err == nil && v.margin == 0 {
-		err = c.CheckWasOpen()
-	}
-	if err != nil {
+	if err := v.file(ctx, name); err != nil {
 		return err
 	}
 	if plan, err := copies.Decide(survey.Copies, q); err != nil {
 		fmt.Fprintf(v.Err, "warning: a restore into a new cluster would refuse: %v\n", err)
 	} else {
 		plan.Print(v.Err)
+	}
+	return nil
+}
+
+func (v *verifying) file(ctx context.Context, name string) error {
+	c, err := copies.ReadNamed(ctx, name, v.Err)
+	if err == nil && v.margin == 0 {
+		err = c.CheckWasOpen()
+	}
+	if err != nil {
+		return err
 	}
 	v.report(describe(c))
 	return nil
