@@ -26,8 +26,10 @@ func TestExportCountsOrIncludesUnlistedCounters(t *testing.T) {
 		expectRun(t, to, table, "import -", 0)
 		expectRun(t, to, "a\nb\nc\n9\n", "export --keys -", 0, "a,5\nb,6\nc,7\n9,8\n")
 	}
+	expectRun(t, to, "Fingerprint,Key,Number\n"+strings.Repeat("ab", 16)+"@conv,,4\n", "import -", 0, "1 raised")
 	file := filepath.Join(t.TempDir(), "b")
 	expectRun(t, from, "", "backup "+file, 0)
 	expectRun(t, from, "", "restore --yes --close --margin 100 "+file, 0)
 	expectRun(t, from, "", "export --all", 1, "up to 100")
+	expectRun(t, from, "a\n", "--space conv export --keys -", 0, "left out 2 counters", "up to 100")
 }

@@ -196,8 +196,9 @@ func (r *Reader) parse(rec record) (row Row, err error) {
 	key, field, value := rec.at(r.key), rec.at(r.field), rec.at(r.value)
 	exported := r.exported && !value.quoted
 	r.padded = r.padded || key.padded
-	if key.text == "" && r.header.at(r.value-1).text == fingerprintHeader {
-		row.Fingerprint = rec.at(r.value - 1).text
+	if key.text == "" && !r.options.KeysOnly {
+		column := slices.IndexFunc(r.header.cells, func(c cell) bool { return strings.EqualFold(c.text, fingerprintHeader) })
+		row.Fingerprint = rec.at(column).text
 	}
 	if row.Fingerprint == "" {
 		row.Key, err = r.parseKey(key, exported && key.quoted)
