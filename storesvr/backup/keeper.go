@@ -4,10 +4,12 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -269,10 +271,44 @@ func (k *Keeper) write(ctx context.Context) (err error) {
 	}
 	k.note(h, path)
 	k.cfg.Logger.Info("backup made", zap.String("file", path), zap.Time("made", h.Made))
-	for _, old := range k.policy().Expired(k.files(), filepath.Base(path)) {
+	for _, old := range k.policy().Expired(k.replacedBy(path), filepath.Base(path)) {
 		if err := os.Remove(filepath.Join(k.cfg.Dir, old)); err != nil {
 			return fmt.Errorf("remove an old backup: %w", err)
 		}
 	}
 	return nil
+}
+
+// replacedBy returns the names of the files to which retention applies, now that the newest one exists.
+// Another cluster can use the same names. Its files stay, as do those that are ahead of the newest. The
+// files of an ancestor and damaged ones expire, so that they do not fill the disk.
+func (k *Keeper) replacedBy(newest string) []string {
+	own, reached, err := headOf(newest)
+	if err != nil {
+		k.cfg.Logger.Warn("no old backup is deleted, because the new one cannot be read", zap.Error(err))
+		return nil
+	}
+	return slices.DeleteFunc(k.files(), func(name string) bool {
+		s, progress, err := headOf(filepath.Join(k.cfg.Dir, name))
+		if err != nil {
+			return !errors.Is(err, ErrNotOne)
+		}
+		if id := s.Meta.Genesis.ClusterID; id != own.Meta.Genesis.ClusterID {
+			return !status.Replaced(own.Meta.Recovery.Ancestors, id, s.Made)
+		}
+		return progress.NewerThan(reached)
+	})
+}
+
+func headOf(path string) (s Summary, p status.Progress, err error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return s, p, err
+	}
+	defer f.Close()
+	s, applied, err := ReadHead(f)
+	if err != nil {
+		return s, p, err
+	}
+	return s, status.ProgressOf(s.Meta.Genesis.ClusterID, s.Meta.Genesis.Founding, s.Untouched, applied), nil
 }

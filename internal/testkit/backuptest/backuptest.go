@@ -42,6 +42,9 @@ func (s *Set) Backup(made time.Time) []byte {
 	return b.Bytes()
 }
 
+// Source returns a store that dates its backups with the given time.
+func (s *Set) Source(made time.Time) backup.Source { return store{s, made} }
+
 // store implements backup.Source and snapshots.Source.
 type store struct {
 	set  *Set

@@ -155,7 +155,7 @@ func (c *contents) obstacle(own Data) error {
 		// A Set that was added after a restore does not know the ancestors, so only the first one judges.
 		case own.directory && o.clusterID != "" && o.clusterID != own.clusterID && !status.Replaced(own.recovery.Ancestors, o.clusterID, o.made):
 			return fmt.Errorf("%w: %s is from another cluster, %s with the ID %s: give each cluster its own folder, "+
-				"and move its files there", errObstructed, o.name, o.cluster, o.clusterID)
+				"and move its files there, after taking any out of backup_dir", errObstructed, o.name, o.cluster, o.clusterID)
 		}
 	}
 	return nil

@@ -204,7 +204,8 @@ func (u *Uploader) upload(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	if err := u.folder.Put(ctx, name, f, info.Size()); err != nil {
+	r := &progress{File: f, log: u.log.With(zap.String("file", name), zap.Int64("size", info.Size())), logged: time.Now()}
+	if err := u.folder.Put(ctx, name, r, info.Size()); err != nil {
 		return err
 	}
 	u.log.Info("backup uploaded", zap.Stringer("url", u.folder.URL.Join(name)))

@@ -1,0 +1,32 @@
+package bucket
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/bucket/buckettest"
+)
+
+func TestADenialSaysWhyTheRoleGaveNoCredentials(t *testing.T) {
+	server, roles := buckettest.StartMemory(t), httptest.NewServer(http.NotFoundHandler())
+	defer roles.Close()
+	server.Put("b", nil)
+	server.Refuse("GET", "b", "AccessDenied")
+	missing := filepath.Join(t.TempDir(), "missing")
+	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", missing)
+	t.Setenv("AWS_WEB_IDENTITY_TOKEN_FILE", missing)
+	for _, key := range []string{"key", ""} {
+		t.Setenv("AWS_ACCESS_KEY_ID", key)
+		t.Setenv("AWS_SECRET_ACCESS_KEY", key)
+		f := openFor(t, server.URL, time.Minute)
+		f.role.Endpoint = roles.URL
+		if _, err := readAll(f.Get(t.Context(), "b")); !IsDenied(err) || strings.Contains(fmt.Sprint(err), missing) != (key == "") {
+			t.Errorf("with the key %q: %v", key, err)
+		}
+	}
+}
