@@ -217,6 +217,15 @@ EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
   RETURN false;
 END $$;
 
+-- Replaces the rows up to a number with the purge marker.
+CREATE OR REPLACE FUNCTION _msglog_delete(room text, new_floor bigint) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+  INSERT INTO messages (conversation, seq, last_seq, created_ms) VALUES (room, 0, new_floor, _msglog_now())
+  ON CONFLICT (conversation, seq) DO UPDATE SET last_seq = new_floor WHERE messages.last_seq < new_floor;
+  DELETE FROM messages WHERE conversation = room AND seq > 0 AND seq <= new_floor;
+  PERFORM _msglog_note_written(ARRAY[room]);
+END $$;
+
 -- Tells whether a reader can void numbers without waiting. Only an insert can find that out, and it
 -- waits itself, so all readers of a database share two slots for it. The trial is always rolled back,
 -- which frees the slot even if the caller never commits.
@@ -507,10 +516,7 @@ BEGIN
 
   new_floor := _msglog_covered(room, least(through, scan.reached));
   IF new_floor > 0 THEN
-    INSERT INTO messages (conversation, seq, last_seq, created_ms) VALUES (room, 0, new_floor, _msglog_now())
-    ON CONFLICT (conversation, seq) DO UPDATE SET last_seq = new_floor WHERE messages.last_seq < new_floor;
-    DELETE FROM messages WHERE conversation = room AND seq > 0 AND seq <= new_floor;
-    PERFORM _msglog_note_written(ARRAY[room]);
+    PERFORM _msglog_delete(room, new_floor);
   END IF;
   outcome := 'purged';
 EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -531,6 +537,15 @@ FOR callable IN
 LOOP
   EXECUTE 'ALTER FUNCTION ' || callable || ' SET search_path = ' || quote_ident(current_schema()) || ', pg_temp'
     || ' SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off SET plan_cache_mode = force_generic_plan';
+END LOOP;
+
+-- The helpers that write fire the application's triggers, which may need the installation's whole
+-- path. The calls must not have it: after the schema is renamed, they could find another log there.
+FOR callable IN
+  SELECT oid FROM pg_proc WHERE pronamespace = quote_ident(current_schema())::regnamespace AND proname ~ '^_msglog_(store|fill|delete)$'
+LOOP
+  EXECUTE 'ALTER FUNCTION ' || callable || ' SET search_path = '
+    || (SELECT string_agg(quote_ident(name), ', ') FROM unnest(current_schemas(false)) name) || ', pg_temp';
 END LOOP;
 
 END $install$;

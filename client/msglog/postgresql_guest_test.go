@@ -149,3 +149,18 @@ func (r sqlRoom) upgrade() {
 	const functions = "SELECT proname, proargtypes, prosrc FROM pg_proc WHERE pronamespace::regnamespace::text = "
 	r.yields("("+functions+"'upgraded' EXCEPT "+functions+"'public')", "")
 }
+
+// As in release 0.6.0, a trigger finds the tables of the later schemas in the installation's path.
+func (r sqlRoom) triggers() {
+	r.exec("CREATE SCHEMA audited; CREATE TABLE audit (operation text, seq bigint)")
+	r.connect("search_path=audited,public").exec(functionsFile(r.T) + `
+		CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS
+			'BEGIN INSERT INTO audit VALUES (TG_OP, coalesce(NEW.seq, OLD.seq)); RETURN NULL; END';
+		CREATE TRIGGER note AFTER INSERT OR DELETE ON messages FOR EACH ROW EXECUTE FUNCTION note()`)
+	caller := r.connect("search_path=audited")
+	caller.store(2)
+	caller.sees("read($1, 0)", "[] 0 waiting")
+	caller.yields("msglog_purge($1, 1)", "purged", r.Name())
+	r.yields("(SELECT * FROM audit ORDER BY 1, 2)", "(DELETE,1) (INSERT,0) (INSERT,1) (INSERT,2)")
+	r.sees("read($1, 0)", "[] 0")
+}

@@ -64,6 +64,7 @@ func TestSQLFunctions(t *testing.T) {
 		"the owner's schema and grace":      sqlRoom.ownerSchema,
 		"read-only callers":                 sqlRoom.readOnly,
 		"an upgrade from 0.6.0":             sqlRoom.upgrade,
+		"triggers that use another schema":  sqlRoom.triggers,
 		"bad arguments":                     sqlRoom.badArguments,
 		"another schema":                    sqlRoom.otherSchema,
 		"races with the Go package":         sqlRoom.races,
