@@ -170,7 +170,6 @@ func callRPC(ctx context.Context, h http.RoundTripper, addr string, method proto
 	if _, err := io.ReadFull(rep.Body, encoded); err != nil {
 		return "", err
 	}
-	encoded = bytes.ReplaceAll(encoded, invalidText, []byte(notUTF8)) // Replies repeat a caller's text as it came.
 	reply := dynamicpb.NewMessage(method.Output())
 	if err := proto.Unmarshal(encoded, reply); err != nil {
 		return "", err

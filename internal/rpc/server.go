@@ -302,6 +302,9 @@ func (s *Server) middleware(lim *limits, guard *access.Guard, metrics *dispatch.
 			mode := ri.Invocation().MethodInfo().StreamingMode()
 			once := mode != serviceinfo.StreamingClient && mode != serviceinfo.StreamingBidirectional
 			args.Stream = &limitedStream{Stream: args.Stream, conn: conn, ri: ri, limits: lim, once: once}
+			if repeatsText[ri.Invocation().ServiceName()] {
+				args.Stream = validTextStream{args.Stream}
+			}
 			switch mode {
 			case serviceinfo.StreamingUnary, serviceinfo.StreamingNone:
 			default:

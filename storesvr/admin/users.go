@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/status"
@@ -171,6 +172,9 @@ func (d directory) CutoverBegin(ctx context.Context, q *seqpb.CutoverBeginReques
 		pb = &seqpb.Cutover{}
 	}
 	defer d.audit(ctx, "begin cut-over", pb.Pattern+" from "+pb.Addr, &rep.Refusal, &err)
+	if !utf8.ValidString(pb.Id) || !utf8.ValidString(pb.Addr) {
+		return rep, status.Invalidf("a cutover's ID and address must be valid UTF-8")
+	}
 	c := access.Cutover{
 		ID: pb.Id, Addr: pb.Addr, User: pb.User, Password: pb.Password, DB: pb.Db, TLS: pb.Tls, Pattern: pb.Pattern, Names: pb.Names, CA: pb.Ca,
 	}
