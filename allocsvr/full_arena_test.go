@@ -32,12 +32,24 @@ func (c overflowLoad) request(n uint64) *seqpb.AllocRequest {
 	}
 	for i := n / 2 * c.batch; i < min((n/2+1)*c.batch, c.each); i++ {
 		if n%2 == 1 {
-			req.Names = append(req.Names, "c"+strconv.FormatUint(i, 10))
+			req.Names = append(req.Names, c.name(i))
 		} else {
 			req.Uids = append(req.Uids, i/c.perPage<<terms.BlockShift|i%c.perPage)
 		}
 	}
 	return req
+}
+
+// name returns the i-th name. Names share pages even if there are so many sections that uids do not.
+func (c overflowLoad) name(i uint64) string {
+	name := "c" + strconv.FormatUint(i, 10)
+	for try := 0; c.sections == pageEach; try++ {
+		if key, _ := terms.DefaultSpaces()[1].NameKey(name); key.Section(pageEach) < 64 {
+			break
+		}
+		name = fmt.Sprintf("c%d.%d", i, try)
+	}
+	return name
 }
 
 // touch allocates once for each key and returns the duration of the slowest call.
