@@ -100,8 +100,12 @@ func (c *Cluster) replicaOf(id string, node *storesvr.Node) *replica {
 			c.monitor.violation("store %s: request IDs expire early: they have aged by %v in %v", id, age, time.Since(c.begun))
 		}
 		r.applied, r.meta = applied, st.Meta.Clone()
-		if len(r.meta.Switched) == 0 { // It is nil or empty, depending on whether it came from a snapshot.
+		// These maps are nil or empty, depending on whether they came from a snapshot.
+		if len(r.meta.Switched) == 0 {
 			r.meta.Switched = nil
+		}
+		if len(r.meta.Recovery.Ancestors) == 0 {
+			r.meta.Recovery.Ancestors = nil
 		}
 		each, ok := st.Keys.(interface {
 			Each(func(terms.Key, state.Record) bool)
