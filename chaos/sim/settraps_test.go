@@ -7,6 +7,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/chaos/history"
 	"github.com/seqsvr/seqsvr/chaos/sim/network"
+	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
@@ -31,12 +32,15 @@ func (p *play) recreateSet(set string) {
 // after the AllocSvr crashes.
 func (p *play) warmManyKeys(node string) {
 	p.t.Helper()
-	q := &seqpb.AllocRequest{Space: "uid", TimeoutMs: 2000}
-	for i := range uint64(4500) {
-		q.Uids = append(q.Uids, crowdFirst+i)
+	conn := network.SeqConn(p.net.Dial(p.net.Start(crowdHost), rpcAddr(node)))
+	for piece := range uint64(5) {
+		q := &seqpb.AllocRequest{Space: "uid", TimeoutMs: 2000}
+		for i := range uint64(bulk.PieceKeys) {
+			q.Uids = append(q.Uids, crowdFirst+piece*bulk.PieceKeys+i)
+		}
+		_, err := conn.Alloc(context.Background(), q)
+		p.must(err == nil, "%v", err)
 	}
-	_, err := network.SeqConn(p.net.Dial(p.net.Start(crowdHost), rpcAddr(node))).Alloc(context.Background(), q)
-	p.must(err == nil, "%v", err)
 }
 
 func (p *play) current(node string, uid uint64) (last int64, err error) {
@@ -98,7 +102,10 @@ var setTraps = []trap{
 			time.Sleep(300 * time.Millisecond)
 			p.net.Hook(func(m *network.Message) network.Verdict {
 				d, ok := m.Body.(*seqpb.SessionDown)
-				return network.Verdict{Exact: true, Drop: is[state.Seal](m) || ok && len(d.Held) > 0}
+				// Without a delay, the whole cleanup would be over before the migration is canceled.
+				delay := make(chan struct{})
+				time.AfterFunc(time.Millisecond, func() { close(delay) })
+				return network.Verdict{Exact: true, Hold: delay, Drop: is[state.Seal](m) || ok && len(d.Held) > 0}
 			})
 			part := uids()
 			part.Last = 255
