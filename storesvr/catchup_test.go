@@ -132,6 +132,8 @@ func TestFollowerRejectsDelayedDuplicateSnapshot(t *testing.T) {
 		g.setCut(f.cfg.ID, true)
 		for i := range uint64(100) {
 			w.extend(i, i+1, 100)
+			// The leader keeps one request for the follower's return, which must not have all entries.
+			time.Sleep(10 * time.Millisecond)
 		}
 		time.Sleep(5 * time.Second)
 		g.setCut(f.cfg.ID, false)
