@@ -49,7 +49,6 @@ func TestEveryProtocolEnforcesAccessRules(t *testing.T) {
 		Settings: func(string) map[string]string { return map[string]string{"pprof": "true"} }})
 	u := usersOf(t, p.Allocs[0].RPCAddr)
 	u.token = u.add(&seqpb.User{Name: "admin", Role: "admin"})
-	testenv.Eventually(t, waitTimeout, "the node knows its first user", c.Alloc(0).Guard().HasUsers)
 	logins := []login{{access.Open, ""}, {access.Admin, u.token}}
 	for r := access.Read; r < access.Admin; r++ {
 		logins = append(logins, login{r, u.add(&seqpb.User{Name: r.String(), Role: r.String()})})
