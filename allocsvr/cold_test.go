@@ -12,11 +12,13 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 func TestKeyAtMaximumValueDoesNotFailOtherWaitingKeys(t *testing.T) {
+	testenv.Slow(t)
 	const requests, each, perPage = 4, 7500, 16
 	inRig(t, storetest.Config{Sections: pageEach}, func(r *rig) {
 		uidOf := func(i uint64) terms.Key { return uid(i/perPage<<terms.BlockShift | i%perPage) }

@@ -9,9 +9,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func TestKeysAreEvictedWhenFileSystemIsNearlyFull(t *testing.T) {
+	testenv.Slow(t)
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=8m"); err != nil {
 		t.Skip("cannot mount a tmpfs:", err)

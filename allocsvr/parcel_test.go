@@ -8,6 +8,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
 	"github.com/seqsvr/seqsvr/internal/parcel"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -118,6 +119,7 @@ func TestParcelOutlivesAnOwnerThatIsLostBeforeAcceptingIt(t *testing.T) {
 const manyBatches = 280_000
 
 func TestCrashAfterAnyBatchOfAHandoverSkipsNothing(t *testing.T) {
+	testenv.Slow(t)
 	inRig(t, storetest.Config{Sections: 1}, func(r *rig) {
 		from, to := bootPair(r, resident)
 		touchAll(t, from, manyBatches, everyUID, 1)
@@ -145,6 +147,7 @@ func TestCrashAfterAnyBatchOfAHandoverSkipsNothing(t *testing.T) {
 }
 
 func TestRetriedBatchesOfAParcelDoNotGrow(t *testing.T) {
+	testenv.Slow(t)
 	inRig(t, storetest.Config{Sections: 1}, func(r *rig) {
 		a, b := bootPair(r, resident)
 		touchAll(t, a, manyBatches, everyUID, 1)
