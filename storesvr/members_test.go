@@ -270,3 +270,15 @@ func TestMemberAnnouncesItsNewAddress(t *testing.T) {
 func isVoter(n *Node, id string) bool {
 	return slices.ContainsFunc(n.group.Members(), func(m raftnode.Member) bool { return m.ID == id && m.Voter })
 }
+
+func TestAddStoreRefusesTextThatASnapshotCannotHold(t *testing.T) {
+	simulate(t, 1, nil, func(t *testing.T, g *group) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		n := g.leader()
+		rep, err := n.admin.AddStore(ctx, &seqpb.AddStoreRequest{Id: "n9", RaftAddr: "n9:7101\xff", Addr: "n9:7100"})
+		if !strings.Contains(rep.GetRefusal().GetMessage(), "UTF-8") || len(n.group.Members()) != 1 {
+			t.Errorf("%v, %v; members: %v", rep, err, n.group.Members())
+		}
+	})
+}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"time"
+	"unicode/utf8"
 
 	"go.uber.org/zap"
 
@@ -64,6 +65,10 @@ func (s members) AddStore(ctx context.Context, q *seqpb.AddStoreRequest) (rep *s
 }
 
 func (s members) checkAdd(q *seqpb.AddStoreRequest) error {
+	// A snapshot stores the members as JSON, which would alter invalid text and so fail its checksum.
+	if !utf8.ValidString(q.Id) || !utf8.ValidString(q.RaftAddr) || !utf8.ValidString(q.Addr) {
+		return status.Invalidf("a store's ID and addresses must be valid UTF-8")
+	}
 	if q.Id == "" || len(q.Id) > raftnet.TextMax {
 		return status.Invalidf("a store needs an id of 1 to %d bytes", raftnet.TextMax)
 	}
