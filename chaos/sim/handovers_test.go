@@ -36,16 +36,17 @@ func (p *play) dropFrom(step handoverStep) (reached *signal, heal func()) {
 	}
 }
 
-// The history checker allows a gap only if the holder of the reservations loses its machine.
-func TestHandoverSurvivesTheDeathOfEachSideAtEveryStep(t *testing.T) {
+// interruptAtEveryStep plays script for each step and victim, once with a crash and once with the loss
+// of the machine.
+func interruptAtEveryStep(t *testing.T, steps []handoverStep, victims []side, tune func(*Options), script func(*play, handoverStep, side, bool)) {
 	testenv.Slow(t)
 	t.Parallel()
-	for _, step := range handoverSteps {
-		for _, victim := range []side{oldOwner, newOwner, storeLeader} {
+	for _, step := range steps {
+		for _, victim := range victims {
 			for _, lose := range []bool{false, true} {
 				t.Run(fmt.Sprintf("%s/%s/lost=%v", step.name, victim, lose), func(t *testing.T) {
 					t.Parallel()
-					scenario := trap{tune: oneSection, play: func(p *play) { p.interruptHandover(step, victim, lose) }}
+					scenario := trap{tune: tune, play: func(p *play) { script(p, step, victim, lose) }}
 					for _, v := range runPlay(t, 1, scenario, Bugs{}) {
 						t.Error(v)
 					}
@@ -55,6 +56,26 @@ func TestHandoverSurvivesTheDeathOfEachSideAtEveryStep(t *testing.T) {
 	}
 }
 
+// crashAndRestart crashes the stores' leader if that is the victim, and otherwise the AllocSvr node. It
+// calls heal while the victim is down.
+func (p *play) crashAndRestart(victim side, node string, lose bool, heal func()) {
+	if victim == storeLeader {
+		leader := p.leader()
+		p.crashStore(leader, lose)
+		heal()
+		p.startStore(leader)
+		return
+	}
+	p.crashAlloc(node, lose)
+	heal()
+	p.startAlloc(node)
+}
+
+// The history checker allows a gap only if the holder of the reservations loses its machine.
+func TestHandoverSurvivesTheDeathOfEachSideAtEveryStep(t *testing.T) {
+	interruptAtEveryStep(t, handoverSteps, []side{oldOwner, newOwner, storeLeader}, oneSection, (*play).interruptHandover)
+}
+
 func (p *play) interruptHandover(step handoverStep, victim side, lose bool) {
 	from, _ := p.mustAlloc(one, 5, 5*time.Second)
 	time.Sleep(time.Second) // The other node joins.
@@ -62,19 +83,11 @@ func (p *play) interruptHandover(step handoverStep, victim side, lose bool) {
 	p.background(func() { p.drain(from, nil) })
 	p.must(reached.seen(5*time.Second), "the handover has no %s", step.name)
 
-	if node := map[side]string{oldOwner: from, newOwner: p.other(from)}[victim]; node != "" {
-		if lose && victim == step.holder {
-			p.expectLoss(node)
-		}
-		p.crashAlloc(node, lose)
-		heal()
-		p.startAlloc(node)
-	} else {
-		leader := p.leader()
-		p.crashStore(leader, lose)
-		heal()
-		p.startStore(leader)
+	node := map[side]string{oldOwner: from, newOwner: p.other(from)}[victim]
+	if lose && victim != storeLeader && victim == step.holder {
+		p.expectLoss(node)
 	}
+	p.crashAndRestart(victim, node, lose, heal)
 	time.Sleep(3 * p.opt.TTL)
 	p.mustAllocAt(p.other(from), one, 5, 15*time.Second)
 }
@@ -207,7 +220,7 @@ func TestBrokenHandoversAmongOtherOperationsKeepAllGuarantees(t *testing.T) {
 
 func TestDiffOfAResidentKeyIsExactAfterAHandoverButNotAfterAMachineLoss(t *testing.T) {
 	t.Parallel()
-	scenario := trap{tune: func(o *Options) { o.Sections, o.resident = 1, true }, play: func(p *play) {
+	scenario := trap{tune: oneResidentSection, play: func(p *play) {
 		from, _ := p.mustAlloc(one, 5, 5*time.Second)
 		reader, err := p.dial("c2", p.opt.Seed)
 		p.must(err == nil, "%v", err)

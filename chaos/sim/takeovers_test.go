@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"fmt"
 	"testing"
 	"time"
 
@@ -23,40 +22,17 @@ func (p *play) loseForGood() (lost, next string) {
 }
 
 func TestTakeoverSurvivesTheDeathOfEachSideAtEveryStep(t *testing.T) {
-	testenv.Slow(t)
-	t.Parallel()
-	for _, step := range takeoverSteps {
-		for _, victim := range []side{newOwner, storeLeader} {
-			for _, lose := range []bool{false, true} {
-				t.Run(fmt.Sprintf("%s/%s/lost=%v", step.name, victim, lose), func(t *testing.T) {
-					t.Parallel()
-					scenario := trap{tune: oneResidentSection, play: func(p *play) { p.interruptTakeover(step, victim, lose) }}
-					for _, v := range runPlay(t, 1, scenario, Bugs{}) {
-						t.Error(v)
-					}
-				})
-			}
-		}
-	}
+	interruptAtEveryStep(t, takeoverSteps, []side{newOwner, storeLeader}, oneResidentSection, (*play).interruptTakeover)
 }
 
 func (p *play) interruptTakeover(step handoverStep, victim side, lose bool) {
 	_, next := p.loseForGood()
 	reached, heal := p.dropFrom(step)
 	p.must(reached.seen(5*time.Second), "the takeover has no %s", step.name)
-	if victim == newOwner {
-		if lose {
-			p.expectLoss(next)
-		}
-		p.crashAlloc(next, lose)
-		heal()
-		p.startAlloc(next)
-	} else {
-		leader := p.leader()
-		p.crashStore(leader, lose)
-		heal()
-		p.startStore(leader)
+	if lose && victim == newOwner {
+		p.expectLoss(next)
 	}
+	p.crashAndRestart(victim, next, lose, heal)
 	time.Sleep(2 * p.opt.TTL)
 	p.loseOwnerOf(one)
 }
