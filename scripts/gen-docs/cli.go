@@ -10,12 +10,16 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/spf13/pflag"
+
 	"github.com/seqsvr/seqsvr/node/cluster"
+	"github.com/seqsvr/seqsvr/node/config"
 )
 
 const cliIntro = "# Command-line reference\n\n" +
 	"The help text of [seqctl](#seqctl), [seqsvr](#seqsvr), [seqbench](#seqbench) and [seqchaos](#seqchaos). " +
-	"Global flags and `--help` are listed once, with the parent command. For `allocsvr` and `storesvr`, see [configuration](configuration.md).\n"
+	"Global flags and `--help` are listed once, with the parent command. " +
+	"For the settings of `seqsvr run`, `allocsvr` and `storesvr`, see [configuration](configuration.md).\n"
 
 // cliPage builds the binaries into dir, unless SEQSVR_BIN has them, and runs them to collect their
 // help texts. Their commands are defined in main packages, which cannot be imported.
@@ -51,16 +55,35 @@ func writeHelp(ctx context.Context, b *strings.Builder, dir string, command []st
 	if len(command) > 1 {
 		help = strings.TrimSuffix(helpFlag.ReplaceAllString(help, ""), "\nFlags:\n")
 	}
+	if title == serverCommand {
+		help = cutSettings(help)
+	}
 	help, commands := cutSubcommands(help)
 	// A usage without arguments only repeats the heading.
 	help = regexp.MustCompile(`Usage:\n(  `+title+` \[(flags|command)\]\n)+\n`).ReplaceAllString(help, "")
 	fmt.Fprintf(b, "\n#%s %s\n\n```text\n%s\n```\n", strings.Repeat("#", len(command)), title, strings.TrimSpace(help))
+	if title == serverCommand {
+		b.WriteString("\nEach [setting](configuration.md#seqsvr-run) is a flag too.\n")
+	}
 	for _, sub := range commands {
 		if err := writeHelp(ctx, b, dir, slices.Concat(command, []string{sub})); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// serverCommand is the command whose settings the configuration page describes.
+const serverCommand = "seqsvr run"
+
+// cutSettings removes the flags that are settings from the help text of serverCommand.
+func cutSettings(help string) string {
+	settings := pflag.NewFlagSet(serverCommand, pflag.ContinueOnError)
+	new(config.Combined).Declare(settings)
+	settings.VisitAll(func(f *pflag.Flag) {
+		help = regexp.MustCompile(`(?m)^ +--`+f.Name+`[ \[].*\n`).ReplaceAllString(help, "")
+	})
+	return help
 }
 
 // cutSubcommands returns the commands that a help text lists, except Cobra's own. It reduces the lists

@@ -33,7 +33,8 @@ persistence:
 
 # Backups are also uploaded to this folder, such as s3://backups/chat. Add
 # ?endpoint=https://HOST:PORT for a server other than Amazon's.
-# A new cluster is not ready until its pods can list that folder.
+# A new cluster is not ready until its pods can list that folder. To correct the URL
+# meanwhile, upgrade with updateStrategy=OnDelete, and delete the pods.
 backupURL: ""
 # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. For an AWS
 # role, leave it empty and name the pods' ServiceAccount instead.
@@ -60,7 +61,8 @@ nodeSelector: {}
 tolerations: []
 podAnnotations: {}
 podLabels: {}
-# Replaces the whole default context, which runs as user and group 65532.
+# Replaces the whole default context, which runs as user and group 65532. Include an fsGroup,
+# unless the platform assigns one: the server needs it to read its key and to write to its volumes.
 podSecurityContext: {}
 priorityClassName: ""
 # It must cover stop_timeout (25s), stop_linger and 5 s for leaving the Service. A stop
