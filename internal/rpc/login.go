@@ -25,13 +25,17 @@ const (
 
 func (l *link) withCredentials(ctx context.Context) context.Context {
 	t := access.TokenOf(ctx)
-	if l.token != nil {
+	c := access.From(ctx)
+	forwarded := c.Addr != "" && c.Node == ""
+	// If the node admitted a client before it knew of any user, only the client's token says who that is.
+	unidentified := forwarded && c.User == "" && t != ""
+	if l.token != nil && !unidentified {
 		t = cmp.Or(l.token(), t)
 	}
 	if t = access.TrimToken(t); t != "" {
 		ctx = metadata.AppendToOutgoingContext(ctx, tokenHeader, bearer+t)
 	}
-	if c := access.From(ctx); c.Addr != "" && c.Node == "" {
+	if forwarded {
 		ctx = metadata.AppendToOutgoingContext(ctx, forHeader, c.Addr+" "+c.User)
 	}
 	return l.withCluster(ctx)
