@@ -58,6 +58,8 @@ type situation struct {
 	limits           placement.Limits
 	balancing, force bool
 	unevenFor        time.Duration
+	// callersWait is set while bulk work must give way.
+	callersWait bool
 	// releasing is set while the AllocSvrs give up their sections for a shutdown. returnBy is the
 	// deadline for AllocSvrs to reconnect after a restart and get the same sections back.
 	releasing bool
@@ -167,7 +169,7 @@ func (s *situation) place(d *decision) {
 	in := s.placementInput()
 	moves := placement.Plan(in)
 	d.uneven = placement.Uneven(in)
-	balance := false
+	balance, awaited := false, s.force
 	for _, m := range moves {
 		switch {
 		case m.To != 0 && !s.attached[m.To]:
@@ -179,12 +181,13 @@ func (s *situation) place(d *decision) {
 			continue
 		}
 		balance = balance || m.Reason == placement.Balance
+		awaited = awaited || m.Reason != placement.Balance
 		d.revoke = append(d.revoke, move{
 			section: m.Section, epoch: s.meta.Sections[m.Section].Epoch, from: m.From, to: m.To,
 		})
 	}
 	s.paceLoads(d)
-	s.paceHandovers(d, in.Sections)
+	s.paceHandovers(d, in.Sections, awaited)
 	moving := s.moving()
 	d.balancing = balance || (s.balancing && moving > 0)
 	d.forceDone = s.force && !balance && moving == 0

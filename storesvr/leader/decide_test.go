@@ -237,6 +237,30 @@ func TestHandoversWaitUntilEarlierOnesAreServed(t *testing.T) {
 	step("afterwards", 1)
 }
 
+func TestBalancingGivesWayToCallers(t *testing.T) {
+	for name, c := range map[string]struct {
+		callersWait, leaving, force bool
+		want                        int
+	}{
+		"idle":                        {want: 4},
+		"busy":                        {callersWait: true, want: 1},
+		"busy, with a stop":           {callersWait: true, leaving: true, want: 4},
+		"busy, with seqctl rebalance": {callersWait: true, force: true, want: 4},
+	} {
+		s := newSituation(slices.Repeat([]terms.SessionID{1}, 32)...)
+		s.join(2)
+		s.loads[1] = &load{sections: map[terms.Section]sectionLoad{}}
+		for sec := range terms.Section(32) {
+			s.loads[1].sections[sec] = sectionLoad{keys: movingKeysMax / 4}
+		}
+		s.balancing, s.callersWait, s.force = true, c.callersWait, c.force
+		s.meta.Sessions[1].Leaving = c.leaving
+		if got := len(decide(s).revoke); got != c.want {
+			t.Errorf("%s: %d handovers start, want %d", name, got, c.want)
+		}
+	}
+}
+
 func TestLostSectionsAreSharedAmongNodesOfSimilarLoad(t *testing.T) {
 	s := newSituation(1, 2, 0, 0, 0, 0)
 	s.loads[1] = &load{sections: map[terms.Section]sectionLoad{0: {keys: 100_000}}}

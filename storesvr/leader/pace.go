@@ -54,7 +54,13 @@ func (s *situation) paceLoads(d *decision) {
 // paceHandovers postpones handovers until the earlier ones are served, so that a section is unavailable
 // for only a few commits. A section without a next owner is exempt, because nobody would serve it
 // sooner. So is one that is not being served.
-func (s *situation) paceHandovers(d *decision, sections []placement.Section) {
+//
+// Handovers give way to callers like other bulk work, unless they are awaited, as by a stop or a drain.
+func (s *situation) paceHandovers(d *decision, sections []placement.Section, awaited bool) {
+	limit := uint64(movingKeysMax)
+	if s.callersWait && !awaited {
+		limit = bulk.BusyKeys
+	}
 	var moving uint64
 	_, behind := loading(s.meta)
 	for _, keys := range behind {
@@ -71,7 +77,7 @@ func (s *situation) paceHandovers(d *decision, sections []placement.Section) {
 		exempt := m.to == 0 || sec.Moving || s.meta.Sections[m.section].Packed
 		switch {
 		case exempt:
-		case moving >= movingKeysMax:
+		case moving >= limit:
 			continue
 		default:
 			moving += sec.Keys
