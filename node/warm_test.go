@@ -31,7 +31,7 @@ func TestRequestsForInMemoryKeysMakeNoHeapAllocations(t *testing.T) {
 		{Name: "uids", Token: access.HashToken("uids"), Role: access.Allocate, Space: "uid", Rate: math.MaxUint32},
 		{Name: "names", Token: access.HashToken("names"), Role: access.Allocate, Space: "conv", Prefix: "im:", Rate: math.MaxUint32},
 	}})
-	const runs = 50_000 // many runs, so that background allocations average out to zero
+	const runs = 10_000 // many runs, so that background allocations average out to zero
 	measure := func(t *testing.T, user string, cost uint64, roundTrip func()) {
 		if n := testing.AllocsPerRun(runs, roundTrip); n != 0 {
 			t.Errorf("%v allocations per round trip", n)

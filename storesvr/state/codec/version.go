@@ -95,12 +95,16 @@ func versionOf(v reflect.Value) byte {
 				version = max(version, since, versionOf(f))
 			}
 		}
+	case reflect.Map:
+		for items := v.MapRange(); items.Next(); {
+			version = max(version, versionOf(items.Value()))
+		}
 	default:
-		if results, ok := v.Interface().([]state.OpResult); ok {
+		if results, ok := reflect.TypeAssert[[]state.OpResult](v); ok {
 			return resultsVersion(results)
 		}
-		for _, item := range v.Seq2() {
-			version = max(version, versionOf(item))
+		for i := range v.Len() {
+			version = max(version, versionOf(v.Index(i)))
 		}
 	}
 	return version
