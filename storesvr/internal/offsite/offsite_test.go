@@ -19,33 +19,22 @@ import (
 	"github.com/seqsvr/seqsvr/internal/bucket/buckettest"
 	"github.com/seqsvr/seqsvr/internal/retention"
 	"github.com/seqsvr/seqsvr/internal/testkit/backuptest"
+	"github.com/seqsvr/seqsvr/internal/testkit/tcpproxy"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 // relay passes connections on to a server, and cuts each after the client has sent limit bytes.
 func relay(t *testing.T, server string, limit *atomic.Int64) (addr string) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	testenv.Must(t, err)
-	t.Cleanup(func() { ln.Close() })
-	go func() {
-		for {
-			in, err := ln.Accept()
-			if err != nil {
-				return
-			}
-			go func() {
-				defer in.Close()
-				out, err := net.Dial("tcp", server)
-				if err != nil {
-					return
-				}
-				defer out.Close()
-				go func() { _, _ = io.Copy(in, out) }()
-				_, _ = io.CopyN(out, in, limit.Load())
-			}()
-		}
-	}()
-	return ln.Addr().String()
+	proxy := tcpproxy.Listen(t, "127.0.0.1")
+	proxy.Serve(func(client net.Conn) {
+		left := limit.Load()
+		proxy.Pass(client, server, func(data []byte) (deliver []byte, open bool) {
+			n := min(left, int64(len(data)))
+			left -= n
+			return data[:n], left > 0
+		}, nil)
+	})
+	return proxy.Addr()
 }
 
 func TestInterruptedUploadsAreReportedInvisibleAndRepeated(t *testing.T) {
