@@ -6,6 +6,7 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"os/exec"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -27,6 +28,16 @@ func TestTheConsoleWorksUnderAPathPrefix(t *testing.T) {
 	p.run(`location.hash = "#key/conv/prefixed"`)
 	p.sees("#big", "41")
 	p.sees("#facts", "served by")
+}
+
+func TestLinksLeadToKeysWithSlashesAndWhiteSpace(t *testing.T) {
+	p := open(t, "#key")
+	for i, name := range []string{"two\nlines", "/path", " padded "} {
+		count := strconv.Itoa(701 + i)
+		seqctl(t, "", "--space", "conv", "advance", name, "--to", count)
+		p.run(`location.hash = "#key/conv/` + url.PathEscape(name) + `"`)
+		p.sees("#big", count)
+	}
 }
 
 func TestCommandsCopiedFromConsoleQuoteKeysForTheShell(t *testing.T) {

@@ -23,7 +23,9 @@ function route() {
   view = ["overview", "top", "key"].includes(want) || (want === "try" && development) ? want : document.documentElement.dataset.first;
   for (const s of $$("main > section")) s.hidden = s.id !== "view-" + view;
   for (const a of $$("nav a")) a.hash === "#" + view ? a.setAttribute("aria-current", "page") : a.removeAttribute("aria-current");
-  if (view === "key") key.open(space ? `${space} ${name.join("/")}` : "uid 42"); else key.close();
+  if (view !== "key") key.close();
+  else if (name.length) key.open(name.join("/"), space);
+  else key.open(space || "42");      // a single word is a key without its space
   if (view === "top") top.refresh();
   if (view === "try") trial.refresh();
   document.title = { overview: "seqsvr", top: "Top · seqsvr", key: `${key.shown()?.name ?? "Key"} · seqsvr`, try: "Try it · seqsvr" }[view];

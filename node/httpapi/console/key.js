@@ -11,9 +11,10 @@ export function close() {
   key = events = null;
 }
 
-export function open(text) {
+// open shows a key. The name is used as it is, because slashes and white space can be part of it.
+export function open(name, space = "") {
   close();
-  const [, space, name] = text.trim().match(/^(?:(\S+)[\s/]+)?(.*)$/s), of = space || (/^\d+$/.test(name) ? "uid" : "conv");
+  const of = space || (/^\d+$/.test(name) ? "uid" : "conv");
   put($("#hint"), "Enter a uid, such as 42, or a space and a key, such as conv si_1_2.");
   $("#hint").classList.remove("wrong");
   if (!name) return;
