@@ -150,16 +150,20 @@ func addSpace(ctx context.Context, a *app.App, s terms.Space) (terms.Space, erro
 // SetExact turns a space's exact mode on or off, and waits until every Set has switched.
 func SetExact(ctx context.Context, a *app.App, name string, exact bool) (terms.Space, error) {
 	s, err := changeSpace(ctx, a, &seqpb.Space{Name: name, Exact: exact}, status.SettingExact)
+	interrupted := app.Interruption(app.AdminCall{Interrupted: "the switch continues: run the command again to wait for it to finish"})
 	for err == nil {
 		var all []answers.Set
 		if all, err = AllSets(ctx, a, ""); err != nil {
+			if ctx.Err() != nil { // The error of AllSets would say that nothing was changed.
+				return s, interrupted
+			}
 			return s, fmt.Errorf("space %s was switched, but not all Sets have confirmed it: %w", name, err)
 		}
 		if !slices.ContainsFunc(all, func(set answers.Set) bool { return slices.Contains(set.Said.ExactSpaces, name) != exact }) {
 			break
 		}
 		if !notify.Pause(ctx, 50*time.Millisecond) {
-			return s, app.Interruption(app.AdminCall{Interrupted: "the switch continues: run the command again to wait for it to finish"})
+			return s, interrupted
 		}
 	}
 	return s, err
