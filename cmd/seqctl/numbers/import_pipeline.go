@@ -7,13 +7,17 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/counterfile"
 )
 
-// pipelineRows is the number of rows that pipelined passes on at a time.
-const pipelineRows = 4096
+// A batch of pipelined ends when it reaches either limit.
+const (
+	pipelineRows  = 4096
+	pipelineBytes = 4 << 20
+)
 
 // pipelined has the result of each(visit), but visits one batch of rows in another goroutine while each
 // reads the next. The rows keep their order, and none is visited after an error.
 func pipelined(each func(func(counterfile.Row) error) error, visit func(counterfile.Row) error) error {
 	var reading []counterfile.Row
+	var readingBytes int
 	// The visiting goroutine owns batch and visitErr until it ends.
 	var visiting sync.WaitGroup
 	var batch []counterfile.Row
@@ -24,6 +28,8 @@ func pipelined(each func(func(counterfile.Row) error) error, visit func(counterf
 			return visitErr
 		}
 		batch, reading = reading, batch[:0]
+		clear(reading[:cap(reading)]) // A shorter batch would keep the earlier rows in memory.
+		readingBytes = 0
 		visiting.Go(func() {
 			for i := 0; i < len(batch) && visitErr == nil; i++ {
 				visitErr = visit(batch[i])
@@ -32,7 +38,9 @@ func pipelined(each func(func(counterfile.Row) error) error, visit func(counterf
 		return nil
 	}
 	readErr := each(func(row counterfile.Row) error {
-		if reading = append(reading, row); len(reading) < pipelineRows {
+		reading = append(reading, row)
+		readingBytes += row.Bytes
+		if len(reading) < pipelineRows && readingBytes < pipelineBytes {
 			return nil
 		}
 		return passOn()

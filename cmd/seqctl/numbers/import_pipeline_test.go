@@ -2,6 +2,7 @@ package numbers
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/counterfile"
@@ -46,5 +47,25 @@ func TestPipelinedVisitsRowsInOrderUpToTheFirstError(t *testing.T) {
 				t.Errorf("read %d rows and visited %d: %v", read, visited, err)
 			}
 		})
+	}
+}
+
+func TestPipelinedHoldsFewLongRows(t *testing.T) {
+	const rowsPerBatch = 16
+	line := "a,1," + strings.Repeat("x", pipelineBytes/rowsPerBatch) + "\n"
+	file := strings.NewReader("key,seq,note\n" + strings.Repeat(line, 3*rowsPerBatch))
+	r, err := counterfile.NewReader(file, counterfile.Options{Delimiter: ","})
+	if err != nil {
+		t.Fatal(err)
+	}
+	read, errVisit := 0, errors.New("visit")
+	err = pipelined(func(visit func(counterfile.Row) error) error {
+		return r.Each(func(row counterfile.Row) error {
+			read++
+			return visit(row)
+		})
+	}, func(counterfile.Row) error { return errVisit })
+	if read > 2*rowsPerBatch || !errors.Is(err, errVisit) {
+		t.Errorf("read %d rows ahead of the first visit: %v", read, err)
 	}
 }

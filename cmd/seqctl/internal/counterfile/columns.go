@@ -120,7 +120,7 @@ func (r *Reader) chooseColumns(first record) (err error) {
 		if rest := without(used, keys); o.ValueColumn == "" && len(rest) == 1 && roleOf(r.header.at(rest[0]).text) != otherRole {
 			values = rest
 		}
-	case o.KeyColumn == "" && len(keys) == 1 && normalize(r.header.at(keys[0]).text) == "id" && isPosition(first.at(keys[0]).text):
+	case o.KeyColumn == "" && len(keys) > 0 && normalize(r.header.at(keys[0]).text) == "id" && isPosition(first.at(keys[0]).text):
 		// A numeric "id" column may be just a row number. Treat text columns as possible keys too.
 		for _, i := range used {
 			if roleOf(r.header.at(i).text) == unknownRole && letter.MatchString(first.at(i).text) {

@@ -65,6 +65,8 @@ type Row struct {
 	Fingerprint string
 	// Line is 0 for a row that does not come from a file.
 	Line int
+	// Bytes estimates the memory that the row keeps in use, as its strings may be parts of a long line.
+	Bytes int
 	// Identity is a hash of the other columns that may identify a counter. Rows with the same key and
 	// different identities are probably different counters.
 	Identity uint64
@@ -167,6 +169,7 @@ func (r *Reader) Each(visit func(Row) error) error {
 			rows++
 		}
 		row.Line, row.Err, empty = rec.number, err, nil
+		row.Bytes = len(rec.text) + len(row.Key) + len(row.Field) // Quoted cells can span further lines.
 		if err := visit(row); err != nil {
 			return err
 		}

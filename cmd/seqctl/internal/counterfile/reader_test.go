@@ -22,7 +22,7 @@ func readAll(in io.Reader, o Options) (rows []Row, err error) {
 		if row.Err != nil {
 			return fmt.Errorf("line %d: %w", row.Line, row.Err)
 		}
-		row.Line, row.Doubt, row.Identity = 0, nil, 0
+		row.Line, row.Bytes, row.Doubt, row.Identity = 0, 0, nil, 0
 		rows = append(rows, row)
 		return nil
 	})
@@ -181,6 +181,7 @@ var ambiguousFiles = []struct {
 	{"a,1\n\xc8\xba\xc1\xc4,5", 2, "--encoding", Options{Encoding: "gbk"}, "a=1 群聊=5"},
 	{"a;1,200", 1, "--delimiter", Options{Delimiter: "comma"}, "a;1=200"},
 	{"id,conversation_id,seq\n1,a,5", 1, "--key-column", Options{KeyColumn: "Conversation ID"}, "a=5"},
+	{"id,biz_type,begin_id,max_id\n1,a,1,5", 1, `2 "biz_type"`, Options{KeyColumn: "biz_type"}, "a=5"},
 	{"id,slug,seq\n1,a,5", 1, "--key-column", Options{KeyColumn: "slug"}, "a=5"},
 	{"user_id,group_id\n1,5", 1, "--key-column", Options{KeyColumn: "1"}, "1=5"},
 	{"account,message_id\n1,5", 1, "--key-column", Options{KeyColumn: "account"}, "1=5"},
