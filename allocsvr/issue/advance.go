@@ -102,7 +102,7 @@ func (j *advanceJob) poll(now time.Time) {
 		for i := range j.todo {
 			it := &j.todo[i]
 			if !it.inFlight() {
-				it.wait = wait{state: blocked, end: end, late: it.late}
+				it.wait = wait{state: blocked, end: end, onTimeout: it.onTimeout}
 			}
 		}
 		return

@@ -113,8 +113,8 @@ type wait struct {
 	end <-chan struct{}
 	// until is the end of the pause in awaitingMemory and paused. If it is zero, only news ends it.
 	until time.Time
-	// late is the failure if time runs out in this state. Nil selects a generic one.
-	late *status.Failure
+	// onTimeout is the failure if time runs out in this state. Nil selects a generic one.
+	onTimeout *status.Failure
 
 	reservation *sections.Raise // in reserving
 	commit      *commit         // in committing
@@ -129,17 +129,17 @@ func waitFor(w sections.Wait) wait {
 	case w.End != nil:
 		return blockedUntil(w.End)
 	case w.Passing:
-		return wait{state: awaitingOwner, late: w.Late}
+		return wait{state: awaitingOwner, onTimeout: w.Late}
 	case w.Room:
-		return wait{state: awaitingMemory, until: w.Until, late: w.Late}
+		return wait{state: awaitingMemory, until: w.Until, onTimeout: w.Late}
 	}
-	return wait{state: paused, until: w.Until, late: w.Late}
+	return wait{state: paused, until: w.Until, onTimeout: w.Late}
 }
 
 func blockedUntil(end <-chan struct{}) wait { return wait{state: blocked, end: end} }
 
-func pauseFor(d time.Duration, late *status.Failure) wait {
-	return wait{state: paused, until: time.Now().Add(d), late: late}
+func pauseFor(d time.Duration, onTimeout *status.Failure) wait {
+	return wait{state: paused, until: time.Now().Add(d), onTimeout: onTimeout}
 }
 
 // onStores reports whether the wait is for an operation at the stores. Only the end of that
@@ -193,20 +193,20 @@ type Cold struct {
 
 // AllocCold completes the allocations at the given indexes, waiting for the stores up to the given
 // timeout. Allocations for the same key complete in order.
-func (s *Issuer) AllocCold(ctx context.Context, asks []Ask, cold []int, most time.Duration) {
-	s.start(asks, cold, most, false).await(ctx)
+func (s *Issuer) AllocCold(ctx context.Context, asks []Ask, cold []int, timeout time.Duration) {
+	s.start(asks, cold, timeout, false).await(ctx)
 }
 
 // AllocSome is like AllocCold, but returns as soon as any allocation completes. It suits a batch
 // that combines independent callers, because no caller then waits for the others.
-func (s *Issuer) AllocSome(ctx context.Context, asks []Ask, cold []int, most time.Duration) {
-	s.start(asks, cold, most, true).await(ctx)
+func (s *Issuer) AllocSome(ctx context.Context, asks []Ask, cold []int, timeout time.Duration) {
+	s.start(asks, cold, timeout, true).await(ctx)
 }
 
 // StartCold is the non-blocking form of AllocCold. It returns nil if all allocations completed
 // immediately. Otherwise the caller must call Park on the result.
-func (s *Issuer) StartCold(asks []Ask, cold []int, most time.Duration) *Cold {
-	return s.start(asks, cold, most, false)
+func (s *Issuer) StartCold(asks []Ask, cold []int, timeout time.Duration) *Cold {
+	return s.start(asks, cold, timeout, false)
 }
 
 // start admits a request and polls it once. It returns nil if no item is left waiting.
@@ -317,7 +317,7 @@ func (c *Cold) poll(now time.Time) {
 			}
 		}
 		if c.handOverLate(it, now) {
-			it.fail(a, it.late)
+			it.fail(a, it.onTimeout)
 		}
 
 		if it.state == finished {
@@ -390,7 +390,7 @@ func (c *Cold) expire(why error, force bool) {
 		if it.state == committing {
 			c.s.expireCommit(a, it, why, force)
 		} else {
-			it.fail(a, c.s.timeoutFailure(it.late, why))
+			it.fail(a, c.s.timeoutFailure(it.onTimeout, why))
 		}
 		if it.state == finished {
 			c.answered = append(c.answered, it.at)

@@ -234,7 +234,7 @@ func (s *Issuer) expireCommit(a *Ask, it *item, why error, force bool) {
 	if closed(it.end) {
 		s.readCommit(a, it)
 		if it.state != finished {
-			it.fail(a, s.timeoutFailure(it.late, why))
+			it.fail(a, s.timeoutFailure(it.onTimeout, why))
 		}
 		return
 	}

@@ -154,13 +154,13 @@ type Result struct {
 func (r Result) Prev() terms.Seq { return r.First - 1 }
 
 // timeoutFailure returns the failure of an item that ran out of time, and for which nothing was
-// issued. late is the failure that its state prescribes, if any.
-func (s *Issuer) timeoutFailure(late *status.Failure, err error) *status.Failure {
+// issued. onTimeout is the failure that its state prescribes, if any.
+func (s *Issuer) timeoutFailure(onTimeout *status.Failure, err error) *status.Failure {
 	switch {
 	case s.stopping():
 		return sections.ErrStopping
-	case late != nil:
-		return late
+	case onTimeout != nil:
+		return onTimeout
 	case s.cfg.Store.Leader() == "":
 		return status.Refusef(seqpb.Code_CODE_NOT_READY, "the key needs a commit and the store group has no reachable leader: %v", err)
 	}

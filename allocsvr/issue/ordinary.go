@@ -66,7 +66,7 @@ func (s *Issuer) takeOrReserve(a *Ask, it *item) {
 			it.wait = s.startReplay(a.Key, was.First)
 			return
 		case was.Kind == requestid.Busy:
-			it.wait = wait{state: duplicate, end: was.Original, late: errDuplicateInFlight}
+			it.wait = wait{state: duplicate, end: was.Original, onTimeout: errDuplicateInFlight}
 			return
 		case s.switchedMeanwhile(a):
 			it.wait = wait{state: runnable}

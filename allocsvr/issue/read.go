@@ -228,10 +228,10 @@ func (j *readJob) readOwned(todo []item, pause time.Duration) (waiting []item) {
 			if served && !unanswered[it.at] && s.cfg.Table.Of(r.Key).Serving() == r.epoch {
 				continue
 			}
-		} else if it.late != sections.ErrMoving {
+		} else if it.onTimeout != sections.ErrMoving {
 			onTimeout = s.ReadFailure(err)
 		}
-		it.wait = wait{state: paused, until: retryAt, late: onTimeout}
+		it.wait = wait{state: paused, until: retryAt, onTimeout: onTimeout}
 		waiting = append(waiting, it)
 	}
 	return waiting

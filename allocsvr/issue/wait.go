@@ -80,7 +80,7 @@ func (r *request) begin(s *Issuer, j job, todo []item, timeout time.Duration) {
 	}
 	j.poll(now)
 	if timeout <= 0 {
-		r.failWaiting(func(it *item) *status.Failure { return cmp.Or(it.late, errReserving) })
+		r.failWaiting(func(it *item) *status.Failure { return cmp.Or(it.onTimeout, errReserving) })
 	}
 }
 
@@ -218,7 +218,7 @@ func (r *request) failWaiting(why func(*item) *status.Failure) {
 func (r *request) failLateHandOvers(now time.Time) {
 	r.failWaiting(func(it *item) *status.Failure {
 		if r.handOverLate(it, now) {
-			return it.late
+			return it.onTimeout
 		}
 		return nil
 	})
@@ -226,7 +226,7 @@ func (r *request) failLateHandOvers(now time.Time) {
 
 // timeOut fails the items of a request whose caller has timed out or is gone.
 func (r *request) timeOut(why error) {
-	r.failWaiting(func(it *item) *status.Failure { return r.s.timeoutFailure(it.late, why) })
+	r.failWaiting(func(it *item) *status.Failure { return r.s.timeoutFailure(it.onTimeout, why) })
 }
 
 // enter adds a request to the waiting count. It returns false if too many requests are waiting;
