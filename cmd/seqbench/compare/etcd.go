@@ -31,6 +31,10 @@ func startEtcd(ctx context.Context, box *sandbox) (deployment, error) {
 			"--listen-peer-urls", peerURL(i), "--initial-advertise-peer-urls", peerURL(i),
 			"--max-txn-ops", strconv.Itoa(2 * batchTarget), "--logger", "zap", "--log-level", "error",
 		}
+		if box.runs(killWorkload) || box.runs(lossWorkload) {
+			ms := int(failureTimeout.Milliseconds())
+			args = append(args, "--election-timeout", strconv.Itoa(ms), "--heartbeat-interval", strconv.Itoa(ms/10))
+		}
 		if box.longRun {
 			args = append(args, "--quota-backend-bytes", strconv.Itoa(etcdQuota), "--auto-compaction-mode", "periodic", "--auto-compaction-retention", "1m")
 		}

@@ -14,6 +14,9 @@ const (
 	killWorkload = "kill"
 	killKeys     = 100
 	killRate     = 5000
+	// failureTimeout is how long every system that can be configured waits for a silent leader. It is
+	// seqsvr's default.
+	failureTimeout = 300 * time.Millisecond
 	// The load runs for killLead before the server is killed, and for killTail after all keys are
 	// available again.
 	killLead = time.Second

@@ -29,6 +29,7 @@ type options struct {
 	rounds, callers    int
 	users              int
 	duration, warmup   time.Duration
+	lossDuration       time.Duration
 	bin, data, out     string
 	steady             steadyOptions
 	delays             delays
@@ -84,6 +85,8 @@ func comparisonCommand(o *options) *cobra.Command {
 	fs.DurationVar(&o.delays.roundTrip, "round-trip", 0, "time added to each round trip, between servers and from the client; needs root")
 	fs.DurationVar(&o.delays.sync, "sync-time", 0, "time added to each fsync and fdatasync of a server")
 	fs.IntVar(&o.users, "users", 5_000_000, "users, users-paced: number of uids")
+	fs.DurationVar(&o.lossDuration, "loss-duration", 30*time.Second, "loss: recorded time after the kill")
+	fs.BoolVar(&o.steady.requestIDs, "request-ids", false, "steady: give each call to seqsvr and Redis a request ID; a full Redis first runs without them")
 	fs.IntVar(&o.steady.names, "names", 10_000_000, "steady: number of names to prefill and use")
 	fs.DurationVar(&o.steady.prefillLimit, "prefill-limit", 20*time.Minute, "steady: time after which a system's prefill is given up")
 	fs.DurationVar(&o.steady.duration, "steady-duration", 2*time.Minute, "steady: time of the saturated run on the full store; the paced run takes half of it")
@@ -128,6 +131,10 @@ func (o *options) check() error {
 		return cli.Usagef("--duration %v: want a positive duration", o.duration)
 	case min(o.delays.roundTrip, o.delays.sync) < 0 || max(o.delays.roundTrip, o.delays.sync) > delayMax:
 		return cli.Usagef("--round-trip and --sync-time: want 0 to %v", delayMax)
+	case o.lossDuration < time.Second || o.lossDuration > time.Hour:
+		return cli.Usagef("--loss-duration %v: want 1s to 1h", o.lossDuration)
+	case o.runs(killWorkload) && o.runs(lossWorkload):
+		return cli.Usagef("--workloads: want kill or loss, because both together would cost the quorum")
 	case o.warmup < 0:
 		return cli.Usagef("--warmup %v: want zero or a positive duration", o.warmup)
 	}

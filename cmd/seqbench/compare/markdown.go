@@ -29,45 +29,54 @@ func (r *results) markdown() string {
 		r.operationsTable(&b)
 	}
 	if slices.ContainsFunc(r.Systems, func(s *systemResults) bool { return len(s.Kills) > 0 }) {
-		r.killTable(&b)
+		fmt.Fprintf(&b, "\n## Killing the serving node\n\n%s calls/s on %d names. Counts are totals over all kills.\n\n", commas(killRate), killKeys)
+		b.WriteString(r.KillTable())
 	}
 	if r.SteadyNames > 0 {
 		r.steadyTables(&b)
 	}
 	b.WriteString("\n## Versions\n\n")
-	var versions []string
-	for _, s := range r.Systems {
-		versions = append(versions, s.Versions...)
-	}
-	slices.Sort(versions)
-	for _, v := range slices.Compact(versions) {
+	for _, v := range versionsOf(r.Systems) {
 		fmt.Fprintf(&b, "    %s\n", v)
 	}
 	return b.String()
 }
 
-func (r *results) metricTable(b *strings.Builder, title string, field func(sample) float64) {
-	fmt.Fprintf(b, "\n## %s\n\n| System |", title)
+func versionsOf(systems []*systemResults) (versions []string) {
+	for _, s := range systems {
+		versions = append(versions, s.Versions...)
+	}
+	slices.Sort(versions)
+	return slices.Compact(versions)
+}
+
+// workloadTable has a row for each system, and a column for each workload.
+func (r *results) workloadTable(cell func(*systemResults, workload) string) string {
+	var columns []string
 	for _, w := range r.Workloads {
-		fmt.Fprintf(b, " %s |", w.Title)
+		columns = append(columns, w.Title)
 	}
-	fmt.Fprintf(b, "\n|---|%s\n", strings.Repeat("---:|", len(r.Workloads)))
-	for _, s := range r.Systems {
-		fmt.Fprintf(b, "| %s |", s.Title)
+	return r.table(columns, func(s *systemResults) (row []string) {
 		for _, w := range r.Workloads {
-			cell := figure(field(s.Medians[w.Name]))
-			if n := len(s.Samples[w.Name]); n == 0 {
-				cell = notMeasured
-			} else if n < r.Rounds {
-				cell += fmt.Sprintf(" (%d of %d rounds)", n, r.Rounds)
-			}
-			if s.Medians[w.Name].MissedSchedule {
-				cell += " (missed the schedule)"
-			}
-			fmt.Fprintf(b, " %s |", cell)
+			row = append(row, cell(s, w))
 		}
-		b.WriteString("\n")
-	}
+		return row
+	})
+}
+
+func (r *results) metricTable(b *strings.Builder, title string, field func(sample) float64) {
+	fmt.Fprintf(b, "\n## %s\n\n%s\n", title, r.workloadTable(func(s *systemResults, w workload) string {
+		cell := figure(field(s.Medians[w.Name]))
+		if n := len(s.Samples[w.Name]); n == 0 {
+			cell = notMeasured
+		} else if n < r.Rounds {
+			cell += fmt.Sprintf(" (%d of %d rounds)", n, r.Rounds)
+		}
+		if s.Medians[w.Name].MissedSchedule {
+			cell += " (missed the schedule)"
+		}
+		return cell
+	}))
 }
 
 func (r *results) operationsTable(b *strings.Builder) {
@@ -84,15 +93,15 @@ func (r *results) operationsTable(b *strings.Builder) {
 	}
 }
 
-// killTable writes the results of the kill tests. It shows totals, because a median could hide a
+// KillTable returns the results of the kill tests. It shows totals, because a median could hide a
 // round in which numbers were repeated.
-func (r *results) killTable(b *strings.Builder) {
-	fmt.Fprintf(b, "\n## Killing the serving node\n\n%s calls/s on %d names. Counts are totals over all kills.\n\n", commas(killRate), killKeys)
+func (r *results) KillTable() string {
+	var b strings.Builder
 	b.WriteString("| System | Fault | Kills | Repeated | Skipped | Skipped, undeclared | Median outage (range) |\n|---|---|---:|---:|---:|---:|---:|\n")
 	for _, s := range r.Systems {
-		fmt.Fprintf(b, "| %s | %s | %d |", s.Title, s.Fault, len(s.Kills))
+		fmt.Fprintf(&b, "| %s | %s | %d |", s.Title, s.Fault, len(s.Kills))
 		if len(s.Kills) == 0 {
-			fmt.Fprintf(b, " | | | %s |\n", notMeasured)
+			fmt.Fprintf(&b, " | | | %s |\n", notMeasured)
 			continue
 		}
 		var repeated, skipped, undeclared int
@@ -100,8 +109,9 @@ func (r *results) killTable(b *strings.Builder) {
 			repeated, skipped, undeclared = repeated+k.Repeated, skipped+k.Skipped, undeclared+k.Undeclared
 		}
 		outage := spreadOf(s.Kills, func(k killResult) float64 { return k.Outage })
-		fmt.Fprintf(b, " %s | %s | %s | %.1f s (%.1f–%.1f) |\n", commas(repeated), commas(skipped), commas(undeclared), outage.median, outage.low, outage.high)
+		fmt.Fprintf(&b, " %s | %s | %s | %.1f s (%.1f–%.1f) |\n", commas(repeated), commas(skipped), commas(undeclared), outage.median, outage.low, outage.high)
 	}
+	return b.String()
 }
 
 // figure formats x with at most three significant digits and one decimal place.

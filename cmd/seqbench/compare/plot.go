@@ -27,6 +27,15 @@ const (
 
 type canvas struct{ strings.Builder }
 
+func newCanvas(width, height int, title string) *canvas {
+	var c canvas
+	fmt.Fprintf(&c, `<svg xmlns="http://www.w3.org/2000/svg" role="img" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" `+
+		`font-family="Helvetica, Arial, sans-serif" font-size="13" fill="#1f2328">`+"\n", width, height)
+	fmt.Fprintf(&c, `<title>%s</title><rect width="100%%" height="100%%" fill="#fff"/>`+"\n", title)
+	c.text(plotMargin, 28, title, styleBold, `font-size="18"`)
+	return &c
+}
+
 func (c *canvas) text(x, y int, text string, style ...string) {
 	fmt.Fprintf(c, `<text x="%d" y="%d" %s>%s</text>`+"\n", x, y, strings.Join(style, " "), html.EscapeString(text))
 }
@@ -42,12 +51,8 @@ func (r *results) plot() string {
 	if !r.Complete {
 		title += " (incomplete run)"
 	}
-	var c canvas
-	fmt.Fprintf(&c, `<svg xmlns="http://www.w3.org/2000/svg" role="img" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" `+
-		`font-family="Helvetica, Arial, sans-serif" font-size="13" fill="#1f2328">`+"\n", width, height)
-	fmt.Fprintf(&c, `<title>%s</title><rect width="100%%" height="100%%" fill="#fff"/>`+"\n", title)
-	c.text(plotMargin, 28, title, styleBold, `font-size="18"`)
-	c.text(plotMargin, 50, r.method()+" Whiskers span the rounds. All panels use one scale.", styleMuted)
+	c := newCanvas(width, height, title)
+	c.text(plotMargin, 50, r.method()+" Any whiskers span the rounds. All panels use one scale.", styleMuted)
 	for i, entry := range []struct{ color, label string }{
 		{colorSeqsvr, "seqsvr, three nodes"}, {colorReplicated, "Others, replicated"}, {colorUnreplicated, "Not replicated"},
 	} {
@@ -61,7 +66,7 @@ func (r *results) plot() string {
 		}
 	}
 	for i, w := range r.Workloads {
-		r.panel(&c, w, plotMargin+i%2*(panelWidth+panelGap), headerHeight+i/2*panelHeight, highest)
+		r.panel(c, w, plotMargin+i%2*(panelWidth+panelGap), headerHeight+i/2*panelHeight, highest)
 	}
 	return c.String() + "</svg>\n"
 }

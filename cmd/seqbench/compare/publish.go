@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -19,7 +20,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 )
 
-// A part is one run of the comparison, which fills one section of the performance page.
+// A part runs the comparison once for each system, and fills one section of the performance page.
 type part struct {
 	name    string
 	systems []string
@@ -27,40 +28,51 @@ type part struct {
 	flags, trialFlags string
 }
 
-// The parts with ten million keys leave out etcd and NATS, each of which takes about ten minutes to fill.
+// The parts must fit into 25 minutes on two cores. They leave out NATS, whose failure timeout is fixed,
+// and those with ten million keys leave out the systems that take longest to fill.
 var parts = []part{
 	{
-		"inboxes", []string{"seqsvr", "redis-wait", "redis", "redis-sync"},
-		"--workloads users-paced,users --users 10000000 --callers 512 --rounds 3 --duration 6s",
-		"--users 20000 --rounds 2 --duration 1s --warmup 0s",
+		"inboxes", []string{"seqsvr", "redis-wait", "redis-async", "segments"},
+		"--workloads users-paced,users,users-ids-paced,users-ids,loss --users 10000000 --callers 512 --rounds 3 --duration 2s --loss-duration 25s",
+		"--users 20000 --rounds 1 --duration 500ms --warmup 0s --loss-duration 6s",
 	},
 	{
-		"conversations", []string{"seqsvr-exact", "redis-wait", "postgres"},
-		"--workloads steady --names 10000000 --callers 512 --rounds 0 --steady-duration 60s --flushes 2 --snapshots 0 --backup",
+		"conversations", []string{"seqsvr-exact", "redis-wait"},
+		"--workloads steady --request-ids --names 10000000 --callers 512 --rounds 0 --steady-duration 20s --flushes 2 --snapshots 0",
 		"--names 20000 --steady-duration 2s --flushes 0",
 	},
 	{
-		"short", []string{"seqsvr", "seqsvr-exact", "redis-wait", "nats", "etcd", "postgres", "redis", "redis-sync", "segments"},
-		"--workloads warm,chat,new,kill --callers 64 --rounds 3 --duration 2s",
-		"--rounds 1 --duration 500ms",
+		"kills", []string{"seqsvr", "seqsvr-exact", "redis-wait", "etcd"},
+		"--workloads kill --callers 64 --rounds 7",
+		"--rounds 1",
 	},
 	{
-		"cloud", []string{"seqsvr", "seqsvr-exact", "redis-wait", "nats", "etcd", "postgres"},
-		"--workloads chat,chat-paced --callers 64 --rounds 3 --duration 4s --round-trip 2ms --sync-time 2ms --data /dev/shm",
-		"--rounds 1 --duration 1s --warmup 0s",
+		"short", []string{"seqsvr", "seqsvr-exact", "redis-wait", "etcd", "postgres", "redis", "redis-sync", "segments"},
+		"--workloads warm,chat,new --callers 64 --rounds 1 --duration 2s",
+		"--duration 500ms",
+	},
+	{
+		"cloud", []string{"seqsvr", "seqsvr-exact", "redis-wait", "etcd", "postgres"},
+		"--workloads chat-paced,chat-ids-paced --callers 64 --rounds 1 --duration 6s --round-trip 2ms --sync-time 2ms --data /dev/shm",
+		"--duration 1s --warmup 0s",
 	},
 }
 
 const (
 	// sdksPart is measured by scripts/bench-sdks.
 	sdksPart   = "sdks"
-	sdksRounds = 3
+	sdksRounds = 1
+
+	// resultsPath has the committed results.
+	resultsPath = "cmd/seqbench/compare/results"
 )
 
 type publishOptions struct {
 	parts, without       []string
 	bin, data, out, root string
 	trial                bool
+	// repeat measures again what already has a result.
+	repeat bool
 }
 
 func partNames() (names []string) {
@@ -78,23 +90,31 @@ func publishCommand() *cobra.Command {
 		Long: `Measure every published figure, and write the performance page, its chart and the
 READMEs' tables. Run it as root in the repository, on an idle machine.
 
-Each part keeps its results in --out. After a failure, repeat that part with --parts.
+Each system's result is saved in --out at once, and another run measures only what is
+missing or outdated.
 Nothing is published until all parts are complete, and from one machine and one build.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := o.check(); err != nil {
 				return err
 			}
+			o.repeat = cmd.Flags().Changed("parts")
+			if !cmd.Flags().Changed("out") {
+				o.out = filepath.Join(o.root, resultsPath)
+				if o.trial {
+					o.out = filepath.Join(o.root, "dist/performance")
+				}
+			}
 			return o.run(cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
 	fs := cmd.Flags()
-	fs.StringSliceVar(&o.parts, "parts", partNames(), "parts to measure; the others are read from --out, and all of them if this is empty")
+	fs.StringSliceVar(&o.parts, "parts", partNames(), "if given, parts to measure again; the others are read from --out, and all of them if this is empty")
 	fs.StringVar(&o.bin, "bin", "", "directory with seqsvr and seqctl (the script builds them by default)")
 	fs.StringVar(&o.data, "data", "/var/tmp", "directory for the servers' temporary data, on the disk to measure")
-	fs.StringVar(&o.out, "out", "dist/performance", "directory for the parts' results")
+	fs.StringVar(&o.out, "out", resultsPath, "directory for the parts' results")
 	fs.StringVar(&o.root, "root", ".", "the repository")
-	fs.BoolVar(&o.trial, "trial", false, "test the setup with tiny loads; the results and pages go to the folder trial in --out")
+	fs.BoolVar(&o.trial, "trial", false, "test the setup with tiny loads; the results and pages go to the folder trial in --out, by default in dist/performance")
 	fs.StringSliceVar(&o.without, "without", nil, "other systems to leave out of a trial")
 	return cmd
 }
@@ -141,9 +161,9 @@ func (o *publishOptions) run(ctx context.Context, stdout, progress io.Writer) er
 		fmt.Fprintf(progress, "%s took %v\n", name, time.Since(began).Round(time.Second))
 	}
 	if len(failed) > 0 {
-		return fmt.Errorf("nothing is published: repeat the failed parts with --parts %s", strings.Join(failed, ","))
+		return fmt.Errorf("nothing is published: %s failed: run publish without --parts to measure what is missing", strings.Join(failed, ","))
 	}
-	figures, err := loadFigures(o.out)
+	figures, err := o.loadFigures()
 	if err != nil {
 		return fmt.Errorf("nothing is published: %w", err)
 	}
@@ -161,48 +181,83 @@ func (o *publishOptions) run(ctx context.Context, stdout, progress io.Writer) er
 	return nil
 }
 
-// measure runs a part in a process of its own, because the delays need their own network namespace.
+// measure runs what a part lacks. A system that fails does not stop the others.
 func (o *publishOptions) measure(ctx context.Context, name string, progress io.Writer) error {
-	dir := filepath.Join(o.out, name)
-	if err := os.RemoveAll(dir); err != nil { // an older result must not stand in for a failed run
+	built := &systemResults{system: system{programs: []string{"seqsvr"}}}
+	if err := built.readVersions(ctx, &options{bin: o.bin}); err != nil {
 		return err
 	}
+	here := thisMachine(built.Versions[0])
 	if name == sdksPart {
-		return o.measureSDKs(ctx, dir, progress)
+		return o.measureSDKs(ctx, here, progress)
 	}
+	if o.repeat {
+		if err := os.RemoveAll(filepath.Join(o.out, name)); err != nil { // an older result must not stand in for a failed run
+			return err
+		}
+	}
+	p := parts[slices.Index(partNames(), name)]
+	var failures error
+	for _, system := range o.systemsOf(p) {
+		if _, err := o.loadResult(p, system, here); err == nil {
+			fmt.Fprintf(progress, "keeping %s\n", o.resultPath(p, system))
+		} else if err := o.measureSystem(ctx, p, system, progress); err != nil {
+			failures = errors.Join(failures, fmt.Errorf("%s: %w", system, err))
+		}
+	}
+	return failures
+}
+
+// measureSystem uses a process of its own, because the delays need their own network namespace.
+func (o *publishOptions) measureSystem(ctx context.Context, p part, system string, progress io.Writer) error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
 	}
-	p := parts[slices.Index(partNames(), name)]
-	cmd := gentleCommand(ctx, self, slices.Concat([]string{"--bin", o.bin, "--data", o.data, "--out", dir}, o.argsOf(p))...)
+	dir, err := os.MkdirTemp("", "bench-compare-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	r := &results{Flags: o.flagsOf(p, system)}
+	cmd := gentleCommand(ctx, self, slices.Concat([]string{"--bin", o.bin, "--data", o.data, "--out", dir}, strings.Fields(r.Flags))...)
 	cmd.Stderr = progress
-	return cmd.Run()
+	if err := cmd.Run(); err != nil {
+		return err
+	}
+	if err := readJSON(filepath.Join(dir, "comparison.json"), r); err != nil {
+		return err
+	}
+	return writeJSON(o.resultPath(p, system), r)
 }
 
-func (o *publishOptions) argsOf(p part) []string {
-	systems := slices.DeleteFunc(slices.Clone(p.systems), func(name string) bool { return slices.Contains(o.without, name) })
-	flags := "--systems " + strings.Join(systems, ",") + " " + p.flags
+func (o *publishOptions) systemsOf(p part) []string {
+	return slices.DeleteFunc(slices.Clone(p.systems), func(name string) bool { return slices.Contains(o.without, name) })
+}
+
+func (o *publishOptions) flagsOf(p part, system string) string {
+	flags := "--systems " + system + " " + p.flags
 	if o.trial {
 		flags += " " + p.trialFlags
 	}
-	return strings.Fields(flags)
+	return flags
 }
 
-func (o *publishOptions) measureSDKs(ctx context.Context, dir string, progress io.Writer) error {
-	rounds := sdksRounds
-	if o.trial {
-		rounds = 1
+func (o *publishOptions) measureSDKs(ctx context.Context, here origin, progress io.Writer) error {
+	var saved sdkResults
+	path := filepath.Join(o.out, sdksFile)
+	if !o.repeat && readJSON(path, &saved) == nil && saved.Origin == here {
+		fmt.Fprintf(progress, "keeping %s\n", path)
+		return nil
 	}
-	built := &systemResults{system: system{programs: []string{"seqsvr"}}}
-	if err := built.readVersions(ctx, &options{bin: o.bin}); err != nil {
+	if err := os.RemoveAll(path); err != nil {
 		return err
 	}
 	script, err := filepath.Abs(filepath.Join(o.root, "scripts/bench-sdks"))
 	if err != nil {
 		return err
 	}
-	cmd := gentleCommand(ctx, script, strconv.Itoa(rounds))
+	cmd := gentleCommand(ctx, script, strconv.Itoa(sdksRounds))
 	if o.bin != "" {
 		bin, err := filepath.Abs(o.bin)
 		if err != nil {
@@ -215,7 +270,7 @@ func (o *publishOptions) measureSDKs(ctx context.Context, dir string, progress i
 	if err := cmd.Run(); err != nil {
 		return err
 	}
-	return saveSDKs(dir, output.String(), built.Versions[0], rounds)
+	return saveSDKs(o.out, output.String(), here.Version, sdksRounds)
 }
 
 // gentleCommand returns a command that can stop its servers and remove their data when ctx ends.

@@ -13,8 +13,8 @@ import (
 
 // figures holds the results of all parts. The templates read its exported fields and methods.
 type figures struct {
-	Inboxes, Conversations, Short, Cloud *results
-	SDKs                                 sdkResults
+	Inboxes, Conversations, Kills, Short, Cloud *results
+	SDKs                                        sdkResults
 }
 
 // origin is what must be the same for all published figures.
@@ -23,6 +23,8 @@ type origin struct {
 	Cores   int    `json:"cores"`
 	Version string `json:"version"`
 }
+
+func thisMachine(version string) origin { return origin{cpuModel(), runtime.NumCPU(), version} }
 
 type sdkResults struct {
 	Origin origin `json:"origin"`
@@ -40,21 +42,7 @@ func saveSDKs(dir, output, version string, rounds int) error {
 	if table == "" {
 		return errors.New("scripts/bench-sdks printed no table")
 	}
-	encoded, err := json.Marshal(sdkResults{origin{cpuModel(), runtime.NumCPU(), version}, rounds, table})
-	if err != nil {
-		return err
-	}
-	return writeFile(filepath.Join(dir, sdksFile), string(encoded))
-}
-
-func (r *results) origin() origin {
-	o := origin{CPU: r.CPU, Cores: r.Cores}
-	for _, s := range r.Systems {
-		if s.isSeqsvr() && len(s.Versions) > 0 {
-			o.Version = s.Versions[0]
-		}
-	}
-	return o
+	return writeJSON(filepath.Join(dir, sdksFile), sdkResults{thisMachine(version), rounds, table})
 }
 
 // system returns a system's results, which are empty if it was not measured.
@@ -67,79 +55,70 @@ func (r *results) system(name string) *systemResults {
 	return &systemResults{}
 }
 
-// loadFigures reads the results of all parts. It refuses a missing or incomplete one, and a mixture of
-// machines or builds.
-func loadFigures(dir string) (*figures, error) {
-	read := func(part, file string, into any) error {
-		encoded, err := os.ReadFile(filepath.Join(dir, part, file))
-		if err == nil {
-			err = json.Unmarshal(encoded, into)
-		}
-		if err != nil {
-			return fmt.Errorf("%w: run --parts %s", err, part)
-		}
-		return nil
+func readJSON(path string, into any) error {
+	encoded, err := os.ReadFile(path)
+	if err != nil {
+		return err
 	}
-	f := &figures{}
-	if err := read(sdksPart, sdksFile, &f.SDKs); err != nil {
+	if err := json.Unmarshal(encoded, into); err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	return nil
+}
+
+func writeJSON(path string, value any) error {
+	encoded, err := json.MarshalIndent(value, "", "  ")
+	if err != nil {
+		return err
+	}
+	return writeFile(path, string(encoded)+"\n")
+}
+
+func (o *publishOptions) resultPath(p part, system string) string {
+	return filepath.Join(o.out, p.name, system+".json")
+}
+
+// loadResult reads one system's result. It refuses one that is incomplete, or has other flags or
+// another origin. The build of seqsvr does not matter to the other systems.
+func (o *publishOptions) loadResult(p part, name string, want origin) (*results, error) {
+	r, path := &results{}, o.resultPath(p, name)
+	if err := readJSON(path, r); err != nil {
 		return nil, err
 	}
-	fields := map[string]**results{"inboxes": &f.Inboxes, "conversations": &f.Conversations, "short": &f.Short, "cloud": &f.Cloud}
+	s := r.system(name)
+	if !r.Complete || len(s.Versions) == 0 {
+		return nil, fmt.Errorf("%s is incomplete", path)
+	}
+	got := origin{r.CPU, r.Cores, want.Version}
+	if s.isSeqsvr() {
+		got.Version = s.Versions[0]
+	}
+	switch {
+	case got != want:
+		return nil, fmt.Errorf("%s is from %v, not from %v: measure all parts on one machine with one build", path, got, want)
+	case r.Flags != o.flagsOf(p, name):
+		return nil, fmt.Errorf("%s was measured with other flags", path)
+	}
+	return r, nil
+}
+
+// loadFigures reads the results of all parts.
+func (o *publishOptions) loadFigures() (*figures, error) {
+	f := &figures{}
+	if err := readJSON(filepath.Join(o.out, sdksFile), &f.SDKs); err != nil {
+		return nil, err
+	}
+	fields := map[string]**results{"inboxes": &f.Inboxes, "conversations": &f.Conversations, "kills": &f.Kills, "short": &f.Short, "cloud": &f.Cloud}
 	for _, p := range parts {
-		r := &results{}
-		switch err := read(p.name, "comparison.json", r); {
-		case err != nil:
-			return nil, err
-		case !r.Complete:
-			return nil, fmt.Errorf("the part %s is incomplete: run --parts %[1]s", p.name)
-		case r.origin() != f.SDKs.Origin:
-			return nil, fmt.Errorf("the part %s is from %v, but the part %s from %v: measure all parts on one machine with one build",
-				p.name, r.origin(), sdksPart, f.SDKs.Origin)
+		var systems []*systemResults
+		for _, name := range o.systemsOf(p) {
+			r, err := o.loadResult(p, name, f.SDKs.Origin)
+			if err != nil {
+				return nil, err
+			}
+			systems = append(systems, r.system(name))
+			r.Systems, *fields[p.name] = systems, r
 		}
-		*fields[p.name] = r
 	}
 	return f, nil
 }
-
-// A headline is one figure of seqsvr beside the best that another replicated system reached.
-type headline struct{ Own, Peer, PeerTitle string }
-
-// headlineOf compares a system with its peers. value returns 0 for a system that has no such figure.
-func (r *results) headlineOf(own string, value func(*systemResults) float64, lowerIsBetter bool, format func(float64) string) headline {
-	h := headline{Own: format(value(r.system(own))), Peer: notMeasured}
-	best := 0.0
-	for _, s := range r.Systems {
-		v := value(s)
-		if s.isSeqsvr() || !s.Replicated || v == 0 {
-			continue
-		}
-		if best == 0 || (v < best) == lowerIsBetter {
-			best, h.Peer, h.PeerTitle = v, format(v), s.Title
-		}
-	}
-	return h
-}
-
-// Headlines returns the figures of the READMEs: inboxes, conversations, latency on cloud disks and the outage.
-func (f *figures) Headlines() []headline {
-	users := func(s *systemResults) float64 { return s.Medians["users"].PerSecond }
-	full := func(s *systemResults) float64 { return s.steadyOrZero().FullRate }
-	// The latency without pauses is one that every system has: none can fall behind a schedule.
-	latency := func(s *systemResults) float64 { return s.Medians["chat"].P50 }
-	return []headline{
-		f.Inboxes.headlineOf("seqsvr", users, false, measured),
-		f.Conversations.headlineOf("seqsvr-exact", full, false, measured),
-		f.Cloud.headlineOf("seqsvr-exact", latency, true, milliseconds),
-		f.Short.headlineOf("seqsvr-exact", (*systemResults).outage, true, seconds),
-	}
-}
-
-func (s *systemResults) outage() float64 {
-	return spreadOf(s.Kills, func(k killResult) float64 { return k.Outage }).median
-}
-
-func (s system) isSeqsvr() bool { return strings.HasPrefix(s.Name, "seqsvr") }
-
-func seconds(x float64) string { return fmt.Sprintf("%.1f s", x) }
-
-func milliseconds(x float64) string { return figure(x) + " ms" }

@@ -14,6 +14,7 @@ import (
 const (
 	pagePath  = "docs/reference/performance.md"
 	chartPath = "docs/reference/comparison.svg"
+	lossPath  = "docs/reference/loss.svg"
 )
 
 // The templates state methods, and no result: every result on the pages comes from the figures.
@@ -21,13 +22,13 @@ const (
 //go:embed templates
 var templateFiles embed.FS
 
-var templates = template.Must(template.New("").Funcs(template.FuncMap{"commas": commas, "seconds": seconds}).ParseFS(templateFiles, "templates/*"))
+var templates = template.Must(template.New("").Funcs(template.FuncMap{"commas": commas, "chinese": chinese.Replace}).ParseFS(templateFiles, "templates/*"))
 
 type renderedFile struct{ path, text string }
 
 // render returns the page, the chart, and the repository's READMEs with new performance sections.
 func (f *figures) render(repository fs.FS) ([]renderedFile, error) {
-	files := []renderedFile{{chartPath, f.Short.plot()}}
+	files := []renderedFile{{chartPath, f.Short.plot()}, {lossPath, f.Inboxes.lossPlot()}}
 	for _, page := range []struct{ path, template, section string }{
 		{pagePath, "performance.tmpl", ""},
 		{"README.md", "readme.tmpl", "Performance"},
@@ -91,20 +92,15 @@ func (s *systemResults) pacedLatency(workload string, field func(sample) float64
 	return measured(field(s.Medians[workload]))
 }
 
-func (s sample) rateAndP99() string {
-	return fmt.Sprintf("%s (%s)", figure(s.PerSecond), figure(s.P99))
-}
-
-// InboxTable is the table of the users workloads.
-func (f *figures) InboxTable() string {
-	columns := []string{"Highest rate", "Range of the rounds", "p50 (ms)", "p99 (ms)", "p99.9 (ms)"}
+// InboxTable is the table of a users workload and its paced form.
+func (f *figures) InboxTable(workload string) string {
+	columns := []string{"Highest rate", "Range of the rounds", "p50 (ms)", "p99 (ms)"}
 	return f.Inboxes.table(columns, func(s *systemResults) []string {
-		const paced = "users-paced"
-		rate := spreadOf(s.Samples["users"], rateOf)
-		return []string{
-			measured(rate.median), figure(rate.low) + "–" + figure(rate.high),
-			s.pacedLatency(paced, p50Of), s.pacedLatency(paced, p99Of), s.pacedLatency(paced, p999Of),
+		if len(s.Samples[workload]) == 0 {
+			return nil
 		}
+		rate, paced := spreadOf(s.Samples[workload], rateOf), workload+"-paced"
+		return []string{measured(rate.median), figure(rate.low) + "–" + figure(rate.high), s.pacedLatency(paced, p50Of), s.pacedLatency(paced, p99Of)}
 	})
 }
 
@@ -119,15 +115,22 @@ func (f *figures) InboxOperations() string {
 
 // ConversationTable is the table of the steady workload.
 func (f *figures) ConversationTable() string {
-	columns := []string{"Highest rate", "Measured for (s)", "p99 (ms)", "Names loaded per second"}
-	return f.Conversations.table(columns, func(s *systemResults) []string {
-		m := s.steadyOrZero()
-		p99 := measured(m.FullP99)
-		if m.FullMissedSchedule {
-			p99 = fellBehind
+	var b strings.Builder
+	tableHead(&b, "Highest rate", "Measured for (s)", "p99 (ms)")
+	for _, s := range f.Conversations.Systems {
+		for _, note := range []string{withIDs, withoutIDs} {
+			m, ok := s.steadyRuns()[note]
+			if !ok {
+				continue
+			}
+			p99 := measured(m.FullP99)
+			if m.FullMissedSchedule {
+				p99 = fellBehind
+			}
+			tableRow(&b, s.Title+note, measured(m.FullRate), fmt.Sprintf("%.0f", m.FullSeconds), p99)
 		}
-		return []string{measured(m.FullRate), fmt.Sprintf("%.0f", m.FullSeconds), p99, measured(m.PrefillRate)}
-	})
+	}
+	return strings.TrimSpace(b.String())
 }
 
 // ExactRun is the exact space's run of the steady workload.
@@ -137,39 +140,17 @@ func (f *figures) ExactRun() steadyResult {
 
 // ShortTable is the table of the short workloads.
 func (f *figures) ShortTable() string {
-	var columns []string
-	for _, w := range f.Short.Workloads {
-		columns = append(columns, w.Title)
-	}
-	return f.Short.table(columns, func(s *systemResults) (row []string) {
-		for _, w := range f.Short.Workloads {
-			row = append(row, s.Medians[w.Name].rateAndP99())
-		}
-		return row
-	})
+	return f.Short.workloadTable(func(s *systemResults, w workload) string { return measured(s.Medians[w.Name].PerSecond) })
 }
 
 // CloudTable is the table of the run with delays.
 func (f *figures) CloudTable() string {
-	columns := []string{"p50 (ms)", "p99 (ms)", "Paced p50 (ms)", "Paced p99 (ms)"}
-	return f.Cloud.table(columns, func(s *systemResults) []string {
-		busy := s.Medians["chat"]
-		return []string{measured(busy.P50), measured(busy.P99), s.pacedLatency("chat-paced", p50Of), s.pacedLatency("chat-paced", p99Of)}
-	})
-}
-
-// FailureTable is the table of the kill tests. It shows totals, because a median could hide a round in
-// which numbers were repeated.
-func (f *figures) FailureTable() string {
-	return f.Short.table([]string{"Repeated", "Skipped", "Skipped without notice", "Median outage"}, func(s *systemResults) []string {
-		if len(s.Kills) == 0 {
-			return nil
+	columns := []string{"p50 (ms)", "p99 (ms)", "p50 with IDs", "p99 with IDs"}
+	return f.Cloud.table(columns, func(s *systemResults) (row []string) {
+		for _, workload := range []string{"chat-paced", "chat-ids-paced"} {
+			row = append(row, s.pacedLatency(workload, p50Of), s.pacedLatency(workload, p99Of))
 		}
-		var sum killResult
-		for _, k := range s.Kills {
-			sum.Repeated, sum.Skipped, sum.Undeclared = sum.Repeated+k.Repeated, sum.Skipped+k.Skipped, sum.Undeclared+k.Undeclared
-		}
-		return []string{commas(sum.Repeated), commas(sum.Skipped), commas(sum.Undeclared), seconds(s.outage())}
+		return row
 	})
 }
 
@@ -188,10 +169,6 @@ func (f *figures) SDKTable() string {
 
 // Versions lists the measured programs.
 func (f *figures) Versions() string {
-	var versions []string
-	for _, s := range f.Short.Systems {
-		versions = append(versions, s.Versions...)
-	}
-	slices.Sort(versions)
-	return strings.Join(slices.Compact(versions), "\n")
+	all := slices.Concat(f.Inboxes.Systems, f.Conversations.Systems, f.Kills.Systems, f.Cloud.Systems, f.Short.Systems)
+	return strings.Join(versionsOf(all), "\n")
 }

@@ -15,10 +15,10 @@ import (
 const sdkOutput = "| SDK | Numbers per second |\n|---|--:|\n| go | 15249 |\nPASS\n"
 
 // optionsOf parses a part's flags as the comparison does.
-func optionsOf(t *testing.T, p part, trial bool) *options {
+func optionsOf(t *testing.T, p part, system string, trial bool) *options {
 	t.Helper()
 	var o options
-	if err := comparisonCommand(&o).ParseFlags((&publishOptions{trial: trial}).argsOf(p)); err != nil {
+	if err := comparisonCommand(&o).ParseFlags(strings.Fields((&publishOptions{trial: trial}).flagsOf(p, system))); err != nil {
 		t.Fatalf("%s: %v", p.name, err)
 	}
 	return &o
@@ -27,7 +27,7 @@ func optionsOf(t *testing.T, p part, trial bool) *options {
 func TestEveryPartIsAValidComparison(t *testing.T) {
 	for _, p := range parts {
 		for _, trial := range []bool{false, true} {
-			if err := optionsOf(t, p, trial).check(); err != nil {
+			if err := optionsOf(t, p, strings.Join(p.systems, ","), trial).check(); err != nil {
 				t.Errorf("%s: %v", p.name, err)
 			}
 		}
@@ -44,29 +44,35 @@ func measuredRepository(t *testing.T, spoil func(part string, r *results)) (root
 		"docs/README.zh-CN.md": {Data: []byte("# Top\n\n## 性能\n\nold\n\n## 限制\n")},
 	})
 	if err == nil {
-		err = saveSDKs(filepath.Join(root, "dist", sdksPart), sdkOutput, "seqsvr 1", 3)
+		err = saveSDKs(filepath.Join(root, "dist"), sdkOutput, "seqsvr 1", 3)
 	}
 	rates := map[string]float64{"redis": 9000, "redis-wait": 8000, "postgres": 7000, "seqsvr": 6000, "seqsvr-exact": 5000}
 	outages := map[string]float64{"redis": 0.1, "seqsvr-exact": 0.5, "etcd": 1.5}
 	for _, p := range parts {
-		r := newResults(optionsOf(t, p, false))
-		r.Complete = true
-		for _, s := range r.Systems {
+		for _, name := range p.systems {
+			o := publishOptions{out: filepath.Join(root, "dist")}
+			r := newResults(optionsOf(t, p, name, false))
+			r.Complete, r.Flags = true, o.flagsOf(p, name)
+			s := r.Systems[0]
+			s.Loss = []second{{20_000, 2}, {}, {70_000, 900}}
 			rate := max(rates[s.Name], 1000)
 			for _, w := range r.Workloads {
 				s.add(w.Name, sample{PerSecond: rate, P50: 9000 / rate, P99: 2, P999: 3, MissedSchedule: s.Name == "postgres"})
 			}
-			s.Versions, s.Steady = []string{"seqsvr 1"}, &steadyResult{FullRate: rate, Store: &storeResult{Flushes: 2}}
+			s.Versions, s.Steady = []string{"seqsvr 1"}, &steadyResult{FullRate: rate, RequestIDs: true, Store: &storeResult{Flushes: 2}}
+			if !s.isSeqsvr() {
+				s.Steady.Baseline = &steadyResult{FullRate: 2 * rate}
+			}
 			if s.Fault != faultNone {
 				s.Kills = []killResult{{Outage: 3, Repeated: 1}, {Outage: 3, Repeated: 2}}
 			}
 			if outage, ok := outages[s.Name]; ok {
 				s.Kills = []killResult{{Outage: outage}}
 			}
-		}
-		spoil(p.name, r)
-		if err == nil {
-			err = r.save(filepath.Join(root, "dist", p.name))
+			spoil(p.name, r)
+			if err == nil {
+				err = writeJSON(o.resultPath(p, name), r)
+			}
 		}
 	}
 	if err != nil {
@@ -92,7 +98,7 @@ func contents(t *testing.T, root, path string) string {
 	return string(text)
 }
 
-func TestPublishedFiguresHaveTheirBestReplicatedPeer(t *testing.T) {
+func TestPublishedFiguresHaveAllPeersWithTheBestFirst(t *testing.T) {
 	root := measuredRepository(t, func(string, *results) {})
 	var first string
 	for range 2 {
@@ -104,13 +110,13 @@ func TestPublishedFiguresHaveTheirBestReplicatedPeer(t *testing.T) {
 		}
 		first = contents(t, root, "README.md")
 	}
-	headlines := []string{"| 1.8 ms | 1.1 ms: Redis, 2 replicas", "| 5,000 | 8,000: Redis, 2 replicas", "| 6,000 | 8,000: Redis, 2 replicas", "| 0.5 s | 1.5 s: etcd |"}
+	headlines := []string{"| 1.8 ms | 1.1 ms", "| 5,000 | 16,000", "<br>8,000", "| 6,000 | 8,000", "| 0.50 s | 1.50 s", "| 3.00 s | 1.50 s"}
 	for path, own := range map[string][]string{
-		"README.md":            {"# Top\n\n## Performance\n\nIn", ".\n\n## Limits\n"},
-		"docs/README.zh-CN.md": {"。\n\n## 限制\n"},
+		"README.md":            {"# Top\n\n## Performance\n\nIn", "loss.svg)\n\n## Limits\n"},
+		"docs/README.zh-CN.md": {"loss.svg)\n\n## 限制\n", "16,000：Redis，2 个副本，WAIT，不带请求 ID"},
 		pagePath: {
-			"| Redis, unsynced | 9,000 | 9,000–9,000 | 1.0 | 2.0 | 3.0 |", "| PostgreSQL, 1 standby | 1.3 | 2.0 | fell behind |",
-			"| NATS JetStream | 3 | 0 | 0 | 3.0 s |", "| Go | 15,200 |\n\n",
+			"WAIT | 8,000 | 8,000–8,000 | 1.1 | 2.0 |", "| PostgreSQL, 1 standby | fell behind |", "WAIT, without IDs | 16,000 |",
+			"| 2 | 3 | 0 | 0 | 3.0 s", "<br>fell behind: PostgreSQL", "| Go | 15,200 |\n\n",
 		},
 	} {
 		text := contents(t, root, path)
@@ -127,9 +133,10 @@ func TestPublishedFiguresHaveTheirBestReplicatedPeer(t *testing.T) {
 
 func TestNothingIsPublishedFromIncompleteOrMixedResults(t *testing.T) {
 	for want, spoil := range map[string]func(*results){
-		"cloud is incomplete": func(r *results) { r.Complete = false },
-		"another processor":   func(r *results) { r.CPU = "another processor" },
-		"seqsvr 2":            func(r *results) { r.system("seqsvr-exact").Versions = []string{"seqsvr 2"} },
+		"other flags":       func(r *results) { r.Flags = "--rounds 1" },
+		"is incomplete":     func(r *results) { r.Complete = false },
+		"another processor": func(r *results) { r.CPU = "another processor" },
+		"seqsvr 2":          func(r *results) { r.system("seqsvr-exact").Versions = []string{"seqsvr 2"} },
 	} {
 		root := measuredRepository(t, func(part string, r *results) {
 			if part == "cloud" {
@@ -191,6 +198,23 @@ func TestBadPublishFlagsAreUsageErrors(t *testing.T) {
 		flag, _, _ := strings.Cut(args, "=")
 		if code, stderr := publishFrom(t, root, strings.Fields(args)...); code != cli.ExitUsage || !strings.Contains(stderr, flag) {
 			t.Errorf("%s: exit %d: %s", args, code, stderr)
+		}
+	}
+}
+
+func TestPagesAreWrittenFromTheCommittedResults(t *testing.T) {
+	const root = "../../.."
+	f, err := (&publishOptions{out: filepath.Join(root, resultsPath)}).loadFigures()
+	if err != nil {
+		t.Fatalf("%v: run scripts/bench-compare publish", err)
+	}
+	files, err := f.render(os.DirFS(root))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range files {
+		if contents(t, root, file.path) != file.text {
+			t.Errorf("%s is outdated: run scripts/bench-compare publish --parts=", file.path)
 		}
 	}
 }

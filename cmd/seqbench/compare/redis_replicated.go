@@ -18,22 +18,32 @@ port %[2]s
 sentinel monitor counters %[1]s %[3]s 2
 `
 
-// sentinelFastFailover is only for runs with the kill test. With millions of keys, it would take a fork or
-// a slow sync for a failure.
-const sentinelFastFailover = `sentinel down-after-milliseconds counters 1000
-sentinel failover-timeout counters 3000
-`
-
 const redisFillBatch = 5000
 
 // redisReplicated is a primary, two replicas and three Sentinels.
-type redisReplicated struct{ box *sandbox }
+type redisReplicated struct {
+	box *sandbox
+	// With async, the servers write no log, and clients do not wait for a replica.
+	async bool
+}
 
 func startRedisReplicated(ctx context.Context, box *sandbox) (deployment, error) {
+	return redisReplicated{box: box}.start(ctx)
+}
+
+func startRedisAsync(ctx context.Context, box *sandbox) (deployment, error) {
+	return redisReplicated{box: box, async: true}.start(ctx)
+}
+
+func (r redisReplicated) start(ctx context.Context) (deployment, error) {
+	box := r.box
 	primary := dialRedis(box, 0, time.Second)
 	for i := range replicas {
 		// With a limit on its buffer, a replica that lags in a prefill would be dropped and copied anew.
-		settings := append([]string{"--repl-diskless-sync-delay", "0", "--client-output-buffer-limit", "replica 0 0 0"}, redisSynced...)
+		settings := []string{"--repl-diskless-sync-delay", "0", "--client-output-buffer-limit", "replica 0 0 0"}
+		if !r.async {
+			settings = append(settings, redisSynced...)
+		}
 		if i > 0 {
 			settings = append(settings, "--replicaof", loopback, box.port(0))
 		}
@@ -45,17 +55,16 @@ func startRedisReplicated(ctx context.Context, box *sandbox) (deployment, error)
 		}
 	}
 	for i, node := range eachNode(nodeName) {
-		// A replica rewrites its AOF after the initial sync, and does not fsync until that is done.
-		c := dialRedis(box, i, time.Second)
-		if err := awaitInfo(ctx, box, c, "persistence", "aof_enabled:1\r\naof_rewrite_in_progress:0", 1); err != nil {
-			return nil, err
+		if !r.async {
+			// A replica rewrites its AOF after the initial sync, and does not fsync until that is done.
+			c := dialRedis(box, i, time.Second)
+			if err := awaitInfo(ctx, box, c, "persistence", "aof_enabled:1\r\naof_rewrite_in_progress:0", 1); err != nil {
+				return nil, err
+			}
 		}
 		name := "sentinel-" + node
 		config := box.file(name + ".conf")
 		text := fmt.Sprintf(sentinelConfig, loopback, box.port(replicas+i), box.port(0))
-		if box.runs(killWorkload) {
-			text += sentinelFastFailover
-		}
 		if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 			return nil, err
 		}
@@ -63,7 +72,7 @@ func startRedisReplicated(ctx context.Context, box *sandbox) (deployment, error)
 			return nil, err
 		}
 	}
-	return redisReplicated{box}, nil
+	return r, nil
 }
 
 func awaitInfo(ctx context.Context, box *sandbox, c *redis.Client, section, text string, count int) error {
@@ -79,41 +88,62 @@ func awaitInfo(ctx context.Context, box *sandbox, c *redis.Client, section, text
 func (r redisReplicated) victim(ctx context.Context) (*process, error) {
 	want := fmt.Sprintf("status=ok,address=%s,slaves=%d,sentinels=%d", r.box.addr(0), replicas-1, replicas)
 	for i := range replicas {
-		if err := awaitInfo(ctx, r.box, dialRedis(r.box, replicas+i, time.Second), "sentinel", want, 1); err != nil {
+		sentinel := dialRedis(r.box, replicas+i, time.Second)
+		if err := awaitInfo(ctx, r.box, sentinel, "sentinel", want, 1); err != nil {
+			return nil, err
+		}
+		// The short timeout applies only now. During a fill, it would take a fork or a slow sync for a failure.
+		if err := sentinel.Do(ctx, "SENTINEL", "SET", "counters", "down-after-milliseconds", failureTimeout.Milliseconds(), "failover-timeout", 3000).Err(); err != nil {
 			return nil, err
 		}
 	}
 	return r.box.process(nodeName(0))
 }
 
-func (r redisReplicated) connect(ctx context.Context, timeout time.Duration) (bench.Driver, error) {
+func (r redisReplicated) dialPrimary(timeout time.Duration) *redis.Client {
 	c := redis.NewFailoverClient(&redis.FailoverOptions{
 		MasterName: "counters", SentinelAddrs: eachNode(func(i int) string { return r.box.addr(replicas + i) }),
 		ReadTimeout: 2 * timeout, PoolSize: maxCallers, MaxRetries: -1,
 	})
 	r.box.onClose(func() { c.Close() })
+	return c
+}
+
+func (r redisReplicated) connect(ctx context.Context, timeout time.Duration) (bench.Driver, error) {
+	c := r.dialPrimary(timeout)
 	return coalesceOverlapping(r.box, func(names []string, numbers []uint64) error {
-		return incrementAndWait(ctx, c, timeout, names, numbers)
+		return r.increment(ctx, c, timeout, names, numbers)
 	}), nil
 }
 
 func (r redisReplicated) prefill(ctx context.Context, n int) error {
 	c := dialRedis(r.box, 0, 2*callTimeout)
 	return fillInBatches(ctx, n, redisFillBatch, steadyName, func(names []string) error {
-		return incrementAndWait(ctx, c, callTimeout, names, make([]uint64, len(names)))
+		return r.increment(ctx, c, callTimeout, names, make([]uint64, len(names)))
 	})
 }
 
-func incrementAndWait(ctx context.Context, c *redis.Client, timeout time.Duration, names []string, numbers []uint64) error {
+func (r redisReplicated) increment(ctx context.Context, c *redis.Client, timeout time.Duration, names []string, numbers []uint64) error {
 	p := c.Pipeline()
 	queueIncrements(ctx, p, names)
-	wait := p.Do(ctx, "WAIT", 1, timeout.Milliseconds()) // The primary plus one replica form a majority.
+	replicated := r.queueWait(ctx, p, timeout)
 	if err := execIncrements(ctx, p, numbers); err != nil {
 		return err
 	}
-	acknowledged, err := wait.Int()
-	if err == nil && acknowledged == 0 {
-		return errors.New("no replica acknowledged the write")
+	return replicated()
+}
+
+// queueWait adds a WAIT to a pipeline, unless replication is asynchronous. Call check after the pipeline has run.
+func (r redisReplicated) queueWait(ctx context.Context, p redis.Pipeliner, timeout time.Duration) (check func() error) {
+	if r.async {
+		return func() error { return nil }
 	}
-	return err
+	wait := p.Do(ctx, "WAIT", 1, timeout.Milliseconds()) // The primary plus one replica form a majority.
+	return func() error {
+		acknowledged, err := wait.Int()
+		if err == nil && acknowledged == 0 {
+			return errors.New("no replica acknowledged the write")
+		}
+		return err
+	}
 }

@@ -33,6 +33,8 @@ type results struct {
 	SteadyNames int `json:"steady_names,omitempty"`
 	// Users is 0 unless a users workload was selected.
 	Users int `json:"users,omitempty"`
+	// Flags are those of a published result.
+	Flags string `json:"flags,omitempty"`
 }
 
 type systemResults struct {
@@ -43,6 +45,7 @@ type systemResults struct {
 	Samples map[string][]sample `json:"samples"`
 	Kills   []killResult        `json:"kills,omitempty"`
 	Steady  *steadyResult       `json:"steady,omitempty"`
+	Loss    []second            `json:"loss,omitempty"`
 }
 
 func newResults(o *options) *results {
@@ -137,5 +140,8 @@ func (r *results) save(dir string) error {
 		return fmt.Errorf("--out: %w", err)
 	}
 	write := func(name, text string) error { return os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644) }
-	return errors.Join(write("comparison.json", string(encoded)+"\n"), write("comparison.md", r.markdown()), write("comparison.svg", r.plot()))
+	if len(r.withLoss()) > 0 {
+		err = write("loss.svg", r.lossPlot())
+	}
+	return errors.Join(err, write("comparison.json", string(encoded)+"\n"), write("comparison.md", r.markdown()), write("comparison.svg", r.plot()))
 }

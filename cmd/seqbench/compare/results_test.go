@@ -79,7 +79,7 @@ func TestComparisonIsMarkedIncompleteIfServerIsNotInstalled(t *testing.T) {
 }
 
 func TestBadFlagsAreUsageErrors(t *testing.T) {
-	for _, arg := range []string{"--systems=etcd,zookeeper", "--systems=", "--workloads=hot", "--rounds=0", "--users=0", "--callers=1001", "--duration=0s", "--warmup=-1s"} {
+	for _, arg := range []string{"--systems=etcd,zookeeper", "--systems=", "--workloads=hot", "--workloads=kill,loss", "--loss-duration=0s", "--rounds=0", "--users=0", "--callers=1001", "--duration=0s", "--warmup=-1s"} {
 		var stderr strings.Builder
 		flag, _, _ := strings.Cut(arg, "=")
 		if code := cli.Run(t.Context(), command(), []string{arg}, &stderr); code != cli.ExitUsage || !strings.Contains(stderr.String(), flag) {

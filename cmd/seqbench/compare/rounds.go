@@ -52,7 +52,7 @@ func compare(ctx context.Context, o *options, stdout, progress io.Writer) error 
 			problem(what, err)
 		}
 	}
-	if len(r.Workloads) > 0 || o.runs(killWorkload) {
+	if len(r.Workloads) > 0 || o.runs(killWorkload) || o.runs(lossWorkload) {
 		order := slices.Clone(installed)
 		for _, rounds := range o.roundsPerStart() {
 			for _, s := range order {
@@ -154,15 +154,33 @@ func (s *systemResults) runRounds(ctx context.Context, o *options, selected []wo
 		return err
 	}
 	log("started")
+	var driverWithIDs bench.Driver
+	if d, ok := running.(deduplicator); ok {
+		driverWithIDs = d.withRequestIDs(ctx)
+	}
 	for round := rounds.first; round <= rounds.last; round++ {
 		for _, w := range selected {
-			m, err := w.measure(ctx, o, box, running, driver, round)
+			d := driver
+			if w.hasRequestIDs() {
+				d = driverWithIDs
+			}
+			if d == nil {
+				log(w.Name + ": not measured, because this system takes no request IDs")
+				continue
+			}
+			m, err := w.measure(ctx, o, box, running, d, round)
 			if err != nil {
 				return fmt.Errorf("%s: %w", w.Name, err)
 			}
 			s.add(w.Name, m)
 			log(fmt.Sprintf("%s: %s/s, p99 %s ms, CPU %s µs", w.Name, figure(m.PerSecond), figure(m.P99), figure(m.CPU)))
 		}
+	}
+	if o.runs(lossWorkload) && s.Fault == faultFailover && rounds.last == o.rounds {
+		if s.Loss, err = lossTest(ctx, box, running, driver); err != nil {
+			return fmt.Errorf("loss: %w", err)
+		}
+		log(fmt.Sprintf("loss: %d seconds recorded", len(s.Loss)))
 	}
 	if o.runs(killWorkload) && s.Fault != faultNone {
 		k, err := killTest(ctx, box, running, !s.Replicated, rounds.last)

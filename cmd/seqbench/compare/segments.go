@@ -143,3 +143,16 @@ func (s segments) reserve(ctx context.Context, names []string) (starts []any, er
 	}
 	return starts, rows.Err()
 }
+
+// reserveUsers reserves the first range of every uid in bulk, which takes a fraction of the time of
+// refills. It returns a driver that issues each range's first number.
+func (s segments) reserveUsers(ctx context.Context) (bench.Driver, error) {
+	const rows = 100_000
+	for first, end := int(usersFirstKey), usersFirstKey+s.box.users; first < end; first += rows {
+		insert := fmt.Sprintf("INSERT INTO bench.segments (name) SELECT seq FROM bench.seq_%d_to_%d", first, min(first+rows, end)-1)
+		if _, err := s.db.ExecContext(ctx, insert); err != nil {
+			return nil, err
+		}
+	}
+	return s.redisServer.connect(ctx, callTimeout)
+}

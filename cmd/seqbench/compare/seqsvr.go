@@ -76,6 +76,7 @@ func (s *seqsvrCluster) start(ctx context.Context) error {
 		args := []string{
 			"run", "--node", name, "--peers", seqsvrPeers(box), "--listen", box.addr(i),
 			"--redis=", "--http=" + httpAddr, "--data", box.file(name), "--arena-dir", box.shm,
+			"--raft-timeout", failureTimeout.String(),
 		}
 		if box.runsUsers() && !s.exact {
 			args = append(args, "--space-settings", client.DefaultSpace+":resident=true")
@@ -159,14 +160,26 @@ func keyOf(name string) client.Key {
 
 func (s *seqsvrCluster) increment(names []string, numbers []uint64) error {
 	if len(names) == 1 {
-		r, err := s.sdk.Alloc(context.Background(), keyOf(names[0]))
-		numbers[0] = uint64(r.First)
-		return err
+		return s.allocOne(names[0], &numbers[0])
 	}
+	return s.allocMany(requestsFor(names), numbers)
+}
+
+func (s *seqsvrCluster) allocOne(name string, number *uint64, opts ...client.CallOption) error {
+	r, err := s.sdk.Alloc(context.Background(), keyOf(name), opts...)
+	*number = uint64(r.First)
+	return err
+}
+
+func requestsFor(names []string) []client.Request {
 	requests := make([]client.Request, len(names))
 	for i, name := range names {
 		requests[i] = client.Request{Key: keyOf(name), N: 1}
 	}
+	return requests
+}
+
+func (s *seqsvrCluster) allocMany(requests []client.Request, numbers []uint64) error {
 	replies, err := s.sdk.AllocMany(context.Background(), requests)
 	for i, r := range replies {
 		if r.Err != nil {

@@ -32,7 +32,7 @@ var steadySystems = []string{"seqsvr", "seqsvr-exact", "redis-wait", "nats", "et
 type steadyOptions struct {
 	names, flushes, snapshots     int
 	duration, limit, prefillLimit time.Duration
-	backup                        bool
+	backup, requestIDs            bool
 }
 
 // steadyResult is one system's steady-state run. The figures of a step that was not reached are 0.
@@ -53,6 +53,9 @@ type steadyResult struct {
 	DataSize   int64        `json:"data_bytes"`
 	PeakMemory memory       `json:"peak_memory"`
 	Store      *storeResult `json:"store,omitempty"`
+	// RequestIDs is set if the calls had an application's IDs. Baseline is then Redis's run without them.
+	RequestIDs bool          `json:"request_ids,omitempty"`
+	Baseline   *steadyResult `json:"without_request_ids,omitempty"`
 }
 
 // emptyRound is one measurement of a new, empty system.
@@ -79,6 +82,8 @@ type steadyRun struct {
 	box     *sandbox
 	running deployment
 	driver  bench.Driver
+	// plain is the driver without request IDs, if driver sends them.
+	plain bench.Driver
 	// store is nil unless the system is seqsvr.
 	store  *storeWatch
 	result *steadyResult
@@ -118,6 +123,9 @@ func (r *steadyRun) start(ctx context.Context, s system) (err error) {
 		return err
 	}
 	r.running, r.driver, err = s.startServing(ctx, r.box)
+	if d, ok := r.running.(deduplicator); ok && r.box.steady.requestIDs {
+		r.plain, r.driver, r.result.RequestIDs = r.driver, d.withRequestIDs(ctx), true
+	}
 	if _, ok := r.running.(*seqsvrCluster); ok {
 		r.store = &storeWatch{box: r.box}
 	}
@@ -128,6 +136,30 @@ func (r *steadyRun) runFull(ctx context.Context) error {
 	if err := r.prefill(ctx, r.running.(prefiller)); err != nil {
 		return fmt.Errorf("prefill: %w", err)
 	}
+	if r.plain != nil && r.store == nil {
+		r.result.Baseline = &steadyResult{PrefillRate: r.result.PrefillRate}
+		baseline := &steadyRun{
+			box: r.box, driver: expectPrefilled(r.plain), result: r.result.Baseline,
+			log: func(text string) { r.log("without request IDs: " + text) },
+		}
+		if err := baseline.measureRateAndLatency(ctx); err != nil {
+			return err
+		}
+		r.seed, r.shortfalls = baseline.seed, baseline.shortfalls
+	}
+	if err := r.measureRateAndLatency(ctx); err != nil {
+		return err
+	}
+	if r.store == nil {
+		return nil
+	}
+	if err := r.measureRestart(ctx); err != nil {
+		return fmt.Errorf("restart: %w", err)
+	}
+	return nil
+}
+
+func (r *steadyRun) measureRateAndLatency(ctx context.Context) error {
 	if err := r.measureFull(ctx); err != nil {
 		return fmt.Errorf("full: %w", err)
 	}
@@ -138,12 +170,6 @@ func (r *steadyRun) runFull(ctx context.Context) error {
 	r.result.FullP99, r.result.FullPacedSteal = paced.Latency.P99/1e3, paced.steal
 	r.result.FullPacedSeconds, r.result.FullMissedSchedule = paced.Seconds, paced.MissedSchedule
 	r.log(fmt.Sprintf("full: p99 %s ms (steal %.0f%%)", figure(r.result.FullP99), paced.steal))
-	if r.store == nil {
-		return nil
-	}
-	if err := r.measureRestart(ctx); err != nil {
-		return fmt.Errorf("restart: %w", err)
-	}
 	return nil
 }
 

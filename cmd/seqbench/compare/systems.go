@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/bench"
@@ -39,6 +40,7 @@ var systems = []system{
 	{"seqsvr-exact", "seqsvr, exact space", true, faultFailover, []string{"seqsvr", "seqctl"}, startSeqsvrExact},
 	{"seqsvr-tls", "seqsvr, TLS", true, faultFailover, []string{"seqsvr", "seqctl"}, startSeqsvrTLS},
 	{"redis-wait", "Redis, 2 replicas, WAIT", true, faultFailover, []string{"redis-server"}, startRedisReplicated},
+	{"redis-async", "Redis, 2 replicas, async", true, faultFailover, []string{"redis-server"}, startRedisAsync},
 	{"nats", "NATS JetStream", true, faultFailover, []string{"nats-server"}, startNATS},
 	{"etcd", "etcd", true, faultFailover, []string{"etcd"}, startEtcd},
 	{"postgres", "PostgreSQL, 1 standby", true, faultNone, []string{"postgres", "initdb"}, startPostgres},
@@ -53,3 +55,5 @@ func systemNames() (names []string) {
 	}
 	return names
 }
+
+func (s system) isSeqsvr() bool { return strings.HasPrefix(s.Name, "seqsvr") }

@@ -20,7 +20,7 @@ const (
 )
 
 func (o *options) runsUsers() bool {
-	return slices.ContainsFunc(workloads, func(w workload) bool { return w.load.UIDs && o.runs(w.Name) })
+	return o.runs(lossWorkload) || slices.ContainsFunc(workloads, func(w workload) bool { return w.load.UIDs && o.runs(w.Name) })
 }
 
 func (o *options) runsOnlyUsers() bool {
@@ -31,12 +31,17 @@ func (o *options) runsOnlyUsers() bool {
 func userName(i int) string { return strconv.FormatUint(usersFirstKey+uint64(i), 10) }
 
 // fillUsers gives each uid its first number, unless an earlier workload or round has done so.
-func fillUsers(ctx context.Context, box *sandbox, d bench.Driver) error {
+func fillUsers(ctx context.Context, box *sandbox, running deployment, d bench.Driver) (err error) {
 	if box.usersFilled {
 		return nil
 	}
+	if s, ok := running.(segments); ok {
+		if d, err = s.reserveUsers(ctx); err != nil {
+			return fmt.Errorf("fill: %w", err)
+		}
+	}
 	increment := expectOnes(d)
-	err := fillInBatches(ctx, box.users, usersBatch, userName, func(names []string) error {
+	err = fillInBatches(ctx, box.users, usersBatch, userName, func(names []string) error {
 		return increment(names, make([]uint64, len(names)))
 	})
 	if err != nil {

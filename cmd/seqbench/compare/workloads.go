@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"strings"
 	"time"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/bench"
@@ -25,16 +26,21 @@ var workloads = []workload{
 	{"paced", "Zipf at 10,000/s", bench.Load{FirstKey: 3e10, Keys: 2_000_000, Dist: "zipf", Rate: 10_000}},
 	{"chat", "Chat", bench.Load{FirstKey: 4e10, Keys: 1_000_000, Dist: "zipf", Workload: "chat"}},
 	{"chat-paced", "Chat at 2,000/s", bench.Load{FirstKey: 6e10, Keys: 1_000_000, Dist: "zipf", Workload: "chat", Rate: 2000}},
+	{"chat-ids-paced", "Chat with request IDs at 2,000/s", bench.Load{FirstKey: 8e10, Keys: 1_000_000, Dist: "zipf", Workload: "chat", Rate: 2000}},
 	{"new", "Only new names", bench.Load{FirstKey: 5e10, Keys: 1 << 30, Dist: "unique", NoVerify: true}},
 	{"users-paced", "Many users at 20,000/s", bench.Load{FirstKey: usersFirstKey, UIDs: true, NoVerify: true, Rate: 20_000}},
 	{"users", "Many users", bench.Load{FirstKey: usersFirstKey, UIDs: true, NoVerify: true}},
+	{"users-ids-paced", "Many users with request IDs at 20,000/s", bench.Load{FirstKey: usersFirstKey, UIDs: true, NoVerify: true, Rate: 20_000}},
+	{"users-ids", "Many users with request IDs", bench.Load{FirstKey: usersFirstKey, UIDs: true, NoVerify: true}},
 }
+
+func (w workload) hasRequestIDs() bool { return strings.Contains(w.Name, "-ids") }
 
 func workloadNames() (names []string) {
 	for _, w := range workloads {
 		names = append(names, w.Name)
 	}
-	return append(names, killWorkload, steadyWorkload)
+	return append(names, killWorkload, lossWorkload, steadyWorkload)
 }
 
 // sample is one round of one workload on one system.
@@ -59,7 +65,7 @@ func (w workload) measure(ctx context.Context, o *options, box *sandbox, running
 	settleLimit := shortSettle
 	if l.UIDs {
 		settleLimit = usersSettle
-		if err := fillUsers(ctx, box, d); err != nil {
+		if err := fillUsers(ctx, box, running, d); err != nil {
 			return sample{}, err
 		}
 		l.Keys, d = o.users, expectPrefilled(d)

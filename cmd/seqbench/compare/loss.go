@@ -1,0 +1,102 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/seqsvr/seqsvr/cmd/internal/bench"
+	"github.com/seqsvr/seqsvr/internal/notify"
+)
+
+// The loss workload kills the leader of a system that holds all users, and records every second.
+const (
+	lossWorkload = "loss"
+	lossRate     = 20_000
+	// lossLead is the time before the kill.
+	lossLead = 5 * time.Second
+	// lossRetryPause keeps failing callers from taking the processors that the failover needs.
+	lossRetryPause = 20 * time.Millisecond
+)
+
+// second describes the calls that succeeded in one second.
+type second struct {
+	Numbers int `json:"numbers"`
+	// P99 counts from when a call was due, and includes its retries. It is 0 without numbers.
+	P99 float64 `json:"p99_ms"`
+}
+
+func lossTest(ctx context.Context, box *sandbox, d deployment, fill bench.Driver) ([]second, error) {
+	if err := fillUsers(ctx, box, d, fill); err != nil {
+		return nil, err
+	}
+	settle(ctx, box, usersSettle)
+	victim, err := d.victim(ctx)
+	if err != nil {
+		return nil, err
+	}
+	driver, err := d.connect(ctx, killTimeout)
+	if err != nil {
+		return nil, err
+	}
+	var killer sync.WaitGroup
+	killer.Go(func() {
+		if notify.Pause(ctx, lossLead) {
+			victim.kill()
+		}
+	})
+	series, err := recordSeconds(ctx, box.options, driver)
+	killer.Wait()
+	return series, errors.Join(err, box.checkAlive())
+}
+
+// recordSeconds sends calls on a fixed schedule, and repeats each until it succeeds.
+func recordSeconds(ctx context.Context, o *options, d bench.Driver) ([]second, error) {
+	latencies := make([][]time.Duration, (lossLead+o.lossDuration)/time.Second)
+	var mu sync.Mutex
+	var sent atomic.Int64
+	var restarted atomic.Bool
+	began := time.Now()
+	running, stop := context.WithTimeout(ctx, lossLead+o.lossDuration)
+	defer stop()
+	var callers sync.WaitGroup
+	for range o.callers {
+		callers.Go(func() {
+			names, numbers := make([]string, 1), make([]uint64, 1)
+			for running.Err() == nil {
+				due := time.Duration(sent.Add(1)-1) * (time.Second / lossRate)
+				time.Sleep(due - time.Since(began))
+				names[0] = userName(rand.IntN(o.users))
+				for d(names, numbers) != nil {
+					if !notify.Pause(running, lossRetryPause) {
+						return
+					}
+				}
+				if numbers[0] <= 1 {
+					restarted.Store(true)
+				}
+				now := time.Since(began)
+				if i := int(now / time.Second); i < len(latencies) {
+					mu.Lock()
+					latencies[i] = append(latencies[i], now-due)
+					mu.Unlock()
+				}
+			}
+		})
+	}
+	callers.Wait()
+	if restarted.Load() {
+		return nil, errors.New("a filled counter started again at 1")
+	}
+	series := make([]second, len(latencies))
+	for i, all := range latencies {
+		if slices.Sort(all); len(all) > 0 {
+			series[i] = second{len(all), all[len(all)*99/100].Seconds() * 1000}
+		}
+	}
+	return series, ctx.Err()
+}
