@@ -92,6 +92,12 @@ func (r redisReplicated) victim(ctx context.Context) (*process, error) {
 		if err := awaitInfo(ctx, r.box, sentinel, "sentinel", want, 1); err != nil {
 			return nil, err
 		}
+		// A Sentinel reconnects once per ping period, by default a second. With a shorter timeout than
+		// that, it would take each new primary for dead, and fail over again and again. The period must not
+		// be much shorter either: only a replica that has reported within five periods is promoted.
+		if err := sentinel.Do(ctx, "SENTINEL", "DEBUG", "ping-period", failureTimeout.Milliseconds()/2).Err(); err != nil {
+			return nil, fmt.Errorf("kills need Redis 7 or later: %w", err)
+		}
 		// The short timeout applies only now. During a fill, it would take a fork or a slow sync for a failure.
 		if err := sentinel.Do(ctx, "SENTINEL", "SET", "counters", "down-after-milliseconds", failureTimeout.Milliseconds(), "failover-timeout", 3000).Err(); err != nil {
 			return nil, err
