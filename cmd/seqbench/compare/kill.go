@@ -24,6 +24,8 @@ const (
 	// killTimeout is the request timeout in the kill test. It is short so that a lost request does
 	// not prolong the measured outage.
 	killTimeout = 500 * time.Millisecond
+	// retryPause keeps failing callers from taking the processors that the failover needs.
+	retryPause = 10 * time.Millisecond
 )
 
 type gapDeclarer interface {
@@ -47,7 +49,7 @@ func killTest(ctx context.Context, box *sandbox, d deployment, restart bool, rou
 	loadCtx, stopLoad := context.WithCancel(ctx)
 	defer stopLoad()
 	var faultErr error
-	_, err = bench.Run(loadCtx, h.recording(driver), bench.Load{
+	_, err = bench.Run(loadCtx, retrying(loadCtx, h.recording(driver)), bench.Load{
 		FirstKey: 9e10, Keys: killKeys, Rate: killRate, Callers: box.callers, Seed: uint64(round),
 		Warmup: killLead, Duration: 2 * awaitTimeout, NoVerify: true,
 		Observe: func(<-chan struct{}) {
@@ -67,6 +69,18 @@ func killTest(ctx context.Context, box *sandbox, d deployment, restart bool, rou
 		}
 	}
 	return h.result(declared), nil
+}
+
+// retrying repeats a call until it succeeds or ctx ends, as seqsvr's SDK does. Otherwise the outage of
+// another system would last until the load happened to choose each name again.
+func retrying(ctx context.Context, d bench.Driver) bench.Driver {
+	return func(names []string, numbers []uint64) error {
+		for {
+			if err := d(names, numbers); err == nil || !notify.Pause(ctx, retryPause) {
+				return err
+			}
+		}
+	}
 }
 
 func killAndRecover(ctx context.Context, box *sandbox, victim *process, restart bool, h *history) error {

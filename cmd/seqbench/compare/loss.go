@@ -19,8 +19,6 @@ const (
 	lossRate     = 20_000
 	// lossLead is the time before the kill.
 	lossLead = 5 * time.Second
-	// lossRetryPause keeps failing callers from taking the processors that the failover needs.
-	lossRetryPause = 20 * time.Millisecond
 )
 
 // second describes the calls that succeeded in one second.
@@ -63,6 +61,7 @@ func recordSeconds(ctx context.Context, o *options, d bench.Driver) ([]second, e
 	began := time.Now()
 	running, stop := context.WithTimeout(ctx, lossLead+o.lossDuration)
 	defer stop()
+	d = retrying(running, d)
 	var callers sync.WaitGroup
 	for range o.callers {
 		callers.Go(func() {
@@ -71,10 +70,8 @@ func recordSeconds(ctx context.Context, o *options, d bench.Driver) ([]second, e
 				due := time.Duration(sent.Add(1)-1) * (time.Second / lossRate)
 				time.Sleep(due - time.Since(began))
 				names[0] = userName(rand.IntN(o.users))
-				for d(names, numbers) != nil {
-					if !notify.Pause(running, lossRetryPause) {
-						return
-					}
+				if d(names, numbers) != nil {
+					return
 				}
 				if numbers[0] <= 1 {
 					restarted.Store(true)

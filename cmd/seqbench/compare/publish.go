@@ -37,8 +37,8 @@ var parts = []part{
 		"--users 20000 --rounds 1 --duration 500ms --warmup 0s --loss-duration 6s",
 	},
 	{
-		"conversations", []string{"seqsvr-exact", "redis-wait"},
-		"--workloads steady --request-ids --names 10000000 --callers 512 --rounds 0 --steady-duration 20s --flushes 2 --snapshots 0",
+		"conversations", []string{"seqsvr-exact", "redis-wait", "postgres"},
+		"--workloads steady --request-ids --names 10000000 --callers 512 --rounds 0 --steady-duration 20s --flushes 1 --snapshots 0",
 		"--names 20000 --steady-duration 2s --flushes 0",
 	},
 	{
@@ -144,6 +144,9 @@ func (o *publishOptions) run(ctx context.Context, stdout, progress io.Writer) er
 		o.out = filepath.Join(o.out, "trial")
 		target = o.out
 	}
+	if err := o.checkPrograms(ctx, progress); err != nil {
+		return err
+	}
 	// A failed part does not stop the others, which take long. Loading the results reports it.
 	var failed []string
 	for _, name := range partNames() {
@@ -177,6 +180,25 @@ func (o *publishOptions) run(ctx context.Context, stdout, progress io.Writer) er
 			return err
 		}
 		fmt.Fprintln(stdout, "wrote", path)
+	}
+	return nil
+}
+
+// checkPrograms finds a missing server before any time is spent, and prints the versions to be measured.
+func (o *publishOptions) checkPrograms(ctx context.Context, progress io.Writer) error {
+	var needed []*systemResults
+	for _, s := range systems {
+		if slices.ContainsFunc(parts, func(p part) bool { return slices.Contains(o.parts, p.name) && slices.Contains(o.systemsOf(p), s.Name) }) {
+			needed = append(needed, &systemResults{system: s})
+		}
+	}
+	for _, s := range needed {
+		if err := s.readVersions(ctx, &options{bin: o.bin}); err != nil {
+			return err
+		}
+	}
+	for _, version := range versionsOf(needed) {
+		fmt.Fprintln(progress, "using", version)
 	}
 	return nil
 }

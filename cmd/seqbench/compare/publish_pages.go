@@ -167,6 +167,13 @@ func (f *figures) SDKTable() string {
 	})
 }
 
+var releaseNumber = regexp.MustCompile(`\d+\.\d+`)
+
+// Release returns the major and minor version of a system of the kill test.
+func (f *figures) Release(name string) string {
+	return releaseNumber.FindString(strings.Join(f.Kills.system(name).Versions, " "))
+}
+
 // Versions lists the measured programs.
 func (f *figures) Versions() string {
 	all := slices.Concat(f.Inboxes.Systems, f.Conversations.Systems, f.Kills.Systems, f.Cloud.Systems, f.Short.Systems)

@@ -63,6 +63,9 @@ func measuredRepository(t *testing.T, spoil func(part string, r *results)) (root
 			if !s.isSeqsvr() {
 				s.Steady.Baseline = &steadyResult{FullRate: 2 * rate}
 			}
+			if s.Name == "etcd" {
+				s.Versions = []string{"etcd Version: 3.4.23"}
+			}
 			if s.Fault != faultNone {
 				s.Kills = []killResult{{Outage: 3, Repeated: 1}, {Outage: 3, Repeated: 2}}
 			}
@@ -112,7 +115,7 @@ func TestPublishedFiguresHaveAllPeersWithTheBestFirst(t *testing.T) {
 	}
 	headlines := []string{"| 1.8 ms | 1.1 ms", "| 5,000 | 16,000", "<br>8,000", "| 6,000 | 8,000", "| 0.50 s | 1.50 s", "| 3.00 s | 1.50 s"}
 	for path, own := range map[string][]string{
-		"README.md":            {"# Top\n\n## Performance\n\nIn", "loss.svg)\n\n## Limits\n"},
+		"README.md":            {"# Top\n\n## Performance\n\nIn", "etcd 3.4,", "loss.svg)\n\n## Limits\n"},
 		"docs/README.zh-CN.md": {"loss.svg)\n\n## 限制\n", "16,000：Redis，2 个副本，WAIT，不带请求 ID"},
 		pagePath: {
 			"WAIT | 8,000 | 8,000–8,000 | 1.1 | 2.0 |", "| PostgreSQL, 1 standby | fell behind |", "WAIT, without IDs | 16,000 |",
@@ -146,6 +149,14 @@ func TestNothingIsPublishedFromIncompleteOrMixedResults(t *testing.T) {
 		if code, stderr := publishFrom(t, root); code != cli.ExitFailed || !strings.Contains(stderr, want) || contents(t, root, pagePath) != "old" {
 			t.Errorf("%s: exit %d: %s", want, code, stderr)
 		}
+	}
+}
+
+func TestNothingIsMeasuredIfAServerIsMissing(t *testing.T) {
+	root := measuredRepository(t, func(string, *results) {})
+	t.Setenv("PATH", t.TempDir())
+	if code, stderr := publishFrom(t, root, "--parts=kills"); code != cli.ExitFailed || !strings.Contains(stderr, "cannot run") || strings.Contains(stderr, "measuring") {
+		t.Errorf("exit %d: %s", code, stderr)
 	}
 }
 

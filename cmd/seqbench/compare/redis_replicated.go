@@ -110,6 +110,7 @@ func (r redisReplicated) dialPrimary(timeout time.Duration) *redis.Client {
 	c := redis.NewFailoverClient(&redis.FailoverOptions{
 		MasterName: "counters", SentinelAddrs: eachNode(func(i int) string { return r.box.addr(replicas + i) }),
 		ReadTimeout: 2 * timeout, PoolSize: maxCallers, MaxRetries: -1,
+		DialerRetryTimeout: retryPause, // The default would add up to 100 ms to an outage.
 	})
 	r.box.onClose(func() { c.Close() })
 	return c

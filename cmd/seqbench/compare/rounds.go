@@ -32,7 +32,7 @@ func compare(ctx context.Context, o *options, stdout, progress io.Writer) error 
 	var installed []*systemResults
 	for _, s := range r.Systems {
 		if err := s.readVersions(ctx, o); err != nil {
-			problem(s.Name, err)
+			problem(s.Name, fmt.Errorf("%w: install it, or omit the system from --systems", err))
 			continue
 		}
 		installed = append(installed, s)
@@ -91,7 +91,7 @@ func (s *systemResults) readVersions(ctx context.Context, o *options) error {
 	for _, program := range s.programs {
 		out, err := exec.CommandContext(ctx, o.path(program), "--version").Output()
 		if err != nil {
-			return fmt.Errorf("cannot run %s: %w: install it, or omit the system from --systems", program, err)
+			return fmt.Errorf("cannot run %s: %w", program, err)
 		}
 		line, _, _ := strings.Cut(string(out), "\n")
 		if program == "seqsvr" {

@@ -44,7 +44,11 @@ func startSeqsvrExact(ctx context.Context, box *sandbox) (deployment, error) {
 		return nil, err
 	}
 	for _, name := range []string{space, client.DefaultSpace} {
-		if _, err := box.output("seqctl", "space", "set", name, "--exact", "--server", box.addr(0)); err != nil {
+		// A new cluster refuses this until all nodes have reported their versions.
+		if err := box.await(ctx, "an exact space", func() error {
+			_, err := box.output("seqctl", "space", "set", name, "--exact", "--server", box.addr(0))
+			return err
+		}); err != nil {
 			return nil, err
 		}
 	}
