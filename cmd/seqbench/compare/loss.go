@@ -68,7 +68,9 @@ func recordSeconds(ctx context.Context, o *options, d bench.Driver) ([]second, e
 			names, numbers := make([]string, 1), make([]uint64, 1)
 			for running.Err() == nil {
 				due := time.Duration(sent.Add(1)-1) * (time.Second / lossRate)
-				time.Sleep(due - time.Since(began))
+				if wait := due - time.Since(began); wait > 0 && !notify.Pause(running, wait) {
+					return
+				}
 				names[0] = userName(rand.IntN(o.users))
 				if d(names, numbers) != nil {
 					return
