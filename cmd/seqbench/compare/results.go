@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -132,16 +131,13 @@ func (r *results) method() string {
 }
 
 func (r *results) save(dir string) error {
-	encoded, err := json.MarshalIndent(r, "", "  ")
-	if err != nil {
-		return err
-	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("--out: %w", err)
 	}
 	write := func(name, text string) error { return os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644) }
+	err := writeJSON(filepath.Join(dir, "comparison.json"), r)
 	if len(r.withLoss()) > 0 {
-		err = write("loss.svg", r.lossPlot())
+		err = errors.Join(err, write("loss.svg", r.lossPlot()))
 	}
-	return errors.Join(err, write("comparison.json", string(encoded)+"\n"), write("comparison.md", r.markdown()), write("comparison.svg", r.plot()))
+	return errors.Join(err, write("comparison.md", r.markdown()), write("comparison.svg", r.plot()))
 }
