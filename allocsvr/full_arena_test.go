@@ -105,7 +105,7 @@ func livelockWatchdog(most uint64) (watch func(a *node), stop func()) {
 
 func TestWaitingKeysAreNotPolledExcessivelyWhenMemoryIsFull(t *testing.T) {
 	testenv.Long(t)
-	if raceEnabled {
+	if testenv.Race {
 		t.Skip("it counts millions of looks, for minutes; the tests below race over the same room")
 	}
 	for name, c := range map[string]overflowLoad{

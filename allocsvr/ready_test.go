@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func TestNonBlockingCallsAnswerOnlyKeysInMemory(t *testing.T) {
@@ -59,7 +60,7 @@ func TestRepeatedNewKeysGetNumbersInRequestOrder(t *testing.T) {
 }
 
 func TestNonBlockingCallsDoNotAllocateMemory(t *testing.T) {
-	if raceEnabled {
+	if testenv.Race {
 		t.Skip("the race detector has pools forget what they were given")
 	}
 	s := warmServer(t, 64)

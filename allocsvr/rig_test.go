@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
@@ -14,6 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
 	"github.com/seqsvr/seqsvr/internal/clock"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -45,7 +45,7 @@ type node struct {
 
 func inRig(t *testing.T, cfg storetest.Config, f func(r *rig)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		r := &rig{t: t, store: storetest.New(cfg), peers: &storetest.Peers{}, nodes: map[string]*node{}}
 		defer r.store.Close()
 		defer func() {

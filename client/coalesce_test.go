@@ -12,11 +12,12 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 func TestConcurrentCallsShareBatches(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		const callers = 500
 		f := newFake("a:1")
 		f.nodes["a:1"].latency = time.Millisecond
@@ -56,7 +57,7 @@ func TestConcurrentCallsShareBatches(t *testing.T) {
 }
 
 func TestSingleCallIsSentWithoutDelay(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.nodes["a:1"].latency = time.Millisecond
 		c := dial(t, f)
@@ -71,7 +72,7 @@ func TestSingleCallIsSentWithoutDelay(t *testing.T) {
 }
 
 func TestBatchesInFlightAreLimited(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1")
 		stuck := make(chan struct{})
 		f.nodes["a:1"].latency = 0
@@ -97,7 +98,7 @@ func TestBatchesInFlightAreLimited(t *testing.T) {
 const late = 3 * time.Millisecond
 
 func TestClientSendsNextBatchEarlyIfItIsFullOrServerIsSlow(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f, client.WithMaxBatch(4))
 		synctest.Wait()
@@ -143,7 +144,7 @@ func TestClientSendsNextBatchEarlyIfItIsFullOrServerIsSlow(t *testing.T) {
 }
 
 func TestReadsAllocationsAndKeySpacesAreBatchedSeparately(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.nodes["a:1"].latency = time.Millisecond
 		c := dial(t, f)
@@ -166,7 +167,7 @@ func TestReadsAllocationsAndKeySpacesAreBatchedSeparately(t *testing.T) {
 }
 
 func TestCanceledCallDoesNotAffectOtherCallsInBatch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f, client.WithInFlight(1))
 		synctest.Wait()
@@ -225,7 +226,7 @@ func TestCanceledCallDoesNotAffectOtherCallsInBatch(t *testing.T) {
 // The client reuses call objects. A late reply to an abandoned call must not reach a later call,
 // which would then return another key's number.
 func TestLateReplyIsNotDeliveredToLaterCall(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f)
 		synctest.Wait()
@@ -257,7 +258,7 @@ func TestLateReplyIsNotDeliveredToLaterCall(t *testing.T) {
 }
 
 func TestTimedOutAllocManyReportsResultsPerKey(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dialOne(t, f, "b:1")
 		synctest.Wait()
@@ -284,7 +285,7 @@ func TestTimedOutAllocManyReportsResultsPerKey(t *testing.T) {
 }
 
 func TestInvalidCallDoesNotFailOtherCallsInBatch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f, client.WithInFlight(1))
 		synctest.Wait()
@@ -318,7 +319,7 @@ func TestInvalidCallDoesNotFailOtherCallsInBatch(t *testing.T) {
 }
 
 func TestCallsForInMemoryKeysAreNotDelayedByKeysBeingLoaded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1")
 		var down atomic.Bool
 		down.Store(true)
@@ -346,7 +347,7 @@ func TestCallsForInMemoryKeysAreNotDelayedByKeysBeingLoaded(t *testing.T) {
 }
 
 func TestKeyIsServedOnceLoadedWhileOtherKeysAreStillLoading(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1")
 		start := time.Now()
 		f.nodes["a:1"].cold = func(key string) bool { return key != "9" || time.Since(start) < 50*time.Millisecond }
@@ -367,7 +368,7 @@ func TestKeyIsServedOnceLoadedWhileOtherKeysAreStillLoading(t *testing.T) {
 }
 
 func TestClientDoesNotResendRequestWhileServerLoadsKey(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f, start := newFake("a:1"), time.Now()
 		f.nodes["a:1"].cold = func(key string) bool { return key == "2" && time.Since(start) < 20*time.Millisecond }
 		c := dial(t, f)
@@ -384,7 +385,7 @@ func TestClientDoesNotResendRequestWhileServerLoadsKey(t *testing.T) {
 }
 
 func TestSlowKeyDelaysBatchOnlyBrieflyOnOlderServers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f, start := newFake("a:1"), time.Now()
 		f.nodes["a:1"].wholeBatches = true
 		f.nodes["a:1"].cold = func(key string) bool { return key == "2" && time.Since(start) < 100*time.Millisecond }
@@ -396,7 +397,7 @@ func TestSlowKeyDelaysBatchOnlyBrieflyOnOlderServers(t *testing.T) {
 }
 
 func TestAllocFailsWithBusyWhenQueueIsFull(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f, client.WithInFlight(1), client.WithQueue(5))
 		synctest.Wait()
@@ -420,7 +421,7 @@ func TestAllocFailsWithBusyWhenQueueIsFull(t *testing.T) {
 }
 
 func TestCanceledCallsFreeTheirQueueSlots(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f, client.WithInFlight(1), client.WithQueue(3))
 		synctest.Wait()
@@ -454,7 +455,7 @@ func TestCanceledCallsFreeTheirQueueSlots(t *testing.T) {
 }
 
 func TestLargeCallDoesNotDelaySmallCalls(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.nodes["a:1"].latency = time.Millisecond
 		c := dial(t, f, client.WithMaxBatch(10))
@@ -490,7 +491,7 @@ func TestLargeCallDoesNotDelaySmallCalls(t *testing.T) {
 }
 
 func TestCallsAreServedInOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f, client.WithInFlight(1), client.WithMaxBatch(3))
 		synctest.Wait()
@@ -516,7 +517,7 @@ func TestCallsAreServedInOrder(t *testing.T) {
 }
 
 func TestCloseWaitsForCallsInFlightAndRejectsNewCalls(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f, client.WithInFlight(1))
 		synctest.Wait()
@@ -560,7 +561,7 @@ func TestCloseWaitsForCallsInFlightAndRejectsNewCalls(t *testing.T) {
 }
 
 func TestCloseDoesNotWaitForAbandonedCalls(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f)
 		synctest.Wait()

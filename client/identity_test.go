@@ -3,10 +3,10 @@ package client_test
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -59,7 +59,7 @@ func TestClientSwitchesClusterIDOnlyWhenClusterIsReplaced(t *testing.T) {
 		{name: "the ID is pinned", down: all, taken: all, restored: true, pin: "id-1"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testenv.Bubble(t, func(t *testing.T) {
 				old, other := newFake(all...), newFake(c.taken...)
 				other.change(func() { other.ID = "id-2" })
 				cl, err := client.Dial(t.Context(), all, client.WithTransport(takenOver{old, other, c.restored}), client.WithSeed(1), client.WithClusterID(c.pin))

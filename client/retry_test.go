@@ -12,6 +12,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -21,7 +22,7 @@ func TestCallEndsWithinItsTimeLimit(t *testing.T) {
 		seqpb.Code_CODE_BUSY, seqpb.Code_CODE_NOT_READY, seqpb.Code_CODE_UNAVAILABLE,
 	} {
 		t.Run(status.CodeText(code), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testenv.Bubble(t, func(t *testing.T) {
 				f := newFake("a:1")
 				f.nodes["a:1"].fail = func(string) seqpb.Code { return code }
 				c := dial(t, f, client.WithBudget(2*time.Second))
@@ -58,7 +59,7 @@ func TestTransientFailuresAreRetriedUntilSuccess(t *testing.T) {
 		seqpb.Code_CODE_BUSY, seqpb.Code_CODE_NOT_READY, seqpb.Code_CODE_UNAVAILABLE,
 	} {
 		t.Run(status.CodeText(code), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testenv.Bubble(t, func(t *testing.T) {
 				f := newFake("a:1")
 				f.nodes["a:1"].fail = func(string) seqpb.Code { return code }
 				c := dial(t, f)
@@ -76,7 +77,7 @@ func TestNonRetryableCodesFailAfterOneAttempt(t *testing.T) {
 		seqpb.Code_CODE_INVALID_ARGUMENT, seqpb.Code_CODE_EXHAUSTED, seqpb.Code_CODE_UNAUTHORIZED, seqpb.Code_CODE_UNKNOWN_RESULT, 77,
 	} {
 		t.Run(status.CodeText(code), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testenv.Bubble(t, func(t *testing.T) {
 				f := newFake("a:1")
 				n := f.nodes["a:1"]
 				n.fail = func(string) seqpb.Code { return code }
@@ -97,7 +98,7 @@ func TestNonRetryableCodesFailAfterOneAttempt(t *testing.T) {
 }
 
 func TestLostReplyWithoutRequestIDIsNotRetried(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.nodes["a:1"].dropReplies = true
 		c := dial(t, f)
@@ -118,7 +119,7 @@ func TestLostReplyWithoutRequestIDIsNotRetried(t *testing.T) {
 
 func TestLostReplyWithRequestIDIsRetried(t *testing.T) {
 	id := [16]byte{1, 2, 3}
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.nodes["a:1"].dropReplies = true
 		c := dial(t, f)
@@ -141,7 +142,7 @@ func TestLostReplyWithRequestIDIsRetried(t *testing.T) {
 }
 
 func TestCallReportsUnknownResultWhenRetryAfterLostReplyFails(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1")
 		n := f.nodes["a:1"]
 		n.dropReplies = true
@@ -160,7 +161,7 @@ func TestCallReportsUnknownResultWhenRetryAfterLostReplyFails(t *testing.T) {
 }
 
 func TestReadIsRetriedAndNeverReturnsUnknownResult(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.nodes["a:1"].dropReplies = true
 		f.Counters["uid/1"] = 7
@@ -177,7 +178,7 @@ func TestReadIsRetriedAndNeverReturnsUnknownResult(t *testing.T) {
 }
 
 func TestUnsentCallIsRetried(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f)
 		f.change(func() { f.nodes["a:1"].down = true })
@@ -193,7 +194,7 @@ func TestUnsentCallIsRetried(t *testing.T) {
 }
 
 func TestGapQueryIsRetriedUntilCallTimeout(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c := dial(t, f)
 		f.change(func() { f.nodes["a:1"].down = true })
@@ -212,7 +213,7 @@ func TestGapQueryIsRetriedUntilCallTimeout(t *testing.T) {
 }
 
 func TestBatchTimeoutIsSetByEarliestCallerDeadline(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1")
 		f.nodes["a:1"].cold = func(string) bool { return true }
 		c := dial(t, f)
@@ -259,7 +260,7 @@ func (f *fakeConn) Advance(context.Context, *seqpb.AdvanceRequest) (*seqpb.Advan
 }
 
 func TestUnconfirmedAdvanceAdvisesToRepeatIt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		_, err := dial(t, newFake("a:1")).Advance(t.Context(), client.UID(1), 5)
 		if !errors.Is(err, client.ErrUnknownResult) || !strings.HasSuffix(err.Error(), "may or may not have been advanced; repeat the call") {
 			t.Errorf("an advance takes no request ID, but the advice is: %v", err)

@@ -8,10 +8,11 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func TestRedirectToOwnerIsFollowedWithoutBackoff(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		f.Quiet = true
 		c := dial(t, f)
@@ -34,7 +35,7 @@ func TestRedirectToOwnerIsFollowedWithoutBackoff(t *testing.T) {
 }
 
 func TestRedirectUpdatesRouteTable(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f)
 		f.change(func() { f.moveAll("b:1") })
@@ -53,7 +54,7 @@ func TestRedirectUpdatesRouteTable(t *testing.T) {
 }
 
 func TestClientBacksOffAfterThreeRedirects(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		f.Quiet = true
 		c := dial(t, f, client.WithBudget(time.Second))
@@ -89,7 +90,7 @@ func TestClientBacksOffAfterThreeRedirects(t *testing.T) {
 }
 
 func TestClientLearnsOfFailoverFromPushedRouteUpdate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dial(t, f)
 		f.change(func() {
@@ -120,7 +121,7 @@ func TestClientLearnsOfFailoverFromPushedRouteUpdate(t *testing.T) {
 }
 
 func TestNoCallFailsWhileNodesAreDrained(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1", "c:1")
 		for _, n := range f.nodes {
 			n.latency = time.Millisecond
@@ -200,7 +201,7 @@ func TestNoCallFailsWhileNodesAreDrained(t *testing.T) {
 const routeChangeDelay = 200 * time.Millisecond
 
 func TestQueuedCallsAreReroutedWhenSectionMoves(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		stuck := make(chan struct{})
 		f.nodes["a:1"].stuck = stuck
@@ -238,7 +239,7 @@ func TestQueuedCallsAreReroutedWhenSectionMoves(t *testing.T) {
 
 func TestClientFindsNewOwnerQuicklyWhicheverServerItTriesFirst(t *testing.T) {
 	for seed := range uint64(8) {
-		synctest.Test(t, func(t *testing.T) {
+		testenv.Bubble(t, func(t *testing.T) {
 			f := newFake("a:1", "b:1")
 			c := dial(t, f, client.WithSeed(seed))
 			synctest.Wait()
@@ -263,7 +264,7 @@ func TestClientFindsNewOwnerQuicklyWhicheverServerItTriesFirst(t *testing.T) {
 }
 
 func TestClientKeepsWaitingForSlowNodeThatRegainsKeyOwnership(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dialOne(t, f, "b:1")
 		synctest.Wait()
@@ -278,7 +279,7 @@ func TestClientKeepsWaitingForSlowNodeThatRegainsKeyOwnership(t *testing.T) {
 }
 
 func TestReadOnDeadNodeIsRetriedOnNewOwner(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dialOne(t, f, "b:1")
 		stuck := make(chan struct{})
@@ -302,7 +303,7 @@ func TestReadOnDeadNodeIsRetriedOnNewOwner(t *testing.T) {
 }
 
 func TestAllocWaitsForOldOwnersReplyWhenKeyChangesOwner(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		f.Forgetful = true
 		held := make(chan struct{})
@@ -328,7 +329,7 @@ func TestAllocWaitsForOldOwnersReplyWhenKeyChangesOwner(t *testing.T) {
 }
 
 func TestAllocWithRequestIDOnDeadNodeIsRetriedOnNewOwner(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dialOne(t, f, "b:1")
 		synctest.Wait()
@@ -344,7 +345,7 @@ func TestAllocWithRequestIDOnDeadNodeIsRetriedOnNewOwner(t *testing.T) {
 }
 
 func TestConnectionsToRemovedNodesAreClosed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dialOne(t, f, "b:1")
 		if _, err := c.Alloc(t.Context(), client.UID(0)); err != nil {
@@ -366,7 +367,7 @@ func TestConnectionsToRemovedNodesAreClosed(t *testing.T) {
 }
 
 func TestAllocFailsWithUnavailableWhenOwnerIsUnreachable(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1", "b:1")
 		c := dialOne(t, f, "b:1")
 		f.change(func() { f.nodes["a:1"].down = true })

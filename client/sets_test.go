@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/router"
 	"github.com/seqsvr/seqsvr/sets"
@@ -53,7 +53,7 @@ func newTwoSets(t *testing.T) twoSets {
 }
 
 func TestClientDiscoversSecondSetsNodesThroughItsStores(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		s := newTwoSets(t)
 		c, err := client.Dial(t.Context(), []string{"a:1"}, client.WithTransport(s), client.WithSeed(1))
 		if err != nil {
@@ -74,7 +74,7 @@ func TestClientDiscoversSecondSetsNodesThroughItsStores(t *testing.T) {
 }
 
 func TestHungSetDoesNotDelayCallsToOtherSet(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		s := newTwoSets(t)
 		c, err := client.Dial(t.Context(), []string{"a:1"}, client.WithTransport(s), client.WithSeed(1))
 		if err != nil {
@@ -112,7 +112,7 @@ func TestHungSetDoesNotDelayCallsToOtherSet(t *testing.T) {
 // The call's first keys belong to an unresponsive Set, and fill the client's in-flight limit for
 // that Set. Only those keys may fail. The healthy Set's keys must be served immediately.
 func TestMultiKeyCallServesHealthySetWhileAnotherSetHangs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		s := newTwoSets(t)
 		c, err := client.Dial(t.Context(), []string{"a:1"}, client.WithTransport(s), client.WithSeed(1))
 		if err != nil {
@@ -190,7 +190,7 @@ func TestMultiKeyCallServesHealthySetWhileAnotherSetHangs(t *testing.T) {
 // The call has more keys than may be in flight to one Set. The rest must be sent as earlier ones
 // complete.
 func TestLargeCallAcrossTwoSetsCompletes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		s := newTwoSets(t)
 		c, err := client.Dial(t.Context(), []string{"a:1"}, client.WithTransport(s), client.WithSeed(1), client.WithMaxBatch(10))
 		if err != nil {
@@ -229,7 +229,7 @@ func TestLargeCallAcrossTwoSetsCompletes(t *testing.T) {
 // Only the Set that owns a key stores its gaps. The client must ask that Set, even if the key is
 // assigned to no node.
 func TestGapQueryIsSentToSetThatOwnsKey(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		s := newTwoSets(t)
 		for name, f := range s {
 			f.change(func() {

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func flakes(t testing.TB, c Counter, l Layout) *Snowflake {
@@ -26,7 +28,7 @@ func flakes(t testing.TB, c Counter, l Layout) *Snowflake {
 func in2020() { time.Sleep(time.Until(time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC))) }
 
 func TestSnowflakeIDEncodesTimeWorkerAndSequence(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		in2020()
 		c := newCluster()
 		for worker := range uint32(3) {
@@ -45,7 +47,7 @@ func TestSnowflakeIDEncodesTimeWorkerAndSequence(t *testing.T) {
 }
 
 func TestCustomLayoutsWorkAndInvalidLayoutsAreRejected(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		in2020()
 		epoch := time.Date(2015, 1, 1, 0, 0, 0, 0, time.UTC)
 		for _, l := range []Layout{
@@ -108,7 +110,7 @@ func clockOffset(c *clock) *atomic.Int64 {
 }
 
 func TestWorkerNumbersAreReusedEachMinuteWithoutDuplicateIDs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		in2020()
 		c := newCluster()
 		seen := newSeen()
@@ -126,7 +128,7 @@ func TestWorkerNumbersAreReusedEachMinuteWithoutDuplicateIDs(t *testing.T) {
 }
 
 func TestIDsStayUniqueAndAscendingWhenClockIsSetBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		in2020()
 		c := newCluster()
 		seen := newSeen()
@@ -153,7 +155,7 @@ func TestIDsStayUniqueAndAscendingWhenClockIsSetBack(t *testing.T) {
 }
 
 func TestSnowflakeSurvives30SecondClusterOutage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		in2020()
 		c := newCluster()
 		g := flakes(t, c, Twitter)
@@ -184,7 +186,7 @@ func TestSnowflakeSurvives30SecondClusterOutage(t *testing.T) {
 // A short-lived process must not prefetch a second worker number, because session IDs have only 16
 // per minute.
 func TestShortLivedGeneratorClaimsOnlyOneWorker(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		in2020()
 		c := newCluster()
 		for range 59 {
@@ -201,7 +203,7 @@ func TestShortLivedGeneratorClaimsOnlyOneWorker(t *testing.T) {
 }
 
 func TestNewGeneratorFailsWhenAllWorkerNumbersAreTaken(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		in2020()
 		small := Twitter
 		small.WorkerBits = 5
@@ -224,7 +226,7 @@ func TestNewGeneratorFailsWhenAllWorkerNumbersAreTaken(t *testing.T) {
 }
 
 func TestWorkerNumbersRemainAvailableAfterMachineLoss(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		in2020()
 		c := newCluster()
 		seen := newSeen()
@@ -236,7 +238,7 @@ func TestWorkerNumbersRemainAvailableAfterMachineLoss(t *testing.T) {
 }
 
 func TestIDGenerationFailsWhenTimeDoesNotFitTimestampField(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		g := flakes(t, newCluster(), Twitter) // the clock is in 2000, before the layout's epoch
 		if id, err := g.Next(t.Context()); !errors.Is(err, ErrOutOfReach) || id != 0 {
 			t.Errorf("%d, %v", id, err)

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -18,6 +17,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/clock"
 	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/testkit/testlog"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/admin"
@@ -61,7 +61,7 @@ func simulate(t *testing.T, nodes int, tune func(*Config), play func(t *testing.
 // simulateOver is like simulate, but lets the caller wrap each node's transport.
 func simulateOver(t *testing.T, nodes int, tune func(*Config), wrap func(*raft.InmemTransport) raft.Transport, play func(t *testing.T, g *group)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		g := emptyGroup(t, nodes, tune)
 		g.wrap = wrap
 		// Give Raft's leftover goroutines time to exit.

@@ -5,7 +5,6 @@ import (
 	"regexp"
 	"runtime"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -63,7 +62,7 @@ var applierWaits = regexp.MustCompile(`RWMutex\)\.Lock\(.*\n.*\n.*fsm\)\.change\
 func TestLargeReadReleasesLockPeriodically(t *testing.T) {
 	testenv.Slow(t)
 	const atOnce = 64
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		g := emptyGroup(t, 1, nil)
 		st := durable.MemoryStorage()
 		var got func()

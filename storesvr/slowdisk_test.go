@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -64,7 +63,7 @@ func (d *slowDisk) Set(key, value []byte) error {
 
 // onSlowDisks runs three stores whose disks are fast until the test slows them.
 func onSlowDisks(t *testing.T, play func(t *testing.T, g *group, disks map[string]*slowDisk)) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		g := emptyGroup(t, 3, nil)
 		g.likeTCP = true
 		disks := map[string]*slowDisk{}
@@ -314,7 +313,7 @@ func TestLeaderWithStalledDiskIsReplacedWithinLease(t *testing.T) {
 
 func TestInjectedWriteDelayIsReadFromFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "delay")
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		st := durable.DelayWrites(durable.MemoryStorage(), file)
 		for text, want := range map[string]time.Duration{"60ms\n": 60 * time.Millisecond, "": 0, "soon": 0} {
 			if err := os.WriteFile(file, []byte(text), 0o600); err != nil {

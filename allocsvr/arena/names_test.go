@@ -156,7 +156,7 @@ func TestFindSucceedsWhileOtherNamesAreAddedAndFreed(t *testing.T) {
 
 func TestMemoryPerNameIsCloseTo32Bytes(t *testing.T) {
 	testenv.Slow(t)
-	if raceEnabled {
+	if testenv.Race {
 		t.Skip("slow, and there is nothing to race with")
 	}
 	o := testOptions(region.NewHeap("heap", 0))

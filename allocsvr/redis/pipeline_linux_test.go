@@ -410,7 +410,8 @@ func TestPacketServedFromMemoryNeedsOneWriteAndNoHeapAllocation(t *testing.T) {
 			packet()
 			before, runs := h.conn.writes, 0
 			allocs := testing.AllocsPerRun(100, func() { packet(); runs++ })
-			if allocs != 0 && !poolsDropItems {
+			// The race detector makes sync.Pool drop items at random.
+			if allocs != 0 && !testenv.Race {
 				t.Errorf("%v allocations", allocs)
 			}
 			if n := h.conn.writes - before; n != runs {

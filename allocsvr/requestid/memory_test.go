@@ -12,7 +12,7 @@ import (
 
 func TestRecordTakesAtMost48Bytes(t *testing.T) {
 	testenv.Slow(t)
-	if raceEnabled {
+	if testenv.Race {
 		t.Skip("the race detector has memory of its own")
 	}
 	const n = 400_000
@@ -51,7 +51,7 @@ func TestRecordTakesAtMost48Bytes(t *testing.T) {
 // its pages are only partly filled.
 func TestRecordTakesAtMost48BytesInFullCacheWithManySections(t *testing.T) {
 	testenv.Slow(t)
-	if raceEnabled || testing.Short() {
+	if testenv.Race || testing.Short() {
 		t.Skip("half a million records")
 	}
 	const sections, entriesMax = 512, DefaultEntriesMax / 2

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -73,7 +74,7 @@ func (i *item) Done(res state.OpResult, err error) {
 
 func inBubble(t *testing.T, s *store, cfg QueueConfig, f func(q *Queue)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		cfg.Executor = s
 		q := NewQueue(cfg)
 		defer q.Close()

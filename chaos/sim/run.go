@@ -7,7 +7,6 @@ import (
 	"os"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/chaos/check"
@@ -15,6 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/load"
 	"github.com/seqsvr/seqsvr/chaos/sim/network"
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -24,7 +24,7 @@ func Run(t *testing.T, opt Options) Report {
 	t.Helper()
 	opt = opt.withDefaults()
 	rep := Report{Seed: opt.Seed}
-	synctest.Test(t, func(*testing.T) {
+	testenv.Bubble(t, func(*testing.T) {
 		c := newCluster(opt)
 		c.owners = newOwners(c)
 		c.events.Wrong = c.monitor.violation

@@ -6,11 +6,11 @@ import (
 	"maps"
 	"sync"
 	"testing"
-	"testing/synctest"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/clienttest"
 	"github.com/seqsvr/seqsvr/client/openim"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 // seqConversation and seqConversationCache mirror OpenIM's database and cache interfaces, without
@@ -58,7 +58,7 @@ func expect(t *testing.T, what string, want int64) func(int64, error) {
 }
 
 func TestMallocReturnsNumberBeforeAllocatedBlock(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		_, s := sequences(t)
 		ctx := t.Context()
 		expect(t, "a new conversation", 0)(s.Malloc(ctx, "si_1_2", 0))
@@ -78,7 +78,7 @@ func TestMallocReturnsNumberBeforeAllocatedBlock(t *testing.T) {
 }
 
 func TestBlocksOfConcurrentCallersDoNotOverlap(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		_, s := sequences(t)
 		const callers, size = 50, 3
 		var wg sync.WaitGroup
@@ -103,7 +103,7 @@ func TestBlocksOfConcurrentCallersDoNotOverlap(t *testing.T) {
 }
 
 func TestImportedConversationContinuesAfterSetMaxSeq(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		_, s := sequences(t)
 		ctx := t.Context()
 		for _, to := range []int64{1000, 1000, 10} {
@@ -124,7 +124,7 @@ func TestImportedConversationContinuesAfterSetMaxSeq(t *testing.T) {
 }
 
 func TestClusterErrorsAreReturnedToCaller(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		c, s := sequences(t)
 		c.Fail(client.Name("conv", "sg_1"), client.KindBusy)
 		if _, err := s.Malloc(t.Context(), "sg_1", 1); !errors.Is(err, client.ErrBusy) {
@@ -157,7 +157,7 @@ func TestSetMinSeqsWritesToCacheInOneBatch(t *testing.T) {
 }
 
 func TestSetMaxSeqLeavesNoGap(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		c, s := sequences(t)
 		if err := s.SetMaxSeq(t.Context(), "sg_1", 57); err != nil {
 			t.Fatal(err)

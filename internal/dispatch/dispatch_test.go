@@ -15,6 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -111,7 +112,7 @@ func TestFailedForwardingReturnsUnavailableOrUnknownResult(t *testing.T) {
 }
 
 func TestForwardingMayExceedDefaultTimeoutButNotCallerDeadline(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		p := pipeline(func(r *Request) { notify.Pause(r.Context(), r.Timeout) }, func(ctx context.Context, _ []*Item) error { return ctx.Err() })
 		if err := alloc(t.Context(), p, GRPC, 2); err != nil {
 			t.Errorf("no time was left to forward: %v", err)
@@ -125,7 +126,7 @@ func TestForwardingMayExceedDefaultTimeoutButNotCallerDeadline(t *testing.T) {
 }
 
 func TestConcurrentLargeRequestsAreLimited(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		var working, waiting atomic.Int32
 		work, arrive := make(chan struct{}), make(chan struct{})
 		p := pipeline(func(r *Request) {
@@ -153,7 +154,7 @@ func TestConcurrentLargeRequestsAreLimited(t *testing.T) {
 }
 
 func TestMetricsCountEachPipelinedRequestButTimeTheWholeBatch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		p := pipeline(func(*Request) { time.Sleep(250 * time.Millisecond) }, nil)
 		r := p.Begin(Alloc, CallerOf(t.Context(), Frames))
 		r.Independent = true

@@ -5,11 +5,11 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -54,7 +54,7 @@ func watch(ctx context.Context, p *Pipeline, over Protocol, opts WatchOptions, s
 
 func TestWatchOutlastsBriefUnreadinessAndEndsIfItPersists(t *testing.T) {
 	for _, over := range []Protocol{Frames, GRPC, HTTP} {
-		synctest.Test(t, func(t *testing.T) {
+		testenv.Bubble(t, func(t *testing.T) {
 			start := time.Now()
 			p := New(Config{Local: quietNode{}, Remote: quietRemote{}, MaxKeys: 1, Ready: func() error {
 				if at := time.Since(start); (at > time.Second && at < 2*time.Second) || at > time.Minute {
@@ -71,7 +71,7 @@ func TestWatchOutlastsBriefUnreadinessAndEndsIfItPersists(t *testing.T) {
 }
 
 func TestWatchWithItsOwnHeartbeatEndsWhenAnExactSpaceCannotBeRead(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		var cutOff atomic.Bool
 		time.AfterFunc(time.Second, func() { cutOff.Store(true) })
 		p := New(Config{Local: quietNode{cutOff: &cutOff}, Remote: quietRemote{}, MaxKeys: 1})

@@ -6,10 +6,10 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -90,7 +90,7 @@ func TestCallsRunOnlyInTheExpectedCluster(t *testing.T) {
 }
 
 func TestOldClientUsingAnotherClustersRouteTableIsRejected(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		seq := &identifiedSeq{}
 		c := dialIdentified(t, seq, false)
 		if err := allocWithRoutes(t, c, 9); status.CodeOf(err) != seqpb.Code_CODE_NOT_OWNER || seq.allocs.Load() != 0 {

@@ -4,8 +4,9 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func TestSignalWakesOnlyGoroutinesAlreadyWaiting(t *testing.T) {
@@ -22,7 +23,7 @@ func TestSignalWakesOnlyGoroutinesAlreadyWaiting(t *testing.T) {
 }
 
 func TestGateCloseRejectsNewCallsAndWaitsForActiveCalls(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		g := NewGate()
 		if !g.Enter() {
 			t.Fatal("an open gate refused")
@@ -58,7 +59,7 @@ func TestOnlyFirstRecordedErrorIsKept(t *testing.T) {
 }
 
 func TestPauseReturnsWhenContextEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if !Pause(ctx, time.Millisecond) {

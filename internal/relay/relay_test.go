@@ -6,12 +6,13 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func TestTunnelSurvivesIdlePeriodAndDeliversDataDuringShutdown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		near, in := net.Pipe()
 		out, far := net.Pipe()
 		stopping := make(chan struct{})
@@ -33,7 +34,7 @@ func TestTunnelSurvivesIdlePeriodAndDeliversDataDuringShutdown(t *testing.T) {
 }
 
 func TestTunnelReadFailsWhenRelayNodeStopsResponding(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		near, _ := net.Pipe()
 		if _, err := newConn(near, "").Read(make([]byte, 1)); err == nil {
 			t.Error("read from a silent relay")

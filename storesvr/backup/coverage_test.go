@@ -8,6 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -23,7 +24,7 @@ func (s *measuredSource) Coverage(bool) (state.Coverage, bool) {
 
 func TestLargeCounterIncreaseTriggersBackupWhileSetIsInService(t *testing.T) {
 	cfg := KeeperConfig{Dir: t.TempDir(), Every: time.Hour, Keep: 9, Set: "s1", Node: "n1", Logger: zap.NewNop()}
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		from := &measuredSource{}
 		k := NewKeeper(cfg, from)
 		go k.Run(t.Context())

@@ -16,6 +16,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/retention"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
 )
 
@@ -33,7 +34,7 @@ func (s *source) Backup(context.Context) (time.Time, io.ReadCloser, error) {
 
 func TestBackupSchedulerKeepsNewestFilesAndReportsFailures(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "made", "[by]", "itself")
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		from := &source{}
 		k := NewKeeper(KeeperConfig{Dir: dir, Every: time.Hour, Keep: 3, Set: "s1", Node: "n1", Logger: zap.NewNop()}, from)
 		ctx, stop := context.WithCancel(t.Context())
@@ -64,7 +65,7 @@ func TestBackupSchedulerKeepsNewestFilesAndReportsFailures(t *testing.T) {
 // The directory holds backups dated years in the future, from a time when the clock was wrong.
 func TestBackupSchedulerReplacesFilesDatedInTheFuture(t *testing.T) {
 	dir := t.TempDir()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		put := func(prefix string, made time.Time) string {
 			path := filepath.Join(dir, prefix+made.Format(retention.TimeLayout)+retention.Suffix)
 			if err := errors.Join(os.WriteFile(path, nil, 0o600), os.Chtimes(path, made, made)); err != nil {
@@ -110,7 +111,7 @@ func TestReadRejectsDamagedHeader(t *testing.T) {
 
 func TestBackupSchedulerReportsAndReplacesDeletedBackup(t *testing.T) {
 	dir := t.TempDir()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		k := NewKeeper(KeeperConfig{Dir: dir, Every: time.Hour, Keep: 3, Set: "s1", Node: "n1", Logger: zap.NewNop()}, &source{})
 		go k.Run(t.Context())
 		time.Sleep(time.Minute + coveragePoll/2)
@@ -141,7 +142,7 @@ func (s *laggingSource) AwaitCurrent(context.Context) error {
 
 func TestBackupSchedulerReportsOverdueFirstBackup(t *testing.T) {
 	dir := t.TempDir()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		from := &laggingSource{}
 		k := NewKeeper(KeeperConfig{Dir: dir, Every: time.Minute, Keep: 3, Set: "s1", Node: "n1", Logger: zap.NewNop()}, from)
 		go k.Run(t.Context())

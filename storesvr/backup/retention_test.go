@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap"
@@ -22,7 +21,7 @@ func TestLocalRetentionSparesOtherClustersAndNewerData(t *testing.T) {
 		ahead uint64
 		kept  bool
 	}{{"own", 0, false}, {"own", 1, true}, {"other", 0, true}, {"ancestor", 1, false}} {
-		synctest.Test(t, func(t *testing.T) {
+		testenv.Bubble(t, func(t *testing.T) {
 			dir, made := t.TempDir(), time.Now().Add(-5*time.Hour)
 			own, earlier := backuptest.New("prod", "own"), backuptest.New("prod", c.id)
 			own.Recovery.Ancestors = map[string]int64{"ancestor": time.Now().UnixMilli()}

@@ -8,7 +8,6 @@ import (
 	"reflect"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"pgregory.net/rapid"
@@ -365,7 +364,7 @@ func TestSnapshotRestoreDoesNotWaitForOpenReaders(t *testing.T) {
 func TestOpenSnapshotDoesNotBlockFakeClockAfterRestore(t *testing.T) {
 	stuck := time.AfterFunc(30*time.Second, func() { panic("simulated time stands still") })
 	defer stuck.Stop()
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		s := openTest(t, t.TempDir(), Options{})
 		fill(s, 1, 100)
 		v, err := s.Snapshot(100, testMeta())

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 type pickyStore struct {
@@ -74,7 +74,7 @@ func TestSendAbandonsMessageThatStoreRejects(t *testing.T) {
 }
 
 func TestMessageThatCannotBeStoredDoesNotBlockOtherMessages(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		store := &pickyStore{Memory: NewMemory(), refusal: errors.New("syntax error")}
 		store.Lose = func(m Message) bool { return m.Seq == 3 }
 		s, d := newChat(store)

@@ -72,7 +72,7 @@ func send(t *testing.T, s *Sender, d Draft) Message {
 }
 
 func TestMessageIsStoredOnceDespiteLostReplies(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		n, store := newNumbers(), NewMemory()
 		lost := 0
 		n.loseReply = func() bool { lost++; return lost%3 != 0 }
@@ -96,7 +96,7 @@ func TestMessageIsStoredOnceDespiteLostReplies(t *testing.T) {
 }
 
 func TestMessageLeftUnsentByDeadProcessIsStoredOnResume(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		n, store := newNumbers(), NewMemory()
 		s := &Sender{Numbers: n, Store: store}
 		send(t, s, draft("a", 1))
@@ -135,7 +135,7 @@ func TestMessageLeftUnsentByDeadProcessIsStoredOnResume(t *testing.T) {
 
 // The first attempt's reply is lost, and then a machine loss clears the deduplication cache.
 func TestNumberUnusedAfterLostReplyIsNotReportedAsLostMessage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		n, store := newNumbers(), NewMemory()
 		s := &Sender{Numbers: n, Store: store}
 		time.Sleep(time.Hour)
@@ -176,7 +176,7 @@ func msgOf(conv string, seq int64) Message {
 }
 
 func TestSyncReportsLostMessageButIgnoresCounterGap(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		n, store := newNumbers(), NewMemory()
 		store.Lose = func(m Message) bool { return m.Seq == 3 }
 		s := &Sender{Numbers: n, Store: store}
@@ -209,7 +209,7 @@ func TestSyncReportsLostMessageButIgnoresCounterGap(t *testing.T) {
 }
 
 func TestFollowReceivesMessagesAndMakesNoCallsWhenIdle(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		n, store := newNumbers(), NewMemory()
 		dev := newScreen(n, store)
 		rng := testenv.Rand(1, 1)

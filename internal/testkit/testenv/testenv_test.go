@@ -3,7 +3,6 @@ package testenv
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 )
 
@@ -14,7 +13,7 @@ func (*failure) Helper() {}
 func (f *failure) Fatalf(format string, args ...any) { f.message = fmt.Sprintf(format, args...) }
 
 func TestPollingEndsWhenTheConditionHolds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	Bubble(t, func(t *testing.T) {
 		for _, want := range []time.Duration{0, 37 * time.Millisecond, time.Second} {
 			start := time.Now()
 			if got := Eventually(t, time.Second, "time passes", func() bool { return time.Since(start) >= want }); got != want {
@@ -25,7 +24,7 @@ func TestPollingEndsWhenTheConditionHolds(t *testing.T) {
 }
 
 func TestPollingReportsTheLastErrorAndPacesSlowChecks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	Bubble(t, func(t *testing.T) {
 		var f failure
 		checks := 0
 		EventuallySucceeds(&f, time.Second, func() error {

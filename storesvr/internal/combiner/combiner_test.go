@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -29,7 +30,7 @@ func echo(seen func([]Batch)) Commit {
 func limit(batches, ops int) func() (int, int) { return func() (int, int) { return batches, ops } }
 
 func TestBusyCallersShareCommitsAndLoneCallerDoesNotWait(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		const callers, calls = 32, 50
 		var commits, shared atomic.Int32
 		c := New(echo(func(round []Batch) {
@@ -65,7 +66,7 @@ func TestBusyCallersShareCommitsAndLoneCallerDoesNotWait(t *testing.T) {
 }
 
 func TestOneLargeBatchDoesNotDelayTheNextCaller(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		c := New(echo(func([]Batch) {}), limit(100, 4096))
 		for _, callers := range []int{1, 20, 1} {
 			began, done := time.Now(), make(chan struct{})
@@ -78,7 +79,7 @@ func TestOneLargeBatchDoesNotDelayTheNextCaller(t *testing.T) {
 }
 
 func TestCombinedCommitsPreserveBatchOrderAndRespectSizeLimits(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		var rounds []string
 		c := New(echo(func(round []Batch) {
 			var ids []byte
@@ -127,7 +128,7 @@ func timeCall(c *Combiner) time.Duration {
 }
 
 func TestDistantCallersShareOneCommit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		const callers, calls, took, wayBack = 64, 100, 24 * time.Millisecond, 12 * time.Millisecond
 		commits := 0
 		c := slowCommits(took, func([]Batch) { commits++ })
@@ -149,7 +150,7 @@ func TestDistantCallersShareOneCommit(t *testing.T) {
 }
 
 func TestCallersOnAScheduleAreRarelyDelayed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		const calls, took = 2000, 100 * time.Millisecond
 		c := slowCommits(took, func([]Batch) {})
 		var total atomic.Int64

@@ -70,7 +70,7 @@ func run(t *testing.T, play func(r *rig)) {
 
 // runWithoutBackground is like run, but entries stay pending until another write takes them along.
 func runWithoutBackground(t *testing.T, play func(r *rig)) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		r := &rig{t: t, disk: &testDisk{InmemStore: raft.NewInmemStore()}, leads: true, members: []raft.Server{{ID: "a"}, {ID: "b"}, {ID: "c"}}}
 		must(t, r.disk.SetUint64([]byte(keyTerm), 3))
 		var err error
@@ -192,7 +192,7 @@ func TestOnlyAnIdleDiskIsTested(t *testing.T) {
 }
 
 func TestWriteTimeOfAnIdleDiskIsThatOfItsLastTest(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		d := newDisk()
 		write := func(took time.Duration) {
 			d.begin()

@@ -12,7 +12,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -107,7 +106,7 @@ func runOnFullDisk(t *testing.T, runs int) {
 	c := make(chan os.Signal, 1)
 	signal.Notify(c, syscall.SIGTERM)
 	signal.Stop(c)
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		full := fmt.Errorf("raft.db: %w", syscall.ENOSPC)
 		starts, began := 0, time.Now()
 		start := func(*zap.Logger) (*Running, error) {
@@ -151,7 +150,7 @@ func TestFailedServerExitsWithItsError(t *testing.T) {
 }
 
 func TestHungShutdownTimesOut(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		hangs := make(chan struct{})
 		defer close(hangs)
 		began := time.Now()
@@ -183,7 +182,7 @@ func TestStopGoesOnWhileItProgressesAndTellsSystemd(t *testing.T) {
 	testenv.Must(t, err)
 	defer socket.Close()
 	t.Setenv(socketVariable, "notify")
-	synctest.Test(t, func(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
 		const timeout = time.Second
 		start := time.Now()
 		err := stop(t.Context(), zap.NewNop(), &Running{Stop: func(ctx context.Context) error {

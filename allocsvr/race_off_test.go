@@ -1,5 +1,0 @@
-//go:build !race
-
-package allocsvr
-
-const raceEnabled = false

@@ -1,5 +1,0 @@
-//go:build !race
-
-package requestid
-
-const raceEnabled = false
