@@ -52,7 +52,8 @@ func lossTest(ctx context.Context, box *sandbox, d deployment, fill bench.Driver
 	return series, errors.Join(err, box.checkAlive())
 }
 
-// recordSeconds sends calls on a fixed schedule, and repeats each until it succeeds.
+// recordSeconds sends calls on a fixed schedule, and repeats each until it succeeds. Unlike in
+// bench.Run, the callers share the schedule, so one that waits for a lost key delays no other call.
 func recordSeconds(ctx context.Context, o *options, d bench.Driver) ([]second, error) {
 	latencies := make([][]time.Duration, (lossLead+o.lossDuration)/time.Second)
 	var mu sync.Mutex
@@ -63,15 +64,16 @@ func recordSeconds(ctx context.Context, o *options, d bench.Driver) ([]second, e
 	defer stop()
 	d = retrying(running, d)
 	var callers sync.WaitGroup
-	for range o.callers {
+	for caller := range o.callers {
 		callers.Go(func() {
+			random := rand.New(rand.NewPCG(1, uint64(caller)))
 			names, numbers := make([]string, 1), make([]uint64, 1)
 			for running.Err() == nil {
 				due := time.Duration(sent.Add(1)-1) * (time.Second / lossRate)
 				if wait := due - time.Since(began); wait > 0 && !notify.Pause(running, wait) {
 					return
 				}
-				names[0] = userName(rand.IntN(o.users))
+				names[0] = userName(random.IntN(o.users))
 				if d(names, numbers) != nil {
 					return
 				}

@@ -75,7 +75,7 @@ func comparisonCommand(o *options) *cobra.Command {
 	fs := cmd.Flags()
 	fs.StringSliceVar(&o.systems, "systems", systemNames(), "systems to measure")
 	fs.StringSliceVar(&o.workloads, "workloads", []string{"warm", "zipf", "chat", "new", killWorkload}, "any of "+strings.Join(workloadNames(), ", "))
-	fs.IntVar(&o.rounds, "rounds", 3, "how often each system is started and measured; steady: how often an empty one is, both before and after the full one; 0 also skips the restart")
+	fs.IntVar(&o.rounds, "rounds", 3, "how often each system is started and measured; steady: how often an empty one is, both before and after the full one, which may be 0")
 	fs.IntVar(&o.callers, "callers", 64, "number of concurrent callers")
 	fs.DurationVar(&o.duration, "duration", 10*time.Second, "measured time per workload and round")
 	fs.DurationVar(&o.warmup, "warmup", 300*time.Millisecond, "unmeasured time before each workload")

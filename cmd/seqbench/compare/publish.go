@@ -70,7 +70,9 @@ const (
 type publishOptions struct {
 	parts, without       []string
 	bin, data, out, root string
-	trial                bool
+	// reports has a folder for each part, with the files of a single comparison.
+	reports string
+	trial   bool
 	// repeat measures again what already has a result.
 	repeat bool
 }
@@ -90,7 +92,7 @@ func publishCommand() *cobra.Command {
 		Long: `Measure every published figure, and write the performance page, its chart and the
 READMEs' tables. Run it as root in the repository, on an idle machine.
 
-Each system's result is saved in --out at once, and another run measures only what is
+Each system's result is saved at once, and another run measures only what is
 missing or outdated.
 Nothing is published until all parts are complete, and from one machine and one build.`,
 		Args: cobra.NoArgs,
@@ -99,22 +101,20 @@ Nothing is published until all parts are complete, and from one machine and one 
 				return err
 			}
 			o.repeat = cmd.Flags().Changed("parts")
-			if !cmd.Flags().Changed("out") {
+			o.reports = o.out
+			if !cmd.Flags().Changed("out") && !o.trial {
 				o.out = filepath.Join(o.root, resultsPath)
-				if o.trial {
-					o.out = filepath.Join(o.root, "dist/performance")
-				}
 			}
 			return o.run(cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
 	fs := cmd.Flags()
-	fs.StringSliceVar(&o.parts, "parts", partNames(), "if given, parts to measure again; the others are read from --out, and all of them if this is empty")
+	fs.StringSliceVar(&o.parts, "parts", partNames(), "if given, parts to measure again; the others are read from the saved results, and all of them if this is empty")
 	fs.StringVar(&o.bin, "bin", "", "directory with seqsvr and seqctl (the script builds them by default)")
 	fs.StringVar(&o.data, "data", "/var/tmp", "directory for the servers' temporary data, on the disk to measure")
-	fs.StringVar(&o.out, "out", resultsPath, "directory for the parts' results")
+	fs.StringVar(&o.out, "out", "dist/performance", "directory for the parts' reports; if given, also for the results, instead of "+resultsPath)
 	fs.StringVar(&o.root, "root", ".", "the repository")
-	fs.BoolVar(&o.trial, "trial", false, "test the setup with tiny loads; the results and pages go to the folder trial in --out, by default in dist/performance")
+	fs.BoolVar(&o.trial, "trial", false, "test the setup with tiny loads; the results and pages go to the folder trial in --out")
 	fs.StringSliceVar(&o.without, "without", nil, "other systems to leave out of a trial")
 	return cmd
 }
@@ -142,7 +142,7 @@ func (o *publishOptions) run(ctx context.Context, stdout, progress io.Writer) er
 	target := o.root
 	if o.trial {
 		o.out = filepath.Join(o.out, "trial")
-		target = o.out
+		o.reports, target = o.out, o.out
 	}
 	if err := o.checkPrograms(ctx, progress); err != nil {
 		return err
@@ -169,6 +169,9 @@ func (o *publishOptions) run(ctx context.Context, stdout, progress io.Writer) er
 	figures, err := o.loadFigures()
 	if err != nil {
 		return fmt.Errorf("nothing is published: %w", err)
+	}
+	if err := figures.saveReports(o.reports); err != nil {
+		return err
 	}
 	files, err := figures.render(os.DirFS(o.root))
 	if err != nil {

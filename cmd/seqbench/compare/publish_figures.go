@@ -108,7 +108,7 @@ func (o *publishOptions) loadFigures() (*figures, error) {
 	if err := readJSON(filepath.Join(o.out, sdksFile), &f.SDKs); err != nil {
 		return nil, err
 	}
-	fields := map[string]**results{"inboxes": &f.Inboxes, "conversations": &f.Conversations, "kills": &f.Kills, "short": &f.Short, "cloud": &f.Cloud}
+	fields := f.byPart()
 	for _, p := range parts {
 		var systems []*systemResults
 		for _, name := range o.systemsOf(p) {
@@ -121,4 +121,20 @@ func (o *publishOptions) loadFigures() (*figures, error) {
 		}
 	}
 	return f, nil
+}
+
+func (f *figures) byPart() map[string]**results {
+	return map[string]**results{"inboxes": &f.Inboxes, "conversations": &f.Conversations, "kills": &f.Kills, "short": &f.Short, "cloud": &f.Cloud}
+}
+
+// saveReports writes each part as one comparison of all its systems.
+func (f *figures) saveReports(dir string) error {
+	for name, field := range f.byPart() {
+		report := **field
+		report.Flags = "" // they name a single system
+		if err := report.save(filepath.Join(dir, name)); err != nil {
+			return err
+		}
+	}
+	return writeJSON(filepath.Join(dir, sdksPart, sdksFile), f.SDKs)
 }

@@ -134,6 +134,29 @@ func TestPublishedFiguresHaveAllPeersWithTheBestFirst(t *testing.T) {
 	}
 }
 
+// Scripts written for 0.6.0 read these files.
+func TestEachPartHasAReportInTheDefaultDirectory(t *testing.T) {
+	root := measuredRepository(t, func(string, *results) {})
+	if err := os.CopyFS(filepath.Join(root, resultsPath), os.DirFS("results")); err != nil {
+		t.Fatal(err)
+	}
+	t.Chdir(root)
+	cmd := command()
+	cmd.SetOut(io.Discard)
+	if code := cli.Run(t.Context(), cmd, []string{"publish", "--parts="}, t.Output()); code != 0 {
+		t.Fatalf("exit %d", code)
+	}
+	for _, p := range parts {
+		var r results
+		if err := readJSON(filepath.Join("dist/performance", p.name, "comparison.json"), &r); err != nil || len(r.Systems) != len(p.systems) {
+			t.Errorf("%s: %d systems, want %d: %v", p.name, len(r.Systems), len(p.systems), err)
+		}
+	}
+	if text := contents(t, root, "dist/performance/sdks/sdks.json"); !strings.Contains(text, "| SDK |") {
+		t.Errorf("the SDKs' report has no table: %s", text)
+	}
+}
+
 func TestNothingIsPublishedFromIncompleteOrMixedResults(t *testing.T) {
 	for want, spoil := range map[string]func(*results){
 		"other flags":       func(r *results) { r.Flags = "--rounds 1" },

@@ -161,7 +161,7 @@ func (s *systemResults) runRounds(ctx context.Context, o *options, selected []wo
 	for round := rounds.first; round <= rounds.last; round++ {
 		for _, w := range selected {
 			d := driver
-			if w.hasRequestIDs() {
+			if w.requestIDs {
 				d = driverWithIDs
 			}
 			if d == nil {

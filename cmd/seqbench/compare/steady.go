@@ -150,7 +150,7 @@ func (r *steadyRun) runFull(ctx context.Context) error {
 	if err := r.measureRateAndLatency(ctx); err != nil {
 		return err
 	}
-	if r.store == nil || r.box.rounds == 0 {
+	if r.store == nil {
 		return nil
 	}
 	if err := r.measureRestart(ctx); err != nil {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
-	"strings"
 	"time"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/bench"
@@ -16,25 +15,25 @@ type workload struct {
 	Name  string `json:"name"`
 	Title string `json:"title"`
 	load  bench.Load
+	// requestIDs gives each number an ID, as an application would.
+	requestIDs bool
 }
 
 // The workloads run in this order. All names have the same length, and only the uids are used by more
 // than one workload.
 var workloads = []workload{
-	{"warm", "100,000 warm names", bench.Load{FirstKey: 1e10, Keys: 100_000, Touch: true}},
-	{"zipf", "Zipf over 2 million names, cold start", bench.Load{FirstKey: 2e10, Keys: 2_000_000, Dist: "zipf"}},
-	{"paced", "Zipf at 10,000/s", bench.Load{FirstKey: 3e10, Keys: 2_000_000, Dist: "zipf", Rate: 10_000}},
-	{"chat", "Chat", bench.Load{FirstKey: 4e10, Keys: 1_000_000, Dist: "zipf", Workload: "chat"}},
-	{"chat-paced", "Chat at 2,000/s", bench.Load{FirstKey: 6e10, Keys: 1_000_000, Dist: "zipf", Workload: "chat", Rate: 2000}},
-	{"chat-ids-paced", "Chat with request IDs at 2,000/s", bench.Load{FirstKey: 8e10, Keys: 1_000_000, Dist: "zipf", Workload: "chat", Rate: 2000}},
-	{"new", "Only new names", bench.Load{FirstKey: 5e10, Keys: 1 << 30, Dist: "unique", NoVerify: true}},
-	{"users-paced", "Many users at 20,000/s", bench.Load{FirstKey: usersFirstKey, UIDs: true, NoVerify: true, Rate: 20_000}},
-	{"users", "Many users", bench.Load{FirstKey: usersFirstKey, UIDs: true, NoVerify: true}},
-	{"users-ids-paced", "Many users with request IDs at 20,000/s", bench.Load{FirstKey: usersFirstKey, UIDs: true, NoVerify: true, Rate: 20_000}},
-	{"users-ids", "Many users with request IDs", bench.Load{FirstKey: usersFirstKey, UIDs: true, NoVerify: true}},
+	{Name: "warm", Title: "100,000 warm names", load: bench.Load{FirstKey: 1e10, Keys: 100_000, Touch: true}},
+	{Name: "zipf", Title: "Zipf over 2 million names, cold start", load: bench.Load{FirstKey: 2e10, Keys: 2_000_000, Dist: "zipf"}},
+	{Name: "paced", Title: "Zipf at 10,000/s", load: bench.Load{FirstKey: 3e10, Keys: 2_000_000, Dist: "zipf", Rate: 10_000}},
+	{Name: "chat", Title: "Chat", load: bench.Load{FirstKey: 4e10, Keys: 1_000_000, Dist: "zipf", Workload: "chat"}},
+	{Name: "chat-paced", Title: "Chat at 2,000/s", load: bench.Load{FirstKey: 6e10, Keys: 1_000_000, Dist: "zipf", Workload: "chat", Rate: 2000}},
+	{Name: "chat-ids-paced", Title: "Chat with request IDs at 2,000/s", requestIDs: true, load: bench.Load{FirstKey: 8e10, Keys: 1_000_000, Dist: "zipf", Workload: "chat", Rate: 2000}},
+	{Name: "new", Title: "Only new names", load: bench.Load{FirstKey: 5e10, Keys: 1 << 30, Dist: "unique", NoVerify: true}},
+	{Name: "users-paced", Title: "Many users at 20,000/s", load: bench.Load{FirstKey: usersFirstKey, UIDs: true, NoVerify: true, Rate: 20_000}},
+	{Name: "users", Title: "Many users", load: bench.Load{FirstKey: usersFirstKey, UIDs: true, NoVerify: true}},
+	{Name: "users-ids-paced", Title: "Many users with request IDs at 20,000/s", requestIDs: true, load: bench.Load{FirstKey: usersFirstKey, UIDs: true, NoVerify: true, Rate: 20_000}},
+	{Name: "users-ids", Title: "Many users with request IDs", requestIDs: true, load: bench.Load{FirstKey: usersFirstKey, UIDs: true, NoVerify: true}},
 }
-
-func (w workload) hasRequestIDs() bool { return strings.Contains(w.Name, "-ids") }
 
 func workloadNames() (names []string) {
 	for _, w := range workloads {
