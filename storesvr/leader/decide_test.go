@@ -137,6 +137,7 @@ func TestHandoverStartsOnlyIfBothSessionsAreConnected(t *testing.T) {
 	for gone := range terms.SessionID(3) {
 		s := newSituation(1, 1, 1, 1)
 		s.join(2)
+		s.loads[1] = &load{}
 		s.force = true
 		delete(s.attached, gone)
 		d := decide(s)
@@ -151,6 +152,7 @@ func TestOnlyManualRebalanceGivesSectionsToNodeThatRecentlyFailed(t *testing.T) 
 		s := newSituation(1, 1, 1, 1, 1, 1, 1, 1)
 		s.join(2)
 		s.holdOff = func(node string) bool { return node == s.meta.Sessions[2].Node }
+		s.loads[1] = &load{}
 		s.force = force
 		if d := decide(s); (len(d.revoke) == 4) != force {
 			t.Errorf("force %v: %+v", force, d.revoke)
@@ -235,6 +237,24 @@ func TestHandoversWaitUntilEarlierOnesAreServed(t *testing.T) {
 	step("before the acceptance", 0)
 	s.meta.Sections[0].Packed, s.meta.Parcels = false, nil
 	step("afterwards", 1)
+}
+
+func TestSectionsOfUnknownSizeMoveOneAtATime(t *testing.T) {
+	s := newSituation(1, 1, 1)
+	s.join(2)
+	s.meta.Sessions[1].Leaving = true
+	first := decide(s).revoke
+	if len(first) != 1 {
+		t.Fatalf("before the first heartbeat: revoked %v, want one section", first)
+	}
+	s.moves[first[0].section] = first[0]
+	if more := decide(s).revoke; len(more) != 0 {
+		t.Fatalf("while that one moves: revoked %v", more)
+	}
+	s.loads[1] = &load{}
+	if rest := decide(s).revoke; len(rest) != 2 {
+		t.Errorf("after the heartbeat: revoked %v, want both other sections", rest)
+	}
 }
 
 func TestBalancingGivesWayToCallers(t *testing.T) {

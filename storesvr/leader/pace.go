@@ -61,6 +61,13 @@ func (s *situation) paceHandovers(d *decision, sections []placement.Section, awa
 	if s.callersWait && !awaited {
 		limit = bulk.BusyKeys
 	}
+	// A new leader knows no section's size until its owner's first heartbeat.
+	weight := func(sec *placement.Section) uint64 {
+		if s.loads[sec.Owner] == nil {
+			return limit
+		}
+		return sec.Keys
+	}
 	var moving uint64
 	_, behind := loading(s.meta)
 	for _, keys := range behind {
@@ -68,7 +75,7 @@ func (s *situation) paceHandovers(d *decision, sections []placement.Section, awa
 	}
 	for i := range sections {
 		if sections[i].Moving && sections[i].To != 0 {
-			moving += sections[i].Keys
+			moving += weight(&sections[i])
 		}
 	}
 	var now []move
@@ -80,7 +87,7 @@ func (s *situation) paceHandovers(d *decision, sections []placement.Section, awa
 		case moving >= limit:
 			continue
 		default:
-			moving += sec.Keys
+			moving += weight(sec)
 		}
 		now = append(now, m)
 	}
