@@ -358,3 +358,15 @@ func TestResidentKeysAreEvictedWhenMemoryRunsShort(t *testing.T) {
 		}
 	})
 }
+
+func TestReportedCapacityEndsWhereKeysAreEvictedOrSpilled(t *testing.T) {
+	for highWater, pages := range map[int]int64{50: 128, 99: 230, -1: 230} {
+		inRig(t, storetest.Config{Auto: true, Sections: 64}, func(r *rig) {
+			a := r.boot("a1", resident, func(c *Config) { c.ArenaMaxBytes, c.ArenaHighWater = 2<<20, highWater })
+			time.Sleep(2 * reportEvery)
+			if got := a.report.Load().ArenaCapacityBytes; got != pages*4096 {
+				t.Errorf("high water %d: %d bytes, want %d pages", highWater, got, pages)
+			}
+		})
+	}
+}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/parcel"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -72,7 +73,7 @@ func (s *Server) currentReport() *seqpb.NodeReport {
 }
 
 // residentBytes returns what the keys of resident spaces take of the arena, and how much keys may take
-// before some are evicted.
+// before some are evicted or spilled.
 func (s *Server) residentBytes() (used, capacity int64) {
 	sv := s.serving.Load()
 	if sv == nil {
@@ -85,9 +86,11 @@ func (s *Server) residentBytes() (used, capacity int64) {
 		}
 	}
 	_, _, pages := s.arena.Usage()
+	percent := parcel.LoadPercent
 	if s.cfg.ArenaHighWater > 0 {
-		pages = pages * int64(s.cfg.ArenaHighWater) / 100
+		percent = min(percent, s.cfg.ArenaHighWater)
 	}
+	pages = pages * int64(percent) / 100
 	return used, pages * arena.PageWords * 8
 }
 

@@ -16,6 +16,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
+// LoadPercent is how much of an arena counters may fill before further parts are spilled.
+const LoadPercent = 90
+
 const (
 	// PartKeys is the maximum number of counters in a part.
 	PartKeys = 4096
