@@ -252,7 +252,7 @@ func (w *walk) checkCounters() {
 }
 
 func TestRequestIDsLastTheirWindowThroughIdlePeriodsPausesAndMigrations(t *testing.T) {
-	testenv.Slow(t)
+	testenv.Long(t)
 	t.Parallel()
 	for seed := *fromFlag; seed < *fromFlag+2; seed++ {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {

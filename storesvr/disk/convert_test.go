@@ -111,7 +111,7 @@ func newestSnapshot(t *testing.T, dir string) (index uint64, stream []byte) {
 // Replicas convert their files at different log indexes. They stay identical only if replaying the
 // converted log produces the same state as converting the state file.
 func TestReplayingUpgradedLogYieldsSameStateAsUpgradedStateFile(t *testing.T) {
-	testenv.Slow(t)
+	testenv.Long(t)
 	for _, name := range fixtures.Names(t, "*") {
 		t.Run(name, func(t *testing.T) {
 			for _, dir := range storeDirs(t, name) {

@@ -350,7 +350,7 @@ func corruptionTrials(t *testing.T) int {
 // After random bytes in a stopped node's files are corrupted, the node must either report an error
 // or have lost nothing, even after further writes.
 func TestCorruptionInClosedFilesIsDetectedOrHarmless(t *testing.T) {
-	testenv.Slow(t)
+	testenv.Long(t)
 	s := newDirFixture(t)
 	names := slices.Sorted(maps.Keys(s.files))
 	names = slices.DeleteFunc(names, func(n string) bool { return len(s.files[n]) == 0 })
@@ -397,7 +397,7 @@ func TestCorruptionInClosedFilesIsDetectedOrHarmless(t *testing.T) {
 }
 
 func TestCorruptionInOpenFilesIsDetectedOrHarmless(t *testing.T) {
-	testenv.Slow(t)
+	testenv.Long(t)
 	s := newDirFixture(t)
 	found, harmless := map[string]int{}, map[string]int{}
 	r := testenv.Rand(5, 6)
@@ -436,7 +436,7 @@ func TestCorruptionInOpenFilesIsDetectedOrHarmless(t *testing.T) {
 
 // A corrupt child pointer can lead to any page, including a stale page or a page of another bucket.
 func TestLookupDetectsCorruptChildPointer(t *testing.T) {
-	testenv.Slow(t)
+	testenv.Long(t)
 	s := newDirFixture(t)
 	dir := t.TempDir()
 	s.write(t, dir, "", nil)
