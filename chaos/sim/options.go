@@ -222,5 +222,8 @@ func (o Options) inTwoSets() Options {
 	o.Faults = withMoves(o.Faults)
 	o.PartKeys = pick(1, 2, 4, 20)
 	o.FreezeTimeout = time.Duration(pick(300, 1000, 3000)) * time.Millisecond
+	// A frozen chunk needs four commits in a row: the batch in flight, the release, its confirmation and
+	// the seal. Each may first wait for another write. With less time, every attempt can be aborted.
+	o.FreezeTimeout = max(o.FreezeTimeout, 4*2*(o.speeds.writeMax+o.speeds.roundTripMax))
 	return o
 }
