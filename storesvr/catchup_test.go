@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -129,6 +130,14 @@ func TestFollowerRejectsDelayedDuplicateSnapshot(t *testing.T) {
 	simulateOver(t, 3, func(c *Config) { c.SnapshotThreshold, c.SnapshotInterval, c.TrailingLogs = 20, time.Second, 5 }, func(tr *raft.InmemTransport) raft.Transport { return installWire{tr, &last} }, func(t *testing.T, g *group) {
 		w := newWriter(t, g.leader())
 		f := g.follower()
+		// With a newer snapshot of its own, the follower would reject the copy without looking at
+		// its applied index.
+		synctest.Wait() // the store changes these settings too
+		settings := f.group.Raft().ReloadableConfig()
+		settings.SnapshotInterval = time.Hour
+		if err := f.group.Raft().ReloadConfig(settings); err != nil {
+			t.Fatal(err)
+		}
 		g.setCut(f.cfg.ID, true)
 		for i := range uint64(100) {
 			w.extend(i, i+1, 100)
