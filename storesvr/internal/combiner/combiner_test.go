@@ -132,11 +132,13 @@ func TestDistantCallersShareOneCommit(t *testing.T) {
 		const callers, calls, took, wayBack = 64, 100, 24 * time.Millisecond, 12 * time.Millisecond
 		commits := 0
 		c := slowCommits(took, func([]Batch) { commits++ })
+		// All callers stop together. Otherwise the few that missed most commits would finish alone.
+		var sent atomic.Int64
 		var wg sync.WaitGroup
 		for id := range callers {
 			wg.Go(func() {
 				time.Sleep(time.Duration(id) * 2 * took / callers)
-				for range calls {
+				for sent.Add(1) <= callers*calls {
 					timeCall(c)
 					time.Sleep(wayBack)
 				}
@@ -144,7 +146,7 @@ func TestDistantCallersShareOneCommit(t *testing.T) {
 		}
 		wg.Wait()
 		if commits > calls*5/4 {
-			t.Errorf("%d commits for %d calls of each caller", commits, calls)
+			t.Errorf("%d commits for %d calls per caller", commits, calls)
 		}
 	})
 }
