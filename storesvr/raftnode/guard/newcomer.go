@@ -131,7 +131,7 @@ func (n *Newcomer) run() {
 
 func (n *Newcomer) handleHeartbeat(rpc raft.RPC) {
 	if err := n.checkRequest(rpc.Command); err != nil {
-		rpc.Respond(nil, err)
+		reject(rpc, err)
 		return
 	}
 	n.mu.Lock()
@@ -141,7 +141,7 @@ func (n *Newcomer) handleHeartbeat(rpc raft.RPC) {
 		f(rpc)
 		return
 	}
-	rpc.Respond(nil, errStillQuiet)
+	reject(rpc, errStillQuiet)
 }
 
 func (n *Newcomer) handleRPC(rpc raft.RPC) {
@@ -154,7 +154,7 @@ func (n *Newcomer) handleRPC(rpc raft.RPC) {
 			// The leader streams a snapshot even if it is rejected, so read and discard the data.
 			_, _ = io.Copy(io.Discard, rpc.Reader)
 		}
-		rpc.Respond(nil, err)
+		reject(rpc, err)
 		return
 	}
 	if snap, ok := rpc.Command.(*raft.InstallSnapshotRequest); ok {
@@ -170,7 +170,7 @@ func (n *Newcomer) handleRPC(rpc raft.RPC) {
 	}
 	inner := make(chan raft.RPCResponse, 1)
 	if !n.pass(raft.RPC{Command: q, RespChan: inner}) {
-		rpc.Respond(nil, errRaftStopped)
+		reject(rpc, errRaftStopped)
 		return
 	}
 	select {
@@ -180,8 +180,18 @@ func (n *Newcomer) handleRPC(rpc raft.RPC) {
 		}
 		rpc.RespChan <- a
 	case <-n.stop:
-		rpc.Respond(nil, errRaftStopped)
+		reject(rpc, errRaftStopped)
 	}
+}
+
+// reject answers a request with an error. AppendEntries gets an empty response too, because the
+// pipeline of Raft's in-memory transport panics without one.
+func reject(rpc raft.RPC, err error) {
+	var response any
+	if _, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
+		response = &raft.AppendEntriesResponse{}
+	}
+	rpc.Respond(response, err)
 }
 
 func (n *Newcomer) followSender(cmd any) error {

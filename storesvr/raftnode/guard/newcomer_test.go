@@ -48,7 +48,13 @@ func TestRecoveringNodeDoesNotVoteUntilCaughtUp(t *testing.T) {
 		ask := func(cmd any) error {
 			c := make(chan raft.RPCResponse, 1)
 			in.c <- raft.RPC{Command: cmd, RespChan: c}
-			return (<-c).Error
+			reply := <-c
+			if _, ok := cmd.(*raft.AppendEntriesRequest); ok {
+				if r, ok := reply.Response.(*raft.AppendEntriesResponse); !ok || r.Success != (reply.Error == nil) {
+					t.Errorf("AppendEntries was answered with %+v", reply)
+				}
+			}
+			return reply.Error
 		}
 		expect := func(what string, want error, cmd any) {
 			t.Helper()
