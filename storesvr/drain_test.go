@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/parcel"
@@ -51,6 +52,7 @@ func TestDrainMovesAllSectionsWithoutGaps(t *testing.T) {
 		if !last.Done || last.Moved != 8 || last.Remaining != 0 || last.Lost != 0 || last.Refusal != nil {
 			t.Fatalf("%+v", last)
 		}
+		synctest.Wait() // the last directive is on its way to the new owner
 		if r := b.extend(k, 10); r.Floor != 57 || r.HoleTo != 0 {
 			t.Fatalf("%+v", r)
 		}
