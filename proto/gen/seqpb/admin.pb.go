@@ -328,6 +328,12 @@ type SetStatus struct {
 
 	// How long their request IDs are kept, if memory limits shorten that time; otherwise 0.
 	ShortRequestWindowMs uint64 `protobuf:"varint,41,opt,name=short_request_window_ms" json:"short_request_window_ms,omitempty"`
+
+	// How long this leader has known the oldest loss whose gaps are not recorded yet; 0 if there is none.
+	UnsettledMs uint64 `protobuf:"varint,42,opt,name=unsettled_ms" json:"unsettled_ms,omitempty"`
+
+	// The epochs that such losses have ended, over all sections.
+	UnsettledEpochs uint32 `protobuf:"varint,43,opt,name=unsettled_epochs" json:"unsettled_epochs,omitempty"`
 }
 
 func (x *SetStatus) Reset() { *x = SetStatus{} }
@@ -472,6 +478,20 @@ func (x *SetStatus) GetExactSpaces() []string {
 func (x *SetStatus) GetShortRequestWindowMs() uint64 {
 	if x != nil {
 		return x.ShortRequestWindowMs
+	}
+	return 0
+}
+
+func (x *SetStatus) GetUnsettledMs() uint64 {
+	if x != nil {
+		return x.UnsettledMs
+	}
+	return 0
+}
+
+func (x *SetStatus) GetUnsettledEpochs() uint32 {
+	if x != nil {
+		return x.UnsettledEpochs
 	}
 	return 0
 }

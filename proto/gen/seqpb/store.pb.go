@@ -138,6 +138,10 @@ type Hello struct {
 
 	// The highest cluster version that this binary supports; 0 means 1.
 	MaxVersion uint32 `protobuf:"varint,18,opt,name=max_version" json:"max_version,omitempty"`
+
+	// If not 0, this is only a claim: the process is still starting, and asks the leader not to expire
+	// the session for up to this long. Releases up to 0.7.0 resume the session instead.
+	ClaimMs uint32 `protobuf:"varint,19,opt,name=claim_ms" json:"claim_ms,omitempty"`
 }
 
 func (x *Hello) Reset() { *x = Hello{} }
@@ -261,6 +265,13 @@ func (x *Hello) GetStarted() bool {
 func (x *Hello) GetMaxVersion() uint32 {
 	if x != nil {
 		return x.MaxVersion
+	}
+	return 0
+}
+
+func (x *Hello) GetClaimMs() uint32 {
+	if x != nil {
+		return x.ClaimMs
 	}
 	return 0
 }
@@ -782,6 +793,9 @@ type SessionDown struct {
 
 	// The Set's cluster version, with the Welcome and when it changes.
 	ClusterVersion uint32 `protobuf:"varint,9,opt,name=cluster_version" json:"cluster_version,omitempty"`
+
+	// The only answer to a claim that was accepted: when to repeat it.
+	ClaimAgainMs uint32 `protobuf:"varint,10,opt,name=claim_again_ms" json:"claim_again_ms,omitempty"`
 }
 
 func (x *SessionDown) Reset() { *x = SessionDown{} }
@@ -849,6 +863,13 @@ func (x *SessionDown) GetHeld() []*KeyRef {
 func (x *SessionDown) GetClusterVersion() uint32 {
 	if x != nil {
 		return x.ClusterVersion
+	}
+	return 0
+}
+
+func (x *SessionDown) GetClaimAgainMs() uint32 {
+	if x != nil {
+		return x.ClaimAgainMs
 	}
 	return 0
 }
