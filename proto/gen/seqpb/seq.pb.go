@@ -422,6 +422,9 @@ type CurrentRequest struct {
 
 	// As in AllocRequest.
 	Incremental bool `protobuf:"varint,10,opt,name=incremental" json:"incremental,omitempty"`
+
+	// Empty, or for each key the last number that a reader has. The reply then has in_holes.
+	Last []uint64 `protobuf:"varint,12,rep,packed,name=last" json:"last,omitempty"`
 }
 
 func (x *CurrentRequest) Reset() { *x = CurrentRequest{} }
@@ -479,6 +482,13 @@ func (x *CurrentRequest) GetIncremental() bool {
 	return false
 }
 
+func (x *CurrentRequest) GetLast() []uint64 {
+	if x != nil {
+		return x.Last
+	}
+	return nil
+}
+
 type CurrentReply struct {
 	// The last number issued for each key; 0 for none yet.
 	Current    []uint64    `protobuf:"varint,1,rep,packed,name=current" json:"current,omitempty"`
@@ -494,6 +504,10 @@ type CurrentReply struct {
 	// As in AllocReply.
 	Index []uint32 `protobuf:"varint,9,rep,packed,name=index" json:"index,omitempty"`
 	More  bool     `protobuf:"varint,10,opt,name=more" json:"more,omitempty"`
+
+	// If the request has last: for each key, how many of the numbers after it lie in declared gaps,
+	// or -1 if the gaps were not read. Releases up to 0.7.0 leave it empty. Ask Gaps in both cases.
+	InHoles []int64 `protobuf:"varint,12,rep,packed,name=in_holes" json:"in_holes,omitempty"`
 }
 
 func (x *CurrentReply) Reset() { *x = CurrentReply{} }
@@ -556,6 +570,13 @@ func (x *CurrentReply) GetMore() bool {
 		return x.More
 	}
 	return false
+}
+
+func (x *CurrentReply) GetInHoles() []int64 {
+	if x != nil {
+		return x.InHoles
+	}
+	return nil
 }
 
 // AdvanceRequest names keys of one space, as AllocRequest does.

@@ -1457,6 +1457,9 @@ type ReadRequest struct {
 
 	// Selects the keys by a scan instead. The reply then has only `granted`.
 	Granted *GrantedScan `protobuf:"bytes,5,opt,name=granted" json:"granted,omitempty"`
+
+	// Also return the keys' gaps.
+	WithGaps bool `protobuf:"varint,10,opt,name=with_gaps" json:"with_gaps,omitempty"`
 }
 
 func (x *ReadRequest) Reset() { *x = ReadRequest{} }
@@ -1498,6 +1501,13 @@ func (x *ReadRequest) GetGranted() *GrantedScan {
 		return x.Granted
 	}
 	return nil
+}
+
+func (x *ReadRequest) GetWithGaps() bool {
+	if x != nil {
+		return x.WithGaps
+	}
+	return false
 }
 
 // GrantedScan selects the keys of one space for which a session holds a reservation that follows a gap.
@@ -1585,6 +1595,13 @@ type ReadReply struct {
 	// As in CurrentReply.
 	Presence []uint32     `protobuf:"varint,4,rep,packed,name=presence" json:"presence,omitempty"`
 	Granted  *GrantedPage `protobuf:"bytes,5,opt,name=granted" json:"granted,omitempty"`
+
+	// Set if gaps lists the keys' gaps, without their causes. Releases up to 0.7.0 never set it.
+	WithGaps bool   `protobuf:"varint,10,opt,name=with_gaps" json:"with_gaps,omitempty"`
+	Gaps     []*Gap `protobuf:"bytes,11,rep,name=gaps" json:"gaps,omitempty"`
+
+	// As in ExecuteReply.
+	CallersWaiting bool `protobuf:"varint,12,opt,name=callers_waiting" json:"callers_waiting,omitempty"`
 }
 
 func (x *ReadReply) Reset() { *x = ReadReply{} }
@@ -1626,6 +1643,27 @@ func (x *ReadReply) GetGranted() *GrantedPage {
 		return x.Granted
 	}
 	return nil
+}
+
+func (x *ReadReply) GetWithGaps() bool {
+	if x != nil {
+		return x.WithGaps
+	}
+	return false
+}
+
+func (x *ReadReply) GetGaps() []*Gap {
+	if x != nil {
+		return x.Gaps
+	}
+	return nil
+}
+
+func (x *ReadReply) GetCallersWaiting() bool {
+	if x != nil {
+		return x.CallersWaiting
+	}
+	return false
 }
 
 type ReadGapsRequest struct {
