@@ -10,8 +10,12 @@ package openim
 import (
 	"context"
 	"crypto/rand"
+	"errors"
+	"time"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/rediskey"
 )
 
 // Sequences issues the sequence numbers of conversations. It is safe for concurrent use.
@@ -34,9 +38,21 @@ func New(c *client.Client, space string, mins MinSeqs) *Sequences {
 	return &Sequences{client: c, space: space, mins: mins}
 }
 
+// key returns a conversation's counter. Two user IDs of 64 characters make an ID that is too long for
+// a name, so it gets the name that seqctl's import and export derive for it.
+func (s *Sequences) key(conversationID string) client.Key {
+	return client.Name(s.space, string(rediskey.Name([]byte(conversationID))))
+}
+
+// retryPause separates the calls of one Malloc. Each call has its own retries and backoff.
+const retryPause = 50 * time.Millisecond
+
 // Malloc allocates a block of consecutive numbers for a conversation, and returns the number just
 // before the block. If it returns n, the block is n+1 to n+size. A size of 0 only reads the
 // counter.
+//
+// OpenIM drops messages that it has acknowledged if this call fails. Malloc therefore waits out any
+// outage, until ctx ends or the client is closed.
 func (s *Sequences) Malloc(ctx context.Context, conversationID string, size int64) (int64, error) {
 	if size == 0 {
 		return s.GetMaxSeq(ctx, conversationID)
@@ -44,20 +60,31 @@ func (s *Sequences) Malloc(ctx context.Context, conversationID string, size int6
 	// With a request ID, the SDK can retry after a lost reply without skipping numbers.
 	var id [16]byte
 	_, _ = rand.Read(id[:])
-	r, err := s.client.AllocN(ctx, client.Name(s.space, conversationID), size, client.WithRequestID(id))
-	return r.Prev, err
+	for {
+		// A distant deadline would do without this loop, but Client.Close would wait for it.
+		r, err := s.client.AllocN(ctx, s.key(conversationID), size, client.WithRequestID(id))
+		if err == nil || permanent(err) || !notify.Pause(ctx, retryPause) {
+			return r.Prev, err
+		}
+	}
+}
+
+// permanent reports whether waiting cannot cure an error.
+func permanent(err error) bool {
+	return errors.Is(err, client.ErrInvalidArgument) || errors.Is(err, client.ErrExhausted) ||
+		errors.Is(err, client.ErrUnauthorized) || errors.Is(err, client.ErrClosed)
 }
 
 // GetMaxSeq returns the last number allocated for a conversation, or 0 if there is none.
 func (s *Sequences) GetMaxSeq(ctx context.Context, conversationID string) (int64, error) {
-	return s.client.Current(ctx, client.Name(s.space, conversationID))
+	return s.client.Current(ctx, s.key(conversationID))
 }
 
 // GetMaxSeqs is GetMaxSeq for many conversations in one call.
 func (s *Sequences) GetMaxSeqs(ctx context.Context, conversationIDs []string) (map[string]int64, error) {
 	keys := make([]client.Key, len(conversationIDs))
 	for i, id := range conversationIDs {
-		keys[i] = client.Name(s.space, id)
+		keys[i] = s.key(id)
 	}
 	readings, err := s.client.CurrentMany(ctx, keys)
 	if err != nil {
@@ -74,7 +101,7 @@ func (s *Sequences) GetMaxSeqs(ctx context.Context, conversationIDs []string) (m
 // conversation that is already beyond seq is left unchanged, without an error. The numbers up to
 // seq count as issued, not as a gap.
 func (s *Sequences) SetMaxSeq(ctx context.Context, conversationID string, seq int64) error {
-	results, err := s.client.AdvanceMany(ctx, []client.Target{{Key: client.Name(s.space, conversationID), To: seq, Issued: true}})
+	results, err := s.client.AdvanceMany(ctx, []client.Target{{Key: s.key(conversationID), To: seq, Issued: true}})
 	if len(results) == 1 {
 		return results[0].Err
 	}

@@ -3,9 +3,11 @@ package openim_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/clienttest"
@@ -127,11 +129,62 @@ func TestClusterErrorsAreReturnedToCaller(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		c, s := sequences(t)
 		c.Fail(client.Name("conv", "sg_1"), client.KindBusy)
-		if _, err := s.Malloc(t.Context(), "sg_1", 1); !errors.Is(err, client.ErrBusy) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if _, err := s.Malloc(ctx, "sg_1", 1); err == nil || ctx.Err() == nil {
 			t.Errorf("Malloc: %v", err)
 		}
 		if got, err := s.GetMaxSeqs(t.Context(), []string{"sg_1", "sg_2"}); err == nil {
 			t.Errorf("GetMaxSeqs: %v", got)
+		}
+	})
+}
+
+func TestMallocOutlastsAnOutageAndWastesNoNumber(t *testing.T) {
+	for _, kind := range []client.Kind{client.KindUnavailable, client.KindNotReady, client.KindBusy, client.KindUnknownResult} {
+		testenv.Bubble(t, func(t *testing.T) {
+			c, s := sequences(t)
+			key := client.Name("conv", "sg_1")
+			c.Fail(key, kind)
+			time.AfterFunc(4*client.DefaultBudget, func() { c.Heal(key) })
+			expect(t, fmt.Sprint(kind), 0)(s.Malloc(t.Context(), "sg_1", 3))
+			expect(t, "the counter", 3)(s.GetMaxSeq(t.Context(), "sg_1"))
+		})
+	}
+}
+
+func TestMallocFailsIfWaitingCannotHelp(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		cluster := clienttest.Start(t, 1)
+		c, key := cluster.Client(t), client.Name("conv", "sg_1")
+		s := openim.New(c, "conv", mongo{})
+		for kind, want := range map[client.Kind]error{client.KindUnauthorized: client.ErrUnauthorized, client.KindExhausted: client.ErrExhausted} {
+			cluster.Fail(key, kind)
+			if _, err := s.Malloc(t.Context(), "sg_1", 1); !errors.Is(err, want) {
+				t.Errorf("got %v, want %v", err, want)
+			}
+		}
+		cluster.Fail(key, client.KindUnavailable)
+		time.AfterFunc(time.Second, func() { c.Close() })
+		if _, err := s.Malloc(t.Context(), "sg_1", 1); !errors.Is(err, client.ErrClosed) {
+			t.Errorf("with a closed client: %v", err)
+		}
+	})
+}
+
+func TestLongConversationIDsHaveTheirOwnCounters(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		_, s := sequences(t)
+		ctx, first, second := t.Context(), fmt.Sprintf("si_%064d_%064d", 1, 2), fmt.Sprintf("si_%064d_%064d", 1, 3)
+		if err := s.SetMaxSeq(ctx, first, 7); err != nil {
+			t.Fatal(err)
+		}
+		expect(t, "the first", 7)(s.Malloc(ctx, first, 1))
+		expect(t, "the second", 0)(s.Malloc(ctx, second, 2))
+		expect(t, "a read", 8)(s.GetMaxSeq(ctx, first))
+		got, err := s.GetMaxSeqs(ctx, []string{first, second, "sg_1"})
+		if want := map[string]int64{first: 8, second: 2, "sg_1": 0}; err != nil || !maps.Equal(got, want) {
+			t.Errorf("%v, %v, want %v", got, err, want)
 		}
 	})
 }

@@ -12,71 +12,32 @@ import (
 
 	"github.com/seqsvr/seqsvr/client/clienttest"
 	"github.com/seqsvr/seqsvr/client/openim"
-	"github.com/seqsvr/seqsvr/client/openim/internal/database"
+	"github.com/seqsvr/seqsvr/client/openim/internal/numbers"
 	"github.com/seqsvr/seqsvr/internal/testkit/redistest"
 )
 
-type numbers struct {
-	*openim.Sequences
-	rdb redis.UniversalClient
-}
-
-// Malloc records the time first, so that a Redis failure wastes no number.
-func (n numbers) Malloc(ctx context.Context, id string, size int64) (int64, error) {
-	if size > 0 {
-		if err := n.rdb.Set(ctx, "SEQ_TIME:"+id, time.Now().UnixMilli(), 365*24*time.Hour).Err(); err != nil {
-			return 0, err
-		}
-	}
-	return n.Sequences.Malloc(ctx, id, size)
-}
-
-func (n numbers) GetMaxSeqsWithTime(ctx context.Context, ids []string) (map[string]database.SeqTime, error) {
-	seqs, err := n.GetMaxSeqs(ctx, ids)
-	if err != nil {
-		return nil, err
-	}
-	pipe, times := n.rdb.Pipeline(), map[string][]*redis.StringCmd{}
-	for id := range seqs { // OpenIM's own entry has the time from before the switch
-		times[id] = []*redis.StringCmd{pipe.Get(ctx, "SEQ_TIME:"+id), pipe.HGet(ctx, "MALLOC_SEQ:"+id, "TIME")}
-	}
-	_, _ = pipe.Exec(ctx) // each command has its own error
-	out := map[string]database.SeqTime{}
-	for id, seq := range seqs {
-		for _, reply := range times[id] {
-			ms, err := reply.Int64()
-			if err != nil && !errors.Is(err, redis.Nil) {
-				return nil, err
-			}
-			out[id] = database.SeqTime{Seq: seq, Time: max(ms, out[id].Time)}
-		}
-	}
-	return out, nil
-}
-
-func (n numbers) GetMaxSeqWithTime(ctx context.Context, id string) (database.SeqTime, error) {
-	all, err := n.GetMaxSeqsWithTime(ctx, []string{id})
-	return all[id], err
-}
-
-func (n numbers) GetCacheMaxSeqWithTime(ctx context.Context, ids []string) (map[string]database.SeqTime, error) {
-	return n.GetMaxSeqsWithTime(ctx, ids)
-}
-
 func TestOpenIMExampleInDocsMatchesTestedCode(t *testing.T) {
 	page, pageErr := os.ReadFile("../../docs/use/openim.md")
-	source, err := os.ReadFile("recipe_test.go")
-	_, recipe, found := strings.Cut(string(page), "```go\n")
-	if recipe, _, _ = strings.Cut(recipe, "```"); !found || !strings.Contains(string(source), recipe) {
-		t.Errorf("docs/use/openim.md has other code than this file (%v)", errors.Join(pageErr, err))
+	source, err := os.ReadFile("internal/numbers/numbers.go")
+	_, recipe, _ := strings.Cut(string(page), "```go\n")
+	recipe, _, _ = strings.Cut(recipe, "```")
+	recipe = strings.Replace(recipe, "\t\"github.com/openimsdk/open-im-server/v3/pkg/common/storage/database\"\n", "", 1)
+	tested := strings.Replace(string(source), "\t\"github.com/seqsvr/seqsvr/client/openim/internal/database\"\n", "", 1)
+	if recipe == "" || recipe != tested {
+		t.Errorf("docs/use/openim.md has other code than internal/numbers (%v)", errors.Join(pageErr, err))
 	}
 }
 
 func TestOpenIMExampleReportsTimeOfLastMessage(t *testing.T) {
-	ctx, server := t.Context(), redistest.Start(t)
+	ctx, server, cluster := t.Context(), redistest.Start(t), clienttest.Listen(t, 1)
 	rdb := redis.NewClient(&redis.Options{Addr: server.Addr})
 	defer rdb.Close()
-	n := numbers{openim.New(clienttest.Start(t, 1).Client(t), "conv", mongo{}), rdb}
+	t.Setenv("SEQ_SERVER", cluster.Addrs()[0])
+	n, err := numbers.New(ctx, rdb, mongo{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	n.Sequences = openim.New(cluster.Client(t), "conv", mongo{}) // The fake has no space openim.
 	for _, id := range []string{"quiet", "active"} {
 		if err := rdb.HSet(ctx, "MALLOC_SEQ:"+id, "TIME", 1234).Err(); err != nil {
 			t.Fatal(err)
@@ -90,12 +51,21 @@ func TestOpenIMExampleReportsTimeOfLastMessage(t *testing.T) {
 		t.Errorf("got %v, %v", got, err)
 	}
 
+	// Redis refuses writes for a while, as it does during a failover.
+	if err := rdb.ConfigSet(ctx, "min-replicas-to-write", "1").Err(); err != nil {
+		t.Fatal(err)
+	}
+	time.AfterFunc(100*time.Millisecond, func() { rdb.ConfigSet(ctx, "min-replicas-to-write", "0") })
+	expect(t, "Malloc while Redis refuses", 0)(n.Malloc(ctx, "new", 1))
+
 	server.Kill()
+	ctx, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+	defer cancel()
 	if got, err := n.GetMaxSeqWithTime(ctx, "active"); err == nil {
 		t.Errorf("without Redis: got %v", got)
 	}
 	if _, err := n.Malloc(ctx, "active", 1); err == nil {
 		t.Error("Malloc succeeded without Redis")
 	}
-	expect(t, "no number was wasted", 3)(n.GetMaxSeq(ctx, "active"))
+	expect(t, "no number was wasted", 3)(n.GetMaxSeq(t.Context(), "active"))
 }

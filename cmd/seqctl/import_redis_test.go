@@ -10,6 +10,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/client/openim"
 	"github.com/seqsvr/seqsvr/internal/testkit/redistest"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node"
@@ -128,6 +130,23 @@ func TestRedisClientsContinueCountersImportedFromRedis(t *testing.T) {
 		expectRun(t, to.RPC, "", command+recipe, 1, "hash without that field")
 		expectRun(t, to.RPC, "conversation_id,max_seq\nsi_1_2,51\nsg_9,101\n", "--space conv import - --if-missing", 0)
 		expectReply(t, to.Redis, 0, "MGET si_1_2 sg_9", "[7 101]")
+
+		// The adapter and the export find the counters of IDs that are too long for a name.
+		cached, stored := fmt.Sprintf("si_%064d_%064d", 1, 2), fmt.Sprintf("si_%064d_%064d", 1, 3)
+		expectReply(t, old, 0, "HSET MALLOC_SEQ:"+cached+" CURR 7 LAST 51", "2")
+		expectRun(t, to.RPC, "", command+recipe, 1, "1 raised")
+		expectRun(t, to.RPC, "conversation_id,max_seq\n"+cached+",51\n"+stored+",101\n", "--space conv import - --if-missing", 0)
+		c, err := client.Dial(t.Context(), []string{to.RPC})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		for id, want := range map[string]int64{cached: 7, stored: 101} {
+			if got, err := openim.New(c, "conv", nil).Malloc(t.Context(), id, 1); got != want || err != nil {
+				t.Errorf("Malloc of %s returned %d, %v, want %d", id, got, err, want)
+			}
+			expectRun(t, to.RPC, id+"\n", "--space conv export --keys -", 0, fmt.Sprintf("%s,%d", id, want+1))
+		}
 	})
 }
 
