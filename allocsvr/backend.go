@@ -161,6 +161,10 @@ func (b backend) Current(r *dispatch.Request) error {
 	if err != nil {
 		return err
 	}
+	if len(r.Items) > 0 && r.Items[0].Diff {
+		b.diff(r, sv)
+		return nil
+	}
 	if len(r.Items) == 1 && !r.CanWait() { // Fast path for a single-key Redis GET.
 		if it := &r.Items[0]; it.Pending() && sv.Serves(it.Key) {
 			read := [1]Read{{Key: it.Key}}

@@ -156,7 +156,7 @@ func (n *node) newBatchLocked(l *lane, batch []*op) *sentBatch {
 // commit goes on after that time. A read's does not, so reads get more time with each retry, and as
 // much as their Set usually needs: distant stores would otherwise never answer one.
 func serverWait(batch []*op, silentAfter time.Duration) time.Duration {
-	if batch[0].method != methodCurrent {
+	if !batch[0].method.reads() {
 		return serverWaitMax
 	}
 	doublings := 0
@@ -188,7 +188,7 @@ func (n *node) start(t *sentBatch) {
 		return
 	}
 	var s Started
-	if t.l.method == methodCurrent {
+	if t.l.method.reads() {
 		s = conn.StartCurrent(t.last, n.currentRequest(t), func(rep *seqpb.CurrentReply, err error) { receive(n, t, rep, err, currentReplies) })
 	} else {
 		s = conn.StartAlloc(t.last, n.allocRequest(t), func(rep *seqpb.AllocReply, err error) {

@@ -378,13 +378,13 @@ func (k *call) fail(o *op, giveUp error) {
 	if o.code == 0 {
 		kind = KindUnavailable
 	}
-	if o.method == methodCurrent && kind == KindUnknownResult {
+	if o.method.reads() && kind == KindUnknownResult {
 		kind = KindUnavailable // a read has no side effects, so its outcome is never in doubt
 	}
 	if o.maybeAllocated {
 		kind = KindUnknownResult
 	}
-	e := &Error{Kind: kind, Key: o.key, Epoch: uint64(o.epoch), Err: joinErrors(giveUp, cause), reads: o.method == methodCurrent, callersID: o.callersID}
+	e := &Error{Kind: kind, Key: o.key, Epoch: uint64(o.epoch), Err: joinErrors(giveUp, cause), reads: o.method.reads(), callersID: o.callersID}
 	e.expired = o.maybeAllocated && o.code == seqpb.Code_CODE_REQUEST_ID_EXPIRED
 	if o.node != nil {
 		e.Owner = o.node.addr

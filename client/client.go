@@ -139,7 +139,7 @@ func (c *Client) AllocN(ctx context.Context, key Key, n int64, opts ...CallOptio
 // results are valid. If any request is invalid, nothing is sent and no results are returned.
 func (c *Client) AllocMany(ctx context.Context, reqs []Request) ([]Result, error) {
 	out := make([]Result, len(reqs))
-	failed, err := c.many(ctx, methodAlloc, reqs, func(o *op, err error) {
+	failed, err := c.many(ctx, methodAlloc, reqs, nil, func(o *op, err error) {
 		if err != nil {
 			out[o.index] = Result{Key: o.key, Err: err}
 		} else {
@@ -166,7 +166,7 @@ func (c *Client) CurrentMany(ctx context.Context, keys []Key) ([]Reading, error)
 		reqs[i] = Request{Key: k, N: 1}
 	}
 	out := make([]Reading, len(keys))
-	failed, err := c.many(ctx, methodCurrent, reqs, func(o *op, err error) {
+	failed, err := c.many(ctx, methodCurrent, reqs, nil, func(o *op, err error) {
 		out[o.index] = Reading{Key: o.key, Err: err}
 		if err == nil {
 			out[o.index].Current, out[o.index].presence = int64(o.reply.value), o.reply.presence
@@ -211,7 +211,8 @@ func (c *Client) one(ctx context.Context, m method, req Request) (Result, error)
 	return res, err
 }
 
-func (c *Client) many(ctx context.Context, m method, reqs []Request, finish func(*op, error)) (failed int, err error) {
+// many runs a call with several keys. marks has an entry for each request of a Diff, and is otherwise nil.
+func (c *Client) many(ctx context.Context, m method, reqs []Request, marks []Mark, finish func(*op, error)) (failed int, err error) {
 	if err := c.enter(); err != nil {
 		return 0, err
 	}
@@ -229,6 +230,9 @@ func (c *Client) many(ctx context.Context, m method, reqs []Request, finish func
 	for i := range reqs {
 		if err := b.ops[i].init(t, k, m, i, &reqs[i]); err != nil {
 			return 0, err
+		}
+		if m == methodDiff {
+			b.ops[i].last = marks[i].Last
 		}
 		k.ready[i] = &b.ops[i]
 	}

@@ -53,22 +53,29 @@ func TestDiffCountsMissingNumbersInGaps(t *testing.T) {
 		})
 		marks := []client.Mark{{client.UID(1), 0}, {client.UID(1), 9}, {client.UID(1), 30}, {client.UID(2), 1}, {x, 10}, {x, 50}, {client.UID(3), 3}}
 		want := []int64{10, 6, 0, 0, 90, 50, 0}
-		got, err := c.Diff(t.Context(), marks)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for i, d := range got {
-			if d.InHoles != want[i] || d.Missing != d.Current-d.Last {
-				t.Errorf("%+v, want %d in holes", d, want[i])
+		check := func(gapsCalls int) {
+			t.Helper()
+			got, err := c.Diff(t.Context(), marks)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for i, d := range got {
+				if d.InHoles != want[i] || d.Missing != d.Current-d.Last {
+					t.Errorf("%+v, want %d in holes", d, want[i])
+				}
+			}
+			asked := 0
+			for _, n := range f.nodes {
+				asked += n.gapsAsked
+			}
+			if asked != gapsCalls {
+				t.Errorf("%d calls of Gaps, want %d", asked, gapsCalls)
 			}
 		}
-		asked := 0
-		for _, n := range f.nodes {
-			asked += n.gapsAsked
-		}
-		if asked != 3 {
-			t.Errorf("%d calls for 4 uids and 2 names that are behind, by twos", asked)
-		}
+		check(0)
+		// Older servers are asked for the 4 uids and 2 names that are behind, by twos.
+		f.change(func() { f.SeparateGaps = true })
+		check(3)
 		// Diff still counts the unseen numbers when it cannot read the key's gaps.
 		f.change(func() {
 			for _, n := range f.nodes {
@@ -76,7 +83,7 @@ func TestDiffCountsMissingNumbersInGaps(t *testing.T) {
 			}
 		})
 		begun := time.Now()
-		got, err = c.Diff(t.Context(), marks[:3])
+		got, err := c.Diff(t.Context(), marks[:3])
 		if err != nil || got[0].Missing != 30 || got[0].InHoles != -1 || got[2].InHoles != 0 || time.Since(begun) > 2*time.Second {
 			t.Errorf("%+v, %v after %v", got, err, time.Since(begun))
 		}

@@ -18,7 +18,11 @@ type method uint8
 const (
 	methodAlloc method = iota
 	methodCurrent
+	// methodDiff is a Current request that also counts gaps.
+	methodDiff
 )
+
+func (m method) reads() bool { return m != methodAlloc }
 
 // opState determines which goroutine may access an operation. It changes by compare-and-swap,
 // because a caller can give up while another goroutine is sending the operation.
@@ -49,6 +53,8 @@ type op struct {
 	space  *terms.Space
 	method method
 	n      uint32
+	// last is the reader's last number in a Diff.
+	last int64
 	// callersID is set if the caller supplied reqID. Otherwise the client generates an ID when it
 	// first sends the op to an exact space.
 	callersID bool
@@ -104,14 +110,14 @@ func (o *op) init(t *router.Table, k *call, m method, index int, req *Request) e
 
 // idempotent reports whether the operation may be repeated after an unknown outcome. A read changes
 // nothing, and a request ID gets the same numbers for as long as the servers remember it.
-func (o *op) idempotent() bool { return o.method == methodCurrent || o.hasID }
+func (o *op) idempotent() bool { return o.method.reads() || o.hasID }
 
 // clone copies an operation for a retry. The original cannot be reused, because a late reply may
 // still be written to it.
 func (o *op) clone() *op {
 	return &op{
 		call: o.call, index: o.index, key: o.key, id: o.id, space: o.space,
-		method: o.method, n: o.n, reqID: o.reqID, hasID: o.hasID, callersID: o.callersID, attempt: o.attempt,
+		method: o.method, n: o.n, last: o.last, reqID: o.reqID, hasID: o.hasID, callersID: o.callersID, attempt: o.attempt,
 		generatedAfter: o.generatedAfter, series: o.series, rank: o.rank,
 	}
 }
@@ -186,6 +192,12 @@ func (n *node) allocRequest(t *sentBatch) *seqpb.AllocRequest {
 func (n *node) currentRequest(t *sentBatch) *seqpb.CurrentRequest {
 	req := &seqpb.CurrentRequest{Space: t.l.space.Name, TimeoutMs: t.timeout, Incremental: true}
 	req.Uids, req.Names = keysOf(t.l, t.batch)
+	if t.l.method == methodDiff {
+		req.Last = make([]uint64, len(t.batch))
+		for i, o := range t.batch {
+			req.Last[i] = uint64(o.last)
+		}
+	}
 	req.MapVersion, req.SetVersion = n.pool.routes.versions(t.set)
 	return req
 }
@@ -214,6 +226,7 @@ type reply struct {
 	gap         *Hole
 	replayed    bool
 	presence    terms.Presence
+	inGaps      int64 // as Difference.InHoles
 	windowSince uint64
 }
 
@@ -274,6 +287,10 @@ func currentReplies(batch []*op, rep *seqpb.CurrentReply) error {
 			o.reply.value, o.reply.presence = v, terms.PresenceAt(rep.Presence, i)
 		} else {
 			return fmt.Errorf("%w: current number %d is above %d", errMalformed, v, terms.MaxSeq)
+		}
+		o.reply.inGaps = -1
+		if len(rep.InHoles) == len(batch) {
+			o.reply.inGaps = rep.InHoles[i]
 		}
 	}
 	return nil

@@ -247,7 +247,7 @@ func (k *call) reroute(t *router.Table) {
 		switch {
 		case o.exact || !ownerChanged: // Any node serves an exact space.
 			o.moved = time.Time{}
-		case o.method == methodCurrent:
+		case o.method.reads():
 			left := k.leave(o)
 			if left {
 				k.ready = append(k.ready, o.clone())

@@ -4,7 +4,7 @@
 // lock (AllocReady, alloc.go). The others enter the state machine of cold.go, which is the place to
 // start reading. They wait for a range reservation (ordinary.go) or for their own commit (exact.go),
 // also while their space is switched (switch.go). A repeated request ID gets the same numbers again
-// (once.go). Reads (read.go) and watches (watch.go) reserve nothing. wait.go has the waiting that
+// (once.go). Reads (read.go, diff.go) and watches (watch.go) reserve nothing. wait.go has the waiting that
 // allocations, reads and advances share.
 //
 // Guarantees:

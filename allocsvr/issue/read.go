@@ -124,7 +124,7 @@ func (s *Issuer) readCold(ctx context.Context, reads []Read, cold []int, timeout
 	if len(cold) == 0 {
 		return
 	}
-	admitted := s.enter(len(reads))
+	admitted := s.enterRead(len(reads))
 	if !admitted {
 		for _, i := range cold {
 			reads[i].fail(errBusyWaiting)

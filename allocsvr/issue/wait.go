@@ -231,9 +231,15 @@ func (r *request) timeOut(why error) {
 
 // enter adds a request to the waiting count. It returns false if too many requests are waiting;
 // otherwise the caller must call leave later.
-func (s *Issuer) enter(keys int) bool {
+func (s *Issuer) enter(keys int) bool { return s.enterUpTo(s.cfg.MaxInFlight, keys) }
+
+// enterRead is enter for a read. Reads may fill only half of the room, so that they never crowd out
+// allocations.
+func (s *Issuer) enterRead(keys int) bool { return s.enterUpTo((s.cfg.MaxInFlight+1)/2, keys) }
+
+func (s *Issuer) enterUpTo(limit, keys int) bool {
 	waiting := s.cfg.Count.Waiting.Add(s.weight(keys))
-	if waiting <= int64(s.cfg.MaxInFlight) {
+	if waiting <= int64(limit) {
 		return true
 	}
 	s.leave(keys)

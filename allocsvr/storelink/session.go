@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
+	"github.com/seqsvr/seqsvr/allocsvr/internal/storeread"
 	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/clock"
 	"github.com/seqsvr/seqsvr/internal/lease"
@@ -114,7 +115,8 @@ type Session struct {
 	growth         atomic.Uint64
 	requestsSince  atomic.Int64
 	// gate learns of other nodes' callers from the leader's replies.
-	gate bulk.Gate
+	gate  bulk.Gate
+	reads *storeread.Queue
 
 	mu      sync.Mutex
 	link    *link          // nil while there is no leader
@@ -151,7 +153,7 @@ func NewSession(cfg Config) *Session {
 	if cfg.Logger == nil {
 		cfg.Logger = zap.NewNop()
 	}
-	return &Session{
+	s := &Session{
 		cfg:              cfg,
 		log:              cfg.Logger,
 		changed:          make(chan struct{}),
@@ -159,6 +161,8 @@ func NewSession(cfg Config) *Session {
 		recheckBootstrap: make(chan struct{}, 1),
 		done:             make(chan struct{}),
 	}
+	s.reads = storeread.New(s.sendRead)
+	return s
 }
 
 // Start starts connecting to the leader.
@@ -173,6 +177,7 @@ func (s *Session) Start() {
 func (s *Session) Close() {
 	s.cancel()
 	<-s.done
+	s.reads.Close()
 }
 
 // Leave asks the leader to move all sections off this node. Handler.Ended is called when that is
@@ -276,87 +281,6 @@ func (l *link) call(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(ctx, l.timeout)
 	stop := context.AfterFunc(l.ctx, cancel)
 	return ctx, func() { stop(); cancel() }
-}
-
-// Read returns the keys' values from the stores. It fails immediately if there is no leader. The
-// second result holds the indexes of the keys that this Set cannot currently read.
-func (s *Session) Read(ctx context.Context, keys []terms.Key) (vals []terms.Seq, away []int, err error) {
-	vals, _, away, err = s.Lookup(ctx, keys)
-	return vals, away, err
-}
-
-// Lookup is like Read, but also returns whether each key exists. Use terms.PresenceAt to read that
-// list.
-func (s *Session) Lookup(ctx context.Context, keys []terms.Key) (vals []terms.Seq, presence []uint32, away []int, err error) {
-	return s.lookup(ctx, keys, false)
-}
-
-// LookupExact is like Lookup, but this node need not own the keys. A key counts as unreadable while
-// an AllocSvr holds reserved numbers for it, because only that AllocSvr knows its current value.
-func (s *Session) LookupExact(ctx context.Context, keys []terms.Key) (vals []terms.Seq, presence []uint32, away []int, err error) {
-	return s.lookup(ctx, keys, true)
-}
-
-func (s *Session) lookup(ctx context.Context, keys []terms.Key, anyNode bool) (vals []terms.Seq, presence []uint32, away []int, err error) {
-	l, _ := s.linkNow()
-	if l == nil {
-		return nil, nil, nil, ErrNoLeader
-	}
-	req := &seqpb.ReadRequest{ClusterId: l.id.ClusterID, Founding: l.id.Founding, AnyNode: anyNode, Keys: make([]*seqpb.KeyRef, len(keys))}
-	for i, k := range keys {
-		req.Keys[i] = keyRef(k)
-	}
-	ctx, done := l.call(ctx)
-	defer done()
-	rep, err := l.conn.Read(ctx, req)
-	if err != nil {
-		return nil, nil, nil, fmt.Errorf("store %s: read: %w", l.addr, err)
-	}
-	if err := s.checkRefusal(l, rep.Refusal); err != nil {
-		return nil, nil, nil, err
-	}
-	if len(rep.Value) != len(keys) {
-		return nil, nil, nil, fmt.Errorf("store %s: read: %d values for %d keys", l.addr, len(rep.Value), len(keys))
-	}
-	vals = make([]terms.Seq, len(keys))
-	for i, v := range rep.Value {
-		vals[i] = terms.Seq(v)
-	}
-	for _, i := range rep.Elsewhere {
-		if int(i) >= len(keys) {
-			return nil, nil, nil, fmt.Errorf("store %s: read: key %d of %d is elsewhere", l.addr, i, len(keys))
-		}
-		away = append(away, int(i))
-	}
-	return vals, rep.Presence, away, nil
-}
-
-// ErrElsewhere means that the key belongs to another Set or is migrating to one.
-var ErrElsewhere = errors.New("the key's range belongs to another set, or is migrating to one")
-
-// ReadGaps returns the recorded gaps of the keys. It does not wait for a leader.
-func (s *Session) ReadGaps(ctx context.Context, keys ...terms.Key) ([]*seqpb.Gap, error) {
-	l, _ := s.linkNow()
-	if l == nil {
-		return nil, ErrNoLeader
-	}
-	ctx, done := l.call(ctx)
-	defer done()
-	req := &seqpb.ReadGapsRequest{Keys: make([]*seqpb.KeyRef, len(keys))}
-	for i, k := range keys {
-		req.Keys[i] = keyRef(k)
-	}
-	rep, err := l.conn.ReadGaps(ctx, req)
-	if err != nil {
-		return nil, fmt.Errorf("store %s: read gaps: %w", l.addr, err)
-	}
-	if err := s.checkRefusal(l, rep.Refusal); err != nil {
-		return nil, err
-	}
-	if rep.Elsewhere {
-		return nil, ErrElsewhere
-	}
-	return rep.Gaps, nil
 }
 
 func keyRef(k terms.Key) *seqpb.KeyRef {

@@ -144,7 +144,7 @@ func keyOf(r *seqpb.KeyRef) terms.Key {
 func (l *leader) read(req *seqpb.ReadRequest) *seqpb.ReadReply {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	rep := &seqpb.ReadReply{}
+	rep := &seqpb.ReadReply{WithGaps: req.WithGaps}
 	if req.Granted != nil {
 		rep.Granted = l.granted(req.Granted)
 	}
@@ -153,6 +153,11 @@ func (l *leader) read(req *seqpb.ReadRequest) *seqpb.ReadReply {
 			value, presence := l.state.Lookup(key)
 			presence.Record(&rep.Presence, i, len(req.Keys))
 			rep.Value = append(rep.Value, uint64(value))
+			if req.WithGaps {
+				for _, g := range l.state.Gaps(key) {
+					rep.Gaps = append(rep.Gaps, &seqpb.Gap{Index: uint32(i), From: uint64(g.From), To: uint64(g.To)})
+				}
+			}
 		} else {
 			rep.Value, rep.Elsewhere = append(rep.Value, 0), append(rep.Elsewhere, uint32(i))
 		}

@@ -8,68 +8,76 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// diffGapsTimeout limits how long Diff waits for the stores to list gaps. Diff can compare the
-// counters without that list.
+// diffGapsTimeout limits how long Diff waits for gaps that did not come with the values. Diff can compare
+// the counters without them.
 const diffGapsTimeout = time.Second
 
 // Diff compares each key's counter with the last number that a reader has seen. As with Run,
 // per-key failures are in Item.Err, and the differences of failed keys are empty.
 func (r *Request) Diff(last []uint64) ([]*seqpb.Difference, error) {
-	if len(last) != len(r.Items) {
-		return nil, invalid("%d values of last for %d keys: give one each", len(last), len(r.Items))
+	if err := r.setLast(last); err != nil {
+		return nil, err
 	}
-	for _, n := range last {
-		if n > uint64(terms.MaxSeq) {
-			return nil, invalid("last is %d: the largest number is %d", n, terms.MaxSeq)
-		}
-	}
-	if err := r.run(Current); err != nil {
+	if err := r.Run(); err != nil {
 		return nil, err
 	}
 	r.Record(nil)
+	r.countRemainingGaps()
 	all := make([]*seqpb.Difference, len(r.Items))
-	var behind []int
 	for i := range r.Items {
 		all[i] = &seqpb.Difference{}
 		if it, d := &r.Items[i], all[i]; it.Err == nil {
 			d.Current, d.Unused = uint64(it.Value), it.Value > 0 && !it.Exists()
 			d.Missing, d.Ahead = d.Current-min(d.Current, last[i]), last[i]-min(d.Current, last[i])
-		}
-		if all[i].Missing > 0 {
-			behind = append(behind, i)
-		}
-	}
-	for n, it := range r.gapsOf(behind) {
-		d, from := all[behind[n]], terms.Seq(last[behind[n]])+1
-		if it.Err != nil {
-			d.InHoles = -1
-			continue
-		}
-		for _, g := range it.Gaps {
-			d.InHoles += max(0, int64(min(g.To, terms.Seq(d.Current)))-int64(max(g.From, from))+1)
+			if d.Missing > 0 {
+				d.InHoles = it.InGaps
+			}
 		}
 	}
 	return all, nil
 }
 
-// gapsOf looks up the gaps of the items at the given indexes. It works on copies, so that a failed
-// lookup does not fail the request.
-func (r *Request) gapsOf(positions []int) []Item {
-	if len(positions) == 0 {
-		return nil
+// setLast makes the items count the gaps after their readers' last numbers.
+func (r *Request) setLast(last []uint64) error {
+	if len(last) != len(r.Items) {
+		return invalid("%d values of last for %d keys: give one each", len(last), len(r.Items))
 	}
-	all, some := r.Items, make([]Item, len(positions))
-	for n, i := range positions {
-		some[n] = Item{Space: all[i].Space, Key: all[i].Key, Name: all[i].Name}
+	for i, n := range last {
+		if n > uint64(terms.MaxSeq) {
+			return invalid("last is %d: the largest number is %d", n, terms.MaxSeq)
+		}
+		it := &r.Items[i]
+		it.Diff, it.Last, it.InGaps = true, terms.Seq(n), -1
 	}
-	r.Items, r.Timeout, r.deadline, r.strict = some, diffGapsTimeout, time.Time{}, true
-	if err := r.run(Gaps); err != nil {
-		for n := range some {
-			some[n].Err = err
+	return nil
+}
+
+// countRemainingGaps asks for the gaps that did not come with the values, as during an election or from
+// stores of release 0.7.0. The SDK has done so for forwarded keys. It works on copies of the items, so
+// that a failed lookup does not fail the request.
+func (r *Request) countRemainingGaps() {
+	all := r.Items
+	var positions []int
+	var copies []Item
+	for i := range all {
+		if it := &all[i]; it.Err == nil && it.Value > it.Last && it.InGaps < 0 && !it.forwarded {
+			positions, copies = append(positions, i), append(copies, Item{Space: it.Space, Key: it.Key, Name: it.Name})
 		}
 	}
+	if len(copies) == 0 {
+		return
+	}
+	r.Items, r.Timeout, r.deadline, r.strict = copies, diffGapsTimeout, time.Time{}, true
+	err := r.run(Gaps)
 	r.Items, r.err = all, nil
-	return some
+	for n, i := range positions {
+		if it := &all[i]; err == nil && copies[n].Err == nil {
+			it.InGaps = 0
+			for _, g := range copies[n].Gaps {
+				it.InGaps += g.Between(it.Last, it.Value)
+			}
+		}
+	}
 }
 
 // Sync returns the gRPC service that provides Diff.

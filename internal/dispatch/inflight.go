@@ -13,6 +13,8 @@ import (
 // A large request holds its keys from before they are decoded into items, and is refused as a whole
 // if there is no room. A small request holds its keys only once it blocks, so the warm path counts
 // nothing. If there is no room, it still gets the answers that are in memory.
+//
+// Reads find no room once half of it is taken, so a storm of them leaves the other half to allocations.
 
 // DefaultMaxKeysInFlight is the default of Config.MaxKeysInFlight.
 const DefaultMaxKeysInFlight = 100_000
@@ -47,6 +49,15 @@ func (r *Request) keyCount(large bool) *keyCount {
 	return &class.small
 }
 
+// keysMax returns the count at which there is no room for the request.
+func (r *Request) keysMax() int64 {
+	limit := int64(r.p.cfg.MaxKeysInFlight)
+	if r.op == Current || r.op == Diff || r.op == Gaps {
+		return (limit + 1) / 2
+	}
+	return limit
+}
+
 // largeBuffers holds Requests only for their large buffers. Small requests never get these, or each
 // one that waits could pin megabytes.
 var largeBuffers = sync.Pool{New: func() any { return new(Request) }}
@@ -60,7 +71,7 @@ func (r *Request) Expect(keys int) error {
 	// Any room admits a request of any size. An idle node thus refuses none, and the largest
 	// requests have the same chance as others.
 	count, n := r.keyCount(true), int64(keys)
-	if count.Add(n)-n >= int64(r.p.cfg.MaxKeysInFlight) {
+	if count.Add(n)-n >= r.keysMax() {
 		count.Add(-n)
 		r.err = errOverloaded
 		return r.err
@@ -94,7 +105,7 @@ func (r *Request) returnBuffers() {
 // mayBlock reports whether there is room for the request to wait. Requests that pass at the same
 // moment may all wait, so the limit can be exceeded by the few that are running.
 func (r *Request) mayBlock() bool {
-	return r.heldIn != nil || r.keyCount(false).Load() < int64(r.p.cfg.MaxKeysInFlight)
+	return r.heldIn != nil || r.keyCount(false).Load() < r.keysMax()
 }
 
 // holdKeys counts the keys of a small request that is about to block.

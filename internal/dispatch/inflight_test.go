@@ -104,6 +104,24 @@ func TestLargeRequestsAreRefusedWithoutStarvingOthers(t *testing.T) {
 	})
 }
 
+func TestReadsLeaveHalfOfTheRoomToAllocations(t *testing.T) {
+	for _, keys := range []int{largeKeys, largeKeys + 1} {
+		withRoomFor(t, 1000, func(ctx context.Context, p *Pipeline) {
+			for range 3 {
+				go func() { _, _ = p.Seq(Frames).Current(ctx, &seqpb.CurrentRequest{Uids: lastCold(keys).Uids}) }()
+				synctest.Wait()
+			}
+			if n := p.inFlight.total(); n != int64(keys) {
+				t.Errorf("%d keys are in flight, want those of one read of %d", n, keys)
+			}
+			stall(ctx, p, Frames, keys)
+			if n := p.inFlight.total(); n != int64(2*keys) {
+				t.Errorf("%d keys are in flight, want those of one read and one allocation of %d", n, keys)
+			}
+		})
+	}
+}
+
 func TestFullNodeAnswersWarmKeysAndRefusesColdOnes(t *testing.T) {
 	for _, over := range []Protocol{Frames, GRPC} {
 		withRoomFor(t, 2*requestKeys, func(ctx context.Context, p *Pipeline) {

@@ -34,6 +34,10 @@ type Item struct {
 	// IfNone, Issued, Force and To are the arguments of Advance; see client.Target.
 	IfNone, Issued, Force bool
 	To                    terms.Seq
+	// Diff asks Current for InGaps too. Last is then the last number that the reader has. Either all items
+	// of a request have Diff set, or none.
+	Diff bool
+	Last terms.Seq
 
 	// Err is the item's error. The results below are valid only if it is nil.
 	Err error
@@ -44,6 +48,8 @@ type Item struct {
 	// Gaps lists the key's ranges whose numbers may not have been issued. Alloc reports only one that
 	// ends just before the allocated numbers.
 	Gaps []status.Gap
+	// InGaps counts the numbers after Last that lie in gaps. It is -1 unless the gaps were read.
+	InGaps int64
 	// WindowSinceMs is the Unix time since which request IDs are remembered.
 	WindowSinceMs uint64
 	// Replayed is true if the numbers come from an earlier request with the same ID.

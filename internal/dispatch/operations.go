@@ -31,7 +31,7 @@ var (
 	Current = register(Operation{name: "current", check: checkRead, local: Local.Current, remote: Remote.Current})
 	Advance = register(Operation{name: "advance", check: checkAdvance, duringCutover: true, local: Local.Advance, remote: Remote.Advance})
 	Gaps    = register(Operation{name: "gaps", check: checkRead, local: Local.Gaps, remote: Remote.Gaps})
-	Diff    = register(Operation{name: "diff", check: checkRead})
+	Diff    = register(Operation{name: "diff", check: checkRead, local: Local.Current, remote: Remote.Current})
 	Route   = register(Operation{name: "route", check: checkRead})
 	Watch   = register(Operation{name: "watch", check: checkRead})
 

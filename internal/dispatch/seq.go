@@ -98,10 +98,19 @@ func (s *Seq) CurrentInline(l *access.Login, q *seqpb.CurrentRequest, rep *seqpb
 // current serves a read request. If early is not nil and some keys would block, current first calls
 // early with a partial reply for the keys that are ready.
 func (s *Seq) current(c Caller, q *seqpb.CurrentRequest, rep *seqpb.CurrentReply, early func(*seqpb.CurrentReply)) error {
-	return s.p.Serve(Current, c, func(r *Request) error {
+	op := Current
+	if len(q.Last) > 0 {
+		op = Diff
+	}
+	return s.p.Serve(op, c, func(r *Request) error {
 		r.decodeTimeout(q.TimeoutMs)
 		if err := r.decodeKeys(q.Space, q.Uids, q.Names); err != nil {
 			return s.retryIfSpaceIsNew(r, err, q.MapVersion)
+		}
+		if op == Diff {
+			if err := r.setLast(q.Last); err != nil {
+				return err
+			}
 		}
 		if early != nil {
 			if r.TryRun(); r.err == nil && r.Pending() {
@@ -121,12 +130,18 @@ func (s *Seq) current(c Caller, q *seqpb.CurrentRequest, rep *seqpb.CurrentReply
 
 func (s *Seq) encodeCurrent(rep *seqpb.CurrentReply, items []Item, q *seqpb.CurrentRequest) {
 	rep.Current = zeros(rep.Current, answers(items, rep.Index, rep.More))
+	if len(q.Last) > 0 {
+		rep.InHoles = make([]int64, len(rep.Current))
+	}
 	for i := range rep.Current {
 		if it := answered(items, rep.Index, i); it.Err != nil {
 			rep.Failures = append(rep.Failures, failureOf(it.Err).At(i))
 		} else {
 			rep.Current[i] = uint64(it.Value)
 			it.Presence.Record(&rep.Presence, i, len(rep.Current))
+			if it.Diff {
+				rep.InHoles[i] = it.InGaps
+			}
 		}
 	}
 	rep.MapVersion, rep.SetVersion, rep.Routes = s.p.cfg.Routes.Versions(q.MapVersion, q.SetVersion)

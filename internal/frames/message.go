@@ -40,9 +40,10 @@ func AppendAllocRequest(b []byte, q *seqpb.AllocRequest) []byte { return appendR
 
 // AppendCurrentRequest appends the message's encoding.
 func AppendCurrentRequest(b []byte, q *seqpb.CurrentRequest) []byte {
-	return appendRequest(b, &seqpb.AllocRequest{
+	b = appendRequest(b, &seqpb.AllocRequest{
 		Space: q.Space, Uids: q.Uids, Names: q.Names, MapVersion: q.MapVersion, SetVersion: q.SetVersion, TimeoutMs: q.TimeoutMs, Incremental: q.Incremental,
 	}, currentEnd)
+	return appendPacked(b, 12, q.Last)
 }
 
 func appendRequest(b []byte, q *seqpb.AllocRequest, end int) []byte {
@@ -71,7 +72,7 @@ func appendRequest(b []byte, q *seqpb.AllocRequest, end int) []byte {
 
 // ParseAllocRequest decodes b into q, reusing q's memory. q keeps no reference to b.
 func ParseAllocRequest(b []byte, q *seqpb.AllocRequest) error {
-	if readRequest(b, q, allocEnd) {
+	if readRequest(b, q, nil, allocEnd) {
 		return nil
 	}
 	*q = seqpb.AllocRequest{}
@@ -81,19 +82,20 @@ func ParseAllocRequest(b []byte, q *seqpb.AllocRequest) error {
 // ParseCurrentRequest is like ParseAllocRequest.
 func ParseCurrentRequest(b []byte, q *seqpb.CurrentRequest) error {
 	a := seqpb.AllocRequest{Space: q.Space, Uids: q.Uids}
-	ok := readRequest(b, &a, currentEnd)
+	var last []uint64
+	ok := readRequest(b, &a, &last, currentEnd)
 	*q = seqpb.CurrentRequest{}
 	if !ok {
 		return q.Unmarshal(b)
 	}
 	q.Space, q.Uids, q.Names, q.MapVersion, q.SetVersion, q.TimeoutMs = a.Space, a.Uids, a.Names, a.MapVersion, a.SetVersion, a.TimeoutMs
-	q.Incremental = a.Incremental
+	q.Incremental, q.Last = a.Incremental, last
 	return nil
 }
 
 // readRequest decodes a request on the fast path. It returns false if the input needs the generated
-// codec.
-func readRequest(b []byte, q *seqpb.AllocRequest, end int) bool {
+// codec. The field that only a CurrentRequest has goes to last.
+func readRequest(b []byte, q *seqpb.AllocRequest, last *[]uint64, end int) bool {
 	space, uids, counts := q.Space, q.Uids[:0], q.Counts[:0]
 	*q = seqpb.AllocRequest{Uids: uids, Counts: counts}
 	f := fields{rest: b, ok: true}
@@ -122,6 +124,8 @@ func readRequest(b []byte, q *seqpb.AllocRequest, end int) bool {
 			q.Incremental = f.num == 1
 		case f.field == 11 && f.wire == wireBytes && end == allocEnd:
 			q.FreshIds, f.ok = packed(q.FreshIds, f.bytes)
+		case f.field == 12 && f.wire == wireBytes && end == currentEnd:
+			*last, f.ok = packed(*last, f.bytes)
 		default:
 			f.ok = false
 		}

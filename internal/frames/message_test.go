@@ -17,6 +17,7 @@ var (
 		{Space: "conv", Names: []string{"", "a", "si_1001_1002"}, RequestIds: [][]byte{{}, []byte("0123456789abcdef")}},
 	}
 	currentRequests = []*seqpb.CurrentRequest{
+		{Space: "uid", Uids: []uint64{1, 2}, Last: []uint64{0, 1 << 62}, Incremental: true},
 		{},
 		{Space: "uid", Uids: []uint64{5, 1 << 40}, MapVersion: 3, SetVersion: 4, TimeoutMs: 5},
 		{Space: "conv", Names: []string{"x", ""}},

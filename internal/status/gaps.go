@@ -16,6 +16,11 @@ type Gap struct {
 	Cause string
 }
 
+// Between returns how many of the gap's numbers are above last and at most current.
+func (g Gap) Between(last, current terms.Seq) int64 {
+	return max(0, int64(min(g.To, current))-int64(max(g.From-1, last)))
+}
+
 // ParseGaps converts and validates a list of gaps, which must be in ascending order.
 func ParseGaps(pb []*seqpb.Gap) ([]Gap, error) {
 	if len(pb) > gapsMax {

@@ -133,6 +133,11 @@ func TestGRPCServesEveryKeyAtAnyNode(t *testing.T) {
 			t.Errorf("uid %d is at %d, want %d; it was raised from %d to %d", q.Uids[i], now, want, raised.Before[i], raised.Current[i])
 		}
 	}
+	// The node has no fallback for this call, so its own keys' gaps must have come with their values.
+	testenv.Eventually(t, 20*time.Second, "the gaps to come with the values", func() bool {
+		rep, err := conn.Current(ctx, &seqpb.CurrentRequest{Uids: q.Uids, Last: make([]uint64, len(q.Uids))})
+		return err == nil && slices.EqualFunc(rep.InHoles, behind, func(n int64, d client.Difference) bool { return n == d.InHoles })
+	})
 	watchAll(t, conn, q.Uids, read.Current)
 }
 

@@ -18,7 +18,7 @@ const (
 	readAtOnce = 64
 )
 
-// Read returns the stored values of keys. The read is linearizable.
+// Read returns the stored values of keys and, on request, their gaps. The read is linearizable.
 func (l *Store) Read(ctx context.Context, q *seqpb.ReadRequest) (*seqpb.ReadReply, error) {
 	if len(q.Keys) > readKeysMax {
 		return nil, status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "%d keys, at most %d are allowed", len(q.Keys), readKeysMax)
@@ -33,7 +33,7 @@ func (l *Store) Read(ctx context.Context, q *seqpb.ReadRequest) (*seqpb.ReadRepl
 		page, err := l.readGranted(q.Granted)
 		return &seqpb.ReadReply{Granted: page}, err
 	}
-	rep := &seqpb.ReadReply{Value: make([]uint64, 0, len(q.Keys))}
+	rep := &seqpb.ReadReply{Value: make([]uint64, 0, len(q.Keys)), WithGaps: q.WithGaps, CallersWaiting: l.gate.Busy()}
 	// The lock is released between groups of keys, so later groups may see newer state. The read of
 	// each key is still linearizable.
 	for part := range slices.Chunk(q.Keys, readAtOnce) {
@@ -51,6 +51,11 @@ func (l *Store) Read(ctx context.Context, q *seqpb.ReadRequest) (*seqpb.ReadRepl
 					continue
 				}
 				value, presence := st.Lookup(k)
+				if q.WithGaps {
+					for _, g := range st.Gaps(k) {
+						rep.Gaps = append(rep.Gaps, &seqpb.Gap{Index: uint32(len(rep.Value)), From: uint64(g.From), To: uint64(g.To)})
+					}
+				}
 				presence.Record(&rep.Presence, len(rep.Value), len(q.Keys))
 				rep.Value = append(rep.Value, uint64(value))
 			}

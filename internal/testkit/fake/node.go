@@ -145,6 +145,14 @@ func (n *Node) Current(_ context.Context, q *seqpb.CurrentRequest) (*seqpb.Curre
 		terms.PresenceOf(exists, terms.Seq(last)).Record(&rep.Presence, i, len(keys))
 		return nil
 	})
+	if len(q.Last) == len(keys) && !c.SeparateGaps {
+		rep.InHoles = make([]int64, len(keys))
+		for i, k := range keys {
+			for _, g := range c.Gaps[k.text] {
+				rep.InHoles[i] += status.Gap{From: terms.Seq(g.From), To: terms.Seq(g.To)}.Between(terms.Seq(q.Last[i]), terms.Seq(rep.Current[i]))
+			}
+		}
+	}
 	rep.Routes = n.routeDelta(q.MapVersion, q.SetVersion)
 	return rep, nil
 }

@@ -83,9 +83,21 @@ func (dial SDK) Alloc(ctx context.Context, items []*dispatch.Item) error {
 }
 
 func (dial SDK) Current(ctx context.Context, items []*dispatch.Item) error {
+	if len(items) > 0 && items[0].Diff {
+		return dial.diff(ctx, items)
+	}
 	return forward(ctx, dial, items, (*client.Client).CurrentMany, keyOf, func(it *dispatch.Item, r *client.Reading) {
 		it.Value, it.Err = terms.Seq(r.Current), r.Err
 		it.Presence = terms.PresenceOf(r.Exists(), it.Value)
+	})
+}
+
+func (dial SDK) diff(ctx context.Context, items []*dispatch.Item) error {
+	return forward(ctx, dial, items, (*client.Client).Diff, func(it *dispatch.Item) client.Mark {
+		return client.Mark{Key: keyOf(it), Last: int64(it.Last)}
+	}, func(it *dispatch.Item, d *client.Difference) {
+		it.Value, it.InGaps, it.Err = terms.Seq(d.Current), d.InHoles, d.Err
+		it.Presence = terms.PresenceOf(d.Current > 0 && !d.Unused(), it.Value)
 	})
 }
 

@@ -1,0 +1,286 @@
+// Package storeread lets an AllocSvr's concurrent reads share requests to the stores.
+//
+// A read is sent at once unless two requests are under way. Otherwise it waits, and leaves with the
+// others that have arrived by then. A request is formed only of reads that have already begun, so each
+// of them stays linearizable. While allocations wait for the stores, reads are paced like bulk work.
+package storeread
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+// sendersMax is how many requests may be under way. The second keeps a slow reply from delaying all reads.
+const sendersMax = 2
+
+// Kind holds the options of a read. Only reads of one kind share a request.
+type Kind struct {
+	// AnyNode means that this node need not own the keys. See seqpb.ReadRequest.
+	AnyNode bool
+	// WithGaps also reads the keys' gaps.
+	WithGaps bool
+}
+
+// Result is what the stores know about one key.
+type Result struct {
+	Value    terms.Seq
+	Presence terms.Presence
+	// Elsewhere means that the stores cannot answer for the key now. The other fields are then unset.
+	Elsewhere bool
+	// HasGaps is set if Gaps is complete. Stores of release 0.7.0 return no gaps.
+	HasGaps bool
+	Gaps    []*seqpb.Gap
+}
+
+// Send makes one request.
+type Send func(context.Context, Kind, []terms.Key) (*seqpb.ReadReply, error)
+
+// ErrBacklog marks a read that ran out of time although the stores were answering others.
+var ErrBacklog = errors.New("too many reads wait for the stores")
+
+// Queue holds the reads of one node. It has no goroutine while it is empty.
+type Queue struct {
+	send Send
+	// gate is not the one of the node's bulk work, whose long pieces would delay every read.
+	gate    bulk.Gate
+	ctx     context.Context
+	stop    context.CancelFunc
+	running sync.WaitGroup
+
+	mu sync.Mutex // guards the fields below, and those of every read and request
+	// waiting holds the reads that have unsent keys, in order of arrival.
+	waiting []*read
+	senders int
+	// answered counts the requests that have succeeded.
+	answered uint64
+}
+
+type read struct {
+	kind    Kind
+	keys    []terms.Key
+	results []Result
+	// The first `sent` keys have been put into requests. Of all keys, `unanswered` have no result yet.
+	sent, unanswered int
+	requests         []*request
+	// ended is set, and done closed, when the read has all its results, has failed, or was abandoned.
+	ended bool
+	err   error
+	done  chan struct{}
+}
+
+// request is one call to the stores.
+type request struct {
+	kind  Kind
+	keys  []terms.Key
+	parts []part
+	// awaited counts the parts whose reads have not ended. At 0 the call is canceled, so that a lost
+	// reply occupies a sender no longer than its callers wait.
+	awaited int
+	ctx     context.Context
+	cancel  context.CancelFunc
+}
+
+// part is the keys from..to of a read.
+type part struct {
+	read     *read
+	from, to int
+}
+
+// New returns an empty Queue.
+func New(send Send) *Queue {
+	q := &Queue{send: send}
+	q.ctx, q.stop = context.WithCancel(context.Background())
+	return q
+}
+
+// Close fails all reads, and waits for the Queue's goroutines.
+func (q *Queue) Close() {
+	q.mu.Lock()
+	q.stop()
+	for _, r := range q.waiting {
+		r.end(q.ctx.Err())
+	}
+	q.mu.Unlock()
+	q.running.Wait()
+}
+
+// Read returns a result for each key.
+func (q *Queue) Read(ctx context.Context, kind Kind, keys []terms.Key) ([]Result, error) {
+	if err := ctx.Err(); err != nil || len(keys) == 0 {
+		return nil, err
+	}
+	r := &read{kind: kind, keys: keys, results: make([]Result, len(keys)), unanswered: len(keys), done: make(chan struct{})}
+	q.mu.Lock()
+	if err := q.ctx.Err(); err != nil {
+		q.mu.Unlock()
+		return nil, err
+	}
+	answeredBefore := q.answered
+	q.waiting = append(q.waiting, r)
+	if q.senders < sendersMax {
+		q.senders++
+		q.running.Go(q.sendAll)
+	}
+	q.mu.Unlock()
+
+	select {
+	case <-r.done:
+	case <-ctx.Done():
+		err := ctx.Err()
+		q.mu.Lock()
+		if q.answered > answeredBefore {
+			err = fmt.Errorf("%w: %w", ErrBacklog, err)
+		}
+		r.end(err)
+		q.mu.Unlock()
+	}
+	if r.err != nil {
+		return nil, r.err
+	}
+	return r.results, nil
+}
+
+func (r *read) end(err error) {
+	if r.ended {
+		return
+	}
+	r.ended, r.err = true, err
+	close(r.done)
+	for _, req := range r.requests {
+		req.awaited--
+		if req.awaited == 0 {
+			req.cancel()
+		}
+	}
+}
+
+// sendAll sends requests until no read is waiting.
+func (q *Queue) sendAll() {
+	for keys := q.nextSize(); keys > 0; keys = q.nextSize() {
+		piece, err := q.gate.Enter(q.ctx, keys)
+		if err != nil {
+			continue // Close has ended the reads.
+		}
+		if req := q.take(piece.Keys); req != nil {
+			q.exchange(req)
+		}
+		piece.Done()
+	}
+}
+
+// nextSize returns the number of keys that could share the next request. If it is 0, the sender must exit.
+func (q *Queue) nextSize() (keys int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.waiting = slices.DeleteFunc(q.waiting, func(r *read) bool { return r.ended || r.sent == len(r.keys) })
+	for _, r := range q.waiting {
+		if r.kind == q.waiting[0].kind {
+			keys += len(r.keys) - r.sent
+		}
+	}
+	if keys == 0 {
+		q.senders--
+	}
+	return keys
+}
+
+// take forms a request of the oldest read and others of its kind. It returns nil if none is waiting.
+func (q *Queue) take(keysMax int) *request {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	var req *request
+	for _, r := range q.waiting {
+		if r.ended || r.sent == len(r.keys) {
+			continue
+		}
+		if req == nil {
+			req = &request{kind: r.kind, keys: make([]terms.Key, 0, keysMax)}
+			req.ctx, req.cancel = context.WithCancel(q.ctx)
+		}
+		if r.kind != req.kind {
+			continue
+		}
+		p := part{r, r.sent, min(len(r.keys), r.sent+keysMax-len(req.keys))}
+		req.keys, req.parts = append(req.keys, r.keys[p.from:p.to]...), append(req.parts, p)
+		req.awaited++
+		r.sent, r.requests = p.to, append(r.requests, req)
+		if len(req.keys) == keysMax {
+			break
+		}
+	}
+	return req
+}
+
+// exchange sends a request, and passes its outcome to the reads.
+func (q *Queue) exchange(req *request) {
+	defer req.cancel()
+	var results []Result
+	rep, err := q.send(req.ctx, req.kind, req.keys)
+	if err == nil {
+		results, err = resultsOf(rep, len(req.keys))
+	}
+	if rep.GetCallersWaiting() {
+		q.gate.NoteCallers()
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if err != nil {
+		for _, p := range req.parts {
+			p.read.end(err)
+		}
+		return
+	}
+	q.answered++
+	for _, p := range req.parts {
+		n := copy(p.read.results[p.from:p.to], results)
+		results = results[n:]
+		p.read.unanswered -= n
+		if p.read.unanswered == 0 {
+			p.read.end(nil)
+		}
+	}
+}
+
+func resultsOf(rep *seqpb.ReadReply, keys int) ([]Result, error) {
+	if len(rep.Value) != keys {
+		return nil, fmt.Errorf("the store returned %d values for %d keys", len(rep.Value), keys)
+	}
+	results := make([]Result, keys)
+	for i, v := range rep.Value {
+		results[i] = Result{Value: terms.Seq(v), Presence: terms.PresenceAt(rep.Presence, i), HasGaps: rep.WithGaps}
+	}
+	for _, g := range rep.Gaps {
+		if g == nil || int(g.Index) >= keys {
+			return nil, fmt.Errorf("the store returned a gap of key %d of %d", g.GetIndex(), keys)
+		}
+		results[g.Index].Gaps = append(results[g.Index].Gaps, g)
+	}
+	for _, i := range rep.Elsewhere {
+		if int(i) >= keys {
+			return nil, fmt.Errorf("the store reported that key %d of %d is elsewhere", i, keys)
+		}
+		results[i] = Result{Elsewhere: true}
+	}
+	return results, nil
+}
+
+// Split returns results in the form of a seqpb.ReadReply: the values, a list for terms.PresenceAt, and the
+// indexes of the keys that are elsewhere.
+func Split(results []Result) (values []terms.Seq, presence []uint32, elsewhere []int) {
+	values = make([]terms.Seq, len(results))
+	for i, r := range results {
+		values[i] = r.Value
+		r.Presence.Record(&presence, i, len(results))
+		if r.Elsewhere {
+			elsewhere = append(elsewhere, i)
+		}
+	}
+	return values, presence, elsewhere
+}

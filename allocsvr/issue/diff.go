@@ -1,0 +1,78 @@
+package issue
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/seqsvr/seqsvr/allocsvr/internal/storeread"
+	"github.com/seqsvr/seqsvr/allocsvr/storelink"
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/terms"
+)
+
+// Diff completes reads that ReadReady has begun: it answers those at the indexes in cold. It then
+// returns, for each read, how many of the numbers after last lie in gaps, or -1 if that is unknown.
+//
+// Only the stores know the gaps. They return them with the values of cold keys. A key in memory is read
+// from the stores only if its reader is behind, and after its value, so that no gap below that is missed.
+func (s *Issuer) Diff(ctx context.Context, reads []Read, cold []int, last []terms.Seq, timeout time.Duration) (inGaps []int64) {
+	deadline := time.Now().Add(timeout)
+	session, ok := s.cfg.Store.(*storelink.Session)
+	stored := make(map[terms.Key]storeread.Result, len(cold))
+	read := s.lookup
+	if ok {
+		read = func(ctx context.Context, keys []terms.Key, exact bool) ([]terms.Seq, []uint32, []int, error) {
+			results, err := session.LookupWithGaps(ctx, keys, exact)
+			for i, result := range results {
+				stored[keys[i]] = result
+			}
+			values, presence, elsewhere := storeread.Split(results)
+			return values, presence, elsewhere, err
+		}
+	}
+	s.readCold(ctx, reads, cold, timeout, read)
+
+	inGaps = make([]int64, len(reads))
+	var rest []int
+	var keys []terms.Key
+	for i := range reads {
+		r := &reads[i]
+		if r.Err != nil || r.Value <= last[i] {
+			continue
+		}
+		// A key that was loaded during its read may have passed a gap that the stores did not have then.
+		if result, found := stored[r.Key]; found && !result.Elsewhere && r.Value <= result.Value {
+			inGaps[i] = countInGaps(result, last[i], r.Value)
+		} else {
+			inGaps[i] = -1
+			rest, keys = append(rest, i), append(keys, r.Key)
+		}
+	}
+	if len(rest) == 0 || !ok || s.cfg.Table.Closed() != nil {
+		return inGaps
+	}
+
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	results, err := session.LookupWithGaps(ctx, keys, false)
+	for n, i := range rest {
+		switch {
+		case err == nil:
+			inGaps[i] = countInGaps(results[n], last[i], reads[i].Value)
+		case errors.Is(err, storeread.ErrBacklog): // After -1, the caller would ask for the gaps at once.
+			reads[i].fail(s.ReadFailure(err))
+		}
+	}
+	return inGaps
+}
+
+func countInGaps(stored storeread.Result, last, current terms.Seq) (n int64) {
+	if !stored.HasGaps {
+		return -1
+	}
+	for _, g := range stored.Gaps {
+		n += status.Gap{From: terms.Seq(g.From), To: terms.Seq(g.To)}.Between(last, current)
+	}
+	return n
+}

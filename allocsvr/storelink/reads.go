@@ -1,0 +1,99 @@
+package storelink
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/seqsvr/seqsvr/allocsvr/internal/storeread"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+// Read returns the keys' values from the stores. It fails immediately if there is no leader. The
+// second result holds the indexes of the keys that this Set cannot currently read.
+func (s *Session) Read(ctx context.Context, keys []terms.Key) (vals []terms.Seq, away []int, err error) {
+	vals, _, away, err = s.Lookup(ctx, keys)
+	return vals, away, err
+}
+
+// Lookup is like Read, but also returns whether each key exists. Use terms.PresenceAt to read that
+// list.
+func (s *Session) Lookup(ctx context.Context, keys []terms.Key) (vals []terms.Seq, presence []uint32, away []int, err error) {
+	return s.lookup(ctx, keys, false)
+}
+
+// LookupExact is like Lookup, but this node need not own the keys. A key counts as unreadable while
+// an AllocSvr holds reserved numbers for it, because only that AllocSvr knows its current value.
+func (s *Session) LookupExact(ctx context.Context, keys []terms.Key) (vals []terms.Seq, presence []uint32, away []int, err error) {
+	return s.lookup(ctx, keys, true)
+}
+
+func (s *Session) lookup(ctx context.Context, keys []terms.Key, anyNode bool) (vals []terms.Seq, presence []uint32, away []int, err error) {
+	results, err := s.queueRead(ctx, storeread.Kind{AnyNode: anyNode}, keys)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	vals, presence, away = storeread.Split(results)
+	return vals, presence, away, nil
+}
+
+// LookupWithGaps is like Lookup or, with anyNode, LookupExact. It also returns each key's gaps, from the
+// same state as its value.
+func (s *Session) LookupWithGaps(ctx context.Context, keys []terms.Key, anyNode bool) ([]storeread.Result, error) {
+	return s.queueRead(ctx, storeread.Kind{AnyNode: anyNode, WithGaps: true}, keys)
+}
+
+func (s *Session) queueRead(ctx context.Context, kind storeread.Kind, keys []terms.Key) ([]storeread.Result, error) {
+	if l, _ := s.linkNow(); l == nil {
+		return nil, ErrNoLeader
+	}
+	return s.reads.Read(ctx, kind, keys)
+}
+
+// sendRead implements storeread.Send.
+func (s *Session) sendRead(ctx context.Context, kind storeread.Kind, keys []terms.Key) (*seqpb.ReadReply, error) {
+	l, _ := s.linkNow()
+	if l == nil {
+		return nil, ErrNoLeader
+	}
+	req := &seqpb.ReadRequest{ClusterId: l.id.ClusterID, Founding: l.id.Founding, AnyNode: kind.AnyNode, WithGaps: kind.WithGaps, Keys: make([]*seqpb.KeyRef, len(keys))}
+	for i, k := range keys {
+		req.Keys[i] = keyRef(k)
+	}
+	ctx, done := l.call(ctx)
+	defer done()
+	rep, err := l.conn.Read(ctx, req)
+	if err != nil {
+		return nil, fmt.Errorf("store %s: read: %w", l.addr, err)
+	}
+	return rep, s.checkRefusal(l, rep.Refusal)
+}
+
+// ErrElsewhere means that the key belongs to another Set or is migrating to one.
+var ErrElsewhere = errors.New("the key's range belongs to another set, or is migrating to one")
+
+// ReadGaps returns the recorded gaps of the keys. It does not wait for a leader.
+func (s *Session) ReadGaps(ctx context.Context, keys ...terms.Key) ([]*seqpb.Gap, error) {
+	l, _ := s.linkNow()
+	if l == nil {
+		return nil, ErrNoLeader
+	}
+	ctx, done := l.call(ctx)
+	defer done()
+	req := &seqpb.ReadGapsRequest{Keys: make([]*seqpb.KeyRef, len(keys))}
+	for i, k := range keys {
+		req.Keys[i] = keyRef(k)
+	}
+	rep, err := l.conn.ReadGaps(ctx, req)
+	if err != nil {
+		return nil, fmt.Errorf("store %s: read gaps: %w", l.addr, err)
+	}
+	if err := s.checkRefusal(l, rep.Refusal); err != nil {
+		return nil, err
+	}
+	if rep.Elsewhere {
+		return nil, ErrElsewhere
+	}
+	return rep.Gaps, nil
+}
