@@ -33,6 +33,7 @@ const (
 	Advance     Kind = 0x0a
 	Login       Kind = 0x0b
 	Cluster     Kind = 0x0c
+	EditWatch   Kind = 0x0d
 
 	Reply       Kind = 0x81
 	Status      Kind = 0x82
@@ -44,10 +45,10 @@ const (
 // FromServer reports whether frames of this kind are sent by the server.
 func (k Kind) FromServer() bool { return k&0x80 != 0 }
 
-func (k Kind) known() bool { return k >= Alloc && k <= Cluster || k >= Reply && k <= End }
+func (k Kind) known() bool { return k >= Alloc && k <= EditWatch || k >= Reply && k <= End }
 
 func (k Kind) hasBody() bool {
-	return k.isRequest() || k == Login || k == Cluster || k == Reply || k == Status
+	return k.isRequest() || k == Login || k == Cluster || k == EditWatch || k == Reply || k == Status
 }
 
 func (k Kind) isRequest() bool { return k <= Current || k >= Gaps && k <= WatchKeys || k == Advance }

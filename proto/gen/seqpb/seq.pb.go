@@ -1334,6 +1334,17 @@ type WatchKeysRequest struct {
 
 	// How long the server coalesces updates; 0 selects its default. Delivery may take longer.
 	IntervalMs uint32 `protobuf:"varint,4,opt,name=interval_ms" json:"interval_ms,omitempty"`
+
+	// Frames only: asks for a stream whose keys can change. Each later request on it is an edit, whose
+	// keys take the next indices. A key that is refused is then listed in failures, and the others are
+	// served. The server agrees by setting KeyValues.edits.
+	Editable bool `protobuf:"varint,5,opt,name=editable" json:"editable,omitempty"`
+
+	// In an edit: the indices of the keys to stop watching.
+	Remove []uint32 `protobuf:"varint,6,rep,packed,name=remove" json:"remove,omitempty"`
+
+	// In the first request of a node that forwards a watch: the user whose limit applies.
+	User string `protobuf:"bytes,7,opt,name=user" json:"user,omitempty"`
 }
 
 func (x *WatchKeysRequest) Reset() { *x = WatchKeysRequest{} }
@@ -1370,6 +1381,27 @@ func (x *WatchKeysRequest) GetIntervalMs() uint32 {
 	return 0
 }
 
+func (x *WatchKeysRequest) GetEditable() bool {
+	if x != nil {
+		return x.Editable
+	}
+	return false
+}
+
+func (x *WatchKeysRequest) GetRemove() []uint32 {
+	if x != nil {
+		return x.Remove
+	}
+	return nil
+}
+
+func (x *WatchKeysRequest) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
 // KeyValues is an update of watched keys. Each key appears once soon after the
 // stream starts, with its value or in failures, and then whenever its value has
 // increased. An empty message is a heartbeat.
@@ -1386,6 +1418,10 @@ type KeyValues struct {
 	// How many updates were skipped since the last message because the consumer had
 	// not received it yet. The server keeps only the latest values.
 	Missed uint32 `protobuf:"varint,4,opt,name=missed" json:"missed,omitempty"`
+
+	// On an editable stream: how many requests have been applied, including the first. Send the next
+	// edit only when all earlier ones have been.
+	Edits uint64 `protobuf:"varint,5,opt,name=edits" json:"edits,omitempty"`
 }
 
 func (x *KeyValues) Reset() { *x = KeyValues{} }
@@ -1418,6 +1454,13 @@ func (x *KeyValues) GetFailures() []*Failure {
 func (x *KeyValues) GetMissed() uint32 {
 	if x != nil {
 		return x.Missed
+	}
+	return 0
+}
+
+func (x *KeyValues) GetEdits() uint64 {
+	if x != nil {
+		return x.Edits
 	}
 	return 0
 }

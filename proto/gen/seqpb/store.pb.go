@@ -461,6 +461,9 @@ type NodeReport struct {
 	// the Go type incomparable.
 	RedisUnreachable string `protobuf:"bytes,90,opt,name=redis_unreachable" json:"redis_unreachable,omitempty"`
 
+	// AllocSvr: who is at a limit on watches, and what they hold; empty if nobody is.
+	WatchLimits string `protobuf:"bytes,91,opt,name=watch_limits" json:"watch_limits,omitempty"`
+
 	// Store: how long a write to its Raft log usually takes.
 	LogWriteUs uint64 `protobuf:"varint,100,opt,name=log_write_us" json:"log_write_us,omitempty"`
 
@@ -641,6 +644,13 @@ func (x *NodeReport) GetSpaceUnmet() string {
 func (x *NodeReport) GetRedisUnreachable() string {
 	if x != nil {
 		return x.RedisUnreachable
+	}
+	return ""
+}
+
+func (x *NodeReport) GetWatchLimits() string {
+	if x != nil {
+		return x.WatchLimits
 	}
 	return ""
 }
@@ -1460,6 +1470,9 @@ type ReadRequest struct {
 
 	// Also return the keys' gaps.
 	WithGaps bool `protobuf:"varint,10,opt,name=with_gaps" json:"with_gaps,omitempty"`
+
+	// Reads the change feed instead. The reply then has only `feed`, unless the leader is too old to have one.
+	Feed *FeedRequest `protobuf:"bytes,20,opt,name=feed" json:"feed,omitempty"`
 }
 
 func (x *ReadRequest) Reset() { *x = ReadRequest{} }
@@ -1506,6 +1519,90 @@ func (x *ReadRequest) GetGranted() *GrantedScan {
 func (x *ReadRequest) GetWithGaps() bool {
 	if x != nil {
 		return x.WithGaps
+	}
+	return false
+}
+
+func (x *ReadRequest) GetFeed() *FeedRequest {
+	if x != nil {
+		return x.Feed
+	}
+	return nil
+}
+
+// FeedRequest asks for the committed changes of the keys in exact spaces.
+type FeedRequest struct {
+	// FeedPage.position of the previous page, from any leader; 0 to start.
+	After uint64 `protobuf:"varint,1,opt,name=after" json:"after,omitempty"`
+
+	// How long the leader waits for a change before it returns an empty page.
+	WaitMs uint32 `protobuf:"varint,2,opt,name=wait_ms" json:"wait_ms,omitempty"`
+}
+
+func (x *FeedRequest) Reset() { *x = FeedRequest{} }
+
+func (x *FeedRequest) Marshal(in []byte) ([]byte, error) { return prutal.MarshalAppend(in, x) }
+
+func (x *FeedRequest) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
+
+func (x *FeedRequest) GetAfter() uint64 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+func (x *FeedRequest) GetWaitMs() uint32 {
+	if x != nil {
+		return x.WaitMs
+	}
+	return 0
+}
+
+type FeedPage struct {
+	// The Raft index up to which the feed has been read.
+	Position uint64 `protobuf:"varint,1,opt,name=position" json:"position,omitempty"`
+
+	// The keys and their new values, in the encoding of internal/changefeed.
+	Changes []byte `protobuf:"bytes,2,opt,name=changes" json:"changes,omitempty"`
+
+	// The changes up to position are not available, so the caller must read its keys.
+	Restarted bool `protobuf:"varint,3,opt,name=restarted" json:"restarted,omitempty"`
+
+	// There are more changes after position.
+	More bool `protobuf:"varint,4,opt,name=more" json:"more,omitempty"`
+}
+
+func (x *FeedPage) Reset() { *x = FeedPage{} }
+
+func (x *FeedPage) Marshal(in []byte) ([]byte, error) { return prutal.MarshalAppend(in, x) }
+
+func (x *FeedPage) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
+
+func (x *FeedPage) GetPosition() uint64 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
+func (x *FeedPage) GetChanges() []byte {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *FeedPage) GetRestarted() bool {
+	if x != nil {
+		return x.Restarted
+	}
+	return false
+}
+
+func (x *FeedPage) GetMore() bool {
+	if x != nil {
+		return x.More
 	}
 	return false
 }
@@ -1601,7 +1698,8 @@ type ReadReply struct {
 	Gaps     []*Gap `protobuf:"bytes,11,rep,name=gaps" json:"gaps,omitempty"`
 
 	// As in ExecuteReply.
-	CallersWaiting bool `protobuf:"varint,12,opt,name=callers_waiting" json:"callers_waiting,omitempty"`
+	CallersWaiting bool      `protobuf:"varint,12,opt,name=callers_waiting" json:"callers_waiting,omitempty"`
+	Feed           *FeedPage `protobuf:"bytes,20,opt,name=feed" json:"feed,omitempty"`
 }
 
 func (x *ReadReply) Reset() { *x = ReadReply{} }
@@ -1664,6 +1762,13 @@ func (x *ReadReply) GetCallersWaiting() bool {
 		return x.CallersWaiting
 	}
 	return false
+}
+
+func (x *ReadReply) GetFeed() *FeedPage {
+	if x != nil {
+		return x.Feed
+	}
+	return nil
 }
 
 type ReadGapsRequest struct {
