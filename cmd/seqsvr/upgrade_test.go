@@ -71,6 +71,7 @@ func TestDevServesDataFromEarlierReleases(t *testing.T) {
 			dir := fixtures.Extract(t, name)
 			retireAddresses(t, dir)
 			last := fixtures.Counters(t, dir)
+			parcels := name >= "format5-version6" && strings.Contains(name, "-version") // cluster version 6 or later
 			for _, mayHaveGap := range []bool{strings.HasSuffix(name, "killed"), false} {
 				d := startDev(t, "--data", dir, "--sets=2", "--log-level=error")
 				c, err := client.Dial(ctx, []string{d.listen})
@@ -78,7 +79,7 @@ func TestDevServesDataFromEarlierReleases(t *testing.T) {
 				checkCountersContinue(ctx, t, c, last, mayHaveGap)
 				for _, k := range []client.Key{client.UID(9), client.Name("conv", "lost")} {
 					want := 1
-					if name == "format5-version6-killed" && k.Text() == "lost" {
+					if parcels && strings.HasSuffix(name, "killed") && k.Text() == "lost" {
 						want = 2 // A parcel carried its reservation to the machine that was lost at the end.
 					}
 					if gaps, err := c.Gaps(ctx, k); err != nil || len(gaps) != want || gaps[0].From != 1 {
@@ -100,7 +101,7 @@ func TestDevServesDataFromEarlierReleases(t *testing.T) {
 						checkRequestIDIsKnown(ctx, t, c, "room:4", "only-in-log")
 					}
 				}
-				if sp, _ := c.Routes().Space("orders"); strings.Contains(name, "-version6") && (sp.MaxJump != 1e6 || sp.Workers.From != 512) {
+				if sp, _ := c.Routes().Space("orders"); parcels && (sp.MaxJump != 1e6 || sp.Workers.From != 512) {
 					t.Errorf("the space has the max_jump %d and the workers %s", sp.MaxJump, sp.Workers)
 				}
 				noError(t, c.Close())
@@ -132,6 +133,34 @@ func TestLargeUIDCountersContinueAfterUpgrade(t *testing.T) {
 				cl.Kill()
 			}
 		})
+	}
+}
+
+// The lost node may have issued each key's step, and its successor the 100 numbers of a grant.
+func TestCountersUnderGrantsContinueAfterUpgrade(t *testing.T) {
+	testenv.Slow(t)
+	for _, name := range fixtures.Names(t, "*-granted") {
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		dir := fixtures.Extract(t, name)
+		cl, err := cluster.Start(cluster.Options{Dir: dir, Stores: 1, Allocs: 1})
+		noError(t, err)
+		defer cl.Kill()
+		noError(t, cl.WaitReady(ctx))
+		c, err := client.Dial(ctx, cl.Addrs())
+		noError(t, err)
+		defer c.Close()
+		var requests []client.Request
+		for k := range fixtures.Counters(t, dir) {
+			requests = append(requests, client.Request{Key: client.In(k.Space, k.Text), N: 1})
+		}
+		results, err := c.AllocMany(ctx, requests)
+		noError(t, err)
+		for i, r := range results {
+			if r.Err != nil || r.First != 10101 || r.Discontinuity == nil {
+				t.Fatalf("%s: %v continues with %+v, want 10101 after a gap", name, requests[i].Key, r)
+			}
+		}
 	}
 }
 

@@ -238,3 +238,19 @@ func TestFixturesOfClusterVersion6HaveParcels(t *testing.T) {
 		}
 	}
 }
+
+func TestFixtureOfClusterVersion7HasGrants(t *testing.T) {
+	dir := storeDirs(t, "format5-version7-granted")[0]
+	d, err := OpenDir(dir, identityOf(t, dir), Options{})
+	noError(t, err)
+	defer d.Close()
+	applied, _, err := d.State.Load()
+	noError(t, err)
+	grants := 0
+	for _, section := range replayLog(t, d.Log, applied).st.Sections {
+		grants += len(section.Grants)
+	}
+	if grants == 0 {
+		t.Error("no section has a grant")
+	}
+}
