@@ -10,6 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
 	"github.com/seqsvr/seqsvr/internal/dispatch"
+	"github.com/seqsvr/seqsvr/internal/keywatch"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -258,12 +259,12 @@ func (b backend) Gaps(r *dispatch.Request) error {
 	return err
 }
 
-func (b backend) Watch(r *dispatch.Request, intervalMs uint32, stream seqpb.Seq_WatchKeysServer) error {
+func (b backend) Watch(keys []terms.Key, intervalMs uint32, to keywatch.Subscriber) error {
 	sv, err := b.s.currentServing()
 	if err != nil {
 		return err
 	}
-	return sv.issuer.Watch(itemKeys(r), intervalMs, stream)
+	return sv.issuer.Watch(keys, intervalMs, to)
 }
 
 func (b backend) timeout(r *dispatch.Request) time.Duration { return min(r.Timeout, b.s.cfg.MaxWait) }

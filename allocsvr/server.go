@@ -21,6 +21,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/certs/expiry"
 	"github.com/seqsvr/seqsvr/internal/dispatch"
+	"github.com/seqsvr/seqsvr/internal/keywatch"
 	"github.com/seqsvr/seqsvr/internal/lease"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/watchdog"
@@ -50,6 +51,7 @@ type Server struct {
 	changes         *notify.Signal // signals a change of sections, routes or the lease
 	settled         *notify.Signal // signals that queued operations have completed
 	seq             *dispatch.Seq
+	watchLimits     *keywatch.Limits
 	issueCounters   issue.Counters    // cumulative across sessions
 	sectionCounters sections.Counters // cumulative across sessions
 	load            loadTracker
@@ -114,6 +116,7 @@ func Start(cfg Config) (*Server, error) {
 	}
 	s.hub = router.NewHub(table)
 	s.guard = cachedUsers(&cfg, log)
+	s.watchLimits = keywatch.NewLimits(cfg.MaxWatchedKeys, cfg.MaxBatchKeys)
 	s.seq = dispatch.New(s.PipelineConfig()).Seq(dispatch.Frames)
 	s.arena, err = arena.Open(arena.Options{
 		Path: cfg.ArenaPath, Cluster: cfg.Cluster, Node: cfg.Node, MaxBytes: cfg.ArenaMaxBytes, HugePages: cfg.ArenaHugePages,

@@ -71,7 +71,7 @@ func (s *Server) Patience(timeoutMs uint32) time.Duration {
 // forwarding and metrics.
 func (s *Server) PipelineConfig() dispatch.Config {
 	return dispatch.Config{
-		Local: backend{s}, Routes: routeSource{s}, Guard: s.Guard(),
+		Local: backend{s}, Routes: routeSource{s}, Guard: s.Guard(), WatchLimits: s.watchLimits,
 		MaxKeys: s.cfg.MaxBatchKeys, MaxCount: s.cfg.MaxN, MaxWait: s.cfg.MaxWait,
 	}
 }

@@ -39,6 +39,10 @@ type Stats struct {
 	Waiting, Crowded     int64
 	// Watched is the total number of keys across all subscriptions.
 	Watched int64
+	// watchStreams counts the open watch streams. feedLag and feedRestarts describe the change feed.
+	watchStreams int64
+	feedLag      time.Duration
+	feedRestarts uint64
 	// Busy counts rejections caused by a full queue.
 	Busy uint64
 	// Discontinuities counts the gaps reported to callers.
@@ -88,6 +92,8 @@ func (s *Server) Stats() Stats {
 	}
 	st.RequestWindowEffective, st.RequestWindow = s.window.Retention(uint64(time.Now().UnixMilli()))
 	st.Loaded, st.Spilled = s.sectionCounters.Loaded.Load(), s.sectionCounters.Spilled.Load()
+	st.watchStreams = s.watchLimits.Streams.Load()
+	st.feedLag, st.feedRestarts = s.issueCounters.Feed.Lag(), s.issueCounters.Feed.Restarts.Load()
 	st.Allocated, st.Operations = s.sectionCounters.Exact.Load(), q.Ops
 	sv := s.serving.Load()
 	if sv == nil {
@@ -206,6 +212,9 @@ var metrics = []metric{
 	gauge("waiting", "Requests currently waiting.", func(s *Stats) float64 { return float64(s.Waiting) }),
 	gauge("waiting_for_room", "Requests currently waiting for free space in the arena.", func(s *Stats) float64 { return float64(s.Crowded) }),
 	gauge("watched_keys", "Keys watched across all subscriptions.", func(s *Stats) float64 { return float64(s.Watched) }),
+	gauge("watch_streams", "Open watch streams, of all protocols.", func(s *Stats) float64 { return float64(s.watchStreams) }),
+	gauge("watch_feed_lag_seconds", "How long the feed of exact spaces has been behind the stores; 0 while it is up to date or not needed.", func(s *Stats) float64 { return s.feedLag.Seconds() }),
+	counter("watch_feed_restarts_total", "Times that the feed lost its position, and the watched keys of exact spaces were read again.", func(s *Stats) float64 { return float64(s.feedRestarts) }),
 	counter("busy_total", "Refusals because a queue was full.", func(s *Stats) float64 { return float64(s.Busy) }),
 	counter("discontinuities_total", "Gaps reported to callers.", func(s *Stats) float64 { return float64(s.Discontinuities) }),
 	counter("released_sections_total", "Sections released.", func(s *Stats) float64 { return float64(s.Released) }),

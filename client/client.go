@@ -21,6 +21,8 @@ type Client struct {
 	opts   *options
 	routes *routes
 	pool   *pool
+	// watches serves all KeyWatches.
+	watches *watchHub
 
 	// mu guards the closed flag. Once the flag is set, new calls are rejected. The WaitGroup counts
 	// the calls in flight.
@@ -71,6 +73,7 @@ func Dial(ctx context.Context, servers []string, opts ...Option) (*Client, error
 	c.routes = newRoutes(&o, slices.Clone(servers), cached)
 	c.pool = newPool(c.base, &o, c.routes)
 	c.routes.pool = c.pool
+	c.watches = newWatchHub(c)
 	c.routes.base, c.routes.background = c.base, &c.background
 	if cached == nil {
 		if err := c.firstRoutes(ctx); err != nil {

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -180,7 +179,7 @@ func (a *Alloc) newPipeline(cfg *AllocConfig) *dispatch.Pipeline {
 	p := a.PipelineConfig()
 	p.Remote, p.Metrics, p.Ready = remote.SDK(a.forward.client), dispatch.NewMetrics(), a.Ready
 	p.Audit = a.auditor.Note
-	p.MaxKeysInFlight, p.MaxWatchedKeys = cfg.MaxKeysInFlight, cmp.Or(cfg.MaxWatchedKeys, allocsvr.DefaultMaxWatchedKeys)
+	p.MaxKeysInFlight = cfg.MaxKeysInFlight
 	if cfg.Neighbours != nil {
 		p.Local = withNeighbours{p.Local, cfg.Neighbours}
 	}

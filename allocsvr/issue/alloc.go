@@ -125,6 +125,7 @@ func (s *Issuer) take(in arena.Token, sec *sections.Section, a *Ask, cell arena.
 		return false
 	}
 	a.First, a.Count = first, a.N
+	s.watches.issued(a)
 	s.cfg.Table.Took(in, sec, a.Key, terms.Seq(a.N), left)
 	return true
 }

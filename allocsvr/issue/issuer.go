@@ -16,7 +16,7 @@
 //     after a machine loss reports the gap. Asks for the same key are answered in order.
 //   - Waiting is bounded by each caller's timeout and by Config.MaxInFlight. Only a commit that was
 //     sent is awaited for longer, up to Config.MaxWait.
-//   - Watching adds no cost to allocation.
+//   - An allocation never waits for a watcher, and allocates no memory for one.
 //
 // Package sections reserves and releases ranges, and package evict chooses the keys to evict.
 package issue
@@ -29,6 +29,8 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
 	"github.com/seqsvr/seqsvr/allocsvr/requestid"
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
+	"github.com/seqsvr/seqsvr/internal/changefeed"
+	"github.com/seqsvr/seqsvr/internal/keywatch"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -81,14 +83,17 @@ type Counters struct {
 	// Waiting is the number of requests that are blocked now. Crowded is how many of them are
 	// blocked because the arena is full. Watched is the number of keys in all subscriptions.
 	Waiting, Crowded, Watched atomic.Int64
+	// Feed tells how well the watches of exact spaces follow the stores.
+	Feed changefeed.Stats
 }
 
 // Issuer serves the calls of one session. Its goroutine exits when idle or when Config.Stopping is
 // closed.
 type Issuer struct {
 	cfg Config
-	// WatchReads is a semaphore that lets one subscription at a time read from the stores.
+	// WatchReads is a semaphore that is held while the keys of watches are read from the stores.
 	WatchReads chan struct{}
+	watches    watches
 	waiters    *waiters
 	ids        *terms.IDSource
 }
@@ -97,6 +102,10 @@ type Issuer struct {
 func New(cfg Config) *Issuer {
 	s := &Issuer{cfg: cfg, WatchReads: make(chan struct{}, 1), ids: terms.NewIDSource()}
 	s.waiters = &waiters{s: s, wake: make(chan struct{}, 1)}
+	s.watches.keys = keywatch.NewKeyPool(cfg.MaxWatchedKeys)
+	if cfg.Table != nil {
+		cfg.Table.Observe(s.watches.advanced, s.watches.moved)
+	}
 	return s
 }
 

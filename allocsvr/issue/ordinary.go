@@ -129,6 +129,7 @@ func (s *Issuer) takeAfterGap(in arena.Token, a *Ask, cell arena.Cell) (answered
 		a.Fail(fail)
 	case first != 0:
 		a.Result = Result{First: first, Count: a.N, HoleFrom: gap.From, HoleTo: gap.To}
+		s.watches.issued(a)
 	default:
 		return false
 	}

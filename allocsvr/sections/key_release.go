@@ -102,8 +102,8 @@ func (sec *Section) closeKey(k terms.Key, c arena.Cell) *keyRelease {
 	return ev
 }
 
-// forgetKey frees a key's memory. It first increments the section's change counter (Section.Left),
-// which tells watchers to read the key from the stores again. The caller must hold sec.mu.
+// forgetKey frees a key's memory. It first increments the section's change counter (Section.Left).
+// The caller must hold sec.mu.
 func (sec *Section) forgetKey(k terms.Key) {
 	sec.left.Add(1)
 	sec.t.cfg.Arena.Free(k)
@@ -288,8 +288,11 @@ func (a *advanceItem) Done(res state.OpResult, err error) {
 	}
 	if a.exact {
 		close(a.back.done)
-	} else {
-		a.back.Done(res, err)
+		return
+	}
+	a.back.Done(res, err)
+	if o := a.back.sec.t.observer.Load(); o != nil {
+		o.advanced(a.back.key)
 	}
 }
 

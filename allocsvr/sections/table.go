@@ -108,6 +108,7 @@ type Table struct {
 	manager  *manager
 	stage    *requestid.Stage
 	released releaseWatch
+	observer atomic.Pointer[observer]
 	// Set when the session no longer owns its sections, before any section is dropped. It is never
 	// cleared.
 	lost atomic.Bool
@@ -255,16 +256,26 @@ func (t *Table) applyRoutes(routes *router.Table, first bool) {
 	t.rangesMu.Lock()
 	defer t.rangesMu.Unlock()
 	next, now := rangesOf(routes, t.cfg.Set, t.frozen), uint64(time.Now().UnixMilli())
-	if !first {
-		for _, r := range slices.Concat(t.ranges.Load().gained(next), t.returned(next)) {
-			eachSection(r, len(t.sections), func(no terms.Section) {
-				t.gained[no] = now
-				t.sections[no].left.Add(1)
-				t.cfg.Window.NotBefore(no, now)
-			})
-		}
+	if first {
+		t.ranges.Store(next)
+		return
+	}
+	before := t.ranges.Load()
+	moved := slices.Concat(before.gained(next), t.returned(next))
+	for _, r := range moved {
+		eachSection(r, len(t.sections), func(no terms.Section) {
+			t.gained[no] = now
+			t.sections[no].left.Add(1)
+			t.cfg.Window.NotBefore(no, now)
+		})
 	}
 	t.ranges.Store(next)
+	if before != nil {
+		moved = append(moved, next.gained(before)...)
+	}
+	if o := t.observer.Load(); o != nil && len(moved) > 0 {
+		o.moved(moved)
+	}
 }
 
 // returned lists the key ranges that may have migrated to another Set and back between two routing

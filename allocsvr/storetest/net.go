@@ -179,6 +179,9 @@ func (s *Store) Redeliver(n *Net) []*seqpb.ExecuteReply {
 }
 
 func (c *conn) Read(ctx context.Context, req *seqpb.ReadRequest) (*seqpb.ReadReply, error) {
+	if req.Feed != nil {
+		return call(ctx, c, req.Feed, func(q *seqpb.FeedRequest) *seqpb.ReadReply { return c.s.readFeed(ctx, q) })
+	}
 	return call(ctx, c, req, c.s.read)
 }
 

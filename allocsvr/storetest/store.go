@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/changefeed"
 	"github.com/seqsvr/seqsvr/internal/clock"
 	"github.com/seqsvr/seqsvr/internal/parcel"
 	"github.com/seqsvr/seqsvr/internal/status"
@@ -43,6 +44,7 @@ type leader struct {
 	mu       sync.Mutex
 	state    *state.State
 	index    uint64
+	feed     *changefeed.Log
 	heard    map[terms.SessionID]time.Duration
 	streams  map[terms.SessionID]*clientStream
 	revoking map[terms.Section]terms.SessionID // intended next owner of each section being handed over; 0 for none
@@ -85,6 +87,8 @@ func New(cfg Config) *Store {
 
 func (l *leader) bootstrap(founding string) {
 	l.state.Bugs = l.cfg.Bugs
+	l.feed = changefeed.New(changefeed.Capacity, l.index)
+	l.state.OnExactChange = l.feed.Add
 	l.apply(state.Genesis{Cluster: "test", ClusterID: ClusterID, Set: "s1", Founding: founding, Sections: l.cfg.Sections, Spaces: l.cfg.Spaces}.OwningAll())
 }
 
@@ -97,6 +101,8 @@ func (s *Store) Close() {
 // apply applies a command. The caller must hold mu, unless the store is not shared yet.
 func (l *leader) apply(c state.Command) state.Reply {
 	l.index++
+	l.feed.Begin(l.index)
+	defer l.feed.End()
 	return l.state.Apply(l.index, c)
 }
 
@@ -163,6 +169,19 @@ func (l *leader) read(req *seqpb.ReadRequest) *seqpb.ReadReply {
 		}
 	}
 	return rep
+}
+
+func (l *leader) readFeed(ctx context.Context, q *seqpb.FeedRequest) *seqpb.ReadReply {
+	page, err := changefeed.Serve(ctx, q, func(read func(*changefeed.Log)) error {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		read(l.feed)
+		return nil
+	})
+	if err != nil {
+		return &seqpb.ReadReply{Refusal: status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_READY, "%v", err)}
+	}
+	return &seqpb.ReadReply{Feed: page}
 }
 
 // granted returns all counters of a takeover in one page. It finds none if the keys cannot be listed.

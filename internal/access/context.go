@@ -34,3 +34,17 @@ func TokenOf(ctx context.Context) string {
 	t, _ := ctx.Value(tokenKey{}).(string)
 	return t
 }
+
+type watcherKey struct{}
+
+// WithWatcher returns the context of a watch that a node forwards for a user. The keys then count against
+// that user's limit at their owners.
+func WithWatcher(ctx context.Context, user string) context.Context {
+	return context.WithValue(ctx, watcherKey{}, user)
+}
+
+// WatcherOf returns the user of WithWatcher, or "".
+func WatcherOf(ctx context.Context) string {
+	user, _ := ctx.Value(watcherKey{}).(string)
+	return user
+}

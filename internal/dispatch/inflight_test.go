@@ -7,6 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/keywatch"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -34,7 +36,7 @@ func (stalledLocal) Alloc(r *Request) error {
 
 func (stalledLocal) Current(r *Request) error { return stalledLocal{}.Alloc(r) }
 
-func (stalledLocal) Watch(_ *Request, _ uint32, s seqpb.Seq_WatchKeysServer) error {
+func (stalledLocal) Watch(_ []terms.Key, _ uint32, s keywatch.Subscriber) error {
 	time.Sleep(time.Second)
 	err := s.Send(&seqpb.KeyValues{})
 	<-s.Context().Done()
@@ -201,7 +203,7 @@ func TestUnreadReplyCountsAsKeysInFlight(t *testing.T) {
 func TestForwardedWatchesAreLimitedByMaxWatchedKeys(t *testing.T) {
 	withRoomFor(t, 1000, func(ctx context.Context, p *Pipeline) {
 		const keys = 40_000
-		p.cfg.Remote, p.cfg.MaxWatchedKeys = quietRemote{}, 2*keys
+		p.cfg.Remote, p.cfg.WatchLimits = quietRemote{}, keywatch.NewLimits(2*keys, 0)
 		ended := make(chan error, 3)
 		for running := range 3 {
 			go func() {

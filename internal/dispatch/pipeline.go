@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"context"
 	"runtime"
-	"sync/atomic"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/keywatch"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -51,7 +51,7 @@ type Local interface {
 	Current(*Request) error
 	Advance(*Request) error
 	Gaps(*Request) error
-	Watch(r *Request, intervalMs uint32, stream seqpb.Seq_WatchKeysServer) error
+	Watch(keys []terms.Key, intervalMs uint32, to keywatch.Subscriber) error
 }
 
 // Remote runs operations on the nodes that own the keys. Each method either stores a result or
@@ -92,8 +92,8 @@ type Config struct {
 	// MaxKeysInFlight limits the keys that each class of requests holds; see inflight.go. Zero selects
 	// DefaultMaxKeysInFlight.
 	MaxKeysInFlight int
-	// MaxWatchedKeys is the node's limit on watched keys, from which that of forwarded watches follows.
-	MaxWatchedKeys int
+	// WatchLimits is shared by the pipelines of a node. If it is nil, the smallest limits apply.
+	WatchLimits *keywatch.Limits
 	// MaxWait is the default timeout of a request.
 	MaxWait time.Duration
 }
@@ -104,14 +104,20 @@ type Pipeline struct {
 	// slots is a semaphore that limits large requests to one per CPU, so that they cannot delay
 	// heartbeats until the node's lease expires.
 	slots    chan struct{}
-	watched  atomic.Int64
 	inFlight *inFlight
+	// These serve all watches together.
+	readiness readiness
+	probes    probes
 }
 
 // New returns a Pipeline. It starts no goroutine.
 func New(cfg Config) *Pipeline {
 	cfg.MaxKeysInFlight = cmp.Or(cfg.MaxKeysInFlight, DefaultMaxKeysInFlight)
 	p := &Pipeline{cfg: cfg, slots: make(chan struct{}, runtime.GOMAXPROCS(0)), inFlight: new(inFlight)}
+	if cfg.WatchLimits == nil {
+		p.cfg.WatchLimits = keywatch.NewLimits(cfg.MaxKeys, cfg.MaxKeys)
+	}
+	p.probes.turn = make(chan struct{}, 1)
 	if cfg.Metrics != nil {
 		cfg.Metrics.inFlight.Store(p.inFlight)
 	}

@@ -199,6 +199,9 @@ func (s *Seq) Gaps(ctx context.Context, q *seqpb.GapsRequest) (*seqpb.GapsReply,
 
 // WatchKeys implements seqpb.Seq.
 func (s *Seq) WatchKeys(q *seqpb.WatchKeysRequest, out seqpb.Seq_WatchKeysServer) error {
+	if editable, ok := out.(editableStream); ok && q.Editable && s.protocol == Frames {
+		return s.p.watchEditable(q, editable)
+	}
 	return s.p.Serve(Watch, CallerOf(out.Context(), s.protocol), func(r *Request) error {
 		if err := r.decodeKeys(q.Space, q.Uids, q.Names); err != nil {
 			return err

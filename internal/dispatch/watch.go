@@ -8,22 +8,16 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/keywatch"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 const (
-	// forwardedWatchMin leaves room for the longest key list of an HTTP request.
-	forwardedWatchMin = 1 << 16
-
 	watchHeartbeat   = time.Second
 	watchIntervalMax = 10 * time.Second
-	// A watch ends when its node has been unready for unreadyMax. That is longer than
-	// watchHeartbeat, so that an HTTP stream begins before it ends: EventSource reconnects after the
-	// end of a stream, but not after an error status.
-	unreadyMax  = 1500 * time.Millisecond
-	unreadyPoll = 250 * time.Millisecond
 )
 
 // WatchOptions sets the pace of a watch. The zero value selects the defaults.
@@ -41,42 +35,31 @@ type WatchOptions struct {
 // node stays unready.
 func (r *Request) Watch(opts WatchOptions, send func(*seqpb.KeyValues) error) error {
 	return serveStream(r, send, func(s stream[*seqpb.KeyValues]) error {
-		var end context.CancelCauseFunc
-		var guard sync.WaitGroup
-		s.ctx, end = context.WithCancelCause(s.ctx)
-		guard.Go(func() { end(r.p.awaitUnready(s.ctx)) })
-		var err error
-		if r.Forwards() {
-			err = r.watchForwarded(opts, s)
-		} else {
-			err = r.p.cfg.Local.Watch(r, opts.IntervalMs, s)
-		}
-		end(nil)
-		guard.Wait()
-		if unready, ok := errors.AsType[*status.Failure](context.Cause(s.ctx)); ok {
-			return unready
-		}
-		return err
+		return r.p.serveWatch(s.ctx, func(ctx context.Context) error {
+			s.ctx = ctx
+			if r.Forwards() {
+				return r.watchForwarded(opts, s)
+			}
+			return r.watchLocal(opts.IntervalMs, s)
+		})
 	})
 }
 
-// awaitUnready returns a failure once the node has been unready for unreadyMax, or nil when ctx
-// ends.
-func (p *Pipeline) awaitUnready(ctx context.Context) error {
-	if p.cfg.Ready == nil {
-		<-ctx.Done()
-		return nil
+// TakeHTTPStream counts a watch against the node's limit on streams over HTTP, until release is called.
+func (r *Request) TakeHTTPStream() (release func(), refusal *status.Failure) {
+	account := r.p.cfg.WatchLimits.HTTPStreams.Account(r.user())
+	return func() { account.Release(1) }, account.Take(1)
+}
+
+// user returns the name under which the limits on watches count the caller.
+func (r *Request) user() string { return r.caller.Login.Caller().User }
+
+func (r *Request) watchLocal(intervalMs uint32, to keywatch.Stream) error {
+	keys := make([]terms.Key, len(r.Items))
+	for i := range keys {
+		keys[i] = r.Items[i].Key
 	}
-	lastReady := time.Now()
-	for notify.Pause(ctx, unreadyPoll) {
-		switch err := p.cfg.Ready(); {
-		case err == nil:
-			lastReady = time.Now()
-		case time.Since(lastReady) >= unreadyMax:
-			return status.Refusef(seqpb.Code_CODE_UNAVAILABLE, "this node is %v; watch on another node", err)
-		}
-	}
-	return nil
+	return r.p.cfg.Local.Watch(keys, intervalMs, keywatch.Subscriber{Stream: to, Account: r.p.cfg.WatchLimits.Keys.Account(r.user())})
 }
 
 type stream[M any] struct {
@@ -121,12 +104,11 @@ func serveStream[M any](r *Request, send func(M) error, serve func(stream[M]) er
 
 // watchForwarded watches keys wherever they are served, and adds heartbeats.
 func (r *Request) watchForwarded(opts WatchOptions, s stream[*seqpb.KeyValues]) error {
-	n := int64(len(r.Items))
-	defer r.p.watched.Add(-n)
-	limit := max(r.p.cfg.MaxWatchedKeys, forwardedWatchMin, r.p.cfg.MaxKeys)
-	if r.p.watched.Add(n) > int64(limit) {
-		return status.Refusef(seqpb.Code_CODE_BUSY, "this node watches at most %d keys for HTTP and gRPC clients: watch fewer, use another node, or raise max_watched_keys", limit)
+	account := r.p.cfg.WatchLimits.Forwarded.Account(r.user())
+	if refusal := account.Take(len(r.Items)); refusal != nil {
+		return refusal
 	}
+	defer account.Release(len(r.Items))
 	ctx, cancel := context.WithCancel(s.ctx)
 	var helpers sync.WaitGroup
 	defer helpers.Wait()
@@ -194,7 +176,7 @@ func (r *Request) follow(ctx context.Context, report func(*seqpb.KeyValues)) err
 		report = onlyNews(len(r.Items), report)
 		r.watchExact(ctx, report)
 	}
-	return r.remote().Watch(ctx, r.Items, report)
+	return r.remote().Watch(access.WithWatcher(ctx, r.user()), r.Items, report)
 }
 
 // onlyNews drops the values that a restarted watch repeats. A key that has failed is reported again

@@ -3,6 +3,7 @@ package dispatch
 import (
 	"cmp"
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
@@ -18,7 +19,7 @@ const exactRetryPause = 50 * time.Millisecond
 // returns when ctx ends or when a key needs another node.
 func (r *Request) watchExact(ctx context.Context, report func(*seqpb.KeyValues)) {
 	for {
-		err := r.p.cfg.Local.Watch(r, 0, localStream{ctx, report})
+		err := r.watchLocal(0, localStream{ctx, report})
 		if err != nil && !passing(codeOf(err)) {
 			return
 		}
@@ -51,9 +52,37 @@ func (s localStream) Send(m *seqpb.KeyValues) error {
 	return nil
 }
 
-// probe fails unless the watch's first key can be read within the timeout. In an exact space, that
-// needs a leader with a quorum. The read is not authorized, charged or counted again.
+// probes lets the watches of a node share their probes, so that idle streams do not each read the stores.
+type probes struct {
+	turn chan struct{}
+	// passed is when the last successful probe began.
+	passed atomic.Pointer[time.Time]
+}
+
+// probe fails unless this node has just read a key of an exact space, or can do so within the timeout.
+// That needs a leader with a quorum.
 func (r *Request) probe(ctx context.Context, timeout time.Duration) error {
+	p, began := &r.p.probes, time.Now()
+	// The wait is short, because another watch may be probing a Set that is down.
+	waitOver := time.NewTimer(timeout / 8)
+	defer waitOver.Stop()
+	select {
+	case p.turn <- struct{}{}:
+		defer func() { <-p.turn }()
+	case <-waitOver.C:
+	}
+	if passed := p.passed.Load(); passed != nil && began.Sub(*passed) < timeout/4 {
+		return nil
+	}
+	err := r.readFirstKey(ctx, timeout)
+	if err == nil {
+		p.passed.Store(&began)
+	}
+	return err
+}
+
+// readFirstKey reads the watch's first key. The read is not authorized, charged or counted again.
+func (r *Request) readFirstKey(ctx context.Context, timeout time.Duration) error {
 	it := &r.Items[0]
 	read := &Request{
 		Items: []Item{{Space: it.Space, Key: it.Key, Name: it.Name}}, Timeout: timeout,

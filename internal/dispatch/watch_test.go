@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/keywatch"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
@@ -31,7 +32,7 @@ func (n quietNode) Current(r *Request) error {
 	return nil
 }
 
-func (quietNode) Watch(_ *Request, _ uint32, stream seqpb.Seq_WatchKeysServer) error {
+func (quietNode) Watch(_ []terms.Key, _ uint32, stream keywatch.Subscriber) error {
 	<-stream.Context().Done()
 	return stream.Context().Err()
 }

@@ -238,6 +238,9 @@ func (s *Stream[M]) Recv() (*M, error) {
 	}
 }
 
+// Send sends an edit of a watch. The server must have agreed to that in a message that Recv has returned.
+func (s *Stream[M]) Send(q *seqpb.WatchKeysRequest) error { return s.call.conn.editWatch(s.call, q) }
+
 // Close ends the stream; a waiting Recv returns.
 func (s *Stream[M]) Close() error {
 	s.unhook()

@@ -195,6 +195,25 @@ func (f *conn) taken(number uint64) {
 	}
 }
 
+// editWatch sends an edit of a stream, unless that has ended. The output buffer needs no limit, because
+// each stream has at most one edit that is not yet applied.
+func (f *conn) editWatch(k *Call, q message) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.over || f.waiters[k.number] != k {
+		return errConnClosed
+	}
+	at := len(f.out)
+	out, err := appendMessage(Begin(f.out, EditWatch, 0, k.number), q)
+	if err != nil {
+		return err
+	}
+	Finish(out, at)
+	f.out = out
+	f.writeLocked()
+	return nil
+}
+
 // sendControlLocked sends a frame without a body. It drops the frame if the output buffer is full,
 // so that a peer that does not read cannot grow the buffer.
 func (f *conn) sendControlLocked(kind Kind, number uint64) {

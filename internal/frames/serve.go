@@ -132,10 +132,10 @@ type ServerConn struct {
 	draining bool
 	idle     chan struct{}
 	ended    bool // set once the End frame is written
-	// cancels holds the cancel functions of blocked calls, and streams holds the flow-control
-	// window of each stream.
+	// cancels holds the cancel functions of blocked calls, and streams holds the channels of each
+	// stream.
 	cancels map[uint64]context.CancelFunc
-	streams map[uint64]window
+	streams map[uint64]*flow
 	others  int
 	routes  int
 	// parked is the number of calls that have sent a partial reply but not yet their final one.
@@ -149,7 +149,7 @@ func (s *Service) Conn(ctx context.Context, c net.Conn) *ServerConn {
 	sc := &ServerConn{
 		Service: s, c: c,
 		waiting: make(chan struct{}, waitingMax), later: laterReplies{ready: make(chan struct{}, 1)},
-		idle: make(chan struct{}), cancels: make(map[uint64]context.CancelFunc), streams: make(map[uint64]window),
+		idle: make(chan struct{}), cancels: make(map[uint64]context.CancelFunc), streams: make(map[uint64]*flow),
 	}
 	sc.ctx, sc.cancel = context.WithCancel(ctx)
 	sc.subscribed, sc.endStreams = context.WithCancelCause(sc.ctx)
@@ -274,6 +274,9 @@ func (c *ServerConn) read() {
 					why, _ = FailureOf(denied)
 				}
 				c.refuse(refused.Number, why)
+				if refused.Kind == EditWatch { // The refusal has ended the stream for the client.
+					c.cancelCall(refused.Number)
+				}
 				continue
 			}
 		}
@@ -288,6 +291,9 @@ func (c *ServerConn) read() {
 			c.cancelCall(h.Number)
 		case Taken:
 			c.taken(h.Number)
+		case EditWatch:
+			c.editWatch(h.Number, body)
+			c.reader.Done()
 		case Login:
 			c.login = c.login.WithToken(string(body))
 			c.reader.Done()

@@ -17,8 +17,13 @@ var ErrStopping = status.Refusef(seqpb.Code_CODE_UNAVAILABLE, "this node is stop
 // streamWindow is the maximum number of unacknowledged messages per stream.
 const streamWindow = 16
 
-// window is a stream's flow-control semaphore, with one token per unacknowledged message.
-type window chan struct{}
+// flow connects a stream's handler with the goroutine that reads the connection.
+type flow struct {
+	// window is a semaphore with one token per unacknowledged message.
+	window chan struct{}
+	// edits holds the next edit of a watch. A client sends one only after the last was applied.
+	edits chan *seqpb.WatchKeysRequest
+}
 
 func (c *ServerConn) other(h Head, body []byte) {
 	if !c.begin(h.Number) {
@@ -46,9 +51,9 @@ func (c *ServerConn) other(h Head, body []byte) {
 		c.routes++
 	}
 	parent := c.ctx
-	var w window
+	var w *flow
 	if h.Kind == WatchRoutes || h.Kind == WatchKeys {
-		parent, w = c.subscribed, make(window, streamWindow)
+		parent, w = c.subscribed, &flow{make(chan struct{}, streamWindow), make(chan *seqpb.WatchKeysRequest, 1)}
 		c.streams[h.Number] = w
 	}
 	ctx, cancel := withMillis(access.WithLogin(parent, c.login), h.Arg)
@@ -89,26 +94,26 @@ func (c *ServerConn) run(kind Kind, handle func() (message, error)) (reply messa
 
 // handler parses a request, and returns a function that executes it. A stream that ends normally is
 // reported as an error with the gRPC status OK.
-func (c *ServerConn) handler(h Head, body []byte) (func(context.Context, window) (message, error), error) {
+func (c *ServerConn) handler(h Head, body []byte) (func(context.Context, *flow) (message, error), error) {
 	switch h.Kind {
 	case Gaps:
 		q := &seqpb.GapsRequest{}
-		return func(ctx context.Context, _ window) (message, error) { return c.seq.Gaps(ctx, q) }, parseRequest(q, body)
+		return func(ctx context.Context, _ *flow) (message, error) { return c.seq.Gaps(ctx, q) }, parseRequest(q, body)
 	case Advance:
 		q := &seqpb.AdvanceRequest{}
-		return func(ctx context.Context, _ window) (message, error) { return c.seq.Advance(ctx, q) }, parseRequest(q, body)
+		return func(ctx context.Context, _ *flow) (message, error) { return c.seq.Advance(ctx, q) }, parseRequest(q, body)
 	case GetRoutes:
 		q := &seqpb.RoutesRequest{}
-		return func(ctx context.Context, _ window) (message, error) { return c.seq.GetRoutes(ctx, q) }, parseRequest(q, body)
+		return func(ctx context.Context, _ *flow) (message, error) { return c.seq.GetRoutes(ctx, q) }, parseRequest(q, body)
 	case WatchRoutes:
 		q := &seqpb.RoutesRequest{}
-		return func(ctx context.Context, w window) (message, error) {
+		return func(ctx context.Context, w *flow) (message, error) {
 			return nil, orEnd(c.seq.WatchRoutes(q, &sender[*seqpb.RouteTable]{c, h.Number, ctx, w}))
 		}, parseRequest(q, body)
 	default:
 		q := &seqpb.WatchKeysRequest{}
-		return func(ctx context.Context, w window) (message, error) {
-			return nil, orEnd(c.seq.WatchKeys(q, &sender[*seqpb.KeyValues]{c, h.Number, ctx, w}))
+		return func(ctx context.Context, w *flow) (message, error) {
+			return nil, orEnd(c.seq.WatchKeys(q, keySender{&sender[*seqpb.KeyValues]{c, h.Number, ctx, w}}))
 		}, parseRequest(q, body)
 	}
 }
@@ -135,7 +140,7 @@ type sender[M message] struct {
 	c      *ServerConn
 	number uint64
 	ctx    context.Context
-	window window
+	*flow
 }
 
 func (s *sender[M]) Context() context.Context { return s.ctx }
@@ -167,8 +172,38 @@ func (c *ServerConn) taken(number uint64) {
 	c.mu.Unlock()
 	if w != nil {
 		select {
-		case <-w:
+		case <-w.window:
 		default: // ignore an acknowledgment with no message outstanding
 		}
 	}
+}
+
+// keySender is the server's end of a watch.
+type keySender struct{ *sender[*seqpb.KeyValues] }
+
+// Recv waits for the next edit.
+func (s keySender) Recv() (*seqpb.WatchKeysRequest, error) {
+	select {
+	case q := <-s.edits:
+		return q, nil
+	case <-s.ctx.Done():
+		return nil, context.Cause(s.ctx)
+	}
+}
+
+// editWatch passes an edit to its stream, which may have ended. An edit that is malformed or too early
+// ends the stream, because the indices of later keys would be wrong.
+func (c *ServerConn) editWatch(number uint64, body []byte) {
+	c.mu.Lock()
+	w := c.streams[number]
+	c.mu.Unlock()
+	if w == nil {
+		return
+	}
+	q := &seqpb.WatchKeysRequest{}
+	if len(w.edits) > 0 || q.Unmarshal(body) != nil {
+		c.cancelCall(number)
+		return
+	}
+	w.edits <- q
 }

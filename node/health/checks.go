@@ -47,6 +47,7 @@ const (
 	MoveStalled         Kind = "move_stalled"
 	CutoverFailing      Kind = "cutover_failing"
 	RedisUnreachable    Kind = "redis_unreachable"
+	watchLimit          Kind = "watch_limit"
 )
 
 // A certificate that expires within expiryCritical is reported as a critical problem.
@@ -86,6 +87,7 @@ func (s *Set) problems(now time.Time) []Problem {
 		in.checkAllocs()
 		in.checkCutover()
 		in.checkRedisPorts()
+		in.checkWatches()
 		in.checkArenas()
 		in.checkResidentSpaces()
 		in.checkExactSpaces()

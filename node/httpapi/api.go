@@ -54,7 +54,6 @@ type API struct {
 	cfg      Config
 	mux      *http.ServeMux
 	patterns []string
-	watches  chan struct{} // semaphore for open watch streams
 	lists    chan struct{} // semaphore for large bodies being read
 	overview overview
 	traffic  trafficCache
@@ -63,12 +62,11 @@ type API struct {
 const (
 	// callTimeout bounds a call, including the SDK's retries.
 	callTimeout = 5 * time.Second
-	// Limits on the size of request bodies in bytes, and on the number of concurrent large uploads
-	// and watch streams. Only requests that list keys may use the larger body size.
-	bodyMax    = 4 << 10
-	listMax    = 256 << 10
-	listsMax   = 64
-	watchesMax = 1000
+	// Limits on the size of request bodies in bytes, and on the number of concurrent large uploads.
+	// Only requests that list keys may use the larger body size.
+	bodyMax  = 4 << 10
+	listMax  = 256 << 10
+	listsMax = 64
 )
 
 //go:embed openapi.json
@@ -112,7 +110,7 @@ func New(cfg Config) *API {
 	if cfg.Pipeline == nil {
 		cfg.Pipeline = dispatch.New(dispatch.Config{Remote: remote.SDK(cfg.Client), Guard: cfg.Guard, MaxCount: math.MaxUint32, MaxWait: callTimeout})
 	}
-	a := &API{cfg: cfg, mux: http.NewServeMux(), watches: make(chan struct{}, watchesMax), lists: make(chan struct{}, listsMax)}
+	a := &API{cfg: cfg, mux: http.NewServeMux(), lists: make(chan struct{}, listsMax)}
 	for _, r := range a.routes() {
 		a.handle(r.method+" "+r.path, func(w http.ResponseWriter, q *http.Request) {
 			if err := r.serve(w, q); err != nil {

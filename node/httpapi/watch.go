@@ -42,15 +42,14 @@ func (a *API) watch(x *exchange) (any, error) {
 	if !ok {
 		return nil, badRequest("heartbeat=%.40q: want comment or event", x.query.Get("heartbeat"))
 	}
-	select {
-	case a.watches <- struct{}{}:
-		defer func() { <-a.watches }()
-	default:
+	release, refusal := x.TakeHTTPStream()
+	if refusal != nil {
 		return nil, &problem{
 			Status: http.StatusTooManyRequests, Kind: kindText(client.KindBusy),
-			Detail: fmt.Sprintf("this node has reached its limit of %d watch streams", watchesMax), Remedy: "watch several keys in one stream, or use another node",
+			Detail: refusal.Message, Remedy: "watch several keys in one stream, or use another node",
 		}
 	}
+	defer release()
 	s := &eventStream{exchange: x, heartbeat: heartbeat}
 	if len(x.Items) == 0 { // every key was refused
 		x.Record(x.refused[0])

@@ -23,6 +23,9 @@ func (l *Store) Read(ctx context.Context, q *seqpb.ReadRequest) (*seqpb.ReadRepl
 	if len(q.Keys) > readKeysMax {
 		return nil, status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "%d keys, at most %d are allowed", len(q.Keys), readKeysMax)
 	}
+	if q.Feed != nil {
+		return l.readFeed(ctx, q)
+	}
 	if r := l.Linearizable(ctx); r != nil {
 		return &seqpb.ReadReply{Refusal: r}, nil
 	}

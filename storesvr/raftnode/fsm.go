@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/changefeed"
 	"github.com/seqsvr/seqsvr/internal/growth"
 	"github.com/seqsvr/seqsvr/internal/statefile"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -62,6 +63,7 @@ type fsm struct {
 	mu sync.RWMutex
 	// Log replay skips the entries up to st.Applied, because the state already includes them.
 	st       *state.State
+	feed     *changefeed.Log
 	restores uint64
 	err      error
 }
@@ -85,6 +87,8 @@ func (f *fsm) load() error {
 	}
 	f.st.Applied = applied
 	f.st.OnGrowth, f.st.OnCreate = f.measure, f.measureCreated
+	f.feed = changefeed.New(changefeed.Capacity, applied)
+	f.st.OnExactChange = f.feed.Add
 	f.meter.Merge(f.st.Recovery.Growth)
 	return nil
 }
@@ -205,7 +209,9 @@ func (f *fsm) change(index uint64, c state.Command) (rep state.Reply, err error)
 	if f.err != nil {
 		return rep, f.err
 	}
+	f.feed.Begin(index)
 	rep = f.st.Apply(index, c)
+	f.feed.End()
 	f.followGrowth(c)
 	return rep, nil
 }
@@ -382,6 +388,7 @@ func (f *fsm) install(sum *snapshots.Summary, swap func() error) error {
 	}
 	f.st.Meta = *sum.Meta
 	f.st.Applied = sum.Applied
+	f.feed.Skip(sum.Applied)
 	f.meter.Merge(f.st.Recovery.Growth)
 	f.restores++
 	return nil

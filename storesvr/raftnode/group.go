@@ -11,7 +11,9 @@ import (
 	"github.com/hashicorp/raft"
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/changefeed"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/internal/logwriter"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
@@ -87,6 +89,13 @@ func (g *Group) Status() Status {
 // retain references to the state. It must not call any method of Group either, because a nested
 // read lock can deadlock.
 func (g *Group) Read(f func(*state.State)) error { return g.fsm.read(f) }
+
+// ReadFeed returns the changes of exact spaces that this store has applied after a position.
+func (g *Group) ReadFeed(ctx context.Context, q *seqpb.FeedRequest) (*seqpb.FeedPage, error) {
+	return changefeed.Serve(ctx, q, func(read func(*changefeed.Log)) error {
+		return g.fsm.read(func(*state.State) { read(g.fsm.feed) })
+	})
+}
 
 // Scan returns a page of the records that the filter selects, in key order. It does not block the
 // state machine.

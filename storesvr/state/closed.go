@@ -188,6 +188,7 @@ func (s *State) storeMargin(k terms.Key, rec *Record, known bool) {
 func (s *State) put(k terms.Key, rec Record) {
 	rec.Raised = s.Meta.Raised
 	s.keys().Put(k, rec)
+	s.reportChange(k, rec)
 }
 
 // Gaps returns a key's gaps. It includes those that are not stored yet, but that Lookup already

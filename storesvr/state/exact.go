@@ -66,6 +66,12 @@ func (m *Meta) exact(k terms.Key) bool {
 	return false
 }
 
+func (s *State) reportChange(k terms.Key, rec Record) {
+	if s.OnExactChange != nil && s.exact(k) {
+		s.OnExactChange(k, rec.Floor)
+	}
+}
+
 // Reserved reports whether the owner or the parcel of the key's section has a reserved range for the
 // key, and so may have issued numbers that the record does not show.
 func (m *Meta) Reserved(k terms.Key, rec Record) bool {

@@ -146,6 +146,7 @@ func (s *State) mergeRecord(kr *KeyedRecord) bool {
 		s.Keys.Delete(kr.Key)
 	}
 	s.Keys.Put(kr.Key, next)
+	s.reportChange(kr.Key, next)
 	return true
 }
 

@@ -29,6 +29,9 @@ type State struct {
 	OnGrowth func(k terms.Key, by uint64, jump bool)
 	// OnCreate, if set, is called instead of OnGrowth when an advance creates a key.
 	OnCreate func(by uint64)
+	// OnExactChange, if set, is called with the last number of a key in an exact space whenever its
+	// record is stored. Watches depend on it.
+	OnExactChange func(k terms.Key, last terms.Seq)
 }
 
 // New returns a state machine that rejects all commands until a Genesis command bootstraps it.

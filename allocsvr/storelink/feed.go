@@ -1,0 +1,27 @@
+package storelink
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/seqsvr/seqsvr/internal/changefeed"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+// ReadFeed returns the committed changes of exact spaces after a position, and waits a while if there
+// are none. The page is nil if the leader is of a release that has no feed.
+func (s *Session) ReadFeed(ctx context.Context, after uint64) (*seqpb.FeedPage, error) {
+	l, _ := s.linkNow()
+	if l == nil {
+		return nil, ErrNoLeader
+	}
+	ctx, done := l.call(ctx)
+	defer done()
+	wait := min(l.timeout/2, changefeed.WaitMax)
+	feed := &seqpb.FeedRequest{After: after, WaitMs: uint32(wait.Milliseconds())}
+	rep, err := l.conn.Read(ctx, &seqpb.ReadRequest{ClusterId: l.id.ClusterID, Founding: l.id.Founding, Feed: feed})
+	if err != nil {
+		return nil, fmt.Errorf("store %s: read the change feed: %w", l.addr, err)
+	}
+	return rep.Feed, s.checkRefusal(l, rep.Refusal)
+}
