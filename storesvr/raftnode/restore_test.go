@@ -30,7 +30,9 @@ func testFSM(identity durable.IdentityStore) (f *fsm, failures *[]error) {
 	failures = &[]error{}
 	f = &fsm{keys: durable.NewMemoryKeys(), identity: identity, want: disk.Identity{Cluster: "c", Set: "s1"}, log: zap.NewNop(),
 		fail: func(err error) { *failures = append(*failures, err) }, changed: func() {}}
-	f.st = state.New(f.keys)
+	if err := f.load(); err != nil {
+		panic(err) // The keys are in memory.
+	}
 	return f, failures
 }
 
@@ -48,6 +50,22 @@ func bootstrappedSnapshot(t *testing.T, applied uint64) []byte {
 		t.Fatal(err)
 	}
 	return b.Bytes()
+}
+
+// The changes that a snapshot replaces are unknown, so a watcher must not continue across it.
+func TestChangeFeedRestartsAfterASnapshot(t *testing.T) {
+	f, _ := testFSM(&durable.MemoryIdentity{})
+	genesis := state.Genesis{Cluster: "c", ClusterID: "id", Set: "s1", Sections: 4, Spaces: terms.DefaultSpaces()}.OwningAll()
+	f.Apply(&raft.Log{Index: 2, Data: codec.EncodeCommand(nil, genesis)})
+	if f.feed.Read(2).Restarted {
+		t.Error("the feed lacks an applied entry")
+	}
+	if err := f.Restore(io.NopCloser(bytes.NewReader(bootstrappedSnapshot(t, 10)))); err != nil {
+		t.Fatal(err)
+	}
+	if page := f.feed.Read(2); !page.Restarted || page.Position != 10 {
+		t.Errorf("after the snapshot: %+v", page)
+	}
 }
 
 // Saving the node's identity fails after the snapshot has already replaced its keys, so the node
