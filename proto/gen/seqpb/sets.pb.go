@@ -92,6 +92,9 @@ type DirectoryReply struct {
 
 	// The directory Set's cluster version; 0 means 1.
 	ClusterVersion uint32 `protobuf:"varint,7,opt,name=cluster_version" json:"cluster_version,omitempty"`
+
+	// The directory Set is closed, so its map may be incomplete or stale. False from older stores.
+	Closed bool `protobuf:"varint,8,opt,name=closed" json:"closed,omitempty"`
 }
 
 func (x *DirectoryReply) Reset() { *x = DirectoryReply{} }
@@ -147,6 +150,13 @@ func (x *DirectoryReply) GetClusterVersion() uint32 {
 		return x.ClusterVersion
 	}
 	return 0
+}
+
+func (x *DirectoryReply) GetClosed() bool {
+	if x != nil {
+		return x.Closed
+	}
+	return false
 }
 
 type SetCommandRequest struct {
@@ -520,6 +530,9 @@ type PartStateReply struct {
 	// Set only if move is 0.
 	ClusterVersion uint32 `protobuf:"varint,10,opt,name=cluster_version" json:"cluster_version,omitempty"`
 	MaxVersion     uint32 `protobuf:"varint,11,opt,name=max_version" json:"max_version,omitempty"`
+
+	// The Set is closed. Set only if move is 0, and never by older stores.
+	Closed bool `protobuf:"varint,12,opt,name=closed" json:"closed,omitempty"`
 }
 
 func (x *PartStateReply) Reset() { *x = PartStateReply{} }
@@ -603,6 +616,13 @@ func (x *PartStateReply) GetMaxVersion() uint32 {
 		return x.MaxVersion
 	}
 	return 0
+}
+
+func (x *PartStateReply) GetClosed() bool {
+	if x != nil {
+		return x.Closed
+	}
+	return false
 }
 
 type VerdictRequest struct {
