@@ -112,6 +112,9 @@ type Config struct {
 	// FoundClosed makes a new Set start out of service, until an operator restores a backup or
 	// reopens it.
 	FoundClosed bool
+	// HasEarlierData says that the machine has backups or other data from an earlier life of the Set. A
+	// new Set then starts closed, unless it is an added one to which the directory assigns no keys.
+	HasEarlierData bool
 	// InitialAdmin names an administrator that is created without a token at bootstrap. If it is
 	// empty, none is created.
 	InitialAdmin string

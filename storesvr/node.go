@@ -73,11 +73,8 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	cfg.Logger = cfg.Logger.With(zap.String("set", cfg.Set), zap.String("store", cfg.ID))
 	changed := notify.NewSignal()
 	groupConfig := cfg.raftNode(changed)
-	var search *offsite.Search
-	if uploads != nil && !cfg.FoundClosed {
-		search = uploads.NewSearch(cfg.Set)
-		groupConfig.EarlierBackups = search.Result
-	}
+	earlier := newEarlierData(&cfg, uploads)
+	groupConfig.EarlierBackups = earlier.result
 	group, err := raftnode.Start(groupConfig, st, tr)
 	if err != nil {
 		return nil, err
@@ -111,9 +108,8 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	if uploads != nil {
 		n.wg.Go(func() { uploads.Run(n.ctx, n.ownData) })
 	}
-	if search != nil {
-		n.wg.Go(func() { search.Run(n.ctx, n.bootstrapped) })
-	}
+	n.wg.Go(func() { n.seekEarlierData(earlier) })
+	n.wg.Go(n.warnOfIgnoredSettings)
 	n.wg.Go(func() {
 		// There is nothing to back up before the Set is bootstrapped.
 		if n.backups.Every() > 0 && n.WaitReady(n.ctx) == nil {

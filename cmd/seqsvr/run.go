@@ -79,7 +79,9 @@ func startNode(c *config.Combined, log *zap.Logger) (*daemon.Running, error) {
 	}
 	store, alloc := tiers.Store(&c.Store, own, log, lns[4], nil), tiers.Alloc(a, own, log, lns[0], lns[1], lns[2], lns[3])
 	store.InitialAdmin = c.InitialAdmin
-	tiers.CloseIfBackedUp(&store)
+	if err := tiers.CheckEarlierData(&store); err != nil {
+		return nil, err
+	}
 	n, err := node.StartCombined(store, alloc)
 	if err != nil {
 		return nil, err

@@ -38,8 +38,8 @@ func start(c *config.StoreSvr, log *zap.Logger) (*daemon.Running, error) {
 	}
 	budget.LimitRuntime(c.StoreMemoryMB)
 	cfg := tiers.Store(c, own, log, lns[0], lns[1])
-	if c.BackupURL != "" { // Without it, separate stores bootstrap closed only with found_closed.
-		tiers.CloseIfBackedUp(&cfg)
+	if err := tiers.CheckEarlierData(&cfg); err != nil {
+		return nil, err
 	}
 	n, err := node.StartStore(cfg)
 	if err != nil {

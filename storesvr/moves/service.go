@@ -77,7 +77,7 @@ func (svc *Service) Directory(ctx context.Context, q *seqpb.DirectoryRequest) (*
 				}
 				rep.Cluster, rep.ClusterId, rep.Spaces = g.Cluster, g.ClusterID, status.Spaces(m.Spaces())
 				rep.Published, rep.Users = codec.EncodePublished(nil, &m.Directory.Published), m.EncodedUsers()
-				rep.ClusterVersion = m.ClusterVersion()
+				rep.ClusterVersion, rep.Closed = m.ClusterVersion(), m.Closed != ""
 			}
 		}); err != nil {
 			return nil, err
@@ -200,6 +200,7 @@ func (svc *Service) PartState(ctx context.Context, q *seqpb.PartStateRequest) (*
 		if err := svc.group.Read(func(st *state.State) {
 			partState(&st.Meta, sets.MoveID(q.Move), rep)
 			rep.Unserved = q.Move == 0 && len(st.Meta.Sessions) == 0
+			rep.Closed = q.Move == 0 && st.Meta.Closed != ""
 		}); err != nil {
 			return nil, err
 		}

@@ -62,8 +62,8 @@ const (
 	diskBytesPerKey = 256
 )
 
-// checkMove verifies that a migration can start. Both Sets need a quorum. The target's reachable
-// stores must support the migration protocol and have enough disk space for the keys. Counting the
+// checkMove verifies that a migration can start. Both Sets must be open and have a quorum. The target's
+// reachable stores must support the migration protocol and have enough disk space for the keys. Counting the
 // keys stops after moveCountMax, except in a dry run.
 func (svc *Service) checkMove(ctx context.Context, q *seqpb.SetMoveRequest, plan []sets.Range) (keys uint64, err error) {
 	from, err := svc.CheckQuorum(ctx, q.From, svc.Addresses(q.From))
@@ -73,6 +73,14 @@ func (svc *Service) checkMove(ctx context.Context, q *seqpb.SetMoveRequest, plan
 	to, err := svc.CheckQuorum(ctx, q.To, svc.Addresses(q.To))
 	if err != nil {
 		return 0, status.Invalidf("%v", err)
+	}
+	// A closed source may have stale counters, which the target would serve. A closed target serves nothing.
+	if from.Closed || to.Closed {
+		closed := q.To
+		if from.Closed {
+			closed = q.From
+		}
+		return 0, status.Invalidf("set %q is closed, so no keys can move to or from it: seqctl status says why, and how to open it", closed)
 	}
 	if to.Store == "" {
 		to.Store = "(its leader)"

@@ -90,7 +90,7 @@ func (u *Uploader) Newest() (url string, made time.Time) {
 	if ms := u.newest.Load(); ms != 0 {
 		made = time.UnixMilli(ms)
 	}
-	return u.folder.URL.Plain(), made
+	return u.folder.URL.String(), made
 }
 
 // Run uploads backups until ctx ends. own describes the store's current data.

@@ -60,7 +60,7 @@ func (s *Search) noteAnswer(names []string) {
 	found := slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, s.set+"-") })
 	if found {
 		s.uploader.log.Warn("the bucket has backups of this Set, but this node has no data: unless its peers have the data, "+
-			"the cluster waits for seqctl restore or seqsvr recover; to start again at 1, remove both the data and the backups",
+			"a Set that owns keys waits for seqctl restore or seqsvr recover; to start again at 1, remove both the data and the backups",
 			zap.Stringer("backups", s.uploader.folder.URL))
 	}
 	s.result.Store(&searchResult{found: found})

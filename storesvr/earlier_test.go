@@ -1,0 +1,89 @@
+package storesvr
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+func propose(t *testing.T, n *Node, c state.Command) {
+	t.Helper()
+	if rep, err := n.group.Propose(t.Context(), c); err != nil || rep.Refusal != state.OK {
+		t.Fatalf("%T: %v %v", c, rep.Refusal, err)
+	}
+}
+
+func TestEarlierDataClosesAnAddedSetOnlyIfItOwnsKeys(t *testing.T) {
+	simulateSets(t, map[string]int{"s1": 1, "s2": 1}, func(c *Config) { c.HasEarlierData = c.Set == "s2" }, func(t *testing.T, w *multiSet) {
+		second := w.of["s2"]
+		restartEmpty := func() *Node {
+			second.kill("n1")
+			second.disks["n1"] = emptyGroup(t, 1, nil).disks["n1"]
+			return second.start("n1")
+		}
+		if closed := metaOf(t, second.leader()).Closed; closed != "" {
+			t.Fatalf("the new Set is closed: %s", closed)
+		}
+
+		propose(t, w.of["s1"].leader(), state.Close{Reason: "stale"})
+		n := restartEmpty()
+		time.Sleep(time.Minute)
+		if err := n.Ready(); err == nil || !strings.Contains(err.Error(), "only an open directory") {
+			t.Fatalf("beside a closed directory: %v", err)
+		}
+		propose(t, w.of["s1"].leader(), state.Reopen{Margin: 1})
+		if closed := metaOf(t, second.leader()).Closed; closed != "" {
+			t.Fatalf("the Set without keys is closed: %s", closed)
+		}
+
+		w.owner("s1")
+		w.owner("s2")
+		w.await(w.move("s1", "s2", uids(0, 255)), time.Minute, "done")
+		restartEmpty()
+		if m := metaOf(t, second.leader()); m.Closed == "" || !m.Owns(uid(5)) {
+			t.Errorf("the lost Set has the ranges %v, and closed is %q", m.Ranges, m.Closed)
+		}
+	})
+}
+
+func TestMigrationToOrFromAClosedSetIsRefused(t *testing.T) {
+	for _, closed := range []string{"s1", "s2"} {
+		simulateSets(t, map[string]int{"s1": 1, "s2": 1}, nil, func(t *testing.T, w *multiSet) {
+			propose(t, w.of[closed].leader(), state.Close{Reason: "stale"})
+			w.owner("s2")
+			rep, err := w.of["s1"].leader().admin.SetMove(t.Context(), &seqpb.SetMoveRequest{From: "s1", To: "s2", Ranges: []*seqpb.Range{uids(0, 255)}})
+			if err != nil || !strings.Contains(fmt.Sprint(rep.Refusal), "is closed") {
+				t.Errorf("%s is closed: %v, %v", closed, rep, err)
+			}
+		})
+	}
+}
+
+func TestIgnoredBootstrapSettingsAreLogged(t *testing.T) {
+	for applied, want := range map[bool]int{true: 0, false: 3} {
+		core, logs := observer.New(zap.WarnLevel)
+		given := applied
+		simulate(t, 1, func(c *Config) {
+			if c.Logger = zap.New(core); given {
+				c.InitialAdmin, c.ClusterID, c.FoundClosed = "admin", "chosen", true
+			}
+		}, func(t *testing.T, g *group) {
+			g.leader()
+			time.Sleep(time.Second)
+			g.kill("n1")
+			given = true
+			g.start("n1")
+			time.Sleep(time.Minute)
+			if got := logs.FilterMessageSnippet("applies only at bootstrap"); got.Len() != want {
+				t.Errorf("applied is %v: %v", applied, got.All())
+			}
+		})
+	}
+}
