@@ -32,18 +32,16 @@ type Folder struct {
 	client    *minio.Core
 	transport *http.Transport
 	role      *role
+	outage    outage
 }
 
 // Open returns a Folder. It makes no request.
 func Open(u URL) (*Folder, error) { return open(u, stallTimeout) }
 
 func open(u URL, stall time.Duration) (*Folder, error) {
-	endpoint := u.Endpoint
-	if endpoint == nil {
-		var err error
-		if endpoint, err = parseEndpoint(cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), defaultEndpoint)); err != nil {
-			return nil, fmt.Errorf("AWS_ENDPOINT_URL: %w", err)
-		}
+	endpoint, err := u.server()
+	if err != nil {
+		return nil, fmt.Errorf("AWS_ENDPOINT_URL: %w", err)
 	}
 	secure := endpoint.Scheme == "https"
 	transport, err := minio.DefaultTransport(secure)
@@ -67,7 +65,7 @@ func open(u URL, stall time.Duration) (*Folder, error) {
 	}
 	// The library turns Amazon's host names into dual-stack ones, which bypass private endpoints.
 	client.SetS3EnableDualstack(endpoint.String() == defaultEndpoint || strings.Contains(endpoint.Host, ".dualstack."))
-	return &Folder{URL: u, client: client, transport: transport, role: last}, nil
+	return &Folder{URL: u, client: client, transport: transport, role: last, outage: outage{limit: stall}}, nil
 }
 
 // Close closes the idle connections.
@@ -86,6 +84,7 @@ func (f *Folder) List(ctx context.Context) (names []string, err error) {
 			names = append(names, name)
 		}
 	}
+	f.outage.end()
 	return names, ctx.Err() // The library ends the list without an error when the context ends.
 }
 

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -50,7 +51,7 @@ func TestDownloadResumesAfterACutOrAStall(t *testing.T) {
 			return true
 		})
 		got, err := readAll(f.Get(t.Context(), "b"))
-		if lasts := fault == "always cut"; lasts != strings.Contains(fmt.Sprint(err), "interrupted 3 times") || !lasts && !bytes.Equal(got, content) {
+		if lasts := fault == "always cut"; lasts != strings.Contains(fmt.Sprint(err), "the download was interrupted") || !lasts && !bytes.Equal(got, content) {
 			t.Errorf("%s: %d bytes, %v", fault, len(got), err)
 		}
 	}
@@ -99,5 +100,32 @@ func TestStyleDecidesWhereTheBucketIsNamed(t *testing.T) {
 		if u, err := f.client.PresignedGetObject(t.Context(), "backups", "b", time.Minute, nil); err != nil || u.Host+u.Path != want {
 			t.Errorf("%s: %v, %v", endpoint, u, err)
 		}
+	}
+}
+
+func TestDownloadOutlastsAShortOutage(t *testing.T) {
+	server := buckettest.StartMemory(t)
+	server.Put("b", []byte("counters"))
+	var failures atomic.Int32
+	server.Intercept(func(w http.ResponseWriter, _ *http.Request) bool {
+		fails := failures.Add(-1) >= 0
+		if fails { // The library does not retry this status by itself, which keeps the test short.
+			w.WriteHeader(http.StatusInsufficientStorage)
+		}
+		return fails
+	})
+	failures.Store(2)
+	if got, err := readAll(openFor(t, server.URL, 10*time.Second).Get(t.Context(), "b")); string(got) != "counters" {
+		t.Errorf("%q, %v", got, err)
+	}
+
+	failures.Store(1000)
+	f := openFor(t, server.URL, 200*time.Millisecond)
+	for range 2 { // The first download may give up just before the outage is old enough.
+		_, _ = readAll(f.Get(t.Context(), "b"))
+	}
+	before := failures.Load()
+	if _, err := readAll(f.Get(t.Context(), "b")); err == nil || failures.Load() != before-1 {
+		t.Errorf("%d requests during a long outage: %v", before-failures.Load(), err)
 	}
 }

@@ -6,19 +6,24 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"time"
 
 	"github.com/minio/minio-go/v7"
+
+	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
 const (
 	// peekBytes is the size of the first request of Peek. Each further one doubles what has been read.
 	peekBytes = 16 << 10
-	// A download gives up after several interruptions within resumeBytes.
+	// A download gives up after several interruptions within resumeBytes, if they span the stall timeout.
 	resumeBytes = 256 << 10
+	// pausesPerStall divides the stall timeout into the pauses between attempts.
+	pausesPerStall = 40
 )
 
 // Get opens an object. If there is none, the error wraps fs.ErrNotExist. A download that stalls or is
-// cut continues where it stopped.
+// cut continues where it stopped, also after an outage of the server that is shorter than stallTimeout.
 func (f *Folder) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 	d := &download{ctx: ctx, folder: f, name: name}
 	return d, d.request()
@@ -40,9 +45,10 @@ type download struct {
 	body        io.ReadCloser
 	offset, end int64
 	etag        string
-	// failures counts the interruptions since the offset failedAt.
-	failures int
-	failedAt int64
+	// failures counts the interruptions since the offset failedAt. The first was at the time failingSince.
+	failures     int
+	failedAt     int64
+	failingSince time.Time
 	// err ends the download.
 	err error
 }
@@ -56,7 +62,11 @@ func (d *download) request() error {
 		options.Set("Range", fmt.Sprintf("bytes=%d-", d.offset))
 	}
 	f := d.folder
-	body, info, header, err := f.client.GetObject(d.ctx, f.URL.Bucket, f.URL.Join(d.name).Key, options)
+	key, began := f.URL.Join(d.name).Key, time.Now()
+	body, info, header, err := f.client.GetObject(d.ctx, f.URL.Bucket, key, options)
+	for err != nil && f.outage.mayPass(err) && time.Since(began) < f.outage.limit && d.pause() {
+		body, info, header, err = f.client.GetObject(d.ctx, f.URL.Bucket, key, options)
+	}
 	if minio.ToErrorResponse(err).StatusCode == http.StatusRequestedRangeNotSatisfiable {
 		d.err = io.EOF
 		return nil
@@ -64,6 +74,7 @@ func (d *download) request() error {
 	if err != nil {
 		return f.explain(err)
 	}
+	f.outage.end()
 	if d.body = body; d.offset > 0 && info.ETag != d.etag {
 		return errors.New("the object was replaced during its download")
 	}
@@ -107,11 +118,17 @@ func (d *download) interrupted(cause error) {
 	if d.offset-d.failedAt >= resumeBytes {
 		d.failures, d.failedAt = 0, d.offset
 	}
-	if d.failures++; d.failures == attempts {
+	if d.failures++; d.failures == 1 {
+		d.failingSince = time.Now()
+	}
+	if d.failures >= attempts && (time.Since(d.failingSince) >= d.folder.outage.limit || !d.pause()) {
 		// The cause is not wrapped, because readers take an unexpected EOF for a truncated file.
-		d.err = fmt.Errorf("the download was interrupted %d times, last after %d bytes: %s", attempts, d.offset, cause.Error())
+		d.err = fmt.Errorf("the download was interrupted %d times, last after %d bytes: %s", d.failures, d.offset, cause.Error())
 	}
 }
+
+// pause waits before the next attempt. It returns false if the context has ended.
+func (d *download) pause() bool { return notify.Pause(d.ctx, d.folder.outage.limit/pausesPerStall) }
 
 func (d *download) Close() (err error) {
 	if d.body != nil {

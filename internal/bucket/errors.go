@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io/fs"
 	"net/http"
+	"os"
+	"strings"
 	"sync/atomic"
 
 	"github.com/minio/minio-go/v7"
@@ -29,9 +31,21 @@ type role struct {
 
 // RetrieveWithCredContext implements credentials.Provider.
 func (r *role) RetrieveWithCredContext(c *credentials.CredContext) (credentials.Value, error) {
-	value, err := r.IAM.RetrieveWithCredContext(c)
+	value, err := credentials.Value{}, errMetadataDisabled
+	if !onlyDisabledMetadataIsLeft() {
+		value, err = r.IAM.RetrieveWithCredContext(c)
+	}
 	r.failure.Store(&err)
 	return value, err
+}
+
+var errMetadataDisabled = errors.New("AWS_EC2_METADATA_DISABLED is set")
+
+// onlyDisabledMetadataIsLeft reports whether the library would ask the instance's metadata service although
+// the environment forbids that. It ignores the variable itself.
+func onlyDisabledMetadataIsLeft() bool {
+	otherSources := os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") + os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") + os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI")
+	return otherSources == "" && strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "true")
 }
 
 // explain turns the library's error into one that names the cause or the remedy.

@@ -1,6 +1,7 @@
 package bucket
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -28,5 +29,19 @@ func TestADenialSaysWhyTheRoleGaveNoCredentials(t *testing.T) {
 		if _, err := readAll(f.Get(t.Context(), "b")); !IsDenied(err) || strings.Contains(fmt.Sprint(err), missing) != (key == "") {
 			t.Errorf("with the key %q: %v", key, err)
 		}
+	}
+}
+
+func TestDisabledMetadataServiceIsNotAsked(t *testing.T) {
+	roles := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("it was asked") }))
+	defer roles.Close()
+	for _, name := range []string{"AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI"} {
+		t.Setenv(name, "")
+	}
+	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
+	r := &role{}
+	r.Endpoint, r.Client = roles.URL, roles.Client()
+	if _, err := r.RetrieveWithCredContext(nil); !errors.Is(err, errMetadataDisabled) {
+		t.Error(err)
 	}
 }

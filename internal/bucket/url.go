@@ -1,9 +1,11 @@
 package bucket
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/url"
+	"os"
 	"path"
 	"strings"
 
@@ -92,6 +94,21 @@ func (u URL) String() string {
 // Plain is like String, without the parameters.
 func (u URL) Plain() string {
 	return scheme + u.Bucket + (&url.URL{Path: strings.TrimSuffix("/"+u.Key, "/")}).EscapedPath()
+}
+
+// Canonical returns one spelling for all URLs of the same object or folder. It names the server, because a
+// replica on another one has the same bucket and keys.
+func (u URL) Canonical() string {
+	endpoint, _ := u.server() // Open reports an invalid one.
+	return URL{Bucket: u.Bucket, Key: u.Key, Endpoint: endpoint}.String()
+}
+
+// server returns the endpoint, which the environment supplies if the URL has none.
+func (u URL) server() (*url.URL, error) {
+	if u.Endpoint != nil {
+		return u.Endpoint, nil
+	}
+	return parseEndpoint(cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), defaultEndpoint))
 }
 
 // Join returns the URL of an object in this folder.

@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"io/fs"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/bucket"
@@ -38,6 +40,11 @@ func readJournalFile(path string) (text []byte, err error) {
 	}
 	err = inBucket(path, func(ctx context.Context, folder *bucket.Folder) error {
 		r, err := folder.Get(ctx, journalName)
+		if bucket.IsDenied(err) { // Under a policy for one folder, some servers answer so for an absent object.
+			if names, listErr := folder.List(ctx); listErr == nil && !slices.Contains(names, journalName) {
+				return fs.ErrNotExist
+			}
+		}
 		if err != nil {
 			return err
 		}
