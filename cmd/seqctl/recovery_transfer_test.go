@@ -16,6 +16,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 func TestRestoreDownloadsOneOfEighteenBackups(t *testing.T) {
@@ -110,4 +111,31 @@ func TestChecksumFilesAreNeitherAdvisedNorRestored(t *testing.T) {
 	server := cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC
 	expectRun(t, server, "", "restore "+name, 1, "use "+name+".s1\n")
 	expectRun(t, server, "", "restore --yes "+name+".s1 "+name+".s1.sha256", 0, "ignoring the checksum")
+}
+
+func TestRestoreOfAClosedSetSparesTheOpenOneThatIsAhead(t *testing.T) {
+	t.Parallel()
+	c := cluster.StartFor(t, cluster.Options{Stores: 1, Sets: 2})
+	server, dir := c.Endpoints().RPC, t.TempDir()
+	for _, command := range []string{"set move --from s1 --to s2 --range 0-10 --yes", "advance 7 --to 5", "advance 70 --to 5", "backup " + dir + "/b"} {
+		expectRun(t, server, "", command, 0)
+	}
+	_, err := c.Store(1).Admin().CloseSet(t.Context(), &seqpb.CloseSetRequest{Reason: "its data is lost"})
+	testenv.Must(t, err)
+	expectRun(t, server, "", "restore --yes --margin 100 "+dir, 0, "Set s1 is open and ahead", "open again: s2")
+	expectRun(t, server, "", "current 7 70 -o json", 0, `"7","current":105`, `"70","current":5`)
+}
+
+func TestRestoreAsksBeforeItTurnsLoginsOff(t *testing.T) {
+	t.Parallel()
+	server, dir := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1}).Endpoints().RPC, t.TempDir()
+	file, login := filepath.Join(dir, "b"), " --token-file "+filepath.Join(dir, "token")
+	expectRun(t, server, "", "user add root --role admin --out "+filepath.Join(dir, "token"), 0)
+	expectRun(t, server, "", "backup "+file+login, 0)
+	c, err := copies.ReadNamed(t.Context(), file, io.Discard)
+	testenv.Must(t, err)
+	later := backuptest.Set{Meta: *c.Meta, Applied: c.Applied}
+	later.Users.Version, later.Users.List = later.Users.Version+1, nil
+	testenv.Must(t, os.WriteFile(file, later.Backup(c.Made), 0o600))
+	expectRun(t, server, "", "restore --close "+file+login, 2, "about to turn logins off")
 }

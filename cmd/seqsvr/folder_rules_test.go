@@ -14,12 +14,16 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/internal/copies"
+	"github.com/seqsvr/seqsvr/cmd/internal/tiers"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	ctl "github.com/seqsvr/seqsvr/cmd/seqctl/recovery"
+	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testkit/backuptest"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
@@ -39,10 +43,10 @@ type attempt struct {
 }
 
 // followAdvice repeats a command as its refusals advise. There can be one for the choice of the cluster, one
-// for unreadable files, and one for each Set.
+// for unreadable files, one for each Set, and one for the spaces.
 func (h *history) followAdvice(source string, command func(*attempt) (string, error)) *attempt {
 	a := &attempt{source: source}
-	for ; a.refusals <= 4; a.refusals++ {
+	for ; a.refusals <= 5; a.refusals++ {
 		if a.out, a.err = command(a); a.err == nil {
 			break
 		}
@@ -50,7 +54,7 @@ func (h *history) followAdvice(source string, command func(*attempt) (string, er
 			a.source = m[1]
 		}
 		for _, m := range advisedExclusion.FindAllStringSubmatch(a.err.Error(), -1) {
-			if s := h.files[m[1]]; s != nil && !s.damaged || strings.HasSuffix(m[1], ".sha256") {
+			if s := h.files[m[1]]; s != nil && !s.damaged && !h.hasLostSpace(s) || strings.HasSuffix(m[1], ".sha256") {
 				h.Fatalf("the refusal blames an intact file: %v", a.err)
 			}
 			a.exclude = append(a.exclude, m[1])
@@ -59,42 +63,64 @@ func (h *history) followAdvice(source string, command func(*attempt) (string, er
 	return a
 }
 
+func (h *history) ofLineage(s *saved) bool {
+	return s.of == h.prod || slices.Contains(h.prod.ancestors, s.of)
+}
+
+// hasLostSpace reports whether a backup has counters in a space that the wanted cluster's first Set lacked in
+// one of its backups. A recovery cannot add that space. It never matters for an unrelated cluster.
+func (h *history) hasLostSpace(s *saved) bool {
+	related := h.ofLineage(s) || slices.Contains(s.of.ancestors, h.prod)
+	for key, n := range s.keys {
+		for _, own := range h.files {
+			if _, ok := keyIn(own.spaces, key); related && n > 0 && own.of == h.prod && own.set == "s1" && !ok {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 func (h *history) seqctl(command func(*app.App) *cobra.Command, server string, flags ...string) func(*attempt) (string, error) {
 	return func(try *attempt) (string, error) {
 		var out strings.Builder
 		a := app.New(&out, &out)
 		a.Server, a.Space, a.Format, a.Relay, a.Timeout = server, "uid", "table", "never", time.Minute
 		testenv.Must(h, a.Check())
+		a.Token = h.token
 		c, args := command(a), append([]string{try.source}, flags...)
 		for _, name := range try.exclude {
 			args = append(args, "--exclude", name)
 		}
 		c.SilenceErrors, c.SilenceUsage = true, true
 		c.SetArgs(args)
-		err := c.ExecuteContext(h.Context())
+		err := c.ExecuteContext(access.WithToken(h.Context(), h.token))
 		return out.String(), err
 	}
 }
 
-// checkRules checks the three rules for the settings and the opened uids that a command has left.
-func (h *history) checkRules(a *attempt, mark terms.Seq, opened map[uint64]terms.Seq) {
+// checkRules checks the three rules for the settings, the users and the opened keys that a command has left.
+func (h *history) checkRules(a *attempt, m *state.Meta, opened map[uint64]terms.Seq) {
 	h.Helper()
-	if mark != h.prod.mark || !strings.Contains(a.out, "plan for cluster c (ID "+h.prod.id+")") {
+	if mark := m.Spaces()[0].MaxJump; mark != h.prod.mark || !strings.Contains(a.out, "plan for cluster c (ID "+h.prod.id+")") {
 		h.Fatalf("identity: the settings are %d, want %d: %+v", mark, h.prod.mark, a)
 	}
-	for uid, now := range opened {
+	if !slices.Equal(m.Users.List, h.prod.sets[0].Users.List) {
+		h.Fatalf("identity: the users are %v, want %q: %+v", m.Users.List, h.prod.user, a)
+	}
+	for key, now := range opened {
 		covered := slices.Contains(a.exclude, "s1") || slices.Contains(a.exclude, "s2")
 		for path, s := range h.files {
-			before, has := s.uids[uid]
-			if !has || slices.Contains(a.exclude, path) || s.of != h.prod && !slices.Contains(h.prod.ancestors, s.of) {
+			before, has := s.keys[key]
+			if !has || slices.Contains(a.exclude, path) || !h.ofLineage(s) {
 				continue
 			}
 			if covered = covered || !s.damaged; now < before+folderMargin {
-				h.Fatalf("maximum: uid %d is at %d, but %s has %d: %+v", uid, now, path, before, a)
+				h.Fatalf("maximum: key %d is at %d, but %s has %d: %+v", key, now, path, before, a)
 			}
 		}
 		if !covered {
-			h.Fatalf("coverage: uid %d is open without a backup: %+v", uid, a)
+			h.Fatalf("coverage: key %d is open without a backup: %+v", key, a)
 		}
 	}
 }
@@ -127,14 +153,26 @@ func (h *history) checkVerifyAndRestore() {
 		return out, err
 	})
 	testenv.Must(h, errors.Join(verified.err, restored.err))
-	sdk, err := client.Dial(h.Context(), []string{server})
-	testenv.Must(h, err)
+	if h.prod.user != "" {
+		h.token = modelToken
+	}
+	var sdk *client.Client
+	testenv.EventuallySucceeds(h, time.Minute, func() (err error) { // The AllocSvr learns the users a moment later.
+		sdk, err = client.Dial(h.Context(), []string{server}, client.WithToken(h.token))
+		return err
+	})
 	defer sdk.Close()
 	opened := map[uint64]terms.Seq{}
-	for uid := range modelUIDs {
+	for key := range modelKeys {
+		target := client.UID(key)
+		if _, ok := keyIn(sdk.Routes().Spaces, key); !ok {
+			continue
+		} else if key >= modelUIDs {
+			target = client.Name(spaceOf(key), backuptest.Room)
+		}
 		testenv.EventuallySucceeds(h, time.Minute, func() error {
-			r, err := sdk.Alloc(h.Context(), client.UID(uid))
-			opened[uid] = terms.Seq(r.First - 1)
+			r, err := sdk.Alloc(h.Context(), target)
+			opened[key] = terms.Seq(r.First - 1)
 			return err
 		})
 	}
@@ -143,64 +181,142 @@ func (h *history) checkVerifyAndRestore() {
 	testenv.Must(h, err)
 	result, err := copies.ReadNamed(h.Context(), next.source, io.Discard)
 	testenv.Must(h, err)
-	h.checkRules(restored, result.Meta.Spaces()[0].MaxJump, opened)
+	h.checkRules(restored, result.Meta, opened)
 	if ancestors := result.Meta.Recovery.Ancestors; ancestors[h.prod.id] == 0 || len(ancestors) != len(h.prod.ancestors)+1 {
 		h.Errorf("the restore of %s has recorded the lineage %v", h.prod.id, ancestors)
 	}
 }
 
+// prepare plans a restore into a running cluster.
+func (h *history) prepare(a *attempt, q copies.Request) (*copies.Plan, *copies.Survey, error) {
+	survey := &copies.Survey{Exclude: a.exclude, Notes: io.Discard}
+	testenv.Must(h, survey.AddNamed(h.Context(), []string{a.source}))
+	q.Margin, q.Exclude = folderMargin, a.exclude
+	plan, err := copies.Prepare(h.Context(), survey, q, "")
+	return plan, survey, err
+}
+
 // checkLostSet plans the restore of a lost Set in the running cluster.
 func (h *history) checkLostSet() {
-	lost := h.prod.sets[1]
-	var plan *copies.Plan
+	healthy, lost := h.prod.sets[0], h.prod.sets[1]
+	q := copies.Request{Cluster: "c", ClusterID: h.prod.id, Spaces: healthy.Spaces(), Margin: folderMargin, Sets: []copies.TargetSet{
+		{Name: "s1", Ranges: copies.RangesOf(healthy.Ranges, healthy.Spaces())},
+		{Name: "s2", Ranges: copies.RangesOf(lost.Ranges, lost.Spaces()), Closed: true, Lost: true},
+	}}
+	var plan, byHeads *copies.Plan
 	a := h.followAdvice(h.source(""), func(a *attempt) (_ string, err error) {
 		var out strings.Builder
-		survey := &copies.Survey{Exclude: a.exclude, Notes: &out}
-		testenv.Must(h, survey.AddNamed(h.Context(), []string{a.source}))
-		q := copies.Request{
-			Cluster: "c", ClusterID: h.prod.id, Margin: folderMargin, Exclude: a.exclude,
-			Sets: []copies.TargetSet{{Name: "s1"}, {Name: "s2", Ranges: copies.RangesOf(lost.Ranges, lost.Spaces()), Closed: true, Lost: true}},
-		}
-		if plan, err = copies.Prepare(h.Context(), survey, q, ""); err == nil {
+		var survey *copies.Survey
+		if plan, survey, err = h.prepare(a, q); err == nil {
 			plan.Print(&out)
 			// For a bucket, the heads alone decide.
-			plan, err = copies.Decide(survey.Copies, q)
+			q.Exclude = a.exclude
+			byHeads, err = copies.Decide(survey.Copies, q)
 		}
 		return out.String(), err
 	})
 	testenv.Must(h, a.err)
-	opened := map[uint64]terms.Seq{}
-	for uid := range modelUIDs {
-		for _, c := range plan.Load {
-			if h.prod.owner(uid) == 1 {
-				opened[uid] = max(opened[uid], h.files[c.Name].uids[uid]+folderMargin)
+	for _, p := range []*copies.Plan{plan, byHeads} {
+		opened := map[uint64]terms.Seq{}
+		for key := range modelKeys {
+			for _, c := range p.Load {
+				if h.prod.owner(key) == 1 {
+					opened[key] = max(opened[key], h.files[c.Name].keys[key]+folderMargin)
+				}
 			}
 		}
+		h.checkRules(a, p.Base.Meta, opened)
 	}
-	h.checkRules(a, plan.Base.Meta.Spaces()[0].MaxJump, opened)
+	h.checkHealthySet(plan, q.Sets[0])
+}
+
+// checkHealthySet checks that the open Set is advanced if, and only if, it is behind a backup of its cluster.
+func (h *history) checkHealthySet(plan *copies.Plan, target copies.TargetSet) {
+	behind := false
+	for _, c := range plan.Load {
+		for key, n := range h.files[c.Name].keys {
+			behind = behind || plan.Owns(c) && h.prod.owner(key) == 0 && n > h.prod.value(key)
+		}
+	}
+	spared, err := plan.Spares(h.Context(), target, func() (*copies.Copy, error) {
+		path := filepath.Join(h.TempDir(), "live")
+		testenv.Must(h, os.WriteFile(path, h.prod.sets[0].Backup(time.Now()), 0o600))
+		return copies.ReadNamed(h.Context(), path, io.Discard)
+	})
+	if err != nil || spared == behind {
+		h.Fatalf("healthy Set: behind is %v, and spared is %v: %v", behind, spared, err)
+	}
+}
+
+// checkWrongFile names a backup of staging for the wanted cluster's replacement.
+func (h *history) checkWrongFile() {
+	wrong := h.pick(func(s *saved) bool { return s.of.name == "staging" && !s.damaged })
+	if wrong == "" {
+		return
+	}
+	_, _, err := h.prepare(&attempt{source: wrong}, copies.Request{Cluster: "c", Sets: []copies.TargetSet{{Name: "s1", Closed: true, Lost: true}}})
+	if !strings.Contains(fmt.Sprint(err), "this cluster is named c") {
+		h.Fatalf("wrong file: %s is accepted, or refused for another reason: %v", wrong, err)
+	}
+}
+
+// checkRenamedNode starts a node of a new name beside the backups.
+func (h *history) checkRenamedNode() {
+	c := node.StoreConfig{Dir: filepath.Join(h.TempDir(), "new")}
+	c.ID, c.Cluster, c.Set, c.Bootstrap, c.BackupDir, c.Logger = "new", "c", "s1", true, h.dir, zap.NewNop()
+	if err := tiers.CheckEarlierData(&c); err != nil || !c.HasEarlierData {
+		h.Fatalf("renamed node: it would start at 1: %v", err)
+	}
+}
+
+// restartEmpty lets the node bootstrap a new cluster, as it does if it has lost its backups too. The operator
+// may then copy the saved backups to the node's own.
+func (h *history) restartEmpty(m *machine) (hasUsers bool) {
+	m.bootstrap()
+	if hasUsers = h.random.IntN(2) == 0; hasUsers {
+		m.apply(state.PutUser{User: access.User{Name: "initial", Role: access.Admin}, Key: "key"})
+	}
+	if h.random.IntN(2) == 0 {
+		m.backups = h.dir
+		m.backUp(true)
+		m.backups = ""
+	}
+	return hasUsers
 }
 
 func (h *history) checkRecover() {
 	m := &machine{t: h, data: filepath.Join(cluster.MemoryDir(h), "data"), holds: map[string]counters{}}
+	defer func() { // The next command sees only the history's backups.
+		for path := range m.holds {
+			testenv.Must(h, os.RemoveAll(path))
+		}
+	}()
+	hadUsers := h.random.IntN(3) == 0 && h.restartEmpty(m)
 	a := h.followAdvice(h.source("s1"), func(a *attempt) (string, error) { return m.recover(folderMargin, []string{a.source}, a.exclude) })
-	if a.err != nil && strings.Contains(a.err.Error(), "run seqctl restore") {
+	if a.err != nil && strings.Contains(a.err.Error(), "and run seqctl restore") {
 		return // checkVerifyAndRestore follows that advice.
 	}
 	testenv.Must(h, a.err)
+	if says := strings.Contains(a.out, "logins will be off"); says && h.prod.user != "" || !says && h.prod.user == "" && hadUsers {
+		h.Fatalf("logins: the user is %q, and the node had users: %v: %+v", h.prod.user, hadUsers, a)
+	}
 	m.run(func(st *state.State, _ *disk.Store) {
 		opened := map[uint64]terms.Seq{}
-		for uid, now := range m.holds[m.data] {
-			if st.Owns(uidKey(st, uid)) {
-				opened[uint64(uid)] = now
+		for key := range modelKeys {
+			if k, ok := keyIn(st.Spaces(), key); ok && st.Owns(k) {
+				opened[key] = st.Value(k)
+				if rec, ok := st.Keys.Get(k); ok {
+					opened[key] = st.MostIssued(rec)
+				}
 			}
 		}
 		if path := h.pick(func(s *saved) bool {
 			return s.of == h.prod && s.set == "s2" && !s.damaged && s.moves > st.MovesEnded &&
-				slices.ContainsFunc(slices.Collect(maps.Keys(s.uids)), func(uid uint64) bool { return opened[uid] != 0 })
-		}); path != "" {
+				slices.ContainsFunc(slices.Collect(maps.Keys(s.keys)), func(key uint64) bool { return opened[key] != 0 })
+		}); path != "" && !slices.Contains(a.exclude, path) {
 			h.Fatalf("s1 has taken back keys that %s shows in s2", path)
 		}
-		h.checkRules(a, st.Spaces()[0].MaxJump, opened)
+		h.checkRules(a, &st.Meta, opened)
 	})
 	// Its margin would hide a shortfall of the next command.
 	testenv.Must(h, os.Remove(filepath.Join(h.dir, ".seqsvr-restores.json")))
@@ -212,6 +328,8 @@ func checkHistories(t *testing.T, from, to, restoreEvery uint64) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			h := playHistory(t, seed)
+			h.checkRenamedNode()
+			h.checkWrongFile()
 			h.checkLostSet()
 			h.checkRecover()
 			if seed%restoreEvery == 0 {

@@ -118,6 +118,10 @@ func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 	assumed.Announce(out, data)
 	fmt.Fprintf(out, "assuming that the other nodes of Set %s are gone, and that no other machine has recovered or restored it since\n", g.Set)
 	what := fmt.Sprintf("make %s the only member of Set %s, with %d counters; the skipped numbers are declared as a gap", r.Store.Node, g.Set, merged.Keys)
+	if c := chosen.LosesLogins(); c != nil {
+		fmt.Fprintf(out, "warning: logins will be off, so that anybody who reaches a node is served: %s has no users, although %s has\n", all[0].Name, c.Name)
+		what = "turn logins off, and " + what
+	}
 	if err := cli.Confirm(cmd.InOrStdin(), out, r.yes, what); err != nil {
 		return false, err
 	}

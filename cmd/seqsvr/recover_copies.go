@@ -100,12 +100,6 @@ func (r *recovery) merge(ctx context.Context, out io.Writer, all []*copies.Copy)
 	}); err != nil {
 		return nil, fmt.Errorf("merge the copies: %w: nothing was changed", err)
 	}
-	for i, c := range all {
-		if space := merged.Shares[i].ForeignSpace; space != "" {
-			return nil, fmt.Errorf("%s has counters in space %s, which %s lacks or defines differently: nothing was changed: repeat the command "+
-				"with %s, and load that copy with seqctl restore --close before writers return", c.Name, space, all[0].Name, copies.Flag(c.Name))
-		}
-	}
 	fmt.Fprintf(out, "taking each key's maximum; copies read: %d\n", len(all))
 	for i, c := range all {
 		if merged.Shares[i].Leads {

@@ -45,6 +45,10 @@ type Copy struct {
 	// sets it, and Merge adds it to the copy's counters.
 	Missed terms.Seq
 
+	// highestUID has an entry for each space in which the copy has counters, once it is verified. The value
+	// is meaningful for a space of uids.
+	highestUID map[string]uint64
+
 	place Place
 	file  string
 	// download holds the verified bytes of a copy in a bucket, if there was room for them.
@@ -91,7 +95,9 @@ func (c *Copy) AsOf() time.Time {
 }
 
 // Dated reports whether AsOf can be trusted. The counters of a closed Set may be older than its data.
-func (c *Copy) Dated() bool { return c.Meta.Closed == "" && !c.AsOf().IsZero() }
+func (c *Copy) Dated() bool { return c.wasOpen() && !c.AsOf().IsZero() }
+
+func (c *Copy) wasOpen() bool { return c.Meta.Closed == "" }
 
 // Progress places the copy in the history of its Set.
 func (c *Copy) Progress() status.Progress {

@@ -5,9 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-
-	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/sets"
 )
 
 // CheckWasOpen rejects a backup of a closed Set, whose counters may be older than its date suggests.
@@ -22,10 +19,11 @@ func (c *Copy) CheckWasOpen() error {
 // covers reports whether a copy's counters and the margin account for all numbers of its ranges.
 func (p *Plan) covers(c *Copy) bool { return p.Owns(c) && (c.Meta.Closed == "" || c.Origin == Named) }
 
-func (p *Plan) checkCoverage() error {
+// checkCoverage takes the readable copies of all Sets.
+func (p *Plan) checkCoverage(readable []*Copy) error {
 	q := &p.request
 	if q.Recover != "" {
-		return p.checkStillOwned() // A recovery opens only the ranges of its base.
+		return p.checkBaseRanges(readable) // A recovery opens only the ranges of its base.
 	}
 	for _, c := range p.Load {
 		if err := c.CheckWasOpen(); err != nil && c.Origin == Named && q.Margin == 0 {
@@ -59,7 +57,7 @@ func (p *Plan) checkSource(id string, loaded []*Copy) error {
 	latest := slices.MaxFunc(ofCluster, func(a, b *Copy) int {
 		return cmp.Or(cmp.Compare(a.lastMigration(), b.lastMigration()), cmp.Compare(a.Meta.Published.Map.Version, b.Meta.Published.Map.Version))
 	}).Meta
-	opens := len(q.Sets) == 0 || slices.ContainsFunc(q.Sets, func(s TargetSet) bool { return s.Closed })
+	opens := len(q.Sets) == 0 || q.opensASet()
 	for _, name := range latest.Published.Map.Sets {
 		owned := RangesOf(latest.Published.Map.Owned(name), latest.Spaces())
 		if opens {
@@ -82,13 +80,11 @@ func (p *Plan) checkSource(id string, loaded []*Copy) error {
 	return nil
 }
 
+// checkCovered refuses unless the loaded copies have owned all needed keys. A copy from before a space was
+// added shows nothing of that space, so it covers none of its keys.
 func (p *Plan) checkCovered(set string, needed Ranges, loaded []*Copy) error {
 	for _, c := range loaded {
 		needed = needed.without(c.Ranges())
-		// A space that was added after a copy was empty then, so the margin covers it.
-		maps.DeleteFunc(needed, func(space string, _ []sets.Range) bool {
-			return (c.Set == set || c.Meta.Directory != nil) && !slices.ContainsFunc(c.Meta.Spaces(), func(s terms.Space) bool { return s.Name == space })
-		})
 	}
 	switch q := &p.request; {
 	case len(needed) == 0:
@@ -101,11 +97,21 @@ func (p *Plan) checkCovered(set string, needed Ranges, loaded []*Copy) error {
 	return nil
 }
 
-// checkStillOwned refuses to recover a Set with keys that a later copy shows in another Set.
-func (p *Plan) checkStillOwned() error {
-	if c := first(p.Visible, func(c *Copy) bool { return c.receivedFrom(p.Base) && c.lastMigration() > p.Base.lastMigration() }); c != nil {
-		return fmt.Errorf("keys were moved to or from Set %s since this data was written, as %s shows: nothing was changed: use newer data, "+
-			"or start the nodes on empty directories with found_closed, and run seqctl restore", p.Base.Set, c.Name)
+// checkBaseRanges refuses to recover a Set if a later copy of another Set shows that its keys have changed.
+func (p *Plan) checkBaseRanges(readable []*Copy) error {
+	base, needed := p.Base, Ranges{}
+	for _, c := range readable {
+		if !c.succeedsInOtherSet(base) {
+			continue
+		}
+		gained := RangesOf(c.Meta.Published.Map.Owned(base.Set), c.Meta.Spaces()).without(base.Ranges())
+		if c.lastMigration() > base.lastMigration() && (len(gained) > 0 || c.Ranges().Overlaps(base.Ranges())) {
+			return fmt.Errorf("keys were moved to or from Set %s since this data was written, as %s shows: nothing was changed: use newer data, "+
+				"or start the nodes on empty directories with found_closed, and run seqctl restore", base.Set, c.Name)
+		}
+		if len(needed) == 0 { // Without a migration, a Set gains only the spaces that are added.
+			needed = gained
+		}
 	}
-	return nil
+	return p.checkCovered(base.Set, needed, nil)
 }

@@ -1,10 +1,12 @@
 package copies
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
@@ -24,6 +26,8 @@ type counter struct {
 type cursor struct {
 	*Copy
 	*Share
+	// ownID maps the ID of a space in the merge to its ID in the copy.
+	ownID map[terms.SpaceID]terms.SpaceID
 	// at is the current counter. It is valid unless done is set.
 	at   counter
 	done bool
@@ -34,27 +38,45 @@ type cursor struct {
 
 var errStopped = errors.New("the cursor was stopped")
 
-// newCursor returns a cursor before the first counter. It skips the spaces that the given metadata
-// does not define in the same way, and records one of them in share.
-func newCursor(ctx context.Context, c *Copy, share *Share, into *state.Meta) *cursor {
-	cur := &cursor{Copy: c, Share: share}
-	matches := map[terms.SpaceID]bool{}
-	for _, own := range c.Meta.Spaces() {
-		for _, other := range into.Spaces() {
-			matches[own.ID] = matches[own.ID] || own.Layout() == other.Layout()
+// newCursor returns a cursor before the first counter. Its keys are those of a cluster with the given
+// spaces. It skips the counters that have no place there, and records that in share.
+func newCursor(ctx context.Context, c *Copy, share *Share, into []terms.Space) *cursor {
+	cur := &cursor{Copy: c, Share: share, ownID: map[terms.SpaceID]terms.SpaceID{}}
+	// A file has its spaces in the order of its own IDs. Where the other cluster's order differs, the
+	// file is read once more. pass says in which reading a space is due.
+	pass, passes := map[terms.SpaceID]int{}, 1
+	var previous terms.SpaceID
+	for _, space := range slices.SortedFunc(slices.Values(into), func(a, b terms.Space) int { return cmp.Compare(a.ID, b.ID) }) {
+		if own, ok := match(c.Meta.Spaces(), space); ok {
+			if own.ID < previous {
+				passes++
+			}
+			cur.ownID[space.ID], pass[own.ID], previous = own.ID, passes-1, own.ID
 		}
 	}
 	cur.next, cur.stop = iter.Pull(func(yield func(counter) bool) {
-		cur.err = c.each(ctx, func(n backup.Counter, issued terms.Seq, gaps []state.Gap) error {
-			if !matches[n.Space.ID] {
-				share.ForeignSpace = n.Space.Name
-			} else if !yield(counter{key: n.Key, issued: issued, most: n.Most, gaps: gaps}) {
-				return errStopped
-			}
-			return nil
-		})
+		for i := 0; i < passes && cur.err == nil; i++ {
+			cur.err = c.each(ctx, func(n backup.Counter, issued terms.Seq, gaps []state.Gap) error {
+				if pass[n.Space.ID] != i {
+					return nil
+				}
+				if key, err := Locate(into, n); err != nil || key.Position() != n.Key.Position() {
+					share.Skipped = true
+				} else if !yield(counter{key: key, issued: issued, most: n.Most, gaps: gaps}) {
+					return errStopped
+				}
+				return nil
+			})
+		}
 	})
 	return cur
+}
+
+// owns reports whether the copy's Set owned a key of the merge.
+func (c *cursor) owns(key terms.Key) bool {
+	var ok bool
+	key.Space, ok = c.ownID[key.Space]
+	return ok && c.Meta.Owns(key)
 }
 
 func (c *cursor) advance() error {

@@ -7,10 +7,11 @@
 //     unless the operator has named it.
 //   - Maximum: no counter ends below any visible copy of its cluster. A later copy need not be a higher
 //     one, so a copy is left out only if others continue it.
-//   - Coverage: a key range opens only if a loaded copy covers it, whichever Set wrote that copy.
+//   - Coverage: a key range opens only if a loaded copy has owned it, whichever Set wrote that copy.
 //
 // [Survey] reads the heads. [Prepare] decides, reads the plan's copies in full, and decides again if one
-// is damaged. A restore then replays them into a cluster, and a recovery combines them with [Merge].
+// is damaged. It also matches their spaces, by name, with those of the target.
+// A restore then replays them into a cluster, and a recovery combines them with [Merge].
 //
 // # Example
 //

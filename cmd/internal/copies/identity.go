@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 var errNoBackup = errors.New("it has no backup to use: name a folder that backup_url has named, or a *.seqbackup in it")
@@ -34,6 +35,20 @@ func (l lineage) current(among []*Copy) []*Copy {
 		return clusters
 	}
 	return current
+}
+
+// mayBeMeant reports whether an operator who names a folder may want another cluster than that of the node's
+// data. A node that loses its disk can bootstrap a new cluster by itself, so having data proves nothing. The
+// node's cluster is meant if it is in the folder too, and has run beside the other one, not before it.
+func (l lineage) mayBeMeant(other, own string) bool {
+	inFolder := func(id string) []*Copy {
+		return filter(l, func(c *Copy) bool { return c.Origin == InFolder && c.ID() == id })
+	}
+	if other == own || len(inFolder(other)) == 0 {
+		return false
+	}
+	ranBeside := slices.ContainsFunc(inFolder(own), func(c *Copy) bool { return c.Made.Before(l.newest(other).Made) })
+	return !ranBeside || l.replaced(other, own)
 }
 
 func onePerCluster(all []*Copy) (firsts []*Copy) {
@@ -94,14 +109,20 @@ func (p *Plan) chooseCluster(known lineage) (*Copy, error) {
 	if len(offered) == 0 {
 		return nil, fmt.Errorf("the folder cannot be restored: %w", errNoBackup)
 	}
-	if c := lineage(offered).newest(q.ClusterID); c != nil {
-		return c, nil
-	}
 	fitting := known.current(filter(offered, func(c *Copy) bool { return q.Cluster == "" || c.Meta.Genesis.Cluster == q.Cluster }))
+	own := lineage(offered).newest(q.ClusterID)
+	rivals := filter(fitting, func(c *Copy) bool { return own != nil && q.Recover != "" && known.mayBeMeant(c.ID(), own.ID()) })
 	// A cluster that has lost only part of its data needs its own backups.
 	needsOwn := q.ClusterID != "" && slices.ContainsFunc(q.Sets, func(s TargetSet) bool { return s.Lost })
 	problem := "the folder has no backup of this cluster, " + q.Cluster
 	switch {
+	case len(rivals) > 0:
+		problem, fitting = "the node's data is from "+own.Whose()+", but the folder has backups of another one", append(rivals, own)
+	case own != nil && !p.namesOnlyOthers(known):
+		return own, nil
+	case own != nil:
+		other := first(offered, func(c *Copy) bool { return c.Origin == InFolder })
+		return nil, fmt.Errorf("%s, but one of %s: nothing was changed: name another folder, or none", problem, other.Whose())
 	case len(fitting) == 1 && !needsOwn:
 		return fitting[0], nil
 	case len(fitting) > 1:
@@ -116,13 +137,72 @@ func (p *Plan) chooseCluster(known lineage) (*Copy, error) {
 	for _, cluster := range fitting {
 		if c := first(offered, func(c *Copy) bool { return c.ID() == cluster.ID() && p.canBeBase(c) }); c != nil {
 			advised = append(advised, c)
-			choices = append(choices, fmt.Sprintf("%s for %s, as of %s", Quote(c.Name), c.Whose(), c.Made.Format(time.RFC3339)))
+			name := Quote(c.Name)
+			if c.Origin == OwnData {
+				name = "nothing"
+			}
+			choices = append(choices, fmt.Sprintf("%s for %s, as of %s", name, c.Whose(), c.Made.Format(time.RFC3339)))
 		}
 	}
 	if advised == nil {
 		return nil, fmt.Errorf("%s, but %w", problem, errNoBackup)
 	}
 	return nil, &adviceError{fmt.Errorf("%s: nothing was changed: in place of the folder, name %s", problem, strings.Join(choices, "; or ")), advised}
+}
+
+// namesOnlyOthers reports whether the operator has named a folder whose backups are all from clusters of
+// other names. The node's own data does not stand in for what the operator has expected there.
+func (p *Plan) namesOnlyOthers(known lineage) bool {
+	inFolder := filter(known, func(c *Copy) bool { return c.Origin == InFolder })
+	related := func(c *Copy) bool {
+		return c.Meta.Genesis.Cluster == p.request.Cluster || known.newest(p.request.ClusterID).Meta.Recovery.Ancestors[c.ID()] != 0
+	}
+	return len(inFolder) > 0 && !slices.ContainsFunc(inFolder, related)
+}
+
+// checkIgnored refuses to open a Set with the backups of one cluster while it ignores those of the Set's
+// own cluster name. The wrong file was probably named, and the Set would repeat its numbers.
+func (p *Plan) checkIgnored(all []*Copy, anchor *Copy) error {
+	q := &p.request
+	ignored := filter(newestFirst(all), func(c *Copy) bool {
+		return !p.concerns(c, anchor) && c.Meta.Genesis.Cluster == q.Cluster && !status.AwaitsRestore(c.Meta.Closed)
+	})
+	if len(ignored) == 0 || !q.opensASet() {
+		return nil
+	}
+	var flags []string
+	for _, c := range ignored {
+		flags = append(flags, Flag(c.Name))
+	}
+	return fmt.Errorf("%s is from %s, but this cluster is named %s, and has backups next to it: nothing was changed: name %s instead; "+
+		"if this cluster is to continue the other one and give up its own counters, repeat the command with %s",
+		anchor.Name, anchor.Whose(), q.Cluster, Quote(ignored[0].Name), strings.Join(flags, " "))
+}
+
+// checkVersion refuses to recover data that this binary could not run. A restore replays only what it knows,
+// and backups are written so that older releases can do that.
+func (p *Plan) checkVersion() error {
+	version := p.Base.Meta.ClusterVersion()
+	if version <= state.MaxVersion {
+		return nil
+	}
+	problem := fmt.Sprintf("%s has cluster version %d, but this release supports only %d", p.Base.Name, version, state.MaxVersion)
+	if p.request.Recover == "" {
+		p.note("warning: %s: a restore leaves out the newer settings, and seqsvr recover refuses it", problem)
+		return nil
+	}
+	return fmt.Errorf("%s: nothing was changed: use the newer release; to roll back, start the nodes on empty directories with found_closed, and run seqctl restore", problem)
+}
+
+// LosesLogins returns a copy that has users although the plan's settings have none, or nil. Older backups of
+// the cluster do not count, because its users have been removed since.
+func (p *Plan) LosesLogins() *Copy {
+	if len(p.Base.Meta.Users.List) > 0 {
+		return nil
+	}
+	return first(p.Visible, func(c *Copy) bool {
+		return len(c.Meta.Users.List) > 0 && (c.Origin == OwnData || !p.Owns(c) || c.Made.After(p.Base.Made))
+	})
 }
 
 // concerns reports whether a copy may hold numbers that the target has issued. A cluster of the same name

@@ -19,8 +19,13 @@ const clockSlack = 10 * time.Second
 // sameLog reports whether c was taken from the same Raft log as old, with no restore between them. The
 // header of a backup of a stopped store does not say, because its last entries may be uncommitted.
 func (c *Copy) sameLog(old *Copy) bool {
-	return old.Heading.Applied > 0 && c.Set == old.Set && c.Meta.Closed == "" &&
-		old.Covers.BootstrapID == c.Meta.Genesis.Founding && old.Covers.Floor == c.Untouched && (old.Meta == nil || old.ID() == c.ID())
+	if headerTells := old.Heading.Applied > 0; !headerTells {
+		return false
+	}
+	sameCluster := old.Meta == nil || old.ID() == c.ID() // Without metadata, the bootstrap ID must suffice.
+	sameBootstrap := c.Set == old.Set && old.Covers.BootstrapID == c.Meta.Genesis.Founding
+	noRestoreBetween := old.Covers.Floor == c.Untouched // Every restore and reopen raises it.
+	return sameCluster && sameBootstrap && noRestoreBetween && c.wasOpen()
 }
 
 func (c *Copy) index() uint64 { return cmp.Or(c.Applied, c.Heading.Applied) }
@@ -28,39 +33,49 @@ func (c *Copy) index() uint64 { return cmp.Or(c.Applied, c.Heading.Applied) }
 // follows reports whether c is from no earlier in the same log. Indexes repeat after a rollback, so the
 // date and the recorded growth must agree.
 func (c *Copy) follows(old *Copy) bool {
+	indexAgrees := old.index() <= c.Applied
+	notOlder := !old.Made.After(c.Made)
+	olderOnlyByClock := old.Err == nil && old.index() < c.Applied && old.Made.Sub(c.Made) < clockSlack
 	grown := max(c.Covers.Growth, c.Meta.Recovery.Growth.Total)
-	later := !old.Made.After(c.Made) || old.Err == nil && old.index() < c.Applied && old.Made.Sub(c.Made) < clockSlack
-	return c != old && c.sameLog(old) && old.index() <= c.Applied && later && old.Covers.Growth <= grown+growth.BaseMargin/2
+	growthAgrees := old.Covers.Growth <= grown+growth.BaseMargin/2
+	return c != old && c.sameLog(old) && indexAgrees && (notOlder || olderOnlyByClock) && growthAgrees
 }
 
 // showsRollbackOf reports whether the log went back after old was made.
 func (c *Copy) showsRollbackOf(old *Copy) bool {
-	return c.sameLog(old) && c.Applied < old.index() && c.Made.Sub(old.Made) > clockSlack
+	earlierInLog := c.Applied < old.index()
+	clearlyLater := c.Made.Sub(old.Made) > clockSlack
+	return c.sameLog(old) && earlierInLog && clearlyLater
 }
 
-// receivedFrom reports whether the keys that c shares with old were migrated to c's Set afterwards, and
-// have been through no restore since.
-func (c *Copy) receivedFrom(old *Copy) bool {
-	return c.ID() == old.ID() && c.Set != old.Set && c.Meta.Closed == "" && c.Made.After(old.Made) &&
-		c.Meta.Published.Map.Version > old.Meta.Published.Map.Version && c.lastMigration() >= old.lastMigration() &&
-		!slices.ContainsFunc(c.Meta.Recovery.Restores, func(ms int64) bool { return ms >= old.Made.UnixMilli() })
+// succeedsInOtherSet reports whether c is a later copy of another Set of the same cluster, with no restore
+// since old. Any keys that the two share were then migrated to c's Set.
+func (c *Copy) succeedsInOtherSet(old *Copy) bool {
+	otherSetOfCluster := c.ID() == old.ID() && c.Set != old.Set
+	later := c.Made.After(old.Made)
+	newerMap := c.Meta.Published.Map.Version > old.Meta.Published.Map.Version
+	knowsItsMigrations := c.lastMigration() >= old.lastMigration()
+	restoredSince := slices.ContainsFunc(c.Meta.Recovery.Restores, func(ms int64) bool { return ms >= old.Made.UnixMilli() })
+	return otherSetOfCluster && c.wasOpen() && later && newerMap && knowsItsMigrations && !restoredSince
 }
 
 // continuation returns a later copy of the same Set if the heads show that old adds nothing to the
 // others, and otherwise nil.
 func (p *Plan) continuation(old *Copy, others []*Copy) *Copy {
 	later := first(others, func(c *Copy) bool { return c.follows(old) })
-	if later == nil || first(p.Visible, func(c *Copy) bool { return c.showsRollbackOf(old) }) != nil {
+	rolledBack := func(c *Copy) bool { return c.showsRollbackOf(old) }
+	if later == nil || slices.ContainsFunc(p.Visible, rolledBack) {
 		return nil
 	}
 	if old.Meta == nil { // Only a checksum of its ranges is known.
 		return first(others, func(c *Copy) bool {
-			return c.follows(old) && (c.lastMigration() == 0 || c.Covers.Ranges == old.Covers.Ranges)
+			keptItsKeys := c.lastMigration() == 0 || c.Covers.Ranges == old.Covers.Ranges
+			return c.follows(old) && keptItsKeys
 		})
 	}
 	rest := old.Ranges()
 	for _, c := range others {
-		if c.follows(old) || c.receivedFrom(old) {
+		if c.follows(old) || c.succeedsInOtherSet(old) {
 			if rest = rest.without(c.Ranges()); len(rest) == 0 {
 				return later
 			}
@@ -86,8 +101,9 @@ func (p *Plan) checkUnreadable(all []*Copy) error {
 	var problems, flags []string
 	archived := 0
 	for _, c := range filter(all, func(c *Copy) bool { return c.Err != nil }) {
+		ofUnaffectedSet := p.request.Recover != "" && p.Base != nil && !p.bearsOnBase(c)
 		switch later := p.continuation(c, p.Visible); {
-		case p.Base != nil && p.request.Recover != "" && !p.bearsOnBase(c):
+		case ofUnaffectedSet:
 		case later != nil:
 			p.note("%s cannot be read, but %s continues it: %v", c.Name, later.Name, c.Err)
 		case errors.Is(c.Err, bucket.ErrArchived) && p.hasLaterByName(c):
@@ -112,6 +128,7 @@ func (p *Plan) hasLaterByName(old *Copy) bool {
 	name := baseName(old.Name)
 	made := retention.TimeIn(name)
 	return !made.IsZero() && slices.ContainsFunc(p.Visible, func(c *Copy) bool {
-		return p.Owns(c) && c.Dated() && strings.HasPrefix(name, c.Set+"-") && c.Made.After(made)
+		sameSet := p.Owns(c) && strings.HasPrefix(name, c.Set+"-")
+		return sameSet && c.Dated() && c.Made.After(made)
 	})
 }

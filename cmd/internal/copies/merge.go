@@ -17,9 +17,8 @@ type Share struct {
 	Leads bool
 	// Excess is the most by which one of its reserved ranges exceeds that of the leading copy.
 	Excess terms.Seq
-	// ForeignSpace names a space whose counters could not be merged, because the first copy lacks it or
-	// defines it differently.
-	ForeignSpace string
+	// Skipped is true if some of its counters have no place in the spaces of the first copy.
+	Skipped bool
 }
 
 // Merged is the result of a merge.
@@ -40,7 +39,7 @@ func Merge(ctx context.Context, w io.Writer, all []*Copy) (*Merged, error) {
 	m := &merger{Merged: Merged{Shares: make([]Share, len(all))}, fence: all[0].Meta.CutoverFence()}
 	m.mergeMeta(all)
 	for i, c := range all {
-		cur := newCursor(ctx, c, &m.Shares[i], m.Meta)
+		cur := newCursor(ctx, c, &m.Shares[i], m.Meta.Spaces())
 		defer cur.stop()
 		if err := cur.advance(); err != nil {
 			return nil, err
@@ -162,7 +161,7 @@ func (m *merger) maximum(key terms.Key) (n counter, ok bool) {
 		case c.has(key):
 			n.most = max(n.most, c.withMissed(c.at.most))
 			c.Excess = max(c.Excess, c.at.most-min(c.at.most, leader.at.most))
-		case c.Untouched+c.Missed > n.most && c.Meta.Owns(key):
+		case c.Untouched+c.Missed > n.most && c.owns(key):
 			// In this copy's history, the key may have been used after the backup.
 			n.most = c.withMissed(c.Untouched)
 		}

@@ -88,7 +88,7 @@ func namedLikeBackup(name string) bool { return strings.Contains(baseName(name),
 // canonical returns one spelling for all names of the same file or directory.
 func canonical(name string) string {
 	if u, err := bucket.Parse(name); err == nil {
-		return u.Plain()
+		return u.Canonical()
 	}
 	if target, err := filepath.EvalSymlinks(name); err == nil {
 		name = target

@@ -18,11 +18,17 @@ type Request struct {
 	Cluster, ClusterID string
 	// Sets lists the Sets of a running target.
 	Sets []TargetSet
+	// Spaces lists the spaces of a running target.
+	Spaces []terms.Space
 	// Recover names the Set that seqsvr recover rebuilds.
 	Recover string
 	// Margin and Exclude are the flags of these names.
 	Margin  terms.Seq
 	Exclude Exclusions
+}
+
+func (q *Request) opensASet() bool {
+	return slices.ContainsFunc(q.Sets, func(s TargetSet) bool { return s.Closed })
 }
 
 // TargetSet is a Set of the cluster that is restored.
@@ -41,6 +47,9 @@ type Plan struct {
 	Load []*Copy
 	// Visible has every readable copy that concerns the target, whether it is loaded or not.
 	Visible []*Copy
+	// Spaces has the target's spaces, followed by those to add. Prepare sets it. A space that is added keeps
+	// its place in the backup's order, which determines its Redis database number.
+	Spaces []terms.Space
 
 	request Request
 	// chosen has the IDs of the clusters whose backups the operator has asked for. own adds their
@@ -59,15 +68,19 @@ func Decide(all []*Copy, q Request) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := p.checkIgnored(all, anchor); err != nil {
+		return nil, err
+	}
 	all = filter(newestFirst(all), func(c *Copy) bool { return p.concerns(c, anchor) })
-	p.Visible = filter(all, func(c *Copy) bool { return c.Err == nil })
+	readable := filter(all, func(c *Copy) bool { return c.Err == nil })
+	p.Visible = readable
 	noBase := p.chooseBase(anchor)
 	p.leaveOutContinued()
 	if err = cmp.Or(p.checkUnreadable(all), noBase); err == nil {
-		err = p.checkCoverage()
+		err = cmp.Or(p.checkVersion(), p.checkCoverage(readable))
 	}
 	if err != nil {
-		return nil, &adviceError{err, filter(p.Visible, p.isRead)}
+		return nil, &adviceError{err, filter(readable, p.isRead)}
 	}
 	return p, nil
 }

@@ -2,6 +2,7 @@ package copies
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -14,9 +15,12 @@ import (
 	"github.com/seqsvr/seqsvr/internal/bucket/buckettest"
 	"github.com/seqsvr/seqsvr/internal/retention"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/backuptest"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/storesvr/backup"
 	"github.com/seqsvr/seqsvr/storesvr/disk/snapshots"
+	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 var start = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -142,5 +146,95 @@ func TestExcludingAFolderExcludesItsJournal(t *testing.T) {
 	testenv.Must(t, s.AddFolder(t.Context(), dir, Nearby))
 	if s.WarnOfUnmatched(); len(s.Journals) > 0 || strings.Count(notes.String(), "matches no copy") != 1 {
 		t.Error(s.Journals, &notes)
+	}
+}
+
+func addSpaces(t *testing.T, s *backuptest.Set, names ...string) {
+	for _, name := range names {
+		testenv.Must(t, s.Directory.AddSpace(terms.Space{Name: name, Kind: terms.KindName}, s.Spaces()))
+		s.Published, s.Ranges = s.Directory.Published, s.Directory.Map.Owned(s.Genesis.Set)
+	}
+}
+
+func TestMergeMatchesSpacesByName(t *testing.T) {
+	server, old, successor := buckettest.StartMemory(t), backuptest.New("prod", "a"), backuptest.New("prod", "b")
+	addSpaces(t, old, "x", "y", "z")
+	addSpaces(t, successor, "z", "y", "x")
+	old.Rooms, successor.Rooms = map[string]terms.Seq{"x": 10, "y": 20, "z": 30}, map[string]terms.Seq{"x": 11, "z": 3}
+	successor.Recovery.Ancestors = map[string]int64{"a": start.Add(2 * time.Hour).UnixMilli()}
+	upload(server, old, 1)
+	upload(server, successor, 3)
+	p, err := prepare(t, Request{Cluster: "prod", Recover: "s1"}, server.URL)
+	testenv.Must(t, err)
+	var b bytes.Buffer
+	_, err = Merge(t.Context(), &b, p.ForMerge())
+	testenv.Must(t, err)
+	source, err := snapshots.NewSource(&b)
+	testenv.Must(t, err)
+	var got []terms.Seq
+	testenv.Must(t, source.Each(func(_ terms.Key, rec state.Record, _ []state.Gap) error {
+		got = append(got, rec.Bound)
+		return nil
+	}))
+	if want := []terms.Seq{30, 20, 11}; !slices.Equal(got, want) {
+		t.Errorf("z, y and x are at %v, want %v", got, want)
+	}
+}
+
+func TestOneRefusalNamesAllCopiesWithASpaceThatARecoveryLacks(t *testing.T) {
+	server, old, successor := buckettest.StartMemory(t), backuptest.New("prod", "a"), backuptest.New("prod", "b")
+	addSpaces(t, old, "x")
+	old.Rooms["x"] = 5
+	successor.Recovery.Ancestors = map[string]int64{"a": start.Add(4 * time.Hour).UnixMilli()}
+	for hour := range 3 {
+		upload(server, old, hour)
+	}
+	upload(server, successor, 5)
+	_, err := prepare(t, Request{Cluster: "prod", Recover: "s1"}, server.URL)
+	// With --close, the ancestor's settings would replace the cluster's.
+	if text := fmt.Sprint(err); strings.Count(text, "--exclude") != 3 || !strings.Contains(text, "seqctl restore") || strings.Contains(text, "--close") {
+		t.Error(err)
+	}
+	if p, err := prepare(t, Request{}, server.URL); err != nil || len(p.Spaces) != 3 {
+		t.Errorf("a restore does not add the space: %v", err)
+	}
+}
+
+func TestUIDAboveTheTargetsLargestIsRefusedBeforeTheRestore(t *testing.T) {
+	server, s := buckettest.StartMemory(t), backuptest.New("prod", "a")
+	s.UIDs[1000] = 5
+	upload(server, s, 1)
+	for largest, refused := range map[uint64]bool{999: true, 1000: false} {
+		spaces := []terms.Space{{ID: 1, Name: "uid", Kind: terms.KindUID, MaxUID: largest}}
+		if _, err := prepare(t, Request{Spaces: spaces}, server.URL); (err != nil) != refused {
+			t.Errorf("largest uid %d: %v", largest, err)
+		}
+	}
+}
+
+func TestRecoveryRefusesANewerClusterVersion(t *testing.T) {
+	s := backuptest.New("prod", "a")
+	s.Version = state.MaxVersion + 1
+	all := []*Copy{{Name: "newer", Origin: Named, Summary: backup.Summary{Heading: backup.Heading{Set: "s1", Made: start}, Meta: &s.Meta}}}
+	if _, err := Decide(all, Request{Cluster: "prod", Recover: "s1"}); !strings.Contains(fmt.Sprint(err), "has cluster version") {
+		t.Error(err)
+	}
+	if p, err := Decide(all, Request{}); err != nil || !strings.Contains(fmt.Sprint(p.notes), "has cluster version") {
+		t.Error("a restore must take the counters, with a warning:", err)
+	}
+}
+
+func TestReplicaOfABucketIsAnotherFolder(t *testing.T) {
+	replica, lost := buckettest.StartMemory(t), buckettest.StartMemory(t)
+	upload(replica, backuptest.New("prod", "a"), 1)
+	lost.Refuse("GET", "", "AccessDenied")
+	plain, _, _ := strings.Cut(lost.URL, "?")
+	for _, exclude := range []Exclusions{nil, {lost.URL}, {plain}} {
+		s := &Survey{Exclude: exclude, Notes: io.Discard}
+		testenv.Must(t, errors.Join(s.AddNamed(t.Context(), []string{replica.URL}), s.AddFolder(t.Context(), lost.URL, Nearby)))
+		_, err := Prepare(t.Context(), s, Request{Cluster: "prod", Recover: "s1"}, "")
+		if exclude == nil && !strings.Contains(fmt.Sprint(err), Flag(lost.URL)) || exclude != nil && (err != nil || len(s.Journals) != 1) {
+			t.Errorf("excluding %q: %v, with the journals %q", exclude, err, s.Journals)
+		}
 	}
 }

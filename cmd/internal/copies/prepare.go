@@ -24,7 +24,10 @@ func Prepare(ctx context.Context, s *Survey, q Request, scratch string) (*Plan, 
 		case err != nil:
 			return nil, err
 		case s.verifyAll(ctx, filter(p.Visible, p.isRead), scratch):
-			return p, p.compareCounters(ctx)
+			if err := p.compareCounters(ctx); err != nil {
+				return nil, err
+			}
+			return p, p.matchSpaces()
 		}
 	}
 	return nil, ctx.Err()
@@ -73,9 +76,9 @@ func (p *Plan) compareCounters(ctx context.Context) error {
 			if !p.covers(other) && (other.ID() != c.ID() || p.covers(c)) || !rest.Overlaps(other.Ranges()) {
 				continue
 			}
-			if ahead, err := p.IsAhead(ctx, c, other); err != nil {
+			if ahead, skipped, err := p.compare(ctx, c, other); err != nil {
 				return err
-			} else if !ahead {
+			} else if !ahead && !skipped {
 				rest = rest.without(other.Ranges())
 			}
 		}
@@ -87,12 +90,13 @@ func (p *Plan) compareCounters(ctx context.Context) error {
 	return nil
 }
 
-// IsAhead reports whether a counter in the other copy's ranges could end below c, if c were left out.
-func (p *Plan) IsAhead(ctx context.Context, c, other *Copy) (bool, error) {
+// compare reports whether a counter in the other copy's ranges could end below c, if c were left out.
+// skipped is true if c has counters of the cluster for which the other copy has no space.
+func (p *Plan) compare(ctx context.Context, c, other *Copy) (ahead, skipped bool, err error) {
 	merged, err := Merge(ctx, io.Discard, []*Copy{other, c})
 	if err != nil {
-		return false, err
+		return false, false, err
 	}
 	share := merged.Shares[1]
-	return share.Leads || share.Excess > cmp.Or(p.request.Margin, growth.BaseMargin) || share.ForeignSpace != "", nil
+	return share.Leads || share.Excess > cmp.Or(p.request.Margin, growth.BaseMargin), share.Skipped && p.Owns(c), nil
 }

@@ -81,7 +81,11 @@ func (c *Copy) verify(ctx context.Context, notes io.Writer, scratch string) erro
 			_ = os.Remove(t.kept.Name()) // Even a killed process then leaves no secrets behind.
 		}
 	}
-	whole, err := backup.Read(io.TeeReader(r, t), nil)
+	highestUID := map[string]uint64{}
+	whole, err := backup.Read(io.TeeReader(r, t), func(n backup.Counter) error {
+		highestUID[n.Space.Name] = max(highestUID[n.Space.Name], n.Key.UID())
+		return nil
+	})
 	if err == nil && c.Meta != nil && !whole.Made.Equal(c.Made) {
 		err = errors.New("it was replaced while the command ran")
 	}
@@ -89,7 +93,7 @@ func (c *Copy) verify(ctx context.Context, notes io.Writer, scratch string) erro
 		discard(t.kept)
 		return err
 	}
-	c.Summary, c.Bytes, c.download = whole, t.bytes, t.kept
+	c.Summary, c.Bytes, c.download, c.highestUID = whole, t.bytes, t.kept, highestUID
 	return nil
 }
 

@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"sync"
 
+	"github.com/seqsvr/seqsvr/internal/bucket"
 	"github.com/seqsvr/seqsvr/internal/retention"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 )
@@ -78,7 +80,7 @@ func (s *Survey) AddFolder(ctx context.Context, name string, origin Origin) erro
 	if b, ok := place.(bucketPlace); ok {
 		inside = b.folder.URL.Join(retention.Suffix).String()
 	}
-	if s.Exclude.Has(name) {
+	if s.excludesPlace(name, origin) {
 		fmt.Fprintf(s.Notes, "warning: ignoring any restore journal in %s\n", name)
 	} else {
 		s.Journals = append(s.Journals, inside)
@@ -95,9 +97,21 @@ func (s *Survey) Excludes(name string) bool {
 	return excluded
 }
 
+// excludesPlace spares a named folder whose URL differs from an excluded one only in its endpoint. It is a
+// replica of that one.
+func (s *Survey) excludesPlace(name string, origin Origin) bool {
+	if origin == InFolder {
+		return s.Exclude.hasExactly(name)
+	}
+	return s.Exclude.Has(name)
+}
+
 func (s *Survey) search(ctx context.Context, place Place, origin Origin, wanted func(name string) bool) error {
 	isNew := s.firstSight(place.String())
-	if isNew && s.Excludes(place.String()) || s.Exclude.Has(place.String()) {
+	if s.excludesPlace(place.String(), origin) {
+		if isNew {
+			s.Excludes(place.String())
+		}
 		return nil
 	}
 	names, err := place.List(ctx)
@@ -161,7 +175,8 @@ func (s *Survey) WarnOfUnmatched(others ...string) {
 		knows := func(c *Copy) bool {
 			return c.Meta != nil && (slices.Contains(c.Sets, name) || c.Meta.Stores[name].ID != "")
 		}
-		if !s.seen[canonical(name)] && !Exclusions(others).Has(name) && first(s.Copies, knows) == nil {
+		seen := s.seen[canonical(name)] || bucket.IsURL(name) && slices.ContainsFunc(slices.Collect(maps.Keys(s.seen)), Exclusions{name}.Has)
+		if !seen && !Exclusions(others).Has(name) && first(s.Copies, knows) == nil {
 			fmt.Fprintf(s.Notes, "warning: %s matches no copy\n", Flag(name))
 		}
 	}

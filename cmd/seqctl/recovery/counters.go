@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -45,7 +46,8 @@ func (r *restoring) advanceFromFile(ctx context.Context, to *numbers.Raiser, fil
 			return nil // No name has this hash. Releases up to 0.6.0 let a caller advance it.
 		}
 		target, set, err := locate(to.Cl.Routes(), c)
-		if err != nil && !r.plan.Owns(file) || r.spared[set] { // This cluster need not have another's keys.
+		foreign := err != nil && !r.plan.Owns(file) // This cluster need not have another's keys.
+		if foreign || r.spared[set] && !slices.Contains(r.Spaces, c.Space.Name) {
 			return nil
 		}
 		if err != nil {
@@ -62,21 +64,16 @@ func (r *restoring) advanceFromFile(ctx context.Context, to *numbers.Raiser, fil
 	return err
 }
 
-// The locate function maps a counter in the backup to a key and a Set in this cluster. It matches
-// key spaces by name, because their IDs can differ between clusters.
+// The locate function maps a counter in the backup to a key and a Set in this cluster.
 func locate(table *client.Table, c backup.Counter) (t client.Target, set string, err error) {
-	space, ok := table.Space(c.Space.Name)
-	if !ok || space.Kind != c.Space.Kind {
-		return t, "", errors.New("the cluster has no such space")
+	key, err := copies.Locate(table.Spaces, c)
+	if err != nil {
+		return t, "", err
 	}
-	key := space.KeyOfHash(c.Key.Hash())
 	if c.Space.Kind == terms.KindName {
 		t.Key, t.Hash = client.Name(c.Space.Name, ""), c.Key.Hash()
 	} else {
 		t.Key = client.In(c.Space.Name, strconv.FormatUint(c.Key.UID(), 10))
-		if key, err = space.UID(c.Key.UID()); err != nil {
-			return t, "", err
-		}
 	}
 	route, err := table.Lookup(key)
 	return t, route.Set, err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 
@@ -20,7 +21,7 @@ const closedForRestore = "a backup is being restored"
 
 // makePlan decides what to load, and verifies it. It runs before any counter is advanced.
 func (r *restoring) makePlan(ctx context.Context, survey *copies.Survey, table *client.Table) (err error) {
-	q := copies.Request{Cluster: table.Cluster, Margin: terms.Seq(r.margin), Exclude: r.exclude}
+	q := copies.Request{Cluster: table.Cluster, Spaces: table.Spaces, Margin: terms.Seq(r.margin), Exclude: r.exclude}
 	if !r.replacement {
 		q.ClusterID = table.ClusterID
 	}
@@ -38,51 +39,42 @@ func (r *restoring) makePlan(ctx context.Context, survey *copies.Survey, table *
 	r.plan.Print(r.Err)
 	r.spared = map[string]bool{}
 	for i, s := range q.Sets {
-		if !s.Closed && r.plan.Base.ID() == r.clusterID && r.needsNothing(ctx, &r.sets[i], s.Ranges) {
-			r.spared[s.Name] = true
+		if r.spared[s.Name], err = r.spares(ctx, &r.sets[i], s); err != nil {
+			return fmt.Errorf("set %s is open, but could not be compared with the backups: %w: nothing was changed: repeat the command when that Set can be backed up", s.Name, app.OneLine(err))
+		}
+		if r.spared[s.Name] {
 			fmt.Fprintf(r.Err, "Set %s is open and ahead of these backups, so it stays as it is\n", s.Name)
 		}
 	}
+	// The age of a backup that concerns only spared Sets must not enlarge the margin.
+	sparesSome := slices.Contains(slices.Collect(maps.Values(r.spared)), true)
 	for _, c := range r.plan.Load {
 		feeds := func(s copies.TargetSet) bool { return !r.spared[s.Name] && s.Ranges.Overlaps(c.Ranges()) }
-		if c.Origin != copies.Nearby || len(r.spared) == 0 || slices.ContainsFunc(q.Sets, feeds) {
+		fills := func(s terms.Space) bool { return len(c.Ranges()[s.Name]) > 0 }
+		fillsAddedSpace := slices.ContainsFunc(r.plan.Spaces[len(table.Spaces):], fills)
+		if !sparesSome || c.Origin == copies.Named || fillsAddedSpace || slices.ContainsFunc(q.Sets, feeds) {
 			r.add(c)
 		}
+	}
+	if len(r.files) == 0 { // The closed Sets own no keys.
+		r.add(r.plan.Base)
 	}
 	return nil
 }
 
-// needsNothing reports whether only backups that the operator has not named hold keys of an open Set, and
-// the Set is ahead of them. The restore of one Set then causes no gaps in the others.
-func (r *restoring) needsNothing(ctx context.Context, s *answers.Set, owned copies.Ranges) bool {
-	concerning := slices.DeleteFunc(slices.Clone(r.plan.Load), func(c *copies.Copy) bool { return !owned.Overlaps(c.Ranges()) })
-	if len(concerning) == 0 || slices.ContainsFunc(concerning, func(c *copies.Copy) bool { return c.Origin != copies.Nearby }) {
-		return false
-	}
-	behind, err := r.isBehind(ctx, s, concerning)
-	if err != nil {
-		fmt.Fprintf(r.Err, "warning: Set %s is advanced too, because it could not be compared with the backups: %v\n", s.Name, app.OneLine(err))
-	}
-	return err == nil && !behind
-}
-
-func (r *restoring) isBehind(ctx context.Context, s *answers.Set, backups []*copies.Copy) (bool, error) {
-	f, err := os.CreateTemp("", "seqctl-restore-")
-	if err != nil {
-		return false, err
-	}
-	defer func() { _ = os.Remove(f.Name()) }()
-	if err := errors.Join(fetchBackup(ctx, r.App, s, &seqpb.BackupRequest{Transient: true}, f), f.Close()); err != nil {
-		return false, err
-	}
-	live, err := copies.ReadNamed(ctx, f.Name(), r.Err)
-	if err != nil {
-		return false, err
-	}
-	for _, c := range backups {
-		if ahead, err := r.plan.IsAhead(ctx, c, live); ahead || err != nil {
-			return ahead, err
+// spares asks the plan whether a Set stays as it is. The restore of one Set then causes no gaps in the others.
+func (r *restoring) spares(ctx context.Context, s *answers.Set, target copies.TargetSet) (bool, error) {
+	var path string
+	defer func() { _ = os.Remove(path) }()
+	return r.plan.Spares(ctx, target, func() (*copies.Copy, error) {
+		f, err := os.CreateTemp("", "seqctl-restore-")
+		if err != nil {
+			return nil, err
 		}
-	}
-	return false, nil
+		path = f.Name()
+		if err := errors.Join(fetchBackup(ctx, r.App, s, &seqpb.BackupRequest{Transient: true}, f), f.Close()); err != nil {
+			return nil, err
+		}
+		return copies.ReadNamed(ctx, path, r.Err)
+	})
 }

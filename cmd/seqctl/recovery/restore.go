@@ -88,7 +88,8 @@ the backups of several clusters, name a file of the right one.
 
 A closed Set (found_closed) serves nothing until the restore opens it; keys missing from
 the backup then also start above the margin. In an open Set only the keys in the backup
-are advanced; --close closes all Sets first.
+are advanced, and none if it is ahead while another Set is closed; --close closes all
+Sets first.
 
 Each restore is recorded in .seqsvr-restores.json next to the backup, so that restoring
 it again continues above the first time. Copy that file along with the backup.
@@ -143,7 +144,12 @@ func (r *restoring) run(c *cobra.Command, paths []string) error {
 	}
 	r.assumed.Announce(r.Err, "the backup of "+r.made.Format(time.RFC3339))
 	r.announceEarlier()
-	if err := r.Confirm(c, r.yes, r.confirmationText()); err != nil {
+	what := r.confirmationText()
+	if r.turnsLoginsOff(ctx) {
+		fmt.Fprintf(r.Err, "warning: %s has no users: if its list is newer than the cluster's, logins will be off, so that anybody who reaches a node is served\n", r.plan.Base.Name)
+		what = "turn logins off if the backup's user list is newer, and " + what
+	}
+	if err := r.Confirm(c, r.yes, what); err != nil {
 		return err
 	}
 	if r.close {
@@ -178,7 +184,8 @@ func (r *restoring) check(table *client.Table, journals []string) ([]terms.Space
 	if err := r.carryEarlier(journals); err != nil {
 		return nil, err
 	}
-	return r.missingSpaces(table)
+	r.warnOfDifferences(r.plan.Spaces)
+	return r.plan.Spaces[len(table.Spaces):], nil
 }
 
 func (r *restoring) incomplete(ctx context.Context, err error) error {

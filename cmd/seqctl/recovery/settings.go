@@ -5,49 +5,16 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/seqsvr/seqsvr/client"
-	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/operations"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 var restoreStep = app.AdminCall{Interrupted: "run the restore again", See: "seqctl status"}
-
-// missingSpaces lists the backed-up spaces that the cluster lacks. It keeps their order, which
-// determines their Redis database numbers.
-func (r *restoring) missingSpaces(table *client.Table) ([]terms.Space, error) {
-	all := slices.Clone(table.Spaces)
-	for _, file := range append([]*copies.Copy{r.plan.Base}, r.files...) {
-		if !r.plan.Owns(file) {
-			continue
-		}
-		for _, saved := range file.Meta.Spaces() {
-			at := slices.IndexFunc(all, func(s terms.Space) bool { return s.Name == saved.Name })
-			if at < 0 {
-				all = append(all, saved)
-			} else if all[at].Kind != saved.Kind {
-				return nil, fmt.Errorf("the backup has space %s, but the cluster has %s: nothing was advanced: bootstrap the cluster without that space", saved, all[at])
-			}
-		}
-	}
-	r.warnOfDifferences(all)
-	r.warnOfForeignSpaces(all)
-	return all[len(table.Spaces):], nil
-}
-
-func (r *restoring) warnOfForeignSpaces(all []terms.Space) {
-	for _, file := range r.files {
-		for _, saved := range file.Meta.Spaces() {
-			if !slices.ContainsFunc(all, func(s terms.Space) bool { return s.Name == saved.Name && s.Kind == saved.Kind }) {
-				fmt.Fprintf(r.Err, "warning: leaving out space %s of %s, which is from another cluster: name that file to restore it\n", saved.Name, file.Name)
-			}
-		}
-	}
-}
 
 // warnOfDifferences compares the backup's spaces with those that the cluster will have.
 func (r *restoring) warnOfDifferences(all []terms.Space) {
@@ -93,6 +60,18 @@ func (r *restoring) addSpaces(ctx context.Context, spaces []terms.Space) error {
 		}
 	}
 	return nil
+}
+
+// turnsLoginsOff reports whether the restore may replace the cluster's users by an empty list. Stale stores
+// take the backup's list if it is newer.
+func (r *restoring) turnsLoginsOff(ctx context.Context) bool {
+	saved := r.settings().Users
+	opensDirectory := slices.ContainsFunc(r.sets, func(s answers.Set) bool { return s.Said.Directory && (r.close || s.Closed != "") })
+	if !r.sameCluster || !opensDirectory || len(saved.List) > 0 || saved.Version == 0 {
+		return false
+	}
+	now, err := app.Ask(ctx, r.App, restoreStep, (*rpc.AdminConn).UserList, &seqpb.UserListRequest{})
+	return err != nil || len(now.Users) > 0
 }
 
 func (r *restoring) takesSettings() bool { return r.replacement || !r.sameCluster && r.close }

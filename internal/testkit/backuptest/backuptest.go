@@ -22,7 +22,12 @@ type Set struct {
 	Applied uint64
 	// UIDs holds the counters of the first space.
 	UIDs map[uint64]terms.Seq
+	// Rooms holds the counter of the name Room in each space of names.
+	Rooms map[string]terms.Seq
 }
+
+// Room is the only name that has counters.
+const Room = "room"
 
 // New returns the first Set of a new cluster.
 func New(cluster, id string) *Set {
@@ -30,7 +35,7 @@ func New(cluster, id string) *Set {
 	g := state.Genesis{Cluster: cluster, ClusterID: id, Set: "s1", Founding: id + "-s1", Sections: 4, Spaces: terms.DefaultSpaces()}
 	st.Apply(1, g.OwningAll())
 	st.Apply(2, state.SetVersion{Version: state.MaxVersion})
-	return &Set{Meta: st.Meta, Applied: 2, UIDs: map[uint64]terms.Seq{}}
+	return &Set{Meta: st.Meta, Applied: 2, UIDs: map[uint64]terms.Seq{}, Rooms: map[string]terms.Seq{}}
 }
 
 // Backup returns the file that a running store would write at the given time.
@@ -73,6 +78,17 @@ func (s store) Each(emit func(terms.Key, state.Record, []state.Gap) error) error
 		}
 		if err != nil {
 			return err
+		}
+	}
+	for _, space := range s.set.Spaces() {
+		if n, ok := s.set.Rooms[space.Name]; ok {
+			key, err := space.NameKey(Room)
+			if err == nil {
+				err = emit(key, state.Record{Floor: n, Bound: n, Raised: s.set.Raised}, nil)
+			}
+			if err != nil {
+				return err
+			}
 		}
 	}
 	return nil
