@@ -1,6 +1,10 @@
 package redis
 
 import (
+	"time"
+
+	"go.uber.org/zap"
+
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/rediskey"
 	"github.com/seqsvr/seqsvr/internal/status"
@@ -39,12 +43,29 @@ func (c *client) useDatabase(n int) error {
 	return nil
 }
 
+// refusedSelectLogEvery limits the warnings of a server, because such clients reconnect in great numbers.
+const refusedSelectLogEvery = time.Minute
+
+// warnOfRefusedSelect logs that a client has ignored the refusal of its SELECT. As with Redis, it is still in its
+// previous database, so it uses counters that it does not mean.
+func (c *client) warnOfRefusedSelect() {
+	refused, last := c.refusedDB, c.s.refusedSelectLogged.Load()
+	c.refusedDB = ""
+	if (last == nil || time.Since(*last) >= refusedSelectLogEvery) && c.s.refusedSelectLogged.CompareAndSwap(last, new(time.Now())) {
+		c.s.cfg.Logger.Warn("a Redis client uses counters after its SELECT was refused, so it counts in its previous database: map that number with redis_databases",
+			zap.String("refused", refused), zap.Int("database", c.space), zap.String("client", c.who.Caller().Addr))
+	}
+}
+
 func (c *client) counter(in scope, text []byte) (rediskey.Counter, error) {
 	// A list of spaces is never changed in place. A new one may have more spaces, or other settings.
 	if spaces := c.s.cfg.Spaces(); len(spaces) == 0 || &spaces[0] != c.dbSource {
 		if err := c.useDatabase(c.space); err != nil {
 			return rediskey.Counter{}, err
 		}
+	}
+	if c.refusedDB != "" {
+		c.warnOfRefusedSelect()
 	}
 	if in.inHash {
 		return c.db.Field(in.hash, text)

@@ -89,6 +89,8 @@ type Server struct {
 	bufferedBytes atomic.Int64 // total buffer memory of all clients
 
 	lifetimeWarning sync.Once
+	// refusedSelectLogged is when a command after a refused SELECT was last logged.
+	refusedSelectLogged atomic.Pointer[time.Time]
 
 	sentinel sentinelState
 	// If this node cannot serve, clients with IDs below disconnectBelow are disconnected so that

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
@@ -32,4 +33,29 @@ func TestExportCountsOrIncludesUnlistedCounters(t *testing.T) {
 	expectRun(t, from, "", "restore --yes --close --margin 100 "+file, 0)
 	expectRun(t, from, "", "export --all", 1, "up to 100")
 	expectRun(t, from, "a\n", "--space conv export --keys -", 0, "left out 2 counters", "up to 100")
+}
+
+func TestImportNeverTakesAFingerprintForAName(t *testing.T) {
+	t.Parallel()
+	server := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 1}).Endpoints().RPC
+	key, _ := terms.DefaultSpaces()[1].NameKey("south")
+	hex := fmt.Sprintf("%x", key.Hash())
+	fingerprint := hex + "@conv"
+	for _, table := range []string{
+		"," + fingerprint + ",5\n", fingerprint + ",5\n", "key,number\n" + fingerprint + ",5\n", "id,seq\n" + strings.ToUpper(fingerprint) + ",5\n",
+		"fingerprint,key,number\n," + fingerprint + ",5\n", hex + "@elsewhere,5\n",
+	} {
+		expectRun(t, server, table, "import -", 1, "looks like a fingerprint")
+	}
+	expectRun(t, server, "fingerprint,number\n"+fingerprint+",5\n", "import -", 0)
+	expectCurrent(t, server, "south", 5)
+	expectRun(t, server, "key,fingerprint,number\n,"+fingerprint+",6\n", "import - --key-column fingerprint", 0)
+	expectCurrent(t, server, "south", 6)
+
+	expectRun(t, server, hex+"@example.com,7\n", "import -", 0)
+	expectRun(t, server, fingerprint+",8\n", "import - --key-format text", 0, "makes it a name")
+	exported := expectRun(t, server, fingerprint+"\n", "export --keys -", 0)
+	expectRun(t, server, strings.Replace(exported, ",8", ",9", 1), "import -", 0)
+	expectCurrent(t, server, fingerprint, 9)
+	expectCurrent(t, server, "south", 6)
 }

@@ -233,3 +233,21 @@ func TestImportFromRedisCluster(t *testing.T) {
 	nodes[2].Kill()
 	expectRun(t, to.RPC, "", "import --redis "+seed, 1, nodes[2].Addr, "nothing was imported")
 }
+
+func TestImportWarnsOfDatabasesThatShareASpace(t *testing.T) {
+	t.Parallel()
+	source, server := redistest.Start(t).Addr, startImportTarget(t).RPC
+	expectWarning := func(flags, want string) {
+		t.Helper()
+		code, _, errs := ctl(server, strings.Fields("import --timeout 30s --redis "+source+" "+flags)...)
+		if code != 0 || !strings.Contains(errs, want) || want == "" && strings.Contains(errs, "shares") {
+			t.Errorf("%s: exit %d, want %q in\n%s", flags, code, want, errs)
+		}
+	}
+	expectReply(t, source, 0, "SET invoice 41", "OK")
+	expectWarning("--db 0", "")
+	expectReply(t, source, 1, "SET invoice 900", "OK")
+	expectWarning("--db 0", "database 0 shares the space conv with database 1,")
+	expectWarning("--db 1 --dry-run", "database 1 shares the space conv with database 0 and 3,")
+	expectWarning("--db 1 --ignore-db", "database 1 shares the space conv with database 0")
+}

@@ -3,9 +3,11 @@ package numbers
 import (
 	"encoding/hex"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/counterfile"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
@@ -37,6 +39,26 @@ func (m *keyMap) fingerprintKey(text string) (client.Key, terms.Key, error) {
 		return client.Key{}, terms.Key{}, fmt.Errorf("the fingerprint is valid only in a space of names called %.64q: pass that as --space", name)
 	}
 	return client.Name(name, ""), space.KeyOfHash([16]byte(hash)), nil
+}
+
+// checkNotFingerprint rejects a key that looks like a fingerprint. As a name, it would be another counter, and
+// the right one would restart at 1. A key such as HASH@example.com is a name, unless that is a space.
+func (im *importing) checkNotFingerprint(row counterfile.Row) error {
+	space := row.LikeFingerprintOf
+	isKnown := func(s terms.Space) bool { return strings.EqualFold(s.Name, space) }
+	if space == "" || strings.Contains(space, ".") && !slices.ContainsFunc(im.known, isKnown) {
+		return nil
+	}
+	problem := fmt.Sprintf("key %s looks like a fingerprint from seqctl export", rowName(row))
+	const remedy = `give its column the header "fingerprint"`
+	if im.file.KeyFormat != "text" {
+		return fmt.Errorf("%s: %s, or pass --key-format text if it is a name", problem, remedy)
+	}
+	if !im.warnedOfFingerprint {
+		im.warnedOfFingerprint = true
+		warn(im.App, "line %d: %s, but --key-format text makes it a name, which is another counter: if it is a fingerprint, %s", row.Line, problem, remedy)
+	}
+	return nil
 }
 
 // hash returns the counter's client.Target.Hash.

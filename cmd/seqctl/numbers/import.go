@@ -34,10 +34,11 @@ type importing struct {
 	dry, yes, skipInvalid, ifMissing, ignoreDB bool
 	mergeRepeated, force, segments             bool
 
-	raiser          *Raiser
-	firstRejection  error
-	warnedOfPadding bool
-	spool           spool
+	raiser              *Raiser
+	firstRejection      error
+	warnedOfPadding     bool
+	warnedOfFingerprint bool
+	spool               spool
 	// known holds the cluster's spaces, and spaces a summary for each that has input.
 	known  []terms.Space
 	spaces map[string]*spaceSummary
@@ -171,6 +172,7 @@ func (im *importing) run(c *cobra.Command, args []string) error {
 	}
 	if err == nil {
 		im.describe(description)
+		im.warnOfSharedSpaces()
 		err = im.checkInput()
 	}
 	if err == nil {
@@ -215,6 +217,9 @@ func (im *importing) add(row counterfile.Row) error {
 		row = segmentRow(row)
 	}
 	key, id, err := im.keys.key(row)
+	if err == nil {
+		err = im.checkNotFingerprint(row)
+	}
 	if err == nil && im.expectsUIDs() && !im.segments {
 		err = im.keys.checkUID(row, key)
 	}

@@ -28,6 +28,8 @@ type redisInput struct {
 	source                redisscan.Source
 	// True if --strip-prefix was passed, even with an empty value.
 	rename bool
+	// otherDatabases lists the source's other databases that have keys, once it has been read.
+	otherDatabases []int
 }
 
 func (in *redisInput) declare(fs *pflag.FlagSet) {
@@ -99,6 +101,7 @@ func (in *redisInput) configureTLS(o *redis.Options) (err error) {
 }
 
 func (in *redisInput) read(ctx context.Context, visit func(counterfile.Row) error) (string, error) {
+	in.selection.NoteOtherDatabase = func(n int) { in.otherDatabases = append(in.otherDatabases, n) }
 	return in.source.Scan(ctx, in.selection, func(row counterfile.Row) error {
 		if !in.rename || row.Err != nil {
 			return visit(row)

@@ -23,6 +23,10 @@ const nameSpace = "conv"
 type keyMap struct {
 	db int
 
+	// databases is the cluster's redis_databases setting. It is known only if byDatabase is set.
+	databases  rediskey.Databases
+	byDatabase bool
+
 	target rediskey.Database
 	// The key spaces that Redis clients read. It is set only if --space may select a different one.
 	served *rediskey.Database
@@ -77,6 +81,7 @@ func (m *keyMap) selectDatabase(ctx context.Context, a *app.App, fs *pflag.FlagS
 	if err != nil {
 		return err
 	}
+	m.databases, m.byDatabase = dbs, true
 	served, err := dbs.Select(m.db, t.Spaces)
 	switch {
 	case err != nil && m.spaceGiven:

@@ -26,6 +26,8 @@ var (
 	// with an apostrophe, except for negative integers.
 	formula  = regexp.MustCompile(`^'*(\s*[-+=@]|[\t\r])`)
 	negative = regexp.MustCompile(`^-\d+$`)
+	// fingerprintLike matches HEX@SPACE, also after a change of case, or with stray quotes or spaces.
+	fingerprintLike = regexp.MustCompile(`^\W*[[:xdigit:]]{32}@([\w.-]+)\W*$`)
 
 	// unescape decodes the backslash escapes of mysql --batch and PostgreSQL's COPY.
 	unescape = strings.NewReplacer(`\\`, `\`, `\t`, "\t", `\n`, "\n", `\r`, "\r", `\0`, "\x00", `\b`, "\b", `\f`, "\f", `\v`, "\v")
@@ -36,6 +38,17 @@ var (
 func isPlain(key string) bool {
 	onlyDigits := strings.TrimLeft(key, "0123456789") == ""
 	return onlyDigits || ('a' <= key[0] && key[0] <= 'z')
+}
+
+// spaceOfFingerprint returns the space in a key that looks like a fingerprint, and otherwise "".
+func spaceOfFingerprint(key string) string {
+	if !strings.Contains(key, "@") { // This spares most keys the slower match.
+		return ""
+	}
+	if m := fingerprintLike.FindStringSubmatch(key); m != nil {
+		return m[1]
+	}
+	return ""
 }
 
 func isDamage(r rune) bool {

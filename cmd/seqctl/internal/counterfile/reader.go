@@ -63,6 +63,9 @@ type Row struct {
 	Number     int64
 	// Fingerprint replaces Key in a row that seqctl export wrote for a counter whose name it did not know.
 	Fingerprint string
+	// LikeFingerprintOf names a space if Key looks like one of its fingerprints, and the file does not say
+	// which of the two it is.
+	LikeFingerprintOf string
 	// Line is 0 for a row that does not come from a file.
 	Line int
 	// Bytes estimates the memory that the row keeps in use, as its strings may be parts of a long line.
@@ -202,6 +205,13 @@ func (r *Reader) parse(rec record) (row Row, err error) {
 	if key.text == "" && !r.options.KeysOnly {
 		column := slices.IndexFunc(r.header.cells, func(c cell) bool { return strings.EqualFold(c.text, fingerprintHeader) })
 		row.Fingerprint = rec.at(column).text
+	}
+	if space := spaceOfFingerprint(key.text); space != "" && !r.options.KeysOnly {
+		if normalize(r.header.at(r.key).text) == fingerprintHeader {
+			row.Fingerprint = key.text
+		} else if !exported || !key.quoted { // Writer quotes a name that looks like this.
+			row.LikeFingerprintOf = space
+		}
 	}
 	if row.Fingerprint == "" {
 		row.Key, err = r.parseKey(key, exported && key.quoted)

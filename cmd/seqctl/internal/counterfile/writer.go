@@ -62,7 +62,7 @@ func quote(key string) string {
 	if formula.MatchString(key) && !negative.MatchString(key) {
 		key = "'" + key
 	}
-	if plainKey.MatchString(key) && !reformatted.MatchString(key) && !artifact.MatchString(key) && !totalLabel.MatchString(key) {
+	if plainKey.MatchString(key) && !reformatted.MatchString(key) && !artifact.MatchString(key) && !totalLabel.MatchString(key) && spaceOfFingerprint(key) == "" {
 		return key
 	}
 	return `"` + strings.ReplaceAll(key, `"`, `""`) + `"`

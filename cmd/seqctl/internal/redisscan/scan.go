@@ -28,6 +28,8 @@ type Selection struct {
 	// hash field, and no string keys.
 	Hashes    bool
 	HashField string
+	// NoteOtherDatabase, if set, is told of each database that has keys and is not read.
+	NoteOtherDatabase func(n int)
 }
 
 // Scan passes each selected counter to the callback at least once. Matching keys that cannot be
@@ -51,6 +53,9 @@ func (s Source) Scan(ctx context.Context, sel Selection, visit func(counterfile.
 		for _, name := range slices.Sorted(maps.Keys(info)) {
 			if n, ok := strings.CutPrefix(name, "db"); ok && strings.HasPrefix(info[name], "keys=") && n != strconv.Itoa(s.Options.DB) {
 				otherDBs = append(otherDBs, "--db "+n)
+				if number, err := strconv.Atoi(n); err == nil && sel.NoteOtherDatabase != nil {
+					sel.NoteOtherDatabase(number)
+				}
 			}
 		}
 		c := s.dial(addr, s.Options.DB)
