@@ -18,7 +18,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
-// drill runs the commands of a procedure in docs/operate/recovery.md or rebuild.md against real processes.
+// drill runs the commands of a procedure in docs/operate/recovery.md or separate-tiers.md against real processes.
 type drill struct {
 	t      *testing.T
 	p      *Processes
@@ -60,9 +60,9 @@ func guide(t *testing.T) string {
 	t.Helper()
 	recovery, err := os.ReadFile("../../docs/operate/recovery.md")
 	must(t, err)
-	rebuild, err := os.ReadFile("../../docs/operate/rebuild.md")
+	tiers, err := os.ReadFile("../../docs/operate/separate-tiers.md")
 	must(t, err)
-	return string(recovery) + "\n" + string(rebuild)
+	return string(recovery) + "\n" + string(tiers)
 }
 
 func TestEveryRecoveryProcedureHasATest(t *testing.T) {
