@@ -59,6 +59,9 @@ type Config struct {
 	ArenaHugePages bool
 	Region         region.Region
 	BootID         string
+	// Resumption is the result of Resume, if the caller has called that. Start takes ownership of it,
+	// even if it fails.
+	Resumption *Resumption
 	// Restart schedules an in-place restart with a new binary, or fails if that binary is invalid.
 	// It returns true if the new binary cannot reuse this process's shared memory. Leave it nil if
 	// other components run in the same process.

@@ -33,6 +33,7 @@ var _ storelink.Handler = (*leader)(nil)
 
 // Welcomed implements storelink.Handler.
 func (l *leader) Welcomed(w *seqpb.Welcome) error {
+	l.claim.cancel()
 	id := arena.Identity{ClusterID: w.ClusterId, Founding: w.Founding, Session: terms.SessionID(w.Session), Incarnation: terms.Incarnation(w.Incarnation), Pass: string(w.Pass)}
 	spaces, err := status.ParseSpaces(w.Spaces)
 	if err != nil {
@@ -162,11 +163,12 @@ func (l *leader) Lost(reason string) {
 	l.notifyChange()
 }
 
+const staleArenaMessage = "the arena is a stale copy and is not used: this node starts empty, and numbers that it may have issued are declared as gaps"
+
 // Outdated implements storelink.Handler. The arena is a stale copy, so Outdated stops serving and
 // renames the file at once. Otherwise a restarted process could resume from it.
 func (l *leader) Outdated(reason string) {
-	l.log.Error("the arena is a stale copy and is not used: this node starts empty, and numbers that it may have issued are declared as gaps",
-		zap.String("reason", reason))
+	l.log.Error(staleArenaMessage, zap.String("reason", reason))
 	l.outdated = true
 	l.serving.Load().close()
 	if err := l.setAside(); err != nil {
@@ -213,7 +215,10 @@ func (l *leader) Ended() {
 }
 
 // Refused implements storelink.Handler.
-func (l *leader) Refused(err *storelink.RefusedError) { l.fail(err) }
+func (l *leader) Refused(err *storelink.RefusedError) {
+	l.claim.cancel()
+	l.fail(err)
+}
 
 // Renewed implements storelink.Handler.
 func (l *leader) Renewed() { l.notifyChange() }

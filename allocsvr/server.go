@@ -12,7 +12,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
-	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
 	"github.com/seqsvr/seqsvr/allocsvr/evict"
 	"github.com/seqsvr/seqsvr/allocsvr/issue"
 	"github.com/seqsvr/seqsvr/allocsvr/requestid"
@@ -34,6 +33,7 @@ type Server struct {
 	cfg     Config
 	log     *zap.Logger
 	arena   *arena.Arena
+	claim   *claim // nil if there was no session to resume
 	session *storelink.Session
 	queue   *storelink.Queue
 	window  *requestid.Window
@@ -99,9 +99,15 @@ var (
 	_ seqpb.Peer = (*Server)(nil)
 )
 
-// Start creates an AllocSvr and returns immediately. The node serves once its Set's leader has
-// assigned sections to it. An error means that it cannot run with this configuration.
-func Start(cfg Config) (*Server, error) {
+// Start creates an AllocSvr, and returns once it has verified the arena of an earlier process. The node
+// serves once its Set's leader has assigned sections to it. An error means that it cannot run with this
+// configuration.
+func Start(cfg Config) (_ *Server, err error) {
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, cfg.Resumption.Close())
+		}
+	}()
 	if err := cfg.setDefaults(); err != nil {
 		return nil, err
 	}
@@ -118,25 +124,19 @@ func Start(cfg Config) (*Server, error) {
 	s.guard = cachedUsers(&cfg, log)
 	s.watchLimits = keywatch.NewLimits(cfg.MaxWatchedKeys, cfg.MaxBatchKeys)
 	s.seq = dispatch.New(s.PipelineConfig()).Seq(dispatch.Frames)
-	s.arena, err = arena.Open(arena.Options{
-		Path: cfg.ArenaPath, Cluster: cfg.Cluster, Node: cfg.Node, MaxBytes: cfg.ArenaMaxBytes, HugePages: cfg.ArenaHugePages,
-		BootID: cfg.BootID, Region: cfg.Region, Logger: log, Bugs: cfg.Bugs.Arena,
-	})
-	if err != nil {
-		return nil, fmt.Errorf("allocsvr %s: %w", cfg.Node, err)
+	if cfg.Resumption == nil {
+		if cfg.Resumption, err = Resume(cfg, 0); err != nil {
+			return nil, err
+		}
 	}
+	previous, err := cfg.Resumption.await()
+	if err != nil {
+		return nil, err
+	}
+	s.arena, s.claim = cfg.Resumption.arena, cfg.Resumption.claim
 	s.window = requestid.NewWindow(requestid.Options{
 		Arena: s.arena, EntriesMax: cfg.WindowEntriesMax, FillPercent: cfg.ArenaHighWater - evict.Hysteresis, Window: cfg.Window, Logger: log,
 	})
-	previous, err := s.arena.Previous()
-	if errors.As(err, new(*region.FullError)) {
-		err = fmt.Errorf("%w; its counters are intact: you can also start the earlier release and stop it gracefully, "+
-			"or remove the file and accept a gap for each of its keys", err)
-		return nil, errors.Join(err, s.arena.Close(false))
-	}
-	if err != nil && !errors.Is(err, arena.ErrNone) {
-		log.Warn("arena of an earlier process is not used; a new session starts empty", zap.Error(err))
-	}
 	s.session = storelink.NewSession(storelink.Config{
 		Peer: storelink.Peer{
 			Node: cfg.Node, Cluster: cfg.Cluster, Addr: cfg.Addr, RedisAddr: cfg.RedisAddr, HTTPAddr: cfg.HTTPAddr, Version: cfg.Version,
@@ -245,6 +245,7 @@ func (s *Server) Kill() { _ = s.shutdown(false) }
 func (s *Server) shutdown(removeArena bool) (err error) {
 	s.dieOnce.Do(func() {
 		s.die()
+		s.claim.end()
 		s.session.Close()
 		s.queue.Close()
 		s.serving.Swap(nil).close()

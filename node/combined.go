@@ -47,14 +47,14 @@ func StartCombined(store StoreConfig, alloc AllocConfig) (_ *Combined, err error
 	if store.Logger == nil {
 		store.Logger = zap.NewNop()
 	}
-	if n.store, err = StartStore(store); err != nil {
+	if n.store, alloc.Resumption, err = startStoreAndResume(store, &alloc); err != nil {
 		closeAll(alloc.RPC, alloc.Admin, alloc.Redis, alloc.HTTP)
 		return nil, err
 	}
 	if err := checkPeers(&store, n.store.Standing()); err != nil {
 		n.store.Kill()
 		closeAll(alloc.RPC, alloc.Admin, alloc.Redis, alloc.HTTP)
-		return nil, err
+		return nil, errors.Join(err, alloc.Resumption.Close())
 	}
 	n.admission = &admission{
 		cfg: &store, store: n.store, dialer: dialerOf(store.Certs), contacts: alloc.Stores,

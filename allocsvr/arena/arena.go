@@ -121,6 +121,28 @@ func Open(o Options) (*Arena, error) {
 	return a, nil
 }
 
+// Peek returns the session of the arena that an earlier process left, its progress and the arena's
+// size. It reads only the header, so Previous may still reject the arena. The session is zero if the
+// header is not valid for this node and boot. Call Peek before Previous.
+func (a *Arena) Peek() (id Identity, p Progress, bytes int64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	h, err := readHeader(a.region)
+	if err != nil || (&verifier{region: a.region}).identity(h, a.opts) != nil {
+		return Identity{}, Progress{}, 0
+	}
+	m := memory{header: h, progress: a.region.Words(0, pageBytes)[wordBatchSent:wordBody]}
+	return m.identity(), m.progressNow(), a.region.Size()
+}
+
+// Discard empties the arena that an earlier process left. Call it before Adopt or Reset.
+func (a *Arena) Discard() error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.verified = nil
+	return a.region.Clear()
+}
+
 // Previous verifies the arena left by an earlier process and returns its identity. It returns
 // ErrNone if there is no such arena, and an *UntrustedError if verification fails. If the arena is
 // already in use, it returns the current identity.

@@ -42,7 +42,7 @@ func verify(r region.Region, o Options, guard *Guard, owner *cellOwner) (*memory
 	return v.m, nil
 }
 
-// eachSection calls f for all sections, on all processors, because a restart must end within the lease.
+// eachSection calls f for all sections, on all processors, because callers wait for a restart.
 // It returns the error of the lowest section.
 func (m *memory) eachSection(f func(*section) error) error {
 	errs := make([]error, len(m.sections))

@@ -242,8 +242,8 @@ func (s *section) abandon(d Digest, pending *pending) {
 	}
 }
 
-// resumeEntries limits how many records a restarted process indexes before it starts serving, so
-// that its lease does not expire during startup. The rest are indexed on first use or by Trim.
+// resumeEntries limits how many records a restarted process indexes before it starts serving, because
+// its first heartbeat waits for that. The rest are indexed on first use or by Trim.
 const resumeEntries = 100_000
 
 // Runs after a process restart, and indexes up to resumeEntries of the existing records.

@@ -65,6 +65,14 @@ func (l *leader) hello(st *clientStream, h *seqpb.Hello) (terms.SessionID, bool)
 	if h.ResumeSession != 0 && h.Heartbeat < l.beats[terms.SessionID(h.ResumeSession)] && !l.cfg.Bugs.TrustOldArena {
 		return refuse(st, seqpb.RefusalCode_REFUSAL_OLD_ARENA, "a later heartbeat was heard")
 	}
+	if id := terms.SessionID(h.ResumeSession); h.ClaimMs != 0 {
+		if l.state.Meta.Sessions[id] == nil {
+			return refuse(st, seqpb.RefusalCode_REFUSAL_SESSION_EXPIRED, "the session is over")
+		}
+		l.heard[id] = l.clock.Now()
+		st.push(&seqpb.SessionDown{ClaimAgainMs: uint32(l.cfg.TTL / 5 / time.Millisecond)})
+		return 0, false
+	}
 	var rep state.Reply
 	w := &seqpb.Welcome{
 		Founding: own, ClusterId: ClusterID, Set: "s1", Sections: l.cfg.Sections,

@@ -179,7 +179,11 @@ func (c *Cluster) everyone() []string {
 }
 
 // startAlloc starts an AllocSvr on its machine's existing shared memory, if any.
-func (c *Cluster) startAlloc(id string) {
+func (c *Cluster) startAlloc(id string) { c.startAllocSlowly(id, 0, nil) }
+
+// startAllocSlowly is like startAlloc for a node with so many keys that it needs the time slow before
+// its handshake. The process dies if abort is closed before that.
+func (c *Cluster) startAllocSlowly(id string, slow time.Duration, abort <-chan struct{}) {
 	h := c.allocs[id]
 	<-h.ended
 	if h.region == nil {
@@ -194,7 +198,7 @@ func (c *Cluster) startAlloc(id string) {
 	bugs := c.opt.Bugs.Alloc
 	bugs.NoParcels = c.opt.noParcels
 	p := c.net.Start(id)
-	srv, err := allocsvr.Start(allocsvr.Config{
+	cfg := allocsvr.Config{
 		Node: id, Cluster: clusterName, Addr: rpcAddr(id), Stores: stores,
 		Region: h.region, BootID: fmt.Sprintf("%s-boot-%d", id, h.boot),
 		Steps: c.opt.steps(), MaxN: uint32(min(c.opt.Step*20, 100_000)), IdleAfter: c.opt.IdleAfter,
@@ -203,7 +207,19 @@ func (c *Cluster) startAlloc(id string) {
 		DialPeer: func(addr string) (allocsvr.PeerConn, error) { return network.PeerConn(c.net.Dial(p, addr)), nil },
 		Spaces:   map[string]allocsvr.SpaceConfig{terms.DefaultSpace: {Resident: c.opt.resident}},
 		Bugs:     bugs,
-	})
+	}
+	if slow > 0 {
+		// Start meets and reports the same error.
+		cfg.Resumption, _ = allocsvr.Resume(cfg, 0)
+		select {
+		case <-time.After(slow):
+		case <-abort:
+			c.net.Kill(p, false)
+			_ = cfg.Resumption.Close()
+			return
+		}
+	}
+	srv, err := allocsvr.Start(cfg)
 	if err != nil {
 		c.monitor.violation("alloc %s does not start: %v", id, err)
 		return

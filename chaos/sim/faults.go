@@ -278,21 +278,22 @@ var actions = map[string]action{
 		})
 		return true
 	}},
-	"lose-allocs":     {weight: 2, inject: injectLoseAllocs},
-	"lose-disks":      {weight: 3, inject: injectLoseDisks},
-	"rot":             {weight: 4, inject: injectRot},
-	"power-cut":       {inject: injectPowerCut}, // off by default, because it needs disks that can lose unsynced data
-	"old-stores":      {weight: 1, alone: true, inject: injectOldStores},
-	"recover":         {alone: true, inject: injectRecover}, // this and the next are added by Varied
-	"late-replies":    {inject: injectLateReplies},
-	"replace-store":   {weight: 3, inject: injectReplaceStore},
-	"set-lease":       {weight: 2, inject: injectSetLease},
-	"broken-handover": {inject: injectBrokenHandover},
-	"broken-takeover": {inject: injectBrokenTakeover},
-	"advance":         {inject: injectAdvance},
-	"switch-space":    {inject: injectSwitchSpace},
-	"migrate":         {weight: 30, sets: true, inject: injectMigrate},
-	"partition-sets":  {weight: 6, sets: true, inject: injectPartitionSets},
+	"lose-allocs":       {weight: 2, inject: injectLoseAllocs},
+	"lose-disks":        {weight: 3, inject: injectLoseDisks},
+	"rot":               {weight: 4, inject: injectRot},
+	"power-cut":         {inject: injectPowerCut}, // off by default, because it needs disks that can lose unsynced data
+	"old-stores":        {weight: 1, alone: true, inject: injectOldStores},
+	"recover":           {alone: true, inject: injectRecover}, // this and the next are added by Varied
+	"late-replies":      {inject: injectLateReplies},
+	"replace-store":     {weight: 3, inject: injectReplaceStore},
+	"set-lease":         {weight: 2, inject: injectSetLease},
+	"broken-handover":   {inject: injectBrokenHandover},
+	"broken-takeover":   {inject: injectBrokenTakeover},
+	"broken-resumption": {inject: injectBrokenResumption},
+	"advance":           {inject: injectAdvance},
+	"switch-space":      {inject: injectSwitchSpace},
+	"migrate":           {weight: 30, sets: true, inject: injectMigrate},
+	"partition-sets":    {weight: 6, sets: true, inject: injectPartitionSets},
 	"restart-everything": {weight: 1, inject: func(x *nemesis) bool {
 		down := x.r.Between(100*time.Millisecond, 4*time.Second)
 		hosts := append(x.c.allMembers(), x.c.runningAllocs()...)

@@ -200,6 +200,9 @@ func Varied(seed uint64) Options {
 		o.Faults["late-replies"], o.Faults["recover"] = 6, 3
 		o.Faults["slow-disks"], o.Faults["hung-disk"], o.Faults["lost-writes"] = 3, 4, 4
 	}
+	if seed%4 == 1 {
+		o.Faults["broken-resumption"] = 8
+	}
 	if seed%4 == 3 {
 		o.Faults["broken-handover"] = 8
 	}

@@ -55,6 +55,7 @@ func (a *allocs) Restart(ctx context.Context, q *seqpb.RestartRequest) (rep *seq
 		return rep, err
 	}
 	defer c.Close()
+	a.leader.ExpectRestart(before.ID)
 	asked, cancel := context.WithTimeout(ctx, restartReplyTimeout)
 	defer cancel()
 	next, err := c.GoOnAnew(asked, q)

@@ -60,8 +60,11 @@ func (t *term) resume(ctx context.Context, h *seqpb.Hello) (rep state.Reply, err
 		}
 		return rep, t.closed(reason)
 	case ses != nil && from <= ses.Incarnation:
-		if last := t.lastBeat(id); h.Heartbeat != 0 && h.Heartbeat < last && !t.l.cfg.Bugs.TrustOldArena {
-			return rep, staleArena(fmt.Sprintf("session %d has sent heartbeat %d, and its arena knows of %d only", id, last, h.Heartbeat))
+		if err := t.checkHeartbeat(h, t.lastBeat(id)); err != nil {
+			return rep, err
+		}
+		if h.Started && t.restartedTooOften(id) {
+			return rep, notResumed(tooManyRestarts)
 		}
 		if !t.mayResume(ses, from) {
 			return rep, notResumedf("session %d is at incarnation %d, not %d", id, ses.Incarnation, from)
@@ -121,6 +124,14 @@ func closedText(reason string) string {
 
 func staleArena(what string) error {
 	return refused(seqpb.RefusalCode_REFUSAL_OLD_ARENA, "%s: it was replaced by a stale copy", what)
+}
+
+// checkHeartbeat refuses an arena that does not know of the last heartbeat that this leader received.
+func (t *term) checkHeartbeat(h *seqpb.Hello, last uint64) error {
+	if h.Heartbeat != 0 && h.Heartbeat < last && !t.l.cfg.Bugs.TrustOldArena {
+		return staleArena(fmt.Sprintf("session %d has sent heartbeat %d, and its arena knows of %d only", h.ResumeSession, last, h.Heartbeat))
+	}
+	return nil
 }
 
 func (t *term) lastBeat(id terms.SessionID) uint64 {

@@ -118,6 +118,9 @@ func (l *Store) Session(s seqpb.Store_SessionServer) error {
 	if proven := access.From(ctx).Node; proven != "" && proven != h.msg.Hello.Node {
 		return l.refuse(s, status.Invalidf("it claims to be %q, but its certificate names %q", h.msg.Hello.Node, proven))
 	}
+	if h.msg.Hello.ClaimMs != 0 {
+		return l.answerClaim(ctx, t, s, h)
+	}
 	st, w, err := t.attach(ctx, h.msg.Hello, h.at)
 	if err != nil {
 		return l.refuse(s, err)
@@ -239,6 +242,7 @@ func (st *stream) heard(hb *seqpb.Heartbeat, at time.Duration) bool {
 		return false
 	}
 	st.gotHeartbeat = true
+	t.noteRunning(st.session, at)
 	t.book.Heard(st.session, st.incarnation, at)
 	if t.liveness.silent(st.session, at) {
 		t.poke() // the node is responsive again, so reconsider section placement

@@ -62,6 +62,8 @@ type term struct {
 	// adopted holds each session's highest incarnation in which the AllocSvr may have served
 	// requests. State saved in a lower incarnation is too old to resume the session.
 	adopted map[terms.SessionID]terms.Incarnation
+	// restarts holds the sessions that were claimed recently.
+	restarts map[terms.SessionID]restarts
 	// beats holds the sequence number of each session's latest heartbeat.
 	beats     map[terms.SessionID]uint64
 	loads     map[terms.SessionID]*load
@@ -104,6 +106,7 @@ func (l *Leader) beginTerm(found Founding, duties []Duty) *term {
 		streams:  map[terms.SessionID]*stream{},
 		greeting: map[string]bool{},
 		adopted:  map[terms.SessionID]terms.Incarnation{},
+		restarts: map[terms.SessionID]restarts{},
 		beats:    map[terms.SessionID]uint64{},
 		loads:    map[terms.SessionID]*load{},
 		moves:    map[terms.Section]move{},
@@ -411,6 +414,7 @@ func (t *term) endSession(id terms.SessionID, last *seqpb.SessionDown) {
 	delete(t.loads, id)
 	delete(t.adopted, id)
 	delete(t.beats, id)
+	delete(t.restarts, id)
 	t.book.Forget(id)
 	t.liveness.forget(id)
 	for s := range t.doomed {

@@ -1,0 +1,102 @@
+package allocsvr
+
+import (
+	"errors"
+	"fmt"
+
+	"go.uber.org/zap"
+
+	"github.com/seqsvr/seqsvr/allocsvr/arena"
+	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
+)
+
+// Resumption is the part of a start that grows with the keys. It holds the arena's lock, which proves
+// that the previous process is dead, and keeps that process's session from expiring while the arena is
+// verified.
+type Resumption struct {
+	log   *zap.Logger
+	arena *arena.Arena
+	claim *claim // nil if the arena names no session
+
+	// verified is closed once previous and err hold the result of the verification.
+	verified chan struct{}
+	previous arena.Identity
+	err      error
+}
+
+// Resume opens the arena, claims its session, and then verifies it in the background. Start does that
+// by itself. Call Resume only to do other slow work in between: otherBytes is how much that work reads,
+// for which the leader waits longer. Pass the result to Start in Config.Resumption, or close it.
+func Resume(cfg Config, otherBytes int64) (*Resumption, error) {
+	if err := cfg.setDefaults(); err != nil {
+		return nil, err
+	}
+	log := cfg.Logger.With(zap.String("node", cfg.Node))
+	a, err := arena.Open(arena.Options{
+		Path: cfg.ArenaPath, Cluster: cfg.Cluster, Node: cfg.Node, MaxBytes: cfg.ArenaMaxBytes, HugePages: cfg.ArenaHugePages,
+		BootID: cfg.BootID, Region: cfg.Region, Logger: log, Bugs: cfg.Bugs.Arena,
+	})
+	if err != nil {
+		return nil, fmt.Errorf("allocsvr %s: %w", cfg.Node, err)
+	}
+	r := &Resumption{log: log, arena: a, verified: make(chan struct{})}
+	if id, progress, bytes := a.Peek(); id.Session != 0 {
+		r.claim = startClaim(&cfg, log, id, progress, allowanceFor(bytes+otherBytes))
+		r.claim.awaitFirst()
+	}
+	go r.verify()
+	return r, nil
+}
+
+func (r *Resumption) verify() {
+	defer close(r.verified)
+	if r.dropIfDisowned() {
+		return
+	}
+	r.previous, r.err = r.arena.Previous()
+	if !r.dropIfDisowned() && r.err != nil && !r.lacksRoom() {
+		r.claim.end()
+	}
+}
+
+// dropIfDisowned gets rid of the arena if no later process may resume it either.
+func (r *Resumption) dropIfDisowned() bool {
+	switch r.claim.outcome() {
+	case claimStale: // The next leader might not be able to tell.
+		name, err := r.arena.SetAside()
+		r.log.Error(staleArenaMessage, zap.String("file", name), zap.Error(err))
+		r.previous, r.err = arena.Identity{}, errors.Join(errors.New("it is a stale copy"), err)
+	case claimOverdrawn: // The next process would claim the session again.
+		r.previous, r.err = arena.Identity{}, errors.Join(errors.New("this node has spent too long restarting"), r.arena.Discard())
+	default:
+		return false
+	}
+	return true
+}
+
+// lacksRoom reports whether the arena is intact, but could not be converted from an earlier format.
+func (r *Resumption) lacksRoom() bool { return errors.As(r.err, new(*region.FullError)) }
+
+// await returns the session to resume once the arena is verified. It is zero if the node starts empty.
+func (r *Resumption) await() (arena.Identity, error) {
+	<-r.verified
+	if r.lacksRoom() && r.claim.outcome() != claimRejected {
+		return arena.Identity{}, fmt.Errorf("%w; its counters are intact: you can also start the earlier release and stop it gracefully, "+
+			"or remove the file and accept a gap for each of its keys, as happens once the leader has ended its lease", r.err)
+	}
+	if r.err != nil && !errors.Is(r.err, arena.ErrNone) {
+		r.log.Warn("arena of an earlier process is not used; a new session starts empty", zap.Error(r.err))
+	}
+	return r.previous, nil
+}
+
+// Close gives up the start, and leaves the arena for the next process. It does nothing if the receiver
+// is nil.
+func (r *Resumption) Close() error {
+	if r == nil {
+		return nil
+	}
+	r.claim.end()
+	<-r.verified
+	return r.arena.Close(errors.Is(r.err, arena.ErrNone))
+}
