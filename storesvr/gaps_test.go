@@ -1,10 +1,13 @@
 package storesvr
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -71,6 +74,90 @@ func TestNewOwnerIsToldWhichKeysCrashedOwnerHeld(t *testing.T) {
 				}
 			}
 			return true
+		})
+	})
+}
+
+// loseAfterOneKeyPerSection lets a new AllocSvr take all sections and use them, and then loses it.
+func (g *group) loseAfterOneKeyPerSection(node string, sections int) {
+	a := g.attach(hello(node))
+	testenv.Eventually(g.t, 3*testTTL, "all sections at "+node, func() bool { return a.owned() == sections })
+	var ops []state.Op
+	for sec := range terms.Section(sections) {
+		ops = append(ops, state.Op{Kind: state.OpExtend, Key: uid(uint64(sec) * 256), Epoch: a.epoch(sec), Step: 100})
+	}
+	_, err := a.execute(ops...)
+	testenv.Must(g.t, err)
+	a.crash()
+}
+
+func (g *group) setStatus() *seqpb.SetStatus {
+	rep, err := g.leader().admin.Status(g.t.Context(), &seqpb.StatusRequest{})
+	testenv.Must(g.t, err)
+	return rep.Sets[0]
+}
+
+func TestLossOfManySectionsSettlesInFewCommands(t *testing.T) {
+	const sections = 256
+	for version, most := range map[uint32]uint64{state.SettleManyVersion: 10, state.GrantVersion: 3 * sections} {
+		simulate(t, 1, func(c *Config) { c.Sections = sections }, func(t *testing.T, g *group) {
+			if version < state.MaxVersion { // An idle old node holds the cluster version back.
+				g.mustPropose(state.SetDraining{Node: "old", Draining: true})
+				g.attach(oldHello("old"))
+			}
+			g.loseAfterOneKeyPerSection("a1", sections)
+			time.Sleep(time.Minute)
+			if s := g.setStatus(); s.UnsettledEpochs != sections || s.UnsettledMs < 55_000 || s.UnsettledMs > 60_000 {
+				t.Errorf("without a next owner: %d epochs, the oldest of %d ms", s.UnsettledEpochs, s.UnsettledMs)
+			}
+			if got := g.leader().group.ClusterVersion(); (got >= state.SettleManyVersion) != (version == state.SettleManyVersion) {
+				t.Fatalf("cluster version %d", got)
+			}
+			before := g.leader().group.Raft().LastIndex()
+			g.attach(hello("a2"))
+			time.Sleep(5 * time.Second)
+			if s, entries := g.setStatus(), g.leader().group.Raft().LastIndex()-before; s.UnsettledEpochs != 0 || s.UnsettledMs != 0 || entries > most {
+				t.Errorf("version %d: %d epochs of %d ms remain after %d entries", version, s.UnsettledEpochs, s.UnsettledMs, entries)
+			}
+			testenv.Must(t, g.leader().group.Read(func(st *state.State) {
+				for sec := range uint64(sections) {
+					if r, _ := st.Keys.Get(uid(sec * 256)); r.Floor != 100 || !r.HoleAtFloor {
+						t.Fatalf("version %d, section %d: %+v", version, sec, r)
+					}
+				}
+			}))
+		})
+	}
+}
+
+// With this lease, each loss comes before the next owner has had its time to load the keys.
+func TestLossesInQuickSuccessionDoNotPileUp(t *testing.T) {
+	short := func(c *Config) { c.LeaseTTL, c.RaftTimeout = time.Second, 200*time.Millisecond }
+	simulate(t, 1, short, func(t *testing.T, g *group) {
+		var most uint32
+		for i := range 40 {
+			g.loseAfterOneKeyPerSection(fmt.Sprint("a", i), 16)
+			most = max(most, g.setStatus().UnsettledEpochs)
+		}
+		if most > 10*16 {
+			t.Errorf("the epochs of %d losses were unsettled at once", most/16)
+		}
+	})
+}
+
+func TestPassPausesUntilTheKeysOfALaterLossAreTold(t *testing.T) {
+	short := func(c *Config) { c.LeaseTTL, c.RaftTimeout = time.Second, 200*time.Millisecond }
+	simulate(t, 1, short, func(t *testing.T, g *group) {
+		g.loseAfterOneKeyPerSection("a1", 16)
+		second := g.attach(hello("a2"))
+		testenv.Eventually(t, 3*testTTL, "all sections at a2", func() bool { return second.owned() == 16 })
+		second.crash()
+		time.Sleep(time.Minute)
+		third := g.attach(hello("a3"))
+		testenv.Eventually(t, time.Second, "all keys told", func() bool {
+			third.mu.Lock()
+			defer third.mu.Unlock()
+			return len(third.lostKeys) == 16
 		})
 	})
 }

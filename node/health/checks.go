@@ -91,6 +91,7 @@ func (s *Set) problems(now time.Time) []Problem {
 		in.checkArenas()
 		in.checkResidentSpaces()
 		in.checkExactSpaces()
+		in.checkLosses()
 	}
 	in.checkLost()
 	in.checkCertificates()

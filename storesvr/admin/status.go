@@ -98,6 +98,8 @@ func (o overview) localStatus() (*seqpb.StatusReply, error) {
 		}
 	}
 	set.Moving = uint32(o.leader.Moving())
+	epochs, oldest := o.leader.Unsettled()
+	set.UnsettledEpochs, set.UnsettledMs = uint32(epochs), uint64(oldest.Milliseconds())
 	o.addBackups(set)
 	rep.Sets = []*seqpb.SetStatus{set}
 	return rep, nil

@@ -60,6 +60,7 @@ func writeDowngraded(w io.Writer, h Heading, snapshot io.Reader, version uint32)
 	if err != nil {
 		return err
 	}
+	dropGrants(&reduced)
 	newer := &newerFields{Version: full.Version, Recovery: full.Recovery}
 	for i, space := range full.Spaces() {
 		if space != reduced.Spaces()[i] {

@@ -34,11 +34,15 @@ func copyState(w io.Writer, snapshot io.Reader) error {
 	if err != nil {
 		return err
 	}
-	for i := range reduced.Sections {
-		reduced.Sections[i].Grants = nil
-	}
+	dropGrants(&reduced)
 	_, err = snapshots.Write(w, withMeta{granted{source}, &reduced})
 	return err
+}
+
+func dropGrants(m *state.Meta) {
+	for i := range m.Sections {
+		m.Sections[i].Grants = nil
+	}
 }
 
 // granted applies the grants of a snapshot to its records, so that no reader of a backup needs to know

@@ -278,9 +278,3 @@ func leaseSessions(m *state.Meta) []lease.Session {
 	}
 	return out
 }
-
-func sortedUnclean[V any](m map[uncleanEpoch]V) []uncleanEpoch {
-	return slices.SortedFunc(maps.Keys(m), func(a, b uncleanEpoch) int {
-		return cmp.Or(cmp.Compare(a.section, b.section), cmp.Compare(a.epoch, b.epoch))
-	})
-}

@@ -1,7 +1,9 @@
 package leader
 
 import (
-	"errors"
+	"cmp"
+	"maps"
+	"slices"
 	"time"
 
 	"go.uber.org/zap"
@@ -9,8 +11,6 @@ import (
 	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
-	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/placement"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
@@ -20,8 +20,8 @@ import (
 const (
 	settlePage  = 4096
 	settleRetry = time.Second
-	// settleHeldMax limits the keys that a scan collects before it records their gaps. A command covers
-	// one section, and the keys of a page may lie in hundreds.
+	// settleHeldMax limits the keys that a scan collects before it records their gaps. Before
+	// SettleMany, a command covers one section, and the keys of a page may lie in hundreds.
 	settleHeldMax = 256 << 10
 )
 
@@ -39,31 +39,72 @@ type settler struct{ *term }
 // run records the numbers that each AllocSvr crash may have skipped, until leadership ends.
 func (t settler) run() {
 	for t.ctx.Err() == nil {
-		changed := t.l.changed.Wait()
-		todo := t.unclean()
-		if len(todo) == 0 || !t.haveOwners(todo) {
-			select {
-			case <-t.ctx.Done():
-			case <-changed:
-			}
-			continue
-		}
-		err := t.sendHeldKeys(todo)
+		todo, err := t.loadLostKeys()
 		if err == nil {
-			err = t.settle(todo)
+			err = (&pass{settler: t, todo: todo, loaded: len(todo)}).run()
 		}
-		if err != nil && !errors.Is(err, errNewLoss) && t.ctx.Err() == nil {
+		if err != nil && t.ctx.Err() == nil {
 			t.log.Warn("could not record the gaps of lost owners", zap.Error(err))
 			notify.Pause(t.ctx, settleRetry)
 		}
 	}
 }
 
+// loadLostKeys waits until there are unclean epochs whose sections all have owners, and lets those load
+// the lost keys. It returns the epochs.
+func (t settler) loadLostKeys() (map[uncleanEpoch]bool, error) {
+	for {
+		changed := t.l.changed.Wait()
+		if todo := t.unclean(); len(todo) > 0 && t.haveOwners(todo) {
+			return todo, t.sendHeldKeys(todo)
+		}
+		select {
+		case <-t.ctx.Done():
+			return nil, t.ctx.Err()
+		case <-changed:
+		}
+	}
+}
+
+// unclean returns the unclean epochs, and notes when this leader first saw each.
 func (t settler) unclean() map[uncleanEpoch]bool {
 	var todo map[uncleanEpoch]bool
 	// A state machine failure is reported elsewhere.
 	_ = t.l.group.Read(func(st *state.State) { todo = uncleanOf(&st.Meta) })
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	maps.DeleteFunc(t.uncleanSince, func(u uncleanEpoch, _ time.Duration) bool { return !todo[u] })
+	now := t.l.cfg.Clock.Now()
+	for u := range todo {
+		if _, known := t.uncleanSince[u]; !known {
+			t.uncleanSince[u] = now
+		}
+	}
 	return todo
+}
+
+func (t settler) countUnclean() (n int) {
+	_ = t.l.group.Read(func(st *state.State) {
+		for i := range st.Meta.Sections {
+			n += len(st.Meta.Sections[i].Unclean)
+		}
+	})
+	return n
+}
+
+// Unsettled returns the number of unclean epochs, and for how long this leader has known the oldest.
+// Both are 0 on a follower.
+func (l *Leader) Unsettled() (epochs int, oldest time.Duration) {
+	t := l.acting()
+	if t == nil {
+		return 0, 0
+	}
+	t.mu.Lock()
+	for _, since := range t.uncleanSince {
+		oldest = max(oldest, l.cfg.Clock.Now()-since)
+	}
+	t.mu.Unlock()
+	return settler{t}.countUnclean(), oldest
 }
 
 func uncleanOf(m *state.Meta) map[uncleanEpoch]bool {
@@ -88,40 +129,129 @@ func atRisk(todo map[uncleanEpoch]bool) disk.Filter {
 	return f
 }
 
-// settle finds the number ranges that crashed AllocSvrs had reserved, and records each as a gap.
+// pass settles the epochs that were unclean when it began. Later losses are left to the next pass.
+type pass struct {
+	settler
+	todo map[uncleanEpoch]bool
+	// loaded counts the unclean epochs whose keys the next owners have had the chance to load.
+	loaded int
+	pauses int
+	// found holds the keys that the scan has found, until their gaps are recorded.
+	found []lostKey
+}
+
+// pausesMax limits how often a pass waits for a later loss, so that it ends however often nodes are lost.
+const pausesMax = 3
+
+// lostKey is a key with a reservation in an unclean epoch.
+type lostKey struct {
+	in  uncleanEpoch
+	key terms.Key
+}
+
+// run finds the number ranges that crashed AllocSvrs had reserved, and records each as a gap.
 // One scan is enough, because an AllocSvr cannot reserve more numbers after losing a section.
-func (t settler) settle(todo map[uncleanEpoch]bool) error {
-	f := atRisk(todo)
-	began, keys, held := time.Now(), 0, 0
-	found := map[uncleanEpoch][]terms.Key{}
+func (p *pass) run() error {
+	f := atRisk(p.todo)
+	began, keys := time.Now(), 0
 	for after, done := (terms.Key{}), false; !done; {
-		page, err := t.scanPiece(f, after)
+		if err := p.pauseForNewLoss(); err != nil {
+			return err
+		}
+		page, err := p.scanPiece(f, after)
 		if err != nil {
 			return err
 		}
 		after, done = page.Next, page.Done
 		for _, kr := range page.Records {
-			u := uncleanEpoch{kr.Key.Section(page.Meta.Genesis.Sections), kr.Record.Epoch}
-			found[u] = append(found[u], kr.Key)
+			p.found = append(p.found, lostKey{uncleanEpoch{kr.Key.Section(page.Meta.Genesis.Sections), kr.Record.Epoch}, kr.Key})
 		}
 		keys += len(page.Records)
-		held += len(page.Records)
-		if done || held >= settleHeldMax {
-			if err := t.recordGaps(found, len(todo)); err != nil {
+		if done || len(p.found) >= settleHeldMax {
+			if err := p.recordGaps(); err != nil {
 				return err
 			}
-			clear(found)
-			held = 0
 		}
 	}
-	for _, u := range sortedUnclean(todo) {
-		// The epochs of a section end in ascending order, as its grants require.
-		if _, err := t.l.group.Propose(t.ctx, state.Settle{Section: u.section, Epoch: u.epoch, Done: true}); err != nil {
+	if err := p.endEpochs(); err != nil {
+		return err
+	}
+	p.log.Info("recorded the gaps of lost owners", zap.Int("epochs", len(p.todo)), zap.Int("keys", keys), zap.Duration("took", time.Since(began)))
+	return nil
+}
+
+// pauseForNewLoss lets the next owners of a later loss load its keys first. They may be the keys that
+// this pass is about to settle, after which no record would show that they were in use.
+func (p *pass) pauseForNewLoss() error {
+	if p.pauses == pausesMax || p.countUnclean() <= p.loaded {
+		return nil
+	}
+	all, err := p.loadLostKeys()
+	p.loaded = len(all)
+	p.pauses++
+	return err
+}
+
+func (p *pass) recordGaps() error {
+	slices.SortStableFunc(p.found, func(a, b lostKey) int { return compareUnclean(a.in, b.in) })
+	for rest := p.found; len(rest) > 0; {
+		if err := p.pauseForNewLoss(); err != nil {
+			return err
+		}
+		p.noteWarmCallers()
+		piece, err := p.l.gate.Enter(p.ctx, len(rest))
+		if err != nil {
+			return err
+		}
+		var steps []state.Settle
+		for i, k := range rest[:piece.Keys] {
+			if i == 0 || k.in != rest[i-1].in {
+				steps = append(steps, state.Settle{Section: k.in.section, Epoch: k.in.epoch})
+			}
+			step := &steps[len(steps)-1]
+			step.Keys = append(step.Keys, k.key)
+		}
+		err = p.commit(steps)
+		piece.Done()
+		if err != nil {
+			return err
+		}
+		rest = rest[piece.Keys:]
+	}
+	p.found = p.found[:0]
+	return nil
+}
+
+func (p *pass) endEpochs() error {
+	var steps []state.Settle
+	// The epochs of a section end in ascending order, as its grants require.
+	for _, u := range slices.SortedFunc(maps.Keys(p.todo), compareUnclean) {
+		steps = append(steps, state.Settle{Section: u.section, Epoch: u.epoch, Done: true})
+	}
+	for piece := range slices.Chunk(steps, bulk.PieceKeys) {
+		if err := p.commit(piece); err != nil {
 			return err
 		}
 	}
-	t.log.Info("recorded the gaps of lost owners", zap.Int("epochs", len(todo)), zap.Int("keys", keys), zap.Duration("took", time.Since(began)))
 	return nil
+}
+
+// commit applies the steps in order, in one command if the cluster version allows.
+func (p *pass) commit(steps []state.Settle) error {
+	if p.l.group.ClusterVersion() >= state.SettleManyVersion {
+		_, err := p.l.group.Propose(p.ctx, state.SettleMany{Steps: steps})
+		return err
+	}
+	for _, step := range steps {
+		if _, err := p.l.group.Propose(p.ctx, step); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func compareUnclean(a, b uncleanEpoch) int {
+	return cmp.Or(cmp.Compare(a.section, b.section), cmp.Compare(a.epoch, b.epoch))
 }
 
 // scanPiece reads a page of records as bulk work, because a scan keeps a processor busy.
@@ -137,26 +267,6 @@ func (t settler) scanPiece(f disk.Filter, after terms.Key) (raftnode.Page, error
 	return t.l.group.Scan(f, after, settlePage)
 }
 
-// errNewLoss makes the settler start over, so that the keys of that loss are loaded first.
-var errNewLoss = errors.New("another owner was lost")
-
-func (t settler) recordGaps(found map[uncleanEpoch][]terms.Key, epochs int) error {
-	for _, u := range sortedUnclean(found) {
-		if len(t.unclean()) > epochs {
-			return errNewLoss
-		}
-		err := bulk.Each(t.ctx, &t.l.gate, found[u], func(keys []terms.Key) error {
-			t.noteWarmCallers()
-			_, err := t.l.group.Propose(t.ctx, state.Settle{Section: u.section, Epoch: u.epoch, Keys: keys})
-			return err
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // noteWarmCallers also counts the callers who are served from memory as waiting. They may share
 // processors with the stores, and nobody waits for the gaps to be recorded.
 func (t settler) noteWarmCallers() {
@@ -167,85 +277,4 @@ func (t settler) noteWarmCallers() {
 			t.l.gate.NoteCallers()
 		}
 	}
-}
-
-const (
-	// streamWait is how long the leader waits to send an owner a list of keys.
-	streamWait = time.Second
-	// prefetchWait gives new owners time to load a crashed AllocSvr's keys before the leader scans
-	// them. Loading a key already records its skipped numbers, so the scan has less to do.
-	prefetchWait = 2 * time.Second
-)
-
-// sendHeldKeys tells the successors of a crashed AllocSvr which keys it was using. They can then
-// reserve numbers before clients ask. The message is only an optimization and may be lost.
-func (t settler) sendHeldKeys(todo map[uncleanEpoch]bool) error {
-	spaces, loading := t.prefetchedSpaces()
-	for _, sp := range spaces {
-		f := atRisk(todo)
-		f.Within = new(sets.Whole(sp))
-		for after, done := (terms.Key{}), false; !done; {
-			page, err := t.scanPiece(f, after)
-			if err != nil {
-				return err
-			}
-			after, done = page.Next, page.Done
-			for id, keys := range keysByOwner(&page.Meta, page.Records) {
-				loading = t.tellOwner(id, keys) || loading
-			}
-		}
-	}
-	if loading {
-		t.awaitLoads()
-	}
-	return t.ctx.Err()
-}
-
-// haveOwners reports whether the lost sections have been reassigned. Until then their records stay as
-// they are, because only those tell the next owners which keys to load.
-func (t settler) haveOwners(todo map[uncleanEpoch]bool) bool {
-	all := true
-	_ = t.l.group.Read(func(st *state.State) {
-		for u := range todo {
-			all = all && st.Meta.Sections[u.section].Owner != 0
-		}
-	})
-	return all
-}
-
-func keysByOwner(m *state.Meta, records []disk.KeyRecord) map[terms.SessionID][]terms.Key {
-	keys := map[terms.SessionID][]terms.Key{}
-	for _, kr := range records {
-		owner := m.Sections[kr.Key.Section(m.Genesis.Sections)].Owner
-		keys[owner] = append(keys[owner], kr.Key)
-	}
-	return keys
-}
-
-func keyRef(k terms.Key) *seqpb.KeyRef {
-	return &seqpb.KeyRef{Space: uint32(k.Space), Hi: k.Hi, Lo: k.Lo}
-}
-
-// tellOwner passes keys to a session's stream. It returns false if the session has no stream or the
-// stream does not accept them in time.
-func (t settler) tellOwner(id terms.SessionID, keys []terms.Key) bool {
-	t.mu.Lock()
-	st := t.streams[id]
-	t.mu.Unlock()
-	if st == nil {
-		return false
-	}
-	refs := make([]*seqpb.KeyRef, len(keys))
-	for i, k := range keys {
-		refs[i] = keyRef(k)
-	}
-	late := time.NewTimer(streamWait)
-	defer late.Stop()
-	select {
-	case st.held <- refs:
-		return true
-	case <-late.C:
-	case <-t.ctx.Done():
-	}
-	return false
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"math"
 
-	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/parcel"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -59,37 +58,6 @@ func (l *Leader) readGranted(q *seqpb.GrantedScan) (*seqpb.GrantedPage, error) {
 	return rep, nil
 }
 
-// prefetchedSpaces returns the ordinary spaces whose keys the new owners must be told to prefetch. They
-// take over the others by themselves.
-func (t settler) prefetchedSpaces() (spaces []terms.Space, takeovers bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	resident := map[string]int{}
-	for _, ld := range t.loads {
-		for _, st := range ld.steps {
-			if st.GetResident() {
-				resident[st.Space]++
-			}
-		}
-	}
-	// A state machine failure is reported elsewhere.
-	_ = t.l.group.Read(func(st *state.State) {
-		takeovers = len(resident) > 0 && st.ClusterVersion() >= state.GrantVersion
-		for _, sp := range st.Spaces() {
-			if !sp.Exact && (!takeovers || resident[sp.Name] < len(t.loads)) {
-				spaces = append(spaces, sp)
-			}
-		}
-	})
-	return spaces, takeovers
-}
-
-// awaitLoads waits until no page of a takeover has been read for prefetchWait.
-func (t settler) awaitLoads() {
-	for {
-		before := t.l.grantedReads.Load()
-		if !notify.Pause(t.ctx, prefetchWait) || t.l.grantedReads.Load() == before {
-			return
-		}
-	}
+func keyRef(k terms.Key) *seqpb.KeyRef {
+	return &seqpb.KeyRef{Space: uint32(k.Space), Hi: k.Hi, Lo: k.Lo}
 }

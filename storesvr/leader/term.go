@@ -92,6 +92,8 @@ type term struct {
 	// admitFrom is when the leader begins to accept AllocSvrs; see otherSetsWait. It is constant once
 	// the term is ready.
 	admitFrom time.Duration
+	// uncleanSince holds when the settler first saw each unclean epoch.
+	uncleanSince map[uncleanEpoch]time.Duration
 	// age has its own lock.
 	age ageClock
 }
@@ -113,6 +115,7 @@ func (l *Leader) beginTerm(found Founding, duties []Duty) *term {
 		movedAt:  map[terms.Section]time.Duration{},
 
 		movedLoad: map[terms.Section]sectionLoad{}, silentStores: map[string]bool{}, failedProbes: map[string]bool{},
+		uncleanSince: map[uncleanEpoch]time.Duration{},
 	}
 	t.log = l.log.With(zap.Uint64("term", t.number))
 	t.book.Bugs.SkipLeaderWait = l.cfg.Bugs.SkipLeaderWait

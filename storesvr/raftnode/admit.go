@@ -38,8 +38,8 @@ func (g *Group) admitEntry(data []byte) error {
 // copy of the metadata each, and the nodes compose them from checked values.
 func needsTrial(cmd state.Command) bool {
 	switch cmd.(type) {
-	case state.Batch, state.Round, state.Assign, state.Expire, state.Leave, state.Settle, state.Compare,
-		state.Freeze, state.Import, state.ImportRequests, state.Preload, state.Sweep:
+	case state.Batch, state.Round, state.Assign, state.Expire, state.Leave, state.Settle, state.SettleMany,
+		state.Compare, state.Freeze, state.Import, state.ImportRequests, state.Preload, state.Sweep:
 		return false
 	}
 	return true

@@ -241,6 +241,14 @@ func keysOf(c state.Command) iter.Seq[terms.Key] {
 			batches = c.Batches
 		case state.Settle:
 			slices.Values(c.Keys)(yield)
+		case state.SettleMany:
+			for _, step := range c.Steps {
+				for _, k := range step.Keys {
+					if !yield(k) {
+						return
+					}
+				}
+			}
 		}
 		for _, b := range batches {
 			for i := range b.Ops {

@@ -118,6 +118,9 @@ type Settle struct {
 	Done    bool
 }
 
+// SettleMany applies several Settle commands in order. One that is rejected does not stop the others.
+type SettleMany struct{ Steps []Settle }
+
 // Close closes the Set. All sessions end, and range reservations are rejected with RefusedClosed
 // until the Set is reopened. AllocSvrs stop serving at the latest when their leases expire.
 type Close struct{ Reason string }

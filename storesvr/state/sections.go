@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -85,6 +86,14 @@ func (s *State) lose(index uint64, sec terms.Section) {
 func (m *Meta) sectionChanged(index uint64, st *SectionState) {
 	st.Changed = index
 	m.RouteVersion = index
+}
+
+func (c SettleMany) apply(s *State, index uint64, rep *Reply) Refusal {
+	first := OK
+	for _, step := range c.Steps {
+		first = cmp.Or(first, step.apply(s, index, rep))
+	}
+	return first
 }
 
 func (c Settle) apply(s *State, _ uint64, _ *Reply) Refusal {

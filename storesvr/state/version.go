@@ -2,11 +2,14 @@ package state
 
 // MaxVersion is the highest cluster version that this binary understands.
 // docs/develop/storage-formats.md describes how to add one.
-const MaxVersion = 7
+const MaxVersion = 8
 
 // AgeVersion is the cluster version from which request IDs age on a monotonic clock, and generated
 // ones are kept apart.
 const AgeVersion = 5
+
+// SettleManyVersion is the cluster version that introduced SettleMany.
+const SettleManyVersion = 8
 
 // evictedVersion is the cluster version from which a Set refuses the generated request IDs that it may
 // have evicted, and keeps generated ones apart in a migration.

@@ -28,6 +28,8 @@ func commandSince(c state.Command) byte {
 		return state.RoundVersion
 	case state.SetMaxJump, state.SetWorkers:
 		return state.SpaceSettingsVersion
+	case state.SettleMany:
+		return state.SettleManyVersion
 	}
 	return 1
 }
