@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
+	"github.com/seqsvr/seqsvr/internal/repeatlog"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 )
 
@@ -38,7 +39,8 @@ func (l *Log) check(k *Keys) (problems []error) {
 	return problems
 }
 
-// Logger returns a logger that writes to stderr. The settings must have been validated.
+// Logger returns a logger that writes to stderr, and counts the warnings and errors that repeat. The
+// settings must have been validated.
 func (l *Log) Logger() (*zap.Logger, error) {
 	level, err := zapcore.ParseLevel(l.Level)
 	if err != nil {
@@ -54,7 +56,7 @@ func (l *Log) Logger() (*zap.Logger, error) {
 		c.Encoding = "console"
 		c.EncoderConfig.EncodeLevel = zapcore.CapitalLevelEncoder
 	}
-	return c.Build()
+	return c.Build(zap.WrapCore(repeatlog.Wrap))
 }
 
 type endpoint struct {
