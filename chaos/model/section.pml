@@ -17,7 +17,7 @@
 #define LOSSES  2
 #define CRASHES 1
 
-mtype = { Absent, Loading, Serving, Closing, Extend, Return, Release, Accept, TakeOver };
+mtype = { Absent, Loading, Serving, Closing, Extend, Return, Release, Accept, TakeOver, Found, Stored };
 
 /* gap is where the gap that ends at cur starts, or 0. A bound of 0 means that there is no counter. */
 typedef Counter { byte cur, bound, gap; bool closed };
@@ -30,6 +30,7 @@ Counter record, parcel;
 byte recordEpoch, epoch, inherited;
 bool owned, packed, unclean[EPOCHS + 1];
 byte grant[EPOCHS + 1]; /* by lost epoch: the epoch that has taken it over */
+mtype settling[EPOCHS + 1]; /* by lost epoch: how far the leader has come */
 #define RESERVING (inherited != 0 -> inherited : epoch)
 #define HELD(e) (e != 0 && (owned || packed) && RESERVING == e)
 
@@ -120,31 +121,40 @@ inline endProcess() { endRequest(); CLEAR(page); releasedSinceRead = false }
 
 inline endOwner() { endProcess(); CLEAR(arena); phase = Absent; owned = false }
 
-inline settle(lost) {
+/* The scan sees the stored record. The leader then sends the key to be stored, if it has found it. */
+inline scan(lost) { settling[lost] = (recordEpoch == lost && record.cur < record.bound -> Found : Stored) }
+
+/* A grant may have passed the key on to an owner that was lost too, and whose epoch has been scanned. */
+#ifdef WITHOUT_LOST_AGAIN
+#define LOST_AGAIN false
+#else
+#define LOST_AGAIN ((grant[1] != 0 || grant[2] != 0 || grant[3] != 0) && unclean[viewEpoch])
+#endif
+
+inline store(lost) {
 	readRecord();
 	if
-	:: recordEpoch == lost ->
-		if
-		:: unclean[viewEpoch] && view.cur < view.bound -> skipReservation()
-		:: else
-		fi;
-#ifdef WITHOUT_STORING_GRANTED_RECORDS
-		if
-		:: HELD(viewEpoch) -> COPY(view, record); viewEpoch = recordEpoch
-		:: else
-		fi;
-#endif
-		writeRecord()
-	:: else -> endRead()
+	:: (viewEpoch == lost || LOST_AGAIN) && view.cur < view.bound -> skipReservation()
+	:: else
 	fi;
-	unclean[lost] = false;
-	grant[lost] = 0
+#ifdef WITHOUT_STORING_GRANTED_RECORDS
+	if
+	:: HELD(viewEpoch) -> COPY(view, record); viewEpoch = recordEpoch
+	:: else
+	fi;
+#endif
+	writeRecord();
+	settling[lost] = Stored
 }
 
+inline done(lost) { unclean[lost] = false; grant[lost] = 0; settling[lost] = 0 }
+
+#define UNSCANNED(e) (unclean[e] && settling[e] == 0)
+
 #ifdef WITHOUT_SETTLING_IN_ORDER
-#define MAY_SETTLE(e) unclean[e]
+#define MAY_END(e) (settling[e] == Stored)
 #else
-#define MAY_SETTLE(e) (unclean[e] && grant[1] != e && grant[2] != e && grant[3] != e)
+#define MAY_END(e) (settling[e] == Stored && grant[1] != e && grant[2] != e && grant[3] != e)
 #endif
 
 #define IDLE (phase == Serving && request == 0)
@@ -248,10 +258,16 @@ active proctype section() {
 		CLEAR(page)
 	}
 
-	/* settle */
-	:: d_step { MAY_SETTLE(1) -> settle(1) }
-	:: d_step { MAY_SETTLE(2) -> settle(2) }
-	:: d_step { MAY_SETTLE(3) -> settle(3) }
+	/* settle: scan, store, done */
+	:: d_step { UNSCANNED(1) -> scan(1) }
+	:: d_step { UNSCANNED(2) -> scan(2) }
+	:: d_step { UNSCANNED(3) -> scan(3) }
+	:: d_step { settling[1] == Found -> store(1) }
+	:: d_step { settling[2] == Found -> store(2) }
+	:: d_step { settling[3] == Found -> store(3) }
+	:: d_step { MAY_END(1) -> done(1) }
+	:: d_step { MAY_END(2) -> done(2) }
+	:: d_step { MAY_END(3) -> done(3) }
 
 	/* crash */
 	:: d_step { owned && crashes < CRASHES -> crashes++; endProcess() }
