@@ -23,6 +23,9 @@ func (s *State) Apply(index uint64, c Command) (rep Reply) {
 		rep.Refusal = c.apply(s, max(index, s.Meta.RouteVersion+1), &rep)
 	}
 	s.Applied = index
+	if s.checksInvariants() {
+		s.assertSections(c)
+	}
 	return rep
 }
 

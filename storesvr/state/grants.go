@@ -152,6 +152,9 @@ func (g grantedKeys) Gaps(k terms.Key) []Gap {
 
 func (g grantedKeys) Put(k terms.Key, rec Record) {
 	g.store(k)
+	if g.s.checksInvariants() {
+		g.s.assertWrite(k, rec)
+	}
 	g.s.Keys.Put(k, rec)
 }
 
@@ -175,6 +178,9 @@ func (g grantedKeys) pending(k terms.Key) (Record, Gap) {
 // store writes the granted form of a record together with its gap.
 func (g grantedKeys) store(k terms.Key) {
 	if rec, skipped := g.pending(k); skipped.To != 0 {
+		if g.s.checksInvariants() {
+			g.s.assertWrite(k, rec)
+		}
 		declare(g.s.Keys, k, skipped)
 		g.s.Keys.Put(k, rec)
 	}
