@@ -2,11 +2,15 @@ package allocsvr
 
 import (
 	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -102,6 +106,90 @@ func TestLostKeysThatDoNotFitAreLoadedWhenTheyAreUsed(t *testing.T) {
 		}
 		for u := uint64(0); u < keys; u += 97 {
 			b.wantAfterGap(t, uid(u), 1, 100)
+		}
+	})
+}
+
+// interceptedConn passes the pages of takeovers through page, and calls execute before each batch.
+type interceptedConn struct {
+	StoreConn
+	page    func() error
+	execute func()
+}
+
+func (c interceptedConn) Read(ctx context.Context, q *seqpb.ReadRequest) (*seqpb.ReadReply, error) {
+	rep, err := c.StoreConn.Read(ctx, q)
+	if err == nil && q.Granted != nil {
+		err = c.page()
+	}
+	return rep, err
+}
+
+func (c interceptedConn) Execute(ctx context.Context, q *seqpb.ExecuteRequest) (*seqpb.ExecuteReply, error) {
+	c.execute()
+	return c.StoreConn.Execute(ctx, q)
+}
+
+// loseToIntercepted loses a node that has used uid 0, and returns its successor.
+func (r *rig) loseToIntercepted(page func() error, execute func()) *node {
+	a := r.boot("a1", resident)
+	r.store.Assign("a1")
+	b := r.boot("b1", resident, func(c *Config) {
+		dial := c.Dial
+		c.Dial = func(addr string) (StoreConn, error) {
+			conn, err := dial(addr)
+			return interceptedConn{conn, page, execute}, err
+		}
+	})
+	touchAll(r.t, a, 1, everyUID, 1)
+	r.failOver(a, "b1")
+	return b
+}
+
+func TestTakeoverDoesNotLoadAKeyThatIsBeingReleased(t *testing.T) {
+	inRig(t, storetest.Config{}, func(r *rig) {
+		var advancing atomic.Bool
+		commit := make(chan struct{})
+		b := r.loseToIntercepted(func() error {
+			if !advancing.Load() {
+				return errors.New("the page is lost")
+			}
+			return nil
+		}, func() {
+			if advancing.Load() {
+				<-commit
+			}
+		})
+		advancing.Store(true)
+		var calls sync.WaitGroup
+		calls.Go(func() { b.advance(t, Advance{Key: uid(0), To: 150}) })
+		time.Sleep(200 * time.Millisecond) // A page is read while the advance waits.
+		calls.Go(func() {
+			if got, err := b.AllocOne(context.Background(), uid(0), 1, nil); err != nil || got.First != 151 {
+				t.Errorf("a call during the advance got %+v, %v", got, err)
+			}
+		})
+		time.Sleep(10 * time.Millisecond)
+		close(commit)
+		calls.Wait()
+	})
+}
+
+func TestLatePageRevivesNothingInASectionThatLeftAndReturned(t *testing.T) {
+	inRig(t, storetest.Config{}, func(r *rig) {
+		deliver := make(chan struct{})
+		b := r.loseToIntercepted(func() error { <-deliver; return nil }, func() {})
+		c := r.boot("c1", resident)
+		r.store.Move("c1", allSections...)
+		settle()
+		c.wantAfterGap(t, uid(0), 1, 100)
+		c.advance(t, Advance{Key: uid(0), To: 500})
+		r.store.Move("b1", allSections...)
+		settle()
+		close(deliver)
+		settle()
+		if got := b.take(t, uid(0), 1); got.First != 501 {
+			t.Errorf("got %+v after an advance to 500", got)
 		}
 	})
 }

@@ -37,6 +37,20 @@ func TestLeaderRefusesACommandThatWouldStopTheReplicas(t *testing.T) {
 	})
 }
 
+func TestLeaderTriesACommandBeforeItProposesIt(t *testing.T) {
+	simulate(t, 1, nil, func(t *testing.T, g *group) {
+		l := g.leader()
+		time.Sleep(10 * time.Second)
+		// Only applying the command shows that it overflows.
+		testenv.Must(t, l.group.Read(func(st *state.State) { st.NextSession = math.MaxUint64 }))
+		last := l.group.Raft().LastIndex()
+		_, err := l.group.Propose(t.Context(), state.Register{Node: "a1", Addr: "a1:7100"})
+		if l.leader.RefusalOf(err).GetCode() != seqpb.RefusalCode_REFUSAL_INVALID || l.group.Raft().LastIndex() != last {
+			t.Errorf("the log grew from %d to %d entries: %v", last, l.group.Raft().LastIndex(), err)
+		}
+	})
+}
+
 func TestReplicasRejectAnOversizedNumberThatAnEarlierReleaseCommitted(t *testing.T) {
 	simulate(t, 3, nil, func(t *testing.T, g *group) {
 		g.allJoin()

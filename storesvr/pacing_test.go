@@ -6,8 +6,10 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
 	"github.com/seqsvr/seqsvr/storesvr/state"
+	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
 
 // stalledKeys blocks in Commit, like a store whose flush cannot keep up.
@@ -67,6 +69,23 @@ func TestLargeStateIsSnapshottedLessOften(t *testing.T) {
 		}
 		if got := [...]uint64{snapshotsAfter(1, 20*256), snapshotsAfter(10, 1), snapshotsAfter(10, 1)}; got != [...]uint64{1, 0, 1} {
 			t.Errorf("snapshots: %v; want one, and the next after 20 entries", got)
+		}
+	})
+}
+
+func TestLeadersBulkWorkGivesWayToWaitingCallers(t *testing.T) {
+	simulate(t, 1, nil, func(t *testing.T, g *group) {
+		a, l := g.owner("a1"), g.leader()
+		for _, waiting := range []uint32{0, 1} {
+			a.seq++
+			b := state.Batch{Session: 1, Incarnation: 1, Seq: a.seq, Ops: []state.Op{{Kind: state.OpExtend, Key: uid(1), Epoch: 1, Step: 10}}}
+			rep, err := l.leader.Store().Execute(t.Context(), &seqpb.ExecuteRequest{
+				ClusterId: a.welcome.ClusterId, Pass: a.welcome.Pass, Batch: codec.EncodeCommand(nil, b), Waiting: waiting,
+			})
+			testenv.Must(t, err)
+			if busy := l.leader.Gate().Busy(); rep.Refusal != nil || busy != (waiting > 0) {
+				t.Errorf("with %d callers, the gate is busy: %v; %v", waiting, busy, rep.Refusal)
+			}
 		}
 	})
 }

@@ -38,6 +38,19 @@ func TestStoreReadReturnsCommittedCounterValues(t *testing.T) {
 	})
 }
 
+func TestLeaderThatIsCutOffSendsNoPageOfATakeover(t *testing.T) {
+	simulate(t, 3, nil, func(t *testing.T, g *group) {
+		a, l := g.owner("a1"), g.leader()
+		q := &seqpb.ReadRequest{ClusterId: a.welcome.ClusterId, Granted: &seqpb.GrantedScan{Session: a.welcome.Session, Space: 1, Sections: []uint32{0}}}
+		for _, cut := range []bool{false, true} {
+			g.setCut(l.cfg.ID, cut)
+			if rep, err := l.leader.Store().Read(t.Context(), q); err != nil || (rep.Granted == nil) != cut {
+				t.Errorf("cut off: %v; got %v, %v", cut, rep, err)
+			}
+		}
+	})
+}
+
 type observedKeys struct {
 	durable.Backend
 	got func()
