@@ -39,7 +39,7 @@ func (s *Server) updateReports(ctx context.Context, arenaPath string) {
 		r.CutoverFailure, _ = s.cutoverFailure.Load().(string)
 		r.RedisUnreachable, _ = s.redisUnreachable.Load().(string)
 		r.WatchLimits = s.watchLimits.Report()
-		effective, configured := s.window.Retention(uint64(time.Now().UnixMilli()))
+		effective, configured := s.window.Retention(s.window.Now())
 		r.RequestWindowEffectiveMs, r.RequestWindowMs = effective.Milliseconds(), configured.Milliseconds()
 
 		r.ArenaResidentBytes, r.ArenaCapacityBytes = s.residentBytes()

@@ -34,7 +34,7 @@ func Resume(cfg Config, otherBytes int64) (*Resumption, error) {
 	log := cfg.Logger.With(zap.String("node", cfg.Node))
 	a, err := arena.Open(arena.Options{
 		Path: cfg.ArenaPath, Cluster: cfg.Cluster, Node: cfg.Node, MaxBytes: cfg.ArenaMaxBytes, HugePages: cfg.ArenaHugePages,
-		BootID: cfg.BootID, Region: cfg.Region, Logger: log, Bugs: cfg.Bugs.Arena,
+		BootID: cfg.BootID, Region: cfg.Region, Clock: cfg.Clock, Logger: log, Bugs: cfg.Bugs.Arena,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("allocsvr %s: %w", cfg.Node, err)

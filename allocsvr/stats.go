@@ -90,7 +90,7 @@ func (s *Server) Stats() Stats {
 		RequestIDs: win.Entries, RequestIDsMax: win.EntriesMax, RequestIDBytes: win.Bytes, RequestIDsForgotten: win.Forgotten,
 		WindowsSent: s.sectionCounters.WindowsSent.Load(), WindowsUnsent: s.sectionCounters.WindowsUnsent.Load(), WindowsTaken: s.sectionCounters.WindowsTaken.Load(),
 	}
-	st.RequestWindowEffective, st.RequestWindow = s.window.Retention(uint64(time.Now().UnixMilli()))
+	st.RequestWindowEffective, st.RequestWindow = s.window.Retention(s.window.Now())
 	st.Loaded, st.Spilled = s.sectionCounters.Loaded.Load(), s.sectionCounters.Spilled.Load()
 	st.watchStreams = s.watchLimits.Streams.Load()
 	st.feedLag, st.feedRestarts = s.issueCounters.Feed.Lag(), s.issueCounters.Feed.Restarts.Load()

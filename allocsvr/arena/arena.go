@@ -12,6 +12,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
 	"github.com/seqsvr/seqsvr/internal/cgroup"
+	"github.com/seqsvr/seqsvr/internal/clock"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
@@ -31,6 +32,8 @@ type Options struct {
 	BootID string
 	// Region provides the arena's memory. If it is nil, Open maps the file at Path.
 	Region region.Region
+	// Clock is the machine's clock, for Records.Clock. It may be nil.
+	Clock  clock.Clock
 	Logger *zap.Logger
 	Bugs   Bugs
 }
@@ -248,6 +251,7 @@ func (a *Arena) Reset(id Identity, sections uint32, spaces []terms.Space) error 
 	b := body{
 		cluster: a.opts.Cluster, node: a.opts.Node, bootID: a.opts.BootID, clusterID: id.ClusterID, founding: id.Founding,
 		session: id.Session, sections: sections, spaces: append([]terms.Space(nil), spaces...), pass: id.Pass,
+		originMS: clock.NewSteady(a.opts.Clock, 0).OriginMS,
 	}
 	encoded := b.encode()
 	bytes := headerBytesFor(encoded)
@@ -274,6 +278,7 @@ func (a *Arena) Reset(id Identity, sections uint32, spaces []terms.Space) error 
 }
 
 func (a *Arena) install(m *memory) {
+	m.clock = clock.NewSteady(a.opts.Clock, m.header.originMS)
 	a.owner.intents.Store(&m.intents)
 	a.mem.Store(m)
 }

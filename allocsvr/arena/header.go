@@ -57,6 +57,8 @@ type body struct {
 	sections              uint32
 	spaces                []terms.Space
 	pass                  string
+	// originMS is the origin of the steady time by which the records are dated, or 0 for the wall clock.
+	originMS int64
 }
 
 func (b body) encode() []byte {
@@ -83,7 +85,11 @@ func (b body) encode() []byte {
 		d = binary.AppendUvarint(d, kind)
 		d = binary.AppendUvarint(d, s.MaxUID)
 	}
-	return str(d, b.pass)
+	d = str(d, b.pass)
+	if b.originMS != 0 { // Releases up to 0.7.0 take it for padding.
+		d = binary.AppendUvarint(d, uint64(b.originMS))
+	}
+	return d
 }
 
 func decodeBody(p []byte) (b body, err error) {
@@ -119,6 +125,9 @@ func decodeBody(p []byte) (b body, err error) {
 	}
 	if r.Len() > 0 { // older headers have no session secret
 		b.pass = str()
+	}
+	if r.Len() > 0 {
+		b.originMS = int64(num())
 	}
 	return b, err
 }

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
+	"github.com/seqsvr/seqsvr/internal/clock"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
@@ -23,6 +24,8 @@ type memory struct {
 	// incarnation points to the restart count in the header. The pointer is cached because calling
 	// Region.Words later would race with Region.Grow.
 	incarnation *atomic.Uint64
+
+	clock clock.Steady
 
 	spacesMu sync.Mutex // guards changes to spaces
 	// uidPages lists each section's pages of format 2, until they are converted.

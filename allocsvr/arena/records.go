@@ -6,6 +6,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/clock"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
@@ -168,7 +169,7 @@ func (c Cell) settle(in Intent, commit func(Intent) error) error {
 
 // Records manages the arena pages that hold the deduplication cache. A section's pages are freed
 // together with its keys. The caller defines the page format and must detect partly written
-// records. Every method except OnAdopt requires the caller to hold the Guard.
+// records. Every method except OnAdopt and Clock requires the caller to hold the Guard.
 type Records struct {
 	arena   *Arena
 	resumed func(sections uint32)
@@ -215,6 +216,15 @@ func (r *Records) settle(m *memory) {
 		}
 		w[0].Store(0)
 	}
+}
+
+// Clock returns the time by which the records are dated. It continues across processes, and ignores the
+// steps of the wall clock since the arena was reset.
+func (r *Records) Clock() clock.Steady {
+	if m := r.arena.mem.Load(); m != nil {
+		return m.clock
+	}
+	return clock.Steady{}
 }
 
 // Life returns the section's generation number, or 0 if the arena is not ready. The number changes

@@ -145,7 +145,7 @@ func (v *Evicter) run(ctx context.Context) {
 func (v *Evicter) step(ctx context.Context) {
 	v.crowded = v.cfg.Crowded.Load() > 0
 	if v.cfg.Window != nil {
-		v.cfg.Window.Trim(uint64(time.Now().UnixMilli()))
+		v.cfg.Window.Trim(v.cfg.Window.Now())
 	}
 	// Pages emptied by earlier evictions are freed only by this call.
 	v.cfg.Arena.Settle()

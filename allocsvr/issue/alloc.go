@@ -136,7 +136,7 @@ func (a *Ask) takeAndRecord(cell arena.Cell) (first, left terms.Seq, r arena.Tak
 		first, left, r = cell.Take(uint64(a.N))
 		return first, left, r, nil
 	}
-	first, left, r, err := a.token.Take(cell, uint64(time.Now().UnixMilli()))
+	first, left, r, err := a.token.Take(cell, a.token.Now())
 	return first, left, r, tokenFailure(err)
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena/region"
 	"github.com/seqsvr/seqsvr/allocsvr/requestid"
@@ -23,7 +22,7 @@ var errDuplicateInFlight = status.Refusef(seqpb.Code_CODE_BUSY, "an earlier requ
 // result that followed a gap is not copied: the caller must use startReplay to complete it. A miss
 // locks the ID (a.token), so that no copy of the request gets numbers meanwhile.
 func (s *Issuer) lookUpID(a *Ask) requestid.Outcome {
-	was, err := s.cfg.Window.Begin(s.cfg.Table.Of(a.Key).No(), a.Key, requestid.ID(*a.ID), a.N, uint64(time.Now().UnixMilli()))
+	was, err := s.cfg.Window.Begin(s.cfg.Table.Of(a.Key).No(), a.Key, requestid.ID(*a.ID), a.N, s.cfg.Window.Now())
 	a.token, a.Since = was.Token, max(a.Since, was.Since)
 	if sp := s.cfg.Table.Spaces().EverExact(a.Key); sp != nil {
 		a.Since = max(a.Since, sp.RequestsSinceMS())

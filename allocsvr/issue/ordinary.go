@@ -142,6 +142,6 @@ func (a *Ask) extendTakeAndRecord(cell arena.Cell, floor, bound terms.Seq) (firs
 	if !a.holdsIDLock() {
 		return cell.ExtendTake(floor, bound, uint64(a.N)), nil
 	}
-	first, err := a.token.ExtendTake(cell, floor, bound, uint64(time.Now().UnixMilli()))
+	first, err := a.token.ExtendTake(cell, floor, bound, a.token.Now())
 	return first, tokenFailure(err)
 }

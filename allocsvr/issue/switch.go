@@ -23,8 +23,8 @@ package issue
 //   - For terms.SwitchOverlap, a request ID may be the retry of a call that the stores committed. The
 //     item therefore goes to the stores first, which answer with the old numbers or with RefusedKind.
 //
-// Each node measures terms.SwitchOverlap on its own wall clock, from the time that the switch records.
-// A clock that is ahead shortens it there.
+// Each node measures terms.SwitchOverlap on its monotonic clock, from when it learns of the switch. Only
+// a process that starts during the overlap compares its wall clock with the time that the switch records.
 //
 // An item that is in committing during a switch stays there: the order of the Raft log decides whether
 // it gets numbers or a refusal.
@@ -53,7 +53,7 @@ func (s *Issuer) ViaStores(a *Ask) bool { return viaStores(s.cfg.Table.Spaces(),
 
 func viaStores(spaces *sections.Spaces, a *Ask) bool {
 	sp := spaces.EverExact(a.Key)
-	return sp != nil && (sp.Exact || (a.ID != nil && sp.Overlaps()))
+	return sp != nil && (sp.Exact || (a.ID != nil && spaces.Overlaps(a.Key)))
 }
 
 // needsStores is ViaStores for an item, which asks the stores only once in an ordinary space.
@@ -83,7 +83,7 @@ const (
 func (s *Issuer) ownerTaskFor(a *Ask, it *item) ownerTask {
 	mayBeCached := a.ID != nil && !a.FreshID && !a.holdsIDLock()
 	switch {
-	case mayBeCached && s.cfg.Table.Spaces().EverExact(a.Key).Overlaps():
+	case mayBeCached && s.cfg.Table.Spaces().Overlaps(a.Key):
 		return searchCache
 	case it.switching.held:
 		return releaseKey

@@ -284,7 +284,7 @@ func (c *Carrier) request(to peer) *seqpb.TakeWindowRequest {
 // parts encodes a section's cache as chunks. It returns nil if the cache cannot be sent.
 func (c *Carrier) parts(to peer, it Item) []*seqpb.WindowPart {
 	now := uint64(time.Now().UnixMilli())
-	e, err := c.cfg.Window.Parting(it.Section, it.Held, now)
+	e, err := c.cfg.Window.Parting(it.Section, it.Held, c.cfg.Window.Now())
 	encoded := split(e)
 	if err != nil || encoded == nil {
 		c.cfg.Logger.Warn("deduplication cache not transferred", zap.Uint32("section", uint32(it.Section)),

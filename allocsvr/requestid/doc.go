@@ -25,7 +25,7 @@
 //
 // If a record fails its checksum, its section's cache is discarded and the reason is logged.
 //
-// A Window has no clock: the caller passes the time in Unix milliseconds. It knows nothing of
+// The caller passes the time, which it takes from Window.Now (see time.go). A Window knows nothing of
 // leases or routes, which the caller must check again after any wait.
 //
 // # Handover

@@ -27,8 +27,10 @@ func records(n int) []Entry {
 	return out
 }
 
-// request returns a request with all chunks of an n-record cache for section 3 at epoch 5.
+// request returns a request with all chunks of an n-record cache for section 3 at epoch 5. It was
+// exported taken ms after the start of simulated time.
 func request(n int, taken uint64) *seqpb.TakeWindowRequest {
+	taken += uint64(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC).UnixMilli())
 	q := &seqpb.TakeWindowRequest{ClusterId: "c", FromSession: 1, ToSession: 2}
 	parts := split(Export{Since: 900, Entries: records(n)})
 	for i, b := range parts {
@@ -80,7 +82,8 @@ func TestTransferredCacheIsUsedOnlyIfAllChunksArrived(t *testing.T) {
 		"at an epoch before":       {[]*seqpb.TakeWindowRequest{request(three, 1)}, 4, false},
 		"never":                    {nil, 5, false},
 	} {
-		t.Run(name, func(t *testing.T) {
+		testenv.Bubble(t, func(t *testing.T) {
+			t.Log(name)
 			s := NewStage("c", 2, nil, 8)
 			for _, q := range c.send {
 				s.must(t, q, seqpb.RefusalCode_REFUSAL_NONE)
@@ -97,6 +100,17 @@ func TestTransferredCacheIsUsedOnlyIfAllChunksArrived(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestTransferredCacheKeepsItsAgeIfTheWallClocksDiffer(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		time.Sleep(time.Hour)
+		s := NewStage("c", 2, nil, 8)
+		s.must(t, request(3, 0), seqpb.RefusalCode_REFUSAL_NONE)
+		if e, _ := s.Open(3, 5); e.Since != 900+3_600_000 || e.Entries[2].At != 1000+3_600_000 {
+			t.Errorf("got %+v", e)
+		}
+	})
 }
 
 func TestNewOwnerUsesReceivedRequestIDsOnlyIfSectionEpochMatches(t *testing.T) {

@@ -46,6 +46,7 @@ type stagedCache struct {
 	epoch    terms.Epoch
 	from     uint64 // the sender's session ID, or 0 for a local copy saved by Keep
 	taken    uint64
+	skewMS   int64     // how far this machine's wall clock is ahead of the sender's
 	parts    []*Export // nil for a chunk that has not arrived
 	received int
 	bytes    int
@@ -126,7 +127,7 @@ func (s *Stage) put(from uint64, p *seqpb.WindowPart, e Export) {
 		w = nil
 	}
 	if w == nil {
-		w = &stagedCache{epoch: epoch, from: from, taken: p.TakenMs, parts: make([]*Export, p.Parts)}
+		w = &stagedCache{epoch: epoch, from: from, taken: p.TakenMs, skewMS: skewFrom(p.TakenMs), parts: make([]*Export, p.Parts)}
 		s.kept[no] = w
 	}
 	w.until = time.Now().Add(keepFor)
@@ -181,7 +182,7 @@ func (s *Stage) Open(no terms.Section, e terms.Epoch) (_ Export, ok bool) {
 		all.Entries = append(all.Entries, part.Entries...)
 		all.Held = append(all.Held, part.Held...)
 	}
-	return all, true
+	return all.shifted(w.skewMS), true
 }
 
 // Sweep discards the staged caches that are older than keepFor.

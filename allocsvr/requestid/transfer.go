@@ -82,7 +82,7 @@ func (t *Window) export(no terms.Section, now uint64, limit int) (Export, error)
 			}
 		}
 	}
-	return e, nil
+	return e.shifted(t.records.Clock().StepMS()), nil
 }
 
 // Parting returns the data to send to a section's new owner: the list of keys and the deduplication
@@ -105,6 +105,7 @@ func (t *Window) Import(no terms.Section, e Export, now uint64) error {
 		return err
 	}
 	defer s.mu.Unlock()
+	e = e.shifted(-t.records.Clock().StepMS())
 	early := !s.begun && e.Since != 0 && e.Since < s.since
 	was := s.since
 	if early {

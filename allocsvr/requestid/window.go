@@ -176,7 +176,7 @@ func (t *Window) Begin(no terms.Section, key terms.Key, id ID, n uint32, now uin
 		return Outcome{}, err
 	}
 	defer s.mu.Unlock()
-	since := s.sinceFor(key.Space, now)
+	since := t.toWall(s.sinceFor(key.Space, now))
 	if at, ok := s.find(d); ok {
 		e := s.entry(at)
 		if now <= e.At || now-e.At <= t.window(key.Space) {
@@ -226,7 +226,7 @@ func (t *Window) Since(no terms.Section, space terms.SpaceID, now uint64) uint64
 		return 0
 	}
 	defer s.mu.Unlock()
-	return s.sinceFor(space, now)
+	return t.toWall(s.sinceFor(space, now))
 }
 
 type pending struct {

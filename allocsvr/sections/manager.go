@@ -376,7 +376,7 @@ func (k *manager) receive(no terms.Section, e terms.Epoch) (held []terms.Key) {
 		return window.Held
 	}
 	log := k.log.With(zap.Uint32("section", uint32(no)), zap.Uint64("epoch", uint64(e)), zap.Int("records", len(window.Entries)))
-	if err := k.t.cfg.Window.Import(no, window, uint64(time.Now().UnixMilli())); err != nil {
+	if err := k.t.cfg.Window.Import(no, window, k.t.cfg.Window.Now()); err != nil {
 		log.Warn("deduplication cache only partly received", zap.Error(err))
 		return window.Held
 	}

@@ -173,7 +173,7 @@ func (k *manager) released(ctx context.Context, rel *release) {
 // Saves a local copy of a released section's deduplication cache and key list, so that this node
 // can still detect retries if the leader assigns the section back to it.
 func (k *manager) keep(rel *release) {
-	e, _ := k.t.cfg.Window.Parting(rel.sec, rel.held, uint64(time.Now().UnixMilli()))
+	e, _ := k.t.cfg.Window.Parting(rel.sec, rel.held, k.t.cfg.Window.Now())
 	if e.Since != 0 || len(e.Held) > 0 {
 		k.t.stage.Keep(rel.sec, rel.epoch+1, e)
 	}

@@ -272,8 +272,10 @@ type Spaces struct {
 	all   []terms.Space
 	steps []*spaceSteps // indexed by space ID; nil for unknown spaces
 	// special is indexed by space ID. An entry is nil unless the space was ever exact.
-	special  []*terms.Space
-	resident []bool // indexed by space ID
+	special []*terms.Space
+	// overlapEnds holds when the overlap of each switched space ends, on the monotonic clock.
+	overlapEnds map[terms.SpaceID]time.Time
+	resident    []bool // indexed by space ID
 }
 
 // Resident reports whether a space's keys stay in memory while they are idle.

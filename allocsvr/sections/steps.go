@@ -102,11 +102,12 @@ type SpaceSteps struct {
 // withSpaces returns a copy that holds the given spaces. Existing spaces keep their adaptive steps
 // and statistics.
 func (s *Spaces) withSpaces(all []terms.Space, steps func(terms.Space) Steps) *Spaces {
-	next := &Spaces{all: all, steps: slices.Clone(s.steps)}
+	next := &Spaces{all: all, steps: slices.Clone(s.steps), overlapEnds: map[terms.SpaceID]time.Time{}}
 	for _, sp := range all {
 		if sp.Exact || sp.SwitchedMS != 0 {
 			next.special = append(next.special, make([]*terms.Space, max(0, int(sp.ID)+1-len(next.special)))...)
 			next.special[sp.ID] = s.switchedLocally(sp)
+			next.overlapEnds[sp.ID] = s.overlapEnd(next.special[sp.ID])
 		}
 		for len(next.steps) <= int(sp.ID) {
 			next.steps = append(next.steps, nil)
@@ -130,6 +131,21 @@ func (s *Spaces) switchedLocally(sp terms.Space) *terms.Space {
 		sp.SwitchedMS = max(sp.SwitchedMS, time.Now().UnixMilli())
 	}
 	return &sp
+}
+
+// overlapEnd returns when the overlap ends, for a result of switchedLocally.
+func (s *Spaces) overlapEnd(sp *terms.Space) time.Time {
+	if s.EverExact(terms.Key{Space: sp.ID}) == sp {
+		return s.overlapEnds[sp.ID]
+	}
+	now := time.Now()
+	return now.Add(terms.SwitchOverlap - max(0, now.Sub(time.UnixMilli(sp.SwitchedMS))))
+}
+
+// Overlaps reports whether the key's space was switched within terms.SwitchOverlap.
+func (s *Spaces) Overlaps(k terms.Key) bool {
+	sp := s.EverExact(k)
+	return sp != nil && sp.SwitchedMS != 0 && time.Now().Before(s.overlapEnds[k.Space])
 }
 
 // Steps returns the reservation statistics of each space, ordered by space ID.

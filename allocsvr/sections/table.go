@@ -255,7 +255,7 @@ func (t *Table) RoutedWith(spaces []terms.Space) {
 func (t *Table) applyRoutes(routes *router.Table, first bool) {
 	t.rangesMu.Lock()
 	defer t.rangesMu.Unlock()
-	next, now := rangesOf(routes, t.cfg.Set, t.frozen), uint64(time.Now().UnixMilli())
+	next, now := rangesOf(routes, t.cfg.Set, t.frozen), t.cfg.Window.Now()
 	if first {
 		t.ranges.Store(next)
 		return

@@ -3,7 +3,7 @@
 // appears valid.
 //
 // It measures only intervals: a reading is meaningless on another machine or after a reboot. For
-// timers, use package time.
+// timers, use package time. For ages that are stored as timestamps, use Steady.
 package clock
 
 import "time"

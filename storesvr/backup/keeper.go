@@ -221,7 +221,9 @@ func (k *Keeper) current(ctx context.Context) bool {
 func (k *Keeper) note(h Heading, file string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.newest, k.covers, k.file, k.failure = h.Made, h.Covers, file, ""
+	// Attach a monotonic reading, so that a step of the wall clock does not change the backup's age.
+	now := time.Now()
+	k.newest, k.covers, k.file, k.failure = now.Add(h.Made.Sub(now)), h.Covers, file, ""
 }
 
 func (k *Keeper) noteOpen() {
