@@ -261,6 +261,100 @@ BEGIN
   END IF;
 END $$;
 
+-- Voids holes, which are runs of absent numbers, in one step: all of them or none. A hole of more than 32
+-- numbers ends with one that seqsvr reported, which is voided as its writer would.
+CREATE OR REPLACE FUNCTION _msglog_fill_holes(rooms text[], firsts bigint[], lasts bigint[]) RETURNS boolean
+LANGUAGE plpgsql SET lock_timeout = '1ms' AS $$
+DECLARE
+  gap_rooms text[];
+  gap_ends bigint[];
+BEGIN
+  INSERT INTO messages (conversation, seq, last_seq, created_ms)
+  SELECT room, low + i, low + i, _msglog_now()
+  FROM unnest(rooms, firsts, lasts) holes(room, low, high), generate_series(0, CASE WHEN high - low < 32 THEN high - low END) i
+  ORDER BY room COLLATE "C", low, i
+  ON CONFLICT DO NOTHING;
+  PERFORM _msglog_note_written(rooms);
+  SELECT array_agg(room), array_agg(high) INTO gap_rooms, gap_ends FROM unnest(rooms, firsts, lasts) holes(room, low, high) WHERE high - low >= 32;
+  IF gap_rooms IS NOT NULL AND NOT _msglog_store(gap_rooms, gap_ends, NULL, NULL) THEN
+    RAISE SQLSTATE 'ML000';
+  END IF;
+  RETURN true;
+EXCEPTION WHEN SQLSTATE 'ML000' OR lock_not_available OR deadlock_detected THEN
+  RETURN false;
+END $$;
+
+-- Tries to void the overdue holes after the cursors of many waiting readers, with about 10,000 rows at most.
+--
+-- One step voids them all, unless a hung writer has inserted one of the numbers. No query can tell which,
+-- and each attempt costs a lock timeout, so the search is bounded. It uses that the holes of one writer
+-- become overdue together: it tries each such cohort in growing pieces, and leaves it after two holes in a
+-- row were locked. The order is random, so that every hole gets its turn in some call.
+CREATE OR REPLACE FUNCTION _msglog_void_many(names text[], afters bigint[], issued bigint[], waited_ms double precision[]) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+  grace bigint := _msglog_grace();
+  salt bigint := random() * 1e15;
+  rooms text[];
+  firsts bigint[];
+  lasts bigint[];
+  cohorts bigint[];
+  at integer := 1;
+  size integer;
+  budget integer := 10000;
+  failures integer := 0;
+  misses integer := 0;
+  piece_end integer;
+  piece_rows integer;
+BEGIN
+  SELECT array_agg(name), array_agg(low), array_agg(high), array_agg(cohort), count(*) INTO rooms, firsts, lasts, cohorts, size
+  FROM (
+    SELECT * FROM (
+      SELECT DISTINCT ON (name COLLATE "C", low) name, holes.*
+      FROM unnest(names, afters, issued, waited_ms) given(name, after, reported, waited), LATERAL (
+        SELECT previous + 1, previous + least(seq - 1 - previous, 32), false, hashint8extended(created_ms, salt)
+        FROM (
+          SELECT seq, created_ms, lag(last_seq, 1, after) OVER (ORDER BY seq) AS previous
+          FROM (SELECT seq, last_seq, created_ms FROM messages WHERE conversation = name AND seq > after ORDER BY seq LIMIT 100) later
+        ) following
+        WHERE seq - 1 > previous AND _msglog_overdue(created_ms)
+        UNION ALL
+        SELECT after + 1, reported, true, hashint8extended(least(waited / 100, 1e15)::bigint, salt + 1)
+        FROM _msglog_cover(name, 9223372036854775807)
+        WHERE waited >= grace AND covered = after AND (reported - after <= 32 OR _msglog_overdue(created_ms) IS NOT FALSE)
+      ) holes(low, high, at_end, cohort)
+    ) distinct_holes
+    ORDER BY at_end, cohort, random() -- Holes that hold messages back come first.
+  ) ordered;
+
+  WHILE at <= cardinality(rooms) AND budget > 0 AND failures < 10 LOOP
+    piece_end := at - 1;
+    piece_rows := 0;
+    WHILE piece_end < least(at + size - 1, cardinality(rooms)) AND piece_rows < budget LOOP
+      piece_end := piece_end + 1;
+      piece_rows := piece_rows + least(lasts[piece_end] - firsts[piece_end], 32) + 1;
+    END LOOP;
+    IF _msglog_fill_holes(rooms[at:piece_end], firsts[at:piece_end], lasts[at:piece_end]) THEN
+      size := 2 * (piece_end - at + 1);
+      at := piece_end + 1;
+      budget := budget - piece_rows;
+      misses := 0;
+      CONTINUE;
+    END IF;
+    failures := failures + 1;
+    size := 1;
+    CONTINUE WHEN piece_end > at;
+    at := at + 1;
+    misses := misses + 1;
+    WHILE misses = 2 AND cohorts[at] = cohorts[piece_end] LOOP
+      at := at + 1;
+    END LOOP;
+    IF cohorts[at] <> cohorts[piece_end] THEN
+      misses := 0;
+    END IF;
+  END LOOP;
+END $$;
+
 -- Follows consecutive rows from a cursor, until it has passed so many messages or reaches the
 -- number "through". It is blocked if an absent number stops it while a later row exists.
 CREATE OR REPLACE FUNCTION _msglog_scan(room text, after bigint, through bigint, most integer, OUT reached bigint, OUT blocked boolean)
@@ -456,6 +550,76 @@ BEGIN
   END LOOP;
 END $$;
 
+-- Like msglog_follow, for many readers in one query. Returns a page for each, in the order of the arrays.
+-- A page passes at most "most" rows, including voids, so it can be empty without waiting. It is "ahead"
+-- if its cursor is beyond the end of the conversation, which does not fail the others.
+CREATE OR REPLACE FUNCTION msglog_follow_many(rooms text[], afters bigint[], issued bigint[], waited_ms double precision[], most integer DEFAULT 100)
+RETURNS TABLE (room text, next_cursor bigint, waiting boolean, purged boolean, ahead boolean, seq bigint, message_id text, body bytea, created_ms bigint)
+LANGUAGE plpgsql AS $$
+#variable_conflict use_column
+DECLARE
+  grace bigint := _msglog_grace();
+  place integer;
+  may_void boolean;
+  noted integer := 0;
+  stuck_rooms text[];
+  stuck_cursors bigint[];
+  stuck_issued bigint[];
+  stuck_waited double precision[];
+BEGIN
+  PERFORM _msglog_check(rooms);
+  PERFORM _msglog_require(cardinality(rooms) = ALL (ARRAY[cardinality(afters), cardinality(issued), cardinality(waited_ms)]),
+    'each conversation needs a cursor, the number that seqsvr reported, and the milliseconds since then');
+  PERFORM _msglog_require(0 <= ALL (afters), 'a cursor is 0, or the next_cursor of a page');
+  PERFORM _msglog_require(0 <= ALL (issued) AND '-Infinity' < ALL (waited_ms), 'pass the number that seqsvr reported, and the milliseconds since then');
+  PERFORM _msglog_require(most BETWEEN 1 AND 1000, 'a page has 1 to 1000 messages');
+  -- See _msglog_page.
+  IF rooms && _msglog_written() THEN
+    RAISE invalid_transaction_state USING MESSAGE = 'msglog: this transaction has written to the conversation, and cannot read it',
+      HINT = 'Commit after each call, or use autocommit.';
+  END IF;
+  -- The loop below indexes the arrays from 1.
+  issued := ARRAY(SELECT unnest(issued));
+  waited_ms := ARRAY(SELECT unnest(waited_ms));
+
+  -- One statement has one snapshot, so its messages are exactly those up to the cursors. Nested loops
+  -- keep the order of the arrays, and of each conversation's index.
+  FOR place, may_void, room, next_cursor, waiting, purged, ahead, seq, message_id, body, created_ms IN
+    SELECT given.i, scan.stop IS NOT NULL OR given.waited >= grace, given.name, page.reached,
+      page.reached < given.reported AND NOT page.beyond AND (scan.stop IS NOT NULL OR scan.found < most),
+      cover.floor > given.after, page.beyond, m.seq, m.message_id::text COLLATE "default", m.body, m.created_ms
+    FROM unnest(rooms, afters, issued, waited_ms) WITH ORDINALITY given(name, after, reported, waited, i)
+    CROSS JOIN LATERAL (SELECT greatest(given.after, covered) AS start, covered, floor FROM _msglog_cover(given.name, given.after) OFFSET 0) cover
+    CROSS JOIN LATERAL (
+      SELECT count(*) AS found, min(previous) FILTER (WHERE seq - 1 > previous) AS stop, max(last_seq) AS last
+      FROM (
+        SELECT seq, last_seq, lag(last_seq, 1, cover.start) OVER (ORDER BY seq) AS previous
+        FROM (SELECT seq, last_seq FROM messages WHERE conversation = given.name AND seq > cover.start ORDER BY seq LIMIT most) later
+      ) following
+    ) scan
+    CROSS JOIN LATERAL (
+      SELECT coalesce(scan.stop, scan.last, cover.start) AS reached, scan.found = 0 AND cover.covered < given.after AS beyond
+    ) page
+    LEFT JOIN LATERAL (
+      SELECT * FROM messages
+      WHERE page.reached > cover.start AND conversation = given.name AND seq > cover.start AND seq <= page.reached AND coalesce(message_id, '') <> ''
+      ORDER BY seq LIMIT most
+    ) m ON true
+  LOOP
+    RETURN NEXT;
+    IF waiting AND may_void AND place > noted THEN
+      noted := place;
+      stuck_rooms := stuck_rooms || room;
+      stuck_cursors := stuck_cursors || next_cursor;
+      stuck_issued := stuck_issued || issued[place];
+      stuck_waited := stuck_waited || waited_ms[place];
+    END IF;
+  END LOOP;
+  IF stuck_rooms IS NOT NULL THEN
+    PERFORM _msglog_void_many(stuck_rooms, stuck_cursors, stuck_issued, stuck_waited);
+  END IF;
+END $$;
+
 -- Returns the newest messages, as far as no absent number holds them back. Continue with
 -- msglog_read in either case: a busy conversation nearly always has an absent number near its end.
 CREATE OR REPLACE FUNCTION msglog_tail(room text, most integer DEFAULT 100) RETURNS SETOF msglog_page
@@ -472,16 +636,27 @@ BEGIN
   RETURN QUERY SELECT * FROM _msglog_page(room, _msglog_start(room, number - 1, most), number - 1, most);
 END $$;
 
--- Counts the stored messages after each conversation's read position, in the order of the arrays.
-CREATE OR REPLACE FUNCTION msglog_unread(rooms text[], positions bigint[]) RETURNS TABLE (room text, unread bigint)
+-- Counts the stored messages after each conversation's read position, in the order of the arrays. It
+-- stops counting at "most", unless that is null.
+CREATE OR REPLACE FUNCTION msglog_unread(rooms text[], positions bigint[], most integer) RETURNS TABLE (room text, unread bigint)
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
   PERFORM _msglog_require(cardinality(rooms) = cardinality(positions) AND array_position(positions, NULL) IS NULL,
     'each conversation needs one read position');
+  PERFORM _msglog_require(coalesce(most, 1) >= 1, 'the limit of an unread count is at least 1');
   RETURN QUERY
   SELECT given.name, (
-    SELECT count(message_id) FROM (SELECT message_id FROM messages WHERE conversation = given.name AND seq > given.read_up_to ORDER BY seq) later)
+    SELECT count(*) FROM (
+      SELECT FROM messages WHERE conversation = given.name AND seq > given.read_up_to AND coalesce(message_id, '') <> '' ORDER BY seq LIMIT most
+    ) later)
   FROM unnest(rooms, positions) WITH ORDINALITY given(name, read_up_to, i) ORDER BY given.i;
+END $$;
+
+-- A default argument would have to replace this function, on which views and grants may depend.
+CREATE OR REPLACE FUNCTION msglog_unread(rooms text[], positions bigint[]) RETURNS TABLE (room text, unread bigint)
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  RETURN QUERY SELECT * FROM msglog_unread(rooms, positions, NULL);
 END $$;
 
 -- Returns the last stored message of each conversation that has one, in the order of the array. It
@@ -533,7 +708,7 @@ END $$;
 -- otherwise. It gives the remaining small sorts a huge cost, which must not start the JIT compiler.
 FOR callable IN
   SELECT oid FROM pg_proc WHERE pronamespace = quote_ident(current_schema())::regnamespace
-    AND proname ~ '^msglog_(append|append_many|read|follow|tail|before|unread|latest|purge)$'
+    AND proname ~ '^msglog_(append|append_many|read|follow|follow_many|tail|before|unread|latest|purge)$'
 LOOP
   EXECUTE 'ALTER FUNCTION ' || callable || ' SET search_path = ' || quote_ident(current_schema()) || ', pg_temp'
     || ' SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET jit = off SET plan_cache_mode = force_generic_plan';
@@ -542,7 +717,7 @@ END LOOP;
 -- The helpers that write fire the application's triggers, which may need the installation's whole
 -- path. The calls must not have it: after the schema is renamed, they could find another log there.
 FOR callable IN
-  SELECT oid FROM pg_proc WHERE pronamespace = quote_ident(current_schema())::regnamespace AND proname ~ '^_msglog_(store|fill|delete)$'
+  SELECT oid FROM pg_proc WHERE pronamespace = quote_ident(current_schema())::regnamespace AND proname ~ '^_msglog_(store|fill|fill_holes|delete)$'
 LOOP
   EXECUTE 'ALTER FUNCTION ' || callable || ' SET search_path = '
     || (SELECT string_agg(quote_ident(name), ', ') FROM unnest(current_schemas(false)) name) || ', pg_temp';

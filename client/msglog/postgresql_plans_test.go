@@ -3,7 +3,9 @@ package msglog_test
 import (
 	"fmt"
 	"testing"
+	"time"
 
+	"github.com/seqsvr/seqsvr/client/msglog"
 	"github.com/seqsvr/seqsvr/client/msglog/internal/logtest"
 	"github.com/seqsvr/seqsvr/internal/testkit/testdb"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
@@ -70,6 +72,7 @@ func (r sqlRoom) checkRowsRead(statistics, room string, length int) {
 	for _, call := range []string{
 		"read($1, 0)", "tail($1)", fmt.Sprintf("before($1, %d)", length/2), "latest(ARRAY[$1])",
 		fmt.Sprintf("unread(ARRAY[$1], '{%d}')", length-100), "append($1, 999, 'm999', '')",
+		"unread(ARRAY[$1], '{0}', 100)", "follow_many(ARRAY[$1, 'r2'], '{0,90}', '{100,100}', '{0,0}')",
 		"append_many(ARRAY[$1, 'r1'], '{1,101}', 'new', '')",
 	} {
 		_, err := r.db.Exec("SELECT msglog_"+call, room)
@@ -88,6 +91,10 @@ func (r sqlRoom) checkRowsRead(statistics, room string, length int) {
 	check("Latest", err)
 	_, err = log.Unread(ctx, map[string]int64{room: int64(length - 100)})
 	check("Unread", err)
+	_, err = log.UnreadUpTo(ctx, map[string]int64{room: 0}, 100)
+	check("UnreadUpTo", err)
+	_, err = log.FollowMany(ctx, []msglog.Follower{{Conversation: room, Reported: time.Now()}, {Conversation: "r2", Cursor: 90, Reported: time.Now()}})
+	check("FollowMany", err)
 	_, err = log.Append(ctx, room, "m999", nil)
 	check("Append", err)
 }

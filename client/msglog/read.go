@@ -78,7 +78,7 @@ func (l *Log) read(ctx context.Context, conversation string, cursor, through int
 		if err != nil {
 			return page, err
 		}
-		if page.Cursor > 0 && !slices.ContainsFunc(rows, func(r row) bool { return r.last >= page.Cursor }) {
+		if isAhead(page.Cursor, rows) {
 			return page, ErrCursorAhead
 		}
 		before := page.Cursor
@@ -111,6 +111,11 @@ func (l *Log) read(ctx context.Context, conversation string, cursor, through int
 			return page, err
 		}
 	}
+}
+
+// isAhead reports whether a cursor is beyond the rows that were selected for it.
+func isAhead(cursor int64, rows []row) bool {
+	return cursor > 0 && !slices.ContainsFunc(rows, func(r row) bool { return r.last >= cursor })
 }
 
 // advance moves consecutive rows into the page, and returns the rest. It stops when the page is

@@ -6,18 +6,39 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"strconv"
 	"time"
 )
 
 // Unread counts the stored messages after each conversation's read position. Unused numbers are not
-// counted. The cost is proportional to the number of unread messages.
+// counted. The cost is proportional to the number of unread messages; see UnreadUpTo.
 func (l *Log) Unread(ctx context.Context, read map[string]int64) (map[string]int64, error) {
 	count := "SELECT column1, (SELECT COUNT(message_id) FROM $T WHERE conversation = column2 AND seq > column3)"
 	if l.cfg.Dialect == PostgreSQL {
-		// The order and the hidden null limit select the primary key; see hideValues.
-		count = "SELECT column1, COUNT(message_id) FROM (SELECT message_id FROM $T WHERE conversation = column2 AND seq > column3 " +
-			"ORDER BY seq LIMIT (SELECT CAST(NULL AS BIGINT))) later"
+		count = "SELECT column1, COUNT(message_id) FROM (" + laterIDs + ") later"
 	}
+	return l.countUnread(ctx, count, read)
+}
+
+// UnreadUpTo is like Unread, but stops counting at limit, which also bounds its cost. For a "99+" badge,
+// pass 100. Each different limit is another statement text, so use few of them.
+func (l *Log) UnreadUpTo(ctx context.Context, read map[string]int64, limit int) (map[string]int64, error) {
+	if limit < 1 {
+		return nil, fmt.Errorf("msglog: counting unread messages: %w", invalid("the limit is %d: want at least 1", limit))
+	}
+	first := "SELECT seq FROM $T WHERE conversation = column2 AND seq > column3 AND " + isMessage + " ORDER BY seq"
+	if l.cfg.Dialect == PostgreSQL {
+		first = "SELECT FROM (" + laterIDs + ") later WHERE message_id IS NOT NULL"
+	}
+	return l.countUnread(ctx, "SELECT column1, COUNT(*) FROM ("+first+" LIMIT "+strconv.Itoa(limit)+") capped", read)
+}
+
+// laterIDs selects the rows after a position on PostgreSQL. The order and the hidden null limit select the
+// primary key; see hideValues.
+const laterIDs = "SELECT message_id FROM $T WHERE conversation = column2 AND seq > column3 ORDER BY seq LIMIT (SELECT CAST(NULL AS BIGINT))"
+
+// countUnread runs a selection of forEach that yields a position's index and its count.
+func (l *Log) countUnread(ctx context.Context, count string, read map[string]int64) (map[string]int64, error) {
 	unread, positions := make(map[string]int64, len(read)), make([]position, 0, len(read))
 	for c, seq := range read {
 		unread[c], positions = 0, append(positions, position{c, seq})

@@ -124,8 +124,11 @@ func (l *Log) retry(ctx context.Context, attempt func() error) error {
 	}
 }
 
+// pause waits longer each time. It grows quickly up to 100 ms, and then slowly, so that a call notices
+// the end of the grace period soon, but a hung writer costs it only a query per second.
 func pause(ctx context.Context, start time.Time) error {
-	if !notify.Pause(ctx, min(time.Millisecond+time.Since(start)/2, 100*time.Millisecond)) {
+	waited := time.Since(start)
+	if !notify.Pause(ctx, min(time.Millisecond+waited/2, max(100*time.Millisecond, waited/8), pauseMax)) {
 		return ctx.Err()
 	}
 	return nil

@@ -111,6 +111,12 @@ func (r room) unread(after, want int64) {
 	if err != nil || len(got) != len(read) || got[r.Name()] != want || got[strings.ToUpper(r.Name())] != 0 {
 		r.Fatalf("unread after %d: got %d of %d conversations, %v; want %d", after, got[r.Name()], len(got), err, want)
 	}
+	for _, limit := range []int{1, 2, 100} {
+		got, err := r.log().UnreadUpTo(r.Context(), read, limit)
+		if err != nil || len(got) != len(read) || got[r.Name()] != min(want, int64(limit)) {
+			r.Fatalf("unread after %d, up to %d: got %d, %v; want %d", after, limit, got[r.Name()], err, want)
+		}
+	}
 }
 
 func (r room) rows() (n int) {

@@ -1,0 +1,162 @@
+package msglog
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+)
+
+// Follower is a reader's place in one conversation, as an argument of FollowMany.
+type Follower struct {
+	Conversation string
+	// Cursor is 0, or the Cursor of a Page.
+	Cursor int64
+	// Issued is a number that seqsvr reported for the conversation, and Reported is when it did. Never
+	// take the number from a device; see Follow.
+	Issued   int64
+	Reported time.Time
+}
+
+// Progress is the result of FollowMany for one Follower.
+type Progress struct {
+	// Page may have no messages although more follow. Followers with the same cursor share their bodies.
+	Page
+	// Waiting reports that an absent number keeps the cursor below Issued. Pause before the next call,
+	// and longer each time.
+	Waiting bool
+	// Err is ErrCursorAhead, or nil. It does not affect the other followers.
+	Err error
+}
+
+// followRows is how many rows of one conversation a query returns. It lets a page pass a long gap.
+const followRows = fenceWidth + 18
+
+// FollowMany is like Follow for many conversations, but it does not wait for a writer. It returns a page
+// for each follower. Repeat it for those whose cursor is below Issued. A Gateway does that for you.
+//
+// On PostgreSQL it reads with one query, and elsewhere with one per 500 conversations. It then voids the
+// numbers that have been absent for Config.Grace, which the next call passes.
+func (l *Log) FollowMany(ctx context.Context, followers []Follower) ([]Progress, error) {
+	for _, f := range followers {
+		if err := l.checkText("conversation", f.Conversation); err != nil {
+			return nil, fmt.Errorf("msglog: %w", err)
+		}
+		if f.Cursor < 0 || f.Issued < 0 || f.Reported.IsZero() {
+			return nil, fmt.Errorf("msglog: %w", invalid("following %q: want a cursor and a number from 0, and the time of its report", f.Conversation))
+		}
+	}
+	scans, err := l.scanMany(ctx, followers)
+	if err == nil {
+		_, err = l.voidOverdue(ctx, scans)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("msglog: following %d conversations: %w", len(followers), err)
+	}
+	all := make([]Progress, len(scans))
+	for i, s := range scans {
+		all[i] = s.Progress
+	}
+	return all, nil
+}
+
+// scan is what one read found for a follower.
+type scan struct {
+	Progress
+	// holes are the absent numbers that a waiting follower has to pass, in ascending order.
+	holes []hole
+}
+
+func (l *Log) scanMany(ctx context.Context, followers []Follower) ([]scan, error) {
+	if err := l.checkTable(ctx); err != nil {
+		return nil, err
+	}
+	// The devices in a group conversation mostly have the same cursor.
+	indexOf := make(map[position]int, len(followers))
+	var positions []position
+	for _, f := range followers {
+		p := position{f.Conversation, f.Cursor}
+		if _, known := indexOf[p]; !known {
+			indexOf[p], positions = len(positions), append(positions, p)
+		}
+	}
+	rows, err := l.rowsOfMany(ctx, positions)
+	if err != nil {
+		return nil, err
+	}
+	scans := make([]scan, len(followers))
+	for i, f := range followers {
+		scans[i] = l.scanOf(f, rows[indexOf[position{f.Conversation, f.Cursor}]])
+	}
+	return scans, nil
+}
+
+func (l *Log) scanOf(f Follower, rows []row) (s scan) {
+	s.Cursor = f.Cursor
+	if isAhead(f.Cursor, rows) {
+		s.Err = ErrCursorAhead
+		return s
+	}
+	mayHaveMore := len(rows) >= followRows && rows[len(rows)-followRows].Seq > f.Cursor
+	rest := s.advance(rows, followRows)
+	s.Waiting = s.Cursor < f.Issued && (len(rest) > 0 || !mayHaveMore)
+	if !s.Waiting {
+		return s
+	}
+	if len(rest) == 0 {
+		s.holes = []hole{{span: span{position{f.Conversation, s.Cursor + 1}, f.Issued}, overdue: f.Reported.Add(l.cfg.Grace), atEnd: true}}
+	}
+	last := s.Cursor
+	for _, r := range rest {
+		if r.Seq-1 > last {
+			h := hole{span: span{position{f.Conversation, last + 1}, last + min(r.Seq-1-last, fenceWidth)}, overdue: r.Time.Add(l.cfg.Grace)}
+			if time.Until(r.Time) > l.cfg.Grace { // A writer's wrong clock must not stop the readers.
+				h.overdue = time.UnixMilli(0)
+			}
+			s.holes = append(s.holes, h)
+		}
+		last = max(last, r.last)
+	}
+	return s
+}
+
+// rowsOfMany is Log.rows for many cursors.
+func (l *Log) rowsOfMany(ctx context.Context, cursors []position) ([][]row, error) {
+	limit, perQuery := strconv.Itoa(followRows), listMax
+	if l.cfg.Dialect == PostgreSQL {
+		limit, perQuery = "(SELECT "+limit+")", max(len(cursors), 1) // see hideValues
+	}
+	const from = " AS body FROM $T WHERE conversation = column2 AND "
+	const columns = "SELECT seq, last_seq, created_ms, message_id, "
+	selection := "SELECT column1, found.* FROM (" +
+		"SELECT * FROM (" + columns + noBody + from + purgeMarker + ") marker UNION ALL " +
+		"SELECT * FROM (" + columns + noBody + from + "seq <= column3 ORDER BY seq DESC LIMIT 1) earlier UNION ALL " +
+		"SELECT * FROM (" + columns + "body" + from + "seq > column3 ORDER BY seq LIMIT " + limit + ") later) found"
+	all := make([][]row, len(cursors))
+	for first := 0; first < len(cursors); first += perQuery {
+		query, args := l.forEach(selection, cursors[first:min(first+perQuery, len(cursors))])
+		err := l.query(ctx, l.db, query, args, func(found *sql.Rows) error {
+			var i int
+			var r row
+			var id sql.NullString
+			var created int64
+			if err := found.Scan(&i, &r.Seq, &r.last, &created, &id, &r.Body); err != nil {
+				return err
+			}
+			r.ID, r.Time = id.String, time.UnixMilli(created)
+			all[first+i] = append(all[first+i], r)
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	for i, rows := range all {
+		slices.SortFunc(rows, func(a, b row) int { return cmp.Compare(a.Seq, b.Seq) })
+		all[i] = slices.CompactFunc(rows, func(a, b row) bool { return a.Seq == b.Seq }) // forEach may repeat a position
+	}
+	return all, nil
+}
