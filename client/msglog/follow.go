@@ -12,6 +12,8 @@ import (
 // cursor reaches issued. Repeat it while the cursor is below issued. After that, no query is needed
 // until the watch reports a higher number.
 //
+// A Gateway does this for many conversations, with few queries.
+//
 // If the number is still absent after Config.Grace, Follow voids it, so that a late writer has to take
 // a new one. Pass only a number that seqsvr reported for this conversation, and never one from a
 // device: appends fail while the counter is below it.

@@ -25,6 +25,8 @@ type counter struct {
 	statements   atomic.Int64
 	texts        sync.Map
 	transactions gauge
+	// failing makes every statement fail.
+	failing atomic.Bool
 }
 
 func (c *counter) Driver() driver.Driver { return c.driver }
@@ -42,6 +44,9 @@ type countedConn struct {
 func (c countedConn) Prepare(query string) (driver.Stmt, error) {
 	c.counter.statements.Add(1)
 	c.counter.texts.Store(query, true)
+	if c.counter.failing.Load() {
+		return nil, errors.New("the database is down")
+	}
 	return c.Conn.Prepare(query)
 }
 

@@ -54,6 +54,13 @@ func Run(t *testing.T, d Database) {
 	t.Run("lists of any length share few statement texts", d.statementTexts)
 	t.Run("void attempts take a part of the pool", d.blockedInboxes)
 	t.Run("the connection keeps its lock wait", d.lockWaitIsRestored)
+	t.Run("one query follows many conversations", d.followMany)
+	t.Run("a gateway delivers in order and falls idle", d.gatewayDelivers)
+	t.Run("a gateway outlasts database failures", d.gatewayOutlastsFailures)
+	t.Run("a gateway delivers once as devices come and go", d.gatewayUnderChurn)
+	t.Run("a gateway holds little for a slow device", d.slowDevice)
+	t.Run("a gateway pushes to a group with few queries", d.pushTakesFewQueries)
+	t.Run("a gateway waits cheaply for a hung fan-out", d.hungFanOut)
 	for name, test := range cases {
 		t.Run(name, func(t *testing.T) {
 			test(room{t, db, msglog.Config{Dialect: d.Dialect, Grace: 20 * time.Millisecond}})

@@ -1,0 +1,331 @@
+package msglog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/notify"
+)
+
+// ErrRemoved means that a Subscription was removed, or that its Gateway was closed.
+var ErrRemoved = errors.New("the subscription has ended")
+
+// unreadMax is the number of messages that a device may leave untaken before the Gateway stops reading
+// for it. The read that reaches it can add up to followRows more.
+const unreadMax = 100
+
+// Gateway pushes the messages of many conversations to their online devices. It watches their counters
+// with one watch, and reads all conversations that have changed with one query. While none changes, it
+// makes no query. It waits for slow writers and voids abandoned numbers, and neither delays the other
+// conversations. It uses up to three connections of the pool.
+//
+// Use one Gateway per Log and process. It is safe for concurrent use.
+type Gateway struct {
+	log     *Log
+	onError func(error)
+	started time.Time
+	ctx     context.Context
+	stop    context.CancelFunc
+	running sync.WaitGroup
+	// changed wakes dispatch.
+	changed chan struct{}
+
+	// membership keeps the watch's keys equal to those of rooms. It is taken before mu, which the watch's
+	// updates need.
+	membership sync.Mutex
+	watch      *client.KeyWatch
+
+	mu    sync.Mutex // guards the fields below, and those of every room, batch and Subscription
+	rooms map[string]*room
+	// batches are waiting for their query. fresh is the one that new reports join, or nil.
+	batches                      []*batch
+	fresh                        *batch
+	freshSince                   time.Time
+	freeReadSlots, freeVoidSlots int
+	newestsTurn                  bool
+	complained                   time.Time
+}
+
+// room is a conversation that has subscriptions.
+type room struct {
+	name string
+	subs map[*Subscription]struct{}
+	// issued is the highest number that seqsvr has reported. reported is zero before the first report.
+	issued   int64
+	reported time.Time
+}
+
+// Subscription is one device's place in one conversation.
+type Subscription struct {
+	gateway *Gateway
+	room    *room
+	// ready wakes Next.
+	ready chan struct{}
+
+	// cursor is how far the Gateway has read. unread holds what Next has not returned yet, and taken is the
+	// cursor before that.
+	cursor int64
+	taken  int64
+	unread Page
+	err    error
+	// checked is set once a read has shown that the cursor is valid.
+	checked bool
+
+	// batch is the one that the subscription waits in, or nil. since is when it last joined the fresh one.
+	batch *batch
+	since time.Time
+	// reading is set during its query, and again if a number was reported meanwhile.
+	reading, again bool
+	// blocked is set if the last read stopped at an absent number that has a later row.
+	blocked bool
+	// voidAfter is the time before which it does not try again to void a number.
+	voidAfter time.Time
+}
+
+// NewGateway starts a Gateway, which watches the counters of Config.Space through c. It runs until Close.
+//
+// The Gateway outlasts failures of the database and of seqsvr, and then catches up. It reports them to
+// onError, at most once a second. That function may be nil, and must not block or call Close.
+func (l *Log) NewGateway(ctx context.Context, c *client.Client, onError func(error)) (*Gateway, error) {
+	if err := l.checkTable(ctx); err != nil {
+		return nil, fmt.Errorf("msglog: %w", err)
+	}
+	g := &Gateway{
+		log: l, onError: onError, started: time.Now(), changed: make(chan struct{}, 1), rooms: map[string]*room{},
+		freeReadSlots: readsMax, freeVoidSlots: 1,
+	}
+	g.ctx, g.stop = context.WithCancel(context.WithoutCancel(ctx))
+	g.watch = c.NewWatch()
+	g.running.Go(g.listen)
+	g.running.Go(g.dispatch)
+	return g, nil
+}
+
+// Close ends all subscriptions, and waits for the Gateway's queries.
+func (g *Gateway) Close() {
+	g.end(ErrRemoved)
+	g.watch.Close()
+	g.running.Wait()
+}
+
+// end stops the Gateway. Its subscriptions fail with the given error.
+func (g *Gateway) end(why error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.stop()
+	for _, r := range g.rooms {
+		for s := range r.subs {
+			s.fail(why)
+		}
+	}
+}
+
+// Add subscribes a device to the messages after its cursor, which is 0 or the Cursor of a Page. It does
+// not block. A conversation can have any number of subscriptions. Call Remove on each, also after an error.
+func (g *Gateway) Add(conversation string, cursor int64) (*Subscription, error) {
+	if err := g.log.checkText("conversation", conversation); err != nil {
+		return nil, fmt.Errorf("msglog: %w", err)
+	}
+	if cursor < 0 {
+		return nil, fmt.Errorf("msglog: %w", invalid("the cursor of %q is %d: want 0 or the cursor of a page", conversation, cursor))
+	}
+	g.membership.Lock()
+	defer g.membership.Unlock()
+	g.mu.Lock()
+	if g.ctx.Err() != nil {
+		g.mu.Unlock()
+		return nil, fmt.Errorf("msglog: the gateway is closed: %w", ErrRemoved)
+	}
+	r, watched := g.rooms[conversation]
+	if !watched {
+		r = &room{name: conversation, subs: map[*Subscription]struct{}{}}
+		g.rooms[conversation] = r
+	}
+	s := &Subscription{gateway: g, room: r, ready: make(chan struct{}, 1), cursor: cursor, taken: cursor}
+	r.subs[s] = struct{}{}
+	g.readSoon(s)
+	g.mu.Unlock()
+	if watched {
+		return s, nil
+	}
+	if err := g.watch.Add(g.key(r)); err != nil {
+		g.forget(s)
+		return nil, fmt.Errorf("msglog: watching %q: %w", conversation, err)
+	}
+	return s, nil
+}
+
+func (g *Gateway) key(r *room) client.Key { return client.In(g.log.cfg.Space, r.name) }
+
+// Remove ends the subscription, and discards the messages that Next has not returned. It may be called
+// more than once.
+func (s *Subscription) Remove() {
+	g := s.gateway
+	g.membership.Lock()
+	defer g.membership.Unlock()
+	if wasLast := g.forget(s); wasLast {
+		g.watch.Remove(g.key(s.room))
+	}
+}
+
+// forget takes a subscription out of its room, and drops the room with its last one.
+func (g *Gateway) forget(s *Subscription) (wasLast bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if _, present := s.room.subs[s]; !present {
+		return false
+	}
+	s.fail(ErrRemoved)
+	delete(s.room.subs, s)
+	if len(s.room.subs) > 0 || g.rooms[s.room.name] != s.room { // See refuse.
+		return false
+	}
+	delete(g.rooms, s.room.name)
+	return true
+}
+
+// Next waits for the next messages. It returns each message once, in ascending order. A page has messages,
+// or else reports a purge. Give its Cursor to the device, for the Add after it reconnects. Other
+// subscriptions may share the messages' bodies, so do not modify them.
+//
+// Call Next from the device's own goroutine. If the device is slow, the Gateway keeps at most 150 messages
+// for it, and reads the rest when it has taken them.
+//
+// After an error of ctx, Next may be called again. Other errors are final: ErrRemoved, ErrCursorAhead,
+// client.ErrClosed, or seqsvr's refusal of the key, such as client.ErrUnauthorized.
+func (s *Subscription) Next(ctx context.Context) (Page, error) {
+	for {
+		page, err := s.take()
+		if err != nil {
+			notify.Ring(s.ready) // for any other caller
+			return Page{}, fmt.Errorf("msglog: following %q: %w", s.room.name, err)
+		}
+		if len(page.Messages) > 0 || page.Purged {
+			return page, nil
+		}
+		select {
+		case <-s.ready:
+		case <-ctx.Done():
+			return Page{}, ctx.Err()
+		}
+	}
+}
+
+// Cursor returns the cursor after the messages that Next has returned. Unlike that of the last page, it
+// also passes the numbers that were voided since. It stays valid after Remove.
+func (s *Subscription) Cursor() int64 {
+	s.gateway.mu.Lock()
+	defer s.gateway.mu.Unlock()
+	return s.taken
+}
+
+func (s *Subscription) take() (Page, error) {
+	s.gateway.mu.Lock()
+	defer s.gateway.mu.Unlock()
+	page := s.unread
+	s.unread, s.taken = Page{}, max(s.taken, page.Cursor)
+	if len(page.Messages) >= unreadMax {
+		s.gateway.readSoon(s)
+	}
+	return page, s.err
+}
+
+// behind reports whether the Gateway has to read for the subscription. A cursor above the reported number
+// is read once, because it is either newer than the report or invalid.
+func (s *Subscription) behind() bool {
+	r := s.room
+	if s.err != nil || r.reported.IsZero() || len(s.unread.Messages) >= unreadMax {
+		return false
+	}
+	return s.cursor < r.issued || (s.cursor > r.issued && !s.checked)
+}
+
+func (s *Subscription) receive(p Progress) {
+	if p.Err != nil {
+		s.fail(p.Err)
+	}
+	if s.err != nil {
+		return
+	}
+	s.cursor, s.checked = p.Cursor, true
+	s.unread = Page{Messages: append(s.unread.Messages, p.Messages...), Cursor: p.Cursor, Purged: s.unread.Purged || p.Purged}
+	if len(s.unread.Messages) > 0 || s.unread.Purged {
+		notify.Ring(s.ready)
+	} else {
+		s.taken = p.Cursor
+	}
+}
+
+func (s *Subscription) fail(why error) {
+	if s.err == nil {
+		s.err, s.unread, s.batch = why, Page{}, nil
+		notify.Ring(s.ready)
+	}
+}
+
+// listen handles the updates of the watch, until the Gateway or the SDK client is closed.
+func (g *Gateway) listen() {
+	for {
+		news, err := g.watch.Next(g.ctx)
+		if err != nil {
+			g.end(err)
+			return
+		}
+		g.report(news.Readings)
+		for _, f := range news.Refused {
+			g.refuse(f)
+		}
+		if len(news.Unwatched) > 0 {
+			g.complain(fmt.Errorf("msglog: %d conversations are not being watched: %w", len(news.Unwatched), news.Unwatched[0].Err))
+		}
+	}
+}
+
+// refuse fails the subscriptions of a key that seqsvr refuses. It drops their room at once, so that the
+// next Add watches the key anew.
+func (g *Gateway) refuse(f client.KeyFailure) {
+	g.membership.Lock()
+	defer g.membership.Unlock()
+	g.watch.Remove(f.Key)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if r := g.rooms[f.Key.Text()]; r != nil {
+		delete(g.rooms, r.name)
+		for s := range r.subs {
+			s.fail(f.Err)
+		}
+	}
+}
+
+func (g *Gateway) report(readings []client.Reading) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	now := time.Now()
+	for _, reading := range readings {
+		r := g.rooms[reading.Key.Text()]
+		if r == nil || (reading.Current <= r.issued && !r.reported.IsZero()) {
+			continue
+		}
+		r.issued, r.reported = reading.Current, now
+		for s := range r.subs {
+			g.readSoon(s)
+		}
+	}
+}
+
+// complain passes an error to onError, unless that was called within the last second.
+func (g *Gateway) complain(err error) {
+	g.mu.Lock()
+	due := g.onError != nil && g.ctx.Err() == nil && time.Since(g.complained) >= time.Second
+	if due {
+		g.complained = time.Now()
+	}
+	g.mu.Unlock()
+	if due {
+		g.onError(err)
+	}
+}

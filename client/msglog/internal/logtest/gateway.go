@@ -1,0 +1,374 @@
+package logtest
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/client/clienttest"
+	"github.com/seqsvr/seqsvr/client/msglog"
+	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+)
+
+// gateway is a msglog.Gateway whose statements are counted, with a writer that has a pool of its own. Its
+// conversations are named after its test.
+type gateway struct {
+	*testing.T
+	*msglog.Gateway
+	ctx     context.Context
+	counted *counter
+	errors  atomic.Int64
+	db      *sql.DB
+	cluster *clienttest.Cluster
+	numbers *client.Client
+	writer  *msglog.Log
+}
+
+func (d Database) startGateway(t *testing.T, grace time.Duration) *gateway {
+	ctx, cancel := context.WithTimeout(t.Context(), Timeout)
+	t.Cleanup(cancel)
+	g := &gateway{T: t, ctx: ctx, counted: &counter{driver: d.Open(t).Driver(), source: d.Source}, db: d.Open(t), cluster: clienttest.Start(t, 1)}
+	g.numbers = g.cluster.Client(t, client.WithBudget(Timeout))
+	g.writer = d.newLog(t, g.db, g.numbers, grace)
+	db := sql.OpenDB(g.counted)
+	t.Cleanup(func() { db.Close() })
+	var err error
+	g.Gateway, err = d.newLog(t, db, nil, grace).NewGateway(ctx, g.numbers, func(error) { g.errors.Add(1) })
+	must(t, err)
+	t.Cleanup(g.Close)
+	return g
+}
+
+func (g *gateway) room(name any) string { return fmt.Sprint(g.Name()[len(g.Name())-24:], name) }
+
+func (g *gateway) add(name any, cursor int64) *msglog.Subscription {
+	s, err := g.Add(g.room(name), cursor)
+	must(g, err)
+	return s
+}
+
+func (g *gateway) append(name any, id string) {
+	_, err := g.writer.Append(g.ctx, g.room(name), id, nil)
+	must(g, err)
+}
+
+// abandon takes numbers, as a writer that then dies.
+func (g *gateway) abandon(name any, n int64) {
+	_, err := g.numbers.AllocN(g.ctx, client.Name("conv", g.room(name)), n)
+	must(g, err)
+}
+
+// expect takes as many messages as want has.
+func (g *gateway) expect(s *msglog.Subscription, want string) {
+	g.Helper()
+	var got []string
+	for len(got) < len(strings.Fields(want)) {
+		page, err := s.Next(g.ctx)
+		must(g, err)
+		if page.Purged {
+			got = append(got, "purged")
+		}
+		got = append(got, strings.Fields(labels(page))...)
+	}
+	if strings.Join(got, " ") != want {
+		g.Fatalf("got %q, want %q", got, want)
+	}
+}
+
+func (g *gateway) awaitCursor(s *msglog.Subscription, want int64) {
+	g.Helper()
+	testenv.Eventually(g, Timeout, fmt.Sprint("the cursor ", want), func() bool { return s.Cursor() == want })
+}
+
+func (g *gateway) expectIdle() {
+	g.Helper()
+	before := g.counted.statements.Load()
+	notify.Pause(g.ctx, 100*time.Millisecond)
+	if n := g.counted.statements.Load() - before; n > 0 {
+		g.Errorf("an idle gateway made %d statements", n)
+	}
+}
+
+// join subscribes the members of a group, and waits until the watch has reported on them.
+func (g *gateway) join(members int) (subs []*msglog.Subscription) {
+	for i := range members {
+		subs = append(subs, g.add(i, 0))
+	}
+	last := g.add("last", 0)
+	g.append("last", "a")
+	g.expect(last, "1:a")
+	return subs
+}
+
+// beginFanOut takes the next number of each member, and inserts a message under it without a commit.
+func (g *gateway) beginFanOut(members int, id string) *sql.Tx {
+	requests, rows := make([]client.Request, members), make([]string, members)
+	for i := range requests {
+		requests[i] = client.Request{Key: client.Name("conv", g.room(i)), N: 1}
+	}
+	numbers, err := g.numbers.AllocMany(g.ctx, requests)
+	must(g, err)
+	for i, n := range numbers {
+		rows[i] = fmt.Sprintf("('%s', %d, %[2]d, %d, '%s')", g.room(i), n.First, time.Now().UnixMilli(), id)
+	}
+	tx, err := g.db.BeginTx(g.ctx, nil)
+	must(g, err)
+	_, err = tx.Exec("INSERT INTO messages (conversation, seq, last_seq, created_ms, message_id) VALUES " + strings.Join(rows, ", "))
+	must(g, err)
+	return tx
+}
+
+func (d Database) gatewayDelivers(t *testing.T) {
+	g := d.startGateway(t, 20*time.Millisecond)
+	g.append("room", "a")
+	phone, laptop := g.add("room", 0), g.add("room", 1)
+	g.expect(phone, "1:a")
+	g.append("room", "b")
+	g.abandon("room", 2)
+	g.append("room", "c")
+	g.expect(phone, "2:b 5:c")
+	g.expect(laptop, "2:b 5:c")
+
+	// It passes abandoned numbers at the end, so that it can fall idle.
+	cursor := int64(5)
+	for _, n := range []int64{1, 32, 33, 10_000} {
+		g.abandon("room", n)
+		cursor += n
+		g.awaitCursor(phone, cursor)
+		late := script{cursor - n + 1, cursor - n/2, cursor}
+		if got, err := d.newLog(t, g.db, &late, 0).Append(g.ctx, g.room("room"), "late", nil); err == nil {
+			t.Fatalf("a late writer stored %+v among %d voided numbers", got, n)
+		}
+	}
+	g.awaitCursor(laptop, cursor)
+	g.expectIdle()
+
+	phone.Remove()
+	phone.Remove()
+	g.append("room", "d")
+	last := fmt.Sprint(cursor+1, ":d")
+	g.expect(laptop, last)
+	laptop.Remove()
+	g.expect(g.add("room", phone.Cursor()), last)
+	must(t, g.writer.Purge(g.ctx, g.room("room"), 5))
+	g.expect(g.add("room", 1), "purged "+last)
+
+	ahead, open := g.add("room", cursor+2), g.add("quiet", 0)
+	if _, err := ahead.Next(g.ctx); !errors.Is(err, msglog.ErrCursorAhead) {
+		t.Errorf("a cursor beyond the end: %v", err)
+	}
+	for name, cursor := range map[string]int64{"": 0, "negative": -1, strings.Repeat("x", 200): 0} {
+		if _, err := g.Add(name, cursor); !errors.Is(err, client.ErrInvalidArgument) {
+			t.Errorf("adding %q at %d: %v", name, cursor, err)
+		}
+	}
+	g.Close()
+	for _, s := range []*msglog.Subscription{phone, open} {
+		if _, err := s.Next(g.ctx); !errors.Is(err, msglog.ErrRemoved) {
+			t.Errorf("an ended subscription: %v", err)
+		}
+	}
+	if _, err := g.Add("room", 0); err == nil {
+		t.Error("a closed gateway accepted a subscription")
+	}
+}
+
+func (d Database) gatewayOutlastsFailures(t *testing.T) {
+	g := d.startGateway(t, time.Hour)
+	s := g.add("room", 0)
+	g.counted.failing.Store(true)
+	g.append("room", "a")
+	testenv.Eventually(t, Timeout, "an error", func() bool { return g.errors.Load() > 0 })
+	g.counted.failing.Store(false)
+	g.expect(s, "1:a")
+
+	// A refused key fails only its own subscriptions, and can be added again.
+	secret := client.Name("conv", g.room("secret"))
+	g.cluster.Fail(secret, client.KindUnauthorized)
+	refused := g.add("secret", 0)
+	if _, err := refused.Next(g.ctx); !errors.Is(err, client.ErrUnauthorized) {
+		t.Errorf("a refused key: %v", err)
+	}
+	g.cluster.Heal(secret)
+	allowed := g.add("secret", 0)
+	refused.Remove()
+	g.append("secret", "a")
+	g.expect(allowed, "1:a")
+
+	must(t, g.numbers.Close())
+	if _, err := s.Next(g.ctx); !errors.Is(err, client.ErrClosed) {
+		t.Errorf("after the SDK client was closed: %v", err)
+	}
+}
+
+func (d Database) slowDevice(t *testing.T) {
+	const messages = 400
+	g := d.startGateway(t, time.Hour)
+	slow, fast := g.add("room", 0), g.add("room", 0)
+	var want, rows []string
+	for n := 1; n <= messages; n++ {
+		want, rows = append(want, fmt.Sprint(n, ":", n)), append(rows, fmt.Sprintf("('%s', %d, %[2]d, 0, '%[2]d')", g.room("room"), n))
+	}
+	_, err := g.db.Exec("INSERT INTO messages (conversation, seq, last_seq, created_ms, message_id) VALUES " + strings.Join(rows, ", "))
+	must(t, err)
+	g.abandon("room", messages)
+	g.expect(fast, strings.Join(want, " "))
+	if cursor := slow.Cursor(); cursor != 0 {
+		t.Errorf("a device that has taken nothing has the cursor %d", cursor)
+	}
+	page, err := slow.Next(g.ctx)
+	if err != nil || len(page.Messages) > 150 {
+		t.Fatalf("the gateway kept %d messages for a slow device, %v", len(page.Messages), err)
+	}
+	g.expect(slow, strings.Join(want[len(page.Messages):], " "))
+}
+
+// groupSize is the most conversations that one query reads.
+func (d Database) groupSize() int {
+	if d.Dialect == msglog.PostgreSQL {
+		return 2000
+	}
+	return 500
+}
+
+func (d Database) pushTakesFewQueries(t *testing.T) {
+	g := d.startGateway(t, time.Hour)
+	subs := g.join(d.groupSize())
+	g.counted.statements.Store(0)
+	must(t, g.beginFanOut(len(subs), "a").Commit())
+	for _, s := range subs {
+		g.expect(s, "1:a")
+	}
+	if n := g.counted.statements.Load(); n > 10 {
+		t.Errorf("a push to %d inboxes took %d queries", len(subs), n)
+	}
+	g.expectIdle()
+}
+
+func (d Database) hungFanOut(t *testing.T) {
+	if d.Dialect == msglog.SQLite {
+		return // A hung writer holds its only write lock.
+	}
+	g := d.startGateway(t, 200*time.Millisecond)
+	subs, other := g.join(d.groupSize()), g.add("other", 0)
+	hung := g.beginFanOut(len(subs), "a")
+	testenv.Eventually(t, Timeout, "an attempt to void", func() bool { return g.counted.transactions.begun() > 0 })
+	began := time.Now()
+	g.counted.statements.Store(0)
+
+	// The abandoned number of another conversation is voided although nearly all others are locked.
+	g.abandon("other", 1)
+	g.append("other", "b")
+	g.expect(other, "2:b")
+	// A turn has one query, and up to 10 attempts of up to 6 statements. There is one turn a second, and the other
+	// conversation may add some.
+	if n, most := g.counted.statements.Load(), int64(61*(3+time.Since(began).Seconds())); n > most {
+		t.Errorf("%d statements behind a fan-out to %d members, want at most %d", n, len(subs), most)
+	}
+	must(t, hung.Commit())
+	for _, s := range subs {
+		g.expect(s, "1:a")
+	}
+}
+
+// Devices join and leave while writers append, and some of them die.
+func (d Database) gatewayUnderChurn(t *testing.T) {
+	const rooms, messages = 4, 25
+	g := d.startGateway(t, 20*time.Millisecond)
+	var running sync.WaitGroup
+	defer running.Wait()
+	for room := range rooms {
+		running.Go(func() {
+			rng := testenv.Rand(uint64(room), 1)
+			for n := range messages {
+				var err error
+				if rng.IntN(5) == 0 {
+					_, err = g.numbers.Alloc(g.ctx, client.Name("conv", g.room(room)))
+				}
+				if _, appendErr := g.writer.Append(g.ctx, g.room(room), fmt.Sprint(n), nil); errors.Join(err, appendErr) != nil {
+					t.Error(err, appendErr)
+				}
+			}
+		})
+		for range 3 {
+			running.Go(func() {
+				for next, cursor := 0, int64(0); next < messages; {
+					s, err := g.Add(g.room(room), cursor)
+					if err != nil {
+						t.Error(err)
+						return
+					}
+					page, err := s.Next(g.ctx)
+					s.Remove()
+					if err != nil {
+						t.Error(err)
+						return
+					}
+					for _, m := range page.Messages {
+						if m.ID != fmt.Sprint(next) {
+							t.Errorf("room %d: got %q, want %d", room, m.ID, next)
+						}
+						next++
+					}
+					cursor = s.Cursor()
+				}
+			})
+		}
+	}
+}
+
+func (d Database) followMany(t *testing.T) {
+	g := d.startGateway(t, time.Hour)
+	g.append("a", "1")
+	g.append("a", "2")
+	g.abandon("b", 1)
+	g.append("b", "2")
+	now, long := time.Now(), time.Now().Add(-2*time.Hour)
+	followers := []msglog.Follower{
+		{Conversation: g.room("a"), Issued: 2, Reported: now}, {Conversation: g.room("a"), Cursor: 1, Issued: 3, Reported: now},
+		{Conversation: g.room("a"), Cursor: 3, Issued: 9, Reported: long}, {Conversation: g.room("b"), Issued: 2, Reported: now},
+		{Conversation: g.room("c"), Issued: 3, Reported: long},
+	}
+	for _, last := range []string{"[] 0 true <nil>", "[] 3 false <nil>"} {
+		all, err := g.writer.FollowMany(g.ctx, followers)
+		must(t, err)
+		for i, want := range []string{"[1:1 2:2] 2 false <nil>", "[2:2] 2 true <nil>", "[] 3 false " + msglog.ErrCursorAhead.Error(), "[] 0 true <nil>", last} {
+			if got := fmt.Sprintf("[%s] %d %t %v", labels(all[i].Page), all[i].Cursor, all[i].Waiting, all[i].Err); got != want {
+				t.Errorf("%+v: got %q, want %q", followers[i], got, want)
+			}
+		}
+	}
+	if _, err := g.writer.FollowMany(g.ctx, []msglog.Follower{{Conversation: "a", Issued: 1}}); !errors.Is(err, client.ErrInvalidArgument) {
+		t.Errorf("without the time of the report: %v", err)
+	}
+	if d.Dialect == msglog.SQLite {
+		return
+	}
+
+	// One number is locked among many that are abandoned.
+	hung := g.beginFanOut(1, "hung")
+	defer func() { _ = hung.Rollback() }()
+	followers = nil
+	for i := range 200 {
+		followers = append(followers, msglog.Follower{Conversation: g.room(i), Issued: 1, Reported: long})
+	}
+	var all []msglog.Progress
+	for range 3 {
+		var err error
+		all, err = g.writer.FollowMany(g.ctx, followers)
+		must(t, err)
+	}
+	for i, p := range all {
+		if p.Waiting != (i == 0) {
+			t.Fatalf("member %d: %+v", i, p)
+		}
+	}
+}
