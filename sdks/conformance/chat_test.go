@@ -25,14 +25,11 @@ import (
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
-// TestChat has each language's chat example, and the Go package, write and read one room.
+// TestChat has each language's chat example, and the Go package, write and read one room. They all
+// reach PostgreSQL through PgBouncer.
 func TestChat(t *testing.T) {
 	c := startCluster(t, currentBinaries(t), 3)
-	_, port, _ := net.SplitHostPort(testenv.FreeAddr(t))
-	t.Setenv("PGPORT", port)
-	db, err := sql.Open("postgres", testdb.PostgreSQL(t, "postgres", "fsync=off", "listen_addresses=127.0.0.1"))
-	must(t, err)
-	t.Cleanup(func() { db.Close() })
+	db, port := startChatDatabase(t, "fsync=off")
 	functions, err := os.ReadFile("../../client/msglog/postgresql.sql")
 	must(t, err)
 	start := func(t *testing.T, functions, space string, languages []string) *chat {
@@ -66,19 +63,51 @@ func TestChat(t *testing.T) {
 		must(t, err)
 		testGateway(&chat{t: t, cluster: c, numbers: c.goSDK(), db: db, port: port, space: "uid", room: "1"})
 	})
+	for _, language := range languages() {
+		t.Run("FanOut/"+language, func(t *testing.T) {
+			_, err := db.Exec("DROP TABLE IF EXISTS messages;" + string(functions))
+			must(t, err)
+			testExampleFanOut(&chat{t: t, cluster: c, numbers: c.goSDK(), db: db, port: port, space: exact}, language)
+		})
+	}
 	t.Run("FailsWithoutTheFence", func(t *testing.T) {
-		const fence = "blocked := following.seq - 1 > reached;"
+		const fence = "min(previous) FILTER (WHERE seq - 1 > previous)"
 		if !strings.Contains(string(functions), fence) {
 			t.Fatalf("the functions lack %q", fence)
 		}
 		// On a slow machine, the readers would otherwise void the number before a later message exists.
 		const patient = "CREATE OR REPLACE FUNCTION msglog_grace_ms() RETURNS integer LANGUAGE sql AS 'SELECT 3600000'"
-		r := start(t, strings.Replace(string(functions), fence, "", 1)+patient, exact, languages())
+		r := start(t, strings.Replace(string(functions), fence, "NULL::bigint", 1)+patient, exact, languages())
 		r.delayWriter(0, func() {})
 		if wrong := r.wrongReaders(); len(wrong) != len(r.readers) {
 			t.Errorf("only %d of %d readers missed the late message", len(wrong), len(r.readers))
 		}
 	})
+}
+
+// startChatDatabase returns a direct connection to PostgreSQL, and the port of a PgBouncer in front of it.
+func startChatDatabase(t *testing.T, settings ...string) (db *sql.DB, poolerPort string) {
+	_, port, _ := net.SplitHostPort(testenv.FreeAddr(t))
+	t.Setenv("PGPORT", port)
+	settings = append(settings, "listen_addresses=127.0.0.1", "shared_preload_libraries=pg_stat_statements", "pg_stat_statements.track_planning=on")
+	db, err := sql.Open("postgres", testdb.PostgreSQL(t, "postgres", settings...))
+	must(t, err)
+	t.Cleanup(func() { db.Close() })
+	_, err = db.Exec("CREATE EXTENSION pg_stat_statements")
+	must(t, err)
+	return db, testdb.PgBouncer(t, "postgres", port)
+}
+
+// queryCost returns the number and the database time of the statements since resetCosts that contain a text.
+func (r *chat) queryCost(text string) (calls int, took time.Duration) {
+	must(r.t, r.db.QueryRow(`SELECT coalesce(sum(calls), 0), coalesce(sum(total_plan_time + total_exec_time) * 1e6, 0)::bigint
+		FROM pg_stat_statements WHERE strpos(query, $1) > 0`, text).Scan(&calls, &took))
+	return calls, took
+}
+
+func (r *chat) resetCosts() {
+	_, err := r.db.Exec("SELECT pg_stat_statements_reset()")
+	must(r.t, err)
 }
 
 // chat is a room with a writer and a reader in each language.
@@ -114,6 +143,10 @@ func (p *chatter) printed() []string {
 }
 
 func (r *chat) start(language, command string) *chatter {
+	return r.startIn(language, command, []string{r.room})
+}
+
+func (r *chat) startIn(language, command string, rooms []string) *chatter {
 	args := map[string][]string{
 		"go":     {os.Args[0], goChatArgument},
 		"node":   {"node", "../node/examples/chat.mjs"},
@@ -123,7 +156,7 @@ func (r *chat) start(language, command string) *chatter {
 	}[language]
 	p := &chatter{language: language, relay: startRelayTo(r.t, "127.0.0.1", r.port)}
 	_, port, _ := net.SplitHostPort(p.relay.addr)
-	p.cmd = exec.Command(args[0], append(args[1:], command, r.space, r.room)...)
+	p.cmd = exec.Command(args[0], slices.Concat(args[1:], []string{command, r.space}, rooms)...)
 	p.cmd.Env = slices.Concat(os.Environ(), r.cluster.appEnv(), []string{
 		"SEQ_SERVER=" + strings.Join(r.cluster.addrs(), ","), "PYTHONPATH=../python/src",
 		"PGHOST=127.0.0.1", "PGPORT=" + port, "PGUSER=test", "PGDATABASE=postgres", "JDBC_URL=jdbc:postgresql://" + p.relay.addr + "/postgres?user=test",
@@ -297,7 +330,7 @@ func (r *chat) wrongReaders() (wrong []string) {
 		}
 	}
 	for _, p := range r.readers {
-		if got := p.printed(); !slices.Equal(got, stored) {
+		if got := p.printed(); !slices.EqualFunc(got, stored, func(line, message string) bool { return line == r.room+" "+message }) {
 			wrong = append(wrong, fmt.Sprintf("the %s reader got %d messages that differ from the %d stored ones", p.language, len(got), len(stored)))
 		}
 	}

@@ -6,7 +6,9 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"math"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -71,6 +73,76 @@ func testGateway(r *chat) {
 	resume()
 	r.awaitWriter(w)
 	g.awaitIdle(fmt.Sprintf("a late fan-out across %d gaps", gaps), append(want, fmt.Sprint("m", r.messages)))
+}
+
+// testExampleFanOut has a language's example send to many inboxes, and follow them.
+func testExampleFanOut(r *chat, language string) {
+	const members, follow = 2000, "msglog_follow_many"
+	var rooms []string
+	for i := range members {
+		rooms = append(rooms, fmt.Sprint(language, i))
+	}
+	r.room = rooms[0]
+	reader, writer := r.startIn(language, "follow", append(rooms, language)), r.startIn(language, "send", rooms)
+	other := r.startIn("go", "send", []string{language})
+	lines := 0
+	send := func(w *chatter, copies int) {
+		text := r.send(w)
+		lines += copies
+		testenv.Eventually(r.t, patience, "the push of "+text, func() bool { return len(reader.printed()) >= lines })
+		pushed := map[string]bool{}
+		for _, line := range reader.printed()[lines-copies:] {
+			if room, _, _ := strings.Cut(line, " "); strings.HasSuffix(line, text) {
+				pushed[room] = true
+			}
+		}
+		if len(pushed) != copies || len(reader.printed()) != lines {
+			r.t.Fatalf("%q reached %d of %d inboxes, and %d of %d lines are printed", text, len(pushed), copies, len(reader.printed()), lines)
+		}
+	}
+	send(writer, members)
+	// The writer's speed decides how often the reader looks in vain, so a stall of the machine must not count.
+	fewest := math.MaxInt
+	for try := 0; try < 5 && fewest > 10; try++ {
+		r.resetCosts()
+		send(writer, members)
+		queries, pushing := r.queryCost(follow)
+		_, storing := r.queryCost("msglog_append_many")
+		r.t.Logf("a push to %d inboxes took %d queries and %v, and storing took %v", members, queries, pushing, storing)
+		fewest = min(fewest, queries)
+	}
+	if fewest > 10 {
+		r.t.Errorf("a push took at least %d queries", fewest)
+	}
+
+	var requests []client.Request
+	for _, room := range rooms {
+		requests = append(requests, client.Request{Key: client.In(r.space, room), N: 1})
+	}
+	results, err := r.numbers.AllocMany(r.t.Context(), requests)
+	must(r.t, err)
+	var numbers []int64
+	for _, result := range results {
+		numbers = append(numbers, result.First)
+	}
+	hung, err := r.db.Begin()
+	must(r.t, err)
+	defer hung.Rollback()
+	_, err = hung.Exec("SELECT msglog_append_many($1, $2, 'hung', '')", pq.Array(rooms), pq.Array(numbers))
+	must(r.t, err)
+	send(other, 1)
+	time.Sleep(2 * time.Second) // until the pauses have grown
+	r.resetCosts()
+	began := time.Now()
+	time.Sleep(2 * time.Second)
+	send(other, 1)
+	queries, _ := r.queryCost(follow)
+	r.t.Logf("%d queries in %v behind a hung fan-out", queries, time.Since(began))
+	if most := 8 + int(2*time.Since(began).Seconds()); queries > most {
+		r.t.Errorf("want at most %d", most)
+	}
+	must(r.t, hung.Rollback())
+	send(writer, members)
 }
 
 // fanOut stores a message in all inboxes with the SQL function.

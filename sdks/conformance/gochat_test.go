@@ -23,7 +23,7 @@ const goChatArgument = "chat"
 // goChat does with the Go package what the other languages' examples do with the SQL functions.
 func goChat(command, space, room string) error {
 	ctx := context.Background()
-	db, err := sql.Open("postgres", "sslmode=disable")
+	db, err := sql.Open("postgres", "sslmode=disable binary_parameters=yes") // the latter for PgBouncer
 	if err != nil {
 		return err
 	}
@@ -40,10 +40,17 @@ func goChat(command, space, room string) error {
 		return err
 	}
 	if command == "follow" {
-		return goFollow(ctx, numbers, log, space, room)
+		return goFollow(ctx, numbers, log, room)
 	}
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		id, text, _ := strings.Cut(lines.Text(), " ")
+		if command == "groups" {
+			if err := sendToGroup(ctx, log, id, text); err != nil {
+				return err
+			}
+			fmt.Println(id)
+			continue
+		}
 		if command == "fan-out" {
 			if err := fanOut(ctx, db, numbers, id); err != nil {
 				return err
@@ -60,24 +67,22 @@ func goChat(command, space, room string) error {
 	return io.EOF
 }
 
-func goFollow(ctx context.Context, numbers *client.Client, log *msglog.Log, space, room string) error {
-	ctx, fail := context.WithCancelCause(ctx)
-	defer fail(nil)
-	var cursor int64
-	fail(numbers.WatchKeys(ctx, []client.Key{client.In(space, room)}, func(news client.KeyNews) {
-		for _, reading := range news.Readings {
-			for cursor < reading.Current {
-				page, err := log.Follow(ctx, room, cursor, reading.Current, 100)
-				if err != nil {
-					fail(err)
-					return
-				}
-				for _, m := range page.Messages {
-					fmt.Println(m.Seq, string(m.Body))
-				}
-				cursor = page.Cursor
-			}
+func goFollow(ctx context.Context, numbers *client.Client, log *msglog.Log, room string) error {
+	gateway, err := log.NewGateway(ctx, numbers, nil)
+	if err != nil {
+		return err
+	}
+	subscription, err := gateway.Add(room, 0)
+	if err != nil {
+		return err
+	}
+	for {
+		page, err := subscription.Next(ctx)
+		if err != nil {
+			return err
 		}
-	}))
-	return context.Cause(ctx)
+		for _, m := range page.Messages {
+			fmt.Println(room, m.Seq, string(m.Body))
+		}
+	}
 }

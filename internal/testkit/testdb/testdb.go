@@ -1,4 +1,4 @@
-// Package testdb starts private database servers for tests. They listen only on a Unix socket, and
+// Package testdb starts private database servers for tests. They listen on a Unix socket, and
 // stop when the test ends. A test is skipped if its server is not installed. The caller imports the
 // driver.
 package testdb
@@ -6,6 +6,7 @@ package testdb
 import (
 	"bytes"
 	"database/sql"
+	"net"
 	"os"
 	"os/exec"
 	"os/user"
@@ -36,6 +37,20 @@ func PostgreSQL(t testing.TB, driver string, settings ...string) string {
 	s.serve(syscall.SIGQUIT, "postgres", args...)
 	s.await(driver, source, "SELECT 1")
 	return source
+}
+
+// PgBouncer starts a pooler in transaction mode for a PostgreSQL server on a loopback port, and returns its
+// own loopback port. It keeps no prepared statements.
+func PgBouncer(t testing.TB, driver, serverPort string) (port string) {
+	s := newServer(t, "pgbouncer", "/usr/sbin")
+	_, port, _ = net.SplitHostPort(testenv.FreeAddr(t))
+	settings := "[databases]\npostgres = host=127.0.0.1 port=" + serverPort + "\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = " + port +
+		"\nunix_socket_dir =\nauth_type = trust\nauth_file = users\npool_mode = transaction\nignore_startup_parameters = extra_float_digits\n"
+	must(t, os.WriteFile(s.dir+"/pgbouncer.ini", []byte(settings), 0o644))
+	must(t, os.WriteFile(s.dir+"/users", []byte(`"test" ""`+"\n"), 0o644))
+	s.serve(syscall.SIGKILL, "pgbouncer", "pgbouncer.ini")
+	s.await(driver, "postgres://test@127.0.0.1:"+port+"/postgres?sslmode=disable", "SELECT 1")
+	return port
 }
 
 // MariaDB starts a server, and returns the data source name of an empty database.

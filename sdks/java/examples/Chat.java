@@ -3,92 +3,137 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import io.github.seqsvr.Result;
 import io.github.seqsvr.SeqsvrClient;
 import io.github.seqsvr.Space;
+import io.github.seqsvr.Watch;
 import java.sql.Connection;
 import java.sql.DriverManager;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.HashMap;
 import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.Properties;
 import java.util.Scanner;
 
 /**
- * A chat room on PostgreSQL, whose readers miss no message. docs/use/message-log-sql.md shows how to run it.
+ * A chat on PostgreSQL, whose readers miss no message. docs/use/message-log-sql.md shows how to run it.
  *
  * <pre>
- * Chat.java send SPACE ROOM    stores each line "ID TEXT" of its input, and prints its number
- * Chat.java follow SPACE ROOM  prints the room's messages
+ * Chat.java send SPACE ROOM...    stores each line "ID TEXT" of its input in the rooms, and prints its numbers
+ * Chat.java follow SPACE ROOM...  prints the rooms' messages
  * </pre>
  */
 public class Chat {
-    private static final int PAUSE_MILLIS = 50;
+    private static final int TICK_MILLIS = 50;
 
-    /** After an exception, call it again with the same ID. */
-    static long send(Connection db, Space space, String room, String id, String text) throws Exception {
-        try (PreparedStatement append = db.prepareStatement("SELECT * FROM msglog_append(?, ?, ?, ?)")) {
-            append.setString(1, room);
-            append.setLong(2, space.alloc(room, id).first());
-            append.setString(3, id);
-            append.setBytes(4, text.getBytes(UTF_8));
+    /** Stores a message in each room or inbox. After an exception, call it again with the same ID. */
+    static List<Long> send(Connection db, Space space, List<String> rooms, String id, String text) throws Exception {
+        Map<String, Long> numbers = new HashMap<>();
+        Map<String, Long> stored = new HashMap<>();
+        space.allocMany(rooms, 1, id).forEach(result -> numbers.put(result.key(), result.get().first()));
+        try (PreparedStatement append = db.prepareStatement("SELECT * FROM msglog_append_many(?, ?, ?, ?)")) {
             for (int tries = 0; tries < 1000; tries++) {
-                ResultSet result = append.executeQuery();
-                result.next();
-                switch (result.getString("outcome")) {
-                    case "stored", "duplicate" -> {
-                        return result.getLong("stored_seq");
+                append.setArray(1, db.createArrayOf("text", numbers.keySet().toArray()));
+                append.setArray(2, db.createArrayOf("int8", numbers.values().toArray()));
+                append.setString(3, id);
+                append.setBytes(4, text.getBytes(UTF_8));
+                List<String> taken = new ArrayList<>();
+                for (ResultSet row = append.executeQuery(); row.next();) {
+                    String room = row.getString("room");
+                    switch (row.getString("outcome")) {
+                        case "stored", "duplicate" -> {
+                            stored.put(room, row.getLong("stored_seq"));
+                            numbers.remove(room);
+                        }
+                        case "conflict" -> throw new IllegalArgumentException("another message has the ID " + id);
+                        case "taken" -> taken.add(room);
+                        default -> { } // The next try has the same number.
                     }
-                    case "conflict" -> throw new IllegalArgumentException("another message has the ID " + id);
-                    case "taken" -> append.setLong(2, space.alloc(room).first());
-                    default -> Thread.sleep(PAUSE_MILLIS);
+                }
+                if (numbers.isEmpty()) {
+                    return rooms.stream().map(stored::get).toList();
+                }
+                Thread.sleep(TICK_MILLIS);
+                space.allocMany(taken).forEach(result -> numbers.put(result.key(), result.get().first()));
+            }
+        }
+        throw new IllegalStateException(numbers.size() + " rooms are blocked");
+    }
+
+    /**
+     * A number that the watch reported, before its message was stored. The pause is in ticks. It is a power of two, so
+     * rooms that wait share their queries.
+     */
+    record Report(String room, long number, long nanos, int pause) { }
+
+    /** The gateway's loop. As devices come and go, change the cursors, and call the watch's add and remove. */
+    static void follow(Connection db, Space space, List<String> rooms) throws Exception {
+        Map<String, Long> cursors = new HashMap<>();
+        rooms.forEach(room -> cursors.put(room, 0L));
+        Map<String, Report> behind = new HashMap<>();
+        Watch watch = space.watch(rooms);
+        for (long tick = 0;; tick++) {
+            Optional<Result<Long>> update = watch.poll(behind.isEmpty() ? Duration.ofHours(1) : Duration.ZERO);
+            for (; update.isPresent(); update = watch.poll(Duration.ZERO)) {
+                String room = update.get().key();
+                long number = update.get().get();
+                if (number > cursors.get(room)) {
+                    behind.put(room, new Report(room, number, System.nanoTime(), 1));
                 }
             }
-            throw new IllegalStateException(room + " is blocked");
+            long now = tick;
+            List<Report> due = behind.values().stream().filter(report -> now % report.pause() == 0).toList();
+            if (!due.isEmpty()) {
+                push(db, due, cursors, behind);
+            }
+            Thread.sleep(TICK_MILLIS);
         }
     }
 
-    static void follow(Connection db, Space space, String room) throws Exception {
-        long cursor = 0;
-        for (Result<Long> update : space.watch(List.of(room))) {
-            cursor = printThrough(db, room, cursor, update.get());
-        }
-    }
-
-    /** A number is reported before its message is stored, so this reads until the cursor reaches it. */
-    static long printThrough(Connection db, String room, long after, long issued) throws Exception {
-        long cursor = after;
-        long reported = System.nanoTime();
-        try (PreparedStatement read = db.prepareStatement("SELECT * FROM msglog_follow(?, ?, ?, ?)")) {
-            while (cursor < issued) {
-                read.setString(1, room);
-                read.setLong(2, cursor);
-                read.setLong(3, issued);
-                read.setLong(4, (System.nanoTime() - reported) / 1_000_000);
-                ResultSet page = read.executeQuery();
-                while (page.next()) {
-                    if (page.getObject("seq") == null) {
-                        Thread.sleep(PAUSE_MILLIS);
-                    } else {
-                        byte[] body = page.getBytes("body");
-                        System.out.println(page.getLong("seq") + " " + (body == null ? "" : new String(body, UTF_8)));
-                    }
-                    cursor = page.getLong("next_cursor");
+    static void push(Connection db, List<Report> due, Map<String, Long> cursors, Map<String, Report> behind)
+            throws Exception {
+        try (PreparedStatement read = db.prepareStatement("SELECT * FROM msglog_follow_many(?, ?, ?, ?)")) {
+            long now = System.nanoTime();
+            read.setArray(1, db.createArrayOf("text", due.stream().map(Report::room).toArray()));
+            read.setArray(2, db.createArrayOf("int8", due.stream().map(r -> cursors.get(r.room())).toArray()));
+            read.setArray(3, db.createArrayOf("int8", due.stream().map(Report::number).toArray()));
+            read.setArray(4, db.createArrayOf("float8", due.stream().map(r -> (now - r.nanos()) / 1e6).toArray()));
+            for (ResultSet row = read.executeQuery(); row.next();) {
+                String room = row.getString("room");
+                long cursor = row.getLong("next_cursor");
+                boolean hasMessage = row.getObject("seq") != null;
+                if (hasMessage) { // A real gateway queues it for the device, and drops a device that is too slow.
+                    byte[] body = row.getBytes("body");
+                    System.out.println(room + " " + row.getLong("seq") + " " + (body == null ? "" : new String(body, UTF_8)));
                 }
+                cursors.put(room, cursor);
+                boolean waits = row.getBoolean("waiting") && !hasMessage;
+                behind.computeIfPresent(room, (key, r) -> cursor >= r.number() ? null
+                        : new Report(room, r.number(), r.nanos(), waits ? Math.min(2 * r.pause(), 16) : 1));
             }
         }
-        return cursor;
     }
 
     public static void main(String[] args) throws Exception {
-        if (args.length != 3 || !args[0].matches("send|follow")) {
-            System.err.println("usage: Chat.java send|follow SPACE ROOM");
+        if (args.length < 3 || !args[0].matches("send|follow")) {
+            System.err.println("usage: Chat.java send|follow SPACE ROOM...");
             System.exit(1);
         }
-        try (Connection db = DriverManager.getConnection(System.getenv("JDBC_URL"));
+        List<String> rooms = List.of(args).subList(2, args.length);
+        Properties settings = new Properties();
+        settings.setProperty("prepareThreshold", "0"); // PgBouncer may not support prepared statements.
+        try (Connection db = DriverManager.getConnection(System.getenv("JDBC_URL"), settings);
                 SeqsvrClient client = SeqsvrClient.create()) { // reads the SEQ_* variables
+            Space space = client.space(args[1]);
             if (args[0].equals("follow")) {
-                follow(db, client.space(args[1]), args[2]);
+                follow(db, space, rooms);
             }
             Scanner input = new Scanner(System.in, UTF_8);
             while (input.hasNext()) {
-                System.out.println(send(db, client.space(args[1]), args[2], input.next(), input.nextLine().strip()));
+                List<Long> numbers = send(db, space, rooms, input.next(), input.nextLine().strip());
+                System.out.println(String.join(" ", numbers.stream().map(String::valueOf).toList()));
             }
         }
     }

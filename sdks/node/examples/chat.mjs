@@ -1,59 +1,99 @@
-// A chat room on PostgreSQL, whose readers miss no message. docs/use/message-log-sql.md shows how to run it.
+// A chat on PostgreSQL, whose readers miss no message. docs/use/message-log-sql.md shows how to run it.
 //
-//   chat.mjs send SPACE ROOM    stores each line "ID TEXT" of its input, and prints its number
-//   chat.mjs follow SPACE ROOM  prints the room's messages
+//   chat.mjs send SPACE ROOM...    stores each line "ID TEXT" of its input in the rooms, and prints its numbers
+//   chat.mjs follow SPACE ROOM...  prints the rooms' messages
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import pg from "pg";
-import { Client } from "seqsvr";
+import { Client, SeqsvrError } from "seqsvr";
 
-const pause = 50;
-const [command, spaceName = "", room = ""] = process.argv.slice(2);
-if (!room || (command !== "send" && command !== "follow")) {
-  console.error("usage: chat.mjs send|follow SPACE ROOM");
+const tickMs = 50;
+const [command, spaceName = "", ...rooms] = process.argv.slice(2);
+if (rooms.length === 0 || (command !== "send" && command !== "follow")) {
+  console.error("usage: chat.mjs send|follow SPACE ROOM...");
   process.exit(1);
 }
 const db = new pg.Pool({ allowExitOnIdle: true }); // reads the PG* variables
 const space = new Client().space(spaceName); // reads the SEQ_* variables
 
 /**
- * After an exception, call it again with the same ID.
+ * Stores a message in each room or inbox. After an exception, call it again with the same ID.
  * @param {string} id
  * @param {string} text
- * @returns {Promise<string>} the message's number
+ * @returns {Promise<string[]>} the message's number in each
  */
 async function send(id, text) {
-  let { first } = await space.alloc(room, { requestId: id });
+  /** @type {Map<string, bigint>} */
+  const numbers = new Map();
+  const stored = new Map();
+  let unnumbered = rooms;
   for (let tries = 0; tries < 1000; tries++) {
-    const values = [room, first, id, Buffer.from(text)];
-    const [{ outcome, stored_seq }] = (await db.query("SELECT * FROM msglog_append($1, $2, $3, $4)", values)).rows;
-    if (outcome === "stored" || outcome === "duplicate") return stored_seq;
-    if (outcome === "conflict") throw new Error(`another message has the ID ${id}`);
-    if (outcome === "taken") ({ first } = await space.alloc(room));
-    await sleep(pause);
+    for (const result of await space.allocMany(unnumbered, tries === 0 ? { requestId: id } : {})) {
+      if (result instanceof SeqsvrError) throw result;
+      numbers.set(result.key, result.first);
+    }
+    const values = [[...numbers.keys()], [...numbers.values()], id, Buffer.from(text)];
+    const { rows } = await db.query("SELECT * FROM msglog_append_many($1, $2, $3, $4)", values);
+    unnumbered = [];
+    for (const { room, outcome, stored_seq } of rows) {
+      if (outcome === "conflict") throw new Error(`another message has the ID ${id}`);
+      if (outcome === "taken") unnumbered.push(room);
+      if (outcome === "stored" || outcome === "duplicate") {
+        stored.set(room, stored_seq);
+        numbers.delete(room);
+      }
+    }
+    if (numbers.size === 0) return rooms.map((room) => stored.get(room));
+    await sleep(tickMs);
   }
-  throw new Error(`${room} is blocked`);
+  throw new Error(`${numbers.size} rooms are blocked`);
 }
 
+/** The gateway's loop. As devices come and go, change the cursors, and call the watch's add and remove. */
 async function follow() {
-  let cursor = 0n;
-  for await (const { current, error } of space.watch([room])) {
-    if (error) throw error;
-    // A number is reported before its message is stored.
-    for (const reported = performance.now(); cursor < current;) {
-      const values = [room, cursor, current, performance.now() - reported];
-      const { rows } = await db.query("SELECT * FROM msglog_follow($1, $2, $3, $4)", values);
-      for (const { seq, body } of rows) {
-        if (seq === null) await sleep(pause);
-        else console.log(seq, body?.toString() ?? "");
+  const cursors = new Map(rooms.map((room) => [room, 0n]));
+  /**
+   * The numbers that the watch reported, before their messages were stored. A pause is in ticks. It is a
+   * power of two, so rooms that wait share their queries.
+   * @type {Map<string, {room: string, number: bigint, time: number, pause: number}>}
+   */
+  const behind = new Map();
+  let running = false;
+
+  async function catchUp() {
+    running = true;
+    for (let tick = 0; behind.size > 0; tick++) {
+      await sleep(tickMs);
+      const due = [...behind.values()].filter((report) => tick % report.pause === 0);
+      if (due.length === 0) continue;
+      const { rows } = await db.query("SELECT * FROM msglog_follow_many($1, $2, $3, $4)", [
+        due.map((report) => report.room),
+        due.map((report) => cursors.get(report.room)),
+        due.map((report) => report.number),
+        due.map((report) => performance.now() - report.time),
+      ]);
+      for (const { room, next_cursor, waiting, seq, body } of rows) {
+        // A real gateway queues it for the device, and drops a device that is too slow.
+        if (seq !== null) console.log(room, seq, body?.toString() ?? "");
+        cursors.set(room, BigInt(next_cursor));
+        const report = behind.get(room);
+        if (!report || BigInt(next_cursor) >= report.number) behind.delete(room);
+        else report.pause = waiting && seq === null ? Math.min(2 * report.pause, 16) : 1;
       }
-      cursor = BigInt(rows[0].next_cursor);
     }
+    running = false;
+  }
+
+  for await (const { key, current, error } of space.watch(rooms)) {
+    if (error) throw error;
+    if (current <= (cursors.get(key) ?? current)) continue;
+    behind.set(key, { room: key, number: current, time: performance.now(), pause: 1 });
+    if (!running) void catchUp(); // An error ends the process.
   }
 }
 
 if (command === "follow") await follow();
 for await (const line of createInterface({ input: process.stdin })) {
   const [id = "", ...words] = line.split(" ");
-  console.log(await send(id, words.join(" ")));
+  console.log(...(await send(id, words.join(" "))));
 }

@@ -1,63 +1,108 @@
-"""A chat room on PostgreSQL, whose readers miss no message. docs/use/message-log-sql.md shows how to run it.
+"""A chat on PostgreSQL, whose readers miss no message. docs/use/message-log-sql.md shows how to run it.
 
-Usage: chat.py send SPACE ROOM    stores each line "ID TEXT" of its input, and prints its number
-       chat.py follow SPACE ROOM  prints the room's messages
+Usage: chat.py send SPACE ROOM...    stores each line "ID TEXT" of its input in the rooms, and prints its numbers
+       chat.py follow SPACE ROOM...  prints the rooms' messages
 """
 
+import itertools
+import queue
 import sys
+import threading
 import time
+from dataclasses import dataclass
 
 import psycopg
 
 import seqsvr
 
-PAUSE = 0.05
+TICK = 0.05
 
 
-def send(db: psycopg.Connection, space: seqsvr.Space, room: str, message_id: str, text: str) -> int:
-    """After an exception, call it again with the same ID."""
-    number = space.alloc(room, request_id=message_id).first
+def send(db: psycopg.Connection, space: seqsvr.Space, rooms: list[str], message_id: str, text: str) -> list[int]:
+    """Stores a message in each room or inbox. After an exception, call it again with the same ID."""
+    numbers, stored = allocate(space, rooms, message_id), {}
     for _ in range(1000):
-        [(outcome, stored)] = db.execute("SELECT * FROM msglog_append(%s, %s, %s, %s)", (room, number, message_id, text.encode()))
-        if outcome in ("stored", "duplicate"):
-            return int(stored)
-        if outcome == "conflict":
-            raise ValueError(f"another message has the ID {message_id}")
-        if outcome == "taken":
-            number = space.alloc(room).first
-        time.sleep(PAUSE)
-    raise TimeoutError(f"{room} is blocked")
+        values = (list(numbers), list(numbers.values()), message_id, text.encode())
+        taken = []
+        for room, outcome, seq in db.execute("SELECT * FROM msglog_append_many(%s, %s::bigint[], %s, %s)", values):
+            if outcome in ("stored", "duplicate"):
+                stored[room] = seq
+                del numbers[room]
+            elif outcome == "conflict":
+                raise ValueError(f"another message has the ID {message_id}")
+            elif outcome == "taken":
+                taken.append(room)
+        if not numbers:
+            return [stored[room] for room in rooms]
+        time.sleep(TICK)
+        numbers |= allocate(space, taken, None)
+    raise TimeoutError(f"{len(numbers)} rooms are blocked")
 
 
-def follow(db: psycopg.Connection, space: seqsvr.Space, room: str) -> None:
-    cursor = 0
-    for update in space.watch([room]):
-        if update.error:
-            raise update.error
-        reported = time.monotonic()
-        while cursor < update.current:  # a number is reported before its message is stored
-            values = (room, cursor, update.current, (time.monotonic() - reported) * 1000)
-            rows = db.execute("SELECT next_cursor, seq, body FROM msglog_follow(%s, %s, %s, %s)", values).fetchall()
-            for _, seq, body in rows:
-                if seq is None:
-                    time.sleep(PAUSE)
-                else:
-                    print(seq, (body or b"").decode(errors="replace"), flush=True)
-            cursor = rows[0][0]
+def allocate(space: seqsvr.Space, rooms: list[str], request_id: str | None) -> dict[str, int]:
+    numbers = {}
+    for room, result in zip(rooms, space.alloc_many(rooms, request_id=request_id), strict=True):
+        if isinstance(result, seqsvr.SeqsvrError):
+            raise result
+        numbers[room] = result.first
+    return numbers
 
 
-def main(command: str, space: str, room: str) -> None:
-    with psycopg.connect(autocommit=True) as db, seqsvr.Client() as client:  # they read PG* and SEQ_* variables
+@dataclass
+class Report:
+    """A number that the watch reported, before its message was stored."""
+
+    number: int
+    time: float
+    pause: int = 1  # in ticks. It is a power of two, so rooms that wait share their queries.
+
+
+def follow(db: psycopg.Connection, space: seqsvr.Space, rooms: list[str]) -> None:
+    """The gateway's loop. As devices come and go, change the cursors, and call the watch's add and remove."""
+    cursors = dict.fromkeys(rooms, 0)
+    behind: dict[str, Report] = {}
+    updates: queue.SimpleQueue[seqsvr.Update] = queue.SimpleQueue()
+    threading.Thread(target=forward, args=(space.watch(rooms), updates), daemon=True).start()
+    for tick in itertools.count():
+        while not behind or not updates.empty():  # This blocks while all rooms are up to date.
+            update = updates.get()
+            if update.error:
+                raise update.error
+            if update.current > cursors[update.key]:
+                behind[update.key] = Report(update.current, time.monotonic())
+        due = {room: report for room, report in behind.items() if tick % report.pause == 0}
+        if due:
+            waited = [(time.monotonic() - report.time) * 1000 for report in due.values()]
+            values = (list(due), [cursors[room] for room in due], [report.number for report in due.values()], waited)
+            query = "SELECT room, next_cursor, waiting, seq, body FROM msglog_follow_many(%s, %s::bigint[], %s::bigint[], %s)"
+            for room, cursor, waiting, seq, body in db.execute(query, values):
+                if seq is not None:  # A real gateway queues it for the device, and drops a device that is too slow.
+                    print(room, seq, (body or b"").decode(errors="replace"), flush=True)
+                due[room].pause = min(2 * due[room].pause, 16) if waiting and seq is None else 1
+                cursors[room] = cursor
+                if cursor >= due[room].number:
+                    behind.pop(room, None)
+        time.sleep(TICK)
+
+
+def forward(watch: seqsvr.Watch, updates: queue.SimpleQueue[seqsvr.Update]) -> None:
+    for update in watch:
+        updates.put(update)
+
+
+def main(command: str, space: str, rooms: list[str]) -> None:
+    # They read the PG* and SEQ_* variables. PgBouncer may not support prepared statements.
+    with psycopg.connect(autocommit=True, prepare_threshold=None) as db, seqsvr.Client() as client:
         if command == "follow":
-            follow(db, client.space(space), room)
+            follow(db, client.space(space), rooms)
         for line in sys.stdin:
             message_id, _, text = line.rstrip("\r\n").partition(" ")
-            print(send(db, client.space(space), room, message_id, text), flush=True)
+            print(*send(db, client.space(space), rooms, message_id, text), flush=True)
 
 
 if __name__ == "__main__":
     match sys.argv[1:]:
-        case ["send" | "follow" as command, space, room]:
-            main(command, space, room)
+        case ["send" | "follow" as command, space, room, *more]:
+            main(command, space, [room, *more])
         case _:
             sys.exit(__doc__)
