@@ -23,5 +23,8 @@ func (s *Session) ReadFeed(ctx context.Context, after uint64) (*seqpb.FeedPage, 
 	if err != nil {
 		return nil, fmt.Errorf("store %s: read the change feed: %w", l.addr, err)
 	}
+	if rep.CallersWaiting { // A node that has only watchers learns of the others' callers here.
+		s.gate.NoteCallers()
+	}
 	return rep.Feed, s.checkRefusal(l, rep.Refusal)
 }

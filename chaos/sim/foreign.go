@@ -59,7 +59,7 @@ func (c *Cluster) startForeignCluster(id string) (stop func()) {
 		Node: id, Cluster: clusterName, Addr: rpcAddr(id), Stores: []string{self.RPCAddr},
 		Region: region.NewHeap(foreignStore, 0), BootID: foreignStore, Clock: clock, Logger: zap.NewNop(),
 		Dial: func(addr string) (allocsvr.StoreConn, error) {
-			return allocStoreConn{network.StoreConn(c.net.Dial(allocProc, addr))}, nil
+			return allocStoreConn{StoreConn: network.StoreConn(c.net.Dial(allocProc, addr))}, nil
 		},
 	})
 	if err != nil {

@@ -20,9 +20,11 @@ type monitor struct {
 	mu     sync.Mutex
 	issued map[string][]span
 	// asked counts, for each key, the numbers in all requests that may have allocated.
-	asked  map[string]int64
-	found  []string
-	events *journal.Ring
+	asked map[string]int64
+	// reported has the highest value that a watch has reported for each key.
+	reported map[string]uint64
+	found    []string
+	events   *journal.Ring
 	// failed is closed at the first violation.
 	failed chan struct{}
 	// ghosts records the allocations that no client received, because the network duplicated the
@@ -36,7 +38,7 @@ type monitor struct {
 }
 
 func newMonitor(events *journal.Ring, rec *history.Recorder) *monitor {
-	return &monitor{issued: map[string][]span{}, asked: map[string]int64{}, events: events, failed: make(chan struct{}), ghosts: rec.Client(), stamp: rec.Stamp}
+	return &monitor{issued: map[string][]span{}, asked: map[string]int64{}, reported: map[string]uint64{}, events: events, failed: make(chan struct{}), ghosts: rec.Client(), stamp: rec.Stamp}
 }
 
 // The arrived method starts tracking an Alloc request when it reaches a server. It ignores all
@@ -49,6 +51,7 @@ func (m *monitor) arrived(srv *network.Process, msg *network.Message) network.An
 	f := &trackedAlloc{m: m, by: srv.Host, req: req, copied: msg.Copy}
 	for i := range max(len(req.Uids), len(req.Names)) {
 		m.addAsked(keyText(req, i), int64(count(req, i)))
+		f.reported = append(f.reported, m.reportedFor(keyText(req, i)))
 		repeatable := i < len(req.RequestIds) && len(req.RequestIds[i]) > 0
 		if !msg.Copy && !repeatable {
 			continue
@@ -79,6 +82,8 @@ type trackedAlloc struct {
 	req    *seqpb.AllocRequest
 	copied bool
 	ghosts []ghost
+	// reported has what watches had reported for each key when the request arrived.
+	reported []uint64
 }
 
 // A ghost is a possible allocation that no client receives, caused by a duplicated request or a
@@ -98,6 +103,7 @@ func (f *trackedAlloc) Leaves(reply *network.Message) {
 		f.m.answers(issuesOf(f.by, f.m.stamp(), f.req, rep))
 	}
 	idle := idleKeys(rep)
+	f.checkAboveReported(rep, idle)
 	// A replayed answer still counts, because the AllocSvr may have sent this request to the stores twice.
 	for _, failure := range rep.Failures {
 		if i := int(failure.Index); !inDoubt(rep, i) {

@@ -7,6 +7,7 @@ import (
 	"github.com/seqsvr/seqsvr/chaos/sim/network"
 	"github.com/seqsvr/seqsvr/chaos/sim/random"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 // Options configures one run. A zero field takes its default.
@@ -78,6 +79,10 @@ type Options struct {
 	noParcels bool
 	// resident makes the uid space resident.
 	resident bool
+	// watchers adds a gateway that checks the promises of watches (watchers.go).
+	watchers bool
+	// tamperWithReads, if set, changes each reply to an AllocSvr's reads.
+	tamperWithReads func(*seqpb.ReadReply)
 	// requestIDs is how many of the applications' request IDs a store keeps; 0 means its default.
 	requestIDs int
 	// newDrive, if set, creates each store's disk in a subdirectory of Options.Files.
@@ -165,6 +170,8 @@ type Report struct {
 	Log string
 
 	paths pathCounts
+	// pushed counts the changes of the gateway's own keys that reached it.
+	pushed int
 }
 
 // pathCounts tells how often a run took production's optional paths; see statefile.Counts and
@@ -185,7 +192,7 @@ func Varied(seed uint64) Options {
 	w.Straggle, w.StraggleMax = r.Within(0, 0.03), r.Between(10*time.Millisecond, 200*time.Millisecond)
 	w.Duplicate, w.DuplicateMax = r.Within(0, 0.1), r.Between(time.Second, 10*time.Second)
 	o := Options{
-		Seed: seed, Faults: AllFaults(), Weather: w,
+		Seed: seed, Faults: AllFaults(), Weather: w, watchers: true,
 		Stores: pick(3, 3, 3, 5), SpareStores: 1, Allocs: pick(2, 3, 3, 4), Spares: pick(1, 1, 2), Clients: pick(3, 4, 5),
 		UIDs: pick(6, 12, 20), Names: pick(1, 4), Sections: uint32(pick(2, 8, 8, 24)),
 		Step: uint64(pick(8, 40, 40, 200)), TTL: time.Duration(pick(1000, 2000, 2000, 3000)) * time.Millisecond,

@@ -111,6 +111,7 @@ func (c *Cluster) drive(rep *Report, clients []*client.Client) {
 	if c.ownership != nil {
 		wg.Go(func() { c.ownership.watch(ctx.Done()) })
 	}
+	gateway := c.startGateway(ctx, &wg)
 	x := newNemesis(c, c.opt.Seed)
 	x.run(c.opt.Faults, c.opt.Duration, c.opt.GapMin, c.opt.GapMax)
 	rep.Faults = x.counts
@@ -139,6 +140,7 @@ func (c *Cluster) drive(rep *Report, clients []*client.Client) {
 		c.awaitMoves(patience)
 		rep.Moves, rep.Parts = c.moved()
 	}
+	rep.pushed = gateway.finish()
 	stop()
 	wg.Wait()
 	c.checkFinalAvailability(load.SDK(clients[0]))
