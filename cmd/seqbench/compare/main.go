@@ -84,7 +84,7 @@ func comparisonCommand(o *options) *cobra.Command {
 	fs.StringVar(&o.out, "out", "dist/comparison", "directory for comparison.md, comparison.json and comparison.svg")
 	fs.DurationVar(&o.delays.roundTrip, "round-trip", 0, "time added to each round trip, between servers and from the client; needs root")
 	fs.DurationVar(&o.delays.sync, "sync-time", 0, "time added to each fsync and fdatasync of a server")
-	fs.IntVar(&o.users, "users", 5_000_000, "users, users-paced: number of uids")
+	fs.IntVar(&o.users, "users", 5_000_000, "users, users-paced, push: number of uids")
 	fs.DurationVar(&o.lossDuration, "loss-duration", 30*time.Second, "loss: recorded time after the kill")
 	fs.BoolVar(&o.steady.requestIDs, "request-ids", false, "steady: give each call to seqsvr and Redis a request ID; a full Redis first runs without them")
 	fs.IntVar(&o.steady.names, "names", 10_000_000, "steady: number of names to prefill and use")

@@ -32,6 +32,9 @@ func (r *results) markdown() string {
 		fmt.Fprintf(&b, "\n## Killing the serving node\n\n%s calls/s on %d names. Counts are totals over all kills.\n\n", commas(killRate), killKeys)
 		b.WriteString(r.KillTable())
 	}
+	if slices.ContainsFunc(r.Systems, func(s *systemResults) bool { return s.Push != nil }) {
+		fmt.Fprintf(&b, "\n## Push\n\nAll users are watched, and %s of them change each second.\n\n%s\n", commas(pushRate), r.PushTable())
+	}
 	if r.SteadyNames > 0 {
 		r.steadyTables(&b)
 	}

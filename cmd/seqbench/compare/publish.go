@@ -56,9 +56,16 @@ var parts = []part{
 		"--workloads chat-paced,chat-ids-paced --callers 64 --rounds 1 --duration 6s --round-trip 2ms --sync-time 2ms --data /dev/shm",
 		"--duration 1s --warmup 0s",
 	},
+	{
+		pushPart, []string{"seqsvr", "seqsvr-exact", "redis-wait", "redis-async"},
+		"--workloads push --users 1000000 --rounds 1 --duration 10s",
+		"--users 20000 --duration 500ms",
+	},
 }
 
 const (
+	// pushPart shares no figure with the other parts, so it may come from another machine or build.
+	pushPart = "push"
 	// sdksPart is measured by scripts/bench-sdks.
 	sdksPart   = "sdks"
 	sdksRounds = 1
@@ -94,7 +101,8 @@ READMEs' tables. Run it as root in the repository, on an idle machine.
 
 Each system's result is saved at once, and another run measures only what is
 missing or outdated.
-Nothing is published until all parts are complete, and from one machine and one build.`,
+Nothing is published until all parts are complete, and from one machine and one build.
+Only the part push may be from another.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := o.check(); err != nil {

@@ -13,8 +13,8 @@ import (
 
 // figures holds the results of all parts. The templates read its exported fields and methods.
 type figures struct {
-	Inboxes, Conversations, Kills, Short, Cloud *results
-	SDKs                                        sdkResults
+	Inboxes, Conversations, Kills, Short, Cloud, Push *results
+	SDKs                                              sdkResults
 }
 
 // origin is what must be the same for all published figures.
@@ -110,9 +110,13 @@ func (o *publishOptions) loadFigures() (*figures, error) {
 	}
 	fields := f.byPart()
 	for _, p := range parts {
+		want, err := o.originOf(p, f.SDKs.Origin)
+		if err != nil {
+			return nil, err
+		}
 		var systems []*systemResults
 		for _, name := range o.systemsOf(p) {
-			r, err := o.loadResult(p, name, f.SDKs.Origin)
+			r, err := o.loadResult(p, name, want)
 			if err != nil {
 				return nil, err
 			}
@@ -123,8 +127,24 @@ func (o *publishOptions) loadFigures() (*figures, error) {
 	return f, nil
 }
 
+// originOf returns the origin that all results of a part must have.
+func (o *publishOptions) originOf(p part, common origin) (origin, error) {
+	if p.name != pushPart {
+		return common, nil
+	}
+	var r results
+	if err := readJSON(o.resultPath(p, "seqsvr"), &r); err != nil {
+		return origin{}, err
+	}
+	version := ""
+	if versions := r.system("seqsvr").Versions; len(versions) > 0 { // Otherwise loadResult refuses it.
+		version = versions[0]
+	}
+	return origin{r.CPU, r.Cores, version}, nil
+}
+
 func (f *figures) byPart() map[string]**results {
-	return map[string]**results{"inboxes": &f.Inboxes, "conversations": &f.Conversations, "kills": &f.Kills, "short": &f.Short, "cloud": &f.Cloud}
+	return map[string]**results{"inboxes": &f.Inboxes, "conversations": &f.Conversations, "kills": &f.Kills, "short": &f.Short, "cloud": &f.Cloud, pushPart: &f.Push}
 }
 
 // saveReports writes each part as one comparison of all its systems.

@@ -64,7 +64,9 @@ func (f *figures) Headlines() map[string]headline {
 		return metric{note, func(s *systemResults) float64 { return s.steadyRuns()[note].FullRate }}
 	}
 	outage := metric{of: (*systemResults).outage}
+	push := metric{of: func(s *systemResults) float64 { return cmp.Or(s.Push, &pushResult{}).P50 }}
 	return map[string]headline{
+		"Push":           f.Push.headlineOf("seqsvr-exact", true, milliseconds, push),
 		"Inboxes":        f.Inboxes.headlineOf("seqsvr", false, measured, rate("users")),
 		"InboxesWithIDs": f.Inboxes.headlineOf("seqsvr", false, measured, rate("users-ids")),
 		"Conversations":  f.Conversations.headlineOf("seqsvr-exact", false, measured, full(withIDs), full(withoutIDs)),

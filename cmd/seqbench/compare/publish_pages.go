@@ -174,7 +174,10 @@ func (f *figures) Release(name string) string {
 	return releaseNumber.FindString(strings.Join(f.Kills.system(name).Versions, " "))
 }
 
-// Versions lists the measured programs.
+// PushVersions lists the programs that the part push measured.
+func (f *figures) PushVersions() string { return strings.Join(versionsOf(f.Push.Systems), "\n") }
+
+// Versions lists the programs that the other parts measured.
 func (f *figures) Versions() string {
 	all := slices.Concat(f.Inboxes.Systems, f.Conversations.Systems, f.Kills.Systems, f.Cloud.Systems, f.Short.Systems)
 	return strings.Join(versionsOf(all), "\n")

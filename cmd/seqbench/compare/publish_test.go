@@ -56,6 +56,7 @@ func measuredRepository(t *testing.T, spoil func(part string, r *results)) (root
 			s := r.Systems[0]
 			s.Loss = []second{{20_000, 2}, {}, {70_000, 900}}
 			rate := max(rates[s.Name], 1000)
+			s.Push = &pushResult{P50: 32000 / rate, P99: 50, StartSeconds: 5, IdlePercent: 2, BytesPerKey: 300}
 			for _, w := range r.Workloads {
 				s.add(w.Name, sample{PerSecond: rate, P50: 9000 / rate, P99: 2, P999: 3, MissedSchedule: s.Name == "postgres"})
 			}
@@ -119,7 +120,7 @@ func TestPublishedFiguresHaveAllPeersWithTheBestFirst(t *testing.T) {
 		"docs/README.zh-CN.md": {"loss.svg)\n\n## 限制\n", "16,000：Redis，2 个副本，WAIT，不带请求 ID"},
 		pagePath: {
 			"WAIT | 8,000 | 8,000–8,000 | 1.1 | 2.0 |", "| PostgreSQL, 1 standby | fell behind |", "WAIT, without IDs | 16,000 |",
-			"| 2 | 3 | 0 | 0 | 3.0 s", "<br>fell behind: PostgreSQL", "| Go | 15,200 |\n\n",
+			"| 2 | 3 | 0 | 0 | 3.0 s", "<br>fell behind: PostgreSQL", "| Go | 15,200 |\n\n", "| seqsvr, exact space | 6.4 | 50.0 | 5.0 | 2.0 | 300 |",
 		},
 	} {
 		text := contents(t, root, path)
@@ -171,6 +172,19 @@ func TestNothingIsPublishedFromIncompleteOrMixedResults(t *testing.T) {
 		})
 		if code, stderr := publishFrom(t, root); code != cli.ExitFailed || !strings.Contains(stderr, want) || contents(t, root, pagePath) != "old" {
 			t.Errorf("%s: exit %d: %s", want, code, stderr)
+		}
+	}
+}
+
+func TestPushMayBeFromAnotherMachineButOnlyAsAWhole(t *testing.T) {
+	for moved, want := range map[string]int{"": 0, "redis-wait": cli.ExitFailed} {
+		root := measuredRepository(t, func(part string, r *results) {
+			if part == pushPart && (moved == "" || r.Systems[0].Name == moved) {
+				r.CPU = "another processor"
+			}
+		})
+		if code, stderr := publishFrom(t, root); code != want {
+			t.Errorf("%q was measured elsewhere: exit %d: %s", moved, code, stderr)
 		}
 	}
 }

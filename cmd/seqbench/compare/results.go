@@ -45,6 +45,7 @@ type systemResults struct {
 	Kills   []killResult        `json:"kills,omitempty"`
 	Steady  *steadyResult       `json:"steady,omitempty"`
 	Loss    []second            `json:"loss,omitempty"`
+	Push    *pushResult         `json:"push,omitempty"`
 }
 
 func newResults(o *options) *results {

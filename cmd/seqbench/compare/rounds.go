@@ -52,7 +52,7 @@ func compare(ctx context.Context, o *options, stdout, progress io.Writer) error 
 			problem(what, err)
 		}
 	}
-	if len(r.Workloads) > 0 || o.runs(killWorkload) || o.runs(lossWorkload) {
+	if len(r.Workloads) > 0 || o.runs(killWorkload) || o.runs(lossWorkload) || o.runs(pushWorkload) {
 		order := slices.Clone(installed)
 		for _, rounds := range o.roundsPerStart() {
 			for _, s := range order {
@@ -175,6 +175,12 @@ func (s *systemResults) runRounds(ctx context.Context, o *options, selected []wo
 			s.add(w.Name, m)
 			log(fmt.Sprintf("%s: %s/s, p99 %s ms, CPU %s µs", w.Name, figure(m.PerSecond), figure(m.P99), figure(m.CPU)))
 		}
+	}
+	if o.runs(pushWorkload) && rounds.last == o.rounds {
+		if s.Push, err = pushTest(ctx, box, running, driver); err != nil {
+			return fmt.Errorf("push: %w", err)
+		}
+		log(fmt.Sprintf("push: median %s ms, p99 %s ms", figure(s.Push.P50), figure(s.Push.P99)))
 	}
 	if o.runs(lossWorkload) && s.Fault == faultFailover && rounds.last == o.rounds {
 		if s.Loss, err = lossTest(ctx, box, running, driver); err != nil {

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -78,6 +79,15 @@ func (b *sandbox) raisePeak(peak *memory) error {
 		peak.Anonymous = max(peak.Anonymous, anonymous)
 	}
 	return err
+}
+
+// anonymousMemory sums the anonymous memory of all servers and their children.
+func (b *sandbox) anonymousMemory() (total uint64, err error) {
+	families, err := b.families()
+	for _, s := range slices.Concat(families...) {
+		total += memoryOf(s.PID).Anonymous
+	}
+	return total, err
 }
 
 // memoryOf returns zeros for a process that has ended.

@@ -20,7 +20,7 @@ const (
 )
 
 func (o *options) runsUsers() bool {
-	return o.runs(lossWorkload) || slices.ContainsFunc(workloads, func(w workload) bool { return w.load.UIDs && o.runs(w.Name) })
+	return o.runs(lossWorkload) || o.runs(pushWorkload) || slices.ContainsFunc(workloads, func(w workload) bool { return w.load.UIDs && o.runs(w.Name) })
 }
 
 func (o *options) runsOnlyUsers() bool {
