@@ -3,6 +3,7 @@
 package conformance
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -103,6 +104,47 @@ func TestWatchOfAGateway(t *testing.T) {
 			last[key] = number.First
 		}
 		s.awaitValues("the remaining rooms", last)
+	})
+}
+
+// TestWatchStartsItsLargeStreamsInTurn uses a node that is slow to read first values.
+func TestWatchStartsItsLargeStreamsInTurn(t *testing.T) {
+	needSDKs(t)
+	forEach(t, "Paced", startDrivers(t), func(t *testing.T, d *driver) {
+		var starting, streams atomic.Int32
+		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			var q struct{ Keys []string }
+			if err := json.NewDecoder(r.Body).Decode(&q); err != nil {
+				return // The test has ended.
+			}
+			streams.Add(1)
+			if n := starting.Add(1); n > 2 {
+				t.Errorf("%d streams are starting at once", n)
+			}
+			time.Sleep(50 * time.Millisecond)
+			starting.Add(-1)
+			for _, key := range q.Keys {
+				fmt.Fprintf(w, "data: {\"key\":%q,\"current\":1}\n\n", key)
+			}
+			w.(http.Flusher).Flush()
+			select {
+			case <-r.Context().Done():
+			case <-t.Context().Done():
+			}
+		}))
+		t.Cleanup(node.Close)
+		s := d.open(t, fields{"urls": []string{node.URL}, "attempt_timeout_ms": 60_000})
+		var keys []string
+		want := map[string]int64{}
+		for i := range 9000 {
+			keys = append(keys, fmt.Sprintf("%0120d", i))
+			want[keys[i]] = 1
+		}
+		s.ok("watch", fields{"keys": keys}, nil)
+		s.awaitValues("all rooms", want)
+		if n := streams.Load(); n != 6 {
+			t.Errorf("%d streams were opened for 1.1 MB of keys, want 6", n)
+		}
 	})
 }
 

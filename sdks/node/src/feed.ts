@@ -1,6 +1,7 @@
 import type { Feed, Sink } from "./backend.js";
 import type { Cluster } from "./cluster.js";
 import { EventStream } from "./stream.js";
+import { Turns } from "./turns.js";
 import { maxKeyListBytes } from "./wire.js";
 
 /** How long changes of the keys are collected, in milliseconds. */
@@ -15,6 +16,8 @@ const fewKeys = 128;
  */
 export class StreamFeed implements Feed {
   #streams: EventStream[] = [];
+  readonly #streamOf = new Map<string, EventStream>();
+  readonly #turns = new Turns();
   /** The small stream that is reopened with each join. */
   #joins: EventStream | undefined;
   /** The keys that have no stream yet. */
@@ -34,7 +37,8 @@ export class StreamFeed implements Feed {
 
   remove(key: string): void {
     this.#waiting.delete(key);
-    for (const stream of this.#streams) stream.keys.delete(key);
+    this.#streamOf.get(key)?.keys.delete(key);
+    this.#streamOf.delete(key);
     this.#changed();
   }
 
@@ -42,6 +46,7 @@ export class StreamFeed implements Feed {
     clearTimeout(this.#timer);
     for (const stream of this.#streams) stream.stop();
     this.#streams = [];
+    this.#streamOf.clear();
   }
 
   #changed(): void {
@@ -58,9 +63,15 @@ export class StreamFeed implements Feed {
     const isFirst = this.#streams.length === 0;
     this.#waiting.clear();
     for (const stream of replaced) stream.stop();
-    const opened = partition(keys).map((part) => new EventStream(this.cluster, this.space, this.sink, part));
+    const opened = partition(keys).map((part) => this.#open(part));
     this.#streams = [...this.#streams.filter((stream) => !replaced.includes(stream)), ...opened];
     if (keys.length > 0) this.#joins = !isFirst && keys.length < fewKeys ? opened[0] : undefined;
+  }
+
+  #open(keys: string[]): EventStream {
+    const stream = new EventStream(this.cluster, this.space, this.sink, this.#turns, keys);
+    for (const key of keys) this.#streamOf.set(key, stream);
+    return stream;
   }
 
   /** Returns the streams whose keys move to a new stream, together with the waiting ones. */

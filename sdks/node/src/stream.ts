@@ -3,6 +3,7 @@ import type { Sink } from "./backend.js";
 import { type Cluster, type Node, oldNode } from "./cluster.js";
 import { RefusedError } from "./errors.js";
 import type { Request } from "./transport.js";
+import type { Turns } from "./turns.js";
 import { Failure, type Result } from "./wire.js";
 
 const maxOldPathBytes = 12_000;
@@ -10,6 +11,8 @@ const maxOldPathBytes = 12_000;
 const failuresBeforeWarning = 12;
 /** How long the first values may take after a stream's first byte, in milliseconds. */
 const settlingTime = 1000;
+/** A stream with more keys waits for its turn to start. A smaller one, such as that of a join, does not. */
+const largeStreamKeys = 512;
 
 /** Keeps one event stream open, on one node after another. */
 export class EventStream {
@@ -23,11 +26,15 @@ export class EventStream {
   #firstHeardAt = Infinity;
   #failures = 0;
   #clusterSwitches: number;
+  #awaitingTurn = false;
+  /** The turn ends once the connection's keys have all been reported. */
+  #turn: { end: () => void; lastEvent: number } | undefined;
 
   constructor(
     private readonly cluster: Cluster,
     private readonly space: string,
     private readonly sink: Sink,
+    private readonly turns: Turns,
     keys: string[],
   ) {
     this.keys = new Set(keys);
@@ -42,9 +49,9 @@ export class EventStream {
     return 2 * this.keys.size < this.#initialKeys;
   }
 
-  /** Whether the stream has had its chance to report each key. */
+  /** Whether the stream has had its chance to report each key, or would lose nothing if it were replaced. */
   get settled(): boolean {
-    if (this.keys.size === 0 || this.#events >= this.#initialKeys) return true;
+    if (this.#awaitingTurn || this.keys.size === 0 || this.#events >= this.#initialKeys) return true;
     return performance.now() - this.#firstHeardAt >= settlingTime;
   }
 
@@ -59,6 +66,7 @@ export class EventStream {
   async #run(): Promise<void> {
     const { cluster } = this;
     while (this.#wanted) {
+      if (this.keys.size > largeStreamKeys && !(await this.#takeTurn())) return;
       if (this.#clusterSwitches !== cluster.switches) {
         this.#clusterSwitches = cluster.switches;
         for (const key of this.keys) this.sink.forget(key);
@@ -66,6 +74,7 @@ export class EventStream {
       const node = cluster.current;
       const request = this.#request(node);
       const failure = await this.#read(node, request);
+      this.#turn?.end();
       if (failure === oldNode || !this.#wanted) continue;
       if (!failure.retryable) {
         this.sink.fail(new RefusedError(failure.kind, failure.message));
@@ -78,6 +87,16 @@ export class EventStream {
       }
       await sleep(cluster.backoff(this.#failures), undefined, { signal: this.#stopper.signal }).catch(() => {});
     }
+  }
+
+  /** Returns false if the stream is no longer wanted when its turn comes. */
+  async #takeTurn(): Promise<boolean> {
+    this.#awaitingTurn = true;
+    const end = await this.turns.take();
+    this.#awaitingTurn = false;
+    this.#turn = { end, lastEvent: this.#events + this.keys.size };
+    if (!this.#wanted) end();
+    return this.#wanted;
   }
 
   #request({ old }: Node): Request {
@@ -125,6 +144,7 @@ export class EventStream {
 
   #handle(event: Result, old: boolean): void {
     this.#events++;
+    if (this.#events === this.#turn?.lastEvent) this.#turn.end();
     const failure = event.error && Failure.of(event.error);
     if (!failure) {
       this.#failures = 0;

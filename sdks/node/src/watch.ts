@@ -12,6 +12,8 @@ export class Watch implements AsyncIterableIterator<Update> {
   /** The highest number seen for each watched key, or -1. */
   readonly #latest = new Map<string, bigint>();
   readonly #unread = new Map<string, Update>();
+  /** Stays at the oldest unread update. A new iterator would first step over all that have been read. */
+  #oldest = this.#unread.values();
   readonly #feed: Feed;
   readonly #calls: Calls;
   readonly #stop = () => this.close();
@@ -78,11 +80,12 @@ export class Watch implements AsyncIterableIterator<Update> {
 
   async next(): Promise<IteratorResult<Update, undefined>> {
     while (!this.#closed) {
-      const first = this.#unread.values().next();
+      const first = this.#oldest.next();
       if (!first.done) {
         this.#unread.delete(first.value.key);
         return first;
       }
+      this.#oldest = this.#unread.values();
       await new Promise<void>((resolve) => this.#readers.push(resolve));
     }
     if (this.#failure) throw this.#failure;

@@ -6,6 +6,7 @@ import json
 from ._backend import Sink
 from ._stream import EventStream
 from ._transport import Transport
+from ._turns import Turns
 
 CHANGE_DELAY = 0.02  # seconds for which changes of the keys are collected
 FEW_KEYS = 128  # the stream that takes the joins is established once it has this many keys
@@ -23,6 +24,8 @@ class StreamFeed:
         self._space = space
         self._sink = sink
         self._streams: list[EventStream] = []
+        self._stream_of: dict[str, EventStream] = {}
+        self._turns = Turns()
         self._joins: EventStream | None = None
         """The small stream that is reopened with each join."""
         self._waiting: dict[str, None] = {}
@@ -35,8 +38,8 @@ class StreamFeed:
 
     def remove(self, key: str) -> None:
         self._waiting.pop(key, None)
-        for stream in self._streams:
-            stream.keys.pop(key, None)
+        if stream := self._stream_of.pop(key, None):
+            del stream.keys[key]
         self._changed()
 
     def close(self) -> None:
@@ -45,6 +48,7 @@ class StreamFeed:
         for stream in self._streams:
             stream.stop()
         self._streams = []
+        self._stream_of.clear()
 
     def _changed(self) -> None:
         if self._timer is None:
@@ -64,7 +68,8 @@ class StreamFeed:
             self._streams.remove(stream)
             keys += stream.keys
         for part, size in _partition(keys):
-            stream = EventStream(self._transport, self._space, self._sink, part, size)
+            stream = EventStream(self._transport, self._space, self._sink, self._turns, part, size)
+            self._stream_of.update(dict.fromkeys(part, stream))
             self._streams.append(stream)
             self._joins = stream if not is_first and len(keys) < FEW_KEYS else None
 

@@ -4,6 +4,7 @@ import asyncio
 import logging
 import math
 import time
+from collections.abc import Callable
 from urllib.parse import urlencode
 
 from ._backend import Json, Sink
@@ -11,9 +12,11 @@ from ._config import log
 from ._errors import RefusedError
 from ._nodes import AVOID_ANSWERED, backoff
 from ._transport import OldNodeError, Request, RetryableError, Transport, describe, retryable
+from ._turns import Turns
 
 WARN_EVERY = 30  # consecutive failures of a watch, which has no other way to report them
 SETTLING_TIME = 1.0  # how long the first values may take after the stream's first bytes
+LARGE_STREAM_KEYS = 512  # a stream with more keys waits for its turn to start; that of a join does not
 # An old node has a heartbeat every second, and takes the keys of a watch only in the URL.
 OLD_HEARTBEAT = 1.0
 OLD_URL_MAX = 12_000
@@ -22,10 +25,15 @@ OLD_URL_MAX = 12_000
 class EventStream:
     """Keeps one stream open, and moves it to another node when it ends or falls silent."""
 
-    def __init__(self, transport: Transport, space: str, sink: Sink, keys: list[str], size: int) -> None:
+    def __init__(self, transport: Transport, space: str, sink: Sink, turns: Turns, keys: list[str], size: int) -> None:
         self._transport = transport
         self._space = space
         self._sink = sink
+        self._turns = turns
+        self._awaiting_turn = False
+        self._end_turn: Callable[[], None] = lambda: None
+        self._turn_ends_at = 0
+        """The count of events at which the connection's keys have all been reported."""
         self.keys = dict.fromkeys(keys)
         """The keys that are still wanted. The node reports the removed ones too, until the next connection."""
         self.bytes = size
@@ -45,8 +53,10 @@ class EventStream:
 
     @property
     def settled(self) -> bool:
-        """Whether the stream has had its chance to report each key."""
-        return not self.keys or self._events >= self._initial_keys or time.monotonic() - self._first_heard_at >= SETTLING_TIME
+        """Whether the stream has had its chance to report each key, or would lose nothing if it were replaced."""
+        if self._awaiting_turn or not self.keys:
+            return True
+        return self._events >= self._initial_keys or time.monotonic() - self._first_heard_at >= SETTLING_TIME
 
     def stop(self) -> None:
         self._task.cancel()
@@ -58,12 +68,12 @@ class EventStream:
     async def _run(self) -> None:
         nodes = self._transport.nodes
         switches = nodes.switches
-        while self.keys:
+        while await self._take_turn():
             if switches != nodes.switches:
                 switches = nodes.switches
                 self._sink.forget(self.keys)
-            request = self._request()
             try:
+                request = self._request()
                 await self._transport.stream(request, self._receive)
                 if self.keys:
                     self._transport.avoid(request, AVOID_ANSWERED)
@@ -72,8 +82,21 @@ class EventStream:
             except RetryableError as error:
                 level = logging.WARNING if self._failures % WARN_EVERY == WARN_EVERY - 1 else logging.DEBUG
                 log.log(level, "reconnecting a watch of space %s: %s", self._space, error)
+            finally:
+                self._end_turn()
             self._failures += 1
             await asyncio.sleep(backoff(self._failures))
+
+    async def _take_turn(self) -> bool:
+        """Returns False if the stream has no keys left."""
+        if len(self.keys) > LARGE_STREAM_KEYS:
+            self._awaiting_turn = True
+            self._end_turn = await self._turns.take()
+            self._awaiting_turn = False
+            self._turn_ends_at = self._events + len(self.keys)
+        if not self.keys:
+            self._end_turn()
+        return bool(self.keys)
 
     def _request(self) -> Request:
         """Allows the node enough time between heartbeats."""
@@ -93,6 +116,8 @@ class EventStream:
     def _receive(self, events: list[Json]) -> None:
         self._first_heard_at = min(self._first_heard_at, time.monotonic())
         self._events += len(events)
+        if self._events >= self._turn_ends_at:
+            self._end_turn()
         for event in events:
             problem = event.get("error")
             if problem is None or not retryable(problem["status"]):

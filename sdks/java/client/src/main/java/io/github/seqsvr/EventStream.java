@@ -19,6 +19,8 @@ final class EventStream extends OutputStream implements Runnable {
     private static final int FAILURES_BEFORE_WARNING = 12;
     /** How long the first values may take after the stream's first line. */
     private static final int SETTLING_MILLIS = 1000;
+    /** A stream with more keys waits for its turn to start. A smaller one, such as that of a join, does not. */
+    private static final int LARGE_STREAM_KEYS = 512;
 
     /** The keys that are still wanted. The node reports the removed ones too, until the next connection. */
     final Set<String> keys;
@@ -28,20 +30,26 @@ final class EventStream extends OutputStream implements Runnable {
     private final Cluster cluster;
     private final String space;
     private final Watch watch;
+    private final Turns turns;
     private final int initialKeys;
     private final ByteArrayOutputStream line = new ByteArrayOutputStream();
     private final AtomicLong events = new AtomicLong();
     private volatile long firstHeardAt = Long.MAX_VALUE;
     private volatile boolean stopped;
     private volatile Connection connection;
+    private volatile boolean awaitingTurn;
+    private Runnable endTurn = () -> { };
+    /** The count of events at which the connection's keys have all been reported. */
+    private long turnEndsAt;
     private boolean old;
     private int failures;
     private int clusterSwitches;
 
-    EventStream(Cluster cluster, String space, Watch watch, List<String> keys) {
+    EventStream(Cluster cluster, String space, Watch watch, Turns turns, List<String> keys) {
         this.cluster = cluster;
         this.space = space;
         this.watch = watch;
+        this.turns = turns;
         this.keys = Collections.synchronizedSet(new LinkedHashSet<>(keys));
         bytes = Json.write(keys).getBytes(StandardCharsets.UTF_8).length;
         initialKeys = keys.size();
@@ -53,9 +61,9 @@ final class EventStream extends OutputStream implements Runnable {
         return 2 * keys.size() < initialKeys;
     }
 
-    /** Tells whether the stream has had its chance to report each key. */
+    /** Tells whether the stream has had its chance to report each key, or would lose nothing if it were replaced. */
     boolean isSettled() {
-        return keys.isEmpty() || events.get() >= initialKeys || firstHeardAt <= Threads.now() - SETTLING_MILLIS;
+        return awaitingTurn || keys.isEmpty() || events.get() >= initialKeys || firstHeardAt <= Threads.now() - SETTLING_MILLIS;
     }
 
     void stop() {
@@ -69,13 +77,14 @@ final class EventStream extends OutputStream implements Runnable {
     @Override
     public void run() {
         try {
-            for (List<String> wanted = wanted(); !wanted.isEmpty(); wanted = wanted()) {
+            for (List<String> wanted = takeTurn(); !wanted.isEmpty(); wanted = takeTurn()) {
                 if (clusterSwitches != cluster.switches()) {
                     clusterSwitches = cluster.switches();
                     wanted.forEach(watch::forget);
                 }
                 Cluster.Node node = cluster.current();
                 Failure failure = read(node, wanted);
+                endTurn.run();
                 if (failure == Failure.OLD_NODE || stopped || keys.isEmpty()) {
                     continue;
                 }
@@ -110,8 +119,19 @@ final class EventStream extends OutputStream implements Runnable {
         }
     }
 
-    private List<String> wanted() {
-        return stopped ? List.of() : List.copyOf(keys);
+    /** Returns the keys that are wanted once the stream may start. */
+    private List<String> takeTurn() throws InterruptedException {
+        if (!stopped && keys.size() > LARGE_STREAM_KEYS) {
+            awaitingTurn = true;
+            endTurn = turns.take();
+            awaitingTurn = false;
+        }
+        List<String> wanted = stopped ? List.of() : List.copyOf(keys);
+        turnEndsAt = events.get() + wanted.size();
+        if (wanted.isEmpty()) {
+            endTurn.run();
+        }
+        return wanted;
     }
 
     private void use(Connection next) {
@@ -152,7 +172,9 @@ final class EventStream extends OutputStream implements Runnable {
     }
 
     private void handle(Json event) throws IOException {
-        events.incrementAndGet();
+        if (events.incrementAndGet() == turnEndsAt) {
+            endTurn.run();
+        }
         if (!event.has("error")) {
             failures = 0;
             watch.value(event.text("key"), event.number("current"));

@@ -4,8 +4,10 @@ import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.Collection;
 import java.util.Comparator;
+import java.util.HashMap;
 import java.util.LinkedHashSet;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
 
 /**
@@ -22,6 +24,8 @@ final class StreamFeed implements Backend.Feed {
     private final String space;
     private final Watch watch;
     private final List<EventStream> streams = new ArrayList<>();
+    private final Map<String, EventStream> streamOf = new HashMap<>();
+    private final Turns turns = new Turns();
     /** The keys that have no stream yet. */
     private final Set<String> waiting = new LinkedHashSet<>();
     /** The small stream that is reopened with each join, or null. */
@@ -37,7 +41,10 @@ final class StreamFeed implements Backend.Feed {
     @Override
     public synchronized void keysChanged(Collection<String> keys) {
         for (String key : keys) {
-            streams.forEach(stream -> stream.keys.remove(key));
+            EventStream stream = streamOf.remove(key);
+            if (stream != null) {
+                stream.keys.remove(key);
+            }
             if (watch.has(key)) {
                 waiting.add(key);
             } else {
@@ -51,6 +58,7 @@ final class StreamFeed implements Backend.Feed {
     public synchronized void close() {
         streams.forEach(EventStream::stop);
         streams.clear();
+        streamOf.clear();
         waiting.clear();
     }
 
@@ -78,7 +86,8 @@ final class StreamFeed implements Backend.Feed {
             keys.addAll(stream.keys);
         }
         for (List<String> part : partition(keys)) {
-            EventStream stream = new EventStream(cluster, space, watch, part);
+            EventStream stream = new EventStream(cluster, space, watch, turns, part);
+            part.forEach(key -> streamOf.put(key, stream));
             streams.add(stream);
             joins = !isFirst && keys.size() < FEW_KEYS ? stream : null;
             Threads.POOL.execute(stream);
