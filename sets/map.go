@@ -68,9 +68,10 @@ func uncovered(sorted []Entry, spaces []terms.Space) []Entry {
 	for _, s := range spaces {
 		whole := Whole(s)
 		next, full := whole.Lo, false
-		for _, e := range sorted {
+		first := sort.Search(len(sorted), func(i int) bool { return sorted[i].Space >= s.ID })
+		for _, e := range sorted[first:] {
 			if e.Space != s.ID || full {
-				continue
+				break
 			}
 			if e.Lo > next {
 				out = append(out, Entry{Range: Range{Space: s.ID, Lo: next, Last: min(e.Lo-1, whole.Last)}})

@@ -17,13 +17,15 @@ func CheckSpaces(spaces []terms.Space) error {
 	if len(spaces) == 0 || len(spaces) > SpacesMax {
 		return refuse("set map: %d spaces: there must be 1 to %d", len(spaces), SpacesMax)
 	}
-	for i, s := range spaces {
+	names, ids := make(map[string]bool, len(spaces)), make(map[terms.SpaceID]bool, len(spaces))
+	for _, s := range spaces {
 		if s.Name == "" || len(s.Name) > textBytesMax || s.Kind != terms.KindUID && s.Kind != terms.KindName {
 			return refuse("set map: space %q has a bad name or kind", s.Name)
 		}
-		if slices.ContainsFunc(spaces[:i], func(o terms.Space) bool { return o.ID == s.ID || o.Name == s.Name }) {
+		if names[s.Name] || ids[s.ID] {
 			return refuse("set map: space %q (%d) shares its name or id with another", s.Name, s.ID)
 		}
+		names[s.Name], ids[s.ID] = true, true
 	}
 	return nil
 }

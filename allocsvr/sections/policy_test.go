@@ -1,6 +1,7 @@
 package sections
 
 import (
+	"runtime"
 	"testing"
 	"time"
 
@@ -155,5 +156,21 @@ func BenchmarkAdaptiveLast(b *testing.B) {
 	for b.Loop() {
 		i++
 		p.last(terms.Key{Space: 1, Hi: i % 100_000})
+	}
+}
+
+func TestAdaptiveSpaceWithFewKeysTakesLittleMemory(t *testing.T) {
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	const spaces = 100
+	for range spaces {
+		p := newSpaceSteps("", Adaptive())
+		for i := range uint64(10) {
+			p.granted(terms.Key{Space: 1, Hi: i}, 0, p.Min, time.Now())
+		}
+	}
+	runtime.ReadMemStats(&after)
+	if each := (after.TotalAlloc - before.TotalAlloc) / spaces; each > 100<<10 {
+		t.Errorf("a space with ten keys takes %d KB", each>>10)
 	}
 }

@@ -317,7 +317,10 @@ type spaceSteps struct {
 	name  string
 	begun time.Time
 	mu    [adaptiveStripes]sync.Mutex
-	known [][adaptiveWays]keyStep // empty for a fixed step
+	// known holds the cache's sets in pages, which are allocated on first use: a cluster may have a thousand
+	// spaces with few keys. It is empty for a fixed step.
+	known []*[adaptivePageSets][adaptiveWays]keyStep
+	sets  int
 
 	sum atomic.Uint64
 	// A histogram of reservation sizes, with the bounds in stepBuckets.
@@ -332,9 +335,10 @@ type keyStep struct {
 }
 
 const (
-	adaptiveStripes = 64
-	adaptiveWays    = 4
-	adaptiveChange  = 4
+	adaptiveStripes  = 64
+	adaptiveWays     = 4
+	adaptivePageSets = 64
+	adaptiveChange   = 4
 	// A key's rate statistics are stale after this many Steps.Target periods without a reservation.
 	adaptiveStale = 8
 )
@@ -352,7 +356,7 @@ func newSpaceSteps(name string, s Steps) *spaceSteps {
 	for n*adaptiveWays < s.Keys {
 		n *= 2
 	}
-	st.known = make([][adaptiveWays]keyStep, n)
+	st.sets, st.known = n, make([]*[adaptivePageSets][adaptiveWays]keyStep, (n+adaptivePageSets-1)/adaptivePageSets)
 	return st
 }
 
@@ -420,10 +424,14 @@ func (st *spaceSteps) runsLow(k terms.Key, left, n terms.Seq) bool {
 func (st *spaceSteps) lock(k terms.Key) (places *[adaptiveWays]keyStep, tag uint32, mu *sync.Mutex) {
 	h := (k.Hi*0x9e3779b97f4a7c15 ^ k.Lo) * 0xbf58476d1ce4e5b9
 	h ^= h >> 29
-	i := h & uint64(len(st.known)-1)
-	mu = &st.mu[i%adaptiveStripes]
+	set := h & uint64(st.sets-1)
+	page := set / adaptivePageSets
+	mu = &st.mu[page%adaptiveStripes]
 	mu.Lock()
-	return &st.known[i], uint32(h>>32) | 1, mu
+	if st.known[page] == nil {
+		st.known[page] = new([adaptivePageSets][adaptiveWays]keyStep)
+	}
+	return &st.known[page][set%adaptivePageSets], uint32(h>>32) | 1, mu
 }
 
 func find(places *[adaptiveWays]keyStep, tag uint32) *keyStep {
