@@ -143,6 +143,20 @@ func TestFeedRunsOnlyWhileAKeyOfAnExactSpaceIsWatched(t *testing.T) {
 	})
 }
 
+func TestFeedStopsWhenTheWatchedSpaceBecomesOrdinary(t *testing.T) {
+	inFeedRig(t, func(r *rig, _, other *node, reads *feedReads) {
+		r.store.Move("b1", allSections...)
+		w := other.watchAll(t, uid(1))
+		r.setExact(false)
+		w.idle(5 * time.Second)
+		pages := reads.pages.Load()
+		w.idle(time.Minute)
+		if got := reads.pages.Load() - pages; pages == 0 || got != 0 {
+			t.Errorf("%d requests for the feed before the switch, and %d after it", pages, got)
+		}
+	})
+}
+
 func TestFeedResumesAfterAnOutageWithoutReadingTheKeys(t *testing.T) {
 	inFeedRig(t, func(_ *rig, owner, other *node, reads *feedReads) {
 		w := other.watchAll(t, uids(100)...)

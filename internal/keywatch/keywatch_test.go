@@ -30,6 +30,19 @@ func TestChangeReachesEveryWatcherOfItsKeyAtOnce(t *testing.T) {
 	})
 }
 
+func TestLateReportOfAnEarlierAllocationHidesNoChange(t *testing.T) {
+	inRig(t, func(r *rig) {
+		c := r.subscribe(keys(0, 1), nil)
+		time.Sleep(time.Second / 2)
+		r.set(key(0), 1)
+		c.want(0, 1) // The stream now waits for its interval.
+		r.set(key(0), 7)
+		r.Raise(key(0), 6)
+		time.Sleep(time.Second)
+		c.want(0, 7)
+	})
+}
+
 func TestDoubtDuringAReadCausesAnotherRead(t *testing.T) {
 	inRig(t, func(r *rig) {
 		r.perKey = time.Second
@@ -137,6 +150,24 @@ func TestNeitherAJoinNorAChangedKeyWaitsBehindALargeWatch(t *testing.T) {
 		small.want(0, 0)
 		large.want(n-1, 4)
 		large.want(n-2, -1)
+	})
+}
+
+func TestJoinWaitsForOnlyAFewKeysOfEachLargeWatch(t *testing.T) {
+	inRig(t, func(r *rig) {
+		const watches, n = 20, 5000
+		for i := range watches {
+			r.subscribe(keys(i*n, (i+1)*n), nil)
+		}
+		time.Sleep(200 * time.Millisecond)
+		before := r.keysRead()
+		small := r.subscribe(keys(watches*n, watches*n+1), nil)
+		for small.get(0) < 0 {
+			time.Sleep(time.Millisecond)
+		}
+		if read := r.keysRead() - before; read > watches*turnKeys+2*bulk.PieceKeys {
+			t.Errorf("the join waited for %d keys", read)
+		}
 	})
 }
 
