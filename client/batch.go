@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"runtime"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/status"
@@ -38,6 +39,8 @@ type sentBatch struct {
 	stalled bool
 	// overdue is set once the operations have been replaced by listeners; see overdue.go.
 	overdue bool
+	// proceed sends the next batch of a Diff, unless that has happened. It is nil before a partial reply.
+	proceed func()
 }
 
 const (
@@ -48,6 +51,9 @@ const (
 	// lateAfter is how long the client waits for a batch's reply before it sends the next batch,
 	// even if that one is not full. Replies usually arrive much sooner.
 	lateAfter = 2 * time.Millisecond
+	// diffHold is how long the next batch of Diffs waits after a partial reply. Most Diffs need the stores,
+	// so that reply is nearly empty, and following it at once would keep the batches small.
+	diffHold = 20 * time.Millisecond
 	// serverWaitMax caps the timeout sent to a server. Older servers may hold a whole batch's reply
 	// for this long. It must be less than strandedAfter, or the client could give up before the
 	// reply arrives. That does not apply to reads; see serverWait.
@@ -230,6 +236,9 @@ func receive[R batchReply](n *node, t *sentBatch, rep R, err error, fill func([]
 	if first {
 		t.replied = true
 		n.holdLocked() // keep the connection open for the remaining replies
+		if t.l.method == methodDiff {
+			n.holdNextLocked(t)
+		}
 	}
 	n.mu.Unlock()
 	if err == nil {
@@ -249,8 +258,18 @@ func receive[R batchReply](n *node, t *sentBatch, rep R, err error, fill func([]
 	switch {
 	case !rep.GetMore():
 		n.end(t, errUnanswered)
-	case first:
+	case first && t.l.method != methodDiff:
 		n.next(t.l, t.rest)
+	}
+}
+
+// holdNextLocked defers the next batch until this one ends, but for at most diffHold.
+func (n *node) holdNextLocked(t *sentBatch) {
+	next := sync.OnceFunc(func() { n.next(t.l, t.rest) })
+	timer := time.AfterFunc(diffHold, next)
+	t.proceed = func() {
+		timer.Stop()
+		next()
 	}
 }
 
@@ -284,12 +303,15 @@ func (n *node) end(t *sentBatch, err error) {
 		n.stalled.Add(-1)
 	}
 	ops, _ := t.takeLocked(nil, false)
-	first := !t.replied
+	first, proceed := !t.replied, t.proceed
 	t.replied = true
 	n.mu.Unlock()
 	switch {
 	case !first:
 		failAll(ops, err)
+		if proceed != nil {
+			proceed()
+		}
 		n.workerEnds()
 	case len(ops) > 1 && isCallerError(err):
 		// One caller's invalid request must not fail the others, so split the batch and send each

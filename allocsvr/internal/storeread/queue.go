@@ -1,8 +1,8 @@
 // Package storeread lets an AllocSvr's concurrent reads share requests to the stores.
 //
-// A read is sent at once unless two requests are under way. Otherwise it waits, and leaves with the
-// others that have arrived by then. A request is formed only of reads that have already begun, so each
-// of them stays linearizable. While allocations wait for the stores, reads are paced like bulk work.
+// A read is sent at once unless a request is under way. Otherwise it waits, and leaves with the others
+// that have arrived by then. A request is formed only of reads that have already begun, so each of them
+// stays linearizable. While allocations wait for the stores, reads are paced like bulk work.
 package storeread
 
 import (
@@ -11,14 +11,16 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// sendersMax is how many requests may be under way. The second keeps a slow reply from delaying all reads.
-const sendersMax = 2
+// lateAfter is how long a read waits for the request before it, until a second one may be under way. Each
+// request costs the leader a round of heartbeats, so few large ones are much cheaper than many small ones.
+const lateAfter = 10 * time.Millisecond
 
 // Kind holds the options of a read. Only reads of one kind share a request.
 type Kind struct {
@@ -57,7 +59,8 @@ type Queue struct {
 	mu sync.Mutex // guards the fields below, and those of every read and request
 	// waiting holds the reads that have unsent keys, in order of arrival.
 	waiting []*read
-	senders int
+	// sending is set while sendAll runs, and overtaking while a second request is under way.
+	sending, overtaking bool
 	// answered counts the requests that have succeeded.
 	answered uint64
 }
@@ -124,23 +127,55 @@ func (q *Queue) Read(ctx context.Context, kind Kind, keys []terms.Key) ([]Result
 	}
 	answeredBefore := q.answered
 	q.waiting = append(q.waiting, r)
-	if q.senders < sendersMax {
-		q.senders++
+	if !q.sending {
+		q.sending = true
 		q.running.Go(q.sendAll)
 	}
 	q.mu.Unlock()
 
-	select {
-	case <-r.done:
-	case <-ctx.Done():
-		err := ctx.Err()
-		q.mu.Lock()
-		if q.answered > answeredBefore {
-			err = fmt.Errorf("%w: %w", ErrBacklog, err)
+	late := time.NewTimer(lateAfter)
+	defer late.Stop()
+	for {
+		select {
+		case <-late.C:
+			q.overtake(r)
+		case <-ctx.Done():
+			q.abandon(r, ctx.Err(), answeredBefore)
+			return r.outcome()
+		case <-r.done:
+			return r.outcome()
 		}
-		r.end(err)
-		q.mu.Unlock()
 	}
+}
+
+// overtake starts a second request if a read is still unsent, so that one slow reply does not delay all reads.
+func (q *Queue) overtake(r *read) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.overtaking || r.ended || r.sent == len(r.keys) {
+		return
+	}
+	q.overtaking = true
+	keys := q.nextSize()
+	q.running.Go(func() {
+		q.sendOne(keys)
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		q.overtaking = false
+	})
+}
+
+func (q *Queue) abandon(r *read, why error, answeredBefore uint64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.answered > answeredBefore {
+		why = fmt.Errorf("%w: %w", ErrBacklog, why)
+	}
+	r.end(why)
+}
+
+// outcome may be called without the lock, once the read has ended.
+func (r *read) outcome() ([]Result, error) {
 	if r.err != nil {
 		return nil, r.err
 	}
@@ -163,30 +198,36 @@ func (r *read) end(err error) {
 
 // sendAll sends requests until no read is waiting.
 func (q *Queue) sendAll() {
-	for keys := q.nextSize(); keys > 0; keys = q.nextSize() {
-		piece, err := q.gate.Enter(q.ctx, keys)
-		if err != nil {
-			continue // Close has ended the reads.
+	for {
+		q.mu.Lock()
+		keys := q.nextSize()
+		q.sending = keys > 0
+		q.mu.Unlock()
+		if keys == 0 {
+			return
 		}
-		if req := q.take(piece.Keys); req != nil {
-			q.exchange(req)
-		}
-		piece.Done()
+		q.sendOne(keys)
 	}
 }
 
-// nextSize returns the number of keys that could share the next request. If it is 0, the sender must exit.
+func (q *Queue) sendOne(keys int) {
+	piece, err := q.gate.Enter(q.ctx, keys)
+	if err != nil {
+		return // Close has ended the reads.
+	}
+	defer piece.Done()
+	if req := q.take(piece.Keys); req != nil {
+		q.exchange(req)
+	}
+}
+
+// nextSize returns the number of keys that could share the next request. The caller must hold q.mu.
 func (q *Queue) nextSize() (keys int) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
 	q.waiting = slices.DeleteFunc(q.waiting, func(r *read) bool { return r.ended || r.sent == len(r.keys) })
 	for _, r := range q.waiting {
 		if r.kind == q.waiting[0].kind {
 			keys += len(r.keys) - r.sent
 		}
-	}
-	if keys == 0 {
-		q.senders--
 	}
 	return keys
 }

@@ -115,8 +115,8 @@ func TestReadsGiveWayToAllocations(t *testing.T) {
 }
 
 func TestLostRepliesHoldNoSenderAfterTheirCallersLeft(t *testing.T) {
-	inBubble(t, &store{lose: sendersMax}, func(t *testing.T, q *Queue) {
-		for range sendersMax {
+	inBubble(t, &store{lose: 2}, func(t *testing.T, q *Queue) {
+		for range 2 {
 			if err := readUIDs(t, q, time.Second, Kind{}, 0, 1); err == nil || errors.Is(err, ErrBacklog) {
 				t.Errorf("a read without a reply: %v", err)
 			}
@@ -125,10 +125,20 @@ func TestLostRepliesHoldNoSenderAfterTheirCallersLeft(t *testing.T) {
 	})
 }
 
+func TestOneSlowReplyDelaysOtherReadsLittle(t *testing.T) {
+	inBubble(t, &store{lose: 1}, func(t *testing.T, q *Queue) {
+		go readUIDs(t, q, time.Minute, Kind{}, 0, 1)
+		synctest.Wait()
+		for range 2 {
+			testenv.Must(t, readUIDs(t, q, 2*(lateAfter+roundTrip), Kind{}, 0, 1))
+		}
+	})
+}
+
 func TestCloseEndsReads(t *testing.T) {
-	inBubble(t, &store{lose: sendersMax}, func(t *testing.T, q *Queue) {
+	inBubble(t, &store{lose: 2}, func(t *testing.T, q *Queue) {
 		var readers sync.WaitGroup
-		for range sendersMax + 1 {
+		for range 3 {
 			readers.Go(func() {
 				if err := readUIDs(t, q, time.Minute, Kind{}, 0, 1); !errors.Is(err, context.Canceled) {
 					t.Error(err)
