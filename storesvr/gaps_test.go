@@ -88,6 +88,7 @@ func (g *group) loseAfterOneKeyPerSection(node string, sections int) {
 	}
 	_, err := a.execute(ops...)
 	testenv.Must(g.t, err)
+	time.Sleep(200 * time.Millisecond) // It is told the lost keys.
 	a.crash()
 }
 
@@ -134,9 +135,20 @@ func TestLossOfManySectionsSettlesInFewCommands(t *testing.T) {
 func TestLossesInQuickSuccessionDoNotPileUp(t *testing.T) {
 	short := func(c *Config) { c.LeaseTTL, c.RaftTimeout = time.Second, 200*time.Millisecond }
 	simulate(t, 1, short, func(t *testing.T, g *group) {
+		first := g.owner("first") // While callers wait, a pass needs 15 steps for its keys.
+		for from := uint64(0); from < 12_000; from += 1000 {
+			var ops []state.Op
+			for u := from; u < from+1000; u++ {
+				ops = append(ops, state.Op{Kind: state.OpExtend, Key: uid(u), Epoch: 1, Step: 100})
+			}
+			_, err := first.execute(ops...)
+			testenv.Must(t, err)
+		}
+		first.crash()
 		var most uint32
-		for i := range 40 {
+		for i := range 16 {
 			g.loseAfterOneKeyPerSection(fmt.Sprint("a", i), 16)
+			g.leader().leader.Gate().NoteCallers()
 			most = max(most, g.setStatus().UnsettledEpochs)
 		}
 		if most > 10*16 {
