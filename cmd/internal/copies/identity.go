@@ -37,9 +37,9 @@ func (l lineage) current(among []*Copy) []*Copy {
 	return current
 }
 
-// mayBeMeant reports whether an operator who names a folder may want another cluster than that of the node's
-// data. A node that loses its disk can bootstrap a new cluster by itself, so having data proves nothing. The
-// node's cluster is meant if it is in the folder too, and has run beside the other one, not before it.
+// mayBeMeant reports whether an operator who names a folder may want another cluster than the target's
+// own. A node that loses its disk can bootstrap a new cluster by itself, so having data proves nothing. The
+// target's cluster is meant if it is in the folder too, and has run beside the other one, not before it.
 func (l lineage) mayBeMeant(other, own string) bool {
 	inFolder := func(id string) []*Copy {
 		return filter(l, func(c *Copy) bool { return c.Origin == InFolder && c.ID() == id })
@@ -111,13 +111,13 @@ func (p *Plan) chooseCluster(known lineage) (*Copy, error) {
 	}
 	fitting := known.current(filter(offered, func(c *Copy) bool { return q.Cluster == "" || c.Meta.Genesis.Cluster == q.Cluster }))
 	own := lineage(offered).newest(q.ClusterID)
-	rivals := filter(fitting, func(c *Copy) bool { return own != nil && q.Recover != "" && known.mayBeMeant(c.ID(), own.ID()) })
 	// A cluster that has lost only part of its data needs its own backups.
 	needsOwn := q.ClusterID != "" && slices.ContainsFunc(q.Sets, func(s TargetSet) bool { return s.Lost })
+	rivals := filter(fitting, func(c *Copy) bool { return own != nil && !needsOwn && known.mayBeMeant(c.ID(), own.ID()) })
 	problem := "the folder has no backup of this cluster, " + q.Cluster
 	switch {
 	case len(rivals) > 0:
-		problem, fitting = "the node's data is from "+own.Whose()+", but the folder has backups of another one", append(rivals, own)
+		problem, fitting = "this is "+own.Whose()+", but the folder has backups of another one", append(rivals, own)
 	case own != nil && !p.namesOnlyOthers(known):
 		return own, nil
 	case own != nil:
@@ -174,9 +174,9 @@ func (p *Plan) checkIgnored(all []*Copy, anchor *Copy) error {
 	for _, c := range ignored {
 		flags = append(flags, Flag(c.Name))
 	}
-	return fmt.Errorf("%s is from %s, but this cluster is named %s, and has backups next to it: nothing was changed: name %s instead; "+
+	return fmt.Errorf("%s is from %s, but this cluster is named %s, and has backups next to it: nothing was changed: name %s instead, for %s; "+
 		"if this cluster is to continue the other one and give up its own counters, repeat the command with %s",
-		anchor.Name, anchor.Whose(), q.Cluster, Quote(ignored[0].Name), strings.Join(flags, " "))
+		anchor.Name, anchor.Whose(), q.Cluster, Quote(ignored[0].Name), ignored[0].Whose(), strings.Join(flags, " "))
 }
 
 // checkVersion refuses to recover data that this binary could not run. A restore replays only what it knows,

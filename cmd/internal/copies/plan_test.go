@@ -238,3 +238,46 @@ func TestReplicaOfABucketIsAnotherFolder(t *testing.T) {
 		}
 	}
 }
+
+func TestFolderDoesNotYieldToAClusterThatRestartedEmpty(t *testing.T) {
+	server, lost, restarted := buckettest.StartMemory(t), backuptest.New("prod", "a"), backuptest.New("prod", "b")
+	name := upload(server, lost, 2)
+	upload(server, restarted, 3)
+	q := Request{Cluster: "prod", ClusterID: "b", Sets: []TargetSet{{Name: "s1"}}}
+	if _, err := prepare(t, q, server.URL); !strings.Contains(fmt.Sprint(err), name) {
+		t.Error(err)
+	}
+	upload(server, restarted, 1) // The two have run side by side.
+	if p, err := prepare(t, q, server.URL); err != nil || p.Base.ID() != "b" {
+		t.Error(err)
+	}
+}
+
+func TestNodesDataDoesNotStandInForAFolderOfAnotherName(t *testing.T) {
+	head := func(cluster string, origin Origin) *Copy {
+		return &Copy{Name: cluster, Origin: origin, Summary: backup.Summary{Heading: backup.Heading{Set: "s1", Made: start}, Meta: &backuptest.New(cluster, cluster).Meta}}
+	}
+	_, err := Decide([]*Copy{head("shop", OwnData), head("forum", InFolder)}, Request{Cluster: "shop", ClusterID: "shop", Recover: "s1"})
+	if !strings.Contains(fmt.Sprint(err), "but one of cluster forum") {
+		t.Error(err)
+	}
+}
+
+func TestAllCommandsRefuseABackupThatPredatesASpaceOfItsSet(t *testing.T) {
+	server, s, second := buckettest.StartMemory(t), backuptest.New("prod", "a"), backuptest.New("prod", "a")
+	testenv.Must(t, s.Directory.CreateSet("s2", []string{"s2.invalid:7110"}))
+	s.Published = s.Directory.Published
+	upload(server, s, 1)
+	addSpaces(t, s, "orders")
+	second.Genesis.Set, second.Genesis.Directory, second.Directory, second.Ranges, second.Published = "s2", false, nil, nil, s.Published
+	upload(server, second, 2)
+	for _, q := range []Request{{}, {Cluster: "prod", Recover: "s1"}} {
+		if _, err := prepare(t, q, server.URL); !strings.Contains(fmt.Sprint(err), "keys of set s1: orders") {
+			t.Errorf("%+v: %v", q, err)
+		}
+		q.Margin, q.Exclude = 1000, Exclusions{"s1"}
+		if _, err := prepare(t, q, server.URL); err != nil {
+			t.Errorf("%+v: %v", q, err)
+		}
+	}
+}

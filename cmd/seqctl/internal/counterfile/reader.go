@@ -238,7 +238,7 @@ func (r *Reader) parse(rec record) (row Row, err error) {
 		if r.header.cells == nil && isPosition(key.text) && letter.MatchString(value.text) {
 			err = fmt.Errorf("%w: if the columns are swapped, pass --key-column %d", err, r.value+1)
 		}
-		return row, fmt.Errorf("key %.60q has %.40q, which %w", row.Key, value.text, err)
+		return row, fmt.Errorf("key %.60q has %.40q, which %w", cmp.Or(row.Key, row.Fingerprint), value.text, err)
 	}
 	if r.sum > 0 && row.Number == r.sum && totalLabel.MatchString(row.Key) && r.options.KeyFormat != textKeys && !(exported && key.quoted) {
 		return row, fmt.Errorf("%q is the sum of the rows above: remove it, or pass --key-format text if it is a key", row.Key)
