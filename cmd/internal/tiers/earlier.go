@@ -27,9 +27,8 @@ import (
 // The running store searches the bucket itself, because that can take any length of time.
 func CheckEarlierData(c *node.StoreConfig) error {
 	id, hasIdentity, err := disk.LoadIdentity(c.Dir)
-	// After an error, the start fails with it. Unreadable data is not absent.
 	if !c.Bootstrap || c.FoundClosed || err != nil {
-		return nil
+		return nil //nolint:nilerr // Unreadable data is not absent. The start fails with this error.
 	}
 	if id.ClusterID == "" {
 		if err := checkNeighbors(c); err != nil {
