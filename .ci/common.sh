@@ -29,6 +29,7 @@ prepare() {
   export GOFLAGS CGO_ENABLED=0
   export SEQSVR_BIN=$work/bin SEQ_TEST_TMPDIR=$work/tmp
   export GO_TEST='strict go test' # for the scripts that run tests
+  export SEQ_SLOW=1 # without it, go test runs only the quick suite
   unset SEQ_ALL SEQ_LONG
 
   step 'tools'

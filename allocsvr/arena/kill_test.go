@@ -120,7 +120,7 @@ func TestKilledProcessesLoseNoNumber(t *testing.T) {
 	}
 	path := filepath.Join(dir, "arena")
 	rounds := 30
-	if testing.Short() || testenv.Race {
+	if testenv.Quick() || testenv.Race {
 		rounds = 5
 	}
 	var last [killKeys]terms.Seq

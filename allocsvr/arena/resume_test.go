@@ -330,7 +330,7 @@ func TestEveryBitFlipIsDetectedOrHarmless(t *testing.T) {
 		{"slots", 4 * pageBytes, int64(used+1) * pageBytes},
 	}
 	step := 1
-	if testing.Short() || testenv.Race {
+	if testenv.Quick() || testenv.Race {
 		step = 199
 	}
 	reader, err := Open(testOptions(h))

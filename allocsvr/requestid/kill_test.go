@@ -103,7 +103,7 @@ func TestEachRequestGetsOneNumberDespiteProcessKills(t *testing.T) {
 	}
 	path := filepath.Join(dir, "arena")
 	rounds := 40
-	if testing.Short() || testenv.Race {
+	if testenv.Quick() || testenv.Race {
 		rounds = 5
 	}
 	next := uint64(0)

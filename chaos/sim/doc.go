@@ -76,7 +76,7 @@
 // Random runs start at the seed -from, which defaults to SEQ_SEED, or else to 1. Scripted scenarios,
 // and tests that must detect a defect or reproduce a race, keep their own seeds.
 //
-//	go test ./chaos/sim                                        150 failovers and the scripted scenarios
+//	SEQ_SLOW=1 go test ./chaos/sim                             150 failovers and the scripted scenarios
 //	go test ./chaos/sim -run ViolateNothing -failovers=10000   10,000 failovers
 //	go test ./chaos/sim -run ViolateNothing -seed=N -count=10  one seed again
 //	go test ./chaos/sim -run ViolateNothing -sets              every seed with two Sets

@@ -2,18 +2,30 @@
 package testenv
 
 import (
+	"flag"
 	"os"
 	"testing"
 
 	"github.com/seqsvr/seqsvr/internal/ports"
 )
 
-// Slow marks a test that takes more than about 300 ms. It skips the test under -short, unless
+// Quick reports whether this run is the quick suite, in which a test may do less. That is the default.
+// It is not if SEQ_SLOW, SEQ_ALL or SEQ_LONG is set, or if -run selects tests, unless -short is given.
+func Quick() bool {
+	selected := flag.Lookup("test.run").Value.String() != ""
+	return testing.Short() || !selected && os.Getenv("SEQ_SLOW")+os.Getenv("SEQ_ALL")+os.Getenv("SEQ_LONG") == ""
+}
+
+// Slow marks a test that takes more than about 300 ms. It skips the test in the quick suite, unless
 // SEQ_ALL is set.
 func Slow(t testing.TB) {
 	t.Helper()
-	if testing.Short() && os.Getenv("SEQ_ALL") == "" {
+	switch {
+	case !Quick() || os.Getenv("SEQ_ALL") != "":
+	case testing.Short():
 		t.Skip("slow: run without -short")
+	default:
+		t.Skip("slow: set SEQ_SLOW=1") // CI does not accept this reason, so it cannot lose the switch.
 	}
 }
 

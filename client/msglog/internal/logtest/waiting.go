@@ -129,7 +129,7 @@ func (d Database) hungWriter(t *testing.T) {
 // within the grace period, so the test also checks how many numbers are allocated but not stored.
 func (d Database) backlog(t *testing.T) {
 	appends := int64(3000)
-	if testing.Short() {
+	if testenv.Quick() {
 		appends = 300
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), Timeout)
