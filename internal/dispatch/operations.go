@@ -16,6 +16,8 @@ type Operation struct {
 	check func(*Config, []Item) (cost uint64, err error)
 	// duringCutover allows the operation even on keys that are being migrated from Redis.
 	duringCutover bool
+	// readOnly marks an operation that changes no counter, so that its failure leaves nothing in doubt.
+	readOnly bool
 	// routine marks what the SDK does by itself, which does not count as its user's load.
 	routine bool
 	local   func(Local, *Request) error
@@ -28,12 +30,12 @@ type Operation struct {
 // The pipeline serves the following operations.
 var (
 	Alloc   = register(Operation{name: "alloc", check: checkAlloc, local: Local.Alloc, remote: Remote.Alloc})
-	Current = register(Operation{name: "current", check: checkRead, local: Local.Current, remote: Remote.Current})
+	Current = register(Operation{name: "current", readOnly: true, check: checkRead, local: Local.Current, remote: Remote.Current})
 	Advance = register(Operation{name: "advance", check: checkAdvance, duringCutover: true, local: Local.Advance, remote: Remote.Advance})
-	Gaps    = register(Operation{name: "gaps", check: checkRead, local: Local.Gaps, remote: Remote.Gaps})
-	Diff    = register(Operation{name: "diff", check: checkRead, local: Local.Current, remote: Remote.Current})
-	Route   = register(Operation{name: "route", check: checkRead})
-	Watch   = register(Operation{name: "watch", check: checkRead})
+	Gaps    = register(Operation{name: "gaps", readOnly: true, check: checkRead, local: Local.Gaps, remote: Remote.Gaps})
+	Diff    = register(Operation{name: "diff", readOnly: true, check: checkRead, local: Local.Current, remote: Remote.Current})
+	Route   = register(Operation{name: "route", readOnly: true, check: checkRead})
+	Watch   = register(Operation{name: "watch", readOnly: true, check: checkRead})
 
 	GetRoutes   = register(Operation{name: "get_routes", routine: true})
 	WatchRoutes = register(Operation{name: "watch_routes", routine: true})
@@ -99,3 +101,6 @@ func checkAdvance(_ *Config, items []Item) (cost uint64, err error) {
 }
 
 func checkRead(*Config, []Item) (cost uint64, err error) { return 1, nil }
+
+// ReadOnly reports whether the operation changes no counter.
+func (op *Operation) ReadOnly() bool { return op.readOnly }

@@ -26,30 +26,11 @@ type reflection struct {
 // service has a method of that name.
 const reflectionMethod = "ServerReflectionInfo"
 
-type servedService struct {
-	name   string
-	served bool
-}
-
-func allServices(svc Services) []servedService {
-	return []servedService{
-		{"seqsvr.v1.Admin", svc.Admin != nil},
-		{"seqsvr.v1.Ids", svc.Ids != nil},
-		{"seqsvr.v1.Peer", svc.Peer != nil},
-		{"seqsvr.v1.Seq", svc.Seq != nil},
-		{"seqsvr.v1.SetAdmin", svc.SetAdmin != nil},
-		{"seqsvr.v1.Control", svc.Control != nil},
-		{"seqsvr.v1.Sets", svc.Sets != nil},
-		{"seqsvr.v1.Store", svc.Store != nil},
-		{"seqsvr.v1.Sync", svc.Sync != nil},
-	}
-}
-
 func newReflection(svc Services) *reflection {
 	r := &reflection{}
-	for _, s := range allServices(svc) {
-		if s.served {
-			r.services = append(r.services, s.name)
+	for _, s := range svc.table() {
+		if s.handler != nil {
+			r.services = append(r.services, s.name())
 		}
 	}
 	return r

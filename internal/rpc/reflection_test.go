@@ -77,15 +77,22 @@ func asks(symbols []string) (all [][]byte) {
 	return all
 }
 
-func TestReflectionHasDescriptorForEveryService(t *testing.T) {
-	var all []string
+func TestServiceTableHasExactlyTheServicesOfTheSchemas(t *testing.T) {
+	var defined, listed []string
 	for _, f := range descriptors.Files {
-		all = append(all, f.Symbols...)
-	}
-	for _, s := range allServices(Services{}) {
-		if !slices.Contains(all, s.name) {
-			t.Errorf("no file defines %s", s.name)
+		d := &descriptorpb.FileDescriptorProto{}
+		testenv.Must(t, proto.Unmarshal([]byte(f.Proto), d))
+		for _, s := range d.Service {
+			defined = append(defined, d.GetPackage()+"."+s.GetName())
 		}
+	}
+	for _, s := range new(Services).table() {
+		listed = append(listed, s.name())
+	}
+	slices.Sort(defined)
+	slices.Sort(listed)
+	if !slices.Equal(listed, defined) {
+		t.Errorf("the table has %v, but the schemas define %v", listed, defined)
 	}
 }
 

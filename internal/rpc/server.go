@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"net"
 	"sync"
@@ -29,32 +28,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/frames"
 	seqstatus "github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/tcp"
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb/admin"
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb/control"
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb/ids"
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb/peer"
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb/seq"
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb/setadmin"
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb/sets"
-	"github.com/seqsvr/seqsvr/proto/gen/seqpb/store"
-	syncpb "github.com/seqsvr/seqsvr/proto/gen/seqpb/sync"
 )
-
-// Services lists the services that a server offers. Those that are nil are not registered.
-type Services struct {
-	Seq seqpb.Seq
-	// GRPCSeq, if set, replaces the Seq service for gRPC clients only.
-	GRPCSeq  seqpb.Seq
-	Store    seqpb.Store
-	Admin    seqpb.Admin
-	Peer     seqpb.Peer
-	Sets     seqpb.Sets
-	SetAdmin seqpb.SetAdmin
-	Control  seqpb.Control
-	Ids      seqpb.Ids
-	Sync     seqpb.Sync
-}
 
 // Options configures a server. The zero value selects the defaults.
 type Options struct {
@@ -190,41 +164,6 @@ func Serve(ln net.Listener, svc Services, o Options) (*Server, error) {
 		}
 	}
 	return s, nil
-}
-
-func (svc *Services) register(k kitex.Server) error {
-	if *svc == (Services{}) {
-		return errors.New("rpc server without a service")
-	}
-	var errs []error
-	if svc.Seq != nil {
-		errs = append(errs, seq.RegisterService(k, cmp.Or(svc.GRPCSeq, svc.Seq)))
-	}
-	if svc.Store != nil {
-		errs = append(errs, store.RegisterService(k, svc.Store))
-	}
-	if svc.Admin != nil {
-		errs = append(errs, admin.RegisterService(k, svc.Admin))
-	}
-	if svc.Peer != nil {
-		errs = append(errs, peer.RegisterService(k, svc.Peer))
-	}
-	if svc.Sets != nil {
-		errs = append(errs, sets.RegisterService(k, svc.Sets))
-	}
-	if svc.SetAdmin != nil {
-		errs = append(errs, setadmin.RegisterService(k, svc.SetAdmin))
-	}
-	if svc.Control != nil {
-		errs = append(errs, control.RegisterService(k, svc.Control))
-	}
-	if svc.Ids != nil {
-		errs = append(errs, ids.RegisterService(k, svc.Ids))
-	}
-	if svc.Sync != nil {
-		errs = append(errs, syncpb.RegisterService(k, svc.Sync))
-	}
-	return errors.Join(errs...)
 }
 
 // Addr is where the server listens.

@@ -47,7 +47,7 @@ func (a *API) operation(method, path string, handle func(*exchange) (any, error)
 			return err
 		})
 		switch {
-		case err != nil && (method == http.MethodGet || op == dispatch.Current || op == dispatch.Diff || op == dispatch.Gaps || op == dispatch.Watch):
+		case err != nil && (method == http.MethodGet || op.ReadOnly()):
 			return notAllocated(err)
 		case reply != nil:
 			defer a.cfg.Pipeline.HoldReply(len(reply))()

@@ -213,6 +213,9 @@ func (f *fixture) testRequestIDsAndGaps(t *testing.T) {
 func (f *fixture) testFramesNeverForward(t *testing.T) {
 	keys, _ := f.keys(t, "uid", otherSet, 1)
 	for _, op := range operations {
+		if !protocols[0].offers(op.name) {
+			continue
+		}
 		f.expect(t, protocols[0], call{admin, op.name, "uid", keys, op.arg, f.Endpoints().RPC}, outcome{code: seqpb.Code_CODE_NOT_OWNER, cost: max(1, op.costPerKey)})
 	}
 }

@@ -156,8 +156,18 @@ func overSeq(ctx context.Context, c call, conn seqClient, watch func(*seqpb.Watc
 			values[g.Index] = g.To
 		}
 		return values, err
+	case "watch":
+		stream, err := watch(&seqpb.WatchKeysRequest{Space: c.space, Uids: uids, Names: names})
+		if err != nil {
+			return nil, err
+		}
+		return firstValues(stream, values)
 	}
-	stream, err := watch(&seqpb.WatchKeysRequest{Space: c.space, Uids: uids, Names: names})
+	panic("the test cannot send " + c.op + " to the Seq service")
+}
+
+// firstValues reads a stream until every key has a value.
+func firstValues(stream keyStream, values []uint64) (_ []uint64, err error) {
 	for err == nil && slices.Contains(values, 0) {
 		var m *seqpb.KeyValues
 		m, err = stream.Recv()
