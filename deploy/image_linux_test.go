@@ -169,6 +169,8 @@ func TestDistComposeFileStartsACluster(t *testing.T) {
 			c.awaitHealthy()
 		}
 		all[0].expectNext("n1", next)
+		chat := all[0].command("seqctl", "--server", "n1:7100", "--timeout", "30s", "--space", "chat", "-o", "json", "alloc", "alice:bob")
+		expectText(t, output(t, chat), fmt.Sprintf(`"first":%d,`, next))
 		stopAll(all...)
 	}
 }

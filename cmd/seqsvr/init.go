@@ -57,6 +57,7 @@ func (n plannedNode) HTTPPort() int { return n.Addr.Port - nodeaddr.ClientPort +
 func initCommand() *cobra.Command {
 	var p initPlan
 	var nodes []string
+	var chat bool
 	cmd := &cobra.Command{
 		Use:   "init --nodes NAME=HOST,… --out DIR",
 		Short: "Write the configuration and certificates for a cluster",
@@ -65,15 +66,18 @@ func initCommand() *cobra.Command {
 DIR gets a folder per node, admin/ with credentials for seqctl, and ca/ with the
 certificate authority. The cluster requires TLS and a login from its first start.
 Existing folders are never overwritten.`,
-		Example: `  seqsvr init --nodes n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3 --out cluster
+		Example: `  seqsvr init --chat --nodes n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3 --out cluster
   seqsvr init --nodes n1=10.0.0.1 --hosts seq.example.com --out cluster
-  seqsvr init --nodes n1=10.0.0.1 --spaces uid:uid,conv:name,chat:name:exact --out cluster
+  seqsvr init --nodes n1=10.0.0.1 --spaces uid:uid,orders:name:exact --out cluster
   seqsvr init --nodes n2=10.0.0.2,n3=10.0.0.3 --join 10.0.0.1 --out cluster   # add nodes later
   seqsvr init --set s2 --nodes m1=10.0.1.1,m2=10.0.1.2,m3=10.0.1.3 --out cluster   # add a Set`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := p.parseNodes(nodes); err != nil {
 				return cli.Usagef("--nodes: %w", err)
+			}
+			if chat {
+				p.spaces = spaceconf.Texts(spaceconf.Development())
 			}
 			if err := p.inherit(cmd.Flags()); err != nil {
 				return err
@@ -100,6 +104,7 @@ Existing folders are never overwritten.`,
 	fs.StringSliceVar(&p.hosts, "hosts", nil, "more names or IP addresses for all node certificates, such as a load balancer's")
 	fs.StringSliceVar(&p.join, "join", nil, "add the nodes to the cluster that runs on these hosts, using the certificate authority in --out, and by default the first run's --data and --hosts")
 	fs.StringSliceVar(&p.spaces, "spaces", nil, spaceconf.Help+" (default "+strings.Join(spaceconf.Texts(terms.DefaultSpaces()), ",")+")")
+	fs.BoolVar(&chat, "chat", false, "add the exact space chat, for conversations, to the default spaces; uid is for inboxes")
 	fs.IntVar(&p.days, "days", 365, "validity of the node and admin certificates")
 	fs.StringVar(&p.set, "set", "", "name of a further Set of the cluster in --out: the nodes form it or, with --join, join it")
 	cmd.MarkFlagsMutuallyExclusive("join", "cluster")
@@ -150,7 +155,12 @@ type sharedOptions struct {
 func (p *initPlan) newCluster() bool { return len(p.join) == 0 && p.set == "" }
 
 func (p *initPlan) inherit(fs *pflag.FlagSet) error {
-	if fs.Changed("spaces") && !p.newCluster() {
+	switch chat, _ := fs.GetBool("chat"); {
+	case chat && fs.Changed("spaces"):
+		return cli.Usagef("--chat cannot be combined with --spaces: add chat:name:exact to that list")
+	case chat && !p.newCluster():
+		return cli.Usagef("--chat applies only to a new cluster: for a running one, run seqctl space add chat:name --exact")
+	case fs.Changed("spaces") && !p.newCluster():
 		return cli.Usagef("--spaces applies only to a new cluster: add a space to a running one with seqctl space add")
 	}
 	path := filepath.Join(p.out, caDir, optionsFile)

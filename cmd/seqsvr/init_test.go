@@ -88,6 +88,17 @@ func TestInitMakesOrdinaryUIDSpacesResident(t *testing.T) {
 	}
 }
 
+func TestInitChatSetsUpConversationsAndInboxes(t *testing.T) {
+	t.Chdir(t.TempDir())
+	expect(t, 0, "init --chat --nodes n1=seq-0.invalid --out c")
+	expect(t, 2, "init --chat --nodes n2=seq-1.invalid --join seq-0.invalid --out c", "only to a new cluster")
+	expect(t, 2, "init --chat --spaces uid:uid --nodes n1=seq-0.invalid --out d", "cannot be combined")
+	expect(t, 0, "init --nodes n2=seq-1.invalid --join seq-0.invalid --out c")
+	for _, node := range []string{"n1", "n2"} {
+		expect(t, 0, "run --check-config --config c/"+node+"/seqsvr.yaml", "chat:name:exact", "conv:name", "uid:resident=true")
+	}
+}
+
 func TestInitRefusesBadInput(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for args, want := range map[string]string{

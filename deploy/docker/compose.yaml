@@ -16,6 +16,8 @@ x-settings: &settings
   SEQ_PEERS: n1=n1,n2=n2,n3=n3
   SEQ_DATA: /var/lib/seqsvr/data
   SEQ_INSECURE: "true"
+  # chat is for conversations, and uid for inboxes. This applies only to empty volumes.
+  SEQ_SPACES: uid:uid,conv:name,chat:name:exact
 
 services:
   n1:

@@ -196,6 +196,25 @@ func TestChatDemoDoesNotWaitForNumbersSkippedAfterMachineLoss(t *testing.T) {
 	p.sees("#events", "was lost")
 }
 
+func TestChatDemoOpensOnTheExactSpaceAndOffersTheOrdinaryOne(t *testing.T) {
+	needsBrowser(t)
+	d := startDev("--chat", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0")
+	defer d.stop()
+	p := d.open(t, "")
+	p.sees("#kinds [aria-current]", "Exact")
+	p.sees("#service", "each number")
+	p.click("#phone0 form button")
+	p.sees("#say", "It got 1")
+	p.click("#plug")
+	p.sees("#say", "continues at 2. No number is skipped")
+	p.click("#ordinary")
+	p.sees("#kinds [aria-current]", "Ordinary")
+	p.sees("#same", "--space conv")
+	p.click("#exact")
+	p.sees("#same", "--space chat")
+	d.open(t, "#key/alice:bob").sees("#record", "chat alice:bob")
+}
+
 func TestConsoleReconnectsAfterServerRestart(t *testing.T) {
 	needsBrowser(t)
 	data := t.TempDir()

@@ -1,5 +1,5 @@
 // The frame: which view is shown, and the one question a second that feeds them all.
-import { $, $$, api, cluster, cmd, operand, put, shellWord, sleep } from "./lib.js";
+import { $, $$, api, cluster, cmd, hasChat, operand, put, shellWord, sleep } from "./lib.js";
 import * as account from "./account.js";
 import * as admin from "./admin.js";
 import * as events from "./events.js";
@@ -42,8 +42,8 @@ function paint() {
   if (view === "key") key.paint();
   if (view === "try") trial.drawService();
   const k = key.shown();
-  const same = { overview: "seqctl status", top: "seqctl top", key: k && `seqctl ${k.space === "uid" ? "" : `--space ${shellWord(k.space)} `}route ${operand(k.name)}`, try: `seqctl --space conv alloc ${trial.conversation}` }[view];
-  const html = same ? `<span>Equivalent command</span>${cmd(same)}${view === "try" ? `<a href="#key/conv/${trial.conversation}">Key details</a>` : ""}` : "";
+  const same = { overview: "seqctl status", top: "seqctl top", key: k && `seqctl ${k.space === "uid" ? "" : `--space ${shellWord(k.space)} `}route ${operand(k.name)}`, try: trial.space && `seqctl --space ${trial.space} alloc ${trial.conversation}` }[view];
+  const html = same ? `<span>Equivalent command</span>${cmd(same)}${view === "try" ? `<a href="#key/${trial.space}/${trial.conversation}">Key details</a>` : ""}` : "";
   if ($("#same").filled !== html) { $("#same").filled = html; $("#same").innerHTML = html; }
 }
 
@@ -52,7 +52,9 @@ async function look() {
     if (!document.hidden) {
       try {
         const status = await api("v1/status", undefined, staleAfter);
+        const knewChat = hasChat();
         Object.assign(cluster, { status, at: Date.now(), stale: false, refusal: null });
+        if (view === "key" && hasChat() && !knewChat && location.hash.split("/").length < 3) route();      // it chooses the space
         if (view === "overview") { events.refresh(); plots.refresh(); }
         if (view === "top") top.refresh();
         if (view === "key") key.refresh();

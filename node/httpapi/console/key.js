@@ -1,5 +1,5 @@
 // One key: who serves it, where it is, its holes, live.
-import { $, api, clock, cluster, esc, fill, num, put } from "./lib.js";
+import { $, api, clock, cluster, esc, fill, hasChat, num, put } from "./lib.js";
 
 let key = null;     // { space, name, current, last, route, gaps }, the last two once they are known
 let events = null;
@@ -14,7 +14,7 @@ export function close() {
 // open shows a key. The name is used as it is, because slashes and white space can be part of it.
 export function open(name, space = "") {
   close();
-  const of = space || (/^\d+$/.test(name) ? "uid" : "conv");
+  const of = space || (/^\d+$/.test(name) ? "uid" : hasChat() ? "chat" : "conv");
   put($("#hint"), "Enter a uid, such as 42, or a space and a key, such as conv si_1_2.");
   $("#hint").classList.remove("wrong");
   if (!name) return;

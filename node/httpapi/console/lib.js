@@ -15,6 +15,8 @@ export const calm = matchMedia("(prefers-reduced-motion: reduce)");
 // The cluster as it was when a node answered last: the page shows nothing else.
 // refusal is the problem that the node answered with since then, if any.
 export const cluster = { status: null, at: 0, stale: false, refusal: null };
+// The manual's examples use the exact space chat, where the cluster has it.
+export const hasChat = () => cluster.status?.sets.some(s => s.facts.exact_spaces?.includes("chat")) ?? false;
 export const allocs = () => cluster.status?.sets.flatMap(s => s.allocs.map(n => ({ ...n, set: s }))) ?? [];
 
 /**

@@ -1,9 +1,19 @@
 // Two phones in one conversation, which this cluster really numbers. The messages
 // themselves stay in this page: they are the chat system's part.
-import { $, $$, api, calm, cluster, esc, fill, num, put, sleep, uuid } from "./lib.js";
+import { $, $$, api, calm, cluster, esc, fill, hasChat, num, put, sleep, uuid } from "./lib.js";
 import { takes } from "./admin.js";
 
 export const conversation = "try_" + uuid().slice(0, 6);
+// The space is chosen once the cluster's spaces are known. Each kind has a page of its own, which starts afresh.
+export let space = "";
+const exact = () => space === "chat";
+function chooseSpace() {
+  if (space || !cluster.status?.sets.some(s => s.facts.exact_spaces)) return;
+  space = hasChat() && new URLSearchParams(location.search).get("kind") !== "ordinary" ? "chat" : "conv";
+  $("#kinds").hidden = !hasChat();
+  $(exact() ? "#exact" : "#ordinary").setAttribute("aria-current", "true");
+}
+
 const stored = new Map();       // messages by number
 const phones = ["Mira", "Jon"].map((name, i) => ({ name, el: $("#phone" + i), has: new Map(), drafts: [], shown: new Set(), asked: new Set() }));
 const lines = ["Dinner?", "Where?", "Luigi’s", "Eight?", "Fine", "Ana too?", "Sure", "Table’s booked", "Great", "Bring cash", "Will do", "Raining", "Taxi then", "On my way", "Me too"];
@@ -16,9 +26,10 @@ const say = text => put($("#say"), text);
 // The whole of what a chat system does to number a message. The message's id makes
 // the call repeatable: however often it is sent, there is one number.
 async function number(id) {
+  while (!space) await sleep(100);
   for (;;) {
     try {
-      return await api("v1/alloc", { space: "conv", key: conversation, request_id: id });
+      return await api("v1/alloc", { space, key: conversation, request_id: id });
     } catch (e) {
       if (e.kind === "invalid_argument") throw e;
       say("No answer. Retrying with the same request ID, so the message cannot get two numbers.");
@@ -99,20 +110,21 @@ export function drawService() {
     const others = set.allocs.filter(n => n.id !== owner);
     pair = [owner, (others.find(takes) ?? others[0])?.id].filter(Boolean).sort((a, b) => a.localeCompare(b, "en", { numeric: true }));
   }
-  const is = id => id === lost?.id ? lost.is : id === owner ? set.served || lost ? "serves" : "has no lease" : there(id) ? "serves other keys" : "unavailable";
+  const is = id => id === lost?.id ? lost.is : id === owner ? set.served || lost ? "serves" : "has no lease" : there(id) ? "other keys" : "unavailable";
   fill($("#service"), `<div class="machines">${pair.map(id => `
     <div class="machine ${id === lost?.id ? lost.is === "killed" ? "killed" : "dark" : id === owner ? "serves" : "spare"}"><b>${esc(id)}</b><output>${id === owner && !(lost?.id === id && lost.lease) ? num(last) : ""}</output>
       <span class="small">${is(id)}</span>${id === lost?.id && lost.lease && id === owner ? `<i class="lease" style="animation-duration:${lost.lease}ms"></i>` : ""}</div>`).join("")}
-    </div><p class="disks">${"<i></i>".repeat(set.stores.length)} ${set.stores.length > 1 ? "stores persist" : "store persists"} its range</p>`);
+    </div><p class="disks">${"<i></i>".repeat(set.stores.length)} ${set.stores.length > 1 ? "stores persist" : "store persists"} ${exact() ? "each number" : "its range"}</p>`);
   for (const b of $$("#faults button")) b.disabled = busy || cluster.stale || b.id !== "lose" && (!!lost || !set.served);
 }
 
 let asking = false;
 export async function refresh() {
-  if (asking) return;
+  chooseSpace();
+  if (asking || !space) return;
   asking = true;
   try {
-    owner = (await api(`v1/route?space=conv&key=${conversation}`)).owner || owner;
+    owner = (await api(`v1/route?space=${space}&key=${conversation}`)).owner || owner;
   } catch { /* the page says that it is stale */ }
   asking = false;
   drawService();
@@ -151,7 +163,7 @@ const faults = {
   async kill() {
     lost = { id: owner, is: "killed", until: Infinity };
     drawService();
-    say(`The process on ${owner} is dead. Its counters are still in shared memory.`);
+    say(`The process on ${owner} is dead. ${exact() ? "The stores have every number." : "Its counters are still in shared memory."}`);
     const back = Promise.all([api("v1/dev/kill", { node: owner }, 60e3), sleep(1800)]).finally(() => { lost = null; drawService(); });
     await sleep(100);
     const [m, [{ ms }]] = await Promise.all([send(phones[1], line(phones[1]), false, back), back]);
@@ -162,12 +174,13 @@ const faults = {
     const id = owner, lease = cluster.status.sets.flatMap(s => s.allocs).find(n => n.id === id)?.lease_ms || 2000, began = Date.now();
     lost = { id, is: "no power", lease, until: Infinity };
     drawService();
-    say(`${id} is off, and its memory is gone. Now its lease has to expire.`);
+    say(`${id} is off, and its memory is gone. ${exact() ? "The stores have every number." : "Now its lease has to expire."}`);
     const { ms } = await api("v1/dev/unplug", { node: id });
     lost.until = began + ms;
     const moved = (async () => { while (owner === id) { await sleep(100); await refresh(); } return Date.now() - began; })();
     const [m, gone] = await Promise.all([send(phones[0], line(phones[0]), false, moved), moved]);
-    say(`${owner} took over after ${took(gone)} and continues at ${num(m.n)}. ${m.hole && before(m) < m.n - 1 ? declared(m) : ""}`);
+    if (exact()) say(`${owner} continues at ${num(m.n)}. ${m.n === before(m) + 1 && !m.hole ? "No number is skipped." : declared(m)}`);
+    else say(`${owner} took over after ${took(gone)} and continues at ${num(m.n)}. ${m.hole && before(m) < m.n - 1 ? declared(m) : ""}`);
   },
 };
 const took = ms => `${(ms / 1000).toFixed(1)} s`;
