@@ -97,6 +97,15 @@ func TestDistPackagesInstallUpgradeAndKeepData(t *testing.T) {
 	})
 }
 
+func TestDistPackageRunsUnderSystemd(t *testing.T) {
+	file := artifact(t, "*_ARCH.deb")
+	needNamespaces(t)
+	for _, program := range []string{"systemd-nspawn", "needrestart", "prometheus"} {
+		need(t, program)
+	}
+	t.Log(run(t, "bash", "testdata/package-systemd.sh", file, t.TempDir()))
+}
+
 // This test builds the binaries of each release, unless scripts/build-release has cached them.
 func TestDistUnattendedUpgradeFromReleasesKeepsConfiguration(t *testing.T) {
 	artifact(t, "*_ARCH.deb")

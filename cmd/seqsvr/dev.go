@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap/zapcore"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/cmd/internal/cli/daemon"
 	"github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/internal/lease"
 	"github.com/seqsvr/seqsvr/internal/rediskey"
@@ -166,6 +167,7 @@ func runDev(ctx context.Context, f devFlags, stdout, stderr io.Writer) (err erro
 	if f.logLevel == "warn" {
 		log = log.WithOptions(zap.WrapCore(quietRaft))
 	}
+	daemon.OutliveLogReader()
 	rpc.SetLogger(log)
 	first, second, release := cli.Signals(ctx)
 	defer release()

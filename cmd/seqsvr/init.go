@@ -63,8 +63,9 @@ func initCommand() *cobra.Command {
 		Short: "Write the configuration and certificates for a cluster",
 		Long: `Write the configuration and certificates for a cluster, and print how to start it.
 
-DIR gets a folder per node, admin/ with credentials for seqctl, and ca/ with the
-certificate authority. The cluster requires TLS and a login from its first start.
+DIR gets a folder per node, admin/ with credentials for seqctl and a Prometheus
+job, and ca/ with the certificate authority. The cluster requires TLS and a login
+from its first start.
 Existing folders are never overwritten.`,
 		Example: `  seqsvr init --chat --nodes n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3 --out cluster
   seqsvr init --nodes n1=10.0.0.1 --hosts seq.example.com --out cluster
@@ -245,6 +246,8 @@ func (p *initPlan) printNextSteps(w io.Writer) {
 	for _, n := range p.nodes {
 		fmt.Fprintf(w, "  seqsvr run --config %s   # on %s\n", path(n.Name, configFile), n.Addr.Host)
 	}
+	fmt.Fprintf(w, "\nWith the deb or rpm package, run this there instead:\n\n")
+	fmt.Fprintf(w, "  sudo install -g seqsvr -m 640 FOLDER/* /etc/seqsvr/\n  sudo systemctl enable --now --no-block seqsvr\n")
 	fmt.Fprintf(w, "\nThen check the cluster:\n\n  . %s\n  seqctl status\n\n", path(adminDir, "env"))
 	if p.set != "" && len(p.join) == 0 {
 		var stores []string
@@ -255,6 +258,10 @@ func (p *initPlan) printNextSteps(w io.Writer) {
 	}
 	if p.newCluster() {
 		fmt.Fprintf(w, "Write your application's addresses, CA and token to an environment file:\n\n  seqctl user add app --role allocate --env app.env\n\n")
+		fmt.Fprintf(w, "For monitoring, add a token to the Prometheus job, and copy its folder to Prometheus:\n\n")
+		fmt.Fprintf(w, "  seqctl user add prometheus --role read --out %s\n\n", path(adminDir, prometheusDir, "seqsvr.token"))
+	} else if _, err := os.Stat(filepath.Join(p.out, adminDir, prometheusDir)); err == nil {
+		fmt.Fprintf(w, "Copy the new nodes' files in %s to Prometheus.\n\n", path(adminDir, prometheusDir))
 	}
 	fmt.Fprintf(w, "Keep %s off the cluster's machines. You need it to add nodes and for\nseqctl certs renew: the certificates expire in %d days.\n", path(caDir), p.days)
 	if len(p.join) > 0 {

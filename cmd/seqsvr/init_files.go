@@ -84,10 +84,15 @@ func (p *initPlan) write() (err error) {
 	if err := files.SyncDir(p.out); err != nil {
 		return err
 	}
-	if len(p.join) > 0 && p.set == "" {
-		return p.addServers()
+	if p.newCluster() {
+		return nil
 	}
-	return nil
+	if p.set == "" {
+		if err := p.addServers(); err != nil {
+			return err
+		}
+	}
+	return p.addPrometheusTargets()
 }
 
 func (p *initPlan) stage(staging string) error {
@@ -130,6 +135,9 @@ func (p *initPlan) stage(staging string) error {
 		if err := f.write(filepath.Join(staging, name)); err != nil {
 			return err
 		}
+	}
+	if p.newCluster() {
+		return p.prometheusFolder(caCert).write(filepath.Join(staging, adminDir, prometheusDir))
 	}
 	return nil
 }

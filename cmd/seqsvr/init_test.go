@@ -52,7 +52,7 @@ func TestGeneratedConfigurationCanBeMovedAndReusedByOtherNodes(t *testing.T) {
 
 func TestJoiningNodesInheritOptionsOfInitialClusterSetup(t *testing.T) {
 	t.Chdir(t.TempDir())
-	expect(t, 0, "init --nodes n1=seq-0.invalid --hosts lb.invalid --data disk --spaces uid:uid,chat:name:exact --backup-url s3://backups/chat --out c", "user add")
+	expect(t, 0, "init --nodes n1=seq-0.invalid --hosts lb.invalid --data disk --spaces uid:uid,chat:name:exact --backup-url s3://backups/chat --out c", "user add app")
 	expect(t, 0, "init --nodes n2=seq-1.invalid --join seq-0.invalid --out c")
 	expect(t, 0, "run --check-config --config c/n2/seqsvr.yaml", "/disk/n2", "chat:name:exact", "s3://backups/chat")
 	expect(t, 0, "init --nodes m1=seq-5.invalid --set s2 --out c")
@@ -97,6 +97,23 @@ func TestInitChatSetsUpConversationsAndInboxes(t *testing.T) {
 	for _, node := range []string{"n1", "n2"} {
 		expect(t, 0, "run --check-config --config c/"+node+"/seqsvr.yaml", "chat:name:exact", "conv:name", "uid:resident=true")
 	}
+}
+
+func TestInitKeepsAPrometheusTargetForEveryNode(t *testing.T) {
+	t.Chdir(t.TempDir())
+	expect(t, 0, "init --nodes n1=seq-0.invalid --out c", "user add prometheus")
+	expect(t, 0, "init --nodes n2=[2001:db8::3]:8100 --join seq-0.invalid --out c", "to Prometheus")
+	expect(t, 0, "init --nodes m1=10.0.1.1 --set s2 --out c", "to Prometheus")
+	for node, target := range map[string]string{"n1": "seq-0.invalid:7180", "n2": "[2001:db8::3]:8180", "m1": "10.0.1.1:7180"} {
+		text, err := os.ReadFile("c/admin/prometheus/seqsvr-node-" + node + ".yml")
+		if want := `- targets: ["` + target + `"]` + "\n"; err != nil || string(text) != want {
+			t.Errorf("%s: %q, %v", node, text, err)
+		}
+	}
+
+	// The folder of an earlier release has no job.
+	noError(t, os.RemoveAll("c/admin/prometheus"))
+	expect(t, 0, "init --nodes n3=seq-2.invalid --join seq-0.invalid --out c")
 }
 
 func TestInitRefusesBadInput(t *testing.T) {

@@ -6,7 +6,19 @@ set -e
 getent group seqsvr >/dev/null || groupadd --system seqsvr
 getent passwd seqsvr >/dev/null ||
   useradd --system --gid seqsvr --home-dir /var/lib/seqsvr --no-create-home --shell /usr/sbin/nologin seqsvr
-[ -d /var/lib/seqsvr ] || install -d -o seqsvr -g seqsvr -m 0700 /var/lib/seqsvr
+for dir in /var/lib/seqsvr /var/backups/seqsvr; do
+  [ -d $dir ] || install -d -o seqsvr -g seqsvr -m 0700 $dir
+done
+
+# needrestart would restart the service after an upgrade, also if it is installed later.
+exclusion=/etc/needrestart/conf.d/seqsvr.conf
+if [ ! -e $exclusion ]; then
+  install -D -m 0644 /dev/null $exclusion
+  cat >$exclusion <<'END'
+# A seqsvr cluster is restarted by its operator, one node at a time.
+$nrconf{override_rc}{qr(^seqsvr\.service$)} = 0;
+END
+fi
 
 config=/etc/seqsvr/seqsvr.yaml
 default=/usr/share/seqsvr/seqsvr.yaml

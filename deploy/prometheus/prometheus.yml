@@ -1,4 +1,5 @@
-# Scrapes one cluster. List the http_listen address of every store and AllocSvr.
+# Scrapes one cluster. List the HTTP address of every node; with separate tiers, of every store and
+# AllocSvr. seqsvr init writes such a file for its cluster.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -14,4 +15,4 @@ scrape_configs:
       # From: seqctl user add prometheus --role read
       credentials_file: seqsvr.token
     static_configs:
-      - targets: ["10.0.0.1:7180", "10.0.0.1:7190"]
+      - targets: ["10.0.0.1:7180", "10.0.0.2:7180", "10.0.0.3:7180"]

@@ -104,8 +104,8 @@ func TestProblemsAreReportedMostSevereFirst(t *testing.T) {
 
 func TestSuggestedFixCommandsMatchHowClusterIsDeployed(t *testing.T) {
 	const (
-		run     = "seqsvr run --config seqsvr.yaml"
-		either  = run + " # with separate tiers: "
+		run     = "systemctl start seqsvr # or seqsvr run --config seqsvr.yaml"
+		either  = run + "; with separate tiers: "
 		restart = "systemctl restart seqsvr # on n1, or restart its container"
 	)
 	for name, c := range map[string]struct {

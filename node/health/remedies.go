@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	startNode   = "seqsvr run --config seqsvr.yaml"
+	startNode   = "systemctl start seqsvr # or seqsvr run --config seqsvr.yaml"
 	restartNode = "systemctl restart seqsvr"
 )
 
@@ -39,7 +39,7 @@ func (s *Set) startCommand(program string) string {
 	case len(allocs) > 0 && storesNamed:
 		return startTier(program)
 	}
-	return startNode + " # with separate tiers: " + program
+	return startNode + "; with separate tiers: " + program
 }
 
 func startTier(program string) string { return fmt.Sprintf("%s --config %[1]s.yaml", program) }

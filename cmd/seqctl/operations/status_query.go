@@ -35,7 +35,7 @@ func completeStatus(ctx context.Context, a *app.App, rep *seqpb.StatusReply) *an
 		}
 	}
 	for _, what := range slices.Backward(unreachable) {
-		p := health.Problem{Kind: health.SetUnreachable, Bad: true, What: what, Why: "Without a quorum its keys are not served. Check that a majority of its stores is running and reachable, or follow " + status.QuorumRunbook + ".", Command: "seqsvr run --config seqsvr.yaml # with separate tiers: storesvr"}
+		p := health.Problem{Kind: health.SetUnreachable, Bad: true, What: what, Why: "Without a quorum its keys are not served. Check that a majority of its stores is running and reachable, or follow " + status.QuorumRunbook + ".", Command: "systemctl start seqsvr # or seqsvr run --config seqsvr.yaml; with separate tiers: storesvr"}
 		j.Advice, j.Problems = slices.Insert(j.Advice, at, p), slices.Insert(j.Problems, at, p.String())
 	}
 	return j

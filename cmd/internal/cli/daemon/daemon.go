@@ -98,6 +98,7 @@ which overrides the file. SIGTERM stops gracefully; a second one exits at once. 
 			_, err := io.WriteString(c.OutOrStdout(), keys.Effective())
 			return err
 		}
+		OutliveLogReader()
 		l, err := log.Logger()
 		if err != nil {
 			return cli.Usage(err)
@@ -116,6 +117,9 @@ which overrides the file. SIGTERM stops gracefully; a second one exits at once. 
 	}
 	return c
 }
+
+// OutliveLogReader makes a write to a closed stdout or stderr fail, instead of ending the process.
+func OutliveLogReader() { signal.Ignore(syscall.SIGPIPE) }
 
 const readyPoll = 5 * time.Millisecond
 
