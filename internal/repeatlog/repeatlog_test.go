@@ -3,15 +3,16 @@ package repeatlog
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
+
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func observe(t *testing.T, f func(*zap.Logger, *observer.ObservedLogs)) {
-	synctest.Test(t, func(*testing.T) {
+	testenv.Bubble(t, func(*testing.T) {
 		inner, lines := observer.New(zap.InfoLevel)
 		f(zap.New(Wrap(inner)), lines)
 		time.Sleep(3 * tick)

@@ -17,7 +17,7 @@ func (s *State) assertWrite(k terms.Key, rec Record) {
 	old, _ := s.Keys.Get(k)
 	granted, _ := s.granted(k, old)
 	sec := k.Section(s.Genesis.Sections)
-	broken := ""
+	var broken string
 	switch {
 	case rec.Floor > rec.Bound || rec.Bound > terms.MaxSeq:
 		broken = "floor ≤ bound ≤ the last number"
