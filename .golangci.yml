@@ -73,6 +73,7 @@ linters:
             - "!**/node/internal/**/*.go"
             - "!**/chaos/internal/**/*.go"
             - "!**/client/msglog/internal/**/*.go"
+            - "!**/client/openim/internal/**/*.go"
             - "!**/internal/testkit/fake/*.go"
             - "!**/internal/testkit/backuptest/*.go" # shared by the tests of the stores and of the tools
             - "!**/internal/rebuild/*.go" # shared by seqsvr recover and the simulator
