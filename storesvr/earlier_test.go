@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -64,6 +65,58 @@ func TestMigrationToOrFromAClosedSetIsRefused(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestMigrationWaitsForASetThatClosesMeanwhile(t *testing.T) {
+	for _, step := range []string{"OpenPart", "Freeze"} {
+		for _, closed := range []string{"s1", "s2"} {
+			t.Run(step+"/"+closed, func(t *testing.T) {
+				simulateSets(t, map[string]int{"s1": 1, "s2": 1}, nil, func(t *testing.T, w *multiSet) {
+					w.owner("s2")
+					n := w.of[closed].leader()
+					w.atNth(step, 1, func() {
+						if _, err := n.group.Propose(t.Context(), state.Close{Reason: "stale"}); err != nil {
+							t.Error(err)
+						}
+					})
+					id := w.move("s1", "s2", uids(0, 255))
+					time.Sleep(20 * time.Second)
+					w.ownedBy(uid(5), "s1")
+					if got := fmt.Sprint(w.status(id)); !strings.Contains(got, "is closed") {
+						t.Errorf("the status lacks the cause: %s", got)
+					}
+					if out := metaOf(t, w.of["s1"].leader()).Out; step == "OpenPart" && closed == "s2" && len(out) > 0 {
+						t.Errorf("keys were frozen for a closed target: %v", out)
+					}
+					propose(t, n, state.Reopen{Margin: 1})
+					w.await(id, time.Minute, "done")
+					w.ownedBy(uid(5), "s2")
+				})
+			})
+		}
+	}
+}
+
+// The lost Set gets its ranges back without their counters, so the target would restart them at 1.
+func TestMigrationTakesNothingFromASourceThatLostItsData(t *testing.T) {
+	simulateSets(t, map[string]int{"s1": 1, "s2": 1}, func(c *Config) { c.HasEarlierData = c.Set == "s2" }, func(t *testing.T, w *multiSet) {
+		w.owner("s1")
+		w.owner("s2")
+		w.await(w.move("s1", "s2", uids(0, 255)), time.Minute, "done")
+		second := w.of["s2"]
+		killed := w.atNth("OpenPart", 1, func() { second.kill("n1") })
+		id := w.move("s2", "s1", uids(0, 255))
+		testenv.Eventually(t, time.Minute, "the source is lost", killed.Load)
+		second.disks["n1"] = emptyGroup(t, 1, nil).disks["n1"]
+		second.start("n1")
+		time.Sleep(30 * time.Second)
+		w.ownedBy(uid(5), "s2")
+		propose(t, second.leader(), state.Reopen{Margin: 1000})
+		w.await(id, time.Minute, "done")
+		if got := metaOf(t, w.of["s1"].leader()).Untouched; got < 1000 {
+			t.Errorf("the moved keys start above %d, without the margin", got)
+		}
+	})
 }
 
 func TestIgnoredBootstrapSettingsAreLogged(t *testing.T) {

@@ -104,6 +104,17 @@ func (svc *Service) checkSet(clusterID, set string) *seqpb.Refusal {
 	return nil
 }
 
+func (svc *Service) isClosed() (closed bool) {
+	_ = svc.group.Read(func(st *state.State) { closed = st.Closed != "" })
+	return closed
+}
+
+// closedRefusal pauses a migration whose source or target has closed since it began. A closed source may have
+// stale counters or none, which the target would serve. A closed target serves nothing.
+func (svc *Service) closedRefusal() *seqpb.Refusal {
+	return status.Invalid("it is closed, so no keys move until it is open: seqctl status says why, and how to open it")
+}
+
 // Command commits a migration command in this Set.
 func (svc *Service) Command(ctx context.Context, q *seqpb.SetCommandRequest) (*seqpb.SetCommandReply, error) {
 	refuse := func(r *seqpb.Refusal) (*seqpb.SetCommandReply, error) { return &seqpb.SetCommandReply{Refusal: r}, nil }
@@ -116,6 +127,9 @@ func (svc *Service) Command(ctx context.Context, q *seqpb.SetCommandRequest) (*s
 	c, r := svc.readCommand(q.Command)
 	if r != nil {
 		return refuse(r)
+	}
+	if _, isImport := c.(state.Import); isImport && svc.isClosed() {
+		return refuse(svc.closedRefusal()) // The source then keeps serving, because the chunk is never frozen.
 	}
 	if !notify.Take(svc.setCommands) {
 		return refuse(status.Refusal(seqpb.RefusalCode_REFUSAL_BUSY, "%d commands of other sets are under way, which is the limit", setCommandsMax))
@@ -297,8 +311,8 @@ func (svc *Service) Export(ctx context.Context, q *seqpb.ExportRequest) (*seqpb.
 		limit = exportMax
 	}
 	rep, records, err := svc.export(ctx, r, after, limit)
-	if err != nil {
-		return nil, err
+	if err != nil || rep.Refusal != nil {
+		return rep, err
 	}
 	rep.Checksum = codec.Digest(records)
 	if !q.Digests {
@@ -327,6 +341,9 @@ func (svc *Service) export(ctx context.Context, r sets.Range, after terms.Key, l
 	}
 	if err != nil {
 		return nil, nil, err
+	}
+	if page.Meta.Closed != "" {
+		return &seqpb.ExportReply{Refusal: svc.closedRefusal()}, nil, nil
 	}
 	st := &state.State{Meta: page.Meta, Bugs: svc.cfg.Bugs}
 	out := make([]state.KeyedRecord, 0, len(page.Records))
