@@ -53,7 +53,8 @@ func (e *earlierData) result() (lost bool, doubt string) {
 	if owns := e.ownsKeys.Load(); owns != nil {
 		return *owns, ""
 	}
-	return false, "there is earlier data of a Set of this name, and only an open directory can tell whether it owns keys: start, recover or restore the first Set"
+	return false, "there is earlier data of a Set of this name, and only an open directory can tell whether it owns keys: " +
+		"start, recover or restore the first Set; if that restore needs this Set, start it with found_closed"
 }
 
 // seekEarlierData asks the bucket and the directory, as far as the result depends on them.

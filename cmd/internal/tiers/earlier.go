@@ -52,7 +52,8 @@ func checkNeighbors(c *node.StoreConfig) error {
 	if len(c.Peers) < 2 && len(c.Directory) == 0 {
 		return cli.Usagef("%s is empty, but %s has the data of node %s of cluster %s: to keep its counters, use that data, node and cluster "+
 			"in the configuration; or run seqctl backup FILE --data %[2]s, start with found_closed, and run seqctl restore FILE; "+
-			"to start again at 1, rename that directory, and move its backups aside", c.Dir, dir, other.Node, other.Cluster)
+			"to start again at 1, rename that directory, and move its backups aside; "+
+			"to run a second cluster on this machine, put its data in another parent directory", c.Dir, dir, other.Node, other.Cluster)
 	}
 	c.HasEarlierData = true
 	c.Logger.Warn("this node has no data, but another node's data is next to it: unless its peers have the data, the Set waits for a restore; "+
