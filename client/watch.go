@@ -13,7 +13,7 @@ type KeyNews struct {
 	// Readings holds the newest values. Each key appears at most once, and its value never
 	// decreases between updates.
 	Readings []Reading
-	// Missed is set if intermediate values were skipped. This happens when a key changes faster
+	// Missed is set if intermediate values may have been skipped. This happens when a key changes faster
 	// than the node can send updates or the caller can handle them.
 	Missed bool
 	// Unwatched lists the keys that the client has failed to watch for longer than the timeout set
@@ -77,7 +77,16 @@ type watchedKey struct {
 // nextKeysMax limits the keys of one update, so that collecting them does not hold up other watches.
 const nextKeysMax = 16 << 10
 
-var errWatchClosed = &Error{Kind: KindUnavailable, Err: ErrClosed, reads: true}
+// watchClosedError matches ErrClosed, but does not say that the client is closed.
+type watchClosedError struct{}
+
+func (watchClosedError) Error() string { return "the watch is closed" }
+func (watchClosedError) Unwrap() error { return errClientClosed }
+
+var (
+	errClientClosed error = &Error{Kind: KindUnavailable, Err: ErrClosed, reads: true}
+	errWatchClosed  error = watchClosedError{}
+)
 
 // NewWatch returns a watch without keys. The caller must close it.
 func (c *Client) NewWatch() *KeyWatch {
@@ -85,7 +94,8 @@ func (c *Client) NewWatch() *KeyWatch {
 }
 
 // Add starts to watch keys, and does not wait for the cluster. It ignores those that are already watched.
-// If a key is invalid, it adds none.
+// If a key is invalid, it adds none. Keys are compared as they are written, so UID(1) and In("uid", "1")
+// are reported, and must be removed, separately.
 func (w *KeyWatch) Add(keys ...Key) error {
 	c := w.hub.c
 	if err := c.enter(); err != nil {
@@ -154,7 +164,7 @@ func (w *KeyWatch) Next(ctx context.Context) (KeyNews, error) {
 			return KeyNews{}, err
 		}
 		if w.hub.c.base.Err() != nil {
-			return KeyNews{}, errWatchClosed
+			return KeyNews{}, errClientClosed
 		}
 		if n := w.collect(); len(n.Readings)+len(n.Unwatched)+len(n.Refused) > 0 {
 			return n, nil

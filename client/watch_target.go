@@ -8,8 +8,9 @@ import (
 const (
 	// editPause is the time for which joins and leaves are collected after an edit that was not full.
 	editPause = 5 * time.Millisecond
-	// removalsMax limits the removals of one edit.
-	removalsMax = 16 << 10
+	// removalsMax and keyBytesMax keep a request below 64 KiB, the lowest max_message_bytes of a node.
+	removalsMax = 4 << 10
+	keyBytesMax = 40 << 10
 	// mergeAt is how many small fixed streams to one node may accumulate before the client merges them.
 	mergeAt = 4
 )
@@ -71,14 +72,19 @@ func (t *watchTarget) closeEmpty() {
 	})
 }
 
+// requestBytes is the most that a key adds to a request.
+func (k *watchedKey) requestBytes() int { return max(10, len(k.key.text)+3) }
+
+func byRequestBytes(a, b *watchedKey) int { return a.requestBytes() - b.requestBytes() }
+
 // take removes up to limit keys from the queue, as long as they fit.
 func (t *watchTarget) take(limit int, fits func(*watchedKey) bool) (keys []*watchedKey) {
-	for len(t.queue) > 0 && len(keys) < limit {
+	for bytes := 0; len(t.queue) > 0 && len(keys) < limit && bytes < keyBytesMax; {
 		if k := t.queue[0]; !k.removed {
 			if !fits(k) {
 				return keys
 			}
-			keys = append(keys, k)
+			keys, bytes = append(keys, k), bytes+k.requestBytes()
 		}
 		t.queue = t.queue[1:]
 	}
@@ -104,8 +110,15 @@ func (t *watchTarget) openFixed(batchMax int) {
 	}
 	// Merging replaces working streams with a new one, which a node at its limit might refuse.
 	if !slices.ContainsFunc(keys, (*watchedKey).refusedAsBusy) {
-		for batch := range slices.Chunk(t.detachSmallStreams(batchMax/2), batchMax) {
-			t.open(batch)
+		longest := slices.MaxFunc(keys, byRequestBytes).requestBytes()
+		merged := t.detachSmallStreams(min(batchMax, keyBytesMax/longest) / 2)
+		for len(merged) > 0 {
+			n := 0
+			for bytes := 0; n < min(len(merged), batchMax) && bytes < keyBytesMax; n++ {
+				bytes += merged[n].requestBytes()
+			}
+			t.open(merged[:n:n])
+			merged = merged[n:]
 		}
 	}
 	t.open(keys)

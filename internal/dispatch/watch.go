@@ -175,6 +175,9 @@ func (r *Request) follow(ctx context.Context, report func(*seqpb.KeyValues)) err
 	if r.p.cfg.Local != nil && r.Items[0].Space.Exact {
 		report = onlyNews(len(r.Items), report)
 		r.watchExact(ctx, report)
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
 	}
 	return r.remote().Watch(access.WithWatcher(ctx, r.user()), r.Items, report)
 }

@@ -108,11 +108,31 @@ func (w *editableWatch) receive(ctx context.Context, in editableStream, edits ch
 // admit checks the keys of a request. An error has refused all of them.
 func (w *editableWatch) admit(q *seqpb.WatchKeysRequest) (keywatch.Edit, error) {
 	edit := keywatch.Edit{Remove: q.Remove, Add: make([]keywatch.NewKey, len(q.Uids)+len(q.Names))}
-	if len(edit.Add) == 0 {
+	var refusal error
+	admitted := false
+	// An SDK merges the keys of its callers, so an edit may have more than one request may.
+	size := max(1, w.p.cfg.MaxKeys)
+	for from := 0; from < len(edit.Add); from += size {
+		to := min(from+size, len(edit.Add))
+		uids, names := q.Uids, q.Names // A request that has both is refused.
+		if len(names) == 0 {
+			uids = uids[from:to]
+		} else if len(uids) == 0 {
+			names = names[from:to]
+		}
+		refusal = w.admitKeys(uids, names, edit.Add[from:to])
+		admitted = admitted || refusal == nil
+	}
+	if admitted {
 		return edit, nil
 	}
+	return edit, refusal
+}
+
+// admitKeys fills in the outcome of each key. An error has refused all of them.
+func (w *editableWatch) admitKeys(uids []uint64, names []string, keys []keywatch.NewKey) error {
 	err := w.p.Serve(Watch, w.caller, func(r *Request) error {
-		if err := r.decodeKeys(w.space, q.Uids, q.Names); err != nil {
+		if err := r.decodeKeys(w.space, uids, names); err != nil {
 			return err
 		}
 		if err := r.caller.Login.Spend(1); err != nil {
@@ -122,7 +142,7 @@ func (w *editableWatch) admit(q *seqpb.WatchKeysRequest) (keywatch.Edit, error) 
 		defer w.mu.Unlock()
 		for i := range r.Items {
 			refusal := status.FailureOf(r.screen(r.Items[i : i+1]))
-			edit.Add[i] = keywatch.NewKey{Key: r.Items[i].Key, Failure: refusal}
+			keys[i] = keywatch.NewKey{Key: r.Items[i].Key, Failure: refusal}
 			if refusal == nil {
 				w.include(&r.Items[i])
 			}
@@ -130,11 +150,11 @@ func (w *editableWatch) admit(q *seqpb.WatchKeysRequest) (keywatch.Edit, error) 
 		return nil
 	})
 	if refusal := status.FailureOf(err); refusal != nil {
-		for i := range edit.Add {
-			edit.Add[i].Failure = refusal
+		for i := range keys {
+			keys[i].Failure = refusal
 		}
 	}
-	return edit, err
+	return err
 }
 
 // include shortens the prefix so that it covers a key. The caller must hold w.mu.

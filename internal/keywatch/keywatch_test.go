@@ -192,6 +192,22 @@ func TestEditsAddAndRemoveKeys(t *testing.T) {
 	})
 }
 
+func TestFrequentJoinsDoNotHoldBackChanges(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.inMemory = true
+		c := r.subscribe(nil, make(chan Edit))
+		c.edits <- adding(key(0))
+		for v := 1; v <= 20; v++ {
+			r.set(key(0), terms.Seq(v))
+			for range 4 {
+				c.edits <- adding(key(v))
+				time.Sleep(intervalDefault / 3)
+			}
+			c.want(0, v)
+		}
+	})
+}
+
 func TestKeysThatComeAndGoDoNotPileUpWhileTheStoresAreDown(t *testing.T) {
 	inRig(t, func(r *rig) {
 		r.perKey, r.timeout = time.Hour, time.Hour

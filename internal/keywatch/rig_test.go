@@ -15,7 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// rig is an index whose keys are all in the stores.
+// rig is an index whose keys are all in the stores, unless inMemory is set.
 type rig struct {
 	*Index
 	t       *testing.T
@@ -29,7 +29,7 @@ type rig struct {
 	values map[terms.Key]terms.Seq
 	// A read takes perKey for each key, and fails after timeout, or at once while down is set.
 	perKey, timeout time.Duration
-	down            bool
+	down, inMemory  bool
 	// pieces has the sizes of the reads that were answered, and timeouts counts the others.
 	pieces   []int
 	timeouts int
@@ -65,7 +65,15 @@ func (r *rig) locked(f func()) {
 	f()
 }
 
-func (r *rig) Peek([]Read) {}
+func (r *rig) Peek(reads []Read) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i := range reads {
+		if r.inMemory {
+			reads[i].Outcome, reads[i].Value = Found, r.values[reads[i].Key]
+		}
+	}
+}
 
 func (r *rig) Fetch(ctx context.Context, reads []Read) {
 	r.mu.Lock()

@@ -99,8 +99,11 @@ type subscription struct {
 	// sentAt is when the last message was accepted, and blocked is how long that took.
 	sentAt  time.Time
 	blocked time.Duration
-	// restEnds is the end of the interval that follows the last value sent.
+	// restEnds is the end of the interval that follows the last value sent. resting is set during a pass
+	// that began within it. Such a pass sends only the first values of an edit, and does not extend the
+	// interval, or frequent edits would hold back all changes.
 	restEnds time.Time
+	resting  bool
 	// err is the error of the first Send that failed.
 	err error
 
@@ -140,7 +143,8 @@ func (s *subscription) run() error {
 	timer := time.NewTimer(heartbeat)
 	defer timer.Stop()
 	for {
-		if !time.Now().Before(s.restEnds) {
+		s.resting = time.Now().Before(s.restEnds)
+		if !s.resting {
 			s.collect()
 		}
 		s.beginReads()
@@ -351,7 +355,7 @@ func (s *subscription) flush() {
 	s.err = s.to.Send(m)
 	s.sentAt = time.Now()
 	s.blocked = s.sentAt.Sub(began)
-	if hasValues {
+	if hasValues && !s.resting {
 		s.restEnds = s.sentAt.Add(s.interval)
 	}
 }

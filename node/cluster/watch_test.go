@@ -212,6 +212,18 @@ func TestUserWhoseRestrictionNarrowsLosesOnlyTheForbiddenKeys(t *testing.T) {
 	}
 }
 
+func TestWatchesFitTheLowestLimitsOnRequests(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	c := start(t, Options{Stores: 1, Allocs: 1, Alloc: func(a *node.AllocConfig) { a.MaxBatchKeys, a.MaxMessageBytes = 100, 64<<10 }})
+	keys := names("conv", strings.Repeat("long", 30), 3000)
+	g := newGateway(t, dial(t, c), keys...)
+	g.until("all first values", func() bool { return len(g.values)+len(g.unwatched)+len(g.refused) >= len(keys) })
+	if len(g.values) != len(keys) {
+		t.Errorf("%d keys have a value, %d are unwatched and %d refused", len(g.values), len(g.unwatched), len(g.refused))
+	}
+}
+
 func TestOneUserCannotTakeAllWatchedKeys(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
