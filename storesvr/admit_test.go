@@ -4,6 +4,7 @@ import (
 	"math"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -41,6 +42,7 @@ func TestLeaderTriesACommandBeforeItProposesIt(t *testing.T) {
 	simulate(t, 1, nil, func(t *testing.T, g *group) {
 		l := g.leader()
 		time.Sleep(10 * time.Second)
+		synctest.Wait() // Nothing reads the state while the test changes it.
 		// Only applying the command shows that it overflows.
 		testenv.Must(t, l.group.Read(func(st *state.State) { st.NextSession = math.MaxUint64 }))
 		last := l.group.Raft().LastIndex()
