@@ -4,10 +4,9 @@ Usage: chat.py send SPACE ROOM...    stores each line "ID TEXT" of its input in 
        chat.py follow SPACE ROOM...  prints the rooms' messages
 """
 
+import asyncio
 import itertools
-import queue
 import sys
-import threading
 import time
 from dataclasses import dataclass
 
@@ -57,52 +56,61 @@ class Report:
     pause: int = 1  # in ticks. It is a power of two, so rooms that wait share their queries.
 
 
-def follow(db: psycopg.Connection, space: seqsvr.Space, rooms: list[str]) -> None:
+async def follow(db: psycopg.AsyncConnection, space: seqsvr.AsyncSpace, rooms: list[str]) -> None:
     """The gateway's loop. As devices come and go, change the cursors, and call the watch's add and remove."""
     cursors = dict.fromkeys(rooms, 0)
     behind: dict[str, Report] = {}
-    updates: queue.SimpleQueue[seqsvr.Update] = queue.SimpleQueue()
-    threading.Thread(target=forward, args=(space.watch(rooms), updates), daemon=True).start()
-    for tick in itertools.count():
-        while not behind or not updates.empty():  # This blocks while all rooms are up to date.
-            update = updates.get()
+    news = asyncio.Event()
+
+    async def listen() -> None:
+        async for update in space.watch(rooms):
             if update.error:
                 raise update.error
             if update.current > cursors[update.key]:
                 behind[update.key] = Report(update.current, time.monotonic())
-        due = {room: report for room, report in behind.items() if tick % report.pause == 0}
-        if due:
+                news.set()
+
+    async def push() -> None:
+        for tick in itertools.count():
+            if not behind:
+                news.clear()
+                await news.wait()
+            await asyncio.sleep(TICK)
+            due = {room: report for room, report in behind.items() if tick % report.pause == 0}
+            if not due:
+                continue
             waited = [(time.monotonic() - report.time) * 1000 for report in due.values()]
             values = (list(due), [cursors[room] for room in due], [report.number for report in due.values()], waited)
             query = "SELECT room, next_cursor, waiting, seq, body FROM msglog_follow_many(%s, %s::bigint[], %s::bigint[], %s)"
-            for room, cursor, waiting, seq, body in db.execute(query, values):
+            for room, cursor, waiting, seq, body in await (await db.execute(query, values)).fetchall():
                 if seq is not None:  # A real gateway queues it for the device, and drops a device that is too slow.
                     print(room, seq, (body or b"").decode(errors="replace"), flush=True)
                 due[room].pause = min(2 * due[room].pause, 16) if waiting and seq is None else 1
                 cursors[room] = cursor
-                if cursor >= due[room].number:
-                    behind.pop(room, None)
-        time.sleep(TICK)
+                if room in behind and cursor >= behind[room].number:
+                    del behind[room]
+
+    await asyncio.gather(listen(), push())
 
 
-def forward(watch: seqsvr.Watch, updates: queue.SimpleQueue[seqsvr.Update]) -> None:
-    for update in watch:
-        updates.put(update)
-
-
-def main(command: str, space: str, rooms: list[str]) -> None:
-    # They read the PG* and SEQ_* variables. PgBouncer may not support prepared statements.
+# The clients read the PG* and SEQ_* variables. PgBouncer may not support prepared statements.
+def run_sender(space: str, rooms: list[str]) -> None:
     with psycopg.connect(autocommit=True, prepare_threshold=None) as db, seqsvr.Client() as client:
-        if command == "follow":
-            follow(db, client.space(space), rooms)
         for line in sys.stdin:
             message_id, _, text = line.rstrip("\r\n").partition(" ")
             print(*send(db, client.space(space), rooms, message_id, text), flush=True)
 
 
+async def run_gateway(space: str, rooms: list[str]) -> None:
+    async with await psycopg.AsyncConnection.connect(autocommit=True, prepare_threshold=None) as db, seqsvr.AsyncClient() as client:
+        await follow(db, client.space(space), rooms)
+
+
 if __name__ == "__main__":
     match sys.argv[1:]:
-        case ["send" | "follow" as command, space, room, *more]:
-            main(command, space, [room, *more])
+        case ["send", space, room, *more]:
+            run_sender(space, [room, *more])
+        case ["follow", space, room, *more]:
+            asyncio.run(run_gateway(space, [room, *more]))
         case _:
             sys.exit(__doc__)
