@@ -1,0 +1,32 @@
+package sections
+
+import (
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+)
+
+func TestOverlapOfASwitchIgnoresStepsOfTheWallClock(t *testing.T) {
+	steps := func(terms.Space) Steps { return Steps{Min: 100, Max: 100} }
+	for _, step := range []time.Duration{-time.Hour, time.Hour} {
+		testenv.Bubble(t, func(t *testing.T) {
+			space, key := terms.Space{ID: 1, Name: "chat", Exact: true}, terms.Key{Space: 1}
+			s := new(Spaces).withSpaces([]terms.Space{space}, steps)
+			space.Exact, space.SwitchedMS = false, time.Now().UnixMilli()
+			s = s.withSpaces([]terms.Space{space}, steps)
+
+			// A test cannot set the clock, so it moves the time of the switch the other way.
+			s.EverExact(key).SwitchedMS -= step.Milliseconds()
+			time.Sleep(terms.SwitchOverlap - time.Second)
+			s = s.withSpaces([]terms.Space{space}, steps) // Any later routing table repeats the space.
+			if !s.Overlaps(key) {
+				t.Errorf("a step of %v ended the overlap early", step)
+			}
+			if time.Sleep(time.Second); s.Overlaps(key) {
+				t.Errorf("a step of %v prolonged the overlap", step)
+			}
+		})
+	}
+}
