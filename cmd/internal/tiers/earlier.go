@@ -50,7 +50,7 @@ func checkNeighbors(c *node.StoreConfig) error {
 		return nil
 	}
 	if len(c.Peers) < 2 && len(c.Directory) == 0 {
-		return cli.Usagef("%s is empty, but %s has the data of node %s of cluster %s: to keep its counters, use that data, node and cluster "+
+		return cli.Usagef("%s has no data of its own, but %s has the data of node %s of cluster %s: to keep its counters, use that data, node and cluster "+
 			"in the configuration; or run seqctl backup FILE --data %[2]s, start with found_closed, and run seqctl restore FILE; "+
 			"to start again at 1, rename that directory, and move its backups aside; "+
 			"to run a second cluster on this machine, put its data in another parent directory", c.Dir, dir, other.Node, other.Cluster)
@@ -66,15 +66,23 @@ func checkNeighbors(c *node.StoreConfig) error {
 // first one, so the data of any of them shows that the first one has existed.
 func concerns(c *node.StoreConfig, set string) bool { return set == c.Set || len(c.Directory) == 0 }
 
-// dataOfAnotherNode returns a directory next to the store's that is named after the node whose data it
-// holds, as with the package, the image and seqsvr init. One that was renamed has been set aside, and one
-// that is in use belongs to a node that still serves its own counters.
+// dataOfAnotherNode returns a directory next to the store's or inside it that is named after the node whose
+// data it holds, as with the package, the image and seqsvr init. One that was renamed has been set aside, and
+// one that is in use belongs to a node that still serves its own counters. The parent counts under any name.
 func dataOfAnotherNode(c *node.StoreConfig) (string, disk.Identity) {
 	own, _ := filepath.Abs(c.Dir)
-	entries, _ := os.ReadDir(filepath.Dir(own)) // A parent that cannot be listed is not the node's own.
-	for _, e := range entries {
-		dir := filepath.Join(filepath.Dir(own), e.Name())
-		if id, _, err := disk.LoadIdentity(dir); err == nil && id.Node == e.Name() && id.ClusterID != "" && concerns(c, id.Set) && !inUse(dir) {
+	parent := filepath.Dir(own)
+	candidates := []string{parent}
+	for _, folder := range []string{parent, own} {
+		entries, _ := os.ReadDir(folder) // One that cannot be listed is absent, or not the node's own.
+		for _, e := range entries {
+			candidates = append(candidates, filepath.Join(folder, e.Name()))
+		}
+	}
+	for _, dir := range candidates {
+		id, _, err := disk.LoadIdentity(dir)
+		setAside := dir != parent && id.Node != filepath.Base(dir)
+		if err == nil && id.ClusterID != "" && !setAside && concerns(c, id.Set) && !inUse(dir) {
 			return dir, id
 		}
 	}

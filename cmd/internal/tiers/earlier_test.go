@@ -70,6 +70,9 @@ func TestDataOfAnotherNodeIsEvidenceUntilItIsRenamed(t *testing.T) {
 	expect("with peers", false, true, func(c *node.StoreConfig) { c.Peers = make([]state.StoreNode, 3) })
 	expect("with found_closed", false, false, func(c *node.StoreConfig) { c.FoundClosed = true })
 	expect("joining", false, false, func(c *node.StoreConfig) { c.Bootstrap = false })
+	expect("in its parent", true, false, func(c *node.StoreConfig) { c.Dir = root })
 	testenv.Must(t, os.Rename(d.Path, d.Path+".old"))
 	expect("renamed", false, false, alone)
+	expect("renamed, in its parent", false, false, func(c *node.StoreConfig) { c.Dir = root })
+	expect("inside it", true, false, func(c *node.StoreConfig) { c.Dir = filepath.Join(d.Path+".old", "seq1") })
 }
