@@ -114,6 +114,7 @@ func TestChecksumFilesAreNeitherAdvisedNorRestored(t *testing.T) {
 }
 
 func TestRestoreOfAClosedSetSparesTheOpenOneThatIsAhead(t *testing.T) {
+	testenv.Long(t)
 	t.Parallel()
 	c := cluster.StartFor(t, cluster.Options{Stores: 1, Sets: 2})
 	server, dir := c.Endpoints().RPC, t.TempDir()

@@ -339,7 +339,10 @@ func checkHistories(t *testing.T, from, to, restoreEvery uint64) {
 	}
 }
 
-func TestAllCommandsKeepTheRulesOfRecovery(t *testing.T) { checkHistories(t, 0, 240, 48) }
+func TestAllCommandsKeepTheRulesOfRecovery(t *testing.T) {
+	testenv.Slow(t)
+	checkHistories(t, 0, 240, 48)
+}
 
 func TestAllCommandsKeepTheRulesOfRecoveryInManyHistories(t *testing.T) {
 	testenv.Long(t)
