@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/clock"
+	"github.com/seqsvr/seqsvr/internal/clock/monotonic"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -333,7 +333,7 @@ func (u *member) restrictionError() error {
 	return denied("user %s is restricted to names in space %s that begin with %q", u.Name, u.Space, u.Prefix)
 }
 
-// rateLimiter enforces a user's rate limit. Each call moves a timestamp (clock.SteadyNano) forward
+// rateLimiter enforces a user's rate limit. Each call moves a timestamp (monotonic.UnixNano) forward
 // by its cost, and calls are rejected while the timestamp is too far in the future.
 type rateLimiter struct {
 	until atomic.Int64
@@ -347,7 +347,7 @@ const paceAhead, paceMost = time.Second, time.Minute
 func (p *rateLimiter) take(now time.Time, rate uint32, n uint64) bool {
 	lasts := int64(min(float64(n)/float64(rate)*float64(time.Second), float64(paceMost)))
 	for {
-		was, at := p.until.Load(), clock.SteadyNano(now)
+		was, at := p.until.Load(), monotonic.UnixNano(now)
 		if was-at >= int64(paceAhead) {
 			return false
 		}

@@ -48,9 +48,3 @@ func (s Steady) StepMS() int64 {
 	}
 	return 0
 }
-
-var started = time.Now()
-
-// SteadyNano is like now.UnixNano, but ignores the steps of the wall clock since the process started. Use
-// it for a time that must fit an atomic word.
-func SteadyNano(now time.Time) int64 { return started.UnixNano() + int64(now.Sub(started)) }

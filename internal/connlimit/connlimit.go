@@ -22,7 +22,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/seqsvr/seqsvr/internal/clock"
+	"github.com/seqsvr/seqsvr/internal/clock/monotonic"
 )
 
 // Limits holds the connection limits of one port. Both must be above 0.
@@ -60,7 +60,7 @@ type Guest struct {
 	crowd *Crowd
 	conn  Conn
 	host  string
-	// active is the time of the last activity, or else of the accept, by clock.SteadyNano.
+	// active is the time of the last activity, or else of the accept, by monotonic.UnixNano.
 	active atomic.Int64
 	known  atomic.Bool // set once the connection has been active
 	kept   bool        // exempt from eviction; guarded by crowd.mu
@@ -77,7 +77,7 @@ func New(l Limits, log *zap.Logger) *Crowd {
 // Leave when the connection ends.
 func (c *Crowd) Enter(conn Conn) *Guest {
 	g := &Guest{crowd: c, conn: conn, host: hostOf(conn), descriptors: 1}
-	g.active.Store(clock.SteadyNano(time.Now()))
+	g.active.Store(monotonic.UnixNano(time.Now()))
 	c.mu.Lock()
 	c.guests[g] = struct{}{}
 	c.strangers++
@@ -155,7 +155,7 @@ func (g *Guest) Heard() {
 
 // Active records that the connection did useful work. It is cheap to call.
 func (g *Guest) Active() {
-	g.active.Store(clock.SteadyNano(time.Now()))
+	g.active.Store(monotonic.UnixNano(time.Now()))
 	if !g.known.Load() {
 		g.crowd.mu.Lock()
 		defer g.crowd.mu.Unlock()
