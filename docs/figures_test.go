@@ -23,23 +23,31 @@ func firstTable(t *testing.T, page, title string) (rows [][]string) {
 	return rows
 }
 
-// figuresOf returns the figures of a summary table, and each peer's product.
+// figuresOf returns the figures in the results of a table, without their units.
 func figuresOf(rows [][]string) (figures []string) {
-	figure := regexp.MustCompile(`^[\d,.]+( m?s)?`)
-	product := regexp.MustCompile(`PostgreSQL|Redis|etcd|NATS`)
+	figure := regexp.MustCompile(`(?:^|<br>)(?:\D+[ ：])?([\d,.]+)`)
 	for _, row := range rows[1:] {
-		figures = append(figures, figure.FindString(row[1]), figure.FindString(row[2]), product.FindString(row[2]))
+		for _, cell := range row[1:] {
+			for _, match := range figure.FindAllStringSubmatch(cell, -1) {
+				figures = append(figures, match[1])
+			}
+		}
 	}
 	return figures
 }
 
 func TestREADMEsQuoteThePerformancePage(t *testing.T) {
-	summary := firstTable(t, "docs/reference/performance.md", "Summary")
-	if got := firstTable(t, "README.md", "Performance"); !slices.EqualFunc(got, summary, slices.Equal) {
-		t.Errorf("README.md has the table %q, but the performance page has %q", got, summary)
+	rows := firstTable(t, "README.md", "Performance")
+	figures, page := figuresOf(rows), read(t, "docs/reference/performance.md")
+	if len(figures) < 2*(len(rows)-1) {
+		t.Errorf("the table %q has only the figures %q", rows, figures)
 	}
-	want := figuresOf(summary)
-	if got := figuresOf(firstTable(t, "docs/README.zh-CN.md", "性能")); !slices.Equal(got, want) || slices.Contains(want, "") {
-		t.Errorf("the Chinese README has %q, but the performance page has %q", got, want)
+	for _, figure := range figures {
+		if !strings.Contains(page, "| "+figure+" ") {
+			t.Errorf("README.md has the figure %s, which no table of the performance page has", figure)
+		}
+	}
+	if got := figuresOf(firstTable(t, "docs/README.zh-CN.md", "性能")); !slices.Equal(got, figures) {
+		t.Errorf("the Chinese README has %q, but the English one has %q", got, figures)
 	}
 }

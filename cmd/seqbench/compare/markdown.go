@@ -112,7 +112,7 @@ func (r *results) KillTable() string {
 			repeated, skipped, undeclared = repeated+k.Repeated, skipped+k.Skipped, undeclared+k.Undeclared
 		}
 		outage := spreadOf(s.Kills, func(k killResult) float64 { return k.Outage })
-		fmt.Fprintf(&b, " %s | %s | %s | %.1f s (%.1f–%.1f) |\n", commas(repeated), commas(skipped), commas(undeclared), outage.median, outage.low, outage.high)
+		fmt.Fprintf(&b, " %s | %s | %s | %.2f s (%.2f–%.2f) |\n", commas(repeated), commas(skipped), commas(undeclared), outage.median, outage.low, outage.high)
 	}
 	return b.String()
 }

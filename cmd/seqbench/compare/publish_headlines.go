@@ -68,7 +68,6 @@ func (f *figures) Headlines() map[string]headline {
 	return map[string]headline{
 		"Push":           f.Push.headlineOf("seqsvr-exact", true, milliseconds, push),
 		"Inboxes":        f.Inboxes.headlineOf("seqsvr", false, measured, rate("users")),
-		"InboxesWithIDs": f.Inboxes.headlineOf("seqsvr", false, measured, rate("users-ids")),
 		"Conversations":  f.Conversations.headlineOf("seqsvr-exact", false, measured, full(withIDs), full(withoutIDs)),
 		"Latency":        f.Cloud.headlineOf("seqsvr-exact", true, milliseconds, latency(withIDs, "chat-ids-paced"), latency(withoutIDs, "chat-paced")),
 		"ExactOutage":    f.Kills.headlineOf("seqsvr-exact", true, seconds, outage),

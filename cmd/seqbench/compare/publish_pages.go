@@ -167,13 +167,6 @@ func (f *figures) SDKTable() string {
 	})
 }
 
-var releaseNumber = regexp.MustCompile(`\d+\.\d+`)
-
-// Release returns the major and minor version of a system of the kill test.
-func (f *figures) Release(name string) string {
-	return releaseNumber.FindString(strings.Join(f.Kills.system(name).Versions, " "))
-}
-
 // PushVersions lists the programs that the part push measured.
 func (f *figures) PushVersions() string { return strings.Join(versionsOf(f.Push.Systems), "\n") }
 

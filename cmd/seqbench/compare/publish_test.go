@@ -114,17 +114,17 @@ func TestPublishedFiguresHaveAllPeersWithTheBestFirst(t *testing.T) {
 		}
 		first = contents(t, root, "README.md")
 	}
-	headlines := []string{"| 1.8 ms | 1.1 ms", "| 5,000 | 16,000", "<br>8,000", "| 6,000 | 8,000", "| 0.50 s | 1.50 s", "| 3.00 s | 1.50 s"}
+	headlines := []string{"| 1.8 ms | 1.1 ms", "| 5,000 | 16,000", "<br>8,000", "| 6,000 | 8,000", "| 6.4 ms | ", "| 0.50 s<br>", "3.00 s | 1.50 s"}
 	for path, own := range map[string][]string{
-		"README.md":            {"# Top\n\n## Performance\n\nIn", "etcd 3.4,", "loss.svg)\n\n## Limits\n"},
-		"docs/README.zh-CN.md": {"loss.svg)\n\n## 限制\n", "16,000：Redis，2 个副本，WAIT，不带请求 ID"},
+		"README.md":            append(headlines, "# Top\n\n## Performance\n\n| Measurement", "<br>fell behind: PostgreSQL", "new keys.\n\n## Limits\n"),
+		"docs/README.zh-CN.md": append(headlines, ")。\n\n## 限制\n", "16,000：Redis，2 个副本，WAIT，不带请求 ID"),
 		pagePath: {
 			"WAIT | 8,000 | 8,000–8,000 | 1.1 | 2.0 |", "| PostgreSQL, 1 standby | fell behind |", "WAIT, without IDs | 16,000 |",
-			"| 2 | 3 | 0 | 0 | 3.0 s", "<br>fell behind: PostgreSQL", "| Go | 15,200 |\n\n", "| seqsvr, exact space | 6.4 | 50.0 | 5.0 | 2.0 | 300 |",
+			"| 2 | 3 | 0 | 0 | 3.00 s", "| Go | 15,200 |\n\n", "| seqsvr, exact space | 6.4 | 50.0 | 5.0 | 2.0 | 300 |",
 		},
 	} {
 		text := contents(t, root, path)
-		for _, want := range append(own, headlines...) {
+		for _, want := range own {
 			if !strings.Contains(text, want) || strings.Contains(text, "\nold\n") {
 				t.Errorf("%s: want %q and no old text in:\n%s", path, want, text)
 			}
