@@ -35,7 +35,7 @@ func TestReportShowsMediansAndTotalsAndFlagsMissingRounds(t *testing.T) {
 	}
 	s.add("zipf", sample{PerSecond: 500})
 	s.Kills = []killResult{{Outage: 1}, {Repeated: 7, Outage: 9}, {Skipped: 2, Outage: 2}}
-	for _, want := range []string{"| etcd | 2,000 | 500 (1 of 3 rounds) | not measured |", "| 3 | 7 | 2 | 0 | 2.0 s (1.0–9.0) |"} {
+	for _, want := range []string{"| etcd | 2,000 | 500 (1 of 3 rounds) | not measured |", "| 3 | 7 | 2 | 0 | 2.00 s (1.00–9.00) |"} {
 		if got := r.markdown(); !strings.Contains(got, want) {
 			t.Errorf("want %q in\n%s", want, got)
 		}
