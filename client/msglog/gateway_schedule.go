@@ -251,7 +251,9 @@ func (g *Gateway) nextTurn(s *Subscription, holes []hole, pause time.Duration, n
 	case len(holes) == 0 || holes[0].overdue.After(due):
 		return due, false
 	case holes[0].overdue.After(now):
-		return g.roundUp(holes[0].overdue, endCohort), true
+		// A row's time has no monotonic reading. Counted from the Gateway's start, it would be off by every
+		// step of the wall clock since then.
+		return g.roundUp(now.Add(holes[0].overdue.Sub(now)), endCohort), true
 	case s.voidAfter.After(now):
 		return s.voidAfter, true
 	}

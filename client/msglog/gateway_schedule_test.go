@@ -4,7 +4,27 @@ import (
 	"slices"
 	"testing"
 	"time"
+	"unsafe"
 )
+
+func TestVoidingTurnIgnoresEarlierStepsOfTheWallClock(t *testing.T) {
+	for _, step := range []time.Duration{-time.Hour, time.Hour} {
+		now := time.Now()
+		g := &Gateway{started: now}
+		// Package time cannot move the wall clock's reading alone. It keeps its seconds in the first word,
+		// from bit 30 up.
+		*(*int64)(unsafe.Pointer(&g.started)) -= int64(step/time.Second) << 30
+		if now.Sub(g.started) != 0 || now.UnixNano()-g.started.UnixNano() != int64(step) {
+			t.Fatal("the layout of time.Time has changed")
+		}
+		const left = 250 * time.Millisecond
+		holes := []hole{{overdue: now.Add(left).Round(0)}} // as read from a row
+		due, voiding := g.nextTurn(&Subscription{since: now}, holes, pauseMax, now)
+		if wait := due.Sub(now); !voiding || wait < left || wait > left+endCohort {
+			t.Errorf("after a step of %v, a hole that is overdue in %v gets its turn in %v", step, left, wait)
+		}
+	}
+}
 
 func TestWaitingSubscriptionPausesLongerEachTime(t *testing.T) {
 	now := time.Now()
