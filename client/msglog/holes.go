@@ -15,7 +15,8 @@ import (
 // One transaction voids them all, unless a hung writer has inserted one of them. No query can tell which,
 // and each attempt costs a lock timeout, so the search is bounded. It uses that the holes of one writer
 // become overdue together: it tries each such cohort in growing pieces, and leaves it after two holes in a
-// row were locked. The order is random, so that every hole gets its turn in some call.
+// row were locked. The newest cohorts alternate with random ones. A hole thus need not queue behind the many
+// that a hung fan-out has locked for longer, and every hole gets its turn in some call.
 
 const (
 	// voidFailuresMax limits the failed attempts of one call.
@@ -118,9 +119,18 @@ func overdueHoles(scans []scan) []hole {
 			cohorts = append(cohorts, holes)
 		}
 	}
-	shuffle(cohorts)
-	shuffle(atEnd)
-	return slices.Concat(append(cohorts, atEnd...)...)
+	return append(inTurns(cohorts), inTurns(atEnd)...)
+}
+
+// inTurns joins cohorts, taking the newest and a random one in turn.
+func inTurns(cohorts [][]hole) (holes []hole) {
+	slices.SortFunc(cohorts, func(a, b []hole) int { return cmp.Compare(b[0].cohort().ms, a[0].cohort().ms) })
+	for newest, random := range rand.Perm(len(cohorts)) {
+		for _, i := range []int{newest, random} {
+			holes, cohorts[i] = append(holes, cohorts[i]...), nil
+		}
+	}
+	return holes
 }
 
 func shuffle[T any](items []T) {

@@ -289,7 +289,8 @@ END $$;
 -- One step voids them all, unless a hung writer has inserted one of the numbers. No query can tell which,
 -- and each attempt costs a lock timeout, so the search is bounded. It uses that the holes of one writer
 -- become overdue together: it tries each such cohort in growing pieces, and leaves it after two holes in a
--- row were locked. The order is random, so that every hole gets its turn in some call.
+-- row were locked. The newest cohorts alternate with random ones. A hole thus need not queue behind the many
+-- that a hung fan-out has locked for longer, and every hole gets its turn in some call.
 CREATE OR REPLACE FUNCTION _msglog_void_many(names text[], afters bigint[], issued bigint[], waited_ms double precision[]) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -310,21 +311,23 @@ BEGIN
   SELECT array_agg(name), array_agg(low), array_agg(high), array_agg(cohort), count(*) INTO rooms, firsts, lasts, cohorts, size
   FROM (
     SELECT * FROM (
-      SELECT DISTINCT ON (name COLLATE "C", low) name, holes.*
+      SELECT DISTINCT ON (name COLLATE "C", low) name, holes.*, hashint8extended(since, salt + at_end::integer) AS cohort
       FROM unnest(names, afters, issued, waited_ms) given(name, after, reported, waited), LATERAL (
-        SELECT previous + 1, previous + least(seq - 1 - previous, 32), false, hashint8extended(created_ms, salt)
+        SELECT previous + 1, previous + least(seq - 1 - previous, 32), false, created_ms
         FROM (
           SELECT seq, created_ms, lag(last_seq, 1, after) OVER (ORDER BY seq) AS previous
           FROM (SELECT seq, last_seq, created_ms FROM messages WHERE conversation = name AND seq > after ORDER BY seq LIMIT 100) later
         ) following
         WHERE seq - 1 > previous AND _msglog_overdue(created_ms)
         UNION ALL
-        SELECT after + 1, reported, true, hashint8extended(least(waited / 100, 1e15)::bigint, salt + 1)
+        SELECT after + 1, reported, true, -least(waited / 100, 1e15)::bigint
         FROM _msglog_cover(name, 9223372036854775807)
         WHERE waited >= grace AND covered = after AND (reported - after <= 32 OR _msglog_overdue(created_ms) IS NOT FALSE)
-      ) holes(low, high, at_end, cohort)
+      ) holes(low, high, at_end, since)
     ) distinct_holes
-    ORDER BY at_end, cohort, random() -- Holes that hold messages back come first.
+    ORDER BY at_end, -- Holes that hold messages back come first.
+      least(2 * dense_rank() OVER (PARTITION BY at_end ORDER BY since DESC), 2 * dense_rank() OVER (PARTITION BY at_end ORDER BY cohort) + 1),
+      random()
   ) ordered;
 
   WHILE at <= cardinality(rooms) AND budget > 0 AND failures < 10 LOOP

@@ -372,3 +372,29 @@ func (d Database) followMany(t *testing.T) {
 		}
 	}
 }
+
+// The members of a hung fan-out have had other messages since, each at its own time.
+func (d Database) latestHoleComesFirst(t *testing.T) {
+	if d.Dialect == msglog.SQLite {
+		return // A hung writer holds its only write lock.
+	}
+	const members = 400
+	g := d.startGateway(t, time.Second)
+	hung := g.beginFanOut(members, "hung")
+	defer func() { _ = hung.Rollback() }()
+	var rows []string
+	var followers []msglog.Follower
+	for i := range members + 1 { // The last is no member, and its writer has died.
+		rows = append(rows, fmt.Sprintf("('%s', 2, 2, %d, 'later')", g.room(i), i))
+		followers = append(followers, msglog.Follower{Conversation: g.room(i), Issued: 2, Reported: time.Now()})
+	}
+	_, err := g.db.Exec("INSERT INTO messages (conversation, seq, last_seq, created_ms, message_id) VALUES " + strings.Join(rows, ", "))
+	must(t, err)
+	_, err = g.writer.FollowMany(g.ctx, followers)
+	must(t, err)
+	all, err := g.writer.FollowMany(g.ctx, followers[members:])
+	must(t, err)
+	if got := labels(all[0].Page); got != "2:later" {
+		t.Errorf("after one call, the other conversation has %q", got)
+	}
+}
