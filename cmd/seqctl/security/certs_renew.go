@@ -19,6 +19,9 @@ import (
 	"github.com/seqsvr/seqsvr/internal/nodeaddr"
 )
 
+// prometheusBundle is the copy of ca.crt in the Prometheus job that seqsvr init writes.
+const prometheusBundle = "admin/prometheus/seqsvr-ca.crt"
+
 // pki is a directory written by seqsvr init or seqctl certs init.
 type pki struct {
 	*certs.Authority
@@ -48,7 +51,7 @@ func openPKI(dir string) (p *pki, err error) {
 	if p.trusted, err = certs.ReadAll(own); err != nil {
 		return nil, err
 	}
-	for _, pattern := range []string{"*.crt", "*/*.crt"} {
+	for _, pattern := range []string{"*.crt", "*/*.crt", prometheusBundle} {
 		names, _ := fs.Glob(os.DirFS(dir), pattern) // Glob fails only for a malformed pattern.
 		for _, name := range names {
 			if err := p.add(filepath.Join(dir, name), own); err != nil {
@@ -73,7 +76,7 @@ func (p *pki) add(path, own string) error {
 	switch {
 	case !slices.ContainsFunc(all, known):
 		return fmt.Errorf("%s is not from the certificate authority in %s: nothing was written: move that file away, or put the current CA there", path, p.caDir)
-	case filepath.Base(path) != authorityCert:
+	case filepath.Base(path) != authorityCert && !strings.HasSuffix(filepath.ToSlash(path), prometheusBundle):
 		p.issued = append(p.issued, issuedCert{all[0], path})
 	case path != own:
 		p.bundles = append(p.bundles, path)

@@ -193,7 +193,7 @@ func TestCARotationKeepsHostNamesAndIssuesCertificatesToNewNodes(t *testing.T) {
 		dir := filepath.Join(s.dir, "c", node)
 		pair, err := certs.LoadPair(filepath.Join(dir, node+".crt"), filepath.Join(dir, node+".key"))
 		s.must(err)
-		for file, trusted := range map[string]bool{"c/n1/ca.crt": true, "c/admin/ca.crt": true, "old.crt": false} {
+		for file, trusted := range map[string]bool{"c/n1/ca.crt": true, "c/admin/ca.crt": true, "c/admin/prometheus/seqsvr-ca.crt": true, "old.crt": false} {
 			roots, err := certs.Roots(filepath.Join(s.dir, file))
 			s.must(err)
 			for _, host := range append(hosts, "seq.example.com", "localhost") {
