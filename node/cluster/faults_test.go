@@ -3,6 +3,7 @@ package cluster
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -20,6 +21,30 @@ func lose(t *testing.T, c *Cluster, how, node string) {
 	if rep.StatusCode != http.StatusOK {
 		t.Fatalf("%s %s: %s", how, node, rep.Status)
 	}
+}
+
+// This test does not call testenv.Slow, so that the quick suite has a real cluster that loses a node.
+func TestExactSpaceSkipsNoNumberWhenItsLeaderIsLost(t *testing.T) {
+	c := start(t, Options{Allocs: 1, Spaces: withChat, LeaseTTL: 2 * time.Second, Sections: 16})
+	cl := dial(t, c)
+	expect := func(message byte) {
+		t.Helper()
+		r, err := cl.Alloc(within(t, time.Minute), client.Name("chat", "alice:bob"), client.WithRequestID([16]byte{message}))
+		must(t, err)
+		if r.First != int64(message) || r.Discontinuity != nil {
+			t.Fatalf("message %d got %+v", message, r)
+		}
+	}
+	expect(1)
+	leader := -1
+	testenv.Eventually(t, waitTimeout, "a leader", func() bool {
+		leader = slices.Index(c.StoreAddrs(), c.Alloc(0).Leader())
+		return leader >= 0
+	})
+	c.stores[leader].kill()
+	expect(2)
+	expect(1)
+	expect(3)
 }
 
 func TestProcessKillSkipsNoNumbersButMachineLossReportsGap(t *testing.T) {

@@ -82,7 +82,7 @@ func TestServerPrintsReadyLineAndStopsOnCancel(t *testing.T) {
 	}
 }
 
-func TestServerIgnoresSIGHUP(t *testing.T) {
+func TestServerIgnoresSIGHUPAndSIGPIPE(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	w := readyWriter{make(chan string, 1)}
 	go func() {
@@ -93,6 +93,9 @@ func TestServerIgnoresSIGHUP(t *testing.T) {
 	}()
 	if code, text := runServer(ctx, &fakeServer{}, w); code != 0 || text != "" {
 		t.Errorf("%d %q", code, text)
+	}
+	if !signal.Ignored(syscall.SIGPIPE) {
+		t.Error("a lost log reader would end the server")
 	}
 }
 
