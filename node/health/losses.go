@@ -19,7 +19,7 @@ func (s *inspection) checkLosses() {
 		return
 	}
 	s.add(Problem{
-		Kind: lossesUnsettled, Command: "seqctl events",
+		Kind: lossesUnsettled, Command: "seqctl audit",
 		Why: "Numbers and gaps stay right, but each further loss makes the stores slower. Look for nodes that are lost repeatedly, and for errors in the leader's log.",
 	}, "Set %s has not finished recording the gaps of a machine loss after %v (%d section epochs wait)", s.Name, oldest.Truncate(time.Minute), s.UnsettledEpochs)
 }
