@@ -70,7 +70,8 @@ var setTraps = []trap{
 			p.migrateAll(away)
 			p.mustAllocIn(away, one, 5, 5*time.Second)
 			p.recreateSet(away)
-			p.migrateAll(away)
+			// If the old sessions have closed the new Set, this migration is refused.
+			p.migrate(home, away, []sets.Range{uids()}, 0, nil)
 			for end := time.Now().Add(20 * time.Second); ; time.Sleep(100 * time.Millisecond) {
 				for _, id := range p.runningOf(p.setNamed(away)) {
 					if _, err := p.alloc(id, one, 5, 500*time.Millisecond); err == nil {
