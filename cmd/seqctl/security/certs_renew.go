@@ -51,13 +51,18 @@ func openPKI(dir string) (p *pki, err error) {
 	if p.trusted, err = certs.ReadAll(own); err != nil {
 		return nil, err
 	}
-	for _, pattern := range []string{"*.crt", "*/*.crt", prometheusBundle} {
+	for _, pattern := range []string{"*.crt", "*/*.crt"} {
 		names, _ := fs.Glob(os.DirFS(dir), pattern) // Glob fails only for a malformed pattern.
 		for _, name := range names {
 			if err := p.add(filepath.Join(dir, name), own); err != nil {
 				return nil, err
 			}
 		}
+	}
+	// This file is only a copy, so one that a manual rotation has missed is no reason to refuse.
+	forPrometheus := filepath.Join(dir, prometheusBundle)
+	if _, err := os.Stat(forPrometheus); err == nil {
+		p.bundles = append(p.bundles, forPrometheus)
 	}
 	p.bundles = append(p.bundles, own)
 	return p, nil
@@ -76,7 +81,7 @@ func (p *pki) add(path, own string) error {
 	switch {
 	case !slices.ContainsFunc(all, known):
 		return fmt.Errorf("%s is not from the certificate authority in %s: nothing was written: move that file away, or put the current CA there", path, p.caDir)
-	case filepath.Base(path) != authorityCert && !strings.HasSuffix(filepath.ToSlash(path), prometheusBundle):
+	case filepath.Base(path) != authorityCert:
 		p.issued = append(p.issued, issuedCert{all[0], path})
 	case path != own:
 		p.bundles = append(p.bundles, path)
