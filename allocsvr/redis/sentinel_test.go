@@ -94,6 +94,7 @@ func TestNodeThatCannotServeNamesAnother(t *testing.T) {
 
 // The master's clients may have asked another Sentinel, so it cannot tell them from plain clients.
 func TestNodeThatCannotServeKeepsClosingConnections(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	s, f := startSentinel(t, Config{}, "a3")
 	testenv.Eventually(t, time.Minute, "the node has been ready at a poll", func() bool {

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/seqsvr/seqsvr/client/clienttest"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 func terminalWith(t *testing.T, line string) *os.File {
@@ -34,6 +35,7 @@ func terminalWith(t *testing.T, line string) *os.File {
 }
 
 func TestHugeAdvanceAsksForConfirmation(t *testing.T) {
+	testenv.Slow(t)
 	const highest, snowflake = "9223372036854775807", "1541815603606036480"
 	server := clienttest.Listen(t, 1).Addrs()[0]
 	for key, c := range []struct {

@@ -9,6 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/clienttest"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 const messageID = "6f1c1a52-3b0e-4a3c-9d55-0a9b6f2b7c11"
@@ -58,6 +59,7 @@ func TestAllocCommandPrintsSkippedRange(t *testing.T) {
 }
 
 func TestSuccessfulKeysArePrintedWhenOthersFail(t *testing.T) {
+	testenv.Slow(t)
 	c := clienttest.Listen(t, 1)
 	c.Fail(client.UID(2), client.KindExhausted)
 	for _, command := range []string{"alloc", "current"} {

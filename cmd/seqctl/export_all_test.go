@@ -7,10 +7,12 @@ import (
 	"testing"
 
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
 func TestExportCountsOrIncludesUnlistedCounters(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	from, to := cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC, cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC
 	expectRun(t, from, "a,5\nb,6\nc,7\n9,8\n", "import -", 0)

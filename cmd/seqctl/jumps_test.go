@@ -75,6 +75,7 @@ func TestJumpLimitHoldsUntilItIsForcedAndSurvivesARestore(t *testing.T) {
 }
 
 func TestMistakenAdvancesAreAuditedAndLeaveAnEarlierBackup(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
 	backups := func() []string {

@@ -22,6 +22,7 @@ func TestImportSeedsSegmentGeneratorsOrPointsThemOut(t *testing.T) {
 }
 
 func TestSnowflakeWorkersStayInTheirRangeAfterARestore(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	const newID = "id new snowflake --timeout 1m -o json"
 	server := startUpgraded(t, cluster.Options{Stores: 1})

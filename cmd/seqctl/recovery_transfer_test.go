@@ -87,6 +87,7 @@ func TestRestoreOfOneSetTouchesAnotherOnlyIfItIsBehind(t *testing.T) {
 }
 
 func TestNewerBackupInTheBucketClosesTheSet(t *testing.T) {
+	testenv.Slow(t)
 	store, dir := buckettest.StartMemory(t), t.TempDir()
 	c := cluster.StartFor(t, cluster.Options{Stores: 1, Store: func(c *node.StoreConfig) { c.BackupDir, c.BackupURL = dir, store.URL }})
 	own, err := copies.ReadNamed(t.Context(), awaitBackup(t, dir, " 0 keys"), io.Discard)

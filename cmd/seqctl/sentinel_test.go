@@ -15,6 +15,7 @@ import (
 )
 
 func TestSentinelsPassOverADrainedMasterAndAnUnreachablePort(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	var mu sync.Mutex
 	ports := map[string]net.Listener{}

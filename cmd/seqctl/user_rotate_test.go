@@ -12,10 +12,12 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 func TestFinishingTokenRotationReportsWhetherOldTokenWasRevoked(t *testing.T) {
+	testenv.Slow(t)
 	done := &seqpb.UserChangeReply{}
 	s := scripted(t, replies{
 		"UserRemove": {done, done, &seqpb.UserChangeReply{Refusal: status.Invalid("the server's reason")}},

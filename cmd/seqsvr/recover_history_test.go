@@ -250,6 +250,7 @@ func (m *machine) recoverAndCheck(margin restores.MarginFlag, given []string) {
 }
 
 func TestNoCounterEndsBelowAVisibleCopy(t *testing.T) {
+	testenv.Slow(t)
 	base := cluster.MemoryDir(t)
 	property.Check(t, func(t *rapid.T) {
 		root := filepath.Join(base, "machine")

@@ -15,7 +15,6 @@ import (
 
 // Two clients simulate two processes with the same configuration, each started three times.
 func TestIDsAreUniqueAcrossProcessesOnRealCluster(t *testing.T) {
-	testenv.Slow(t)
 	c := cluster.StartFor(t, cluster.Options{})
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 	defer cancel()

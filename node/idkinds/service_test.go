@@ -14,7 +14,6 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/seqsvr/seqsvr/internal/rpc/rpctest"
-	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node/cluster"
 	"github.com/seqsvr/seqsvr/node/idkinds"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -55,7 +54,6 @@ func call(h http.RoundTripper, addr, method string, q, reply message) error {
 }
 
 func TestIDsAreUniqueAcrossConcurrentCallersAndNodes(t *testing.T) {
-	testenv.Slow(t)
 	c := cluster.StartFor(t, cluster.Options{})
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()

@@ -40,7 +40,6 @@ func checkOutput(t *testing.T, out string, number int) {
 }
 
 func TestBundledKitexClientsCanCallCluster(t *testing.T) {
-	testenv.Slow(t)
 	c := startCluster(t)
 	addr := c.Endpoints().RPC
 	var out strings.Builder

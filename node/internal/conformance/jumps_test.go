@@ -41,7 +41,6 @@ func (f *fixture) audited(t *testing.T, key string) (entries []string) {
 }
 
 func TestEveryProtocolLimitsAndAuditsJumps(t *testing.T) {
-	testenv.Slow(t)
 	f := start(t)
 	const limit = 2_000_000
 	f.limitJumps(t, "conv", limit)

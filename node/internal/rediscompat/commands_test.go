@@ -94,7 +94,6 @@ func expect(t *testing.T, c *redis.Client, steps ...string) {
 }
 
 func TestRejectedRedisCommandsChangeNothing(t *testing.T) {
-	testenv.Slow(t)
 	addr := start(t).Endpoints().Redis
 	expect(t, connect(t, redis.Options{Addr: addr}), "INCRBY b 9 -> 9", "MSET a 5 b 5 -> ERR", "EXISTS a -> 0", "GETSET b 0 -> ERR", "INCR b -> 10")
 	expect(t, connect(t, redis.Options{Addr: addr, DB: 4}), "INCR a -> ERR invalid key:", "HINCRBY 1 2 3 -> ERR invalid key:", "MSET 1 5 a 5 -> ERR", "INCR 1 -> 1")
