@@ -41,8 +41,8 @@ func TestStoreLogsFullDiskAndRecoversWhenSpaceIsFreed(t *testing.T) {
 			h := f.underLoad(t, c, func(s *stage) {
 				s.inject(history.Fault{Name: "full-" + role, Node: s1.ID}, func() {
 					fill(t, filler)
-					colds, told := 0, logged(t, s1, "the disk is full")
-					for ; logged(t, s1, "the disk is full") == told; colds++ {
+					colds, stops := 0, logged(t, s1, "store stopped")
+					for ; logged(t, s1, "store stopped") == stops; colds++ {
 						last := s.cold(5 * time.Second)
 						if colds > 500 {
 							t.Fatalf("it runs on without a byte of space; the last cold key: %s", last)
@@ -52,6 +52,10 @@ func TestStoreLogsFullDiskAndRecoversWhenSpaceIsFreed(t *testing.T) {
 					t.Logf("%d cold keys until then; one without it: %s", colds, s.cold(5*time.Second))
 					must(t, os.Remove(filler))
 					f.caughtUp(t, s1)
+					// The second time, the warning is only counted.
+					if logged(t, s1, "the disk is full") == 0 {
+						t.Error("the log does not say why the store stopped")
+					}
 				})
 			})
 			lossless(t, checkHistory(t, h, check.Options{}))
