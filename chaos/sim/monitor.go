@@ -21,7 +21,7 @@ type monitor struct {
 	issued map[string][]span
 	// asked counts, for each key, the numbers in all requests that may have allocated.
 	asked map[string]int64
-	// reported has the highest value that a watch has reported for each key.
+	// reported has the highest value that a watch or the gateway has reported for each key.
 	reported map[string]uint64
 	found    []string
 	events   *journal.Ring
@@ -354,7 +354,7 @@ func (m *monitor) violations() []string {
 	return m.found
 }
 
-// last returns the last number that an AllocSvr issued for each key.
+// last returns the highest number that was issued or reported for each key.
 func (m *monitor) last() map[terms.Key]terms.Seq {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -362,6 +362,11 @@ func (m *monitor) last() map[terms.Key]terms.Seq {
 	for key, spans := range m.issued {
 		if k, err := parseKey(key); err == nil {
 			all[k] = terms.Seq(spans[len(spans)-1].last)
+		}
+	}
+	for key, value := range m.reported {
+		if k, err := parseKey(key); err == nil && value > 0 {
+			all[k] = max(all[k], terms.Seq(value))
 		}
 	}
 	return all

@@ -130,6 +130,8 @@ func (g *gateway) change(ctx context.Context, cl *client.Client, key client.Key,
 		got, _ := cl.Alloc(ctx, key)
 		now = got.First
 	}
+	// The monitor does not see this host's calls, but a restore's margin must cover them.
+	g.c.monitor.report(key.String(), uint64(now))
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if !g.finished { // A call that fails leaves 0.
