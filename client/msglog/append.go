@@ -55,7 +55,8 @@ func (l *Log) AppendWith(ctx context.Context, conversation, id string, body []by
 	return receipts[0], nil
 }
 
-// fanOutMax is how many conversations share a transaction.
+// fanOutMax is how many conversations share a transaction. A hung fan-out blocks no more than these, so
+// on every database one query checks them all.
 const fanOutMax = listMax
 
 // AppendMany stores one message in each of several distinct conversations, such as the inboxes of a

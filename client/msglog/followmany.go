@@ -74,24 +74,51 @@ func (l *Log) scanMany(ctx context.Context, followers []Follower) ([]scan, error
 	if err := l.checkTable(ctx); err != nil {
 		return nil, err
 	}
-	// The devices in a group conversation mostly have the same cursor.
-	indexOf := make(map[position]int, len(followers))
-	var positions []position
-	for _, f := range followers {
-		p := position{f.Conversation, f.Cursor}
-		if _, known := indexOf[p]; !known {
-			indexOf[p], positions = len(positions), append(positions, p)
-		}
-	}
+	positions, indexes := distinct(followers, func(f Follower) position { return position{f.Conversation, f.Cursor} })
 	rows, err := l.rowsOfMany(ctx, positions)
 	if err != nil {
 		return nil, err
 	}
 	scans := make([]scan, len(followers))
 	for i, f := range followers {
-		scans[i] = l.scanOf(f, rows[indexOf[position{f.Conversation, f.Cursor}]])
+		scans[i] = l.scanOf(f, rows[indexes[i]])
 	}
 	return scans, nil
+}
+
+// recheck tells which followers still wait at the holes that their last scan found. It reads no message,
+// so its result is small for any number of them. Those that no longer wait need another scan.
+func (l *Log) recheck(ctx context.Context, holes [][]hole) ([]scan, error) {
+	ends, indexes := distinct(holes, func(h []hole) position { return position{h[0].conversation, h[0].last} })
+	var covers []cover
+	for chunk := range slices.Chunk(ends, l.perQuery(len(ends))) {
+		found, err := l.covered(ctx, l.db, chunk...)
+		if err != nil {
+			return nil, err
+		}
+		covers = append(covers, found...)
+	}
+	scans := make([]scan, len(holes))
+	for i, h := range holes {
+		if covers[indexes[i]].last < h[0].seq {
+			scans[i].Waiting, scans[i].holes = true, h
+		}
+	}
+	return scans, nil
+}
+
+// distinct returns the items' positions without repeats, and the index of each item's position. The devices
+// in a group conversation mostly have the same one.
+func distinct[T any](items []T, positionOf func(T) position) (positions []position, indexes []int) {
+	indexOf := make(map[position]int, len(items))
+	for _, item := range items {
+		p := positionOf(item)
+		if _, known := indexOf[p]; !known {
+			indexOf[p], positions = len(positions), append(positions, p)
+		}
+		indexes = append(indexes, indexOf[p])
+	}
+	return positions, indexes
 }
 
 func (l *Log) scanOf(f Follower, rows []row) (s scan) {
@@ -109,11 +136,14 @@ func (l *Log) scanOf(f Follower, rows []row) (s scan) {
 	if len(rest) == 0 {
 		s.holes = []hole{{span: span{position{f.Conversation, s.Cursor + 1}, f.Issued}, overdue: f.Reported.Add(l.cfg.Grace), atEnd: true}}
 	}
-	last := s.Cursor
+	last, now := s.Cursor, time.Now()
 	for _, r := range rest {
 		if r.Seq-1 > last {
-			h := hole{span: span{position{f.Conversation, last + 1}, last + min(r.Seq-1-last, fenceWidth)}, overdue: r.Time.Add(l.cfg.Grace)}
-			if time.Until(r.Time) > l.cfg.Grace { // A writer's wrong clock must not stop the readers.
+			h := hole{span: span{position{f.Conversation, last + 1}, last + min(r.Seq-1-last, fenceWidth)}}
+			// A row's time has no monotonic reading. Counting from now adds one, so that a step of the wall
+			// clock does not move the end of the wait.
+			h.overdue = now.Add(r.Time.Add(l.cfg.Grace).Sub(now))
+			if r.Time.Sub(now) > l.cfg.Grace { // A writer's wrong clock must not stop the readers.
 				h.overdue = time.UnixMilli(0)
 			}
 			s.holes = append(s.holes, h)
@@ -125,9 +155,9 @@ func (l *Log) scanOf(f Follower, rows []row) (s scan) {
 
 // rowsOfMany is Log.rows for many cursors.
 func (l *Log) rowsOfMany(ctx context.Context, cursors []position) ([][]row, error) {
-	limit, perQuery := strconv.Itoa(followRows), listMax
+	limit, perQuery := strconv.Itoa(followRows), l.perQuery(len(cursors))
 	if l.cfg.Dialect == PostgreSQL {
-		limit, perQuery = "(SELECT "+limit+")", max(len(cursors), 1) // see hideValues
+		limit = "(SELECT " + limit + ")" // see hideValues
 	}
 	const from = " AS body FROM $T WHERE conversation = column2 AND "
 	const columns = "SELECT seq, last_seq, created_ms, message_id, "

@@ -80,8 +80,8 @@ type Subscription struct {
 	since time.Time
 	// reading is set during its query, and again if a number was reported meanwhile.
 	reading, again bool
-	// blocked is set if the last read stopped at an absent number that has a later row.
-	blocked bool
+	// holes are the absent numbers at which the last read stopped. In a voiding batch, there is at least one.
+	holes []hole
 	// voidAfter is the time before which it does not try again to void a number.
 	voidAfter time.Time
 }
@@ -243,6 +243,9 @@ func (s *Subscription) behind() bool {
 	}
 	return s.cursor < r.issued || (s.cursor > r.issued && !s.checked)
 }
+
+// blocked reports whether the last read stopped at an absent number that has a later row.
+func (s *Subscription) blocked() bool { return len(s.holes) > 0 && !s.holes[0].atEnd }
 
 func (s *Subscription) receive(p Progress) {
 	if p.Err != nil {

@@ -1,8 +1,6 @@
 package msglog
 
 import (
-	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -13,11 +11,14 @@ import (
 //
 // A subscription that is behind is in one batch, or is being read. A report or a join puts it into the
 // fresh batch. If a read leaves it waiting for a writer, it goes into a batch with a longer pause each
-// time. Once its absent number is overdue, it goes into a voiding batch. Those have a query slot of their
-// own, so lock timeouts and long gaps delay no other push.
+// time. Once the pause has reached its maximum, or the absent number is overdue, it goes into a voiding batch.
+//
+// A voiding turn reads no message. It checks which numbers are still absent, and voids the overdue ones. One
+// turn a second serves all subscriptions behind hung writers, however many they are. These turns have a query
+// slot of their own, so lock timeouts and long gaps delay no other push.
 
 const (
-	// batchRoomsMax limits the conversations of one query.
+	// batchRoomsMax limits the conversations of one query, apart from those of unlimited batches.
 	batchRoomsMax = 2000
 	// readsMax is how many queries may be under way, besides the one for voiding batches.
 	readsMax = 2
@@ -26,8 +27,6 @@ const (
 	pauseMin     = 2 * time.Millisecond
 	pausePerRoom = 40 * time.Microsecond
 	pauseMax     = time.Second
-	// queryTimeout frees the slot of a query whose connection hangs.
-	queryTimeout = 30 * time.Second
 )
 
 // batch is subscriptions that will be read together.
@@ -37,6 +36,8 @@ type batch struct {
 	rooms   map[*room]struct{}
 	due     time.Time
 	voiding bool
+	// unlimited is set if the batch does not count towards batchRoomsMax.
+	unlimited bool
 	// newest is the latest Subscription.since of its members.
 	newest time.Time
 }
@@ -56,6 +57,14 @@ func (b *batch) add(s *Subscription) {
 	}
 }
 
+// size is what the batch counts towards batchRoomsMax.
+func (b *batch) size() int {
+	if b.unlimited {
+		return 0
+	}
+	return len(b.rooms)
+}
+
 func shortestPause(rooms int) time.Duration { return pauseMin + time.Duration(rooms)*pausePerRoom }
 
 // readSoon puts a subscription into the fresh batch, if it has something to read. The caller holds g.mu.
@@ -64,10 +73,10 @@ func (g *Gateway) readSoon(s *Subscription) {
 	case s.reading:
 		s.again = true
 	case !s.behind(), s.batch != nil && s.batch == g.fresh:
-	case s.batch != nil && s.batch.voiding && s.blocked:
+	case s.batch != nil && s.batch.voiding && s.blocked():
 		// A newer number is of no use to it, and a busy conversation would never get its turn to void.
 	default:
-		if g.fresh == nil || len(g.fresh.rooms) == batchRoomsMax {
+		if g.fresh == nil || g.fresh.size() == batchRoomsMax {
 			g.fresh, g.freshSince = g.newBatch(time.Time{}, false), time.Now()
 		}
 		s.since = g.freshSince
@@ -147,12 +156,11 @@ func (g *Gateway) freeSlots(voiding bool) *int {
 // as they at most triple its size. The rest of a fan-out thus shares the queries of its next part.
 func (g *Gateway) start(voiding bool, now time.Time) {
 	var subs []*Subscription
-	var followers []Follower
 	rooms, dueRooms := 0, 0
 	g.batches = slices.DeleteFunc(g.batches, func(b *batch) bool {
-		due, total := !b.due.After(now), rooms+len(b.rooms)
+		due, total := !b.due.After(now), rooms+b.size()
 		comesAlong := !voiding && b != g.fresh && total <= 3*dueRooms
-		if b.voiding != voiding || (!due && !comesAlong) || (rooms > 0 && total > batchRoomsMax) {
+		if b.voiding != voiding || (!due && !comesAlong) || total > batchRoomsMax {
 			return false
 		}
 		rooms = total
@@ -166,98 +174,69 @@ func (g *Gateway) start(voiding bool, now time.Time) {
 			if s.batch == b {
 				s.batch, s.reading, s.again = nil, true, false
 				subs = append(subs, s)
-				followers = append(followers, Follower{s.room.name, s.cursor, s.room.issued, s.room.reported})
 			}
 		}
 		return true
 	})
 	if len(subs) > 0 {
 		*g.freeSlots(voiding)--
-		g.running.Go(func() { g.query(subs, followers, voiding) })
+		g.running.Go(func() { g.query(subs, voiding) })
 	}
 }
 
-// query reads for the subscriptions, passes them their messages, and schedules their next reads.
-func (g *Gateway) query(subs []*Subscription, followers []Follower, voids bool) {
-	ctx, cancel := context.WithTimeout(g.ctx, queryTimeout)
-	defer cancel()
-	scans, err := g.log.scanMany(ctx, followers)
-	var voided voiding
-	if err != nil {
-		scans = make([]scan, len(subs))
-		for i := range scans {
-			scans[i].Waiting = true
-		}
-	} else {
-		g.mu.Lock()
-		for i, s := range subs {
-			s.receive(scans[i].Progress)
-		}
-		g.mu.Unlock()
-		if voids {
-			voided, err = g.log.voidOverdue(ctx, scans)
-		}
-	}
-	if err != nil {
-		g.complain(fmt.Errorf("msglog: following %d conversations: %w", len(subs), err))
-	}
-
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	*g.freeSlots(voids)++
-	notify.Ring(g.changed)
-	now := time.Now()
-	var waiting []int
-	waitingRooms := map[*room]struct{}{}
-	for i, s := range subs {
-		holes := scans[i].holes
-		s.reading, s.blocked = false, len(holes) > 0 && !holes[0].atEnd
-		overdue := len(holes) > 0 && !holes[0].overdue.After(now)
-		switch {
-		case !s.behind():
-		case !scans[i].Waiting, voided.changed[s.room.name], s.again && !(s.blocked && overdue):
-			g.readSoon(s)
-		default:
-			if voids && overdue && !voided.more {
-				// All subscriptions behind hung writers try again at the same moments, and so share queries.
-				s.voidAfter = g.roundUp(now.Add(pauseMax/2), pauseMax)
-			}
-			waiting, waitingRooms[s.room] = append(waiting, i), struct{}{}
-		}
+// postpone puts waiting subscriptions into the batches of their next turns. A backlog has more holes than
+// one turn can void. Its batches are limited, because each of its many turns would otherwise check them all.
+func (g *Gateway) postpone(waiting []*Subscription, backlog bool, now time.Time) {
+	rooms := map[*room]struct{}{}
+	for _, s := range waiting {
+		rooms[s.room] = struct{}{}
 	}
 	type turn struct {
 		due     time.Time
 		voiding bool
 	}
 	batches := map[turn]*batch{}
-	for _, i := range waiting {
+	for _, s := range waiting {
 		var t turn
-		t.due, t.voiding = g.nextTurn(subs[i], scans[i].holes, shortestPause(len(waitingRooms)), now)
-		if batches[t] == nil {
-			batches[t] = g.newBatch(t.due, t.voiding)
+		t.due, t.voiding = g.nextTurn(s, shortestPause(len(rooms)), now)
+		b := batches[t]
+		if b == nil || b.size() == batchRoomsMax {
+			b = g.newBatch(t.due, t.voiding)
+			b.unlimited = t.voiding && !backlog
+			batches[t] = b
 		}
-		batches[t].add(subs[i])
+		b.add(s)
 	}
 }
 
-// nextTurn returns when a waiting subscription is read again, and whether it then voids. The pause is one
-// to two times as long as it has waited. It takes few distinct values, so that subscriptions share batches.
-func (g *Gateway) nextTurn(s *Subscription, holes []hole, pause time.Duration, now time.Time) (due time.Time, voiding bool) {
+// nextTurn returns the time and the kind of a waiting subscription's next turn. The pause is one to two
+// times as long as it has waited. It takes few distinct values, so that subscriptions share batches.
+func (g *Gateway) nextTurn(s *Subscription, pause time.Duration, now time.Time) (due time.Time, voiding bool) {
 	for pause <= now.Sub(s.since) && pause < pauseMax {
 		pause *= 2
 	}
 	due = now.Add(min(pause, pauseMax))
-	switch {
-	case len(holes) == 0 || holes[0].overdue.After(due):
+	if len(s.holes) == 0 { // Its query has failed.
 		return due, false
-	case holes[0].overdue.After(now):
-		// A row's time has no monotonic reading. Counted from the Gateway's start, it would be off by every
-		// step of the wall clock since then.
-		return g.roundUp(now.Add(holes[0].overdue.Sub(now)), endCohort), true
+	}
+	if pause >= pauseMax {
+		due, voiding = g.sharedTurn(now), true
+	}
+	switch overdue := s.holes[0].overdue; {
+	case overdue.After(due):
+		return due, voiding
+	case overdue.After(now):
+		return g.roundUp(overdue, endCohort), true
 	case s.voidAfter.After(now):
 		return s.voidAfter, true
 	}
 	return now, true
+}
+
+// sharedTurn returns the next of the moments at which all subscriptions behind hung writers are checked.
+// It leaves the database a pause even after a long query.
+func (g *Gateway) sharedTurn(now time.Time) time.Time {
+	return g.roundUp(now.Add(pauseMax/2), pauseMax)
 }
 
 // roundUp returns the first time after t that is a multiple of step since the Gateway's start. Unlike

@@ -18,8 +18,9 @@ func TestVoidingTurnIgnoresEarlierStepsOfTheWallClock(t *testing.T) {
 			t.Fatal("the layout of time.Time has changed")
 		}
 		const left = 250 * time.Millisecond
-		holes := []hole{{overdue: now.Add(left).Round(0)}} // as read from a row
-		due, voiding := g.nextTurn(&Subscription{since: now}, holes, pauseMax, now)
+		log, later := &Log{cfg: Config{Grace: left}}, row{Message{Seq: 2, Time: now.Round(0)}, 2}
+		holes := log.scanOf(Follower{Issued: 2}, []row{later}).holes
+		due, voiding := g.nextTurn(&Subscription{since: now, holes: holes}, pauseMax, now)
 		if wait := due.Sub(now); !voiding || wait < left || wait > left+endCohort {
 			t.Errorf("after a step of %v, a hole that is overdue in %v gets its turn in %v", step, left, wait)
 		}
@@ -31,7 +32,7 @@ func TestWaitingSubscriptionPausesLongerEachTime(t *testing.T) {
 	g, s := &Gateway{started: now}, &Subscription{since: now}
 	var pauses []time.Duration
 	for range 13 {
-		due, voiding := g.nextTurn(s, nil, shortestPause(1), now)
+		due, voiding := g.nextTurn(s, shortestPause(1), now)
 		if voiding {
 			t.Fatal("a subscription without holes voids")
 		}
@@ -39,6 +40,34 @@ func TestWaitingSubscriptionPausesLongerEachTime(t *testing.T) {
 	}
 	if !slices.IsSorted(pauses) || pauses[0] != shortestPause(1) || pauses[10] != pauseMax || pauses[12] != pauseMax {
 		t.Errorf("the pauses are %v", pauses)
+	}
+}
+
+func TestOnlySubscriptionsBehindHungWritersShareAnUnlimitedBatch(t *testing.T) {
+	now := time.Now()
+	for name, c := range map[string]struct {
+		holes   []hole
+		backlog bool
+		want    []int
+	}{
+		"overdue":                 {holes: []hole{{overdue: now}}, want: []int{5000}},
+		"within the grace period": {holes: []hole{{overdue: now.Add(time.Hour)}}, want: []int{5000}},
+		"a backlog of voids":      {holes: []hole{{overdue: now}}, backlog: true, want: []int{2000, 2000, 1000}},
+		"after a failed query":    {want: []int{2000, 2000, 1000}},
+	} {
+		g := &Gateway{started: now, changed: make(chan struct{}, 1)}
+		var waiting []*Subscription
+		for range 5000 {
+			waiting = append(waiting, &Subscription{room: &room{}, since: now.Add(-pauseMax), holes: c.holes})
+		}
+		g.postpone(waiting, c.backlog, now)
+		var sizes []int
+		for _, b := range g.batches {
+			sizes = append(sizes, len(b.subs))
+		}
+		if !slices.Equal(sizes, c.want) {
+			t.Errorf("%s: the batches have %d subscriptions, want %d", name, sizes, c.want)
+		}
 	}
 }
 

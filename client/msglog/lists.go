@@ -15,6 +15,14 @@ import (
 // listMax is the longest list in one statement. SQLite allows no more terms in a UNION.
 const listMax = 500
 
+// perQuery returns how many of n positions one query of forEach can take.
+func (l *Log) perQuery(n int) int {
+	if l.cfg.Dialect == PostgreSQL {
+		return max(n, 1)
+	}
+	return listMax
+}
+
 // paddedLength returns the power of two at or above n, up to listMax.
 func paddedLength(n int) int { return min(1<<bits.Len(uint(n-1)), listMax) }
 

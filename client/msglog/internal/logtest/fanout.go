@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -27,6 +28,10 @@ type counter struct {
 	transactions gauge
 	// failing makes every statement fail.
 	failing atomic.Bool
+	// reads counts the statements that select rows of the table.
+	reads atomic.Int64
+	// commits makes every commit wait while it is locked.
+	commits sync.RWMutex
 }
 
 func (c *counter) Driver() driver.Driver { return c.driver }
@@ -44,6 +49,9 @@ type countedConn struct {
 func (c countedConn) Prepare(query string) (driver.Stmt, error) {
 	c.counter.statements.Add(1)
 	c.counter.texts.Store(query, true)
+	if strings.HasPrefix(query, "SELECT") && strings.Contains(query, "last_seq") {
+		c.counter.reads.Add(1)
+	}
 	if c.counter.failing.Load() {
 		return nil, errors.New("the database is down")
 	}
@@ -67,6 +75,8 @@ type countedTx struct {
 
 func (tx countedTx) Commit() error {
 	defer tx.counter.transactions.add(-1)
+	tx.counter.commits.RLock()
+	defer tx.counter.commits.RUnlock()
 	return tx.Tx.Commit()
 }
 

@@ -253,32 +253,6 @@ func (d Database) pushTakesFewQueries(t *testing.T) {
 	g.expectIdle()
 }
 
-func (d Database) hungFanOut(t *testing.T) {
-	if d.Dialect == msglog.SQLite {
-		return // A hung writer holds its only write lock.
-	}
-	g := d.startGateway(t, 200*time.Millisecond)
-	subs, other := g.join(d.groupSize()), g.add("other", 0)
-	hung := g.beginFanOut(len(subs), "a")
-	testenv.Eventually(t, Timeout, "an attempt to void", func() bool { return g.counted.transactions.begun() > 0 })
-	began := time.Now()
-	g.counted.statements.Store(0)
-
-	// The abandoned number of another conversation is voided although nearly all others are locked.
-	g.abandon("other", 1)
-	g.append("other", "b")
-	g.expect(other, "2:b")
-	// A turn has one query, and up to 10 attempts of up to 6 statements. There is one turn a second, and the other
-	// conversation may add some.
-	if n, most := g.counted.statements.Load(), int64(61*(3+time.Since(began).Seconds())); n > most {
-		t.Errorf("%d statements behind a fan-out to %d members, want at most %d", n, len(subs), most)
-	}
-	must(t, hung.Commit())
-	for _, s := range subs {
-		g.expect(s, "1:a")
-	}
-}
-
 // Devices join and leave while writers append, and some of them die.
 func (d Database) gatewayUnderChurn(t *testing.T) {
 	const rooms, messages = 4, 25
@@ -370,31 +344,5 @@ func (d Database) followMany(t *testing.T) {
 		if p.Waiting != (i == 0) {
 			t.Fatalf("member %d: %+v", i, p)
 		}
-	}
-}
-
-// The members of a hung fan-out have had other messages since, each at its own time.
-func (d Database) latestHoleComesFirst(t *testing.T) {
-	if d.Dialect == msglog.SQLite {
-		return // A hung writer holds its only write lock.
-	}
-	const members = 400
-	g := d.startGateway(t, time.Second)
-	hung := g.beginFanOut(members, "hung")
-	defer func() { _ = hung.Rollback() }()
-	var rows []string
-	var followers []msglog.Follower
-	for i := range members + 1 { // The last is no member, and its writer has died.
-		rows = append(rows, fmt.Sprintf("('%s', 2, 2, %d, 'later')", g.room(i), i))
-		followers = append(followers, msglog.Follower{Conversation: g.room(i), Issued: 2, Reported: time.Now()})
-	}
-	_, err := g.db.Exec("INSERT INTO messages (conversation, seq, last_seq, created_ms, message_id) VALUES " + strings.Join(rows, ", "))
-	must(t, err)
-	_, err = g.writer.FollowMany(g.ctx, followers)
-	must(t, err)
-	all, err := g.writer.FollowMany(g.ctx, followers[members:])
-	must(t, err)
-	if got := labels(all[0].Page); got != "2:later" {
-		t.Errorf("after one call, the other conversation has %q", got)
 	}
 }

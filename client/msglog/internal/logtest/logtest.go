@@ -62,6 +62,8 @@ func Run(t *testing.T, d Database) {
 	t.Run("a gateway holds little for a slow device", d.slowDevice)
 	t.Run("a gateway pushes to a group with few queries", d.pushTakesFewQueries)
 	t.Run("a gateway waits cheaply for a hung fan-out", d.hungFanOut)
+	t.Run("a huge fan-out hangs within the grace period", func(t *testing.T) { d.hugeHungFanOut(t, time.Hour) })
+	t.Run("a huge fan-out hangs beyond the grace period", func(t *testing.T) { d.hugeHungFanOut(t, time.Second) })
 	for name, test := range cases {
 		t.Run(name, func(t *testing.T) {
 			test(room{t, db, msglog.Config{Dialect: d.Dialect, Grace: 20 * time.Millisecond}})
