@@ -86,8 +86,8 @@ func (l *Log) scanMany(ctx context.Context, followers []Follower) ([]scan, error
 	return scans, nil
 }
 
-// recheck tells which followers still wait at the holes that their last scan found. It reads no message,
-// so its result is small for any number of them. Those that no longer wait need another scan.
+// recheck tells which followers still wait at the holes that their last scan found. It reads one short row
+// for each, and no message. Those that no longer wait need another scan.
 func (l *Log) recheck(ctx context.Context, holes [][]hole) ([]scan, error) {
 	ends, indexes := distinct(holes, func(h []hole) position { return position{h[0].conversation, h[0].last} })
 	var covers []cover

@@ -1,6 +1,7 @@
 package msglog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,8 +21,8 @@ const unreadMax = 100
 
 // Gateway pushes the messages of many conversations to their online devices. It watches their counters
 // with one watch, and reads all conversations that have changed with one query. While none changes, it
-// makes no query. It waits for slow writers and voids abandoned numbers, and neither delays the other
-// conversations. It uses up to three connections of the pool.
+// makes no query. It waits for slow writers and voids abandoned numbers, and neither delays the
+// conversations that have no absent number. It uses up to three connections of the pool.
 //
 // Use one Gateway per Log and process. It is safe for concurrent use.
 type Gateway struct {
@@ -82,6 +83,8 @@ type Subscription struct {
 	reading, again bool
 	// holes are the absent numbers at which the last read stopped. In a voiding batch, there is at least one.
 	holes []hole
+	// firstOverdue is that of the hole after the cursor, or zero.
+	firstOverdue time.Time
 	// voidAfter is the time before which it does not try again to void a number.
 	voidAfter time.Time
 }
@@ -247,12 +250,20 @@ func (s *Subscription) behind() bool {
 // blocked reports whether the last read stopped at an absent number that has a later row.
 func (s *Subscription) blocked() bool { return len(s.holes) > 0 && !s.holes[0].atEnd }
 
-func (s *Subscription) receive(p Progress) {
+// receive takes the result of a read, and notes in it since when the first hole is known.
+func (s *Subscription) receive(p scan) {
 	if p.Err != nil {
 		s.fail(p.Err)
 	}
 	if s.err != nil {
 		return
+	}
+	if p.Cursor != s.cursor {
+		s.firstOverdue = time.Time{}
+	}
+	if len(p.holes) > 0 {
+		s.firstOverdue = cmp.Or(s.firstOverdue, p.holes[0].overdue)
+		p.holes[0].firstOverdue = s.firstOverdue
 	}
 	s.cursor, s.checked = p.Cursor, true
 	s.unread = Page{Messages: append(s.unread.Messages, p.Messages...), Cursor: p.Cursor, Purged: s.unread.Purged || p.Purged}

@@ -68,7 +68,7 @@ func (g *Gateway) read(ctx context.Context, subs []*Subscription) ([]scan, error
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for i, found := range scans {
-		subs[i].receive(found.Progress)
+		subs[i].receive(found)
 	}
 	return scans, err
 }

@@ -15,7 +15,7 @@ import (
 //
 // A voiding turn reads no message. It checks which numbers are still absent, and voids the overdue ones. One
 // turn a second serves all subscriptions behind hung writers, however many they are. These turns have a query
-// slot of their own, so lock timeouts and long gaps delay no other push.
+// slot of their own, so lock timeouts and long gaps delay only subscriptions that are already waiting.
 
 const (
 	// batchRoomsMax limits the conversations of one query, apart from those of unlimited batches.

@@ -2,6 +2,7 @@ package msglog
 
 import (
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 	"unsafe"
@@ -68,6 +69,28 @@ func TestOnlySubscriptionsBehindHungWritersShareAnUnlimitedBatch(t *testing.T) {
 		if !slices.Equal(sizes, c.want) {
 			t.Errorf("%s: the batches have %d subscriptions, want %d", name, sizes, c.want)
 		}
+	}
+}
+
+func TestLaterMessagesDoNotMakeOldHolesNew(t *testing.T) {
+	log, hung := &Log{cfg: Config{Grace: time.Second}}, time.Now().Add(-time.Hour)
+	// stop makes a subscription wait at number 1 since the fan-out hung, and then read the given rows.
+	stop := func(name string, rows ...row) scan {
+		s := &Subscription{}
+		s.receive(log.scanOf(Follower{name, 0, 1, hung}, nil))
+		found := log.scanOf(Follower{name, 0, 3, time.Now()}, rows)
+		s.receive(found)
+		return found
+	}
+	stored := func(seq int64, seconds int) row {
+		return row{Message{Seq: seq, Time: hung.Add(time.Duration(seconds) * time.Second)}, seq}
+	}
+	scans := []scan{stop("other", stored(1, 0), stored(3, 1))}
+	for i := range 1000 {
+		scans = append(scans, stop(strconv.Itoa(i), stored(2, 2+i)))
+	}
+	if first := overdueHoles(scans)[0]; first.conversation != "other" {
+		t.Errorf("the first attempt goes to %+v", first.span)
 	}
 }
 

@@ -32,6 +32,8 @@ type hole struct {
 	span
 	// overdue is when a reader may void them.
 	overdue time.Time
+	// firstOverdue is that time as of the first read that stopped here, or zero if that is unknown.
+	firstOverdue time.Time
 	// atEnd is set if no row follows. The last number is then one that seqsvr reported.
 	atEnd bool
 }
@@ -40,6 +42,14 @@ type hole struct {
 func (h hole) long() bool { return h.last-h.seq >= fenceWidth }
 
 func (h hole) rows() int { return int(min(h.last-h.seq, fenceWidth)) + 1 }
+
+// recency orders holes from old to new. A later message moves overdue, but does not make a hole new.
+func (h hole) recency() int64 {
+	if h.firstOverdue.IsZero() {
+		return h.overdue.UnixMilli()
+	}
+	return min(h.overdue.UnixMilli(), h.firstOverdue.UnixMilli())
+}
 
 type cohort struct {
 	atEnd bool
@@ -124,7 +134,7 @@ func overdueHoles(scans []scan) []hole {
 
 // inTurns joins cohorts, taking the newest and a random one in turn.
 func inTurns(cohorts [][]hole) (holes []hole) {
-	slices.SortFunc(cohorts, func(a, b []hole) int { return cmp.Compare(b[0].cohort().ms, a[0].cohort().ms) })
+	slices.SortFunc(cohorts, func(a, b []hole) int { return cmp.Compare(b[0].recency(), a[0].recency()) })
 	for newest, random := range rand.Perm(len(cohorts)) {
 		for _, i := range []int{newest, random} {
 			holes, cohorts[i] = append(holes, cohorts[i]...), nil

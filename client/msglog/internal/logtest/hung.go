@@ -18,8 +18,8 @@ func (d Database) hungFanOut(t *testing.T) {
 		return // A hung writer holds its only write lock.
 	}
 	g := d.startGateway(t, 200*time.Millisecond)
+	hung := g.beginFanOut(d.groupSize(), "a") // before the gateway could void its numbers
 	subs, other := g.join(d.groupSize()), g.add("other", 0)
-	hung := g.beginFanOut(len(subs), "a")
 	testenv.Eventually(t, Timeout, "an attempt to void", func() bool { return g.counted.transactions.begun() > 0 })
 	began := time.Now()
 	g.counted.statements.Store(0)
@@ -74,11 +74,12 @@ func (d Database) hugeHungFanOut(t *testing.T, grace time.Duration) {
 	for i := range members {
 		subs = append(subs, g.add(i, 0))
 	}
-	testenv.Eventually(t, Timeout, "the first read", func() bool { return g.counted.reads.Load() > 0 })
-	testenv.Eventually(t, Timeout, "three seconds with a query each", func() bool {
+	testenv.Eventually(t, Timeout, "three seconds with at most a query and ten transactions each", func() bool {
 		g.counted.reads.Store(0)
+		before := g.counted.transactions.begun()
 		notify.Pause(g.ctx, 3*time.Second)
-		return g.counted.reads.Load() <= 3
+		reads := g.counted.reads.Load()
+		return reads > 0 && reads <= 3 && g.counted.transactions.begun()-before <= 30
 	})
 	commit()
 	for i, s := range subs {
@@ -86,6 +87,19 @@ func (d Database) hugeHungFanOut(t *testing.T, grace time.Duration) {
 		if err != nil || len(page.Messages) != 1 || page.Messages[0].ID != "a" {
 			t.Fatalf("member %d got %q, %v", i, labels(page), err)
 		}
+	}
+}
+
+// More conversations have an abandoned number than one statement takes on MySQL and SQLite.
+func (d Database) manyDeadWriters(t *testing.T) {
+	const members = 1200
+	g := d.startGateway(t, time.Second)
+	must(t, g.beginFanOut(members, "a").Rollback())
+	for _, s := range g.join(members) {
+		g.awaitCursor(s, 1)
+	}
+	if n := g.errors.Load(); n > 0 {
+		t.Errorf("the gateway reported %d errors", n)
 	}
 }
 

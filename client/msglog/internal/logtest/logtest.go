@@ -64,6 +64,7 @@ func Run(t *testing.T, d Database) {
 	t.Run("a gateway waits cheaply for a hung fan-out", d.hungFanOut)
 	t.Run("a huge fan-out hangs within the grace period", func(t *testing.T) { d.hugeHungFanOut(t, time.Hour) })
 	t.Run("a huge fan-out hangs beyond the grace period", func(t *testing.T) { d.hugeHungFanOut(t, time.Second) })
+	t.Run("a gateway voids the numbers of many dead writers", d.manyDeadWriters)
 	for name, test := range cases {
 		t.Run(name, func(t *testing.T) {
 			test(room{t, db, msglog.Config{Dialect: d.Dialect, Grace: 20 * time.Millisecond}})
