@@ -144,6 +144,8 @@ type machine struct {
 	// redirects to it are ignored until noRedirectUntil: followers notice the loss later.
 	silent                       string
 	noTurnUntil, noRedirectUntil time.Duration
+	// gotRefusal is true if a store has answered in this round of attempts.
+	gotRefusal bool
 
 	bugs       lease.Bugs
 	ttl, every time.Duration
@@ -222,7 +224,12 @@ func (m *machine) tick(now time.Duration) []action {
 // try opens a stream to the next store, or backs off after all have been tried.
 func (m *machine) try(now time.Duration) []action {
 	if m.barred || m.tries > len(m.stores) {
-		m.tries = 0
+		if !m.gotRefusal && m.lease != nil && m.lease.Valid(now) {
+			// There is no sign of an election. The other stores may have been removed from the Set,
+			// and then only the silent one can renew the lease.
+			m.noTurnUntil = 0
+		}
+		m.tries, m.gotRefusal = 0, false
 		m.phase = backingOff
 		m.until = now + m.jitter(min(backOffMin<<min(m.rests/backOffRepeats, 10), m.ttl/4))
 		m.rests++
@@ -392,6 +399,7 @@ func (m *machine) welcome(now time.Duration, w *seqpb.Welcome) []action {
 	m.id = Identity{ClusterID: w.ClusterId, Founding: w.Founding, Session: terms.SessionID(w.Session), Incarnation: terms.Incarnation(w.Incarnation), Pass: string(w.Pass)}
 	m.phase = attached
 	m.tries, m.rests, m.timeouts = 0, 0, 0
+	m.gotRefusal = false
 	m.directive = 0
 	m.renewed = false
 	m.unacked = nil
@@ -453,6 +461,7 @@ func (m *machine) lose(reason string) []action {
 }
 
 func (m *machine) refusal(now time.Duration, r *seqpb.Refusal) []action {
+	m.gotRefusal = true
 	switch r.Code {
 	case seqpb.RefusalCode_REFUSAL_NOT_LEADER:
 		if r.Leader != m.addr && (r.Leader != m.silent || now >= m.noRedirectUntil) {

@@ -170,6 +170,35 @@ func TestSilentLeaderMissesItsTurnsDuringTheElection(t *testing.T) {
 	p.expect(redirect(""), "disconnect, connect s1")
 }
 
+func TestSilentLeaderIsRetriedWithinTheLeaseIfNoOtherStoreAnswers(t *testing.T) {
+	for name, c := range map[string]struct {
+		othersAnswer bool
+		elapsed      time.Duration
+		want         string
+	}{
+		"the others are gone":   {want: "connect s1"},
+		"the others may elect":  {othersAnswer: true, want: "connect s2"},
+		"the lease has expired": {elapsed: time.Second, want: "connect s2"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := newHarness(t, Identity{})
+			p.attach(7, 1)
+			p.ack(1)
+			p.tick(400 * time.Millisecond)
+			p.expect(p.tick(500*time.Millisecond), "disconnect, connect s2")
+			p.now += c.elapsed
+			for p.m.phase != backingOff {
+				if p.opened(); c.othersAnswer && p.m.addr == "s2" {
+					p.refuse(notLeader, "")
+				} else {
+					p.broken()
+				}
+			}
+			p.expect(p.tick(backOffMin), c.want)
+		})
+	}
+}
+
 func TestMessagesFromAbandonedStreamAreIgnored(t *testing.T) {
 	p := newHarness(t, Identity{})
 	p.attach(7, 1)
