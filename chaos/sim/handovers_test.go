@@ -2,10 +2,13 @@ package sim
 
 import (
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr"
+	"github.com/seqsvr/seqsvr/chaos/history"
+	"github.com/seqsvr/seqsvr/chaos/load"
 	"github.com/seqsvr/seqsvr/chaos/sim/network"
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
@@ -90,6 +93,55 @@ func (p *play) interruptHandover(step handoverStep, victim side, lose bool) {
 	p.crashAndRestart(victim, node, lose, heal)
 	time.Sleep(3 * p.opt.TTL)
 	p.mustAllocAt(p.other(from), one, 5, 15*time.Second)
+}
+
+// The planned owner has the request IDs, but is the last to find the new leader, which knows no plan.
+func TestHandoverKeepsRequestIDsAcrossAChangeOfLeader(t *testing.T) {
+	t.Parallel()
+	scenario := trap{tune: func(o *Options) { o.Sections, o.Allocs = 1, 3 }, play: func(p *play) {
+		from := p.ownerOf(0)
+		time.Sleep(time.Second) // The other nodes join.
+		caller, err := p.dial("c2", p.opt.Seed)
+		p.must(err == nil, "%v", err)
+		defer caller.Close()
+		id := history.RequestID{1}
+		alloc := func() int64 {
+			call := p.log.Call(history.Op{Kind: history.Alloc, Key: uidKey(one), N: 1, Request: id})
+			answer := load.SDK(caller).Alloc(p.t.Context(), load.Request{Key: uidKey(one), N: 1, ID: id})
+			p.must(answer.Outcome == history.OK, "%+v", answer)
+			p.log.Return(call, answer)
+			return answer.First
+		}
+		first := alloc()
+
+		var planned atomic.Value
+		leader, released, found := p.leader(), newSignal(), newSignal()
+		p.net.Hook(func(m *network.Message) network.Verdict {
+			up, _ := m.Body.(*seqpb.SessionUp)
+			switch {
+			case m.Method == "TakeWindow" && !m.Reply:
+				planned.Store(m.To)
+			case m.To == leader && requestWith(state.OpRelease)(m):
+				released.set()
+				return network.Verdict{Drop: true}
+			case up.GetHello() != nil && planned.Load() == m.From:
+				return network.Verdict{Hold: found.c}
+			case replyTo(state.OpRelease)(m):
+				time.AfterFunc(100*time.Millisecond, found.set)
+			}
+			return network.Verdict{Exact: true}
+		})
+		p.background(func() { p.stopAlloc(from) })
+		p.must(released.seen(5*time.Second), "the section was not released")
+		p.stopStore(leader)
+		p.must(found.seen(5*time.Second), "the release was not repeated")
+		if again := alloc(); again != first {
+			t.Errorf("the retry got %d, want %d", again, first)
+		}
+	}}
+	for _, v := range runPlay(t, 1, scenario, Bugs{}) {
+		t.Error(v)
+	}
 }
 
 func TestLateCopyOfAnyRequestOfAHandoverChangesNothing(t *testing.T) {

@@ -126,6 +126,35 @@ func (s *situation) moving() int {
 	return n
 }
 
+// fillNext sets the next owner in a batch's section releases. The owner's proposal comes before the
+// plan: that session has the section's request IDs, and may have been chosen by an earlier leader.
+// With neither, the section is assigned later.
+func (s *situation) fillNext(b *state.Batch) {
+	for i := range b.Ops {
+		op := &b.Ops[i]
+		if op.Kind != state.OpRelease || s.canReceive(op.Next) {
+			continue
+		}
+		op.Next = 0
+		if m, ok := s.moves[op.Section]; ok && m.epoch == op.Epoch && m.from == b.Session && s.attached[m.to] {
+			op.Next = m.to
+		}
+	}
+}
+
+// canReceive reports whether a handover to the session may still be completed.
+func (s *situation) canReceive(id terms.SessionID) bool {
+	switch {
+	case s.releasing || !s.meta.Eligible(id):
+		return false
+	case !s.attached[id]:
+		// It may still be looking for this leader. If it is dead, the section waits for its lease to
+		// expire, as its other sections do.
+		return s.loads[id] == nil && s.now < s.returnBy
+	}
+	return !s.silent(id) && (s.reach[id] == reachable || s.reach[id] == unchecked)
+}
+
 // leavers returns the commands that end the leaving sessions which own nothing. A session without a
 // connection is left to expire, because its AllocSvr may still resume it (see markStopped).
 func (s *situation) leavers() []state.Leave {

@@ -161,24 +161,50 @@ func TestOnlyManualRebalanceGivesSectionsToNodeThatRecentlyFailed(t *testing.T) 
 }
 
 func TestReleasedSectionGoesToPlannedNextOwner(t *testing.T) {
-	l := &term{
-		moves:   map[terms.Section]move{3: {section: 3, epoch: 7, from: 1, to: 2}, 4: {section: 4, epoch: 7, from: 1, to: 9}},
-		streams: map[terms.SessionID]*stream{2: {}},
-	}
+	s := newSituation(1, 2)
+	s.moves = map[terms.Section]move{3: {section: 3, epoch: 7, from: 1, to: 2}, 4: {section: 4, epoch: 7, from: 1, to: 9}}
 	release := func(sec terms.Section, e terms.Epoch) state.Op {
 		return state.Op{Kind: state.OpRelease, Section: sec, Epoch: e, Next: 77}
 	}
 	b := state.Batch{Session: 1, Ops: []state.Op{release(3, 7), release(3, 6), release(4, 7), release(5, 7), {Kind: state.OpExtend}}}
-	l.fillNext(&b)
+	s.fillNext(&b)
 	for i, want := range []terms.SessionID{2, 0, 0, 0, 0} {
 		if b.Ops[i].Next != want {
 			t.Errorf("op %d: next %d, want %d", i, b.Ops[i].Next, want)
 		}
 	}
 	other := state.Batch{Session: 5, Ops: []state.Op{release(3, 7)}}
-	l.fillNext(&other)
+	s.fillNext(&other)
 	if other.Ops[0].Next != 0 {
 		t.Error("a move of another session was followed")
+	}
+}
+
+func TestReleasedSectionFollowsItsRequestIDsIfThatNodeCanServe(t *testing.T) {
+	const planned, proposed terms.SessionID = 2, 3
+	for name, c := range map[string]struct {
+		change func(*situation)
+		want   terms.SessionID
+	}{
+		"connected":         {func(*situation) {}, proposed},
+		"no plan":           {func(s *situation) { clear(s.moves) }, proposed},
+		"not yet probed":    {func(s *situation) { s.reach[proposed] = unchecked }, proposed},
+		"not yet connected": {func(s *situation) { s.attached[proposed] = false }, proposed},
+		"overdue":           {func(s *situation) { s.attached[proposed], s.now = false, s.returnBy }, planned},
+		"disconnected":      {func(s *situation) { s.attached[proposed], s.loads[proposed] = false, &load{} }, planned},
+		"silent":            {func(s *situation) { s.silent = func(id terms.SessionID) bool { return id == proposed } }, planned},
+		"unreachable":       {func(s *situation) { s.reach[proposed] = unreachable }, planned},
+		"leaving":           {func(s *situation) { s.meta.Sessions[proposed].Leaving = true }, planned},
+		"the Set stops":     {func(s *situation) { s.releasing, s.moves = true, nil }, 0},
+	} {
+		s := newSituation(1, planned, proposed)
+		s.moves[0] = move{epoch: 1, from: 1, to: planned}
+		s.reach, s.returnBy = map[terms.SessionID]reach{}, s.now+returnWait
+		c.change(s)
+		b := state.Batch{Session: 1, Ops: []state.Op{{Kind: state.OpRelease, Epoch: 1, Next: proposed}}}
+		if s.fillNext(&b); b.Ops[0].Next != c.want {
+			t.Errorf("%s: next %d, want %d", name, b.Ops[0].Next, c.want)
+		}
 	}
 }
 

@@ -17,7 +17,7 @@ const (
 	// not shut down by then, they are assigned again.
 	releaseHold = 2 * time.Second
 	// returnWait is how long a leader waits, after a restart of the whole Set, for the sections'
-	// previous owners to reconnect.
+	// previous owners to reconnect. After an election, it expects their planned owners for as long.
 	returnWait = 2 * time.Second
 	// releaseReportedSince is the first cluster version in which heartbeats confirm that an
 	// AllocSvr has given up its sections.

@@ -241,7 +241,6 @@ func (t *term) decide() (d decision, next time.Duration, err error) {
 		if t.unevenSince != 0 {
 			s.unevenFor = now - t.unevenSince
 		}
-		s.releasing, s.returnBy = now < t.releaseUntil, t.returnBy
 		if s.releasing {
 			s.dropStaleReleases()
 		}
@@ -310,6 +309,7 @@ func (t *term) situation(m *state.Meta, now time.Duration) *situation {
 		silent:  func(id terms.SessionID) bool { return t.liveness.silent(id, now) },
 		holdOff: func(node string) bool { return t.flaps.HoldOff(node, now) },
 		limits:  t.l.cfg.Placement, callersWait: t.l.gate.Busy(),
+		releasing: now < t.releaseUntil, returnBy: t.returnBy,
 	}
 }
 
@@ -431,19 +431,10 @@ func (t *term) endSession(id terms.SessionID, last *seqpb.SessionDown) {
 	}
 }
 
-// fillNext adds the planned next owner to each operation in which an AllocSvr gives up a section.
-// If none is planned, the section is assigned later.
+// fillNext sets the next owner in each operation in which an AllocSvr gives up a section.
 func (t *term) fillNext(b *state.Batch) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for i := range b.Ops {
-		op := &b.Ops[i]
-		if op.Kind != state.OpRelease {
-			continue
-		}
-		op.Next = 0
-		if m, ok := t.moves[op.Section]; ok && m.epoch == op.Epoch && m.from == b.Session && t.streams[m.to] != nil {
-			op.Next = m.to
-		}
-	}
+	// If the state machine has failed, so will the batch.
+	_ = t.l.group.Read(func(st *state.State) { t.situation(&st.Meta, t.l.cfg.Clock.Now()).fillNext(b) })
 }

@@ -237,8 +237,8 @@ type Op struct {
 	Step terms.Seq
 	// To is the value to which an advance sets the counter.
 	To terms.Seq
-	// Next is the session to which OpRelease hands the section, or 0 for none. The leader fills it
-	// in. A session that is unknown, draining or stopping counts as none.
+	// Next is the session to which OpRelease hands the section, or 0 for none. The owner proposes
+	// it, and the leader decides. A session that is unknown, draining or stopping counts as none.
 	Next terms.SessionID
 	// Move and Part identify the migration and the chunk of keys that an OpVacate applies to.
 	// In a parcel, Part is the position of a part, from 0.
