@@ -26,7 +26,7 @@ type targetID struct{ addr, space, user string }
 type watchTarget struct {
 	targetID
 	hub     *watchHub
-	queue   []*watchedKey
+	queue   keyQueue
 	streams []*keyStream
 	// pauseEnds is the earliest time for an edit that is not full.
 	pauseEnds time.Time
@@ -51,7 +51,7 @@ func (t *watchTarget) send(now time.Time) (next time.Time) {
 		case len(t.queue) < batchMax && now.Before(t.pauseEnds):
 			next = t.pauseEnds
 		default:
-			s.edit(t.take(batchMax, func(*watchedKey) bool { return true }))
+			s.edit(t.queue.take(batchMax, anyKey))
 			t.pauseEnds = now.Add(editPause)
 		}
 	}
@@ -77,26 +77,31 @@ func (k *watchedKey) requestBytes() int { return max(10, len(k.key.text)+3) }
 
 func byRequestBytes(a, b *watchedKey) int { return a.requestBytes() - b.requestBytes() }
 
+// keyQueue holds keys that wait to be sent.
+type keyQueue []*watchedKey
+
+func anyKey(*watchedKey) bool { return true }
+
 // take removes up to limit keys from the queue, as long as they fit.
-func (t *watchTarget) take(limit int, fits func(*watchedKey) bool) (keys []*watchedKey) {
-	for bytes := 0; len(t.queue) > 0 && len(keys) < limit && bytes < keyBytesMax; {
-		if k := t.queue[0]; !k.removed {
+func (q *keyQueue) take(limit int, fits func(*watchedKey) bool) (keys []*watchedKey) {
+	for bytes := 0; len(*q) > 0 && len(keys) < limit && bytes < keyBytesMax; {
+		if k := (*q)[0]; !k.removed {
 			if !fits(k) {
 				return keys
 			}
 			keys, bytes = append(keys, k), bytes+k.requestBytes()
 		}
-		t.queue = t.queue[1:]
+		*q = (*q)[1:]
 	}
-	if len(t.queue) == 0 {
-		t.queue = nil
+	if len(*q) == 0 {
+		*q = nil
 	}
 	return keys
 }
 
 // openFixed opens a stream for the next keys, as if the node will not agree to edits.
 func (t *watchTarget) openFixed(batchMax int) {
-	keys := t.take(1, func(*watchedKey) bool { return true })
+	keys := t.queue.take(1, anyKey)
 	if len(keys) == 0 {
 		return
 	}
@@ -104,7 +109,7 @@ func (t *watchTarget) openFixed(batchMax int) {
 	// of their own, so that the others are unaffected.
 	first := keys[0]
 	if first.retry == nil || !first.retry.alone {
-		keys = append(keys, t.take(batchMax-1, func(k *watchedKey) bool {
+		keys = append(keys, t.queue.take(batchMax-1, func(k *watchedKey) bool {
 			return k.unwatched == first.unwatched && (k.retry == nil || !k.retry.alone)
 		})...)
 	}
@@ -113,12 +118,7 @@ func (t *watchTarget) openFixed(batchMax int) {
 		longest := slices.MaxFunc(keys, byRequestBytes).requestBytes()
 		merged := t.detachSmallStreams(min(batchMax, keyBytesMax/longest) / 2)
 		for len(merged) > 0 {
-			n := 0
-			for bytes := 0; n < min(len(merged), batchMax) && bytes < keyBytesMax; n++ {
-				bytes += merged[n].requestBytes()
-			}
-			t.open(merged[:n:n])
-			merged = merged[n:]
+			t.open(merged.take(batchMax, anyKey))
 		}
 	}
 	t.open(keys)
@@ -126,7 +126,7 @@ func (t *watchTarget) openFixed(batchMax int) {
 
 // detachSmallStreams closes the streams that have fewer keys than given, once there are enough of them to
 // merge. It returns their keys.
-func (t *watchTarget) detachSmallStreams(smallBelow int) (keys []*watchedKey) {
+func (t *watchTarget) detachSmallStreams(smallBelow int) (keys keyQueue) {
 	small := slices.DeleteFunc(slices.Clone(t.streams), func(s *keyStream) bool { return len(s.keys) >= smallBelow })
 	if len(small) < mergeAt {
 		return nil
