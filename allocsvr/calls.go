@@ -62,13 +62,16 @@ func (s *Server) WatchRoutes(req *seqpb.RoutesRequest, stream seqpb.Seq_WatchRou
 		return err
 	}
 	for {
-		next, err := s.hub.Wait(ctx, t)
-		if err != nil {
+		if _, err := s.hub.Wait(ctx, t); err != nil {
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
 			return status.Refusef(seqpb.Code_CODE_UNAVAILABLE, "this node is stopping")
 		}
+		if !s.pushes.wait(ctx) {
+			return ctx.Err()
+		}
+		next := s.hub.Load() // includes the changes made during the wait
 		d, news := next.Since(t.Versions())
 		if next.ClusterID != t.ClusterID {
 			d, news = next.Whole(), true

@@ -38,6 +38,7 @@ type Server struct {
 	queue   *storelink.Queue
 	window  *requestid.Window
 	hub     *router.Hub
+	pushes  *pushPacer
 	guard   *access.Guard
 	// clusterID is nil until a leader has accepted this process.
 	clusterID atomic.Pointer[string]
@@ -120,7 +121,7 @@ func Start(cfg Config) (_ *Server, err error) {
 	if err != nil {
 		return nil, err
 	}
-	s.hub = router.NewHub(table)
+	s.hub, s.pushes = router.NewHub(table), newPushPacer()
 	s.guard = cachedUsers(&cfg, log)
 	s.watchLimits = keywatch.NewLimits(cfg.MaxWatchedKeys, cfg.MaxBatchKeys)
 	s.seq = dispatch.New(s.PipelineConfig()).Seq(dispatch.Frames)
