@@ -22,8 +22,9 @@ const (
 // These are the per-connection rate limits for frames that cause work but carry no request.
 var (
 	// resetsAllowed limits the rate of HTTP/2 stream resets. Each call increases the allowance, so
-	// a client whose calls time out may always reset half of them.
-	resetsAllowed = allowance{first: 200, most: 2000, perSecond: 100}
+	// a client whose calls time out may always reset half of them. A reset costs two tokens and a
+	// call earns one, so the sizes also let a client cancel a full connection's calls at once.
+	resetsAllowed = allowance{first: maxStreamsPerConn + 200, most: 2*maxStreamsPerConn + 200, perSecond: 100}
 	// idleAllowed limits HTTP/2 control frames. It is high because busy gRPC clients ping often.
 	// SETTINGS frames are expensive to apply, so each counts as settingsCost frames.
 	idleAllowed  = allowance{first: 20_000, most: 20_000, perSecond: 10_000}

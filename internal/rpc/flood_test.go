@@ -121,6 +121,25 @@ func TestModerateResetsAndPingsAreAllowed(t *testing.T) {
 	}
 }
 
+func TestClientMayCancelAllItsCallsInFlight(t *testing.T) {
+	noRefill := resetsAllowed
+	noRefill.perSecond = 0
+	for _, completed := range []int{0, 10 * maxStreamsPerConn} {
+		s := &http2Scan{unended: map[uint32]struct{}{}, active: func() {}, resets: noRefill.begin()}
+		for i := range completed + maxStreamsPerConn {
+			if err := s.frame(frameHeaders, flagEndHeaders|flagEndStream, uint32(2*i+1), 1); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for i := range maxStreamsPerConn {
+			if err := s.frame(frameReset, 0, uint32(2*(completed+i)+1), 4); err != nil {
+				t.Errorf("after %d completed calls, cancellation %d: %v", completed, i+1, err)
+				break
+			}
+		}
+	}
+}
+
 func TestConcurrentCallsPerConnectionAreLimited(t *testing.T) {
 	f := start(t, Options{})
 	h := dialH2(t, f.addr)
