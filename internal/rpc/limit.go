@@ -35,6 +35,11 @@ const (
 	grpcMessageHeadSize = 5
 )
 
+// writeBatchBytes is how much output a gRPC connection collects before it writes. Kitex takes a buffer
+// of twice that size for even the smallest reply, and yields while holding it, so in a burst every
+// connection has one. With Kitex's default, 10,000 connections would hold 640 MB.
+const writeBatchBytes = 4 << 10
+
 // limits is shared by all connections of a server.
 type limits struct {
 	maxMessage int

@@ -144,6 +144,7 @@ func Serve(ln net.Listener, svc Services, o Options) (*Server, error) {
 		kitex.WithGRPCMaxHeaderListSize(maxHeaderBytes),
 		// Clients may ping at any interval, even between calls. flood.go limits abuse.
 		kitex.WithGRPCKeepaliveEnforcementPolicy(grpc.EnforcementPolicy{MinTime: time.Nanosecond, PermitWithoutStream: true}),
+		kitex.WithGRPCWriteBufferSize(writeBatchBytes),
 		// An idle connection keeps no buffers.
 		kitex.WithGRPCReuseWriteBuffer(grpc.ReuseWriteBufferConfig{Enable: true, EnableReuseHTTP2FramerBuffer: true}),
 	)
