@@ -40,6 +40,18 @@ func prepare(t *testing.T, q Request, names ...string) (*Plan, error) {
 	return Prepare(t.Context(), s, q, t.TempDir())
 }
 
+func mergeForRecovery(t *testing.T, folder string) (*Plan, snapshots.Source) {
+	t.Helper()
+	p, err := prepare(t, Request{Cluster: "prod", Recover: "s1"}, folder)
+	testenv.Must(t, err)
+	var b bytes.Buffer
+	_, err = Merge(t.Context(), &b, p.ForMerge())
+	testenv.Must(t, err)
+	source, err := snapshots.NewSource(&b)
+	testenv.Must(t, err)
+	return p, source
+}
+
 func expectLoad(t *testing.T, folder string, want ...string) {
 	t.Helper()
 	p, err := prepare(t, Request{}, folder)
@@ -108,13 +120,7 @@ func TestMergeRaisesVersionsOverAllCopies(t *testing.T) {
 	recovered.Genesis.Founding = status.Successor(before.Genesis.Founding, start)
 	upload(server, before, 1)
 	newest := upload(server, recovered, 2)
-	p, err := prepare(t, Request{Cluster: "prod", Recover: "s1"}, server.URL)
-	testenv.Must(t, err)
-	var b bytes.Buffer
-	_, err = Merge(t.Context(), &b, p.ForMerge())
-	testenv.Must(t, err)
-	source, err := snapshots.NewSource(&b)
-	testenv.Must(t, err)
+	p, source := mergeForRecovery(t, server.URL)
 	applied, m := source.Head()
 	got := []uint64{applied, m.RouteVersion, uint64(m.NextSession), uint64(m.Sections[1].Epoch), m.Published.Map.Version}
 	if baseName(p.Base.Name) != newest || slices.Min(got) != 90 {
@@ -164,13 +170,7 @@ func TestMergeMatchesSpacesByName(t *testing.T) {
 	successor.Recovery.Ancestors = map[string]int64{"a": start.Add(2 * time.Hour).UnixMilli()}
 	upload(server, old, 1)
 	upload(server, successor, 3)
-	p, err := prepare(t, Request{Cluster: "prod", Recover: "s1"}, server.URL)
-	testenv.Must(t, err)
-	var b bytes.Buffer
-	_, err = Merge(t.Context(), &b, p.ForMerge())
-	testenv.Must(t, err)
-	source, err := snapshots.NewSource(&b)
-	testenv.Must(t, err)
+	_, source := mergeForRecovery(t, server.URL)
 	var got []terms.Seq
 	testenv.Must(t, source.Each(func(_ terms.Key, rec state.Record, _ []state.Gap) error {
 		got = append(got, rec.Bound)
