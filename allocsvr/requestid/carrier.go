@@ -70,6 +70,15 @@ type Item struct {
 	// Then is a callback that runs when the cache was delivered or its transfer was abandoned. It
 	// must not block.
 	Then func()
+	// Delivered, if set, runs before Then with the session that the transfer has reached. It does not
+	// run for an abandoned transfer, and must not block.
+	Delivered func(terms.SessionID)
+}
+
+func (it Item) reportDelivery() {
+	if it.Delivered != nil {
+		it.Delivered(it.To)
+	}
 }
 
 // Carrier sends one session's deduplication caches to the sections' new owners. It runs one
@@ -154,6 +163,7 @@ func (c *Carrier) startTransfers(items []Item, by time.Time) {
 	trips := map[peer]*transfer{}
 	for _, it := range items {
 		if it.Target = c.planned(it); it.To == c.cfg.Session {
+			it.reportDelivery()
 			it.Then()
 			continue
 		}
@@ -253,6 +263,9 @@ func (c *Carrier) send(ctx context.Context, t *transfer) (left []Item, err error
 			if err := call(ctx, conn, req); err != nil {
 				return err
 			}
+		}
+		for _, it := range left[:whole] {
+			it.reportDelivery()
 		}
 		c.releaseItems(left[:whole])
 		left, parts, whole, bytes = left[whole:], nil, 0, 0

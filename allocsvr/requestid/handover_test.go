@@ -299,6 +299,7 @@ func carry(t *testing.T, n *network, each int) (released []terms.Section, arrive
 	now := uint64(time.Now().UnixMilli())
 	var items []Item
 	var mu sync.Mutex
+	delivered := map[terms.SessionID]int{}
 	done := make(chan struct{})
 	for no := range terms.Section(4) {
 		if err := a.OpenSection(no, 4); err != nil {
@@ -319,6 +320,7 @@ func carry(t *testing.T, n *network, each int) (released []terms.Section, arrive
 				close(done)
 			}
 		}})
+		items[no].Delivered = func(to terms.SessionID) { delivered[to]++ }
 	}
 	if table.Used(5) {
 		t.Error("section 5 has a window")
@@ -332,6 +334,9 @@ func carry(t *testing.T, n *network, each int) (released []terms.Section, arrive
 	<-done
 	took = time.Since(start)
 	synctest.Wait()
+	if delivered[2] != arrived {
+		t.Errorf("%d caches arrived, but the deliveries by session are %v", arrived, delivered)
+	}
 	if o := n.open(); n.inject == nil && n.slow == 0 && o != 1 {
 		t.Errorf("%d connections are open", o)
 	}

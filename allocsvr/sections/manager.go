@@ -200,7 +200,7 @@ func (k *manager) applyDirective(ctx context.Context, d *seqpb.Directive) {
 		}
 	}
 	if k.carrier != nil {
-		k.redirectTransfers(next)
+		k.carrier.Plan(next)
 	}
 	k.startReleases(ctx, handBack, next)
 	k.freezeRanges(ctx)

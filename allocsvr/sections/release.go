@@ -55,11 +55,9 @@ type release struct {
 	packed uint64
 	// warm is true if the next owner was sent the list of keys to prefetch.
 	warm bool
-	// planned is the session that the leader last named as the next owner. sentTo is its value when
-	// the transfer to that owner ended, or 0 without a transfer. OpRelease names that session, because
-	// a new leader does not know its predecessor's plan.
-	planned atomic.Uint64
-	sentTo  terms.SessionID
+	// sentTo is the session that has received the request IDs, or 0. OpRelease names it, because a new
+	// leader does not know its predecessor's plan.
+	sentTo terms.SessionID
 	// hurried is true if the transfer of the deduplication cache is skipped to meet the shutdown
 	// deadline.
 	hurried      bool
@@ -126,11 +124,11 @@ func (k *manager) closeGroup(ctx context.Context, secs []terms.Section, next map
 		}
 		if to := next[no]; !rel.hurried && k.needsTransfer(rel, to) {
 			rel.warm = len(rel.held) > 0
-			rel.planned.Store(uint64(to.To))
-			along = append(along, requestid.Item{Section: no, Target: to, Held: rel.held, Then: func() {
-				rel.sentTo = terms.SessionID(rel.planned.Load())
-				k.submit(items...)
-			}})
+			along = append(along, requestid.Item{
+				Section: no, Target: to, Held: rel.held,
+				Delivered: func(to terms.SessionID) { rel.sentTo = to },
+				Then:      func() { k.submit(items...) },
+			})
 		} else if k.t.cfg.Queue.Submit(storelink.HandBack, items...) != nil {
 			return
 		}
@@ -138,16 +136,6 @@ func (k *manager) closeGroup(ctx context.Context, secs []terms.Section, next map
 	if len(along) > 0 {
 		k.carrier.Carry(along)
 	}
-}
-
-// redirectTransfers makes the transfers in flight follow the leader's latest plan.
-func (k *manager) redirectTransfers(next map[terms.Section]requestid.Target) {
-	for no, rel := range k.releases {
-		if to := next[no]; to.Epoch == rel.epoch+1 {
-			rel.planned.Store(uint64(to.To))
-		}
-	}
-	k.carrier.Plan(next)
 }
 
 // tooLateFor reports whether a section's deduplication cache is too large to transfer in the time that
