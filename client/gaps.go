@@ -44,7 +44,7 @@ func (c *Client) GapsMany(ctx context.Context, keys []Key) ([]KeyGaps, error) {
 		todo[i] = retryKey{index: i, key: key, id: id, space: space}
 	}
 	c.retry(ctx, retrier{anyNode: true, batchMax: c.opts.maxBatch, send: func(ctx context.Context, conn Conn, batch []*retryKey) error {
-		return sendGaps(ctx, conn, batch, out)
+		return sendGaps(ctx, conn, table.Map.Version, batch, out)
 	}}, todo)
 	failed := 0
 	for i, k := range todo {
@@ -61,8 +61,8 @@ func (c *Client) GapsMany(ctx context.Context, keys []Key) ([]KeyGaps, error) {
 // changed owner.
 const gapsTimeout = time.Second
 
-func sendGaps(ctx context.Context, conn Conn, batch []*retryKey, out []KeyGaps) error {
-	req := &seqpb.GapsRequest{Space: batch[0].space.Name}
+func sendGaps(ctx context.Context, conn Conn, mapVersion uint64, batch []*retryKey, out []KeyGaps) error {
+	req := &seqpb.GapsRequest{Space: batch[0].space.Name, MapVersion: mapVersion}
 	for _, k := range batch {
 		k.key.appendTo(k.id, k.space, &req.Uids, &req.Names)
 	}

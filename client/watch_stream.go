@@ -60,6 +60,7 @@ func (t *watchTarget) open(keys []*watchedKey) {
 	s.ctx, s.stop = context.WithCancelCause(h.c.base)
 	req := s.attach(keys)
 	req.Space, req.User, req.Editable = t.space, t.user, true
+	req.MapVersion = h.c.routes.hub.Load().Map.Version
 	t.streams = append(t.streams, s)
 	h.streams.Go(func() { s.ended(s.run(req)) })
 }

@@ -31,7 +31,7 @@ func (s *Seq) AllocIncremental(l *access.Login, q *seqpb.AllocRequest, rep *seqp
 		return nil, r.err
 	}
 	if err := r.decodeAlloc(q); err != nil {
-		return nil, s.retryIfSpaceIsNew(r, err, q.MapVersion)
+		return nil, r.retryIfSpaceIsNew(err, q.MapVersion)
 	}
 	r.Incremental = true
 	if err := r.Run(); err != nil {

@@ -52,7 +52,7 @@ func (s *Seq) AllocInline(l *access.Login, q *seqpb.AllocRequest, rep *seqpb.All
 func (s *Seq) alloc(c Caller, q *seqpb.AllocRequest, rep *seqpb.AllocReply) error {
 	return s.p.Serve(Alloc, c, func(r *Request) (err error) {
 		if err := r.decodeAlloc(q); err != nil {
-			return s.retryIfSpaceIsNew(r, err, q.MapVersion)
+			return r.retryIfSpaceIsNew(err, q.MapVersion)
 		}
 		if err := r.runBatch(); err != nil {
 			return err
@@ -105,7 +105,7 @@ func (s *Seq) current(c Caller, q *seqpb.CurrentRequest, rep *seqpb.CurrentReply
 	return s.p.Serve(op, c, func(r *Request) error {
 		r.decodeTimeout(q.TimeoutMs)
 		if err := r.decodeKeys(q.Space, q.Uids, q.Names); err != nil {
-			return s.retryIfSpaceIsNew(r, err, q.MapVersion)
+			return r.retryIfSpaceIsNew(err, q.MapVersion)
 		}
 		if op == Diff {
 			if err := r.setLast(q.Last); err != nil {
@@ -152,7 +152,7 @@ func (s *Seq) Advance(ctx context.Context, q *seqpb.AdvanceRequest) (*seqpb.Adva
 	rep := &seqpb.AdvanceReply{}
 	return reply(rep, s.p.Serve(Advance, CallerOf(ctx, s.protocol), func(r *Request) error {
 		if err := r.decodeAdvance(q); err != nil {
-			return s.retryIfSpaceIsNew(r, err, q.MapVersion)
+			return r.retryIfSpaceIsNew(err, q.MapVersion)
 		}
 		if err := r.runBatch(); err != nil {
 			return err
@@ -183,7 +183,7 @@ func (s *Seq) Gaps(ctx context.Context, q *seqpb.GapsRequest) (*seqpb.GapsReply,
 		r.decodeTimeout(0)
 		uids, names := status.KeysOfGaps(q)
 		if err := r.decodeKeys(q.Space, uids, names); err != nil {
-			return err
+			return r.retryIfSpaceIsNew(err, q.MapVersion)
 		}
 		if err := r.Step(Gaps); err != nil {
 			return failureOf(err)
@@ -204,7 +204,7 @@ func (s *Seq) WatchKeys(q *seqpb.WatchKeysRequest, out seqpb.Seq_WatchKeysServer
 	}
 	return s.p.Serve(Watch, CallerOf(out.Context(), s.protocol), func(r *Request) error {
 		if err := r.decodeKeys(q.Space, q.Uids, q.Names); err != nil {
-			return err
+			return r.retryIfSpaceIsNew(err, q.MapVersion)
 		}
 		return r.Watch(WatchOptions{IntervalMs: q.IntervalMs}, out.Send)
 	})

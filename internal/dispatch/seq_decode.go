@@ -138,11 +138,11 @@ func (r *Request) decodeHashes(q *seqpb.AdvanceRequest) error {
 
 // retryIfSpaceIsNew makes an "unknown space" error retryable if this node may not have learned of a
 // newly created space yet.
-func (s *Seq) retryIfSpaceIsNew(r *Request, err error, callerMap uint64) error {
+func (r *Request) retryIfSpaceIsNew(err error, callerMap uint64) error {
 	if r.unknownSpace == "" || callerMap == 0 {
 		return err
 	}
-	own, _ := s.p.cfg.Routes.GetRoutes(context.Background(), &seqpb.RoutesRequest{})
+	own, _ := r.p.cfg.Routes.GetRoutes(context.Background(), &seqpb.RoutesRequest{})
 	if own.GetMapVersion() < callerMap || slices.ContainsFunc(own.GetSpaces(), func(sp *seqpb.Space) bool { return sp.Name == r.unknownSpace }) {
 		return status.Refusef(seqpb.Code_CODE_NOT_READY, "this node has not heard of space %.80q yet", r.unknownSpace)
 	}

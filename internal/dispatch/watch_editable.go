@@ -27,6 +27,8 @@ type editableWatch struct {
 	p      *Pipeline
 	caller Caller
 	space  string
+	// callerMap is the version of the caller's Set map at the start.
+	callerMap uint64
 	// cutover is the one that was running at the start, if any.
 	cutover *access.Cutover
 
@@ -39,7 +41,7 @@ type editableWatch struct {
 
 // watchEditable serves a watch whose keys change. Each edit passes the pipeline as a request of its own.
 func (p *Pipeline) watchEditable(q *seqpb.WatchKeysRequest, out editableStream) error {
-	w := &editableWatch{p: p, caller: CallerOf(out.Context(), Frames), space: q.Space, cutover: p.cfg.Guard.Cutover()}
+	w := &editableWatch{p: p, caller: CallerOf(out.Context(), Frames), space: q.Space, callerMap: q.MapVersion, cutover: p.cfg.Guard.Cutover()}
 	first, err := w.admit(q)
 	if err != nil && Retryable(err) {
 		return err
@@ -133,7 +135,7 @@ func (w *editableWatch) admit(q *seqpb.WatchKeysRequest) (keywatch.Edit, error) 
 func (w *editableWatch) admitKeys(uids []uint64, names []string, keys []keywatch.NewKey) error {
 	err := w.p.Serve(Watch, w.caller, func(r *Request) error {
 		if err := r.decodeKeys(w.space, uids, names); err != nil {
-			return err
+			return r.retryIfSpaceIsNew(err, w.callerMap)
 		}
 		if err := r.caller.Login.Spend(1); err != nil {
 			return err

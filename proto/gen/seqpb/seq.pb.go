@@ -831,6 +831,9 @@ type GapsRequest struct {
 	// Instead of uid and name: several keys, of one Set.
 	Uids  []uint64 `protobuf:"varint,4,rep,packed,name=uids" json:"uids,omitempty"`
 	Names []string `protobuf:"bytes,5,rep,name=names" json:"names,omitempty"`
+
+	// The version of the caller's Set map. A node with an older one refuses an unknown space as not ready.
+	MapVersion uint64 `protobuf:"varint,6,opt,name=map_version" json:"map_version,omitempty"`
 }
 
 func (x *GapsRequest) Reset() { *x = GapsRequest{} }
@@ -872,6 +875,13 @@ func (x *GapsRequest) GetNames() []string {
 		return x.Names
 	}
 	return nil
+}
+
+func (x *GapsRequest) GetMapVersion() uint64 {
+	if x != nil {
+		return x.MapVersion
+	}
+	return 0
 }
 
 type Gap struct {
@@ -1345,6 +1355,9 @@ type WatchKeysRequest struct {
 
 	// In the first request of a node that forwards a watch: the user whose limit applies.
 	User string `protobuf:"bytes,7,opt,name=user" json:"user,omitempty"`
+
+	// In the first request: as in GapsRequest.
+	MapVersion uint64 `protobuf:"varint,8,opt,name=map_version" json:"map_version,omitempty"`
 }
 
 func (x *WatchKeysRequest) Reset() { *x = WatchKeysRequest{} }
@@ -1400,6 +1413,13 @@ func (x *WatchKeysRequest) GetUser() string {
 		return x.User
 	}
 	return ""
+}
+
+func (x *WatchKeysRequest) GetMapVersion() uint64 {
+	if x != nil {
+		return x.MapVersion
+	}
+	return 0
 }
 
 // KeyValues is an update of watched keys. Each key appears once soon after the
