@@ -36,6 +36,9 @@ func forward[Q, R any](ctx context.Context, dial SDK, items []*dispatch.Item,
 	}
 	requests := make([]Q, len(items))
 	for i, it := range items {
+		if err := checkSpace(c, it); err != nil {
+			return err
+		}
 		requests[i] = request(it)
 	}
 	results, err := call(c, ctx, requests)
@@ -44,6 +47,15 @@ func forward[Q, R any](ctx context.Context, dial SDK, items []*dispatch.Item,
 	}
 	for i, it := range items {
 		result(it, &results[i])
+	}
+	return nil
+}
+
+// checkSpace returns a retryable error if the client has not heard of an item's space. The client's routes
+// can lag the node's, and it would refuse the item as invalid.
+func checkSpace(c *client.Client, it *dispatch.Item) error {
+	if _, known := c.Routes().Space(it.Space.Name); !known {
+		return status.Refusef(seqpb.Code_CODE_NOT_READY, "this node has no routes for space %q yet", it.Space.Name)
 	}
 	return nil
 }
@@ -132,6 +144,9 @@ func (dial SDK) Watch(ctx context.Context, items []dispatch.Item, report func(*s
 	var keys []client.Key
 	positions := make(map[client.Key][]uint32, len(items))
 	for i := range items {
+		if err := checkSpace(c, &items[i]); err != nil {
+			return err
+		}
 		key := keyOf(&items[i])
 		if positions[key] == nil {
 			keys = append(keys, key)

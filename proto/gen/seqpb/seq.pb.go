@@ -1356,7 +1356,7 @@ type WatchKeysRequest struct {
 	// In the first request of a node that forwards a watch: the user whose limit applies.
 	User string `protobuf:"bytes,7,opt,name=user" json:"user,omitempty"`
 
-	// In the first request: as in GapsRequest.
+	// In the first request: the version of the caller's Set map, as in GapsRequest.
 	MapVersion uint64 `protobuf:"varint,8,opt,name=map_version" json:"map_version,omitempty"`
 }
 
