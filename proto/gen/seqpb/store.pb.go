@@ -464,6 +464,9 @@ type NodeReport struct {
 	// AllocSvr: who is at a limit on watches, and what they hold; empty if nobody is.
 	WatchLimits string `protobuf:"bytes,91,opt,name=watch_limits" json:"watch_limits,omitempty"`
 
+	// AllocSvr: the largest source of an overload; empty if there is no overload.
+	OverloadedBy string `protobuf:"bytes,95,opt,name=overloaded_by" json:"overloaded_by,omitempty"`
+
 	// Store: how long a write to its Raft log usually takes.
 	LogWriteUs uint64 `protobuf:"varint,100,opt,name=log_write_us" json:"log_write_us,omitempty"`
 
@@ -651,6 +654,13 @@ func (x *NodeReport) GetRedisUnreachable() string {
 func (x *NodeReport) GetWatchLimits() string {
 	if x != nil {
 		return x.WatchLimits
+	}
+	return ""
+}
+
+func (x *NodeReport) GetOverloadedBy() string {
+	if x != nil {
+		return x.OverloadedBy
 	}
 	return ""
 }
