@@ -334,6 +334,10 @@ type SetStatus struct {
 
 	// The epochs that such losses have ended, over all sections.
 	UnsettledEpochs uint32 `protobuf:"varint,43,opt,name=unsettled_epochs" json:"unsettled_epochs,omitempty"`
+
+	// The keys in the Set's ranges at the leader's last count. Valid only with keys_counted.
+	StoredKeys  uint64 `protobuf:"varint,60,opt,name=stored_keys" json:"stored_keys,omitempty"`
+	KeysCounted bool   `protobuf:"varint,61,opt,name=keys_counted" json:"keys_counted,omitempty"`
 }
 
 func (x *SetStatus) Reset() { *x = SetStatus{} }
@@ -494,6 +498,20 @@ func (x *SetStatus) GetUnsettledEpochs() uint32 {
 		return x.UnsettledEpochs
 	}
 	return 0
+}
+
+func (x *SetStatus) GetStoredKeys() uint64 {
+	if x != nil {
+		return x.StoredKeys
+	}
+	return 0
+}
+
+func (x *SetStatus) GetKeysCounted() bool {
+	if x != nil {
+		return x.KeysCounted
+	}
+	return false
 }
 
 type StoreStatus struct {

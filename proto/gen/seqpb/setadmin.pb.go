@@ -146,6 +146,10 @@ type SetSummary struct {
 
 	// The IDs of running migrations from or to this Set.
 	Moves []uint64 `protobuf:"varint,10,rep,packed,name=moves" json:"moves,omitempty"`
+
+	// As in SetStatus. The field keys counts only those in the AllocSvrs' memory.
+	StoredKeys  uint64 `protobuf:"varint,11,opt,name=stored_keys" json:"stored_keys,omitempty"`
+	KeysCounted bool   `protobuf:"varint,12,opt,name=keys_counted" json:"keys_counted,omitempty"`
 }
 
 func (x *SetSummary) Reset() { *x = SetSummary{} }
@@ -224,6 +228,20 @@ func (x *SetSummary) GetMoves() []uint64 {
 	return nil
 }
 
+func (x *SetSummary) GetStoredKeys() uint64 {
+	if x != nil {
+		return x.StoredKeys
+	}
+	return 0
+}
+
+func (x *SetSummary) GetKeysCounted() bool {
+	if x != nil {
+		return x.KeysCounted
+	}
+	return false
+}
+
 type SetCreateRequest struct {
 	Name string `protobuf:"bytes,1,opt,name=name" json:"name,omitempty"`
 
@@ -300,6 +318,10 @@ type SetMoveRequest struct {
 	// All within `from`; empty: everything that it owns.
 	Ranges []*Range `protobuf:"bytes,3,rep,name=ranges" json:"ranges,omitempty"`
 	DryRun bool     `protobuf:"varint,4,opt,name=dry_run" json:"dry_run,omitempty"`
+
+	// Only with dry_run: end the ranges after this many stored keys; 0 for no limit. Releases up to
+	// 0.8.0 ignore it.
+	MaxKeys uint64 `protobuf:"varint,5,opt,name=max_keys" json:"max_keys,omitempty"`
 }
 
 func (x *SetMoveRequest) Reset() { *x = SetMoveRequest{} }
@@ -334,6 +356,13 @@ func (x *SetMoveRequest) GetDryRun() bool {
 		return x.DryRun
 	}
 	return false
+}
+
+func (x *SetMoveRequest) GetMaxKeys() uint64 {
+	if x != nil {
+		return x.MaxKeys
+	}
+	return 0
 }
 
 type SetMoveReply struct {
