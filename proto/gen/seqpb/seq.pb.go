@@ -1358,6 +1358,19 @@ type WatchKeysRequest struct {
 
 	// In the first request: the version of the caller's Set map, as in GapsRequest.
 	MapVersion uint64 `protobuf:"varint,8,opt,name=map_version" json:"map_version,omitempty"`
+
+	// In the first request of an editable stream: asks for KeyValues.position and KeyValues.leaving.
+	Resumable bool `protobuf:"varint,9,opt,name=resumable" json:"resumable,omitempty"`
+
+	// In the first request: the last position of the stream that this one continues.
+	Resume *WatchPosition `protobuf:"bytes,10,opt,name=resume" json:"resume,omitempty"`
+
+	// The keys of this request had a value on that stream. They get no first value, but only their
+	// changes since the position. If the server cannot use the position, it reads them instead.
+	Resumed bool `protobuf:"varint,11,opt,name=resumed" json:"resumed,omitempty"`
+
+	// No later request has resumed keys.
+	ResumeDone bool `protobuf:"varint,12,opt,name=resume_done" json:"resume_done,omitempty"`
 }
 
 func (x *WatchKeysRequest) Reset() { *x = WatchKeysRequest{} }
@@ -1422,6 +1435,63 @@ func (x *WatchKeysRequest) GetMapVersion() uint64 {
 	return 0
 }
 
+func (x *WatchKeysRequest) GetResumable() bool {
+	if x != nil {
+		return x.Resumable
+	}
+	return false
+}
+
+func (x *WatchKeysRequest) GetResume() *WatchPosition {
+	if x != nil {
+		return x.Resume
+	}
+	return nil
+}
+
+func (x *WatchKeysRequest) GetResumed() bool {
+	if x != nil {
+		return x.Resumed
+	}
+	return false
+}
+
+func (x *WatchKeysRequest) GetResumeDone() bool {
+	if x != nil {
+		return x.ResumeDone
+	}
+	return false
+}
+
+// WatchPosition is a place in the changes of an exact space, which all nodes of a Set understand.
+type WatchPosition struct {
+	// Identifies the Set and its history. A restore, a migration or a switch changes it.
+	History uint64 `protobuf:"varint,1,opt,name=history" json:"history,omitempty"`
+
+	// A Raft index.
+	Index uint64 `protobuf:"varint,2,opt,name=index" json:"index,omitempty"`
+}
+
+func (x *WatchPosition) Reset() { *x = WatchPosition{} }
+
+func (x *WatchPosition) Marshal(in []byte) ([]byte, error) { return prutal.MarshalAppend(in, x) }
+
+func (x *WatchPosition) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
+
+func (x *WatchPosition) GetHistory() uint64 {
+	if x != nil {
+		return x.History
+	}
+	return 0
+}
+
+func (x *WatchPosition) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
 // KeyValues is an update of watched keys. Each key appears once soon after the
 // stream starts, with its value or in failures, and then whenever its value has
 // increased. An empty message is a heartbeat.
@@ -1442,6 +1512,18 @@ type KeyValues struct {
 	// On an editable stream: how many requests have been applied, including the first. Send the next
 	// edit only when all earlier ones have been.
 	Edits uint64 `protobuf:"varint,5,opt,name=edits" json:"edits,omitempty"`
+
+	// On a resumable stream: all changes up to here have been sent, for the keys that have a value and
+	// for those that are being resumed. If it is absent, the previous position still holds.
+	Position *WatchPosition `protobuf:"bytes,6,opt,name=position" json:"position,omitempty"`
+
+	// While a stream resumes, and only if its user may read the whole space: the changes of all keys of
+	// the space, encoded as in FeedPage.
+	Changes []byte `protobuf:"bytes,7,opt,name=changes" json:"changes,omitempty"`
+
+	// On a resumable stream: the node is about to stop. It serves the stream a little longer, so that
+	// the client can resume on another node first.
+	Leaving bool `protobuf:"varint,8,opt,name=leaving" json:"leaving,omitempty"`
 }
 
 func (x *KeyValues) Reset() { *x = KeyValues{} }
@@ -1483,6 +1565,27 @@ func (x *KeyValues) GetEdits() uint64 {
 		return x.Edits
 	}
 	return 0
+}
+
+func (x *KeyValues) GetPosition() *WatchPosition {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
+func (x *KeyValues) GetChanges() []byte {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *KeyValues) GetLeaving() bool {
+	if x != nil {
+		return x.Leaving
+	}
+	return false
 }
 
 type Seq interface {
