@@ -146,6 +146,9 @@ func AppendAllocReply(b []byte, r *seqpb.AllocReply) ([]byte, error) {
 	if r.More {
 		b = appendUint(b, 10, 1)
 	}
+	if r.Congested {
+		b = appendUint(b, 13, 1)
+	}
 	return b, nil
 }
 
@@ -168,6 +171,8 @@ func ParseAllocReply(b []byte, r *seqpb.AllocReply) error {
 			r.Index, f.ok = packed(r.Index, f.bytes)
 		case f.field == 10 && f.wire == wireVarint && f.num <= 1:
 			r.More = f.num == 1
+		case f.field == 13 && f.wire == wireVarint && f.num <= 1:
+			r.Congested = f.num == 1
 		default:
 			f.ok = false
 		}

@@ -219,6 +219,9 @@ type AllocReply struct {
 
 	// Frames only: the address of the node that serves this Set's exact spaces fastest, if it is another one.
 	Prefer string `protobuf:"bytes,11,opt,name=prefer" json:"prefer,omitempty"`
+
+	// Work is queueing at the node. If replies are slow, the caller should send less.
+	Congested bool `protobuf:"varint,13,opt,name=congested" json:"congested,omitempty"`
 }
 
 func (x *AllocReply) Reset() { *x = AllocReply{} }
@@ -302,6 +305,13 @@ func (x *AllocReply) GetPrefer() string {
 		return x.Prefer
 	}
 	return ""
+}
+
+func (x *AllocReply) GetCongested() bool {
+	if x != nil {
+		return x.Congested
+	}
+	return false
 }
 
 // Discontinuity declares a gap: numbers from..to (inclusive) of the key at
@@ -508,6 +518,9 @@ type CurrentReply struct {
 	// If the request has last: for each key, how many of the numbers after it lie in declared gaps,
 	// or -1 if the gaps were not read. Releases up to 0.7.0 leave it empty. Ask Gaps in both cases.
 	InHoles []int64 `protobuf:"varint,12,rep,packed,name=in_holes" json:"in_holes,omitempty"`
+
+	// As in AllocReply.
+	Congested bool `protobuf:"varint,13,opt,name=congested" json:"congested,omitempty"`
 }
 
 func (x *CurrentReply) Reset() { *x = CurrentReply{} }
@@ -577,6 +590,13 @@ func (x *CurrentReply) GetInHoles() []int64 {
 		return x.InHoles
 	}
 	return nil
+}
+
+func (x *CurrentReply) GetCongested() bool {
+	if x != nil {
+		return x.Congested
+	}
+	return false
 }
 
 // AdvanceRequest names keys of one space, as AllocRequest does.
