@@ -40,7 +40,7 @@ prepare() {
   step 'build'
   go build -o "$work/ci/" ./scripts/check-skips
   ln -s "$PWD/.ci/strict" "$work/ci/"
-  go build -o "$SEQSVR_BIN/" ./cmd/...
+  GOGC=400 go build -o "$SEQSVR_BIN/" ./cmd/...
   go clean -testcache
 }
 
@@ -50,7 +50,7 @@ compile() { GOGC=400 go list -test -export "$@" >/dev/null; }
 # test_with_race_detector PACKAGE... [FLAG...]
 test_with_race_detector() {
   # Tests that build a program do so without cgo, like all other steps, and reuse the build cache.
-  CGO_ENABLED=1 strict go test -race -vet=off -exec 'env CGO_ENABLED=0' "$@"
+  CGO_ENABLED=1 strict go test -race -exec 'env CGO_ENABLED=0' "$@"
 }
 
 # finish fails if the checks have changed the checkout.

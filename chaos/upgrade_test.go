@@ -34,16 +34,17 @@ func TestRollingUpgrade(t *testing.T) {
 	if out, err := exec.Command("go", "build", "-o", newLoad, "./internal/upgradeload").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	// The test clusters are mostly idle, so the upgrades from different old versions run in
-	// parallel.
+	// The test clusters are mostly idle, so the upgrades run in parallel.
 	for _, oldBin := range releases {
 		t.Run(fmt.Sprintf("from %.7s", filepath.Base(filepath.Dir(oldBin))), func(t *testing.T) {
 			t.Parallel()
 			t.Run("stores first, AllocSvrs restart in place", func(t *testing.T) {
+				t.Parallel()
 				r := startUpgradeRig(t, oldBin, newBin, newLoad)
 				r.roll(slices.Concat(r.Stores, r.Allocs), true)
 			})
 			t.Run("Set by Set, AllocSvrs first and drained", func(t *testing.T) {
+				t.Parallel()
 				r := startUpgradeRig(t, oldBin, newBin, newLoad)
 				r.roll(slices.Concat(r.AllocsOf("s2"), r.StoresOf("s2"), r.AllocsOf("s1"), r.StoresOf("s1")), false)
 			})
