@@ -249,14 +249,14 @@ func (a *Alloc) Stop(ctx context.Context) error {
 	a.neighbours.remove(a.PipelineConfig().Local)
 	err := a.Server.Stop(ctx)
 	if a.redis != nil {
-		err = errors.Join(err, a.redis.Stop(ctx))
+		err = errors.Join(err, closePorts(ctx, a.redis.Stop))
 	}
-	err = errors.Join(err, a.rpc.Stop(ctx), a.inner.Stop(ctx))
+	err = errors.Join(err, closePorts(ctx, a.rpc.Stop, a.inner.Stop))
 	a.closeClient()
 	a.admin.conns.Close()
 	a.admin.traffic.Close()
 	if a.http != nil {
-		err = errors.Join(err, a.http.Stop(ctx))
+		err = errors.Join(err, closePorts(ctx, a.http.Stop))
 	}
 	return err
 }

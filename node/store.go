@@ -138,10 +138,10 @@ func (*storeIdentity) SetVersion() uint64 { return math.MaxUint64 }
 // Stop transfers leadership, stops the store and closes the ports.
 func (s *Store) Stop(ctx context.Context) error {
 	err := s.Node.Stop(ctx)
-	err = errors.Join(err, s.rpc.Stop(ctx))
+	err = errors.Join(err, closePorts(ctx, s.rpc.Stop))
 	s.admin.conns.Close()
 	if s.http != nil {
-		err = errors.Join(err, s.http.Stop(ctx))
+		err = errors.Join(err, closePorts(ctx, s.http.Stop))
 	}
 	return err
 }

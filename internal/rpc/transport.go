@@ -269,8 +269,8 @@ func (t *transport) stop(ctx context.Context) bool {
 	t.mu.Unlock()
 	// Wait for connections that are still in their handshake, because each is about to send a call.
 	if waitFor(ctx, &t.activating) {
-		// GracefulShutdown polls until no handler is running or ctx's deadline passes, and then
-		// closes all gRPC connections.
+		// GracefulShutdown polls until no handler is running. It closes the gRPC connections only if ctx's
+		// deadline passes first, so a silent client stays connected until ctx ends.
 		if g, ok := t.grpc.(remote.GracefulShutdown); ok {
 			_ = g.GracefulShutdown(ctx)
 		}

@@ -1,0 +1,42 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/watchdog"
+)
+
+const (
+	// clientGrace is how long a closing port waits for its clients to take their last replies and leave.
+	clientGrace = 2 * time.Second
+	// A port gets at most 1/graceShare of a stop's remaining time, because a store may have to stop after it.
+	graceShare = 8
+)
+
+// closePorts stops ports whose tier has stopped already, and disconnects the clients that outstay the grace
+// period. That is no failure of the stop: no counter depends on it, and any client could cause it.
+func closePorts(ctx context.Context, stops ...func(context.Context) error) error {
+	grace := clientGrace
+	if deadline, ok := ctx.Deadline(); ok {
+		grace = min(grace, time.Until(deadline)/graceShare)
+	}
+	if left, ok := watchdog.Left(ctx); ok {
+		grace = min(grace, left/graceShare)
+	}
+	ctx, cancel := context.WithTimeout(ctx, grace)
+	defer cancel()
+	errs := make([]error, len(stops))
+	var ports sync.WaitGroup
+	for i, stop := range stops {
+		ports.Go(func() {
+			if err := stop(ctx); !errors.Is(err, context.DeadlineExceeded) {
+				errs[i] = err
+			}
+		})
+	}
+	ports.Wait()
+	return errors.Join(errs...)
+}
