@@ -53,9 +53,25 @@ func TestCombinedNodeClaimsItsSessionBeforeItOpensItsStore(t *testing.T) {
 	// The start does not wait long for a leader, so a stalled machine may need another attempt.
 	testenv.Eventually(t, time.Minute, "a claim", func() bool {
 		cfg.RPC = listen()
+		testenv.Must(t, os.RemoveAll(cfg.ArenaPath+storeFailedSuffix))
 		if _, err := StartCombined(StoreConfig{Dir: notADirectory, RPC: listen(), Config: storesvr.Config{ID: "n1"}}, cfg); err == nil {
 			t.Fatal("the node started")
 		}
 		return logged.FilterMessage("waiting for a restarted AllocSvr").Len() > 0
 	})
+
+	// After that failure, a start makes no early claim until the store has opened once.
+	own := storesvr.Config{ID: "n1", Cluster: "test", Set: "s1", RaftAddr: "127.0.0.1:2"}
+	for _, wantClaim := range []bool{false, true} {
+		port := listen()
+		own.RPCAddr = port.Addr().String()
+		store := StoreConfig{Dir: filepath.Join(dir, "repaired"), RPC: port, RaftListen: "127.0.0.1:0", Config: own}
+		s, resumption, err := startStoreAndResume(store, &cfg)
+		testenv.Must(t, err)
+		s.Kill()
+		testenv.Must(t, resumption.Close())
+		if claimed := resumption != nil; claimed != wantClaim {
+			t.Errorf("claimed early: %v, want %v", claimed, wantClaim)
+		}
+	}
 }
