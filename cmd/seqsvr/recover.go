@@ -19,6 +19,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/cmd/internal/restores"
 	"github.com/seqsvr/seqsvr/internal/files"
+	"github.com/seqsvr/seqsvr/internal/growth"
 	"github.com/seqsvr/seqsvr/internal/rebuild"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -189,15 +190,16 @@ func (r *recovery) removeTemporaryFiles() error {
 }
 
 func (r *recovery) chooseMargin(since time.Time, peak uint64) (restores.Assumption, error) {
-	if r.margin != 0 {
-		return restores.Assumption{Margin: int64(r.margin)}, nil
-	}
-	if since.IsZero() {
-		return restores.Assumption{}, errors.New("the age of the data is unknown, because the Set was closed or its log is empty: " +
-			"pass a newer --backup, or a --margin above the largest growth of any key")
-	}
 	age, err := restores.AgeOf(since, time.Now())
-	return restores.Estimate(peak, age), err
+	if since.IsZero() {
+		age = 0
+		err = fmt.Errorf("the age of the data is unknown, because the Set was closed or its log is empty: "+
+			"pass a newer --backup, or a --margin of at least %d that covers the growth of every key", growth.BaseMargin)
+	}
+	if err != nil && r.margin == 0 {
+		return restores.Assumption{}, err
+	}
+	return restores.Estimate(peak, age).Override(r.margin), nil
 }
 
 // carryEarlier gives each copy the margins of the restores that it does not include. It returns the

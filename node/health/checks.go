@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/certs"
+	"github.com/seqsvr/seqsvr/internal/retention"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -103,6 +104,10 @@ func (s *inspection) checkData() {
 		advice := "Restore it, or reopen it above every number that may have been issued."
 		if status.NeedsRestore(s.Closed) {
 			advice = "Restore the newest backup, which also opens it."
+		}
+		if status.AwaitsRestore(s.Closed) && s.Directory {
+			advice += " If the cluster is meant to be new, a node has found_closed, or has logged the earlier data " +
+				"that it found. Unset the one, or rename the other; then, " + retention.StartAgain + "."
 		}
 		if status.HasStaleRanges(s.Closed) {
 			advice = "Two Sets claim the same keys: " + status.StaleRangesRemedy + "."

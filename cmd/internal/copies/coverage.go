@@ -8,12 +8,15 @@ import (
 )
 
 // CheckWasOpen rejects a backup of a closed Set, whose counters may be older than its date suggests.
-func (c *Copy) CheckWasOpen() error {
+func (c *Copy) CheckWasOpen() error { return new(Request).checkWasOpen(c, []*Copy{c}) }
+
+func (q *Request) checkWasOpen(c *Copy, loaded []*Copy) error {
 	if c.Meta.Closed == "" {
 		return nil
 	}
 	return fmt.Errorf("%s was taken while set %s was closed, so its counters may be missing or stale: "+
-		"use an earlier backup, or restore it with a --margin above every number that a key may have reached", c.Name, c.Set)
+		"use an earlier backup, or restore it with %s that is above every number that a key may have reached",
+		c.Name, c.Set, q.adviseMargin(loaded))
 }
 
 // covers reports whether a copy's counters and the margin account for all numbers of its ranges.
@@ -26,7 +29,7 @@ func (p *Plan) checkCoverage(readable []*Copy) error {
 		return p.checkBaseRanges(readable) // A recovery opens only the ranges of its base.
 	}
 	for _, c := range p.Load {
-		if err := c.CheckWasOpen(); err != nil && c.Origin == Named && q.Margin == 0 {
+		if err := q.checkWasOpen(c, p.Load); err != nil && c.Origin == Named && q.Margin == 0 {
 			return err
 		}
 	}
@@ -92,7 +95,8 @@ func (p *Plan) checkCovered(set string, needed Ranges, loaded []*Copy) error {
 		p.note("warning: no backup covers these keys of Set %s, so only the margin protects them: %v", set, needed)
 	default:
 		return fmt.Errorf("no backup here covers these keys of set %s: %v: nothing was changed: add a backup of that Set (seqctl backup --set %[1]s), or of the one "+
-			"that had the keys before; if there is none, repeat the command with %[3]s and a --margin above every number that they have reached", set, needed, Flag(set))
+			"that had the keys before; if there is none, repeat the command with %[3]s and %s "+
+			"that is above every number that they have reached", set, needed, Flag(set), q.adviseMargin(p.Load))
 	}
 	return nil
 }

@@ -120,7 +120,8 @@ func (p *Plan) checkUnreadable(all []*Copy) error {
 		return nil
 	}
 	return errors.New(strings.Join(problems, "; ") + ": nothing was changed: make it readable, or repeat the command with " +
-		strings.Join(flags, " ") + ", and with another node's newest backup or a --margin that covers what is lost")
+		strings.Join(flags, " ") + ", and with another node's newest backup or " +
+		p.request.adviseMargin(p.Load) + " that covers what is lost")
 }
 
 // hasLaterByName reports whether a store's name for old shows that its Set has a later, readable copy.

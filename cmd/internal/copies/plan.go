@@ -25,6 +25,9 @@ type Request struct {
 	// Margin and Exclude are the flags of these names.
 	Margin  terms.Seq
 	Exclude Exclusions
+	// PeakRate and Clock are those of a running target. They affect only the margin that a refusal advises.
+	PeakRate uint64
+	Clock    time.Time
 }
 
 func (q *Request) opensASet() bool {

@@ -23,6 +23,16 @@ type Assumption struct {
 	// Basis describes how the margin was estimated. It is empty if the operator specified the
 	// margin.
 	Basis string
+	// replaced is the default margin in whose place the operator has specified Margin.
+	replaced int64
+}
+
+// Override replaces an estimate by the value of --margin, unless that is zero.
+func (m Assumption) Override(flag MarginFlag) Assumption {
+	if flag == 0 {
+		return m
+	}
+	return Assumption{Margin: int64(flag), replaced: m.Margin}
 }
 
 // Estimate returns the default restore margin for data of the given age, given the peak rate of its
@@ -43,6 +53,10 @@ func Estimate(peak uint64, age time.Duration) Assumption {
 func (m Assumption) Announce(w io.Writer, data string) {
 	fmt.Fprintf(w, "assuming that no counter grew by more than %d since %s (%s)\n", m.Margin, data, cmp.Or(m.Basis, "from --margin"))
 	fmt.Fprintln(w, "a counter that grew more, by a burst, advance, SET or import, will repeat numbers: pass a larger --margin, or import its value")
+	if m.Margin < m.replaced {
+		fmt.Fprintf(w, "warning: --margin %d is below the default of %d, and replaces it for every key\n",
+			m.Margin, m.replaced)
+	}
 }
 
 // AgeOf returns the age of a backup. It uses the latest of the given clock readings, because too
@@ -51,7 +65,8 @@ func AgeOf(made time.Time, clocks ...time.Time) (time.Duration, error) {
 	age := slices.MaxFunc(clocks, time.Time.Compare).Sub(made)
 	if age < -maxClockSkew {
 		return 0, fmt.Errorf("the backup is dated %s, in the future for both this machine and the cluster: nothing was "+
-			"advanced: correct the clocks, or pass a restore margin (--margin N)", made.Format(time.RFC3339))
+			"advanced: correct the clocks, or pass a --margin of at least %d that covers the growth of every key",
+			made.Format(time.RFC3339), growth.BaseMargin)
 	}
 	return max(age, 0), nil
 }

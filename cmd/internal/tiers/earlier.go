@@ -14,6 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/internal/retention"
 	"github.com/seqsvr/seqsvr/node"
+	"github.com/seqsvr/seqsvr/node/config"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
@@ -38,7 +39,7 @@ func CheckEarlierData(c *node.StoreConfig) error {
 	if directoryHasBackups(c) {
 		if c.HasEarlierData = true; !hasIdentity {
 			c.Logger.Warn("this node has backups but no data: unless its peers have the data, the cluster waits for seqctl restore or seqsvr recover; "+
-				"to start again at 1, remove both the data and the backups", zap.String("data", c.Dir), zap.String("backups", c.BackupDir))
+				retention.StartAgain, zap.String("data", c.Dir), zap.String("backups", c.BackupDir))
 		}
 	}
 	return nil
@@ -52,12 +53,13 @@ func checkNeighbors(c *node.StoreConfig) error {
 	if len(c.Peers) < 2 && len(c.Directory) == 0 {
 		return cli.Usagef("%s has no data of its own, but %s has the data of node %s of cluster %s: to keep its counters, use that data, node and cluster "+
 			"in the configuration; or run seqctl backup FILE --data %[2]s, start with found_closed, and run seqctl restore FILE; "+
-			"to start again at 1, rename that directory, and move its backups aside; "+
-			"to run a second cluster on this machine, put its data in another parent directory", c.Dir, dir, other.Node, other.Cluster)
+			"to start again at 1, rename that directory, and set a new backup_dir and backup_url; "+
+			"to run a second cluster on this machine, give it another parent directory for its data, and its own backup_dir", c.Dir, dir, other.Node, other.Cluster)
 	}
 	c.HasEarlierData = true
 	c.Logger.Warn("this node has no data, but another node's data is next to it: unless its peers have the data, the Set waits for a restore; "+
-		"to keep those counters, run seqctl backup FILE --data OTHER and seqctl restore FILE; to start again at 1, move both directories and the backups aside",
+		"to keep those counters, run seqctl backup FILE --data OTHER and seqctl restore FILE; "+
+		retention.StartAgain+", after renaming the other directory too",
 		zap.String("data", c.Dir), zap.String("other", dir))
 	return nil
 }
@@ -82,11 +84,22 @@ func dataOfAnotherNode(c *node.StoreConfig) (string, disk.Identity) {
 	for _, dir := range candidates {
 		id, _, err := disk.LoadIdentity(dir)
 		setAside := dir != parent && id.Node != filepath.Base(dir)
-		if err == nil && id.ClusterID != "" && !setAside && concerns(c, id.Set) && !inUse(dir) {
+		if err != nil || id.ClusterID == "" || setAside || !concerns(c, id.Set) || inUse(dir) {
+			continue
+		}
+		if filepath.Dir(dir) != parent || !namedApart(c.Cluster, id.Cluster) {
 			return dir, id
 		}
+		c.Logger.Warn("the data next to this node's is another cluster's, so this cluster does not continue its counters",
+			zap.String("other", dir), zap.String("other_cluster", id.Cluster))
 	}
 	return "", disk.Identity{}
+}
+
+// namedApart reports whether two clusters were given different names on purpose. The default name shows no
+// purpose: it comes and goes when one configuration file replaces another.
+func namedApart(a, b string) bool {
+	return a != b && a != config.DefaultCluster && b != config.DefaultCluster
 }
 
 // inUse reports whether a store has locked the directory. A store that is just starting waits for this probe.

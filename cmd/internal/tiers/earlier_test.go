@@ -13,6 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testkit/backuptest"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node"
+	"github.com/seqsvr/seqsvr/node/config"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -61,7 +62,7 @@ func TestDataOfAnotherNodeIsEvidenceUntilItIsRenamed(t *testing.T) {
 		}
 	}
 	alone := func(*node.StoreConfig) {}
-	d, err := disk.OpenDir(filepath.Join(root, "n1"), disk.Identity{Cluster: "trial", Set: "s1", Node: "n1"}, disk.Options{})
+	d, err := disk.OpenDir(filepath.Join(root, "n1"), disk.Identity{Cluster: config.DefaultCluster, Set: "s1", Node: "n1"}, disk.Options{})
 	testenv.Must(t, err)
 	testenv.Must(t, d.SaveIdentity(func(id *disk.Identity) { id.ClusterID = "id" }))
 	expect("while it runs", false, false, alone)
@@ -75,4 +76,19 @@ func TestDataOfAnotherNodeIsEvidenceUntilItIsRenamed(t *testing.T) {
 	expect("renamed", false, false, alone)
 	expect("renamed, in its parent", false, false, func(c *node.StoreConfig) { c.Dir = root })
 	expect("inside it", true, false, func(c *node.StoreConfig) { c.Dir = filepath.Join(d.Path+".old", "seq1") })
+}
+
+func TestStoppedNeighborIsNoEvidenceIfBothClustersHaveNamesOfTheirOwn(t *testing.T) {
+	root := t.TempDir()
+	d, err := disk.OpenDir(filepath.Join(root, "n1"), disk.Identity{Cluster: "forum", Set: "s1", Node: "n1"}, disk.Options{})
+	testenv.Must(t, err)
+	testenv.Must(t, d.SaveIdentity(func(id *disk.Identity) { id.ClusterID = "id" }))
+	testenv.Must(t, d.Close())
+	for cluster, refused := range map[string]bool{"shop": false, "forum": true, config.DefaultCluster: true} {
+		c := newStore(root)
+		c.Cluster = cluster
+		if err := CheckEarlierData(c); (err != nil) != refused || c.HasEarlierData {
+			t.Errorf("cluster %s: %v, %v", cluster, c.HasEarlierData, err)
+		}
+	}
 }

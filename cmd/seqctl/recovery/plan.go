@@ -22,6 +22,7 @@ const closedForRestore = "a backup is being restored"
 // makePlan decides what to load, and verifies it. It runs before any counter is advanced.
 func (r *restoring) makePlan(ctx context.Context, survey *copies.Survey, table *client.Table) (err error) {
 	q := copies.Request{Cluster: table.Cluster, Spaces: table.Spaces, Margin: terms.Seq(r.margin), Exclude: r.exclude}
+	q.PeakRate, q.Clock = peakRate(r.sets), latestClock(r.sets)
 	if !r.replacement {
 		q.ClusterID = table.ClusterID
 	}
@@ -69,7 +70,7 @@ func (r *restoring) spares(ctx context.Context, s *answers.Set, target copies.Ta
 	return r.plan.Spares(ctx, target, func() (*copies.Copy, error) {
 		f, err := os.CreateTemp("", "seqctl-restore-")
 		if err != nil {
-			return nil, err
+			return nil, fmt.Errorf("%w: set TMPDIR to a writable directory", err)
 		}
 		path = f.Name()
 		if err := errors.Join(fetchBackup(ctx, r.App, s, &seqpb.BackupRequest{Transient: true}, f), f.Close()); err != nil {

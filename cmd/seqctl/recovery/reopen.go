@@ -16,6 +16,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/operations"
 	"github.com/seqsvr/seqsvr/internal/adminrpc"
+	"github.com/seqsvr/seqsvr/internal/growth"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/node/answers"
@@ -75,7 +76,8 @@ func reopenAll(a *app.App, c *cobra.Command, margin int64, age time.Duration, ye
 		s := &list[i]
 		names = append(names, s.Name)
 		if margin == 0 && status.HasNewerBackup(s.Closed) {
-			return fmt.Errorf("set %s: %s: nothing was opened: run seqctl restore with that file, or pass --margin", s.Name, s.Closed)
+			return fmt.Errorf("set %s: %s: nothing was opened: run seqctl restore with that file, "+
+				"or pass a --margin of at least %d that covers the growth of every key", s.Name, s.Closed, growth.BaseMargin)
 		}
 		if !status.AwaitsRestore(s.Closed) {
 			continue
@@ -87,8 +89,9 @@ func reopenAll(a *app.App, c *cobra.Command, margin int64, age time.Duration, ye
 		fmt.Fprintf(a.Err, "warning: set %s was bootstrapped empty: keys that were not restored or imported continue at %d\n", s.Name, margin+1)
 	}
 	assumed := restores.Assumption{Margin: margin}
-	if margin == 0 {
-		assumed = restores.Estimate(peakRate(list), age)
+	hasData := func(s answers.Set) bool { return !status.AwaitsRestore(s.Closed) }
+	if slices.ContainsFunc(list, hasData) { // A Set that was bootstrapped empty has no default margin.
+		assumed = restores.Estimate(peakRate(list), age).Override(restores.MarginFlag(margin))
 	}
 	assumed.Announce(a.Err, "the stores' data was current")
 	fmt.Fprintln(a.Err, "assuming no restore or reopen since then; otherwise numbers and IDs can repeat: "+

@@ -230,17 +230,15 @@ func (r *restoring) load(ctx context.Context, spaces []terms.Space) error {
 }
 
 func (r *restoring) setMargin() error {
-	if r.assumed.Margin = int64(r.margin); r.margin == 0 {
-		age, err := restores.AgeOf(r.made, latestClock(r.sets))
-		if err != nil {
-			return err
-		}
-		peak := peakRate(r.sets)
-		for i := range r.files {
-			peak = max(peak, r.files[i].PeakRate())
-		}
-		r.assumed = restores.Estimate(peak, age)
+	age, err := restores.AgeOf(r.made, latestClock(r.sets))
+	if err != nil && r.margin == 0 {
+		return err
 	}
+	peak := peakRate(r.sets)
+	for i := range r.files {
+		peak = max(peak, r.files[i].PeakRate())
+	}
+	r.assumed = restores.Estimate(peak, age).Override(r.margin)
 	r.Margin = r.assumed.Margin + int64(r.untouched)
 	return nil
 }

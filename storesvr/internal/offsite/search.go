@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/retention"
 )
 
 // Search finds out whether the bucket has backups of a Set that is about to be bootstrapped. They mean
@@ -60,7 +61,7 @@ func (s *Search) noteAnswer(names []string) {
 	found := slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, s.set+"-") })
 	if found {
 		s.uploader.log.Warn("the bucket has backups of this Set, but this node has no data: unless its peers have the data, "+
-			"a Set that owns keys waits for seqctl restore or seqsvr recover; to start again at 1, remove both the data and the backups",
+			"a Set that owns keys waits for seqctl restore or seqsvr recover; "+retention.StartAgain,
 			zap.Stringer("backups", s.uploader.folder.URL))
 	}
 	s.result.Store(&searchResult{found: found})
