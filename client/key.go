@@ -62,7 +62,8 @@ func (k *Key) resolve(t *router.Table) (terms.Key, *terms.Space, error) {
 		}
 	}
 	if space == nil {
-		return terms.Key{}, nil, invalid(*k, "the cluster has no space %q, only %s", k.space, spaceNames(t))
+		return terms.Key{}, nil, invalid(*k, "the cluster has no space %q, only %s; seqctl space add creates one",
+			k.space, spaceNames(t))
 	}
 	var id terms.Key
 	var err error

@@ -290,21 +290,25 @@ func printHelp(w io.Writer, a cluster.Endpoints, f devFlags, declared, spaces []
 	}
 	fmt.Fprintf(w, "\nIn another terminal:\n\n")
 	lines := []string{
-		"go run ./cmd/seqctl alloc 42",
-		"go run ./cmd/seqctl alloc 42 -n 100",
+		"alloc 42",
+		"alloc 42 -n 100",
 	}
 	for _, space := range slices.Backward(spaces) {
 		if space.Kind == terms.KindName {
-			lines = append(lines, "go run ./cmd/seqctl --space "+space.Name+" alloc si_7_8")
+			lines = append(lines, "--space "+space.Name+" alloc si_7_8")
 			break
 		}
 	}
-	lines = append(lines, "go run ./cmd/seqctl status")
+	lines = append(lines, "status")
 	if f.sets > 1 {
-		lines = append(lines, "go run ./cmd/seqctl set list", "go run ./cmd/seqctl set move --from s1 --to s2 --range 0-1000 --yes")
+		lines = append(lines, "set list", "set move --from s1 --to s2 --range 0-1000 --yes")
+	}
+	seqctl := "seqctl"
+	if _, err := os.Stat("cmd/seqctl/main.go"); err == nil { // In a checkout, it may not be installed.
+		seqctl = "go run ./cmd/seqctl"
 	}
 	for _, line := range lines {
-		fmt.Fprintf(w, "  %s%s\n", env, line)
+		fmt.Fprintf(w, "  %s%s %s\n", env, seqctl, line)
 	}
 	if host, port, err := net.SplitHostPort(a.Redis); err == nil {
 		fmt.Fprintf(w, "  redis-cli -h %s -p %s INCR 42\n", host, port)

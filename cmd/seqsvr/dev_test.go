@@ -101,10 +101,10 @@ func TestDevServesAndRemovesTemporaryFiles(t *testing.T) {
 		t.Fatalf("temporary directories: %v %v", dirs, err)
 	}
 	d.end(t)
-	if !strings.Contains(d.stderr.String(), "go run ./cmd/seqctl --space chat alloc") || strings.Contains(d.stderr.String(), "is declared exact") {
+	if !strings.Contains(d.stderr.String(), " seqctl --space chat alloc") || strings.Contains(d.stderr.String(), "is declared exact") {
 		t.Errorf("no exact space chat: %s", d.stderr.String())
 	}
-	if !strings.Contains(d.stderr.String(), "go run ./cmd/seqctl alloc 42") {
+	if !strings.Contains(d.stderr.String(), " seqctl alloc 42") {
 		t.Errorf("no commands to paste: %s", d.stderr.String())
 	}
 	left, err := filepath.Glob(filepath.Join(os.TempDir(), "seqsvr-dev-*"))

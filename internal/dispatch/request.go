@@ -264,7 +264,8 @@ func (r *Request) prepare(name string, n int) (*terms.Space, error) {
 			known = append(known, s.Name)
 		}
 		r.unknownSpace = name
-		return nil, invalid("there is no space %.80q: the cluster has %s", name, strings.Join(known, ", "))
+		return nil, invalid("there is no space %.80q: the cluster has %s; seqctl space add creates one",
+			name, strings.Join(known, ", "))
 	}
 	if n > largeKeys {
 		r.p.slots <- struct{}{}

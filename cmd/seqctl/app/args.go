@@ -92,7 +92,8 @@ func (a *App) KeysOf(t *client.Table, texts []string) ([]client.Key, error) {
 		for _, s := range t.Spaces {
 			names = append(names, s.Name)
 		}
-		return nil, cli.Usagef("there is no space %q: the cluster has %s", a.Space, strings.Join(names, ", "))
+		return nil, cli.Usagef("there is no space %q: the cluster has %s; seqctl space add creates one",
+			a.Space, strings.Join(names, ", "))
 	}
 	var keys []client.Key
 	for _, text := range texts {

@@ -65,7 +65,7 @@ recorded as a gap (see seqctl gaps). On a terminal, a jump of a billion or more 
 confirmation, and so does an N that nearly exhausts the key. A jump of a million or more
 is audited. If the space limits jumps (seqctl space set --max-jump), --force overrides that.`,
 		Example: `  seqctl advance 42 --to 100000
-  seqctl --space conv advance si_1001_1002 --to 57`,
+  seqctl --space chat advance si_1001_1002 --to 57`,
 		Args: app.OneKey,
 		RunE: func(c *cobra.Command, args []string) error {
 			n, err := strconv.ParseInt(to, 10, 64)

@@ -28,7 +28,7 @@ of up to 255 bytes. Give one for all keys, or repeat the flag for each key.`,
 		Example: `  seqctl alloc 42
   seqctl alloc 42 -n 100
   seqctl alloc 1 2 3 --output json
-  seqctl --space conv alloc si_1001_1002 --request-id 6f1c1a52-3b0e-4a3c-9d55-0a9b6f2b7c11
+  seqctl --space chat alloc si_1001_1002 --request-id 6f1c1a52-3b0e-4a3c-9d55-0a9b6f2b7c11
   seqctl --space conv alloc invoices --request-id order-2026-17
   seqctl --space conv alloc -- -a-name-with-a-dash`,
 		Args: app.SomeKeys,

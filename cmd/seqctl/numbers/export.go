@@ -63,7 +63,7 @@ Keys that were never used are reported and left out. So are counters that the li
 lacks, unless --all adds them: uids as such, and names by fingerprint. Counting them
 needs the admin role too.`,
 		Example: `  seqctl export > uids.csv
-  seqctl --space conv export --keys conversations.txt > conversations.csv
+  seqctl --space chat export --keys conversations.txt > conversations.csv
   seqctl export --db 0 --keys hash-fields.csv > hashes.csv`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return ex.run(c) },

@@ -51,12 +51,14 @@ func (im *importing) checkNotFingerprint(row counterfile.Row) error {
 	}
 	problem := fmt.Sprintf("key %s looks like a fingerprint from seqctl export", rowName(row))
 	const remedy = `give its column the header "fingerprint"`
-	if im.file.KeyFormat != "text" {
+	// Exports up to 0.7.0 did not quote names such as MD5@groups.
+	isExportedName := im.table.IsExport() && !slices.ContainsFunc(im.known, isKnown)
+	if im.file.KeyFormat != "text" && !isExportedName {
 		return fmt.Errorf("%s: %s, or pass --key-format text if it is a name", problem, remedy)
 	}
 	if !im.warnedOfFingerprint {
 		im.warnedOfFingerprint = true
-		warn(im.App, "line %d: %s, but --key-format text makes it a name, which is another counter: if it is a fingerprint, %s", row.Line, problem, remedy)
+		warn(im.App, "line %d: %s, but this import makes it a name, which is another counter: if it is a fingerprint, %s", row.Line, problem, remedy)
 	}
 	return nil
 }

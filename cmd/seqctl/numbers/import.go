@@ -17,6 +17,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/counterfile"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/redisport"
 	"github.com/seqsvr/seqsvr/ids"
 	"github.com/seqsvr/seqsvr/internal/jumps"
 	"github.com/seqsvr/seqsvr/internal/rpc"
@@ -79,8 +80,8 @@ Keys belong to --space. Without it, a decimal key is a uid and any other key is 
 in the space conv; with --redis or --db, keys map as they do on the Redis port.
 Passwords come from the URL, REDIS_PASSWORD and REDIS_SENTINEL_PASSWORD.
 The exit status is 1 if anything was rejected or there was nothing to import.`,
-		Example: `  seqctl --space conv import counters.csv --dry-run
-  mysql -B -e 'SELECT id, max_seq FROM conversations' im | seqctl --space conv import -
+		Example: `  seqctl --space chat import counters.csv --dry-run
+  mysql -B -e 'SELECT id, max_seq FROM conversations' im | seqctl --space chat import -
   seqctl --space conv import invoices.csv --key-column shop_id,year
   seqctl import leaf_alloc.tsv --segments
   seqctl import --redis redis://10.0.0.5:6379/0 --pattern 'seq:*' --hashes`,
@@ -173,6 +174,7 @@ func (im *importing) run(c *cobra.Command, args []string) error {
 	if err == nil {
 		im.describe(description)
 		im.warnOfSharedSpaces()
+		im.warnOfChat()
 		err = im.checkInput()
 	}
 	if err == nil {
@@ -325,6 +327,18 @@ func (im *importing) checkInput() error {
 		return fmt.Errorf("%w (%d of %d rows are invalid; --skip-invalid imports the others)", im.firstRejection, rejected, rejected+im.spool.count)
 	}
 	return im.countRepeats()
+}
+
+func (im *importing) warnOfChat() {
+	names := im.keys.target.Names
+	if im.keys.spaceGiven || im.segments || names == nil || im.spaces[names.Name] == nil {
+		return
+	}
+	remedy := "pass --space chat"
+	if im.keys.byDatabase {
+		remedy = redisport.MapToChat(im.keys.db) + ", and import again"
+	}
+	redisport.WarnIfChatIsPassedOver(im.Err, im.known, names.Name, remedy)
 }
 
 // warnOfOldNodes warns if a Set runs an old version that records imported numbers as gaps. It

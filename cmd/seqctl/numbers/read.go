@@ -20,7 +20,7 @@ func CurrentCommand(a *app.App) *cobra.Command {
 		Short: "Read the last number issued of each key, 0 for none; allocates nothing",
 		Example: `  seqctl current 42
   seqctl current 1 2 3 --output json
-  seqctl --space conv current si_1001_1002`,
+  seqctl --space chat current si_1001_1002`,
 		Args: app.SomeKeys,
 		RunE: func(c *cobra.Command, args []string) error {
 			t := app.NewTable("KEY", ">CURRENT")
@@ -62,7 +62,7 @@ func DiffCommand(a *app.App) *cobra.Command {
 		Short: "Show how many numbers were issued after LAST",
 		Example: `  seqctl diff 42=100
   seqctl diff 42=100 43=7 --output json
-  seqctl --space conv diff si_1001_1002=57`,
+  seqctl --space chat diff si_1001_1002=57`,
 		Args: app.SomeKeys,
 		RunE: func(c *cobra.Command, args []string) error {
 			var texts []string
@@ -108,7 +108,7 @@ func GapsCommand(a *app.App) *cobra.Command {
 		Use:   "gaps KEY",
 		Short: "List the gaps of a key, bounds inclusive",
 		Example: `  seqctl gaps 42
-  seqctl --space conv gaps si_1001_1002 --output json`,
+  seqctl --space chat gaps si_1001_1002 --output json`,
 		Args: app.OneKey,
 		RunE: func(c *cobra.Command, args []string) error {
 			return a.WithClient(c.Context(), args, func(ctx context.Context, cl *client.Client, keys []client.Key) error {
@@ -139,7 +139,7 @@ func RouteCommand(a *app.App) *cobra.Command {
 		Use:   "route KEY",
 		Short: "Show which node serves a key",
 		Example: `  seqctl route 42
-  seqctl --space conv route si_1001_1002 --output json`,
+  seqctl --space chat route si_1001_1002 --output json`,
 		Args: app.OneKey,
 		RunE: func(c *cobra.Command, args []string) error {
 			return a.WithClient(c.Context(), args, func(ctx context.Context, cl *client.Client, keys []client.Key) error {

@@ -34,7 +34,7 @@ keys to new owners and allocates nothing. A slow reader does not block the serve
 next line has the newest value and notes that some were missed. A key that cannot be
 watched for several seconds is reported on stderr and retried.`,
 		Example: `  seqctl watch-keys 42
-  seqctl --space conv watch-keys si_1001_1002 sg_7
+  seqctl --space chat watch-keys si_1001_1002 sg_7
   seqctl watch-keys 1 2 3 --json
   seqctl watch-keys 42 --timeout 60s   # for a minute`,
 		Args: app.SomeKeys,

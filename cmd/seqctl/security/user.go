@@ -21,7 +21,7 @@ func UserCommand(a *app.App) *cobra.Command {
 		Long: `Manage users and their roles. Adding the first user turns authentication on for all
 callers. See docs/operate/security.md for how to do that without downtime.`,
 		Example: `  seqctl user add ann --role admin --out ann.token
-  seqctl --token-file ann.token user add im --role allocate --space conv --out im.token
+  seqctl --token-file ann.token user add im --role allocate --space chat --out im.token
   seqctl --token-file ann.token user list
   seqctl --token-file ann.token user remove im`,
 	}, userAddCommand(a), userUpdateCommand(a), userRotateCommand(a), userListCommand(a), userRemoveCommand(a))
@@ -58,7 +58,7 @@ needs no token. The user "anonymous" applies to callers that have not logged in.
 With --env, the token goes into an environment file for the Java, Node.js and Python SDKs, together
 with the HTTP addresses of the running nodes, the path of the CA file and the cluster ID.`,
 		Example: `  seqctl user add ann --role admin --out ann.token
-  seqctl user add im --role allocate --space conv --prefix im: --rate 50000 --out im.token
+  seqctl user add im --role allocate --space chat --prefix im: --rate 50000 --out im.token
   seqctl user add app --role allocate --space chat --space uid --env app.env
   seqctl user add anonymous --role read`,
 		Args: oneUser,

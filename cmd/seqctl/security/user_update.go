@@ -22,7 +22,7 @@ func userUpdateCommand(a *app.App) *cobra.Command {
 		Long: `Change a user's rights, keeping its token. Only what is given changes, and open
 connections follow within a second.`,
 		Example: `  seqctl user update im --role operate
-  seqctl user update im --space conv --prefix im:
+  seqctl user update im --space chat --prefix im:
   seqctl user update im --all-spaces --rate 0`,
 		Args: oneUser,
 		RunE: func(c *cobra.Command, args []string) error {

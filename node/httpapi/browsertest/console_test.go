@@ -187,7 +187,7 @@ func TestChatDemoDoesNotWaitForNumbersSkippedAfterMachineLoss(t *testing.T) {
 	p.sees("#say", "It got 1")
 	p.click("#plug")
 	p.sees("#service", "no power")
-	p.sees("#say", "no client waits")
+	p.sees("#say", "readers read through it")
 	p.sees("#phone1 .chat", "skipped")
 	p.sees("#phone1 header", "complete")
 	p.click("#same a")

@@ -15,7 +15,7 @@ export function close() {
 export function open(name, space = "") {
   close();
   const of = space || (/^\d+$/.test(name) ? "uid" : hasChat() ? "chat" : "conv");
-  put($("#hint"), "Enter a uid, such as 42, or a space and a key, such as conv si_1_2.");
+  put($("#hint"), `Enter a uid, such as 42, or a space and a key, such as ${hasChat() ? "chat" : "conv"} si_1_2.`);
   $("#hint").classList.remove("wrong");
   if (!name) return;
   $("#q").value = `${of} ${name}`;

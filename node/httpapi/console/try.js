@@ -185,7 +185,7 @@ const faults = {
 };
 const took = ms => `${(ms / 1000).toFixed(1)} s`;
 const skipped = (m, to) => `${num(before(m) + 1)} ${to} ${num(m.n - 1)}`;
-const declared = m => `It declares a gap that covers ${skipped(m, "to")}, so no client waits for them.`;
+const declared = m => `It declares the gap ${num(m.hole.from)} to ${num(m.hole.to)}. A gap can hold messages, so readers read through it.`;
 
 let busy = false;
 async function fault(name) {

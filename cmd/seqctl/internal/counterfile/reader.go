@@ -209,7 +209,8 @@ func (r *Reader) parse(rec record) (row Row, err error) {
 	if space := spaceOfFingerprint(key.text); space != "" && !r.options.KeysOnly {
 		if normalize(r.header.at(r.key).text) == fingerprintHeader {
 			row.Fingerprint = key.text
-		} else if !exported || !key.quoted { // Writer quotes a name that looks like this.
+		} else if !exported || !key.quoted && !strings.Contains(r.header.text, fingerprintHeader) {
+			// Writer quotes a name that looks like this, and gives fingerprints a column of their own.
 			row.LikeFingerprintOf = space
 		}
 	}
@@ -257,3 +258,6 @@ func (r *Reader) hasStrayCell(rec record) bool {
 	}
 	return false
 }
+
+// IsExport reports whether the table has the header that seqctl export writes.
+func (r *Reader) IsExport() bool { return r.exported }
