@@ -51,6 +51,13 @@ func (s *Session) queueRead(ctx context.Context, kind storeread.Kind, keys []ter
 	return s.reads.Read(ctx, kind, keys)
 }
 
+// ReachLeader succeeds if the leader answers and has a quorum. It reads no key, and bypasses the queue of
+// reads, whose length says nothing about this node's contact with the leader.
+func (s *Session) ReachLeader(ctx context.Context) error {
+	_, err := s.sendRead(ctx, storeread.Kind{}, nil)
+	return err
+}
+
 // sendRead implements storeread.Send.
 func (s *Session) sendRead(ctx context.Context, kind storeread.Kind, keys []terms.Key) (*seqpb.ReadReply, error) {
 	l, _ := s.linkNow()

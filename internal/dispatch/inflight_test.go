@@ -173,16 +173,13 @@ func TestWatchCountsUntilItsFirstMessage(t *testing.T) {
 	})
 }
 
-func TestHeartbeatProbeAndPipelinedCommandsReleaseTheirKeys(t *testing.T) {
+func TestPipelinedCommandsReleaseTheirKeys(t *testing.T) {
 	withRoomFor(t, 1000, func(ctx context.Context, p *Pipeline) {
-		ended, end := context.WithCancel(ctx)
-		end()
 		r := p.Begin(Alloc, CallerOf(ctx, Redis))
 		defer r.End(nil)
 		for range 3 {
 			testenv.Must(t, r.decodeKeys("", append([]uint64{coldUID}, make([]uint64, 1000)...), nil))
 			r.releaseSlot()
-			r.probe(ended, time.Second)
 			r.Next(Alloc, nil)
 			if cap(r.Items) > 2*largeKeys {
 				t.Errorf("the next command pins a buffer for %d keys", cap(r.Items))

@@ -82,6 +82,9 @@ type Config struct {
 	// Ready returns why the node cannot serve, or nil. A watch ends if the node stays unready. The
 	// field may be nil.
 	Ready func() error
+	// ReachLeader succeeds if the leader of this node's own Set answers and has a quorum. It must not
+	// wait behind the reads of callers. The field may be nil.
+	ReachLeader func(context.Context) error
 	// Audit receives large and refused advances. It must not block, and may be nil.
 	Audit func(Jump)
 	// Metrics may be nil, in which case nothing is recorded.
@@ -106,8 +109,7 @@ type Pipeline struct {
 	slots    chan struct{}
 	inFlight *inFlight
 	// These serve all watches together.
-	readiness readiness
-	probes    probes
+	readiness, contact condition
 }
 
 // New returns a Pipeline. It starts no goroutine.
@@ -117,7 +119,6 @@ func New(cfg Config) *Pipeline {
 	if cfg.WatchLimits == nil {
 		p.cfg.WatchLimits = keywatch.NewLimits(cfg.MaxKeys, cfg.MaxKeys)
 	}
-	p.probes.turn = make(chan struct{}, 1)
 	if cfg.Metrics != nil {
 		cfg.Metrics.inFlight.Store(p.inFlight)
 	}

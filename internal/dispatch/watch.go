@@ -25,8 +25,8 @@ type WatchOptions struct {
 	// IntervalMs is the minimum time between updates.
 	IntervalMs uint32
 	// Heartbeat is the time between the heartbeats of a forwarded watch. If it is set, a watch of an
-	// exact space also reads a key at its start and before each heartbeat, and ends if that takes
-	// longer than this time. The caller thus leaves a cut-off node before the node's lease expires.
+	// exact space also ends when the node loses contact with its leader. The caller thus leaves a
+	// cut-off node before the node's lease expires.
 	Heartbeat time.Duration
 }
 
@@ -36,11 +36,14 @@ type WatchOptions struct {
 func (r *Request) Watch(opts WatchOptions, send func(*seqpb.KeyValues) error) error {
 	return serveStream(r, send, func(s stream[*seqpb.KeyValues]) error {
 		return r.p.serveWatch(s.ctx, func(ctx context.Context) error {
-			s.ctx = ctx
-			if r.Forwards() {
-				return r.watchForwarded(opts, s)
+			if !r.Forwards() {
+				return r.watchLocal(opts.IntervalMs, s.within(ctx))
 			}
-			return r.watchLocal(opts.IntervalMs, s)
+			serve := func(ctx context.Context) error { return r.watchForwarded(opts, s.within(ctx)) }
+			if opts.Heartbeat > 0 && r.Items[0].Space.Exact {
+				return r.p.whileInContact(ctx, serve)
+			}
+			return serve(ctx)
 		})
 	})
 }
@@ -69,6 +72,8 @@ type stream[M any] struct {
 }
 
 func (s stream[M]) Context() context.Context { return s.ctx }
+
+func (s stream[M]) within(ctx context.Context) stream[M] { return stream[M]{ctx, s.r, s.send} }
 
 // Send records the request's metrics at the first message, so that the stream's lifetime does not
 // count as latency. From then on, only the limits on watched keys apply to it.
@@ -114,7 +119,7 @@ func (r *Request) watchForwarded(opts WatchOptions, s stream[*seqpb.KeyValues]) 
 	defer helpers.Wait()
 	defer cancel()
 
-	messages, ended := make(chan *seqpb.KeyValues), make(chan error, 2)
+	messages, ended := make(chan *seqpb.KeyValues), make(chan error, 1)
 	post := func(m *seqpb.KeyValues) {
 		select {
 		case messages <- m:
@@ -133,39 +138,24 @@ func (r *Request) watchForwarded(opts WatchOptions, s stream[*seqpb.KeyValues]) 
 	})
 
 	period := cmp.Or(opts.Heartbeat, watchHeartbeat)
-	confirmed := opts.Heartbeat > 0 && r.Items[0].Space.Exact
 	idle := time.NewTimer(period)
 	defer idle.Stop()
-	if confirmed {
-		idle.Reset(0)
+	if opts.Heartbeat > 0 {
+		idle.Reset(0) // The caller's timeout has been running since it began to connect.
 	}
-	helpers.Go(func() {
-		for {
-			select {
-			case <-idle.C:
-			case <-ctx.Done():
-				return
-			}
-			if confirmed {
-				if err := r.probe(ctx, period); err != nil {
-					ended <- err
-					return
-				}
-			}
-			post(&seqpb.KeyValues{})
-		}
-	})
-
 	for {
+		var m *seqpb.KeyValues
 		select {
-		case m := <-messages:
-			if err := s.Send(m); err != nil {
-				return err
-			}
-			idle.Reset(period)
+		case m = <-messages:
+		case <-idle.C:
+			m = &seqpb.KeyValues{}
 		case err := <-ended:
 			return ForwardedFailure(err)
 		}
+		if err := s.Send(m); err != nil {
+			return err
+		}
+		idle.Reset(period)
 	}
 }
 

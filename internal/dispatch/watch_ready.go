@@ -3,6 +3,7 @@ package dispatch
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -13,18 +14,53 @@ import (
 const (
 	// A watch ends when its node has been unready for unreadyMax. That is longer than
 	// watchHeartbeat, so that an HTTP stream begins before it ends: EventSource reconnects after the
-	// end of a stream, but not after an error status.
+	// end of a stream, but not after an error status. It is also longer than an election.
 	unreadyMax  = 1500 * time.Millisecond
 	unreadyPoll = 250 * time.Millisecond
+	// checkTimeoutMin gives the last check a chance, also if this process has just been paused.
+	checkTimeoutMin = 100 * time.Millisecond
 )
 
-// readiness ends the watches of a node that stays unready. They share one timer, which runs only while
-// there are any.
-type readiness struct {
-	mu        sync.Mutex
-	watches   map[*openWatch]struct{}
-	timer     *time.Timer
-	lastReady time.Time
+// serveWatch counts a stream while serve runs, and ends it if the node stays unready.
+func (p *Pipeline) serveWatch(ctx context.Context, serve func(context.Context) error) error {
+	p.cfg.WatchLimits.Streams.Add(1)
+	defer p.cfg.WatchLimits.Streams.Add(-1)
+	if p.cfg.Ready == nil {
+		return serve(ctx)
+	}
+	return p.readiness.while(ctx, p.checkReady, serve)
+}
+
+func (p *Pipeline) checkReady(context.Context) error {
+	if err := p.cfg.Ready(); err != nil {
+		return fmt.Errorf("this node is %w", err)
+	}
+	return nil
+}
+
+// whileInContact ends a stream if the node stays out of contact with its own leader. A backlog of reads
+// and the loss of another Set do not count, because no other node would serve the stream better.
+func (p *Pipeline) whileInContact(ctx context.Context, serve func(context.Context) error) error {
+	if p.cfg.ReachLeader == nil {
+		return serve(ctx)
+	}
+	return p.contact.while(ctx, p.checkContact, serve)
+}
+
+func (p *Pipeline) checkContact(ctx context.Context) error {
+	if err := p.cfg.ReachLeader(ctx); err != nil {
+		return fmt.Errorf("this node cannot reach the leader of its stores: %w", err)
+	}
+	return nil
+}
+
+// A condition is something that watches need of their node. They share one timer to check it, which runs
+// only while there are any.
+type condition struct {
+	mu      sync.Mutex
+	watches map[*openWatch]struct{}
+	timer   *time.Timer
+	lastMet time.Time
 }
 
 type openWatch struct {
@@ -32,17 +68,13 @@ type openWatch struct {
 	end   context.CancelCauseFunc
 }
 
-// serveWatch counts a stream while serve runs, and ends it if the node stays unready.
-func (p *Pipeline) serveWatch(ctx context.Context, serve func(context.Context) error) error {
-	p.cfg.WatchLimits.Streams.Add(1)
-	defer p.cfg.WatchLimits.Streams.Add(-1)
+// while runs serve, and ends it once check has not succeeded for unreadyMax. All calls pass the same check.
+func (c *condition) while(ctx context.Context, check, serve func(context.Context) error) error {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	if p.cfg.Ready != nil {
-		w := &openWatch{time.Now(), end}
-		p.readiness.add(w, p.cfg.Ready)
-		defer p.readiness.remove(w)
-	}
+	w := &openWatch{time.Now(), end}
+	c.add(w, check)
+	defer c.remove(w)
 	err := serve(ctx)
 	if why, ok := errors.AsType[*status.Failure](context.Cause(ctx)); ok {
 		return why
@@ -50,43 +82,66 @@ func (p *Pipeline) serveWatch(ctx context.Context, serve func(context.Context) e
 	return err
 }
 
-func (r *readiness) add(w *openWatch, ready func() error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.timer == nil {
-		r.watches = map[*openWatch]struct{}{}
-		r.timer = time.AfterFunc(unreadyPoll, func() { r.check(ready()) })
-	} else if len(r.watches) == 0 {
-		r.timer.Reset(unreadyPoll)
+func (c *condition) add(w *openWatch, check func(context.Context) error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.timer == nil {
+		c.watches = map[*openWatch]struct{}{}
+		c.timer = time.AfterFunc(unreadyPoll, func() { c.poll(check) })
+	} else if len(c.watches) == 0 {
+		c.timer.Reset(unreadyPoll)
 	}
-	r.watches[w] = struct{}{}
+	c.watches[w] = struct{}{}
 }
 
-func (r *readiness) remove(w *openWatch) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	delete(r.watches, w)
-	if len(r.watches) == 0 {
-		r.timer.Stop()
+func (c *condition) remove(w *openWatch) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.watches, w)
+	if len(c.watches) == 0 {
+		c.timer.Stop()
 	}
 }
 
-func (r *readiness) check(unready error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if len(r.watches) > 0 {
-		r.timer.Reset(unreadyPoll)
+// timeLeft returns how long a watch outlasts failing checks. The caller must hold c.mu.
+func (c *condition) timeLeft(w *openWatch) time.Duration {
+	return unreadyMax - min(time.Since(c.lastMet), time.Since(w.began))
+}
+
+// checkTimeout lets a check run until the first watch must end.
+func (c *condition) checkTimeout() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	timeout := unreadyMax
+	for w := range c.watches {
+		timeout = min(timeout, c.timeLeft(w))
 	}
-	if unready == nil {
-		r.lastReady = time.Now()
-	}
-	if time.Since(r.lastReady) < unreadyMax {
+	return max(timeout, checkTimeoutMin)
+}
+
+func (c *condition) poll(check func(context.Context) error) {
+	ctx, cancel := context.WithTimeout(context.Background(), c.checkTimeout())
+	defer cancel()
+	err := check(ctx)
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.watches) == 0 {
 		return
 	}
-	why := status.Refusef(seqpb.Code_CODE_UNAVAILABLE, "this node is %v; watch on another node", unready)
-	for w := range r.watches {
-		if time.Since(w.began) >= unreadyMax {
+	if err == nil {
+		c.lastMet = time.Now()
+		c.timer.Reset(unreadyPoll)
+		return
+	}
+	next := unreadyPoll
+	why := status.Refusef(seqpb.Code_CODE_UNAVAILABLE, "%v; watch on another node", err)
+	for w := range c.watches {
+		if left := c.timeLeft(w); left > 0 {
+			next = min(next, left)
+		} else {
 			w.end(why)
 		}
 	}
+	c.timer.Reset(next)
 }

@@ -3,33 +3,20 @@ package dispatch
 import (
 	"context"
 	"errors"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/keywatch"
-	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// quietNode has one exact space whose counters never change.
-type quietNode struct {
-	Local
-	cutOff *atomic.Bool
-}
+// quietNode has one exact space whose counters never change. It cannot serve a read.
+type quietNode struct{ Local }
 
 func (quietNode) Spaces(*Request) ([]terms.Space, error) {
 	return []terms.Space{{Name: "thread", Kind: terms.KindName, Exact: true}}, nil
-}
-
-func (n quietNode) Current(r *Request) error {
-	if n.cutOff.Load() {
-		return status.Refusef(seqpb.Code_CODE_BUSY, "the stores did not answer")
-	}
-	r.Items[0].Finish(nil)
-	return nil
 }
 
 func (quietNode) Watch(_ []terms.Key, _ uint32, stream keywatch.Subscriber) error {
@@ -71,17 +58,33 @@ func TestWatchOutlastsBriefUnreadinessAndEndsIfItPersists(t *testing.T) {
 	}
 }
 
-func TestWatchWithItsOwnHeartbeatEndsWhenAnExactSpaceCannotBeRead(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
-		var cutOff atomic.Bool
-		time.AfterFunc(time.Second, func() { cutOff.Store(true) })
-		p := New(Config{Local: quietNode{cutOff: &cutOff}, Remote: quietRemote{}, MaxKeys: 1})
-		for _, want := range []int{4, 0} {
-			heartbeats := 0
-			err := watch(t.Context(), p, HTTP, WatchOptions{Heartbeat: 300 * time.Millisecond}, func() { heartbeats++ })
-			if heartbeats != want || codeOf(err) != seqpb.Code_CODE_UNAVAILABLE {
-				t.Errorf("the watch ended after %d heartbeats, not %d, with %v", heartbeats, want, err)
+func TestWatchWithItsOwnHeartbeatOutlastsAnElectionAndEndsWhenItsNodeIsCutOff(t *testing.T) {
+	for _, silently := range []bool{false, true} {
+		testenv.Bubble(t, func(t *testing.T) {
+			start := time.Now()
+			reach := func(ctx context.Context) error {
+				at := time.Since(start)
+				electing, cutOff := at > time.Second && at < 2200*time.Millisecond, at > time.Minute
+				if cutOff && silently {
+					<-ctx.Done()
+				}
+				if electing || cutOff {
+					return errors.New("no leader")
+				}
+				return nil
 			}
-		}
-	})
+			p := New(Config{Local: quietNode{}, Remote: quietRemote{}, MaxKeys: 1, ReachLeader: reach})
+			const period = 300 * time.Millisecond
+			last := start
+			err := watch(t.Context(), p, HTTP, WatchOptions{Heartbeat: period}, func() {
+				if silence := time.Since(last); silence > period {
+					t.Errorf("no heartbeat for %v", silence)
+				}
+				last = time.Now()
+			})
+			if took := time.Since(start); codeOf(err) != seqpb.Code_CODE_UNAVAILABLE || took != time.Minute+unreadyMax {
+				t.Errorf("the watch ended after %v with %v", took, err)
+			}
+		})
+	}
 }
