@@ -6,12 +6,13 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
 	"github.com/seqsvr/seqsvr/internal/changefeed"
+	"github.com/seqsvr/seqsvr/internal/keywatch"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 const (
-	// feedPause follows a page that had changes, so that a busy Set's commits share pages.
+	// feedPause follows each page while the Set is busy, so that its commits share pages.
 	feedPause = 3 * time.Millisecond
 	// feedRetryPause follows a failed request, for example during an election.
 	feedRetryPause = 20 * time.Millisecond
@@ -36,6 +37,7 @@ func (m *monitor) followFeed(ctx context.Context) {
 	stats := &m.s.cfg.Count.Feed
 	defer stats.CaughtUp()
 	var position uint64
+	var pace keywatch.Pace
 	for ctx.Err() == nil {
 		page, err := m.readFeed(ctx, position)
 		if err == nil && page != nil {
@@ -61,7 +63,9 @@ func (m *monitor) followFeed(ctx context.Context) {
 			}
 			position = page.Position
 			stats.CaughtUp()
-			notify.Pause(ctx, feedPause)
+			if pace.Count(changefeed.Len(page)) || page.Restarted {
+				notify.Pause(ctx, feedPause)
+			}
 		}
 	}
 }

@@ -116,6 +116,9 @@ func appendChange(b []byte, c *change) []byte {
 	return binary.LittleEndian.AppendUint64(b, uint64(c.value))
 }
 
+// Len returns the number of changes in a page.
+func Len(page *seqpb.FeedPage) int { return len(page.Changes) / changeBytes }
+
 // Each calls f for the changes of a page, in the order of their commits.
 func Each(page *seqpb.FeedPage, f func(terms.Key, terms.Seq)) error {
 	if len(page.Changes)%changeBytes != 0 {

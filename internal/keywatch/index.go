@@ -59,6 +59,8 @@ type Index struct {
 	shards []shard // one for each section
 	reader reader
 	closed *notify.Failure
+	// pace counts the messages of all subscriptions.
+	pace Pace
 
 	mu sync.Mutex
 	// spaces counts the watchers of each space that has any.

@@ -34,10 +34,12 @@ func TestLateReportOfAnEarlierAllocationHidesNoChange(t *testing.T) {
 	inRig(t, func(r *rig) {
 		c := r.subscribe(keys(0, 1), nil)
 		time.Sleep(time.Second / 2)
+		release := c.block()
 		r.set(key(0), 1)
-		c.want(0, 1) // The stream now waits for its interval.
+		c.want(0, 1)
 		r.set(key(0), 7)
 		r.Raise(key(0), 6)
+		release()
 		time.Sleep(time.Second)
 		c.want(0, 7)
 	})
@@ -85,16 +87,13 @@ func TestBlockedSubscriberHoldsUpNobodyAndGetsOneValueForEachKey(t *testing.T) {
 	inRig(t, func(r *rig) {
 		slow, fast := r.subscribe(keys(0, 10), nil), r.subscribe(keys(0, 10), nil)
 		time.Sleep(time.Second / 2)
-		hold := make(chan struct{})
-		slow.mu.Lock()
-		slow.hold = hold
-		slow.mu.Unlock()
+		release := slow.block()
 		for v := 1; v <= 1000; v++ {
 			r.set(key(v%10), terms.Seq(v))
 			time.Sleep(intervalDefault)
 			fast.want(v%10, v)
 		}
-		close(hold)
+		release()
 		time.Sleep(time.Second)
 		if slow.want(9, 999); slow.sent != 10+1+10 {
 			t.Errorf("the slow subscriber was sent %d values", slow.sent)
@@ -195,6 +194,7 @@ func TestEditsAddAndRemoveKeys(t *testing.T) {
 func TestFrequentJoinsDoNotHoldBackChanges(t *testing.T) {
 	inRig(t, func(r *rig) {
 		r.inMemory = true
+		r.pace.busyUntil = time.Now().Add(time.Hour)
 		c := r.subscribe(nil, make(chan Edit))
 		c.edits <- adding(key(0))
 		for v := 1; v <= 20; v++ {
@@ -292,5 +292,54 @@ func TestEveryLatestValueArrivesUnderConcurrentChangesDoubtsAndEdits(t *testing.
 				c.want(bases[i]+k, int(r.values[key(k)]))
 			}
 		}
+	})
+}
+
+func TestChangesAreCollectedOnlyWhileTheNodeIsBusy(t *testing.T) {
+	inRig(t, func(r *rig) {
+		c := r.subscribe(keys(0, 1), nil)
+		value := 0
+		messagesAt := func(perSecond int) int {
+			time.Sleep(2 * busyFor)
+			c.want(0, value)
+			before := c.sent
+			for range perSecond {
+				value++
+				r.set(key(0), terms.Seq(value))
+				time.Sleep(time.Second / time.Duration(perSecond))
+			}
+			c.known()
+			return c.sent - before
+		}
+		quiet, busy, quietAgain := messagesAt(2000), messagesAt(20_000), messagesAt(2000)
+		if quiet != 2000 || busy > 600 || quietAgain != 2000 {
+			t.Errorf("2,000, 20,000 and 2,000 changes a second took %d, %d and %d messages", quiet, busy, quietAgain)
+		}
+	})
+}
+
+func TestWatcherThatIsRemovedAfterItsKeyHasChangedStaysRemoved(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.inMemory = true
+		r.pace.busyUntil = time.Now().Add(time.Hour)
+		c := r.subscribe(nil, make(chan Edit))
+		c.edits <- adding(key(0))
+		c.want(0, 0) // The stream now rests, and takes edits before changes.
+		r.set(key(0), 1)
+		c.edits <- Edit{Remove: []uint32{0}}
+		time.Sleep(time.Second)
+		c.want(0, 0)
+	})
+}
+
+func TestWatcherThatIsRemovedDuringItsReadGetsNoResult(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.perKey = time.Second
+		c := r.subscribe(nil, make(chan Edit))
+		c.edits <- adding(key(0))
+		time.Sleep(time.Second / 2)
+		c.edits <- Edit{Remove: []uint32{0}}
+		time.Sleep(time.Second)
+		c.want(0, -1)
 	})
 }

@@ -163,6 +163,15 @@ func (c *client) Send(m *seqpb.KeyValues) error {
 	return c.ctx.Err()
 }
 
+// block makes the next Send wait until release is called.
+func (c *client) block() (release func()) {
+	hold := make(chan struct{})
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.hold = hold
+	return func() { close(hold) }
+}
+
 // get returns the last value of a key, or -1.
 func (c *client) get(index int) int {
 	synctest.Wait()

@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// A subscription sends a change at once, and then collects further ones for its interval.
+	// A subscription sends a change at once. If the node is busy, or the subscriber has chosen an interval,
+	// it then collects further ones for that time.
 	intervalDefault = 10 * time.Millisecond
 	intervalMax     = 10 * time.Second
 	// heartbeat is the time between the empty messages of an idle stream.
@@ -85,7 +86,9 @@ type subscription struct {
 	x        *Index
 	to       Subscriber
 	interval time.Duration
-	wake     chan struct{}
+	// alwaysRests is set if the subscriber has chosen the interval.
+	alwaysRests bool
+	wake        chan struct{}
 
 	watchers map[uint32]*watcher
 	// added counts the keys that were given an index, and edits the edits that were applied.
@@ -122,6 +125,7 @@ func (x *Index) Subscribe(keys []terms.Key, intervalMS uint32, to Subscriber) er
 	}
 	if intervalMS != 0 {
 		s.interval = min(time.Duration(intervalMS)*time.Millisecond, intervalMax)
+		s.alwaysRests = true
 	}
 	if refusal := to.Account.Take(len(keys)); refusal != nil {
 		return refusal
@@ -349,13 +353,13 @@ func (s *subscription) flush() {
 	if s.err != nil {
 		return
 	}
-	hasValues := len(m.Index) > 0
+	values := len(m.Index)
 	m.Edits, m.Missed = s.edits, uint32(min(s.blocked/s.interval, math.MaxUint32))
 	began := time.Now()
 	s.err = s.to.Send(m)
 	s.sentAt = time.Now()
 	s.blocked = s.sentAt.Sub(began)
-	if hasValues && !s.resting {
+	if values > 0 && !s.resting && (s.alwaysRests || s.x.pace.Count(values)) {
 		s.restEnds = s.sentAt.Add(s.interval)
 	}
 }
