@@ -25,6 +25,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/buildinfo"
 	"github.com/seqsvr/seqsvr/internal/certs"
 	"github.com/seqsvr/seqsvr/internal/connlimit"
+	"github.com/seqsvr/seqsvr/internal/tcp"
 )
 
 // Config configures a Server.
@@ -83,7 +84,7 @@ func ServeHandler(ln net.Listener, h http.Handler, secure *tls.Config, log *zap.
 	}
 	// The connection limiter wraps the listener beneath TLS, because net/http must see a *tls.Conn.
 	conns := connlimit.New(connlimit.Limits{All: connsMax, Strangers: strangersMax}, log)
-	ln = conns.Listener(ln)
+	ln = conns.Listener(tcp.TimeoutListener{Listener: ln})
 	if secure != nil {
 		ln = tls.NewListener(ln, secure)
 	}

@@ -101,7 +101,7 @@ func Serve(ln net.Listener, svc Services, o Options) (*Server, error) {
 	if o.Logger == nil {
 		o.Logger = zap.NewNop()
 	}
-	ln = tcp.RawIOListener{Listener: ln}
+	ln = tcp.RawIOListener{Listener: tcp.TimeoutListener{Listener: ln}}
 	if o.TLS != nil {
 		ln = tls.NewListener(ln, o.TLS)
 	}
