@@ -1,6 +1,7 @@
 package msglog
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -45,7 +46,8 @@ func (l *Log) AppendWith(ctx context.Context, conversation, id string, body []by
 	}
 	var receipts [1]Receipt
 	d := delivery{Log: l, id: id, body: body, with: with}
-	err := d.run(ctx, gateKey{l.db, conversationGate, l.cfg.Table, conversation, 0}, conversations, receipts[:])
+	err := d.run(ctx, gateKey{l.db, conversationGate, l.cfg.Table, conversation, 0}, targetsOf(conversations, receipts[:]))
+	err = cmp.Or(err, d.allocErr)
 	if own, ok := errors.AsType[callerError](err); ok {
 		return Receipt{}, own.error
 	}
@@ -55,16 +57,13 @@ func (l *Log) AppendWith(ctx context.Context, conversation, id string, body []by
 	return receipts[0], nil
 }
 
-// fanOutMax is how many conversations share a transaction. A hung fan-out blocks no more than these, so
-// on every database one query checks them all.
-const fanOutMax = listMax
-
 // AppendMany stores one message in each of several distinct conversations, such as the inboxes of a
 // group's members. It normally takes one transaction per 500 conversations. The receipts are in the
 // order of the conversations.
 //
-// The call is not atomic. After an error, a receipt whose Seq is 0 means that the message may be
-// absent from that conversation; repeat the call with the same ID.
+// The call is not atomic. If some conversations get no number, for example because their Set is down,
+// the others still get the message. After an error, a receipt whose Seq is 0 means that the message may
+// be absent from that conversation; repeat the call with the same ID.
 func (l *Log) AppendMany(ctx context.Context, conversations []string, id string, body []byte) ([]Receipt, error) {
 	receipts := make([]Receipt, len(conversations))
 	if err := l.checkAppend(conversations, id); err != nil {
@@ -76,12 +75,9 @@ func (l *Log) AppendMany(ctx context.Context, conversations []string, id string,
 			return receipts, fmt.Errorf("msglog: %w", invalid("the conversation %q is not a key: want UTF-8 of at most %d bytes", c, terms.NameBytesMax))
 		}
 	}
-	for from := 0; from < len(conversations); from += fanOutMax {
-		to := min(from+fanOutMax, len(conversations))
-		d := delivery{Log: l, id: id, body: body}
-		if err := d.run(ctx, gateKey{l.db, fanOutGate, l.cfg.Table, id, 0}, conversations[from:to], receipts[from:to]); err != nil {
-			return receipts, fmt.Errorf("msglog: appending to %d conversations: %w", len(conversations), err)
-		}
+	f := fanOut{log: l, id: id, body: body}
+	if err := f.run(ctx, targetsOf(conversations, receipts)); err != nil {
+		return receipts, fmt.Errorf("msglog: appending to %d conversations: %w", len(conversations), err)
 	}
 	return receipts, nil
 }

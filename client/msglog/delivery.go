@@ -30,6 +30,8 @@ type delivery struct {
 	id   string
 	body []byte
 	with func(*sql.Tx, int64) error
+	// allocWait limits each call for numbers, unless it is 0.
+	allocWait time.Duration
 
 	// pending holds the conversations in which the message is not known to be stored.
 	pending []*target
@@ -37,6 +39,9 @@ type delivery struct {
 	unused []*claim
 	// allocErr is the first failed allocation. The other conversations still get the message.
 	allocErr error
+	// late holds the conversations that got no number within allocWait, and lateErr is the error of one.
+	late    []*target
+	lateErr error
 }
 
 // target is a delivery's state in one conversation. Its seq is 0 while it needs a number.
@@ -48,8 +53,16 @@ type target struct {
 	since time.Time
 }
 
-// run fills in the receipts. It waits at the given gate before it allocates.
-func (d *delivery) run(ctx context.Context, key gateKey, conversations []string, receipts []Receipt) error {
+func targetsOf(conversations []string, receipts []Receipt) []*target {
+	targets := make([]*target, len(conversations))
+	for i, c := range conversations {
+		targets[i] = &target{claim: claim{position: position{conversation: c}}, receipt: &receipts[i]}
+	}
+	return targets
+}
+
+// run fills in the receipts of the targets that get a number. It waits at the given gate before it allocates.
+func (d *delivery) run(ctx context.Context, key gateKey, targets []*target) error {
 	if err := d.checkTable(ctx); err != nil {
 		return err
 	}
@@ -57,9 +70,7 @@ func (d *delivery) run(ctx context.Context, key gateKey, conversations []string,
 	if err != nil {
 		return err
 	}
-	for i, c := range conversations {
-		d.pending = append(d.pending, &target{claim: claim{position: position{conversation: c}}, receipt: &receipts[i]})
-	}
+	d.pending = slices.Clone(targets)
 	// All transactions lock their rows in the same order.
 	slices.SortFunc(d.pending, func(a, b *target) int { return cmp.Compare(a.conversation, b.conversation) })
 	defer d.finish(ctx, leave)
@@ -85,7 +96,7 @@ func (d *delivery) run(ctx context.Context, key gateKey, conversations []string,
 			return err
 		}
 	}
-	return d.allocErr
+	return nil
 }
 
 // round makes one attempt for the pending conversations. It returns nil if it has made progress.
@@ -221,7 +232,20 @@ func (d *delivery) allocate(ctx context.Context) (leave func(), err error) {
 		}
 		defer time.AfterFunc(allocStall, leave).Stop()
 	}
-	for i, number := range d.allocAll(ctx, requests) {
+	if d.allocWait > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, d.allocWait)
+		defer cancel()
+	}
+	began := time.Now()
+	numbers := d.allocAll(ctx, requests)
+	// The allocator may give up a little before its deadline.
+	waitIsOver := d.allocWait > 0 && time.Since(began) >= d.allocWait/2
+	for i, number := range numbers {
+		if number.Err != nil && waitIsOver {
+			d.late, d.lateErr = append(d.late, targets[i]), number.Err
+			continue
+		}
 		if number.Err != nil {
 			d.allocErr = cmp.Or(d.allocErr, number.Err)
 			continue

@@ -157,3 +157,68 @@ func (d Database) fanOutStates(t *testing.T) {
 		}
 	}
 }
+
+// deadKey is an allocator that has no number for one key.
+type deadKey struct {
+	*client.Client
+	key client.Key
+	// wait runs in each call that has the key.
+	wait func(ctx context.Context, keys int)
+}
+
+func (a deadKey) Alloc(ctx context.Context, key client.Key, opts ...client.CallOption) (client.Result, error) {
+	if key != a.key {
+		return a.Client.Alloc(ctx, key, opts...)
+	}
+	a.wait(ctx, 1)
+	return client.Result{}, client.ErrUnavailable
+}
+
+func (a deadKey) AllocMany(ctx context.Context, requests []client.Request) ([]client.Result, error) {
+	results, err := a.Client.AllocMany(context.WithoutCancel(ctx), requests)
+	for i := range results {
+		if requests[i].Key == a.key {
+			a.wait(ctx, len(requests))
+			results[i] = client.Result{Err: client.ErrUnavailable}
+		}
+	}
+	return results, err
+}
+
+func (d Database) fanOutBesideADeadSet(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), Timeout)
+	defer cancel()
+	db, numbers := d.Open(t), clienttest.Start(t, 1).Client(t, client.WithBudget(Timeout))
+	inboxes := make([]string, 502)
+	for i := range inboxes {
+		inboxes[i] = fmt.Sprint("member", i)
+	}
+	var patience time.Duration
+	failAtOnce := func(context.Context, int) {}
+	hang := func(ctx context.Context, keys int) {
+		if keys > 1 {
+			<-ctx.Done()
+		}
+		deadline, _ := ctx.Deadline()
+		patience = time.Until(deadline)
+	}
+	for round, wait := range []func(context.Context, int){failAtOnce, hang} {
+		id, seq := fmt.Sprint("m", round), int64(round+1)
+		log := d.newLog(t, db, deadKey{numbers, client.In("conv", inboxes[0]), wait}, 0)
+		got, err := log.AppendMany(ctx, inboxes, id, nil)
+		want := slices.Repeat([]msglog.Receipt{{Seq: seq}}, len(inboxes))
+		want[0].Seq = 0
+		if !errors.Is(err, client.ErrUnavailable) || !slices.Equal(got, want) {
+			t.Fatalf("round %d: got %v, %v", round, got, err)
+		}
+		got, err = d.newLog(t, db, numbers, 0).AppendMany(ctx, inboxes, id, nil)
+		want = slices.Repeat([]msglog.Receipt{{Seq: seq, Duplicate: true}}, len(inboxes))
+		want[0].Duplicate = false
+		if err != nil || !slices.Equal(got, want) {
+			t.Fatalf("round %d, repeated: got %v, %v", round, got, err)
+		}
+	}
+	if patience < Timeout/4 {
+		t.Errorf("the dead key got only %v of the call's time", patience)
+	}
+}

@@ -51,6 +51,7 @@ func Run(t *testing.T, d Database) {
 	t.Run("a stalled key stalls only its room", d.stalledKey)
 	t.Run("fan-out takes few statements", d.fanOutStatements)
 	t.Run("fan-out handles each inbox's state", d.fanOutStates)
+	t.Run("fan-out reaches the inboxes of healthy Sets", d.fanOutBesideADeadSet)
 	t.Run("lists of any length share few statement texts", d.statementTexts)
 	t.Run("void attempts take a part of the pool", d.blockedInboxes)
 	t.Run("the connection keeps its lock wait", d.lockWaitIsRestored)
