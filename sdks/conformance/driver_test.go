@@ -60,13 +60,32 @@ func (m message) String() string {
 
 // driver is a process that makes calls with one SDK.
 type driver struct {
-	name string
+	name   string
+	stderr logBuffer
 
 	mu      sync.Mutex
 	stdin   io.Writer
 	lastID  int
 	replies map[int]chan message
 	updates map[string][]message
+}
+
+// logBuffer can be read while a process writes to it.
+type logBuffer struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (b *logBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.Write(p)
+}
+
+func (b *logBuffer) String() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.String()
 }
 
 var tokenPattern = regexp.MustCompile(`seq_[a-z2-7]{32}`)
@@ -97,8 +116,8 @@ func startDriverUnder(t *testing.T, wrapper []string, language string, variant .
 	}
 	command := slices.Concat(wrapper, []string{filepath.Join("..", language, "driver")}, variant)
 	cmd := exec.Command(command[0], command[1:]...)
-	var stderr strings.Builder
-	cmd.Stderr, cmd.SysProcAttr = &stderr, cluster.ChildAttr()
+	stderr := &d.stderr
+	cmd.Stderr, cmd.SysProcAttr = stderr, cluster.ChildAttr()
 	stdout, err := cmd.StdoutPipe()
 	must(t, err)
 	d.stdin, err = cmd.StdinPipe()

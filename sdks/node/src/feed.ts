@@ -1,25 +1,41 @@
 import type { Feed, Sink } from "./backend.js";
 import type { Cluster } from "./cluster.js";
-import { EventStream } from "./stream.js";
+import { EventStream, type Owner } from "./stream.js";
 import { Turns } from "./turns.js";
 import { maxKeyListBytes } from "./wire.js";
 
 /** How long changes of the keys are collected, in milliseconds. */
 const changeDelay = 20;
-/** The stream that takes the joins is established once it has this many keys. */
+/** Streams with fewer keys are merged whatever their sizes. */
 const fewKeys = 128;
+/** A merge of so many streams goes ahead of waiting keys. */
+const mergeFirst = 4;
+/** Above this, streams are merged even while some keys have no value. */
+const maxSmallStreams = 32;
+const warnPause = 60_000;
 
 /**
- * Feeds a watch from event streams. A stream's keys are fixed, so new keys get a small stream, and
- * the established ones stay open. Streams of similar size are merged, which keeps their number
- * logarithmic and resends each key only a few times.
+ * Feeds a watch from event streams. A stream's keys are fixed, so new keys get a stream of their own,
+ * and only they wait if a node is at its limit.
+ *
+ * Streams of similar size are merged later, which keeps their number logarithmic and resends each key
+ * only a few times. A merge briefly gives up its room at the node, so it is put off while other keys
+ * could take that room.
  */
 export class StreamFeed implements Feed {
   #streams: EventStream[] = [];
   readonly #streamOf = new Map<string, EventStream>();
-  readonly #turns = new Turns();
-  /** The small stream that is reopened with each join. */
-  #joins: EventStream | undefined;
+  readonly #owner: Owner = {
+    turns: new Turns(),
+    served: () => this.#changed(),
+    atLimit: (cause) => this.#warnOfLimit(cause),
+    leaving: (stream) => this.#handOver(stream),
+  };
+  /** The stream of the watch's initial keys, which a few joins do not reopen. */
+  #first: EventStream | undefined;
+  /** The streams of the last merge or small join. The next one waits until they have settled. */
+  #latest: EventStream[] = [];
+  #warnedAt = -Infinity;
   /** The keys that have no stream yet. */
   readonly #waiting = new Set<string>();
   #timer: NodeJS.Timeout | undefined;
@@ -37,7 +53,7 @@ export class StreamFeed implements Feed {
 
   remove(key: string): void {
     this.#waiting.delete(key);
-    this.#streamOf.get(key)?.keys.delete(key);
+    this.#streamOf.get(key)?.remove(key);
     this.#streamOf.delete(key);
     this.#changed();
   }
@@ -47,6 +63,7 @@ export class StreamFeed implements Feed {
     for (const stream of this.#streams) stream.stop();
     this.#streams = [];
     this.#streamOf.clear();
+    this.#waiting.clear();
   }
 
   #changed(): void {
@@ -55,41 +72,85 @@ export class StreamFeed implements Feed {
 
   #rearrange(): void {
     this.#timer = undefined;
-    const replaced = this.#toReplace();
     // A stream gets time to deliver its first values, or steady changes of the keys would starve it.
-    if (replaced.some((stream) => !stream.settled)) return this.#changed();
+    for (const sparse of this.#streams.filter((stream) => stream.sparse && stream.settled)) this.#replace([sparse]);
+    if (this.#latest.every((stream) => stream.settled || !this.#streams.includes(stream))) {
+      const merged = this.#toMerge();
+      if (merged.length >= (this.#waiting.size > 0 ? mergeFirst : 2)) this.#latest = this.#replace(merged);
+      else if (this.#waiting.size > 0) this.#openWaiting();
+    }
+    if (this.#waiting.size > 0 || this.#streams.some((stream) => stream.sparse)) this.#changed();
+  }
 
-    const keys = [...this.#waiting, ...replaced.flatMap((stream) => [...stream.keys])];
+  #openWaiting(): void {
     const isFirst = this.#streams.length === 0;
+    const keys = [...this.#waiting];
     this.#waiting.clear();
-    for (const stream of replaced) stream.stop();
     const opened = partition(keys).map((part) => this.#open(part));
-    this.#streams = [...this.#streams.filter((stream) => !replaced.includes(stream)), ...opened];
-    if (keys.length > 0) this.#joins = !isFirst && keys.length < fewKeys ? opened[0] : undefined;
+    this.#latest = keys.length < fewKeys && !isFirst ? opened : [];
+    if (isFirst) this.#first = opened[0];
   }
 
   #open(keys: string[]): EventStream {
-    const stream = new EventStream(this.cluster, this.space, this.sink, this.#turns, keys);
+    const stream = new EventStream(this.cluster, this.space, this.sink, this.#owner, keys);
     for (const key of keys) this.#streamOf.set(key, stream);
+    this.#streams.push(stream);
     return stream;
   }
 
-  /** Returns the streams whose keys move to a new stream, together with the waiting ones. */
-  #toReplace(): EventStream[] {
-    const replaced = this.#streams.filter((stream) => stream.sparse);
-    let size = replaced.reduce((sum, stream) => sum + stream.keys.size, this.#waiting.size);
-    if (size === 0) return replaced;
-    const others = this.#streams.filter((stream) => !stream.sparse);
-    const joins = others.filter((stream) => stream === this.#joins);
-    const established = others.filter((stream) => stream !== this.#joins).sort((a, b) => a.keys.size - b.keys.size);
-    for (const stream of [...joins, ...established]) {
-      const similar = size >= fewKeys && stream.keys.size < 2 * size && stream.bytes < maxKeyListBytes / 2;
-      if (stream === this.#joins || similar) {
-        replaced.push(stream);
-        size += stream.keys.size;
+  #replace(streams: EventStream[]): EventStream[] {
+    const served = streams.flatMap((stream) => [...stream.keys].filter((key) => !stream.unserved.has(key)));
+    const unserved = streams.flatMap((stream) => [...stream.unserved]);
+    for (const stream of streams) stream.stop();
+    this.#streams = this.#streams.filter((stream) => !streams.includes(stream));
+    // A node gives its room to the first keys.
+    return partition([...served, ...unserved]).map((part) => this.#open(part));
+  }
+
+  #toMerge(): EventStream[] {
+    const small = this.#streams.filter(
+      (stream) => stream.bytes < maxKeyListBytes / 2 && stream.settled && !stream.predecessor,
+    );
+    if (this.#streams.every((stream) => stream.unserved.size === 0)) return this.#similar(small);
+    if (small.length <= maxSmallStreams) return [];
+    const withoutValues = small.filter((stream) => stream.unserved.size === stream.keys.size);
+    return this.#similar(2 * withoutValues.length > small.length ? withoutValues : small);
+  }
+
+  /** Returns the smallest streams that are of similar size. */
+  #similar(streams: EventStream[]): EventStream[] {
+    let run: EventStream[] = [];
+    let size = 0;
+    for (const stream of streams.sort((a, b) => this.#weight(a) - this.#weight(b))) {
+      const weight = this.#weight(stream);
+      const similar = weight < fewKeys || (size >= fewKeys && weight < 2 * size);
+      if (!similar && run.length > 1) break;
+      if (!similar) {
+        run = [];
+        size = 0;
       }
+      run.push(stream);
+      size += weight;
     }
-    return replaced;
+    return run;
+  }
+
+  #weight(stream: EventStream): number {
+    return Math.max(stream.keys.size, stream === this.#first ? fewKeys : 0);
+  }
+
+  /** Opens the successor of a stream whose node is about to stop. The stream goes on until that has taken over. */
+  #handOver(stream: EventStream): void {
+    if (!this.#streams.includes(stream) || stream.keys.size === 0) return;
+    this.#streams = this.#streams.filter((other) => other !== stream);
+    this.#open([...stream.keys]).predecessor = stream;
+  }
+
+  #warnOfLimit(cause: string): void {
+    if (performance.now() - this.#warnedAt < warnPause) return;
+    this.#warnedAt = performance.now();
+    const message = `some keys of space ${this.space} are not being watched, and wait for room: ${cause}`;
+    process.emitWarning(message, "SeqsvrWarning");
   }
 }
 

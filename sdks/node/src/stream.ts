@@ -14,10 +14,26 @@ const settlingTime = 1000;
 /** A stream with more keys waits for its turn to start. A smaller one, such as that of a join, does not. */
 const largeStreamKeys = 512;
 
+/** What the streams of a watch share, and what they tell it. */
+export interface Owner {
+  readonly turns: Turns;
+  /** All keys of a stream have a value. */
+  served(): void;
+  atLimit(cause: string): void;
+  /** A stream's node is about to stop, and the stream will not reconnect. */
+  leaving(stream: EventStream): void;
+}
+
+type StreamEvent = Result | { leaving: true };
+
 /** Keeps one event stream open, on one node after another. */
 export class EventStream {
   /** The keys that are still wanted. The node reports the removed ones too, until the next connection. */
   readonly keys: Set<string>;
+  /** The wanted keys that have had no value on the present connection. */
+  unserved: Set<string>;
+  /** Reports the same keys from a stopping node, until all of them have a value here. */
+  predecessor: EventStream | undefined;
   /** The size of the first request's key list. */
   readonly bytes: number;
   readonly #initialKeys: number;
@@ -27,6 +43,8 @@ export class EventStream {
   #failures = 0;
   #clusterSwitches: number;
   #awaitingTurn = false;
+  #leaving = false;
+  #connection: { node: Node; request: Request } | undefined;
   /** The turn ends once the connection's keys have all been reported. */
   #turn: { end: () => void; lastEvent: number } | undefined;
 
@@ -34,10 +52,11 @@ export class EventStream {
     private readonly cluster: Cluster,
     private readonly space: string,
     private readonly sink: Sink,
-    private readonly turns: Turns,
+    private readonly owner: Owner,
     keys: string[],
   ) {
     this.keys = new Set(keys);
+    this.unserved = new Set(keys);
     this.bytes = Buffer.byteLength(JSON.stringify(keys));
     this.#initialKeys = keys.length;
     this.#clusterSwitches = cluster.switches;
@@ -57,10 +76,36 @@ export class EventStream {
 
   stop(): void {
     this.#stopper.abort();
+    this.#stopPredecessor();
+  }
+
+  remove(key: string): void {
+    this.keys.delete(key);
+    this.predecessor?.remove(key);
+    this.#stopAwaiting(key);
+  }
+
+  #stopPredecessor(): void {
+    this.predecessor?.stop();
+    this.predecessor = undefined;
+  }
+
+  #stopAwaiting(key: string): void {
+    if (!this.unserved.delete(key) || this.unserved.size > 0) return;
+    this.#stopPredecessor();
+    this.owner.served();
+  }
+
+  #leave(): void {
+    if (!this.#connection) return;
+    const { node, request } = this.#connection;
+    this.#leaving = true;
+    this.cluster.avoid(node, new Failure("unavailable", "the node is stopping", 503), request.address);
+    this.owner.leaving(this);
   }
 
   get #wanted(): boolean {
-    return !this.#stopper.signal.aborted && this.keys.size > 0;
+    return !this.#stopper.signal.aborted && !this.#leaving && this.keys.size > 0;
   }
 
   async #run(): Promise<void> {
@@ -73,6 +118,7 @@ export class EventStream {
       }
       const node = cluster.current;
       const request = this.#request(node);
+      this.#connection = { node, request };
       const failure = await this.#read(node, request);
       this.#turn?.end();
       if (failure === oldNode || !this.#wanted) continue;
@@ -81,6 +127,7 @@ export class EventStream {
         return;
       }
       cluster.avoid(node, failure, request.address);
+      this.unserved = new Set(this.keys);
       this.#failures++;
       if (this.#failures === failuresBeforeWarning) {
         process.emitWarning(`a watch is still retrying: ${node.url.host}: ${failure.message}`, "SeqsvrWarning");
@@ -92,7 +139,7 @@ export class EventStream {
   /** Returns false if the stream is no longer wanted when its turn comes. */
   async #takeTurn(): Promise<boolean> {
     this.#awaitingTurn = true;
-    const end = await this.turns.take();
+    const end = await this.owner.turns.take();
     this.#awaitingTurn = false;
     this.#turn = { end, lastEvent: this.#events + this.keys.size };
     if (!this.#wanted) end();
@@ -112,7 +159,7 @@ export class EventStream {
     }
     const heartbeat = Math.min(1000, Math.max(100, Math.round((timeout * 5) / 14)));
     const body = () => JSON.stringify({ space, keys, partial: true, heartbeat_ms: heartbeat });
-    return { ...common, method: "POST", path, body, timeout };
+    return { ...common, method: "POST", path: `${path}&handover=true`, body, timeout };
   }
 
   /** Reads a stream until it ends, and returns the reason. */
@@ -137,22 +184,26 @@ export class EventStream {
       const lines = (rest + text).split("\n");
       rest = lines.pop() ?? "";
       for (const line of lines) {
-        if (line.startsWith("data:")) this.#handle(JSON.parse(line.slice("data:".length)) as Result, old);
+        if (line.startsWith("data:")) this.#handle(JSON.parse(line.slice("data:".length)) as StreamEvent, old);
       }
     };
   }
 
-  #handle(event: Result, old: boolean): void {
+  #handle(event: StreamEvent, old: boolean): void {
+    if ("leaving" in event) return this.#leave();
     this.#events++;
     if (this.#events === this.#turn?.lastEvent) this.#turn.end();
     const failure = event.error && Failure.of(event.error);
     if (!failure) {
       this.#failures = 0;
+      this.#stopAwaiting(event.key);
       if (this.keys.has(event.key)) this.sink.value(event.key, BigInt(event.current));
     } else if (!failure.retryable) {
       if (this.keys.has(event.key)) this.sink.drop(event.key, new RefusedError(failure.kind, failure.message));
     } else if (old) {
       throw failure; // A node of 0.4.0 keeps the stream open when it is cut off from the cluster.
+    } else if (failure.kind === "busy") {
+      this.owner.atLimit(failure.message);
     }
   }
 }

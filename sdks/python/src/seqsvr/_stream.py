@@ -1,10 +1,14 @@
 """One event stream of a watch."""
 
+from __future__ import annotations
+
 import asyncio
 import logging
 import math
 import time
 from collections.abc import Callable
+from functools import partial
+from typing import NamedTuple
 from urllib.parse import urlencode
 
 from ._backend import Json, Sink
@@ -22,20 +26,36 @@ OLD_HEARTBEAT = 1.0
 OLD_URL_MAX = 12_000
 
 
+class Owner(NamedTuple):
+    """What the streams of a watch share, and what they tell it."""
+
+    turns: Turns
+    served: Callable[[], None]
+    """All keys of a stream have a value."""
+    at_limit: Callable[[str], None]
+    leaving: Callable[[EventStream], None]
+    """A stream's node is about to stop, and the stream will not reconnect."""
+
+
 class EventStream:
     """Keeps one stream open, and moves it to another node when it ends or falls silent."""
 
-    def __init__(self, transport: Transport, space: str, sink: Sink, turns: Turns, keys: list[str], size: int) -> None:
+    def __init__(self, transport: Transport, space: str, sink: Sink, owner: Owner, keys: list[str], size: int) -> None:
         self._transport = transport
         self._space = space
         self._sink = sink
-        self._turns = turns
+        self._owner = owner
         self._awaiting_turn = False
         self._end_turn: Callable[[], None] = lambda: None
         self._turn_ends_at = 0
         """The count of events at which the connection's keys have all been reported."""
         self.keys = dict.fromkeys(keys)
         """The keys that are still wanted. The node reports the removed ones too, until the next connection."""
+        self.unserved = set(keys)
+        """The wanted keys that have had no value on the present connection."""
+        self.predecessor: EventStream | None = None
+        """Reports the same keys from a stopping node, until all of them have a value here."""
+        self._leaving = False
         self.bytes = size
         """The size of the first request's key list."""
         self._initial_keys = len(keys)
@@ -60,6 +80,27 @@ class EventStream:
 
     def stop(self) -> None:
         self._task.cancel()
+        self._stop_predecessor()
+
+    def remove(self, key: str) -> None:
+        self.keys.pop(key, None)
+        if self.predecessor:
+            self.predecessor.remove(key)
+        self._stop_awaiting(key)
+
+    def _stop_predecessor(self) -> None:
+        if self.predecessor:
+            self.predecessor.stop()
+            self.predecessor = None
+
+    def _stop_awaiting(self, key: str) -> None:
+        if key not in self.unserved:
+            return
+        self.unserved.remove(key)
+        if not self.unserved:
+            self.unserved = set()  # a set never shrinks
+            self._stop_predecessor()
+            self._owner.served()
 
     def _ended(self, task: asyncio.Task[None]) -> None:
         if not task.cancelled() and (error := task.exception()):
@@ -68,13 +109,13 @@ class EventStream:
     async def _run(self) -> None:
         nodes = self._transport.nodes
         switches = nodes.switches
-        while await self._take_turn():
+        while not self._leaving and await self._take_turn():
             if switches != nodes.switches:
                 switches = nodes.switches
                 self._sink.forget(self.keys)
             try:
                 request = self._request()
-                await self._transport.stream(request, self._receive)
+                await self._transport.stream(request, partial(self._receive, request))
                 if self.keys:
                     self._transport.avoid(request, AVOID_ANSWERED)
             except OldNodeError:
@@ -84,6 +125,7 @@ class EventStream:
                 log.log(level, "reconnecting a watch of space %s: %s", self._space, error)
             finally:
                 self._end_turn()
+            self.unserved = set(self.keys)
             self._failures += 1
             await asyncio.sleep(backoff(self._failures))
 
@@ -91,7 +133,7 @@ class EventStream:
         """Returns False if the stream has no keys left."""
         if len(self.keys) > LARGE_STREAM_KEYS:
             self._awaiting_turn = True
-            self._end_turn = await self._turns.take()
+            self._end_turn = await self._owner.turns.take()
             self._awaiting_turn = False
             self._turn_ends_at = self._events + len(self.keys)
         if not self.keys:
@@ -104,24 +146,30 @@ class EventStream:
         node, timeout = nodes.current, nodes.attempt_timeout(self._failures, "watch")
         self._old = node.old
         if not self._old:
-            # The node may take as long again to find that it cannot read the counters.
             heartbeat_ms = min(1000, max(100, round(timeout * 1000 * 5 / 14)))
             body = {"partial": True, "space": self._space, "keys": keys, "heartbeat_ms": heartbeat_ms}
-            return Request(node, "/v1/watch", lambda: body, max(timeout, heartbeat_ms * 14 / 5 / 1000))
+            return Request(node, "/v1/watch?handover=true", lambda: body, max(timeout, heartbeat_ms * 14 / 5 / 1000))
         path = "/v1/watch?" + urlencode({"space": self._space, "key": keys}, doseq=True)
         if len(path) > OLD_URL_MAX:
             raise RefusedError("unsupported", f"{node.url} cannot watch so many keys: upgrade it to a release after 0.4.0")
         return Request(node, path, dict, timeout + OLD_HEARTBEAT)
 
-    def _receive(self, events: list[Json]) -> None:
+    def _receive(self, request: Request, events: list[Json]) -> None:
         self._first_heard_at = min(self._first_heard_at, time.monotonic())
         self._events += len(events)
         if self._events >= self._turn_ends_at:
             self._end_turn()
         for event in events:
             problem = event.get("error")
-            if problem is None or not retryable(problem["status"]):
+            if "leaving" in event:
+                self._leaving = True
+                self._transport.avoid(request, AVOID_ANSWERED)
+                self._owner.leaving(self)
+            elif problem is None or not retryable(problem["status"]):
                 self._failures = 0
+                self._stop_awaiting(event["key"])
                 self._sink.receive(event)
             elif self._old:  # unlike a newer node, it keeps the stream open when it is cut off
                 raise ConnectionError(describe(problem))
+            elif problem["kind"] == "busy":
+                self._owner.at_limit(problem["detail"])

@@ -10,7 +10,9 @@ import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.concurrent.atomic.AtomicReference;
 
 /** Keeps one stream open, on one node after another, and reads the bytes that are written to it as events. */
 final class EventStream extends OutputStream implements Runnable {
@@ -24,13 +26,17 @@ final class EventStream extends OutputStream implements Runnable {
 
     /** The keys that are still wanted. The node reports the removed ones too, until the next connection. */
     final Set<String> keys;
+    /** The wanted keys that have had no value on the present connection. */
+    final Set<String> unserved = ConcurrentHashMap.newKeySet();
     /** The size of the first request's key list. */
     final int bytes;
 
     private final Cluster cluster;
     private final String space;
     private final Watch watch;
-    private final Turns turns;
+    private final StreamFeed feed;
+    /** Reports the same keys from a stopping node, until all of them have a value here. */
+    private final AtomicReference<EventStream> predecessor;
     private final int initialKeys;
     private final ByteArrayOutputStream line = new ByteArrayOutputStream();
     private final AtomicLong events = new AtomicLong();
@@ -41,15 +47,20 @@ final class EventStream extends OutputStream implements Runnable {
     private Runnable endTurn = () -> { };
     /** The count of events at which the connection's keys have all been reported. */
     private long turnEndsAt;
+    private Cluster.Node connectedTo;
+    /** Set once the node has said that it is about to stop. The stream does not reconnect then. */
+    private boolean leaving;
     private boolean old;
     private int failures;
     private int clusterSwitches;
 
-    EventStream(Cluster cluster, String space, Watch watch, Turns turns, List<String> keys) {
+    EventStream(Cluster cluster, String space, Watch watch, StreamFeed feed, List<String> keys, EventStream before) {
         this.cluster = cluster;
         this.space = space;
         this.watch = watch;
-        this.turns = turns;
+        this.feed = feed;
+        predecessor = new AtomicReference<>(before);
+        unserved.addAll(keys);
         this.keys = Collections.synchronizedSet(new LinkedHashSet<>(keys));
         bytes = Json.write(keys).getBytes(StandardCharsets.UTF_8).length;
         initialKeys = keys.size();
@@ -66,8 +77,18 @@ final class EventStream extends OutputStream implements Runnable {
         return awaitingTurn || keys.isEmpty() || events.get() >= initialKeys || firstHeardAt <= Threads.now() - SETTLING_MILLIS;
     }
 
+    boolean hasPredecessor() {
+        return predecessor.get() != null;
+    }
+
+    void remove(String key) {
+        keys.remove(key);
+        stopAwaiting(key);
+    }
+
     void stop() {
         stopped = true;
+        stopPredecessor();
         Connection open = connection;
         if (open != null) {
             open.close();
@@ -85,6 +106,9 @@ final class EventStream extends OutputStream implements Runnable {
                 Cluster.Node node = cluster.current();
                 Failure failure = read(node, wanted);
                 endTurn.run();
+                if (leaving) {
+                    return;
+                }
                 if (failure == Failure.OLD_NODE || stopped || keys.isEmpty()) {
                     continue;
                 }
@@ -93,6 +117,7 @@ final class EventStream extends OutputStream implements Runnable {
                     return;
                 }
                 cluster.avoid(node, failure, connection);
+                keys.forEach(unserved::add); // under the lock of keys, so that no removed key returns
                 failures++;
                 if (failures == FAILURES_BEFORE_WARNING) {
                     String cause = node.url.getAuthority() + ": " + failure.getMessage();
@@ -123,7 +148,7 @@ final class EventStream extends OutputStream implements Runnable {
     private List<String> takeTurn() throws InterruptedException {
         if (!stopped && keys.size() > LARGE_STREAM_KEYS) {
             awaitingTurn = true;
-            endTurn = turns.take();
+            endTurn = feed.turns.take();
             awaitingTurn = false;
         }
         List<String> wanted = stopped ? List.of() : List.copyOf(keys);
@@ -132,6 +157,20 @@ final class EventStream extends OutputStream implements Runnable {
             endTurn.run();
         }
         return wanted;
+    }
+
+    private void stopPredecessor() {
+        EventStream before = predecessor.getAndSet(null);
+        if (before != null) {
+            before.stop();
+        }
+    }
+
+    private void stopAwaiting(String key) {
+        if (unserved.remove(key) && unserved.isEmpty()) {
+            stopPredecessor();
+            feed.schedule();
+        }
     }
 
     private void use(Connection next) {
@@ -143,6 +182,7 @@ final class EventStream extends OutputStream implements Runnable {
 
     /** Reads a stream until it ends, and returns the reason. */
     private Failure read(Cluster.Node node, List<String> wanted) {
+        connectedTo = node;
         old = node.isOld();
         connection = null;
         line.reset();
@@ -159,7 +199,8 @@ final class EventStream extends OutputStream implements Runnable {
         if (!old) {
             long heartbeat = Math.min(1000, Math.max(100, timeout * 5L / 14));
             Map<String, Object> body = Map.of("space", space, "keys", wanted, "partial", true, "heartbeat_ms", heartbeat);
-            return new Cluster.Request("POST", "/v1/watch", () -> Json.write(body), timeout, () -> false, this, this::use);
+            String path = "/v1/watch?handover=true";
+            return new Cluster.Request("POST", path, () -> Json.write(body), timeout, () -> false, this, this::use);
         }
         StringBuilder path = new StringBuilder("/v1/watch?space=").append(URLEncoder.encode(space, StandardCharsets.UTF_8));
         wanted.forEach(key -> path.append("&key=").append(URLEncoder.encode(key, StandardCharsets.UTF_8)));
@@ -172,12 +213,19 @@ final class EventStream extends OutputStream implements Runnable {
     }
 
     private void handle(Json event) throws IOException {
+        if (event.has("leaving")) {
+            leaving = true;
+            cluster.avoid(connectedTo, new Failure("unavailable", "the node is stopping", 503, false), connection);
+            feed.handOver(this);
+            return;
+        }
         if (events.incrementAndGet() == turnEndsAt) {
             endTurn.run();
         }
         if (!event.has("error")) {
             failures = 0;
             watch.value(event.text("key"), event.number("current"));
+            stopAwaiting(event.text("key"));
             return;
         }
         Failure failure = Failure.of(event.object("error"));
@@ -185,6 +233,8 @@ final class EventStream extends OutputStream implements Runnable {
             watch.drop(event.text("key"), failure.refusal());
         } else if (old) {
             throw new IOException(failure); // a node of 0.4.0 keeps the stream open when it is cut off from the cluster
+        } else if ("busy".equals(failure.kind)) {
+            feed.warnOfLimit(failure.getMessage());
         }
     }
 }

@@ -11,25 +11,37 @@ import java.util.Map;
 import java.util.Set;
 
 /**
- * Feeds a watch from event streams. A stream's keys are fixed, so new keys get a small stream, and
- * the established ones stay open. Streams of similar size are merged, which keeps their number
- * logarithmic and resends each key only a few times.
+ * Feeds a watch from event streams. A stream's keys are fixed, so new keys get a stream of their own,
+ * and only they wait if a node is at its limit.
+ *
+ * <p>Streams of similar size are merged later, which keeps their number logarithmic and resends each key
+ * only a few times. A merge briefly gives up its room at the node, so it is put off while other keys
+ * could take that room.
  */
 final class StreamFeed implements Backend.Feed {
     private static final int CHANGE_DELAY_MILLIS = 20;
-    /** The stream that takes the joins is established once it has this many keys. */
+    /** Streams with fewer keys are merged whatever their sizes. */
     private static final int FEW_KEYS = 128;
+    /** A merge of so many streams goes ahead of waiting keys. */
+    private static final int MERGE_FIRST = 4;
+    /** Above this, streams are merged even while some keys have no value. */
+    private static final int MAX_SMALL_STREAMS = 32;
+    private static final int WARN_PAUSE_MILLIS = 60_000;
+
+    final Turns turns = new Turns();
 
     private final Cluster cluster;
     private final String space;
     private final Watch watch;
     private final List<EventStream> streams = new ArrayList<>();
     private final Map<String, EventStream> streamOf = new HashMap<>();
-    private final Turns turns = new Turns();
     /** The keys that have no stream yet. */
     private final Set<String> waiting = new LinkedHashSet<>();
-    /** The small stream that is reopened with each join, or null. */
-    private EventStream joins;
+    /** The stream of the watch's initial keys, which a few joins do not reopen. */
+    private EventStream first;
+    /** The streams of the last merge or small join. The next one waits until they have settled. */
+    private List<EventStream> latest = List.of();
+    private long nextWarningAt = Long.MIN_VALUE;
     private boolean scheduled;
 
     StreamFeed(Cluster cluster, String space, Watch watch) {
@@ -43,7 +55,7 @@ final class StreamFeed implements Backend.Feed {
         for (String key : keys) {
             EventStream stream = streamOf.remove(key);
             if (stream != null) {
-                stream.keys.remove(key);
+                stream.remove(key);
             }
             if (watch.has(key)) {
                 waiting.add(key);
@@ -62,7 +74,22 @@ final class StreamFeed implements Backend.Feed {
         waiting.clear();
     }
 
-    private void schedule() {
+    /** Opens the successor of a stream whose node is about to stop. The stream goes on until that has taken over. */
+    synchronized void handOver(EventStream stream) {
+        if (!stream.keys.isEmpty() && streams.remove(stream)) {
+            open(List.copyOf(stream.keys), stream);
+        }
+    }
+
+    synchronized void warnOfLimit(String cause) {
+        if (Threads.now() >= nextWarningAt) {
+            nextWarningAt = Threads.now() + WARN_PAUSE_MILLIS;
+            String message = "some keys of space " + space + " are not being watched, and wait for room: " + cause;
+            SeqsvrClient.LOG.log(System.Logger.Level.WARNING, message);
+        }
+    }
+
+    synchronized void schedule() {
         if (!scheduled) {
             scheduled = true;
             Threads.after(streams.isEmpty() ? 0 : CHANGE_DELAY_MILLIS, this::rearrange);
@@ -71,47 +98,99 @@ final class StreamFeed implements Backend.Feed {
 
     private synchronized void rearrange() {
         scheduled = false;
-        List<EventStream> replaced = toReplace();
         // A stream gets time to deliver its first values, or steady changes of the keys would starve it.
-        if (!replaced.stream().allMatch(EventStream::isSettled)) {
+        for (EventStream stream : List.copyOf(streams)) {
+            if (stream.isSparse() && stream.isSettled()) {
+                replace(List.of(stream));
+            }
+        }
+        if (latest.stream().filter(streams::contains).allMatch(EventStream::isSettled)) {
+            List<EventStream> merged = toMerge();
+            if (merged.size() >= (waiting.isEmpty() ? 2 : MERGE_FIRST)) {
+                latest = replace(merged);
+            } else if (!waiting.isEmpty()) {
+                openWaiting();
+            }
+        }
+        if (!waiting.isEmpty() || streams.stream().anyMatch(EventStream::isSparse)) {
             schedule();
-            return;
-        }
-        boolean isFirst = streams.isEmpty();
-        List<String> keys = new ArrayList<>(waiting);
-        waiting.clear();
-        for (EventStream stream : replaced) {
-            stream.stop();
-            streams.remove(stream);
-            keys.addAll(stream.keys);
-        }
-        for (List<String> part : partition(keys)) {
-            EventStream stream = new EventStream(cluster, space, watch, turns, part);
-            part.forEach(key -> streamOf.put(key, stream));
-            streams.add(stream);
-            joins = !isFirst && keys.size() < FEW_KEYS ? stream : null;
-            Threads.POOL.execute(stream);
         }
     }
 
-    /** Returns the streams whose keys move to a new stream, together with the waiting ones. */
-    private List<EventStream> toReplace() {
-        List<EventStream> replaced = new ArrayList<>(streams.stream().filter(EventStream::isSparse).toList());
-        int size = waiting.size() + replaced.stream().mapToInt(stream -> stream.keys.size()).sum();
-        if (size == 0) {
-            return replaced;
+    private void openWaiting() {
+        boolean isFirst = streams.isEmpty();
+        List<String> keys = List.copyOf(waiting);
+        waiting.clear();
+        List<EventStream> opened = openAll(keys);
+        latest = keys.size() < FEW_KEYS && !isFirst ? opened : List.of();
+        if (isFirst) {
+            first = opened.get(0);
         }
-        List<EventStream> others = new ArrayList<>(streams);
-        others.removeAll(replaced);
-        others.sort(Comparator.comparingInt(stream -> stream == joins ? 0 : stream.keys.size()));
-        for (EventStream stream : others) {
-            boolean similar = size >= FEW_KEYS && stream.keys.size() < 2 * size && stream.bytes < Cluster.MAX_KEY_LIST_BYTES / 2;
-            if (stream == joins || similar) {
-                replaced.add(stream);
-                size += stream.keys.size();
+    }
+
+    private List<EventStream> openAll(List<String> keys) {
+        return partition(keys).stream().map(part -> open(part, null)).toList();
+    }
+
+    private EventStream open(List<String> keys, EventStream predecessor) {
+        EventStream stream = new EventStream(cluster, space, watch, this, keys, predecessor);
+        keys.forEach(key -> streamOf.put(key, stream));
+        streams.add(stream);
+        Threads.POOL.execute(stream);
+        return stream;
+    }
+
+    private List<EventStream> replace(List<EventStream> replaced) {
+        List<String> keys = new ArrayList<>();
+        List<String> unserved = new ArrayList<>();
+        for (EventStream stream : replaced) {
+            stream.stop();
+            streams.remove(stream);
+            for (String key : List.copyOf(stream.keys)) {
+                (stream.unserved.contains(key) ? unserved : keys).add(key);
             }
         }
-        return replaced;
+        keys.addAll(unserved); // a node gives its room to the first keys
+        return openAll(keys);
+    }
+
+    private List<EventStream> toMerge() {
+        List<EventStream> small = streams.stream()
+                .filter(stream -> stream.bytes < Cluster.MAX_KEY_LIST_BYTES / 2)
+                .filter(stream -> stream.isSettled() && !stream.hasPredecessor())
+                .toList();
+        if (streams.stream().allMatch(stream -> stream.unserved.isEmpty())) {
+            return similar(small);
+        }
+        if (small.size() <= MAX_SMALL_STREAMS) {
+            return List.of();
+        }
+        List<EventStream> withoutValues = small.stream().filter(s -> s.unserved.size() == s.keys.size()).toList();
+        return similar(2 * withoutValues.size() > small.size() ? withoutValues : small);
+    }
+
+    /** Returns the smallest streams that are of similar size. */
+    private List<EventStream> similar(List<EventStream> candidates) {
+        List<EventStream> run = new ArrayList<>();
+        int size = 0;
+        for (EventStream stream : candidates.stream().sorted(Comparator.comparingInt(this::weight)).toList()) {
+            int weight = weight(stream);
+            boolean similar = weight < FEW_KEYS || size >= FEW_KEYS && weight < 2 * size;
+            if (!similar && run.size() > 1) {
+                break;
+            }
+            if (!similar) {
+                run.clear();
+                size = 0;
+            }
+            run.add(stream);
+            size += weight;
+        }
+        return run;
+    }
+
+    private int weight(EventStream stream) {
+        return Math.max(stream.keys.size(), stream == first ? FEW_KEYS : 0);
     }
 
     /** Divides keys into lists that fit a request body. */
