@@ -75,7 +75,7 @@ func (d *delivery) run(ctx context.Context, key gateKey, targets []*target) erro
 	slices.SortFunc(d.pending, func(a, b *target) int { return cmp.Compare(a.conversation, b.conversation) })
 	defer d.finish(ctx, leave)
 
-	start, failures := time.Now(), 0
+	tries := attempts{start: time.Now()}
 	for len(d.pending) > 0 {
 		err := d.round(ctx)
 		_, own := errors.AsType[callerError](err)
@@ -86,13 +86,8 @@ func (d *delivery) run(ctx context.Context, key gateKey, targets []*target) erro
 			return err
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case !errors.Is(err, errFenced) && !d.isLocked(err):
-			failures++
 		}
-		if failures == failuresMax {
-			return err
-		}
-		if err := pause(ctx, start); err != nil {
+		if err := tries.pauseAfter(ctx, err, errors.Is(err, errFenced) || d.isLocked(err)); err != nil {
 			return err
 		}
 	}

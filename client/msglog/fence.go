@@ -110,7 +110,7 @@ func (l *Log) covered(ctx context.Context, q querier, positions ...position) ([]
 	const selection = `SELECT column1,
 		COALESCE((SELECT last_seq FROM $T WHERE conversation = column2 AND seq <= column3 ORDER BY seq DESC LIMIT 1), 0),
 		COALESCE((SELECT last_seq FROM $T WHERE conversation = column2 AND ` + purgeMarker + `), 0)`
-	query, args := l.forEach(selection, positions)
+	query, args := l.forEach(selection, spansAt(positions))
 	covers := make([]cover, len(positions))
 	err := l.query(ctx, q, query, args, func(rows *sql.Rows) error {
 		var i int
@@ -149,61 +149,4 @@ func (l *Log) insertVoids(ctx context.Context, tx *sql.Tx, spans []span, suffix 
 		}
 	}
 	return nil
-}
-
-// void marks a conversation's absent numbers as unused, in ascending order. Numbers that already
-// have a row are left alone. On success at least the first number has a row.
-//
-// If a writer has inserted that row but not committed it, one reader polls, and the others wait
-// for that reader.
-func (l *Log) void(ctx context.Context, absent []span) error {
-	first := absent[0]
-	waiting, leave, err := enter(ctx, gateKey{l.db, absentGate, l.cfg.Table, first.conversation, first.seq}, 1)
-	if err != nil {
-		return err
-	}
-	defer leave()
-	if waiting.done.Load() {
-		return nil
-	}
-	err = l.retry(ctx, func() error {
-		_, leave, err := enter(ctx, gateKey{l.db, voidGate, l.cfg.Table, first.conversation, 0}, 1)
-		if err != nil {
-			return err
-		}
-		defer leave()
-		err = l.writeVoids(ctx, func(tx *sql.Tx) error {
-			if err := l.failIfLocked(ctx, tx, absent); err != nil {
-				return err
-			}
-			return l.insertVoids(ctx, tx, absent, l.dialect.ignoreConflicts)
-		})
-		// A lock on a later number must not keep the reader from the messages before it.
-		absent = absent[:1]
-		return err
-	})
-	waiting.done.Store(err == nil)
-	return err
-}
-
-// writeVoids runs one void attempt. A hung fan-out can block a reader in each of its conversations,
-// so all attempts together get only a part of the pool.
-func (l *Log) writeVoids(ctx context.Context, statements func(*sql.Tx) error) error {
-	_, leave, err := enter(ctx, gateKey{db: l.db, kind: allVoidsGate}, l.voidsMax())
-	if err != nil {
-		return err
-	}
-	defer leave()
-	return l.write(ctx, statements, nil)
-}
-
-// failIfLocked spares MySQL 8 its shortest lock wait of a second, during which the void attempts of
-// other conversations would queue. Older versions and MariaDB ignore the comment.
-func (l *Log) failIfLocked(ctx context.Context, tx *sql.Tx, absent []span) error {
-	if l.cfg.Dialect != MySQL {
-		return nil
-	}
-	const query = "SELECT COUNT(*) FROM $T WHERE conversation = ? AND seq BETWEEN ? AND ? /*!80001 FOR UPDATE NOWAIT */"
-	first, last := absent[0], absent[len(absent)-1]
-	return tx.QueryRowContext(ctx, l.sql(query), first.conversation, first.seq, last.seq).Scan(new(int))
 }

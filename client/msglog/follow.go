@@ -2,7 +2,6 @@ package msglog
 
 import (
 	"context"
-	"database/sql"
 	"fmt"
 	"time"
 )
@@ -35,33 +34,10 @@ func (l *Log) Follow(ctx context.Context, conversation string, cursor, issued in
 		if time.Since(start) < l.cfg.Grace {
 			err = pause(ctx, start)
 		} else {
-			err = l.voidIssued(ctx, position{conversation, issued}, cursor)
+			err = l.voidWhenUnlocked(ctx, []span{{position{conversation, cursor + 1}, issued}})
 		}
 		if err != nil {
 			return Page{}, fmt.Errorf("msglog: following %q to %d: %w", conversation, issued, err)
 		}
 	}
-}
-
-// voidIssued voids a number that has no later row, as its own writer would. It gives up once there is
-// a row to read after the cursor. As in void, one reader polls a hung writer, and the others wait.
-func (l *Log) voidIssued(ctx context.Context, issued position, cursor int64) error {
-	_, leave, err := enter(ctx, gateKey{l.db, issuedGate, l.cfg.Table, issued.conversation, cursor}, 1)
-	if err != nil {
-		return err
-	}
-	defer leave()
-	return l.retry(ctx, func() error {
-		covers, err := l.covered(ctx, l.db, issued)
-		if err != nil || covers[0].last > cursor {
-			return err
-		}
-		return l.writeVoids(ctx, func(tx *sql.Tx) error {
-			next := position{issued.conversation, cursor + 1}
-			if err := l.failIfLocked(ctx, tx, spansAt([]position{next, issued})); err != nil {
-				return err
-			}
-			return l.insert(ctx, tx, []*claim{{position: issued, voidGap: true}}, nil, nil)
-		})
-	})
 }

@@ -1,12 +1,9 @@
 package msglog
 
 import (
-	"cmp"
 	"context"
-	"database/sql"
 	"fmt"
 	"slices"
-	"strconv"
 	"time"
 )
 
@@ -38,7 +35,7 @@ const followRows = fenceWidth + 18
 // FollowMany is like Follow for many conversations, but it does not wait for a writer. It returns a page
 // for each follower. Repeat it for those whose cursor is below Issued. A Gateway does that for you.
 //
-// On PostgreSQL it reads with one query, and elsewhere with one per 500 conversations. It then voids the
+// It reads up to 2,000 conversations together, and at most 4 MiB of their messages. It then voids the
 // numbers that have been absent for Config.Grace, which the next call passes.
 func (l *Log) FollowMany(ctx context.Context, followers []Follower) ([]Progress, error) {
 	for _, f := range followers {
@@ -49,7 +46,7 @@ func (l *Log) FollowMany(ctx context.Context, followers []Follower) ([]Progress,
 			return nil, fmt.Errorf("msglog: %w", invalid("following %q: want a cursor and a number from 0, and the time of its report", f.Conversation))
 		}
 	}
-	scans, err := l.scanMany(ctx, followers)
+	scans, err := l.scanAll(ctx, followers)
 	if err == nil {
 		_, err = l.voidOverdue(ctx, scans)
 	}
@@ -68,22 +65,56 @@ type scan struct {
 	Progress
 	// holes are the absent numbers that a waiting follower has to pass, in ascending order.
 	holes []hole
+	// cut is set if the page ends early because the read had reached its limit of bytes.
+	cut bool
 }
 
-func (l *Log) scanMany(ctx context.Context, followers []Follower) ([]scan, error) {
+// expectedRows returns how many rows a follower needs to reach the reported number, up to a limit.
+func (f Follower) expectedRows(limit int) int {
+	return int(max(1, min(f.Issued-f.Cursor, followRows, int64(limit))))
+}
+
+// scanAll divides the followers among reads. Those of a read share the rows that it has to spare.
+func (l *Log) scanAll(ctx context.Context, followers []Follower) (all []scan, err error) {
+	for len(followers) > 0 {
+		n, rows := 0, 0
+		for n < min(len(followers), batchRoomsMax) && rows+followRows <= readRowsMax {
+			rows += followers[n].expectedRows(followRows)
+			n++
+		}
+		spare := (readRowsMax - rows) / n
+		rowsOf := func(f Follower) int { return min(f.expectedRows(followRows)+spare, followRows) }
+		scans, _, err := l.scanMany(ctx, followers[:n], rowsOf, readBytesMax)
+		if err != nil {
+			return nil, err
+		}
+		all, followers = append(all, scans...), followers[n:]
+	}
+	return all, nil
+}
+
+// scanMany makes one read. It also returns the mean size of the bodies that it found.
+func (l *Log) scanMany(
+	ctx context.Context, followers []Follower, rowsOf func(Follower) int, bytesMax int,
+) (scans []scan, bodyBytes int, err error) {
 	if err := l.checkTable(ctx); err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	positions, indexes := distinct(followers, func(f Follower) position { return position{f.Conversation, f.Cursor} })
-	rows, err := l.rowsOfMany(ctx, positions)
-	if err != nil {
-		return nil, err
-	}
-	scans := make([]scan, len(followers))
+	excerpts := make([]excerpt, len(positions))
 	for i, f := range followers {
-		scans[i] = l.scanOf(f, rows[indexes[i]])
+		e := &excerpts[indexes[i]]
+		e.cursor, e.limit = positions[indexes[i]], max(e.limit, rowsOf(f))
 	}
-	return scans, nil
+	bodyBytes, err = l.readExcerpts(ctx, excerpts, bytesMax)
+	if err != nil {
+		return nil, 0, err
+	}
+	scans = make([]scan, len(followers))
+	for i, f := range followers {
+		scans[i] = l.scanOf(f, excerpts[indexes[i]])
+	}
+	return scans, bodyBytes, nil
 }
 
 // recheck tells which followers still wait at the holes that their last scan found. It reads one short row
@@ -91,7 +122,7 @@ func (l *Log) scanMany(ctx context.Context, followers []Follower) ([]scan, error
 func (l *Log) recheck(ctx context.Context, holes [][]hole) ([]scan, error) {
 	ends, indexes := distinct(holes, func(h []hole) position { return position{h[0].conversation, h[0].last} })
 	var covers []cover
-	for chunk := range slices.Chunk(ends, l.perQuery(len(ends))) {
+	for chunk := range slices.Chunk(ends, l.perQuery()) {
 		found, err := l.covered(ctx, l.db, chunk...)
 		if err != nil {
 			return nil, err
@@ -121,13 +152,19 @@ func distinct[T any](items []T, positionOf func(T) position) (positions []positi
 	return positions, indexes
 }
 
-func (l *Log) scanOf(f Follower, rows []row) (s scan) {
+func (l *Log) scanOf(f Follower, e excerpt) (s scan) {
+	rows := e.rows
 	s.Cursor = f.Cursor
 	if isAhead(f.Cursor, rows) {
 		s.Err = ErrCursorAhead
 		return s
 	}
-	mayHaveMore := len(rows) >= followRows && rows[len(rows)-followRows].Seq > f.Cursor
+	if unread := e.unreadBodies(); len(unread) > 0 {
+		s.advance(rows[:unread[0]], followRows)
+		s.cut = true
+		return s
+	}
+	mayHaveMore := len(rows) >= e.limit && rows[len(rows)-e.limit].Seq > f.Cursor
 	rest := s.advance(rows, followRows)
 	s.Waiting = s.Cursor < f.Issued && (len(rest) > 0 || !mayHaveMore)
 	if !s.Waiting {
@@ -151,42 +188,4 @@ func (l *Log) scanOf(f Follower, rows []row) (s scan) {
 		last = max(last, r.last)
 	}
 	return s
-}
-
-// rowsOfMany is Log.rows for many cursors.
-func (l *Log) rowsOfMany(ctx context.Context, cursors []position) ([][]row, error) {
-	limit, perQuery := strconv.Itoa(followRows), l.perQuery(len(cursors))
-	if l.cfg.Dialect == PostgreSQL {
-		limit = "(SELECT " + limit + ")" // see hideValues
-	}
-	const from = " AS body FROM $T WHERE conversation = column2 AND "
-	const columns = "SELECT seq, last_seq, created_ms, message_id, "
-	selection := "SELECT column1, found.* FROM (" +
-		"SELECT * FROM (" + columns + noBody + from + purgeMarker + ") marker UNION ALL " +
-		"SELECT * FROM (" + columns + noBody + from + "seq <= column3 ORDER BY seq DESC LIMIT 1) earlier UNION ALL " +
-		"SELECT * FROM (" + columns + "body" + from + "seq > column3 ORDER BY seq LIMIT " + limit + ") later) found"
-	all := make([][]row, len(cursors))
-	for first := 0; first < len(cursors); first += perQuery {
-		query, args := l.forEach(selection, cursors[first:min(first+perQuery, len(cursors))])
-		err := l.query(ctx, l.db, query, args, func(found *sql.Rows) error {
-			var i int
-			var r row
-			var id sql.NullString
-			var created int64
-			if err := found.Scan(&i, &r.Seq, &r.last, &created, &id, &r.Body); err != nil {
-				return err
-			}
-			r.ID, r.Time = id.String, time.UnixMilli(created)
-			all[first+i] = append(all[first+i], r)
-			return nil
-		})
-		if err != nil {
-			return nil, err
-		}
-	}
-	for i, rows := range all {
-		slices.SortFunc(rows, func(a, b row) int { return cmp.Compare(a.Seq, b.Seq) })
-		all[i] = slices.CompactFunc(rows, func(a, b row) bool { return a.Seq == b.Seq }) // forEach may repeat a position
-	}
-	return all, nil
 }

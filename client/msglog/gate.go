@@ -26,7 +26,6 @@ const (
 	fanOutGate                       // the fan-outs of one message ID
 	admissionGate                    // the appends between allocation and the first transaction
 	absentGate                       // the readers that wait for one absent number
-	issuedGate                       // the followers that wait at the end of one conversation
 	voidGate                         // the readers' void attempts in one conversation
 	allVoidsGate                     // the void attempts of all conversations
 	sqliteGate                       // all write transactions on SQLite

@@ -15,13 +15,22 @@ import (
 // ErrRemoved means that a Subscription was removed, or that its Gateway was closed.
 var ErrRemoved = errors.New("the subscription has ended")
 
-// unreadMax is the number of messages that a device may leave untaken before the Gateway stops reading
-// for it. The read that reaches it can add up to followRows more.
-const unreadMax = 100
+const (
+	// unreadMax and unreadBytesMax are what a device may leave untaken before the Gateway stops reading for
+	// it. The read that reaches them can add up to followRows more messages.
+	unreadMax      = 100
+	unreadBytesMax = 1 << 20
+	// Once all devices together have left allUnreadBytesMax, it reads only for those that ask for more.
+	allUnreadBytesMax = 64 << 20
+	// messageOverhead is about the memory of a Message without its ID and body.
+	messageOverhead = 100
+)
 
 // Gateway pushes the messages of many conversations to their online devices. It watches their counters
-// with one watch, and reads all conversations that have changed with one query. While none changes, it
-// makes no query. It waits for slow writers and voids abandoned numbers, and neither delays the
+// with one watch, and reads the conversations that have changed together. While none changes, it makes no
+// query. Devices that catch up have their own queries, and do not delay the others.
+//
+// It waits for slow writers and voids abandoned numbers, and neither delays the
 // conversations that have no absent number. It uses up to three connections of the pool.
 //
 // Use one Gateway per Log and process. It is safe for concurrent use.
@@ -43,12 +52,16 @@ type Gateway struct {
 	mu    sync.Mutex // guards the fields below, and those of every room, batch and Subscription
 	rooms map[string]*room
 	// batches are waiting for their query. fresh is the one that new reports join, or nil.
-	batches                      []*batch
-	fresh                        *batch
-	freshSince                   time.Time
-	freeReadSlots, freeVoidSlots int
-	newestsTurn                  bool
-	complained                   time.Time
+	batches       []*batch
+	fresh         *batch
+	freshSince    time.Time
+	live, backlog readQueue
+	// unreadBytes is the sum of that of the subscriptions.
+	unreadBytes int
+	// voiding is set during a voiding turn.
+	voiding     bool
+	newestsTurn bool
+	complained  time.Time
 }
 
 // room is a conversation that has subscriptions.
@@ -75,6 +88,13 @@ type Subscription struct {
 	err    error
 	// checked is set once a read has shown that the cursor is valid.
 	checked bool
+	// unreadBytes is the size of unread. asking is set from a Next that found nothing until the next message.
+	unreadBytes int
+	asking      bool
+	// live is set once it has caught up. suspect is set if its last read failed although it had only one row.
+	live, suspect bool
+	// queued is set while it is in a readQueue.
+	queued bool
 
 	// batch is the one that the subscription waits in, or nil. since is when it last joined the fresh one.
 	batch *batch
@@ -99,7 +119,7 @@ func (l *Log) NewGateway(ctx context.Context, c *client.Client, onError func(err
 	}
 	g := &Gateway{
 		log: l, onError: onError, started: time.Now(), changed: make(chan struct{}, 1), rooms: map[string]*room{},
-		freeReadSlots: readsMax, freeVoidSlots: 1,
+		live: readQueue{rowsMax: readRowsMax}, backlog: readQueue{rowsMax: readRowsMax},
 	}
 	g.ctx, g.stop = context.WithCancel(context.WithoutCancel(ctx))
 	g.watch = c.NewWatch()
@@ -230,18 +250,34 @@ func (s *Subscription) take() (Page, error) {
 	s.gateway.mu.Lock()
 	defer s.gateway.mu.Unlock()
 	page := s.unread
-	s.unread, s.taken = Page{}, max(s.taken, page.Cursor)
-	if len(page.Messages) >= unreadMax {
+	s.dropUnread()
+	s.taken, s.asking = max(s.taken, page.Cursor), len(page.Messages) == 0
+	if scheduled := s.reading || s.queued || s.batch != nil; !scheduled && s.behind() {
+		// The Gateway had stopped reading for it.
+		s.live = s.live && s.room.issued-s.cursor <= followRows
 		s.gateway.readSoon(s)
 	}
 	return page, s.err
+}
+
+func (s *Subscription) dropUnread() {
+	s.gateway.unreadBytes -= s.unreadBytes
+	s.unread, s.unreadBytes = Page{}, 0
+}
+
+// full reports whether the device has to call Next before the Gateway reads on.
+func (s *Subscription) full() bool {
+	if len(s.unread.Messages) >= unreadMax || s.unreadBytes >= unreadBytesMax {
+		return true
+	}
+	return s.gateway.unreadBytes >= allUnreadBytesMax && !s.asking
 }
 
 // behind reports whether the Gateway has to read for the subscription. A cursor above the reported number
 // is read once, because it is either newer than the report or invalid.
 func (s *Subscription) behind() bool {
 	r := s.room
-	if s.err != nil || r.reported.IsZero() || len(s.unread.Messages) >= unreadMax {
+	if s.err != nil || r.reported.IsZero() || s.full() {
 		return false
 	}
 	return s.cursor < r.issued || (s.cursor > r.issued && !s.checked)
@@ -265,6 +301,12 @@ func (s *Subscription) receive(p scan) {
 		s.firstOverdue = cmp.Or(s.firstOverdue, p.holes[0].overdue)
 		p.holes[0].firstOverdue = s.firstOverdue
 	}
+	for _, m := range p.Messages {
+		size := messageOverhead + len(m.ID) + len(m.Body)
+		s.unreadBytes += size
+		s.gateway.unreadBytes += size
+		s.asking = false
+	}
 	s.cursor, s.checked = p.Cursor, true
 	s.unread = Page{Messages: append(s.unread.Messages, p.Messages...), Cursor: p.Cursor, Purged: s.unread.Purged || p.Purged}
 	if len(s.unread.Messages) > 0 || s.unread.Purged {
@@ -276,7 +318,8 @@ func (s *Subscription) receive(p scan) {
 
 func (s *Subscription) fail(why error) {
 	if s.err == nil {
-		s.err, s.unread, s.batch = why, Page{}, nil
+		s.err, s.batch = why, nil
+		s.dropUnread()
 		notify.Ring(s.ready)
 	}
 }

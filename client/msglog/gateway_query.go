@@ -3,6 +3,7 @@ package msglog
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
@@ -11,23 +12,72 @@ import (
 // queryTimeout frees the slot of a query whose connection hangs.
 const queryTimeout = 30 * time.Second
 
-// query reads or voids for the subscriptions, and schedules their next turns.
-func (g *Gateway) query(subs []*Subscription, voids bool) {
+// runRead passes subscriptions their next messages, and schedules their next turns.
+func (g *Gateway) runRead(q *readQueue, r *read) {
 	ctx, cancel := context.WithTimeout(g.ctx, queryTimeout)
 	defer cancel()
-	look := g.read
-	if voids {
-		look = g.recheck
-	}
-	scans, err := look(ctx, subs)
-	var voided voiding
+	scans, bodyBytes, err := g.log.scanMany(ctx, r.followers, r.rowsOf, r.bytesMax())
 	if err != nil {
-		scans = make([]scan, len(subs))
-		for i := range scans {
-			scans[i].Waiting = true
+		g.complain(fmt.Errorf("msglog: following %d conversations: %w", len(r.subs), err))
+	}
+
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	q.reading = false
+	notify.Ring(g.changed)
+	now := time.Now()
+	if err != nil {
+		g.readFailed(q, r, now)
+		return
+	}
+	q.succeeded(bodyBytes)
+	var unserved, waiting []*Subscription
+	for i, s := range r.subs {
+		found, asked := scans[i], r.followers[i]
+		s.receive(found)
+		s.reading, s.suspect, s.holes = false, false, found.holes
+		s.live = s.live || found.Waiting || s.cursor >= asked.Issued
+		switch {
+		case !s.behind():
+		case found.cut && s.cursor == asked.Cursor:
+			unserved = append(unserved, s)
+		case !found.Waiting, s.hasUsefulNews(now):
+			g.readSoon(s)
+		default:
+			waiting = append(waiting, s)
 		}
-	} else if voids {
+	}
+	q.putBack(unserved)
+	g.postpone(waiting, false, now)
+}
+
+// readFailed splits a read. If it had only one row, its conversation may be the cause, and steps aside.
+func (g *Gateway) readFailed(q *readQueue, r *read, now time.Time) {
+	for _, s := range r.subs {
+		s.reading, s.holes = false, nil
+	}
+	if q.failed(r, now) {
+		q.putBack(r.subs)
+		return
+	}
+	for _, s := range r.subs {
+		s.live = s.live && !s.suspect // One failure may be that of a connection.
+		s.suspect = true
+	}
+	g.postpone(r.subs, false, now)
+}
+
+// runVoidingTurn voids the overdue holes that are still there, and schedules the subscriptions' next turns.
+func (g *Gateway) runVoidingTurn(subs []*Subscription, holes [][]hole) {
+	ctx, cancel := context.WithTimeout(g.ctx, queryTimeout)
+	defer cancel()
+	var voided voiding
+	scans, err := g.log.recheck(ctx, holes)
+	if err == nil {
 		voided, err = g.log.voidOverdue(ctx, scans)
+	} else {
+		// Without holes, they go back to the reads, which can be split.
+		scans = slices.Repeat([]scan{{Progress: Progress{Waiting: true}}}, len(subs))
 	}
 	if err != nil {
 		g.complain(fmt.Errorf("msglog: following %d conversations: %w", len(subs), err))
@@ -35,19 +85,18 @@ func (g *Gateway) query(subs []*Subscription, voids bool) {
 
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	*g.freeSlots(voids)++
+	g.voiding = false
 	notify.Ring(g.changed)
 	now := time.Now()
 	var waiting []*Subscription
 	for i, s := range subs {
 		s.reading, s.holes = false, scans[i].holes
-		overdue := len(s.holes) > 0 && !s.holes[0].overdue.After(now)
 		switch {
 		case !s.behind():
-		case !scans[i].Waiting, voided.changed[s.room.name], s.again && !(s.blocked() && overdue):
+		case !scans[i].Waiting, voided.changed[s.room.name], s.hasUsefulNews(now):
 			g.readSoon(s)
 		default:
-			if voids && overdue && !voided.more {
+			if s.overdue(now) && !voided.more {
 				s.voidAfter = g.sharedTurn(now)
 			}
 			waiting = append(waiting, s)
@@ -56,29 +105,11 @@ func (g *Gateway) query(subs []*Subscription, voids bool) {
 	g.postpone(waiting, voided.more, now)
 }
 
-// read passes the subscriptions their next messages.
-func (g *Gateway) read(ctx context.Context, subs []*Subscription) ([]scan, error) {
-	followers := make([]Follower, len(subs))
-	g.mu.Lock()
-	for i, s := range subs {
-		followers[i] = Follower{s.room.name, s.cursor, s.room.issued, s.room.reported}
-	}
-	g.mu.Unlock()
-	scans, err := g.log.scanMany(ctx, followers)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for i, found := range scans {
-		subs[i].receive(found)
-	}
-	return scans, err
+func (s *Subscription) overdue(now time.Time) bool {
+	return len(s.holes) > 0 && !s.holes[0].overdue.After(now)
 }
 
-func (g *Gateway) recheck(ctx context.Context, subs []*Subscription) ([]scan, error) {
-	holes := make([][]hole, len(subs))
-	g.mu.Lock()
-	for i, s := range subs {
-		holes[i] = s.holes
-	}
-	g.mu.Unlock()
-	return g.log.recheck(ctx, holes)
+// hasUsefulNews reports whether a number was reported during the query, and nothing has to be voided first.
+func (s *Subscription) hasUsefulNews(now time.Time) bool {
+	return s.again && !(s.blocked() && s.overdue(now))
 }

@@ -1,6 +1,7 @@
 package msglog
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -9,9 +10,11 @@ import (
 
 // This file decides when a Gateway queries, and for which subscriptions.
 //
-// A subscription that is behind is in one batch, or is being read. A report or a join puts it into the
-// fresh batch. If a read leaves it waiting for a writer, it goes into a batch with a longer pause each
-// time. Once the pause has reached its maximum, or the absent number is overdue, it goes into a voiding batch.
+// A subscription that is behind is in one batch, in one queue (gateway_queue.go), or is being read. A batch
+// is a pause before the queue. A report puts a live subscription into the fresh batch, and one that is
+// catching up needs no pause. If a read leaves it waiting for a writer, it goes into a batch with a longer
+// pause each time. Once the pause has reached its maximum, or the absent number is overdue, it goes into a
+// voiding batch.
 //
 // A voiding turn reads no message. It checks which numbers are still absent, and voids the overdue ones. One
 // turn a second serves all subscriptions behind hung writers, however many they are. These turns have a query
@@ -20,8 +23,6 @@ import (
 const (
 	// batchRoomsMax limits the conversations of one query, apart from those of unlimited batches.
 	batchRoomsMax = 2000
-	// readsMax is how many queries may be under way, besides the one for voiding batches.
-	readsMax = 2
 	// A number is reported before its message is stored, and storing takes longer for more inboxes. A
 	// batch therefore pauses for at least pauseMin, plus pausePerRoom for each of its conversations.
 	pauseMin     = 2 * time.Millisecond
@@ -36,6 +37,8 @@ type batch struct {
 	rooms   map[*room]struct{}
 	due     time.Time
 	voiding bool
+	// first is set if the batch is or was the fresh one.
+	first bool
 	// unlimited is set if the batch does not count towards batchRoomsMax.
 	unlimited bool
 	// newest is the latest Subscription.since of its members.
@@ -67,17 +70,25 @@ func (b *batch) size() int {
 
 func shortestPause(rooms int) time.Duration { return pauseMin + time.Duration(rooms)*pausePerRoom }
 
-// readSoon puts a subscription into the fresh batch, if it has something to read. The caller holds g.mu.
+// readSoon schedules a subscription, if it has something to read. The caller holds g.mu.
 func (g *Gateway) readSoon(s *Subscription) {
 	switch {
 	case s.reading:
 		s.again = true
-	case !s.behind(), s.batch != nil && s.batch == g.fresh:
+	case !s.behind():
+		s.live = s.live || (!s.room.reported.IsZero() && s.cursor >= s.room.issued)
+	case s.queued, s.batch != nil && (s.batch.first || s.suspect):
+		// It keeps its place.
 	case s.batch != nil && s.batch.voiding && s.blocked():
 		// A newer number is of no use to it, and a busy conversation would never get its turn to void.
+	case !s.live:
+		s.since = time.Now()
+		g.enqueue(s)
+		notify.Ring(g.changed)
 	default:
 		if g.fresh == nil || g.fresh.size() == batchRoomsMax {
 			g.fresh, g.freshSince = g.newBatch(time.Time{}, false), time.Now()
+			g.fresh.first = true
 		}
 		s.since = g.freshSince
 		g.fresh.add(s)
@@ -99,29 +110,55 @@ func (g *Gateway) dispatch() {
 		}
 		g.mu.Lock()
 		now := time.Now()
-		slices.SortStableFunc(g.batches, func(a, b *batch) int { return a.due.Compare(b.due) })
-		for next := g.nextBatch(); ; next = g.nextBatch() {
-			if next == nil {
-				timer.Stop()
-				break
-			}
-			if next.due.After(now) {
-				timer.Reset(next.due.Sub(now))
-				break
-			}
-			if next.voiding {
-				g.favorNewest(now)
-			}
-			g.start(next.voiding, now)
-		}
+		wait := min(g.endPauses(now), g.startRead(&g.live, now), g.startRead(&g.backlog, now))
 		g.mu.Unlock()
+		timer.Stop()
+		if wait != never {
+			timer.Reset(wait)
+		}
 	}
 }
 
-// nextBatch returns the first batch for which a query slot is free, or nil.
+// never is the wait for something that needs no timer.
+const never = time.Duration(math.MaxInt64)
+
+// endPauses handles the batches that are due, and returns the wait for the next one.
+func (g *Gateway) endPauses(now time.Time) time.Duration {
+	slices.SortStableFunc(g.batches, func(a, b *batch) int { return a.due.Compare(b.due) })
+	for next := g.nextBatch(); next != nil; next = g.nextBatch() {
+		switch {
+		case next.due.After(now):
+			return next.due.Sub(now)
+		case next.voiding:
+			g.startVoidingTurn(now)
+		default:
+			for _, s := range g.takeDue(false, now) {
+				g.enqueue(s)
+			}
+		}
+	}
+	return never
+}
+
+// startRead begins a queue's next read if it can, and otherwise returns the wait for that.
+func (g *Gateway) startRead(q *readQueue, now time.Time) time.Duration {
+	if q.reading || len(q.subs) == 0 {
+		return never
+	}
+	if q.pauseEnds.After(now) {
+		return q.pauseEnds.Sub(now)
+	}
+	if r := q.take(); len(r.subs) > 0 {
+		q.reading = true
+		g.running.Go(func() { g.runRead(q, r) })
+	}
+	return never
+}
+
+// nextBatch returns the first batch that does not wait for a voiding turn to end, or nil.
 func (g *Gateway) nextBatch() *batch {
 	for _, b := range g.batches {
-		if *g.freeSlots(b.voiding) > 0 {
+		if !b.voiding || !g.voiding {
 			return b
 		}
 	}
@@ -145,17 +182,24 @@ func (g *Gateway) favorNewest(now time.Time) {
 	}
 }
 
-func (g *Gateway) freeSlots(voiding bool) *int {
-	if voiding {
-		return &g.freeVoidSlots
+func (g *Gateway) startVoidingTurn(now time.Time) {
+	g.favorNewest(now)
+	subs := g.takeDue(true, now)
+	if len(subs) == 0 {
+		return
 	}
-	return &g.freeReadSlots
+	holes := make([][]hole, len(subs))
+	for i, s := range subs {
+		s.reading, s.again = true, false
+		holes[i] = s.holes
+	}
+	g.voiding = true
+	g.running.Go(func() { g.runVoidingTurn(subs, holes) })
 }
 
-// start begins a query for the due batches of one kind. Batches that are not yet due come along, as long
-// as they at most triple its size. The rest of a fan-out thus shares the queries of its next part.
-func (g *Gateway) start(voiding bool, now time.Time) {
-	var subs []*Subscription
+// takeDue removes the due batches of one kind. Batches that are not yet due come along, as long as they
+// at most triple the size. The rest of a fan-out thus shares the queries of its next part.
+func (g *Gateway) takeDue(voiding bool, now time.Time) (subs []*Subscription) {
 	rooms, dueRooms := 0, 0
 	g.batches = slices.DeleteFunc(g.batches, func(b *batch) bool {
 		due, total := !b.due.After(now), rooms+b.size()
@@ -172,16 +216,13 @@ func (g *Gateway) start(voiding bool, now time.Time) {
 		}
 		for _, s := range b.subs {
 			if s.batch == b {
-				s.batch, s.reading, s.again = nil, true, false
+				s.batch = nil
 				subs = append(subs, s)
 			}
 		}
 		return true
 	})
-	if len(subs) > 0 {
-		*g.freeSlots(voiding)--
-		g.running.Go(func() { g.query(subs, voiding) })
-	}
+	return subs
 }
 
 // postpone puts waiting subscriptions into the batches of their next turns. A backlog has more holes than

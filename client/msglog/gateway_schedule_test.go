@@ -8,6 +8,8 @@ import (
 	"unsafe"
 )
 
+func excerptOf(rows ...row) excerpt { return excerpt{limit: followRows, rows: rows} }
+
 func TestVoidingTurnIgnoresEarlierStepsOfTheWallClock(t *testing.T) {
 	for _, step := range []time.Duration{-time.Hour, time.Hour} {
 		now := time.Now()
@@ -20,7 +22,7 @@ func TestVoidingTurnIgnoresEarlierStepsOfTheWallClock(t *testing.T) {
 		}
 		const left = 250 * time.Millisecond
 		log, later := &Log{cfg: Config{Grace: left}}, row{Message{Seq: 2, Time: now.Round(0)}, 2}
-		holes := log.scanOf(Follower{Issued: 2}, []row{later}).holes
+		holes := log.scanOf(Follower{Issued: 2}, excerptOf(later)).holes
 		due, voiding := g.nextTurn(&Subscription{since: now, holes: holes}, pauseMax, now)
 		if wait := due.Sub(now); !voiding || wait < left || wait > left+endCohort {
 			t.Errorf("after a step of %v, a hole that is overdue in %v gets its turn in %v", step, left, wait)
@@ -77,8 +79,8 @@ func TestLaterMessagesDoNotMakeOldHolesNew(t *testing.T) {
 	// stop makes a subscription wait at number 1 since the fan-out hung, and then read the given rows.
 	stop := func(name string, rows ...row) scan {
 		s := &Subscription{}
-		s.receive(log.scanOf(Follower{name, 0, 1, hung}, nil))
-		found := log.scanOf(Follower{name, 0, 3, time.Now()}, rows)
+		s.receive(log.scanOf(Follower{name, 0, 1, hung}, excerptOf()))
+		found := log.scanOf(Follower{name, 0, 3, time.Now()}, excerptOf(rows...))
 		s.receive(found)
 		return found
 	}

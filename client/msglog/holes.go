@@ -3,7 +3,6 @@ package msglog
 import (
 	"cmp"
 	"context"
-	"database/sql"
 	"errors"
 	"math/rand/v2"
 	"slices"
@@ -38,11 +37,6 @@ type hole struct {
 	atEnd bool
 }
 
-// long reports whether the hole needs the placeholders of a long gap.
-func (h hole) long() bool { return h.last-h.seq >= fenceWidth }
-
-func (h hole) rows() int { return int(min(h.last-h.seq, fenceWidth)) + 1 }
-
 // recency orders holes from old to new. A later message moves overdue, but does not make a hole new.
 func (h hole) recency() int64 {
 	if h.firstOverdue.IsZero() {
@@ -74,40 +68,81 @@ type voiding struct {
 // voidOverdue tries to void the overdue holes that a read has found.
 func (l *Log) voidOverdue(ctx context.Context, scans []scan) (voiding, error) {
 	holes := overdueHoles(scans)
+	search := voidSearch{left: holes, pieceSize: len(holes), rowsLeft: voidRowsMax}
 	result := voiding{changed: map[string]bool{}}
-	size, budget, failures, misses := len(holes), voidRowsMax, 0, 0
-	for len(holes) > 0 && budget > 0 && failures < voidFailuresMax {
-		n, rows := 0, 0
-		for n < min(size, len(holes)) && rows < budget {
-			n, rows = n+1, rows+holes[n].rows()
-		}
-		done, err := l.tryVoid(ctx, holes[:n])
+	for search.continues() {
+		piece := search.nextPiece()
+		done, err := l.tryVoid(ctx, piece)
 		if err != nil {
 			return result, err
 		}
-		if done {
-			for _, h := range holes[:n] {
-				result.changed[h.conversation] = true
-			}
-			holes, size, budget, misses = holes[n:], 2*n, budget-rows, 0
+		if !done {
+			search.failed(piece)
 			continue
 		}
-		failures, size = failures+1, 1
-		if n > 1 {
-			continue
-		}
-		locked := holes[0].cohort()
-		holes, misses = holes[1:], misses+1
-		for misses == 2 && len(holes) > 0 && holes[0].cohort() == locked {
-			holes = holes[1:]
-		}
-		if len(holes) > 0 && holes[0].cohort() != locked {
-			misses = 0
+		search.succeeded(piece)
+		for _, h := range piece {
+			result.changed[h.conversation] = true
 		}
 	}
-	result.more = len(holes) > 0 && budget <= 0
+	result.more = len(search.left) > 0 && search.rowsLeft <= 0
 	return result, nil
 }
+
+// voidSearch chooses the holes of each attempt.
+type voidSearch struct {
+	// left holds the holes that are neither voided nor given up, with those of a cohort side by side.
+	left []hole
+	// pieceSize is how many holes the next attempt takes. It doubles after a success, and is 1 after a failure.
+	pieceSize int
+	// rowsLeft and failures count towards voidRowsMax and voidFailuresMax.
+	rowsLeft, failures int
+	// lastWasLocked is set if the hole before left was locked, and is in the same cohort as the next one.
+	lastWasLocked bool
+}
+
+func (s *voidSearch) continues() bool {
+	return len(s.left) > 0 && s.rowsLeft > 0 && s.failures < voidFailuresMax
+}
+
+func (s *voidSearch) nextPiece() []hole {
+	piece := s.left[:min(s.pieceSize, len(s.left))]
+	rows := 0
+	for i, h := range piece {
+		rows += h.rows()
+		if rows >= s.rowsLeft {
+			return piece[:i+1]
+		}
+	}
+	return piece
+}
+
+func (s *voidSearch) succeeded(piece []hole) {
+	for _, h := range piece {
+		s.rowsLeft -= h.rows()
+	}
+	s.left = s.left[len(piece):]
+	s.pieceSize = 2 * len(piece)
+	s.lastWasLocked = false
+}
+
+func (s *voidSearch) failed(piece []hole) {
+	s.failures++
+	s.pieceSize = 1
+	if len(piece) > 1 {
+		return // It is not known which of them is locked.
+	}
+	locked := piece[0].cohort()
+	s.left = s.left[1:]
+	if s.lastWasLocked { // Two in a row suggest that the cohort's writer hangs.
+		for s.nextIsIn(locked) {
+			s.left = s.left[1:]
+		}
+	}
+	s.lastWasLocked = s.nextIsIn(locked)
+}
+
+func (s *voidSearch) nextIsIn(c cohort) bool { return len(s.left) > 0 && s.left[0].cohort() == c }
 
 // overdueHoles returns each overdue hole once, grouped by cohort. Those that hold messages back come first.
 func overdueHoles(scans []scan) []hole {
@@ -150,29 +185,11 @@ func shuffle[T any](items []T) {
 // tryVoid voids all of the holes in one transaction, or none. An error of several holes counts only as a
 // failed attempt, because a conflict looks like any other error. It recurs if it is more than that.
 func (l *Log) tryVoid(ctx context.Context, holes []hole) (done bool, err error) {
-	// All transactions lock their rows in the same order.
-	sorted := slices.SortedFunc(slices.Values(holes), func(a, b hole) int {
-		return cmp.Or(cmp.Compare(a.conversation, b.conversation), cmp.Compare(a.seq, b.seq))
-	})
-	var absent []span
-	var ends []*claim
-	for _, h := range sorted {
-		if h.long() {
-			ends = append(ends, &claim{position: position{h.conversation, h.last}, voidGap: true})
-		} else {
-			absent = append(absent, following(h.conversation, h.seq-1, int64(h.rows()))...)
-		}
+	absent := make([]span, len(holes))
+	for i, h := range holes {
+		absent[i] = h.span
 	}
-	err = l.writeVoids(ctx, func(tx *sql.Tx) error {
-		first := sorted[0]
-		if err := l.failIfLocked(ctx, tx, spansAt([]position{first.position, {first.conversation, first.last}})); err != nil {
-			return err
-		}
-		if err := l.insertVoids(ctx, tx, absent, l.dialect.ignoreConflicts); err != nil || len(ends) == 0 {
-			return err
-		}
-		return l.insert(ctx, tx, ends, nil, nil)
-	})
+	err = l.void(ctx, absent)
 	switch {
 	case err == nil:
 		return true, nil

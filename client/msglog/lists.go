@@ -15,10 +15,13 @@ import (
 // listMax is the longest list in one statement. SQLite allows no more terms in a UNION.
 const listMax = 500
 
-// perQuery returns how many of n positions one query of forEach can take.
-func (l *Log) perQuery(n int) int {
+// arrayMax is the longest list in one statement on PostgreSQL.
+const arrayMax = 50_000
+
+// perQuery returns how many positions one query of forEach can take.
+func (l *Log) perQuery() int {
 	if l.cfg.Dialect == PostgreSQL {
-		return max(n, 1)
+		return arrayMax
 	}
 	return listMax
 }
@@ -54,27 +57,33 @@ func (l *Log) spanTable(spans []span) (from string, args []any) {
 	return "(SELECT * FROM (" + rows + ") padded WHERE column1 >= 0) v", args
 }
 
-var positionColumn = regexp.MustCompile(`column[123]`)
+var positionColumn = regexp.MustCompile(`column[1234]`)
 
-// forEach returns a query that runs a selection for each position, and may repeat the last one. The
-// selection refers to the position by the first three columns of spanTable.
-func (l *Log) forEach(selection string, positions []position) (query string, args []any) {
+// forEach returns a query that runs a selection for each span, which it refers to by the columns of
+// spanTable. The query may repeat the last span, with 0 in column4.
+func (l *Log) forEach(selection string, spans []span) (query string, args []any) {
 	if l.cfg.Dialect == PostgreSQL {
-		from, args := l.spanTable(spansAt(positions))
+		from, args := l.spanTable(spans)
 		return "SELECT selected.* FROM " + from + ", LATERAL (" + selection + ") selected", args
 	}
 	// SQLite has no LATERAL, and MySQL cannot seek to a range whose bound comes from the outer query.
-	columns, length := positionColumn.FindAllString(selection, -1), paddedLength(len(positions))
-	for i := range length {
-		i = min(i, len(positions)-1)
+	columns, length := positionColumn.FindAllString(selection, -1), paddedLength(len(spans))
+	for place := range length {
+		i := min(place, len(spans)-1)
+		s := spans[i]
+		if place > i {
+			s.last = 0
+		}
 		for _, column := range columns {
 			switch column {
 			case "column1":
 				args = append(args, i)
 			case "column2":
-				args = append(args, positions[i].conversation)
+				args = append(args, s.conversation)
+			case "column3":
+				args = append(args, s.seq)
 			default:
-				args = append(args, positions[i].seq)
+				args = append(args, s.last)
 			}
 		}
 	}

@@ -556,6 +556,9 @@ END $$;
 -- Like msglog_follow, for many readers in one query. Returns a page for each, in the order of the arrays.
 -- A page passes at most "most" rows, including voids, so it can be empty without waiting. It is "ahead"
 -- if its cursor is beyond the end of the conversation, which does not fail the others.
+--
+-- A call reads at most 5,000 conversations, and begins no page after 10,000 rows or 8 MiB. The other
+-- conversations get empty pages, which the caller repeats like any that end below the reported number.
 CREATE OR REPLACE FUNCTION msglog_follow_many(rooms text[], afters bigint[], issued bigint[], waited_ms double precision[], most integer DEFAULT 100)
 RETURNS TABLE (room text, next_cursor bigint, waiting boolean, purged boolean, ahead boolean, seq bigint, message_id text, body bytea, created_ms bigint)
 LANGUAGE plpgsql AS $$
@@ -569,6 +572,11 @@ DECLARE
   stuck_cursors bigint[];
   stuck_issued bigint[];
   stuck_waited double precision[];
+  rooms_max CONSTANT integer := 5000;
+  rows_left integer := 10000;
+  bytes_left bigint := 8 * 1024 * 1024;
+  skipped integer := 0; -- the conversations before those that are read
+  answered integer;
 BEGIN
   PERFORM _msglog_check(rooms);
   PERFORM _msglog_require(cardinality(rooms) = ALL (ARRAY[cardinality(afters), cardinality(issued), cardinality(waited_ms)]),
@@ -584,6 +592,14 @@ BEGIN
   -- The loop below indexes the arrays from 1.
   issued := ARRAY(SELECT unnest(issued));
   waited_ms := ARRAY(SELECT unnest(waited_ms));
+  IF cardinality(rooms) > rooms_max THEN
+    RAISE WARNING 'msglog: a call reads at most % of these % conversations: pass fewer', rooms_max, cardinality(rooms);
+    -- The part is random, so that conversations behind a hung writer do not keep the others from their turn.
+    skipped := rooms_max * floor(random() * ceil(cardinality(rooms)::numeric / rooms_max));
+    RETURN QUERY SELECT name, after, false, false, false, NULL::bigint, NULL::text, NULL::bytea, NULL::bigint
+    FROM unnest(rooms, afters) given(name, after) LIMIT skipped;
+  END IF;
+  answered := skipped;
 
   -- One statement has one snapshot, so its messages are exactly those up to the cursors. Nested loops
   -- keep the order of the arrays, and of each conversation's index.
@@ -608,8 +624,13 @@ BEGIN
       WHERE page.reached > cover.start AND conversation = given.name AND seq > cover.start AND seq <= page.reached AND coalesce(message_id, '') <> ''
       ORDER BY seq LIMIT most
     ) m ON true
+    WHERE given.i > skipped AND given.i <= skipped + rooms_max
   LOOP
+    EXIT WHEN place > answered AND (rows_left <= 0 OR bytes_left <= 0);
     RETURN NEXT;
+    answered := place;
+    rows_left := rows_left - 1;
+    bytes_left := bytes_left - coalesce(octet_length(body), 0);
     IF waiting AND may_void AND place > noted THEN
       noted := place;
       stuck_rooms := stuck_rooms || room;
@@ -618,6 +639,8 @@ BEGIN
       stuck_waited := stuck_waited || waited_ms[place];
     END IF;
   END LOOP;
+  RETURN QUERY SELECT name, after, false, false, false, NULL::bigint, NULL::text, NULL::bytea, NULL::bigint
+  FROM unnest(rooms, afters) given(name, after) OFFSET answered;
   IF stuck_rooms IS NOT NULL THEN
     PERFORM _msglog_void_many(stuck_rooms, stuck_cursors, stuck_issued, stuck_waited);
   END IF;

@@ -39,6 +39,14 @@ func (r sqlRoom) followMany() {
 		cursor = issued
 	}
 
+	// Beyond the limits of a call, conversations get empty pages.
+	r.exec("SELECT msglog_append('large', 1, 'm', repeat('x', 5000000)::bytea)")
+	r.followsMany("'{large,large,large}', '{0,0,0}', '{1,1,1}', '{0,0,0}'", "(large,1,.,1) (large,1,.,1) (large,0,.,)")
+	const repeated = `(SELECT count(seq), count(*) - count(seq) FROM msglog_follow_many(array_fill($1::text, $2::int[]),
+		array_fill(0, $2), array_fill(1, $2), array_fill(0, $2)))`
+	r.yields(repeated, "(5000,10000)", "p", "{15000}")
+	r.yields(repeated, "(10002,666)", "b", "{4000}")
+
 	voider, _ := r.begin("SELECT msglog_follow_many('{new}', '{0}', '{1}', '{0}')")
 	_, err := voider.q.Query("SELECT msglog_follow_many('{a,new}', '{0,0}', '{1,1}', '{0,0}')")
 	r.failsWith(err, "has written")

@@ -103,7 +103,7 @@ func (l *Log) read(ctx context.Context, conversation string, cursor, through int
 			overdue, last = append(overdue, following(conversation, last, min(r.Seq-last-1, through-last, fenceWidth))...), r.last
 		}
 		if len(overdue) > 0 {
-			err = l.void(ctx, overdue)
+			err = l.voidWhenUnlocked(ctx, overdue)
 		} else {
 			err = pause(ctx, start)
 		}

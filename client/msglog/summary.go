@@ -44,7 +44,7 @@ func (l *Log) countUnread(ctx context.Context, count string, read map[string]int
 		unread[c], positions = 0, append(positions, position{c, seq})
 	}
 	for chunk := range l.chunks(positions) {
-		query, args := l.forEach(count, chunk)
+		query, args := l.forEach(count, spansAt(chunk))
 		err := l.query(ctx, l.db, query, args, func(rows *sql.Rows) error {
 			var i, n int64
 			err := rows.Scan(&i, &n)
@@ -69,7 +69,7 @@ func (l *Log) Latest(ctx context.Context, conversations []string) (map[string]Me
 		positions[i].conversation = c
 	}
 	for chunk := range l.chunks(positions) {
-		query, args := l.forEach(newest, chunk)
+		query, args := l.forEach(newest, spansAt(chunk))
 		err := l.query(ctx, l.db, query, args, func(rows *sql.Rows) error {
 			var conversation string
 			var m Message

@@ -9,12 +9,16 @@ import (
 	"strings"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/backoff"
 	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
 // failuresMax limits the attempts to run a statement. Retries are needed because the database may
 // abort a statement to resolve a deadlock. Lock timeouts do not count.
 const failuresMax = 8
+
+// retryBackoff separates the attempts of a statement that fails.
+var retryBackoff = backoff.Policy{First: pauseMin, Longest: pauseMax}
 
 // cleanupTimeout limits the work that continues after the caller's context has ended.
 const cleanupTimeout = 2 * time.Second
@@ -106,25 +110,38 @@ func (l *Log) isLocked(err error) bool {
 // retry repeats an attempt until it succeeds, the context ends, or it has failed failuresMax times
 // for reasons other than a lock.
 func (l *Log) retry(ctx context.Context, attempt func() error) error {
-	start, failures := time.Now(), 0
+	tries := attempts{start: time.Now()}
 	for {
 		err := attempt()
 		if err == nil {
 			return nil
 		}
-		if !l.isLocked(err) {
-			failures++
-		}
-		if failures == failuresMax {
-			return err
-		}
-		if err := pause(ctx, start); err != nil {
+		if err := tries.pauseAfter(ctx, err, l.isLocked(err)); err != nil {
 			return err
 		}
 	}
 }
 
-// pause waits longer each time. It grows quickly up to 100 ms, and then slowly, so that a call notices
+// attempts paces a loop that repeats a transaction.
+type attempts struct {
+	start    time.Time
+	failures int
+}
+
+// pauseAfter returns nil when the next attempt is due. One that only waits for another writer is no failure.
+func (a *attempts) pauseAfter(ctx context.Context, err error, waitsForWriter bool) error {
+	if waitsForWriter {
+		return pause(ctx, a.start)
+	}
+	a.failures++
+	if a.failures == failuresMax {
+		return err
+	}
+	notify.Pause(ctx, retryBackoff.Delay(a.failures-1))
+	return ctx.Err()
+}
+
+// pause separates the polls for a writer. It grows quickly up to 100 ms, and then slowly, so that a call notices
 // the end of the grace period soon, but a hung writer costs it only a query per second.
 func pause(ctx context.Context, start time.Time) error {
 	waited := time.Since(start)

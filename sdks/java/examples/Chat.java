@@ -27,6 +27,7 @@ import java.util.Scanner;
  */
 public class Chat {
     private static final int TICK_MILLIS = 50;
+    private static final int ROOMS_PER_QUERY = 2000; // msglog_follow_many reads at most 5,000
 
     /** Stores a message in each room or inbox. After an exception, call it again with the same ID. */
     static List<Long> send(Connection db, Space space, List<String> rooms, String id, String text) throws Exception {
@@ -85,8 +86,8 @@ public class Chat {
             }
             long now = tick;
             List<Report> due = behind.values().stream().filter(report -> now % report.pause() == 0).toList();
-            if (!due.isEmpty()) {
-                push(db, due, cursors, behind);
+            for (int first = 0; first < due.size(); first += ROOMS_PER_QUERY) {
+                push(db, due.subList(first, Math.min(first + ROOMS_PER_QUERY, due.size())), cursors, behind);
             }
             Thread.sleep(TICK_MILLIS);
         }

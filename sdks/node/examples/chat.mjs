@@ -8,6 +8,7 @@ import pg from "pg";
 import { Client, SeqsvrError } from "seqsvr";
 
 const tickMs = 50;
+const roomsPerQuery = 2000; // msglog_follow_many reads at most 5,000
 const [command, spaceName = "", ...rooms] = process.argv.slice(2);
 if (rooms.length === 0 || (command !== "send" && command !== "follow")) {
   console.error("usage: chat.mjs send|follow SPACE ROOM...");
@@ -65,23 +66,27 @@ async function follow() {
     for (let tick = 0; behind.size > 0; tick++) {
       await sleep(tickMs);
       const due = [...behind.values()].filter((report) => tick % report.pause === 0);
-      if (due.length === 0) continue;
-      const { rows } = await db.query("SELECT * FROM msglog_follow_many($1, $2, $3, $4)", [
-        due.map((report) => report.room),
-        due.map((report) => cursors.get(report.room)),
-        due.map((report) => report.number),
-        due.map((report) => performance.now() - report.time),
-      ]);
-      for (const { room, next_cursor, waiting, seq, body } of rows) {
-        // A real gateway queues it for the device, and drops a device that is too slow.
-        if (seq !== null) console.log(room, seq, body?.toString() ?? "");
-        cursors.set(room, BigInt(next_cursor));
-        const report = behind.get(room);
-        if (!report || BigInt(next_cursor) >= report.number) behind.delete(room);
-        else report.pause = waiting && seq === null ? Math.min(2 * report.pause, 16) : 1;
-      }
+      while (due.length > 0) await read(due.splice(0, roomsPerQuery));
     }
     running = false;
+  }
+
+  /** @param {{room: string, number: bigint, time: number}[]} due */
+  async function read(due) {
+    const { rows } = await db.query("SELECT * FROM msglog_follow_many($1, $2, $3, $4)", [
+      due.map((report) => report.room),
+      due.map((report) => cursors.get(report.room)),
+      due.map((report) => report.number),
+      due.map((report) => performance.now() - report.time),
+    ]);
+    for (const { room, next_cursor, waiting, seq, body } of rows) {
+      // A real gateway queues it for the device, and drops a device that is too slow.
+      if (seq !== null) console.log(room, seq, body?.toString() ?? "");
+      cursors.set(room, BigInt(next_cursor));
+      const report = behind.get(room);
+      if (!report || BigInt(next_cursor) >= report.number) behind.delete(room);
+      else report.pause = waiting && seq === null ? Math.min(2 * report.pause, 16) : 1;
+    }
   }
 
   for await (const { key, current, error } of space.watch(rooms)) {

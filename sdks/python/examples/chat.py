@@ -15,6 +15,7 @@ import psycopg
 import seqsvr
 
 TICK = 0.05
+ROOMS_PER_QUERY = 2000  # msglog_follow_many reads at most 5,000
 
 
 def send(db: psycopg.Connection, space: seqsvr.Space, rooms: list[str], message_id: str, text: str) -> list[int]:
@@ -76,19 +77,21 @@ async def follow(db: psycopg.AsyncConnection, space: seqsvr.AsyncSpace, rooms: l
                 news.clear()
                 await news.wait()
             await asyncio.sleep(TICK)
-            due = {room: report for room, report in behind.items() if tick % report.pause == 0}
-            if not due:
-                continue
-            waited = [(time.monotonic() - report.time) * 1000 for report in due.values()]
-            values = (list(due), [cursors[room] for room in due], [report.number for report in due.values()], waited)
-            query = "SELECT room, next_cursor, waiting, seq, body FROM msglog_follow_many(%s, %s::bigint[], %s::bigint[], %s)"
-            for room, cursor, waiting, seq, body in await (await db.execute(query, values)).fetchall():
-                if seq is not None:  # A real gateway queues it for the device, and drops a device that is too slow.
-                    print(room, seq, (body or b"").decode(errors="replace"), flush=True)
-                due[room].pause = min(2 * due[room].pause, 16) if waiting and seq is None else 1
-                cursors[room] = cursor
-                if room in behind and cursor >= behind[room].number:
-                    del behind[room]
+            due = [(room, report) for room, report in behind.items() if tick % report.pause == 0]
+            for first in range(0, len(due), ROOMS_PER_QUERY):
+                await read(dict(due[first : first + ROOMS_PER_QUERY]))
+
+    async def read(due: dict[str, Report]) -> None:
+        waited = [(time.monotonic() - report.time) * 1000 for report in due.values()]
+        values = (list(due), [cursors[room] for room in due], [report.number for report in due.values()], waited)
+        query = "SELECT room, next_cursor, waiting, seq, body FROM msglog_follow_many(%s, %s::bigint[], %s::bigint[], %s)"
+        for room, cursor, waiting, seq, body in await (await db.execute(query, values)).fetchall():
+            if seq is not None:  # A real gateway queues it for the device, and drops a device that is too slow.
+                print(room, seq, (body or b"").decode(errors="replace"), flush=True)
+            due[room].pause = min(2 * due[room].pause, 16) if waiting and seq is None else 1
+            cursors[room] = cursor
+            if room in behind and cursor >= behind[room].number:
+                del behind[room]
 
     await asyncio.gather(listen(), push())
 

@@ -1,6 +1,7 @@
 package logtest
 
 import (
+	"bytes"
 	"context"
 	"database/sql"
 	"errors"
@@ -231,7 +232,46 @@ func (d Database) slowDevice(t *testing.T) {
 	g.expect(slow, strings.Join(want[len(page.Messages):], " "))
 }
 
-// groupSize is the most conversations that one query reads.
+func (d Database) largeMessages(t *testing.T) {
+	const rooms, readBytesMax = 3, 4 << 20
+	g := d.startGateway(t, time.Hour)
+	sizes := []int{5, 900_000, 0, 2000, 900_000}
+	bodyOf := func(room, n int) []byte {
+		if room == 2 && n == 4 {
+			return make([]byte, readBytesMax+1)
+		}
+		return bytes.Repeat([]byte{byte(200 + 10*room + n)}, sizes[n])
+	}
+	var followers []msglog.Follower
+	for room := range rooms {
+		for n := range sizes {
+			_, err := g.writer.Append(g.ctx, g.room(room), fmt.Sprint(n), bodyOf(room, n))
+			must(t, err)
+		}
+		followers = append(followers, msglog.Follower{Conversation: g.room(room), Issued: 5, Reported: time.Now()})
+	}
+	all, err := g.writer.FollowMany(g.ctx, followers)
+	must(t, err)
+	for room, want := range []int64{5, 5, 1} {
+		if p := all[room]; p.Cursor != want || p.Waiting {
+			t.Errorf("one read took room %d to %d, want %d; waiting: %t", room, p.Cursor, want, p.Waiting)
+		}
+	}
+	for room, s := range g.join(rooms) {
+		for n := 0; n < len(sizes); {
+			page, err := s.Next(g.ctx)
+			must(t, err)
+			for _, m := range page.Messages {
+				if m.ID != fmt.Sprint(n) || !bytes.Equal(m.Body, bodyOf(room, n)) {
+					t.Fatalf("room %d: got %q with %d bytes as message %d", room, m.ID, len(m.Body), n)
+				}
+				n++
+			}
+		}
+	}
+}
+
+// groupSize is the size of a large group.
 func (d Database) groupSize() int {
 	if d.Dialect == msglog.PostgreSQL {
 		return 2000

@@ -61,6 +61,7 @@ func Run(t *testing.T, d Database) {
 	t.Run("a gateway outlasts database failures", d.gatewayOutlastsFailures)
 	t.Run("a gateway delivers once as devices come and go", d.gatewayUnderChurn)
 	t.Run("a gateway holds little for a slow device", d.slowDevice)
+	t.Run("large messages arrive in bounded reads", d.largeMessages)
 	t.Run("a gateway pushes to a group with few queries", d.pushTakesFewQueries)
 	t.Run("a gateway waits cheaply for a hung fan-out", d.hungFanOut)
 	t.Run("a huge fan-out hangs within the grace period", func(t *testing.T) { d.hugeHungFanOut(t, time.Hour) })

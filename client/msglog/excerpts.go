@@ -1,0 +1,186 @@
+package msglog
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// This file reads the next rows of many conversations, within limits on rows and bytes.
+//
+// The size of a message is not known before it is read. The first query therefore returns only the bodies
+// that are so small that all of them together fit, and the sizes of the others. A second query fetches as
+// many of those as the limit allows, and at least one.
+
+const (
+	// readRowsMax and readBytesMax limit the rows after the cursors, and their bodies.
+	readRowsMax  = 4096
+	readBytesMax = 4 << 20
+	// mysqlExcerptsMax limits a statement on MySQL, which opens the table three times for each conversation.
+	mysqlExcerptsMax = 256
+)
+
+// excerpt is what Log.rows returns for one cursor.
+type excerpt struct {
+	cursor position
+	// limit is the most rows after the cursor, and at least 1.
+	limit int
+	rows  []row
+	// withheld has the sizes of the bodies that have not been read, by their numbers.
+	withheld map[int64]int
+}
+
+// unreadBodies returns the indexes of the rows that lack their body, as far as no absent number holds them back.
+func (e *excerpt) unreadBodies() (indexes []int) {
+	reached := e.cursor.seq
+	for i, r := range e.rows {
+		if r.Seq-1 > reached {
+			break
+		}
+		if r.last > reached && e.withheld[r.Seq] > 0 {
+			indexes = append(indexes, i)
+		}
+		reached = max(reached, r.last)
+	}
+	return indexes
+}
+
+// readExcerpts fills in the rows, and returns the mean size of their bodies. The first excerpts get the bytes.
+func (l *Log) readExcerpts(ctx context.Context, excerpts []excerpt, bytesMax int) (bodyBytes int, err error) {
+	rows := 0
+	for _, e := range excerpts {
+		rows += e.limit
+	}
+	perQuery := l.perQuery()
+	if l.cfg.Dialect == MySQL {
+		perQuery = mysqlExcerptsMax
+	}
+	for chunk := range slices.Chunk(excerpts, perQuery) {
+		if err := l.readRows(ctx, chunk, smallBodyLimit(bytesMax/rows)); err != nil {
+			return 0, err
+		}
+	}
+	read, withheld := 0, 0
+	for _, e := range excerpts {
+		for _, r := range e.rows {
+			read += len(r.Body)
+			withheld += e.withheld[r.Seq]
+		}
+	}
+	return (read + withheld) / rows, l.readBodies(ctx, chooseBodies(excerpts, bytesMax-read))
+}
+
+// smallBodyLimit rounds a row's share of the bytes down to one of two sizes, because it is part of a
+// statement's text; see lists.go. No read gives a row less than the smaller one.
+func smallBodyLimit(share int) int {
+	const generous = 32 << 10
+	if share >= generous {
+		return generous
+	}
+	return readBytesMax / readRowsMax
+}
+
+// excerptSelection returns the argument of forEach for a cursor in column3 and a limit in column4.
+func (l *Log) excerptSelection(bodyMax int) string {
+	const columns = "SELECT column1 AS place, seq, last_seq, created_ms, message_id, "
+	const from = " AS body FROM $T WHERE conversation = column2 AND "
+	smallBody := "CASE WHEN LENGTH(body) <= " + strconv.Itoa(bodyMax) + " THEN body END"
+	parts := []string{
+		columns + "0 AS bytes, " + noBody + from + purgeMarker,
+		columns + "0 AS bytes, " + noBody + from + "seq <= column3 ORDER BY seq DESC LIMIT 1",
+		// PostgreSQL must not see the limit; see hideValues.
+		columns + "COALESCE(LENGTH(body), 0) AS bytes, " + smallBody + from + "seq > column3 ORDER BY seq LIMIT ",
+	}
+	if l.cfg.Dialect == MySQL { // Each derived table would become a temporary one.
+		return "(" + strings.Join(parts, ") UNION ALL (") + "column4)"
+	}
+	return "SELECT found.* FROM (SELECT * FROM (" + parts[0] + ") marker UNION ALL SELECT * FROM (" + parts[1] +
+		") earlier UNION ALL SELECT * FROM (" + parts[2] + "(SELECT column4)) later) found"
+}
+
+func (l *Log) readRows(ctx context.Context, excerpts []excerpt, bodyMax int) error {
+	wanted := make([]span, len(excerpts))
+	for i, e := range excerpts {
+		wanted[i] = span{e.cursor, int64(e.limit)}
+	}
+	query, args := l.forEach(l.excerptSelection(bodyMax), wanted)
+	err := l.query(ctx, l.db, query, args, func(found *sql.Rows) error {
+		var i, size int
+		var r row
+		var id sql.NullString
+		var created int64
+		if err := found.Scan(&i, &r.Seq, &r.last, &created, &id, &size, &r.Body); err != nil {
+			return err
+		}
+		r.ID, r.Time = id.String, time.UnixMilli(created)
+		e := &excerpts[i]
+		e.rows = append(e.rows, r)
+		if size > bodyMax {
+			if e.withheld == nil {
+				e.withheld = map[int64]int{}
+			}
+			e.withheld[r.Seq] = size
+		}
+		return nil
+	})
+	for i := range excerpts {
+		e := &excerpts[i]
+		slices.SortFunc(e.rows, func(a, b row) int { return cmp.Compare(a.Seq, b.Seq) })
+		e.rows = slices.CompactFunc(e.rows, func(a, b row) bool { return a.Seq == b.Seq }) // see forEach
+	}
+	return err
+}
+
+// withheldBody is a row that lacks its body.
+type withheldBody struct {
+	of  *excerpt
+	row *row
+}
+
+func chooseBodies(excerpts []excerpt, bytesLeft int) (chosen []withheldBody) {
+	for i := range excerpts {
+		e := &excerpts[i]
+		for _, at := range e.unreadBodies() {
+			bytesLeft -= e.withheld[e.rows[at].Seq]
+			if bytesLeft < 0 && len(chosen) > 0 {
+				return chosen
+			}
+			chosen = append(chosen, withheldBody{e, &e.rows[at]})
+		}
+	}
+	return chosen
+}
+
+// readBodies leaves a body withheld if its message has been purged meanwhile. The next read reports the purge.
+func (l *Log) readBodies(ctx context.Context, bodies []withheldBody) error {
+	selection := "SELECT column1, body FROM $T WHERE conversation = column2 AND seq BETWEEN column3 AND column4 " +
+		"AND COALESCE(message_id, '') <> ''"
+	if l.cfg.Dialect == PostgreSQL {
+		selection += " ORDER BY seq LIMIT 1" // see purgeMarker
+	}
+	for chunk := range slices.Chunk(bodies, l.perQuery()) {
+		positions := make([]position, len(chunk))
+		for i, b := range chunk {
+			positions[i] = position{b.of.cursor.conversation, b.row.Seq}
+		}
+		query, args := l.forEach(selection, spansAt(positions))
+		err := l.query(ctx, l.db, query, args, func(found *sql.Rows) error {
+			var i int
+			var body []byte
+			if err := found.Scan(&i, &body); err != nil {
+				return err
+			}
+			chunk[i].row.Body = body
+			delete(chunk[i].of.withheld, chunk[i].row.Seq)
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
