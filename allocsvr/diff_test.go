@@ -18,6 +18,8 @@ import (
 type storeReads struct {
 	requests, keys, gapsRequests atomic.Int64
 	old, callersWaiting          atomic.Bool
+	// beforeReply runs once, when the stores have answered a read.
+	beforeReply atomic.Pointer[func()]
 }
 
 type countedConn struct {
@@ -38,6 +40,9 @@ func (c countedConn) Read(ctx context.Context, q *seqpb.ReadRequest) (*seqpb.Rea
 	c.keys.Add(int64(len(q.Keys)))
 	q.WithGaps = q.WithGaps && !c.old.Load()
 	rep, err := c.StoreConn.Read(ctx, q)
+	if f := c.beforeReply.Swap(nil); f != nil {
+		(*f)()
+	}
 	if err == nil {
 		rep.CallersWaiting = c.callersWaiting.Load()
 	}
@@ -93,6 +98,18 @@ func TestDiffReadsEachKeyFromTheStoresAtMostOnce(t *testing.T) {
 		if _, err := a.Current(r.t.Context(), &seqpb.CurrentRequest{Uids: []uint64{1, 2}, Last: []uint64{0}}); failureOf(err).Code != seqpb.Code_CODE_INVALID_ARGUMENT {
 			r.t.Errorf("one position for two keys: %v", err)
 		}
+	})
+}
+
+func TestDiffCountsAGapThatAKeyPassedDuringItsRead(t *testing.T) {
+	inRig(t, auto, func(r *rig) {
+		reads := &storeReads{}
+		a := bootWithGaps(r, reads)
+		reads.beforeReply.Store(new(func() {
+			a.advance(r.t, Advance{Key: uid(3), To: 70})
+			a.take(r.t, uid(3), 1)
+		}))
+		a.wantDiff(r.t, []uint64{3}, []uint64{0}, "[71] [70]")
 	})
 }
 

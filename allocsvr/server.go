@@ -53,6 +53,7 @@ type Server struct {
 	settled         *notify.Signal // signals that queued operations have completed
 	seq             *dispatch.Seq
 	watchLimits     *keywatch.Limits
+	watchHandover   *keywatch.Handover
 	issueCounters   issue.Counters    // cumulative across sessions
 	sectionCounters sections.Counters // cumulative across sessions
 	load            loadTracker
@@ -123,6 +124,7 @@ func Start(cfg Config) (_ *Server, err error) {
 	}
 	s.hub, s.pushes = router.NewHub(table), newPushPacer()
 	s.guard = cachedUsers(&cfg, log)
+	s.watchHandover = keywatch.NewHandover()
 	s.watchLimits = keywatch.NewLimits(cfg.MaxWatchedKeys, cfg.MaxBatchKeys)
 	s.seq = dispatch.New(s.PipelineConfig()).Seq(dispatch.Frames)
 	if cfg.Resumption == nil {
@@ -197,6 +199,8 @@ func (s *Server) ClusterVersion() uint32 { return s.session.ClusterVersion() }
 // ends, Stop shuts down anyway and returns an error. It then keeps the arena so that the next
 // process can resume from it.
 func (s *Server) Stop(ctx context.Context) error {
+	began := time.Now()
+	s.handOverWatches(ctx)
 	s.leaving.Store(true)
 	sv := s.serving.Load()
 	if sv == nil {
@@ -204,7 +208,7 @@ func (s *Server) Stop(ctx context.Context) error {
 		return s.shutdown(false)
 	}
 	// A supervisor may kill the process soon after StopTimeout, so aim to finish before then.
-	planned := s.cfg.StopTimeout
+	planned := s.cfg.StopTimeout - time.Since(began)
 	if by, ok := ctx.Deadline(); ok {
 		planned = min(planned, time.Until(by))
 	}

@@ -73,7 +73,8 @@ func (s *Server) PipelineConfig() dispatch.Config {
 	return dispatch.Config{
 		Local: backend{s}, Routes: routeSource{s}, Guard: s.Guard(), WatchLimits: s.watchLimits,
 		MaxKeys: s.cfg.MaxBatchKeys, MaxCount: s.cfg.MaxN, MaxWait: s.cfg.MaxWait,
-		ReachLeader: func(ctx context.Context) error { return s.session.ReachLeader(ctx) },
+		WatchHandover: s.watchHandover,
+		ReachLeader:   func(ctx context.Context) error { return s.session.ReachLeader(ctx) },
 	}
 }
 

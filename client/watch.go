@@ -66,7 +66,11 @@ type watchedKey struct {
 	index  uint32
 	// retry is the last failure, and is nil once a value has arrived after it.
 	retry *watchRetry
+	// prevInSlot and nextInSlot belong to watchHub.byID.
+	prevInSlot, nextInSlot *watchedKey
 
+	// covered is set if the position of the key's stream holds for it.
+	covered       bool
 	seen, removed bool
 	// unwatched is set from a failure that outlasts the budget until the next value.
 	unwatched bool
@@ -200,6 +204,7 @@ func (w *KeyWatch) collect() (n KeyNews) {
 		case k.failureDue && k.retry.permanent:
 			n.Refused = append(n.Refused, k.retry.failureOf(k))
 			delete(w.keys, k.key)
+			w.hub.remove(k)
 		case k.failureDue:
 			n.Unwatched = append(n.Unwatched, k.retry.failureOf(k))
 		}

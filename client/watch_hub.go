@@ -4,7 +4,7 @@ package client
 //
 //	watchHub.unplaced   until its route has been looked up
 //	watchTarget.queue   until a stream to that node takes it
-//	keyStream.keys      while the node watches it
+//	keyStream.keys      while the node watches it, or until a move resends it (watch_move.go)
 //	watchRetry.keys     after a failure, until the back-off is over
 //
 // A node says when one of its keys has moved, so a new route table costs nothing for the keys in streams.
@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/router"
 )
@@ -32,13 +33,16 @@ type watchHub struct {
 	streams sync.WaitGroup
 
 	mu       sync.Mutex
-	unplaced []*watchedKey
+	byID     keysByID
+	unplaced keyQueues
 	targets  map[targetID]*watchTarget
 	retries  []*watchRetry
+	// moves holds those that wait for a back-off.
+	moves []*watchMove
 }
 
 func newWatchHub(c *Client) *watchHub {
-	return &watchHub{c: c, wake: make(chan struct{}, 1), targets: map[targetID]*watchTarget{}}
+	return &watchHub{c: c, wake: make(chan struct{}, 1), byID: keysByID{}, targets: map[targetID]*watchTarget{}}
 }
 
 // inSteps calls f for each item under the hub's lock, which it releases now and then.
@@ -59,13 +63,20 @@ func withoutRemoved(keys []*watchedKey) []*watchedKey {
 // place takes a new key. The caller must hold h.mu, and must have entered the client.
 func (h *watchHub) place(k *watchedKey) {
 	h.start.Do(func() { h.c.background.Go(h.run) })
-	h.unplaced = append(h.unplaced, k)
+	h.byID.add(k)
+	h.reroute(k)
+}
+
+// reroute takes a key that is in no stream or queue. The caller must hold h.mu.
+func (h *watchHub) reroute(k *watchedKey) {
+	h.unplaced.add(k)
 	notify.Ring(h.wake)
 }
 
 // remove ends a key's watch. The caller must hold h.mu.
 func (h *watchHub) remove(k *watchedKey) {
 	k.removed = true
+	h.byID.remove(k)
 	if s := k.stream; s != nil {
 		s.detach(k)
 		s.removals = append(s.removals, k.index)
@@ -104,17 +115,19 @@ func (h *watchHub) step(before, t *router.Table) (next time.Time) {
 	h.retries = slices.DeleteFunc(h.retries, func(r *watchRetry) bool {
 		due := !r.due.After(now) || (rerouted && waitsForRoutes(r.code))
 		if due {
-			h.unplaced, r.keys = append(h.unplaced, r.keys...), nil
+			h.unplaced.add(r.keys...)
+			r.keys = nil
 		}
 		return due
 	})
+	next = h.startMoves(t, now)
 	h.route(t)
 	for id, target := range h.targets {
 		if rerouted && lists(before, id.addr) && !lists(t, id.addr) {
 			target.abandon() // The node may be too dead to say so.
 		}
 		next = earlier(next, target.send(now))
-		if len(target.streams)+len(target.queue) == 0 {
+		if len(target.streams)+target.queue.len() == 0 {
 			delete(h.targets, id)
 		}
 	}
@@ -134,40 +147,40 @@ func earlier(a, b time.Time) time.Time {
 
 // route moves some of the unplaced keys to the queues of their nodes.
 func (h *watchHub) route(t *router.Table) {
-	keys := h.unplaced[:min(len(h.unplaced), stepKeys)]
-	h.unplaced = h.unplaced[len(keys):]
-	if len(h.unplaced) > 0 {
+	keys := slices.Concat(h.unplaced.joins.cut(stepKeys), h.unplaced.resent.cut(stepKeys))
+	if h.unplaced.len() > 0 {
 		notify.Ring(h.wake)
-	} else {
-		h.unplaced = nil
 	}
 	failures := h.newFailures(nil)
 	for _, k := range keys {
 		if k.removed {
 			continue
 		}
-		addr, err := h.addressOf(t, k)
+		addr, err := h.addressOf(t, k.id, k.retry)
 		if err != nil {
 			failures.add(k, &reply{code: seqpb.Code_CODE_NOT_READY, cause: err})
 			continue
 		}
-		id := targetID{addr, k.space.Name, k.watch.user}
-		if h.targets[id] == nil {
-			h.targets[id] = &watchTarget{targetID: id, hub: h}
-		}
-		h.targets[id].queue = append(h.targets[id].queue, k)
+		h.target(targetID{addr, k.space.Name, k.watch.user}).queue.add(k)
 	}
 	failures.schedule()
 }
 
-// addressOf returns the node that is to watch a key.
-func (h *watchHub) addressOf(t *router.Table, k *watchedKey) (string, error) {
-	route, exact, err := h.c.routes.lookup(t, k.id, false)
+func (h *watchHub) target(id targetID) *watchTarget {
+	if h.targets[id] == nil {
+		h.targets[id] = &watchTarget{targetID: id, hub: h}
+	}
+	return h.targets[id]
+}
+
+// addressOf returns the node that is to watch a key after its last failure, which may be nil.
+func (h *watchHub) addressOf(t *router.Table, id terms.Key, r *watchRetry) (string, error) {
+	route, exact, err := h.c.routes.lookup(t, id, false)
 	if err != nil {
 		return "", err
 	}
 	addr := route.Owner.Addr
-	if r := k.retry; r != nil && exact && r.code == seqpb.Code_CODE_BUSY && r.node != nil {
+	if r != nil && exact && r.code == seqpb.Code_CODE_BUSY && r.node != nil {
 		addr = nodeAfter(t.Set(route.Set), r.node.addr) // Any node serves the key, and another may have room.
 	} else if r != nil {
 		addr = r.route(&route)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -75,7 +76,8 @@ func (f *watchFailures) add(k *watchedKey, why *reply) {
 		if f.retries == nil {
 			f.retries = map[failureID]*watchRetry{}
 		}
-		r = f.newRetry(k, why)
+		r = f.newRetry(k.retry, k.id, why)
+		f.hub.retries = append(f.hub.retries, r)
 		f.retries[id] = r
 	}
 	k.retry = r
@@ -89,19 +91,19 @@ func (f *watchFailures) add(k *watchedKey, why *reply) {
 }
 
 // newRetry decides what follows a failure. The key stands for all that share the retry.
-func (f *watchFailures) newRetry(k *watchedKey, why *reply) *watchRetry {
+func (f *watchFailures) newRetry(before *watchRetry, id terms.Key, why *reply) *watchRetry {
 	c, now := f.hub.c, time.Now()
 	r := &watchRetry{lost: now}
-	if k.retry != nil {
-		r.attempt, r.lost = k.retry.attempt, k.retry.lost
+	if before != nil {
+		r.attempt, r.lost = before.attempt, before.lost
 	}
 	r.node, r.code, r.cause = f.node, why.code, why.cause
-	route, exact, _ := c.routes.lookup(c.routes.hub.Load(), k.id, false)
+	route, exact, _ := c.routes.lookup(c.routes.hub.Load(), id, false)
 	r.exact = exact
 	r.route(&route)
 	next, refresh := stepWait, true
 	if f.node != nil {
-		elsewhere := c.routes.recordFailure(&r.attempt, k.id, false, why)
+		elsewhere := c.routes.recordFailure(&r.attempt, id, false, why)
 		next, refresh = decide(outcome{code: why.code, idempotent: true, elsewhere: elsewhere, redirects: r.redirects})
 	}
 	if refresh {
@@ -123,7 +125,6 @@ func (f *watchFailures) newRetry(k *watchedKey, why *reply) *watchRetry {
 		}
 		r.due, r.waits, r.redirects = now.Add(wait), r.waits+1, 0
 	}
-	f.hub.retries = append(f.hub.retries, r)
 	return r
 }
 

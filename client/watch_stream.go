@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/changefeed"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -16,11 +17,15 @@ import (
 )
 
 // silentMax is how long the client waits for a message before it closes a stream. A healthy node
-// sends a message every second.
-const silentMax = 3 * time.Second
+// sends a message every second, and twice as often once it has sent a position.
+const (
+	silentMax             = 3 * time.Second
+	silentMaxWithPosition = silentMax / 2
+)
 
 var (
 	errSilent      = errors.New("the node's stream has been silent for too long")
+	errNodeLeaving = errors.New("the node is about to stop")
 	errLeftCluster = errors.New("the node has left the cluster")
 )
 
@@ -46,20 +51,35 @@ type keyStream struct {
 	// editable is set once the node has agreed to edits, which then go to editor.
 	editable bool
 	editor   watchEditor
-	closed   bool
+	// pauseEnds is the earliest time for an edit that is not full. joinsTurn is set if the last edit had joins.
+	pauseEnds time.Time
+	joinsTurn bool
+	// position is where another node can resume the stream, or nil. move has the keys that it is still to get.
+	position *seqpb.WatchPosition
+	move     *watchMove
+	// retired is set once the stream has been closed or is moving. Its end then fails no key.
+	retired bool
 }
 
 func (k *watchedKey) refusedAsBusy() bool {
 	return k.retry != nil && k.retry.code == seqpb.Code_CODE_BUSY
 }
 
-// open starts a stream for keys that have none.
-func (t *watchTarget) open(keys []*watchedKey) {
+// open starts a stream for keys that have none. If they are the first of a move, it resumes that.
+func (t *watchTarget) open(keys []*watchedKey, move *watchMove) {
 	h := t.hub
 	s := &keyStream{target: t, node: h.c.pool.get(t.addr), keys: make(map[uint32]*watchedKey, len(keys))}
 	s.ctx, s.stop = context.WithCancelCause(h.c.base)
-	req := s.attach(keys)
-	req.Space, req.User, req.Editable = t.space, t.user, true
+	var req *seqpb.WatchKeysRequest
+	if move == nil {
+		req = s.attach(keys)
+	} else {
+		s.move, s.position = move, move.position
+		req = s.attachResumed(keys)
+		req.Resume = move.position
+	}
+	req.Space, req.User = t.space, t.user
+	req.Editable, req.Resumable = true, true
 	req.MapVersion = h.c.routes.hub.Load().Map.Version
 	t.streams = append(t.streams, s)
 	h.streams.Go(func() { s.ended(s.run(req)) })
@@ -69,7 +89,7 @@ func (t *watchTarget) open(keys []*watchedKey) {
 func (s *keyStream) attach(keys []*watchedKey) *seqpb.WatchKeysRequest {
 	req := &seqpb.WatchKeysRequest{}
 	for _, k := range keys {
-		k.stream, k.index = s, uint32(s.added)
+		k.stream, k.index, k.covered = s, uint32(s.added), false
 		s.keys[k.index] = k
 		s.added++
 		k.key.appendTo(k.id, k.space, &req.Uids, &req.Names)
@@ -78,9 +98,8 @@ func (s *keyStream) attach(keys []*watchedKey) *seqpb.WatchKeysRequest {
 	return req
 }
 
-// edit adds keys, and tells the node of those that were removed.
-func (s *keyStream) edit(keys []*watchedKey) {
-	req := s.attach(keys)
+// edit sends a request of attach, and tells the node of the keys that were removed.
+func (s *keyStream) edit(req *seqpb.WatchKeysRequest) {
 	n := min(len(s.removals), removalsMax)
 	req.Remove, s.removals = s.removals[:n:n], s.removals[n:]
 	editor := s.editor
@@ -112,7 +131,7 @@ func (s *keyStream) detachAll() []*watchedKey {
 
 // close ends a stream that has no keys.
 func (s *keyStream) close() {
-	s.closed = true
+	s.retired = true
 	s.stop(nil)
 }
 
@@ -126,6 +145,7 @@ func (s *keyStream) run(req *seqpb.WatchKeysRequest) error {
 		}
 		defer stream.Close()
 		editor, _ := stream.(watchEditor)
+		patience := silentMax
 		for {
 			m, err := stream.Recv()
 			if err != nil {
@@ -135,7 +155,10 @@ func (s *keyStream) run(req *seqpb.WatchKeysRequest) error {
 			if err := s.apply(m, editor); err != nil {
 				return err
 			}
-			silent.Reset(silentMax)
+			if m.Position != nil {
+				patience = silentMaxWithPosition
+			}
+			silent.Reset(patience)
 		}
 	})
 }
@@ -165,6 +188,9 @@ func (s *keyStream) apply(m *seqpb.KeyValues, editor watchEditor) error {
 	if err := s.validate(m); err != nil {
 		return err
 	}
+	if err := changefeed.Each(m, h.byID.raise); err != nil {
+		return fmt.Errorf("%w: %w", errMalformed, err)
+	}
 	if applied := max(1, m.Edits); applied > s.applied {
 		s.applied, s.editable, s.editor = applied, m.Edits > 0 && editor != nil, editor
 		notify.Ring(h.wake)
@@ -172,10 +198,34 @@ func (s *keyStream) apply(m *seqpb.KeyValues, editor watchEditor) error {
 	for j, i := range m.Index {
 		if k := s.keys[i]; k != nil {
 			k.receive(int64(m.Current[j]), m.Missed > 0)
+			k.covered = true
 		}
 	}
 	if len(m.Failures) > 0 {
 		s.fail(m.Failures)
+	}
+	if s.retired {
+		return nil
+	}
+	return s.applyPosition(m)
+}
+
+// applyPosition follows the values of a message. An error ends the stream.
+func (s *keyStream) applyPosition(m *seqpb.KeyValues) error {
+	if m.Position != nil {
+		s.position = m.Position
+	}
+	if s.move != nil && (m.Position != nil || len(m.Index) > 0) {
+		s.move.retry = nil
+	}
+	switch {
+	case !s.editable:
+		s.giveUpPosition()
+	case m.Leaving && s.movable():
+		s.startMove(&reply{code: seqpb.Code_CODE_UNAVAILABLE, cause: errNodeLeaving})
+	case m.Leaving:
+		s.stop(errNodeLeaving)
+		return errNodeLeaving
 	}
 	return nil
 }
@@ -198,7 +248,7 @@ func (s *keyStream) fail(all []*seqpb.Failure) {
 	}
 }
 
-// ended gives the stream's keys to a retry.
+// ended gives the stream's keys to a move or a retry.
 func (s *keyStream) ended(err error) {
 	defer s.stop(nil)
 	t, h := s.target, s.target.hub
@@ -213,10 +263,16 @@ func (s *keyStream) ended(err error) {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if s.closed {
+	if s.retired {
 		return
 	}
-	t.streams = slices.DeleteFunc(t.streams, func(other *keyStream) bool { return other == s })
+	next, _ := decide(outcome{code: why.code, idempotent: true})
+	if next != stepFail && s.movable() {
+		s.startMove(why)
+		return
+	}
+	s.giveUpPosition()
+	t.forget(s)
 	notify.Ring(h.wake)
 	if len(s.keys) == 0 {
 		return
@@ -227,7 +283,7 @@ func (s *keyStream) ended(err error) {
 	for _, k := range s.detachAll() {
 		failures.add(k, why)
 	}
-	if next, _ := decide(outcome{code: why.code, idempotent: true}); next != stepFail {
+	if next != stepFail {
 		t.failQueue(failures, why)
 	}
 }

@@ -36,12 +36,13 @@ var _ feedReader = (*storelink.Session)(nil)
 func (m *monitor) followFeed(ctx context.Context) {
 	stats := &m.s.cfg.Count.Feed
 	defer stats.CaughtUp()
+	defer m.index.FeedStopped()
 	var position uint64
 	var pace keywatch.Pace
 	for ctx.Err() == nil {
 		page, err := m.readFeed(ctx, position)
 		if err == nil && page != nil {
-			err = changefeed.Each(page, m.index.Raise)
+			err = m.index.Advance(page.Position, func() error { return m.reportPage(page) })
 		}
 		switch {
 		case err != nil:
@@ -49,15 +50,13 @@ func (m *monitor) followFeed(ctx context.Context) {
 			notify.Pause(ctx, feedRetryPause)
 		case page == nil:
 			position = 0
+			m.index.FeedStopped()
 			m.pollOnce(ctx)
 			stats.CaughtUp()
 		case page.More:
 			position = page.Position
 			stats.Behind()
 		default:
-			if page.Restarted {
-				m.index.DoubtAll(m.exact)
-			}
 			if page.Restarted && position != 0 {
 				stats.Restarts.Add(1)
 			}
@@ -68,6 +67,13 @@ func (m *monitor) followFeed(ctx context.Context) {
 			}
 		}
 	}
+}
+
+func (m *monitor) reportPage(page *seqpb.FeedPage) error {
+	if page.Restarted {
+		m.index.DoubtAll(m.exact)
+	}
+	return changefeed.Each(page, m.index.Raise)
 }
 
 // readFeed returns no page if the leader has no feed.

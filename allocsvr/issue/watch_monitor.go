@@ -8,6 +8,7 @@ package issue
 //	an advance at the owner         Doubt for the key
 //	a handover or a takeover        Doubt for the section's keys in ordinary spaces
 //	a migration                     Doubt for the range
+//	a restore                       Doubt for the keys of exact spaces
 //	a switch                        Doubt for the space
 //	an expired lease                Doubt for the keys of ordinary spaces, whose reads then fail
 //	a node that stays cut off       Close
@@ -53,6 +54,7 @@ type monitor struct {
 	// returns to an earlier state, and no space either, so a comparison misses nothing.
 	sections []sectionState
 	spaces   []terms.Space
+	origin   string
 	// expiredAt is when the lease was found to have expired, and is zero while it is valid.
 	expiredAt time.Time
 	// stopFeed is nil while no key of an exact space is watched.
@@ -80,7 +82,10 @@ func newMonitor(s *Issuer) *monitor {
 	for i := range m.sections {
 		m.sections[i] = stateOf(&t.All()[i])
 	}
-	m.index = keywatch.New(keywatch.Config{Sections: len(m.sections), Source: watchSource{s}, Gate: t.Gate(), Watched: &s.cfg.Count.Watched})
+	m.origin, _ = t.History()
+	m.index = keywatch.New(keywatch.Config{
+		Sections: len(m.sections), Source: watchSource{s}, Feed: watchFeed{m}, Gate: t.Gate(), Watched: &s.cfg.Count.Watched,
+	})
 	return m
 }
 
@@ -113,9 +118,12 @@ func (m *monitor) run(ctx context.Context) {
 			m.index.Close(err)
 			return
 		}
+		origin, histories := m.s.histories()
+		m.checkOrigin(origin)
 		m.checkSpaces(ctx)
 		m.checkSections()
 		m.checkRanges()
+		m.index.SetHistories(histories)
 		select {
 		case <-news:
 		case <-m.wake:
@@ -148,6 +156,14 @@ func (m *monitor) checkSession() error {
 
 func (m *monitor) exact(k terms.Key) bool    { return m.s.cfg.Table.Spaces().Exact(k) }
 func (m *monitor) ordinary(k terms.Key) bool { return !m.exact(k) }
+
+// checkOrigin covers a stream that resumed before this node had learned of a restore.
+func (m *monitor) checkOrigin(origin string) {
+	if origin != m.origin {
+		m.origin = origin
+		m.index.DoubtAll(m.exact)
+	}
+}
 
 func (m *monitor) checkSpaces(ctx context.Context) {
 	before := m.spaces

@@ -123,6 +123,7 @@ func (l *leader) leaving(id terms.SessionID) {
 func (l *leader) routes() *seqpb.RouteTable {
 	m := &l.state.Meta
 	set := &seqpb.SetRoutes{Name: m.Genesis.Set, Version: m.RouteVersion, Sections: uint32(len(m.Sections)), Stores: []string{"store-1"}}
+	set.RestoresMs, set.RestoreFloor = m.Recovery.Restores, uint64(m.Recovery.Floor)
 	t := &seqpb.RouteTable{Cluster: m.Genesis.Cluster, ClusterId: ClusterID, MapVersion: m.Published.Map.Version, Sets: l.otherSets(set, &m.Published)}
 	for _, sp := range m.Spaces() {
 		t.Spaces = append(t.Spaces, &seqpb.Space{Id: uint32(sp.ID), Name: sp.Name, Kind: sp.Kind.String(), MaxUid: sp.MaxUID, Exact: sp.Exact, SwitchedMs: sp.SwitchedMS})

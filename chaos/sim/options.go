@@ -81,6 +81,8 @@ type Options struct {
 	resident bool
 	// watchers adds a gateway that checks the promises of watches (watchers.go).
 	watchers bool
+	// trustPositions gives old positions the current history, as if the nodes did not check it.
+	trustPositions bool
 	// tamperWithReads, if set, changes each reply to an AllocSvr's reads.
 	tamperWithReads func(*seqpb.ReadReply)
 	// requestIDs is how many of the applications' request IDs a store keeps; 0 means its default.
@@ -172,6 +174,8 @@ type Report struct {
 	paths pathCounts
 	// pushed counts the changes of the gateway's own keys that reached it.
 	pushed int
+	// resumed counts the checked streams that presented a position.
+	resumed int
 }
 
 // pathCounts tells how often a run took production's optional paths; see statefile.Counts and

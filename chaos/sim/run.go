@@ -140,7 +140,7 @@ func (c *Cluster) drive(rep *Report, clients []*client.Client) {
 		c.awaitMoves(patience)
 		rep.Moves, rep.Parts = c.moved()
 	}
-	rep.pushed = gateway.finish()
+	rep.pushed, rep.resumed = gateway.finish()
 	stop()
 	wg.Wait()
 	c.checkFinalAvailability(load.SDK(clients[0]))

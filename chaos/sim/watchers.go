@@ -7,6 +7,7 @@ package sim
 //   - Values never fall, and the first includes every number that was issued before the watch began. The
 //     SDK would hide a fall, so another client reads plain streams.
 //   - No value is reported before it is committed: numbers that are asked for afterwards are higher.
+//   - These hold for a stream that resumes from a position (watchers_resume.go).
 
 import (
 	"context"
@@ -14,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/seqsvr/seqsvr/chaos/load"
@@ -36,6 +38,8 @@ const (
 // gateway watches its own keys through the SDK.
 type gateway struct {
 	c *Cluster
+	// resumed counts the streams of returning watchers that presented a position and caught up.
+	resumed atomic.Int64
 
 	mu       sync.Mutex
 	finished bool
@@ -64,7 +68,8 @@ func (g *gateway) keys() []client.Key {
 }
 
 func (g *gateway) run(ctx context.Context) {
-	cl, err := g.c.dial(gatewayHost, uint64(g.c.opt.Clients+1))
+	// With one key in each request, the SDK resumes even these few keys instead of reading them again.
+	cl, err := g.c.dial(gatewayHost, uint64(g.c.opt.Clients+1), client.WithMaxBatch(1))
 	if err != nil {
 		return // the workload reports an unavailable cluster
 	}
@@ -80,6 +85,11 @@ func (g *gateway) run(ctx context.Context) {
 	}
 	g.add(watch, keys...)
 	calls.Go(func() { g.receive(ctx, watch) })
+	if g.c.opt.ExactKeys > 0 {
+		for i := range returningWatchers {
+			calls.Go(func() { g.leaveAndReturn(ctx, cl, fmt.Sprint("returning-", i)) })
+		}
+	}
 	r := random.New(g.c.opt.Seed, random.Hash(gatewayHost), 0)
 	for notify.Pause(ctx, changeEvery) {
 		key, action := keys[r.Below(len(keys))], r.Below(20)
@@ -157,19 +167,19 @@ func (g *gateway) receive(ctx context.Context, watch *client.KeyWatch) {
 	}
 }
 
-// finish waits until every change has arrived, and returns how many did.
-func (g *gateway) finish() int {
+// finish waits until every change has arrived, and returns how many did, and how many streams resumed.
+func (g *gateway) finish() (pushed, resumed int) {
 	if g == nil {
-		return 0
+		return 0, 0
 	}
 	for deadline := time.Now().Add(g.c.opt.Patience); ; time.Sleep(changeEvery) {
 		missing, pushed := g.missing()
 		if len(missing) == 0 {
-			return pushed
+			return pushed, int(g.resumed.Load())
 		}
 		if time.Now().After(deadline) {
 			g.c.monitor.violation("update never pushed: %s", strings.Join(missing, "; "))
-			return pushed
+			return pushed, int(g.resumed.Load())
 		}
 	}
 }

@@ -25,10 +25,31 @@ func TestWatchesKeepTheirPromises(t *testing.T) {
 			t.Parallel()
 			opt.watchers, opt.ExactKeys, opt.Duration, opt.Rate = true, 2, 15*time.Second, 5
 			runSeeds(t, opt, 1, func(t *testing.T, rep Report) {
-				if rep.pushed < 20 || len(rep.Faults) == 0 {
-					t.Errorf("%d changes were pushed, under the faults %v", rep.pushed, rep.Faults)
+				if rep.pushed < 20 || rep.resumed == 0 || len(rep.Faults) == 0 {
+					t.Errorf("%d changes were pushed and %d streams resumed, under %v", rep.pushed, rep.resumed, rep.Faults)
 				}
 			})
+		})
+	}
+}
+
+var (
+	acrossRestores = Options{
+		Faults: Faults{"old-stores": 1}, watchers: true, ExactKeys: 2, Duration: time.Minute, Rate: 5,
+	}
+	acrossMigrations = Options{
+		Faults: Faults{"migrate": 1}, Sets: 2, Allocs: 2, watchers: true, ExactKeys: 2, Duration: time.Minute, Rate: 5,
+	}
+)
+
+func TestNoPositionIsTrustedAfterARestoreOrAMigration(t *testing.T) {
+	testenv.Long(t)
+	t.Parallel()
+	for _, opt := range []Options{acrossRestores, acrossMigrations} {
+		runSeeds(t, opt, 3, func(t *testing.T, rep Report) {
+			if rep.resumed == 0 || len(rep.Faults) == 0 {
+				t.Errorf("%d streams resumed, under the faults %v", rep.resumed, rep.Faults)
+			}
 		})
 	}
 }
@@ -38,7 +59,13 @@ func TestSimulatorDetectsBrokenWatches(t *testing.T) {
 	with := func(tamper func(*seqpb.ReadReply)) Options {
 		return Options{Faults: Faults{"drain": 1}, UIDs: 1, Names: -1, ExactKeys: 2, Duration: 15 * time.Second, watchers: true, tamperWithReads: tamper}
 	}
+	trusting := func(opt Options) Options {
+		opt.trustPositions = true
+		return opt
+	}
 	findDefects(t, []defect{
+		{name: "a position outlasts a restore", want: "position wrongly trusted", options: trusting(acrossRestores)},
+		{name: "a position outlasts a migration", want: "position wrongly trusted", options: trusting(acrossMigrations)},
 		{
 			name: "a feed that fell behind continues", want: "update never pushed",
 			options: with(func(rep *seqpb.ReadReply) {

@@ -104,27 +104,33 @@ func (l *Log) Read(after uint64) *seqpb.FeedPage {
 	}
 	page.Changes = make([]byte, 0, (end-first)*changeBytes)
 	for i := first; i < end; i++ {
-		page.Changes = appendChange(page.Changes, l.at(i))
+		c := l.at(i)
+		page.Changes = Append(page.Changes, c.key, c.value)
 	}
 	return page
 }
 
-func appendChange(b []byte, c *change) []byte {
-	b = binary.LittleEndian.AppendUint16(b, uint16(c.key.Space))
-	b = binary.LittleEndian.AppendUint64(b, c.key.Hi)
-	b = binary.LittleEndian.AppendUint64(b, c.key.Lo)
-	return binary.LittleEndian.AppendUint64(b, uint64(c.value))
+// Append encodes a change.
+func Append(b []byte, key terms.Key, value terms.Seq) []byte {
+	b = binary.LittleEndian.AppendUint16(b, uint16(key.Space))
+	b = binary.LittleEndian.AppendUint64(b, key.Hi)
+	b = binary.LittleEndian.AppendUint64(b, key.Lo)
+	return binary.LittleEndian.AppendUint64(b, uint64(value))
 }
 
+// Page is a message that has encoded changes.
+type Page interface{ GetChanges() []byte }
+
 // Len returns the number of changes in a page.
-func Len(page *seqpb.FeedPage) int { return len(page.Changes) / changeBytes }
+func Len(page Page) int { return len(page.GetChanges()) / changeBytes }
 
 // Each calls f for the changes of a page, in the order of their commits.
-func Each(page *seqpb.FeedPage, f func(terms.Key, terms.Seq)) error {
-	if len(page.Changes)%changeBytes != 0 {
-		return fmt.Errorf("a page of the change feed has %d bytes, which is no multiple of %d", len(page.Changes), changeBytes)
+func Each(page Page, f func(terms.Key, terms.Seq)) error {
+	changes := page.GetChanges()
+	if len(changes)%changeBytes != 0 {
+		return fmt.Errorf("a page of the change feed has %d bytes, which is no multiple of %d", len(changes), changeBytes)
 	}
-	for b := page.Changes; len(b) > 0; b = b[changeBytes:] {
+	for b := changes; len(b) > 0; b = b[changeBytes:] {
 		key := terms.Key{
 			Space: terms.SpaceID(binary.LittleEndian.Uint16(b)),
 			Hi:    binary.LittleEndian.Uint64(b[2:]),

@@ -97,6 +97,8 @@ type Config struct {
 	MaxKeysInFlight int
 	// WatchLimits is shared by the pipelines of a node. If it is nil, the smallest limits apply.
 	WatchLimits *keywatch.Limits
+	// WatchHandover tells watches that the node is about to stop. It may be nil.
+	WatchHandover *keywatch.Handover
 	// MaxWait is the default timeout of a request.
 	MaxWait time.Duration
 }
@@ -109,7 +111,7 @@ type Pipeline struct {
 	slots    chan struct{}
 	inFlight *inFlight
 	// These serve all watches together.
-	readiness, contact condition
+	readiness, localReadiness, contact condition
 }
 
 // New returns a Pipeline. It starts no goroutine.
@@ -118,6 +120,9 @@ func New(cfg Config) *Pipeline {
 	p := &Pipeline{cfg: cfg, slots: make(chan struct{}, runtime.GOMAXPROCS(0)), inFlight: new(inFlight)}
 	if cfg.WatchLimits == nil {
 		p.cfg.WatchLimits = keywatch.NewLimits(cfg.MaxKeys, cfg.MaxKeys)
+	}
+	if cfg.WatchHandover == nil {
+		p.cfg.WatchHandover = keywatch.NewHandover()
 	}
 	if cfg.Metrics != nil {
 		cfg.Metrics.inFlight.Store(p.inFlight)

@@ -28,14 +28,18 @@ type WatchOptions struct {
 	// exact space also ends when the node loses contact with its leader. The caller thus leaves a
 	// cut-off node before the node's lease expires.
 	Heartbeat time.Duration
+	// Handover is set if the caller of a forwarded watch moves it when a message says Leaving.
+	Handover bool
 }
+
+var errLeaving = status.Refusef(seqpb.Code_CODE_UNAVAILABLE, "this node is stopping; watch on another node")
 
 // Watch authorizes the request and streams the values of its keys as they change. Empty messages
 // serve as heartbeats. Watch returns when the caller disconnects or loses permission, or when the
 // node stays unready.
 func (r *Request) Watch(opts WatchOptions, send func(*seqpb.KeyValues) error) error {
 	return serveStream(r, send, func(s stream[*seqpb.KeyValues]) error {
-		return r.p.serveWatch(s.ctx, func(ctx context.Context) error {
+		return r.p.serveWatch(s.ctx, r.Forwards(), func(ctx context.Context) error {
 			if !r.Forwards() {
 				return r.watchLocal(opts.IntervalMs, s.within(ctx))
 			}
@@ -109,6 +113,15 @@ func serveStream[M any](r *Request, send func(M) error, serve func(stream[M]) er
 
 // watchForwarded watches keys wherever they are served, and adds heartbeats.
 func (r *Request) watchForwarded(opts WatchOptions, s stream[*seqpb.KeyValues]) error {
+	var leaving <-chan struct{}
+	if opts.Handover {
+		var exit func()
+		leaving, exit = r.p.cfg.WatchHandover.Enter()
+		defer exit()
+		if leaving == nil {
+			return errLeaving
+		}
+	}
 	account := r.p.cfg.WatchLimits.Forwarded.Account(r.user())
 	if refusal := account.Take(len(r.Items)); refusal != nil {
 		return refusal
@@ -149,6 +162,8 @@ func (r *Request) watchForwarded(opts WatchOptions, s stream[*seqpb.KeyValues]) 
 		case m = <-messages:
 		case <-idle.C:
 			m = &seqpb.KeyValues{}
+		case <-leaving:
+			m, leaving = &seqpb.KeyValues{Leaving: true}, nil
 		case err := <-ended:
 			return ForwardedFailure(err)
 		}

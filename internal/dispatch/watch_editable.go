@@ -7,6 +7,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/keywatch"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -37,6 +38,9 @@ type editableWatch struct {
 	// to check a user's restriction. spaceName is empty until a key has been admitted.
 	spaceName string
 	prefix    []byte
+	// spaceID and exact describe the space as it was then.
+	spaceID terms.SpaceID
+	exact   bool
 }
 
 // watchEditable serves a watch whose keys change. Each edit passes the pipeline as a request of its own.
@@ -53,10 +57,19 @@ func (p *Pipeline) watchEditable(q *seqpb.WatchKeysRequest, out editableStream) 
 	if q.User != "" && w.caller.Login.IsNode() {
 		user = q.User
 	}
+	resumable := w.resumable(q)
+	if resumable != nil && w.exact { // The keys of an ordinary space move with their sections.
+		leaving, exit := p.cfg.WatchHandover.Enter()
+		defer exit()
+		if leaving == nil && q.Resume != nil {
+			return errLeaving
+		}
+		resumable.Leaving = leaving
+	}
 	ctx, release := w.caller.Login.Hold(out.Context(), w.stillAllowed)
 	defer release()
 	intervalMs := q.IntervalMs
-	return p.serveWatch(ctx, func(ctx context.Context) error {
+	return p.serveWatch(ctx, false, func(ctx context.Context) error {
 		ctx, end := context.WithCancelCause(ctx)
 		defer end(nil)
 		edits := make(chan keywatch.Edit, 1)
@@ -64,12 +77,27 @@ func (p *Pipeline) watchEditable(q *seqpb.WatchKeysRequest, out editableStream) 
 		go func() { end(w.receive(ctx, out, edits)) }()
 		err := p.cfg.Local.Watch(nil, intervalMs, keywatch.Subscriber{
 			Stream: editableSender{ctx, out}, Account: p.cfg.WatchLimits.Keys.Account(user), Edits: edits,
+			Resumable: resumable,
 		})
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		return err
 	})
+}
+
+// resumable returns nil unless the first request asks for positions.
+func (w *editableWatch) resumable(q *seqpb.WatchKeysRequest) *keywatch.Resumable {
+	if !q.Resumable {
+		return nil
+	}
+	r := &keywatch.Resumable{Space: w.spaceID, From: q.Resume}
+	// A caller that may read the empty name has no prefix. A cutover restricts keys in its own way.
+	r.WholeSpace = q.Resume != nil && w.cutover == nil && w.caller.Login.Key(w.spaceName, nil) == nil
+	if r.WholeSpace {
+		w.prefix = nil // The stream must end if the user gets any prefix.
+	}
+	return r
 }
 
 type editableSender struct {
@@ -110,6 +138,7 @@ func (w *editableWatch) receive(ctx context.Context, in editableStream, edits ch
 // admit checks the keys of a request. An error has refused all of them.
 func (w *editableWatch) admit(q *seqpb.WatchKeysRequest) (keywatch.Edit, error) {
 	edit := keywatch.Edit{Remove: q.Remove, Add: make([]keywatch.NewKey, len(q.Uids)+len(q.Names))}
+	edit.Resumed, edit.ResumeDone = q.Resumed, q.ResumeDone
 	var refusal error
 	admitted := false
 	// An SDK merges the keys of its callers, so an edit may have more than one request may.
@@ -163,6 +192,7 @@ func (w *editableWatch) admitKeys(uids []uint64, names []string, keys []keywatch
 func (w *editableWatch) include(it *Item) {
 	if w.spaceName == "" {
 		w.spaceName, w.prefix = it.Space.Name, append([]byte(nil), it.Name...)
+		w.spaceID, w.exact = it.Space.ID, it.Space.Exact
 	}
 	shared := 0
 	for shared < min(len(w.prefix), len(it.Name)) && w.prefix[shared] == it.Name[shared] {

@@ -22,13 +22,24 @@ const (
 )
 
 // serveWatch counts a stream while serve runs, and ends it if the node stays unready.
-func (p *Pipeline) serveWatch(ctx context.Context, serve func(context.Context) error) error {
+func (p *Pipeline) serveWatch(ctx context.Context, forwarded bool, serve func(context.Context) error) error {
 	p.cfg.WatchLimits.Streams.Add(1)
 	defer p.cfg.WatchLimits.Streams.Add(-1)
 	if p.cfg.Ready == nil {
 		return serve(ctx)
 	}
-	return p.readiness.while(ctx, p.checkReady, serve)
+	if forwarded {
+		return p.readiness.while(ctx, p.checkReady, serve)
+	}
+	return p.localReadiness.while(ctx, p.checkLocallyReady, serve)
+}
+
+// checkLocallyReady lets a stopping node watch each of its own keys until it has released it. No other node could.
+func (p *Pipeline) checkLocallyReady(ctx context.Context) error {
+	if p.cfg.WatchHandover.Begun() {
+		return nil
+	}
+	return p.checkReady(ctx)
 }
 
 func (p *Pipeline) checkReady(context.Context) error {

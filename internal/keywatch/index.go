@@ -16,6 +16,7 @@ import (
 type Config struct {
 	Sections int
 	Source   Source
+	Feed     Feed
 	// Gate paces the reads from the stores.
 	Gate *bulk.Gate
 	// Watched counts the keys of all subscriptions.
@@ -60,7 +61,8 @@ type Index struct {
 	reader reader
 	closed *notify.Failure
 	// pace counts the messages of all subscriptions.
-	pace Pace
+	pace     Pace
+	progress progress
 
 	mu sync.Mutex
 	// spaces counts the watchers of each space that has any.

@@ -84,6 +84,13 @@ func newPool(limit int, unit, remedy string) *Pool {
 	return &Pool{limit: limit, unit: unit, remedy: remedy, held: map[string]int{}, refused: map[string]refusal{}}
 }
 
+// Total returns the units that all users hold.
+func (p *Pool) Total() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.total
+}
+
 // Account is one user's access to a pool.
 type Account struct {
 	pool *Pool

@@ -36,6 +36,8 @@ type readQueue struct {
 
 type result struct {
 	watcher *watcher
+	// round is that of the watcher when the read began.
+	round uint32
 	Read
 }
 
@@ -63,10 +65,14 @@ func (s *subscription) enqueue(watchers []*watcher) {
 		s.unread = slices.DeleteFunc(s.unread, (*watcher).needsNoRead)
 	}
 	for _, w := range watchers {
-		if !w.queued {
-			w.queued = true
+		switch {
+		case w.queued:
+		case w.hurried && !w.told:
+			s.urgent = append(s.urgent, w)
+		default:
 			s.unread = append(s.unread, w)
 		}
+		w.queued = true
 	}
 	s.askForTurn()
 }
@@ -100,7 +106,7 @@ func (s *subscription) takeTurn(piece []*watcher, length int) []*watcher {
 			w := (*queue)[0]
 			*queue = (*queue)[1:]
 			if !w.needsNoRead() {
-				w.queued = false
+				w.queued, w.readRound = false, w.round
 				piece = append(piece, w)
 			}
 		}
@@ -119,7 +125,7 @@ func (s *subscription) answer(w *watcher, r *Read) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if r.Outcome != NeedsStores {
-		s.results = append(s.results, result{w, *r})
+		s.results = append(s.results, result{w, w.readRound, *r})
 		notify.Ring(s.wake)
 		return
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/bulk"
+	"github.com/seqsvr/seqsvr/internal/changefeed"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
@@ -33,6 +34,7 @@ type rig struct {
 	// pieces has the sizes of the reads that were answered, and timeouts counts the others.
 	pieces   []int
 	timeouts int
+	feed     testFeed
 }
 
 func inRig(t *testing.T, f func(r *rig)) {
@@ -40,7 +42,7 @@ func inRig(t *testing.T, f func(r *rig)) {
 	testenv.Bubble(t, func(t *testing.T) {
 		ctx, end := context.WithCancel(t.Context())
 		r := &rig{t: t, ctx: ctx, pool: NewKeyPool(1 << 20), values: map[terms.Key]terms.Seq{}, perKey: 10 * time.Microsecond, timeout: 2 * time.Second}
-		r.Index = New(Config{Sections: 8, Source: r, Gate: &r.gate, Watched: &r.watched})
+		r.Index = New(Config{Sections: 8, Source: r, Feed: &r.feed, Gate: &r.gate, Watched: &r.watched})
 		r.wg.Go(func() { r.Run(ctx) })
 		defer func() {
 			end()
@@ -126,14 +128,22 @@ type client struct {
 	failures map[uint32]*seqpb.Failure
 	sent     int
 	applied  uint64
+	position uint64
+	// changes has those of the whole space.
+	changes map[terms.Key]terms.Seq
 	// Send blocks until hold is closed.
 	hold chan struct{}
 }
 
 func (r *rig) subscribe(keys []terms.Key, edits chan Edit) *client {
+	return r.subscribeAs(nil, keys, edits)
+}
+
+func (r *rig) subscribeAs(resumable *Resumable, keys []terms.Key, edits chan Edit) *client {
 	c := &client{r: r, ctx: r.ctx, edits: edits, ended: make(chan error, 1), values: map[uint32]terms.Seq{}, failures: map[uint32]*seqpb.Failure{}}
+	c.changes = map[terms.Key]terms.Seq{}
 	r.wg.Go(func() {
-		c.ended <- r.Subscribe(keys, 0, Subscriber{Stream: c, Account: r.pool.Account(""), Edits: edits})
+		c.ended <- r.Subscribe(keys, 0, Subscriber{Stream: c, Account: r.pool.Account(""), Edits: edits, Resumable: resumable})
 	})
 	return c
 }
@@ -152,6 +162,10 @@ func (c *client) Send(m *seqpb.KeyValues) error {
 		c.failures[f.Index] = f
 	}
 	c.sent, c.applied = c.sent+len(m.Index), m.Edits
+	if m.Position != nil {
+		c.position = m.Position.Index
+	}
+	changefeed.Each(m, func(k terms.Key, v terms.Seq) { c.changes[k] = v })
 	hold := c.hold
 	c.mu.Unlock()
 	if hold != nil {

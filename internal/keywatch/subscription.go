@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/changefeed"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -18,8 +19,12 @@ const (
 	// it then collects further ones for that time.
 	intervalDefault = 10 * time.Millisecond
 	intervalMax     = 10 * time.Second
-	// heartbeat is the time between the empty messages of an idle stream.
-	heartbeat = time.Second
+	// heartbeat is the time between the empty messages of an idle stream. A stream that has a position moves
+	// cheaply, so it gets them more often, and its subscriber leaves a silent node sooner.
+	heartbeat             = time.Second
+	heartbeatWithPosition = heartbeat / 2
+	// An edit with at most joinKeysMax keys is taken for joins, whose reads go ahead of the others.
+	joinKeysMax = 64
 	// messageKeys limits the keys of a message, and of a call of Source.Peek.
 	messageKeys = 2048
 	// A key that is moving is read up to movingReadsMax times, so that its failure can name the next owner.
@@ -40,6 +45,8 @@ type Subscriber struct {
 	Account Account
 	// Edits changes the keys. It is nil if they are fixed.
 	Edits <-chan Edit
+	// Resumable is nil unless the subscriber wants positions.
+	Resumable *Resumable
 }
 
 // Edit is a request on an editable stream.
@@ -48,6 +55,8 @@ type Edit struct {
 	Remove []uint32
 	// Add lists the keys that take the next indexes.
 	Add []NewKey
+	// Resumed and ResumeDone are described in seqpb.WatchKeysRequest.
+	Resumed, ResumeDone bool
 }
 
 // NewKey is a key to watch, or the reason why it was refused.
@@ -70,6 +79,10 @@ type watcher struct {
 	index uint32
 	// doubts is the entry's count when the last read began.
 	doubts uint32
+	// round counts the watcher's own doubts, and readRound is its value when the reader last took the key.
+	// Both change under subscription.mu. doubted is set until a read of the latest round has ended.
+	round, readRound uint32
+	doubted          bool
 
 	idle bool // guarded by the shard's lock
 	// queued is set while the key waits for the reader. gone is set once it has left the index. Both
@@ -110,6 +123,14 @@ type subscription struct {
 	// err is the error of the first Send that failed.
 	err error
 
+	heartbeat time.Duration
+	// doubted counts the watchers that are doubted.
+	doubted int
+	// replay is nil unless the stream is resuming.
+	replay *replay
+	// leaving is Resumable.Leaving until the subscriber has been told.
+	leaving <-chan struct{}
+
 	mu sync.Mutex
 	// woken lists the watchers whose entries have changed.
 	woken *watcher
@@ -120,7 +141,7 @@ type subscription struct {
 // it also returns once all of them have failed. An interval of 0 selects the default.
 func (x *Index) Subscribe(keys []terms.Key, intervalMS uint32, to Subscriber) error {
 	s := &subscription{
-		x: x, to: to, interval: intervalDefault, wake: make(chan struct{}, 1),
+		x: x, to: to, interval: intervalDefault, heartbeat: heartbeat, wake: make(chan struct{}, 1),
 		watchers: make(map[uint32]*watcher, len(keys)), message: &seqpb.KeyValues{}, sentAt: time.Now(),
 	}
 	if intervalMS != 0 {
@@ -132,12 +153,19 @@ func (x *Index) Subscribe(keys []terms.Key, intervalMS uint32, to Subscriber) er
 	}
 	defer s.close()
 	for _, k := range keys {
-		s.add(k)
+		s.toRead = append(s.toRead, s.add(k))
+	}
+	if r := to.Resumable; r != nil {
+		s.leaving = r.Leaving
+		if r.From != nil {
+			s.startReplay(r.From)
+		}
 	}
 	return s.run()
 }
 
 func (s *subscription) close() {
+	s.stopReplay()
 	for _, w := range s.watchers {
 		s.remove(w)
 	}
@@ -148,11 +176,17 @@ func (s *subscription) run() error {
 	defer timer.Stop()
 	for {
 		s.resting = time.Now().Before(s.restEnds)
+		s.checkReplay()
+		var position *seqpb.WatchPosition
 		if !s.resting {
+			position = s.nextPosition()
 			s.collect()
 		}
 		s.beginReads()
-		s.owed = s.owed || time.Since(s.sentAt) >= heartbeat
+		s.owed = s.owed || time.Since(s.sentAt) >= s.heartbeat
+		if position != nil && s.doubted == 0 && s.hasNews() {
+			s.message.Position, s.heartbeat = position, heartbeatWithPosition
+		}
 		s.flush()
 		if s.err != nil || (s.to.Edits == nil && len(s.watchers) == 0) {
 			return s.err
@@ -165,17 +199,35 @@ func (s *subscription) run() error {
 
 // sleep returns when there may be something to send or to read.
 func (s *subscription) sleep(timer *time.Timer) error {
-	wake, wait := s.wake, heartbeat-time.Since(s.sentAt)
+	wake, wait := s.wake, s.heartbeat-time.Since(s.sentAt)
 	if rest := time.Until(s.restEnds); rest > 0 {
 		wake, wait = nil, min(wait, rest)
 	} else if len(s.moving) > 0 {
 		wait = min(wait, time.Until(s.movingDue))
 	}
+	edits := s.to.Edits
+	if s.awaitsFeed() {
+		edits, wait = nil, min(wait, replayPause)
+	}
+	// The first message must answer the first edit, or the subscriber takes the stream for a fixed one.
+	var pages <-chan *seqpb.FeedPage
+	var leaving <-chan struct{}
+	if s.edits > 0 {
+		leaving = s.leaving
+		if s.replay != nil {
+			pages = s.replay.pages
+		}
+	}
 	timer.Reset(wait)
 	select {
 	case <-timer.C:
 	case <-wake:
-	case edit := <-s.to.Edits:
+	case page := <-pages:
+		return s.replayPage(page)
+	case <-leaving:
+		s.leaving = nil
+		s.message.Leaving, s.owed = true, true
+	case edit := <-edits:
 		return s.apply(edit)
 	case <-s.to.Context().Done():
 		return s.to.Context().Err()
@@ -201,27 +253,36 @@ func (s *subscription) apply(edit Edit) error {
 		if refusal == nil {
 			refusal = s.to.Account.Take(1)
 		}
-		if refusal == nil {
-			s.add(k.Key)
-			continue
+		switch {
+		case refusal != nil:
+			s.putFailure(uint32(s.added), refusal)
+			s.added++
+		case edit.Resumed && s.replay != nil:
+			s.resume(s.add(k.Key))
+		default:
+			w := s.add(k.Key)
+			w.hurried = len(edit.Add) <= joinKeysMax
+			s.toRead = append(s.toRead, w)
 		}
-		s.putFailure(uint32(s.added), refusal)
-		s.added++
+	}
+	if r := s.replay; r != nil && edit.ResumeDone {
+		r.allJoined, r.joinedAt = true, s.x.progress.raising.Load()
 	}
 	return nil
 }
 
 // add starts to watch a key that the account has been charged for.
-func (s *subscription) add(k terms.Key) {
+func (s *subscription) add(k terms.Key) *watcher {
 	w := &watcher{sub: s, index: uint32(s.added)}
 	s.added++
 	s.watchers[w.index] = w
 	s.x.join(k, w)
-	s.toRead = append(s.toRead, w)
+	return w
 }
 
 func (s *subscription) remove(w *watcher) {
 	delete(s.watchers, w.index)
+	s.endDoubt(w)
 	s.x.leave(w)
 	s.to.Account.Release(1)
 	s.mu.Lock()
@@ -253,7 +314,7 @@ func (s *subscription) collect() {
 		}
 	}
 	for i := range results {
-		s.endRead(results[i].watcher, &results[i].Read)
+		s.endRead(results[i].watcher, results[i].round, &results[i].Read)
 	}
 	if len(s.moving) > 0 && !time.Now().Before(s.movingDue) {
 		s.toRead, s.moving = append(s.toRead, s.moving...), nil
@@ -274,7 +335,7 @@ func (s *subscription) changed(w *watcher) {
 	}
 	if doubts != w.doubts { // A read that is in flight may be too early.
 		w.doubts = doubts
-		s.toRead = append(s.toRead, w)
+		s.doubt(w)
 	}
 }
 
@@ -288,7 +349,7 @@ func (s *subscription) beginReads() {
 			if reads[i].Outcome == NeedsStores {
 				unread = append(unread, w)
 			} else {
-				s.endRead(w, &reads[i])
+				s.endRead(w, w.round, &reads[i])
 			}
 		}
 		s.enqueue(unread)
@@ -304,11 +365,14 @@ func readsOf(watchers []*watcher) []Read {
 	return reads
 }
 
-func (s *subscription) endRead(w *watcher, r *Read) {
+func (s *subscription) endRead(w *watcher, round uint32, r *Read) {
 	switch {
 	case w.gone:
 	case r.Outcome == Found:
 		w.movingReads = 0
+		if round == w.round {
+			s.endDoubt(w)
+		}
 		// Changes that came before the first value have been seen, but not sent.
 		if !w.told || r.Value > w.value {
 			s.putValue(w, max(w.value, r.Value))
@@ -337,8 +401,14 @@ func (s *subscription) putFailure(index uint32, why *status.Failure) {
 	s.flushIfFull()
 }
 
+func (s *subscription) keysInMessage() int {
+	return len(s.message.Index) + len(s.message.Failures) + changefeed.Len(s.message)
+}
+
+func (s *subscription) hasNews() bool { return s.owed || s.keysInMessage() > 0 }
+
 func (s *subscription) flushIfFull() {
-	if len(s.message.Index)+len(s.message.Failures) >= messageKeys {
+	if s.keysInMessage() >= messageKeys {
 		s.flush()
 	}
 }
@@ -346,7 +416,7 @@ func (s *subscription) flushIfFull() {
 // flush sends the message, unless it says nothing. It blocks while the subscriber is slow.
 func (s *subscription) flush() {
 	m := s.message
-	if len(m.Index)+len(m.Failures) == 0 && !s.owed {
+	if !s.hasNews() {
 		return
 	}
 	s.message, s.owed = &seqpb.KeyValues{}, false

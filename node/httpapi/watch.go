@@ -42,6 +42,10 @@ func (a *API) watch(x *exchange) (any, error) {
 	if !ok {
 		return nil, badRequest("heartbeat=%.40q: want comment or event", x.query.Get("heartbeat"))
 	}
+	handover := x.query.Get("handover")
+	if handover != "" && handover != "true" && handover != "false" {
+		return nil, badRequest("handover=%.40q: want true or false", handover)
+	}
 	release, refusal := x.TakeHTTPStream()
 	if refusal != nil {
 		return nil, &problem{
@@ -56,7 +60,8 @@ func (a *API) watch(x *exchange) (any, error) {
 		_ = s.send(&seqpb.KeyValues{}) // an error can only mean that the client has disconnected
 		return nil, nil
 	}
-	err := x.Watch(dispatch.WatchOptions{Heartbeat: time.Duration(q.HeartbeatMs) * time.Millisecond}, s.send)
+	opts := dispatch.WatchOptions{Heartbeat: time.Duration(q.HeartbeatMs) * time.Millisecond, Handover: handover == "true"}
+	err := x.Watch(opts, s.send)
 	if s.lastWrite.IsZero() {
 		return nil, err
 	}
@@ -104,6 +109,9 @@ func (s *eventStream) send(m *seqpb.KeyValues) error {
 	}
 	for _, f := range m.Failures {
 		text = s.appendProblem(text, s.keys[s.positions[f.Index]], &status.Failure{Code: f.Code, Message: f.Message})
+	}
+	if m.Leaving {
+		text = append(text, "event: leaving\ndata: {\"leaving\":true}\n\n"...)
 	}
 	if len(text) == 0 {
 		text = []byte(s.heartbeat)

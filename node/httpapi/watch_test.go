@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -115,4 +116,26 @@ func TestWatchEndsWhenItsNodeStaysUnready(t *testing.T) {
 			t.Errorf("watch %d does not say why it ended: %q", i, text)
 		}
 	}
+}
+
+func TestStoppingNodeServesAWatchUntilItHasMoved(t *testing.T) {
+	testenv.Long(t)
+	c, at := startWithExactSpace(t)
+	url := at + "/v1/watch?space=thread&key=a&handover=true"
+	w := openWatch(t, "GET", url, "")
+	w.until(`data: {"key":"a","current":0}`)
+	// The node's patience grows with its keys.
+	many, err := json.Marshal(map[string]any{"space": "thread", "keys": slices.Repeat([]string{"b"}, 30_000)})
+	testenv.Must(t, err)
+	openWatch(t, "POST", at+"/v1/watch", string(many)).until("data:")
+
+	stopped := make(chan error, 1)
+	go func() { stopped <- c.Alloc(0).Server.Stop(context.Background()) }()
+	w.until("event: leaving")
+	openWatch(t, "POST", at+"/v1/alloc", `{"space":"thread","key":"a"}`).rest()
+	w.until(`data: {"key":"a","current":1}`)
+	if text := openWatch(t, "GET", url, "").rest(); !strings.Contains(text, "this node is stopping") {
+		t.Errorf("a new stream got %q", text)
+	}
+	testenv.Must(t, <-stopped)
 }
