@@ -367,8 +367,11 @@ func (g *Gateway) report(readings []client.Reading) {
 		if r == nil || (reading.Current <= r.issued && !r.reported.IsZero()) {
 			continue
 		}
+		// A quiet conversation that leaps ahead has a backlog: an import, or the gap of a lost machine.
+		leaps := reading.Current-r.issued > followRows && now.Sub(r.reported) > pauseMax
 		r.issued, r.reported = reading.Current, now
 		for s := range r.subs {
+			s.live = s.live && !leaps
 			g.readSoon(s)
 		}
 	}

@@ -36,7 +36,8 @@ func (g *Gateway) runRead(q *readQueue, r *read) {
 		found, asked := scans[i], r.followers[i]
 		s.receive(found)
 		s.reading, s.suspect, s.holes = false, false, found.holes
-		s.live = s.live || found.Waiting || s.cursor >= asked.Issued
+		left := asked.Issued - s.cursor
+		s.live = s.live || left <= 0 || (found.Waiting && left <= followRows)
 		switch {
 		case !s.behind():
 		case found.cut && s.cursor == asked.Cursor:

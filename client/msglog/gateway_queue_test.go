@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"github.com/seqsvr/seqsvr/client"
 )
 
 // manualGateway has no goroutines, and so makes no query.
@@ -43,6 +45,19 @@ func TestBusyConversationKeepsItsPlaceAndWaitsForNoBacklog(t *testing.T) {
 	live, backlog := g.live.take(), g.backlog.take()
 	if len(live.subs) != batchRoomsMax || len(backlog.subs) != readRowsMax/followRows {
 		t.Errorf("the reads have %d and %d conversations", len(live.subs), len(backlog.subs))
+	}
+}
+
+func TestOnlyAQuietConversationThatLeapsAheadJoinsTheBacklog(t *testing.T) {
+	g := manualGateway()
+	subs := g.join(2, 0)
+	subs[0].room.reported, subs[1].room.reported = time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
+	for _, s := range subs {
+		g.rooms, s.room.subs = map[string]*room{s.room.name: s.room}, map[*Subscription]struct{}{s: {}}
+		g.report([]client.Reading{{Key: client.In("conv", s.room.name), Current: 1000}})
+	}
+	if !slices.Equal(g.backlog.subs, subs[:1]) || !subs[1].live {
+		t.Errorf("the backlog has %d conversations", len(g.backlog.subs))
 	}
 }
 
