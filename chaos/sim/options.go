@@ -83,6 +83,8 @@ type Options struct {
 	watchers bool
 	// trustPositions gives old positions the current history, as if the nodes did not check it.
 	trustPositions bool
+	// wholeFeed turns off the overruns of the change feed, whose reads make up for a wrong position.
+	wholeFeed bool
 	// tamperWithReads, if set, changes each reply to an AllocSvr's reads.
 	tamperWithReads func(*seqpb.ReadReply)
 	// requestIDs is how many of the applications' request IDs a store keeps; 0 means its default.

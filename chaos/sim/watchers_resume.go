@@ -19,9 +19,17 @@ import (
 )
 
 const (
-	returningWatchers = 3
-	awayMax           = 8 * time.Second
+	returningWatchers = 4
+	awayMax           = 3 * time.Second
+	// silenceMax is how long a watcher waits for a message.
+	silenceMax = 1500 * time.Millisecond
 )
+
+// A bookmark is the highest value that has arrived, and a position that holds for it, or nil.
+type bookmark struct {
+	value    uint64
+	position *seqpb.WatchPosition
+}
 
 // returningWatcher has one key of the exact space, which only it changes.
 type returningWatcher struct {
@@ -29,9 +37,9 @@ type returningWatcher struct {
 	transport client.Transport
 	key       client.Key
 	id        terms.Key
-	// value is the highest that has arrived, and position is nil unless it holds for that value.
-	value    uint64
-	position *seqpb.WatchPosition
+	bookmark
+	// reached has the bookmarks at the ends of earlier streams.
+	reached []bookmark
 	// hasValue is set if the positions of the present stream hold for the key.
 	hasValue bool
 }
@@ -42,7 +50,7 @@ func (g *gateway) leaveAndReturn(ctx context.Context, cl *client.Client, name st
 	w.transport = transport.ForCluster(func() string { return clusterID })
 	w.id, _ = exactSpace.Parse(name) // The name is valid.
 	r := random.New(g.c.opt.Seed, random.Hash(name), 0)
-	for away := changeEvery; notify.Pause(ctx, away); away = r.Between(changeEvery, awayMax) {
+	for notify.Pause(ctx, changeEvery) {
 		current, err := cl.Current(ctx, w.key)
 		routes := cl.Routes()
 		route, routeErr := routes.Lookup(w.id)
@@ -51,25 +59,43 @@ func (g *gateway) leaveAndReturn(ctx context.Context, cl *client.Client, name st
 		}
 		g.c.monitor.report(w.key.String(), uint64(current))
 		nodes := routes.Set(route.Set).Nodes
-		w.visit(ctx, route.Set, nodes[r.Below(len(nodes))].Addr, uint64(current))
-		if r.Chance(0.7) {
+		// An old position is as valid as the latest, and has more faults behind it.
+		if len(w.reached) > 0 {
+			w.bookmark = w.reached[r.Below(len(w.reached))]
+		}
+		if !w.visit(ctx, route.Set, nodes[r.Below(len(nodes))].Addr, uint64(current)) {
+			continue
+		}
+		w.reached = append(w.reached, w.bookmark)
+		if r.Chance(0.3) {
 			g.change(ctx, cl, w.key, current, false)
 		}
+		notify.Pause(ctx, r.Between(changeEvery, awayMax))
 	}
 }
 
-// visit reads a stream until the key has reached a value that it had before the call.
-func (w *returningWatcher) visit(ctx context.Context, set, addr string, want uint64) {
-	lossesEnded := w.c.dataLossesEnded.Load()
+// visit reports whether the key reached a value that it had before the call.
+//
+// A node reads all its keys when it starts to follow the feed, which would hide a position that it trusts
+// wrongly. Another stream therefore comes first, and stays open.
+func (w *returningWatcher) visit(ctx context.Context, set, addr string, want uint64) (reached bool) {
+	w.read(ctx, addr, nil, func(m *seqpb.KeyValues) bool {
+		if m.Position == nil {
+			return true
+		}
+		if w.c.opt.trustPositions && w.position != nil {
+			w.position = &seqpb.WatchPosition{History: m.Position.History, Index: w.position.Index}
+		}
+		reached = w.resume(ctx, set, addr, want)
+		return false
+	})
+	return reached
+}
+
+func (w *returningWatcher) resume(ctx context.Context, set, addr string, want uint64) (reached bool) {
 	applied, ok := w.c.appliedAt(set)
 	if !ok {
-		return
-	}
-	if w.c.opt.trustPositions && w.position != nil {
-		w.read(ctx, addr, nil, func(m *seqpb.KeyValues) bool {
-			w.position.History = m.Position.GetHistory()
-			return m.Position == nil
-		})
+		return false
 	}
 	resumes := w.position != nil
 	// A node may learn of a migration later than its feed passes it. It then has until its streams would end.
@@ -78,11 +104,10 @@ func (w *returningWatcher) visit(ctx context.Context, set, addr string, want uin
 	w.read(ctx, addr, w.position, func(m *seqpb.KeyValues) bool {
 		w.take(m)
 		switch {
-		case w.c.dataLossesBegun.Load() != lossesEnded:
-			return false
 		case m.Position.GetIndex() < applied || w.position == nil:
 			passedAt = time.Time{}
 		case w.value >= want:
+			reached = true
 			if resumes {
 				w.resumed.Add(1)
 			}
@@ -96,6 +121,7 @@ func (w *returningWatcher) visit(ctx context.Context, set, addr string, want uin
 		}
 		return true
 	})
+	return reached
 }
 
 func (w *returningWatcher) take(m *seqpb.KeyValues) {
@@ -120,8 +146,10 @@ func (w *returningWatcher) take(m *seqpb.KeyValues) {
 func (w *returningWatcher) read(
 	ctx context.Context, addr string, from *seqpb.WatchPosition, more func(*seqpb.KeyValues) bool,
 ) {
-	ctx, cancel := context.WithTimeout(ctx, 4*w.c.opt.TTL+awayMax)
+	ctx, cancel := context.WithTimeout(ctx, 4*w.c.opt.TTL+2*awayMax)
 	defer cancel()
+	silent := time.AfterFunc(silenceMax, cancel)
+	defer silent.Stop()
 	conn, err := w.transport.Dial(addr)
 	if err != nil {
 		return
@@ -137,9 +165,11 @@ func (w *returningWatcher) read(
 	defer stream.Close()
 	for {
 		m, err := stream.Recv()
+		silent.Stop()
 		if err != nil || len(m.Failures) > 0 || m.Leaving || !more(m) {
 			return
 		}
+		silent.Reset(silenceMax)
 	}
 }
 

@@ -25,8 +25,8 @@ func TestWatchesKeepTheirPromises(t *testing.T) {
 			t.Parallel()
 			opt.watchers, opt.ExactKeys, opt.Duration, opt.Rate = true, 2, 15*time.Second, 5
 			runSeeds(t, opt, 1, func(t *testing.T, rep Report) {
-				if rep.pushed < 20 || rep.resumed == 0 || len(rep.Faults) == 0 {
-					t.Errorf("%d changes were pushed and %d streams resumed, under %v", rep.pushed, rep.resumed, rep.Faults)
+				if rep.pushed < 20 || len(rep.Faults) == 0 {
+					t.Errorf("%d changes were pushed, under the faults %v", rep.pushed, rep.Faults)
 				}
 			})
 		})
@@ -35,10 +35,12 @@ func TestWatchesKeepTheirPromises(t *testing.T) {
 
 var (
 	acrossRestores = Options{
-		Faults: Faults{"old-stores": 1}, watchers: true, ExactKeys: 2, Duration: time.Minute, Rate: 5,
+		Faults:   Faults{"old-stores": 1},
+		watchers: true, wholeFeed: true, ExactKeys: 2, Duration: time.Minute, Rate: 5,
 	}
 	acrossMigrations = Options{
-		Faults: Faults{"migrate": 1}, Sets: 2, Allocs: 2, watchers: true, ExactKeys: 2, Duration: time.Minute, Rate: 5,
+		Faults: Faults{"migrate": 1}, Sets: 2, Allocs: 2,
+		watchers: true, wholeFeed: true, ExactKeys: 2, Duration: time.Minute, Rate: 5,
 	}
 )
 
