@@ -1,11 +1,6 @@
 package ids
 
-import (
-	"context"
-	"errors"
-	"fmt"
-	"strconv"
-)
+import "context"
 
 // SharingCounter is a Counter that can give the same number to several callers. It lets processes
 // share a worker number, which lifts the limit of 16 processes for session IDs.
@@ -40,20 +35,20 @@ func (l *timeline) takeLane(ctx context.Context, workers pool) (lane, error) {
 		worker, _, err := workers.take(ctx, new(uint32), 1)
 		return lane{worker, 0, sequences - 1}, err
 	}
-	for worker, lanes := range l.lanes {
-		i, err := workers.join(ctx, counter, uint32(worker), lanes)
-		if !errors.Is(err, ErrUsedUp) {
-			width := sequences / int64(lanes)
-			return lane{uint32(worker), int64(i) * width, int64(i+1)*width - 1}, err
-		}
-	}
-	return lane{}, ErrUsedUp
+	var taken lane
+	err := workers.search(ctx, 0, func(ctx context.Context, worker uint32) error {
+		i, err := workers.join(ctx, counter, worker, l.lanes[worker])
+		width := sequences / int64(l.lanes[worker])
+		taken = lane{worker, int64(i) * width, int64(i+1)*width - 1}
+		return err
+	})
+	return taken, err
 }
 
 // The join method reserves one share of a worker number, and returns the share's index. No process
 // can then reserve that worker number exclusively. p.perCounter must be 1.
 func (p pool) join(ctx context.Context, counter SharingCounter, worker, lanes uint32) (i uint32, err error) {
-	key := p.key + "/" + strconv.Itoa(int(worker))
+	key := p.keyAt(worker)
 	var number uint64
 	if lanes == 1 {
 		number, err = counter.Alloc(ctx, key, 1)
@@ -65,7 +60,7 @@ func (p pool) join(ctx context.Context, counter SharingCounter, worker, lanes ui
 	}
 	switch {
 	case err != nil:
-		return 0, fmt.Errorf("counter %s: %w", key, err)
+		return 0, &counterError{key, err}
 	case number != 1:
 		return 0, ErrUsedUp
 	case lanes == 1:

@@ -3,7 +3,6 @@ package ids
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"time"
 )
 
@@ -36,27 +35,27 @@ type pool struct {
 // The take method reserves up to n consecutive values from the first counter that has any left. The
 // search starts at counter *at, and stores its final position there.
 func (p pool) take(ctx context.Context, at *uint32, n uint32) (first, count uint32, err error) {
-	counters := p.size / p.perCounter
 	n = withinLimit(p.counter, n)
-	for range counters {
-		key := p.key + "/" + strconv.Itoa(int(p.firstCounter+*at))
+	err = p.search(ctx, *at, func(ctx context.Context, i uint32) error {
+		key := p.keyAt(i)
 		number, err := p.counter.Alloc(ctx, key, n)
 		if err == nil {
-			number, err = p.aboveFloor(ctx, key, *at, number, n)
+			number, err = p.aboveFloor(ctx, key, i, number, n)
 		}
-		if err != nil {
-			return 0, 0, fmt.Errorf("counter %s: %w", key, err)
+		switch {
+		case err != nil:
+			return &counterError{key, err}
+		case number == 0:
+			return fmt.Errorf("counter %s gave the number 0: %w: counters begin with 1", key, ErrInvalid)
+		case number > uint64(p.perCounter):
+			return ErrUsedUp
 		}
-		if number == 0 {
-			return 0, 0, fmt.Errorf("counter %s gave the number 0: %w: counters begin with 1", key, ErrInvalid)
-		}
-		if number <= uint64(p.perCounter) {
-			first := uint32(number) - 1
-			return (p.firstCounter+*at)*p.perCounter + first, min(n, p.perCounter-first), nil
-		}
-		*at = (*at + 1) % counters
-	}
-	return 0, 0, ErrUsedUp
+		offset := uint32(number) - 1
+		first, count = (p.firstCounter+i)*p.perCounter+offset, min(n, p.perCounter-offset)
+		*at = i
+		return nil
+	})
+	return first, count, err
 }
 
 // withinLimit returns n, or the size of the counter's largest allocation if that is smaller.

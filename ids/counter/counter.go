@@ -21,11 +21,12 @@ type counter struct {
 
 // The generators find these by type assertion.
 var (
-	_ ids.AdvancingCounter  = counter{}
-	_ ids.LimitedCounter    = counter{}
-	_ ids.RangedCounter     = counter{}
-	_ ids.RestorableCounter = counter{}
-	_ ids.SharingCounter    = counter{}
+	_ ids.AdvancingCounter   = counter{}
+	_ ids.LimitedCounter     = counter{}
+	_ ids.PartitionedCounter = counter{}
+	_ ids.RangedCounter      = counter{}
+	_ ids.RestorableCounter  = counter{}
+	_ ids.SharingCounter     = counter{}
 )
 
 func (c counter) Alloc(ctx context.Context, key string, n uint32) (uint64, error) {
@@ -36,6 +37,18 @@ func (c counter) Alloc(ctx context.Context, key string, n uint32) (uint64, error
 func (c counter) SnowflakeWorkers() (from, to uint32) {
 	space, _ := c.client.Routes().Space(c.space)
 	return space.Workers.Bounds()
+}
+
+// Partition implements ids.PartitionedCounter. It returns the key's Set, or "" for an invalid key.
+func (c counter) Partition(name string) string {
+	routes := c.client.Routes()
+	space, _ := routes.Space(c.space)
+	key, err := space.NameKey(name)
+	if err != nil {
+		return ""
+	}
+	set, _ := routes.Map.Lookup(key.Space, key.Position())
+	return set
 }
 
 // CountMax implements ids.LimitedCounter.

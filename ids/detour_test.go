@@ -1,0 +1,83 @@
+package ids
+
+import (
+	"context"
+	"errors"
+	"path"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+)
+
+// twoSets keeps the counters with even numbers in one partition, and the others in a second. Each
+// answers after its delay, or fails if that exceeds the budget of a call.
+type twoSets struct {
+	*cluster
+	delay map[string]time.Duration
+}
+
+const callBudget = 5 * time.Second
+
+func (twoSets) Partition(key string) string {
+	number, _ := strconv.Atoi(path.Base(key))
+	return []string{"even", "odd"}[number%2]
+}
+
+func (c twoSets) Alloc(ctx context.Context, key string, n uint32) (uint64, error) {
+	delay := c.delay[c.Partition(key)]
+	pause(ctx, min(delay, callBudget))
+	if delay > callBudget || ctx.Err() != nil {
+		return 0, errDown
+	}
+	return c.cluster.Alloc(ctx, key, n)
+}
+
+func (c twoSets) AllocShared(ctx context.Context, key string) (uint64, error) {
+	return c.Alloc(ctx, key, 1)
+}
+
+func TestClaimsAvoidADeadSetButStayInTheLowerHalf(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		c := twoSets{newCluster(), map[string]time.Duration{"even": time.Hour}}
+		p := pool{counter: c, key: "k", size: 16, perCounter: 2}
+		var at uint32
+		expect := func(values ...uint32) {
+			t.Helper()
+			for _, want := range values {
+				began := time.Now()
+				if got, _, err := p.take(t.Context(), &at, 1); got != want || err != nil || time.Since(began) > detourAfter {
+					t.Fatalf("got %d after %v, want %d: %v", got, time.Since(began), want, err)
+				}
+			}
+		}
+		expect(2, 3, 6, 7)
+		if got, _, err := p.take(t.Context(), &at, 1); !errors.Is(err, errDown) {
+			t.Fatalf("got %d, %v, although the lower half has values left", got, err)
+		}
+		clear(c.delay)
+		expect(0, 1, 4, 5, 8, 9, 10)
+	})
+}
+
+func TestClaimWaitsForASlowSetBesideADeadOne(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		c := twoSets{newCluster(), map[string]time.Duration{"even": time.Hour, "odd": 4 * time.Second}}
+		p := pool{counter: c, key: "k", size: 16, perCounter: 2}
+		if got, _, err := p.take(t.Context(), new(uint32), 1); got != 2 || err != nil {
+			t.Fatalf("got %d, %v", got, err)
+		}
+	})
+}
+
+func TestSessionLaneAvoidsADeadSet(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		c := twoSets{newCluster(), map[string]time.Duration{"even": time.Hour}}
+		line := timeline{sequenceBits: 8, lanes: sessionLanes}
+		got, err := line.takeLane(t.Context(), pool{counter: c, key: "k", size: 16, perCounter: 1})
+		if err != nil || got != (lane{1, 0, 255}) {
+			t.Fatalf("got %+v, %v", got, err)
+		}
+	})
+}
