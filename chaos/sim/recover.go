@@ -112,7 +112,9 @@ func (c *Cluster) recoverOn(id string) error {
 		}
 	}
 	defer c.recorder.Fault(history.Fault{Name: "reopen", Raised: int64(margin), Losses: 1})()
-	c.owners.rewound(c.setOf(id).name, 0)
+	if c.owners != nil {
+		c.owners.rewound(c.setOf(id).name, 0)
+	}
 	plan := rebuild.Plan{
 		Backup: path, Meta: summary.Meta, Supersedes: summary.Meta.Genesis.Founding,
 		Self:    state.StoreNode{ID: id, RaftAddr: raftAddr(id), RPCAddr: rpcAddr(id)},

@@ -90,6 +90,10 @@ func (p *Plan) load(keys *disk.Store) (*state.State, error) {
 	return st, nil
 }
 
+// movesSkipped exceeds any plausible number of migrations since a backup. The other Sets remember their
+// IDs, and would refuse a new migration that had one of them. They also learn that those are over.
+const movesSkipped = 10_000
+
 func (p *Plan) advance(st *state.State) error {
 	st.Closed = "" // otherwise the Close command below could be ignored
 	for _, r := range p.Reopens {
@@ -104,6 +108,9 @@ func (p *Plan) advance(st *state.State) error {
 		}
 		if st.ClusterVersion() < state.RoundVersion {
 			st.SkipDirectoryVersions()
+		}
+		if d := st.Directory; d != nil && len(d.Sets) > 1 {
+			d.LastMove += movesSkipped
 		}
 	}
 	st.Genesis.Founding = status.Successor(p.Supersedes, time.Now())

@@ -160,8 +160,10 @@ func (v *mover) syncAndCompare(s *chunkCopy) error {
 	}
 	raised := now.untouched > s.untouched
 	s.untouched = now.untouched
+	// Without records, the comparison could not tell that the target has lost the chunk with its data.
+	announce := raised || len(now.records) == 0
 	// Callers wait for the frozen keys, so these records take a gate that never shrinks.
-	if err := v.importAll(&bulk.Gate{}, s, changedRecords(s.records, now.records), raised); err != nil {
+	if err := v.importAll(&bulk.Gate{}, s, changedRecords(s.records, now.records), announce); err != nil {
 		return err
 	}
 	if err := v.copyRequests(s); err != nil {

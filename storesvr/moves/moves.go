@@ -124,12 +124,15 @@ type driver struct {
 }
 
 // AwaitDirectory requests the cluster's settings from the directory, and retries until it gets a
-// valid reply.
+// valid reply. Only the leader may answer, because a Set that replaces a lost one takes its ranges from
+// that map, and a follower may not know of the last migrated chunk.
 func (svc *Service) AwaitDirectory(ctx context.Context, log *zap.Logger) (*seqpb.DirectoryReply, sets.Published, error) {
 	again := bootstrapPause
 	for {
 		rep, err := askAt(ctx, svc.client, "", svc.cfg.Directory, setCallTimeout, func(ctx context.Context, c Conn) (*seqpb.DirectoryReply, error) {
-			return c.Directory(ctx, &seqpb.DirectoryRequest{MaxVersion: state.MaxVersion, Cluster: svc.cfg.Cluster, ClusterId: svc.cfg.ClusterID})
+			return c.Directory(ctx, &seqpb.DirectoryRequest{
+				MaxVersion: state.MaxVersion, Cluster: svc.cfg.Cluster, ClusterId: svc.cfg.ClusterID, Linearizable: true,
+			})
 		})
 		var p sets.Published
 		if err == nil {

@@ -107,6 +107,12 @@ func (d *driver) resolve(s pendingChunk) {
 			log.Warn("migration chunk is waiting for the directory's commit/abort decision", zap.String("phase", s.phase), zap.Error(err))
 			return
 		}
+		if s.source && v == sets.VerdictOver.String() {
+			if err := d.reclaimSealed(s, p); err != nil && d.ctx.Err() == nil {
+				log.Warn("migration chunk could not be taken back", zap.Error(err))
+			}
+			return
+		}
 		if c = verdictCommand(s, v, p); c == nil {
 			return
 		}

@@ -142,6 +142,9 @@ func (svc *Service) Command(ctx context.Context, q *seqpb.SetCommandRequest) (*s
 	if err != nil {
 		return nil, err
 	}
+	if rep.Refusal == state.RefusedOldPart {
+		rep = svc.confirmForgotten(c, rep)
+	}
 	if c, ok := c.(state.Import); ok && rep.Refusal == state.OK {
 		svc.counts.Imported.Add(uint64(len(c.Records)))
 	}

@@ -2,6 +2,7 @@ package moves
 
 import (
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -22,14 +23,19 @@ const (
 	sweepRetry = time.Second
 )
 
-// sweepLoop deletes, in the background, the records of ranges that have migrated to other Sets.
-// Correctness does not depend on it, because such records are never served.
+// sweepLoop deletes, in the background, the records of ranges that have migrated to other Sets, and
+// those of aborted chunks. Such records are never served. But a source that was restored may lack some
+// of them, and its chunk then fails the comparison until they are gone.
 func (d *driver) sweepLoop() {
 	var swept []sets.Range
+	var discarded map[sets.MoveID]sets.Part
 	done := false
 	for d.ctx.Err() == nil {
 		changed := d.svc.changed.Wait()
 		own, idle := d.sweepable()
+		if now := d.discardedChunks(); !maps.Equal(now, discarded) {
+			discarded, done = now, false
+		}
 		if !idle || done && slices.Equal(own, swept) {
 			select {
 			case <-d.ctx.Done():
@@ -55,6 +61,18 @@ func (d *driver) sweepLoop() {
 			}
 		}
 	}
+}
+
+func (d *driver) discardedChunks() map[sets.MoveID]sets.Part {
+	chunks := map[sets.MoveID]sets.Part{}
+	_ = d.svc.group.Read(func(st *state.State) {
+		for id, in := range st.Meta.In {
+			if in.Phase == state.InDiscarded {
+				chunks[id] = in.Part
+			}
+		}
+	})
+	return chunks
 }
 
 // sweepable returns the ranges that the Set owns. Its second result is false while a migration

@@ -1,0 +1,156 @@
+package sim
+
+import (
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/chaos/sim/network"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/sets"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+// lossUIDs fill two chunks.
+var lossUIDs = []uint64{one, one + 1, one + 2}
+
+// Each run loses the second Set one message later, until a migration ends before that message.
+func TestMigrationEndsAfterASetIsLostAtAnyStep(t *testing.T) {
+	eachStep(t, func(p *play, from, to string, step int32) bool {
+		if !p.migrateUntil(from, to, step) {
+			return false
+		}
+		set := p.setNamed(away)
+		p.loseSet(set)
+		p.stores[set.stores[0]].foundClosed = true
+		p.restartOn(set.stores, p.emptyDrives(set.stores), false)
+		p.startAlloc(set.allocs[0])
+		p.reopen(set) // as after a restore from a backup that is older than all keys
+		p.expectMigrated(to)
+		return true
+	})
+}
+
+// The first Set is recovered from a copy that knows nothing of the migration. Once the other Set's
+// ranges have changed, seqsvr recover refuses that copy, and only a rebuild is left.
+func TestKeysCanMoveAfterTheDirectoryHasForgottenAMigration(t *testing.T) {
+	eachStep(t, func(p *play, from, to string, step int32) bool {
+		first, second := p.sets[0], p.sets[1]
+		store := first.stores[0]
+		ranges := func() (text string) {
+			p.inspect(second, func(st *state.State) { text = fmt.Sprint(st.Ranges) })
+			return text
+		}
+		before, saved := ranges(), p.copyDrives(first.stores)
+		p.must(p.migrateUntil(from, to, step), "the migration has ended")
+		// The directory's Set may have activated the chunk, which the other Set does not know.
+		_, _ = p.alloc(first.allocs[0], one, 5, 100*time.Millisecond)
+		recoverable := ranges() == before
+		if recoverable {
+			p.loseSet(first)
+			p.swapDisk(store, saved[store])
+			testenv.Must(p.t, p.recoverOn(store))
+			p.startStore(store)
+			p.startAlloc(first.allocs[0])
+			p.expectLoss(second.allocs[0])
+			p.reopen(second) // if it has closed itself
+			p.migrate(from, to, []sets.Range{uids()}, 0, tenSeconds())
+		}
+		p.net.Hook(nil)
+		p.expectMigrated(to)
+		return recoverable
+	})
+}
+
+// eachStep runs a scenario in both directions, with the steps 1, 2, ... until it returns false.
+func eachStep(t *testing.T, scenario func(p *play, from, to string, step int32) (more bool)) {
+	testenv.Long(t)
+	t.Parallel()
+	tune := func(o *Options) {
+		twoSets(o)
+		o.Stores, o.Allocs, o.PartKeys, o.Files = 1, 1, 2, t.TempDir()
+	}
+	for _, direction := range [][2]string{{home, away}, {away, home}} {
+		from, to := direction[0], direction[1]
+		step := int32(0)
+		for more := true; more; {
+			step++
+			script := func(p *play) {
+				if from != home {
+					p.migrateAll(from)
+				}
+				for _, uid := range lossUIDs {
+					p.mustAllocIn(from, uid, 5, 5*time.Second)
+				}
+				more = scenario(p, from, to, step)
+			}
+			for _, v := range runPlay(t, uint64(step), trap{tune: tune, play: script}, Bugs{}) {
+				t.Errorf("from %s to %s, step %d: %s", from, to, step, v)
+			}
+		}
+		t.Logf("from %s to %s: %d steps", from, to, step)
+		if step < 6 {
+			t.Error("a chunk takes at least three requests and their replies")
+		}
+	}
+}
+
+// migrateUntil starts a migration, and cuts the Sets apart at its step-th request or reply. It returns
+// false if the migration has ended before that.
+func (p *play) migrateUntil(from, to string, step int32) (reached bool) {
+	var seen atomic.Int32
+	cut := make(chan struct{})
+	p.net.Hook(func(m *network.Message) network.Verdict {
+		if isMigrationStep(m) && seen.Add(1) == step {
+			close(cut)
+		}
+		betweenSets := p.stores[m.From] != nil && p.stores[m.To] != nil
+		return network.Verdict{Drop: betweenSets && seen.Load() >= step}
+	})
+	p.migrate(from, to, []sets.Range{uids()}, 0, cut)
+	return seen.Load() >= step
+}
+
+func isMigrationStep(m *network.Message) bool {
+	if m.Reply && m.Request != nil {
+		m = m.Request
+	}
+	switch q := m.Body.(type) {
+	case *seqpb.ExportRequest:
+		return !q.CountOnly
+	case *seqpb.PartStateRequest:
+		return q.Move != 0
+	}
+	return is[state.Import](m) || is[state.Freeze](m) || is[state.Seal](m) || is[state.Activate](m) || is[state.Drop](m)
+}
+
+// loseSet takes away the machines of a Set that has one of each kind, and repairs the network.
+func (p *play) loseSet(set *simSet) {
+	p.expectLoss(set.allocs[0])
+	p.crashAlloc(set.allocs[0], true)
+	p.crashStore(set.stores[0], true)
+	time.Sleep(swapTime)
+	p.net.Hook(nil)
+	p.ownership.mu.Lock()
+	defer p.ownership.mu.Unlock()
+	delete(p.ownership.authority, set.name)
+}
+
+// expectMigrated waits until no Set has a trace of a migration, and then uses the keys in their target.
+func (p *play) expectMigrated(to string) {
+	ended := func(st *state.State) bool {
+		d := st.Directory
+		return len(st.In)+len(st.Out) == 0 && (d == nil || d.EndedThrough() == d.LastMove)
+	}
+	for _, set := range p.sets {
+		if !p.Cluster.await(set, time.Minute, ended) {
+			p.monitor.violation("the migration has not ended in set %s: %+v", set.name, p.directory().Directory.Moves)
+			return
+		}
+	}
+	for _, uid := range lossUIDs {
+		p.mustAllocIn(to, uid, 5, 10*time.Second)
+	}
+}
