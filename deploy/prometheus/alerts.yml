@@ -2,7 +2,7 @@
 groups:
   - name: seqsvr
     rules:
-      # The other critical rules need a metric from a running node. These two do not.
+      # The other critical rules need a metric from a running node. These three do not.
       - alert: SeqsvrDown
         expr: avg by (job) (up{job=~".*seqsvr.*"}) <= 0.5
         for: 1m
@@ -10,6 +10,20 @@ groups:
         annotations:
           summary: "Half or more of the nodes of {{ $labels.job }} cannot be scraped"
           runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrdown
+
+      # A dead node's Set is the one that it last reported, so targets need no label.
+      - alert: SeqsvrSetDown
+        expr: |
+          max by (job, set) (
+            group by (job, instance, set) (last_over_time(seqsvr_health_problems[7d]))
+            * on (job, instance) group_left () max by (job, instance) (up)
+          ) == 0
+          and on (job) max by (job) (up) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node of Set {{ $labels.set }} can be scraped"
+          runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrsetdown
 
       - alert: SeqsvrAbsent
         expr: |

@@ -258,6 +258,27 @@ tests:
               summary: Half or more of the nodes of seqsvr cannot be scraped
               runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrdown
 
+  # Set s2 loses one node and then the other. Set s3 was retired, and is no target any more.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="seqsvr",instance="n1"}', values: 1x60}
+      - {series: 'up{job="seqsvr",instance="m1"}', values: 1 0x59}
+      - {series: 'up{job="seqsvr",instance="m2"}', values: 1x9 0x50}
+      - {series: 'up{job="seqsvr",instance="k1"}', values: 1 stale}
+      - {series: 'seqsvr_health_problems{job="seqsvr",instance="n1",set="s1"}', values: 0x60}
+      - {series: 'seqsvr_health_problems{job="seqsvr",instance="m1",set="s2"}', values: 0 stale}
+      - {series: 'seqsvr_health_problems{job="seqsvr",instance="m2",set="s2"}', values: 0x9 stale}
+      - {series: 'seqsvr_health_problems{job="seqsvr",instance="k1",set="s3"}', values: 0 stale}
+    alert_rule_test:
+      - {alertname: SeqsvrSetDown, eval_time: 9m, exp_alerts: []}
+      - alertname: SeqsvrSetDown
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: seqsvr, set: s2, severity: critical}
+            exp_annotations:
+              summary: No node of Set s2 can be scraped
+              runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrsetdown
+
   # One cluster's targets vanish while another cluster keeps running.
   - interval: 1m
     input_series:
