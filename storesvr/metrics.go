@@ -29,6 +29,7 @@ var (
 	descDiffer    = storeDesc("differ", "1 while stores of the Set have different counters and no majority agrees.")
 	descSessions  = storeDesc("sessions", "Sessions of AllocSvrs that are alive, as applied here.")
 	descSections  = storeDesc("sections", "Sections of the Set.")
+	descKeys      = storeDesc("keys", "Keys that the Set stores, at the last count. Only the leader exports it.", "set")
 	descUnowned   = storeDesc("sections_unowned", "Sections without an owner.")
 	descMoving    = storeDesc("sections_moving", "Sections being moved; 0 on followers.")
 	descUnclean   = storeDesc("unclean_epochs", "Epochs that ended without a release and are not settled yet.")
@@ -93,6 +94,9 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		gauge(descContact, time.Since(at).Seconds())
 	}
 	n.collectSpeeds(ch)
+	if keys, counted := n.census.Keys(); counted {
+		ch <- prometheus.MustNewConstMetric(descKeys, prometheus.GaugeValue, float64(keys), n.cfg.Set)
+	}
 	var requests int
 	var retention time.Duration
 	gauge(descDiffer, oneIf(n.group.Differ() != ""))

@@ -17,6 +17,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/retention"
 	"github.com/seqsvr/seqsvr/storesvr/admin"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
+	"github.com/seqsvr/seqsvr/storesvr/internal/census"
 	"github.com/seqsvr/seqsvr/storesvr/internal/offsite"
 	"github.com/seqsvr/seqsvr/storesvr/leader"
 	"github.com/seqsvr/seqsvr/storesvr/moves"
@@ -45,8 +46,10 @@ type Node struct {
 	clusterID atomic.Pointer[string]
 
 	// ctx ends when the node begins to stop.
-	ctx      context.Context
-	cancel   context.CancelFunc
+	ctx    context.Context
+	cancel context.CancelFunc
+	census *census.Census
+
 	stopOnce sync.Once
 	stopped  chan struct{}
 	stopErr  error
@@ -100,10 +103,11 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 		Node: own, ClusterID: cfg.ClusterID, Directory: cfg.Directory, FreezeTimeout: cfg.FreezeTimeout, PartKeys: cfg.PartKeys,
 		Dial: cfg.DialSets, Free: st.Free, Clock: cfg.Clock, AtStep: cfg.atStep,
 	}, group, n.leader)
+	n.census = census.New(group, n.leader.Counts().Ops.Load)
 	n.admin = admin.New(n.ctx, admin.Config{
 		Node: own, Dial: cfg.DialAdmin, DialAlloc: cfg.DialAlloc, RaftTimeout: cfg.RaftTimeout,
 		Backups: n.backups, Missing: st.Missing, Certs: cfg.Certs, InitialAdmin: cfg.InitialAdmin, BootstrapsAlone: cfg.Bootstrap && len(cfg.Peers) == 1,
-		Spaces: cfg.Spaces, UploadFailure: uploads.Failure, NewestUpload: uploads.Newest,
+		Spaces: cfg.Spaces, UploadFailure: uploads.Failure, NewestUpload: uploads.Newest, StoredKeys: n.census.Keys,
 	}, group, n.leader, n.moves)
 	if uploads != nil {
 		n.wg.Go(func() { uploads.Run(n.ctx, n.ownData) })
@@ -119,7 +123,9 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 	n.wg.Go(func() { expiry.Log(n.ctx, cfg.Certs, n.log) })
 	n.wg.Go(func() { own.Events.Run(n.ctx, n.moves.Note) })
 	n.wg.Go(func() {
-		n.leader.Run(n.bootstrapCommands, append(n.moves.Duties(), n.admin.HandOverIfUnreached, n.admin.HandOverIfOutpaced, n.enableVersion, n.recordGrowth, n.closeIfBehindBucket, n.updateRaftAddress)...)
+		duties := append(n.moves.Duties(), n.admin.HandOverIfUnreached, n.admin.HandOverIfOutpaced, n.enableVersion,
+			n.recordGrowth, n.closeIfBehindBucket, n.updateRaftAddress, n.census.Run)
+		n.leader.Run(n.bootstrapCommands, duties...)
 	})
 	n.wg.Go(n.reportFailure)
 	if cfg.Guard != nil {

@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -32,6 +33,8 @@ type Set interface {
 	GetBackupMs() uint64
 	GetBackupEveryMs() uint64
 	GetClockMs() uint64
+	GetStoredKeys() uint64
+	GetKeysCounted() bool
 	Leader() *seqpb.StoreStatus
 	IsSilent(*seqpb.StoreStatus) bool
 	Expired(*seqpb.AllocStatus) bool
@@ -47,6 +50,8 @@ type Facts struct {
 	ToleratedFailures *int         `json:"tolerated_failures,omitempty"`
 	Backups           Backups      `json:"backups"`
 	Certificates      Certificates `json:"certificates"`
+	// StoredKeys is omitted until a leader has counted them.
+	StoredKeys *uint64 `json:"stored_keys,omitempty"`
 	// Summary says the same for people.
 	Summary []Line `json:"summary"`
 }
@@ -95,6 +100,10 @@ func Of(s Set, now time.Time) Facts {
 	}
 	if f.Backups.UploadURL != "" {
 		f.Summary = slices.Insert(f.Summary, len(f.Summary)-1, uploadLine(f.Backups))
+	}
+	if s.GetKeysCounted() {
+		f.StoredKeys = new(s.GetStoredKeys())
+		f.Summary = append(f.Summary, Line{Label: "stored keys", Text: strconv.FormatUint(*f.StoredKeys, 10)})
 	}
 	f.Summary = append(f.Summary, unmetLines(s)...)
 	return f

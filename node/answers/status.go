@@ -268,14 +268,20 @@ type SetSummary struct {
 	Rate      float64  `json:"rate"`
 	// Moves has the IDs of the migrations in progress from or to the Set.
 	Moves []string `json:"moves"`
+	// StoredKeys is omitted while it is unknown. Keys counts only those in the AllocSvrs' memory.
+	StoredKeys *uint64 `json:"stored_keys,omitempty"`
 }
 
 // SetListOf converts the directory's reply.
 func SetListOf(rep *seqpb.SetListReply) SetList {
 	j := SetList{MapVersion: rep.MapVersion, Sets: []SetSummary{}, Unassigned: append([]string{}, rep.Unassigned...)}
 	for _, s := range rep.Sets {
+		var stored *uint64
+		if s.KeysCounted {
+			stored = new(s.StoredKeys)
+		}
 		j.Sets = append(j.Sets, SetSummary{
-			Name: s.Name, Directory: s.Directory, Health: s.Health,
+			Name: s.Name, Directory: s.Directory, Health: s.Health, StoredKeys: stored,
 			Ranges: append([]string{}, s.Ranges...), Stores: append([]string{}, s.Stores...),
 			StoresUp: s.StoresUp, AllocsUp: s.AllocsUp, Keys: s.Keys, Rate: s.Rate, Moves: moveNames(s.Moves),
 		})

@@ -47,6 +47,8 @@ type Config struct {
 	UploadFailure func() string
 	// NewestUpload returns the bucket's folder, and the time of this node's newest backup in it. It may be nil.
 	NewestUpload func() (url string, made time.Time)
+	// StoredKeys returns the leader's count of the Set's keys, if it has one. It may be nil.
+	StoredKeys func() (keys uint64, counted bool)
 	// Missing returns the path of a data file that was deleted or replaced while in use, or "".
 	Missing func() string
 	// Certs are the node's certificates, for the status report. It is nil without TLS.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/setfacts"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
@@ -60,33 +61,13 @@ func (o overview) fillHealth(ctx context.Context, s *seqpb.SetSummary) {
 		s.Health = "unreachable"
 		return
 	}
-	leader := false
+	var own *seqpb.SetStatus
 	for _, set := range rep.Sets {
-		if set.Name != s.Name {
-			continue
-		}
-		for _, st := range set.Stores {
-			leader = leader || st.Role == "leader"
-			if st.Role == "leader" || st.Applied > 0 {
-				s.StoresUp++
-			}
-		}
-		for _, a := range set.Allocs {
-			if a.State != "silent" {
-				s.AllocsUp++
-			}
-			s.Keys += a.Keys
-			s.Rate += a.Rate
+		if set.Name == s.Name {
+			own = set
 		}
 	}
-	switch {
-	case !leader:
-		s.Health = "no leader"
-	case s.AllocsUp == 0:
-		s.Health = "no allocsvr"
-	default:
-		s.Health = "ok"
-	}
+	setfacts.FillSummary(s, own)
 }
 
 // statusOf queries all stores of a Set concurrently and returns the most complete reply.

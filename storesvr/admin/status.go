@@ -101,6 +101,9 @@ func (o overview) localStatus() (*seqpb.StatusReply, error) {
 	epochs, oldest := o.leader.Unsettled()
 	set.UnsettledEpochs, set.UnsettledMs = uint32(epochs), uint64(oldest.Milliseconds())
 	o.addBackups(set)
+	if o.cfg.StoredKeys != nil {
+		set.StoredKeys, set.KeysCounted = o.cfg.StoredKeys()
+	}
 	rep.Sets = []*seqpb.SetStatus{set}
 	return rep, nil
 }

@@ -16,6 +16,9 @@ import (
 
 // Start starts a migration, or only returns its plan in a dry run.
 func (svc *Service) Start(ctx context.Context, q *seqpb.SetMoveRequest) (*seqpb.MoveStatus, error) {
+	if q.MaxKeys > 0 && !q.DryRun {
+		return nil, status.Invalidf("max_keys needs dry_run: start the move with the ranges that a dry run returns")
+	}
 	var ranges []sets.Range
 	for _, r := range q.Ranges {
 		one, err := sets.RangeOf(r)
@@ -39,6 +42,11 @@ func (svc *Service) Start(ctx context.Context, q *seqpb.SetMoveRequest) (*seqpb.
 	total, err := svc.checkMove(ctx, q, plan)
 	if err != nil {
 		return nil, err
+	}
+	if q.MaxKeys > 0 {
+		if plan, total, err = svc.firstKeys(ctx, q.From, plan, q.MaxKeys); err != nil {
+			return nil, errNotCounted(err)
+		}
 	}
 	if q.DryRun {
 		return &seqpb.MoveStatus{
@@ -64,7 +72,7 @@ const (
 
 // checkMove verifies that a migration can start. Both Sets must be open and have a quorum. The target's
 // reachable stores must support the migration protocol and have enough disk space for the keys. Counting the
-// keys stops after moveCountMax, except in a dry run.
+// keys stops after moveCountMax, except in a dry run. With MaxKeys, it is left to the caller.
 func (svc *Service) checkMove(ctx context.Context, q *seqpb.SetMoveRequest, plan []sets.Range) (keys uint64, err error) {
 	from, err := svc.CheckQuorum(ctx, q.From, svc.Addresses(q.From))
 	if err != nil {
@@ -99,7 +107,7 @@ func (svc *Service) checkMove(ctx context.Context, q *seqpb.SetMoveRequest, plan
 	if to.Unserved {
 		return 0, status.Invalidf("set %q has no AllocSvr to serve the migrated keys: start one (allocsvr --config allocsvr.yaml)", q.To)
 	}
-	if !q.DryRun && least.FreeBytes == 0 {
+	if q.MaxKeys > 0 || !q.DryRun && least.FreeBytes == 0 {
 		return 0, nil
 	}
 	counting, cancel := ctx, context.CancelFunc(func() {})
@@ -109,13 +117,18 @@ func (svc *Service) checkMove(ctx context.Context, q *seqpb.SetMoveRequest, plan
 	defer cancel()
 	keys, err = svc.countRanges(counting, q.From, plan)
 	if err != nil && (q.DryRun || counting.Err() == nil || ctx.Err() != nil) {
-		return 0, &status.Refused{Refusal: status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_READY, "the keys could not be counted: %v", err)}
+		return 0, errNotCounted(err)
 	}
 	if needs := keys * diskBytesPerKey; least.FreeBytes > 0 && needs > least.FreeBytes {
 		return 0, status.Invalidf("the disk of store %s of set %q has %d MB free, and at least %d keys need about %d MB: free up space there, or move less",
 			least.Store, q.To, least.FreeBytes>>20, keys, needs>>20)
 	}
 	return keys, nil
+}
+
+func errNotCounted(cause error) error {
+	refusal := status.Refusal(seqpb.RefusalCode_REFUSAL_NOT_READY, "the keys could not be counted: %v", cause)
+	return &status.Refused{Refusal: refusal}
 }
 
 // checkLost verifies an operator's claim that a migration's target Set is lost. It fails if that
