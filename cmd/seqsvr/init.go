@@ -254,7 +254,7 @@ func (p *initPlan) printNextSteps(w io.Writer) {
 		for _, n := range p.nodes {
 			stores = append(stores, n.Addr.Store())
 		}
-		fmt.Fprintf(w, "Register the Set, and then move keys to it with seqctl set move:\n\n  seqctl set create %s --stores %s\n\n", p.set, shellQuote(strings.Join(stores, ",")))
+		fmt.Fprintf(w, "Register the Set, and then move keys to it with seqctl set balance:\n\n  seqctl set create %s --stores %s\n\n", p.set, shellQuote(strings.Join(stores, ",")))
 	}
 	if p.newCluster() {
 		fmt.Fprintf(w, "Write your application's addresses, CA and token to an environment file:\n\n  seqctl user add app --role allocate --env app.env\n\n")

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/redis/rediscutover"
@@ -143,6 +144,9 @@ type cutoverJSON struct {
 	// Unfinished is true while the last cutover command has keys left to transfer. The command is
 	// either still running or was interrupted.
 	Unfinished bool `json:"unfinished,omitempty"`
+
+	// incomplete is set if the lists of nodes lack a Set. That must not block the way back to Redis.
+	incomplete error
 }
 
 func (x *cutover) newJSON(counts string) *cutoverJSON {
@@ -161,11 +165,12 @@ func (x *cutover) currentState(ctx context.Context) (*cutoverJSON, error) {
 	if err != nil {
 		return nil, err
 	}
-	st, err := askStatus(ctx, x.App)
+	st, err := allsets.Ask(ctx, x.App)
 	if err != nil {
 		return nil, err
 	}
 	j := x.newJSON("there")
+	j.incomplete = st.Incomplete()
 	j.Starting, j.Unfinished = state.Starting, state.Unfinished
 	if state.Here {
 		j.Counts = "here"
@@ -200,6 +205,9 @@ func (x *cutover) await(ctx context.Context, asking bool, but string) error {
 		if !asking {
 			left = j.Asking
 		}
+		if asking && j.incomplete != nil {
+			return fmt.Errorf("not every Redis port is known to have joined the cutover: %w", j.incomplete)
+		}
 		if len(left) == 0 {
 			return nil
 		}
@@ -213,6 +221,9 @@ func (x *cutover) report(ctx context.Context) error {
 	j, err := x.currentState(ctx)
 	if err != nil {
 		return err
+	}
+	if j.incomplete != nil {
+		fmt.Fprintf(x.Err, "warning: not all nodes are listed: %v\n", j.incomplete)
 	}
 	if x.AsJSON(j) {
 		return nil

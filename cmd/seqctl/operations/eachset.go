@@ -2,43 +2,74 @@ package operations
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
-	"time"
+	"sync"
 
-	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/outage"
+	"github.com/seqsvr/seqsvr/internal/adminrpc"
 	"github.com/seqsvr/seqsvr/internal/leaderconn"
-	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/node/answers"
+	"github.com/seqsvr/seqsvr/router"
 )
 
 // AllSets returns the status of all Sets, or of the named one. It waits until each Set is
 // bootstrapped and has a leader, because its status is incomplete before then.
 func AllSets(ctx context.Context, a *app.App, only string) ([]answers.Set, error) {
-	for began := time.Now(); ; {
-		st, err := askStatus(ctx, a)
-		if err != nil {
-			return nil, err
-		}
-		if only != "" {
-			st.Sets = slices.DeleteFunc(st.Sets, func(s answers.Set) bool { return s.Name != only })
-			if len(st.Sets) == 0 {
-				return nil, cli.Usagef("there is no set %q: see seqctl status", only)
-			}
-		}
-		mute := slices.IndexFunc(st.Sets, func(s answers.Set) bool { return s.Sections == 0 || s.Said.Leader() == nil })
-		if mute < 0 {
-			return st.Sets, nil
-		}
-		if time.Since(began) >= a.Timeout {
-			return nil, fmt.Errorf("set %s has no leader that can be reached: see seqctl status", st.Sets[mute].Name)
-		}
-		if !notify.Pause(ctx, app.AdminRetry) {
-			return nil, app.Interruption(app.AdminCall{Interrupted: "nothing was changed"})
-		}
+	found, err := allsets.AwaitLeaders(ctx, a, only)
+	if err != nil {
+		return nil, err
 	}
+	if len(found.Down) > 0 {
+		return nil, app.OneLine(errors.Join(found.Down...))
+	}
+	return found.Ready, nil
+}
+
+// errNoSuchNode returns absent, unless the node may belong to a Set that did not answer.
+func errNoSuchNode(view *allsets.View, node string, absent error) error {
+	if err := view.Incomplete(); err != nil {
+		return fmt.Errorf("no Set that answers has %q: %w", node, err)
+	}
+	return absent
+}
+
+// severalSets returns the routes of all Sets, or nil if there is only one. It also returns nil for a
+// server without routes, which then reports its own failure to the command.
+func severalSets(ctx context.Context, a *app.App) []*router.SetRoutes {
+	if routes, err := outage.Routes(ctx, a); err == nil && len(routes.Sets) > 1 {
+		return routes.Sets
+	}
+	return nil
+}
+
+// askEach sends a request to the leaders of the Sets at once. It passes the replies to use, in the order
+// of the Sets, and then returns the failures.
+func askEach[Q any, R leaderconn.Reply](ctx context.Context, a *app.App, all []*router.SetRoutes,
+	call func(*rpc.AdminConn, context.Context, Q) (R, error), q Q, use func(set string, reply R),
+) error {
+	limited, cancel := context.WithTimeout(ctx, a.Timeout)
+	defer cancel()
+	how := app.AdminCall{Repeatable: adminrpc.RetryOf(q).Safe(), See: "seqctl status"}
+	replies, failures := make([]R, len(all)), make([]error, len(all))
+	var asked sync.WaitGroup
+	for i, s := range all {
+		asked.Go(func() { failures[i] = a.At(ctx, limited, s.Stores, how, adminrpc.Unary(&replies[i], call, q)) })
+	}
+	asked.Wait()
+	for i, s := range all {
+		if failures[i] != nil {
+			failures[i] = fmt.Errorf("set %s: %w", s.Name, failures[i])
+			continue
+		}
+		use(s.Name, replies[i])
+	}
+	return errors.Join(failures...)
 }
 
 // AtSet runs a call on a Set's leader. It retries while there is no leader, but never repeats a
@@ -48,7 +79,7 @@ func AtSet(ctx context.Context, a *app.App, s *answers.Set, do app.Do) error {
 }
 
 // atLeaderOf runs an admin call on the leader of one of the cluster's Sets.
-func atLeaderOf(ctx context.Context, a *app.App, cluster *answers.Status, s *answers.Set, do app.Do) error {
+func atLeaderOf(ctx context.Context, a *app.App, cluster *allsets.View, s *answers.Set, do app.Do) error {
 	if len(cluster.Sets) == 1 { // The server forwards the call, so seqctl need not reach the stores.
 		return a.Admin(ctx, app.AdminCall{}, do)
 	}
@@ -62,7 +93,7 @@ func atSetOf(parent context.Context, a *app.App, node string, how app.AdminCall,
 	if !status.IsUnknownAlloc(leaderconn.RefusalOf(err)) {
 		return err
 	}
-	st, statusErr := askStatus(parent, a)
+	st, statusErr := allsets.Ask(parent, a)
 	if statusErr != nil || len(st.Sets) == 1 {
 		return err
 	}
@@ -77,7 +108,7 @@ func atSetOf(parent context.Context, a *app.App, node string, how app.AdminCall,
 			return a.At(parent, ctx, storeAddrs(s), how, do)
 		}
 	}
-	return err
+	return errNoSuchNode(st, node, err)
 }
 
 func storeAddrs(s *answers.Set) (addrs []string) {

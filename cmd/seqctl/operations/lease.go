@@ -1,22 +1,29 @@
 package operations
 
 import (
+	"context"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
+	"github.com/seqsvr/seqsvr/internal/nodeaddr"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/router"
 )
 
 type leaseJSON struct {
 	TTLMS uint32 `json:"ttl_ms"`
 	// LongestMS is the duration of the longest lease that may still be outstanding.
 	LongestMS uint32 `json:"longest_ms"`
+	// Set is omitted unless --server names nodes of several Sets.
+	Set string `json:"set,omitempty"`
 }
 
 func LeaseCommand(a *app.App) *cobra.Command {
@@ -26,7 +33,7 @@ func LeaseCommand(a *app.App) *cobra.Command {
 		Long: `Show or change a Set's lease duration: how long an AllocSvr serves without hearing
 from the store leader, and so how long failover takes after an AllocSvr is lost.
 A change takes effect at once and does not affect callers. The stores' lease_ttl
-setting applies only when a Set is bootstrapped.`,
+setting applies only when a Set is bootstrapped. The command covers the Sets in --server.`,
 		Example: `  seqctl lease
   seqctl lease 5s
   seqctl lease --output json`,
@@ -40,18 +47,70 @@ setting applies only when a Set is bootstrapped.`,
 				}
 				q.TtlMs = uint32(ttl.Milliseconds())
 			}
-			rep, err := app.Ask(c.Context(), a, app.AdminCall{}, (*rpc.AdminConn).SetLease, q)
-			if err != nil {
-				return err
-			}
-			if a.AsJSON(leaseJSON{rep.TtlMs, rep.LongestMs}) {
-				return nil
-			}
-			fmt.Fprintf(&a.Out, "leases last %v\n", time.Duration(rep.TtlMs)*time.Millisecond)
-			if rep.LongestMs != rep.TtlMs {
-				fmt.Fprintf(&a.Out, "until every allocsvr has the new value, some may last %v\n", time.Duration(rep.LongestMs)*time.Millisecond)
-			}
-			return nil
+			return askLease(c.Context(), a, q)
 		},
+	}
+}
+
+func askLease(ctx context.Context, a *app.App, q *seqpb.SetLeaseRequest) error {
+	all := severalSets(ctx, a)
+	named, err := namedInServer(ctx, a, all)
+	if err != nil {
+		return err
+	}
+	if covered := max(1, len(named)); covered < len(all) {
+		fmt.Fprintf(a.Err, "note: this covers %d of %d Sets; name nodes of the others in --server\n", covered, len(all))
+	}
+	show := func(set string, rep *seqpb.SetLeaseReply) { printLease(a, set, rep) }
+	if len(named) > 1 {
+		return askEach(ctx, a, named, (*rpc.AdminConn).SetLease, q, show)
+	}
+	rep, err := app.Ask(ctx, a, app.AdminCall{}, (*rpc.AdminConn).SetLease, q)
+	if err == nil {
+		show("", rep)
+	}
+	return err
+}
+
+// namedInServer returns the Sets that have a node in --server, if those can be several.
+func namedInServer(ctx context.Context, a *app.App, all []*router.SetRoutes) (named []*router.SetRoutes, err error) {
+	if len(all) < 2 || len(a.Servers) < 2 {
+		return nil, nil
+	}
+	view, err := allsets.Ask(ctx, a)
+	if err != nil {
+		return nil, err
+	}
+	allocs := map[string]string{}
+	for _, s := range view.Sets {
+		for _, n := range s.Allocs {
+			allocs[n.Addr] = s.Name
+		}
+	}
+	for _, s := range all {
+		belongs := func(server string) bool {
+			// A node of seqsvr run that is down is known only by its store's address.
+			addr, err := nodeaddr.Parse(server)
+			besideStore := err == nil && allocs[server] == "" && slices.Contains(s.Stores, addr.Store())
+			return besideStore || allocs[server] == s.Name || slices.Contains(s.Stores, server)
+		}
+		if slices.ContainsFunc(a.Servers, belongs) {
+			named = append(named, s)
+		}
+	}
+	return named, nil
+}
+
+func printLease(a *app.App, set string, rep *seqpb.SetLeaseReply) {
+	if a.AsJSON(leaseJSON{rep.TtlMs, rep.LongestMs, set}) {
+		return
+	}
+	if set != "" {
+		fmt.Fprintf(&a.Out, "set %s: ", set)
+	}
+	fmt.Fprintf(&a.Out, "leases last %v\n", time.Duration(rep.TtlMs)*time.Millisecond)
+	if rep.LongestMs != rep.TtlMs {
+		longest := time.Duration(rep.LongestMs) * time.Millisecond
+		fmt.Fprintf(&a.Out, "until every allocsvr has the new value, some may last %v\n", longest)
 	}
 }

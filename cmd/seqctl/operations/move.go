@@ -3,6 +3,7 @@ package operations
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
@@ -27,14 +29,15 @@ func setMoveCommand(a *app.App) *cobra.Command {
 		Short: "Migrate a range of keys to another Set online",
 		Long: `Migrate a range of keys to another Set under load: no number is lost and no call
 fails. The range is in --space, and HI is exclusive. Repeat --range for several, or
-pass --all for everything that the Set owns.
+pass --all for everything that the Set owns. seqctl set balance chooses ranges for you.
+Names and uids above 2^32-1 are selected by their 64-bit hash; 4294967296- covers all such uids.
 
 Keys move in chunks, each frozen for tens of milliseconds. Ctrl-C leaves the
 migration running: seqctl set status shows it, seqctl set abort stops it. Chunks that
 have already moved stay with the target.`,
 		Example: `  seqctl set move --from s1 --to s2 --range 0-1000000 --dry-run
   seqctl set move --from s1 --to s2 --range 0-1000000
-  seqctl --space conv set move --from s1 --to s2 --range 0-9223372036854775808 --yes
+  seqctl --space conv set move --from s1 --to s2 --all --yes
   seqctl set move --from s2 --to s1 --all --yes --output json`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -47,11 +50,16 @@ have already moved stay with the target.`,
 				return cli.Usagef("want either --range LO-HI or --all")
 			}
 			q := &seqpb.SetMoveRequest{From: from, To: to, DryRun: dryRun}
-			if !all {
-				var err error
-				if q.Ranges, err = rangesOf(c.Context(), a, texts); err != nil {
-					return err
-				}
+			var err error
+			switch {
+			case !all:
+				q.Ranges, err = rangesOf(c.Context(), a, texts)
+			case c.Flags().Changed("space"):
+				texts = []string{"space " + a.Space}
+				q.Ranges, err = ownedInSpace(c.Context(), a, from)
+			}
+			if err != nil {
+				return err
 			}
 			if !dryRun {
 				what := fmt.Sprintf("move %s from set %s to set %s", app.OrText(strings.Join(texts, ", "), "everything"), from, to)
@@ -66,7 +74,7 @@ have already moved stay with the target.`,
 	fs.StringVar(&from, "from", "", "the Set that owns the range")
 	fs.StringVar(&to, "to", "", "the target Set")
 	fs.StringSliceVar(&texts, "range", nil, "LO-HI of positions, HI exclusive; may be given more than once")
-	fs.BoolVar(&all, "all", false, "everything that the Set owns, in all spaces")
+	fs.BoolVar(&all, "all", false, "everything that the Set owns: in all spaces, or in --space if that is given")
 	fs.BoolVar(&dryRun, "dry-run", false, "only show what would move, and its size")
 	app.YesFlag(c, &yes)
 	return c
@@ -94,19 +102,65 @@ func rangesOf(ctx context.Context, a *app.App, texts []string) ([]*seqpb.Range, 
 	return out, err
 }
 
+// namedSpace returns the space of --space.
+func namedSpace(ctx context.Context, a *app.App) (space terms.Space, err error) {
+	err = a.WithClient(ctx, nil, func(_ context.Context, cl *client.Client, _ []client.Key) error {
+		var known bool
+		if space, known = cl.Routes().Space(a.Space); !known {
+			return cli.Usagef("there is no space %q: see seqctl space list", a.Space)
+		}
+		return nil
+	})
+	return space, err
+}
+
+// ownedInSpace returns a Set's ranges in --space. It never returns an empty list, which a request would
+// take for all spaces.
+func ownedInSpace(ctx context.Context, a *app.App, set string) (owned []*seqpb.Range, err error) {
+	space, err := namedSpace(ctx, a)
+	if err != nil {
+		return nil, err
+	}
+	list, err := app.Ask(ctx, a, app.Question, (*rpc.AdminConn).SetList, &seqpb.SetListRequest{})
+	if err != nil {
+		return nil, err
+	}
+	i := slices.IndexFunc(list.Sets, func(s *seqpb.SetSummary) bool { return s.Name == set })
+	if i < 0 {
+		return nil, fmt.Errorf("there is no set %q: see %s", set, seeSets)
+	}
+	ranges, err := parseRanges(space, list.Sets[i].Ranges)
+	if err == nil && len(ranges) == 0 {
+		return nil, fmt.Errorf("set %s owns nothing of space %s: see %s", set, space.Name, seeSets)
+	}
+	for _, r := range ranges {
+		owned = append(owned, r.Message())
+	}
+	return owned, err
+}
+
+// runMove returns the plan of a dry run, or else the status with which the migration has ended.
+func runMove(ctx context.Context, a *app.App, q *seqpb.SetMoveRequest) (*seqpb.MoveStatus, error) {
+	how := app.AdminCall{Lasts: true, See: seeSets, Interrupted: "the move may have started: see seqctl set status"}
+	if q.DryRun {
+		how.Interrupted = app.Question.Interrupted
+	}
+	rep, err := app.Ask(ctx, a, how, (*rpc.AdminConn).SetMove, q)
+	switch {
+	case err != nil:
+		return nil, err
+	case rep.Move == nil:
+		return nil, fmt.Errorf("the reply has no migration status: check that the cluster runs this version of seqsvr")
+	case q.DryRun:
+		return rep.Move, nil
+	}
+	return followMove(ctx, a, rep.Move)
+}
+
 func startMove(ctx context.Context, a *app.App, q *seqpb.SetMoveRequest) error {
-	rep, err := app.Ask(ctx, a, app.AdminCall{Lasts: true, See: seeSets, Interrupted: "the move may have started: see seqctl set status"}, (*rpc.AdminConn).SetMove, q)
+	m, err := runMove(ctx, a, q)
 	if err != nil {
 		return err
-	}
-	m := rep.GetMove()
-	if m == nil {
-		return fmt.Errorf("the reply has no migration status: check that the cluster runs this version of seqsvr")
-	}
-	if !q.DryRun {
-		if m, err = followMove(ctx, a, m); err != nil {
-			return err
-		}
 	}
 	j := answers.MoveOf(m)
 	if !a.AsJSON(j) {
@@ -115,6 +169,10 @@ func startMove(ctx context.Context, a *app.App, q *seqpb.SetMoveRequest) error {
 	if !q.DryRun && j.State != answers.MoveDone {
 		return fmt.Errorf("move %s was aborted: %s: %s stays with set %s; see seqctl set list, and move the rest again",
 			j.ID, app.OrText(j.Reason, "no reason given"), app.OrText(strings.Join(j.Moved, " "), "nothing"), j.To)
+	}
+	if j.Keys == 0 && j.KeysTotal == 0 {
+		fmt.Fprintf(a.Err, "warning: no stored key is in %s; seqctl set balance chooses ranges by their keys\n",
+			strings.Join(j.Ranges, " "))
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
 	"github.com/seqsvr/seqsvr/internal/adminrpc"
 	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/rpc"
@@ -59,16 +60,23 @@ func NodesCommand(a *app.App) *cobra.Command {
   seqctl nodes remove-store s1`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			j, err := askStatus(c.Context(), a)
+			j, err := allsets.Ask(c.Context(), a)
 			if err != nil {
 				return err
 			}
-			printNodes(a, j)
-			return nil
+			printNodes(a, j.Status)
+			return checkListComplete(j)
 		},
 	}
 	c.AddCommand(removeNodeCommand(a), addStoreCommand(a), removeStoreCommand(a), removeAllocCommand(a), moveLeaderCommand(a), pruneEnvCommand(a))
 	return c
+}
+
+func checkListComplete(view *allsets.View) error {
+	if err := view.Incomplete(); err != nil {
+		return fmt.Errorf("the list is incomplete: %w", err)
+	}
+	return nil
 }
 
 func printNodes(a *app.App, j *answers.Status) {
@@ -168,7 +176,7 @@ func removeAllocCommand(a *app.App) *cobra.Command {
 }
 
 func removeAlloc(ctx context.Context, a *app.App, node string) error {
-	j, err := askStatus(ctx, a)
+	j, err := allsets.Ask(ctx, a)
 	if err != nil {
 		return err
 	}
@@ -179,5 +187,6 @@ func removeAlloc(ctx context.Context, a *app.App, node string) error {
 		}
 		return atLeaderOf(ctx, a, j, &j.Sets[i], remove)
 	}
-	return fmt.Errorf("there is no lost AllocSvr %q: see seqctl nodes; a running one leaves the cluster when it is stopped", node)
+	const absent = "there is no lost AllocSvr %q: see seqctl nodes; a running one leaves the cluster when it is stopped"
+	return errNoSuchNode(j, node, fmt.Errorf(absent, node))
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/cmd/internal/adminenv"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
 	"github.com/seqsvr/seqsvr/internal/nodeaddr"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -27,13 +28,16 @@ file of seqsvr init. A member that is down stays. seqsvr init --set gives that l
 			if err != nil {
 				return err
 			}
-			status, err := askStatus(c.Context(), a)
+			status, err := allsets.Ask(c.Context(), a)
 			if err != nil {
 				return err
 			}
+			if err := status.Incomplete(); err != nil {
+				return fmt.Errorf("%s was not changed, because not all members are known: %w", args[0], err)
+			}
 			kept, dropped := []string{}, []string{}
 			for _, server := range servers {
-				if isMember(status, server) {
+				if isMember(status.Status, server) {
 					kept = append(kept, server)
 				} else {
 					dropped = append(dropped, server)

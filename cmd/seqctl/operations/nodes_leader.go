@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
 	"github.com/seqsvr/seqsvr/internal/adminrpc"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/node/answers"
@@ -42,7 +43,7 @@ func moveLeader(ctx context.Context, a *app.App, node string) error {
 	if !a.TimeoutGiven {
 		a.Timeout = max(a.Timeout, moveLeaderTimeout)
 	}
-	j, err := askStatus(ctx, a)
+	j, err := allsets.Ask(ctx, a)
 	if err != nil {
 		return err
 	}
@@ -50,7 +51,7 @@ func moveLeader(ctx context.Context, a *app.App, node string) error {
 		return slices.ContainsFunc(s.Stores, func(n answers.Store) bool { return n.ID == node })
 	})
 	if i < 0 {
-		return fmt.Errorf("there is no store %q: see seqctl nodes", node)
+		return errNoSuchNode(j, node, fmt.Errorf("there is no store %q: see seqctl nodes", node))
 	}
 	var rep *seqpb.MoveLeaderReply
 	move := adminrpc.Unary(&rep, (*rpc.AdminConn).MoveLeader, &seqpb.MoveLeaderRequest{Store: node})

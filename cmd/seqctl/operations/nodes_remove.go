@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
 	"github.com/seqsvr/seqsvr/internal/adminrpc"
 	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/notify"
@@ -48,7 +49,7 @@ func runRemoval(a *app.App, remove func(context.Context, *app.App, string) error
 
 func removeNode(ctx context.Context, a *app.App, node string) error {
 	for began, known := time.Now(), false; ; known = true {
-		j, err := askStatus(ctx, a)
+		j, err := allsets.Ask(ctx, a)
 		if err != nil {
 			return err
 		}
@@ -68,7 +69,7 @@ func removeNode(ctx context.Context, a *app.App, node string) error {
 		case known:
 			return nil
 		default:
-			return fmt.Errorf("there is no node %q: see seqctl nodes", node)
+			return errNoSuchNode(j, node, fmt.Errorf("there is no node %q: see seqctl nodes", node))
 		}
 		if err != nil {
 			return err
@@ -76,7 +77,7 @@ func removeNode(ctx context.Context, a *app.App, node string) error {
 	}
 }
 
-func removeStoreOf(ctx context.Context, a *app.App, j *answers.Status, set int, node string) error {
+func removeStoreOf(ctx context.Context, a *app.App, j *allsets.View, set int, node string) error {
 	remove := leaderconn.Within(a.Timeout, adminrpc.Unary(new(*seqpb.StoreChangeReply), (*rpc.AdminConn).RemoveStore, &seqpb.RemoveStoreRequest{Id: node}))
 	if len(j.Sets) == 1 { // The server forwards the call, so seqctl need not reach the stores.
 		return a.Admin(ctx, app.AdminCall{Interrupted: "the change may still complete: see seqctl nodes"}, remove)

@@ -1,6 +1,7 @@
 package operations
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -9,6 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/router"
 )
 
 func RebalanceCommand(a *app.App) *cobra.Command {
@@ -16,13 +18,16 @@ func RebalanceCommand(a *app.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "rebalance",
 		Short: "Spread the sections over the AllocSvrs now",
-		Long: `Spread the sections over the AllocSvrs now, moving the fewest. Returns when the
+		Long: `Spread each Set's sections over its AllocSvrs now, moving the fewest. Returns when the
 moves are decided; seqctl status and watch show them happen.`,
 		Example: `  seqctl rebalance --dry-run
   seqctl rebalance
   seqctl rebalance --output json`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
+			if all := severalSets(c.Context(), a); all != nil {
+				return rebalanceEach(c.Context(), a, all, dryRun)
+			}
 			rep, err := app.Ask(c.Context(), a, app.AdminCall{}, (*rpc.AdminConn).Rebalance, &seqpb.RebalanceRequest{DryRun: dryRun})
 			if err != nil {
 				return err
@@ -36,6 +41,24 @@ moves are decided; seqctl status and watch show them happen.`,
 	}
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "only show what would move")
 	return c
+}
+
+// rebalanceEach prints a result for each Set, or their sum as JSON.
+func rebalanceEach(ctx context.Context, a *app.App, all []*router.SetRoutes, dryRun bool) error {
+	var sum seqpb.RebalanceReply
+	q := &seqpb.RebalanceRequest{DryRun: dryRun}
+	err := askEach(ctx, a, all, (*rpc.AdminConn).Rebalance, q, func(set string, rep *seqpb.RebalanceReply) {
+		sum.Moves += rep.Moves
+		sum.Moving += rep.Moving
+		sum.Plan = append(sum.Plan, rep.Plan...)
+		if !a.JSON() {
+			fmt.Fprintf(&a.Out, "set %s: ", set)
+			printPlan(a, rep, dryRun)
+		}
+	})
+	a.AsJSON(answers.RebalancedOf(&sum, dryRun))
+	fmt.Fprintln(a.Err, "note: sections stay in their Set; seqctl set balance spreads the keys over the Sets")
+	return err
 }
 
 func printPlan(a *app.App, rep *seqpb.RebalanceReply, dryRun bool) {

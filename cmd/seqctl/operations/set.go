@@ -10,7 +10,9 @@ import (
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/setfacts"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -25,10 +27,11 @@ A Set is a group of StoreSvrs with its own AllocSvrs. It owns ranges of keys;
 if one Set fails, the others keep serving.`,
 		Example: `  seqctl set list
   seqctl set create s2 --stores 10.0.1.1:7110,10.0.1.2:7110,10.0.1.3:7110
-  seqctl set move --from s1 --to s2 --range 0-1000000
+  seqctl set balance
   seqctl set status
   seqctl set abort 3`,
-	}, setListCommand(a), setCreateCommand(a), setRetireCommand(a), setMoveCommand(a), setStatusCommand(a), setAbortCommand(a))
+	}, setListCommand(a), setCreateCommand(a), setRetireCommand(a), setBalanceCommand(a),
+		setMoveCommand(a), setStatusCommand(a), setAbortCommand(a))
 }
 
 const (
@@ -39,25 +42,54 @@ const (
 func setListCommand(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "list",
-		Short: "Show the Sets, their ranges and their problems",
+		Short: "Show the Sets, their sizes, ranges and problems",
+		Long: `Show the Sets, their sizes, ranges and problems. KEYS counts the keys in memory, and
+STORED all keys. That count lags by about 30 s for each million, and less after a migration.`,
 		Example: `  seqctl set list
   seqctl set list --output json`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			rep, err := app.Ask(c.Context(), a, app.Question, (*rpc.AdminConn).SetList, &seqpb.SetListRequest{})
 			if err != nil {
-				return err
+				return listWithoutDirectory(c.Context(), a, err)
 			}
 			j := answers.SetListOf(rep)
 			if a.AsJSON(j) {
 				return nil
 			}
 			// Ignore a failure: the table then merely omits the details of migrations.
-			moves, _ := movesInProgress(c.Context(), a)
+			moves, _ := allsets.Moves(c.Context(), a)
 			printSets(a, j, moves)
 			return nil
 		},
 	}
+}
+
+// listWithoutDirectory prints what the Sets themselves report, after the directory has failed with the
+// given error. The command still fails, because only the directory knows the migrations.
+func listWithoutDirectory(ctx context.Context, a *app.App, failure error) error {
+	if severalSets(ctx, a) == nil {
+		return failure
+	}
+	view, err := allsets.Ask(ctx, a)
+	if err != nil {
+		return failure
+	}
+	rep := &seqpb.SetListReply{MapVersion: view.MapVersion}
+	for _, listed := range view.Listed {
+		row := &seqpb.SetSummary{Name: listed.Name, Ranges: listed.Ranges, Stores: listed.Stores, Health: unreachable}
+		for i := range view.Sets {
+			if s := &view.Sets[i]; s.Name == row.Name && !noneAnswers(s) {
+				row.Directory = s.Said.Directory
+				setfacts.FillSummary(row, s.Said.SetStatus)
+			}
+		}
+		rep.Sets = append(rep.Sets, row)
+	}
+	if j := answers.SetListOf(rep); !a.AsJSON(j) {
+		printSets(a, j, nil)
+	}
+	return fmt.Errorf("the list lacks the migrations, because the directory Set does not answer: %w", failure)
 }
 
 func movesFor(s *answers.SetSummary, moves []answers.Move) string {
@@ -78,16 +110,20 @@ func movesFor(s *answers.SetSummary, moves []answers.Move) string {
 }
 
 func printSets(a *app.App, j answers.SetList, moves []answers.Move) {
-	t := app.NewTable("SET", "HEALTH", ">STORES", ">ALLOCS", ">KEYS", ">RATE/S", "?MOVES", "OWNS")
+	t := app.NewTable("SET", "HEALTH", ">STORES", ">ALLOCS", ">KEYS", ">RATE/S", ">?STORED", "?MOVES", "OWNS")
 	for i := range j.Sets {
 		s := &j.Sets[i]
 		name := s.Name
 		if s.Directory {
 			name += " (directory)"
 		}
+		stored := ""
+		if s.StoredKeys != nil {
+			stored = fmt.Sprint(*s.StoredKeys)
+		}
 		up := fmt.Sprintf("%d/%d", s.StoresUp, len(s.Stores))
 		t.Row(name, a.BadIf(s.Health != healthOK, s.Health), a.BadIf(int(s.StoresUp) < len(s.Stores), up),
-			a.BadIf(s.AllocsUp == 0, s.AllocsUp), s.Keys, fmt.Sprintf("%.1f", s.Rate), movesFor(s, moves),
+			a.BadIf(s.AllocsUp == 0, s.AllocsUp), s.Keys, fmt.Sprintf("%.1f", s.Rate), stored, movesFor(s, moves),
 			app.OrText(strings.Join(s.Ranges, " "), "nothing"))
 	}
 	a.PrintTable(t)
@@ -115,7 +151,7 @@ owns nothing until ranges are moved to it.`,
 					return cli.Usagef("--stores %q: want HOST:PORT[,HOST:PORT…]", s)
 				}
 			}
-			done := fmt.Sprintf("Set %s was added, and owns no keys yet. To give it some, see seqctl set move --help.", args[0])
+			done := fmt.Sprintf("Set %s was added, and owns no keys yet. To give it some, run seqctl set balance.", args[0])
 			return changeSets(c.Context(), a, args[0], done, (*rpc.AdminConn).SetCreate, &seqpb.SetCreateRequest{Name: args[0], Stores: stores})
 		},
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/outage"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/node/health"
@@ -37,14 +38,17 @@ fails --check by itself.
   seqctl --server 10.0.0.1:7100,10.0.0.2:7100 status`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			j, err := diagnose(c.Context(), a)
+			j, err := allsets.Ask(c.Context(), a)
 			if j == nil {
 				return outage.Explain(c.Context(), a, err)
 			}
-			if !a.AsJSON(j) {
-				printStatus(a, j)
+			if j.Degraded != nil && len(j.Problems) == 0 { // The stores' status would hide the server's failure.
+				return j.Degraded
 			}
-			if len(j.Advice) > 0 && (check || err != nil) {
+			if !a.AsJSON(j.Status) {
+				printStatus(a, j.Status)
+			}
+			if len(j.Advice) > 0 && (check || j.Degraded != nil) {
 				return fmt.Errorf("the cluster is not healthy: %s", j.Advice[0].What)
 			}
 			return nil

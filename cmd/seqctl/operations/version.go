@@ -7,9 +7,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
 	"github.com/seqsvr/seqsvr/internal/buildinfo"
 	"github.com/seqsvr/seqsvr/node/answers"
-	"github.com/seqsvr/seqsvr/node/health"
 )
 
 type versions struct {
@@ -41,18 +41,19 @@ func VersionCommand(a *app.App) *cobra.Command {
 			if clientOnly {
 				return nil
 			}
-			j, err := askStatus(c.Context(), a)
+			j, err := allsets.Ask(c.Context(), a)
 			if err != nil {
 				return err
 			}
-			return v.addNodes(j)
+			v.addNodes(j.Status)
+			return checkListComplete(j)
 		},
 	}
 	c.Flags().BoolVar(&clientOnly, "client", false, "do not contact the cluster")
 	return c
 }
 
-func (v *versions) addNodes(j *answers.Status) error {
+func (v *versions) addNodes(j *answers.Status) {
 	for i := range j.Sets {
 		s := &j.Sets[i]
 		for _, n := range s.Said.Stores {
@@ -62,12 +63,6 @@ func (v *versions) addNodes(j *answers.Status) error {
 			v.Nodes = append(v.Nodes, nodeVersion{n.Id, TierAlloc, s.Name, n.Version, s.ClusterVersion})
 		}
 	}
-	for _, p := range j.Advice {
-		if p.Kind == health.SetUnreachable {
-			return fmt.Errorf("the list is incomplete: %s: see seqctl status", p.What)
-		}
-	}
-	return nil
 }
 
 func (v *versions) print(a *app.App) {

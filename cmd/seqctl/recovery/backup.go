@@ -2,11 +2,11 @@ package recovery
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,6 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/internal/copies"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/backupstream"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/operations"
 	"github.com/seqsvr/seqsvr/internal/bucket"
@@ -86,33 +87,38 @@ func fetchBackup(ctx context.Context, a *app.App, s *answers.Set, q *seqpb.Backu
 	})
 }
 
+// backupSets saves every Set that it can, and then reports the others.
 func backupSets(ctx context.Context, a *app.App, file, only string) error {
-	list, err := operations.AllSets(ctx, a, only)
+	found, err := allsets.AwaitLeaders(ctx, a, only)
 	if err != nil {
 		return err
 	}
-	if len(list) > 1 && isStream(file) {
+	count := len(found.Ready) + len(found.Down)
+	if count > 1 && isStream(file) {
 		return cli.Usagef("%s can take only one backup, and each Set has its own: pass --set, or name a file", file)
 	}
-	var closed []string
-	for i := range list {
-		s := &list[i]
-		if s.Closed != "" {
-			closed = append(closed, s.Name)
-			continue
-		}
-		path := file
-		if len(list) > 1 {
+	failures := found.Down
+	for i := range found.Ready {
+		s, path := &found.Ready[i], file
+		if count > 1 {
 			path += "." + s.Name
 		}
-		if err := deliver(ctx, a, path, func(w io.Writer) error { return fetchBackup(ctx, a, s, &seqpb.BackupRequest{}, w) }); err != nil {
-			return fmt.Errorf("no backup of set %s was made: %w", s.Name, app.OneLine(err))
+		if err := backupSet(ctx, a, s, path); err != nil {
+			failures = append(failures, fmt.Errorf("no backup of set %s was made: %w", s.Name, app.OneLine(err)))
 		}
 	}
-	if closed != nil {
-		return fmt.Errorf("no backup of set %s was made: it is closed, so its counters may be missing or stale: restore or reopen it first", strings.Join(closed, ", "))
+	err = errors.Join(failures...)
+	if err != nil && count > 1 {
+		return fmt.Errorf("only %d of %d Sets were saved: %w", count-len(failures), count, app.OneLine(err))
 	}
-	return nil
+	return err
+}
+
+func backupSet(ctx context.Context, a *app.App, s *answers.Set, path string) error {
+	if s.Closed != "" {
+		return errors.New("it is closed, so its counters may be missing or stale: restore or reopen it first")
+	}
+	return deliver(ctx, a, path, func(w io.Writer) error { return fetchBackup(ctx, a, s, &seqpb.BackupRequest{}, w) })
 }
 
 func describe(c *copies.Copy) backupJSON {

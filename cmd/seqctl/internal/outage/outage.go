@@ -65,7 +65,7 @@ func findCause(ctx context.Context, a *app.App) (cause string, certain bool) {
 	if cause := lostQuorum(rep.GetSets()); cause != "" || (rep != nil && rep.MapVersion <= 1) {
 		return cause, true
 	}
-	direct, silent := askStores(ctx, a)
+	direct, silent := AskStores(ctx, a)
 	if rep == nil && servers.storesDown {
 		return lostQuorum(direct.GetSets()), true
 	}

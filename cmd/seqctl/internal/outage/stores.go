@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/node/health"
@@ -13,29 +14,31 @@ import (
 	"github.com/seqsvr/seqsvr/sets"
 )
 
-// StatusFromRoutes directly queries the stores listed in the server's routing table. It returns nil
-// if it cannot get the table.
-func StatusFromRoutes(ctx context.Context, a *app.App) *seqpb.StatusReply {
-	rep, _ := askStores(ctx, a)
-	return rep
+// Routes returns the route table of a node in --server, which needs no quorum.
+func Routes(ctx context.Context, a *app.App) (*client.Table, error) {
+	ctx, cancel := context.WithTimeout(ctx, min(a.Timeout, SetTimeout))
+	defer cancel()
+	cl, err := a.Dial(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer cl.Close()
+	return cl.Routes(), nil
 }
 
-// askStores is like StatusFromRoutes. silent[i] is true if no store of rep.Sets[i] gave a status.
-func askStores(ctx context.Context, a *app.App) (rep *seqpb.StatusReply, silent []bool) {
-	dial, cancel := context.WithTimeout(ctx, min(a.Timeout, SetTimeout))
-	defer cancel()
-	cl, err := a.Dial(dial)
+// AskStores directly queries the stores listed in the server's route table. It returns nil if it cannot
+// get the table. silent[i] is true if no store of rep.Sets[i] gave a status.
+func AskStores(ctx context.Context, a *app.App) (rep *seqpb.StatusReply, silent []bool) {
+	t, err := Routes(ctx, a)
 	if err != nil {
 		return nil, nil
 	}
-	defer cl.Close()
-	t := cl.Routes()
 	silent = make([]bool, len(t.Sets))
 	rep = &seqpb.StatusReply{Cluster: t.Cluster, ClusterId: t.ClusterID, MapVersion: t.Map.Version, Sets: make([]*seqpb.SetStatus, len(t.Sets))}
 	var asked sync.WaitGroup
 	for i, routes := range t.Sets {
 		asked.Go(func() {
-			set, err := AskSet(ctx, a, &seqpb.SetSummary{Stores: routes.Stores})
+			set, err := AskSet(ctx, a, &seqpb.SetSummary{Name: routes.Name, Stores: routes.Stores})
 			if err != nil {
 				set, silent[i] = health.FromRoutes(routes), true
 			}
@@ -77,7 +80,7 @@ func AskSet(ctx context.Context, a *app.App, s *seqpb.SetSummary) (*seqpb.SetSta
 	for range s.Stores {
 		if r := <-results; r.err != nil {
 			err = r.err
-		} else if len(r.rep.Sets) > 0 {
+		} else if len(r.rep.Sets) > 0 && r.rep.Sets[0].Name == s.Name { // Another Set may have the address now.
 			if best.SetStatus = r.rep.Sets[0]; best.Leader() != nil {
 				break
 			}

@@ -1,0 +1,197 @@
+// Package allsets gives commands a status or an error for each Set, so that none mistakes the Sets
+// that answer for the whole cluster.
+//
+// The directory's list of Sets is the newest. While it does not answer, the list comes from the route
+// table, which every node serves without a quorum.
+package allsets
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/outage"
+	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/node/answers"
+	"github.com/seqsvr/seqsvr/node/health"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/sets"
+)
+
+// View is the status of a cluster. A Set that did not answer has only its name and ranges there.
+type View struct {
+	*answers.Status
+	// Listed has the name, ranges and store addresses of each Set. It may be empty if there is only one.
+	Listed []*seqpb.SetSummary
+	// Degraded is the failure of the nodes in --server, if the status had to come from the stores.
+	Degraded error
+
+	// unlisted is set if further Sets may exist.
+	unlisted error
+	silent   []error
+}
+
+// Incomplete returns an error if the view lacks a Set or its nodes.
+func (v *View) Incomplete() error {
+	if err := errors.Join(v.unlisted, errors.Join(v.silent...)); err != nil {
+		return fmt.Errorf("%w: see seqctl status", app.OneLine(err))
+	}
+	return nil
+}
+
+// Ask queries every Set once. It fails if none answers, and may then still return what the route table
+// shows.
+func Ask(ctx context.Context, a *app.App) (*View, error) {
+	var rep *seqpb.StatusReply
+	storesDown := false
+	err := a.Admin(ctx, app.Question, func(ctx context.Context, c *rpc.AdminConn) (_ *seqpb.Refusal, err error) {
+		rep, err = c.Status(ctx, &seqpb.StatusRequest{})
+		storesDown = storesDown || outage.StoresDown(err)
+		return rep.GetRefusal(), err
+	})
+	if err != nil && storesDown {
+		return askStores(ctx, a, err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	v := &View{}
+	if isOnlySet(rep) {
+		v.Status = answers.StatusOf(rep, nil)
+		return v, nil
+	}
+	moves, directoryErr := v.list(ctx, a)
+	v.addListed(ctx, a, rep)
+	v.Status = answers.StatusOf(rep, moves)
+	var unheard []string
+	switch {
+	case v.unlisted != nil && rep.MapVersion > 1:
+		unheard = append(unheard, "The directory Set does not answer, so migrations are paused and other Sets are not shown")
+	case directoryErr != nil && len(rep.Sets) > 1:
+		unheard = append(unheard, "The directory Set does not answer, so migrations are paused")
+	}
+	for _, err := range v.silent {
+		unheard = append(unheard, err.Error())
+	}
+	v.addProblems(unheard)
+	return v, nil
+}
+
+// isOnlySet reports whether a status shows that there never was a second Set. A store without a leader
+// may not have applied its log, and a Set without ranges may be a new one that is not registered yet.
+func isOnlySet(rep *seqpb.StatusReply) bool {
+	return rep.MapVersion <= 1 && len(rep.Sets) > 0 && hasLeader(rep.Sets[0]) && len(rep.Sets[0].Ranges) > 0
+}
+
+func hasLeader(s *seqpb.SetStatus) bool { return (&health.Set{SetStatus: s}).Leader() != nil }
+
+// askStores bypasses the nodes in --server, which have failed with the given error.
+func askStores(ctx context.Context, a *app.App, failure error) (*View, error) {
+	rep, silent := outage.AskStores(ctx, a)
+	if rep == nil {
+		return nil, failure
+	}
+	v := &View{Status: answers.StatusOf(rep, nil), Degraded: failure}
+	for i, s := range rep.Sets {
+		listed := &seqpb.SetSummary{Name: s.Name, Ranges: s.Ranges}
+		for _, store := range s.Stores {
+			listed.Stores = append(listed.Stores, store.Addr)
+		}
+		v.Listed = append(v.Listed, listed)
+		if silent[i] {
+			v.silent = append(v.silent, errSilent(listed))
+		}
+	}
+	if !slices.ContainsFunc(rep.Sets, hasLeader) {
+		return v, failure
+	}
+	return v, nil
+}
+
+func errSilent(s *seqpb.SetSummary) error {
+	return fmt.Errorf("set %s: none of its stores (%s) answers", s.Name, strings.Join(s.Stores, ", "))
+}
+
+// list fills in v.Listed. It returns the migrations in progress, or the directory's failure.
+func (v *View) list(ctx context.Context, a *app.App) ([]answers.Move, error) {
+	brief, cancel := context.WithTimeout(ctx, 2*outage.SetTimeout)
+	defer cancel()
+	rep, err := app.AskOnce(brief, a, a.Servers, outage.SetTimeout, (*rpc.AdminConn).SetList, &seqpb.SetListRequest{})
+	if err == nil {
+		v.Listed = rep.Sets
+		return Moves(brief, a)
+	}
+	routes, routesErr := outage.Routes(ctx, a)
+	if routesErr != nil {
+		v.unlisted = fmt.Errorf("neither the directory nor a route table lists the Sets: %w", routesErr)
+	} else {
+		v.Listed = listOf(routes)
+	}
+	return nil, err
+}
+
+func listOf(t *client.Table) (list []*seqpb.SetSummary) {
+	for _, s := range t.Sets {
+		ranges := sets.Texts(sets.Normal(t.Map.Owned(s.Name)), t.Spaces)
+		list = append(list, &seqpb.SetSummary{Name: s.Name, Ranges: ranges, Stores: s.Stores})
+	}
+	return list
+}
+
+// addListed adds the status of the listed Sets that rep lacks.
+func (v *View) addListed(ctx context.Context, a *app.App, rep *seqpb.StatusReply) {
+	missing := slices.DeleteFunc(slices.Clone(v.Listed), func(s *seqpb.SetSummary) bool {
+		return slices.ContainsFunc(rep.Sets, func(have *seqpb.SetStatus) bool { return have.Name == s.Name })
+	})
+	found := make([]*seqpb.SetStatus, len(missing))
+	failures := make([]error, len(missing))
+	var asked sync.WaitGroup
+	for i, s := range missing {
+		asked.Go(func() { found[i], failures[i] = outage.AskSet(ctx, a, s) })
+	}
+	asked.Wait()
+	for i, s := range missing {
+		if failures[i] != nil {
+			found[i] = &seqpb.SetStatus{Name: s.Name, Ranges: s.Ranges}
+			v.silent = append(v.silent, fmt.Errorf("%w: %v", errSilent(s), app.OneLine(failures[i])))
+		}
+	}
+	rep.Sets = append(rep.Sets, found...)
+	slices.SortFunc(rep.Sets, func(x, y *seqpb.SetStatus) int { return strings.Compare(x.Name, y.Name) })
+}
+
+func (v *View) addProblems(unheard []string) {
+	// List a lost quorum first, because it may explain why other Sets cannot be queried.
+	at := 0
+	for i, p := range v.Advice {
+		if p.Kind == health.NoQuorum || p.Kind == health.NoLeader {
+			at = i + 1
+		}
+	}
+	for _, what := range slices.Backward(unheard) {
+		p := health.Problem{
+			Kind: health.SetUnreachable, Bad: true, What: what,
+			Why: "Without a quorum its keys are not served. Check that a majority of its stores is running and " +
+				"reachable, or follow " + status.QuorumRunbook + ".",
+			Command: "systemctl start seqsvr # or seqsvr run --config seqsvr.yaml; with separate tiers: storesvr",
+		}
+		v.Advice, v.Problems = slices.Insert(v.Advice, at, p), slices.Insert(v.Problems, at, p.String())
+	}
+}
+
+// Moves returns the migrations that have not ended. It tries each server once.
+func Moves(ctx context.Context, a *app.App) (out []answers.Move, err error) {
+	rep, err := app.AskOnce(ctx, a, a.Servers, outage.SetTimeout, (*rpc.AdminConn).SetMoves, &seqpb.SetMovesRequest{})
+	for _, m := range rep.GetMoves() {
+		if j := answers.MoveOf(m); j.UnderWay() {
+			out = append(out, j)
+		}
+	}
+	return out, err
+}

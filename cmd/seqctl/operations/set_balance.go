@@ -1,0 +1,256 @@
+package operations
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/balance"
+	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/node/answers"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/sets"
+)
+
+// countPiece is how many keys one request counts, so that none outlasts the servers' time limit.
+const countPiece = 1 << 17
+
+type balanceJSON struct {
+	DryRun bool              `json:"dry_run"`
+	Keys   uint64            `json:"keys"`
+	Moves  []balanceMoveJSON `json:"moves"`
+}
+
+type balanceMoveJSON struct {
+	From   string   `json:"from"`
+	To     string   `json:"to"`
+	Ranges []string `json:"ranges"`
+	Keys   uint64   `json:"keys"`
+}
+
+// balancing is one run of seqctl set balance.
+type balancing struct {
+	*app.App
+	dryRun, yes bool
+	spaces      []terms.Space
+	sets        []*seqpb.SetSummary
+}
+
+func setBalanceCommand(a *app.App) *cobra.Command {
+	b := &balancing{App: a}
+	c := &cobra.Command{
+		Use:   "balance",
+		Short: "Spread the keys evenly over all Sets",
+		Long: `Spread every space, or only --space, evenly over all Sets by its stored keys. It runs
+one migration at a time, and moves as few keys as possible. A space stays as it is while
+every Set is within 5% of its share. After an interruption, run the command again.`,
+		Example: `  seqctl set balance --dry-run
+  seqctl set balance --yes`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error { return b.run(c) },
+	}
+	c.Flags().BoolVar(&b.dryRun, "dry-run", false, "only show what would move")
+	app.YesFlag(c, &b.yes)
+	return c
+}
+
+func (b *balancing) run(c *cobra.Command) error {
+	ctx := c.Context()
+	if err := b.findSpaces(ctx, c.Flags().Changed("space")); err != nil {
+		return err
+	}
+	if err := b.findSets(ctx); err != nil {
+		return err
+	}
+	moves, err := b.plan(ctx)
+	if err != nil {
+		return err
+	}
+	if len(moves) > 0 && !b.dryRun {
+		what := fmt.Sprintf("move about %d keys in %d migrations", b.summary(moves).Keys, len(moves))
+		if err := b.Confirm(c, b.yes, what); err != nil {
+			return err
+		}
+		for i := range moves {
+			m := &moves[i]
+			fmt.Fprintf(b.Err, "migration %d of %d: %d keys from %s to %s\n", i+1, len(moves), m.Keys, m.From, m.To)
+			if err := b.migrate(ctx, m); err != nil {
+				return fmt.Errorf("%w; %d of %d migrations are done: run seqctl set balance again", err, i, len(moves))
+			}
+		}
+	}
+	b.print(b.summary(moves))
+	return nil
+}
+
+func (b *balancing) findSpaces(ctx context.Context, onlyNamed bool) error {
+	if onlyNamed {
+		space, err := namedSpace(ctx, b.App)
+		b.spaces = []terms.Space{space}
+		return err
+	}
+	return b.WithClient(ctx, nil, func(_ context.Context, cl *client.Client, _ []client.Key) error {
+		b.spaces = cl.Routes().Spaces
+		return nil
+	})
+}
+
+// findSets lists the Sets at a moment when no migration runs, such as that of an interrupted run.
+func (b *balancing) findSets(ctx context.Context) error {
+	for {
+		list, err := app.Ask(ctx, b.App, app.Question, (*rpc.AdminConn).SetList, &seqpb.SetListRequest{})
+		if err != nil {
+			return err
+		}
+		b.sets = list.Sets
+		busy := slices.IndexFunc(b.sets, func(s *seqpb.SetSummary) bool { return len(s.Moves) > 0 })
+		if busy < 0 {
+			return nil
+		}
+		id := b.sets[busy].Moves[0]
+		if b.dryRun {
+			return fmt.Errorf("move %d is running, so a plan would be out of date: see seqctl set status", id)
+		}
+		if _, err := followMove(ctx, b.App, &seqpb.MoveStatus{Id: id, State: "waiting for its end"}); err != nil {
+			return err
+		}
+	}
+}
+
+func (b *balancing) plan(ctx context.Context) (moves []balance.Move, err error) {
+	if len(b.sets) < 2 {
+		return nil, nil
+	}
+	for _, space := range b.spaces {
+		fmt.Fprintf(b.Err, "counting the keys of space %s\n", space.Name)
+		var owned []balance.Holding
+		for _, s := range b.sets {
+			ranges, err := parseRanges(space, s.Ranges)
+			if err != nil {
+				return nil, err
+			}
+			owned = append(owned, balance.Holding{Set: s.Name, Ranges: ranges})
+		}
+		more, err := balance.Plan(ctx, space, owned, b.storedKeys(space))
+		if err != nil {
+			return nil, err
+		}
+		moves = append(moves, more...)
+	}
+	// Find a target that cannot take keys before any have moved.
+	for _, m := range moves {
+		if _, err := b.try(ctx, m, 1); err != nil {
+			return nil, err
+		}
+	}
+	return moves, nil
+}
+
+// storedKeys returns a Measure that counts keys with dry runs.
+func (b *balancing) storedKeys(space terms.Space) balance.Measure {
+	return func(ctx context.Context, set string, left []sets.Range, most uint64) ([]sets.Range, uint64, error) {
+		// A dry run needs a target, but any will do.
+		other := slices.IndexFunc(b.sets, func(s *seqpb.SetSummary) bool { return s.Name != set })
+		var first []sets.Range
+		var keys uint64
+		for len(left) > 0 && keys < most {
+			piece := balance.Move{From: set, To: b.sets[other].Name, Ranges: left[:min(len(left), sets.MoveRangesMax)]}
+			found, err := b.try(ctx, piece, min(most-keys, countPiece))
+			if err != nil {
+				return nil, 0, err
+			}
+			counted, err := parseRanges(space, found.Ranges)
+			if err != nil {
+				return nil, 0, err
+			}
+			for _, r := range counted {
+				first, left = sets.With(first, r), sets.Without(left, r)
+			}
+			keys += found.KeysTotal
+		}
+		return first, keys, nil
+	}
+}
+
+// try makes a dry run of a migration's first keys.
+func (b *balancing) try(ctx context.Context, m balance.Move, keys uint64) (*seqpb.MoveStatus, error) {
+	q := moveRequest(m)
+	q.DryRun, q.MaxKeys = true, keys
+	found, err := runMove(ctx, b.App, q)
+	if err == nil && found.KeysTotal > keys {
+		return nil, errors.New("the first Set's release cannot plan by keys: finish upgrading, or use seqctl set move")
+	}
+	return found, err
+}
+
+// migrate runs a migration to its end, and replaces the planned number of keys with the real one.
+func (b *balancing) migrate(ctx context.Context, m *balance.Move) error {
+	ended, err := runMove(ctx, b.App, moveRequest(*m))
+	if err != nil {
+		return err
+	}
+	if ended.State != answers.MoveDone {
+		return fmt.Errorf("move %d was aborted: %s", ended.Id, app.OrText(ended.Reason, "no reason given"))
+	}
+	m.Keys = ended.Keys
+	return nil
+}
+
+func moveRequest(m balance.Move) *seqpb.SetMoveRequest {
+	q := &seqpb.SetMoveRequest{From: m.From, To: m.To}
+	for _, r := range m.Ranges {
+		q.Ranges = append(q.Ranges, r.Message())
+	}
+	return q
+}
+
+// parseRanges returns the ranges of one space among texts of the form SPACE:LO-HI.
+func parseRanges(space terms.Space, texts []string) (ranges []sets.Range, err error) {
+	for _, text := range texts {
+		if bounds, ok := strings.CutPrefix(text, space.Name+":"); ok {
+			r, err := sets.ParseRange(space.ID, bounds)
+			if err != nil {
+				return nil, err
+			}
+			ranges = append(ranges, r)
+		}
+	}
+	return sets.Normal(ranges), nil
+}
+
+func (b *balancing) summary(moves []balance.Move) balanceJSON {
+	j := balanceJSON{DryRun: b.dryRun, Moves: []balanceMoveJSON{}}
+	for _, m := range moves {
+		j.Moves = append(j.Moves, balanceMoveJSON{m.From, m.To, sets.Texts(m.Ranges, b.spaces), m.Keys})
+		j.Keys += m.Keys
+	}
+	return j
+}
+
+func (b *balancing) print(j balanceJSON) {
+	if b.AsJSON(j) {
+		return
+	}
+	t := app.NewTable("FROM", "TO", ">KEYS", "RANGES")
+	for _, m := range j.Moves {
+		t.Row(m.From, m.To, m.Keys, strings.Join(m.Ranges, " "))
+	}
+	b.PrintTable(t)
+	switch {
+	case len(b.sets) < 2:
+		fmt.Fprintln(&b.Out, "nothing to move: the cluster has one Set; seqctl set create adds another")
+	case len(j.Moves) == 0:
+		fmt.Fprintln(&b.Out, "nothing to move: the stored keys are balanced")
+	case b.dryRun:
+		fmt.Fprintf(&b.Out, "%d keys would move\n", j.Keys)
+	default:
+		fmt.Fprintf(&b.Out, "%d keys moved\n", j.Keys)
+	}
+}

@@ -1,0 +1,102 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/node/cluster"
+)
+
+// threeSets starts a cluster whose first Set stores the uids 0 to 29.
+func threeSets(t *testing.T) *cluster.Cluster {
+	c := cluster.StartFor(t, cluster.Options{Sets: 3, Stores: 1, Allocs: 1})
+	args := "alloc"
+	for uid := range 30 {
+		args += " " + strconv.Itoa(uid)
+	}
+	expectOutput(t, c.Addrs()[0], args, 0)
+	return c
+}
+
+// expectOutput checks a command's exit status, and that each text is on stdout or stderr.
+func expectOutput(t *testing.T, server, args string, status int, texts ...string) {
+	t.Helper()
+	code, out, errs := ctl(server, strings.Fields(args)...)
+	if code != status || slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(out+errs, text) }) {
+		t.Errorf("%s: exit %d, want %d and %q in\n%s%s", args, code, status, texts, out, errs)
+	}
+}
+
+func TestBalanceAndMoveGoByStoredKeysAndSpaces(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	c := threeSets(t)
+	server := c.Addrs()[0]
+	expectOutput(t, server, "set balance --dry-run", 0, "uid:0-10\n", "uid:10-20\n", "conv:0-", "20 keys would move")
+	expectOutput(t, server, "set balance --space nope", 2, `no space "nope"`)
+	expectOutput(t, server, "set balance --space uid --yes", 0, "migration 2 of 2", "20 keys moved")
+	expectOutput(t, server, "set balance --space uid", 0, "nothing to move")
+	expectOutput(t, server, "set move --from s2 --to s1 --all --space conv --yes", 1, "owns nothing of space conv")
+	expectOutput(t, server, "set move --from s1 --to s2 --all --space conv --yes", 0, "no stored key is in conv:0-")
+	testenv.Eventually(t, time.Minute, "each Set lists ten stored keys", func() bool {
+		_, out, _ := ctl(server, "set", "list", "-o", "json")
+		return strings.Count(out, `"stored_keys":10}`) == 3
+	})
+	expectOutput(t, server, "status", 0, "stored keys    10\n")
+	expectOutput(t, server, "rebalance", 0, "set s1: nothing", "set s3: nothing")
+	expectOutput(t, server, "lease", 0, "covers 1 of 3 Sets")
+	expectOutput(t, strings.Join(c.Addrs(), ","), "lease", 0, "set s1: leases", "set s2: leases", "set s3: leases")
+}
+
+func TestNoCommandTakesTheSetsThatAnswerForTheCluster(t *testing.T) {
+	testenv.Long(t)
+	t.Parallel()
+	for name, fault := range map[string]struct {
+		down, server int
+		saved        []string
+	}{
+		"the directory":    {0, 1, []string{".s2", ".s3"}},
+		"another Set":      {1, 0, []string{".s1", ".s3"}},
+		"the server's Set": {2, 2, []string{".s1", ".s2"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := threeSets(t)
+			server, down := c.Addrs()[fault.server], "set s"+strconv.Itoa(fault.down+1)
+			expectOutput(t, server, "set balance --yes", 0)
+			c.Store(fault.down).Kill()
+			file, env := filepath.Join(t.TempDir(), "copy"), filepath.Join(t.TempDir(), "env")
+			testenv.Must(t, os.WriteFile(env, []byte("export SEQ_SERVER="+strings.Join(c.Addrs(), ",")+"\n"), 0o600))
+			var commands sync.WaitGroup
+			for args, texts := range map[string][]string{
+				"backup " + file:         {"only 2 of 3 Sets were saved", down},
+				"export":                 {"the export is incomplete", down},
+				"status --check":         {"set s1 ", "set s2 ", "set s3 "},
+				"nodes":                  {"the list is incomplete", down},
+				"version":                {"the list is incomplete", down},
+				"nodes move-leader n9":   {"no Set that answers", down},
+				"nodes prune-env " + env: {"was not changed", down},
+				"rebalance":              {"nothing to move", "error: " + down},
+				"set balance --yes":      {},
+			} {
+				commands.Go(func() { expectOutput(t, server, args, 1, texts...) })
+			}
+			_, list, errs := ctl(server, "set", "list")
+			if strings.Count(list, " ok ") != 2 || strings.Count(list, " unreachable ") != 1 {
+				t.Errorf("set list: %s%s", list, errs)
+			}
+			commands.Wait()
+			for _, suffix := range fault.saved {
+				_, err := os.Stat(file + suffix)
+				testenv.Must(t, err)
+			}
+		})
+	}
+}
