@@ -19,6 +19,7 @@ var lossUIDs = []uint64{one, one + 1, one + 2}
 // Each run loses the second Set one message later, until a migration ends before that message.
 func TestMigrationEndsAfterASetIsLostAtAnyStep(t *testing.T) {
 	eachStep(t, func(p *play, from, to string, step int32) bool {
+		time.Sleep(12 * time.Second) // A sweep that is due anyway would remove what the loss leaves in the target.
 		if !p.migrateUntil(from, to, step) {
 			return false
 		}
