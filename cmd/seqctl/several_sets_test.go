@@ -88,6 +88,10 @@ func TestNoCommandTakesTheSetsThatAnswerForTheCluster(t *testing.T) {
 			} {
 				commands.Go(func() { expectOutput(t, server, args, 1, texts...) })
 			}
+			hung := silentServer(t) + "," + silentServer(t) + "," + silentServer(t) + ","
+			commands.Go(func() {
+				expectOutput(t, hung+server, "rebalance", 1, "nothing to move", "error: "+down)
+			})
 			_, list, errs := ctl(server, "set", "list")
 			if strings.Count(list, " ok ") != 2 || strings.Count(list, " unreachable ") != 1 {
 				t.Errorf("set list: %s%s", list, errs)
