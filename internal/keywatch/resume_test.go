@@ -44,7 +44,7 @@ func (r *rig) advance(position uint64) { r.Advance(position, func() error { retu
 
 // resumeAt10 resumes a stream with the key 0, on a node whose feed is at 20.
 func (r *rig) resumeAt10(wholeSpace bool) *client {
-	r.feed.pages = make(chan *seqpb.FeedPage, 1)
+	r.feed.pages = make(chan *seqpb.FeedPage, 10)
 	r.feed.history.Store(testHistory)
 	r.SetHistories(map[terms.SpaceID]uint64{1: testHistory})
 	r.advance(20)
