@@ -14,8 +14,8 @@ const (
 	// watched keys. To reduce the node's load, the client switches to this slower rate after it has
 	// reported the failure to the caller.
 	fullRetryInterval = 2 * time.Second
-	// retryDelayPerKey lengthens a back-off, so that routing a million keys again and again does not take
-	// a whole core.
+	// retryDelayPerKey lengthens each back-off but the first, so that routing a million keys again and
+	// again does not take a whole core.
 	retryDelayPerKey = time.Microsecond
 )
 
@@ -131,7 +131,7 @@ func (f *watchFailures) newRetry(before *watchRetry, id terms.Key, why *reply) *
 // schedule starts the back-offs.
 func (f *watchFailures) schedule() {
 	for _, r := range f.retries {
-		if !r.due.IsZero() {
+		if !r.due.IsZero() && r.waits > 1 {
 			r.due = r.due.Add(time.Duration(len(r.keys)) * retryDelayPerKey)
 		}
 		notify.Ring(f.hub.wake)

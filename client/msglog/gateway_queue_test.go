@@ -36,7 +36,7 @@ func TestBusyConversationKeepsItsPlaceAndWaitsForNoBacklog(t *testing.T) {
 	returning, online := g.join(1000, 100), g.join(2*batchRoomsMax, 0)
 	g.reportNext(online...)
 	for range 2 { // in a batch, and then in the queue
-		g.reportNext(online[0], returning[0])
+		g.reportNext(online[7], returning[7])
 		g.endPauses(time.Now().Add(time.Hour))
 	}
 	if !slices.Equal(g.live.subs, online) || !slices.Equal(g.backlog.subs, returning) {
