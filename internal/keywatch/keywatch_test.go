@@ -302,14 +302,13 @@ func TestChangesAreCollectedOnlyWhileTheNodeIsBusy(t *testing.T) {
 		messagesAt := func(perSecond int) int {
 			time.Sleep(2 * busyFor)
 			c.want(0, value)
-			before := c.sent
+			before := c.valuesSent()
 			for range perSecond {
 				value++
 				r.set(key(0), terms.Seq(value))
 				time.Sleep(time.Second / time.Duration(perSecond))
 			}
-			c.known()
-			return c.sent - before
+			return c.valuesSent() - before
 		}
 		quiet, busy, quietAgain := messagesAt(2000), messagesAt(20_000), messagesAt(2000)
 		if quiet != 2000 || busy > 600 || quietAgain != 2000 {

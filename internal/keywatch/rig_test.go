@@ -204,6 +204,13 @@ func (c *client) want(index, value int) {
 	}
 }
 
+func (c *client) valuesSent() int {
+	synctest.Wait()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.sent
+}
+
 // known returns how many keys have a value.
 func (c *client) known() int {
 	synctest.Wait()
