@@ -7,19 +7,23 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/backoff"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// These constants bound the delay between attempts to enable a new cluster version. The attempts
+// versionRetry is the delay between attempts to enable a new cluster version. The attempts
 // can go on for days during a rolling upgrade.
-const versionRetryMin, versionRetryMax = 10 * time.Millisecond, time.Second
+var versionRetry = backoff.Policy{First: 10 * time.Millisecond, Longest: time.Second}
+
+// Each delay is used versionRetryRepeats times, so that a new cluster enables its version promptly.
+const versionRetryRepeats = 3
 
 // enableVersion runs on the leader and enables this binary's cluster version once every node
 // supports it.
 func (n *Node) enableVersion(ctx context.Context, log *zap.Logger) {
 	reason := ""
-	for pause := versionRetryMin; n.group.ClusterVersion() < state.MaxVersion; pause = min(pause*5/4, versionRetryMax) {
+	for pauses := 0; n.group.ClusterVersion() < state.MaxVersion; pauses++ {
 		err := n.checkOtherSets(ctx)
 		if err == nil {
 			err = n.leader.EnableVersion(ctx, state.MaxVersion)
@@ -28,7 +32,7 @@ func (n *Node) enableVersion(ctx context.Context, log *zap.Logger) {
 			log.Info("cluster version raised", zap.Int("version", state.MaxVersion))
 			return
 		}
-		if !notify.Pause(ctx, pause) {
+		if !notify.Pause(ctx, versionRetry.Delay(pauses/versionRetryRepeats)) {
 			return
 		}
 		if err.Error() != reason {

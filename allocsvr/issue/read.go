@@ -8,6 +8,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
+	"github.com/seqsvr/seqsvr/internal/backoff"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -132,7 +133,7 @@ func (s *Issuer) readCold(ctx context.Context, reads []Read, cold []int, timeout
 		return
 	}
 	defer s.leave(len(reads))
-	j := &readJob{ctx: expired, reads: reads, read: read, backoff: readRetryMin}
+	j := &readJob{ctx: expired, reads: reads, read: read}
 	if timeout > 0 {
 		var cancel context.CancelFunc
 		j.ctx, cancel = context.WithTimeout(ctx, timeout)
@@ -149,15 +150,15 @@ type readJob struct {
 	ctx   context.Context
 	reads []Read
 	read  readFunc
-	// backoff is the pause after the next poll, for the keys that it fails to read.
-	backoff time.Duration
+	// polls counts the polls so far. It sets the pause for the keys that the next one fails to read.
+	polls int
 }
 
 // poll implements job. It blocks while it reads from the stores.
 func (j *readJob) poll(time.Time) {
 	t := j.s.cfg.Table
-	pause := j.backoff
-	j.backoff = min(2*j.backoff, readRetryMax)
+	pause := backoff.Policy{First: readRetryMin, Longest: readRetryMax}.Delay(j.polls)
+	j.polls++
 	exact := j.todo[:0]
 	var owned, waiting []item
 	for _, it := range j.todo {

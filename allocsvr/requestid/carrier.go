@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/backoff"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -322,7 +323,8 @@ func (c *Carrier) parts(to peer, it Item) []*seqpb.WindowPart {
 // call sends req and retries until ctx ends if the failure is temporary, for example because the
 // peer is busy or still starting.
 func call(ctx context.Context, conn PeerConn, req *seqpb.TakeWindowRequest) error {
-	for pause := pauseMin; ; pause *= 2 {
+	retry := backoff.Policy{First: pauseMin, Longest: time.Second}
+	for pauses := 0; ; pauses++ {
 		rep, err := conn.TakeWindow(ctx, req)
 		if r := rep.GetRefusal(); err == nil && r != nil && r.Code != seqpb.RefusalCode_REFUSAL_NONE {
 			err = fmt.Errorf("refused (%v): %s", r.Code, r.Message)
@@ -331,7 +333,7 @@ func call(ctx context.Context, conn PeerConn, req *seqpb.TakeWindowRequest) erro
 				return err
 			}
 		}
-		if err == nil || !notify.Pause(ctx, pause) {
+		if err == nil || !notify.Pause(ctx, retry.Delay(pauses)) {
 			return err
 		}
 	}

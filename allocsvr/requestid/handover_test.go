@@ -403,7 +403,7 @@ func TestCacheTransferIsRetriedWhileNewOwnerIsNotReady(t *testing.T) {
 			}
 			return nil
 		}}
-		if _, arrived, failed, took := carry(t, n, 10); arrived != 4 || failed != 0 || took != 7*pauseMin {
+		if _, arrived, failed, took := carry(t, n, 10); arrived != 4 || failed != 0 || took < 7*pauseMin/2 || took > 7*pauseMin {
 			t.Errorf("%d arrived, %d failed, after %v", arrived, failed, took)
 		}
 	})

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/arena"
+	"github.com/seqsvr/seqsvr/internal/backoff"
 	"github.com/seqsvr/seqsvr/internal/latency"
 	"github.com/seqsvr/seqsvr/internal/lease"
 	"github.com/seqsvr/seqsvr/internal/status"
@@ -231,7 +232,7 @@ func (m *machine) try(now time.Duration) []action {
 		}
 		m.tries, m.gotRefusal = 0, false
 		m.phase = backingOff
-		m.until = now + m.jitter(min(backOffMin<<min(m.rests/backOffRepeats, 10), m.ttl/4))
+		m.until = now + m.jitter(backoff.Policy{First: backOffMin, Longest: m.ttl / 4}.Ceiling(m.rests/backOffRepeats))
 		m.rests++
 		return nil
 	}

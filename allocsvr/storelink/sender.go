@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/backoff"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -62,7 +63,7 @@ type sender struct {
 	// retried before any new batch, after the backoff and when no batch is in flight.
 	inFlight, failed []*batch
 	retryAt          time.Time
-	backoff          time.Duration
+	pauses           int
 	formed           uint64
 }
 
@@ -71,7 +72,7 @@ func newSender(ctx context.Context, q *Queue) *sender {
 	if !ok {
 		leader = serial{ctx, q.cfg.Executor}
 	}
-	return &sender{Queue: q, leader: leader, backoff: q.cfg.RetryMin}
+	return &sender{Queue: q, leader: leader}
 }
 
 // run sends batches and delivers their results until the queue closes. It never gives up on a
@@ -216,7 +217,7 @@ func (s *sender) collect() {
 			s.retryLater(b, err)
 			continue
 		}
-		s.backoff = s.cfg.RetryMin
+		s.pauses = 0
 		s.count(b)
 		s.settle(b.items, results, nil)
 	}
@@ -231,8 +232,9 @@ func (s *sender) retryLater(b *batch, err error) {
 	s.stats.Retries++
 	s.mu.Unlock()
 	if now := time.Now(); !now.Before(s.retryAt) { // Batches that fail together share one backoff.
-		s.retryAt = now.Add(s.cfg.Jitter(s.backoff))
-		s.backoff = min(2*s.backoff, s.cfg.RetryMax)
+		retry := backoff.Policy{First: s.cfg.RetryMin, Longest: s.cfg.RetryMax}
+		s.retryAt = now.Add(s.cfg.Jitter(retry.Ceiling(s.pauses)))
+		s.pauses++
 	}
 	s.failed = append(s.failed, b)
 	slices.SortFunc(s.failed, func(a, b *batch) int { return cmp.Compare(a.order, b.order) })

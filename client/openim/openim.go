@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/backoff"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/rediskey"
 )
@@ -45,7 +46,7 @@ func (s *Sequences) key(conversationID string) client.Key {
 }
 
 // retryPause separates the calls of one Malloc. Each call has its own retries and backoff.
-const retryPause = 50 * time.Millisecond
+var retryPause = backoff.Policy{First: 50 * time.Millisecond, Longest: 50 * time.Millisecond}
 
 // Malloc allocates a block of consecutive numbers for a conversation, and returns the number just
 // before the block. If it returns n, the block is n+1 to n+size. A size of 0 only reads the
@@ -63,7 +64,7 @@ func (s *Sequences) Malloc(ctx context.Context, conversationID string, size int6
 	for {
 		// A distant deadline would do without this loop, but Client.Close would wait for it.
 		r, err := s.client.AllocN(ctx, s.key(conversationID), size, client.WithRequestID(id))
-		if err == nil || permanent(err) || !notify.Pause(ctx, retryPause) {
+		if err == nil || permanent(err) || !notify.Pause(ctx, retryPause.Delay(0)) {
 			return r.Prev, err
 		}
 	}

@@ -15,6 +15,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/backoff"
 	durable "github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/retention"
@@ -146,6 +147,7 @@ func (k *Keeper) Run(ctx context.Context) {
 	if k.Every() == 0 {
 		return
 	}
+	failures := 0
 	for rest := time.Duration(0); k.awaitDue(ctx, rest); {
 		began := time.Now()
 		err := k.write(ctx)
@@ -153,11 +155,12 @@ func (k *Keeper) Run(ctx context.Context) {
 			return
 		}
 		if err == nil {
-			rest = restFactor * time.Since(began)
+			rest, failures = restFactor*time.Since(began), 0
 			continue
 		}
 		k.noteFailure(err)
-		rest = min(2*rest+coveragePoll, retryAfter)
+		rest = backoff.Policy{First: 2 * coveragePoll, Longest: retryAfter}.Delay(failures)
+		failures++
 		k.cfg.Logger.Error("no backup was made", zap.String("dir", k.cfg.Dir), zap.Error(err))
 	}
 }

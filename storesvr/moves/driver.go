@@ -11,6 +11,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/backoff"
 	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/sets"
@@ -124,7 +125,7 @@ func (v *mover) run() {
 	go func() { defer close(counted); v.count(ctx) }()
 	defer func() { cancel(); <-counted }()
 	v.maybeSealed = true
-	wait := moverPause
+	pauses := 0
 	var failing time.Time
 	for v.ctx.Err() == nil {
 		m, ok := v.move()
@@ -138,7 +139,7 @@ func (v *mover) run() {
 		}
 		retry, err := v.step(&m)
 		if err == nil && !retry {
-			wait, failing = moverPause, time.Time{}
+			pauses, failing = 0, time.Time{}
 			continue
 		}
 		if v.ctx.Err() != nil {
@@ -153,10 +154,10 @@ func (v *mover) run() {
 		if err != nil && v.prog.failed(err) {
 			v.log.Warn("migration is not making progress", zap.Error(err))
 		}
-		if !v.pause(wait) {
+		if !v.pause(backoff.Policy{First: moverPause, Longest: moverPauseMax}.Delay(pauses)) {
 			return
 		}
-		wait = min(2*wait, moverPauseMax)
+		pauses++
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/backoff"
 	"github.com/seqsvr/seqsvr/internal/clock"
 	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/notify"
@@ -127,8 +128,7 @@ type driver struct {
 // valid reply. Only the leader may answer, because a Set that replaces a lost one takes its ranges from
 // that map, and a follower may not know of the last migrated chunk.
 func (svc *Service) AwaitDirectory(ctx context.Context, log *zap.Logger) (*seqpb.DirectoryReply, sets.Published, error) {
-	again := bootstrapPause
-	for {
+	for pauses := 0; ; pauses++ {
 		rep, err := askAt(ctx, svc.client, "", svc.cfg.Directory, setCallTimeout, func(ctx context.Context, c Conn) (*seqpb.DirectoryReply, error) {
 			return c.Directory(ctx, &seqpb.DirectoryRequest{
 				MaxVersion: state.MaxVersion, Cluster: svc.cfg.Cluster, ClusterId: svc.cfg.ClusterID, Linearizable: true,
@@ -146,11 +146,11 @@ func (svc *Service) AwaitDirectory(ctx context.Context, log *zap.Logger) (*seqpb
 		if ctx.Err() != nil {
 			return nil, p, ctx.Err()
 		}
+		again := backoff.Policy{First: bootstrapPause, Longest: bootstrapPauseMax}.Delay(pauses)
 		log.Warn("this set is not bootstrapped yet: it is waiting for the cluster ID from the directory",
 			zap.Strings("directory", svc.cfg.Directory), zap.Duration("again_in", again), zap.Error(err))
 		if !notify.Pause(ctx, again) {
 			return nil, p, ctx.Err()
 		}
-		again = min(2*again, bootstrapPauseMax)
 	}
 }

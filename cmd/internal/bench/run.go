@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/backoff"
 	"github.com/seqsvr/seqsvr/internal/notify"
 )
 
@@ -220,16 +221,12 @@ func (w *worker) check(keys []int) {
 }
 
 // backOff keeps a caller from flooding a target that fails immediately.
-type backOff time.Duration
-
-const (
-	backOffMin = backOff(time.Millisecond)
-	backOffMax = backOff(100 * time.Millisecond)
-)
+// It counts the pauses since the last success.
+type backOff int
 
 func (b *backOff) pause(stop <-chan struct{}) {
-	*b = min(max(2**b, backOffMin), backOffMax)
-	wait(time.Duration(*b), stop)
+	wait(backoff.Policy{First: time.Millisecond, Longest: 100 * time.Millisecond}.Delay(int(*b)), stop)
+	*b++
 }
 
 func wait(d time.Duration, stop <-chan struct{}) bool {
