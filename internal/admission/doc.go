@@ -1,0 +1,15 @@
+// Package admission keeps nodes and SDKs at their full rate when they are offered more.
+//
+// There is one mechanism, the Gate. It lets a limited number of keys be in flight, and makes further
+// work wait in a fair queue. Work that can no longer finish in time is refused before it starts.
+//
+//   - window.go adapts a Gate's limit to the measured delay.
+//   - queue.go decides who goes next, and who is refused.
+//   - budget.go limits what an SDK sends besides first attempts.
+//   - node.go, cpu.go and handshake.go are the Gates of a node, and overload.go reports on them.
+//
+// The first three are pure: they are told the time. limits.go has all constants.
+//
+// Raft, leases and the pushes of watches pass no Gate, so they wait only for the little work that
+// has been admitted. A stall, a slow disk and a distant node are no overload, and refuse nothing.
+package admission

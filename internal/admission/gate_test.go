@@ -1,0 +1,312 @@
+package admission
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+)
+
+const (
+	ms = time.Millisecond
+	// The modelled service answers capacity calls of callKeys keys in a second.
+	capacity = 200
+	callKeys = 50
+)
+
+// service is a Gate in front of a server that works on one call at a time, on a simulated clock.
+type service struct {
+	gate    *Gate
+	running sync.WaitGroup
+
+	mu sync.Mutex
+	// free is when the server has finished its backlog. Each answer then takes disk longer.
+	free time.Time
+	disk time.Duration
+}
+
+// tally counts calls by outcome. A wasted call was answered after its caller had left.
+type tally struct {
+	served, refused, wasted int
+	longest, longestInside  time.Duration
+}
+
+func simulate(t *testing.T, run func(*testing.T, *service)) {
+	testenv.Bubble(t, func(t *testing.T) { run(t, &service{gate: NewGate(storeLimits)}) })
+}
+
+func calls(user string, timeout time.Duration) Work {
+	return Work{Flow: Flow{User: user}, Keys: callKeys, Timeout: timeout}
+}
+
+func (s *service) change(f func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f()
+}
+
+func (s *service) call(work Work, into *tally) {
+	began := time.Now()
+	room, err := s.gate.Wait(context.Background(), work)
+	if err != nil {
+		s.change(func() { into.refused++ })
+		return
+	}
+	sent := time.Now()
+	var takes time.Duration
+	s.change(func() {
+		s.free = sent.Add(max(s.free.Sub(sent), 0) + time.Second/capacity)
+		takes = s.free.Sub(sent) + s.disk
+	})
+	time.Sleep(takes)
+	s.gate.Answered(Answer{Sent: sent, Keys: work.Keys})
+	room.Leave()
+	s.change(func() {
+		into.longest, into.longestInside = max(into.longest, time.Since(began)), max(into.longestInside, takes)
+		if time.Since(began) > work.Timeout {
+			into.wasted++
+		} else {
+			into.served++
+		}
+	})
+}
+
+// offer starts calls at a fixed rate. The result is complete after s.running.Wait.
+func (s *service) offer(work Work, perSecond int, d time.Duration) *tally {
+	result := new(tally)
+	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(time.Second / time.Duration(perSecond)) {
+		s.running.Go(func() { s.call(work, result) })
+	}
+	return result
+}
+
+func TestSurgeIsServedAtFullRateAndTheRestRefused(t *testing.T) {
+	for _, rate := range []int{capacity * 3 / 2, capacity * 3, capacity * 10} {
+		simulate(t, func(t *testing.T, s *service) {
+			var light *tally
+			s.running.Go(func() { light = s.offer(calls("other", time.Second), 5, 10*time.Second) })
+			s.offer(calls("app", time.Second), rate, 2*time.Second)
+			surge := s.offer(calls("app", time.Second), rate, 8*time.Second)
+			s.offer(calls("app", time.Second), capacity*4/10, 2*time.Second)
+			after := s.offer(calls("app", time.Second), capacity*4/10, time.Second)
+			s.running.Wait()
+			if surge.served < 8*capacity*9/10 || surge.wasted > 0 || surge.longestInside > 2*storeLimits.Target {
+				t.Errorf("at %d calls a second: %+v", rate, surge)
+			}
+			if surge.longest > 800*ms {
+				t.Errorf("a call ended after %v, which leaves no margin for a slower answer", surge.longest)
+			}
+			if light.refused > 0 || light.longest > 300*ms {
+				t.Errorf("another user: %+v", light)
+			}
+			if after.refused > 0 || after.longest > 10*ms {
+				t.Errorf("afterwards: %+v", after)
+			}
+		})
+	}
+}
+
+func TestBurstThatFitsItsDeadlinesSucceeds(t *testing.T) {
+	simulate(t, func(t *testing.T, s *service) {
+		for _, timeout := range []time.Duration{time.Second, 5 * time.Second} {
+			burst := s.offer(calls("app", timeout), 1000*capacity, timeout*8/10/1000)
+			s.running.Wait()
+			if burst.refused+burst.wasted > 0 {
+				t.Errorf("with %v: %+v", timeout, burst)
+			}
+		}
+	})
+}
+
+func TestSurgeWithoutDeadlinesIsAnsweredWithinASecond(t *testing.T) {
+	simulate(t, func(t *testing.T, s *service) {
+		work := calls("app", 5*time.Second)
+		work.Guessed = true
+		surge := s.offer(work, 3*capacity, 5*time.Second)
+		s.running.Wait()
+		if surge.longest > time.Second || surge.served < 5*capacity*9/10 {
+			t.Errorf("%+v", surge)
+		}
+	})
+}
+
+func TestSlowDiskIsNoOverload(t *testing.T) {
+	for _, rate := range []int{capacity / 10, capacity * 7 / 10} { // The second does not fit the initial window.
+		simulate(t, func(t *testing.T, s *service) {
+			work := calls("app", 5*time.Second)
+			s.offer(work, rate, time.Second)
+			s.change(func() { s.disk = 400 * ms })
+			onset, later := s.offer(work, rate, 20*time.Second), s.offer(work, rate, 5*time.Second)
+			s.running.Wait()
+			if onset.refused+onset.wasted > 0 || later.longest > 410*ms {
+				t.Errorf("at %d calls a second: at first %+v, later %+v", rate, onset, later)
+			}
+
+			s.change(func() { s.disk = 0 })
+			s.offer(work, rate, time.Second)
+			s.offer(work, 3*capacity, 3*time.Second)
+			surge := s.offer(work, 3*capacity, time.Second)
+			s.running.Wait()
+			if surge.longestInside > 2*storeLimits.Target {
+				t.Errorf("the window still allows for the slow disk: %+v", surge)
+			}
+		})
+	}
+}
+
+func TestElectionRefusesNothing(t *testing.T) {
+	for _, guessed := range []bool{false, true} {
+		simulate(t, func(t *testing.T, s *service) {
+			work := calls("app", 5*time.Second)
+			work.Guessed = guessed
+			s.offer(work, capacity*6/10, time.Second)
+			s.change(func() { s.free = time.Now().Add(2 * time.Second) })
+			during, after := s.offer(work, capacity*6/10, 6*time.Second), s.offer(work, capacity*6/10, time.Second)
+			s.running.Wait()
+			if during.refused+during.wasted > 0 || after.longest > 10*ms {
+				t.Errorf("guessed %v: during %+v, after %+v", guessed, during, after)
+			}
+		})
+	}
+}
+
+func TestWaitInAStallIsNotCalledOverload(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		g := NewGate(Fixed(1))
+		held := g.Take(1)
+		if _, err := g.Wait(t.Context(), calls("app", time.Second)); !errors.Is(err, ErrStalled) {
+			t.Errorf("got %v", err)
+		}
+		held.Leave()
+		held.Leave()
+		if g.Full() || g.Load() != 0 || g.Congested() {
+			t.Errorf("the empty Gate has a load of %v", g.Load())
+		}
+	})
+}
+
+func TestOneLargeRequestLeavesRoom(t *testing.T) {
+	g := NewGate(ClientLimits)
+	if g.Take(1_000_000); g.Full() {
+		t.Error("small requests would wait")
+	}
+}
+
+func TestClassesShareByPriorityAndNoneStarves(t *testing.T) {
+	var q queue
+	for range 1000 {
+		for _, c := range []Class{Routes, Read, Allocation} {
+			q.add(time.Time{}, Work{Flow: Flow{Class: c}, Keys: 1})
+		}
+	}
+	var admitted [3]int
+	for range 210 {
+		admitted[q.next().Class]++
+		q.remove(q.next(), true)
+	}
+	if admitted != [3]int{160, 40, 10} {
+		t.Errorf("admitted by class: %v", admitted)
+	}
+}
+
+func TestWindowThatIsNotFullShrinksOnlyOnEvidence(t *testing.T) {
+	w, now := newWindow(ClientLimits), time.Unix(1000, 0)
+	slowRound := func(congested bool) int {
+		now = now.Add(400 * ms)
+		w.answered(now, Answer{Sent: now.Add(-400 * ms), Keys: 1, Congested: congested}, 100)
+		return w.limit
+	}
+	if distant, congested := slowRound(false), slowRound(true); distant != ClientLimits.Initial || congested != 50 {
+		t.Errorf("limit %d at a distant node, and %d at a congested one", distant, congested)
+	}
+	for range 3 {
+		w.refused(now.Add(ms), now, 50)
+	}
+	if w.limit != 25 {
+		t.Errorf("limit %d after the refusals of one round, want one halving", w.limit)
+	}
+	if now = now.Add(time.Hour); slowRound(false) != ClientLimits.Initial {
+		t.Errorf("limit %d after an idle hour", w.limit)
+	}
+}
+
+func TestBudgetCoversAFailoverButNotALastingOverload(t *testing.T) {
+	var b Budget
+	now := time.Unix(1000, 0)
+	expect := func(when string, want int) {
+		t.Helper()
+		got := 0
+		for got < 100 && b.Spend(now) {
+			got++
+		}
+		if got != want {
+			t.Errorf("%s: %d requests, want %d", when, got, want)
+		}
+	}
+	expect("at first", 20)
+	for range 55 {
+		b.Earn()
+	}
+	expect("after 55 replies", 5)
+	now = now.Add(time.Second)
+	expect("a second later", 2)
+	now = now.Add(time.Hour)
+	b.Freeze(now)
+	expect("while congested", 0)
+	now = now.Add(congestedFor)
+	expect("afterwards", 20)
+}
+
+func TestNodeNamesWhoOverloadsItUntilThatEnds(t *testing.T) {
+	simulate(t, func(t *testing.T, s *service) {
+		n := NewNode(func() {})
+		s.gate = n.Stores(Allocation)
+		s.running.Go(func() { s.offer(calls("other", time.Second), 5, 8*time.Second) })
+		s.offer(calls("app", time.Second), 3*capacity, 2*time.Second)
+		if by := n.OverloadedBy(); by != "" || !n.Congested(Allocation) || n.Congested(Read) {
+			t.Errorf("a short burst must only congest its own class, got %q", by)
+		}
+		s.offer(calls("app", time.Second), 3*capacity, 6*time.Second)
+		if by := n.OverloadedBy(); by != "allocation requests of user app" || n.Delay() < 400*ms {
+			t.Errorf("overloaded by %q, with a delay of %v", by, n.Delay())
+		}
+		if all := n.Refusals(); all[Source{Allocation, "app"}] == 0 || all[Source{Allocation, "other"}] != 0 {
+			t.Errorf("refusals: %v", all)
+		}
+		s.running.Wait()
+		time.Sleep(historySeconds * time.Second)
+		if n.OverloadedBy() != "" || n.Delay() != 0 || n.Congested(Allocation) {
+			t.Error("the idle node is still overloaded")
+		}
+	})
+}
+
+func TestRequestsTakeTurnsOnlyWhileTheSchedulerLags(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		n := NewNode(func() {})
+		if n.NeedsTurn(1) {
+			t.Error("an idle node makes requests take turns")
+		}
+		n.lag.mu.Lock()
+		n.lag.due = n.lag.due.Add(-50 * ms) // The probe will run that much too late.
+		n.lag.mu.Unlock()
+		measure := func() bool {
+			time.Sleep(lagProbeEvery)
+			synctest.Wait()
+			return n.NeedsTurn(1)
+		}
+		if !measure() {
+			t.Error("the delay went unnoticed")
+		}
+		for range 10 {
+			measure()
+		}
+		if measure() {
+			t.Error("the turns outlast the delay")
+		}
+	})
+}

@@ -1,0 +1,103 @@
+package admission
+
+import "time"
+
+// Class is a kind of work.
+type Class uint8
+
+// These are the classes, in order of priority.
+const (
+	Allocation Class = iota
+	Read
+	Routes
+	Handshake
+)
+
+// Where classes compete, each gets a share in inverse proportion to its price, so none starves.
+var classes = [...]struct {
+	name  string
+	price int64
+}{
+	Allocation: {"allocation", 1},
+	Read:       {"read", 4},
+	Routes:     {"routes", 16},
+	Handshake:  {"handshake", 1},
+}
+
+func (c Class) String() string { return classes[c].name }
+
+// Limits describes a window, in keys.
+type Limits struct {
+	Least, Initial, Most int
+	// Target is a delay that never counts as queueing.
+	Target time.Duration
+}
+
+// Fixed returns the Limits of a window that does not adapt.
+func Fixed(keys int) Limits { return Limits{Least: keys, Initial: keys, Most: keys} }
+
+var (
+	// storeLimits applies to the keys for which a node waits on its stores.
+	storeLimits = Limits{Least: 256, Initial: 2048, Most: 1 << 16, Target: 75 * time.Millisecond}
+	// ClientLimits applies to the keys that an SDK has in flight to a Set. Its target is above the
+	// node's, so that a surge leaves a short queue at the node, which keeps the stores busy.
+	ClientLimits = Limits{Least: 8, Initial: 1024, Most: 1 << 16, Target: 150 * time.Millisecond}
+)
+
+// The window.
+const (
+	// roundMin is the shortest time over which delays are averaged.
+	roundMin = 25 * time.Millisecond
+	// trialRounds is how often a window shrinks before it concludes that the delay is not of its making.
+	trialRounds = 4
+	// forgetAfter is the idle time after which a window starts afresh.
+	forgetAfter = 10 * time.Second
+	// Congestion lasts for congestedFor after a refusal, or after work has queued for congestedDelay.
+	congestedDelay = 5 * time.Millisecond
+	congestedFor   = time.Second
+)
+
+// The queue.
+const (
+	// progressGapMax is the most that the time between two completions counts as queueing.
+	progressGapMax = 100 * time.Millisecond
+	// A queue that has not been empty for burstMax holds a surge. Work with an unknown deadline then
+	// waits for at most surgeWaitMax, because common clients give up after a second.
+	burstMax     = time.Second
+	surgeWaitMax = 500 * time.Millisecond
+)
+
+// The retry budget, in requests.
+const (
+	budgetMax       = 20
+	budgetPerSecond = 2
+	budgetPerReply  = 0.1
+)
+
+// The CPU.
+const (
+	// lagProbeEvery is how often a node that has requests measures its scheduling delay.
+	lagProbeEvery = 10 * time.Millisecond
+	// lagMax is the scheduling delay from which requests take turns.
+	lagMax = 5 * time.Millisecond
+	// A request costs as much CPU as requestCost keys, and turnCost may be runnable for each processor.
+	requestCost = 32
+	turnCost    = 512
+	// A processor starts a handshake every handshakeRest, which is a few times what one costs. The rest
+	// grows by handshakeRestPerLag times the scheduling delay, up to handshakeRestMax.
+	handshakeRest       = 2 * time.Millisecond
+	handshakeRestPerLag = 16
+	handshakeRestMax    = 50 * time.Millisecond
+	// handshakeWaitMax bounds the wait for a handshake.
+	handshakeWaitMax = 10 * time.Second
+	// uploadsMax bounds the large HTTP bodies that are being read, and so their memory.
+	uploadsMax = 64
+)
+
+// A node is overloaded if, in overloadedSeconds of the last historySeconds, it has refused work or
+// work has queued for overloadedDelay.
+const (
+	historySeconds    = 10
+	overloadedSeconds = 5
+	overloadedDelay   = 50 * time.Millisecond
+)

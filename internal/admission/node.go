@@ -1,0 +1,47 @@
+package admission
+
+import "runtime"
+
+// Node holds the Gates of one node. It costs nothing while it is idle, and needs no closing.
+type Node struct {
+	// commits and reads admit the keys that need the stores. Each has its own window, so that neither
+	// can fill the other's.
+	commits, reads *Gate
+	// Uploads admits the reading of large HTTP bodies.
+	Uploads *Gate
+
+	turns, handshakes *Gate
+	slowDown          func()
+	lag               lagProbe
+	dialers           dialers
+	history           history
+}
+
+// NewNode returns the Gates of a node. Whenever work waits for the CPU, it calls slowDown, which must
+// make the background work give way without blocking.
+func NewNode(slowDown func()) *Node {
+	n := &Node{slowDown: slowDown}
+	gate := func(l Limits) *Gate {
+		g := NewGate(l)
+		g.history = &n.history
+		return g
+	}
+	processors := runtime.GOMAXPROCS(0)
+	n.commits, n.reads, n.Uploads = gate(storeLimits), gate(storeLimits), gate(Fixed(uploadsMax))
+	n.turns, n.handshakes = gate(Fixed(processors*turnCost)), gate(Fixed(processors))
+	return n
+}
+
+// Stores returns the Gate to the stores for a class of work.
+func (n *Node) Stores(c Class) *Gate {
+	if c == Allocation {
+		return n.commits
+	}
+	return n.reads
+}
+
+// ShortOfCPU reports whether work is queueing for the CPU.
+func (n *Node) ShortOfCPU() bool { return n.turns.Congested() }
+
+// Congested reports whether work of a class is queueing, so that its callers should watch their delay.
+func (n *Node) Congested(c Class) bool { return n.ShortOfCPU() || n.Stores(c).Congested() }
