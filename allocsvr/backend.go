@@ -62,12 +62,15 @@ func (b backend) toAwait(r *dispatch.Request, sv *serving, cold []int, key func(
 	if len(cold) == 0 || r.CanWait() && !r.Forwards() {
 		return cold
 	}
+	// A node that has lost its leader and its lease forwards even its own keys. The forwarding client finds
+	// a node that can serve them, or learns that the Set is down.
+	serves := r.CanWait() && (b.s.session.Alive() || b.s.session.Leader() != "")
 	table := b.s.hub.Load() // Use one route table, so that repeats of a key go to the same node in order.
 	return slices.DeleteFunc(cold, func(i int) bool {
-		if r.CanWait() && sv.ServesExact(key(i)) {
+		if serves && sv.ServesExact(key(i)) {
 			return false
 		}
-		if r.CanWait() {
+		if serves {
 			if route, err := table.Lookup(key(i)); err != nil || !route.Owned() || route.Owner.Addr == b.s.cfg.Addr {
 				return false
 			}
@@ -94,8 +97,19 @@ func (b backend) Alloc(r *dispatch.Request) error {
 		}
 	}
 	cold := b.toAwait(r, sv, sv.issuer.AllocReady(asks, nil), func(i int) terms.Key { return asks[i].Key }, func(i int) { asks[i].Fail(errSkipped) })
+	var refused error
+	if len(cold) > 0 {
+		refused = r.AwaitStores(len(cold), &items[cold[0]])
+	}
 	switch {
 	case len(cold) == 0:
+	case refused != nil:
+		for _, i := range cold {
+			asks[i].Fail(refused)
+		}
+		if len(cold) == len(items) {
+			return refused
+		}
 	case r.Incremental:
 		if spaces.Exact(asks[cold[0]].Key) {
 			r.Prefer = b.leaderAllocAddr(sv)
@@ -186,7 +200,7 @@ func (b backend) Current(r *dispatch.Request) error {
 	sc.reads = reads
 	if cold := sv.issuer.ReadReady(reads); len(cold) > 0 {
 		cold = b.toAwait(r, sv, cold, func(i int) terms.Key { return reads[i].Key }, func(i int) { reads[i].Err = errSkipped })
-		if len(cold) > 0 {
+		if len(cold) > 0 && awaitReads(r, reads, cold) {
 			sv.issuer.ReadCold(r.Context(), reads, cold, b.timeout(r))
 		}
 	}
@@ -200,6 +214,20 @@ func (b backend) Current(r *dispatch.Request) error {
 		}
 	}
 	return nil
+}
+
+// awaitReads waits until the reads with the given indexes may go to the stores. Otherwise it fails them
+// and returns false. reads has an entry for each pending item.
+func awaitReads(r *dispatch.Request, reads []Read, indexes []int) bool {
+	key := reads[indexes[0]].Key
+	witness := slices.IndexFunc(r.Items, func(it dispatch.Item) bool { return it.Pending() && it.Key == key })
+	err := r.AwaitStores(len(indexes), &r.Items[witness])
+	if err != nil {
+		for _, i := range indexes {
+			reads[i].Err = err
+		}
+	}
+	return err == nil
 }
 
 func (b backend) Advance(r *dispatch.Request) error {

@@ -1,8 +1,11 @@
 package allocsvr
 
 import (
+	"cmp"
 	"context"
+	"time"
 
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/router"
@@ -58,6 +61,9 @@ func (s *Server) WatchRoutes(req *seqpb.RoutesRequest, stream seqpb.Seq_WatchRou
 		return err
 	}
 	ctx := stream.Context()
+	if err := s.awaitPush(ctx); err != nil {
+		return err
+	}
 	if err := stream.Send(t.Whole().Message()); err != nil {
 		return err
 	}
@@ -68,8 +74,8 @@ func (s *Server) WatchRoutes(req *seqpb.RoutesRequest, stream seqpb.Seq_WatchRou
 			}
 			return status.Refusef(seqpb.Code_CODE_UNAVAILABLE, "this node is stopping")
 		}
-		if !s.pushes.wait(ctx) {
-			return ctx.Err()
+		if err := s.awaitPush(ctx); err != nil {
+			return err
 		}
 		next := s.hub.Load() // includes the changes made during the wait
 		d, news := next.Since(t.Versions())
@@ -83,6 +89,18 @@ func (s *Server) WatchRoutes(req *seqpb.RoutesRequest, stream seqpb.Seq_WatchRou
 		}
 		t = next
 	}
+}
+
+// routePush is the work of sending routes on one stream. It waits for as long as necessary, because a
+// refused client would subscribe again. A client that makes calls gets the routes with its replies anyway.
+var routePush = admission.Work{Flow: admission.Flow{Class: admission.Routes}, Keys: 64, Timeout: time.Hour}
+
+// awaitPush takes a turn for the CPU even if the node is idle. One change wakes thousands of streams, which
+// would delay Raft heartbeats and lease renewals past their timeouts. A stream holds nothing while it
+// sends, so a slow consumer delays no other.
+func (s *Server) awaitPush(ctx context.Context) error {
+	_, err := s.admission.Turn(routePush, func() context.Context { return ctx })
+	return cmp.Or(ctx.Err(), err)
 }
 
 // GoOnAnew implements seqpb.Peer. It restarts this node in place with a new binary.

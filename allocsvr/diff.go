@@ -2,6 +2,7 @@ package allocsvr
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -18,17 +19,18 @@ func (b backend) diff(r *dispatch.Request, sv *serving) {
 		}
 	}
 	cold := b.toAwait(r, sv, sv.issuer.ReadReady(reads), func(i int) terms.Key { return reads[i].Key }, func(i int) { reads[i].Err = errSkipped })
-	needsStores := len(cold) > 0
+	atStores := slices.Clone(cold)
 	for i := range reads {
 		if reads[i].Err != nil || reads[i].Value <= last[i] {
 			continue
 		}
 		if r.CanWait() {
-			needsStores = true
+			atStores = append(atStores, i)
 		} else {
 			reads[i].Err = errSkipped
 		}
 	}
+	needsStores := len(atStores) > 0 && awaitReads(r, reads, atStores)
 	var inGaps []int64
 	if needsStores {
 		inGaps = sv.issuer.Diff(r.Context(), reads, cold, last, b.timeout(r))

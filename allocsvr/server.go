@@ -18,6 +18,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/certs/expiry"
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/keywatch"
@@ -30,16 +31,16 @@ import (
 
 // Server is one AllocSvr.
 type Server struct {
-	cfg     Config
-	log     *zap.Logger
-	arena   *arena.Arena
-	claim   *claim // nil if there was no session to resume
-	session *storelink.Session
-	queue   *storelink.Queue
-	window  *requestid.Window
-	hub     *router.Hub
-	pushes  *pushPacer
-	guard   *access.Guard
+	cfg       Config
+	log       *zap.Logger
+	arena     *arena.Arena
+	claim     *claim // nil if there was no session to resume
+	session   *storelink.Session
+	queue     *storelink.Queue
+	window    *requestid.Window
+	hub       *router.Hub
+	admission *admission.Node
+	guard     *access.Guard
 	// clusterID is nil until a leader has accepted this process.
 	clusterID atomic.Pointer[string]
 	// Nil before the leader accepts this node and after shutdown. At all other times, only the
@@ -122,7 +123,8 @@ func Start(cfg Config) (_ *Server, err error) {
 	if err != nil {
 		return nil, err
 	}
-	s.hub, s.pushes = router.NewHub(table), newPushPacer()
+	s.hub = router.NewHub(table)
+	s.admission = admission.NewNode(func() { s.queue.Gate().NoteCallers() })
 	s.guard = cachedUsers(&cfg, log)
 	s.watchHandover = keywatch.NewHandover()
 	s.watchLimits = keywatch.NewLimits(cfg.MaxWatchedKeys, cfg.MaxBatchKeys)

@@ -71,7 +71,7 @@ func (s *Server) Patience(timeoutMs uint32) time.Duration {
 // forwarding and metrics.
 func (s *Server) PipelineConfig() dispatch.Config {
 	return dispatch.Config{
-		Local: backend{s}, Routes: routeSource{s}, Guard: s.Guard(), WatchLimits: s.watchLimits,
+		Local: backend{s}, Routes: routeSource{s}, Guard: s.Guard(), WatchLimits: s.watchLimits, Admission: s.admission,
 		MaxKeys: s.cfg.MaxBatchKeys, MaxCount: s.cfg.MaxN, MaxWait: s.cfg.MaxWait,
 		WatchHandover: s.watchHandover,
 		ReachLeader:   func(ctx context.Context) error { return s.session.ReachLeader(ctx) },

@@ -136,6 +136,8 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 		return nil, err
 	}
 	undo.add(func() { stopNow(a.inner.Stop) })
+	paced := pipeline.Admission().Paced // The admin port is exempt.
+	opts.TLS = paced(opts.TLS)
 	opts.Admin, opts.Ready, opts.Metrics = cfg.AdminAddr, ready, pipeline.Metrics()
 	opts.Relay = relayGate{&cfg, a.Guard(), a.Routes(), as}.open
 	services := rpc.Services{Seq: pipeline.Seq(dispatch.Frames), GRPCSeq: pipeline.Seq(dispatch.GRPC), Ids: pipeline.IDs(a.ids), Sync: pipeline.Sync()}
@@ -148,7 +150,7 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 	undo.add(func() { stopNow(a.rpc.Stop) })
 	if cfg.Redis != nil {
 		if a.redis, err = redis.Serve(cfg.Redis, redis.Config{
-			TLS: portTLS(cfg.Certs), Guard: a.Guard(),
+			TLS: paced(portTLS(cfg.Certs)), Guard: a.Guard(),
 			Pipeline: pipeline, Spaces: a.spaces, Node: cfg.Node, Nodes: a.redisNodes, Password: cfg.RedisPassword, Databases: cfg.RedisDatabases,
 			Cluster: cfg.Cluster, Ready: a.Ready, Replicas: a.durableReplicas,
 			Version: cfg.Version, Logger: cfg.Logger,
@@ -166,7 +168,7 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 		if a.http, err = httpd.Serve(cfg.HTTP, httpd.Config{
 			Ready: ready, Collectors: append(collectors, a.Collector(), pipeline.Metrics()), Pprof: cfg.Pprof, Guard: a.Guard(), API: api,
 			Hosts: httpd.Hosts{Advertised: cfg.HTTPAddr, Allowed: cfg.HTTPAllowedHosts, Certs: cfg.Certs},
-			TLS:   portTLS(cfg.Certs, httpd.ALPN), Logger: cfg.Logger,
+			TLS:   paced(portTLS(cfg.Certs, httpd.ALPN)), Logger: cfg.Logger,
 		}); err != nil {
 			return nil, err
 		}

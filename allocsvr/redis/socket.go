@@ -75,6 +75,9 @@ func (s *socket) Write(b []byte) (int, error) {
 	return s.Conn.Write(b)
 }
 
+// NetConn returns the underlying connection.
+func (s *socket) NetConn() net.Conn { return s.Conn }
+
 type halfCloser interface{ CloseWrite() error }
 
 func (s *socket) CloseWrite() error {

@@ -258,6 +258,8 @@ func (o *Own) server(nodesOnly bool, protocols []string) *tls.Config {
 // ToNodes returns the TLS configuration for dialing other nodes of this cluster, at any address.
 func (o *Own) ToNodes() *tls.Config {
 	return &tls.Config{
+		// This also sets a node apart from SDKs when it queues for a handshake.
+		MinVersion:           tls.VersionTLS13,
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &o.current().cert, nil },
 		// Nodes are identified by the name in their certificate, not by host name. VerifyConnection
 		// checks that name.

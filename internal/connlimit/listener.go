@@ -47,3 +47,6 @@ func (c *conn) Close() error {
 	c.once.Do(c.guest.Leave)
 	return c.Conn.Close()
 }
+
+// NetConn returns the underlying connection.
+func (c *conn) NetConn() net.Conn { return c.Conn }

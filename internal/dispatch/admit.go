@@ -16,22 +16,26 @@ func (r *Request) Admit() error {
 	if r.admitted {
 		return r.err
 	}
+	refused := r.takeTurn(len(r.Items))
 	r.admitted, r.cutover = true, r.p.cfg.Guard.Cutover()
 	if !r.Independent {
-		r.err = r.admit(r.Items)
+		r.err = r.admit(r.Items, refused)
 		return r.err
 	}
 	for i := range r.Items {
-		if err := r.admit(r.Items[i : i+1]); err != nil {
+		if err := r.admit(r.Items[i:i+1], refused); err != nil {
 			r.Items[i].Finish(err)
 		}
 	}
 	return r.err
 }
 
-func (r *Request) admit(items []Item) error {
+func (r *Request) admit(items []Item, refused error) error {
 	if r.err != nil || r.op.check == nil {
 		return r.err
+	}
+	if refused != nil {
+		return refused
 	}
 	if err := r.checkSize(len(items)); err != nil {
 		return err

@@ -53,6 +53,12 @@ var (
 		"Open connections on the client ports.", []string{"protocol"}, nil)
 	inFlightDesc = prometheus.NewDesc("seqsvr_keys_in_flight",
 		"Keys of large requests and of waiting requests. max_keys_in_flight applies to each of four classes, and this is their sum.", nil, nil)
+	refusalsDesc = prometheus.NewDesc("seqsvr_overload_refusals_total",
+		"Requests and handshakes that the node was too busy for. The classes are allocation, read, routes and handshake.",
+		[]string{"class", "user"}, nil)
+	queueDelayDesc = prometheus.NewDesc("seqsvr_queue_delay_seconds",
+		"How long work waits for admission behind other work: the longest wait of each second, averaged over 10 seconds.",
+		nil, nil)
 )
 
 // Describe implements prometheus.Collector.
@@ -61,6 +67,8 @@ func (m *Metrics) Describe(out chan<- *prometheus.Desc) {
 	out <- durationDesc
 	out <- connectionsDesc
 	out <- inFlightDesc
+	out <- refusalsDesc
+	out <- queueDelayDesc
 }
 
 // Collect implements prometheus.Collector.
@@ -79,8 +87,12 @@ func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 		}
 		out <- prometheus.MustNewConstHistogram(durationDesc, count, s.Seconds, buckets, s.Protocol, s.Operation)
 	}
-	if f := m.inFlight.Load(); f != nil {
-		out <- prometheus.MustNewConstMetric(inFlightDesc, prometheus.GaugeValue, float64(f.total()))
+	if p := m.pipeline.Load(); p != nil {
+		out <- prometheus.MustNewConstMetric(inFlightDesc, prometheus.GaugeValue, float64(p.inFlight.total()))
+		out <- prometheus.MustNewConstMetric(queueDelayDesc, prometheus.GaugeValue, p.Admission().Delay().Seconds())
+		for by, n := range p.Admission().Refusals() {
+			out <- prometheus.MustNewConstMetric(refusalsDesc, prometheus.CounterValue, float64(n), by.Class.String(), by.User)
+		}
 	}
 	for p := range m.connections {
 		if open := m.connections[p].Load(); open != nil {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -127,6 +128,7 @@ func TestForwardingMayExceedDefaultTimeoutButNotCallerDeadline(t *testing.T) {
 
 func TestConcurrentLargeRequestsAreLimited(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
+		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
 		var working, waiting atomic.Int32
 		work, arrive := make(chan struct{}), make(chan struct{})
 		p := pipeline(func(r *Request) {
@@ -137,7 +139,6 @@ func TestConcurrentLargeRequestsAreLimited(t *testing.T) {
 			waiting.Add(1)
 			<-arrive
 		}, nil)
-		p.slots = make(chan struct{}, 2)
 		for range 10 {
 			go alloc(t.Context(), p, Frames, largeKeys+1)
 		}

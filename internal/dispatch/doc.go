@@ -4,6 +4,7 @@
 // results. Running a request has the same stages for every protocol:
 //
 //   - admit.go validates and authorizes it, charges its quota and checks for a Redis cutover.
+//   - overload.go makes it wait for the CPU and the stores, or refuses it if that takes too long.
 //   - inflight.go refuses its keys if the node has too many in flight.
 //   - run.go and watch.go execute it on this node, or forward each key to its owner.
 //   - jumps.go limits and audits advances.

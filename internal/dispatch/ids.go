@@ -23,8 +23,14 @@ func (s *ids) Parse(ctx context.Context, q *seqpb.ParseIdRequest) (*seqpb.Id, er
 	return serveKeyless(ctx, s.p, GRPC, ParseID, s.generators.Parse, q)
 }
 
+// keylessCost is the number of keys that take about as much CPU as a route table or a list of IDs.
+const keylessCost = 128
+
 func serveKeyless[Q, R any](ctx context.Context, p *Pipeline, protocol Protocol, op *Operation, call func(context.Context, Q) (R, error), q Q) (rep R, err error) {
-	err = p.Serve(op, CallerOf(ctx, protocol), func(*Request) error {
+	err = p.Serve(op, CallerOf(ctx, protocol), func(r *Request) error {
+		if err := r.takeTurn(keylessCost); err != nil {
+			return err
+		}
 		rep, err = call(ctx, q)
 		return err
 	})

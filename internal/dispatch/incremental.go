@@ -46,7 +46,13 @@ func (s *Seq) AllocIncremental(l *access.Login, q *seqpb.AllocRequest, rep *seqp
 		return nil, nil
 	}
 	callerMap, callerSet := q.MapVersion, q.SetVersion
+	first := *rep
+	withheld := len(rep.Index) == 0 && r.Items[0].Space.Exact
+	rep.More = !withheld
 	return func(send func(*seqpb.AllocReply)) func() {
+		if withheld {
+			send = withLateFirstReply(first, send)
+		}
 		later.Park(func(answered []int, done bool) {
 			rep := &seqpb.AllocReply{Index: make([]uint32, len(answered)), More: !done}
 			for j, i := range answered {

@@ -22,8 +22,8 @@ const DefaultMaxKeysInFlight = 100_000
 // requestKeys is the least number of keys that a request counts as, for its goroutine and buffers.
 const requestKeys = 4
 
-// errOverloaded refuses keys for which the node has no room. Nothing was executed for them.
-var errOverloaded error = &status.Failure{Code: seqpb.Code_CODE_BUSY, Message: "this node has too many keys in flight (max_keys_in_flight): back off and try again"}
+// errNoRoom refuses keys for which the node has no room. Nothing was executed for them.
+var errNoRoom error = &status.Failure{Code: seqpb.Code_CODE_BUSY, Message: "this node has too many keys in flight (max_keys_in_flight): back off and try again"}
 
 // keyCount counts the keys in flight of one class of requests.
 type keyCount struct {
@@ -73,7 +73,8 @@ func (r *Request) Expect(keys int) error {
 	count, n := r.keyCount(true), int64(keys)
 	if count.Add(n)-n >= r.keysMax() {
 		count.Add(-n)
-		r.err = errOverloaded
+		r.p.cfg.Admission.CountRefusal(r.Work(keys))
+		r.err = errNoRoom
 		return r.err
 	}
 	r.heldIn, r.heldKeys = count, n
@@ -127,10 +128,15 @@ func (r *Request) releaseKeys() {
 // shed answers the keys that need no waiting, and refuses the others.
 func (r *Request) shed(op *Operation) {
 	r.runNonBlocking(op)
+	refused := 0
 	for i := range r.Items {
 		if it := &r.Items[i]; it.Pending() || (r.Forwards() && it.unserved()) {
-			it.Finish(errOverloaded)
+			it.Finish(errNoRoom)
+			refused++
 		}
+	}
+	if refused > 0 {
+		r.p.cfg.Admission.CountRefusal(r.Work(refused))
 	}
 }
 

@@ -100,7 +100,7 @@ func TestLargeRequestsAreRefusedWithoutStarvingOthers(t *testing.T) {
 		if n := p.inFlight.total(); n != 600+600+10+1000 {
 			t.Errorf("%d keys in flight: a small request and one from another node must still be able to wait", n)
 		}
-		if err := alloc(ctx, p, Frames, largeKeys+1); !errors.Is(err, errOverloaded) {
+		if err := alloc(ctx, p, Frames, largeKeys+1); !errors.Is(err, errNoRoom) {
 			t.Errorf("a large request over frames: %v", err)
 		}
 	})
@@ -163,7 +163,7 @@ func TestWatchCountsUntilItsFirstMessage(t *testing.T) {
 		}
 		go func() { _ = watch() }()
 		synctest.Wait()
-		if err := watch(); !errors.Is(err, errOverloaded) {
+		if err := watch(); !errors.Is(err, errNoRoom) {
 			t.Errorf("a second watch: %v", err)
 		}
 		time.Sleep(2 * time.Second)
@@ -179,7 +179,7 @@ func TestPipelinedCommandsReleaseTheirKeys(t *testing.T) {
 		defer r.End(nil)
 		for range 3 {
 			testenv.Must(t, r.decodeKeys("", append([]uint64{coldUID}, make([]uint64, 1000)...), nil))
-			r.releaseSlot()
+			r.turn.Leave()
 			r.Next(Alloc, nil)
 			if cap(r.Items) > 2*largeKeys {
 				t.Errorf("the next command pins a buffer for %d keys", cap(r.Items))
@@ -191,7 +191,7 @@ func TestPipelinedCommandsReleaseTheirKeys(t *testing.T) {
 func TestUnreadReplyCountsAsKeysInFlight(t *testing.T) {
 	withRoomFor(t, 1000, func(ctx context.Context, p *Pipeline) {
 		defer p.HoldReply(1 << 20)()
-		if err := alloc(ctx, p, HTTP, largeKeys+1); !errors.Is(err, errOverloaded) {
+		if err := alloc(ctx, p, HTTP, largeKeys+1); !errors.Is(err, errNoRoom) {
 			t.Errorf("got %v", err)
 		}
 	})
@@ -216,7 +216,7 @@ func TestForwardedWatchesAreLimitedByMaxWatchedKeys(t *testing.T) {
 				t.Fatalf("beside %d watches: refused is %v", running, refused)
 			}
 		}
-		if err := <-ended; codeOf(err) != seqpb.Code_CODE_BUSY || errors.Is(err, errOverloaded) {
+		if err := <-ended; codeOf(err) != seqpb.Code_CODE_BUSY || errors.Is(err, errNoRoom) {
 			t.Errorf("got %v", err)
 		}
 	})

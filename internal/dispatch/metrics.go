@@ -34,7 +34,7 @@ type Metrics struct {
 	epoch       time.Time
 	shards      [shardCount][len(protocols)][]counters
 	connections [len(protocols)]atomic.Pointer[func() int]
-	inFlight    atomic.Pointer[inFlight]
+	pipeline    atomic.Pointer[Pipeline]
 }
 
 type counters struct {

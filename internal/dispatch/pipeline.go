@@ -3,10 +3,10 @@ package dispatch
 import (
 	"cmp"
 	"context"
-	"runtime"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/keywatch"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -95,6 +95,8 @@ type Config struct {
 	// MaxKeysInFlight limits the keys that each class of requests holds; see inflight.go. Zero selects
 	// DefaultMaxKeysInFlight.
 	MaxKeysInFlight int
+	// Admission is shared by the pipelines and ports of a node. If it is nil, the pipeline has its own.
+	Admission *admission.Node
 	// WatchLimits is shared by the pipelines of a node. If it is nil, the smallest limits apply.
 	WatchLimits *keywatch.Limits
 	// WatchHandover tells watches that the node is about to stop. It may be nil.
@@ -105,10 +107,7 @@ type Config struct {
 
 // Pipeline serves the requests of one node.
 type Pipeline struct {
-	cfg Config
-	// slots is a semaphore that limits large requests to one per CPU, so that they cannot delay
-	// heartbeats until the node's lease expires.
-	slots    chan struct{}
+	cfg      Config
 	inFlight *inFlight
 	// These serve all watches together.
 	readiness, localReadiness, contact condition
@@ -117,7 +116,10 @@ type Pipeline struct {
 // New returns a Pipeline. It starts no goroutine.
 func New(cfg Config) *Pipeline {
 	cfg.MaxKeysInFlight = cmp.Or(cfg.MaxKeysInFlight, DefaultMaxKeysInFlight)
-	p := &Pipeline{cfg: cfg, slots: make(chan struct{}, runtime.GOMAXPROCS(0)), inFlight: new(inFlight)}
+	p := &Pipeline{cfg: cfg, inFlight: new(inFlight)}
+	if cfg.Admission == nil {
+		p.cfg.Admission = admission.NewNode(func() {})
+	}
 	if cfg.WatchLimits == nil {
 		p.cfg.WatchLimits = keywatch.NewLimits(cfg.MaxKeys, cfg.MaxKeys)
 	}
@@ -125,7 +127,7 @@ func New(cfg Config) *Pipeline {
 		p.cfg.WatchHandover = keywatch.NewHandover()
 	}
 	if cfg.Metrics != nil {
-		cfg.Metrics.inFlight.Store(p.inFlight)
+		cfg.Metrics.pipeline.Store(p)
 	}
 	return p
 }

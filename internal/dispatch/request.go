@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/jumps"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -62,6 +63,11 @@ type Request struct {
 	tally  tally
 	// spare keeps the request's own buffers while it has borrowed large ones.
 	spare *Request
+	// One of these is set once the request has asked for the CPU.
+	hadTurn, turnRefused bool
+	// turn is held by a large request until it blocks or has run.
+	turn  admission.Room
+	visit storeVisit
 	progress
 }
 
@@ -73,7 +79,9 @@ type progress struct {
 	// deadline is set when the request first blocks.
 	deadline time.Time
 	strict   bool
-	diverted bool
+	// hasDeadline is set if the caller has said how long it waits.
+	hasDeadline bool
+	diverted    bool
 	// cutover is the Redis cutover that was running when Admit began, if any.
 	cutover      *access.Cutover
 	unknownSpace string
@@ -81,12 +89,11 @@ type progress struct {
 	heldIn   *keyCount
 	heldKeys int64
 
-	admitted, nonBlocking, hasSlot, recorded bool
+	admitted, nonBlocking, recorded bool
 }
 
 const (
-	// Requests with more than largeKeys keys are large. They must acquire the Pipeline.slots
-	// semaphore.
+	// Requests with more than largeKeys keys are large.
 	largeKeys = 512
 	// pooledKeys is the capacity above which a request's memory is not reused.
 	pooledKeys = 16 << 10
@@ -99,6 +106,7 @@ var requests = sync.Pool{New: func() any { return new(Request) }}
 func (p *Pipeline) Begin(op *Operation, c Caller) *Request {
 	r := requests.Get().(*Request)
 	r.p, r.caller = p, c
+	r.hadTurn, r.turnRefused = false, false
 	r.tally.start(p.cfg.Metrics)
 	r.Next(op, c.Login)
 	return r
@@ -159,7 +167,6 @@ func (r *Request) End(err error) {
 		r.cancel()
 		r.cancel = nil
 	}
-	r.releaseSlot()
 	r.Record(err)
 	r.tally.flush(r.p.cfg.Metrics, r.caller.Protocol)
 	r.dropItems()
@@ -170,6 +177,8 @@ func (r *Request) End(err error) {
 }
 
 func (r *Request) dropItems() {
+	r.turn.Leave()
+	r.leaveStores()
 	clear(r.Items)
 	r.Items, r.names = r.Items[:0], r.names[:0]
 	r.releaseKeys()
@@ -205,22 +214,19 @@ func (r *Request) CanWait() bool { return !r.nonBlocking }
 // Context returns the context for blocking operations. Call it before anything that may take long,
 // but not for requests that can be answered from memory.
 func (r *Request) Context() context.Context {
-	r.releaseSlot()
+	r.turn.Leave()
 	r.holdKeys()
 	if r.deadline.IsZero() {
 		r.deadline = time.Now().Add(r.Timeout)
 	}
+	return r.waitContext()
+}
+
+func (r *Request) waitContext() context.Context {
 	if r.caller.BeforeWait != nil {
 		return r.caller.BeforeWait()
 	}
 	return r.caller.Context
-}
-
-func (r *Request) releaseSlot() {
-	if r.hasSlot {
-		r.hasSlot = false
-		<-r.p.slots
-	}
 }
 
 // Add appends a key of a space. It copies name. The item is valid until the next Add.
@@ -268,11 +274,10 @@ func (r *Request) prepare(name string, n int) (*terms.Space, error) {
 			name, strings.Join(known, ", "))
 	}
 	if n > largeKeys {
-		r.p.slots <- struct{}{}
-		r.hasSlot = true
-		if r.caller.BeforeWait != nil {
-			r.caller.BeforeWait() // This request is slow, so do not hold up the connection's other requests.
-		}
+		r.waitContext() // This request is slow, so do not hold up the connection's other requests.
+	}
+	if err := r.takeTurn(n); err != nil {
+		return nil, err
 	}
 	r.Items = slices.Grow(r.Items, n)
 	return &spaces[i], nil

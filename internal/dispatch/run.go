@@ -2,9 +2,11 @@ package dispatch
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
@@ -61,7 +63,7 @@ func (r *Request) run(op *Operation) error {
 		}
 		r.failCutoverRaces(r.Items)
 	}
-	r.releaseSlot()
+	r.turn.Leave()
 	return r.err
 }
 
@@ -76,7 +78,10 @@ func (r *Request) runBlocking(op *Operation) {
 // runStage answers the pending items, here or at their owners.
 func (r *Request) runStage(op *Operation) {
 	r.runLocal(op)
-	if r.Forwards() {
+	if r.Deferred == nil {
+		r.leaveStores()
+	}
+	if r.Forwards() && r.err == nil {
 		r.forward(op)
 	}
 	if r.Deferred != nil { // These keys wait without a call to Context.
@@ -96,6 +101,8 @@ func (r *Request) runLocal(op *Operation) {
 	}
 	switch err := op.local(r.p.cfg.Local, r); {
 	case err == nil:
+	case errors.Is(err, status.ErrOverloaded) && !r.Independent: // One error is cheaper than one for each key.
+		r.err = err
 	case r.Forwards():
 		for i := range r.Items {
 			if it := &r.Items[i]; it.Pending() {
@@ -117,7 +124,7 @@ func (r *Request) forward(op *Operation) {
 	}
 	ctx, cancel := r.forwardContext()
 	defer cancel()
-	err := op.remote(r.remote(), ctx, items)
+	err := op.remote(r.remote(), r.withOrigin(ctx), items)
 	for _, it := range items {
 		it.forwarded = true
 		if err != nil {

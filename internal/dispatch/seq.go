@@ -65,6 +65,7 @@ func (s *Seq) alloc(c Caller, q *seqpb.AllocRequest, rep *seqpb.AllocReply) erro
 // encodeAlloc writes the results of the items listed in rep.Index to rep. If rep.Index is empty and
 // rep.More is false, it writes the results of all items.
 func (s *Seq) encodeAlloc(rep *seqpb.AllocReply, items []Item, callerMap, callerSet uint64) {
+	rep.Congested = s.p.Congested(Alloc)
 	rep.First = zeros(rep.First, answers(items, rep.Index, rep.More))
 	for i := range rep.First {
 		it := answered(items, rep.Index, i)
@@ -112,7 +113,8 @@ func (s *Seq) current(c Caller, q *seqpb.CurrentRequest, rep *seqpb.CurrentReply
 				return err
 			}
 		}
-		if early != nil {
+		// In an exact space the early reply is empty, and only invites the next request.
+		if early != nil && !(r.Items[0].Space.Exact && s.p.Congested(op)) {
 			if r.TryRun(); r.err == nil && r.Pending() {
 				first := &seqpb.CurrentReply{Index: r.positions(true), More: true}
 				s.encodeCurrent(first, r.Items, q)
@@ -129,6 +131,7 @@ func (s *Seq) current(c Caller, q *seqpb.CurrentRequest, rep *seqpb.CurrentReply
 }
 
 func (s *Seq) encodeCurrent(rep *seqpb.CurrentReply, items []Item, q *seqpb.CurrentRequest) {
+	rep.Congested = s.p.Congested(Current)
 	rep.Current = zeros(rep.Current, answers(items, rep.Index, rep.More))
 	if len(q.Last) > 0 {
 		rep.InHoles = make([]int64, len(rep.Current))

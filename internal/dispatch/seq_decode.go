@@ -25,6 +25,7 @@ func (r *Request) decodeTimeout(ms uint32) {
 			ms = uint32(min(max(time.Until(at).Milliseconds(), 1), 1<<31))
 		}
 	}
+	r.hasDeadline = ms > 0
 	limit := r.p.cfg.MaxWait
 	patience := Timeout(ms, limit+forwardGrace)
 	r.Timeout, r.strict = min(patience, limit), patience < limit+forwardGrace

@@ -19,7 +19,8 @@ type IncrementalSeq interface {
 	//
 	// If other keys remain, it returns a function that the caller must call exactly once. That
 	// function returns immediately, and another goroutine passes the remaining replies to send. The
-	// last reply has More set to false, and is sent even after cancellation.
+	// last reply has More set to false, and is sent even after cancellation. rep is then sent only if it
+	// has More set.
 	AllocIncremental(l *access.Login, req *seqpb.AllocRequest, rep *seqpb.AllocReply, wait func() context.Context,
 	) (rest func(send func(*seqpb.AllocReply)) (cancel func()), err error)
 	// CurrentIncremental first passes the values of in-memory keys to the callback, as a partial
@@ -56,7 +57,9 @@ func (k *hotCall) answerEarly(rep *seqpb.CurrentReply) {
 
 func (k *hotCall) parkLocked() {
 	c, number := k.conn, k.number
-	c.out = appendReply(c.out, number, &k.allocRep, true, nil)
+	if k.allocRep.More {
+		c.out = appendReply(c.out, number, &k.allocRep, true, nil)
+	}
 	cancel := k.rest(func(rep *seqpb.AllocReply) { c.later.add(number, rep) })
 	c.cancels[number], k.rest = cancel, nil
 	c.parked++

@@ -48,6 +48,7 @@ const (
 	MoveStalled         Kind = "move_stalled"
 	CutoverFailing      Kind = "cutover_failing"
 	RedisUnreachable    Kind = "redis_unreachable"
+	overloaded          Kind = "overloaded"
 	watchLimit          Kind = "watch_limit"
 )
 
@@ -89,6 +90,7 @@ func (s *Set) problems(now time.Time) []Problem {
 		in.checkCutover()
 		in.checkRedisPorts()
 		in.checkWatches()
+		in.checkOverload()
 		in.checkArenas()
 		in.checkResidentSpaces()
 		in.checkExactSpaces()

@@ -54,7 +54,6 @@ type API struct {
 	cfg      Config
 	mux      *http.ServeMux
 	patterns []string
-	lists    chan struct{} // semaphore for large bodies being read
 	overview overview
 	traffic  trafficCache
 }
@@ -62,11 +61,9 @@ type API struct {
 const (
 	// callTimeout bounds a call, including the SDK's retries.
 	callTimeout = 5 * time.Second
-	// Limits on the size of request bodies in bytes, and on the number of concurrent large uploads.
-	// Only requests that list keys may use the larger body size.
-	bodyMax  = 4 << 10
-	listMax  = 256 << 10
-	listsMax = 64
+	// Limits on the size of request bodies in bytes. Only requests that list keys may use the larger body size.
+	bodyMax = 4 << 10
+	listMax = 256 << 10
 )
 
 //go:embed openapi.json
@@ -110,7 +107,7 @@ func New(cfg Config) *API {
 	if cfg.Pipeline == nil {
 		cfg.Pipeline = dispatch.New(dispatch.Config{Remote: remote.SDK(cfg.Client), Guard: cfg.Guard, MaxCount: math.MaxUint32, MaxWait: callTimeout})
 	}
-	a := &API{cfg: cfg, mux: http.NewServeMux(), lists: make(chan struct{}, listsMax)}
+	a := &API{cfg: cfg, mux: http.NewServeMux()}
 	for _, r := range a.routes() {
 		a.handle(r.method+" "+r.path, func(w http.ResponseWriter, q *http.Request) {
 			if err := r.serve(w, q); err != nil {
@@ -172,18 +169,18 @@ func writeJSON(w http.ResponseWriter, v any) error {
 // request_id is not silently ignored.
 func readJSON(r *http.Request, v any) error { return readLong(r, v, bodyMax) }
 
-// readList is like readJSON, but allows up to listMax bytes. It blocks while listsMax other large
+// readList is like readJSON, but allows up to listMax bytes. It blocks while many other large
 // bodies are being read.
-func (a *API) readList(r *http.Request, v any) error {
+func (a *API) readList(x *exchange, v any) error {
+	r := x.r
 	if r.ContentLength >= 0 && r.ContentLength <= bodyMax {
 		return readJSON(r, v)
 	}
-	select {
-	case a.lists <- struct{}{}:
-		defer func() { <-a.lists }()
-	case <-r.Context().Done():
-		return r.Context().Err()
+	room, err := a.cfg.Pipeline.Admission().Uploads.Wait(r.Context(), x.Work(1))
+	if err != nil {
+		return status.ErrOverloaded
 	}
+	defer room.Leave()
 	return readLong(r, v, listMax)
 }
 

@@ -56,7 +56,7 @@ func (a *API) readKeys(x *exchange, body any, list *keyList) error {
 	if x.r.Method != http.MethodPost {
 		return x.readQueryKeys()
 	}
-	if err := a.readList(x.r, body); err != nil {
+	if err := a.readList(x, body); err != nil {
 		return err
 	}
 	if err := x.checkQuery(body); err != nil {

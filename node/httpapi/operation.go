@@ -46,6 +46,9 @@ func (a *API) operation(method, path string, handle func(*exchange) (any, error)
 			}
 			return err
 		})
+		if a.cfg.Pipeline.Congested(op) {
+			w.Header().Set("Seqsvr-Congested", "1")
+		}
 		switch {
 		case err != nil && (method == http.MethodGet || op.ReadOnly()):
 			return notAllocated(err)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/httpd"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -25,6 +26,10 @@ type problem struct {
 	// MayHaveAllocated is true if the request may have consumed numbers that this response does not
 	// contain.
 	MayHaveAllocated bool `json:"may_have_allocated"`
+	// Overloaded asks the caller to send less. SetDown names the key's Set if that is down. In neither case
+	// would another node do better.
+	Overloaded bool   `json:"overloaded,omitempty"`
+	SetDown    string `json:"set_down,omitempty"`
 }
 
 func (p *problem) Error() string { return p.Detail + ": " + p.Remedy }
@@ -72,6 +77,10 @@ func problemOf(err error) *problem {
 			p.Status = httpd.StatusOf(err)
 		}
 		p.MayHaveAllocated = kind == client.KindUnknownResult
+		p.Overloaded = status.IsOverloaded(err) || errors.Is(err, admission.ErrOverloaded)
+		if down, ok := errors.AsType[*status.SetDownError](err); ok {
+			p.SetDown = down.Set
+		}
 	}
 	p.Title, p.Detail = http.StatusText(p.Status), shorten(p.Detail, detailMax)
 	return p

@@ -7,13 +7,13 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// The rig's clock is virtual, so updates that are sent together have the same time.
-func TestRouteChangeReachesManyStreamsInSmallBursts(t *testing.T) {
+func TestRouteChangeReachesManyStreamsOnlyInTheirTurn(t *testing.T) {
 	inRig(t, storetest.Config{}, func(r *rig) {
-		const streams = 10 * pushBurst
+		const streams = 160
 		a, _ := bootPair(r)
 		ctx, cancel := context.WithCancel(context.Background())
 		var wg sync.WaitGroup
@@ -26,22 +26,29 @@ func TestRouteChangeReachesManyStreamsInSmallBursts(t *testing.T) {
 				<-to
 			}
 		}
+		var turns []admission.Room
+		for !a.admission.NeedsTurn(1) {
+			turn, _ := a.admission.Turn(admission.Work{Keys: 1000}, nil)
+			turns = append(turns, turn)
+		}
 		for _, sec := range allSections {
 			r.store.Move("b1", sec)
 		}
-		together, versions := map[time.Time]int{}, map[uint64]int{}
+		select {
+		case <-sent:
+			t.Fatal("an update was sent while other work had the CPU")
+		case <-time.After(time.Second):
+		}
+		for i := range turns {
+			turns[i].Leave()
+		}
+		versions := map[uint64]int{}
 		for quiet := false; !quiet; {
 			select {
 			case update := <-sent:
-				together[time.Now()]++
 				versions[update.Sets[0].Version]++
 			case <-time.After(time.Second):
 				quiet = true
-			}
-		}
-		for _, n := range together {
-			if n > pushBurst {
-				t.Errorf("%d updates were sent at once, want at most %d", n, pushBurst)
 			}
 		}
 		if n := versions[a.Routes().Load().Sets[0].Version]; n != streams {
