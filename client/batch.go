@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -14,9 +15,13 @@ import (
 // sentBatch is a batch that is waiting for replies. To avoid goroutine switches, it has no
 // goroutine of its own: the connection's read loop delivers the replies and sends the next batch.
 type sentBatch struct {
-	l     *lane
-	set   string
-	since time.Time
+	l    *lane
+	set  *setState
+	gate *admission.Gate
+	// key is one of the keys, for the probe of the Set.
+	key Key
+	// since is when the batch was sent, and queued when its first operation was queued.
+	since, queued time.Time
 	// last is the latest deadline among the batch's callers. After that time, nobody
 	// waits for the reply.
 	last time.Time
@@ -118,6 +123,7 @@ func (n *node) nextBatch(l *lane) *sentBatch {
 func (n *node) takeLocked(l *lane) *sentBatch {
 	var batch []*op
 	taken := 0
+	earliest := l.earliestAnswer()
 	for taken < len(l.queue) && len(batch) < n.pool.opts.maxBatch {
 		run := l.queue[taken : taken+runLength(l.queue[taken:])]
 		if len(batch) > 0 && len(batch)+len(run) > n.pool.opts.maxBatch {
@@ -125,6 +131,10 @@ func (n *node) takeLocked(l *lane) *sentBatch {
 		}
 		for _, o := range run {
 			taken++
+			if !earliest.IsZero() && o.call.deadline.Before(earliest) {
+				o.deliver(opQueued, reply{code: seqpb.Code_CODE_BUSY, cause: errTooLate})
+				continue
+			}
 			claimed := o.state.CompareAndSwap(opQueued, opSent)
 			if claimed {
 				if batch == nil {
@@ -142,12 +152,22 @@ func (n *node) takeLocked(l *lane) *sentBatch {
 	return n.newBatchLocked(l, batch)
 }
 
+// earliestAnswer returns when an overloaded Set would answer the next batch, and otherwise zero.
+func (l *lane) earliestAnswer() time.Time {
+	if l.gate == nil || len(l.queue) == 0 {
+		return time.Time{}
+	}
+	return l.gate.EarliestAnswer()
+}
+
 func (n *node) newBatchLocked(l *lane, batch []*op) *sentBatch {
-	t := &sentBatch{l: l, batch: batch, set: batch[0].set, since: time.Now()}
+	t := &sentBatch{l: l, batch: batch, set: n.pool.routes.set(batch[0].set), key: batch[0].key, since: time.Now()}
+	t.gate = t.set.gates[trafficOf(l.method, batch[0].exact)]
+	l.gate, t.queued = t.gate, batch[0].queued
 	l.sent = t.since
 	var first time.Time
 	first, t.last = deadlines(batch)
-	silentAfter := n.pool.routes.exact.silentAfter(batch)
+	silentAfter := t.silentAfter()
 	if silentAfter > 0 {
 		t.silent = t.since.Add(silentAfter)
 	}
@@ -199,7 +219,7 @@ func (n *node) start(t *sentBatch) {
 	} else {
 		s = conn.StartAlloc(t.last, n.allocRequest(t), func(rep *seqpb.AllocReply, err error) {
 			if addr := rep.GetPrefer(); addr != "" {
-				n.pool.routes.exact.prefer(t.set, addr)
+				t.set.prefer(addr)
 			}
 			receive(n, t, rep, err, allocReplies)
 		})
@@ -216,6 +236,7 @@ func (n *node) start(t *sentBatch) {
 type batchReply interface {
 	GetIndex() []uint32
 	GetMore() bool
+	GetCongested() bool
 	GetRoutes() *seqpb.RouteTable
 	GetMapVersion() uint64
 	GetSetVersion() uint64
@@ -225,13 +246,18 @@ type batchReply interface {
 // their operations. receive does not block.
 func receive[R batchReply](n *node, t *sentBatch, rep R, err error, fill func([]*op, R) error) {
 	if err != nil {
+		if status.IsOverloaded(err) {
+			t.refused()
+		}
 		n.end(t, err)
 		return
 	}
-	n.pool.routes.learn(rep.GetRoutes(), t.set, rep.GetMapVersion(), rep.GetSetVersion())
+	n.pool.routes.learn(rep.GetRoutes(), t.set.name, rep.GetMapVersion(), rep.GetSetVersion())
 	n.mu.Lock()
 	ops, err := t.takeLocked(rep.GetIndex(), rep.GetMore())
 	overdue := t.overdue
+	n.heard = time.Now()
+	n.hung.Store(false)
 	first := rep.GetMore() && !t.replied
 	if first {
 		t.replied = true
@@ -244,8 +270,8 @@ func receive[R batchReply](n *node, t *sentBatch, rep R, err error, fill func([]
 	if err == nil {
 		err = fill(ops, rep)
 	}
-	if err == nil && !t.silent.IsZero() && slices.ContainsFunc(ops, (*op).succeeded) {
-		n.pool.routes.exact.answered(t.set, time.Since(t.since))
+	if err == nil {
+		t.observe(ops, rep.GetCongested())
 	}
 	switch {
 	case err != nil:
@@ -345,9 +371,14 @@ func isCallerError(err error) bool {
 // failAll fails operations that were handed to the connection. Their code is UNKNOWN_RESULT unless
 // the error proves that the request was refused or not sent.
 func failAll(ops []*op, err error) {
-	for _, o := range ops {
-		o.deliver(opSent, reply{code: status.CodeOf(err), cause: err})
+	if len(ops) == 0 {
+		return
 	}
+	failure := reply{code: status.CodeOf(err), cause: err}
+	for _, o := range ops {
+		o.reply = failure
+	}
+	deliverAll(ops)
 }
 
 // next sends the next piece of a split batch if there is one, and otherwise a batch of
@@ -368,101 +399,4 @@ func (n *node) next(l *lane, parts [][]*op) {
 func (n *node) holdLocked() {
 	n.refs++
 	n.pool.workers.Add(1)
-}
-
-// wakeLocked makes sure that the node's timer fires no later than the given time.
-func (n *node) wakeLocked(at, now time.Time) {
-	if !n.due.IsZero() && !at.Before(n.due) {
-		return
-	}
-	n.due = at
-	if n.timer == nil {
-		n.timer = time.AfterFunc(at.Sub(now), n.checkBatches)
-	} else {
-		n.timer.Reset(at.Sub(now))
-	}
-}
-
-// checkBatches handles batches whose replies are late. As the delay grows, it sends the next batch,
-// then refreshes the routes, then lets the operations try another node, and finally cancels the late
-// batch.
-func (n *node) checkBatches() {
-	var start []*lane
-	n.mu.Lock()
-	now := time.Now()
-	n.due = time.Time{}
-	refresh := false
-	var over []*sentBatch
-	var retries []retry
-	silent := map[string]bool{}
-	for _, t := range n.batches {
-		next := t.since.Add(stalledAfter)
-		if !next.After(now) {
-			refresh = true
-			if !t.stalled {
-				t.stalled = true
-				n.stalled.Add(1)
-			}
-			next = now.Add(stalledAfter)
-		}
-		mayFallSilent := !t.silent.IsZero() && !t.overdue && !t.gaveUp
-		switch {
-		case !t.last.After(now), t.overdue && !t.hasListener():
-			over = n.giveUpLocked(t, over)
-		case mayFallSilent && !t.silent.After(now):
-			replied, listed := silent[t.set]
-			silent[t.set] = t.replied && (replied || !listed)
-			if t.started == nil { // The batch is still being sent, so its operations are in use.
-				over = n.giveUpLocked(t, over)
-			} else {
-				retries = append(retries, n.listenLocked(t))
-			}
-		case mayFallSilent && t.silent.Before(next):
-			next = t.silent
-		}
-		if t.last.After(now) && t.last.Before(next) {
-			next = t.last
-		}
-		n.wakeLocked(next, now)
-	}
-	start = n.startableLocked(start, now)
-	n.mu.Unlock()
-	if refresh {
-		n.pool.routes.refresh("")
-	}
-	for set, replied := range silent {
-		n.avoidSilent(set, replied)
-	}
-	for _, r := range retries {
-		n.retry(r)
-	}
-	for _, t := range over {
-		t.started.Cancel()
-	}
-	n.driveAll(start)
-}
-
-// giveUpLocked marks a batch as abandoned and adds it to the list to cancel. If the batch is still
-// being sent, the sending goroutine cancels it instead.
-func (n *node) giveUpLocked(t *sentBatch, to []*sentBatch) []*sentBatch {
-	if t.gaveUp {
-		return to
-	}
-	t.gaveUp = true
-	if t.started == nil {
-		return to
-	}
-	return append(to, t)
-}
-
-func (n *node) giveUpAll() {
-	var over []*sentBatch
-	n.mu.Lock()
-	for _, t := range n.batches {
-		over = n.giveUpLocked(t, over)
-	}
-	n.mu.Unlock()
-	for _, t := range over {
-		t.started.Cancel()
-	}
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/router"
 )
@@ -16,12 +17,9 @@ import (
 type call struct {
 	c   *Client
 	ctx context.Context
-	// deadline is the context's deadline or, if it has none, the time limit set by WithBudget.
-	deadline time.Time
-	// ownTimer is set if the context has no deadline, so the call needs its own timer to enforce
-	// the time limit.
-	ownTimer bool
-	timer    *time.Timer
+	pass
+	round retryRound
+	timer *time.Timer
 	// seen is the route table that the call last used. A newer table makes the call reroute its
 	// keys.
 	seen *router.Table
@@ -82,16 +80,13 @@ func (k *call) capacity() int { return cap(k.completed) - 1 - k.numOutstanding }
 
 func (k *call) begin(ctx context.Context) {
 	k.ctx = ctx
-	d, ok := ctx.Deadline()
-	if !ok {
-		d = time.Now().Add(k.c.opts.budget)
-	}
-	k.deadline, k.ownTimer, k.slow = d, !ok, !ok && k.c.opts.budget < briefWait
+	k.slow = k.ownTimer && k.timeout < briefWait
 }
 
 // run returns once every operation has its outcome. It waits for one attempt of an operation at a
 // time, and repeats that only if it was never sent, was refused, or is idempotent.
 func (k *call) run() {
+	defer k.leaveWindows()
 	if err := k.ctx.Err(); err != nil {
 		k.abandon(err)
 		return
@@ -102,8 +97,11 @@ func (k *call) run() {
 			k.late.unwanted.Store(true)
 		}
 	}()
+	var setLost <-chan struct{}
 	for {
+		k.round.at = time.Time{}
 		k.submit()
+		k.round.at = time.Time{}
 		if k.unfinished <= 0 {
 			break
 		}
@@ -118,7 +116,15 @@ func (k *call) run() {
 				continue
 			}
 		}
+		k.reviewRoom()
+		if setLost == nil {
+			setLost = k.c.routes.setLost.Wait()
+			k.leaveLostSets()
+			continue
+		}
 		select {
+		case <-setLost:
+			setLost = nil
 		case o := <-k.completed:
 			k.collect(o)
 		case <-k.late.arrived:
@@ -276,6 +282,10 @@ func (k *call) route(o *op, prev *node) *node {
 	}
 	k.setExact(o, exact)
 	addr := o.route(&r)
+	if err := k.lostSet(o); err != nil {
+		k.failAsLost(o, err)
+		return nil
+	}
 	if addr == "" {
 		k.c.routes.refreshFor(r.Set)
 		k.settle(o, &reply{code: seqpb.Code_CODE_NOT_READY, cause: fmt.Errorf("section %d of set %s has no owner yet", r.Section, r.Set)})
@@ -285,6 +295,7 @@ func (k *call) route(o *op, prev *node) *node {
 	if prev == nil || prev.addr != addr {
 		o.node = k.c.pool.get(addr)
 	}
+	k.slow = k.slow || o.node.hung.Load()
 	return o.node
 }
 
@@ -294,7 +305,7 @@ func (k *call) route(o *op, prev *node) *node {
 func (k *call) setExact(o *op, exact bool) {
 	o.exact = exact
 	if exact && o.method == methodAlloc && !o.hasID {
-		o.reqID, o.hasID = k.c.routes.exact.ids.next(), true
+		o.reqID, o.hasID = k.c.routes.ids.next(), true
 		if sp := spaceOf(k.c.routes.hub.Load(), o.id); sp != nil {
 			o.generatedAfter = sp.SwitchedMS
 		}
@@ -329,7 +340,11 @@ func (k *call) settle(o *op, r *reply) {
 		return
 	}
 	if r.code != codeBounced {
-		o.code, o.cause = r.code, r.cause
+		o.code, o.cause, o.overloaded = r.code, r.cause, status.IsOverloaded(r.cause)
+	}
+	if errors.Is(r.cause, errTooLate) {
+		k.fail(o, context.DeadlineExceeded)
+		return
 	}
 	if r.code == seqpb.Code_CODE_UNKNOWN_RESULT {
 		k.dirty = k.dirty || errors.Is(r.cause, errOverdue)
@@ -339,14 +354,14 @@ func (k *call) settle(o *op, r *reply) {
 	if r.code == seqpb.Code_CODE_REQUEST_ID_EXPIRED && !o.callersID && !o.maybeAllocated {
 		// The generated ID waited so long that later ones were used and evicted. No attempt has
 		// allocated, so the operation is retried with a new one, as after any temporary refusal.
-		k.c.routes.exact.ids.expired(o.reqID)
+		k.c.routes.ids.expired(o.reqID)
 		o.hasID = false
 		k.settle(o, &reply{code: seqpb.Code_CODE_BUSY, cause: r.cause})
 		return
 	}
 	elsewhere := k.c.routes.recordFailure(&o.attempt, o.id, o.hasOlderID(k.c.routes.hub.Load()), r)
 	next, refresh := decide(outcome{code: r.code, idempotent: o.idempotent(), elsewhere: elsewhere, redirects: o.redirects})
-	if refresh {
+	if refresh && !errors.Is(r.cause, errOverdue) { // checkBatches polls for those, within the budget.
 		k.c.routes.refreshFor(o.set)
 	}
 	switch next {
@@ -356,10 +371,10 @@ func (k *call) settle(o *op, r *reply) {
 		}
 		k.ready = append(k.ready, o)
 	case stepWait:
-		wait := delay(r.code, o.waits, k.c.opts.rand.float())
+		o.due = k.retryAt(o)
+		k.c.routes.suspect(k.c.routes.set(o.set), o.key, k.round.at)
 		o.waits++
 		o.redirects = 0
-		o.due = time.Now().Add(wait)
 		if o.due.After(k.deadline) {
 			k.fail(o, context.DeadlineExceeded)
 			return

@@ -197,6 +197,11 @@ func (c *Client) one(ctx context.Context, m method, req Request) (Result, error)
 		c.singles.Put(s)
 		return Result{}, err
 	}
+	if refused := c.admit(ctx, &s.pass, m, []Request{req}); refused != nil {
+		c.singles.Put(s)
+		refused.Key = req.Key
+		return Result{}, refused
+	}
 	s.begin(ctx)
 	s.slots = [2]*op{&s.op}
 	s.ready, s.outstanding, s.unfinished = s.slots[0:1:1], s.slots[1:2:2], 1
@@ -220,8 +225,14 @@ func (c *Client) many(ctx context.Context, m method, reqs []Request, marks []Mar
 		return 0, err
 	}
 	defer c.leave()
+	var p pass
+	if refused := c.admit(ctx, &p, m, reqs); refused != nil {
+		refuseAll(reqs, refused, finish)
+		return len(reqs), nil
+	}
 	b := c.bulk(len(reqs))
 	k := &b.call
+	k.pass = p
 	k.unfinished = len(reqs)
 	k.finish = func(o *op, err error) {
 		if err != nil {
@@ -232,6 +243,7 @@ func (c *Client) many(ctx context.Context, m method, reqs []Request, marks []Mar
 	t := c.routes.hub.Load()
 	for i := range reqs {
 		if err := b.ops[i].init(t, k, m, i, &reqs[i]); err != nil {
+			k.leaveWindows()
 			return 0, err
 		}
 		if m == methodDiff {

@@ -22,8 +22,10 @@
 //   - Concurrent calls to a node share RPCs with no added delay: calls that queue while a batch is
 //     in flight form the next batch. Arrival order is preserved, and a large AllocMany is split so
 //     that it does not block other calls.
-//   - Queues are bounded (WithQueue). When a queue is full, a call backs off, and fails with Busy
-//     at its deadline.
+//   - The keys in flight to a Set follow its delay. Further calls wait, and fail with Busy, unsent, if
+//     they would be answered too late. WithInFlight and WithQueue are upper bounds.
+//   - A Set that has served nothing for 5 s is down. A call that also has keys of other Sets then
+//     fails its keys at once with Unavailable, unless its deadline is longer than DefaultBudget.
 //   - Close rejects new calls and waits for the calls in flight.
 //
 // # Errors
@@ -44,7 +46,7 @@
 //	LeaseExpired     the owner cannot reach the stores   retried
 //	NotReady         the owner is waiting for the        retried
 //	                 stores, or there is no owner yet
-//	Busy             a client or server queue is full    retried; reduce concurrency
+//	Busy             overload, or a limit was reached    retried; reduce concurrency
 //	Unavailable      the node is unreachable, or the     retried
 //	                 client is closed (ErrClosed)
 //

@@ -1,10 +1,9 @@
 package client
 
 import (
-	"sync"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/latency"
+	"github.com/seqsvr/seqsvr/internal/backoff"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/router"
@@ -26,31 +25,13 @@ const (
 	avoidSlow   = time.Second
 )
 
-// exactNodes chooses, for each Set, the node that receives the calls for exact spaces.
-type exactNodes struct {
-	ids requestIDs
-
-	mu sync.Mutex
-	// chosen maps each Set to the node in use. avoided maps each failed node to the time when it
-	// may be used again.
-	chosen  map[string]string
-	avoided map[string]time.Time
-	// latencies measures each Set's successful replies.
-	latencies map[string]latency.Estimate
-}
-
-func newExactNodes() *exactNodes {
-	return &exactNodes{chosen: map[string]string{}, avoided: map[string]time.Time{}, latencies: map[string]latency.Estimate{}}
-}
-
 // nodeFor returns the node that receives this client's calls for a Set's exact spaces. It returns
 // the zero Node if the Set has no nodes.
-func (e *exactNodes) nodeFor(set *router.SetRoutes, random *lockedRand) router.Node {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	chosen := e.chosen[set.Name]
+func (s *setState) nodeFor(set *router.SetRoutes, random *lockedRand) router.Node {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	for i := range set.Nodes {
-		if set.Nodes[i].Addr == chosen {
+		if set.Nodes[i].Addr == s.chosen {
 			return set.Nodes[i]
 		}
 	}
@@ -60,54 +41,37 @@ func (e *exactNodes) nodeFor(set *router.SetRoutes, random *lockedRand) router.N
 	start := random.intN(len(set.Nodes))
 	best := set.Nodes[start]
 	for i := range set.Nodes {
-		if n := set.Nodes[(start+i)%len(set.Nodes)]; e.avoided[n.Addr].Before(e.avoided[best.Addr]) {
+		if n := set.Nodes[(start+i)%len(set.Nodes)]; s.avoided[n.Addr].Before(s.avoided[best.Addr]) {
 			best = n
 		}
 	}
-	e.chosen[set.Name] = best.Addr
+	s.chosen = best.Addr
 	return best
 }
 
-func (e *exactNodes) avoid(set, addr string, d time.Duration) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
+func (s *setState) avoid(addr string, d time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	now := time.Now()
-	for other, until := range e.avoided {
+	for other, until := range s.avoided {
 		if until.Before(now) {
-			delete(e.avoided, other)
+			delete(s.avoided, other)
 		}
 	}
-	if until := now.Add(d); until.After(e.avoided[addr]) {
-		e.avoided[addr] = until
+	if until := now.Add(d); until.After(s.avoided[addr]) {
+		s.avoided[addr] = until
 	}
-	if e.chosen[set] == addr {
-		delete(e.chosen, set)
-	}
-}
-
-func (e *exactNodes) prefer(set, addr string) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if time.Now().After(e.avoided[addr]) {
-		e.chosen[set] = addr
+	if s.chosen == addr {
+		s.chosen = ""
 	}
 }
 
-// answered records a node's successful reply.
-func (e *exactNodes) answered(set string, took time.Duration) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	estimate := e.latencies[set]
-	estimate.Add(took)
-	e.latencies[set] = estimate
-}
-
-// patience returns how long a Set may take to reply.
-func (e *exactNodes) patience(set string) time.Duration {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	estimate := e.latencies[set]
-	return min(max(estimate.Limit(), silentAfter), silentAfterMax)
+func (s *setState) prefer(addr string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if time.Now().After(s.avoided[addr]) {
+		s.chosen = addr
+	}
 }
 
 func spaceOf(t *router.Table, k terms.Key) *terms.Space {
@@ -130,7 +94,7 @@ func (r *routes) lookup(t *router.Table, k terms.Key, olderID bool) (route route
 		return route, false, err
 	}
 	if !olderID || !sp.Overlaps() {
-		route.Owner = r.exact.nodeFor(t.Set(route.Set), r.opts.rand)
+		route.Owner = r.set(route.Set).nodeFor(t.Set(route.Set), r.opts.rand)
 	}
 	return route, true, nil
 }
@@ -169,29 +133,29 @@ func (o *op) hasOlderID(t *router.Table) bool {
 func (r *routes) avoidIfFailed(set, addr string, code seqpb.Code) {
 	switch code {
 	case seqpb.Code_CODE_UNAVAILABLE, seqpb.Code_CODE_NOT_READY, seqpb.Code_CODE_UNKNOWN_RESULT:
-		r.exact.avoid(set, addr, avoidSlow)
+		r.set(set).avoid(addr, avoidSlow)
 	}
 }
 
 // silentAfter returns how long the client waits for a batch's reply before it sends the operations to
 // another node too. That is safe only in an exact space, where all nodes share the request IDs, so the
 // result is zero if the batch has any other key.
-func (e *exactNodes) silentAfter(batch []*op) time.Duration {
+func (t *sentBatch) silentAfter() time.Duration {
 	doublings := 0
-	for _, o := range batch {
+	for _, o := range t.batch {
 		if !o.exact {
 			return 0
 		}
 		doublings = max(doublings, min(o.unknown, silentDoublings))
 	}
-	return min(e.patience(batch[0].set)<<doublings, silentAfterMax)
+	return backoff.Policy{First: max(t.gate.Usual(), silentAfter), Longest: silentAfterMax}.Ceiling(doublings)
 }
 
-func (n *node) avoidSilent(set string, replied bool) {
+func (n *node) avoidSilent(set *setState, replied bool) {
 	d := avoidFailed
 	if replied {
 		d = avoidSlow
 	}
-	n.pool.routes.exact.avoid(set, n.addr, d)
+	set.avoid(n.addr, d)
 	n.bounce(func(o *op) bool { return o.exact })
 }

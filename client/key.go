@@ -53,14 +53,17 @@ func (k Key) Text() string {
 // String is SPACE/TEXT.
 func (k Key) String() string { return k.space + "/" + k.Text() }
 
-func (k *Key) resolve(t *router.Table) (terms.Key, *terms.Space, error) {
-	var space *terms.Space
+func (k *Key) findSpace(t *router.Table) *terms.Space {
 	for i := range t.Spaces {
 		if t.Spaces[i].Name == k.space {
-			space = &t.Spaces[i]
-			break
+			return &t.Spaces[i]
 		}
 	}
+	return nil
+}
+
+func (k *Key) resolve(t *router.Table) (terms.Key, *terms.Space, error) {
+	space := k.findSpace(t)
 	if space == nil {
 		return terms.Key{}, nil, invalid(*k, "the cluster has no space %q, only %s; seqctl space add creates one",
 			k.space, spaceNames(t))

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/router"
 )
@@ -26,6 +27,8 @@ type node struct {
 	addr string
 	// stalled counts the batches that have been unanswered for longer than stalledAfter.
 	stalled atomic.Int32
+	// hung is set from a silence that no congestion explains until the next reply.
+	hung atomic.Bool
 
 	mu    sync.Mutex // guards the fields below
 	lanes []*lane
@@ -41,6 +44,8 @@ type node struct {
 	batches []*sentBatch
 	timer   *time.Timer
 	due     time.Time
+	// heard is when the last reply arrived.
+	heard time.Time
 	// unhook unregisters the callback that cancels this node's batches when the client closes.
 	unhook func() bool
 }
@@ -58,13 +63,15 @@ type lane struct {
 	// last is the size of the previous batch, and sent is when that batch was sent.
 	last int
 	sent time.Time
+	// gate is the window of the previous batch, or nil.
+	gate *admission.Gate
 }
 
 // enqueue queues the operations of one call, and returns those that did not fit. If the node has
 // left the pool, it returns all of them.
 func (n *node) enqueue(ops []*op) (refused []*op, retired bool) {
 	var room [4]*lane
-	start := room[:0]
+	start, now := room[:0], time.Now()
 	n.mu.Lock()
 	if n.retired {
 		n.mu.Unlock()
@@ -79,11 +86,11 @@ func (n *node) enqueue(ops []*op) (refused []*op, retired bool) {
 				break
 			}
 		}
-		o.busyWaits = o.waitsIfBusy()
+		o.busyWaits, o.queued = o.waitsIfBusy(), now
 		o.state.Store(opQueued)
 		l.queue = append(l.queue, o)
 	}
-	start = n.startableLocked(start, time.Now())
+	start = n.startableLocked(start, now)
 	n.mu.Unlock()
 	n.driveAll(start)
 	return refused, false

@@ -72,6 +72,8 @@ type op struct {
 	// busyWaits is copied from the history when the operation is queued, because the goroutine that
 	// sends it must not read the history.
 	busyWaits int
+	// queued is when the operation last entered a node's queue.
+	queued time.Time
 
 	state atomic.Uint32
 	// next links operations of the same call, so that one channel send can deliver all
@@ -146,6 +148,8 @@ type history struct {
 	maybeAllocated bool
 	code           seqpb.Code
 	cause          error
+	// overloaded is set if the last attempt was refused by an overloaded node.
+	overloaded bool
 	// due is the time of the next retry.
 	due time.Time
 	// moved is when the client learned that the key had changed owner while this
@@ -165,7 +169,7 @@ func (n *node) allocRequest(t *sentBatch) *seqpb.AllocRequest {
 	batch := t.batch
 	req := &seqpb.AllocRequest{Space: t.l.space.Name, TimeoutMs: t.timeout, Incremental: true}
 	req.Uids, req.Names = keysOf(t.l, batch)
-	req.MapVersion, req.SetVersion = n.pool.routes.versions(t.set)
+	req.MapVersion, req.SetVersion = n.pool.routes.versions(t.set.name)
 	for i, o := range batch {
 		if o.n != 1 && req.Counts == nil {
 			req.Counts = make([]uint32, len(batch))
@@ -198,7 +202,7 @@ func (n *node) currentRequest(t *sentBatch) *seqpb.CurrentRequest {
 			req.Last[i] = uint64(o.last)
 		}
 	}
-	req.MapVersion, req.SetVersion = n.pool.routes.versions(t.set)
+	req.MapVersion, req.SetVersion = n.pool.routes.versions(t.set.name)
 	return req
 }
 

@@ -2,8 +2,10 @@ package client
 
 import (
 	"errors"
+	"math"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/backoff"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/router"
@@ -60,30 +62,49 @@ func decide(o outcome) (s step, refresh bool) {
 	return stepFail, false
 }
 
-// backoff is the range of retry delays for one failure code. The delay doubles with each retry, up
-// to the maximum. The maximum for an unreachable node is low, because a killed process restarts in
-// about 200 ms.
-type backoff struct{ first, longest time.Duration }
-
-var backoffs = map[seqpb.Code]backoff{
-	seqpb.Code_CODE_NOT_OWNER:      {2 * time.Millisecond, 100 * time.Millisecond},
-	seqpb.Code_CODE_STALE_EPOCH:    {2 * time.Millisecond, 100 * time.Millisecond},
-	seqpb.Code_CODE_LEASE_EXPIRED:  {5 * time.Millisecond, 100 * time.Millisecond},
-	seqpb.Code_CODE_BUSY:           {5 * time.Millisecond, 250 * time.Millisecond},
-	seqpb.Code_CODE_NOT_READY:      {5 * time.Millisecond, 100 * time.Millisecond},
-	seqpb.Code_CODE_UNKNOWN_RESULT: {5 * time.Millisecond, 50 * time.Millisecond},
-	seqpb.Code_CODE_UNAVAILABLE:    {5 * time.Millisecond, 50 * time.Millisecond},
+// backoffs has the retry delays for each failure code. The maximum for an unreachable node is low, because
+// a killed process restarts in about 200 ms.
+var backoffs = map[seqpb.Code]backoff.Policy{
+	seqpb.Code_CODE_NOT_OWNER:      {First: 2 * time.Millisecond, Longest: 100 * time.Millisecond},
+	seqpb.Code_CODE_STALE_EPOCH:    {First: 2 * time.Millisecond, Longest: 100 * time.Millisecond},
+	seqpb.Code_CODE_LEASE_EXPIRED:  {First: 5 * time.Millisecond, Longest: 100 * time.Millisecond},
+	seqpb.Code_CODE_BUSY:           {First: 5 * time.Millisecond, Longest: 250 * time.Millisecond},
+	seqpb.Code_CODE_NOT_READY:      {First: 5 * time.Millisecond, Longest: 100 * time.Millisecond},
+	seqpb.Code_CODE_UNKNOWN_RESULT: {First: 5 * time.Millisecond, Longest: 50 * time.Millisecond},
+	seqpb.Code_CODE_UNAVAILABLE:    {First: 5 * time.Millisecond, Longest: 50 * time.Millisecond},
 }
 
 // delay returns the back-off before the next retry. waits counts the earlier back-offs. jitter, in
 // [0, 1), scales the delay to between 50% and 100%, which spreads out retries.
 func delay(code seqpb.Code, waits int, jitter float64) time.Duration {
-	b := backoffs[code]
-	d := b.longest
-	if waits < 16 && b.first<<waits < b.longest {
-		d = b.first << waits
+	return backoffs[code].DelayWith(waits, jitter)
+}
+
+// retryRound is shared by the operations of a call that fail together, so that they are retried together.
+type retryRound struct {
+	// at is zero until an operation has failed.
+	at     time.Time
+	jitter float64
+	// asked is set once the retry budget has been asked, and afforded is its answer.
+	asked, afforded bool
+}
+
+// retryAt returns when to retry a failed operation. At a busy node, only the retries that the budget
+// allows are prompt.
+func (k *call) retryAt(o *op) time.Time {
+	r := &k.round
+	if r.at.IsZero() {
+		*r = retryRound{at: time.Now(), jitter: k.c.opts.rand.float()}
 	}
-	return d/2 + time.Duration(jitter*float64(d/2))
+	busy := o.code == seqpb.Code_CODE_BUSY
+	if busy && !r.asked {
+		r.asked, r.afforded = true, k.c.routes.set(o.set).spend()
+	}
+	waits := o.waits
+	if busy && !r.afforded {
+		waits = math.MaxInt
+	}
+	return r.at.Add(delay(o.code, waits, r.jitter))
 }
 
 // waitsForRoutes reports whether a new route table may resolve the failure. If so, a new table ends
@@ -177,6 +198,7 @@ func (rs *routes) recordFailure(o *attempt, id terms.Key, olderID bool, r *reply
 const strandedAfter = 500 * time.Millisecond
 
 var (
+	errTooLate  = errors.New("not sent, because the Set is overloaded and would answer too late")
 	errNoAnswer = errors.New("no answer yet")
 	errStranded = errors.New("the node lost ownership of the key after the request was sent")
 )

@@ -53,16 +53,16 @@ func TestBackoffDelayGrowsToMaximum(t *testing.T) {
 		last := time.Duration(0)
 		for waits := range 100 {
 			low, high := delay(code, waits, 0), delay(code, waits, 0.999)
-			if low <= 0 || high > b.longest || low < last {
+			if low <= 0 || high > b.Longest || low < last {
 				t.Fatalf("%v wait %d: between %v and %v after %v", code, waits, low, high, last)
 			}
 			last = low
 		}
-		if got := delay(code, 99, 0.999); got < b.longest*9/10 {
+		if got := delay(code, 99, 0.999); got < b.Longest*9/10 {
 			t.Errorf("%v never reaches its longest wait: %v", code, got)
 		}
-		if got := delay(code, 0, 0.999); got > b.first {
-			t.Errorf("%v: the first wait is %v, over %v", code, got, b.first)
+		if got := delay(code, 0, 0.999); got > b.First {
+			t.Errorf("%v: the first wait is %v, over %v", code, got, b.First)
 		}
 	}
 }

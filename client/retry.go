@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
@@ -46,13 +48,20 @@ type retrier struct {
 func (c *Client) retry(ctx context.Context, r retrier, keys []retryKey) {
 	ctx, cancel := c.withBudget(ctx)
 	defer cancel()
+	deadline, _ := ctx.Deadline()
+	timeout := time.Until(deadline)
 	todo := make([]*retryKey, len(keys))
 	for i := range keys {
 		todo[i] = &keys[i]
 	}
 	for waits := 0; ; waits++ {
 		var wg sync.WaitGroup
-		for _, group := range c.groupByNode(todo, r.anyNode) {
+		groups, began := c.groupByNode(todo, r.anyNode), time.Now()
+		hasHealthySet := slices.ContainsFunc(keys, func(k retryKey) bool { return c.routes.set(k.set).down.Load() == nil })
+		if givesUpOnDownSets(ctx, timeout, hasHealthySet) {
+			todo = c.dropDownSets(todo, groups)
+		}
+		for _, group := range groups {
 			wg.Go(func() { c.sendGroup(ctx, r, group) })
 		}
 		wg.Wait()
@@ -67,6 +76,9 @@ func (c *Client) retry(ctx context.Context, r retrier, keys []retryKey) {
 			if refresh || k.addr == "" {
 				c.routes.refreshFor(k.set)
 			}
+			if next == stepWait {
+				c.routes.suspect(c.routes.set(k.set), k.key, began)
+			}
 			return next == stepFail
 		})
 		if len(todo) == 0 {
@@ -79,6 +91,29 @@ func (c *Client) retry(ctx context.Context, r retrier, keys []retryKey) {
 			return
 		}
 	}
+}
+
+// dropDownSets fails the keys of the Sets that are down, deletes their groups, and returns the other keys.
+func (c *Client) dropDownSets(keys []*retryKey, groups map[retryGroup][]*retryKey) []*retryKey {
+	// Each Set is asked once, so that a group and its keys get the same answer.
+	down := map[string]*status.SetDownError{}
+	keys = slices.DeleteFunc(keys, func(k *retryKey) bool {
+		s := c.routes.set(k.set)
+		if _, asked := down[k.set]; !asked {
+			down[k.set] = s.down.Load()
+		}
+		if down[k.set] == nil {
+			return false
+		}
+		c.routes.suspect(s, k.key, time.Now())
+		k.cause = down[k.set]
+		if k.code != seqpb.Code_CODE_UNKNOWN_RESULT {
+			k.code = seqpb.Code_CODE_UNAVAILABLE
+		}
+		return true
+	})
+	maps.DeleteFunc(groups, func(g retryGroup, _ []*retryKey) bool { return down[g.set] != nil })
+	return keys
 }
 
 func (c *Client) sendGroup(ctx context.Context, r retrier, group []*retryKey) {

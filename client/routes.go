@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/backoff"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/router"
@@ -28,7 +29,13 @@ type routes struct {
 	servers []string // addresses given to Dial
 	hub     *router.Hub
 	pool    *pool
-	exact   *exactNodes
+	ids     requestIDs
+
+	// sets maps names to *setState. lastSet is its newest entry, which saves a cluster of one Set the lookup.
+	sets    sync.Map
+	lastSet atomic.Pointer[setState]
+	// setLost is given when a Set goes down.
+	setLost *notify.Signal
 
 	// replace makes the client accept the next fetched table even if its version is lower
 	// than the current one.
@@ -50,7 +57,7 @@ type routes struct {
 }
 
 func newRoutes(opts *options, servers []string, t *router.Table) *routes {
-	return &routes{opts: opts, servers: servers, hub: router.NewHub(t), exact: newExactNodes(), wants: make(map[string]chan struct{})}
+	return &routes{opts: opts, servers: servers, hub: router.NewHub(t), setLost: notify.NewSignal(), wants: make(map[string]chan struct{})}
 }
 
 func (r *routes) cluster() string {
@@ -129,6 +136,15 @@ func (r *routes) refresh(set string) {
 		r.background.Go(func() { r.runRefresh(r.base, set, want) })
 	}
 	notify.Ring(want)
+}
+
+// spawn runs f in the background, unless the client is closing.
+func (r *routes) spawn(f func()) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.ending {
+		r.background.Go(f)
+	}
 }
 
 func (r *routes) end() {
@@ -247,17 +263,17 @@ func nodesOf(s *router.SetRoutes) (out []string) {
 	return out
 }
 
-// When the subscription to route updates breaks, the client subscribes at the next server. The
-// delay before each attempt doubles from rewatchFirst to rewatchLongest.
-const (
-	rewatchFirst   = 20 * time.Millisecond
-	rewatchLongest = time.Second
+// When the subscription to route updates breaks, the client subscribes at the next server. Once all have
+// failed, they are probably busy, and get more time for their first message.
+var (
+	rewatch         = backoff.Policy{First: 20 * time.Millisecond, Longest: time.Second}
+	firstRoutesWait = backoff.Policy{First: fetchTimeout, Longest: 16 * fetchTimeout}
 )
 
 // runWatch subscribes to route updates from one server, and switches to another whenever the
 // subscription ends.
 func (r *routes) runWatch(ctx context.Context) {
-	wait := rewatchFirst
+	waits := 0
 	var tried []string
 	for {
 		all := r.candidates("")
@@ -265,30 +281,30 @@ func (r *routes) runWatch(ctx context.Context) {
 		if i < 0 {
 			i, tried = 0, nil
 		}
-		messages, err := r.watch(ctx, all[i])
+		messages, err := r.watch(ctx, all[i], firstRoutesWait.Ceiling(waits/len(all)))
 		if ctx.Err() != nil {
 			return
 		}
 		r.opts.logger.Info("route subscription ended", "node", all[i], "error", err)
 		tried = append(tried, all[i])
 		if messages > 0 {
-			wait, tried = rewatchFirst, tried[len(tried)-1:]
+			waits, tried = 0, tried[len(tried)-1:]
 		}
-		if !notify.Pause(ctx, wait/2+time.Duration(r.opts.rand.float()*float64(wait/2))) {
+		if !notify.Pause(ctx, rewatch.DelayWith(waits, r.opts.rand.float())) {
 			return
 		}
-		wait = min(2*wait, rewatchLongest)
+		waits++
 	}
 }
 
-func (r *routes) watch(ctx context.Context, addr string) (messages int, err error) {
+func (r *routes) watch(ctx context.Context, addr string, patience time.Duration) (messages int, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	r.setWatched(addr, cancel)
 	defer r.setWatched("", nil)
 	// Only the first message has a timeout, because the server sends later ones only when the
 	// routes change.
-	silent := time.AfterFunc(fetchTimeout, cancel)
+	silent := time.AfterFunc(patience, cancel)
 	defer silent.Stop()
 	err = r.pool.use(addr, func(c Conn) error {
 		stream, err := c.WatchRoutes(ctx, &seqpb.RoutesRequest{Cluster: r.cluster()})

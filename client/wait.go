@@ -35,7 +35,7 @@ func (k *call) awaitBriefly() bool {
 
 // arm sets the call's timer for the next retry or timeout. It returns nil if no timer is needed.
 func (k *call) arm() <-chan time.Time {
-	if !k.ownTimer && len(k.delayed) == 0 && k.strandedAt.IsZero() {
+	if !k.ownTimer && len(k.delayed) == 0 && k.strandedAt.IsZero() && k.heldUntil.IsZero() {
 		return nil
 	}
 	next := k.deadline
@@ -44,8 +44,10 @@ func (k *call) arm() <-chan time.Time {
 			next = o.due
 		}
 	}
-	if !k.strandedAt.IsZero() && k.strandedAt.Before(next) {
-		next = k.strandedAt
+	for _, at := range [...]time.Time{k.strandedAt, k.heldUntil} {
+		if !at.IsZero() && at.Before(next) {
+			next = at
+		}
 	}
 	if k.timer == nil {
 		k.timer = time.NewTimer(time.Until(next))

@@ -1,0 +1,95 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+)
+
+func groupOf(members int, first uint64) []client.Request {
+	reqs := make([]client.Request, members)
+	for i := range reqs {
+		reqs[i] = client.Request{Key: client.UID(first + uint64(i)), N: 1}
+	}
+	return reqs
+}
+
+func TestCallsBeyondTheCapacityFailAsBusyUnsentAndWhole(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		// Two batches of 100 keys in 50 ms make 200 calls a second.
+		f := newFake("a:1")
+		f.nodes["a:1"].latency = 50 * time.Millisecond
+		c := dial(t, f, client.WithMaxBatch(100), client.WithBudget(time.Second))
+		var wg sync.WaitGroup
+		var served atomic.Uint64
+		for range 3000 {
+			wg.Go(func() {
+				_, err := c.AllocMany(t.Context(), groupOf(20, 0))
+				if err == nil {
+					served.Add(1)
+				} else if p, _ := errors.AsType[*client.PartialError](err); p.Failed != 20 || !errors.Is(err, client.ErrBusy) {
+					t.Error(err)
+				}
+			})
+			time.Sleep(time.Second / 600)
+		}
+		wg.Wait()
+		if issued := f.Counters["uid/0"]; served.Load() < 900 || issued != served.Load() {
+			t.Errorf("%d calls were served in 5 s, and %d numbered", served.Load(), issued)
+		}
+	})
+}
+
+func TestOverloadedNodeGetsFewRetries(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		f := newFake("a:1")
+		n := f.nodes["a:1"]
+		n.refuse = func([]string) error { return status.ErrOverloaded }
+		_, err := dial(t, f, client.WithBudget(500*time.Millisecond)).AllocMany(t.Context(), groupOf(100, 0))
+		if !errors.Is(err, client.ErrBusy) || n.rpcs() < 2 || n.rpcs() > 4 {
+			t.Errorf("%d requests, then %v", n.rpcs(), err)
+		}
+	})
+}
+
+func TestSlowNodeCausesNoRoutePolls(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		f := newFake("a:1")
+		n := f.nodes["a:1"]
+		n.latency = 300 * time.Millisecond
+		c := dial(t, f)
+		for i := range 20 {
+			if i == 5 { // The client has learned the delay.
+				f.change(func() { n.fetches = nil })
+			}
+			succeeds(c.Alloc(t.Context(), client.UID(1)))(t)
+		}
+		f.change(func() {
+			if len(n.fetches) > 0 {
+				t.Errorf("%d polls", len(n.fetches))
+			}
+		})
+	})
+}
+
+func TestCallsForAHungNodeLeaveTheWindowToOthers(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		f := newFake("a:1", "b:1")
+		c := dial(t, f)
+		defer close(f.block("a:1"))
+		for range 300 {
+			go c.AllocMany(t.Context(), groupOf(50, inSection(0)))
+			time.Sleep(5 * time.Millisecond)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+		defer cancel()
+		succeeds(c.Alloc(ctx, client.UID(inSection(1))))(t)
+	})
+}

@@ -1,0 +1,133 @@
+package client
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/admission"
+	"github.com/seqsvr/seqsvr/internal/status"
+)
+
+// traffic is a kind of call. The delays of the kinds differ by orders of magnitude, so each has its own
+// window.
+type traffic uint8
+
+const (
+	trafficOrdinary traffic = iota
+	trafficExact
+	trafficRead
+	trafficKinds
+)
+
+func trafficOf(m method, exact bool) traffic {
+	switch {
+	case m.reads():
+		return trafficRead
+	case exact:
+		return trafficExact
+	}
+	return trafficOrdinary
+}
+
+// setState is all that the client has learned about one Set: how much it may send (admit.go), which node
+// serves its exact spaces (exact.go), and whether it is down (set_health.go).
+type setState struct {
+	name  string
+	gates [trafficKinds]*admission.Gate
+	// down is nil unless the Set is down. It changes only under mu.
+	down atomic.Pointer[status.SetDownError]
+
+	mu     sync.Mutex // guards the fields below
+	budget admission.Budget
+	// polled is when a late reply last caused a poll for routes.
+	polled time.Time
+
+	// chosen is the node in use for exact spaces. avoided maps each failed node to the time when it may be
+	// used again.
+	chosen  string
+	avoided map[string]time.Time
+
+	// alive is when the Set last served a key or was overloaded.
+	alive time.Time
+	// doubt is nil unless calls have been waiting since then.
+	doubt *doubt
+}
+
+// set returns the state of a Set.
+func (r *routes) set(name string) *setState {
+	if s := r.lastSet.Load(); s != nil && s.name == name {
+		return s
+	}
+	found, ok := r.sets.Load(name)
+	if !ok {
+		s := &setState{name: name, avoided: map[string]time.Time{}}
+		for i := range s.gates {
+			s.gates[i] = admission.NewGate(admission.ClientLimits)
+		}
+		found, _ = r.sets.LoadOrStore(name, s)
+		r.lastSet.Store(found.(*setState))
+	}
+	return found.(*setState)
+}
+
+// observe learns from the results that a reply has for a batch.
+func (t *sentBatch) observe(ops []*op, congested bool) {
+	if congested {
+		t.set.markCongested()
+	}
+	served, overloaded := 0, false
+	for _, o := range ops {
+		if o.succeeded() {
+			served++
+		} else if !overloaded {
+			overloaded = status.IsOverloaded(o.reply.cause)
+		}
+	}
+	if overloaded {
+		t.refused()
+	}
+	if served > 0 {
+		t.gate.Answered(admission.Answer{Sent: t.queued, Keys: served, Congested: congested})
+		t.set.earn()
+	}
+}
+
+// refused records that the node was too busy for a batch.
+func (t *sentBatch) refused() {
+	t.gate.Refused(t.queued)
+	t.set.markCongested()
+	t.set.markAlive()
+}
+
+func (s *setState) markCongested() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.budget.Freeze(time.Now())
+}
+
+func (s *setState) earn() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.budget.Earn()
+	s.markAliveLocked()
+}
+
+// spend reports whether the retry budget allows another request, and counts it.
+func (s *setState) spend() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.budget.Spend(time.Now())
+}
+
+// mayPoll is spend for a poll for routes. All late batches share one.
+func (s *setState) mayPoll() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := time.Now()
+	if now.Sub(s.polled) < stalledAfter || !s.budget.Spend(now) {
+		return false
+	}
+	s.polled = now
+	return true
+}

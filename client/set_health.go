@@ -1,0 +1,177 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/admission"
+	"github.com/seqsvr/seqsvr/internal/backoff"
+	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+// A Set is down once it has served nothing for downAfter, although calls were waiting. Those calls may
+// all need one restarting node, so they prove nothing by themselves. A probe therefore asks every node
+// of the Set for a key's gaps, which any of them can read while the Set has a leader.
+
+const (
+	downAfter = 5 * time.Second
+	// probeAfter is longer than an election, so that a failover causes no probe.
+	probeAfter   = 2 * time.Second
+	probeTimeout = 1500 * time.Millisecond
+	// A Set that no call has needed for probeFor is no longer probed, and no longer counts as down.
+	probeFor = time.Minute
+)
+
+var probePause = backoff.Policy{First: 400 * time.Millisecond, Longest: 400 * time.Millisecond}
+
+// doubt is a period in which a Set has served nothing. setState.mu guards it.
+type doubt struct {
+	since time.Time
+	// key is the key for which a call last waited, at the time wanted. The client is allowed to read it.
+	key    Key
+	wanted time.Time
+	// end stops the probe.
+	end context.CancelFunc
+}
+
+func (s *setState) markAlive() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.markAliveLocked()
+}
+
+func (s *setState) markAliveLocked() {
+	s.alive = time.Now()
+	if s.doubt != nil {
+		s.doubt.end()
+		s.doubt = nil
+		s.down.Store(nil)
+	}
+}
+
+// suspect records that an attempt for a key has failed or is late, and starts the probe.
+func (r *routes) suspect(s *setState, key Key, since time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := time.Now()
+	if s.doubt == nil {
+		if s.name == "" || now.Sub(s.alive) < stalledAfter {
+			return
+		}
+		if s.alive.After(since) {
+			since = s.alive
+		}
+		ctx, end := context.WithCancel(r.base)
+		d := &doubt{since: since, end: end}
+		s.doubt = d
+		r.spawn(func() { r.runProbe(ctx, s, d) })
+	}
+	s.doubt.key, s.doubt.wanted = key, now
+}
+
+func (r *routes) runProbe(ctx context.Context, s *setState, d *doubt) {
+	for pause := probeAfter - time.Since(d.since); notify.Pause(ctx, pause); {
+		s.mu.Lock()
+		key, wanted := d.key, d.wanted
+		s.mu.Unlock()
+		err := r.probe(ctx, s.name, key)
+		if err == nil || time.Since(wanted) > probeFor {
+			s.markAlive()
+			return
+		}
+		if time.Since(d.since) >= downAfter && s.markDown(d, err) {
+			r.opts.logger.Warn("a Set is down", "set", s.name, "error", err)
+			r.setLost.Give()
+		}
+		pause = probePause.DelayWith(0, r.opts.rand.float())
+	}
+}
+
+// markDown reports whether the Set has just gone down.
+func (s *setState) markDown(d *doubt, why error) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.doubt == d && s.down.Swap(&status.SetDownError{Set: s.name, Last: why}) == nil
+}
+
+// probe returns nil unless all nodes of a Set fail to serve a key.
+func (r *routes) probe(ctx context.Context, set string, key Key) error {
+	t := r.hub.Load()
+	id, space, err := key.resolve(t)
+	if route, _ := t.Lookup(id); err != nil || route.Set != set {
+		return nil //nolint:nilerr // The key has left the Set, so it can show nothing.
+	}
+	req := &seqpb.GapsRequest{Space: space.Name, MapVersion: t.Map.Version}
+	key.appendTo(id, space, &req.Uids, &req.Names)
+
+	// The nodes get no deadline, because they would answer BUSY at its end, like overloaded ones.
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer time.AfterFunc(probeTimeout, func() { cancel(errOverdue) }).Stop()
+	nodes := nodesOf(t.Set(set))
+	results := make(chan error, len(nodes))
+	for _, addr := range nodes {
+		r.background.Go(func() { results <- r.probeNode(ctx, addr, req) })
+	}
+	err = errors.New("it has no AllocSvr")
+	for range nodes {
+		if err = <-results; err == nil {
+			return nil
+		}
+	}
+	r.refresh(set) // It may have returned at other addresses.
+	return err
+}
+
+func (r *routes) probeNode(ctx context.Context, addr string, req *seqpb.GapsRequest) error {
+	err := r.pool.use(addr, func(c Conn) error {
+		_, err := c.Gaps(ctx, req)
+		return err
+	})
+	if err == nil || isCallerError(err) || status.CodeOf(err) == seqpb.Code_CODE_BUSY {
+		return nil
+	}
+	return fmt.Errorf("%s: %w", addr, err)
+}
+
+// givesUpOnDownSets reports whether a call fails the keys of Sets that are down at once. It does so
+// only where waiting would hold up keys of other Sets, and the caller has not asked for extra patience.
+func givesUpOnDownSets(ctx context.Context, timeout time.Duration, hasHealthySet bool) bool {
+	_, forwarded := admission.OriginOf(ctx)
+	return forwarded || (hasHealthySet && timeout <= DefaultBudget)
+}
+
+// lostSet returns why the call must give up on a routed operation, or nil.
+func (k *call) lostSet(o *op) error {
+	s := k.c.routes.set(o.set)
+	down := s.down.Load()
+	if down == nil {
+		return nil
+	}
+	k.c.routes.suspect(s, o.key, time.Now())
+	if !givesUpOnDownSets(k.ctx, k.timeout, k.hasHealthySet()) {
+		return nil
+	}
+	return down
+}
+
+// leaveLostSets fails the operations that are queued for, or in flight to, a Set that has gone down.
+func (k *call) leaveLostSets() {
+	for _, o := range k.outstanding {
+		if o == nil {
+			continue
+		}
+		if err := k.lostSet(o); err != nil && k.leave(o) {
+			k.failAsLost(o, err)
+		}
+	}
+}
+
+func (k *call) failAsLost(o *op, err error) {
+	o.code, o.cause = seqpb.Code_CODE_UNAVAILABLE, err
+	k.fail(o, nil)
+}
