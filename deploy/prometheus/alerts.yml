@@ -69,6 +69,20 @@ groups:
           summary: "Store {{ $labels.node_id }} of Set {{ $labels.set }} is unreachable"
           runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrstoreunreachable
 
+      - alert: SeqsvrOverloaded
+        expr: |
+          seqsvr_queue_delay_seconds > 0.05
+          or seqsvr_queue_delay_seconds and on (job, instance) rate(seqsvr_overload_refusals_total[1m]) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} is overloaded
+            {{- range printf "topk(1, rate(seqsvr_overload_refusals_total{instance=%q}[5m]) > 0)" $labels.instance | query }}
+            by {{ .Labels.class }} load{{ with .Labels.user }} of user {{ . }}{{ end }}
+            {{- end }}; seqctl status says what to do
+          runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvroverloaded
+
       - alert: SeqsvrDiskStalled
         expr: max by (job, set, node_id) (seqsvr_health_problem{kind="disk_stalled"})
         for: 15s
@@ -180,7 +194,7 @@ groups:
       - alert: SeqsvrProblem
         expr: |
           max by (job, set, kind, node_id, severity) (seqsvr_health_problem{
-            kind!~"no_quorum|no_leader|store_unreachable|disk_stalled|disk_slow|alloc_lost|arena_full|arena_deleted|request_window_short|certificate_expiring|ca_expiring|backup_failing|backup_overdue|backup_outdated"
+            kind!~"no_quorum|no_leader|store_unreachable|overloaded|disk_stalled|disk_slow|alloc_lost|arena_full|arena_deleted|request_window_short|certificate_expiring|ca_expiring|backup_failing|backup_overdue|backup_outdated"
           })
         for: 2m
         annotations:

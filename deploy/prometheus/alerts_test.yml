@@ -377,3 +377,25 @@ tests:
             exp_annotations:
               summary: n1 has voted in more than 5 elections within 15 minutes
               runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrfrequentelections
+
+  - interval: 30s
+    input_series:
+      - series: 'seqsvr_queue_delay_seconds{job="seqsvr",instance="n1"}'
+        values: 0.01x19 0.2x100
+      - series: 'seqsvr_queue_delay_seconds{job="seqsvr",instance="n2"}'
+        values: 0x120
+      - series: 'seqsvr_overload_refusals_total{job="seqsvr",instance="n2",class="read",user="app"}'
+        values: 7x19 7+100x100
+    alert_rule_test:
+      - {alertname: SeqsvrOverloaded, eval_time: 9m, exp_alerts: []}
+      - alertname: SeqsvrOverloaded
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: seqsvr, instance: n1, severity: warning}
+            exp_annotations:
+              summary: n1 is overloaded; seqctl status says what to do
+              runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvroverloaded
+          - exp_labels: {job: seqsvr, instance: n2, severity: warning}
+            exp_annotations:
+              summary: n2 is overloaded by read load of user app; seqctl status says what to do
+              runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvroverloaded
