@@ -106,6 +106,19 @@ func TestChartTakesPodLabelsVolumesAndASecurityContext(t *testing.T) {
 	}
 }
 
+func TestChartServiceCanCoverEverySet(t *testing.T) {
+	need(t, "helm")
+	const selector = "selector:\n    seqsvr/first-release: \"seq\"\n  ports:"
+	first := output(t, helmTemplate("insecure=true,service.allSets=true"))
+	if strings.Count(first, selector) != 1 || !strings.Contains(first, `"seqsvr/first-release":"seq"`) {
+		t.Errorf("only the clients' Service must select the cluster's pods:\n%s", first)
+	}
+	further := output(t, helmTemplate("insecure=true,firstRelease=older"))
+	if strings.Count(further, "first-release") != 1 || !strings.Contains(further, `"seqsvr/first-release":"older"`) {
+		t.Errorf("only the pods must name the first release:\n%s", further)
+	}
+}
+
 func TestChartDoesNotBootstrapAgainAfterScalingUpFromOneNode(t *testing.T) {
 	testenv.Slow(t)
 	needChart(t)

@@ -14,9 +14,10 @@ import (
 )
 
 func statusWithHTTP(addrs ...string) *seqpb.StatusReply {
-	reply := &seqpb.StatusReply{Cluster: "c", ClusterId: "1234"}
+	reply := healthy()
+	reply.ClusterId = "1234"
 	for _, addr := range addrs {
-		reply.Sets = append(reply.Sets, &seqpb.SetStatus{Allocs: []*seqpb.AllocStatus{{HttpAddr: addr}}})
+		reply.Sets[0].Allocs = append(reply.Sets[0].Allocs, &seqpb.AllocStatus{HttpAddr: addr})
 	}
 	return reply
 }
@@ -65,4 +66,19 @@ func TestUserAddWithAnImpossibleEnvironmentFileChangesNothing(t *testing.T) {
 			t.Errorf("%s: exit %d, %q, and the files %v", args, code, errs, files)
 		}
 	}
+}
+
+func TestEnvironmentFileCoversEverySetThatAnswers(t *testing.T) {
+	first, second := statusWithHTTP("a:7180"), statusWithHTTP("b:7180")
+	first.MapVersion, second.Sets[0].Name = 5, "s2"
+	list := &seqpb.SetListReply{Sets: []*seqpb.SetSummary{
+		{Name: "s1"},
+		{Name: "s2", Stores: []string{scripted(t, replies{"Status": {second}}).addr}},
+		{Name: "s3", Stores: []string{testenv.FreeAddr(t)}},
+	}}
+	s := scripted(t, replies{
+		"Status": {first}, "SetList": {list}, "SetMoves": {&seqpb.SetMovesReply{}}, "UserAdd": {&seqpb.UserChangeReply{}},
+	})
+	expectOutput(t, s.addr, "user add app --role read --env "+filepath.Join(t.TempDir(), "app.env"), 0,
+		"with these nodes: http://a:7180, http://b:7180.", "lacks some nodes: set s3")
 }

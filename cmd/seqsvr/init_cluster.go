@@ -34,14 +34,17 @@ func (p *initPlan) findDirectory() error {
 	if p.set == firstSet {
 		return cli.Usagef("--set %s is the first Set: choose another name, or add nodes to it with --join", firstSet)
 	}
-	servers, err := adminenv.Servers(p.envPath())
+	servers, err := adminenv.Read(p.envPath())
 	if err != nil {
 		return fmt.Errorf("%w: with --set, --out must be the directory of the first seqsvr init", err)
 	}
-	for _, text := range servers {
+	if len(servers.FirstSet) == 0 {
+		return fmt.Errorf("seq_first_set in %s is empty: list the client addresses of the first Set", p.envPath())
+	}
+	for _, text := range servers.FirstSet {
 		addr, err := nodeaddr.Parse(text)
 		if err != nil {
-			return fmt.Errorf("SEQ_SERVER in %s: %w", p.envPath(), err)
+			return fmt.Errorf("the first Set's addresses in %s: %w", p.envPath(), err)
 		}
 		if slices.ContainsFunc(p.nodes, func(n plannedNode) bool { return n.Addr == addr }) {
 			return cli.Usagef("--nodes: %s is a node of the first Set, according to %s: choose another host or port", addr, p.envPath())
@@ -51,21 +54,33 @@ func (p *initPlan) findDirectory() error {
 	return nil
 }
 
-// addServers prepends the new nodes' addresses to SEQ_SERVER in the admin/env file.
+// addServers adds the new nodes to the admin/env file. Those of a further Set come last, so that
+// seqctl prefers the first Set while the new one is not registered yet.
 func (p *initPlan) addServers() error {
-	servers, err := adminenv.Servers(p.envPath())
+	servers, err := adminenv.Read(p.envPath())
 	if errors.Is(err, os.ErrNotExist) || errors.Is(err, adminenv.ErrNoServers) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	for _, n := range slices.Backward(p.nodes) {
-		if !slices.Contains(servers, n.Addr.String()) {
-			servers = slices.Insert(servers, 0, n.Addr.String())
+	if p.set == "" {
+		servers.FirstSet = append(p.missingFrom(servers.FirstSet), servers.FirstSet...)
+		servers.All = append(p.missingFrom(servers.All), servers.All...)
+	} else {
+		servers.All = append(servers.All, p.missingFrom(servers.All)...)
+	}
+	return adminenv.Write(p.envPath(), servers)
+}
+
+// missingFrom returns the new nodes' addresses that a list lacks.
+func (p *initPlan) missingFrom(list []string) (missing []string) {
+	for _, n := range p.nodes {
+		if !slices.Contains(list, n.Addr.String()) {
+			missing = append(missing, n.Addr.String())
 		}
 	}
-	return adminenv.SetServers(p.envPath(), servers)
+	return missing
 }
 
 // checkCurrent refuses to sign with a CA that admin/ca.crt no longer trusts, as happens after a

@@ -87,10 +87,8 @@ func (p *initPlan) write() (err error) {
 	if p.newCluster() {
 		return nil
 	}
-	if p.set == "" {
-		if err := p.addServers(); err != nil {
-			return err
-		}
+	if err := p.addServers(); err != nil {
+		return err
 	}
 	return p.addPrometheusTargets()
 }

@@ -116,6 +116,23 @@ func TestInitKeepsAPrometheusTargetForEveryNode(t *testing.T) {
 	expect(t, 0, "init --nodes n3=seq-2.invalid --join seq-0.invalid --out c")
 }
 
+func TestAdminEnvironmentCoversEverySetButTheDirectoryOnlyTheFirst(t *testing.T) {
+	t.Chdir(t.TempDir())
+	expect(t, 0, "init --nodes n1=10.0.0.1 --out c")
+	expect(t, 0, "init --nodes m1=10.0.1.1 --set s2 --out c")
+	expect(t, 0, "init --nodes n2=10.0.0.2 --join 10.0.0.1 --out c")
+	expect(t, 0, "init --nodes k1=10.0.2.1 --set s3 --out c")
+	const want = "export SEQ_SERVER='10.0.0.2:7100,10.0.0.1:7100,10.0.1.1:7100,10.0.2.1:7100'\n" +
+		"seq_first_set='10.0.0.2:7100,10.0.0.1:7100'\nexport "
+	if env, err := os.ReadFile("c/admin/env"); !strings.Contains(string(env), want) {
+		t.Errorf("%s%v", env, err)
+	}
+	settings, err := os.ReadFile("c/k1/seqsvr.yaml")
+	if !strings.Contains(string(settings), "10.0.0.2") || strings.Contains(string(settings), "10.0.1.1") {
+		t.Errorf("%s%v", settings, err)
+	}
+}
+
 func TestInitRefusesBadInput(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for args, want := range map[string]string{

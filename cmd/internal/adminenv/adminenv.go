@@ -1,4 +1,4 @@
-// Package adminenv reads and changes the list of servers in the admin/env file of seqsvr init.
+// Package adminenv reads and changes the lists of servers in the admin/env file of seqsvr init.
 package adminenv
 
 import (
@@ -6,32 +6,52 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/seqsvr/seqsvr/internal/files"
 )
 
-// serverLine lists the nodes of the first Set.
+// directoryLine lists the nodes of the first Set. It is written when a second Set is added.
+var directoryLine = regexp.MustCompile(`(?m)^seq_first_set=['"]?([^'"\s]*)['"]?\n?`)
+
+// serverLine lists the nodes of all Sets. Without a directoryLine, they all belong to the first.
 var serverLine = regexp.MustCompile(`(?m)^export SEQ_SERVER=['"]?([^'"\s]+)['"]?$`)
 
 // ErrNoServers means that the file has no line with the servers.
 var ErrNoServers = errors.New("does not set SEQ_SERVER")
 
-// Servers returns the addresses in SEQ_SERVER.
-func Servers(path string) ([]string, error) {
-	env, err := files.ReadSettings(path)
-	if err != nil {
-		return nil, err
-	}
-	line := serverLine.FindSubmatch(env)
-	if line == nil {
-		return nil, fmt.Errorf("%s %w", path, ErrNoServers)
-	}
-	return strings.Split(string(line[1]), ","), nil
+// Servers holds the client addresses of the nodes.
+type Servers struct {
+	// All is the value of SEQ_SERVER.
+	All []string
+	// FirstSet is where the nodes of a further Set find the directory.
+	FirstSet []string
 }
 
-// SetServers replaces the addresses in SEQ_SERVER, and keeps the rest of the file and its mode.
-func SetServers(path string, servers []string) error {
+// Read returns the file's addresses.
+func Read(path string) (Servers, error) {
+	env, err := files.ReadSettings(path)
+	if err != nil {
+		return Servers{}, err
+	}
+	all := serverLine.FindSubmatch(env)
+	if all == nil {
+		return Servers{}, fmt.Errorf("%s %w", path, ErrNoServers)
+	}
+	first := directoryLine.FindSubmatch(env)
+	if first == nil {
+		first = all
+	}
+	return Servers{All: split(all[1]), FirstSet: split(first[1])}, nil
+}
+
+func split(list []byte) []string {
+	return strings.FieldsFunc(string(list), func(r rune) bool { return r == ',' })
+}
+
+// Write replaces the addresses, and keeps the rest of the file and its mode.
+func Write(path string, s Servers) error {
 	env, err := files.ReadSettings(path)
 	if err != nil {
 		return err
@@ -40,6 +60,10 @@ func SetServers(path string, servers []string) error {
 	if err != nil {
 		return err
 	}
-	line := "export SEQ_SERVER='" + strings.Join(servers, ",") + "'"
-	return files.Replace(path, serverLine.ReplaceAllLiteral(env, []byte(line)), info.Mode().Perm())
+	lines := "export SEQ_SERVER='" + strings.Join(s.All, ",") + "'"
+	if !slices.Equal(s.All, s.FirstSet) {
+		lines += "\nseq_first_set='" + strings.Join(s.FirstSet, ",") + "'"
+	}
+	env = directoryLine.ReplaceAllLiteral(env, nil)
+	return files.Replace(path, serverLine.ReplaceAllLiteral(env, []byte(lines)), info.Mode().Perm())
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
@@ -17,9 +18,12 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// reach dials all servers concurrently, and returns their addresses with the first to connect
-// listed first. This detects a stopped cluster at once, and avoids waiting for a server that drops
-// packets.
+// headStart is how much later than the one before it each server is dialed, unless that one has failed.
+const headStart = 50 * time.Millisecond
+
+// reach returns the servers' addresses with the first to connect listed first. This detects a stopped
+// cluster at once, and avoids waiting for a server that drops packets. Earlier addresses are preferred,
+// because later ones may belong to a Set that is still being added.
 func (a *App) reach(ctx context.Context) ([]string, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var dials sync.WaitGroup
@@ -30,11 +34,22 @@ func (a *App) reach(ctx context.Context) ([]string, error) {
 		err    error
 	}
 	answers := make(chan answer, len(a.Servers))
+	failed := make([]chan struct{}, len(a.Servers))
 	for i, s := range a.Servers {
+		failed[i] = make(chan struct{})
 		dials.Go(func() {
+			if i > 0 {
+				select {
+				case <-failed[i-1]:
+				case <-time.After(time.Duration(i) * headStart):
+				case <-ctx.Done():
+				}
+			}
 			conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", s)
 			if err == nil {
 				conn.Close()
+			} else {
+				close(failed[i])
 			}
 			answers <- answer{i, err}
 		})

@@ -20,11 +20,11 @@ func pruneEnvCommand(a *app.App) *cobra.Command {
 		Use:   "prune-env FILE",
 		Short: "Drop former members from the admin/env file of seqsvr init",
 		Long: `Drop the addresses that no member of the cluster advertises from SEQ_SERVER in the admin/env
-file of seqsvr init. A member that is down stays. seqsvr init --set gives that list to new nodes.`,
+file of seqsvr init. A member that is down stays. seqsvr init --set gives the first Set's to new nodes.`,
 		Example: `  seqctl nodes prune-env cluster/admin/env`,
 		Args:    app.One("the name of one file"),
 		RunE: func(c *cobra.Command, args []string) error {
-			servers, err := adminenv.Servers(args[0])
+			servers, err := adminenv.Read(args[0])
 			if err != nil {
 				return err
 			}
@@ -36,7 +36,7 @@ file of seqsvr init. A member that is down stays. seqsvr init --set gives that l
 				return fmt.Errorf("%s was not changed, because not all members are known: %w", args[0], err)
 			}
 			kept, dropped := []string{}, []string{}
-			for _, server := range servers {
+			for _, server := range servers.All {
 				if isMember(status.Status, server) {
 					kept = append(kept, server)
 				} else {
@@ -46,7 +46,9 @@ file of seqsvr init. A member that is down stays. seqsvr init --set gives that l
 			if len(kept) == 0 {
 				return fmt.Errorf("%s names no member of this cluster, so it was not changed: see seqctl nodes", args[0])
 			}
-			if err := adminenv.SetServers(args[0], kept); err != nil {
+			servers.All = kept
+			servers.FirstSet = slices.DeleteFunc(servers.FirstSet, func(s string) bool { return !isMember(status.Status, s) })
+			if err := adminenv.Write(args[0], servers); err != nil {
 				return err
 			}
 			if !a.AsJSON(map[string][]string{"servers": kept, "dropped": dropped}) {

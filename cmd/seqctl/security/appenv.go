@@ -11,7 +11,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
-	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -21,7 +21,7 @@ type appEnv struct {
 	ca, clusterID string
 }
 
-// findAppEnv asks the cluster for the HTTP addresses of its running AllocSvrs.
+// findAppEnv asks every Set for the HTTP addresses of its running AllocSvrs.
 func findAppEnv(ctx context.Context, a *app.App) (env appEnv, err error) {
 	scheme := "http://"
 	if a.Dialer.TLS != nil {
@@ -32,15 +32,18 @@ func findAppEnv(ctx context.Context, a *app.App) (env appEnv, err error) {
 			return env, err
 		}
 	}
-	status, err := app.Ask(ctx, a, app.Question, (*rpc.AdminConn).Status, &seqpb.StatusRequest{})
+	status, err := allsets.Ask(ctx, a)
 	if err != nil {
 		return env, err
 	}
-	env.clusterID = status.ClusterId
+	if err := status.Incomplete(); err != nil {
+		fmt.Fprintf(a.Err, "warning: the file lacks some nodes: %v\n", err)
+	}
+	env.clusterID = status.ClusterID
 	for _, set := range status.Sets {
 		for _, node := range set.Allocs {
-			if node.HttpAddr != "" {
-				env.urls = append(env.urls, scheme+node.HttpAddr)
+			if node.HTTPAddr != "" {
+				env.urls = append(env.urls, scheme+node.HTTPAddr)
 			}
 		}
 	}

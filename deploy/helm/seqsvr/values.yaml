@@ -72,8 +72,14 @@ terminationGracePeriodSeconds: 600
 # With OnDelete, an upgrade restarts nothing, and you delete the pods one at a time.
 updateStrategy: RollingUpdate
 
+# For a further Set: the release of the cluster's first Set, in the same namespace.
+firstRelease: ""
+
 service:
   type: ClusterIP
+  # Lead to the pods of every Set. Their certificates must have this Service's name.
+  # Pods of chart 0.8.0 or older lack the label, so upgrade them before you set this.
+  allSets: false
   annotations: {}
 
 serviceMonitor:

@@ -9,6 +9,11 @@ app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 
+{{/* The label that the pods of all Sets of a cluster share. */}}
+{{- define "seqsvr.clusterSelector" -}}
+seqsvr/first-release: {{ .Values.firstRelease | default .Release.Name | quote }}
+{{- end }}
+
 {{/* A pod's DNS name is POD.DOMAIN. */}}
 {{- define "seqsvr.domain" -}}
 {{ .Release.Name }}-nodes.{{ .Release.Namespace }}.svc

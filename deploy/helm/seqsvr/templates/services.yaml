@@ -6,7 +6,11 @@ metadata:
   annotations: {{ toJson .Values.service.annotations }}
 spec:
   type: {{ .Values.service.type }}
+  {{- if .Values.service.allSets }}
+  selector: {{- include "seqsvr.clusterSelector" . | nindent 4 }}
+  {{- else }}
   selector: {{- include "seqsvr.selector" . | nindent 4 }}
+  {{- end }}
   ports:
     - {name: client, port: 7100}
     - {name: http, port: 7180}

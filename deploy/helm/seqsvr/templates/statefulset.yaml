@@ -22,7 +22,7 @@ spec:
     matchLabels: {{- include "seqsvr.selector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{ merge (include "seqsvr.labels" . | fromYaml) (.Values.podLabels | default dict) | toJson }}
+      labels: {{ merge (include "seqsvr.labels" . | fromYaml) (include "seqsvr.clusterSelector" . | fromYaml) (.Values.podLabels | default dict) | toJson }}
       annotations: {{ merge (dict "checksum/config" (include "seqsvr.config" . | sha256sum)) .Values.podAnnotations | toJson }}
     spec:
       automountServiceAccountToken: false
