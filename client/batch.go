@@ -131,7 +131,8 @@ func (n *node) takeLocked(l *lane) *sentBatch {
 		}
 		for _, o := range run {
 			taken++
-			if !earliest.IsZero() && o.call.deadline.Before(earliest) {
+			// A call with most of its time left is always sent, so that the delay goes on being measured.
+			if k := o.call; k.deadline.Before(earliest) && time.Until(k.deadline) < k.timeout/2 {
 				o.deliver(opQueued, reply{code: seqpb.Code_CODE_BUSY, cause: errTooLate})
 				continue
 			}

@@ -50,6 +50,8 @@ type fakeNode struct {
 	deny bool
 	// noGaps makes Gaps calls fail with NOT_OWNER.
 	noGaps bool
+	// leaderless makes them fail with NOT_READY.
+	leaderless bool
 	// The hint field, if set, overrides the owner address in NOT_OWNER replies.
 	hint *string
 
@@ -368,11 +370,14 @@ func (f *fakeConn) Gaps(ctx context.Context, req *seqpb.GapsRequest) (*seqpb.Gap
 	if err := f.arrive(ctx); err != nil {
 		return nil, err
 	}
-	none := false
+	none, leaderless := false, false
 	f.n.c.change(func() {
 		f.n.gapsAsked++
-		none = f.n.noGaps
+		none, leaderless = f.n.noGaps, f.n.leaderless
 	})
+	if leaderless {
+		return nil, status.Refusef(seqpb.Code_CODE_NOT_READY, stillCold)
+	}
 	if none {
 		return nil, status.Refusef(seqpb.Code_CODE_NOT_OWNER, "not of this set")
 	}

@@ -2,6 +2,10 @@ package client
 
 import "time"
 
+// deadAfter is a silence that congestion cannot explain, because a congested node would have refused the
+// batch by then. Failover then proceeds, whatever the other nodes of the Set report.
+const deadAfter = 2 * serverWaitMax
+
 // wakeLocked makes sure that the node's timer fires no later than the given time.
 func (n *node) wakeLocked(at, now time.Time) {
 	if !n.due.IsZero() && !at.Before(n.due) {
@@ -37,6 +41,9 @@ func (n *node) checkBatches() {
 				n.stalled.Add(1)
 			}
 			next = now.Add(stalledAfter)
+		}
+		if min(quietFor, now.Sub(t.since)) >= deadAfter {
+			t.set.thaw()
 		}
 		mayFallSilent := !t.silent.IsZero() && !t.overdue && !t.gaveUp
 		switch {

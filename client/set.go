@@ -106,6 +106,12 @@ func (s *setState) markCongested() {
 	s.budget.Freeze(time.Now())
 }
 
+func (s *setState) thaw() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.budget.Thaw()
+}
+
 func (s *setState) earn() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

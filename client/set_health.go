@@ -132,7 +132,9 @@ func (r *routes) probeNode(ctx context.Context, addr string, req *seqpb.GapsRequ
 		_, err := c.Gaps(ctx, req)
 		return err
 	})
-	if err == nil || isCallerError(err) || status.CodeOf(err) == seqpb.Code_CODE_BUSY {
+	// The key of a healthy Set gets NOT_OWNER while it is being migrated.
+	code := status.CodeOf(err)
+	if err == nil || isCallerError(err) || code == seqpb.Code_CODE_BUSY || code == seqpb.Code_CODE_NOT_OWNER {
 		return nil
 	}
 	return fmt.Errorf("%s: %w", addr, err)

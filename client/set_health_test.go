@@ -97,7 +97,7 @@ func TestRestartingOrOverloadedNodeIsNoDownSet(t *testing.T) {
 			owner := f.nodes["a:1"]
 			f.change(func() {
 				owner.down, f.nodes["b:1"].down = !overloaded, overloaded
-				owner.noGaps, owner.refuse = true, func([]string) error { return status.ErrOverloaded }
+				owner.leaderless, owner.refuse = true, func([]string) error { return status.ErrOverloaded }
 			})
 			time.AfterFunc(20*time.Second, func() { f.change(func() { owner.down, owner.refuse = false, nil }) })
 			ctx, cancel := context.WithTimeout(forwarded(t.Context()), time.Minute)
@@ -107,11 +107,23 @@ func TestRestartingOrOverloadedNodeIsNoDownSet(t *testing.T) {
 	}
 }
 
-func TestIdleClientStopsProbing(t *testing.T) {
+func TestMigratingKeyIsNoDownSet(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1")
 		c, n := dial(t, f), f.nodes["a:1"]
 		f.change(func() { n.deny, n.noGaps = true, true })
+		time.AfterFunc(20*time.Second, func() { f.change(func() { n.deny = false }) })
+		ctx, cancel := context.WithTimeout(forwarded(t.Context()), time.Minute)
+		defer cancel()
+		succeeds(c.Alloc(ctx, client.UID(1)))(t)
+	})
+}
+
+func TestIdleClientStopsProbing(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		f := newFake("a:1")
+		c, n := dial(t, f), f.nodes["a:1"]
+		f.change(func() { n.deny, n.leaderless = true, true })
 		c.Alloc(t.Context(), client.UID(1))
 		var probes [2]int
 		for i := range probes {

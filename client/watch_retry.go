@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/backoff"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -121,7 +122,7 @@ func (f *watchFailures) newRetry(before *watchRetry, id terms.Key, why *reply) *
 		r.overdue = now.Sub(r.lost) >= c.opts.budget
 		wait := delay(r.code, r.waits, c.opts.rand.float())
 		if r.overdue && r.code == seqpb.Code_CODE_BUSY {
-			wait = fullRetryInterval/2 + time.Duration(c.opts.rand.float()*float64(fullRetryInterval/2))
+			wait = backoff.Policy{First: fullRetryInterval, Longest: fullRetryInterval}.DelayWith(0, c.opts.rand.float())
 		}
 		r.due, r.waits, r.redirects = now.Add(wait), r.waits+1, 0
 	}

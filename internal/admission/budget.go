@@ -18,6 +18,9 @@ type Budget struct {
 // Freeze records that the Set is congested.
 func (b *Budget) Freeze(now time.Time) { b.congested = now }
 
+// Thaw undoes Freeze.
+func (b *Budget) Thaw() { b.congested = time.Time{} }
+
 // Earn records an answered request.
 func (b *Budget) Earn() { b.spent = max(b.spent-budgetPerReply, 0) }
 

@@ -11,7 +11,8 @@ import (
 // Go's scheduler has no priorities: a heartbeat waits behind every runnable goroutine. So once the
 // scheduling delay rises, requests take turns. Only a few are runnable at a time, and the others are
 // parked in a Gate. The next one is admitted as soon as one runs, so no processor idles, and a delay
-// that other processes cause refuses nothing.
+// that other processes cause refuses nothing. Only if requests queue and the delay is still long does a
+// rest follow each turn. A commit meets that delay a dozen times.
 
 // NeedsTurn reports whether work with the given number of keys must call Turn. Large work always must,
 // because a burst of it would delay heartbeats before any delay was measured.
@@ -37,10 +38,29 @@ func (n *Node) Turn(work Work, beforeWait func() context.Context) (_ Room, err e
 		return room, nil
 	}
 	runtime.Gosched() // Everything that is runnable now goes first.
-	if !large {
+	if large {
+		return room, nil
+	}
+	if rest := min(n.lag.read()-lagTolerated, turnRestMax); rest > 0 && n.turns.Congested() {
+		resting := room
+		time.AfterFunc(rest, resting.Leave)
+	} else {
 		room.Leave()
 	}
-	return room, nil
+	return Room{}, nil
+}
+
+// AwaitPoll paces polls for routes while allocations are congested. Older SDKs poll whenever a reply is
+// late, and would take the CPU that this reply needs. A refusal would only send them to the next node.
+func (n *Node) AwaitPoll(ctx context.Context, work Work) error {
+	if !n.Congested(Allocation) {
+		return nil
+	}
+	room, err := n.polls.Wait(ctx, work)
+	if err == nil {
+		time.AfterFunc(pollRest, room.Leave)
+	}
+	return err
 }
 
 // lagProbe measures how long a goroutine waits for a processor. It does so only while it is being read.

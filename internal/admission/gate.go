@@ -36,6 +36,8 @@ type Gate struct {
 	service latency.Estimate
 	// lastAnswer and lastRefusal are the latest times at which work was served and refused.
 	lastAnswer, lastRefusal time.Time
+	// awaited is when Moving was first asked since the last answer, or zero.
+	awaited time.Time
 }
 
 // Room is the part of a Gate's window that some work occupies. The zero value is no room.
@@ -119,6 +121,9 @@ func (g *Gate) Wait(ctx context.Context, work Work) (Room, error) {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if errors.Is(ctx.Err(), context.Canceled) {
+		w.history = nil // Its caller has left, so this is no refusal.
+	}
 	switch {
 	case w.place == nil: // It was decided meanwhile.
 	case g.queue.queued(w) == 0:
@@ -136,6 +141,7 @@ func (g *Gate) admitLocked(now time.Time) {
 		switch w := g.queue.next(); {
 		case g.queue.tooLate(now, w, g.service.Limit()):
 			g.lastRefusal = now
+			g.queue.noteMissed(now, w)
 			g.decideLocked(now, w, ErrOverloaded)
 		case g.inFlight.Load() < g.limit.Load():
 			w.room = g.Take(w.Keys)
@@ -185,7 +191,7 @@ func (g *Gate) Answered(a Answer) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now := time.Now()
-	g.lastAnswer = now
+	g.lastAnswer, g.awaited = now, time.Time{}
 	g.service.Add(now.Sub(a.Sent))
 	g.window.answered(now, a, int(g.inFlight.Load()))
 	g.limit.Store(int64(g.window.limit))
@@ -218,13 +224,16 @@ func (g *Gate) EarliestAnswer() time.Time {
 	if g.lastRefusal.IsZero() || time.Since(g.lastRefusal) > congestedFor || time.Since(g.lastAnswer) > congestedFor {
 		return time.Time{}
 	}
-	return time.Now().Add(g.service.Limit())
+	return time.Now().Add(g.service.Mean())
 }
 
-// Moving reports whether work has just been served, so that a wait would be for a queue and not for
-// the end of a stall.
+// Moving reports whether a wait at the full Gate would be for a queue, and not for the end of a stall.
+// Idle time is no stall.
 func (g *Gate) Moving() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return time.Since(g.lastAnswer) < 2*g.window.target()
+	if g.awaited.IsZero() {
+		g.awaited = time.Now()
+	}
+	return time.Since(g.awaited) < 2*g.window.target()
 }

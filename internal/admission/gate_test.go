@@ -310,3 +310,45 @@ func TestRequestsTakeTurnsOnlyWhileTheSchedulerLags(t *testing.T) {
 		}
 	})
 }
+
+func TestPollsArePacedOnlyDuringCongestion(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		n := NewNode(func() {})
+		n.polls = NewGate(Fixed(1))
+		for _, want := range []time.Duration{0, 4 * pollRest} {
+			began := time.Now()
+			for range 5 {
+				testenv.Must(t, n.AwaitPoll(t.Context(), Work{Keys: 1, Timeout: time.Second}))
+			}
+			if took := time.Since(began); took != want {
+				t.Errorf("five polls took %v, want %v", took, want)
+			}
+			n.turns.congested.Store(&began)
+		}
+	})
+}
+
+func TestTurnsRestOnlyIfTheyQueueAndTheSchedulerLags(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		n, now := NewNode(func() {}), time.Now()
+		n.lag.mean.Store(int64(3 * lagTolerated))
+		for _, want := range []bool{false, true} {
+			n.Turn(Work{Keys: 1}, nil)
+			if resting := n.turns.Load() > 0; resting != want {
+				t.Errorf("resting: %v, want %v", resting, want)
+			}
+			n.turns.congested.Store(&now)
+		}
+	})
+}
+
+func TestCongestionDoesNotShrinkTheWindowOfADistantClient(t *testing.T) {
+	w, now := newWindow(ClientLimits), time.Unix(1000, 0)
+	for round := range 40 {
+		now = now.Add(300 * ms)
+		w.answered(now, Answer{Sent: now.Add(-300 * ms), Keys: 1, Congested: round >= 20}, 100)
+	}
+	if w.limit != ClientLimits.Initial {
+		t.Errorf("the limit is %d, although the delay has not changed", w.limit)
+	}
+}

@@ -80,14 +80,19 @@ const (
 	lagProbeEvery = 10 * time.Millisecond
 	// lagMax is the scheduling delay from which requests take turns.
 	lagMax = 5 * time.Millisecond
+	// The rest after a turn is the part of the delay above lagTolerated, up to turnRestMax.
+	lagTolerated = 15 * time.Millisecond
+	turnRestMax  = 50 * time.Millisecond
 	// A request costs as much CPU as requestCost keys, and turnCost may be runnable for each processor.
-	requestCost = 32
+	requestCost = 64
 	turnCost    = 512
 	// A processor starts a handshake every handshakeRest, which is a few times what one costs. The rest
 	// grows by handshakeRestPerLag times the scheduling delay, up to handshakeRestMax.
 	handshakeRest       = 2 * time.Millisecond
 	handshakeRestPerLag = 16
 	handshakeRestMax    = 50 * time.Millisecond
+	// A processor of a congested node answers one poll for routes every pollRest.
+	pollRest = 100 * time.Millisecond
 	// handshakeWaitMax bounds the wait for a handshake.
 	handshakeWaitMax = 10 * time.Second
 	// uploadsMax bounds the large HTTP bodies that are being read, and so their memory.

@@ -10,11 +10,11 @@ type Node struct {
 	// Uploads admits the reading of large HTTP bodies.
 	Uploads *Gate
 
-	turns, handshakes *Gate
-	slowDown          func()
-	lag               lagProbe
-	dialers           dialers
-	history           history
+	turns, handshakes, polls *Gate
+	slowDown                 func()
+	lag                      lagProbe
+	dialers                  dialers
+	history                  history
 }
 
 // NewNode returns the Gates of a node. Whenever work waits for the CPU, it calls slowDown, which must
@@ -29,6 +29,7 @@ func NewNode(slowDown func()) *Node {
 	processors := runtime.GOMAXPROCS(0)
 	n.commits, n.reads, n.Uploads = gate(storeLimits), gate(storeLimits), gate(Fixed(uploadsMax))
 	n.turns, n.handshakes = gate(Fixed(processors*turnCost)), gate(Fixed(processors))
+	n.polls = gate(Fixed(processors))
 	return n
 }
 

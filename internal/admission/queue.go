@@ -38,6 +38,11 @@ type queue struct {
 	progressed time.Time
 	// stalled is the time left out. It excuses a backlog, and so fades while work completes.
 	stalled time.Duration
+	// missed describes the most patient waiter that was recently refused.
+	missed struct {
+		at      time.Time
+		timeout time.Duration
+	}
 }
 
 // line holds the waiters of one flow. It is never empty.
@@ -126,12 +131,20 @@ func (q *queue) tooLate(now time.Time, w *waiter, service time.Duration) bool {
 	if w.Guessed && q.busy > burstMax && q.queued(w) > surgeWaitMax+q.stalled {
 		return true
 	}
-	needed := service
-	if q.busy > w.Timeout { // In a surge, all work starts with just this much time, so it needs a wide margin.
-		needed = 3 * service
+	left := w.deadline.Sub(now)
+	if w.Timeout <= 2*q.missed.timeout && now.Sub(q.missed.at) < congestedFor {
+		// In a surge, all work starts with just this much time, so it needs a wide margin.
+		return left < min(max(3*service, w.Timeout/4), w.Timeout*3/4)
 	}
 	// Work that has lost its time in a stall, and not in the queue, keeps its chance.
-	return w.deadline.Sub(now) < min(max(needed, w.Timeout/10), 2*q.queued(w))
+	return left < min(max(service, w.Timeout/10), 2*q.queued(w))
+}
+
+// noteMissed records that a waiter was refused, which proves that work like it does not fit.
+func (q *queue) noteMissed(now time.Time, w *waiter) {
+	if 2*w.Timeout >= q.missed.timeout || now.Sub(q.missed.at) >= congestedFor {
+		q.missed.at, q.missed.timeout = now, w.Timeout
+	}
 }
 
 // lineHeap implements heap.Interface.

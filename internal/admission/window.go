@@ -88,6 +88,9 @@ func (w *window) answered(now time.Time, a Answer, inFlight int) {
 // adapt ends a round that had the given mean delay.
 func (w *window) adapt(now time.Time, delay time.Duration) {
 	w.base = min(w.base, delay)
+	if !w.round.full && !w.round.congested && w.base < delay/2 {
+		w.base += (delay/2 - w.base) / 8 // The target comes to lie above the delay of calm times.
+	}
 	// If the delay is all queueing, this factor takes it to the target.
 	factor := float64(w.target()) / float64(delay)
 	before := w.trial

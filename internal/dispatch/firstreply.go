@@ -17,14 +17,15 @@ const (
 )
 
 // withLateFirstReply returns a function that sends the replies to a request. It sends the empty one
-// unless another comes in time.
-func withLateFirstReply(empty seqpb.AllocReply, send func(*seqpb.AllocReply)) func(*seqpb.AllocReply) {
+// unless another comes in time. queued is how long the request has already waited.
+func withLateFirstReply(empty seqpb.AllocReply, queued time.Duration, send func(*seqpb.AllocReply),
+) func(*seqpb.AllocReply) {
 	after := emptyReplyAfter
 	if empty.Congested {
 		after = emptyReplyAfterIfCongested
 	}
 	var first sync.Once // Its lock also keeps the empty reply from following the last one.
-	timer := time.AfterFunc(after, func() { first.Do(func() { send(&empty) }) })
+	timer := time.AfterFunc(after-queued, func() { first.Do(func() { send(&empty) }) })
 	return func(rep *seqpb.AllocReply) {
 		first.Do(func() {
 			timer.Stop()

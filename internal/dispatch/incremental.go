@@ -51,7 +51,7 @@ func (s *Seq) AllocIncremental(l *access.Login, q *seqpb.AllocRequest, rep *seqp
 	rep.More = !withheld
 	return func(send func(*seqpb.AllocReply)) func() {
 		if withheld {
-			send = withLateFirstReply(first, send)
+			send = withLateFirstReply(first, r.queued, send)
 		}
 		later.Park(func(answered []int, done bool) {
 			rep := &seqpb.AllocReply{Index: make([]uint32, len(answered)), More: !done}

@@ -54,8 +54,14 @@ func (r *Request) takeTurn(keys int) error {
 		return status.ErrOverloaded
 	}
 	r.hadTurn, r.turn = true, room
-	r.Timeout -= time.Since(began)
+	r.waitedSince(began)
 	return nil
+}
+
+func (r *Request) waitedSince(began time.Time) {
+	waited := time.Since(began)
+	r.queued += waited
+	r.Timeout -= waited
 }
 
 // storeVisit is a request's passage through a gate to the stores.
@@ -91,7 +97,7 @@ func (r *Request) AwaitStores(keys int, witness *Item) error {
 		return status.ErrOverloaded
 	}
 	r.visit = storeVisit{gate, room, time.Now(), keys, witness}
-	r.Timeout -= r.visit.sent.Sub(began)
+	r.waitedSince(began)
 	return nil
 }
 

@@ -81,7 +81,9 @@ type progress struct {
 	strict   bool
 	// hasDeadline is set if the caller has said how long it waits.
 	hasDeadline bool
-	diverted    bool
+	// queued is the time spent at gates.
+	queued   time.Duration
+	diverted bool
 	// cutover is the Redis cutover that was running when Admit began, if any.
 	cutover      *access.Cutover
 	unknownSpace string

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -119,6 +120,7 @@ func (s *Seq) current(c Caller, q *seqpb.CurrentRequest, rep *seqpb.CurrentReply
 				first := &seqpb.CurrentReply{Index: r.positions(true), More: true}
 				s.encodeCurrent(first, r.Items, q)
 				rep.Index = r.positions(false)
+				r.turn.Leave() // A slow reader can block the reply.
 				early(first)
 			}
 		}
@@ -215,6 +217,12 @@ func (s *Seq) WatchKeys(q *seqpb.WatchKeysRequest, out seqpb.Seq_WatchKeysServer
 
 // GetRoutes implements seqpb.Seq.
 func (s *Seq) GetRoutes(ctx context.Context, q *seqpb.RoutesRequest) (*seqpb.RouteTable, error) {
+	if q.Cluster != "" { // A new client does not usually know the name yet.
+		flow := admission.Flow{Class: admission.Routes, User: userOf(access.LoginOf(ctx)), Group: q.Set}
+		if s.p.cfg.Admission.AwaitPoll(ctx, admission.Work{Flow: flow, Keys: 1, Timeout: s.p.cfg.MaxWait}) != nil {
+			return nil, status.ErrOverloaded
+		}
+	}
 	return serveKeyless(ctx, s.p, s.protocol, GetRoutes, s.p.cfg.Routes.GetRoutes, q)
 }
 

@@ -1,0 +1,72 @@
+package dispatch
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/admission"
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+func TestSurgeIsRefusedBeforeItReachesTheStores(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		stores := make(chan struct{}, 1) // They commit 100 requests a second.
+		p := pipeline(func(r *Request) {
+			err := r.AwaitStores(len(r.Items), &r.Items[0])
+			if err == nil {
+				stores <- struct{}{}
+				time.Sleep(10 * time.Millisecond)
+				<-stores
+			}
+			for i := range r.Items {
+				r.Items[i].Finish(err)
+			}
+		}, nil)
+		var wg sync.WaitGroup
+		var served, bad atomic.Int32
+		for range 1000 {
+			wg.Go(func() {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				if err := alloc(ctx, p, GRPC, 100); err == nil && ctx.Err() == nil {
+					served.Add(1)
+				} else if !status.IsOverloaded(err) {
+					bad.Add(1)
+				}
+			})
+			time.Sleep(3 * time.Millisecond)
+		}
+		wg.Wait()
+		if served.Load() < 290 || bad.Load() > 0 || !p.Congested(Alloc) {
+			t.Errorf("%d requests were served in 3 s, and %d neither in time nor refused", served.Load(), bad.Load())
+		}
+		if load := p.Admission().Stores(admission.Allocation).Load(); load != 0 {
+			t.Errorf("%v of the window stays occupied", load)
+		}
+	})
+}
+
+func TestEmptyFirstReplyIsSentOnlyIfTheCommitIsLate(t *testing.T) {
+	for _, c := range []struct {
+		commit    time.Duration
+		congested bool
+		replies   int
+	}{{time.Millisecond, false, 1}, {50 * time.Millisecond, false, 2}, {50 * time.Millisecond, true, 1}, {time.Second, true, 2}} {
+		testenv.Bubble(t, func(t *testing.T) {
+			sent := make(chan *seqpb.AllocReply, 2)
+			empty := seqpb.AllocReply{More: true, Congested: c.congested, Prefer: "leader:1"}
+			send := withLateFirstReply(empty, 0, func(rep *seqpb.AllocReply) { sent <- rep })
+			time.Sleep(c.commit)
+			send(&seqpb.AllocReply{})
+			time.Sleep(time.Second)
+			if n, first := len(sent), <-sent; n != c.replies || first.Prefer != empty.Prefer {
+				t.Errorf("%+v: %d replies, the first %+v", c, n, first)
+			}
+		})
+	}
+}
