@@ -331,6 +331,7 @@ func TestPollsArePacedOnlyDuringCongestion(t *testing.T) {
 func TestTurnsRestOnlyIfTheyQueueAndTheSchedulerLags(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		n, now := NewNode(func() {}), time.Now()
+		n.lag.read() // The first reading resets the mean.
 		n.lag.mean.Store(int64(3 * lagTolerated))
 		for _, want := range []bool{false, true} {
 			n.Turn(Work{Keys: 1}, nil)
