@@ -15,7 +15,7 @@ import (
 // it from its position, and reports the changes since then while the keys are still being resent. Until its
 // turn, a key stays in the old stream, which goes on reporting if its node is only about to stop.
 //
-// The position holds for the keys that have had a value on the stream. The others start anew. The new node
+// The position holds for the keys that had a value when the move began. The others start anew. The new node
 // decides whether it can use the position, and otherwise reads the keys.
 
 // watchMove holds the keys that have yet to be resent. watchHub.mu guards it.

@@ -192,6 +192,30 @@ func TestStoppingNodeReportsTheKeysThatHaveNotMovedYet(t *testing.T) {
 	})
 }
 
+func TestKeyWhoseFirstValueArrivesDuringAMoveIsReadAgain(t *testing.T) {
+	inScript(t, func(s *script, first *scriptedStream) {
+		testenv.Must(t, s.watch.Add(client.UID(6)))
+		first.expect(false, 6)
+		first.answer(&seqpb.KeyValues{})
+		for _, uid := range []uint64{7, 9} {
+			testenv.Must(t, s.watch.Add(client.UID(uid), client.UID(uid+1)))
+			first.expect(false, uid, uid+1)
+			first.answer(&seqpb.KeyValues{Index: []uint32{uint32(uid), uint32(uid + 1)}, Current: []uint64{1, 1}})
+		}
+		first.answer(&seqpb.KeyValues{Leaving: true})
+
+		second := <-s.opened
+		second.expect(true, 10, 9)
+		second.answer(&seqpb.KeyValues{Changes: s.change(6, 2), Position: atIndex(12)})
+		second.expect(true, 8, 7)
+		first.answer(&seqpb.KeyValues{Index: []uint32{6}, Current: []uint64{1}}) // It was read before that change.
+		second.answer(&seqpb.KeyValues{})
+		second.expect(true, 5, 4)
+		second.answer(&seqpb.KeyValues{})
+		second.expect(false, 6)
+	})
+}
+
 func TestWatchThatMovesToAnOldNodeReadsItsKeys(t *testing.T) {
 	inScript(t, func(s *script, first *scriptedStream) {
 		close(first.messages)

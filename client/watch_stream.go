@@ -198,7 +198,8 @@ func (s *keyStream) apply(m *seqpb.KeyValues, editor watchEditor) error {
 	for j, i := range m.Index {
 		if k := s.keys[i]; k != nil {
 			k.receive(int64(m.Current[j]), m.Missed > 0)
-			k.covered = true
+			// The successor may have passed a change while the key had no value, and could not take it.
+			k.covered = k.covered || !s.retired
 		}
 	}
 	if len(m.Failures) > 0 {
