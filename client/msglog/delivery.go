@@ -32,6 +32,8 @@ type delivery struct {
 	with func(*sql.Tx, int64) error
 	// allocWait limits each call for numbers, unless it is 0.
 	allocWait time.Duration
+	// patient makes a key late even if it is unavailable at once, as that of a Set that is down is.
+	patient bool
 
 	// pending holds the conversations in which the message is not known to be stored.
 	pending []*target
@@ -237,7 +239,8 @@ func (d *delivery) allocate(ctx context.Context) (leave func(), err error) {
 	// The allocator may give up a little before its deadline.
 	waitIsOver := d.allocWait > 0 && time.Since(began) >= d.allocWait/2
 	for i, number := range numbers {
-		if number.Err != nil && waitIsOver {
+		mayReturn := errors.Is(number.Err, client.ErrUnavailable) || errors.Is(number.Err, client.ErrUnknownResult)
+		if (number.Err != nil && waitIsOver) || (mayReturn && d.patient) {
 			d.late, d.lateErr = append(d.late, targets[i]), number.Err
 			continue
 		}

@@ -5,6 +5,8 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"github.com/seqsvr/seqsvr/client"
 )
 
 const (
@@ -25,11 +27,16 @@ type fanOut struct {
 	log  *Log
 	id   string
 	body []byte
+	// patient is set if the caller's deadline asks the SDK to wait for a Set that is down. The first pass
+	// hides that deadline from it.
+	patient bool
 	// allocErr is the first allocation that has failed, and lateErr one that the latest pass has cut short.
 	allocErr, lateErr error
 }
 
 func (f *fanOut) run(ctx context.Context, targets []*target) error {
+	deadline, ok := ctx.Deadline()
+	f.patient = ok && time.Until(deadline) > client.DefaultBudget
 	late, err := f.pass(ctx, targets, briefWait)
 	if err == nil {
 		_, err = f.pass(ctx, late, patientWait)
@@ -64,7 +71,7 @@ func (f *fanOut) pass(ctx context.Context, targets []*target, wait waitRule) (la
 	l, chunks := f.log, slices.Collect(slices.Chunk(targets, fanOutMax))
 	f.lateErr = nil
 	for i, chunk := range chunks {
-		d := delivery{Log: l, id: f.id, body: f.body, allocWait: wait(ctx, len(chunks)-i)}
+		d := delivery{Log: l, id: f.id, body: f.body, allocWait: wait(ctx, len(chunks)-i), patient: f.patient}
 		if err := d.run(ctx, gateKey{l.db, fanOutGate, l.cfg.Table, f.id, 0}, chunk); err != nil {
 			return nil, err
 		}

@@ -194,13 +194,15 @@ func (d Database) fanOutBesideADeadSet(t *testing.T) {
 		inboxes[i] = fmt.Sprint("member", i)
 	}
 	var patience time.Duration
-	failAtOnce := func(context.Context, int) {}
+	failAtOnce := func(ctx context.Context, _ int) {
+		deadline, _ := ctx.Deadline()
+		patience = time.Until(deadline)
+	}
 	hang := func(ctx context.Context, keys int) {
 		if keys > 1 {
 			<-ctx.Done()
 		}
-		deadline, _ := ctx.Deadline()
-		patience = time.Until(deadline)
+		failAtOnce(ctx, keys)
 	}
 	for round, wait := range []func(context.Context, int){failAtOnce, hang} {
 		id, seq := fmt.Sprint("m", round), int64(round+1)
@@ -217,8 +219,8 @@ func (d Database) fanOutBesideADeadSet(t *testing.T) {
 		if err != nil || !slices.Equal(got, want) {
 			t.Fatalf("round %d, repeated: got %v, %v", round, got, err)
 		}
-	}
-	if patience < Timeout/4 {
-		t.Errorf("the dead key got only %v of the call's time", patience)
+		if patience < Timeout/4 {
+			t.Errorf("round %d: the dead key got only %v of the call's time", round, patience)
+		}
 	}
 }
