@@ -55,6 +55,16 @@ func TestBalanceAndMoveGoByStoredKeysAndSpaces(t *testing.T) {
 	expectOutput(t, strings.Join(c.Addrs(), ","), "lease", 0, "set s1: leases", "set s2: leases", "set s3: leases")
 }
 
+func TestChangeOfStoresDoesNotPassOnToAnotherSet(t *testing.T) {
+	testenv.Long(t)
+	t.Parallel()
+	c := threeSets(t)
+	servers := strings.Join([]string{c.StoreAddrs()[0], c.Addrs()[1], c.Addrs()[2]}, ",")
+	expectOutput(t, servers, "nodes remove-store n9", 1, "there is no store")
+	c.Store(0).Kill()
+	expectOutput(t, servers, "nodes remove-store n9", 1, "no server answered at "+c.StoreAddrs()[0]+":")
+}
+
 func TestNoCommandTakesTheSetsThatAnswerForTheCluster(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()

@@ -4,18 +4,14 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
-	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
-	"github.com/seqsvr/seqsvr/internal/nodeaddr"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
-	"github.com/seqsvr/seqsvr/router"
 )
 
 type leaseJSON struct {
@@ -70,35 +66,6 @@ func askLease(ctx context.Context, a *app.App, q *seqpb.SetLeaseRequest) error {
 		show("", rep)
 	}
 	return err
-}
-
-// namedInServer returns the Sets that have a node in --server, if those can be several.
-func namedInServer(ctx context.Context, a *app.App, all []*router.SetRoutes) (named []*router.SetRoutes, err error) {
-	if len(all) < 2 || len(a.Servers) < 2 {
-		return nil, nil
-	}
-	view, err := allsets.Ask(ctx, a)
-	if err != nil {
-		return nil, err
-	}
-	allocs := map[string]string{}
-	for _, s := range view.Sets {
-		for _, n := range s.Allocs {
-			allocs[n.Addr] = s.Name
-		}
-	}
-	for _, s := range all {
-		belongs := func(server string) bool {
-			// A node of seqsvr run that is down is known only by its store's address.
-			addr, err := nodeaddr.Parse(server)
-			besideStore := err == nil && allocs[server] == "" && slices.Contains(s.Stores, addr.Store())
-			return besideStore || allocs[server] == s.Name || slices.Contains(s.Stores, server)
-		}
-		if slices.ContainsFunc(a.Servers, belongs) {
-			named = append(named, s)
-		}
-	}
-	return named, nil
 }
 
 func printLease(a *app.App, set string, rep *seqpb.SetLeaseReply) {

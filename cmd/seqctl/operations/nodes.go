@@ -157,6 +157,9 @@ func removeStoreCommand(a *app.App) *cobra.Command {
 }
 
 func changeStores[Q any](ctx context.Context, a *app.App, call func(*rpc.AdminConn, context.Context, Q) (*seqpb.StoreChangeReply, error), q Q) error {
+	if err := keepToOneSet(ctx, a); err != nil {
+		return err
+	}
 	rep, err := app.Ask(ctx, a, app.AdminCall{Lasts: true, Interrupted: "the change may still complete: see seqctl nodes"}, call, q)
 	if err != nil {
 		return err
