@@ -103,7 +103,7 @@ func (r *routes) probe(ctx context.Context, set string, key Key) error {
 	t := r.hub.Load()
 	id, space, err := key.resolve(t)
 	if route, _ := t.Lookup(id); err != nil || route.Set != set {
-		return nil //nolint:nilerr // The key has left the Set, so it can show nothing.
+		return nil // The key has left the Set, so it can show nothing.
 	}
 	req := &seqpb.GapsRequest{Space: space.Name, MapVersion: t.Map.Version}
 	key.appendTo(id, space, &req.Uids, &req.Names)
