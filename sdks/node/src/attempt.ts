@@ -1,11 +1,15 @@
 import type { Entry } from "./backend.js";
 import { type Cluster, type Node, oldNode } from "./cluster.js";
+import { UnavailableError } from "./errors.js";
 import { endRunOf, newRequestId } from "./requestid.js";
 import type { Request } from "./transport.js";
 import { decoders, encode, Failure, hasKeys, maxNodeTimeout, pathOf, type Result } from "./wire.js";
 
 /** How many waits of silence an attempt outlasts before its connection is closed. */
 const maxWaits = 8;
+/** The bounds of the pause before a retry that is not prompt, in milliseconds. */
+export const restMin = 250;
+export const restMax = 400;
 
 /** An entry, with what its earlier attempts have shown about how to send it. */
 export interface Job {
@@ -17,6 +21,12 @@ export interface Job {
   failures: number;
   /** Whether a node has reported that it could not serve this very key in time. */
   slow: boolean;
+  /** When the job began to wait for its next request. The window's delay counts from then. */
+  queuedAt: number;
+  /** Whether the job's next retry must not be prompt. */
+  rests: boolean;
+  /** The node's message, if the latest attempt has found the key's Set down. */
+  setDown?: string | undefined;
   /** The request that holds the job's line. */
   request?: Request | undefined;
 }
@@ -24,13 +34,15 @@ export interface Job {
 /**
  * One request for jobs of the same group, and what its reply means for each of them.
  *
- * An attempt without a reply after its wait is *overdue*. Its jobs are then retried as after any
- * failure, but it keeps listening, and the first result for an entry counts.
+ * An attempt without a reply after its wait is *overdue*, if the budget allows a second one. Its jobs are
+ * then retried as after any failure, but it keeps listening, and the first result for an entry counts.
  */
 export class Attempt {
   readonly #node: Node;
   #sentAt = 0;
+  #queuedAt = 0;
   #waits = 0;
+  #isOverdue = false;
 
   constructor(
     private readonly cluster: Cluster,
@@ -60,18 +72,21 @@ export class Attempt {
       const entries = this.jobs.map((job) => job.entry);
       for (const entry of entries) entry.inFlight = true;
       this.#sentAt = performance.now();
+      this.#queuedAt = Math.min(...this.jobs.map((job) => job.queuedAt));
       return encode(head, entries, old, this.#nodeTimeout(wait));
     };
     return new Promise((resolve) => {
       const keepWaiting = () => {
-        if (this.#waits++ === 0) resolve(this.#overdue(request));
+        this.#waits++;
+        if (!this.#isOverdue && head.pass.state.budget.spend(performance.now())) resolve(this.#overdue(request));
         return this.#waits < maxWaits && this.jobs.some((job) => !job.entry.done);
       };
       const method = head.operation === "parse_id" ? "GET" : "POST";
       const request: Request = { method, path: pathOf(head), body, timeout: wait, keepWaiting };
       for (const job of this.jobs) job.request = request;
       void this.#send(request).then((reply) => {
-        if (this.#waits === 0) resolve(this.#settle(request, reply));
+        this.#observe(reply instanceof Failure ? [reply] : reply, request.congested ?? false);
+        if (!this.#isOverdue) resolve(this.#settle(request, reply));
         else this.#settleLate(request, reply);
       });
     });
@@ -97,7 +112,24 @@ export class Attempt {
     }
   }
 
+  /** Tells the window and the budget what a reply shows. */
+  #observe(outcomes: unknown[], congested: boolean): void {
+    const { state, gate } = this.head.pass;
+    const now = performance.now();
+    const failures = outcomes.filter((outcome) => outcome instanceof Failure);
+    const overloaded = failures.some((failure) => failure.overloaded);
+    if (congested || overloaded) state.budget.freeze(now);
+    if (overloaded) gate?.refused(now, this.#queuedAt);
+    const keys = outcomes.length - failures.length;
+    if (keys === 0) return;
+    state.served(now);
+    // A reply that has waited for a key's failover says nothing about the load.
+    const heldUp = failures.some((failure) => failure.retryable && !failure.overloaded && !failure.setDown);
+    if (congested || !heldUp) gate?.answered(now, { sent: this.#queuedAt, keys, congested });
+  }
+
   #overdue(request: Request): number {
+    this.#isOverdue = true;
     for (const job of this.jobs) job.entry.overdueAttempts++;
     return this.#settle(request, new Failure("unavailable", `no reply within ${request.timeout} ms`, 0, true));
   }
@@ -115,12 +147,15 @@ export class Attempt {
       return 0;
     }
     if (!whole) this.#measure(request, reply);
-    let failures = 0;
+    const served: Entry[] = [];
+    const retries = new Map<Job, Failure>();
     this.jobs.forEach((job, i) => {
       const { entry } = job;
       const outcome = whole ? reply : reply[i];
       entry.inFlight = false;
+      job.setDown = undefined;
       if (!(outcome instanceof Failure)) {
+        served.push(entry);
         entry.finish(outcome);
         return;
       }
@@ -129,12 +164,43 @@ export class Attempt {
         refuse(entry, outcome);
         if (!entry.sendable) return;
       }
-      if (failures === 0) this.cluster.avoid(this.#node, outcome, request.address);
       entry.lastFailure = `${this.#node.url.host}: ${outcome.message}`;
-      job.slow ||= !whole;
-      job.failures++;
-      failures = Math.max(failures, job.failures);
+      retries.set(job, outcome);
     });
+    // This may fail other entries of the request, which by now no longer count as in flight.
+    for (const entry of served) entry.pass.served(entry);
+    return retries.size > 0 ? this.#planRetries(request, retries, !whole) : 0;
+  }
+
+  /** Decides where and how soon failed jobs are sent again, and returns their highest failure count. */
+  #planRetries(request: Request, retries: Map<Job, Failure>, itemized: boolean): number {
+    const { state, gate } = this.head.pass;
+    const now = performance.now();
+    const causes = [...retries.values()];
+    const blamed = causes.find((cause) => (cause.setDown ? state.doubtsNode(now) : !cause.overloaded));
+    if (blamed) this.cluster.avoid(this.#node, blamed, request.address);
+    const prompt = !causes.some((cause) => cause.status === 429) || state.budget.spend(now);
+    const earliestAnswer = now + restMax + (gate?.usual ?? 0);
+    let failures = 0;
+    for (const [job, cause] of retries) {
+      const { entry } = job;
+      job.rests = cause.setDown || !prompt;
+      if (cause.setDown) {
+        job.setDown = cause.message;
+        entry.pass.setDown(entry, cause.message);
+      } else if (cause.overloaded) {
+        // A number that is issued after the deadline reaches nobody. One that may exist is still worth asking for.
+        const tooLate = entry.pass.ticket.deadline < earliestAnswer && !entry.uncertain;
+        if (tooLate) entry.fail("busy", cause.message, UnavailableError);
+      } else {
+        job.slow ||= itemized;
+        job.failures++;
+        if (itemized && !request.congested) entry.pass.leave(); // It waits for a failover, and others need not.
+      }
+      // Failures that are not the node's move a job to the retries, but do not lengthen its waits.
+      job.failures = Math.max(job.failures, 1);
+      failures = Math.max(failures, job.failures);
+    }
     return failures;
   }
 
@@ -149,6 +215,7 @@ export class Attempt {
       const outcome = reply instanceof Failure ? reply : reply[i];
       if (!(outcome instanceof Failure) && !entry.done) {
         entry.finish(outcome);
+        entry.pass.served(entry);
         this.cluster.current = this.#node;
         job.request?.abort?.();
       }

@@ -1,5 +1,6 @@
 // What the public classes need from a cluster, or from the fake.
 import { RefusedError, SeqsvrError } from "./errors.js";
+import type { Pass } from "./pass.js";
 import type { Operation } from "./types.js";
 import type { Failure } from "./wire.js";
 
@@ -35,6 +36,7 @@ export class Entry {
     readonly operation: Operation,
     readonly space: string,
     readonly args: Arguments,
+    readonly pass: Pass,
     private readonly settle: (result: unknown) => void,
   ) {}
 

@@ -1,7 +1,10 @@
 import { type Arguments, type Backend, Entry } from "./backend.js";
 import { checkDuration, checkOptions, invalid } from "./check.js";
 import { SeqsvrError, UnavailableError } from "./errors.js";
-import type { CallEvent, CallOptions, ClientOptions, Operation } from "./types.js";
+import { Ticket } from "./gate.js";
+import { defaultTimeout, Pass } from "./pass.js";
+import { SetState } from "./setstate.js";
+import type { AllocOptions, CallEvent, CallOptions, ClientOptions, Operation } from "./types.js";
 
 type Stop = (kind: string, message: string, cause?: unknown) => void;
 
@@ -17,9 +20,11 @@ const optionNames: Record<Operation, readonly string[]> = {
 };
 
 const oneInput = [undefined];
+const overloaded = "not sent: more calls are waiting than the cluster can answer in time";
 
-function expire(stop: Stop, timeout: number): void {
-  stop("unavailable", `no node served the call within ${timeout} ms`);
+function expire(stop: Stop, pass: Pass): void {
+  if (pass.queued) stop("busy", overloaded);
+  else stop("unavailable", `no node served the call within ${pass.ticket.timeout} ms`);
 }
 
 /** Runs a client's calls. A deadline or a signal ends its own call, and never the shared request. */
@@ -28,17 +33,18 @@ export class Calls {
   /** The calls and watches that closing the client must end. */
   readonly open = new Set<Stop>();
   closed = false;
+  readonly #state = new SetState();
   readonly #timeout: number;
   readonly #onCall: ClientOptions["onCall"];
   readonly #signals = new WeakMap<AbortSignal, Set<Stop>>();
 
   constructor(backend: Backend, options: ClientOptions) {
     this.backend = backend;
-    this.#timeout = checkDuration("timeout", options.timeout ?? 10_000);
+    this.#timeout = checkDuration("timeout", options.timeout ?? defaultTimeout);
     this.#onCall = options.onCall;
   }
 
-  /** Returns a result or an error for each input. `prepare` throws if its input is invalid. */
+  /** Returns a result or an error for each input. `prepare` runs once there is room, and throws on bad input. */
   many<I, T>(
     operation: Operation,
     space: string,
@@ -70,7 +76,7 @@ export class Calls {
   ): void {
     checkOptions(options, optionNames[operation]);
     const timeout = checkDuration("timeout", options.timeout ?? this.#timeout);
-    const { signal } = options;
+    const { signal, requestId } = options as AllocOptions;
     if (signal && typeof signal.addEventListener !== "function") throw invalid("signal is not an AbortSignal");
     const report = this.#onCall && this.#reporter(operation, space, inputs.length);
     const cancellable = signal && this.#callsOf(signal);
@@ -80,6 +86,12 @@ export class Calls {
     let timer: NodeJS.Timeout | undefined;
 
     const stop: Stop = (kind, message, cause) => {
+      if (entries.length === 0 && unfinished > 0) {
+        // The call has not started, so its keys share one error.
+        results.fill(new UnavailableError(kind, message, { requestId, cause }));
+        unfinished = 0;
+        end();
+      }
       for (const entry of entries) {
         const reason = entry.lastFailure ? `; the last failure was: ${entry.lastFailure}` : "";
         entry.fail(kind, message + reason, UnavailableError, cause);
@@ -87,32 +99,42 @@ export class Calls {
     };
     const end = () => {
       clearTimeout(timer);
+      pass.leave();
       this.open.delete(stop);
       cancellable?.delete(stop);
       report?.(entries, results);
       deliver(results);
     };
-
-    inputs.forEach((input, i) => {
+    const addEntry = (input: I, i: number) => {
       const settle = (result: unknown) => {
         results[i] = result as T | SeqsvrError;
         unfinished--;
         if (unfinished === 0) end();
       };
       try {
-        entries.push(new Entry(operation, space, prepare(input), settle));
+        entries.push(new Entry(operation, space, prepare(input), pass, settle));
       } catch (error) {
         if (!(error instanceof SeqsvrError)) throw error;
         settle(error);
       }
-    });
+    };
+    const decide = (admitted: boolean) => {
+      if (!admitted) return stop("busy", overloaded);
+      inputs.forEach(addEntry);
+      if (this.closed) stop("closed", "the client is closed");
+      else if (signal?.aborted) stop("cancelled", "the call was cancelled", signal.reason);
+      else if (entries.length > 0) this.backend.submit(entries);
+    };
+
+    const now = performance.now();
+    const ticket = new Ticket(inputs.length, timeout, now + timeout, decide);
+    const pass = new Pass(this.#state, this.#state.gateOf(operation), ticket);
     if (inputs.length === 0) end();
-    else if (this.closed) stop("closed", "the client is closed");
-    else if (signal?.aborted) stop("cancelled", "the call was cancelled", signal.reason);
-    else if (entries.length > 0) this.backend.submit(entries);
+    else if (this.closed || signal?.aborted) decide(true);
+    else pass.enter(now);
 
     if (unfinished > 0) {
-      timer = setTimeout(expire, timeout, stop, timeout);
+      timer = setTimeout(expire, timeout, stop, pass);
       this.open.add(stop);
       cancellable?.add(stop);
     }

@@ -4,7 +4,7 @@
 // a request, or pausing before a retry. So a key keeps its order: only an overdue request can still
 // be under way, and each later one starts with the same entries.
 // A *lane* has the lines whose first entries can share a request.
-import { Attempt, type Job } from "./attempt.js";
+import { Attempt, type Job, restMax, restMin } from "./attempt.js";
 import type { Backend, Entry, Feed, Sink } from "./backend.js";
 import { Cluster } from "./cluster.js";
 import { StreamFeed } from "./feed.js";
@@ -43,16 +43,20 @@ export class Dispatcher implements Backend {
   }
 
   submit(entries: Entry[]): void {
+    const queuedAt = performance.now();
     for (const entry of entries) {
       const { operation, space, args } = entry;
       // ID calls share nothing. A key's writes share a line, and reads do not wait for them.
       const scope = hasKeys(operation) ? `${space.length} ${space}` : `#${this.#idCalls++}`;
       const group = `${operation} ${scope} ${operation === "advance" ? JSON.stringify(args.shared) : ""}`;
       const name = `${operation === "advance" ? "alloc" : operation} ${scope} ${args.key}`;
-      const job = { entry, group, limit: maxKeys, failures: 0, slow: false };
+      const job = { entry, group, limit: maxKeys, failures: 0, slow: false, queuedAt, rests: false };
       const line = this.#lines.get(name);
       if (line) {
         line.jobs.push(job);
+        // The line is resting, and the call's other keys must not wait for its next attempt.
+        const setDown = line.jobs[0]?.setDown;
+        if (setDown !== undefined) entry.pass.setDown(entry, setDown);
       } else {
         const created = { name, jobs: [job] };
         this.#lines.set(name, created);
@@ -118,15 +122,28 @@ export class Dispatcher implements Backend {
     this.#requests--;
     const failed = new Set(failures > 0 ? jobs.filter((job) => job.entry.sendable) : []);
     const pausing: Line[] = [];
+    const resting: Line[] = [];
     for (const line of lines) {
-      if (failed.size > 0 && line.jobs.some((job) => failed.has(job))) pausing.push(line);
-      else this.#release(line);
+      const retried = failed.size > 0 && line.jobs.find((job) => failed.has(job));
+      if (!retried) this.#release(line);
+      else if (retried.rests) resting.push(line);
+      else pausing.push(line);
     }
-    if (pausing.length > 0) {
-      // The calls' own timers keep the process alive.
-      setTimeout(() => pausing.forEach((line) => this.#release(line)), this.#cluster.backoff(failures)).unref();
-    }
+    if (pausing.length > 0) this.#pause(pausing, this.#cluster.backoff(failures));
+    if (resting.length > 0) this.#pause(resting, restMin + Math.random() * (restMax - restMin));
     this.#schedule(lane);
+  }
+
+  /** The lines share a timer, so that the keys of a call are retried together. */
+  #pause(lines: Line[], milliseconds: number): void {
+    const resume = () => {
+      const now = performance.now();
+      for (const line of lines) {
+        for (const job of line.jobs) job.queuedAt = now;
+        this.#release(line);
+      }
+    };
+    setTimeout(resume, milliseconds).unref(); // The calls' own timers keep the process alive.
   }
 }
 

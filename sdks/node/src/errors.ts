@@ -30,7 +30,7 @@ export class RefusedError extends SeqsvrError {
   override name = "RefusedError";
 }
 
-/** The call ended before the cluster served it. The kind is `unavailable`, `cancelled` or `closed`. */
+/** The call ended before the cluster served it. The kind is `unavailable`, `busy`, `cancelled` or `closed`. */
 export class UnavailableError extends SeqsvrError {
   override name = "UnavailableError";
 }

@@ -23,12 +23,13 @@ export class Space {
 
   /** Allocates a key's next numbers. Concurrent calls for one key are sent in the order of the calls. */
   alloc(key: Key, options: AllocOptions = {}): Promise<Allocation> {
-    return this.#calls.one("alloc", this.name, options, () => allocArguments(key, options));
+    const prepare = allocArguments(options);
+    return this.#calls.one("alloc", this.name, options, () => prepare(key));
   }
 
   /** Allocates for each key. A request ID applies to all of them. */
   async allocMany(keys: Iterable<Key>, options: AllocOptions = {}): Promise<(Allocation | SeqsvrError)[]> {
-    return this.#calls.many("alloc", this.name, checkList(keys), options, (key) => allocArguments(key, options));
+    return this.#calls.many("alloc", this.name, checkList(keys), options, allocArguments(options));
   }
 
   /** Returns the last number issued for a key, or 0. */
@@ -50,7 +51,8 @@ export class Space {
     cursors: Iterable<readonly [Key, Integer]>,
     options: CallOptions = {},
   ): Promise<(Difference | SeqsvrError)[]> {
-    return this.#calls.many("diff", this.name, checkList(cursors), options, diffArguments);
+    const copies = checkList(cursors).map(([key, last]) => [key, last] as const);
+    return this.#calls.many("diff", this.name, copies, options, diffArguments);
   }
 
   /** Lists a key's recorded gaps in ascending order. */
@@ -60,9 +62,10 @@ export class Space {
 
   /** Increases a key's counter to at least `to`. */
   advance(key: Key, to: Integer, options: AdvanceOptions = {}): Promise<Advanced> {
+    const ifNone = options?.ifNone ?? false;
     return this.#calls.one("advance", this.name, options, () => ({
       key: checkKey(key),
-      shared: { to: String(checkNumber("to", to)), if_none: options.ifNone ?? false },
+      shared: { to: String(checkNumber("to", to)), if_none: ifNone },
     }));
   }
 
@@ -73,13 +76,15 @@ export class Space {
   }
 }
 
-function allocArguments(key: Key, { count = 1, requestId }: AllocOptions): Arguments {
-  return {
+/** Reads the options now, because the caller may change them while the call waits for room. */
+function allocArguments(options: AllocOptions): (key: Key) => Arguments {
+  const { count = 1, requestId } = options ?? {};
+  return (key) => ({
     key: checkKey(key),
     count: checkCount(count),
     requestId: requestId === undefined ? newRequestId() : checkText("the request ID (1 to 255 bytes)", requestId, 255),
     generatedId: requestId === undefined,
-  };
+  });
 }
 
 function diffArguments([key, last]: readonly [Key, Integer]): Arguments {

@@ -29,6 +29,8 @@ export interface Request {
   signal?: AbortSignal;
   /** The IP address that the request went to. The transport sets it. */
   address?: string | undefined;
+  /** Whether the reply says that work is queueing at the node. The transport sets it. */
+  congested?: boolean;
   /** Fails the request at once. The transport sets it. */
   abort?: () => void;
 }
@@ -136,6 +138,7 @@ export class Transport {
       });
       outgoing.on("response", (incoming) => {
         answered = true;
+        request.congested = incoming.headers["seqsvr-congested"] === "1";
         const clusterId = incoming.headers["seqsvr-cluster-id"] as string | undefined;
         const reply = { status: incoming.statusCode ?? 0, clusterId, text: "" };
         const streaming = stream !== undefined && reply.status === 200;

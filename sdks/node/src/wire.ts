@@ -13,6 +13,8 @@ export interface Problem {
   detail: string;
   remedy?: string;
   may_have_allocated?: boolean;
+  overloaded?: boolean;
+  set_down?: string;
 }
 
 interface Range {
@@ -112,6 +114,11 @@ export const decoders: Record<Operation, (result: Result) => unknown> = {
 
 /** Why an attempt failed, for the whole request or for one key. */
 export class Failure extends Error {
+  /** Whether the node asks the client to send less. */
+  overloaded = false;
+  /** Whether the node reports that the key's Set is down. */
+  setDown = false;
+
   constructor(
     readonly kind: string,
     message: string,
@@ -123,8 +130,11 @@ export class Failure extends Error {
     super(message);
   }
 
-  static of({ kind, detail, remedy, status, may_have_allocated }: Problem): Failure {
-    return new Failure(kind, remedy ? `${detail} (${remedy})` : detail, status, may_have_allocated);
+  static of({ kind, detail, remedy, status, may_have_allocated, overloaded, set_down }: Problem): Failure {
+    const failure = new Failure(kind, remedy ? `${detail} (${remedy})` : detail, status, may_have_allocated);
+    failure.overloaded = Boolean(overloaded);
+    failure.setDown = Boolean(set_down);
+    return failure;
   }
 
   /** Reads an error reply. A body that is not seqsvr's stays out of the message, as it may echo the token. */

@@ -15,8 +15,10 @@ from ._calls import Call, Plan, only
 from ._config import Credentials, Options, positive
 from ._errors import SeqsvrError, closed
 from ._nodes import Nodes
+from ._pass import DEFAULT_TIMEOUT
 from ._remote import Remote
 from ._results import Advanced, Allocation, Difference, Gap, ParsedId
+from ._setstate import SetState
 from ._watch import AsyncWatch
 
 if TYPE_CHECKING:
@@ -29,7 +31,8 @@ K = TypeVar("K", bound=Key)
 class _LoopState:
     """A client's state on one event loop. A forked child has new loops, and so new connections."""
 
-    def __init__(self, backend: Backend) -> None:
+    def __init__(self, backend: Backend, loop: asyncio.AbstractEventLoop) -> None:
+        self.set_state = SetState(loop)
         self.backend = backend
         self.pid = os.getpid()
         self.watches: set[AsyncWatch] = set()
@@ -37,6 +40,7 @@ class _LoopState:
     def close(self) -> None:
         for watch in list(self.watches):
             watch.close()
+        self.set_state.close()
         self.backend.close()
 
 
@@ -50,7 +54,7 @@ class AsyncClient:
         unknown = options.keys() - Options.__annotations__.keys()
         if unknown:
             raise TypeError(f"unknown options: {', '.join(sorted(unknown))}")
-        self._timeout = positive("timeout", options.get("timeout"), 10.0)
+        self._timeout = positive("timeout", options.get("timeout"), DEFAULT_TIMEOUT)
         self._on_call = options.get("on_call")
         self._new_backend = self._backend_factory(options)
         self._states: dict[asyncio.AbstractEventLoop, _LoopState] = {}
@@ -110,16 +114,16 @@ class AsyncClient:
             for other in list(self._states):
                 if other.is_closed():
                     self._states.pop(other, None)
-            state = self._states[loop] = _LoopState(self._new_backend())
+            state = self._states[loop] = _LoopState(self._new_backend(), loop)
         return state
 
     def _submit(self, call: Call[Any], loop: asyncio.AbstractEventLoop) -> None:
-        for entry in call.entries:
-            try:
-                if not entry.done:
-                    self._state(loop).backend.submit(call.lane, entry)
-            except SeqsvrError as error:
-                entry.fail(error)
+        try:
+            state = self._state(loop)
+        except SeqsvrError as error:
+            call.refuse(error)
+        else:
+            call.start(state.set_state, state.backend)
 
     async def _run(self, plan: Plan[T], timeout: float | None) -> list[T | SeqsvrError]:
         loop = asyncio.get_running_loop()
@@ -135,6 +139,8 @@ class AsyncClient:
             await finished
         finally:
             results = call.conclude(self._on_call, finished.cancelled())
+            if not call.finished:
+                call.leave()
         return results
 
 

@@ -5,19 +5,21 @@ import time
 from collections.abc import Callable
 
 from ._backend import Entry, Json, Lane
-from ._errors import RefusedError
+from ._errors import RefusedError, UnavailableError
 from ._nodes import AVOID_ANSWERED, AVOID_SILENT
 from ._requestid import end_run_of, new_request_id
-from ._transport import OldNodeError, Request, RetryableError, Transport, describe, refusal, retryable
+from ._transport import OldNodeError, Request, RetryableError, Transport, blameless, describe, refusal, retryable
+from ._window import Answer
 
 WAITS_MAX = 8  # how many waits of silence an attempt outlasts before its connection is closed
 NODE_TIMEOUT_MAX = 5.0  # the longest that a node may work on a request
+REST_MIN, REST_MAX = 0.25, 0.4  # the bounds of the pause before a retry that is not prompt
 
 
 class Job:
     """An entry, with what its earlier attempts have shown about how to send it."""
 
-    __slots__ = ("alone", "entry", "failures", "lane", "request", "slow")
+    __slots__ = ("alone", "entry", "failures", "lane", "queued_at", "request", "rests", "set_down", "slow")
 
     def __init__(self, lane: Lane, entry: Entry) -> None:
         self.lane = lane
@@ -28,13 +30,19 @@ class Job:
         """The request that holds the job's line."""
         self.slow = False
         """Whether a node has reported that it could not serve this very key in time."""
+        self.queued_at = time.monotonic()
+        """When the job began to wait for its next request. The window's delay counts from then."""
+        self.rests = False
+        """Whether the job's next retry must not be prompt."""
+        self.set_down = ""
+        """The node's message, if the latest attempt has found the key's Set down."""
 
 
 class Attempt:
     """Calls `release` once, when the attempt ends or is overdue, with the jobs that must pause before a retry.
 
-    An attempt without a reply after its wait is overdue. Its jobs are then retried as after any
-    failure, but it keeps listening, and the first result for an entry counts.
+    An attempt without a reply after its wait is overdue, if the budget allows a second one. Its jobs are
+    then retried as after any failure, but it keeps listening, and the first result for an entry counts.
     """
 
     def __init__(self, transport: Transport, jobs: list[Job], release: Callable[[list[Job]], None]) -> None:
@@ -45,7 +53,11 @@ class Attempt:
         self._lane = jobs[0].lane
         # Latency is estimated for each operation and space, because only some of them wait for a commit.
         self._topic = f"{self._lane.operation} {self._lane.space}"
+        self._state = jobs[0].entry.pass_.state
+        self._gate = jobs[0].entry.pass_.gate
+        self._queued_at = min(job.queued_at for job in jobs)
         self._waits = 0
+        self._overdue = False
         self._failed: list[Job] = []
         self._sent_at = 0.0
         failures = max(job.failures for job in jobs)
@@ -65,7 +77,12 @@ class Attempt:
             reply = await self._transport.call(self._request, self._parse)
         except (OldNodeError, RetryableError, RefusedError) as error:
             reply = error
-        if self._waits == 0:
+        if isinstance(reply, list):
+            problems = [result["error"] for result in reply if "error" in result]
+            self._observe(len(reply) - len(problems), problems)
+        elif isinstance(reply, RetryableError):
+            self._observe(0, [reply.problem])
+        if not self._overdue:
             self._failed = self._settle(reply)
         elif isinstance(reply, list):
             self._deliver_late(reply)
@@ -73,13 +90,13 @@ class Attempt:
     def end(self) -> None:
         """Must follow `run`, even if that was cancelled."""
         for job in self._jobs:
-            if self._waits > 0:
+            if self._overdue:
                 job.entry.overdue_attempts -= 1
                 if job.entry.refusal:
                     _refuse(job.entry, job.entry.refusal)
             elif job.entry.in_flight and not job.entry.done:
                 job.entry.attempt_failed(may_have_allocated=True)
-        if self._waits == 0:
+        if not self._overdue:
             self._release(self._failed)
 
     def _body(self) -> Json | None:
@@ -125,12 +142,29 @@ class Attempt:
             self._nodes.record_latency(self._topic, min(time.monotonic() - self._sent_at, self._request.timeout))
         return results
 
+    def _observe(self, served: int, problems: list[Json]) -> None:
+        """Tells the window and the budget what a reply shows."""
+        now, congested = time.monotonic(), self._request.congested
+        overloaded = any(problem.get("overloaded") for problem in problems)
+        if congested or overloaded:
+            self._state.budget.freeze(now)
+        if self._gate and overloaded:
+            self._gate.refused(now, self._queued_at)
+        if served == 0:
+            return
+        self._state.served(now)
+        # A reply that has waited for a key's failover says nothing about the load.
+        held_up = any(retryable(problem["status"]) and not blameless(problem) for problem in problems)
+        if self._gate and (congested or not held_up):
+            self._gate.answered(now, Answer(self._queued_at, served, congested))
+
     def _awaited(self) -> bool:
         return any(not job.entry.done for job in self._jobs)
 
     def _keep_waiting(self) -> bool:
         self._waits += 1
-        if self._waits == 1:
+        if not self._overdue and self._state.budget.spend(time.monotonic()):
+            self._overdue = True
             for job in self._jobs:
                 job.entry.overdue_attempts += 1
             self._transport.avoid(self._request, AVOID_SILENT)
@@ -140,25 +174,28 @@ class Attempt:
     def _settle(self, reply: list[Json] | Exception) -> list[Job]:
         for job in self._jobs:
             job.request = None
+            job.set_down = ""
         if isinstance(reply, list):
             return self._deliver(reply)
         for job in self._jobs:
             job.entry.attempt_failed(self._request.in_doubt)
             if isinstance(reply, RetryableError):
                 job.entry.cause = str(reply)
-                job.failures += 1
             elif isinstance(reply, RefusedError) and self._request.old and len(self._jobs) > 1:
                 job.alone = True  # an old node refuses the whole request for one bad key
             elif isinstance(reply, RefusedError):
                 _refuse(job.entry, reply)
-        return self._jobs if isinstance(reply, RetryableError) else []
+        if isinstance(reply, RetryableError):
+            return self._plan_retries(dict.fromkeys(self._jobs, reply.problem), itemized=False)
+        return []
 
     def _deliver(self, results: list[Json]) -> list[Job]:
-        failed = []
+        served, retries = [], {}
         for job, result in zip(self._jobs, results, strict=True):
             problem = result.get("error")
             if problem is None:
                 job.entry.finish(result)
+                served.append(job.entry)
                 continue
             job.entry.attempt_failed(problem.get("may_have_allocated", False))
             if not retryable(problem["status"]):
@@ -166,12 +203,38 @@ class Attempt:
                 if not job.entry.sendable:
                     continue
             job.entry.cause = f"{self._request.node.url}: {describe(problem)}"
-            job.failures += 1
-            job.slow = True
-            failed.append(job)
-        if failed:
+            retries[job] = problem
+        for entry in served:  # This may fail other entries of the request, which by now no longer count as in flight.
+            entry.pass_.served(entry)
+        if not all(blameless(problem) for problem in retries.values()):
             self._transport.avoid(self._request, AVOID_ANSWERED)
-        return failed
+        return self._plan_retries(retries, itemized=True) if retries else []
+
+    def _plan_retries(self, retries: dict[Job, Json], itemized: bool) -> list[Job]:
+        """Decides where and how soon failed jobs are sent again, and returns them."""
+        now = time.monotonic()
+        if any(problem.get("set_down") for problem in retries.values()) and self._state.doubts_node(now):
+            self._transport.avoid(self._request, AVOID_ANSWERED)
+        prompt = all(problem["status"] != 429 for problem in retries.values()) or self._state.budget.spend(now)
+        earliest_answer = now + REST_MAX + (self._gate.usual if self._gate else 0)
+        for job, problem in retries.items():
+            entry = job.entry
+            job.rests = bool(problem.get("set_down")) or not prompt
+            if problem.get("set_down"):
+                job.set_down = describe(problem)
+                entry.pass_.set_down(entry, job.set_down)
+            elif problem.get("overloaded"):
+                # A number that is issued after the deadline reaches nobody. One that may exist is worth asking for.
+                if entry.deadline < earliest_answer and not entry.in_doubt:
+                    entry.fail(UnavailableError("busy", describe(problem)))
+            else:
+                job.slow |= itemized
+                job.failures += 1
+                if itemized and not self._request.congested:
+                    entry.pass_.leave()  # It waits for a failover, and others need not.
+            # Failures that are not the node's move a job to the retries, but do not lengthen its waits.
+            job.failures = max(job.failures, 1)
+        return list(retries)
 
     def _deliver_late(self, results: list[Json]) -> None:
         """Takes only the results from an overdue attempt, because its jobs have passed to the next one.
@@ -181,6 +244,7 @@ class Attempt:
         for job, result in zip(self._jobs, results, strict=True):
             if "error" not in result and not job.entry.done:
                 job.entry.finish(result)
+                job.entry.pass_.served(job.entry)
                 self._nodes.current = self._request.node
                 if job.request and job.request.connection:
                     job.request.connection.close(ConnectionError("an earlier attempt was answered first"))

@@ -1,9 +1,12 @@
 """What a client needs from a cluster, real or fake."""
 
 from collections.abc import Callable, Collection
-from typing import Any, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from ._errors import RefusedError, SeqsvrError, UnavailableError
+
+if TYPE_CHECKING:
+    from ._pass import Pass
 
 Json = dict[str, Any]
 Outcome = Json | SeqsvrError
@@ -41,13 +44,15 @@ class Entry:
         "number",
         "outcome",
         "overdue_attempts",
+        "pass_",
         "refusal",
         "request_id",
     )
 
-    def __init__(self, deadline: float, on_finish: Callable[[], None]) -> None:
+    def __init__(self, pass_: "Pass", on_finish: Callable[[], None]) -> None:
         self._on_finish = on_finish
-        self.deadline = deadline
+        self.pass_ = pass_
+        self.deadline = pass_.ticket.deadline
         self.key = ""
         self.number = 0
         """The count of an allocation, or the last number of a diff."""

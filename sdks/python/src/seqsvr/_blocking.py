@@ -90,6 +90,8 @@ class Client:
             interrupted = False
         finally:
             results = call.conclude(client._on_call, interrupted)
+            if not call.finished and not loop.is_closed():
+                loop.call_soon_threadsafe(call.leave)
         return results
 
 

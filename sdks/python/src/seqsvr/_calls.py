@@ -10,13 +10,18 @@ from typing import Any, Generic, TypeVar
 from urllib.parse import quote
 
 from ._arguments import COUNT_MAX, KEY_BYTES_MAX, REQUEST_ID_BYTES_MAX, Key, Number, RequestId, integer, key_list, key_text, number, text
-from ._backend import Entry, Json, Lane, Outcome
+from ._backend import Backend, Entry, Json, Lane, Outcome
 from ._config import log
-from ._errors import SeqsvrError
+from ._errors import SeqsvrError, UnavailableError, closed, invalid
+from ._gate import Ticket
+from ._pass import Pass
 from ._requestid import new_request_id
 from ._results import Advanced, Allocation, CallEvent, Difference, Gap, ParsedId
+from ._setstate import SetState
 
 T = TypeVar("T")
+
+OVERLOADED = "not sent: more calls are waiting than the cluster can answer in time"
 
 
 @dataclass(slots=True)
@@ -31,7 +36,11 @@ class Plan(Generic[T]):
 
 
 class Call(Generic[T]):
-    """A plan under way. Its timeout or cancellation ends its own entries, and never a shared request."""
+    """A plan under way. Its timeout or cancellation ends its own entries, and never a shared request.
+
+    It has no entries while it waits for room. The loop sets `entries` and then reads `_abandoned`, and
+    a blocking caller does the opposite. So a call that is reported as not sent is never sent.
+    """
 
     def __init__(self, plan: Plan[T], timeout: float, on_finish: Callable[[], None]) -> None:
         self._plan = plan
@@ -40,19 +49,80 @@ class Call(Generic[T]):
         self._unfinished = len(plan.items)
         self.lane = plan.lane
         self.deadline = self._start + timeout
-        self.entries = [self._entry(key, amount) for key, amount in plan.items]
-        if not self.entries:
-            on_finish()
+        self.entries: list[Entry] = []
+        self._timeout = timeout
+        self._pass: Pass | None = None
+        self._abandoned = False
+        self._refusal: SeqsvrError | None = None
+
+    @property
+    def finished(self) -> bool:
+        return self._unfinished == 0 or self._refusal is not None
+
+    def start(self, state: SetState, backend: Backend) -> None:
+        if not self._plan.items:
+            self._on_finish()
+            return
+
+        def decide(admitted: bool) -> None:
+            if admitted:
+                self._submit(pass_, backend)
+            else:
+                self.refuse(closed() if state.closed else UnavailableError("busy", OVERLOADED))
+
+        ticket = Ticket(len(self._plan.items), self._timeout, self.deadline, decide)
+        pass_ = self._pass = Pass(state, state.gate_of(self.lane), ticket)
+        pass_.enter(time.monotonic(), self._expire)
+
+    def refuse(self, error: SeqsvrError) -> None:
+        """Ends a call that has no entries. Its keys share the error."""
+        self._refusal = error
+        self._finish()
+
+    def leave(self) -> None:
+        """Frees the call's room or its place in the queue. It must run on the event loop."""
+        if self._pass:
+            self._pass.leave()
 
     def conclude(self, hook: Callable[[CallEvent], None] | None, cancelled: bool) -> list[T | SeqsvrError]:
         """Ends the call on the caller's thread, and returns a result or an error for each key."""
-        outcomes = [entry.abandon() for entry in self.entries]
+        self._abandoned = True
+        outcomes = [entry.abandon() for entry in self.entries] or self._unsent()
         if hook:
             self._report(hook, [SeqsvrError("cancelled", "the caller was cancelled")] if cancelled else outcomes)
         return [outcome if isinstance(outcome, SeqsvrError) else self._plan.convert(outcome) for outcome in outcomes]
 
-    def _entry(self, key: Key, amount: Number) -> Entry:
-        entry, request_id = Entry(self.deadline, self._entry_finished), self._plan.request_id
+    def _submit(self, pass_: Pass, backend: Backend) -> None:
+        self.entries = [self._entry(pass_, key, amount) for key, amount in self._plan.items]
+        if self._abandoned:
+            self.leave()
+            return
+        if self._unfinished == 0:
+            self._finish()
+        for entry in self.entries:
+            try:
+                if not entry.done:
+                    backend.submit(self.lane, entry)
+            except SeqsvrError as error:
+                entry.fail(error)
+
+    def _expire(self) -> None:
+        if not self.entries:  # The backend keeps the deadlines of entries.
+            self.refuse(self._waited_in_vain())
+
+    def _waited_in_vain(self) -> SeqsvrError:
+        if self._pass and self._pass.queued:
+            return UnavailableError("busy", OVERLOADED)
+        return UnavailableError("unavailable", "the timeout has passed: no node has answered yet")
+
+    def _unsent(self) -> list[Outcome]:
+        error = self._refusal or self._waited_in_vain()
+        if self._plan.request_id is not None:
+            error.request_id = str(self._plan.request_id)
+        return [error] * len(self._plan.items)
+
+    def _entry(self, pass_: Pass, key: Key, amount: Number) -> Entry:
+        entry, request_id = Entry(pass_, self._entry_finished), self._plan.request_id
         try:
             if not self.lane.path:
                 entry.key = key_text(key)
@@ -64,17 +134,23 @@ class Call(Generic[T]):
                 entry.number = number("last", amount)
         except SeqsvrError as error:
             entry.fail(error)
+        except ValueError as error:  # an integer key with too many digits to print
+            entry.fail(invalid(str(error)))
         return entry
 
     def _entry_finished(self) -> None:
         self._unfinished -= 1
-        if self._unfinished == 0:
-            self._on_finish()
+        if self._unfinished == 0 and self.entries:  # The caller must not wake before `entries` is set.
+            self._finish()
+
+    def _finish(self) -> None:
+        self.leave()
+        self._on_finish()
 
     def _report(self, hook: Callable[[CallEvent], None], outcomes: Sequence[Outcome]) -> None:
         error = next((outcome for outcome in outcomes if isinstance(outcome, SeqsvrError)), None)
         attempts = max((entry.attempts for entry in self.entries), default=0)
-        keys = 0 if self.lane.path else len(self.entries)
+        keys = 0 if self.lane.path else len(self._plan.items)
         try:
             hook(CallEvent(self.lane.operation, self.lane.space, keys, time.monotonic() - self._start, attempts, error))
         except Exception:

@@ -7,11 +7,12 @@ under way, and each later one starts with the same entries.
 
 import asyncio
 import math
+import random
 import time
 from collections import deque
 from collections.abc import Hashable
 
-from ._attempt import Attempt, Job
+from ._attempt import REST_MAX, REST_MIN, Attempt, Job
 from ._backend import Entry, Lane
 from ._errors import closed
 from ._nodes import backoff
@@ -93,6 +94,8 @@ class Coalescer:
         line = self._lines.get(name)
         if line:
             line.jobs.append(Job(lane, entry))
+            if line.jobs[0].set_down:  # The line is resting, and the call's other keys must not wait for it.
+                entry.pass_.set_down(entry, line.jobs[0].set_down)
         else:
             line = self._lines[name] = _Line(name, Job(lane, entry))
             self._enqueue(line)
@@ -164,17 +167,25 @@ class Coalescer:
 
     def _release(self, queue: _Queue, lines: list[_Line], failed: list[Job]) -> None:
         retried = {job for job in failed if job.entry.sendable}
-        pausing = []
+        pausing, resting = [], []
         for line in lines:
-            if retried and not retried.isdisjoint(line.jobs):
-                pausing.append(line)
-            else:
+            if not retried or retried.isdisjoint(line.jobs):
                 self._enqueue(line)
+            elif any(job.rests for job in line.jobs):
+                resting.append(line)
+            else:
+                pausing.append(line)
+        # The lines share a timer, so that the keys of a call are retried together.
         if pausing:
-            self._loop.call_later(backoff(min(job.failures for job in retried)), self._resume, pausing)
+            self._loop.call_later(backoff(min(job.failures for job in retried if not job.rests)), self._resume, pausing)
+        if resting:
+            self._loop.call_later(random.uniform(REST_MIN, REST_MAX), self._resume, resting)
         queue.requests -= 1
         self._schedule(queue)
 
     def _resume(self, lines: list[_Line]) -> None:
+        now = time.monotonic()
         for line in lines:
+            for job in line.jobs:
+                job.queued_at = now
             self._enqueue(line)

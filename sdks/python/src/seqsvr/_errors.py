@@ -30,7 +30,7 @@ class RefusedError(SeqsvrError):
 
 
 class UnavailableError(SeqsvrError):
-    """No node answered in time (kind unavailable), or the client is closed (kind closed)."""
+    """No node answered in time (kind unavailable), the cluster is overloaded (busy), or the client closed (closed)."""
 
 
 def invalid(message: str) -> RefusedError:

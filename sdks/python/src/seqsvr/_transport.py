@@ -24,6 +24,10 @@ _encode = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), check_circ
 class RetryableError(Exception):
     """The attempt failed, and another node may do better."""
 
+    def __init__(self, message: str, problem: Json | None = None) -> None:
+        super().__init__(message)
+        self.problem = problem or {"status": 0}
+
 
 class OldNodeError(Exception):
     """The node runs 0.4.0 or earlier, and has done nothing. Repeat the request in the older form."""
@@ -48,10 +52,18 @@ class Request:
         self.in_doubt = False
         """True from the moment the request is written until the node says what it did."""
         self.avoided = False
+        self.congested = False
+        """Whether the reply says that work is queueing at the node."""
+        self.streams = False
 
 
 def retryable(status: int) -> bool:
     return status >= 500 or status in (408, 421, 429)
+
+
+def blameless(problem: Json) -> bool:
+    """Reports whether any other node would have the same problem."""
+    return bool(problem.get("overloaded") or problem.get("set_down"))
 
 
 def describe(problem: Json) -> str:
@@ -66,7 +78,8 @@ def _problem(status: int, body: bytes) -> Json:
     """Reads an error response, which may also come from a proxy."""
     try:
         fields = json.loads(body)
-        return {name: fields[name] for name in ("kind", "detail", "remedy", "may_have_allocated")}
+        required = {name: fields[name] for name in ("kind", "detail", "remedy", "may_have_allocated")}
+        return required | {name: fields.get(name) for name in ("overloaded", "set_down")}
     except (ValueError, KeyError, TypeError):
         return {
             "kind": "unauthorized" if status in (401, 403) else "unexpected_reply",
@@ -125,6 +138,7 @@ class Transport:
 
     async def stream(self, request: Request, receive: Callable[[list[Json]], None]) -> None:
         """Passes on the data of server-sent events until the node ends the stream."""
+        request.streams = True
         connection = None
         try:
             connection = await self._open(request)
@@ -157,7 +171,9 @@ class Transport:
             method, content = ("POST", _encode(body).encode()) if body else ("GET", b"")
             request.in_doubt = True
             response = await connection.request(method, node.prefix + request.path, headers, content)
-            cluster_id = dict(response.headers).get(CLUSTER_HEADER.encode(), b"").decode("ascii")
+            fields = dict(response.headers)
+            request.congested = fields.get(b"seqsvr-congested") == b"1"
+            cluster_id = fields.get(CLUSTER_HEADER.encode(), b"").decode("ascii")
             if response.status_code != 200:
                 problem = _problem(response.status_code, await connection.read_all())
                 request.in_doubt = problem["may_have_allocated"]
@@ -192,10 +208,11 @@ class Transport:
             return OldNodeError()
         if not retryable(status):
             return refusal(problem)
-        self.avoid(request, AVOID_SILENT if status == 421 else AVOID_ANSWERED)
+        if request.streams or not blameless(problem):
+            self.avoid(request, AVOID_SILENT if status == 421 else AVOID_ANSWERED)
         if problem["kind"] == "wrong_cluster":
             self.nodes.unusable(node, refusal(problem), cluster_id)
-        return RetryableError(f"{node.url}: {describe(problem)}")
+        return RetryableError(f"{node.url}: {describe(problem)}", problem | {"status": status})
 
     def _cannot_check(self, request: Request) -> RetryableError:
         node = request.node

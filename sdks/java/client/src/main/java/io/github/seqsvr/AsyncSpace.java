@@ -93,7 +93,7 @@ public final class AsyncSpace {
 
     Call<Allocation> allocCall(Collection<String> keys, int count, String requestId) {
         List<String> list = new ArrayList<>(keys);
-        return call(Operation.ALLOC, list, i -> {
+        return new Call<>(client, Operation.ALLOC, name, list, timeoutMillis, requestId, i -> {
             String id = requestId == null ? null : Check.text("the request ID (1 to 255 bytes)", requestId, 255);
             return new Entry.Arguments(Check.key(list.get(i)), Check.count(count), id, 0, Map.of());
         });

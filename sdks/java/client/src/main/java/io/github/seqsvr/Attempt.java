@@ -3,6 +3,7 @@ package io.github.seqsvr;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.HashMap;
+import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.function.Function;
@@ -11,10 +12,14 @@ import java.util.function.IntConsumer;
 /**
  * One request for jobs of the same group, and what its reply means for each of them.
  *
- * <p>An attempt without a reply after its wait is <i>overdue</i>. Its jobs are then retried as after any
- * failure, but it keeps listening, and the first result for an entry counts.
+ * <p>An attempt without a reply after its wait is <i>overdue</i>, if the budget allows a second one. Its jobs
+ * are then retried as after any failure, but it keeps listening, and the first result for an entry counts.
  */
 final class Attempt {
+    /** The bounds of the pause before a retry that is not prompt, in milliseconds. */
+    static final int REST_MIN = 250;
+    static final int REST_MAX = 400;
+
     /** How many waits of silence an attempt outlasts before its connection is closed. */
     private static final int MAX_WAITS = 8;
     /** The longest that a node may work on a request. */
@@ -29,6 +34,9 @@ final class Attempt {
     private Connection connection;
     private int waitMillis;
     private int waits;
+    private boolean overdue;
+    private boolean congested;
+    private long queuedAt = Long.MAX_VALUE;
     private long sentAt;
     /** Whether the node has answered for each key, and not for the request as a whole. */
     private boolean itemized;
@@ -55,6 +63,7 @@ final class Attempt {
         int failures = 0;
         for (Job job : jobs) {
             job.entry.beginAttempt();
+            queuedAt = Math.min(queuedAt, job.queuedAt);
             failures = Math.max(failures, job.failures);
         }
         // A failover may meet two bad nodes in a row, and the late replies of the first raise the estimate.
@@ -64,11 +73,13 @@ final class Attempt {
         Cluster.Request request = new Cluster.Request(head.operation.method(), head.operation.path(head.args.key()),
                 this::encode, waitMillis, this::keepWaiting, null, this::use);
         try {
-            List<Object> outcomes = decode(cluster.send(node, request));
+            List<Object> outcomes = decode(cluster.send(node, request, () -> congested = true));
             itemized = true;
             measure(outcomes);
+            observe(outcomes);
             return outcomes;
         } catch (Failure failure) {
+            observe(List.of(failure));
             // One key can make a node of 0.4.0 refuse the whole request. Halving finds that key.
             boolean split = jobs.size() > 1 && (failure.status == 400 || failure.status == 403);
             if (isOverdue() || !split && failure != Failure.OLD_NODE) {
@@ -87,15 +98,18 @@ final class Attempt {
     }
 
     boolean isOverdue() {
-        return waits > 0;
+        return overdue;
     }
 
     /** Returns the highest failure count among the jobs that must pause before a retry, or 0. */
     int settle(List<Object> outcomes) {
-        int failures = 0;
+        List<Entry> served = new ArrayList<>(outcomes.size());
+        Map<Job, Failure> retries = new LinkedHashMap<>();
         for (int i = 0; i < outcomes.size(); i++) {
             Job job = jobs.get(i);
+            job.setDown = null;
             if (!(outcomes.get(i) instanceof Failure failure)) {
+                served.add(job.entry);
                 job.entry.finish(outcomes.get(i));
                 continue;
             }
@@ -106,14 +120,78 @@ final class Attempt {
                     continue;
                 }
             }
-            if (failures == 0) {
-                cluster.avoid(node, failure, connection);
-            }
-            job.slow |= itemized;
-            job.failures++;
-            failures = Math.max(failures, job.failures);
+            retries.put(job, failure);
         }
-        return failures;
+        // This may fail other entries of the request, which by now no longer count as in flight.
+        served.forEach(entry -> entry.pass.served(entry));
+        return retries.isEmpty() ? 0 : planRetries(retries);
+    }
+
+    /** Decides where and how soon failed jobs are sent again, and returns their highest failure count. */
+    private int planRetries(Map<Job, Failure> retries) {
+        SetState state = head.pass.state;
+        long now = Threads.now();
+        for (Failure cause : retries.values()) {
+            if (cause.setDown ? state.doubtsNode(now) : !cause.overloaded) {
+                cluster.avoid(node, cause, connection);
+                break;
+            }
+        }
+        boolean prompt = retries.values().stream().noneMatch(cause -> cause.status == 429) || state.budget.spend(now);
+        long earliestAnswer = now + REST_MAX + (head.pass.gate == null ? 0 : head.pass.gate.usual());
+        retries.forEach((job, cause) -> {
+            Entry entry = job.entry;
+            job.rests = cause.setDown || !prompt;
+            if (cause.setDown) {
+                job.setDown = cause.getMessage();
+                entry.pass.setDown(entry, cause.getMessage());
+            } else if (cause.overloaded) {
+                // A number that is issued after the deadline reaches nobody. One that may exist is worth asking for.
+                if (entry.pass.ticket.deadline < earliestAnswer && !entry.isUncertain()) {
+                    entry.giveUp("busy", cause.getMessage());
+                }
+            } else {
+                job.slow |= itemized;
+                job.failures++;
+                if (itemized && !congested) {
+                    entry.pass.leave(); // It waits for a failover, and others need not.
+                }
+            }
+            // Failures that are not the node's move a job to the retries, but do not lengthen its waits.
+            job.failures = Math.max(job.failures, 1);
+        });
+        return retries.keySet().stream().mapToInt(job -> job.failures).max().orElse(0);
+    }
+
+    /** Tells the window and the budget what a reply shows. */
+    private void observe(List<Object> outcomes) {
+        int served = 0;
+        boolean overloaded = false;
+        boolean heldUp = false;
+        for (Object outcome : outcomes) {
+            if (outcome instanceof Failure failure) {
+                overloaded |= failure.overloaded;
+                heldUp |= failure.retryable() && !failure.overloaded && !failure.setDown;
+            } else {
+                served++;
+            }
+        }
+        Gate gate = head.pass.gate;
+        long now = Threads.now();
+        if (congested || overloaded) {
+            head.pass.state.budget.freeze(now);
+        }
+        if (gate != null && overloaded) {
+            gate.refused(now, queuedAt);
+        }
+        if (served == 0) {
+            return;
+        }
+        head.pass.state.served(now);
+        // A reply that has waited for a key's failover says nothing about the load.
+        if (gate != null && (congested || !heldUp)) {
+            gate.answered(now, new Window.Answer(queuedAt, served, congested));
+        }
     }
 
     /**
@@ -126,6 +204,7 @@ final class Attempt {
             if (!(outcomes.get(i) instanceof Failure) && !job.entry.isDone()) {
                 cluster.returnTo(node);
                 job.entry.finish(outcomes.get(i));
+                job.entry.pass.served(job.entry);
                 Connection next = job.connection;
                 if (next != null) {
                     next.close();
@@ -142,7 +221,8 @@ final class Attempt {
 
     private boolean keepWaiting() {
         waits++;
-        if (waits == 1) {
+        if (!overdue && head.pass.state.budget.spend(Threads.now())) {
+            overdue = true;
             for (Job job : jobs) {
                 job.connection = null;
                 job.entry.attemptIsOverdue();

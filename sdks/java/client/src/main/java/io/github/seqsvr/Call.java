@@ -2,6 +2,7 @@ package io.github.seqsvr;
 
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
@@ -15,21 +16,32 @@ import java.util.function.IntFunction;
 
 /** One public call. Its timeout or cancellation ends its own entries, and never a shared request. */
 final class Call<T> {
+    private static final String OVERLOADED = "not sent: more calls are waiting than the cluster can answer in time";
+
     private final SeqsvrClient client;
     private final Operation operation;
     private final String space;
     private final List<String> keys;
     private final int timeoutMillis;
     private final long started = System.nanoTime();
-    private final List<Entry> entries = new ArrayList<>();
+    private final String requestId;
+    private final IntFunction<Entry.Arguments> prepare;
+    private final Pass pass;
+    /** Null while the call waits for room. It is set once, under the monitor, and is empty if the call never starts. */
+    private List<Entry> entries;
     private final Object[] outcomes;
     /** The keys without an outcome, plus one until the call has been submitted. */
     private final AtomicInteger unfinished;
     private Runnable onFinished;
 
-    /** {@code prepare} returns the arguments for the key at an index, or throws if they are invalid. */
     Call(SeqsvrClient client, Operation operation, String space, List<String> keys, int timeoutMillis,
             IntFunction<Entry.Arguments> prepare) {
+        this(client, operation, space, keys, timeoutMillis, null, prepare);
+    }
+
+    /** {@code prepare} returns the arguments for the key at an index, or throws if they are invalid. */
+    Call(SeqsvrClient client, Operation operation, String space, List<String> keys, int timeoutMillis,
+            String requestId, IntFunction<Entry.Arguments> prepare) {
         this.client = client;
         this.operation = operation;
         this.space = space;
@@ -37,13 +49,12 @@ final class Call<T> {
         this.timeoutMillis = timeoutMillis;
         outcomes = new Object[keys.size()];
         unfinished = new AtomicInteger(keys.size() + 1);
-        for (int i = 0; i < keys.size(); i++) {
-            int index = i;
-            try {
-                entries.add(new Entry(operation, space, prepare.apply(i), outcome -> settle(index, outcome)));
-            } catch (RefusedException e) {
-                settle(i, e);
-            }
+        this.requestId = requestId;
+        this.prepare = prepare;
+        Gate.Ticket ticket = new Gate.Ticket(keys.size(), timeoutMillis, Threads.now() + timeoutMillis, this::decide);
+        pass = new Pass(client.state, client.state.gateOf(operation), ticket);
+        if (pass.gate == null) {
+            makeEntries(); // It never waits, so a null argument can throw before the call is registered.
         }
     }
 
@@ -86,10 +97,46 @@ final class Call<T> {
     }
 
     /** When this returns, every key has an outcome. */
-    void abandon(String kind, String message) {
+    synchronized void abandon(String kind, String message) {
+        if (entries == null) { // The call has not started, so its keys share one error.
+            entries = List.of();
+            Arrays.fill(outcomes, new UnavailableException(kind, message, false, requestId));
+            countDown(outcomes.length);
+        }
         for (Entry entry : entries) {
             entry.abandon(kind, message);
         }
+    }
+
+    private void decide(boolean admitted) {
+        if (!admitted) {
+            abandon("busy", OVERLOADED);
+            return;
+        }
+        List<Entry> made = makeEntries();
+        if (!made.isEmpty()) {
+            client.backend.submit(made);
+        }
+    }
+
+    private synchronized List<Entry> makeEntries() {
+        if (entries != null) {
+            return entries;
+        }
+        List<Entry> made = new ArrayList<>(keys.size());
+        int invalid = 0;
+        for (int i = 0; i < keys.size(); i++) {
+            int index = i;
+            try {
+                made.add(new Entry(operation, space, prepare.apply(i), pass, outcome -> settle(index, outcome)));
+            } catch (RefusedException e) {
+                outcomes[i] = e;
+                invalid++;
+            }
+        }
+        entries = made;
+        countDown(invalid);
+        return entries;
     }
 
     private <R> CompletableFuture<R> future(Function<List<Result<T>>, R> pick) {
@@ -121,20 +168,33 @@ final class Call<T> {
     /** Returns false if the call has finished already. Otherwise {@code whenFinished} runs later. */
     private boolean start(Runnable whenFinished) {
         onFinished = whenFinished;
-        client.submit(this, entries);
-        return unfinished.decrementAndGet() > 0;
+        client.submit(this, pass);
+        if (unfinished.decrementAndGet() > 0) {
+            return true;
+        }
+        pass.leave();
+        return false;
     }
 
     private void settle(int index, Object outcome) {
         outcomes[index] = outcome;
-        if (unfinished.decrementAndGet() == 0) {
+        countDown(1);
+    }
+
+    private void countDown(int finished) {
+        if (finished > 0 && unfinished.addAndGet(-finished) == 0) {
+            pass.leave();
             client.deliveries.add();
             onFinished.run();
         }
     }
 
     private void expire() {
-        abandon("unavailable", "no node served the call within " + timeoutMillis + " ms");
+        if (pass.isQueued()) {
+            abandon("busy", OVERLOADED);
+        } else {
+            abandon("unavailable", "no node served the call within " + timeoutMillis + " ms");
+        }
     }
 
     @SuppressWarnings("unchecked") // Space and SeqsvrClient pair each operation with its type

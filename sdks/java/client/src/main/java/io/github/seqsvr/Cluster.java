@@ -157,8 +157,12 @@ final class Cluster {
         }
     }
 
-    /** Returns the body of a successful reply. */
     String send(Node node, Request request) throws Failure {
+        return send(node, request, () -> { });
+    }
+
+    /** Returns the body of a successful reply. {@code onCongested} runs if the node says that work is queueing. */
+    String send(Node node, Request request, Runnable onCongested) throws Failure {
         boolean wasOld = node.isOld();
         String head = head(node, request);
         Connection connection = null;
@@ -174,6 +178,9 @@ final class Cluster {
             sent = true;
             int status = connection.exchange(head, content);
             answered = true;
+            if (connection.header("seqsvr-congested").equals("1")) {
+                onCongested.run();
+            }
             String replyId = connection.header("seqsvr-cluster-id");
             if (status == 200 && request.path.startsWith("/v1/")) { // only the API names its cluster
                 accept(node, replyId);

@@ -8,6 +8,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Queue;
 import java.util.Set;
+import java.util.concurrent.ThreadLocalRandom;
 
 /**
  * Coalesces entries into requests, and retries them.
@@ -82,6 +83,10 @@ final class Dispatcher implements Backend {
                 release(line);
             } else {
                 line.jobs.add(new Job(entry));
+                String setDown = line.jobs.element().setDown;
+                if (setDown != null) { // The line is resting, and the call's other keys must not wait for it.
+                    entry.pass.setDown(entry, setDown);
+                }
             }
         }
     }
@@ -117,21 +122,10 @@ final class Dispatcher implements Backend {
         } else if (lane.requests == 0) {
             lanes.remove(lane.name);
         }
-        if (!runnable.isEmpty() && taking == 0 && workers < MAX_REQUESTS) {
-            addWorker();
+        if (!runnable.isEmpty() && taking == 0 && workers < MAX_REQUESTS && Threads.tryStart(this::work)) {
+            workers++;
+            taking++;
         }
-    }
-
-    private void addWorker() {
-        try {
-            Threads.POOL.execute(this::work);
-        } catch (OutOfMemoryError e) {
-            // The calls are queued, so they must not throw. A later worker serves them, or they reach their timeouts.
-            SeqsvrClient.LOG.log(System.Logger.Level.WARNING, "cannot start a thread", e);
-            return;
-        }
-        workers++;
-        taking++;
     }
 
     private void work() {
@@ -195,12 +189,18 @@ final class Dispatcher implements Backend {
 
     private synchronized void finish(Batch batch, int failures) {
         List<Line> pausing = new ArrayList<>();
+        List<Line> resting = new ArrayList<>();
         for (Line line : batch.lines) {
             if (failures > 0 && line.jobs.stream().anyMatch(job -> job.failures > 0 && job.entry.isSendable())) {
-                pausing.add(line);
+                (line.jobs.stream().anyMatch(job -> job.rests) ? resting : pausing).add(line);
             } else {
                 release(line);
             }
+        }
+        // The lines share a timer, so that the keys of a call are retried together.
+        if (!resting.isEmpty()) {
+            int rest = ThreadLocalRandom.current().nextInt(Attempt.REST_MIN, Attempt.REST_MAX);
+            Threads.after(rest, () -> releaseAll(resting));
         }
         if (!pausing.isEmpty()) {
             Threads.after(Cluster.backoff(failures), () -> releaseAll(pausing));
@@ -211,6 +211,10 @@ final class Dispatcher implements Backend {
     }
 
     private synchronized void releaseAll(List<Line> paused) {
-        paused.forEach(this::release);
+        long now = Threads.now();
+        for (Line line : paused) {
+            line.jobs.forEach(job -> job.queuedAt = now);
+            release(line);
+        }
     }
 }

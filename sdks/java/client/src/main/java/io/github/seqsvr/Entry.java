@@ -21,6 +21,7 @@ final class Entry {
     final Operation operation;
     final String space;
     final Arguments args;
+    final Pass pass;
     private final Consumer<Object> settle;
 
     // The monitor orders sending and failing, so an entry that failed as "not allocated" is never sent.
@@ -35,10 +36,11 @@ final class Entry {
     private int attempts;
     private String lastFailure;
 
-    Entry(Operation operation, String space, Arguments args, Consumer<Object> settle) {
+    Entry(Operation operation, String space, Arguments args, Pass pass, Consumer<Object> settle) {
         this.operation = operation;
         this.space = space;
         this.args = args;
+        this.pass = pass;
         this.settle = settle;
         requestId = operation == Operation.ALLOC && args.requestId == null ? RequestIds.next() : args.requestId;
     }
@@ -115,10 +117,17 @@ final class Entry {
     }
 
     synchronized void abandon(String kind, String message) {
+        giveUp(kind, lastFailure == null ? message : message + "; the last failure was: " + lastFailure);
+    }
+
+    synchronized void giveUp(String kind, String message) {
         if (!done) {
-            String reason = lastFailure == null ? "" : "; the last failure was: " + lastFailure;
-            finish(new UnavailableException(kind, message + reason, mayHaveAllocated(), requestId));
+            finish(new UnavailableException(kind, message, mayHaveAllocated(), requestId));
         }
+    }
+
+    synchronized boolean isUncertain() {
+        return uncertain;
     }
 
     private boolean mayHaveAllocated() {

@@ -17,18 +17,29 @@ final class Failure extends Exception {
     final int status;
     /** Whether the attempt may have taken effect. */
     final boolean uncertain;
+    /** Whether the node asks the client to send less. */
+    final boolean overloaded;
+    /** Whether the node reports that the key's Set is down. */
+    final boolean setDown;
 
     Failure(String kind, String message, int status, boolean uncertain) {
+        this(kind, message, status, uncertain, false, false);
+    }
+
+    private Failure(String kind, String message, int status, boolean uncertain, boolean overloaded, boolean setDown) {
         super(message, null, false, false);
         this.kind = kind;
         this.status = status;
         this.uncertain = uncertain;
+        this.overloaded = overloaded;
+        this.setDown = setDown;
     }
 
     static Failure of(Json problem) {
         String remedy = problem.has("remedy") && !problem.text("remedy").isEmpty() ? " (" + problem.text("remedy") + ")" : "";
         int status = (int) problem.number("status");
-        return new Failure(problem.text("kind"), problem.text("detail") + remedy, status, problem.flag("may_have_allocated"));
+        return new Failure(problem.text("kind"), problem.text("detail") + remedy, status,
+                problem.flag("may_have_allocated"), problem.flag("overloaded"), problem.has("set_down"));
     }
 
     /** Reads an error reply. A body that is not seqsvr's stays out of the message, as it may echo the token. */

@@ -19,6 +19,12 @@ final class Job {
     int failures;
     /** Whether a node has reported that it could not serve this very key in time. */
     boolean slow;
+    /** When the job began to wait for its next request. The window's delay counts from then. */
+    long queuedAt = Threads.now();
+    /** Whether the job's next retry must not be prompt. */
+    boolean rests;
+    /** The node's message if the latest attempt has found the key's Set down, or else null. */
+    volatile String setDown;
     /** The connection of the attempt that holds the job's line, or null. An overdue attempt may close it. */
     volatile Connection connection;
 

@@ -24,6 +24,7 @@ public class SeqsvrClient implements AutoCloseable {
     final Backend backend;
     final Deliveries deliveries;
     final Consumer<CallEvent> onCall;
+    final SetState state = new SetState();
     final Executor callbacks = new Threads.Callbacks();
     final Set<Call<?>> calls = ConcurrentHashMap.newKeySet();
     final Set<Watch> watches = ConcurrentHashMap.newKeySet();
@@ -94,12 +95,12 @@ public class SeqsvrClient implements AutoCloseable {
         backend.close();
     }
 
-    void submit(Call<?> call, List<Entry> entries) {
+    void submit(Call<?> call, Pass pass) {
         calls.add(call); // before the check, so that a concurrent close cannot miss the call
         if (closed) {
             call.abandon("closed", "the client is closed");
-        } else if (!entries.isEmpty()) {
-            backend.submit(entries);
+        } else {
+            pass.enter();
         }
     }
 
@@ -125,7 +126,7 @@ public class SeqsvrClient implements AutoCloseable {
         Path keyFile = envPath("SEQ_KEY");
         SSLContext sslContext;
         String clusterId = env("SEQ_CLUSTER_ID");
-        int timeoutMillis = 10_000;
+        int timeoutMillis = Pass.DEFAULT_TIMEOUT_MILLIS;
         int attemptTimeoutMillis = 700;
         Consumer<CallEvent> onCall;
 

@@ -12,6 +12,9 @@ import java.util.concurrent.TimeUnit;
 
 /** The threads of all clients. They are daemons, and end when they are idle. */
 final class Threads {
+    /** A time long before any reading of {@link #now}. Differences from it do not overflow. */
+    static final long NEVER = Long.MIN_VALUE / 2;
+
     static final Executor POOL =
             new ThreadPoolExecutor(0, Integer.MAX_VALUE, 10, TimeUnit.SECONDS, new SynchronousQueue<>(), named("seqsvr"));
 
@@ -24,6 +27,17 @@ final class Threads {
     }
 
     private Threads() {}
+
+    /** Starts a thread for queued calls, which must not throw. If it fails, a later one serves them, or they time out. */
+    static boolean tryStart(Runnable task) {
+        try {
+            POOL.execute(task);
+            return true;
+        } catch (OutOfMemoryError e) {
+            SeqsvrClient.LOG.log(System.Logger.Level.WARNING, "cannot start a thread", e);
+            return false;
+        }
+    }
 
     /** Runs a task later. It must not block, or run the application's code. */
     static Future<?> after(long millis, Runnable task) {

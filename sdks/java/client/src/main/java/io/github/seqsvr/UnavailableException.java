@@ -1,8 +1,8 @@
 package io.github.seqsvr;
 
 /**
- * The call ended before the cluster served it. The kind is unavailable after the timeout, cancelled
- * after an interrupt, or closed.
+ * The call ended before the cluster served it. The kind is unavailable after the timeout, busy under
+ * overload, cancelled after an interrupt, or closed.
  */
 public final class UnavailableException extends SeqsvrException {
     private static final long serialVersionUID = 1;

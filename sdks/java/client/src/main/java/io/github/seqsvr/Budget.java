@@ -1,0 +1,37 @@
+package io.github.seqsvr;
+
+/**
+ * Limits the requests that the client adds because the cluster is slow or busy: second attempts and
+ * prompt retries. Its reserve covers a failover. While a node reports congestion, there are none.
+ */
+final class Budget {
+    private static final int RESERVE = 20;
+    private static final int PER_SECOND = 2;
+    private static final double PER_REPLY = 0.1;
+    /** How long a node's report of congestion holds, in milliseconds. */
+    private static final int CONGESTED_FOR = 1000;
+
+    private double spent;
+    private long refilled = Threads.NEVER;
+    private long congested = Threads.NEVER;
+
+    synchronized void freeze(long now) {
+        congested = now;
+    }
+
+    /** Records an answered request. */
+    synchronized void earn() {
+        spent = Math.max(spent - PER_REPLY, 0);
+    }
+
+    /** Tells whether one more request may be sent, and if so counts it. */
+    synchronized boolean spend(long now) {
+        spent = Math.max(spent - (now - refilled) / 1000.0 * PER_SECOND, 0);
+        refilled = now;
+        if (spent + 1 > RESERVE || now - congested < CONGESTED_FOR) {
+            return false;
+        }
+        spent++;
+        return true;
+    }
+}

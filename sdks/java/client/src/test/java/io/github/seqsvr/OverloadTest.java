@@ -1,0 +1,214 @@
+package io.github.seqsvr;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.IOException;
+import java.time.Duration;
+import java.util.ArrayDeque;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.Queue;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.BiPredicate;
+import java.util.function.IntUnaryOperator;
+import java.util.stream.IntStream;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+
+@Timeout(value = 60, threadMode = Timeout.ThreadMode.SEPARATE_THREAD)
+class OverloadTest {
+    private static final Map<String, Object> DOWN =
+            Map.of("status", 503, "kind", "unavailable", "detail", "Set s2 is down", "set_down", "s2");
+    private static final Map<String, Object> OVERLOADED =
+            Map.of("status", 429, "kind", "busy", "detail", "overloaded", "overloaded", true);
+
+    private record Sent(Gate.Ticket ticket, int at, int due) {}
+
+    private record Counts(int served, int refused, int late) {}
+
+    private final Gate gate = new Gate();
+
+    /** Offers calls of 100 keys for 20 s to a cluster that serves 50 of them a second. A stall begins after 5 s. */
+    private Counts simulate(IntUnaryOperator arrivals, int timeout, int commit, int stall) {
+        Queue<Sent> sent = new ArrayDeque<>();
+        int answered = 0;
+        int refused = 0;
+        int late = 0;
+        int free = 0;
+        for (int now = 0; now < 40_000; now++) {
+            while (!sent.isEmpty() && sent.element().due <= now) {
+                Sent call = sent.remove();
+                gate.answered(now, new Window.Answer(call.at, 100, false));
+                gate.leave(call.ticket);
+                answered++;
+                late += now > call.ticket.deadline ? 1 : 0;
+            }
+            for (Gate.Ticket ticket : offer(now, now < 20_000 ? arrivals.applyAsInt(now) : 0, timeout)) {
+                if (ticket.room == 0) {
+                    refused++;
+                    continue;
+                }
+                free = Math.max(free, now) + 20;
+                if (free >= 5000) {
+                    free = Math.max(free, 5000 + stall);
+                }
+                sent.add(new Sent(ticket, now, free + commit));
+            }
+        }
+        return new Counts(answered - late, refused, late);
+    }
+
+    /** Returns the calls that are decided at this time. */
+    private List<Gate.Ticket> offer(int now, int calls, int timeout) {
+        List<Gate.Ticket> decided = new ArrayList<>();
+        for (int i = 0; i < calls; i++) {
+            Gate.Ticket ticket = new Gate.Ticket(100, timeout, now + timeout, null);
+            if (gate.tryTake(now, ticket)) {
+                decided.add(ticket);
+            } else {
+                gate.enqueue(now, ticket);
+            }
+        }
+        for (Gate.Ticket ticket = gate.next(now); ticket != null; ticket = gate.next(now)) {
+            decided.add(ticket);
+        }
+        return decided;
+    }
+
+    private static IntUnaryOperator every(int pause) {
+        return now -> now % pause == 0 ? 1 : 0;
+    }
+
+    @Test
+    void aSurgeIsServedAtTheCapacityAndTheRestIsRefused() {
+        Counts counts = simulate(every(5), 1000, 5, 0);
+        assertTrue(counts.served >= 950 && counts.late <= 10, counts.toString());
+        assertTrue(gate.window.limit() < 1024);
+    }
+
+    @Test
+    void aBurstThatFitsItsDeadlinesSucceeds() {
+        assertEquals(new Counts(400, 0, 0), simulate(now -> now == 0 ? 400 : 0, 10_000, 5, 0));
+    }
+
+    @Test
+    void aSlowDiskIsNoOverload() {
+        assertEquals(new Counts(500, 0, 0), simulate(every(40), 10_000, 500, 0));
+    }
+
+    @Test
+    void anElectionRefusesNoCallWithTheDefaultTimeout() {
+        assertEquals(new Counts(500, 0, 0), simulate(every(40), 10_000, 5, 1800));
+    }
+
+    @Test
+    void stuckCallsGiveUpTheirRoomAndTheOneBehindThemKeepsItsChance() {
+        assertEquals(11, offer(0, 12, 1050).size());
+        assertNull(gate.next(999));
+        assertEquals(100, gate.next(1000).room);
+    }
+
+    @Test
+    void theBudgetCoversAFailoverAndNothingDuringCongestion() {
+        Budget budget = new Budget();
+        IntUnaryOperator granted = now -> (int) IntStream.range(0, 50).filter(i -> budget.spend(now)).count();
+        assertEquals(20, granted.applyAsInt(0));
+        assertEquals(2, granted.applyAsInt(1000));
+        IntStream.range(0, 35).forEach(i -> budget.earn());
+        assertEquals(3, granted.applyAsInt(1000));
+        budget.freeze(60_000);
+        assertEquals(0, granted.applyAsInt(60_999));
+        assertEquals(20, granted.applyAsInt(61_000));
+    }
+
+    @Test
+    void aReportOfADownSetIsDoubtedRarelyAndOnlyWhileNothingIsServed() {
+        SetState state = new SetState();
+        state.served(0);
+        assertEquals(List.of(false, true, false, true), Stream.of(999, 1000, 5999, 6000).map(state::doubtsNode).toList());
+    }
+
+    /** {@code fails} takes a key and the request's number. */
+    private static MockNode failing(Map<String, Object> problem, BiPredicate<String, Integer> fails) throws IOException {
+        return new MockNode(request -> {
+            List<Object> results = new ArrayList<>();
+            for (String key : request.keys()) {
+                Map<String, Object> allocation = Map.of("key", key, "first", 1, "count", 1, "prev", 0);
+                results.add(fails.test(key, request.n()) ? Map.of("error", problem) : allocation);
+            }
+            return request.reply(200, Json.write(Map.of("results", results)));
+        });
+    }
+
+    private static Space withTwoUrls(MockNode node) {
+        return node.space(node.options().urls(node.url + "/a," + node.url + "/b"));
+    }
+
+    private static void assertTwoRequestsToOneUrl(MockNode node) {
+        assertEquals(2, node.requests.size());
+        assertEquals(node.requests.get(0).exchange().getRequestURI(), node.requests.get(1).exchange().getRequestURI());
+    }
+
+    @Test
+    void aDownSetFailsItsKeysBesideHealthyOnesAndTheClientKeepsItsNode() throws IOException {
+        try (MockNode node = failing(DOWN, (key, n) -> key.equals("lost"))) {
+            Space conv = withTwoUrls(node);
+            List<Result<Allocation>> results = conv.allocMany(List.of("lost", "a"));
+            assertEquals("Set s2 is down", results.get(0).error().getMessage());
+            assertFalse(results.get(0).error().mayHaveAllocated());
+            assertTrue(results.get(1).isOk());
+            conv.alloc("a");
+            assertTwoRequestsToOneUrl(node);
+        }
+    }
+
+    @Test
+    void aCallWaitsForADownSetIfItHasNoOtherKeysOrExtraPatience() throws IOException {
+        try (MockNode node = failing(DOWN, (key, n) -> key.equals("lost") && n % 2 == 1)) {
+            Space conv = node.space();
+            assertEquals(1, conv.alloc("lost").first());
+            assertTrue(conv.withTimeout(Duration.ofSeconds(11)).allocMany(List.of("lost", "a")).get(0).isOk());
+        }
+    }
+
+    @Test
+    void anOverloadedNodeKeepsTheClientAndGetsACallsKeysAgainTogether() throws IOException {
+        try (MockNode node = failing(OVERLOADED, (key, n) -> n == 1)) {
+            assertTrue(withTwoUrls(node).allocMany(List.of("a", "b")).stream().allMatch(Result::isOk));
+            assertTwoRequestsToOneUrl(node);
+        }
+    }
+
+    @Test
+    void callsThatWaitForRoomKeepTheirOrderOrEndUnsentWithOneError() throws IOException {
+        try (MockNode node = new MockNode(request -> false); SeqsvrClient client = node.options().build()) {
+            // These tickets fill the window. They are dated in the future, so they never count as stuck.
+            Gate allocations = client.state.gateOf(Operation.ALLOC);
+            List<Gate.Ticket> tickets = Stream.generate(() -> new Gate.Ticket(512, 0, 0, null)).limit(2).toList();
+            tickets.forEach(ticket -> allocations.tryTake(Long.MAX_VALUE, ticket));
+            AsyncSpace conv = client.space("conv").async();
+            List<Result<Allocation>> unsent =
+                    conv.withTimeout(Duration.ofMillis(1)).allocMany(List.of("a", "b"), 1, "m1").join();
+            assertSame(unsent.get(0).error(), unsent.get(1).error());
+            assertEquals(Optional.of("m1"), unsent.get(0).error().requestId());
+
+            List<CompletableFuture<Allocation>> calls = new ArrayList<>();
+            for (int i = 0; i < 2000; i++) {
+                calls.add(conv.alloc("a"));
+                if (i == 100) {
+                    tickets.forEach(ticket -> client.state.leave(allocations, ticket));
+                }
+            }
+            for (int i = 0; i < calls.size(); i++) {
+                assertEquals(i + 1, calls.get(i).join().first());
+            }
+        }
+    }
+}

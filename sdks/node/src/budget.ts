@@ -1,0 +1,33 @@
+const reserve = 20;
+const perSecond = 2;
+const perReply = 0.1;
+/** How long a node's report of congestion holds, in milliseconds. */
+const congestedFor = 1000;
+
+/**
+ * Limits the requests that the client adds because the cluster is slow or busy: second attempts and
+ * prompt retries. Its reserve covers a failover. While a node reports congestion, there are none.
+ */
+export class Budget {
+  #spent = 0;
+  #refilled = -Infinity;
+  #congested = -Infinity;
+
+  freeze(now: number): void {
+    this.#congested = now;
+  }
+
+  /** Records an answered request. */
+  earn(): void {
+    this.#spent = Math.max(this.#spent - perReply, 0);
+  }
+
+  /** Reports whether one more request may be sent, and if so counts it. */
+  spend(now: number): boolean {
+    this.#spent = Math.max(this.#spent - ((now - this.#refilled) / 1000) * perSecond, 0);
+    this.#refilled = now;
+    if (this.#spent + 1 > reserve || now - this.#congested < congestedFor) return false;
+    this.#spent++;
+    return true;
+  }
+}

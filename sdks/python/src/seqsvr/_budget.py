@@ -1,0 +1,36 @@
+"""Limits the requests that the client adds because the cluster is slow or busy."""
+
+import math
+
+RESERVE = 20
+PER_SECOND = 2
+PER_REPLY = 0.1
+CONGESTED_FOR = 1.0  # how long a node's report of congestion holds
+
+
+class Budget:
+    """Pays for second attempts and prompt retries.
+
+    Its reserve covers a failover. While a node reports congestion, there are none.
+    """
+
+    def __init__(self) -> None:
+        self._spent = 0.0
+        self._refilled = -math.inf
+        self._congested = -math.inf
+
+    def freeze(self, now: float) -> None:
+        self._congested = now
+
+    def earn(self) -> None:
+        """Records an answered request."""
+        self._spent = max(self._spent - PER_REPLY, 0)
+
+    def spend(self, now: float) -> bool:
+        """Reports whether one more request may be sent, and if so counts it."""
+        self._spent = max(self._spent - (now - self._refilled) * PER_SECOND, 0)
+        self._refilled = now
+        if self._spent + 1 > RESERVE or now - self._congested < CONGESTED_FOR:
+            return False
+        self._spent += 1
+        return True

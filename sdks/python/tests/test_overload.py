@@ -1,0 +1,170 @@
+"""The window and the budget on a simulated clock, and calls to nodes that are overloaded or have lost a Set."""
+
+import asyncio
+import contextlib
+import json
+from collections import Counter, deque
+from collections.abc import Callable, Iterator
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from threading import Thread
+
+import seqsvr
+from seqsvr._backend import Json
+from seqsvr._budget import Budget
+from seqsvr._gate import Gate, Ticket
+from seqsvr._setstate import SetState
+from seqsvr._window import Answer
+
+DOWN = {"status": 503, "kind": "unavailable", "detail": "Set s2 is down", "remedy": "wait", "set_down": "s2"}
+OVERLOADED = {"status": 429, "kind": "busy", "detail": "overloaded", "remedy": "wait", "overloaded": True}
+
+
+def simulate(gate: Gate, arrivals: Callable[[int], int], timeout: float, commit: int = 5, stall: range = range(0)) -> Counter[str]:
+    """Offers calls of 100 keys for 20 s to a cluster that serves 50 of them a second. Integers are milliseconds."""
+    result: Counter[str] = Counter()
+    sent: deque[tuple[int, float, Ticket]] = deque()
+    free = 0
+    for tick in range(0, 40_000, 5):
+        now = tick / 1000
+        while sent and sent[0][0] <= tick:
+            _, at, ticket = sent.popleft()
+            gate.answered(now, Answer(at, 100, False))
+            gate.leave(ticket)
+            result["served" if now <= ticket.deadline else "late"] += 1
+        decided = []
+        for _ in range(arrivals(tick) if tick < 20_000 else 0):
+            ticket = Ticket(100, timeout, now + timeout, lambda _: None)
+            if gate.try_take(now, ticket):
+                decided.append(ticket)
+            else:
+                gate.enqueue(now, ticket)
+        while waiter := gate.next(now):
+            decided.append(waiter)
+        for ticket in decided:
+            if ticket.room == 0:
+                result["refused"] += 1
+                continue
+            free = max(free, tick) + 20
+            if free in stall:
+                free = stall.stop
+            sent.append((free + commit, now, ticket))
+    return result
+
+
+def test_a_surge_is_served_at_the_capacity_and_the_rest_is_refused() -> None:
+    gate = Gate()
+    result = simulate(gate, lambda _: 1, 1.0)
+    assert result["served"] >= 950
+    assert result["late"] <= 10
+    assert gate.window.limit < 1024
+
+
+def test_a_burst_that_fits_its_deadlines_succeeds() -> None:
+    assert simulate(Gate(), lambda tick: 400 if tick == 0 else 0, 10.0) == {"served": 400}
+
+
+def test_a_slow_disk_is_no_overload() -> None:
+    assert simulate(Gate(), lambda tick: tick % 40 == 0, 10.0, commit=500) == {"served": 500}
+
+
+def test_an_election_refuses_no_call_with_the_default_timeout() -> None:
+    assert simulate(Gate(), lambda tick: tick % 40 == 0, 10.0, stall=range(5000, 6800)) == {"served": 500}
+
+
+def test_stuck_calls_give_up_their_room_and_the_one_behind_them_keeps_its_chance() -> None:
+    gate, tickets = Gate(), [Ticket(5000, 1.05, 1.05, lambda _: None) for _ in range(3)]
+    assert [gate.try_take(0, ticket) for ticket in tickets] == [True, True, False]
+    gate.enqueue(0, tickets[2])
+    assert [gate.next(0.999), gate.next(1)] == [None, tickets[2]]
+    assert tickets[2].room == 512
+
+
+def test_the_budget_covers_a_failover_and_nothing_during_congestion() -> None:
+    budget = Budget()
+
+    def granted(now: float) -> int:
+        return sum(budget.spend(now) for _ in range(50))
+
+    assert [granted(0), granted(1)] == [20, 2]
+    for _ in range(35):
+        budget.earn()
+    assert granted(1) == 3
+    budget.freeze(60)
+    assert [granted(60.999), granted(61)] == [0, 20]
+
+
+def test_a_report_of_a_down_set_is_doubted_rarely_and_only_while_nothing_is_served() -> None:
+    with contextlib.closing(asyncio.new_event_loop()) as loop:
+        state = SetState(loop)
+        state.served(0)
+        assert [state.doubts_node(now) for now in (0.999, 1, 5.999, 6)] == [False, True, False, True]
+
+
+@contextlib.contextmanager
+def two_nodes(problem_of: Callable[[str, int], Json | None]) -> Iterator[tuple[list[str], list[str]]]:
+    """Yields two URLs of one server, and the paths requested. `problem_of` takes a key and the request's number."""
+    paths: list[str] = []
+    counters: Counter[str] = Counter()
+
+    def result(key: str) -> Json:
+        if problem := problem_of(key, len(paths)):
+            return {"error": problem}
+        counters[key] += 1
+        return {"key": key, "first": counters[key], "count": 1, "prev": counters[key] - 1, "replayed": False}
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            paths.append(self.path)
+            keys = json.loads(self.rfile.read(int(self.headers["Content-Length"])))["keys"]
+            self.send_response_only(200)
+            self.end_headers()
+            self.wfile.write(json.dumps({"results": [result(key) for key in keys]}).encode())
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        Thread(target=server.serve_forever, args=(0.01,)).start()
+        try:
+            yield [f"http://127.0.0.1:{server.server_port}/{name}" for name in "ab"], paths
+        finally:
+            server.shutdown()
+
+
+def test_a_down_set_fails_its_keys_beside_healthy_ones_and_the_client_keeps_its_node() -> None:
+    nodes = two_nodes(lambda key, _: DOWN if key == "lost" else None)
+    with nodes as (urls, paths), seqsvr.Client(urls=urls, attempt_timeout=60) as client:
+        lost, healthy = client.space("conv").alloc_many(["lost", "a"])
+        client.space("conv").alloc("a")
+    assert str(lost) == "unavailable: Set s2 is down; wait"
+    assert isinstance(healthy, seqsvr.Allocation)
+    assert paths == [paths[0]] * 2
+
+
+def test_a_call_waits_for_a_down_set_if_it_has_no_other_keys_or_extra_patience() -> None:
+    nodes = two_nodes(lambda key, n: DOWN if key == "lost" and n % 2 == 1 else None)
+    with nodes as (urls, _), seqsvr.Client(urls=urls, attempt_timeout=60) as client:
+        assert client.space("conv").alloc("lost").first == 1
+        assert isinstance(client.space("conv").alloc_many(["lost", "a"], timeout=11)[0], seqsvr.Allocation)
+
+
+def test_an_overloaded_node_keeps_the_client_and_gets_a_calls_keys_again_together() -> None:
+    nodes = two_nodes(lambda _, n: OVERLOADED if n == 1 else None)
+    with nodes as (urls, paths), seqsvr.Client(urls=urls, attempt_timeout=60) as client:
+        assert all(isinstance(result, seqsvr.Allocation) for result in client.space("conv").alloc_many(["a", "b"]))
+    assert paths == [paths[0]] * 2
+
+
+def test_calls_that_wait_for_room_keep_their_order_or_end_unsent_with_one_error() -> None:
+    async def main(urls: list[str]) -> None:
+        async with seqsvr.AsyncClient(urls=urls, attempt_timeout=60) as client:
+            conv = client.space("conv")
+            _, _, (a, b), last = await asyncio.gather(
+                conv.alloc_many(["a"] * 512),
+                conv.alloc_many(["a"] * 512),
+                conv.alloc_many(["a", "b"], request_id="m1", timeout=1e-9),
+                conv.alloc("a"),
+            )
+        assert a is b
+        assert isinstance(a, seqsvr.UnavailableError)
+        assert (a.may_have_allocated, a.request_id, last.first) == (False, "m1", 1025)
+
+    with two_nodes(lambda *_: None) as (urls, _):
+        asyncio.run(main(urls))
