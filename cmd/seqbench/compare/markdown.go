@@ -35,6 +35,9 @@ func (r *results) markdown() string {
 	if slices.ContainsFunc(r.Systems, func(s *systemResults) bool { return s.Push != nil }) {
 		fmt.Fprintf(&b, "\n## Push\n\nAll users are watched, and %s of them change each second.\n\n%s\n", commas(pushRate), r.PushTable())
 	}
+	if len(r.withSurge()) > 0 {
+		fmt.Fprintf(&b, "\n## Surge\n\nNumbers per second, at multiples of the capacity.\n\n%s\n", r.SurgeTable())
+	}
 	if r.SteadyNames > 0 {
 		r.steadyTables(&b)
 	}

@@ -61,11 +61,17 @@ var parts = []part{
 		"--workloads push --users 1000000 --rounds 1 --duration 10s",
 		"--users 20000 --duration 500ms",
 	},
+	{
+		surgePart, []string{"seqsvr-exact", "redis-wait"},
+		"--workloads surge --callers 100 --rounds 1 --duration 4s",
+		"--callers 20 --duration 500ms",
+	},
 }
 
 const (
-	// pushPart shares no figure with the other parts, so it may come from another machine or build.
-	pushPart = "push"
+	// pushPart and surgePart share no figure with other parts, so each may come from another machine or build.
+	pushPart  = "push"
+	surgePart = "surge"
 	// sdksPart is measured by scripts/bench-sdks.
 	sdksPart   = "sdks"
 	sdksRounds = 1
@@ -102,7 +108,7 @@ READMEs' tables. Run it as root in the repository, on an idle machine.
 Each system's result is saved at once, and another run measures only what is
 missing or outdated.
 Nothing is published until all parts are complete, and from one machine and one build.
-Only the part push may be from another.`,
+Only the parts push and surge may each be from another.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := o.check(); err != nil {

@@ -13,8 +13,8 @@ import (
 
 // figures holds the results of all parts. The templates read its exported fields and methods.
 type figures struct {
-	Inboxes, Conversations, Kills, Short, Cloud, Push *results
-	SDKs                                              sdkResults
+	Inboxes, Conversations, Kills, Short, Cloud, Push, Surge *results
+	SDKs                                                     sdkResults
 }
 
 // origin is what must be the same for all published figures.
@@ -129,22 +129,26 @@ func (o *publishOptions) loadFigures() (*figures, error) {
 
 // originOf returns the origin that all results of a part must have.
 func (o *publishOptions) originOf(p part, common origin) (origin, error) {
-	if p.name != pushPart {
+	if p.name != pushPart && p.name != surgePart {
 		return common, nil
 	}
 	var r results
-	if err := readJSON(o.resultPath(p, "seqsvr"), &r); err != nil {
+	own := p.systems[0] // Each part lists seqsvr first.
+	if err := readJSON(o.resultPath(p, own), &r); err != nil {
 		return origin{}, err
 	}
 	version := ""
-	if versions := r.system("seqsvr").Versions; len(versions) > 0 { // Otherwise loadResult refuses it.
+	if versions := r.system(own).Versions; len(versions) > 0 { // Otherwise loadResult refuses it.
 		version = versions[0]
 	}
 	return origin{r.CPU, r.Cores, version}, nil
 }
 
 func (f *figures) byPart() map[string]**results {
-	return map[string]**results{"inboxes": &f.Inboxes, "conversations": &f.Conversations, "kills": &f.Kills, "short": &f.Short, "cloud": &f.Cloud, pushPart: &f.Push}
+	return map[string]**results{
+		"inboxes": &f.Inboxes, "conversations": &f.Conversations, "kills": &f.Kills, "short": &f.Short,
+		"cloud": &f.Cloud, pushPart: &f.Push, surgePart: &f.Surge,
+	}
 }
 
 // saveReports writes each part as one comparison of all its systems.

@@ -15,6 +15,7 @@ const (
 	pagePath  = "docs/reference/performance.md"
 	chartPath = "docs/reference/comparison.svg"
 	lossPath  = "docs/reference/loss.svg"
+	surgePath = "docs/reference/surge.svg"
 )
 
 // The templates state methods, and no result: every result on the pages comes from the figures.
@@ -28,7 +29,9 @@ type renderedFile struct{ path, text string }
 
 // render returns the page, the chart, and the repository's READMEs with new performance sections.
 func (f *figures) render(repository fs.FS) ([]renderedFile, error) {
-	files := []renderedFile{{chartPath, f.Short.plot()}, {lossPath, f.Inboxes.lossPlot()}}
+	files := []renderedFile{
+		{chartPath, f.Short.plot()}, {lossPath, f.Inboxes.lossPlot()}, {surgePath, f.Surge.surgePlot()},
+	}
 	for _, page := range []struct{ path, template, section string }{
 		{pagePath, "performance.tmpl", ""},
 		{"README.md", "readme.tmpl", "Performance"},
@@ -167,10 +170,10 @@ func (f *figures) SDKTable() string {
 	})
 }
 
-// PushVersions lists the programs that the part push measured.
-func (f *figures) PushVersions() string { return strings.Join(versionsOf(f.Push.Systems), "\n") }
+// Versions lists the programs that one part measured.
+func (r *results) Versions() string { return strings.Join(versionsOf(r.Systems), "\n") }
 
-// Versions lists the programs that the other parts measured.
+// Versions lists the programs of all parts but push and surge.
 func (f *figures) Versions() string {
 	all := slices.Concat(f.Inboxes.Systems, f.Conversations.Systems, f.Kills.Systems, f.Cloud.Systems, f.Short.Systems)
 	return strings.Join(versionsOf(all), "\n")

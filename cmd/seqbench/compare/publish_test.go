@@ -57,6 +57,7 @@ func measuredRepository(t *testing.T, spoil func(part string, r *results)) (root
 			s.Loss = []second{{20_000, 2}, {}, {70_000, 900}}
 			rate := max(rates[s.Name], 1000)
 			s.Push = &pushResult{P50: 32000 / rate, P99: 50, StartSeconds: 5, IdlePercent: 2, BytesPerKey: 300}
+			s.Surge = &surgeResult{rate, []surgeLoad{{rate / 2, rate / 4}}}
 			for _, w := range r.Workloads {
 				s.add(w.Name, sample{PerSecond: rate, P50: 9000 / rate, P99: 2, P999: 3, MissedSchedule: s.Name == "postgres"})
 			}
@@ -121,6 +122,7 @@ func TestPublishedFiguresHaveAllPeersWithTheBestFirst(t *testing.T) {
 		pagePath: {
 			"WAIT | 8,000 | 8,000–8,000 | 1.1 | 2.0 |", "| PostgreSQL, 1 standby | fell behind |", "WAIT, without IDs | 16,000 |",
 			"| 2 | 3 | 0 | 0 | 3.00 s", "| Go | 15,200 |\n\n", "| seqsvr, exact space | 6.4 | 50.0 | 5.0 | 2.0 | 300 |",
+			"| seqsvr, exact space | 5,000 | 1,250 |",
 		},
 	} {
 		text := contents(t, root, path)
@@ -185,6 +187,22 @@ func TestPushMayBeFromAnotherMachineButOnlyAsAWhole(t *testing.T) {
 		})
 		if code, stderr := publishFrom(t, root); code != want {
 			t.Errorf("%q was measured elsewhere: exit %d: %s", moved, code, stderr)
+		}
+	}
+}
+
+func TestThePageNamesTheMachineOfEachPart(t *testing.T) {
+	root := measuredRepository(t, func(part string, r *results) {
+		if part == pushPart || part == surgePart {
+			r.CPU = "the processor for " + part
+		}
+	})
+	if code, stderr := publishFrom(t, root); code != 0 {
+		t.Fatalf("exit %d: %s", code, stderr)
+	}
+	for _, want := range []string{cpuModel(), "the processor for push", "the processor for surge"} {
+		if !strings.Contains(contents(t, root, pagePath), want) {
+			t.Errorf("the page lacks %q", want)
 		}
 	}
 }

@@ -46,6 +46,7 @@ type systemResults struct {
 	Steady  *steadyResult       `json:"steady,omitempty"`
 	Loss    []second            `json:"loss,omitempty"`
 	Push    *pushResult         `json:"push,omitempty"`
+	Surge   *surgeResult        `json:"surge,omitempty"`
 }
 
 func newResults(o *options) *results {
@@ -139,6 +140,9 @@ func (r *results) save(dir string) error {
 	err := writeJSON(filepath.Join(dir, "comparison.json"), r)
 	if len(r.withLoss()) > 0 {
 		err = errors.Join(err, write("loss.svg", r.lossPlot()))
+	}
+	if len(r.withSurge()) > 0 {
+		err = errors.Join(err, write("surge.svg", r.surgePlot()))
 	}
 	return errors.Join(err, write("comparison.md", r.markdown()), write("comparison.svg", r.plot()))
 }

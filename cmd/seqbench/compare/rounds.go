@@ -52,7 +52,8 @@ func compare(ctx context.Context, o *options, stdout, progress io.Writer) error 
 			problem(what, err)
 		}
 	}
-	if len(r.Workloads) > 0 || o.runs(killWorkload) || o.runs(lossWorkload) || o.runs(pushWorkload) {
+	ownTests := []string{killWorkload, lossWorkload, pushWorkload, surgeWorkload}
+	if len(r.Workloads) > 0 || slices.ContainsFunc(ownTests, o.runs) {
 		order := slices.Clone(installed)
 		for _, rounds := range o.roundsPerStart() {
 			for _, s := range order {
@@ -181,6 +182,12 @@ func (s *systemResults) runRounds(ctx context.Context, o *options, selected []wo
 			return fmt.Errorf("push: %w", err)
 		}
 		log(fmt.Sprintf("push: median %s ms, p99 %s ms", figure(s.Push.P50), figure(s.Push.P99)))
+	}
+	if o.runs(surgeWorkload) && rounds.last == o.rounds {
+		if s.Surge, err = surgeTest(ctx, box, running, driver); err != nil {
+			return fmt.Errorf("surge: %w", err)
+		}
+		log(fmt.Sprintf("surge: capacity %s/s, offered and served %.0f", figure(s.Surge.Capacity), s.Surge.Loads))
 	}
 	if o.runs(lossWorkload) && s.Fault == faultFailover && rounds.last == o.rounds {
 		if s.Loss, err = lossTest(ctx, box, running, driver); err != nil {

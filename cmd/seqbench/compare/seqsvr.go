@@ -133,9 +133,15 @@ func balanced(set answers.Set) bool {
 
 // connect ignores the timeout, because the SDK detects a lost node and retries within a call.
 func (s *seqsvrCluster) connect(ctx context.Context, _ time.Duration) (bench.Driver, error) {
-	if s.sdk != nil {
-		return s.increment, nil
+	var err error
+	if s.sdk == nil {
+		s.sdk, err = s.dial(ctx)
 	}
+	return s.increment, err
+}
+
+// dial returns a new client, which the sandbox closes.
+func (s *seqsvrCluster) dial(ctx context.Context) (*client.Client, error) {
 	config, err := s.tls.Config()
 	if err != nil {
 		return nil, err
@@ -144,11 +150,12 @@ func (s *seqsvrCluster) connect(ctx context.Context, _ time.Duration) (bench.Dri
 	if config != nil {
 		opts = append(opts, client.WithTLS(config))
 	}
-	if s.sdk, err = client.Dial(ctx, eachNode(s.box.addr), opts...); err != nil {
+	c, err := client.Dial(ctx, eachNode(s.box.addr), opts...)
+	if err != nil {
 		return nil, err
 	}
-	s.box.onClose(func() { s.sdk.Close() })
-	return s.increment, nil
+	s.box.onClose(func() { c.Close() })
+	return c, nil
 }
 
 // keyOf returns a uid for a decimal number, and otherwise a name of the benchmark's space.

@@ -39,7 +39,7 @@ func workloadNames() (names []string) {
 	for _, w := range workloads {
 		names = append(names, w.Name)
 	}
-	return append(names, killWorkload, lossWorkload, steadyWorkload, pushWorkload)
+	return append(names, killWorkload, lossWorkload, steadyWorkload, pushWorkload, surgeWorkload)
 }
 
 // sample is one round of one workload on one system.
