@@ -117,12 +117,13 @@ func TestPublishedFiguresHaveAllPeersWithTheBestFirst(t *testing.T) {
 	}
 	headlines := []string{"| 1.8 ms | 1.1 ms", "| 5,000 | 16,000", "<br>8,000", "| 6,000 | 8,000", "| 6.4 ms | ", "| 0.50 s<br>", "3.00 s | 1.50 s"}
 	for path, own := range map[string][]string{
-		"README.md":            append(headlines, "# Top\n\n## Performance\n\n| Measurement", "<br>fell behind: PostgreSQL", "new keys.\n\n## Limits\n"),
-		"docs/README.zh-CN.md": append(headlines, ")。\n\n## 限制\n", "16,000：Redis，2 个副本，WAIT，不带请求 ID"),
+		"README.md":                append(headlines, "# Top\n\n## Performance\n\n| Measurement", "<br>fell behind: PostgreSQL", "new keys.\n\n## Limits\n"),
+		"docs/README.zh-CN.md":     append(headlines, ")。\n\n## 限制\n", "16,000：Redis，2 个副本，WAIT，不带请求 ID"),
+		"dist/surge/comparison.md": {"| seqsvr, exact space | 5,000 | 1,250 |"},
+		surgePath:                  {"WAIT: 100% is 8,000 a second"},
 		pagePath: {
 			"WAIT | 8,000 | 8,000–8,000 | 1.1 | 2.0 |", "| PostgreSQL, 1 standby | fell behind |", "WAIT, without IDs | 16,000 |",
 			"| 2 | 3 | 0 | 0 | 3.00 s", "| Go | 15,200 |\n\n", "| seqsvr, exact space | 6.4 | 50.0 | 5.0 | 2.0 | 300 |",
-			"| seqsvr, exact space | 5,000 | 1,250 |",
 		},
 	} {
 		text := contents(t, root, path)

@@ -22,9 +22,10 @@ const (
 	surgeDeadline  = time.Second
 	// surgeLead is the unmeasured start of each load. After one deadline, any queue has its lasting length.
 	surgeLead = surgeDeadline
-	// surgeClients is the number of seqsvr's clients, and surgePool that of Redis's connections.
+	// surgeClients is the number of seqsvr's clients, and surgePool that of Redis's connections. Redis must
+	// answer a full pool well within the deadline, or it would serve nothing.
 	surgeClients = 20
-	surgePool    = 300
+	surgePool    = 100
 )
 
 var surgeMultiples = []float64{0.5, 1, 1.5, 3, 10}
