@@ -231,7 +231,7 @@ func (d *delivery) allocate(ctx context.Context) (leave func(), err error) {
 	}
 	if d.allocWait > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, d.allocWait)
+		ctx, cancel = endAfter(ctx, d.allocWait)
 		defer cancel()
 	}
 	began := time.Now()
@@ -255,6 +255,20 @@ func (d *delivery) allocate(ctx context.Context) (leave func(), err error) {
 	}
 	d.pending = slices.DeleteFunc(d.pending, func(t *target) bool { return t.seq == 0 })
 	return leave, nil
+}
+
+// endAfter limits a context, but gives it no deadline unless it has one. A deadline would replace the
+// client's budget, which decides whether it waits for a Set that is down.
+func endAfter(ctx context.Context, wait time.Duration) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok {
+		return context.WithTimeout(ctx, wait)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	timer := time.AfterFunc(wait, cancel)
+	return ctx, func() {
+		timer.Stop()
+		cancel()
+	}
 }
 
 // batchAllocator is the optional method of an Allocator that gives a fan-out all its numbers in one call.

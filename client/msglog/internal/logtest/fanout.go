@@ -224,3 +224,28 @@ func (d Database) fanOutBesideADeadSet(t *testing.T) {
 		}
 	}
 }
+
+// returningSet acts like a client with a long budget whose first key is in a Set that is down. The Set is
+// back for the next call with that key alone.
+type returningSet struct{ *client.Client }
+
+func (a returningSet) AllocMany(ctx context.Context, requests []client.Request) ([]client.Result, error) {
+	results, err := a.Client.AllocMany(context.WithoutCancel(ctx), requests)
+	if err != nil {
+		return results, err
+	}
+	results[0] = client.Result{Err: client.ErrUnavailable}
+	if _, replacesBudget := ctx.Deadline(); !replacesBudget {
+		<-ctx.Done()
+		results[0].Err = ctx.Err()
+	}
+	return results, results[0].Err
+}
+
+func (d Database) fanOutWithinBudget(t *testing.T) {
+	numbers := returningSet{clienttest.Start(t, 1).Client(t, client.WithBudget(Timeout))}
+	got, err := d.newLog(t, d.Open(t), numbers, 0).AppendMany(t.Context(), []string{"down", "up"}, "m", nil)
+	if err != nil || !slices.Equal(got, []msglog.Receipt{{Seq: 1}, {Seq: 1}}) {
+		t.Fatalf("got %v, %v", got, err)
+	}
+}

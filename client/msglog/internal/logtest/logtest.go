@@ -52,6 +52,7 @@ func Run(t *testing.T, d Database) {
 	t.Run("fan-out takes few statements", d.fanOutStatements)
 	t.Run("fan-out handles each inbox's state", d.fanOutStates)
 	t.Run("fan-out reaches the inboxes of healthy Sets", d.fanOutBesideADeadSet)
+	t.Run("fan-out without a deadline uses the client's budget", d.fanOutWithinBudget)
 	t.Run("lists of any length share few statement texts", d.statementTexts)
 	t.Run("void attempts take a part of the pool", d.blockedInboxes)
 	t.Run("the connection keeps its lock wait", d.lockWaitIsRestored)
