@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"slices"
@@ -53,6 +54,12 @@ func TestBalanceAndMoveGoByStoredKeysAndSpaces(t *testing.T) {
 	expectOutput(t, server, "rebalance", 0, "set s1: nothing", "set s3: nothing")
 	expectOutput(t, server, "lease", 0, "covers 1 of 3 Sets")
 	expectOutput(t, strings.Join(c.Addrs(), ","), "lease", 0, "set s1: leases", "set s2: leases", "set s3: leases")
+	for args, start := range map[string]string{"lease 7s": `{"ttl_ms":7000,"longest_ms":`, "rebalance": `{"`} {
+		code, out, errs := ctl(strings.Join(c.Addrs(), ","), strings.Fields(args+" -o json")...)
+		if code != 0 || !json.Valid([]byte(out)) || !strings.HasPrefix(out, start) {
+			t.Errorf("%s: exit %d, want one JSON document that starts with %s in\n%s%s", args, code, start, out, errs)
+		}
+	}
 }
 
 func TestChangeOfStoresDoesNotPassOnToAnotherSet(t *testing.T) {

@@ -12,14 +12,15 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/router"
 )
 
 type leaseJSON struct {
 	TTLMS uint32 `json:"ttl_ms"`
 	// LongestMS is the duration of the longest lease that may still be outstanding.
 	LongestMS uint32 `json:"longest_ms"`
-	// Set is omitted unless --server names nodes of several Sets.
-	Set string `json:"set,omitempty"`
+	// Sets is omitted unless --server names nodes of several Sets. The fields above are then the maxima.
+	Sets map[string]leaseJSON `json:"sets,omitempty"`
 }
 
 func LeaseCommand(a *app.App) *cobra.Command {
@@ -57,24 +58,35 @@ func askLease(ctx context.Context, a *app.App, q *seqpb.SetLeaseRequest) error {
 	if covered := max(1, len(named)); covered < len(all) {
 		fmt.Fprintf(a.Err, "note: this covers %d of %d Sets; name nodes of the others in --server\n", covered, len(all))
 	}
-	show := func(set string, rep *seqpb.SetLeaseReply) { printLease(a, set, rep) }
 	if len(named) > 1 {
-		return askEach(ctx, a, named, (*rpc.AdminConn).SetLease, q, show)
+		return askEachLease(ctx, a, named, q)
 	}
 	rep, err := app.Ask(ctx, a, app.AdminCall{}, (*rpc.AdminConn).SetLease, q)
-	if err == nil {
-		show("", rep)
+	if err == nil && !a.AsJSON(leaseJSON{TTLMS: rep.TtlMs, LongestMS: rep.LongestMs}) {
+		printLease(a, rep)
 	}
 	return err
 }
 
-func printLease(a *app.App, set string, rep *seqpb.SetLeaseReply) {
-	if a.AsJSON(leaseJSON{rep.TtlMs, rep.LongestMs, set}) {
-		return
+// askEachLease prints a result for each Set, or one JSON document for all.
+func askEachLease(ctx context.Context, a *app.App, named []*router.SetRoutes, q *seqpb.SetLeaseRequest) error {
+	all := leaseJSON{Sets: map[string]leaseJSON{}}
+	err := askEach(ctx, a, named, (*rpc.AdminConn).SetLease, q, func(set string, rep *seqpb.SetLeaseReply) {
+		all.TTLMS = max(all.TTLMS, rep.TtlMs)
+		all.LongestMS = max(all.LongestMS, rep.LongestMs)
+		all.Sets[set] = leaseJSON{TTLMS: rep.TtlMs, LongestMS: rep.LongestMs}
+		if !a.JSON() {
+			fmt.Fprintf(&a.Out, "set %s: ", set)
+			printLease(a, rep)
+		}
+	})
+	if len(all.Sets) > 0 {
+		a.AsJSON(all)
 	}
-	if set != "" {
-		fmt.Fprintf(&a.Out, "set %s: ", set)
-	}
+	return err
+}
+
+func printLease(a *app.App, rep *seqpb.SetLeaseReply) {
 	fmt.Fprintf(&a.Out, "leases last %v\n", time.Duration(rep.TtlMs)*time.Millisecond)
 	if rep.LongestMs != rep.TtlMs {
 		longest := time.Duration(rep.LongestMs) * time.Millisecond
