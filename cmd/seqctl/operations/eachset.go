@@ -1,10 +1,12 @@
 package operations
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
@@ -46,6 +48,25 @@ func severalSets(ctx context.Context, a *app.App) []*router.SetRoutes {
 		return routes.Sets
 	}
 	return nil
+}
+
+// reachesOnlyServer reports whether --server answers but no store does at its own address, as behind a port
+// forward. The silence of other Sets is then no sign of an outage.
+func reachesOnlyServer(ctx context.Context, a *app.App) bool {
+	rep, silent := outage.AskStores(ctx, a)
+	return rep != nil && !slices.Contains(silent, false)
+}
+
+// warnOfSetsLeftOut names the Sets that a command cannot cover through --server.
+func warnOfSetsLeftOut(a *app.App, view *allsets.View) {
+	var names []string
+	for _, s := range view.Sets {
+		if len(s.Stores) == 0 {
+			names = append(names, "set "+s.Name)
+		}
+	}
+	fmt.Fprintf(a.Err, "warning: only --server can be reached, so this leaves out %s: repeat it with a node of each\n",
+		cmp.Or(strings.Join(names, ", "), "the other Sets"))
 }
 
 // askEach sends a request to the leaders of the Sets at once. It passes the replies to use, in the order

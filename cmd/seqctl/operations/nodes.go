@@ -65,6 +65,10 @@ func NodesCommand(a *app.App) *cobra.Command {
 				return err
 			}
 			printNodes(a, j.Status)
+			if j.Incomplete() != nil && reachesOnlyServer(c.Context(), a) {
+				warnOfSetsLeftOut(a, j)
+				return nil
+			}
 			return checkListComplete(j)
 		},
 	}

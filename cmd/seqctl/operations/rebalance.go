@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -26,7 +27,14 @@ moves are decided; seqctl status and watch show them happen.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if all := severalSets(c.Context(), a); all != nil {
-				return rebalanceEach(c.Context(), a, all, dryRun)
+				if !reachesOnlyServer(c.Context(), a) {
+					return rebalanceEach(c.Context(), a, all, dryRun)
+				}
+				view, err := allsets.Ask(c.Context(), a)
+				if err != nil {
+					return err
+				}
+				warnOfSetsLeftOut(a, view)
 			}
 			rep, err := app.Ask(c.Context(), a, app.AdminCall{}, (*rpc.AdminConn).Rebalance, &seqpb.RebalanceRequest{DryRun: dryRun})
 			if err != nil {
