@@ -16,7 +16,7 @@ type PartitionedCounter interface {
 }
 
 const (
-	// detourAfter is how long a claim waits for one partition before it tries another. Giving up wastes
+	// detourAfter is how long a reservation waits for one partition before it tries another. Giving up wastes
 	// at most the values that it asked for.
 	detourAfter = time.Second
 	// slowDetourAfter applies to a second round, in case a partition was only slow or failing over.
@@ -32,21 +32,21 @@ type counterError struct {
 func (e *counterError) Error() string { return "counter " + e.key + ": " + e.err.Error() }
 func (e *counterError) Unwrap() error { return e.err }
 
-// claimFunc claims values from one counter of a pool. It returns ErrUsedUp if that has none left.
-type claimFunc func(ctx context.Context, at uint32) error
+// reserveFunc reserves values from one counter of a pool. It returns ErrUsedUp if that has none left.
+type reserveFunc func(ctx context.Context, at uint32) error
 
 func (p pool) counters() uint32 { return p.size / p.perCounter }
 
 func (p pool) keyAt(at uint32) string { return p.key + "/" + strconv.Itoa(int(p.firstCounter+at)) }
 
-// search claims from the first counter that has values left, beginning at start.
+// search reserves from the first counter that has values left, beginning at start.
 //
 // It passes over failing counters only within the pool's lower half. A restore withholds that half, and
 // assumes that the upper one is unused. So the upper half is reached only through used-up counters.
-func (p pool) search(ctx context.Context, start uint32, claim claimFunc) error {
+func (p pool) search(ctx context.Context, start uint32, reserve reserveFunc) error {
 	if start < p.counters()/2 && p.isSpread() {
 		for _, patience := range []time.Duration{detourAfter, slowDetourAfter} {
-			if settled, err := p.searchLowerHalf(ctx, start, patience, claim); settled {
+			if settled, err := p.searchLowerHalf(ctx, start, patience, reserve); settled {
 				return err
 			}
 			start = 0 // This search or an earlier one may have passed over counters that have values left.
@@ -54,7 +54,7 @@ func (p pool) search(ctx context.Context, start uint32, claim claimFunc) error {
 	}
 	// Here each counter gets as much time as the Counter allows.
 	for i := range p.counters() {
-		if err := claim(ctx, (start+i)%p.counters()); !errors.Is(err, ErrUsedUp) {
+		if err := reserve(ctx, (start+i)%p.counters()); !errors.Is(err, ErrUsedUp) {
 			return err
 		}
 	}
@@ -79,9 +79,9 @@ func (p pool) isSpread() bool {
 	return false
 }
 
-// searchLowerHalf asks no partition again that has failed. A claim is settled if another round could
+// searchLowerHalf asks no partition again that has failed. A reservation is settled if another round could
 // not change its result.
-func (p pool) searchLowerHalf(ctx context.Context, start uint32, patience time.Duration, claim claimFunc) (
+func (p pool) searchLowerHalf(ctx context.Context, start uint32, patience time.Duration, reserve reserveFunc) (
 	settled bool, err error,
 ) {
 	failed := map[string]bool{}
@@ -90,7 +90,7 @@ func (p pool) searchLowerHalf(ctx context.Context, start uint32, patience time.D
 			continue
 		}
 		attempt, cancel := context.WithTimeout(ctx, patience)
-		err := claim(attempt, at)
+		err := reserve(attempt, at)
 		cancel()
 		if errors.Is(err, ErrUsedUp) {
 			continue

@@ -38,7 +38,7 @@ func (c twoSets) AllocShared(ctx context.Context, key string) (uint64, error) {
 	return c.Alloc(ctx, key, 1)
 }
 
-func TestClaimsAvoidADeadSetButStayInTheLowerHalf(t *testing.T) {
+func TestReservationsAvoidADeadSetButStayInTheLowerHalf(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		c := twoSets{newCluster(), map[string]time.Duration{"even": time.Hour}}
 		p := pool{counter: c, key: "k", size: 16, perCounter: 2}
@@ -61,7 +61,7 @@ func TestClaimsAvoidADeadSetButStayInTheLowerHalf(t *testing.T) {
 	})
 }
 
-func TestClaimWaitsForASlowSetBesideADeadOne(t *testing.T) {
+func TestReservationWaitsForASlowSetBesideADeadOne(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		c := twoSets{newCluster(), map[string]time.Duration{"even": time.Hour, "odd": 4 * time.Second}}
 		p := pool{counter: c, key: "k", size: 16, perCounter: 2}
@@ -71,12 +71,12 @@ func TestClaimWaitsForASlowSetBesideADeadOne(t *testing.T) {
 	})
 }
 
-func TestSessionLaneAvoidsADeadSet(t *testing.T) {
+func TestSessionShareAvoidsADeadSet(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		c := twoSets{newCluster(), map[string]time.Duration{"even": time.Hour}}
-		line := timeline{sequenceBits: 8, lanes: sessionLanes}
-		got, err := line.takeLane(t.Context(), pool{counter: c, key: "k", size: 16, perCounter: 1})
-		if err != nil || got != (lane{1, 0, 255}) {
+		line := timeline{sequenceBits: 8, shares: sessionShares}
+		got, err := line.takeShare(t.Context(), pool{counter: c, key: "k", size: 16, perCounter: 1})
+		if err != nil || got != (share{1, 0, 255}) {
 			t.Fatalf("got %+v, %v", got, err)
 		}
 	})

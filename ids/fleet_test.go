@@ -69,7 +69,7 @@ func TestProcessesNeverGetSameWorkerAndSequenceNumbers(t *testing.T) {
 	property.Check(t, func(rt *rapid.T) {
 		plain := newCluster()
 		sharing := &sharingCluster{RestorableCounter: restoredCluster{cluster: plain}}
-		line := timeline{sequenceBits: 8, lanes: sessionLanes}
+		line := timeline{sequenceBits: 8, shares: sessionShares}
 		var taken [16][256]bool
 		for _, step := range rapid.SliceOfN(rapid.IntRange(0, 20), 20, 200).Draw(rt, "steps") {
 			workers := pool{counter: sharing, key: "k", size: 16, perCounter: 1}
@@ -80,10 +80,10 @@ func TestProcessesNeverGetSameWorkerAndSequenceNumbers(t *testing.T) {
 				sharing.shared.Clear()
 				plain.loseMachine(5)
 			}
-			l, err := line.takeLane(t.Context(), workers)
+			l, err := line.takeShare(t.Context(), workers)
 			for i := l.first; err == nil && i <= l.last; i++ {
 				if taken[l.worker][i] {
-					rt.Fatalf("%+v overlaps another claim", l)
+					rt.Fatalf("%+v overlaps another reservation", l)
 				}
 				taken[l.worker][i] = true
 			}

@@ -27,7 +27,7 @@ type pool struct {
 	// firstCounter is the number of counters below the pool, whose values belong to other clusters.
 	firstCounter uint32
 	// No process can have reserved values from this pool before this time.
-	earliestClaim time.Time
+	earliestReservation time.Time
 	// For a pool of time-slot IDs, the start of the minute that it covers. Otherwise zero.
 	minute time.Time
 }

@@ -17,9 +17,9 @@ type RestorableCounter interface {
 	Floor(ctx context.Context, key string) (floor uint64, restores []time.Time, err error)
 }
 
-// claimLead is how far in advance a generator may reserve IDs: one minute of prefetching, plus one
+// reservationLead is how far in advance a generator may reserve IDs: one minute of prefetching, plus one
 // for clock skew.
-const claimLead = 2 * time.Minute
+const reservationLead = 2 * time.Minute
 
 // The withheld method returns how many of the lowest IDs or worker numbers are unsafe to hand out.
 // They may have been in use before a restore from backup. Each recent restore withholds half of
@@ -27,7 +27,7 @@ const claimLead = 2 * time.Minute
 func (p pool) withheld(restores []time.Time) uint32 {
 	usable := p.size
 	for _, at := range restores {
-		if !at.Before(p.earliestClaim) {
+		if !at.Before(p.earliestReservation) {
 			usable /= 2
 		}
 	}
@@ -51,7 +51,7 @@ func slotsLostUntil(restores []time.Time) (until time.Time) {
 type lostMinuteError struct{ until time.Time }
 
 func (e *lostMinuteError) Error() string {
-	return "a restore may have lost the claims on all times before " + e.until.UTC().Format(time.RFC3339)
+	return "a restore may have lost the reservations on all times before " + e.until.UTC().Format(time.RFC3339)
 }
 
 // aboveFloor returns a number's position in its counter, counting from 1 even if a restore made the
@@ -101,7 +101,7 @@ func (p pool) workersUsedUp(ctx context.Context) error {
 	if withheld == 0 {
 		return fmt.Errorf("all %d are %w: have fewer processes start in a minute, or share a generator", p.size, ErrUsedUp)
 	}
-	until := slices.MaxFunc(restores, time.Time.Compare).Add(claimLead + time.Minute)
+	until := slices.MaxFunc(restores, time.Time.Compare).Add(reservationLead + time.Minute)
 	return fmt.Errorf("all %d are %w, including %d withheld because the cluster was just restored or reopened: retry; all are available again by %s",
 		p.size, ErrUsedUp, withheld, until.UTC().Format(time.RFC3339))
 }

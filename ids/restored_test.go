@@ -43,7 +43,7 @@ func TestIDsThatMayHaveBeenIssuedBeforeRestoreAreSkipped(t *testing.T) {
 		{"restored twice", 17_000, []time.Time{after, after}, 3750, 1250},
 		{"small margin", 100, []time.Time{after}, 100, 4500},
 	} {
-		p := pool{counter: restoredCluster{newCluster(), c.floor, c.restores}, key: "k", size: 5000, perCounter: 1000, earliestClaim: opens}
+		p := pool{counter: restoredCluster{newCluster(), c.floor, c.restores}, key: "k", size: 5000, perCounter: 1000, earliestReservation: opens}
 		taken := map[uint32]bool{}
 		for {
 			first, count, err := p.take(t.Context(), new(uint32), 7)
@@ -63,7 +63,7 @@ func TestIDsThatMayHaveBeenIssuedBeforeRestoreAreSkipped(t *testing.T) {
 	}
 }
 
-// distantCluster adds latency, so that the calls of concurrent claims interleave.
+// distantCluster adds latency, so that the calls of concurrent reservations interleave.
 type distantCluster struct{ restoredCluster }
 
 func (c distantCluster) Floor(ctx context.Context, key string) (uint64, []time.Time, error) {
@@ -79,12 +79,12 @@ func TestConcurrentGeneratorsCanUseAllRemainingCapacityAfterRestores(t *testing.
 			c := &sharingCluster{}
 			c.RestorableCounter = distantCluster{restoredCluster{newCluster(), 17_000, restores}}
 			var all sync.WaitGroup
-			var lanes sync.Map
+			var shares sync.Map
 			for range processes {
 				g := sessions(t, c)
 				all.Go(func() {
 					id, err := g.Next(t.Context(), 0, 1)
-					if _, taken := lanes.LoadOrStore(id.spin(), true); err != nil || taken {
+					if _, taken := shares.LoadOrStore(id.spin(), true); err != nil || taken {
 						t.Errorf("after %d restores: %s, %v", len(restores), id, err)
 					}
 				})
@@ -140,7 +140,7 @@ func (c limitedCluster) Alloc(ctx context.Context, key string, n uint32) (uint64
 	return c.restoredCluster.Alloc(ctx, key, n)
 }
 
-func TestClaimsStayWithinTheLimitOfTheirCounter(t *testing.T) {
+func TestReservationsStayWithinTheLimitOfTheirCounter(t *testing.T) {
 	for _, limit := range []int64{1, 7, 100, 1 << 40} {
 		g := must[*TimeSlots](t)(NewTimeSlots(t.Context(), limitedCluster{restoredCluster{cluster: newCluster()}, limit}, "messages", 1))
 		seen, now := map[int64]bool{}, time.Now()

@@ -13,10 +13,10 @@ import (
 // unused IDs are skipped when it exits. When half of a range is used, the next range is prefetched,
 // sized to last about ten seconds at the current rate.
 type Segments struct {
-	key     string
-	counter Counter
-	current atomic.Pointer[segment]
-	claims  *claims
+	key          string
+	counter      Counter
+	current      atomic.Pointer[segment]
+	reservations *reservations
 	// floor is the largest value passed to StartAbove.
 	floor atomic.Int64
 }
@@ -46,7 +46,7 @@ func NewSegments(c Counter, name string) (*Segments, error) {
 	if err != nil {
 		return nil, err
 	}
-	g := &Segments{key: key, counter: c, claims: newClaims()}
+	g := &Segments{key: key, counter: c, reservations: newReservations()}
 	g.current.Store(&segment{})
 	return g, nil
 }
@@ -103,7 +103,7 @@ func (g *Segments) Next(ctx context.Context) (int64, error) {
 		s := g.current.Load()
 		i := s.taken.Add(1)
 		if i == s.size/2 {
-			g.claims.begin(s.first, g.fetch(s))
+			g.reservations.begin(s.first, g.fetch(s))
 		}
 		if i <= s.size {
 			if id := s.first + i - 1; id > g.floor.Load() {
@@ -112,7 +112,7 @@ func (g *Segments) Next(ctx context.Context) (int64, error) {
 			continue
 		}
 		if s.next.Load() == nil {
-			if err := g.claims.await(ctx, s.first, g.fetch(s)); err != nil {
+			if err := g.reservations.await(ctx, s.first, g.fetch(s)); err != nil {
 				return 0, fmt.Errorf("no segment id: %w", err)
 			}
 		}
@@ -149,4 +149,4 @@ func (s *segment) nextSize(now time.Time) int64 {
 }
 
 // Close stops the generator's background requests.
-func (g *Segments) Close() { g.claims.close() }
+func (g *Segments) Close() { g.reservations.close() }

@@ -127,7 +127,7 @@ func ConversationOf(name string) uint32 {
 // provides, raises that limit to 472 but lowers the rate of most processes.
 type Sessions struct{ line timeline }
 
-// NewSessions returns a session ID generator for the given name. Each minute, the generator claims
+// NewSessions returns a session ID generator for the given name. Each minute, the generator reserves
 // one of the 16 worker numbers, which it may share with other processes.
 func NewSessions(c Counter, name string) (*Sessions, error) {
 	key, err := counterKey(name, "session")
@@ -136,9 +136,9 @@ func NewSessions(c Counter, name string) (*Sessions, error) {
 	}
 	return &Sessions{timeline{
 		clock: newClock(), unit: int64(time.Millisecond),
-		ticks: 1 << 42, sequenceBits: 8, lanes: sessionLanes,
-		workers: pool{counter: c, key: key, size: 16, perCounter: 1},
-		claims:  newClaims(),
+		ticks: 1 << 42, sequenceBits: 8, shares: sessionShares,
+		workers:      pool{counter: c, key: key, size: 16, perCounter: 1},
+		reservations: newReservations(),
 	}}, nil
 }
 
@@ -156,4 +156,4 @@ func (s *Sessions) Next(ctx context.Context, conversationType uint8, conversatio
 }
 
 // Close stops the generator's background requests.
-func (s *Sessions) Close() { s.line.claims.close() }
+func (s *Sessions) Close() { s.line.reservations.close() }

@@ -58,16 +58,16 @@ func (g *TimeSlots) openMinute(ctx context.Context, number int64) error {
 	m := g.minute(number).Load()
 	switch {
 	case m == nil || m.number < number:
-		return g.claims.await(ctx, number, g.claim(number, 0, placesMin))
+		return g.reservations.await(ctx, number, g.reserve(number, 0, placesMin))
 	case m.number > number:
 		return errSlotsReused
 	}
 	return nil
 }
 
-// The claim method returns a function that reserves more IDs for a minute. That function does
+// reserve returns a function that reserves more IDs for a minute. That function does
 // nothing if another goroutine has reserved more in the meantime.
-func (g *TimeSlots) claim(number int64, seen, wanted uint32) func(context.Context) error {
+func (g *TimeSlots) reserve(number int64, seen, wanted uint32) func(context.Context) error {
 	return func(ctx context.Context) error {
 		current := g.minute(number)
 		old := current.Load()
@@ -84,7 +84,7 @@ func (g *TimeSlots) claim(number int64, seen, wanted uint32) func(context.Contex
 		places := g.places
 		places.key += "/" + strconv.FormatInt(number, 10)
 		places.minute = time.Unix(number*secondsPerMinute-slotZone, 0)
-		places.earliestClaim = places.minute.Add(-MessageAheadMax - claimLead)
+		places.earliestReservation = places.minute.Add(-MessageAheadMax - reservationLead)
 		at := m.at
 		first, count, err := places.take(ctx, &at, max(wanted, placesMin))
 		lost, isLost := errors.AsType[*lostMinuteError](err)

@@ -62,7 +62,7 @@ func (l Layout) Parse(id int64) (Parts, error) {
 	}, nil
 }
 
-// Snowflake generates Snowflake IDs. A generator claims a new worker number from the cluster for
+// Snowflake generates Snowflake IDs. A generator reserves a new worker number from the cluster for
 // each minute. Its IDs ascend even if the clock is set back. IDs from different processes are
 // ordered by time as far as their clocks agree. In a burst above the layout's rate, IDs run ahead
 // of the clock by at most 0.1 s.
@@ -75,7 +75,7 @@ type Snowflake struct {
 	line   timeline
 }
 
-// NewSnowflake returns a Snowflake ID generator for the given name. Each generator claims one of
+// NewSnowflake returns a Snowflake ID generator for the given name. Each generator reserves one of
 // the layout's worker numbers per minute, so a restarted process uses another one.
 func NewSnowflake(c Counter, name string, l Layout) (*Snowflake, error) {
 	if err := l.check(); err != nil {
@@ -89,8 +89,8 @@ func NewSnowflake(c Counter, name string, l Layout) (*Snowflake, error) {
 	return &Snowflake{layout: l, line: timeline{
 		clock: newClock(), epoch: l.Epoch.UnixNano(), unit: int64(l.Unit),
 		ticks: 1 << l.TimeBits, sequenceBits: l.SequenceBits, scatter: 1<<l.SequenceBits - 1, ranged: true,
-		workers: pool{counter: c, key: key, size: workers, perCounter: max(1, workers/16)},
-		claims:  newClaims(),
+		workers:      pool{counter: c, key: key, size: workers, perCounter: max(1, workers/16)},
+		reservations: newReservations(),
 	}}, nil
 }
 
@@ -106,4 +106,4 @@ func (s *Snowflake) Next(ctx context.Context) (int64, error) {
 }
 
 // Close stops the generator's background requests.
-func (s *Snowflake) Close() { s.line.claims.close() }
+func (s *Snowflake) Close() { s.line.reservations.close() }

@@ -185,7 +185,7 @@ func TestSnowflakeSurvives30SecondClusterOutage(t *testing.T) {
 
 // A short-lived process must not prefetch a second worker number, because session IDs have only 16
 // per minute.
-func TestShortLivedGeneratorClaimsOnlyOneWorker(t *testing.T) {
+func TestShortLivedGeneratorReservesOnlyOneWorker(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		in2020()
 		c := newCluster()

@@ -22,14 +22,14 @@ type timeline struct {
 	workers      pool
 	// How many processes may share each worker number, or nil if none are shared. A slice here
 	// would make the generator types incomparable with ==.
-	lanes *[16]uint32
+	shares *[16]uint32
 	// A bit mask that limits the random sequence number with which each clock tick starts.
 	scatter int64
 	// ranged is true if the cluster's range of Snowflake workers applies.
 	ranged bool
 
-	cursor atomic.Pointer[cursor]
-	claims *claims
+	cursor       atomic.Pointer[cursor]
+	reservations *reservations
 }
 
 // cursor tracks the last ID generated. If the clock steps back, the generator starts a new cursor
@@ -37,7 +37,7 @@ type timeline struct {
 type cursor struct {
 	// The timestamp and sequence number of the last ID, packed into one value that only increases.
 	last atomic.Int64
-	// minute is the minute in which IDs are being generated, or nil before the first claim.
+	// minute is the minute in which IDs are being generated, or nil before the first reservation.
 	minute atomic.Pointer[ownedMinute]
 }
 
@@ -45,7 +45,7 @@ type cursor struct {
 // number and a range of sequence numbers.
 type ownedMinute struct {
 	number, from, to int64
-	lane
+	share
 	// ahead is the tick at which to prefetch the next minute's worker number. renewed is set once
 	// that prefetch has started.
 	ahead   int64
@@ -109,7 +109,7 @@ func (l *timeline) next(ctx context.Context) (moment, error) {
 			continue
 		}
 		if tick >= m.ahead && !m.renewed.Load() && m.renewed.CompareAndSwap(false, true) {
-			l.claims.begin(m.number+1, l.claim(c, m, m.number+1))
+			l.reservations.begin(m.number+1, l.reserve(c, m, m.number+1))
 		}
 		return moment{tick, m.worker, uint32(next & (1<<l.sequenceBits - 1))}, nil
 	}
@@ -129,7 +129,7 @@ func (l *timeline) rewind(c *cursor, tick int64) bool {
 	return true
 }
 
-// enter switches to the minute that contains the given timestamp. It claims a worker number for
+// enter switches to the minute that contains the given timestamp. It reserves a worker number for
 // that minute unless one was prefetched.
 func (l *timeline) enter(ctx context.Context, c *cursor, from *ownedMinute, tick int64) error {
 	if tick >= l.ticks {
@@ -142,7 +142,7 @@ func (l *timeline) enter(ctx context.Context, c *cursor, from *ownedMinute, tick
 			return nil
 		}
 	}
-	if err := l.claims.await(ctx, number, l.claim(c, from, number)); err != nil {
+	if err := l.reservations.await(ctx, number, l.reserve(c, from, number)); err != nil {
 		return fmt.Errorf("no worker number for the minute of %s: %w", l.time(tick), err)
 	}
 	if from == nil {
@@ -154,8 +154,8 @@ func (l *timeline) enter(ctx context.Context, c *cursor, from *ownedMinute, tick
 	return nil
 }
 
-// The claim method returns a function that reserves a worker number for the given minute.
-func (l *timeline) claim(c *cursor, from *ownedMinute, number int64) func(context.Context) error {
+// reserve returns a function that reserves a worker number for the given minute.
+func (l *timeline) reserve(c *cursor, from *ownedMinute, number int64) func(context.Context) error {
 	return func(ctx context.Context) error {
 		m := &ownedMinute{number: number, from: number * l.perMinute(), to: min((number+1)*l.perMinute(), l.ticks)}
 		follows := &c.minute
@@ -174,15 +174,15 @@ func (l *timeline) claim(c *cursor, from *ownedMinute, number int64) func(contex
 			}
 		}
 		workers.key += "/" + strconv.FormatInt(number, 10)
-		workers.earliestClaim = l.time(m.from).Add(-claimLead)
-		claimed, err := l.takeLane(ctx, workers)
+		workers.earliestReservation = l.time(m.from).Add(-reservationLead)
+		reserved, err := l.takeShare(ctx, workers)
 		if errors.Is(err, ErrUsedUp) {
 			return workers.workersUsedUp(ctx)
 		}
 		if err != nil {
 			return err
 		}
-		m.lane = claimed
+		m.share = reserved
 		// Prefetch the next worker number 15 to 30 s into the minute, at random, to spread the
 		// load. Wait at least a second, so that short-lived processes do not waste a number.
 		m.ahead = max(m.from+l.perMinute()/4+rand.Int64N(l.perMinute()/4+1), l.now()+l.perMinute()/60)

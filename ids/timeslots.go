@@ -16,10 +16,10 @@ type TimeSlots struct {
 	places pool
 	// g.slots and g.minutes are ring buffers with one entry per second and per minute. An entry is
 	// never replaced by an older one.
-	slots   *[reachSeconds]atomic.Uint64
-	minutes *[reachSeconds / secondsPerMinute]atomic.Pointer[slotMinute]
-	claims  *claims
-	lost    atomic.Pointer[lostMinuteError]
+	slots        *[reachSeconds]atomic.Uint64
+	minutes      *[reachSeconds / secondsPerMinute]atomic.Pointer[slotMinute]
+	reservations *reservations
+	lost         atomic.Pointer[lostMinuteError]
 }
 
 // A slot packs the state of one second into 64 bits: the day (24 bits), how many seconds to skip
@@ -46,9 +46,9 @@ const (
 	// MessageAheadMax + OverflowMax, so that entries in use are never overwritten.
 	reachDays    = 10
 	reachSeconds = reachDays * secondsPerDay
-	// claimAhead is how many seconds into a minute the generator starts prefetching IDs for the
+	// reserveAhead is how many seconds into a minute the generator starts prefetching IDs for the
 	// next minute.
-	claimAhead = 30
+	reserveAhead = 30
 )
 
 // NewTimeSlots returns a time-slot ID generator for a node number from 0 to 9, or AnyNode.
@@ -69,11 +69,11 @@ func NewTimeSlots(ctx context.Context, c Counter, name string, node int) (*TimeS
 		return nil, fmt.Errorf("%w node number %d: want 0 to %d, or AnyNode", ErrInvalid, node, nodes-1)
 	}
 	return &TimeSlots{
-		node:    int64(node),
-		places:  pool{counter: c, key: key + "/" + strconv.Itoa(node), size: slotsPerSecond, perCounter: slotsPerSecond / 5},
-		slots:   new([reachSeconds]atomic.Uint64),
-		minutes: new([reachSeconds / secondsPerMinute]atomic.Pointer[slotMinute]),
-		claims:  newClaims(),
+		node:         int64(node),
+		places:       pool{counter: c, key: key + "/" + strconv.Itoa(node), size: slotsPerSecond, perCounter: slotsPerSecond / 5},
+		slots:        new([reachSeconds]atomic.Uint64),
+		minutes:      new([reachSeconds / secondsPerMinute]atomic.Pointer[slotMinute]),
+		reservations: newReservations(),
 	}, nil
 }
 
@@ -108,7 +108,7 @@ func (g *TimeSlots) Next(ctx context.Context, message time.Time) (int64, error) 
 				continue
 			}
 			if taken >= m.places/2 && !m.full && !m.renewed.Load() && m.renewed.CompareAndSwap(false, true) {
-				g.claims.begin(m.number, g.claim(m.number, m.places, m.places))
+				g.reservations.begin(m.number, g.reserve(m.number, m.places, m.places))
 			}
 			if hops > 1 {
 				g.shorten(own, second)
@@ -123,7 +123,7 @@ func (g *TimeSlots) Next(ctx context.Context, message time.Time) (int64, error) 
 			}
 			place.CompareAndSwap(uint64(s), uint64(s.jumping(1)))
 		default:
-			if err := g.claims.await(ctx, m.number, g.claim(m.number, m.places, m.places)); err != nil {
+			if err := g.reservations.await(ctx, m.number, g.reserve(m.number, m.places, m.places)); err != nil {
 				return 0, noSlot(second, err)
 			}
 		}
@@ -156,10 +156,10 @@ func (g *TimeSlots) open(ctx context.Context, own, second int64) error {
 		return noSlot(second, err)
 	}
 	// Prefetch the next minute, so that callers do not block when it begins.
-	if now/secondsPerMinute == minute && second%secondsPerMinute >= claimAhead {
+	if now/secondsPerMinute == minute && second%secondsPerMinute >= reserveAhead {
 		m, next := g.minute(minute).Load(), g.minute(minute+1).Load()
 		if next == nil || next.number <= minute {
-			g.claims.begin(minute+1, g.claim(minute+1, 0, m.places/2))
+			g.reservations.begin(minute+1, g.reserve(minute+1, 0, m.places/2))
 		}
 	}
 	place := g.slot(second)
@@ -182,4 +182,4 @@ func noSlot(second int64, err error) error {
 }
 
 // Close stops the generator's background requests.
-func (g *TimeSlots) Close() { g.claims.close() }
+func (g *TimeSlots) Close() { g.reservations.close() }

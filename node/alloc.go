@@ -101,7 +101,7 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 	go func() { defer close(warmed); rpc.WarmSession() }()
 	defer func() { <-warmed }()
 	dialer := dialerOf(cfg.Certs)
-	cfg.Dial = admission.gate(dialStore(dialer, cfg.store))
+	cfg.Dial = admission.membersOnly(dialStore(dialer, cfg.store))
 	cfg.DialPeer = func(addr string) (allocsvr.PeerConn, error) { return dialer.Peer(addr) }
 	cfg.Certificate = cfg.Certs
 	cfg.Certs.KeepCovering(cfg.Addr, cfg.RedisAddr, cfg.HTTPAddr)
@@ -139,7 +139,7 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 	paced := pipeline.Admission().Paced // The admin port is exempt.
 	opts.TLS = paced(opts.TLS)
 	opts.Admin, opts.Ready, opts.Metrics = cfg.AdminAddr, ready, pipeline.Metrics()
-	opts.Relay = relayGate{&cfg, a.Guard(), a.Routes(), as}.open
+	opts.Relay = relayPolicy{&cfg, a.Guard(), a.Routes(), as}.open
 	services := rpc.Services{Seq: pipeline.Seq(dispatch.Frames), GRPCSeq: pipeline.Seq(dispatch.GRPC), Ids: pipeline.IDs(a.ids), Sync: pipeline.Sync()}
 	if cfg.servesAdminOnRPC() {
 		services.Admin, services.SetAdmin, services.Control = a.admin, a.admin, a.admin

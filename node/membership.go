@@ -193,9 +193,9 @@ func (a *admission) warnAboutPeers(members []*seqpb.Member) {
 
 type storeDialer = func(addr string) (allocsvr.StoreConn, error)
 
-// gate wraps a dial function to add a membership check: a connection opens a session only if this
+// membersOnly wraps a dial function to add a membership check: a connection opens a session only if this
 // node belongs to the Set. If the receiver is nil, no check is added.
-func (a *admission) gate(dial func(addr string) (storeConn, error)) storeDialer {
+func (a *admission) membersOnly(dial func(addr string) (storeConn, error)) storeDialer {
 	return func(addr string) (allocsvr.StoreConn, error) {
 		conn, err := dial(addr)
 		if err != nil {
@@ -204,11 +204,11 @@ func (a *admission) gate(dial func(addr string) (storeConn, error)) storeDialer 
 		if a == nil {
 			return conn, nil
 		}
-		return gatedConn{conn, a}, nil
+		return memberConn{conn, a}, nil
 	}
 }
 
-type gatedConn struct {
+type memberConn struct {
 	storeConn
 	admission *admission
 }
@@ -216,7 +216,7 @@ type gatedConn struct {
 // Founding returns a store's bootstrap ID. A store that missed the recovery of this node's own store
 // counts as unreachable. The AllocSvr may not know of that recovery yet, because its arena is older
 // or empty and its own store may answer late.
-func (c gatedConn) Founding(ctx context.Context, q *seqpb.FoundingRequest) (*seqpb.FoundingReply, error) {
+func (c memberConn) Founding(ctx context.Context, q *seqpb.FoundingRequest) (*seqpb.FoundingReply, error) {
 	reply, err := c.storeConn.Founding(ctx, q)
 	if err == nil && status.Supersedes(c.admission.store.Standing().BootstrapID, reply.Founding) {
 		return nil, fmt.Errorf("store %s missed the recovery of its Set", reply.Node)
@@ -227,7 +227,7 @@ func (c gatedConn) Founding(ctx context.Context, q *seqpb.FoundingRequest) (*seq
 // Session opens a session stream, after checking that this node belongs to the Set and that the
 // store did not miss a recovery. If the store is a follower, it redirects the node to the leader,
 // where the check is repeated.
-func (c gatedConn) Session(ctx context.Context) (allocsvr.SessionStream, error) {
+func (c memberConn) Session(ctx context.Context) (allocsvr.SessionStream, error) {
 	a := c.admission
 	select {
 	case <-a.surveyed:

@@ -21,9 +21,9 @@ import (
 // relayDialTimeout is shorter than the client's timeout, so that the client sees the dial error.
 const relayDialTimeout = 700 * time.Millisecond
 
-// relayGate authorizes tunnels through a client port. The target must be a node of this cluster,
+// relayPolicy authorizes tunnels through a client port. The target must be a node of this cluster,
 // and the caller needs read permission. The target still authorizes each tunneled call.
-type relayGate struct {
+type relayPolicy struct {
 	cfg    *AllocConfig
 	guard  *access.Guard
 	routes *router.Hub
@@ -39,7 +39,7 @@ const (
 	internalPort
 )
 
-func (g relayGate) open(caller access.Caller, q relay.Request) (net.Conn, error) {
+func (g relayPolicy) open(caller access.Caller, q relay.Request) (net.Conn, error) {
 	g.guard.Await(context.Background())
 	login := g.guard.Login(caller, q.Token)
 	if err := login.May(access.Rule{Role: access.Read}); err != nil {
@@ -63,12 +63,12 @@ func (g relayGate) open(caller access.Caller, q relay.Request) (net.Conn, error)
 
 // allowsAdmin reports whether the caller may open a tunnel to an internal port. Tunnels bypass
 // firewalls, so the caller must be logged in unless the client port already exposes the admin API.
-func (g relayGate) allowsAdmin(login *access.Login) bool {
+func (g relayPolicy) allowsAdmin(login *access.Login) bool {
 	user := login.Caller().User
 	return g.cfg.servesAdminOnRPC() || g.cfg.AdminOnRPC == nil && user != "" && user != access.Anonymous
 }
 
-func (g relayGate) resolve(target string) (addr string, kind portKind) {
+func (g relayPolicy) resolve(target string) (addr string, kind portKind) {
 	if target == relay.AdminPort {
 		return g.cfg.Admin.Addr().String(), internalPort
 	}
@@ -100,7 +100,7 @@ func allocPort(nodes []router.Node, target string) portKind {
 
 // askStores looks up an address that is not in the route table, by asking the stores of other Sets
 // whether it belongs to one of their AllocSvrs.
-func (g relayGate) askStores(target string) (kind portKind) {
+func (g relayPolicy) askStores(target string) (kind portKind) {
 	ctx, cancel := context.WithTimeout(context.Background(), relayDialTimeout)
 	defer cancel()
 	var stores []string
@@ -121,7 +121,7 @@ func (g relayGate) askStores(target string) (kind portKind) {
 	return kind
 }
 
-func (g relayGate) askStore(ctx context.Context, store, target string) (kind portKind) {
+func (g relayPolicy) askStore(ctx context.Context, store, target string) (kind portKind) {
 	conn, err := g.dialer.Seq(store)
 	if err != nil {
 		return unknownPort

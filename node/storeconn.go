@@ -42,7 +42,7 @@ func (c storeConn) Session(ctx context.Context) (allocsvr.SessionStream, error) 
 }
 
 // The AllocSvr needs this optional interface to have several write batches in flight at once.
-var _ commitstream.Dialer = gatedConn{}
+var _ commitstream.Dialer = memberConn{}
 
 // The RPC server offers commit streams only if the store service has this optional interface.
 var _ commitstream.Executor = (*leader.Store)(nil)

@@ -90,15 +90,15 @@ func TestMapValidationErrorIdentifiesInvalidEntries(t *testing.T) {
 			Map{Sets: sets, Entries: []Entry{uids(0, 500, "a"), uids(500, 9999, "b"), namesWhole}},
 			"uid:0-501=a and uid:500-10000=b overlap",
 		},
-		"hole": {
+		"uncovered range": {
 			Map{Sets: sets, Entries: []Entry{uids(0, 499, "a"), uids(600, 9999, "b"), namesWhole}},
 			"uid:500-600 between uid:0-500=a and uid:600-10000=b belongs to no set",
 		},
-		"hole at the start": {
+		"uncovered range at the start": {
 			Map{Sets: sets, Entries: []Entry{uids(1, 4, "a"), uids(5, 9999, "b"), namesWhole}},
 			"uid:0-1 between the start of the space and uid:1-5=a belongs to no set",
 		},
-		"hole at the end": {
+		"uncovered range at the end": {
 			Map{Sets: sets, Entries: []Entry{uids(0, 4, "a"), uids(5, 9998, "b"), namesWhole}},
 			"uid:9999-10000 between uid:5-9999=b and the end of the space belongs to no set",
 		},
@@ -121,7 +121,7 @@ func TestMapValidationErrorIdentifiesInvalidEntries(t *testing.T) {
 	}
 	m := Map{Sets: sets, Entries: []Entry{uids(0, 499, "a"), uids(500, 599, Unassigned), uids(600, 9999, "b"), namesWhole}}
 	if err := m.Validate(testSpaces); err != nil {
-		t.Fatalf("a declared hole: %v", err)
+		t.Fatalf("a declared unassigned range: %v", err)
 	}
 	if s, ok := m.Lookup(1, 550); ok {
 		t.Fatalf("an unassigned position has owner %q", s)

@@ -79,17 +79,17 @@ func refuseOutside(r Range, s terms.Space) error {
 
 // uncoveredError returns the error for a range that no entry covers. It names the entries on both
 // sides.
-func (m *Map) uncoveredError(hole Range) error {
+func (m *Map) uncoveredError(uncovered Range) error {
 	var before, after any = "the start of the space", "the end of the space"
 	for _, e := range slices.Backward(m.Entries) {
-		if e.Space == hole.Space && e.Lo > hole.Last {
+		if e.Space == uncovered.Space && e.Lo > uncovered.Last {
 			after = e
 		}
 	}
 	for _, e := range m.Entries {
-		if e.Space == hole.Space && e.Last < hole.Lo {
+		if e.Space == uncovered.Space && e.Last < uncovered.Lo {
 			before = e
 		}
 	}
-	return refuse("set map: %s between %s and %s belongs to no set: assign it or declare it unassigned", hole, before, after)
+	return refuse("set map: %s between %s and %s belongs to no set: assign it or declare it unassigned", uncovered, before, after)
 }

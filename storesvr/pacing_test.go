@@ -84,7 +84,7 @@ func TestLeadersBulkWorkGivesWayToWaitingCallers(t *testing.T) {
 			})
 			testenv.Must(t, err)
 			if busy := l.leader.Gate().Busy(); rep.Refusal != nil || busy != (waiting > 0) {
-				t.Errorf("with %d callers, the gate is busy: %v; %v", waiting, busy, rep.Refusal)
+				t.Errorf("with %d callers, the throttle is busy: %v; %v", waiting, busy, rep.Refusal)
 			}
 		}
 	})

@@ -11,8 +11,8 @@ import (
 // takes the same memory however the uids are spread. The 32-byte entries (key and counter) never move,
 // because a reader may be using them. Only the index is rebuilt.
 //
-// A table holds up to nameTableMax names, so that an index item (a lane) fits in 16 bits:
-// [tag:4][entry number + 1:12]. Four lanes are read as one word. The tag, four bits of the hash,
+// A table holds up to nameTableMax names, so that an index item fits in 16 bits:
+// [tag:4][entry number + 1:12]. Four items are read as one word. The tag, four bits of the hash,
 // rules out most wrong entries without reading them. At 90% load the index costs about 2.5 bytes
 // per name. The tables of uids stay half empty instead, which takes 4 to 8 bytes, because a call for a
 // uid does so little else that longer searches would show.
@@ -31,11 +31,11 @@ const (
 	nameTableSlots = 32
 	nameTableMax   = nameTableSlots*namesPerSlot - 1 // entry numbers have 12 bits, and 0 means no entry
 
-	lanes     = 4
-	laneBits  = 16
-	laneEmpty = 0
-	// laneDropped is the tombstone for a deleted index item. Probing continues past it.
-	laneDropped = 0xF000
+	itemsPerWord = 4
+	itemBits     = 16
+	itemEmpty    = 0
+	// itemDropped is the tombstone for a deleted index item. Probing continues past it.
+	itemDropped = 0xF000
 )
 
 type nameTable struct {
@@ -78,22 +78,22 @@ func hashOf(k terms.Key) uint64 {
 	return h ^ h>>32
 }
 
-func laneTag(hash uint64) uint64 { return hash >> 60 << 12 }
+func itemTag(hash uint64) uint64 { return hash >> 60 << 12 }
 
-// The next three functions search the four lanes of a word without branches, whose mispredictions would
+// The next three functions search the four items of a word without branches, whose mispredictions would
 // cost more than the search.
-const eachLane = 0x0001_0001_0001_0001
+const eachItem = 0x0001_0001_0001_0001
 
-// taggedLanes sets the lowest bit of each lane that has the hash's tag.
-func taggedLanes(word, hash uint64) uint64 {
-	differ := (word ^ laneTag(hash)*eachLane) >> 12 & (0xF * eachLane)
-	return ^(differ + 0xF*eachLane) >> 4 & eachLane
+// taggedItems sets the lowest bit of each item that has the hash's tag.
+func taggedItems(word, hash uint64) uint64 {
+	differ := (word ^ itemTag(hash)*eachItem) >> 12 & (0xF * eachItem)
+	return ^(differ + 0xF*eachItem) >> 4 & eachItem
 }
 
-// entryOfLane returns the entry number in the first of the tagged lanes, or -1 if it has none.
-func entryOfLane(word, tagged uint64) int { return int(word>>bits.TrailingZeros64(tagged)&0xFFF) - 1 }
+// entryOfItem returns the entry number in the first of the tagged items, or -1 if it has none.
+func entryOfItem(word, tagged uint64) int { return int(word>>bits.TrailingZeros64(tagged)&0xFFF) - 1 }
 
-func hasEmptyLane(word uint64) bool { return (word-eachLane)&^word&(eachLane<<(laneBits-1)) != 0 }
+func hasEmptyItem(word uint64) bool { return (word-eachItem)&^word&(eachItem<<(itemBits-1)) != 0 }
 
 func homeWord(hash uint64, words int) int { return int(uint64(uint32(hash)) * uint64(words) >> 32) }
 
@@ -181,8 +181,8 @@ func (t *nameTable) find(k terms.Key, hash uint64) (e *[nameEntryWords]atomic.Ui
 	i := homeWord(hash, len(words))
 	for range words {
 		w := words[i].Load()
-		for same := taggedLanes(w, hash); same != 0; same &= same - 1 {
-			local := entryOfLane(w, same)
+		for same := taggedItems(w, hash); same != 0; same &= same - 1 {
+			local := entryOfItem(w, same)
 			if local < 0 {
 				continue
 			}
@@ -195,7 +195,7 @@ func (t *nameTable) find(k terms.Key, hash uint64) (e *[nameEntryWords]atomic.Ui
 				return e, local
 			}
 		}
-		if hasEmptyLane(w) {
+		if hasEmptyItem(w) {
 			return nil, 0
 		}
 		if i++; i == len(words) {
@@ -215,7 +215,7 @@ func newNameTable() *nameTable {
 // indexPut adds an entry to the index. The entry's hash must already be stored.
 func (t *nameTable) indexPut(hash uint64, local int) {
 	words := *t.index.Load()
-	if n := len(words) * lanes; (t.live+t.dropped+1)*10 > n*9 || t.roomy && (t.live+1)*2 > n {
+	if n := len(words) * itemsPerWord; (t.live+t.dropped+1)*10 > n*9 || t.roomy && (t.live+1)*2 > n {
 		words = t.reindex(t.live + 1)
 	}
 	indexPlace(words, hash, local, &t.dropped)
@@ -223,17 +223,17 @@ func (t *nameTable) indexPut(hash uint64, local int) {
 }
 
 func indexPlace(words []atomic.Uint64, hash uint64, local int, dropped *int) {
-	lane := laneTag(hash) | uint64(local+1)
+	item := itemTag(hash) | uint64(local+1)
 	i := homeWord(hash, len(words))
 	for {
 		w := words[i].Load()
-		for l := 0; l < lanes*laneBits; l += laneBits {
+		for l := 0; l < itemsPerWord*itemBits; l += itemBits {
 			switch old := w >> l & 0xFFFF; old {
-			case laneDropped, laneEmpty:
-				if old == laneDropped {
+			case itemDropped, itemEmpty:
+				if old == itemDropped {
 					*dropped--
 				}
-				words[i].Store(w&^(0xFFFF<<l) | lane<<l)
+				words[i].Store(w&^(0xFFFF<<l) | item<<l)
 				return
 			}
 		}
@@ -245,23 +245,23 @@ func indexPlace(words []atomic.Uint64, hash uint64, local int, dropped *int) {
 
 func (t *nameTable) indexDrop(hash uint64, local int) {
 	words := *t.index.Load()
-	lane := laneTag(hash) | uint64(local+1)
+	item := itemTag(hash) | uint64(local+1)
 	i := homeWord(hash, len(words))
 	for range words {
 		w := words[i].Load()
 		at, end := -1, false
-		for l := 0; l < lanes*laneBits; l += laneBits {
+		for l := 0; l < itemsPerWord*itemBits; l += itemBits {
 			switch w >> l & 0xFFFF {
-			case lane:
+			case item:
 				at = l
-			case laneEmpty:
+			case itemEmpty:
 				end = true
 			}
 		}
 		if at >= 0 {
 			next := w &^ (0xFFFF << at)
 			if !end { // leave a tombstone, so that lookups keep probing past this position
-				next |= laneDropped << at
+				next |= itemDropped << at
 				t.dropped++
 			}
 			words[i].Store(next)
@@ -278,14 +278,14 @@ func (t *nameTable) indexDrop(hash uint64, local int) {
 // reindex rebuilds the index for the given number of keys, with spare capacity and without tombstones.
 func (t *nameTable) reindex(keys int) []atomic.Uint64 {
 	old := *t.index.Load()
-	n := max(4, (keys*5/4+lanes-1)/lanes)
+	n := max(4, (keys*5/4+itemsPerWord-1)/itemsPerWord)
 	if t.roomy {
-		n = max(4, (2<<bits.Len(uint(keys-1)))/lanes)
+		n = max(4, (2<<bits.Len(uint(keys-1)))/itemsPerWord)
 	}
 	words := make([]atomic.Uint64, n)
 	t.dropped = 0
 	for i := range old {
-		for w := old[i].Load(); w != 0; w >>= laneBits {
+		for w := old[i].Load(); w != 0; w >>= itemBits {
 			if local := int(w&0xFFF) - 1; local >= 0 {
 				e := nameEntry(t.slots[local/namesPerSlot].Load(), local%namesPerSlot)
 				indexPlace(words, hashOf(terms.Key{Hi: e[0].Load(), Lo: e[1].Load()}), local, &t.dropped)

@@ -51,5 +51,5 @@ func (a *Arena) Prefetch(keys []terms.Key) {
 	}
 }
 
-// firstTagged returns the entry number of the first lane that has the hash's tag, or -1.
-func firstTagged(word, hash uint64) int { return entryOfLane(word, taggedLanes(word, hash)) }
+// firstTagged returns the entry number of the first item that has the hash's tag, or -1.
+func firstTagged(word, hash uint64) int { return entryOfItem(word, taggedItems(word, hash)) }

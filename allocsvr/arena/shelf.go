@@ -19,10 +19,10 @@ type Shelf struct {
 }
 
 // AgeMax is the maximum value of Held.Age.
-const AgeMax = 1<<(laneMark-markBits) - 1
+const AgeMax = 1<<(idleBits-markBits) - 1
 
 const (
-	laneMark   = 4 // bits of idle-detection state per key
+	idleBits   = 4 // bits of idle-detection state per key
 	markBits   = 2 // low bits of a counter that a scan saves to detect changes
 	markNumber = 1<<markBits - 1
 )
@@ -30,11 +30,11 @@ const (
 // marks stores 4 bits for each key in a page. Eviction scans use them to detect idle keys.
 type marks []uint8
 
-func (m marks) get(i int) uint8 { return m[i/2] >> (i % 2 * laneMark) & (1<<laneMark - 1) }
+func (m marks) get(i int) uint8 { return m[i/2] >> (i % 2 * idleBits) & (1<<idleBits - 1) }
 
 func (m marks) set(i int, v uint8) {
-	shift := i % 2 * laneMark
-	m[i/2] = m[i/2]&^((1<<laneMark-1)<<shift) | v<<shift
+	shift := i % 2 * idleBits
+	m[i/2] = m[i/2]&^((1<<idleBits-1)<<shift) | v<<shift
 }
 
 // Held describes one in-memory key, as reported by Shelf.Look. Its Cell may be used only until the

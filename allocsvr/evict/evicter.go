@@ -40,7 +40,7 @@ type Evicter struct {
 	done chan struct{}
 	wake chan struct{} // capacity 1; signaled when a request needs arena space
 
-	// stopWaiting ends the wait at the node's gate.
+	// stopWaiting ends the wait at the node's throttle.
 	stopWaiting atomic.Pointer[context.CancelFunc]
 	// squeezed maps a space's ID to the time when it last lost a page for lack of memory.
 	squeezed sync.Map
@@ -54,8 +54,8 @@ type Evicter struct {
 	pressed bool
 	crowded bool
 	behind  bool // whether the last step found as many keys to evict as it might
-	// forCallers bounds the evictions for which callers wait. Unlike the node's gate, it never shrinks.
-	forCallers bulk.Gate
+	// forCallers bounds the evictions for which callers wait. Unlike the node's throttle, it never shrinks.
+	forCallers bulk.Throttle
 	// closed counts the key evictions started so far. For each page being evicted, leaving holds
 	// the value of closed that includes the page's last key.
 	closed  int64
@@ -198,16 +198,16 @@ func (v *Evicter) step(ctx context.Context) {
 
 // enter waits for the permission to evict keys, but not for so long that freed memory stays unused.
 func (v *Evicter) enter(ctx context.Context) (*bulk.Piece, error) {
-	gate, wait := v.cfg.Queue.Gate(), stepEvery
+	throttle, wait := v.cfg.Queue.Gate(), stepEvery
 	if v.crowded {
-		gate, wait = &v.forCallers, hurriedEvery
+		throttle, wait = &v.forCallers, hurriedEvery
 	}
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	if !v.crowded {
 		v.stopWaiting.Store(&cancel)
 	}
-	return gate.Enter(ctx, bulk.PieceKeys)
+	return throttle.Enter(ctx, bulk.PieceKeys)
 }
 
 func (v *Evicter) next() (arena.Shelf, bool) {

@@ -84,7 +84,8 @@ func newMonitor(s *Issuer) *monitor {
 	}
 	m.origin, _ = t.History()
 	m.index = keywatch.New(keywatch.Config{
-		Sections: len(m.sections), Source: watchSource{s}, Feed: watchFeed{m}, Gate: t.Gate(), Watched: &s.cfg.Count.Watched,
+		Sections: len(m.sections), Source: watchSource{s}, Feed: watchFeed{m},
+		Throttle: t.Gate(), Watched: &s.cfg.Count.Watched,
 	})
 	return m
 }

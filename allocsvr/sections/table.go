@@ -165,8 +165,9 @@ func (t *Table) Close() {
 	t.manager.close()
 }
 
-// Gate returns the gate of this node's bulk work.
-func (t *Table) Gate() *bulk.Gate { return t.cfg.Queue.Gate() }
+// Gate returns the throttle of this node's bulk work.
+// The method keeps its released name.
+func (t *Table) Gate() *bulk.Throttle { return t.cfg.Queue.Gate() }
 
 // Session returns the session that owns the sections.
 func (t *Table) Session() terms.SessionID { return t.cfg.Session }

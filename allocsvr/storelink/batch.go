@@ -99,7 +99,7 @@ func (s *Session) outcome(l *link, b *state.Batch, rep *seqpb.ExecuteReply) ([]s
 		return nil, refused
 	}
 	if rep.CallersWaiting {
-		s.gate.NoteCallers()
+		s.throttle.NoteCallers()
 	}
 	if rep.Growth != 0 {
 		s.growth.Store(rep.Growth)

@@ -24,7 +24,7 @@ func (s *Session) ReadFeed(ctx context.Context, after uint64) (*seqpb.FeedPage, 
 		return nil, fmt.Errorf("store %s: read the change feed: %w", l.addr, err)
 	}
 	if rep.CallersWaiting { // A node that has only watchers learns of the others' callers here.
-		s.gate.NoteCallers()
+		s.throttle.NoteCallers()
 	}
 	return rep.Feed, s.checkRefusal(l, rep.Refusal)
 }

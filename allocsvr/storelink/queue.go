@@ -109,8 +109,8 @@ const tookWeight = 8
 // Queue collects items into batches; see the package comment. It owns one
 // goroutine, which Close ends.
 type Queue struct {
-	cfg  QueueConfig
-	gate *bulk.Gate
+	cfg      QueueConfig
+	throttle *bulk.Throttle
 
 	mu       sync.Mutex
 	lane     [lanes][]Item
@@ -142,7 +142,7 @@ func NewQueue(cfg QueueConfig) *Queue {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	q := &Queue{cfg: cfg, wake: make(chan struct{}, 1), cancel: cancel, done: make(chan struct{})}
-	q.gate = gateOf(cfg.Executor)
+	q.throttle = throttleOf(cfg.Executor)
 	go newSender(ctx, q).run(ctx)
 	return q
 }

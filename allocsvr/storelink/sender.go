@@ -187,7 +187,7 @@ func (s *sender) send(b *batch) {
 		return
 	}
 	if b.callers > 0 {
-		s.gate.NoteCallers()
+		s.throttle.NoteCallers()
 	}
 	s.inFlight = append(s.inFlight, b)
 	s.leader.start(ops[:len(kept)], b.callers, func(outcome func() ([]state.OpResult, error)) {

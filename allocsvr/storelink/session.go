@@ -114,9 +114,9 @@ type Session struct {
 	clusterVersion atomic.Uint32
 	growth         atomic.Uint64
 	requestsSince  atomic.Int64
-	// gate learns of other nodes' callers from the leader's replies.
-	gate  bulk.Gate
-	reads *storeread.Queue
+	// throttle learns of other nodes' callers from the leader's replies.
+	throttle bulk.Throttle
+	reads    *storeread.Queue
 
 	mu      sync.Mutex
 	link    *link          // nil while there is no leader

@@ -46,7 +46,7 @@ func (l *Log) AppendWith(ctx context.Context, conversation, id string, body []by
 	}
 	var receipts [1]Receipt
 	d := delivery{Log: l, id: id, body: body, with: with}
-	err := d.run(ctx, gateKey{l.db, conversationGate, l.cfg.Table, conversation, 0}, targetsOf(conversations, receipts[:]))
+	err := d.run(ctx, semaphoreKey{l.db, conversationSemaphore, l.cfg.Table, conversation, 0}, targetsOf(conversations, receipts[:]))
 	err = cmp.Or(err, d.allocErr)
 	if own, ok := errors.AsType[callerError](err); ok {
 		return Receipt{}, own.error

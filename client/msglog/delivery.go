@@ -38,7 +38,7 @@ type delivery struct {
 	// pending holds the conversations in which the message is not known to be stored.
 	pending []*target
 	// unused holds the numbers that turned out not to be needed.
-	unused []*claim
+	unused []*ticket
 	// allocErr is the first failed allocation. The other conversations still get the message.
 	allocErr error
 	// late holds the conversations that got no number within allocWait, and lateErr is the error of one.
@@ -48,7 +48,7 @@ type delivery struct {
 
 // target is a delivery's state in one conversation. Its seq is 0 while it needs a number.
 type target struct {
-	claim
+	ticket
 	receipt *Receipt
 	numbers int // how many it has allocated
 	// since is when the number was allocated, or a lower number was last seen to get its row.
@@ -58,13 +58,13 @@ type target struct {
 func targetsOf(conversations []string, receipts []Receipt) []*target {
 	targets := make([]*target, len(conversations))
 	for i, c := range conversations {
-		targets[i] = &target{claim: claim{position: position{conversation: c}}, receipt: &receipts[i]}
+		targets[i] = &target{ticket: ticket{position: position{conversation: c}}, receipt: &receipts[i]}
 	}
 	return targets
 }
 
-// run fills in the receipts of the targets that get a number. It waits at the given gate before it allocates.
-func (d *delivery) run(ctx context.Context, key gateKey, targets []*target) error {
+// run fills in the receipts of the targets that get a number. It waits at the given semaphore before it allocates.
+func (d *delivery) run(ctx context.Context, key semaphoreKey, targets []*target) error {
 	if err := d.checkTable(ctx); err != nil {
 		return err
 	}
@@ -115,9 +115,9 @@ func (d *delivery) round(ctx context.Context) error {
 	if len(batch) == 0 {
 		return nil
 	}
-	claims := make([]*claim, len(batch))
+	tickets := make([]*ticket, len(batch))
 	for i, t := range batch {
-		claims[i] = &claim{position: t.position, voidGap: t.voidGap}
+		tickets[i] = &ticket{position: t.position, voidGap: t.voidGap}
 	}
 	var callback func(*sql.Tx) error
 	if d.with != nil {
@@ -130,7 +130,7 @@ func (d *delivery) round(ctx context.Context) error {
 			return nil
 		}
 	}
-	failure := d.write(ctx, func(tx *sql.Tx) error { return d.insert(ctx, tx, claims, &d.id, d.body) }, callback)
+	failure := d.write(ctx, func(tx *sql.Tx) error { return d.insert(ctx, tx, tickets, &d.id, d.body) }, callback)
 	if _, own := errors.AsType[callerError](failure); own {
 		return failure
 	}
@@ -191,7 +191,7 @@ func (d *delivery) diagnose(ctx context.Context, batch []*target) (found bool) {
 		case t.receipt.Duplicate:
 			found = true
 			if t.receipt.Seq != t.seq {
-				d.unused = append(d.unused, &t.claim)
+				d.unused = append(d.unused, &t.ticket)
 			}
 		}
 	}
@@ -223,7 +223,7 @@ func (d *delivery) allocate(ctx context.Context) (leave func(), err error) {
 	}
 	leave = func() {}
 	if len(targets) > 0 {
-		_, leave, err = enter(ctx, gateKey{db: d.db, kind: admissionGate}, d.appendsMax())
+		_, leave, err = enter(ctx, semaphoreKey{db: d.db, kind: admissionSemaphore}, d.appendsMax())
 		if err != nil {
 			return nil, err
 		}
@@ -304,7 +304,7 @@ func (l *Log) allocAll(ctx context.Context, requests []client.Request) []client.
 func (d *delivery) finish(ctx context.Context, leave func()) {
 	for _, t := range d.pending {
 		if t.seq != 0 {
-			d.unused = append(d.unused, &t.claim)
+			d.unused = append(d.unused, &t.ticket)
 		}
 	}
 	if len(d.unused) == 0 {
@@ -337,15 +337,15 @@ func (d *delivery) voidUnused(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var claims []*claim
+	var tickets []*ticket
 	for i, c := range d.unused {
 		c.last = covers[i].last
 		if !c.taken() && !c.mustWait() {
-			claims = append(claims, c)
+			tickets = append(tickets, c)
 		}
 	}
-	if len(claims) == 0 {
+	if len(tickets) == 0 {
 		return nil
 	}
-	return d.writeVoids(ctx, func(tx *sql.Tx) error { return d.insert(ctx, tx, claims, nil, nil) })
+	return d.writeVoids(ctx, func(tx *sql.Tx) error { return d.insert(ctx, tx, tickets, nil, nil) })
 }

@@ -72,7 +72,7 @@ func (f *fanOut) pass(ctx context.Context, targets []*target, wait waitRule) (la
 	f.lateErr = nil
 	for i, chunk := range chunks {
 		d := delivery{Log: l, id: f.id, body: f.body, allocWait: wait(ctx, len(chunks)-i), patient: f.patient}
-		if err := d.run(ctx, gateKey{l.db, fanOutGate, l.cfg.Table, f.id, 0}, chunk); err != nil {
+		if err := d.run(ctx, semaphoreKey{l.db, fanOutSemaphore, l.cfg.Table, f.id, 0}, chunk); err != nil {
 			return nil, err
 		}
 		late = append(late, d.late...)

@@ -31,8 +31,8 @@ type position struct {
 	seq          int64
 }
 
-// claim is an allocated number that has no row yet.
-type claim struct {
+// ticket is an allocated number that has no row yet.
+type ticket struct {
 	position
 	// voidGap allows the writer to void a long gap below the number.
 	voidGap bool
@@ -40,20 +40,20 @@ type claim struct {
 	last int64
 }
 
-func (c *claim) taken() bool     { return c.last >= c.seq }
-func (c *claim) afterGap() bool  { return c.seq-c.last > fenceWidth }
-func (c *claim) mustWait() bool  { return c.afterGap() && !c.voidGap }
-func (c *claim) below() position { return position{c.conversation, c.seq - 1} }
+func (t *ticket) taken() bool     { return t.last >= t.seq }
+func (t *ticket) afterGap() bool  { return t.seq-t.last > fenceWidth }
+func (t *ticket) mustWait() bool  { return t.afterGap() && !t.voidGap }
+func (t *ticket) below() position { return position{t.conversation, t.seq - 1} }
 
-// errFenced means that the rules forbid at least one of the rows. The claims tell which.
+// errFenced means that the rules forbid at least one of the rows. The tickets tell which.
 var errFenced = errors.New("a number is taken, or too many lower numbers are still absent")
 
-// insert adds one row per claim, with the same ID and body. A nil ID makes them placeholders. It
+// insert adds one row per ticket, with the same ID and body. A nil ID makes them placeholders. It
 // must check for purged numbers itself: their rows are deleted, so the primary key would not reject
 // them.
-func (l *Log) insert(ctx context.Context, tx *sql.Tx, claims []*claim, id *string, body []byte) error {
-	own, below := make([]position, len(claims)), make([]position, len(claims))
-	for i, c := range claims {
+func (l *Log) insert(ctx context.Context, tx *sql.Tx, tickets []*ticket, id *string, body []byte) error {
+	own, below := make([]position, len(tickets)), make([]position, len(tickets))
+	for i, c := range tickets {
 		own[i], below[i] = c.position, c.below()
 	}
 	from, args := l.spanTable(spansAt(own))
@@ -65,11 +65,11 @@ func (l *Log) insert(ctx context.Context, tx *sql.Tx, claims []*claim, id *strin
 	if err != nil {
 		return err
 	}
-	for i, c := range claims {
+	for i, c := range tickets {
 		c.last = covers[i].last
 	}
 	var fences []span
-	for _, c := range claims {
+	for _, c := range tickets {
 		if c.taken() || c.mustWait() {
 			return errFenced
 		}
@@ -89,7 +89,7 @@ func (l *Log) insert(ctx context.Context, tx *sql.Tx, claims []*claim, id *strin
 	if err != nil {
 		return err
 	}
-	for i, c := range claims {
+	for i, c := range tickets {
 		if c.afterGap() && covers[i].floor > c.last {
 			return errFenced
 		}

@@ -63,8 +63,8 @@ func (l *Log) FollowMany(ctx context.Context, followers []Follower) ([]Progress,
 // scan is what one read found for a follower.
 type scan struct {
 	Progress
-	// holes are the absent numbers that a waiting follower has to pass, in ascending order.
-	holes []hole
+	// vacancies are the absent numbers that a waiting follower has to pass, in ascending order.
+	vacancies []vacancy
 	// cut is set if the page ends early because the read had reached its limit of bytes.
 	cut bool
 }
@@ -117,10 +117,10 @@ func (l *Log) scanMany(
 	return scans, bodyBytes, nil
 }
 
-// recheck tells which followers still wait at the holes that their last scan found. It reads one short row
+// recheck tells which followers still wait at the vacancies that their last scan found. It reads one short row
 // for each, and no message. Those that no longer wait need another scan.
-func (l *Log) recheck(ctx context.Context, holes [][]hole) ([]scan, error) {
-	ends, indexes := distinct(holes, func(h []hole) position { return position{h[0].conversation, h[0].last} })
+func (l *Log) recheck(ctx context.Context, vacancies [][]vacancy) ([]scan, error) {
+	ends, indexes := distinct(vacancies, func(h []vacancy) position { return position{h[0].conversation, h[0].last} })
 	var covers []cover
 	for chunk := range slices.Chunk(ends, l.perQuery()) {
 		found, err := l.covered(ctx, l.db, chunk...)
@@ -129,10 +129,10 @@ func (l *Log) recheck(ctx context.Context, holes [][]hole) ([]scan, error) {
 		}
 		covers = append(covers, found...)
 	}
-	scans := make([]scan, len(holes))
-	for i, h := range holes {
+	scans := make([]scan, len(vacancies))
+	for i, h := range vacancies {
 		if covers[indexes[i]].last < h[0].seq {
-			scans[i].Waiting, scans[i].holes = true, h
+			scans[i].Waiting, scans[i].vacancies = true, h
 		}
 	}
 	return scans, nil
@@ -171,19 +171,19 @@ func (l *Log) scanOf(f Follower, e excerpt) (s scan) {
 		return s
 	}
 	if len(rest) == 0 {
-		s.holes = []hole{{span: span{position{f.Conversation, s.Cursor + 1}, f.Issued}, overdue: f.Reported.Add(l.cfg.Grace), atEnd: true}}
+		s.vacancies = []vacancy{{span: span{position{f.Conversation, s.Cursor + 1}, f.Issued}, overdue: f.Reported.Add(l.cfg.Grace), atEnd: true}}
 	}
 	last, now := s.Cursor, time.Now()
 	for _, r := range rest {
 		if r.Seq-1 > last {
-			h := hole{span: span{position{f.Conversation, last + 1}, last + min(r.Seq-1-last, fenceWidth)}}
+			h := vacancy{span: span{position{f.Conversation, last + 1}, last + min(r.Seq-1-last, fenceWidth)}}
 			// A row's time has no monotonic reading. Counting from now adds one, so that a step of the wall
 			// clock does not move the end of the wait.
 			h.overdue = now.Add(r.Time.Add(l.cfg.Grace).Sub(now))
 			if r.Time.Sub(now) > l.cfg.Grace { // A writer's wrong clock must not stop the readers.
 				h.overdue = time.UnixMilli(0)
 			}
-			s.holes = append(s.holes, h)
+			s.vacancies = append(s.vacancies, h)
 		}
 		last = max(last, r.last)
 	}

@@ -101,9 +101,9 @@ type Subscription struct {
 	since time.Time
 	// reading is set during its query, and again if a number was reported meanwhile.
 	reading, again bool
-	// holes are the absent numbers at which the last read stopped. In a voiding batch, there is at least one.
-	holes []hole
-	// firstOverdue is that of the hole after the cursor, or zero.
+	// vacancies are the absent numbers at which the last read stopped. In a voiding batch, there is at least one.
+	vacancies []vacancy
+	// firstOverdue is that of the vacancy after the cursor, or zero.
 	firstOverdue time.Time
 	// voidAfter is the time before which it does not try again to void a number.
 	voidAfter time.Time
@@ -284,9 +284,9 @@ func (s *Subscription) behind() bool {
 }
 
 // blocked reports whether the last read stopped at an absent number that has a later row.
-func (s *Subscription) blocked() bool { return len(s.holes) > 0 && !s.holes[0].atEnd }
+func (s *Subscription) blocked() bool { return len(s.vacancies) > 0 && !s.vacancies[0].atEnd }
 
-// receive takes the result of a read, and notes in it since when the first hole is known.
+// receive takes the result of a read, and notes in it since when the first vacancy is known.
 func (s *Subscription) receive(p scan) {
 	if p.Err != nil {
 		s.fail(p.Err)
@@ -297,9 +297,9 @@ func (s *Subscription) receive(p scan) {
 	if p.Cursor != s.cursor {
 		s.firstOverdue = time.Time{}
 	}
-	if len(p.holes) > 0 {
-		s.firstOverdue = cmp.Or(s.firstOverdue, p.holes[0].overdue)
-		p.holes[0].firstOverdue = s.firstOverdue
+	if len(p.vacancies) > 0 {
+		s.firstOverdue = cmp.Or(s.firstOverdue, p.vacancies[0].overdue)
+		p.vacancies[0].firstOverdue = s.firstOverdue
 	}
 	for _, m := range p.Messages {
 		size := messageOverhead + len(m.ID) + len(m.Body)

@@ -35,7 +35,7 @@ func (g *Gateway) runRead(q *readQueue, r *read) {
 	for i, s := range r.subs {
 		found, asked := scans[i], r.followers[i]
 		s.receive(found)
-		s.reading, s.suspect, s.holes = false, false, found.holes
+		s.reading, s.suspect, s.vacancies = false, false, found.vacancies
 		left := asked.Issued - s.cursor
 		s.live = s.live || left <= 0 || (found.Waiting && left <= followRows)
 		switch {
@@ -55,7 +55,7 @@ func (g *Gateway) runRead(q *readQueue, r *read) {
 // readFailed splits a read. If it had only one row, its conversation may be the cause, and steps aside.
 func (g *Gateway) readFailed(q *readQueue, r *read, now time.Time) {
 	for _, s := range r.subs {
-		s.reading, s.holes = false, nil
+		s.reading, s.vacancies = false, nil
 	}
 	if q.failed(r, now) {
 		q.putBack(r.subs)
@@ -68,16 +68,16 @@ func (g *Gateway) readFailed(q *readQueue, r *read, now time.Time) {
 	g.postpone(r.subs, false, now)
 }
 
-// runVoidingTurn voids the overdue holes that are still there, and schedules the subscriptions' next turns.
-func (g *Gateway) runVoidingTurn(subs []*Subscription, holes [][]hole) {
+// runVoidingTurn voids the overdue vacancies that are still there, and schedules the subscriptions' next turns.
+func (g *Gateway) runVoidingTurn(subs []*Subscription, vacancies [][]vacancy) {
 	ctx, cancel := context.WithTimeout(g.ctx, queryTimeout)
 	defer cancel()
 	var voided voiding
-	scans, err := g.log.recheck(ctx, holes)
+	scans, err := g.log.recheck(ctx, vacancies)
 	if err == nil {
 		voided, err = g.log.voidOverdue(ctx, scans)
 	} else {
-		// Without holes, they go back to the reads, which can be split.
+		// Without vacancies, they go back to the reads, which can be split.
 		scans = slices.Repeat([]scan{{Progress: Progress{Waiting: true}}}, len(subs))
 	}
 	if err != nil {
@@ -91,7 +91,7 @@ func (g *Gateway) runVoidingTurn(subs []*Subscription, holes [][]hole) {
 	now := time.Now()
 	var waiting []*Subscription
 	for i, s := range subs {
-		s.reading, s.holes = false, scans[i].holes
+		s.reading, s.vacancies = false, scans[i].vacancies
 		switch {
 		case !s.behind():
 		case !scans[i].Waiting, voided.changed[s.room.name], s.hasUsefulNews(now):
@@ -107,7 +107,7 @@ func (g *Gateway) runVoidingTurn(subs []*Subscription, holes [][]hole) {
 }
 
 func (s *Subscription) overdue(now time.Time) bool {
-	return len(s.holes) > 0 && !s.holes[0].overdue.After(now)
+	return len(s.vacancies) > 0 && !s.vacancies[0].overdue.After(now)
 }
 
 // hasUsefulNews reports whether a number was reported during the query, and nothing has to be voided first.

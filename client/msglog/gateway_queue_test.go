@@ -123,7 +123,7 @@ func TestPurgeIsReportedAlthoughAnotherReadFollows(t *testing.T) {
 func TestBusyConversationKeepsItsVoidingTurn(t *testing.T) {
 	g, now := manualGateway(), time.Now()
 	s := g.join(1, 0)[0]
-	s.holes = []hole{{overdue: now}}
+	s.vacancies = []vacancy{{overdue: now}}
 	g.postpone([]*Subscription{s}, false, now)
 	g.reportNext(s)
 	if due := g.takeDue(true, now); len(due) != 1 {

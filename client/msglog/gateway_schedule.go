@@ -188,13 +188,13 @@ func (g *Gateway) startVoidingTurn(now time.Time) {
 	if len(subs) == 0 {
 		return
 	}
-	holes := make([][]hole, len(subs))
+	vacancies := make([][]vacancy, len(subs))
 	for i, s := range subs {
 		s.reading, s.again = true, false
-		holes[i] = s.holes
+		vacancies[i] = s.vacancies
 	}
 	g.voiding = true
-	g.running.Go(func() { g.runVoidingTurn(subs, holes) })
+	g.running.Go(func() { g.runVoidingTurn(subs, vacancies) })
 }
 
 // takeDue removes the due batches of one kind. Batches that are not yet due come along, as long as they
@@ -225,7 +225,7 @@ func (g *Gateway) takeDue(voiding bool, now time.Time) (subs []*Subscription) {
 	return subs
 }
 
-// postpone puts waiting subscriptions into the batches of their next turns. A backlog has more holes than
+// postpone puts waiting subscriptions into the batches of their next turns. A backlog has more vacancies than
 // one turn can void. Its batches are limited, because each of its many turns would otherwise check them all.
 func (g *Gateway) postpone(waiting []*Subscription, backlog bool, now time.Time) {
 	rooms := map[*room]struct{}{}
@@ -257,13 +257,13 @@ func (g *Gateway) nextTurn(s *Subscription, pause time.Duration, now time.Time) 
 		pause *= 2
 	}
 	due = now.Add(min(pause, pauseMax))
-	if len(s.holes) == 0 { // Its query has failed.
+	if len(s.vacancies) == 0 { // Its query has failed.
 		return due, false
 	}
 	if pause >= pauseMax {
 		due, voiding = g.sharedTurn(now), true
 	}
-	switch overdue := s.holes[0].overdue; {
+	switch overdue := s.vacancies[0].overdue; {
 	case overdue.After(due):
 		return due, voiding
 	case overdue.After(now):

@@ -22,10 +22,10 @@ func TestVoidingTurnIgnoresEarlierStepsOfTheWallClock(t *testing.T) {
 		}
 		const left = 250 * time.Millisecond
 		log, later := &Log{cfg: Config{Grace: left}}, row{Message{Seq: 2, Time: now.Round(0)}, 2}
-		holes := log.scanOf(Follower{Issued: 2}, excerptOf(later)).holes
-		due, voiding := g.nextTurn(&Subscription{since: now, holes: holes}, pauseMax, now)
+		vacancies := log.scanOf(Follower{Issued: 2}, excerptOf(later)).vacancies
+		due, voiding := g.nextTurn(&Subscription{since: now, vacancies: vacancies}, pauseMax, now)
 		if wait := due.Sub(now); !voiding || wait < left || wait > left+endCohort {
-			t.Errorf("after a step of %v, a hole that is overdue in %v gets its turn in %v", step, left, wait)
+			t.Errorf("after a step of %v, a vacancy that is overdue in %v gets its turn in %v", step, left, wait)
 		}
 	}
 }
@@ -37,7 +37,7 @@ func TestWaitingSubscriptionPausesLongerEachTime(t *testing.T) {
 	for range 13 {
 		due, voiding := g.nextTurn(s, shortestPause(1), now)
 		if voiding {
-			t.Fatal("a subscription without holes voids")
+			t.Fatal("a subscription without vacancies voids")
 		}
 		pauses, now = append(pauses, due.Sub(now)), due
 	}
@@ -49,19 +49,19 @@ func TestWaitingSubscriptionPausesLongerEachTime(t *testing.T) {
 func TestOnlySubscriptionsBehindHungWritersShareAnUnlimitedBatch(t *testing.T) {
 	now := time.Now()
 	for name, c := range map[string]struct {
-		holes   []hole
-		backlog bool
-		want    []int
+		vacancies []vacancy
+		backlog   bool
+		want      []int
 	}{
-		"overdue":                 {holes: []hole{{overdue: now}}, want: []int{5000}},
-		"within the grace period": {holes: []hole{{overdue: now.Add(time.Hour)}}, want: []int{5000}},
-		"a backlog of voids":      {holes: []hole{{overdue: now}}, backlog: true, want: []int{2000, 2000, 1000}},
+		"overdue":                 {vacancies: []vacancy{{overdue: now}}, want: []int{5000}},
+		"within the grace period": {vacancies: []vacancy{{overdue: now.Add(time.Hour)}}, want: []int{5000}},
+		"a backlog of voids":      {vacancies: []vacancy{{overdue: now}}, backlog: true, want: []int{2000, 2000, 1000}},
 		"after a failed query":    {want: []int{2000, 2000, 1000}},
 	} {
 		g := &Gateway{started: now, changed: make(chan struct{}, 1)}
 		var waiting []*Subscription
 		for range 5000 {
-			waiting = append(waiting, &Subscription{room: &room{}, since: now.Add(-pauseMax), holes: c.holes})
+			waiting = append(waiting, &Subscription{room: &room{}, since: now.Add(-pauseMax), vacancies: c.vacancies})
 		}
 		g.postpone(waiting, c.backlog, now)
 		var sizes []int
@@ -74,7 +74,7 @@ func TestOnlySubscriptionsBehindHungWritersShareAnUnlimitedBatch(t *testing.T) {
 	}
 }
 
-func TestLaterMessagesDoNotMakeOldHolesNew(t *testing.T) {
+func TestLaterMessagesDoNotMakeOldVacanciesNew(t *testing.T) {
 	log, hung := &Log{cfg: Config{Grace: time.Second}}, time.Now().Add(-time.Hour)
 	// stop makes a subscription wait at number 1 since the fan-out hung, and then read the given rows.
 	stop := func(name string, rows ...row) scan {
@@ -91,7 +91,7 @@ func TestLaterMessagesDoNotMakeOldHolesNew(t *testing.T) {
 	for i := range 1000 {
 		scans = append(scans, stop(strconv.Itoa(i), stored(2, 2+i)))
 	}
-	if first := overdueHoles(scans)[0]; first.conversation != "other" {
+	if first := overdueVacancies(scans)[0]; first.conversation != "other" {
 		t.Errorf("the first attempt goes to %+v", first.span)
 	}
 }

@@ -250,7 +250,7 @@ BEGIN
   FROM (
     SELECT seq, created_ms, lag(last_seq, 1, after) OVER (ORDER BY seq) AS previous
     FROM (SELECT seq, last_seq, created_ms FROM messages WHERE conversation = room AND seq > after ORDER BY seq LIMIT 100) later
-  ) holes, generate_series(previous + 1, previous + least(seq - 1 - previous, 32)) absent
+  ) vacancies, generate_series(previous + 1, previous + least(seq - 1 - previous, 32)) absent
   WHERE seq - 1 > previous AND _msglog_overdue(created_ms);
   IF numbers IS NULL OR NOT _msglog_may_void(room, ARRAY[numbers[1]]) THEN
     RETURN;
@@ -261,7 +261,7 @@ BEGIN
   END IF;
 END $$;
 
--- Voids holes, which are runs of absent numbers, in one step: all of them or none. A hole of more than 32
+-- Voids vacancies, which are runs of absent numbers, in one step: all of them or none. A vacancy of more than 32
 -- numbers ends with one that seqsvr reported, which is voided as its writer would.
 CREATE OR REPLACE FUNCTION _msglog_fill_holes(rooms text[], firsts bigint[], lasts bigint[]) RETURNS boolean
 LANGUAGE plpgsql SET lock_timeout = '1ms' AS $$
@@ -271,11 +271,11 @@ DECLARE
 BEGIN
   INSERT INTO messages (conversation, seq, last_seq, created_ms)
   SELECT room, low + i, low + i, _msglog_now()
-  FROM unnest(rooms, firsts, lasts) holes(room, low, high), generate_series(0, CASE WHEN high - low < 32 THEN high - low END) i
+  FROM unnest(rooms, firsts, lasts) vacancies(room, low, high), generate_series(0, CASE WHEN high - low < 32 THEN high - low END) i
   ORDER BY room COLLATE "C", low, i
   ON CONFLICT DO NOTHING;
   PERFORM _msglog_note_written(rooms);
-  SELECT array_agg(room), array_agg(high) INTO gap_rooms, gap_ends FROM unnest(rooms, firsts, lasts) holes(room, low, high) WHERE high - low >= 32;
+  SELECT array_agg(room), array_agg(high) INTO gap_rooms, gap_ends FROM unnest(rooms, firsts, lasts) vacancies(room, low, high) WHERE high - low >= 32;
   IF gap_rooms IS NOT NULL AND NOT _msglog_store(gap_rooms, gap_ends, NULL, NULL) THEN
     RAISE SQLSTATE 'ML000';
   END IF;
@@ -284,13 +284,13 @@ EXCEPTION WHEN SQLSTATE 'ML000' OR lock_not_available OR deadlock_detected THEN
   RETURN false;
 END $$;
 
--- Tries to void the overdue holes after the cursors of many waiting readers, with about 10,000 rows at most.
+-- Tries to void the overdue vacancies after the cursors of many waiting readers, with about 10,000 rows at most.
 --
 -- One step voids them all, unless a hung writer has inserted one of the numbers. No query can tell which,
--- and each attempt costs a lock timeout, so the search is bounded. It uses that the holes of one writer
--- become overdue together: it tries each such cohort in growing pieces, and leaves it after two holes in a
--- row were locked. The newest cohorts alternate with random ones. A hole thus need not queue behind the many
--- that a hung fan-out has locked for longer, and every hole gets its turn in some call.
+-- and each attempt costs a lock timeout, so the search is bounded. It uses that the vacancies of one writer
+-- become overdue together: it tries each such cohort in growing pieces, and leaves it after two vacancies in a
+-- row were locked. The newest cohorts alternate with random ones. A vacancy thus need not queue behind the many
+-- that a hung fan-out has locked for longer, and every vacancy gets its turn in some call.
 CREATE OR REPLACE FUNCTION _msglog_void_many(names text[], afters bigint[], issued bigint[], waited_ms double precision[]) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -311,7 +311,7 @@ BEGIN
   SELECT array_agg(name), array_agg(low), array_agg(high), array_agg(cohort), count(*) INTO rooms, firsts, lasts, cohorts, size
   FROM (
     SELECT * FROM (
-      SELECT DISTINCT ON (name COLLATE "C", low) name, holes.*, hashint8extended(since, salt + at_end::integer) AS cohort
+      SELECT DISTINCT ON (name COLLATE "C", low) name, vacancies.*, hashint8extended(since, salt + at_end::integer) AS cohort
       FROM unnest(names, afters, issued, waited_ms) given(name, after, reported, waited), LATERAL (
         SELECT previous + 1, previous + least(seq - 1 - previous, 32), false, created_ms
         FROM (
@@ -323,9 +323,9 @@ BEGIN
         SELECT after + 1, reported, true, -least(waited / 100, 1e15)::bigint
         FROM _msglog_cover(name, 9223372036854775807)
         WHERE waited >= grace AND covered = after AND (reported - after <= 32 OR _msglog_overdue(created_ms) IS NOT FALSE)
-      ) holes(low, high, at_end, since)
+      ) vacancies(low, high, at_end, since)
     ) distinct_holes
-    ORDER BY at_end, -- Holes that hold messages back come first.
+    ORDER BY at_end, -- Vacancies that hold messages back come first.
       least(2 * dense_rank() OVER (PARTITION BY at_end ORDER BY since DESC), 2 * dense_rank() OVER (PARTITION BY at_end ORDER BY cohort) + 1),
       random()
   ) ordered;

@@ -79,7 +79,7 @@ func (r sqlRoom) followManyBesideLocks() {
 	r.yields(follow, "(500)", "all", 1, 5000)
 	r.yields(follow, "(499)", "all", 1, 5000)
 
-	// The members of a hung fan-out have had other messages since, each at its own time. The latest hole is abandoned.
+	// The members of a hung fan-out have had other messages since, each at its own time. The latest vacancy is abandoned.
 	r.begin("INSERT INTO messages SELECT 'busy' || i, 1, 1, 0, 'hung' FROM generate_series(1, 500) i WHERE i <> 77")
 	r.exec("INSERT INTO messages SELECT 'busy' || i, 2, 2, CASE WHEN i = 77 THEN 1000 ELSE i END, 'later' FROM generate_series(1, 500) i")
 	r.yields(follow, "(500)", "busy", 2, 0)

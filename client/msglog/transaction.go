@@ -28,7 +28,7 @@ const cleanupTimeout = 2 * time.Second
 // connection's own setting.
 func (l *Log) write(ctx context.Context, statements, callback func(*sql.Tx) error) error {
 	if l.cfg.Dialect == SQLite {
-		_, leave, err := enter(ctx, gateKey{db: l.db, kind: sqliteGate}, 1)
+		_, leave, err := enter(ctx, semaphoreKey{db: l.db, kind: sqliteSemaphore}, 1)
 		if err != nil {
 			return err
 		}

@@ -8,7 +8,7 @@ import (
 )
 
 // All readers void absent numbers with Log.void. They differ in what they do if a writer has locked one:
-// Read and Follow wait for it, and the readers of many conversations try the others (holes.go).
+// Read and Follow wait for it, and the readers of many conversations try the others (vacancies.go).
 
 // long reports whether absent numbers need the placeholders of a long gap.
 func (s span) long() bool { return s.last-s.seq >= fenceWidth }
@@ -24,14 +24,14 @@ func (l *Log) void(ctx context.Context, absent []span) error {
 		return cmp.Or(cmp.Compare(a.conversation, b.conversation), cmp.Compare(a.seq, b.seq))
 	})
 	var numbers []span
-	var ends []*claim
+	var ends []*ticket
 	inFirstConversation := sorted[0]
 	for _, run := range sorted {
 		if run.conversation == inFirstConversation.conversation {
 			inFirstConversation.last = run.last
 		}
 		if run.long() {
-			ends = append(ends, &claim{position: position{run.conversation, run.last}, voidGap: true})
+			ends = append(ends, &ticket{position: position{run.conversation, run.last}, voidGap: true})
 		} else {
 			numbers = append(numbers, following(run.conversation, run.seq-1, int64(run.rows()))...)
 		}
@@ -53,7 +53,7 @@ func (l *Log) void(ctx context.Context, absent []span) error {
 // for that reader.
 func (l *Log) voidWhenUnlocked(ctx context.Context, absent []span) error {
 	first := absent[0].position
-	waiting, leave, err := enter(ctx, gateKey{l.db, absentGate, l.cfg.Table, first.conversation, first.seq}, 1)
+	waiting, leave, err := enter(ctx, semaphoreKey{l.db, absentSemaphore, l.cfg.Table, first.conversation, first.seq}, 1)
 	if err != nil {
 		return err
 	}
@@ -62,7 +62,7 @@ func (l *Log) voidWhenUnlocked(ctx context.Context, absent []span) error {
 		return nil
 	}
 	err = l.retry(ctx, func() error {
-		_, leave, err := enter(ctx, gateKey{l.db, voidGate, l.cfg.Table, first.conversation, 0}, 1)
+		_, leave, err := enter(ctx, semaphoreKey{l.db, voidSemaphore, l.cfg.Table, first.conversation, 0}, 1)
 		if err != nil {
 			return err
 		}
@@ -79,7 +79,7 @@ func (l *Log) voidWhenUnlocked(ctx context.Context, absent []span) error {
 // writeVoids runs one void attempt. A hung fan-out can block a reader in each of its conversations,
 // so all attempts together get only a part of the pool.
 func (l *Log) writeVoids(ctx context.Context, statements func(*sql.Tx) error) error {
-	_, leave, err := enter(ctx, gateKey{db: l.db, kind: allVoidsGate}, l.voidsMax())
+	_, leave, err := enter(ctx, semaphoreKey{db: l.db, kind: allVoidsSemaphore}, l.voidsMax())
 	if err != nil {
 		return err
 	}

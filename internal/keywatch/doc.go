@@ -12,7 +12,7 @@
 //   - A watcher is sent only values above the last one that it was sent.
 //   - Raise never waits for a subscriber and allocates no memory. A subscription keeps one value for each
 //     key, however slow its subscriber is.
-//   - Reads from the stores pass the gate of bulk work, and subscriptions take turns (reader.go).
+//   - Reads from the stores pass the throttle of bulk work, and subscriptions take turns (reader.go).
 //   - A stream of an exact space can continue on another node without reads (position.go, resume.go).
 //
 // Locks are taken in the order shard, subscription, reader.

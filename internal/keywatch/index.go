@@ -17,8 +17,8 @@ type Config struct {
 	Sections int
 	Source   Source
 	Feed     Feed
-	// Gate paces the reads from the stores.
-	Gate *bulk.Gate
+	// Throttle paces the reads from the stores.
+	Throttle *bulk.Throttle
 	// Watched counts the keys of all subscriptions.
 	Watched *atomic.Int64
 }
@@ -96,7 +96,7 @@ type entry struct {
 func New(cfg Config) *Index {
 	return &Index{
 		cfg: cfg, shards: make([]shard, cfg.Sections), closed: notify.NewFailure(),
-		reader: reader{source: cfg.Source, gate: cfg.Gate, wake: make(chan struct{}, 1)},
+		reader: reader{source: cfg.Source, throttle: cfg.Throttle, wake: make(chan struct{}, 1)},
 		spaces: map[terms.SpaceID]int{}, spacesChanged: make(chan struct{}, 1),
 	}
 }

@@ -126,7 +126,7 @@ func TestFirstReadsGiveWayToCallers(t *testing.T) {
 		inRig(t, func(r *rig) {
 			const n = 20_000
 			if busy {
-				r.gate.NoteCallers()
+				r.throttle.NoteCallers()
 			}
 			c := r.subscribe(keys(0, n), nil)
 			time.Sleep(time.Second)

@@ -42,10 +42,10 @@ type result struct {
 }
 
 type reader struct {
-	source Source
-	gate   *bulk.Gate
-	wake   chan struct{}
-	busy   atomic.Bool
+	source   Source
+	throttle *bulk.Throttle
+	wake     chan struct{}
+	busy     atomic.Bool
 
 	mu sync.Mutex
 	// turns lists the subscriptions that have queued keys.
@@ -175,7 +175,7 @@ func (r *reader) awaitWork(ctx context.Context) bool {
 func (r *reader) run(ctx context.Context) {
 	size := pieceKeysAtFirst
 	for r.awaitWork(ctx) {
-		permit, err := r.gate.Enter(ctx, size)
+		permit, err := r.throttle.Enter(ctx, size)
 		if err != nil {
 			return
 		}

@@ -19,12 +19,12 @@ import (
 // rig is an index whose keys are all in the stores, unless inMemory is set.
 type rig struct {
 	*Index
-	t       *testing.T
-	ctx     context.Context
-	gate    bulk.Gate
-	watched atomic.Int64
-	pool    *Pool
-	wg      sync.WaitGroup
+	t        *testing.T
+	ctx      context.Context
+	throttle bulk.Throttle
+	watched  atomic.Int64
+	pool     *Pool
+	wg       sync.WaitGroup
 
 	mu     sync.Mutex
 	values map[terms.Key]terms.Seq
@@ -42,12 +42,12 @@ func inRig(t *testing.T, f func(r *rig)) {
 	testenv.Bubble(t, func(t *testing.T) {
 		ctx, end := context.WithCancel(t.Context())
 		r := &rig{t: t, ctx: ctx, pool: NewKeyPool(1 << 20), values: map[terms.Key]terms.Seq{}, perKey: 10 * time.Microsecond, timeout: 2 * time.Second}
-		r.Index = New(Config{Sections: 8, Source: r, Feed: &r.feed, Gate: &r.gate, Watched: &r.watched})
+		r.Index = New(Config{Sections: 8, Source: r, Feed: &r.feed, Throttle: &r.throttle, Watched: &r.watched})
 		r.wg.Go(func() { r.Run(ctx) })
 		defer func() {
 			end()
 			r.wg.Wait()
-			time.Sleep(time.Second) // for the gate's rest
+			time.Sleep(time.Second) // for the throttle's rest
 			if n := r.watched.Load(); n != 0 || r.pool.total != 0 || len(r.Spaces()) != 0 {
 				t.Errorf("at the end, %d keys are watched and %d are charged", n, r.pool.total)
 			}

@@ -1,4 +1,4 @@
-// Package notify provides small synchronization primitives: a broadcast signal, a gate that drains
+// Package notify provides small synchronization primitives: a broadcast signal, a counter that drains
 // calls at shutdown, a set-once failure, and a cancelable sleep.
 //
 // All of them work under testing/synctest.

@@ -22,11 +22,11 @@ func TestSignalWakesOnlyGoroutinesAlreadyWaiting(t *testing.T) {
 	}
 }
 
-func TestGateCloseRejectsNewCallsAndWaitsForActiveCalls(t *testing.T) {
+func TestInFlightCloseRejectsNewCallsAndWaitsForActiveCalls(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
-		g := NewGate()
+		g := NewInFlight()
 		if !g.Enter() {
-			t.Fatal("an open gate refused")
+			t.Fatal("an open counter refused")
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -34,7 +34,7 @@ func TestGateCloseRejectsNewCallsAndWaitsForActiveCalls(t *testing.T) {
 			t.Error("it did not wait")
 		}
 		if g.Enter() {
-			t.Error("a closed gate let somebody in")
+			t.Error("a closed counter let somebody in")
 		}
 		g.Leave()
 		for range 50 { // repeat, because select chooses randomly among ready cases

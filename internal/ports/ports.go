@@ -20,24 +20,24 @@ const (
 
 // A block is a range of ports that one process owns until it exits.
 type block struct {
-	// claim keeps the block's first port open, so that no other process takes the block.
-	claim net.Listener
-	first int
+	// holder keeps the block's first port open, so that no other process takes the block.
+	holder net.Listener
+	first  int
 
 	mu   sync.Mutex
 	used int
 }
 
-var ownBlock = sync.OnceValues(claimBlock)
+var ownBlock = sync.OnceValues(takeBlock)
 
-func claimBlock() (*block, error) {
+func takeBlock() (*block, error) {
 	const blocks = (portHigh - portLow) / blockPorts
 	start := rand.IntN(blocks)
 	for i := range blocks {
 		first := portLow + (start+i)%blocks*blockPorts
 		ln, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(first)))
 		if err == nil {
-			return &block{claim: ln, first: first}, nil
+			return &block{holder: ln, first: first}, nil
 		}
 		if !errors.Is(err, syscall.EADDRINUSE) {
 			return nil, err

@@ -7,11 +7,11 @@ import (
 func TestEachProcessGetsItsOwnPortRange(t *testing.T) {
 	taken := map[int]bool{}
 	for range 5 {
-		b, err := claimBlock()
+		b, err := takeBlock()
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer b.claim.Close()
+		defer b.holder.Close()
 		for range 3 * blockPorts {
 			if p := b.next(); p <= b.first || p >= b.first+blockPorts {
 				t.Fatalf("port %d of the block from %d", p, b.first)

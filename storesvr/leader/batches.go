@@ -65,7 +65,7 @@ func (l *Store) StartExecute(q *seqpb.ExecuteRequest, done func(*seqpb.ExecuteRe
 	}
 	t.acted(b.Session, b.Incarnation)
 	if q.Waiting > 0 {
-		l.gate.NoteCallers()
+		l.throttle.NoteCallers()
 	}
 	data := q.Batch
 	if slices.ContainsFunc(b.Ops, func(op state.Op) bool { return op.Kind == state.OpRelease }) {
@@ -106,7 +106,7 @@ func weightOf(b *state.Batch) int {
 
 func (l *Leader) executed(rep state.Reply) *seqpb.ExecuteReply {
 	l.counts.executed(&rep)
-	out := &seqpb.ExecuteReply{Outcome: codec.EncodeReply(nil, rep), CallersWaiting: l.gate.Busy()}
+	out := &seqpb.ExecuteReply{Outcome: codec.EncodeReply(nil, rep), CallersWaiting: l.throttle.Busy()}
 	setOpen := rep.Refusal == state.OK && rep.Detail == "" // A closed Set gives its reason there.
 	if setOpen {
 		out.Growth = l.group.Growth().Total

@@ -23,5 +23,5 @@ func (l *Store) readFeed(ctx context.Context, q *seqpb.ReadRequest) (*seqpb.Read
 	if err != nil && t.ctx.Err() != nil {
 		return &seqpb.ReadReply{Refusal: l.Refusal()}, nil
 	}
-	return &seqpb.ReadReply{Feed: page, CallersWaiting: l.gate.Busy()}, err
+	return &seqpb.ReadReply{Feed: page, CallersWaiting: l.throttle.Busy()}, err
 }

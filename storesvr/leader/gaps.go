@@ -199,7 +199,7 @@ func (p *pass) recordGaps() error {
 			return err
 		}
 		p.noteWarmCallers()
-		piece, err := p.l.gate.Enter(p.ctx, len(rest))
+		piece, err := p.l.throttle.Enter(p.ctx, len(rest))
 		if err != nil {
 			return err
 		}
@@ -259,7 +259,7 @@ func (t settler) scanPiece(f disk.Filter, after terms.Key) (raftnode.Page, error
 	if err := t.ctx.Err(); err != nil {
 		return raftnode.Page{}, err
 	}
-	piece, err := t.l.gate.Enter(t.ctx, settlePage)
+	piece, err := t.l.throttle.Enter(t.ctx, settlePage)
 	if err != nil {
 		return raftnode.Page{}, err
 	}
@@ -274,7 +274,7 @@ func (t settler) noteWarmCallers() {
 	defer t.mu.Unlock()
 	for _, ld := range t.loads {
 		if ld.rate >= placement.RatePerUnit {
-			t.l.gate.NoteCallers()
+			t.l.throttle.NoteCallers()
 		}
 	}
 }

@@ -90,15 +90,16 @@ type Leader struct {
 	// grantedReads counts the pages that AllocSvrs have read for their takeovers.
 	grantedReads atomic.Uint64
 
-	streams  *notify.Gate
+	streams  *notify.InFlight
 	streamsN chan struct{}
 	executes chan struct{}
 	combiner *combiner.Combiner
-	gate     bulk.Gate
+	throttle bulk.Throttle
 }
 
-// Gate returns the gate of the bulk work that this store proposes.
-func (l *Leader) Gate() *bulk.Gate { return &l.gate }
+// Gate returns the throttle of the bulk work that this store proposes.
+// The method keeps its released name.
+func (l *Leader) Gate() *bulk.Throttle { return &l.throttle }
 
 // Store implements the Store service, which AllocSvrs call.
 type Store struct{ *Leader }
@@ -111,7 +112,7 @@ func (l *Leader) Store() *Store { return &Store{l} }
 // New makes a Leader, which serves until ctx ends.
 func New(ctx context.Context, cfg Config, g *raftnode.Group) *Leader {
 	l := &Leader{
-		cfg: cfg, ctx: ctx, log: cfg.Logger, group: g, changed: cfg.Changed, streams: notify.NewGate(),
+		cfg: cfg, ctx: ctx, log: cfg.Logger, group: g, changed: cfg.Changed, streams: notify.NewInFlight(),
 		streamsN: make(chan struct{}, streamsMax), executes: make(chan struct{}, executesMax),
 	}
 	l.combiner = combiner.New(l.commitRound, l.roundLimit)

@@ -36,7 +36,7 @@ func (l *Store) Read(ctx context.Context, q *seqpb.ReadRequest) (*seqpb.ReadRepl
 		page, err := l.readGranted(q.Granted)
 		return &seqpb.ReadReply{Granted: page}, err
 	}
-	rep := &seqpb.ReadReply{Value: make([]uint64, 0, len(q.Keys)), WithGaps: q.WithGaps, CallersWaiting: l.gate.Busy()}
+	rep := &seqpb.ReadReply{Value: make([]uint64, 0, len(q.Keys)), WithGaps: q.WithGaps, CallersWaiting: l.throttle.Busy()}
 	// The lock is released between groups of keys, so later groups may see newer state. The read of
 	// each key is still linearizable.
 	for part := range slices.Chunk(q.Keys, readAtOnce) {

@@ -308,7 +308,7 @@ func (t *term) situation(m *state.Meta, now time.Duration) *situation {
 		now:   now, meta: m, attached: t.attached(), loads: t.loads, moves: t.moves, movedAt: t.movedAt, movedLoad: t.movedLoad,
 		silent:  func(id terms.SessionID) bool { return t.liveness.silent(id, now) },
 		holdOff: func(node string) bool { return t.flaps.HoldOff(node, now) },
-		limits:  t.l.cfg.Placement, callersWait: t.l.gate.Busy(),
+		limits:  t.l.cfg.Placement, callersWait: t.l.throttle.Busy(),
 		releasing: now < t.releaseUntil, returnBy: t.returnBy,
 	}
 }

@@ -95,23 +95,23 @@ func (v *mover) copyOf(m *sets.Move) (*chunkCopy, error) {
 
 // importAll sends records to the target Set. When it opens a new migration chunk, it sends a
 // command even if there are no records, so that the target learns of the chunk.
-func (v *mover) importAll(gate *bulk.Gate, s *chunkCopy, records []state.KeyedRecord, open bool) error {
+func (v *mover) importAll(throttle *bulk.Throttle, s *chunkCopy, records []state.KeyedRecord, open bool) error {
 	send := func(chunk []state.KeyedRecord) error {
 		return v.command(v.to, state.Import{Move: v.id, Part: s.part, Range: s.r, From: v.from, Records: chunk, Untouched: s.untouched})
 	}
 	if open && len(records) == 0 {
 		return send(nil)
 	}
-	return sendChunks(v.ctx, gate, records, send)
+	return sendChunks(v.ctx, throttle, records, send)
 }
 
-// sendChunks sends records in commands that fit the size limits, as fast as the gate allows.
-func sendChunks(ctx context.Context, gate *bulk.Gate, records []state.KeyedRecord, send func([]state.KeyedRecord) error) error {
+// sendChunks sends records in commands that fit the size limits, as fast as the throttle allows.
+func sendChunks(ctx context.Context, throttle *bulk.Throttle, records []state.KeyedRecord, send func([]state.KeyedRecord) error) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	var sending sync.WaitGroup
 	for len(records) > 0 && ctx.Err() == nil {
-		piece, err := gate.Enter(ctx, min(len(records), state.ImportMax))
+		piece, err := throttle.Enter(ctx, min(len(records), state.ImportMax))
 		if err != nil {
 			break
 		}
@@ -162,8 +162,8 @@ func (v *mover) syncAndCompare(s *chunkCopy) error {
 	s.untouched = now.untouched
 	// Without records, the comparison could not tell that the target has lost the chunk with its data.
 	announce := raised || len(now.records) == 0
-	// Callers wait for the frozen keys, so these records take a gate that never shrinks.
-	if err := v.importAll(&bulk.Gate{}, s, changedRecords(s.records, now.records), announce); err != nil {
+	// Callers wait for the frozen keys, so these records take a throttle that never shrinks.
+	if err := v.importAll(&bulk.Throttle{}, s, changedRecords(s.records, now.records), announce); err != nil {
 		return err
 	}
 	if err := v.copyRequests(s); err != nil {

@@ -103,8 +103,8 @@ type mover struct {
 	from, to string
 	prog     *progress
 
-	// gate paces the copying of records. It gives way to the callers of both Sets.
-	gate bulk.Gate
+	// throttle paces the copying of records. It gives way to the callers of both Sets.
+	throttle bulk.Throttle
 
 	cur *chunkCopy
 	// maybeSealed is set if the source Set may be blocking writes until it learns the chunk's
@@ -229,7 +229,7 @@ func (v *mover) driveToCommit(m *sets.Move) error {
 	}
 	v.prog.state("copying")
 	if !s.imported {
-		if err := v.importAll(&v.gate, s, s.records, true); err != nil {
+		if err := v.importAll(&v.throttle, s, s.records, true); err != nil {
 			return v.orAbort(s, err)
 		}
 		if err := v.copyRequests(s); err != nil {
@@ -365,7 +365,7 @@ func (v *mover) command(set string, c state.Command) error {
 	v.at(commandText(c))
 	rep, busy, err := v.svc.commandBusySet(v.ctx, set, c)
 	if busy {
-		v.gate.NoteCallers()
+		v.throttle.NoteCallers()
 	}
 	if err == nil && rep.Refusal != state.OK {
 		err = &refusedError{set, commandText(c), rep.Refusal, rep.Detail}

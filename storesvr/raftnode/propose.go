@@ -23,7 +23,7 @@ import (
 type calls struct {
 	cfg                 Config
 	raft                *raft.Raft
-	inFlight            *notify.Gate
+	inFlight            *notify.InFlight
 	leaving             chan struct{}
 	failure             *notify.Failure
 	transferTimeoutTerm atomic.Uint64

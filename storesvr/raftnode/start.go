@@ -21,7 +21,7 @@ import (
 // it closes the storage and the transport.
 func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Group, error) {
 	g := &Group{
-		calls: calls{cfg: cfg, inFlight: notify.NewGate(), leaving: make(chan struct{}), failure: notify.NewFailure(), contact: guard.NewContacts(), acks: quorum.NewAcks()},
+		calls: calls{cfg: cfg, inFlight: notify.NewInFlight(), leaving: make(chan struct{}), failure: notify.NewFailure(), contact: guard.NewContacts(), acks: quorum.NewAcks()},
 		st:    st, log: cfg.Logger, leadership: make(chan bool, 16),
 	}
 	g.admit = g.admitEntry

@@ -50,11 +50,11 @@ var ErrBacklog = errors.New("too many reads wait for the stores")
 // Queue holds the reads of one node. It has no goroutine while it is empty.
 type Queue struct {
 	send Send
-	// gate is not the one of the node's bulk work, whose long pieces would delay every read.
-	gate    bulk.Gate
-	ctx     context.Context
-	stop    context.CancelFunc
-	running sync.WaitGroup
+	// throttle is not the one of the node's bulk work, whose long pieces would delay every read.
+	throttle bulk.Throttle
+	ctx      context.Context
+	stop     context.CancelFunc
+	running  sync.WaitGroup
 
 	mu sync.Mutex // guards the fields below, and those of every read and request
 	// waiting holds the reads that have unsent keys, in order of arrival.
@@ -211,7 +211,7 @@ func (q *Queue) sendAll() {
 }
 
 func (q *Queue) sendOne(keys int) {
-	piece, err := q.gate.Enter(q.ctx, keys)
+	piece, err := q.throttle.Enter(q.ctx, keys)
 	if err != nil {
 		return // Close has ended the reads.
 	}
@@ -268,7 +268,7 @@ func (q *Queue) exchange(req *request) {
 		results, err = resultsOf(rep, len(req.keys))
 	}
 	if rep.GetCallersWaiting() {
-		q.gate.NoteCallers()
+		q.throttle.NoteCallers()
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()

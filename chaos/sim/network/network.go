@@ -96,9 +96,9 @@ type Network struct {
 	hosts   map[string]*host
 	links   map[[2]string]*link
 	hook    func(*Message) Verdict
-	// serverLanes holds the server-to-client direction of each caller's latest stream, by method.
+	// serverPipes holds the server-to-client direction of each caller's latest stream, by method.
 	// Tests use it to inject fake server messages.
-	serverLanes map[[2]string]any
+	serverPipes map[[2]string]any
 	// Arrived, if set, is called for every unary request when it reaches its process.
 	Arrived func(*Process, *Message) Answerer
 	// The down channel is closed at the end of the run, which cancels all waits.
@@ -114,8 +114,8 @@ type Answerer interface{ Leaves(reply *Message) }
 type host struct {
 	name string
 	proc *Process
-	// The gate channel is non-nil while the host is paused, and is closed when the host resumes.
-	gate chan struct{}
+	// The resumed channel is non-nil while the host is paused, and is closed when the host resumes.
+	resumed chan struct{}
 	// distance is added to the delay of every message from or to the host.
 	distance time.Duration
 }
@@ -145,7 +145,7 @@ type Process struct {
 func New(seed uint64, events *journal.Ring) *Network {
 	return &Network{
 		seed: seed, events: events, weather: Calm(),
-		hosts: map[string]*host{}, links: map[[2]string]*link{}, serverLanes: map[[2]string]any{},
+		hosts: map[string]*host{}, links: map[[2]string]*link{}, serverPipes: map[[2]string]any{},
 		down: make(chan struct{}),
 	}
 }
@@ -230,17 +230,17 @@ func (n *Network) lookup(addr string) *Process {
 func (n *Network) Pause(name string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if h := n.hostLocked(name); h.gate == nil {
-		h.gate = make(chan struct{})
+	if h := n.hostLocked(name); h.resumed == nil {
+		h.resumed = make(chan struct{})
 	}
 }
 
 func (n *Network) Resume(name string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if h := n.hostLocked(name); h.gate != nil {
-		close(h.gate)
-		h.gate = nil
+	if h := n.hostLocked(name); h.resumed != nil {
+		close(h.resumed)
+		h.resumed = nil
 	}
 }
 
@@ -286,9 +286,9 @@ func (n *Network) HealAll() {
 		n.healLocked(l)
 	}
 	for _, h := range n.hosts {
-		if h.gate != nil {
-			close(h.gate)
-			h.gate = nil
+		if h.resumed != nil {
+			close(h.resumed)
+			h.resumed = nil
 		}
 	}
 }
@@ -394,7 +394,7 @@ func (n *Network) carry(m *Message, p plan) bool {
 	if p.verdict.Hold != nil && !n.await(p.verdict.Hold) {
 		return false
 	}
-	if !n.passGate(m.From) || !n.sleep(p.delay) {
+	if !n.awaitResume(m.From) || !n.sleep(p.delay) {
 		return false
 	}
 	for {
@@ -410,18 +410,18 @@ func (n *Network) carry(m *Message, p plan) bool {
 			return false
 		}
 	}
-	return n.passGate(m.To)
+	return n.awaitResume(m.To)
 }
 
-func (n *Network) passGate(host string) bool {
+func (n *Network) awaitResume(host string) bool {
 	for {
 		n.mu.Lock()
-		gate := n.hostLocked(host).gate
+		resumed := n.hostLocked(host).resumed
 		n.mu.Unlock()
-		if gate == nil {
+		if resumed == nil {
 			return true
 		}
-		if !n.await(gate) {
+		if !n.await(resumed) {
 			return false
 		}
 	}

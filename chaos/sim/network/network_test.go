@@ -216,7 +216,7 @@ func TestLongPartitionBreaksStreamButShortPartitionOnlyDelaysIt(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		n := New(1, journal.New(1000))
 		a, b := newEnd(context.Background()), newEnd(context.Background())
-		l := newLane[seqpb.RouteTable](n, "a", "b", "x", a, b)
+		l := newPipe[seqpb.RouteTable](n, "a", "b", "x", a, b)
 		l.timeout = time.Second
 		n.spawn(l.pump)
 		n.Cut("a", "b")

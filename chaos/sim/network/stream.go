@@ -57,8 +57,8 @@ type item[P any] struct {
 	sentAt time.Time
 }
 
-// lane is one direction of a stream. It is ordered and lossless until it breaks.
-type lane[T any, P pointer[T]] struct {
+// pipe is one direction of a stream. It is ordered and lossless until it breaks.
+type pipe[T any, P pointer[T]] struct {
 	net        *Network
 	from, to   string
 	addr       string
@@ -73,25 +73,25 @@ type lane[T any, P pointer[T]] struct {
 	late func(P)
 }
 
-func newLane[T any, P pointer[T]](n *Network, from, to, method string, sender, receiver *end) *lane[T, P] {
-	return &lane[T, P]{
+func newPipe[T any, P pointer[T]](n *Network, from, to, method string, sender, receiver *end) *pipe[T, P] {
+	return &pipe[T, P]{
 		net: n, from: from, to: to, method: method, sender: sender, receiver: receiver,
 		queue: make(chan *item[P], streamQueue), out: make(chan *item[P], streamQueue),
 	}
 }
 
-func (l *lane[T, P]) send(body P) error { return l.answer(nil, body) }
+func (l *pipe[T, P]) send(body P) error { return l.answer(nil, body) }
 
 // answer sends a message that hooks see as the reply to a request, unless that is nil.
-func (l *lane[T, P]) answer(request *Message, body P) error {
+func (l *pipe[T, P]) answer(request *Message, body P) error {
 	m := &Message{From: l.from, To: l.to, Method: l.method, Reply: request != nil, Request: request, Body: clone[T, P](body)}
 	return l.put(item[P]{m: m, body: m.Body.(P), plan: l.net.plan(m)})
 }
 
-// finish closes the lane. The receiver gets err, or io.EOF if err is nil.
-func (l *lane[T, P]) finish(err error) { _ = l.put(item[P]{last: true, err: err}) }
+// finish closes the pipe. The receiver gets err, or io.EOF if err is nil.
+func (l *pipe[T, P]) finish(err error) { _ = l.put(item[P]{last: true, err: err}) }
 
-func (l *lane[T, P]) put(it item[P]) error {
+func (l *pipe[T, P]) put(it item[P]) error {
 	if l.sender.ctx.Err() != nil {
 		return l.sender.reason() // a handler must not send after its process has died
 	}
@@ -104,7 +104,7 @@ func (l *lane[T, P]) put(it item[P]) error {
 	}
 }
 
-func (l *lane[T, P]) recv() (P, error) {
+func (l *pipe[T, P]) recv() (P, error) {
 	// Deliver the messages that arrived before the stream broke, before returning its error.
 	select {
 	case it := <-l.out:
@@ -119,8 +119,8 @@ func (l *lane[T, P]) recv() (P, error) {
 	}
 }
 
-func (l *lane[T, P]) take(it *item[P]) (P, error) {
-	if !l.net.passGate(l.to) {
+func (l *pipe[T, P]) take(it *item[P]) (P, error) {
+	if !l.net.awaitResume(l.to) {
 		return nil, ErrReset
 	}
 	if it.last {
@@ -135,7 +135,7 @@ func (l *lane[T, P]) take(it *item[P]) (P, error) {
 
 // pump delivers messages until the stream ends. A partition that outlasts the timeout breaks the
 // stream. The sender notices first, and the receiver later.
-func (l *lane[T, P]) pump() {
+func (l *pipe[T, P]) pump() {
 	n := l.net
 	for {
 		var it *item[P]
@@ -157,7 +157,7 @@ func (l *lane[T, P]) pump() {
 		if it.plan.verdict.Hold != nil && !n.await(it.plan.verdict.Hold) {
 			return
 		}
-		if !n.passGate(l.from) || !n.sleep(time.Until(it.sentAt.Add(it.plan.delay))) {
+		if !n.awaitResume(l.from) || !n.sleep(time.Until(it.sentAt.Add(it.plan.delay))) {
 			return
 		}
 		if !l.cross() {
@@ -167,7 +167,7 @@ func (l *lane[T, P]) pump() {
 			}
 			return
 		}
-		if !n.passGate(l.to) {
+		if !n.awaitResume(l.to) {
 			return
 		}
 		if it.m != nil {
@@ -188,7 +188,7 @@ func (l *lane[T, P]) pump() {
 }
 
 // repeat delivers the copy of a message, if its plan has one.
-func (l *lane[T, P]) repeat(it *item[P]) {
+func (l *pipe[T, P]) repeat(it *item[P]) {
 	n, again := l.net, it.plan.verdict.Again
 	if l.late == nil || again == nil && it.plan.again == 0 {
 		return
@@ -205,7 +205,7 @@ func (l *lane[T, P]) repeat(it *item[P]) {
 
 // cross blocks while the network between the stream's two ends is partitioned. It returns false if
 // the stream times out or ends first.
-func (l *lane[T, P]) cross() bool {
+func (l *pipe[T, P]) cross() bool {
 	n := l.net
 	timer := time.NewTimer(l.timeout)
 	defer timer.Stop()
@@ -227,8 +227,8 @@ func (l *lane[T, P]) cross() bool {
 }
 
 type stream[U, D any, UP pointer[U], DP pointer[D]] struct {
-	up   *lane[U, UP]
-	down *lane[D, DP]
+	up   *pipe[U, UP]
+	down *pipe[D, DP]
 }
 
 // open connects to the process at addr and runs its handler with the server side of a new stream.
@@ -272,15 +272,15 @@ func open[U, D any, UP pointer[U], DP pointer[D]](
 	r := random.New(n.seed, random.Hash(from.Host+addr+method), uint64(time.Since(n.events.Start)))
 	caller, server := newEnd(ctx), newEnd(srv.ctx)
 	s := &stream[U, D, UP, DP]{
-		up:   newLane[U, UP](n, from.Host, srv.Host, method, caller, server),
-		down: newLane[D, DP](n, srv.Host, from.Host, method, server, caller),
+		up:   newPipe[U, UP](n, from.Host, srv.Host, method, caller, server),
+		down: newPipe[D, DP](n, srv.Host, from.Host, method, server, caller),
 	}
 	s.up.addr = addr
 	s.up.timeout, s.down.timeout = r.Between(200*time.Millisecond, 4*time.Second), r.Between(200*time.Millisecond, 4*time.Second)
 	s.up.breakAfter, s.down.breakAfter = r.Between(0, 3*time.Second), r.Between(0, 3*time.Second)
 
 	n.mu.Lock()
-	n.serverLanes[[2]string{from.Host, method}] = s.down
+	n.serverPipes[[2]string{from.Host, method}] = s.down
 	n.mu.Unlock()
 
 	// When one side closes, the other notices after a short delay. If the machine was lost, the
@@ -329,7 +329,7 @@ func open[U, D any, UP pointer[U], DP pointer[D]](
 // the AllocSvr has no session.
 func (n *Network) Tell(node string, d *seqpb.SessionDown) bool {
 	n.mu.Lock()
-	down, ok := n.serverLanes[[2]string{node, "Session"}].(*lane[seqpb.SessionDown, *seqpb.SessionDown])
+	down, ok := n.serverPipes[[2]string{node, "Session"}].(*pipe[seqpb.SessionDown, *seqpb.SessionDown])
 	n.mu.Unlock()
 	return ok && down.send(d) == nil
 }

@@ -135,7 +135,7 @@ func call[Q, R any, QP pointer[Q], RP pointer[R]](
 	select {
 	case a := <-done:
 		// A paused process receives the reply only after it resumes.
-		if !n.passGate(from.Host) || from.ctx.Err() != nil {
+		if !n.awaitResume(from.Host) || from.ctx.Err() != nil {
 			return nil, ErrReset
 		}
 		return a.reply, a.err

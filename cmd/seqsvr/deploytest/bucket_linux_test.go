@@ -110,14 +110,14 @@ func TestUnreachableBucketDelaysOnlyASetWithoutData(t *testing.T) {
 	testenv.Long(t)
 	var outage atomic.Bool
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: buckettest.Start(t)})
-	gate := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if outage.Load() {
 			panic(http.ErrAbortHandler)
 		}
 		proxy.ServeHTTP(w, r)
 	}))
-	t.Cleanup(gate.Close)
-	c := newLoopbackCluster(t, gate.Listener.Addr().String())
+	t.Cleanup(front.Close)
+	c := newLoopbackCluster(t, front.Listener.Addr().String())
 	c.run(c.ctl + "advance 7 --to 5000000000")
 	last := c.allocAbove(5_000_000_000)
 	c.eventually("seqctl verify s3://backups/chat | grep ' 1 keys'")

@@ -40,7 +40,7 @@ func (d Database) hungFanOut(t *testing.T) {
 }
 
 // The members of a hung fan-out have had other messages since, each at its own time.
-func (d Database) latestHoleComesFirst(t *testing.T) {
+func (d Database) latestVacancyComesFirst(t *testing.T) {
 	if d.Dialect == msglog.SQLite {
 		return // A hung writer holds its only write lock.
 	}

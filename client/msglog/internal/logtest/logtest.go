@@ -57,7 +57,7 @@ func Run(t *testing.T, d Database) {
 	t.Run("void attempts take a part of the pool", d.blockedInboxes)
 	t.Run("the connection keeps its lock wait", d.lockWaitIsRestored)
 	t.Run("one query follows many conversations", d.followMany)
-	t.Run("a new hole is voided before old locked ones", d.latestHoleComesFirst)
+	t.Run("a new vacancy is voided before old locked ones", d.latestVacancyComesFirst)
 	t.Run("a gateway delivers in order and falls idle", d.gatewayDelivers)
 	t.Run("a gateway outlasts database failures", d.gatewayOutlastsFailures)
 	t.Run("a gateway delivers once as devices come and go", d.gatewayUnderChurn)

@@ -8,8 +8,8 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
-func TestGateLimitsItsHoldersAndIsForgottenWhenIdle(t *testing.T) {
-	key := gateKey{name: t.Name()}
+func TestSemaphoreLimitsItsHoldersAndIsForgottenWhenIdle(t *testing.T) {
+	key := semaphoreKey{name: t.Name()}
 	cancelled, cancel := context.WithCancel(t.Context())
 	cancel()
 	_, first, err := enter(t.Context(), key, 2)
@@ -21,13 +21,13 @@ func TestGateLimitsItsHoldersAndIsForgottenWhenIdle(t *testing.T) {
 	_, third, err := enter(t.Context(), key, 2)
 	testenv.Must(t, err)
 	if _, _, err := enter(cancelled, key, 2); !errors.Is(err, context.Canceled) {
-		t.Fatalf("entering a full gate: got %v", err)
+		t.Fatalf("entering a full semaphore: got %v", err)
 	}
 	second()
 	third()
-	gates.Lock()
-	defer gates.Unlock()
-	if gates.byKey[key] != nil {
-		t.Error("the gate outlives its users")
+	semaphores.Lock()
+	defer semaphores.Unlock()
+	if semaphores.byKey[key] != nil {
+		t.Error("the semaphore outlives its users")
 	}
 }

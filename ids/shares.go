@@ -11,35 +11,35 @@ type SharingCounter interface {
 	AllocShared(ctx context.Context, key string) (uint64, error)
 }
 
-// A lane is a process's worker number and the range of sequence numbers that it may use. Processes
+// A share is a process's worker number and the range of sequence numbers that it may use. Processes
 // that share a worker number get disjoint ranges.
-type lane struct {
+type share struct {
 	worker      uint32
 	first, last int64
 }
 
-// sessionLanes lists how many processes may share each of the 16 worker numbers. The second row
+// sessionShares lists how many processes may share each of the 16 worker numbers. The second row
 // repeats the first, because a restore from backup briefly disables workers 0 to 7.
-var sessionLanes = &[16]uint32{
+var sessionShares = &[16]uint32{
 	1, 1, 1, 1, 8, 32, 64, 128,
 	1, 1, 1, 1, 8, 32, 64, 128,
 }
 
-// takeLane reserves a worker number, or a share of one, for this process.
-func (l *timeline) takeLane(ctx context.Context, workers pool) (lane, error) {
+// takeShare reserves a worker number, or a share of one, for this process.
+func (l *timeline) takeShare(ctx context.Context, workers pool) (share, error) {
 	sequences := int64(1) << l.sequenceBits
 	counter, ok := workers.counter.(SharingCounter)
-	if !ok || l.lanes == nil {
-		// Claim the lowest free worker number. Recovery from a backup relies on this order: it
+	if !ok || l.shares == nil {
+		// Reserve the lowest free worker number. Recovery from a backup relies on this order: it
 		// assumes that only low numbers were in use.
 		worker, _, err := workers.take(ctx, new(uint32), 1)
-		return lane{worker, 0, sequences - 1}, err
+		return share{worker, 0, sequences - 1}, err
 	}
-	var taken lane
+	var taken share
 	err := workers.search(ctx, 0, func(ctx context.Context, worker uint32) error {
-		i, err := workers.join(ctx, counter, worker, l.lanes[worker])
-		width := sequences / int64(l.lanes[worker])
-		taken = lane{worker, int64(i) * width, int64(i+1)*width - 1}
+		i, err := workers.join(ctx, counter, worker, l.shares[worker])
+		width := sequences / int64(l.shares[worker])
+		taken = share{worker, int64(i) * width, int64(i+1)*width - 1}
 		return err
 	})
 	return taken, err
@@ -47,10 +47,10 @@ func (l *timeline) takeLane(ctx context.Context, workers pool) (lane, error) {
 
 // The join method reserves one share of a worker number, and returns the share's index. No process
 // can then reserve that worker number exclusively. p.perCounter must be 1.
-func (p pool) join(ctx context.Context, counter SharingCounter, worker, lanes uint32) (i uint32, err error) {
+func (p pool) join(ctx context.Context, counter SharingCounter, worker, shares uint32) (i uint32, err error) {
 	key := p.keyAt(worker)
 	var number uint64
-	if lanes == 1 {
+	if shares == 1 {
 		number, err = counter.Alloc(ctx, key, 1)
 	} else {
 		number, err = counter.AllocShared(ctx, key)
@@ -63,10 +63,10 @@ func (p pool) join(ctx context.Context, counter SharingCounter, worker, lanes ui
 		return 0, &counterError{key, err}
 	case number != 1:
 		return 0, ErrUsedUp
-	case lanes == 1:
+	case shares == 1:
 		return 0, nil
 	}
-	p.key, p.size, p.perCounter = key+"/lanes", lanes, lanes
+	p.key, p.size, p.perCounter = key+"/lanes", shares, shares
 	i, _, err = p.take(ctx, new(uint32), 1)
 	return i, err
 }

@@ -12,7 +12,7 @@ import (
 
 // load runs jobs for a simulated second on stores that answer in 5 ms. It returns each job's keys, and
 // the most that were in flight.
-func load(t *testing.T, g *Gate, jobs int, callers bool) (sent []int, most int) {
+func load(t *testing.T, g *Throttle, jobs int, callers bool) (sent []int, most int) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	var mu sync.Mutex
@@ -47,7 +47,7 @@ func load(t *testing.T, g *Gate, jobs int, callers bool) (sent []int, most int) 
 
 func TestBulkWorkShrinksWhileCallersWaitButNeverStops(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
-		var g Gate
+		var g Throttle
 		// A piece and its rest take 20 ms, so ten jobs get five turns each.
 		sent, most := load(t, &g, 10, true)
 		if most != BusyKeys || slices.Min(sent) != 5*BusyKeys || slices.Max(sent) > 6*BusyKeys {

@@ -5,20 +5,20 @@ import (
 	"sync"
 )
 
-// Gate counts the calls in flight, and can be closed to reject new ones.
-type Gate struct {
+// InFlight counts the calls in flight, and can be closed to reject new ones.
+type InFlight struct {
 	mu     sync.Mutex
 	n      int
 	closed bool
 	idle   chan struct{}
 }
 
-// NewGate makes an open Gate.
-func NewGate() *Gate { return &Gate{idle: make(chan struct{})} }
+// NewInFlight makes an open InFlight.
+func NewInFlight() *InFlight { return &InFlight{idle: make(chan struct{})} }
 
-// Enter registers a call, and returns false if the gate is closed. After a true result, the caller
+// Enter registers a call, and returns false if the counter is closed. After a true result, the caller
 // must call Leave.
-func (g *Gate) Enter() bool {
+func (g *InFlight) Enter() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.closed {
@@ -29,7 +29,7 @@ func (g *Gate) Enter() bool {
 }
 
 // Leave ends a call that Enter registered.
-func (g *Gate) Leave() {
+func (g *InFlight) Leave() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.n--
@@ -39,7 +39,7 @@ func (g *Gate) Leave() {
 }
 
 // Close rejects new calls and waits for those in flight. It returns false if ctx ends first.
-func (g *Gate) Close(ctx context.Context) bool {
+func (g *InFlight) Close(ctx context.Context) bool {
 	g.mu.Lock()
 	if !g.closed {
 		g.closed = true

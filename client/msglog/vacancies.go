@@ -12,10 +12,10 @@ import (
 // This file voids the absent numbers of many conversations together.
 //
 // One transaction voids them all, unless a hung writer has inserted one of them. No query can tell which,
-// and each attempt costs a lock timeout, so the search is bounded. It uses that the holes of one writer
-// become overdue together: it tries each such cohort in growing pieces, and leaves it after two holes in a
-// row were locked. The newest cohorts alternate with random ones. A hole thus need not queue behind the many
-// that a hung fan-out has locked for longer, and every hole gets its turn in some call.
+// and each attempt costs a lock timeout, so the search is bounded. It uses that the vacancies of one writer
+// become overdue together: it tries each such cohort in growing pieces, and leaves it after two vacancies in a
+// row were locked. The newest cohorts alternate with random ones. A vacancy thus need not queue behind the many
+// that a hung fan-out has locked for longer, and every vacancy gets its turn in some call.
 
 const (
 	// voidFailuresMax limits the failed attempts of one call.
@@ -26,8 +26,8 @@ const (
 	endCohort = 100 * time.Millisecond
 )
 
-// hole is a run of absent numbers.
-type hole struct {
+// vacancy is a run of absent numbers.
+type vacancy struct {
 	span
 	// overdue is when a reader may void them.
 	overdue time.Time
@@ -37,8 +37,8 @@ type hole struct {
 	atEnd bool
 }
 
-// recency orders holes from old to new. A later message moves overdue, but does not make a hole new.
-func (h hole) recency() int64 {
+// recency orders vacancies from old to new. A later message moves overdue, but does not make a vacancy new.
+func (h vacancy) recency() int64 {
 	if h.firstOverdue.IsZero() {
 		return h.overdue.UnixMilli()
 	}
@@ -50,7 +50,7 @@ type cohort struct {
 	ms    int64
 }
 
-func (h hole) cohort() cohort {
+func (h vacancy) cohort() cohort {
 	if h.atEnd {
 		return cohort{true, h.overdue.Truncate(endCohort).UnixMilli()}
 	}
@@ -59,16 +59,16 @@ func (h hole) cohort() cohort {
 
 // voiding is the outcome of voidOverdue.
 type voiding struct {
-	// changed has the conversations in which a hole is gone.
+	// changed has the conversations in which a vacancy is gone.
 	changed map[string]bool
-	// more is set if holes remain only because of voidRowsMax.
+	// more is set if vacancies remain only because of voidRowsMax.
 	more bool
 }
 
-// voidOverdue tries to void the overdue holes that a read has found.
+// voidOverdue tries to void the overdue vacancies that a read has found.
 func (l *Log) voidOverdue(ctx context.Context, scans []scan) (voiding, error) {
-	holes := overdueHoles(scans)
-	search := voidSearch{left: holes, pieceSize: len(holes), rowsLeft: voidRowsMax}
+	vacancies := overdueVacancies(scans)
+	search := voidSearch{left: vacancies, pieceSize: len(vacancies), rowsLeft: voidRowsMax}
 	result := voiding{changed: map[string]bool{}}
 	for search.continues() {
 		piece := search.nextPiece()
@@ -89,15 +89,15 @@ func (l *Log) voidOverdue(ctx context.Context, scans []scan) (voiding, error) {
 	return result, nil
 }
 
-// voidSearch chooses the holes of each attempt.
+// voidSearch chooses the vacancies of each attempt.
 type voidSearch struct {
-	// left holds the holes that are neither voided nor given up, with those of a cohort side by side.
-	left []hole
-	// pieceSize is how many holes the next attempt takes. It doubles after a success, and is 1 after a failure.
+	// left holds the vacancies that are neither voided nor given up, with those of a cohort side by side.
+	left []vacancy
+	// pieceSize is how many vacancies the next attempt takes. It doubles after a success, and is 1 after a failure.
 	pieceSize int
 	// rowsLeft and failures count towards voidRowsMax and voidFailuresMax.
 	rowsLeft, failures int
-	// lastWasLocked is set if the hole before left was locked, and is in the same cohort as the next one.
+	// lastWasLocked is set if the vacancy before left was locked, and is in the same cohort as the next one.
 	lastWasLocked bool
 }
 
@@ -105,7 +105,7 @@ func (s *voidSearch) continues() bool {
 	return len(s.left) > 0 && s.rowsLeft > 0 && s.failures < voidFailuresMax
 }
 
-func (s *voidSearch) nextPiece() []hole {
+func (s *voidSearch) nextPiece() []vacancy {
 	piece := s.left[:min(s.pieceSize, len(s.left))]
 	rows := 0
 	for i, h := range piece {
@@ -117,7 +117,7 @@ func (s *voidSearch) nextPiece() []hole {
 	return piece
 }
 
-func (s *voidSearch) succeeded(piece []hole) {
+func (s *voidSearch) succeeded(piece []vacancy) {
 	for _, h := range piece {
 		s.rowsLeft -= h.rows()
 	}
@@ -126,7 +126,7 @@ func (s *voidSearch) succeeded(piece []hole) {
 	s.lastWasLocked = false
 }
 
-func (s *voidSearch) failed(piece []hole) {
+func (s *voidSearch) failed(piece []vacancy) {
 	s.failures++
 	s.pieceSize = 1
 	if len(piece) > 1 {
@@ -144,49 +144,49 @@ func (s *voidSearch) failed(piece []hole) {
 
 func (s *voidSearch) nextIsIn(c cohort) bool { return len(s.left) > 0 && s.left[0].cohort() == c }
 
-// overdueHoles returns each overdue hole once, grouped by cohort. Those that hold messages back come first.
-func overdueHoles(scans []scan) []hole {
-	now, seen, byCohort := time.Now(), map[position]bool{}, map[cohort][]hole{}
+// overdueVacancies returns each overdue vacancy once, grouped by cohort. Those that hold messages back come first.
+func overdueVacancies(scans []scan) []vacancy {
+	now, seen, byCohort := time.Now(), map[position]bool{}, map[cohort][]vacancy{}
 	for _, s := range scans {
-		for _, h := range s.holes {
+		for _, h := range s.vacancies {
 			if !h.overdue.After(now) && !seen[h.position] {
 				seen[h.position] = true
 				byCohort[h.cohort()] = append(byCohort[h.cohort()], h)
 			}
 		}
 	}
-	var cohorts, atEnd [][]hole
-	for c, holes := range byCohort {
-		shuffle(holes)
+	var cohorts, atEnd [][]vacancy
+	for c, vacancies := range byCohort {
+		shuffle(vacancies)
 		if c.atEnd {
-			atEnd = append(atEnd, holes)
+			atEnd = append(atEnd, vacancies)
 		} else {
-			cohorts = append(cohorts, holes)
+			cohorts = append(cohorts, vacancies)
 		}
 	}
 	return append(inTurns(cohorts), inTurns(atEnd)...)
 }
 
 // inTurns joins cohorts, taking the newest and a random one in turn.
-func inTurns(cohorts [][]hole) (holes []hole) {
-	slices.SortFunc(cohorts, func(a, b []hole) int { return cmp.Compare(b[0].recency(), a[0].recency()) })
+func inTurns(cohorts [][]vacancy) (vacancies []vacancy) {
+	slices.SortFunc(cohorts, func(a, b []vacancy) int { return cmp.Compare(b[0].recency(), a[0].recency()) })
 	for newest, random := range rand.Perm(len(cohorts)) {
 		for _, i := range []int{newest, random} {
-			holes, cohorts[i] = append(holes, cohorts[i]...), nil
+			vacancies, cohorts[i] = append(vacancies, cohorts[i]...), nil
 		}
 	}
-	return holes
+	return vacancies
 }
 
 func shuffle[T any](items []T) {
 	rand.Shuffle(len(items), func(i, j int) { items[i], items[j] = items[j], items[i] })
 }
 
-// tryVoid voids all of the holes in one transaction, or none. An error of several holes counts only as a
+// tryVoid voids all of the vacancies in one transaction, or none. An error of several vacancies counts only as a
 // failed attempt, because a conflict looks like any other error. It recurs if it is more than that.
-func (l *Log) tryVoid(ctx context.Context, holes []hole) (done bool, err error) {
-	absent := make([]span, len(holes))
-	for i, h := range holes {
+func (l *Log) tryVoid(ctx context.Context, vacancies []vacancy) (done bool, err error) {
+	absent := make([]span, len(vacancies))
+	for i, h := range vacancies {
 		absent[i] = h.span
 	}
 	err = l.void(ctx, absent)
@@ -195,12 +195,12 @@ func (l *Log) tryVoid(ctx context.Context, holes []hole) (done bool, err error) 
 		return true, nil
 	case ctx.Err() != nil:
 		return false, ctx.Err()
-	case len(holes) > 1, l.isLocked(err), errors.Is(err, errFenced):
+	case len(vacancies) > 1, l.isLocked(err), errors.Is(err, errFenced):
 		return false, nil
 	}
 	// Another process may have been quicker.
-	covers, coverErr := l.covered(ctx, l.db, position{holes[0].conversation, holes[0].last})
-	if coverErr == nil && covers[0].last >= holes[0].seq {
+	covers, coverErr := l.covered(ctx, l.db, position{vacancies[0].conversation, vacancies[0].last})
+	if coverErr == nil && covers[0].last >= vacancies[0].seq {
 		return true, nil
 	}
 	return false, err

@@ -1,7 +1,7 @@
 // Package bulk paces the work at the stores that no caller is waiting for: prefetches, gap recording,
 // quiet keys, evictions, switches, imports and migrations.
 //
-// All of it follows one rule. A job takes its keys through a Gate in pieces, and the Gate bounds the
+// All of it follows one rule. A job takes its keys through a Throttle in pieces, and the Throttle bounds the
 // keys in flight. While callers wait for the stores, the bound shrinks to one small piece, and a rest
 // follows each piece. The work never stops altogether, and jobs take turns.
 package bulk
@@ -21,7 +21,7 @@ const (
 	// BusyKeys replaces both limits while callers wait. A caller's commit then takes a few milliseconds
 	// longer at most.
 	BusyKeys = 1024
-	// busyFor is how long the Gate gives way after a caller has waited.
+	// busyFor is how long the Throttle gives way after a caller has waited.
 	busyFor = time.Second
 	// The rest is restShare times as long as the piece took, up to restMax. A piece that takes longer
 	// has mostly waited for a disk or a network, which costs callers nothing.
@@ -29,8 +29,8 @@ const (
 	restMax   = 25 * time.Millisecond
 )
 
-// Gate bounds the bulk work of one process. The zero value is ready, and is safe for concurrent use.
-type Gate struct {
+// Throttle bounds the bulk work of one process. The zero value is ready, and is safe for concurrent use.
+type Throttle struct {
 	mu        sync.Mutex
 	busyUntil time.Time
 	// flying counts the keys of the pieces that are in flight or resting.
@@ -43,20 +43,20 @@ type Piece struct {
 	// Keys is at least 1, and at most what the job asked for.
 	Keys int
 
-	gate     *Gate
+	throttle *Throttle
 	began    time.Time
 	admitted chan struct{}
 }
 
 // NoteCallers records that callers are waiting for the stores.
-func (g *Gate) NoteCallers() {
+func (g *Throttle) NoteCallers() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.busyUntil = time.Now().Add(busyFor)
 }
 
 // Busy reports whether callers have just waited for the stores.
-func (g *Gate) Busy() bool {
+func (g *Throttle) Busy() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return time.Now().Before(g.busyUntil)
@@ -64,8 +64,8 @@ func (g *Gate) Busy() bool {
 
 // Enter waits until a job with the given number of keys left may send a piece of them. It fails only
 // if ctx ends while it waits.
-func (g *Gate) Enter(ctx context.Context, keys int) (*Piece, error) {
-	p := &Piece{Keys: max(1, keys), gate: g, admitted: make(chan struct{})}
+func (g *Throttle) Enter(ctx context.Context, keys int) (*Piece, error) {
+	p := &Piece{Keys: max(1, keys), throttle: g, admitted: make(chan struct{})}
 	g.mu.Lock()
 	g.waiting = append(g.waiting, p)
 	g.admit()
@@ -87,7 +87,7 @@ func (g *Gate) Enter(ctx context.Context, keys int) (*Piece, error) {
 }
 
 // admit lets the waiting pieces go in order, as far as they fit. The caller must hold g.mu.
-func (g *Gate) admit() {
+func (g *Throttle) admit() {
 	now := time.Now()
 	limit := IdleKeys
 	if now.Before(g.busyUntil) {
@@ -109,7 +109,7 @@ func (g *Gate) admit() {
 // Done must be called once, when the stores have answered the piece or it has failed. It does not block.
 func (p *Piece) Done() {
 	rest := min(restShare*time.Since(p.began), restMax)
-	if rest > 0 && p.gate.Busy() {
+	if rest > 0 && p.throttle.Busy() {
 		time.AfterFunc(rest, p.leave)
 		return
 	}
@@ -117,15 +117,15 @@ func (p *Piece) Done() {
 }
 
 func (p *Piece) leave() {
-	p.gate.mu.Lock()
-	defer p.gate.mu.Unlock()
-	p.gate.flying -= p.Keys
-	p.gate.admit()
+	p.throttle.mu.Lock()
+	defer p.throttle.mu.Unlock()
+	p.throttle.flying -= p.Keys
+	p.throttle.admit()
 }
 
 // Each passes items of one key each to send, a piece at a time. The send function must wait for the
 // stores' answer. Each stops at the first error.
-func Each[T any](ctx context.Context, g *Gate, items []T, send func([]T) error) error {
+func Each[T any](ctx context.Context, g *Throttle, items []T, send func([]T) error) error {
 	for len(items) > 0 {
 		p, err := g.Enter(ctx, len(items))
 		if err != nil {

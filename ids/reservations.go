@@ -6,20 +6,20 @@ import (
 	"time"
 )
 
-// claims tracks a generator's background requests for resources, such as worker numbers or ID
+// reservations tracks a generator's background requests for resources, such as worker numbers or ID
 // ranges. Callers that need the same resource share one request. A request outlives its callers,
 // and is canceled when the generator is closed.
-type claims struct {
+type reservations struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
 	mu sync.Mutex
 	// The inFlight map is nil once the generator is closed.
-	inFlight map[int64]*claim
+	inFlight map[int64]*reservation
 }
 
-type claim struct {
+type reservation struct {
 	done chan struct{}
 	// err is set before done is closed.
 	err error
@@ -29,25 +29,25 @@ type claim struct {
 // cause another request to a failing counter.
 const failureBackoff = 100 * time.Millisecond
 
-func newClaims() *claims {
+func newReservations() *reservations {
 	ctx, cancel := context.WithCancel(context.Background())
-	return &claims{ctx: ctx, cancel: cancel, inFlight: map[int64]*claim{}}
+	return &reservations{ctx: ctx, cancel: cancel, inFlight: map[int64]*reservation{}}
 }
 
-// begin starts claiming a resource in the background, unless a claim for that resource is already
+// begin starts reserving a resource in the background, unless a reservation for that resource is already
 // in flight.
-func (c *claims) begin(thing int64, work func(context.Context) error) *claim {
+func (c *reservations) begin(thing int64, work func(context.Context) error) *reservation {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.inFlight == nil {
-		closed := &claim{done: make(chan struct{}), err: ErrClosed}
+		closed := &reservation{done: make(chan struct{}), err: ErrClosed}
 		close(closed.done)
 		return closed
 	}
 	if cl := c.inFlight[thing]; cl != nil {
 		return cl
 	}
-	cl := &claim{done: make(chan struct{})}
+	cl := &reservation{done: make(chan struct{})}
 	c.inFlight[thing] = cl
 	c.wg.Go(func() {
 		cl.err = work(c.ctx)
@@ -65,7 +65,7 @@ func (c *claims) begin(thing int64, work func(context.Context) error) *claim {
 	return cl
 }
 
-func (c *claims) await(ctx context.Context, thing int64, work func(context.Context) error) error {
+func (c *reservations) await(ctx context.Context, thing int64, work func(context.Context) error) error {
 	cl := c.begin(thing, work)
 	select {
 	case <-cl.done:
@@ -75,7 +75,7 @@ func (c *claims) await(ctx context.Context, thing int64, work func(context.Conte
 	}
 }
 
-func (c *claims) close() {
+func (c *reservations) close() {
 	c.mu.Lock()
 	c.inFlight = nil
 	c.mu.Unlock()
