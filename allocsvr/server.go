@@ -193,6 +193,14 @@ func (s *Server) Routes() *router.Hub { return s.hub }
 // Leader is the RPC address of the Set's leader; "" while none is known.
 func (s *Server) Leader() string { return s.session.Leader() }
 
+// SetAndLeader returns the names of the node's Set and of its leading store. Either is empty if unknown.
+func (s *Server) SetAndLeader() (set, leader string) {
+	if sv := s.serving.Load(); sv != nil {
+		set = sv.Set()
+	}
+	return set, s.session.LeaderNode()
+}
+
 // ClusterVersion is the Set's cluster version, as the leader last reported it.
 func (s *Server) ClusterVersion() uint32 { return s.session.ClusterVersion() }
 

@@ -23,6 +23,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/node/httpapi"
 	"github.com/seqsvr/seqsvr/node/idkinds"
+	"github.com/seqsvr/seqsvr/node/internal/httproutes"
 	"github.com/seqsvr/seqsvr/node/internal/jumpaudit"
 	"github.com/seqsvr/seqsvr/node/internal/redisprobe"
 	"github.com/seqsvr/seqsvr/node/internal/remote"
@@ -139,7 +140,8 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 	paced := pipeline.Admission().Paced // The admin port is exempt.
 	opts.TLS = paced(opts.TLS)
 	opts.Admin, opts.Ready, opts.Metrics = cfg.AdminAddr, ready, pipeline.Metrics()
-	opts.Relay = relayPolicy{&cfg, a.Guard(), a.Routes(), as}.open
+	relays := relayPolicy{&cfg, a.Guard(), a.Routes(), as}
+	opts.Relay = relays.open
 	services := rpc.Services{Seq: pipeline.Seq(dispatch.Frames), GRPCSeq: pipeline.Seq(dispatch.GRPC), Ids: pipeline.IDs(a.ids), Sync: pipeline.Sync()}
 	if cfg.servesAdminOnRPC() {
 		services.Admin, services.SetAdmin, services.Control = a.admin, a.admin, a.admin
@@ -164,6 +166,7 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 			Pipeline: pipeline, AllowedHosts: cfg.HTTPAllowedHosts, Certs: cfg.Certs,
 			Guard: a.Guard(), Addr: cfg.Addr, Client: a.forward.client, Ids: a.ids, HTTPAddr: cfg.HTTPAddr, Faults: cfg.Faults,
 			Dialer: rpc.Dialer{TLS: dialer.TLS, Cluster: a.Server},
+			Routes: &httproutes.Source{Hub: a.Routes(), Own: a.SetAndLeader, Ask: relays.routesOf},
 		})
 		if a.http, err = httpd.Serve(cfg.HTTP, httpd.Config{
 			Ready: ready, Collectors: append(collectors, a.Collector(), pipeline.Metrics()), Pprof: cfg.Pprof, Guard: a.Guard(), API: api,

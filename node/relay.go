@@ -121,13 +121,17 @@ func (g relayPolicy) askStores(target string) (kind portKind) {
 	return kind
 }
 
-func (g relayPolicy) askStore(ctx context.Context, store, target string) (kind portKind) {
+func (g relayPolicy) routesOf(ctx context.Context, store string) (*seqpb.RouteTable, error) {
 	conn, err := g.dialer.Seq(store)
 	if err != nil {
-		return unknownPort
+		return nil, err
 	}
 	defer conn.Close()
-	reply, err := conn.GetRoutes(ctx, &seqpb.RoutesRequest{Cluster: g.cfg.Cluster})
+	return conn.GetRoutes(ctx, &seqpb.RoutesRequest{Cluster: g.cfg.Cluster})
+}
+
+func (g relayPolicy) askStore(ctx context.Context, store, target string) (kind portKind) {
+	reply, err := g.routesOf(ctx, store)
 	if err != nil {
 		return unknownPort
 	}

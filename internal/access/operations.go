@@ -19,7 +19,7 @@ var operations = map[string]struct {
 	"diff":         {Rule{Read, Keys}, []string{"rpc Sync/Diff", "http GET /v1/diff", "http POST /v1/diff"}},
 	"route":        {Rule{Read, Keys}, []string{"http GET /v1/route"}},
 	"watch":        {Rule{Read, Keys}, []string{"rpc Seq/WatchKeys", "http GET /v1/watch", "http POST /v1/watch"}},
-	"get_routes":   {Rule{Read, Any}, []string{"rpc Seq/GetRoutes"}},
+	"get_routes":   {Rule{Read, Any}, []string{"rpc Seq/GetRoutes", "http GET /v1/routes"}},
 	"watch_routes": {Rule{Read, Any}, []string{"rpc Seq/WatchRoutes"}},
 	"new_ids":      {Rule{Allocate, Whole}, []string{"rpc Ids/New", "http POST /v1/ids/{kind}"}},
 	"parse_id":     {Rule{Read, Any}, []string{"rpc Ids/Parse", "http GET /v1/ids/{kind}/{id}"}},

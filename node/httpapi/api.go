@@ -20,6 +20,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/httpd"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/node/internal/httproutes"
 	"github.com/seqsvr/seqsvr/node/internal/remote"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -45,6 +46,8 @@ type Config struct {
 	// Dialer connects to other nodes for admin calls. Its Cluster field also gives the ID that
 	// requests are checked against.
 	Dialer rpc.Dialer
+	// Routes, if set, is published to clients.
+	Routes *httproutes.Source
 	// Faults, if set, lets the console kill nodes, and makes the console open on its demo view.
 	Faults Faults
 }
@@ -85,6 +88,7 @@ func (a *API) routes() []route {
 		a.operation("GET", "/v1/gaps", a.gaps),
 		a.operation("POST", "/v1/gaps", a.gaps),
 		a.operation("GET", "/v1/route", a.route),
+		a.operation("GET", "/v1/routes", a.routeTable),
 		a.operation("GET", "/v1/watch", a.watch),
 		a.operation("POST", "/v1/watch", a.watch),
 		a.operation("POST", "/v1/ids/{kind}", a.newIDs),

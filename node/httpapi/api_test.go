@@ -92,6 +92,7 @@ func TestResponsesMatchOpenAPISchema(t *testing.T) {
 		{"POST", "/v1/diff", `{"key":"42"}`, 400, "kind", "invalid_argument"},
 		{"POST", "/v1/diff", `{"key":"42","last":null}`, 400, "kind", "invalid_argument"},
 		{"POST", "/v1/current", `{"key":"42","last":1}`, 400, "kind", "invalid_argument"},
+		{"GET", "/v1/routes", "", 200, "map_version", 1.0},
 		{"GET", "/v1/route?space=conv&key=si_1_2", "", 200, "set", "s1"},
 		{"POST", "/v1/advance", `{"key":"50","to":7}`, 200, "raised", true},
 		{"POST", "/v1/advance", `{"key":"50","to":3}`, 200, "current", 7.0},

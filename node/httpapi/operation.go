@@ -33,6 +33,7 @@ func (a *API) operation(method, path string, handle func(*exchange) (any, error)
 	}
 	return route{method, path, func(w http.ResponseWriter, r *http.Request) error {
 		x := &exchange{w: w, r: r, query: r.URL.Query()}
+		a.announceRoutes(w)
 		var reply []byte
 		err := a.cfg.Pipeline.Serve(op, dispatch.CallerOf(r.Context(), dispatch.HTTP), func(req *dispatch.Request) error {
 			format := x.query.Get("numbers")
