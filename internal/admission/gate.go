@@ -29,6 +29,8 @@ type Gate struct {
 	congested atomic.Pointer[time.Time]
 	// history is nil unless the Gate belongs to a Node.
 	history *history
+	// spare is further room for light flows, or nil.
+	spare *Gate
 
 	mu      sync.Mutex // guards the fields below
 	window  window
@@ -104,6 +106,10 @@ func (g *Gate) Wait(ctx context.Context, work Work) (Room, error) {
 		work.User, work.Guessed, history = origin.User, origin.Guessed, &origin.Node.history
 	}
 	g.mu.Lock()
+	if room, ok := g.takeSpareLocked(work); ok {
+		g.mu.Unlock()
+		return room, nil
+	}
 	now := time.Now()
 	w := g.queue.add(now, work)
 	w.decided, w.history = make(chan struct{}), history
@@ -132,6 +138,15 @@ func (g *Gate) Wait(ctx context.Context, work Work) (Room, error) {
 		g.decideLocked(time.Now(), w, ErrOverloaded)
 	}
 	return w.room, w.err
+}
+
+// takeSpareLocked lets small work pass the queue of other flows. Being first in the queue is not enough: it
+// would still wait for a whole commit, which in a surge can take the time that it needs for its own.
+func (g *Gate) takeSpareLocked(work Work) (_ Room, ok bool) {
+	if g.spare == nil || work.Keys > spareKeys/2 || g.queue.lines[work.Flow] != nil {
+		return Room{}, false
+	}
+	return g.spare.TryTake(work.Keys)
 }
 
 // admitLocked admits waiters while there is room, and refuses those that are too late.

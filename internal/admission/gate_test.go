@@ -292,7 +292,7 @@ func TestRequestsTakeTurnsOnlyWhileTheSchedulerLags(t *testing.T) {
 			t.Error("an idle node makes requests take turns")
 		}
 		n.lag.mu.Lock()
-		n.lag.due = n.lag.due.Add(-50 * ms) // The probe will run that much too late.
+		n.lag.due = n.lag.due.Add(-10 * lagMax) // The probe will run that much too late.
 		n.lag.mu.Unlock()
 		measure := func() bool {
 			time.Sleep(lagProbeEvery)
@@ -328,17 +328,25 @@ func TestPollsArePacedOnlyDuringCongestion(t *testing.T) {
 	})
 }
 
-func TestTurnsRestOnlyIfTheyQueueAndTheSchedulerLags(t *testing.T) {
+func TestLightFlowsPassASurgeWithinABound(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
-		n, now := NewNode(func() {}), time.Now()
-		n.lag.read() // The first reading resets the mean.
-		n.lag.mean.Store(int64(3 * lagTolerated))
-		for _, want := range []bool{false, true} {
-			n.Turn(Work{Keys: 1}, nil)
-			if resting := n.turns.Load() > 0; resting != want {
-				t.Errorf("resting: %v, want %v", resting, want)
+		g := NewNode(func() {}).Stores(Allocation)
+		for !g.Full() {
+			g.Take(100)
+		}
+		enters := func(user string, keys int, timeout time.Duration) bool {
+			_, err := g.Wait(t.Context(), Work{Flow: Flow{User: user}, Keys: keys, Timeout: timeout})
+			return err == nil
+		}
+		go enters("surge", 100, time.Hour)
+		synctest.Wait()
+		if enters("surge", 1, ms) || enters("large", 100, ms) {
+			t.Error("heavy work has passed the queue")
+		}
+		for i := range spareKeys + 1 {
+			if got := enters("light", 1, ms); got != (i < spareKeys) {
+				t.Errorf("light key %d entered: %v", i, got)
 			}
-			n.turns.congested.Store(&now)
 		}
 	})
 }

@@ -59,6 +59,8 @@ const (
 
 // The queue.
 const (
+	// spareKeys may be at the stores beyond the window, for flows that have no queue.
+	spareKeys = 32
 	// progressGapMax is the most that the time between two completions counts as queueing.
 	progressGapMax = 100 * time.Millisecond
 	// A queue that has not been empty for burstMax holds a surge. Work with an unknown deadline then
@@ -78,11 +80,9 @@ const (
 const (
 	// lagProbeEvery is how often a node that has requests measures its scheduling delay.
 	lagProbeEvery = 10 * time.Millisecond
-	// lagMax is the scheduling delay from which requests take turns.
-	lagMax = 5 * time.Millisecond
-	// The rest after a turn is the part of the delay above lagTolerated, up to turnRestMax.
-	lagTolerated = 15 * time.Millisecond
-	turnRestMax  = 50 * time.Millisecond
+	// lagMax is the scheduling delay from which requests take turns. Turns cost CPU too, so it lies above
+	// the few time slices that a process waits on a shared processor.
+	lagMax = 20 * time.Millisecond
 	// A request costs as much CPU as requestCost keys, and turnCost may be runnable for each processor.
 	requestCost = 64
 	turnCost    = 512

@@ -28,6 +28,7 @@ func NewNode(slowDown func()) *Node {
 	}
 	processors := runtime.GOMAXPROCS(0)
 	n.commits, n.reads, n.Uploads = gate(storeLimits), gate(storeLimits), gate(Fixed(uploadsMax))
+	n.commits.spare, n.reads.spare = gate(Fixed(spareKeys)), gate(Fixed(spareKeys))
 	n.turns, n.handshakes = gate(Fixed(processors*turnCost)), gate(Fixed(processors))
 	n.polls = gate(Fixed(processors))
 	return n
