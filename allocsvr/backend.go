@@ -9,6 +9,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr/issue"
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
 	"github.com/seqsvr/seqsvr/allocsvr/storelink"
+	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/keywatch"
 	"github.com/seqsvr/seqsvr/internal/status"
@@ -230,6 +231,17 @@ func awaitReads(r *dispatch.Request, reads []Read, indexes []int) bool {
 	return err == nil
 }
 
+// awaitPending waits until the pending items may go to the stores. A request without a local key does
+// not wait, so that these stores cannot delay its forwarding.
+func awaitPending(r *dispatch.Request, local func(terms.Key) bool) error {
+	for i := range r.Items {
+		if it := &r.Items[i]; it.Pending() && local(it.Key) {
+			return r.AwaitStores(len(r.Items)-i, it)
+		}
+	}
+	return nil
+}
+
 func (b backend) Advance(r *dispatch.Request) error {
 	sv, err := b.s.currentServing()
 	if err != nil || !r.CanWait() {
@@ -239,6 +251,12 @@ func (b backend) Advance(r *dispatch.Request) error {
 	for i := range r.Items {
 		if it := &r.Items[i]; runnable(it, sv.Spaces()) {
 			asks = append(asks, Advance{Key: it.Key, To: it.To, IfNone: it.IfNone, Issued: it.Issued})
+		}
+	}
+	if len(asks) < bulk.AdvanceKeys {
+		served := func(k terms.Key) bool { return sv.Serves(k) || sv.ServesExact(k) }
+		if err := awaitPending(r, served); err != nil {
+			return err
 		}
 	}
 	sv.issuer.Advance(r.Context(), asks, b.timeout(r))
@@ -267,6 +285,9 @@ func (b backend) Gaps(r *dispatch.Request) error {
 	}
 	if fail := sv.Closed(); fail != nil {
 		return fail
+	}
+	if err := awaitPending(r, sv.Ranges().Has); err != nil {
+		return err
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), b.timeout(r))
 	defer cancel()

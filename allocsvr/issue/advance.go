@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/sections"
+	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -36,9 +37,6 @@ type Advance struct {
 // advancePause is the retry interval while a counter cannot be advanced yet.
 const advancePause = 10 * time.Millisecond
 
-// bulkAdvanceKeys is the size from which a request counts as bulk work, as those of an import do.
-const bulkAdvanceKeys = 128
-
 var errBulkLate = status.Refusef(seqpb.Code_CODE_BUSY, "the stores are busy with other work, and the key was not advanced: try again")
 
 // Advance increases counters and never lowers one. The operation is idempotent.
@@ -51,7 +49,7 @@ func (s *Issuer) Advance(ctx context.Context, asks []Advance, timeout time.Durat
 		return
 	}
 	defer s.leave(len(asks))
-	if len(asks) < bulkAdvanceKeys {
+	if len(asks) < bulk.AdvanceKeys {
 		s.advanceTogether(ctx, asks, timeout, func() {})
 		return
 	}

@@ -14,6 +14,8 @@ import (
 )
 
 const (
+	// AdvanceKeys is the size from which an advance counts as bulk work, as those of an import do.
+	AdvanceKeys = 128
 	// PieceKeys is the size of the largest piece, which fills one Raft entry.
 	PieceKeys = 4096
 	// IdleKeys bounds the keys in flight. It lets the stores write one piece while others are on their way.

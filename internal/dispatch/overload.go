@@ -83,8 +83,12 @@ func (r *Request) AwaitStores(keys int, witness *Item) error {
 	// An SDK sends no further keys of the space until it has a first reply. Those may be in memory, and
 	// must not wait for the end of an election.
 	holdsUpWarmKeys := r.Incremental && !witness.Space.Exact
-	if !gate.Full() || (holdsUpWarmKeys && !gate.Moving()) {
-		r.visit = storeVisit{gate, gate.Take(keys), time.Now(), keys, witness}
+	room, ok := gate.TryTake(keys)
+	if !ok && holdsUpWarmKeys && !gate.Moving() {
+		room, ok = gate.Take(keys), true
+	}
+	if ok {
+		r.visit = storeVisit{gate, room, time.Now(), keys, witness}
 		return nil
 	}
 	work, began := r.Work(keys), time.Now()
