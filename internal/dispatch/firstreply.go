@@ -14,7 +14,14 @@ const (
 	emptyReplyAfter = 10 * time.Millisecond
 	// This is less than the time after which an SDK takes a node for dead.
 	emptyReplyAfterIfCongested = 120 * time.Millisecond
+	// For a batch of pipelinedKeys the write hardly counts, and a prompt reply lets the next batch join the
+	// next commit.
+	pipelinedKeys = 16
 )
+
+func withholdsFirstReply(items []Item, first *seqpb.AllocReply) bool {
+	return len(first.Index) == 0 && items[0].Space.Exact && (len(items) < pipelinedKeys || first.Congested)
+}
 
 // withLateFirstReply returns a function that sends the replies to a request. It sends the empty one
 // unless another comes in time. queued is how long the request has already waited.

@@ -47,7 +47,7 @@ func (s *Seq) AllocIncremental(l *access.Login, q *seqpb.AllocRequest, rep *seqp
 	}
 	callerMap, callerSet := q.MapVersion, q.SetVersion
 	first := *rep
-	withheld := len(rep.Index) == 0 && r.Items[0].Space.Exact
+	withheld := withholdsFirstReply(r.Items, rep)
 	rep.More = !withheld
 	return func(send func(*seqpb.AllocReply)) func() {
 		if withheld {

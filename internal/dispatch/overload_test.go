@@ -9,6 +9,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -68,5 +69,18 @@ func TestEmptyFirstReplyIsSentOnlyIfTheCommitIsLate(t *testing.T) {
 				t.Errorf("%+v: %d replies, the first %+v", c, n, first)
 			}
 		})
+	}
+}
+
+func TestLargeBatchGetsAPromptFirstReplyUnlessTheNodeIsCongested(t *testing.T) {
+	for _, c := range []struct {
+		keys                       int
+		exact, congested, withheld bool
+	}{{1, true, false, true}, {1, false, false, false}, {100, true, false, false}, {100, true, true, true}} {
+		items := make([]Item, c.keys)
+		items[0].Space = &terms.Space{Exact: c.exact}
+		if withholdsFirstReply(items, &seqpb.AllocReply{Congested: c.congested}) != c.withheld {
+			t.Errorf("want %+v", c)
+		}
 	}
 }
