@@ -475,11 +475,11 @@ func (k *hotCall) detach() context.Context {
 }
 
 // growStack grows a new goroutine's stack once, while it is cheap to copy,
-// instead of several times in the middle of a request.
+// instead of several times in the middle of a request. Reading the clock alone takes 5 KiB.
 //
 //go:noinline
 func growStack(i int) byte {
-	var frame [6 << 10]byte
+	var frame [12 << 10]byte
 	return frame[i]
 }
 

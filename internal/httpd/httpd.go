@@ -84,7 +84,7 @@ func ServeHandler(ln net.Listener, h http.Handler, secure *tls.Config, log *zap.
 	}
 	// The connection limiter wraps the listener beneath TLS, because net/http must see a *tls.Conn.
 	conns := connlimit.New(connlimit.Limits{All: connsMax, Strangers: strangersMax}, log)
-	ln = conns.Listener(tcp.TimeoutListener{Listener: ln})
+	ln = conns.Listener(tcp.RawIOListener{Listener: tcp.TimeoutListener{Listener: ln}})
 	if secure != nil {
 		ln = tls.NewListener(ln, secure)
 	}
