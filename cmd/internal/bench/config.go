@@ -57,6 +57,7 @@ const sampleEvery = 64
 type config struct {
 	target, server, workload, mode, dist, space, histogram, seconds, output string
 
+	clients                   int
 	callers, batch, keys, db  int
 	firstKey, spread, seed    uint64
 	duration, warmup, timeout time.Duration
@@ -91,6 +92,10 @@ func (c *config) check() error {
 	switch {
 	case c.mode == modeCoalesced && c.target != targetNative && c.target != targetRedis:
 		return cli.Usagef("--mode coalesced: --target %s sends each call by itself: use native or redis", c.target)
+	case c.clients < 1 || c.clients > c.callers:
+		return cli.Usagef("--clients %d: want 1 to --callers, which is %d", c.clients, c.callers)
+	case c.clients > 1 && c.target != targetNative:
+		return cli.Usagef("--clients is for --target native: with --mode single, redis and http have a connection per caller")
 	case c.batchGiven && c.mode != modeBatch:
 		return cli.Usagef("--batch is for --mode batch: add it, or leave --batch out")
 	case !c.noVerify && c.keys > keysVerifiedMax:

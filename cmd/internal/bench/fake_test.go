@@ -66,7 +66,7 @@ func runFake(t *testing.T, f *fake, c config) (*reportJSON, string, error) {
 	c.target, c.mode = targetNative, modeSingle
 	c.dist, c.space, c.output = distUniform, "uid", "json"
 	c.timeout = time.Second
-	c.batch = 1
+	c.batch, c.clients = 1, 1
 	if err := c.check(); err != nil {
 		t.Fatal(err)
 	}

@@ -5,6 +5,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -34,6 +36,9 @@ func TestInvalidUsageExitsWithStatusTwo(t *testing.T) {
 		{"--target redis --server 127.0.0.1:1,127.0.0.1:2", "name one"},
 		{"--server nowhere", "want HOST:PORT"},
 		{"--callers 0", "--callers 0: want 1 to"},
+		{"--clients 0", "--clients 0: want 1 to --callers"},
+		{"--clients 200", "--callers, which is 50"},
+		{"--clients 2 --target redis", "is for --target native"},
 		{"--keys 100000000", "add --no-verify"},
 		{"--batch 7", "is for --mode batch"},
 		{"--rate -1", "--rate -1"},
@@ -72,6 +77,7 @@ func TestEveryTargetAndModeWorksOnRealCluster(t *testing.T) {
 		"--target native --mode coalesced --dist zipf --server " + rpc,
 		"--target native --mode coalesced --rate 500 --server " + rpc,
 		"--target native --mode batch --space conv --touch --server " + rpc,
+		"--target native --mode coalesced --clients 3 --server " + rpc,
 		"--target grpc --mode single --server " + rpc,
 		"--target grpc --mode batch --touch --server " + rpc,
 		"--target grpc --mode batch --space conv --server " + rpc,
@@ -101,6 +107,22 @@ func TestEveryTargetAndModeWorksOnRealCluster(t *testing.T) {
 			}
 		})
 	}
+	t.Run("callers are spread evenly over the clients", func(t *testing.T) {
+		n, err := openNative(t.Context(), &config{
+			servers: []string{rpc}, space: "uid", mode: modeSingle, keys: 1, callers: 6, clients: 3, timeout: time.Minute,
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = n.close() }()
+		callers := map[any]int{}
+		for range 6 {
+			callers[n.caller().(*nativeCaller).c]++
+		}
+		if got := slices.Collect(maps.Values(callers)); !slices.Equal(got, []int{2, 2, 2}) {
+			t.Errorf("the clients have %v callers", got)
+		}
+	})
 	t.Run("counters need not be new", func(t *testing.T) {
 		for range 2 {
 			if code, out, errs := seqbench("--server", rpc, "--mode", "coalesced", "--keys", "10", "--callers", "4", "--warmup", "0s", "--duration", "100ms"); code != 0 || !strings.Contains(out, "yes: no duplicate") {

@@ -19,6 +19,7 @@ type reportJSON struct {
 	Target      string  `json:"target"`
 	Mode        string  `json:"mode"`
 	Callers     int     `json:"callers"`
+	Clients     int     `json:"clients"`
 	Batch       int     `json:"batch"`
 	Keys        int     `json:"keys"`
 	Seconds     float64 `json:"seconds"`
@@ -60,7 +61,7 @@ type latencyJSON struct {
 func (m *measurement) report(measured time.Duration, interrupted bool) *reportJSON {
 	c, h := m.cfg, m.latency.total
 	r := &reportJSON{
-		Target: c.target, Mode: c.mode, Callers: c.callers, Batch: c.batch, Keys: c.keys,
+		Target: c.target, Mode: c.mode, Callers: c.callers, Clients: c.clients, Batch: c.batch, Keys: c.keys,
 		Workload: c.workload, Dist: c.dist, Rate: c.rate, Seed: c.seed, Interrupted: interrupted,
 		Seconds: math.Round(measured.Seconds()*1e3) / 1e3,
 		Latency: latencyJSON{
@@ -108,6 +109,9 @@ func (r *reportJSON) print(w io.Writer, format string) error {
 	row := func(name, format string, args ...any) { fmt.Fprintf(t, name+"\t"+format+"\n", args...) }
 	row("target", "%s, %s", r.Target, r.Mode)
 	load := fmt.Sprintf("%d callers, %s keys, %s", r.Callers, thousands(float64(r.Keys)), r.Dist)
+	if r.Clients > 1 {
+		load = fmt.Sprintf("%d clients, %s", r.Clients, load)
+	}
 	if r.Workload == workloadChat {
 		load += ", chat workload"
 	}

@@ -48,6 +48,7 @@ not be new, but no other client may use them during the run. Ctrl-C ends the run
 reports the results so far. Exit status: 0 done, 1 failed or wrong numbers seen, 2 wrong usage.`,
 		Example: `  seqbench --target native --mode coalesced --callers 64
   seqbench --workload chat --callers 64
+  seqbench --mode coalesced --callers 256 --clients 200 --touch   # 200 application servers
   seqbench --target native --mode batch --batch 1000 --callers 2 --touch
   seqbench --target redis --server 127.0.0.1:7379 --callers 64 --output json   # the Redis port of seqsvr dev
   seqbench --target redis --server 127.0.0.1:6379 --callers 64                 # a redis-server
@@ -79,6 +80,7 @@ reports the results so far. Exit status: 0 done, 1 failed or wrong numbers seen,
 	fs.StringVar(&c.workload, "workload", workloadPlain, "plain, or chat, which changes the defaults of --space, --dist and --mode")
 	fs.StringVar(&c.mode, "mode", "single", "single, batch or coalesced")
 	fs.IntVar(&c.callers, "callers", 50, "number of concurrent callers")
+	fs.IntVar(&c.clients, "clients", 1, "number of SDK clients that the callers are spread over, with --target native")
 	fs.IntVar(&c.batch, "batch", 100, "keys per call in batch mode")
 	fs.IntVar(&c.keys, "keys", 1_000_000, "how many keys are used")
 	fs.Uint64Var(&c.spread, "spread", 1, "scatter the keys: use a random one of every so many")

@@ -92,7 +92,7 @@ func TestInterruptedRunReportsPartialResults(t *testing.T) {
 			testenv.Bubble(t, func(t *testing.T) {
 				ctx, cancel := context.WithCancel(t.Context())
 				time.AfterFunc(time.Second, cancel)
-				c := config{target: targetNative, mode: modeSingle, dist: distUniform, space: "uid", output: "table", callers: 2, batch: 1, keys: 10, warmup: warmup, duration: time.Hour, timeout: time.Second}
+				c := config{target: targetNative, mode: modeSingle, dist: distUniform, space: "uid", output: "table", callers: 2, clients: 1, batch: 1, keys: 10, warmup: warmup, duration: time.Hour, timeout: time.Second}
 				if err := c.check(); err != nil {
 					t.Fatal(err)
 				}

@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 
 	"github.com/seqsvr/seqsvr/client"
 )
@@ -10,8 +11,10 @@ import (
 type native struct {
 	ks  *keyset
 	cfg *config
-	// These are the same client, unless the benchmark mode turns off batching for measured calls.
-	measured, setup *client.Client
+	// setup prepares and reads the keys. The callers get the measured clients in turn.
+	setup    *client.Client
+	measured []*client.Client
+	callers  atomic.Int64
 }
 
 func openNative(ctx context.Context, c *config) (target, error) {
@@ -20,15 +23,31 @@ func openNative(ctx context.Context, c *config) (target, error) {
 	if n.setup, err = dialSDK(ctx, c); err != nil {
 		return nil, err
 	}
-	n.measured = n.setup
-	if err = kindOfSpace(n.setup, c, n.ks); err == nil && c.mode == modeSingle {
-		n.measured, err = dialSDK(ctx, c, client.WithMaxBatch(1), client.WithInFlight(c.callers))
+	if err = kindOfSpace(n.setup, c, n.ks); err == nil {
+		err = n.dialMeasured(ctx)
 	}
 	if err != nil {
-		n.setup.Close()
+		_ = n.close() // The first error is the cause.
 		return nil, err
 	}
 	return n, nil
+}
+
+func (n *native) dialMeasured(ctx context.Context) error {
+	var opts []client.Option
+	if n.cfg.mode == modeSingle {
+		opts = []client.Option{client.WithMaxBatch(1), client.WithInFlight(n.cfg.callers)}
+	} else {
+		n.measured = []*client.Client{n.setup}
+	}
+	for len(n.measured) < n.cfg.clients {
+		c, err := dialSDK(ctx, n.cfg, opts...)
+		if err != nil {
+			return err
+		}
+		n.measured = append(n.measured, c)
+	}
+	return nil
 }
 
 func (n *native) key(i int) client.Key {
@@ -41,9 +60,12 @@ func (n *native) key(i int) client.Key {
 	return client.In(n.cfg.space, n.ks.text(i))
 }
 
-func (n *native) keys() *keyset  { return n.ks }
-func (n *native) caller() caller { return &nativeCaller{n: n, c: n.measured} }
-func (n *native) bulk() caller   { return &nativeCaller{n: n, c: n.setup} }
+func (n *native) keys() *keyset { return n.ks }
+func (n *native) bulk() caller  { return &nativeCaller{n: n, c: n.setup} }
+
+func (n *native) caller() caller {
+	return &nativeCaller{n: n, c: n.measured[int(n.callers.Add(1))%len(n.measured)]}
+}
 
 func (n *native) current(ctx context.Context, keys []int, into []uint64) error {
 	return sdkCurrent(ctx, n.setup, n.key, keys, into)
@@ -51,8 +73,10 @@ func (n *native) current(ctx context.Context, keys []int, into []uint64) error {
 
 func (n *native) close() error {
 	err := n.setup.Close()
-	if n.measured != n.setup {
-		err = errors.Join(err, n.measured.Close())
+	for _, c := range n.measured {
+		if c != n.setup {
+			err = errors.Join(err, c.Close())
+		}
 	}
 	return err
 }
