@@ -45,6 +45,11 @@ func (e *earlierData) evidence() (found bool, doubt string) {
 	return e.local, ""
 }
 
+func (e *earlierData) found() bool {
+	found, _ := e.evidence()
+	return found
+}
+
 // result implements raftnode.Config.EarlierBackups.
 func (e *earlierData) result() (lost bool, doubt string) {
 	if found, doubt := e.evidence(); !found || !e.added {
@@ -62,7 +67,7 @@ func (n *Node) seekEarlierData(e *earlierData) {
 	if e.search != nil {
 		e.search.Run(n.ctx, n.bootstrapped)
 	}
-	if found, _ := e.evidence(); !found || !e.added {
+	if !e.found() || !e.added {
 		return
 	}
 	for !n.bootstrapped() {

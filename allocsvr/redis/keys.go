@@ -40,6 +40,11 @@ func (c *client) useDatabase(n int) error {
 		return err
 	}
 	c.space, c.db, c.dbSource = n, db, &spaces[0]
+	if n == 0 && !c.s.chatLogged.Load() {
+		if notice := c.s.cfg.Databases.ChatNotice(spaces); notice != "" && !c.s.chatLogged.Swap(true) {
+			c.s.cfg.Logger.Warn(notice)
+		}
+	}
 	return nil
 }
 

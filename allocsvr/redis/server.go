@@ -89,6 +89,8 @@ type Server struct {
 	bufferedBytes atomic.Int64 // total buffer memory of all clients
 
 	lifetimeWarning sync.Once
+	// chatLogged is set once the log says that database 0 passes over the space for conversations.
+	chatLogged atomic.Bool
 	// refusedSelectLogged is when a command after a refused SELECT was last logged.
 	refusedSelectLogged atomic.Pointer[time.Time]
 

@@ -19,6 +19,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/bucket"
 	"github.com/seqsvr/seqsvr/internal/files"
 	"github.com/seqsvr/seqsvr/internal/nodeaddr"
+	"github.com/seqsvr/seqsvr/internal/rediskey"
 	"github.com/seqsvr/seqsvr/internal/spaceconf"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/node/config"
@@ -262,6 +263,10 @@ func (p *initPlan) printNextSteps(w io.Writer) {
 		fmt.Fprintf(w, "  seqctl user add prometheus --role read --out %s\n\n", path(adminDir, prometheusDir, "seqsvr.token"))
 	} else if _, err := os.Stat(filepath.Join(p.out, adminDir, prometheusDir)); err == nil {
 		fmt.Fprintf(w, "Copy the new nodes' files in %s to Prometheus.\n\n", path(adminDir, prometheusDir))
+	}
+	spaces, _ := spaceconf.Parse(p.spaces) // check has validated them
+	if notice := (rediskey.Databases{}).ChatNotice(spaces); notice != "" && p.newCluster() {
+		fmt.Fprintf(w, "%s.\n\n", notice)
 	}
 	fmt.Fprintf(w, "Keep %s off the cluster's machines. You need it to add nodes and for\nseqctl certs renew: the certificates expire in %d days.\n", path(caDir), p.days)
 	if len(p.join) > 0 {

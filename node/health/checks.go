@@ -108,8 +108,7 @@ func (s *inspection) checkData() {
 			advice = "Restore the newest backup, which also opens it."
 		}
 		if status.AwaitsRestore(s.Closed) && s.Directory {
-			advice += " If the cluster is meant to be new, a node has found_closed, or has logged the earlier data " +
-				"that it found. Unset the one, or rename the other; then, " + retention.StartAgain + "."
+			advice += s.adviseNewCluster()
 		}
 		if status.HasStaleRanges(s.Closed) {
 			advice = "Two Sets claim the same keys: " + status.StaleRangesRemedy + "."
@@ -125,6 +124,22 @@ func (s *inspection) checkData() {
 			Why: `The correct replica is unknown. Follow "Replicas have diverged" in the recovery guide.`,
 		}, "Set %s: %s", s.Name, s.Differ)
 	}
+}
+
+// adviseNewCluster says why the first Set was bootstrapped closed, and how to do without a restore.
+func (s *inspection) adviseNewCluster() string {
+	var nodes []string
+	for _, n := range s.Stores {
+		if n.Report.GetBackupOutdated() == status.EarlierData {
+			nodes = append(nodes, n.Id)
+		}
+	}
+	advice := " If the cluster is meant to be new, unset found_closed, and rename any other node's data " +
+		"that a log names; then, " + retention.StartAgain + "."
+	if len(nodes) == 0 { // It was found_closed, or the store has restarted since.
+		return advice
+	}
+	return " Earlier backups or data were found on " + strings.Join(nodes, ", ") + "; the log there says where." + advice
 }
 
 func (s *inspection) checkQuorum() {
@@ -255,7 +270,7 @@ func (s *inspection) checkBackupCoverage() {
 		}
 		reason = cmp.Or(reason, n.Report.GetBackupOutdated())
 	}
-	if reason != "" {
+	if reason != "" && !status.AwaitsRestore(s.Closed) {
 		s.add(Problem{Kind: BackupOutdated, Command: "seqctl backup FILE", Why: "A restore could repeat numbers or lose settings. Take a backup; stores with backup_dir do so automatically."},
 			"Set %s needs a new backup: %s", s.Name, reason)
 	}

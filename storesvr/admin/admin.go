@@ -43,6 +43,8 @@ type Config struct {
 	RaftTimeout time.Duration
 	// Backups writes this node's scheduled backups.
 	Backups *backup.Keeper
+	// EarlierData reports whether this node has found data from before the bootstrap. It may be nil.
+	EarlierData func() bool
 	// UploadFailure says why the backups do not reach their bucket. It may be nil.
 	UploadFailure func() string
 	// NewestUpload returns the bucket's folder, and the time of this node's newest backup in it. It may be nil.

@@ -133,6 +133,9 @@ func (o overview) report(m *state.Meta) *seqpb.NodeReport {
 		r.RedirectedMsAgo = uint64(max(ago.Milliseconds(), 1))
 	}
 	r.BackupCovers, r.BackupOutdated = o.BackupCoverage()
+	if status.AwaitsRestore(m.Closed) && o.cfg.EarlierData != nil && o.cfg.EarlierData() {
+		r.BackupCovers, r.BackupOutdated = false, status.EarlierData
+	}
 	if k := o.cfg.Backups; k != nil && k.Every() > 0 {
 		made, failure := k.Newest()
 		if failure == "" && o.cfg.UploadFailure != nil {

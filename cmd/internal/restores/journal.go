@@ -41,7 +41,8 @@ func ReadJournal(backups []string) (j Journal, err error) {
 		j.Paths = append(j.Paths, path)
 		entries, err := readEntries(path)
 		if err != nil {
-			return j, fmt.Errorf("read the restore journal %s: %w: nothing was advanced: repair it, or move it aside to ignore earlier restores", path, err)
+			return j, fmt.Errorf("read the restore journal %s: %w: nothing was advanced: repair it; "+
+				"or move it aside, and before writers return, run seqctl restore --close once more for each earlier restore", path, err)
 		}
 		for _, e := range entries {
 			j.Put(e)

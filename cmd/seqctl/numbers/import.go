@@ -17,9 +17,9 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/counterfile"
-	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/redisport"
 	"github.com/seqsvr/seqsvr/ids"
 	"github.com/seqsvr/seqsvr/internal/jumps"
+	"github.com/seqsvr/seqsvr/internal/rediskey"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -336,9 +336,9 @@ func (im *importing) warnOfChat() {
 	}
 	remedy := "pass --space chat"
 	if im.keys.byDatabase {
-		remedy = redisport.MapToChat(im.keys.db) + ", and import again"
+		remedy = rediskey.MapToChat(im.keys.db) + ", and import again"
 	}
-	redisport.WarnIfChatIsPassedOver(im.Err, im.known, names.Name, remedy)
+	rediskey.WarnIfChatIsPassedOver(im.Err, im.known, names.Name, remedy)
 }
 
 // warnOfOldNodes warns if a Set runs an old version that records imported numbers as gaps. It

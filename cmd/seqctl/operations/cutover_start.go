@@ -16,6 +16,7 @@ import (
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/redisport"
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/files"
+	"github.com/seqsvr/seqsvr/internal/rediskey"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
@@ -154,8 +155,8 @@ func (s *cutoverStart) nameSpace(a *app.App, c *cobra.Command, t *client.Table) 
 		return "", fmt.Errorf("the Redis ports would not serve these keys after SELECT %d: set redis_databases to %[1]d=uid+conv on every AllocSvr, "+
 			"or switch the applications to database 0 and pass --ignore-db", n)
 	}
-	remedy := "end this cutover with --abandon, " + redisport.MapToChat(n) + ", and start it again"
-	redisport.WarnIfChatIsPassedOver(a.Err, t.Spaces, db.Names.Name, remedy)
+	remedy := "end this cutover with --abandon, " + rediskey.MapToChat(n) + ", and start it again"
+	rediskey.WarnIfChatIsPassedOver(a.Err, t.Spaces, db.Names.Name, remedy)
 	return db.Names.Name, nil
 }
 

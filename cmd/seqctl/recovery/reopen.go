@@ -46,7 +46,7 @@ growth; --margin sets it directly. Use seqctl restore instead if there is a newe
 A Set that waits for a restore has no data, so --age is refused. If no backup exists,
 import your counters and open it with --margin.`,
 		Example: `  seqctl reopen --age 26h
-  seqctl reopen --margin 1000000 --yes`,
+  seqctl reopen --margin 1000000000 --yes`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if (margin == 0) == (age <= 0) {
@@ -77,7 +77,8 @@ func reopenAll(a *app.App, c *cobra.Command, margin int64, age time.Duration, ye
 		names = append(names, s.Name)
 		if margin == 0 && status.HasNewerBackup(s.Closed) {
 			return fmt.Errorf("set %s: %s: nothing was opened: run seqctl restore with that file, "+
-				"or pass a --margin of at least %d that covers the growth of every key", s.Name, s.Closed, growth.BaseMargin)
+				"or pass a --margin of at least %d that covers the growth of every key",
+				s.Name, s.Closed, growth.Margin(peakRate(list), age))
 		}
 		if !status.AwaitsRestore(s.Closed) {
 			continue

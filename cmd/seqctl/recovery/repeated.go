@@ -33,7 +33,8 @@ func (r *restoring) carryEarlier(paths []string) (err error) {
 			continue // that restore already raised this cluster's counters
 		}
 		if e.Margin > int64(terms.MaxSeq)-r.Margin {
-			return errors.New("the margins in the restore journal and this one exceed the largest number: nothing was advanced: pass a smaller --margin")
+			return errors.New("the margins in the restore journal and this one exceed the largest number: " +
+				"nothing was advanced: omit --margin, or repair the journal")
 		}
 		r.earlier, r.carried, r.Margin = append(r.earlier, e), r.carried+e.Margin, r.Margin+e.Margin
 	}
@@ -47,7 +48,7 @@ func (r *restoring) announceEarlier() {
 	fmt.Fprintf(r.Err, "assuming that %s lists every restore since the backup; after an unlisted restore or reopen, numbers and IDs "+
 		"can repeat: for each one, run this command again with --close before writers return\n", strings.Join(r.journal.Paths, ", "))
 	if !r.sameCluster && !r.reopens() {
-		fmt.Fprintln(r.Err, "warning: this cluster is open, so keys and ID claims that are missing from the backup are not advanced: "+
+		fmt.Fprintln(r.Err, "warning: this cluster is open, so keys and ID reservations that are missing from the backup are not advanced: "+
 			"unless it has been restored already, pass --close")
 	}
 }

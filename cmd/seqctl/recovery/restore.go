@@ -101,7 +101,7 @@ The default margin is 2,000,000 plus, for each second of the backup's age, ten t
 peak rate of the busiest key (at least 10,000). A key that grew by more repeats numbers.`,
 		Example: `  seqctl restore /backups/chat.seqbackup
   seqctl restore s3://backups/chat
-  seqctl restore chat.seqbackup.s1 chat.seqbackup.s2 --margin 5000000 --yes`,
+  seqctl restore chat.seqbackup.s1 chat.seqbackup.s2 --yes`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return cli.Usagef("want the files that seqctl backup has written")

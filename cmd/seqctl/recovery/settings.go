@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/operations"
+	"github.com/seqsvr/seqsvr/internal/rediskey"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/node/answers"
@@ -16,13 +18,29 @@ import (
 
 var restoreStep = app.AdminCall{Interrupted: "run the restore again", See: "seqctl status"}
 
+// defaultDatabases returns the value of redis_databases that equals the default of a cluster with these spaces.
+// It lists them all, because database 0 also changes if only its space of names has moved.
+func defaultDatabases(spaces []terms.Space) string {
+	dbs := rediskey.Databases{}
+	for n := range spaces {
+		db, _ := rediskey.Databases{}.Select(n, spaces) // Every space has a database by default.
+		for _, space := range []*terms.Space{db.UIDs, db.Names} {
+			if space != nil {
+				dbs[n] = append(dbs[n], space.Name)
+			}
+		}
+	}
+	return strings.ReplaceAll(dbs.String(), " ", ",")
+}
+
 // warnOfDifferences compares the backup's spaces with those that the cluster will have.
 func (r *restoring) warnOfDifferences(all []terms.Space) {
 	for database, saved := range r.settings().Spaces() {
 		at := slices.IndexFunc(all, func(s terms.Space) bool { return s.Name == saved.Name })
 		if at != database {
 			fmt.Fprintf(r.Err, "warning: space %s was Redis database %d, and is %d in this cluster: "+
-				"set redis_databases before Redis clients return, or they use other counters\n", saved.Name, database, at)
+				"set redis_databases to %s before Redis clients return, or they use other counters\n",
+				saved.Name, database, at, defaultDatabases(r.settings().Spaces()))
 		}
 		if all[at].Exact && !saved.Exact {
 			fmt.Fprintf(r.Err, "note: space %s is ordinary in the backup, and stays exact in this cluster\n", saved.Name)
