@@ -32,8 +32,9 @@ func cliPage(ctx context.Context, dir string) (string, error) {
 	}
 	var b strings.Builder
 	b.WriteString(cliIntro)
+	flags := flagIndex{}
 	for _, name := range binaries {
-		if err := writeHelp(ctx, &b, dir, []string{name}); err != nil {
+		if err := writeHelp(ctx, &b, flags, dir, []string{name}); err != nil {
 			return "", err
 		}
 	}
@@ -43,7 +44,7 @@ func cliPage(ctx context.Context, dir string) (string, error) {
 // helpFlag matches the line of --help, which the page lists only once per binary.
 var helpFlag = regexp.MustCompile(`(?m)^  -h, --help.*\n`)
 
-func writeHelp(ctx context.Context, b *strings.Builder, dir string, command []string) error {
+func writeHelp(ctx context.Context, b *strings.Builder, flags flagIndex, dir string, command []string) error {
 	title := strings.Join(command, " ")
 	cmd := exec.CommandContext(ctx, filepath.Join(dir, command[0]), slices.Concat(command[1:], []string{"--help"})...)
 	cmd.Env = []string{} // variables such as SEQ_SERVER would change the printed defaults
@@ -58,15 +59,20 @@ func writeHelp(ctx context.Context, b *strings.Builder, dir string, command []st
 	if title == serverCommand {
 		help = cutSettings(help)
 	}
+	help, explanation := cutExplanation(title, help)
 	help, commands := cutSubcommands(help)
 	// A usage without arguments only repeats the heading.
 	help = regexp.MustCompile(`Usage:\n(  `+title+` \[(flags|command)\]\n)+\n`).ReplaceAllString(help, "")
+	help = strings.ReplaceAll(help, " [flags]\n", "\n")
+	help, references := flags.cutRepeated(title, cutExamples(title, help, commands))
+	help = strings.TrimSuffix(help, "Flags:\n")
 	fmt.Fprintf(b, "\n#%s %s\n\n```text\n%s\n```\n", strings.Repeat("#", len(command)), title, strings.TrimSpace(help))
+	b.WriteString(references + explanation)
 	if title == serverCommand {
 		b.WriteString("\nEach [setting](configuration.md#seqsvr-run) is a flag too.\n")
 	}
 	for _, sub := range commands {
-		if err := writeHelp(ctx, b, dir, slices.Concat(command, []string{sub})); err != nil {
+		if err := writeHelp(ctx, b, flags, dir, slices.Concat(command, []string{sub})); err != nil {
 			return err
 		}
 	}

@@ -31,3 +31,21 @@ func TestSubcommandsAreParsedFromHelpText(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestOnlyRepeatedFlagsAndExamplesAreLeftOut(t *testing.T) {
+	const same = "      --db int   the number of the Redis database\n"
+	const other = "      --db int   the number of another database here\n"
+	index := flagIndex{}
+	for _, help := range []string{same, other} {
+		if rest, references := index.cutRepeated("x a", help); rest != help || references != "" {
+			t.Errorf("a new flag became %q and %q", rest, references)
+		}
+	}
+	if rest, references := index.cutRepeated("x b", same); rest != "" || references != "\nAs for [x a](#x-a): `--db`.\n" {
+		t.Errorf("a repeated flag became %q and %q", rest, references)
+	}
+	got := cutExamples("x a", "Examples:\n  x a\n  x a 1\n  x a 1 -o json\n  x a sub\n", []string{"sub"})
+	if want := "Examples:\n  x a 1\n\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
