@@ -1,6 +1,8 @@
 package main
 
 import (
+	"cmp"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -71,4 +73,54 @@ func TestImportReadsUnquotedNamesOfEarlierExports(t *testing.T) {
 	expectCurrent(t, server, hash+"@groups", 5)
 	expectRun(t, server, "key,fingerprint,number\n"+hash+"@conv,,6\n", "import -", 0)
 	expectCurrent(t, server, hash+"@conv", 6)
+}
+
+func TestAdviceOfImportContinuesTheCounter(t *testing.T) {
+	t.Parallel()
+	server := cluster.StartFor(t, cluster.Options{Stores: 1, Spaces: spaceconf.Development()}).Endpoints().RPC
+	expectRun(t, server, "", "space set chat --max-jump 100", 0)
+	likeFingerprint := strings.Repeat("cd", 16) + "@conv"
+	for _, c := range []struct {
+		input, flags string
+		// advice matches the flags in the message, and value completes them where the choice is the user's.
+		advice, value string
+		space, key    string
+		next          int64
+	}{
+		{input: "name,next_val\na,50\n", advice: `--next-column \d`, key: "a", next: 50},
+		{input: "name,next_val\nb,50\n", advice: `--value-column \d`, key: "b", next: 51},
+		{input: "name,x,y\nc,1,50\n", advice: `--value-column`, value: "y", key: "c", next: 51},
+		{input: "50,d\n", advice: `--key-column \d`, key: "d", next: 51},
+		{input: "e;1.200\n", advice: `--decimal-mark ,`, key: "e", next: 1201},
+		{input: "f,1.2E+15\n", advice: `--round-up`, key: "f", next: 1.3e15 + 1},
+		{input: "g;1,200\n", advice: `--delimiter`, value: "comma", key: "g;1", next: 201},
+		{input: "\"h,50\n", advice: `--no-quotes`, key: `"h`, next: 51},
+		{input: "x,1\n\"i\"j,50\n", advice: `--no-quotes`, key: `"i"j`, next: 51},
+		{input: "caf\xe9,50\n", advice: `--encoding`, value: "windows-1252", key: "café", next: 51},
+		{input: "NULL,50\n", advice: `--key-format text`, key: "NULL", next: 51},
+		{input: "'k',50\n", advice: `--key-format text`, key: "'k'", next: 51},
+		{input: "l\u200bm,50\n", advice: `--key-format text`, key: "l\u200bm", next: 51},
+		{input: likeFingerprint + ",50\n", advice: `--key-format text`, key: likeFingerprint, next: 51},
+		{input: "n\\\\o\t50\n", advice: `--key-format escaped`, key: `n\o`, next: 51},
+		{input: "41.0,50\n", advice: `--key-format integer`, space: "uid", key: "41", next: 51},
+		{input: "uid,seq\n042,50\n", advice: `--space \w+`, space: "uid", key: "42", next: 51},
+		{input: "uid,seq\np,50\n", advice: `--space conv`, key: "p", next: 51},
+		{input: "shop,year,counter\nr,1,50\nr,2,7\n", flags: "--key-column shop", advice: `--key-column \d,\d`,
+			key: "r:1", next: 51},
+		{input: "s:t,u,50\ns,t:u,7\n", flags: "--key-column 1,2 --value-column 3", advice: `--key-separator`,
+			value: "/", key: "s:t/u", next: 51},
+		{input: "v,500\n", flags: "--space chat", advice: `--force`, space: "chat", key: "v", next: 501},
+	} {
+		t.Run(c.key, func(t *testing.T) {
+			command := "import --timeout 30s " + write(t, "counters", c.input) + " " + c.flags
+			code, _, refusal := ctl(server, strings.Fields(command)...)
+			advised := regexp.MustCompile(c.advice).FindString(refusal)
+			if code == 0 || advised == "" {
+				t.Fatalf("exit %d, want %q in %q", code, c.advice, refusal)
+			}
+			expectRun(t, server, "", command+" "+advised+" "+c.value, 0)
+			alloc := "-o json --space " + cmp.Or(c.space, "conv") + " alloc " + c.key
+			expectRun(t, server, "", alloc, 0, fmt.Sprintf(`"first":%d,`, c.next))
+		})
+	}
 }
