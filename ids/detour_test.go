@@ -81,3 +81,36 @@ func TestSessionShareAvoidsADeadSet(t *testing.T) {
 		}
 	})
 }
+
+// lastSurvives serves only the last of a minute's five counters, and keys that end as that does.
+type lastSurvives struct{ *cluster }
+
+func (lastSurvives) Partition(key string) string { return strconv.FormatBool(path.Base(key) == "4") }
+
+func (c lastSurvives) Alloc(ctx context.Context, key string, n uint32) (uint64, error) {
+	if path.Base(key) != "4" {
+		pause(ctx, callBudget)
+		return 0, errDown
+	}
+	return c.cluster.Alloc(ctx, key, n)
+}
+
+func TestTimeSlotsUseAnyCounterOfAMinuteThatHasBegun(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		g, err := NewTimeSlots(t.Context(), lastSurvives{newCluster()}, "chat", AnyNode)
+		testenv.Must(t, err)
+		defer g.Close()
+		for range 1000 {
+			now := time.Now()
+			id, err := g.Next(t.Context(), now)
+			testenv.Must(t, err)
+			if parts, _ := ParseTimeSlot(id); parts.Time.Unix() != now.Unix() || parts.Node != g.Node() {
+				t.Fatalf("got %+v at %v", parts, now)
+			}
+			time.Sleep(700 * time.Millisecond)
+		}
+		if id, err := g.Next(t.Context(), time.Now().Add(time.Hour)); !errors.Is(err, errDown) {
+			t.Errorf("got %d, %v, which a restore would not withhold", id, err)
+		}
+	})
+}

@@ -21,6 +21,8 @@ type pool struct {
 	counter Counter
 	// key is the prefix of the counters' keys, which end in /0, /1, and so on.
 	key string
+	// bareFirstKey is set if the first counter's key has no such ending.
+	bareFirstKey bool
 	// The number of values in the pool, and in each of its counters. The second must divide the
 	// first.
 	size, perCounter uint32

@@ -60,9 +60,9 @@ func NewTimeSlots(ctx context.Context, c Counter, name string, node int) (*TimeS
 	}
 	switch {
 	case node == AnyNode:
-		turn, err := c.Alloc(ctx, key+"/nodes", 1)
+		turn, err := takeTurn(ctx, c, key+"/nodes")
 		if err != nil {
-			return nil, fmt.Errorf("no node number for time-slot ids: counter %s/nodes: %w", key, err)
+			return nil, fmt.Errorf("no node number for time-slot ids: %w", err)
 		}
 		node = int(turn % nodes)
 	case node < 0 || node >= nodes:
@@ -75,6 +75,22 @@ func NewTimeSlots(ctx context.Context, c Counter, name string, node int) (*TimeS
 		minutes:      new([reachSeconds / secondsPerMinute]atomic.Pointer[slotMinute]),
 		reservations: newReservations(),
 	}, nil
+}
+
+// turnCounters is large enough that some of the counters lie in a partition that answers.
+const turnCounters = 32
+
+// takeTurn returns the next number of a key, or of a stand-in if the key's partition fails. Turns only spread
+// the processes over the node numbers, so two processes may get the same one.
+func takeTurn(ctx context.Context, c Counter, key string) (turn uint64, err error) {
+	turns := pool{counter: c, key: key, bareFirstKey: true, size: turnCounters, perCounter: 1}
+	err = turns.search(ctx, 0, func(ctx context.Context, at uint32) (err error) {
+		if turn, err = c.Alloc(ctx, turns.keyAt(at), 1); err != nil {
+			return &counterError{turns.keyAt(at), err}
+		}
+		return nil
+	})
+	return turn, err
 }
 
 // Node returns the generator's node number.
