@@ -1,12 +1,12 @@
 package sim
 
 import (
-	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/seqsvr/seqsvr/chaos/sim/network"
+	"github.com/seqsvr/seqsvr/internal/rebuild"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
@@ -34,35 +34,57 @@ func TestMigrationEndsAfterASetIsLostAtAnyStep(t *testing.T) {
 	})
 }
 
-// The first Set is recovered from a copy that knows nothing of the migration. Once the other Set's
-// ranges have changed, seqsvr recover refuses that copy, and only a rebuild is left.
-func TestKeysCanMoveAfterTheDirectoryHasForgottenAMigration(t *testing.T) {
-	eachStep(t, func(p *play, from, to string, step int32) bool {
-		first, second := p.sets[0], p.sets[1]
-		store := first.stores[0]
-		ranges := func() (text string) {
-			p.inspect(second, func(st *state.State) { text = fmt.Sprint(st.Ranges) })
-			return text
-		}
-		before, saved := ranges(), p.copyDrives(first.stores)
-		p.must(p.migrateUntil(from, to, step), "the migration has ended")
-		// The directory's Set may have activated the chunk, which the other Set does not know.
-		_, _ = p.alloc(first.allocs[0], one, 5, 100*time.Millisecond)
-		recoverable := ranges() == before
-		if recoverable {
-			p.loseSet(first)
-			p.swapDisk(store, saved[store])
-			testenv.Must(p.t, p.recoverOn(store))
-			p.startStore(store)
-			p.startAlloc(first.allocs[0])
-			p.expectLoss(second.allocs[0])
-			p.reopen(second) // if it has closed itself
-			p.migrate(from, to, []sets.Range{uids()}, 0, tenSeconds())
-		}
-		p.net.Hook(nil)
-		p.expectMigrated(to)
-		return recoverable
-	})
+// The first Set is recovered from a copy that knows nothing of the migration, or from its last state.
+func TestKeysCanMoveAfterTheFirstSetIsLostAtAnyStep(t *testing.T) {
+	t.Parallel()
+	for name, fromBackup := range map[string]bool{"backup": true, "own data": false} {
+		t.Run(name, func(t *testing.T) {
+			eachStep(t, func(p *play, from, to string, step int32) bool {
+				first, second := p.sets[0], p.sets[1]
+				store, saved := first.stores[0], p.copyDrives(first.stores)
+				more := p.migrateUntil(from, to, step)
+				// Either Set may have activated the chunk, which the other does not know.
+				_, _ = p.alloc(p.setNamed(to).allocs[0], one, 5, 100*time.Millisecond)
+				p.loseSet(first)
+				if fromBackup {
+					p.swapDisk(store, saved[store])
+				}
+				var left []sets.Range
+				testenv.Must(p.t, p.recoverOn(store, func(own *state.Meta) *state.Meta {
+					current := p.reconcile(own)
+					left = []sets.Range{uids()}
+					for _, moved := range current.Published.Map.Owned(to) {
+						left = sets.Without(left, moved)
+					}
+					return current
+				}))
+				p.startStore(store)
+				p.startAlloc(first.allocs[0])
+				p.expectLoss(second.allocs[0])
+				p.reopen(second) // if it has closed itself
+				if len(left) > 0 {
+					p.migrate(from, to, left, 0, tenSeconds())
+				}
+				p.expectMigrated(to)
+				return more
+			})
+		})
+	}
+}
+
+// reconcile takes the ranges from the second Set, as seqsvr recover does.
+func (p *play) reconcile(own *state.Meta) *state.Meta {
+	var survivor state.Meta
+	p.must(p.inspect(p.sets[1], func(st *state.State) { survivor = st.Meta.Clone() }), "the second Set has no leader")
+	current, err := rebuild.Reconcile(own, []*state.Meta{&survivor})
+	testenv.Must(p.t, err)
+	if current == nil {
+		return own
+	}
+	for _, commit := range current.Pending[away] {
+		p.must(p.forge(away, commit), "%T was refused", commit)
+	}
+	return current.Meta
 }
 
 // eachStep runs a scenario in both directions, with the steps 1, 2, ... until it returns false.

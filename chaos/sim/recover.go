@@ -35,7 +35,7 @@ func injectRecover(x *nemesis) bool {
 			c.crashStore(id, true)
 		}
 		time.Sleep(4 * c.opt.TTL) // every lease ends, even a lengthened one
-		if err := c.recoverOn(survivor); err != nil {
+		if err := c.recoverOn(survivor, nil); err != nil {
 			c.monitor.violation("set %s cannot be recovered on %s: %v", set.name, survivor, err)
 			return
 		}
@@ -79,8 +79,8 @@ func (x *nemesis) returnOldMembers(set *simSet, recovered string, old []string, 
 }
 
 // recoverOn replaces a stopped store's disk with a recovered one. The margin is the least that is
-// safe.
-func (c *Cluster) recoverOn(id string) error {
+// safe. If reconcile is not nil, it replaces the disk's metadata.
+func (c *Cluster) recoverOn(id string, reconcile func(*state.Meta) *state.Meta) error {
 	old := string(c.swapDisk(id, nil).(fileDrive))
 	rebuilt := c.newDrive().(fileDrive)
 	c.swapDisk(id, rebuilt)
@@ -100,6 +100,9 @@ func (c *Cluster) recoverOn(id string) error {
 	})
 	if err != nil {
 		return err
+	}
+	if reconcile != nil {
+		summary.Meta = reconcile(summary.Meta)
 	}
 	margin := terms.Seq(1)
 	for k, last := range c.monitor.last() {

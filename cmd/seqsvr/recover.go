@@ -44,6 +44,7 @@ type recovery struct {
 	exclude      copies.Exclusions
 	margin       restores.MarginFlag
 	yes, noStart bool
+	others       survivors
 }
 
 func recoverCommand() *cobra.Command {
@@ -90,7 +91,7 @@ func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 	}
 	chosen.Print(out)
 	all := chosen.ForMerge()
-	if err := r.checkCluster(ctx, out, all[0].Meta, storeAddresses(chosen)); err != nil {
+	if err := r.checkCluster(ctx, out, chosen); err != nil {
 		return false, err
 	}
 	if backups := r.Store.BackupDir; backups != "" && !r.exclude.Has(backups) {
@@ -104,13 +105,14 @@ func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	merged, err := r.merge(ctx, out, all)
+	chosen.CarrySourceMargins()
+	merged, err := r.merge(ctx, out, chosen.Settings(), all)
 	if err != nil {
 		return false, err
 	}
 	_ = os.Remove(filepath.Join(dir, salvageFile)) // only to make room
 	survey.Close()
-	since, peak := dataAge(all, merged)
+	since, peak := dataAge(all, chosen.Sources, merged)
 	assumed, err := r.chooseMargin(since, peak)
 	if err != nil {
 		return false, err
@@ -125,6 +127,11 @@ func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 	}
 	if err := cli.Confirm(cmd.InOrStdin(), out, r.yes, what); err != nil {
 		return false, err
+	}
+	if chosen.Ownership != nil {
+		if err := r.others.deliver(ctx, chosen.Ownership); err != nil {
+			return false, err
+		}
 	}
 
 	now := time.Now().UnixMilli()

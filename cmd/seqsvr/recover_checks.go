@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/copies"
+	"github.com/seqsvr/seqsvr/internal/rebuild"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -27,25 +28,35 @@ const (
 	multiSetRemedy = `use newer data, or follow "A Set's data predates a migration" in docs/operate/recovery.md`
 )
 
+// dialer returns one with the node's certificate, and without a token.
+func (r *recovery) dialer() (rpc.Dialer, error) {
+	own, err := r.Alloc.Security.Open(r.Alloc.Cluster, r.Alloc.Node, zap.NewNop())
+	if err != nil || own == nil {
+		return rpc.Dialer{}, err
+	}
+	return rpc.Dialer{TLS: own.ToNodes()}, nil
+}
+
 // checkCluster refuses the recovery if it would leave two Raft groups serving the same keys, or
 // lose the data of a running member. It asks the given stores and the configured ones.
-func (r *recovery) checkCluster(ctx context.Context, out io.Writer, m *state.Meta, stores []string) error {
-	own, err := r.Alloc.Security.Open(r.Alloc.Cluster, r.Alloc.Node, zap.NewNop())
+func (r *recovery) checkCluster(ctx context.Context, out io.Writer, p *copies.Plan) error {
+	m := p.Settings()
+	dialer, err := r.dialer()
 	if err != nil {
 		return err
 	}
-	dialer := rpc.Dialer{Token: func() string { return m.Users.Key }}
-	if own != nil {
-		dialer.TLS = own.ToNodes()
-	}
-	if err := r.checkMembers(ctx, out, dialer, m, stores); err != nil {
+	dialer.Token = func() string { return m.Users.Key }
+	if err := r.checkMembers(ctx, out, dialer, m, storeAddresses(p)); err != nil {
 		return err
 	}
-	if migrating(m) {
+	if rebuild.Migrating(m) {
 		return fmt.Errorf("keys were being moved when this data was written, so it cannot tell who owns them: %s", multiSetRemedy)
 	}
 	if m.Directory != nil {
 		fmt.Fprintf(out, "assuming that the cluster has no Sets but %s; any other that owns keys closes this one when it makes contact\n", strings.Join(setNames(m), ", "))
+	}
+	if p.Ownership != nil { // The ranges are those that the other Sets have just reported.
+		return nil
 	}
 	for _, info := range m.Published.Sets {
 		if info.Name == m.Genesis.Set {
@@ -56,22 +67,6 @@ func (r *recovery) checkCluster(ctx context.Context, out io.Writer, m *state.Met
 		}
 	}
 	return checkOwnRanges(ctx, dialer, m)
-}
-
-// migrating reports whether the data shows a migration in progress. A Set also keeps the record of a
-// migration's last chunk for some time after the end, so a record alone does not show that.
-func migrating(m *state.Meta) bool {
-	for _, chunk := range m.Out {
-		if chunk.Phase == state.OutFrozen || chunk.Phase == state.OutSealed {
-			return true
-		}
-	}
-	for _, chunk := range m.In {
-		if chunk.Phase == state.InImporting {
-			return true
-		}
-	}
-	return m.Directory != nil && m.Directory.EndedThrough() < m.Directory.LastMove
 }
 
 // checkOwnRanges fails if the directory assigns other keys to this Set than its data does. That
@@ -190,7 +185,13 @@ func checkRanges(ctx context.Context, out io.Writer, dialer rpc.Dialer, m *state
 }
 
 func askAll[R any](ctx context.Context, addrs []string, ask func(context.Context, string) (*R, error)) []*R {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	return askWithin(ctx, askTimeout, addrs, ask)
+}
+
+func askWithin[R any](
+	ctx context.Context, timeout time.Duration, addrs []string, ask func(context.Context, string) (*R, error),
+) []*R {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	replies := make([]*R, len(addrs))
 	var wg sync.WaitGroup

@@ -7,11 +7,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/seqsvr/seqsvr/cmd/internal/copies"
+	"github.com/seqsvr/seqsvr/internal/rebuild"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/node/config"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
+	"github.com/seqsvr/seqsvr/storesvr/backup"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 	"github.com/seqsvr/seqsvr/storesvr/state/codec"
 )
@@ -87,7 +90,7 @@ func TestRecoveryAcceptsTheRecordOfAFinishedMigration(t *testing.T) {
 				m.In = state.Incomings{1: {Move: 1, Part: 1, Phase: c.in}}
 			}
 			r := &recovery{Combined: &config.Combined{}}
-			err = r.checkCluster(t.Context(), io.Discard, m, nil)
+			err = r.checkCluster(t.Context(), io.Discard, &copies.Plan{Base: &copies.Copy{Summary: backup.Summary{Meta: m}}})
 			if (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 				t.Errorf("got %v, want %q", err, c.want)
 			}
@@ -101,7 +104,7 @@ func TestDirectorysDataShowsWhetherItsMigrationsHaveEnded(t *testing.T) {
 			Directory: &sets.Directory{LastMove: 1, Moves: []sets.Move{{ID: 1, State: moveState}}},
 			Out:       state.Outgoings{1: {Move: 1, Part: 1, Phase: state.OutGone}},
 		}
-		if got := migrating(m); got != want {
+		if got := rebuild.Migrating(m); got != want {
 			t.Errorf("%s: migrating is %v", moveState, got)
 		}
 	}

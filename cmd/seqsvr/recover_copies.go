@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/seqsvr/seqsvr/cmd/internal/copies"
@@ -16,6 +17,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 	"github.com/seqsvr/seqsvr/storesvr/disk/files"
+	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 // plan surveys every copy that this node can see, and decides which to merge.
@@ -41,6 +43,12 @@ func (r *recovery) plan(ctx context.Context, survey *copies.Survey) (*copies.Pla
 		}
 		return nil, fmt.Errorf("the data in %s cannot be recovered: %w: %s", r.Store.Data, ownErr, remedy)
 	}
+	dialer, err := r.dialer()
+	if err != nil {
+		return nil, err
+	}
+	r.others.dialer = dialer
+	q.Survivors = func(base *copies.Copy, all []*copies.Copy) []*state.Meta { return r.others.ask(ctx, base, all) }
 	return copies.Prepare(ctx, survey, q, r.Store.Data)
 }
 
@@ -89,13 +97,15 @@ func hasStoreFiles(dir string) bool {
 }
 
 // merge writes each key's maximum to mergedFile.
-func (r *recovery) merge(ctx context.Context, out io.Writer, all []*copies.Copy) (merged *copies.Merged, err error) {
+func (r *recovery) merge(ctx context.Context, out io.Writer, settings *state.Meta, all []*copies.Copy) (
+	merged *copies.Merged, err error,
+) {
 	if err := backup.File(filepath.Join(r.Store.Data, mergedFile), func(w io.Writer) error {
 		// A rebuild skips the header line.
 		if _, err := fmt.Fprintln(w, "merged copies"); err != nil {
 			return err
 		}
-		merged, err = copies.Merge(ctx, w, all)
+		merged, err = copies.MergeWith(ctx, w, settings, all)
 		return err
 	}); err != nil {
 		return nil, fmt.Errorf("merge the copies: %w: nothing was changed", err)
@@ -111,10 +121,19 @@ func (r *recovery) merge(ctx context.Context, out io.Writer, all []*copies.Copy)
 
 // dataAge returns the time since which a counter may have grown unseen, and the peak rate until then.
 // That is the time of the most current copy, or of an earlier one whose history it does not continue.
-// The time is zero if no copy has a date.
-func dataAge(all []*copies.Copy, merged *copies.Merged) (since time.Time, peak uint64) {
+// The sources of keys that the Set has received count too, even if they have no counter yet.
+// The time is zero if the Set has no copy with a date.
+func dataAge(all, sources []*copies.Copy, merged *copies.Merged) (since time.Time, peak uint64) {
+	current := slices.IndexFunc(all, func(c *copies.Copy) bool {
+		ofOtherSet := c.ID() == all[0].ID() && c.Set != all[0].Set
+		return c.Dated() && !ofOtherSet
+	})
+	if current < 0 {
+		return time.Time{}, 0
+	}
 	for i, c := range all {
-		if !c.Dated() || !since.IsZero() && !merged.Shares[i].Leads {
+		counts := i == current || merged.Shares[i].Leads || slices.Contains(sources, c)
+		if !c.Dated() || !counts {
 			continue
 		}
 		if since.IsZero() || c.AsOf().Before(since) {

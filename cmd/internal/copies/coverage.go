@@ -25,6 +25,9 @@ func (p *Plan) covers(c *Copy) bool { return p.Owns(c) && (c.Meta.Closed == "" |
 // checkCoverage takes the readable copies of all Sets.
 func (p *Plan) checkCoverage(readable []*Copy) error {
 	q := &p.request
+	if p.Ownership != nil {
+		return p.coverGained()
+	}
 	if q.Recover != "" {
 		return p.checkBaseRanges(readable) // A recovery opens only the ranges of its base.
 	}
@@ -110,8 +113,12 @@ func (p *Plan) checkBaseRanges(readable []*Copy) error {
 		}
 		gained := RangesOf(c.Meta.Published.Map.Owned(base.Set), c.Meta.Spaces()).without(base.Ranges())
 		if c.lastMigration() > base.lastMigration() && (len(gained) > 0 || c.Ranges().Overlaps(base.Ranges())) {
-			return fmt.Errorf("keys were moved to or from Set %s since this data was written, as %s shows: nothing was changed: use newer data, "+
-				"or start the nodes on empty directories with found_closed, and run seqctl restore", base.Set, c.Name)
+			remedy := "use newer data"
+			if base.Meta.Directory != nil {
+				remedy = "repeat the command when the other Sets run, use newer data"
+			}
+			return fmt.Errorf("keys were moved to or from Set %s since this data was written, as %s shows: nothing was changed: %s, "+
+				"or start the nodes on empty directories with found_closed, and run seqctl restore", base.Set, c.Name, remedy)
 		}
 		if len(needed) == 0 { // Without a migration, a Set gains only the spaces that are added.
 			needed = gained

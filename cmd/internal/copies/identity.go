@@ -238,11 +238,12 @@ func (p *Plan) chooseBase(anchor *Copy) error {
 	if p.Base.Meta.Users.Version != anchor.Meta.Users.Version {
 		p.note("warning: the two may have different users: check seqctl user list afterwards")
 	}
+	err := p.reconcile()
 	p.Visible = filter(p.Visible, p.bearsOnBase)
-	return nil
+	return err
 }
 
 // bearsOnBase reports whether a copy may have keys of the Set that is recovered.
 func (p *Plan) bearsOnBase(c *Copy) bool {
-	return c.Set == p.Base.Set || c.Meta == nil || c.Ranges().Overlaps(p.Base.Ranges())
+	return c.Set == p.Base.Set || c.Meta == nil || c.Ranges().Overlaps(p.recoveredRanges())
 }

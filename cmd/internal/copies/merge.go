@@ -36,8 +36,13 @@ type Merged struct {
 // A key's gaps are those of the copy that has issued the most. The numbers from there to the maximum
 // are stored as a reserved range, so that the restore margin, which must follow, declares them as a gap.
 func Merge(ctx context.Context, w io.Writer, all []*Copy) (*Merged, error) {
-	m := &merger{Merged: Merged{Shares: make([]Share, len(all))}, fence: all[0].Meta.CutoverFence()}
-	m.mergeMeta(all)
+	return MergeWith(ctx, w, all[0].Meta, all)
+}
+
+// MergeWith is Merge with other settings, and thus other ranges, than those of the first copy.
+func MergeWith(ctx context.Context, w io.Writer, settings *state.Meta, all []*Copy) (*Merged, error) {
+	m := &merger{Merged: Merged{Shares: make([]Share, len(all))}, fence: settings.CutoverFence()}
+	m.mergeMeta(settings, all)
 	for i, c := range all {
 		cur := newCursor(ctx, c, &m.Shares[i], m.Meta.Spaces())
 		defer cur.stop()
@@ -61,8 +66,8 @@ type merger struct {
 
 func (m *merger) Head() (uint64, *state.Meta) { return m.applied, m.Meta }
 
-func (m *merger) mergeMeta(all []*Copy) {
-	meta := all[0].Meta.Clone()
+func (m *merger) mergeMeta(settings *state.Meta, all []*Copy) {
+	meta := settings.Clone()
 	m.Meta = &meta
 	highest := 0
 	for i, c := range all {
@@ -141,6 +146,9 @@ func (m *merger) lowestKey() (key terms.Key, ok bool) {
 func (m *merger) maximum(key terms.Key) (n counter, ok bool) {
 	cursors := m.cursors
 	if !m.Meta.Owns(key) {
+		if cursors[0].owns(key) { // It has migrated since.
+			return n, false
+		}
 		cursors = cursors[:1]
 	}
 	var leader *cursor

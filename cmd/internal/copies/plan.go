@@ -8,7 +8,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/rebuild"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 // Request is what a command knows of its target, and what the operator has allowed. The zero Request
@@ -22,6 +24,9 @@ type Request struct {
 	Spaces []terms.Space
 	// Recover names the Set that seqsvr recover rebuilds.
 	Recover string
+	// Survivors returns the present metadata of the other Sets, if the first Set is recovered. It gets the
+	// copies of the base's cluster, for their addresses.
+	Survivors func(base *Copy, all []*Copy) []*state.Meta
 	// Margin and Exclude are the flags of these names.
 	Margin  terms.Seq
 	Exclude Exclusions
@@ -53,15 +58,20 @@ type Plan struct {
 	// Spaces has the target's spaces, followed by those to add. Prepare sets it. A space that is added keeps
 	// its place in the backup's order, which determines its Redis database number.
 	Spaces []terms.Space
+	// Ownership is nil unless a recovery takes its key ranges from the surviving Sets. Sources then has the
+	// copies that cover the keys that Base did not own.
+	Ownership *rebuild.Ownership
+	Sources   []*Copy
 
-	request Request
+	request   Request
+	survivors []*state.Meta
 	// chosen has the IDs of the clusters whose backups the operator has asked for. own adds their
 	// ancestors and successors.
 	chosen, own map[string]bool
 	notes       []string
 }
 
-// Decide applies the package's rules. It does no I/O, and does not change the copies.
+// Decide applies the package's rules. It does no I/O of its own, and does not change the copies.
 func Decide(all []*Copy, q Request) (*Plan, error) {
 	if c := first(all, func(c *Copy) bool { return c.Origin == Named && c.Err != nil }); c != nil {
 		return nil, c.namedErr()

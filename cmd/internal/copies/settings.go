@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/seqsvr/seqsvr/internal/rebuild"
 	"github.com/seqsvr/seqsvr/sets"
 )
 
@@ -38,19 +39,7 @@ func trueFirst(a, b bool) int {
 	return 1
 }
 
-func (c *Copy) lastMigration() sets.MoveID {
-	last := c.Meta.MovesEnded
-	if d := c.Meta.Directory; d != nil {
-		last = max(last, d.LastMove)
-	}
-	for id := range c.Meta.In {
-		last = max(last, id)
-	}
-	for id := range c.Meta.Out {
-		last = max(last, id)
-	}
-	return last
-}
+func (c *Copy) lastMigration() sets.MoveID { return rebuild.LastMigration(c.Meta) }
 
 // ForMerge returns the copies to load, Base first, and the others by how current their settings are.
 func (p *Plan) ForMerge() []*Copy {

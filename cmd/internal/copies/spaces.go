@@ -55,6 +55,9 @@ func (p *Plan) fits(c *Copy, saved terms.Space) bool {
 func (p *Plan) matchSpaces() error {
 	q := &p.request
 	p.Spaces = slices.Clone(q.Spaces)
+	if p.Ownership != nil {
+		p.Spaces = slices.Clone(p.Settings().Spaces())
+	}
 	sources := []*Copy{p.Base}
 	if q.Recover == "" { // A recovery keeps the Set's map, which the other Sets share, so it adds no space.
 		sources = append(sources, filter(p.Load, p.Owns)...)

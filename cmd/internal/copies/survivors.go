@@ -1,0 +1,63 @@
+package copies
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/seqsvr/seqsvr/internal/rebuild"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+// This file plans the recovery of a first Set whose data has missed a migration.
+
+// reconcile takes the key ranges from the surviving Sets, if those of the base are out of date.
+func (p *Plan) reconcile() (err error) {
+	if p.Base.Meta.Directory == nil || p.request.Survivors == nil {
+		return nil
+	}
+	ofCluster := filter(p.Visible, func(c *Copy) bool { return c.ID() == p.Base.ID() })
+	p.survivors = p.request.Survivors(p.Base, ofCluster)
+	if p.Ownership, err = rebuild.Reconcile(p.Base.Meta, p.survivors); err != nil {
+		return fmt.Errorf("%s predates the end of a migration, so the other Sets must say who owns the keys, but %w: "+
+			"nothing was changed: repeat the command when they run, or use newer data; if another Set has lost data too, "+
+			`follow "Rebuild a cluster of several Sets" in docs/operate/recovery.md`, p.Base.Name, err)
+	}
+	if p.Ownership != nil {
+		p.note("taking the key ranges and spaces from the other Sets, because the data predates the end of a migration; " +
+			"an unfinished one is cancelled, so repeat its seqctl set balance or set move afterwards")
+	}
+	return nil
+}
+
+// Settings returns the metadata with which a Set is recovered.
+func (p *Plan) Settings() *state.Meta {
+	if p.Ownership != nil {
+		return p.Ownership.Meta
+	}
+	return p.Base.Meta
+}
+
+func (p *Plan) recoveredRanges() Ranges { return RangesOf(p.Settings().Ranges, p.Settings().Spaces()) }
+
+// coverGained finds the newest copies of the keys that the Set has received since its base was written.
+func (p *Plan) coverGained() error {
+	gained := p.recoveredRanges().without(p.Base.Ranges())
+	for _, c := range p.Load {
+		if c.ID() == p.Base.ID() && c.Dated() && c.Ranges().Overlaps(gained) {
+			p.Sources = append(p.Sources, c)
+			gained = gained.without(c.Ranges())
+		}
+	}
+	return p.checkCovered(p.Base.Set, gained, nil)
+}
+
+// CarrySourceMargins raises Missed by the restores of a surviving Set since its copy was made. The keys may have
+// left that Set with those margins, of which this machine's journal need not know.
+func (p *Plan) CarrySourceMargins() {
+	for _, c := range p.Sources {
+		at := slices.IndexFunc(p.survivors, func(s *state.Meta) bool { return s.Genesis.Set == c.Set })
+		if at >= 0 && p.survivors[at].Untouched > c.Untouched {
+			c.Missed += p.survivors[at].Untouched - c.Untouched
+		}
+	}
+}

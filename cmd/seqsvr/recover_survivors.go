@@ -1,0 +1,140 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/seqsvr/seqsvr/cmd/internal/backupstream"
+	"github.com/seqsvr/seqsvr/cmd/internal/copies"
+	"github.com/seqsvr/seqsvr/internal/rebuild"
+	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/storesvr/backup"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+	"github.com/seqsvr/seqsvr/storesvr/state/codec"
+)
+
+// survivorTimeout bounds a request to a store of another Set. Its metadata includes the deduplication cache,
+// which can be large.
+const survivorTimeout = 20 * time.Second
+
+// survivors talks to the other Sets while the first Set is recovered.
+type survivors struct {
+	dialer rpc.Dialer
+	// leaders has the address at which each Set has answered.
+	leaders map[string]string
+}
+
+// survivor is the answer of a Set's leader.
+type survivor struct {
+	addr string
+	meta *state.Meta
+}
+
+// ask returns the metadata of every other Set that a copy knows of, or that such a Set knows of.
+func (s *survivors) ask(ctx context.Context, base *copies.Copy, all []*copies.Copy) (found []*state.Meta) {
+	s.dialer.Token = func() string { return base.Meta.Users.Key }
+	s.leaders = map[string]string{}
+	var unasked []string
+	known := map[string]bool{}
+	learn := func(m *state.Meta) {
+		for _, addr := range storesOutside(base.Set, m) {
+			if !known[addr] {
+				known[addr] = true
+				unasked = append(unasked, addr)
+			}
+		}
+	}
+	for _, c := range all {
+		learn(c.Meta)
+	}
+	for len(unasked) > 0 {
+		answers := askWithin(ctx, survivorTimeout, unasked, s.readMeta)
+		unasked = nil
+		for _, answer := range answers {
+			g := &answer.meta.Genesis
+			if g.ClusterID == base.ID() && g.Set != base.Set && s.leaders[g.Set] == "" {
+				s.leaders[g.Set] = answer.addr
+				found = append(found, answer.meta)
+				learn(answer.meta)
+			}
+		}
+	}
+	return found
+}
+
+// storesOutside returns the store addresses that m has for all Sets but one.
+func storesOutside(set string, m *state.Meta) (addrs []string) {
+	if m.Genesis.Set != set {
+		addrs = m.StoreAddresses()
+	}
+	for _, info := range m.Published.Sets {
+		if info.Name != set {
+			addrs = slices.Concat(addrs, info.Stores)
+		}
+	}
+	return addrs
+}
+
+// readMeta reads the head of a backup, which only a leader serves, and which has all that it has committed.
+func (s *survivors) readMeta(ctx context.Context, addr string) (*survivor, error) {
+	conn, err := s.dialer.Admin(addr)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	// A dead store must not cost the whole timeout.
+	probe, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	if _, err := conn.Status(probe, &seqpb.StatusRequest{Local: true}); err != nil {
+		return nil, err
+	}
+	head, w := io.Pipe()
+	defer head.Close()
+	go func() {
+		_, err := backupstream.Fetch(ctx, conn, &seqpb.BackupRequest{Transient: true}, w)
+		w.CloseWithError(err) // A follower's refusal leaves the stream empty.
+	}()
+	summary, _, err := backup.ReadHead(head)
+	return &survivor{addr, summary.Meta}, err
+}
+
+// deliver tells the Sets of the commits that the lost directory still owed them.
+func (s *survivors) deliver(ctx context.Context, o *rebuild.Ownership) error {
+	for set, commits := range o.Pending {
+		for _, c := range commits {
+			q := &seqpb.SetCommandRequest{ClusterId: o.Meta.Genesis.ClusterID, Set: set, Command: codec.EncodeCommand(nil, c)}
+			if err := s.command(ctx, q); err != nil {
+				return fmt.Errorf("complete a migration chunk in Set %s: %w: nothing is lost: run the command again", set, err)
+			}
+		}
+	}
+	return nil
+}
+
+func (s *survivors) command(ctx context.Context, q *seqpb.SetCommandRequest) error {
+	conn, err := s.dialer.Sets(s.leaders[q.Set])
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	ctx, cancel := context.WithTimeout(ctx, survivorTimeout)
+	defer cancel()
+	reply, err := conn.Command(ctx, q)
+	if err != nil {
+		return err
+	}
+	if reply.Refusal.GetCode() != seqpb.RefusalCode_REFUSAL_NONE {
+		return &status.Refused{Refusal: reply.Refusal}
+	}
+	outcome, err := codec.DecodeReply(reply.Outcome)
+	if err == nil && outcome.Refusal != state.OK {
+		err = errors.New(outcome.Refusal.String())
+	}
+	return err
+}
