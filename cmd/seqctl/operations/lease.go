@@ -3,7 +3,9 @@ package operations
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -68,20 +70,26 @@ func askLease(ctx context.Context, a *app.App, q *seqpb.SetLeaseRequest) error {
 	return err
 }
 
-// askEachLease prints a result for each Set, or one JSON document for all.
+// askEachLease prints one result, or one for each Set if they differ.
 func askEachLease(ctx context.Context, a *app.App, named []*router.SetRoutes, q *seqpb.SetLeaseRequest) error {
 	all := leaseJSON{Sets: map[string]leaseJSON{}}
 	err := askEach(ctx, a, named, (*rpc.AdminConn).SetLease, q, func(set string, rep *seqpb.SetLeaseReply) {
 		all.TTLMS = max(all.TTLMS, rep.TtlMs)
 		all.LongestMS = max(all.LongestMS, rep.LongestMs)
 		all.Sets[set] = leaseJSON{TTLMS: rep.TtlMs, LongestMS: rep.LongestMs}
-		if !a.JSON() {
-			fmt.Fprintf(&a.Out, "set %s: ", set)
-			printLease(a, rep)
-		}
 	})
-	if len(all.Sets) > 0 {
-		a.AsJSON(all)
+	if len(all.Sets) == 0 || a.AsJSON(all) {
+		return err
+	}
+	names := slices.Sorted(maps.Keys(all.Sets))
+	differs := func(set string) bool { return all.Sets[set].TTLMS != all.TTLMS }
+	if err == nil && !slices.ContainsFunc(names, differs) {
+		printLease(a, &seqpb.SetLeaseReply{TtlMs: all.TTLMS, LongestMs: all.LongestMS})
+		return nil
+	}
+	for _, set := range names {
+		fmt.Fprintf(&a.Out, "set %s: ", set)
+		printLease(a, &seqpb.SetLeaseReply{TtlMs: all.Sets[set].TTLMS, LongestMs: all.Sets[set].LongestMS})
 	}
 	return err
 }

@@ -51,20 +51,22 @@ moves are decided; seqctl status and watch show them happen.`,
 	return c
 }
 
-// rebalanceEach prints a result for each Set, or their sum as JSON.
+// rebalanceEach prints the sum of all Sets, so that a script cannot take one Set's result for the cluster's.
 func rebalanceEach(ctx context.Context, a *app.App, all []*router.SetRoutes, dryRun bool) error {
 	var sum seqpb.RebalanceReply
 	q := &seqpb.RebalanceRequest{DryRun: dryRun}
-	err := askEach(ctx, a, all, (*rpc.AdminConn).Rebalance, q, func(set string, rep *seqpb.RebalanceReply) {
+	err := askEach(ctx, a, all, (*rpc.AdminConn).Rebalance, q, func(_ string, rep *seqpb.RebalanceReply) {
 		sum.Moves += rep.Moves
 		sum.Moving += rep.Moving
 		sum.Plan = append(sum.Plan, rep.Plan...)
-		if !a.JSON() {
-			fmt.Fprintf(&a.Out, "set %s: ", set)
-			printPlan(a, rep, dryRun)
-		}
 	})
-	a.AsJSON(answers.RebalancedOf(&sum, dryRun))
+	switch {
+	case a.AsJSON(answers.RebalancedOf(&sum, dryRun)):
+	case err != nil && sum.Moves+sum.Moving == 0:
+		fmt.Fprintln(&a.Out, "nothing to move in the Sets that answer")
+	default:
+		printPlan(a, &sum, dryRun)
+	}
 	fmt.Fprintln(a.Err, "note: sections stay in their Set; seqctl set balance spreads the keys over the Sets")
 	return err
 }
