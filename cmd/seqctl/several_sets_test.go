@@ -19,7 +19,7 @@ import (
 func threeSets(t *testing.T) *cluster.Cluster {
 	c := cluster.StartFor(t, cluster.Options{Sets: 3, Stores: 1, Allocs: 1})
 	args := "alloc"
-	for uid := range 30 {
+	for uid := range 300 {
 		args += " " + strconv.Itoa(uid)
 	}
 	expectOutput(t, c.Addrs()[0], args, 0)
@@ -40,19 +40,24 @@ func TestBalanceAndMoveGoByStoredKeysAndSpaces(t *testing.T) {
 	t.Parallel()
 	c := threeSets(t)
 	server := c.Addrs()[0]
-	expectOutput(t, server, "set balance --dry-run", 0, "uid:0-10\n", "uid:10-20\n", "conv:0-", "20 keys would move")
+	expectOutput(t, server, "set balance --dry-run", 0, "uid:0-100\n", "uid:100-200\n", "conv:0-", "200 keys would move")
 	expectOutput(t, server, "set balance --space nope", 2, `no space "nope"`)
-	expectOutput(t, server, "set balance --space uid --yes", 0, "migration 2 of 2", "20 keys moved")
+	expectOutput(t, server, "set balance --space uid --yes", 0, "migration 2 of 2", "200 keys moved")
 	expectOutput(t, server, "set balance --space uid", 0, "nothing to move")
 	expectOutput(t, server, "set move --from s2 --to s1 --all --space conv --yes", 1, "owns nothing of space conv")
 	expectOutput(t, server, "set move --from s1 --to s2 --all --space conv --yes", 0, "no stored key is in conv:0-")
-	testenv.Eventually(t, time.Minute, "each Set lists ten stored keys", func() bool {
+	testenv.Eventually(t, time.Minute, "each Set lists 100 stored keys", func() bool {
 		_, out, _ := ctl(server, "set", "list", "-o", "json")
-		return strings.Count(out, `"stored_keys":10}`) == 3
+		return strings.Count(out, `"stored_keys":100}`) == 3
 	})
-	expectOutput(t, server, "status", 0, "stored keys    10\n")
-	expectOutput(t, server, "rebalance", 0, "set s1: nothing", "set s3: nothing")
-	expectOutput(t, server, "lease", 0, "covers 1 of 3 Sets")
+	expectOutput(t, server, "status", 0, "stored keys    100\n")
+	for command, start := range map[string]string{"rebalance": "nothing to move", "lease": "leases last"} {
+		_, out, errs := ctl(strings.Join(c.Addrs(), ","), command)
+		if !strings.HasPrefix(out, start) || strings.Count(out, start) != 1 {
+			t.Errorf("%s: want the output of a single Set, got\n%s%s", command, out, errs)
+		}
+	}
+	expectOutput(t, server, "lease 6s", 0, "covers 1 of 3 Sets")
 	expectOutput(t, strings.Join(c.Addrs(), ","), "lease", 0, "set s1: leases", "set s2: leases", "set s3: leases")
 	for args, start := range map[string]string{"lease 7s": `{"ttl_ms":7000,"longest_ms":`, "rebalance": `{"`} {
 		code, out, errs := ctl(strings.Join(c.Addrs(), ","), strings.Fields(args+" -o json")...)

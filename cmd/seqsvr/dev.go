@@ -67,7 +67,7 @@ A line "ready listen=… redis=… http=…" on stdout says that it serves.`,
   seqsvr dev --listen 127.0.0.1:0 --redis 127.0.0.1:0 --http 127.0.0.1:0   # free ports; see the ready line
   seqsvr dev --stores 5 --allocs 4 --lease-ttl 1s
   seqsvr dev --step-policy adaptive --step-max 1000   # steps follow each key's allocation rate
-  seqsvr dev --sets 2   # and then: seqctl set move --from s1 --to s2 --range 0-1000`,
+  seqsvr dev --sets 2   # and then: seqctl set balance`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if !c.Flags().Changed("raft-timeout") {
@@ -301,7 +301,7 @@ func printHelp(w io.Writer, a cluster.Endpoints, f devFlags, declared, spaces []
 	}
 	lines = append(lines, "status")
 	if f.sets > 1 {
-		lines = append(lines, "set list", "set move --from s1 --to s2 --range 0-1000 --yes")
+		lines = append(lines, "set balance --yes", "set list")
 	}
 	seqctl := "seqctl"
 	if _, err := os.Stat("cmd/seqctl/main.go"); err == nil { // In a checkout, it may not be installed.

@@ -139,6 +139,10 @@ func (b *balancing) plan(ctx context.Context) (moves []balance.Move, err error) 
 			owned = append(owned, balance.Holding{Set: s.Name, Ranges: ranges})
 		}
 		more, err := balance.Plan(ctx, space, owned, b.storedKeys(space))
+		if errors.Is(err, balance.ErrFewUIDs) {
+			fmt.Fprintf(b.Err, "note: space %s stays as it is: %v; repeat this once it has grown\n", space.Name, err)
+			continue
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -247,7 +251,7 @@ func (b *balancing) print(j balanceJSON) {
 	case len(b.sets) < 2:
 		fmt.Fprintln(&b.Out, "nothing to move: the cluster has one Set; seqctl set create adds another")
 	case len(j.Moves) == 0:
-		fmt.Fprintln(&b.Out, "nothing to move: the stored keys are balanced")
+		fmt.Fprintln(&b.Out, "nothing to move: every space is balanced, or too small")
 	case b.dryRun:
 		fmt.Fprintf(&b.Out, "%d keys would move\n", j.Keys)
 	default:

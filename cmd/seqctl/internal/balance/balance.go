@@ -5,6 +5,7 @@ package balance
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math"
 	"slices"
 
@@ -17,9 +18,16 @@ const (
 	// within stopPercent. The difference keeps a few new keys from causing another migration.
 	startPercent = 5
 	stopPercent  = 1
+	// Below these numbers of keys for each Set, a count says little about the keys to come. Chance alone would
+	// take a Set more than startPercent from its share of fewer names.
+	uidsMin  = 100
+	namesMin = 5000
 	// widthShift turns a number of positions into a weight that cannot overflow.
 	widthShift = 16
 )
+
+// ErrFewUIDs means that a space stays as it is, because nothing shows yet where its uids will be.
+var ErrFewUIDs = errors.New("it has too few uids to plan by")
 
 // Measure returns the start of a Set's ranges that weighs most, and its weight. If they weigh less, it
 // returns all of them.
@@ -36,15 +44,23 @@ type Move struct {
 // those without any, and stored weighs ranges by their stored keys. No Set both gives and takes, so no
 // key moves needlessly.
 func Plan(ctx context.Context, space terms.Space, owned []Holding, stored Measure) ([]Move, error) {
+	if space.Kind == terms.KindName {
+		return plan(ctx, space, owned, stored, namesMin)
+	}
+	return plan(ctx, space, owned, stored, uidsMin)
+}
+
+// plan goes by the stored keys if there are at least keysMin for each Set.
+func plan(ctx context.Context, space terms.Space, owned []Holding, stored Measure, keysMin uint64) ([]Move, error) {
 	weights, total, err := weigh(ctx, owned, stored)
 	if err != nil {
 		return nil, err
 	}
-	if total >= uint64(len(owned)) {
+	if total >= keysMin*uint64(len(owned)) {
 		return cut(ctx, owned, transfers(weights, total), stored)
 	}
 	if space.Kind != terms.KindName {
-		return nil, nil // Nothing shows where the uids will be.
+		return nil, ErrFewUIDs
 	}
 	// Names are hashed, so equal parts of the positions will get equal numbers of keys.
 	weights, total, err = weigh(ctx, owned, byWidth)

@@ -2,6 +2,7 @@ package balance
 
 import (
 	"context"
+	"errors"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -45,7 +46,7 @@ func (m *model) stored(_ context.Context, _ string, ranges []sets.Range, most ui
 }
 
 func (m *model) plan() []Move {
-	moves, err := Plan(m.Context(), m.space, m.owned, m.stored)
+	moves, err := plan(m.Context(), m.space, m.owned, m.stored, 1)
 	testenv.Must(m.T, err)
 	return moves
 }
@@ -110,17 +111,23 @@ func TestInterruptedPlansEndEvenWithTheLeastMovement(t *testing.T) {
 	}
 }
 
-func TestEmptySpaceIsSpreadOnlyIfItsKeysAreHashed(t *testing.T) {
+func TestSmallSpaceIsSpreadOnceAndOnlyIfItsKeysAreHashed(t *testing.T) {
 	uids, names := newModel(t, terms.DefaultSpaces()[0]), newModel(t, terms.DefaultSpaces()[1])
 	uids.addSets(2)
 	names.addSets(2)
-	if moves := uids.plan(); len(moves) > 0 {
-		t.Errorf("uids move: %+v", moves)
+	for key := range terms.Position(200) {
+		if moves, err := Plan(t.Context(), uids.space, uids.owned, uids.stored); !errors.Is(err, ErrFewUIDs) {
+			t.Fatalf("%d uids: %+v, %v", key, moves, err)
+		}
+		moves, err := Plan(t.Context(), names.space, names.owned, names.stored)
+		if err != nil || (len(moves) > 0) != (key == 0) {
+			t.Fatalf("%d names: %+v, %v", key, moves, err)
+		}
+		if names.apply(moves); key == 0 {
+			names.expectEven(byWidth)
+		}
+		uids.keys, names.keys = append(uids.keys, key), append(names.keys, key)
 	}
-	if moved := names.apply(names.plan()); moved > 0 {
-		t.Errorf("the plan has %d keys", moved)
-	}
-	names.expectEven(byWidth)
 }
 
 func TestScatteredRangesNeedSeveralMoves(t *testing.T) {
