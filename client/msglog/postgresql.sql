@@ -96,6 +96,15 @@ BEGIN
   END IF;
 END $$;
 
+-- A call takes up to 5,000 conversations, which bounds its time, memory and locks. A longer list draws a
+-- warning, but is served in full, because these callers could not tell that a part was left out.
+CREATE OR REPLACE FUNCTION _msglog_limit_rooms(rooms text[]) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+  IF cardinality(rooms) > 5000 THEN
+    RAISE WARNING 'msglog: the limit of a call is 5000 conversations, and this one has %: pass fewer', cardinality(rooms);
+  END IF;
+END $$;
+
 CREATE OR REPLACE FUNCTION _msglog_check(rooms text[]) RETURNS void
 LANGUAGE plpgsql AS $$
 BEGIN
@@ -474,6 +483,7 @@ DECLARE
   place integer;
 BEGIN
   PERFORM _msglog_check(rooms);
+  PERFORM _msglog_limit_rooms(rooms);
   PERFORM _msglog_require(cardinality(rooms) = cardinality(numbers) AND coalesce(array_ndims(rooms), 1) = 1, 'each conversation needs one number');
   PERFORM _msglog_require(0 < ALL (numbers), 'a number is at least 1');
   PERFORM _msglog_require(octet_length(id) BETWEEN 1 AND 255, 'a message ID has 1 to 255 bytes');
@@ -667,6 +677,7 @@ END $$;
 CREATE OR REPLACE FUNCTION msglog_unread(rooms text[], positions bigint[], most integer) RETURNS TABLE (room text, unread bigint)
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
+  PERFORM _msglog_limit_rooms(rooms);
   PERFORM _msglog_require(cardinality(rooms) = cardinality(positions) AND array_position(positions, NULL) IS NULL,
     'each conversation needs one read position');
   PERFORM _msglog_require(coalesce(most, 1) >= 1, 'the limit of an unread count is at least 1');
@@ -690,6 +701,7 @@ END $$;
 CREATE OR REPLACE FUNCTION msglog_latest(rooms text[]) RETURNS TABLE (room text, seq bigint, message_id text, body bytea, created_ms bigint)
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
+  PERFORM _msglog_limit_rooms(rooms);
   RETURN QUERY
   SELECT given.name, newest.seq, newest.message_id::text COLLATE "default", newest.body, newest.created_ms
   FROM unnest(rooms) WITH ORDINALITY given(name, i), LATERAL (

@@ -60,6 +60,7 @@ func TestSQLFunctions(t *testing.T) {
 		"following many":                    sqlRoom.followMany,
 		"following many beside locks":       sqlRoom.followManyBesideLocks,
 		"unread counts up to a limit":       sqlRoom.unreadUpTo,
+		"long lists":                        sqlRoom.longLists,
 		"a purge in SQL":                    sqlRoom.purgeInSQL,
 		"latest messages":                   sqlRoom.latest,
 		"few calls wait for a hung writer":  sqlRoom.fewWait,

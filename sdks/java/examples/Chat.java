@@ -27,10 +27,15 @@ import java.util.Scanner;
  */
 public class Chat {
     private static final int TICK_MILLIS = 50;
-    private static final int ROOMS_PER_QUERY = 2000; // msglog_follow_many reads at most 5,000
+    private static final int ROOMS_PER_QUERY = 2000; // the functions take at most 5,000
 
     /** Stores a message in each room or inbox. After an exception, call it again with the same ID. */
     static List<Long> send(Connection db, Space space, List<String> rooms, String id, String text) throws Exception {
+        if (rooms.size() > ROOMS_PER_QUERY) {
+            List<Long> all = new ArrayList<>(send(db, space, rooms.subList(0, ROOMS_PER_QUERY), id, text));
+            all.addAll(send(db, space, rooms.subList(ROOMS_PER_QUERY, rooms.size()), id, text));
+            return all;
+        }
         Map<String, Long> numbers = new HashMap<>();
         Map<String, Long> stored = new HashMap<>();
         space.allocMany(rooms, 1, id).forEach(result -> numbers.put(result.key(), result.get().first()));

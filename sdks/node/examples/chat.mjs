@@ -8,7 +8,7 @@ import pg from "pg";
 import { Client, SeqsvrError } from "seqsvr";
 
 const tickMs = 50;
-const roomsPerQuery = 2000; // msglog_follow_many reads at most 5,000
+const roomsPerQuery = 2000; // the functions take at most 5,000
 const [command, spaceName = "", ...rooms] = process.argv.slice(2);
 if (rooms.length === 0 || (command !== "send" && command !== "follow")) {
   console.error("usage: chat.mjs send|follow SPACE ROOM...");
@@ -19,15 +19,20 @@ const space = new Client().space(spaceName); // reads the SEQ_* variables
 
 /**
  * Stores a message in each room or inbox. After an exception, call it again with the same ID.
+ * @param {string[]} to
  * @param {string} id
  * @param {string} text
  * @returns {Promise<string[]>} the message's number in each
  */
-async function send(id, text) {
+async function send(to, id, text) {
+  if (to.length > roomsPerQuery) {
+    const first = await send(to.slice(0, roomsPerQuery), id, text);
+    return first.concat(await send(to.slice(roomsPerQuery), id, text));
+  }
   /** @type {Map<string, bigint>} */
   const numbers = new Map();
   const stored = new Map();
-  let unnumbered = rooms;
+  let unnumbered = to;
   for (let tries = 0; tries < 1000; tries++) {
     for (const result of await space.allocMany(unnumbered, tries === 0 ? { requestId: id } : {})) {
       if (result instanceof SeqsvrError) throw result;
@@ -44,7 +49,7 @@ async function send(id, text) {
         numbers.delete(room);
       }
     }
-    if (numbers.size === 0) return rooms.map((room) => stored.get(room));
+    if (numbers.size === 0) return to.map((room) => stored.get(room));
     await sleep(tickMs);
   }
   throw new Error(`${numbers.size} rooms are blocked`);
@@ -100,5 +105,5 @@ async function follow() {
 if (command === "follow") await follow();
 for await (const line of createInterface({ input: process.stdin })) {
   const [id = "", ...words] = line.split(" ");
-  console.log(...(await send(id, words.join(" "))));
+  console.log(...(await send(rooms, id, words.join(" "))));
 }

@@ -15,11 +15,14 @@ import psycopg
 import seqsvr
 
 TICK = 0.05
-ROOMS_PER_QUERY = 2000  # msglog_follow_many reads at most 5,000
+ROOMS_PER_QUERY = 2000  # the functions take at most 5,000
 
 
 def send(db: psycopg.Connection, space: seqsvr.Space, rooms: list[str], message_id: str, text: str) -> list[int]:
     """Stores a message in each room or inbox. After an exception, call it again with the same ID."""
+    if len(rooms) > ROOMS_PER_QUERY:
+        parts = rooms[:ROOMS_PER_QUERY], rooms[ROOMS_PER_QUERY:]
+        return [seq for part in parts for seq in send(db, space, part, message_id, text)]
     numbers, stored = allocate(space, rooms, message_id), {}
     for _ in range(1000):
         values = (list(numbers), list(numbers.values()), message_id, text.encode())
