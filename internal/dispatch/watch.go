@@ -30,6 +30,10 @@ type WatchOptions struct {
 	Heartbeat time.Duration
 	// Handover is set if the caller of a forwarded watch moves it when a message says Leaving.
 	Handover bool
+	// Positions asks a forwarded watch for them. It has some only while this node's Set has all its keys, in an
+	// exact space. Resume is one from an earlier stream that had these keys, or nil.
+	Positions bool
+	Resume    *seqpb.WatchPosition
 }
 
 var errLeaving = status.Refusef(seqpb.Code_CODE_UNAVAILABLE, "this node is stopping; watch on another node")
@@ -41,7 +45,7 @@ func (r *Request) Watch(opts WatchOptions, send func(*seqpb.KeyValues) error) er
 	return serveStream(r, send, func(s stream[*seqpb.KeyValues]) error {
 		return r.p.serveWatch(s.ctx, r.Forwards(), func(ctx context.Context) error {
 			if !r.Forwards() {
-				return r.watchLocal(opts.IntervalMs, s.within(ctx))
+				return r.watchLocal(opts.IntervalMs, nil, s.within(ctx))
 			}
 			serve := func(ctx context.Context) error { return r.watchForwarded(opts, s.within(ctx)) }
 			if opts.Heartbeat > 0 && r.Items[0].Space.Exact {
@@ -61,12 +65,17 @@ func (r *Request) TakeHTTPStream() (release func(), refusal *status.Failure) {
 // user returns the name under which the limits on watches count the caller.
 func (r *Request) user() string { return r.caller.Login.Caller().User }
 
-func (r *Request) watchLocal(intervalMs uint32, to keywatch.Stream) error {
+func (r *Request) watchLocal(intervalMs uint32, resumable *keywatch.Resumable, to keywatch.Stream) error {
 	keys := make([]terms.Key, len(r.Items))
 	for i := range keys {
 		keys[i] = r.Items[i].Key
 	}
-	return r.p.cfg.Local.Watch(keys, intervalMs, keywatch.Subscriber{Stream: to, Account: r.p.cfg.WatchLimits.Keys.Account(r.user())})
+	account := r.p.cfg.WatchLimits.Keys.Account(r.user())
+	subscriber := keywatch.Subscriber{Stream: to, Account: account, Resumable: resumable}
+	if resumable != nil && resumable.From != nil {
+		subscriber.Edits, keys = resumedEdits(keys), nil
+	}
+	return r.p.cfg.Local.Watch(keys, intervalMs, subscriber)
 }
 
 type stream[M any] struct {
@@ -141,7 +150,7 @@ func (r *Request) watchForwarded(opts WatchOptions, s stream[*seqpb.KeyValues]) 
 	}
 	interval := min(time.Duration(opts.IntervalMs)*time.Millisecond, watchIntervalMax)
 	helpers.Go(func() {
-		ended <- r.follow(ctx, func(m *seqpb.KeyValues) {
+		ended <- r.follow(ctx, opts, func(m *seqpb.KeyValues) {
 			if interval > 0 {
 				m.Missed = 0 // a caller that limits the update rate expects to miss values
 				defer notify.Pause(ctx, interval)
@@ -176,10 +185,10 @@ func (r *Request) watchForwarded(opts WatchOptions, s stream[*seqpb.KeyValues]) 
 
 // follow reports the changes of the keys until ctx ends. Keys of ordinary spaces use the remote
 // backend even if this node owns them, so that the watch continues when they move.
-func (r *Request) follow(ctx context.Context, report func(*seqpb.KeyValues)) error {
+func (r *Request) follow(ctx context.Context, opts WatchOptions, report func(*seqpb.KeyValues)) error {
 	if r.p.cfg.Local != nil && r.Items[0].Space.Exact {
 		report = onlyNews(len(r.Items), report)
-		r.watchExact(ctx, report)
+		r.watchExact(ctx, opts, report)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -192,7 +201,7 @@ func (r *Request) follow(ctx context.Context, report func(*seqpb.KeyValues)) err
 func onlyNews(keys int, report func(*seqpb.KeyValues)) func(*seqpb.KeyValues) {
 	next := make([]uint64, keys) // the lowest value of each key that is news
 	return func(m *seqpb.KeyValues) {
-		news := &seqpb.KeyValues{Failures: m.Failures, Missed: m.Missed}
+		news := &seqpb.KeyValues{Failures: m.Failures, Missed: m.Missed, Position: m.Position}
 		for j, i := range m.Index {
 			if m.Current[j] >= next[i] {
 				next[i] = m.Current[j] + 1
@@ -202,7 +211,7 @@ func onlyNews(keys int, report func(*seqpb.KeyValues)) func(*seqpb.KeyValues) {
 		for _, f := range m.Failures {
 			next[f.Index] = 0
 		}
-		if len(news.Index)+len(news.Failures) > 0 {
+		if len(news.Index)+len(news.Failures) > 0 || news.Position != nil {
 			report(news)
 		}
 	}

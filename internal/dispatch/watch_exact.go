@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/keywatch"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -15,9 +16,14 @@ const exactRetryPause = 50 * time.Millisecond
 // watchExact reports changes from the local backend, which serves every key that its Set has in an
 // exact space. Unlike a relayed watch, this does not stall when some other AllocSvr freezes. It
 // returns when ctx ends or when a key needs another node.
-func (r *Request) watchExact(ctx context.Context, report func(*seqpb.KeyValues)) {
+func (r *Request) watchExact(ctx context.Context, opts WatchOptions, report func(*seqpb.KeyValues)) {
+	var resumable *keywatch.Resumable
+	if opts.Positions {
+		resumable = &keywatch.Resumable{Space: r.Items[0].Space.ID, From: opts.Resume}
+	}
 	for {
-		err := r.watchLocal(0, localStream{ctx, report})
+		positions := newPositionFilter(len(r.Items), opts.Resume != nil)
+		err := r.watchLocal(0, resumable, localStream{ctx, report, positions})
 		if err != nil && !passing(codeOf(err)) {
 			return
 		}
@@ -34,15 +40,16 @@ func passing(c seqpb.Code) bool {
 
 // localStream passes values on, and ends the local watch at the first key that fails.
 type localStream struct {
-	ctx    context.Context
-	report func(*seqpb.KeyValues)
+	ctx       context.Context
+	report    func(*seqpb.KeyValues)
+	positions *positionFilter
 }
 
 func (s localStream) Context() context.Context { return s.ctx }
 
 func (s localStream) Send(m *seqpb.KeyValues) error {
-	if len(m.Index) > 0 {
-		s.report(&seqpb.KeyValues{Index: m.Index, Current: m.Current, Missed: m.Missed})
+	if position := s.positions.pass(m); len(m.Index) > 0 || position != nil {
+		s.report(&seqpb.KeyValues{Index: m.Index, Current: m.Current, Missed: m.Missed, Position: position})
 	}
 	if len(m.Failures) > 0 {
 		return &status.Failure{Code: m.Failures[0].Code, Message: m.Failures[0].Message}

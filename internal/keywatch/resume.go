@@ -170,5 +170,6 @@ func (s *subscription) checkReplay() {
 	}
 	if r.allJoined && (r.lost || r.position >= r.joinedAt) {
 		s.stopReplay()
+		s.positionDue = true
 	}
 }

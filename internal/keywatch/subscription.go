@@ -128,6 +128,8 @@ type subscription struct {
 	doubted int
 	// replay is nil unless the stream is resuming.
 	replay *replay
+	// positionDue is set from the end of a replay until the next position, which tells the subscriber of it.
+	positionDue bool
 	// leaving is Resumable.Leaving until the subscriber has been told.
 	leaving <-chan struct{}
 
@@ -184,8 +186,9 @@ func (s *subscription) run() error {
 		}
 		s.beginReads()
 		s.owed = s.owed || time.Since(s.sentAt) >= s.heartbeat
-		if position != nil && s.doubted == 0 && s.hasNews() {
+		if position != nil && s.doubted == 0 && (s.hasNews() || s.positionDue) {
 			s.message.Position, s.heartbeat = position, heartbeatWithPosition
+			s.owed, s.positionDue = true, false
 		}
 		s.flush()
 		if s.err != nil || (s.to.Edits == nil && len(s.watchers) == 0) {

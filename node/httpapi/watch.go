@@ -3,6 +3,9 @@ package httpapi
 import (
 	"fmt"
 	"net/http"
+	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
@@ -46,6 +49,10 @@ func (a *API) watch(x *exchange) (any, error) {
 	if handover != "" && handover != "true" && handover != "false" {
 		return nil, badRequest("handover=%.40q: want true or false", handover)
 	}
+	resume, err := parsePosition(x.query.Get("resume"))
+	if err != nil {
+		return nil, err
+	}
 	release, refusal := x.TakeHTTPStream()
 	if refusal != nil {
 		return nil, &problem{
@@ -61,7 +68,12 @@ func (a *API) watch(x *exchange) (any, error) {
 		return nil, nil
 	}
 	opts := dispatch.WatchOptions{Heartbeat: time.Duration(q.HeartbeatMs) * time.Millisecond, Handover: handover == "true"}
-	err := x.Watch(opts, s.send)
+	// A position must not pass the changes of a key that the client will ask for again.
+	mayReturn := func(refusal error) bool { return refusal != nil && dispatch.Retryable(refusal) }
+	if x.query.Get("resume") != "" && !slices.ContainsFunc(x.refused, mayReturn) {
+		opts.Positions, opts.Resume = true, resume
+	}
+	err = x.Watch(opts, s.send)
 	if s.lastWrite.IsZero() {
 		return nil, err
 	}
@@ -69,6 +81,20 @@ func (a *API) watch(x *exchange) (any, error) {
 		s.sendEnd(err)
 	}
 	return nil, nil // the HTTP status has been sent
+}
+
+// parsePosition returns nil for a stream that continues no other.
+func parsePosition(text string) (*seqpb.WatchPosition, error) {
+	if text == "" || text == "new" {
+		return nil, nil
+	}
+	first, second, _ := strings.Cut(text, "-")
+	history, historyErr := strconv.ParseUint(first, 16, 64)
+	index, indexErr := strconv.ParseUint(second, 16, 64)
+	if historyErr != nil || indexErr != nil {
+		return nil, badRequest("resume=%.40q: want new, or the position of an earlier stream", text)
+	}
+	return &seqpb.WatchPosition{History: history, Index: index}, nil
 }
 
 var heartbeats = map[string]string{"": ":\n\n", "comment": ":\n\n", "event": "event: heartbeat\ndata: {}\n\n"}
@@ -109,6 +135,9 @@ func (s *eventStream) send(m *seqpb.KeyValues) error {
 	}
 	for _, f := range m.Failures {
 		text = s.appendProblem(text, s.keys[s.positions[f.Index]], &status.Failure{Code: f.Code, Message: f.Message})
+	}
+	if p := m.Position; p != nil {
+		text = fmt.Appendf(text, "event: position\ndata: {\"position\":\"%x-%x\"}\n\n", p.History, p.Index)
 	}
 	if m.Leaving {
 		text = append(text, "event: leaving\ndata: {\"leaving\":true}\n\n"...)

@@ -139,3 +139,54 @@ func TestStoppingNodeServesAWatchUntilItHasMoved(t *testing.T) {
 	}
 	testenv.Must(t, <-stopped)
 }
+
+// untilPosition returns the next position, and the lines before it.
+func (e events) untilPosition() (position, before string) {
+	e.t.Helper()
+	for e.lines.Scan() {
+		if rest, ok := strings.CutPrefix(e.lines.Text(), `data: {"position":"`); ok {
+			return strings.TrimSuffix(rest, `"}`), before
+		}
+		before += e.lines.Text() + "\n"
+	}
+	e.t.Fatalf("the stream ended without a position: %s%v", before, e.lines.Err())
+	return "", ""
+}
+
+func TestResumedWatchReportsOnlyTheChangesOfItsKeys(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	_, at := startWithExactSpace(t)
+	alloc := func(key string) {
+		reply := openWatch(t, http.MethodPost, at+"/v1/alloc", `{"space":"thread","key":"`+key+`"}`).rest()
+		if !strings.Contains(reply, `"first"`) {
+			t.Fatal(reply)
+		}
+	}
+	watch := func(query string) events { return openWatch(t, http.MethodGet, at+"/v1/watch?space=thread&"+query, "") }
+	const keys = "key=a&key=idle&key=busy&resume="
+	alloc("idle")
+	// All streams of a space have the same positions. This one keeps the other keys' values out of the node.
+	position, _ := watch("key=a&resume=new").untilPosition()
+	alloc("busy")
+	alloc("foreign")
+
+	resumed := watch(keys + position)
+	alloc("a")
+	resumed.until(`: watching`)
+	_, got := resumed.untilPosition()
+	for !strings.Contains(got, `"key":"busy","current":1`) || !strings.Contains(got, `"key":"a","current":1`) {
+		_, more := resumed.untilPosition()
+		got += more
+	}
+	if strings.Contains(got, "idle") || strings.Contains(got, "foreign") {
+		t.Errorf("the resumed stream has\n%s", got)
+	}
+	_, index, _ := strings.Cut(position, "-")
+	if _, got := watch(keys + "1-" + index).untilPosition(); !strings.Contains(got, `"key":"idle","current":1`) {
+		t.Errorf("after a position of another history, the stream has only\n%s", got)
+	}
+	if got := watch(keys + "7").rest(); !strings.Contains(got, "want new") {
+		t.Errorf("an invalid position gets %s", got)
+	}
+}

@@ -18,6 +18,7 @@ import (
 type scriptedStream struct {
 	Keys   []string
 	host   string
+	resume string
 	events chan string
 	closed <-chan struct{}
 }
@@ -30,10 +31,14 @@ func scriptedNodes(t *testing.T, d *driver) (session, func() *scriptedStream) {
 		if err := json.NewDecoder(r.Body).Decode(s); err != nil {
 			return // The test has ended.
 		}
+		s.resume = r.URL.Query().Get("resume")
 		opened <- s
 		for {
 			select {
-			case event := <-s.events:
+			case event, open := <-s.events:
+				if !open {
+					return
+				}
 				fmt.Fprintf(w, "data: %s\n\n", event)
 				w.(http.Flusher).Flush()
 			case <-s.closed:
@@ -124,5 +129,41 @@ func TestWatchLeavesAStoppingNodeOnceAnotherHasTakenOver(t *testing.T) {
 			}
 			stream = successor
 		}
+	})
+}
+
+func TestWatchResumesFromItsLastPosition(t *testing.T) {
+	needSDKs(t)
+	forEach(t, "Resume", startDrivers(t), func(t *testing.T, d *driver) {
+		s, nextStream := scriptedNodes(t, d)
+		resumedFrom := func(want string) *scriptedStream {
+			t.Helper()
+			stream := nextStream()
+			if stream.resume != want {
+				t.Fatalf("the stream of %v resumes from %q, want %q", stream.Keys, stream.resume, want)
+			}
+			return stream
+		}
+		s.ok("watch", fields{"keys": []string{"a", "b"}}, nil)
+		lost := resumedFrom("new")
+		lost.report(1, "a", "b")
+		lost.events <- `{"position":"7-1"}`
+		close(lost.events)
+
+		stopping := resumedFrom("7-1")
+		stopping.events <- `{"position":"7-2"}`
+		stopping.events <- `{"leaving":true}`
+		successor := resumedFrom("7-2")
+		stopping.report(2, "b")
+		s.awaitValue("b", 2)
+		successor.events <- `{"position":"7-3"}`
+		select {
+		case <-stopping.closed:
+		case <-time.After(patience):
+			t.Fatal("the stream on the stopping node stays open")
+		}
+
+		s.ok("watch_add", fields{"keys": []string{"c"}}, nil)
+		resumedFrom("new")
 	})
 }

@@ -91,8 +91,8 @@ export class StreamFeed implements Feed {
     if (isFirst) this.#first = opened[0];
   }
 
-  #open(keys: string[]): EventStream {
-    const stream = new EventStream(this.cluster, this.space, this.sink, this.#owner, keys);
+  #open(keys: string[], predecessor?: EventStream): EventStream {
+    const stream = new EventStream(this.cluster, this.space, this.sink, this.#owner, keys, predecessor);
     for (const key of keys) this.#streamOf.set(key, stream);
     this.#streams.push(stream);
     return stream;
@@ -143,7 +143,7 @@ export class StreamFeed implements Feed {
   #handOver(stream: EventStream): void {
     if (!this.#streams.includes(stream) || stream.keys.size === 0) return;
     this.#streams = this.#streams.filter((other) => other !== stream);
-    this.#open([...stream.keys]).predecessor = stream;
+    this.#open([...stream.keys], stream);
   }
 
   #warnOfLimit(cause: string): void {

@@ -13,6 +13,7 @@ const failuresBeforeWarning = 12;
 const settlingTime = 1000;
 /** A stream with more keys waits for its turn to start. A smaller one, such as that of a join, does not. */
 const largeStreamKeys = 512;
+const noPosition = "new";
 
 /** What the streams of a watch share, and what they tell it. */
 export interface Owner {
@@ -24,7 +25,7 @@ export interface Owner {
   leaving(stream: EventStream): void;
 }
 
-type StreamEvent = Result | { leaving: true };
+type StreamEvent = Result | { leaving: true } | { position: string };
 
 /** Keeps one event stream open, on one node after another. */
 export class EventStream {
@@ -34,6 +35,8 @@ export class EventStream {
   unserved: Set<string>;
   /** Reports the same keys from a stopping node, until all of them have a value here. */
   predecessor: EventStream | undefined;
+  /** Every key's changes up to here have arrived, so the next connection needs only the later ones. */
+  #position: string;
   /** The size of the first request's key list. */
   readonly bytes: number;
   readonly #initialKeys: number;
@@ -54,7 +57,10 @@ export class EventStream {
     private readonly sink: Sink,
     private readonly owner: Owner,
     keys: string[],
+    predecessor?: EventStream,
   ) {
+    this.predecessor = predecessor;
+    this.#position = predecessor ? predecessor.#position : noPosition;
     this.keys = new Set(keys);
     this.unserved = new Set(keys);
     this.bytes = Buffer.byteLength(JSON.stringify(keys));
@@ -96,6 +102,17 @@ export class EventStream {
     this.owner.served();
   }
 
+  /** A position stands for a value of each key, because a resumed connection leaves out the unchanged ones. */
+  #reach(position: string): void {
+    this.#position = position;
+    this.#failures = 0;
+    this.#turn?.end();
+    if (this.unserved.size === 0) return;
+    this.unserved.clear();
+    this.#stopPredecessor();
+    this.owner.served();
+  }
+
   #leave(): void {
     if (!this.#connection) return;
     const { node, request } = this.#connection;
@@ -114,6 +131,7 @@ export class EventStream {
       if (this.keys.size > largeStreamKeys && !(await this.#takeTurn())) return;
       if (this.#clusterSwitches !== cluster.switches) {
         this.#clusterSwitches = cluster.switches;
+        this.#position = noPosition;
         for (const key of this.keys) this.sink.forget(key);
       }
       const node = cluster.current;
@@ -159,7 +177,7 @@ export class EventStream {
     }
     const heartbeat = Math.min(1000, Math.max(100, Math.round((timeout * 5) / 14)));
     const body = () => JSON.stringify({ space, keys, partial: true, heartbeat_ms: heartbeat });
-    return { ...common, method: "POST", path: `${path}&handover=true`, body, timeout };
+    return { ...common, method: "POST", path: `${path}&handover=true&resume=${this.#position}`, body, timeout };
   }
 
   /** Reads a stream until it ends, and returns the reason. */
@@ -191,6 +209,7 @@ export class EventStream {
 
   #handle(event: StreamEvent, old: boolean): void {
     if ("leaving" in event) return this.#leave();
+    if ("position" in event) return this.#reach(event.position);
     this.#events++;
     if (this.#events === this.#turn?.lastEvent) this.#turn.end();
     const failure = event.error && Failure.of(event.error);

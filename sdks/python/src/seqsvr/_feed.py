@@ -133,7 +133,7 @@ class StreamFeed:
         """Opens the successor of a stream whose node is about to stop. The stream reports changes until that has taken over."""
         if stream in self._streams and stream.keys:
             self._streams.remove(stream)
-            self._open(list(stream.keys))[0].predecessor = stream
+            self._open(list(stream.keys))[0].succeed(stream)
 
     def _warn_of_limit(self, cause: str) -> None:
         if time.monotonic() - self._warned_at >= WARN_PAUSE:

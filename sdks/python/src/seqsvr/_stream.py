@@ -21,6 +21,7 @@ from ._turns import Turns
 WARN_EVERY = 30  # consecutive failures of a watch, which has no other way to report them
 SETTLING_TIME = 1.0  # how long the first values may take after the stream's first bytes
 LARGE_STREAM_KEYS = 512  # a stream with more keys waits for its turn to start; that of a join does not
+NO_POSITION = "new"
 # An old node has a heartbeat every second, and takes the keys of a watch only in the URL.
 OLD_HEARTBEAT = 1.0
 OLD_URL_MAX = 12_000
@@ -55,6 +56,8 @@ class EventStream:
         """The wanted keys that have had no value on the present connection."""
         self.predecessor: EventStream | None = None
         """Reports the same keys from a stopping node, until all of them have a value here."""
+        self._position = NO_POSITION
+        """Every key's changes up to here have arrived, so the next connection needs only the later ones."""
         self._leaving = False
         self.bytes = size
         """The size of the first request's key list."""
@@ -78,6 +81,11 @@ class EventStream:
             return True
         return self._events >= self._initial_keys or time.monotonic() - self._first_heard_at >= SETTLING_TIME
 
+    def succeed(self, predecessor: EventStream) -> None:
+        """Takes over from a stream that has all these keys. It must be called before this one has run."""
+        self.predecessor = predecessor
+        self._position = predecessor._position
+
     def stop(self) -> None:
         self._task.cancel()
         self._stop_predecessor()
@@ -98,9 +106,20 @@ class EventStream:
             return
         self.unserved.remove(key)
         if not self.unserved:
-            self.unserved = set()  # a set never shrinks
-            self._stop_predecessor()
-            self._owner.served()
+            self._all_served()
+
+    def _all_served(self) -> None:
+        self.unserved = set()  # a set never shrinks
+        self._stop_predecessor()
+        self._owner.served()
+
+    def _reach(self, position: str) -> None:
+        """A position stands for a value of each key, because a resumed connection leaves out the unchanged ones."""
+        self._position = position
+        self._failures = 0
+        self._end_turn()
+        if self.unserved:
+            self._all_served()
 
     def _ended(self, task: asyncio.Task[None]) -> None:
         if not task.cancelled() and (error := task.exception()):
@@ -112,6 +131,7 @@ class EventStream:
         while not self._leaving and await self._take_turn():
             if switches != nodes.switches:
                 switches = nodes.switches
+                self._position = NO_POSITION
                 self._sink.forget(self.keys)
             try:
                 request = self._request()
@@ -148,7 +168,8 @@ class EventStream:
         if not self._old:
             heartbeat_ms = min(1000, max(100, round(timeout * 1000 * 5 / 14)))
             body = {"partial": True, "space": self._space, "keys": keys, "heartbeat_ms": heartbeat_ms}
-            return Request(node, "/v1/watch?handover=true", lambda: body, max(timeout, heartbeat_ms * 14 / 5 / 1000))
+            path = f"/v1/watch?handover=true&resume={self._position}"
+            return Request(node, path, lambda: body, max(timeout, heartbeat_ms * 14 / 5 / 1000))
         path = "/v1/watch?" + urlencode({"space": self._space, "key": keys}, doseq=True)
         if len(path) > OLD_URL_MAX:
             raise RefusedError("unsupported", f"{node.url} cannot watch so many keys: upgrade it to a release after 0.4.0")
@@ -165,6 +186,8 @@ class EventStream:
                 self._leaving = True
                 self._transport.avoid(request, AVOID_ANSWERED)
                 self._owner.leaving(self)
+            elif "position" in event:
+                self._reach(event["position"])
             elif problem is None or not retryable(problem["status"]):
                 self._failures = 0
                 self._stop_awaiting(event["key"])

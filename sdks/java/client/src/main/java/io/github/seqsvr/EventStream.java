@@ -23,6 +23,7 @@ final class EventStream extends OutputStream implements Runnable {
     private static final int SETTLING_MILLIS = 1000;
     /** A stream with more keys waits for its turn to start. A smaller one, such as that of a join, does not. */
     private static final int LARGE_STREAM_KEYS = 512;
+    private static final String NO_POSITION = "new";
 
     /** The keys that are still wanted. The node reports the removed ones too, until the next connection. */
     final Set<String> keys;
@@ -50,6 +51,8 @@ final class EventStream extends OutputStream implements Runnable {
     private Cluster.Node connectedTo;
     /** Set once the node has said that it is about to stop. The stream does not reconnect then. */
     private boolean leaving;
+    /** Every key's changes up to here have arrived, so the next connection needs only the later ones. */
+    private String position;
     private boolean old;
     private int failures;
     private int clusterSwitches;
@@ -60,6 +63,7 @@ final class EventStream extends OutputStream implements Runnable {
         this.watch = watch;
         this.feed = feed;
         predecessor = new AtomicReference<>(before);
+        position = before == null ? NO_POSITION : before.position;
         unserved.addAll(keys);
         this.keys = Collections.synchronizedSet(new LinkedHashSet<>(keys));
         bytes = Json.write(keys).getBytes(StandardCharsets.UTF_8).length;
@@ -101,6 +105,7 @@ final class EventStream extends OutputStream implements Runnable {
             for (List<String> wanted = takeTurn(); !wanted.isEmpty(); wanted = takeTurn()) {
                 if (clusterSwitches != cluster.switches()) {
                     clusterSwitches = cluster.switches();
+                    position = NO_POSITION;
                     wanted.forEach(watch::forget);
                 }
                 Cluster.Node node = cluster.current();
@@ -173,6 +178,18 @@ final class EventStream extends OutputStream implements Runnable {
         }
     }
 
+    /** A position stands for a value of each key, because a resumed connection leaves out the unchanged ones. */
+    private void reach(String reached) {
+        position = reached;
+        failures = 0;
+        endTurn.run();
+        if (!unserved.isEmpty()) {
+            unserved.clear();
+            stopPredecessor();
+            feed.schedule();
+        }
+    }
+
     private void use(Connection next) {
         connection = next;
         if (stopped) {
@@ -199,7 +216,7 @@ final class EventStream extends OutputStream implements Runnable {
         if (!old) {
             long heartbeat = Math.min(1000, Math.max(100, timeout * 5L / 14));
             Map<String, Object> body = Map.of("space", space, "keys", wanted, "partial", true, "heartbeat_ms", heartbeat);
-            String path = "/v1/watch?handover=true";
+            String path = "/v1/watch?handover=true&resume=" + position;
             return new Cluster.Request("POST", path, () -> Json.write(body), timeout, () -> false, this, this::use);
         }
         StringBuilder path = new StringBuilder("/v1/watch?space=").append(URLEncoder.encode(space, StandardCharsets.UTF_8));
@@ -217,6 +234,10 @@ final class EventStream extends OutputStream implements Runnable {
             leaving = true;
             cluster.avoid(connectedTo, new Failure("unavailable", "the node is stopping", 503, false), connection);
             feed.handOver(this);
+            return;
+        }
+        if (event.has("position")) {
+            reach(event.text("position"));
             return;
         }
         if (events.incrementAndGet() == turnEndsAt) {
