@@ -1,0 +1,28 @@
+package main
+
+import (
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/cmd/internal/copies"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+func TestRecoveryCountsTheAgeOfTheBackupsOfReceivedKeys(t *testing.T) {
+	copyOf := func(set string, hour int) *copies.Copy {
+		c := &copies.Copy{}
+		c.Set, c.Meta, c.Made = set, &state.Meta{}, time.Date(2026, 1, 1, hour, 0, 0, 0, time.UTC)
+		return c
+	}
+	own, newer, older := copyOf("s1", 5), copyOf("s2", 9), copyOf("s3", 1)
+	all, merged := []*copies.Copy{own, newer, older}, &copies.Merged{Shares: make([]copies.Share, 3)}
+	for source, want := range map[*copies.Copy]time.Time{newer: own.Made, older: older.Made} {
+		if since, _ := dataAge(all, []*copies.Copy{source}, merged); !since.Equal(want) {
+			t.Errorf("with keys from %s, the data is as of %v, want %v", source.Set, since, want)
+		}
+	}
+	own.Meta.Closed = "stale"
+	if since, _ := dataAge(all, []*copies.Copy{newer}, merged); !since.IsZero() {
+		t.Errorf("another Set's backup has dated this Set's keys to %v", since)
+	}
+}
