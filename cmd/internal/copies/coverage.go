@@ -117,8 +117,9 @@ func (p *Plan) checkBaseRanges(readable []*Copy) error {
 			if base.Meta.Directory != nil {
 				remedy = "repeat the command when the other Sets run, use newer data"
 			}
-			return fmt.Errorf("keys were moved to or from Set %s since this data was written, as %s shows: nothing was changed: %s, "+
-				"or start the nodes on empty directories with found_closed, and run seqctl restore", base.Set, c.Name, remedy)
+			return fmt.Errorf("keys were moved to or from Set %s since this data was written, as %s shows: "+
+				"nothing was changed: %s, or start the nodes on empty directories with found_closed, and run seqctl restore",
+				base.Set, c.Name, remedy)
 		}
 		if len(needed) == 0 { // Without a migration, a Set gains only the spaces that are added.
 			needed = gained
