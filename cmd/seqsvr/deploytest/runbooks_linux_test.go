@@ -87,6 +87,9 @@ func TestOperationsRunbooksWorkUnderLoad(t *testing.T) {
 
 		step("scaling", "Add a Set")
 		n.run("grep -q 10.0.0.4:7110 cluster/m1/seqsvr.yaml; ! grep 10.0.0.3 cluster/admin/env cluster/m1/seqsvr.yaml")
+		for _, above := range []uint64{uid(0), uid(keyCount)} { // A space with few uids is not balanced.
+			n.run(asAdmin + fmt.Sprintf("seqctl --timeout 30s alloc $(seq %d %d)", above+1, above+100))
+		}
 		n.runCommands(". cluster/admin/env\n" + strings.ReplaceAll(n.blocksOf("scaling", "Migrate keys between Sets")[0], "$ ", ""))
 		l.awaitAll()
 		if r, err := c.Route(t.Context(), client.UID(uid(0))); err != nil || r.Set != "s2" {
