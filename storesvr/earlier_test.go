@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -137,6 +138,25 @@ func TestIgnoredBootstrapSettingsAreLogged(t *testing.T) {
 			if got := logs.FilterMessageSnippet("applies only at bootstrap"); got.Len() != want {
 				t.Errorf("applied is %v: %v", applied, got.All())
 			}
+
+			// The warnings advise removing the settings.
+			g.kill("n1")
+			given = false
+			g.start("n1")
+			time.Sleep(time.Minute)
+			g.leader()
+			if got := logs.FilterMessageSnippet("applies only at bootstrap"); got.Len() != want {
+				t.Errorf("without the settings: %v", got.All())
+			}
 		})
 	}
+}
+
+// Release 0.8 asks for a backup if a store gives a reason and none is covered. A closed Set refuses backups.
+func TestEarlierDataIsNoReasonForABackup(t *testing.T) {
+	simulate(t, 1, func(c *Config) { c.HasEarlierData = true }, func(t *testing.T, g *group) {
+		if r := g.setStatus().Stores[0].Report; r.BackupOutdated != status.EarlierData || !r.BackupCovers {
+			t.Errorf("the store reports %v", r)
+		}
+	})
 }

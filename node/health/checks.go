@@ -265,12 +265,15 @@ func (s *inspection) checkFiles() {
 func (s *inspection) checkBackupCoverage() {
 	reason := ""
 	for _, n := range s.Stores {
+		if n.Report.GetBackupOutdated() == status.EarlierData { // It has not applied a restore yet.
+			continue
+		}
 		if n.Report.GetBackupCovers() && !s.IsSilent(n) && s.Lag(n) <= LagMax {
 			return
 		}
 		reason = cmp.Or(reason, n.Report.GetBackupOutdated())
 	}
-	if reason != "" && !status.AwaitsRestore(s.Closed) {
+	if reason != "" {
 		s.add(Problem{Kind: BackupOutdated, Command: "seqctl backup FILE", Why: "A restore could repeat numbers or lose settings. Take a backup; stores with backup_dir do so automatically."},
 			"Set %s needs a new backup: %s", s.Name, reason)
 	}

@@ -134,7 +134,8 @@ func (o overview) report(m *state.Meta) *seqpb.NodeReport {
 	}
 	r.BackupCovers, r.BackupOutdated = o.BackupCoverage()
 	if status.AwaitsRestore(m.Closed) && o.cfg.EarlierData != nil && o.cfg.EarlierData() {
-		r.BackupCovers, r.BackupOutdated = false, status.EarlierData
+		// Such a Set has issued nothing, so it needs no backup. Release 0.8 would otherwise ask for one.
+		r.BackupCovers, r.BackupOutdated = true, status.EarlierData
 	}
 	if k := o.cfg.Backups; k != nil && k.Every() > 0 {
 		made, failure := k.Newest()
