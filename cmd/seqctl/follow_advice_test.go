@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -109,6 +110,7 @@ func TestAdviceOfImportContinuesTheCounter(t *testing.T) {
 			key: "r:1", next: 51},
 		{input: "s:t,u,50\ns,t:u,7\n", flags: "--key-column 1,2 --value-column 3", advice: `--key-separator`,
 			value: "/", key: "s:t/u", next: 51},
+		{input: "foo,bar\nw,50\n", advice: `--skip-lines \d`, key: "w", next: 51},
 		{input: "v,500\n", flags: "--space chat", advice: `--force`, space: "chat", key: "v", next: 501},
 	} {
 		t.Run(c.key, func(t *testing.T) {
@@ -123,4 +125,48 @@ func TestAdviceOfImportContinuesTheCounter(t *testing.T) {
 			expectRun(t, server, "", alloc, 0, fmt.Sprintf(`"first":%d,`, c.next))
 		})
 	}
+}
+
+func TestTruncatedTableCanBeExportedAgain(t *testing.T) {
+	t.Parallel()
+	server := cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC
+	const start = " name | seq\n------+-----\n a    |  50\n"
+	expectRun(t, server, start+" b    | 7", "import -", 1, "export it again, or add the line break")
+	expectRun(t, server, start+"(2 rows)\n", "import -", 1, "export it again, or remove the footer")
+	expectRun(t, server, start+" b    | 700\n(2 rows)\n", "import -", 0)
+	expectRun(t, server, "", "-o json --space conv alloc a b", 0, `"first":51,`, `"first":701,`)
+}
+
+// interruptAt interrupts a command when it prints a phrase.
+type interruptAt struct {
+	interruptingWriter
+	phrase string
+}
+
+func (w *interruptAt) Write(p []byte) (int, error) {
+	if strings.Contains(string(p), w.phrase) {
+		w.interrupt()
+	}
+	return w.text.Write(p)
+}
+
+func TestInterruptedRestoreCanBeRunAgain(t *testing.T) {
+	testenv.Long(t)
+	t.Parallel()
+	lost := cluster.StartFor(t, cluster.Options{Stores: 1, Spaces: spaceconf.Development()}).Endpoints().RPC
+	file := filepath.Join(t.TempDir(), "saved")
+	expectRun(t, lost, "a,5000\n", "--space chat import -", 0)
+	expectRun(t, lost, "", "backup "+file, 0)
+
+	server := cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC
+	command := "restore --close --yes --margin 1000000000 " + file
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	out := &interruptAt{interruptingWriter{interrupt: interrupt}, "lists every restore"}
+	code := runUntil(ctx, strings.Fields("--timeout 30s --server "+server+" "+command), strings.NewReader(""), out, out)
+	if code != 1 || !strings.Contains(out.text.String(), "run it again to continue") {
+		t.Fatalf("exit %d: %s", code, &out.text)
+	}
+	expectRun(t, server, "", command, 0)
+	expectRun(t, server, "", "-o json --space chat alloc a", 0, `"first":1000005001,`)
 }

@@ -198,4 +198,8 @@ func TestInterruptedImportSaysThatItsCountsMayBeTooLow(t *testing.T) {
 	if text := errs.text.String(); code != 1 || !strings.Contains(text, "more counters may have been raised") || !strings.Contains(text, "safe to repeat") {
 		t.Errorf("exit %d: %s", code, text)
 	}
+	expectRun(t, server, rows.String(), "import -", 0)
+	for _, name := range []string{"name-0", "name-99999"} {
+		expectRun(t, server, "", "-o json --space conv alloc "+name, 0, `"first":6,`)
+	}
 }

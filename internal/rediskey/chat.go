@@ -27,7 +27,7 @@ func WarnIfChatIsPassedOver(w io.Writer, spaces []terms.Space, chosen, remedy st
 
 // MapToChat is the remedy for the clients of a Redis database.
 func MapToChat(db int) string {
-	return fmt.Sprintf("set redis_databases to %d=uid+%s on every AllocSvr", db, chatSpace)
+	return fmt.Sprintf("set redis_databases to %d=uid+%s on every AllocSvr (keep its other entries)", db, chatSpace)
 }
 
 // ChatNotice says that database 0 passes over the space for conversations. It is empty if that is not so,

@@ -34,7 +34,8 @@ func (im *importing) warnOfSharedSpaces() {
 		}
 		if others != nil {
 			warn(im.App, "database %d shares the space %s with database %s, so equal keys in them are the same counters, and continue above the higher number: "+
-				"to keep them apart, add a space, and map one database to it with redis_databases", m.db, name, strings.Join(others, " and "))
+				"to keep them apart, add a space, map one database to it with redis_databases, "+
+				"and import that database again", m.db, name, strings.Join(others, " and "))
 		}
 	}
 }

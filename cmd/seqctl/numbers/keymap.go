@@ -73,7 +73,8 @@ func (m *keyMap) resolve(ctx context.Context, a *app.App, fs *pflag.FlagSet, t *
 func (m *keyMap) selectDatabase(ctx context.Context, a *app.App, fs *pflag.FlagSet, t *client.Table) error {
 	if !fs.Changed("redis-databases") && redisport.Addrs(t) == nil {
 		if m.db != 0 {
-			warn(a, "no node has a Redis port; before you enable one, set redis_databases to %d=%s", m.db, spacesOf(m.target))
+			warn(a, "no node has a Redis port; before you enable one, set redis_databases to %d=%s "+
+				"(keep its other entries)", m.db, spacesOf(m.target))
 		}
 		return nil
 	}
@@ -85,7 +86,8 @@ func (m *keyMap) selectDatabase(ctx context.Context, a *app.App, fs *pflag.FlagS
 	served, err := dbs.Select(m.db, t.Spaces)
 	switch {
 	case err != nil && m.spaceGiven:
-		warn(a, "the Redis port refuses SELECT %d; to serve it, set redis_databases to %[1]d=%s", m.db, a.Space)
+		warn(a, "the Redis port refuses SELECT %d; to serve it, set redis_databases to %[1]d=%s "+
+			"(keep its other entries)", m.db, a.Space)
 	case err != nil:
 		return fmt.Errorf("the Redis port refuses SELECT %d: %w; for SDK clients, pass --space or import with --ignore-db", m.db, err)
 	case m.spaceGiven:

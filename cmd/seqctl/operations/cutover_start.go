@@ -152,8 +152,8 @@ func (s *cutoverStart) nameSpace(a *app.App, c *cobra.Command, t *client.Table) 
 	// During the migration from Redis, integer keys are always stored in the default key space.
 	matchesDecimals := strings.Trim(s.at.Pattern, "0123456789*?") == ""
 	if err != nil || db.Names == nil || matchesDecimals && (db.UIDs == nil || db.UIDs.Name != terms.DefaultSpace) {
-		return "", fmt.Errorf("the Redis ports would not serve these keys after SELECT %d: set redis_databases to %[1]d=uid+conv on every AllocSvr, "+
-			"or switch the applications to database 0 and pass --ignore-db", n)
+		return "", fmt.Errorf("the Redis ports would not serve these keys after SELECT %d: set redis_databases to %[1]d=uid+conv on every AllocSvr "+
+			"(keep its other entries), or switch the applications to database 0 and pass --ignore-db", n)
 	}
 	remedy := "end this cutover with --abandon, " + rediskey.MapToChat(n) + ", and start it again"
 	rediskey.WarnIfChatIsPassedOver(a.Err, t.Spaces, db.Names.Name, remedy)

@@ -186,3 +186,34 @@ func TestAdviceOfBootstrapWithoutData(t *testing.T) {
 		},
 	})
 }
+
+func TestAdviceOfChangedBootstrapSettings(t *testing.T) {
+	eachIsolated(t, map[string]func(*network){
+		"MistypedIdentity": func(n *network) {
+			stop(n.serve(""))
+			for i, flag := range []string{"--cluster-id ", "--cluster ", "--node "} {
+				mistyped := "timeout 60 " + plain(1, "n1", flag+"typo")
+				own := n.advice(mistyped, `is "(\S+)", want "typo": correct the setting`)
+				node := n.serve(flag + own)
+				n.expectNext(int64(i + 1))
+				stop(node)
+			}
+		},
+		"InitialAdmin": func(n *network) {
+			n.run("seqsvr init --nodes n1=10.0.0.1 --out cluster")
+			const line, alloc = "seqsvr run --config cluster/n1/seqsvr.yaml", "seqctl --timeout 1m -o json alloc 7"
+			node := n.start(on("10.0.0.1", line+" --initial-admin="))
+			awaitReady(node)
+			n.run(asAdmin+alloc, `"first":1,`)
+			stop(node)
+			node = n.start(on("10.0.0.1", line))
+			awaitReady(node)
+			add, name := node.logged("add it with ([^,]+)"), node.logged(`"initial_admin": ?"(\w+)"`)
+			n.run(asAdmin + strings.Replace(add, "NAME", name, 1) + " --timeout 1m")
+			stop(node)
+			startAll(node)
+			n.run(asAdmin+alloc, `"first":2,`)
+			n.advice(asAdmin+"SEQ_CERT= SEQ_KEY= "+alloc, "token")
+		},
+	})
+}

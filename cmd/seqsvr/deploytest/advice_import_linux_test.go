@@ -57,6 +57,30 @@ func TestAdviceOfImportAndCutover(t *testing.T) {
 			n.run(command + n.find(n.run(command), `pass the setting with (\S+)`) + " 0=uid+chat")
 			n.run(port+"INCR order:north", "701")
 		},
+		"DatabasesShareASpace": func(n *network) {
+			n.startOldRedis()
+			n.run("redis-cli -h 10.0.0.5 -n 1 SET order:north 30")
+			node, command := n.serve(""), ctlAt(1)+"import --redis 10.0.0.5:6379 --db "
+			n.run(command + "0")
+			n.run(command+"1", "add a space, map one database to it", "import that database again")
+			n.run(ctlAt(1) + "space add staging:name")
+			stop(node)
+			n.serve("--redis-databases 1=staging")
+			n.run(command + "1")
+			n.run(port + "-n 1 INCR order:north | grep -x 31")
+			n.run(port+"INCR order:north", "701")
+		},
+		"ScanLosesItsConnection": func(n *network) {
+			n.startOldRedis()
+			n.serve("")
+			// Redis drops a client whose reply exceeds this limit, as a page of these keys does.
+			const limit = "redis-cli -h 10.0.0.5 CONFIG SET client-output-buffer-limit "
+			n.run("redis-cli -h 10.0.0.5 MSET $(seq -f 'k%0100g 5' 2000);" + limit + "'normal 40kb 0 0'")
+			command := ctlAt(1) + "import --redis 10.0.0.5:6379"
+			n.advice(command, "the connection was lost.*run the import again")
+			n.run(limit + "'normal 0 0 0';" + command)
+			n.run(port+"INCR order:north", "701")
+		},
 		"Fingerprints": func(n *network) {
 			node, inChat := n.serve(withChat), ctlAt(1)+"--space chat "
 			n.run(inChat + "alloc a b -n 50; echo a | " + inChat + "export --keys - --all > all.csv")

@@ -50,6 +50,30 @@ func TestAdviceOfRestore(t *testing.T) {
 			n.runWithoutLowMargin(restore + "b.gz --margin " + n.advice(restore+"b.gz", advisedMargin))
 			n.expectAbove(issued, 1)
 		},
+		"ClocksAreBehind": func(n *network) {
+			n.save("saved/b", lostSet(), -time.Hour)
+			n.startClosed("--found-closed")
+			n.advice(restore+"saved/b", "correct the clocks")
+			// Namespaces share the wall clock, so the backup's date moves back instead.
+			n.save("saved/b", lostSet(), time.Hour)
+			n.run(restore + "saved/b")
+			n.expectAbove(issued+int64(growth.Margin(0, time.Hour)), 1)
+		},
+		"MarginsOverflow": func(n *network) {
+			n.save("saved/b", lostSet(), time.Hour)
+			huge := fmt.Sprint(restore, "saved/b --margin ", terms.MaxSeq/5*2)
+			last := int64(issued)
+			for range 2 {
+				node := n.startClosed("--found-closed")
+				n.run(huge)
+				last = n.expectAbove(last, 1)
+				n.wipe(node)
+			}
+			n.startClosed("--found-closed")
+			n.advice(huge, "exceed the largest number.*omit --margin")
+			n.run(restore + "saved/b")
+			n.expectAbove(last, 1)
+		},
 		"FileOfAnotherCluster": func(n *network) {
 			n.save("saved/own.seqbackup", lostSet(), 0)
 			n.save("saved/staging.seqbackup", backuptest.New("staging", "other"), 0)
