@@ -99,7 +99,10 @@ export class Attempt {
    */
   #nodeTimeout(wait: number): number {
     const alone = this.jobs.every((job) => job.failures === 0 && job.entry.args.key === this.head.args.key);
-    return alone || this.jobs.every((job) => job.slow) ? maxNodeTimeout : wait - this.cluster.transitTime;
+    if (alone || this.jobs.every((job) => job.slow)) return maxNodeTimeout;
+    // A commit that the node abandons still takes its numbers, and there is no second attempt to make way for.
+    const waits = this.head.pass.state.budget.frozen(performance.now()) ? 2 : 1;
+    return waits * wait - this.cluster.transitTime;
   }
 
   /** Returns a value or a Failure for each job, or the Failure of the whole request. */
@@ -119,7 +122,9 @@ export class Attempt {
     const failures = outcomes.filter((outcome) => outcome instanceof Failure);
     const overloaded = failures.some((failure) => failure.overloaded);
     if (congested || overloaded) state.budget.freeze(now);
-    if (overloaded) gate?.refused(now, this.#queuedAt);
+    // A congested node that has served nothing in time was given too much.
+    const swamped = congested && failures.filter((failure) => failure.status === 504).length === outcomes.length;
+    if (overloaded || swamped) gate?.refused(now, this.#queuedAt);
     const keys = outcomes.length - failures.length;
     if (keys === 0) return;
     state.served(now);

@@ -2,7 +2,7 @@ const reserve = 20;
 const perSecond = 2;
 const perReply = 0.1;
 /** How long a node's report of congestion holds, in milliseconds. */
-const congestedFor = 1000;
+export const congestedFor = 1000;
 
 /**
  * Limits the requests that the client adds because the cluster is slow or busy: second attempts and
@@ -17,6 +17,10 @@ export class Budget {
     this.#congested = now;
   }
 
+  frozen(now: number): boolean {
+    return now - this.#congested < congestedFor;
+  }
+
   /** Records an answered request. */
   earn(): void {
     this.#spent = Math.max(this.#spent - perReply, 0);
@@ -26,7 +30,7 @@ export class Budget {
   spend(now: number): boolean {
     this.#spent = Math.max(this.#spent - ((now - this.#refilled) / 1000) * perSecond, 0);
     this.#refilled = now;
-    if (this.#spent + 1 > reserve || now - this.#congested < congestedFor) return false;
+    if (this.#spent + 1 > reserve || this.frozen(now)) return false;
     this.#spent++;
     return true;
   }

@@ -1,3 +1,4 @@
+import { congestedFor } from "./budget.js";
 import { Latency } from "./latency.js";
 import { type Answer, Window } from "./window.js";
 
@@ -58,6 +59,8 @@ export class Gate {
   /** A clock that runs only while replies arrive, so that it measures queueing and leaves stalls out. */
   #busy = 0;
   #progressed = 0;
+  /** The most patient call that was recently refused, which proves that calls like it do not fit. */
+  #missed = { at: -Infinity, timeout: 0 };
 
   get crowded(): boolean {
     return this.#waiting.first !== undefined;
@@ -94,7 +97,11 @@ export class Gate {
     const tooLate = this.#tooLate(now, ticket);
     if (!tooLate && this.#inFlight >= this.window.limit) return undefined;
     this.#waiting.remove(ticket);
-    if (!tooLate) this.#take(now, ticket);
+    if (!tooLate) {
+      this.#take(now, ticket);
+    } else if (2 * ticket.timeout >= this.#missed.timeout || now - this.#missed.at >= congestedFor) {
+      this.#missed = { at: now, timeout: ticket.timeout };
+    }
     return ticket;
   }
 
@@ -136,8 +143,11 @@ export class Gate {
   }
 
   #tooLate(now: number, ticket: Ticket): boolean {
-    // In a surge, all calls start with just the time that is needed, so that must have a wide margin.
-    const needed = Math.max(this.#busy > ticket.timeout ? 3 * this.usual : this.usual, ticket.timeout / 10);
+    if (ticket.timeout <= 2 * this.#missed.timeout && now - this.#missed.at < congestedFor) {
+      // In a surge, all calls start with just this much time, so it needs a wide margin.
+      return ticket.deadline - now < Math.min(Math.max(3 * this.usual, ticket.timeout / 4), ticket.timeout * 0.75);
+    }
+    const needed = Math.max(this.usual, ticket.timeout / 10);
     // A call that has lost its time in a stall, and not in the queue, keeps its chance.
     const queued = this.queued(ticket);
     return queued > 0 && ticket.deadline - now < Math.min(needed, 2 * queued);

@@ -93,6 +93,9 @@ export class Window {
 
   #adapt(now: number, delay: number): void {
     this.#base = Math.min(this.#base, delay);
+    if (!this.#round.full && !this.#round.congested && this.#base < delay / 2) {
+      this.#base += (delay / 2 - this.#base) / 8; // The target comes to lie above the delay of calm times.
+    }
     // If the delay is all queueing, this factor takes it to the target. A commit may wait for the one before it.
     const factor = (target + 2 * this.#base) / delay;
     const trial = this.#trial;

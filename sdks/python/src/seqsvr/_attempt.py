@@ -130,7 +130,9 @@ class Attempt:
         key = self._jobs[0].entry.key
         if all(job.failures == 0 and job.entry.key == key for job in self._jobs) or all(job.slow for job in self._jobs):
             return NODE_TIMEOUT_MAX
-        return min(NODE_TIMEOUT_MAX, self._request.timeout - self._nodes.transit_time)
+        # A commit that the node abandons still takes its numbers, and there is no second attempt to make way for.
+        waits = 2 if self._state.budget.frozen(time.monotonic()) else 1
+        return min(NODE_TIMEOUT_MAX, waits * self._request.timeout - self._nodes.transit_time)
 
     def _parse(self, response: Json) -> list[Json]:
         results: list[Json] = [response] if self._lane.path else response["results"]
@@ -148,7 +150,9 @@ class Attempt:
         overloaded = any(problem.get("overloaded") for problem in problems)
         if congested or overloaded:
             self._state.budget.freeze(now)
-        if self._gate and overloaded:
+        # A congested node that has served nothing in time was given too much.
+        swamped = congested and served == 0 and all(problem["status"] == 504 for problem in problems)
+        if self._gate and (overloaded or swamped):
             self._gate.refused(now, self._queued_at)
         if served == 0:
             return

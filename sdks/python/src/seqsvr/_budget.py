@@ -22,6 +22,9 @@ class Budget:
     def freeze(self, now: float) -> None:
         self._congested = now
 
+    def frozen(self, now: float) -> bool:
+        return now - self._congested < CONGESTED_FOR
+
     def earn(self) -> None:
         """Records an answered request."""
         self._spent = max(self._spent - PER_REPLY, 0)
@@ -30,7 +33,7 @@ class Budget:
         """Reports whether one more request may be sent, and if so counts it."""
         self._spent = max(self._spent - (now - self._refilled) * PER_SECOND, 0)
         self._refilled = now
-        if self._spent + 1 > RESERVE or now - self._congested < CONGESTED_FOR:
+        if self._spent + 1 > RESERVE or self.frozen(now):
             return False
         self._spent += 1
         return True

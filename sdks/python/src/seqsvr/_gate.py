@@ -1,9 +1,11 @@
 """Limits the keys in flight, and queues whole calls in order of arrival."""
 
+import math
 from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from ._budget import CONGESTED_FOR
 from ._nodes import Latency
 from ._window import Answer, Window
 
@@ -38,6 +40,8 @@ class Gate:
         self._busy = 0.0
         """A clock that runs only while replies arrive, so that it measures queueing and leaves stalls out."""
         self._progressed = 0.0
+        # The most patient call that was recently refused, which proves that calls like it do not fit.
+        self._missed_at, self._missed_timeout = -math.inf, 0.0
 
     @property
     def usual(self) -> float:
@@ -71,6 +75,8 @@ class Gate:
         del self.waiting[ticket]
         if not too_late:
             self._take(now, ticket)
+        elif 2 * ticket.timeout >= self._missed_timeout or now - self._missed_at >= CONGESTED_FOR:
+            self._missed_at, self._missed_timeout = now, ticket.timeout
         return ticket
 
     def leave(self, ticket: Ticket) -> None:
@@ -104,8 +110,10 @@ class Gate:
         self._progressed = now
 
     def _too_late(self, now: float, ticket: Ticket) -> bool:
-        # In a surge, all calls start with just the time that is needed, so that must have a wide margin.
-        needed = max(3 * self.usual if self._busy > ticket.timeout else self.usual, ticket.timeout / 10)
+        if ticket.timeout <= 2 * self._missed_timeout and now - self._missed_at < CONGESTED_FOR:
+            # In a surge, all calls start with just this much time, so it needs a wide margin.
+            return ticket.deadline - now < min(max(3 * self.usual, ticket.timeout / 4), ticket.timeout * 0.75)
+        needed = max(self.usual, ticket.timeout / 10)
         # A call that has lost its time in a stall, and not in the queue, keeps its chance.
         queued = self.queued(ticket)
         return queued > 0 and ticket.deadline - now < min(needed, 2 * queued)

@@ -93,6 +93,8 @@ class Window:
 
     def _adapt(self, now: float, delay: float) -> None:
         self._base = min(self._base, delay)
+        if not self._round.full and not self._round.congested and self._base < delay / 2:
+            self._base += (delay / 2 - self._base) / 8  # The target comes to lie above the delay of calm times.
         # If the delay is all queueing, this factor takes it to the target. A commit may wait for the one before it.
         factor = (TARGET + 2 * self._base) / delay
         trial, self._trial = self._trial, None

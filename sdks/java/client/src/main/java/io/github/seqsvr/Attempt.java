@@ -181,7 +181,9 @@ final class Attempt {
         if (congested || overloaded) {
             head.pass.state.budget.freeze(now);
         }
-        if (gate != null && overloaded) {
+        // A congested node that has served nothing in time was given too much.
+        boolean swamped = congested && outcomes.stream().allMatch(o -> o instanceof Failure f && f.status == 504);
+        if (gate != null && (overloaded || swamped)) {
             gate.refused(now, queuedAt);
         }
         if (served == 0) {
@@ -293,7 +295,9 @@ final class Attempt {
         if (alone || jobs.stream().allMatch(job -> job.slow)) {
             return MAX_NODE_TIMEOUT_MILLIS;
         }
-        return Math.min(MAX_NODE_TIMEOUT_MILLIS, waitMillis - cluster.transitMillis());
+        // A commit that the node abandons still takes its numbers, and there is no second attempt to make way for.
+        long factor = head.pass.state.budget.isFrozen(Threads.now()) ? 2 : 1;
+        return (int) Math.min(MAX_NODE_TIMEOUT_MILLIS, factor * waitMillis - cluster.transitMillis());
     }
 
     private List<Object> column(Function<Entry, Object> field) {

@@ -9,7 +9,7 @@ final class Budget {
     private static final int PER_SECOND = 2;
     private static final double PER_REPLY = 0.1;
     /** How long a node's report of congestion holds, in milliseconds. */
-    private static final int CONGESTED_FOR = 1000;
+    static final int CONGESTED_FOR = 1000;
 
     private double spent;
     private long refilled = Threads.NEVER;
@@ -17,6 +17,10 @@ final class Budget {
 
     synchronized void freeze(long now) {
         congested = now;
+    }
+
+    synchronized boolean isFrozen(long now) {
+        return now - congested < CONGESTED_FOR;
     }
 
     /** Records an answered request. */
@@ -28,7 +32,7 @@ final class Budget {
     synchronized boolean spend(long now) {
         spent = Math.max(spent - (now - refilled) / 1000.0 * PER_SECOND, 0);
         refilled = now;
-        if (spent + 1 > RESERVE || now - congested < CONGESTED_FOR) {
+        if (spent + 1 > RESERVE || isFrozen(now)) {
             return false;
         }
         spent++;

@@ -43,6 +43,9 @@ final class Gate {
     /** A clock that runs only while replies arrive, so that it measures queueing and leaves stalls out. */
     private long busy;
     private long progressed;
+    // The most patient call that was recently refused, which proves that calls like it do not fit.
+    private long missedAt = Threads.NEVER;
+    private long missedTimeout;
 
     synchronized boolean isCrowded() {
         return !waiting.isEmpty();
@@ -89,6 +92,9 @@ final class Gate {
         waiting.remove(ticket);
         if (!tooLate) {
             take(now, ticket);
+        } else if (2L * ticket.timeout >= missedTimeout || now - missedAt >= Budget.CONGESTED_FOR) {
+            missedAt = now;
+            missedTimeout = ticket.timeout;
         }
         return ticket;
     }
@@ -131,8 +137,11 @@ final class Gate {
     }
 
     private boolean tooLate(long now, Ticket ticket) {
-        // In a surge, all calls start with just the time that is needed, so that must have a wide margin.
-        long needed = Math.max(busy > ticket.timeout ? 3 * usual() : usual(), ticket.timeout / 10);
+        if (ticket.timeout <= 2 * missedTimeout && now - missedAt < Budget.CONGESTED_FOR) {
+            // In a surge, all calls start with just this much time, so it needs a wide margin.
+            return ticket.deadline - now < Math.min(Math.max(3 * usual(), ticket.timeout / 4), ticket.timeout * 0.75);
+        }
+        long needed = Math.max(usual(), ticket.timeout / 10);
         // A call that has lost its time in a stall, and not in the queue, keeps its chance.
         long queued = queued(ticket);
         return queued > 0 && ticket.deadline - now < Math.min(needed, 2 * queued);

@@ -98,6 +98,9 @@ final class Window {
 
     private void adapt(long now, double delay) {
         base = Math.min(base, delay);
+        if (!round.isFull() && !round.congested && base < delay / 2) {
+            base += (delay / 2 - base) / 8; // The target comes to lie above the delay of calm times.
+        }
         // If the delay is all queueing, this factor takes it to the target. A commit may wait for the one before it.
         double factor = (TARGET + 2 * base) / delay;
         Trial before = trial;
