@@ -90,6 +90,33 @@ func TestThroughput(t *testing.T) {
 	}
 }
 
+// TestThroughputOfRouting prints the rate of one batching client with discovery, relative to that without.
+func TestThroughputOfRouting(t *testing.T) {
+	if *benchRounds == 0 {
+		t.Skip("a benchmark: use sdks/conformance/run -v -run OfRouting -rounds 5")
+	}
+	c := startCluster(t, currentBinaries(t), 3)
+	for _, language := range languages() {
+		d := startDriver(t, language)
+		for _, space := range []string{exact, "conv"} {
+			results := map[bool][]measurement{}
+			warmUp := firstWarmUp
+			for i := range 2 * *benchRounds {
+				discovery := i%4 == 0 || i%4 == 3 // A drift of the machine's speed favours neither.
+				s := d.open(t, c.options().with(fields{"no_hook": true, "discovery": discovery})).in(space)
+				var m measurement
+				s.ok("bench", fields{
+					"callers": benchCallers, "warmup_ms": warmUp.Milliseconds(), "duration_ms": 1000, "prefix": language,
+				}, &m)
+				results[discovery], warmUp = append(results[discovery], m), laterWarmUp
+			}
+			on, off := median(results[true]), median(results[false])
+			t.Logf("%s in %s: %.2f times %.0f numbers per second; %.0f instead of %.0f µs of CPU each", language, space,
+				on.rate()/off.rate(), off.rate(), 1e6*on.CPUSeconds/on.Numbers, 1e6*off.CPUSeconds/off.Numbers)
+		}
+	}
+}
+
 // startRedis starts a primary and two replicas, with TLS and an fsync for every write.
 func startRedis(t *testing.T, c *testCluster) *redis.Client {
 	const port = "27400"

@@ -43,6 +43,7 @@ type testCluster struct {
 	bin, dir string
 	flags    []string // for seqsvr run
 	nodes    []*testNode
+	seeds    []string // replace the nodes' URLs in options
 	token    string
 	web      *http.Client
 }
@@ -234,7 +235,11 @@ func (c *testCluster) urls() (all []string) {
 
 // options are the fields of a driver's open request for this cluster.
 func (c *testCluster) options() fields {
-	return fields{"urls": c.urls(), "token": c.token, "ca": c.ca(), "timeout_ms": patience.Milliseconds() / 2}
+	urls := c.seeds
+	if urls == nil {
+		urls = c.urls()
+	}
+	return fields{"urls": urls, "token": c.token, "ca": c.ca(), "timeout_ms": patience.Milliseconds() / 2}
 }
 
 // appEnv is the environment of an application.

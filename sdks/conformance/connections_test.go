@@ -16,7 +16,7 @@ import (
 
 func openThroughRelay(t *testing.T, c *testCluster, d *driver) (*relay, session) {
 	r := startRelay(t, c.nodes[0])
-	return r, d.open(t, c.options().with(fields{"urls": []string{"https://" + r.addr}}))
+	return r, d.open(t, c.options().with(fields{"urls": []string{"https://" + r.addr}, "discovery": false}))
 }
 
 func testConnections(t *testing.T, c *testCluster, drivers []*driver) {

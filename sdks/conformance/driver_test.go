@@ -104,6 +104,14 @@ func startDrivers(t *testing.T) (all []*driver) {
 	return all
 }
 
+// startDriverOfEachLanguage leaves out the blocking clients, which share the others' routing.
+func startDriverOfEachLanguage(t *testing.T) (all []*driver) {
+	for _, language := range languages() {
+		all = append(all, startDriver(t, language))
+	}
+	return all
+}
+
 func startDriver(t *testing.T, language string, variant ...string) *driver {
 	return startDriverUnder(t, nil, language, variant...)
 }

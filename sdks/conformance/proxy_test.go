@@ -18,6 +18,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
 // proxy stands in front of a node, under a path prefix, and can lose or hold its replies.
@@ -185,6 +187,29 @@ func testThroughProxy(t *testing.T, c *testCluster, drivers []*driver) {
 		}
 		s.check(replies[1], first(1))
 		s.want("alloc", fields{"key": s.key("hasty"), "request_id": "m"}, `{"first":"1","replayed":true}`)
+	})
+	forEach(t, "OnlyAProvenNodeGetsMoreTimeWhenCongested", drivers, func(t *testing.T, d *driver) {
+		p, _ := openThroughProxy(t, c, d)
+		var served, extended atomic.Bool
+		p.follow(func(x *exchange) {
+			x.w.Header().Set("Seqsvr-Congested", "1")
+			longer := x.body.TimeoutMs == 5000 // and not 4/7 of the attempt's time
+			if longer && !served.Load() {
+				t.Error("a node that has served nothing got more time")
+			}
+			if x.n == 1 {
+				x.w.WriteHeader(http.StatusServiceUnavailable)
+				return
+			}
+			served.Store(true)
+			extended.Store(longer)
+			x.ask()()
+		})
+		s := d.open(t, c.options().with(fields{"urls": []string{p.url}, "attempt_timeout_ms": 7000}))
+		testenv.Eventually(t, patience, "a longer timeout", func() bool {
+			s.ok("alloc_many", fields{"keys": []string{s.key("a"), s.key("b")}}, nil)
+			return extended.Load()
+		})
 	})
 	forEach(t, "NothingListens", drivers, func(t *testing.T, d *driver) {
 		s := d.open(t, c.options().with(fields{"urls": []string{"https://" + c.nodes[0].host + ":27181"}}))

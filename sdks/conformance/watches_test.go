@@ -52,7 +52,7 @@ func TestWatchOfAGateway(t *testing.T) {
 	forEach(t, "Joins", drivers, func(t *testing.T, d *driver) {
 		r := startRelay(t, c.nodes[int(started.Add(1))%len(c.nodes)])
 		// On a busy machine, a late heartbeat would reopen a stream, which is not the cost of a join.
-		s := d.open(t, c.options().with(fields{"urls": []string{"https://" + r.addr}, "attempt_timeout_ms": 10_000}))
+		s := d.open(t, c.options().with(fields{"urls": []string{"https://" + r.addr}, "discovery": false, "attempt_timeout_ms": 10_000}))
 		newRoom := func(i int) string { return uuid.NewSHA1(uuid.Nil, []byte(s.key(fmt.Sprint(i)))).String() }
 		var keys []string
 		want := map[string]int64{}

@@ -21,6 +21,7 @@ interface Command {
   ca?: string;
   cert?: string;
   cluster_id?: string;
+  discovery?: boolean;
   no_hook?: true;
   fake?: true;
   name?: string;
@@ -123,7 +124,14 @@ async function run(c: Command): Promise<unknown> {
       const count = () => hookCalls.set(c.client, (hookCalls.get(c.client) ?? 0) + 1);
       const onCall = c.no_hook ? undefined : count;
       const tls = { caFile: c.ca, certFile: c.cert, keyFile: c.key };
-      const cluster = { urls: c.urls, token: c.token, ...tls, clusterId: c.cluster_id, timeout: c.timeout_ms };
+      const cluster = {
+        urls: c.urls,
+        token: c.token,
+        ...tls,
+        clusterId: c.cluster_id,
+        discovery: c.discovery,
+        timeout: c.timeout_ms,
+      };
       clients.set(
         c.client,
         c.fake ? new FakeClient({ onCall }) : new Client({ ...cluster, attemptTimeout: c.attempt_timeout_ms, onCall }),

@@ -1,7 +1,9 @@
 import type { Entry } from "./backend.js";
 import { type Cluster, type Node, oldNode } from "./cluster.js";
 import { UnavailableError } from "./errors.js";
+import type { Gate } from "./gate.js";
 import { endRunOf, newRequestId } from "./requestid.js";
+import type { Route } from "./router.js";
 import type { Request } from "./transport.js";
 import { decoders, encode, Failure, hasKeys, maxNodeTimeout, pathOf, type Result } from "./wire.js";
 
@@ -25,6 +27,8 @@ export interface Job {
   queuedAt: number;
   /** Whether the job's next retry must not be prompt. */
   rests: boolean;
+  /** Whether a node has failed the job, which then no longer insists on the key's owner. */
+  detour?: boolean;
   /** The node's message, if the latest attempt has found the key's Set down. */
   setDown?: string | undefined;
   /** The request that holds the job's line. */
@@ -39,6 +43,8 @@ export interface Job {
  */
 export class Attempt {
   readonly #node: Node;
+  /** ID calls pass no gate. */
+  readonly #gate: Gate | undefined;
   #sentAt = 0;
   #queuedAt = 0;
   #waits = 0;
@@ -46,10 +52,15 @@ export class Attempt {
 
   constructor(
     private readonly cluster: Cluster,
+    private readonly route: Route,
+    detour: boolean,
     private readonly head: Entry,
     private jobs: Job[],
   ) {
-    this.#node = cluster.current;
+    const { state, choice, owner } = route;
+    const direct = owner?.reachable && !detour && !state.down;
+    this.#node = direct ? owner : (choice?.pick(performance.now(), state.down) ?? cluster.current);
+    this.#gate = hasKeys(head.operation) ? state.gateOf(head.operation) : undefined;
   }
 
   /** Resolves when the attempt ends or is overdue, with the highest failure count among the jobs that it failed, or 0. */
@@ -65,7 +76,7 @@ export class Attempt {
     // A failover may meet two bad nodes in a row, and the late replies of the first raise the estimate.
     // So only slow keys wait longer in a resend, or for a node that has not proved itself yet.
     const adaptive = (failures === 0 && this.#node.proven) || this.jobs.every((job) => job.slow);
-    const wait = cluster.attemptTimeout(failures, adaptive ? topicOf(head) : "");
+    const wait = cluster.attemptTimeout(failures, adaptive ? topicOf(this.route, head) : "");
     const body = () => {
       this.jobs = this.jobs.filter((job) => job.entry.sendable);
       if (this.jobs.length === 0) return undefined;
@@ -78,14 +89,14 @@ export class Attempt {
     return new Promise((resolve) => {
       const keepWaiting = () => {
         this.#waits++;
-        if (!this.#isOverdue && head.pass.state.budget.spend(performance.now())) resolve(this.#overdue(request));
+        if (!this.#isOverdue && this.route.state.budget.spend(performance.now())) resolve(this.#overdue(request));
         return this.#waits < maxWaits && this.jobs.some((job) => !job.entry.done);
       };
       const method = head.operation === "parse_id" ? "GET" : "POST";
       const request: Request = { method, path: pathOf(head), body, timeout: wait, keepWaiting };
       for (const job of this.jobs) job.request = request;
       void this.#send(request).then((reply) => {
-        this.#observe(reply instanceof Failure ? [reply] : reply, request.congested ?? false);
+        this.#observe(reply instanceof Failure ? [reply] : reply, request);
         if (!this.#isOverdue) resolve(this.#settle(request, reply));
         else this.#settleLate(request, reply);
       });
@@ -101,7 +112,8 @@ export class Attempt {
     const alone = this.jobs.every((job) => job.failures === 0 && job.entry.args.key === this.head.args.key);
     if (alone || this.jobs.every((job) => job.slow)) return maxNodeTimeout;
     // A commit that the node abandons still takes its numbers, and there is no second attempt to make way for.
-    const waits = this.head.pass.state.budget.frozen(performance.now()) ? 2 : 1;
+    // The congestion may have been reported by another node, and this one may be cut off.
+    const waits = this.#node.proven && this.route.state.budget.frozen(performance.now()) ? 2 : 1;
     return waits * wait - this.cluster.transitTime;
   }
 
@@ -116,8 +128,9 @@ export class Attempt {
   }
 
   /** Tells the window and the budget what a reply shows. */
-  #observe(outcomes: unknown[], congested: boolean): void {
-    const { state, gate } = this.head.pass;
+  #observe(outcomes: unknown[], { congested = false, routes }: Request): void {
+    const { state, choice } = this.route;
+    const gate = this.#gate;
     const now = performance.now();
     const failures = outcomes.filter((outcome) => outcome instanceof Failure);
     const overloaded = failures.some((failure) => failure.overloaded);
@@ -128,6 +141,7 @@ export class Attempt {
     const keys = outcomes.length - failures.length;
     if (keys === 0) return;
     state.served(now);
+    choice?.served(now, routes?.[3]);
     // A reply that has waited for a key's failover says nothing about the load.
     const heldUp = failures.some((failure) => failure.retryable && !failure.overloaded && !failure.setDown);
     if (congested || !heldUp) gate?.answered(now, { sent: this.#queuedAt, keys, congested });
@@ -179,26 +193,34 @@ export class Attempt {
 
   /** Decides where and how soon failed jobs are sent again, and returns their highest failure count. */
   #planRetries(request: Request, retries: Map<Job, Failure>, itemized: boolean): number {
-    const { state, gate } = this.head.pass;
+    const { state, choice } = this.route;
     const now = performance.now();
     const causes = [...retries.values()];
     const blamed = causes.find((cause) => (cause.setDown ? state.doubtsNode(now) : !cause.overloaded));
-    if (blamed) this.cluster.avoid(this.#node, blamed, request.address);
+    if (blamed && choice) {
+      choice.avoid(now, this.#node, blamed);
+      this.cluster.leaveAddress(this.#node, blamed, request.address);
+      this.cluster.discovery?.heard(this.#node, request, blamed.silent);
+    } else if (blamed) {
+      this.cluster.avoid(this.#node, blamed, request.address);
+    }
     const prompt = !causes.some((cause) => cause.status === 429) || state.budget.spend(now);
-    const earliestAnswer = now + restMax + (gate?.usual ?? 0);
+    const earliestAnswer = now + restMax + (this.#gate?.usual ?? 0);
     let failures = 0;
     for (const [job, cause] of retries) {
       const { entry } = job;
       job.rests = cause.setDown || !prompt;
       if (cause.setDown) {
+        if (choice) state.down = true;
         job.setDown = cause.message;
         entry.pass.setDown(entry, cause.message);
       } else if (cause.overloaded) {
         // A number that is issued after the deadline reaches nobody. One that may exist is still worth asking for.
-        const tooLate = entry.pass.ticket.deadline < earliestAnswer && !entry.uncertain;
+        const tooLate = entry.pass.deadline < earliestAnswer && !entry.uncertain;
         if (tooLate) entry.fail("busy", cause.message, UnavailableError);
       } else {
         job.slow ||= itemized;
+        job.detour = true;
         job.failures++;
         if (itemized && !request.congested) entry.pass.leave(); // It waits for a failover, and others need not.
       }
@@ -221,7 +243,8 @@ export class Attempt {
       if (!(outcome instanceof Failure) && !entry.done) {
         entry.finish(outcome);
         entry.pass.served(entry);
-        this.cluster.current = this.#node;
+        if (this.route.choice) this.route.choice.returnTo(this.#node);
+        else this.cluster.current = this.#node;
         job.request?.abort?.();
       }
       entry.overdueAttempts--;
@@ -233,13 +256,16 @@ export class Attempt {
   #measure(request: Request, outcomes: unknown[]): void {
     if (outcomes.some((outcome) => outcome instanceof Failure)) return;
     this.#node.proven = true;
-    this.cluster.recordLatency(topicOf(this.head), Math.min(performance.now() - this.#sentAt, request.timeout));
+    this.cluster.recordLatency(
+      topicOf(this.route, this.head),
+      Math.min(performance.now() - this.#sentAt, request.timeout),
+    );
   }
 }
 
-/** Latency is estimated for each operation and space, because only some of them wait for a commit. */
-function topicOf({ operation, space }: Entry): string {
-  return `${operation} ${space}`;
+/** Latency is estimated for each Set, operation and space, because only some of them wait for a commit. */
+function topicOf({ set }: Route, { operation, space }: Entry): string {
+  return `${set} ${operation} ${space}`;
 }
 
 /** Applies a failure that repeating the same request cannot mend. */

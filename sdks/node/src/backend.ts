@@ -1,6 +1,7 @@
 // What the public classes need from a cluster, or from the fake.
 import { RefusedError, SeqsvrError } from "./errors.js";
 import type { Pass } from "./pass.js";
+import type { Route, Router } from "./router.js";
 import type { Operation } from "./types.js";
 import type { Failure } from "./wire.js";
 
@@ -37,6 +38,8 @@ export class Entry {
     readonly space: string,
     readonly args: Arguments,
     readonly pass: Pass,
+    /** The route at the time of the call. */
+    readonly route: Route,
     private readonly settle: (result: unknown) => void,
   ) {}
 
@@ -77,6 +80,7 @@ export interface Feed {
 }
 
 export interface Backend {
+  readonly router: Router;
   /** Starts work on the entries of one call. */
   submit(entries: Entry[]): void;
   feed(space: string, sink: Sink): Feed;

@@ -1,10 +1,9 @@
 import { type Arguments, type Backend, Entry } from "./backend.js";
 import { checkDuration, checkOptions, invalid } from "./check.js";
 import { SeqsvrError, UnavailableError } from "./errors.js";
-import { Ticket } from "./gate.js";
+import { Order } from "./order.js";
 import { defaultTimeout, Pass } from "./pass.js";
-import { SetState } from "./setstate.js";
-import type { AllocOptions, CallEvent, CallOptions, ClientOptions, Operation } from "./types.js";
+import type { AllocOptions, CallEvent, CallOptions, ClientOptions, Key, Operation } from "./types.js";
 
 type Stop = (kind: string, message: string, cause?: unknown) => void;
 
@@ -19,12 +18,17 @@ const optionNames: Record<Operation, readonly string[]> = {
   parse_id: common,
 };
 
-const oneInput = [undefined];
 const overloaded = "not sent: more calls are waiting than the cluster can answer in time";
 
 function expire(stop: Stop, pass: Pass): void {
   if (pass.queued) stop("busy", overloaded);
-  else stop("unavailable", `no node served the call within ${pass.ticket.timeout} ms`);
+  else stop("unavailable", `no node served the call within ${pass.timeout} ms`);
+}
+
+/** Returns the text of a key, or of a cursor's key. It is checked only once the call has room. */
+function keyOf(input: unknown): string {
+  const key: unknown = Array.isArray(input) ? input[0] : input;
+  return typeof key === "string" || typeof key === "number" || typeof key === "bigint" ? String(key) : "";
 }
 
 /** Runs a client's calls. A deadline or a signal ends its own call, and never the shared request. */
@@ -33,7 +37,7 @@ export class Calls {
   /** The calls and watches that closing the client must end. */
   readonly open = new Set<Stop>();
   closed = false;
-  readonly #state = new SetState();
+  readonly #order = new Order();
   readonly #timeout: number;
   readonly #onCall: ClientOptions["onCall"];
   readonly #signals = new WeakMap<AbortSignal, Set<Stop>>();
@@ -55,9 +59,9 @@ export class Calls {
     return new Promise((resolve) => this.#start<I, T>(operation, space, inputs, options, prepare, resolve));
   }
 
-  one<T>(operation: Operation, space: string, options: CallOptions, prepare: () => Arguments): Promise<T> {
+  one<T>(operation: Operation, space: string, key: Key, options: CallOptions, prepare: () => Arguments): Promise<T> {
     return new Promise((resolve, reject) => {
-      this.#start<undefined, T>(operation, space, oneInput, options, prepare, (results) => {
+      this.#start<Key, T>(operation, space, [key], options, prepare, (results) => {
         const result = results[0];
         if (result instanceof SeqsvrError) reject(result);
         else resolve(result as T);
@@ -112,7 +116,8 @@ export class Calls {
         if (unfinished === 0) end();
       };
       try {
-        entries.push(new Entry(operation, space, prepare(input), pass, settle));
+        const route = pass.routes[i] ?? this.backend.router.seeds;
+        entries.push(new Entry(operation, space, prepare(input), pass, route, settle));
       } catch (error) {
         if (!(error instanceof SeqsvrError)) throw error;
         settle(error);
@@ -127,11 +132,10 @@ export class Calls {
     };
 
     const now = performance.now();
-    const ticket = new Ticket(inputs.length, timeout, now + timeout, decide);
-    const pass = new Pass(this.#state, this.#state.gateOf(operation), ticket);
+    const pass = new Pass(this.#order, timeout, now + timeout, decide);
     if (inputs.length === 0) end();
     else if (this.closed || signal?.aborted) decide(true);
-    else pass.enter(now);
+    else pass.enter(now, this.backend.router, operation, space, inputs.map(keyOf));
 
     if (unfinished > 0) {
       timer = setTimeout(expire, timeout, stop, pass);

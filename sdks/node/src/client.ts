@@ -12,6 +12,7 @@ const optionNames: (keyof ClientOptions)[] = [
   "certFile",
   "keyFile",
   "clusterId",
+  "discovery",
   "timeout",
   "attemptTimeout",
   "onCall",
@@ -39,7 +40,7 @@ export class Client {
 
   /** Generates globally unique IDs. */
   newIds(kind: IdKind, options: IdOptions = {}): Promise<string[]> {
-    return this.#calls.one("new_ids", "", options, () => {
+    return this.#calls.one("new_ids", "", "", options, () => {
       const { name, space, time, conversation } = options;
       if (time && Number.isNaN(time.valueOf())) throw invalid("time is an invalid Date");
       const count = checkCount(options.count ?? 1);
@@ -51,7 +52,7 @@ export class Client {
   /** Validates an ID and decodes its fields. */
   parseId(kind: IdKind, id: string, options: CallOptions = {}): Promise<ParsedId> {
     const prepare = () => ({ key: `${pathSegment("the kind", kind)}/${pathSegment("the ID", id)}` });
-    return this.#calls.one("parse_id", "", options, prepare);
+    return this.#calls.one("parse_id", "", "", options, prepare);
   }
 
   /** Closes the connections. Unfinished calls fail with the kind `closed`, and watches end. */

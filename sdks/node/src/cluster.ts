@@ -1,5 +1,6 @@
 import type { OutgoingHttpHeaders } from "node:http";
 import { checkDuration, invalid } from "./check.js";
+import type { Discovery } from "./discovery.js";
 import { Latency } from "./latency.js";
 import { type Reply, type Request, type TlsFiles, Transport } from "./transport.js";
 import type { ClientOptions } from "./types.js";
@@ -12,8 +13,21 @@ export class Node {
   proven = false;
   /** Set while the node's latest answer shows that it may belong to another cluster. */
   mismatch: { clusterId: string | undefined } | undefined;
+  /** The node's address in the route table, if it is there. */
+  address = "";
+  /** False from a node's discovery or silence until it passes a check. */
+  reachable: boolean;
+  everReached: boolean;
+  checkedAt = -Infinity;
+  failedChecks = 0;
 
-  constructor(readonly url: URL) {}
+  constructor(
+    readonly url: URL,
+    /** Whether the application has configured the URL. */
+    readonly seed: boolean,
+  ) {
+    this.reachable = this.everReached = seed;
+  }
 
   /** Whether the node was recently found to run 0.4.0, which rejects the newer request fields. */
   get old(): boolean {
@@ -24,16 +38,24 @@ export class Node {
 /** The node runs 0.4.0 and has done nothing. The request can be sent again at once, in the old form. */
 export const oldNode = new Failure("unsupported", "the node runs release 0.4.0", 0);
 
-/** Chooses nodes, and sends them requests with the client's credentials and the cluster ID. */
+/** A node is avoided for longer if it gave no usable answer than if it reported a passing error. */
+export function avoidFor(failure: Failure): number {
+  return failure.silent ? 10_000 : 1000;
+}
+
+/** Knows the nodes, and sends them requests with the client's credentials and the cluster ID. */
 export class Cluster {
-  /** The node that gets all requests until it fails. Any node serves any key. */
+  /** The node that gets all requests without a route until it fails. Any node serves any key. */
   current: Node;
+  readonly discovers: boolean;
+  discovery: Discovery | undefined;
+  #discovered: Node[] = [];
   /** How often the client has moved to another cluster. */
   switches = 0;
   /** The part of an attempt's time that is left for the network, in milliseconds. */
   readonly transitTime: number;
   readonly #latencies = new Map<string, Latency>();
-  readonly #nodes: Node[];
+  readonly #seeds: Node[];
   readonly #transport: Transport;
   readonly #token: () => string | Promise<string>;
   readonly #attemptTimeout: number;
@@ -49,10 +71,13 @@ export class Cluster {
     };
     const urls = options.urls ?? env("SEQ_URLS") ?? defaultUrl(files);
     const list = (typeof urls === "string" ? urls.split(",") : urls).filter((url) => url.trim() !== "");
-    this.#nodes = list.map((url, i) => new Node(parseUrl(url, i)));
-    const first = this.#nodes[Math.floor(Math.random() * this.#nodes.length)];
+    this.#seeds = list.map((url, i) => new Node(parseUrl(url, i), true));
+    const first = this.#seeds[Math.floor(Math.random() * this.#seeds.length)];
     if (!first) throw invalid("urls is empty: give the HTTP address of at least one node");
     this.current = first;
+    // Only a proxy has a path.
+    const direct = this.#seeds.every(({ url }) => url.pathname === "/");
+    this.discovers = checkDiscovery(options.discovery, env("SEQ_DISCOVERY")) && direct;
 
     const token = options.token ?? env("SEQ_TOKEN") ?? "";
     if (typeof token === "string") headerText("the token", token);
@@ -69,7 +94,7 @@ export class Cluster {
    * round of failures after two, so that a cluster which has suddenly become slow still serves.
    */
   attemptTimeout(failures: number, topic = ""): number {
-    const rounds = Math.floor(failures / Math.max(3, this.#nodes.length));
+    const rounds = Math.floor(failures / Math.max(3, this.#seeds.length));
     const doubled = this.#attemptTimeout * 2 ** Math.max(0, rounds - 1);
     const measured = (this.#latencies.get(topic)?.bound ?? 0) + this.transitTime;
     return Math.ceil(Math.min(Math.max(doubled, measured), 8 * this.#attemptTimeout, 2 ** 30));
@@ -85,27 +110,72 @@ export class Cluster {
     return Math.min(200, 5 * 2 ** failures) * (0.5 + Math.random() / 2);
   }
 
-  /** Leaves a node: for longer if it gave no usable answer than if it reported a passing error. */
+  /** Replaces the discovered nodes, and returns the node at each valid address. They use TLS if any seed does. */
+  discover(addresses: string[]): Map<string, Node> {
+    const scheme = this.#seeds.some(({ url }) => url.protocol === "https:") ? "https" : "http";
+    const known = new Map([...this.#discovered, ...this.#seeds].map((node) => [node.url.href, node]));
+    const found = new Map<string, Node>();
+    for (const address of addresses) {
+      if (!/^[\w.:[\]-]+$/.test(address) || !URL.canParse(`${scheme}://${address}`)) continue;
+      const url = new URL(`${scheme}://${address}`);
+      const node = known.get(url.href) ?? new Node(url, false);
+      node.address = address;
+      found.set(address, node);
+    }
+    const listed = [...found.values()];
+    this.#discovered = listed.filter((node) => !node.seed);
+    // Only the nodes of the table are checked, so no other may wait for that.
+    for (const seed of this.#seeds) seed.reachable ||= !listed.includes(seed);
+    return found;
+  }
+
+  /** Lists the nodes that can be asked to forward a key, the best first. */
+  fallbacks(): Node[] {
+    return [this.current, ...this.#seeds, ...this.#discovered].filter((node) => node.seed || node.reachable);
+  }
+
+  /** Leaves a node that has failed a request without a route. */
   avoid(node: Node, failure: Failure, address: string | undefined): void {
-    this.#transport.leave(node.url, address, failure.status === 0);
-    node.avoidUntil = performance.now() + (failure.status === 0 || failure.status === 421 ? 10_000 : 1000);
+    this.leaveAddress(node, failure, address);
+    node.avoidUntil = performance.now() + avoidFor(failure);
     if (node === this.current) {
       // Never the same node, or one that is cut off but answers could keep the client.
-      const others = this.#nodes.filter((other) => other !== node);
+      const others = this.fallbacks().filter((other) => other !== node);
       this.current = others.sort((a, b) => a.avoidUntil - b.avoidUntil)[0] ?? node;
       if (this.current !== node) this.current.proven = false;
     }
   }
 
+  leaveAddress(node: Node, failure: Failure, address: string | undefined): void {
+    this.#transport.leave(node.url, address, failure.status === 0);
+  }
+
   /** Returns the body of a successful reply, or rejects with a Failure. */
   async send(node: Node, request: Request): Promise<string> {
+    try {
+      const text = await this.exchange(node, request);
+      this.discovery?.heard(node, request, false);
+      return text;
+    } catch (error) {
+      if (!request.signal?.aborted) this.discovery?.heard(node, request, error instanceof Failure && error.silent);
+      throw error;
+    }
+  }
+
+  /** Like `send`, but starts no discovery. */
+  async exchange(node: Node, request: Request): Promise<string> {
     const wasOld = node.old;
     const headers = this.#headers(await this.#currentToken(request.timeout));
     const accept = (reply: Reply) => {
       node.mismatch = undefined;
       this.#clusterId ??= reply.clusterId;
     };
-    const reply = await this.#transport.send(node.url, headers, request, accept);
+    const onStream = (reply: Reply) => {
+      accept(reply);
+      this.discovery?.heard(node, request, false);
+    };
+    const identity = node.seed ? undefined : (this.#clusterId ?? "");
+    const reply = await this.#transport.send(node.url, headers, request, onStream, identity);
     if (reply.status === 200) {
       if (this.#pinned && !reply.clusterId) throw this.#unchecked(node);
       accept(reply);
@@ -113,6 +183,8 @@ export class Cluster {
     }
     const failure = Failure.ofReply(reply.status, reply.text);
     if (failure.kind === "wrong_cluster") throw this.#mismatch(node, failure, reply.clusterId);
+    // A new token may not have reached this node's Set yet, so the seeds decide.
+    if (reply.status === 401 && !node.seed) throw new Failure(failure.kind, failure.message, 421);
     const lacksRoute = request.stream !== undefined && failure.kind === "not_found";
     const lacksField = reply.status === 400 && failure.message.includes("unknown field");
     if (!wasOld && !reply.clusterId && (lacksRoute || lacksField)) {
@@ -161,20 +233,27 @@ export class Cluster {
   #mismatch(node: Node, failure: Failure, clusterId: string | undefined): Failure {
     node.mismatch = { clusterId };
     if (this.#pinned) {
-      const final = this.#nodes.every((other) => other.mismatch);
+      const final = this.#seeds.every((other) => other.mismatch);
       return final ? new Failure(failure.kind, failure.message, 409) : failure;
     }
     // A restore changes the ID on all nodes. A minority is more likely another cluster at a reused address.
-    const votes = this.#nodes.filter((other) => other.mismatch && other.mismatch.clusterId === clusterId);
-    if (clusterId && clusterId !== this.#clusterId && 2 * votes.length > this.#nodes.length) {
+    const votes = this.#seeds.filter((other) => other.mismatch && other.mismatch.clusterId === clusterId);
+    if (clusterId && clusterId !== this.#clusterId && 2 * votes.length > this.#seeds.length) {
       const change = `the cluster ID has changed from ${this.#clusterId} to ${clusterId}`;
       process.emitWarning(`${change}, so numbers may repeat: set clusterId to refuse other clusters`, "SeqsvrWarning");
       this.#clusterId = clusterId;
       this.switches++;
-      for (const other of this.#nodes) other.mismatch = undefined;
+      for (const other of this.#seeds) other.mismatch = undefined;
     }
     return failure;
   }
+}
+
+function checkDiscovery(option: unknown, variable = "on"): boolean {
+  if (typeof option === "boolean") return option;
+  if (option !== undefined) throw invalid(`discovery has the type ${typeof option}: want a boolean`);
+  if (variable !== "on" && variable !== "off") throw invalid(`SEQ_DISCOVERY is ${variable}: want on or off`);
+  return variable === "on";
 }
 
 /** The default has no TLS, so it would expose the token of a cluster that has. */

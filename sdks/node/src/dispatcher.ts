@@ -3,16 +3,19 @@
 // An entry waits in the *line* of its key. A line is in exactly one state: ready in a lane, held by
 // a request, or pausing before a retry. So a key keeps its order: only an overdue request can still
 // be under way, and each later one starts with the same entries.
-// A *lane* has the lines whose first entries can share a request.
+// A *lane* has the lines whose first entries can share a request. A line follows a new route only
+// between requests.
 import { Attempt, type Job, restMax, restMin } from "./attempt.js";
 import type { Backend, Entry, Feed, Sink } from "./backend.js";
 import { Cluster } from "./cluster.js";
+import { Discovery } from "./discovery.js";
 import { StreamFeed } from "./feed.js";
+import { type Route, Router } from "./router.js";
 import type { ClientOptions } from "./types.js";
 import { hasKeys, maxKeyListBytes, sizeOf } from "./wire.js";
 
 const maxKeys = 1000;
-const maxRequests = 32;
+const requestsPerSet = 32;
 const requestsPerLane = 2;
 
 interface Line {
@@ -24,22 +27,25 @@ interface Lane {
   readonly name: string;
   readonly group: string;
   readonly limit: number;
+  route: Route;
+  readonly detour: boolean;
   readonly ready: Set<Line>;
   requests: number;
 }
 
 export class Dispatcher implements Backend {
+  readonly router = new Router();
   readonly #cluster: Cluster;
   readonly #lines = new Map<string, Line>();
   readonly #lanes = new Map<string, Lane>();
   /** The lanes that can send a request now, in the order in which they get their turn. */
   readonly #runnable = new Set<Lane>();
-  #requests = 0;
   #flushScheduled = false;
   #idCalls = 0;
 
   constructor(options: ClientOptions) {
     this.#cluster = new Cluster(options);
+    if (this.#cluster.discovers) this.#cluster.discovery = new Discovery(this.#cluster, this.router);
   }
 
   submit(entries: Entry[]): void {
@@ -81,13 +87,17 @@ export class Dispatcher implements Backend {
       return;
     }
     if (head !== line.jobs[0]) line.jobs.splice(0, line.jobs.indexOf(head));
+    const { entry, group, limit, detour = false } = head;
+    const stale = entry.pass.generation !== this.router.generation;
+    const route = stale ? this.router.lookup(entry.space, entry.args.key) : entry.route;
     // Retries have their own lanes, so that keys which are unavailable do not hold up the others.
-    const name = head.failures === 0 && head.limit === maxKeys ? head.group : `retry ${head.limit} ${head.group}`;
+    const name = route.name + (head.failures === 0 && limit === maxKeys ? group : `retry ${detour} ${limit} ${group}`);
     let lane = this.#lanes.get(name);
     if (!lane) {
-      lane = { name, group: head.group, limit: head.limit, ready: new Set(), requests: 0 };
+      lane = { name, group, limit, route, detour, ready: new Set(), requests: 0 };
       this.#lanes.set(name, lane);
     }
+    lane.route = route;
     lane.ready.add(line);
     this.#schedule(lane);
   }
@@ -105,7 +115,7 @@ export class Dispatcher implements Backend {
     setImmediate(() => {
       this.#flushScheduled = false;
       for (const lane of this.#runnable) {
-        if (this.#requests === maxRequests) break;
+        if (lane.route.state.requests === requestsPerSet) continue;
         this.#runnable.delete(lane);
         void this.#serve(lane);
       }
@@ -114,12 +124,13 @@ export class Dispatcher implements Backend {
 
   async #serve(lane: Lane): Promise<void> {
     const { lines, jobs } = take(lane);
+    const { route, detour } = lane;
     lane.requests++;
-    this.#requests++;
+    route.state.requests++;
     this.#schedule(lane);
-    const failures = jobs[0] ? await new Attempt(this.#cluster, jobs[0].entry, jobs).run() : 0;
+    const failures = jobs[0] ? await new Attempt(this.#cluster, route, detour, jobs[0].entry, jobs).run() : 0;
     lane.requests--;
-    this.#requests--;
+    route.state.requests--;
     const failed = new Set(failures > 0 ? jobs.filter((job) => job.entry.sendable) : []);
     const pausing: Line[] = [];
     const resting: Line[] = [];

@@ -3,6 +3,7 @@ import { checkCount, checkKey, checkNumber, checkOptions, invalid, maxNumber } f
 import { Client } from "./client.js";
 import { RefusedError, SeqsvrError, UnavailableError } from "./errors.js";
 import { FakeIds, type IdRequest, parseId } from "./fakeids.js";
+import { Router } from "./router.js";
 import type { Advanced, Allocation, ClientOptions, Difference, IdKind, Integer, Key, RecordedGap } from "./types.js";
 
 // The defaults of a cluster.
@@ -96,6 +97,7 @@ class Counter {
 }
 
 class Memory implements Backend {
+  readonly router = new Router();
   readonly failures: { error: SeqsvrError; times: number }[] = [];
   readonly #counters = new Map<string, Counter>();
   readonly #ids = new FakeIds();

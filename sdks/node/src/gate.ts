@@ -6,6 +6,7 @@ import { type Answer, Window } from "./window.js";
 const progressGapMax = 100;
 /** A call that is unanswered after this time, and after twice the usual delay, waits for a failover. */
 const roomHeldFor = 1000;
+const stalledAfter = 500;
 
 /** A call's place at a Gate, which owns the mutable fields. */
 export class Ticket {
@@ -19,7 +20,7 @@ export class Ticket {
   after: Ticket | undefined;
 
   constructor(
-    readonly keys: number,
+    public keys: number,
     readonly timeout: number,
     readonly deadline: number,
     /** Starts the call, or fails it as busy. */
@@ -59,6 +60,9 @@ export class Gate {
   /** A clock that runs only while replies arrive, so that it measures queueing and leaves stalls out. */
   #busy = 0;
   #progressed = 0;
+  /** The time of the latest reply or, once a call has followed it, of that call. */
+  #quietSince = 0;
+  #replied = true;
   /** The most patient call that was recently refused, which proves that calls like it do not fit. */
   #missed = { at: -Infinity, timeout: 0 };
 
@@ -71,11 +75,18 @@ export class Gate {
     return this.#service.bound;
   }
 
-  /** Takes room unless the call must wait. Any room admits a call of any size. */
-  tryTake(now: number, ticket: Ticket): boolean {
-    if (this.crowded || this.#inFlight >= this.window.limit) return false;
-    this.#take(now, ticket);
-    return true;
+  /** Whether a call must wait. Any room admits a call of any size. */
+  get full(): boolean {
+    return this.crowded || this.load >= 1;
+  }
+
+  get load(): number {
+    return this.#inFlight / this.window.limit;
+  }
+
+  /** Whether a full window waits for a failover, and not for its turn. */
+  stalled(now: number): boolean {
+    return now - this.#quietSince >= Math.max(stalledAfter, 2 * this.usual);
   }
 
   enqueue(now: number, ticket: Ticket): void {
@@ -98,7 +109,7 @@ export class Gate {
     if (!tooLate && this.#inFlight >= this.window.limit) return undefined;
     this.#waiting.remove(ticket);
     if (!tooLate) {
-      this.#take(now, ticket);
+      this.take(now, ticket);
     } else if (2 * ticket.timeout >= this.#missed.timeout || now - this.#missed.at >= congestedFor) {
       this.#missed = { at: now, timeout: ticket.timeout };
     }
@@ -130,7 +141,9 @@ export class Gate {
   }
 
   /** One large call must not keep small ones waiting, so it takes at most half of the window. */
-  #take(now: number, ticket: Ticket): void {
+  take(now: number, ticket: Ticket): void {
+    if (this.#replied) this.#quietSince = now;
+    this.#replied = false;
     ticket.room = Math.min(ticket.keys, Math.ceil(this.window.limit / 2));
     ticket.admitted = now;
     this.#inFlight += ticket.room;
@@ -139,7 +152,8 @@ export class Gate {
 
   #progress(now: number): void {
     this.#busy += Math.min(now - this.#progressed, progressGapMax);
-    this.#progressed = now;
+    this.#progressed = this.#quietSince = now;
+    this.#replied = true;
   }
 
   #tooLate(now: number, ticket: Ticket): boolean {

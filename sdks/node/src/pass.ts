@@ -1,44 +1,77 @@
 import type { Entry } from "./backend.js";
 import { UnavailableError } from "./errors.js";
-import type { Gate, Ticket } from "./gate.js";
+import { type Gate, Ticket } from "./gate.js";
+import type { Order, Place } from "./order.js";
+import type { Route, Router } from "./router.js";
 import type { SetState } from "./setstate.js";
+import type { Operation } from "./types.js";
+import { hasKeys, writes } from "./wire.js";
 
 export const defaultTimeout = 10_000;
 
-/** What the keys of a call share: their room in a window, and their patience with a Set that is down. */
+/** The part of a call that goes through one window. The ticket counts its unserved keys. */
+interface Share {
+  readonly state: SetState;
+  readonly gate: Gate;
+  readonly ticket: Ticket;
+}
+
+/** What the keys of a call share: their room in the windows, and their patience with a Set that is down. */
 export class Pass {
+  /** The route of each key, and the Router's generation at their lookup. */
+  routes: Route[] = [];
+  generation = 0;
+  readonly #shares: Share[] = [];
+  #place: Place | undefined;
+  #left = false;
   /** The entries that have been in a down Set, with the node's message. */
   #down: Map<Entry, string> | undefined;
   #givesUp = false;
 
   constructor(
-    readonly state: SetState,
-    readonly gate: Gate | undefined,
-    readonly ticket: Ticket,
+    private readonly order: Order,
+    readonly timeout: number,
+    readonly deadline: number,
+    /** Starts the call, or fails it as busy. */
+    private readonly decide: (admitted: boolean) => void,
   ) {}
 
   /** Whether the call is waiting behind other calls, and not only for the end of a stall. */
   get queued(): boolean {
-    return this.gate !== undefined && this.gate.queued(this.ticket) > 0;
+    return this.#shares.some(({ gate, ticket }) => gate.queued(ticket) > 0);
   }
 
-  enter(now: number): void {
-    if (!this.gate || this.gate.tryTake(now, this.ticket)) {
-      this.ticket.decide(true);
+  /** A call is admitted whole. It waits only at its fullest window, and takes room in the others as it starts. */
+  enter(now: number, router: Router, operation: Operation, space: string, keys: string[]): void {
+    this.generation = router.generation;
+    if (!hasKeys(operation)) return this.decide(true);
+    this.routes = keys.map((key) => router.lookup(space, key));
+    this.#divide(operation);
+    const fullest = this.#fullest(now);
+    if (writes(operation) && (fullest || this.order.blocks(space, keys))) this.#place = this.order.join(space, keys);
+    if (fullest) {
+      fullest.gate.enqueue(now, fullest.ticket);
+      fullest.state.wake();
+    } else if (this.#place) {
+      // Its room limits how many calls can gather behind an earlier one.
+      if (this.#shares.length === 1) this.#takeRoom(now);
+      this.#admit(true);
     } else {
-      this.gate.enqueue(now, this.ticket);
-      this.state.wake();
+      this.#start(now);
     }
   }
 
   leave(): void {
-    this.gate?.leave(this.ticket);
-    this.state.wake();
+    this.#left = true;
+    this.#shares.forEach(leaveShare);
+    if (this.#place) this.order.ready(this.#place, () => {});
   }
 
   /** A down Set must not hold up the results of a healthy one, unless the caller has asked for extra patience. */
   served(entry: Entry): void {
-    if (this.#givesUp || this.ticket.timeout > defaultTimeout || this.#down?.has(entry)) return;
+    const share = this.#shares.length > 1 && this.#shareOf(entry.route.state);
+    if (share && --share.ticket.keys === 0) leaveShare(share);
+    if (this.#givesUp || this.timeout > defaultTimeout || this.#down?.has(entry)) return;
     this.#givesUp = true;
     this.#down?.forEach((message, lost) => lost.fail("unavailable", message, UnavailableError));
   }
@@ -49,4 +82,52 @@ export class Pass {
     this.#down.set(entry, message);
     if (this.#givesUp) entry.fail("unavailable", message, UnavailableError);
   }
+
+  #shareOf(state: SetState): Share | undefined {
+    return this.#shares.find((share) => share.state === state);
+  }
+
+  #divide(operation: Operation): void {
+    for (const { state } of this.routes) {
+      const share = this.#shareOf(state);
+      if (share) {
+        share.ticket.keys++;
+      } else {
+        const ticket = new Ticket(1, this.timeout, this.deadline, (admitted) => this.#admit(admitted));
+        this.#shares.push({ state, gate: state.gateOf(operation), ticket });
+      }
+    }
+  }
+
+  #fullest(now: number): Share | undefined {
+    let fullest: Share | undefined;
+    for (const share of this.#shares) {
+      const { state, gate } = share;
+      // A Set that is stalled must not hold up the keys of the others.
+      if (!gate.full || (this.#shares.length > 1 && (state.down || gate.stalled(now)))) continue;
+      if (!fullest || gate.load > fullest.gate.load) fullest = share;
+    }
+    return fullest;
+  }
+
+  #admit(admitted: boolean): void {
+    if (!admitted) this.decide(false);
+    else if (this.#place) this.order.ready(this.#place, () => this.#start(performance.now()));
+    else this.#start(performance.now());
+  }
+
+  #start(now: number): void {
+    if (this.#left) return;
+    this.#takeRoom(now);
+    this.decide(true);
+  }
+
+  #takeRoom(now: number): void {
+    for (const { gate, ticket } of this.#shares) if (ticket.room === 0) gate.take(now, ticket);
+  }
+}
+
+function leaveShare({ state, gate, ticket }: Share): void {
+  gate.leave(ticket);
+  state.wake();
 }

@@ -1,16 +1,20 @@
 import { Budget } from "./budget.js";
 import { Gate } from "./gate.js";
 import type { Operation } from "./types.js";
-import { hasKeys } from "./wire.js";
+import { writes } from "./wire.js";
 
 /** How often waiting calls are reviewed while no reply arrives. Times are in milliseconds. */
 const reviewEvery = 50;
 const doubtAfter = 1000;
 const doubtEvery = 5000;
 
-/** What the client has learned about how much it may send. It knows no routes, so all Sets share one. */
+/** What the client has learned about how much it may send to one Set. Keys without a route share one. */
 export class SetState {
   readonly budget = new Budget();
+  /** Whether a node has reported the Set as down since it last served a key. */
+  down = false;
+  /** The requests under way, which the Dispatcher counts. */
+  requests = 0;
   readonly #allocations = new Gate();
   readonly #reads = new Gate();
   #woken = false;
@@ -18,15 +22,14 @@ export class SetState {
   #served = -Infinity;
   #doubted = -Infinity;
 
-  /** All writes share a Gate, so that a key keeps its order. ID calls pass none. */
-  gateOf(operation: Operation): Gate | undefined {
-    if (!hasKeys(operation)) return undefined;
-    return operation === "alloc" || operation === "advance" ? this.#allocations : this.#reads;
+  gateOf(operation: Operation): Gate {
+    return writes(operation) ? this.#allocations : this.#reads;
   }
 
   /** Records a reply that has served a key. */
   served(now: number): void {
     this.#served = now;
+    this.down = false;
     this.budget.earn();
   }
 

@@ -24,7 +24,7 @@ export class Space {
   /** Allocates a key's next numbers. Concurrent calls for one key are sent in the order of the calls. */
   alloc(key: Key, options: AllocOptions = {}): Promise<Allocation> {
     const prepare = allocArguments(options);
-    return this.#calls.one("alloc", this.name, options, () => prepare(key));
+    return this.#calls.one("alloc", this.name, key, options, () => prepare(key));
   }
 
   /** Allocates for each key. A request ID applies to all of them. */
@@ -34,7 +34,7 @@ export class Space {
 
   /** Returns the last number issued for a key, or 0. */
   current(key: Key, options: CallOptions = {}): Promise<bigint> {
-    return this.#calls.one("current", this.name, options, () => ({ key: checkKey(key) }));
+    return this.#calls.one("current", this.name, key, options, () => ({ key: checkKey(key) }));
   }
 
   async currentMany(keys: Iterable<Key>, options: CallOptions = {}): Promise<(bigint | SeqsvrError)[]> {
@@ -43,7 +43,7 @@ export class Space {
 
   /** Compares the last number that a reader has, 0 for none, with the key's counter. */
   diff(key: Key, last: Integer, options: CallOptions = {}): Promise<Difference> {
-    return this.#calls.one("diff", this.name, options, () => diffArguments([key, last]));
+    return this.#calls.one("diff", this.name, key, options, () => diffArguments([key, last]));
   }
 
   /** Takes pairs of a key and its last number, such as a Map or the result of Object.entries. */
@@ -57,13 +57,13 @@ export class Space {
 
   /** Lists a key's recorded gaps in ascending order. */
   gaps(key: Key, options: CallOptions = {}): Promise<RecordedGap[]> {
-    return this.#calls.one("gaps", this.name, options, () => ({ key: checkKey(key) }));
+    return this.#calls.one("gaps", this.name, key, options, () => ({ key: checkKey(key) }));
   }
 
   /** Increases a key's counter to at least `to`. */
   advance(key: Key, to: Integer, options: AdvanceOptions = {}): Promise<Advanced> {
     const ifNone = options?.ifNone ?? false;
-    return this.#calls.one("advance", this.name, options, () => ({
+    return this.#calls.one("advance", this.name, key, options, () => ({
       key: checkKey(key),
       shared: { to: String(checkNumber("to", to)), if_none: ifNone },
     }));

@@ -1,9 +1,11 @@
 import { readFileSync, statSync } from "node:fs";
 import http from "node:http";
 import https from "node:https";
+import type { Duplex } from "node:stream";
 import { createSecureContext, type SecureContext } from "node:tls";
 import { Addresses } from "./addresses.js";
 import { invalid } from "./check.js";
+import { identify } from "./identify.js";
 import { Failure } from "./wire.js";
 
 export interface TlsFiles {
@@ -31,6 +33,8 @@ export interface Request {
   address?: string | undefined;
   /** Whether the reply says that work is queueing at the node. The transport sets it. */
   congested?: boolean;
+  /** The fields of the header Seqsvr-Routes: map version, Set, its version, its preferred node. The transport sets it. */
+  routes?: string[] | undefined;
   /** Fails the request at once. The transport sets it. */
   abort?: () => void;
 }
@@ -39,6 +43,21 @@ export interface Reply {
   status: number;
   clusterId: string | undefined;
   text: string;
+}
+
+interface Options extends http.RequestOptions {
+  /** Examines a new connection before the agent may use it. */
+  examine?: ((socket: Duplex, done: (error: Error | null) => void) => void) | undefined;
+}
+
+function examineConnections(agent: http.Agent): void {
+  const connect = agent.createConnection.bind(agent);
+  agent.createConnection = (options: Options, callback) => {
+    if (!options.examine) return connect(options, callback);
+    const socket = connect(options) as Duplex;
+    options.examine(socket, (error) => callback?.(error, socket));
+    return undefined;
+  };
 }
 
 /** Adds the likely cause to a connection's error. */
@@ -60,6 +79,9 @@ export class Transport {
   readonly #https = new https.Agent({ keepAlive: true, timeout: 60_000, maxCachedSessions: 0 });
   readonly #addresses = new Map<string, Addresses>();
   readonly #files: TlsFiles;
+  /** The connections that the agents do not have yet. */
+  readonly #unidentified = new Set<Duplex>();
+  #closed = false;
   #version = "";
   #context: SecureContext | undefined;
 
@@ -80,20 +102,34 @@ export class Transport {
       }
       return connect({ ...options, secureContext: this.#context } as https.RequestOptions, callback);
     };
+    examineConnections(this.#http);
+    examineConnections(this.#https);
   }
 
-  /** Rejects only with a Failure. `onStream` runs when a stream begins. */
+  /** Rejects only with a Failure. `onStream` runs when a stream begins. A new connection must show any `clusterId`. */
   send(
     url: URL,
     headers: http.OutgoingHttpHeaders,
     request: Request,
     onStream: (reply: Reply) => void,
+    clusterId?: string,
   ): Promise<Reply> {
+    if (this.#closed) return Promise.reject(new Failure("unavailable", "the client is closed", 0));
     const { body, stream, timeout } = request;
     const secure = url.protocol === "https:";
     const hostname = url.hostname.replace(/^\[|\]$/g, ""); // an IPv6 address has brackets only in a URL
     return new Promise((resolve, reject) => {
-      const outgoing = (secure ? https : http).request({
+      let fresh: Duplex | undefined;
+      const examine: Options["examine"] = (socket, done) => {
+        fresh = socket;
+        this.#unidentified.add(socket);
+        identify(socket, url.host, clusterId ?? "", (error) => {
+          fresh = undefined;
+          this.#unidentified.delete(socket);
+          done(error);
+        });
+      };
+      const options: Options = {
         agent: secure ? this.#https : this.#http,
         hostname,
         port: url.port,
@@ -102,7 +138,9 @@ export class Transport {
         lookup: this.#addressesOf(url).resolver((address) => (request.address = address)),
         headers,
         signal: request.signal,
-      });
+        examine: clusterId === undefined ? undefined : examine,
+      };
+      const outgoing = (secure ? https : http).request(options);
       let sent = false;
       let answered = false;
       let failed = false;
@@ -111,6 +149,7 @@ export class Transport {
         failed = true;
         clearTimeout(timer);
         outgoing.destroy();
+        fresh?.destroy();
         reject(new Failure("unavailable", explain(error, sent && !answered), 0, sent));
       };
       // If the event loop was blocked, the reply may be waiting unread. setImmediate lets it in first.
@@ -139,8 +178,9 @@ export class Transport {
       outgoing.on("response", (incoming) => {
         answered = true;
         request.congested = incoming.headers["seqsvr-congested"] === "1";
-        const clusterId = incoming.headers["seqsvr-cluster-id"] as string | undefined;
-        const reply = { status: incoming.statusCode ?? 0, clusterId, text: "" };
+        request.routes = (incoming.headers["seqsvr-routes"] as string | undefined)?.split(" ");
+        const replyId = incoming.headers["seqsvr-cluster-id"] as string | undefined;
+        const reply = { status: incoming.statusCode ?? 0, clusterId: replyId, text: "" };
         const streaming = stream !== undefined && reply.status === 200;
         if (streaming) onStream(reply);
         incoming.setEncoding("utf8").on("error", fail);
@@ -183,6 +223,8 @@ export class Transport {
   }
 
   close(): void {
+    this.#closed = true;
+    for (const socket of this.#unidentified) socket.destroy();
     this.#http.destroy();
     this.#https.destroy();
   }

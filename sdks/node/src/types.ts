@@ -19,6 +19,8 @@ export interface ClientOptions {
   keyFile?: string | undefined;
   /** Use only the cluster with this ID. Default: `SEQ_CLUSTER_ID`, or else the first cluster that answers. */
   clusterId?: string | undefined;
+  /** Whether to learn the other nodes from `urls`, and call them directly. Default: true, unless `SEQ_DISCOVERY=off`. */
+  discovery?: boolean | undefined;
   /** The milliseconds that a call may take, including retries. Default: 10,000. */
   timeout?: number | undefined;
   /** The least milliseconds of silence before another node is tried too. It grows with slow replies. Default: 700. */

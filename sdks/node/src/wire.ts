@@ -51,6 +51,10 @@ export function hasKeys(operation: Operation): boolean {
   return operation !== "new_ids" && operation !== "parse_id";
 }
 
+export function writes(operation: Operation): boolean {
+  return operation === "alloc" || operation === "advance";
+}
+
 export function pathOf({ operation, args }: Entry): string {
   return hasKeys(operation) ? `/v1/${operation}?numbers=string` : `/v1/ids/${args.key}`;
 }
@@ -150,6 +154,11 @@ export class Failure extends Error {
     const kind = status === 401 || status === 403 ? "unauthorized" : "unexpected_reply";
     const remedy = status === 400 ? "use https:// if the node has TLS" : "check the URL";
     return new Failure(kind, `HTTP status ${status} without a seqsvr error: ${remedy}`, status, status >= 500);
+  }
+
+  /** Whether no node of this cluster has answered. */
+  get silent(): boolean {
+    return this.status === 0 || this.status === 421;
   }
 
   get retryable(): boolean {

@@ -5,6 +5,12 @@ import { Gate, Ticket } from "../dist/src/gate.js";
 import { SetState } from "../dist/src/setstate.js";
 import { connect, mockNode, problem, reply } from "./mock.mjs";
 
+/** @type {(gate: Gate, now: number, ticket: Ticket) => boolean} */
+const tryTake = (gate, now, ticket) => {
+  if (!gate.full) gate.take(now, ticket);
+  return ticket.room > 0;
+};
+
 /**
  * Offers calls of 100 keys for 20 simulated seconds to a cluster that serves 50 of them a second.
  * @param {(now: number) => number} arrivals the calls that begin in a millisecond
@@ -30,7 +36,7 @@ function simulate(arrivals, { timeout, commit = 5, stall = [0, 0] }) {
     }
     for (let i = 0; now < 20_000 && i < arrivals(now); i++) {
       const ticket = new Ticket(100, timeout, now + timeout, () => {});
-      if (gate.tryTake(now, ticket)) send(ticket);
+      if (tryTake(gate, now, ticket)) send(ticket);
       else gate.enqueue(now, ticket);
     }
     for (let ticket = gate.next(now); ticket; ticket = gate.next(now)) {
@@ -69,7 +75,7 @@ test("calls that are stuck give up their room, and the one behind them keeps its
   const gate = new Gate();
   const tickets = [1, 2, 3].map(() => new Ticket(5000, 1050, 1050, () => {}));
   assert.deepEqual(
-    tickets.map((ticket) => gate.tryTake(0, ticket)),
+    tickets.map((ticket) => tryTake(gate, 0, ticket)),
     [true, true, false],
   );
   gate.enqueue(0, tickets[2]);
@@ -151,4 +157,22 @@ test("calls that wait for room keep their order and options, or end unsent with 
   assert.deepEqual([a.kind, a.mayHaveAllocated, a.requestId], ["cancelled", false, "m1"]);
   assert.equal((await last).last, 1026n);
   await Promise.all(calls);
+});
+
+test("after a refusal, calls like it need a wide margin for a second", () => {
+  const gate = new Gate();
+  /** @type {(now: number, timeout: number, left: number) => boolean} */
+  const admits = (now, timeout, left) => {
+    gate.enqueue(now - 10, new Ticket(1, timeout, now + left, () => {}));
+    gate.answered(now, { sent: now - 10, keys: 1, congested: false });
+    return gate.next(now).room > 0;
+  };
+  assert.deepEqual([admits(100, 1000, 200), admits(200, 1000, 1), admits(300, 1000, 200)], [true, false, false]);
+  assert.deepEqual([admits(400, 10_000, 200), admits(1400, 1000, 200)], [true, true]);
+});
+
+test("the delay of calm times does not shrink a congested window", () => {
+  const { window } = new Gate();
+  for (let i = 1; i <= 30; i++) window.answered(400 * i + 400, { sent: 400 * i, keys: 1, congested: i === 30 }, 1);
+  assert.equal(window.limit, 1024);
 });

@@ -16,7 +16,15 @@ from seqsvr.testing import Fake
 Json = dict[str, Any]
 
 BLOCKING = sys.argv[1] == "blocking"
-OPTIONS = {"urls": "urls", "token": "token", "ca": "ca_file", "cert": "cert_file", "key": "key_file", "cluster_id": "cluster_id"}
+OPTIONS = {
+    "urls": "urls",
+    "token": "token",
+    "ca": "ca_file",
+    "cert": "cert_file",
+    "key": "key_file",
+    "cluster_id": "cluster_id",
+    "discovery": "discovery",
+}
 
 clients: dict[str, Any] = {}
 watches: dict[str, Any] = {}

@@ -19,6 +19,12 @@ DOWN = {"status": 503, "kind": "unavailable", "detail": "Set s2 is down", "remed
 OVERLOADED = {"status": 429, "kind": "busy", "detail": "overloaded", "remedy": "wait", "overloaded": True}
 
 
+def try_take(gate: Gate, now: float, ticket: Ticket) -> bool:
+    if not gate.full:
+        gate.take(now, ticket)
+    return ticket.room > 0
+
+
 def simulate(gate: Gate, arrivals: Callable[[int], int], timeout: float, commit: int = 5, stall: range = range(0)) -> Counter[str]:
     """Offers calls of 100 keys for 20 s to a cluster that serves 50 of them a second. Integers are milliseconds."""
     result: Counter[str] = Counter()
@@ -34,7 +40,7 @@ def simulate(gate: Gate, arrivals: Callable[[int], int], timeout: float, commit:
         decided = []
         for _ in range(arrivals(tick) if tick < 20_000 else 0):
             ticket = Ticket(100, timeout, now + timeout, lambda _: None)
-            if gate.try_take(now, ticket):
+            if try_take(gate, now, ticket):
                 decided.append(ticket)
             else:
                 gate.enqueue(now, ticket)
@@ -73,7 +79,7 @@ def test_an_election_refuses_no_call_with_the_default_timeout() -> None:
 
 def test_stuck_calls_give_up_their_room_and_the_one_behind_them_keeps_its_chance() -> None:
     gate, tickets = Gate(), [Ticket(5000, 1.05, 1.05, lambda _: None) for _ in range(3)]
-    assert [gate.try_take(0, ticket) for ticket in tickets] == [True, True, False]
+    assert [try_take(gate, 0, ticket) for ticket in tickets] == [True, True, False]
     gate.enqueue(0, tickets[2])
     assert [gate.next(0.999), gate.next(1)] == [None, tickets[2]]
     assert tickets[2].room == 512
@@ -168,3 +174,23 @@ def test_calls_that_wait_for_room_keep_their_order_or_end_unsent_with_one_error(
 
     with two_nodes(lambda *_: None) as (urls, _):
         asyncio.run(main(urls))
+
+
+def test_after_a_refusal_calls_like_it_need_a_wide_margin_for_a_second() -> None:
+    gate = Gate()
+
+    def admits(now: float, timeout: float, left: float) -> bool:
+        ticket = Ticket(1, timeout, now + left, lambda _: None)
+        gate.enqueue(now - 0.01, ticket)
+        gate.answered(now, Answer(now - 0.01, 1, False))
+        return gate.next(now) is ticket and ticket.room > 0
+
+    assert [admits(0.1, 1, 0.2), admits(0.2, 1, 0.001), admits(0.3, 1, 0.2)] == [True, False, False]
+    assert [admits(0.4, 10, 0.2), admits(1.4, 1, 0.2)] == [True, True]
+
+
+def test_the_delay_of_calm_times_does_not_shrink_a_congested_window() -> None:
+    window = Gate().window
+    for i in range(1, 31):
+        window.answered(i + 0.4, Answer(i, 1, i == 30), 1)
+    assert window.limit == 1024

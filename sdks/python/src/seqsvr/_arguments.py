@@ -34,6 +34,13 @@ def key_text(key: Key, name: str = "the key") -> str:
     return text(name, str(key) if type(key) is int else key, KEY_BYTES_MAX)
 
 
+def routing_text(key: Key) -> str:
+    """Like `key_text`, for a call that has no room yet. An invalid key is refused later."""
+    if isinstance(key, str):
+        return key
+    return str(key) if isinstance(key, UUID) or (type(key) is int and key.bit_length() < 512) else ""
+
+
 def key_list(keys: Iterable[Key]) -> list[Key]:
     if isinstance(keys, str | bytes):
         raise invalid("keys is one string: want a list of keys")

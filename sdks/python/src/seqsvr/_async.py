@@ -18,7 +18,7 @@ from ._nodes import Nodes
 from ._pass import DEFAULT_TIMEOUT
 from ._remote import Remote
 from ._results import Advanced, Allocation, Difference, Gap, ParsedId
-from ._setstate import SetState
+from ._router import Router
 from ._watch import AsyncWatch
 
 if TYPE_CHECKING:
@@ -31,16 +31,16 @@ K = TypeVar("K", bound=Key)
 class _LoopState:
     """A client's state on one event loop. A forked child has new loops, and so new connections."""
 
-    def __init__(self, backend: Backend, loop: asyncio.AbstractEventLoop) -> None:
-        self.set_state = SetState(loop)
-        self.backend = backend
+    def __init__(self, new_backend: Callable[[Router], Backend], loop: asyncio.AbstractEventLoop) -> None:
+        self.router = Router(loop)
+        self.backend = new_backend(self.router)
         self.pid = os.getpid()
         self.watches: set[AsyncWatch] = set()
 
     def close(self) -> None:
         for watch in list(self.watches):
             watch.close()
-        self.set_state.close()
+        self.router.close()
         self.backend.close()
 
 
@@ -60,10 +60,10 @@ class AsyncClient:
         self._states: dict[asyncio.AbstractEventLoop, _LoopState] = {}
         self._closed = False
 
-    def _backend_factory(self, options: Options) -> Callable[[], Backend]:
+    def _backend_factory(self, options: Options) -> Callable[[Router], Backend]:
         credentials = Credentials(options)
         nodes = Nodes(options, credentials.has_tls)
-        return lambda: Remote(nodes, credentials)
+        return lambda router: Remote(nodes, credentials, router)
 
     def space(self, name: str) -> AsyncSpace:
         """Returns the calls on the keys of one space."""
@@ -114,7 +114,7 @@ class AsyncClient:
             for other in list(self._states):
                 if other.is_closed():
                     self._states.pop(other, None)
-            state = self._states[loop] = _LoopState(self._new_backend(), loop)
+            state = self._states[loop] = _LoopState(self._new_backend, loop)
         return state
 
     def _submit(self, call: Call[Any], loop: asyncio.AbstractEventLoop) -> None:
@@ -123,7 +123,7 @@ class AsyncClient:
         except SeqsvrError as error:
             call.refuse(error)
         else:
-            call.start(state.set_state, state.backend)
+            call.start(state.router, state.backend)
 
     async def _run(self, plan: Plan[T], timeout: float | None) -> list[T | SeqsvrError]:
         loop = asyncio.get_running_loop()

@@ -6,8 +6,9 @@ from collections.abc import Callable
 
 from ._backend import Entry, Json, Lane
 from ._errors import RefusedError, UnavailableError
-from ._nodes import AVOID_ANSWERED, AVOID_SILENT
+from ._nodes import AVOID_ANSWERED, AVOID_SILENT, Node
 from ._requestid import end_run_of, new_request_id
+from ._router import Route
 from ._transport import OldNodeError, Request, RetryableError, Transport, blameless, describe, refusal, retryable
 from ._window import Answer
 
@@ -19,7 +20,7 @@ REST_MIN, REST_MAX = 0.25, 0.4  # the bounds of the pause before a retry that is
 class Job:
     """An entry, with what its earlier attempts have shown about how to send it."""
 
-    __slots__ = ("alone", "entry", "failures", "lane", "queued_at", "request", "rests", "set_down", "slow")
+    __slots__ = ("alone", "detour", "entry", "failures", "lane", "queued_at", "request", "rests", "set_down", "slow")
 
     def __init__(self, lane: Lane, entry: Entry) -> None:
         self.lane = lane
@@ -32,6 +33,8 @@ class Job:
         """Whether a node has reported that it could not serve this very key in time."""
         self.queued_at = time.monotonic()
         """When the job began to wait for its next request. The window's delay counts from then."""
+        self.detour = False
+        """Whether a node has failed the job, which then no longer insists on the key's owner."""
         self.rests = False
         """Whether the job's next retry must not be prompt."""
         self.set_down = ""
@@ -45,16 +48,17 @@ class Attempt:
     then retried as after any failure, but it keeps listening, and the first result for an entry counts.
     """
 
-    def __init__(self, transport: Transport, jobs: list[Job], release: Callable[[list[Job]], None]) -> None:
+    def __init__(self, transport: Transport, route: Route, node: Node, jobs: list[Job], release: Callable[[list[Job]], None]) -> None:
         self._transport = transport
         self._nodes = transport.nodes
         self._jobs = jobs
         self._release = release
         self._lane = jobs[0].lane
-        # Latency is estimated for each operation and space, because only some of them wait for a commit.
-        self._topic = f"{self._lane.operation} {self._lane.space}"
-        self._state = jobs[0].entry.pass_.state
-        self._gate = jobs[0].entry.pass_.gate
+        # Latency is estimated for each Set, operation and space, because only some of them wait for a commit.
+        self._topic = f"{route.set} {self._lane.operation} {self._lane.space}"
+        self._state = route.state
+        self._choice = route.choice
+        self._gate = None if self._lane.path else route.state.gate_of(self._lane)
         self._queued_at = min(job.queued_at for job in jobs)
         self._waits = 0
         self._overdue = False
@@ -63,10 +67,11 @@ class Attempt:
         failures = max(job.failures for job in jobs)
         # A failover may meet two bad nodes in a row, and the late replies of the first raise the estimate.
         # So only slow keys wait longer in a resend, or for a node that has not proved itself yet.
-        adaptive = (failures == 0 and self._nodes.current.proven) or all(job.slow for job in jobs)
+        adaptive = (failures == 0 and node.proven) or all(job.slow for job in jobs)
         wait = self._nodes.attempt_timeout(failures, self._topic if adaptive else "")
-        self._request = Request(self._nodes.current, self._lane.path or "/v1/" + self._lane.operation, self._body, wait)
+        self._request = Request(node, self._lane.path or "/v1/" + self._lane.operation, self._body, wait)
         self._request.keep_waiting = self._keep_waiting
+        self._request.choice = route.choice
 
     async def run(self) -> None:
         for job in self._jobs:
@@ -131,7 +136,8 @@ class Attempt:
         if all(job.failures == 0 and job.entry.key == key for job in self._jobs) or all(job.slow for job in self._jobs):
             return NODE_TIMEOUT_MAX
         # A commit that the node abandons still takes its numbers, and there is no second attempt to make way for.
-        waits = 2 if self._state.budget.frozen(time.monotonic()) else 1
+        # The congestion may have been reported by another node, and this one may be cut off.
+        waits = 2 if self._request.node.proven and self._state.budget.frozen(time.monotonic()) else 1
         return min(NODE_TIMEOUT_MAX, waits * self._request.timeout - self._nodes.transit_time)
 
     def _parse(self, response: Json) -> list[Json]:
@@ -157,6 +163,8 @@ class Attempt:
         if served == 0:
             return
         self._state.served(now)
+        if self._choice:
+            self._choice.served(now, "".join(self._request.routes[3:4]))
         # A reply that has waited for a key's failover says nothing about the load.
         held_up = any(retryable(problem["status"]) and not blameless(problem) for problem in problems)
         if self._gate and (congested or not held_up):
@@ -225,6 +233,7 @@ class Attempt:
             entry = job.entry
             job.rests = bool(problem.get("set_down")) or not prompt
             if problem.get("set_down"):
+                self._state.down |= self._choice is not None
                 job.set_down = describe(problem)
                 entry.pass_.set_down(entry, job.set_down)
             elif problem.get("overloaded"):
@@ -233,6 +242,7 @@ class Attempt:
                     entry.fail(UnavailableError("busy", describe(problem)))
             else:
                 job.slow |= itemized
+                job.detour = True
                 job.failures += 1
                 if itemized and not self._request.congested:
                     entry.pass_.leave()  # It waits for a failover, and others need not.
@@ -249,7 +259,10 @@ class Attempt:
             if "error" not in result and not job.entry.done:
                 job.entry.finish(result)
                 job.entry.pass_.served(job.entry)
-                self._nodes.current = self._request.node
+                if self._choice:
+                    self._choice.return_to(self._request.node)
+                else:
+                    self._nodes.current = self._request.node
                 if job.request and job.request.connection:
                     job.request.connection.close(ConnectionError("an earlier attempt was answered first"))
 

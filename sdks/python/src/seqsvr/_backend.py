@@ -7,6 +7,7 @@ from ._errors import RefusedError, SeqsvrError, UnavailableError
 
 if TYPE_CHECKING:
     from ._pass import Pass
+    from ._router import Route
 
 Json = dict[str, Any]
 Outcome = Json | SeqsvrError
@@ -47,12 +48,15 @@ class Entry:
         "pass_",
         "refusal",
         "request_id",
+        "route",
     )
 
-    def __init__(self, pass_: "Pass", on_finish: Callable[[], None]) -> None:
+    def __init__(self, pass_: "Pass", route: "Route", on_finish: Callable[[], None]) -> None:
         self._on_finish = on_finish
         self.pass_ = pass_
-        self.deadline = pass_.ticket.deadline
+        self.route = route
+        """The route at the time of the call."""
+        self.deadline = pass_.deadline
         self.key = ""
         self.number = 0
         """The count of an allocation, or the last number of a diff."""

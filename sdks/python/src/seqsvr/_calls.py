@@ -13,11 +13,10 @@ from ._arguments import COUNT_MAX, KEY_BYTES_MAX, REQUEST_ID_BYTES_MAX, Key, Num
 from ._backend import Backend, Entry, Json, Lane, Outcome
 from ._config import log
 from ._errors import SeqsvrError, UnavailableError, closed, invalid
-from ._gate import Ticket
 from ._pass import Pass
 from ._requestid import new_request_id
 from ._results import Advanced, Allocation, CallEvent, Difference, Gap, ParsedId
-from ._setstate import SetState
+from ._router import Route, Router
 
 T = TypeVar("T")
 
@@ -59,7 +58,7 @@ class Call(Generic[T]):
     def finished(self) -> bool:
         return self._unfinished == 0 or self._refusal is not None
 
-    def start(self, state: SetState, backend: Backend) -> None:
+    def start(self, router: Router, backend: Backend) -> None:
         if not self._plan.items:
             self._on_finish()
             return
@@ -68,11 +67,10 @@ class Call(Generic[T]):
             if admitted:
                 self._submit(pass_, backend)
             else:
-                self.refuse(closed() if state.closed else UnavailableError("busy", OVERLOADED))
+                self.refuse(closed() if router.closed else UnavailableError("busy", OVERLOADED))
 
-        ticket = Ticket(len(self._plan.items), self._timeout, self.deadline, decide)
-        pass_ = self._pass = Pass(state, state.gate_of(self.lane), ticket)
-        pass_.enter(time.monotonic(), self._expire)
+        pass_ = self._pass = Pass(router, self._timeout, self.deadline, decide)
+        pass_.enter(time.monotonic(), self.lane, self._plan.items, self._expire)
 
     def refuse(self, error: SeqsvrError) -> None:
         """Ends a call that has no entries. Its keys share the error."""
@@ -93,7 +91,7 @@ class Call(Generic[T]):
         return [outcome if isinstance(outcome, SeqsvrError) else self._plan.convert(outcome) for outcome in outcomes]
 
     def _submit(self, pass_: Pass, backend: Backend) -> None:
-        self.entries = [self._entry(pass_, key, amount) for key, amount in self._plan.items]
+        self.entries = [self._entry(pass_, pass_.routes[i], key, amount) for i, (key, amount) in enumerate(self._plan.items)]
         if self._abandoned:
             self.leave()
             return
@@ -121,8 +119,8 @@ class Call(Generic[T]):
             error.request_id = str(self._plan.request_id)
         return [error] * len(self._plan.items)
 
-    def _entry(self, pass_: Pass, key: Key, amount: Number) -> Entry:
-        entry, request_id = Entry(pass_, self._entry_finished), self._plan.request_id
+    def _entry(self, pass_: Pass, route: Route, key: Key, amount: Number) -> Entry:
+        entry, request_id = Entry(pass_, route, self._entry_finished), self._plan.request_id
         try:
             if not self.lane.path:
                 entry.key = key_text(key)

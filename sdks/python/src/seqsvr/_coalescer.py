@@ -2,7 +2,7 @@
 
 An entry waits in the line of its key. A line is in exactly one state: ready in a queue, held by a
 request, or pausing before a retry. So a key keeps its order: only an overdue request can still be
-under way, and each later one starts with the same entries.
+under way, and each later one starts with the same entries. A line follows a new route only between requests.
 """
 
 import asyncio
@@ -16,6 +16,7 @@ from ._attempt import REST_MAX, REST_MIN, Attempt, Job
 from ._backend import Entry, Lane
 from ._errors import closed
 from ._nodes import backoff
+from ._router import Route, Router
 from ._transport import Transport
 
 REQUESTS_MAX = 2  # in flight for each queue
@@ -35,8 +36,10 @@ class _Line:
 class _Queue:
     """The lines whose first entries can share a request."""
 
-    def __init__(self, lane: Lane, retries: bool) -> None:
+    def __init__(self, lane: Lane, route: Route, retries: bool, detour: bool) -> None:
         self.lane = lane
+        self.route = route
+        self.detour = detour
         self.retries = retries
         self.ready: deque[_Line] = deque()
         self.requests = 0
@@ -75,11 +78,12 @@ class Coalescer:
     Retries have queues of their own, so that keys which keep failing do not delay new calls.
     """
 
-    def __init__(self, transport: Transport) -> None:
+    def __init__(self, transport: Transport, router: Router) -> None:
+        self._router = router
         self._transport = transport
         self._loop = asyncio.get_running_loop()
         self._lines: dict[Hashable, _Line] = {}
-        self._queues: dict[tuple[Lane, bool], _Queue] = {}
+        self._queues: dict[tuple[Lane, Route, bool, bool], _Queue] = {}
         self._senders: set[asyncio.Task[None]] = set()
         self._refused: list[Entry] = []
         """The entries that have left their lines, and only wait for an overdue attempt."""
@@ -137,7 +141,11 @@ class Coalescer:
         if not line.jobs:
             del self._lines[line.name]
             return
-        name = line.jobs[0].lane, line.jobs[0].failures > 0
+        head = line.jobs[0]
+        route = head.entry.route
+        if head.entry.pass_.generation != self._router.generation:
+            (route,) = self._router.lookup(head.lane, [(head.entry.key, 0)])
+        name = head.lane, route, head.failures > 0, head.detour
         queue = self._queues.get(name)
         if queue is None:
             queue = self._queues[name] = _Queue(*name)
@@ -150,16 +158,19 @@ class Coalescer:
             queue.starting = True
             self._loop.call_soon(self._send, queue)  # the callers that are ready to run join this request
         elif queue.requests == 0:
-            del self._queues[queue.lane, queue.retries]
+            del self._queues[queue.lane, queue.route, queue.retries, queue.detour]
 
     def _send(self, queue: _Queue) -> None:
         queue.starting = False
-        lines, batch = queue.take(self._transport.nodes.current.old)
+        _, state, choice, node = queue.route
+        if not (node and node.reachable) or queue.detour or state.down:
+            node = choice.pick(time.monotonic(), state.down) if choice else self._transport.nodes.current
+        lines, batch = queue.take(node.old)
         self._schedule(queue)
         if not batch:
             self._release(queue, lines, [])
             return
-        attempt = Attempt(self._transport, batch, lambda failed: self._release(queue, lines, failed))
+        attempt = Attempt(self._transport, queue.route, node, batch, lambda failed: self._release(queue, lines, failed))
         sender = self._loop.create_task(attempt.run())
         self._senders.add(sender)
         sender.add_done_callback(self._senders.discard)

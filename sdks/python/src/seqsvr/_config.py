@@ -28,6 +28,8 @@ class Options(TypedDict, total=False):
     """The certificate's key. Default: SEQ_KEY."""
     cluster_id: str | None
     """The only cluster to use. Default: SEQ_CLUSTER_ID, or the first cluster that answers."""
+    discovery: bool | None
+    """Whether to learn the other nodes from `urls`, and call them directly. Default: True, unless SEQ_DISCOVERY=off."""
     timeout: float | None
     """Seconds for a call, including retries. Default: 10."""
     attempt_timeout: float | None

@@ -11,6 +11,7 @@ from ._window import Answer, Window
 
 PROGRESS_GAP_MAX = 0.1  # the most that the time between two replies counts as queueing
 ROOM_HELD_FOR = 1.0  # a call that is unanswered after this time, and after twice the usual delay, waits for a failover
+STALLED_AFTER = 0.5
 
 
 @dataclass(slots=True, eq=False)
@@ -40,6 +41,9 @@ class Gate:
         self._busy = 0.0
         """A clock that runs only while replies arrive, so that it measures queueing and leaves stalls out."""
         self._progressed = 0.0
+        self._quiet_since = 0.0
+        """The time of the latest reply or, once a call has followed it, of that call."""
+        self._replied = True
         # The most patient call that was recently refused, which proves that calls like it do not fit.
         self._missed_at, self._missed_timeout = -math.inf, 0.0
 
@@ -48,12 +52,18 @@ class Gate:
         """A delay that answers rarely exceed."""
         return self._service.bound
 
-    def try_take(self, now: float, ticket: Ticket) -> bool:
-        """Takes room unless the call must wait. Any room admits a call of any size."""
-        if self.waiting or self._in_flight >= self.window.limit:
-            return False
-        self._take(now, ticket)
-        return True
+    @property
+    def full(self) -> bool:
+        """Whether a call must wait. Any room admits a call of any size."""
+        return bool(self.waiting) or self._in_flight >= self.window.limit
+
+    @property
+    def load(self) -> float:
+        return self._in_flight / self.window.limit
+
+    def stalled(self, now: float) -> bool:
+        """Reports whether a full window waits for a failover, and not for its turn."""
+        return now - self._quiet_since >= max(STALLED_AFTER, 2 * self.usual)
 
     def enqueue(self, now: float, ticket: Ticket) -> None:
         if not self.waiting:
@@ -74,7 +84,7 @@ class Gate:
             return None
         del self.waiting[ticket]
         if not too_late:
-            self._take(now, ticket)
+            self.take(now, ticket)
         elif 2 * ticket.timeout >= self._missed_timeout or now - self._missed_at >= CONGESTED_FOR:
             self._missed_at, self._missed_timeout = now, ticket.timeout
         return ticket
@@ -99,15 +109,18 @@ class Gate:
         self.window.refused(now, sent, self._in_flight)
         self._progress(now)
 
-    def _take(self, now: float, ticket: Ticket) -> None:
+    def take(self, now: float, ticket: Ticket) -> None:
         """One large call must not keep small ones waiting, so it takes at most half of the window."""
+        if self._replied:
+            self._quiet_since, self._replied = now, False
         ticket.room = min(ticket.keys, (self.window.limit + 1) // 2)
         self._in_flight += ticket.room
         self._holding[ticket] = now
 
     def _progress(self, now: float) -> None:
         self._busy += min(now - self._progressed, PROGRESS_GAP_MAX)
-        self._progressed = now
+        self._progressed = self._quiet_since = now
+        self._replied = True
 
     def _too_late(self, now: float, ticket: Ticket) -> bool:
         if ticket.timeout <= 2 * self._missed_timeout and now - self._missed_at < CONGESTED_FOR:

@@ -1,7 +1,10 @@
 """The choice of node, the pace of retries, and the cluster ID."""
 
+import contextlib
+import math
 import os
 import random
+import re
 import time
 from collections import defaultdict
 from urllib.parse import urlsplit
@@ -20,7 +23,7 @@ OLD_FOR = 60.0
 class Node:
     """One URL, and what its last answers showed."""
 
-    def __init__(self, url: str) -> None:
+    def __init__(self, url: str, seed: bool = True) -> None:
         parts = urlsplit(url)
         if "@" in url:
             raise ValueError("a URL must not contain credentials: use the token option")
@@ -37,6 +40,15 @@ class Node:
         self.old_until = 0.0
         self.proven = False
         """Whether the node has served a request since the client last moved to it from another node."""
+        self.seed = seed
+        """Whether the application has configured the URL."""
+        self.address = ""
+        """The node's address in the route table, if it is there."""
+        self.reachable = seed
+        """False from a node's discovery or silence until it passes a check."""
+        self.ever_reached = seed
+        self.checked_at = -math.inf
+        self.failed_checks = 0
         self.other_cluster = ""
         self.refusal: RefusedError | None = None
 
@@ -63,7 +75,7 @@ class Latency:
 
 
 class Nodes:
-    """Sends everything to one node until it fails, so that calls share requests."""
+    """Knows the nodes. All requests without a route go to `current` until it fails."""
 
     def __init__(self, options: Options, has_tls: bool) -> None:
         urls = options.get("urls")
@@ -71,11 +83,14 @@ class Nodes:
             urls = os.environ.get("SEQ_URLS") or _default_url(has_tls)
         if isinstance(urls, str):
             urls = urls.split(",")
-        self._all = [Node(url) for url in dict.fromkeys(url.strip() for url in urls) if url]
-        if not self._all:
+        self._seeds = [Node(url) for url in dict.fromkeys(url.strip() for url in urls) if url]
+        if not self._seeds:
             raise ValueError("urls is empty")
-        random.SystemRandom().shuffle(self._all)
-        self.current = self._all[0]
+        random.SystemRandom().shuffle(self._seeds)
+        self.current = self._seeds[0]
+        self._discovered: list[Node] = []
+        proxied = any(node.prefix for node in self._seeds)  # only a proxy has a path
+        self.discovers = _check_discovery(options.get("discovery")) and not proxied
         cluster_id = options.get("cluster_id")
         self.cluster_id = header_value("cluster_id", os.environ.get("SEQ_CLUSTER_ID", "") if cluster_id is None else cluster_id)
         self.pinned = bool(self.cluster_id)
@@ -91,7 +106,7 @@ class Nodes:
 
         It stays so for two rounds of the nodes, which outlast an election, and then doubles in case the cluster has become slow.
         """
-        rounds = failures // max(3, len(self._all))
+        rounds = failures // max(3, len(self._seeds))
         doubled = self._attempt_timeout * (1 << min(3, max(0, rounds - 1)))
         measured = self._latencies[topic].bound + self.transit_time if topic in self._latencies else 0
         return min(max(doubled, measured), 8 * self._attempt_timeout)
@@ -99,10 +114,30 @@ class Nodes:
     def record_latency(self, topic: str, seconds: float) -> None:
         self._latencies[topic].record(seconds)
 
+    def discover(self, addresses: list[str]) -> dict[str, Node]:
+        """Replaces the discovered nodes, and returns the node at each valid address. They use TLS if any seed does."""
+        scheme = "https" if any(node.secure for node in self._seeds) else "http"
+        known = {node.url: node for node in self._discovered + self._seeds}
+        found = {}
+        for address in addresses:
+            if re.fullmatch(r"[\w.:\[\]-]+", address):
+                url = f"{scheme}://{address}"
+                with contextlib.suppress(ValueError):
+                    node = found[address] = known.get(url) or Node(url, seed=False)
+                    node.address = address
+        self._discovered = [node for node in found.values() if not node.seed]
+        for seed in self._seeds:  # Only the nodes of the table are checked, so no other may wait for that.
+            seed.reachable |= seed not in found.values()
+        return found
+
+    def fallbacks(self) -> list[Node]:
+        """Lists the nodes that can be asked to forward a key, the best first."""
+        return [node for node in (self.current, *self._seeds, *self._discovered) if node.seed or node.reachable]
+
     def avoid(self, node: Node, seconds: float) -> None:
         node.avoid_until = time.monotonic() + seconds
         if node is self.current:
-            self.current = min((n for n in self._all if n is not node), key=lambda n: n.avoid_until, default=node)
+            self.current = min((n for n in self.fallbacks() if n is not node), key=lambda n: n.avoid_until, default=node)
             if self.current is not node:
                 self.current.proven = False
 
@@ -115,13 +150,26 @@ class Nodes:
         """Records that a node is not known to be in our cluster, and raises the refusal if no node is."""
         node.other_cluster, node.refusal = other_cluster, refusal
         if self.pinned:
-            if all(n.refusal for n in self._all):
+            if all(n.refusal for n in self._seeds):
                 raise refusal
-        elif other_cluster not in ("", self.cluster_id) and 2 * sum(n.other_cluster == other_cluster for n in self._all) > len(self._all):
+        elif other_cluster not in ("", self.cluster_id) and 2 * sum(n.other_cluster == other_cluster for n in self._seeds) > len(
+            self._seeds
+        ):
             advice = "set cluster_id to refuse other clusters"
             log.warning("the cluster ID has changed from %s to %s, so numbers may repeat: %s", self.cluster_id, other_cluster, advice)
             self.cluster_id = other_cluster  # a restore has replaced the cluster
             self.switches += 1
+
+
+def _check_discovery(option: object) -> bool:
+    if isinstance(option, bool):
+        return option
+    if option is not None:
+        raise ValueError(f"discovery has type {type(option).__name__}: want bool")
+    variable = os.environ.get("SEQ_DISCOVERY", "").strip() or "on"
+    if variable not in ("on", "off"):
+        raise ValueError(f"SEQ_DISCOVERY is {variable}: want on or off")
+    return variable == "on"
 
 
 def _default_url(has_tls: bool) -> str:

@@ -1,4 +1,4 @@
-"""What the client has learned about how much it may send."""
+"""What the client has learned about how much it may send to one Set."""
 
 import asyncio
 import math
@@ -11,15 +11,17 @@ from ._gate import Gate
 REVIEW_EVERY = 0.05  # how often waiting calls are reviewed while no reply arrives
 DOUBT_AFTER = 1.0
 DOUBT_EVERY = 5.0
+WRITES = ("alloc", "advance")
 
 
 class SetState:
-    """Belongs to one event loop. The client knows no routes, so all Sets share one."""
+    """Belongs to one event loop. Keys without a route share one."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.loop = loop
         self.budget = Budget()
-        self.closed = False
+        self.down = False
+        """Whether a node has reported the Set as down since it last served a key."""
         self._allocations = Gate()
         self._reads = Gate()
         self._woken = False
@@ -27,15 +29,13 @@ class SetState:
         self._served = -math.inf
         self._doubted = -math.inf
 
-    def gate_of(self, lane: Lane) -> Gate | None:
-        """All writes share a Gate, so that a key keeps its order. ID calls pass none."""
-        if lane.path:
-            return None
-        return self._allocations if lane.operation in ("alloc", "advance") else self._reads
+    def gate_of(self, lane: Lane) -> Gate:
+        return self._allocations if lane.operation in WRITES else self._reads
 
     def served(self, now: float) -> None:
         """Records a reply that has served a key."""
         self._served = now
+        self.down = False
         self.budget.earn()
 
     def doubts_node(self, now: float) -> bool:
@@ -55,7 +55,6 @@ class SetState:
             self.loop.call_soon(self._admit)
 
     def close(self) -> None:
-        self.closed = True
         for ticket in [*self._allocations.waiting, *self._reads.waiting]:
             ticket.decide(False)
 

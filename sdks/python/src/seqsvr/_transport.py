@@ -8,6 +8,7 @@ from typing import TypeVar
 import h11
 
 from ._backend import Json
+from ._choice import Choice
 from ._config import Credentials
 from ._connection import Connection
 from ._errors import RefusedError, invalid
@@ -55,6 +56,12 @@ class Request:
         self.congested = False
         """Whether the reply says that work is queueing at the node."""
         self.streams = False
+        self.routes: list[str] = []
+        """The fields of the header Seqsvr-Routes: map version, Set, its version, its preferred node."""
+        self.choice: Choice | None = None
+        """What has chosen the node, if the request has a route."""
+        self.background = False
+        """Whether the request is part of discovery. Its failure then moves no calls."""
 
 
 def retryable(status: int) -> bool:
@@ -97,6 +104,7 @@ class Transport:
 
     def __init__(self, nodes: Nodes, credentials: Credentials) -> None:
         self.nodes = nodes
+        self.heard: Callable[[Request, bool], None] = lambda _request, _silent: None
         self._credentials = credentials
         self._idle: dict[Node, list[Connection]] = {}
 
@@ -112,7 +120,12 @@ class Transport:
             return
         request.avoided = True
         node = request.node
-        self.nodes.avoid(node, seconds)
+        if not request.background:
+            if request.choice:
+                request.choice.avoid(time.monotonic(), node, seconds)
+            else:
+                self.nodes.avoid(node, seconds)
+            self.heard(request, seconds == AVOID_SILENT)
         if request.connection is None:
             return
         address = request.connection.address
@@ -165,6 +178,8 @@ class Transport:
             connection.expire_in(request.timeout, lambda: request.in_doubt and request.keep_waiting())
             if idle is None:
                 await connection.connect(node.addresses, node.port, self._credentials.tls() if node.secure else None)
+                if not node.seed:
+                    await self._identify(node, connection)
             body = request.body()
             if body is None:
                 raise RetryableError("the calls have ended")
@@ -173,6 +188,9 @@ class Transport:
             response = await connection.request(method, node.prefix + request.path, headers, content)
             fields = dict(response.headers)
             request.congested = fields.get(b"seqsvr-congested") == b"1"
+            request.routes = fields.get(b"seqsvr-routes", b"").decode("latin-1").split()
+            if not request.background:
+                self.heard(request, False)
             cluster_id = fields.get(CLUSTER_HEADER.encode(), b"").decode("ascii")
             if response.status_code != 200:
                 problem = _problem(response.status_code, await connection.read_all())
@@ -187,6 +205,16 @@ class Transport:
             raise
         self.nodes.accepted(node, cluster_id)
         return connection
+
+    async def _identify(self, node: Node, connection: Connection) -> None:
+        """Asks for the cluster ID on a new connection, before that carries a token."""
+        response = await connection.request("HEAD", "/v1/", [("Host", node.authority)], b"")
+        # Unless the response is read to its end, the connection is not kept.
+        if dict(response.headers).get(CLUSTER_HEADER.encode()) != self.nodes.cluster_id.encode():
+            raise ConnectionError("the address does not belong to this cluster")
+        await connection.read_all()
+        if not connection.reset():
+            raise ConnectionError("the connection was closed")
 
     def _headers(self, node: Node) -> list[tuple[str, str]]:
         headers = [("Host", node.authority), ("Content-Type", "application/json")]
@@ -206,6 +234,8 @@ class Transport:
         if unknown and not cluster_id and not request.old:
             node.old_until = time.monotonic() + OLD_FOR
             return OldNodeError()
+        if status == 401 and not node.seed:
+            status = 421  # A new token may not have reached this node's Set yet, so the seeds decide.
         if not retryable(status):
             return refusal(problem)
         if request.streams or not blameless(problem):

@@ -90,8 +90,8 @@ class Fake:
         backend = _FakeBackend(self)
 
         class FakeClient(AsyncClient):
-            def _backend_factory(self, options: Options) -> Callable[[], Backend]:
-                return lambda: backend
+            def _backend_factory(self, options: Options) -> Callable[[object], Backend]:
+                return lambda _: backend
 
         return FakeClient(on_call=on_call) if on_call else FakeClient()
 

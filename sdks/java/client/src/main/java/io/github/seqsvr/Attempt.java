@@ -26,27 +26,36 @@ final class Attempt {
     private static final int MAX_NODE_TIMEOUT_MILLIS = 5000;
 
     private final Cluster cluster;
+    private final Router.Route route;
     private final Cluster.Node node;
     private final boolean old;
     private final List<Job> jobs;
     private final IntConsumer onOverdue;
     private Entry head;
+    /** Null for an ID call. */
+    private Gate gate;
     private Connection connection;
     private int waitMillis;
     private int waits;
     private boolean overdue;
-    private boolean congested;
+    private Discovery.Hints hints = Discovery.Hints.NONE;
     private long queuedAt = Long.MAX_VALUE;
     private long sentAt;
     /** Whether the node has answered for each key, and not for the request as a whole. */
     private boolean itemized;
 
     /** {@code onOverdue} takes over the jobs, and gets the same count as {@link #settle} returns. */
-    Attempt(Cluster cluster, List<Job> jobs, IntConsumer onOverdue) {
+    Attempt(Cluster cluster, Router.Route route, boolean detour, List<Job> jobs, IntConsumer onOverdue) {
         this.cluster = cluster;
         this.jobs = jobs;
         this.onOverdue = onOverdue;
-        node = cluster.current();
+        this.route = route;
+        boolean down = route.state().down;
+        if (route.owner() != null && route.owner().reachable && !detour && !down) {
+            node = route.owner();
+        } else {
+            node = route.choice() == null ? cluster.current() : route.choice().pick(Threads.now(), down);
+        }
         old = node.isOld();
     }
 
@@ -56,6 +65,7 @@ final class Attempt {
             return List.of();
         }
         head = jobs.get(0).entry;
+        gate = head.operation.hasKeys() ? route.state().gateOf(head.operation) : null;
         if (old && !countsAreEqual()) {
             jobs.forEach(Job::groupByCount);
             return List.of();
@@ -73,7 +83,7 @@ final class Attempt {
         Cluster.Request request = new Cluster.Request(head.operation.method(), head.operation.path(head.args.key()),
                 this::encode, waitMillis, this::keepWaiting, null, this::use);
         try {
-            List<Object> outcomes = decode(cluster.send(node, request, () -> congested = true));
+            List<Object> outcomes = decode(cluster.send(node, request, heard -> hints = heard));
             itemized = true;
             measure(outcomes);
             observe(outcomes);
@@ -129,31 +139,33 @@ final class Attempt {
 
     /** Decides where and how soon failed jobs are sent again, and returns their highest failure count. */
     private int planRetries(Map<Job, Failure> retries) {
-        SetState state = head.pass.state;
+        SetState state = route.state();
         long now = Threads.now();
         for (Failure cause : retries.values()) {
             if (cause.setDown ? state.doubtsNode(now) : !cause.overloaded) {
-                cluster.avoid(node, cause, connection);
+                cluster.avoid(route.choice(), node, cause, connection);
                 break;
             }
         }
         boolean prompt = retries.values().stream().noneMatch(cause -> cause.status == 429) || state.budget.spend(now);
-        long earliestAnswer = now + REST_MAX + (head.pass.gate == null ? 0 : head.pass.gate.usual());
+        long earliestAnswer = now + REST_MAX + (gate == null ? 0 : gate.usual());
         retries.forEach((job, cause) -> {
             Entry entry = job.entry;
             job.rests = cause.setDown || !prompt;
             if (cause.setDown) {
+                state.down |= route.choice() != null;
                 job.setDown = cause.getMessage();
                 entry.pass.setDown(entry, cause.getMessage());
             } else if (cause.overloaded) {
                 // A number that is issued after the deadline reaches nobody. One that may exist is worth asking for.
-                if (entry.pass.ticket.deadline < earliestAnswer && !entry.isUncertain()) {
+                if (entry.pass.deadline < earliestAnswer && !entry.isUncertain()) {
                     entry.giveUp("busy", cause.getMessage());
                 }
             } else {
                 job.slow |= itemized;
+                job.detour = true;
                 job.failures++;
-                if (itemized && !congested) {
+                if (itemized && !hints.congested()) {
                     entry.pass.leave(); // It waits for a failover, and others need not.
                 }
             }
@@ -176,10 +188,10 @@ final class Attempt {
                 served++;
             }
         }
-        Gate gate = head.pass.gate;
+        boolean congested = hints.congested();
         long now = Threads.now();
         if (congested || overloaded) {
-            head.pass.state.budget.freeze(now);
+            route.state().budget.freeze(now);
         }
         // A congested node that has served nothing in time was given too much.
         boolean swamped = congested && outcomes.stream().allMatch(o -> o instanceof Failure f && f.status == 504);
@@ -189,7 +201,10 @@ final class Attempt {
         if (served == 0) {
             return;
         }
-        head.pass.state.served(now);
+        route.state().served(now);
+        if (route.choice() != null) {
+            route.choice().served(now, hints.preferred());
+        }
         // A reply that has waited for a key's failover says nothing about the load.
         if (gate != null && (congested || !heldUp)) {
             gate.answered(now, new Window.Answer(queuedAt, served, congested));
@@ -204,7 +219,11 @@ final class Attempt {
         for (int i = 0; i < outcomes.size(); i++) {
             Job job = jobs.get(i);
             if (!(outcomes.get(i) instanceof Failure) && !job.entry.isDone()) {
-                cluster.returnTo(node);
+                if (route.choice() == null) {
+                    cluster.returnTo(node);
+                } else {
+                    route.choice().returnTo(node);
+                }
                 job.entry.finish(outcomes.get(i));
                 job.entry.pass.served(job.entry);
                 Connection next = job.connection;
@@ -223,7 +242,7 @@ final class Attempt {
 
     private boolean keepWaiting() {
         waits++;
-        if (!overdue && head.pass.state.budget.spend(Threads.now())) {
+        if (!overdue && route.state().budget.spend(Threads.now())) {
             overdue = true;
             for (Job job : jobs) {
                 job.connection = null;
@@ -238,9 +257,9 @@ final class Attempt {
         return jobs.stream().anyMatch(job -> !job.entry.isDone());
     }
 
-    /** Latency is estimated for each operation and space, because only some of them wait for a commit. */
+    /** Latency is estimated for each Set, operation and space, because only some of them wait for a commit. */
     private String topic() {
-        return head.operation.text + " " + head.space;
+        return route.set() + " " + head.operation.text + " " + head.space;
     }
 
     /** A sample is at most the wait, so that one outage does not slow the next failover much. */
@@ -296,7 +315,8 @@ final class Attempt {
             return MAX_NODE_TIMEOUT_MILLIS;
         }
         // A commit that the node abandons still takes its numbers, and there is no second attempt to make way for.
-        long factor = head.pass.state.budget.isFrozen(Threads.now()) ? 2 : 1;
+        // The congestion may have been reported by another node, and this one may be cut off.
+        long factor = node.proven && route.state().budget.isFrozen(Threads.now()) ? 2 : 1;
         return (int) Math.min(MAX_NODE_TIMEOUT_MILLIS, factor * waitMillis - cluster.transitMillis());
     }
 

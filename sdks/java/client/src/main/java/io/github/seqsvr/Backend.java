@@ -5,6 +5,8 @@ import java.util.List;
 
 /** What the public classes need from a cluster, or from the fake. */
 interface Backend {
+    Router router();
+
     /** Starts work on the entries of one call, without blocking. */
     void submit(List<Entry> entries);
 

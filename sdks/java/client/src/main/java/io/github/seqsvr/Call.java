@@ -51,9 +51,8 @@ final class Call<T> {
         unfinished = new AtomicInteger(keys.size() + 1);
         this.requestId = requestId;
         this.prepare = prepare;
-        Gate.Ticket ticket = new Gate.Ticket(keys.size(), timeoutMillis, Threads.now() + timeoutMillis, this::decide);
-        pass = new Pass(client.state, client.state.gateOf(operation), ticket);
-        if (pass.gate == null) {
+        pass = new Pass(client, operation, space, keys, timeoutMillis, this::decide);
+        if (!operation.hasKeys()) {
             makeEntries(); // It never waits, so a null argument can throw before the call is registered.
         }
     }
@@ -128,7 +127,7 @@ final class Call<T> {
         for (int i = 0; i < keys.size(); i++) {
             int index = i;
             try {
-                made.add(new Entry(operation, space, prepare.apply(i), pass, outcome -> settle(index, outcome)));
+                made.add(new Entry(operation, space, prepare.apply(i), pass, pass.routes[i], outcome -> settle(index, outcome)));
             } catch (RefusedException e) {
                 outcomes[i] = e;
                 invalid++;

@@ -13,6 +13,7 @@ import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.Comparator;
 import java.util.Deque;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -23,7 +24,7 @@ import java.util.function.BooleanSupplier;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
 
-/** Chooses nodes, and sends them requests with the client's credentials and the cluster ID. */
+/** Knows the nodes, and sends them requests with the client's credentials and the cluster ID. */
 final class Cluster {
     /** Nodes accept bodies of 256 KiB. The rest is left for the fields that the keys have in common. */
     static final int MAX_KEY_LIST_BYTES = 200_000;
@@ -32,6 +33,15 @@ final class Cluster {
         final URL url;
         /** Whether the node has served a request since the client last moved to it from another node. */
         volatile boolean proven;
+        /** False from a node's discovery or silence until it passes a check. */
+        volatile boolean reachable;
+        // These four fields belong to Discovery.
+        boolean everReached;
+        boolean checking;
+        long checkedAt = Threads.NEVER;
+        int failedChecks;
+        /** Whether the application has configured the URL. */
+        private final boolean seed;
         private final String prefix;
         private final Addresses addresses;
         private final Deque<Connection> idle = new ConcurrentLinkedDeque<>();
@@ -40,7 +50,10 @@ final class Cluster {
         /** The ID in the node's latest answer if it is not the expected one, "" if it cannot tell, or else null. */
         private String otherId;
 
-        Node(URL url) {
+        Node(URL url, boolean seed) {
+            this.seed = seed;
+            reachable = seed;
+            everReached = seed;
             this.url = url;
             prefix = url.getPath().replaceAll("/+$", "");
             addresses = new Addresses(url.getHost());
@@ -65,7 +78,11 @@ final class Cluster {
     record Request(String method, String path, Supplier<String> body, int timeoutMillis, BooleanSupplier keepWaiting,
             OutputStream stream, Consumer<Connection> onConnection) {}
 
-    private final List<Node> nodes = new ArrayList<>();
+    final Router router = new Router();
+    /** Null if discovery is off. */
+    private final Discovery discovery;
+    private volatile List<Node> discovered = List.of();
+    private final List<Node> seeds = new ArrayList<>();
     private final Set<Connection> connections = ConcurrentHashMap.newKeySet();
     private final Map<String, Latency> latencies = new ConcurrentHashMap<>();
     private final Tls tls;
@@ -81,22 +98,27 @@ final class Cluster {
     Cluster(SeqsvrClient.Builder options) {
         for (String url : options.urls == null ? defaultUrls(options) : options.urls) {
             if (!url.isBlank()) {
-                nodes.add(new Node(parseUrl(url.strip(), nodes.size() + 1)));
+                seeds.add(new Node(parseUrl(url.strip(), seeds.size() + 1), true));
             }
         }
-        if (nodes.isEmpty()) {
+        if (seeds.isEmpty()) {
             throw Check.invalid("urls is empty: give the HTTP address of at least one node");
         }
-        current = nodes.get(ThreadLocalRandom.current().nextInt(nodes.size()));
+        current = seeds.get(ThreadLocalRandom.current().nextInt(seeds.size()));
         String fixedToken = headerText("the token", options.token);
         token = options.tokenSupplier == null ? () -> fixedToken : options.tokenSupplier;
         clusterId = headerText("the cluster ID", options.clusterId);
         pinned = !clusterId.isEmpty();
         attemptTimeoutMillis = options.attemptTimeoutMillis;
         tls = new Tls(options);
+        if (options.discovery != null && !options.discovery.matches("on|off")) {
+            throw Check.invalid("SEQ_DISCOVERY is " + options.discovery + ": want on or off");
+        }
+        boolean proxied = seeds.stream().anyMatch(seed -> !seed.prefix.isEmpty()); // only a proxy has a path
+        discovery = proxied || "off".equals(options.discovery) ? null : new Discovery(this, router);
     }
 
-    /** Returns the node that gets all requests until it fails. Any node serves any key. */
+    /** Returns the node that gets all requests without a route until it fails. Any node serves any key. */
     Node current() {
         return current;
     }
@@ -115,7 +137,7 @@ final class Cluster {
      * round of failures after two, so that a cluster which has suddenly become slow still serves.
      */
     int attemptTimeout(int failures, String topic) {
-        int rounds = failures / Math.max(3, nodes.size());
+        int rounds = failures / Math.max(3, seeds.size());
         int doubled = attemptTimeoutMillis << Math.min(3, Math.max(0, rounds - 1));
         Latency latency = latencies.get(topic);
         long measured = latency == null ? 0 : latency.bound() + transitMillis();
@@ -136,19 +158,85 @@ final class Cluster {
         return ThreadLocalRandom.current().nextInt(most / 2, most + 1);
     }
 
+    /** Replaces the discovered nodes, and returns the node at each valid address. They use TLS if any seed does. */
+    Map<String, Node> discover(List<String> addresses) {
+        String scheme = seeds.stream().anyMatch(seed -> seed.url.getProtocol().equals("https")) ? "https" : "http";
+        Map<String, Node> known = new HashMap<>();
+        discovered.forEach(node -> known.put(node.url.getAuthority(), node));
+        for (Node seed : seeds) {
+            if (seed.url.getProtocol().equals(scheme)) {
+                known.put(seed.url.getAuthority(), seed);
+            }
+        }
+        Map<String, Node> found = new HashMap<>();
+        for (String address : addresses) {
+            try {
+                if (address.matches("[\\w.:\\[\\]-]+")) {
+                    found.put(address, known.getOrDefault(address, new Node(parseUrl(scheme + "://" + address, 0), false)));
+                }
+            } catch (RefusedException e) {
+                // Other nodes forward its keys.
+            }
+        }
+        for (Node node : known.values()) {
+            if (found.containsValue(node)) {
+                continue;
+            }
+            // Only the nodes of the table are checked, so no seed outside it may wait for that.
+            node.reachable = node.seed;
+            if (!node.seed) {
+                for (Connection idle = node.idle.poll(); idle != null; idle = node.idle.poll()) {
+                    discard(idle);
+                }
+            }
+        }
+        discovered = found.values().stream().filter(node -> !node.seed).toList();
+        return found;
+    }
+
+    /** Lists the nodes that can be asked to forward a key, the best first. */
+    List<Node> fallbacks() {
+        List<Node> all = new ArrayList<>(List.of(current));
+        all.addAll(seeds);
+        all.addAll(discovered);
+        all.removeIf(node -> !node.seed && !node.reachable);
+        return all;
+    }
+
+    /** A node is avoided for longer if it gave no usable answer than if it reported a passing error. */
+    static int avoidFor(Failure failure) {
+        return failure.silent() ? 10_000 : 1000;
+    }
+
+    void avoid(Node node, Failure failure, Connection used) {
+        avoid(null, node, failure, used);
+    }
+
     /**
-     * Leaves a node: for longer if it gave no usable answer than if it reported a passing error.
+     * Leaves a node.
      *
+     * @param choice what has chosen the node, or null for a request without a route
      * @param used the connection that failed, or null
      */
-    synchronized void avoid(Node node, Failure failure, Connection used) {
-        node.avoidUntil = Threads.now() + (failure.status == 0 || failure.status == 421 ? 10_000 : 1000);
+    void avoid(Choice choice, Node node, Failure failure, Connection used) {
         if (used != null) {
             leaveAddress(node, used.address, failure.status == 0);
         }
+        if (choice == null) {
+            moveFrom(node, failure);
+        } else {
+            choice.avoid(Threads.now(), node, failure);
+        }
+        if (discovery != null && !closed) {
+            discovery.heard(node, Discovery.Hints.NONE, failure.silent());
+        }
+    }
+
+    private synchronized void moveFrom(Node node, Failure failure) {
+        node.avoidUntil = Threads.now() + avoidFor(failure);
         if (node == current) {
             // Never the same node, or one that is cut off but answers could keep the client.
-            Node next = nodes.stream().filter(other -> other != node)
+            Node next = fallbacks().stream().filter(other -> other != node)
                     .min(Comparator.comparingLong(n -> n.avoidUntil)).orElse(node);
             if (next != node) {
                 next.proven = false;
@@ -158,11 +246,21 @@ final class Cluster {
     }
 
     String send(Node node, Request request) throws Failure {
-        return send(node, request, () -> { });
+        return send(node, request, hints -> { });
     }
 
-    /** Returns the body of a successful reply. {@code onCongested} runs if the node says that work is queueing. */
-    String send(Node node, Request request, Runnable onCongested) throws Failure {
+    /** Returns the body of a successful reply. {@code onHints} runs for any reply. */
+    String send(Node node, Request request, Consumer<Discovery.Hints> onHints) throws Failure {
+        return exchange(node, request, hints -> {
+            onHints.accept(hints);
+            if (discovery != null) {
+                discovery.heard(node, hints, false);
+            }
+        });
+    }
+
+    /** Like {@code send}, but starts no discovery. */
+    String exchange(Node node, Request request, Consumer<Discovery.Hints> onHints) throws Failure {
         boolean wasOld = node.isOld();
         String head = head(node, request);
         Connection connection = null;
@@ -178,9 +276,7 @@ final class Cluster {
             sent = true;
             int status = connection.exchange(head, content);
             answered = true;
-            if (connection.header("seqsvr-congested").equals("1")) {
-                onCongested.run();
-            }
+            onHints.accept(Discovery.Hints.of(connection));
             String replyId = connection.header("seqsvr-cluster-id");
             if (status == 200 && request.path.startsWith("/v1/")) { // only the API names its cluster
                 accept(node, replyId);
@@ -258,10 +354,22 @@ final class Cluster {
         request.onConnection.accept(connection);
         try {
             connection.connect(node.url, tls, request.timeoutMillis);
+            if (!node.seed) {
+                identify(node, connection, request.timeoutMillis);
+            }
             return connection;
         } catch (IOException | RuntimeException e) {
             discard(connection);
             throw e;
+        }
+    }
+
+    /** Asks for the cluster ID on a new connection, before that carries a token. */
+    private void identify(Node node, Connection connection, int timeoutMillis) throws IOException {
+        connection.setTimeout(timeoutMillis, () -> false);
+        connection.exchange("HEAD /v1/ HTTP/1.1\r\nHost: " + node.url.getAuthority() + "\r\n", "");
+        if (clusterId.isEmpty() || !connection.header("seqsvr-cluster-id").equals(clusterId)) {
+            throw new IOException("the address does not belong to this cluster");
         }
     }
 
@@ -298,6 +406,9 @@ final class Cluster {
         if (failure.kind.equals("wrong_cluster")) {
             return mismatch(node, failure, replyId);
         }
+        if (failure.status == 401 && !node.seed) { // A new token may not have reached its Set yet, so the seeds decide.
+            return new Failure(failure.kind, failure.getMessage(), 421, false);
+        }
         boolean lacksRoute = request.stream != null && failure.kind.equals("not_found");
         boolean lacksField = failure.status == 400 && failure.getMessage().contains("unknown field");
         if (!wasOld && replyId.isEmpty() && (lacksRoute || lacksField)) {
@@ -319,18 +430,18 @@ final class Cluster {
     private Failure mismatch(Node node, Failure failure, String otherId) {
         node.otherId = otherId;
         if (pinned) {
-            boolean isFinal = nodes.stream().allMatch(other -> other.otherId != null);
+            boolean isFinal = seeds.stream().allMatch(other -> other.otherId != null);
             return isFinal ? new Failure(failure.kind, failure.getMessage(), 409, false) : failure;
         }
         // A restore changes the ID on all nodes. A minority is more likely another cluster at a reused address.
-        long votes = nodes.stream().filter(other -> otherId.equals(other.otherId)).count();
-        if (!otherId.isEmpty() && !otherId.equals(clusterId) && 2 * votes > nodes.size()) {
+        long votes = seeds.stream().filter(other -> otherId.equals(other.otherId)).count();
+        if (!otherId.isEmpty() && !otherId.equals(clusterId) && 2 * votes > seeds.size()) {
             String change = "the cluster ID has changed from " + clusterId + " to " + otherId;
             String advice = ", so numbers may repeat: set clusterId to refuse other clusters";
             SeqsvrClient.LOG.log(System.Logger.Level.WARNING, change + advice);
             clusterId = otherId;
             switches++;
-            nodes.forEach(other -> other.otherId = null);
+            seeds.forEach(other -> other.otherId = null);
         }
         return failure;
     }

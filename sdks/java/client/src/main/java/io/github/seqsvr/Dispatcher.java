@@ -16,12 +16,12 @@ import java.util.concurrent.ThreadLocalRandom;
  * <p>An entry waits in the <i>line</i> of its key. A line is in exactly one state: ready in a lane, held
  * by a request, or pausing before a retry. So a key keeps its order: only an overdue request can still
  * be under way, and each later one starts with the same entries. A <i>lane</i> has the lines whose
- * first entries can share a request.
+ * first entries can share a request. A line follows a new route only between requests.
  *
- * <p>The monitor guards the lines and lanes. A job belongs to the thread that holds its line.
+ * <p>The monitor guards the lines, lanes and crews. A job belongs to the thread that holds its line.
  */
 final class Dispatcher implements Backend {
-    private static final int MAX_REQUESTS = 32;
+    private static final int REQUESTS_PER_SET = 32;
     private static final int REQUESTS_PER_LANE = 2;
     private static final int FEW_KEYS = 8;
 
@@ -30,7 +30,16 @@ final class Dispatcher implements Backend {
     private record LineName(Operation operation, String space, String key) {}
 
     /** Retries have their own lanes, so that keys which are unavailable do not hold up the others. */
-    private record LaneName(Job.Group group, int limit, boolean retry) {}
+    private record LaneName(Router.Route route, Job.Group group, int limit, boolean retry, boolean detour) {}
+
+    /** The threads that send the requests of one Set. */
+    static final class Crew {
+        /** The lanes that can send a request now, in the order in which they get their turn. */
+        private final Set<Lane> runnable = new LinkedHashSet<>();
+        private int workers;
+        /** How many of the workers are about to take a batch. */
+        private int taking;
+    }
 
     private static final class Lane {
         final LaneName name;
@@ -58,15 +67,15 @@ final class Dispatcher implements Backend {
     private final Deliveries deliveries;
     private final Map<Object, Line> lines = new HashMap<>();
     private final Map<LaneName, Lane> lanes = new HashMap<>();
-    /** The lanes that can send a request now, in the order in which they get their turn. */
-    private final Set<Lane> runnable = new LinkedHashSet<>();
-    private int workers;
-    /** How many of the workers are about to take a batch. */
-    private int taking;
 
     Dispatcher(Cluster cluster, Deliveries deliveries) {
         this.cluster = cluster;
         this.deliveries = deliveries;
+    }
+
+    @Override
+    public Router router() {
+        return cluster.router;
     }
 
     @Override
@@ -111,34 +120,41 @@ final class Dispatcher implements Backend {
             lines.remove(line.name);
             return;
         }
-        Lane lane = lanes.computeIfAbsent(new LaneName(head.group, head.limit, head.failures > 0), Lane::new);
+        Entry entry = head.entry;
+        boolean stale = entry.pass.generation != router().generation();
+        Router.Route route = stale ? router().lookup(entry.space, entry.args.key()) : entry.route;
+        LaneName name = new LaneName(route, head.group, head.limit, head.failures > 0, head.detour);
+        Lane lane = lanes.computeIfAbsent(name, Lane::new);
         lane.ready.add(line);
         schedule(lane);
     }
 
     private void schedule(Lane lane) {
+        Crew crew = lane.name.route.state().crew;
         if (lane.canSend()) {
-            runnable.add(lane);
+            crew.runnable.add(lane);
         } else if (lane.requests == 0) {
             lanes.remove(lane.name);
         }
-        if (!runnable.isEmpty() && taking == 0 && workers < MAX_REQUESTS && Threads.tryStart(this::work)) {
-            workers++;
-            taking++;
+        boolean needsWorker = !crew.runnable.isEmpty() && crew.taking == 0 && crew.workers < REQUESTS_PER_SET;
+        if (needsWorker && Threads.tryStart(() -> work(crew))) {
+            crew.workers++;
+            crew.taking++;
         }
     }
 
-    private void work() {
-        for (Batch batch = take(); batch != null; batch = take()) {
+    private void work(Crew crew) {
+        for (Batch batch = take(crew); batch != null; batch = take(crew)) {
             Batch held = batch;
-            Attempt attempt = new Attempt(cluster, batch.jobs, failures -> retire(held, failures));
+            LaneName name = batch.lane.name;
+            Attempt attempt = new Attempt(cluster, name.route, name.detour, batch.jobs, n -> retire(crew, held, n));
             List<Object> outcomes = attempt.send();
             if (attempt.isOverdue()) {
                 attempt.settleLate(outcomes);
                 return;
             }
             synchronized (this) {
-                taking++; // the callers' next calls are left for this worker
+                crew.taking++; // the callers' next calls are left for this worker
             }
             finish(batch, attempt.settle(outcomes));
             if (batch.jobs.size() > 1) {
@@ -148,20 +164,20 @@ final class Dispatcher implements Backend {
     }
 
     /** Frees the lines and the place of a worker whose attempt is overdue. Its thread only listens from now on. */
-    private synchronized void retire(Batch batch, int failures) {
-        workers--;
+    private synchronized void retire(Crew crew, Batch batch, int failures) {
+        crew.workers--;
         finish(batch, failures);
     }
 
     /** Takes as many jobs of the next lane as fit in a request. Null ends the worker. */
-    private synchronized Batch take() {
-        taking--;
-        if (runnable.isEmpty()) {
-            workers--;
+    private synchronized Batch take(Crew crew) {
+        crew.taking--;
+        if (crew.runnable.isEmpty()) {
+            crew.workers--;
             return null;
         }
-        Lane lane = runnable.iterator().next();
-        runnable.remove(lane);
+        Lane lane = crew.runnable.iterator().next();
+        crew.runnable.remove(lane);
         lane.requests++;
         Batch batch = new Batch(lane, new ArrayList<>(), new ArrayList<>());
         int bytes = 0;

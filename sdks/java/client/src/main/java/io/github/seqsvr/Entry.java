@@ -22,6 +22,8 @@ final class Entry {
     final String space;
     final Arguments args;
     final Pass pass;
+    /** The route at the time of the call. */
+    final Router.Route route;
     private final Consumer<Object> settle;
 
     // The monitor orders sending and failing, so an entry that failed as "not allocated" is never sent.
@@ -36,11 +38,12 @@ final class Entry {
     private int attempts;
     private String lastFailure;
 
-    Entry(Operation operation, String space, Arguments args, Pass pass, Consumer<Object> settle) {
+    Entry(Operation operation, String space, Arguments args, Pass pass, Router.Route route, Consumer<Object> settle) {
         this.operation = operation;
         this.space = space;
         this.args = args;
         this.pass = pass;
+        this.route = route;
         this.settle = settle;
         requestId = operation == Operation.ALLOC && args.requestId == null ? RequestIds.next() : args.requestId;
     }

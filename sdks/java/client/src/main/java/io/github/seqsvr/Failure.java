@@ -35,6 +35,11 @@ final class Failure extends Exception {
         this.setDown = setDown;
     }
 
+    /** Tells whether no node of this cluster has answered. */
+    boolean silent() {
+        return status == 0 || status == 421;
+    }
+
     static Failure of(Json problem) {
         String remedy = problem.has("remedy") && !problem.text("remedy").isEmpty() ? " (" + problem.text("remedy") + ")" : "";
         int status = (int) problem.number("status");

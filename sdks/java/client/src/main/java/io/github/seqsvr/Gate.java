@@ -13,10 +13,12 @@ final class Gate {
     private static final int PROGRESS_GAP_MAX = 100;
     /** A call that is unanswered after this time, and after twice the usual delay, waits for a failover. */
     private static final int ROOM_HELD_FOR = 1000;
+    private static final int STALLED_AFTER = 500;
 
     /** A call's place at a Gate, whose monitor guards the mutable fields. */
     static final class Ticket {
-        final int keys;
+        /** The Pass changes this only before the call enters, and after it has started. */
+        int keys;
         final int timeout;
         final long deadline;
         /** Starts the call, or fails it as busy. */
@@ -43,6 +45,9 @@ final class Gate {
     /** A clock that runs only while replies arrive, so that it measures queueing and leaves stalls out. */
     private long busy;
     private long progressed;
+    /** The time of the latest reply or, once a call has followed it, of that call. */
+    private long quietSince;
+    private boolean replied = true;
     // The most patient call that was recently refused, which proves that calls like it do not fit.
     private long missedAt = Threads.NEVER;
     private long missedTimeout;
@@ -56,9 +61,22 @@ final class Gate {
         return service.bound();
     }
 
+    synchronized boolean isFull() {
+        return isCrowded() || inFlight >= window.limit();
+    }
+
+    synchronized double load() {
+        return (double) inFlight / window.limit();
+    }
+
+    /** Tells whether a full window waits for a failover, and not for its turn. */
+    synchronized boolean isStalled(long now) {
+        return now - quietSince >= Math.max(STALLED_AFTER, 2 * usual());
+    }
+
     /** Takes room unless the call must wait. Any room admits a call of any size. */
     synchronized boolean tryTake(long now, Ticket ticket) {
-        if (isCrowded() || inFlight >= window.limit()) {
+        if (isFull()) {
             return false;
         }
         take(now, ticket);
@@ -124,7 +142,14 @@ final class Gate {
     }
 
     /** One large call must not keep small ones waiting, so it takes at most half of the window. */
-    private void take(long now, Ticket ticket) {
+    synchronized void take(long now, Ticket ticket) {
+        if (ticket.room > 0) {
+            return;
+        }
+        if (replied) {
+            quietSince = now;
+            replied = false;
+        }
         ticket.room = Math.min(ticket.keys, (window.limit() + 1) / 2);
         ticket.admitted = now;
         inFlight += ticket.room;
@@ -133,6 +158,8 @@ final class Gate {
 
     private void progress(long now) {
         busy += Math.min(now - progressed, PROGRESS_GAP_MAX);
+        quietSince = now;
+        replied = true;
         progressed = now;
     }
 

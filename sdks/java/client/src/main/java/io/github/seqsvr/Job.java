@@ -23,6 +23,8 @@ final class Job {
     long queuedAt = Threads.now();
     /** Whether the job's next retry must not be prompt. */
     boolean rests;
+    /** Whether a node has failed the job, which then no longer insists on the key's owner. */
+    boolean detour;
     /** The node's message if the latest attempt has found the key's Set down, or else null. */
     volatile String setDown;
     /** The connection of the attempt that holds the job's line, or null. An overdue attempt may close it. */

@@ -27,10 +27,16 @@ final class Memory implements Backend {
     private static final Pattern UUID_TEXT =
             Pattern.compile("(?i)[0-9a-f]{32}|(?:urn:uuid:)?" + HYPHENATED + "|\\{" + HYPHENATED + "\\}");
 
+    private final Router router = new Router();
     private final Map<List<Object>, Counter> counters = new HashMap<>();
     private final Queue<List<SeqsvrException>> failures = new ArrayDeque<>();
     private final FakeIds ids = new FakeIds();
     private int failuresUsed;
+
+    @Override
+    public Router router() {
+        return router;
+    }
 
     @Override
     public synchronized void submit(List<Entry> entries) {

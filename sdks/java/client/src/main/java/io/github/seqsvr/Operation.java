@@ -15,6 +15,10 @@ enum Operation {
         return this != NEW_IDS && this != PARSE_ID && this != READY;
     }
 
+    boolean writes() {
+        return this == ALLOC || this == ADVANCE;
+    }
+
     String method() {
         return this == PARSE_ID || this == READY ? "GET" : "POST";
     }

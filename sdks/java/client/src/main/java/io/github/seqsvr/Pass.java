@@ -1,48 +1,103 @@
 package io.github.seqsvr;
 
+import java.util.ArrayList;
 import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
+import java.util.function.Consumer;
 
-/** What the keys of a call share: their room in a window, and their patience with a Set that is down. */
+/** What the keys of a call share: their room in the windows, and their patience with a Set that is down. */
 final class Pass {
     static final int DEFAULT_TIMEOUT_MILLIS = 10_000;
 
-    final SetState state;
-    /** Null for an ID call. */
-    final Gate gate;
-    final Gate.Ticket ticket;
+    /** The part of a call that goes through one window. The ticket counts its unserved keys. */
+    private record Share(SetState state, Gate gate, Gate.Ticket ticket) {
+        void leave() {
+            state.leave(gate, ticket);
+        }
+    }
+
+    final long deadline;
+    /** The route of each key, and the Router's generation at their lookup. */
+    final Router.Route[] routes;
+    final int generation;
+    private final Order order;
+    private final String space;
+    /** The keys if the call writes them, or else none. */
+    private final List<String> written;
+    private final int timeout;
+    private final Consumer<Boolean> decide;
+    private final List<Share> shares = new ArrayList<>(1);
+    private volatile Order.Place place;
+    /** Any thread may end the call. So whoever takes a place or room reads this afterwards, and then leaves again. */
+    private volatile boolean left;
 
     // The monitor guards these two fields. It is taken before that of an entry.
     /** The entries that have been in a down Set, with the node's message. */
     private final Map<Entry, String> down = new HashMap<>();
     private boolean givesUp;
 
-    Pass(SetState state, Gate gate, Gate.Ticket ticket) {
-        this.state = state;
-        this.gate = gate;
-        this.ticket = ticket;
+    /** {@code decide} starts the call, or fails it as busy. */
+    Pass(SeqsvrClient client, Operation operation, String space, List<String> keys, int timeout, Consumer<Boolean> decide) {
+        this.space = space;
+        this.timeout = timeout;
+        this.decide = decide;
+        order = client.order;
+        written = operation.writes() ? keys : List.of();
+        deadline = Threads.now() + timeout;
+        Router router = client.backend.router();
+        generation = router.generation();
+        routes = new Router.Route[keys.size()];
+        for (int i = 0; i < routes.length; i++) {
+            routes[i] = router.lookup(space, keys.get(i));
+            SetState state = routes[i].state();
+            Share share = shareOf(state);
+            if (share != null) {
+                share.ticket.keys++;
+            } else if (operation.hasKeys()) { // ID calls pass no gate.
+                shares.add(new Share(state, state.gateOf(operation), new Gate.Ticket(1, timeout, deadline, this::admit)));
+            }
+        }
     }
 
     /** Tells whether the call is waiting behind other calls, and not only for the end of a stall. */
     boolean isQueued() {
-        return gate != null && gate.queued(ticket) > 0;
+        return shares.stream().anyMatch(share -> share.gate.queued(share.ticket) > 0);
     }
 
+    /** A call is admitted whole. It waits only at its fullest window, and takes room in the others as it starts. */
     void enter() {
-        if (gate == null || ticket.keys == 0 || state.enter(gate, ticket)) {
-            ticket.decide.accept(true);
+        long now = Threads.now();
+        Share fullest = shares.size() == 1 ? shares.get(0) : fullest(now);
+        boolean waits = fullest != null && !fullest.gate.tryTake(now, fullest.ticket);
+        if (waits && !written.isEmpty() || order.blocks(space, written)) {
+            place = order.join(space, written);
+        }
+        if (waits) {
+            fullest.state.enqueue(fullest.gate, fullest.ticket);
+        } else {
+            admit(true);
+        }
+        if (left) {
+            leave();
         }
     }
 
     void leave() {
-        if (gate != null) {
-            state.leave(gate, ticket);
+        left = true;
+        shares.forEach(Share::leave);
+        if (place != null) {
+            order.ready(place, () -> { });
         }
     }
 
     /** A down Set must not hold up the results of a healthy one, unless the caller has asked for extra patience. */
     synchronized void served(Entry entry) {
-        if (!givesUp && ticket.timeout <= DEFAULT_TIMEOUT_MILLIS && !down.containsKey(entry)) {
+        Share share = shares.size() > 1 ? shareOf(entry.route.state()) : null;
+        if (share != null && --share.ticket.keys == 0) {
+            share.leave();
+        }
+        if (!givesUp && timeout <= DEFAULT_TIMEOUT_MILLIS && !down.containsKey(entry)) {
             givesUp = true;
             down.forEach((lost, message) -> lost.giveUp("unavailable", message));
         }
@@ -53,6 +108,48 @@ final class Pass {
         down.put(entry, message);
         if (givesUp) {
             entry.giveUp("unavailable", message);
+        }
+    }
+
+    private Share shareOf(SetState state) {
+        for (Share share : shares) {
+            if (share.state == state) {
+                return share;
+            }
+        }
+        return null;
+    }
+
+    /** Returns null if the call need not wait. A Set that is stalled must not hold up the keys of the others. */
+    private Share fullest(long now) {
+        Share fullest = null;
+        for (Share share : shares) {
+            boolean counts = share.gate.isFull() && !share.state.down && !share.gate.isStalled(now);
+            if (counts && (fullest == null || share.gate.load() > fullest.gate.load())) {
+                fullest = share;
+            }
+        }
+        return fullest;
+    }
+
+    private void admit(boolean admitted) {
+        if (!admitted) {
+            decide.accept(false);
+        } else if (place != null) {
+            order.ready(place, this::start);
+        } else {
+            start();
+        }
+    }
+
+    private void start() {
+        if (shares.size() > 1) {
+            shares.forEach(share -> share.gate.take(Threads.now(), share.ticket));
+        }
+        if (left) {
+            leave();
+        } else {
+            decide.accept(true);
         }
     }
 }

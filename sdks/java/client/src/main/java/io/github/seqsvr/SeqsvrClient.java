@@ -24,7 +24,7 @@ public class SeqsvrClient implements AutoCloseable {
     final Backend backend;
     final Deliveries deliveries;
     final Consumer<CallEvent> onCall;
-    final SetState state = new SetState();
+    final Order order = new Order();
     final Executor callbacks = new Threads.Callbacks();
     final Set<Call<?>> calls = ConcurrentHashMap.newKeySet();
     final Set<Watch> watches = ConcurrentHashMap.newKeySet();
@@ -126,6 +126,7 @@ public class SeqsvrClient implements AutoCloseable {
         Path keyFile = envPath("SEQ_KEY");
         SSLContext sslContext;
         String clusterId = env("SEQ_CLUSTER_ID");
+        String discovery = env("SEQ_DISCOVERY");
         int timeoutMillis = Pass.DEFAULT_TIMEOUT_MILLIS;
         int attemptTimeoutMillis = 700;
         Consumer<CallEvent> onCall;
@@ -181,6 +182,12 @@ public class SeqsvrClient implements AutoCloseable {
         /** Uses only the cluster with this ID. The default is SEQ_CLUSTER_ID, or else the first cluster that answers. */
         public Builder clusterId(String clusterId) {
             this.clusterId = clusterId;
+            return this;
+        }
+
+        /** Sets whether to learn the other nodes, and call them directly. It is on unless SEQ_DISCOVERY is off. */
+        public Builder discovery(boolean discovery) {
+            this.discovery = discovery ? "on" : "off";
             return this;
         }
 

@@ -3,7 +3,7 @@ package io.github.seqsvr;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 
-/** What the client has learned about how much it may send. It knows no routes, so all Sets share one. */
+/** What the client has learned about how much it may send to one Set. Keys without a route share one. */
 final class SetState {
     /** How often waiting calls are reviewed while no reply arrives. Times are in milliseconds. */
     private static final int REVIEW_EVERY = 50;
@@ -11,6 +11,9 @@ final class SetState {
     private static final int DOUBT_EVERY = 5000;
 
     final Budget budget = new Budget();
+    final Dispatcher.Crew crew = new Dispatcher.Crew();
+    /** Whether a node has reported the Set as down since it last served a key. */
+    volatile boolean down;
     private final Gate allocations = new Gate();
     private final Gate reads = new Gate();
     /** The gates that have a thread for their waiting calls. A gate joins and leaves under its own monitor. */
@@ -18,17 +21,14 @@ final class SetState {
     private volatile long served = Threads.NEVER;
     private long doubted = Threads.NEVER;
 
-    /** All writes share a Gate, so that a key keeps its order. ID calls pass none, and get null. */
     Gate gateOf(Operation operation) {
-        if (!operation.hasKeys()) {
-            return null;
-        }
-        return operation == Operation.ALLOC || operation == Operation.ADVANCE ? allocations : reads;
+        return operation.writes() ? allocations : reads;
     }
 
     /** Records a reply that has served a key. */
     void served(long now) {
         served = now;
+        down = false;
         budget.earn();
     }
 
@@ -44,18 +44,13 @@ final class SetState {
         return true;
     }
 
-    /** Returns true if the call may start now. Otherwise its ticket is decided later. */
-    boolean enter(Gate gate, Gate.Ticket ticket) {
+    /** Another thread decides the ticket. */
+    void enqueue(Gate gate, Gate.Ticket ticket) {
         synchronized (gate) {
-            // A call must not overtake one that has left the queue, but has not started yet.
-            if (!attended.contains(gate) && gate.tryTake(Threads.now(), ticket)) {
-                return true;
-            }
             gate.enqueue(Threads.now(), ticket);
             if (!attended.contains(gate) && Threads.tryStart(() -> admit(gate))) {
                 attended.add(gate);
             }
-            return false;
         }
     }
 

@@ -115,6 +115,29 @@ class OverloadTest {
         assertEquals(100, gate.next(1000).room);
     }
 
+    private boolean admits(int now, int timeout, int left) {
+        gate.enqueue(now - 10, new Gate.Ticket(1, timeout, now + left, null));
+        gate.answered(now, new Window.Answer(now - 10, 1, false));
+        return gate.next(now).room > 0;
+    }
+
+    @Test
+    void afterARefusalCallsLikeItNeedAWideMarginForASecond() {
+        assertTrue(admits(100, 1000, 200));
+        assertFalse(admits(200, 1000, 1));
+        assertFalse(admits(300, 1000, 200));
+        assertTrue(admits(400, 10_000, 200));
+        assertTrue(admits(1400, 1000, 200));
+    }
+
+    @Test
+    void theDelayOfCalmTimesDoesNotShrinkACongestedWindow() {
+        for (int i = 1; i <= 30; i++) {
+            gate.window.answered(400 * i + 400, new Window.Answer(400 * i, 1, i == 30), 1);
+        }
+        assertEquals(1024, gate.window.limit());
+    }
+
     @Test
     void theBudgetCoversAFailoverAndNothingDuringCongestion() {
         Budget budget = new Budget();
@@ -190,7 +213,8 @@ class OverloadTest {
     void callsThatWaitForRoomKeepTheirOrderOrEndUnsentWithOneError() throws IOException {
         try (MockNode node = new MockNode(request -> false); SeqsvrClient client = node.options().build()) {
             // These tickets fill the window. They are dated in the future, so they never count as stuck.
-            Gate allocations = client.state.gateOf(Operation.ALLOC);
+            SetState state = client.backend.router().seeds.state();
+            Gate allocations = state.gateOf(Operation.ALLOC);
             List<Gate.Ticket> tickets = Stream.generate(() -> new Gate.Ticket(512, 0, 0, null)).limit(2).toList();
             tickets.forEach(ticket -> allocations.tryTake(Long.MAX_VALUE, ticket));
             AsyncSpace conv = client.space("conv").async();
@@ -203,7 +227,7 @@ class OverloadTest {
             for (int i = 0; i < 2000; i++) {
                 calls.add(conv.alloc("a"));
                 if (i == 100) {
-                    tickets.forEach(ticket -> client.state.leave(allocations, ticket));
+                    tickets.forEach(ticket -> state.leave(allocations, ticket));
                 }
             }
             for (int i = 0; i < calls.size(); i++) {

@@ -113,6 +113,9 @@ final class Driver {
         if (c.has("urls")) {
             builder.urls(c.list("urls", String.class));
         }
+        if (c.has("discovery")) {
+            builder.discovery(c.flag("discovery"));
+        }
         if (!c.has("no_hook")) {
             builder.onCall(event -> calls.incrementAndGet());
         }

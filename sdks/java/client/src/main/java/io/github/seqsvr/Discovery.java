@@ -1,0 +1,185 @@
+package io.github.seqsvr;
+
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+
+/**
+ * Fetches routes and checks their addresses in the background. Only the reply or failure of a call's
+ * or a watch's request sets it going. So an idle client sends nothing.
+ */
+final class Discovery {
+    /** A program that ends after one call need not pay for discovery. Times are in milliseconds. */
+    private static final int START_DELAY = 20;
+    private static final int TIMEOUT = 2000;
+    /** The least time between two fetches, or two checks of a node. The retry budget refills at this rate. */
+    private static final long PAUSE_MIN = 500;
+    private static final long POLL_PAUSE_MAX = 30_000;
+    private static final long CHECK_PAUSE_MAX = 2000;
+    /** Every user may parse an ID, so this shows that the node accepts the client's credentials. */
+    private static final String CHECK_PATH = "/v1/ids/segment/1";
+
+    /** The headers Seqsvr-Congested and Seqsvr-Routes of a reply. Without the latter, the Set is "". */
+    record Hints(boolean congested, long mapVersion, String set, long setVersion, String preferred) {
+        static final Hints NONE = new Hints(false, 0, "", 0, "");
+
+        static Hints of(Connection connection) {
+            boolean congested = connection.header("seqsvr-congested").equals("1");
+            String[] fields = connection.header("seqsvr-routes").split(" ");
+            try {
+                if (fields.length >= 3) {
+                    String preferred = fields.length > 3 ? fields[3] : "";
+                    return new Hints(congested, Long.parseLong(fields[0]), fields[1], Long.parseLong(fields[2]), preferred);
+                }
+            } catch (NumberFormatException e) {
+                // A hint must not fail the reply.
+            }
+            return new Hints(congested, 0, "", 0, "");
+        }
+    }
+
+    private final Cluster cluster;
+    private final Router router;
+    // The monitor guards these fields, and those of each node's checks.
+    private long mapVersion;
+    private List<Json> spaces = List.of();
+    private Map<String, Json> sets = Map.of();
+    private Map<String, Cluster.Node> nodes = Map.of();
+    private boolean installed;
+    private int switches;
+    private long fetchAt = Threads.NEVER;
+    private long pollAt = Threads.NEVER;
+    /** The fetches since a table last brought what a reply had announced. */
+    private int polls;
+
+    Discovery(Cluster cluster, Router router) {
+        this.cluster = cluster;
+        this.router = router;
+    }
+
+    /** Learns from a request. If it was {@code silent}, the client may soon need every address. */
+    synchronized void heard(Cluster.Node node, Hints hints, boolean silent) {
+        if (switches != cluster.switches()) {
+            forget();
+        }
+        long now = Threads.now();
+        checkNodes(now, silent);
+        if (hints.set.isEmpty() || now < fetchAt) {
+            return;
+        }
+        long lag = lag(hints);
+        boolean mayPoll = now >= pollAt && !hints.congested;
+        if (lag > 0 || mayPoll && (lag < 0 || lacksSet())) {
+            fetchAt = now + POLL_PAUSE_MAX; // in case no thread starts
+            Threads.after(START_DELAY, () -> Threads.tryStart(() -> fetch(node, hints, lag > 0)));
+        }
+    }
+
+    /** Positive if a node has newer routes. Negative if it has older ones, as after a restore. */
+    private long lag(Hints hints) {
+        long ofMap = hints.mapVersion - mapVersion;
+        long ofSet = hints.setVersion - (sets.containsKey(hints.set) ? sets.get(hints.set).number("version") : 0);
+        return ofMap > 0 || ofSet > 0 ? 1 : Math.min(ofMap, ofSet);
+    }
+
+    /** A Set without a reachable node may have new addresses, which no reply would announce. */
+    private boolean lacksSet() {
+        return installed && sets.values().stream().anyMatch(set -> set.list("nodes", String.class).stream()
+                .noneMatch(address -> nodes.containsKey(address) && nodes.get(address).reachable));
+    }
+
+    private void fetch(Cluster.Node node, Hints announced, boolean newer) {
+        try {
+            adopt(cluster.switches(), Json.parse(get(node, "/v1/routes")));
+        } catch (Failure | RuntimeException e) {
+            // Nodes forward the calls meanwhile.
+        }
+        synchronized (this) {
+            long now = Threads.now();
+            // A table that is not in use, as behind a load balancer, need not be fresh.
+            boolean useful = installed && lag(announced) <= 0;
+            polls = newer && useful ? 0 : polls + 1;
+            pollAt = now + pause(polls, POLL_PAUSE_MAX);
+            fetchAt = useful ? now + PAUSE_MIN : pollAt;
+            checkNodes(now, false);
+        }
+    }
+
+    private synchronized void adopt(int switchesBefore, Json table) {
+        if (switchesBefore != cluster.switches()) {
+            return;
+        }
+        Map<String, Json> next = new HashMap<>();
+        List<String> addresses = new ArrayList<>();
+        for (Json fetched : table.list("sets", Json.class)) {
+            // The node may never have reached a Set that the client knows.
+            Json set = fetched.number("version") == 0 ? sets.getOrDefault(fetched.text("name"), fetched) : fetched;
+            next.put(set.text("name"), set);
+            addresses.addAll(set.list("nodes", String.class));
+        }
+        spaces = table.list("spaces", Json.class);
+        mapVersion = table.number("map_version");
+        sets = next;
+        nodes = cluster.discover(addresses);
+        install();
+    }
+
+    /** Until some node is reachable, routes would only split the batches that go to a proxy. */
+    private void install() {
+        if (installed || nodes.values().stream().anyMatch(node -> node.reachable)) {
+            router.install(spaces, List.copyOf(sets.values()), cluster, nodes);
+            installed = true;
+        }
+    }
+
+    private void forget() {
+        switches = cluster.switches();
+        mapVersion = 0;
+        sets = Map.of();
+        installed = false;
+        nodes = cluster.discover(List.of());
+        router.clear();
+    }
+
+    /** For an address that has never answered, the pause doubles without limit. */
+    private void checkNodes(long now, boolean urgent) {
+        for (Cluster.Node node : nodes.values()) {
+            long longest = urgent || node.everReached ? CHECK_PAUSE_MAX : Long.MAX_VALUE;
+            if (!node.reachable && !node.checking && now - node.checkedAt >= pause(node.failedChecks, longest)) {
+                node.checking = Threads.tryStart(() -> check(node));
+            }
+        }
+    }
+
+    private void check(Cluster.Node node) {
+        try {
+            get(node, CHECK_PATH);
+            checked(node, true);
+        } catch (Failure e) {
+            checked(node, false);
+        }
+    }
+
+    private synchronized void checked(Cluster.Node node, boolean passed) {
+        node.checking = false;
+        node.checkedAt = Threads.now();
+        node.failedChecks = passed ? 0 : node.failedChecks + 1;
+        if (passed) {
+            node.reachable = true;
+            node.everReached = true;
+        }
+        if (!installed) {
+            install();
+        }
+    }
+
+    private String get(Cluster.Node node, String path) throws Failure {
+        Cluster.Request request = new Cluster.Request("GET", path, () -> "", TIMEOUT, () -> false, null, used -> { });
+        return cluster.exchange(node, request, hints -> { });
+    }
+
+    private static long pause(int failures, long longest) {
+        return Math.min(PAUSE_MIN << Math.min(failures, 32), longest);
+    }
+}

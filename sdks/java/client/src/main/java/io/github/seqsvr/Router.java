@@ -1,0 +1,55 @@
+package io.github.seqsvr;
+
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+
+/** Holds the route table, and the state of each Set. Only Discovery changes it, under its own monitor. */
+final class Router {
+    /**
+     * Where keys are sent. Keys can share a request if their routes are equal.
+     *
+     * @param choice null for keys that go to the seeds
+     * @param owner null if any node of the Set will do
+     */
+    record Route(String set, SetState state, Choice choice, Cluster.Node owner) {}
+
+    /** The route of ID calls, and of keys that are not in the table. */
+    final Route seeds = new Route("", new SetState(), null, null);
+    private volatile int generation;
+    private volatile RouteTable<Route> table;
+    private Map<String, Route> sets = Map.of();
+
+    /** Returns a number that grows whenever earlier lookups become stale. */
+    int generation() {
+        return generation;
+    }
+
+    Route lookup(String space, String key) {
+        RouteTable<Route> current = table;
+        return current == null ? seeds : Objects.requireNonNullElse(current.lookup(space, key), seeds);
+    }
+
+    void install(List<Json> spaces, List<Json> setList, Cluster cluster, Map<String, Cluster.Node> nodes) {
+        Map<String, Route> next = new HashMap<>();
+        for (Json json : setList) {
+            String name = json.text("name");
+            // What the client has learned through the seeds holds for a cluster's only Set.
+            SetState state = setList.size() == 1 ? seeds.state : new SetState();
+            Route set = sets.getOrDefault(name, new Route(name, state, new Choice(cluster), null));
+            set.choice.setNodes(json.list("nodes", String.class).stream().map(nodes::get).filter(Objects::nonNull).toList());
+            next.put(name, set);
+        }
+        table = new RouteTable<>(spaces, setList,
+                (name, owner) -> new Route(name, next.get(name).state, next.get(name).choice, nodes.get(owner)));
+        sets = next;
+        generation++;
+    }
+
+    void clear() {
+        table = null;
+        sets = Map.of();
+        generation++;
+    }
+}

@@ -1,0 +1,146 @@
+"""Fetches routes and checks their addresses in the background."""
+
+import asyncio
+import contextlib
+import math
+import time
+from collections.abc import Coroutine
+
+from ._backend import Json
+from ._errors import SeqsvrError
+from ._nodes import Node
+from ._router import Router
+from ._transport import OldNodeError, Request, RetryableError, Transport
+
+START_DELAY = 0.02  # a program that ends after one call need not wait for discovery
+TIMEOUT = 2.0
+PAUSE_MIN = 0.5  # between two fetches, or two checks of a node; the retry budget refills at this rate
+POLL_PAUSE_MAX = 30.0
+CHECK_PAUSE_MAX = 2.0
+CHECK_PATH = "/v1/ids/segment/1"  # every user may parse an ID, so this shows that the node accepts the credentials
+
+_FAILURES = (OldNodeError, RetryableError, SeqsvrError)
+
+
+class Discovery:
+    """Only the reply or failure of a call's or a watch's request sets it going. So an idle client sends nothing."""
+
+    def __init__(self, transport: Transport, router: Router) -> None:
+        self._transport = transport
+        self._router = router
+        self._map_version = 0
+        self._table: Json = {}
+        self._sets: dict[str, Json] = {}
+        self._nodes: dict[str, Node] = {}
+        self._installed = False
+        self._switches = transport.nodes.switches
+        self._fetch_at = 0.0
+        self._poll_at = 0.0
+        self._polls = 0
+        """The fetches since a table last brought what a reply had announced."""
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    def heard(self, request: Request, silent: bool) -> None:
+        """Learns from a request. If it was `silent`, the client may soon need every address."""
+        if self._switches != self._transport.nodes.switches:
+            self._forget()
+        now = time.monotonic()
+        self._check_nodes(now, silent)
+        if len(request.routes) < 3 or now < self._fetch_at:
+            return
+        lag = self._lag(request.routes)
+        may_poll = now >= self._poll_at and not request.congested
+        if lag > 0 or (may_poll and (lag < 0 or self._lacks_set())):
+            self._fetch_at = math.inf
+            self._router.loop.call_later(START_DELAY, lambda: self._spawn(self._fetch(request, lag > 0)))
+
+    def close(self) -> None:
+        for task in self._tasks:
+            task.cancel()
+
+    def _spawn(self, work: Coroutine[None, None, None]) -> None:
+        if self._router.closed:
+            work.close()
+            return
+        task = self._router.loop.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    def _lag(self, announced: list[str]) -> int:
+        """Positive if a node has newer routes. Negative if it has older ones, as after a restore."""
+        map_version, name, set_version = announced[:3]
+        if not (map_version.isdecimal() and set_version.isdecimal()):
+            return 0
+        known: int = self._sets[name]["version"] if name in self._sets else 0
+        lags = int(map_version) - self._map_version, int(set_version) - known
+        return max(lags) or min(lags)
+
+    def _lacks_set(self) -> bool:
+        """A Set without a reachable node may have new addresses, which no reply would announce."""
+        reachable = {address for address, node in self._nodes.items() if node.reachable}
+        return self._installed and any(reachable.isdisjoint(set_["nodes"]) for set_ in self._sets.values())
+
+    async def _fetch(self, cause: Request, newer: bool) -> None:
+        switches = self._transport.nodes.switches
+        with contextlib.suppress(*_FAILURES, LookupError, TypeError, ValueError):  # nodes forward the calls meanwhile
+            table = await self._get(cause.node, "/v1/routes")
+            if switches == self._transport.nodes.switches:
+                self._adopt(table)
+        now = time.monotonic()
+        # A table that is not in use, as behind a load balancer, need not be fresh.
+        useful = self._installed and self._lag(cause.routes) <= 0
+        self._polls = 0 if newer and useful else self._polls + 1
+        self._poll_at = now + _pause(self._polls, POLL_PAUSE_MAX)
+        self._fetch_at = now + PAUSE_MIN if useful else self._poll_at
+        self._check_nodes(now, urgent=False)
+
+    def _adopt(self, table: Json) -> None:
+        # The node may never have reached a Set that the client knows.
+        sets = {s["name"]: s if s["version"] else self._sets.get(s["name"], s) for s in table["sets"]}
+        self._nodes = self._transport.nodes.discover([address for s in sets.values() for address in s["nodes"]])
+        self._map_version, self._sets = int(table["map_version"]), sets
+        self._table = table | {"sets": list(sets.values())}
+        self._install()
+
+    def _install(self) -> None:
+        """Until some node is reachable, routes would only split the batches that go to a proxy."""
+        if self._installed or any(node.reachable for node in self._nodes.values()):
+            self._router.install(self._table, self._transport.nodes, self._nodes)
+            self._installed = True
+
+    def _forget(self) -> None:
+        self._switches = self._transport.nodes.switches
+        self._map_version, self._sets, self._installed = 0, {}, False
+        self._nodes = self._transport.nodes.discover([])
+        self._router.clear()
+
+    def _check_nodes(self, now: float, urgent: bool) -> None:
+        """For an address that has never answered, the pause doubles without limit."""
+        for node in self._nodes.values():
+            longest = CHECK_PAUSE_MAX if urgent or node.ever_reached else math.inf
+            if node.reachable:
+                if not self._installed:  # Any event loop's check may have reached it.
+                    self._install()
+            elif now - node.checked_at >= _pause(node.failed_checks, longest):
+                node.checked_at = now + TIMEOUT  # not a flag, which would stay set in a forked child
+                self._spawn(self._check(node))
+
+    async def _check(self, node: Node) -> None:
+        try:
+            await self._get(node, CHECK_PATH)
+        except _FAILURES:
+            node.failed_checks += 1
+        else:
+            node.reachable, node.ever_reached, node.failed_checks = True, True, 0
+            if not self._installed:
+                self._install()
+        node.checked_at = time.monotonic()
+
+    async def _get(self, node: Node, path: str) -> Json:
+        request = Request(node, path, dict, TIMEOUT)
+        request.background = True
+        return await self._transport.call(request, lambda reply: reply)
+
+
+def _pause(failures: int, longest: float) -> float:
+    return min(PAUSE_MIN * (1 << min(failures, 32)), longest)

@@ -1,0 +1,69 @@
+"""Holds the route table, and the state of each Set."""
+
+import asyncio
+from collections.abc import Sequence
+from typing import NamedTuple
+from weakref import WeakSet
+
+from ._arguments import Key, Number, routing_text
+from ._backend import Json, Lane
+from ._choice import Choice
+from ._nodes import Node, Nodes
+from ._order import Order
+from ._routetable import RouteTable
+from ._setstate import SetState
+
+
+class Route(NamedTuple):
+    """Where keys are sent. Keys can share a request if their routes are equal."""
+
+    set: str
+    state: SetState
+    choice: Choice | None
+    """None for keys that go to the seeds."""
+    owner: Node | None
+
+
+class Router:
+    """Belongs to one event loop."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self.loop = loop
+        self.order = Order()
+        self.closed = False
+        self.seeds = Route("", SetState(loop), None, None)
+        """The route of ID calls, and of keys that are not in the table."""
+        self.generation = 0
+        """Grows whenever earlier lookups become stale."""
+        self._table: RouteTable[Route] | None = None
+        self._sets: dict[str, tuple[SetState, Choice]] = {}
+        self._states = WeakSet([self.seeds.state])  # calls may still wait for a Set that has left the table
+
+    def lookup(self, lane: Lane, items: Sequence[tuple[Key, Number]]) -> list[Route]:
+        table = self._table
+        if table is None or lane.path:
+            return [self.seeds] * len(items)
+        if route := table.uniform.get(lane.space):
+            return [route] * len(items)
+        return [table.lookup(lane.space, routing_text(key)) or self.seeds for key, _ in items]
+
+    def install(self, table: Json, all_nodes: Nodes, nodes: dict[str, Node]) -> None:
+        sets = {}
+        for set_ in table["sets"]:
+            # What the client has learned through the seeds holds for a cluster's only Set.
+            fresh = self.seeds.state if len(table["sets"]) == 1 else SetState(self.loop)
+            state, choice = sets[set_["name"]] = self._sets.get(set_["name"]) or (fresh, Choice(all_nodes))
+            choice.set_nodes([nodes[address] for address in set_["nodes"] if address in nodes])
+            self._states.add(state)
+        self._table = RouteTable(table, lambda name, owner: Route(name, *sets[name], nodes.get(owner)))
+        self._sets = sets
+        self.generation += 1
+
+    def clear(self) -> None:
+        self._table, self._sets = None, {}
+        self.generation += 1
+
+    def close(self) -> None:
+        self.closed = True
+        for state in list(self._states):
+            state.close()
