@@ -33,7 +33,9 @@ func (a *API) operation(method, path string, handle func(*exchange) (any, error)
 	}
 	return route{method, path, func(w http.ResponseWriter, r *http.Request) error {
 		x := &exchange{w: w, r: r, query: r.URL.Query()}
-		a.announceRoutes(w)
+		if op == dispatch.Watch { // It writes its own response.
+			a.announceRoutes(w)
+		}
 		var reply []byte
 		err := a.cfg.Pipeline.Serve(op, dispatch.CallerOf(r.Context(), dispatch.HTTP), func(req *dispatch.Request) error {
 			format := x.query.Get("numbers")
@@ -47,6 +49,7 @@ func (a *API) operation(method, path string, handle func(*exchange) (any, error)
 			}
 			return err
 		})
+		a.announceRoutes(w) // Only now, because the request may have waited for a new leader.
 		if a.cfg.Pipeline.Congested(op) {
 			w.Header().Set("Seqsvr-Congested", "1")
 		}
