@@ -51,7 +51,9 @@ export class Choice {
     this.#failingSince = Math.min(this.#failingSince, now);
     this.#failedLast = node;
     if (node === this.#current) this.#current = undefined;
-    if (failure.silent && this.#own.includes(node)) node.reachable = false;
+    if (!this.#own.includes(node)) return;
+    if (failure.silent) node.reachable = false;
+    this.cluster.avoid(node, failure, undefined); // Watches and ID calls need not find out for themselves.
   }
 
   returnTo(node: Node): void {

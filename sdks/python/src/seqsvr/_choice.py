@@ -51,8 +51,10 @@ class Choice:
         self._failing_since, self._failed_last = min(self._failing_since, now), node
         if node is self._current:
             self._current = None
-        if seconds == AVOID_SILENT and node in self._own:
-            node.reachable = False
+        if node in self._own:
+            if seconds == AVOID_SILENT:
+                node.reachable = False
+            self._nodes.avoid(node, seconds)  # Watches and ID calls need not find out for themselves.
 
     def return_to(self, node: Node) -> None:
         node.reachable = True

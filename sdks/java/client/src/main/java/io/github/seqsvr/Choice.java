@@ -74,8 +74,11 @@ final class Choice {
         if (node == current) {
             current = null;
         }
-        if (failure.silent() && own.contains(node)) {
-            node.reachable = false;
+        if (own.contains(node)) {
+            if (failure.silent()) {
+                node.reachable = false;
+            }
+            cluster.moveFrom(node, failure); // Watches and ID calls need not find out for themselves.
         }
     }
 

@@ -232,7 +232,7 @@ final class Cluster {
         }
     }
 
-    private synchronized void moveFrom(Node node, Failure failure) {
+    synchronized void moveFrom(Node node, Failure failure) {
         node.avoidUntil = Threads.now() + avoidFor(failure);
         if (node == current) {
             // Never the same node, or one that is cut off but answers could keep the client.
