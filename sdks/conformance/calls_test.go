@@ -66,6 +66,7 @@ func TestCalls(t *testing.T) {
 		s.awaitValue(keys[len(keys)-1], 1)
 	})
 	t.Run("Proxy", func(t *testing.T) { testThroughProxy(t, c, drivers) })
+	t.Run("Congestion", func(t *testing.T) { testCongestion(t, c, drivers) })
 	t.Run("Resends", func(t *testing.T) { testResends(t, c, drivers) })
 	t.Run("Connections", func(t *testing.T) { testConnections(t, c, drivers) })
 	t.Run("Credentials", func(t *testing.T) { testCredentials(t, c, drivers) })

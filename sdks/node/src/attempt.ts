@@ -66,6 +66,8 @@ export class Attempt {
   /** Resolves when the attempt ends or is overdue, with the highest failure count among the jobs that it failed, or 0. */
   run(): Promise<number> {
     const { cluster, head } = this;
+    this.#refuseLateJobs();
+    if (this.jobs.length === 0) return Promise.resolve(0);
     const old = this.#node.old;
     if (old && this.jobs.some((job) => job.entry.args.count !== head.args.count)) {
       for (const job of this.jobs) job.group += ` count ${job.entry.args.count}`;
@@ -84,7 +86,7 @@ export class Attempt {
       for (const entry of entries) entry.inFlight = true;
       this.#sentAt = performance.now();
       this.#queuedAt = Math.min(...this.jobs.map((job) => job.queuedAt));
-      return encode(head, entries, old, this.#nodeTimeout(wait));
+      return encode(head, entries, old, Math.min(this.#nodeTimeout(wait), this.#timeLeft()));
     };
     return new Promise((resolve) => {
       const keepWaiting = () => {
@@ -101,6 +103,24 @@ export class Attempt {
         else this.#settleLate(request, reply);
       });
     });
+  }
+
+  /** Admitted jobs may have lost their time behind slow requests. Fresh ones go on measuring the delay. */
+  #refuseLateJobs(): void {
+    const now = performance.now();
+    if (!this.#gate || !this.route.state.budget.frozen(now)) return;
+    const { usual } = this.#gate;
+    for (const { entry } of this.jobs) {
+      const tooLate = entry.pass.deadline - now < Math.min(usual, entry.pass.timeout / 2);
+      if (tooLate && !entry.uncertain) entry.fail("busy", "not sent: the Set is overloaded", UnavailableError);
+    }
+    this.jobs = this.jobs.filter((job) => job.entry.sendable);
+  }
+
+  /** A congested node must know when the last caller leaves, to refuse a request that has queued for too long. */
+  #timeLeft(): number {
+    if (!this.route.state.budget.frozen(this.#sentAt)) return Infinity;
+    return Math.max(1, ...this.jobs.map((job) => job.entry.pass.deadline - this.#sentAt));
   }
 
   /**

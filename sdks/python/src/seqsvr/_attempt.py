@@ -74,6 +74,9 @@ class Attempt:
         self._request.choice = route.choice
 
     async def run(self) -> None:
+        self._refuse_late_jobs()
+        if not self._jobs:
+            return
         for job in self._jobs:
             job.entry.attempts += 1
             job.request = self._request
@@ -114,7 +117,7 @@ class Attempt:
             return dict(lane.fields)
         body: Json = {"space": lane.space, "keys": [e.key for e in entries], **dict(lane.fields)}
         if not self._request.old:
-            body.update(partial=True, timeout_ms=math.ceil(self._node_timeout() * 1000))
+            body.update(partial=True, timeout_ms=math.ceil(min(self._node_timeout(), self._time_left()) * 1000))
         if lane.operation == "diff":
             body["last"] = [e.number for e in entries]
         elif lane.operation == "alloc":
@@ -125,6 +128,24 @@ class Attempt:
             else:
                 body["counts"] = counts
         return body
+
+    def _refuse_late_jobs(self) -> None:
+        """Admitted jobs may have lost their time behind slow requests. Fresh ones go on measuring the delay."""
+        now = time.monotonic()
+        if not self._gate or not self._state.budget.frozen(now):
+            return
+        usual = self._gate.usual
+        for job in self._jobs:
+            entry = job.entry
+            if entry.deadline - now < min(usual, entry.pass_.timeout / 2) and not entry.in_doubt:
+                entry.fail(UnavailableError("busy", "not sent: the Set is overloaded"))
+        self._jobs = [job for job in self._jobs if job.entry.sendable]
+
+    def _time_left(self) -> float:
+        """A congested node must know when the last caller leaves, to refuse a request that has queued for too long."""
+        if not self._state.budget.frozen(self._sent_at):
+            return math.inf
+        return max(0.001, max(job.entry.deadline for job in self._jobs) - self._sent_at)
 
     def _node_timeout(self) -> float:
         """A node gives up before the wait ends, so that one slow key does not hold back the others' results.

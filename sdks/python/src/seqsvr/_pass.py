@@ -30,11 +30,11 @@ class Pass:
         "_place",
         "_router",
         "_shares",
-        "_timeout",
         "_timer",
         "deadline",
         "generation",
         "routes",
+        "timeout",
     )
 
     routes: list[Route]
@@ -42,7 +42,7 @@ class Pass:
 
     def __init__(self, router: Router, timeout: float, deadline: float, decide: Callable[[bool], None]) -> None:
         self._router = router
-        self._timeout = timeout
+        self.timeout = timeout
         self._decide = decide
         self.deadline = deadline
         self.generation = router.generation
@@ -111,7 +111,7 @@ class Pass:
                     if ticket.keys == 0:
                         gate.leave(ticket)
                         state.wake()
-        if self._gives_up or self._timeout > DEFAULT_TIMEOUT or entry in self._down:
+        if self._gives_up or self.timeout > DEFAULT_TIMEOUT or entry in self._down:
             return
         self._gives_up = True
         for lost, message in self._down.items():
@@ -124,7 +124,7 @@ class Pass:
             entry.fail(UnavailableError("unavailable", message))
 
     def _share(self, state: SetState, lane: Lane, keys: int) -> Share:
-        return state, state.gate_of(lane), Ticket(keys, self._timeout, self.deadline, self._admit)
+        return state, state.gate_of(lane), Ticket(keys, self.timeout, self.deadline, self._admit)
 
     def _fullest(self, now: float) -> Share | None:
         """A Set that is stalled must not hold up the keys of the others."""

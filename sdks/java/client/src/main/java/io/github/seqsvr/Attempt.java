@@ -61,6 +61,7 @@ final class Attempt {
 
     /** Returns a value or a Failure for each job, or nothing if the jobs must be sent again in another form. */
     List<Object> send() {
+        refuseLateJobs();
         if (jobs.isEmpty()) {
             return List.of();
         }
@@ -289,7 +290,7 @@ final class Attempt {
         body.put("keys", column(entry -> entry.args.key()));
         if (!old) {
             body.put("partial", true);
-            body.put("timeout_ms", nodeTimeout());
+            body.put("timeout_ms", Math.min(nodeTimeout(), timeLeft()));
         }
         if (head.operation == Operation.ALLOC) {
             body.put("request_ids", column(Entry::requestId));
@@ -302,6 +303,31 @@ final class Attempt {
             body.put("last", column(entry -> entry.args.last()));
         }
         return Json.write(body);
+    }
+
+    /** Admitted jobs may have lost their time behind slow requests. Fresh ones go on measuring the delay. */
+    private void refuseLateJobs() {
+        long now = Threads.now();
+        if (jobs.isEmpty() || !jobs.get(0).entry.operation.hasKeys() || !route.state().budget.isFrozen(now)) {
+            return;
+        }
+        long usual = route.state().gateOf(jobs.get(0).entry.operation).usual();
+        for (Job job : jobs) {
+            Entry entry = job.entry;
+            if (entry.pass.deadline - now < Math.min(usual, entry.pass.timeout / 2) && !entry.isUncertain()) {
+                entry.giveUp("busy", "not sent: the Set is overloaded");
+            }
+        }
+        jobs.removeIf(job -> !job.entry.isSendable());
+    }
+
+    /** A congested node must know when the last caller leaves, to refuse a request that has queued for too long. */
+    private int timeLeft() {
+        if (!route.state().budget.isFrozen(sentAt)) {
+            return Integer.MAX_VALUE;
+        }
+        long last = jobs.stream().mapToLong(job -> job.entry.pass.deadline).max().orElse(sentAt);
+        return (int) Math.max(1, last - sentAt);
     }
 
     /**

@@ -18,6 +18,7 @@ final class Pass {
     }
 
     final long deadline;
+    final int timeout;
     /** The route of each key, and the Router's generation at their lookup. */
     final Router.Route[] routes;
     final int generation;
@@ -25,7 +26,6 @@ final class Pass {
     private final String space;
     /** The keys if the call writes them, or else none. */
     private final List<String> written;
-    private final int timeout;
     private final Consumer<Boolean> decide;
     private final List<Share> shares = new ArrayList<>(1);
     private volatile Order.Place place;
