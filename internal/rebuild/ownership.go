@@ -68,11 +68,17 @@ func Reconcile(own *state.Meta, survivors []*state.Meta) (*Ownership, error) {
 		laterMigration := newerMap && LastMigration(s) > LastMigration(own)
 		return laterMigration || Migrating(s) || !assigns(own.Published, s.Genesis.Set, s.Ranges)
 	}
-	if !Migrating(own) && !slices.ContainsFunc(survivors, missed) {
+	current := newestMap(own, survivors)
+	// A Set that took no part in a migration has no record of it, but has its map. The first Set is not
+	// compared, because it also gains the spaces that are added.
+	reassigned := func(set string) bool {
+		return set != own.Genesis.Set && !assigns(own.Published, set, sets.Normal(current.Map.Owned(set)))
+	}
+	mapsDiffer := slices.ContainsFunc(slices.Concat(own.Published.Map.Sets, current.Map.Sets), reassigned)
+	if !Migrating(own) && !mapsDiffer && !slices.ContainsFunc(survivors, missed) {
 		return nil, nil
 	}
-	current := newestMap(own, survivors)
-	for _, name := range current.Map.Sets {
+	for _, name := range slices.Concat(current.Map.Sets, sealedTargets(survivors)) {
 		answers := slices.ContainsFunc(survivors, func(s *state.Meta) bool { return s.Genesis.Set == name })
 		if !answers && name != own.Genesis.Set {
 			return nil, fmt.Errorf("no leader of Set %s answers", name)
@@ -91,6 +97,18 @@ func Reconcile(own *state.Meta, survivors []*state.Meta) (*Ownership, error) {
 		o.Meta.Directory.LastMove = max(o.Meta.Directory.LastMove, LastMigration(s))
 	}
 	return o, nil
+}
+
+// sealedTargets returns the Sets that may already serve a sealed chunk. They can be newer than any survivor's map.
+func sealedTargets(survivors []*state.Meta) (names []string) {
+	for _, s := range survivors {
+		for _, out := range s.Out {
+			if out.Phase == state.OutSealed {
+				names = append(names, out.To)
+			}
+		}
+	}
+	return names
 }
 
 func assigns(p sets.Published, set string, ranges []sets.Range) bool {

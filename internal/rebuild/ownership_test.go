@@ -65,3 +65,24 @@ func TestReconcileRefusesASetThatHasLostDataToo(t *testing.T) {
 		t.Errorf("two Sets own the chunk, and the result is %v", err)
 	}
 }
+
+func TestReconcileWaitsForASilentSetThatMayHaveReceivedKeys(t *testing.T) {
+	sealed := metaOf(t, "s2", 3, "s2")
+	sealed.Out = state.Outgoings{2: {Move: 2, Part: 1, Range: chunk, To: "s4", Phase: state.OutSealed}}
+	for name, c := range map[string]struct {
+		own       *state.Meta
+		survivors []*state.Meta
+		silent    string
+	}{
+		"a bystander's map shows it": {metaOf(t, "s1", 3, "s1"), []*state.Meta{metaOf(t, "s2", 6, "s3")}, "s3"},
+		"after an earlier recovery":  {metaOf(t, "s1", 2*versionJump, "s1"), []*state.Meta{metaOf(t, "s2", 6, "s3")}, "s3"},
+		"only a chunk names it":      {metaOf(t, "s1", 3, "s2"), []*state.Meta{sealed, metaOf(t, "s3", 3, "s2")}, "s4"},
+	} {
+		if _, err := Reconcile(c.own, c.survivors); err == nil || !strings.Contains(err.Error(), "Set "+c.silent) {
+			t.Errorf("%s: the result is %v", name, err)
+		}
+	}
+	if o, err := Reconcile(metaOf(t, "s1", 3, "s3"), []*state.Meta{metaOf(t, "s2", 6, "s3")}); o != nil || err != nil {
+		t.Errorf("no keys have moved, and the result is %v, %v", o, err)
+	}
+}
