@@ -105,7 +105,9 @@ func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	chosen.CarrySourceMargins()
+	if margin := chosen.CarrySurvivorMargins(); margin > 0 {
+		fmt.Fprintf(out, "a migration may have brought keys from a restored Set: adding its margin of %d\n", margin)
+	}
 	merged, err := r.merge(ctx, out, chosen.Settings(), all)
 	if err != nil {
 		return false, err

@@ -67,7 +67,12 @@ func (p *Plan) identify(all []*Copy) (anchor *Copy, err error) {
 	named := filter(all, func(c *Copy) bool { return c.Origin == Named })
 	for _, c := range named {
 		if g := &c.Meta.Genesis; q.Recover != "" && (g.Cluster != q.Cluster || g.Set != q.Recover) {
-			return nil, fmt.Errorf("%s is from Set %s of cluster %s, but this node is configured for Set %s of %s", c.Name, g.Set, g.Cluster, q.Recover, q.Cluster)
+			err := fmt.Errorf("%s is from Set %s of cluster %s, but this node is configured for Set %s of %s",
+				c.Name, g.Set, g.Cluster, q.Recover, q.Cluster)
+			if g.Cluster == q.Cluster {
+				err = fmt.Errorf("%w: to add another Set's backup, name its folder instead", err)
+			}
+			return nil, err
 		}
 	}
 	if len(named) > 0 {

@@ -2,9 +2,9 @@ package copies
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/seqsvr/seqsvr/internal/rebuild"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -51,13 +51,27 @@ func (p *Plan) coverGained() error {
 	return p.checkCovered(p.Base.Set, gained, nil)
 }
 
-// CarrySourceMargins raises Missed by the restores of a surviving Set since its copy was made. The keys may have
-// left that Set with those margins, of which this machine's journal need not know.
-func (p *Plan) CarrySourceMargins() {
-	for _, c := range p.Sources {
-		at := slices.IndexFunc(p.survivors, func(s *state.Meta) bool { return s.Genesis.Set == c.Set })
-		if at >= 0 && p.survivors[at].Untouched > c.Untouched {
-			c.Missed += p.survivors[at].Untouched - c.Untouched
+// CarrySurvivorMargins raises Missed by the restores of the surviving Sets, of which this machine's journal need
+// not know. It returns what it has added to the base.
+//
+// The ranges do not show which keys have those margins. A key may have passed through any Set, or have left and
+// returned, and even an aborted migration makes the target's new keys start as high as the source's. But
+// Untouched travels with the keys, so its highest value bounds what any of them has gained.
+func (p *Plan) CarrySurvivorMargins() terms.Seq {
+	var highest terms.Seq
+	migrated := p.Ownership != nil
+	for _, s := range p.survivors {
+		highest = max(highest, s.Untouched)
+		migrated = migrated || rebuild.LastMigration(s) > p.Base.lastMigration()
+	}
+	if !migrated {
+		return 0
+	}
+	lacks := func(c *Copy) terms.Seq { return highest - min(highest, c.Untouched) }
+	for _, c := range p.Load {
+		if c.ID() == p.Base.ID() {
+			c.Missed += lacks(c)
 		}
 	}
+	return lacks(p.Base)
 }

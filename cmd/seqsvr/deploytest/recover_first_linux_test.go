@@ -60,3 +60,26 @@ func TestFirstSetFindsTheOthersThroughTheirBackups(t *testing.T) {
 		n.run(ctl(1) + "alloc 5000")
 	})
 }
+
+// The ranges end as the backup has them, and the first Set's journal knows nothing of the other's recovery.
+func TestFirstSetKeepsAMarginThatItsKeysGainedInAnotherSet(t *testing.T) {
+	isolated(t, func(n *network) {
+		first := n.start(plain(1, "n1", ""))
+		awaitReady(first)
+		second := n.startSet(2)
+		n.run("mkdir b;" + ctlAt(1) + "alloc 7;" + ctlAt(1) + "backup b/chat.seqbackup")
+		n.run(ctlAt(1) + "set move --from s1 --to s2 --range 0-100 --yes")
+		stop(second)
+		n.run(recoverLine(second, "--margin 5000000000"))
+		awaitReady(second.start())
+		n.expectAbove(5_000_000_000, 2)
+		n.run(ctlAt(1) + "set move --from s2 --to s1 --range 0-100 --yes")
+		last := n.expectAbove(5_000_000_000, 1)
+		first.kill()
+		n.run("rm -r 10.0.0.1/lib/data 10.0.0.1/shm/*")
+
+		n.run(recoverLine(first, "--backup b"))
+		awaitReady(first.start())
+		n.expectAbove(last, 1)
+	})
+}
