@@ -25,6 +25,9 @@ func coalesce(box *sandbox, send bench.Driver) bench.Driver { return coalesceOve
 // coalesceOverlapping is coalesce for a server that can work on several batches with the same names. If
 // there are delays, a call would otherwise spend much of its time waiting for the batch before it.
 func coalesceOverlapping(box *sandbox, send bench.Driver) bench.Driver {
+	if box.runsFleet() {
+		return send // Each call takes a connection of its own from the pool.
+	}
 	if box.delays == (delays{}) {
 		return coalesce(box, send)
 	}

@@ -27,7 +27,7 @@ const (
 type options struct {
 	systems, workloads []string
 	rounds, callers    int
-	users              int
+	users, clients     int
 	duration, warmup   time.Duration
 	lossDuration       time.Duration
 	bin, data, out     string
@@ -77,6 +77,7 @@ func comparisonCommand(o *options) *cobra.Command {
 	fs.StringSliceVar(&o.workloads, "workloads", []string{"warm", "zipf", "chat", "new", killWorkload}, "any of "+strings.Join(workloadNames(), ", "))
 	fs.IntVar(&o.rounds, "rounds", 3, "how often each system is started and measured; steady: how often an empty one is, both before and after the full one, which may be 0")
 	fs.IntVar(&o.callers, "callers", 64, "number of concurrent callers")
+	fs.IntVar(&o.clients, "clients", 1, "number of clients that the calls are spread over; more than one use TLS")
 	fs.DurationVar(&o.duration, "duration", 10*time.Second, "measured time per workload and round")
 	fs.DurationVar(&o.warmup, "warmup", 300*time.Millisecond, "unmeasured time before each workload")
 	fs.StringVar(&o.bin, "bin", "", "directory with seqsvr and seqctl (the script builds them by default)")
@@ -139,6 +140,9 @@ func (o *options) check() error {
 		return cli.Usagef("--warmup %v: want zero or a positive duration", o.warmup)
 	}
 	if err := checkNames("systems", o.systems, systemNames()); err != nil {
+		return err
+	}
+	if err := o.checkFleet(); err != nil {
 		return err
 	}
 	if o.runs(steadyWorkload) {

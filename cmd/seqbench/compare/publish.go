@@ -28,7 +28,7 @@ type part struct {
 	flags, trialFlags string
 }
 
-// The parts must fit into 25 minutes on two cores. They leave out NATS, whose failure timeout is fixed,
+// The parts must fit into 30 minutes on two cores. They leave out NATS, whose failure timeout is fixed,
 // and those with ten million keys leave out the systems that take longest to fill.
 var parts = []part{
 	{
@@ -63,15 +63,21 @@ var parts = []part{
 	},
 	{
 		surgePart, []string{"seqsvr-exact", "redis-wait"},
-		"--workloads surge --callers 100 --rounds 1 --duration 4s",
+		"--workloads surge --callers 100 --rounds 1 --duration 8s",
 		"--callers 20 --duration 500ms",
+	},
+	{
+		fleetPart, fleetSystems,
+		"--workloads users,users-ids --users 1000000 --callers 256 --clients 200 --rounds 3 --duration 3s --warmup 1s",
+		"--users 20000 --clients 20 --rounds 1 --duration 500ms",
 	},
 }
 
 const (
-	// pushPart and surgePart share no figure with other parts, so each may come from another machine or build.
+	// These three parts share no figure with others, so each may come from another machine or build.
 	pushPart  = "push"
 	surgePart = "surge"
+	fleetPart = "fleet"
 	// sdksPart is measured by scripts/bench-sdks.
 	sdksPart   = "sdks"
 	sdksRounds = 1
@@ -108,7 +114,7 @@ READMEs' tables. Run it as root in the repository, on an idle machine.
 Each system's result is saved at once, and another run measures only what is
 missing or outdated.
 Nothing is published until all parts are complete, and from one machine and one build.
-Only the parts push and surge may each be from another.`,
+Only the parts push, surge and fleet may each be from another.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := o.check(); err != nil {

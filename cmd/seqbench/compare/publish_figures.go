@@ -13,8 +13,8 @@ import (
 
 // figures holds the results of all parts. The templates read its exported fields and methods.
 type figures struct {
-	Inboxes, Conversations, Kills, Short, Cloud, Push, Surge *results
-	SDKs                                                     sdkResults
+	Inboxes, Conversations, Kills, Short, Cloud, Push, Surge, Fleet *results
+	SDKs                                                            sdkResults
 }
 
 // origin is what must be the same for all published figures.
@@ -129,7 +129,7 @@ func (o *publishOptions) loadFigures() (*figures, error) {
 
 // originOf returns the origin that all results of a part must have.
 func (o *publishOptions) originOf(p part, common origin) (origin, error) {
-	if p.name != pushPart && p.name != surgePart {
+	if p.name != pushPart && p.name != surgePart && p.name != fleetPart {
 		return common, nil
 	}
 	var r results
@@ -147,7 +147,7 @@ func (o *publishOptions) originOf(p part, common origin) (origin, error) {
 func (f *figures) byPart() map[string]**results {
 	return map[string]**results{
 		"inboxes": &f.Inboxes, "conversations": &f.Conversations, "kills": &f.Kills, "short": &f.Short,
-		"cloud": &f.Cloud, pushPart: &f.Push, surgePart: &f.Surge,
+		"cloud": &f.Cloud, pushPart: &f.Push, surgePart: &f.Surge, fleetPart: &f.Fleet,
 	}
 }
 

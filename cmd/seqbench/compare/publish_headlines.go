@@ -68,6 +68,8 @@ func (f *figures) Headlines() map[string]headline {
 	return map[string]headline{
 		"Push":           f.Push.headlineOf("seqsvr-exact", true, milliseconds, push),
 		"Inboxes":        f.Inboxes.headlineOf("seqsvr", false, measured, rate("users")),
+		"Fleet":          f.Fleet.headlineOf("seqsvr", false, measured, rate("users")),
+		"ExactFleet":     f.Fleet.headlineOf("seqsvr-exact", false, measured, rate("users")),
 		"Conversations":  f.Conversations.headlineOf("seqsvr-exact", false, measured, full(withIDs), full(withoutIDs)),
 		"Latency":        f.Cloud.headlineOf("seqsvr-exact", true, milliseconds, latency(withIDs, "chat-ids-paced"), latency(withoutIDs, "chat-paced")),
 		"ExactOutage":    f.Kills.headlineOf("seqsvr-exact", true, seconds, outage),

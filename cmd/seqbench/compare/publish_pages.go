@@ -170,10 +170,12 @@ func (f *figures) SDKTable() string {
 	})
 }
 
-// Versions lists the programs that one part measured.
-func (r *results) Versions() string { return strings.Join(versionsOf(r.Systems), "\n") }
+// OtherVersions lists the programs of the parts push, surge and fleet.
+func (f *figures) OtherVersions() string {
+	return strings.Join(versionsOf(slices.Concat(f.Push.Systems, f.Surge.Systems, f.Fleet.Systems)), "\n")
+}
 
-// Versions lists the programs of all parts but push and surge.
+// Versions lists the programs of the remaining parts.
 func (f *figures) Versions() string {
 	all := slices.Concat(f.Inboxes.Systems, f.Conversations.Systems, f.Kills.Systems, f.Cloud.Systems, f.Short.Systems)
 	return strings.Join(versionsOf(all), "\n")

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -31,8 +32,12 @@ func spawnRedis(box *sandbox, i int, settings ...string) error {
 }
 
 func dialRedis(box *sandbox, port int, timeout time.Duration) *redis.Client {
+	return dialRedisTLS(box, port, timeout, nil)
+}
+
+func dialRedisTLS(box *sandbox, port int, timeout time.Duration, config *tls.Config) *redis.Client {
 	c := redis.NewClient(&redis.Options{
-		Addr: box.addr(port), ReadTimeout: timeout, PoolSize: maxCallers,
+		Addr: box.addr(port), TLSConfig: config, ReadTimeout: timeout, PoolSize: maxCallers,
 		MaxRetries:               -1, // a retry could increment the counter twice
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	})

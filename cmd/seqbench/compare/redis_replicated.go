@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"os"
@@ -25,6 +26,8 @@ type redisReplicated struct {
 	box *sandbox
 	// With async, the servers write no log, and clients do not wait for a replica.
 	async bool
+	// tls is set for a fleet, which kills nothing and so has no Sentinels.
+	tls *tls.Config
 }
 
 func startRedisReplicated(ctx context.Context, box *sandbox) (deployment, error) {
@@ -37,6 +40,15 @@ func startRedisAsync(ctx context.Context, box *sandbox) (deployment, error) {
 
 func (r redisReplicated) start(ctx context.Context) (deployment, error) {
 	box := r.box
+	if box.runsFleet() {
+		files, err := box.makeCertificates()
+		if err != nil {
+			return nil, err
+		}
+		if r.tls, err = files.Config(); err != nil {
+			return nil, err
+		}
+	}
 	primary := dialRedis(box, 0, time.Second)
 	for i := range replicas {
 		// With a limit on its buffer, a replica that lags in a prefill would be dropped and copied anew.
@@ -44,8 +56,12 @@ func (r redisReplicated) start(ctx context.Context) (deployment, error) {
 		if !r.async {
 			settings = append(settings, redisSynced...)
 		}
+		source := box.port(0)
+		if r.tls != nil {
+			settings, source = append(settings, redisTLSSettings(box, i)...), box.port(redisTLSPort)
+		}
 		if i > 0 {
-			settings = append(settings, "--replicaof", loopback, box.port(0))
+			settings = append(settings, "--replicaof", loopback, source)
 		}
 		if err := spawnRedis(box, i, settings...); err != nil {
 			return nil, err
@@ -61,6 +77,9 @@ func (r redisReplicated) start(ctx context.Context) (deployment, error) {
 			if err := awaitInfo(ctx, box, c, "persistence", "aof_enabled:1\r\naof_rewrite_in_progress:0", 1); err != nil {
 				return nil, err
 			}
+		}
+		if r.tls != nil {
+			continue
 		}
 		name := "sentinel-" + node
 		config := box.file(name + ".conf")
@@ -107,6 +126,9 @@ func (r redisReplicated) victim(ctx context.Context) (*process, error) {
 }
 
 func (r redisReplicated) dialPrimary(timeout time.Duration) *redis.Client {
+	if r.tls != nil {
+		return dialRedisTLS(r.box, redisTLSPort, 2*timeout, r.tls)
+	}
 	c := redis.NewFailoverClient(&redis.FailoverOptions{
 		MasterName: "counters", SentinelAddrs: eachNode(func(i int) string { return r.box.addr(replicas + i) }),
 		ReadTimeout: 2 * timeout, PoolSize: maxCallers, MaxRetries: -1,

@@ -32,6 +32,8 @@ type results struct {
 	SteadyNames int `json:"steady_names,omitempty"`
 	// Users is 0 unless a users workload was selected.
 	Users int `json:"users,omitempty"`
+	// Clients is 0 or 1 unless the calls were spread over a fleet.
+	Clients int `json:"clients,omitempty"`
 	// Flags are those of a published result.
 	Flags string `json:"flags,omitempty"`
 }
@@ -52,7 +54,7 @@ type systemResults struct {
 func newResults(o *options) *results {
 	r := &results{
 		Started: time.Now(), CPU: cpuModel(), Cores: runtime.NumCPU(),
-		Rounds: o.rounds, Callers: o.callers, Seconds: o.duration.Seconds(), Warmup: o.warmup.Seconds(),
+		Rounds: o.rounds, Callers: o.callers, Clients: o.clients, Seconds: o.duration.Seconds(), Warmup: o.warmup.Seconds(),
 		RoundTripMS: o.delays.roundTrip.Seconds() * 1000, SyncMS: o.delays.sync.Seconds() * 1000,
 	}
 	if o.runs(steadyWorkload) {
@@ -122,6 +124,9 @@ func (r *results) method() string {
 	text := fmt.Sprintf("The client and all servers share %d cores.", r.Cores)
 	if r.SteadyNames == 0 || len(r.Workloads) > 0 {
 		text = fmt.Sprintf("Medians of %d × %g s with %d callers. %s", r.Rounds, r.Seconds, r.Callers, text)
+	}
+	if r.Clients > 1 {
+		text = fmt.Sprintf("%d clients with TLS. %s", r.Clients, text)
 	}
 	if r.Users > 0 {
 		text += fmt.Sprintf(" There are %s users.", commas(r.Users))

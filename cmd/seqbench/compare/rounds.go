@@ -19,6 +19,9 @@ import (
 // callTimeout is long so that a stall shows as latency rather than as a failure.
 const callTimeout = 20 * time.Second
 
+// ownTests follow the workloads of a round.
+var ownTests = []string{killWorkload, lossWorkload, pushWorkload, surgeWorkload}
+
 // compare runs all rounds. A failure does not stop the other systems, but makes the run incomplete.
 func compare(ctx context.Context, o *options, stdout, progress io.Writer) error {
 	r := newResults(o)
@@ -52,7 +55,6 @@ func compare(ctx context.Context, o *options, stdout, progress io.Writer) error 
 			problem(what, err)
 		}
 	}
-	ownTests := []string{killWorkload, lossWorkload, pushWorkload, surgeWorkload}
 	if len(r.Workloads) > 0 || slices.ContainsFunc(ownTests, o.runs) {
 		order := slices.Clone(installed)
 		for _, rounds := range o.roundsPerStart() {

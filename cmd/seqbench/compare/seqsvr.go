@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"os/exec"
 	"strconv"
 	"strings"
@@ -21,10 +22,12 @@ import (
 const space = "conv"
 
 type seqsvrCluster struct {
-	box   *sandbox
-	tls   cli.TLS
-	exact bool
-	sdk   *client.Client
+	box           *sandbox
+	tls           cli.TLS
+	exact, secure bool
+	// sdk is the first of the clients.
+	sdk     *client.Client
+	clients []*client.Client
 }
 
 func seqsvrPeers(box *sandbox) string {
@@ -46,7 +49,7 @@ func startSeqsvrExact(ctx context.Context, box *sandbox) (deployment, error) {
 	for _, name := range []string{space, client.DefaultSpace} {
 		// A new cluster refuses this until all nodes have reported their versions.
 		if err := box.await(ctx, "an exact space", func() error {
-			_, err := box.output("seqctl", "space", "set", name, "--exact", "--server", box.addr(0))
+			_, err := s.seqctl("space", "set", name, "--exact")
 			return err
 		}); err != nil {
 			return nil, err
@@ -56,12 +59,7 @@ func startSeqsvrExact(ctx context.Context, box *sandbox) (deployment, error) {
 }
 
 func startSeqsvrTLS(ctx context.Context, box *sandbox) (deployment, error) {
-	if _, err := box.output("seqsvr", "init", "--nodes", seqsvrPeers(box), "--out", box.file("tls")); err != nil {
-		return nil, err
-	}
-	s := &seqsvrCluster{box: box, tls: cli.TLS{
-		CA: box.file("tls/admin/ca.crt"), Cert: box.file("tls/admin/admin.crt"), Key: box.file("tls/admin/admin.key"),
-	}}
+	s := &seqsvrCluster{box: box, secure: true}
 	return s, s.start(ctx)
 }
 
@@ -70,8 +68,13 @@ func (s *seqsvrCluster) servesMetrics() bool {
 	return s.tls.CA == "" && (s.box.longRun || s.box.runsUsers())
 }
 
-func (s *seqsvrCluster) start(ctx context.Context) error {
+func (s *seqsvrCluster) start(ctx context.Context) (err error) {
 	box := s.box
+	if s.secure || box.runsFleet() {
+		if s.tls, err = box.makeCertificates(); err != nil {
+			return err
+		}
+	}
 	for i, name := range eachNode(nodeName) {
 		httpAddr := ""
 		if s.servesMetrics() {
@@ -92,16 +95,20 @@ func (s *seqsvrCluster) start(ctx context.Context) error {
 			return err
 		}
 	}
-	_, err := s.victim(ctx)
+	_, err = s.victim(ctx)
 	return err
+}
+
+func (s *seqsvrCluster) seqctl(args ...string) ([]byte, error) {
+	args = append(args, "--server", s.box.addr(0), "--ca", s.tls.CA, "--cert", s.tls.Cert, "--key", s.tls.Key)
+	return s.box.output("seqctl", args...)
 }
 
 // victim returns the process to kill, which is the Raft leader. It first waits until the keys are
 // balanced across the nodes.
 func (s *seqsvrCluster) victim(ctx context.Context) (p *process, err error) {
 	err = s.box.await(ctx, "a balanced cluster", func() error {
-		out, err := s.box.output("seqctl", "status", "--output", "json", "--server", s.box.addr(0),
-			"--ca", s.tls.CA, "--cert", s.tls.Cert, "--key", s.tls.Key)
+		out, err := s.seqctl("status", "--output", "json")
 		if err != nil {
 			return err
 		}
@@ -133,12 +140,18 @@ func balanced(set answers.Set) bool {
 
 // connect ignores the timeout, because the SDK detects a lost node and retries within a call.
 func (s *seqsvrCluster) connect(ctx context.Context, _ time.Duration) (bench.Driver, error) {
-	var err error
-	if s.sdk == nil {
-		s.sdk, err = s.dial(ctx)
+	for len(s.clients) < max(s.box.clients, 1) {
+		c, err := s.dial(ctx)
+		if err != nil {
+			return nil, err
+		}
+		s.clients = append(s.clients, c)
 	}
-	return s.increment, err
+	s.sdk = s.clients[0]
+	return s.increment, nil
 }
+
+func (s *seqsvrCluster) anyClient() *client.Client { return s.clients[rand.IntN(len(s.clients))] }
 
 // dial returns a new client, which the sandbox closes.
 func (s *seqsvrCluster) dial(ctx context.Context) (*client.Client, error) {
@@ -177,7 +190,7 @@ func (s *seqsvrCluster) increment(names []string, numbers []uint64) error {
 }
 
 func (s *seqsvrCluster) allocOne(name string, number *uint64, opts ...client.CallOption) error {
-	r, err := s.sdk.Alloc(context.Background(), keyOf(name), opts...)
+	r, err := s.anyClient().Alloc(context.Background(), keyOf(name), opts...)
 	*number = uint64(r.First)
 	return err
 }
@@ -191,7 +204,7 @@ func requestsFor(names []string) []client.Request {
 }
 
 func (s *seqsvrCluster) allocMany(requests []client.Request, numbers []uint64) error {
-	replies, err := s.sdk.AllocMany(context.Background(), requests)
+	replies, err := s.anyClient().AllocMany(context.Background(), requests)
 	for i, r := range replies {
 		if r.Err != nil {
 			return r.Err
