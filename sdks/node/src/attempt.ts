@@ -216,7 +216,9 @@ export class Attempt {
     const { state, choice } = this.route;
     const now = performance.now();
     const causes = [...retries.values()];
-    const blamed = causes.find((cause) => (cause.setDown ? state.doubtsNode(now) : !cause.overloaded));
+    // A node that is cut off reports its own Set as down, so the first such report only sends the jobs elsewhere.
+    const credible = state.down || !choice?.owns(this.#node) || this.jobs.some((job) => job.detour);
+    const blamed = causes.find((cause) => (cause.setDown && credible ? state.doubtsNode(now) : !cause.overloaded));
     if (blamed && choice) {
       choice.avoid(now, this.#node, blamed);
       this.cluster.leaveAddress(this.#node, blamed, request.address);
@@ -229,8 +231,9 @@ export class Attempt {
     let failures = 0;
     for (const [job, cause] of retries) {
       const { entry } = job;
-      job.rests = cause.setDown || !prompt;
-      if (cause.setDown) {
+      const down = cause.setDown && credible;
+      job.rests = down || !prompt;
+      if (down) {
         if (choice) state.down = true;
         job.setDown = cause.message;
         entry.pass.setDown(entry, cause.message);

@@ -23,14 +23,21 @@ export class Choice {
     this.#own = [...nodes.slice(start), ...nodes.slice(0, start)];
   }
 
+  owns(node: Node): boolean {
+    return this.#own.includes(node);
+  }
+
   /** While the Set is `down`, the node that said so keeps its keys: it answers at once, and probes the Set. */
   pick(now: number, down: boolean): Node {
     const current = this.#current;
     if (current?.reachable && (down || this.#own.includes(current))) return current;
     const candidates = this.#own.filter((node) => node.reachable);
     if (candidates.length === 0 || now - this.#failingSince >= ownNodesFor) {
+      const fallbacks = this.cluster.fallbacks();
+      // All of the Set's addresses may be stale, and trying each would outlast the call.
+      if (candidates.length > 0) candidates.unshift(...fallbacks.filter((node) => node.seed));
       if (current?.reachable) candidates.push(current);
-      candidates.push(...this.cluster.fallbacks());
+      candidates.push(...fallbacks);
     }
     const best = candidates.reduce((a, b) => (this.#rank(now, b) < this.#rank(now, a) ? b : a));
     if (best !== current && this.#failedLast && best !== this.#failedLast) best.proven = false;

@@ -22,6 +22,7 @@ export class Pass {
   routes: Route[] = [];
   generation = 0;
   readonly #shares: Share[] = [];
+  #router: Router | undefined;
   #place: Place | undefined;
   #left = false;
   /** The entries that have been in a down Set, with the node's message. */
@@ -43,6 +44,7 @@ export class Pass {
 
   /** A call is admitted whole. It waits only at its fullest window, and takes room in the others as it starts. */
   enter(now: number, router: Router, operation: Operation, space: string, keys: string[]): void {
+    this.#router = router;
     this.generation = router.generation;
     if (!hasKeys(operation)) return this.decide(true);
     this.routes = keys.map((key) => router.lookup(space, key));
@@ -73,6 +75,7 @@ export class Pass {
     if (share && --share.ticket.keys === 0) leaveShare(share);
     if (this.#givesUp || this.timeout > defaultTimeout || this.#down?.has(entry)) return;
     this.#givesUp = true;
+    if (this.#inOneSet) return;
     this.#down?.forEach((message, lost) => lost.fail("unavailable", message, UnavailableError));
   }
 
@@ -80,7 +83,13 @@ export class Pass {
     this.leave();
     this.#down ??= new Map();
     this.#down.set(entry, message);
-    if (this.#givesUp) entry.fail("unavailable", message, UnavailableError);
+    if (this.#givesUp && !this.#inOneSet) entry.fail("unavailable", message, UnavailableError);
+  }
+
+  /** Whether the current routes put all keys into one Set. Such a call has no healthy part to finish early. */
+  get #inOneSet(): boolean {
+    const routed = this.routes[0]?.choice !== undefined && this.generation === this.#router?.generation;
+    return routed && this.#shares.length === 1;
   }
 
   #shareOf(state: SetState): Share | undefined {

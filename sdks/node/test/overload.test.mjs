@@ -1,7 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Budget } from "../dist/src/budget.js";
+import { Cluster } from "../dist/src/cluster.js";
+import { Dispatcher } from "../dist/src/dispatcher.js";
 import { Gate, Ticket } from "../dist/src/gate.js";
+import { Client } from "../dist/src/index.js";
 import { SetState } from "../dist/src/setstate.js";
 import { connect, mockNode, problem, reply } from "./mock.mjs";
 
@@ -133,6 +136,26 @@ test("a call waits for a down Set if it has no other keys, or extra patience", a
   assert.equal((await conv.alloc("lost")).first, 1n);
   assert.equal((await conv.allocMany(["lost", "a"], { timeout: 10_001 }))[0].first, 1n);
 });
+
+for (const [name, reports, otherKey] of [
+  ["one node's report that its own Set is down fails no key", 1, "1000"],
+  ["a call within one Set waits although a part of it was served", 2, "2"],
+]) {
+  test(name, async (t) => {
+    let attempts = 0;
+    const intercept = failing((key) => key === "1" && ++attempts <= reports && down);
+    const options = { urls: (await mockNode(t, intercept)).url, attemptTimeout: 10_000 };
+    const dispatcher = new Dispatcher(options);
+    const cluster = new Cluster(options);
+    const sets = ["s1", "s2"].map((set) => ({ name: set, nodes: ["a"], owners: [0] }));
+    const ranges = sets.map((set, i) => ({ from: String(1000 * i), set: set.name }));
+    const table = { sets, spaces: [{ name: "uid", kind: "uid", ranges }] };
+    dispatcher.router.install(table, cluster, new Map([["a", cluster.current]]));
+    const client = new Client(options, dispatcher);
+    t.after(() => client.close());
+    assert.equal((await client.space("uid").allocMany(["1", otherKey]))[0].first, 1n);
+  });
+}
 
 test("an overloaded node keeps the client, and gets a call's keys again together", async (t) => {
   const intercept = failing((_, n) => n === 1 && { ...problem(429, "busy"), overloaded: true });

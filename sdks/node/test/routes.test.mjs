@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
+import { Choice } from "../dist/src/choice.js";
+import { Cluster } from "../dist/src/cluster.js";
 import { Ticket } from "../dist/src/gate.js";
 import { Order } from "../dist/src/order.js";
 import { Pass } from "../dist/src/pass.js";
@@ -16,6 +18,19 @@ test("lookups match the shared vectors", () => {
     const position = String(positionOf(json, key) ?? "");
     assert.deepEqual({ space, key, position, set: "", owner: "", ...routes.lookup(space, key) }, want);
   }
+});
+
+test("a seed is asked before all stale addresses of a Set have failed", () => {
+  const cluster = new Cluster({ urls: "http://127.0.0.1:1" });
+  const stale = [...cluster.discover(["127.0.0.1:2", "127.0.0.1:3", "127.0.0.1:4"]).values()];
+  for (const node of stale) node.reachable = true;
+  const choice = new Choice(cluster);
+  choice.setNodes(stale);
+  for (const now of [0, 2000]) {
+    assert.equal(choice.pick(now, false).seed, false);
+    choice.avoid(now, choice.pick(now, false), { silent: true });
+  }
+  assert.equal(choice.pick(4000, false).seed, true);
 });
 
 test("a call that spans Sets waits whole, and only later writes of its keys wait for it", async () => {

@@ -8,10 +8,13 @@ from collections.abc import Callable, Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
 
+import pytest
+
 import seqsvr
 from seqsvr._backend import Json
 from seqsvr._budget import Budget
 from seqsvr._gate import Gate, Ticket
+from seqsvr._nodes import Nodes
 from seqsvr._setstate import SetState
 from seqsvr._window import Answer
 
@@ -156,6 +159,22 @@ def test_an_overloaded_node_keeps_the_client_and_gets_a_calls_keys_again_togethe
     with nodes as (urls, paths), seqsvr.Client(urls=urls, attempt_timeout=60) as client:
         assert all(isinstance(result, seqsvr.Allocation) for result in client.space("conv").alloc_many(["a", "b"]))
     assert paths == [paths[0]] * 2
+
+
+@pytest.mark.parametrize(("reports", "other_key"), [(1, 1000), (2, 2)], ids=["by one of its nodes", "within one Set"])
+def test_a_routed_call_outlasts_reports_of_a_down_set(reports: int, other_key: int) -> None:
+    async def main(urls: list[str]) -> None:
+        sets = [{"name": name, "nodes": ["a"], "owners": [0]} for name in ("s1", "s2")]
+        ranges = [{"from": "0", "set": "s1"}, {"from": "1000", "set": "s2"}]
+        table = {"sets": sets, "spaces": [{"name": "uid", "kind": "uid", "exact": False, "ranges": ranges}]}
+        nodes = Nodes({"urls": urls}, has_tls=False)
+        async with seqsvr.AsyncClient(urls=urls, attempt_timeout=60) as client:
+            client._state(asyncio.get_running_loop()).router.install(table, nodes, {"a": nodes.current})
+            assert isinstance((await client.space("uid").alloc_many([1, other_key]))[0], seqsvr.Allocation)
+
+    problems = iter([DOWN] * reports)
+    with two_nodes(lambda key, _: next(problems, None) if key == "1" else None) as (urls, _):
+        asyncio.run(main(urls))
 
 
 def test_calls_that_wait_for_room_keep_their_order_or_end_unsent_with_one_error() -> None:

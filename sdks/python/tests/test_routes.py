@@ -6,8 +6,9 @@ import math
 from pathlib import Path
 
 from seqsvr._backend import Lane
+from seqsvr._choice import Choice
 from seqsvr._gate import Ticket
-from seqsvr._nodes import Nodes
+from seqsvr._nodes import AVOID_SILENT, Nodes
 from seqsvr._pass import Pass
 from seqsvr._router import Router
 from seqsvr._routetable import RouteTable, position_of
@@ -21,6 +22,19 @@ def test_lookups_match_the_shared_vectors() -> None:
     for want in VECTORS["keys"]:
         assert str(position_of(spaces[want["space"]], want["key"])) == (want["position"] or "None"), want
         assert (routes.lookup(want["space"], want["key"]) or ("", "")) == (want["set"], want["owner"]), want
+
+
+def test_a_seed_is_asked_before_all_stale_addresses_of_a_set_have_failed() -> None:
+    nodes = Nodes({"urls": "http://127.0.0.1:1"}, has_tls=False)
+    stale = list(nodes.discover(["127.0.0.1:2", "127.0.0.1:3", "127.0.0.1:4"]).values())
+    for node in stale:
+        node.reachable = True
+    choice = Choice(nodes)
+    choice.set_nodes(stale)
+    for now in (0, 2):
+        assert not choice.pick(now, down=False).seed
+        choice.avoid(now, choice.pick(now, down=False), AVOID_SILENT)
+    assert choice.pick(4, down=False).seed
 
 
 def test_a_call_that_spans_sets_waits_whole_and_only_later_writes_of_its_keys_wait_for_it() -> None:

@@ -246,14 +246,19 @@ class Attempt:
     def _plan_retries(self, retries: dict[Job, Json], itemized: bool) -> list[Job]:
         """Decides where and how soon failed jobs are sent again, and returns them."""
         now = time.monotonic()
-        if any(problem.get("set_down") for problem in retries.values()) and self._state.doubts_node(now):
+        # A node that is cut off reports its own Set as down, so the first such report only sends the jobs elsewhere.
+        own = self._choice is not None and self._choice.owns(self._request.node)
+        credible = self._state.down or not own or any(job.detour for job in self._jobs)
+        reported = any(problem.get("set_down") for problem in retries.values())
+        if reported and (not credible or self._state.doubts_node(now)):
             self._transport.avoid(self._request, AVOID_ANSWERED)
         prompt = all(problem["status"] != 429 for problem in retries.values()) or self._state.budget.spend(now)
         earliest_answer = now + REST_MAX + (self._gate.usual if self._gate else 0)
         for job, problem in retries.items():
             entry = job.entry
-            job.rests = bool(problem.get("set_down")) or not prompt
-            if problem.get("set_down"):
+            down = bool(problem.get("set_down")) and credible
+            job.rests = down or not prompt
+            if down:
                 self._state.down |= self._choice is not None
                 job.set_down = describe(problem)
                 entry.pass_.set_down(entry, job.set_down)

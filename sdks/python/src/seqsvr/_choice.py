@@ -24,6 +24,9 @@ class Choice:
         """A random order spreads the clients."""
         self._own = random.SystemRandom().sample(nodes, len(nodes))
 
+    def owns(self, node: Node) -> bool:
+        return node in self._own
+
     def pick(self, now: float, down: bool) -> Node:
         """While the Set is `down`, the node that said so keeps its keys: it answers at once, and probes the Set."""
         current = self._current
@@ -31,9 +34,12 @@ class Choice:
             return current
         candidates = [node for node in self._own if node.reachable]
         if not candidates or now - self._failing_since >= OWN_NODES_FOR:
+            fallbacks = self._nodes.fallbacks()
+            if candidates:  # All of the Set's addresses may be stale, and trying each would outlast the call.
+                candidates = [node for node in fallbacks if node.seed] + candidates
             if current and current.reachable:
                 candidates.append(current)
-            candidates += self._nodes.fallbacks()
+            candidates += fallbacks
         best = self._current = min(candidates, key=lambda node: self._rank(now, node))
         if self._failed_last and best not in (current, self._failed_last):
             best.proven = False

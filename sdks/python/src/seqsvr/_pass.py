@@ -114,14 +114,20 @@ class Pass:
         if self._gives_up or self.timeout > DEFAULT_TIMEOUT or entry in self._down:
             return
         self._gives_up = True
-        for lost, message in self._down.items():
-            lost.fail(UnavailableError("unavailable", message))
+        if self._down and not self._in_one_set():
+            for lost, message in self._down.items():
+                lost.fail(UnavailableError("unavailable", message))
 
     def set_down(self, entry: Entry, message: str) -> None:
         self.leave()
         self._down[entry] = message
-        if self._gives_up:
+        if self._gives_up and not self._in_one_set():
             entry.fail(UnavailableError("unavailable", message))
+
+    def _in_one_set(self) -> bool:
+        """Whether the current routes put all keys into one Set. Such a call has no healthy part to finish early."""
+        routed = self.routes[0].choice is not None and self.generation == self._router.generation
+        return routed and len(self._shares) == 1
 
     def _share(self, state: SetState, lane: Lane, keys: int) -> Share:
         return state, state.gate_of(lane), Ticket(keys, self.timeout, self.deadline, self._admit)

@@ -142,8 +142,11 @@ final class Attempt {
     private int planRetries(Map<Job, Failure> retries) {
         SetState state = route.state();
         long now = Threads.now();
+        // A node that is cut off reports its own Set as down, so the first such report only sends the jobs elsewhere.
+        boolean own = route.choice() != null && route.choice().owns(node);
+        boolean credible = state.down || !own || jobs.stream().anyMatch(job -> job.detour);
         for (Failure cause : retries.values()) {
-            if (cause.setDown ? state.doubtsNode(now) : !cause.overloaded) {
+            if (cause.setDown && credible ? state.doubtsNode(now) : !cause.overloaded) {
                 cluster.avoid(route.choice(), node, cause, connection);
                 break;
             }
@@ -152,8 +155,9 @@ final class Attempt {
         long earliestAnswer = now + REST_MAX + (gate == null ? 0 : gate.usual());
         retries.forEach((job, cause) -> {
             Entry entry = job.entry;
-            job.rests = cause.setDown || !prompt;
-            if (cause.setDown) {
+            boolean down = cause.setDown && credible;
+            job.rests = down || !prompt;
+            if (down) {
                 state.down |= route.choice() != null;
                 job.setDown = cause.getMessage();
                 entry.pass.setDown(entry, cause.getMessage());

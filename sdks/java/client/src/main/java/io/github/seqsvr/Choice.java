@@ -33,6 +33,10 @@ final class Choice {
         Collections.shuffle(own);
     }
 
+    synchronized boolean owns(Cluster.Node node) {
+        return own.contains(node);
+    }
+
     /** While the Set is {@code down}, the node that said so keeps its keys: it answers at once, and probes the Set. */
     synchronized Cluster.Node pick(long now, boolean down) {
         boolean usable = current != null && current.reachable;
@@ -42,10 +46,15 @@ final class Choice {
         List<Cluster.Node> candidates = new ArrayList<>(own);
         candidates.removeIf(node -> !node.reachable);
         if (candidates.isEmpty() || failedLast != null && now - failingSince >= OWN_NODES_FOR) {
+            List<Cluster.Node> fallbacks = cluster.fallbacks();
+            // All of the Set's addresses may be stale, and trying each would outlast the call.
+            if (!candidates.isEmpty()) {
+                candidates.addAll(0, fallbacks.stream().filter(node -> node.seed).toList());
+            }
             if (usable) {
                 candidates.add(current);
             }
-            candidates.addAll(cluster.fallbacks());
+            candidates.addAll(fallbacks);
         }
         Cluster.Node best = Collections.min(candidates, Comparator.comparingLong(node -> rank(now, node)));
         if (best != current && failedLast != null && best != failedLast) {

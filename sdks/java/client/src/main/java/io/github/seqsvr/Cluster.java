@@ -41,7 +41,7 @@ final class Cluster {
         long checkedAt = Threads.NEVER;
         int failedChecks;
         /** Whether the application has configured the URL. */
-        private final boolean seed;
+        final boolean seed;
         private final String prefix;
         private final Addresses addresses;
         private final Deque<Connection> idle = new ConcurrentLinkedDeque<>();

@@ -22,6 +22,7 @@ final class Pass {
     /** The route of each key, and the Router's generation at their lookup. */
     final Router.Route[] routes;
     final int generation;
+    private final Router router;
     private final Order order;
     private final String space;
     /** The keys if the call writes them, or else none. */
@@ -45,7 +46,7 @@ final class Pass {
         order = client.order;
         written = operation.writes() ? keys : List.of();
         deadline = Threads.now() + timeout;
-        Router router = client.backend.router();
+        router = client.backend.router();
         generation = router.generation();
         routes = new Router.Route[keys.size()];
         for (int i = 0; i < routes.length; i++) {
@@ -99,16 +100,23 @@ final class Pass {
         }
         if (!givesUp && timeout <= DEFAULT_TIMEOUT_MILLIS && !down.containsKey(entry)) {
             givesUp = true;
-            down.forEach((lost, message) -> lost.giveUp("unavailable", message));
+            if (!isInOneSet()) {
+                down.forEach((lost, message) -> lost.giveUp("unavailable", message));
+            }
         }
     }
 
     synchronized void setDown(Entry entry, String message) {
         leave();
         down.put(entry, message);
-        if (givesUp) {
+        if (givesUp && !isInOneSet()) {
             entry.giveUp("unavailable", message);
         }
+    }
+
+    /** Whether the current routes put all keys into one Set. Such a call has no healthy part to finish early. */
+    private boolean isInOneSet() {
+        return shares.size() == 1 && routes[0].choice() != null && generation == router.generation();
     }
 
     private Share shareOf(SetState state) {

@@ -15,6 +15,7 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.BiPredicate;
 import java.util.function.IntUnaryOperator;
 import java.util.stream.IntStream;
@@ -168,6 +169,31 @@ class OverloadTest {
             }
             return request.reply(200, Json.write(Map.of("results", results)));
         });
+    }
+
+    private static void assertRoutedCallOutlasts(int reports, String otherKey) throws IOException {
+        Json table = Json.parse("""
+                {"sets": [{"name": "s1", "nodes": ["a"], "owners": [0]}, {"name": "s2", "nodes": ["a"], "owners": [0]}],
+                 "spaces": [{"name": "uid", "kind": "uid", "exact": false,
+                             "ranges": [{"from": "0", "set": "s1"}, {"from": "1000", "set": "s2"}]}]}""");
+        AtomicInteger attempts = new AtomicInteger();
+        try (MockNode node = failing(DOWN, (key, n) -> key.equals("1") && attempts.incrementAndGet() <= reports);
+                SeqsvrClient client = node.options().build()) {
+            Cluster cluster = new Cluster(node.options());
+            client.backend.router().install(table.list("spaces", Json.class), table.list("sets", Json.class),
+                    cluster, Map.of("a", cluster.current()));
+            assertEquals(1, client.space("uid").allocMany(List.of("1", otherKey)).get(0).get().first());
+        }
+    }
+
+    @Test
+    void oneNodesReportThatItsOwnSetIsDownFailsNoKey() throws IOException {
+        assertRoutedCallOutlasts(1, "1000");
+    }
+
+    @Test
+    void aCallWithinOneSetWaitsAlthoughAPartOfItWasServed() throws IOException {
+        assertRoutedCallOutlasts(2, "2");
     }
 
     private static Space withTwoUrls(MockNode node) {

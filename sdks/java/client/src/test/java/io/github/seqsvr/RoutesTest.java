@@ -1,6 +1,7 @@
 package io.github.seqsvr;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 
 import java.io.IOException;
 import java.nio.file.Files;
@@ -33,6 +34,20 @@ class RoutesTest {
             String route = Objects.requireNonNullElse(routes.lookup(want.text("space"), key), " ");
             assertEquals(want.text("set") + " " + want.text("owner"), route, key);
         }
+    }
+
+    @Test
+    void aSeedIsAskedBeforeAllStaleAddressesOfASetHaveFailed() {
+        Cluster cluster = new Cluster(SeqsvrClient.builder().urls("http://127.0.0.1:1"));
+        Map<String, Cluster.Node> stale = cluster.discover(List.of("127.0.0.1:2", "127.0.0.1:3", "127.0.0.1:4"));
+        stale.values().forEach(node -> node.reachable = true);
+        Choice choice = new Choice(cluster);
+        choice.setNodes(List.copyOf(stale.values()));
+        for (long now : List.of(0L, 2000L)) {
+            assertFalse(choice.pick(now, false).seed);
+            choice.avoid(now, choice.pick(now, false), Failure.silence(700, true));
+        }
+        assertEquals(cluster.current(), choice.pick(4000, false));
     }
 
     private Pass call(SeqsvrClient client, String name, String... keys) {
