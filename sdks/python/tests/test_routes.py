@@ -1,17 +1,23 @@
 """The lookup of routes, and the admission of calls that span Sets."""
 
 import asyncio
+import gc
 import json
 import math
 from pathlib import Path
 
+import pytest
+
 from seqsvr._backend import Lane
 from seqsvr._choice import Choice
+from seqsvr._config import Credentials
+from seqsvr._discovery import Discovery
 from seqsvr._gate import Ticket
 from seqsvr._nodes import AVOID_SILENT, Nodes
 from seqsvr._pass import Pass
 from seqsvr._router import Router
 from seqsvr._routetable import RouteTable, position_of
+from seqsvr._transport import Request, Transport
 
 VECTORS = json.loads((Path(__file__).parents[2] / "conformance/routes.json").read_bytes())
 
@@ -35,6 +41,25 @@ def test_a_seed_is_asked_before_all_stale_addresses_of_a_set_have_failed() -> No
         assert not choice.pick(now, down=False).seed
         choice.avoid(now, choice.pick(now, down=False), AVOID_SILENT)
     assert choice.pick(4, down=False).seed
+
+
+def test_a_delayed_fetch_can_be_cancelled_and_ends_silently_with_its_loop(
+    caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def main() -> None:
+        nodes = Nodes({"urls": "http://127.0.0.1:1"}, has_tls=False)
+        request = Request(nodes.current, "", dict, 1)
+        request.routes = ["1", "s1", "1"]
+        Discovery(Transport(nodes, Credentials({})), Router(loop)).heard(request, silent=False)
+
+    monkeypatch.setattr("seqsvr._discovery.START_DELAY", 3600)
+    loop = asyncio.new_event_loop()
+    loop.run_until_complete(main())
+    assert len(asyncio.all_tasks(loop)) == 1
+    loop.close()
+    gc.collect()
+    assert not asyncio.all_tasks(loop)
+    assert "Discovery" not in caplog.text
 
 
 def test_a_call_that_spans_sets_waits_whole_and_only_later_writes_of_its_keys_wait_for_it() -> None:

@@ -51,8 +51,8 @@ class Discovery:
         lag = self._lag(request.routes)
         may_poll = now >= self._poll_at and not request.congested
         if lag > 0 or (may_poll and (lag < 0 or self._lacks_set())):
-            self._fetch_at = math.inf
-            self._router.loop.call_later(START_DELAY, lambda: self._spawn(self._fetch(request, lag > 0)))
+            self._fetch_at = now + POLL_PAUSE_MAX  # in case the application cancels the task
+            self._spawn(self._fetch(request, lag > 0))
 
     def close(self) -> None:
         for task in self._tasks:
@@ -63,6 +63,9 @@ class Discovery:
             work.close()
             return
         task = self._router.loop.create_task(work)
+        # The application may close its loop without closing the client, and loses nothing with this task.
+        with contextlib.suppress(AttributeError):
+            task._log_destroy_pending = False  # type: ignore[attr-defined]
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
@@ -81,6 +84,7 @@ class Discovery:
         return self._installed and any(reachable.isdisjoint(set_["nodes"]) for set_ in self._sets.values())
 
     async def _fetch(self, cause: Request, newer: bool) -> None:
+        await asyncio.sleep(START_DELAY)  # A timer could start the task after asyncio.run has cancelled the others.
         switches = self._transport.nodes.switches
         with contextlib.suppress(*_FAILURES, LookupError, TypeError, ValueError):  # nodes forward the calls meanwhile
             table = await self._get(cause.node, "/v1/routes")
