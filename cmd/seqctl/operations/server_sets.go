@@ -56,10 +56,14 @@ func keepToOneSet(ctx context.Context, a *app.App) error {
 	if len(a.Servers) < 2 {
 		return nil
 	}
-	names, err := setsOfServers(ctx, a, severalSets(ctx, a))
+	all := severalSets(ctx, a)
+	names, err := setsOfServers(ctx, a, all)
 	first := cmp.Or(names...)
 	if first == "" {
 		return err
+	}
+	if slices.ContainsFunc(all, func(s *router.SetRoutes) bool { return len(s.Stores) == 0 }) {
+		first = names[0] // An unknown address may belong to the Set whose addresses are missing.
 	}
 	var kept []string
 	for i, name := range names {
