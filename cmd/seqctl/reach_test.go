@@ -78,7 +78,8 @@ func TestErrorIdentifiesUnresponsiveOrUnreadyServer(t *testing.T) {
 		for _, c := range []struct{ command, says string }{
 			{"alloc 1", "error: interrupted: nothing was done"},
 			{"status", "error: interrupted: nothing was changed"},
-			{"rebalance", "error: interrupted: it may or may not have been done: see seqctl status"},
+			{"rebalance", "error: interrupted: nothing was done"}, // It is still listing the Sets.
+			{"undrain a1", "error: interrupted: it may or may not have been done: see seqctl status"},
 			{"drain a1", "error: interrupted: the drain of a1 continues in the cluster"},
 			{"nodes remove-store n1", "error: interrupted: the change may still complete"},
 		} {

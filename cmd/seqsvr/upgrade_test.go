@@ -79,7 +79,8 @@ func TestDevServesDataFromEarlierReleases(t *testing.T) {
 				checkCountersContinue(ctx, t, c, last, mayHaveGap)
 				for _, k := range []client.Key{client.UID(9), client.Name("conv", "lost")} {
 					want := 1
-					if parcels && strings.HasSuffix(name, "killed") && k.Text() == "lost" {
+					// In the fixture of version 8, the release that wrote it also reports a single gap.
+					if (name == "format5-version6-killed" || name == "format5-version7-killed") && k.Text() == "lost" {
 						want = 2 // A parcel carried its reservation to the machine that was lost at the end.
 					}
 					if gaps, err := c.Gaps(ctx, k); err != nil || len(gaps) != want || gaps[0].From != 1 {
