@@ -44,31 +44,15 @@ func (p pool) keyAt(at uint32) string {
 	return p.key + "/" + strconv.Itoa(int(p.firstCounter+at))
 }
 
-// reach returns the number of counters among which a reservation may pass over failing ones.
-//
-// A restore withholds a pool's lower half, and assumes that the upper one is unused. So the upper half is
-// reached only through used-up counters. The time slots of a minute that has begun are withheld entirely.
-func (p pool) reach() uint32 {
-	if !p.minute.IsZero() && !time.Now().Before(p.minute) {
-		return p.counters()
-	}
-	return p.counters() / 2
-}
-
 // search reserves from the first counter that has values left, beginning at start.
+//
+// It passes over failing counters only within the pool's lower half. A restore withholds that half, and
+// assumes that the upper one is unused. So the upper half is reached only through used-up counters.
+// A minute that seems to have begun is no exception, because the local clock may be ahead.
 func (p pool) search(ctx context.Context, start uint32, reserve reserveFunc) error {
-	reach := p.reach()
-	err := p.searchOnce(ctx, start, reserve)
-	if _, ofCounter := errors.AsType[*counterError](err); ofCounter && p.reach() > reach && p.isSpread() {
-		return p.searchOnce(ctx, start, reserve) // The minute has begun during its prefetch, and callers now wait.
-	}
-	return err
-}
-
-func (p pool) searchOnce(ctx context.Context, start uint32, reserve reserveFunc) error {
-	if start < p.reach() && p.isSpread() {
+	if start < p.counters()/2 && p.isSpread() {
 		for _, patience := range []time.Duration{detourAfter, slowDetourAfter} {
-			if settled, err := p.searchInReach(ctx, start, patience, reserve); settled {
+			if settled, err := p.searchLowerHalf(ctx, start, patience, reserve); settled {
 				return err
 			}
 			start = 0 // This search or an earlier one may have passed over counters that have values left.
@@ -90,10 +74,10 @@ func (p pool) partition(key string) string {
 	return ""
 }
 
-// isSpread reports whether the counters in reach lie in several partitions.
+// isSpread reports whether the pool's lower half lies in several partitions.
 func (p pool) isSpread() bool {
 	first := p.partition(p.keyAt(0))
-	for at := uint32(1); at < p.reach(); at++ {
+	for at := uint32(1); at < p.counters()/2; at++ {
 		if p.partition(p.keyAt(at)) != first {
 			return true
 		}
@@ -101,13 +85,13 @@ func (p pool) isSpread() bool {
 	return false
 }
 
-// searchInReach asks no partition again that has failed. A reservation is settled if another round could
+// searchLowerHalf asks no partition again that has failed. A reservation is settled if another round could
 // not change its result.
-func (p pool) searchInReach(ctx context.Context, start uint32, patience time.Duration, reserve reserveFunc) (
+func (p pool) searchLowerHalf(ctx context.Context, start uint32, patience time.Duration, reserve reserveFunc) (
 	settled bool, err error,
 ) {
 	failed := map[string]bool{}
-	for at := start; at < p.reach(); at++ {
+	for at := start; at < p.counters()/2; at++ {
 		if failed[p.partition(p.keyAt(at))] {
 			continue
 		}

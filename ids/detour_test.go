@@ -82,22 +82,27 @@ func TestSessionShareAvoidsADeadSet(t *testing.T) {
 	})
 }
 
-// lastSurvives serves only the last of a minute's five counters, and keys that end as that does.
-type lastSurvives struct{ *cluster }
+// oneSurvives serves only the counters with the given index in their pools.
+type oneSurvives struct {
+	*cluster
+	index string
+}
 
-func (lastSurvives) Partition(key string) string { return strconv.FormatBool(path.Base(key) == "4") }
+func (c oneSurvives) Partition(key string) string {
+	return strconv.FormatBool(path.Base(key) == c.index)
+}
 
-func (c lastSurvives) Alloc(ctx context.Context, key string, n uint32) (uint64, error) {
-	if path.Base(key) != "4" {
+func (c oneSurvives) Alloc(ctx context.Context, key string, n uint32) (uint64, error) {
+	if path.Base(key) != c.index {
 		pause(ctx, callBudget)
 		return 0, errDown
 	}
 	return c.cluster.Alloc(ctx, key, n)
 }
 
-func TestTimeSlotsUseAnyCounterOfAMinuteThatHasBegun(t *testing.T) {
+func TestTimeSlotsAvoidADeadSet(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
-		g, err := NewTimeSlots(t.Context(), lastSurvives{newCluster()}, "chat", AnyNode)
+		g, err := NewTimeSlots(t.Context(), oneSurvives{newCluster(), "1"}, "chat", AnyNode)
 		testenv.Must(t, err)
 		defer g.Close()
 		for range 1000 {
@@ -109,8 +114,21 @@ func TestTimeSlotsUseAnyCounterOfAMinuteThatHasBegun(t *testing.T) {
 			}
 			time.Sleep(700 * time.Millisecond)
 		}
-		if id, err := g.Next(t.Context(), time.Now().Add(time.Hour)); !errors.Is(err, errDown) {
-			t.Errorf("got %d, %v, which a restore would not withhold", id, err)
-		}
 	})
+}
+
+// If the generator's clock is ahead, any of its minutes can be a future one for a restore.
+func TestTimeSlotsNeverDetourIntoTheUpperHalf(t *testing.T) {
+	for _, index := range []string{"2", "3", "4"} {
+		testenv.Bubble(t, func(t *testing.T) {
+			g, err := NewTimeSlots(t.Context(), oneSurvives{newCluster(), index}, "chat", AnyNode)
+			testenv.Must(t, err)
+			defer g.Close()
+			for _, offset := range []time.Duration{-time.Hour, 0, time.Hour} {
+				if id, err := g.Next(t.Context(), time.Now().Add(offset)); !errors.Is(err, errDown) {
+					t.Errorf("counter %s, offset %v: got %d, %v, which a restore would not withhold", index, offset, id, err)
+				}
+			}
+		})
+	}
 }
