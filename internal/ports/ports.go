@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"runtime"
 	"strconv"
 	"sync"
 	"syscall"
@@ -74,6 +75,12 @@ func listen() (net.Listener, error) {
 
 // Free returns n distinct free addresses. It keeps each port open until it has found them all.
 func Free(n int) ([]string, error) {
+	// A process that is forked meanwhile would keep the ports open until it executes its program. On other
+	// systems, net.Listen may take this lock itself.
+	if runtime.GOOS == "linux" {
+		syscall.ForkLock.RLock()
+		defer syscall.ForkLock.RUnlock()
+	}
 	var addrs []string
 	for range n {
 		ln, err := listen()
