@@ -137,15 +137,17 @@ func TestTruncatedTableCanBeExportedAgain(t *testing.T) {
 	expectRun(t, server, "", "-o json --space conv alloc a b", 0, `"first":51,`, `"first":701,`)
 }
 
-// interruptAt interrupts a command when it prints a phrase.
-type interruptAt struct {
-	interruptingWriter
-	phrase string
+// cuedWriter runs an action when a command prints its phrase.
+type cuedWriter struct {
+	text    strings.Builder
+	actions map[string]func()
 }
 
-func (w *interruptAt) Write(p []byte) (int, error) {
-	if strings.Contains(string(p), w.phrase) {
-		w.interrupt()
+func (w *cuedWriter) Write(p []byte) (int, error) {
+	for phrase, act := range w.actions {
+		if strings.Contains(string(p), phrase) {
+			act()
+		}
 	}
 	return w.text.Write(p)
 }
@@ -162,11 +164,36 @@ func TestInterruptedRestoreCanBeRunAgain(t *testing.T) {
 	command := "restore --close --yes --margin 1000000000 " + file
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
-	out := &interruptAt{interruptingWriter{interrupt: interrupt}, "lists every restore"}
+	out := &cuedWriter{actions: map[string]func(){"lists every restore": interrupt}}
 	code := runUntil(ctx, strings.Fields("--timeout 30s --server "+server+" "+command), strings.NewReader(""), out, out)
 	if code != 1 || !strings.Contains(out.text.String(), "run it again to continue") {
 		t.Fatalf("exit %d: %s", code, &out.text)
 	}
 	expectRun(t, server, "", command, 0)
 	expectRun(t, server, "", "-o json --space chat alloc a", 0, `"first":1000005001,`)
+}
+
+func TestRestoreThatDidNotOpenItsSetCanBeRunAgain(t *testing.T) {
+	t.Parallel()
+	set := backuptest.New("dev", "a")
+	set.UIDs = map[uint64]terms.Seq{7: 5000}
+	file := write(t, "saved", string(set.Backup(time.Now())))
+	journal := filepath.Join(filepath.Dir(file), ".seqsvr-restores.json")
+	server := cluster.StartFor(t, cluster.Options{Stores: 1}).Endpoints().RPC
+	command := "restore --close --yes --margin 1000000000 " + file
+
+	// The warning about the journal is the only output between the last counter and the opening.
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	out := &cuedWriter{actions: map[string]func(){
+		"lists every restore":     func() { testenv.Must(t, os.Mkdir(journal, 0o700)) },
+		"journal was not written": interrupt,
+	}}
+	code := runUntil(ctx, strings.Fields("--timeout 30s --server "+server+" "+command), strings.NewReader(""), out, out)
+	if code != 1 || !regexp.MustCompile("was not opened.*run the restore again").MatchString(out.text.String()) {
+		t.Fatalf("exit %d: %s", code, &out.text)
+	}
+	testenv.Must(t, os.Remove(journal))
+	expectRun(t, server, "", command, 0)
+	expectRun(t, server, "", "-o json alloc 7", 0, `"first":1000005001,`)
 }

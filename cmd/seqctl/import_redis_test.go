@@ -1,10 +1,12 @@
 package main
 
 import (
+	"bytes"
 	"fmt"
 	"net"
 	"os/exec"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -13,6 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/client/openim"
 	"github.com/seqsvr/seqsvr/internal/testkit/redistest"
+	"github.com/seqsvr/seqsvr/internal/testkit/tcpproxy"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
@@ -169,21 +172,27 @@ func TestImportFromRedisWithTLSAndAReadOnlyUser(t *testing.T) {
 	}
 }
 
-func TestImportWorksGivenRedisReplicaOrSentinelAddress(t *testing.T) {
-	testenv.Slow(t)
-	t.Parallel()
-	primary, replica := redistest.Start(t, "--repl-diskless-sync-delay", "0"), redistest.Start(t).Addr
+// startSentinel returns the address of a Redis Sentinel that knows the primary as "chat".
+func startSentinel(t *testing.T, primary string) string {
 	port := unusedPort(t)
-	config := fmt.Sprintf("bind 127.0.0.1\nport %s\nsentinel monitor chat %s 1\n", port, hostAndPort(primary.Addr))
+	config := fmt.Sprintf("bind 127.0.0.1\nport %s\nsentinel monitor chat %s 1\n", port, hostAndPort(primary))
 	process := exec.CommandContext(t.Context(), "redis-server", write(t, "sentinel.conf", config), "--sentinel")
 	if err := process.Start(); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { process.Wait() })
 	sentinel := "127.0.0.1:" + port
+	awaitReply(t, sentinel, "PING", "PONG")
+	return sentinel
+}
+
+func TestImportWorksGivenRedisReplicaOrSentinelAddress(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	primary, replica := redistest.Start(t, "--repl-diskless-sync-delay", "0"), redistest.Start(t).Addr
+	sentinel := startSentinel(t, primary.Addr)
 	expectReply(t, replica, 0, "REPLICAOF "+hostAndPort(primary.Addr), "OK")
 	to := startImportTarget(t)
-	awaitReply(t, sentinel, "PING", "PONG")
 	awaitReply(t, replica, "INFO", "master_link_status:up")
 
 	for i, source := range []string{sentinel, sentinel + " --sentinel-master chat", replica} {
@@ -232,6 +241,30 @@ func TestImportFromRedisCluster(t *testing.T) {
 	expectReply(t, seed, 0, "CLUSTER SETSLOT 1 STABLE", "OK")
 	nodes[2].Kill()
 	expectRun(t, to.RPC, "", "import --redis "+seed, 1, nodes[2].Addr, "nothing was imported")
+}
+
+func TestImportCanBeRunAgainAfterAFailoverDuringItsScan(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	old, promoted := redistest.Start(t).Addr, redistest.Start(t).Addr
+	expectReply(t, old, 0, "SET a 50", "OK")
+	expectReply(t, promoted, 0, "SET a 70", "OK")
+	primary := tcpproxy.Listen(t, "127.0.0.1")
+	sentinel := startSentinel(t, primary.Addr())
+	var failedOver atomic.Bool
+	primary.Serve(func(c net.Conn) {
+		primary.Pass(c, old, func(request []byte) ([]byte, bool) {
+			if bytes.Contains(bytes.ToLower(request), []byte("scan")) && !failedOver.Swap(true) {
+				expectReply(t, sentinel, 0, "SENTINEL REMOVE chat", "OK")
+				expectReply(t, sentinel, 0, "SENTINEL MONITOR chat "+hostAndPort(promoted)+" 1", "OK")
+			}
+			return request, true
+		}, nil)
+	})
+	to := startImportTarget(t)
+	expectRun(t, to.RPC, "", "import --redis "+sentinel, 1, "during the scan: run the import again")
+	expectRun(t, to.RPC, "", "import --redis "+sentinel, 0)
+	expectReply(t, to.Redis, 0, "INCR a", "71")
 }
 
 func TestImportWarnsOfDatabasesThatShareASpace(t *testing.T) {

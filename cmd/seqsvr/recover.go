@@ -218,8 +218,9 @@ func carryEarlier(out io.Writer, journal *restores.Journal, all []*copies.Copy) 
 		summary := c.Summary
 		summary.Made = c.AsOf()
 		for _, e := range journal.MissedBy([]backup.Summary{summary}) {
-			if terms.Seq(e.Margin) > terms.MaxSeq-c.Missed {
-				return nil, errors.New("the margins in the restore journal exceed the largest number: nothing was changed: repair the journal")
+			if terms.Seq(e.Margin) >= terms.MaxSeq-c.Missed { // The recovery adds a margin of its own.
+				return nil, fmt.Errorf("the margins in the restore journal exceed the largest number: nothing was changed: %s",
+					journal.RepairAdvice())
 			}
 			c.Missed += terms.Seq(e.Margin)
 			if i == 0 {

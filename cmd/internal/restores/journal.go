@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
+	"strings"
 
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 )
@@ -75,6 +76,11 @@ func (j *Journal) Put(e Entry) {
 		}
 	}
 	j.entries = append(j.entries, e)
+}
+
+// RepairAdvice says what to do about margins that are too large to be right.
+func (j *Journal) RepairAdvice() string {
+	return "repair the journal: give each entry the margin that its restore printed, in " + strings.Join(j.Paths, " and ")
 }
 
 // Write replaces all of the journal files.

@@ -1,7 +1,6 @@
 package recovery
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -33,8 +32,8 @@ func (r *restoring) carryEarlier(paths []string) (err error) {
 			continue // that restore already raised this cluster's counters
 		}
 		if e.Margin > int64(terms.MaxSeq)-r.Margin {
-			return errors.New("the margins in the restore journal and this one exceed the largest number: " +
-				"nothing was advanced: omit --margin, or repair the journal")
+			return fmt.Errorf("the margins in the restore journal and this one exceed the largest number: "+
+				"nothing was advanced: omit --margin, or %s", r.journal.RepairAdvice())
 		}
 		r.earlier, r.carried, r.Margin = append(r.earlier, e), r.carried+e.Margin, r.Margin+e.Margin
 	}

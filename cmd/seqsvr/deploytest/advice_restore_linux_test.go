@@ -31,6 +31,22 @@ func (n *network) leaveTwoSets() (second *process) {
 	return second
 }
 
+// falsifyJournal restores saved/b, loses that cluster, and overwrites the margin in the journal. It returns
+// the last number of uid 7, and a function that repairs the journal as a refused command advises.
+func (n *network) falsifyJournal() (last int64, repair func(refused string)) {
+	n.save("saved/b", lostSet(), 0)
+	node := n.startClosed("--found-closed")
+	margin := n.find(n.run(ctlAt(1)+"restore --yes saved/b"), `already higher; margin (\d+)`)
+	last = n.expectAbove(issued, 1)
+	n.wipe(node)
+	const setMargin = `sed -i 's/"margin":[0-9]*/"margin":%v/' %s`
+	n.run(fmt.Sprintf(setMargin, terms.MaxSeq, "saved/.seqsvr-restores.json"))
+	return last, func(refused string) {
+		path := n.advice(refused, `the margin that its restore printed, in .*?(\S*saved/\S+)`)
+		n.run(fmt.Sprintf(setMargin, margin, path))
+	}
+}
+
 func TestAdviceOfRestore(t *testing.T) {
 	restore := ctlAt(1) + "restore --yes "
 	eachIsolated(t, map[string]func(*network){
@@ -138,6 +154,13 @@ func TestAdviceOfRestore(t *testing.T) {
 			n.run(asCommand(n.find(text, "run (.*) once more")) + " --yes saved/b")
 			n.expectAbove(last, 1)
 		},
+		"WrongMarginInTheJournal": func(n *network) {
+			last, repair := n.falsifyJournal()
+			n.startClosed("--found-closed")
+			repair(restore + "saved/b")
+			n.run(restore + "saved/b")
+			n.expectAbove(last, 1)
+		},
 		"CounterThatOutgrewTheMargin": func(n *network) {
 			n.save("saved/b", lostSet(), 0)
 			n.startClosed("--found-closed")
@@ -204,6 +227,13 @@ func TestAdviceOfRecover(t *testing.T) {
 		n.expectAbove(issued, 1)
 	}
 	eachIsolated(t, map[string]func(*network){
+		"WrongMarginInTheJournal": func(n *network) {
+			last, repair := n.falsifyJournal()
+			repair(line("--backup saved/b"))
+			n.runWithoutLowMargin(line("--backup saved/b"))
+			n.serve("")
+			n.expectAbove(last, 1)
+		},
 		"UnknownAge": func(n *network) {
 			set := lostSet()
 			set.Closed = "it was rolled back"
