@@ -149,7 +149,10 @@ func Start(cfg Config) (_ *Server, err error) {
 		Stores: cfg.Stores, Dial: cfg.Dial, Handler: &leader{Server: s, previous: previous}, Clock: cfg.Clock, Logger: log, Jitter: cfg.Jitter,
 		Resume: previous,
 		Memory: s.arena,
-		Bugs:   lease.Bugs{IgnoreLease: cfg.Bugs.IgnoreLease, ForgetRecoveries: cfg.Bugs.ForgetRecoveries},
+		Congested: func() bool {
+			return s.admission.Congested(admission.Allocation) || s.admission.Congested(admission.Read)
+		},
+		Bugs: lease.Bugs{IgnoreLease: cfg.Bugs.IgnoreLease, ForgetRecoveries: cfg.Bugs.ForgetRecoveries},
 	})
 	s.queue = storelink.NewQueue(storelink.QueueConfig{Executor: s.session, Logger: log, Jitter: cfg.Jitter, Settled: s.settled.Give})
 	ctx, die := context.WithCancel(context.Background())

@@ -70,6 +70,7 @@ func (s *Session) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
+			m.congested = s.cfg.Congested != nil && s.cfg.Congested()
 			acts = m.tick(s.cfg.Clock.Now())
 		case e := <-s.events:
 			acts = l.take(e)

@@ -163,6 +163,8 @@ type machine struct {
 	renewals latency.Estimate
 	// neverRenewed is set from the timeout of a stream's first heartbeat until the next renewal.
 	neverRenewed bool
+	// congested is the last result of Config.Congested.
+	congested bool
 	// directive is the version of the last section assignment received on this stream.
 	directive uint64
 }
@@ -193,7 +195,13 @@ func (m *machine) wake() (at time.Duration, ok bool) {
 
 // replyTimeout is how long to wait for a store's reply before trying another store. It follows the
 // time that renewals take, as far as the lease leaves time to reach another leader.
+//
+// A congested node waits as long as it can. Its leader is probably just slow, and a new stream, which
+// needs a TLS handshake and a commit, could outlast the lease.
 func (m *machine) replyTimeout() time.Duration {
+	if m.congested {
+		return m.ttl / 2
+	}
 	return min(max(m.ttl/4, m.renewals.Limit()), m.ttl/2)
 }
 

@@ -151,6 +151,21 @@ func TestSessionDisconnectsFromUnresponsiveLeaderBeforeLeaseExpires(t *testing.T
 	}
 }
 
+func TestCongestedNodeKeepsASlowLeaderButLeavesASilentOneInTime(t *testing.T) {
+	p := newHarness(t, Identity{})
+	p.attach(7, 1)
+	p.ack(1)
+	p.m.congested = true
+	p.expect(p.tick(400*time.Millisecond), "beat 2")
+	p.expect(p.tick(400*time.Millisecond), "beat 3")
+	p.expect(p.tick(400*time.Millisecond), "beat 4")
+	p.expect(p.tick(199*time.Millisecond), "")
+	p.expect(p.tick(time.Millisecond), "disconnect, connect s2")
+	if !p.valid() {
+		t.Error("the lease is over already")
+	}
+}
+
 func TestSilentLeaderMissesItsTurnsDuringTheElection(t *testing.T) {
 	p := newHarness(t, Identity{})
 	redirect := func(leader string) []action {
