@@ -70,7 +70,7 @@ func (s *Session) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
-			m.congested = s.cfg.Congested != nil && s.cfg.Congested()
+			m.shortOfCPU = s.cfg.ShortOfCPU != nil && s.cfg.ShortOfCPU()
 			acts = m.tick(s.cfg.Clock.Now())
 		case e := <-s.events:
 			acts = l.take(e)

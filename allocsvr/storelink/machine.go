@@ -163,8 +163,8 @@ type machine struct {
 	renewals latency.Estimate
 	// neverRenewed is set from the timeout of a stream's first heartbeat until the next renewal.
 	neverRenewed bool
-	// congested is the last result of Config.Congested.
-	congested bool
+	// shortOfCPU is the last result of Config.ShortOfCPU.
+	shortOfCPU bool
 	// directive is the version of the last section assignment received on this stream.
 	directive uint64
 }
@@ -195,20 +195,15 @@ func (m *machine) wake() (at time.Duration, ok bool) {
 
 // replyTimeout is how long to wait for a store's reply before trying another store. It follows the
 // time that renewals take, as far as the lease leaves time to reach another leader.
-//
-// A congested node waits as long as it can. Its leader is probably just slow, and a new stream, which
-// needs a TLS handshake and a commit, could outlast the lease.
 func (m *machine) replyTimeout() time.Duration {
-	if m.congested {
-		return m.ttl / 2
-	}
 	return min(max(m.ttl/4, m.renewals.Limit()), m.ttl/2)
 }
 
 // renewalTimeout is like replyTimeout, for a heartbeat. A leader that answered the handshake but no
-// heartbeat may only be far away, so the next stream waits as long as it can.
+// heartbeat may only be far away, so the next stream waits as long as it can. So does a node that is short
+// of CPU: a new stream needs a TLS handshake and a commit, which there could outlast the lease.
 func (m *machine) renewalTimeout() time.Duration {
-	if m.neverRenewed {
+	if m.neverRenewed || m.shortOfCPU {
 		return m.ttl / 2
 	}
 	return m.replyTimeout()
@@ -260,6 +255,9 @@ func (m *machine) try(now time.Duration) []action {
 	// Double the timeout after each attempt that timed out. The leader may just have a slow disk,
 	// and rapid retries would add to its backlog.
 	m.until = now + m.replyTimeout()<<min(m.timeouts, 4)
+	if m.shortOfCPU {
+		m.until = max(m.until, now+m.renewalTimeout())
+	}
 	return []action{connect{gen: m.gen, addr: addr}}
 }
 

@@ -151,11 +151,11 @@ func TestSessionDisconnectsFromUnresponsiveLeaderBeforeLeaseExpires(t *testing.T
 	}
 }
 
-func TestCongestedNodeKeepsASlowLeaderButLeavesASilentOneInTime(t *testing.T) {
+func TestNodeShortOfCPUKeepsASlowLeaderButLeavesASilentOneInTime(t *testing.T) {
 	p := newHarness(t, Identity{})
 	p.attach(7, 1)
 	p.ack(1)
-	p.m.congested = true
+	p.m.shortOfCPU = true
 	p.expect(p.tick(400*time.Millisecond), "beat 2")
 	p.expect(p.tick(400*time.Millisecond), "beat 3")
 	p.expect(p.tick(400*time.Millisecond), "beat 4")
@@ -164,6 +164,12 @@ func TestCongestedNodeKeepsASlowLeaderButLeavesASilentOneInTime(t *testing.T) {
 	if !p.valid() {
 		t.Error("the lease is over already")
 	}
+	// An attempt gets as long as a renewal, but the store is not avoided for longer than usual afterwards.
+	p.expect(p.tick(999*time.Millisecond), "")
+	p.expect(p.tick(time.Millisecond), "disconnect, connect s3")
+	p.opened()
+	p.tick(500 * time.Millisecond)
+	p.expect(p.refuse(notLeader, "s2"), "disconnect, connect s2")
 }
 
 func TestSilentLeaderMissesItsTurnsDuringTheElection(t *testing.T) {

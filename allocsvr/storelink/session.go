@@ -55,8 +55,8 @@ type Config struct {
 	Logger  *zap.Logger
 	// Jitter randomizes backoff delays. If it is nil, they are not randomized.
 	Jitter func(time.Duration) time.Duration
-	// Congested, if it is set, reports whether the node's callers are queueing.
-	Congested func() bool
+	// ShortOfCPU, if it is set, reports whether the node's callers are queueing for the CPU.
+	ShortOfCPU func() bool
 	// Bugs injects defects into the lease logic. Only tests may set it.
 	Bugs lease.Bugs
 }
