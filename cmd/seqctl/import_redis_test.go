@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"net"
 	"os/exec"
@@ -251,12 +252,17 @@ func TestImportCanBeRunAgainAfterAFailoverDuringItsScan(t *testing.T) {
 	expectReply(t, promoted, 0, "SET a 70", "OK")
 	primary := tcpproxy.Listen(t, "127.0.0.1")
 	sentinel := startSentinel(t, primary.Addr())
+	admin := redis.NewSentinelClient(&redis.Options{Addr: sentinel})
+	defer admin.Close()
 	var failedOver atomic.Bool
 	primary.Serve(func(c net.Conn) {
 		primary.Pass(c, old, func(request []byte) ([]byte, bool) {
 			if bytes.Contains(bytes.ToLower(request), []byte("scan")) && !failedOver.Swap(true) {
-				expectReply(t, sentinel, 0, "SENTINEL REMOVE chat", "OK")
-				expectReply(t, sentinel, 0, "SENTINEL MONITOR chat "+hostAndPort(promoted)+" 1", "OK")
+				host, port, _ := net.SplitHostPort(promoted)
+				removed := admin.Remove(t.Context(), "chat").Err()
+				if err := errors.Join(removed, admin.Monitor(t.Context(), "chat", host, port, "1").Err()); err != nil {
+					t.Error(err)
+				}
 			}
 			return request, true
 		}, nil)
