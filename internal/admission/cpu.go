@@ -10,10 +10,8 @@ import (
 
 // Go's scheduler has no priorities: a heartbeat waits behind every runnable goroutine. So once the
 // scheduling delay rises, requests take turns. Only a few are runnable at a time, and the others are
-// parked in a Gate. The next one is admitted as soon as one runs, so no processor idles.
-//
-// If requests queue and the delay is still long, a short rest follows each turn, because a commit or a
-// lease's renewal meets that delay a dozen times. This lowers the rate even if other processes cause it.
+// parked in a Gate. The next one is admitted as soon as one runs, so no processor idles, and a delay
+// that other processes cause refuses nothing.
 
 // NeedsTurn reports whether work with the given number of keys must call Turn. Large work always must,
 // because a burst of it would delay heartbeats before any delay was measured.
@@ -42,12 +40,7 @@ func (n *Node) Turn(work Work, beforeWait func() context.Context) (_ Room, err e
 	if large {
 		return room, nil
 	}
-	if rest := min(n.lag.read()-lagTolerated, turnRestMax); rest > 0 && n.ShortOfCPU() {
-		resting := room
-		time.AfterFunc(rest, resting.Leave)
-	} else {
-		room.Leave()
-	}
+	room.Leave()
 	return Room{}, nil
 }
 

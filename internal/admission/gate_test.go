@@ -361,33 +361,3 @@ func TestCongestionDoesNotShrinkTheWindowOfADistantClient(t *testing.T) {
 		t.Errorf("the limit is %d, although the delay has not changed", w.limit)
 	}
 }
-
-func TestTurnsRestBrieflyIfTheyQueueAndTheSchedulerLags(t *testing.T) {
-	for _, c := range []struct {
-		lag, rest time.Duration
-		queued    bool
-	}{
-		{lag: time.Second},
-		{lag: lagTolerated, queued: true},
-		{lag: lagTolerated + 3*ms, queued: true, rest: 3 * ms},
-		{lag: time.Second, queued: true, rest: turnRestMax},
-	} {
-		testenv.Bubble(t, func(t *testing.T) {
-			n, began := NewNode(func() {}), time.Now()
-			n.lag.read() // The first reading resets the mean.
-			n.lag.mean.Store(int64(c.lag))
-			if c.queued {
-				n.turns.congested.Store(&began)
-			}
-			_, err := n.Turn(Work{Keys: 1}, nil)
-			testenv.Must(t, err)
-			for n.turns.Load() > 0 {
-				time.Sleep(ms)
-				synctest.Wait()
-			}
-			if rest := time.Since(began); rest != c.rest {
-				t.Errorf("%+v: rested for %v", c, rest)
-			}
-		})
-	}
-}

@@ -83,10 +83,6 @@ const (
 	// lagMax is the scheduling delay from which requests take turns. Turns cost CPU too, so it lies above
 	// the few time slices that a process waits on a shared processor.
 	lagMax = 20 * time.Millisecond
-	// The rest after a turn is the part of the delay above lagTolerated, up to turnRestMax. Longer rests
-	// would refuse calls below the capacity, whenever a garbage collection causes the delay.
-	lagTolerated = 10 * time.Millisecond
-	turnRestMax  = 15 * time.Millisecond
 	// A request costs as much CPU as requestCost keys, and turnCost may be runnable for each processor.
 	requestCost = 64
 	turnCost    = 512
