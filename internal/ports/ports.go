@@ -73,14 +73,26 @@ func listen() (net.Listener, error) {
 	return nil, fmt.Errorf("no free port between %d and %d", b.first, b.first+blockPorts)
 }
 
+// delayForks keeps new processes from starting, because one would keep a tested port open until it executes
+// its program.
+func delayForks() (resume func()) {
+	if runtime.GOOS != "linux" { // net.Listen may take this lock itself.
+		return func() {}
+	}
+	syscall.ForkLock.RLock()
+	return syscall.ForkLock.RUnlock
+}
+
+// IsFree reports whether this process could listen at an address.
+func IsFree(addr string) bool {
+	defer delayForks()()
+	ln, err := net.Listen("tcp", addr)
+	return err == nil && ln.Close() == nil
+}
+
 // Free returns n distinct free addresses. It keeps each port open until it has found them all.
 func Free(n int) ([]string, error) {
-	// A process that is forked meanwhile would keep the ports open until it executes its program. On other
-	// systems, net.Listen may take this lock itself.
-	if runtime.GOOS == "linux" {
-		syscall.ForkLock.RLock()
-		defer syscall.ForkLock.RUnlock()
-	}
+	defer delayForks()()
 	var addrs []string
 	for range n {
 		ln, err := listen()

@@ -115,11 +115,8 @@ func (i *info) addr(name string) string {
 	i.mu.Lock()
 	last := i.data.Addrs[name]
 	i.mu.Unlock()
-	if last != "" {
-		if ln, err := net.Listen("tcp", last); err == nil {
-			ln.Close()
-			return last
-		}
+	if last != "" && ports.IsFree(last) {
+		return last
 	}
 	if addrs, err := ports.Free(1); err == nil {
 		return addrs[0]
