@@ -171,17 +171,6 @@ func TestImportNeverMergesOrRenamesCountersSilently(t *testing.T) {
 	expectRun(t, server, "sequencename,last_value\norders,5\n", "import - --dry-run", 0, "warning: pg_sequences has no last_value")
 }
 
-// interruptingWriter interrupts a command at its first output.
-type interruptingWriter struct {
-	text      strings.Builder
-	interrupt context.CancelFunc
-}
-
-func (w *interruptingWriter) Write(p []byte) (int, error) {
-	w.interrupt()
-	return w.text.Write(p)
-}
-
 func TestInterruptedImportSaysThatItsCountsMayBeTooLow(t *testing.T) {
 	testenv.Slow(t)
 	t.Parallel()
@@ -192,7 +181,7 @@ func TestInterruptedImportSaysThatItsCountsMayBeTooLow(t *testing.T) {
 	}
 	// With JSON output, the first message comes between the validation and the first write.
 	ctx, interrupt := context.WithCancel(t.Context())
-	errs := &interruptingWriter{interrupt: interrupt}
+	errs := &cuedWriter{actions: map[string]func(){"": interrupt}} // at the first output
 	args := strings.Fields("--timeout 30s --output json --server " + server + " import -")
 	code := runUntil(ctx, args, strings.NewReader(rows.String()), &out, errs)
 	if text := errs.text.String(); code != 1 || !strings.Contains(text, "more counters may have been raised") || !strings.Contains(text, "safe to repeat") {
