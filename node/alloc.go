@@ -137,7 +137,7 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 		return nil, err
 	}
 	undo.add(func() { stopNow(a.inner.Stop) })
-	paced := pipeline.Admission().Paced // The admin port is exempt.
+	paced, inTurns := pipeline.Admission().Paced, pipeline.Admission().Listener // The admin port is exempt.
 	opts.TLS = paced(opts.TLS)
 	opts.Admin, opts.Ready, opts.Metrics = cfg.AdminAddr, ready, pipeline.Metrics()
 	relays := relayPolicy{&cfg, a.Guard(), a.Routes(), as}
@@ -146,12 +146,12 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 	if cfg.servesAdminOnRPC() {
 		services.Admin, services.SetAdmin, services.Control = a.admin, a.admin, a.admin
 	}
-	if a.rpc, err = rpc.Serve(cfg.RPC, services, opts); err != nil {
+	if a.rpc, err = rpc.Serve(inTurns(cfg.RPC), services, opts); err != nil {
 		return nil, err
 	}
 	undo.add(func() { stopNow(a.rpc.Stop) })
 	if cfg.Redis != nil {
-		if a.redis, err = redis.Serve(cfg.Redis, redis.Config{
+		if a.redis, err = redis.Serve(inTurns(cfg.Redis), redis.Config{
 			TLS: paced(portTLS(cfg.Certs)), Guard: a.Guard(),
 			Pipeline: pipeline, Spaces: a.spaces, Node: cfg.Node, Nodes: a.redisNodes, Password: cfg.RedisPassword, Databases: cfg.RedisDatabases,
 			Cluster: cfg.Cluster, Ready: a.Ready, Replicas: a.durableReplicas,
@@ -168,7 +168,7 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 			Dialer: rpc.Dialer{TLS: dialer.TLS, Cluster: a.Server},
 			Routes: &httproutes.Source{Hub: a.Routes(), Own: a.SetAndLeader, Ask: relays.routesOf},
 		})
-		if a.http, err = httpd.Serve(cfg.HTTP, httpd.Config{
+		if a.http, err = httpd.Serve(inTurns(cfg.HTTP), httpd.Config{
 			Ready: ready, Collectors: append(collectors, a.Collector(), pipeline.Metrics()), Pprof: cfg.Pprof, Guard: a.Guard(), API: api,
 			Hosts: httpd.Hosts{Advertised: cfg.HTTPAddr, Allowed: cfg.HTTPAllowedHosts, Certs: cfg.Certs},
 			TLS:   paced(portTLS(cfg.Certs, httpd.ALPN)), Logger: cfg.Logger,

@@ -6,7 +6,7 @@
 //   - window.go adapts a Gate's limit to the measured delay.
 //   - queue.go decides who goes next, and who is refused.
 //   - budget.go limits what an SDK sends besides first attempts.
-//   - node.go, cpu.go and handshake.go are the Gates of a node, and overload.go reports on them.
+//   - node.go, cpu.go, sockets.go and handshake.go are the Gates of a node; overload.go reports on them.
 //
 // The first three are pure: they are told the time. limits.go has all constants.
 //

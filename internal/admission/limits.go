@@ -86,6 +86,15 @@ const (
 	// A request costs as much CPU as requestCost keys, and turnCost may be runnable for each processor.
 	requestCost = 64
 	turnCost    = 512
+	// For each processor, socketTurns connections may be about to read. While the scheduling delay still
+	// exceeds lagTolerated, each turn lasts for socketRest.
+	socketTurns  = 2
+	socketRest   = time.Millisecond
+	lagTolerated = lagMax / 2
+	// socketWaitMax bounds a connection's wait, which the timeouts of its requests do not include.
+	socketWaitMax = 500 * time.Millisecond
+	// A connection's first freeReads take no turn. They cover a handshake and a health probe.
+	freeReads = 8
 	// A processor starts a handshake every handshakeRest, which is a few times what one costs. The rest
 	// grows by handshakeRestPerLag times the scheduling delay, up to handshakeRestMax.
 	handshakeRest       = 2 * time.Millisecond

@@ -10,11 +10,11 @@ type Node struct {
 	// Uploads admits the reading of large HTTP bodies.
 	Uploads *Gate
 
-	turns, handshakes, polls *Gate
-	slowDown                 func()
-	lag                      lagProbe
-	dialers                  dialers
-	history                  history
+	turns, sockets, handshakes, polls *Gate
+	slowDown                          func()
+	lag                               lagProbe
+	dialers                           dialers
+	history                           history
 }
 
 // NewNode returns the Gates of a node. Whenever work waits for the CPU, it calls slowDown, which must
@@ -31,6 +31,7 @@ func NewNode(slowDown func()) *Node {
 	n.commits.spare, n.reads.spare = gate(Fixed(spareKeys)), gate(Fixed(spareKeys))
 	n.turns, n.handshakes = gate(Fixed(processors*turnCost)), gate(Fixed(processors))
 	n.polls = gate(Fixed(processors))
+	n.sockets = NewGate(Fixed(processors * socketTurns)) // It has no history, because it refuses nothing.
 	return n
 }
 
@@ -43,7 +44,7 @@ func (n *Node) Stores(c Class) *Gate {
 }
 
 // ShortOfCPU reports whether work is queueing for the CPU.
-func (n *Node) ShortOfCPU() bool { return n.turns.Congested() }
+func (n *Node) ShortOfCPU() bool { return n.turns.Congested() || n.sockets.Congested() }
 
 // Congested reports whether work of a class is queueing, so that its callers should watch their delay.
 func (n *Node) Congested(c Class) bool { return n.ShortOfCPU() || n.Stores(c).Congested() }

@@ -23,6 +23,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/connlimit"
 	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/relay"
+	"github.com/seqsvr/seqsvr/internal/tcp"
 )
 
 // transport accepts connections, detects each one's protocol from its first bytes, and runs the
@@ -170,6 +171,7 @@ func (t *transport) serve(c *guestConn) {
 	caller := certs.Caller(c)
 	if caller.Node != "" {
 		c.guest.Keep()
+		tcp.PaceReads(c, nil) // The calls that a node forwards have already waited there.
 	} else if !t.delaySuspect(c) {
 		return
 	}

@@ -44,7 +44,14 @@ type transfer struct {
 	buf   []byte
 	done  int
 	errno syscall.Errno
+
+	// pacer is nil for writes. blocked is set once a read has found no input, and postponed if it has
+	// ended without reading, to wait for the pacer.
+	pacer              Pacer
+	blocked, postponed bool
 }
+
+func (c *rawConn) setPacer(p Pacer) { c.in.pacer = p }
 
 func (c *rawConn) Read(b []byte) (int, error) {
 	n, err := c.run("read", &c.in, c.raw.Read, b)
@@ -60,8 +67,13 @@ func (c *rawConn) Write(b []byte) (int, error) { return c.run("write", &c.out, c
 func (c *rawConn) run(op string, t *transfer, poll func(func(uintptr) bool) error, b []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.buf, t.done, t.errno = b, 0, 0
+	t.buf, t.done, t.errno, t.blocked = b, 0, 0, false
 	err := errors.Unwrap(poll(t.attempt))
+	for t.postponed {
+		t.pacer.Wait() // Inside poll, this would hold up Close.
+		t.blocked, t.postponed = false, false
+		err = errors.Unwrap(poll(t.attempt))
+	}
 	if t.buf = nil; t.errno != 0 {
 		err = os.NewSyscallError(op, t.errno)
 	}
@@ -71,7 +83,14 @@ func (c *rawConn) run(op string, t *transfer, poll func(func(uintptr) bool) erro
 	return t.done, err
 }
 
-func (t *transfer) read(fd uintptr) bool { return len(t.buf) == 0 || t.call(syscall.SYS_READ, fd) }
+func (t *transfer) read(fd uintptr) bool {
+	if t.blocked && t.pacer != nil && t.pacer.MustWait() {
+		t.postponed = true
+		return true
+	}
+	t.blocked = len(t.buf) > 0 && !t.call(syscall.SYS_READ, fd)
+	return !t.blocked
+}
 
 func (t *transfer) write(fd uintptr) bool {
 	for t.done < len(t.buf) && t.errno == 0 {

@@ -1,0 +1,66 @@
+package admission
+
+import (
+	"context"
+	"net"
+	"runtime"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/tcp"
+)
+
+// Reading a small request costs as much as serving it, and comes before its turn. With hundreds of busy
+// connections, a heartbeat would wait behind all their readers. So connections take turns too. That refuses
+// nothing: input gathers in the sockets, and is read with fewer system calls.
+
+// Listener returns a listener whose connections take turns to read while the CPU is short.
+func (n *Node) Listener(ln net.Listener) net.Listener { return listener{ln, n} }
+
+type listener struct {
+	net.Listener
+	node *Node
+}
+
+func (l listener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	c = tcp.WithRawIO(c)
+	tcp.PaceReads(c, &socket{node: l.node})
+	return c, nil
+}
+
+// socket implements tcp.Pacer for one connection.
+type socket struct {
+	node  *Node
+	reads int
+}
+
+func (s *socket) MustWait() bool {
+	if s.reads < freeReads {
+		s.reads++
+		return false
+	}
+	// Turns lower the delay, so they end only at a lower one than began them.
+	n := s.node
+	lag := n.lag.read()
+	return lag > lagMax || n.sockets.Full() || lag > lagTolerated && n.sockets.Congested()
+}
+
+func (s *socket) Wait() {
+	n, began := s.node, time.Now()
+	n.slowDown()
+	room, err := n.sockets.Wait(context.Background(), Work{Keys: 1, Timeout: socketWaitMax})
+	if err != nil {
+		return // Its requests must now queue where their users and deadlines are known.
+	}
+	if n.lag.read() > lagTolerated && time.Since(began) < socketWaitMax/2 {
+		// The process itself waits for a processor. The kernel wakes it promptly only if it sometimes
+		// sleeps, and only then does Go poll the network without delay.
+		time.AfterFunc(socketRest, room.Leave)
+		return
+	}
+	runtime.Gosched() // Everything that is runnable now goes first.
+	room.Leave()
+}
