@@ -56,6 +56,9 @@ const (
 	// lateAfter is how long the client waits for a batch's reply before it sends the next batch,
 	// even if that one is not full. Replies usually arrive much sooner.
 	lateAfter = 2 * time.Millisecond
+	// A request costs a node more CPU than fewKeys keys do. So a congested node gets no smaller batch
+	// beside another, until that has stalled.
+	fewKeys = 32
 	// diffHold is how long the next batch of Diffs waits after a partial reply. Most Diffs need the stores,
 	// so that reply is nearly empty, and following it at once would keep the batches small.
 	diffHold = 20 * time.Millisecond
@@ -71,17 +74,28 @@ func (n *node) startableLocked(to []*lane, now time.Time) []*lane {
 		if len(l.queue) == 0 || l.workers >= n.pool.opts.inFlight {
 			continue
 		}
-		if l.workers > 0 && len(l.queue) < n.pool.opts.maxBatch {
-			if at := l.sent.Add(lateAfter); now.Before(at) {
-				n.wakeLocked(at, now)
-				continue
-			}
+		if l.workers > 0 && n.deferLocked(l, now) {
+			continue
 		}
 		l.workers++
 		n.holdLocked()
 		to = append(to, l)
 	}
 	return to
+}
+
+// deferLocked reports whether a queue should still wait for the reply to its previous batch. If so, it
+// sets the timer for the end of that wait.
+func (n *node) deferLocked(l *lane, now time.Time) bool {
+	at := l.sent.Add(lateAfter)
+	if l.congested && len(l.queue) < fewKeys {
+		at = l.sent.Add(stalledAfter)
+	}
+	if len(l.queue) >= n.pool.opts.maxBatch || !now.Before(at) {
+		return false
+	}
+	n.wakeLocked(at, now)
+	return true
 }
 
 func (n *node) driveAll(lanes []*lane) {
@@ -107,7 +121,10 @@ func (n *node) nextBatch(l *lane) *sentBatch {
 		runtime.Gosched()
 		n.mu.Lock()
 	}
-	t := n.takeLocked(l)
+	var t *sentBatch
+	if !l.congested || l.workers == 1 || !n.deferLocked(l, time.Now()) {
+		t = n.takeLocked(l)
+	}
 	if t == nil {
 		l.workers--
 	}
@@ -259,6 +276,7 @@ func receive[R batchReply](n *node, t *sentBatch, rep R, err error, fill func([]
 	overdue := t.overdue
 	n.heard = time.Now()
 	n.hung.Store(false)
+	t.l.congested = rep.GetCongested()
 	first := rep.GetMore() && !t.replied
 	if first {
 		t.replied = true

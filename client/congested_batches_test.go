@@ -1,0 +1,66 @@
+package client_test
+
+import (
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/client/clienttest"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+// slowNode answers allocations after 50 ms.
+type slowNode struct {
+	client.Transport
+	client.Conn
+	congested *atomic.Bool
+	requests  *atomic.Int64
+}
+
+func (s slowNode) Dial(addr string) (client.Conn, error) {
+	var err error
+	s.Conn, err = s.Transport.Dial(addr)
+	return s, err
+}
+
+func (s slowNode) StartAlloc(deadline time.Time, q *seqpb.AllocRequest, told func(*seqpb.AllocReply, error)) client.Started {
+	s.requests.Add(1)
+	return s.Conn.StartAlloc(deadline, q, func(rep *seqpb.AllocReply, err error) {
+		if err == nil {
+			rep.Congested = s.congested.Load()
+		}
+		time.AfterFunc(50*time.Millisecond, func() { told(rep, err) })
+	})
+}
+
+func TestCongestedNodeGetsOneSmallBatchAtATime(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		cluster := clienttest.Start(t, 1)
+		node := slowNode{Transport: cluster.Transport(), congested: new(atomic.Bool), requests: new(atomic.Int64)}
+		c := cluster.Client(t, client.WithTransport(node))
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		for _, phase := range []struct {
+			congested      bool
+			callsPerSecond int
+			least, most    int64
+		}{
+			{false, 500, 60, 100},
+			{true, 500, 15, 25},
+			{true, 4000, 60, 100}, // These batches are not small.
+			{false, 500, 60, 100},
+		} {
+			node.congested.Store(phase.congested)
+			for range phase.callsPerSecond {
+				calls.Go(func() { succeeds(c.Alloc(t.Context(), client.UID(1)))(t) })
+				time.Sleep(time.Second / time.Duration(phase.callsPerSecond))
+			}
+			if n := node.requests.Swap(0); n < phase.least || n > phase.most {
+				t.Errorf("%+v: %d requests in a second", phase, n)
+			}
+		}
+	})
+}
