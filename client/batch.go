@@ -57,7 +57,7 @@ const (
 	// even if that one is not full. Replies usually arrive much sooner.
 	lateAfter = 2 * time.Millisecond
 	// A request costs a node more CPU than fewKeys keys do. So a congested node gets no smaller batch
-	// beside another, until that has stalled.
+	// beside another, until that has stalled or has taken an eighth of the waiting call's timeout.
 	fewKeys = 32
 	// diffHold is how long the next batch of Diffs waits after a partial reply. Most Diffs need the stores,
 	// so that reply is nearly empty, and following it at once would keep the batches small.
@@ -88,8 +88,8 @@ func (n *node) startableLocked(to []*lane, now time.Time) []*lane {
 // sets the timer for the end of that wait.
 func (n *node) deferLocked(l *lane, now time.Time) bool {
 	at := l.sent.Add(lateAfter)
-	if l.congested && len(l.queue) < fewKeys {
-		at = l.sent.Add(stalledAfter)
+	if l.congested && len(l.queue) > 0 && len(l.queue) < fewKeys {
+		at = at.Add(min(stalledAfter, l.queue[0].call.timeout/8))
 	}
 	if len(l.queue) >= n.pool.opts.maxBatch || !now.Before(at) {
 		return false

@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"context"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -40,22 +41,28 @@ func TestCongestedNodeGetsOneSmallBatchAtATime(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		cluster := clienttest.Start(t, 1)
 		node := slowNode{Transport: cluster.Transport(), congested: new(atomic.Bool), requests: new(atomic.Int64)}
-		c := cluster.Client(t, client.WithTransport(node))
+		c := cluster.Client(t, client.WithTransport(node), client.WithInFlight(4))
 		var calls sync.WaitGroup
 		defer calls.Wait()
 		for _, phase := range []struct {
 			congested      bool
 			callsPerSecond int
+			timeout        time.Duration
 			least, most    int64
 		}{
-			{false, 500, 60, 100},
-			{true, 500, 15, 25},
-			{true, 4000, 60, 100}, // These batches are not small.
-			{false, 500, 60, 100},
+			{false, 500, time.Second, 60, 100},
+			{true, 500, time.Second, 15, 25},
+			{true, 500, 120 * time.Millisecond, 50, 100}, // These calls have no time to wait.
+			{true, 4000, time.Second, 60, 100},           // These batches are not small.
+			{false, 500, time.Second, 60, 100},
 		} {
 			node.congested.Store(phase.congested)
 			for range phase.callsPerSecond {
-				calls.Go(func() { succeeds(c.Alloc(t.Context(), client.UID(1)))(t) })
+				calls.Go(func() {
+					ctx, cancel := context.WithTimeout(t.Context(), phase.timeout)
+					defer cancel()
+					succeeds(c.Alloc(ctx, client.UID(1)))(t)
+				})
 				time.Sleep(time.Second / time.Duration(phase.callsPerSecond))
 			}
 			if n := node.requests.Swap(0); n < phase.least || n > phase.most {
