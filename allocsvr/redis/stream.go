@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/certs"
+	"github.com/seqsvr/seqsvr/internal/tcp"
 )
 
 // stream serves one connection on its own goroutine.
@@ -72,6 +73,7 @@ func (f *stream) run() {
 		open = f.step()
 	}
 	if f.closing {
+		tcp.PaceReads(f.socket, nil) // A turn could take longer than closeWait.
 		_, _ = io.CopyN(io.Discard, f.nc, discardMax)
 	}
 }
@@ -102,7 +104,7 @@ func (f *stream) step() (open bool) {
 		f.takeWorkspace()
 		defer f.returnWorkspace()
 		if f.authorized() {
-			f.guest.Active()
+			f.guest.ActiveFor(f.who.User())
 		}
 		in = in[:len(in)+n]
 		if err == nil {

@@ -11,6 +11,8 @@ const (
 	Read
 	Routes
 	Handshake
+	// unread is input that is still in its socket. It is delayed, but never refused.
+	unread
 )
 
 // Where classes compete, each gets a share in inverse proportion to its price, so none starves.
@@ -22,6 +24,7 @@ var classes = [...]struct {
 	Read:       {"read", 4},
 	Routes:     {"routes", 16},
 	Handshake:  {"handshake", 1},
+	unread:     {"incoming", 1},
 }
 
 func (c Class) String() string { return classes[c].name }

@@ -31,7 +31,7 @@ func NewNode(slowDown func()) *Node {
 	n.commits.spare, n.reads.spare = gate(Fixed(spareKeys)), gate(Fixed(spareKeys))
 	n.turns, n.handshakes = gate(Fixed(processors*turnCost)), gate(Fixed(processors))
 	n.polls = gate(Fixed(processors))
-	n.sockets = NewGate(Fixed(processors * socketTurns)) // It has no history, because it refuses nothing.
+	n.sockets = gate(Fixed(processors * socketTurns))
 	return n
 }
 

@@ -54,7 +54,7 @@ func (h *history) record(now time.Time, work Work, queued time.Duration, refused
 	s, source := &h.seconds[h.newest], Source{work.Class, work.User}
 	s.delay = max(s.delay, queued)
 	s.keys[source] += work.Keys
-	if refused {
+	if refused && work.Class != unread {
 		if h.refusals == nil {
 			h.refusals = map[Source]uint64{}
 		}
@@ -66,11 +66,11 @@ func (h *history) record(now time.Time, work Work, queued time.Duration, refused
 // CountRefusal records work that one of the node's configured bounds has refused.
 func (n *Node) CountRefusal(work Work) { n.history.record(time.Now(), work, 0, true) }
 
-// Refusals returns the number of refused requests since the start. Every class has an entry.
+// Refusals returns the number of refused requests since the start. Every exported class has an entry.
 func (n *Node) Refusals() map[Source]uint64 {
 	all := map[Source]uint64{}
-	for class := range classes {
-		all[Source{Class: Class(class)}] = 0
+	for class := range unread {
+		all[Source{Class: class}] = 0
 	}
 	n.history.mu.Lock()
 	defer n.history.mu.Unlock()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"runtime"
+	"sync/atomic"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/tcp"
@@ -35,6 +36,14 @@ func (l listener) Accept() (net.Conn, error) {
 type socket struct {
 	node  *Node
 	reads int
+	// user holds a string, once a request has been authorized.
+	user atomic.Value
+}
+
+func (s *socket) SetUser(name string) {
+	if known, _ := s.user.Load().(string); known != name {
+		s.user.Store(name)
+	}
 }
 
 func (s *socket) MustWait() bool {
@@ -51,9 +60,11 @@ func (s *socket) MustWait() bool {
 func (s *socket) Wait() {
 	n, began := s.node, time.Now()
 	n.slowDown()
-	room, err := n.sockets.Wait(context.Background(), Work{Keys: 1, Timeout: socketWaitMax})
+	user, _ := s.user.Load().(string)
+	work := Work{Flow: Flow{Class: unread, User: user}, Keys: 1, Timeout: socketWaitMax}
+	room, err := n.sockets.Wait(context.Background(), work)
 	if err != nil {
-		return // Its requests must now queue where their users and deadlines are known.
+		return // Its requests must now queue where their deadlines are known.
 	}
 	if n.lag.read() > lagTolerated && time.Since(began) < socketWaitMax/2 {
 		// The process itself waits for a processor. The kernel wakes it promptly only if it sometimes

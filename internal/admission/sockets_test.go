@@ -11,7 +11,8 @@ import (
 // laggingNode returns a Node with a fixed scheduling delay, at which one connection reads at a time.
 func laggingNode(lag time.Duration) *Node {
 	n := NewNode(func() {})
-	n.sockets = NewGate(Fixed(1))
+	n.sockets.window = newWindow(Fixed(1))
+	n.sockets.limit.Store(1)
 	n.lag.armed.Store(true)
 	n.lag.mean.Store(int64(lag))
 	return n
@@ -81,6 +82,38 @@ func TestConnectionThatGetsNoTurnReadsAnyway(t *testing.T) {
 		n.sockets.Take(1)
 		if took := readAll(n, 1); took != socketWaitMax {
 			t.Errorf("it waited for %v", took)
+		}
+	})
+}
+
+func TestBusyConnectionsOfOneUserAreReportedAndLetOthersPass(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		n := laggingNode(lagMax)
+		readAs := func(user string) time.Duration {
+			s, began := &socket{node: n}, time.Now()
+			s.SetUser(user)
+			s.Wait()
+			return time.Since(began)
+		}
+		for range overloadedSeconds {
+			for range 200 {
+				go readAs("app")
+			}
+			time.Sleep(100 * socketRest)
+			if took := readAs("other"); took > 3*socketRest {
+				t.Errorf("another user waited for %v", took)
+			}
+			held := n.sockets.Take(1) // The remaining connections get no turn.
+			time.Sleep(2*time.Second - socketWaitMax)
+			held.Leave()
+		}
+		if by := n.OverloadedBy(); by != "incoming requests of user app" || n.Delay() == 0 {
+			t.Errorf("overloaded by %q, with a delay of %v", by, n.Delay())
+		}
+		for source, count := range n.Refusals() {
+			if count > 0 || source.Class == unread {
+				t.Errorf("%d refusals of %v", count, source)
+			}
 		}
 	})
 }

@@ -23,6 +23,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/seqsvr/seqsvr/internal/clock/monotonic"
+	"github.com/seqsvr/seqsvr/internal/tcp"
 )
 
 // Limits holds the connection limits of one port. Both must be above 0.
@@ -60,6 +61,8 @@ type Guest struct {
 	crowd *Crowd
 	conn  Conn
 	host  string
+	// pacer is nil unless the connection takes turns to read.
+	pacer tcp.Pacer
 	// active is the time of the last activity, or else of the accept, by monotonic.UnixNano.
 	active atomic.Int64
 	known  atomic.Bool // set once the connection has been active
@@ -77,6 +80,9 @@ func New(l Limits, log *zap.Logger) *Crowd {
 // Leave when the connection ends.
 func (c *Crowd) Enter(conn Conn) *Guest {
 	g := &Guest{crowd: c, conn: conn, host: hostOf(conn), descriptors: 1}
+	if socket, ok := conn.(net.Conn); ok {
+		g.pacer = tcp.PacerOf(socket)
+	}
 	g.active.Store(monotonic.UnixNano(time.Now()))
 	c.mu.Lock()
 	c.guests[g] = struct{}{}
@@ -162,6 +168,14 @@ func (g *Guest) Active() {
 		if _, in := g.crowd.guests[g]; in && !g.known.Swap(true) {
 			g.crowd.strangers--
 		}
+	}
+}
+
+// ActiveFor is Active for the work of a user, whose connections share their turns to read.
+func (g *Guest) ActiveFor(user string) {
+	g.Active()
+	if g.pacer != nil {
+		g.pacer.SetUser(user)
 	}
 }
 

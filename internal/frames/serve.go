@@ -175,6 +175,9 @@ var getRoutesRule = access.RuleOf(access.RPC, "Seq/GetRoutes")
 // the connection may call LetIn.
 func (c *ServerConn) LetIn() bool { return c.login.May(getRoutesRule) == nil }
 
+// User returns the name of the client's user. Like LetIn, it is only for the reading goroutine.
+func (c *ServerConn) User() string { return c.login.User() }
+
 // Kill cancels all calls and closes the connection.
 func (c *ServerConn) Kill() {
 	c.cancel()

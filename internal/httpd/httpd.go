@@ -108,9 +108,9 @@ type guestKey struct{}
 
 // markAuthorized marks an authorized request's connection as active, so that it is evicted later
 // than idle ones.
-func markAuthorized(ctx context.Context) {
+func markAuthorized(ctx context.Context, user string) {
 	if g, _ := ctx.Value(guestKey{}).(*connlimit.Guest); g != nil {
-		g.Active()
+		g.ActiveFor(user)
 	}
 }
 

@@ -33,7 +33,7 @@ func Guarded(g *access.Guard, route string, h http.Handler, deny func(http.Respo
 	rule := access.RuleOf(access.HTTP, route)
 	if g == nil {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			markAuthorized(r.Context())
+			markAuthorized(r.Context(), "")
 			h.ServeHTTP(w, r)
 		})
 	}
@@ -50,7 +50,7 @@ func Guarded(g *access.Guard, route string, h http.Handler, deny func(http.Respo
 			return
 		}
 		if rule.Role != access.Open {
-			markAuthorized(r.Context())
+			markAuthorized(r.Context(), l.User())
 		}
 		ctx := access.WithLogin(r.Context(), l)
 		if r.Method == http.MethodGet { // revoking access cancels a running GET, but never a write

@@ -11,6 +11,7 @@ import (
 	"github.com/cloudwego/kitex/pkg/remote/trans/nphttp2/codes"
 	"github.com/cloudwego/kitex/pkg/remote/trans/nphttp2/status"
 
+	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/connlimit"
 	"github.com/seqsvr/seqsvr/internal/frames"
 )
@@ -75,7 +76,7 @@ func (c *guestConn) NetConn() net.Conn { return c.Conn }
 func (c *guestConn) trackFrames(fc *frames.ServerConn) {
 	c.watch = func([]byte) error {
 		if fc.LetIn() {
-			c.guest.Active()
+			c.guest.ActiveFor(fc.User())
 		}
 		return nil
 	}
@@ -118,7 +119,7 @@ func withCalls(ctx context.Context, g *connlimit.Guest) context.Context {
 // idle ones.
 func markAuthorized(ctx context.Context) {
 	if c, _ := ctx.Value(callsKey{}).(*connCalls); c != nil {
-		c.guest.Active()
+		c.guest.ActiveFor(access.LoginOf(ctx).User())
 		c.refused.Store(0)
 	}
 }

@@ -51,7 +51,7 @@ type transfer struct {
 	blocked, postponed bool
 }
 
-func (c *rawConn) setPacer(p Pacer) { c.in.pacer = p }
+func (c *rawConn) pacer() *Pacer { return &c.in.pacer }
 
 func (c *rawConn) Read(b []byte) (int, error) {
 	n, err := c.run("read", &c.in, c.raw.Read, b)
