@@ -70,10 +70,10 @@ def test_a_call_that_spans_sets_waits_whole_and_only_later_writes_of_its_keys_wa
 
         def call(name: str, *keys: int) -> Pass:
             pass_ = Pass(router, 10, math.inf, lambda _: started.append(name))
-            pass_.enter(0, lane, [(key, 1) for key in keys], lambda: None)
+            pass_.enter(0, lane, keys, lambda: None)
             return pass_
 
-        state = router.lookup(lane, [(1, 1)])[0].state
+        state = router.lookup(lane, [1])[0].state
         tickets = [Ticket(512, 0, 0, lambda _: None) for _ in range(2)]
         for ticket in tickets:
             state.gate_of(lane).take(0, ticket)

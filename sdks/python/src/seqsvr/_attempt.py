@@ -106,6 +106,7 @@ class Attempt:
                 job.entry.attempt_failed(may_have_allocated=True)
         if not self._overdue:
             self._release(self._failed)
+        del self._request  # It refers to the attempt, and a cycle would leave the jobs to the garbage collector.
 
     def _body(self) -> Json | None:
         self._jobs = [job for job in self._jobs if job.entry.mark_sent()]

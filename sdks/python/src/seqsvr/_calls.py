@@ -28,8 +28,9 @@ class Plan(Generic[T]):
     """What a call asks for, and how each key's result is read."""
 
     lane: Lane
-    items: Sequence[tuple[Key, Number]]
-    """Each key with its count or last number."""
+    keys: Sequence[Key]
+    amounts: Sequence[Number]
+    """Each key's count or last number. A pair for each key would burden the garbage collector while calls wait."""
     convert: Callable[[Json], T]
     request_id: RequestId | None = None
 
@@ -45,12 +46,13 @@ class Call(Generic[T]):
         self._plan = plan
         self._start = time.monotonic()
         self._on_finish = on_finish
-        self._unfinished = len(plan.items)
+        self._unfinished = len(plan.keys)
         self.lane = plan.lane
         self.deadline = self._start + timeout
         self.entries: list[Entry] = []
         self._timeout = timeout
         self._pass: Pass | None = None
+        self._submitted = False
         self._abandoned = False
         self._refusal: SeqsvrError | None = None
 
@@ -59,7 +61,7 @@ class Call(Generic[T]):
         return self._unfinished == 0 or self._refusal is not None
 
     def start(self, router: Router, backend: Backend) -> None:
-        if not self._plan.items:
+        if not self._plan.keys:
             self._on_finish()
             return
 
@@ -70,7 +72,7 @@ class Call(Generic[T]):
                 self.refuse(closed() if router.closed else UnavailableError("busy", OVERLOADED))
 
         pass_ = self._pass = Pass(router, self._timeout, self.deadline, decide)
-        pass_.enter(time.monotonic(), self.lane, self._plan.items, self._expire)
+        pass_.enter(time.monotonic(), self.lane, self._plan.keys, self._expire)
 
     def refuse(self, error: SeqsvrError) -> None:
         """Ends a call that has no entries. Its keys share the error."""
@@ -88,10 +90,13 @@ class Call(Generic[T]):
         outcomes = [entry.abandon() for entry in self.entries] or self._unsent()
         if hook:
             self._report(hook, [SeqsvrError("cancelled", "the caller was cancelled")] if cancelled else outcomes)
+        self.entries = []  # They refer to the call, and a cycle would leave every key to the garbage collector.
         return [outcome if isinstance(outcome, SeqsvrError) else self._plan.convert(outcome) for outcome in outcomes]
 
     def _submit(self, pass_: Pass, backend: Backend) -> None:
-        self.entries = [self._entry(pass_, pass_.routes[i], key, amount) for i, (key, amount) in enumerate(self._plan.items)]
+        items = zip(pass_.routes, self._plan.keys, self._plan.amounts, strict=True)
+        self.entries = [self._entry(pass_, route, key, amount) for route, key, amount in items]
+        self._submitted = True
         if self._abandoned:
             self.leave()
             return
@@ -105,7 +110,7 @@ class Call(Generic[T]):
                 entry.fail(error)
 
     def _expire(self) -> None:
-        if not self.entries:  # The backend keeps the deadlines of entries.
+        if not self._submitted:  # The backend keeps the deadlines of entries.
             self.refuse(self._waited_in_vain())
 
     def _waited_in_vain(self) -> SeqsvrError:
@@ -117,7 +122,7 @@ class Call(Generic[T]):
         error = self._refusal or self._waited_in_vain()
         if self._plan.request_id is not None:
             error.request_id = str(self._plan.request_id)
-        return [error] * len(self._plan.items)
+        return [error] * len(self._plan.keys)
 
     def _entry(self, pass_: Pass, route: Route, key: Key, amount: Number) -> Entry:
         entry, request_id = Entry(pass_, route, self._entry_finished), self._plan.request_id
@@ -138,7 +143,7 @@ class Call(Generic[T]):
 
     def _entry_finished(self) -> None:
         self._unfinished -= 1
-        if self._unfinished == 0 and self.entries:  # The caller must not wake before `entries` is set.
+        if self._unfinished == 0 and self._submitted:  # The caller must not wake before `entries` is set.
             self._finish()
 
     def _finish(self) -> None:
@@ -148,7 +153,7 @@ class Call(Generic[T]):
     def _report(self, hook: Callable[[CallEvent], None], outcomes: Sequence[Outcome]) -> None:
         error = next((outcome for outcome in outcomes if isinstance(outcome, SeqsvrError)), None)
         attempts = max((entry.attempts for entry in self.entries), default=0)
-        keys = 0 if self.lane.path else len(self._plan.items)
+        keys = 0 if self.lane.path else len(self._plan.keys)
         try:
             hook(CallEvent(self.lane.operation, self.lane.space, keys, time.monotonic() - self._start, attempts, error))
         except Exception:
@@ -164,24 +169,27 @@ def only(results: list[T | SeqsvrError]) -> T:
 
 
 def alloc(space: str, keys: Iterable[Key], count: int, request_id: RequestId | None) -> Plan[Allocation]:
-    return Plan(Lane("alloc", space), [(key, count) for key in key_list(keys)], _allocation, request_id)
+    listed = key_list(keys)
+    return Plan(Lane("alloc", space), listed, [count] * len(listed), _allocation, request_id)
 
 
 def current(space: str, keys: Iterable[Key]) -> Plan[int]:
-    return Plan(Lane("current", space), [(key, 0) for key in key_list(keys)], lambda result: int(result["current"]))
+    listed = key_list(keys)
+    return Plan(Lane("current", space), listed, [0] * len(listed), lambda result: int(result["current"]))
 
 
 def diff(space: str, cursors: Iterable[tuple[Key, Number]]) -> Plan[Difference]:
-    return Plan(Lane("diff", space), list(cursors), _difference)
+    pairs = list(cursors)
+    return Plan(Lane("diff", space), [key for key, _ in pairs], [last for _, last in pairs], _difference)
 
 
 def gaps(space: str, key: Key) -> Plan[list[Gap]]:
-    return Plan(Lane("gaps", space), [(key, 0)], lambda result: [_gap(gap) for gap in result["gaps"]])
+    return Plan(Lane("gaps", space), [key], [0], lambda result: [_gap(gap) for gap in result["gaps"]])
 
 
 def advance(space: str, key: Key, to: Number, if_none: bool) -> Plan[Advanced]:
     lane = Lane("advance", space, (("to", number("to", to)), ("if_none", bool(if_none))))
-    return Plan(lane, [(key, 0)], lambda result: Advanced(result["key"], result["before"], result["current"], result["raised"]))
+    return Plan(lane, [key], [0], lambda result: Advanced(result["key"], result["before"], result["current"], result["raised"]))
 
 
 def new_ids(
@@ -198,11 +206,11 @@ def new_ids(
     if above is not None:
         body["above"] = number("above", above)
     lane = Lane("new_ids", space or "", tuple(body.items()), "/v1/ids/" + _segment("the kind", kind))
-    return Plan(lane, [("", 0)], lambda result: [item["id"] for item in result["ids"]])
+    return Plan(lane, [""], [0], lambda result: [item["id"] for item in result["ids"]])
 
 
 def parse_id(kind: str, value: Key) -> Plan[ParsedId]:
-    return Plan(Lane("parse_id", "", (), f"/v1/ids/{_segment('the kind', kind)}/{_segment('the ID', value)}"), [("", 0)], _parsed_id)
+    return Plan(Lane("parse_id", "", (), f"/v1/ids/{_segment('the kind', kind)}/{_segment('the ID', value)}"), [""], [0], _parsed_id)
 
 
 def _segment(name: str, value: Key) -> str:

@@ -144,7 +144,7 @@ class Coalescer:
         head = line.jobs[0]
         route = head.entry.route
         if head.entry.pass_.generation != self._router.generation:
-            (route,) = self._router.lookup(head.lane, [(head.entry.key, 0)])
+            (route,) = self._router.lookup(head.lane, [head.entry.key])
         name = head.lane, route, head.failures > 0, head.detour
         queue = self._queues.get(name)
         if queue is None:

@@ -6,14 +6,13 @@ The gates cannot: two such calls wait at different ones if they span Sets, or if
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-Name = tuple[str, str]
-
 
 @dataclass(slots=True, eq=False)
 class Place:
     """A write that could not start at once."""
 
-    names: list[Name]
+    space: str
+    keys: list[str]
     ahead: int = 0
     """How many earlier writes of the same keys have not started."""
     behind: list["Place"] = field(default_factory=list)
@@ -23,15 +22,16 @@ class Place:
 
 class Order:
     def __init__(self) -> None:
-        self.last: dict[Name, Place] = {}
+        self.last: dict[str, dict[str, Place]] = {}
         """For each space and key, the latest write that has yet to start."""
 
-    def join(self, names: list[Name]) -> Place:
-        place = Place(names)
-        for earlier in {self.last[name] for name in names if name in self.last}:
+    def join(self, space: str, keys: list[str]) -> Place:
+        place = Place(space, keys)
+        last = self.last.setdefault(space, {})
+        for earlier in {last[key] for key in keys if key in last}:
             earlier.behind.append(place)
             place.ahead += 1
-        self.last.update(dict.fromkeys(names, place))
+        last.update(dict.fromkeys(keys, place))
         return place
 
     def ready(self, place: Place, start: Callable[[], None]) -> None:
@@ -42,10 +42,16 @@ class Order:
         due = [(place, start)] if place.ahead == 0 else []
         for current, run in due:
             run()
-            for name in current.names:
-                if self.last.get(name) is current:
-                    del self.last[name]
+            self._forget(current)
             for later in current.behind:
                 later.ahead -= 1
                 if later.ahead == 0 and later.start:
                     due.append((later, later.start))
+
+    def _forget(self, place: Place) -> None:
+        last = self.last[place.space]
+        for key in place.keys:
+            if last.get(key) is place:
+                del last[key]
+        if not last:
+            del self.last[place.space]

@@ -5,7 +5,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 
-from ._arguments import Key, Number, routing_text
+from ._arguments import Key, routing_text
 from ._backend import Entry, Lane
 from ._errors import UnavailableError
 from ._gate import Gate, Ticket
@@ -59,25 +59,25 @@ class Pass:
         """Whether the call is waiting behind other calls, and not only for the end of a stall."""
         return any(gate.queued(ticket) > 0 for _, gate, ticket in self._shares)
 
-    def enter(self, now: float, lane: Lane, items: Sequence[tuple[Key, Number]], expire: Callable[[], None]) -> None:
+    def enter(self, now: float, lane: Lane, keys: Sequence[Key], expire: Callable[[], None]) -> None:
         """A call is admitted whole. It waits only at its fullest window, and takes room in the others as it starts.
 
         If it has to wait, `expire` runs at its deadline.
         """
-        routes = self.routes = self._router.lookup(lane, items)
+        routes = self.routes = self._router.lookup(lane, keys)
         if lane.path:  # ID calls pass no gate.
             self._decide(True)
             return
-        if len(routes) == 1:
-            share = self._share(routes[0].state, lane, 1)
+        if routes.count(routes[0]) == len(routes):
+            share = self._share(routes[0].state, lane, len(routes))
             self._shares = (share,)
             fullest = share if share[1].full else None
         else:
-            self._shares = [self._share(state, lane, keys) for state, keys in Counter([r.state for r in routes]).items()]
+            self._shares = [self._share(state, lane, count) for state, count in Counter([r.state for r in routes]).items()]
             fullest = self._fullest(now)
         order = self._router.order
         if (fullest or order.last) and lane.operation in WRITES:
-            self._place = order.join([(lane.space, routing_text(key)) for key, _ in items])
+            self._place = order.join(lane.space, [key if type(key) is str else routing_text(key) for key in keys])
         elif not fullest:
             self._take_room(now)
             self._decide(True)

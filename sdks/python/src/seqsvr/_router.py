@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 from weakref import WeakSet
 
-from ._arguments import Key, Number, routing_text
+from ._arguments import Key, routing_text
 from ._backend import Json, Lane
 from ._choice import Choice
 from ._nodes import Node, Nodes
@@ -39,13 +39,13 @@ class Router:
         self._sets: dict[str, tuple[SetState, Choice]] = {}
         self._states = WeakSet([self.seeds.state])  # calls may still wait for a Set that has left the table
 
-    def lookup(self, lane: Lane, items: Sequence[tuple[Key, Number]]) -> list[Route]:
+    def lookup(self, lane: Lane, keys: Sequence[Key]) -> list[Route]:
         table = self._table
         if table is None or lane.path:
-            return [self.seeds] * len(items)
+            return [self.seeds] * len(keys)
         if route := table.uniform.get(lane.space):
-            return [route] * len(items)
-        return [table.lookup(lane.space, routing_text(key)) or self.seeds for key, _ in items]
+            return [route] * len(keys)
+        return [table.lookup(lane.space, routing_text(key)) or self.seeds for key in keys]
 
     def install(self, table: Json, all_nodes: Nodes, nodes: dict[str, Node]) -> None:
         sets = {}
