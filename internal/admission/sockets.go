@@ -1,12 +1,14 @@
 package admission
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"runtime"
 	"sync/atomic"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/tcp"
 )
 
@@ -59,9 +61,9 @@ func (s *socket) MustWait() bool {
 
 func (s *socket) Wait() {
 	n, began := s.node, time.Now()
-	n.slowDown()
+	n.slowDown() // Even without a queue: MustWait has found the CPU short.
 	user, _ := s.user.Load().(string)
-	work := Work{Flow: Flow{Class: unread, User: user}, Keys: 1, Timeout: socketWaitMax}
+	work := Work{Flow: Flow{Class: unread, User: cmp.Or(user, access.Anonymous)}, Keys: 1, Timeout: socketWaitMax}
 	room, err := n.sockets.Wait(context.Background(), work)
 	if err != nil {
 		return // Its requests must now queue where their deadlines are known.

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -115,5 +116,21 @@ func TestBusyConnectionsOfOneUserAreReportedAndLetOthersPass(t *testing.T) {
 				t.Errorf("%d refusals of %v", count, source)
 			}
 		}
+	})
+}
+
+func TestConnectionWithoutALoginWaitsAsTheAnonymousUser(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		n := laggingNode(lagMax)
+		n.sockets.Take(1)
+		go (&socket{node: n}).Wait()
+		time.Sleep(socketWaitMax / 2)
+		n.sockets.mu.Lock()
+		user := n.sockets.queue.next().User
+		n.sockets.mu.Unlock()
+		if user != access.Anonymous {
+			t.Errorf("it waits as %q", user)
+		}
+		time.Sleep(socketWaitMax)
 	})
 }
