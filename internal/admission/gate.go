@@ -25,7 +25,7 @@ type Gate struct {
 	// inFlight, and Leave changes inFlight before it reads crowded, so no waiter is overlooked.
 	limit   atomic.Int64
 	crowded atomic.Bool
-	// congested is when work last queued for congestedDelay, or nil if that was long ago.
+	// congested is when work last queued for congestedDelay or was abandoned, or nil if that was long ago.
 	congested atomic.Pointer[time.Time]
 	// history is nil unless the Gate belongs to a Node.
 	history *history
@@ -222,6 +222,25 @@ func (g *Gate) Refused(sent time.Time) {
 	g.window.refused(g.lastRefusal, sent, int(g.inFlight.Load()))
 	g.limit.Store(int64(g.window.limit))
 	g.queue.progress(g.lastRefusal)
+}
+
+// abandoned shrinks the window for work that has outlasted its timeout, unless that was short. It reports
+// whether this is congestion, and not a stall.
+func (g *Gate) abandoned(sent time.Time) (congested bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	now := time.Now()
+	if now.Sub(sent) < g.window.target() {
+		return false
+	}
+	g.window.refused(now, sent, int(g.inFlight.Load()))
+	g.limit.Store(int64(g.window.limit))
+	if now.Sub(g.lastAnswer) > congestedFor {
+		return false // The node may be cut off, so its clients must remain free to leave.
+	}
+	g.service.Add(max(now.Sub(sent), g.service.Mean())) // It would have taken longer still.
+	g.congested.Store(&now)
+	return true
 }
 
 // Usual returns a delay that answers rarely exceed, or 0 before the first.

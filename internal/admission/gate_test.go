@@ -3,6 +3,7 @@ package admission
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -359,5 +360,31 @@ func TestCongestionDoesNotShrinkTheWindowOfADistantClient(t *testing.T) {
 	}
 	if w.limit != ClientLimits.Initial {
 		t.Errorf("the limit is %d, although the delay has not changed", w.limit)
+	}
+}
+
+func TestAbandonedCommitShrinksTheWindowOnlyOnABusyNode(t *testing.T) {
+	for name, c := range map[string]struct {
+		lag, waited         time.Duration
+		shrinks, overloaded bool
+	}{
+		"short of CPU":  {10 * lagMax, 400 * ms, true, true},
+		"slow disk":     {0, 400 * ms, false, false},
+		"short timeout": {10 * lagMax, 10 * ms, false, false},
+		"cut off":       {10 * lagMax, 1100 * ms, true, false},
+	} {
+		testenv.Bubble(t, func(t *testing.T) {
+			n, sent := NewNode(func() {}), time.Now()
+			g := n.Stores(Allocation)
+			g.Answered(Answer{Sent: sent, Keys: 1})
+			g.Take(1000)
+			time.Sleep(c.waited)
+			n.lag.read()
+			n.lag.mean.Store(int64(c.lag))
+			got := [...]bool{n.Abandoned(sent), g.Congested(), g.Usual() >= c.waited}
+			if slices.Contains(got[:], !c.overloaded) || g.Full() != c.shrinks {
+				t.Errorf("%s: overloaded, congested and slow are %v, at a load of %v", name, got, g.Load())
+			}
+		})
 	}
 }

@@ -1,6 +1,9 @@
 package admission
 
-import "runtime"
+import (
+	"runtime"
+	"time"
+)
 
 // Node holds the Gates of one node. It costs nothing while it is idle, and needs no closing.
 type Node struct {
@@ -48,3 +51,11 @@ func (n *Node) ShortOfCPU() bool { return n.turns.Congested() || n.sockets.Conge
 
 // Congested reports whether work of a class is queueing, so that its callers should watch their delay.
 func (n *Node) Congested(c Class) bool { return n.ShortOfCPU() || n.Stores(c).Congested() }
+
+// Abandoned records that a request has stopped waiting for a commit that it sent at the given time, and
+// reports whether overload is the cause. Call it before the request leaves its room: the stores still have
+// that work, so a window of the same size would give them ever more.
+func (n *Node) Abandoned(sent time.Time) (overloaded bool) {
+	busy := n.Congested(Allocation) || n.lag.read() > lagMax
+	return busy && n.commits.abandoned(sent)
+}

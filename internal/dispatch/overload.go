@@ -3,6 +3,7 @@ package dispatch
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/admission"
@@ -110,11 +111,28 @@ func (r *Request) leaveStores() {
 	if v.gate == nil {
 		return
 	}
-	if v.witness.done && v.witness.Err == nil {
+	switch err := v.witness.Err; {
+	case !v.witness.done:
+	case err == nil:
 		v.gate.Answered(admission.Answer{Sent: v.sent, Keys: v.keys, Congested: r.p.cfg.Admission.ShortOfCPU()})
+	case codeOf(err) == seqpb.Code_CODE_UNKNOWN_RESULT && !r.op.readOnly:
+		if r.p.cfg.Admission.Abandoned(v.sent) {
+			r.blameOverload(err)
+		}
 	}
 	v.room.Leave()
 	*v = storeVisit{}
+}
+
+// blameOverload adds the cause to the items that have the given failure. SDKs would otherwise move to the
+// Set's other nodes, and reach the same stores through windows that are still wide open.
+func (r *Request) blameOverload(failure error) {
+	explained := fmt.Errorf("%w: %w", failure, admission.ErrOverloaded)
+	for i := range r.Items {
+		if it := &r.Items[i]; errors.Is(it.Err, failure) {
+			it.Err = explained
+		}
+	}
 }
 
 // withOrigin lets the forwarding client queue the keys as those of this request's user.

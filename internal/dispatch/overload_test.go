@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -82,5 +83,32 @@ func TestLargeBatchGetsAPromptFirstReplyUnlessTheNodeIsCongested(t *testing.T) {
 		if withholdsFirstReply(items, &seqpb.AllocReply{Congested: c.congested}) != c.withheld {
 			t.Errorf("want %+v", c)
 		}
+	}
+}
+
+func TestUnconfirmedCommitIsBlamedOnOverloadOnlyInASurge(t *testing.T) {
+	for others, want := range map[int]bool{1: false, 100: true} {
+		testenv.Bubble(t, func(t *testing.T) {
+			p := pipeline(func(r *Request) {
+				err := r.AwaitStores(len(r.Items), &r.Items[0])
+				time.Sleep(50 * time.Millisecond)
+				if len(r.Items) == 2 {
+					time.Sleep(300 * time.Millisecond)
+					err = status.Refusef(seqpb.Code_CODE_UNKNOWN_RESULT, "not confirmed")
+				}
+				for i := range r.Items {
+					r.Items[i].Finish(err)
+				}
+			}, nil)
+			var wg sync.WaitGroup
+			for range others {
+				wg.Go(func() { _ = alloc(t.Context(), p, GRPC, 100) })
+			}
+			err := alloc(t.Context(), p, GRPC, 2)
+			wg.Wait()
+			if errors.Is(err, admission.ErrOverloaded) != want || status.CodeOf(err) != seqpb.Code_CODE_UNKNOWN_RESULT {
+				t.Errorf("beside %d requests: %v", others, err)
+			}
+		})
 	}
 }
