@@ -117,10 +117,16 @@ export class Attempt {
     this.jobs = this.jobs.filter((job) => job.entry.sendable);
   }
 
-  /** A congested node must know when the last caller leaves, to refuse a request that has queued for too long. */
+  /**
+   * A congested node must know when the first caller leaves, to refuse a request that has queued for too long.
+   * A caller that has too little time in any case must not shorten the others'.
+   */
   #timeLeft(): number {
     if (!this.route.state.budget.frozen(this.#sentAt)) return Infinity;
-    return Math.max(1, ...this.jobs.map((job) => job.entry.pass.deadline - this.#sentAt));
+    const usual = this.#gate?.usual ?? 0;
+    const times = this.jobs.map((job) => job.entry.pass.deadline - this.#sentAt);
+    const enough = times.filter((time) => time >= usual);
+    return Math.max(1, enough.length > 0 ? Math.min(...enough) : Math.max(...times));
   }
 
   /**

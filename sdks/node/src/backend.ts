@@ -1,5 +1,5 @@
 // What the public classes need from a cluster, or from the fake.
-import { RefusedError, SeqsvrError } from "./errors.js";
+import { RefusedError, SeqsvrError, withoutStack } from "./errors.js";
 import type { Pass } from "./pass.js";
 import type { Route, Router } from "./router.js";
 import type { Operation } from "./types.js";
@@ -57,7 +57,9 @@ export class Entry {
   fail(kind: string, message: string, type: typeof SeqsvrError = RefusedError, cause?: unknown): void {
     if (this.done) return;
     const mayHaveAllocated = this.operation === "alloc" && (this.uncertain || this.inFlight);
-    this.finish(new type(kind, message, { mayHaveAllocated, requestId: this.args.requestId, cause }));
+    const create = () => new type(kind, message, { mayHaveAllocated, requestId: this.args.requestId, cause });
+    // These two arise in timers and replies, so their traces would not show the caller.
+    this.finish(kind === "busy" || kind === "unavailable" ? withoutStack(create) : create());
   }
 }
 

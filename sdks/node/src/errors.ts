@@ -34,3 +34,14 @@ export class RefusedError extends SeqsvrError {
 export class UnavailableError extends SeqsvrError {
   override name = "UnavailableError";
 }
+
+/** For errors that come by the thousand in an overload: a stack trace costs more than serving a key. */
+export function withoutStack<E extends Error>(create: () => E): E {
+  const limit = Error.stackTraceLimit;
+  Reflect.set(Error, "stackTraceLimit", 0); // An assignment would throw if Error is frozen.
+  try {
+    return create();
+  } finally {
+    Reflect.set(Error, "stackTraceLimit", limit);
+  }
+}

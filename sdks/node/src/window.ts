@@ -1,6 +1,9 @@
 // The rules and constants are those of internal/admission. Times are in milliseconds.
+// The resting size is added, because over HTTP a node abandons a commit at the request's timeout.
 const least = 8;
 const initial = 1024;
+/** The room that is kept unused while answers are quick. A surge fills that of all clients at once. */
+const resting = 256;
 const most = 65_536;
 /** A delay that never counts as queueing. */
 const target = 150;
@@ -101,10 +104,12 @@ export class Window {
     const trial = this.#trial;
     this.#trial = undefined;
     if (factor >= 1) {
-      this.#grow(factor);
+      this.#grow(factor, delay);
     } else if (this.#round.congested) {
       this.#base *= 0.75; // It may stem from a trial that the load of others has misled.
       this.#shrink(now, this.#round.peak, factor);
+    } else if (this.limit < initial && now - this.#shrunk > forgetAfter) {
+      this.limit = initial; // It was only resting, and a slow disk or network needs the room.
     } else if (trial?.rounds === trialRounds) {
       this.limit = trial.limit;
       this.#base = Math.min(trial.delay, delay);
@@ -117,15 +122,16 @@ export class Window {
     }
   }
 
-  /** Room that is not used is not proven, so such a window returns to its initial size. */
-  #grow(factor: number): void {
+  /** Room that is not used is not proven, so such a window returns to its initial or resting size. */
+  #grow(factor: number, delay: number): void {
     const grown = Math.floor(this.limit * Math.min(Math.sqrt(factor), 2)) + 1;
     if (this.#round.full) {
       this.limit = Math.min(grown, most);
     } else if (this.limit > Math.max(initial, 2 * this.#round.peak)) {
       this.limit = Math.max(this.limit - Math.floor(this.limit / 16), initial);
-    } else if (this.limit < initial && !this.#round.congested) {
-      this.limit = Math.min(grown, initial);
+    } else if (this.limit <= initial) {
+      const needed = delay < target / 2 ? Math.max(resting, 2 * this.#round.peak) : initial;
+      this.limit = Math.min(this.#round.congested ? this.limit : grown, needed, initial);
     }
   }
 

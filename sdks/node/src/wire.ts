@@ -1,5 +1,6 @@
 // The JSON of the HTTP API. Sequence numbers travel as strings, because JSON.parse would round them.
 import type { Entry } from "./backend.js";
+import { withoutStack } from "./errors.js";
 import type { Advanced, Allocation, Difference, Gap, IdKind, Operation, ParsedId, RecordedGap } from "./types.js";
 
 /** Nodes accept bodies of 256 KiB. The rest is left for the fields that the keys have in common. */
@@ -135,7 +136,8 @@ export class Failure extends Error {
   }
 
   static of({ kind, detail, remedy, status, may_have_allocated, overloaded, set_down }: Problem): Failure {
-    const failure = new Failure(kind, remedy ? `${detail} (${remedy})` : detail, status, may_have_allocated);
+    const message = remedy ? `${detail} (${remedy})` : detail;
+    const failure = withoutStack(() => new Failure(kind, message, status, may_have_allocated));
     failure.overloaded = Boolean(overloaded);
     failure.setDown = Boolean(set_down);
     return failure;

@@ -199,3 +199,43 @@ test("the delay of calm times does not shrink a congested window", () => {
   for (let i = 1; i <= 30; i++) window.answered(400 * i + 400, { sent: 400 * i, keys: 1, congested: i === 30 }, 1);
   assert.equal(window.limit, 1024);
 });
+
+test("a calm window rests at twice its use, and opens for a slow disk but not for congestion", () => {
+  const limitAfter = (delay, inFlight, congested) => {
+    const { window } = new Gate();
+    for (const sent of [0, 100]) window.answered(sent + 5, { sent, keys: 1, congested: false }, 1);
+    window.answered(200 + delay, { sent: 200, keys: 1, congested }, inFlight);
+    return window.limit;
+  };
+  assert.deepEqual([limitAfter(5, 1, false), limitAfter(5, 200, false)], [256, 400]);
+  assert.deepEqual([limitAfter(400, 256, false), limitAfter(400, 256, true)], [1024, 128]);
+});
+
+test("a congested node is told the first deadline that it can meet", async (t) => {
+  const node = await mockNode(t);
+  const options = { urls: node.url, attemptTimeout: 10_000 };
+  const dispatcher = new Dispatcher(options);
+  const client = new Client(options, dispatcher);
+  t.after(() => client.close());
+  const { state } = dispatcher.router.seeds;
+  state.budget.freeze(Infinity);
+  t.mock.getter(state.gateOf("alloc"), "usual", () => 2000);
+  await Promise.allSettled([1900, 4500, 9000].map((timeout) => client.space("conv").alloc(timeout, { timeout })));
+  const told = node.requests[0].body.timeout_ms;
+  assert.ok(told >= 2000 && told <= 4500, String(told));
+});
+
+test("an unconfirmed commit of an overloaded node is asked for there again", async (t) => {
+  const intercept = failing((_, n) => n === 1 && { ...problem(504, "unknown_result"), overloaded: true });
+  const nodes = [await mockNode(t, intercept), await mockNode(t, intercept)];
+  await connect(t, nodes).space("conv").alloc("a");
+  const [first, second] = nodes.find((node) => node.requests.length > 0).requests;
+  assert.deepEqual(second.body.request_ids, first.body.request_ids);
+});
+
+test("a key's timeout has no stack trace, and other errors keep theirs", async (t) => {
+  const node = await mockNode(t, () => true);
+  const [error] = await connect(t, [node]).space("conv").allocMany(["a"], { timeout: 1 });
+  assert.doesNotMatch(error.stack, /\n/);
+  assert.match(new Error().stack, /\n/);
+});

@@ -2,7 +2,9 @@
 
 import asyncio
 import contextlib
+import gc
 import json
+import math
 from collections import Counter, deque
 from collections.abc import Callable, Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -11,7 +13,8 @@ from threading import Thread
 import pytest
 
 import seqsvr
-from seqsvr._backend import Json
+from seqsvr._attempt import Job
+from seqsvr._backend import Entry, Json
 from seqsvr._budget import Budget
 from seqsvr._gate import Gate, Ticket
 from seqsvr._nodes import Nodes
@@ -110,7 +113,7 @@ def test_a_report_of_a_down_set_is_doubted_rarely_and_only_while_nothing_is_serv
 
 
 @contextlib.contextmanager
-def two_nodes(problem_of: Callable[[str, int], Json | None]) -> Iterator[tuple[list[str], list[str]]]:
+def two_nodes(problem_of: Callable[[str, int], Json | None], bodies: list[Json] | None = None) -> Iterator[tuple[list[str], list[str]]]:
     """Yields two URLs of one server, and the paths requested. `problem_of` takes a key and the request's number."""
     paths: list[str] = []
     counters: Counter[str] = Counter()
@@ -124,10 +127,12 @@ def two_nodes(problem_of: Callable[[str, int], Json | None]) -> Iterator[tuple[l
     class Handler(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
             paths.append(self.path)
-            keys = json.loads(self.rfile.read(int(self.headers["Content-Length"])))["keys"]
+            body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+            if bodies is not None:
+                bodies.append(body)
             self.send_response_only(200)
             self.end_headers()
-            self.wfile.write(json.dumps({"results": [result(key) for key in keys]}).encode())
+            self.wfile.write(json.dumps({"results": [result(key) for key in body["keys"]]}).encode())
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         Thread(target=server.serve_forever, args=(0.01,)).start()
@@ -213,3 +218,47 @@ def test_the_delay_of_calm_times_does_not_shrink_a_congested_window() -> None:
     for i in range(1, 31):
         window.answered(i + 0.4, Answer(i, 1, i == 30), 1)
     assert window.limit == 1024
+
+
+@pytest.mark.parametrize(
+    ("delay", "in_flight", "congested", "limit"),
+    [(0.005, 1, False, 256), (0.005, 200, False, 400), (0.4, 256, False, 1024), (0.4, 256, True, 128)],
+    ids=["calm", "twice its use", "slow disk", "congestion"],
+)
+def test_a_resting_window_follows_its_use_and_delay(delay: float, in_flight: int, congested: bool, limit: int) -> None:
+    window = Gate().window
+    for sent in (0, 0.1):
+        window.answered(sent + 0.005, Answer(sent, 1, False), 1)
+    window.answered(0.2 + delay, Answer(0.2, 1, congested), in_flight)
+    assert window.limit == limit
+
+
+def test_a_congested_node_is_told_the_first_deadline_that_it_can_meet(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def main(urls: list[str]) -> None:
+        async with seqsvr.AsyncClient(urls=urls, attempt_timeout=60) as client:
+            client._state(asyncio.get_running_loop()).router.seeds.state.budget.freeze(math.inf)
+            await asyncio.gather(*(client.space("conv").alloc_many(["a"], timeout=timeout) for timeout in (1.9, 4.5, 9)))
+
+    monkeypatch.setattr(Gate, "usual", 2.0)
+    bodies: list[Json] = []
+    with two_nodes(lambda *_: None, bodies) as (urls, _):
+        asyncio.run(main(urls))
+    assert 2000 <= bodies[0]["timeout_ms"] <= 4500
+
+
+def test_served_keys_are_freed_without_the_garbage_collector() -> None:
+    def alive() -> int:
+        return sum(type(thing) in (Entry, Job) for thing in gc.get_objects())
+
+    async def main(urls: list[str]) -> None:
+        async with seqsvr.AsyncClient(urls=urls, attempt_timeout=60) as client:
+            await client.space("conv").alloc_many(range(100))
+
+    gc.disable()
+    try:
+        before = alive()
+        with two_nodes(lambda *_: None) as (urls, _):
+            asyncio.run(main(urls))
+        assert alive() <= before
+    finally:
+        gc.enable()

@@ -143,10 +143,16 @@ class Attempt:
         self._jobs = [job for job in self._jobs if job.entry.sendable]
 
     def _time_left(self) -> float:
-        """A congested node must know when the last caller leaves, to refuse a request that has queued for too long."""
+        """A congested node must know when the first caller leaves, to refuse a request that has queued for too long.
+
+        A caller that has too little time in any case must not shorten the others'.
+        """
         if not self._state.budget.frozen(self._sent_at):
             return math.inf
-        return max(0.001, max(job.entry.deadline for job in self._jobs) - self._sent_at)
+        usual = self._gate.usual if self._gate else 0
+        times = [job.entry.deadline - self._sent_at for job in self._jobs]
+        enough = [left for left in times if left >= usual]
+        return max(0.001, min(enough) if enough else max(times))
 
     def _node_timeout(self) -> float:
         """A node gives up before the wait ends, so that one slow key does not hold back the others' results.

@@ -1,4 +1,7 @@
-"""How many keys may be in flight. The rules and constants are those of internal/admission."""
+"""How many keys may be in flight. The rules and constants are those of internal/admission.
+
+The resting size is added, because over HTTP a node abandons a commit at the request's timeout.
+"""
 
 import math
 from dataclasses import dataclass
@@ -6,6 +9,7 @@ from typing import NamedTuple
 
 LEAST = 8
 INITIAL = 1024
+RESTING = 256  # the room that is kept unused while answers are quick; a surge fills that of all clients at once
 MOST = 65_536
 TARGET = 0.15  # a delay that never counts as queueing
 ROUND_MIN = 0.025  # the shortest time over which delays are averaged
@@ -99,10 +103,12 @@ class Window:
         factor = (TARGET + 2 * self._base) / delay
         trial, self._trial = self._trial, None
         if factor >= 1:
-            self._grow(factor)
+            self._grow(factor, delay)
         elif self._round.congested:
             self._base *= 0.75  # It may stem from a trial that the load of others has misled.
             self._shrink(now, self._round.peak, factor)
+        elif self.limit < INITIAL and now - self._shrunk > FORGET_AFTER:
+            self.limit = INITIAL  # It was only resting, and a slow disk or network needs the room.
         elif trial and trial.rounds == TRIAL_ROUNDS:
             self.limit, self._base = trial.limit, min(trial.delay, delay)
         elif trial:
@@ -112,15 +118,16 @@ class Window:
             self._trial = _Trial(1, self.limit, delay)
             self._shrink(now, self.limit, factor)
 
-    def _grow(self, factor: float) -> None:
-        """Room that is not used is not proven, so such a window returns to its initial size."""
+    def _grow(self, factor: float, delay: float) -> None:
+        """Room that is not used is not proven, so such a window returns to its initial or resting size."""
         grown = int(self.limit * min(math.sqrt(factor), 2)) + 1
         if self._round.full:
             self.limit = min(grown, MOST)
         elif self.limit > max(INITIAL, 2 * self._round.peak):
             self.limit = max(self.limit - self.limit // 16, INITIAL)
-        elif self.limit < INITIAL and not self._round.congested:
-            self.limit = min(grown, INITIAL)
+        elif self.limit <= INITIAL:
+            needed = max(RESTING, 2 * self._round.peak) if delay < TARGET / 2 else INITIAL
+            self.limit = min(self.limit if self._round.congested else grown, needed, INITIAL)
 
     def _shrink(self, now: float, used: int, factor: float) -> None:
         """Sets the limit to a part of the room that was in use."""

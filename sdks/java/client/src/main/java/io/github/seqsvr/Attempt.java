@@ -1,6 +1,7 @@
 package io.github.seqsvr;
 
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.Collections;
 import java.util.HashMap;
 import java.util.LinkedHashMap;
@@ -325,13 +326,18 @@ final class Attempt {
         jobs.removeIf(job -> !job.entry.isSendable());
     }
 
-    /** A congested node must know when the last caller leaves, to refuse a request that has queued for too long. */
+    /**
+     * A congested node must know when the first caller leaves, to refuse a request that has queued for too long.
+     * A caller that has too little time in any case must not shorten the others'.
+     */
     private int timeLeft() {
         if (!route.state().budget.isFrozen(sentAt)) {
             return Integer.MAX_VALUE;
         }
-        long last = jobs.stream().mapToLong(job -> job.entry.pass.deadline).max().orElse(sentAt);
-        return (int) Math.max(1, last - sentAt);
+        long usual = gate.usual();
+        long[] times = jobs.stream().mapToLong(job -> job.entry.pass.deadline - sentAt).toArray();
+        long longest = Arrays.stream(times).max().orElse(0);
+        return (int) Math.max(1, Arrays.stream(times).filter(time -> time >= usual).min().orElse(longest));
     }
 
     /**

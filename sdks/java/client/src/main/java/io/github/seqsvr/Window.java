@@ -3,6 +3,7 @@ package io.github.seqsvr;
 /**
  * Decides how many keys may be in flight. It grows while a round's mean delay is below the target,
  * and shrinks while it is above. The rules and constants are those of internal/admission, in milliseconds.
+ * The resting size is added, because over HTTP a node abandons a commit at the request's timeout.
  *
  * <p>A smaller window does not help against a slow disk or network. So unless a node reports congestion,
  * shrinking is a trial: if the delay outlasts it, the window returns to its size, and accepts that delay.
@@ -10,6 +11,8 @@ package io.github.seqsvr;
 final class Window {
     private static final int LEAST = 8;
     private static final int INITIAL = 1024;
+    /** The room that is kept unused while answers are quick. A surge fills that of all clients at once. */
+    private static final int RESTING = 256;
     private static final int MOST = 65_536;
     /** A delay that never counts as queueing. */
     private static final int TARGET = 150;
@@ -106,10 +109,12 @@ final class Window {
         Trial before = trial;
         trial = null;
         if (factor >= 1) {
-            grow(factor);
+            grow(factor, delay);
         } else if (round.congested) {
             base *= 0.75; // It may stem from a trial that the load of others has misled.
             shrink(now, round.peak, factor);
+        } else if (limit < INITIAL && now - shrunk > FORGET_AFTER) {
+            limit = INITIAL; // It was only resting, and a slow disk or network needs the room.
         } else if (before != null && before.rounds == TRIAL_ROUNDS) {
             limit = before.limit;
             base = Math.min(before.delay, delay);
@@ -122,15 +127,16 @@ final class Window {
         }
     }
 
-    /** Room that is not used is not proven, so such a window returns to its initial size. */
-    private void grow(double factor) {
+    /** Room that is not used is not proven, so such a window returns to its initial or resting size. */
+    private void grow(double factor, double delay) {
         int grown = (int) (limit * Math.min(Math.sqrt(factor), 2)) + 1;
         if (round.isFull()) {
             limit = Math.min(grown, MOST);
         } else if (limit > Math.max(INITIAL, 2 * round.peak)) {
             limit = Math.max(limit - limit / 16, INITIAL);
-        } else if (limit < INITIAL && !round.congested) {
-            limit = Math.min(grown, INITIAL);
+        } else if (limit <= INITIAL) {
+            int needed = delay < TARGET / 2.0 ? Math.max(RESTING, 2 * round.peak) : INITIAL;
+            limit = Math.min(round.congested ? limit : grown, Math.min(needed, INITIAL));
         }
     }
 

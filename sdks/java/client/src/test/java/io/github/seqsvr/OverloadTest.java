@@ -235,6 +235,41 @@ class OverloadTest {
         }
     }
 
+    private static int limitAfterRest(int delay, int inFlight, boolean congested) {
+        Window window = new Window();
+        window.answered(5, new Window.Answer(0, 1, false), 1);
+        window.answered(105, new Window.Answer(100, 1, false), 1);
+        window.answered(200 + delay, new Window.Answer(200, 1, congested), inFlight);
+        return window.limit();
+    }
+
+    @Test
+    void aCalmWindowRestsAtTwiceItsUseAndOpensForASlowDiskButNotForCongestion() {
+        assertEquals(256, limitAfterRest(5, 1, false));
+        assertEquals(400, limitAfterRest(5, 200, false));
+        assertEquals(1024, limitAfterRest(400, 256, false));
+        assertEquals(128, limitAfterRest(400, 256, true));
+    }
+
+    @Test
+    void aCongestedNodeIsToldTheFirstDeadlineThatItCanMeet() throws IOException {
+        try (MockNode node = new MockNode(request -> false); SeqsvrClient client = node.options().build()) {
+            SetState state = client.backend.router().seeds.state();
+            state.budget.freeze(Long.MAX_VALUE / 2);
+            for (int i = 0; i < 100; i++) { // The usual delay becomes 2.1 s.
+                state.gateOf(Operation.ALLOC).answered(1400, new Window.Answer(0, 1, false));
+            }
+            AsyncSpace conv = client.space("conv").async();
+            List<CompletableFuture<Allocation>> calls;
+            synchronized (client.backend) { // No request starts before all calls are queued.
+                calls = Stream.of(1900, 4500, 9000).map(ms -> conv.withTimeout(Duration.ofMillis(ms)).alloc("a")).toList();
+            }
+            calls.get(2).join();
+            long told = node.requests.get(0).body().number("timeout_ms");
+            assertTrue(told >= 2000 && told <= 4500, "timeout_ms is " + told);
+        }
+    }
+
     @Test
     void callsThatWaitForRoomKeepTheirOrderOrEndUnsentWithOneError() throws IOException {
         try (MockNode node = new MockNode(request -> false); SeqsvrClient client = node.options().build()) {
