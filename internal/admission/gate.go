@@ -25,7 +25,7 @@ type Gate struct {
 	// inFlight, and Leave changes inFlight before it reads crowded, so no waiter is overlooked.
 	limit   atomic.Int64
 	crowded atomic.Bool
-	// congested is when work last queued for congestedDelay or was abandoned, or nil if that was long ago.
+	// congested is when work last queued for congestedDelay, or nil if that was long ago.
 	congested atomic.Pointer[time.Time]
 	// history is nil unless the Gate belongs to a Node.
 	history *history
@@ -235,11 +235,10 @@ func (g *Gate) abandoned(sent time.Time) (congested bool) {
 	}
 	g.window.refused(now, sent, int(g.inFlight.Load()))
 	g.limit.Store(int64(g.window.limit))
-	if now.Sub(g.lastAnswer) > congestedFor {
+	if now.Sub(g.lastAnswer) > stalledAfter {
 		return false // The node may be cut off, so its clients must remain free to leave.
 	}
 	g.service.Add(max(now.Sub(sent), g.service.Mean())) // It would have taken longer still.
-	g.congested.Store(&now)
 	return true
 }
 

@@ -371,7 +371,7 @@ func TestAbandonedCommitShrinksTheWindowOnlyOnABusyNode(t *testing.T) {
 		"short of CPU":  {10 * lagMax, 400 * ms, true, true},
 		"slow disk":     {0, 400 * ms, false, false},
 		"short timeout": {10 * lagMax, 10 * ms, false, false},
-		"cut off":       {10 * lagMax, 1100 * ms, true, false},
+		"cut off":       {10 * lagMax, 800 * ms, true, false},
 	} {
 		testenv.Bubble(t, func(t *testing.T) {
 			n, sent := NewNode(func() {}), time.Now()
@@ -381,9 +381,9 @@ func TestAbandonedCommitShrinksTheWindowOnlyOnABusyNode(t *testing.T) {
 			time.Sleep(c.waited)
 			n.lag.read()
 			n.lag.mean.Store(int64(c.lag))
-			got := [...]bool{n.Abandoned(sent), g.Congested(), g.Usual() >= c.waited}
+			got := [...]bool{n.Abandoned(sent), g.Usual() >= c.waited}
 			if slices.Contains(got[:], !c.overloaded) || g.Full() != c.shrinks {
-				t.Errorf("%s: overloaded, congested and slow are %v, at a load of %v", name, got, g.Load())
+				t.Errorf("%s: overloaded and slow are %v, at a load of %v", name, got, g.Load())
 			}
 		})
 	}

@@ -58,6 +58,9 @@ const (
 	// Congestion lasts for congestedFor after a refusal, or after work has queued for congestedDelay.
 	congestedDelay = 5 * time.Millisecond
 	congestedFor   = time.Second
+	// stalledAfter is the silence of the stores from which a node no longer blames timeouts on overload. A
+	// client's next attempt there may take 1.1 s, and a failover must end within 2 s.
+	stalledAfter = 750 * time.Millisecond
 )
 
 // The queue.

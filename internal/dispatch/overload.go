@@ -3,7 +3,6 @@ package dispatch
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/admission"
@@ -117,20 +116,20 @@ func (r *Request) leaveStores() {
 		v.gate.Answered(admission.Answer{Sent: v.sent, Keys: v.keys, Congested: r.p.cfg.Admission.ShortOfCPU()})
 	case codeOf(err) == seqpb.Code_CODE_UNKNOWN_RESULT && !r.op.readOnly:
 		if r.p.cfg.Admission.Abandoned(v.sent) {
-			r.blameOverload(err)
+			r.blameOverload()
 		}
 	}
 	v.room.Leave()
 	*v = storeVisit{}
 }
 
-// blameOverload adds the cause to the items that have the given failure. SDKs would otherwise move to the
-// Set's other nodes, and reach the same stores through windows that are still wide open.
-func (r *Request) blameOverload(failure error) {
-	explained := fmt.Errorf("%w: %w", failure, admission.ErrOverloaded)
+// blameOverload marks the unknown results as caused by overload. SDKs would otherwise move to the Set's
+// other nodes, and reach the same stores through windows that are still wide open.
+func (r *Request) blameOverload() {
 	for i := range r.Items {
-		if it := &r.Items[i]; errors.Is(it.Err, failure) {
-			it.Err = explained
+		it := &r.Items[i]
+		if f, ok := errors.AsType[*status.Failure](it.Err); ok && f.Code == seqpb.Code_CODE_UNKNOWN_RESULT {
+			it.Err = status.BecauseOverloaded(f)
 		}
 	}
 }

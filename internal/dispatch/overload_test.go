@@ -2,10 +2,10 @@ package dispatch
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/admission"
@@ -104,9 +104,10 @@ func TestUnconfirmedCommitIsBlamedOnOverloadOnlyInASurge(t *testing.T) {
 			for range others {
 				wg.Go(func() { _ = alloc(t.Context(), p, GRPC, 100) })
 			}
+			synctest.Wait()
 			err := alloc(t.Context(), p, GRPC, 2)
 			wg.Wait()
-			if errors.Is(err, admission.ErrOverloaded) != want || status.CodeOf(err) != seqpb.Code_CODE_UNKNOWN_RESULT {
+			if status.IsOverloaded(err) != want || status.CodeOf(err) != seqpb.Code_CODE_UNKNOWN_RESULT {
 				t.Errorf("beside %d requests: %v", others, err)
 			}
 		})

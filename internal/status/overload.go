@@ -3,6 +3,7 @@ package status
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -11,10 +12,19 @@ import (
 // protocol: it tells SDKs to send less, which would not help against other causes of BUSY.
 var ErrOverloaded = &Failure{Code: seqpb.Code_CODE_BUSY, Message: "this node is overloaded"}
 
-// IsOverloaded reports whether err is ErrOverloaded, as received from a node.
+// BecauseOverloaded returns a failure with the same code, which names overload as its cause.
+func BecauseOverloaded(f *Failure) *Failure {
+	return &Failure{Code: f.Code, Message: ErrOverloaded.Message + ", and " + f.Message}
+}
+
+// IsOverloaded reports whether err is ErrOverloaded or an unknown result of BecauseOverloaded, as received
+// from a node.
 func IsOverloaded(err error) bool {
 	f, ok := errors.AsType[*Failure](err)
-	return ok && f.Code == ErrOverloaded.Code && f.Message == ErrOverloaded.Message
+	if !ok || f.Code != ErrOverloaded.Code && f.Code != seqpb.Code_CODE_UNKNOWN_RESULT {
+		return false
+	}
+	return strings.HasPrefix(f.Message, ErrOverloaded.Message)
 }
 
 // SetDownError is why a key fails without an attempt: its Set has served nothing for some seconds.

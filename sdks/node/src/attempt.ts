@@ -119,14 +119,15 @@ export class Attempt {
 
   /**
    * A congested node must know when the first caller leaves, to refuse a request that has queued for too long.
-   * A caller that has too little time in any case must not shorten the others'.
+   * A caller with too little time, or with far less than the others, must not shorten theirs.
    */
   #timeLeft(): number {
     if (!this.route.state.budget.frozen(this.#sentAt)) return Infinity;
     const usual = this.#gate?.usual ?? 0;
     const times = this.jobs.map((job) => job.entry.pass.deadline - this.#sentAt);
-    const enough = times.filter((time) => time >= usual);
-    return Math.max(1, enough.length > 0 ? Math.min(...enough) : Math.max(...times));
+    const longest = Math.max(...times);
+    const enough = Math.max(usual, longest / 4);
+    return Math.max(1, Math.min(longest, ...times.filter((time) => time >= enough)));
   }
 
   /**
@@ -244,6 +245,8 @@ export class Attempt {
         job.setDown = cause.message;
         entry.pass.setDown(entry, cause.message);
       } else if (cause.overloaded) {
+        // After one timeout, the node may have just been cut off. After two, the commit needs more time.
+        job.slow ||= cause.uncertain && job.failures > 0;
         // A number that is issued after the deadline reaches nobody. One that may exist is still worth asking for.
         const tooLate = entry.pass.deadline < earliestAnswer && !entry.uncertain;
         if (tooLate) entry.fail("busy", cause.message, UnavailableError);

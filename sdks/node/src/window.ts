@@ -130,7 +130,8 @@ export class Window {
     } else if (this.limit > Math.max(initial, 2 * this.#round.peak)) {
       this.limit = Math.max(this.limit - Math.floor(this.limit / 16), initial);
     } else if (this.limit <= initial) {
-      const needed = delay < target / 2 ? Math.max(resting, 2 * this.#round.peak) : initial;
+      const forBursts = Math.round((2 * initial * delay) / target); // A burst needs more room at a longer delay.
+      const needed = Math.max(resting, forBursts, 2 * this.#round.peak);
       this.limit = Math.min(this.#round.congested ? this.limit : grown, needed, initial);
     }
   }

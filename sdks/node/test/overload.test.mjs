@@ -207,7 +207,7 @@ test("a calm window rests at twice its use, and opens for a slow disk but not fo
     window.answered(200 + delay, { sent: 200, keys: 1, congested }, inFlight);
     return window.limit;
   };
-  assert.deepEqual([limitAfter(5, 1, false), limitAfter(5, 200, false)], [256, 400]);
+  assert.deepEqual([limitAfter(5, 1, false), limitAfter(5, 200, false), limitAfter(30, 1, false)], [256, 400, 410]);
   assert.deepEqual([limitAfter(400, 256, false), limitAfter(400, 256, true)], [1024, 128]);
 });
 
@@ -220,17 +220,22 @@ test("a congested node is told the first deadline that it can meet", async (t) =
   const { state } = dispatcher.router.seeds;
   state.budget.freeze(Infinity);
   t.mock.getter(state.gateOf("alloc"), "usual", () => 2000);
-  await Promise.allSettled([1900, 4500, 9000].map((timeout) => client.space("conv").alloc(timeout, { timeout })));
-  const told = node.requests[0].body.timeout_ms;
-  assert.ok(told >= 2000 && told <= 4500, String(told));
+  for (const timeouts of [
+    [1900, 4500, 7000],
+    [2500, 4500, 12_000],
+  ]) {
+    await Promise.allSettled(timeouts.map((timeout) => client.space("conv").alloc(timeout, { timeout })));
+    const told = node.requests.at(-1).body.timeout_ms;
+    assert.ok(told > timeouts[0] && told <= 4500, String(told));
+  }
 });
 
-test("an unconfirmed commit of an overloaded node is asked for there again", async (t) => {
-  const intercept = failing((_, n) => n === 1 && { ...problem(504, "unknown_result"), overloaded: true });
+test("an overloaded node keeps an unconfirmed commit, and gets more time after the second timeout", async (t) => {
+  const intercept = failing((_, n) => n <= 2 && { ...problem(504, "unknown_result"), overloaded: true });
   const nodes = [await mockNode(t, intercept), await mockNode(t, intercept)];
-  await connect(t, nodes).space("conv").alloc("a");
-  const [first, second] = nodes.find((node) => node.requests.length > 0).requests;
-  assert.deepEqual(second.body.request_ids, first.body.request_ids);
+  await connect(t, nodes, { attemptTimeout: 7000 }).space("conv").allocMany(["a", "b"]);
+  const told = nodes.flatMap((node) => node.requests).map((request) => request.body.timeout_ms);
+  assert.deepEqual(told, [4000, 4000, 5000]);
 });
 
 test("a key's timeout has no stack trace, and other errors keep theirs", async (t) => {

@@ -222,8 +222,8 @@ def test_the_delay_of_calm_times_does_not_shrink_a_congested_window() -> None:
 
 @pytest.mark.parametrize(
     ("delay", "in_flight", "congested", "limit"),
-    [(0.005, 1, False, 256), (0.005, 200, False, 400), (0.4, 256, False, 1024), (0.4, 256, True, 128)],
-    ids=["calm", "twice its use", "slow disk", "congestion"],
+    [(0.005, 1, False, 256), (0.005, 200, False, 400), (0.03, 1, False, 410), (0.4, 256, False, 1024), (0.4, 256, True, 128)],
+    ids=["calm", "twice its use", "distant", "slow disk", "congestion"],
 )
 def test_a_resting_window_follows_its_use_and_delay(delay: float, in_flight: int, congested: bool, limit: int) -> None:
     window = Gate().window
@@ -233,17 +233,18 @@ def test_a_resting_window_follows_its_use_and_delay(delay: float, in_flight: int
     assert window.limit == limit
 
 
-def test_a_congested_node_is_told_the_first_deadline_that_it_can_meet(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("timeouts", [[1.9, 4.5, 7], [2.5, 4.5, 12]])
+def test_a_congested_node_is_told_the_first_deadline_that_it_can_meet(timeouts: list[float], monkeypatch: pytest.MonkeyPatch) -> None:
     async def main(urls: list[str]) -> None:
         async with seqsvr.AsyncClient(urls=urls, attempt_timeout=60) as client:
             client._state(asyncio.get_running_loop()).router.seeds.state.budget.freeze(math.inf)
-            await asyncio.gather(*(client.space("conv").alloc_many(["a"], timeout=timeout) for timeout in (1.9, 4.5, 9)))
+            await asyncio.gather(*(client.space("conv").alloc_many(["a"], timeout=timeout) for timeout in timeouts))
 
     monkeypatch.setattr(Gate, "usual", 2.0)
     bodies: list[Json] = []
     with two_nodes(lambda *_: None, bodies) as (urls, _):
         asyncio.run(main(urls))
-    assert 2000 <= bodies[0]["timeout_ms"] <= 4500
+    assert 1000 * timeouts[0] < bodies[0]["timeout_ms"] <= 4500
 
 
 def test_served_keys_are_freed_without_the_garbage_collector() -> None:
@@ -262,3 +263,13 @@ def test_served_keys_are_freed_without_the_garbage_collector() -> None:
         assert alive() <= before
     finally:
         gc.enable()
+
+
+def test_an_overloaded_node_keeps_an_unconfirmed_commit_and_gets_more_time_after_the_second_timeout() -> None:
+    unconfirmed = OVERLOADED | {"status": 504, "kind": "unknown_result", "may_have_allocated": True}
+    bodies: list[Json] = []
+    nodes = two_nodes(lambda _, n: unconfirmed if n <= 2 else None, bodies)
+    with nodes as (urls, paths), seqsvr.Client(urls=urls, attempt_timeout=7) as client:
+        client.space("conv").alloc_many(["a", "b"])
+    assert paths == [paths[0]] * 3
+    assert [body["timeout_ms"] for body in bodies] == [4000, 4000, 5000]

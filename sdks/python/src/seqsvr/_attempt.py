@@ -145,14 +145,15 @@ class Attempt:
     def _time_left(self) -> float:
         """A congested node must know when the first caller leaves, to refuse a request that has queued for too long.
 
-        A caller that has too little time in any case must not shorten the others'.
+        A caller with too little time, or with far less than the others, must not shorten theirs.
         """
         if not self._state.budget.frozen(self._sent_at):
             return math.inf
         usual = self._gate.usual if self._gate else 0
         times = [job.entry.deadline - self._sent_at for job in self._jobs]
-        enough = [left for left in times if left >= usual]
-        return max(0.001, min(enough) if enough else max(times))
+        longest = max(times)
+        enough = max(usual, longest / 4)
+        return max(0.001, min((left for left in times if left >= enough), default=longest))
 
     def _node_timeout(self) -> float:
         """A node gives up before the wait ends, so that one slow key does not hold back the others' results.
@@ -270,6 +271,8 @@ class Attempt:
                 job.set_down = describe(problem)
                 entry.pass_.set_down(entry, job.set_down)
             elif problem.get("overloaded"):
+                # After one timeout, the node may have just been cut off. After two, the commit needs more time.
+                job.slow |= bool(problem.get("may_have_allocated")) and job.failures > 0
                 # A number that is issued after the deadline reaches nobody. One that may exist is worth asking for.
                 if entry.deadline < earliest_answer and not entry.in_doubt:
                     entry.fail(UnavailableError("busy", describe(problem)))

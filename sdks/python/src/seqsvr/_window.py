@@ -126,7 +126,8 @@ class Window:
         elif self.limit > max(INITIAL, 2 * self._round.peak):
             self.limit = max(self.limit - self.limit // 16, INITIAL)
         elif self.limit <= INITIAL:
-            needed = max(RESTING, 2 * self._round.peak) if delay < TARGET / 2 else INITIAL
+            for_bursts = round(2 * INITIAL * delay / TARGET)  # A burst needs more room at a longer delay.
+            needed = max(RESTING, for_bursts, 2 * self._round.peak)
             self.limit = min(self.limit if self._round.congested else grown, needed, INITIAL)
 
     def _shrink(self, now: float, used: int, factor: float) -> None:

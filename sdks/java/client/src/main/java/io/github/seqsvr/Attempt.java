@@ -163,6 +163,8 @@ final class Attempt {
                 job.setDown = cause.getMessage();
                 entry.pass.setDown(entry, cause.getMessage());
             } else if (cause.overloaded) {
+                // After one timeout, the node may have just been cut off. After two, the commit needs more time.
+                job.slow |= cause.uncertain && job.failures > 0;
                 // A number that is issued after the deadline reaches nobody. One that may exist is worth asking for.
                 if (entry.pass.deadline < earliestAnswer && !entry.isUncertain()) {
                     entry.giveUp("busy", cause.getMessage());
@@ -328,16 +330,16 @@ final class Attempt {
 
     /**
      * A congested node must know when the first caller leaves, to refuse a request that has queued for too long.
-     * A caller that has too little time in any case must not shorten the others'.
+     * A caller with too little time, or with far less than the others, must not shorten theirs.
      */
     private int timeLeft() {
         if (!route.state().budget.isFrozen(sentAt)) {
             return Integer.MAX_VALUE;
         }
-        long usual = gate.usual();
         long[] times = jobs.stream().mapToLong(job -> job.entry.pass.deadline - sentAt).toArray();
         long longest = Arrays.stream(times).max().orElse(0);
-        return (int) Math.max(1, Arrays.stream(times).filter(time -> time >= usual).min().orElse(longest));
+        long enough = Math.max(gate.usual(), longest / 4);
+        return (int) Math.max(1, Arrays.stream(times).filter(time -> time >= enough).min().orElse(longest));
     }
 
     /**

@@ -135,7 +135,8 @@ final class Window {
         } else if (limit > Math.max(INITIAL, 2 * round.peak)) {
             limit = Math.max(limit - limit / 16, INITIAL);
         } else if (limit <= INITIAL) {
-            int needed = delay < TARGET / 2.0 ? Math.max(RESTING, 2 * round.peak) : INITIAL;
+            int forBursts = (int) Math.round(2 * INITIAL * delay / TARGET); // A burst needs more room at a longer delay.
+            int needed = Math.max(Math.max(RESTING, forBursts), 2 * round.peak);
             limit = Math.min(round.congested ? limit : grown, Math.min(needed, INITIAL));
         }
     }

@@ -247,12 +247,29 @@ class OverloadTest {
     void aCalmWindowRestsAtTwiceItsUseAndOpensForASlowDiskButNotForCongestion() {
         assertEquals(256, limitAfterRest(5, 1, false));
         assertEquals(400, limitAfterRest(5, 200, false));
+        assertEquals(410, limitAfterRest(30, 1, false));
         assertEquals(1024, limitAfterRest(400, 256, false));
         assertEquals(128, limitAfterRest(400, 256, true));
     }
 
     @Test
+    void anOverloadedNodeGetsMoreTimeForACommitAfterTheSecondTimeout() throws IOException {
+        Map<String, Object> unconfirmed = Map.of(
+                "status", 504, "kind", "unknown_result", "detail", "late", "may_have_allocated", true, "overloaded", true);
+        try (MockNode node = failing(unconfirmed, (key, n) -> n <= 2)) {
+            node.space(node.options().attemptTimeout(Duration.ofSeconds(7))).allocMany(List.of("a", "b"));
+            List<Long> told = node.requests.stream().map(request -> request.body().number("timeout_ms")).toList();
+            assertEquals(List.of(4000L, 4000L, 5000L), told);
+        }
+    }
+
+    @Test
     void aCongestedNodeIsToldTheFirstDeadlineThatItCanMeet() throws IOException {
+        assertToldSecondTimeout(1900, 4500, 7000);
+        assertToldSecondTimeout(2500, 4500, 12_000);
+    }
+
+    private static void assertToldSecondTimeout(Integer... timeouts) throws IOException {
         try (MockNode node = new MockNode(request -> false); SeqsvrClient client = node.options().build()) {
             SetState state = client.backend.router().seeds.state();
             state.budget.freeze(Long.MAX_VALUE / 2);
@@ -262,11 +279,11 @@ class OverloadTest {
             AsyncSpace conv = client.space("conv").async();
             List<CompletableFuture<Allocation>> calls;
             synchronized (client.backend) { // No request starts before all calls are queued.
-                calls = Stream.of(1900, 4500, 9000).map(ms -> conv.withTimeout(Duration.ofMillis(ms)).alloc("a")).toList();
+                calls = Stream.of(timeouts).map(ms -> conv.withTimeout(Duration.ofMillis(ms)).alloc("a")).toList();
             }
             calls.get(2).join();
             long told = node.requests.get(0).body().number("timeout_ms");
-            assertTrue(told >= 2000 && told <= 4500, "timeout_ms is " + told);
+            assertTrue(told > timeouts[0] && told <= timeouts[1], "timeout_ms is " + told);
         }
     }
 
