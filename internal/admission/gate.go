@@ -219,9 +219,13 @@ func (g *Gate) Refused(sent time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.lastRefusal = time.Now()
-	g.window.refused(g.lastRefusal, sent, int(g.inFlight.Load()))
-	g.limit.Store(int64(g.window.limit))
+	g.shrinkLocked(g.lastRefusal, sent)
 	g.queue.progress(g.lastRefusal)
+}
+
+func (g *Gate) shrinkLocked(now, sent time.Time) {
+	g.window.refused(now, sent, int(g.inFlight.Load()))
+	g.limit.Store(int64(g.window.limit))
 }
 
 // abandoned shrinks the window for work that has outlasted its timeout, unless that was short. It reports
@@ -233,8 +237,7 @@ func (g *Gate) abandoned(sent time.Time) (congested bool) {
 	if now.Sub(sent) < g.window.target() {
 		return false
 	}
-	g.window.refused(now, sent, int(g.inFlight.Load()))
-	g.limit.Store(int64(g.window.limit))
+	g.shrinkLocked(now, sent)
 	if now.Sub(g.lastAnswer) > stalledAfter {
 		return false // The node may be cut off, so its clients must remain free to leave.
 	}

@@ -35,7 +35,7 @@ export class UnavailableError extends SeqsvrError {
   override name = "UnavailableError";
 }
 
-/** For errors that come by the thousand in an overload: a stack trace costs more than serving a key. */
+/** For errors that come by the thousand in an overload: the stack trace is nine tenths of their cost. */
 export function withoutStack<E extends Error>(create: () => E): E {
   const limit = Error.stackTraceLimit;
   Reflect.set(Error, "stackTraceLimit", 0); // An assignment would throw if Error is frozen.

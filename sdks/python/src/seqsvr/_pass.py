@@ -77,7 +77,7 @@ class Pass:
             fullest = self._fullest(now)
         order = self._router.order
         if (fullest or order.last) and lane.operation in WRITES:
-            self._place = order.join(lane.space, [key if type(key) is str else routing_text(key) for key in keys])
+            self._place = order.join(lane.space, [routing_text(key) for key in keys])
         elif not fullest:
             self._take_room(now)
             self._decide(True)
