@@ -23,6 +23,8 @@ export interface Job {
   failures: number;
   /** Whether a node has reported that it could not serve this very key in time. */
   slow: boolean;
+  /** Whether its commit has timed out at an overloaded node. */
+  timedOut: boolean;
   /** When the job began to wait for its next request. The window's delay counts from then. */
   queuedAt: number;
   /** Whether the job's next retry must not be prompt. */
@@ -246,7 +248,8 @@ export class Attempt {
         entry.pass.setDown(entry, cause.message);
       } else if (cause.overloaded) {
         // After one timeout, the node may have just been cut off. After two, the commit needs more time.
-        job.slow ||= cause.uncertain && job.failures > 0;
+        job.slow ||= cause.uncertain && job.timedOut;
+        job.timedOut ||= cause.uncertain;
         // A number that is issued after the deadline reaches nobody. One that may exist is still worth asking for.
         const tooLate = entry.pass.deadline < earliestAnswer && !entry.uncertain;
         if (tooLate) entry.fail("busy", cause.message, UnavailableError);

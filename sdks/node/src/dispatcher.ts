@@ -56,7 +56,7 @@ export class Dispatcher implements Backend {
       const scope = hasKeys(operation) ? `${space.length} ${space}` : `#${this.#idCalls++}`;
       const group = `${operation} ${scope} ${operation === "advance" ? JSON.stringify(args.shared) : ""}`;
       const name = `${operation === "advance" ? "alloc" : operation} ${scope} ${args.key}`;
-      const job = { entry, group, limit: maxKeys, failures: 0, slow: false, queuedAt, rests: false };
+      const job = { entry, group, limit: maxKeys, failures: 0, slow: false, timedOut: false, queuedAt, rests: false };
       const line = this.#lines.get(name);
       if (line) {
         line.jobs.push(job);

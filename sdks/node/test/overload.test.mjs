@@ -231,11 +231,12 @@ test("a congested node is told the first deadline that it can meet", async (t) =
 });
 
 test("an overloaded node keeps an unconfirmed commit, and gets more time after the second timeout", async (t) => {
-  const intercept = failing((_, n) => n <= 2 && { ...problem(504, "unknown_result"), overloaded: true });
+  const problems = [problem(429, "busy"), problem(504, "unknown_result"), problem(504, "unknown_result")];
+  const intercept = failing((_, n) => n <= 3 && { ...problems[n - 1], overloaded: true });
   const nodes = [await mockNode(t, intercept), await mockNode(t, intercept)];
   await connect(t, nodes, { attemptTimeout: 7000 }).space("conv").allocMany(["a", "b"]);
   const told = nodes.flatMap((node) => node.requests).map((request) => request.body.timeout_ms);
-  assert.deepEqual(told, [4000, 4000, 5000]);
+  assert.deepEqual(told, [4000, 4000, 4000, 5000]);
 });
 
 test("a key's timeout has no stack trace, and other errors keep theirs", async (t) => {

@@ -268,8 +268,8 @@ def test_served_keys_are_freed_without_the_garbage_collector() -> None:
 def test_an_overloaded_node_keeps_an_unconfirmed_commit_and_gets_more_time_after_the_second_timeout() -> None:
     unconfirmed = OVERLOADED | {"status": 504, "kind": "unknown_result", "may_have_allocated": True}
     bodies: list[Json] = []
-    nodes = two_nodes(lambda _, n: unconfirmed if n <= 2 else None, bodies)
+    nodes = two_nodes(lambda _, n: {1: OVERLOADED, 2: unconfirmed, 3: unconfirmed}.get(n), bodies)
     with nodes as (urls, paths), seqsvr.Client(urls=urls, attempt_timeout=7) as client:
         client.space("conv").alloc_many(["a", "b"])
-    assert paths == [paths[0]] * 3
-    assert [body["timeout_ms"] for body in bodies] == [4000, 4000, 5000]
+    assert paths == [paths[0]] * 4
+    assert [body["timeout_ms"] for body in bodies] == [4000, 4000, 4000, 5000]

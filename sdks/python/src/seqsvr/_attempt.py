@@ -20,7 +20,7 @@ REST_MIN, REST_MAX = 0.25, 0.4  # the bounds of the pause before a retry that is
 class Job:
     """An entry, with what its earlier attempts have shown about how to send it."""
 
-    __slots__ = ("alone", "detour", "entry", "failures", "lane", "queued_at", "request", "rests", "set_down", "slow")
+    __slots__ = ("alone", "detour", "entry", "failures", "lane", "queued_at", "request", "rests", "set_down", "slow", "timed_out")
 
     def __init__(self, lane: Lane, entry: Entry) -> None:
         self.lane = lane
@@ -29,6 +29,8 @@ class Job:
         self.failures = 0
         self.request: Request | None = None
         """The request that holds the job's line."""
+        self.timed_out = False
+        """Whether its commit has timed out at an overloaded node."""
         self.slow = False
         """Whether a node has reported that it could not serve this very key in time."""
         self.queued_at = time.monotonic()
@@ -272,7 +274,9 @@ class Attempt:
                 entry.pass_.set_down(entry, job.set_down)
             elif problem.get("overloaded"):
                 # After one timeout, the node may have just been cut off. After two, the commit needs more time.
-                job.slow |= bool(problem.get("may_have_allocated")) and job.failures > 0
+                if problem.get("may_have_allocated"):
+                    job.slow |= job.timed_out
+                    job.timed_out = True
                 # A number that is issued after the deadline reaches nobody. One that may exist is worth asking for.
                 if entry.deadline < earliest_answer and not entry.in_doubt:
                     entry.fail(UnavailableError("busy", describe(problem)))

@@ -164,7 +164,8 @@ final class Attempt {
                 entry.pass.setDown(entry, cause.getMessage());
             } else if (cause.overloaded) {
                 // After one timeout, the node may have just been cut off. After two, the commit needs more time.
-                job.slow |= cause.uncertain && job.failures > 0;
+                job.slow |= cause.uncertain && job.timedOut;
+                job.timedOut |= cause.uncertain;
                 // A number that is issued after the deadline reaches nobody. One that may exist is worth asking for.
                 if (entry.pass.deadline < earliestAnswer && !entry.isUncertain()) {
                     entry.giveUp("busy", cause.getMessage());

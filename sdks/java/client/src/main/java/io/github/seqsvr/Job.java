@@ -19,6 +19,8 @@ final class Job {
     int failures;
     /** Whether a node has reported that it could not serve this very key in time. */
     boolean slow;
+    /** Whether its commit has timed out at an overloaded node. */
+    boolean timedOut;
     /** When the job began to wait for its next request. The window's delay counts from then. */
     long queuedAt = Threads.now();
     /** Whether the job's next retry must not be prompt. */

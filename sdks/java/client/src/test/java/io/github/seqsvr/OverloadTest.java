@@ -17,6 +17,7 @@ import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.BiPredicate;
+import java.util.function.IntFunction;
 import java.util.function.IntUnaryOperator;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
@@ -161,11 +162,16 @@ class OverloadTest {
 
     /** {@code fails} takes a key and the request's number. */
     private static MockNode failing(Map<String, Object> problem, BiPredicate<String, Integer> fails) throws IOException {
+        return failing(n -> problem, fails);
+    }
+
+    private static MockNode failing(IntFunction<Map<String, Object>> problem, BiPredicate<String, Integer> fails)
+            throws IOException {
         return new MockNode(request -> {
             List<Object> results = new ArrayList<>();
             for (String key : request.keys()) {
                 Map<String, Object> allocation = Map.of("key", key, "first", 1, "count", 1, "prev", 0);
-                results.add(fails.test(key, request.n()) ? Map.of("error", problem) : allocation);
+                results.add(fails.test(key, request.n()) ? Map.of("error", problem.apply(request.n())) : allocation);
             }
             return request.reply(200, Json.write(Map.of("results", results)));
         });
@@ -256,10 +262,10 @@ class OverloadTest {
     void anOverloadedNodeGetsMoreTimeForACommitAfterTheSecondTimeout() throws IOException {
         Map<String, Object> unconfirmed = Map.of(
                 "status", 504, "kind", "unknown_result", "detail", "late", "may_have_allocated", true, "overloaded", true);
-        try (MockNode node = failing(unconfirmed, (key, n) -> n <= 2)) {
+        try (MockNode node = failing(n -> n == 1 ? OVERLOADED : unconfirmed, (key, n) -> n <= 3)) {
             node.space(node.options().attemptTimeout(Duration.ofSeconds(7))).allocMany(List.of("a", "b"));
             List<Long> told = node.requests.stream().map(request -> request.body().number("timeout_ms")).toList();
-            assertEquals(List.of(4000L, 4000L, 5000L), told);
+            assertEquals(List.of(4000L, 4000L, 4000L, 5000L), told);
         }
     }
 
