@@ -11,6 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 func groupOf(members int, first uint64) []client.Request {
@@ -56,6 +57,24 @@ func TestOverloadedNodeGetsFewRetries(t *testing.T) {
 		if !errors.Is(err, client.ErrBusy) || n.rpcs() < 2 || n.rpcs() > 4 {
 			t.Errorf("%d requests, then %v", n.rpcs(), err)
 		}
+	})
+}
+
+func TestTimeoutAtAnOverloadedNodeCausesNoRoutePolls(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		f := newFake("a:1")
+		n := f.nodes["a:1"]
+		n.refuse = func([]string) error {
+			return status.BecauseOverloaded(&status.Failure{Code: seqpb.Code_CODE_UNKNOWN_RESULT})
+		}
+		c := dial(t, f)
+		f.change(func() { n.fetches = nil })
+		_, err := c.Alloc(t.Context(), client.UID(1), client.WithRequestID([16]byte{1}))
+		f.change(func() {
+			if !errors.Is(err, client.ErrUnknownResult) || len(n.fetches) > 0 {
+				t.Errorf("%d polls, then %v", len(n.fetches), err)
+			}
+		})
 	})
 }
 

@@ -361,7 +361,8 @@ func (k *call) settle(o *op, r *reply) {
 	}
 	elsewhere := k.c.routes.recordFailure(&o.attempt, o.id, o.hasOlderID(k.c.routes.hub.Load()), r)
 	next, refresh := decide(outcome{code: r.code, idempotent: o.idempotent(), elsewhere: elsewhere, redirects: o.redirects})
-	if refresh && !errors.Is(r.cause, errOverdue) { // checkBatches polls for those, within the budget.
+	// checkBatches polls for overdue replies, within the budget. An overloaded node's reply has any new routes.
+	if refresh && !errors.Is(r.cause, errOverdue) && !o.overloaded {
 		k.c.routes.refreshFor(o.set)
 	}
 	switch next {

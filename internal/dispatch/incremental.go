@@ -59,6 +59,9 @@ func (s *Seq) AllocIncremental(l *access.Login, q *seqpb.AllocRequest, rep *seqp
 				rep.Index[j] = uint32(i)
 				r.failCutoverRaces(r.Items[i : i+1])
 			}
+			if done {
+				r.leaveStores() // It may change the errors.
+			}
 			s.encodeAlloc(rep, r.Items, callerMap, callerSet)
 			if done {
 				r.End(nil)

@@ -113,3 +113,44 @@ func TestUnconfirmedCommitIsBlamedOnOverloadOnlyInASurge(t *testing.T) {
 		})
 	}
 }
+
+// timedOut is a deferred commit of one key that the stores do not confirm.
+type timedOut struct{ item *Item }
+
+func (timedOut) Cancel() {}
+
+func (d timedOut) Park(report func([]int, bool)) {
+	time.Sleep(350 * time.Millisecond)
+	d.item.Finish(status.Refusef(seqpb.Code_CODE_UNKNOWN_RESULT, "not confirmed"))
+	report([]int{0}, true)
+}
+
+func TestDeferredReplyNamesTheOverload(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		p := pipeline(func(r *Request) {
+			err := r.AwaitStores(len(r.Items), &r.Items[0])
+			if r.Incremental {
+				r.Deferred = timedOut{&r.Items[0]}
+				return
+			}
+			time.Sleep(50 * time.Millisecond)
+			for i := range r.Items {
+				r.Items[i].Finish(err)
+			}
+		}, nil)
+		p.cfg.Routes = noRoutes{}
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		for range 100 {
+			wg.Go(func() { _ = alloc(t.Context(), p, GRPC, 100) })
+		}
+		synctest.Wait()
+		last := new(seqpb.AllocReply)
+		rest, err := p.Seq(Frames).AllocIncremental(nil, lastCold(1), last, t.Context)
+		testenv.Must(t, err)
+		rest(func(rep *seqpb.AllocReply) { last = rep })
+		if f := last.Failures[0]; !status.IsOverloaded(&status.Failure{Code: f.Code, Message: f.Message}) {
+			t.Errorf("the failure is %v", f)
+		}
+	})
+}
