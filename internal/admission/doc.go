@@ -6,9 +6,10 @@
 //   - window.go adapts a Gate's limit to the measured delay.
 //   - queue.go decides who goes next, and who is refused.
 //   - budget.go limits what an SDK sends besides first attempts.
+//   - pacer.go makes a snapshot give way while the CPU is short.
 //   - node.go, cpu.go, sockets.go and handshake.go are the Gates of a node; overload.go reports on them.
 //
-// The first three are pure: they are told the time. limits.go has all constants.
+// The first four are pure: they are told the time. limits.go has all constants.
 //
 // Raft, leases and the pushes of watches pass no Gate, so they wait only for the little work that
 // has been admitted. A stall, a slow disk and a distant node are no overload, and refuse nothing.

@@ -114,6 +114,18 @@ const (
 	uploadsMax = 64
 )
 
+// Background jobs.
+const (
+	// pauseMax is the longest single pause.
+	pauseMax = 20 * time.Millisecond
+	// A job gives way until its pauses have ended on time for giveWayFor.
+	giveWayFor = 200 * time.Millisecond
+	// It does so for at most giveWayMax, which outlasts the checkpoint that starts with a snapshot. From
+	// then on, it pauses pauseFactorMax times as long as it works.
+	giveWayMax     = 2 * time.Second
+	pauseFactorMax = 12
+)
+
 // A node is overloaded if, in overloadedSeconds of the last historySeconds, it has refused work or
 // work has queued for overloadedDelay.
 const (

@@ -24,6 +24,8 @@ import (
 // Backup returns a snapshot of everything applied before the call, and the time at which that state
 // was current. The snapshot is read from a file, so a slow reader does not block the state machine.
 func (g *Group) Backup(ctx context.Context) (made time.Time, r io.ReadCloser, err error) {
+	g.backups.Add(1)
+	defer g.backups.Add(-1)
 	made = time.Now()
 	if st := g.Status(); !st.Leads {
 		made = st.LastContact

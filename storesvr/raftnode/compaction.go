@@ -32,11 +32,14 @@ type logSize struct {
 	sinceSnapshot uint64
 	// newest holds the sizes of the latest entries, oldest first.
 	newest []uint32
+	// grown is when the latest entry was added.
+	grown time.Time
 }
 
 func (s *logSize) add(logs []*raft.Log) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.grown = time.Now()
 	for _, l := range logs {
 		s.sinceSnapshot += uint64(len(l.Data))
 		s.newest = append(s.newest, uint32(len(l.Data)))
@@ -49,11 +52,24 @@ func (s *logSize) noteSnapshot() {
 	s.sinceSnapshot = 0
 }
 
-// plan returns whether a snapshot is due, and how many entries the log should keep after one.
-func (s *logSize) plan(cfg *Config, keys uint64) (due bool, trailing uint64) {
+func (s *logSize) grewWithin(d time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	due = s.sinceSnapshot > bytesLimit(cfg.SnapshotThreshold, keys*snapshotBytesPerKey)
+	return time.Since(s.grown) < d
+}
+
+// snapshotIsDue reports whether the log has reached its limit since the last snapshot began.
+func (s *logSize) snapshotIsDue(cfg *Config, keys uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.sinceSnapshot > bytesLimit(cfg.SnapshotThreshold, keys*snapshotBytesPerKey)
+}
+
+// plan returns whether a snapshot is due, and how many entries the log should keep after one.
+func (s *logSize) plan(cfg *Config, keys uint64) (due bool, trailing uint64) {
+	due = s.snapshotIsDue(cfg, keys)
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	limit := bytesLimit(cfg.TrailingLogs, keys*trailingBytesPerKey)
 	var bytes uint64
 	for i, size := range slices.Backward(s.newest) {

@@ -45,6 +45,8 @@ type fsm struct {
 	compare func(uint64, state.Compare, *state.State)
 	// fit, if not nil, makes the Raft log consistent with a newly installed snapshot.
 	fit func(*raft.SnapshotMeta) error
+	// pace, if not nil, slows the writing of a snapshot.
+	pace func(io.Writer) io.Writer
 	// leaving is closed when the node stops, which aborts any snapshot in progress.
 	leaving  <-chan struct{}
 	taken    atomic.Uint64
@@ -311,7 +313,11 @@ func (s *fsmSnapshot) outdated() error {
 }
 
 func (s *fsmSnapshot) Persist(sink raft.SnapshotSink) error {
-	sum, err := snapshots.Write(&pacedWriter{Writer: stoppable{sink, s.fsm.leaving}, fsm: s.fsm, since: time.Now()}, s.view)
+	var w io.Writer = stoppable{sink, s.fsm.leaving}
+	if s.fsm.pace != nil {
+		w = s.fsm.pace(w)
+	}
+	sum, err := snapshots.Write(w, s.view)
 	if err == nil {
 		err = s.outdated()
 	}

@@ -41,6 +41,8 @@ type Group struct {
 	// votes counts the elections in which this node has voted.
 	votes     atomic.Uint64
 	voteTimes voteTimes
+	// backups counts the backups that wait for a snapshot.
+	backups atomic.Int32
 	// reconfiguring is held while Raft's settings are changed.
 	reconfiguring sync.Mutex
 

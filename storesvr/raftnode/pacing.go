@@ -2,9 +2,12 @@ package raftnode
 
 import (
 	"io"
+	"runtime"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/seqsvr/seqsvr/internal/admission"
 )
 
 const (
@@ -65,25 +68,58 @@ func (g *Group) spaceSnapshots(keys uint64) {
 	})
 }
 
-// snapshotBurst is how long a snapshot is written without a pause.
-const snapshotBurst = 2 * time.Millisecond
+const (
+	// snapshotBurst is how long a snapshot is written without a pause.
+	snapshotBurst = 2 * time.Millisecond
+	// pacedFor is how long the pauses go on after a commit. In an overload, commits are large and far apart.
+	// It also ends the pauses when commits wait for the snapshot, as they do if bbolt must remap its file.
+	pacedFor = time.Second
+)
 
-// pacedWriter leaves the processor and the disk to commits for half of the time, while there are any.
+// snapshotIsUrgent reports whether a snapshot must keep its pace although the CPU is short. A late backup
+// could be too old to restore safely, and the log must not outgrow its limit a second time.
+func (g *Group) snapshotIsUrgent() bool {
+	return g.backups.Load() > 0 || g.fsm.logSize.snapshotIsDue(&g.cfg, g.fsm.estimateKeys())
+}
+
+// pacedWriter leaves the processor and the disk to commits, while there are any.
 type pacedWriter struct {
 	io.Writer
-	fsm *fsm
-	// since is the end of the last pause, and applied the applied index at its start.
-	since   time.Time
-	applied uint64
+	group *Group
+	// sleep returns false if the node is leaving.
+	sleep func(time.Duration) bool
+	pacer admission.Pacer
+	// since is the end of the last pause.
+	since time.Time
+}
+
+func (g *Group) paceSnapshot(w io.Writer) io.Writer {
+	return &pacedWriter{Writer: w, group: g, sleep: g.pause, since: time.Now()}
 }
 
 func (w *pacedWriter) Write(p []byte) (int, error) {
 	if worked := time.Since(w.since); worked > snapshotBurst {
-		if applied := w.fsm.appliedIndex(); applied != w.applied {
-			w.applied = applied
-			<-time.After(min(worked, 10*snapshotBurst))
-		}
+		w.pauseAfter(worked)
 		w.since = time.Now()
 	}
 	return w.Writer.Write(p)
+}
+
+func (w *pacedWriter) pauseAfter(worked time.Duration) {
+	pause := w.pacer.Worked(worked)
+	log := &w.group.fsm.logSize
+	if w.group.snapshotIsUrgent() {
+		if log.grewWithin(pause + worked) { // about since the previous pause began
+			w.sleep(pause)
+		}
+		return
+	}
+	for pause > 0 && log.grewWithin(pacedFor) {
+		began := time.Now()
+		if !w.sleep(pause) || w.group.snapshotIsUrgent() {
+			return
+		}
+		runtime.Gosched() // A timer's goroutine jumps the queue, and would not see its length.
+		pause = w.pacer.Paused(time.Now(), pause, time.Since(began))
+	}
 }

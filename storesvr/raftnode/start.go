@@ -56,7 +56,7 @@ func (g *Group) start(tr raft.Transport) error {
 	g.logs = &guard.Log{LogStore: g.st.Log, Fail: g.fail, Applied: g.fsm.appliedIndex}
 	g.logs.Watermark, _ = g.st.Log.(guard.Watermark)
 	g.logs.Commit = g.commitIndex
-	g.fsm.fit, g.fsm.sized = g.logs.Fit, g.spaceSnapshots
+	g.fsm.fit, g.fsm.sized, g.fsm.pace = g.logs.Fit, g.spaceSnapshots, g.paceSnapshot
 	peers := &guard.Transport{Transport: tr, Log: &g.logs.Writing, Max: g.cfg.Timeout / guard.StuckShare, Contact: g.contact, Leaving: g.leaving, Leads: g.leadsTerm, Acks: g.acks}
 	peers.FollowersWait = func(term uint64) bool { return g.writer.Followers().AreWaiting(term, g.servers(), peers.Max) }
 	g.pipelines = &peers.Open
