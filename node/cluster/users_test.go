@@ -63,6 +63,19 @@ func (u *users) remove(name string) {
 // waitTimeout bounds waits that normally take under a second, with room for a stalled machine.
 const waitTimeout = 10 * time.Second
 
+// awaitUsers waits until every node has learned of the given number of changes to the user list.
+func awaitUsers(t *testing.T, c *Cluster, changes uint64) {
+	t.Helper()
+	testenv.Eventually(t, waitTimeout, "the nodes of every Set know the users", func() bool {
+		for _, m := range c.allocs {
+			if m.node.Guard().Users().Version != changes {
+				return false
+			}
+		}
+		return true
+	})
+}
+
 // Just after the first user is created, a node may not know yet that logins are required. It must
 // still forward the caller's token to the leader.
 func TestNodeWithoutUserListForwardsCallerToken(t *testing.T) {
@@ -95,20 +108,14 @@ func TestOneTokenWorksOnEveryProtocol(t *testing.T) {
 	boss := u.add(&seqpb.User{Name: "boss", Role: "admin"})
 	im := u.add(&seqpb.User{Name: "im", Role: "allocate", Space: "conv", Prefix: "im:"})
 	alloc(t, old, 1)
+	awaitUsers(t, c, 3)
 	u.token = boss
 	u.remove(access.Anonymous)
 	testenv.Eventually(t, waitTimeout, "who has not logged in is refused on an open connection", func() bool {
 		_, err := old.Alloc(ctx, client.UID(1))
 		return errors.Is(err, client.ErrUnauthorized)
 	})
-	testenv.Eventually(t, waitTimeout, "the nodes of every Set know the users", func() bool {
-		for _, m := range c.allocs {
-			if m.node.Guard().Users().Version != 4 { // the test has changed the user list four times
-				return false
-			}
-		}
-		return true
-	})
+	awaitUsers(t, c, 4)
 
 	t.Run("SDK", func(t *testing.T) {
 		if _, err := client.Dial(ctx, c.Addrs()); !errors.Is(err, client.ErrUnauthorized) {
