@@ -173,6 +173,7 @@ func TestWatchRedirectsMovedKeyToNewOwner(t *testing.T) {
 		if f := w.failed[5]; f == nil || f.Code != seqpb.Code_CODE_NOT_OWNER || f.OwnerAddr != "b1:1" || f.Epoch != 2 {
 			t.Errorf("hint %+v", f)
 		}
+		settle() // The new owner may learn of the move later than the old one.
 		at := b.watch(t, keys[5])
 		at.until("value at the new owner", func() bool { return len(at.values) == 1 })
 		if at.values[0] != 7 {
