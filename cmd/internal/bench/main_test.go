@@ -70,12 +70,13 @@ func TestEveryTargetAndModeWorksOnRealCluster(t *testing.T) {
 	testenv.Long(t)
 	c := cluster.StartFor(t, cluster.Options{Redis: "127.0.0.1:0", HTTP: "127.0.0.1:0"})
 	rpc, redis, web := c.Endpoints().RPC, c.Endpoints().Redis, c.Endpoints().HTTP
-	const common = "--callers 4 --keys 300 --timeout 30s --duration 200ms --warmup 0s --output json --first-key"
+	const common = "--callers 4 --keys 300 --timeout 30s --duration 200ms --warmup 0s --output json"
 	for i, args := range []string{
 		"--target native --mode single --server " + rpc,
 		"--target native --mode batch --batch 50 --server " + rpc,
 		"--target native --mode coalesced --dist zipf --server " + rpc,
-		"--target native --mode coalesced --rate 500 --server " + rpc,
+		// There are more callers than calls, so that slow commits cannot make the run miss its schedule.
+		"--target native --mode coalesced --rate 500 --callers 256 --server " + rpc,
 		"--target native --mode batch --space conv --touch --server " + rpc,
 		"--target native --mode coalesced --clients 3 --server " + rpc,
 		"--target grpc --mode single --server " + rpc,
@@ -96,7 +97,7 @@ func TestEveryTargetAndModeWorksOnRealCluster(t *testing.T) {
 		t.Run(args, func(t *testing.T) {
 			// Give each subtest its own keys, so that a late call from another subtest cannot
 			// interfere.
-			all := append(strings.Fields(args+" "+common), strconv.Itoa(1_000_000*i))
+			all := append(strings.Fields(common+" "+args), "--first-key", strconv.Itoa(1_000_000*i))
 			code, out, errs := seqbench(all...)
 			var r reportJSON
 			if err := json.Unmarshal([]byte(out), &r); err != nil {
