@@ -123,8 +123,8 @@ func (r *Request) leaveStores() {
 	*v = storeVisit{}
 }
 
-// blameOverload marks the unknown results as caused by overload. SDKs would otherwise take them for a
-// failure of this node, and reach the same stores through other nodes, with windows that are still wide open.
+// blameOverload marks the unknown results as caused by overload, so that SDKs shrink their windows.
+// They would otherwise see only a failure of this node, and send as much to the same stores through another.
 func (r *Request) blameOverload() {
 	for i := range r.Items {
 		it := &r.Items[i]
