@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/seqsvr/seqsvr/client"
@@ -93,6 +94,26 @@ func TestSlowNodeCausesNoRoutePolls(t *testing.T) {
 		f.change(func() {
 			if len(n.fetches) > 0 {
 				t.Errorf("%d polls", len(n.fetches))
+			}
+		})
+	})
+}
+
+func TestRoutePollEndsWithTheLateReply(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		f := newFake("a:1", "b:1")
+		c := dial(t, f)
+		synctest.Wait()
+		owner := f.nodes["a:1"]
+		f.change(func() { owner.fetches = nil })
+		defer close(f.block("b:1")) // The poll starts here, and times out after the reply.
+		stuck := f.block("a:1")
+		time.AfterFunc(400*time.Millisecond, func() { close(stuck) })
+		succeeds(c.Alloc(t.Context(), client.UID(inSection(0))))(t)
+		time.Sleep(2 * time.Second)
+		f.change(func() {
+			if len(owner.fetches) > 0 {
+				t.Errorf("%d polls followed the reply", len(owner.fetches))
 			}
 		})
 	})

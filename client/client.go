@@ -99,7 +99,7 @@ func (c *Client) firstRoutes(ctx context.Context) error {
 	}
 	var last error
 	for {
-		if err := c.routes.fetch(ctx, ""); err == nil {
+		if err := c.routes.fetch(ctx, "", false); err == nil {
 			return nil
 		} else if status.CodeOf(err) == seqpb.Code_CODE_UNAUTHORIZED {
 			return &Error{Kind: KindUnauthorized, Err: err}

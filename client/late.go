@@ -74,7 +74,7 @@ func (n *node) checkBatches() {
 		n.pool.routes.suspect(t.set, t.key, t.since)
 		if min(quietFor, now.Sub(t.since)) >= max(t.gate.Usual(), stalledAfter) && t.set.mayPoll() {
 			n.hung.Store(true)
-			n.pool.routes.refresh("")
+			n.pool.routes.poll()
 		}
 	}
 	for set, replied := range silent {

@@ -261,6 +261,17 @@ func (p *pool) stalls(addr string) int {
 	return 0
 }
 
+func (p *pool) hasHungNode() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, n := range p.nodes {
+		if n.hung.Load() {
+			return true
+		}
+	}
+	return false
+}
+
 // use runs f on the connection to an address, bypassing the batch queues.
 func (p *pool) use(addr string, f func(Conn) error) error {
 	n := p.get(addr)

@@ -40,6 +40,8 @@ type routes struct {
 	// replace makes the client accept the next fetched table even if its version is lower
 	// than the current one.
 	replace atomic.Bool
+	// stale is set if the next fetch of the whole table has another reason than a late reply.
+	stale atomic.Bool
 
 	base       context.Context
 	background *sync.WaitGroup
@@ -124,6 +126,16 @@ func (r *routes) refreshFor(set string) {
 // whole table if the name is "". Each Set is refreshed by its own goroutine, so an unreachable Set
 // does not delay the others.
 func (r *routes) refresh(set string) {
+	if set == "" {
+		r.stale.Store(true)
+	}
+	r.wakeRefresh(set)
+}
+
+// poll is refresh for a late reply, which does not prove that the routes have changed.
+func (r *routes) poll() { r.wakeRefresh("") }
+
+func (r *routes) wakeRefresh(set string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.ending {
@@ -161,7 +173,8 @@ func (r *routes) runRefresh(ctx context.Context, set string, want <-chan struct{
 			return
 		}
 		next := time.Now().Add(refreshEvery)
-		if err := r.fetch(ctx, set); err != nil && ctx.Err() == nil {
+		isPoll := set == "" && !r.stale.Swap(false)
+		if err := r.fetch(ctx, set, isPoll); err != nil && ctx.Err() == nil {
 			r.opts.logger.Info("no server returned a route table", "set", set, "error", err)
 		}
 		notify.Pause(ctx, time.Until(next))
@@ -169,11 +182,14 @@ func (r *routes) runRefresh(ctx context.Context, set string, want <-chan struct{
 }
 
 // fetch tries the servers in turn until one returns the routes of a Set, or of all Sets if the name
-// is empty.
-func (r *routes) fetch(ctx context.Context, set string) error {
+// is empty. A poll ends once the late replies have arrived, or it would go on to load every slow server.
+func (r *routes) fetch(ctx context.Context, set string, isPoll bool) error {
 	var all error
 	var foreign []*foreignError
 	for _, addr := range r.candidates(set) {
+		if isPoll && !r.pool.hasHungNode() {
+			return nil
+		}
 		err := r.fetchFrom(ctx, addr, set)
 		if err == nil {
 			return nil
