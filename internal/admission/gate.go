@@ -143,7 +143,7 @@ func (g *Gate) Wait(ctx context.Context, work Work) (Room, error) {
 // takeSpareLocked lets small work pass the queue of other flows. Being first in the queue is not enough: it
 // would still wait for a whole commit, which in a surge can take the time that it needs for its own.
 func (g *Gate) takeSpareLocked(work Work) (_ Room, ok bool) {
-	if g.spare == nil || work.Keys > spareKeys/2 || g.queue.lines[work.Flow] != nil {
+	if g.spare == nil || work.Keys > spareKeys/2 || g.queue.holds(work.Flow) {
 		return Room{}, false
 	}
 	return g.spare.TryTake(work.Keys)

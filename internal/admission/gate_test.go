@@ -135,6 +135,21 @@ func TestSurgeWithoutDeadlinesIsAnsweredWithinASecond(t *testing.T) {
 	})
 }
 
+func TestPatientSurgeDoesNotStarveOtherCallsOfItsFlow(t *testing.T) {
+	withoutDeadline := calls("app", 5*time.Second)
+	withoutDeadline.Guessed = true
+	for _, work := range []Work{withoutDeadline, calls("app", time.Second), calls("app", 2*time.Second)} {
+		simulate(t, func(t *testing.T, s *service) {
+			s.running.Go(func() { s.offer(calls("app", 5*time.Second), 3*capacity, 8*time.Second) })
+			light := s.offer(work, 5, 8*time.Second)
+			s.running.Wait()
+			if light.served != 40 {
+				t.Errorf("%+v: %+v", work, light)
+			}
+		})
+	}
+}
+
 func TestSlowDiskIsNoOverload(t *testing.T) {
 	for _, rate := range []int{capacity / 10, capacity * 7 / 10} { // The second does not fit the initial window.
 		simulate(t, func(t *testing.T, s *service) {
@@ -211,6 +226,30 @@ func TestClassesShareByPriorityAndNoneStarves(t *testing.T) {
 	}
 	if admitted != [3]int{160, 40, 10} {
 		t.Errorf("admitted by class: %v", admitted)
+	}
+}
+
+func TestUsersShareEquallyHoweverManyFlowsTheyHave(t *testing.T) {
+	var q queue
+	for range 1000 {
+		for _, group := range []string{"a", "b", "c", "d"} {
+			q.add(time.Time{}, Work{Flow: Flow{User: "many", Group: group}, Keys: 1})
+		}
+		q.add(time.Time{}, Work{Flow: Flow{User: "one"}, Keys: 1})
+	}
+	admitted := map[string]int{}
+	for range 400 {
+		admitted[q.next().User]++
+		q.remove(q.next(), true)
+	}
+	if admitted["one"] != 200 {
+		t.Errorf("admitted by user: %v", admitted)
+	}
+	for !q.empty() {
+		q.remove(q.next(), false)
+	}
+	if len(q.sharing) > 0 {
+		t.Errorf("an empty queue still counts %v", q.sharing)
 	}
 }
 

@@ -51,7 +51,7 @@ func (h *history) record(now time.Time, work Work, queued time.Duration, refused
 		h.newest = (h.newest + 1) % len(h.seconds)
 		h.seconds[h.newest] = second{began: now, keys: map[Source]int{}}
 	}
-	s, source := &h.seconds[h.newest], Source{work.Class, work.User}
+	s, source := &h.seconds[h.newest], work.source()
 	s.delay = max(s.delay, queued)
 	s.keys[source] += work.Keys
 	if refused && work.Class != unread {

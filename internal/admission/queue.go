@@ -3,10 +3,12 @@ package admission
 import (
 	"container/heap"
 	"container/list"
+	"math/bits"
+	"slices"
 	"time"
 )
 
-// Flow identifies work that waits in order of arrival. The flows of a class get equal shares.
+// Flow says whose work is waiting. The users of a class get equal shares, however many flows each has.
 type Flow struct {
 	Class Class
 	User  string
@@ -24,11 +26,31 @@ type Work struct {
 	Guessed bool
 }
 
-// queue holds waiting work, and orders it by self-clocked fair queueing: each flow's first waiter has a
+// lineKey identifies work that waits in order of arrival. In a surge, a line grows as long as its callers
+// will wait, so less patient work of the same flow would never reach its head.
+type lineKey struct {
+	Flow
+	// patience is 0 for timeouts of up to a second, and rises with each doubling. It is -1 for guessed ones.
+	patience int
+}
+
+func (w Work) lineKey() lineKey {
+	if w.Guessed {
+		return lineKey{w.Flow, -1}
+	}
+	seconds := max(w.Timeout-1, 0) / time.Second
+	return lineKey{w.Flow, bits.Len64(uint64(seconds))}
+}
+
+func (f Flow) source() Source { return Source{f.Class, f.User} }
+
+// queue holds waiting work, and orders it by self-clocked fair queueing: each line's first waiter has a
 // finish tag, and the lowest tag goes next. Light flows thus hardly wait.
 type queue struct {
-	lines map[Flow]*line
+	lines map[lineKey]*line
 	order lineHeap
+	// sharing counts the lines of each source.
+	sharing map[Source]int64
 	// virtual is the tag of the work that was admitted last.
 	virtual int64
 
@@ -45,11 +67,12 @@ type queue struct {
 	}
 }
 
-// line holds the waiters of one flow. It is never empty.
+// line holds the waiters of one lineKey. It is never empty.
 type line struct {
 	waiters list.List
-	tag     int64
-	index   int // in queue.order
+	// start is the virtual time at which the first waiter's turn began, and tag that at which it ends.
+	start, tag int64
+	index      int // in queue.order
 }
 
 type waiter struct {
@@ -68,24 +91,33 @@ type waiter struct {
 	decided chan struct{}
 }
 
-func (w *waiter) price() int64 { return int64(w.Keys) * classes[w.Class].price }
+// price returns the virtual time that a waiter takes. The lines of a source divide its share.
+func (q *queue) price(w *waiter) int64 {
+	return int64(w.Keys) * classes[w.Class].price * q.sharing[w.source()]
+}
 
 func (l *line) first() *waiter { return l.waiters.Front().Value.(*waiter) }
 
 func (q *queue) empty() bool { return len(q.order) == 0 }
 
+// holds reports whether any work of a flow is waiting.
+func (q *queue) holds(f Flow) bool {
+	return slices.ContainsFunc(q.order, func(l *line) bool { return l.first().Flow == f })
+}
+
 func (q *queue) add(now time.Time, work Work) *waiter {
 	if q.lines == nil {
-		q.lines = map[Flow]*line{}
+		q.lines, q.sharing = map[lineKey]*line{}, map[Source]int64{}
 	}
 	if q.empty() {
 		q.busy, q.stalled, q.progressed = 0, 0, now
 	}
 	w := &waiter{Work: work, deadline: now.Add(work.Timeout), arrived: q.busy}
-	l := q.lines[w.Flow]
+	l := q.lines[w.lineKey()]
 	if l == nil {
-		l = &line{tag: q.virtual + w.price()}
-		q.lines[w.Flow] = l
+		q.sharing[w.source()]++
+		l = &line{start: q.virtual, tag: q.virtual + q.price(w)}
+		q.lines[w.lineKey()] = l
 		heap.Push(&q.order, l)
 	}
 	w.place = l.waiters.PushBack(w)
@@ -97,19 +129,22 @@ func (q *queue) next() *waiter { return q.order[0].first() }
 
 // remove takes a waiter out. Only admitted work counts against its flow's share.
 func (q *queue) remove(w *waiter, admitted bool) {
-	l := q.lines[w.Flow]
-	start := l.tag - l.first().price()
+	l := q.lines[w.lineKey()]
 	if admitted {
-		start, q.virtual = l.tag, max(q.virtual, l.tag)
+		l.start, q.virtual = l.tag, max(q.virtual, l.tag)
 	}
 	l.waiters.Remove(w.place)
 	w.place = nil
 	if l.waiters.Len() == 0 {
 		heap.Remove(&q.order, l.index)
-		delete(q.lines, w.Flow)
+		delete(q.lines, w.lineKey())
+		q.sharing[w.source()]--
+		if q.sharing[w.source()] == 0 {
+			delete(q.sharing, w.source())
+		}
 		return
 	}
-	l.tag = start + l.first().price()
+	l.tag = l.start + q.price(l.first())
 	heap.Fix(&q.order, l.index)
 }
 
