@@ -100,23 +100,28 @@ func TestSlowNodeCausesNoRoutePolls(t *testing.T) {
 }
 
 func TestRoutePollEndsWithTheLateReply(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
-		f := newFake("a:1", "b:1")
-		c := dial(t, f)
-		synctest.Wait()
-		owner := f.nodes["a:1"]
-		f.change(func() { owner.fetches = nil })
-		defer close(f.block("b:1")) // The poll starts here, and times out after the reply.
-		stuck := f.block("a:1")
-		time.AfterFunc(400*time.Millisecond, func() { close(stuck) })
-		succeeds(c.Alloc(t.Context(), client.UID(inSection(0))))(t)
-		time.Sleep(2 * time.Second)
-		f.change(func() {
-			if len(owner.fetches) > 0 {
-				t.Errorf("%d polls followed the reply", len(owner.fetches))
+	for _, refusal := range []error{nil, status.ErrOverloaded} {
+		testenv.Bubble(t, func(t *testing.T) {
+			f := newFake("a:1", "b:1")
+			owner := f.nodes["a:1"]
+			owner.refuse = func([]string) error { return refusal }
+			c := dial(t, f)
+			synctest.Wait()
+			f.change(func() { owner.fetches = nil })
+			defer close(f.block("b:1")) // The poll starts here, and times out after the reply.
+			stuck := f.block("a:1")
+			time.AfterFunc(400*time.Millisecond, func() { close(stuck) })
+			if _, err := c.Alloc(t.Context(), client.UID(inSection(0))); (err == nil) != (refusal == nil) {
+				t.Errorf("got %v, want %v", err, refusal)
 			}
+			time.Sleep(2 * time.Second)
+			f.change(func() {
+				if len(owner.fetches) > 0 {
+					t.Errorf("%d polls followed the reply (refusal: %v)", len(owner.fetches), refusal)
+				}
+			})
 		})
-	})
+	}
 }
 
 func TestCallsForAHungNodeLeaveTheWindowToOthers(t *testing.T) {

@@ -265,6 +265,7 @@ type batchReply interface {
 func receive[R batchReply](n *node, t *sentBatch, rep R, err error, fill func([]*op, R) error) {
 	if err != nil {
 		if status.IsOverloaded(err) {
+			n.hung.Store(false)
 			t.refused()
 		}
 		n.end(t, err)
