@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"os"
 	"runtime"
 	"strconv"
 	"sync"
@@ -79,9 +80,18 @@ func delayForks() (resume func()) {
 	if runtime.GOOS != "linux" { // net.Listen may take this lock itself.
 		return func() {}
 	}
+	finishPidfdCheck()
 	syscall.ForkLock.RLock()
 	return syscall.ForkLock.RUnlock
 }
+
+// finishPidfdCheck makes package os test its pidfd support now. That test runs once, at the first use of a
+// process, and forks without taking ForkLock.
+var finishPidfdCheck = sync.OnceFunc(func() {
+	if self, err := os.FindProcess(os.Getpid()); err == nil {
+		_ = self.Release()
+	}
+})
 
 // IsFree reports whether this process could listen at an address.
 func IsFree(addr string) bool {
