@@ -17,7 +17,7 @@ const requestIDNamespace = "\x5e\x95\x1d\x00\x7a\x3c\x4b\x6e\x9f\x12\xc8\x4d\x0b
 
 const hyphenatedUUID = `[[:xdigit:]]{8}(?:-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}`
 
-var uuidText = regexp.MustCompile(`^(?:([[:xdigit:]]{32})|(?i:urn:uuid:)?(` + hyphenatedUUID + `)|\{(` + hyphenatedUUID + `)\})$`)
+var uuidText = regexp.MustCompile(`^(?:(?i:urn:uuid:)?(` + hyphenatedUUID + `)|\{(` + hyphenatedUUID + `)\})$`)
 
 // ParseRequestID converts an application's own identifier, such as a ULID or an order number, to a
 // request ID. The HTTP API and seqctl use the same conversion. A UUID is used unchanged. Any other
@@ -41,7 +41,11 @@ func ParseRequestID(text string) ([16]byte, error) {
 }
 
 func parseUUID(text string) (id [16]byte, ok bool) {
-	// The usual form avoids the regexp, which costs a microsecond for each key of an HTTP request.
+	// The usual forms avoid the regexp, which costs a microsecond for each key of an HTTP request.
+	if len(text) == 32 {
+		_, err := hex.Decode(id[:], []byte(text))
+		return id, err == nil
+	}
 	if len(text) == 36 && text[8] == '-' && text[13] == '-' && text[18] == '-' && text[23] == '-' {
 		_, err := hex.Decode(id[:], []byte(text[:8]+text[9:13]+text[14:18]+text[19:23]+text[24:]))
 		return id, err == nil
@@ -50,7 +54,7 @@ func parseUUID(text string) (id [16]byte, ok bool) {
 	if m == nil {
 		return id, false
 	}
-	_, _ = hex.Decode(id[:], []byte(strings.ReplaceAll(m[1]+m[2]+m[3], "-", ""))) // the regexp has validated the digits
+	_, _ = hex.Decode(id[:], []byte(strings.ReplaceAll(m[1]+m[2], "-", ""))) // the regexp has validated the digits
 	return id, true
 }
 

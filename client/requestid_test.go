@@ -17,7 +17,7 @@ func TestParseRequestIDKeepsUUIDsAndHashesOtherText(t *testing.T) {
 		}
 	}
 	namespace := uuid.MustParse("5e951d00-7a3c-4b6e-9f12-c84d0b7e2a65")
-	for _, text := range []string{"01ARZ3NDEKTSV4RRFFQ69G5FAV", "order-2026-17", "0", "17", "017", " 17", "订单", "a" + id + "1", id + "\n", strings.Repeat("x", 255)} {
+	for _, text := range []string{"01ARZ3NDEKTSV4RRFFQ69G5FAV", "order-2026-17", "0", "17", "017", " 17", "订单", "a" + id + "1", id + "\n", id[:32], strings.Repeat("x", 255)} {
 		if got, err := client.ParseRequestID(text); err != nil || got != uuid.NewSHA1(namespace, []byte(text)) {
 			t.Errorf("%q: got %x, %v", text, got, err)
 		}
