@@ -16,8 +16,10 @@ import seqsvr
 from seqsvr._attempt import Job
 from seqsvr._backend import Entry, Json
 from seqsvr._budget import Budget
+from seqsvr._calls import Call
 from seqsvr._gate import Gate, Ticket
 from seqsvr._nodes import Nodes
+from seqsvr._pass import Pass
 from seqsvr._setstate import SetState
 from seqsvr._window import Answer
 
@@ -247,13 +249,17 @@ def test_a_congested_node_is_told_the_first_deadline_that_it_can_meet(timeouts: 
     assert 1000 * timeouts[0] < bodies[0]["timeout_ms"] <= 4500
 
 
-def test_served_keys_are_freed_without_the_garbage_collector() -> None:
+def test_calls_and_their_keys_are_freed_without_the_garbage_collector() -> None:
     def alive() -> int:
-        return sum(type(thing) in (Entry, Job) for thing in gc.get_objects())
+        return sum(type(thing) in (Entry, Job, Call, Pass) for thing in gc.get_objects())
 
     async def main(urls: list[str]) -> None:
         async with seqsvr.AsyncClient(urls=urls, attempt_timeout=60) as client:
-            await client.space("conv").alloc_many(range(100))
+            space = client.space("conv")
+            # Two calls fill the window. The third waits for room, and the fourth ends while it waits.
+            calls = [space.alloc_many(range(600), timeout=timeout) for timeout in (60, 60, 60, 1e-9)]
+            served = [isinstance(results[0], seqsvr.Allocation) for results in await asyncio.gather(*calls)]
+            assert served == [True, True, True, False]
 
     gc.disable()
     try:

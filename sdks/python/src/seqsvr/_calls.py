@@ -16,7 +16,7 @@ from ._errors import SeqsvrError, UnavailableError, closed, invalid
 from ._pass import Pass
 from ._requestid import new_request_id
 from ._results import Advanced, Allocation, CallEvent, Difference, Gap, ParsedId
-from ._router import Route, Router
+from ._router import Router
 
 T = TypeVar("T")
 
@@ -95,7 +95,8 @@ class Call(Generic[T]):
 
     def _submit(self, pass_: Pass, backend: Backend) -> None:
         items = zip(pass_.routes, self._plan.keys, self._plan.amounts, strict=True)
-        self.entries = [self._entry(pass_, route, key, amount) for route, key, amount in items]
+        finished = self._entry_finished  # Each access would make another object for the garbage collector to track.
+        self.entries = [self._filled(Entry(pass_, route, finished), key, amount) for route, key, amount in items]
         self._submitted = True
         if self._abandoned:
             self.leave()
@@ -124,8 +125,8 @@ class Call(Generic[T]):
             error.request_id = str(self._plan.request_id)
         return [error] * len(self._plan.keys)
 
-    def _entry(self, pass_: Pass, route: Route, key: Key, amount: Number) -> Entry:
-        entry, request_id = Entry(pass_, route, self._entry_finished), self._plan.request_id
+    def _filled(self, entry: Entry, key: Key, amount: Number) -> Entry:
+        request_id = self._plan.request_id
         try:
             if not self.lane.path:
                 entry.key = key_text(key)

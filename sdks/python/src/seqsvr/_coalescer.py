@@ -134,13 +134,22 @@ class Coalescer:
         if earliest < math.inf:
             self._sweep_at(max(now + SWEEP_PAUSE, earliest))
 
-    def _enqueue(self, line: _Line) -> None:
-        """Puts a line into the queue of its first unfinished job, or forgets it."""
-        self._refused += [job.entry for job in line.jobs if job.entry.refusal]
-        line.jobs = [job for job in line.jobs if job.entry.sendable]
-        if not line.jobs:
+    def _requeue(self, line: _Line) -> None:
+        """Drops a line's finished jobs, and forgets the line if there are no others."""
+        unfinished = []
+        for job in line.jobs:
+            if job.entry.sendable:
+                unfinished.append(job)
+            elif job.entry.refusal:
+                self._refused.append(job.entry)
+        if unfinished:
+            line.jobs = unfinished
+            self._enqueue(line)
+        else:
             del self._lines[line.name]
-            return
+
+    def _enqueue(self, line: _Line) -> None:
+        """Puts a line into the queue of its first job."""
         head = line.jobs[0]
         route = head.entry.route
         if head.entry.pass_.generation != self._router.generation:
@@ -181,7 +190,7 @@ class Coalescer:
         pausing, resting = [], []
         for line in lines:
             if not retried or retried.isdisjoint(line.jobs):
-                self._enqueue(line)
+                self._requeue(line)
             elif any(job.rests for job in line.jobs):
                 resting.append(line)
             else:
@@ -199,4 +208,4 @@ class Coalescer:
         for line in lines:
             for job in line.jobs:
                 job.queued_at = now
-            self._enqueue(line)
+            self._requeue(line)

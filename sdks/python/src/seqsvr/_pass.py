@@ -19,6 +19,10 @@ Share = tuple[SetState, Gate, Ticket]
 """The part of a call that goes through one window. The ticket counts its unserved keys."""
 
 
+def _ignore(_admitted: bool) -> None:
+    """Takes the decision about a call that has left."""
+
+
 class Pass:
     """Belongs to the event loop. `decide` starts the call, or fails it as busy."""
 
@@ -99,8 +103,11 @@ class Pass:
         for state, gate, ticket in self._shares:
             gate.leave(ticket)
             state.wake()
+            ticket.decide = _ignore
         if self._place:
             self._router.order.ready(self._place, self._start)
+        # These and the tickets refer back to the call. In a surge, such cycles would keep the garbage collector busy.
+        self._decide, self._place = _ignore, None
 
     def served(self, entry: Entry) -> None:
         """A down Set must not hold up the results of a healthy one, unless the caller has asked for extra patience."""
