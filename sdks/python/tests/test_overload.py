@@ -16,7 +16,7 @@ import seqsvr
 from seqsvr._attempt import Job
 from seqsvr._backend import Entry, Json
 from seqsvr._budget import Budget
-from seqsvr._calls import Call
+from seqsvr._calls import Call, alloc
 from seqsvr._gate import Gate, Ticket
 from seqsvr._nodes import Nodes
 from seqsvr._pass import Pass
@@ -269,6 +269,19 @@ def test_calls_and_their_keys_are_freed_without_the_garbage_collector() -> None:
         assert alive() <= before
     finally:
         gc.enable()
+
+
+def test_a_call_whose_caller_has_left_makes_no_entries_and_keeps_no_room() -> None:
+    async def main() -> None:
+        loop = asyncio.get_running_loop()
+        call = Call(alloc("conv", range(20), 1, None), 60, lambda: None)
+        call.conclude(None, cancelled=True)
+        async with seqsvr.AsyncClient(urls="http://127.0.0.1") as client:
+            client._submit(call, loop)
+            assert call.entries == []
+            assert client._state(loop).router.seeds.state.gate_of(call.lane).load == 0
+
+    asyncio.run(main())
 
 
 def test_an_overloaded_node_keeps_an_unconfirmed_commit_and_gets_more_time_after_the_second_timeout() -> None:

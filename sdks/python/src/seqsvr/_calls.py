@@ -94,6 +94,9 @@ class Call(Generic[T]):
         return [outcome if isinstance(outcome, SeqsvrError) else self._plan.convert(outcome) for outcome in outcomes]
 
     def _submit(self, pass_: Pass, backend: Backend) -> None:
+        if self._abandoned:  # A lagging loop must not spend its time on callers that have left.
+            self.leave()
+            return
         items = zip(pass_.routes, self._plan.keys, self._plan.amounts, strict=True)
         finished = self._entry_finished  # Each access would make another object for the garbage collector to track.
         self.entries = [self._filled(Entry(pass_, route, finished), key, amount) for route, key, amount in items]
