@@ -79,6 +79,46 @@ func TestTimeoutAtAnOverloadedNodeCausesNoRoutePolls(t *testing.T) {
 	})
 }
 
+func TestRetriesOfUnknownResultsNeedTheBudget(t *testing.T) {
+	const unknown = seqpb.Code_CODE_UNKNOWN_RESULT
+	alloc := func(ctx context.Context, c *client.Client) error {
+		_, err := c.Alloc(ctx, client.UID(1), client.WithRequestID([16]byte{1}))
+		return err
+	}
+	gaps := func(ctx context.Context, c *client.Client) error {
+		_, err := c.Gaps(ctx, client.UID(1))
+		return err
+	}
+	slow := &status.Failure{Code: unknown}
+	// In 20 s, the budget pays for 60 retries, and at most 160 others follow a rest.
+	for name, test := range map[string]struct {
+		call            func(context.Context, *client.Client) error
+		refusal         error
+		requests, polls int
+	}{
+		"Alloc/slow":       {alloc, nil, 220, 60},
+		"Alloc/overloaded": {alloc, status.BecauseOverloaded(slow), 160, 0},
+		"Gaps/slow":        {gaps, slow, 220, 60},
+		"Gaps/overloaded":  {gaps, status.BecauseOverloaded(slow), 160, 0},
+	} {
+		testenv.Bubble(t, func(t *testing.T) {
+			f := newFake("a:1")
+			n := f.nodes["a:1"]
+			n.refuse = func([]string) error { return test.refusal }
+			n.fail = func(string) seqpb.Code { return unknown }
+			c := dial(t, f, client.WithBudget(20*time.Second))
+			f.change(func() { n.fetches = nil })
+			err := test.call(t.Context(), c)
+			f.change(func() {
+				requests := n.arrivals + n.gapsAsked
+				if err == nil || requests < 80 || requests > test.requests || len(n.fetches) > test.polls {
+					t.Errorf("%s: %d requests and %d polls, then %v", name, requests, len(n.fetches), err)
+				}
+			})
+		})
+	}
+}
+
 func TestSlowNodeCausesNoRoutePolls(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1")

@@ -299,6 +299,7 @@ func receive[R batchReply](n *node, t *sentBatch, rep R, err error, fill func([]
 	case overdue:
 		deliverLate(ops)
 	default:
+		t.set.chargeTimeouts(ops)
 		deliverAll(ops)
 	}
 	switch {

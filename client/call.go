@@ -362,7 +362,7 @@ func (k *call) settle(o *op, r *reply) {
 	elsewhere := k.c.routes.recordFailure(&o.attempt, o.id, o.hasOlderID(k.c.routes.hub.Load()), r)
 	next, refresh := decide(outcome{code: r.code, idempotent: o.idempotent(), elsewhere: elsewhere, redirects: o.redirects})
 	// checkBatches polls for overdue replies, within the budget. An overloaded node's reply has any new routes.
-	if refresh && !errors.Is(r.cause, errOverdue) && !o.overloaded {
+	if refresh && !errors.Is(r.cause, errOverdue) && !o.overloaded && !r.overBudget {
 		k.c.routes.refreshFor(o.set)
 	}
 	switch next {
@@ -372,7 +372,7 @@ func (k *call) settle(o *op, r *reply) {
 		}
 		k.ready = append(k.ready, o)
 	case stepWait:
-		o.due = k.retryAt(o)
+		o.due = k.retryAt(o, r.overBudget)
 		k.c.routes.suspect(k.c.routes.set(o.set), o.key, k.round.at)
 		o.waits++
 		o.redirects = 0

@@ -371,10 +371,18 @@ func (f *fakeConn) Gaps(ctx context.Context, req *seqpb.GapsRequest) (*seqpb.Gap
 		return nil, err
 	}
 	none, leaderless := false, false
+	var refusal error
 	f.n.c.change(func() {
 		f.n.gapsAsked++
 		none, leaderless = f.n.noGaps, f.n.leaderless
+		if f.n.refuse != nil {
+			refusal = f.n.refuse(nil)
+		}
 	})
+	// A node that is only slow answers a probe, which has no deadline.
+	if _, hasDeadline := ctx.Deadline(); refusal != nil && (hasDeadline || status.IsOverloaded(refusal)) {
+		return nil, refusal
+	}
 	if leaderless {
 		return nil, status.Refusef(seqpb.Code_CODE_NOT_READY, stillCold)
 	}

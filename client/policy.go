@@ -80,6 +80,9 @@ func delay(code seqpb.Code, waits int, jitter float64) time.Duration {
 	return backoffs[code].DelayWith(waits, jitter)
 }
 
+// restDelay returns the back-off before a retry for which the budget has not paid.
+func restDelay(jitter float64) time.Duration { return delay(seqpb.Code_CODE_BUSY, math.MaxInt, jitter) }
+
 // retryRound is shared by the operations of a call that fail together, so that they are retried together.
 type retryRound struct {
 	// at is zero until an operation has failed.
@@ -89,22 +92,21 @@ type retryRound struct {
 	asked, afforded bool
 }
 
-// retryAt returns when to retry a failed operation. At a busy node, only the retries that the budget
-// allows are prompt.
-func (k *call) retryAt(o *op) time.Time {
+// retryAt returns when to retry a failed operation. At a busy or slow node, only the retries that the
+// budget allows are prompt.
+func (k *call) retryAt(o *op, overBudget bool) time.Time {
 	r := &k.round
 	if r.at.IsZero() {
 		*r = retryRound{at: time.Now(), jitter: k.c.opts.rand.float()}
 	}
-	busy := o.code == seqpb.Code_CODE_BUSY
+	busy := o.code == seqpb.Code_CODE_BUSY || o.overloaded
 	if busy && !r.asked {
 		r.asked, r.afforded = true, k.c.routes.set(o.set).spend()
 	}
-	waits := o.waits
-	if busy && !r.afforded {
-		waits = math.MaxInt
+	if overBudget || (busy && !r.afforded) {
+		return r.at.Add(restDelay(r.jitter))
 	}
-	return r.at.Add(delay(o.code, waits, r.jitter))
+	return r.at.Add(delay(o.code, o.waits, r.jitter))
 }
 
 // waitsForRoutes reports whether a new route table may resolve the failure. If so, a new table ends

@@ -65,6 +65,7 @@ func (c *Client) retry(ctx context.Context, r retrier, keys []retryKey) {
 			wg.Go(func() { c.sendGroup(ctx, r, group) })
 		}
 		wg.Wait()
+		overBudget := c.chargeRetries(todo)
 		todo = slices.DeleteFunc(todo, func(k *retryKey) bool {
 			if k.cause == nil {
 				return true
@@ -73,7 +74,7 @@ func (c *Client) retry(ctx context.Context, r retrier, keys []retryKey) {
 				c.routes.avoidIfFailed(k.set, k.addr, k.code)
 			}
 			next, refresh := decide(outcome{code: k.code, idempotent: true})
-			if refresh || k.addr == "" {
+			if (refresh && !overBudget[k.set]) || k.addr == "" {
 				c.routes.refreshFor(k.set)
 			}
 			if next == stepWait {
@@ -84,13 +85,37 @@ func (c *Client) retry(ctx context.Context, r retrier, keys []retryKey) {
 		if len(todo) == 0 {
 			return
 		}
-		if !notify.Pause(ctx, delay(todo[0].code, waits, c.opts.rand.float())) {
+		jitter := c.opts.rand.float()
+		pause := delay(todo[0].code, waits, jitter)
+		if slices.ContainsFunc(todo, func(k *retryKey) bool { return overBudget[k.set] }) {
+			pause = restDelay(jitter)
+		}
+		if !notify.Pause(ctx, pause) {
 			for _, k := range todo {
 				k.cause = joinErrors(ctx.Err(), k.cause)
 			}
 			return
 		}
 	}
+}
+
+// chargeRetries asks the budget of each Set that was too busy or too slow for a key, and reports which
+// of them allow no prompt retry.
+func (c *Client) chargeRetries(keys []*retryKey) (overBudget map[string]bool) {
+	overBudget = map[string]bool{}
+	for _, k := range keys {
+		charged := k.cause != nil && (k.code == seqpb.Code_CODE_BUSY || k.code == seqpb.Code_CODE_UNKNOWN_RESULT)
+		if _, asked := overBudget[k.set]; asked || !charged {
+			continue
+		}
+		s := c.routes.set(k.set)
+		if status.IsOverloaded(k.cause) {
+			s.markCongested()
+			s.markAlive()
+		}
+		overBudget[k.set] = !s.spend()
+	}
+	return overBudget
 }
 
 // dropDownSets fails the keys of the Sets that are down, deletes their groups, and returns the other keys.

@@ -1,12 +1,14 @@
 package client
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 // traffic is a kind of call. The delays of the kinds differ by orders of magnitude, so each has its own
@@ -124,6 +126,17 @@ func (s *setState) spend() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.budget.Spend(time.Now())
+}
+
+// chargeTimeouts asks the budget once for all the operations whose outcome a reply leaves unknown.
+func (s *setState) chargeTimeouts(ops []*op) {
+	unknown := func(o *op) bool { return o.reply.code == seqpb.Code_CODE_UNKNOWN_RESULT }
+	if !slices.ContainsFunc(ops, unknown) || s.spend() {
+		return
+	}
+	for _, o := range ops {
+		o.reply.overBudget = unknown(o)
+	}
 }
 
 // mayPoll is spend for a poll for routes. All late batches share one.
