@@ -3,6 +3,7 @@
 package conformance
 
 import (
+	"crypto/tls"
 	"encoding/json"
 	"encoding/pem"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -26,6 +28,10 @@ type stubNode struct {
 	table                                 fields
 	foreign, hangs, hidesRoutes, refuses  atomic.Bool
 	connections, requests, tokens, allocs atomic.Int32
+	// script, unless it is nil, sees each request first, and reports whether it has answered.
+	script atomic.Pointer[func(http.ResponseWriter, *http.Request) bool]
+	// Handshakes wait while this is locked.
+	handshakes sync.RWMutex
 }
 
 func newStubNode(t *testing.T, host string) *stubNode {
@@ -39,6 +45,11 @@ func newStubNode(t *testing.T, host string) *stubNode {
 				n.connections.Add(1)
 			}
 		},
+	}}
+	n.TLS = &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		n.handshakes.RLock()
+		defer n.handshakes.RUnlock()
+		return n.TLS, nil
 	}}
 	t.Cleanup(func() { n.CloseClientConnections(); n.Close() })
 	return n
@@ -54,6 +65,9 @@ func (n *stubNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Seqsvr-Cluster-Id", fmt.Sprint("foreign-", n.foreign.Load()))
 	w.Header().Set("Seqsvr-Routes", "1 s1 1")
+	if script := n.script.Load(); script != nil && (*script)(w, r) {
+		return
+	}
 	switch {
 	case n.hangs.Load(), n.hidesRoutes.Load() && r.URL.Path == "/v1/routes":
 		<-r.Context().Done()
@@ -66,6 +80,10 @@ func (n *stubNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	default:
 		json.NewEncoder(w).Encode(n.table)
 	}
+}
+
+func (n *stubNode) follow(script func(http.ResponseWriter, *http.Request) bool) {
+	n.script.Store(&script)
 }
 
 // stubSets is a client of two Sets. The seed has the uids below 1000, and the other node the rest.

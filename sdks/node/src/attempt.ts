@@ -9,6 +9,8 @@ import { decoders, encode, Failure, hasKeys, maxNodeTimeout, pathOf, type Result
 
 /** How many waits of silence an attempt outlasts before its connection is closed. */
 const maxWaits = 8;
+/** A silence that congestion does not explain, whatever the Set's other nodes report. */
+const deadAfterWaits = 3;
 /** The bounds of the pause before a retry that is not prompt, in milliseconds. */
 export const restMin = 250;
 export const restMax = 400;
@@ -42,6 +44,9 @@ export interface Job {
  *
  * An attempt without a reply after its wait is *overdue*, if the budget allows a second one. Its jobs are
  * then retried as after any failure, but it keeps listening, and the first result for an entry counts.
+ *
+ * It listens even after its calls have ended. Closing the connection would cost a slow node another
+ * handshake, and lose the reply that reports its congestion.
  */
 export class Attempt {
   readonly #node: Node;
@@ -93,8 +98,9 @@ export class Attempt {
     return new Promise((resolve) => {
       const keepWaiting = () => {
         this.#waits++;
-        if (!this.#isOverdue && this.route.state.budget.spend(performance.now())) resolve(this.#overdue(request));
-        return this.#waits < maxWaits && this.jobs.some((job) => !job.entry.done);
+        const dead = this.#waits >= deadAfterWaits;
+        if (!this.#isOverdue && this.route.state.budget.spend(performance.now(), dead)) resolve(this.#overdue(request));
+        return this.#waits < maxWaits;
       };
       const method = head.operation === "parse_id" ? "GET" : "POST";
       const request: Request = { method, path: pathOf(head), body, timeout: wait, keepWaiting };
@@ -172,14 +178,25 @@ export class Attempt {
     state.served(now);
     choice?.served(now, routes?.[3]);
     // A reply that has waited for a key's failover says nothing about the load.
-    const heldUp = failures.some((failure) => failure.retryable && !failure.overloaded && !failure.setDown);
+    let heldUp = failures.some((failure) => failure.retryable && !failure.overloaded && !failure.setDown);
+    heldUp ||= this.#isOverdue && !this.#isAwaited();
     if (congested || !heldUp) gate?.answered(now, { sent: this.#queuedAt, keys, congested });
   }
 
   #overdue(request: Request): number {
     this.#isOverdue = true;
+    const sent = this.#sentAt > 0;
+    const failures = this.#settle(
+      request,
+      new Failure("unavailable", `no reply within ${request.timeout} ms`, 0, sent),
+    );
+    if (!sent) this.jobs = []; // It is still connecting, and only leaves its connection to a later request.
     for (const job of this.jobs) job.entry.overdueAttempts++;
-    return this.#settle(request, new Failure("unavailable", `no reply within ${request.timeout} ms`, 0, true));
+    return failures;
+  }
+
+  #isAwaited(): boolean {
+    return this.jobs.some((job) => !job.entry.done);
   }
 
   #settle(request: Request, reply: unknown[] | Failure): number {
@@ -235,7 +252,7 @@ export class Attempt {
     } else if (blamed) {
       this.cluster.avoid(this.#node, blamed, request.address);
     }
-    const prompt = !causes.some((cause) => cause.status === 429) || state.budget.spend(now);
+    const prompt = !causes.some(({ status }) => status === 429 || status === 504) || state.budget.spend(now);
     const earliestAnswer = now + restMax + (this.#gate?.usual ?? 0);
     let failures = 0;
     for (const [job, cause] of retries) {
@@ -271,7 +288,7 @@ export class Attempt {
    * one may have gone to a failed node, so it is given up if this node has proved to be the quicker.
    */
   #settleLate(request: Request, reply: unknown[] | Failure): void {
-    if (!(reply instanceof Failure) && this.jobs.some((job) => !job.entry.done)) this.#measure(request, reply);
+    if (!(reply instanceof Failure) && this.#isAwaited()) this.#measure(request, reply);
     this.jobs.forEach((job, i) => {
       const { entry } = job;
       const outcome = reply instanceof Failure ? reply : reply[i];

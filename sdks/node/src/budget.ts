@@ -5,8 +5,8 @@ const perReply = 0.1;
 export const congestedFor = 1000;
 
 /**
- * Limits the requests that the client adds because the cluster is slow or busy: second attempts and
- * prompt retries. Its reserve covers a failover. While a node reports congestion, there are none.
+ * Limits the requests that the client adds because the cluster is slow or busy: second attempts, prompt
+ * retries and route polls. Its reserve covers a failover. While a node reports congestion, there are none.
  */
 export class Budget {
   #spent = 0;
@@ -27,10 +27,10 @@ export class Budget {
   }
 
   /** Reports whether one more request may be sent, and if so counts it. */
-  spend(now: number): boolean {
+  spend(now: number, evenIfFrozen = false): boolean {
     this.#spent = Math.max(this.#spent - ((now - this.#refilled) / 1000) * perSecond, 0);
     this.#refilled = now;
-    if (this.#spent + 1 > reserve || this.frozen(now)) return false;
+    if (this.#spent + 1 > reserve || (this.frozen(now) && !evenIfFrozen)) return false;
     this.#spent++;
     return true;
   }

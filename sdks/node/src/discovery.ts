@@ -6,6 +6,8 @@ import type { Request } from "./transport.js";
 /** A program that ends after one call need not wait for discovery. Times are in milliseconds. */
 const startDelay = 20;
 const timeout = 2000;
+/** A node that has accepted the connection gets more time, because asking again would add to its load. */
+const maxWaits = 3;
 /** The least time between two fetches, or two checks of a node. The retry budget refills at this rate. */
 const pauseMin = 500;
 const pollPauseMax = 30_000;
@@ -39,8 +41,8 @@ export class Discovery {
     this.#checkNodes(now, silent);
     if (!request.routes || now < this.#fetchAt) return;
     const lag = this.#lag(request.routes);
-    const mayPoll = now >= this.#pollAt && !request.congested;
-    if (lag > 0 || (mayPoll && (lag < 0 || this.#lacksSet()))) {
+    const wantsPoll = now >= this.#pollAt && !request.congested && (lag < 0 || this.#lacksSet());
+    if (lag > 0 || (wantsPoll && this.router.stateOf(request.routes[1] ?? "").budget.spend(now))) {
       this.#fetchAt = Infinity;
       setTimeout(() => void this.#fetch(node, request.routes ?? [], lag > 0), startDelay).unref();
     }
@@ -123,6 +125,8 @@ export class Discovery {
   }
 
   #get(node: Node, path: string): Promise<string> {
-    return this.cluster.exchange(node, { method: "GET", path, body: () => "", timeout });
+    let waits = 0;
+    const keepWaiting = () => ++waits < maxWaits;
+    return this.cluster.exchange(node, { method: "GET", path, body: () => "", timeout, keepWaiting });
   }
 }

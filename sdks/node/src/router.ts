@@ -26,6 +26,10 @@ export class Router {
     return this.#table?.lookup(space, key) ?? this.seeds;
   }
 
+  stateOf(set: string): SetState {
+    return (this.#sets.get(set) ?? this.seeds).state;
+  }
+
   install(table: TableJson, cluster: Cluster, nodes: Map<string, Node>): void {
     const known = this.#sets;
     this.#sets = new Map();

@@ -1,7 +1,7 @@
 import { readFileSync, statSync } from "node:fs";
 import http from "node:http";
 import https from "node:https";
-import type { Duplex } from "node:stream";
+import type { Socket } from "node:net";
 import { createSecureContext, type SecureContext } from "node:tls";
 import { Addresses } from "./addresses.js";
 import { invalid } from "./check.js";
@@ -24,7 +24,7 @@ export interface Request {
   body: () => string | undefined;
   /** The milliseconds that the whole exchange may take, or the longest silence in a stream. */
   timeout: number;
-  /** Runs whenever the timeout passes after the request was sent, and can grant as much time again. */
+  /** Runs whenever the timeout passes, also in a handshake, and can grant as much time again. */
   keepWaiting?: () => boolean;
   /** Takes a successful reply piece by piece. */
   stream?: (text: string) => void;
@@ -47,14 +47,14 @@ export interface Reply {
 
 interface Options extends http.RequestOptions {
   /** Examines a new connection before the agent may use it. */
-  examine?: ((socket: Duplex, done: (error: Error | null) => void) => void) | undefined;
+  examine?: ((socket: Socket, done: (error: Error | null) => void) => void) | undefined;
 }
 
 function examineConnections(agent: http.Agent): void {
   const connect = agent.createConnection.bind(agent);
   agent.createConnection = (options: Options, callback) => {
     if (!options.examine) return connect(options, callback);
-    const socket = connect(options) as Duplex;
+    const socket = connect(options) as Socket;
     options.examine(socket, (error) => callback?.(error, socket));
     return undefined;
   };
@@ -80,7 +80,7 @@ export class Transport {
   readonly #addresses = new Map<string, Addresses>();
   readonly #files: TlsFiles;
   /** The connections that the agents do not have yet. */
-  readonly #unidentified = new Set<Duplex>();
+  readonly #unidentified = new Set<Socket>();
   #closed = false;
   #version = "";
   #context: SecureContext | undefined;
@@ -118,8 +118,9 @@ export class Transport {
     const { body, stream, timeout } = request;
     const secure = url.protocol === "https:";
     const hostname = url.hostname.replace(/^\[|\]$/g, ""); // an IPv6 address has brackets only in a URL
+    const prefix = url.pathname.replace(/\/+$/, "");
     return new Promise((resolve, reject) => {
-      let fresh: Duplex | undefined;
+      let fresh: Socket | undefined;
       const examine: Options["examine"] = (socket, done) => {
         fresh = socket;
         this.#unidentified.add(socket);
@@ -133,7 +134,7 @@ export class Transport {
         agent: secure ? this.#https : this.#http,
         hostname,
         port: url.port,
-        path: url.pathname.replace(/\/+$/, "") + request.path,
+        path: prefix + request.path,
         method: request.method,
         lookup: this.#addressesOf(url).resolver((address) => (request.address = address)),
         headers,
@@ -157,16 +158,26 @@ export class Transport {
         const before = heard;
         setImmediate(() => {
           if (heard !== before || failed) return;
-          if (sent && request.keepWaiting?.()) timer.refresh();
-          else fail(new Error(`no reply within ${timeout} ms`));
+          const socket = fresh ?? outgoing.socket;
+          // A pending TCP connect has cost the node nothing, and would keep the process alive.
+          if (!socket || socket.connecting || !request.keepWaiting?.()) {
+            return fail(new Error(`no reply within ${timeout} ms`));
+          }
+          // From now on, only the calls' own timers keep the process alive.
+          timer.refresh().unref();
+          socket.unref();
         });
       }, timeout);
       const write = () => {
         if (outgoing.destroyed) return;
         request.address = outgoing.socket?.remoteAddress;
         const content = body();
-        if (content === undefined) return fail(new Error("the calls have ended"));
-        sent = true;
+        sent = content !== undefined;
+        if (!sent) {
+          // The agent keeps a connection only after a complete exchange.
+          outgoing.method = "HEAD";
+          outgoing.path = `${prefix}/v1/`;
+        }
         outgoing.end(content);
       };
       request.abort = () => fail(new Error("an earlier attempt was answered first"));
@@ -200,7 +211,8 @@ export class Transport {
         incoming.on("end", () => {
           heard++;
           clearTimeout(timer);
-          resolve(reply);
+          if (sent) resolve(reply);
+          else reject(new Failure("unavailable", "the calls have ended", 408));
         });
       });
     });

@@ -13,6 +13,7 @@ from ._transport import OldNodeError, Request, RetryableError, Transport, blamel
 from ._window import Answer
 
 WAITS_MAX = 8  # how many waits of silence an attempt outlasts before its connection is closed
+DEAD_AFTER_WAITS = 3  # a silence that congestion does not explain, whatever the Set's other nodes report
 NODE_TIMEOUT_MAX = 5.0  # the longest that a node may work on a request
 REST_MIN, REST_MAX = 0.25, 0.4  # the bounds of the pause before a retry that is not prompt
 
@@ -48,6 +49,9 @@ class Attempt:
 
     An attempt without a reply after its wait is overdue, if the budget allows a second one. Its jobs are
     then retried as after any failure, but it keeps listening, and the first result for an entry counts.
+
+    It listens even after its calls have ended. Closing the connection would cost a slow node another
+    handshake, and lose the reply that reports its congestion.
     """
 
     def __init__(self, transport: Transport, route: Route, node: Node, jobs: list[Job], release: Callable[[list[Job]], None]) -> None:
@@ -198,6 +202,7 @@ class Attempt:
             self._choice.served(now, "".join(self._request.routes[3:4]))
         # A reply that has waited for a key's failover says nothing about the load.
         held_up = any(retryable(problem["status"]) and not blameless(problem) for problem in problems)
+        held_up |= self._overdue and not self._awaited()
         if self._gate and (congested or not held_up):
             self._gate.answered(now, Answer(self._queued_at, served, congested))
 
@@ -206,13 +211,19 @@ class Attempt:
 
     def _keep_waiting(self) -> bool:
         self._waits += 1
-        if not self._overdue and self._state.budget.spend(time.monotonic()):
-            self._overdue = True
-            for job in self._jobs:
-                job.entry.overdue_attempts += 1
-            self._transport.avoid(self._request, AVOID_SILENT)
-            self._release(self._settle(RetryableError(f"{self._request.node.url}: no answer in {self._request.timeout:.1f} s")))
-        return self._waits < WAITS_MAX and self._awaited()
+        if not self._overdue and self._state.budget.spend(time.monotonic(), even_if_frozen=self._waits >= DEAD_AFTER_WAITS):
+            self._become_overdue()
+        return self._waits < WAITS_MAX
+
+    def _become_overdue(self) -> None:
+        self._overdue = True
+        self._transport.avoid(self._request, AVOID_SILENT)
+        failed = self._settle(RetryableError(f"{self._request.node.url}: no answer in {self._request.timeout:.1f} s"))
+        if not self._request.in_doubt:
+            self._jobs = []  # It is still connecting, and only leaves its connection to a later request.
+        for job in self._jobs:
+            job.entry.overdue_attempts += 1
+        self._release(failed)
 
     def _settle(self, reply: list[Json] | Exception) -> list[Job]:
         for job in self._jobs:
@@ -262,7 +273,7 @@ class Attempt:
         reported = any(problem.get("set_down") for problem in retries.values())
         if reported and (not credible or self._state.doubts_node(now)):
             self._transport.avoid(self._request, AVOID_ANSWERED)
-        prompt = all(problem["status"] != 429 for problem in retries.values()) or self._state.budget.spend(now)
+        prompt = all(problem["status"] not in (429, 504) for problem in retries.values()) or self._state.budget.spend(now)
         earliest_answer = now + REST_MAX + (self._gate.usual if self._gate else 0)
         for job, problem in retries.items():
             entry = job.entry

@@ -9,7 +9,7 @@ CONGESTED_FOR = 1.0  # how long a node's report of congestion holds
 
 
 class Budget:
-    """Pays for second attempts and prompt retries.
+    """Pays for second attempts, prompt retries and route polls.
 
     Its reserve covers a failover. While a node reports congestion, there are none.
     """
@@ -29,11 +29,11 @@ class Budget:
         """Records an answered request."""
         self._spent = max(self._spent - PER_REPLY, 0)
 
-    def spend(self, now: float) -> bool:
+    def spend(self, now: float, even_if_frozen: bool = False) -> bool:
         """Reports whether one more request may be sent, and if so counts it."""
         self._spent = max(self._spent - (now - self._refilled) * PER_SECOND, 0)
         self._refilled = now
-        if self._spent + 1 > RESERVE or self.frozen(now):
+        if self._spent + 1 > RESERVE or (self.frozen(now) and not even_if_frozen):
             return False
         self._spent += 1
         return True

@@ -29,6 +29,8 @@ class Connection(asyncio.Protocol):
         self._connecting: asyncio.Future[Any] | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._changed = asyncio.Event()
+        self._accepted = False
+        """Whether TCP has connected. Until then, giving up wastes none of the node's work."""
         self._heard = False
         self.address = ""
         self.error: OSError | None = None
@@ -67,7 +69,7 @@ class Connection(asyncio.Protocol):
         """Replaces the connection's deadline. When it passes, `keep_waiting` can grant as much time again."""
 
         def expired() -> None:
-            if keep_waiting():
+            if self._accepted and keep_waiting():
                 self.expire_in(seconds, keep_waiting)
             else:
                 self.close(TimeoutError(f"no answer in {seconds:.1f} s"))
@@ -91,7 +93,11 @@ class Connection(asyncio.Protocol):
 
         async def try_address(address: str) -> None:
             self.address = address
-            await self._loop.create_connection(lambda: self, address, port, ssl=tls, server_hostname=addresses.host if tls else None)
+            await self._loop.create_connection(accepted, address, port, ssl=tls, server_hostname=addresses.host if tls else None)
+
+        def accepted() -> Connection:
+            self._accepted = True
+            return self
 
         def finished(task: asyncio.Future[Any]) -> None:
             if not task.cancelled() and task.exception():
@@ -133,10 +139,11 @@ class Connection(asyncio.Protocol):
 
     def reset(self) -> bool:
         """Prepares for another request, and reports whether that is possible."""
-        if self.error or self._http.states != {h11.CLIENT: h11.DONE, h11.SERVER: h11.DONE}:
+        if self.error or self._transport is None:
             return False
-        self._http.start_next_cycle()
-        return True
+        if self._http.states == {h11.CLIENT: h11.DONE, h11.SERVER: h11.DONE}:
+            self._http.start_next_cycle()
+        return self._http.our_state is h11.IDLE
 
     async def _next_event(self) -> object:
         while True:

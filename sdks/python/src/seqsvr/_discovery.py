@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import itertools
 import math
 import time
 from collections.abc import Coroutine
@@ -14,6 +15,7 @@ from ._transport import OldNodeError, Request, RetryableError, Transport
 
 START_DELAY = 0.02  # a program that ends after one call need not wait for discovery
 TIMEOUT = 2.0
+WAITS_MAX = 3  # a node that has accepted the connection gets more time, because asking again would add to its load
 PAUSE_MIN = 0.5  # between two fetches, or two checks of a node; the retry budget refills at this rate
 POLL_PAUSE_MAX = 30.0
 CHECK_PAUSE_MAX = 2.0
@@ -49,8 +51,8 @@ class Discovery:
         if len(request.routes) < 3 or now < self._fetch_at:
             return
         lag = self._lag(request.routes)
-        may_poll = now >= self._poll_at and not request.congested
-        if lag > 0 or (may_poll and (lag < 0 or self._lacks_set())):
+        wants_poll = now >= self._poll_at and not request.congested and (lag < 0 or self._lacks_set())
+        if lag > 0 or (wants_poll and self._router.state_of(request.routes[1]).budget.spend(now)):
             self._fetch_at = now + POLL_PAUSE_MAX  # in case the application cancels the task
             self._spawn(self._fetch(request, lag > 0))
 
@@ -126,7 +128,7 @@ class Discovery:
                 if not self._installed:  # Any event loop's check may have reached it.
                     self._install()
             elif now - node.checked_at >= _pause(node.failed_checks, longest):
-                node.checked_at = now + TIMEOUT  # not a flag, which would stay set in a forked child
+                node.checked_at = now + WAITS_MAX * TIMEOUT  # not a flag, which would stay set in a forked child
                 self._spawn(self._check(node))
 
     async def _check(self, node: Node) -> None:
@@ -143,6 +145,8 @@ class Discovery:
     async def _get(self, node: Node, path: str) -> Json:
         request = Request(node, path, dict, TIMEOUT)
         request.background = True
+        waits = itertools.count(1)
+        request.keep_waiting = lambda: next(waits) < WAITS_MAX
         return await self._transport.call(request, lambda reply: reply)
 
 

@@ -47,6 +47,9 @@ class Router:
             return [route] * len(keys)
         return [table.lookup(lane.space, routing_text(key)) or self.seeds for key in keys]
 
+    def state_of(self, name: str) -> SetState:
+        return self._sets[name][0] if name in self._sets else self.seeds.state
+
     def install(self, table: Json, all_nodes: Nodes, nodes: dict[str, Node]) -> None:
         sets = {}
         for set_ in table["sets"]:

@@ -48,7 +48,7 @@ class Request:
         """
         self.timeout = timeout
         self.keep_waiting: Callable[[], bool] = lambda: False
-        """Runs whenever the timeout passes after the request was written, and can grant as much time again."""
+        """Runs whenever the timeout passes, also in a handshake, and can grant as much time again."""
         self.connection: Connection | None = None
         self.in_doubt = False
         """True from the moment the request is written until the node says what it did."""
@@ -175,7 +175,7 @@ class Transport:
         idle = self._take_idle(node)
         connection = request.connection = idle or Connection()
         try:
-            connection.expire_in(request.timeout, lambda: request.in_doubt and request.keep_waiting())
+            connection.expire_in(request.timeout, request.keep_waiting)
             if idle is None:
                 await connection.connect(node.addresses, node.port, self._credentials.tls() if node.secure else None)
                 if not node.seed:

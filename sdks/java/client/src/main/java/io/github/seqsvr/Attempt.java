@@ -15,6 +15,9 @@ import java.util.function.IntConsumer;
  *
  * <p>An attempt without a reply after its wait is <i>overdue</i>, if the budget allows a second one. Its jobs
  * are then retried as after any failure, but it keeps listening, and the first result for an entry counts.
+ *
+ * <p>It listens even after its calls have ended. Closing the connection would cost a slow node another
+ * handshake, and lose the reply that reports its congestion.
  */
 final class Attempt {
     /** The bounds of the pause before a retry that is not prompt, in milliseconds. */
@@ -23,6 +26,8 @@ final class Attempt {
 
     /** How many waits of silence an attempt outlasts before its connection is closed. */
     private static final int MAX_WAITS = 8;
+    /** A silence that congestion does not explain, whatever the Set's other nodes report. */
+    private static final int DEAD_AFTER_WAITS = 3;
     /** The longest that a node may work on a request. */
     private static final int MAX_NODE_TIMEOUT_MILLIS = 5000;
 
@@ -38,6 +43,7 @@ final class Attempt {
     private Connection connection;
     private int waitMillis;
     private int waits;
+    private boolean sent;
     private boolean overdue;
     private Discovery.Hints hints = Discovery.Hints.NONE;
     private long queuedAt = Long.MAX_VALUE;
@@ -152,7 +158,8 @@ final class Attempt {
                 break;
             }
         }
-        boolean prompt = retries.values().stream().noneMatch(cause -> cause.status == 429) || state.budget.spend(now);
+        boolean prompt = retries.values().stream().noneMatch(cause -> cause.status == 429 || cause.status == 504)
+                || state.budget.spend(now);
         long earliestAnswer = now + REST_MAX + (gate == null ? 0 : gate.usual());
         retries.forEach((job, cause) -> {
             Entry entry = job.entry;
@@ -188,7 +195,7 @@ final class Attempt {
     private void observe(List<Object> outcomes) {
         int served = 0;
         boolean overloaded = false;
-        boolean heldUp = false;
+        boolean heldUp = overdue && !isAwaited();
         for (Object outcome : outcomes) {
             if (outcome instanceof Failure failure) {
                 overloaded |= failure.overloaded;
@@ -251,15 +258,22 @@ final class Attempt {
 
     private boolean keepWaiting() {
         waits++;
-        if (!overdue && route.state().budget.spend(Threads.now())) {
-            overdue = true;
-            for (Job job : jobs) {
-                job.connection = null;
-                job.entry.attemptIsOverdue();
-            }
-            onOverdue.accept(settle(Collections.nCopies(jobs.size(), Failure.silence(waitMillis, true))));
+        if (!overdue && route.state().budget.spend(Threads.now(), waits >= DEAD_AFTER_WAITS)) {
+            becomeOverdue();
         }
-        return waits < MAX_WAITS && isAwaited();
+        return waits < MAX_WAITS;
+    }
+
+    private void becomeOverdue() {
+        overdue = true;
+        jobs.forEach(job -> job.connection = null);
+        if (sent) {
+            jobs.forEach(job -> job.entry.attemptIsOverdue());
+        }
+        onOverdue.accept(settle(Collections.nCopies(jobs.size(), Failure.silence(waitMillis, sent))));
+        if (!sent) {
+            jobs.clear(); // It is still connecting, and only leaves its connection to a later request.
+        }
     }
 
     private boolean isAwaited() {
@@ -289,6 +303,7 @@ final class Attempt {
         if (jobs.isEmpty()) {
             return null;
         }
+        sent = true;
         sentAt = Threads.now();
         Map<String, Object> body = new HashMap<>(head.args.shared());
         if (!head.operation.hasKeys()) {

@@ -1,8 +1,8 @@
 package io.github.seqsvr;
 
 /**
- * Limits the requests that the client adds because the cluster is slow or busy: second attempts and
- * prompt retries. Its reserve covers a failover. While a node reports congestion, there are none.
+ * Limits the requests that the client adds because the cluster is slow or busy: second attempts, prompt
+ * retries and route polls. Its reserve covers a failover. While a node reports congestion, there are none.
  */
 final class Budget {
     private static final int RESERVE = 20;
@@ -29,10 +29,14 @@ final class Budget {
     }
 
     /** Tells whether one more request may be sent, and if so counts it. */
-    synchronized boolean spend(long now) {
+    boolean spend(long now) {
+        return spend(now, false);
+    }
+
+    synchronized boolean spend(long now, boolean evenIfFrozen) {
         spent = Math.max(spent - (now - refilled) / 1000.0 * PER_SECOND, 0);
         refilled = now;
-        if (spent + 1 > RESERVE || isFrozen(now)) {
+        if (spent + 1 > RESERVE || isFrozen(now) && !evenIfFrozen) {
             return false;
         }
         spent++;

@@ -71,7 +71,7 @@ final class Cluster {
      * @param body makes the body, or returns null if the request is no longer wanted. It runs only when the
      *     connection is ready, so that a call which ends earlier is certain to have allocated nothing.
      * @param timeoutMillis the longest silence
-     * @param keepWaiting runs whenever the timeout passes after the request was sent, and can grant as much time again
+     * @param keepWaiting runs whenever the timeout passes, also in a handshake, and can grant as much time again
      * @param stream takes a successful reply as it arrives, or null
      * @param onConnection gets the connection before it is used, so that another thread can close it
      */
@@ -271,6 +271,9 @@ final class Cluster {
             connection.setTimeout(request.timeoutMillis, request.keepWaiting);
             String content = request.body.get();
             if (content == null) {
+                connection.leaveUnused(probeHead(node));
+                node.idle.push(connection);
+                connection = null;
                 throw new Failure("unavailable", "the calls have ended", 0, false);
             }
             sent = true;
@@ -353,9 +356,9 @@ final class Cluster {
         }
         request.onConnection.accept(connection);
         try {
-            connection.connect(node.url, tls, request.timeoutMillis);
+            connection.connect(node.url, tls, request.timeoutMillis, request.keepWaiting);
             if (!node.seed) {
-                identify(node, connection, request.timeoutMillis);
+                identify(node, connection);
             }
             return connection;
         } catch (IOException | RuntimeException e) {
@@ -365,12 +368,15 @@ final class Cluster {
     }
 
     /** Asks for the cluster ID on a new connection, before that carries a token. */
-    private void identify(Node node, Connection connection, int timeoutMillis) throws IOException {
-        connection.setTimeout(timeoutMillis, () -> false);
-        connection.exchange("HEAD /v1/ HTTP/1.1\r\nHost: " + node.url.getAuthority() + "\r\n", "");
+    private void identify(Node node, Connection connection) throws IOException {
+        connection.exchange(probeHead(node), "");
         if (clusterId.isEmpty() || !connection.header("seqsvr-cluster-id").equals(clusterId)) {
             throw new IOException("the address does not belong to this cluster");
         }
+    }
+
+    private static String probeHead(Node node) {
+        return "HEAD " + node.prefix + "/v1/ HTTP/1.1\r\nHost: " + node.url.getAuthority() + "\r\n";
     }
 
     private void discard(Connection connection) {

@@ -50,22 +50,45 @@ final class Connection {
         this.address = address;
     }
 
-    void connect(URL url, Tls tls, int timeoutMillis) throws IOException {
+    /** {@code keepWaiting} applies once TCP has connected. Until then, giving up wastes none of the node's work. */
+    void connect(URL url, Tls tls, int timeoutMillis, BooleanSupplier keepWaiting) throws IOException {
         String host = url.getHost().replace("[", "").replace("]", "");
         int port = url.getPort() < 0 ? url.getDefaultPort() : url.getPort();
         socket = channel.socket();
         socket.setTcpNoDelay(true);
-        socket.setSoTimeout(timeoutMillis);
+        setTimeout(timeoutMillis, keepWaiting);
         socket.connect(new InetSocketAddress(address, port), timeoutMillis);
         if (url.getProtocol().equals("https")) {
             SSLSocket secure = (SSLSocket) tls.socketFactory().createSocket(socket, host, port, true);
             SSLParameters parameters = secure.getSSLParameters();
             parameters.setEndpointIdentificationAlgorithm("HTTPS");
             secure.setSSLParameters(parameters);
-            secure.startHandshake();
+            handshake(secure);
             socket = secure;
         }
         in = new BufferedInputStream(new PatientInput(socket.getInputStream()));
+    }
+
+    private void handshake(SSLSocket secure) throws IOException {
+        while (true) {
+            try {
+                secure.startHandshake(); // It resumes after a timeout.
+                return;
+            } catch (SocketTimeoutException e) {
+                if (!keepWaiting.getAsBoolean()) {
+                    throw e;
+                }
+            }
+        }
+    }
+
+    /** Lets a later request use the connection, which was ready for one that is no longer wanted. */
+    void leaveUnused(String probeHead) throws IOException {
+        if (headers == null) {
+            exchange(probeHead, ""); // This reads a proxy's TLS session tickets, which isReusable would take for a close.
+        }
+        reusable = true;
+        idleSince = Threads.now();
     }
 
     /** Sets the longest wait for each later step. When a read has waited so long, {@code keepWaiting} can renew it. */

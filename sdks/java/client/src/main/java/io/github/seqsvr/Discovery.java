@@ -4,6 +4,7 @@ import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.atomic.AtomicInteger;
 
 /**
  * Fetches routes and checks their addresses in the background. Only the reply or failure of a call's
@@ -13,6 +14,8 @@ final class Discovery {
     /** A program that ends after one call need not pay for discovery. Times are in milliseconds. */
     private static final int START_DELAY = 20;
     private static final int TIMEOUT = 2000;
+    /** A node that has accepted the connection gets more time, because asking again would add to its load. */
+    private static final int MAX_WAITS = 3;
     /** The least time between two fetches, or two checks of a node. The retry budget refills at this rate. */
     private static final long PAUSE_MIN = 500;
     private static final long POLL_PAUSE_MAX = 30_000;
@@ -69,8 +72,8 @@ final class Discovery {
             return;
         }
         long lag = lag(hints);
-        boolean mayPoll = now >= pollAt && !hints.congested;
-        if (lag > 0 || mayPoll && (lag < 0 || lacksSet())) {
+        boolean wantsPoll = now >= pollAt && !hints.congested && (lag < 0 || lacksSet());
+        if (lag > 0 || wantsPoll && router.stateOf(hints.set).budget.spend(now)) {
             fetchAt = now + POLL_PAUSE_MAX; // in case no thread starts
             Threads.after(START_DELAY, () -> Threads.tryStart(() -> fetch(node, hints, lag > 0)));
         }
@@ -175,7 +178,9 @@ final class Discovery {
     }
 
     private String get(Cluster.Node node, String path) throws Failure {
-        Cluster.Request request = new Cluster.Request("GET", path, () -> "", TIMEOUT, () -> false, null, used -> { });
+        AtomicInteger waits = new AtomicInteger();
+        Cluster.Request request = new Cluster.Request("GET", path, () -> "", TIMEOUT,
+                () -> waits.incrementAndGet() < MAX_WAITS, null, used -> { });
         return cluster.exchange(node, request, hints -> { });
     }
 

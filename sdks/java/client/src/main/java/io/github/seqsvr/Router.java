@@ -31,6 +31,10 @@ final class Router {
         return current == null ? seeds : Objects.requireNonNullElse(current.lookup(space, key), seeds);
     }
 
+    SetState stateOf(String set) {
+        return sets.getOrDefault(set, seeds).state;
+    }
+
     void install(List<Json> spaces, List<Json> setList, Cluster cluster, Map<String, Cluster.Node> nodes) {
         Map<String, Route> next = new HashMap<>();
         for (Json json : setList) {
