@@ -90,7 +90,7 @@ func TestRetriesOfUnknownResultsNeedTheBudget(t *testing.T) {
 		return err
 	}
 	slow := &status.Failure{Code: unknown}
-	// In 20 s, the budget pays for 60 retries, and at most 160 others follow a rest.
+	// In 20 s, the budget pays for under 60 retries, and at most 160 others follow a rest.
 	for name, test := range map[string]struct {
 		call            func(context.Context, *client.Client) error
 		refusal         error

@@ -113,7 +113,7 @@ func (c *Client) chargeRetries(keys []*retryKey) (overBudget map[string]bool) {
 			s.markCongested()
 			s.markAlive()
 		}
-		overBudget[k.set] = !s.spend()
+		overBudget[k.set] = !s.spendSpare()
 	}
 	return overBudget
 }

@@ -128,10 +128,17 @@ func (s *setState) spend() bool {
 	return s.budget.Spend(time.Now())
 }
 
+// spendSpare is spend for a retry that must not delay a failover.
+func (s *setState) spendSpare() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.budget.SpendSpare(time.Now())
+}
+
 // chargeTimeouts asks the budget once for all the operations whose outcome a reply leaves unknown.
 func (s *setState) chargeTimeouts(ops []*op) {
-	unknown := func(o *op) bool { return o.reply.code == seqpb.Code_CODE_UNKNOWN_RESULT }
-	if !slices.ContainsFunc(ops, unknown) || s.spend() {
+	unknown := func(o *op) bool { return o.reply.code == seqpb.Code_CODE_UNKNOWN_RESULT && o.idempotent() }
+	if !slices.ContainsFunc(ops, unknown) || s.spendSpare() {
 		return
 	}
 	for _, o := range ops {

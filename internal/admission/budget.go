@@ -25,10 +25,15 @@ func (b *Budget) Thaw() { b.congested = time.Time{} }
 func (b *Budget) Earn() { b.spent = max(b.spent-budgetPerReply, 0) }
 
 // Spend reports whether one more request may be sent, and if so counts it.
-func (b *Budget) Spend(now time.Time) bool {
+func (b *Budget) Spend(now time.Time) bool { return b.spendUpTo(budgetMax, now) }
+
+// SpendSpare is like Spend, but leaves half of the reserve to second attempts, which a failover needs.
+func (b *Budget) SpendSpare(now time.Time) bool { return b.spendUpTo(budgetMax/2, now) }
+
+func (b *Budget) spendUpTo(limit float64, now time.Time) bool {
 	b.spent = max(b.spent-now.Sub(b.refilled).Seconds()*budgetPerSecond, 0)
 	b.refilled = now
-	if b.spent+1 > budgetMax || now.Sub(b.congested) < congestedFor {
+	if b.spent+1 > limit || now.Sub(b.congested) < congestedFor {
 		return false
 	}
 	b.spent++

@@ -17,6 +17,7 @@ func TestSlownessAddsNoLoad(t *testing.T) {
 	forEach(t, "SlowReply", drivers, testSlowReply)
 	forEach(t, "SlowHandshake", drivers, testSlowHandshake)
 	forEach(t, "FailoverFromAHandshake", drivers, testFailoverFromAHandshake)
+	forEach(t, "NodeStaysSlow", drivers, testNodeStaysSlow)
 	forEach(t, "SlowCheck", drivers, testSlowCheck)
 	forEach(t, "RetriesOfTimeouts", drivers, testRetriesOfTimeouts)
 	forEach(t, "RoutePolls", drivers, testRoutePolls)
@@ -85,14 +86,29 @@ func testFailoverFromAHandshake(t *testing.T, d *driver) {
 	func() {
 		s.seed.handshakes.Lock()
 		defer s.seed.handshakes.Unlock()
-		go func() { patient <- s.call("alloc", fields{"key": "2"}) }()
-		s.refused(s.call("alloc", fields{"key": "1", "timeout_ms": wait.Milliseconds() + 300}), "unavailable", "")
+		go func() { patient <- s.call("alloc", fields{"key": "1"}) }()
 		testenv.Eventually(t, patience, "a second attempt", func() bool { return s.seed.connections.Load() >= 2 })
 	}()
 	s.check(<-patient, first(1))
 	time.Sleep(wait / 10)
 	if n := s.seed.allocs.Load(); n != 1 {
 		t.Errorf("the node got %d allocations, want 1", n)
+	}
+}
+
+// testNodeStaysSlow has each reply arrive shortly before the next request is overdue.
+func testNodeStaysSlow(t *testing.T, d *driver) {
+	const calls = 16
+	s := openImpatient(t, d)
+	s.seed.follow(func(http.ResponseWriter, *http.Request) bool {
+		time.Sleep(shortWait * 7 / 4)
+		return false
+	})
+	for range calls {
+		s.call("alloc", fields{"key": "1", "timeout_ms": shortWait.Milliseconds() * 3 / 4})
+	}
+	if n := s.seed.connections.Load(); n > calls/2 {
+		t.Errorf("%d calls took %d connections", calls, n)
 	}
 }
 

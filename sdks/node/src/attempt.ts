@@ -98,8 +98,7 @@ export class Attempt {
     return new Promise((resolve) => {
       const keepWaiting = () => {
         this.#waits++;
-        const dead = this.#waits >= deadAfterWaits;
-        if (!this.#isOverdue && this.route.state.budget.spend(performance.now(), dead)) resolve(this.#overdue(request));
+        if (!this.#isOverdue && this.#mayMoveOn()) resolve(this.#overdue(request));
         return this.#waits < maxWaits;
       };
       const method = head.operation === "parse_id" ? "GET" : "POST";
@@ -183,8 +182,14 @@ export class Attempt {
     if (congested || !heldUp) gate?.answered(now, { sent: this.#queuedAt, keys, congested });
   }
 
+  /** Calls that were never sent move on for free. */
+  #mayMoveOn(): boolean {
+    if (this.#sentAt === 0 && this.#isAwaited()) return true;
+    return this.route.state.budget.spend(performance.now(), this.#waits >= deadAfterWaits);
+  }
+
   #overdue(request: Request): number {
-    this.#isOverdue = true;
+    this.#isOverdue = request.overdue = true;
     const sent = this.#sentAt > 0;
     const failures = this.#settle(
       request,
@@ -252,7 +257,7 @@ export class Attempt {
     } else if (blamed) {
       this.cluster.avoid(this.#node, blamed, request.address);
     }
-    const prompt = !causes.some(({ status }) => status === 429 || status === 504) || state.budget.spend(now);
+    const prompt = !causes.some(({ status }) => status === 429 || status === 504) || state.budget.spendSpare(now);
     const earliestAnswer = now + restMax + (this.#gate?.usual ?? 0);
     let failures = 0;
     for (const [job, cause] of retries) {

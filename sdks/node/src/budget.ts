@@ -28,10 +28,20 @@ export class Budget {
 
   /** Reports whether one more request may be sent, and if so counts it. */
   spend(now: number, evenIfFrozen = false): boolean {
-    this.#spent = Math.max(this.#spent - ((now - this.#refilled) / 1000) * perSecond, 0);
-    this.#refilled = now;
+    this.#refill(now);
     if (this.#spent + 1 > reserve || (this.frozen(now) && !evenIfFrozen)) return false;
     this.#spent++;
     return true;
+  }
+
+  /** Like `spend`, but leaves half of the reserve to second attempts, which a failover needs. */
+  spendSpare(now: number): boolean {
+    this.#refill(now);
+    return this.#spent + 1 <= reserve / 2 && this.spend(now);
+  }
+
+  #refill(now: number): void {
+    this.#spent = Math.max(this.#spent - ((now - this.#refilled) / 1000) * perSecond, 0);
+    this.#refilled = now;
   }
 }

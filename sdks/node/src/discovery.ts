@@ -42,7 +42,7 @@ export class Discovery {
     if (!request.routes || now < this.#fetchAt) return;
     const lag = this.#lag(request.routes);
     const wantsPoll = now >= this.#pollAt && !request.congested && (lag < 0 || this.#lacksSet());
-    if (lag > 0 || (wantsPoll && this.router.stateOf(request.routes[1] ?? "").budget.spend(now))) {
+    if (lag > 0 || (wantsPoll && this.router.stateOf(request.routes[1] ?? "").budget.spendSpare(now))) {
       this.#fetchAt = Infinity;
       setTimeout(() => void this.#fetch(node, request.routes ?? [], lag > 0), startDelay).unref();
     }

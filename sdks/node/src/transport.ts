@@ -8,6 +8,9 @@ import { invalid } from "./check.js";
 import { identify } from "./identify.js";
 import { Failure } from "./wire.js";
 
+/** A connection that has answered so recently is not broken, even if its node is slow on another. */
+const recentMilliseconds = 600;
+
 export interface TlsFiles {
   ca: string | undefined;
   cert: string | undefined;
@@ -26,6 +29,8 @@ export interface Request {
   timeout: number;
   /** Runs whenever the timeout passes, also in a handshake, and can grant as much time again. */
   keepWaiting?: () => boolean;
+  /** Whether another attempt has taken over. */
+  overdue?: boolean;
   /** Takes a successful reply piece by piece. */
   stream?: (text: string) => void;
   signal?: AbortSignal;
@@ -81,6 +86,7 @@ export class Transport {
   readonly #files: TlsFiles;
   /** The connections that the agents do not have yet. */
   readonly #unidentified = new Set<Socket>();
+  readonly #answeredAt = new WeakMap<Socket, number>();
   #closed = false;
   #version = "";
   #context: SecureContext | undefined;
@@ -188,6 +194,9 @@ export class Transport {
       });
       outgoing.on("response", (incoming) => {
         answered = true;
+        this.#answeredAt.set(incoming.socket, performance.now());
+        // The agent would use this connection next, although the client has left its address.
+        if (sent && request.overdue && this.#addressesOf(url).several) outgoing.shouldKeepAlive = false;
         request.congested = incoming.headers["seqsvr-congested"] === "1";
         request.routes = (incoming.headers["seqsvr-routes"] as string | undefined)?.split(" ");
         const replyId = incoming.headers["seqsvr-cluster-id"] as string | undefined;
@@ -230,7 +239,9 @@ export class Transport {
     const secure = url.protocol === "https:";
     const port = Number(url.port || (secure ? 443 : 80));
     for (const socket of Object.values((secure ? this.#https : this.#http).freeSockets).flat()) {
-      if (socket?.remoteAddress === address && socket.remotePort === port) socket.destroy();
+      if (socket?.remoteAddress !== address || socket.remotePort !== port) continue;
+      const stale = performance.now() - (this.#answeredAt.get(socket) ?? -Infinity) >= recentMilliseconds;
+      if (stale || addresses.several) socket.destroy();
     }
   }
 

@@ -211,9 +211,15 @@ class Attempt:
 
     def _keep_waiting(self) -> bool:
         self._waits += 1
-        if not self._overdue and self._state.budget.spend(time.monotonic(), even_if_frozen=self._waits >= DEAD_AFTER_WAITS):
+        if not self._overdue and self._may_move_on():
             self._become_overdue()
         return self._waits < WAITS_MAX
+
+    def _may_move_on(self) -> bool:
+        """Calls that were never sent move on for free."""
+        if not self._request.in_doubt and self._awaited():
+            return True
+        return self._state.budget.spend(time.monotonic(), even_if_frozen=self._waits >= DEAD_AFTER_WAITS)
 
     def _become_overdue(self) -> None:
         self._overdue = True
@@ -273,7 +279,7 @@ class Attempt:
         reported = any(problem.get("set_down") for problem in retries.values())
         if reported and (not credible or self._state.doubts_node(now)):
             self._transport.avoid(self._request, AVOID_ANSWERED)
-        prompt = all(problem["status"] not in (429, 504) for problem in retries.values()) or self._state.budget.spend(now)
+        prompt = all(problem["status"] not in (429, 504) for problem in retries.values()) or self._state.budget.spend_spare(now)
         earliest_answer = now + REST_MAX + (self._gate.usual if self._gate else 0)
         for job, problem in retries.items():
             entry = job.entry

@@ -31,9 +31,17 @@ class Budget:
 
     def spend(self, now: float, even_if_frozen: bool = False) -> bool:
         """Reports whether one more request may be sent, and if so counts it."""
-        self._spent = max(self._spent - (now - self._refilled) * PER_SECOND, 0)
-        self._refilled = now
+        self._refill(now)
         if self._spent + 1 > RESERVE or (self.frozen(now) and not even_if_frozen):
             return False
         self._spent += 1
         return True
+
+    def spend_spare(self, now: float) -> bool:
+        """Like `spend`, but leaves half of the reserve to second attempts, which a failover needs."""
+        self._refill(now)
+        return self._spent + 1 <= RESERVE / 2 and self.spend(now)
+
+    def _refill(self, now: float) -> None:
+        self._spent = max(self._spent - (now - self._refilled) * PER_SECOND, 0)
+        self._refilled = now

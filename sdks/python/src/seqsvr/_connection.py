@@ -33,6 +33,7 @@ class Connection(asyncio.Protocol):
         """Whether TCP has connected. Until then, giving up wastes none of the node's work."""
         self._heard = False
         self.address = ""
+        self.idle_since = 0.0
         self.error: OSError | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -92,7 +93,7 @@ class Connection(asyncio.Protocol):
             await try_address(last)
 
         async def try_address(address: str) -> None:
-            self.address = address
+            self.address, self._accepted = address, False
             await self._loop.create_connection(accepted, address, port, ssl=tls, server_hostname=addresses.host if tls else None)
 
         def accepted() -> Connection:

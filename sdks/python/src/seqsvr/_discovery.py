@@ -52,7 +52,7 @@ class Discovery:
             return
         lag = self._lag(request.routes)
         wants_poll = now >= self._poll_at and not request.congested and (lag < 0 or self._lacks_set())
-        if lag > 0 or (wants_poll and self._router.state_of(request.routes[1]).budget.spend(now)):
+        if lag > 0 or (wants_poll and self._router.state_of(request.routes[1]).budget.spend_spare(now)):
             self._fetch_at = now + POLL_PAUSE_MAX  # in case the application cancels the task
             self._spawn(self._fetch(request, lag > 0))
 

@@ -18,6 +18,8 @@ T = TypeVar("T")
 
 CLUSTER_HEADER = "seqsvr-cluster-id"
 IDLE_SECONDS = 60.0  # nodes close a connection after two idle minutes
+# A connection that has answered so recently is not broken, even if its node is slow on another.
+RECENT_SECONDS = 0.6
 
 _encode = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), check_circular=False).encode
 
@@ -133,7 +135,8 @@ class Transport:
         # The idle connections to a silent address have probably broken too, and each would cost a timeout to find out.
         if seconds == AVOID_SILENT or node.addresses.several:
             for idle in self._idle.get(node, []):
-                if idle.address == address:
+                stale = time.monotonic() - idle.idle_since >= RECENT_SECONDS
+                if idle.address == address and (stale or node.addresses.several):
                     idle.close()
 
     async def call(self, request: Request, parse: Callable[[Json], T]) -> T:
@@ -146,7 +149,7 @@ class Transport:
             raise self._broken(request, error) from None
         finally:
             if connection:
-                self._release(request.node, connection)
+                self._release(request, connection)
         return result
 
     async def stream(self, request: Request, receive: Callable[[list[Json]], None]) -> None:
@@ -174,12 +177,14 @@ class Transport:
         headers = self._headers(node)
         idle = self._take_idle(node)
         connection = request.connection = idle or Connection()
+        identified, body = False, None
         try:
             connection.expire_in(request.timeout, request.keep_waiting)
             if idle is None:
                 await connection.connect(node.addresses, node.port, self._credentials.tls() if node.secure else None)
                 if not node.seed:
                     await self._identify(node, connection)
+            identified = True
             body = request.body()
             if body is None:
                 raise RetryableError("the calls have ended")
@@ -199,9 +204,11 @@ class Transport:
             if self.nodes.pinned and not cluster_id:
                 raise self._cannot_check(request)
         except BaseException:
-            if request.avoided and node.addresses.several:
+            if request.avoided and node.addresses.several and body is not None:
                 connection.close()  # the next attempt would reuse it, and never try another address
-            self._release(node, connection)
+            if not identified:
+                connection.close()
+            self._release(request, connection)
             raise
         self.nodes.accepted(node, cluster_id)
         return connection
@@ -265,9 +272,12 @@ class Transport:
                 return connection
         return None
 
-    def _release(self, node: Node, connection: Connection) -> None:
+    def _release(self, request: Request, connection: Connection) -> None:
         if connection.reset():
             connection.expire_in(IDLE_SECONDS)
-            self._idle.setdefault(node, []).append(connection)
+            connection.idle_since = time.monotonic()
+            idle = self._idle.setdefault(request.node, [])
+            # A late connection is used last, because the others may lead to a quicker node.
+            idle.insert(0 if request.avoided else len(idle), connection)
         else:
             connection.close()

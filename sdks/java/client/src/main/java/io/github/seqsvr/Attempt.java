@@ -159,7 +159,7 @@ final class Attempt {
             }
         }
         boolean prompt = retries.values().stream().noneMatch(cause -> cause.status == 429 || cause.status == 504)
-                || state.budget.spend(now);
+                || state.budget.spendSpare(now);
         long earliestAnswer = now + REST_MAX + (gate == null ? 0 : gate.usual());
         retries.forEach((job, cause) -> {
             Entry entry = job.entry;
@@ -258,14 +258,20 @@ final class Attempt {
 
     private boolean keepWaiting() {
         waits++;
-        if (!overdue && route.state().budget.spend(Threads.now(), waits >= DEAD_AFTER_WAITS)) {
+        if (!overdue && mayMoveOn()) {
             becomeOverdue();
         }
         return waits < MAX_WAITS;
     }
 
+    /** Calls that were never sent move on for free. */
+    private boolean mayMoveOn() {
+        return !sent && isAwaited() || route.state().budget.spend(Threads.now(), waits >= DEAD_AFTER_WAITS);
+    }
+
     private void becomeOverdue() {
         overdue = true;
+        connection.late = true;
         jobs.forEach(job -> job.connection = null);
         if (sent) {
             jobs.forEach(job -> job.entry.attemptIsOverdue());

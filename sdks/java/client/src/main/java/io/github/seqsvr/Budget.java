@@ -34,12 +34,22 @@ final class Budget {
     }
 
     synchronized boolean spend(long now, boolean evenIfFrozen) {
-        spent = Math.max(spent - (now - refilled) / 1000.0 * PER_SECOND, 0);
-        refilled = now;
+        refill(now);
         if (spent + 1 > RESERVE || isFrozen(now) && !evenIfFrozen) {
             return false;
         }
         spent++;
         return true;
+    }
+
+    /** Like {@code spend}, but leaves half of the reserve to second attempts, which a failover needs. */
+    synchronized boolean spendSpare(long now) {
+        refill(now);
+        return spent + 1 <= RESERVE / 2.0 && spend(now);
+    }
+
+    private void refill(long now) {
+        spent = Math.max(spent - (now - refilled) / 1000.0 * PER_SECOND, 0);
+        refilled = now;
     }
 }

@@ -59,6 +59,16 @@ final class Cluster {
             addresses = new Addresses(url.getHost());
         }
 
+        /** A late connection is used last, because the others may lead to a quicker node. */
+        private void keep(Connection connection) {
+            if (connection.late) {
+                connection.late = false;
+                idle.addLast(connection);
+            } else {
+                idle.addFirst(connection);
+            }
+        }
+
         /** Tells whether the node was recently found to run 0.4.0, which rejects the newer request fields. */
         boolean isOld() {
             return Threads.now() < oldUntil;
@@ -272,7 +282,7 @@ final class Cluster {
             String content = request.body.get();
             if (content == null) {
                 connection.leaveUnused(probeHead(node));
-                node.idle.push(connection);
+                node.keep(connection);
                 connection = null;
                 throw new Failure("unavailable", "the calls have ended", 0, false);
             }
@@ -287,7 +297,7 @@ final class Cluster {
             ByteArrayOutputStream body = new ByteArrayOutputStream();
             connection.readBody(status == 200 && request.stream != null ? request.stream : body);
             if (request.stream == null) {
-                node.idle.push(connection);
+                node.keep(connection);
                 connection = null;
             }
             String text = body.toString(StandardCharsets.UTF_8);
@@ -321,7 +331,8 @@ final class Cluster {
         node.addresses.failed(address);
         if (silent || node.addresses.areSeveral()) {
             for (Connection idle : node.idle) {
-                if (idle.address.equals(address) && node.idle.remove(idle)) {
+                boolean suspect = idle.isStale() || node.addresses.areSeveral();
+                if (suspect && idle.address.equals(address) && node.idle.remove(idle)) {
                     discard(idle);
                 }
             }

@@ -34,8 +34,12 @@ final class Connection {
     private static final int MAX_LINE_BYTES = 16 * 1024;
     /** A request of this size fits in the socket's buffer, so writing it cannot block. */
     private static final int SMALL_REQUEST_BYTES = 8 * 1024;
+    /** A connection that has answered so recently is not broken, even if its node is slow on another. */
+    private static final int RECENT_MILLIS = 600;
 
     final InetAddress address;
+    /** Whether the current request is overdue. */
+    boolean late;
 
     private final SocketChannel channel = SocketChannel.open();
     private final byte[] buffer = new byte[8192];
@@ -44,7 +48,7 @@ final class Connection {
     private BooleanSupplier keepWaiting;
     private Map<String, String> headers;
     private boolean reusable;
-    private long idleSince;
+    private volatile long idleSince;
 
     Connection(InetAddress address) throws IOException {
         this.address = address;
@@ -87,7 +91,7 @@ final class Connection {
         if (headers == null) {
             exchange(probeHead, ""); // This reads a proxy's TLS session tickets, which isReusable would take for a close.
         }
-        reusable = true;
+        reusable = !header("connection").equalsIgnoreCase("close");
         idleSince = Threads.now();
     }
 
@@ -133,6 +137,10 @@ final class Connection {
         }
         reusable = !header("connection").equalsIgnoreCase("close");
         idleSince = Threads.now();
+    }
+
+    boolean isStale() {
+        return Threads.now() - idleSince >= RECENT_MILLIS;
     }
 
     /** Tells whether another request can be sent: the connection is fresh, and the peer has not closed it. */

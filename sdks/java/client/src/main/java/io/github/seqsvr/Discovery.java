@@ -73,7 +73,7 @@ final class Discovery {
         }
         long lag = lag(hints);
         boolean wantsPoll = now >= pollAt && !hints.congested && (lag < 0 || lacksSet());
-        if (lag > 0 || wantsPoll && router.stateOf(hints.set).budget.spend(now)) {
+        if (lag > 0 || wantsPoll && router.stateOf(hints.set).budget.spendSpare(now)) {
             fetchAt = now + POLL_PAUSE_MAX; // in case no thread starts
             Threads.after(START_DELAY, () -> Threads.tryStart(() -> fetch(node, hints, lag > 0)));
         }
