@@ -96,7 +96,8 @@ func TestRetriesOfUnknownResultsNeedTheBudget(t *testing.T) {
 		refusal         error
 		requests, polls int
 	}{
-		"Alloc/slow":       {alloc, nil, 220, 60},
+		"Alloc/slow batch": {alloc, slow, 220, 60},
+		"Alloc/slow key":   {alloc, nil, 220, 60},
 		"Alloc/overloaded": {alloc, status.BecauseOverloaded(slow), 160, 0},
 		"Gaps/slow":        {gaps, slow, 220, 60},
 		"Gaps/overloaded":  {gaps, status.BecauseOverloaded(slow), 160, 0},

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"errors"
 	"fmt"
 	"runtime"
 	"slices"
@@ -295,7 +296,7 @@ func receive[R batchReply](n *node, t *sentBatch, rep R, err error, fill func([]
 	}
 	switch {
 	case err != nil:
-		failAll(ops, err)
+		t.failAll(ops, err)
 	case overdue:
 		deliverLate(ops)
 	default:
@@ -355,7 +356,7 @@ func (n *node) end(t *sentBatch, err error) {
 	n.mu.Unlock()
 	switch {
 	case !first:
-		failAll(ops, err)
+		t.failAll(ops, err)
 		if proceed != nil {
 			proceed()
 		}
@@ -365,7 +366,7 @@ func (n *node) end(t *sentBatch, err error) {
 		// half separately.
 		n.next(t.l, append(halve(ops), t.rest...))
 	default:
-		failAll(ops, err)
+		t.failAll(ops, err)
 		n.next(t.l, t.rest)
 	}
 }
@@ -391,13 +392,17 @@ func isCallerError(err error) bool {
 
 // failAll fails operations that were handed to the connection. Their code is UNKNOWN_RESULT unless
 // the error proves that the request was refused or not sent.
-func failAll(ops []*op, err error) {
+func (t *sentBatch) failAll(ops []*op, err error) {
 	if len(ops) == 0 {
 		return
 	}
 	failure := reply{code: status.CodeOf(err), cause: err}
 	for _, o := range ops {
 		o.reply = failure
+	}
+	// A broken connection needs a failover, and an overdue batch has paid already.
+	if _, answered := errors.AsType[*status.Failure](err); answered && ops[0].listensFor == nil {
+		t.set.chargeTimeouts(ops)
 	}
 	deliverAll(ops)
 }

@@ -99,7 +99,7 @@ func (k *call) retryAt(o *op, overBudget bool) time.Time {
 	if r.at.IsZero() {
 		*r = retryRound{at: time.Now(), jitter: k.c.opts.rand.float()}
 	}
-	busy := o.code == seqpb.Code_CODE_BUSY || o.overloaded
+	busy := o.code == seqpb.Code_CODE_BUSY
 	if busy && !r.asked {
 		r.asked, r.afforded = true, k.c.routes.set(o.set).spend()
 	}
