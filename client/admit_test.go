@@ -120,6 +120,24 @@ func TestRetriesOfUnknownResultsNeedTheBudget(t *testing.T) {
 	}
 }
 
+func TestNumberThatMayExistIsAskedForBeforeTheDeadline(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		f := newFake("a:1")
+		n := f.nodes["a:1"]
+		n.latency = 400 * time.Millisecond
+		c := dial(t, f, client.WithBudget(500*time.Millisecond))
+		succeeds(c.Alloc(t.Context(), client.UID(1)))(t)
+		// The timeout leaves less time than a rest or a usual answer takes.
+		f.change(func() {
+			n.refuse = func([]string) error {
+				n.refuse, n.latency = nil, 10*time.Millisecond
+				return status.BecauseOverloaded(&status.Failure{Code: seqpb.Code_CODE_UNKNOWN_RESULT})
+			}
+		})
+		succeeds(c.Alloc(t.Context(), client.UID(1), client.WithRequestID([16]byte{1})))(t)
+	})
+}
+
 func TestSlowNodeCausesNoRoutePolls(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1")

@@ -149,8 +149,7 @@ func (n *node) takeLocked(l *lane) *sentBatch {
 		}
 		for _, o := range run {
 			taken++
-			// A call with most of its time left is always sent, so that the delay goes on being measured.
-			if k := o.call; k.deadline.Before(earliest) && time.Until(k.deadline) < k.timeout/2 {
+			if o.tooLateFor(earliest) {
 				o.deliver(opQueued, reply{code: seqpb.Code_CODE_BUSY, cause: errTooLate})
 				continue
 			}
@@ -169,6 +168,13 @@ func (n *node) takeLocked(l *lane) *sentBatch {
 	}
 	l.last = len(batch)
 	return n.newBatchLocked(l, batch)
+}
+
+// tooLateFor reports whether a queued operation is not worth sending. A call with most of its time left is
+// always sent, so that the delay goes on being measured. So is the retry for a number that may exist.
+func (o *op) tooLateFor(earliestAnswer time.Time) bool {
+	k := o.call
+	return k.deadline.Before(earliestAnswer) && time.Until(k.deadline) < k.timeout/2 && !o.maybeAllocated
 }
 
 // earliestAnswer returns when an overloaded Set would answer the next batch, and otherwise zero.
@@ -300,7 +306,7 @@ func receive[R batchReply](n *node, t *sentBatch, rep R, err error, fill func([]
 	case overdue:
 		deliverLate(ops)
 	default:
-		t.set.chargeTimeouts(ops)
+		t.set.chargeReply(ops)
 		deliverAll(ops)
 	}
 	switch {
@@ -402,7 +408,7 @@ func (t *sentBatch) failAll(ops []*op, err error) {
 	}
 	// A broken connection needs a failover, and an overdue batch has paid already.
 	if _, answered := errors.AsType[*status.Failure](err); answered && ops[0].listensFor == nil {
-		t.set.chargeTimeouts(ops)
+		t.set.chargeReply(ops)
 	}
 	deliverAll(ops)
 }

@@ -225,7 +225,7 @@ type reply struct {
 	code  seqpb.Code
 	cause error
 	hint  hint
-	// overBudget is set if the node has timed out, and the budget allows no prompt retry.
+	// overBudget is set if the node is busy or has timed out, and the budget allows no prompt retry.
 	overBudget bool
 
 	value       terms.Seq // first number allocated, or the counter for a read

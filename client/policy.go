@@ -80,6 +80,11 @@ func delay(code seqpb.Code, waits int, jitter float64) time.Duration {
 	return backoffs[code].DelayWith(waits, jitter)
 }
 
+// needsBudget reports whether a failure means that a node is too busy or too slow.
+func needsBudget(code seqpb.Code) bool {
+	return code == seqpb.Code_CODE_BUSY || code == seqpb.Code_CODE_UNKNOWN_RESULT
+}
+
 // restDelay returns the back-off before a retry for which the budget has not paid.
 func restDelay(jitter float64) time.Duration { return delay(seqpb.Code_CODE_BUSY, math.MaxInt, jitter) }
 
@@ -88,8 +93,6 @@ type retryRound struct {
 	// at is zero until an operation has failed.
 	at     time.Time
 	jitter float64
-	// asked is set once the retry budget has been asked, and afforded is its answer.
-	asked, afforded bool
 }
 
 // retryAt returns when to retry a failed operation. At a busy or slow node, only the retries that the
@@ -99,14 +102,16 @@ func (k *call) retryAt(o *op, overBudget bool) time.Time {
 	if r.at.IsZero() {
 		*r = retryRound{at: time.Now(), jitter: k.c.opts.rand.float()}
 	}
-	busy := o.code == seqpb.Code_CODE_BUSY
-	if busy && !r.asked {
-		r.asked, r.afforded = true, k.c.routes.set(o.set).spend()
+	prompt := delay(o.code, o.waits, r.jitter)
+	if !overBudget {
+		return r.at.Add(prompt)
 	}
-	if overBudget || (busy && !r.afforded) {
-		return r.at.Add(restDelay(r.jitter))
+	rest := restDelay(r.jitter)
+	if o.maybeAllocated {
+		// The number reaches nobody unless a retry is answered before the deadline.
+		rest = min(rest, k.deadline.Sub(r.at)/8)
 	}
-	return r.at.Add(delay(o.code, o.waits, r.jitter))
+	return r.at.Add(max(prompt, rest))
 }
 
 // waitsForRoutes reports whether a new route table may resolve the failure. If so, a new table ends

@@ -104,14 +104,13 @@ func (c *Client) retry(ctx context.Context, r retrier, keys []retryKey) {
 func (c *Client) chargeRetries(keys []*retryKey) (overBudget map[string]bool) {
 	overBudget = map[string]bool{}
 	for _, k := range keys {
-		charged := k.cause != nil && (k.code == seqpb.Code_CODE_BUSY || k.code == seqpb.Code_CODE_UNKNOWN_RESULT)
+		charged := k.cause != nil && needsBudget(k.code)
 		if _, asked := overBudget[k.set]; asked || !charged {
 			continue
 		}
 		s := c.routes.set(k.set)
 		if status.IsOverloaded(k.cause) {
-			s.markCongested()
-			s.markAlive()
+			s.markOverloaded()
 		}
 		overBudget[k.set] = !s.spendSpare()
 	}

@@ -98,8 +98,12 @@ func (t *sentBatch) observe(ops []*op, congested bool) {
 // refused records that the node was too busy for a batch.
 func (t *sentBatch) refused() {
 	t.gate.Refused(t.queued)
-	t.set.markCongested()
-	t.set.markAlive()
+	t.set.markOverloaded()
+}
+
+func (s *setState) markOverloaded() {
+	s.markCongested()
+	s.markAlive()
 }
 
 func (s *setState) markCongested() {
@@ -135,14 +139,16 @@ func (s *setState) spendSpare() bool {
 	return s.budget.SpendSpare(time.Now())
 }
 
-// chargeTimeouts asks the budget once for all the operations whose outcome a reply leaves unknown.
-func (s *setState) chargeTimeouts(ops []*op) {
-	unknown := func(o *op) bool { return o.reply.code == seqpb.Code_CODE_UNKNOWN_RESULT && o.idempotent() }
-	if !slices.ContainsFunc(ops, unknown) || s.spendSpare() {
+// chargeReply asks the budget once for all the retries that a reply causes.
+func (s *setState) chargeReply(ops []*op) {
+	charged := func(o *op) bool {
+		return needsBudget(o.reply.code) && (o.reply.code == seqpb.Code_CODE_BUSY || o.idempotent())
+	}
+	if !slices.ContainsFunc(ops, charged) || s.spendSpare() {
 		return
 	}
 	for _, o := range ops {
-		o.reply.overBudget = unknown(o)
+		o.reply.overBudget = charged(o)
 	}
 }
 
