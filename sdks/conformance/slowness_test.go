@@ -4,6 +4,7 @@ package conformance
 
 import (
 	"net/http"
+	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -20,6 +21,8 @@ func TestSlownessAddsNoLoad(t *testing.T) {
 	forEach(t, "NodeStaysSlow", drivers, testNodeStaysSlow)
 	forEach(t, "SlowCheck", drivers, testSlowCheck)
 	forEach(t, "RetriesOfTimeouts", drivers, testRetriesOfTimeouts)
+	forEach(t, "UrgentRetry", drivers, testUrgentRetry)
+	forEach(t, "UnsentCallsNeedNoBudget", drivers, testUnsentCallsNeedNoBudget)
 	forEach(t, "RoutePolls", drivers, testRoutePolls)
 	forEach(t, "SilenceOutlastsCongestion", drivers, testSilenceOutlastsCongestion)
 }
@@ -142,6 +145,44 @@ func testRetriesOfTimeouts(t *testing.T, d *driver) {
 	if took := time.Since(began); took < timeouts*rest {
 		t.Errorf("%d retries at a congested node took only %v", timeouts, took)
 	}
+}
+
+// testUrgentRetry makes calls that are shorter than a rest. On a busy machine, some end without a retry.
+func testUrgentRetry(t *testing.T, d *driver) {
+	s := openStubSets(t, d, "127.0.0.1", fields{"discovery": false})
+	s.seed.follow(func(w http.ResponseWriter, _ *http.Request) bool {
+		w.Header().Set("Seqsvr-Congested", "1")
+		w.WriteHeader(http.StatusGatewayTimeout)
+		return true
+	})
+	var calls int32
+	testenv.Eventually(t, patience, "a retry within a call's time", func() bool {
+		before := s.seed.requests.Load()
+		calls++
+		s.call("alloc", fields{"key": strconv.Itoa(int(calls)), "timeout_ms": 200})
+		return s.seed.requests.Load() >= before+2
+	})
+	if n := s.seed.requests.Load(); n > 2*calls {
+		t.Errorf("%d calls took %d requests", calls, n)
+	}
+}
+
+// testUnsentCallsNeedNoBudget has a call meet a hung handshake, and end, within one report of congestion.
+func testUnsentCallsNeedNoBudget(t *testing.T, d *driver) {
+	testenv.Eventually(t, patience, "a second attempt", func() bool {
+		s := openStubSets(t, d, "127.0.0.1", fields{"discovery": false, "attempt_timeout_ms": 400})
+		s.seed.follow(func(w http.ResponseWriter, _ *http.Request) bool {
+			w.Header().Set("Seqsvr-Congested", "1")
+			w.Header().Set("Connection", "close")
+			return false
+		})
+		s.ok("alloc", fields{"key": "1"}, nil)
+		s.seed.handshakes.Lock()
+		defer s.seed.handshakes.Unlock()
+		before := s.seed.connections.Load()
+		s.call("alloc", fields{"key": "1", "timeout_ms": 750})
+		return s.seed.connections.Load() >= before+2
+	})
 }
 
 // testRoutePolls has a node whose replies take turns to report congestion and to give cause for a poll.

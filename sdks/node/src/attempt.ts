@@ -55,7 +55,6 @@ export class Attempt {
   #sentAt = 0;
   #queuedAt = 0;
   #waits = 0;
-  #isOverdue = false;
 
   constructor(
     private readonly cluster: Cluster,
@@ -98,7 +97,7 @@ export class Attempt {
     return new Promise((resolve) => {
       const keepWaiting = () => {
         this.#waits++;
-        if (!this.#isOverdue && this.#mayMoveOn()) resolve(this.#overdue(request));
+        if (!request.overdue && this.#mayMoveOn()) resolve(this.#overdue(request));
         return this.#waits < maxWaits;
       };
       const method = head.operation === "parse_id" ? "GET" : "POST";
@@ -106,7 +105,7 @@ export class Attempt {
       for (const job of this.jobs) job.request = request;
       void this.#send(request).then((reply) => {
         this.#observe(reply instanceof Failure ? [reply] : reply, request);
-        if (!this.#isOverdue) resolve(this.#settle(request, reply));
+        if (!request.overdue) resolve(this.#settle(request, reply));
         else this.#settleLate(request, reply);
       });
     });
@@ -162,7 +161,7 @@ export class Attempt {
   }
 
   /** Tells the window and the budget what a reply shows. */
-  #observe(outcomes: unknown[], { congested = false, routes }: Request): void {
+  #observe(outcomes: unknown[], { congested = false, overdue = false, routes }: Request): void {
     const { state, choice } = this.route;
     const gate = this.#gate;
     const now = performance.now();
@@ -178,7 +177,7 @@ export class Attempt {
     choice?.served(now, routes?.[3]);
     // A reply that has waited for a key's failover says nothing about the load.
     let heldUp = failures.some((failure) => failure.retryable && !failure.overloaded && !failure.setDown);
-    heldUp ||= this.#isOverdue && !this.#isAwaited();
+    heldUp ||= overdue && !this.#isAwaited();
     if (congested || !heldUp) gate?.answered(now, { sent: this.#queuedAt, keys, congested });
   }
 
@@ -189,7 +188,7 @@ export class Attempt {
   }
 
   #overdue(request: Request): number {
-    this.#isOverdue = request.overdue = true;
+    request.overdue = true;
     const sent = this.#sentAt > 0;
     const failures = this.#settle(
       request,
@@ -263,7 +262,9 @@ export class Attempt {
     for (const [job, cause] of retries) {
       const { entry } = job;
       const down = cause.setDown && credible;
-      job.rests = down || !prompt;
+      // A rest must not use up the only chance to learn a number that may exist.
+      const urgent = entry.uncertain && job.failures === 0 && entry.pass.deadline < earliestAnswer;
+      job.rests = down || !(prompt || urgent);
       if (down) {
         if (choice) state.down = true;
         job.setDown = cause.message;

@@ -6,7 +6,8 @@ export const congestedFor = 1000;
 
 /**
  * Limits the requests that the client adds because the cluster is slow or busy: second attempts, prompt
- * retries and route polls. Its reserve covers a failover. While a node reports congestion, there are none.
+ * retries and route polls. Its reserve covers a failover. While a node reports congestion, it pays only for a
+ * second attempt after a silence that congestion cannot explain.
  */
 export class Budget {
   #spent = 0;

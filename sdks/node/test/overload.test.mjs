@@ -96,6 +96,13 @@ test("the budget covers a failover, and nothing during congestion", () => {
   assert.deepEqual([granted(60_999), granted(61_000)], [0, 20]);
 });
 
+test("retries and polls leave half of the budget to second attempts", () => {
+  const budget = new Budget();
+  const tries = Array.from({ length: 50 });
+  assert.equal(tries.filter(() => budget.spendSpare(0)).length, 10);
+  assert.equal(tries.filter(() => budget.spend(0)).length, 10);
+});
+
 test("a report of a down Set is doubted rarely, and only while nothing is served", () => {
   const state = new SetState();
   state.served(0);

@@ -107,6 +107,12 @@ def test_the_budget_covers_a_failover_and_nothing_during_congestion() -> None:
     assert [granted(60.999), granted(61)] == [0, 20]
 
 
+def test_retries_and_polls_leave_half_of_the_budget_to_second_attempts() -> None:
+    budget = Budget()
+    assert sum(budget.spend_spare(0) for _ in range(50)) == 10
+    assert sum(budget.spend(0) for _ in range(50)) == 10
+
+
 def test_a_report_of_a_down_set_is_doubted_rarely_and_only_while_nothing_is_served() -> None:
     with contextlib.closing(asyncio.new_event_loop()) as loop:
         state = SetState(loop)

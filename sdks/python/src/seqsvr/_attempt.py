@@ -284,7 +284,9 @@ class Attempt:
         for job, problem in retries.items():
             entry = job.entry
             down = bool(problem.get("set_down")) and credible
-            job.rests = down or not prompt
+            # A rest must not use up the only chance to learn a number that may exist.
+            urgent = entry.in_doubt and job.failures == 0 and entry.deadline < earliest_answer
+            job.rests = down or not (prompt or urgent)
             if down:
                 self._state.down |= self._choice is not None
                 job.set_down = describe(problem)

@@ -11,7 +11,8 @@ CONGESTED_FOR = 1.0  # how long a node's report of congestion holds
 class Budget:
     """Pays for second attempts, prompt retries and route polls.
 
-    Its reserve covers a failover. While a node reports congestion, there are none.
+    Its reserve covers a failover. While a node reports congestion, it pays only for a second attempt after a
+    silence that congestion cannot explain.
     """
 
     def __init__(self) -> None:

@@ -164,7 +164,9 @@ final class Attempt {
         retries.forEach((job, cause) -> {
             Entry entry = job.entry;
             boolean down = cause.setDown && credible;
-            job.rests = down || !prompt;
+            // A rest must not use up the only chance to learn a number that may exist.
+            boolean urgent = entry.isUncertain() && job.failures == 0 && entry.pass.deadline < earliestAnswer;
+            job.rests = down || !(prompt || urgent);
             if (down) {
                 state.down |= route.choice() != null;
                 job.setDown = cause.getMessage();

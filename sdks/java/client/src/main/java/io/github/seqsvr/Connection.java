@@ -91,8 +91,7 @@ final class Connection {
         if (headers == null) {
             exchange(probeHead, ""); // This reads a proxy's TLS session tickets, which isReusable would take for a close.
         }
-        reusable = !header("connection").equalsIgnoreCase("close");
-        idleSince = Threads.now();
+        becomeIdle();
     }
 
     /** Sets the longest wait for each later step. When a read has waited so long, {@code keepWaiting} can renew it. */
@@ -135,6 +134,10 @@ final class Connection {
         } else {
             copy(Long.parseUnsignedLong(header("content-length")), out);
         }
+        becomeIdle();
+    }
+
+    private void becomeIdle() {
         reusable = !header("connection").equalsIgnoreCase("close");
         idleSince = Threads.now();
     }

@@ -154,6 +154,13 @@ class OverloadTest {
     }
 
     @Test
+    void retriesAndPollsLeaveHalfOfTheBudgetToSecondAttempts() {
+        Budget budget = new Budget();
+        assertEquals(10, IntStream.range(0, 50).filter(i -> budget.spendSpare(0)).count());
+        assertEquals(10, IntStream.range(0, 50).filter(i -> budget.spend(0)).count());
+    }
+
+    @Test
     void aReportOfADownSetIsDoubtedRarelyAndOnlyWhileNothingIsServed() {
         SetState state = new SetState();
         state.served(0);
