@@ -120,22 +120,20 @@ func TestRetriesOfUnknownResultsNeedTheBudget(t *testing.T) {
 	}
 }
 
-func TestNumberThatMayExistIsAskedForBeforeTheDeadline(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
-		f := newFake("a:1")
-		n := f.nodes["a:1"]
-		n.latency = 400 * time.Millisecond
-		c := dial(t, f, client.WithBudget(500*time.Millisecond))
-		succeeds(c.Alloc(t.Context(), client.UID(1)))(t)
-		// The timeout leaves less time than a rest or a usual answer takes.
-		f.change(func() {
-			n.refuse = func([]string) error {
-				n.refuse, n.latency = nil, 10*time.Millisecond
-				return status.BecauseOverloaded(&status.Failure{Code: seqpb.Code_CODE_UNKNOWN_RESULT})
+func TestOneRetryOfAnUnknownResultSkipsARestThatIsTooLong(t *testing.T) {
+	timedOut := status.BecauseOverloaded(&status.Failure{Code: seqpb.Code_CODE_UNKNOWN_RESULT})
+	for refusal, want := range map[error]int{timedOut: 2, status.ErrOverloaded: 1} {
+		testenv.Bubble(t, func(t *testing.T) {
+			f := newFake("a:1")
+			n := f.nodes["a:1"]
+			n.refuse = func([]string) error { return refusal }
+			c := dial(t, f, client.WithBudget(100*time.Millisecond))
+			_, err := c.Alloc(t.Context(), client.UID(1), client.WithRequestID([16]byte{1}))
+			if err == nil || n.rpcs() != want {
+				t.Errorf("%d requests, want %d, then %v", n.rpcs(), want, err)
 			}
 		})
-		succeeds(c.Alloc(t.Context(), client.UID(1), client.WithRequestID([16]byte{1})))(t)
-	})
+	}
 }
 
 func TestSlowNodeCausesNoRoutePolls(t *testing.T) {

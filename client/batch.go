@@ -149,7 +149,8 @@ func (n *node) takeLocked(l *lane) *sentBatch {
 		}
 		for _, o := range run {
 			taken++
-			if o.tooLateFor(earliest) {
+			// A call with most of its time left is always sent, so that the delay goes on being measured.
+			if k := o.call; k.deadline.Before(earliest) && time.Until(k.deadline) < k.timeout/2 {
 				o.deliver(opQueued, reply{code: seqpb.Code_CODE_BUSY, cause: errTooLate})
 				continue
 			}
@@ -168,13 +169,6 @@ func (n *node) takeLocked(l *lane) *sentBatch {
 	}
 	l.last = len(batch)
 	return n.newBatchLocked(l, batch)
-}
-
-// tooLateFor reports whether a queued operation is not worth sending. A call with most of its time left is
-// always sent, so that the delay goes on being measured. So is the retry for a number that may exist.
-func (o *op) tooLateFor(earliestAnswer time.Time) bool {
-	k := o.call
-	return k.deadline.Before(earliestAnswer) && time.Until(k.deadline) < k.timeout/2 && !o.maybeAllocated
 }
 
 // earliestAnswer returns when an overloaded Set would answer the next batch, and otherwise zero.

@@ -143,6 +143,8 @@ type history struct {
 	waits     int
 	denied    int // NOT_OWNER replies since the last forced refresh of the routes
 	unknown   int
+	// hurried is set once a retry has skipped its rest.
+	hurried bool
 	// maybeAllocated is set once an allocation attempt has an unknown outcome. If the operation
 	// then fails for any reason, the error is UnknownResult.
 	maybeAllocated bool

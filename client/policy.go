@@ -96,22 +96,22 @@ type retryRound struct {
 }
 
 // retryAt returns when to retry a failed operation. At a busy or slow node, only the retries that the
-// budget allows are prompt.
+// budget allows are prompt, and one urgent one.
 func (k *call) retryAt(o *op, overBudget bool) time.Time {
 	r := &k.round
 	if r.at.IsZero() {
 		*r = retryRound{at: time.Now(), jitter: k.c.opts.rand.float()}
 	}
-	prompt := delay(o.code, o.waits, r.jitter)
-	if !overBudget {
-		return r.at.Add(prompt)
+	if overBudget {
+		rested := r.at.Add(restDelay(r.jitter))
+		// A rest must not use up the only chance to learn a number that may exist.
+		urgent := o.maybeAllocated && !o.hurried && k.deadline.Sub(rested) < serverWaitMax
+		if !urgent {
+			return rested
+		}
+		o.hurried = true
 	}
-	rest := restDelay(r.jitter)
-	if o.maybeAllocated {
-		// The number reaches nobody unless a retry is answered before the deadline.
-		rest = min(rest, k.deadline.Sub(r.at)/8)
-	}
-	return r.at.Add(max(prompt, rest))
+	return r.at.Add(delay(o.code, o.waits, r.jitter))
 }
 
 // waitsForRoutes reports whether a new route table may resolve the failure. If so, a new table ends

@@ -31,6 +31,8 @@ export interface Job {
   queuedAt: number;
   /** Whether the job's next retry must not be prompt. */
   rests: boolean;
+  /** Whether a retry has skipped its rest. */
+  hurried?: boolean;
   /** Whether a node has failed the job, which then no longer insists on the key's owner. */
   detour?: boolean;
   /** The node's message, if the latest attempt has found the key's Set down. */
@@ -263,7 +265,8 @@ export class Attempt {
       const { entry } = job;
       const down = cause.setDown && credible;
       // A rest must not use up the only chance to learn a number that may exist.
-      const urgent = entry.uncertain && job.failures === 0 && entry.pass.deadline < earliestAnswer;
+      const urgent = !prompt && entry.uncertain && !job.hurried && entry.pass.deadline < earliestAnswer;
+      job.hurried ||= urgent;
       job.rests = down || !(prompt || urgent);
       if (down) {
         if (choice) state.down = true;

@@ -21,7 +21,20 @@ REST_MIN, REST_MAX = 0.25, 0.4  # the bounds of the pause before a retry that is
 class Job:
     """An entry, with what its earlier attempts have shown about how to send it."""
 
-    __slots__ = ("alone", "detour", "entry", "failures", "lane", "queued_at", "request", "rests", "set_down", "slow", "timed_out")
+    __slots__ = (
+        "alone",
+        "detour",
+        "entry",
+        "failures",
+        "hurried",
+        "lane",
+        "queued_at",
+        "request",
+        "rests",
+        "set_down",
+        "slow",
+        "timed_out",
+    )
 
     def __init__(self, lane: Lane, entry: Entry) -> None:
         self.lane = lane
@@ -38,6 +51,8 @@ class Job:
         """When the job began to wait for its next request. The window's delay counts from then."""
         self.detour = False
         """Whether a node has failed the job, which then no longer insists on the key's owner."""
+        self.hurried = False
+        """Whether a retry has skipped its rest."""
         self.rests = False
         """Whether the job's next retry must not be prompt."""
         self.set_down = ""
@@ -285,7 +300,8 @@ class Attempt:
             entry = job.entry
             down = bool(problem.get("set_down")) and credible
             # A rest must not use up the only chance to learn a number that may exist.
-            urgent = entry.in_doubt and job.failures == 0 and entry.deadline < earliest_answer
+            urgent = not prompt and entry.in_doubt and not job.hurried and entry.deadline < earliest_answer
+            job.hurried |= urgent
             job.rests = down or not (prompt or urgent)
             if down:
                 self._state.down |= self._choice is not None

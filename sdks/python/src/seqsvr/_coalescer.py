@@ -191,7 +191,7 @@ class Coalescer:
         for line in lines:
             if not retried or retried.isdisjoint(line.jobs):
                 self._requeue(line)
-            elif any(job.rests for job in line.jobs):
+            elif next(job.rests for job in line.jobs if job in retried):
                 resting.append(line)
             else:
                 pausing.append(line)

@@ -165,7 +165,8 @@ final class Attempt {
             Entry entry = job.entry;
             boolean down = cause.setDown && credible;
             // A rest must not use up the only chance to learn a number that may exist.
-            boolean urgent = entry.isUncertain() && job.failures == 0 && entry.pass.deadline < earliestAnswer;
+            boolean urgent = !prompt && entry.isUncertain() && !job.hurried && entry.pass.deadline < earliestAnswer;
+            job.hurried |= urgent;
             job.rests = down || !(prompt || urgent);
             if (down) {
                 state.down |= route.choice() != null;

@@ -203,12 +203,17 @@ final class Dispatcher implements Backend {
         return batch.jobs.size() < batch.lane.name.limit && bytes < Cluster.MAX_KEY_LIST_BYTES;
     }
 
+    private static Job firstRetry(Line line) {
+        return line.jobs.stream().filter(job -> job.failures > 0 && job.entry.isSendable()).findFirst().orElse(null);
+    }
+
     private synchronized void finish(Batch batch, int failures) {
         List<Line> pausing = new ArrayList<>();
         List<Line> resting = new ArrayList<>();
         for (Line line : batch.lines) {
-            if (failures > 0 && line.jobs.stream().anyMatch(job -> job.failures > 0 && job.entry.isSendable())) {
-                (line.jobs.stream().anyMatch(job -> job.rests) ? resting : pausing).add(line);
+            Job retried = failures > 0 ? firstRetry(line) : null;
+            if (retried != null) {
+                (retried.rests ? resting : pausing).add(line);
             } else {
                 release(line);
             }

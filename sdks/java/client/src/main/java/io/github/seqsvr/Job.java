@@ -25,6 +25,8 @@ final class Job {
     long queuedAt = Threads.now();
     /** Whether the job's next retry must not be prompt. */
     boolean rests;
+    /** Whether a retry has skipped its rest. */
+    boolean hurried;
     /** Whether a node has failed the job, which then no longer insists on the key's owner. */
     boolean detour;
     /** The node's message if the latest attempt has found the key's Set down, or else null. */
