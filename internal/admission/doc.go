@@ -13,4 +13,7 @@
 //
 // Raft, leases and the pushes of watches pass no Gate, so they wait only for the little work that
 // has been admitted. A stall, a slow disk and a distant node are no overload, and refuse nothing.
+//
+// Two kinds of limit therefore lie elsewhere. The fixed counts of keys and waiters bound memory during a
+// stall, and package bulk cuts long jobs, which must not be refused, into pieces.
 package admission
