@@ -155,12 +155,15 @@ func testUrgentRetry(t *testing.T, d *driver) {
 		w.WriteHeader(http.StatusGatewayTimeout)
 		return true
 	})
-	var calls int32
-	testenv.Eventually(t, patience, "a retry within a call's time", func() bool {
+	var calls, retried int32
+	testenv.Eventually(t, patience, "retries within the calls' time", func() bool {
 		before := s.seed.requests.Load()
 		calls++
 		s.call("alloc", fields{"key": strconv.Itoa(int(calls)), "timeout_ms": 200})
-		return s.seed.requests.Load() >= before+2
+		if s.seed.requests.Load() >= before+2 {
+			retried++
+		}
+		return retried == 8
 	})
 	if n := s.seed.requests.Load(); n > 2*calls {
 		t.Errorf("%d calls took %d requests", calls, n)
