@@ -16,7 +16,7 @@ type Source struct {
 func (s Source) String() string {
 	what := s.Class.String() + " requests"
 	if s.Class == Handshake {
-		what = "new TLS connections"
+		what = "new connections"
 	}
 	if s.User == "" {
 		return what

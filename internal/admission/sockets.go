@@ -48,6 +48,9 @@ func (s *socket) SetUser(name string) {
 	}
 }
 
+// Refused makes a storm visible whose connections evict each other before they reach any Gate.
+func (s *socket) Refused() { s.node.CountRefusal(Work{Flow: Flow{Class: Handshake}, Keys: 1}) }
+
 func (s *socket) MustWait() bool {
 	if s.reads < freeReads {
 		s.reads++

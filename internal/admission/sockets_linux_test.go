@@ -9,6 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"go.uber.org/zap"
+
+	"github.com/seqsvr/seqsvr/internal/connlimit"
 	"github.com/seqsvr/seqsvr/internal/tcp"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
@@ -54,5 +57,29 @@ func TestListenerPacesReadsAndLosesNoInput(t *testing.T) {
 	n.slowDown = func() { c.Close() } // This would never return if a waiting Read held up Close.
 	if err := receive(); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("after a Close during the wait: %v", err)
+	}
+}
+
+func TestEvictionBeforeTheFirstRequestCountsAsARefusal(t *testing.T) {
+	for served, want := range map[bool]uint64{false: 2, true: 0} {
+		n := NewNode(func() {})
+		ln, err := net.Listen("tcp", "127.0.0.1:0")
+		testenv.Must(t, err)
+		t.Cleanup(func() { ln.Close() })
+		limited := connlimit.New(connlimit.Limits{All: 1, Strangers: 1}, zap.NewNop()).Listener(n.Listener(ln))
+		for range 3 {
+			peer, err := net.Dial("tcp", ln.Addr().String())
+			testenv.Must(t, err)
+			t.Cleanup(func() { peer.Close() })
+			c, err := limited.Accept()
+			testenv.Must(t, err)
+			t.Cleanup(func() { c.Close() })
+			if served {
+				connlimit.GuestOf(c).ActiveFor("app")
+			}
+		}
+		if got := n.Refusals()[Source{Class: Handshake}]; got != want {
+			t.Errorf("served %v: %d refusals, want %d", served, got, want)
+		}
 	}
 }

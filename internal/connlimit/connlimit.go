@@ -122,6 +122,9 @@ func (c *Crowd) evictAndUnlock(out []*Guest, why ...zap.Field) {
 	}
 	c.mu.Unlock()
 	for _, o := range out {
+		if o.pacer != nil && !o.known.Load() {
+			o.pacer.Refused()
+		}
 		o.conn.Close()
 	}
 	if len(out) > 0 {

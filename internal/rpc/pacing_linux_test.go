@@ -24,6 +24,7 @@ type pacingListener struct {
 
 func (l *pacingListener) MustWait() bool { return true }
 func (l *pacingListener) Wait()          {}
+func (*pacingListener) Refused()         {}
 func (l *pacingListener) SetUser(string) { l.named.Store(true) }
 
 func (l *pacingListener) Accept() (net.Conn, error) {

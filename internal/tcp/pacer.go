@@ -10,6 +10,8 @@ type Pacer interface {
 	Wait()
 	// SetUser says whose requests the connection carries. Any goroutine may call it.
 	SetUser(name string)
+	// Refused says that the connection was evicted before its first request. Any goroutine may call it.
+	Refused()
 }
 
 // PaceReads sets a connection's Pacer, or removes it if p is nil. No Read may be in progress. It looks
