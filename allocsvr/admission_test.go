@@ -2,10 +2,13 @@ package allocsvr
 
 import (
 	"context"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/seqsvr/seqsvr/allocsvr/storetest"
+	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -38,4 +41,36 @@ func TestAdvancesAndGapsWaitForRoomAtTheStores(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestRefusalsAtMaxInFlightAreCounted(t *testing.T) {
+	for class, call := range map[admission.Class]func(*node, uint64) ([]*seqpb.Failure, error){
+		admission.Allocation: func(n *node, uid uint64) ([]*seqpb.Failure, error) {
+			rep, err := n.Alloc(context.Background(), &seqpb.AllocRequest{Uids: []uint64{uid}})
+			return rep.GetFailures(), err
+		},
+		admission.Read: func(n *node, uid uint64) ([]*seqpb.Failure, error) {
+			rep, err := n.Current(context.Background(), &seqpb.CurrentRequest{Uids: []uint64{uid}})
+			return rep.GetFailures(), err
+		},
+	} {
+		inRig(t, storetest.Config{Auto: true}, func(r *rig) {
+			n := r.boot("a1", func(c *Config) { c.MaxInFlight = 8 })
+			n.wantNext(t, uid(0), 1)
+			var callers sync.WaitGroup
+			var refused atomic.Uint64
+			for i := range uint64(20) {
+				callers.Go(func() {
+					if failures, err := call(n, 1+i); err != nil || len(failures) > 0 {
+						refused.Add(1)
+					}
+				})
+			}
+			callers.Wait()
+			counted := n.admission.Refusals()[admission.Source{Class: class, User: access.Anonymous}]
+			if counted == 0 || counted != refused.Load() {
+				t.Errorf("%v: %d calls were refused, and the node counts %v", class, refused.Load(), n.admission.Refusals())
+			}
+		})
+	}
 }

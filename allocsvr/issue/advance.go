@@ -44,7 +44,7 @@ func (s *Issuer) Advance(ctx context.Context, asks []Advance, timeout time.Durat
 	admitted := s.enter(len(asks))
 	if !admitted {
 		for i := range asks {
-			asks[i].fail(errBusyWaiting)
+			asks[i].fail(status.ErrTooManyWaiting)
 		}
 		return
 	}

@@ -214,7 +214,7 @@ func (s *Issuer) start(asks []Ask, cold []int, timeout time.Duration, partial bo
 	admitted := s.enter(len(asks))
 	if !admitted {
 		for _, i := range cold {
-			asks[i].Fail(errBusyWaiting)
+			asks[i].Fail(status.ErrTooManyWaiting)
 		}
 		return nil
 	}

@@ -176,12 +176,8 @@ func (s *Issuer) timeoutFailure(onTimeout *status.Failure, err error) *status.Fa
 	return status.Refusef(seqpb.Code_CODE_BUSY, "the store group did not commit numbers for the key in time: %v", err)
 }
 
-// Failures without per-call details are preallocated, because a node without a lease may return
-// them at a high rate.
-var (
-	errLeaseExpired = &status.Failure{Code: seqpb.Code_CODE_LEASE_EXPIRED, Message: "this node's lease has run out; it serves again once it reaches the store group's leader"}
-	errBusyWaiting  = &status.Failure{Code: seqpb.Code_CODE_BUSY, Message: "too many requests wait for the store group; back off"}
-)
+// errLeaseExpired is preallocated, because a node without a lease may return it at a high rate.
+var errLeaseExpired = &status.Failure{Code: seqpb.Code_CODE_LEASE_EXPIRED, Message: "this node's lease has run out; it serves again once it reaches the store group's leader"}
 
 // ErrWouldWait is the error for a key that cannot be answered without blocking. No number was
 // issued for that key.

@@ -128,7 +128,7 @@ func (s *Issuer) readCold(ctx context.Context, reads []Read, cold []int, timeout
 	admitted := s.enterRead(len(reads))
 	if !admitted {
 		for _, i := range cold {
-			reads[i].fail(errBusyWaiting)
+			reads[i].fail(status.ErrTooManyWaiting)
 		}
 		return
 	}

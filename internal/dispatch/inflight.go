@@ -23,7 +23,22 @@ const DefaultMaxKeysInFlight = 100_000
 const requestKeys = 4
 
 // errNoRoom refuses keys for which the node has no room. Nothing was executed for them.
-var errNoRoom error = &status.Failure{Code: seqpb.Code_CODE_BUSY, Message: "this node has too many keys in flight (max_keys_in_flight): back off and try again"}
+// errNoRoomInSurge also names overload as the cause.
+var (
+	errNoRoom        = status.Refusef(seqpb.Code_CODE_BUSY, "this node %s", noRoomText)
+	errNoRoomInSurge = status.BecauseOverloaded(status.Refusef(seqpb.Code_CODE_BUSY, noRoomText))
+)
+
+const noRoomText = "has too many keys in flight (max_keys_in_flight): back off and try again"
+
+// noRoom returns the refusal for keys that find no room. In a surge, SDKs must send less instead of trying
+// another node. If only a stall has used up the room, another node may well serve them.
+func (r *Request) noRoom() error {
+	if r.p.Congested(r.op) {
+		return errNoRoomInSurge
+	}
+	return errNoRoom
+}
 
 // keyCount counts the keys in flight of one class of requests.
 type keyCount struct {
@@ -74,7 +89,7 @@ func (r *Request) Expect(keys int) error {
 	if count.Add(n)-n >= r.keysMax() {
 		count.Add(-n)
 		r.p.cfg.Admission.CountRefusal(r.Work(keys))
-		r.err = errNoRoom
+		r.err = r.noRoom()
 		return r.err
 	}
 	r.heldIn, r.heldKeys = count, n
@@ -128,10 +143,10 @@ func (r *Request) releaseKeys() {
 // shed answers the keys that need no waiting, and refuses the others.
 func (r *Request) shed(op *Operation) {
 	r.runNonBlocking(op)
-	refused := 0
+	refused, refusal := 0, r.noRoom()
 	for i := range r.Items {
 		if it := &r.Items[i]; it.Pending() || (r.Forwards() && it.unserved()) {
-			it.Finish(errNoRoom)
+			it.Finish(refusal)
 			refused++
 		}
 	}

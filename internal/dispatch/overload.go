@@ -114,6 +114,8 @@ func (r *Request) leaveStores() {
 	case !v.witness.done:
 	case err == nil:
 		v.gate.Answered(admission.Answer{Sent: v.sent, Keys: v.keys, Congested: r.p.cfg.Admission.ShortOfCPU()})
+	case errors.Is(err, status.ErrTooManyWaiting):
+		r.p.cfg.Admission.CountRefusal(r.Work(v.keys))
 	case codeOf(err) == seqpb.Code_CODE_UNKNOWN_RESULT && !r.op.readOnly:
 		if r.p.cfg.Admission.Abandoned(v.sent) {
 			r.blameOverload()

@@ -2,6 +2,8 @@ package dispatch
 
 import (
 	"context"
+	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -109,6 +111,36 @@ func TestUnconfirmedCommitIsBlamedOnOverloadOnlyInASurge(t *testing.T) {
 			wg.Wait()
 			if status.IsOverloaded(err) != want || status.CodeOf(err) != seqpb.Code_CODE_UNKNOWN_RESULT {
 				t.Errorf("beside %d requests: %v", others, err)
+			}
+		})
+	}
+}
+
+func TestLackOfRoomIsBlamedOnOverloadOnlyInASurge(t *testing.T) {
+	for others, want := range map[int]bool{1: false, 100: true} {
+		testenv.Bubble(t, func(t *testing.T) {
+			p := pipeline(func(r *Request) {
+				if !r.CanWait() {
+					return
+				}
+				err := r.AwaitStores(len(r.Items), &r.Items[0])
+				time.Sleep(50 * time.Millisecond)
+				for i := range r.Items {
+					r.Items[i].Finish(err)
+				}
+			}, nil)
+			var wg sync.WaitGroup
+			for range others {
+				wg.Go(func() { _ = alloc(t.Context(), p, GRPC, 100) })
+			}
+			wg.Wait()
+			p.inFlight.forwarding.small.Add(DefaultMaxKeysInFlight)
+			p.inFlight.forwarding.large.Add(DefaultMaxKeysInFlight)
+			for _, keys := range []int{largeKeys, largeKeys + 1} {
+				err := alloc(t.Context(), p, HTTP, keys)
+				if status.IsOverloaded(err) != want || !strings.Contains(fmt.Sprint(err), "max_keys_in_flight") {
+					t.Errorf("%d keys after %d requests: %v", keys, others, err)
+				}
 			}
 		})
 	}

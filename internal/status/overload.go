@@ -12,13 +12,16 @@ import (
 // protocol: it tells SDKs to send less, which would not help against other causes of BUSY.
 var ErrOverloaded = &Failure{Code: seqpb.Code_CODE_BUSY, Message: "this node is overloaded"}
 
+// ErrTooManyWaiting refuses keys that need the stores while max_in_flight requests are waiting for them.
+var ErrTooManyWaiting = &Failure{Code: seqpb.Code_CODE_BUSY, Message: "too many requests wait for the store group; back off"}
+
 // BecauseOverloaded returns a failure with the same code, which names overload as its cause.
 func BecauseOverloaded(f *Failure) *Failure {
 	return &Failure{Code: f.Code, Message: ErrOverloaded.Message + ", and " + f.Message}
 }
 
-// IsOverloaded reports whether err is ErrOverloaded or an unknown result of BecauseOverloaded, as received
-// from a node.
+// IsOverloaded reports whether err is ErrOverloaded or a result of BecauseOverloaded, as received from a
+// node.
 func IsOverloaded(err error) bool {
 	f, ok := errors.AsType[*Failure](err)
 	if !ok || f.Code != ErrOverloaded.Code && f.Code != seqpb.Code_CODE_UNKNOWN_RESULT {
