@@ -1,6 +1,10 @@
 package placement
 
-import "time"
+import (
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/backoff"
+)
 
 const (
 	// holdOffFirst is how long a node gets no sections after its lease expires for the second time
@@ -45,10 +49,7 @@ func (f *Flaps) HoldOff(node string, now time.Duration) bool {
 	if n.losses < 2 {
 		return false
 	}
-	wait := holdOffMax
-	if doublings := n.losses - 2; doublings < 8 {
-		wait = min(holdOffFirst<<doublings, holdOffMax)
-	}
+	wait := backoff.Policy{First: holdOffFirst, Longest: holdOffMax}.Ceiling(n.losses - 2)
 	return now < n.last+wait
 }
 
