@@ -205,7 +205,7 @@ func (rs *routes) recordFailure(o *attempt, id terms.Key, olderID bool, r *reply
 const strandedAfter = 500 * time.Millisecond
 
 var (
-	errTooLate  = errors.New("not sent, because the Set is overloaded and would answer too late")
+	errTooLate  = errors.New("the last attempt was not sent, because the Set is overloaded and would answer too late")
 	errNoAnswer = errors.New("no answer yet")
 	errStranded = errors.New("the node lost ownership of the key after the request was sent")
 )
