@@ -57,6 +57,8 @@ const (
 	// lateAfter is how long the client waits for a batch's reply before it sends the next batch,
 	// even if that one is not full. Replies usually arrive much sooner.
 	lateAfter = 2 * time.Millisecond
+	// A node counts as near for nearFor after a reply that was not late.
+	nearFor = 10 * time.Second
 	// A request costs a node more CPU than fewKeys keys do. So a congested node gets no smaller batch
 	// beside another, until that has stalled or has taken an eighth of the waiting call's timeout.
 	fewKeys = 32
@@ -75,7 +77,7 @@ func (n *node) startableLocked(to []*lane, now time.Time) []*lane {
 		if len(l.queue) == 0 || l.workers >= n.pool.opts.inFlight {
 			continue
 		}
-		if l.workers > 0 && n.deferLocked(l, now) {
+		if l.workers > 0 && (n.withholdLocked(l, now) || n.deferLocked(l, now)) {
 			continue
 		}
 		l.workers++
@@ -83,6 +85,17 @@ func (n *node) startableLocked(to []*lane, now time.Time) []*lane {
 		to = append(to, l)
 	}
 	return to
+}
+
+// withholdLocked reports whether a queue must wait for the reply to its previous batch, however late that is.
+//
+// A second batch makes up for the distance to a node. A near node is late only if it is busy or dead. It
+// would answer no sooner, and its death would also fail those allocations that have no request ID. Light
+// traffic has few calls to lose, and full batches need the overlap for their rate.
+func (n *node) withholdLocked(l *lane, now time.Time) bool {
+	near := now.Sub(n.prompt) < nearFor
+	moderate := l.last > 1 && l.last < n.pool.opts.maxBatch
+	return near && moderate && len(l.queue) > 0 && !l.queue[0].idempotent()
 }
 
 // deferLocked reports whether a queue should still wait for the reply to its previous batch. If so, it
@@ -123,7 +136,7 @@ func (n *node) nextBatch(l *lane) *sentBatch {
 		n.mu.Lock()
 	}
 	var t *sentBatch
-	if !l.congested || l.workers == 1 || !n.deferLocked(l, time.Now()) {
+	if l.workers == 1 || n.mayOverlapLocked(l, time.Now()) {
 		t = n.takeLocked(l)
 	}
 	if t == nil {
@@ -134,6 +147,14 @@ func (n *node) nextBatch(l *lane) *sentBatch {
 		n.workerEnds()
 	}
 	return t
+}
+
+// mayOverlapLocked reports whether a queue that has a free place may use it while another batch is in flight.
+func (n *node) mayOverlapLocked(l *lane, now time.Time) bool {
+	if n.withholdLocked(l, now) {
+		return false
+	}
+	return !l.congested || !n.deferLocked(l, now)
 }
 
 // takeLocked forms a queue's next batch. An operation joins only by changing from opQueued to
@@ -277,6 +298,9 @@ func receive[R batchReply](n *node, t *sentBatch, rep R, err error, fill func([]
 	ops, err := t.takeLocked(rep.GetIndex(), rep.GetMore())
 	overdue := t.overdue
 	n.heard = time.Now()
+	if n.heard.Sub(t.since) < lateAfter {
+		n.prompt = n.heard
+	}
 	n.hung.Store(false)
 	t.l.congested = rep.GetCongested()
 	first := rep.GetMore() && !t.replied

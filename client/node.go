@@ -17,7 +17,7 @@ import (
 // If no batch is in flight, an operation is sent at once, so a lone caller never waits. Otherwise
 // operations queue up, and are sent as one batch when the reply arrives. Batches therefore grow
 // with the load. To save system calls, the client sends a batch earlier only if it is full or the
-// reply is overdue.
+// reply is overdue; see also withholdLocked.
 //
 // A batch may get several replies: one at once for the keys in the server's memory, and later ones
 // for keys that need a Raft commit. The client waits only for the first, so slow keys delay no
@@ -44,8 +44,8 @@ type node struct {
 	batches []*sentBatch
 	timer   *time.Timer
 	due     time.Time
-	// heard is when the last reply arrived.
-	heard time.Time
+	// heard is when the last reply arrived, and prompt when the last one did that was not late.
+	heard, prompt time.Time
 	// unhook unregisters the callback that cancels this node's batches when the client closes.
 	unhook func() bool
 }
