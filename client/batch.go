@@ -54,8 +54,8 @@ const (
 	// and also the polling interval. Polling is needed because the node that pushes route updates
 	// may be dead.
 	stalledAfter = 150 * time.Millisecond
-	// lateAfter is how long the client waits for a batch's reply before it sends the next batch,
-	// even if that one is not full. Replies usually arrive much sooner.
+	// lateAfter is when a batch's reply is late; replies usually arrive much sooner. The client then
+	// sends the next batch even if that one is not full, unless withholdLocked forbids it.
 	lateAfter = 2 * time.Millisecond
 	// A node counts as near for nearFor after a reply that was not late.
 	nearFor = 10 * time.Second
@@ -89,12 +89,14 @@ func (n *node) startableLocked(to []*lane, now time.Time) []*lane {
 
 // withholdLocked reports whether a queue must wait for the reply to its previous batch, however late that is.
 //
-// A second batch makes up for the distance to a node. A near node is late only if it is busy or dead. It
-// would answer no sooner, and its death would also fail those allocations that have no request ID. Light
-// traffic has few calls to lose, and full batches need the overlap for their rate.
+// A second batch makes up for the distance to a node. A near node is late only if it is busy or dead, and
+// its death would fail the second batch's allocations too, unless they have request IDs. The first queued
+// operation stands for all. The price is that warm keys wait while the previous batch queues for the stores.
+//
+// Light traffic is exempt, because it has few calls to lose. So are full batches, whose rate needs the overlap.
 func (n *node) withholdLocked(l *lane, now time.Time) bool {
 	near := now.Sub(n.prompt) < nearFor
-	moderate := l.last > 1 && l.last < n.pool.opts.maxBatch
+	moderate := l.last > 1 && !l.full
 	return near && moderate && len(l.queue) > 0 && !l.queue[0].idempotent()
 }
 
@@ -189,6 +191,7 @@ func (n *node) takeLocked(l *lane) *sentBatch {
 		return nil
 	}
 	l.last = len(batch)
+	l.full = len(batch) >= n.pool.opts.maxBatch || len(l.queue) > 0
 	return n.newBatchLocked(l, batch)
 }
 

@@ -63,6 +63,8 @@ type lane struct {
 	// last is the size of the previous batch, and sent is when that batch was sent.
 	last int
 	sent time.Time
+	// full is set if the previous batch had no room for the next operation or run.
+	full bool
 	// congested is what the last reply said.
 	congested bool
 	// gate is the window of the previous batch, or nil.

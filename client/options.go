@@ -84,8 +84,11 @@ func WithMaxBatch(keys int) Option { return func(o *options) { o.maxBatch = keys
 
 // WithInFlight limits how many unanswered batches the client may have per node and space. Even
 // below the limit, the client sends a concurrent batch only if that batch is full or the previous
-// reply is overdue. Under steady load, allocations without a request ID wait for the previous reply of
-// a node that has just answered within 2 ms, so that its crash leaves fewer results unknown.
+// reply is overdue.
+//
+// If the previous batch had several keys but was not full, and the node has answered within 2 ms in the
+// last 10 s, a batch that starts with an allocation without a request ID waits for the previous reply.
+// A crash of the node then leaves fewer results unknown.
 func WithInFlight(batches int) Option { return func(o *options) { o.inFlight = batches } }
 
 // WithQueue sets how many keys per space may be queued for a node. Beyond that limit, calls back

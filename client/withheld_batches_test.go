@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -79,5 +80,26 @@ func TestBatchesStopOverlappingOnceTheyAreNotFull(t *testing.T) {
 		})
 		close(partial)
 		calls.Wait()
+	})
+}
+
+func TestBatchThatEndsBeforeARunCountsAsFull(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		f := newFake("a:1")
+		n := f.nodes["a:1"]
+		c := dial(t, f, client.WithMaxBatch(10))
+		succeeds(c.Alloc(t.Context(), client.UID(0)))(t)
+		stuck := f.block("a:1")
+		f.change(func() { n.arrivals = 0 })
+		time.AfterFunc(time.Second, func() {
+			defer close(stuck)
+			f.change(func() {
+				if n.arrivals != 2 {
+					t.Errorf("the node got %d batches, want 2", n.arrivals)
+				}
+			})
+		})
+		run := slices.Repeat(groupOf(1, 100), 5)
+		succeeds(c.AllocMany(t.Context(), append(groupOf(8, 1), run...)))(t)
 	})
 }
