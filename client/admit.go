@@ -14,26 +14,21 @@ import (
 // A call takes room in the windows of its Sets before it builds any operation. A waiting call thus
 // costs little more than its goroutine, and a refused one has sent nothing.
 
-// A call that is still unanswered after this time, and after twice the usual delay, waits for a failover
-// and no longer loads the Set. It then gives its room to other calls. That is urgent only if other nodes
-// can serve those meanwhile.
-var roomHeldFor = [trafficKinds]time.Duration{
-	trafficOrdinary: 250 * time.Millisecond,
-	trafficExact:    time.Second,
-	trafficRead:     500 * time.Millisecond,
-}
+// A call that is still unanswered after roomHeldFor, and after twice the usual delay, waits for a failover
+// and no longer loads the Set. It then gives its room to other calls.
+const roomHeldFor = 500 * time.Millisecond
 
-// pass holds a call's time limit and its room in the windows.
-type pass struct {
+// reservation holds a call's time limit and its room in the windows.
+type reservation struct {
 	// deadline is the context's deadline or, if it has none, the time limit set by WithBudget. In that case
 	// ownTimer is set. timeout is the time from the start of the call to the deadline.
 	deadline time.Time
 	timeout  time.Duration
 	ownTimer bool
 	shares   []share
-	// heldUntil is when the call leaves all windows. It is zero before the call is slow, and after that time.
+	// heldUntil is when the call leaves all windows. It is zero before the call is slow, and once it has left.
 	heldUntil time.Time
-	expired   bool
+	left      bool
 }
 
 // share is the part of a call that goes through one window.
@@ -44,19 +39,19 @@ type share struct {
 	room    admission.Room
 }
 
-func (s *share) gate() *admission.Gate { return s.set.gates[s.traffic] }
+func (s *share) window() *admission.ClientWindow { return s.set.windows[s.traffic] }
 
-func (p *pass) begin(ctx context.Context, budget time.Duration) {
-	*p = pass{shares: p.shares[:0]}
+func (p *reservation) begin(ctx context.Context, defaultTimeout time.Duration) {
+	*p = reservation{shares: p.shares[:0]}
 	if deadline, ok := ctx.Deadline(); ok {
 		p.deadline, p.timeout = deadline, time.Until(deadline)
 	} else {
-		p.deadline, p.timeout, p.ownTimer = time.Now().Add(budget), budget, true
+		p.deadline, p.timeout, p.ownTimer = time.Now().Add(defaultTimeout), defaultTimeout, true
 	}
 }
 
 // count divides a call's keys among the windows. It skips invalid keys, which the call reports later.
-func (p *pass) count(r *routes, m method, reqs []Request) {
+func (p *reservation) count(r *routes, m method, reqs []Request) {
 	t := r.hub.Load()
 	for len(reqs) > 0 {
 		set, exact, keys := leadingKeys(t, reqs)
@@ -96,8 +91,8 @@ func leadingKeys(t *router.Table, reqs []Request) (set string, exact bool, keys 
 // admit takes room for a call, which must later call leaveWindows. If it returns an error, it has taken none.
 //
 // A call with several windows waits only at the fullest, so it never holds room while it waits.
-func (c *Client) admit(ctx context.Context, p *pass, m method, reqs []Request) *Error {
-	p.begin(ctx, c.opts.budget)
+func (c *Client) admit(ctx context.Context, p *reservation, m method, reqs []Request) *Error {
+	p.begin(ctx, c.opts.defaultTimeout)
 	p.count(c.routes, m, reqs)
 	fullest := p.fullest()
 	if fullest != nil {
@@ -106,28 +101,26 @@ func (c *Client) admit(ctx context.Context, p *pass, m method, reqs []Request) *
 			flow.Class = admission.Read
 		}
 		var err error
-		fullest.room, err = fullest.gate().Wait(ctx, admission.Work{Flow: flow, Keys: fullest.keys, Timeout: p.timeout})
+		fullest.room, err = fullest.window().Wait(ctx, admission.Work{Flow: flow, Keys: fullest.keys, Timeout: p.timeout})
 		if err != nil {
 			return refusal(ctx, m, fullest.set.name, err)
 		}
 	}
 	for i := range p.shares {
-		if s := &p.shares[i]; s != fullest && s.set.down.Load() == nil {
-			s.room = s.gate().Take(s.keys)
+		if s := &p.shares[i]; s != fullest {
+			s.room = s.window().Take(s.keys)
 		}
 	}
 	return nil
 }
 
 // fullest returns the share for which the call must wait, or nil.
-func (p *pass) fullest() (fullest *share) {
+func (p *reservation) fullest() (fullest *share) {
+	highest := 0.0
 	for i := range p.shares {
 		s := &p.shares[i]
-		switch gate := s.gate(); {
-		case !gate.Full(), s.set.down.Load() != nil:
-		case len(p.shares) > 1 && !gate.Moving(): // A stalled Set must not hold up the keys of the others.
-		case fullest == nil, gate.Load() > fullest.gate().Load():
-			fullest = s
+		if pressure := s.window().Pressure(s.keys); pressure > highest {
+			fullest, highest = s, pressure
 		}
 	}
 	return fullest
@@ -155,27 +148,28 @@ func refuseAll(reqs []Request, refused *Error, finish func(*op, error)) {
 	}
 }
 
-func (p *pass) leaveWindows() {
+func (p *reservation) leaveWindows() {
 	for i := range p.shares {
 		p.shares[i].room.Leave()
 	}
-	p.heldUntil, p.expired = time.Time{}, true
+	p.heldUntil, p.left = time.Time{}, true
 }
 
-func (p *pass) hasHealthySet() bool {
+func (p *reservation) hasHealthySet() bool {
 	return slices.ContainsFunc(p.shares, func(s share) bool { return s.set.down.Load() == nil })
 }
 
-// reviewRoom frees the room that a slow call no longer needs.
+// reviewRoom frees the room that a slow call no longer needs. The call keeps room only for its unfinished
+// keys, so that a fan-out which waits for one cold key does not hold up other calls.
 func (k *call) reviewRoom() {
-	p, now := &k.pass, time.Now()
-	if p.expired {
+	p, now := &k.reservation, time.Now()
+	if p.left {
 		return
 	}
 	if p.heldUntil.IsZero() {
-		var longest time.Duration
+		longest := roomHeldFor
 		for _, s := range p.shares {
-			longest = max(longest, roomHeldFor[s.traffic], 2*s.gate().Usual())
+			longest = max(longest, 2*s.window().Usual())
 		}
 		p.heldUntil = now.Add(longest)
 	}
@@ -183,16 +177,8 @@ func (k *call) reviewRoom() {
 		p.leaveWindows()
 	}
 	for i := range p.shares {
-		if s := &p.shares[i]; !k.loads(s.set.name) {
-			s.room.Leave()
-		}
+		s := &p.shares[i]
+		b := k.backlog(s.set.name)
+		s.room.Keep(b.outstanding + len(b.held) + len(k.ready) + len(k.delayed))
 	}
-}
-
-// loads reports whether the call still needs its room at a Set. It does not while it waits only for a
-// failed owner. After a failure that other calls would meet too, its retry takes the place of a new call.
-func (k *call) loads(set string) bool {
-	inFlight := func(o *op) bool { return o != nil && o.set == set && (o.exact || !o.node.hung.Load()) }
-	retrying := func(o *op) bool { return o.set == set && (o.exact || o.overloaded) }
-	return slices.ContainsFunc(k.outstanding, inFlight) || slices.ContainsFunc(k.delayed, retrying)
 }

@@ -23,30 +23,43 @@ func groupOf(members int, first uint64) []client.Request {
 	return reqs
 }
 
-func TestCallsBeyondTheCapacityFailAsBusyUnsentAndWhole(t *testing.T) {
+// offerThriceTheCapacity makes 600 calls of 20 keys a second for 5 s, to a node that serves 200. It counts
+// the calls that were served, and those that failed other than whole and as busy.
+func offerThriceTheCapacity(t *testing.T, reportsCongestion bool) (served, wasted, numbered uint64) {
 	testenv.Bubble(t, func(t *testing.T) {
 		// Two batches of 100 keys in 50 ms make 200 calls a second.
 		f := newFake("a:1")
-		f.nodes["a:1"].latency = 50 * time.Millisecond
+		f.nodes["a:1"].latency, f.nodes["a:1"].congested = 50*time.Millisecond, reportsCongestion
 		c := dial(t, f, client.WithMaxBatch(100), client.WithBudget(time.Second))
 		var wg sync.WaitGroup
-		var served atomic.Uint64
 		for range 3000 {
 			wg.Go(func() {
 				_, err := c.AllocMany(t.Context(), groupOf(20, 0))
 				if err == nil {
-					served.Add(1)
+					atomic.AddUint64(&served, 1)
 				} else if p, _ := errors.AsType[*client.PartialError](err); p.Failed != 20 || !errors.Is(err, client.ErrBusy) {
-					t.Error(err)
+					atomic.AddUint64(&wasted, 1)
 				}
 			})
 			time.Sleep(time.Second / 600)
 		}
 		wg.Wait()
-		if issued := f.Counters["uid/0"]; served.Load() < 900 || issued != served.Load() {
-			t.Errorf("%d calls were served in 5 s, and %d numbered", served.Load(), issued)
-		}
+		numbered = f.Counters["uid/0"]
 	})
+	return served, wasted, numbered
+}
+
+func TestCallsBeyondTheCapacityFailAsBusyUnsentAndWhole(t *testing.T) {
+	if served, wasted, numbered := offerThriceTheCapacity(t, true); served < 900 || wasted > 0 || numbered != served {
+		t.Errorf("%d calls were served in 5 s, %d numbered, and %d not refused whole", served, numbered, wasted)
+	}
+}
+
+// The client's own link is the limit here, so the only evidence is that the first late batches time out.
+func TestTimeoutsBesideFullBatchesAreEvidenceOfCongestion(t *testing.T) {
+	if served, wasted, _ := offerThriceTheCapacity(t, false); served < 900 || wasted > 20 {
+		t.Errorf("%d calls were served in 5 s, and %d not refused whole", served, wasted)
+	}
 }
 
 func TestOverloadedNodeGetsFewRetries(t *testing.T) {

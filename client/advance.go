@@ -138,7 +138,7 @@ func (c *Client) sendAdvance(ctx context.Context, conn Conn, batch []*retryKey, 
 		req.Job = &seqpb.AdvanceJob{Kind: job.Kind, Id: job.ID, Summary: job.Summary}
 	}
 	if at, ok := ctx.Deadline(); ok {
-		req.TimeoutMs = timeoutMillis(min(time.Until(at), c.opts.budget))
+		req.TimeoutMs = timeoutMillis(min(time.Until(at), c.opts.defaultTimeout))
 	}
 	req.MapVersion, req.SetVersion = c.routes.versions(first.set)
 	for i, k := range batch {

@@ -3,9 +3,9 @@ package client
 import (
 	"errors"
 	"fmt"
-	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/admission"
@@ -16,20 +16,23 @@ import (
 // sentBatch is a batch that is waiting for replies. To avoid goroutine switches, it has no
 // goroutine of its own: the connection's read loop delivers the replies and sends the next batch.
 type sentBatch struct {
-	l    *lane
-	set  *setState
-	gate *admission.Gate
+	l      *lane
+	set    *setState
+	window *admission.ClientWindow
 	// key is one of the keys, for the probe of the Set.
 	key Key
-	// since is when the batch was sent, and queued when its first operation was queued.
-	since, queued time.Time
+	// since is when the batch was sent.
+	since time.Time
+	// full is set if the batch had no room for more keys.
+	full bool
 	// last is the latest deadline among the batch's callers. After that time, nobody
 	// waits for the reply.
 	last time.Time
-	// silent is when the client resends the operations to another node. It is set only for exact
-	// spaces, which any node can serve.
-	silent  time.Time
-	timeout uint32 // server-side timeout in milliseconds
+	// overdueAt is when the client also sends the operations to another node, and overdue is set once it
+	// has done so. The time is zero except in exact spaces, which any node can serve.
+	overdueAt time.Time
+	overdue   atomic.Bool
+	timeout   uint32 // server-side timeout in milliseconds
 	// If the server rejected a batch and the client split it, rest holds the pieces to send after
 	// this one.
 	rest [][]*op
@@ -42,26 +45,11 @@ type sentBatch struct {
 	replied bool
 	started Started
 	gaveUp  bool
-	stalled bool
-	// overdue is set once the operations have been replaced by listeners; see overdue.go.
-	overdue bool
 	// proceed sends the next batch of a Diff, unless that has happened. It is nil before a partial reply.
 	proceed func()
 }
 
 const (
-	// stalledAfter is how long a reply may take before the client starts polling for new routes,
-	// and also the polling interval. Polling is needed because the node that pushes route updates
-	// may be dead.
-	stalledAfter = 150 * time.Millisecond
-	// lateAfter is when a batch's reply is late; replies usually arrive much sooner. The client then
-	// sends the next batch even if that one is not full, unless withholdLocked forbids it.
-	lateAfter = 2 * time.Millisecond
-	// A node counts as near for nearFor after a reply that was not late.
-	nearFor = 10 * time.Second
-	// A request costs a node more CPU than fewKeys keys do. So a congested node gets no smaller batch
-	// beside another, until that has stalled or has taken an eighth of the waiting call's timeout.
-	fewKeys = 32
 	// diffHold is how long the next batch of Diffs waits after a partial reply. Most Diffs need the stores,
 	// so that reply is nearly empty, and following it at once would keep the batches small.
 	diffHold = 20 * time.Millisecond
@@ -71,168 +59,35 @@ const (
 	serverWaitMax = 400 * time.Millisecond
 )
 
-// startableLocked appends the queues that may send a batch now. The caller must call drive on each.
-func (n *node) startableLocked(to []*lane, now time.Time) []*lane {
-	for _, l := range n.lanes {
-		if len(l.queue) == 0 || l.workers >= n.pool.opts.inFlight {
-			continue
-		}
-		if l.workers > 0 && (n.withholdLocked(l, now) || n.deferLocked(l, now)) {
-			continue
-		}
-		l.workers++
-		n.holdLocked()
-		to = append(to, l)
-	}
-	return to
-}
-
-// withholdLocked reports whether a queue must wait for the reply to its previous batch, however late that is.
-//
-// A second batch makes up for the distance to a node. A near node is late only if it is busy or dead, and
-// its death would fail the second batch's allocations too, unless they have request IDs. The first queued
-// operation stands for all. The price is that warm keys wait while the previous batch queues for the stores.
-//
-// Light traffic is exempt, because it has few calls to lose. So are full batches, whose rate needs the overlap.
-func (n *node) withholdLocked(l *lane, now time.Time) bool {
-	near := now.Sub(n.prompt) < nearFor
-	moderate := l.last > 1 && !l.full
-	return near && moderate && len(l.queue) > 0 && !l.queue[0].idempotent()
-}
-
-// deferLocked reports whether a queue should still wait for the reply to its previous batch. If so, it
-// sets the timer for the end of that wait.
-func (n *node) deferLocked(l *lane, now time.Time) bool {
-	at := l.sent.Add(lateAfter)
-	if l.congested && len(l.queue) > 0 && len(l.queue) < fewKeys {
-		at = at.Add(min(stalledAfter, l.queue[0].call.timeout/8))
-	}
-	if len(l.queue) >= n.pool.opts.maxBatch || !now.Before(at) {
-		return false
-	}
-	n.wakeLocked(at, now)
-	return true
-}
-
-func (n *node) driveAll(lanes []*lane) {
-	for _, l := range lanes {
-		n.drive(l)
-	}
-}
-
-// drive sends a queue's next batch, if any, without blocking. The caller must have incremented
-// l.workers and called holdLocked.
-func (n *node) drive(l *lane) {
-	if t := n.nextBatch(l); t != nil {
-		n.start(t)
-	}
-}
-
-func (n *node) nextBatch(l *lane) *sentBatch {
-	n.mu.Lock()
-	if l.last > 1 {
-		// The previous batch had several operations, so other goroutines are probably about to add
-		// more. Yield so that they can join this batch.
-		n.mu.Unlock()
-		runtime.Gosched()
-		n.mu.Lock()
-	}
-	var t *sentBatch
-	if l.workers == 1 || n.mayOverlapLocked(l, time.Now()) {
-		t = n.takeLocked(l)
-	}
-	if t == nil {
-		l.workers--
-	}
-	n.mu.Unlock()
-	if t == nil {
-		n.workerEnds()
-	}
-	return t
-}
-
-// mayOverlapLocked reports whether a queue that has a free place may use it while another batch is in flight.
-func (n *node) mayOverlapLocked(l *lane, now time.Time) bool {
-	if n.withholdLocked(l, now) {
-		return false
-	}
-	return !l.congested || !n.deferLocked(l, now)
-}
-
-// takeLocked forms a queue's next batch. An operation joins only by changing from opQueued to
-// opSent, so one that its caller has abandoned as unsent is never sent.
-func (n *node) takeLocked(l *lane) *sentBatch {
-	var batch []*op
-	taken := 0
-	earliest := l.earliestAnswer()
-	for taken < len(l.queue) && len(batch) < n.pool.opts.maxBatch {
-		run := l.queue[taken : taken+runLength(l.queue[taken:])]
-		if len(batch) > 0 && len(batch)+len(run) > n.pool.opts.maxBatch {
-			break // a run must stay in one batch
-		}
-		for _, o := range run {
-			taken++
-			// A call with most of its time left is always sent, so that the delay goes on being measured.
-			if k := o.call; k.deadline.Before(earliest) && time.Until(k.deadline) < k.timeout/2 {
-				o.deliver(opQueued, reply{code: seqpb.Code_CODE_BUSY, cause: errTooLate})
-				continue
-			}
-			claimed := o.state.CompareAndSwap(opQueued, opSent)
-			if claimed {
-				if batch == nil {
-					batch = make([]*op, 0, min(len(l.queue)-taken+1, n.pool.opts.maxBatch))
-				}
-				batch = append(batch, o)
-			}
-		}
-	}
-	l.queue = slices.Delete(l.queue, 0, taken)
-	if len(batch) == 0 {
-		return nil
-	}
-	l.last = len(batch)
-	l.full = len(batch) >= n.pool.opts.maxBatch || len(l.queue) > 0
-	return n.newBatchLocked(l, batch)
-}
-
-// earliestAnswer returns when an overloaded Set would answer the next batch, and otherwise zero.
-func (l *lane) earliestAnswer() time.Time {
-	if l.gate == nil || len(l.queue) == 0 {
-		return time.Time{}
-	}
-	return l.gate.EarliestAnswer()
-}
-
-func (n *node) newBatchLocked(l *lane, batch []*op) *sentBatch {
-	t := &sentBatch{l: l, batch: batch, set: n.pool.routes.set(batch[0].set), key: batch[0].key, since: time.Now()}
-	t.gate = t.set.gates[trafficOf(l.method, batch[0].exact)]
-	l.gate, t.queued = t.gate, batch[0].queued
-	l.sent = t.since
+func (n *node) newBatchLocked(l *lane, batch []*op, now time.Time) *sentBatch {
+	t := &sentBatch{l: l, batch: batch, set: n.pool.routes.set(batch[0].set), key: batch[0].key, since: now, full: l.full}
+	t.window = t.set.windows[trafficOf(l.method, batch[0].exact)]
+	l.window, l.sent = t.window, now
 	var first time.Time
 	first, t.last = deadlines(batch)
-	silentAfter := t.silentAfter()
-	if silentAfter > 0 {
-		t.silent = t.since.Add(silentAfter)
+	overdueAfter := t.overdueAfter()
+	if overdueAfter > 0 {
+		t.overdueAt = now.Add(overdueAfter)
 	}
-	t.timeout = timeoutMillis(min(first.Sub(t.since), serverWait(batch, silentAfter)))
+	t.timeout = timeoutMillis(min(first.Sub(now), serverWait(batch, overdueAfter)))
 	n.batches = append(n.batches, t)
-	n.wakeLocked(t.since.Add(stalledAfter), t.since)
-	n.wakeLocked(t.last, t.since)
+	n.wakeLocked(now.Add(slowReplyAfter), now)
+	n.wakeLocked(t.last, now)
 	return t
 }
 
 // serverWait returns the longest that the server should wait for a batch's keys. An allocation's
 // commit goes on after that time. A read's does not, so reads get more time with each retry, and as
 // much as their Set usually needs: distant stores would otherwise never answer one.
-func serverWait(batch []*op, silentAfter time.Duration) time.Duration {
+func serverWait(batch []*op, overdueAfter time.Duration) time.Duration {
 	if !batch[0].method.reads() {
 		return serverWaitMax
 	}
 	doublings := 0
 	for _, o := range batch {
-		doublings = max(doublings, min(o.busyWaits, silentDoublings))
+		doublings = max(doublings, min(o.busyWaits, overdueDoublings))
 	}
-	return max(serverWaitMax<<doublings, silentAfter)
+	return max(serverWaitMax<<doublings, overdueAfter)
 }
 
 // workerEnds drops a reference to the connection, and closes the connection if it is no longer
@@ -290,7 +145,6 @@ type batchReply interface {
 func receive[R batchReply](n *node, t *sentBatch, rep R, err error, fill func([]*op, R) error) {
 	if err != nil {
 		if status.IsOverloaded(err) {
-			n.hung.Store(false)
 			t.refused()
 		}
 		n.end(t, err)
@@ -299,12 +153,11 @@ func receive[R batchReply](n *node, t *sentBatch, rep R, err error, fill func([]
 	n.pool.routes.learn(rep.GetRoutes(), t.set.name, rep.GetMapVersion(), rep.GetSetVersion())
 	n.mu.Lock()
 	ops, err := t.takeLocked(rep.GetIndex(), rep.GetMore())
-	overdue := t.overdue
-	n.heard = time.Now()
-	if n.heard.Sub(t.since) < lateAfter {
-		n.prompt = n.heard
+	now := time.Now()
+	n.heard = now
+	if now.Sub(t.since) < lateAfter {
+		n.prompt = now
 	}
-	n.hung.Store(false)
 	t.l.congested = rep.GetCongested()
 	first := rep.GetMore() && !t.replied
 	if first {
@@ -319,16 +172,11 @@ func receive[R batchReply](n *node, t *sentBatch, rep R, err error, fill func([]
 		err = fill(ops, rep)
 	}
 	if err == nil {
-		t.observe(ops, rep.GetCongested())
-	}
-	switch {
-	case err != nil:
+		t.observe(now, ops, rep.GetCongested())
+		t.charge(ops)
+		deliver(ops...)
+	} else {
 		t.failAll(ops, err)
-	case overdue:
-		deliverLate(ops)
-	default:
-		t.set.chargeReply(ops)
-		deliverAll(ops)
 	}
 	switch {
 	case !rep.GetMore():
@@ -373,10 +221,6 @@ func (n *node) end(t *sentBatch, err error) {
 	if i := slices.Index(n.batches, t); i >= 0 {
 		n.batches = slices.Delete(n.batches, i, i+1)
 	}
-	if t.stalled {
-		t.stalled = false
-		n.stalled.Add(-1)
-	}
 	ops, _ := t.takeLocked(nil, false)
 	first, proceed := !t.replied, t.proceed
 	t.replied = true
@@ -404,7 +248,8 @@ func halve(ops []*op) [][]*op {
 	half := len(ops) / 2
 	end := half - 1 + runLength(ops[half-1:])
 	for _, o := range ops[half:end] {
-		o.deliver(opSent, reply{code: codeBounced})
+		o.reply = reply{code: codeBounced}
+		deliver(o)
 	}
 	if end == len(ops) {
 		return [][]*op{ops[:half:half]}
@@ -417,6 +262,13 @@ func isCallerError(err error) bool {
 	return code == seqpb.Code_CODE_INVALID_ARGUMENT || code == seqpb.Code_CODE_UNAUTHORIZED
 }
 
+// charge pays for the retries that a reply causes. An overdue batch has paid for them already.
+func (t *sentBatch) charge(ops []*op) {
+	if !t.overdue.Load() {
+		t.set.chargeReply(ops)
+	}
+}
+
 // failAll fails operations that were handed to the connection. Their code is UNKNOWN_RESULT unless
 // the error proves that the request was refused or not sent.
 func (t *sentBatch) failAll(ops []*op, err error) {
@@ -427,11 +279,11 @@ func (t *sentBatch) failAll(ops []*op, err error) {
 	for _, o := range ops {
 		o.reply = failure
 	}
-	// A broken connection needs a failover, and an overdue batch has paid already.
-	if _, answered := errors.AsType[*status.Failure](err); answered && ops[0].listensFor == nil {
-		t.set.chargeReply(ops)
+	// A broken connection needs a failover, which the retry budget must not delay.
+	if _, answered := errors.AsType[*status.Failure](err); answered {
+		t.charge(ops)
 	}
-	deliverAll(ops)
+	deliver(ops...)
 }
 
 // next sends the next piece of a split batch if there is one, and otherwise a batch of
@@ -442,7 +294,7 @@ func (n *node) next(l *lane, parts [][]*op) {
 		return
 	}
 	n.mu.Lock()
-	t := n.newBatchLocked(l, parts[0])
+	t := n.newBatchLocked(l, parts[0], time.Now())
 	t.rest = parts[1:]
 	n.mu.Unlock()
 	n.start(t)

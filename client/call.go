@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/router"
@@ -17,19 +19,19 @@ import (
 type call struct {
 	c   *Client
 	ctx context.Context
-	pass
+	reservation
 	round retryRound
 	timer *time.Timer
 	// seen is the route table that the call last used. A newer table makes the call reroute its
 	// keys.
-	seen *router.Table
-	// completed receives each operation when its attempt ends. A nil value signals a timer expiry.
-	// The buffer is large enough that sends never block.
-	completed chan *op
+	seen    *router.Table
+	mailbox mailbox
+	// spare is an empty buffer, which collect swaps with that of the mailbox.
+	spare []*op
 	// tick is the timeout of awaitBriefly. To save a timer reset, it is left running for the next
-	// call that reuses this struct. ticking is true until its expiry has been received.
+	// call that reuses this struct. ticking is true until it expires.
 	tick    *time.Timer
-	ticking bool
+	ticking atomic.Bool
 	// slow is set once the call has lasted too long for the fast path (awaitBriefly).
 	slow bool
 
@@ -48,7 +50,8 @@ type call struct {
 	// dirty is set once the call has stopped waiting for an operation. Another goroutine may still
 	// write to that operation, so the call's memory must not be reused.
 	dirty bool
-	late  lateResults
+	// missedAt is the window in which an attempt has run out of time, or nil.
+	missedAt *admission.ClientWindow
 	// finish receives the final outcome of an op; err is nil or an *Error.
 	finish func(o *op, err error)
 }
@@ -76,7 +79,12 @@ func (k *call) backlog(set string) *setBacklog {
 	return &k.backlogs[len(k.backlogs)-1]
 }
 
-func (k *call) capacity() int { return cap(k.completed) - 1 - k.numOutstanding }
+// capacity returns how many more operations are worth routing now. The others would only enter a backlog.
+func (k *call) capacity() int {
+	return outstandingMax(k.c.opts)*max(1, len(k.seen.Sets)) - k.numOutstanding
+}
+
+func (k *call) init(c *Client) { k.c, k.mailbox.signal = c, make(chan struct{}, 1) }
 
 func (k *call) begin(ctx context.Context) {
 	k.ctx = ctx
@@ -86,24 +94,19 @@ func (k *call) begin(ctx context.Context) {
 // run returns once every operation has its outcome. It waits for one attempt of an operation at a
 // time, and repeats that only if it was never sent, was refused, or is idempotent.
 func (k *call) run() {
-	defer k.leaveWindows()
+	defer k.end()
 	if err := k.ctx.Err(); err != nil {
 		k.abandon(err)
 		return
 	}
 	k.seen = k.c.routes.hub.Load()
-	defer func() {
-		if k.dirty { // A call with listeners is dirty, and so is never used again.
-			k.late.unwanted.Store(true)
-		}
-	}()
 	var setLost <-chan struct{}
 	for {
 		k.round.at = time.Time{}
 		k.submit()
 		k.round.at = time.Time{}
 		if k.unfinished <= 0 {
-			break
+			return
 		}
 		t, changed := k.c.routes.hub.Watch()
 		if t != k.seen {
@@ -125,11 +128,10 @@ func (k *call) run() {
 		select {
 		case <-setLost:
 			setLost = nil
-		case o := <-k.completed:
-			k.collect(o)
-		case <-k.late.arrived:
-			k.collectLate()
+		case <-k.mailbox.signal:
+			k.collect()
 		case <-k.arm():
+			k.collect()
 			if !time.Now().Before(k.deadline) {
 				k.abandon(context.DeadlineExceeded)
 				return
@@ -141,8 +143,19 @@ func (k *call) run() {
 			return
 		}
 	}
+}
+
+func (k *call) end() {
+	if k.missedAt != nil {
+		k.missedAt.Missed()
+		k.missedAt = nil
+	}
+	k.leaveWindows()
 	if k.timer != nil {
 		k.timer.Stop()
+	}
+	if k.dirty { // A dirty call is never used again.
+		k.mailbox.closed.Store(true)
 	}
 }
 
@@ -295,7 +308,6 @@ func (k *call) route(o *op, prev *node) *node {
 	if prev == nil || prev.addr != addr {
 		o.node = k.c.pool.get(addr)
 	}
-	k.slow = k.slow || o.node.hung.Load()
 	return o.node
 }
 
@@ -308,25 +320,6 @@ func (k *call) setExact(o *op, exact bool) {
 		o.reqID, o.hasID = k.c.routes.ids.next(), true
 		if sp := spaceOf(k.c.routes.hub.Load(), o.id); sp != nil {
 			o.generatedAfter = sp.SwitchedMS
-		}
-	}
-}
-
-func (k *call) collect(o *op) {
-	for {
-		if o == nil {
-			k.ticking, k.slow = false, true
-		}
-		for o != nil {
-			next := o.next
-			k.untrack(o)
-			k.settle(o, &o.reply)
-			o = next
-		}
-		select {
-		case o = <-k.completed:
-		default:
-			return
 		}
 	}
 }
@@ -347,9 +340,8 @@ func (k *call) settle(o *op, r *reply) {
 		return
 	}
 	if r.code == seqpb.Code_CODE_UNKNOWN_RESULT {
-		k.dirty = k.dirty || errors.Is(r.cause, errOverdue)
 		o.unknown++
-		o.maybeAllocated = o.maybeAllocated || o.method == methodAlloc
+		o.maybeAllocated = o.maybeAllocated || !o.method.reads()
 	}
 	if r.code == seqpb.Code_CODE_REQUEST_ID_EXPIRED && !o.callersID && !o.maybeAllocated {
 		// The generated ID waited so long that later ones were used and evicted. No attempt has
@@ -400,6 +392,10 @@ func (k *call) fail(o *op, giveUp error) {
 	if o.maybeAllocated {
 		kind = KindUnknownResult
 	}
+	sentOrTooLate := o.code == seqpb.Code_CODE_UNKNOWN_RESULT || o.code == seqpb.Code_CODE_BUSY
+	if k.missedAt == nil && sentOrTooLate && errors.Is(giveUp, context.DeadlineExceeded) {
+		k.missedAt = k.c.routes.set(o.set).windows[trafficOf(o.method, o.exact)]
+	}
 	e := &Error{Kind: kind, Key: o.key, Epoch: uint64(o.epoch), Err: joinErrors(giveUp, cause), reads: o.method.reads(), callersID: o.callersID}
 	e.expired = o.maybeAllocated && o.code == seqpb.Code_CODE_REQUEST_ID_EXPIRED
 	if o.node != nil {
@@ -434,10 +430,7 @@ func (c *Client) bulk(n int) *bulk {
 	b, _ := c.bulks.Get().(*bulk)
 	if b == nil || cap(b.ops) < n {
 		b = &bulk{ops: make([]op, n), slots: make([]*op, 2*n)}
-		b.c = c
-	}
-	if away := min(n, outstandingMax(c.opts)*max(1, len(c.routes.hub.Load().Sets))); cap(b.completed) <= away {
-		b.makeChannel(away)
+		b.init(c)
 	}
 	b.ops, b.slots = b.ops[:n], b.slots[:2*n]
 	b.ready, b.outstanding = b.slots[:n:n], b.slots[n:]

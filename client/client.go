@@ -94,7 +94,7 @@ func Dial(ctx context.Context, servers []string, opts ...Option) (*Client, error
 func (c *Client) firstRoutes(ctx context.Context) error {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, c.opts.budget)
+		ctx, cancel = context.WithTimeout(ctx, c.opts.defaultTimeout)
 		defer cancel()
 	}
 	var last error
@@ -189,15 +189,14 @@ func (c *Client) one(ctx context.Context, m method, req Request) (Result, error)
 	s, _ := c.singles.Get().(*singleCall)
 	if s == nil {
 		s = &singleCall{}
-		s.c = c
-		s.makeChannel(1)
+		s.call.init(c)
 		s.finish = func(o *op, err error) { s.final, s.err = o, err }
 	}
 	if err := s.op.init(c.routes.hub.Load(), &s.call, m, 0, &req); err != nil {
 		c.singles.Put(s)
 		return Result{}, err
 	}
-	if refused := c.admit(ctx, &s.pass, m, []Request{req}); refused != nil {
+	if refused := c.admit(ctx, &s.reservation, m, []Request{req}); refused != nil {
 		c.singles.Put(s)
 		refused.Key = req.Key
 		return Result{}, refused
@@ -225,14 +224,14 @@ func (c *Client) many(ctx context.Context, m method, reqs []Request, marks []Mar
 		return 0, err
 	}
 	defer c.leave()
-	var p pass
+	var p reservation
 	if refused := c.admit(ctx, &p, m, reqs); refused != nil {
 		refuseAll(reqs, refused, finish)
 		return len(reqs), nil
 	}
 	b := c.bulk(len(reqs))
 	k := &b.call
-	k.pass = p
+	k.reservation = p
 	k.unfinished = len(reqs)
 	k.finish = func(o *op, err error) {
 		if err != nil {
@@ -371,5 +370,5 @@ func (c *Client) withBudget(ctx context.Context) (context.Context, context.Cance
 	if _, ok := ctx.Deadline(); ok {
 		return ctx, func() {}
 	}
-	return context.WithTimeout(ctx, c.opts.budget)
+	return context.WithTimeout(ctx, c.opts.defaultTimeout)
 }

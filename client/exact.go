@@ -14,11 +14,11 @@ import (
 // Each allocation has a request ID, so it is safe to retry on the new node.
 
 const (
-	// The client waits for a reply for as long as recent ones took, but at least silentAfter, before it
-	// also tries another node. The wait doubles with each retry, up to silentAfterMax.
-	silentAfter     = 250 * time.Millisecond
-	silentDoublings = 3
-	silentAfterMax  = silentAfter << silentDoublings
+	// The client waits for a reply for as long as recent ones took, but at least overdueAfterMin, before
+	// it also tries another node. The wait doubles with each retry, up to overdueAfterMax.
+	overdueAfterMin  = 250 * time.Millisecond
+	overdueDoublings = 3
+	overdueAfterMax  = overdueAfterMin << overdueDoublings
 	// The client avoids a node for avoidFailed if the node did not reply. It uses the shorter
 	// avoidSlow if the node could not commit, which may be due only to a leader election.
 	avoidFailed = 10 * time.Second
@@ -137,25 +137,16 @@ func (r *routes) avoidIfFailed(set, addr string, code seqpb.Code) {
 	}
 }
 
-// silentAfter returns how long the client waits for a batch's reply before it sends the operations to
+// overdueAfter returns how long the client waits for a batch's reply before it sends the operations to
 // another node too. That is safe only in an exact space, where all nodes share the request IDs, so the
 // result is zero if the batch has any other key.
-func (t *sentBatch) silentAfter() time.Duration {
+func (t *sentBatch) overdueAfter() time.Duration {
 	doublings := 0
 	for _, o := range t.batch {
 		if !o.exact {
 			return 0
 		}
-		doublings = max(doublings, min(o.unknown, silentDoublings))
+		doublings = max(doublings, min(o.unknown, overdueDoublings))
 	}
-	return backoff.Policy{First: max(t.gate.Usual(), silentAfter), Longest: silentAfterMax}.Ceiling(doublings)
-}
-
-func (n *node) avoidSilent(set *setState, replied bool) {
-	d := avoidFailed
-	if replied {
-		d = avoidSlow
-	}
-	set.avoid(n.addr, d)
-	n.bounce(func(o *op) bool { return o.exact })
+	return backoff.Policy{First: max(t.window.Usual(), overdueAfterMin), Longest: overdueAfterMax}.Ceiling(doublings)
 }

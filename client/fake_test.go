@@ -35,6 +35,7 @@ type fakeNode struct {
 	dropReplies bool          // the node executes calls but drops the replies
 	held        chan struct{} // if not nil, Alloc executes but its reply waits until this is closed
 	silent      bool          // subscriptions stay open but send nothing after the first message
+	congested   bool          // the node reports congestion with each allocation
 	latency     time.Duration
 	// If the fail function returns a code other than OK for a key, the node reports that code.
 	fail func(key string) seqpb.Code
@@ -285,6 +286,7 @@ func (f *fakeConn) StartAlloc(deadline time.Time, req *seqpb.AllocRequest, told 
 		if err := f.lost(); err != nil {
 			return nil, err
 		}
+		f.n.c.change(func() { rep.Congested = f.n.congested })
 		if slices.ContainsFunc(rep.Failures, func(x *seqpb.Failure) bool { return x.Message == stillCold }) {
 			if req.Incremental && !f.n.wholeBatches {
 				return f.answerLater(ctx, req, rep, told)

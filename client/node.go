@@ -2,13 +2,11 @@ package client
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	"github.com/seqsvr/seqsvr/internal/admission"
-	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/router"
 )
 
@@ -17,7 +15,7 @@ import (
 // If no batch is in flight, an operation is sent at once, so a lone caller never waits. Otherwise
 // operations queue up, and are sent as one batch when the reply arrives. Batches therefore grow
 // with the load. To save system calls, the client sends a batch earlier only if it is full or the
-// reply is overdue; see also withholdLocked.
+// reply is late; see lane.sendAt.
 //
 // A batch may get several replies: one at once for the keys in the server's memory, and later ones
 // for keys that need a Raft commit. The client waits only for the first, so slow keys delay no
@@ -25,10 +23,6 @@ import (
 type node struct {
 	pool *pool
 	addr string
-	// stalled counts the batches that have been unanswered for longer than stalledAfter.
-	stalled atomic.Int32
-	// hung is set from a silence that no congestion explains until the next reply.
-	hung atomic.Bool
 
 	mu    sync.Mutex // guards the fields below
 	lanes []*lane
@@ -50,27 +44,6 @@ type node struct {
 	unhook func() bool
 }
 
-// lane is a node's queue of operations that can share a batch, because they have the same method
-// and space.
-type lane struct {
-	method method
-	space  terms.Space
-	// queue is in arrival order, and its length is limited by WithQueue. Canceled operations are
-	// removed lazily, when a batch is built or the queue is full.
-	queue []*op
-	// workers is the number of batches sent but not yet answered. WithInFlight limits it.
-	workers int
-	// last is the size of the previous batch, and sent is when that batch was sent.
-	last int
-	sent time.Time
-	// full is set if the previous batch had no room for the next operation or run.
-	full bool
-	// congested is what the last reply said.
-	congested bool
-	// gate is the window of the previous batch, or nil.
-	gate *admission.Gate
-}
-
 // enqueue queues the operations of one call, and returns those that did not fit. If the node has
 // left the pool, it returns all of them.
 func (n *node) enqueue(ops []*op) (refused []*op, retired bool) {
@@ -84,14 +57,14 @@ func (n *node) enqueue(ops []*op) (refused []*op, retired bool) {
 	for i, o := range ops {
 		l := n.lane(o)
 		if len(l.queue) >= n.pool.opts.queue {
-			l.queue = slices.DeleteFunc(l.queue, func(o *op) bool { return o.state.Load() == opAbandoned })
+			l.queue = slices.DeleteFunc(l.queue, func(o *op) bool { return o.claimed.Load() })
 			if len(l.queue) >= n.pool.opts.queue {
 				refused = ops[i:]
 				break
 			}
 		}
-		o.busyWaits, o.queued = o.waitsIfBusy(), now
-		o.state.Store(opQueued)
+		o.busyWaits = o.waitsIfBusy()
+		o.claimed.Store(false)
 		l.queue = append(l.queue, o)
 	}
 	start = n.startableLocked(start, now)
@@ -130,7 +103,8 @@ func (n *node) bounceLocked(elsewhere func(*op) bool) {
 				continue
 			}
 			for _, o := range run {
-				o.deliver(opQueued, reply{code: codeBounced})
+				o.reply = reply{code: codeBounced}
+				deliver(o)
 			}
 		}
 		clear(l.queue[len(kept):])
@@ -252,26 +226,17 @@ func (p *pool) get(addr string) *node {
 	return n
 }
 
-// stalls returns 1 if a node has an overdue reply, and otherwise 0. It is used to sort such nodes
-// last.
-func (p *pool) stalls(addr string) int {
+// notAnswering returns the addresses of the nodes that are slow or dead.
+func (p *pool) notAnswering() (addrs []string) {
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	if n := p.nodes[addr]; n != nil && n.stalled.Load() > 0 {
-		return 1
-	}
-	return 0
-}
-
-func (p *pool) hasHungNode() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, n := range p.nodes {
-		if n.hung.Load() {
-			return true
+	nodes := slices.Collect(maps.Values(p.nodes))
+	p.mu.Unlock()
+	for _, n := range nodes {
+		if !n.isAnswering() {
+			addrs = append(addrs, n.addr)
 		}
 	}
-	return false
+	return addrs
 }
 
 // use runs f on the connection to an address, bypassing the batch queues.

@@ -24,25 +24,6 @@ const (
 
 func (m method) reads() bool { return m != methodAlloc }
 
-// opState determines which goroutine may access an operation. It changes by compare-and-swap,
-// because a caller can give up while another goroutine is sending the operation.
-type opState = uint32
-
-const (
-	// opIdle means that the operation is neither queued nor in flight. Only the caller's goroutine
-	// may access it.
-	opIdle opState = iota
-	// opQueued means that the operation is in a node's queue. The sending goroutine or the caller
-	// may remove it.
-	opQueued
-	// opSent means that the operation is in flight. The goroutine that receives the reply will
-	// write to it.
-	opSent
-	// opAbandoned means that the caller has stopped waiting. The operation is not sent, and any
-	// reply is discarded.
-	opAbandoned
-)
-
 // An op (operation) tracks one key of a call across all its attempts.
 type op struct {
 	call  *call
@@ -66,19 +47,13 @@ type op struct {
 	series *series
 	rank   int
 
-	// listensFor is set only in a listener, which receives a late reply for that operation.
-	listensFor *op
-
 	// busyWaits is copied from the history when the operation is queued, because the goroutine that
 	// sends it must not read the history.
 	busyWaits int
-	// queued is when the operation last entered a node's queue.
-	queued time.Time
 
-	state atomic.Uint32
-	// next links operations of the same call, so that one channel send can deliver all
-	// their results.
-	next *op
+	// claimed decides whether a queued operation is sent or abandoned, because its caller can give up while
+	// another goroutine forms a batch. Each of the two sets it, and the first one wins.
+	claimed atomic.Bool
 	// reply is written by the goroutine that receives the response. The caller's goroutine must not
 	// read it while the operation is in flight.
 	reply reply
@@ -101,7 +76,6 @@ func (o *op) init(t *router.Table, k *call, m method, index int, req *Request) e
 	o.callersID = o.hasID
 	o.generatedAfter = 0
 	o.series, o.rank = nil, 0
-	o.state.Store(opIdle)
 	o.reply.reset()
 	o.node, o.set, o.epoch, o.exact = nil, "", 0, false
 	if o.history != (history{}) {
@@ -143,8 +117,8 @@ type history struct {
 	waits     int
 	denied    int // NOT_OWNER replies since the last forced refresh of the routes
 	unknown   int
-	// hurried is set once a retry has skipped its rest.
-	hurried bool
+	// usedUrgentRetry is set once a retry has skipped the long back-off.
+	usedUrgentRetry bool
 	// maybeAllocated is set once an allocation attempt has an unknown outcome. If the operation
 	// then fails for any reason, the error is UnknownResult.
 	maybeAllocated bool
@@ -328,41 +302,7 @@ func hintOf(f *seqpb.Failure) hint {
 // errMalformed reports an invalid reply. The request may have been executed.
 var errMalformed = errors.New("malformed reply")
 
-// deliver passes an operation's result to the waiting call. It never blocks, because the call's
-// channel has room for all its outstanding operations.
-func (o *op) deliver(from opState, r reply) {
-	o.reply = r
-	awaited := o.state.CompareAndSwap(from, opIdle)
-	if awaited {
-		o.next = nil
-		o.call.completed <- o
-	}
-}
-
-// deliverAll passes a batch's results to the waiting calls. To save channel sends, it links
-// consecutive results for the same call into one list.
-func deliverAll(batch []*op) {
-	var first, last *op
-	for _, o := range batch {
-		awaited := o.state.CompareAndSwap(opSent, opIdle)
-		if !awaited {
-			continue
-		}
-		o.next = nil
-		if first != nil && first.call == o.call {
-			last.next = o
-			last = o
-			continue
-		}
-		if first != nil {
-			first.call.completed <- first
-		}
-		first, last = o, o
-	}
-	if first != nil {
-		first.call.completed <- first
-	}
-}
+func (o *op) succeeded() bool { return o.reply.code == seqpb.Code_CODE_OK }
 
 // result copies the allocated numbers into r, which must be a zero Result.
 func (o *op) result(r *Result) {

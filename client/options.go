@@ -24,19 +24,19 @@ const (
 )
 
 type options struct {
-	relay     RelayMode
-	transport Transport
-	frames    framesTransport
-	tls       *tlsSettings
-	cluster   string
-	clusterID func() string
-	budget    time.Duration
-	maxBatch  int
-	inFlight  int
-	queue     int
-	cache     string
-	logger    logger
-	rand      *lockedRand
+	relay          RelayMode
+	transport      Transport
+	frames         framesTransport
+	tls            *tlsSettings
+	cluster        string
+	clusterID      func() string
+	defaultTimeout time.Duration
+	maxBatch       int
+	inFlight       int
+	queue          int
+	cache          string
+	logger         logger
+	rand           *lockedRand
 }
 
 // Option changes how a Client works.
@@ -44,12 +44,12 @@ type Option func(*options)
 
 func defaults() options {
 	return options{
-		budget:   DefaultBudget,
-		maxBatch: DefaultMaxBatch,
-		inFlight: DefaultInFlight,
-		queue:    DefaultQueue,
-		logger:   slog.New(slog.DiscardHandler),
-		rand:     &lockedRand{r: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))},
+		defaultTimeout: DefaultBudget,
+		maxBatch:       DefaultMaxBatch,
+		inFlight:       DefaultInFlight,
+		queue:          DefaultQueue,
+		logger:         slog.New(slog.DiscardHandler),
+		rand:           &lockedRand{r: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))},
 	}
 }
 
@@ -77,7 +77,7 @@ func WithCluster(name string) Option { return func(o *options) { o.cluster = nam
 
 // WithBudget limits the total time, over all attempts, of a call whose context has no deadline. It
 // is also how long WatchKeys retries a key before reporting it as unwatched.
-func WithBudget(d time.Duration) Option { return func(o *options) { o.budget = d } }
+func WithBudget(d time.Duration) Option { return func(o *options) { o.defaultTimeout = d } }
 
 // WithMaxBatch sets the maximum number of keys in one RPC.
 func WithMaxBatch(keys int) Option { return func(o *options) { o.maxBatch = keys } }
@@ -118,7 +118,7 @@ func (o *options) validate() error {
 		bad  bool
 		name string
 	}{
-		{o.budget <= 0, "budget"},
+		{o.defaultTimeout <= 0, "budget"},
 		{o.maxBatch < 1, "max batch"},
 		{o.inFlight < 1, "in flight"},
 		{o.queue < 1, "queue"},

@@ -85,8 +85,10 @@ func needsBudget(code seqpb.Code) bool {
 	return code == seqpb.Code_CODE_BUSY || code == seqpb.Code_CODE_UNKNOWN_RESULT
 }
 
-// restDelay returns the back-off before a retry for which the budget has not paid.
-func restDelay(jitter float64) time.Duration { return delay(seqpb.Code_CODE_BUSY, math.MaxInt, jitter) }
+// longBackoff returns the back-off before a retry for which the budget has not paid.
+func longBackoff(jitter float64) time.Duration {
+	return delay(seqpb.Code_CODE_BUSY, math.MaxInt, jitter)
+}
 
 // retryRound is shared by the operations of a call that fail together, so that they are retried together.
 type retryRound struct {
@@ -103,13 +105,13 @@ func (k *call) retryAt(o *op, overBudget bool) time.Time {
 		*r = retryRound{at: time.Now(), jitter: k.c.opts.rand.float()}
 	}
 	if overBudget {
-		rested := r.at.Add(restDelay(r.jitter))
-		// A rest must not use up the only chance to learn a number that may exist.
-		urgent := o.maybeAllocated && !o.hurried && k.deadline.Sub(rested) < serverWaitMax
+		afterLongBackoff := r.at.Add(longBackoff(r.jitter))
+		// The long back-off must not use up the only chance to learn a number that may exist.
+		urgent := o.maybeAllocated && !o.usedUrgentRetry && k.deadline.Sub(afterLongBackoff) < serverWaitMax
 		if !urgent {
-			return rested
+			return afterLongBackoff
 		}
-		o.hurried = true
+		o.usedUrgentRetry = true
 	}
 	return r.at.Add(delay(o.code, o.waits, r.jitter))
 }
@@ -236,12 +238,10 @@ func (k *call) wake() {
 			k.scheduleStrandedCheck(until)
 			continue
 		}
-		left := k.leave(o)
-		switch {
-		case !left:
-		case o.idempotent():
+		k.leave(o)
+		if o.idempotent() {
 			k.ready = append(k.ready, o.clone())
-		default:
+		} else {
 			k.fail(o, errStranded)
 		}
 	}
@@ -268,7 +268,7 @@ func (k *call) reroute(t *router.Table) {
 	}
 	k.delayed = rest
 	for _, o := range k.outstanding {
-		if o == nil || o.state.Load() != opSent {
+		if o == nil || !o.claimed.Load() {
 			continue
 		}
 		r, _, err := k.c.routes.lookupOp(t, o)
@@ -277,10 +277,8 @@ func (k *call) reroute(t *router.Table) {
 		case o.exact || !ownerChanged: // Any node serves an exact space.
 			o.moved = time.Time{}
 		case o.method.reads():
-			left := k.leave(o)
-			if left {
-				k.ready = append(k.ready, o.clone())
-			}
+			k.leave(o)
+			k.ready = append(k.ready, o.clone())
 		case o.moved.IsZero():
 			o.moved = time.Now()
 			k.scheduleStrandedCheck(o.moved.Add(strandedAfter))
@@ -294,37 +292,13 @@ func (k *call) scheduleStrandedCheck(at time.Time) {
 	}
 }
 
-// leave stops waiting for an operation. If the operation was already sent, its outcome becomes
-// unknown. leave returns false if the result has already arrived.
-func (k *call) leave(o *op) bool {
-	neverSent := o.state.CompareAndSwap(opQueued, opAbandoned)
-	if !neverSent {
-		inFlight := o.state.CompareAndSwap(opSent, opAbandoned)
-		if !inFlight {
-			return false
-		}
-		o.code, o.cause = seqpb.Code_CODE_UNKNOWN_RESULT, errNoAnswer
-		o.maybeAllocated = o.maybeAllocated || o.method == methodAlloc
-	}
-	k.untrack(o)
-	k.dirty = true
-	return true
-}
-
 // abandon ends the call, and fails all unfinished ops without waiting for their replies.
 func (k *call) abandon(why error) {
+	k.collect()
 	for i := 0; i < len(k.outstanding) && k.numOutstanding > 0; i++ {
-		o := k.outstanding[i]
-		if o == nil {
-			continue
-		}
-		left := k.leave(o)
-		if left {
+		if o := k.outstanding[i]; o != nil {
+			k.leave(o)
 			k.fail(o, why)
-			continue
-		}
-		for k.outstanding[i] != nil {
-			k.collect(<-k.completed)
 		}
 	}
 	k.release()
@@ -333,9 +307,6 @@ func (k *call) abandon(why error) {
 		k.fail(o, why)
 	}
 	k.ready, k.delayed = k.ready[:0], k.delayed[:0]
-	if k.timer != nil {
-		k.timer.Stop()
-	}
 }
 
 func (k *call) release() {

@@ -88,7 +88,7 @@ func (c *Client) retry(ctx context.Context, r retrier, keys []retryKey) {
 		jitter := c.opts.rand.float()
 		pause := delay(todo[0].code, waits, jitter)
 		if slices.ContainsFunc(todo, func(k *retryKey) bool { return overBudget[k.set] }) {
-			pause = restDelay(jitter)
+			pause = longBackoff(jitter)
 		}
 		if !notify.Pause(ctx, pause) {
 			for _, k := range todo {

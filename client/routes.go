@@ -187,7 +187,7 @@ func (r *routes) fetch(ctx context.Context, set string, isPoll bool) error {
 	var all error
 	var foreign []*foreignError
 	for _, addr := range r.candidates(set) {
-		if isPoll && !r.pool.hasHungNode() {
+		if isPoll && len(r.pool.notAnswering()) == 0 {
 			return nil
 		}
 		err := r.fetchFrom(ctx, addr, set)
@@ -268,7 +268,11 @@ func (r *routes) candidates(set string) (addrs []string) {
 			addrs = append(addrs, addr)
 		}
 	}
-	slices.SortStableFunc(addrs, func(a, b string) int { return r.pool.stalls(a) - r.pool.stalls(b) })
+	for _, addr := range r.pool.notAnswering() {
+		if i := slices.Index(addrs, addr); i >= 0 {
+			addrs = append(slices.Delete(addrs, i, i+1), addr)
+		}
+	}
 	return addrs
 }
 

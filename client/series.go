@@ -63,9 +63,6 @@ func (b *bulk) formSeries() {
 		o.series.members = append(o.series.members, member{parked: o})
 		o.series.limit = len(o.series.members)
 	}
-	if len(b.series) > 0 && cap(b.completed) <= len(b.ops) {
-		b.makeChannel(len(b.ops)) // submit does not count the operations that join a run
-	}
 }
 
 // takeTurn reports whether an operation may be sent now. Otherwise it parks or fails the operation.

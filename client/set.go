@@ -35,8 +35,8 @@ func trafficOf(m method, exact bool) traffic {
 // setState is all that the client has learned about one Set: how much it may send (admit.go), which node
 // serves its exact spaces (exact.go), and whether it is down (set_health.go).
 type setState struct {
-	name  string
-	gates [trafficKinds]*admission.Gate
+	name    string
+	windows [trafficKinds]*admission.ClientWindow
 	// down is nil unless the Set is down. It changes only under mu.
 	down atomic.Pointer[status.SetDownError]
 
@@ -52,8 +52,8 @@ type setState struct {
 
 	// alive is when the Set last served a key or was overloaded.
 	alive time.Time
-	// doubt is nil unless calls have been waiting since then.
-	doubt *doubt
+	// outage is nil unless calls have been waiting since then.
+	outage *outageProbe
 }
 
 // set returns the state of a Set.
@@ -64,8 +64,8 @@ func (r *routes) set(name string) *setState {
 	found, ok := r.sets.Load(name)
 	if !ok {
 		s := &setState{name: name, avoided: map[string]time.Time{}}
-		for i := range s.gates {
-			s.gates[i] = admission.NewGate(admission.ClientLimits)
+		for i := range s.windows {
+			s.windows[i] = admission.NewClientWindow()
 		}
 		found, _ = r.sets.LoadOrStore(name, s)
 		r.lastSet.Store(found.(*setState))
@@ -74,7 +74,7 @@ func (r *routes) set(name string) *setState {
 }
 
 // observe learns from the results that a reply has for a batch.
-func (t *sentBatch) observe(ops []*op, congested bool) {
+func (t *sentBatch) observe(now time.Time, ops []*op, congested bool) {
 	if congested {
 		t.set.markCongested()
 	}
@@ -89,15 +89,17 @@ func (t *sentBatch) observe(ops []*op, congested bool) {
 	if overloaded {
 		t.refused()
 	}
+	if served > 0 || congested {
+		t.window.Answered(now, admission.Answer{Sent: t.since, Keys: served, Congested: congested, Full: t.full})
+	}
 	if served > 0 {
-		t.gate.Answered(admission.Answer{Sent: t.queued, Keys: served, Congested: congested})
 		t.set.earn()
 	}
 }
 
 // refused records that the node was too busy for a batch.
 func (t *sentBatch) refused() {
-	t.gate.Refused(t.queued)
+	t.window.Refused(t.since)
 	t.set.markOverloaded()
 }
 
@@ -157,7 +159,7 @@ func (s *setState) mayPoll() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	if now.Sub(s.polled) < stalledAfter || !s.budget.Spend(now) {
+	if now.Sub(s.polled) < slowReplyAfter || !s.budget.Spend(now) {
 		return false
 	}
 	s.polled = now

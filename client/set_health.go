@@ -28,8 +28,8 @@ const (
 
 var probePause = backoff.Policy{First: 400 * time.Millisecond, Longest: 400 * time.Millisecond}
 
-// doubt is a period in which a Set has served nothing. setState.mu guards it.
-type doubt struct {
+// outageProbe follows a period in which a Set has served nothing. setState.mu guards it.
+type outageProbe struct {
 	since time.Time
 	// key is the key for which a call last waited, at the time wanted. The client is allowed to read it.
 	key    Key
@@ -46,9 +46,9 @@ func (s *setState) markAlive() {
 
 func (s *setState) markAliveLocked() {
 	s.alive = time.Now()
-	if s.doubt != nil {
-		s.doubt.end()
-		s.doubt = nil
+	if s.outage != nil {
+		s.outage.end()
+		s.outage = nil
 		s.down.Store(nil)
 	}
 }
@@ -58,22 +58,22 @@ func (r *routes) suspect(s *setState, key Key, since time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	if s.doubt == nil {
-		if s.name == "" || now.Sub(s.alive) < stalledAfter {
+	if s.outage == nil {
+		if s.name == "" || now.Sub(s.alive) < slowReplyAfter {
 			return
 		}
 		if s.alive.After(since) {
 			since = s.alive
 		}
 		ctx, end := context.WithCancel(r.base)
-		d := &doubt{since: since, end: end}
-		s.doubt = d
+		d := &outageProbe{since: since, end: end}
+		s.outage = d
 		r.spawn(func() { r.runProbe(ctx, s, d) })
 	}
-	s.doubt.key, s.doubt.wanted = key, now
+	s.outage.key, s.outage.wanted = key, now
 }
 
-func (r *routes) runProbe(ctx context.Context, s *setState, d *doubt) {
+func (r *routes) runProbe(ctx context.Context, s *setState, d *outageProbe) {
 	for pause := probeAfter - time.Since(d.since); notify.Pause(ctx, pause); {
 		s.mu.Lock()
 		key, wanted := d.key, d.wanted
@@ -92,10 +92,10 @@ func (r *routes) runProbe(ctx context.Context, s *setState, d *doubt) {
 }
 
 // markDown reports whether the Set has just gone down.
-func (s *setState) markDown(d *doubt, why error) bool {
+func (s *setState) markDown(d *outageProbe, why error) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.doubt == d && s.down.Swap(&status.SetDownError{Set: s.name, Last: why}) == nil
+	return s.outage == d && s.down.Swap(&status.SetDownError{Set: s.name, Last: why}) == nil
 }
 
 // probe returns nil unless all nodes of a Set fail to serve a key.
@@ -167,7 +167,8 @@ func (k *call) leaveLostSets() {
 		if o == nil {
 			continue
 		}
-		if err := k.lostSet(o); err != nil && k.leave(o) {
+		if err := k.lostSet(o); err != nil {
+			k.leave(o)
 			k.failAsLost(o, err)
 		}
 	}

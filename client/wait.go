@@ -1,36 +1,39 @@
 package client
 
-import "time"
+import (
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/notify"
+)
 
 // briefWait is how long a call waits for replies before it also watches for route changes.
 const briefWait = 40 * time.Millisecond
 
-func (k *call) makeChannel(n int) {
-	k.completed, k.tick, k.ticking = make(chan *op, n+1), nil, false
-	k.late.arrived = make(chan struct{}, 1)
-}
-
 // awaitBriefly is the fast path of waiting for a reply: it avoids creating a deadline timer and
 // taking a shared lock. It waits at most briefWait, and returns false if the context ends.
 func (k *call) awaitBriefly() bool {
-	if completed := k.completed; k.tick == nil {
-		k.tick = time.AfterFunc(briefWait, func() { completed <- nil })
-	} else if !k.ticking {
+	switch {
+	case k.ticking.Swap(true):
+	case k.tick != nil:
 		k.tick.Reset(briefWait)
+	default:
+		k.tick = time.AfterFunc(briefWait, func() {
+			k.ticking.Store(false)
+			notify.Ring(k.mailbox.signal)
+		})
 	}
-	k.ticking = true
-	done := k.ctx.Done()
-	if done == nil {
-		k.collect(<-k.completed)
-		return true
+	if done := k.ctx.Done(); done == nil {
+		<-k.mailbox.signal
+	} else {
+		select {
+		case <-k.mailbox.signal:
+		case <-done:
+			return false
+		}
 	}
-	select {
-	case o := <-k.completed:
-		k.collect(o)
-		return true
-	case <-done:
-		return false
-	}
+	k.slow = !k.ticking.Load()
+	k.collect()
+	return true
 }
 
 // arm sets the call's timer for the next retry or timeout. It returns nil if no timer is needed.

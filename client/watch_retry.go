@@ -119,7 +119,7 @@ func (f *watchFailures) newRetry(before *watchRetry, id terms.Key, why *reply) *
 	case next == stepFail:
 		r.permanent = true
 	default:
-		r.overdue = now.Sub(r.lost) >= c.opts.budget
+		r.overdue = now.Sub(r.lost) >= c.opts.defaultTimeout
 		wait := delay(r.code, r.waits, c.opts.rand.float())
 		if r.overdue && r.code == seqpb.Code_CODE_BUSY {
 			wait = backoff.Policy{First: fullRetryInterval, Longest: fullRetryInterval}.DelayWith(0, c.opts.rand.float())

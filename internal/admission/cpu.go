@@ -10,13 +10,13 @@ import (
 
 // Go's scheduler has no priorities: a heartbeat waits behind every runnable goroutine. So once the
 // scheduling delay rises, requests take turns. Only a few are runnable at a time, and the others are
-// parked in a Gate. The next one is admitted as soon as one runs, so no processor idles, and a delay
+// parked in a Semaphore. The next one is admitted as soon as one runs, so no processor idles, and a delay
 // that other processes cause refuses nothing.
 
 // NeedsTurn reports whether work with the given number of keys must call Turn. Large work always must,
 // because a burst of it would delay heartbeats before any delay was measured.
 func (n *Node) NeedsTurn(keys int) bool {
-	return n.lag.read() > lagMax || keys > turnCost || n.turns.Full()
+	return n.lag.read() > lagMax || keys > turnCost || n.turns.full()
 }
 
 // Turn returns when the work may use the CPU. It calls beforeWait only if it has to block.
@@ -26,7 +26,7 @@ func (n *Node) NeedsTurn(keys int) bool {
 func (n *Node) Turn(work Work, beforeWait func() context.Context) (_ Room, err error) {
 	large := work.Keys > turnCost
 	work.Keys = min(work.Keys+requestCost, turnCost)
-	room, ok := n.turns.TryTake(work.Keys)
+	room, ok := n.turns.tryTake(work.Keys)
 	if !ok {
 		n.slowDown()
 		if room, err = n.turns.Wait(beforeWait(), work); err != nil {
@@ -50,11 +50,7 @@ func (n *Node) AwaitPoll(ctx context.Context, work Work) error {
 	if !n.Congested(Allocation) {
 		return nil
 	}
-	room, err := n.polls.Wait(ctx, work)
-	if err == nil {
-		time.AfterFunc(pollRest, room.Leave)
-	}
-	return err
+	return n.polls.pace(ctx, work, func() time.Duration { return pollRest })
 }
 
 // lagProbe measures how long a goroutine waits for a processor. It does so only while it is being read.

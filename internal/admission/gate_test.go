@@ -19,9 +19,9 @@ const (
 	callKeys = 50
 )
 
-// service is a Gate in front of a server that works on one call at a time, on a simulated clock.
+// service is a StoreWindow in front of a server that works on one call at a time, on a simulated clock.
 type service struct {
-	gate    *Gate
+	gate    *StoreWindow
 	running sync.WaitGroup
 
 	mu sync.Mutex
@@ -37,7 +37,7 @@ type tally struct {
 }
 
 func simulate(t *testing.T, run func(*testing.T, *service)) {
-	testenv.Bubble(t, func(t *testing.T) { run(t, &service{gate: NewGate(storeLimits)}) })
+	testenv.Bubble(t, func(t *testing.T) { run(t, &service{gate: NewNode(func() {}).commits}) })
 }
 
 func calls(user string, timeout time.Duration) Work {
@@ -64,7 +64,7 @@ func (s *service) call(work Work, into *tally) {
 		takes = s.free.Sub(sent) + s.disk
 	})
 	time.Sleep(takes)
-	s.gate.Answered(Answer{Sent: sent, Keys: work.Keys})
+	s.gate.Answered(sent, work.Keys)
 	room.Leave()
 	s.change(func() {
 		into.longest, into.longestInside = max(into.longest, time.Since(began)), max(into.longestInside, takes)
@@ -95,7 +95,7 @@ func TestSurgeIsServedAtFullRateAndTheRestRefused(t *testing.T) {
 			s.offer(calls("app", time.Second), capacity*4/10, 2*time.Second)
 			after := s.offer(calls("app", time.Second), capacity*4/10, time.Second)
 			s.running.Wait()
-			if surge.served < 8*capacity*9/10 || surge.wasted > 0 || surge.longestInside > 2*storeLimits.Target {
+			if surge.served < 8*capacity*9/10 || surge.wasted > 0 || surge.longestInside > 2*storeTarget {
 				t.Errorf("at %d calls a second: %+v", rate, surge)
 			}
 			if surge.longest > 800*ms {
@@ -167,7 +167,7 @@ func TestSlowDiskIsNoOverload(t *testing.T) {
 			s.offer(work, 3*capacity, 3*time.Second)
 			surge := s.offer(work, 3*capacity, time.Second)
 			s.running.Wait()
-			if surge.longestInside > 2*storeLimits.Target {
+			if surge.longestInside > 2*storeTarget {
 				t.Errorf("the window still allows for the slow disk: %+v", surge)
 			}
 		})
@@ -192,22 +192,22 @@ func TestElectionRefusesNothing(t *testing.T) {
 
 func TestWaitInAStallIsNotCalledOverload(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
-		g := NewGate(Fixed(1))
-		held := g.Take(1)
+		g := newSemaphore(1, nil)
+		held := g.take(1)
 		if _, err := g.Wait(t.Context(), calls("app", time.Second)); !errors.Is(err, ErrStalled) {
 			t.Errorf("got %v", err)
 		}
 		held.Leave()
 		held.Leave()
-		if g.Full() || g.Load() != 0 || g.Congested() {
-			t.Errorf("the empty Gate has a load of %v", g.Load())
+		if g.full() || g.load() != 0 || g.hasQueued() {
+			t.Errorf("the empty Semaphore has a load of %v", g.load())
 		}
 	})
 }
 
 func TestOneLargeRequestLeavesRoom(t *testing.T) {
-	g := NewGate(ClientLimits)
-	if g.Take(1_000_000); g.Full() {
+	g := NewNode(func() {}).commits
+	if g.Take(1_000_000); g.full() {
 		t.Error("small requests would wait")
 	}
 }
@@ -254,22 +254,22 @@ func TestUsersShareEquallyHoweverManyFlowsTheyHave(t *testing.T) {
 }
 
 func TestWindowThatIsNotFullShrinksOnlyOnEvidence(t *testing.T) {
-	w, now := newWindow(ClientLimits), time.Unix(1000, 0)
+	w, now := storeLimit{limit: storeInitial}, time.Unix(1000, 0)
 	slowRound := func(congested bool) int {
 		now = now.Add(400 * ms)
-		w.answered(now, Answer{Sent: now.Add(-400 * ms), Keys: 1, Congested: congested}, 100)
+		w.answered(now, now.Add(-400*ms), 1, 2000, congested)
 		return w.limit
 	}
-	if distant, congested := slowRound(false), slowRound(true); distant != ClientLimits.Initial || congested != 50 {
+	if distant, congested := slowRound(false), slowRound(true); distant != storeInitial || congested != 1000 {
 		t.Errorf("limit %d at a distant node, and %d at a congested one", distant, congested)
 	}
 	for range 3 {
-		w.refused(now.Add(ms), now, 50)
+		w.timedOut(now.Add(ms), now, 1000)
 	}
-	if w.limit != 25 {
+	if w.limit != 500 {
 		t.Errorf("limit %d after the refusals of one round, want one halving", w.limit)
 	}
-	if now = now.Add(time.Hour); slowRound(false) != ClientLimits.Initial {
+	if now = now.Add(time.Hour); slowRound(false) != storeInitial {
 		t.Errorf("limit %d after an idle hour", w.limit)
 	}
 }
@@ -354,7 +354,7 @@ func TestRequestsTakeTurnsOnlyWhileTheSchedulerLags(t *testing.T) {
 func TestPollsArePacedOnlyDuringCongestion(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		n := NewNode(func() {})
-		n.polls = NewGate(Fixed(1))
+		n.polls = newRateLimiter(1, nil)
 		for _, want := range []time.Duration{0, 4 * pollRest} {
 			began := time.Now()
 			for range 5 {
@@ -363,7 +363,7 @@ func TestPollsArePacedOnlyDuringCongestion(t *testing.T) {
 			if took := time.Since(began); took != want {
 				t.Errorf("five polls took %v, want %v", took, want)
 			}
-			n.turns.congested.Store(&began)
+			n.turns.queuedAt.Store(&began)
 		}
 	})
 }
@@ -371,7 +371,7 @@ func TestPollsArePacedOnlyDuringCongestion(t *testing.T) {
 func TestLightFlowsPassASurgeWithinABound(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		g := NewNode(func() {}).Stores(Allocation)
-		for !g.Full() {
+		for !g.full() {
 			g.Take(100)
 		}
 		enters := func(user string, keys int, timeout time.Duration) bool {
@@ -391,13 +391,13 @@ func TestLightFlowsPassASurgeWithinABound(t *testing.T) {
 	})
 }
 
-func TestCongestionDoesNotShrinkTheWindowOfADistantClient(t *testing.T) {
-	w, now := newWindow(ClientLimits), time.Unix(1000, 0)
+func TestCongestionDoesNotShrinkTheWindowForDistantStores(t *testing.T) {
+	w, now := storeLimit{limit: storeInitial}, time.Unix(1000, 0)
 	for round := range 40 {
 		now = now.Add(300 * ms)
-		w.answered(now, Answer{Sent: now.Add(-300 * ms), Keys: 1, Congested: round >= 20}, 100)
+		w.answered(now, now.Add(-300*ms), 1, 100, round >= 20)
 	}
-	if w.limit != ClientLimits.Initial {
+	if w.limit != storeInitial {
 		t.Errorf("the limit is %d, although the delay has not changed", w.limit)
 	}
 }
@@ -415,13 +415,13 @@ func TestAbandonedCommitShrinksTheWindowOnlyOnABusyNode(t *testing.T) {
 		testenv.Bubble(t, func(t *testing.T) {
 			n, sent := NewNode(func() {}), time.Now()
 			g := n.Stores(Allocation)
-			g.Answered(Answer{Sent: sent, Keys: 1})
+			g.Answered(sent, 1)
 			g.Take(1000)
 			time.Sleep(c.waited)
 			n.lag.read()
 			n.lag.mean.Store(int64(c.lag))
-			got := [...]bool{n.Abandoned(sent), g.Usual() >= c.waited}
-			if slices.Contains(got[:], !c.overloaded) || g.Full() != c.shrinks {
+			got := [...]bool{n.Abandoned(sent), g.latency.Limit() >= c.waited}
+			if slices.Contains(got[:], !c.overloaded) || g.full() != c.shrinks {
 				t.Errorf("%s: overloaded and slow are %v, at a load of %v", name, got, g.Load())
 			}
 		})

@@ -31,18 +31,20 @@ func (n *Node) Paced(c *tls.Config) *tls.Config {
 }
 
 func (n *Node) awaitHandshake(hello *tls.ClientHelloInfo) error {
-	work := Work{Flow: n.dialers.flowOf(time.Now(), hello), Keys: 1, Timeout: handshakeWaitMax, Guessed: true}
-	room, err := n.handshakes.Wait(hello.Context(), work)
-	if err != nil {
-		return err
-	}
-	if tcp.PeerHasClosed(hello.Conn) {
-		room.Leave()
+	work := Work{Flow: n.dialers.flowOf(time.Now(), hello), Timeout: handshakeWaitMax, Guessed: true}
+	left := false
+	err := n.handshakes.pace(hello.Context(), work, func() time.Duration {
+		if left = tcp.PeerHasClosed(hello.Conn); left {
+			return 0
+		}
+		// On a shared machine, an idle process pauses for a few time slices too. That is no shortage.
+		lag := max(n.lag.read()-lagTolerated, 0)
+		return min(handshakeRest+handshakeRestPerLag*lag, handshakeRestMax)
+	})
+	if left {
 		return errClientLeft
 	}
-	lag := max(n.lag.read()-time.Millisecond, 0) // An idle process's timers are that late too.
-	time.AfterFunc(min(handshakeRest+handshakeRestPerLag*lag, handshakeRestMax), room.Leave)
-	return nil
+	return err
 }
 
 // dialers sorts new connections into flows. Nobody is authenticated before the handshake, but a storm

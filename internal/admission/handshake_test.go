@@ -28,7 +28,7 @@ func dialConfig(protocols ...string) *tls.Config {
 func TestStormOfHandshakesIsPacedAndLetsOtherClientsIn(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		n := NewNode(func() {})
-		n.handshakes = NewGate(Fixed(1))
+		n.handshakes = newRateLimiter(1, nil)
 		var wg sync.WaitGroup
 		defer wg.Wait()
 		var admitted atomic.Int32

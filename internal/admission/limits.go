@@ -29,38 +29,36 @@ var classes = [...]struct {
 
 func (c Class) String() string { return classes[c].name }
 
-// Limits describes a window, in keys.
-type Limits struct {
-	Least, Initial, Most int
-	// Target is a delay that never counts as queueing.
-	Target time.Duration
-}
-
-// Fixed returns the Limits of a window that does not adapt.
-func Fixed(keys int) Limits { return Limits{Least: keys, Initial: keys, Most: keys} }
-
-var (
-	// storeLimits applies to the keys for which a node waits on its stores.
-	storeLimits = Limits{Least: 256, Initial: 2048, Most: 1 << 16, Target: 75 * time.Millisecond}
-	// ClientLimits applies to the keys that an SDK has in flight to a Set. Its target is above the
-	// node's, so that a surge leaves a short queue at the node, which keeps the stores busy.
-	ClientLimits = Limits{Least: 8, Initial: 1024, Most: 1 << 16, Target: 150 * time.Millisecond}
+// The window of a node for its stores, in keys.
+const (
+	storeLeast   = 256
+	storeInitial = 2048
+	storeMost    = 1 << 16
+	// While nothing queues, the window has room for storeRate keys a second at the delay of the stores, up
+	// to storeWideMax. That holds a burst of 10,000 keys beside other traffic.
+	storeRate    = 100_000
+	storeWideMax = 1 << 14
+	// storeTarget is a delay that never counts as queueing. It lies below clientTarget, so that a surge
+	// leaves a short queue at the node, which keeps the stores busy.
+	storeTarget = 75 * time.Millisecond
 )
 
-// The window.
+// The timing of the windows.
 const (
+	// reviewEvery is how often a window may grow while work waits and no answer arrives.
+	reviewEvery = 25 * time.Millisecond
 	// roundMin is the shortest time over which delays are averaged.
 	roundMin = 25 * time.Millisecond
-	// trialRounds is how often a window shrinks before it concludes that the delay is not of its making.
+	// trialRounds is how often a StoreWindow shrinks before it concludes that the delay is not of its making.
 	trialRounds = 4
-	// forgetAfter is the idle time after which a window starts afresh.
+	// forgetAfter is the idle time after which a StoreWindow starts afresh.
 	forgetAfter = 10 * time.Second
 	// Congestion lasts for congestedFor after a refusal, or after work has queued for congestedDelay.
 	congestedDelay = 5 * time.Millisecond
 	congestedFor   = time.Second
-	// stalledAfter is the silence of the stores from which a node no longer blames timeouts on overload. A
+	// storesSilentAfter is the silence from which a node no longer blames timeouts on overload. A
 	// client's next attempt there may take 1.1 s, and a failover must end within 2 s.
-	stalledAfter = 750 * time.Millisecond
+	storesSilentAfter = 750 * time.Millisecond
 )
 
 // The queue.
@@ -102,7 +100,7 @@ const (
 	// A connection's first freeReads take no turn. They cover a handshake and a health probe.
 	freeReads = 8
 	// A processor starts a handshake every handshakeRest, which is a few times what one costs. The rest
-	// grows by handshakeRestPerLag times the scheduling delay, up to handshakeRestMax.
+	// grows by handshakeRestPerLag times the scheduling delay beyond lagTolerated, up to handshakeRestMax.
 	handshakeRest       = 2 * time.Millisecond
 	handshakeRestPerLag = 16
 	handshakeRestMax    = 50 * time.Millisecond

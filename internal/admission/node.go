@@ -5,41 +5,38 @@ import (
 	"time"
 )
 
-// Node holds the Gates of one node. It costs nothing while it is idle, and needs no closing.
+// Node holds the limits of one node. It costs nothing while it is idle, and needs no closing.
 type Node struct {
 	// commits and reads admit the keys that need the stores. Each has its own window, so that neither
 	// can fill the other's.
-	commits, reads *Gate
+	commits, reads *StoreWindow
 	// Uploads admits the reading of large HTTP bodies.
-	Uploads *Gate
+	Uploads *Semaphore
+	// turns admits requests to the CPU.
+	turns *Semaphore
 
-	turns, sockets, handshakes, polls *Gate
-	slowDown                          func()
-	lag                               lagProbe
-	dialers                           dialers
-	history                           history
+	sockets, handshakes, polls *rateLimiter
+
+	slowDown func()
+	lag      lagProbe
+	dialers  dialers
+	history  history
 }
 
-// NewNode returns the Gates of a node. Whenever work waits for the CPU, it calls slowDown, which must
+// NewNode returns the limits of a node. Whenever work waits for the CPU, it calls slowDown, which must
 // make the background work give way without blocking.
 func NewNode(slowDown func()) *Node {
 	n := &Node{slowDown: slowDown}
-	gate := func(l Limits) *Gate {
-		g := NewGate(l)
-		g.history = &n.history
-		return g
-	}
-	processors := runtime.GOMAXPROCS(0)
-	n.commits, n.reads, n.Uploads = gate(storeLimits), gate(storeLimits), gate(Fixed(uploadsMax))
-	n.commits.spare, n.reads.spare = gate(Fixed(spareKeys)), gate(Fixed(spareKeys))
-	n.turns, n.handshakes = gate(Fixed(processors*turnCost)), gate(Fixed(processors))
-	n.polls = gate(Fixed(processors))
-	n.sockets = gate(Fixed(processors * socketTurns))
+	h, processors := &n.history, runtime.GOMAXPROCS(0)
+	n.commits, n.reads = newStoreWindow(n), newStoreWindow(n)
+	n.Uploads, n.turns = newSemaphore(uploadsMax, h), newSemaphore(processors*turnCost, h)
+	n.handshakes, n.polls = newRateLimiter(processors, h), newRateLimiter(processors, h)
+	n.sockets = newRateLimiter(processors*socketTurns, h)
 	return n
 }
 
-// Stores returns the Gate to the stores for a class of work.
-func (n *Node) Stores(c Class) *Gate {
+// Stores returns the window to the stores for a class of work.
+func (n *Node) Stores(c Class) *StoreWindow {
 	if c == Allocation {
 		return n.commits
 	}
@@ -47,10 +44,10 @@ func (n *Node) Stores(c Class) *Gate {
 }
 
 // ShortOfCPU reports whether work is queueing for the CPU.
-func (n *Node) ShortOfCPU() bool { return n.turns.Congested() || n.sockets.Congested() }
+func (n *Node) ShortOfCPU() bool { return n.turns.hasQueued() || n.sockets.hasQueued() }
 
 // Congested reports whether work of a class is queueing, so that its callers should watch their delay.
-func (n *Node) Congested(c Class) bool { return n.ShortOfCPU() || n.Stores(c).Congested() }
+func (n *Node) Congested(c Class) bool { return n.ShortOfCPU() || n.Stores(c).hasQueued() }
 
 // Abandoned records that a request has stopped waiting for a commit that it sent at the given time, and
 // reports whether overload is the cause. Call it before the request leaves its room: the stores still have

@@ -24,7 +24,7 @@ func (s Source) String() string {
 	return fmt.Sprintf("%s of user %s", what, s.User)
 }
 
-// history records the work that has waited at a node's Gates.
+// history records the work that has waited at a node's gates.
 type history struct {
 	mu       sync.Mutex
 	refusals map[Source]uint64

@@ -85,7 +85,7 @@ type waiter struct {
 
 	// history records the outcome, unless it is nil.
 	history *history
-	// The Gate sets these two fields, and then closes decided.
+	// The gate sets these two fields, and then closes decided.
 	room    Room
 	err     error
 	decided chan struct{}

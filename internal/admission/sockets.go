@@ -48,7 +48,7 @@ func (s *socket) SetUser(name string) {
 	}
 }
 
-// Refused makes a storm visible whose connections evict each other before they reach any Gate.
+// Refused makes a storm visible whose connections evict each other before they reach any queue.
 func (s *socket) Refused() { s.node.CountRefusal(Work{Flow: Flow{Class: Handshake}, Keys: 1}) }
 
 func (s *socket) MustWait() bool {
@@ -59,24 +59,22 @@ func (s *socket) MustWait() bool {
 	// Turns lower the delay, so they end only at a lower one than began them.
 	n := s.node
 	lag := n.lag.read()
-	return lag > lagMax || n.sockets.Full() || lag > lagTolerated && n.sockets.Congested()
+	return lag > lagMax || n.sockets.full() || lag > lagTolerated && n.sockets.hasQueued()
 }
 
 func (s *socket) Wait() {
 	n, began := s.node, time.Now()
 	n.slowDown() // Even without a queue: MustWait has found the CPU short.
 	user, _ := s.user.Load().(string)
-	work := Work{Flow: Flow{Class: unread, User: cmp.Or(user, access.Anonymous)}, Keys: 1, Timeout: socketWaitMax}
-	room, err := n.sockets.Wait(context.Background(), work)
-	if err != nil {
-		return // Its requests must now queue where their deadlines are known.
-	}
-	if n.lag.read() > lagTolerated && time.Since(began) < socketWaitMax/2 {
-		// The process itself waits for a processor. The kernel wakes it promptly only if it sometimes
-		// sleeps, and only then does Go poll the network without delay.
-		time.AfterFunc(socketRest, room.Leave)
-		return
-	}
-	runtime.Gosched() // Everything that is runnable now goes first.
-	room.Leave()
+	work := Work{Flow: Flow{Class: unread, User: cmp.Or(user, access.Anonymous)}, Timeout: socketWaitMax}
+	// A connection that gets no turn reads anyway. Its requests must then queue where their deadlines are known.
+	_ = n.sockets.pace(context.Background(), work, func() time.Duration {
+		if n.lag.read() > lagTolerated && time.Since(began) < socketWaitMax/2 {
+			// The process itself waits for a processor. The kernel wakes it promptly only if it sometimes
+			// sleeps, and only then does Go poll the network without delay.
+			return socketRest
+		}
+		runtime.Gosched() // Everything that is runnable now goes first.
+		return 0
+	})
 }

@@ -12,7 +12,6 @@ import (
 // laggingNode returns a Node with a fixed scheduling delay, at which one connection reads at a time.
 func laggingNode(lag time.Duration) *Node {
 	n := NewNode(func() {})
-	n.sockets.window = newWindow(Fixed(1))
 	n.sockets.limit.Store(1)
 	n.lag.armed.Store(true)
 	n.lag.mean.Store(int64(lag))
@@ -80,7 +79,7 @@ func TestRestsBetweenReadsAreBoundedAndRefuseNothing(t *testing.T) {
 func TestConnectionThatGetsNoTurnReadsAnyway(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		n := laggingNode(lagMax)
-		n.sockets.Take(1)
+		n.sockets.take(1)
 		if took := readAll(n, 1); took != socketWaitMax {
 			t.Errorf("it waited for %v", took)
 		}
@@ -104,7 +103,7 @@ func TestBusyConnectionsOfOneUserAreReportedAndLetOthersPass(t *testing.T) {
 			if took := readAs("other"); took > 3*socketRest {
 				t.Errorf("another user waited for %v", took)
 			}
-			held := n.sockets.Take(1) // The remaining connections get no turn.
+			held := n.sockets.take(1) // The remaining connections get no turn.
 			time.Sleep(2*time.Second - socketWaitMax)
 			held.Leave()
 		}
@@ -122,7 +121,7 @@ func TestBusyConnectionsOfOneUserAreReportedAndLetOthersPass(t *testing.T) {
 func TestConnectionWithoutALoginWaitsAsTheAnonymousUser(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		n := laggingNode(lagMax)
-		n.sockets.Take(1)
+		n.sockets.take(1)
 		go (&socket{node: n}).Wait()
 		time.Sleep(socketWaitMax / 2)
 		n.sockets.mu.Lock()

@@ -67,7 +67,7 @@ func (r *Request) waitedSince(began time.Time) {
 // storeVisit is a request's passage through a gate to the stores.
 type storeVisit struct {
 	// gate is nil unless the request is at the stores.
-	gate *admission.Gate
+	gate *admission.StoreWindow
 	room admission.Room
 	sent time.Time
 	keys int
@@ -113,7 +113,7 @@ func (r *Request) leaveStores() {
 	switch err := v.witness.Err; {
 	case !v.witness.done:
 	case err == nil:
-		v.gate.Answered(admission.Answer{Sent: v.sent, Keys: v.keys, Congested: r.p.cfg.Admission.ShortOfCPU()})
+		v.gate.Answered(v.sent, v.keys)
 	case errors.Is(err, status.ErrTooManyWaiting):
 		r.p.cfg.Admission.CountRefusal(r.Work(v.keys))
 	case codeOf(err) == seqpb.Code_CODE_UNKNOWN_RESULT && !r.op.readOnly:

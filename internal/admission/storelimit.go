@@ -5,16 +5,15 @@ import (
 	"time"
 )
 
-// window decides how many keys may be in flight. It works in rounds, each of which measures the mean
-// delay at one limit. It grows while that delay is below its target, and shrinks while it is above.
+// storeLimit decides how many keys a node may have at its stores. It works in rounds, each of which measures
+// the mean delay at one limit. It grows while that delay is below its target, and shrinks while it is above.
 //
 // A long delay may also be a slow disk or network, against which a smaller window does not help. So the
-// window shrinks only if it is full, or if there is other evidence of congestion. Without such evidence
+// window shrinks only if it is full, or if the node is short of CPU. While the node has CPU to spare,
 // the shrinking is a trial: if the delay outlasts trialRounds, the window returns to its size, and takes
 // that delay as its base.
-type window struct {
-	Limits
-	// limit lies between Least and Most.
+type storeLimit struct {
+	// limit lies between storeLeast and storeMost.
 	limit int
 	// base is the part of the delay that is known not to be queueing.
 	base  time.Duration
@@ -34,7 +33,7 @@ type trial struct {
 
 type round struct {
 	began time.Time
-	// full is set if any work had to wait for room, and congested if any answer was.
+	// full is set if any work had to wait for room, and congested if the node was short of CPU.
 	full, congested bool
 	// filled is when full was set. Only later work meets the whole window ahead of it.
 	filled time.Time
@@ -45,40 +44,33 @@ type round struct {
 	keys  int
 }
 
-// Answer reports that at least one key has been served.
-type Answer struct {
-	Sent time.Time
-	Keys int
-	// Congested is set if work is known to be queueing on the way.
-	Congested bool
-}
-
-func newWindow(l Limits) window { return window{Limits: l, limit: l.Initial} }
-
 // target returns the longest acceptable delay. A commit may have to wait for the one before it.
-func (w *window) target() time.Duration { return w.Target + 2*w.base }
+func (w *storeLimit) target() time.Duration { return storeTarget + w.calmDelay() }
+
+// calmDelay returns about the delay of the stores while nothing queues for them.
+func (w *storeLimit) calmDelay() time.Duration { return 2 * w.base }
 
 // noteFull records that work is waiting for room.
-func (w *window) noteFull(now time.Time) {
+func (w *storeLimit) noteFull(now time.Time) {
 	if !w.round.full {
 		w.round.full, w.round.filled = true, now
 	}
 }
 
-func (w *window) answered(now time.Time, a Answer, inFlight int) {
-	if a.Sent.Before(w.shrunk) {
+func (w *storeLimit) answered(now, sent time.Time, keys, inFlight int, shortOfCPU bool) {
+	if sent.Before(w.shrunk) {
 		return
 	}
 	r := &w.round
-	if a.Sent.Sub(r.began) > forgetAfter {
-		w.limit, w.trial = w.Initial, trial{}
-		*r = round{began: a.Sent, full: r.full, filled: r.filled}
+	if sent.Sub(r.began) > forgetAfter {
+		w.limit, w.trial = storeInitial, trial{}
+		*r = round{began: sent, full: r.full, filled: r.filled}
 	}
-	r.total += now.Sub(a.Sent) * time.Duration(a.Keys)
-	r.keys += a.Keys
+	r.total += now.Sub(sent) * time.Duration(keys)
+	r.keys += keys
 	r.peak = max(r.peak, inFlight)
-	r.congested = r.congested || a.Congested
-	if a.Sent.Before(r.began) || !a.Sent.After(r.filled) || now.Sub(r.began) < roundMin {
+	r.congested = r.congested || shortOfCPU
+	if sent.Before(r.began) || !sent.After(r.filled) || now.Sub(r.began) < roundMin {
 		return
 	}
 	w.adapt(now, max(r.total/time.Duration(r.keys), 1))
@@ -86,7 +78,7 @@ func (w *window) answered(now time.Time, a Answer, inFlight int) {
 }
 
 // adapt ends a round that had the given mean delay.
-func (w *window) adapt(now time.Time, delay time.Duration) {
+func (w *storeLimit) adapt(now time.Time, delay time.Duration) {
 	w.base = min(w.base, delay)
 	if !w.round.full && !w.round.congested && w.base < delay/2 {
 		w.base += (delay/2 - w.base) / 8 // The target comes to lie above the delay of calm times.
@@ -114,20 +106,20 @@ func (w *window) adapt(now time.Time, delay time.Duration) {
 
 // grow follows a round below the target. Room that is not used is not proven, so such a window returns to
 // its initial size.
-func (w *window) grow(factor float64) {
+func (w *storeLimit) grow(factor float64) {
 	grown := int(float64(w.limit)*min(math.Sqrt(factor), 2)) + 1
 	switch {
 	case w.round.full:
-		w.limit = min(grown, w.Most)
-	case w.limit > max(w.Initial, 2*w.round.peak):
-		w.limit = max(w.limit-w.limit/16, w.Initial)
-	case w.limit < w.Initial && !w.round.congested:
-		w.limit = min(grown, w.Initial)
+		w.limit = min(grown, storeMost)
+	case w.limit > max(storeInitial, 2*w.round.peak):
+		w.limit = max(w.limit-w.limit/16, storeInitial)
+	case w.limit < storeInitial && !w.round.congested:
+		w.limit = min(grown, storeInitial)
 	}
 }
 
-// refused records that the other side was too busy for keys that were sent at the given time.
-func (w *window) refused(now, sent time.Time, inFlight int) {
+// timedOut records that the stores were too busy for keys that were sent at the given time.
+func (w *storeLimit) timedOut(now, sent time.Time, inFlight int) {
 	if sent.Before(w.shrunk) {
 		return
 	}
@@ -136,7 +128,7 @@ func (w *window) refused(now, sent time.Time, inFlight int) {
 }
 
 // shrink sets the limit to a part of the room that was in use.
-func (w *window) shrink(now time.Time, used int, factor float64) {
-	w.limit = max(int(float64(min(w.limit, used))*factor), w.Least)
+func (w *storeLimit) shrink(now time.Time, used int, factor float64) {
+	w.limit = max(int(float64(min(w.limit, used))*factor), storeLeast)
 	w.shrunk = now
 }

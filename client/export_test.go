@@ -1,0 +1,16 @@
+package client
+
+import (
+	"context"
+
+	"github.com/seqsvr/seqsvr/internal/admission"
+)
+
+// OpenWindows makes the windows of a Set so wide that no call waits. A window grows to twice the keys in
+// flight, so it is enough to occupy a vast room for good, and to let one call wait.
+func OpenWindows(c *Client, set string) {
+	for _, w := range c.routes.set(set).windows {
+		w.Take(1 << 30)
+		_, _ = w.Wait(context.Background(), admission.Work{Keys: 1})
+	}
+}

@@ -1,0 +1,156 @@
+package client
+
+import (
+	"runtime"
+	"slices"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/admission"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+)
+
+// lane is a node's queue of operations that can share a batch, because they have the same method
+// and space. The node's mutex guards it.
+type lane struct {
+	method method
+	space  terms.Space
+	// queue is in arrival order, and its length is limited by WithQueue. Canceled operations are
+	// removed lazily, when a batch is built or the queue is full.
+	queue []*op
+	// workers is the number of batches that are being formed, or wait for their first reply.
+	workers int
+	// last is the size of the previous batch, and sent is when that batch was sent.
+	last int
+	sent time.Time
+	// full is set if the previous batch had no room for the next operation or run.
+	full bool
+	// congested is what the last reply said.
+	congested bool
+	// window is the window of the previous batch, or nil.
+	window *admission.ClientWindow
+}
+
+const (
+	// lateAfter is when a batch's reply is late; the replies of a near node usually arrive much sooner.
+	lateAfter = 2 * time.Millisecond
+	// A node counts as near for nearFor after a reply that was not late.
+	nearFor = 10 * time.Second
+	// A request costs a node more CPU than fewKeys keys do.
+	fewKeys = 32
+)
+
+// sendAt returns when the lane may send its next batch, while inFlight others wait for their first reply.
+// The zero time means at once. If ok is false, the batch must wait for a reply. The queue must not be empty.
+func (l *lane) sendAt(opts *options, inFlight int, near bool) (at time.Time, ok bool) {
+	next := l.queue[0] // It stands for all queued operations.
+	switch {
+	case inFlight == 0:
+		return time.Time{}, true
+	case inFlight >= opts.inFlight:
+		return time.Time{}, false
+	case near && l.last > 1 && !l.full && !next.idempotent():
+		// A second batch makes up for the distance to a node. A near node is late only if it is busy or dead,
+		// and its death would fail the second batch too, as that has no request IDs. Light traffic has few
+		// calls to lose, and full batches need the overlap for their rate, so both are exempt.
+		return time.Time{}, false
+	case len(l.queue) >= opts.maxBatch:
+		return time.Time{}, true
+	case l.congested && len(l.queue) < fewKeys:
+		// The extra request would cost the congested node more CPU than its keys, so it waits for the reply,
+		// unless that takes too much of the call's time.
+		return l.sent.Add(lateAfter + min(slowReplyAfter, next.call.timeout/8)), true
+	}
+	return l.sent.Add(lateAfter), true
+}
+
+// maySendLocked reports whether a lane may send a batch now. If the lane may do so later without a reply,
+// it sets the node's timer for that time.
+func (n *node) maySendLocked(l *lane, inFlight int, now time.Time) bool {
+	if len(l.queue) == 0 {
+		return false
+	}
+	at, ok := l.sendAt(n.pool.opts, inFlight, now.Sub(n.prompt) < nearFor)
+	if ok && at.After(now) {
+		n.wakeLocked(at, now)
+		return false
+	}
+	return ok
+}
+
+// startableLocked appends the lanes that may send a batch now. The caller must call drive on each.
+func (n *node) startableLocked(to []*lane, now time.Time) []*lane {
+	for _, l := range n.lanes {
+		if n.maySendLocked(l, l.workers, now) {
+			l.workers++
+			n.holdLocked()
+			to = append(to, l)
+		}
+	}
+	return to
+}
+
+func (n *node) driveAll(lanes []*lane) {
+	for _, l := range lanes {
+		n.drive(l)
+	}
+}
+
+// drive sends a lane's next batch, if any, without blocking. The caller must have incremented
+// l.workers and called holdLocked.
+func (n *node) drive(l *lane) {
+	n.mu.Lock()
+	if l.last > 1 {
+		// The previous batch had several operations, so other goroutines are probably about to add
+		// more. Yield so that they can join this batch.
+		n.mu.Unlock()
+		runtime.Gosched()
+		n.mu.Lock()
+	}
+	var t *sentBatch
+	if now := time.Now(); n.maySendLocked(l, l.workers-1, now) {
+		t = n.takeLocked(l, now)
+	}
+	if t == nil {
+		l.workers--
+	}
+	n.mu.Unlock()
+	if t == nil {
+		n.workerEnds()
+		return
+	}
+	n.start(t)
+}
+
+// takeLocked forms a lane's next batch. An operation joins only if it can be claimed, so one that its
+// caller has abandoned as unsent is never sent.
+func (n *node) takeLocked(l *lane, now time.Time) *sentBatch {
+	maxBatch := n.pool.opts.maxBatch
+	var needed time.Duration
+	if l.window != nil {
+		needed = l.window.TimeNeeded(now)
+	}
+	batch, taken := make([]*op, 0, min(len(l.queue), maxBatch)), 0
+	for taken < len(l.queue) && len(batch) < maxBatch {
+		run := l.queue[taken : taken+runLength(l.queue[taken:])]
+		if len(batch) > 0 && len(batch)+len(run) > maxBatch {
+			break // A run must stay in one batch.
+		}
+		taken += len(run)
+		for _, o := range run {
+			// A call with most of its time left is always sent, so that the delay goes on being measured.
+			if k := o.call; needed > 0 && k.deadline.Sub(now) < min(needed, k.timeout/2) {
+				o.reply = reply{code: seqpb.Code_CODE_BUSY, cause: errTooLate}
+				deliver(o)
+			} else if abandoned := o.claimed.Swap(true); !abandoned {
+				batch = append(batch, o)
+			}
+		}
+	}
+	l.queue = slices.Delete(l.queue, 0, taken)
+	if len(batch) == 0 {
+		return nil
+	}
+	l.last, l.full = len(batch), len(batch) >= maxBatch || len(l.queue) > 0
+	return n.newBatchLocked(l, batch, now)
+}
