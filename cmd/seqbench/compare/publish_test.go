@@ -103,7 +103,7 @@ func contents(t *testing.T, root, path string) string {
 	return string(text)
 }
 
-func TestPublishedFiguresHaveAllPeersWithTheBestFirst(t *testing.T) {
+func TestPublishedHeadlinesCompareWithThePeerThatDoesTheSameWork(t *testing.T) {
 	root := measuredRepository(t, func(string, *results) {})
 	var first string
 	for range 2 {
@@ -115,10 +115,10 @@ func TestPublishedFiguresHaveAllPeersWithTheBestFirst(t *testing.T) {
 		}
 		first = contents(t, root, "README.md")
 	}
-	headlines := []string{"| 1.8 ms | 1.1 ms", "| 5,000 | 16,000", "<br>8,000", "| 6,000 | 8,000", "| 6.4 ms | ", "| 0.50 s<br>", "3.00 s | 1.50 s"}
+	headlines := []string{"| 5,000 | 8,000 |", "| 6,000 | 1,000 |", "| 1.8 ms | 1.1 ms |", "| 6.4 ms | 4.0 ms |", "| 0.50 s | 3.00 s |"}
 	for path, own := range map[string][]string{
-		"README.md":                append(headlines, "# Top\n\n## Performance\n\n| Measurement", "<br>fell behind: PostgreSQL", "new keys.\n\n## Limits\n"),
-		"docs/README.zh-CN.md":     append(headlines, ")。\n\n## 限制\n", "16,000：Redis，2 个副本，WAIT，不带请求 ID"),
+		"README.md":                append(headlines, "# Top\n\n## Performance\n\nEach system", "new keys.\n\n## Limits\n"),
+		"docs/README.zh-CN.md":     append(headlines, ")。\n\n## 限制\n"),
 		"dist/surge/comparison.md": {"| seqsvr, exact space | 5,000 | 1,250 |"},
 		surgePath:                  {"WAIT: 100% is 8,000 a second"},
 		pagePath: {
