@@ -56,17 +56,19 @@ func (p *reservation) count(r *routes, m method, reqs []Request) {
 	for len(reqs) > 0 {
 		set, exact, keys := leadingKeys(t, reqs)
 		reqs = reqs[keys:]
-		if set == "" {
-			continue
+		if set != "" {
+			p.add(r, set, trafficOf(m, exact), keys)
 		}
-		kind := trafficOf(m, exact)
-		i := slices.IndexFunc(p.shares, func(s share) bool { return s.traffic == kind && s.set.name == set })
-		if i < 0 {
-			i = len(p.shares)
-			p.shares = append(p.shares, share{set: r.set(set), traffic: kind})
-		}
-		p.shares[i].keys += keys
 	}
+}
+
+func (p *reservation) add(r *routes, set string, kind traffic, keys int) {
+	i := slices.IndexFunc(p.shares, func(s share) bool { return s.traffic == kind && s.set.name == set })
+	if i < 0 {
+		i = len(p.shares)
+		p.shares = append(p.shares, share{set: r.set(set), traffic: kind})
+	}
+	p.shares[i].keys += keys
 }
 
 // leadingKeys returns the Set and the kind of space of the first key, and how many keys at the start of

@@ -74,24 +74,29 @@ func (c *Client) AdvanceMany(ctx context.Context, targets []Target) ([]Advanced,
 	}
 	defer c.leave()
 	out := make([]Advanced, len(targets))
-	keys := make([]retryKey, len(targets))
+	ops := make([]op, len(targets))
 	table := c.routes.hub.Load()
 	for i := range targets {
-		t := &targets[i]
-		id, space, err := t.resolve(table)
+		id, space, err := targets[i].resolve(table)
 		if err != nil {
 			return nil, err
 		}
-		keys[i] = retryKey{index: i, key: t.Key, id: id, space: space, variant: [4]bool{t.IfNone, t.Issued, t.Force, t.hashed()}}
+		ops[i].key, ops[i].id, ops[i].space = targets[i].Key, id, space
 	}
-	c.retry(ctx, retrier{batchMax: advanceBatchMax, send: func(ctx context.Context, conn Conn, batch []*retryKey) error {
-		return c.sendAdvance(ctx, conn, batch, targets, out)
-	}}, keys)
+	errs := c.runUnbatched(ctx, methodAdvance, ops, &unbatched{
+		batchMax: advanceBatchMax,
+		variant: func(o *op) [4]bool {
+			t := &targets[o.index]
+			return [4]bool{t.IfNone, t.Issued, t.Force, t.hashed()}
+		},
+		send: func(ctx context.Context, conn Conn, batch []*op) error {
+			return c.sendAdvance(ctx, conn, batch, targets, out)
+		},
+	})
 	failed := 0
-	for i, k := range keys {
-		out[i].Key = k.key
-		if k.cause != nil {
-			out[i].Err = &Error{Kind: Kind(k.code), Key: k.key, Owner: k.addr, Err: k.cause, advances: true}
+	for i, err := range errs {
+		out[i].Key, out[i].Err = targets[i].Key, err
+		if err != nil {
 			failed++
 		}
 	}
@@ -123,7 +128,7 @@ type advancingConn interface {
 
 var _ advancingConn = framesConn{}
 
-func (c *Client) sendAdvance(ctx context.Context, conn Conn, batch []*retryKey, targets []Target, out []Advanced) error {
+func (c *Client) sendAdvance(ctx context.Context, conn Conn, batch []*op, targets []Target, out []Advanced) error {
 	raising, ok := conn.(advancingConn)
 	if !ok {
 		return status.Refusef(seqpb.Code_CODE_INVALID_ARGUMENT, "this transport cannot advance counters")
@@ -160,11 +165,11 @@ func (c *Client) sendAdvance(ctx context.Context, conn Conn, batch []*retryKey, 
 	c.routes.learn(rep.Routes, first.set, rep.MapVersion, rep.SetVersion)
 	for _, f := range rep.Failures {
 		if f.Index < uint32(len(batch)) {
-			batch[f.Index].fail(&status.Failure{Code: f.Code, Message: f.Message})
+			batch[f.Index].reply = reply{code: f.Code, cause: &status.Failure{Code: f.Code, Message: f.Message}}
 		}
 	}
 	for i, k := range batch {
-		if k.cause == nil {
+		if k.succeeded() {
 			out[k.index].Before, out[k.index].Current = int64(rep.Before[i]), int64(rep.Current[i])
 			out[k.index].presence = terms.PresenceAt(rep.Presence, i)
 		}

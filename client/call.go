@@ -20,8 +20,10 @@ type call struct {
 	c   *Client
 	ctx context.Context
 	reservation
-	round retryRound
-	timer *time.Timer
+	// unbatched is nil unless this is an Advance or Gaps call.
+	unbatched *unbatched
+	round     retryRound
+	timer     *time.Timer
 	// seen is the route table that the call last used. A newer table makes the call reroute its
 	// keys.
 	seen    *router.Table
@@ -58,7 +60,12 @@ type call struct {
 
 // outstandingMax is the most keys that one call may have pending per Set, so that a large call does
 // not delay small ones.
-func outstandingMax(opts *options) int { return 4 * opts.maxBatch }
+func (k *call) outstandingMax() int {
+	if k.unbatched != nil {
+		return len(k.outstanding) // Its keys wait in no lane.
+	}
+	return 4 * k.c.opts.maxBatch
+}
 
 // setBacklog holds a call's operations that must wait because too many are already pending for the
 // same Set. Each Set has its own backlog, so that an unresponsive Set does not block the others.
@@ -81,7 +88,7 @@ func (k *call) backlog(set string) *setBacklog {
 
 // capacity returns how many more operations are worth routing now. The others would only enter a backlog.
 func (k *call) capacity() int {
-	return outstandingMax(k.c.opts)*max(1, len(k.seen.Sets)) - k.numOutstanding
+	return k.outstandingMax()*max(1, len(k.seen.Sets)) - k.numOutstanding
 }
 
 func (k *call) init(c *Client) { k.c, k.mailbox.signal = c, make(chan struct{}, 1) }
@@ -164,7 +171,7 @@ func (k *call) end() {
 func (k *call) submit() {
 	for i := range k.backlogs {
 		c := &k.backlogs[i]
-		n := min(len(c.held), outstandingMax(k.c.opts)-c.outstanding, k.capacity())
+		n := min(len(c.held), k.outstandingMax()-c.outstanding, k.capacity())
 		if n > 0 && time.Now().Before(k.deadline) {
 			batch := c.held[:n:n]
 			c.held = c.held[n:]
@@ -196,7 +203,7 @@ func (k *call) submit() {
 // backlogged reports whether a routed operation must wait in its Set's backlog.
 func (k *call) backlogged(o *op) bool {
 	c := k.backlog(o.set)
-	return c.outstanding >= outstandingMax(k.c.opts) || len(c.held) > 0
+	return c.outstanding >= k.outstandingMax() || len(c.held) > 0
 }
 
 func (k *call) hold(o *op) {
@@ -272,6 +279,10 @@ func (k *call) untrack(o *op) {
 }
 
 func (k *call) enqueue(n *node, ops []*op) {
+	if k.unbatched != nil {
+		k.unbatched.start(k, n, ops)
+		return
+	}
 	refused, retired := n.enqueue(ops)
 	for _, o := range refused {
 		k.untrack(o)
@@ -298,6 +309,9 @@ func (k *call) route(o *op, prev *node) *node {
 	if err := k.lostSet(o); err != nil {
 		k.failAsLost(o, err)
 		return nil
+	}
+	if addr == "" && o.method == methodGaps { // The stores have the gaps, so any node can read them.
+		addr = k.c.routes.anyOf(r.Set)
 	}
 	if addr == "" {
 		k.c.routes.refreshFor(r.Set)
@@ -397,6 +411,7 @@ func (k *call) fail(o *op, giveUp error) {
 		k.missedAt = k.c.routes.set(o.set).windows[trafficOf(o.method, o.exact)]
 	}
 	e := &Error{Kind: kind, Key: o.key, Epoch: uint64(o.epoch), Err: joinErrors(giveUp, cause), reads: o.method.reads(), callersID: o.callersID}
+	e.advances = o.method == methodAdvance
 	e.expired = o.maybeAllocated && o.code == seqpb.Code_CODE_REQUEST_ID_EXPIRED
 	if o.node != nil {
 		e.Owner = o.node.addr

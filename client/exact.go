@@ -117,7 +117,11 @@ func (r *routes) freshIDs(batch []*op) (positions []uint32) {
 }
 
 func (r *routes) lookupOp(t *router.Table, o *op) (router.Route, bool, error) {
-	return r.lookup(t, o.id, o.hasOlderID(t))
+	route, exact, err := r.lookup(t, o.id, o.hasOlderID(t))
+	if o.call.unbatched != nil && o.code == seqpb.Code_CODE_NOT_OWNER { // The chosen node refused, so try the owner.
+		route, err = t.Lookup(o.id)
+	}
+	return route, exact, err
 }
 
 // hasOlderID reports whether the request ID may have been used before the last switch of the key's

@@ -34,23 +34,26 @@ func (c *Client) GapsMany(ctx context.Context, keys []Key) ([]KeyGaps, error) {
 	}
 	defer c.leave()
 	out := make([]KeyGaps, len(keys))
-	todo := make([]retryKey, len(keys))
+	ops := make([]op, len(keys))
 	table := c.routes.hub.Load()
 	for i, key := range keys {
 		id, space, err := key.resolve(table)
 		if err != nil {
 			return nil, asReadError(err)
 		}
-		todo[i] = retryKey{index: i, key: key, id: id, space: space}
+		ops[i].key, ops[i].id, ops[i].space = key, id, space
 	}
-	c.retry(ctx, retrier{anyNode: true, batchMax: c.opts.maxBatch, send: func(ctx context.Context, conn Conn, batch []*retryKey) error {
-		return sendGaps(ctx, conn, table.Map.Version, batch, out)
-	}}, todo)
+	errs := c.runUnbatched(ctx, methodGaps, ops, &unbatched{
+		batchMax: c.opts.maxBatch,
+		variant:  func(*op) (none [4]bool) { return none },
+		send: func(ctx context.Context, conn Conn, batch []*op) error {
+			return sendGaps(ctx, conn, table.Map.Version, batch, out)
+		},
+	})
 	failed := 0
-	for i, k := range todo {
-		out[i].Key = k.key
-		if k.cause != nil {
-			out[i].Err = &Error{Kind: kindOfRead(k.code), Key: k.key, Owner: k.addr, Err: k.cause, reads: true}
+	for i, err := range errs {
+		out[i].Key, out[i].Err = keys[i], err
+		if err != nil {
 			failed++
 		}
 	}
@@ -61,7 +64,7 @@ func (c *Client) GapsMany(ctx context.Context, keys []Key) ([]KeyGaps, error) {
 // changed owner.
 const gapsTimeout = time.Second
 
-func sendGaps(ctx context.Context, conn Conn, mapVersion uint64, batch []*retryKey, out []KeyGaps) error {
+func sendGaps(ctx context.Context, conn Conn, mapVersion uint64, batch []*op, out []KeyGaps) error {
 	req := &seqpb.GapsRequest{Space: batch[0].space.Name, MapVersion: mapVersion}
 	for _, k := range batch {
 		k.key.appendTo(k.id, k.space, &req.Uids, &req.Names)

@@ -20,9 +20,11 @@ const (
 	methodCurrent
 	// methodDiff is a Current request that also counts gaps.
 	methodDiff
+	methodGaps
+	methodAdvance
 )
 
-func (m method) reads() bool { return m != methodAlloc }
+func (m method) reads() bool { return m != methodAlloc && m != methodAdvance }
 
 // An op (operation) tracks one key of a call across all its attempts.
 type op struct {
@@ -85,8 +87,9 @@ func (o *op) init(t *router.Table, k *call, m method, index int, req *Request) e
 }
 
 // idempotent reports whether the operation may be repeated after an unknown outcome. A read changes
-// nothing, and a request ID gets the same numbers for as long as the servers remember it.
-func (o *op) idempotent() bool { return o.method.reads() || o.hasID }
+// nothing, an advance never lowers a counter, and a request ID gets the same numbers for as long as the
+// servers remember it.
+func (o *op) idempotent() bool { return o.method != methodAlloc || o.hasID }
 
 // clone copies an operation for a retry. The original cannot be reused, because a late reply may
 // still be written to it.

@@ -274,7 +274,7 @@ func (k *call) reroute(t *router.Table) {
 		r, _, err := k.c.routes.lookupOp(t, o)
 		ownerChanged := err == nil && r.Owned() && r.Owner.Addr != o.node.addr && !o.hint.supersedes(&r)
 		switch {
-		case o.exact || !ownerChanged: // Any node serves an exact space.
+		case o.exact || !ownerChanged, k.unbatched != nil: // Any node serves an exact space.
 			o.moved = time.Time{}
 		case o.method.reads():
 			k.leave(o)

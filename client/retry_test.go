@@ -202,8 +202,9 @@ func TestGapQueryIsRetriedUntilCallTimeout(t *testing.T) {
 		if _, err := c.Gaps(t.Context(), client.UID(1)); !errors.Is(err, client.ErrUnavailable) || !errors.Is(err, errDeadline) {
 			t.Fatalf("got %v", err)
 		}
-		if took := time.Since(start); took != client.DefaultBudget {
-			t.Errorf("gave up after %v", took)
+		// Like every call, it ends once its next retry would come after the deadline.
+		if left := client.DefaultBudget - time.Since(start); left < 0 || left > 50*time.Millisecond {
+			t.Errorf("gave up %v before the deadline", left)
 		}
 		f.change(func() { f.nodes["a:1"].down = false; f.Gaps["uid/1"] = []*seqpb.Gap{{From: 3, To: 1}} })
 		if _, err := c.Gaps(t.Context(), client.UID(1)); !errors.Is(err, client.ErrUnavailable) {

@@ -89,7 +89,7 @@ func (k *call) appendRun(ops []*op, head *op) []*op {
 	if s == nil {
 		return ops
 	}
-	room := min(k.c.opts.maxBatch-1, outstandingMax(k.c.opts)-k.backlog(head.set).outstanding)
+	room := min(k.c.opts.maxBatch-1, k.outstandingMax()-k.backlog(head.set).outstanding)
 	for rank := head.rank + 1; rank < s.limit && room > 0; rank++ {
 		m := &s.members[rank]
 		if m.finished {

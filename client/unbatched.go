@@ -1,0 +1,87 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/terms"
+)
+
+// unbatched sends the operations of an Advance or Gaps call. They are routed and retried like all others,
+// but share no request with other calls, because an advance carries the job of its caller. They therefore
+// pass no window and no lane.
+type unbatched struct {
+	batchMax int
+	// variant returns the flags of an operation's request. Only operations with equal flags share one.
+	variant func(*op) [4]bool
+	// send makes one request. It reports the failure of a single key in op.reply, and the failure of the
+	// whole request by returning an error.
+	send func(ctx context.Context, conn Conn, batch []*op) error
+
+	senders sync.WaitGroup
+}
+
+// runUnbatched runs a call whose operations have their keys, and returns the error of each.
+func (c *Client) runUnbatched(ctx context.Context, m method, ops []op, u *unbatched) []error {
+	errs := make([]error, len(ops))
+	k := &call{unbatched: u, unfinished: len(ops), outstanding: make([]*op, len(ops))}
+	k.init(c)
+	k.finish = func(o *op, err error) { errs[o.index] = err }
+	ctx, cancel := c.withBudget(ctx)
+	defer u.senders.Wait() // They use the caller's memory.
+	defer cancel()
+	k.reservation.begin(ctx, c.opts.defaultTimeout)
+	for i := range ops {
+		o := &ops[i]
+		o.call, o.index, o.method = k, i, m
+		k.ready = append(k.ready, o)
+		if route, err := c.routes.hub.Load().Lookup(o.id); err == nil {
+			k.add(c.routes, route.Set, trafficOf(m, false), 1)
+		}
+	}
+	k.begin(ctx)
+	k.run()
+	return errs
+}
+
+// start sends operations to a node, in order, without blocking.
+func (u *unbatched) start(k *call, n *node, ops []*op) {
+	type group struct {
+		space   terms.SpaceID
+		set     string
+		variant [4]bool
+	}
+	groups := map[group][]*op{}
+	for _, o := range ops {
+		o.claimed.Store(true)
+		o.reply = reply{}
+		g := group{o.space.ID, o.set, u.variant(o)}
+		groups[g] = append(groups[g], o)
+	}
+	for g, ops := range groups {
+		u.senders.Go(func() {
+			for batch := range slices.Chunk(ops, u.batchMax) {
+				u.request(k, n.addr, k.c.routes.set(g.set), batch)
+			}
+		})
+	}
+}
+
+func (u *unbatched) request(k *call, addr string, set *setState, batch []*op) {
+	err := k.c.pool.use(addr, func(conn Conn) error { return u.send(k.ctx, conn, batch) })
+	if k.ctx.Err() != nil && err != nil {
+		return // The call reports its own end.
+	}
+	for _, o := range batch {
+		if err != nil {
+			o.reply = reply{code: status.CodeOf(err), cause: err}
+		}
+	}
+	if slices.ContainsFunc(batch, func(o *op) bool { return status.IsOverloaded(o.reply.cause) }) {
+		set.markOverloaded()
+	}
+	set.chargeReply(batch)
+	deliver(batch...)
+}
