@@ -60,6 +60,9 @@ func (l *lane) sendAt(opts *options, inFlight int, near bool) (at time.Time, ok 
 		// The extra request would cost the congested node more CPU than its keys, so it waits for the reply,
 		// unless that takes too much of the call's time.
 		return l.sent.Add(lateAfter + min(slowReplyAfter, next.call.timeout/8)), true
+	case next.exact:
+		// The node may withhold its first reply until the commit, and this batch can still join the next commit.
+		return time.Time{}, true
 	}
 	return l.sent.Add(lateAfter), true
 }

@@ -14,8 +14,8 @@ import (
 //
 // If no batch is in flight, an operation is sent at once, so a lone caller never waits. Otherwise
 // operations queue up, and are sent as one batch when the reply arrives. Batches therefore grow
-// with the load. To save system calls, the client sends a batch earlier only if it is full or the
-// reply is late; see lane.sendAt.
+// with the load. To save system calls, the client sends a batch earlier only in the cases that
+// lane.sendAt lists.
 //
 // A batch may get several replies: one at once for the keys in the server's memory, and later ones
 // for keys that need a Raft commit. The client waits only for the first, so slow keys delay no

@@ -83,8 +83,8 @@ func WithBudget(d time.Duration) Option { return func(o *options) { o.defaultTim
 func WithMaxBatch(keys int) Option { return func(o *options) { o.maxBatch = keys } }
 
 // WithInFlight limits how many unanswered batches the client may have per node and space. Even
-// below the limit, the client sends a concurrent batch only if that batch is full or the previous
-// reply is overdue.
+// below the limit, the client sends a concurrent batch only if that batch is full, if its space is
+// exact, or if the previous reply is late.
 //
 // If the previous batch had several keys but was not full, and the node has answered within 2 ms in the
 // last 10 s, a batch that starts with an allocation without a request ID waits for the previous reply.

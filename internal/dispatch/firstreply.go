@@ -7,20 +7,18 @@ import (
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
-// An SDK sends further batches of a space once it has a first reply. In an exact space that reply has
-// no numbers, so the node sends it only if the real one is late. That saves a write. It also makes the
-// batches of every SDK release grow with the load, instead of multiplying.
+// An SDK sends further batches of a space once it has a first reply. In an exact space that reply has no
+// numbers, and only lets the next batch join the next commit. In two cases the node therefore sends it only
+// if the commit is late. A request for one key probably comes from a lone caller, who has no next batch, so
+// the node saves a write. And a congested node wants fewer and larger batches from every SDK release.
 const (
 	emptyReplyAfter = 10 * time.Millisecond
-	// This is less than the time after which an SDK takes a node for dead.
+	// This is less than the time after which an SDK takes a node for slow.
 	emptyReplyAfterIfCongested = 120 * time.Millisecond
-	// For a batch of pipelinedKeys the write hardly counts, and a prompt reply lets the next batch join the
-	// next commit.
-	pipelinedKeys = 16
 )
 
 func withholdsFirstReply(items []Item, first *seqpb.AllocReply) bool {
-	return len(first.Index) == 0 && items[0].Space.Exact && (len(items) < pipelinedKeys || first.Congested)
+	return len(first.Index) == 0 && items[0].Space.Exact && (len(items) == 1 || first.Congested)
 }
 
 // withLateFirstReply returns a function that sends the replies to a request. It sends the empty one
