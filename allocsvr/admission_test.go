@@ -29,6 +29,10 @@ func TestAdvancesAndGapsWaitForRoomAtTheStores(t *testing.T) {
 		} {
 			const busyFor = 100 * time.Millisecond
 			began := time.Now()
+			for range 100 { // The window cannot widen that far.
+				room := n.admission.Stores(class).Take(1000)
+				time.AfterFunc(busyFor, room.Leave)
+			}
 			for {
 				room, err := n.admission.Stores(class).Wait(context.Background(), admission.Work{Keys: 16})
 				if err != nil {
@@ -73,4 +77,22 @@ func TestRefusalsAtMaxInFlightAreCounted(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestRefusalAtTheStoresFailsOnlyTheColdKeysOfABatch(t *testing.T) {
+	inRig(t, storetest.Config{Auto: true}, func(r *rig) {
+		n := r.boot("a1")
+		n.wantNext(t, uid(1), 1)
+		for stores := n.admission.Stores(admission.Allocation); stores.Load() < 100; {
+			stores.Take(1000)
+		}
+		req := &seqpb.AllocRequest{Uids: []uint64{1}, TimeoutMs: 100}
+		for cold := range uint64(20) { // They are too many for the window's spare room.
+			req.Uids = append(req.Uids, 2+cold)
+		}
+		rep, err := n.Alloc(context.Background(), req)
+		if err != nil || rep.First[0] != 2 || len(rep.Failures) != 20 {
+			t.Fatalf("the warm key took a number, but the reply is %+v, %v", rep, err)
+		}
+	})
 }

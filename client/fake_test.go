@@ -36,6 +36,7 @@ type fakeNode struct {
 	held        chan struct{} // if not nil, Alloc executes but its reply waits until this is closed
 	silent      bool          // subscriptions stay open but send nothing after the first message
 	congested   bool          // the node reports congestion with each allocation
+	prefer      string        // the node that it recommends for exact spaces
 	latency     time.Duration
 	// If the fail function returns a code other than OK for a key, the node reports that code.
 	fail func(key string) seqpb.Code
@@ -286,7 +287,7 @@ func (f *fakeConn) StartAlloc(deadline time.Time, req *seqpb.AllocRequest, told 
 		if err := f.lost(); err != nil {
 			return nil, err
 		}
-		f.n.c.change(func() { rep.Congested = f.n.congested })
+		f.n.c.change(func() { rep.Congested, rep.Prefer = f.n.congested, f.n.prefer })
 		if slices.ContainsFunc(rep.Failures, func(x *seqpb.Failure) bool { return x.Message == stillCold }) {
 			if req.Incremental && !f.n.wholeBatches {
 				return f.answerLater(ctx, req, rep, told)
@@ -307,7 +308,7 @@ func (f *fakeConn) answerLater(ctx context.Context, req *seqpb.AllocRequest, rep
 		index[i] = uint32(i)
 	}
 	for end := time.Now().Add(time.Duration(req.TimeoutMs) * time.Millisecond); len(rep.Failures) > 0 && time.Now().Before(end); {
-		part := &seqpb.AllocReply{More: true}
+		part := &seqpb.AllocReply{More: true, Congested: rep.Congested}
 		var coldIndex []uint32
 		var cold []uint64
 		for i, first := range rep.First {

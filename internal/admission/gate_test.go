@@ -427,3 +427,27 @@ func TestAbandonedCommitShrinksTheWindowOnlyOnABusyNode(t *testing.T) {
 		})
 	}
 }
+
+func TestBurstAtSlowStoresIsNoCongestionUnlessTheCPUIsShort(t *testing.T) {
+	const commit = 180 * ms
+	for lag, wantQueue := range map[time.Duration]bool{0: false, lagMax: true} {
+		testenv.Bubble(t, func(t *testing.T) {
+			n, began := laggingNode(lag), time.Now()
+			var burst sync.WaitGroup
+			for range 100 {
+				burst.Go(func() {
+					room, err := n.commits.Wait(t.Context(), Work{Keys: 100, Timeout: 5 * time.Second})
+					testenv.Must(t, err)
+					defer room.Leave()
+					sent := time.Now()
+					time.Sleep(commit)
+					n.commits.Answered(sent, 100)
+				})
+			}
+			burst.Wait()
+			if took := time.Since(began); n.Congested(Allocation) != wantQueue || (took > 2*commit) != wantQueue {
+				t.Errorf("with a scheduling delay of %v: congested %v after %v", lag, n.Congested(Allocation), took)
+			}
+		})
+	}
+}

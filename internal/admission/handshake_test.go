@@ -85,3 +85,21 @@ func TestClientThatHasLeftCostsNoHandshake(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestShortPausesDoNotSlowHandshakes(t *testing.T) {
+	for lag, want := range map[time.Duration]time.Duration{lagTolerated: handshakeRest, lagMax: handshakeRestMax} {
+		testenv.Bubble(t, func(t *testing.T) {
+			n, began := laggingNode(lag), time.Now()
+			n.handshakes = newRateLimiter(1, nil)
+			for range 2 {
+				client, server := net.Pipe()
+				go tls.Client(client, dialConfig()).Handshake()
+				tls.Server(server, pacedUpToCryptography(n)).Handshake()
+				server.Close()
+			}
+			if took := time.Since(began); took != want {
+				t.Errorf("with a scheduling delay of %v, the second handshake waited for %v, want %v", lag, took, want)
+			}
+		})
+	}
+}

@@ -3,6 +3,7 @@ package dispatch
 import (
 	"context"
 	"fmt"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -75,11 +76,11 @@ func TestEmptyFirstReplyIsSentOnlyIfTheCommitIsLate(t *testing.T) {
 	}
 }
 
-func TestLargeBatchGetsAPromptFirstReplyUnlessTheNodeIsCongested(t *testing.T) {
+func TestBatchGetsAPromptFirstReplyUnlessTheNodeIsCongested(t *testing.T) {
 	for _, c := range []struct {
 		keys                       int
 		exact, congested, withheld bool
-	}{{1, true, false, true}, {1, false, false, false}, {100, true, false, false}, {100, true, true, true}} {
+	}{{1, true, false, true}, {1, false, false, false}, {2, true, false, false}, {100, true, true, true}} {
 		items := make([]Item, c.keys)
 		items[0].Space = &terms.Space{Exact: c.exact}
 		if withholdsFirstReply(items, &seqpb.AllocReply{Congested: c.congested}) != c.withheld {
@@ -183,6 +184,27 @@ func TestDeferredReplyNamesTheOverload(t *testing.T) {
 		rest(func(rep *seqpb.AllocReply) { last = rep })
 		if f := last.Failures[0]; !status.IsOverloaded(&status.Failure{Code: f.Code, Message: f.Message}) {
 			t.Errorf("the failure is %v", f)
+		}
+	})
+}
+
+// A command that is answered from memory never blocks, so only the end of its command frees its turn.
+func TestLargeCommandsOfOneConnectionLeaveTheirTurns(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		p := pipeline(func(r *Request) {
+			for i := range r.Items {
+				r.Items[i].Finish(nil)
+			}
+		}, nil)
+		r := p.Begin(Alloc, CallerOf(t.Context(), Redis))
+		for range 4 * runtime.GOMAXPROCS(0) {
+			testenv.Must(t, r.decodeAlloc(&seqpb.AllocRequest{Uids: make([]uint64, 600)}))
+			r.TryRun()
+			r.Next(Alloc, nil)
+		}
+		r.End(nil)
+		if p.Admission().NeedsTurn(1) {
+			t.Error("the idle node makes requests take turns")
 		}
 	})
 }

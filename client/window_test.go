@@ -1,0 +1,123 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+)
+
+// withCongestedNodes runs a test with a client whose window cannot grow, because both nodes report congestion.
+func withCongestedNodes(t *testing.T, test func(*testing.T, *fakeCluster, *client.Client, *sync.WaitGroup)) {
+	testenv.Bubble(t, func(t *testing.T) {
+		f := newFake("a:1", "b:1")
+		f.nodes["a:1"].congested, f.nodes["b:1"].congested = true, true
+		c := dial(t, f)
+		succeeds(c.Alloc(t.Context(), client.UID(0)))(t)
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		test(t, f, c, &calls)
+	})
+}
+
+// delayAtB returns how long a call with the given number of keys takes at the second node.
+func delayAtB(t *testing.T, c *client.Client, keys int) time.Duration {
+	t.Helper()
+	return timed(func() { succeeds(c.AllocMany(t.Context(), groupOf(keys, inSection(1))))(t) })
+}
+
+func TestSmallCallsPassLargeOnesInACongestedWindow(t *testing.T) {
+	withCongestedNodes(t, func(t *testing.T, f *fakeCluster, c *client.Client, calls *sync.WaitGroup) {
+		defer close(f.block("a:1"))
+		for range 10 {
+			calls.Go(func() { succeeds(c.AllocMany(t.Context(), groupOf(200, inSection(0))))(t) })
+		}
+		time.Sleep(time.Millisecond)
+		if took := delayAtB(t, c, 1); took > 0 {
+			t.Errorf("the small call took %v", took)
+		}
+	})
+}
+
+func TestCallsThatWaitForAFailoverGiveUpTheirRoom(t *testing.T) {
+	withCongestedNodes(t, func(t *testing.T, f *fakeCluster, c *client.Client, calls *sync.WaitGroup) {
+		defer close(f.block("a:1"))
+		for range 11 {
+			calls.Go(func() { succeeds(c.AllocMany(t.Context(), groupOf(100, inSection(0))))(t) })
+		}
+		time.Sleep(time.Millisecond)
+		if took := delayAtB(t, c, 1); took < 400*time.Millisecond || took > 600*time.Millisecond {
+			t.Errorf("the call waited for %v", took)
+		}
+	})
+}
+
+func TestFanOutsThatWaitForAColdKeyKeepOnlyItsRoom(t *testing.T) {
+	withCongestedNodes(t, func(t *testing.T, f *fakeCluster, c *client.Client, calls *sync.WaitGroup) {
+		f.change(func() { f.nodes["a:1"].cold = func(key string) bool { return key == "0" } })
+		defer f.change(func() { f.nodes["a:1"].cold = nil })
+		for range 11 {
+			calls.Go(func() { succeeds(c.AllocMany(t.Context(), groupOf(100, inSection(0))))(t) })
+		}
+		time.Sleep(50 * time.Millisecond)
+		if took := delayAtB(t, c, 1); took > 0 {
+			t.Errorf("a warm key took %v", took)
+		}
+	})
+}
+
+func TestInvalidCallsLeaveTheWindow(t *testing.T) {
+	withCongestedNodes(t, func(t *testing.T, _ *fakeCluster, c *client.Client, _ *sync.WaitGroup) {
+		invalid := groupOf(100, 0)
+		invalid[99].N = 0
+		took := timed(func() {
+			for range 20 {
+				if _, err := c.AllocMany(t.Context(), invalid); !errors.Is(err, client.ErrInvalidArgument) {
+					t.Errorf("got %v", err)
+				}
+			}
+		})
+		if took > 0 {
+			t.Errorf("the calls waited for %v", took)
+		}
+	})
+}
+
+func TestQueuedKeyThatWouldBeAnsweredTooLateIsNotSentToACongestedNode(t *testing.T) {
+	for congested, want := range map[bool]error{true: client.ErrBusy, false: client.ErrUnknownResult} {
+		testenv.Bubble(t, func(t *testing.T) {
+			f := newFake("a:1")
+			f.nodes["a:1"].congested, f.nodes["a:1"].latency = congested, 300*time.Millisecond
+			c := dial(t, f, client.WithInFlight(1))
+			succeeds(c.Alloc(t.Context(), client.UID(0)))(t)
+			go c.Alloc(t.Context(), client.UID(0))
+			time.Sleep(time.Millisecond)
+			ctx, cancel := context.WithTimeout(t.Context(), 400*time.Millisecond)
+			defer cancel()
+			if _, err := c.Alloc(ctx, client.UID(1)); !errors.Is(err, want) {
+				t.Errorf("congested %v: got %v", congested, err)
+			}
+		})
+	}
+}
+
+func TestStallWithoutCongestionRefusesNothing(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		f := newFake("a:1", "b:1")
+		c := dial(t, f)
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		defer close(f.block("a:1"))
+		for range 300 {
+			calls.Go(func() { succeeds(c.AllocMany(t.Context(), groupOf(100, inSection(0))))(t) })
+		}
+		time.Sleep(time.Millisecond)
+		if took := delayAtB(t, c, 100); took > 0 {
+			t.Errorf("a call for the healthy node took %v", took)
+		}
+	})
+}
