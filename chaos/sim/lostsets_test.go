@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -51,7 +52,7 @@ func TestKeysCanMoveAfterTheFirstSetIsLostAtAnyStep(t *testing.T) {
 				}
 				var left []sets.Range
 				testenv.Must(p.t, p.recoverOn(store, func(own *state.Meta) *state.Meta {
-					current := p.reconcile(own)
+					current, _ := p.reconcile(own)
 					left = []sets.Range{uids()}
 					for _, moved := range current.Published.Map.Owned(to) {
 						left = sets.Without(left, moved)
@@ -72,19 +73,85 @@ func TestKeysCanMoveAfterTheFirstSetIsLostAtAnyStep(t *testing.T) {
 	}
 }
 
-// reconcile takes the ranges from the second Set, as seqsvr recover does.
-func (p *play) reconcile(own *state.Meta) *state.Meta {
-	var survivor state.Meta
-	p.must(p.inspect(p.sets[1], func(st *state.State) { survivor = st.Meta.Clone() }), "the second Set has no leader")
-	current, err := rebuild.Reconcile(own, []*state.Meta{&survivor})
+// The first Set coordinates a migration between two others. Both survive, so neither has a reason to close.
+func TestOtherSetsStayOpenWhenTheFirstSetIsLostAtAnyStepOfTheirMigration(t *testing.T) {
+	testenv.Long(t)
+	t.Parallel()
+	tune := func(o *Options) {
+		twoSets(o)
+		o.Sets, o.Stores, o.Allocs, o.PartKeys, o.Files = 3, 1, 1, 2, t.TempDir()
+	}
+	aborted := 0
+	for step, more := int32(1), true; more; step++ {
+		script := func(p *play) {
+			first, target := p.sets[0], p.sets[2].name
+			p.migrateAll(away)
+			for _, uid := range lossUIDs {
+				p.mustAllocIn(away, uid, 5, 5*time.Second)
+			}
+			store, saved := first.stores[0], p.copyDrives(first.stores)
+			more = p.migrateUntil(away, target, step)
+			_, _ = p.alloc(p.sets[2].allocs[0], one, 5, 100*time.Millisecond) // if the target has activated the chunk
+			p.loseSet(first)
+			p.swapDisk(store, saved[store])
+			left := []sets.Range{uids()}
+			testenv.Must(t, p.recoverOn(store, func(own *state.Meta) *state.Meta {
+				current, returned := p.reconcile(own)
+				aborted += returned
+				for _, moved := range current.Published.Map.Owned(target) {
+					left = sets.Without(left, moved)
+				}
+				return current
+			}))
+			p.startStore(store)
+			p.startAlloc(first.allocs[0])
+			time.Sleep(10 * time.Second)
+			for _, set := range p.sets[1:] {
+				p.await(set.name, "open state", func(m *state.Meta) bool { return m.Closed == "" })
+			}
+			if len(left) > 0 {
+				p.migrate(away, target, left, 0, tenSeconds())
+			}
+			p.expectMigrated(target)
+		}
+		for _, v := range runPlay(t, uint64(step), trap{tune: tune, play: script}, Bugs{}) {
+			t.Errorf("step %d: %s", step, v)
+		}
+	}
+	if aborted == 0 {
+		t.Error("no step left a sealed chunk")
+	}
+}
+
+// reconcile takes the ranges from the other Sets, as seqsvr recover does. It also returns how many sealed chunks it
+// has aborted.
+func (p *play) reconcile(own *state.Meta) (current *state.Meta, aborted int) {
+	var survivors []*state.Meta
+	for _, set := range p.sets[1:] {
+		var m state.Meta
+		p.must(p.inspect(set, func(st *state.State) { m = st.Meta.Clone() }), "set %s has no leader", set.name)
+		survivors = append(survivors, &m)
+	}
+	ownership, err := rebuild.Reconcile(own, survivors)
 	testenv.Must(p.t, err)
-	if current == nil {
-		return own
+	if ownership == nil {
+		return own, 0
 	}
-	for _, commit := range current.Pending[away] {
-		p.must(p.forge(away, commit), "%T was refused", commit)
+	send := func(set string, c state.Command) error {
+		if !p.forge(set, c) {
+			return fmt.Errorf("%T was refused", c)
+		}
+		return nil
 	}
-	return current.Meta
+	for _, set := range p.sets[1:] {
+		for _, commit := range ownership.Pending[set.name] {
+			testenv.Must(p.t, send(set.name, commit))
+		}
+	}
+	for _, chunk := range ownership.Unserved {
+		testenv.Must(p.t, chunk.Abort(send))
+	}
+	return ownership.Meta, len(ownership.Unserved)
 }
 
 // eachStep runs a scenario in both directions, with the steps 1, 2, ... until it returns false.

@@ -162,6 +162,11 @@ func (r *recovery) Prepare(cmd *cobra.Command) (start bool, err error) {
 		return false, fmt.Errorf("the recovery is incomplete: %w: nothing is lost: run it again", err)
 	}
 	fmt.Fprintf(out, "Set %s is recovered; the old data is in %s\n", g.Set, aside)
+	if chosen.Ownership != nil {
+		if err := r.others.abortUnserved(ctx, chosen.Ownership); err != nil {
+			return false, err
+		}
+	}
 	return !r.noStart, nil
 }
 

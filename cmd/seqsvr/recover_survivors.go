@@ -108,8 +108,7 @@ func (s *survivors) readMeta(ctx context.Context, addr string) (*survivor, error
 func (s *survivors) deliver(ctx context.Context, o *rebuild.Ownership) error {
 	for set, commits := range o.Pending {
 		for _, c := range commits {
-			q := &seqpb.SetCommandRequest{ClusterId: o.Meta.Genesis.ClusterID, Set: set, Command: codec.EncodeCommand(nil, c)}
-			if err := s.command(ctx, q); err != nil {
+			if err := s.command(ctx, o.Meta.Genesis.ClusterID, set, c); err != nil {
 				return fmt.Errorf("complete a migration chunk in Set %s: %w: nothing is lost: run the command again", set, err)
 			}
 		}
@@ -117,8 +116,22 @@ func (s *survivors) deliver(ctx context.Context, o *rebuild.Ownership) error {
 	return nil
 }
 
-func (s *survivors) command(ctx context.Context, q *seqpb.SetCommandRequest) error {
-	conn, err := s.dialer.Sets(s.leaders[q.Set])
+// abortUnserved returns the chunks that no target has served to their sources, which then need not close.
+func (s *survivors) abortUnserved(ctx context.Context, o *rebuild.Ownership) error {
+	send := func(set string, c state.Command) error { return s.command(ctx, o.Meta.Genesis.ClusterID, set, c) }
+	for _, chunk := range o.Unserved {
+		if err := chunk.Abort(send); err != nil {
+			return fmt.Errorf("%w: run the command again before you start this node, or Set %s will close",
+				err, chunk.Source)
+		}
+	}
+	return nil
+}
+
+// command commits a command of a migration in a surviving Set.
+func (s *survivors) command(ctx context.Context, clusterID, set string, c state.Command) error {
+	q := &seqpb.SetCommandRequest{ClusterId: clusterID, Set: set, Command: codec.EncodeCommand(nil, c)}
+	conn, err := s.dialer.Sets(s.leaders[set])
 	if err != nil {
 		return err
 	}

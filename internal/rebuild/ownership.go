@@ -14,8 +14,9 @@ import (
 // together with the map that commits the change, and not at all while the directory is down. The newest map
 // that any Set has therefore includes every commit on which a surviving Set has acted.
 //
-// A later commit is known to no survivor, and counts as an abort. Its source still has the chunk, and only the
-// lost Set can have served it. A surviving source closes for that reason (see reclaimSealed in package moves).
+// A later commit is known to no survivor, and counts as an abort. Its source still has the chunk. A surviving
+// source serves it again if the target proves that it never did (see undecided.go). Otherwise the source closes
+// (see reclaimSealed in package moves).
 
 // versionJump is a step in the map's version that only a recovery explains.
 const versionJump = 1 << 19
@@ -27,6 +28,13 @@ type Ownership struct {
 	// Pending has the commits that each surviving Set has yet to apply. They must be delivered before the
 	// recovery, which forgets them. They are also correct if no recovery follows.
 	Pending map[string][]state.Command
+	// Unserved has the sealed chunks that their targets have never served. They must be aborted after the recovery,
+	// because other data of the first Set may still show their commits. If that has not happened when the
+	// recovered Set starts, their sources close, which is safe.
+	Unserved []Chunk
+	// Doubtful has the sealed chunks that their targets may have served. Their sources close when the recovered
+	// Set starts.
+	Doubtful []Chunk
 }
 
 // Migrating reports whether the data shows a migration in progress. A Set also keeps the record of a
@@ -96,6 +104,7 @@ func Reconcile(own *state.Meta, survivors []*state.Meta) (*Ownership, error) {
 		o.Pending[s.Genesis.Set] = commits
 		o.Meta.Directory.LastMove = max(o.Meta.Directory.LastMove, LastMigration(s))
 	}
+	o.Unserved, o.Doubtful = undecidedChunks(survivors, current)
 	return o, nil
 }
 

@@ -23,10 +23,23 @@ func (p *Plan) reconcile() (err error) {
 			`follow "Rebuild a cluster of several Sets" in docs/operate/recovery.md`, p.Base.Name, err)
 	}
 	if p.Ownership != nil {
-		p.note("taking the key ranges and spaces from the other Sets, because the data predates the end of a migration; " +
-			"an unfinished one is cancelled, so repeat its seqctl set balance or set move afterwards")
+		p.noteOwnership()
 	}
 	return nil
+}
+
+// noteOwnership tells the operator what the recovery does to the other Sets.
+func (p *Plan) noteOwnership() {
+	p.note("taking the key ranges and spaces from the other Sets, because the data predates the end of a migration; " +
+		"an unfinished one is cancelled, so repeat its seqctl set balance or set move afterwards")
+	for _, c := range p.Ownership.Unserved {
+		p.note("returning the current chunk of move %d to Set %s without a gap, because Set %s has not served it",
+			c.Move, c.Source, c.Target)
+	}
+	for _, c := range p.Ownership.Doubtful {
+		p.note("warning: Set %s will close when this node starts, because Set %s may have served the current chunk "+
+			"of move %d: then run seqctl reopen with the --age of this data", c.Source, c.Target, c.Move)
+	}
 }
 
 // Settings returns the metadata with which a Set is recovered.

@@ -1,6 +1,7 @@
 package copies
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/seqsvr/seqsvr/internal/rebuild"
@@ -28,6 +29,20 @@ func TestAMigrationMayHaveBroughtTheMarginOfAnySurvivor(t *testing.T) {
 		}}
 		if added := p.CarrySurvivorMargins(); added != c.base || base.Missed != c.base || source.Missed != c.source {
 			t.Errorf("%s: added %d, and the copies have missed %d and %d", name, added, base.Missed, source.Missed)
+		}
+	}
+}
+
+func TestThePlanSaysWhichSetWillClose(t *testing.T) {
+	p := &Plan{Ownership: &rebuild.Ownership{
+		Unserved: []rebuild.Chunk{{Move: 2, Source: "s2", Target: "s3"}},
+		Doubtful: []rebuild.Chunk{{Move: 3, Source: "s4", Target: "s1"}},
+	}}
+	p.noteOwnership()
+	notes := strings.Join(p.notes, "\n")
+	for _, want := range []string{"move 2 to Set s2 without a gap", "warning: Set s4 will close", "seqctl reopen"} {
+		if !strings.Contains(notes, want) {
+			t.Errorf("want %q in:\n%s", want, notes)
 		}
 	}
 }
