@@ -61,3 +61,19 @@ func TestImportNeverTakesAFingerprintForAName(t *testing.T) {
 	expectCurrent(t, server, fingerprint, 9)
 	expectCurrent(t, server, "south", 6)
 }
+
+// The source of a migration deletes its records only some seconds after the end.
+func TestExportJustAfterAMigrationListsEachCounterOnce(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	server := cluster.StartFor(t, cluster.Options{Sets: 2, Stores: 1, Allocs: 1}).Endpoints().RPC
+	expectRun(t, server, "a,5\nb,5\n7,5\n", "import -", 0)
+	expectRun(t, server, "", "space set conv --exact", 0)
+	expectRun(t, server, "", "set move --from s1 --to s2 --all --yes", 0)
+	expectRun(t, server, "a,9\nb,9\n7,9\n", "import -", 0)
+	code, table, errs := ctl(server, "export", "--all", "--timeout", "30s")
+	if code != 0 || strings.Count(table, ",9\n") != 3 || strings.Count(table, "\n") != 4 {
+		t.Errorf("exit %d, want a header and three rows with the number 9:\n%s%s", code, table, errs)
+	}
+	expectRun(t, server, "a\n", "--space conv export --keys -", 0, "left out 1 counters")
+}

@@ -180,7 +180,7 @@ func (ex *exporting) addUIDs(ctx context.Context) error {
 	}
 	ex.csv = counterfile.NewWriter(&ex.Out, false, false)
 	slices.Sort(uids)
-	for _, uid := range slices.Compact(uids) {
+	for _, uid := range uids {
 		if err := ex.addUID(ctx, space, uid); err != nil {
 			return err
 		}

@@ -3,7 +3,6 @@ package numbers
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -20,15 +19,21 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/backup"
 )
 
-// eachStored visits every counter in a backup stream of every Set. It returns the value of keys that
-// have no stored record, which is above 0 after a restore.
+// eachStored visits every counter once, in a backup stream of the Set that owns it. It returns the value of keys
+// that have no stored record, which is above 0 after a restore.
 func eachStored(ctx context.Context, a *app.App, visit func(backup.Counter) error) (floor terms.Seq, err error) {
 	before, err := operations.AllSets(ctx, a, "")
 	if err != nil {
 		return 0, err
 	}
+	owners := newOwners(before)
 	for i := range before {
-		own, err := eachOfSet(ctx, a, &before[i], visit)
+		own, err := eachOfSet(ctx, a, &before[i], func(c backup.Counter) error {
+			if owner, err := owners.of(c); err != nil || owner != i {
+				return err
+			}
+			return visit(c)
+		})
 		if err != nil {
 			return 0, fmt.Errorf("listing the keys of Set %s: %w", before[i].Name, err)
 		}
@@ -40,7 +45,7 @@ func eachStored(ctx context.Context, a *app.App, visit func(backup.Counter) erro
 	}
 	// The Sets are read at different times, so a key that migrated in between may have been missed.
 	if !slices.EqualFunc(before, after, func(x, y answers.Set) bool { return slices.Equal(x.Ranges, y.Ranges) }) {
-		return 0, errors.New("keys are moving between Sets: retry after the move")
+		return 0, errKeysMoving
 	}
 	return floor, nil
 }
