@@ -126,3 +126,14 @@ func TestNoCommandTakesTheSetsThatAnswerForTheCluster(t *testing.T) {
 		})
 	}
 }
+
+func TestRepeatedMoveLeavesOutWhatHasMoved(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	server := threeSets(t).Addrs()[0]
+	expectOutput(t, server, "set move --from s1 --to s2 --range 0-100 --yes", 0)
+	expectOutput(t, server, "set move --from s1 --to s3 --range 0-200 --yes", 1, "not wholly owned")
+	expectOutput(t, server, "set move --from s1 --to s2 --range 0-200 --yes", 0, "which leaves uid:100-200\n")
+	expectOutput(t, server, "set move --from s1 --to s2 --range 0-200 --yes", 1, "not wholly owned")
+	expectOutput(t, server, "set list", 0, "uid:0-200\n", "uid:200-4294967296 conv:0-")
+}

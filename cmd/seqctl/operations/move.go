@@ -13,6 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/node/answers"
@@ -34,7 +35,7 @@ Names and uids above 2^32-1 are selected by their 64-bit hash; 4294967296- cover
 
 Keys move in chunks, each frozen for tens of milliseconds. Ctrl-C leaves the
 migration running: seqctl set status shows it, seqctl set abort stops it. Chunks that
-have already moved stay with the target.`,
+have already moved stay with the target. To move the rest, repeat the command.`,
 		Example: `  seqctl set move --from s1 --to s2 --range 0-1000000 --dry-run
   seqctl set move --from s1 --to s2 --range 0-1000000
   seqctl --space conv set move --from s1 --to s2 --all --yes
@@ -53,7 +54,7 @@ have already moved stay with the target.`,
 			var err error
 			switch {
 			case !all:
-				q.Ranges, err = rangesOf(c.Context(), a, texts)
+				q.Ranges, err = rangesLeft(c.Context(), a, texts, to)
 			case c.Flags().Changed("space"):
 				texts = []string{"space " + a.Space}
 				q.Ranges, err = ownedInSpace(c.Context(), a, from)
@@ -80,13 +81,13 @@ have already moved stay with the target.`,
 	return c
 }
 
-func rangesOf(ctx context.Context, a *app.App, texts []string) ([]*seqpb.Range, error) {
-	var out []*seqpb.Range
-	err := a.WithClient(ctx, nil, func(_ context.Context, cl *client.Client, _ []client.Key) error {
+// rangesOf parses the values of --range.
+func rangesOf(ctx context.Context, a *app.App, texts []string) (space terms.Space, ranges []sets.Range, err error) {
+	err = a.WithClient(ctx, nil, func(_ context.Context, cl *client.Client, _ []client.Key) error {
 		if _, err := a.KeysOf(cl.Routes(), nil); err != nil {
 			return err
 		}
-		space, _ := cl.Routes().Space(a.Space)
+		space, _ = cl.Routes().Space(a.Space)
 		for _, text := range texts {
 			r, err := sets.ParseRange(space.ID, text)
 			if err != nil {
@@ -95,11 +96,46 @@ func rangesOf(ctx context.Context, a *app.App, texts []string) ([]*seqpb.Range, 
 			if strings.HasSuffix(text, "-") {
 				r.Last = sets.Whole(space).Last
 			}
-			out = append(out, &seqpb.Range{Space: uint32(r.Space), Lo: uint64(r.Lo), Last: uint64(r.Last)})
+			ranges = append(ranges, r)
 		}
 		return nil
 	})
-	return out, err
+	return space, ranges, err
+}
+
+// rangesLeft returns the values of --range without the parts that the target owns already, so that the command of
+// a cancelled migration can be repeated. If no part is left, it returns the ranges as given, which the directory
+// refuses. An empty list would ask for everything that the source owns.
+func rangesLeft(ctx context.Context, a *app.App, texts []string, target string) ([]*seqpb.Range, error) {
+	space, asked, err := rangesOf(ctx, a, texts)
+	if err != nil {
+		return nil, err
+	}
+	moved, err := ownedBy(ctx, a, target, space)
+	if err != nil {
+		return nil, err
+	}
+	left := asked
+	for _, r := range moved {
+		if sets.OverlapAny(left, r) {
+			left = sets.Without(sets.Normal(left), r)
+		}
+	}
+	if len(left) == 0 {
+		left = asked
+	}
+	if !slices.Equal(left, asked) {
+		fmt.Fprintf(a.Err, "note: Set %s owns a part of the range already, which leaves %s\n",
+			target, strings.Join(sets.Texts(left, []terms.Space{space}), " "))
+	}
+	return rangeMessages(left), nil
+}
+
+func rangeMessages(ranges []sets.Range) (messages []*seqpb.Range) {
+	for _, r := range ranges {
+		messages = append(messages, r.Message())
+	}
+	return messages
 }
 
 // namedSpace returns the space of --space.
@@ -116,11 +152,20 @@ func namedSpace(ctx context.Context, a *app.App) (space terms.Space, err error) 
 
 // ownedInSpace returns a Set's ranges in --space. It never returns an empty list, which a request would
 // take for all spaces.
-func ownedInSpace(ctx context.Context, a *app.App, set string) (owned []*seqpb.Range, err error) {
+func ownedInSpace(ctx context.Context, a *app.App, set string) ([]*seqpb.Range, error) {
 	space, err := namedSpace(ctx, a)
 	if err != nil {
 		return nil, err
 	}
+	ranges, err := ownedBy(ctx, a, set, space)
+	if err == nil && len(ranges) == 0 {
+		return nil, fmt.Errorf("set %s owns nothing of space %s: see %s", set, space.Name, seeSets)
+	}
+	return rangeMessages(ranges), err
+}
+
+// ownedBy asks the directory for a Set's ranges in a space.
+func ownedBy(ctx context.Context, a *app.App, set string, space terms.Space) ([]sets.Range, error) {
 	list, err := app.Ask(ctx, a, app.Question, (*rpc.AdminConn).SetList, &seqpb.SetListRequest{})
 	if err != nil {
 		return nil, err
@@ -129,14 +174,7 @@ func ownedInSpace(ctx context.Context, a *app.App, set string) (owned []*seqpb.R
 	if i < 0 {
 		return nil, fmt.Errorf("there is no set %q: see %s", set, seeSets)
 	}
-	ranges, err := parseRanges(space, list.Sets[i].Ranges)
-	if err == nil && len(ranges) == 0 {
-		return nil, fmt.Errorf("set %s owns nothing of space %s: see %s", set, space.Name, seeSets)
-	}
-	for _, r := range ranges {
-		owned = append(owned, r.Message())
-	}
-	return owned, err
+	return allsets.RangesIn(space, list.Sets[i].Ranges)
 }
 
 // runMove returns the plan of a dry run, or else the status with which the migration has ended.

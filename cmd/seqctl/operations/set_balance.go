@@ -11,6 +11,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/balance"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -41,16 +42,20 @@ type balancing struct {
 	dryRun, yes bool
 	spaces      []terms.Space
 	sets        []*seqpb.SetSummary
+	drains      drainWatch
 }
 
 func setBalanceCommand(a *app.App) *cobra.Command {
-	b := &balancing{App: a}
+	b := &balancing{App: a, drains: drainWatch{}}
 	c := &cobra.Command{
 		Use:   "balance",
 		Short: "Spread the keys evenly over all Sets",
 		Long: `Spread every space, or only --space, evenly over all Sets by its stored keys. It runs
 one migration at a time, and moves as few keys as possible. A space stays as it is while
-every Set is within 5% of its share. After an interruption, run the command again.`,
+every Set is within 5% of its share. After an interruption, run the command again.
+
+It waits for migrations that are running. If one of them empties a Set, the command stops
+instead of refilling that Set.`,
 		Example: `  seqctl set balance --dry-run
   seqctl set balance --yes`,
 		Args: cobra.NoArgs,
@@ -80,6 +85,10 @@ func (b *balancing) run(c *cobra.Command) error {
 		}
 		for i := range moves {
 			m := &moves[i]
+			// Counting, the question and the earlier migrations took time, in which a drain may have begun.
+			if err := b.findSets(ctx); err != nil {
+				return fmt.Errorf("%w; %d of %d migrations are done", err, i, len(moves))
+			}
 			fmt.Fprintf(b.Err, "migration %d of %d: %d keys from %s to %s\n", i+1, len(moves), m.Keys, m.From, m.To)
 			if err := b.migrate(ctx, m); err != nil {
 				return fmt.Errorf("%w; %d of %d migrations are done: run seqctl set balance again", err, i, len(moves))
@@ -102,7 +111,8 @@ func (b *balancing) findSpaces(ctx context.Context, onlyNamed bool) error {
 	})
 }
 
-// findSets lists the Sets at a moment when no migration runs, such as that of an interrupted run.
+// findSets lists the Sets at a moment when no migration runs, such as that of an interrupted run. It fails if
+// a Set has been drained since the command began.
 func (b *balancing) findSets(ctx context.Context) error {
 	for {
 		list, err := app.Ask(ctx, b.App, app.Question, (*rpc.AdminConn).SetList, &seqpb.SetListRequest{})
@@ -110,17 +120,22 @@ func (b *balancing) findSets(ctx context.Context) error {
 			return err
 		}
 		b.sets = list.Sets
+		for _, s := range b.sets {
+			b.drains.note(s.Name, s.Ranges)
+		}
 		busy := slices.IndexFunc(b.sets, func(s *seqpb.SetSummary) bool { return len(s.Moves) > 0 })
 		if busy < 0 {
-			return nil
+			return b.drains.check(b.sets, b.spaces)
 		}
 		id := b.sets[busy].Moves[0]
 		if b.dryRun {
 			return fmt.Errorf("move %d is running, so a plan would be out of date: see seqctl set status", id)
 		}
-		if _, err := followMove(ctx, b.App, &seqpb.MoveStatus{Id: id, State: "waiting for its end"}); err != nil {
+		ended, err := followMove(ctx, b.App, &seqpb.MoveStatus{Id: id, State: "waiting for its end"})
+		if err != nil {
 			return err
 		}
+		b.drains.note(ended.From, ended.Ranges) // The source may have lost its last chunk before it was listed.
 	}
 }
 
@@ -132,7 +147,7 @@ func (b *balancing) plan(ctx context.Context) (moves []balance.Move, err error) 
 		fmt.Fprintf(b.Err, "counting the keys of space %s\n", space.Name)
 		var owned []balance.Holding
 		for _, s := range b.sets {
-			ranges, err := parseRanges(space, s.Ranges)
+			ranges, err := allsets.RangesIn(space, s.Ranges)
 			if err != nil {
 				return nil, err
 			}
@@ -170,7 +185,7 @@ func (b *balancing) storedKeys(space terms.Space) balance.Measure {
 			if err != nil {
 				return nil, 0, err
 			}
-			counted, err := parseRanges(space, found.Ranges)
+			counted, err := allsets.RangesIn(space, found.Ranges)
 			if err != nil {
 				return nil, 0, err
 			}
@@ -208,25 +223,7 @@ func (b *balancing) migrate(ctx context.Context, m *balance.Move) error {
 }
 
 func moveRequest(m balance.Move) *seqpb.SetMoveRequest {
-	q := &seqpb.SetMoveRequest{From: m.From, To: m.To}
-	for _, r := range m.Ranges {
-		q.Ranges = append(q.Ranges, r.Message())
-	}
-	return q
-}
-
-// parseRanges returns the ranges of one space among texts of the form SPACE:LO-HI.
-func parseRanges(space terms.Space, texts []string) (ranges []sets.Range, err error) {
-	for _, text := range texts {
-		if bounds, ok := strings.CutPrefix(text, space.Name+":"); ok {
-			r, err := sets.ParseRange(space.ID, bounds)
-			if err != nil {
-				return nil, err
-			}
-			ranges = append(ranges, r)
-		}
-	}
-	return sets.Normal(ranges), nil
+	return &seqpb.SetMoveRequest{From: m.From, To: m.To, Ranges: rangeMessages(m.Ranges)}
 }
 
 func (b *balancing) summary(moves []balance.Move) balanceJSON {
