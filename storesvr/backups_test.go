@@ -3,6 +3,8 @@ package storesvr
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -13,6 +15,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode/durable"
+	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 // laggingWire is a Raft transport that delivers heartbeats to one store but drops the entries after
@@ -107,6 +110,32 @@ func TestOutOfServiceSetAllowsExportButRejectsBackup(t *testing.T) {
 			if transient && refusal != "" || !transient && !strings.Contains(refusal, "the Set is closed") {
 				t.Errorf("transient=%v: refusal %q", transient, refusal)
 			}
+		}
+	})
+}
+
+func TestOnlyABackupThatWasServedIsAuditedAsOne(t *testing.T) {
+	simulate(t, 3, nil, func(t *testing.T, g *group) {
+		request := func(n *Node, transient bool) {
+			testenv.Must(t, n.admin.Backup(&seqpb.BackupRequest{Transient: transient}, &backupRecorder{}))
+			time.Sleep(5 * time.Second)
+		}
+		time.Sleep(time.Minute) // The audit log needs the newest cluster version.
+		request(g.follower(), false)
+		request(g.leader(), true)
+		request(g.leader(), false)
+		propose(t, g.leader(), state.Close{Reason: "stale"})
+		request(g.leader(), false)
+		var got []string
+		testenv.Must(t, g.leader().group.Read(func(st *state.State) {
+			for _, e := range st.Events.List {
+				if e.Kind == "backup" || e.Kind == "export" {
+					got = append(got, fmt.Sprintf("%s failed=%v", e.Kind, e.Failed))
+				}
+			}
+		}))
+		if want := []string{"export failed=false", "backup failed=false", "backup failed=true"}; !slices.Equal(got, want) {
+			t.Errorf("the audit log has %q, want %q", got, want)
 		}
 	})
 }

@@ -172,7 +172,7 @@ func (n *node) refused(r **seqpb.Refusal, err *error) {
 }
 
 // audit records an operator's request and its outcome in the event log. The only read-only requests
-// that are audited are backups, because they expose all data.
+// that are audited are backups and exports, because they expose all data.
 func (n *node) audit(ctx context.Context, kind, about string, r **seqpb.Refusal, err *error) {
 	n.refused(r, err)
 	n.note(ctx, kind, about, "", *r, *err)

@@ -18,14 +18,24 @@ const backupChunk = 256 << 10
 
 // Backup streams a backup of the Set in the file format of package backup. Only the leader serves
 // it, because the leader has every acknowledged write.
+//
+// A transient stream is one that the caller reads without keeping it, as seqctl export does. It is audited as an
+// export, so that the audit log lists only backups that can be restored.
 func (t thisSet) Backup(q *seqpb.BackupRequest, s seqpb.Admin_BackupServer) (err error) {
 	ctx := s.Context()
-	defer func() { t.note(ctx, "backup", t.cfg.Set, "", nil, err) }()
-	if r := t.leader.Linearizable(ctx); r != nil {
-		return s.Send(&seqpb.BackupChunk{Refusal: r})
+	kind := "backup"
+	if q.GetTransient() {
+		kind = "export"
+	}
+	refusal := t.leader.Linearizable(ctx)
+	defer func() { t.note(ctx, kind, t.cfg.Set, "", refusal, err) }()
+	if refusal != nil {
+		return s.Send(&seqpb.BackupChunk{Refusal: refusal})
 	}
 	if _, open := t.group.Coverage(false); !open && !q.GetTransient() {
-		return s.Send(&seqpb.BackupChunk{Refusal: status.Invalid("the Set is closed, so its counters may be missing or stale: restore or reopen it first")})
+		refusal = status.Invalid("the Set is closed, so its counters may be missing or stale: " +
+			"restore or reopen it first")
+		return s.Send(&seqpb.BackupChunk{Refusal: refusal})
 	}
 	w := bufio.NewWriterSize(chunkWriter{s}, backupChunk)
 	h, err := backup.WriteFor(ctx, w, t.cfg.Set, t.group, q.GetMaxVersion())
