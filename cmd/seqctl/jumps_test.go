@@ -1,7 +1,10 @@
 package main
 
 import (
+	"bytes"
+	"crypto/sha256"
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -59,7 +62,7 @@ func TestJumpLimitHoldsUntilItIsForcedAndSurvivesARestore(t *testing.T) {
 	expectRun(t, server, "", "space set chat --max-jump 9999999999999999999", 1, "above the largest number")
 	expectRun(t, server, rows.String(), "--space conv import -", 0, "5000 raised")
 	expectRun(t, server, rows.String(), "--space chat import - --force", 0, "5000 raised")
-	log := awaitAudit(t, server, "forced past max_jump: chat room")
+	log := awaitAudit(t, server, "forced past max_jump, in space chat")
 	if got := strings.Count(log, "5000 counters, up to 5004999"); got != 2 {
 		t.Errorf("two imports have %d entries:\n%s", got, log)
 	}
@@ -96,5 +99,31 @@ func TestMistakenAdvancesAreAuditedAndLeaveAnEarlierBackup(t *testing.T) {
 	awaitAudit(t, server, "from 0 to 1767100000000000000")
 	if kept := backups(); kept[0] != first {
 		t.Errorf("%s is gone: %q", first, kept)
+	}
+}
+
+func TestImportsAndAdvancesStoreNoName(t *testing.T) {
+	t.Parallel()
+	server := startUpgraded(t, cluster.Options{Stores: 1, Allocs: 1})
+	fingerprint := func(name string) string { // as docs/operate/personal-data.md defines it
+		sum := sha256.Sum256([]byte("conv\x00" + name))
+		return fmt.Sprintf("conv #%x", sum[:16])
+	}
+	expectRun(t, server, "alice@example.org,57\n", "--space conv import -", 0)
+	expectRun(t, server, "", "--space conv advance bob@example.org --to 5000000", 0)
+	expectRun(t, server, "", "space set conv --max-jump 10", 0)
+	expectRun(t, server, "", "--space conv advance carol@example.org --to 11", 2, "max_jump")
+	expectRun(t, server, "", "advance 42 --to 5000000", 0)
+	for _, text := range []string{
+		"from 0 to 57, in space conv", fingerprint("bob@example.org"), fingerprint("carol@example.org"), "uid 42",
+	} {
+		awaitAudit(t, server, text)
+	}
+	file := filepath.Join(t.TempDir(), "b")
+	expectRun(t, server, "", "backup "+file, 0)
+	saved, err := os.ReadFile(file)
+	testenv.Must(t, err)
+	if !bytes.Contains(saved, []byte(fingerprint("bob@example.org"))) || bytes.Contains(saved, []byte("example.org")) {
+		t.Error("the backup has a name, or lacks the audit log")
 	}
 }

@@ -16,7 +16,9 @@ type Jump struct {
 	// Job is zero unless the request is part of one.
 	Job jumps.Job
 	// Count is the number of such advances. The other fields describe the largest.
-	Count      int
+	Count int
+	// Key is a uid, or "#" and the fingerprint of a name. It is never the name itself, because the audit log is
+	// part of the replicated state and of every backup.
 	Space, Key string
 	From, To   terms.Seq
 	// Refused means that the space's limit stopped the advance. Forced means that it was overridden.
@@ -119,7 +121,7 @@ func (r *Request) audit(refused bool, selected func(*Item) bool) {
 		return
 	}
 	key := largest.Text()
-	if largest.Hashed() {
+	if largest.Space.Kind == terms.KindName {
 		key = fmt.Sprintf("#%x", largest.Key.Hash())
 	}
 	r.p.cfg.Audit(Jump{

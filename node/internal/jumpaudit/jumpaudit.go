@@ -147,7 +147,8 @@ func entryOf(j *dispatch.Jump) *seqpb.Event {
 	}
 	switch {
 	case j.Job.ID != "" && !j.Refused:
-		e.Kind, e.About, e.Detail = j.Job.Kind, j.Job.ID, fmt.Sprintf("%s; for example %s: %s %s", j.Job.Summary, e.Detail, j.Space, j.Key)
+		e.Kind, e.About = j.Job.Kind, j.Job.ID
+		e.Detail = fmt.Sprintf("%s; for example %s, in space %s", j.Job.Summary, e.Detail, j.Space)
 	case j.Count > 1:
 		e.Detail += fmt.Sprintf(", the largest of %d", j.Count)
 	}
