@@ -64,6 +64,9 @@ type config struct {
 	// rate is in allocations per second; 0 means unlimited.
 	rate            float64
 	touch, noVerify bool
+	yes             bool
+	// confirm asks the operator whether to go ahead. It is nil if there is no terminal to ask on.
+	confirm func(what string) error
 
 	serverGiven, batchGiven bool
 	tokenFile, token        string

@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"fmt"
+	"io"
 	"time"
 )
 
@@ -38,9 +39,10 @@ func Run(ctx context.Context, d Driver, l Load) (*Report, error) {
 		workload: l.Workload, dist: l.Dist, callers: l.Callers, keys: l.Keys, batch: 1,
 		firstKey: l.FirstKey, seed: l.Seed, rate: l.Rate,
 		warmup: l.Warmup, duration: l.Duration, touch: l.Touch, noVerify: l.NoVerify,
+		yes: true, // A driver cannot read its counters.
 	}
 	m := newMeasurement(c, &driverTarget{d, &keyset{first: l.FirstKey, names: !l.UIDs}})
-	if err := m.prepare(ctx); err != nil {
+	if err := m.prepare(ctx, io.Discard); err != nil {
 		return nil, err
 	}
 	if l.Prepared != nil {

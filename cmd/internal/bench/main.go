@@ -78,7 +78,7 @@ func bench(ctx context.Context, c *config, open func(context.Context, *config) (
 		}
 	}()
 	m := newMeasurement(c, t)
-	if err := m.prepare(ctx); err != nil {
+	if err := m.prepare(ctx, stderr); err != nil {
 		if errors.Is(err, client.ErrInvalidArgument) {
 			return cli.Usage(err)
 		}

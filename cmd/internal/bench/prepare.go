@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"sync"
 	"sync/atomic"
 )
@@ -16,7 +17,7 @@ const (
 	redisKeys    = 100
 )
 
-func (m *measurement) prepare(ctx context.Context) error {
+func (m *measurement) prepare(ctx context.Context, stderr io.Writer) error {
 	workers, chunk := setupWorkers, bulkKeys
 	if m.cfg.target == targetRedis {
 		workers, chunk = redisWorkers, redisKeys
@@ -28,6 +29,9 @@ func (m *measurement) prepare(ctx context.Context) error {
 		}); err != nil {
 			return err
 		}
+	}
+	if err := m.checkUnused(ctx, stderr); err != nil {
+		return err
 	}
 	if !m.cfg.touch {
 		return nil
@@ -50,6 +54,7 @@ func (m *measurement) readBases(ctx context.Context, keys []int, into []uint64) 
 	for i, k := range keys {
 		m.verify.setBase(k, into[i])
 	}
+	m.usedBefore.Add(countUsed(into[:len(keys)]))
 	return nil
 }
 

@@ -11,7 +11,8 @@ import (
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
-	"golang.org/x/term"
+
+	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 )
 
 // reportJSON is the stable format of --output json. Fields may be added but not changed.
@@ -158,8 +159,7 @@ const liveEvery = time.Second
 // liveLine returns a function that redraws a progress line every second, or nil if w is not a
 // terminal.
 func liveLine(w io.Writer) func(*measurement) {
-	f, ok := w.(*os.File)
-	if !ok || !term.IsTerminal(int(f.Fd())) || os.Getenv("TERM") == "dumb" {
+	if !cli.IsTerminal(w) || os.Getenv("TERM") == "dumb" {
 		return nil
 	}
 	return func(m *measurement) { drawLive(w, m) }

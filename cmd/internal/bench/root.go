@@ -25,6 +25,11 @@ func rootCommand(stdout, stderr io.Writer) *cobra.Command {
 		Short: "Measure how fast numbers are issued, and check each of them",
 		Long: `Measure how fast numbers are issued, and check each of them.
 
+A run takes real numbers, which cannot be given back. On a cluster that serves an
+application, add a space for the test, and pass it as --space. If any of the counters has
+issued numbers already, seqbench asks on a terminal, and otherwise warns. With --no-verify
+it looks at only 1,000 of them.
+
 Targets:
   native  the Go SDK: it follows the owners of keys, and retries
   grpc    the SDK's transport without the SDK: one plain request per call over one
@@ -43,9 +48,9 @@ The chat workload sends messages to named conversations: 93 % by a Zipf distribu
 5 % uniformly (new or returning conversations), and 2 % to groups of 20 inboxes. Each
 has a request ID, except over the Redis protocol. Calls are coalesced where possible.
 
-Latency is per call. Verification reads the counters first, so they need
-not be new, but no other client may use them during the run. Ctrl-C ends the run and
-reports the results so far. Exit status: 0 done, 1 failed or wrong numbers seen, 2 wrong usage.`,
+Latency is per call. Verification reads the counters first, and no other client may use
+them during the run. Ctrl-C ends the run and reports the results so far.
+Exit status: 0 done, 1 failed or wrong numbers seen, 2 wrong usage.`,
 		Example: `  seqbench --target native --mode coalesced --callers 64
   seqbench --workload chat --callers 64
   seqbench --mode coalesced --callers 256 --clients 200 --touch   # 200 application servers
@@ -64,6 +69,10 @@ reports the results so far. Exit status: 0 done, 1 failed or wrong numbers seen,
 			}
 			if err := c.check(); err != nil {
 				return err
+			}
+			// With stderr redirected, the operator would not see the question that the run waits for.
+			if cli.IsTerminal(cmd.InOrStdin()) && cli.IsTerminal(stderr) {
+				c.confirm = func(what string) error { return cli.Confirm(cmd.InOrStdin(), stderr, false, what) }
 			}
 			var err error
 			if c.token, err = cli.Token(c.tokenFile); err != nil {
@@ -95,6 +104,7 @@ reports the results so far. Exit status: 0 done, 1 failed or wrong numbers seen,
 	fs.StringVar(&c.space, "space", client.DefaultSpace, "space of the keys; keys in spaces other than "+client.DefaultSpace+" are names")
 	fs.IntVar(&c.db, "db", 0, "database to SELECT, with --target redis")
 	fs.BoolVar(&c.noVerify, "no-verify", false, "do not check the numbers")
+	fs.BoolVar(&c.yes, "yes", false, "take numbers from counters that are in use, without a question or a warning")
 	fs.Uint64Var(&c.seed, "seed", 1, "random seed for choosing keys")
 	fs.DurationVar(&c.timeout, "timeout", 5*time.Second, "how long a call may take")
 	fs.StringVar(&c.output, "output", "table", "table or json")

@@ -16,6 +16,8 @@ type measurement struct {
 	verify  *verifier
 	latency *latencies
 	tallies []tally
+	// usedBefore counts the keys that were above 0 when they were read for verification.
+	usedBefore atomic.Int64
 
 	// m.began is the start time of the measurement. It is safe to read once m.measuring is true.
 	measuring atomic.Bool

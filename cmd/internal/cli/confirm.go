@@ -13,13 +13,19 @@ import (
 
 var errDeclined = errors.New("not confirmed: nothing was done")
 
+// IsTerminal reports whether a reader or a writer is a terminal.
+func IsTerminal(stream any) bool {
+	f, ok := stream.(*os.File)
+	return ok && f != nil && term.IsTerminal(int(f.Fd()))
+}
+
 // Confirm asks the operator for confirmation, unless yes is set. If in is not a terminal, Confirm
 // returns a usage error that asks for --yes.
 func Confirm(in io.Reader, out io.Writer, yes bool, what string) error {
 	if yes {
 		return nil
 	}
-	if f, ok := in.(*os.File); !ok || f == nil || !term.IsTerminal(int(f.Fd())) {
+	if !IsTerminal(in) {
 		return Usagef("about to %s: pass --yes to do it without being asked", what)
 	}
 	fmt.Fprintf(out, "About to %s. Continue? [y/N] ", what)
