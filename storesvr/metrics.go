@@ -1,6 +1,7 @@
 package storesvr
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -44,6 +45,7 @@ var (
 	descImported  = storeDesc("keys_imported_total", "Migrated records that this node committed as leader of the target Set, including retries.")
 	descParts     = storeDesc("move_parts_total", "Migration chunks that this node completed as coordinator, by outcome (moved, aborted).", "outcome")
 	descMapOf     = storeDesc("set_map_version", "Version of the Set map, as applied here.")
+	descMapSets   = storeDesc("set_map_member", "1 for each Set in the Set map, as applied here.", "set")
 
 	descLogPending = storeDesc("log_sync_pending_seconds", "How long the current write to the Raft log has taken; 0 if there is none.")
 	descRoundTrip  = storeDesc("peer_round_trip_seconds", "Typical time of a heartbeat to a follower. Only the leader exports it.", "peer")
@@ -100,7 +102,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	var requests int
 	var retention time.Duration
 	gauge(descDiffer, oneIf(n.group.Differ() != ""))
-	n.collectState(gauge)
+	n.collectState(ch, gauge)
 	_ = n.group.Read(func(st *state.State) {
 		requests, retention = st.Requests.Len()+st.Generated.Len(), st.Requests.Retention(time.Now())
 	})
@@ -166,12 +168,13 @@ func (n *Node) collectSpeeds(ch chan<- prometheus.Metric) {
 	}
 }
 
-func (n *Node) collectState(gauge func(*prometheus.Desc, float64)) {
+func (n *Node) collectState(ch chan<- prometheus.Metric, gauge func(*prometheus.Desc, float64)) {
 	var applied, mapVersion uint64
 	var sessions, sections, unowned, unclean int
+	var mapSets []string
 	// Read fails if the state machine has failed; the state metrics are then omitted.
 	if n.group.Read(func(st *state.State) {
-		mapVersion = st.Meta.Published.Map.Version
+		mapVersion, mapSets = st.Meta.Published.Map.Version, slices.Clone(st.Meta.Published.Map.Sets)
 		applied, sessions, sections = st.Applied, len(st.Meta.Sessions), len(st.Meta.Sections)
 		for i := range st.Meta.Sections {
 			unclean += len(st.Meta.Sections[i].Unclean)
@@ -184,6 +187,9 @@ func (n *Node) collectState(gauge func(*prometheus.Desc, float64)) {
 	}
 	gauge(descApplied, float64(applied))
 	gauge(descMapOf, float64(mapVersion))
+	for _, set := range mapSets {
+		ch <- prometheus.MustNewConstMetric(descMapSets, prometheus.GaugeValue, 1, set)
+	}
 	gauge(descSessions, float64(sessions))
 	gauge(descSections, float64(sections))
 	gauge(descUnowned, float64(unowned))

@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/storesvr/leader"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -116,4 +117,20 @@ func TestUnknownRefusalCodeHasMetricLabel(t *testing.T) {
 	if requestKind(1) != "not leader" || state.Refusal(leader.RefusalKindsMax-1).String() != "refusal(31)" {
 		t.Error(requestKind(1), state.Refusal(31))
 	}
+}
+
+// The alerts rely on this metric to tell a retired Set from one that is down.
+func TestMetricsListTheSetsUntilTheyAreRetired(t *testing.T) {
+	simulateSets(t, map[string]int{"s1": 1, "s2": 1}, nil, func(t *testing.T, w *multiSet) {
+		first := w.of["s1"].leader()
+		listed := func() [2]float64 {
+			got := gather(t, first)
+			return [2]float64{got["seqsvr_store_set_map_member s1"], got["seqsvr_store_set_map_member s2"]}
+		}
+		before := listed()
+		rep, err := first.admin.SetRetire(t.Context(), &seqpb.SetRetireRequest{Name: "s2"})
+		if after := listed(); err != nil || before != [2]float64{1, 1} || after != [2]float64{1, 0} {
+			t.Errorf("listed are %v, and then %v; the retirement gave %v, %v", before, after, rep, err)
+		}
+	})
 }

@@ -3,8 +3,18 @@ groups:
   - name: seqsvr
     rules:
       # The other critical rules need a metric from a running node. These three do not.
+      # A Set counts as retired if the stores that answer export their Set map, and none of them lists that Set.
+      # The machines of a retired Set are left out, unless they have also been in a current Set.
       - alert: SeqsvrDown
-        expr: avg by (job) (up{job=~".*seqsvr.*"}) <= 0.5
+        expr: |
+          avg by (job) (
+            up{job=~".*seqsvr.*"} unless on (job, instance) (
+              last_over_time(seqsvr_health_problems[7d]) and on (job) seqsvr_store_set_map_member
+              unless on (job, instance) (
+                last_over_time(seqsvr_health_problems[7d]) and on (job, set) seqsvr_store_set_map_member
+              )
+            )
+          ) <= 0.5
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -19,6 +29,10 @@ groups:
             * on (job, instance) group_left () max by (job, instance) (up)
           ) == 0
           and on (job) max by (job) (up) == 1
+          unless on (job, set) (
+            last_over_time(seqsvr_health_problems[7d]) and on (job) seqsvr_store_set_map_member
+            unless on (job, set) seqsvr_store_set_map_member
+          )
         for: 1m
         labels: {severity: critical}
         annotations:

@@ -279,6 +279,37 @@ tests:
               summary: No node of Set s2 can be scraped
               runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrsetdown
 
+  # Set s2 is retired, and its stopped nodes remain targets. Later, Set s3 fails on a machine that s2 had.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="seqsvr",instance="n1"}', values: 1x60}
+      - {series: 'up{job="seqsvr",instance="m1"}', values: 1x9 0x50}
+      - {series: 'up{job="seqsvr",instance="m2"}', values: 1x9 0x4 1x14 0x30}
+      - {series: 'seqsvr_health_problems{job="seqsvr",instance="n1",set="s1"}', values: 0x60}
+      - {series: 'seqsvr_health_problems{job="seqsvr",instance="m1",set="s2"}', values: 0x9 stale}
+      - {series: 'seqsvr_health_problems{job="seqsvr",instance="m2",set="s2"}', values: 0x9 stale}
+      - {series: 'seqsvr_health_problems{job="seqsvr",instance="m2",set="s3"}', values: _x15 0x14 stale}
+      - {series: 'seqsvr_store_set_map_member{job="seqsvr",instance="n1",set="s1"}', values: 1x60}
+      - {series: 'seqsvr_store_set_map_member{job="seqsvr",instance="n1",set="s2"}', values: 1x8 stale}
+      - {series: 'seqsvr_store_set_map_member{job="seqsvr",instance="n1",set="s3"}', values: _x15 1x45}
+    alert_rule_test:
+      - {alertname: SeqsvrDown, eval_time: 14m, exp_alerts: []}
+      - {alertname: SeqsvrSetDown, eval_time: 14m, exp_alerts: []}
+      - alertname: SeqsvrSetDown
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {job: seqsvr, set: s3, severity: critical}
+            exp_annotations:
+              summary: No node of Set s3 can be scraped
+              runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrsetdown
+      - alertname: SeqsvrDown
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {job: seqsvr, severity: critical}
+            exp_annotations:
+              summary: Half or more of the nodes of seqsvr cannot be scraped
+              runbook_url: https://github.com/seqsvr/seqsvr/blob/main/docs/operate/monitoring.md#seqsvrdown
+
   # One cluster's targets vanish while another cluster keeps running.
   - interval: 1m
     input_series:
