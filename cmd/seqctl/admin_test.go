@@ -52,7 +52,7 @@ func TestStatusPrintsJSONAndTable(t *testing.T) {
 		{"status", `cluster demo  id-1  routes 12
 
 set s1  1024 sections, 0 unowned, 0 moving  routes 12
-  range uid:0-4294967296
+  owns           uid:0-4294967296
   tolerates      no failure: the quorum needs every running store
   versions       unknown on n1, n2; v1 on a1
   exact spaces   unknown
@@ -66,9 +66,9 @@ n2     10.0.0.2:7110  follower      498    2     31ms      -  1.5ms
 ALLOC  ADDR           STATE    SECTIONS  KEYS  RATE/S  LEASE
 a1     10.0.0.3:7100  serving      1024     7     1.2   1.7s
 
-SPACE  STEPS                    ALLOCS  RESERVATIONS   MEAN
-conv   adaptive 10-5000, 10m0s       1             0      -
-uid    fixed 10000                   1             2  10000
+SPACE  STEPS                    ALLOCSVRS  RESERVATIONS   MEAN
+conv   adaptive 10-5000, 10m0s          1             0      -
+uid    fixed 10000                      1             2  10000
 `},
 		{"nodes --output json", `{"id":"n1","tier":"store","set":"s1","addr":"10.0.0.1:7110","role":"leader","raft_addr":"10.0.0.1:7120","voter":true,"applied":500}
 {"id":"n2","tier":"store","set":"s1","addr":"10.0.0.2:7110","role":"follower","raft_addr":"10.0.0.2:7120","voter":true,"applied":498}

@@ -45,9 +45,9 @@ func migrationReplies(began *seqpb.MoveStatus, then ...*seqpb.MoveStatus) replie
 
 func TestSetListPrintsJSONAndTable(t *testing.T) {
 	golden(t, scripted(t, replies{"SetList": {twoSets()}, "SetMoves": {&seqpb.SetMovesReply{}}}).addr, []struct{ args, want string }{
-		{"set list", `SET             HEALTH       STORES  ALLOCS  KEYS  RATE/S  MOVES  OWNS
-s1 (directory)  ok              1/1       2     7     1.2  3      uid:1000-4294967296
-s2              unreachable     0/2       0     0     0.0  3      uid:0-1000
+		{"set list", `SET             HEALTH       STORES  ALLOCSVRS  KEYS  RATE/S  MOVES  OWNS
+s1 (directory)  ok              1/1          2     7     1.2  3      uid:1000-4294967296
+s2              unreachable     0/2          0     0     0.0  3      uid:0-1000
 ! no set owns conv:0-10
 `},
 		{"set list --output json", `{"map_version":5,"sets":[{"name":"s1","directory":true,"health":"ok","ranges":["uid:1000-4294967296"],"stores":["127.0.0.1:1"],` +
@@ -84,7 +84,7 @@ func TestSetCommandsSendExpectedRequests(t *testing.T) {
 	}{
 		{"create s2 --stores h:1,h:2", "Set s2 was added, and owns no keys yet. To give it some, run seqctl set balance.\nset map version 7\n", &seqpb.SetCreateRequest{Name: "s2", Stores: []string{"h:1", "h:2"}}},
 		{"create s2 --stores h:1 --output json", `{"set":"s2","map_version":7}` + "\n", &seqpb.SetCreateRequest{Name: "s2", Stores: []string{"h:1"}}},
-		{"retire s2 --yes", "Set s2 was removed. Its nodes can be stopped.\nset map version 8\n", &seqpb.SetRetireRequest{Name: "s2"}},
+		{"retire s2 --yes", "Set s2 was removed. Remove its nodes from Prometheus's targets, and stop them.\nset map version 8\n", &seqpb.SetRetireRequest{Name: "s2"}},
 		{"abort 3 --yes --output json", `"state":"aborting"`, &seqpb.SetAbortRequest{Id: 3}},
 		{"abort 3 --target-lost --yes --output json", `"state":"aborting"`, &seqpb.SetAbortRequest{Id: 3, TargetLost: true}},
 	} {

@@ -265,8 +265,12 @@ func (p *initPlan) printNextSteps(w io.Writer) {
 		fmt.Fprintf(w, "Copy the new nodes' files in %s to Prometheus.\n\n", path(adminDir, prometheusDir))
 	}
 	spaces, _ := spaceconf.Parse(p.spaces) // check has validated them
-	if notice := (rediskey.Databases{}).ChatNotice(spaces); notice != "" && p.newCluster() {
-		fmt.Fprintf(w, "%s.\n\n", notice)
+	if defaults := (rediskey.Databases{}); defaults.ChatNotice(spaces) != "" && p.newCluster() {
+		// A new cluster has no counters to import, so it needs less advice than a running node logs.
+		db, _ := defaults.Select(0, spaces) // There is a notice only if this succeeds.
+		fmt.Fprintf(w, "If Redis clients will number your conversations, add this line to each node's %s.\n"+
+			"Without it, Redis database 0 counts names in space %s, not in chat.\n\n"+
+			"  redis_databases: [\"0=uid+chat\"]\n\n", configFile, db.Names.Name)
 	}
 	fmt.Fprintf(w, "Keep %s off the cluster's machines. You need it to add nodes and for\nseqctl certs renew: the certificates expire in %d days.\n", path(caDir), p.days)
 	if len(p.join) > 0 {

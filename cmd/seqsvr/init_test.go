@@ -90,7 +90,7 @@ func TestInitMakesOrdinaryUIDSpacesResident(t *testing.T) {
 
 func TestInitChatSetsUpConversationsAndInboxes(t *testing.T) {
 	t.Chdir(t.TempDir())
-	expect(t, 0, "init --chat --nodes n1=seq-0.invalid --out c")
+	expect(t, 0, "init --chat --nodes n1=seq-0.invalid --out c", "in space conv, not", `redis_databases: ["0=uid+chat"]`)
 	expect(t, 2, "init --chat --nodes n2=seq-1.invalid --join seq-0.invalid --out c", "only to a new cluster")
 	expect(t, 2, "init --chat --spaces uid:uid --nodes n1=seq-0.invalid --out d", "cannot be combined")
 	expect(t, 0, "init --nodes n2=seq-1.invalid --join seq-0.invalid --out c")

@@ -38,6 +38,7 @@ func (dbs Databases) ChatNotice(spaces []terms.Space) string {
 		return ""
 	}
 	// A new mapping alone would restart the names that have been counted already.
-	return fmt.Sprintf("Redis database 0 counts names in space %s, not in %s: for conversations, "+
-		"import any existing counters with --space %[2]s, and %s", db.Names.Name, chatSpace, MapToChat(0))
+	return fmt.Sprintf("Redis database 0 counts names in space %s, not in %s. "+
+		"If Redis clients have counted conversations there, import those counters with --space %[2]s. "+
+		"Then %s", db.Names.Name, chatSpace, MapToChat(0))
 }

@@ -110,7 +110,7 @@ func movesFor(s *answers.SetSummary, moves []answers.Move) string {
 }
 
 func printSets(a *app.App, j answers.SetList, moves []answers.Move) {
-	t := app.NewTable("SET", "HEALTH", ">STORES", ">ALLOCS", ">KEYS", ">RATE/S", ">?STORED", "?MOVES", "OWNS")
+	t := app.NewTable("SET", "HEALTH", ">STORES", ">ALLOCSVRS", ">KEYS", ">RATE/S", ">?STORED", "?MOVES", "OWNS")
 	for i := range j.Sets {
 		s := &j.Sets[i]
 		name := s.Name
@@ -171,7 +171,8 @@ func setRetireCommand(a *app.App) *cobra.Command {
 			if err := a.Confirm(c, yes, "take set "+args[0]+" out of the cluster"); err != nil {
 				return err
 			}
-			done := fmt.Sprintf("Set %s was removed. Its nodes can be stopped.", args[0])
+			done := fmt.Sprintf("Set %s was removed. Remove its nodes from Prometheus's targets, and stop them.",
+				args[0])
 			return changeSets(c.Context(), a, args[0], done, (*rpc.AdminConn).SetRetire, &seqpb.SetRetireRequest{Name: args[0]})
 		},
 	}

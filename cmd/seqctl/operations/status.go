@@ -23,14 +23,15 @@ func StatusCommand(a *app.App) *cobra.Command {
 		Long: `Show problems, each with the next command to run, then running migrations and every Set.
 A Set's summary gives the failures that it tolerates, its versions and exact spaces, the age
 of its newest scheduled backup, and the certificates that expire first. None of these
-fails --check by itself.
+fails --check by itself. Names are shown as a share of their space; seqctl set list has the
+exact ranges.
 
   LAG           log entries that a store is behind the leader
   CONTACT       time since a store last answered the leader
   WRITE         typical time of a write to a store's Raft log
   RTT           typical round trip from the leader to a store
   LEASE         remaining lease of an AllocSvr
-  ALLOCS        AllocSvrs that use these steps for the space
+  ALLOCSVRS     AllocSvrs that use these steps for the space
   RESERVATIONS  range reservations in the current sessions
   MEAN          average numbers per reservation`,
 		Example: `  seqctl status
@@ -94,8 +95,8 @@ func printStatus(a *app.App, j *answers.Status) {
 			fmt.Fprintf(&a.Out, "\nset %s  %d sections, %s, %d moving  routes %d\n", s.Name, s.Sections,
 				a.BadIf(s.Unowned > 0, fmt.Sprintf("%d unowned", s.Unowned)), s.Moving, s.RouteVersion)
 		}
-		for _, r := range s.Ranges {
-			fmt.Fprintf(&a.Out, "  range %s\n", r)
+		if len(s.Ranges) > 0 {
+			fmt.Fprintf(&a.Out, "  %-13s  %s\n", "owns", describeRanges(s.Ranges))
 		}
 		for _, l := range s.Facts.Summary {
 			fmt.Fprintf(&a.Out, "  %-13s  %s\n", l.Label, a.BadIf(l.Warn, l.Text))
@@ -185,7 +186,7 @@ func printSteps(a *app.App, s *answers.Set) {
 		}
 	}
 	slices.SortStableFunc(lines, func(x, y *line) int { return strings.Compare(x.Space, y.Space) })
-	t := app.NewTable("SPACE", "STEPS", ">ALLOCS", ">RESERVATIONS", ">MEAN")
+	t := app.NewTable("SPACE", "STEPS", ">ALLOCSVRS", ">RESERVATIONS", ">MEAN")
 	for _, l := range lines {
 		policy := fmt.Sprintf("%s %d", l.Policy, l.Min)
 		if l.Max != l.Min {

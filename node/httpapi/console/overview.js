@@ -21,7 +21,7 @@ export function paint() {
   put($("#answer"), answer(nodes));
   paintProblems(problems(s));
   fill($("#moves"), s.moves.map(m => `<div class="move" style="--done:${Math.min(1, m.keys / Math.max(1, m.keys_total))}">
-    <h2>${esc(m.ranges.map(range).join(", "))} ${m.ranges.length > 1 ? "move" : "moves"} from Set ${esc(m.from)} to ${esc(m.to)}</h2>
+    <h2>Moving ${esc(describeRanges(m.ranges))} from Set ${esc(m.from)} to ${esc(m.to)}</h2>
     <p>${esc(m.state)}, ${num(m.keys)}${m.keys_total ? " of about " + num(m.keys_total) : ""} keys${m.eta_seconds >= 1 ? `, ${num(m.eta_seconds)} s left` : ""}${m.reason ? `: ${esc(m.reason)}` : ""}</p>
     <button class="btn quiet" data-abort="${m.id}" ${cluster.stale ? "disabled" : ""}>Abort</button></div>`).join(""));
   const many = s.sets.length > setsOpen;
@@ -127,12 +127,26 @@ function tiers(s, i) {
 // holds is what a Set has, in words where it has everything of a space.
 function holds(s) {
   if (cluster.status.sets.length === 1) return "all keys";
-  return s.ranges.map(range).join(", ") || (hasLeader(s) ? "no ranges" : "ranges unknown");
+  return describeRanges(s.ranges) || (hasLeader(s) ? "no ranges" : "ranges unknown");
 }
 
-function range(r) {
-  const [, space, lo, hi] = r.match(/^(.+):(\d+)-(\d+)$/) ?? [];
-  return !space ? r : lo === "0" && hi === "18446744073709551616" ? `all of ${space}` : `${space} ${num(lo)} – ${num(String(BigInt(hi) - 1n))}`;
+// describeRanges prints ranges of the form SPACE:LO-HI as seqctl status does. Ranges of uids keep that form, in which
+// HI is exclusive. Hash ranges, which their large bounds give away, are summed up as a share of their space.
+function describeRanges(ranges) {
+  const readableMax = 2n ** 53n, end = 2n ** 64n, parts = [], shares = new Map();
+  for (const text of ranges) {
+    const [, space, loText = "0", hiText = "0"] = text.match(/^(.+):(\d+)-(\d+)$/) ?? [];
+    const lo = BigInt(loText), hi = BigInt(hiText), startsAtUID = lo > 0n && lo < readableMax;
+    if (hi <= readableMax || (startsAtUID && hi < end)) parts.push(text);
+    else if (startsAtUID) parts.push(`${space}:${lo}-`);
+    else if (hi - lo === end) parts.push(`all of ${space}`);
+    else shares.set(space, (shares.get(space) ?? 0) + Number(hi - lo) / Number(end));
+  }
+  for (const [space, share] of shares) {
+    const percent = Math.round(100 * share);
+    parts.push(`${percent === 0 ? "under 1" : percent === 100 ? "over 99" : percent}% of ${space}`);
+  }
+  return parts.join(", ");
 }
 
 function paintSet(s, el, i, busiest, follow) {
