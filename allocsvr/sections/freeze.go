@@ -15,49 +15,51 @@ import (
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
-// A range that migrates to another Set (Directive.frozen) is released in these steps, while its
-// sections keep serving their other keys:
+// Before a range of keys migrates to another Set, the stores need the exact last number of each key in it. The leader
+// therefore lists the range as frozen in its directive (Directive.frozen). Each AllocSvr then releases the range in
+// the following steps, while its sections keep serving their other keys:
 //
-//	block    new calls for keys in the range wait (in memory)
-//	guard    wait until current callers have left the arena guard
-//	close    close each key in the range, which yields its exact last number (in the arena)
-//	return   send one OpReturn per key
-//	free     free the keys' memory once the stores have acknowledged
-//	vacate   send one OpVacate, which states that the session holds no key of the range
+//  1. It blocks the range in memory, so that new calls for its keys wait.
+//  2. It waits until the calls that are already running have left the arena guard.
+//  3. It closes each key of the range in the arena, which yields the key's exact last number.
+//  4. It sends that number to the stores, in one OpReturn for each key.
+//  5. It frees each key's memory once the stores have acknowledged the key's release.
+//  6. It sends one OpVacate, which states that this session holds no key of the range any more.
 //
-// The manager wakes whenever the release of a blocked key or of a section completes. If a key's
-// release failed, or some keys were in a section being released, the manager scans every key of the
-// range's sections again.
+// The manager goroutine runs these steps. It wakes whenever the release of a blocked key or of a section completes.
+// If a key's release has failed, or if some keys were in a section that was being released, the manager scans every
+// key of the range's sections again.
 //
-// These concurrent events are safe:
-//   - A reservation is in flight. Once the range is blocked, no reservation is requested and no
-//     reply is published to callers (Raise.publish). The store's floor is then exactly the last
-//     number that this process issued, so no gap results whether or not the range migrates.
-//   - A key has an unreported gap. It has issued nothing above its floor and is released at that
-//     floor. The next owner reports the gap.
-//   - A key is already being released (key_release.go), for example by eviction. The freeze waits
-//     for that release, so each key has at most one in flight.
-//   - A section is being released. That release includes the section's keys in the range, and the
-//     freeze waits for it.
-//   - The process dies. The keys stay closed in the arena, and none is freed before its release is
-//     acknowledged. Nothing is served until the session resumes; the directive then still lists the
-//     range, and the steps start over. If the range has migrated by then, its closed keys are
-//     released by the first eviction pass, or by a call after the range returns. The reply frees
-//     them, because the store either no longer has the key's record or knows that the key has been
-//     in another Set.
-//   - The machine is lost. The session expires, its epochs end uncleanly, and the store records as
-//     gaps the numbers that it may have issued.
-//   - The leader stops listing the range because it was unfrozen or has migrated. The range stays
-//     blocked until an in-flight OpVacate is answered. The directory then determines whether keys
-//     are reserved again, after their releases complete, or callers are redirected. If the local
-//     directory is stale, the node holds no keys of the range and the store rejects new
-//     reservations.
-//   - The store rejects a key's release as inconsistent. The node logs an error and does not
+// The following events can coincide with these steps. Each is safe for the reason given.
+//
+//   - A reservation is in flight. Once the range is blocked, the node requests no reservation, and does not make the
+//     numbers of a reply available to callers (Raise.publish). The key's floor in the stores is then exactly the last
+//     number that this process issued. No gap results, whether or not the range migrates.
+//   - A key has a gap that no caller has been told of yet. Such a key has issued nothing above its floor, so the node
+//     releases it at that floor. The key's next owner reports the gap.
+//   - A key is already being released (key_release.go), for example because it is evicted. The freeze waits for that
+//     release instead of starting another, so each key has at most one release in flight.
+//   - A whole section is being released. The section's release includes its keys in the range, and the freeze waits
+//     for it.
+//   - The process dies. The keys stay closed in the arena, because no key is freed before the stores have acknowledged
+//     its release. The new process serves nothing until it has resumed the session. If the directive still lists the
+//     range, the steps start over. If the range has migrated by then, its closed keys are released by the first
+//     eviction pass, or by a call for them after the range has returned to this Set. The stores' reply lets the node
+//     free those keys, because the stores either have no record of a key any more, or know that the key has been in
+//     another Set.
+//   - The machine is lost. The session expires, and its epochs end without a release. The stores record as gaps the
+//     numbers that the node may have issued.
+//   - The leader stops listing the range, because the range was unfrozen or has migrated. If an OpVacate is in flight,
+//     the range stays blocked until the stores have answered it. The node's copy of the directory then decides what
+//     happens to calls. If the range has stayed in this Set, each key reserves numbers again once its release is
+//     complete. If the range has migrated, callers are redirected. A stale copy does no harm, because the node holds no
+//     key of the range, and the stores reject new reservations for it.
+//   - The stores reject a key's release, because it contradicts their record. The node logs an error and does not
 //     release the range, so the freeze times out.
 //
-// Deduplication caches do not migrate. The request IDs of a migrated key stay unused in its old
-// section's cache. When keys migrate into a Set, the retention period of their sections restarts
-// (Table.applyRoutes), which callers see in window_since.
+// The AllocSvrs' deduplication caches do not migrate. The request IDs of a migrated key stay unused in the cache of its
+// old section, and the target Set does not know them. When keys migrate into a Set, that Set therefore restarts the
+// retention period of their sections (Table.applyRoutes). Callers see the new start in window_since.
 
 // freezeRanges continues releasing each key range that is frozen for a migration, as far as
 // possible without waiting for the stores.
@@ -68,6 +70,7 @@ func (k *manager) freezeRanges(ctx context.Context) {
 		}
 		log := k.log.With(zap.Uint64("move", uint64(f.move)), zap.Uint32("part", uint32(f.part)))
 		var items []storelink.Item
+		// If every key's release has succeeded, returned has advanced the phase. Otherwise the range needs a scan.
 		if f.phase == freezeBlocked {
 			if k.t.cfg.Arena.Guard().Wait(ctx) != nil {
 				return
@@ -88,8 +91,10 @@ func (k *manager) freezeRanges(ctx context.Context) {
 	}
 }
 
-// closeRange stops the keys of a frozen range from issuing numbers, and returns the operations that
-// release them. Call it only after Guard.Wait, so that no allocation in the range is still running.
+// closeRange stops the keys of a frozen range from issuing numbers. It returns what it has found, and the operations
+// that release the keys.
+//
+// Call it only after Guard.Wait, so that no allocation in the range is still running.
 func (k *manager) closeRange(f *freeze) (l rangeScan, items []storelink.Item) {
 	if k.t.cfg.Bugs.ServeFrozen {
 		return l, nil
@@ -112,8 +117,8 @@ func (k *manager) closeRange(f *freeze) (l rangeScan, items []storelink.Item) {
 				ev := sec.returning[key]
 				if _, hole := sec.holes[key]; ev == nil && !hole {
 					if _, bound, _ := c.Load(); bound == 0 {
-						// The key has no reserved range, so it can be freed without contacting the
-						// stores.
+						// The key has no reserved numbers and no unreported gap, so the stores have nothing to
+						// learn, and it can be freed at once.
 						c.Close()
 						sec.forgetKey(key)
 						return true
@@ -147,9 +152,9 @@ func (it *rangeReleaseItem) Fill(op *state.Op) bool {
 	return true
 }
 
-// Done implements storelink.Item. It schedules a retry if the request was not sent or the stores
-// rejected a key's counter. Any other rejection counts as success, because it normally means that
-// the migration has stopped waiting for this node.
+// Done implements storelink.Item. If the request was not sent, or the stores rejected a key's counter, it makes the
+// manager scan the range again. Any other rejection counts as success, because it normally means that the migration
+// has stopped waiting for this node.
 func (it *rangeReleaseItem) Done(res state.OpResult, err error) {
 	then := it.f.markReleased
 	switch {
@@ -190,7 +195,8 @@ type freeze struct {
 	phase freezePhase
 	// listed is true while the leader still requires this key range to be blocked.
 	listed bool
-	found  rangeScan
+	// found is the result of the latest scan of the range.
+	found rangeScan
 }
 
 // reconcile updates the list of key ranges that are blocked for a migration, and reports whether it
@@ -226,6 +232,8 @@ func (b *freezes) find(m sets.MoveID, p sets.Part) *freeze {
 	return b.list[i]
 }
 
+// prune forgets the ranges that the leader no longer lists, unless their OpVacate is still in flight. It reports
+// whether it has removed any.
 func (b *freezes) prune() bool {
 	n := len(b.list)
 	b.list = slices.DeleteFunc(b.list, func(f *freeze) bool {
@@ -245,10 +253,15 @@ func (b *freezes) shut() []sets.Range {
 
 // rangeScan is the result of scanning a key range that is frozen for a migration.
 type rangeScan struct {
-	closed             []*keyRelease
-	elsewhere, doubted int
+	// closed holds the releases of single keys for which the freeze waits.
+	closed []*keyRelease
+	// elsewhere counts the keys in sections that are not serving. The release of such a section includes its keys.
+	elsewhere int
+	// doubted counts the keys whose counters in the arena contradict the stores' records.
+	doubted int
 }
 
+// applyScan chooses the next phase after a scan. The range stays blocked while any of its keys is being released.
 func (f *freeze) applyScan() {
 	switch {
 	case f.found.doubted > 0:
@@ -258,8 +271,9 @@ func (f *freeze) applyScan() {
 	}
 }
 
-// Reports whether the stores have answered the release of every key in the migrating range. If all
-// those releases succeeded, it also marks the range itself as ready to be released.
+// returned reports whether the stores have answered every key release that the latest scan found. It is also true
+// before the first scan. If all those releases succeeded and no key was left to its section's release, returned
+// advances the phase, so that the range itself is released next.
 func (f *freeze) returned() bool {
 	well := len(f.found.closed) > 0 && f.found.elsewhere == 0
 	for _, ev := range f.found.closed {
@@ -276,12 +290,14 @@ func (f *freeze) returned() bool {
 	return true
 }
 
+// markReleased records that the stores have answered the OpVacate.
 func (f *freeze) markReleased() {
 	if f.phase == freezeReleasing {
 		f.phase = freezeReleased
 	}
 }
 
+// rescan makes the manager scan the range again, after its OpVacate has failed.
 func (f *freeze) rescan() {
 	if f.phase == freezeReleasing {
 		f.phase, f.found = freezeBlocked, rangeScan{}

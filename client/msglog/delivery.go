@@ -13,35 +13,41 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 )
 
-// numbersMax is how many numbers a message may try in one conversation.
+// numbersMax limits how many numbers a message tries in one conversation. A message needs another number if the
+// table already covers the one that it got, for example because a reader has voided it.
 const numbersMax = 16
 
-// allocStall is how long an allocation may keep other conversations' appends from being admitted.
-// It takes longer if, for example, the key's owner has failed.
+// allocStall limits how long a delivery keeps its admission slot while it waits for numbers. An allocation can take
+// much longer, for example if the key's owner has failed. The delivery then frees the slot, so that appends to other
+// conversations can proceed.
 const allocStall = 100 * time.Millisecond
 
 // callerError wraps an error from AppendWith's callback. Such errors are never retried.
 type callerError struct{ error }
 
-// delivery stores one message in one or more conversations. Each round allocates the missing
-// numbers and tries one transaction. Between rounds it holds no connection.
+// delivery stores one message in one or more conversations. It works in rounds. Each round allocates a number for
+// the conversations that have none, and then tries to insert the rows in one transaction. If the transaction fails,
+// the delivery finds out why, and starts another round. Between rounds it holds no database connection.
 type delivery struct {
 	*Log
 	id   string
 	body []byte
+	// with is the callback of AppendWith, which runs in the message's transaction. It is nil for other appends.
 	with func(*sql.Tx, int64) error
-	// allocWait limits each call for numbers, unless it is 0.
+	// allocWait limits how long each round waits for its numbers. If it is 0, the delivery sets no limit of its own.
 	allocWait time.Duration
-	// patient makes a key late even if it is unavailable at once, as that of a Set that is down is.
+	// If patient is set, a conversation whose allocation returns ErrUnavailable or ErrUnknownResult goes to late
+	// instead of failing, however soon that happens. A Set that is down fails at once, before allocWait has passed.
 	patient bool
 
 	// pending holds the conversations in which the message is not known to be stored.
 	pending []*target
-	// unused holds the numbers that turned out not to be needed.
+	// unused holds the numbers that were allocated but will carry no message. finish voids them.
 	unused []*ticket
-	// allocErr is the first failed allocation. The other conversations still get the message.
+	// allocErr is the error of the first allocation that failed. The other conversations still get the message.
 	allocErr error
-	// late holds the conversations that got no number within allocWait, and lateErr is the error of one.
+	// late holds the conversations that got no number within allocWait. A fan-out tries them again after it has
+	// stored the others. lateErr is the error of the last such allocation.
 	late    []*target
 	lateErr error
 }
@@ -50,8 +56,10 @@ type delivery struct {
 type target struct {
 	ticket
 	receipt *Receipt
-	numbers int // how many it has allocated
-	// since is when the number was allocated, or a lower number was last seen to get its row.
+	// numbers counts the numbers that the message has been given in this conversation.
+	numbers int
+	// since is the start of the grace period, after which this writer may void a long gap below its number. The
+	// period starts with the allocation, and starts again whenever a lower number is seen to have got its row.
 	since time.Time
 }
 
@@ -63,7 +71,8 @@ func targetsOf(conversations []string, receipts []Receipt) []*target {
 	return targets
 }
 
-// run fills in the receipts of the targets that get a number. It waits at the given semaphore before it allocates.
+// run stores the message, and fills in the receipt of each target that gets a number. The targets that get none are
+// reported in allocErr or late. Before it allocates, run waits for a slot of the semaphore with the given key.
 func (d *delivery) run(ctx context.Context, key semaphoreKey, targets []*target) error {
 	if err := d.checkTable(ctx); err != nil {
 		return err
@@ -73,7 +82,7 @@ func (d *delivery) run(ctx context.Context, key semaphoreKey, targets []*target)
 		return err
 	}
 	d.pending = slices.Clone(targets)
-	// All transactions lock their rows in the same order.
+	// Sorting makes all transactions lock their rows in the same order, which prevents deadlocks.
 	slices.SortFunc(d.pending, func(a, b *target) int { return cmp.Compare(a.conversation, b.conversation) })
 	defer d.finish(ctx, leave)
 
@@ -104,7 +113,8 @@ func (d *delivery) round(ctx context.Context) error {
 	}
 	defer leave()
 
-	// A conversation that waits at a long gap must not hold up the others.
+	// If many numbers below a conversation's number have no row, its writer must wait for them until the grace
+	// period ends. Its row would fail the whole transaction, so the other conversations go first, without it.
 	for _, t := range d.pending {
 		t.voidGap = t.voidGap || time.Since(t.since) >= d.cfg.Grace
 	}
@@ -122,7 +132,7 @@ func (d *delivery) round(ctx context.Context) error {
 	var callback func(*sql.Tx) error
 	if d.with != nil {
 		callback = func(tx *sql.Tx) error {
-			// The application's code may be slow, and must not keep other conversations waiting.
+			// The application's callback may be slow, so the admission slot is freed for other conversations first.
 			leave()
 			if err := d.with(tx, batch[0].seq); err != nil {
 				return callerError{err}
@@ -149,16 +159,17 @@ func (d *delivery) round(ctx context.Context) error {
 	return failure
 }
 
-// diagnose finds out why a transaction failed, because SQL drivers have no common error for a
-// conflict. It reports whether it found a duplicate or a taken number. If its own queries fail,
-// the next round tries again.
+// diagnose queries the table to find out why a transaction failed, because SQL drivers have no common error for a
+// conflict. A conversation that already has the message gets its receipt. A conversation whose number is taken
+// gives that number up, and gets a new one in the next round. diagnose reports whether it found either case. If its
+// own queries fail, the next round tries again.
 func (d *delivery) diagnose(ctx context.Context, batch []*target) (found bool) {
 	positions, byName := make([]position, len(batch)), make(map[string]*target, len(batch))
 	for i, t := range batch {
 		positions[i], byName[t.conversation] = t.position, t
 	}
-	// Look at the numbers first. If a concurrent call with the same ID has taken one, the second
-	// query then finds its message.
+	// The order of the two queries matters. A concurrent call with the same message ID may have taken a number.
+	// Because the numbers are read first, the query for the ID is then sure to find that call's message.
 	covers, err := d.covered(ctx, d.db, positions...)
 	if err != nil {
 		return false
@@ -181,7 +192,8 @@ func (d *delivery) diagnose(ctx context.Context, batch []*target) (found bool) {
 	}
 	for i, t := range batch {
 		if covers[i].last != t.last {
-			// Writers of lower numbers are making progress, so what is absent is a backlog.
+			// A lower number has got its row since the last attempt. The numbers that are still absent therefore
+			// belong to a backlog of live writers, and must not be voided yet.
 			t.since = time.Now()
 		}
 		t.last = covers[i].last
@@ -198,9 +210,11 @@ func (d *delivery) diagnose(ctx context.Context, batch []*target) (found bool) {
 	return found
 }
 
-// allocate gets a number for each pending conversation that has none, and drops those for which it
-// cannot. It first waits for admission, so that a backlog queues without numbers. The caller calls
-// leave after its transaction.
+// allocate gets a number for each pending conversation that has none. A conversation that gets no number is removed
+// from pending, and is reported in allocErr or late.
+//
+// It first waits for an admission slot, so that appends in a backlog wait without holding numbers, for which readers
+// would have to wait. The caller frees the slot by calling leave after its transaction.
 func (d *delivery) allocate(ctx context.Context) (leave func(), err error) {
 	var targets []*target
 	var requests []client.Request
@@ -213,6 +227,8 @@ func (d *delivery) allocate(ctx context.Context) (leave func(), err error) {
 				numbersMax, t.conversation, t.last))
 			continue
 		}
+		// The first allocation uses the message ID as its request ID, so that a repeated append gets the same number.
+		// If that number is taken, the same request ID would only return it again.
 		requestID := d.id
 		if t.numbers > 0 {
 			requestID = rand.Text()
@@ -236,7 +252,7 @@ func (d *delivery) allocate(ctx context.Context) (leave func(), err error) {
 	}
 	began := time.Now()
 	numbers := d.allocAll(ctx, requests)
-	// The allocator may give up a little before its deadline.
+	// The allocator may give up a little before its deadline, so any failure after half of allocWait counts as late.
 	waitIsOver := d.allocWait > 0 && time.Since(began) >= d.allocWait/2
 	for i, number := range numbers {
 		mayReturn := errors.Is(number.Err, client.ErrUnavailable) || errors.Is(number.Err, client.ErrUnknownResult)
@@ -257,8 +273,9 @@ func (d *delivery) allocate(ctx context.Context) (leave func(), err error) {
 	return leave, nil
 }
 
-// endAfter limits a context, but gives it no deadline unless it has one. A deadline would replace the
-// client's budget, which decides whether it waits for a Set that is down.
+// endAfter returns a context that ends after the given time. If ctx has no deadline, the result has none either, and
+// a timer cancels it instead. A deadline would replace the client's default timeout, and the client decides by the
+// timeout whether to wait for a Set that is down.
 func endAfter(ctx context.Context, wait time.Duration) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
 		return context.WithTimeout(ctx, wait)
@@ -299,8 +316,9 @@ func (l *Log) allocAll(ctx context.Context, requests []client.Request) []client.
 	return results
 }
 
-// finish voids the numbers that the delivery will not use, so that readers need not wait for them,
-// and then calls leave. If the caller's context has ended, this continues in the background.
+// finish voids the numbers that the delivery will not use: it stores placeholders for them, so that readers need not
+// wait for their messages. It then calls leave. If the caller's context ends, finish returns, and the work continues
+// in the background.
 func (d *delivery) finish(ctx context.Context, leave func()) {
 	for _, t := range d.pending {
 		if t.seq != 0 {
@@ -326,8 +344,9 @@ func (d *delivery) finish(ctx context.Context, leave func()) {
 	}
 }
 
-// voidUnused makes one attempt to void the unused numbers. A placeholder must obey the same rules
-// as a message: inside a long gap, it would let a slow writer store the next number.
+// voidUnused makes one attempt to void the unused numbers. It skips a number that is taken, or that follows a long
+// gap, because a placeholder must obey the same rules as a message. A placeholder inside a long gap would let a slow
+// writer store the next number.
 func (d *delivery) voidUnused(ctx context.Context) error {
 	positions := make([]position, len(d.unused))
 	for i, c := range d.unused {

@@ -10,8 +10,12 @@ import (
 	"github.com/seqsvr/seqsvr/internal/growth"
 )
 
-// Prepare returns a plan whose copies are all verified. It keeps downloads in the scratch directory
-// until the survey is closed.
+// Prepare returns a plan whose copies have all been read in full and verified. It keeps downloads in the scratch
+// directory until the survey is closed.
+//
+// Decide plans from the heads of the copies, which hold only metadata, so a copy that it chooses may prove to be
+// damaged. Prepare then marks that copy as unreadable, and decides again. It treats a refusal in the same way: the
+// refusal's advice is returned only if the copies on which the advice relies are intact.
 func Prepare(ctx context.Context, s *Survey, q Request, scratch string) (*Plan, error) {
 	for ctx.Err() == nil {
 		p, err := Decide(s.Copies, q)
@@ -33,10 +37,12 @@ func Prepare(ctx context.Context, s *Survey, q Request, scratch string) (*Plan, 
 	return nil, ctx.Err()
 }
 
-// isRead reports whether a copy is read in full. That costs little for a local one, even if it is not
-// loaded.
+// isRead reports whether Prepare reads a copy in full. A copy in a bucket is read only if the plan loads it. A local
+// copy is always read, because reading it costs little.
 func (p *Plan) isRead(c *Copy) bool { return !c.remote() || slices.Contains(p.Load, c) }
 
+// verifyAll reads each of the copies that has not been verified yet, and records any failure in the copy's Err. It
+// reports whether all of them are intact.
 func (s *Survey) verifyAll(ctx context.Context, all []*Copy, scratch string) (intact bool) {
 	intact = true
 	for _, c := range all {
@@ -58,11 +64,15 @@ func (s *Survey) Close() {
 	}
 }
 
-// compareCounters corrects the plan where counters show more than heads. A copy that seems continued is
-// ahead after a rollback that left no other trace. A copy from before a restore is usually behind, and its
-// age must then not enlarge the margin.
+// compareCounters corrects the list of copies to load, which Decide has chosen from their metadata alone. The
+// counters can contradict the metadata in two ways:
+//   - Decide leaves out a copy if a later copy seems to continue its history. But if the stores were rolled back
+//     without leaving a trace in the metadata, the earlier copy has higher counters, and must be loaded.
+//   - Decide loads a copy from before a restore, because no later copy continues its history. Its counters are
+//     usually lower than those of the later copies. It is then left out, so that its age does not enlarge the margin.
 func (p *Plan) compareCounters(ctx context.Context) error {
-	if p.request.Recover != "" { // Its merge compares the counters.
+	if p.request.Recover != "" {
+		// A recovery compares the counters when it merges the copies, so it gets every copy that was read.
 		p.Load = filter(p.Visible, p.isRead)
 		return nil
 	}
@@ -71,8 +81,11 @@ func (p *Plan) compareCounters(ctx context.Context) error {
 		if p.required(c) {
 			continue
 		}
+		// rest holds the ranges in which no kept copy makes c unnecessary. If any remain, c is kept too.
 		rest := c.Ranges()
 		for _, other := range kept {
+			// A copy that does not account for all numbers of its ranges, such as that of a closed Set, can replace
+			// only a copy of the same cluster that does not account for them either.
 			if !p.covers(other) && (other.ID() != c.ID() || p.covers(c)) || !rest.Overlaps(other.Ranges()) {
 				continue
 			}
@@ -90,8 +103,9 @@ func (p *Plan) compareCounters(ctx context.Context) error {
 	return nil
 }
 
-// compare reports whether a counter in the other copy's ranges could end below c, if c were left out.
-// skipped is true if c has counters of the cluster for which the other copy has no space.
+// compare finds out what would be lost if the plan loaded the other copy instead of c. ahead is true if a counter in
+// the other copy's ranges could then end below its value in c. skipped is true if c belongs to the cluster that is
+// restored, and has counters in a space that the other copy lacks.
 func (p *Plan) compare(ctx context.Context, c, other *Copy) (ahead, skipped bool, err error) {
 	merged, err := Merge(ctx, io.Discard, []*Copy{other, c})
 	if err != nil {

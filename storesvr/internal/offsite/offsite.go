@@ -1,6 +1,6 @@
 // Package offsite copies a store's backups from its backup directory to a bucket.
 //
-// The store never waits for it, so a slow or unreachable bucket delays neither serving nor the local
+// The store never waits for an upload, so a slow or unreachable bucket delays neither serving nor the local
 // backups.
 package offsite
 
@@ -25,28 +25,33 @@ import (
 )
 
 const (
-	// dirPoll is how soon a new backup is noticed.
+	// dirPoll is the time between two looks for new backups in the backup directory.
 	dirPoll = time.Second
-	// bucketPoll is how soon an unreachable bucket or a deleted object is noticed between backups.
+	// bucketPoll is the time between two listings of the bucket while there is no new backup. The listings reveal an
+	// unreachable bucket or a deleted object.
 	bucketPoll = time.Minute
+	// retryAfter replaces bucketPoll after a round that failed or could not finish its work.
 	retryAfter = 5 * time.Second
-	// searchRetry is shorter than retryAfter, because a new Set waits for the answer.
+	// searchRetry is the pause after a failed search for a Set's earlier backups (see search.go). It is shorter than
+	// retryAfter, because a new Set cannot start until the search has succeeded.
 	searchRetry = 2 * time.Second
 )
 
-// Uploader keeps a bucket up to date. A nil Uploader never fails.
+// Uploader uploads a store's new backups to a folder of a bucket, and deletes the expired ones there. A store without
+// a bucket has a nil Uploader, which reports no failure and no backup.
 type Uploader struct {
 	dir    string
 	folder *bucket.Folder
 	policy retention.Policy
 	log    *zap.Logger
 
+	// failure describes the error of the latest round, and is nil if that round succeeded.
 	failure  atomic.Pointer[string]
 	failures atomic.Uint64
 	// newest is the time of this store's newest backup in the bucket, in Unix ms.
 	newest   atomic.Int64
 	contents contents
-	// keepsAll logs that the store may not delete.
+	// keepsAll ensures that the bucket's refusal to delete old backups is logged only once.
 	keepsAll sync.Once
 }
 
@@ -63,7 +68,8 @@ func New(dir, url string, policy retention.Policy, log *zap.Logger) (*Uploader, 
 	return &Uploader{dir: dir, folder: folder, policy: policy, log: log}, err
 }
 
-// Failure says why the bucket may not restore the Set, or is empty.
+// Failure says why a restore of the Set from the bucket could fail or miss the newest data. It returns "" if the
+// latest round found no problem.
 func (u *Uploader) Failure() string {
 	if u == nil {
 		return ""
@@ -74,7 +80,7 @@ func (u *Uploader) Failure() string {
 	return ""
 }
 
-// Failures counts the attempts that failed.
+// Failures returns how many rounds have failed since the process started.
 func (u *Uploader) Failures() uint64 {
 	if u == nil {
 		return 0
@@ -93,7 +99,8 @@ func (u *Uploader) Newest() (url string, made time.Time) {
 	return u.folder.URL.String(), made
 }
 
-// Run uploads backups until ctx ends. own describes the store's current data.
+// Run keeps the bucket up to date until ctx ends. It runs a round whenever the list of local backups changes, and
+// otherwise when the next one is due. The function own describes the data that the store has at that moment.
 func (u *Uploader) Run(ctx context.Context, own func() Data) {
 	defer u.folder.Close()
 	var synced []string
@@ -103,13 +110,14 @@ func (u *Uploader) Run(ctx context.Context, own func() Data) {
 		if slices.Equal(local, synced) && time.Now().Before(due) {
 			continue
 		}
-		blind := own().clusterID == ""
+		// A store that has no data yet cannot tell which objects belong to its Set, so it repeats the round soon.
+		withoutData := own().clusterID == ""
 		err := u.sync(ctx, local, own)
 		if ctx.Err() != nil {
 			return
 		}
 		synced, due = local, time.Now().Add(bucketPoll)
-		if blind || u.contents.incomplete {
+		if withoutData || u.contents.incomplete {
 			due = time.Now().Add(retryAfter)
 		}
 		if err == nil {
@@ -128,8 +136,9 @@ func (u *Uploader) Run(ctx context.Context, own func() Data) {
 	}
 }
 
+// localBackups returns the names of this store's backups in the backup directory.
 func (u *Uploader) localBackups() (names []string) {
-	entries, _ := os.ReadDir(u.dir) // The store reports an unusable directory.
+	entries, _ := os.ReadDir(u.dir) // If the directory is unusable, the store's own backups fail and report it.
 	for _, e := range entries {
 		if _, own := u.policy.Time(e.Name()); own {
 			names = append(names, e.Name())
@@ -138,15 +147,18 @@ func (u *Uploader) localBackups() (names []string) {
 	return names
 }
 
-// sync uploads the backups that the bucket lacks, newest first. Only then does it delete old ones.
+// sync runs one round. It uploads the local backups that the bucket lacks, newest first. It deletes expired backups
+// only after all uploads have succeeded, so that the bucket never loses a backup before it has the replacement.
 func (u *Uploader) sync(ctx context.Context, local []string, own func() Data) error {
 	remote, err := u.folder.List(ctx)
 	if err != nil {
 		return err
 	}
-	unread := u.contents.refresh(ctx, u.folder, remote) // This error must not hold up the uploads.
+	// If some object's metadata cannot be read, the uploads still go ahead, and the error is returned at the end.
+	unread := u.contents.refresh(ctx, u.folder, remote)
 	data := own()
-	// Retention sees only the files that the store's data continues. Another cluster can use the same names.
+	// An object can expire only if it is a backup of this Set that is not ahead of the store's data. Its name does
+	// not prove that, because another cluster can use the same names.
 	continued := u.contents.continuedBy(data)
 	defer func() { u.noteNewest(continued) }()
 	missing := slices.DeleteFunc(slices.Clone(local), func(name string) bool { return slices.Contains(remote, name) })
@@ -155,7 +167,8 @@ func (u *Uploader) sync(ctx context.Context, local []string, own func() Data) er
 		if slices.Contains(expired, name) {
 			continue
 		}
-		// A file is gone only if a newer one has replaced it. The next round uploads that.
+		// The store deletes a local backup only after it has written a newer one. If the file has vanished, the next
+		// round uploads the newer backup.
 		if err := u.upload(ctx, name); errors.Is(err, fs.ErrNotExist) {
 			return nil
 		} else if err != nil {
@@ -163,12 +176,15 @@ func (u *Uploader) sync(ctx context.Context, local []string, own func() Data) er
 		}
 		continued = append(continued, name)
 	}
-	if len(local) > 0 && data.open { // Otherwise, the bucket may have the only good copies.
+	// If the store has no backup of its own, or its Set is closed, the bucket may have the only good copies. Nothing
+	// is deleted then.
+	if len(local) > 0 && data.open {
 		err = u.remove(ctx, slices.DeleteFunc(expired, func(name string) bool { return slices.Contains(missing, name) }))
 	}
 	return cmp.Or(unread, u.contents.obstacle(data), err)
 }
 
+// noteNewest records the time of the newest of the named objects that this store has written.
 func (u *Uploader) noteNewest(names []string) {
 	var newest int64
 	for _, name := range names {
@@ -179,7 +195,8 @@ func (u *Uploader) noteNewest(names []string) {
 	u.newest.Store(newest)
 }
 
-// remove accepts a denial, because withholding that right is a usual way to protect backups.
+// remove deletes the named objects. If the bucket denies that, remove stops without an error, because operators often
+// withhold the right to delete in order to protect their backups.
 func (u *Uploader) remove(ctx context.Context, names []string) error {
 	for _, name := range names {
 		if err := u.folder.Remove(ctx, name); bucket.IsDenied(err) {
