@@ -84,7 +84,11 @@ func TestSetCommandsSendExpectedRequests(t *testing.T) {
 	}{
 		{"create s2 --stores h:1,h:2", "Set s2 was added, and owns no keys yet. To give it some, run seqctl set balance.\nset map version 7\n", &seqpb.SetCreateRequest{Name: "s2", Stores: []string{"h:1", "h:2"}}},
 		{"create s2 --stores h:1 --output json", `{"set":"s2","map_version":7}` + "\n", &seqpb.SetCreateRequest{Name: "s2", Stores: []string{"h:1"}}},
-		{"retire s2 --yes", "Set s2 was removed. Remove its nodes from Prometheus's targets, and stop them.\nset map version 8\n", &seqpb.SetRetireRequest{Name: "s2"}},
+		{
+			"retire s2 --yes",
+			"Set s2 was removed. Remove its nodes from Prometheus's targets, and stop them.\nset map version 8\n",
+			&seqpb.SetRetireRequest{Name: "s2"},
+		},
 		{"abort 3 --yes --output json", `"state":"aborting"`, &seqpb.SetAbortRequest{Id: 3}},
 		{"abort 3 --target-lost --yes --output json", `"state":"aborting"`, &seqpb.SetAbortRequest{Id: 3, TargetLost: true}},
 	} {

@@ -83,7 +83,9 @@ func TestStatusShowsRangesOfSetThatDoesNotAnswer(t *testing.T) {
 	}
 	c.Store(0).Kill()
 	_, out, errs = ctlWithTimeout(server, 2*time.Second, "status")
-	for _, want := range []string{"set s1  does not answer\n  owns           uid:0-", "exact spaces   unknown", "newest backup  unknown"} {
+	for _, want := range []string{
+		"set s1  does not answer\n  owns           uid:0-", "exact spaces   unknown", "newest backup  unknown",
+	} {
 		if !strings.Contains(out, want) {
 			t.Errorf("no %q in:\n%s%s", want, out, errs)
 		}
