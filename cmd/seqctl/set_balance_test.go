@@ -36,6 +36,7 @@ func TestBalanceDoesNotRefillASetThatAnotherMigrationEmpties(t *testing.T) {
 		drain.From, drain.To = "s2", "s1"
 		s := scripted(t, replies{
 			"SetList": {c.before, c.after}, "SetMoves": {&seqpb.SetMovesReply{Moves: []*seqpb.MoveStatus{drain}}},
+			"SetMove": {&seqpb.SetMoveReply{}}, // A command that goes on to plan then fails, instead of waiting.
 		})
 		code, _, errs := ctl(s.addr+","+routes, "set", "balance", "--yes")
 		planned := slices.ContainsFunc(s.asked(), func(q any) bool { _, ok := q.(*seqpb.SetMoveRequest); return ok })
