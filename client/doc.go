@@ -22,8 +22,8 @@
 //   - Concurrent calls to a node share RPCs with no added delay: calls that queue while a batch is
 //     in flight form the next batch. Arrival order is preserved, and a large AllocMany is split so
 //     that it does not block other calls.
-//   - The keys in flight to a Set follow its delay. Further calls wait, and fail with Busy, unsent, if
-//     they would be answered too late. WithInFlight and WithQueue are upper bounds.
+//   - While a Set is overloaded, calls wait in the client, and fail with Busy, unsent, if they would be
+//     answered too late. A slow disk or network is no overload, and never causes such a failure.
 //   - A Set that has served nothing for 5 s is down. A call that also has keys of other Sets then
 //     fails its keys at once with Unavailable, unless its deadline is longer than DefaultBudget.
 //   - Close rejects new calls and waits for the calls in flight.
