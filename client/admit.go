@@ -121,7 +121,8 @@ func (p *reservation) fullest() (fullest *share) {
 	highest := 0.0
 	for i := range p.shares {
 		s := &p.shares[i]
-		if pressure := s.window().Pressure(s.keys); pressure > highest {
+		// A Set that may be down must not hold up the keys of the others.
+		if pressure := s.window().Pressure(s.keys); pressure > highest && (len(p.shares) == 1 || !s.window().Silent()) {
 			fullest, highest = s, pressure
 		}
 	}

@@ -256,7 +256,11 @@ func TestBatchTimeoutIsSetByEarliestCallerDeadline(t *testing.T) {
 }
 
 // Advance stands for a node whose stores never confirm an advance.
-func (f *fakeConn) Advance(context.Context, *seqpb.AdvanceRequest) (*seqpb.AdvanceReply, error) {
+func (f *fakeConn) Advance(ctx context.Context, _ *seqpb.AdvanceRequest) (*seqpb.AdvanceReply, error) {
+	f.n.c.change(func() { f.n.arrivals++ })
+	if err := f.arrive(ctx); err != nil {
+		return nil, err
+	}
 	return nil, status.Refusef(seqpb.Code_CODE_UNKNOWN_RESULT, "the stores did not confirm")
 }
 
@@ -265,6 +269,21 @@ func TestUnconfirmedAdvanceAdvisesToRepeatIt(t *testing.T) {
 		_, err := dial(t, newFake("a:1")).Advance(t.Context(), client.UID(1), 5)
 		if !errors.Is(err, client.ErrUnknownResult) || !strings.HasSuffix(err.Error(), "may or may not have been advanced; repeat the call") {
 			t.Errorf("an advance takes no request ID, but the advice is: %v", err)
+		}
+	})
+}
+
+func TestRetriesOfALargeAdvanceAreSentOneAtATime(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		f := newFake("a:1")
+		f.nodes["a:1"].latency = 200 * time.Millisecond
+		targets := make([]client.Target, 20_000)
+		for i := range targets {
+			targets[i] = client.Target{Key: client.UID(uint64(i)), To: 5}
+		}
+		_, err := dial(t, f, client.WithBudget(1900*time.Millisecond)).AdvanceMany(t.Context(), targets)
+		if err == nil || f.arrivals() != 10 {
+			t.Errorf("%d requests in the time of 10, then %v", f.arrivals(), err)
 		}
 	})
 }

@@ -21,6 +21,16 @@ type unbatched struct {
 	send func(ctx context.Context, conn Conn, batch []*op) error
 
 	senders sync.WaitGroup
+	// latest has a channel for each group, which its latest sender closes when it ends. The next sender waits
+	// for that, so that retries add no load to a busy node. Only the caller's goroutine may access the map.
+	latest map[requestGroup]chan struct{}
+}
+
+// requestGroup identifies the operations that can share a request.
+type requestGroup struct {
+	addr, set string
+	space     terms.SpaceID
+	variant   [4]bool
 }
 
 // runUnbatched runs a call whose operations have their keys, and returns the error of each.
@@ -28,6 +38,7 @@ func (c *Client) runUnbatched(ctx context.Context, m method, ops []op, u *unbatc
 	errs := make([]error, len(ops))
 	k := &call{unbatched: u, unfinished: len(ops), outstanding: make([]*op, len(ops))}
 	k.init(c)
+	u.latest = map[requestGroup]chan struct{}{}
 	k.finish = func(o *op, err error) { errs[o.index] = err }
 	ctx, cancel := c.withBudget(ctx)
 	defer u.senders.Wait() // They use the caller's memory.
@@ -48,20 +59,21 @@ func (c *Client) runUnbatched(ctx context.Context, m method, ops []op, u *unbatc
 
 // start sends operations to a node, in order, without blocking.
 func (u *unbatched) start(k *call, n *node, ops []*op) {
-	type group struct {
-		space   terms.SpaceID
-		set     string
-		variant [4]bool
-	}
-	groups := map[group][]*op{}
+	groups := map[requestGroup][]*op{}
 	for _, o := range ops {
 		o.claimed.Store(true)
 		o.reply = reply{}
-		g := group{o.space.ID, o.set, u.variant(o)}
+		g := requestGroup{n.addr, o.set, o.space.ID, u.variant(o)}
 		groups[g] = append(groups[g], o)
 	}
 	for g, ops := range groups {
+		earlier, done := u.latest[g], make(chan struct{})
+		u.latest[g] = done
 		u.senders.Go(func() {
+			defer close(done)
+			if earlier != nil {
+				<-earlier
+			}
 			for batch := range slices.Chunk(ops, u.batchMax) {
 				u.request(k, n.addr, k.c.routes.set(g.set), batch)
 			}
@@ -70,6 +82,9 @@ func (u *unbatched) start(k *call, n *node, ops []*op) {
 }
 
 func (u *unbatched) request(k *call, addr string, set *setState, batch []*op) {
+	if k.ctx.Err() != nil {
+		return
+	}
 	err := k.c.pool.use(addr, func(conn Conn) error { return u.send(k.ctx, conn, batch) })
 	if k.ctx.Err() != nil && err != nil {
 		return // The call reports its own end.

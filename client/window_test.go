@@ -121,3 +121,54 @@ func TestStallWithoutCongestionRefusesNothing(t *testing.T) {
 		}
 	})
 }
+
+func TestSetThatIsLostInASurgeDoesNotHoldUpTheKeysOfAnother(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		s := newTwoSets(t)
+		c, err := client.Dial(t.Context(), []string{"a:1"}, client.WithTransport(s), client.WithSeed(1), client.WithBudget(time.Second))
+		testenv.Must(t, err)
+		defer c.Close()
+		lost := s["s2"]
+		lost.change(func() { lost.nodes["b:1"].congested = true })
+		succeeds(c.AllocMany(t.Context(), inBothSets))(t)
+		defer close(lost.block("b:1"))
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		for i := range 800 {
+			calls.Go(func() { c.AllocMany(t.Context(), groupOf(100, inS2)) })
+			if i > 50 && i%10 == 0 {
+				calls.Go(func() {
+					if rs, _ := c.AllocMany(t.Context(), inBothSets); rs[0].Err != nil {
+						t.Errorf("call %d: %v", i, rs[0].Err)
+					}
+				})
+			}
+			time.Sleep(10*time.Millisecond + time.Duration(i)*time.Microsecond)
+		}
+	})
+}
+
+func TestWindowRecoversIfTheDelayRoseDuringCongestion(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		f := newFake("a:1")
+		n := f.nodes["a:1"]
+		n.latency = time.Millisecond
+		c := dial(t, f, client.WithBudget(1300*time.Millisecond))
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		for _, phase := range []struct {
+			latency         time.Duration
+			congested, calm bool
+		}{{latency: time.Millisecond}, {300 * time.Millisecond, true, false}, {latency: 300 * time.Millisecond}, {300 * time.Millisecond, false, true}} {
+			f.change(func() { n.latency, n.congested = phase.latency, phase.congested })
+			for range 30 {
+				calls.Go(func() {
+					if _, err := c.AllocMany(t.Context(), groupOf(1000, 0)); err != nil && phase.calm {
+						t.Error(err)
+					}
+				})
+				time.Sleep(200 * time.Millisecond)
+			}
+		}
+	})
+}

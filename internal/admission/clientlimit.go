@@ -4,10 +4,11 @@ import "time"
 
 // These are the constants of an SDK's window. docs/develop/sdk-design.md gives their reasons.
 const (
-	clientLeast   = 8
-	clientInitial = 1024
-	clientTarget  = 150 * time.Millisecond
-	largeCall     = 128
+	clientLeast    = 8
+	clientInitial  = 1024
+	clientTarget   = 150 * time.Millisecond
+	largeCall      = 128
+	setSilentAfter = 500 * time.Millisecond
 )
 
 // clientLimit decides how many keys an SDK may have in flight to a Set. It is told the time, and
@@ -58,6 +59,11 @@ type Answer struct {
 func (l *clientLimit) congested(now time.Time) bool {
 	recent := func(at time.Time) bool { return now.Sub(at) < congestedFor }
 	return recent(l.reported) || (recent(l.missed) && (l.unrevoked || recent(l.saturated)))
+}
+
+// silent reports whether a congested Set has stopped replying, as it does when it goes down in a surge.
+func (l *clientLimit) silent(now time.Time) bool {
+	return l.congested(now) && min(now.Sub(l.reported), now.Sub(l.lastAnswer)) >= setSilentAfter
 }
 
 // review follows a time in which calls have found no room. The process has run all its other work since,
@@ -116,13 +122,15 @@ func (l *clientLimit) endRound(now time.Time) {
 	if l.base == 0 || r.shortest < l.base {
 		l.base = r.shortest
 	}
-	if !l.congested(now) {
+	if now.Sub(l.reported) >= congestedFor { // No node has a queue, so the link or the disk has become slower.
 		l.base += (r.shortest - l.base) / 4
+	}
+	if !l.congested(now) {
 		// Room that is not used is given up, so that an old burst does not leave the next surge unbounded.
 		l.limit = max(2*r.peak, clientInitial)
 		return
 	}
-	fits := clientLeast + int(int64(r.keys)*int64(clientTarget+l.base)/int64(r.busy))
+	fits := max(int(int64(r.keys)*int64(clientTarget+l.base)/int64(r.busy))+1, clientLeast)
 	if r.peak > fits {
 		l.limit = fits
 	} else { // The client is not the cause of the queue, so it keeps some room for a burst.

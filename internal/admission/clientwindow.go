@@ -47,6 +47,13 @@ func (w *ClientWindow) Pressure(keys int) float64 {
 	return 0
 }
 
+// Silent reports whether the Set has stopped replying while it was congested.
+func (w *ClientWindow) Silent() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.rule.silent(time.Now())
+}
+
 // Take occupies room even if the window is full.
 func (w *ClientWindow) Take(keys int) Room { return w.gateOf(keys).take(keys) }
 

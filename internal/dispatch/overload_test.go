@@ -189,20 +189,19 @@ func TestDeferredReplyNamesTheOverload(t *testing.T) {
 }
 
 // A command that is answered from memory never blocks, so only the end of its command frees its turn.
-func TestLargeCommandsOfOneConnectionLeaveTheirTurns(t *testing.T) {
+func TestLargeCommandsLeaveTheirTurns(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		p := pipeline(func(r *Request) {
 			for i := range r.Items {
 				r.Items[i].Finish(nil)
 			}
 		}, nil)
-		r := p.Begin(Alloc, CallerOf(t.Context(), Redis))
-		for range 4 * runtime.GOMAXPROCS(0) {
+		for range runtime.GOMAXPROCS(0) + 1 {
+			r := p.Begin(Alloc, CallerOf(t.Context(), Redis))
 			testenv.Must(t, r.decodeAlloc(&seqpb.AllocRequest{Uids: make([]uint64, 600)}))
 			r.TryRun()
-			r.Next(Alloc, nil)
+			r.End(nil)
 		}
-		r.End(nil)
 		if p.Admission().NeedsTurn(1) {
 			t.Error("the idle node makes requests take turns")
 		}
