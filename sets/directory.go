@@ -137,7 +137,7 @@ func (d *Directory) PlanMove(from, to string, ranges []Range, spaces []terms.Spa
 		}
 	}
 	if len(ranges) == 0 {
-		if ranges = d.Map.Owned(from); len(ranges) == 0 {
+		if ranges = Live(d.Map.Owned(from), spaces); len(ranges) == 0 {
 			return nil, refuse("set %q owns nothing: there is nothing to move", from)
 		}
 	}
@@ -165,6 +165,9 @@ func (d *Directory) checkRange(from string, r Range, spaces []terms.Space) error
 	i := slices.IndexFunc(spaces, func(s terms.Space) bool { return s.ID == r.Space })
 	if i < 0 {
 		return refuseOutside(r, terms.Space{})
+	}
+	if spaces[i].Dropped {
+		return refuse("space %q was dropped, so it has no keys to move", spaces[i].Name)
 	}
 	if !Whole(spaces[i]).Covers(r) {
 		return refuseOutside(r, spaces[i])

@@ -39,7 +39,7 @@ type Published struct {
 	// Sets is sorted by name and lists the same Sets as Map.Sets.
 	Sets []SetInfo
 	// Spaces lists all spaces of the cluster. It is nil if the spaces have not changed since
-	// bootstrap. New spaces are appended, and none is ever removed.
+	// bootstrap. New spaces are appended, and none is ever removed, even if it is dropped.
 	Spaces []terms.Space
 }
 

@@ -90,3 +90,9 @@ func WholeSpaces(spaces []terms.Space) []Range {
 	}
 	return Normal(out)
 }
+
+// Live returns the ranges without those of dropped spaces. The map leaves such ranges with the first Set, so
+// that released clients find a node that tells them of the drop. They hold no keys.
+func Live(ranges []Range, spaces []terms.Space) []Range {
+	return slices.DeleteFunc(slices.Clone(ranges), func(r Range) bool { return terms.IsDropped(spaces, r.Space) })
+}

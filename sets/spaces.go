@@ -31,7 +31,8 @@ func CheckSpaces(spaces []terms.Space) error {
 }
 
 // AddSpace adds a space to the cluster, given the list of existing spaces. The new space's keys
-// initially belong to the Set that hosts the directory. The ID in s is ignored.
+// initially belong to the Set that hosts the directory. The ID in s is ignored. A restore
+// adds a space that is already dropped, so that it never serves.
 func (d *Directory) AddSpace(s terms.Space, has []terms.Space) error {
 	if err := checkNameOf("space", s.Name); err != nil {
 		return err
@@ -39,6 +40,14 @@ func (d *Directory) AddSpace(s terms.Space, has []terms.Space) error {
 	s.ID = 0
 	for _, old := range has {
 		if old.Name == s.Name {
+			switch {
+			case old.Dropped && s.Dropped:
+				return nil
+			case old.Dropped:
+				return refuse("space %q was dropped, and its name cannot be used again: choose another name", s.Name)
+			case s.Dropped:
+				return refuse("there is a space %q already: drop it with seqctl space drop %[1]s", s.Name)
+			}
 			if s.ID = old.ID; s.Layout() != old.Declared() {
 				return refuse("there is a space %q already, %s: choose another name", s.Name, old)
 			}
@@ -51,6 +60,7 @@ func (d *Directory) AddSpace(s terms.Space, has []terms.Space) error {
 	for _, old := range has {
 		s.ID = max(s.ID, old.ID+1)
 	}
+	s.Exact = s.Exact || s.Dropped // The AllocSvrs rely on it that a dropped space is exact.
 	next := d.Published
 	next.Spaces = append(slices.Clone(has), s)
 	if err := CheckSpaces(next.Spaces); err != nil {
@@ -61,12 +71,24 @@ func (d *Directory) AddSpace(s terms.Space, has []terms.Space) error {
 	return d.publish(next)
 }
 
+// findLive returns the index of the named space. It refuses a dropped space, whose settings are final.
+func findLive(name string, has []terms.Space) (int, error) {
+	i := slices.IndexFunc(has, func(s terms.Space) bool { return s.Name == name })
+	switch {
+	case i < 0:
+		return 0, refuse("there is no space %q", name)
+	case has[i].Dropped:
+		return 0, refuse("space %q was dropped, so it cannot be changed", name)
+	}
+	return i, nil
+}
+
 // SetExact turns exact mode on or off for the named space. It does nothing if the mode is
 // unchanged.
 func (d *Directory) SetExact(name string, exact bool, nowMS int64, has []terms.Space) error {
-	i := slices.IndexFunc(has, func(s terms.Space) bool { return s.Name == name })
-	if i < 0 {
-		return refuse("there is no space %q", name)
+	i, err := findLive(name, has)
+	if err != nil {
+		return err
 	}
 	if has[i].Exact == exact {
 		return nil
@@ -77,12 +99,12 @@ func (d *Directory) SetExact(name string, exact bool, nowMS int64, has []terms.S
 	return d.publish(next)
 }
 
-// ConfigureSpace lets change set the named space's MaxJump or Workers. It does nothing if they stay the
-// same.
+// ConfigureSpace lets change set the named space's MaxJump, Workers or Dropped. It does nothing if they
+// stay the same.
 func (d *Directory) ConfigureSpace(name string, has []terms.Space, change func(*terms.Space)) error {
-	i := slices.IndexFunc(has, func(s terms.Space) bool { return s.Name == name })
-	if i < 0 {
-		return refuse("there is no space %q", name)
+	i, err := findLive(name, has)
+	if err != nil {
+		return err
 	}
 	s := has[i]
 	change(&s)

@@ -57,6 +57,11 @@ func (n *Node) bootstrapCommands(ctx context.Context, log *zap.Logger) ([]state.
 		if g.Spaces, err = status.ParseSpaces(rep.Spaces); err != nil {
 			return nil, err
 		}
+		for i := range g.Spaces {
+			// Only the map says what is dropped. A recovery of the first Set can bring a space back, with a
+			// map that lists no spaces, and this Set would then sweep the keys that it receives.
+			g.Spaces[i].Dropped = false
+		}
 		if closed {
 			// This Set replaces a lost one of the same name, so it takes over that Set's key
 			// ranges.

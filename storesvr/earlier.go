@@ -9,6 +9,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/notify"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/storesvr/internal/offsite"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
@@ -92,13 +93,19 @@ func (n *Node) seekEarlierData(e *earlierData) {
 // It waits until the store has caught up, because the data on its disk may lack the latest changes.
 func (n *Node) warnOfIgnoredSettings() {
 	cfg := &n.cfg
-	if cfg.InitialAdmin == "" && cfg.ClusterID == "" && !cfg.FoundClosed || n.WaitReady(n.ctx) != nil {
+	if n.WaitReady(n.ctx) != nil {
 		return
 	}
 	var m state.Meta
 	// The stores are registered after all other commands of a bootstrap.
 	if err := n.group.Read(func(st *state.State) { m = st.Clone() }); err != nil || len(m.Stores) == 0 {
 		return
+	}
+	for _, name := range terms.DroppedNames(m.Spaces()) {
+		if slices.Contains(terms.LiveNames(cfg.Spaces), name) {
+			n.log.Warn("the spaces setting lists a dropped space, which stays dropped: its entry only holds its position",
+				zap.String("space", name))
+		}
 	}
 	isAdmin := func(u access.User) bool { return u.Name == cfg.InitialAdmin }
 	if cfg.InitialAdmin != "" && !slices.ContainsFunc(m.Users.List, isAdmin) {

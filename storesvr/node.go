@@ -108,7 +108,7 @@ func Start(cfg Config, st durable.Storage, tr raft.Transport) (*Node, error) {
 		Node: own, Dial: cfg.DialAdmin, DialAlloc: cfg.DialAlloc, RaftTimeout: cfg.RaftTimeout,
 		Backups: n.backups, Missing: st.Missing, Certs: cfg.Certs, InitialAdmin: cfg.InitialAdmin, BootstrapsAlone: cfg.Bootstrap && len(cfg.Peers) == 1,
 		Spaces: cfg.Spaces, UploadFailure: uploads.Failure, NewestUpload: uploads.Newest, StoredKeys: n.census.Keys,
-		EarlierData: earlier.found,
+		SpaceKeys: n.census.Spaces, EarlierData: earlier.found,
 	}, group, n.leader, n.moves)
 	if uploads != nil {
 		n.wg.Go(func() { uploads.Run(n.ctx, n.ownData) })

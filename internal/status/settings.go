@@ -7,9 +7,11 @@ const (
 	SettingExact   = "exact"
 	SettingMaxJump = "max_jump"
 	SettingWorkers = "workers"
+	SettingDropped = "dropped"
 )
 
 // UnknownSetting refuses a SpaceSet request with any other setting.
 func UnknownSetting(name string) *seqpb.Refusal {
-	return Refusal(seqpb.RefusalCode_REFUSAL_INVALID, "a space has no setting %.40q: want %s, %s or %s", name, SettingExact, SettingMaxJump, SettingWorkers)
+	return Invalid("a space has no setting %.40q: want %s, %s, %s or %s",
+		name, SettingExact, SettingMaxJump, SettingWorkers, SettingDropped)
 }

@@ -1,6 +1,8 @@
 package status
 
 import (
+	"strings"
+
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -20,7 +22,7 @@ func Spaces(spaces []terms.Space) []*seqpb.Space {
 		out = append(out, &seqpb.Space{
 			Id: uint32(s.ID), Name: s.Name, Kind: s.Kind.String(), MaxUid: s.MaxUID, Unhashed: s.Unhashed,
 			Exact: s.Exact, SwitchedMs: s.SwitchedMS, MaxJump: uint64(s.MaxJump), Revision: s.Revision,
-			WorkersFrom: s.Workers.From, WorkersTo: s.Workers.To,
+			WorkersFrom: s.Workers.From, WorkersTo: s.Workers.To, Dropped: s.Dropped,
 		})
 	}
 	return out
@@ -48,8 +50,20 @@ func ParseSpaces(pb []*seqpb.Space) ([]terms.Space, error) {
 		out = append(out, terms.Space{
 			ID: terms.SpaceID(s.Id), Name: s.Name, Kind: kind, MaxUID: s.MaxUid, Unhashed: s.Unhashed,
 			Exact: s.Exact, SwitchedMS: s.SwitchedMs, MaxJump: terms.Seq(s.MaxJump), Revision: s.Revision,
-			Workers: terms.Workers{From: s.WorkersFrom, To: s.WorkersTo},
+			Workers: terms.Workers{From: s.WorkersFrom, To: s.WorkersTo}, Dropped: s.Dropped,
 		})
 	}
 	return out, nil
+}
+
+// DroppedSpace returns the error for a call on a dropped space. Every released SDK treats its code as final.
+func DroppedSpace(name string) *Failure {
+	return Refusef(seqpb.Code_CODE_INVALID_ARGUMENT,
+		"space %q was dropped, and its name cannot be used again: use another space", name)
+}
+
+// IsDroppedSpace reports whether err is DroppedSpace(name), which may have come from another node. It matches
+// the message, because the error has no code of its own.
+func IsDroppedSpace(err error, name string) bool {
+	return err != nil && strings.Contains(err.Error(), DroppedSpace(name).Message)
 }

@@ -150,8 +150,11 @@ type Space struct {
 	MaxJump Seq `since:"6"`
 	// Workers are the Snowflake workers that generators may claim from this space.
 	Workers Workers `since:"6"`
-	// Revision grows with each change of MaxJump or Workers.
+	// Revision grows with each change of MaxJump, Workers or Dropped.
 	Revision uint64 `since:"6"`
+	// Dropped is true once an operator has dropped the space. It then has no counters, and issues no
+	// numbers. It stays listed, so that its name, its ID and its Redis database are never used again.
+	Dropped bool `since:"9"`
 }
 
 // String formats the space as in configuration files: NAME:uid:MAX_UID or NAME:name.
@@ -202,6 +205,7 @@ func (s Space) Declared() Space {
 func (s Space) Layout() Space {
 	s.Exact, s.SwitchedMS = false, 0
 	s.MaxJump, s.Workers, s.Revision = 0, Workers{}, 0
+	s.Dropped = false
 	return s
 }
 
@@ -215,11 +219,14 @@ const DefaultMaxUID = DenseUIDMax
 // DefaultSpace is the space of requests that do not name one.
 const DefaultSpace = "uid"
 
+// GeneratorSpace holds the ID generators' counters, unless a caller names another space.
+const GeneratorSpace = "conv"
+
 // DefaultSpaces returns the spaces of a cluster whose configuration lists none.
 func DefaultSpaces() []Space {
 	return []Space{
 		{ID: 1, Name: DefaultSpace, Kind: KindUID, MaxUID: DefaultMaxUID},
-		{ID: 2, Name: "conv", Kind: KindName},
+		{ID: 2, Name: GeneratorSpace, Kind: KindName},
 	}
 }
 

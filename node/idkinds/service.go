@@ -12,12 +12,13 @@ import (
 	"github.com/seqsvr/seqsvr/ids"
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 const (
 	// DefaultSpace holds the ID generators' counters, unless a caller names another space.
-	DefaultSpace = "conv"
+	DefaultSpace = terms.GeneratorSpace
 	// DefaultName is the generator name used if a caller gives none.
 	DefaultName = "default"
 	// CountMax is the maximum number of IDs per call to a Service.

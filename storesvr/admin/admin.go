@@ -51,6 +51,8 @@ type Config struct {
 	NewestUpload func() (url string, made time.Time)
 	// StoredKeys returns the leader's count of the Set's keys, if it has one. It may be nil.
 	StoredKeys func() (keys uint64, counted bool)
+	// SpaceKeys returns that count for each space, and its age, which is 0 if it is current. It may be nil.
+	SpaceKeys func() (keys []*seqpb.SpaceKeys, age time.Duration)
 	// Missing returns the path of a data file that was deleted or replaced while in use, or "".
 	Missing func() string
 	// Certs are the node's certificates, for the status report. It is nil without TLS.

@@ -37,7 +37,7 @@ func (c control) RecordEvent(ctx context.Context, q *seqpb.RecordEventRequest) (
 	return rep, directory(c).record(ctx, q.Event)
 }
 
-// SpaceSet changes one setting of a space.
+// SpaceSet changes one setting of a space, or drops the space.
 func (c control) SpaceSet(ctx context.Context, q *seqpb.SpaceSetRequest) (rep *seqpb.SpaceSetReply, err error) {
 	rep = &seqpb.SpaceSetReply{}
 	name := q.Space.GetName()
@@ -53,6 +53,8 @@ func (c control) SpaceSet(ctx context.Context, q *seqpb.SpaceSetRequest) (rep *s
 	case status.SettingWorkers:
 		workers := terms.Workers{From: q.Space.GetWorkersFrom(), To: q.Space.GetWorkersTo()}
 		command, about = state.SetWorkers{Space: name, Workers: workers}, fmt.Sprintf("%s snowflake_workers=%s", name, workers)
+	case status.SettingDropped:
+		return directory(c).dropSpace(ctx, name, q.CheckOnly)
 	default:
 		rep.Refusal = status.UnknownSetting(q.Setting)
 		return rep, nil

@@ -33,9 +33,8 @@ func (o overview) SetList(ctx context.Context, _ *seqpb.SetListRequest) (rep *se
 	rep.MapVersion, rep.Unassigned = p.Map.Version, sets.Texts(p.Map.Owned(sets.Unassigned), spaces)
 	done := make(chan struct{}, len(p.Sets))
 	for _, info := range p.Sets {
-		s := &seqpb.SetSummary{
-			Name: info.Name, Directory: info.Name == p.Home, Ranges: sets.Texts(p.Map.Owned(info.Name), spaces), Stores: info.Stores,
-		}
+		ranges := sets.Texts(sets.Live(p.Map.Owned(info.Name), spaces), spaces)
+		s := &seqpb.SetSummary{Name: info.Name, Directory: info.Name == p.Home, Ranges: ranges, Stores: info.Stores}
 		for i := range moves {
 			if m := &moves[i]; !m.Over() && (m.From == info.Name || m.To == info.Name) {
 				s.Moves = append(s.Moves, uint64(m.ID))

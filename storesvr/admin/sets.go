@@ -84,8 +84,41 @@ func (d directory) SpaceAdd(ctx context.Context, q *seqpb.SpaceAddRequest) (rep 
 		return rep, status.Invalidf("%v", err)
 	}
 	space := terms.Space{Name: name, Kind: kind, MaxUID: q.Space.GetMaxUid(), Exact: q.Space.GetExact()}
+	space.Dropped = q.Space.GetDropped()
 	rep.Space, err = d.commitSpace(ctx, name, state.AddSpace{Space: space})
 	return rep, err
+}
+
+// dropSpace drops a space, or only checks that nothing forbids it. A check that passes is not audited.
+func (d directory) dropSpace(ctx context.Context, name string, checkOnly bool) (rep *seqpb.SpaceSetReply, err error) {
+	rep = &seqpb.SpaceSetReply{}
+	defer func() {
+		if !checkOnly || err != nil {
+			d.audit(ctx, "drop space", name, &rep.Refusal, &err)
+		}
+	}()
+	if err := d.requireDirectoryLeader(); err != nil {
+		return rep, err
+	}
+	if version := d.group.ClusterVersion(); version < state.DropSpaceVersion {
+		return rep, status.Invalidf("a drop needs cluster version %d, and the cluster is at version %d: "+
+			"finish upgrading all nodes first", state.DropSpaceVersion, version)
+	}
+	drop := state.DropSpace{Space: name}
+	if !checkOnly {
+		rep.Space, err = d.commitSpace(ctx, name, drop)
+		return rep, err
+	}
+	var space terms.Space
+	var obstacle error
+	if err := d.group.Read(func(st *state.State) { space, obstacle = drop.Check(&st.Meta) }); err != nil {
+		return rep, err
+	}
+	if obstacle != nil {
+		return rep, status.Invalidf("%v", obstacle)
+	}
+	rep.Space = status.Spaces([]terms.Space{space})[0]
+	return rep, nil
 }
 
 // commitSpace commits a command that adds or changes a space, and returns the space. The change

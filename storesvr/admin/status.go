@@ -10,6 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/buildinfo"
 	"github.com/seqsvr/seqsvr/internal/spaceconf"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/internal/requestlog"
@@ -78,10 +79,11 @@ func (o overview) localStatus() (*seqpb.StatusReply, error) {
 	set.ClusterVersion = m.ClusterVersion()
 	set.PeakRate, set.Directory = o.group.Growth().PeakAt(time.Now()), m.Directory != nil
 	set.ClockMs = uint64(time.Now().UnixMilli())
-	set.Ranges = sets.Texts(m.Ranges, m.Spaces())
+	set.Ranges = sets.Texts(sets.Live(m.Ranges, m.Spaces()), m.Spaces())
+	set.DroppedSpaces = terms.DroppedNames(m.Spaces())
 	set.Stores = o.storeStatuses(&m, applied)
 	for _, sp := range m.Spaces() {
-		if sp.Exact && !m.Switching(sp) {
+		if sp.Exact && !m.Switching(sp) && !sp.Dropped {
 			set.ExactSpaces = append(set.ExactSpaces, sp.Name)
 		}
 	}
@@ -103,6 +105,11 @@ func (o overview) localStatus() (*seqpb.StatusReply, error) {
 	o.addBackups(set)
 	if o.cfg.StoredKeys != nil {
 		set.StoredKeys, set.KeysCounted = o.cfg.StoredKeys()
+	}
+	if o.cfg.SpaceKeys != nil {
+		var age time.Duration
+		set.SpaceKeys, age = o.cfg.SpaceKeys()
+		set.KeysAgeMs = uint64((age + time.Millisecond - 1).Milliseconds()) // Only a current count has the age 0.
 	}
 	rep.Sets = []*seqpb.SetStatus{set}
 	return rep, nil

@@ -25,17 +25,23 @@ func (n *newerFields) restore(m *state.Meta) {
 		return
 	}
 	m.Version, m.Recovery = n.Version, n.Recovery
-	lists := [][]terms.Space{m.Genesis.Spaces, m.Published.Spaces}
-	if m.Directory != nil {
-		lists = append(lists, m.Directory.Spaces)
-	}
-	for _, spaces := range lists {
+	for _, spaces := range spaceLists(m) {
 		for _, space := range n.Spaces {
 			if i := slices.IndexFunc(spaces, func(s terms.Space) bool { return s.ID == space.ID }); i >= 0 {
 				spaces[i] = space
 			}
 		}
 	}
+	unmarkDropped(m)
+}
+
+// spaceLists returns every list of spaces in the metadata.
+func spaceLists(m *state.Meta) [][]terms.Space {
+	lists := [][]terms.Space{m.Genesis.Spaces, m.Published.Spaces}
+	if m.Directory != nil {
+		lists = append(lists, m.Directory.Spaces)
+	}
+	return lists
 }
 
 type withMeta struct {
@@ -55,7 +61,17 @@ func writeDowngraded(w io.Writer, h Heading, snapshot io.Reader, version uint32)
 		return err
 	}
 	source = granted{source}
-	_, full := source.Head()
+	_, stored := source.Head()
+	full := stored
+	switch {
+	case terms.DroppedNames(stored.Spaces()) == nil:
+	case version < state.RoundVersion:
+		// Release 0.2.0 could read such a file, and its restore ignores the names of empty spaces. It rejects
+		// the current format.
+		version = state.MaxVersion
+	default:
+		full = markDropped(stored)
+	}
 	reduced, err := codec.MetaAtVersion(full, version)
 	if err != nil {
 		return err

@@ -24,17 +24,22 @@ const (
 )
 
 // sweepLoop deletes, in the background, the records of ranges that have migrated to other Sets, and
-// those of aborted chunks. Such records are never served. But a source that was restored may lack some
-// of them, and its chunk then fails the comparison until they are gone.
+// those of aborted chunks and dropped spaces. Such records are never served. But a source that was restored
+// may lack some of them, and its chunk then fails the comparison until they are gone.
 func (d *driver) sweepLoop() {
 	var swept []sets.Range
 	var discarded map[sets.MoveID]sets.Part
-	done := false
+	done, delay, dropped := false, sweepAfter, d.droppedSpaces()
 	for d.ctx.Err() == nil {
 		changed := d.svc.changed.Wait()
 		own, idle := d.sweepable()
 		if now := d.discardedChunks(); !maps.Equal(now, discarded) {
 			discarded, done = now, false
+		}
+		// The ranges need not show a drop, because the space may have been added since the last sweep. An
+		// operator waits for its deletion.
+		if now := d.droppedSpaces(); !slices.Equal(now, dropped) {
+			dropped, done, delay = now, false, 0
 		}
 		if !idle || done && slices.Equal(own, swept) {
 			select {
@@ -43,9 +48,10 @@ func (d *driver) sweepLoop() {
 			}
 			continue
 		}
-		if !notify.Pause(d.ctx, sweepAfter) {
+		if !notify.Pause(d.ctx, delay) {
 			return
 		}
+		delay = sweepAfter
 		if now, idle := d.sweepable(); !idle || !slices.Equal(own, now) {
 			continue
 		}
@@ -57,7 +63,7 @@ func (d *driver) sweepLoop() {
 		case err == nil:
 			swept, done = own, true
 			if n > 0 {
-				d.log.Info("leftovers of moved ranges swept", zap.Int("keys", n))
+				d.log.Info("leftovers of moved ranges and dropped spaces swept", zap.Int("keys", n))
 			}
 		}
 	}
@@ -75,12 +81,17 @@ func (d *driver) discardedChunks() map[sets.MoveID]sets.Part {
 	return chunks
 }
 
-// sweepable returns the ranges that the Set owns. Its second result is false while a migration
+func (d *driver) droppedSpaces() (names []string) {
+	_ = d.svc.group.Read(func(st *state.State) { names = terms.DroppedNames(st.Spaces()) })
+	return names
+}
+
+// sweepable returns the ranges whose keys the Set owns. Its second result is false while a migration
 // chunk is being imported.
 func (d *driver) sweepable() (own []sets.Range, idle bool) {
 	idle = true
 	_ = d.svc.group.Read(func(st *state.State) {
-		own = st.Meta.Ranges
+		own = sets.Live(st.Ranges, st.Spaces())
 		for _, in := range st.Meta.In {
 			idle = idle && in.Phase != state.InImporting
 		}

@@ -119,4 +119,6 @@ type Bugs struct {
 	AcceptOutdatedParcel bool
 	// DropGrants ends a takeover without storing its reservations in the records.
 	DropGrants bool
+	// DropAnySpace drops a space although AllocSvrs or other Sets may still issue its numbers.
+	DropAnySpace bool
 }

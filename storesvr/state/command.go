@@ -336,8 +336,8 @@ type (
 // ended (see sets.Directory.EndedThrough).
 type EndMove struct{ Move sets.MoveID }
 
-// Sweep deletes the records of keys that have migrated away. The whole command is rejected with
-// RefusedRange if this Set owns or is importing any listed key.
+// Sweep deletes the records of keys that have migrated away, or whose space is dropped. The whole
+// command is rejected with RefusedRange if this Set owns or is importing any listed key.
 type Sweep struct{ Keys []terms.Key }
 
 // These commands call the corresponding methods of sets.Directory. If the method fails, the command

@@ -189,6 +189,9 @@ func (c DropUser) apply(s *State, _ uint64, rep *Reply) Refusal {
 
 func (c BeginCutover) apply(s *State, _ uint64, rep *Reply) Refusal {
 	return changeUsers(s, rep, func(u access.Users) (access.Users, error) {
+		if slices.Contains(terms.DroppedNames(s.Spaces()), c.Cutover.Names) {
+			return u, fmt.Errorf("space %q was dropped: name another space", c.Cutover.Names)
+		}
 		if c.Reconnect {
 			return u.Reconnect(c.Cutover)
 		}
@@ -326,6 +329,9 @@ func (m *Meta) CheckKeysOf(u *access.User) error {
 		i := slices.IndexFunc(spaces, func(sp terms.Space) bool { return sp.Name == name })
 		if i < 0 {
 			return fmt.Errorf("there is no space %q", name)
+		}
+		if spaces[i].Dropped {
+			return fmt.Errorf("space %q was dropped: name another space", name)
 		}
 		if u.Prefix != "" && spaces[i].Kind != terms.KindName {
 			return fmt.Errorf("space %q has no names, so a prefix cannot be used with it", name)

@@ -49,8 +49,11 @@ func (sec *SectionState) admit(session terms.SessionID, epoch terms.Epoch) Refus
 	return OK
 }
 
-// Owns reports whether the key lies in one of this Set's ranges.
-func (m *Meta) Owns(k terms.Key) bool { return sets.Has(m.Ranges, k.Space, k.Position()) }
+// Owns reports whether the key lies in one of this Set's ranges. No Set owns a key of a dropped space, so
+// such a key is treated like one that has migrated away: it cannot be read or changed, and may be swept.
+func (m *Meta) Owns(k terms.Key) bool {
+	return sets.Has(m.Ranges, k.Space, k.Position()) && !terms.IsDropped(m.Spaces(), k.Space)
+}
 
 // MaySpeak reports whether this Set may answer reads of a key's counter. It returns false if the
 // stored value could be stale: the Set is closed, does not own the key, or may already have

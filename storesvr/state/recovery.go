@@ -91,7 +91,7 @@ func (c Coverage) Outdated(now Coverage) string {
 	case growth.Outgrown(grown, margin):
 		return fmt.Sprintf("a counter grew by up to %d, and the restore margin is %d", grown, margin)
 	case c.Ranges != now.Ranges:
-		return "a space was added or switched, or keys were moved"
+		return "a space was added, switched or dropped, or keys were moved"
 	case c.Users < now.Users:
 		return "the users or the cutover changed"
 	}

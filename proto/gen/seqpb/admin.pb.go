@@ -338,6 +338,15 @@ type SetStatus struct {
 	// The keys in the Set's ranges at the leader's last count. Valid only with keys_counted.
 	StoredKeys  uint64 `protobuf:"varint,60,opt,name=stored_keys" json:"stored_keys,omitempty"`
 	KeysCounted bool   `protobuf:"varint,61,opt,name=keys_counted" json:"keys_counted,omitempty"`
+
+	// That count for each space. For a dropped space, it has the records that are not deleted yet.
+	SpaceKeys []*SpaceKeys `protobuf:"bytes,62,rep,name=space_keys" json:"space_keys,omitempty"`
+
+	// How long ago that count began; 0 if no key can have been created since.
+	KeysAgeMs uint64 `protobuf:"varint,63,opt,name=keys_age_ms" json:"keys_age_ms,omitempty"`
+
+	// The dropped spaces, which ranges and exact_spaces leave out.
+	DroppedSpaces []string `protobuf:"bytes,64,rep,name=dropped_spaces" json:"dropped_spaces,omitempty"`
 }
 
 func (x *SetStatus) Reset() { *x = SetStatus{} }
@@ -512,6 +521,52 @@ func (x *SetStatus) GetKeysCounted() bool {
 		return x.KeysCounted
 	}
 	return false
+}
+
+func (x *SetStatus) GetSpaceKeys() []*SpaceKeys {
+	if x != nil {
+		return x.SpaceKeys
+	}
+	return nil
+}
+
+func (x *SetStatus) GetKeysAgeMs() uint64 {
+	if x != nil {
+		return x.KeysAgeMs
+	}
+	return 0
+}
+
+func (x *SetStatus) GetDroppedSpaces() []string {
+	if x != nil {
+		return x.DroppedSpaces
+	}
+	return nil
+}
+
+type SpaceKeys struct {
+	Space string `protobuf:"bytes,1,opt,name=space" json:"space,omitempty"`
+	Keys  uint64 `protobuf:"varint,2,opt,name=keys" json:"keys,omitempty"`
+}
+
+func (x *SpaceKeys) Reset() { *x = SpaceKeys{} }
+
+func (x *SpaceKeys) Marshal(in []byte) ([]byte, error) { return prutal.MarshalAppend(in, x) }
+
+func (x *SpaceKeys) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
+
+func (x *SpaceKeys) GetSpace() string {
+	if x != nil {
+		return x.Space
+	}
+	return ""
+}
+
+func (x *SpaceKeys) GetKeys() uint64 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
 }
 
 type StoreStatus struct {

@@ -54,6 +54,9 @@ func (x *TopRequest) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x)
 type TopReply struct {
 	Refusal *Refusal    `protobuf:"bytes,1,opt,name=refusal" json:"refusal,omitempty"`
 	Entries []*TopEntry `protobuf:"bytes,2,rep,name=entries" json:"entries,omitempty"`
+
+	// Every space that a request of the same period has named. Unlike entries, it is not a sample.
+	UsedSpaces []string `protobuf:"bytes,3,rep,name=used_spaces" json:"used_spaces,omitempty"`
 }
 
 func (x *TopReply) Reset() { *x = TopReply{} }
@@ -72,6 +75,13 @@ func (x *TopReply) GetRefusal() *Refusal {
 func (x *TopReply) GetEntries() []*TopEntry {
 	if x != nil {
 		return x.Entries
+	}
+	return nil
+}
+
+func (x *TopReply) GetUsedSpaces() []string {
+	if x != nil {
+		return x.UsedSpaces
 	}
 	return nil
 }
@@ -114,8 +124,12 @@ type SpaceSetRequest struct {
 	// The space's name, and the new value of the setting.
 	Space *Space `protobuf:"bytes,1,opt,name=space" json:"space,omitempty"`
 
-	// "exact", "max_jump" or "workers". The last two need cluster version 6.
+	// "exact", "max_jump", "workers" or "dropped". The second and third need cluster version 6. The last
+	// needs version 9, and an exact space that lies wholly in the first Set. It cannot be undone.
 	Setting string `protobuf:"bytes,2,opt,name=setting" json:"setting,omitempty"`
+
+	// With "dropped": change nothing, and refuse only for what a switch and a migration would not solve.
+	CheckOnly bool `protobuf:"varint,3,opt,name=check_only" json:"check_only,omitempty"`
 }
 
 func (x *SpaceSetRequest) Reset() { *x = SpaceSetRequest{} }
@@ -136,6 +150,13 @@ func (x *SpaceSetRequest) GetSetting() string {
 		return x.Setting
 	}
 	return ""
+}
+
+func (x *SpaceSetRequest) GetCheckOnly() bool {
+	if x != nil {
+		return x.CheckOnly
+	}
+	return false
 }
 
 type SpaceSetReply struct {

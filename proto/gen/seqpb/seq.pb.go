@@ -1069,6 +1069,9 @@ type Space struct {
 	// Snowflake generators claim only workers_from <= worker < workers_to; both are 0 for all.
 	WorkersFrom uint32 `protobuf:"varint,10,opt,name=workers_from" json:"workers_from,omitempty"`
 	WorkersTo   uint32 `protobuf:"varint,11,opt,name=workers_to" json:"workers_to,omitempty"`
+
+	// The space is dropped. It keeps its place in the list, and calls on it fail with INVALID_ARGUMENT.
+	Dropped bool `protobuf:"varint,12,opt,name=dropped" json:"dropped,omitempty"`
 }
 
 func (x *Space) Reset() { *x = Space{} }
@@ -1152,6 +1155,13 @@ func (x *Space) GetWorkersTo() uint32 {
 		return x.WorkersTo
 	}
 	return 0
+}
+
+func (x *Space) GetDropped() bool {
+	if x != nil {
+		return x.Dropped
+	}
+	return false
 }
 
 type Range struct {

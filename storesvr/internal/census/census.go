@@ -5,6 +5,7 @@ package census
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/disk"
 	"github.com/seqsvr/seqsvr/storesvr/raftnode"
@@ -39,7 +41,22 @@ type Store interface {
 type Census struct {
 	store  Store
 	writes func() uint64
-	keys   atomic.Pointer[uint64]
+	// owned counts the Set's keys. leftovers counts the records of dropped spaces, until they are swept.
+	owned, leftovers atomic.Pointer[result]
+}
+
+// result is one count. It is never changed once it is stored.
+type result struct {
+	// ranges and writes are what the count began with.
+	ranges       []sets.Range
+	writes       uint64
+	began, ended time.Time
+	keys         uint64
+	bySpace      map[terms.SpaceID]uint64
+}
+
+func (r *result) rested(perKey time.Duration) bool {
+	return time.Since(r.ended) >= time.Duration(r.keys)*perKey
 }
 
 // New returns a Census of the store. The result of writes must change whenever a key may have been created.
@@ -49,65 +66,113 @@ func New(store Store, writes func() uint64) *Census {
 
 // Keys returns the last count. There is none on a follower, or before a new leader's first scan has ended.
 func (c *Census) Keys() (keys uint64, counted bool) {
-	if last := c.keys.Load(); last != nil {
-		return *last, true
+	if last := c.owned.Load(); last != nil {
+		return last.keys, true
 	}
 	return 0, false
 }
 
+// Spaces returns the last count of each space. It leaves out a dropped space until its remaining records are
+// counted. The age is the time since the count began, or 0 if the Set's keys have not changed since.
+func (c *Census) Spaces() (counts []*seqpb.SpaceKeys, age time.Duration) {
+	owned, leftovers := c.owned.Load(), c.leftovers.Load()
+	spaces, ranges, err := c.layout()
+	if owned == nil || err != nil {
+		return nil, 0
+	}
+	for _, space := range spaces {
+		from := owned
+		if space.Dropped {
+			if from = leftovers; from == nil || !sets.OverlapAny(from.ranges, sets.Whole(space)) {
+				continue
+			}
+		}
+		counts = append(counts, &seqpb.SpaceKeys{Space: space.Name, Keys: from.bySpace[space.ID]})
+	}
+	if c.writes() != owned.writes || !slices.Equal(ranges, owned.ranges) {
+		age = max(time.Since(owned.began), time.Nanosecond)
+	}
+	return counts, age
+}
+
+// layout returns the cluster's spaces, and the ranges whose keys the Set owns.
+func (c *Census) layout() (spaces []terms.Space, ranges []sets.Range, err error) {
+	err = c.store.Read(func(st *state.State) { spaces, ranges = st.Spaces(), sets.Live(st.Ranges, st.Spaces()) })
+	return spaces, ranges, err
+}
+
 // Run keeps the count up to date until ctx ends. It is a duty of the leader.
 func (c *Census) Run(ctx context.Context, log *zap.Logger) {
-	defer c.keys.Store(nil)
-	var lastRanges []sets.Range
-	var lastWrites uint64
-	var lastEnd time.Time
+	defer c.owned.Store(nil)
+	defer c.leftovers.Store(nil)
 	for notify.Pause(ctx, checkEvery) {
-		var ranges []sets.Range
-		if c.store.Read(func(st *state.State) { ranges = st.Ranges }) != nil {
+		spaces, ranges, err := c.layout()
+		if err != nil {
 			return // The state machine has failed, which stops the node.
 		}
-		writes := c.writes()
-		keys, counted := c.Keys()
-		rested := time.Since(lastEnd)
-		moved := !slices.Equal(ranges, lastRanges) && rested >= time.Duration(keys)*restPerKeyMoved
-		written := writes != lastWrites && rested >= time.Duration(keys)*restPerKey
-		if counted && !moved && !written {
-			continue
+		err = errors.Join(c.countOwned(ctx, ranges), c.countLeftovers(ctx, spaces))
+		if err != nil && ctx.Err() == nil {
+			log.Warn("the stored keys could not be counted", zap.Error(err))
 		}
-		found, err := c.count(ctx, ranges)
-		if err != nil {
-			if ctx.Err() == nil {
-				log.Warn("the stored keys could not be counted", zap.Error(err))
-			}
-			continue
-		}
-		c.keys.Store(&found)
-		lastRanges, lastWrites, lastEnd = ranges, writes, time.Now()
 	}
 }
 
-func (c *Census) count(ctx context.Context, ranges []sets.Range) (keys uint64, err error) {
+func (c *Census) countOwned(ctx context.Context, ranges []sets.Range) error {
+	if last := c.owned.Load(); last != nil {
+		moved := !slices.Equal(ranges, last.ranges) && last.rested(restPerKeyMoved)
+		written := c.writes() != last.writes && last.rested(restPerKey)
+		if !moved && !written {
+			return nil
+		}
+	}
+	return c.countInto(ctx, &c.owned, ranges)
+}
+
+// countLeftovers counts the dropped spaces again and again, until the sweep has emptied them.
+func (c *Census) countLeftovers(ctx context.Context, spaces []terms.Space) error {
+	ranges := sets.WholeSpaces(slices.DeleteFunc(slices.Clone(spaces), func(s terms.Space) bool { return !s.Dropped }))
+	if last := c.leftovers.Load(); last != nil && slices.Equal(ranges, last.ranges) {
+		if last.keys == 0 || !last.rested(restPerKeyMoved) {
+			return nil
+		}
+	}
+	return c.countInto(ctx, &c.leftovers, ranges)
+}
+
+func (c *Census) countInto(ctx context.Context, into *atomic.Pointer[result], ranges []sets.Range) error {
+	found := &result{ranges: ranges, writes: c.writes(), began: time.Now(), bySpace: map[terms.SpaceID]uint64{}}
+	for _, r := range ranges {
+		keys, err := c.count(ctx, r)
+		if err != nil {
+			return err
+		}
+		found.keys += keys
+		found.bySpace[r.Space] += keys
+	}
+	found.ended = time.Now()
+	into.Store(found)
+	return nil
+}
+
+func (c *Census) count(ctx context.Context, r sets.Range) (keys uint64, err error) {
 	// The filter selects nothing, so the scan copies no record. It still ends each page after a bounded
 	// number of keys.
 	tally := func(terms.Section, state.Record) bool {
 		keys++
 		return false
 	}
-	for _, r := range ranges {
-		var after terms.Key
-		for {
-			page, err := c.store.Scan(disk.Filter{Within: &r, Match: tally}, after, 1)
-			if err != nil {
-				return 0, err
-			}
-			if page.Done {
-				break
-			}
-			if !notify.Pause(ctx, pagePause) {
-				return 0, ctx.Err()
-			}
-			after = page.Next
+	var after terms.Key
+	for {
+		page, err := c.store.Scan(disk.Filter{Within: &r, Match: tally}, after, 1)
+		if err != nil {
+			return 0, err
 		}
+		if page.Done {
+			return keys, nil
+		}
+		if !notify.Pause(ctx, pagePause) {
+			return 0, ctx.Err()
+		}
+		after = page.Next
 	}
-	return keys, nil
 }

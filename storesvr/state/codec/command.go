@@ -26,7 +26,7 @@ var commands = [...]state.Command{
 	43: state.SetVersion{}, 44: state.SetKey{}, 45: state.Preload{}, 46: state.RemoveLost{},
 	47: state.NoteRecovery{}, 48: state.RestoreUsers{}, tagRound: state.Round{},
 	50: state.SetExact{}, 51: state.FinishSwitch{}, 52: state.ImportRequests{},
-	53: state.SetMaxJump{}, 54: state.SetWorkers{}, 55: state.SettleMany{},
+	53: state.SetMaxJump{}, 54: state.SetWorkers{}, 55: state.SettleMany{}, 56: state.DropSpace{},
 }
 
 var tags = func() map[reflect.Type]byte {

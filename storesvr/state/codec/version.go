@@ -30,6 +30,8 @@ func commandSince(c state.Command) byte {
 		return state.SpaceSettingsVersion
 	case state.SettleMany:
 		return state.SettleManyVersion
+	case state.DropSpace:
+		return state.DropSpaceVersion
 	}
 	return 1
 }
