@@ -42,6 +42,11 @@ func (l *leader) Welcomed(w *seqpb.Welcome) error {
 	if len(spaces) == 0 {
 		return errors.New("the leader's welcome message lists no spaces")
 	}
+	for _, name := range terms.DroppedNames(spaces) {
+		if _, listed := l.cfg.Spaces[name]; listed {
+			l.log.Warn("the configuration has settings for a dropped space: remove them", zap.String("space", name))
+		}
+	}
 	if err := l.cfg.checkSpaces(spaces); err != nil {
 		l.fail(err)
 		return err

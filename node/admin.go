@@ -139,7 +139,8 @@ func (f *adminForwarder) Status(ctx context.Context, q *seqpb.StatusRequest) (*s
 
 // Top reports this node's busiest keys, spaces and users.
 func (f *adminForwarder) Top(context.Context, *seqpb.TopRequest) (*seqpb.TopReply, error) {
-	return &seqpb.TopReply{Entries: f.traffic.Top.Estimate(time.Now()).Entries}, nil
+	sampler := f.traffic.Top
+	return &seqpb.TopReply{Entries: sampler.Estimate(time.Now()).Entries, UsedSpaces: sampler.Spaces.Names()}, nil
 }
 
 // recordEvent adds an entry to the audit log. Stores of older releases ignore it.

@@ -155,6 +155,10 @@ func (a *Advance) fail(why *status.Failure) {
 // beginAdvance answers the request immediately if it can, and otherwise tries to prepare a store
 // operation in a.begun. It returns the item's next state.
 func (s *Issuer) beginAdvance(a *Advance) wait {
+	if dropped := s.cfg.Table.Spaces().Dropped(a.Key); dropped != nil {
+		a.Err = dropped
+		return wait{state: finished}
+	}
 	a.direct = !a.direct && s.cfg.Table.ServesExact(a.Key)
 	if a.direct {
 		return a.await(s.cfg.Table.AdvanceExact(a.Key, a.To, a.IfNone))

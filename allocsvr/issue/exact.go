@@ -101,8 +101,10 @@ func (c *commit) inDoubt() bool {
 func (c *Cold) pollExact(a *Ask, it *item) {
 	s, t := c.s, c.s.cfg.Table
 	task := s.ownerTaskFor(a, it)
-	setClosed := t.Closed()
+	setClosed, dropped := t.Closed(), t.Spaces().Dropped(a.Key)
 	switch {
+	case dropped != nil:
+		it.fail(a, dropped)
 	case !t.Ranges().Has(a.Key) || (task != noTask && !t.Serves(a.Key)):
 		s.findOwner(a, it)
 	case setClosed != nil:

@@ -57,6 +57,10 @@ func (s *Issuer) ReadReady(reads []Read) (cold []int) {
 	alive, ranges, spaces := s.cfg.Store.Alive(), s.cfg.Table.Ranges(), s.cfg.Table.Spaces()
 	for i := range reads {
 		reads[i].seenInMemory = 0
+		if dropped := spaces.Dropped(reads[i].Key); dropped != nil {
+			reads[i].fail(dropped)
+			continue
+		}
 		if !alive && spaces.Exact(reads[i].Key) { // Exact spaces need no lease.
 			cold = append(cold, i)
 			continue
@@ -162,7 +166,9 @@ func (j *readJob) poll(time.Time) {
 	exact := j.todo[:0]
 	var owned, waiting []item
 	for _, it := range j.todo {
-		if t.ServesExact(it.key) && t.Closed() == nil {
+		if dropped := t.Spaces().Dropped(it.key); dropped != nil {
+			j.fail(it.at, dropped)
+		} else if t.ServesExact(it.key) && t.Closed() == nil {
 			exact = append(exact, it)
 		} else {
 			owned = append(owned, it)

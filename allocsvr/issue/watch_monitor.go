@@ -9,7 +9,7 @@ package issue
 //	a handover or a takeover        Doubt for the section's keys in ordinary spaces
 //	a migration                     Doubt for the range
 //	a restore                       Doubt for the keys of exact spaces
-//	a switch                        Doubt for the space
+//	a switch or a drop              Doubt for the space
 //	an expired lease                Doubt for the keys of ordinary spaces, whose reads then fail
 //	a node that stays cut off       Close
 //
@@ -175,7 +175,9 @@ func (m *monitor) checkSpaces(ctx context.Context) {
 			continue
 		}
 		needsFeed = needsFeed || sp.Exact
-		unchanged := slices.ContainsFunc(before, func(old terms.Space) bool { return old.ID == sp.ID && old.SwitchedMS == sp.SwitchedMS })
+		unchanged := slices.ContainsFunc(before, func(old terms.Space) bool {
+			return old.ID == sp.ID && old.SwitchedMS == sp.SwitchedMS && old.Dropped == sp.Dropped
+		})
 		if !unchanged {
 			m.index.DoubtAll(func(k terms.Key) bool { return k.Space == sp.ID })
 		}

@@ -62,7 +62,7 @@ func (c *client) warnOfRefusedSelect() {
 	}
 }
 
-func (c *client) counter(in scope, text []byte) (rediskey.Counter, error) {
+func (c *client) counter(in scope, text []byte) (counter rediskey.Counter, err error) {
 	// A list of spaces is never changed in place. A new one may have more spaces, or other settings.
 	if spaces := c.s.cfg.Spaces(); len(spaces) == 0 || &spaces[0] != c.dbSource {
 		if err := c.useDatabase(c.space); err != nil {
@@ -73,9 +73,15 @@ func (c *client) counter(in scope, text []byte) (rediskey.Counter, error) {
 		c.warnOfRefusedSelect()
 	}
 	if in.inHash {
-		return c.db.Field(in.hash, text)
+		counter, err = c.db.Field(in.hash, text)
+	} else {
+		counter, err = c.db.Key(text)
 	}
-	return c.db.Key(text)
+	// SELECT accepts the database of a dropped space. A client that ignored a refusal would count in another.
+	if err == nil && counter.Space.Dropped {
+		return rediskey.Counter{}, status.DroppedSpace(counter.Space.Name)
+	}
+	return counter, err
 }
 
 func (c *client) addCounter(in scope, text []byte, counter *rediskey.Counter) *dispatch.Item {

@@ -23,6 +23,14 @@ func (s *Spaces) Exact(k terms.Key) bool {
 	return sp != nil && sp.Exact
 }
 
+// Dropped returns the error for a key of a dropped space, and otherwise nil. A dropped space is always exact.
+func (s *Spaces) Dropped(k terms.Key) *status.Failure {
+	if int(k.Space) < len(s.dropped) {
+		return s.dropped[k.Space]
+	}
+	return nil
+}
+
 // ServesExact reports whether the key is in an exact space and is currently served by
 // this Set.
 func (t *Table) ServesExact(k terms.Key) bool { return t.Spaces().Exact(k) && t.Ranges().Has(k) }

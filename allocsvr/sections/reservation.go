@@ -276,6 +276,8 @@ type Spaces struct {
 	// overlapEnds holds when the overlap of each switched space ends, on the monotonic clock.
 	overlapEnds map[terms.SpaceID]time.Time
 	resident    []bool // indexed by space ID
+	// dropped is indexed by space ID, and has the error for each dropped space. It ends with the last of those.
+	dropped []*status.Failure
 }
 
 // Resident reports whether a space's keys stay in memory while they are idle.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
@@ -108,6 +109,10 @@ func (s *Spaces) withSpaces(all []terms.Space, steps func(terms.Space) Steps) *S
 			next.special = append(next.special, make([]*terms.Space, max(0, int(sp.ID)+1-len(next.special)))...)
 			next.special[sp.ID] = s.switchedLocally(sp)
 			next.overlapEnds[sp.ID] = s.overlapEnd(next.special[sp.ID])
+		}
+		if sp.Dropped {
+			next.dropped = append(next.dropped, make([]*status.Failure, max(0, int(sp.ID)+1-len(next.dropped)))...)
+			next.dropped[sp.ID] = status.DroppedSpace(sp.Name)
 		}
 		for len(next.steps) <= int(sp.ID) {
 			next.steps = append(next.steps, nil)

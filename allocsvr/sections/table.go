@@ -194,6 +194,9 @@ func newer(all, old []terms.Space) bool {
 		if all[i].SwitchedMS > old[i].SwitchedMS || all[i].Revision > old[i].Revision {
 			return true
 		}
+		if old[i].Dropped && !all[i].Dropped { // The first Set was recovered from data that predates the drop.
+			return true
+		}
 	}
 	return false
 }

@@ -267,13 +267,12 @@ func (r *Request) prepare(name string, n int) (*terms.Space, error) {
 	name = cmp.Or(name, terms.DefaultSpace)
 	i := slices.IndexFunc(spaces, func(s terms.Space) bool { return s.Name == name })
 	if i < 0 {
-		var known []string
-		for _, s := range spaces {
-			known = append(known, s.Name)
-		}
 		r.unknownSpace = name
 		return nil, invalid("there is no space %.80q: the cluster has %s; seqctl space add creates one",
-			name, strings.Join(known, ", "))
+			name, strings.Join(terms.LiveNames(spaces), ", "))
+	}
+	if spaces[i].Dropped {
+		return nil, status.DroppedSpace(name)
 	}
 	if n > largeKeys {
 		r.waitContext() // This request is slow, so do not hold up the connection's other requests.

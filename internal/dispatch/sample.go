@@ -16,6 +16,12 @@ func (r *Request) sample(err error, anyFailed bool) {
 	if m == nil || m.Top == nil {
 		return
 	}
+	for i := range r.Items {
+		m.Top.Spaces.Note(r.Items[i].Space)
+		if r.caller.Protocol != Redis { // Only there can one request have keys of two spaces.
+			break
+		}
+	}
 	random, n := rand.Uint64(), max(len(r.Items), 1)
 	if err == nil && m.Top.Served.Wants(random, n) {
 		r.sampleInto(&m.Top.Served, random, nil, false)

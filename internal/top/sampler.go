@@ -41,6 +41,7 @@ type Use struct {
 type Sampler struct {
 	// Refusals are sampled apart, so that a few of them are not lost among millions of served keys.
 	Served, Refused Reservoir
+	Spaces          UsedSpaces
 }
 
 // NewSampler returns a Sampler whose first period begins now.
@@ -55,6 +56,7 @@ func NewSampler(now time.Time) *Sampler {
 func (s *Sampler) Rotate(now time.Time) {
 	s.Served.rotate(now)
 	s.Refused.rotate(now)
+	s.Spaces.rotate()
 }
 
 // Reservoir is a uniform sample of bounded size.

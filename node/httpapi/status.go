@@ -86,7 +86,8 @@ func (a *API) collectStatus(ctx context.Context) (*answers.Console, error) {
 		s.RouteVersion = max(s.RouteVersion, set.RouteVersion)
 		if len(set.Ranges) == 0 && set.Said.Leader() == nil {
 			// No store with data may have answered. An empty list would say that the Set owns nothing.
-			set.Ranges = append(set.Ranges, sets.Texts(sets.Normal(t.Map.Owned(set.Name)), t.Spaces)...)
+			owned := sets.Live(sets.Normal(t.Map.Owned(set.Name)), t.Spaces)
+			set.Ranges = append(set.Ranges, sets.Texts(owned, t.Spaces)...)
 		}
 	}
 	return s, nil

@@ -77,7 +77,8 @@ func (a *API) watch(x *exchange) (any, error) {
 	if s.lastWrite.IsZero() {
 		return nil, err
 	}
-	if x.r.Context().Err() == nil && dispatch.Retryable(err) {
+	// Any other final error may concern only some of the keys. The client learns which when it reconnects.
+	if x.r.Context().Err() == nil && (dispatch.Retryable(err) || status.IsDroppedSpace(err, x.Items[0].Space.Name)) {
 		s.sendEnd(err)
 	}
 	return nil, nil // the HTTP status has been sent
