@@ -82,7 +82,8 @@ func TestCommandsPrintExpectedOutputOnRealCluster(t *testing.T) {
 			{"space add inbox:name --output json", `{"name":"inbox","kind":"name","exact":false}` + "\n"},
 			{"space add inbox:name", "the cluster has space inbox:name now\n"},
 			{"--space inbox alloc ann --output json", `{"key":"ann","first":1,"count":1,"prev":0,"discontinuity":false,"replayed":false}` + "\n"},
-			{"space list", "SPACE  KEYS   EXACT     LARGEST\nuid    uids   no     4294967295\nconv   names  no\ninbox  names  no\n"},
+			{"space list", "SPACE  KIND   EXACT  KEYS     LARGEST\n" +
+				"uid    uids   no        4  4294967295\nconv   names  no        2\ninbox  names  no        1\n"},
 		})
 		for _, c := range []struct {
 			space, says string

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -121,6 +122,22 @@ func (m *model) addSpace() {
 	testenv.EventuallySucceeds(m.t, modelTimeout, func() error { _, err := m.sdk.Current(m.ctx, k.key()); return err })
 }
 
+// dropSpace drops the newest of the added spaces. The backup that follows keeps a restore from bringing it back.
+func (m *model) dropSpace() {
+	k := m.keys[len(m.keys)-1]
+	if !strings.HasPrefix(k.space, "space") {
+		m.t.Skip("the newest key is not in an added space")
+	}
+	m.awaitOpen()
+	m.seqctl("space drop %s --force --yes", k.space)
+	m.keys = slices.DeleteFunc(m.keys, func(other *modelKey) bool { return other.space == k.space })
+	m.exact[k.space], m.dropped = true, append(m.dropped, k)
+	if m.request != nil && m.request.key.space == k.space {
+		m.request = nil
+	}
+	m.backup()
+}
+
 // switchSpace toggles a space's exact mode between two allocations, and checks that their numbers
 // are consecutive.
 func (m *model) switchSpace() {
@@ -145,6 +162,11 @@ func (m *model) forgetPositions() {
 }
 
 func (m *model) checkSpaces() {
+	for _, k := range m.dropped {
+		if got, err := m.sdk.Alloc(m.ctx, k.key()); !strings.Contains(fmt.Sprint(err), "was dropped") {
+			m.t.Fatalf("%v is in a dropped space, but got %+v, %v", k.key(), got, err)
+		}
+	}
 	testenv.EventuallySucceeds(m.t, modelTimeout, func() error {
 		for _, s := range m.sdk.Routes().Spaces {
 			if s.Exact != m.exact[s.Name] {

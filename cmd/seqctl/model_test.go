@@ -56,7 +56,7 @@ func TestModel(t *testing.T) {
 		for name, action := range map[string]func(){
 			"allocate": m.allocate, "retry": m.retry, "seed": m.seed, "import": m.importFile, "advance": m.advance,
 			"ids": m.burstIDs, "add space": m.addSpace, "switch": m.switchSpace, "user": m.addUser, "move": m.move, "drain": m.drain,
-			"restart": m.restart, "backup": m.backup, "cutover": m.cutover,
+			"drop space": m.dropSpace, "restart": m.restart, "backup": m.backup, "cutover": m.cutover,
 			"all lost, restore": m.restore, "restore in place": m.restoreInPlace, "reopen": m.reopen,
 		} {
 			actions[name] = func(*rapid.T) { action(); ran[name]++ }
@@ -89,10 +89,12 @@ type model struct {
 	// m.exact holds the spaces that are in exact mode now. m.savedExact holds those that were in
 	// exact mode at the newest backup.
 	exact, savedExact map[string]bool
-	request           *modelRequest
-	generators        []modelGenerator
-	ids               map[string]bool
-	began             time.Time
+	// dropped has one key of each dropped space.
+	dropped    []*modelKey
+	request    *modelRequest
+	generators []modelGenerator
+	ids        map[string]bool
+	began      time.Time
 	// tokens are the users' tokens. The first is an administrator's.
 	tokens         []string
 	generatorToken atomic.Pointer[string]

@@ -16,6 +16,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/rebuild"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/status"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
@@ -174,7 +175,9 @@ func checkRanges(ctx context.Context, out io.Writer, dialer rpc.Dialer, m *state
 		if reply.ClusterId != m.Genesis.ClusterID || len(reply.Sets) == 0 || reply.Sets[0].Name != info.Name {
 			continue
 		}
-		if heard = true; !slices.Equal(reply.Sets[0].Ranges, want) {
+		// A status leaves out the dropped spaces, and only one side may know of a drop.
+		dropped := slices.Concat(reply.Sets[0].DroppedSpaces, terms.DroppedNames(m.Spaces()))
+		if heard = true; !slices.Equal(withoutSpaces(reply.Sets[0].Ranges, dropped), withoutSpaces(want, dropped)) {
 			return fmt.Errorf("set %s owns other keys than when this data was written: %s", info.Name, multiSetRemedy)
 		}
 	}
@@ -182,6 +185,14 @@ func checkRanges(ctx context.Context, out io.Writer, dialer rpc.Dialer, m *state
 		fmt.Fprintf(out, "assuming that no keys were moved to or from Set %s since, which does not answer\n", info.Name)
 	}
 	return nil
+}
+
+// withoutSpaces filters ranges of the form SPACE:LO-HI.
+func withoutSpaces(ranges, spaces []string) []string {
+	return slices.DeleteFunc(slices.Clone(ranges), func(text string) bool {
+		space, _, _ := strings.Cut(text, ":")
+		return slices.Contains(spaces, space)
+	})
 }
 
 func askAll[R any](ctx context.Context, addrs []string, ask func(context.Context, string) (*R, error)) []*R {

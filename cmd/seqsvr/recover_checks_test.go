@@ -11,6 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/rebuild"
 	"github.com/seqsvr/seqsvr/internal/rpc"
 	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/node/config"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 	"github.com/seqsvr/seqsvr/sets"
@@ -107,5 +108,32 @@ func TestDirectorysDataShowsWhetherItsMigrationsHaveEnded(t *testing.T) {
 		if got := rebuild.Migrating(m); got != want {
 			t.Errorf("%s: migrating is %v", moveState, got)
 		}
+	}
+}
+
+// fixedStatus answers with one Set's status.
+type fixedStatus struct {
+	seqpb.Admin
+	set *seqpb.SetStatus
+}
+
+func (s fixedStatus) Status(context.Context, *seqpb.StatusRequest) (*seqpb.StatusReply, error) {
+	return &seqpb.StatusReply{Sets: []*seqpb.SetStatus{s.set}}, nil
+}
+
+func TestDropInTheFirstSetDoesNotKeepAnotherFromRecovering(t *testing.T) {
+	spaces := append(terms.DefaultSpaces(), terms.Space{ID: 3, Name: "trial", Kind: terms.KindName})
+	m := &state.Meta{Published: sets.Published{Map: sets.Single("s1", spaces), Spaces: spaces}}
+	for _, dropped := range [][]string{nil, {"trial"}} {
+		first := &seqpb.SetStatus{Name: "s1", Ranges: sets.Texts(sets.WholeSpaces(spaces[:2]), spaces), DroppedSpaces: dropped}
+		ln, err := net.Listen("tcp", "127.0.0.1:0")
+		testenv.Must(t, err)
+		server, err := rpc.Serve(ln, rpc.Services{Admin: fixedStatus{set: first}}, rpc.Options{})
+		testenv.Must(t, err)
+		info := sets.SetInfo{Name: "s1", Stores: []string{server.Addr().String()}}
+		if err := checkRanges(t.Context(), io.Discard, rpc.Dialer{}, m, info); (err == nil) != (dropped != nil) {
+			t.Errorf("the first Set lacks the ranges of trial, and has dropped %q: %v", dropped, err)
+		}
+		_ = server.Stop(t.Context())
 	}
 }

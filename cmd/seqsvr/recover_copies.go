@@ -126,7 +126,9 @@ func (r *recovery) merge(ctx context.Context, out io.Writer, settings *state.Met
 func dataAge(all, sources []*copies.Copy, merged *copies.Merged) (since time.Time, peak uint64) {
 	current := slices.IndexFunc(all, func(c *copies.Copy) bool {
 		ofOtherSet := c.ID() == all[0].ID() && c.Set != all[0].Set
-		return c.Dated() && !ofOtherSet
+		// A copy says nothing about the growth of a space that it has dropped, and that now comes back.
+		lacksSpace := slices.ContainsFunc(terms.LiveNames(merged.Meta.Spaces()), c.HasDropped)
+		return c.Dated() && !ofOtherSet && !lacksSpace
 	})
 	if current < 0 {
 		return time.Time{}, 0

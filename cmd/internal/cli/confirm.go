@@ -19,8 +19,8 @@ func Confirm(in io.Reader, out io.Writer, yes bool, what string) error {
 	if yes {
 		return nil
 	}
-	if f, ok := in.(*os.File); !ok || f == nil || !term.IsTerminal(int(f.Fd())) {
-		return Usagef("about to %s: pass --yes to do it without being asked", what)
+	if !IsTerminal(in) {
+		return errNeedsYes(what)
 	}
 	fmt.Fprintf(out, "About to %s. Continue? [y/N] ", what)
 	line, _ := bufio.NewReader(in).ReadString('\n')
@@ -29,4 +29,29 @@ func Confirm(in io.Reader, out io.Writer, yes bool, what string) error {
 		return nil
 	}
 	return errDeclined
+}
+
+// ConfirmByName is Confirm for what cannot be undone. The operator must type the name of its subject.
+func ConfirmByName(in io.Reader, out io.Writer, yes bool, what, name string) error {
+	if yes {
+		return nil
+	}
+	if !IsTerminal(in) {
+		return errNeedsYes(what)
+	}
+	fmt.Fprintf(out, "About to %s.\nType %s to continue: ", what, name)
+	if line, _ := bufio.NewReader(in).ReadString('\n'); strings.TrimSpace(line) != name {
+		return errDeclined
+	}
+	return nil
+}
+
+// IsTerminal reports whether an operator can answer a question on in.
+func IsTerminal(in io.Reader) bool {
+	f, ok := in.(*os.File)
+	return ok && f != nil && term.IsTerminal(int(f.Fd()))
+}
+
+func errNeedsYes(what string) error {
+	return Usagef("about to %s: pass --yes to do it without being asked", what)
 }

@@ -89,6 +89,7 @@ func (p *Plan) checkSource(id string, loaded []*Copy) error {
 // checkCovered refuses unless the loaded copies have owned all needed keys. A copy from before a space was
 // added shows nothing of that space, so it covers none of its keys.
 func (p *Plan) checkCovered(set string, needed Ranges, loaded []*Copy) error {
+	needed = p.needed(needed)
 	for _, c := range loaded {
 		needed = needed.without(c.Ranges())
 	}
@@ -111,7 +112,7 @@ func (p *Plan) checkBaseRanges(readable []*Copy) error {
 		if !c.succeedsInOtherSet(base) {
 			continue
 		}
-		gained := RangesOf(c.Meta.Published.Map.Owned(base.Set), c.Meta.Spaces()).without(base.Ranges())
+		gained := p.needed(RangesOf(c.Meta.Published.Map.Owned(base.Set), c.Meta.Spaces())).without(base.Ranges())
 		if c.lastMigration() > base.lastMigration() && (len(gained) > 0 || c.Ranges().Overlaps(base.Ranges())) {
 			remedy := "use newer data"
 			if base.Meta.Directory != nil {

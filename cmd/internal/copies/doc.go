@@ -8,6 +8,7 @@
 //   - Maximum: no counter ends below any visible copy of its cluster. A later copy need not be a higher
 //     one, so a copy is left out only if others continue it.
 //   - Coverage: a key range opens only if a loaded copy has owned it, whichever Set wrote that copy.
+//     A copy owns nothing of a space that it has dropped; see dropped.go.
 //
 // [Survey] reads the heads. [Prepare] decides, reads the plan's copies in full, and decides again if one
 // is damaged. It also matches their spaces, by name, with those of the target.

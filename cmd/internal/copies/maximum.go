@@ -73,7 +73,7 @@ func (p *Plan) continuation(old *Copy, others []*Copy) *Copy {
 			return c.follows(old) && keptItsKeys
 		})
 	}
-	rest := old.Ranges()
+	rest := p.needed(old.Ranges())
 	for _, c := range others {
 		if c.follows(old) || c.succeedsInOtherSet(old) {
 			if rest = rest.without(c.Ranges()); len(rest) == 0 {

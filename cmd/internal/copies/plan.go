@@ -22,6 +22,11 @@ type Request struct {
 	Sets []TargetSet
 	// Spaces lists the spaces of a running target.
 	Spaces []terms.Space
+	// UsedSpaces names the spaces in which a running target has counters that it keeps. It matters only for
+	// those that another cluster's copy has dropped.
+	UsedSpaces []string
+	// RestoredAt is when the first Set of a running target was last restored, recovered or reopened.
+	RestoredAt time.Time
 	// Recover names the Set that seqsvr recover rebuilds.
 	Recover string
 	// Survivors returns the present metadata of the other Sets, if the first Set is recovered. It gets the
@@ -68,7 +73,9 @@ type Plan struct {
 	// chosen has the IDs of the clusters whose backups the operator has asked for. own adds their
 	// ancestors and successors.
 	chosen, own map[string]bool
-	notes       []string
+	// dropped has the names of the spaces that are dropped once the plan is carried out.
+	dropped map[string]bool
+	notes   []string
 }
 
 // Decide applies the package's rules. It does no I/O of its own, and does not change the copies.
@@ -88,6 +95,9 @@ func Decide(all []*Copy, q Request) (*Plan, error) {
 	readable := filter(all, func(c *Copy) bool { return c.Err == nil })
 	p.Visible = readable
 	noBase := p.chooseBase(anchor)
+	if p.Base != nil {
+		p.decideDrops()
+	}
 	p.leaveOutContinued()
 	if err = cmp.Or(p.checkUnreadable(all), noBase); err == nil {
 		err = cmp.Or(p.checkVersion(), p.checkCoverage(readable))

@@ -71,7 +71,7 @@ func (p *Plan) compareCounters(ctx context.Context) error {
 		if p.required(c) {
 			continue
 		}
-		rest := c.Ranges()
+		rest := p.needed(c.Ranges())
 		for _, other := range kept {
 			if !p.covers(other) && (other.ID() != c.ID() || p.covers(c)) || !rest.Overlaps(other.Ranges()) {
 				continue

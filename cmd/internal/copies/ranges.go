@@ -7,6 +7,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/sets"
+	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 // Ranges holds key ranges by the name of their space, because its ID can differ between clusters. No
@@ -24,8 +25,10 @@ func RangesOf(list []sets.Range, spaces []terms.Space) Ranges {
 	return out
 }
 
-// Ranges returns the keys that the copy's Set owned.
-func (c *Copy) Ranges() Ranges { return RangesOf(c.Meta.Ranges, c.Meta.Spaces()) }
+// Ranges returns the keys that the copy's Set owned. It owned none of a space that it had dropped.
+func (c *Copy) Ranges() Ranges { return ownedBy(c.Meta) }
+
+func ownedBy(m *state.Meta) Ranges { return RangesOf(sets.Live(m.Ranges, m.Spaces()), m.Spaces()) }
 
 func (r Ranges) without(other Ranges) Ranges {
 	rest := Ranges{}

@@ -40,6 +40,9 @@ func Locate(spaces []terms.Space, c backup.Counter) (terms.Key, error) {
 
 // fits reports whether the plan's spaces can take all counters that a verified copy has in a space.
 func (p *Plan) fits(c *Copy, saved terms.Space) bool {
+	if saved.Dropped || p.Drops(saved.Name) { // Such counters need no place.
+		return true
+	}
 	highest, hasCounters := c.highestUID[saved.Name]
 	space, ok := match(p.Spaces, saved)
 	if !hasCounters || !ok || space.Kind != terms.KindUID {
@@ -61,16 +64,21 @@ func (p *Plan) matchSpaces() error {
 	sources := []*Copy{p.Base}
 	if q.Recover == "" { // A recovery keeps the Set's map, which the other Sets share, so it adds no space.
 		sources = append(sources, filter(p.Load, p.Owns)...)
+		// A copy that adds no counters can still be the only one that knows a dropped name.
+		sources = append(sources, filter(p.Visible, func(c *Copy) bool {
+			return p.Owns(c) && slices.ContainsFunc(p.Dropped(), c.HasDropped)
+		})...)
 	}
 	for _, c := range sources {
 		for _, saved := range c.Meta.Spaces() {
 			if _, ok := spaceNamed(p.Spaces, saved.Name); !ok {
+				saved.Dropped = p.Drops(saved.Name)
 				p.Spaces = append(p.Spaces, saved)
 			}
 		}
 	}
 	for _, saved := range p.Base.Meta.Spaces() { // Their settings are restored even if they are empty.
-		if _, ok := match(p.Spaces, saved); !ok {
+		if _, ok := match(p.Spaces, saved); !ok && !saved.Dropped && !p.Drops(saved.Name) {
 			return p.refuseSpace(p.Base, saved)
 		}
 	}

@@ -37,7 +37,7 @@ func (p *Plan) Settings() *state.Meta {
 	return p.Base.Meta
 }
 
-func (p *Plan) recoveredRanges() Ranges { return RangesOf(p.Settings().Ranges, p.Settings().Spaces()) }
+func (p *Plan) recoveredRanges() Ranges { return ownedBy(p.Settings()) }
 
 // coverGained finds the newest copies of the keys that the Set has received since its base was written.
 func (p *Plan) coverGained() error {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/cmd/internal/cli"
+	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
@@ -88,12 +89,11 @@ func (a *App) CheckKeys(texts []string) error {
 func (a *App) KeysOf(t *client.Table, texts []string) ([]client.Key, error) {
 	space, ok := t.Space(a.Space)
 	if !ok {
-		var names []string
-		for _, s := range t.Spaces {
-			names = append(names, s.Name)
-		}
 		return nil, cli.Usagef("there is no space %q: the cluster has %s; seqctl space add creates one",
-			a.Space, strings.Join(names, ", "))
+			a.Space, strings.Join(terms.LiveNames(t.Spaces), ", "))
+	}
+	if space.Dropped {
+		return nil, cli.Usagef("%s", status.DroppedSpace(space.Name).Message)
 	}
 	var keys []client.Key
 	for _, text := range texts {

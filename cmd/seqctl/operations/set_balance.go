@@ -97,7 +97,7 @@ func (b *balancing) findSpaces(ctx context.Context, onlyNamed bool) error {
 		return err
 	}
 	return b.WithClient(ctx, nil, func(_ context.Context, cl *client.Client, _ []client.Key) error {
-		b.spaces = cl.Routes().Spaces
+		b.spaces = slices.DeleteFunc(slices.Clone(cl.Routes().Spaces), func(s terms.Space) bool { return s.Dropped })
 		return nil
 	})
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/seqsvr/seqsvr/cmd/internal/cli"
 	"github.com/seqsvr/seqsvr/cmd/seqctl/app"
 	"github.com/seqsvr/seqsvr/internal/notify"
 	"github.com/seqsvr/seqsvr/internal/rpc"
@@ -17,17 +16,18 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/node/answers"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/router"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
 func SpaceCommand(a *app.App) *cobra.Command {
 	return app.Group(&cobra.Command{
 		Use:   "space",
-		Short: "Show, add or switch the spaces of keys",
+		Short: "Show, add, switch or drop the spaces of keys",
 		Example: `  seqctl space list
   seqctl space add inbox:name
   seqctl --space inbox alloc ann`,
-	}, spaceListCommand(a), spaceAddCommand(a), spaceSetCommand(a))
+	}, spaceListCommand(a), spaceAddCommand(a), spaceSetCommand(a), spaceDropCommand(a))
 }
 
 type spaceJSON struct {
@@ -40,10 +40,13 @@ type spaceJSON struct {
 	MaxJump uint64 `json:"max_jump,omitempty"`
 	// SnowflakeWorkers is set only if the space restricts them.
 	SnowflakeWorkers string `json:"snowflake_workers,omitempty"`
+	Dropped          bool   `json:"dropped,omitempty"`
+	// Keys is set only by space list and space drop, and only if every Set has counted.
+	Keys *uint64 `json:"keys,omitempty"`
 }
 
 func spaceOf(s terms.Space) spaceJSON {
-	j := spaceJSON{Name: s.Name, Kind: s.Kind.String(), Exact: s.Exact, MaxJump: uint64(s.MaxJump)}
+	j := spaceJSON{Name: s.Name, Kind: s.Kind.String(), Exact: s.Exact, MaxJump: uint64(s.MaxJump), Dropped: s.Dropped}
 	if s.Kind == terms.KindUID {
 		j.MaxUID = s.MaxUID
 	}
@@ -53,93 +56,37 @@ func spaceOf(s terms.Space) spaceJSON {
 	return j
 }
 
-func spaceListCommand(a *app.App) *cobra.Command {
-	return &cobra.Command{
-		Use:   "list",
-		Short: "Show the cluster's spaces; by default the first is Redis database 0, the next 1, and so on",
-		Example: `  seqctl space list
-  seqctl space list --output json`,
-		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			ctx, cancel := context.WithTimeout(c.Context(), a.Timeout)
-			defer cancel()
-			cl, err := a.Dial(ctx)
-			if err != nil {
-				return err
-			}
-			defer cl.Close()
-			t := app.NewTable("SPACE", "KEYS", "EXACT", "?>LARGEST", "?>MAX JUMP", "?WORKERS")
-			for _, s := range cl.Routes().Spaces {
-				j := spaceOf(s)
-				if a.AsJSON(j) {
-					continue
-				}
-				largest, maxJump := "", ""
-				if s.Kind == terms.KindUID {
-					largest = fmt.Sprint(s.MaxUID)
-				}
-				if s.MaxJump != 0 {
-					maxJump = fmt.Sprint(s.MaxJump)
-				}
-				t.Row(j.Name, j.Kind+"s", map[bool]string{true: "yes", false: "no"}[s.Exact], largest, maxJump, j.SnowflakeWorkers)
-			}
-			a.PrintTable(t)
-			return nil
-		},
+// routesOf returns the cluster's route table, whatever --space names.
+func routesOf(ctx context.Context, a *app.App) (*router.Table, error) {
+	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
+	defer cancel()
+	cl, err := a.Dial(ctx)
+	if err != nil {
+		return nil, err
 	}
+	defer cl.Close()
+	return cl.Routes(), nil
 }
 
-func spaceAddCommand(a *app.App) *cobra.Command {
-	var exact bool
-	cmd := &cobra.Command{
-		Use:   "add NAME:KIND[:MAX]",
-		Short: "Add a space of names, or of uids up to MAX; it cannot be removed",
-		Example: `  seqctl space add inbox:name
-  seqctl space add chat:name --exact
-  seqctl space add device:uid
-  seqctl space add device:uid:1000000
-  seqctl space add member:uid:18446744073709551615   # for snowflakes and other large uids`,
-		Args: func(c *cobra.Command, args []string) error {
-			if len(args) != 1 {
-				return cli.Usagef("want one space, like inbox:name or device:uid:1000000, got %d", len(args))
-			}
-			return nil
-		},
-		RunE: func(c *cobra.Command, args []string) error {
-			s, err := terms.ParseSpace(args[0])
-			if err != nil {
-				return cli.Usagef("%v", err)
-			}
-			if s.Exact && !exact && c.Flags().Changed("exact") {
-				return cli.Usagef("%q contradicts --exact=false: drop one of them", args[0])
-			}
-			s.Exact = s.Exact || exact
-			if s, err = addSpace(c.Context(), a, s); err != nil {
-				return err
-			}
-			if !a.AsJSON(spaceOf(s)) {
-				fmt.Fprintf(&a.Out, "the cluster has %sspace %s now\n", map[bool]string{true: "the exact "}[s.Exact], s)
-			}
-			return nil
-		},
-	}
-	cmd.Flags().BoolVar(&exact, "exact", false, "commit each allocation with its request ID, so that a machine loss skips no number")
-	return cmd
-}
-
-// AddSpace adds a space and waits until it can be used.
+// AddSpace adds a space and waits until it can be used. A restore may add one that is already dropped.
 func AddSpace(ctx context.Context, a *app.App, s terms.Space) error {
 	_, err := addSpace(ctx, a, s)
 	return err
 }
 
 func addSpace(ctx context.Context, a *app.App, s terms.Space) (terms.Space, error) {
-	if s.Exact {
-		if err := requireVersion(ctx, a, "exact spaces", state.RoundVersion); err != nil {
-			return terms.Space{}, err
-		}
+	var err error
+	switch {
+	case s.Dropped: // An older server would ignore the flag, and add a live space.
+		err = requireVersion(ctx, a, "dropped spaces", state.DropSpaceVersion)
+	case s.Exact:
+		err = requireVersion(ctx, a, "exact spaces", state.RoundVersion)
+	}
+	if err != nil {
+		return terms.Space{}, err
 	}
 	q := &seqpb.SpaceAddRequest{Space: &seqpb.Space{Name: s.Name, Kind: s.Kind.String(), MaxUid: s.MaxUID, Exact: s.Exact}}
+	q.Space.Dropped = s.Dropped
 	rep, err := app.Ask(ctx, a, spaceCall, (*rpc.AdminConn).SpaceAdd, q)
 	if err != nil {
 		return terms.Space{}, err
@@ -158,6 +105,9 @@ func SetExact(ctx context.Context, a *app.App, name string, exact bool) (terms.S
 				return s, interrupted
 			}
 			return s, fmt.Errorf("space %s was switched, but not all Sets have confirmed it: %w", name, err)
+		}
+		if slices.ContainsFunc(all, func(set answers.Set) bool { return slices.Contains(set.Said.DroppedSpaces, name) }) {
+			return s, fmt.Errorf("space %s was dropped during its switch", name)
 		}
 		if !slices.ContainsFunc(all, func(set answers.Set) bool { return slices.Contains(set.Said.ExactSpaces, name) != exact }) {
 			break
@@ -252,7 +202,8 @@ func lacksSpace(ctx context.Context, a *app.App, addr string, space terms.Space)
 		routes, err := conn.GetRoutes(call, &seqpb.RoutesRequest{})
 		cancel()
 		if err != nil || slices.ContainsFunc(routes.Spaces, func(s *seqpb.Space) bool {
-			return s.Name == space.Name && s.SwitchedMs >= space.SwitchedMS && s.Revision >= space.Revision
+			current := s.SwitchedMs >= space.SwitchedMS && s.Revision >= space.Revision
+			return s.Name == space.Name && (current || s.Dropped)
 		}) {
 			return false
 		}

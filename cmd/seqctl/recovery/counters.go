@@ -46,6 +46,9 @@ func (r *restoring) advanceFromFile(ctx context.Context, to *numbers.Raiser, fil
 			return nil // No name has this hash. Releases up to 0.6.0 let a caller advance it.
 		}
 		target, set, err := locate(to.Cl.Routes(), c)
+		if r.plan.Drops(c.Space.Name) || err != nil && c.Space.Dropped {
+			return nil
+		}
 		foreign := err != nil && !r.plan.Owns(file) // This cluster need not have another's keys.
 		if foreign || r.spared[set] && !slices.Contains(r.Spaces, c.Space.Name) {
 			return nil

@@ -33,6 +33,9 @@ func (r *restoring) makePlan(ctx context.Context, survey *copies.Survey, table *
 			Closed: r.close || s.Closed != "", Lost: s.Closed != "" && s.Closed != closedForRestore,
 		})
 	}
+	if err := r.describeUse(ctx, &q, survey.Copies, table); err != nil {
+		return err
+	}
 	survey.WarnOfUnmatched(table.Map.Sets...)
 	if r.plan, err = copies.Prepare(ctx, survey, q, os.TempDir()); err != nil {
 		return err

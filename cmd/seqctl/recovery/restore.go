@@ -37,6 +37,8 @@ type restoreJSON struct {
 	Spaces  []string `json:"spaces,omitempty"`
 	Users   int      `json:"users,omitempty"`
 	Cutover string   `json:"cutover,omitempty"`
+	// Dropped lists the spaces that are dropped after the restore.
+	Dropped []string `json:"dropped,omitempty"`
 }
 
 type restoring struct {
@@ -49,6 +51,8 @@ type restoring struct {
 	plan       *copies.Plan
 	// spared has the open Sets whose counters the restore leaves alone.
 	spared map[string]bool
+	// toDrop has the cluster's live spaces that the plan drops.
+	toDrop []terms.Space
 	// files are the plan's backups, without those that concern only spared Sets.
 	files []*copies.Copy
 	// made is the time of the oldest backup file. untouched is the initial counter value for keys
@@ -94,8 +98,8 @@ Sets first.
 Each restore is recorded in .seqsvr-restores.json next to the backup, so that restoring
 it again continues above the first time. Copy that file along with the backup.
 
-Missing spaces are added. A cluster started with found_closed also gets the backup's
-users and its running cutover.
+Missing spaces are added, and a space that the backup has dropped stays dropped. A cluster
+started with found_closed also gets the backup's users and its running cutover.
 
 The default margin is 2,000,000 plus, for each second of the backup's age, ten times the
 peak rate of the busiest key (at least 10,000). A key that grew by more repeats numbers.`,
@@ -184,6 +188,10 @@ func (r *restoring) check(table *client.Table, journals []string) ([]terms.Space
 	if err := r.carryEarlier(journals); err != nil {
 		return nil, err
 	}
+	if err := r.checkDrops(table); err != nil {
+		return nil, err
+	}
+	r.Dropped = r.plan.Dropped()
 	r.warnOfDifferences(r.plan.Spaces)
 	return r.plan.Spaces[len(table.Spaces):], nil
 }
@@ -220,6 +228,9 @@ func (r *restoring) withClient(ctx context.Context, use func(*client.Client) err
 }
 
 func (r *restoring) load(ctx context.Context, spaces []terms.Space) error {
+	if err := r.dropSpaces(ctx); err != nil {
+		return err
+	}
 	if err := r.addSpaces(ctx, spaces); err != nil {
 		return err
 	}
@@ -260,6 +271,9 @@ func (r *restoring) inspectSets(ctx context.Context) (err error) {
 
 func (r *restoring) confirmationText() string {
 	text := fmt.Sprintf("advance %d counters to their values in the backup of %s, plus %d; the skipped numbers are declared as a gap", r.Keys, r.made.Format(time.RFC3339), r.Margin)
+	for _, space := range r.toDrop {
+		text += "; space " + space.Name + " is dropped for good"
+	}
 	if r.close {
 		text += "; all Sets stop serving until that is done"
 	}

@@ -42,7 +42,7 @@ func (r *restoring) warnOfDifferences(all []terms.Space) {
 				"set redis_databases to %s before Redis clients return, or they use other counters\n",
 				saved.Name, database, at, defaultDatabases(r.settings().Spaces()))
 		}
-		if all[at].Exact && !saved.Exact {
+		if all[at].Exact && !saved.Exact && !r.plan.Drops(saved.Name) {
 			fmt.Fprintf(r.Err, "note: space %s is ordinary in the backup, and stays exact in this cluster\n", saved.Name)
 		}
 	}
@@ -53,9 +53,14 @@ func (r *restoring) addSpaces(ctx context.Context, spaces []terms.Space) error {
 		if err := operations.AddSpace(ctx, r.App, space); err != nil {
 			return fmt.Errorf("add space %s: %w", space, err)
 		}
-		r.Spaces = append(r.Spaces, space.Name)
+		if !space.Dropped {
+			r.Spaces = append(r.Spaces, space.Name)
+		}
 	}
 	for _, saved := range r.settings().Spaces() {
+		if saved.Dropped || r.plan.Drops(saved.Name) {
+			continue
+		}
 		// Restore settings only for a new cluster or a newly added space. An existing space may
 		// have been reconfigured since the backup.
 		if !r.takesSettings() && !slices.Contains(r.Spaces, saved.Name) {

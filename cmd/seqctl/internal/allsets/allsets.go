@@ -138,7 +138,7 @@ func (v *View) list(ctx context.Context, a *app.App) ([]answers.Move, error) {
 
 func listOf(t *client.Table) (list []*seqpb.SetSummary) {
 	for _, s := range t.Sets {
-		ranges := sets.Texts(sets.Normal(t.Map.Owned(s.Name)), t.Spaces)
+		ranges := sets.Texts(sets.Live(sets.Normal(t.Map.Owned(s.Name)), t.Spaces), t.Spaces)
 		list = append(list, &seqpb.SetSummary{Name: s.Name, Ranges: ranges, Stores: s.Stores})
 	}
 	return list

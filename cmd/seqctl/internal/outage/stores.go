@@ -66,7 +66,7 @@ func AskStores(ctx context.Context, a *app.App) (rep *seqpb.StatusReply, silent 
 			}
 			if len(set.Ranges) == 0 && (err != nil || set.Sections == 0) {
 				// No store with data has answered. An empty list would say that the Set owns nothing.
-				set.Ranges = sets.Texts(sets.Normal(t.Map.Owned(routes.Name)), t.Spaces)
+				set.Ranges = sets.Texts(sets.Live(sets.Normal(t.Map.Owned(routes.Name)), t.Spaces), t.Spaces)
 			}
 			rep.Sets[i] = set
 		})

@@ -1,0 +1,111 @@
+package recovery
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/cmd/internal/copies"
+	"github.com/seqsvr/seqsvr/cmd/seqctl/operations"
+	"github.com/seqsvr/seqsvr/internal/terms"
+	"github.com/seqsvr/seqsvr/node/answers"
+	"github.com/seqsvr/seqsvr/sets"
+	"github.com/seqsvr/seqsvr/storesvr/state"
+)
+
+// This file carries the drops of a backup over to the cluster. Package copies decides which.
+
+// describeUse tells the plan which spaces the cluster has dropped, and what it has done with those that a backup
+// has dropped.
+func (r *restoring) describeUse(ctx context.Context, q *copies.Request, all []*copies.Copy, table *client.Table) error {
+	// The AllocSvrs keep their routes when the stores are rolled back, so only the stores know what is dropped.
+	q.Spaces = slices.Clone(table.Spaces)
+	lostADrop := false
+	for i := range q.Spaces {
+		space := &q.Spaces[i]
+		dropped := slices.Contains(r.firstSet().Said.GetDroppedSpaces(), space.Name)
+		lostADrop = lostADrop || space.Dropped && !dropped
+		space.Dropped = dropped
+	}
+	// After such a rollback, the restores in the routes may be lost too.
+	if first := table.Set(r.firstSet().Name); first != nil && len(first.Restores.TimesMS) > 0 && !lostADrop {
+		q.RestoredAt = time.UnixMilli(slices.Max(first.Restores.TimesMS))
+	}
+	if r.replacement || r.close { // Another cluster's settings then replace those of this one.
+		return nil
+	}
+	contested := slices.DeleteFunc(slices.Clone(q.Spaces), func(space terms.Space) bool {
+		return space.Dropped || !slices.ContainsFunc(all, func(c *copies.Copy) bool {
+			return c.Meta != nil && c.ID() != table.ClusterID && c.HasDropped(space.Name)
+		})
+	})
+	if len(contested) == 0 {
+		return nil
+	}
+	counts, err := operations.CountKeys(ctx, r.App, contested)
+	if err != nil {
+		return fmt.Errorf("a backup has dropped space %s, and this cluster's keys in it could not be counted, "+
+			"so nothing was changed: %w", contested[0].Name, err)
+	}
+	for name, keys := range counts {
+		if keys > 0 {
+			q.UsedSpaces = append(q.UsedSpaces, name)
+		}
+	}
+	return nil
+}
+
+// firstSet returns the Set that has the directory. inspectSets has put it last.
+func (r *restoring) firstSet() *answers.Set { return &r.sets[len(r.sets)-1] }
+
+// checkDrops finds the live spaces to drop. It refuses, before anything has changed, if that would fail.
+func (r *restoring) checkDrops(table *client.Table) error {
+	tooOld := slices.IndexFunc(r.sets, func(s answers.Set) bool { return s.ClusterVersion < state.DropSpaceVersion })
+	closesASet := r.close || slices.ContainsFunc(r.sets, func(s answers.Set) bool { return s.Closed != "" })
+	for _, name := range r.plan.Dropped() {
+		space, exists := table.Space(name)
+		elsewhere := slices.ContainsFunc(table.Map.Entries, func(e sets.Entry) bool {
+			return exists && e.Space == space.ID && e.Set != r.firstSet().Name
+		})
+		switch {
+		case slices.Contains(r.firstSet().Said.GetDroppedSpaces(), name):
+		case tooOld >= 0:
+			return fmt.Errorf("the backup has the dropped space %s, which needs cluster version %d, and set %s is "+
+				"at version %d: nothing was changed: upgrade all nodes, or use a backup from before the drop",
+				name, state.DropSpaceVersion, r.sets[tooOld].Name, r.sets[tooOld].ClusterVersion)
+		case elsewhere && closesASet:
+			return fmt.Errorf("space %s is dropped in the backup, but this cluster has it in several Sets, and no "+
+				"keys move while a Set is closed: nothing was changed: drop it first, or restore into a new cluster", name)
+		case exists:
+			r.toDrop = append(r.toDrop, space)
+		}
+	}
+	return nil
+}
+
+// dropSpaces runs before any Set opens, so that such a space issues no number from missing or stale counters.
+func (r *restoring) dropSpaces(ctx context.Context) error {
+	for _, space := range r.toDrop {
+		var err error
+		if r.storesHave(space.Name) {
+			_, err = operations.DropSpace(ctx, r.App, space.Name)
+		} else { // They were rolled back to before it was added.
+			space.Dropped = true
+			err = operations.AddSpace(ctx, r.App, space)
+		}
+		if err != nil {
+			return fmt.Errorf("drop space %s, as the backup has: %w", space.Name, err)
+		}
+	}
+	return nil
+}
+
+// storesHave reports whether any Set owns keys of a space.
+func (r *restoring) storesHave(space string) bool {
+	return slices.ContainsFunc(r.sets, func(s answers.Set) bool {
+		return slices.ContainsFunc(s.Ranges, func(text string) bool { return strings.HasPrefix(text, space+":") })
+	})
+}
