@@ -139,6 +139,9 @@ func (r *upgradeRig) roll(order []*cluster.Process, inPlace bool) {
 		if !sameVersion && r.upgraded() {
 			t.Fatalf("the cluster version was raised before %s was upgraded", m.ID)
 		}
+		if !sameVersion {
+			r.expectRefusal(r.newBin, "finish upgrading", "space", "drop", "conv", "--force", "--yes")
+		}
 		r.install(m.ID, filepath.Join(r.newBin, m.Program))
 		if inPlace && m.Program == "allocsvr" {
 			r.seqctlAt(r.storesOf(m.Set), r.newBin, "restart", m.ID)
@@ -151,6 +154,9 @@ func (r *upgradeRig) roll(order []*cluster.Process, inPlace bool) {
 	}
 	testenv.Eventually(t, time.Minute, "both Sets have the newest cluster version", r.upgraded)
 	r.checkReleasedSeqctl()
+	if declaredVersion(declared) >= state.RoundVersion { // An earlier seqctl cannot take a backup beside a dropped space.
+		r.checkReleasedSeqctlBesideDroppedSpace(sameVersion)
+	}
 	if sameVersion {
 		r.rollBack(r.Stores[0])
 		r.rollBack(r.Allocs[0])
@@ -170,6 +176,39 @@ func (r *upgradeRig) checkReleasedSeqctl() {
 	for _, bin := range []string{r.oldBin, r.newBin} {
 		r.seqctl(bin, "verify", file+".s1")
 		r.seqctl(bin, "verify", file+".s2")
+	}
+}
+
+// declaredVersion returns the MaxVersion in the source of a release, or 1 if it has none.
+func declaredVersion(source []byte) int {
+	version := 1
+	_, rest, _ := bytes.Cut(source, []byte("const MaxVersion = "))
+	_, _ = fmt.Sscan(string(rest), &version)
+	return version
+}
+
+func (r *upgradeRig) expectRefusal(bin, text string, args ...string) {
+	r.t.Helper()
+	args = append([]string{"--server", strings.Join(r.Addrs(), ","), "--timeout", "60s"}, args...)
+	out, err := exec.Command(filepath.Join(bin, "seqctl"), args...).CombinedOutput()
+	if err == nil || !bytes.Contains(out, []byte(text)) {
+		r.t.Fatalf("seqctl %v: %v, want a refusal with %q\n%s", args, err, text, out)
+	}
+}
+
+// checkReleasedSeqctlBesideDroppedSpace runs while the old release's SDK uses another space.
+func (r *upgradeRig) checkReleasedSeqctlBesideDroppedSpace(knowsDrops bool) {
+	for _, command := range []string{
+		"space add trial:name", "--space trial alloc a b c d",
+		"--space trial set move --from s1 --to s2 --range 9000000000000000000- --yes", "space drop trial --force --yes",
+	} {
+		r.seqctl(r.newBin, strings.Fields(command)...)
+	}
+	r.checkReleasedSeqctl()
+	r.expectRefusal(r.oldBin, "was dropped", "--space", "trial", "alloc", "a")
+	r.expectRefusal(r.oldBin, "was dropped", "space", "add", "trial:name")
+	if file := filepath.Join(r.dir, "backup"); !knowsDrops {
+		r.expectRefusal(r.oldBin, "restore with a newer seqctl", "restore", "--yes", file+".s1", file+".s2")
 	}
 }
 

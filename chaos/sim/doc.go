@@ -52,6 +52,9 @@
 // Some runs also have an exact space, whose keys must get exactly the numbers 1..n. These runs also
 // turn exact mode on and off in the other spaces (exact.go).
 //
+// Scripted runs drop a space under load. They crash a node at each step, or lose the first Set there and
+// recover it from older or current data (drop_test.go).
+//
 // Separate runs last for over an hour. They mix long idle periods with migrations, elections,
 // membership changes and paused clients, and check that every request ID younger than the window
 // replays, and that no number is skipped in silence (requestids_test.go).

@@ -141,6 +141,9 @@ func (c *Cluster) compareIssued(found []*replica) {
 			c.monitor.violationLocked("%v", err)
 			continue
 		}
+		if terms.IsDropped(found[0].meta.Spaces(), k.Space) { // It will issue no more numbers, so it needs no bound.
+			continue
+		}
 		i := slices.IndexFunc(found, func(r *replica) bool { return sets.Has(r.meta.Ranges, k.Space, k.Position()) })
 		if i < 0 {
 			c.monitor.violationLocked("key %s belongs to no set", key)

@@ -239,3 +239,8 @@ func (c SetAdminConn) SetAbort(ctx context.Context, q *seqpb.SetAbortRequest) (*
 func (c SetAdminConn) SpaceAdd(ctx context.Context, q *seqpb.SpaceAddRequest) (*seqpb.SpaceAddReply, error) {
 	return unary(ctx, conn(c), "SpaceAdd", seqpb.SetAdmin.SpaceAdd, q)
 }
+
+// SpaceSet is of the Control service, which a store serves together with SetAdmin.
+func (c SetAdminConn) SpaceSet(ctx context.Context, q *seqpb.SpaceSetRequest) (*seqpb.SpaceSetReply, error) {
+	return unary(ctx, conn(c), "SpaceSet", seqpb.Control.SpaceSet, q)
+}
