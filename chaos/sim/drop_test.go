@@ -340,7 +340,7 @@ func TestDropWaitsForReservedNumbers(t *testing.T) {
 		t.Error(v)
 	}
 	violations := runPlay(t, 1, scenario, Bugs{Store: state.Bugs{DropAnySpace: true}})
-	if !slices.ContainsFunc(violations, func(v string) bool { return strings.Contains(v, "after its space was dropped") }) {
+	if !strings.Contains(fmt.Sprint(violations), "after its space was dropped") {
 		t.Errorf("without the rule, no number was issued after the drop: %q", violations)
 	}
 }

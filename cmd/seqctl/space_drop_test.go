@@ -198,7 +198,8 @@ func TestCallsAndWatchesOnADroppedSpaceEndInEveryProtocol(t *testing.T) {
 	}
 	for _, path := range []string{"/v1/current", "/v1/watch", "/v1/gaps"} {
 		r := get(path + "?space=trial&key=a")
-		if body, _ := io.ReadAll(r.Body); r.StatusCode != http.StatusBadRequest || !strings.Contains(string(body), "was dropped") {
+		body, _ := io.ReadAll(r.Body)
+		if r.StatusCode != http.StatusBadRequest || !strings.Contains(string(body), "was dropped") {
 			t.Errorf("%s: %s %s", path, r.Status, body)
 		}
 	}

@@ -125,7 +125,8 @@ func TestDropInTheFirstSetDoesNotKeepAnotherFromRecovering(t *testing.T) {
 	spaces := append(terms.DefaultSpaces(), terms.Space{ID: 3, Name: "trial", Kind: terms.KindName})
 	m := &state.Meta{Published: sets.Published{Map: sets.Single("s1", spaces), Spaces: spaces}}
 	for _, dropped := range [][]string{nil, {"trial"}} {
-		first := &seqpb.SetStatus{Name: "s1", Ranges: sets.Texts(sets.WholeSpaces(spaces[:2]), spaces), DroppedSpaces: dropped}
+		ranges := sets.Texts(sets.WholeSpaces(spaces[:2]), spaces)
+		first := &seqpb.SetStatus{Name: "s1", Ranges: ranges, DroppedSpaces: dropped}
 		ln, err := net.Listen("tcp", "127.0.0.1:0")
 		testenv.Must(t, err)
 		server, err := rpc.Serve(ln, rpc.Services{Admin: fixedStatus{set: first}}, rpc.Options{})

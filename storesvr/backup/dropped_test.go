@@ -18,7 +18,8 @@ func TestNoOlderSeqctlCanRestoreADroppedSpace(t *testing.T) {
 	s := state.New(state.NewMapKeys())
 	spaces := append(terms.DefaultSpaces(), terms.Space{ID: 3, Name: "trial", Kind: terms.KindName, Exact: true})
 	genesis := state.Genesis{Cluster: "c", ClusterID: "id", Set: "s1", Sections: 1, Spaces: spaces}.OwningAll()
-	for _, c := range []state.Command{genesis, state.SetVersion{Version: state.MaxVersion}, state.DropSpace{Space: "trial"}} {
+	upgrade := state.SetVersion{Version: state.MaxVersion}
+	for _, c := range []state.Command{genesis, upgrade, state.DropSpace{Space: "trial"}} {
 		if rep := s.Apply(s.Applied+1, c); rep.Refusal != state.OK {
 			t.Fatal(rep.Detail)
 		}

@@ -92,7 +92,8 @@ func TestDroppedSpaceIssuesNothingAndKeepsItsName(t *testing.T) {
 		}
 	}
 	if _, stored := w.Keys.Get(w.key); stored || w.MaySpeak(w.key) || w.Published.Map.Version != version {
-		t.Errorf("stored %t, readable %t, map version %d after %d", stored, w.MaySpeak(w.key), w.Published.Map.Version, version)
+		t.Errorf("stored %t, readable %t, map version %d after %d",
+			stored, w.MaySpeak(w.key), w.Published.Map.Version, version)
 	}
 
 	w.apply(anAdmin)

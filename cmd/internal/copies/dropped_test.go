@@ -144,7 +144,8 @@ func TestOlderBackupDoesNotRefillASpaceThatTheTargetHasDropped(t *testing.T) {
 	upload(server, backuptest.New("prod", "a"), 1) // It predates the space, so it covers none of its keys.
 	target := withoutTrial(t, "a")
 	lost := TargetSet{Name: "s1", Ranges: RangesOf(target.Ranges, target.Spaces()), Closed: true, Lost: true}
-	p, err := prepare(t, Request{Cluster: "prod", ClusterID: "a", Spaces: target.Spaces(), Sets: []TargetSet{lost}}, server.URL)
+	q := Request{Cluster: "prod", ClusterID: "a", Spaces: target.Spaces(), Sets: []TargetSet{lost}}
+	p, err := prepare(t, q, server.URL)
 	if err != nil || !p.Drops("trial") {
 		t.Errorf("%+v, %v", p, err)
 	}
