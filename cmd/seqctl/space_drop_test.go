@@ -296,6 +296,9 @@ func TestBackupShrinksAfterAMillionNamesAreDropped(t *testing.T) {
 		return info.Size()
 	}
 	expectRun(t, server, "", "alloc 1 2 3", 0)
+	// A cluster's first drop gives the metadata a newer encoding, with 3 more bytes for each section.
+	expectRun(t, server, "", "space add empty:name", 0)
+	expectRun(t, server, "", "space drop empty --yes", 0)
 	before := size(3)
 	var rows strings.Builder
 	for i := range names {
