@@ -129,7 +129,7 @@ func TestDropInTheFirstSetDoesNotKeepAnotherFromRecovering(t *testing.T) {
 		first := &seqpb.SetStatus{Name: "s1", Ranges: ranges, DroppedSpaces: dropped}
 		ln, err := net.Listen("tcp", "127.0.0.1:0")
 		testenv.Must(t, err)
-		server, err := rpc.Serve(ln, rpc.Services{Admin: fixedStatus{set: first}}, rpc.Options{})
+		server, err := rpc.Serve(ln, rpc.Services{Admin: &fixedStatus{set: first}}, rpc.Options{})
 		testenv.Must(t, err)
 		info := sets.SetInfo{Name: "s1", Stores: []string{server.Addr().String()}}
 		if err := checkRanges(t.Context(), io.Discard, rpc.Dialer{}, m, info); (err == nil) != (dropped != nil) {
