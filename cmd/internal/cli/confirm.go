@@ -26,7 +26,7 @@ func Confirm(in io.Reader, out io.Writer, yes bool, what string) error {
 		return nil
 	}
 	if !IsTerminal(in) {
-		return Usagef("about to %s: pass --yes to do it without being asked", what)
+		return errNeedsYes(what)
 	}
 	fmt.Fprintf(out, "About to %s. Continue? [y/N] ", what)
 	line, _ := bufio.NewReader(in).ReadString('\n')
@@ -35,4 +35,23 @@ func Confirm(in io.Reader, out io.Writer, yes bool, what string) error {
 		return nil
 	}
 	return errDeclined
+}
+
+// ConfirmByName is Confirm for what cannot be undone. The operator must type the name of its subject.
+func ConfirmByName(in io.Reader, out io.Writer, yes bool, what, name string) error {
+	if yes {
+		return nil
+	}
+	if !IsTerminal(in) {
+		return errNeedsYes(what)
+	}
+	fmt.Fprintf(out, "About to %s.\nType %s to continue: ", what, name)
+	if line, _ := bufio.NewReader(in).ReadString('\n'); strings.TrimSpace(line) != name {
+		return errDeclined
+	}
+	return nil
+}
+
+func errNeedsYes(what string) error {
+	return Usagef("about to %s: pass --yes to do it without being asked", what)
 }

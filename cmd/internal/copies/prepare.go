@@ -82,7 +82,7 @@ func (p *Plan) compareCounters(ctx context.Context) error {
 			continue
 		}
 		// rest holds the ranges in which no kept copy makes c unnecessary. If any remain, c is kept too.
-		rest := c.Ranges()
+		rest := p.needed(c.Ranges())
 		for _, other := range kept {
 			// A copy that does not account for all numbers of its ranges, such as that of a closed Set, can replace
 			// only a copy of the same cluster that does not account for them either.
