@@ -1,10 +1,10 @@
 import type { Entry } from "./backend.js";
 import { type Cluster, type Node, oldNode } from "./cluster.js";
 import { UnavailableError } from "./errors.js";
-import type { Gate } from "./gate.js";
 import { endRunOf, newRequestId } from "./requestid.js";
 import type { Route } from "./router.js";
 import type { Request } from "./transport.js";
+import type { Window } from "./window.js";
 import { decoders, encode, Failure, hasKeys, maxNodeTimeout, pathOf, type Result } from "./wire.js";
 
 /** How many waits of silence an attempt outlasts before its connection is closed. */
@@ -12,8 +12,8 @@ const maxWaits = 8;
 /** A silence that congestion does not explain, whatever the Set's other nodes report. */
 const deadAfterWaits = 3;
 /** The bounds of the pause before a retry that is not prompt, in milliseconds. */
-export const restMin = 250;
-export const restMax = 400;
+export const longBackoffMin = 125;
+export const longBackoffMax = 250;
 
 /** An entry, with what its earlier attempts have shown about how to send it. */
 export interface Job {
@@ -27,12 +27,10 @@ export interface Job {
   slow: boolean;
   /** Whether its commit has timed out at an overloaded node. */
   timedOut: boolean;
-  /** When the job began to wait for its next request. The window's delay counts from then. */
-  queuedAt: number;
   /** Whether the job's next retry must not be prompt. */
-  rests: boolean;
-  /** Whether a retry has skipped its rest. */
-  hurried?: boolean;
+  longBackoff?: boolean;
+  /** Whether a retry has skipped its long back-off. */
+  usedUrgentRetry?: boolean;
   /** Whether a node has failed the job, which then no longer insists on the key's owner. */
   detour?: boolean;
   /** The node's message, if the latest attempt has found the key's Set down. */
@@ -52,10 +50,9 @@ export interface Job {
  */
 export class Attempt {
   readonly #node: Node;
-  /** ID calls pass no gate. */
-  readonly #gate: Gate | undefined;
+  /** ID calls pass no window. */
+  readonly #window: Window | undefined;
   #sentAt = 0;
-  #queuedAt = 0;
   #waits = 0;
 
   constructor(
@@ -64,17 +61,21 @@ export class Attempt {
     detour: boolean,
     private readonly head: Entry,
     private jobs: Job[],
+    /** Whether the request has no room for more keys. */
+    private readonly full: boolean,
   ) {
     const { state, choice, owner } = route;
     const direct = owner?.reachable && !detour && !state.down;
     this.#node = direct ? owner : (choice?.pick(performance.now(), state.down) ?? cluster.current);
-    this.#gate = hasKeys(head.operation) ? state.gateOf(head.operation) : undefined;
+    this.#window = hasKeys(head.operation) ? state.windowOf(head.operation, route.exact) : undefined;
   }
 
   /** Resolves when the attempt ends or is overdue, with the highest failure count among the jobs that it failed, or 0. */
   run(): Promise<number> {
     const { cluster, head } = this;
-    this.#refuseLateJobs();
+    const now = performance.now();
+    for (const { entry } of this.jobs) this.#refuseIfLate(entry, now, 0, "not sent: the Set is overloaded");
+    this.jobs = this.jobs.filter((job) => job.entry.sendable);
     if (this.jobs.length === 0) return Promise.resolve(0);
     const old = this.#node.old;
     if (old && this.jobs.some((job) => job.entry.args.count !== head.args.count)) {
@@ -93,7 +94,6 @@ export class Attempt {
       const entries = this.jobs.map((job) => job.entry);
       for (const entry of entries) entry.inFlight = true;
       this.#sentAt = performance.now();
-      this.#queuedAt = Math.min(...this.jobs.map((job) => job.queuedAt));
       return encode(head, entries, old, Math.min(this.#nodeTimeout(wait), this.#timeLeft()));
     };
     return new Promise((resolve) => {
@@ -113,16 +113,15 @@ export class Attempt {
     });
   }
 
-  /** Admitted jobs may have lost their time behind slow requests. Fresh ones go on measuring the delay. */
-  #refuseLateJobs(): void {
-    const now = performance.now();
-    if (!this.#gate || !this.route.state.budget.frozen(now)) return;
-    const { usual } = this.#gate;
-    for (const { entry } of this.jobs) {
-      const tooLate = entry.pass.deadline - now < Math.min(usual, entry.pass.timeout / 2);
-      if (tooLate && !entry.uncertain) entry.fail("busy", "not sent: the Set is overloaded", UnavailableError);
-    }
-    this.jobs = this.jobs.filter((job) => job.entry.sendable);
+  /**
+   * Refuses an entry that a congested Set would answer too late, if it were sent after the given pause.
+   * A number that may exist is still worth asking for.
+   */
+  #refuseIfLate(entry: Entry, now: number, pause: number, message: string): void {
+    const { deadline, timeout } = entry.reservation;
+    if (!this.#window || entry.uncertain || deadline - now - pause >= this.#window.timeNeeded(now, timeout)) return;
+    this.#window.limit.missed = now;
+    entry.fail("busy", message, UnavailableError);
   }
 
   /**
@@ -130,11 +129,10 @@ export class Attempt {
    * A caller with too little time, or with far less than the others, must not shorten theirs.
    */
   #timeLeft(): number {
-    if (!this.route.state.budget.frozen(this.#sentAt)) return Infinity;
-    const usual = this.#gate?.usual ?? 0;
-    const times = this.jobs.map((job) => job.entry.pass.deadline - this.#sentAt);
+    if (!this.#window?.limit.congested(this.#sentAt)) return Infinity;
+    const times = this.jobs.map((job) => job.entry.reservation.deadline - this.#sentAt);
     const longest = Math.max(...times);
-    const enough = Math.max(usual, longest / 4);
+    const enough = Math.max(this.#window.latency.bound, longest / 4);
     return Math.max(1, Math.min(longest, ...times.filter((time) => time >= enough)));
   }
 
@@ -148,7 +146,7 @@ export class Attempt {
     if (alone || this.jobs.every((job) => job.slow)) return maxNodeTimeout;
     // A commit that the node abandons still takes its numbers, and there is no second attempt to make way for.
     // The congestion may have been reported by another node, and this one may be cut off.
-    const waits = this.#node.proven && this.route.state.budget.frozen(performance.now()) ? 2 : 1;
+    const waits = this.#node.proven && this.#window?.limit.congested(this.#sentAt) ? 2 : 1;
     return waits * wait - this.cluster.transitTime;
   }
 
@@ -163,30 +161,26 @@ export class Attempt {
   }
 
   /** Tells the window and the budget what a reply shows. */
-  #observe(outcomes: unknown[], { congested = false, overdue = false, routes }: Request): void {
+  #observe(outcomes: unknown[], { congested = false, routes }: Request): void {
     const { state, choice } = this.route;
-    const gate = this.#gate;
     const now = performance.now();
     const failures = outcomes.filter((outcome) => outcome instanceof Failure);
     const overloaded = failures.some((failure) => failure.overloaded);
     if (congested || overloaded) state.budget.freeze(now);
-    // A congested node that has served nothing in time was given too much.
-    const swamped = congested && failures.filter((failure) => failure.status === 504).length === outcomes.length;
-    if (overloaded || swamped) gate?.refused(now, this.#queuedAt);
+    if (overloaded) this.#window?.refused(now, this.#sentAt);
     const keys = outcomes.length - failures.length;
+    this.#window?.answered(now, { sent: this.#sentAt, keys, congested, full: this.full });
     if (keys === 0) return;
     state.served(now);
     choice?.served(now, routes?.[3]);
-    // A reply that has waited for a key's failover says nothing about the load.
-    let heldUp = failures.some((failure) => failure.retryable && !failure.overloaded && !failure.setDown);
-    heldUp ||= overdue && !this.#isAwaited();
-    if (congested || !heldUp) gate?.answered(now, { sent: this.#queuedAt, keys, congested });
   }
 
   /** Calls that were never sent move on for free. */
   #mayMoveOn(): boolean {
     if (this.#sentAt === 0 && this.#isAwaited()) return true;
-    return this.route.state.budget.spend(performance.now(), this.#waits >= deadAfterWaits);
+    const { budget } = this.route.state;
+    if (this.#waits >= deadAfterWaits) budget.thaw();
+    return budget.spend(performance.now());
   }
 
   #overdue(request: Request): number {
@@ -239,7 +233,7 @@ export class Attempt {
       retries.set(job, outcome);
     });
     // This may fail other entries of the request, which by now no longer count as in flight.
-    for (const entry of served) entry.pass.served(entry);
+    for (const entry of served) entry.reservation.served(entry);
     return retries.size > 0 ? this.#planRetries(request, retries, !whole) : 0;
   }
 
@@ -259,31 +253,28 @@ export class Attempt {
       this.cluster.avoid(this.#node, blamed, request.address);
     }
     const prompt = !causes.some(({ status }) => status === 429 || status === 504) || state.budget.spendSpare(now);
-    const earliestAnswer = now + restMax + (this.#gate?.usual ?? 0);
+    const earliestAnswer = now + longBackoffMax + (this.#window?.latency.bound ?? 0);
     let failures = 0;
     for (const [job, cause] of retries) {
       const { entry } = job;
       const down = cause.setDown && credible;
-      // A rest must not use up the only chance to learn a number that may exist.
-      const urgent = !prompt && entry.uncertain && !job.hurried && entry.pass.deadline < earliestAnswer;
-      job.hurried ||= urgent;
-      job.rests = down || !(prompt || urgent);
+      // The long back-off must not use up the only chance to learn a number that may exist.
+      const urgent = !prompt && entry.uncertain && !job.usedUrgentRetry && entry.reservation.deadline < earliestAnswer;
+      job.usedUrgentRetry ||= urgent;
+      job.longBackoff = down || !(prompt || urgent);
       if (down) {
         if (choice) state.down = true;
         job.setDown = cause.message;
-        entry.pass.setDown(entry, cause.message);
+        entry.reservation.setDown(entry, cause.message);
       } else if (cause.overloaded) {
         // After one timeout, the node may have just been cut off. After two, the commit needs more time.
         job.slow ||= cause.uncertain && job.timedOut;
         job.timedOut ||= cause.uncertain;
-        // A number that is issued after the deadline reaches nobody. One that may exist is still worth asking for.
-        const tooLate = entry.pass.deadline < earliestAnswer && !entry.uncertain;
-        if (tooLate) entry.fail("busy", cause.message, UnavailableError);
+        this.#refuseIfLate(entry, now, longBackoffMin, cause.message);
       } else {
         job.slow ||= itemized;
         job.detour = true;
         job.failures++;
-        if (itemized && !request.congested) entry.pass.leave(); // It waits for a failover, and others need not.
       }
       // Failures that are not the node's move a job to the retries, but do not lengthen its waits.
       job.failures = Math.max(job.failures, 1);
@@ -303,7 +294,7 @@ export class Attempt {
       const outcome = reply instanceof Failure ? reply : reply[i];
       if (!(outcome instanceof Failure) && !entry.done) {
         entry.finish(outcome);
-        entry.pass.served(entry);
+        entry.reservation.served(entry);
         if (this.route.choice) this.route.choice.returnTo(this.#node);
         else this.cluster.current = this.#node;
         job.request?.abort?.();

@@ -1,22 +1,10 @@
 // What the public classes need from a cluster, or from the fake.
 import { RefusedError, SeqsvrError, withoutStack } from "./errors.js";
-import type { Pass } from "./pass.js";
+import type { Reservation } from "./reservation.js";
 import type { Route, Router } from "./router.js";
 import type { Operation } from "./types.js";
-import type { Failure } from "./wire.js";
-
-/** The checked arguments for one key of a call, or for a call of an ID operation. */
-export interface Arguments {
-  /** For the ID operations, the path below /v1/ids/. */
-  key: string;
-  count?: number;
-  requestId?: string;
-  /** Whether the client made the request ID. */
-  generatedId?: boolean;
-  last?: bigint;
-  /** The body fields that all keys of a request have in common. */
-  shared?: Record<string, unknown>;
-}
+import type { Window } from "./window.js";
+import { type Arguments, type Failure, hasKeys } from "./wire.js";
 
 /** One key of a call, from its submission to its result. */
 export class Entry {
@@ -37,11 +25,16 @@ export class Entry {
     readonly operation: Operation,
     readonly space: string,
     readonly args: Arguments,
-    readonly pass: Pass,
+    readonly reservation: Reservation,
     /** The route at the time of the call. */
     readonly route: Route,
     private readonly settle: (result: unknown) => void,
   ) {}
+
+  /** The window in which the entry has room. ID calls pass no window. */
+  get window(): Window | undefined {
+    return hasKeys(this.operation) ? this.route.state.windowOf(this.operation, this.route.exact) : undefined;
+  }
 
   get sendable(): boolean {
     return !this.done && !this.refusal;
@@ -51,6 +44,7 @@ export class Entry {
   finish(result: unknown): void {
     if (this.done) return;
     this.done = true;
+    this.reservation.release(this.window);
     this.settle(result);
   }
 

@@ -1,13 +1,12 @@
+import { congestedFor } from "./limit.js";
+
 const reserve = 20;
 const perSecond = 2;
 const perReply = 0.1;
-/** How long a node's report of congestion holds, in milliseconds. */
-export const congestedFor = 1000;
 
 /**
  * Limits the requests that the client adds because the cluster is slow or busy: second attempts, prompt
- * retries and route polls. Its reserve covers a failover. While a node reports congestion, it pays only for a
- * second attempt after a silence that congestion cannot explain.
+ * retries and route polls. Its reserve covers a failover. While a node reports congestion, it pays for none.
  */
 export class Budget {
   #spent = 0;
@@ -18,8 +17,8 @@ export class Budget {
     this.#congested = now;
   }
 
-  frozen(now: number): boolean {
-    return now - this.#congested < congestedFor;
+  thaw(): void {
+    this.#congested = -Infinity;
   }
 
   /** Records an answered request. */
@@ -28,21 +27,20 @@ export class Budget {
   }
 
   /** Reports whether one more request may be sent, and if so counts it. */
-  spend(now: number, evenIfFrozen = false): boolean {
-    this.#refill(now);
-    if (this.#spent + 1 > reserve || (this.frozen(now) && !evenIfFrozen)) return false;
-    this.#spent++;
-    return true;
+  spend(now: number): boolean {
+    return this.#spendUpTo(reserve, now);
   }
 
   /** Like `spend`, but leaves half of the reserve to second attempts, which a failover needs. */
   spendSpare(now: number): boolean {
-    this.#refill(now);
-    return this.#spent + 1 <= reserve / 2 && this.spend(now);
+    return this.#spendUpTo(reserve / 2, now);
   }
 
-  #refill(now: number): void {
+  #spendUpTo(limit: number, now: number): boolean {
     this.#spent = Math.max(this.#spent - ((now - this.#refilled) / 1000) * perSecond, 0);
     this.#refilled = now;
+    if (this.#spent + 1 > limit || now - this.#congested < congestedFor) return false;
+    this.#spent++;
+    return true;
   }
 }

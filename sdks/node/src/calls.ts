@@ -1,9 +1,10 @@
-import { type Arguments, type Backend, Entry } from "./backend.js";
+import { type Backend, Entry } from "./backend.js";
 import { checkDuration, checkOptions, invalid } from "./check.js";
-import { SeqsvrError, UnavailableError } from "./errors.js";
+import { SeqsvrError, UnavailableError, withoutStack } from "./errors.js";
 import { Order } from "./order.js";
-import { defaultTimeout, Pass } from "./pass.js";
+import { defaultTimeout, Reservation } from "./reservation.js";
 import type { AllocOptions, CallEvent, CallOptions, ClientOptions, Key, Operation } from "./types.js";
+import type { Arguments } from "./wire.js";
 
 type Stop = (kind: string, message: string, cause?: unknown) => void;
 
@@ -20,9 +21,12 @@ const optionNames: Record<Operation, readonly string[]> = {
 
 const overloaded = "not sent: more calls are waiting than the cluster can answer in time";
 
-function expire(stop: Stop, pass: Pass): void {
-  if (pass.queued) stop("busy", overloaded);
-  else stop("unavailable", `no node served the call within ${pass.timeout} ms`);
+function expire(stop: Stop, reservation: Reservation, entries: Entry[]): void {
+  const now = performance.now();
+  const window = entries.find((entry) => !entry.done && (entry.inFlight || entry.uncertain))?.window;
+  if (window) window.limit.missed = now;
+  if (reservation.refusedAtDeadline(now)) stop("busy", overloaded);
+  else stop("unavailable", `no node served the call within ${reservation.timeout} ms`);
 }
 
 /** Returns the text of a key, or of a cursor's key. It is checked only once the call has room. */
@@ -92,7 +96,8 @@ export class Calls {
     const stop: Stop = (kind, message, cause) => {
       if (entries.length === 0 && unfinished > 0) {
         // The call has not started, so its keys share one error.
-        results.fill(new UnavailableError(kind, message, { requestId, cause }));
+        const create = () => new UnavailableError(kind, message, { requestId, cause });
+        results.fill(kind === "busy" ? withoutStack(create) : create());
         unfinished = 0;
         end();
       }
@@ -103,7 +108,7 @@ export class Calls {
     };
     const end = () => {
       clearTimeout(timer);
-      pass.leave();
+      reservation.leave();
       this.open.delete(stop);
       cancellable?.delete(stop);
       report?.(entries, results);
@@ -116,8 +121,8 @@ export class Calls {
         if (unfinished === 0) end();
       };
       try {
-        const route = pass.routes[i] ?? this.backend.router.seeds;
-        entries.push(new Entry(operation, space, prepare(input), pass, route, settle));
+        const route = reservation.routes[i] ?? this.backend.router.seeds;
+        entries.push(new Entry(operation, space, prepare(input), reservation, route, settle));
       } catch (error) {
         if (!(error instanceof SeqsvrError)) throw error;
         settle(error);
@@ -132,13 +137,13 @@ export class Calls {
     };
 
     const now = performance.now();
-    const pass = new Pass(this.#order, timeout, now + timeout, decide);
+    const reservation = new Reservation(this.#order, timeout, now + timeout, decide);
     if (inputs.length === 0) end();
     else if (this.closed || signal?.aborted) decide(true);
-    else pass.enter(now, this.backend.router, operation, space, inputs.map(keyOf));
+    else reservation.enter(now, this.backend.router, operation, space, inputs.map(keyOf));
 
     if (unfinished > 0) {
-      timer = setTimeout(expire, timeout, stop, pass);
+      timer = setTimeout(expire, timeout, stop, reservation, entries);
       this.open.add(stop);
       cancellable?.add(stop);
     }

@@ -1,6 +1,5 @@
 import type { OutgoingHttpHeaders } from "node:http";
 import { checkDuration, invalid } from "./check.js";
-import type { Discovery } from "./discovery.js";
 import { Latency } from "./latency.js";
 import { type Reply, type Request, type TlsFiles, Transport } from "./transport.js";
 import type { ClientOptions } from "./types.js";
@@ -48,7 +47,8 @@ export class Cluster {
   /** The node that gets all requests without a route until it fails. Any node serves any key. */
   current: Node;
   readonly discovers: boolean;
-  discovery: Discovery | undefined;
+  /** Learns from the end of each request. */
+  discovery: { heard(node: Node, request: Request, silent: boolean): void } | undefined;
   #discovered: Node[] = [];
   /** How often the client has moved to another cluster. */
   switches = 0;

@@ -5,7 +5,7 @@
 // be under way, and each later one starts with the same entries.
 // A *lane* has the lines whose first entries can share a request. A line follows a new route only
 // between requests.
-import { Attempt, type Job, restMax, restMin } from "./attempt.js";
+import { Attempt, type Job, longBackoffMax, longBackoffMin } from "./attempt.js";
 import type { Backend, Entry, Feed, Sink } from "./backend.js";
 import { Cluster } from "./cluster.js";
 import { Discovery } from "./discovery.js";
@@ -49,20 +49,19 @@ export class Dispatcher implements Backend {
   }
 
   submit(entries: Entry[]): void {
-    const queuedAt = performance.now();
     for (const entry of entries) {
       const { operation, space, args } = entry;
       // ID calls share nothing. A key's writes share a line, and reads do not wait for them.
       const scope = hasKeys(operation) ? `${space.length} ${space}` : `#${this.#idCalls++}`;
       const group = `${operation} ${scope} ${operation === "advance" ? JSON.stringify(args.shared) : ""}`;
       const name = `${operation === "advance" ? "alloc" : operation} ${scope} ${args.key}`;
-      const job = { entry, group, limit: maxKeys, failures: 0, slow: false, timedOut: false, queuedAt, rests: false };
+      const job = { entry, group, limit: maxKeys, failures: 0, slow: false, timedOut: false };
       const line = this.#lines.get(name);
       if (line) {
         line.jobs.push(job);
-        // The line is resting, and the call's other keys must not wait for its next attempt.
+        // The line is backing off, and the call's other keys must not wait for its next attempt.
         const setDown = line.jobs[0]?.setDown;
-        if (setDown !== undefined) entry.pass.setDown(entry, setDown);
+        if (setDown !== undefined) entry.reservation.setDown(entry, setDown);
       } else {
         const created = { name, jobs: [job] };
         this.#lines.set(name, created);
@@ -88,7 +87,7 @@ export class Dispatcher implements Backend {
     }
     if (head !== line.jobs[0]) line.jobs.splice(0, line.jobs.indexOf(head));
     const { entry, group, limit, detour = false } = head;
-    const stale = entry.pass.generation !== this.router.generation;
+    const stale = entry.reservation.generation !== this.router.generation;
     const route = stale ? this.router.lookup(entry.space, entry.args.key) : entry.route;
     // Retries have their own lanes, so that keys which are unavailable do not hold up the others.
     const name = route.name + (head.failures === 0 && limit === maxKeys ? group : `retry ${detour} ${limit} ${group}`);
@@ -125,35 +124,31 @@ export class Dispatcher implements Backend {
   async #serve(lane: Lane): Promise<void> {
     const { lines, jobs } = take(lane);
     const { route, detour } = lane;
+    const full = jobs.length === maxKeys || lane.ready.size > 0;
     lane.requests++;
     route.state.requests++;
     this.#schedule(lane);
-    const failures = jobs[0] ? await new Attempt(this.#cluster, route, detour, jobs[0].entry, jobs).run() : 0;
+    const failures = jobs[0] ? await new Attempt(this.#cluster, route, detour, jobs[0].entry, jobs, full).run() : 0;
     lane.requests--;
     route.state.requests--;
     const failed = new Set(failures > 0 ? jobs.filter((job) => job.entry.sendable) : []);
     const pausing: Line[] = [];
-    const resting: Line[] = [];
+    const pausingLong: Line[] = [];
     for (const line of lines) {
       const retried = failed.size > 0 && line.jobs.find((job) => failed.has(job));
       if (!retried) this.#release(line);
-      else if (retried.rests) resting.push(line);
+      else if (retried.longBackoff) pausingLong.push(line);
       else pausing.push(line);
     }
     if (pausing.length > 0) this.#pause(pausing, this.#cluster.backoff(failures));
-    if (resting.length > 0) this.#pause(resting, restMin + Math.random() * (restMax - restMin));
+    if (pausingLong.length > 0)
+      this.#pause(pausingLong, longBackoffMin + Math.random() * (longBackoffMax - longBackoffMin));
     this.#schedule(lane);
   }
 
   /** The lines share a timer, so that the keys of a call are retried together. */
   #pause(lines: Line[], milliseconds: number): void {
-    const resume = () => {
-      const now = performance.now();
-      for (const line of lines) {
-        for (const job of line.jobs) job.queuedAt = now;
-        this.#release(line);
-      }
-    };
+    const resume = () => lines.forEach((line) => this.#release(line));
     setTimeout(resume, milliseconds).unref(); // The calls' own timers keep the process alive.
   }
 }

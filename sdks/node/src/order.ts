@@ -1,6 +1,7 @@
 /** A write that could not start at once. */
 export interface Place {
-  readonly names: string[];
+  readonly space: string;
+  readonly keys: string[];
   /** How many earlier writes of the same keys have not started. */
   ahead: number;
   readonly behind: Place[];
@@ -9,27 +10,31 @@ export interface Place {
 }
 
 /**
- * Starts the writes of a key in the order of their calls. The gates cannot: two such calls wait at
- * different ones if they span Sets, or if the routes have changed between them.
+ * Starts the writes of a key in the order of their calls. The gates alone cannot: two such calls wait at
+ * different gates if one is large or spans Sets, or if the routes have changed between them.
+ *
+ * Indexing every key would be much of the cost of a fan-out or a surge. So waiting writes are indexed only
+ * when a write arrives that might pass them.
  */
 export class Order {
+  /** The latest indexed write of each key. */
   readonly #last = new Map<string, Place>();
+  /** The writes that are not indexed. They are all of one kind, and no indexed write is ahead of them. */
+  readonly #recent = new Set<Place>();
+  #kind: number | undefined;
 
-  /** Reports whether an earlier write of any of the keys has yet to start. */
-  blocks(space: string, keys: string[]): boolean {
-    return this.#last.size > 0 && keys.some((key) => this.#last.has(`${space} ${key}`));
-  }
-
-  join(space: string, keys: string[]): Place {
-    const place: Place = { names: keys.map((key) => `${space} ${key}`), ahead: 0, behind: [], start: undefined };
-    for (const name of place.names) {
-      const earlier = this.#last.get(name);
-      if (earlier && earlier !== place && earlier.behind.at(-1) !== place) {
-        earlier.behind.push(place);
-        place.ahead++;
-      }
-      this.#last.set(name, place);
-    }
+  /**
+   * Returns a place for a write that `waits` at a gate, or that must follow an earlier write. Two writes
+   * may state the same `kind` only if a common key would take them through the same gate.
+   */
+  join(kind: number | undefined, space: string, keys: string[], waits: boolean): Place | undefined {
+    if (kind === undefined || kind !== this.#kind) this.#indexRecent();
+    this.#kind = kind;
+    const blocked = this.#last.size > 0 && keys.some((key) => this.#last.has(`${space} ${key}`));
+    if (!waits && !blocked) return undefined;
+    const place: Place = { space, keys, ahead: 0, behind: [], start: undefined };
+    this.#recent.add(place);
+    if (blocked) this.#indexRecent();
     return place;
   }
 
@@ -37,14 +42,33 @@ export class Order {
   ready(place: Place, start: () => void): void {
     if (place.start) return;
     place.start = start;
+    if (this.#recent.delete(place)) return start();
     const due = place.ahead === 0 ? [place] : [];
     for (const next of due) {
       next.start?.();
-      for (const name of next.names) if (this.#last.get(name) === next) this.#last.delete(name);
+      for (const name of namesOf(next)) if (this.#last.get(name) === next) this.#last.delete(name);
       for (const later of next.behind) {
         later.ahead--;
         if (later.ahead === 0 && later.start) due.push(later);
       }
     }
   }
+
+  #indexRecent(): void {
+    for (const place of this.#recent) {
+      this.#recent.delete(place);
+      for (const name of namesOf(place)) {
+        const earlier = this.#last.get(name);
+        if (earlier && earlier !== place && earlier.behind.at(-1) !== place) {
+          earlier.behind.push(place);
+          place.ahead++;
+        }
+        this.#last.set(name, place);
+      }
+    }
+  }
+}
+
+function namesOf({ space, keys }: Place): string[] {
+  return keys.map((key) => `${space} ${key}`);
 }

@@ -8,6 +8,8 @@ export interface Route {
   readonly name: string;
   readonly set: string;
   readonly state: SetState;
+  /** Whether the route table says that the space is exact. */
+  readonly exact: boolean;
   /** Undefined for keys that go to the seeds. */
   readonly choice: Choice | undefined;
   readonly owner: Node | undefined;
@@ -16,7 +18,14 @@ export interface Route {
 /** Holds the route table, and the state of each Set. */
 export class Router {
   /** The route of ID calls, and of keys that are not in the table. */
-  readonly seeds: Route = { name: "", set: "", state: new SetState(), choice: undefined, owner: undefined };
+  readonly seeds: Route = {
+    name: "",
+    set: "",
+    state: new SetState(),
+    exact: false,
+    choice: undefined,
+    owner: undefined,
+  };
   /** Grows whenever earlier lookups become stale. */
   generation = 0;
   #table: RouteTable<Route> | undefined;
@@ -40,9 +49,9 @@ export class Router {
       set.choice.setNodes(addresses.flatMap((address) => nodes.get(address) ?? []));
       this.#sets.set(name, set);
     }
-    this.#table = new RouteTable(table, (set, owner) => {
+    this.#table = new RouteTable(table, (set, owner, exact) => {
       const { state, choice } = this.#sets.get(set) ?? this.seeds;
-      return { name: `${set} ${owner} `, set, state, choice, owner: nodes.get(owner) };
+      return { name: `${set} ${owner} `, set, state, exact, choice, owner: nodes.get(owner) };
     });
     this.generation++;
   }

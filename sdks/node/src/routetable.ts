@@ -46,13 +46,14 @@ export class RouteTable<R> {
   readonly #spaces = new Map<string, { json: SpaceJson; ranges: Range<R>[] }>();
 
   /** `routeTo` makes the result of lookups. Its owner is "" if any node of the Set will do. */
-  constructor(table: TableJson, routeTo: (set: string, owner: string) => R) {
+  constructor(table: TableJson, routeTo: (set: string, owner: string, exact: boolean) => R) {
     const sets = new Map<string, { exact: R[]; ordinary: R[] }>();
     for (const { name, nodes, owners } of table.sets) {
-      const anyNode = routeTo(name, "");
-      const byNode = nodes.map((address) => routeTo(name, address));
+      const anyNode = routeTo(name, "", false);
+      const byNode = nodes.map((address) => routeTo(name, address, false));
       const sections = owners.map((owner) => byNode[owner] ?? anyNode);
-      sets.set(name, { exact: [anyNode], ordinary: new Set(owners).size > 1 ? sections : [sections[0] ?? anyNode] });
+      const ordinary = new Set(owners).size > 1 ? sections : [sections[0] ?? anyNode];
+      sets.set(name, { exact: [routeTo(name, "", true)], ordinary });
     }
     for (const json of table.spaces) {
       const kind = json.exact ? "exact" : "ordinary";

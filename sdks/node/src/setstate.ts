@@ -1,10 +1,9 @@
 import { Budget } from "./budget.js";
-import { Gate } from "./gate.js";
 import type { Operation } from "./types.js";
+import { Window } from "./window.js";
 import { writes } from "./wire.js";
 
-/** How often waiting calls are reviewed while no reply arrives. Times are in milliseconds. */
-const reviewEvery = 50;
+// Times are in milliseconds.
 const doubtAfter = 1000;
 const doubtEvery = 5000;
 
@@ -15,15 +14,16 @@ export class SetState {
   down = false;
   /** The requests under way, which the Dispatcher counts. */
   requests = 0;
-  readonly #allocations = new Gate();
-  readonly #reads = new Gate();
-  #woken = false;
-  #timer: NodeJS.Timeout | undefined;
+  readonly #ordinary = new Window();
+  readonly #exact = new Window();
+  readonly #reads = new Window();
   #served = -Infinity;
   #doubted = -Infinity;
 
-  gateOf(operation: Operation): Gate {
-    return writes(operation) ? this.#allocations : this.#reads;
+  /** The delays of the three kinds of calls differ by orders of magnitude, so each has its own window. */
+  windowOf(operation: Operation, exact: boolean): Window {
+    if (!writes(operation)) return this.#reads;
+    return exact ? this.#exact : this.#ordinary;
   }
 
   /** Records a reply that has served a key. */
@@ -41,27 +41,5 @@ export class SetState {
     if (now - this.#served < doubtAfter || now - this.#doubted < doubtEvery) return false;
     this.#doubted = now;
     return true;
-  }
-
-  /** Reviews the waiting calls soon. No call starts while another one is being settled. */
-  wake(): void {
-    if (this.#woken || !this.#crowded) return;
-    this.#woken = true;
-    queueMicrotask(() => this.#admit());
-  }
-
-  get #crowded(): boolean {
-    return this.#allocations.crowded || this.#reads.crowded;
-  }
-
-  #admit(): void {
-    this.#woken = false;
-    const now = performance.now();
-    for (const gate of [this.#allocations, this.#reads]) {
-      for (let ticket = gate.next(now); ticket; ticket = gate.next(now)) ticket.decide(ticket.room > 0);
-    }
-    clearTimeout(this.#timer);
-    // The calls' own timers keep the process alive.
-    if (this.#crowded) this.#timer = setTimeout(() => this.wake(), reviewEvery).unref();
   }
 }

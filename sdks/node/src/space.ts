@@ -1,4 +1,3 @@
-import type { Arguments } from "./backend.js";
 import type { Calls } from "./calls.js";
 import { checkCount, checkKey, checkList, checkNumber, checkText, invalid } from "./check.js";
 import type { SeqsvrError } from "./errors.js";
@@ -6,6 +5,7 @@ import { newRequestId } from "./requestid.js";
 import type { Advanced, AdvanceOptions, Allocation, AllocOptions, CallOptions } from "./types.js";
 import type { Difference, Integer, Key, RecordedGap } from "./types.js";
 import { Watch } from "./watch.js";
+import type { Arguments } from "./wire.js";
 
 /**
  * The keys of one space. The methods for one key reject with a SeqsvrError. Those for many keys

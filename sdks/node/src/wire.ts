@@ -1,5 +1,4 @@
 // The JSON of the HTTP API. Sequence numbers travel as strings, because JSON.parse would round them.
-import type { Entry } from "./backend.js";
 import { withoutStack } from "./errors.js";
 import type { Advanced, Allocation, Difference, Gap, IdKind, Operation, ParsedId, RecordedGap } from "./types.js";
 
@@ -7,6 +6,26 @@ import type { Advanced, Allocation, Difference, Gap, IdKind, Operation, ParsedId
 export const maxKeyListBytes = 200_000;
 /** The longest that a node may work on a request, in milliseconds. */
 export const maxNodeTimeout = 5000;
+
+/** The checked arguments for one key of a call, or for a call of an ID operation. */
+export interface Arguments {
+  /** For the ID operations, the path below /v1/ids/. */
+  key: string;
+  count?: number;
+  requestId?: string;
+  /** Whether the client made the request ID. */
+  generatedId?: boolean;
+  last?: bigint;
+  /** The body fields that all keys of a request have in common. */
+  shared?: Record<string, unknown>;
+}
+
+/** One key of a request. */
+interface Item {
+  readonly operation: Operation;
+  readonly space: string;
+  readonly args: Arguments;
+}
 
 export interface Problem {
   status: number;
@@ -56,17 +75,17 @@ export function writes(operation: Operation): boolean {
   return operation === "alloc" || operation === "advance";
 }
 
-export function pathOf({ operation, args }: Entry): string {
+export function pathOf({ operation, args }: Item): string {
   return hasKeys(operation) ? `/v1/${operation}?numbers=string` : `/v1/ids/${args.key}`;
 }
 
 /** An upper bound of the bytes that an entry adds to a body: an escaped UTF-16 unit takes six. */
-export function sizeOf({ args }: Entry): number {
+export function sizeOf({ args }: Item): number {
   return 6 * (args.key.length + (args.requestId?.length ?? 0)) + 32;
 }
 
 /** Encodes entries that agree with `head`. Nodes of 0.4.0 are `old`, and need equal counts too. */
-export function encode(head: Entry, entries: Entry[], old: boolean, nodeTimeout: number): string {
+export function encode(head: Item, entries: Item[], old: boolean, nodeTimeout: number): string {
   const { operation, space, args } = head;
   if (!hasKeys(operation)) return args.shared ? JSON.stringify(args.shared) : "";
   const body: Record<string, unknown> = { space, keys: entries.map((e) => e.args.key), ...args.shared };

@@ -3,11 +3,7 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { Choice } from "../dist/src/choice.js";
 import { Cluster } from "../dist/src/cluster.js";
-import { Ticket } from "../dist/src/gate.js";
-import { Order } from "../dist/src/order.js";
-import { Pass } from "../dist/src/pass.js";
 import { positionOf, RouteTable } from "../dist/src/routetable.js";
-import { SetState } from "../dist/src/setstate.js";
 
 test("lookups match the shared vectors", () => {
   const { table, keys } = JSON.parse(readFileSync(`${import.meta.dirname}/../../conformance/routes.json`, "utf8"));
@@ -33,30 +29,8 @@ test("a seed is asked before all stale addresses of a Set have failed", () => {
   assert.equal(choice.pick(4000, false).seed, true);
 });
 
-test("a call that spans Sets waits whole, and only later writes of its keys wait for it", async () => {
-  const states = { a: new SetState(), b: new SetState() };
-  const router = { lookup: (_, key) => ({ state: states[key[0]] }) };
-  const order = new Order();
-  const started = [];
-  /** @type {(name: string, keys: string[]) => Pass} */
-  const call = (name, keys) => {
-    const pass = new Pass(order, 10_000, Infinity, () => started.push(name));
-    pass.enter(0, router, "alloc", "conv", keys);
-    return pass;
-  };
-  const gate = states.a.gateOf("alloc");
-  const tickets = [1, 2].map(() => new Ticket(512, 0, 0, () => {}));
-  for (const ticket of tickets) gate.take(0, ticket);
-  call("wide", ["a1", "b1"]);
-  const cancelled = call("cancelled", ["b1"]);
-  call("later", ["b1"]);
-  call("unrelated", ["b2"]);
-  cancelled.leave();
-  states.a.down = true;
-  call("beside a down Set", ["a3", "b3"]);
-  assert.deepEqual(started.splice(0), ["unrelated", "beside a down Set"]);
-  for (const ticket of tickets) gate.leave(ticket);
-  await Promise.resolve();
-  assert.deepEqual(started, ["wide", "later"]);
-  assert.equal(order.blocks("conv", ["a1", "b1"]), false);
+test("a route says whether its space is exact", () => {
+  const spaces = [true, false].map((exact) => ({ name: `${exact}`, exact, ranges: [{ from: "0", set: "s1" }] }));
+  const routes = new RouteTable({ spaces, sets: [{ name: "s1", nodes: [], owners: [] }] }, (_, __, exact) => exact);
+  assert.deepEqual([routes.lookup("true", "a"), routes.lookup("false", "a")], [true, false]);
 });

@@ -1,32 +1,36 @@
-import type { Entry } from "./backend.js";
 import { UnavailableError } from "./errors.js";
-import { type Gate, Ticket } from "./gate.js";
+import { Ticket } from "./gate.js";
 import type { Order, Place } from "./order.js";
 import type { Route, Router } from "./router.js";
-import type { SetState } from "./setstate.js";
 import type { Operation } from "./types.js";
+import { largeCall, type Window } from "./window.js";
 import { hasKeys, writes } from "./wire.js";
 
 export const defaultTimeout = 10_000;
 
-/** The part of a call that goes through one window. The ticket counts its unserved keys. */
+/** The part of a call that goes through one window. */
 interface Share {
-  readonly state: SetState;
-  readonly gate: Gate;
+  readonly window: Window;
   readonly ticket: Ticket;
 }
 
+/** One key of a call. */
+interface Part {
+  fail(kind: string, message: string, type: typeof UnavailableError): void;
+}
+
 /** What the keys of a call share: their room in the windows, and their patience with a Set that is down. */
-export class Pass {
+export class Reservation {
   /** The route of each key, and the Router's generation at their lookup. */
   routes: Route[] = [];
   generation = 0;
   readonly #shares: Share[] = [];
   #router: Router | undefined;
   #place: Place | undefined;
+  #waitsAt: Window | undefined;
   #left = false;
   /** The entries that have been in a down Set, with the node's message. */
-  #down: Map<Entry, string> | undefined;
+  #down: Map<Part, string> | undefined;
   #givesUp = false;
 
   constructor(
@@ -37,23 +41,21 @@ export class Pass {
     private readonly decide: (admitted: boolean) => void,
   ) {}
 
-  /** Whether the call is waiting behind other calls, and not only for the end of a stall. */
-  get queued(): boolean {
-    return this.#shares.some(({ gate, ticket }) => gate.queued(ticket) > 0);
-  }
-
   /** A call is admitted whole. It waits only at its fullest window, and takes room in the others as it starts. */
   enter(now: number, router: Router, operation: Operation, space: string, keys: string[]): void {
     this.#router = router;
     this.generation = router.generation;
     if (!hasKeys(operation)) return this.decide(true);
     this.routes = keys.map((key) => router.lookup(space, key));
-    this.#divide(operation);
-    const fullest = this.#fullest(now);
-    if (writes(operation) && (fullest || this.order.blocks(space, keys))) this.#place = this.order.join(space, keys);
+    const fullest = this.#divide(operation);
+    if (writes(operation)) {
+      // Under the same routes, two calls with one window each meet at one gate, if both are small or both large.
+      const kind = this.#shares.length > 1 ? undefined : 2 * this.generation + Number(keys.length > largeCall);
+      this.#place = this.order.join(kind, space, keys, fullest !== undefined);
+    }
+    this.#waitsAt = fullest?.window;
     if (fullest) {
-      fullest.gate.enqueue(now, fullest.ticket);
-      fullest.state.wake();
+      fullest.window.wait(fullest.ticket);
     } else if (this.#place) {
       // Its room limits how many calls can gather behind an earlier one.
       if (this.#shares.length === 1) this.#takeRoom(now);
@@ -63,24 +65,34 @@ export class Pass {
     }
   }
 
+  /** Reports whether a call that has run out of time was waiting at a congested window, and so is refused. */
+  refusedAtDeadline(now: number): boolean {
+    if (!this.#waitsAt?.limit.congested(now)) return false;
+    this.#waitsAt.limit.missed = now;
+    return true;
+  }
+
+  /** Frees the room of one key, so that a call which waits for its last key does not hold up other calls. */
+  release(window: Window | undefined): void {
+    const ticket = this.#shares.find((share) => share.window === window)?.ticket;
+    if (ticket && ticket.room > 0) window?.keep(ticket, ticket.room - 1);
+  }
+
   leave(): void {
     this.#left = true;
-    this.#shares.forEach(leaveShare);
+    for (const { window, ticket } of this.#shares) window.keep(ticket, 0);
     if (this.#place) this.order.ready(this.#place, () => {});
   }
 
   /** A down Set must not hold up the results of a healthy one, unless the caller has asked for extra patience. */
-  served(entry: Entry): void {
-    const share = this.#shares.length > 1 && this.#shareOf(entry.route.state);
-    if (share && --share.ticket.keys === 0) leaveShare(share);
+  served(entry: Part): void {
     if (this.#givesUp || this.timeout > defaultTimeout || this.#down?.has(entry)) return;
     this.#givesUp = true;
     if (this.#inOneSet) return;
     this.#down?.forEach((message, lost) => lost.fail("unavailable", message, UnavailableError));
   }
 
-  setDown(entry: Entry, message: string): void {
-    this.leave();
+  setDown(entry: Part, message: string): void {
     this.#down ??= new Map();
     this.#down.set(entry, message);
     if (this.#givesUp && !this.#inOneSet) entry.fail("unavailable", message, UnavailableError);
@@ -92,34 +104,22 @@ export class Pass {
     return routed && this.#shares.length === 1;
   }
 
-  #shareOf(state: SetState): Share | undefined {
-    return this.#shares.find((share) => share.state === state);
-  }
-
-  #divide(operation: Operation): void {
-    for (const { state } of this.routes) {
-      const share = this.#shareOf(state);
-      if (share) {
-        share.ticket.keys++;
-      } else {
-        const ticket = new Ticket(1, this.timeout, this.deadline, (admitted) => this.#admit(admitted));
-        this.#shares.push({ state, gate: state.gateOf(operation), ticket });
-      }
+  /** Divides the keys among their windows, and returns the share for which the call must wait, if any. */
+  #divide(operation: Operation): Share | undefined {
+    for (const { state, exact } of this.routes) {
+      const window = state.windowOf(operation, exact);
+      const share = this.#shares.find((known) => known.window === window);
+      if (share) share.ticket.keys++;
+      else this.#shares.push({ window, ticket: new Ticket(1, this.timeout, this.deadline, (ok) => this.#admit(ok)) });
     }
-  }
-
-  #fullest(now: number): Share | undefined {
+    const pressure = (share?: Share) => share?.window.pressure(share.ticket) ?? 0;
     let fullest: Share | undefined;
-    for (const share of this.#shares) {
-      const { state, gate } = share;
-      // A Set that is stalled must not hold up the keys of the others.
-      if (!gate.full || (this.#shares.length > 1 && (state.down || gate.stalled(now)))) continue;
-      if (!fullest || gate.load > fullest.gate.load) fullest = share;
-    }
+    for (const share of this.#shares) if (pressure(share) > pressure(fullest)) fullest = share;
     return fullest;
   }
 
   #admit(admitted: boolean): void {
+    this.#waitsAt = undefined;
     if (!admitted) this.decide(false);
     else if (this.#place) this.order.ready(this.#place, () => this.#start(performance.now()));
     else this.#start(performance.now());
@@ -132,11 +132,6 @@ export class Pass {
   }
 
   #takeRoom(now: number): void {
-    for (const { gate, ticket } of this.#shares) if (ticket.room === 0) gate.take(now, ticket);
+    for (const { window, ticket } of this.#shares) if (ticket.room === 0) window.take(now, ticket);
   }
-}
-
-function leaveShare({ state, gate, ticket }: Share): void {
-  gate.leave(ticket);
-  state.wake();
 }
