@@ -46,8 +46,8 @@ export class Limit {
   #saturated = -Infinity;
   #halved = -Infinity;
   #lastAnswer = -Infinity;
-  /** The part of a request's delay that is not queueing. It is 0 before the first round has ended. */
-  #base = 0;
+  /** The part of a request's delay that is not queueing. */
+  #base = Infinity;
   #round = new Round();
 
   congested(now: number): boolean {
@@ -93,7 +93,7 @@ export class Limit {
   #endRound(now: number): void {
     const { busy, keys, peak, shortest } = this.#round;
     this.#round = new Round();
-    if (this.#base === 0 || shortest < this.#base) this.#base = shortest;
+    this.#base = Math.min(this.#base, shortest);
     if (!this.congested(now)) {
       this.#base += (shortest - this.#base) / 4;
       // Room that is not used is given up, so that an old burst does not leave the next surge unbounded.

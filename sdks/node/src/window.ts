@@ -111,8 +111,8 @@ export class Window {
       const now = performance.now();
       const grew = this.#crowded && this.limit.review(now, now - due, this.#inFlight);
       this.#reviewing = false;
-      this.#scheduleReview(grew ? 0 : reviewEvery);
       this.admit(now);
+      this.#scheduleReview(grew ? 0 : reviewEvery);
     };
     setTimeout(review, after).unref(); // The calls' own timers keep the process alive.
   }

@@ -1,11 +1,11 @@
-"""The window and the budget on a simulated clock, and calls to nodes that are overloaded or have lost a Set."""
+"""Calls to nodes that are overloaded or have lost a Set."""
 
 import asyncio
 import contextlib
 import gc
 import json
-import math
-from collections import Counter, deque
+import time
+from collections import Counter
 from collections.abc import Callable, Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
@@ -14,103 +14,17 @@ import pytest
 
 import seqsvr
 from seqsvr._attempt import Job
-from seqsvr._backend import Entry, Json
-from seqsvr._budget import Budget
+from seqsvr._backend import Entry
 from seqsvr._calls import Call, alloc
-from seqsvr._gate import Gate, Ticket
-from seqsvr._nodes import Nodes
-from seqsvr._pass import Pass
+from seqsvr._limit import Limit
+from seqsvr._nodes import Latency, Nodes
+from seqsvr._reservation import Reservation
 from seqsvr._setstate import SetState
-from seqsvr._window import Answer
+from seqsvr._window import Window
+from seqsvr._wire import Json, Lane
 
 DOWN = {"status": 503, "kind": "unavailable", "detail": "Set s2 is down", "remedy": "wait", "set_down": "s2"}
 OVERLOADED = {"status": 429, "kind": "busy", "detail": "overloaded", "remedy": "wait", "overloaded": True}
-
-
-def try_take(gate: Gate, now: float, ticket: Ticket) -> bool:
-    if not gate.full:
-        gate.take(now, ticket)
-    return ticket.room > 0
-
-
-def simulate(gate: Gate, arrivals: Callable[[int], int], timeout: float, commit: int = 5, stall: range = range(0)) -> Counter[str]:
-    """Offers calls of 100 keys for 20 s to a cluster that serves 50 of them a second. Integers are milliseconds."""
-    result: Counter[str] = Counter()
-    sent: deque[tuple[int, float, Ticket]] = deque()
-    free = 0
-    for tick in range(0, 40_000, 5):
-        now = tick / 1000
-        while sent and sent[0][0] <= tick:
-            _, at, ticket = sent.popleft()
-            gate.answered(now, Answer(at, 100, False))
-            gate.leave(ticket)
-            result["served" if now <= ticket.deadline else "late"] += 1
-        decided = []
-        for _ in range(arrivals(tick) if tick < 20_000 else 0):
-            ticket = Ticket(100, timeout, now + timeout, lambda _: None)
-            if try_take(gate, now, ticket):
-                decided.append(ticket)
-            else:
-                gate.enqueue(now, ticket)
-        while waiter := gate.next(now):
-            decided.append(waiter)
-        for ticket in decided:
-            if ticket.room == 0:
-                result["refused"] += 1
-                continue
-            free = max(free, tick) + 20
-            if free in stall:
-                free = stall.stop
-            sent.append((free + commit, now, ticket))
-    return result
-
-
-def test_a_surge_is_served_at_the_capacity_and_the_rest_is_refused() -> None:
-    gate = Gate()
-    result = simulate(gate, lambda _: 1, 1.0)
-    assert result["served"] >= 950
-    assert result["late"] <= 10
-    assert gate.window.limit < 1024
-
-
-def test_a_burst_that_fits_its_deadlines_succeeds() -> None:
-    assert simulate(Gate(), lambda tick: 400 if tick == 0 else 0, 10.0) == {"served": 400}
-
-
-def test_a_slow_disk_is_no_overload() -> None:
-    assert simulate(Gate(), lambda tick: tick % 40 == 0, 10.0, commit=500) == {"served": 500}
-
-
-def test_an_election_refuses_no_call_with_the_default_timeout() -> None:
-    assert simulate(Gate(), lambda tick: tick % 40 == 0, 10.0, stall=range(5000, 6800)) == {"served": 500}
-
-
-def test_stuck_calls_give_up_their_room_and_the_one_behind_them_keeps_its_chance() -> None:
-    gate, tickets = Gate(), [Ticket(5000, 1.05, 1.05, lambda _: None) for _ in range(3)]
-    assert [try_take(gate, 0, ticket) for ticket in tickets] == [True, True, False]
-    gate.enqueue(0, tickets[2])
-    assert [gate.next(0.999), gate.next(1)] == [None, tickets[2]]
-    assert tickets[2].room == 512
-
-
-def test_the_budget_covers_a_failover_and_nothing_during_congestion() -> None:
-    budget = Budget()
-
-    def granted(now: float) -> int:
-        return sum(budget.spend(now) for _ in range(50))
-
-    assert [granted(0), granted(1)] == [20, 2]
-    for _ in range(35):
-        budget.earn()
-    assert granted(1) == 3
-    budget.freeze(60)
-    assert [granted(60.999), granted(61)] == [0, 20]
-
-
-def test_retries_and_polls_leave_half_of_the_budget_to_second_attempts() -> None:
-    budget = Budget()
-    assert sum(budget.spend_spare(0) for _ in range(50)) == 10
-    assert sum(budget.spend(0) for _ in range(50)) == 10
 
 
 def test_a_report_of_a_down_set_is_doubted_rarely_and_only_while_nothing_is_served() -> None:
@@ -121,7 +35,9 @@ def test_a_report_of_a_down_set_is_doubted_rarely_and_only_while_nothing_is_serv
 
 
 @contextlib.contextmanager
-def two_nodes(problem_of: Callable[[str, int], Json | None], bodies: list[Json] | None = None) -> Iterator[tuple[list[str], list[str]]]:
+def two_nodes(
+    problem_of: Callable[[str, int], Json | None], bodies: list[Json] | None = None, congested: bool = False
+) -> Iterator[tuple[list[str], list[str]]]:
     """Yields two URLs of one server, and the paths requested. `problem_of` takes a key and the request's number."""
     paths: list[str] = []
     counters: Counter[str] = Counter()
@@ -139,6 +55,7 @@ def two_nodes(problem_of: Callable[[str, int], Json | None], bodies: list[Json] 
             if bodies is not None:
                 bodies.append(body)
             self.send_response_only(200)
+            self.send_header("Seqsvr-Congested", str(int(congested)))
             self.end_headers()
             self.wfile.write(json.dumps({"results": [result(key) for key in body["keys"]]}).encode())
 
@@ -194,12 +111,14 @@ def test_calls_that_wait_for_room_keep_their_order_or_end_unsent_with_one_error(
     async def main(urls: list[str]) -> None:
         async with seqsvr.AsyncClient(urls=urls, attempt_timeout=60) as client:
             conv = client.space("conv")
-            _, _, (a, b), last = await asyncio.gather(
-                conv.alloc_many(["a"] * 512),
-                conv.alloc_many(["a"] * 512),
+            *_, refused, last = await asyncio.gather(
+                *(conv.alloc_many(["a"] * 128) for _ in range(8)),
                 conv.alloc_many(["a", "b"], request_id="m1", timeout=1e-9),
                 conv.alloc("a"),
             )
+        assert isinstance(refused, list)
+        assert isinstance(last, seqsvr.Allocation)
+        a, b = refused
         assert a is b
         assert isinstance(a, seqsvr.UnavailableError)
         assert (a.may_have_allocated, a.request_id, last.first) == (False, "m1", 1025)
@@ -208,47 +127,56 @@ def test_calls_that_wait_for_room_keep_their_order_or_end_unsent_with_one_error(
         asyncio.run(main(urls))
 
 
-def test_after_a_refusal_calls_like_it_need_a_wide_margin_for_a_second() -> None:
-    gate = Gate()
-
-    def admits(now: float, timeout: float, left: float) -> bool:
-        ticket = Ticket(1, timeout, now + left, lambda _: None)
-        gate.enqueue(now - 0.01, ticket)
-        gate.answered(now, Answer(now - 0.01, 1, False))
-        return gate.next(now) is ticket and ticket.room > 0
-
-    assert [admits(0.1, 1, 0.2), admits(0.2, 1, 0.001), admits(0.3, 1, 0.2)] == [True, False, False]
-    assert [admits(0.4, 10, 0.2), admits(1.4, 1, 0.2)] == [True, True]
+def window_of(client: seqsvr.AsyncClient) -> Window:
+    return client._state(asyncio.get_running_loop()).router.seeds.state.window_of(Lane("alloc", "conv"), exact=False)
 
 
-def test_the_delay_of_calm_times_does_not_shrink_a_congested_window() -> None:
-    window = Gate().window
-    for i in range(1, 31):
-        window.answered(i + 0.4, Answer(i, 1, i == 30), 1)
-    assert window.limit == 1024
+def test_a_reply_that_serves_no_key_still_reports_congestion() -> None:
+    async def main(urls: list[str]) -> None:
+        async with seqsvr.AsyncClient(urls=urls, attempt_timeout=60) as client:
+            await client.space("conv").alloc_many(["a"])
+            assert window_of(client).limit.congested(0)
+
+    with two_nodes(lambda *_: DOWN | {"status": 400}, congested=True) as (urls, _):
+        asyncio.run(main(urls))
 
 
-@pytest.mark.parametrize(
-    ("delay", "in_flight", "congested", "limit"),
-    [(0.005, 1, False, 256), (0.005, 200, False, 400), (0.03, 1, False, 410), (0.4, 256, False, 1024), (0.4, 256, True, 128)],
-    ids=["calm", "twice its use", "distant", "slow disk", "congestion"],
-)
-def test_a_resting_window_follows_its_use_and_delay(delay: float, in_flight: int, congested: bool, limit: int) -> None:
-    window = Gate().window
-    for sent in (0, 0.1):
-        window.answered(sent + 0.005, Answer(sent, 1, False), 1)
-    window.answered(0.2 + delay, Answer(0.2, 1, congested), in_flight)
-    assert window.limit == limit
+def test_a_sent_call_counts_as_missed_only_at_its_deadline() -> None:
+    async def main() -> None:
+        async with seqsvr.AsyncClient(urls="http://127.0.0.1:1") as client:
+            for timeout in (60, 0):
+                call = Call(alloc("conv", ["a"], 1, None), timeout, lambda: None)
+                client._submit(call, asyncio.get_running_loop())
+                call.entries[0].mark_sent()
+                call.conclude(None, cancelled=False)
+                assert (window_of(client).limit.missed >= call.deadline - timeout) == (timeout == 0)
+
+    asyncio.run(main())
+
+
+def test_a_queued_key_that_is_too_late_for_a_congested_set_is_not_sent(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def main(urls: list[str]) -> None:
+        async with seqsvr.AsyncClient(urls=urls, attempt_timeout=60) as client:
+            began = time.monotonic()
+            with pytest.raises(seqsvr.UnavailableError, match="busy: not sent"):
+                await client.space("conv").alloc("a")
+            assert window_of(client).limit.missed >= began
+
+    monkeypatch.setattr(Limit, "congested", lambda *_: True)
+    monkeypatch.setattr(Window, "time_needed", lambda *_: 11)
+    with two_nodes(lambda *_: None) as (urls, paths):
+        asyncio.run(main(urls))
+    assert paths == []
 
 
 @pytest.mark.parametrize("timeouts", [[1.9, 4.5, 7], [2.5, 4.5, 12]])
 def test_a_congested_node_is_told_the_first_deadline_that_it_can_meet(timeouts: list[float], monkeypatch: pytest.MonkeyPatch) -> None:
     async def main(urls: list[str]) -> None:
         async with seqsvr.AsyncClient(urls=urls, attempt_timeout=60) as client:
-            client._state(asyncio.get_running_loop()).router.seeds.state.budget.freeze(math.inf)
             await asyncio.gather(*(client.space("conv").alloc_many(["a"], timeout=timeout) for timeout in timeouts))
 
-    monkeypatch.setattr(Gate, "usual", 2.0)
+    monkeypatch.setattr(Limit, "congested", lambda *_: True)
+    monkeypatch.setattr(Latency, "bound", 2.0)
     bodies: list[Json] = []
     with two_nodes(lambda *_: None, bodies) as (urls, _):
         asyncio.run(main(urls))
@@ -257,7 +185,7 @@ def test_a_congested_node_is_told_the_first_deadline_that_it_can_meet(timeouts: 
 
 def test_calls_and_their_keys_are_freed_without_the_garbage_collector() -> None:
     def alive() -> int:
-        return sum(type(thing) in (Entry, Job, Call, Pass) for thing in gc.get_objects())
+        return sum(type(thing) in (Entry, Job, Call, Reservation) for thing in gc.get_objects())
 
     async def main(urls: list[str]) -> None:
         async with seqsvr.AsyncClient(urls=urls, attempt_timeout=60) as client:
@@ -285,7 +213,7 @@ def test_a_call_whose_caller_has_left_makes_no_entries_and_keeps_no_room() -> No
         async with seqsvr.AsyncClient(urls="http://127.0.0.1") as client:
             client._submit(call, loop)
             assert call.entries == []
-            assert client._state(loop).router.seeds.state.gate_of(call.lane).load == 0
+            assert window_of(client).in_flight == 0
 
     asyncio.run(main())
 

@@ -4,18 +4,19 @@ import math
 import time
 from collections.abc import Callable
 
-from ._backend import Entry, Json, Lane
+from ._backend import Entry
 from ._errors import RefusedError, UnavailableError
+from ._limit import Answer
 from ._nodes import AVOID_ANSWERED, AVOID_SILENT, Node
 from ._requestid import end_run_of, new_request_id
 from ._router import Route
 from ._transport import OldNodeError, Request, RetryableError, Transport, blameless, describe, refusal, retryable
-from ._window import Answer
+from ._wire import Json, Lane
 
 WAITS_MAX = 8  # how many waits of silence an attempt outlasts before its connection is closed
 DEAD_AFTER_WAITS = 3  # a silence that congestion does not explain, whatever the Set's other nodes report
 NODE_TIMEOUT_MAX = 5.0  # the longest that a node may work on a request
-REST_MIN, REST_MAX = 0.25, 0.4  # the bounds of the pause before a retry that is not prompt
+LONG_BACKOFF_MIN, LONG_BACKOFF_MAX = 0.125, 0.25  # the bounds of the pause before a retry that is not prompt
 
 
 class Job:
@@ -26,14 +27,13 @@ class Job:
         "detour",
         "entry",
         "failures",
-        "hurried",
         "lane",
-        "queued_at",
+        "long_backoff",
         "request",
-        "rests",
         "set_down",
         "slow",
         "timed_out",
+        "used_urgent_retry",
     )
 
     def __init__(self, lane: Lane, entry: Entry) -> None:
@@ -47,13 +47,11 @@ class Job:
         """Whether its commit has timed out at an overloaded node."""
         self.slow = False
         """Whether a node has reported that it could not serve this very key in time."""
-        self.queued_at = time.monotonic()
-        """When the job began to wait for its next request. The window's delay counts from then."""
         self.detour = False
         """Whether a node has failed the job, which then no longer insists on the key's owner."""
-        self.hurried = False
-        """Whether a retry has skipped its rest."""
-        self.rests = False
+        self.used_urgent_retry = False
+        """Whether a retry has skipped its long back-off."""
+        self.long_backoff = False
         """Whether the job's next retry must not be prompt."""
         self.set_down = ""
         """The node's message, if the latest attempt has found the key's Set down."""
@@ -69,18 +67,21 @@ class Attempt:
     handshake, and lose the reply that reports its congestion.
     """
 
-    def __init__(self, transport: Transport, route: Route, node: Node, jobs: list[Job], release: Callable[[list[Job]], None]) -> None:
+    def __init__(
+        self, transport: Transport, route: Route, node: Node, jobs: list[Job], full: bool, release: Callable[[list[Job]], None]
+    ) -> None:
         self._transport = transport
         self._nodes = transport.nodes
         self._jobs = jobs
+        self._full = full
+        """Whether the request has no room for more keys."""
         self._release = release
         self._lane = jobs[0].lane
         # Latency is estimated for each Set, operation and space, because only some of them wait for a commit.
         self._topic = f"{route.set} {self._lane.operation} {self._lane.space}"
         self._state = route.state
         self._choice = route.choice
-        self._gate = None if self._lane.path else route.state.gate_of(self._lane)
-        self._queued_at = min(job.queued_at for job in jobs)
+        self._window = None if self._lane.path else route.state.window_of(self._lane, route.exact)
         self._waits = 0
         self._overdue = False
         self._failed: list[Job] = []
@@ -92,10 +93,14 @@ class Attempt:
         wait = self._nodes.attempt_timeout(failures, self._topic if adaptive else "")
         self._request = Request(node, self._lane.path or "/v1/" + self._lane.operation, self._body, wait)
         self._request.keep_waiting = self._keep_waiting
-        self._request.choice = route.choice
+        self._request.avoid_node = route.choice.avoid if route.choice else None
 
     async def run(self) -> None:
-        self._refuse_late_jobs()
+        now = time.monotonic()
+        if self._congested(now):
+            for job in self._jobs:
+                self._refuse_if_late(job.entry, now, 0, "not sent: the Set is overloaded")
+            self._jobs = [job for job in self._jobs if job.entry.sendable]
         if not self._jobs:
             return
         for job in self._jobs:
@@ -151,29 +156,29 @@ class Attempt:
                 body["counts"] = counts
         return body
 
-    def _refuse_late_jobs(self) -> None:
-        """Admitted jobs may have lost their time behind slow requests. Fresh ones go on measuring the delay."""
-        now = time.monotonic()
-        if not self._gate or not self._state.budget.frozen(now):
-            return
-        usual = self._gate.usual
-        for job in self._jobs:
-            entry = job.entry
-            if entry.deadline - now < min(usual, entry.pass_.timeout / 2) and not entry.in_doubt:
-                entry.fail(UnavailableError("busy", "not sent: the Set is overloaded"))
-        self._jobs = [job for job in self._jobs if job.entry.sendable]
+    def _congested(self, now: float) -> bool:
+        return self._window is not None and self._window.limit.congested(now)
+
+    def _refuse_if_late(self, entry: Entry, now: float, pause: float, message: str) -> None:
+        """Refuses an entry that a congested Set would answer too late, if it were sent after the given pause.
+
+        A number that may exist is still worth asking for.
+        """
+        window = self._window
+        if window and not entry.in_doubt and entry.deadline - now - pause < window.time_needed(now, entry.reservation.timeout):
+            window.limit.missed = now
+            entry.fail(UnavailableError("busy", message))
 
     def _time_left(self) -> float:
         """A congested node must know when the first caller leaves, to refuse a request that has queued for too long.
 
         A caller with too little time, or with far less than the others, must not shorten theirs.
         """
-        if not self._state.budget.frozen(self._sent_at):
+        if not self._window or not self._congested(self._sent_at):
             return math.inf
-        usual = self._gate.usual if self._gate else 0
         times = [job.entry.deadline - self._sent_at for job in self._jobs]
         longest = max(times)
-        enough = max(usual, longest / 4)
+        enough = max(self._window.latency.bound, longest / 4)
         return max(0.001, min((left for left in times if left >= enough), default=longest))
 
     def _node_timeout(self) -> float:
@@ -187,7 +192,7 @@ class Attempt:
             return NODE_TIMEOUT_MAX
         # A commit that the node abandons still takes its numbers, and there is no second attempt to make way for.
         # The congestion may have been reported by another node, and this one may be cut off.
-        waits = 2 if self._request.node.proven and self._state.budget.frozen(time.monotonic()) else 1
+        waits = 2 if self._request.node.proven and self._congested(self._sent_at) else 1
         return min(NODE_TIMEOUT_MAX, waits * self._request.timeout - self._nodes.transit_time)
 
     def _parse(self, response: Json) -> list[Json]:
@@ -206,20 +211,15 @@ class Attempt:
         overloaded = any(problem.get("overloaded") for problem in problems)
         if congested or overloaded:
             self._state.budget.freeze(now)
-        # A congested node that has served nothing in time was given too much.
-        swamped = congested and served == 0 and all(problem["status"] == 504 for problem in problems)
-        if self._gate and (overloaded or swamped):
-            self._gate.refused(now, self._queued_at)
+        if self._window:
+            if overloaded:
+                self._window.refused(now, self._sent_at)
+            self._window.answered(now, Answer(self._sent_at, served, congested, self._full))
         if served == 0:
             return
         self._state.served(now)
         if self._choice:
             self._choice.served(now, "".join(self._request.routes[3:4]))
-        # A reply that has waited for a key's failover says nothing about the load.
-        held_up = any(retryable(problem["status"]) and not blameless(problem) for problem in problems)
-        held_up |= self._overdue and not self._awaited()
-        if self._gate and (congested or not held_up):
-            self._gate.answered(now, Answer(self._queued_at, served, congested))
 
     def _awaited(self) -> bool:
         return any(not job.entry.done for job in self._jobs)
@@ -234,7 +234,9 @@ class Attempt:
         """Calls that were never sent move on for free."""
         if not self._request.in_doubt and self._awaited():
             return True
-        return self._state.budget.spend(time.monotonic(), even_if_frozen=self._waits >= DEAD_AFTER_WAITS)
+        if self._waits >= DEAD_AFTER_WAITS:
+            self._state.budget.thaw()
+        return self._state.budget.spend(time.monotonic())
 
     def _become_overdue(self) -> None:
         self._overdue = True
@@ -280,7 +282,7 @@ class Attempt:
             job.entry.cause = f"{self._request.node.url}: {describe(problem)}"
             retries[job] = problem
         for entry in served:  # This may fail other entries of the request, which by now no longer count as in flight.
-            entry.pass_.served(entry)
+            entry.reservation.served(entry)
         if not all(blameless(problem) for problem in retries.values()):
             self._transport.avoid(self._request, AVOID_ANSWERED)
         return self._plan_retries(retries, itemized=True) if retries else []
@@ -295,32 +297,28 @@ class Attempt:
         if reported and (not credible or self._state.doubts_node(now)):
             self._transport.avoid(self._request, AVOID_ANSWERED)
         prompt = all(problem["status"] not in (429, 504) for problem in retries.values()) or self._state.budget.spend_spare(now)
-        earliest_answer = now + REST_MAX + (self._gate.usual if self._gate else 0)
+        earliest_answer = now + LONG_BACKOFF_MAX + (self._window.latency.bound if self._window else 0)
         for job, problem in retries.items():
             entry = job.entry
             down = bool(problem.get("set_down")) and credible
-            # A rest must not use up the only chance to learn a number that may exist.
-            urgent = not prompt and entry.in_doubt and not job.hurried and entry.deadline < earliest_answer
-            job.hurried |= urgent
-            job.rests = down or not (prompt or urgent)
+            # The long back-off must not use up the only chance to learn a number that may exist.
+            urgent = not prompt and entry.in_doubt and not job.used_urgent_retry and entry.deadline < earliest_answer
+            job.used_urgent_retry |= urgent
+            job.long_backoff = down or not (prompt or urgent)
             if down:
                 self._state.down |= self._choice is not None
                 job.set_down = describe(problem)
-                entry.pass_.set_down(entry, job.set_down)
+                entry.reservation.set_down(entry, job.set_down)
             elif problem.get("overloaded"):
                 # After one timeout, the node may have just been cut off. After two, the commit needs more time.
                 if problem.get("may_have_allocated"):
                     job.slow |= job.timed_out
                     job.timed_out = True
-                # A number that is issued after the deadline reaches nobody. One that may exist is worth asking for.
-                if entry.deadline < earliest_answer and not entry.in_doubt:
-                    entry.fail(UnavailableError("busy", describe(problem)))
+                self._refuse_if_late(entry, now, LONG_BACKOFF_MIN, describe(problem))
             else:
                 job.slow |= itemized
                 job.detour = True
                 job.failures += 1
-                if itemized and not self._request.congested:
-                    entry.pass_.leave()  # It waits for a failover, and others need not.
             # Failures that are not the node's move a job to the retries, but do not lengthen its waits.
             job.failures = max(job.failures, 1)
         return list(retries)
@@ -333,7 +331,7 @@ class Attempt:
         for job, result in zip(self._jobs, results, strict=True):
             if "error" not in result and not job.entry.done:
                 job.entry.finish(result)
-                job.entry.pass_.served(job.entry)
+                job.entry.reservation.served(job.entry)
                 if self._choice:
                     self._choice.return_to(self._request.node)
                 else:

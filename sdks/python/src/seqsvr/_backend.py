@@ -1,27 +1,15 @@
 """What a client needs from a cluster, real or fake."""
 
+import time
 from collections.abc import Callable, Collection
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+from typing import NamedTuple, Protocol
 
 from ._errors import RefusedError, SeqsvrError, UnavailableError
+from ._reservation import Reservation
+from ._router import Route
+from ._wire import Json, Lane
 
-if TYPE_CHECKING:
-    from ._pass import Pass
-    from ._router import Route
-
-Json = dict[str, Any]
 Outcome = Json | SeqsvrError
-
-
-class Lane(NamedTuple):
-    """What the entries of one request have in common."""
-
-    operation: str
-    space: str
-    fields: tuple[tuple[str, object], ...] = ()
-    """Further fields of the body."""
-    path: str = ""
-    """Set for the ID generators, whose calls are sent alone."""
 
 
 class Entry:
@@ -45,18 +33,18 @@ class Entry:
         "number",
         "outcome",
         "overdue_attempts",
-        "pass_",
         "refusal",
         "request_id",
+        "reservation",
         "route",
     )
 
-    def __init__(self, pass_: "Pass", route: "Route", on_finish: Callable[[], None]) -> None:
+    def __init__(self, reservation: Reservation, route: Route, on_finish: Callable[[Route], None]) -> None:
         self._on_finish = on_finish
-        self.pass_ = pass_
+        self.reservation = reservation
         self.route = route
         """The route at the time of the call."""
-        self.deadline = pass_.deadline
+        self.deadline = reservation.deadline
         self.key = ""
         self.number = 0
         """The count of an allocation, or the last number of a diff."""
@@ -97,7 +85,7 @@ class Entry:
         """Only the first outcome counts."""
         if self.outcome is None:
             self.outcome = outcome
-            self._on_finish()
+            self._on_finish(self.route)
 
     def fail(self, error: SeqsvrError) -> None:
         self.finish(self._own(error))
@@ -111,6 +99,8 @@ class Entry:
         return self._timeout() if self.outcome is None else self.outcome
 
     def _timeout(self) -> SeqsvrError:
+        if self.in_flight or self.in_doubt:
+            self.reservation.timed_out(time.monotonic(), self.route)
         return self._own(UnavailableError("unavailable", f"the timeout has passed: {self.cause}"))
 
     def _own(self, error: SeqsvrError) -> SeqsvrError:

@@ -2,17 +2,17 @@
 
 import math
 
+from ._limit import CONGESTED_FOR
+
 RESERVE = 20
 PER_SECOND = 2
 PER_REPLY = 0.1
-CONGESTED_FOR = 1.0  # how long a node's report of congestion holds
 
 
 class Budget:
     """Pays for second attempts, prompt retries and route polls.
 
-    Its reserve covers a failover. While a node reports congestion, it pays only for a second attempt after a
-    silence that congestion cannot explain.
+    Its reserve covers a failover. While a node reports congestion, it pays for none.
     """
 
     def __init__(self) -> None:
@@ -23,26 +23,25 @@ class Budget:
     def freeze(self, now: float) -> None:
         self._congested = now
 
-    def frozen(self, now: float) -> bool:
-        return now - self._congested < CONGESTED_FOR
+    def thaw(self) -> None:
+        self._congested = -math.inf
 
     def earn(self) -> None:
         """Records an answered request."""
         self._spent = max(self._spent - PER_REPLY, 0)
 
-    def spend(self, now: float, even_if_frozen: bool = False) -> bool:
+    def spend(self, now: float) -> bool:
         """Reports whether one more request may be sent, and if so counts it."""
-        self._refill(now)
-        if self._spent + 1 > RESERVE or (self.frozen(now) and not even_if_frozen):
-            return False
-        self._spent += 1
-        return True
+        return self._spend_up_to(RESERVE, now)
 
     def spend_spare(self, now: float) -> bool:
         """Like `spend`, but leaves half of the reserve to second attempts, which a failover needs."""
-        self._refill(now)
-        return self._spent + 1 <= RESERVE / 2 and self.spend(now)
+        return self._spend_up_to(RESERVE / 2, now)
 
-    def _refill(self, now: float) -> None:
+    def _spend_up_to(self, limit: float, now: float) -> bool:
         self._spent = max(self._spent - (now - self._refilled) * PER_SECOND, 0)
         self._refilled = now
+        if self._spent + 1 > limit or now - self._congested < CONGESTED_FOR:
+            return False
+        self._spent += 1
+        return True

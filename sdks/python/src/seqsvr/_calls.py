@@ -10,13 +10,14 @@ from typing import Any, Generic, TypeVar
 from urllib.parse import quote
 
 from ._arguments import COUNT_MAX, KEY_BYTES_MAX, REQUEST_ID_BYTES_MAX, Key, Number, RequestId, integer, key_list, key_text, number, text
-from ._backend import Backend, Entry, Json, Lane, Outcome
+from ._backend import Backend, Entry, Outcome
 from ._config import log
 from ._errors import SeqsvrError, UnavailableError, closed, invalid
-from ._pass import Pass
 from ._requestid import new_request_id
+from ._reservation import Reservation
 from ._results import Advanced, Allocation, CallEvent, Difference, Gap, ParsedId
-from ._router import Router
+from ._router import Route, Router
+from ._wire import Json, Lane
 
 T = TypeVar("T")
 
@@ -51,7 +52,7 @@ class Call(Generic[T]):
         self.deadline = self._start + timeout
         self.entries: list[Entry] = []
         self._timeout = timeout
-        self._pass: Pass | None = None
+        self._reservation: Reservation | None = None
         self._submitted = False
         self._abandoned = False
         self._refusal: SeqsvrError | None = None
@@ -67,12 +68,12 @@ class Call(Generic[T]):
 
         def decide(admitted: bool) -> None:
             if admitted:
-                self._submit(pass_, backend)
+                self._submit(reservation, backend)
             else:
                 self.refuse(closed() if router.closed else UnavailableError("busy", OVERLOADED))
 
-        pass_ = self._pass = Pass(router, self._timeout, self.deadline, decide)
-        pass_.enter(time.monotonic(), self.lane, self._plan.keys, self._expire)
+        reservation = self._reservation = Reservation(router, self.lane, self._timeout, self.deadline, decide)
+        reservation.enter(time.monotonic(), self._plan.keys, self._expire)
 
     def refuse(self, error: SeqsvrError) -> None:
         """Ends a call that has no entries. Its keys share the error."""
@@ -81,8 +82,8 @@ class Call(Generic[T]):
 
     def leave(self) -> None:
         """Frees the call's room or its place in the queue. It must run on the event loop."""
-        if self._pass:
-            self._pass.leave()
+        if self._reservation:
+            self._reservation.leave()
 
     def conclude(self, hook: Callable[[CallEvent], None] | None, cancelled: bool) -> list[T | SeqsvrError]:
         """Ends the call on the caller's thread, and returns a result or an error for each key."""
@@ -93,13 +94,13 @@ class Call(Generic[T]):
         self.entries = []  # They refer to the call, and a cycle would leave every key to the garbage collector.
         return [outcome if isinstance(outcome, SeqsvrError) else self._plan.convert(outcome) for outcome in outcomes]
 
-    def _submit(self, pass_: Pass, backend: Backend) -> None:
+    def _submit(self, reservation: Reservation, backend: Backend) -> None:
         if self._abandoned:  # A lagging loop must not spend its time on callers that have left.
             self.leave()
             return
-        items = zip(pass_.routes, self._plan.keys, self._plan.amounts, strict=True)
+        items = zip(reservation.routes, self._plan.keys, self._plan.amounts, strict=True)
         finished = self._entry_finished  # Each access would make another object for the garbage collector to track.
-        self.entries = [self._filled(Entry(pass_, route, finished), key, amount) for route, key, amount in items]
+        self.entries = [self._filled(Entry(reservation, route, finished), key, amount) for route, key, amount in items]
         self._submitted = True
         if self._abandoned:
             self.leave()
@@ -118,7 +119,7 @@ class Call(Generic[T]):
             self.refuse(self._waited_in_vain())
 
     def _waited_in_vain(self) -> SeqsvrError:
-        if self._pass and self._pass.queued:
+        if self._reservation and self._reservation.refused_at_deadline(time.monotonic()):
             return UnavailableError("busy", OVERLOADED)
         return UnavailableError("unavailable", "the timeout has passed: no node has answered yet")
 
@@ -145,10 +146,12 @@ class Call(Generic[T]):
             entry.fail(invalid(str(error)))
         return entry
 
-    def _entry_finished(self) -> None:
+    def _entry_finished(self, route: Route) -> None:
         self._unfinished -= 1
         if self._unfinished == 0 and self._submitted:  # The caller must not wake before `entries` is set.
             self._finish()
+        elif self._reservation:
+            self._reservation.release(route)
 
     def _finish(self) -> None:
         self.leave()

@@ -12,12 +12,13 @@ import time
 from collections import deque
 from collections.abc import Hashable
 
-from ._attempt import REST_MAX, REST_MIN, Attempt, Job
-from ._backend import Entry, Lane
+from ._attempt import LONG_BACKOFF_MAX, LONG_BACKOFF_MIN, Attempt, Job
+from ._backend import Entry
 from ._errors import closed
 from ._nodes import backoff
 from ._router import Route, Router
 from ._transport import Transport
+from ._wire import Lane
 
 REQUESTS_MAX = 2  # in flight for each queue
 KEYS_MAX = 1000
@@ -98,8 +99,8 @@ class Coalescer:
         line = self._lines.get(name)
         if line:
             line.jobs.append(Job(lane, entry))
-            if line.jobs[0].set_down:  # The line is resting, and the call's other keys must not wait for it.
-                entry.pass_.set_down(entry, line.jobs[0].set_down)
+            if line.jobs[0].set_down:  # The line is backing off, and the call's other keys must not wait for it.
+                entry.reservation.set_down(entry, line.jobs[0].set_down)
         else:
             line = self._lines[name] = _Line(name, Job(lane, entry))
             self._enqueue(line)
@@ -152,7 +153,7 @@ class Coalescer:
         """Puts a line into the queue of its first job."""
         head = line.jobs[0]
         route = head.entry.route
-        if head.entry.pass_.generation != self._router.generation:
+        if head.entry.reservation.generation != self._router.generation:
             (route,) = self._router.lookup(head.lane, [head.entry.key])
         name = head.lane, route, head.failures > 0, head.detour
         queue = self._queues.get(name)
@@ -171,7 +172,7 @@ class Coalescer:
 
     def _send(self, queue: _Queue) -> None:
         queue.starting = False
-        _, state, choice, node = queue.route
+        _, state, choice, node, _ = queue.route
         if not (node and node.reachable) or queue.detour or state.down:
             node = choice.pick(time.monotonic(), state.down) if choice else self._transport.nodes.current
         lines, batch = queue.take(node.old)
@@ -179,7 +180,8 @@ class Coalescer:
         if not batch:
             self._release(queue, lines, [])
             return
-        attempt = Attempt(self._transport, queue.route, node, batch, lambda failed: self._release(queue, lines, failed))
+        full = len(batch) == KEYS_MAX or bool(queue.ready)
+        attempt = Attempt(self._transport, queue.route, node, batch, full, lambda failed: self._release(queue, lines, failed))
         sender = self._loop.create_task(attempt.run())
         self._senders.add(sender)
         sender.add_done_callback(self._senders.discard)
@@ -187,25 +189,22 @@ class Coalescer:
 
     def _release(self, queue: _Queue, lines: list[_Line], failed: list[Job]) -> None:
         retried = {job for job in failed if job.entry.sendable}
-        pausing, resting = [], []
+        pausing, pausing_long = [], []
         for line in lines:
             if not retried or retried.isdisjoint(line.jobs):
                 self._requeue(line)
-            elif next(job.rests for job in line.jobs if job in retried):
-                resting.append(line)
+            elif next(job.long_backoff for job in line.jobs if job in retried):
+                pausing_long.append(line)
             else:
                 pausing.append(line)
         # The lines share a timer, so that the keys of a call are retried together.
         if pausing:
-            self._loop.call_later(backoff(min(job.failures for job in retried if not job.rests)), self._resume, pausing)
-        if resting:
-            self._loop.call_later(random.uniform(REST_MIN, REST_MAX), self._resume, resting)
+            self._loop.call_later(backoff(min(job.failures for job in retried if not job.long_backoff)), self._resume, pausing)
+        if pausing_long:
+            self._loop.call_later(random.uniform(LONG_BACKOFF_MIN, LONG_BACKOFF_MAX), self._resume, pausing_long)
         queue.requests -= 1
         self._schedule(queue)
 
     def _resume(self, lines: list[_Line]) -> None:
-        now = time.monotonic()
         for line in lines:
-            for job in line.jobs:
-                job.queued_at = now
             self._requeue(line)

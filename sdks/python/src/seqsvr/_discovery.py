@@ -7,11 +7,11 @@ import math
 import time
 from collections.abc import Coroutine
 
-from ._backend import Json
 from ._errors import SeqsvrError
 from ._nodes import Node
 from ._router import Router
 from ._transport import OldNodeError, Request, RetryableError, Transport
+from ._wire import Json
 
 START_DELAY = 0.02  # a program that ends after one call need not wait for discovery
 TIMEOUT = 2.0

@@ -11,8 +11,8 @@ import uuid
 from datetime import datetime, timedelta, timezone
 
 from ._arguments import NUMBER_MAX
-from ._backend import Json
 from ._errors import invalid
+from ._wire import Json
 
 COUNT_MAX = 10_000
 SNOWFLAKE_EPOCH = 1288834974657

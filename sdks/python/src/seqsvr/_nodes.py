@@ -61,17 +61,21 @@ class Latency:
     """Estimates how long a reply may take, as TCP does (RFC 6298)."""
 
     def __init__(self) -> None:
-        self._mean = 0.0
+        self.mean = 0.0
         self._deviation = 0.0
 
+    def start(self, sample: float) -> None:
+        """Takes a first sample at its full weight. Without it, the estimate rises slowly from 0."""
+        self.mean, self._deviation = sample, sample / 2
+
     def record(self, sample: float) -> None:
-        self._deviation += (abs(sample - self._mean) - self._deviation) / 4
-        self._mean += (sample - self._mean) / 8
+        self._deviation += (abs(sample - self.mean) - self._deviation) / 4
+        self.mean += (sample - self.mean) / 8
 
     @property
     def bound(self) -> float:
         """The margin is at least half of the mean, because steady replies shrink the deviation to nothing."""
-        return self._mean + max(4 * self._deviation, self._mean / 2)
+        return self.mean + max(4 * self._deviation, self.mean / 2)
 
 
 class Nodes:

@@ -6,12 +6,12 @@ from typing import NamedTuple
 from weakref import WeakSet
 
 from ._arguments import Key, routing_text
-from ._backend import Json, Lane
 from ._choice import Choice
 from ._nodes import Node, Nodes
 from ._order import Order
 from ._routetable import RouteTable
 from ._setstate import SetState
+from ._wire import Json, Lane
 
 
 class Route(NamedTuple):
@@ -22,6 +22,8 @@ class Route(NamedTuple):
     choice: Choice | None
     """None for keys that go to the seeds."""
     owner: Node | None
+    exact: bool
+    """Whether the route table says that the space is exact."""
 
 
 class Router:
@@ -31,7 +33,7 @@ class Router:
         self.loop = loop
         self.order = Order()
         self.closed = False
-        self.seeds = Route("", SetState(loop), None, None)
+        self.seeds = Route("", SetState(loop), None, None, False)
         """The route of ID calls, and of keys that are not in the table."""
         self.generation = 0
         """Grows whenever earlier lookups become stale."""
@@ -58,7 +60,7 @@ class Router:
             state, choice = sets[set_["name"]] = self._sets.get(set_["name"]) or (fresh, Choice(all_nodes))
             choice.set_nodes([nodes[address] for address in set_["nodes"] if address in nodes])
             self._states.add(state)
-        self._table = RouteTable(table, lambda name, owner: Route(name, *sets[name], nodes.get(owner)))
+        self._table = RouteTable(table, lambda name, owner, exact: Route(name, *sets[name], nodes.get(owner), exact))
         self._sets = sets
         self.generation += 1
 

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from hashlib import sha256
 from typing import Generic, TypeVar
 
-from ._backend import Json
+from ._wire import Json
 
 R = TypeVar("R")
 
@@ -27,15 +27,18 @@ def position_of(space: Json, key: str) -> int | None:
 
 
 class RouteTable(Generic[R]):
-    """`route_to` makes the result of lookups from a Set and an owner, which is "" if any node of the Set will do."""
+    """`route_to` makes the result of lookups from a Set, an owner, and whether the space is exact.
 
-    def __init__(self, table: Json, route_to: Callable[[str, str], R]) -> None:
+    The owner is "" if any node of the Set will do.
+    """
+
+    def __init__(self, table: Json, route_to: Callable[[str, str, bool], R]) -> None:
         exact: dict[str, list[R]] = {}
         ordinary: dict[str, list[R]] = {}
         for set_ in table["sets"]:
             name, owners = set_["name"], set_["owners"] or [-1]
-            by_node = [route_to(name, address) for address in [*set_["nodes"], ""]]
-            exact[name] = [by_node[-1]]
+            by_node = [route_to(name, address, False) for address in [*set_["nodes"], ""]]
+            exact[name] = [route_to(name, "", True)]
             ordinary[name] = [by_node[owner] for owner in (owners if len(set(owners)) > 1 else owners[:1])]
         self.uniform: dict[str, R] = {}
         """The spaces that have one route, so that their keys need no hashing."""

@@ -2,13 +2,11 @@
 
 import asyncio
 import math
-import time
 
-from ._backend import Lane
 from ._budget import Budget
-from ._gate import Gate
+from ._window import Window
+from ._wire import Lane
 
-REVIEW_EVERY = 0.05  # how often waiting calls are reviewed while no reply arrives
 DOUBT_AFTER = 1.0
 DOUBT_EVERY = 5.0
 WRITES = ("alloc", "advance")
@@ -18,19 +16,18 @@ class SetState:
     """Belongs to one event loop. Keys without a route share one."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
-        self.loop = loop
         self.budget = Budget()
         self.down = False
         """Whether a node has reported the Set as down since it last served a key."""
-        self._allocations = Gate()
-        self._reads = Gate()
-        self._woken = False
-        self._timer: asyncio.TimerHandle | None = None
+        self._ordinary, self._exact, self._reads = Window(loop), Window(loop), Window(loop)
         self._served = -math.inf
         self._doubted = -math.inf
 
-    def gate_of(self, lane: Lane) -> Gate:
-        return self._allocations if lane.operation in WRITES else self._reads
+    def window_of(self, lane: Lane, exact: bool) -> Window:
+        """The delays of the three kinds of calls differ by orders of magnitude, so each has its own window."""
+        if lane.operation not in WRITES:
+            return self._reads
+        return self._exact if exact else self._ordinary
 
     def served(self, now: float) -> None:
         """Records a reply that has served a key."""
@@ -48,25 +45,6 @@ class SetState:
         self._doubted = now
         return True
 
-    def wake(self) -> None:
-        """Reviews the waiting calls soon. No call starts while another one is being settled."""
-        if self._crowded() and not self._woken and not self.loop.is_closed():
-            self._woken = True
-            self.loop.call_soon(self._admit)
-
     def close(self) -> None:
-        for ticket in [*self._allocations.waiting, *self._reads.waiting]:
-            ticket.decide(False)
-
-    def _crowded(self) -> bool:
-        return bool(self._allocations.waiting or self._reads.waiting)
-
-    def _admit(self) -> None:
-        self._woken = False
-        now = time.monotonic()
-        for gate in (self._allocations, self._reads):
-            while ticket := gate.next(now):
-                ticket.decide(ticket.room > 0)
-        if self._timer:
-            self._timer.cancel()
-        self._timer = self.loop.call_later(REVIEW_EVERY, self.wake) if self._crowded() else None
+        for window in (self._ordinary, self._exact, self._reads):
+            window.close()

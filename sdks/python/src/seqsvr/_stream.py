@@ -11,12 +11,13 @@ from functools import partial
 from typing import NamedTuple
 from urllib.parse import urlencode
 
-from ._backend import Json, Sink
+from ._backend import Sink
 from ._config import log
 from ._errors import RefusedError
 from ._nodes import AVOID_ANSWERED, backoff
 from ._transport import OldNodeError, Request, RetryableError, Transport, describe, retryable
 from ._turns import Turns
+from ._wire import Json
 
 WARN_EVERY = 30  # consecutive failures of a watch, which has no other way to report them
 SETTLING_TIME = 1.0  # how long the first values may take after the stream's first bytes

@@ -7,12 +7,11 @@ from typing import TypeVar
 
 import h11
 
-from ._backend import Json
-from ._choice import Choice
 from ._config import Credentials
 from ._connection import Connection
 from ._errors import RefusedError, invalid
 from ._nodes import AVOID_ANSWERED, AVOID_SILENT, OLD_FOR, Node, Nodes
+from ._wire import Json
 
 T = TypeVar("T")
 
@@ -60,8 +59,8 @@ class Request:
         self.streams = False
         self.routes: list[str] = []
         """The fields of the header Seqsvr-Routes: map version, Set, its version, its preferred node."""
-        self.choice: Choice | None = None
-        """What has chosen the node, if the request has a route."""
+        self.avoid_node: Callable[[float, Node, float], None] | None = None
+        """Tells the Set's choice of node about a failure, if the request has a route."""
         self.background = False
         """Whether the request is part of discovery. Its failure then moves no calls."""
 
@@ -123,8 +122,8 @@ class Transport:
         request.avoided = True
         node = request.node
         if not request.background:
-            if request.choice:
-                request.choice.avoid(time.monotonic(), node, seconds)
+            if request.avoid_node:
+                request.avoid_node(time.monotonic(), node, seconds)
             else:
                 self.nodes.avoid(node, seconds)
             self.heard(request, seconds == AVOID_SILENT)

@@ -7,10 +7,11 @@ from collections import OrderedDict
 from collections.abc import Callable, Collection, Iterable
 
 from ._arguments import Key, key_list, key_text
-from ._backend import Backend, Json, Sink
+from ._backend import Backend, Sink
 from ._errors import RefusedError
 from ._results import Update
 from ._transport import refusal
+from ._wire import Json
 
 
 class AsyncWatch:

@@ -10,13 +10,14 @@ from urllib.parse import unquote
 
 from ._arguments import NUMBER_MAX, Key
 from ._async import AsyncClient
-from ._backend import Backend, Entry, Feed, Json, Lane, Sink
+from ._backend import Backend, Entry, Feed, Sink
 from ._blocking import Client
 from ._config import Options
 from ._errors import RefusedError, SeqsvrError, invalid
 from ._fakeids import FakeIds, parse
 from ._results import CallEvent
 from ._threads import unpatched
+from ._wire import Json, Lane
 
 __all__ = ["Fake"]
 

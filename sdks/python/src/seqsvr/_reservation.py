@@ -4,37 +4,47 @@ import asyncio
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
+from typing import Protocol
 
-from ._arguments import Key, routing_text
-from ._backend import Entry, Lane
-from ._errors import UnavailableError
-from ._gate import Gate, Ticket
+from ._arguments import Key
+from ._errors import SeqsvrError, UnavailableError
+from ._gate import Ticket
 from ._order import Place
 from ._router import Route, Router
-from ._setstate import WRITES, SetState
+from ._setstate import WRITES
+from ._window import LARGE_CALL, Window
+from ._wire import Lane
 
 DEFAULT_TIMEOUT = 10.0
 
-Share = tuple[SetState, Gate, Ticket]
-"""The part of a call that goes through one window. The ticket counts its unserved keys."""
+Share = tuple[Window, Ticket]
+"""The part of a call that goes through one window."""
+
+
+class Part(Protocol):
+    """One key of a call."""
+
+    def fail(self, error: SeqsvrError) -> None: ...
 
 
 def _ignore(_admitted: bool) -> None:
     """Takes the decision about a call that has left."""
 
 
-class Pass:
+class Reservation:
     """Belongs to the event loop. `decide` starts the call, or fails it as busy."""
 
     __slots__ = (
         "_decide",
         "_down",
         "_gives_up",
+        "_lane",
         "_left",
         "_place",
         "_router",
         "_shares",
         "_timer",
+        "_waits_at",
         "deadline",
         "generation",
         "routes",
@@ -44,80 +54,89 @@ class Pass:
     routes: list[Route]
     """The route of each key, as of the Router's `generation`."""
 
-    def __init__(self, router: Router, timeout: float, deadline: float, decide: Callable[[bool], None]) -> None:
+    def __init__(self, router: Router, lane: Lane, timeout: float, deadline: float, decide: Callable[[bool], None]) -> None:
         self._router = router
+        self._lane = lane
         self.timeout = timeout
         self._decide = decide
         self.deadline = deadline
         self.generation = router.generation
         self._shares: Sequence[Share] = ()
         self._place: Place | None = None
+        self._waits_at: Window | None = None
         self._left = False
-        self._down: dict[Entry, str] = {}
+        self._down: dict[Part, str] = {}
         """The entries that have been in a down Set, with the node's message."""
         self._gives_up = False
         self._timer: asyncio.TimerHandle | None = None
 
-    @property
-    def queued(self) -> bool:
-        """Whether the call is waiting behind other calls, and not only for the end of a stall."""
-        return any(gate.queued(ticket) > 0 for _, gate, ticket in self._shares)
-
-    def enter(self, now: float, lane: Lane, keys: Sequence[Key], expire: Callable[[], None]) -> None:
+    def enter(self, now: float, keys: Sequence[Key], expire: Callable[[], None]) -> None:
         """A call is admitted whole. It waits only at its fullest window, and takes room in the others as it starts.
 
         If it has to wait, `expire` runs at its deadline.
         """
+        lane = self._lane
         routes = self.routes = self._router.lookup(lane, keys)
-        if lane.path:  # ID calls pass no gate.
+        if lane.path:  # ID calls pass no window.
             self._decide(True)
             return
         if routes.count(routes[0]) == len(routes):
-            share = self._share(routes[0].state, lane, len(routes))
-            self._shares = (share,)
-            fullest = share if share[1].full else None
+            counts = {self._window_of(routes[0]): len(routes)}
         else:
-            self._shares = [self._share(state, lane, count) for state, count in Counter([r.state for r in routes]).items()]
-            fullest = self._fullest(now)
-        order = self._router.order
-        if (fullest or order.last) and lane.operation in WRITES:
-            self._place = order.join(lane.space, [routing_text(key) for key in keys])
-        elif not fullest:
+            counts = Counter(map(self._window_of, routes))
+        self._shares = [(window, Ticket(count, self.timeout, self.deadline, self._admit)) for window, count in counts.items()]
+        fullest = self._fullest()
+        if lane.operation in WRITES:
+            # Under the same routes, two calls with one window each meet at one gate, if both are small or both large.
+            kind = None if len(counts) > 1 else 2 * self.generation + (len(keys) > LARGE_CALL)
+            self._place = self._router.order.join(kind, lane.space, keys, fullest is not None)
+        if not fullest and not self._place:
             self._take_room(now)
             self._decide(True)
             return
         self._timer = self._router.loop.call_later(self.deadline - now, expire)
         if fullest:
-            state, gate, ticket = fullest
-            gate.enqueue(now, ticket)
-            state.wake()
+            self._waits_at, ticket = fullest
+            self._waits_at.wait(ticket)
             return
         if len(self._shares) == 1:  # Its room limits how many calls can gather behind an earlier one.
             self._take_room(now)
         self._admit(True)
 
+    def refused_at_deadline(self, now: float) -> bool:
+        """Reports whether the call has run out of time at a congested window, and so is refused. Any thread may ask."""
+        window = self._waits_at
+        if not window or now < self.deadline or not window.limit.congested(now):
+            return False
+        window.limit.missed = now
+        return True
+
+    def timed_out(self, now: float, route: Route) -> None:
+        """Records that a sent key has ended without an answer, unless it was cancelled. Any thread may call it."""
+        if self._shares and now >= self.deadline:
+            self._window_of(route).limit.missed = now
+
+    def release(self, route: Route) -> None:
+        """Frees the room of one key, so that a call which waits for its last key does not hold up other calls."""
+        own = self._window_of(route)
+        for window, ticket in self._shares:
+            if window is own and ticket.room > 0:
+                window.keep(ticket, ticket.room - 1)
+
     def leave(self) -> None:
         self._left = True
         if self._timer:
             self._timer.cancel()
-        for state, gate, ticket in self._shares:
-            gate.leave(ticket)
-            state.wake()
+        for window, ticket in self._shares:
+            window.keep(ticket, 0)
             ticket.decide = _ignore
         if self._place:
             self._router.order.ready(self._place, self._start)
         # These and the tickets refer back to the call. In a surge, such cycles would keep the garbage collector busy.
         self._decide, self._place = _ignore, None
 
-    def served(self, entry: Entry) -> None:
+    def served(self, entry: Part) -> None:
         """A down Set must not hold up the results of a healthy one, unless the caller has asked for extra patience."""
-        if len(self._shares) > 1:
-            for state, gate, ticket in self._shares:
-                if state is entry.route.state:
-                    ticket.keys -= 1
-                    if ticket.keys == 0:
-                        gate.leave(ticket)
-                        state.wake()
         if self._gives_up or self.timeout > DEFAULT_TIMEOUT or entry in self._down:
             return
         self._gives_up = True
@@ -125,8 +144,7 @@ class Pass:
             for lost, message in self._down.items():
                 lost.fail(UnavailableError("unavailable", message))
 
-    def set_down(self, entry: Entry, message: str) -> None:
-        self.leave()
+    def set_down(self, entry: Part, message: str) -> None:
         self._down[entry] = message
         if self._gives_up and not self._in_one_set():
             entry.fail(UnavailableError("unavailable", message))
@@ -136,17 +154,18 @@ class Pass:
         routed = self.routes[0].choice is not None and self.generation == self._router.generation
         return routed and len(self._shares) == 1
 
-    def _share(self, state: SetState, lane: Lane, keys: int) -> Share:
-        return state, state.gate_of(lane), Ticket(keys, self.timeout, self.deadline, self._admit)
+    def _window_of(self, route: Route) -> Window:
+        return route.state.window_of(self._lane, route.exact)
 
-    def _fullest(self, now: float) -> Share | None:
-        """A Set that is stalled must not hold up the keys of the others."""
-        full = [share for share in self._shares if share[1].full]
-        if len(self._shares) > 1:
-            full = [(state, gate, ticket) for state, gate, ticket in full if not (state.down or gate.stalled(now))]
-        return max(full, key=lambda share: share[1].load, default=None)
+    def _fullest(self) -> Share | None:
+        fullest, highest = None, 0.0
+        for window, ticket in self._shares:
+            if (pressure := window.pressure(ticket)) > highest:
+                fullest, highest = (window, ticket), pressure
+        return fullest
 
     def _admit(self, admitted: bool) -> None:
+        self._waits_at = None
         if not admitted:
             self._decide(False)
         elif self._place:
@@ -160,6 +179,6 @@ class Pass:
             self._decide(not self._router.closed)
 
     def _take_room(self, now: float) -> None:
-        for _, gate, ticket in self._shares:
+        for window, ticket in self._shares:
             if ticket.room == 0:
-                gate.take(now, ticket)
+                window.take(now, ticket)
