@@ -21,8 +21,8 @@ import java.util.function.IntConsumer;
  */
 final class Attempt {
     /** The bounds of the pause before a retry that is not prompt, in milliseconds. */
-    static final int REST_MIN = 250;
-    static final int REST_MAX = 400;
+    static final int LONG_BACKOFF_MIN = 125;
+    static final int LONG_BACKOFF_MAX = 250;
 
     /** How many waits of silence an attempt outlasts before its connection is closed. */
     private static final int MAX_WAITS = 8;
@@ -36,25 +36,27 @@ final class Attempt {
     private final Cluster.Node node;
     private final boolean old;
     private final List<Job> jobs;
+    /** Whether the request has no room for more keys. */
+    private final boolean full;
     private final IntConsumer onOverdue;
     private Entry head;
     /** Null for an ID call. */
-    private Gate gate;
+    private Window window;
     private Connection connection;
     private int waitMillis;
     private int waits;
     private boolean sent;
     private boolean overdue;
     private Discovery.Hints hints = Discovery.Hints.NONE;
-    private long queuedAt = Long.MAX_VALUE;
     private long sentAt;
     /** Whether the node has answered for each key, and not for the request as a whole. */
     private boolean itemized;
 
     /** {@code onOverdue} takes over the jobs, and gets the same count as {@link #settle} returns. */
-    Attempt(Cluster cluster, Router.Route route, boolean detour, List<Job> jobs, IntConsumer onOverdue) {
+    Attempt(Cluster cluster, Router.Route route, boolean detour, List<Job> jobs, boolean full, IntConsumer onOverdue) {
         this.cluster = cluster;
         this.jobs = jobs;
+        this.full = full;
         this.onOverdue = onOverdue;
         this.route = route;
         boolean down = route.state().down;
@@ -68,12 +70,16 @@ final class Attempt {
 
     /** Returns a value or a Failure for each job, or nothing if the jobs must be sent again in another form. */
     List<Object> send() {
-        refuseLateJobs();
+        window = jobs.isEmpty() ? null : route.windowOf(jobs.get(0).entry.operation);
+        long now = Threads.now();
+        if (isCongested(now)) {
+            jobs.forEach(job -> refuseIfLate(job.entry, now, 0, "not sent: the Set is overloaded"));
+            jobs.removeIf(job -> !job.entry.isSendable());
+        }
         if (jobs.isEmpty()) {
             return List.of();
         }
         head = jobs.get(0).entry;
-        gate = head.operation.hasKeys() ? route.state().gateOf(head.operation) : null;
         if (old && !countsAreEqual()) {
             jobs.forEach(Job::groupByCount);
             return List.of();
@@ -81,7 +87,6 @@ final class Attempt {
         int failures = 0;
         for (Job job : jobs) {
             job.entry.beginAttempt();
-            queuedAt = Math.min(queuedAt, job.queuedAt);
             failures = Math.max(failures, job.failures);
         }
         // A failover may meet two bad nodes in a row, and the late replies of the first raise the estimate.
@@ -141,7 +146,7 @@ final class Attempt {
             retries.put(job, failure);
         }
         // This may fail other entries of the request, which by now no longer count as in flight.
-        served.forEach(entry -> entry.pass.served(entry));
+        served.forEach(entry -> entry.reservation.served(entry));
         return retries.isEmpty() ? 0 : planRetries(retries);
     }
 
@@ -160,33 +165,28 @@ final class Attempt {
         }
         boolean prompt = retries.values().stream().noneMatch(cause -> cause.status == 429 || cause.status == 504)
                 || state.budget.spendSpare(now);
-        long earliestAnswer = now + REST_MAX + (gate == null ? 0 : gate.usual());
+        long earliestAnswer = now + LONG_BACKOFF_MAX + (window == null ? 0 : window.latency.bound());
         retries.forEach((job, cause) -> {
             Entry entry = job.entry;
             boolean down = cause.setDown && credible;
-            // A rest must not use up the only chance to learn a number that may exist.
-            boolean urgent = !prompt && entry.isUncertain() && !job.hurried && entry.pass.deadline < earliestAnswer;
-            job.hurried |= urgent;
-            job.rests = down || !(prompt || urgent);
+            // The long back-off must not use up the only chance to learn a number that may exist.
+            boolean urgent = !prompt && entry.isUncertain() && !job.usedUrgentRetry
+                    && entry.reservation.deadline < earliestAnswer;
+            job.usedUrgentRetry |= urgent;
+            job.longBackoff = down || !(prompt || urgent);
             if (down) {
                 state.down |= route.choice() != null;
                 job.setDown = cause.getMessage();
-                entry.pass.setDown(entry, cause.getMessage());
+                entry.reservation.setDown(entry, cause.getMessage());
             } else if (cause.overloaded) {
                 // After one timeout, the node may have just been cut off. After two, the commit needs more time.
                 job.slow |= cause.uncertain && job.timedOut;
                 job.timedOut |= cause.uncertain;
-                // A number that is issued after the deadline reaches nobody. One that may exist is worth asking for.
-                if (entry.pass.deadline < earliestAnswer && !entry.isUncertain()) {
-                    entry.giveUp("busy", cause.getMessage());
-                }
+                refuseIfLate(entry, now, LONG_BACKOFF_MIN, cause.getMessage());
             } else {
                 job.slow |= itemized;
                 job.detour = true;
                 job.failures++;
-                if (itemized && !hints.congested()) {
-                    entry.pass.leave(); // It waits for a failover, and others need not.
-                }
             }
             // Failures that are not the node's move a job to the retries, but do not lengthen its waits.
             job.failures = Math.max(job.failures, 1);
@@ -198,11 +198,9 @@ final class Attempt {
     private void observe(List<Object> outcomes) {
         int served = 0;
         boolean overloaded = false;
-        boolean heldUp = overdue && !isAwaited();
         for (Object outcome : outcomes) {
             if (outcome instanceof Failure failure) {
                 overloaded |= failure.overloaded;
-                heldUp |= failure.retryable() && !failure.overloaded && !failure.setDown;
             } else {
                 served++;
             }
@@ -212,10 +210,11 @@ final class Attempt {
         if (congested || overloaded) {
             route.state().budget.freeze(now);
         }
-        // A congested node that has served nothing in time was given too much.
-        boolean swamped = congested && outcomes.stream().allMatch(o -> o instanceof Failure f && f.status == 504);
-        if (gate != null && (overloaded || swamped)) {
-            gate.refused(now, queuedAt);
+        if (window != null) {
+            if (overloaded) {
+                window.refused(now, sentAt);
+            }
+            window.answered(now, new Limit.Answer(sentAt, served, congested, full));
         }
         if (served == 0) {
             return;
@@ -223,10 +222,6 @@ final class Attempt {
         route.state().served(now);
         if (route.choice() != null) {
             route.choice().served(now, hints.preferred());
-        }
-        // A reply that has waited for a key's failover says nothing about the load.
-        if (gate != null && (congested || !heldUp)) {
-            gate.answered(now, new Window.Answer(queuedAt, served, congested));
         }
     }
 
@@ -244,7 +239,7 @@ final class Attempt {
                     route.choice().returnTo(node);
                 }
                 job.entry.finish(outcomes.get(i));
-                job.entry.pass.served(job.entry);
+                job.entry.reservation.served(job.entry);
                 Connection next = job.connection;
                 if (next != null) {
                     next.close();
@@ -269,7 +264,10 @@ final class Attempt {
 
     /** Calls that were never sent move on for free. */
     private boolean mayMoveOn() {
-        return !sent && isAwaited() || route.state().budget.spend(Threads.now(), waits >= DEAD_AFTER_WAITS);
+        if (waits >= DEAD_AFTER_WAITS) {
+            route.state().budget.thaw();
+        }
+        return !sent && isAwaited() || route.state().budget.spend(Threads.now());
     }
 
     private void becomeOverdue() {
@@ -337,20 +335,20 @@ final class Attempt {
         return Json.write(body);
     }
 
-    /** Admitted jobs may have lost their time behind slow requests. Fresh ones go on measuring the delay. */
-    private void refuseLateJobs() {
-        long now = Threads.now();
-        if (jobs.isEmpty() || !jobs.get(0).entry.operation.hasKeys() || !route.state().budget.isFrozen(now)) {
-            return;
+    private boolean isCongested(long now) {
+        return window != null && window.isCongested(now);
+    }
+
+    /**
+     * Refuses an entry that a congested Set would answer too late, if it were sent after the given pause.
+     * A number that may exist is still worth asking for.
+     */
+    private void refuseIfLate(Entry entry, long now, int pause, String message) {
+        long left = entry.reservation.deadline - now - pause;
+        if (window != null && !entry.isUncertain() && left < window.timeNeeded(now, entry.reservation.timeout)) {
+            window.missed(now);
+            entry.giveUp("busy", message);
         }
-        long usual = route.state().gateOf(jobs.get(0).entry.operation).usual();
-        for (Job job : jobs) {
-            Entry entry = job.entry;
-            if (entry.pass.deadline - now < Math.min(usual, entry.pass.timeout / 2) && !entry.isUncertain()) {
-                entry.giveUp("busy", "not sent: the Set is overloaded");
-            }
-        }
-        jobs.removeIf(job -> !job.entry.isSendable());
     }
 
     /**
@@ -358,12 +356,12 @@ final class Attempt {
      * A caller with too little time, or with far less than the others, must not shorten theirs.
      */
     private int timeLeft() {
-        if (!route.state().budget.isFrozen(sentAt)) {
+        if (!isCongested(sentAt)) {
             return Integer.MAX_VALUE;
         }
-        long[] times = jobs.stream().mapToLong(job -> job.entry.pass.deadline - sentAt).toArray();
+        long[] times = jobs.stream().mapToLong(job -> job.entry.reservation.deadline - sentAt).toArray();
         long longest = Arrays.stream(times).max().orElse(0);
-        long enough = Math.max(gate.usual(), longest / 4);
+        long enough = Math.max(window.latency.bound(), longest / 4);
         return (int) Math.max(1, Arrays.stream(times).filter(time -> time >= enough).min().orElse(longest));
     }
 
@@ -379,7 +377,7 @@ final class Attempt {
         }
         // A commit that the node abandons still takes its numbers, and there is no second attempt to make way for.
         // The congestion may have been reported by another node, and this one may be cut off.
-        long factor = node.proven && route.state().budget.isFrozen(Threads.now()) ? 2 : 1;
+        long factor = node.proven && isCongested(sentAt) ? 2 : 1;
         return (int) Math.min(MAX_NODE_TIMEOUT_MILLIS, factor * waitMillis - cluster.transitMillis());
     }
 

@@ -2,15 +2,12 @@ package io.github.seqsvr;
 
 /**
  * Limits the requests that the client adds because the cluster is slow or busy: second attempts, prompt
- * retries and route polls. Its reserve covers a failover. While a node reports congestion, it pays only for a
- * second attempt after a silence that congestion cannot explain.
+ * retries and route polls. Its reserve covers a failover. While a node reports congestion, it pays for none.
  */
 final class Budget {
     private static final int RESERVE = 20;
     private static final int PER_SECOND = 2;
     private static final double PER_REPLY = 0.1;
-    /** How long a node's report of congestion holds, in milliseconds. */
-    static final int CONGESTED_FOR = 1000;
 
     private double spent;
     private long refilled = Threads.NEVER;
@@ -20,8 +17,8 @@ final class Budget {
         congested = now;
     }
 
-    synchronized boolean isFrozen(long now) {
-        return now - congested < CONGESTED_FOR;
+    synchronized void thaw() {
+        congested = Threads.NEVER;
     }
 
     /** Records an answered request. */
@@ -31,26 +28,21 @@ final class Budget {
 
     /** Tells whether one more request may be sent, and if so counts it. */
     boolean spend(long now) {
-        return spend(now, false);
+        return spendUpTo(RESERVE, now);
     }
 
-    synchronized boolean spend(long now, boolean evenIfFrozen) {
-        refill(now);
-        if (spent + 1 > RESERVE || isFrozen(now) && !evenIfFrozen) {
+    /** Like {@code spend}, but leaves half of the reserve to second attempts, which a failover needs. */
+    boolean spendSpare(long now) {
+        return spendUpTo(RESERVE / 2, now);
+    }
+
+    private synchronized boolean spendUpTo(int limit, long now) {
+        spent = Math.max(spent - (now - refilled) / 1000.0 * PER_SECOND, 0);
+        refilled = now;
+        if (spent + 1 > limit || now - congested < Limit.CONGESTED_FOR) {
             return false;
         }
         spent++;
         return true;
-    }
-
-    /** Like {@code spend}, but leaves half of the reserve to second attempts, which a failover needs. */
-    synchronized boolean spendSpare(long now) {
-        refill(now);
-        return spent + 1 <= RESERVE / 2.0 && spend(now);
-    }
-
-    private void refill(long now) {
-        spent = Math.max(spent - (now - refilled) / 1000.0 * PER_SECOND, 0);
-        refilled = now;
     }
 }

@@ -26,7 +26,7 @@ final class Call<T> {
     private final long started = System.nanoTime();
     private final String requestId;
     private final IntFunction<Entry.Arguments> prepare;
-    private final Pass pass;
+    private final Reservation reservation;
     /** Null while the call waits for room. It is set once, under the monitor, and is empty if the call never starts. */
     private List<Entry> entries;
     private final Object[] outcomes;
@@ -51,7 +51,7 @@ final class Call<T> {
         unfinished = new AtomicInteger(keys.size() + 1);
         this.requestId = requestId;
         this.prepare = prepare;
-        pass = new Pass(client, operation, space, keys, timeoutMillis, this::decide);
+        reservation = new Reservation(client, operation, space, keys, timeoutMillis, this::decide);
         if (!operation.hasKeys()) {
             makeEntries(); // It never waits, so a null argument can throw before the call is registered.
         }
@@ -127,7 +127,8 @@ final class Call<T> {
         for (int i = 0; i < keys.size(); i++) {
             int index = i;
             try {
-                made.add(new Entry(operation, space, prepare.apply(i), pass, pass.routes[i], outcome -> settle(index, outcome)));
+                made.add(new Entry(operation, space, prepare.apply(i), reservation, reservation.routes[i],
+                        outcome -> settle(index, outcome)));
             } catch (RefusedException e) {
                 outcomes[i] = e;
                 invalid++;
@@ -167,11 +168,11 @@ final class Call<T> {
     /** Returns false if the call has finished already. Otherwise {@code whenFinished} runs later. */
     private boolean start(Runnable whenFinished) {
         onFinished = whenFinished;
-        client.submit(this, pass);
+        client.submit(this, reservation);
         if (unfinished.decrementAndGet() > 0) {
             return true;
         }
-        pass.leave();
+        reservation.leave();
         return false;
     }
 
@@ -182,14 +183,18 @@ final class Call<T> {
 
     private void countDown(int finished) {
         if (finished > 0 && unfinished.addAndGet(-finished) == 0) {
-            pass.leave();
+            reservation.leave();
             client.deliveries.add();
             onFinished.run();
         }
     }
 
-    private void expire() {
-        if (pass.isQueued()) {
+    private synchronized void expire() {
+        long now = Threads.now();
+        if (entries != null) {
+            entries.forEach(entry -> entry.noteTimeout(now));
+        }
+        if (reservation.isRefusedAtDeadline(now)) {
             abandon("busy", OVERLOADED);
         } else {
             abandon("unavailable", "no node served the call within " + timeoutMillis + " ms");

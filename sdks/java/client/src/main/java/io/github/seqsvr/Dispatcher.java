@@ -61,7 +61,17 @@ final class Dispatcher implements Backend {
     }
 
     /** The lines that a request holds, and those of their jobs that it carries. */
-    private record Batch(Lane lane, List<Line> lines, List<Job> jobs) {}
+    private static final class Batch {
+        final Lane lane;
+        final List<Line> lines = new ArrayList<>();
+        final List<Job> jobs = new ArrayList<>();
+        /** Whether the request has no room for more keys. */
+        boolean full;
+
+        Batch(Lane lane) {
+            this.lane = lane;
+        }
+    }
 
     private final Cluster cluster;
     private final Deliveries deliveries;
@@ -93,8 +103,8 @@ final class Dispatcher implements Backend {
             } else {
                 line.jobs.add(new Job(entry));
                 String setDown = line.jobs.element().setDown;
-                if (setDown != null) { // The line is resting, and the call's other keys must not wait for it.
-                    entry.pass.setDown(entry, setDown);
+                if (setDown != null) { // The line is backing off, and the call's other keys must not wait for it.
+                    entry.reservation.setDown(entry, setDown);
                 }
             }
         }
@@ -121,7 +131,7 @@ final class Dispatcher implements Backend {
             return;
         }
         Entry entry = head.entry;
-        boolean stale = entry.pass.generation != router().generation();
+        boolean stale = entry.reservation.generation != router().generation();
         Router.Route route = stale ? router().lookup(entry.space, entry.args.key()) : entry.route;
         LaneName name = new LaneName(route, head.group, head.limit, head.failures > 0, head.detour);
         Lane lane = lanes.computeIfAbsent(name, Lane::new);
@@ -147,7 +157,7 @@ final class Dispatcher implements Backend {
         for (Batch batch = take(crew); batch != null; batch = take(crew)) {
             Batch held = batch;
             LaneName name = batch.lane.name;
-            Attempt attempt = new Attempt(cluster, name.route, name.detour, batch.jobs, n -> retire(crew, held, n));
+            Attempt attempt = new Attempt(cluster, name.route, name.detour, batch.jobs, batch.full, n -> retire(crew, held, n));
             List<Object> outcomes = attempt.send();
             if (attempt.isOverdue()) {
                 attempt.settleLate(outcomes);
@@ -179,7 +189,7 @@ final class Dispatcher implements Backend {
         Lane lane = crew.runnable.iterator().next();
         crew.runnable.remove(lane);
         lane.requests++;
-        Batch batch = new Batch(lane, new ArrayList<>(), new ArrayList<>());
+        Batch batch = new Batch(lane);
         int bytes = 0;
         while (!lane.ready.isEmpty() && hasRoom(batch, bytes)) {
             Line line = lane.ready.remove();
@@ -194,6 +204,7 @@ final class Dispatcher implements Backend {
                 }
             }
         }
+        batch.full = !hasRoom(batch, bytes);
         lane.keysInFlight += batch.lines.size();
         schedule(lane);
         return batch;
@@ -209,19 +220,19 @@ final class Dispatcher implements Backend {
 
     private synchronized void finish(Batch batch, int failures) {
         List<Line> pausing = new ArrayList<>();
-        List<Line> resting = new ArrayList<>();
+        List<Line> pausingLong = new ArrayList<>();
         for (Line line : batch.lines) {
             Job retried = failures > 0 ? firstRetry(line) : null;
             if (retried != null) {
-                (retried.rests ? resting : pausing).add(line);
+                (retried.longBackoff ? pausingLong : pausing).add(line);
             } else {
                 release(line);
             }
         }
         // The lines share a timer, so that the keys of a call are retried together.
-        if (!resting.isEmpty()) {
-            int rest = ThreadLocalRandom.current().nextInt(Attempt.REST_MIN, Attempt.REST_MAX);
-            Threads.after(rest, () -> releaseAll(resting));
+        if (!pausingLong.isEmpty()) {
+            int pause = ThreadLocalRandom.current().nextInt(Attempt.LONG_BACKOFF_MIN, Attempt.LONG_BACKOFF_MAX);
+            Threads.after(pause, () -> releaseAll(pausingLong));
         }
         if (!pausing.isEmpty()) {
             Threads.after(Cluster.backoff(failures), () -> releaseAll(pausing));
@@ -232,10 +243,6 @@ final class Dispatcher implements Backend {
     }
 
     private synchronized void releaseAll(List<Line> paused) {
-        long now = Threads.now();
-        for (Line line : paused) {
-            line.jobs.forEach(job -> job.queuedAt = now);
-            release(line);
-        }
+        paused.forEach(this::release);
     }
 }

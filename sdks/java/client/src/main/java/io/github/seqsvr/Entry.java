@@ -21,7 +21,7 @@ final class Entry {
     final Operation operation;
     final String space;
     final Arguments args;
-    final Pass pass;
+    final Reservation reservation;
     /** The route at the time of the call. */
     final Router.Route route;
     private final Consumer<Object> settle;
@@ -38,11 +38,12 @@ final class Entry {
     private int attempts;
     private String lastFailure;
 
-    Entry(Operation operation, String space, Arguments args, Pass pass, Router.Route route, Consumer<Object> settle) {
+    Entry(Operation operation, String space, Arguments args, Reservation reservation, Router.Route route,
+            Consumer<Object> settle) {
         this.operation = operation;
         this.space = space;
         this.args = args;
-        this.pass = pass;
+        this.reservation = reservation;
         this.route = route;
         this.settle = settle;
         requestId = operation == Operation.ALLOC && args.requestId == null ? RequestIds.next() : args.requestId;
@@ -111,6 +112,7 @@ final class Entry {
     synchronized void finish(Object result) {
         if (!done) {
             done = true;
+            reservation.release(route.windowOf(operation));
             settle.accept(result);
         }
     }
@@ -126,6 +128,13 @@ final class Entry {
     synchronized void giveUp(String kind, String message) {
         if (!done) {
             finish(new UnavailableException(kind, message, mayHaveAllocated(), requestId));
+        }
+    }
+
+    /** Tells the window if the deadline has passed after the entry was sent. */
+    synchronized void noteTimeout(long now) {
+        if (!done && (inFlight || uncertain) && operation.hasKeys()) {
+            route.windowOf(operation).missed(now);
         }
     }
 

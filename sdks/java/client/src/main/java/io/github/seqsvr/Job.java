@@ -21,12 +21,10 @@ final class Job {
     boolean slow;
     /** Whether its commit has timed out at an overloaded node. */
     boolean timedOut;
-    /** When the job began to wait for its next request. The window's delay counts from then. */
-    long queuedAt = Threads.now();
     /** Whether the job's next retry must not be prompt. */
-    boolean rests;
-    /** Whether a retry has skipped its rest. */
-    boolean hurried;
+    boolean longBackoff;
+    /** Whether a retry has skipped its long back-off. */
+    boolean usedUrgentRetry;
     /** Whether a node has failed the job, which then no longer insists on the key's owner. */
     boolean detour;
     /** The node's message if the latest attempt has found the key's Set down, or else null. */

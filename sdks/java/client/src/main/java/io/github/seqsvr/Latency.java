@@ -5,6 +5,16 @@ final class Latency {
     private double mean;
     private double deviation;
 
+    /** Takes a first sample at its full weight. Without it, the estimate rises slowly from 0. */
+    synchronized void start(double sample) {
+        mean = sample;
+        deviation = sample / 2;
+    }
+
+    synchronized double mean() {
+        return mean;
+    }
+
     synchronized void record(double sample) {
         deviation += (Math.abs(sample - mean) - deviation) / 4;
         mean += (sample - mean) / 8;

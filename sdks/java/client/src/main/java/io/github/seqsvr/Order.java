@@ -9,8 +9,8 @@ import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 
 /**
- * Starts the writes of a key in the order of their calls. The gates cannot: two such calls wait at
- * different ones if they span Sets, or if the routes have changed between them.
+ * Starts the writes of a key in the order of their calls. The gates alone cannot: two such calls wait at
+ * different gates if one is large or spans Sets, or if the routes have changed between them.
  *
  * <p>The monitor guards the places. No call's code runs under it.
  */

@@ -9,7 +9,6 @@ import java.util.List;
 import java.util.Map;
 import java.util.NavigableMap;
 import java.util.TreeMap;
-import java.util.function.BiFunction;
 
 /** Finds a key's Set and owner in the reply of GET /v1/routes. See sdks/conformance/routes.json for examples. */
 final class RouteTable<R> {
@@ -21,20 +20,24 @@ final class RouteTable<R> {
      */
     private record SpaceRoutes<R>(Json json, NavigableMap<Long, List<R>> ranges, R uniform) {}
 
+    /** Makes the result of lookups. The owner is "" if any node of the Set will do. */
+    interface RouteTo<R> {
+        R apply(String set, String owner, boolean exact);
+    }
+
     private final Map<String, SpaceRoutes<R>> spaces = new HashMap<>();
 
-    /** {@code routeTo} makes the result of lookups from a Set and an owner, which is "" if any node will do. */
-    RouteTable(List<Json> spaceList, List<Json> sets, BiFunction<String, String, R> routeTo) {
+    RouteTable(List<Json> spaceList, List<Json> sets, RouteTo<R> routeTo) {
         Map<String, List<R>> exact = new HashMap<>();
         Map<String, List<R>> ordinary = new HashMap<>();
         for (Json set : sets) {
             String name = set.text("name");
-            R anyNode = routeTo.apply(name, "");
-            List<R> byNode = set.list("nodes", String.class).stream().map(owner -> routeTo.apply(name, owner)).toList();
+            R anyNode = routeTo.apply(name, "", false);
+            List<R> byNode = set.list("nodes", String.class).stream().map(owner -> routeTo.apply(name, owner, false)).toList();
             List<Long> owners = set.list("owners", Long.class);
             List<R> sections = owners.stream().map(i -> i < 0 ? anyNode : byNode.get(i.intValue())).toList();
             R first = sections.isEmpty() ? anyNode : sections.get(0);
-            exact.put(name, List.of(anyNode));
+            exact.put(name, List.of(routeTo.apply(name, "", true)));
             ordinary.put(name, owners.stream().distinct().count() > 1 ? sections : List.of(first));
         }
         for (Json space : spaceList) {

@@ -12,11 +12,16 @@ final class Router {
      *
      * @param choice null for keys that go to the seeds
      * @param owner null if any node of the Set will do
+     * @param exact whether the route table says that the space is exact
      */
-    record Route(String set, SetState state, Choice choice, Cluster.Node owner) {}
+    record Route(String set, SetState state, Choice choice, Cluster.Node owner, boolean exact) {
+        Window windowOf(Operation operation) {
+            return state.windowOf(operation, exact);
+        }
+    }
 
     /** The route of ID calls, and of keys that are not in the table. */
-    final Route seeds = new Route("", new SetState(), null, null);
+    final Route seeds = new Route("", new SetState(), null, null, false);
     private volatile int generation;
     private volatile RouteTable<Route> table;
     private Map<String, Route> sets = Map.of();
@@ -41,12 +46,12 @@ final class Router {
             String name = json.text("name");
             // What the client has learned through the seeds holds for a cluster's only Set.
             SetState state = setList.size() == 1 ? seeds.state : new SetState();
-            Route set = sets.getOrDefault(name, new Route(name, state, new Choice(cluster), null));
+            Route set = sets.getOrDefault(name, new Route(name, state, new Choice(cluster), null, false));
             set.choice.setNodes(json.list("nodes", String.class).stream().map(nodes::get).filter(Objects::nonNull).toList());
             next.put(name, set);
         }
         table = new RouteTable<>(spaces, setList,
-                (name, owner) -> new Route(name, next.get(name).state, next.get(name).choice, nodes.get(owner)));
+                (name, owner, exact) -> new Route(name, next.get(name).state, next.get(name).choice, nodes.get(owner), exact));
         sets = next;
         generation++;
     }

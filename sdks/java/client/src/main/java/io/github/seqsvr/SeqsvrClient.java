@@ -95,12 +95,12 @@ public class SeqsvrClient implements AutoCloseable {
         backend.close();
     }
 
-    void submit(Call<?> call, Pass pass) {
+    void submit(Call<?> call, Reservation reservation) {
         calls.add(call); // before the check, so that a concurrent close cannot miss the call
         if (closed) {
             call.abandon("closed", "the client is closed");
         } else {
-            pass.enter();
+            reservation.enter();
         }
     }
 
@@ -127,7 +127,7 @@ public class SeqsvrClient implements AutoCloseable {
         SSLContext sslContext;
         String clusterId = env("SEQ_CLUSTER_ID");
         String discovery = env("SEQ_DISCOVERY");
-        int timeoutMillis = Pass.DEFAULT_TIMEOUT_MILLIS;
+        int timeoutMillis = Reservation.DEFAULT_TIMEOUT_MILLIS;
         int attemptTimeoutMillis = 700;
         Consumer<CallEvent> onCall;
 

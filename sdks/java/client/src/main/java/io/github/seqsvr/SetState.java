@@ -1,12 +1,8 @@
 package io.github.seqsvr;
 
-import java.util.Set;
-import java.util.concurrent.ConcurrentHashMap;
-
 /** What the client has learned about how much it may send to one Set. Keys without a route share one. */
 final class SetState {
-    /** How often waiting calls are reviewed while no reply arrives. Times are in milliseconds. */
-    private static final int REVIEW_EVERY = 50;
+    // Times are in milliseconds.
     private static final int DOUBT_AFTER = 1000;
     private static final int DOUBT_EVERY = 5000;
 
@@ -14,15 +10,21 @@ final class SetState {
     final Dispatcher.Crew crew = new Dispatcher.Crew();
     /** Whether a node has reported the Set as down since it last served a key. */
     volatile boolean down;
-    private final Gate allocations = new Gate();
-    private final Gate reads = new Gate();
-    /** The gates that have a thread for their waiting calls. A gate joins and leaves under its own monitor. */
-    private final Set<Gate> attended = ConcurrentHashMap.newKeySet();
+    private final Window ordinary = new Window(Threads::tryStart);
+    private final Window exact = new Window(Threads::tryStart);
+    private final Window reads = new Window(Threads::tryStart);
     private volatile long served = Threads.NEVER;
     private long doubted = Threads.NEVER;
 
-    Gate gateOf(Operation operation) {
-        return operation.writes() ? allocations : reads;
+    /**
+     * The delays of the three kinds of calls differ by orders of magnitude, so each has its own window.
+     * ID calls pass no window, and get null.
+     */
+    Window windowOf(Operation operation, boolean exactSpace) {
+        if (!operation.writes()) {
+            return operation.hasKeys() ? reads : null;
+        }
+        return exactSpace ? exact : ordinary;
     }
 
     /** Records a reply that has served a key. */
@@ -42,56 +44,5 @@ final class SetState {
         }
         doubted = now;
         return true;
-    }
-
-    /** Another thread decides the ticket. */
-    void enqueue(Gate gate, Gate.Ticket ticket) {
-        synchronized (gate) {
-            gate.enqueue(Threads.now(), ticket);
-            if (!attended.contains(gate) && Threads.tryStart(() -> admit(gate))) {
-                attended.add(gate);
-            }
-        }
-    }
-
-    void leave(Gate gate, Gate.Ticket ticket) {
-        synchronized (gate) {
-            gate.leave(ticket);
-            gate.notifyAll();
-        }
-    }
-
-    /** Decides the waiting calls in order, and outside all monitors, until none is left. */
-    private void admit(Gate gate) {
-        while (true) {
-            Gate.Ticket ticket;
-            boolean admitted;
-            synchronized (gate) {
-                ticket = awaitNext(gate);
-                if (ticket == null) {
-                    attended.remove(gate);
-                    return;
-                }
-                admitted = ticket.room > 0;
-            }
-            try {
-                ticket.decide.accept(admitted);
-            } catch (RuntimeException | OutOfMemoryError e) { // all later calls depend on this thread
-                SeqsvrClient.LOG.log(System.Logger.Level.WARNING, "cannot start a call", e);
-            }
-        }
-    }
-
-    private static Gate.Ticket awaitNext(Gate gate) {
-        Gate.Ticket ticket = gate.next(Threads.now());
-        while (ticket == null && gate.isCrowded()) {
-            try {
-                gate.wait(REVIEW_EVERY);
-            } catch (InterruptedException e) {
-                // The thread must go on to serve the queue.
-            }
-            ticket = gate.next(Threads.now());
-        }
-        return ticket;
     }
 }

@@ -1,150 +1,190 @@
 package io.github.seqsvr;
 
+import java.util.List;
+import java.util.concurrent.TimeUnit;
+import java.util.function.Predicate;
+
 /**
- * Decides how many keys may be in flight. It grows while a round's mean delay is below the target,
- * and shrinks while it is above. The rules and constants are those of internal/admission, in milliseconds.
- * The resting size is added, because over HTTP a node abandons a commit at the request's timeout.
+ * Limits the keys in flight to a Set, as its Limit decides. It refuses a call only while it is congested.
+ * It runs no call's code under its monitor, so that monitor may be taken under any other.
  *
- * <p>A smaller window does not help against a slow disk or network. So unless a node reports congestion,
- * shrinking is a trial: if the delay outlasts it, the window returns to its size, and accepts that delay.
+ * <p>docs/develop/sdk-design.md gives the reasons for the constants. Times are in milliseconds.
  */
 final class Window {
-    private static final int LEAST = 8;
-    private static final int INITIAL = 1024;
-    /** The room that is kept unused while answers are quick. A surge fills that of all clients at once. */
-    private static final int RESTING = 256;
-    private static final int MOST = 65_536;
-    /** A delay that never counts as queueing. */
-    private static final int TARGET = 150;
-    /** The shortest time over which delays are averaged. */
-    private static final int ROUND_MIN = 25;
-    /** How often the window shrinks before it concludes that the delay is not of its making. */
-    private static final int TRIAL_ROUNDS = 4;
-    /** The idle time after which the window starts afresh. */
-    private static final int FORGET_AFTER = 10_000;
+    private static final int LARGE_CALL = 128;
+    private static final int REVIEW_EVERY = 25;
+    private static final int ROOM_HELD_FOR = 500;
 
-    /** Reports that at least one key has been served, and whether the node has said that work is queueing. */
-    record Answer(long sent, int keys, boolean congested) {}
+    final Latency latency = new Latency();
+    private final Limit limit = new Limit();
+    // Small and large calls wait apart, and each kind may fill the limit, so neither holds up the other.
+    private final Gate small = new Gate();
+    private final Gate large = new Gate();
+    private final Predicate<Runnable> tryStartThread;
+    /** Whether a thread is deciding the waiting calls. */
+    private boolean attended;
+    /** NEVER if the next review is to follow as soon as a call finds no room. */
+    private long reviewDue = Threads.NEVER;
 
-    /** A run of slow rounds, with the limit before the first and the shortest delay since. */
-    private record Trial(int rounds, int limit, double delay) {}
+    Window(Predicate<Runnable> tryStartThread) {
+        this.tryStartThread = tryStartThread;
+    }
 
-    private static final class Round {
-        final long began;
-        /** When a call first had to wait for room. Only later calls meet the whole window ahead of them. */
-        long filled;
-        boolean congested;
-        /** The most keys that were in flight. */
-        int peak;
-        /** The sum of the delays of all keys. */
-        double total;
-        long keys;
+    /** Returns 0 if a call finds room, and otherwise a number that is higher for a fuller window. */
+    synchronized double pressure(Gate.Ticket ticket) {
+        Gate gate = gateOf(ticket);
+        return gate.waiting.isEmpty() && gate.inFlight < limit.keys ? 0 : 1 + (double) gate.inFlight / limit.keys;
+    }
 
-        Round(long began, long filled) {
-            this.began = began;
-            this.filled = filled;
+    /** Occupies room unless the call must wait. */
+    synchronized boolean tryTake(long now, Gate.Ticket ticket) {
+        if (pressure(ticket) > 0) {
+            return false;
         }
+        take(now, ticket);
+        return true;
+    }
 
-        boolean isFull() {
-            return filled != Threads.NEVER;
+    /** Occupies room even if the window is full. */
+    synchronized void take(long now, Gate.Ticket ticket) {
+        if (ticket.room == 0) {
+            gateOf(ticket).take(now, ticket);
         }
     }
 
-    private int limit = INITIAL;
-    /** The part of the delay that is known not to be queueing. */
-    private double base;
-    private Trial trial;
-    private Round round = new Round(Threads.NEVER, Threads.NEVER);
-    /** When the limit last fell. Work that began earlier says nothing about the new limit. */
-    private long shrunk = Threads.NEVER;
-
-    int limit() {
-        return limit;
+    /** Another thread decides the ticket. */
+    synchronized void enqueue(Gate.Ticket ticket) {
+        if (gateOf(ticket).waiting.isEmpty()) {
+            notifyAll(); // The thread may be sleeping for the sake of the other gate.
+        }
+        gateOf(ticket).waiting.add(ticket);
+        attended = attended || tryStartThread.test(this::admit);
     }
 
-    /** Records that a call is waiting for room. */
-    void noteFull(long now) {
-        if (!round.isFull()) {
-            round.filled = now;
+    /** Frees the room of some of a call's keys. If that leaves none, the call also stops waiting. */
+    synchronized void release(Gate.Ticket ticket, int keys) {
+        gateOf(ticket).keep(ticket, Math.max(ticket.room - keys, 0));
+        notifyAll();
+    }
+
+    /** Adapts the limit. Call it before the answered keys leave their room. */
+    synchronized void answered(long now, Limit.Answer answer) {
+        if (answer.keys() > 0 && latency.mean() == 0) {
+            latency.start(now - answer.sent());
+        } else if (answer.keys() > 0) {
+            latency.record(now - answer.sent());
+        }
+        limit.answered(now, answer, inFlight());
+        notifyAll();
+    }
+
+    synchronized void refused(long now, long sent) {
+        limit.refused(now, sent, inFlight());
+    }
+
+    synchronized void missed(long now) {
+        limit.missed = now;
+    }
+
+    synchronized boolean isCongested(long now) {
+        return limit.isCongested(now);
+    }
+
+    /** Tells whether a call that has run out of time was waiting here during congestion, and so is refused. */
+    synchronized boolean refusesAtDeadline(long now, Gate.Ticket ticket) {
+        if (!gateOf(ticket).waiting.contains(ticket) || !isCongested(now)) {
+            return false;
+        }
+        missed(now);
+        return true;
+    }
+
+    /**
+     * Returns how much time a key must have left to be worth sending. Only in a congested Set does a late
+     * attempt take the place of one with better chances. Fresh keys are sent, and go on measuring the delay.
+     */
+    double timeNeeded(long now, int timeout) {
+        return isCongested(now) ? Math.min(latency.mean() + Limit.TARGET_DELAY, timeout / 2.0) : Double.NEGATIVE_INFINITY;
+    }
+
+    /** Returns the next call whose wait is over, or null. It has room unless it is refused. */
+    synchronized Gate.Ticket next(long now) {
+        for (Gate gate : List.of(small, large)) {
+            // A call that is unanswered for so long waits for a failover, and does not load the Set.
+            gate.expire(now - Math.max(ROOM_HELD_FOR, 2 * latency.bound()));
+            if (gate.waiting.isEmpty()) {
+                continue;
+            }
+            Gate.Ticket ticket = gate.waiting.iterator().next();
+            if (isCongested(now) && gate.tooLate(now, ticket, 1.5 * latency.mean())) {
+                gate.noteRefused(now, ticket);
+                missed(now);
+            } else if (gate.inFlight < limit.keys) {
+                gate.take(now, ticket);
+            } else {
+                continue;
+            }
+            gate.waiting.remove(ticket);
+            return ticket;
+        }
+        return null;
+    }
+
+    /**
+     * Runs the review if it is due, or else returns the time until then. The thread sleeps before each review,
+     * and so competes with the other threads for a processor. Its lateness shows whether there is CPU to spare.
+     */
+    synchronized long review(long now) {
+        if (reviewDue == Threads.NEVER) {
+            reviewDue = now + 1;
+        }
+        if (now < reviewDue) {
+            return reviewDue - now;
+        }
+        reviewDue = limit.review(now, now - reviewDue, inFlight()) ? Threads.NEVER : now + REVIEW_EVERY;
+        return 0;
+    }
+
+    private Gate gateOf(Gate.Ticket ticket) {
+        return ticket.keys > LARGE_CALL ? large : small;
+    }
+
+    private int inFlight() {
+        return small.inFlight + large.inFlight;
+    }
+
+    /** Decides the waiting calls in order, and outside all monitors, until none is left. */
+    private void admit() {
+        while (true) {
+            Gate.Ticket ticket;
+            boolean admitted;
+            synchronized (this) {
+                ticket = awaitNext();
+                if (ticket == null) {
+                    attended = false;
+                    reviewDue = Threads.NEVER;
+                    return;
+                }
+                admitted = ticket.room > 0;
+            }
+            try {
+                ticket.decide.accept(admitted);
+            } catch (RuntimeException | OutOfMemoryError e) { // all later calls depend on this thread
+                SeqsvrClient.LOG.log(System.Logger.Level.WARNING, "cannot start a call", e);
+            }
         }
     }
 
-    void answered(long now, Answer answer, int inFlight) {
-        if (answer.sent < shrunk) {
-            return;
+    private Gate.Ticket awaitNext() {
+        Gate.Ticket ticket = next(Threads.now());
+        while (ticket == null && !(small.waiting.isEmpty() && large.waiting.isEmpty())) {
+            try {
+                TimeUnit.MILLISECONDS.timedWait(this, review(Threads.now()));
+            } catch (InterruptedException e) {
+                // The thread must go on to serve the queue.
+            }
+            ticket = next(Threads.now());
         }
-        if (answer.sent - round.began > FORGET_AFTER) {
-            limit = INITIAL;
-            trial = null;
-            round = new Round(answer.sent, round.filled);
-        }
-        round.total += (now - answer.sent) * answer.keys;
-        round.keys += answer.keys;
-        round.peak = Math.max(round.peak, inFlight);
-        round.congested |= answer.congested;
-        if (answer.sent < round.began || answer.sent <= round.filled || now - round.began < ROUND_MIN) {
-            return;
-        }
-        adapt(now, round.total / round.keys);
-        round = new Round(now, Threads.NEVER);
-    }
-
-    /** Records that a node was too busy for keys that were sent at the given time. */
-    void refused(long now, long sent, int inFlight) {
-        if (sent < shrunk) {
-            return;
-        }
-        shrink(now, inFlight, 0.5);
-        trial = null;
-        round = new Round(now, Threads.NEVER);
-    }
-
-    private void adapt(long now, double delay) {
-        base = Math.min(base, delay);
-        if (!round.isFull() && !round.congested && base < delay / 2) {
-            base += (delay / 2 - base) / 8; // The target comes to lie above the delay of calm times.
-        }
-        // If the delay is all queueing, this factor takes it to the target. A commit may wait for the one before it.
-        double factor = (TARGET + 2 * base) / delay;
-        Trial before = trial;
-        trial = null;
-        if (factor >= 1) {
-            grow(factor, delay);
-        } else if (round.congested) {
-            base *= 0.75; // It may stem from a trial that the load of others has misled.
-            shrink(now, round.peak, factor);
-        } else if (limit < INITIAL && now - shrunk > FORGET_AFTER) {
-            limit = INITIAL; // It was only resting, and a slow disk or network needs the room.
-        } else if (before != null && before.rounds == TRIAL_ROUNDS) {
-            limit = before.limit;
-            base = Math.min(before.delay, delay);
-        } else if (before != null) {
-            trial = new Trial(before.rounds + 1, before.limit, Math.min(before.delay, delay));
-            shrink(now, limit, 0.5);
-        } else if (round.isFull()) {
-            trial = new Trial(1, limit, delay);
-            shrink(now, limit, factor);
-        }
-    }
-
-    /** Room that is not used is not proven, so such a window returns to its initial or resting size. */
-    private void grow(double factor, double delay) {
-        int grown = (int) (limit * Math.min(Math.sqrt(factor), 2)) + 1;
-        if (round.isFull()) {
-            limit = Math.min(grown, MOST);
-        } else if (limit > Math.max(INITIAL, 2 * round.peak)) {
-            limit = Math.max(limit - limit / 16, INITIAL);
-        } else if (limit <= INITIAL) {
-            int forBursts = (int) Math.round(2 * INITIAL * delay / TARGET); // A burst needs more room at a longer delay.
-            int needed = Math.max(Math.max(RESTING, forBursts), 2 * round.peak);
-            limit = Math.min(round.congested ? limit : grown, Math.min(needed, INITIAL));
-        }
-    }
-
-    /** Sets the limit to a part of the room that was in use. */
-    private void shrink(long now, int used, double factor) {
-        double part = Math.min(Math.max(factor, 0.5), 0.9);
-        limit = Math.max((int) (Math.min(limit, used) * part), LEAST);
-        shrunk = now;
+        return ticket;
     }
 }

@@ -2,24 +2,20 @@ package io.github.seqsvr;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
-import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
 import java.time.Duration;
-import java.util.ArrayDeque;
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
-import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.BiPredicate;
 import java.util.function.IntFunction;
-import java.util.function.IntUnaryOperator;
-import java.util.stream.IntStream;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -31,134 +27,8 @@ class OverloadTest {
     private static final Map<String, Object> OVERLOADED =
             Map.of("status", 429, "kind", "busy", "detail", "overloaded", "overloaded", true);
 
-    private record Sent(Gate.Ticket ticket, int at, int due) {}
-
-    private record Counts(int served, int refused, int late) {}
-
-    private final Gate gate = new Gate();
-
-    /** Offers calls of 100 keys for 20 s to a cluster that serves 50 of them a second. A stall begins after 5 s. */
-    private Counts simulate(IntUnaryOperator arrivals, int timeout, int commit, int stall) {
-        Queue<Sent> sent = new ArrayDeque<>();
-        int answered = 0;
-        int refused = 0;
-        int late = 0;
-        int free = 0;
-        for (int now = 0; now < 40_000; now++) {
-            while (!sent.isEmpty() && sent.element().due <= now) {
-                Sent call = sent.remove();
-                gate.answered(now, new Window.Answer(call.at, 100, false));
-                gate.leave(call.ticket);
-                answered++;
-                late += now > call.ticket.deadline ? 1 : 0;
-            }
-            for (Gate.Ticket ticket : offer(now, now < 20_000 ? arrivals.applyAsInt(now) : 0, timeout)) {
-                if (ticket.room == 0) {
-                    refused++;
-                    continue;
-                }
-                free = Math.max(free, now) + 20;
-                if (free >= 5000) {
-                    free = Math.max(free, 5000 + stall);
-                }
-                sent.add(new Sent(ticket, now, free + commit));
-            }
-        }
-        return new Counts(answered - late, refused, late);
-    }
-
-    /** Returns the calls that are decided at this time. */
-    private List<Gate.Ticket> offer(int now, int calls, int timeout) {
-        List<Gate.Ticket> decided = new ArrayList<>();
-        for (int i = 0; i < calls; i++) {
-            Gate.Ticket ticket = new Gate.Ticket(100, timeout, now + timeout, null);
-            if (gate.tryTake(now, ticket)) {
-                decided.add(ticket);
-            } else {
-                gate.enqueue(now, ticket);
-            }
-        }
-        for (Gate.Ticket ticket = gate.next(now); ticket != null; ticket = gate.next(now)) {
-            decided.add(ticket);
-        }
-        return decided;
-    }
-
-    private static IntUnaryOperator every(int pause) {
-        return now -> now % pause == 0 ? 1 : 0;
-    }
-
-    @Test
-    void aSurgeIsServedAtTheCapacityAndTheRestIsRefused() {
-        Counts counts = simulate(every(5), 1000, 5, 0);
-        assertTrue(counts.served >= 950 && counts.late <= 10, counts.toString());
-        assertTrue(gate.window.limit() < 1024);
-    }
-
-    @Test
-    void aBurstThatFitsItsDeadlinesSucceeds() {
-        assertEquals(new Counts(400, 0, 0), simulate(now -> now == 0 ? 400 : 0, 10_000, 5, 0));
-    }
-
-    @Test
-    void aSlowDiskIsNoOverload() {
-        assertEquals(new Counts(500, 0, 0), simulate(every(40), 10_000, 500, 0));
-    }
-
-    @Test
-    void anElectionRefusesNoCallWithTheDefaultTimeout() {
-        assertEquals(new Counts(500, 0, 0), simulate(every(40), 10_000, 5, 1800));
-    }
-
-    @Test
-    void stuckCallsGiveUpTheirRoomAndTheOneBehindThemKeepsItsChance() {
-        assertEquals(11, offer(0, 12, 1050).size());
-        assertNull(gate.next(999));
-        assertEquals(100, gate.next(1000).room);
-    }
-
-    private boolean admits(int now, int timeout, int left) {
-        gate.enqueue(now - 10, new Gate.Ticket(1, timeout, now + left, null));
-        gate.answered(now, new Window.Answer(now - 10, 1, false));
-        return gate.next(now).room > 0;
-    }
-
-    @Test
-    void afterARefusalCallsLikeItNeedAWideMarginForASecond() {
-        assertTrue(admits(100, 1000, 200));
-        assertFalse(admits(200, 1000, 1));
-        assertFalse(admits(300, 1000, 200));
-        assertTrue(admits(400, 10_000, 200));
-        assertTrue(admits(1400, 1000, 200));
-    }
-
-    @Test
-    void theDelayOfCalmTimesDoesNotShrinkACongestedWindow() {
-        for (int i = 1; i <= 30; i++) {
-            gate.window.answered(400 * i + 400, new Window.Answer(400 * i, 1, i == 30), 1);
-        }
-        assertEquals(1024, gate.window.limit());
-    }
-
-    @Test
-    void theBudgetCoversAFailoverAndNothingDuringCongestion() {
-        Budget budget = new Budget();
-        IntUnaryOperator granted = now -> (int) IntStream.range(0, 50).filter(i -> budget.spend(now)).count();
-        assertEquals(20, granted.applyAsInt(0));
-        assertEquals(2, granted.applyAsInt(1000));
-        IntStream.range(0, 35).forEach(i -> budget.earn());
-        assertEquals(3, granted.applyAsInt(1000));
-        budget.freeze(60_000);
-        assertEquals(0, granted.applyAsInt(60_999));
-        assertEquals(20, granted.applyAsInt(61_000));
-    }
-
-    @Test
-    void retriesAndPollsLeaveHalfOfTheBudgetToSecondAttempts() {
-        Budget budget = new Budget();
-        assertEquals(10, IntStream.range(0, 50).filter(i -> budget.spendSpare(0)).count());
-        assertEquals(10, IntStream.range(0, 50).filter(i -> budget.spend(0)).count());
-    }
+    /** Evidence and room that are dated so far in the future never expire. */
+    static final long FUTURE = Long.MAX_VALUE / 4;
 
     @Test
     void aReportOfADownSetIsDoubtedRarelyAndOnlyWhileNothingIsServed() {
@@ -248,21 +118,68 @@ class OverloadTest {
         }
     }
 
-    private static int limitAfterRest(int delay, int inFlight, boolean congested) {
-        Window window = new Window();
-        window.answered(5, new Window.Answer(0, 1, false), 1);
-        window.answered(105, new Window.Answer(100, 1, false), 1);
-        window.answered(200 + delay, new Window.Answer(200, 1, congested), inFlight);
-        return window.limit();
+    private static Window windowOf(SeqsvrClient client) {
+        return client.backend.router().seeds.windowOf(Operation.ALLOC);
+    }
+
+    /** Makes a window congested for good, with a limit of 8 keys, and fills it for calls of the given size. */
+    static Gate.Ticket fill(Window window, int keys) {
+        window.refused(FUTURE, 0);
+        Gate.Ticket ticket = new Gate.Ticket(keys, 0, 0, null);
+        window.take(FUTURE, ticket);
+        return ticket;
     }
 
     @Test
-    void aCalmWindowRestsAtTwiceItsUseAndOpensForASlowDiskButNotForCongestion() {
-        assertEquals(256, limitAfterRest(5, 1, false));
-        assertEquals(400, limitAfterRest(5, 200, false));
-        assertEquals(410, limitAfterRest(30, 1, false));
-        assertEquals(1024, limitAfterRest(400, 256, false));
-        assertEquals(128, limitAfterRest(400, 256, true));
+    void aReplyThatServesNoKeyStillReportsCongestion() throws IOException {
+        MockNode.Interceptor congested = request -> {
+            request.exchange().getResponseHeaders().add("Seqsvr-Congested", "1");
+            return false;
+        };
+        try (MockNode node = new MockNode(congested); SeqsvrClient client = node.options().build()) {
+            long began = Threads.now();
+            assertFalse(client.space("conv").allocMany(List.of("bad")).get(0).isOk());
+            assertTrue(windowOf(client).isCongested(began));
+        }
+    }
+
+    @Test
+    void aSentCallThatTimesOutKeepsAReportAlive() throws IOException {
+        try (MockNode node = new MockNode(request -> true); SeqsvrClient client = node.options().build()) {
+            long began = Threads.now();
+            windowOf(client).refused(began - 1000, 0);
+            Space conv = client.space("conv").withTimeout(Duration.ofMillis(50));
+            boolean sent = false;
+            while (!sent) { // On a slow machine, a call may time out before it is sent.
+                sent = conv.allocMany(List.of("a")).get(0).error().mayHaveAllocated();
+            }
+            assertTrue(windowOf(client).isCongested(began));
+        }
+    }
+
+    @Test
+    void aQueuedKeyThatIsTooLateForACongestedSetIsNotSent() throws IOException, InterruptedException {
+        try (MockNode node = new MockNode(request -> false); SeqsvrClient client = node.options().build()) {
+            windowOf(client).answered(FUTURE, new Limit.Answer(FUTURE - 60_000, 1, true, false));
+            Call<Allocation> call =
+                    new Call<>(client, Operation.ALLOC, "conv", List.of("a"), 200, i -> new Entry.Arguments("a", Map.of()));
+            Thread.sleep(101); // The deadline counts from the construction, and the timer only from the start.
+            assertEquals("busy", call.awaitAll().get(0).error().kind());
+            assertEquals(List.of(), node.requests);
+        }
+    }
+
+    @Test
+    void aFinishedKeyFreesItsRoom() throws IOException, InterruptedException {
+        try (MockNode node = failing(DOWN, (key, n) -> key.equals("lost")); SeqsvrClient client = node.options().build()) {
+            windowOf(client).answered(FUTURE, new Limit.Answer(FUTURE - 60_000, 1, false, false)); // Room is held for minutes.
+            List<String> keys = new ArrayList<>(Collections.nCopies(1024, "a"));
+            keys.add("lost");
+            CompletableFuture<?> call = client.space("conv").withTimeout(Duration.ofMinutes(5)).async().allocMany(keys);
+            windowOf(client).refused(FUTURE, 0);
+            MockNode.until(() -> windowOf(client).pressure(new Gate.Ticket(1000, 0, 0, null)) == 0);
+            assertFalse(call.isDone());
+        }
     }
 
     @Test
@@ -284,10 +201,9 @@ class OverloadTest {
 
     private static void assertToldSecondTimeout(Integer... timeouts) throws IOException {
         try (MockNode node = new MockNode(request -> false); SeqsvrClient client = node.options().build()) {
-            SetState state = client.backend.router().seeds.state();
-            state.budget.freeze(Long.MAX_VALUE / 2);
+            windowOf(client).refused(FUTURE, 0);
             for (int i = 0; i < 100; i++) { // The usual delay becomes 2.1 s.
-                state.gateOf(Operation.ALLOC).answered(1400, new Window.Answer(0, 1, false));
+                windowOf(client).latency.record(1400);
             }
             AsyncSpace conv = client.space("conv").async();
             List<CompletableFuture<Allocation>> calls;
@@ -303,11 +219,7 @@ class OverloadTest {
     @Test
     void callsThatWaitForRoomKeepTheirOrderOrEndUnsentWithOneError() throws IOException {
         try (MockNode node = new MockNode(request -> false); SeqsvrClient client = node.options().build()) {
-            // These tickets fill the window. They are dated in the future, so they never count as stuck.
-            SetState state = client.backend.router().seeds.state();
-            Gate allocations = state.gateOf(Operation.ALLOC);
-            List<Gate.Ticket> tickets = Stream.generate(() -> new Gate.Ticket(512, 0, 0, null)).limit(2).toList();
-            tickets.forEach(ticket -> allocations.tryTake(Long.MAX_VALUE, ticket));
+            Gate.Ticket ticket = fill(windowOf(client), 8);
             AsyncSpace conv = client.space("conv").async();
             List<Result<Allocation>> unsent =
                     conv.withTimeout(Duration.ofMillis(1)).allocMany(List.of("a", "b"), 1, "m1").join();
@@ -318,7 +230,7 @@ class OverloadTest {
             for (int i = 0; i < 2000; i++) {
                 calls.add(conv.alloc("a"));
                 if (i == 100) {
-                    tickets.forEach(ticket -> state.leave(allocations, ticket));
+                    windowOf(client).release(ticket, 8);
                 }
             }
             for (int i = 0; i < calls.size(); i++) {

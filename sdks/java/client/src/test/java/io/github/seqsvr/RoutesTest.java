@@ -2,15 +2,16 @@ package io.github.seqsvr;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNotSame;
 
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.Collections;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.concurrent.CopyOnWriteArrayList;
-import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
@@ -25,7 +26,7 @@ class RoutesTest {
 
     @Test
     void lookupsMatchTheSharedVectors() {
-        RouteTable<String> routes = new RouteTable<>(spaces, sets, (set, owner) -> set + " " + owner);
+        RouteTable<String> routes = new RouteTable<>(spaces, sets, (set, owner, exact) -> set + " " + owner);
         for (Json want : vectors.list("keys", Json.class)) {
             String key = want.text("key");
             Json space = spaces.stream().filter(s -> s.text("name").equals(want.text("space"))).findAny().orElseThrow();
@@ -50,31 +51,40 @@ class RoutesTest {
         assertEquals(cluster.current(), choice.pick(4000, false));
     }
 
-    private Pass call(SeqsvrClient client, String name, String... keys) {
-        Pass pass = new Pass(client, Operation.ALLOC, "uid", List.of(keys), 60_000, admitted -> started.add(name));
-        pass.enter();
-        return pass;
+    @Test
+    void readsAndExactSpacesHaveTheirOwnWindows() {
+        Json space = Json.parse("""
+                {"name": "x", "kind": "uid", "exact": true, "ranges": [{"from": "0", "set": "%s"}]}"""
+                .formatted(sets.get(0).text("name")));
+        Router router = new Router();
+        router.install(List.of(space), sets, null, Map.of());
+        Router.Route route = router.lookup("x", "1");
+        assertNotSame(route.state().windowOf(Operation.ALLOC, false), route.windowOf(Operation.ALLOC));
+        assertNotSame(route.windowOf(Operation.CURRENT), route.windowOf(Operation.ALLOC));
+    }
+
+    private Reservation call(SeqsvrClient client, String name, String... keys) {
+        Reservation reservation =
+                new Reservation(client, Operation.ALLOC, "uid", List.of(keys), 60_000, admitted -> started.add(name));
+        reservation.enter();
+        return reservation;
     }
 
     @Test
     void aCallThatSpansSetsWaitsWholeAndOnlyLaterWritesOfItsKeysWaitForIt() throws InterruptedException {
         try (SeqsvrClient client = new FakeSeqsvrClient()) {
             client.backend.router().install(spaces, sets, null, Map.of());
-            SetState state = client.backend.router().lookup("uid", "1").state();
-            // These tickets fill the window. They are dated in the future, so they never count as stuck.
-            Gate gate = state.gateOf(Operation.ALLOC);
-            List<Gate.Ticket> tickets = Stream.generate(() -> new Gate.Ticket(512, 0, 0, null)).limit(2).toList();
-            tickets.forEach(ticket -> gate.take(Threads.now() + 60_000, ticket));
+            Window window = client.backend.router().lookup("uid", "1").windowOf(Operation.ALLOC);
+            Gate.Ticket ticket = OverloadTest.fill(window, 8);
             call(client, "wide", "1", "2001");
-            Pass cancelled = call(client, "cancelled", "2001");
+            Reservation cancelled = call(client, "cancelled", "2001");
             call(client, "later", "2001");
             call(client, "unrelated", "2002");
             cancelled.leave();
-            state.down = true;
-            call(client, "beside a down Set", "3", "2003");
-            tickets.forEach(ticket -> state.leave(gate, ticket));
+            call(client, "large", Collections.nCopies(129, "2001").toArray(String[]::new));
+            window.release(ticket, 8);
             MockNode.until(() -> !client.order.blocks("uid", List.of("1", "2001")));
-            assertEquals(List.of("unrelated", "beside a down Set", "wide", "later"), started);
+            assertEquals(List.of("unrelated", "wide", "later", "large"), started);
         }
     }
 }

@@ -7,15 +7,11 @@ import java.util.Map;
 import java.util.function.Consumer;
 
 /** What the keys of a call share: their room in the windows, and their patience with a Set that is down. */
-final class Pass {
+final class Reservation {
     static final int DEFAULT_TIMEOUT_MILLIS = 10_000;
 
-    /** The part of a call that goes through one window. The ticket counts its unserved keys. */
-    private record Share(SetState state, Gate gate, Gate.Ticket ticket) {
-        void leave() {
-            state.leave(gate, ticket);
-        }
-    }
+    /** The part of a call that goes through one window. */
+    private record Share(Window window, Gate.Ticket ticket) {}
 
     final long deadline;
     final int timeout;
@@ -39,7 +35,8 @@ final class Pass {
     private boolean givesUp;
 
     /** {@code decide} starts the call, or fails it as busy. */
-    Pass(SeqsvrClient client, Operation operation, String space, List<String> keys, int timeout, Consumer<Boolean> decide) {
+    Reservation(SeqsvrClient client, Operation operation, String space, List<String> keys, int timeout,
+            Consumer<Boolean> decide) {
         this.space = space;
         this.timeout = timeout;
         this.decide = decide;
@@ -51,31 +48,31 @@ final class Pass {
         routes = new Router.Route[keys.size()];
         for (int i = 0; i < routes.length; i++) {
             routes[i] = router.lookup(space, keys.get(i));
-            SetState state = routes[i].state();
-            Share share = shareOf(state);
+            Window window = routes[i].windowOf(operation);
+            Share share = shareOf(window);
             if (share != null) {
                 share.ticket.keys++;
-            } else if (operation.hasKeys()) { // ID calls pass no gate.
-                shares.add(new Share(state, state.gateOf(operation), new Gate.Ticket(1, timeout, deadline, this::admit)));
+            } else if (window != null) {
+                shares.add(new Share(window, new Gate.Ticket(1, timeout, deadline, this::admit)));
             }
         }
     }
 
-    /** Tells whether the call is waiting behind other calls, and not only for the end of a stall. */
-    boolean isQueued() {
-        return shares.stream().anyMatch(share -> share.gate.queued(share.ticket) > 0);
+    /** Tells whether a call that has run out of time was waiting at a congested window, and so is refused. */
+    boolean isRefusedAtDeadline(long now) {
+        return shares.stream().anyMatch(share -> share.window.refusesAtDeadline(now, share.ticket));
     }
 
     /** A call is admitted whole. It waits only at its fullest window, and takes room in the others as it starts. */
     void enter() {
         long now = Threads.now();
-        Share fullest = shares.size() == 1 ? shares.get(0) : fullest(now);
-        boolean waits = fullest != null && !fullest.gate.tryTake(now, fullest.ticket);
+        Share fullest = shares.size() == 1 ? shares.get(0) : fullest();
+        boolean waits = fullest != null && !fullest.window.tryTake(now, fullest.ticket);
         if (waits && !written.isEmpty() || order.blocks(space, written)) {
             place = order.join(space, written);
         }
         if (waits) {
-            fullest.state.enqueue(fullest.gate, fullest.ticket);
+            fullest.window.enqueue(fullest.ticket);
         } else {
             admit(true);
         }
@@ -84,9 +81,16 @@ final class Pass {
         }
     }
 
+    /** Frees the room of one key, so that a call which waits for its last key does not hold up other calls. */
+    void release(Window window) {
+        if (window != null) {
+            window.release(shareOf(window).ticket, 1);
+        }
+    }
+
     void leave() {
         left = true;
-        shares.forEach(Share::leave);
+        shares.forEach(share -> share.window.release(share.ticket, share.ticket.keys));
         if (place != null) {
             order.ready(place, () -> { });
         }
@@ -94,10 +98,6 @@ final class Pass {
 
     /** A down Set must not hold up the results of a healthy one, unless the caller has asked for extra patience. */
     synchronized void served(Entry entry) {
-        Share share = shares.size() > 1 ? shareOf(entry.route.state()) : null;
-        if (share != null && --share.ticket.keys == 0) {
-            share.leave();
-        }
         if (!givesUp && timeout <= DEFAULT_TIMEOUT_MILLIS && !down.containsKey(entry)) {
             givesUp = true;
             if (!isInOneSet()) {
@@ -107,7 +107,6 @@ final class Pass {
     }
 
     synchronized void setDown(Entry entry, String message) {
-        leave();
         down.put(entry, message);
         if (givesUp && !isInOneSet()) {
             entry.giveUp("unavailable", message);
@@ -119,22 +118,24 @@ final class Pass {
         return shares.size() == 1 && routes[0].choice() != null && generation == router.generation();
     }
 
-    private Share shareOf(SetState state) {
+    private Share shareOf(Window window) {
         for (Share share : shares) {
-            if (share.state == state) {
+            if (share.window == window) {
                 return share;
             }
         }
         return null;
     }
 
-    /** Returns null if the call need not wait. A Set that is stalled must not hold up the keys of the others. */
-    private Share fullest(long now) {
+    /** Returns null if the call need not wait. */
+    private Share fullest() {
         Share fullest = null;
+        double highest = 0;
         for (Share share : shares) {
-            boolean counts = share.gate.isFull() && !share.state.down && !share.gate.isStalled(now);
-            if (counts && (fullest == null || share.gate.load() > fullest.gate.load())) {
+            double pressure = share.window.pressure(share.ticket);
+            if (pressure > highest) {
                 fullest = share;
+                highest = pressure;
             }
         }
         return fullest;
@@ -152,7 +153,7 @@ final class Pass {
 
     private void start() {
         if (shares.size() > 1) {
-            shares.forEach(share -> share.gate.take(Threads.now(), share.ticket));
+            shares.forEach(share -> share.window.take(Threads.now(), share.ticket));
         }
         if (left) {
             leave();
