@@ -60,8 +60,9 @@ func (m message) String() string {
 
 // driver is a process that makes calls with one SDK.
 type driver struct {
-	name   string
-	stderr logBuffer
+	name    string
+	process *os.Process
+	stderr  logBuffer
 
 	mu      sync.Mutex
 	stdin   io.Writer
@@ -131,6 +132,7 @@ func startDriverUnder(t *testing.T, wrapper []string, language string, variant .
 	d.stdin, err = cmd.StdinPipe()
 	must(t, err)
 	must(t, cmd.Start())
+	d.process = cmd.Process
 	var reader sync.WaitGroup
 	reader.Go(func() { d.read(t, stdout) })
 	t.Cleanup(func() {

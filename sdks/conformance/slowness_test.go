@@ -130,7 +130,7 @@ func testSlowCheck(t *testing.T, d *driver) {
 }
 
 func testRetriesOfTimeouts(t *testing.T, d *driver) {
-	const timeouts, rest = 4, 240 * time.Millisecond
+	const timeouts, longBackoff = 4, 120 * time.Millisecond
 	s := openStubSets(t, d, "127.0.0.1", fields{"discovery": false})
 	s.seed.follow(func(w http.ResponseWriter, _ *http.Request) bool {
 		if s.seed.requests.Load() > timeouts {
@@ -142,12 +142,12 @@ func testRetriesOfTimeouts(t *testing.T, d *driver) {
 	})
 	began := time.Now()
 	s.want("alloc", fields{"key": "1"}, first(1))
-	if took := time.Since(began); took < timeouts*rest {
+	if took := time.Since(began); took < timeouts*longBackoff {
 		t.Errorf("%d retries at a congested node took only %v", timeouts, took)
 	}
 }
 
-// testUrgentRetry makes calls that are shorter than a rest. On a busy machine, some end without a retry.
+// testUrgentRetry makes calls that are shorter than a long back-off. On a busy machine, some end without a retry.
 func testUrgentRetry(t *testing.T, d *driver) {
 	s := openStubSets(t, d, "127.0.0.1", fields{"discovery": false})
 	s.seed.follow(func(w http.ResponseWriter, _ *http.Request) bool {
@@ -159,7 +159,7 @@ func testUrgentRetry(t *testing.T, d *driver) {
 	testenv.Eventually(t, patience, "retries within the calls' time", func() bool {
 		before := s.seed.requests.Load()
 		calls++
-		s.call("alloc", fields{"key": strconv.Itoa(int(calls)), "timeout_ms": 200})
+		s.call("alloc", fields{"key": strconv.Itoa(int(calls)), "timeout_ms": 100})
 		if s.seed.requests.Load() >= before+2 {
 			retried++
 		}

@@ -1,4 +1,4 @@
-"""Generated request IDs. sdks/conformance/README.md has their format."""
+"""Generated request IDs. docs/develop/sdk-design.md has their format."""
 
 import itertools
 import os
