@@ -67,20 +67,17 @@ export class Gate {
     while (this.#holding.first && this.#holding.first.admitted <= admitted) this.keep(this.#holding.first, 0);
   }
 
-  /** Reports whether a waiting call would probably miss its deadline, if an admitted one takes the service time. */
-  tooLate(now: number, { timeout, deadline }: Ticket, service: number): boolean {
+  /** Decides whether to refuse a waiting call, because it would probably miss its deadline after the service time. */
+  refuses(now: number, { timeout, deadline }: Ticket, service: number): boolean {
     const left = deadline - now;
-    if (timeout <= 2 * this.#refused.timeout && now - this.#refused.at < congestedFor) {
-      // In a surge, all calls start with just this much time, so it needs a wide margin.
-      return left < Math.min(Math.max(3 * service, timeout / 4), timeout * 0.75);
-    }
+    const surge = now - this.#refused.at < congestedFor;
     // A call that has hardly waited keeps its chance, so that the delay goes on being measured.
-    return left < Math.min(Math.max(service, timeout / 10), 2 * (timeout - left));
-  }
-
-  noteRefused(now: number, { timeout }: Ticket): void {
-    if (2 * timeout >= this.#refused.timeout || now - this.#refused.at >= congestedFor) {
-      this.#refused = { at: now, timeout };
+    let margin = Math.min(Math.max(service, timeout / 10), 2 * (timeout - left));
+    if (surge && timeout <= 2 * this.#refused.timeout) {
+      // In a surge, all calls start with just this much time, so the margin must be wide.
+      margin = Math.min(Math.max(3 * service, timeout / 4), timeout * 0.75);
     }
+    if (left < margin && (!surge || 2 * timeout >= this.#refused.timeout)) this.#refused = { at: now, timeout };
+    return left < margin;
   }
 }

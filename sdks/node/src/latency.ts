@@ -3,15 +3,13 @@ export class Latency {
   mean = 0;
   #deviation = 0;
 
-  /** Takes a first sample at its full weight. Without it, the estimate rises slowly from 0. */
-  start(sample: number): void {
-    this.mean = sample;
-    this.#deviation = sample / 2;
-  }
+  /** With `trustsFirst`, the first sample counts in full. Otherwise the estimate rises slowly from 0. */
+  constructor(private trustsFirst = false) {}
 
   record(sample: number): void {
-    this.#deviation += (Math.abs(sample - this.mean) - this.#deviation) / 4;
-    this.mean += (sample - this.mean) / 8;
+    this.#deviation += (Math.abs(sample - this.mean) - this.#deviation) / (this.trustsFirst ? 2 : 4);
+    this.mean += (sample - this.mean) / (this.trustsFirst ? 1 : 8);
+    this.trustsFirst = false;
   }
 
   /** The margin is at least half of the mean, because steady replies shrink the deviation to nothing. */

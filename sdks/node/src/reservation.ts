@@ -54,15 +54,10 @@ export class Reservation {
       this.#place = this.order.join(kind, space, keys, fullest !== undefined);
     }
     this.#waitsAt = fullest?.window;
-    if (fullest) {
-      fullest.window.wait(fullest.ticket);
-    } else if (this.#place) {
-      // Its room limits how many calls can gather behind an earlier one.
-      if (this.#shares.length === 1) this.#takeRoom(now);
-      this.#admit(true);
-    } else {
-      this.#start(now);
-    }
+    if (fullest) return fullest.window.wait(fullest.ticket);
+    // The room of a call that follows an earlier write limits how many such calls can gather.
+    if (this.#shares.length === 1) this.#takeRoom(now);
+    this.#admit(true);
   }
 
   /** Reports whether a call that has run out of time was waiting at a congested window, and so is refused. */
@@ -121,13 +116,13 @@ export class Reservation {
   #admit(admitted: boolean): void {
     this.#waitsAt = undefined;
     if (!admitted) this.decide(false);
-    else if (this.#place) this.order.ready(this.#place, () => this.#start(performance.now()));
-    else this.#start(performance.now());
+    else if (this.#place) this.order.ready(this.#place, () => this.#start());
+    else this.#start();
   }
 
-  #start(now: number): void {
+  #start(): void {
     if (this.#left) return;
-    this.#takeRoom(now);
+    this.#takeRoom(performance.now());
     this.decide(true);
   }
 

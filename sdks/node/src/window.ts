@@ -10,7 +10,7 @@ const roomHeldFor = 500;
 /** Limits the keys in flight to a Set, as its Limit decides. It refuses a call only while it is congested. */
 export class Window {
   readonly limit = new Limit();
-  readonly latency = new Latency();
+  readonly latency = new Latency(true);
   /** Small and large calls wait apart, and each kind may fill the limit, so neither holds up the other. */
   readonly #small = new Gate();
   readonly #large = new Gate();
@@ -42,8 +42,7 @@ export class Window {
 
   /** Adapts the limit. Call it before the answered keys leave their room. */
   answered(now: number, answer: Answer): void {
-    if (answer.keys > 0 && this.latency.mean === 0) this.latency.start(now - answer.sent);
-    else if (answer.keys > 0) this.latency.record(now - answer.sent);
+    if (answer.keys > 0) this.latency.record(now - answer.sent);
     this.limit.answered(now, answer, this.#inFlight);
     this.#wake();
   }
@@ -66,15 +65,11 @@ export class Window {
       // A call that is unanswered for so long waits for a failover, and does not load the Set.
       gate.expire(now - Math.max(roomHeldFor, 2 * this.latency.bound));
       for (let ticket = gate.waiting.first; ticket; ticket = gate.waiting.first) {
-        const refused = this.limit.congested(now) && gate.tooLate(now, ticket, 1.5 * this.latency.mean);
+        const refused = this.limit.congested(now) && gate.refuses(now, ticket, 1.5 * this.latency.mean);
         if (!refused && gate.inFlight >= this.limit.keys) break;
         gate.waiting.remove(ticket);
-        if (refused) {
-          gate.noteRefused(now, ticket);
-          this.limit.missed = now;
-        } else {
-          gate.take(now, ticket);
-        }
+        if (refused) this.limit.missed = now;
+        else gate.take(now, ticket);
         ticket.decide(!refused);
       }
     }

@@ -190,10 +190,10 @@ def test_calls_and_their_keys_are_freed_without_the_garbage_collector() -> None:
     async def main(urls: list[str]) -> None:
         async with seqsvr.AsyncClient(urls=urls, attempt_timeout=60) as client:
             space = client.space("conv")
-            # Two calls fill the window. The third waits for room, and the fourth ends while it waits.
-            calls = [space.alloc_many(range(600), timeout=timeout) for timeout in (60, 60, 60, 1e-9)]
+            # Two calls fill the window. The third ends while it waits, and the fourth waits for room.
+            calls = [space.alloc_many(range(600), timeout=timeout) for timeout in (60, 60, 1e-9, 60)]
             served = [isinstance(results[0], seqsvr.Allocation) for results in await asyncio.gather(*calls)]
-            assert served == [True, True, True, False]
+            assert served == [True, True, False, True]
 
     gc.disable()
     try:

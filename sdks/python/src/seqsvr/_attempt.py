@@ -3,6 +3,7 @@
 import math
 import time
 from collections.abc import Callable
+from dataclasses import dataclass
 
 from ._backend import Entry
 from ._errors import RefusedError, UnavailableError
@@ -19,42 +20,28 @@ NODE_TIMEOUT_MAX = 5.0  # the longest that a node may work on a request
 LONG_BACKOFF_MIN, LONG_BACKOFF_MAX = 0.125, 0.25  # the bounds of the pause before a retry that is not prompt
 
 
+@dataclass(slots=True, eq=False)
 class Job:
     """An entry, with what its earlier attempts have shown about how to send it."""
 
-    __slots__ = (
-        "alone",
-        "detour",
-        "entry",
-        "failures",
-        "lane",
-        "long_backoff",
-        "request",
-        "set_down",
-        "slow",
-        "timed_out",
-        "used_urgent_retry",
-    )
-
-    def __init__(self, lane: Lane, entry: Entry) -> None:
-        self.lane = lane
-        self.entry = entry
-        self.alone = bool(lane.path)
-        self.failures = 0
-        self.request: Request | None = None
-        """The request that holds the job's line."""
-        self.timed_out = False
-        """Whether its commit has timed out at an overloaded node."""
-        self.slow = False
-        """Whether a node has reported that it could not serve this very key in time."""
-        self.detour = False
-        """Whether a node has failed the job, which then no longer insists on the key's owner."""
-        self.used_urgent_retry = False
-        """Whether a retry has skipped its long back-off."""
-        self.long_backoff = False
-        """Whether the job's next retry must not be prompt."""
-        self.set_down = ""
-        """The node's message, if the latest attempt has found the key's Set down."""
+    lane: Lane
+    entry: Entry
+    alone: bool
+    failures: int = 0
+    request: Request | None = None
+    """The request that holds the job's line."""
+    timed_out: bool = False
+    """Whether its commit has timed out at an overloaded node."""
+    slow: bool = False
+    """Whether a node has reported that it could not serve this very key in time."""
+    detour: bool = False
+    """Whether a node has failed the job, which then no longer insists on the key's owner."""
+    used_urgent_retry: bool = False
+    """Whether a retry has skipped its long back-off."""
+    long_backoff: bool = False
+    """Whether the job's next retry must not be prompt."""
+    set_down: str = ""
+    """The node's message, if the latest attempt has found the key's Set down."""
 
 
 class Attempt:
@@ -165,7 +152,7 @@ class Attempt:
         A number that may exist is still worth asking for.
         """
         window = self._window
-        if window and not entry.in_doubt and entry.deadline - now - pause < window.time_needed(now, entry.reservation.timeout):
+        if window and not entry.in_doubt and entry.reservation.deadline - now - pause < window.time_needed(now, entry.reservation.timeout):
             window.limit.missed = now
             entry.fail(UnavailableError("busy", message))
 
@@ -176,7 +163,7 @@ class Attempt:
         """
         if not self._window or not self._congested(self._sent_at):
             return math.inf
-        times = [job.entry.deadline - self._sent_at for job in self._jobs]
+        times = [job.entry.reservation.deadline - self._sent_at for job in self._jobs]
         longest = max(times)
         enough = max(self._window.latency.bound, longest / 4)
         return max(0.001, min((left for left in times if left >= enough), default=longest))
@@ -302,7 +289,7 @@ class Attempt:
             entry = job.entry
             down = bool(problem.get("set_down")) and credible
             # The long back-off must not use up the only chance to learn a number that may exist.
-            urgent = not prompt and entry.in_doubt and not job.used_urgent_retry and entry.deadline < earliest_answer
+            urgent = not prompt and entry.in_doubt and not job.used_urgent_retry and entry.reservation.deadline < earliest_answer
             job.used_urgent_retry |= urgent
             job.long_backoff = down or not (prompt or urgent)
             if down:

@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Callable, Collection
+from dataclasses import dataclass
 from typing import NamedTuple, Protocol
 
 from ._errors import RefusedError, SeqsvrError, UnavailableError
@@ -12,6 +13,7 @@ from ._wire import Json, Lane
 Outcome = Json | SeqsvrError
 
 
+@dataclass(slots=True, eq=False)
 class Entry:
     """One key of a call, from its submission to its outcome.
 
@@ -20,48 +22,27 @@ class Entry:
     that is reported as not allocated is never sent.
     """
 
-    __slots__ = (
-        "_on_finish",
-        "abandoned",
-        "attempts",
-        "cause",
-        "deadline",
-        "generated_id",
-        "in_doubt",
-        "in_flight",
-        "key",
-        "number",
-        "outcome",
-        "overdue_attempts",
-        "refusal",
-        "request_id",
-        "reservation",
-        "route",
-    )
-
-    def __init__(self, reservation: Reservation, route: Route, on_finish: Callable[[Route], None]) -> None:
-        self._on_finish = on_finish
-        self.reservation = reservation
-        self.route = route
-        """The route at the time of the call."""
-        self.deadline = reservation.deadline
-        self.key = ""
-        self.number = 0
-        """The count of an allocation, or the last number of a diff."""
-        self.request_id = ""
-        self.generated_id = False
-        self.outcome: Outcome | None = None
-        self.abandoned = False
-        self.attempts = 0
-        self.cause = "no node has answered yet"
-        self.in_flight = False
-        """Whether a node may be working on the entry right now."""
-        self.in_doubt = False
-        """Whether an earlier attempt may have taken effect."""
-        self.overdue_attempts = 0
-        """How many earlier attempts are still listening for their replies."""
-        self.refusal: RefusedError | None = None
-        """A refusal that takes effect unless an overdue attempt succeeds."""
+    reservation: Reservation
+    route: Route
+    """The route at the time of the call."""
+    _on_finish: Callable[[Route], None]
+    key: str = ""
+    number: int = 0
+    """The count of an allocation, or the last number of a diff."""
+    request_id: str = ""
+    generated_id: bool = False
+    outcome: Outcome | None = None
+    abandoned: bool = False
+    attempts: int = 0
+    cause: str = "no node has answered yet"
+    in_flight: bool = False
+    """Whether a node may be working on the entry right now."""
+    in_doubt: bool = False
+    """Whether an earlier attempt may have taken effect."""
+    overdue_attempts: int = 0
+    """How many earlier attempts are still listening for their replies."""
+    refusal: RefusedError | None = None
+    """A refusal that takes effect unless an overdue attempt succeeds."""
 
     @property
     def done(self) -> bool:

@@ -92,17 +92,17 @@ class Coalescer:
         self._next_sweep = math.inf
 
     def submit(self, lane: Lane, entry: Entry) -> None:
-        if entry.deadline < self._next_sweep:
-            self._sweep_at(entry.deadline)
+        if entry.reservation.deadline < self._next_sweep:
+            self._sweep_at(entry.reservation.deadline)
         # A key's writes share a line, and reads do not wait for them. ID calls share nothing.
         name = entry if lane.path else ("alloc" if lane.operation == "advance" else lane.operation, lane.space, entry.key)
-        line = self._lines.get(name)
+        line, job = self._lines.get(name), Job(lane, entry, alone=bool(lane.path))
         if line:
-            line.jobs.append(Job(lane, entry))
+            line.jobs.append(job)
             if line.jobs[0].set_down:  # The line is backing off, and the call's other keys must not wait for it.
                 entry.reservation.set_down(entry, line.jobs[0].set_down)
         else:
-            line = self._lines[name] = _Line(name, Job(lane, entry))
+            line = self._lines[name] = _Line(name, job)
             self._enqueue(line)
 
     def close(self) -> None:
@@ -127,10 +127,10 @@ class Coalescer:
     def _sweep(self) -> None:
         now, earliest = time.monotonic(), math.inf
         for entry in self._pending():
-            if entry.deadline <= now:
+            if entry.reservation.deadline <= now:
                 entry.expire()
             else:
-                earliest = min(earliest, entry.deadline)
+                earliest = min(earliest, entry.reservation.deadline)
         self._next_sweep = math.inf
         if earliest < math.inf:
             self._sweep_at(max(now + SWEEP_PAUSE, earliest))

@@ -47,15 +47,15 @@ class Gate:
         while self._holding and next(iter(self._holding.values())) <= admitted:
             self.keep(next(iter(self._holding)), 0)
 
-    def too_late(self, now: float, ticket: Ticket, service: float) -> bool:
-        """Reports whether a waiting call would probably miss its deadline, if an admitted one takes the service time."""
+    def refuses(self, now: float, ticket: Ticket, service: float) -> bool:
+        """Decides whether to refuse a waiting call, because it would probably miss its deadline after the service time."""
         timeout, left = ticket.timeout, ticket.deadline - now
-        if timeout <= 2 * self._refused_timeout and now - self._refused_at < CONGESTED_FOR:
-            # In a surge, all calls start with just this much time, so it needs a wide margin.
-            return left < min(max(3 * service, timeout / 4), timeout * 0.75)
+        surge = now - self._refused_at < CONGESTED_FOR
         # A call that has hardly waited keeps its chance, so that the delay goes on being measured.
-        return left < min(max(service, timeout / 10), 2 * (timeout - left))
-
-    def note_refused(self, now: float, ticket: Ticket) -> None:
-        if 2 * ticket.timeout >= self._refused_timeout or now - self._refused_at >= CONGESTED_FOR:
-            self._refused_at, self._refused_timeout = now, ticket.timeout
+        margin = min(max(service, timeout / 10), 2 * (timeout - left))
+        if surge and timeout <= 2 * self._refused_timeout:
+            # In a surge, all calls start with just this much time, so the margin must be wide.
+            margin = min(max(3 * service, timeout / 4), timeout * 0.75)
+        if left < margin and (not surge or 2 * timeout >= self._refused_timeout):
+            self._refused_at, self._refused_timeout = now, timeout
+        return left < margin

@@ -7,6 +7,7 @@ import random
 import re
 import time
 from collections import defaultdict
+from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from ._addresses import Addresses
@@ -57,20 +58,19 @@ class Node:
         return time.monotonic() < self.old_until
 
 
+@dataclass
 class Latency:
     """Estimates how long a reply may take, as TCP does (RFC 6298)."""
 
-    def __init__(self) -> None:
-        self.mean = 0.0
-        self._deviation = 0.0
-
-    def start(self, sample: float) -> None:
-        """Takes a first sample at its full weight. Without it, the estimate rises slowly from 0."""
-        self.mean, self._deviation = sample, sample / 2
+    trusts_first: bool = False
+    """Whether the first sample counts in full. Otherwise the estimate rises slowly from 0."""
+    mean: float = 0
+    _deviation: float = 0
 
     def record(self, sample: float) -> None:
-        self._deviation += (abs(sample - self.mean) - self._deviation) / 4
-        self.mean += (sample - self.mean) / 8
+        self._deviation += (abs(sample - self.mean) - self._deviation) / (2 if self.trusts_first else 4)
+        self.mean += (sample - self.mean) / (1 if self.trusts_first else 8)
+        self.trusts_first = False
 
     @property
     def bound(self) -> float:

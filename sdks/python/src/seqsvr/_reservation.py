@@ -4,6 +4,7 @@ import asyncio
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
 from typing import Protocol
 
 from ._arguments import Key
@@ -17,9 +18,6 @@ from ._wire import Lane
 
 DEFAULT_TIMEOUT = 10.0
 
-Share = tuple[Window, Ticket]
-"""The part of a call that goes through one window."""
-
 
 class Part(Protocol):
     """One key of a call."""
@@ -31,51 +29,34 @@ def _ignore(_admitted: bool) -> None:
     """Takes the decision about a call that has left."""
 
 
+@dataclass(slots=True, eq=False)
 class Reservation:
-    """Belongs to the event loop. `decide` starts the call, or fails it as busy."""
+    """Belongs to the event loop."""
 
-    __slots__ = (
-        "_decide",
-        "_down",
-        "_gives_up",
-        "_lane",
-        "_left",
-        "_place",
-        "_router",
-        "_shares",
-        "_timer",
-        "_waits_at",
-        "deadline",
-        "generation",
-        "routes",
-        "timeout",
-    )
-
-    routes: list[Route]
+    _router: Router
+    _lane: Lane
+    timeout: float
+    deadline: float
+    _decide: Callable[[bool], None]
+    """Starts the call, or fails it as busy."""
+    routes: Sequence[Route] = ()
     """The route of each key, as of the Router's `generation`."""
-
-    def __init__(self, router: Router, lane: Lane, timeout: float, deadline: float, decide: Callable[[bool], None]) -> None:
-        self._router = router
-        self._lane = lane
-        self.timeout = timeout
-        self._decide = decide
-        self.deadline = deadline
-        self.generation = router.generation
-        self._shares: Sequence[Share] = ()
-        self._place: Place | None = None
-        self._waits_at: Window | None = None
-        self._left = False
-        self._down: dict[Part, str] = {}
-        """The entries that have been in a down Set, with the node's message."""
-        self._gives_up = False
-        self._timer: asyncio.TimerHandle | None = None
+    generation: int = 0
+    _tickets: dict[Window, Ticket] = field(default_factory=dict)
+    _waits_at: Window | None = None
+    _place: Place | None = None
+    _timer: asyncio.TimerHandle | None = None
+    _left: bool = False
+    _down: dict[Part, str] = field(default_factory=dict)
+    """The entries that have been in a down Set, with the node's message."""
+    _gives_up: bool = False
 
     def enter(self, now: float, keys: Sequence[Key], expire: Callable[[], None]) -> None:
         """A call is admitted whole. It waits only at its fullest window, and takes room in the others as it starts.
 
         If it has to wait, `expire` runs at its deadline.
         """
-        lane = self._lane
+        lane, self.generation = self._lane, self._router.generation
         routes = self.routes = self._router.lookup(lane, keys)
         if lane.path:  # ID calls pass no window.
             self._decide(True)
@@ -84,22 +65,20 @@ class Reservation:
             counts = {self._window_of(routes[0]): len(routes)}
         else:
             counts = Counter(map(self._window_of, routes))
-        self._shares = [(window, Ticket(count, self.timeout, self.deadline, self._admit)) for window, count in counts.items()]
-        fullest = self._fullest()
+        for window, count in counts.items():
+            self._tickets[window] = Ticket(count, self.timeout, self.deadline, self._admit)
+        full = {window: pressure for window, ticket in self._tickets.items() if (pressure := window.pressure(ticket))}
+        fullest = self._waits_at = max(full, key=full.__getitem__) if full else None
         if lane.operation in WRITES:
             # Under the same routes, two calls with one window each meet at one gate, if both are small or both large.
             kind = None if len(counts) > 1 else 2 * self.generation + (len(keys) > LARGE_CALL)
             self._place = self._router.order.join(kind, lane.space, keys, fullest is not None)
-        if not fullest and not self._place:
-            self._take_room(now)
-            self._decide(True)
-            return
-        self._timer = self._router.loop.call_later(self.deadline - now, expire)
+        if fullest or self._place:
+            self._timer = self._router.loop.call_later(self.deadline - now, expire)
         if fullest:
-            self._waits_at, ticket = fullest
-            self._waits_at.wait(ticket)
+            fullest.wait(self._tickets[fullest])
             return
-        if len(self._shares) == 1:  # Its room limits how many calls can gather behind an earlier one.
+        if len(counts) == 1:  # The room of a call that follows an earlier write limits how many such calls can gather.
             self._take_room(now)
         self._admit(True)
 
@@ -113,21 +92,20 @@ class Reservation:
 
     def timed_out(self, now: float, route: Route) -> None:
         """Records that a sent key has ended without an answer, unless it was cancelled. Any thread may call it."""
-        if self._shares and now >= self.deadline:
+        if self._tickets and now >= self.deadline:
             self._window_of(route).limit.missed = now
 
     def release(self, route: Route) -> None:
         """Frees the room of one key, so that a call which waits for its last key does not hold up other calls."""
-        own = self._window_of(route)
-        for window, ticket in self._shares:
-            if window is own and ticket.room > 0:
-                window.keep(ticket, ticket.room - 1)
+        window = self._window_of(route)
+        if (ticket := self._tickets.get(window)) and ticket.room > 0:
+            window.keep(ticket, ticket.room - 1)
 
     def leave(self) -> None:
         self._left = True
         if self._timer:
             self._timer.cancel()
-        for window, ticket in self._shares:
+        for window, ticket in self._tickets.items():
             window.keep(ticket, 0)
             ticket.decide = _ignore
         if self._place:
@@ -152,17 +130,10 @@ class Reservation:
     def _in_one_set(self) -> bool:
         """Whether the current routes put all keys into one Set. Such a call has no healthy part to finish early."""
         routed = self.routes[0].choice is not None and self.generation == self._router.generation
-        return routed and len(self._shares) == 1
+        return routed and len(self._tickets) == 1
 
     def _window_of(self, route: Route) -> Window:
         return route.state.window_of(self._lane, route.exact)
-
-    def _fullest(self) -> Share | None:
-        fullest, highest = None, 0.0
-        for window, ticket in self._shares:
-            if (pressure := window.pressure(ticket)) > highest:
-                fullest, highest = (window, ticket), pressure
-        return fullest
 
     def _admit(self, admitted: bool) -> None:
         self._waits_at = None
@@ -179,6 +150,6 @@ class Reservation:
             self._decide(not self._router.closed)
 
     def _take_room(self, now: float) -> None:
-        for window, ticket in self._shares:
+        for window, ticket in self._tickets.items():
             if ticket.room == 0:
                 window.take(now, ticket)

@@ -19,7 +19,7 @@ class Window:
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
         self.limit = Limit()
-        self.latency = Latency()
+        self.latency = Latency(trusts_first=True)
         # Small and large calls wait apart, and each kind may fill the limit, so neither holds up the other.
         self._small, self._large = Gate(), Gate()
         self._woken = self._reviewing = False
@@ -49,9 +49,7 @@ class Window:
 
     def answered(self, now: float, answer: Answer) -> None:
         """Adapts the limit. Call it before the answered keys leave their room."""
-        if answer.keys > 0 and self.latency.mean == 0:
-            self.latency.start(now - answer.sent)
-        elif answer.keys > 0:
+        if answer.keys > 0:
             self.latency.record(now - answer.sent)
         self.limit.answered(now, answer, self.in_flight)
         self._wake()
@@ -74,12 +72,11 @@ class Window:
             # A call that is unanswered for so long waits for a failover, and does not load the Set.
             gate.expire(now - max(ROOM_HELD_FOR, 2 * self.latency.bound))
             while ticket := next(iter(gate.waiting), None):
-                refused = self.limit.congested(now) and gate.too_late(now, ticket, 1.5 * self.latency.mean)
+                refused = self.limit.congested(now) and gate.refuses(now, ticket, 1.5 * self.latency.mean)
                 if not refused and gate.in_flight >= self.limit.keys:
                     break
                 del gate.waiting[ticket]
                 if refused:
-                    gate.note_refused(now, ticket)
                     self.limit.missed = now
                 else:
                     gate.take(now, ticket)

@@ -160,7 +160,7 @@ final class Cluster {
     }
 
     void recordLatency(String topic, long millis) {
-        latencies.computeIfAbsent(topic, name -> new Latency()).record(millis);
+        latencies.computeIfAbsent(topic, name -> new Latency(false)).record(millis);
     }
 
     static long backoff(int failures) {

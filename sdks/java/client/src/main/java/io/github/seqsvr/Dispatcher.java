@@ -61,17 +61,7 @@ final class Dispatcher implements Backend {
     }
 
     /** The lines that a request holds, and those of their jobs that it carries. */
-    private static final class Batch {
-        final Lane lane;
-        final List<Line> lines = new ArrayList<>();
-        final List<Job> jobs = new ArrayList<>();
-        /** Whether the request has no room for more keys. */
-        boolean full;
-
-        Batch(Lane lane) {
-            this.lane = lane;
-        }
-    }
+    private record Batch(Lane lane, List<Line> lines, List<Job> jobs) {}
 
     private final Cluster cluster;
     private final Deliveries deliveries;
@@ -157,7 +147,8 @@ final class Dispatcher implements Backend {
         for (Batch batch = take(crew); batch != null; batch = take(crew)) {
             Batch held = batch;
             LaneName name = batch.lane.name;
-            Attempt attempt = new Attempt(cluster, name.route, name.detour, batch.jobs, batch.full, n -> retire(crew, held, n));
+            boolean full = !hasRoom(batch, batch.jobs.stream().mapToInt(Job::size).sum());
+            Attempt attempt = new Attempt(cluster, name.route, name.detour, batch.jobs, full, n -> retire(crew, held, n));
             List<Object> outcomes = attempt.send();
             if (attempt.isOverdue()) {
                 attempt.settleLate(outcomes);
@@ -189,7 +180,7 @@ final class Dispatcher implements Backend {
         Lane lane = crew.runnable.iterator().next();
         crew.runnable.remove(lane);
         lane.requests++;
-        Batch batch = new Batch(lane);
+        Batch batch = new Batch(lane, new ArrayList<>(), new ArrayList<>());
         int bytes = 0;
         while (!lane.ready.isEmpty() && hasRoom(batch, bytes)) {
             Line line = lane.ready.remove();
@@ -204,7 +195,6 @@ final class Dispatcher implements Backend {
                 }
             }
         }
-        batch.full = !hasRoom(batch, bytes);
         lane.keysInFlight += batch.lines.size();
         schedule(lane);
         return batch;

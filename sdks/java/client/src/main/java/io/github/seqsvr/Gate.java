@@ -59,21 +59,20 @@ final class Gate {
         }
     }
 
-    /** Tells whether a waiting call would probably miss its deadline, if an admitted one takes the service time. */
-    boolean tooLate(long now, Ticket ticket, double service) {
+    /** Decides whether to refuse a waiting call, because it would probably miss its deadline after the service time. */
+    boolean refuses(long now, Ticket ticket, double service) {
         long left = ticket.deadline - now;
-        if (ticket.timeout <= 2 * refusedTimeout && now - refusedAt < Limit.CONGESTED_FOR) {
-            // In a surge, all calls start with just this much time, so it needs a wide margin.
-            return left < Math.min(Math.max(3 * service, ticket.timeout / 4.0), ticket.timeout * 0.75);
-        }
+        boolean surge = now - refusedAt < Limit.CONGESTED_FOR;
         // A call that has hardly waited keeps its chance, so that the delay goes on being measured.
-        return left < Math.min(Math.max(service, ticket.timeout / 10.0), 2 * (ticket.timeout - left));
-    }
-
-    void noteRefused(long now, Ticket ticket) {
-        if (2L * ticket.timeout >= refusedTimeout || now - refusedAt >= Limit.CONGESTED_FOR) {
+        double margin = Math.min(Math.max(service, ticket.timeout / 10.0), 2 * (ticket.timeout - left));
+        if (surge && ticket.timeout <= 2 * refusedTimeout) {
+            // In a surge, all calls start with just this much time, so the margin must be wide.
+            margin = Math.min(Math.max(3 * service, ticket.timeout / 4.0), ticket.timeout * 0.75);
+        }
+        if (left < margin && (!surge || 2L * ticket.timeout >= refusedTimeout)) {
             refusedAt = now;
             refusedTimeout = ticket.timeout;
         }
+        return left < margin;
     }
 }

@@ -4,11 +4,11 @@ package io.github.seqsvr;
 final class Latency {
     private double mean;
     private double deviation;
+    private boolean trustsFirst;
 
-    /** Takes a first sample at its full weight. Without it, the estimate rises slowly from 0. */
-    synchronized void start(double sample) {
-        mean = sample;
-        deviation = sample / 2;
+    /** With {@code trustsFirst}, the first sample counts in full. Otherwise the estimate rises slowly from 0. */
+    Latency(boolean trustsFirst) {
+        this.trustsFirst = trustsFirst;
     }
 
     synchronized double mean() {
@@ -16,8 +16,9 @@ final class Latency {
     }
 
     synchronized void record(double sample) {
-        deviation += (Math.abs(sample - mean) - deviation) / 4;
-        mean += (sample - mean) / 8;
+        deviation += (Math.abs(sample - mean) - deviation) / (trustsFirst ? 2 : 4);
+        mean += (sample - mean) / (trustsFirst ? 1 : 8);
+        trustsFirst = false;
     }
 
     /** The margin is at least half of the mean, because steady replies shrink the deviation to nothing. */

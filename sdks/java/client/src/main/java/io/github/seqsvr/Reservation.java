@@ -1,6 +1,7 @@
 package io.github.seqsvr;
 
-import java.util.ArrayList;
+import java.util.Collections;
+import java.util.Comparator;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -9,9 +10,6 @@ import java.util.function.Consumer;
 /** What the keys of a call share: their room in the windows, and their patience with a Set that is down. */
 final class Reservation {
     static final int DEFAULT_TIMEOUT_MILLIS = 10_000;
-
-    /** The part of a call that goes through one window. */
-    private record Share(Window window, Gate.Ticket ticket) {}
 
     final long deadline;
     final int timeout;
@@ -24,7 +22,7 @@ final class Reservation {
     /** The keys if the call writes them, or else none. */
     private final List<String> written;
     private final Consumer<Boolean> decide;
-    private final List<Share> shares = new ArrayList<>(1);
+    private final Map<Window, Gate.Ticket> tickets = new HashMap<>(2);
     private volatile Order.Place place;
     /** Any thread may end the call. So whoever takes a place or room reads this afterwards, and then leaves again. */
     private volatile boolean left;
@@ -49,30 +47,27 @@ final class Reservation {
         for (int i = 0; i < routes.length; i++) {
             routes[i] = router.lookup(space, keys.get(i));
             Window window = routes[i].windowOf(operation);
-            Share share = shareOf(window);
-            if (share != null) {
-                share.ticket.keys++;
-            } else if (window != null) {
-                shares.add(new Share(window, new Gate.Ticket(1, timeout, deadline, this::admit)));
+            if (window != null) {
+                tickets.computeIfAbsent(window, any -> new Gate.Ticket(0, timeout, deadline, this::admit)).keys++;
             }
         }
     }
 
     /** Tells whether a call that has run out of time was waiting at a congested window, and so is refused. */
     boolean isRefusedAtDeadline(long now) {
-        return shares.stream().anyMatch(share -> share.window.refusesAtDeadline(now, share.ticket));
+        return tickets.keySet().stream().anyMatch(window -> window.refusesAtDeadline(now, tickets.get(window)));
     }
 
     /** A call is admitted whole. It waits only at its fullest window, and takes room in the others as it starts. */
     void enter() {
-        long now = Threads.now();
-        Share fullest = shares.size() == 1 ? shares.get(0) : fullest();
-        boolean waits = fullest != null && !fullest.window.tryTake(now, fullest.ticket);
+        Comparator<Window> byPressure = Comparator.comparingDouble(window -> window.pressure(tickets.get(window)));
+        Window fullest = tickets.isEmpty() ? null : Collections.max(tickets.keySet(), byPressure);
+        boolean waits = fullest != null && !fullest.tryTake(Threads.now(), tickets.get(fullest));
         if (waits && !written.isEmpty() || order.blocks(space, written)) {
             place = order.join(space, written);
         }
         if (waits) {
-            fullest.window.enqueue(fullest.ticket);
+            fullest.enqueue(tickets.get(fullest));
         } else {
             admit(true);
         }
@@ -84,13 +79,13 @@ final class Reservation {
     /** Frees the room of one key, so that a call which waits for its last key does not hold up other calls. */
     void release(Window window) {
         if (window != null) {
-            window.release(shareOf(window).ticket, 1);
+            window.release(tickets.get(window), 1);
         }
     }
 
     void leave() {
         left = true;
-        shares.forEach(share -> share.window.release(share.ticket, share.ticket.keys));
+        tickets.forEach((window, ticket) -> window.release(ticket, ticket.keys));
         if (place != null) {
             order.ready(place, () -> { });
         }
@@ -115,30 +110,7 @@ final class Reservation {
 
     /** Whether the current routes put all keys into one Set. Such a call has no healthy part to finish early. */
     private boolean isInOneSet() {
-        return shares.size() == 1 && routes[0].choice() != null && generation == router.generation();
-    }
-
-    private Share shareOf(Window window) {
-        for (Share share : shares) {
-            if (share.window == window) {
-                return share;
-            }
-        }
-        return null;
-    }
-
-    /** Returns null if the call need not wait. */
-    private Share fullest() {
-        Share fullest = null;
-        double highest = 0;
-        for (Share share : shares) {
-            double pressure = share.window.pressure(share.ticket);
-            if (pressure > highest) {
-                fullest = share;
-                highest = pressure;
-            }
-        }
-        return fullest;
+        return tickets.size() == 1 && routes[0].choice() != null && generation == router.generation();
     }
 
     private void admit(boolean admitted) {
@@ -152,8 +124,8 @@ final class Reservation {
     }
 
     private void start() {
-        if (shares.size() > 1) {
-            shares.forEach(share -> share.window.take(Threads.now(), share.ticket));
+        if (tickets.size() > 1) {
+            tickets.forEach((window, ticket) -> window.take(Threads.now(), ticket));
         }
         if (left) {
             leave();

@@ -15,7 +15,7 @@ final class Window {
     private static final int REVIEW_EVERY = 25;
     private static final int ROOM_HELD_FOR = 500;
 
-    final Latency latency = new Latency();
+    final Latency latency = new Latency(true);
     private final Limit limit = new Limit();
     // Small and large calls wait apart, and each kind may fill the limit, so neither holds up the other.
     private final Gate small = new Gate();
@@ -38,11 +38,10 @@ final class Window {
 
     /** Occupies room unless the call must wait. */
     synchronized boolean tryTake(long now, Gate.Ticket ticket) {
-        if (pressure(ticket) > 0) {
-            return false;
+        if (pressure(ticket) == 0) {
+            take(now, ticket);
         }
-        take(now, ticket);
-        return true;
+        return ticket.room > 0;
     }
 
     /** Occupies room even if the window is full. */
@@ -54,9 +53,6 @@ final class Window {
 
     /** Another thread decides the ticket. */
     synchronized void enqueue(Gate.Ticket ticket) {
-        if (gateOf(ticket).waiting.isEmpty()) {
-            notifyAll(); // The thread may be sleeping for the sake of the other gate.
-        }
         gateOf(ticket).waiting.add(ticket);
         attended = attended || tryStartThread.test(this::admit);
     }
@@ -69,9 +65,7 @@ final class Window {
 
     /** Adapts the limit. Call it before the answered keys leave their room. */
     synchronized void answered(long now, Limit.Answer answer) {
-        if (answer.keys() > 0 && latency.mean() == 0) {
-            latency.start(now - answer.sent());
-        } else if (answer.keys() > 0) {
+        if (answer.keys() > 0) {
             latency.record(now - answer.sent());
         }
         limit.answered(now, answer, inFlight());
@@ -92,11 +86,11 @@ final class Window {
 
     /** Tells whether a call that has run out of time was waiting here during congestion, and so is refused. */
     synchronized boolean refusesAtDeadline(long now, Gate.Ticket ticket) {
-        if (!gateOf(ticket).waiting.contains(ticket) || !isCongested(now)) {
-            return false;
+        boolean refused = gateOf(ticket).waiting.contains(ticket) && isCongested(now);
+        if (refused) {
+            missed(now);
         }
-        missed(now);
-        return true;
+        return refused;
     }
 
     /**
@@ -116,8 +110,7 @@ final class Window {
                 continue;
             }
             Gate.Ticket ticket = gate.waiting.iterator().next();
-            if (isCongested(now) && gate.tooLate(now, ticket, 1.5 * latency.mean())) {
-                gate.noteRefused(now, ticket);
+            if (isCongested(now) && gate.refuses(now, ticket, 1.5 * latency.mean())) {
                 missed(now);
             } else if (gate.inFlight < limit.keys) {
                 gate.take(now, ticket);
