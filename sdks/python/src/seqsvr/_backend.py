@@ -1,29 +1,19 @@
 """What a client needs from a cluster, real or fake."""
 
+import time
 from collections.abc import Callable, Collection
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+from dataclasses import dataclass
+from typing import NamedTuple, Protocol
 
 from ._errors import RefusedError, SeqsvrError, UnavailableError
+from ._reservation import Reservation
+from ._router import Route
+from ._wire import Json, Lane
 
-if TYPE_CHECKING:
-    from ._pass import Pass
-    from ._router import Route
-
-Json = dict[str, Any]
 Outcome = Json | SeqsvrError
 
 
-class Lane(NamedTuple):
-    """What the entries of one request have in common."""
-
-    operation: str
-    space: str
-    fields: tuple[tuple[str, object], ...] = ()
-    """Further fields of the body."""
-    path: str = ""
-    """Set for the ID generators, whose calls are sent alone."""
-
-
+@dataclass(slots=True, eq=False)
 class Entry:
     """One key of a call, from its submission to its outcome.
 
@@ -32,48 +22,27 @@ class Entry:
     that is reported as not allocated is never sent.
     """
 
-    __slots__ = (
-        "_on_finish",
-        "abandoned",
-        "attempts",
-        "cause",
-        "deadline",
-        "generated_id",
-        "in_doubt",
-        "in_flight",
-        "key",
-        "number",
-        "outcome",
-        "overdue_attempts",
-        "pass_",
-        "refusal",
-        "request_id",
-        "route",
-    )
-
-    def __init__(self, pass_: "Pass", route: "Route", on_finish: Callable[[], None]) -> None:
-        self._on_finish = on_finish
-        self.pass_ = pass_
-        self.route = route
-        """The route at the time of the call."""
-        self.deadline = pass_.deadline
-        self.key = ""
-        self.number = 0
-        """The count of an allocation, or the last number of a diff."""
-        self.request_id = ""
-        self.generated_id = False
-        self.outcome: Outcome | None = None
-        self.abandoned = False
-        self.attempts = 0
-        self.cause = "no node has answered yet"
-        self.in_flight = False
-        """Whether a node may be working on the entry right now."""
-        self.in_doubt = False
-        """Whether an earlier attempt may have taken effect."""
-        self.overdue_attempts = 0
-        """How many earlier attempts are still listening for their replies."""
-        self.refusal: RefusedError | None = None
-        """A refusal that takes effect unless an overdue attempt succeeds."""
+    reservation: Reservation
+    route: Route
+    """The route at the time of the call."""
+    _on_finish: Callable[[Route], None]
+    key: str = ""
+    number: int = 0
+    """The count of an allocation, or the last number of a diff."""
+    request_id: str = ""
+    generated_id: bool = False
+    outcome: Outcome | None = None
+    abandoned: bool = False
+    attempts: int = 0
+    cause: str = "no node has answered yet"
+    in_flight: bool = False
+    """Whether a node may be working on the entry right now."""
+    in_doubt: bool = False
+    """Whether an earlier attempt may have taken effect."""
+    overdue_attempts: int = 0
+    """How many earlier attempts are still listening for their replies."""
+    refusal: RefusedError | None = None
+    """A refusal that takes effect unless an overdue attempt succeeds."""
 
     @property
     def done(self) -> bool:
@@ -97,7 +66,7 @@ class Entry:
         """Only the first outcome counts."""
         if self.outcome is None:
             self.outcome = outcome
-            self._on_finish()
+            self._on_finish(self.route)
 
     def fail(self, error: SeqsvrError) -> None:
         self.finish(self._own(error))
@@ -111,6 +80,8 @@ class Entry:
         return self._timeout() if self.outcome is None else self.outcome
 
     def _timeout(self) -> SeqsvrError:
+        if self.in_flight or self.in_doubt:
+            self.reservation.timed_out(time.monotonic(), self.route)
         return self._own(UnavailableError("unavailable", f"the timeout has passed: {self.cause}"))
 
     def _own(self, error: SeqsvrError) -> SeqsvrError:

@@ -4,10 +4,21 @@ package io.github.seqsvr;
 final class Latency {
     private double mean;
     private double deviation;
+    private boolean trustsFirst;
+
+    /** With {@code trustsFirst}, the first sample counts in full. Otherwise the estimate rises slowly from 0. */
+    Latency(boolean trustsFirst) {
+        this.trustsFirst = trustsFirst;
+    }
+
+    synchronized double mean() {
+        return mean;
+    }
 
     synchronized void record(double sample) {
-        deviation += (Math.abs(sample - mean) - deviation) / 4;
-        mean += (sample - mean) / 8;
+        deviation += (Math.abs(sample - mean) - deviation) / (trustsFirst ? 2 : 4);
+        mean += (sample - mean) / (trustsFirst ? 1 : 8);
+        trustsFirst = false;
     }
 
     /** The margin is at least half of the mean, because steady replies shrink the deviation to nothing. */

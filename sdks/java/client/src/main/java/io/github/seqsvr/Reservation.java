@@ -1,21 +1,15 @@
 package io.github.seqsvr;
 
-import java.util.ArrayList;
+import java.util.Collections;
+import java.util.Comparator;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.function.Consumer;
 
 /** What the keys of a call share: their room in the windows, and their patience with a Set that is down. */
-final class Pass {
+final class Reservation {
     static final int DEFAULT_TIMEOUT_MILLIS = 10_000;
-
-    /** The part of a call that goes through one window. The ticket counts its unserved keys. */
-    private record Share(SetState state, Gate gate, Gate.Ticket ticket) {
-        void leave() {
-            state.leave(gate, ticket);
-        }
-    }
 
     final long deadline;
     final int timeout;
@@ -28,7 +22,7 @@ final class Pass {
     /** The keys if the call writes them, or else none. */
     private final List<String> written;
     private final Consumer<Boolean> decide;
-    private final List<Share> shares = new ArrayList<>(1);
+    private final Map<Window, Gate.Ticket> tickets = new HashMap<>(2);
     private volatile Order.Place place;
     /** Any thread may end the call. So whoever takes a place or room reads this afterwards, and then leaves again. */
     private volatile boolean left;
@@ -39,7 +33,8 @@ final class Pass {
     private boolean givesUp;
 
     /** {@code decide} starts the call, or fails it as busy. */
-    Pass(SeqsvrClient client, Operation operation, String space, List<String> keys, int timeout, Consumer<Boolean> decide) {
+    Reservation(SeqsvrClient client, Operation operation, String space, List<String> keys, int timeout,
+            Consumer<Boolean> decide) {
         this.space = space;
         this.timeout = timeout;
         this.decide = decide;
@@ -51,31 +46,28 @@ final class Pass {
         routes = new Router.Route[keys.size()];
         for (int i = 0; i < routes.length; i++) {
             routes[i] = router.lookup(space, keys.get(i));
-            SetState state = routes[i].state();
-            Share share = shareOf(state);
-            if (share != null) {
-                share.ticket.keys++;
-            } else if (operation.hasKeys()) { // ID calls pass no gate.
-                shares.add(new Share(state, state.gateOf(operation), new Gate.Ticket(1, timeout, deadline, this::admit)));
+            Window window = routes[i].windowOf(operation);
+            if (window != null) {
+                tickets.computeIfAbsent(window, any -> new Gate.Ticket(0, timeout, deadline, this::admit)).keys++;
             }
         }
     }
 
-    /** Tells whether the call is waiting behind other calls, and not only for the end of a stall. */
-    boolean isQueued() {
-        return shares.stream().anyMatch(share -> share.gate.queued(share.ticket) > 0);
+    /** Tells whether a call that has run out of time was waiting at a congested window, and so is refused. */
+    boolean isRefusedAtDeadline(long now) {
+        return tickets.keySet().stream().anyMatch(window -> window.refusesAtDeadline(now, tickets.get(window)));
     }
 
     /** A call is admitted whole. It waits only at its fullest window, and takes room in the others as it starts. */
     void enter() {
-        long now = Threads.now();
-        Share fullest = shares.size() == 1 ? shares.get(0) : fullest(now);
-        boolean waits = fullest != null && !fullest.gate.tryTake(now, fullest.ticket);
+        Comparator<Window> byPressure = Comparator.comparingDouble(window -> window.pressure(tickets.get(window)));
+        Window fullest = tickets.isEmpty() ? null : Collections.max(tickets.keySet(), byPressure);
+        boolean waits = fullest != null && !fullest.tryTake(Threads.now(), tickets.get(fullest));
         if (waits && !written.isEmpty() || order.blocks(space, written)) {
             place = order.join(space, written);
         }
         if (waits) {
-            fullest.state.enqueue(fullest.gate, fullest.ticket);
+            fullest.enqueue(tickets.get(fullest));
         } else {
             admit(true);
         }
@@ -84,9 +76,16 @@ final class Pass {
         }
     }
 
+    /** Frees the room of one key, so that a call which waits for its last key does not hold up other calls. */
+    void release(Window window) {
+        if (window != null) {
+            window.release(tickets.get(window), 1);
+        }
+    }
+
     void leave() {
         left = true;
-        shares.forEach(Share::leave);
+        tickets.forEach((window, ticket) -> window.release(ticket, ticket.keys));
         if (place != null) {
             order.ready(place, () -> { });
         }
@@ -94,10 +93,6 @@ final class Pass {
 
     /** A down Set must not hold up the results of a healthy one, unless the caller has asked for extra patience. */
     synchronized void served(Entry entry) {
-        Share share = shares.size() > 1 ? shareOf(entry.route.state()) : null;
-        if (share != null && --share.ticket.keys == 0) {
-            share.leave();
-        }
         if (!givesUp && timeout <= DEFAULT_TIMEOUT_MILLIS && !down.containsKey(entry)) {
             givesUp = true;
             if (!isInOneSet()) {
@@ -107,7 +102,6 @@ final class Pass {
     }
 
     synchronized void setDown(Entry entry, String message) {
-        leave();
         down.put(entry, message);
         if (givesUp && !isInOneSet()) {
             entry.giveUp("unavailable", message);
@@ -116,28 +110,7 @@ final class Pass {
 
     /** Whether the current routes put all keys into one Set. Such a call has no healthy part to finish early. */
     private boolean isInOneSet() {
-        return shares.size() == 1 && routes[0].choice() != null && generation == router.generation();
-    }
-
-    private Share shareOf(SetState state) {
-        for (Share share : shares) {
-            if (share.state == state) {
-                return share;
-            }
-        }
-        return null;
-    }
-
-    /** Returns null if the call need not wait. A Set that is stalled must not hold up the keys of the others. */
-    private Share fullest(long now) {
-        Share fullest = null;
-        for (Share share : shares) {
-            boolean counts = share.gate.isFull() && !share.state.down && !share.gate.isStalled(now);
-            if (counts && (fullest == null || share.gate.load() > fullest.gate.load())) {
-                fullest = share;
-            }
-        }
-        return fullest;
+        return tickets.size() == 1 && routes[0].choice() != null && generation == router.generation();
     }
 
     private void admit(boolean admitted) {
@@ -151,8 +124,8 @@ final class Pass {
     }
 
     private void start() {
-        if (shares.size() > 1) {
-            shares.forEach(share -> share.gate.take(Threads.now(), share.ticket));
+        if (tickets.size() > 1) {
+            tickets.forEach((window, ticket) -> window.take(Threads.now(), ticket));
         }
         if (left) {
             leave();
