@@ -18,6 +18,7 @@ type flowTrace struct {
 		Keys, Limit, Times, Granted int
 		InFlight                    int `json:"in_flight"`
 		Reports, Full, Congested    bool
+		Silent                      bool
 	}
 }
 
@@ -48,7 +49,7 @@ func TestClientLimitFollowsTheSharedTraces(t *testing.T) {
 			default:
 				t.Fatalf("unknown event %q", s.Event)
 			}
-			if l.limit != s.Limit || l.congested(now) != s.Congested {
+			if l.limit != s.Limit || l.congested(now) != s.Congested || l.silent(now) != s.Silent {
 				t.Errorf("%s, step %d: limit %d, congested %v, want %+v", trace.Name, i, l.limit, l.congested(now), s)
 			}
 		}

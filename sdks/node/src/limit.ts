@@ -3,6 +3,7 @@ const least = 8;
 const initial = 1024;
 const roundMin = 25;
 const lagMax = 20;
+const silentAfter = 500;
 export const targetDelay = 150;
 /** How long evidence of congestion lasts. */
 export const congestedFor = 1000;
@@ -55,6 +56,11 @@ export class Limit {
     return now - this.missed < congestedFor && (this.#unrevoked || now - this.#saturated < congestedFor);
   }
 
+  /** Whether a congested Set has stopped replying. It may be down, and must not hold up the keys of other Sets. */
+  silent(now: number): boolean {
+    return this.congested(now) && now - Math.max(this.#reported, this.#lastAnswer) >= silentAfter;
+  }
+
   /**
    * Runs while calls wait, and reports whether the limit could grow. A long lag shows that the process is
    * short of CPU. More calls would then only delay the replies that may report a surge.
@@ -94,13 +100,13 @@ export class Limit {
     const { busy, keys, peak, shortest } = this.#round;
     this.#round = new Round();
     this.#base = Math.min(this.#base, shortest);
+    if (now - this.#reported >= congestedFor) this.#base += (shortest - this.#base) / 4;
     if (!this.congested(now)) {
-      this.#base += (shortest - this.#base) / 4;
       // Room that is not used is given up, so that an old burst does not leave the next surge unbounded.
       this.keys = Math.max(2 * peak, initial);
       return;
     }
-    const fit = least + Math.floor((keys * (targetDelay + this.#base)) / busy);
+    const fit = Math.max(Math.floor((keys * (targetDelay + this.#base)) / busy) + 1, least);
     // A client that stays within the fit is not the cause of the queue, so it keeps some room for a burst.
     this.keys = peak > fit ? fit : Math.max(fit, Math.min(this.keys, initial));
   }

@@ -47,7 +47,7 @@ export class Reservation {
     this.generation = router.generation;
     if (!hasKeys(operation)) return this.decide(true);
     this.routes = keys.map((key) => router.lookup(space, key));
-    const fullest = this.#divide(operation);
+    const fullest = this.#divide(now, operation);
     if (writes(operation)) {
       // Under the same routes, two calls with one window each meet at one gate, if both are small or both large.
       const kind = this.#shares.length > 1 ? undefined : 2 * this.generation + Number(keys.length > largeCall);
@@ -100,7 +100,7 @@ export class Reservation {
   }
 
   /** Divides the keys among their windows, and returns the share for which the call must wait, if any. */
-  #divide(operation: Operation): Share | undefined {
+  #divide(now: number, operation: Operation): Share | undefined {
     for (const { state, exact } of this.routes) {
       const window = state.windowOf(operation, exact);
       const share = this.#shares.find((known) => known.window === window);
@@ -108,8 +108,9 @@ export class Reservation {
       else this.#shares.push({ window, ticket: new Ticket(1, this.timeout, this.deadline, (ok) => this.#admit(ok)) });
     }
     const pressure = (share?: Share) => share?.window.pressure(share.ticket) ?? 0;
+    const awaited = (share: Share) => this.#shares.length === 1 || !share.window.limit.silent(now);
     let fullest: Share | undefined;
-    for (const share of this.#shares) if (pressure(share) > pressure(fullest)) fullest = share;
+    for (const share of this.#shares) if (pressure(share) > pressure(fullest) && awaited(share)) fullest = share;
     return fullest;
   }
 

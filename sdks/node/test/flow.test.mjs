@@ -20,6 +20,7 @@ test("the limit follows the shared traces", () => {
       };
       events[step.event]();
       assert.deepEqual([limit.keys, limit.congested(at)], [step.limit, step.congested], `${name}, at ${at}`);
+      assert.equal(limit.silent(at), step.silent ?? false, `${name}, at ${at}`);
     }
   }
 });

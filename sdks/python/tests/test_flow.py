@@ -38,6 +38,7 @@ def test_the_limit_follows_the_shared_traces(trace: Json, monkeypatch: pytest.Mo
             assert step["event"] == "miss"
             limit.missed = now
         assert (limit.keys, limit.congested(now)) == (step["limit"], step["congested"]), step
+        assert limit.silent(now) == step.get("silent", False), step
 
 
 @pytest.mark.parametrize("trace", TRACES["budget"], ids=lambda trace: trace["name"])

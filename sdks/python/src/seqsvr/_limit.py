@@ -8,6 +8,7 @@ LEAST = 8
 INITIAL = 1024
 ROUND_MIN = 0.025
 LAG_MAX = 0.02
+SILENT_AFTER = 0.5
 TARGET_DELAY = 0.15
 CONGESTED_FOR = 1.0  # how long evidence of congestion lasts
 
@@ -64,6 +65,10 @@ class Limit:
             return True
         return now - self.missed < CONGESTED_FOR and (self._unrevoked or now - self._saturated < CONGESTED_FOR)
 
+    def silent(self, now: float) -> bool:
+        """Whether a congested Set has stopped replying. It may be down, and must not hold up the keys of other Sets."""
+        return self.congested(now) and now - max(self._reported, self._last_answer) >= SILENT_AFTER
+
     def review(self, now: float, lag: float, in_flight: int) -> bool:
         """Runs while calls wait, and reports whether the limit could grow.
 
@@ -102,11 +107,12 @@ class Limit:
     def _end_round(self, now: float) -> None:
         ended, self._round = self._round, _Round()
         self._base = min(self._base, ended.shortest)
-        if not self.congested(now):
+        if now - self._reported >= CONGESTED_FOR:
             self._base += (ended.shortest - self._base) / 4
+        if not self.congested(now):
             # Room that is not used is given up, so that an old burst does not leave the next surge unbounded.
             self.keys = max(2 * ended.peak, INITIAL)
             return
-        fit = LEAST + int(ended.keys * (TARGET_DELAY + self._base) / ended.busy)
+        fit = max(int(ended.keys * (TARGET_DELAY + self._base) / ended.busy) + 1, LEAST)
         # A client that stays within the fit is not the cause of the queue, so it keeps some room for a burst.
         self.keys = fit if ended.peak > fit else max(fit, min(self.keys, INITIAL))

@@ -67,7 +67,8 @@ class Reservation:
             counts = Counter(map(self._window_of, routes))
         for window, count in counts.items():
             self._tickets[window] = Ticket(count, self.timeout, self.deadline, self._admit)
-        full = {window: pressure for window, ticket in self._tickets.items() if (pressure := window.pressure(ticket))}
+        awaited = [window for window in counts if len(counts) == 1 or not window.limit.silent(now)]
+        full = {window: pressure for window in awaited if (pressure := window.pressure(self._tickets[window]))}
         fullest = self._waits_at = max(full, key=full.__getitem__) if full else None
         if lane.operation in WRITES:
             # Under the same routes, two calls with one window each meet at one gate, if both are small or both large.

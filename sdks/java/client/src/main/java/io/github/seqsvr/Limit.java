@@ -16,6 +16,7 @@ final class Limit {
     private static final int INITIAL = 1024;
     private static final int ROUND_MIN = 25;
     private static final int LAG_MAX = 20;
+    private static final int SILENT_AFTER = 500;
 
     /**
      * Describes a reply.
@@ -55,6 +56,11 @@ final class Limit {
 
     boolean isCongested(long now) {
         return now - reported < CONGESTED_FOR || now - missed < CONGESTED_FOR && (unrevoked || now - saturated < CONGESTED_FOR);
+    }
+
+    /** Whether a congested Set has stopped replying. It may be down, and must not hold up the keys of other Sets. */
+    boolean isSilent(long now) {
+        return isCongested(now) && now - Math.max(reported, lastAnswer) >= SILENT_AFTER;
     }
 
     /**
@@ -109,13 +115,15 @@ final class Limit {
 
     private void endRound(long now) {
         base = Math.min(base, round.shortest);
-        if (!isCongested(now)) {
+        if (now - reported >= CONGESTED_FOR) {
             base += (round.shortest - base) / 4;
+        }
+        if (!isCongested(now)) {
             // Room that is not used is given up, so that an old burst does not leave the next surge unbounded.
             keys = Math.max(2 * round.peak, INITIAL);
             return;
         }
-        int fit = LEAST + (int) (round.keys * (TARGET_DELAY + base) / round.busy);
+        int fit = Math.max((int) (round.keys * (TARGET_DELAY + base) / round.busy) + 1, LEAST);
         // A client that stays within the fit is not the cause of the queue, so it keeps some room for a burst.
         keys = round.peak > fit ? fit : Math.max(fit, Math.min(keys, INITIAL));
     }

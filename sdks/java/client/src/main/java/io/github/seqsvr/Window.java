@@ -36,6 +36,10 @@ final class Window {
         return gate.waiting.isEmpty() && gate.inFlight < limit.keys ? 0 : 1 + (double) gate.inFlight / limit.keys;
     }
 
+    synchronized boolean isSilent(long now) {
+        return limit.isSilent(now);
+    }
+
     /** Occupies room unless the call must wait. */
     synchronized boolean tryTake(long now, Gate.Ticket ticket) {
         if (pressure(ticket) == 0) {

@@ -41,6 +41,7 @@ class FlowTest {
                 }
                 assertEquals(step.number("limit"), limit.keys, trace.text("name") + ", at " + now);
                 assertEquals(step.flag("congested"), limit.isCongested(now), trace.text("name") + ", at " + now);
+                assertEquals(step.flag("silent"), limit.isSilent(now), trace.text("name") + ", at " + now);
             }
         }
     }
