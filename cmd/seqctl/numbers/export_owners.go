@@ -2,6 +2,7 @@ package numbers
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/seqsvr/seqsvr/cmd/seqctl/internal/allsets"
 	"github.com/seqsvr/seqsvr/internal/terms"
@@ -26,6 +27,7 @@ func newOwners(all []answers.Set) *owners {
 
 // of returns the index of the counter's Set. While a chunk changes hands, both of its Sets or neither may claim
 // the counter. That is an error, because the export could otherwise repeat the counter or leave it out.
+// The index is -1 for a counter of a dropped space, whose records remain until they are swept.
 func (o *owners) of(c backup.Counter) (int, error) {
 	bySet, known := o.ranges[c.Space.ID]
 	if !known {
@@ -43,6 +45,11 @@ func (o *owners) of(c backup.Counter) (int, error) {
 		if sets.Has(owned, c.Space.ID, c.Key.Position()) {
 			owner, claims = i, claims+1
 		}
+	}
+	// The Set that has the record may not have heard of the drop yet.
+	hasDropped := func(s answers.Set) bool { return slices.Contains(s.Said.GetDroppedSpaces(), c.Space.Name) }
+	if claims == 0 && slices.ContainsFunc(o.sets, hasDropped) {
+		return -1, nil
 	}
 	if claims != 1 {
 		return 0, errKeysMoving
