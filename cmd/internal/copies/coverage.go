@@ -113,7 +113,9 @@ func (p *Plan) checkBaseRanges(readable []*Copy) error {
 			continue
 		}
 		gained := p.needed(RangesOf(c.Meta.Published.Map.Owned(base.Set), c.Meta.Spaces())).without(base.Ranges())
-		if c.lastMigration() > base.lastMigration() && (len(gained) > 0 || c.Ranges().Overlaps(base.Ranges())) {
+		// Unlike c.Ranges, this includes the keys that c's Set has received in order to drop them.
+		taken := RangesOf(c.Meta.Ranges, c.Meta.Spaces())
+		if c.lastMigration() > base.lastMigration() && (len(gained) > 0 || taken.Overlaps(base.Ranges())) {
 			remedy := "use newer data"
 			if base.Meta.Directory != nil {
 				remedy = "repeat the command when the other Sets run, use newer data"

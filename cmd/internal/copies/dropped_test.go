@@ -14,6 +14,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/backuptest"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/sets"
 	"github.com/seqsvr/seqsvr/storesvr/state"
 )
 
@@ -148,5 +149,19 @@ func TestOlderBackupDoesNotRefillASpaceThatTheTargetHasDropped(t *testing.T) {
 	p, err := prepare(t, q, server.URL)
 	if err != nil || !p.Drops("trial") {
 		t.Errorf("%+v, %v", p, err)
+	}
+}
+
+// The drop has moved the space to the first Set, so the second must not come back with its keys.
+func TestSetIsNotRecoveredWithKeysThatADropHasTakenFromIt(t *testing.T) {
+	server, second, first := buckettest.StartMemory(t), withTrial(t, "a"), withoutTrial(t, "a")
+	second.Genesis.Set, second.Genesis.Directory, second.Directory = "s2", false, nil
+	second.Ranges = sets.WholeSpaces(second.Spaces()[2:])
+	first.Directory.LastMove = 1
+	upload(server, second, 1)
+	upload(server, first, 2)
+	_, err := prepare(t, Request{Cluster: "prod", Recover: "s2"}, server.URL)
+	if !strings.Contains(fmt.Sprint(err), "keys were moved to or from Set s2") {
+		t.Errorf("the recovery is not refused: %v", err)
 	}
 }
