@@ -11,21 +11,14 @@ export interface Route {
   /** Whether the route table says that the space is exact. */
   readonly exact: boolean;
   /** Undefined for keys that go to the seeds. */
-  readonly choice: Choice | undefined;
-  readonly owner: Node | undefined;
+  readonly choice?: Choice | undefined;
+  readonly owner?: Node | undefined;
 }
 
 /** Holds the route table, and the state of each Set. */
 export class Router {
   /** The route of ID calls, and of keys that are not in the table. */
-  readonly seeds: Route = {
-    name: "",
-    set: "",
-    state: new SetState(),
-    exact: false,
-    choice: undefined,
-    owner: undefined,
-  };
+  readonly seeds: Route = { name: "", set: "", state: new SetState(), exact: false };
   /** Grows whenever earlier lookups become stale. */
   generation = 0;
   #table: RouteTable<Route> | undefined;

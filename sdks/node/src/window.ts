@@ -61,6 +61,7 @@ export class Window {
 
   /** Starts waiting calls while there is room, and refuses those that are too late. */
   admit(now: number): void {
+    this.#woken = false;
     for (const gate of [this.#small, this.#large]) {
       // A call that is unanswered for so long waits for a failover, and does not load the Set.
       gate.expire(now - Math.max(roomHeldFor, 2 * this.latency.bound));
@@ -91,10 +92,7 @@ export class Window {
   #wake(): void {
     if (this.#woken || !this.#crowded) return;
     this.#woken = true;
-    queueMicrotask(() => {
-      this.#woken = false;
-      this.admit(performance.now());
-    });
+    queueMicrotask(() => this.admit(performance.now()));
   }
 
   /** A timer runs behind the other work of the event loop, so its lateness shows whether there is CPU to spare. */

@@ -20,8 +20,7 @@ class SetState:
         self.down = False
         """Whether a node has reported the Set as down since it last served a key."""
         self._ordinary, self._exact, self._reads = Window(loop), Window(loop), Window(loop)
-        self._served = -math.inf
-        self._doubted = -math.inf
+        self._served = self._doubted = -math.inf
 
     def window_of(self, lane: Lane, exact: bool) -> Window:
         """The delays of the three kinds of calls differ by orders of magnitude, so each has its own window."""

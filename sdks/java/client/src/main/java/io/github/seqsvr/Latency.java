@@ -2,17 +2,13 @@ package io.github.seqsvr;
 
 /** Estimates how long a reply may take, as TCP does (RFC 6298). Times are in milliseconds. */
 final class Latency {
-    private double mean;
+    volatile double mean;
     private double deviation;
     private boolean trustsFirst;
 
     /** With {@code trustsFirst}, the first sample counts in full. Otherwise the estimate rises slowly from 0. */
     Latency(boolean trustsFirst) {
         this.trustsFirst = trustsFirst;
-    }
-
-    synchronized double mean() {
-        return mean;
     }
 
     synchronized void record(double sample) {

@@ -5,7 +5,6 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.function.Consumer;
-import java.util.function.Predicate;
 
 /** What the keys of a call share: their room in the windows, and their patience with a Set that is down. */
 final class Reservation {
@@ -61,8 +60,8 @@ final class Reservation {
     /** A call is admitted whole. It waits only at its fullest window, and takes room in the others as it starts. */
     void enter() {
         Comparator<Window> byPressure = Comparator.comparingDouble(window -> window.pressure(tickets.get(window)));
-        Predicate<Window> awaited = window -> tickets.size() == 1 || !window.isSilent(Threads.now());
-        Window fullest = tickets.keySet().stream().filter(awaited).max(byPressure).orElse(null);
+        Window fullest = tickets.keySet().stream().filter(window -> tickets.size() == 1 || !window.isSilent(Threads.now()))
+                .max(byPressure).orElse(null);
         boolean waits = fullest != null && !fullest.tryTake(Threads.now(), tickets.get(fullest));
         if (waits && !written.isEmpty() || order.blocks(space, written)) {
             place = order.join(space, written);

@@ -15,8 +15,12 @@ final class Router {
      * @param exact whether the route table says that the space is exact
      */
     record Route(String set, SetState state, Choice choice, Cluster.Node owner, boolean exact) {
+        /** ID calls pass no window, and get null. */
         Window windowOf(Operation operation) {
-            return state.windowOf(operation, exact);
+            if (!operation.writes()) {
+                return operation.hasKeys() ? state.reads : null;
+            }
+            return exact ? state.exact : state.ordinary;
         }
     }
 

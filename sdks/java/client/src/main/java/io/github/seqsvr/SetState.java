@@ -10,22 +10,12 @@ final class SetState {
     final Dispatcher.Crew crew = new Dispatcher.Crew();
     /** Whether a node has reported the Set as down since it last served a key. */
     volatile boolean down;
-    private final Window ordinary = new Window(Threads::tryStart);
-    private final Window exact = new Window(Threads::tryStart);
-    private final Window reads = new Window(Threads::tryStart);
+    // The delays of the three kinds of calls differ by orders of magnitude, so each has its own window.
+    final Window ordinary = new Window(Threads::tryStart);
+    final Window exact = new Window(Threads::tryStart);
+    final Window reads = new Window(Threads::tryStart);
     private volatile long served = Threads.NEVER;
     private long doubted = Threads.NEVER;
-
-    /**
-     * The delays of the three kinds of calls differ by orders of magnitude, so each has its own window.
-     * ID calls pass no window, and get null.
-     */
-    Window windowOf(Operation operation, boolean exactSpace) {
-        if (!operation.writes()) {
-            return operation.hasKeys() ? reads : null;
-        }
-        return exactSpace ? exact : ordinary;
-    }
 
     /** Records a reply that has served a key. */
     void served(long now) {

@@ -102,7 +102,7 @@ final class Window {
      * attempt take the place of one with better chances. Fresh keys are sent, and go on measuring the delay.
      */
     double timeNeeded(long now, int timeout) {
-        return isCongested(now) ? Math.min(latency.mean() + Limit.TARGET_DELAY, timeout / 2.0) : Double.NEGATIVE_INFINITY;
+        return isCongested(now) ? Math.min(latency.mean + Limit.TARGET_DELAY, timeout / 2.0) : Double.NEGATIVE_INFINITY;
     }
 
     /** Returns the next call whose wait is over, or null. It has room unless it is refused. */
@@ -114,7 +114,7 @@ final class Window {
                 continue;
             }
             Gate.Ticket ticket = gate.waiting.iterator().next();
-            if (isCongested(now) && gate.refuses(now, ticket, 1.5 * latency.mean())) {
+            if (isCongested(now) && gate.refuses(now, ticket, 1.5 * latency.mean)) {
                 missed(now);
             } else if (gate.inFlight < limit.keys) {
                 gate.take(now, ticket);

@@ -59,7 +59,7 @@ class RoutesTest {
         Router router = new Router();
         router.install(List.of(space), sets, null, Map.of());
         Router.Route route = router.lookup("x", "1");
-        assertNotSame(route.state().windowOf(Operation.ALLOC, false), route.windowOf(Operation.ALLOC));
+        assertNotSame(route.state().ordinary, route.windowOf(Operation.ALLOC));
         assertNotSame(route.windowOf(Operation.CURRENT), route.windowOf(Operation.ALLOC));
     }
 
