@@ -2,6 +2,7 @@ package operations
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -112,7 +113,7 @@ func rangesLeft(ctx context.Context, a *app.App, texts []string, target string) 
 		return nil, err
 	}
 	moved, err := ownedBy(ctx, a, target, space)
-	if err != nil {
+	if err != nil && !errors.Is(err, errNoSuchSet) { // The directory explains an unknown target.
 		return nil, err
 	}
 	left := asked
@@ -164,6 +165,8 @@ func ownedInSpace(ctx context.Context, a *app.App, set string) ([]*seqpb.Range, 
 	return rangeMessages(ranges), err
 }
 
+var errNoSuchSet = errors.New("there is no set")
+
 // ownedBy asks the directory for a Set's ranges in a space.
 func ownedBy(ctx context.Context, a *app.App, set string, space terms.Space) ([]sets.Range, error) {
 	list, err := app.Ask(ctx, a, app.Question, (*rpc.AdminConn).SetList, &seqpb.SetListRequest{})
@@ -172,7 +175,7 @@ func ownedBy(ctx context.Context, a *app.App, set string, space terms.Space) ([]
 	}
 	i := slices.IndexFunc(list.Sets, func(s *seqpb.SetSummary) bool { return s.Name == set })
 	if i < 0 {
-		return nil, fmt.Errorf("there is no set %q: see %s", set, seeSets)
+		return nil, fmt.Errorf("%w %q: see %s", errNoSuchSet, set, seeSets)
 	}
 	return allsets.RangesIn(space, list.Sets[i].Ranges)
 }
