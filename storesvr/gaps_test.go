@@ -102,7 +102,7 @@ func TestLossOfManySectionsSettlesInFewCommands(t *testing.T) {
 	const sections = 256
 	for version, most := range map[uint32]uint64{state.SettleManyVersion: 10, state.GrantVersion: 3 * sections} {
 		simulate(t, 1, func(c *Config) { c.Sections = sections }, func(t *testing.T, g *group) {
-			if version < state.MaxVersion { // An idle old node holds the cluster version back.
+			if version < state.SettleManyVersion { // An idle old node holds the cluster version back.
 				g.mustPropose(state.SetDraining{Node: "old", Draining: true})
 				g.attach(oldHello("old"))
 			}

@@ -285,7 +285,10 @@ func TestFirstSetIsRecoveredAtEachStepOfADrop(t *testing.T) {
 				if c.fromBackup {
 					p.swapDisk(store, saved[store])
 				}
-				testenv.Must(p.t, p.recoverOn(store, p.reconcile))
+				testenv.Must(p.t, p.recoverOn(store, func(own *state.Meta) *state.Meta {
+					current, _ := p.reconcile(own)
+					return current
+				}))
 				p.startStore(store)
 				p.startAlloc(first.allocs[0])
 				p.expectLoss(second.allocs[0])

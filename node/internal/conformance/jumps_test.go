@@ -1,6 +1,7 @@
 package conformance
 
 import (
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"slices"
@@ -32,8 +33,9 @@ func (f *fixture) limitJumps(t *testing.T, space string, limit uint64) {
 func (f *fixture) audited(t *testing.T, key string) (entries []string) {
 	rep, err := f.conn.Events(t.Context(), &seqpb.EventsRequest{})
 	must(t, err)
+	fingerprint := sha256.Sum256([]byte("conv\x00" + key))
 	for _, e := range rep.Events {
-		if e.Kind == "advance" && e.About == "conv "+key {
+		if e.Kind == "advance" && e.About == fmt.Sprintf("conv #%x", fingerprint[:16]) {
 			entries = append(entries, e.User+" "+e.Detail)
 		}
 	}
