@@ -55,6 +55,9 @@ func drawHealthyCase(seed uint64) healthyCase {
 	burstAt := upTo(length) * time.Duration(r.IntN(2))
 	size := []int{5, 100, 1000, 10_000}[r.IntN(4)]
 	for left := 1 + r.IntN(10_000); left > 0; left -= size {
+		// Goroutines that wake at the same instant run in any order, which can cost a burst a round trip
+		// with or without flow control. A nanosecond between the calls fixes their order.
+		burstAt++
 		c.calls = append(c.calls, plannedCall{burstAt, min(size, left)})
 	}
 
@@ -222,7 +225,7 @@ func compareHealthyCases(t *testing.T, first, end uint64) {
 	for seed := first; seed < end; seed++ {
 		c := drawHealthyCase(seed)
 		without, err := c.run(t, false)
-		// Goroutines that wake at the same instant run in any order, which decides the closest cases.
+		// The keys of one reply still wake their calls in any order, which decides the closest cases.
 		if err != nil || slices.Max(without) > c.timeout*9/10 {
 			continue
 		}
