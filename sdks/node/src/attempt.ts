@@ -169,7 +169,8 @@ export class Attempt {
     if (congested || overloaded) state.budget.freeze(now);
     if (overloaded) this.#window?.refused(now, this.#sentAt);
     const keys = outcomes.length - failures.length;
-    this.#window?.answered(now, { sent: this.#sentAt, keys, congested, full: this.full });
+    // The congestion of a node that reports a Set as down comes from the calls of other Sets.
+    this.#window?.answered(now, { sent: this.#sentAt, keys, congested: congested && !state.down, full: this.full });
     if (keys === 0) return;
     state.served(now);
     choice?.served(now, routes?.[3]);

@@ -23,8 +23,9 @@ const overloaded = "not sent: more calls are waiting than the cluster can answer
 
 function expire(stop: Stop, reservation: Reservation, entries: Entry[]): void {
   const now = performance.now();
-  const window = entries.find((entry) => !entry.done && (entry.inFlight || entry.uncertain))?.window;
-  if (window) window.limit.missed = now;
+  for (const { done, inFlight, uncertain, window } of entries) {
+    if (window && !done && (inFlight || uncertain)) window.limit.missed = now;
+  }
   if (reservation.refusedAtDeadline(now)) stop("busy", overloaded);
   else stop("unavailable", `no node served the call within ${reservation.timeout} ms`);
 }

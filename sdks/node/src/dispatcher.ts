@@ -12,6 +12,7 @@ import { Discovery } from "./discovery.js";
 import { StreamFeed } from "./feed.js";
 import { type Route, Router } from "./router.js";
 import type { ClientOptions } from "./types.js";
+import { largeCall } from "./window.js";
 import { hasKeys, maxKeyListBytes, sizeOf } from "./wire.js";
 
 const maxKeys = 1000;
@@ -89,8 +90,9 @@ export class Dispatcher implements Backend {
     const { entry, group, limit, detour = false } = head;
     const stale = entry.reservation.generation !== this.router.generation;
     const route = stale ? this.router.lookup(entry.space, entry.args.key) : entry.route;
-    // Retries have their own lanes, so that keys which are unavailable do not hold up the others.
-    const name = route.name + (head.failures === 0 && limit === maxKeys ? group : `retry ${detour} ${limit} ${group}`);
+    // Retries and large calls have their own lanes, so that they do not hold up the other keys.
+    const size = entry.reservation.routes.length > largeCall ? "large " : "";
+    const name = route.name + (head.failures === 0 && limit === maxKeys ? size : `retry ${detour} ${limit} `) + group;
     let lane = this.#lanes.get(name);
     if (!lane) {
       lane = { name, group, limit, route, detour, ready: new Set(), requests: 0 };

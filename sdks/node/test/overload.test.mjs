@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Cluster } from "../dist/src/cluster.js";
 import { Dispatcher } from "../dist/src/dispatcher.js";
 import { Client } from "../dist/src/index.js";
@@ -155,4 +156,29 @@ test("a key's timeout has no stack trace, and other errors keep theirs", async (
   const [error] = await connect(t, [node]).space("conv").allocMany(["a"], { timeout: 1 });
   assert.doesNotMatch(error.stack, /\n/);
   assert.match(new Error().stack, /\n/);
+});
+
+test("a small call passes the queued keys of a large one", async (t) => {
+  const node = await mockNode(t, ({ body }) => body.keys.length > 1);
+  const conv = connect(t, [node], { attemptTimeout: 60_000 }).space("conv");
+  void conv.allocMany(Array.from({ length: 2500 }, (_, i) => `large-${i}`));
+  assert.equal((await conv.alloc("small", { timeout: 5000 })).first, 1n);
+});
+
+test("the window of a down Set ignores the congestion of the node that reports it", async (t) => {
+  const node = await mockNode(t, (request, response, n) => {
+    response.setHeader("Seqsvr-Congested", "1");
+    return failing(() => down)(request, response, n);
+  });
+  const dispatcher = new Dispatcher({ urls: node.url });
+  const client = new Client({ urls: node.url }, dispatcher);
+  t.after(() => client.close());
+  const { state } = dispatcher.router.seeds;
+  state.down = true;
+  const cancel = new AbortController();
+  const call = client.space("conv").allocMany(["lost"], { signal: cancel.signal });
+  while (node.requests.length < 2) await sleep(10);
+  assert.equal(state.windowOf("alloc", false).limit.congested(0), false);
+  cancel.abort();
+  await call;
 });

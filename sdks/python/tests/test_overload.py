@@ -226,3 +226,15 @@ def test_an_overloaded_node_keeps_an_unconfirmed_commit_and_gets_more_time_after
         client.space("conv").alloc_many(["a", "b"])
     assert paths == [paths[0]] * 4
     assert [body["timeout_ms"] for body in bodies] == [4000, 4000, 4000, 5000]
+
+
+def test_a_small_call_passes_the_queued_keys_of_a_large_one() -> None:
+    async def run(urls: list[str]) -> None:
+        async with seqsvr.AsyncClient(urls=urls[:1]) as client:
+            conv = client.space("conv")
+            await asyncio.gather(conv.alloc_many([f"large-{i}" for i in range(2500)]), conv.alloc("small"))
+
+    bodies: list[Json] = []
+    with two_nodes(lambda *_: None, bodies) as (urls, _):
+        asyncio.run(run(urls))
+    assert ["small"] in [body["keys"] for body in bodies]

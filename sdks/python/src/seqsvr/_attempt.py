@@ -201,7 +201,8 @@ class Attempt:
         if self._window:
             if overloaded:
                 self._window.refused(now, self._sent_at)
-            self._window.answered(now, Answer(self._sent_at, served, congested, self._full))
+            # The congestion of a node that reports a Set as down comes from the calls of other Sets.
+            self._window.answered(now, Answer(self._sent_at, served, congested and not self._state.down, self._full))
         if served == 0:
             return
         self._state.served(now)

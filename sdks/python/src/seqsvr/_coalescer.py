@@ -18,12 +18,14 @@ from ._errors import closed
 from ._nodes import backoff
 from ._router import Route, Router
 from ._transport import Transport
+from ._window import LARGE_CALL
 from ._wire import Lane
 
 REQUESTS_MAX = 2  # in flight for each queue
 KEYS_MAX = 1000
 BYTES_MAX = 200_000  # nodes accept 256 KiB
 SWEEP_PAUSE = 0.02  # the shortest time between two searches for expired entries
+_QueueName = tuple[Lane, Route, bool, bool, bool]
 
 
 class _Line:
@@ -37,11 +39,9 @@ class _Line:
 class _Queue:
     """The lines whose first entries can share a request."""
 
-    def __init__(self, lane: Lane, route: Route, retries: bool, detour: bool) -> None:
-        self.lane = lane
-        self.route = route
-        self.detour = detour
-        self.retries = retries
+    def __init__(self, name: _QueueName) -> None:
+        self.name = name
+        self.lane, self.route, _, self.detour, _ = name
         self.ready: deque[_Line] = deque()
         self.requests = 0
         self.starting = False
@@ -76,7 +76,7 @@ class _Queue:
 class Coalescer:
     """Sends a call at once if its queue has room for a request, and otherwise with the next one.
 
-    Retries have queues of their own, so that keys which keep failing do not delay new calls.
+    Retries and large calls have queues of their own, so that they do not hold up the other keys.
     """
 
     def __init__(self, transport: Transport, router: Router) -> None:
@@ -84,7 +84,7 @@ class Coalescer:
         self._transport = transport
         self._loop = asyncio.get_running_loop()
         self._lines: dict[Hashable, _Line] = {}
-        self._queues: dict[tuple[Lane, Route, bool, bool], _Queue] = {}
+        self._queues: dict[_QueueName, _Queue] = {}
         self._senders: set[asyncio.Task[None]] = set()
         self._refused: list[Entry] = []
         """The entries that have left their lines, and only wait for an overdue attempt."""
@@ -155,10 +155,11 @@ class Coalescer:
         route = head.entry.route
         if head.entry.reservation.generation != self._router.generation:
             (route,) = self._router.lookup(head.lane, [head.entry.key])
-        name = head.lane, route, head.failures > 0, head.detour
+        large = head.failures == 0 and len(head.entry.reservation.routes) > LARGE_CALL
+        name = head.lane, route, head.failures > 0, head.detour, large
         queue = self._queues.get(name)
         if queue is None:
-            queue = self._queues[name] = _Queue(*name)
+            queue = self._queues[name] = _Queue(name)
         queue.ready.append(line)
         self._schedule(queue)
 
@@ -168,7 +169,7 @@ class Coalescer:
             queue.starting = True
             self._loop.call_soon(self._send, queue)  # the callers that are ready to run join this request
         elif queue.requests == 0:
-            del self._queues[queue.lane, queue.route, queue.retries, queue.detour]
+            del self._queues[queue.name]
 
     def _send(self, queue: _Queue) -> None:
         queue.starting = False

@@ -196,15 +196,8 @@ final class Attempt {
 
     /** Tells the window and the budget what a reply shows. */
     private void observe(List<Object> outcomes) {
-        int served = 0;
-        boolean overloaded = false;
-        for (Object outcome : outcomes) {
-            if (outcome instanceof Failure failure) {
-                overloaded |= failure.overloaded;
-            } else {
-                served++;
-            }
-        }
+        int served = (int) outcomes.stream().filter(outcome -> !(outcome instanceof Failure)).count();
+        boolean overloaded = outcomes.stream().anyMatch(outcome -> outcome instanceof Failure failure && failure.overloaded);
         boolean congested = hints.congested();
         long now = Threads.now();
         if (congested || overloaded) {
@@ -214,7 +207,8 @@ final class Attempt {
             if (overloaded) {
                 window.refused(now, sentAt);
             }
-            window.answered(now, new Limit.Answer(sentAt, served, congested, full));
+            // The congestion of a node that reports a Set as down comes from the calls of other Sets.
+            window.answered(now, new Limit.Answer(sentAt, served, congested && !route.state().down, full));
         }
         if (served == 0) {
             return;

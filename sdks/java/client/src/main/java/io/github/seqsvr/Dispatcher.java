@@ -29,8 +29,8 @@ final class Dispatcher implements Backend {
 
     private record LineName(Operation operation, String space, String key) {}
 
-    /** Retries have their own lanes, so that keys which are unavailable do not hold up the others. */
-    private record LaneName(Router.Route route, Job.Group group, int limit, boolean retry, boolean detour) {}
+    /** Retries and large calls have their own lanes, so that they do not hold up the other keys. */
+    private record LaneName(Router.Route route, Job.Group group, int limit, boolean retry, boolean detour, boolean large) {}
 
     /** The threads that send the requests of one Set. */
     static final class Crew {
@@ -123,7 +123,8 @@ final class Dispatcher implements Backend {
         Entry entry = head.entry;
         boolean stale = entry.reservation.generation != router().generation();
         Router.Route route = stale ? router().lookup(entry.space, entry.args.key()) : entry.route;
-        LaneName name = new LaneName(route, head.group, head.limit, head.failures > 0, head.detour);
+        boolean large = head.failures == 0 && entry.reservation.routes.length > Window.LARGE_CALL;
+        LaneName name = new LaneName(route, head.group, head.limit, head.failures > 0, head.detour, large);
         Lane lane = lanes.computeIfAbsent(name, Lane::new);
         lane.ready.add(line);
         schedule(lane);

@@ -124,9 +124,7 @@ final class Reservation {
     }
 
     private void start() {
-        if (tickets.size() > 1) {
-            tickets.forEach((window, ticket) -> window.take(Threads.now(), ticket));
-        }
+        tickets.forEach((window, ticket) -> window.take(Threads.now(), ticket));
         if (left) {
             leave();
         } else {

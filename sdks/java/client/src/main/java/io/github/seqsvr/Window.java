@@ -11,7 +11,7 @@ import java.util.function.Predicate;
  * <p>docs/develop/sdk-design.md gives the reasons for the constants. Times are in milliseconds.
  */
 final class Window {
-    private static final int LARGE_CALL = 128;
+    static final int LARGE_CALL = 128;
     private static final int REVIEW_EVERY = 25;
     private static final int ROOM_HELD_FOR = 500;
 

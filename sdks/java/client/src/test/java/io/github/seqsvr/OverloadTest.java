@@ -16,6 +16,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.BiPredicate;
 import java.util.function.IntFunction;
+import java.util.stream.IntStream;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -166,6 +167,15 @@ class OverloadTest {
             Thread.sleep(101); // The deadline counts from the construction, and the timer only from the start.
             assertEquals("busy", call.awaitAll().get(0).error().kind());
             assertEquals(List.of(), node.requests);
+        }
+    }
+
+    @Test
+    void aSmallCallPassesTheQueuedKeysOfALargeOne() throws IOException {
+        try (MockNode node = new MockNode(request -> request.text().contains("large-"));
+                SeqsvrClient client = node.options().attemptTimeout(Duration.ofMinutes(1)).build()) {
+            client.space("conv").async().allocMany(IntStream.range(0, 2500).mapToObj(i -> "large-" + i).toList());
+            assertTrue(client.space("conv").withTimeout(Duration.ofSeconds(5)).allocMany(List.of("small")).get(0).isOk());
         }
     }
 
