@@ -141,8 +141,10 @@ func (n *node) takeLocked(l *lane, now time.Time) *sentBatch {
 		}
 		taken += len(run)
 		for _, o := range run {
-			// A call with most of its time left is always sent, so that the delay goes on being measured.
-			if k := o.call; needed > 0 && k.deadline.Sub(now) < min(needed, k.timeout/2) {
+			// A call with most of its time left is always sent, so that the delay goes on being measured. So is
+			// a key that may already have a number, because only a retry can bring that number to its caller.
+			tooLate := needed > 0 && o.call.deadline.Sub(now) < min(needed, o.call.timeout/2)
+			if tooLate && !o.maybeAllocated {
 				o.reply = reply{code: seqpb.Code_CODE_BUSY, cause: errTooLate}
 				deliver(o)
 			} else if abandoned := o.claimed.Swap(true); !abandoned {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
 // withCongestedNodes runs a test with a client whose window cannot grow, because both nodes report congestion.
@@ -103,6 +104,25 @@ func TestQueuedKeyThatWouldBeAnsweredTooLateIsNotSentToACongestedNode(t *testing
 			}
 		})
 	}
+}
+
+func TestKeyThatMayHaveANumberIsRetriedAtACongestedNodeUntilItsDeadline(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		f := newFake("a:1")
+		n := f.nodes["a:1"]
+		n.congested = true
+		c := dial(t, f, client.WithBudget(200*time.Millisecond))
+		succeeds(c.Alloc(t.Context(), client.UID(0)))(t)
+		f.change(func() {
+			n.fail = func(string) seqpb.Code {
+				n.fail = nil
+				return seqpb.Code_CODE_UNKNOWN_RESULT
+			}
+		})
+		stuck := f.block("a:1")
+		time.AfterFunc(120*time.Millisecond, func() { close(stuck) })
+		succeeds(c.Alloc(t.Context(), client.UID(1), client.WithRequestID([16]byte{1})))(t)
+	})
 }
 
 func TestStallWithoutCongestionRefusesNothing(t *testing.T) {
