@@ -129,5 +129,5 @@ func (w *ClientWindow) TimeNeeded(now time.Time) time.Duration {
 	if !w.rule.congested(now) {
 		return 0
 	}
-	return w.latency.Mean() + clientTarget
+	return w.latency.Mean() + 2*clientTarget
 }

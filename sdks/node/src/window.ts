@@ -56,7 +56,7 @@ export class Window {
    * attempt take the place of one with better chances. Fresh keys are sent, and go on measuring the delay.
    */
   timeNeeded(now: number, timeout: number): number {
-    return this.limit.congested(now) ? Math.min(this.latency.mean + targetDelay, timeout / 2) : -Infinity;
+    return this.limit.congested(now) ? Math.min(this.latency.mean + 2 * targetDelay, timeout / 2) : -Infinity;
   }
 
   /** Starts waiting calls while there is room, and refuses those that are too late. */

@@ -132,7 +132,7 @@ test("only a congested window refuses, and then needs a wide margin for a second
 test("a key needs time only at a congested window, whose first sample counts in full", () => {
   const window = new Window();
   window.answered(400, { sent: 0, keys: 1, congested: true, full: false });
-  assert.deepEqual([window.timeNeeded(400, 2000), window.timeNeeded(400, 600)], [550, 300]);
+  assert.deepEqual([window.timeNeeded(400, 2000), window.timeNeeded(400, 600)], [700, 300]);
   assert.equal(window.timeNeeded(1400, 2000), -Infinity);
 });
 

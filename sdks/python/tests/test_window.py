@@ -156,7 +156,7 @@ def test_only_a_congested_window_refuses_and_then_needs_a_wide_margin_for_a_seco
 def test_a_key_needs_time_only_at_a_congested_window_whose_first_sample_counts_in_full(clock: Clock) -> None:
     window = Window(clock.loop)
     window.answered(0.5, Answer(0, 1, True, False))
-    assert [window.time_needed(0.5, 2), window.time_needed(0.5, 0.6), window.time_needed(1.5, 2)] == [0.65, 0.3, -math.inf]
+    assert [window.time_needed(0.5, 2), window.time_needed(0.5, 0.6), window.time_needed(1.5, 2)] == [0.8, 0.3, -math.inf]
 
 
 class TwoSets:

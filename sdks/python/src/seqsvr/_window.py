@@ -63,7 +63,7 @@ class Window:
         Only in a congested Set does a late attempt take the place of one with better chances. Fresh keys are
         sent, and go on measuring the delay.
         """
-        return min(self.latency.mean + TARGET_DELAY, timeout / 2) if self.limit.congested(now) else -math.inf
+        return min(self.latency.mean + 2 * TARGET_DELAY, timeout / 2) if self.limit.congested(now) else -math.inf
 
     def admit(self, now: float) -> None:
         """Starts waiting calls while there is room, and refuses those that are too late."""

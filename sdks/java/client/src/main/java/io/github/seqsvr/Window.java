@@ -102,7 +102,7 @@ final class Window {
      * attempt take the place of one with better chances. Fresh keys are sent, and go on measuring the delay.
      */
     double timeNeeded(long now, int timeout) {
-        return isCongested(now) ? Math.min(latency.mean + Limit.TARGET_DELAY, timeout / 2.0) : Double.NEGATIVE_INFINITY;
+        return isCongested(now) ? Math.min(latency.mean + 2 * Limit.TARGET_DELAY, timeout / 2.0) : Double.NEGATIVE_INFINITY;
     }
 
     /** Returns the next call whose wait is over, or null. It has room unless it is refused. */

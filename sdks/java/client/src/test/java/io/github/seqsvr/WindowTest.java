@@ -141,7 +141,7 @@ class WindowTest {
     @Test
     void aKeyNeedsTimeOnlyAtACongestedWindowWhoseFirstSampleCountsInFull() {
         window.answered(400, new Limit.Answer(0, 1, true, false));
-        assertEquals(550, window.timeNeeded(400, 2000));
+        assertEquals(700, window.timeNeeded(400, 2000));
         assertEquals(300, window.timeNeeded(400, 600));
         assertEquals(Double.NEGATIVE_INFINITY, window.timeNeeded(1400, 2000));
     }
