@@ -12,6 +12,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/keywatch"
+	"github.com/seqsvr/seqsvr/internal/slowlog"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -35,7 +36,10 @@ func scratchOf(r *dispatch.Request) *scratch {
 }
 
 func (b backend) Spaces(r *dispatch.Request) ([]terms.Space, error) {
-	sv, err := b.s.awaitServing(r.Context, r.Timeout)
+	sv, err := b.s.awaitServing(func() context.Context {
+		r.Waits(slowlog.Section)
+		return r.Context()
+	}, r.Timeout)
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +104,7 @@ func (b backend) Alloc(r *dispatch.Request) error {
 	cold := b.toAwait(r, sv, sv.issuer.AllocReady(asks, nil), func(i int) terms.Key { return asks[i].Key }, func(i int) { asks[i].Fail(errSkipped) })
 	var refused error
 	if len(cold) > 0 {
-		refused = r.AwaitStores(len(cold), &items[cold[0]])
+		refused = awaitStores(r, sv, len(cold), &items[cold[0]])
 	}
 	switch {
 	case len(cold) == 0:
@@ -201,7 +205,7 @@ func (b backend) Current(r *dispatch.Request) error {
 	sc.reads = reads
 	if cold := sv.issuer.ReadReady(reads); len(cold) > 0 {
 		cold = b.toAwait(r, sv, cold, func(i int) terms.Key { return reads[i].Key }, func(i int) { reads[i].Err = errSkipped })
-		if len(cold) > 0 && awaitReads(r, reads, cold) {
+		if len(cold) > 0 && awaitReads(r, sv, reads, cold) {
 			sv.issuer.ReadCold(r.Context(), reads, cold, b.timeout(r))
 		}
 	}
@@ -217,12 +221,22 @@ func (b backend) Current(r *dispatch.Request) error {
 	return nil
 }
 
+// awaitStores is Request.AwaitStores. If this node does not serve the witness yet, the wait that follows
+// is for its section, and not for the stores.
+func awaitStores(r *dispatch.Request, sv *serving, keys int, witness *dispatch.Item) error {
+	err := r.AwaitStores(keys, witness)
+	if !sv.Serves(witness.Key) && !sv.ServesExact(witness.Key) {
+		r.Waits(slowlog.Section)
+	}
+	return err
+}
+
 // awaitReads waits until the reads with the given indexes may go to the stores. Otherwise it fails them
 // and returns false. reads has an entry for each pending item.
-func awaitReads(r *dispatch.Request, reads []Read, indexes []int) bool {
+func awaitReads(r *dispatch.Request, sv *serving, reads []Read, indexes []int) bool {
 	key := reads[indexes[0]].Key
 	witness := slices.IndexFunc(r.Items, func(it dispatch.Item) bool { return it.Pending() && it.Key == key })
-	err := r.AwaitStores(len(indexes), &r.Items[witness])
+	err := awaitStores(r, sv, len(indexes), &r.Items[witness])
 	if err != nil {
 		for _, i := range indexes {
 			reads[i].Err = err
@@ -259,6 +273,7 @@ func (b backend) Advance(r *dispatch.Request) error {
 			return err
 		}
 	}
+	r.Waits(slowlog.Stores) // A large advance has passed no gate.
 	sv.issuer.Advance(r.Context(), asks, b.timeout(r))
 	for i := range r.Items {
 		if it := &r.Items[i]; it.Pending() {

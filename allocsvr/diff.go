@@ -30,7 +30,7 @@ func (b backend) diff(r *dispatch.Request, sv *serving) {
 			reads[i].Err = errSkipped
 		}
 	}
-	needsStores := len(atStores) > 0 && awaitReads(r, reads, atStores)
+	needsStores := len(atStores) > 0 && awaitReads(r, sv, reads, atStores)
 	var inGaps []int64
 	if needsStores {
 		inGaps = sv.issuer.Diff(r.Context(), reads, cold, last, b.timeout(r))

@@ -75,6 +75,7 @@ func (s *Server) PipelineConfig() dispatch.Config {
 		MaxKeys: s.cfg.MaxBatchKeys, MaxCount: s.cfg.MaxN, MaxWait: s.cfg.MaxWait,
 		WatchHandover: s.watchHandover,
 		ReachLeader:   func(ctx context.Context) error { return s.session.ReachLeader(ctx) },
+		LeaderFor:     func() time.Duration { return s.session.LeaderFor() },
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/controlforms"
 	"github.com/seqsvr/seqsvr/internal/leaderconn"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/slowlog"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/node/internal/traffic"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -37,6 +38,7 @@ type adminForwarder struct {
 	unaryCalls
 	node    string
 	traffic *traffic.Recorder
+	slow    *slowlog.Log
 	leader  func() string
 	stores  []string
 	conns   adminrpc.Forwarder
@@ -137,10 +139,10 @@ func (f *adminForwarder) Status(ctx context.Context, q *seqpb.StatusRequest) (*s
 	return f.unaryCalls.Status(ctx, q)
 }
 
-// Top reports this node's busiest keys, spaces and users.
+// Top reports this node's busiest keys, spaces and users, and its slow requests.
 func (f *adminForwarder) Top(context.Context, *seqpb.TopRequest) (*seqpb.TopReply, error) {
 	sampler := f.traffic.Top
-	return &seqpb.TopReply{Entries: sampler.Estimate(time.Now()).Entries, UsedSpaces: sampler.Spaces.Names()}, nil
+	return &seqpb.TopReply{Entries: sampler.Estimate(time.Now()).Entries, UsedSpaces: sampler.Spaces.Names(), Slow: f.slow.Recent()}, nil
 }
 
 // recordEvent adds an entry to the audit log. Stores of older releases ignore it.

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +21,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/frames"
 	"github.com/seqsvr/seqsvr/internal/httpd"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/slowlog"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/node/httpapi"
 	"github.com/seqsvr/seqsvr/node/idkinds"
@@ -54,7 +56,10 @@ type AllocConfig struct {
 	MaxMessageBytes int
 	// MaxKeysInFlight limits the keys of requests that are large or wait. Zero selects the default.
 	MaxKeysInFlight int
-	Pprof           bool
+	// SlowThreshold is the time from which requests and pauses are logged. Zero selects the default, and a
+	// negative value logs none.
+	SlowThreshold time.Duration
+	Pprof         bool
 	// HTTPAllowedHosts are additional names for the HTTP port; *.example.com matches all subdomains.
 	HTTPAllowedHosts []string
 	// Faults lets the console simulate the loss of an AllocSvr. It is nil except in `seqsvr dev`.
@@ -128,7 +133,9 @@ func startAlloc(cfg AllocConfig, othersReady func() error, admission *admission,
 	pipeline := a.newPipeline(&cfg)
 	a.admin.traffic = traffic.Record(pipeline.Metrics().Snapshot, a.work)
 	pipeline.Metrics().Top = a.admin.traffic.Top
-	undo.add(a.admin.traffic.Close)
+	a.admin.slow = slowlog.Start(cmp.Or(cfg.SlowThreshold, slowlog.DefaultThreshold), cfg.Logger)
+	pipeline.Metrics().Slow = a.admin.slow
+	undo.add(a.closeReports)
 	if err = cfg.openAdmin(); err != nil {
 		return nil, err
 	}
@@ -245,6 +252,11 @@ func (a *Alloc) closeClient() {
 	}
 }
 
+func (a *Alloc) closeReports() {
+	a.admin.traffic.Close()
+	a.admin.slow.Close()
+}
+
 // ServeHTTP serves a request with the handler of the HTTP port, which must be enabled.
 func (a *Alloc) ServeHTTP(w http.ResponseWriter, r *http.Request) { a.http.ServeHTTP(w, r) }
 
@@ -259,7 +271,7 @@ func (a *Alloc) Stop(ctx context.Context) error {
 	err = errors.Join(err, closePorts(ctx, a.rpc.Stop, a.inner.Stop))
 	a.closeClient()
 	a.admin.conns.Close()
-	a.admin.traffic.Close()
+	a.closeReports()
 	if a.http != nil {
 		err = errors.Join(err, closePorts(ctx, a.http.Stop))
 	}
@@ -307,7 +319,7 @@ func (a *Alloc) Kill() {
 	}
 	a.closeClient()
 	a.admin.conns.Close()
-	a.admin.traffic.Close()
+	a.closeReports()
 	if a.http != nil {
 		stopNow(a.http.Stop)
 	}

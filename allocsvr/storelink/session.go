@@ -120,10 +120,11 @@ type Session struct {
 	throttle bulk.Throttle
 	reads    *storeread.Queue
 
-	mu      sync.Mutex
-	link    *link          // nil while there is no leader
-	changed chan struct{}  // closed and replaced whenever link changes
-	seq     terms.BatchSeq // sequence number of the last batch sent
+	mu       sync.Mutex
+	link     *link          // nil while there is no leader
+	linkedAt time.Time      // when link last changed
+	changed  chan struct{}  // closed and replaced whenever link changes
+	seq      terms.BatchSeq // sequence number of the last batch sent
 
 	events           chan event
 	recheckBootstrap chan struct{}
@@ -241,6 +242,16 @@ func (s *Session) LeaderNode() string {
 	return ""
 }
 
+// LeaderFor returns how long the session has been connected to the current leader, or 0 if it has none.
+func (s *Session) LeaderFor() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.link == nil {
+		return 0
+	}
+	return time.Since(s.linkedAt)
+}
+
 // RequestsSince returns a time in Unix ms, as reported by the stores. They remember every request
 // ID that was used in an exact space after that time.
 func (s *Session) RequestsSince() uint64 { return uint64(max(0, s.requestsSince.Load())) }
@@ -251,7 +262,7 @@ func (s *Session) setLink(k *link) {
 	if s.link == k {
 		return
 	}
-	s.link = k
+	s.link, s.linkedAt = k, time.Now()
 	close(s.changed)
 	s.changed = make(chan struct{})
 }

@@ -1,9 +1,12 @@
 package main
 
 import (
+	"bufio"
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
+	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -16,6 +19,7 @@ import (
 	"github.com/seqsvr/seqsvr/client"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/internal/top"
+	"github.com/seqsvr/seqsvr/node"
 	"github.com/seqsvr/seqsvr/node/cluster"
 )
 
@@ -100,4 +104,44 @@ func TestTopCoversAllSetsAndPrintsKeysAsText(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+func TestTopSlowListsTheRequestsOfAllNodesWithoutTheirKeys(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	c := cluster.StartFor(t, cluster.Options{Stores: 1, Allocs: 2, HTTP: "127.0.0.1:0", Alloc: func(cfg *node.AllocConfig) {
+		if cfg.SlowThreshold = time.Nanosecond; cfg.Node == "a2" {
+			cfg.SlowThreshold = -1
+		}
+	}})
+	server := c.Endpoints().RPC
+	// The body comes late, so that the request is slow enough for the header on any machine.
+	conn, err := net.Dial("tcp", c.Endpoints().HTTP)
+	testenv.Must(t, err)
+	defer conn.Close()
+	const body = `{"space":"conv","key":"alice-and-bob"}`
+	fmt.Fprintf(conn, "POST /v1/alloc HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\nContent-Length: %d\r\n\r\n", len(body))
+	replies := bufio.NewReader(conn)
+	var timing string
+	for _, next := range []string{body, ""} {
+		rep, err := http.ReadResponse(replies, nil)
+		testenv.Must(t, err)
+		rep.Body.Close()
+		timing = rep.Header.Get("Server-Timing")
+		time.Sleep(20 * time.Millisecond)
+		fmt.Fprint(conn, next)
+	}
+	if !regexp.MustCompile(`^seqsvr;dur=\d\d+\.\d, other;dur=\d\d+\.\d(, \w+;dur=\d+\.\d)+$`).MatchString(timing) {
+		t.Errorf("Server-Timing: %s", timing)
+	}
+
+	table := expectRun(t, server, "", "top --slow --limit 100", 1, "lack the requests of a2", "slow_threshold is 0")
+	if !regexp.MustCompile(`(?m)^[\d:]{8} +a1 +\d+ ms +\w+, \d+ ms +alloc +conv +1 +anonymous +ok$`).MatchString(table) || strings.Contains(table, "alice") {
+		t.Errorf("got:\n%s", table)
+	}
+	var report top.Report
+	testenv.Must(t, json.Unmarshal([]byte(expectRun(t, server, "", "top -o json --limit 1", 0)), &report))
+	if len(report.Slow) != 1 || !slices.Equal(report.NoSlowLog, []string{"a2"}) {
+		t.Errorf("got %+v", report)
+	}
 }

@@ -61,6 +61,10 @@ var (
 		nil, nil)
 )
 
+func codeLabel(code seqpb.Code) string {
+	return strings.ToLower(strings.TrimPrefix(code.String(), "CODE_"))
+}
+
 // Describe implements prometheus.Collector.
 func (m *Metrics) Describe(out chan<- *prometheus.Desc) {
 	out <- requestsDesc
@@ -75,8 +79,7 @@ func (m *Metrics) Describe(out chan<- *prometheus.Desc) {
 func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 	for _, s := range m.Snapshot() {
 		for code, n := range s.Codes { // export zero counts too, or Prometheus's rate() would miss the first error
-			label := strings.ToLower(strings.TrimPrefix(seqpb.Code(code).String(), "CODE_"))
-			out <- prometheus.MustNewConstMetric(requestsDesc, prometheus.CounterValue, float64(n), s.Protocol, s.Operation, label)
+			out <- prometheus.MustNewConstMetric(requestsDesc, prometheus.CounterValue, float64(n), s.Protocol, s.Operation, codeLabel(seqpb.Code(code)))
 		}
 		var count uint64
 		buckets := make(map[float64]uint64, len(LatencyBounds))

@@ -8,7 +8,7 @@
 //   - inflight.go refuses its keys if the node has too many in flight.
 //   - run.go and watch.go execute it on this node, or forward each key to its owner.
 //   - jumps.go limits and audits advances.
-//   - metrics.go records the outcome, and sample.go samples the keys.
+//   - metrics.go records the outcome, sample.go samples the keys, and timing.go reports a slow request.
 //
 // Guarantees:
 //   - The caller's role is checked first, so validation errors reveal nothing to an unauthorized

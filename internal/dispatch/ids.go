@@ -3,6 +3,7 @@ package dispatch
 import (
 	"context"
 
+	"github.com/seqsvr/seqsvr/internal/slowlog"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
 
@@ -30,6 +31,9 @@ func serveKeyless[Q, R any](ctx context.Context, p *Pipeline, protocol Protocol,
 	err = p.Serve(op, CallerOf(ctx, protocol), func(r *Request) error {
 		if err := r.takeTurn(keylessCost); err != nil {
 			return err
+		}
+		if op == NewIDs { // The generators take their numbers as any client does.
+			r.Waits(slowlog.Forward)
 		}
 		rep, err = call(ctx, q)
 		return err

@@ -41,7 +41,7 @@ func (s *Seq) AllocIncremental(l *access.Login, q *seqpb.AllocRequest, rep *seqp
 	if later != nil {
 		rep.Index, rep.More, rep.Prefer = r.positions(true), true, r.Prefer
 	}
-	s.encodeAlloc(rep, r.Items, q.MapVersion, q.SetVersion)
+	s.encodeAlloc(rep, r, q.MapVersion, q.SetVersion)
 	if later == nil {
 		return nil, nil
 	}
@@ -62,7 +62,7 @@ func (s *Seq) AllocIncremental(l *access.Login, q *seqpb.AllocRequest, rep *seqp
 			if done {
 				r.leaveStores() // It may change the errors.
 			}
-			s.encodeAlloc(rep, r.Items, callerMap, callerSet)
+			s.encodeAlloc(rep, r, callerMap, callerSet)
 			if done {
 				r.End(nil)
 			}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/access"
+	"github.com/seqsvr/seqsvr/internal/slowlog"
 	"github.com/seqsvr/seqsvr/internal/top"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -30,6 +31,8 @@ const (
 type Metrics struct {
 	// Top receives samples of the keys, unless it is nil. Set it before the first request.
 	Top *top.Sampler
+	// Slow receives the slow requests, unless it is nil. Set it before the first request.
+	Slow *slowlog.Log
 
 	epoch       time.Time
 	shards      [shardCount][len(protocols)][]counters
@@ -112,10 +115,11 @@ func (t *tally) add(op *Operation, err error) {
 	t.outcomes = append(t.outcomes, outcome{op, code, 1})
 }
 
-func (t *tally) flush(m *Metrics, p Protocol) {
+// flush returns how long the requests took, or 0 if it has recorded none.
+func (t *tally) flush(m *Metrics, p Protocol) time.Duration {
 	outcomes := t.outcomes
 	if t.outcomes = outcomes[:0]; m == nil || len(outcomes) == 0 {
-		return
+		return 0
 	}
 	took, bucket := time.Since(m.epoch)-t.began, 0
 	for bucket < len(LatencyBounds) && took > LatencyBounds[bucket] {
@@ -127,4 +131,5 @@ func (t *tally) flush(m *Metrics, p Protocol) {
 		c.buckets[bucket].Add(o.n)
 		c.nanos.Add(o.n * uint64(took))
 	}
+	return took
 }

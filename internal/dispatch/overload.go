@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/admission"
+	"github.com/seqsvr/seqsvr/internal/slowlog"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -48,7 +49,9 @@ func (r *Request) takeTurn(keys int) error {
 		return status.ErrOverloaded
 	}
 	began := time.Now()
+	r.Waits(slowlog.Queue)
 	room, err := r.p.cfg.Admission.Turn(r.Work(keys), r.waitContext)
+	r.Waits(slowlog.Other)
 	if err != nil {
 		r.turnRefused = true
 		return status.ErrOverloaded
@@ -88,12 +91,19 @@ func (r *Request) AwaitStores(keys int, witness *Item) error {
 		room, ok = gate.Take(keys), true
 	}
 	if ok {
+		r.Waits(slowlog.Stores)
 		r.visit = storeVisit{gate, room, time.Now(), keys, witness}
 		return nil
 	}
 	work, began := r.Work(keys), time.Now()
 	work.Group = witness.Space.Name
+	if gate.Moving() {
+		r.Waits(slowlog.Queue)
+	} else { // The requests ahead are held up by the stores, and not by their number.
+		r.Waits(slowlog.Stores)
+	}
 	room, err := gate.Wait(r.Context(), work)
+	r.Waits(slowlog.Stores)
 	if errors.Is(err, admission.ErrStalled) {
 		return errStalled
 	}

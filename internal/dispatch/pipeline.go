@@ -85,6 +85,9 @@ type Config struct {
 	// ReachLeader succeeds if the leader of this node's own Set answers and has a quorum. It must not
 	// wait behind the reads of callers. The field may be nil.
 	ReachLeader func(context.Context) error
+	// LeaderFor returns how long the node has been connected to the current leader of its Set, or 0 if it
+	// has none. The field may be nil.
+	LeaderFor func() time.Duration
 	// Audit receives large and refused advances. It must not block, and may be nil.
 	Audit func(Jump)
 	// Metrics may be nil, in which case nothing is recorded.

@@ -11,6 +11,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/admission"
 	"github.com/seqsvr/seqsvr/internal/jumps"
+	"github.com/seqsvr/seqsvr/internal/slowlog"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
@@ -61,6 +62,7 @@ type Request struct {
 	cancel context.CancelFunc
 	names  []byte // storage for the items' Name fields
 	tally  tally
+	timing timing
 	// spare keeps the request's own buffers while it has borrowed large ones.
 	spare *Request
 	// One of these is set once the request has asked for the CPU.
@@ -110,6 +112,7 @@ func (p *Pipeline) Begin(op *Operation, c Caller) *Request {
 	r.p, r.caller = p, c
 	r.hadTurn, r.turnRefused = false, false
 	r.tally.start(p.cfg.Metrics)
+	r.timing = timing{}
 	r.Next(op, c.Login)
 	return r
 }
@@ -143,6 +146,7 @@ func (r *Request) Record(err error) {
 		return
 	}
 	r.recorded = true
+	r.describe()
 	if r.Independent {
 		anyFailed := false
 		for i := range r.Items {
@@ -170,7 +174,7 @@ func (r *Request) End(err error) {
 		r.cancel = nil
 	}
 	r.Record(err)
-	r.tally.flush(r.p.cfg.Metrics, r.caller.Protocol)
+	r.flush()
 	r.dropItems()
 	if cap(r.Items) <= pooledKeys {
 		r.p, r.caller, r.Deferred = nil, Caller{}, nil
@@ -285,6 +289,7 @@ func (r *Request) prepare(name string, n int) (*terms.Space, error) {
 }
 
 func (r *Request) spaces() ([]terms.Space, error) {
+	defer r.Waits(slowlog.Other)
 	if local := r.p.cfg.Local; local != nil {
 		if spaces, err := local.Spaces(r); err == nil || !r.Forwards() {
 			return spaces, err

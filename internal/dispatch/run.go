@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/slowlog"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
@@ -80,6 +81,7 @@ func (r *Request) runStage(op *Operation) {
 	r.runLocal(op)
 	if r.Deferred == nil {
 		r.leaveStores()
+		r.Waits(slowlog.Other)
 	}
 	if r.Forwards() && r.err == nil {
 		r.forward(op)
@@ -125,6 +127,7 @@ func (r *Request) forward(op *Operation) {
 	ctx, cancel := r.forwardContext()
 	defer cancel()
 	err := op.remote(r.remote(), r.withOrigin(ctx), items)
+	r.Waits(slowlog.Other)
 	for _, it := range items {
 		it.forwarded = true
 		if err != nil {
@@ -185,6 +188,7 @@ func (r *Request) remote() Remote {
 }
 
 func (r *Request) forwardContext() (context.Context, context.CancelFunc) {
+	r.Waits(slowlog.Forward)
 	ctx := r.Context()
 	if grace := min(forwardGrace, r.Timeout); !r.strict && time.Until(r.deadline) < grace {
 		return context.WithTimeout(ctx, grace)

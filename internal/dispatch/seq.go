@@ -58,15 +58,16 @@ func (s *Seq) alloc(c Caller, q *seqpb.AllocRequest, rep *seqpb.AllocReply) erro
 		if err := r.runBatch(); err != nil {
 			return err
 		}
-		s.encodeAlloc(rep, r.Items, q.MapVersion, q.SetVersion)
+		s.encodeAlloc(rep, r, q.MapVersion, q.SetVersion)
 		return nil
 	})
 }
 
 // encodeAlloc writes the results of the items listed in rep.Index to rep. If rep.Index is empty and
 // rep.More is false, it writes the results of all items.
-func (s *Seq) encodeAlloc(rep *seqpb.AllocReply, items []Item, callerMap, callerSet uint64) {
-	rep.Congested = s.p.Congested(Alloc)
+func (s *Seq) encodeAlloc(rep *seqpb.AllocReply, r *Request, callerMap, callerSet uint64) {
+	items := r.Items
+	rep.Congested, rep.TookMs = s.p.Congested(Alloc), r.tookMs()
 	rep.First = zeros(rep.First, answers(items, rep.Index, rep.More))
 	for i := range rep.First {
 		it := answered(items, rep.Index, i)
@@ -118,7 +119,7 @@ func (s *Seq) current(c Caller, q *seqpb.CurrentRequest, rep *seqpb.CurrentReply
 		if early != nil && !(r.Items[0].Space.Exact && s.p.Congested(op)) {
 			if r.TryRun(); r.err == nil && r.Pending() {
 				first := &seqpb.CurrentReply{Index: r.positions(true), More: true}
-				s.encodeCurrent(first, r.Items, q)
+				s.encodeCurrent(first, r, q)
 				rep.Index = r.positions(false)
 				r.turn.Leave() // A slow reader can block the reply.
 				early(first)
@@ -127,13 +128,14 @@ func (s *Seq) current(c Caller, q *seqpb.CurrentRequest, rep *seqpb.CurrentReply
 		if err := r.runBatch(); err != nil {
 			return err
 		}
-		s.encodeCurrent(rep, r.Items, q)
+		s.encodeCurrent(rep, r, q)
 		return nil
 	})
 }
 
-func (s *Seq) encodeCurrent(rep *seqpb.CurrentReply, items []Item, q *seqpb.CurrentRequest) {
-	rep.Congested = s.p.Congested(Current)
+func (s *Seq) encodeCurrent(rep *seqpb.CurrentReply, r *Request, q *seqpb.CurrentRequest) {
+	items := r.Items
+	rep.Congested, rep.TookMs = s.p.Congested(Current), r.tookMs()
 	rep.Current = zeros(rep.Current, answers(items, rep.Index, rep.More))
 	if len(q.Last) > 0 {
 		rep.InHoles = make([]int64, len(rep.Current))
@@ -162,6 +164,7 @@ func (s *Seq) Advance(ctx context.Context, q *seqpb.AdvanceRequest) (*seqpb.Adva
 		if err := r.runBatch(); err != nil {
 			return err
 		}
+		rep.TookMs = r.tookMs()
 		rep.Current, rep.Before = make([]uint64, len(r.Items)), make([]uint64, len(r.Items))
 		for i := range r.Items {
 			it := &r.Items[i]
@@ -193,6 +196,7 @@ func (s *Seq) Gaps(ctx context.Context, q *seqpb.GapsRequest) (*seqpb.GapsReply,
 		if err := r.Step(Gaps); err != nil {
 			return failureOf(err)
 		}
+		rep.TookMs = r.tookMs()
 		for i := range r.Items {
 			for _, g := range r.Items[i].Gaps {
 				rep.Gaps = append(rep.Gaps, &seqpb.Gap{Index: uint32(i), From: uint64(g.From), To: uint64(g.To), Cause: g.Cause})

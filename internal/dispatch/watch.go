@@ -93,7 +93,7 @@ func (s stream[M]) within(ctx context.Context) stream[M] { return stream[M]{ctx,
 func (s stream[M]) Send(m M) error {
 	s.r.releaseKeys()
 	s.r.Record(nil)
-	s.r.tally.flush(s.r.p.cfg.Metrics, s.r.caller.Protocol)
+	s.r.flush()
 	return s.send(m)
 }
 

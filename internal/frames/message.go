@@ -149,7 +149,7 @@ func AppendAllocReply(b []byte, r *seqpb.AllocReply) ([]byte, error) {
 	if r.Congested {
 		b = appendUint(b, 13, 1)
 	}
-	return b, nil
+	return appendUint(b, 14, uint64(r.TookMs)), nil
 }
 
 // ParseAllocReply decodes b into r, which must be empty. r keeps no reference to b.
@@ -173,6 +173,8 @@ func ParseAllocReply(b []byte, r *seqpb.AllocReply) error {
 			r.More = f.num == 1
 		case f.field == 13 && f.wire == wireVarint && f.num <= 1:
 			r.Congested = f.num == 1
+		case f.field == 14 && f.wire == wireVarint && f.num <= 1<<32-1:
+			r.TookMs = uint32(f.num)
 		default:
 			f.ok = false
 		}

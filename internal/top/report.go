@@ -13,11 +13,17 @@ import (
 // DefaultRows is the length of a Report's lists unless the operator chooses another.
 const DefaultRows = 10
 
-// Report lists the cluster's busiest keys, spaces and users, each with the busiest first.
+// Report lists the cluster's busiest keys, spaces and users, each with the busiest first, and its slow requests.
 type Report struct {
 	Keys   []Row `json:"keys"`
 	Spaces []Row `json:"spaces"`
 	Users  []Row `json:"users"`
+	// Slow lists the latest slow requests and pauses, the newest first.
+	Slow []Slow `json:"slow"`
+	// SlowOmitted counts those that the nodes have dropped for slower ones since they started.
+	SlowOmitted uint64 `json:"slow_omitted"`
+	// NoSlowLog names the AllocSvrs that answered, but keep no slow log.
+	NoSlowLog []string `json:"no_slow_log"`
 	// Missing lists the AllocSvrs whose requests are not included.
 	Missing []Missing `json:"missing"`
 }
@@ -43,7 +49,7 @@ type Missing struct {
 // Gather asks the AllocSvrs, and returns lists of up to the given number of rows.
 func Gather(ctx context.Context, nodes Nodes, ask func(ctx context.Context, addr string) (*seqpb.TopReply, error), rows int) *Report {
 	var entries []*seqpb.TopEntry
-	missing := []Missing{}
+	missing, logs := []Missing{}, map[string]*seqpb.SlowLog{}
 	for _, set := range nodes.UnknownSets {
 		missing = append(missing, Missing{"Set " + set, "none of its AllocSvrs is known"})
 	}
@@ -61,17 +67,20 @@ func Gather(ctx context.Context, nodes Nodes, ask func(ctx context.Context, addr
 				missing = append(missing, Missing{name, rep.Refusal.Message})
 			default:
 				entries = append(entries, rep.Entries...)
+				logs[name] = rep.Slow
 			}
 		})
 	}
 	asked.Wait()
 	slices.SortFunc(missing, func(a, b Missing) int { return cmp.Compare(a.Node, b.Node) })
-	return &Report{
+	report := &Report{
 		Keys:    rank(entries, rows, func(e *seqpb.TopEntry) (subject, bool) { return subject{space: e.Space, key: e.Key}, e.Key != "" }),
 		Spaces:  rank(entries, rows, func(e *seqpb.TopEntry) (subject, bool) { return subject{space: e.Space}, e.Space != "" }),
 		Users:   rank(entries, rows, func(e *seqpb.TopEntry) (subject, bool) { return subject{user: e.User}, true }),
 		Missing: missing,
 	}
+	report.addSlow(logs, rows)
+	return report
 }
 
 // rank adds up the entries by the subject that group returns, and returns the busiest subjects.

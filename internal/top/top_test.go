@@ -66,7 +66,7 @@ func TestLightTrafficIsCountedExactlyOverAllNodes(t *testing.T) {
 			{User: "bob", PerSecond: 1.5, RefusedPerSecond: 0.5},
 			{User: "eve", PerSecond: 0.5, RefusedPerSecond: 0.5},
 		},
-		Missing: []Missing{},
+		Slow: []Slow{}, NoSlowLog: []string{"0", "1"}, Missing: []Missing{},
 	}
 	if got := reportOf(start.Add(2*time.Second), a, b); !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %+v\nwant %+v", got, want)

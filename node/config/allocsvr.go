@@ -10,6 +10,7 @@ import (
 	"github.com/seqsvr/seqsvr/allocsvr"
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/rediskey"
+	"github.com/seqsvr/seqsvr/internal/slowlog"
 )
 
 // arenaMinMB is the size of the smallest arena that can hold keys.
@@ -34,6 +35,7 @@ type AllocSvr struct {
 	MaxBatchKeys, MaxInFlight   int
 	MaxKeysInFlight             int
 	MaxWatchedKeys              int
+	SlowThreshold               time.Duration
 	StopLinger, StopTimeout     time.Duration
 	MaxMessageBytes             int
 	Pprof                       bool
@@ -80,6 +82,7 @@ func (c *AllocSvr) Declare(fs *pflag.FlagSet) {
 	fs.IntVar(&c.MaxInFlight, "max-in-flight", allocsvr.DefaultMaxInFlight, "maximum waiting requests; a request with many keys counts as several")
 	fs.IntVar(&c.MaxKeysInFlight, "max-keys-in-flight", dispatch.DefaultMaxKeysInFlight, "keys of large or waiting requests at which more are refused as busy")
 	fs.IntVar(&c.MaxWatchedKeys, "max-watched-keys", allocsvr.DefaultMaxWatchedKeys, "maximum watched keys across all subscriptions")
+	fs.DurationVar(&c.SlowThreshold, "slow-threshold", slowlog.DefaultThreshold, "log the requests, and the pauses of the process, that take at least this long; 0 for none")
 	fs.DurationVar(&c.StopLinger, "stop-linger", allocsvr.DefaultStopLinger, "how long a stopping node keeps redirecting callers")
 	fs.DurationVar(&c.StopTimeout, "stop-timeout", allocsvr.DefaultStopTimeout, "how long a shutdown may go on without releasing a section")
 	declareMaxMessageBytes(fs, &c.MaxMessageBytes)
@@ -161,6 +164,9 @@ func (c *AllocSvr) Check(k *Keys) error {
 	}
 	if c.MaxWatchedKeys < 1 {
 		add(k.Problem("max-watched-keys", "must be at least 1"))
+	}
+	if c.SlowThreshold != 0 {
+		add(atLeast(k, "slow-threshold", c.SlowThreshold, time.Millisecond)...)
 	}
 	if c.StopLinger < 0 {
 		add(k.Problem("stop-linger", "%v is negative", c.StopLinger))

@@ -19,6 +19,7 @@ import (
 	"github.com/seqsvr/seqsvr/internal/dispatch"
 	"github.com/seqsvr/seqsvr/internal/httpd"
 	"github.com/seqsvr/seqsvr/internal/rpc"
+	"github.com/seqsvr/seqsvr/internal/slowlog"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/node/internal/httproutes"
 	"github.com/seqsvr/seqsvr/node/internal/remote"
@@ -180,7 +181,9 @@ func (a *API) readList(x *exchange, v any) error {
 	if r.ContentLength >= 0 && r.ContentLength <= bodyMax {
 		return readJSON(r, v)
 	}
+	x.Waits(slowlog.Queue)
 	room, err := a.cfg.Pipeline.Admission().Uploads.Wait(r.Context(), x.Work(1))
+	x.Waits(slowlog.Other)
 	if err != nil {
 		return status.ErrOverloaded
 	}

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"net/http"
 	"net/url"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/seqsvr/seqsvr/internal/access"
 	"github.com/seqsvr/seqsvr/internal/dispatch"
+	"github.com/seqsvr/seqsvr/internal/slowlog"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
@@ -44,6 +46,9 @@ func (a *API) operation(method, path string, handle func(*exchange) (any, error)
 			}
 			x.Request, x.quoted = req, format == "string"
 			body, err := handle(x)
+			if times, slow := req.Times(); slow && op != dispatch.Watch {
+				w.Header().Set("Server-Timing", serverTiming(&times))
+			}
 			if err == nil && body != nil { // Encode while the request's keys still count as in flight.
 				reply = append(x.encode(body), '\n')
 			}
@@ -63,6 +68,16 @@ func (a *API) operation(method, path string, handle func(*exchange) (any, error)
 		}
 		return err
 	}}
+}
+
+// serverTiming returns the value of the header Server-Timing. The total is named after the product,
+// because proxies add metrics of their own.
+func serverTiming(times *slowlog.Times) string {
+	text := fmt.Appendf(nil, "seqsvr;dur=%.1f", slowlog.Milliseconds(times.Total()))
+	for cause, d := range times.Each {
+		text = fmt.Appendf(text, ", %s;dur=%.1f", cause, slowlog.Milliseconds(d))
+	}
+	return string(text)
 }
 
 // checkQuery rejects a query parameter that conflicts with the body field of the same name.

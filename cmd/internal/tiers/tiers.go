@@ -59,7 +59,7 @@ func Alloc(c *config.AllocSvr, own *certs.Own, log *zap.Logger, rpc, redis, http
 		},
 		RPC: rpc, Redis: redis, HTTP: http, Admin: admin, AdminAddr: daemon.Advertised(admin, c.AdminAdvertise), Certs: own,
 		AdminOnRPC: c.AdminOnRPC, RedisPassword: c.RedisPassword, MaxMessageBytes: c.MaxMessageBytes, Pprof: c.Pprof, HTTPAllowedHosts: c.HTTPAllowedHosts,
-		RedisDatabases: c.RedisDatabases, MaxKeysInFlight: c.MaxKeysInFlight,
+		RedisDatabases: c.RedisDatabases, MaxKeysInFlight: c.MaxKeysInFlight, SlowThreshold: negativeIfZero(c.SlowThreshold),
 	}
 }
 

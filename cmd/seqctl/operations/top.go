@@ -24,14 +24,20 @@ const usersShown = 3
 // TopCommand is seqctl top.
 func TopCommand(a *app.App) *cobra.Command {
 	var rows int
+	var slow bool
 	c := &cobra.Command{
 		Use:   "top",
-		Short: "Show the busiest keys, spaces and users, with their refusals",
+		Short: "Show the busiest keys, spaces and users, or the slow requests",
 		Long: `Show the busiest keys, spaces and users of the last 10 to 20 seconds, over all nodes
 and protocols. Each key of a request counts once, and the rates include the refusals.
-Under load they are estimates from samples. It needs the role operate.`,
+Under load they are estimates from samples. It needs the role operate.
+
+With --slow, show the latest slow requests of all nodes instead, each with its main cause,
+and the pauses of the nodes' processes. The setting slow_threshold says what is slow.
+A node keeps its five slowest requests of every 10 seconds, and up to 100 for an hour.`,
 		Example: `  seqctl top
   seqctl top --limit 50 -o json
+  seqctl top --slow
   watch seqctl top`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -39,15 +45,16 @@ Under load they are estimates from samples. It needs the role operate.`,
 				return cli.Usagef("--limit %d: want 1 to %d", rows, top.RowsMax)
 			}
 			return a.WithClient(c.Context(), nil, func(ctx context.Context, cl *client.Client, _ []client.Key) error {
-				return showTop(ctx, a, cl.Routes(), rows)
+				return showTop(ctx, a, cl.Routes(), rows, slow)
 			})
 		},
 	}
 	c.Flags().IntVar(&rows, "limit", top.DefaultRows, "rows of each list, at most "+strconv.Itoa(top.RowsMax))
+	c.Flags().BoolVar(&slow, "slow", false, "list the latest slow requests and pauses")
 	return c
 }
 
-func showTop(ctx context.Context, a *app.App, routes *client.Table, rows int) error {
+func showTop(ctx context.Context, a *app.App, routes *client.Table, rows int, slow bool) error {
 	ask := func(ctx context.Context, addr string, q *seqpb.StatusRequest) (*seqpb.StatusReply, error) {
 		return app.AskOnce(ctx, a, []string{addr}, a.Timeout, (*rpc.AdminConn).Status, q)
 	}
@@ -66,8 +73,17 @@ func showTop(ctx context.Context, a *app.App, routes *client.Table, rows int) er
 	if len(report.Missing) == len(nodes.Names)+len(nodes.UnknownSets) {
 		return fmt.Errorf("no node reported: %s", report.Missing[0].Cause)
 	}
-	if !a.AsJSON(report) {
+	switch {
+	case a.AsJSON(report):
+	case slow:
+		printSlow(a, report)
+	default:
 		printTop(a, report)
+	}
+	if slow {
+		for _, node := range report.NoSlowLog {
+			report.Missing = append(report.Missing, top.Missing{Node: node, Cause: "a node logs no slow requests if its slow_threshold is 0, or its release is 0.9.0 or older"})
+		}
 	}
 	if len(report.Missing) == 0 {
 		return nil

@@ -48,6 +48,24 @@ func TestTopViewShowsTheBusiestKeysAsText(t *testing.T) {
 	}
 }
 
+func TestTopViewListsSlowRequestsAsText(t *testing.T) {
+	p := open(t, "#top")
+	p.run(`{
+		const ask = fetch, ended = new Date().toISOString();
+		fetch = async (path, o) => path !== "v1/top" ? ask(path, o) : Response.json({...await (await ask(path, o)).json(), slow_omitted: 7, slow: [
+			{ended, node: "a1", operation: "alloc", space: "chat", keys: 2, user: "<img>", result: "busy", total_ms: 412.3, cause: "stores", causes_ms: {stores: 400, other: 12.3}},
+			{ended, node: "a2", total_ms: 250, cause: "pause", causes_ms: {pause: 250}},
+		]});
+	}`)
+	p.sees(`[data-top="slow"] tbody tr:first-child`, "alloc of 2 keys in chat, by <img>: busy")
+	p.sees(`[data-top="slow"] tbody tr:first-child`, "stores, 400 ms")
+	p.sees(`[data-top="slow"] tbody tr:last-child`, "the process was paused")
+	p.sees("#slow-note", "omitted 7 more")
+	p.run(axe)
+	p.checkAccessibility("the slow requests")
+	p.look("top-slow")
+}
+
 func TestTopViewIsForOperatorsAndShowsRefusals(t *testing.T) {
 	needsBrowser(t)
 	d := startDev("--listen", "127.0.0.1:0", "--http", "127.0.0.1:0", "--stores", "1", "--allocs", "1")

@@ -57,6 +57,9 @@ type TopReply struct {
 
 	// Every space that a request of the same period has named. Unlike entries, it is not a sample.
 	UsedSpaces []string `protobuf:"bytes,3,rep,name=used_spaces" json:"used_spaces,omitempty"`
+
+	// It is absent if the node keeps no slow log, as in releases up to 0.9.0.
+	Slow *SlowLog `protobuf:"bytes,4,opt,name=slow" json:"slow,omitempty"`
 }
 
 func (x *TopReply) Reset() { *x = TopReply{} }
@@ -82,6 +85,128 @@ func (x *TopReply) GetEntries() []*TopEntry {
 func (x *TopReply) GetUsedSpaces() []string {
 	if x != nil {
 		return x.UsedSpaces
+	}
+	return nil
+}
+
+func (x *TopReply) GetSlow() *SlowLog {
+	if x != nil {
+		return x.Slow
+	}
+	return nil
+}
+
+// SlowLog has one AllocSvr's latest slow requests and pauses, oldest first.
+type SlowLog struct {
+	Entries []*SlowEntry `protobuf:"bytes,1,rep,name=entries" json:"entries,omitempty"`
+
+	// How many the node has dropped for slower ones since it started.
+	Omitted uint64 `protobuf:"varint,2,opt,name=omitted" json:"omitted,omitempty"`
+}
+
+func (x *SlowLog) Reset() { *x = SlowLog{} }
+
+func (x *SlowLog) Marshal(in []byte) ([]byte, error) { return prutal.MarshalAppend(in, x) }
+
+func (x *SlowLog) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
+
+func (x *SlowLog) GetEntries() []*SlowEntry {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+func (x *SlowLog) GetOmitted() uint64 {
+	if x != nil {
+		return x.Omitted
+	}
+	return 0
+}
+
+// SlowEntry is a slow request or, without an operation, a pause of the process.
+type SlowEntry struct {
+	// When it ended, in Unix ms.
+	EndMs     int64  `protobuf:"varint,1,opt,name=end_ms" json:"end_ms,omitempty"`
+	Protocol  string `protobuf:"bytes,2,opt,name=protocol" json:"protocol,omitempty"`
+	Operation string `protobuf:"bytes,3,opt,name=operation" json:"operation,omitempty"`
+	User      string `protobuf:"bytes,4,opt,name=user" json:"user,omitempty"`
+	Space     string `protobuf:"bytes,5,opt,name=space" json:"space,omitempty"`
+	Keys      uint64 `protobuf:"varint,6,opt,name=keys" json:"keys,omitempty"`
+
+	// "ok", or the code of the first failure.
+	Result string `protobuf:"bytes,7,opt,name=result" json:"result,omitempty"`
+
+	// The cause that took the most time, and the microseconds of each cause.
+	Cause  string            `protobuf:"bytes,8,opt,name=cause" json:"cause,omitempty"`
+	Micros map[string]uint64 `protobuf:"bytes,9,rep,name=micros" json:"micros,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+}
+
+func (x *SlowEntry) Reset() { *x = SlowEntry{} }
+
+func (x *SlowEntry) Marshal(in []byte) ([]byte, error) { return prutal.MarshalAppend(in, x) }
+
+func (x *SlowEntry) Unmarshal(in []byte) error { return prutal.Unmarshal(in, x) }
+
+func (x *SlowEntry) GetEndMs() int64 {
+	if x != nil {
+		return x.EndMs
+	}
+	return 0
+}
+
+func (x *SlowEntry) GetProtocol() string {
+	if x != nil {
+		return x.Protocol
+	}
+	return ""
+}
+
+func (x *SlowEntry) GetOperation() string {
+	if x != nil {
+		return x.Operation
+	}
+	return ""
+}
+
+func (x *SlowEntry) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *SlowEntry) GetSpace() string {
+	if x != nil {
+		return x.Space
+	}
+	return ""
+}
+
+func (x *SlowEntry) GetKeys() uint64 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
+}
+
+func (x *SlowEntry) GetResult() string {
+	if x != nil {
+		return x.Result
+	}
+	return ""
+}
+
+func (x *SlowEntry) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *SlowEntry) GetMicros() map[string]uint64 {
+	if x != nil {
+		return x.Micros
 	}
 	return nil
 }

@@ -222,6 +222,9 @@ type AllocReply struct {
 
 	// Work is queueing at the node. If replies are slow, the caller should send less.
 	Congested bool `protobuf:"varint,13,opt,name=congested" json:"congested,omitempty"`
+
+	// How long the node has had the request. It is 0 below 10 ms, and from releases up to 0.9.0.
+	TookMs uint32 `protobuf:"varint,14,opt,name=took_ms" json:"took_ms,omitempty"`
 }
 
 func (x *AllocReply) Reset() { *x = AllocReply{} }
@@ -312,6 +315,13 @@ func (x *AllocReply) GetCongested() bool {
 		return x.Congested
 	}
 	return false
+}
+
+func (x *AllocReply) GetTookMs() uint32 {
+	if x != nil {
+		return x.TookMs
+	}
+	return 0
 }
 
 // Discontinuity declares a gap: numbers from..to (inclusive) of the key at
@@ -520,7 +530,8 @@ type CurrentReply struct {
 	InHoles []int64 `protobuf:"varint,12,rep,packed,name=in_holes" json:"in_holes,omitempty"`
 
 	// As in AllocReply.
-	Congested bool `protobuf:"varint,13,opt,name=congested" json:"congested,omitempty"`
+	Congested bool   `protobuf:"varint,13,opt,name=congested" json:"congested,omitempty"`
+	TookMs    uint32 `protobuf:"varint,14,opt,name=took_ms" json:"took_ms,omitempty"`
 }
 
 func (x *CurrentReply) Reset() { *x = CurrentReply{} }
@@ -597,6 +608,13 @@ func (x *CurrentReply) GetCongested() bool {
 		return x.Congested
 	}
 	return false
+}
+
+func (x *CurrentReply) GetTookMs() uint32 {
+	if x != nil {
+		return x.TookMs
+	}
+	return 0
 }
 
 // AdvanceRequest names keys of one space, as AllocRequest does.
@@ -779,6 +797,9 @@ type AdvanceReply struct {
 
 	// As in CurrentReply, for before.
 	Presence []uint32 `protobuf:"varint,8,rep,packed,name=presence" json:"presence,omitempty"`
+
+	// As in AllocReply.
+	TookMs uint32 `protobuf:"varint,14,opt,name=took_ms" json:"took_ms,omitempty"`
 }
 
 func (x *AdvanceReply) Reset() { *x = AdvanceReply{} }
@@ -841,6 +862,13 @@ func (x *AdvanceReply) GetPresence() []uint32 {
 		return x.Presence
 	}
 	return nil
+}
+
+func (x *AdvanceReply) GetTookMs() uint32 {
+	if x != nil {
+		return x.TookMs
+	}
+	return 0
 }
 
 type GapsRequest struct {
@@ -949,6 +977,9 @@ func (x *Gap) GetIndex() uint32 {
 
 type GapsReply struct {
 	Gaps []*Gap `protobuf:"bytes,1,rep,name=gaps" json:"gaps,omitempty"`
+
+	// As in AllocReply.
+	TookMs uint32 `protobuf:"varint,14,opt,name=took_ms" json:"took_ms,omitempty"`
 }
 
 func (x *GapsReply) Reset() { *x = GapsReply{} }
@@ -962,6 +993,13 @@ func (x *GapsReply) GetGaps() []*Gap {
 		return x.Gaps
 	}
 	return nil
+}
+
+func (x *GapsReply) GetTookMs() uint32 {
+	if x != nil {
+		return x.TookMs
+	}
+	return 0
 }
 
 type RoutesRequest struct {
