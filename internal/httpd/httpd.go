@@ -63,9 +63,9 @@ const (
 	writeTimeout   = 60 * time.Second // the default CPU profile takes 30 s
 	idleTimeout    = 2 * time.Minute
 	maxHeaderBytes = 16 << 10
-	// These limits on open connections suffice for consoles, metrics scrapers and backends. Idle
-	// connections are evicted when a limit is reached.
-	connsMax, strangersMax = 4096, 512
+	// An HTTP SDK needs a second connection to a node for a concurrent request or a watch. The first limit thus
+	// holds as many clients as the RPC port, where each has one. Idle connections are evicted at either limit.
+	connsMax, strangersMax = 20_000, 512
 )
 
 // Serve serves on ln, which it owns from now on.
