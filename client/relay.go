@@ -12,7 +12,9 @@ type RelayMode int
 
 const (
 	// RelayAuto, the default, connects directly if possible and relays otherwise, for example
-	// behind a load balancer or port mapping. The client logs the first use of a relay.
+	// behind a load balancer or port mapping. The client logs the first use of a relay. It also relays
+	// if it has no TLS and all addresses given to Dial are forwarded ports on loopback, so that it does not
+	// bypass an SSH tunnel.
 	RelayAuto = RelayMode(relay.Auto)
 	// RelayNever only connects directly.
 	RelayNever = RelayMode(relay.Never)
@@ -28,7 +30,7 @@ func (o *options) relayDialer(servers []string) *relay.Dialer {
 	return &relay.Dialer{
 		Mode: relay.Mode(o.relay), Servers: slices.Clone(servers), Secure: o.frames.secure, Token: o.frames.token,
 		OnFirstUse: func(addr, via string) {
-			o.logger.Warn("an advertised address is unreachable; relaying through the dialled address", "node", addr, "via", via)
+			o.logger.Warn("an advertised address is unreachable, or lies outside the tunnel; relaying through the dialled address", "node", addr, "via", via)
 		},
 	}
 }

@@ -54,6 +54,9 @@ type Dialer struct {
 
 	probeMu         sync.Mutex
 	probed, proxied bool
+
+	resolve    sync.Once
+	onLoopback bool
 }
 
 // Dial connects to addr. A tunnel has the type *Conn.
@@ -80,7 +83,7 @@ func (d *Dialer) dial(addr string, timeout time.Duration, open openTunnel) (c ne
 	}
 	// If the cluster is behind a proxy or port mapping, always tunnel to loopback addresses. A
 	// direct dial could reach an unrelated cluster on this machine.
-	tunnelFirst := d.Mode == Always || isLoopback(addr) && d.behindProxy()
+	tunnelFirst := d.Mode == Always || isLoopback(addr) && d.behindProxy() || !isLoopback(addr) && d.mayBeSecureTunnel()
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	if tunnelFirst {
@@ -201,10 +204,15 @@ func (d *Dialer) ask(ctx context.Context, server string, q Request) (c net.Conn,
 // behindProxy reports whether the servers are on another machine, or behind a proxy or port
 // mapping. It returns false if no server answers, which is the case for older releases.
 func (d *Dialer) behindProxy() bool {
+	proxied, _ := d.probe()
+	return proxied
+}
+
+func (d *Dialer) probe() (proxied, known bool) {
 	d.probeMu.Lock()
 	defer d.probeMu.Unlock()
 	if d.probed {
-		return d.proxied
+		return d.proxied, true
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
 	defer cancel()
@@ -224,7 +232,35 @@ func (d *Dialer) behindProxy() bool {
 		})
 	}
 	wg.Wait()
-	return d.proxied
+	return d.proxied, d.probed
+}
+
+// mayBeSecureTunnel reports whether the servers may be the near end of a tunnel such as SSH's. A direct
+// connection would then lack that tunnel's encryption. If no server answers, only a token is worth the caution,
+// because older releases never answer, and cannot relay either.
+func (d *Dialer) mayBeSecureTunnel() bool {
+	if d.Secure != nil {
+		return false
+	}
+	d.resolve.Do(func() {
+		d.onLoopback = len(d.Servers) > 0 && !slices.ContainsFunc(d.Servers, func(server string) bool { return !resolvesToLoopback(server) })
+	})
+	if !d.onLoopback {
+		return false
+	}
+	proxied, known := d.probe()
+	return proxied || !known && d.Token != nil && d.Token() != ""
+}
+
+func resolvesToLoopback(addr string) bool {
+	host, _, _ := net.SplitHostPort(addr)
+	if host == "" {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
+	defer cancel()
+	ips, _ := net.DefaultResolver.LookupIP(ctx, "ip", host) // A name that does not resolve leads to no tunnel.
+	return slices.ContainsFunc(ips, func(ip net.IP) bool { return ip.IsLoopback() || ip.IsUnspecified() })
 }
 
 func isLoopback(addr string) bool {

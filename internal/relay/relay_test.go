@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/testkit/tcpproxy"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 )
 
@@ -86,5 +87,41 @@ func TestDialPrefersDirectConnections(t *testing.T) {
 	}
 	if notes != 1 {
 		t.Errorf("%d notes", notes)
+	}
+}
+
+func TestDialStaysInsideALoopbackTunnelWithoutTLS(t *testing.T) {
+	server := tcpproxy.Listen(t, "127.0.0.1")
+	server.Serve(func(c net.Conn) {
+		defer c.Close()
+		_, _ = io.CopyN(io.Discard, c, int64(len(Preface)))
+		Accept(c, func(Request) (net.Conn, error) { return c, nil })
+	})
+	tunnel, silent := tcpproxy.Start(t, server.Addr()), tcpproxy.Listen(t, "127.0.0.1")
+	silent.Serve(func(c net.Conn) { c.Close() })
+	// This address reaches the test's own listener, but does not look like loopback.
+	_, port, _ := net.SplitHostPort(silent.Addr())
+	node := net.JoinHostPort("0.0.0.0", port)
+	_, port, _ = net.SplitHostPort(tunnel.Addr())
+	token, secure := func() string { return "secret" }, func(c net.Conn, _ string) (net.Conn, error) { return c, nil }
+	for name, c := range map[string]struct {
+		dialer *Dialer
+		direct bool
+	}{
+		"a tunnel":                      {&Dialer{Servers: []string{tunnel.Addr()}}, false},
+		"a tunnel with a name":          {&Dialer{Servers: []string{"localhost:" + port}}, false},
+		"no answer, and a token":        {&Dialer{Servers: []string{tcpproxy.Start(t, silent.Addr()).Addr()}, Token: token}, false},
+		"no answer, as before relaying": {&Dialer{Servers: []string{tcpproxy.Start(t, silent.Addr()).Addr()}}, true},
+		"a node on this machine":        {&Dialer{Servers: []string{server.Addr()}, Token: token}, true},
+		"TLS":                           {&Dialer{Servers: []string{tunnel.Addr()}, Secure: secure}, true},
+		"relaying is turned off":        {&Dialer{Servers: []string{tunnel.Addr()}, Mode: Never}, true},
+	} {
+		conn, err := c.dialer.Dial(node, time.Minute)
+		if err == nil {
+			conn.Close()
+		}
+		if _, relayed := conn.(*Conn); c.direct != (err == nil && !relayed) {
+			t.Errorf("%s: got a %T and %v", name, conn, err)
+		}
 	}
 }
