@@ -50,6 +50,8 @@ func (p *reservation) begin(ctx context.Context, defaultTimeout time.Duration) {
 	}
 }
 
+func (p *reservation) began() time.Time { return p.deadline.Add(-p.timeout) }
+
 // count divides a call's keys among the windows. It skips invalid keys, which the call reports later.
 func (p *reservation) count(r *routes, m method, reqs []Request) {
 	t := r.hub.Load()
@@ -105,7 +107,11 @@ func (c *Client) admit(ctx context.Context, p *reservation, m method, reqs []Req
 		var err error
 		fullest.room, err = fullest.window().Wait(ctx, admission.Work{Flow: flow, Keys: fullest.keys, Timeout: p.timeout})
 		if err != nil {
-			return refusal(ctx, m, fullest.set.name, err)
+			refused := refusal(ctx, m, fullest.set.name, err)
+			if errors.Is(refused.Err, context.DeadlineExceeded) {
+				refused.spent = new(journey).timeSpent(p.began())
+			}
+			return refused
 		}
 	}
 	for i := range p.shares {

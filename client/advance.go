@@ -68,7 +68,9 @@ func (c *Client) Advance(ctx context.Context, key Key, to int64) (Advanced, erro
 
 // AdvanceMany advances many counters, and is most efficient with thousands per call. See Advance,
 // and see AllocMany for errors.
-func (c *Client) AdvanceMany(ctx context.Context, targets []Target) ([]Advanced, error) {
+func (c *Client) AdvanceMany(ctx context.Context, targets []Target) (_ []Advanced, err error) {
+	trace := c.trace(ctx, methodAdvance, len(targets), func() Key { return targets[0].Key })
+	defer trace.end(&err)
 	if err := c.enter(); err != nil {
 		return nil, err
 	}
@@ -83,7 +85,7 @@ func (c *Client) AdvanceMany(ctx context.Context, targets []Target) ([]Advanced,
 		}
 		ops[i].key, ops[i].id, ops[i].space = targets[i].Key, id, space
 	}
-	errs := c.runUnbatched(ctx, methodAdvance, ops, &unbatched{
+	failed := c.runUnbatched(ctx, trace, methodAdvance, ops, &unbatched{
 		batchMax: advanceBatchMax,
 		variant: func(o *op) [4]bool {
 			t := &targets[o.index]
@@ -92,14 +94,7 @@ func (c *Client) AdvanceMany(ctx context.Context, targets []Target) ([]Advanced,
 		send: func(ctx context.Context, conn Conn, batch []*op) error {
 			return c.sendAdvance(ctx, conn, batch, targets, out)
 		},
-	})
-	failed := 0
-	for i, err := range errs {
-		out[i].Key, out[i].Err = targets[i].Key, err
-		if err != nil {
-			failed++
-		}
-	}
+	}, func(i int, err error) { out[i].Key, out[i].Err = targets[i].Key, err })
 	return out, partial(failed, len(out), func(i int) error { return out[i].Err })
 }
 
@@ -169,7 +164,7 @@ func (c *Client) sendAdvance(ctx context.Context, conn Conn, batch []*op, target
 		}
 	}
 	for i, k := range batch {
-		if k.succeeded() {
+		if k.reply.tookMs = rep.TookMs; k.succeeded() {
 			out[k.index].Before, out[k.index].Current = int64(rep.Before[i]), int64(rep.Current[i])
 			out[k.index].presence = terms.PresenceAt(rep.Presence, i)
 		}

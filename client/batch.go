@@ -168,6 +168,9 @@ func receive[R batchReply](n *node, t *sentBatch, rep R, err error, fill func([]
 		}
 	}
 	n.mu.Unlock()
+	if !rep.GetCongested() {
+		n.pool.routes.noteBusy(now)
+	}
 	if err == nil {
 		err = fill(ops, rep)
 	}

@@ -17,8 +17,9 @@ import (
 // A call holds the state of one API call, with one operation (op) per key. The caller's goroutine
 // retries each operation until it completes.
 type call struct {
-	c   *Client
-	ctx context.Context
+	c     *Client
+	ctx   context.Context
+	trace *callTrace
 	reservation
 	// unbatched is nil unless this is an Advance or Gaps call.
 	unbatched *unbatched
@@ -93,8 +94,8 @@ func (k *call) capacity() int {
 
 func (k *call) init(c *Client) { k.c, k.mailbox.signal = c, make(chan struct{}, 1) }
 
-func (k *call) begin(ctx context.Context) {
-	k.ctx = ctx
+func (k *call) begin(ctx context.Context, trace *callTrace) {
+	k.ctx, k.trace = ctx, trace
 	k.slow = k.ownTimer && k.timeout < briefWait
 }
 
@@ -257,6 +258,7 @@ func (k *call) submitMany(batch []*op, turn bool) {
 }
 
 func (k *call) track(o *op) {
+	o.sentAt = 0
 	k.outstanding[o.index] = o
 	k.numOutstanding++
 	k.backlog(o.set).outstanding++
@@ -347,7 +349,7 @@ func (k *call) settle(o *op, r *reply) {
 		return
 	}
 	if r.code != codeBounced {
-		o.code, o.cause, o.overloaded = r.code, r.cause, status.IsOverloaded(r.cause)
+		o.code, o.cause = r.code, r.cause
 	}
 	if errors.Is(r.cause, errTooLate) {
 		k.fail(o, context.DeadlineExceeded)
@@ -368,7 +370,7 @@ func (k *call) settle(o *op, r *reply) {
 	elsewhere := k.c.routes.recordFailure(&o.attempt, o.id, o.hasOlderID(k.c.routes.hub.Load()), r)
 	next, refresh := decide(outcome{code: r.code, idempotent: o.idempotent(), elsewhere: elsewhere, redirects: o.redirects})
 	// checkBatches polls for overdue replies, within the budget. An overloaded node's reply has any new routes.
-	if refresh && !errors.Is(r.cause, errOverdue) && !o.overloaded && !r.overBudget {
+	if refresh && !errors.Is(r.cause, errOverdue) && !status.IsOverloaded(r.cause) && !r.overBudget {
 		k.c.routes.refreshFor(o.set)
 	}
 	switch next {
@@ -400,8 +402,8 @@ func (k *call) fail(o *op, giveUp error) {
 	if o.code == 0 {
 		kind = KindUnavailable
 	}
-	if o.method.reads() && kind == KindUnknownResult {
-		kind = KindUnavailable // a read has no side effects, so its outcome is never in doubt
+	if o.method.reads() {
+		kind = kindOfRead(seqpb.Code(kind))
 	}
 	if o.maybeAllocated {
 		kind = KindUnknownResult
@@ -413,6 +415,9 @@ func (k *call) fail(o *op, giveUp error) {
 	e := &Error{Kind: kind, Key: o.key, Epoch: uint64(o.epoch), Err: joinErrors(giveUp, cause), reads: o.method.reads(), callersID: o.callersID}
 	e.advances = o.method == methodAdvance
 	e.expired = o.maybeAllocated && o.code == seqpb.Code_CODE_REQUEST_ID_EXPIRED
+	if errors.Is(e.Err, context.DeadlineExceeded) {
+		e.spent = o.journey.timeSpent(k.began())
+	}
 	if o.node != nil {
 		e.Owner = o.node.addr
 	}
@@ -461,7 +466,7 @@ func (c *Client) recycle(b *bulk) {
 	// Clear the pointers so that the pool does not keep the caller's data alive, apart from key
 	// strings.
 	b.ctx, b.finish, b.seen, b.delayed, b.backlogs = nil, nil, nil, nil, b.backlogs[:0]
-	b.strandedAt, b.series = time.Time{}, nil
+	b.strandedAt, b.series, b.trace = time.Time{}, nil, nil
 	clear(b.slots)
 	c.bulks.Put(b)
 }

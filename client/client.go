@@ -73,6 +73,9 @@ func Dial(ctx context.Context, servers []string, opts ...Option) (*Client, error
 	c.routes = newRoutes(&o, slices.Clone(servers), cached)
 	c.pool = newPool(c.base, &o, c.routes)
 	c.routes.pool = c.pool
+	if t, ok := o.transport.(identifyingTransport); ok {
+		c.routes.seeds.identify = t.identify
+	}
 	c.watches = newWatchHub(c)
 	c.routes.base, c.routes.background = c.base, &c.background
 	if cached == nil {
@@ -118,7 +121,9 @@ func (c *Client) Alloc(ctx context.Context, key Key, opts ...CallOption) (Result
 }
 
 // AllocN allocates the next n consecutive numbers of a key.
-func (c *Client) AllocN(ctx context.Context, key Key, n int64, opts ...CallOption) (Result, error) {
+func (c *Client) AllocN(ctx context.Context, key Key, n int64, opts ...CallOption) (_ Result, err error) {
+	trace := c.trace(ctx, methodAlloc, 1, func() Key { return key })
+	defer trace.end(&err)
 	req := Request{Key: key, N: n}
 	if len(opts) > 0 {
 		var o callOptions
@@ -133,16 +138,18 @@ func (c *Client) AllocN(ctx context.Context, key Key, n int64, opts ...CallOptio
 		}
 		req.RequestID = o.requestID
 	}
-	return c.one(ctx, methodAlloc, req)
+	return c.one(ctx, trace, methodAlloc, req)
 }
 
 // AllocMany allocates numbers for many keys, batching the keys that have the same owner. The
 // results are in request order, and a key that appears more than once gets its numbers in that
 // order. If some keys fail, the error is a *PartialError, their results have Err set, and the other
 // results are valid. If any request is invalid, nothing is sent and no results are returned.
-func (c *Client) AllocMany(ctx context.Context, reqs []Request) ([]Result, error) {
+func (c *Client) AllocMany(ctx context.Context, reqs []Request) (_ []Result, err error) {
+	trace := c.trace(ctx, methodAlloc, len(reqs), func() Key { return reqs[0].Key })
+	defer trace.end(&err)
 	out := make([]Result, len(reqs))
-	failed, err := c.many(ctx, methodAlloc, reqs, nil, func(o *op, err error) {
+	failed, err := c.many(ctx, trace, methodAlloc, reqs, nil, func(o *op, err error) {
 		if err != nil {
 			out[o.index] = Result{Key: o.key, Err: err}
 		} else {
@@ -157,19 +164,23 @@ func (c *Client) AllocMany(ctx context.Context, reqs []Request) ([]Result, error
 
 // Current returns the last number issued for a key to any caller, or 0 if there is none. It
 // allocates nothing, and is linearizable.
-func (c *Client) Current(ctx context.Context, key Key) (int64, error) {
-	r, err := c.one(ctx, methodCurrent, Request{Key: key, N: 1})
+func (c *Client) Current(ctx context.Context, key Key) (_ int64, err error) {
+	trace := c.trace(ctx, methodCurrent, 1, func() Key { return key })
+	defer trace.end(&err)
+	r, err := c.one(ctx, trace, methodCurrent, Request{Key: key, N: 1})
 	return r.First, asReadError(err)
 }
 
 // CurrentMany is like Current for many keys. It reports errors as AllocMany does.
-func (c *Client) CurrentMany(ctx context.Context, keys []Key) ([]Reading, error) {
+func (c *Client) CurrentMany(ctx context.Context, keys []Key) (_ []Reading, err error) {
+	trace := c.trace(ctx, methodCurrent, len(keys), func() Key { return keys[0] })
+	defer trace.end(&err)
 	reqs := make([]Request, len(keys))
 	for i, k := range keys {
 		reqs[i] = Request{Key: k, N: 1}
 	}
 	out := make([]Reading, len(keys))
-	failed, err := c.many(ctx, methodCurrent, reqs, nil, func(o *op, err error) {
+	failed, err := c.many(ctx, trace, methodCurrent, reqs, nil, func(o *op, err error) {
 		out[o.index] = Reading{Key: o.key, Err: err}
 		if err == nil {
 			out[o.index].Current, out[o.index].presence = int64(o.reply.value), o.reply.presence
@@ -181,7 +192,7 @@ func (c *Client) CurrentMany(ctx context.Context, keys []Key) ([]Reading, error)
 	return out, partial(failed, len(keys), func(i int) error { return out[i].Err })
 }
 
-func (c *Client) one(ctx context.Context, m method, req Request) (Result, error) {
+func (c *Client) one(ctx context.Context, trace *callTrace, m method, req Request) (Result, error) {
 	if err := c.enter(); err != nil {
 		return Result{}, err
 	}
@@ -201,7 +212,7 @@ func (c *Client) one(ctx context.Context, m method, req Request) (Result, error)
 		refused.Key = req.Key
 		return Result{}, refused
 	}
-	s.begin(ctx)
+	s.begin(ctx, trace)
 	s.slots = [2]*op{&s.op}
 	s.ready, s.outstanding, s.unfinished = s.slots[0:1:1], s.slots[1:2:2], 1
 	s.run()
@@ -211,7 +222,7 @@ func (c *Client) one(ctx context.Context, m method, req Request) (Result, error)
 		s.final.result(&res)
 	}
 	if !s.dirty {
-		s.ctx, s.final, s.err, s.seen = nil, nil, nil, nil
+		s.ctx, s.trace, s.final, s.err, s.seen = nil, nil, nil, nil, nil
 		s.strandedAt = time.Time{}
 		c.singles.Put(s)
 	}
@@ -219,7 +230,7 @@ func (c *Client) one(ctx context.Context, m method, req Request) (Result, error)
 }
 
 // many runs a call with several keys. marks has an entry for each request of a Diff, and is otherwise nil.
-func (c *Client) many(ctx context.Context, m method, reqs []Request, marks []Mark, finish func(*op, error)) (failed int, err error) {
+func (c *Client) many(ctx context.Context, trace *callTrace, m method, reqs []Request, marks []Mark, finish func(*op, error)) (failed int, err error) {
 	if err := c.enter(); err != nil {
 		return 0, err
 	}
@@ -253,7 +264,7 @@ func (c *Client) many(ctx context.Context, m method, reqs []Request, marks []Mar
 	if m == methodAlloc && len(reqs) > 1 {
 		b.formSeries()
 	}
-	k.begin(ctx)
+	k.begin(ctx, trace)
 	k.run()
 	c.recycle(b)
 	return failed, nil

@@ -50,7 +50,9 @@ func (d Difference) Exact() bool { return d.Err == nil && d.InHoles == 0 }
 
 // Diff takes the last number that a consumer has seen for each key, and reports how many numbers it
 // has missed. Concurrent calls share requests. It reports errors as CurrentMany does.
-func (c *Client) Diff(ctx context.Context, marks []Mark) ([]Difference, error) {
+func (c *Client) Diff(ctx context.Context, marks []Mark) (_ []Difference, err error) {
+	trace := c.trace(ctx, methodDiff, len(marks), func() Key { return marks[0].Key })
+	defer trace.end(&err)
 	reqs := make([]Request, len(marks))
 	for i, m := range marks {
 		if m.Last < 0 {
@@ -59,7 +61,7 @@ func (c *Client) Diff(ctx context.Context, marks []Mark) ([]Difference, error) {
 		reqs[i] = Request{Key: m.Key, N: 1}
 	}
 	out := make([]Difference, len(marks))
-	failed, err := c.many(ctx, methodDiff, reqs, marks, func(o *op, err error) {
+	failed, err := c.many(ctx, trace, methodDiff, reqs, marks, func(o *op, err error) {
 		out[o.index] = Difference{Mark: marks[o.index], Err: err}
 		if err == nil {
 			out[o.index].read(&o.reply)
@@ -102,7 +104,7 @@ func (c *Client) countRemainingGaps(ctx context.Context, ds []Difference) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, gapsTimeout)
 	defer cancel()
-	found, _ := c.GapsMany(ctx, keys)
+	found, _ := c.gapsMany(ctx, nil, keys)
 	for i, g := range found {
 		if g.Err == nil {
 			uncounted[i].InHoles = uncounted[i].within(g.Gaps)

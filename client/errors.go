@@ -104,11 +104,16 @@ type Error struct {
 	callersID bool
 	// expired is set if the result stays unknown, because the stores have evicted the request ID.
 	expired bool
+	// spent is nil unless the call has timed out.
+	spent *timeSpent
 }
 
 func (e *Error) Error() string {
 	var b strings.Builder
 	b.WriteString(e.Detail())
+	if e.spent != nil {
+		fmt.Fprintf(&b, " (%s)", e.spent)
+	}
 	b.WriteString(": ")
 	if e.watch {
 		b.WriteString("retrying in the background")

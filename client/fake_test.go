@@ -36,6 +36,7 @@ type fakeNode struct {
 	held        chan struct{} // if not nil, Alloc executes but its reply waits until this is closed
 	silent      bool          // subscriptions stay open but send nothing after the first message
 	congested   bool          // the node reports congestion with each allocation
+	tookMs      uint32        // the time that the node reports for each allocation
 	prefer      string        // the node that it recommends for exact spaces
 	latency     time.Duration
 	// If the fail function returns a code other than OK for a key, the node reports that code.
@@ -287,7 +288,7 @@ func (f *fakeConn) StartAlloc(deadline time.Time, req *seqpb.AllocRequest, told 
 		if err := f.lost(); err != nil {
 			return nil, err
 		}
-		f.n.c.change(func() { rep.Congested, rep.Prefer = f.n.congested, f.n.prefer })
+		f.n.c.change(func() { rep.Congested, rep.Prefer, rep.TookMs = f.n.congested, f.n.prefer, f.n.tookMs })
 		if slices.ContainsFunc(rep.Failures, func(x *seqpb.Failure) bool { return x.Message == stillCold }) {
 			if req.Incremental && !f.n.wholeBatches {
 				return f.answerLater(ctx, req, rep, told)

@@ -28,7 +28,13 @@ type KeyGaps struct {
 }
 
 // GapsMany is like Gaps for many keys. It reports errors as AllocMany does.
-func (c *Client) GapsMany(ctx context.Context, keys []Key) ([]KeyGaps, error) {
+func (c *Client) GapsMany(ctx context.Context, keys []Key) (_ []KeyGaps, err error) {
+	trace := c.trace(ctx, methodGaps, len(keys), func() Key { return keys[0] })
+	defer trace.end(&err)
+	return c.gapsMany(ctx, trace, keys)
+}
+
+func (c *Client) gapsMany(ctx context.Context, trace *callTrace, keys []Key) ([]KeyGaps, error) {
 	if err := c.enter(); err != nil {
 		return nil, asReadError(err)
 	}
@@ -43,20 +49,13 @@ func (c *Client) GapsMany(ctx context.Context, keys []Key) ([]KeyGaps, error) {
 		}
 		ops[i].key, ops[i].id, ops[i].space = key, id, space
 	}
-	errs := c.runUnbatched(ctx, methodGaps, ops, &unbatched{
+	failed := c.runUnbatched(ctx, trace, methodGaps, ops, &unbatched{
 		batchMax: c.opts.maxBatch,
 		variant:  func(*op) (none [4]bool) { return none },
 		send: func(ctx context.Context, conn Conn, batch []*op) error {
 			return sendGaps(ctx, conn, table.Map.Version, batch, out)
 		},
-	})
-	failed := 0
-	for i, err := range errs {
-		out[i].Key, out[i].Err = keys[i], err
-		if err != nil {
-			failed++
-		}
-	}
+	}, func(i int, err error) { out[i].Key, out[i].Err = keys[i], err })
 	return out, partial(failed, len(out), func(i int) error { return out[i].Err })
 }
 
@@ -80,6 +79,7 @@ func sendGaps(ctx context.Context, conn Conn, mapVersion uint64, batch []*op, ou
 		return fmt.Errorf("%w: %v", errMalformed, err)
 	}
 	for i, k := range batch {
+		k.reply.tookMs = rep.TookMs
 		for _, g := range parsed[i] {
 			out[k.index].Gaps = append(out[k.index].Gaps, Gap{From: int64(g.From), To: int64(g.To), Cause: g.Cause})
 		}

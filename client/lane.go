@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/seqsvr/seqsvr/internal/admission"
+	"github.com/seqsvr/seqsvr/internal/clock/monotonic"
 	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -134,6 +135,7 @@ func (n *node) takeLocked(l *lane, now time.Time) *sentBatch {
 		needed = l.window.TimeNeeded(now)
 	}
 	batch, taken := make([]*op, 0, min(len(l.queue), maxBatch)), 0
+	sentAt := monotonic.UnixNano(now)
 	for taken < len(l.queue) && len(batch) < maxBatch {
 		run := l.queue[taken : taken+runLength(l.queue[taken:])]
 		if len(batch) > 0 && len(batch)+len(run) > maxBatch {
@@ -147,7 +149,10 @@ func (n *node) takeLocked(l *lane, now time.Time) *sentBatch {
 			if tooLate && !o.maybeAllocated {
 				o.reply = reply{code: seqpb.Code_CODE_BUSY, cause: errTooLate}
 				deliver(o)
-			} else if abandoned := o.claimed.Swap(true); !abandoned {
+				continue
+			}
+			o.sentAt = sentAt
+			if abandoned := o.claimed.Swap(true); !abandoned {
 				batch = append(batch, o)
 			}
 		}

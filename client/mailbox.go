@@ -64,10 +64,12 @@ func (k *call) collect() {
 		switch {
 		case k.outstanding[o.index] == o:
 			k.untrack(o)
+			o.noteAttempt(o.reply.nodeTime())
 			k.settle(o, &o.reply)
 		case o.exact && o.succeeded() && k.withdraw(o):
 			// An overdue reply may mean a dead node or only a slow commit, so the first success counts. In an
 			// exact space, all attempts have one request ID, and therefore the same numbers.
+			o.journey.nodeTime = o.reply.nodeTime()
 			k.complete(o, nil)
 		}
 	}
@@ -98,6 +100,7 @@ func (k *call) withdraw(earlier *op) bool {
 // unknown. Another goroutine may still write to the operation, so a retry needs a clone.
 func (k *call) leave(o *op) {
 	if wasSent := o.claimed.Swap(true); wasSent {
+		o.noteAttempt(0)
 		o.code, o.cause = seqpb.Code_CODE_UNKNOWN_RESULT, errNoAnswer
 		o.maybeAllocated = o.maybeAllocated || !o.method.reads()
 	}

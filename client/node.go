@@ -284,7 +284,7 @@ func (p *pool) follow(t *router.Table) {
 	}
 }
 
-// close closes the connections to all nodes. No batch may be in flight.
+// close closes the connection to each node, once it is unused. Later operations get new connections.
 func (p *pool) close() {
 	p.mu.Lock()
 	nodes := p.nodes

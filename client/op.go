@@ -56,6 +56,9 @@ type op struct {
 	// claimed decides whether a queued operation is sent or abandoned, because its caller can give up while
 	// another goroutine forms a batch. Each of the two sets it, and the first one wins.
 	claimed atomic.Bool
+	// sentAt is when the current attempt was sent, by monotonic.UnixNano, or 0. The sender writes it before it
+	// claims the operation, so the caller may read it once it has lost the claim, or has the reply.
+	sentAt int64
 	// reply is written by the goroutine that receives the response. The caller's goroutine must not
 	// read it while the operation is in flight.
 	reply reply
@@ -80,6 +83,7 @@ func (o *op) init(t *router.Table, k *call, m method, index int, req *Request) e
 	o.series, o.rank = nil, 0
 	o.reply.reset()
 	o.node, o.set, o.epoch, o.exact = nil, "", 0, false
+	o.journey = journey{}
 	if o.history != (history{}) {
 		o.history = history{}
 	}
@@ -109,7 +113,8 @@ type attempt struct {
 	set   string
 	epoch terms.Epoch
 	// exact is set if the key's space was exact at the last attempt.
-	exact bool
+	exact   bool
+	journey journey
 	history
 }
 
@@ -127,8 +132,6 @@ type history struct {
 	maybeAllocated bool
 	code           seqpb.Code
 	cause          error
-	// overloaded is set if the last attempt was refused by an overloaded node.
-	overloaded bool
 	// due is the time of the next retry.
 	due time.Time
 	// moved is when the client learned that the key had changed owner while this
@@ -206,6 +209,8 @@ type reply struct {
 	hint  hint
 	// overBudget is set if the node is busy or has timed out, and the budget allows no prompt retry.
 	overBudget bool
+	// tookMs is the node's time, if it has reported one.
+	tookMs uint32
 
 	value       terms.Seq // first number allocated, or the counter for a read
 	gap         *Hole
@@ -214,6 +219,8 @@ type reply struct {
 	inGaps      int64 // as Difference.InHoles
 	windowSince uint64
 }
+
+func (r *reply) nodeTime() time.Duration { return time.Duration(r.tookMs) * time.Millisecond }
 
 // reset clears a reply for reuse. For speed, it clears only the fields that may have been set.
 func (r *reply) reset() {
@@ -227,7 +234,7 @@ func (r *reply) reset() {
 // allocReplies validates a reply and writes its entries into the ops. After an error, the caller
 // must discard all the results.
 func allocReplies(batch []*op, rep *seqpb.AllocReply) error {
-	if err := failures(batch, len(rep.First), rep.Failures); err != nil {
+	if err := failures(batch, len(rep.First), rep.Failures, rep.TookMs); err != nil {
 		return err
 	}
 	for i, o := range batch {
@@ -264,7 +271,7 @@ func allocReplies(batch []*op, rep *seqpb.AllocReply) error {
 }
 
 func currentReplies(batch []*op, rep *seqpb.CurrentReply) error {
-	if err := failures(batch, len(rep.Current), rep.Failures); err != nil {
+	if err := failures(batch, len(rep.Current), rep.Failures, rep.TookMs); err != nil {
 		return err
 	}
 	for i, o := range batch {
@@ -281,19 +288,20 @@ func currentReplies(batch []*op, rep *seqpb.CurrentReply) error {
 	return nil
 }
 
-func failures(batch []*op, answered int, list []*seqpb.Failure) error {
+func failures(batch []*op, answered int, list []*seqpb.Failure, tookMs uint32) error {
 	n := len(batch)
 	if answered != n {
 		return fmt.Errorf("%w: %d keys answered of %d", errMalformed, answered, n)
 	}
 	for _, o := range batch {
 		o.reply.reset()
+		o.reply.tookMs = tookMs
 	}
 	for _, f := range list {
 		if f == nil || int(f.Index) >= n || f.Code == seqpb.Code_CODE_OK {
 			return fmt.Errorf("%w: a failure for an unknown key", errMalformed)
 		}
-		batch[f.Index].reply = reply{code: f.Code, cause: &status.Failure{Code: f.Code, Message: f.Message}, hint: hintOf(f)}
+		batch[f.Index].reply = reply{code: f.Code, cause: &status.Failure{Code: f.Code, Message: f.Message}, hint: hintOf(f), tookMs: tookMs}
 	}
 	return nil
 }

@@ -37,6 +37,7 @@ type options struct {
 	cache          string
 	logger         logger
 	rand           *lockedRand
+	onCall         func(context.Context, CallEvent)
 }
 
 // Option changes how a Client works.

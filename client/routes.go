@@ -30,6 +30,7 @@ type routes struct {
 	hub     *router.Hub
 	pool    *pool
 	ids     requestIDs
+	seeds   seedCheck
 
 	// sets maps names to *setState. lastSet is its newest entry, which saves a cluster of one Set the lookup.
 	sets    sync.Map
@@ -215,20 +216,9 @@ func (r *routes) fetchFrom(ctx context.Context, addr, set string) error {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	return r.pool.use(addr, func(c Conn) error {
-		pb, err := c.GetRoutes(ctx, &seqpb.RoutesRequest{Cluster: r.cluster(), Set: set})
+		d, t, err := getRoutes(ctx, c, &seqpb.RoutesRequest{Cluster: r.cluster(), Set: set})
 		if err != nil {
 			return err
-		}
-		d, err := router.ParseDelta(pb)
-		if err != nil {
-			return err
-		}
-		t, err := router.FromDelta(d)
-		if err != nil {
-			return err
-		}
-		if name := r.cluster(); name != "" && t.Cluster != name {
-			return fmt.Errorf("it serves cluster %q, not %q: check the address", t.Cluster, name)
 		}
 		if id := r.expectedID(); id != "" && t.ClusterID != id {
 			return &foreignError{addr: addr, table: t, expected: id}
@@ -244,6 +234,21 @@ func (r *routes) fetchFrom(ctx context.Context, addr, set string) error {
 		}
 		return r.hub.Merge(d)
 	})
+}
+
+// getRoutes returns the reply to a request for routes, both as an update and as a table.
+func getRoutes(ctx context.Context, c Conn, q *seqpb.RoutesRequest) (d router.Delta, t *router.Table, err error) {
+	pb, err := c.GetRoutes(ctx, q)
+	if err == nil {
+		d, err = router.ParseDelta(pb)
+	}
+	if err == nil {
+		t, err = router.FromDelta(d)
+	}
+	if err == nil && q.Cluster != "" && t.Cluster != q.Cluster {
+		err = fmt.Errorf("it serves cluster %q, not %q: check the address", t.Cluster, q.Cluster)
+	}
+	return d, t, err
 }
 
 // candidates lists the servers to ask for routes, in order of preference. AllocSvrs come
@@ -363,12 +368,17 @@ func (r *routes) runFollow(ctx context.Context, last *router.Table) {
 		}
 		r.pool.follow(t)
 		r.mu.Lock()
-		if r.stopWatch != nil && lists(last, r.watched) && !lists(t, r.watched) {
+		if r.stopWatch != nil && hasLeft(last, t, r.watched) {
 			r.stopWatch()
 		}
 		r.mu.Unlock()
 		last = t
 	}
+}
+
+// hasLeft reports whether a connection to the address, made under the earlier table, is of no further use.
+func hasLeft(earlier, later *router.Table, addr string) bool {
+	return earlier.ClusterID != later.ClusterID || lists(earlier, addr) && !lists(later, addr)
 }
 
 func lists(t *router.Table, addr string) bool {

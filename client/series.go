@@ -113,6 +113,7 @@ func (k *call) appendRun(ops []*op, head *op) []*op {
 // complete delivers the final outcome of an operation.
 func (k *call) complete(o *op, err error) {
 	k.unfinished--
+	k.trace.keyFinished(o)
 	k.finish(o, err)
 	s := o.series
 	if s == nil {

@@ -4,7 +4,9 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
+	"github.com/seqsvr/seqsvr/internal/clock/monotonic"
 	"github.com/seqsvr/seqsvr/internal/status"
 	"github.com/seqsvr/seqsvr/internal/terms"
 )
@@ -33,13 +35,16 @@ type requestGroup struct {
 	variant   [4]bool
 }
 
-// runUnbatched runs a call whose operations have their keys, and returns the error of each.
-func (c *Client) runUnbatched(ctx context.Context, m method, ops []op, u *unbatched) []error {
-	errs := make([]error, len(ops))
+// runUnbatched runs a call whose operations have their keys, and passes the error of each, or nil, to finish.
+func (c *Client) runUnbatched(ctx context.Context, trace *callTrace, m method, ops []op, u *unbatched, finish func(i int, err error)) (failed int) {
 	k := &call{unbatched: u, unfinished: len(ops), outstanding: make([]*op, len(ops))}
 	k.init(c)
 	u.latest = map[requestGroup]chan struct{}{}
-	k.finish = func(o *op, err error) { errs[o.index] = err }
+	k.finish = func(o *op, err error) {
+		if finish(o.index, err); err != nil {
+			failed++
+		}
+	}
 	ctx, cancel := c.withBudget(ctx)
 	defer u.senders.Wait() // They use the caller's memory.
 	defer cancel()
@@ -52,17 +57,19 @@ func (c *Client) runUnbatched(ctx context.Context, m method, ops []op, u *unbatc
 			k.add(c.routes, route.Set, trafficOf(m, false), 1)
 		}
 	}
-	k.begin(ctx)
+	k.begin(ctx, trace)
 	k.run()
-	return errs
+	return failed
 }
 
 // start sends operations to a node, in order, without blocking.
 func (u *unbatched) start(k *call, n *node, ops []*op) {
 	groups := map[requestGroup][]*op{}
+	now := time.Now()
+	k.c.routes.noteBusy(now)
 	for _, o := range ops {
 		o.claimed.Store(true)
-		o.reply = reply{}
+		o.reply, o.sentAt = reply{}, monotonic.UnixNano(now)
 		g := requestGroup{n.addr, o.set, o.space.ID, u.variant(o)}
 		groups[g] = append(groups[g], o)
 	}

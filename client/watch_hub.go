@@ -123,7 +123,7 @@ func (h *watchHub) step(before, t *router.Table) (next time.Time) {
 	next = h.startMoves(t, now)
 	h.route(t)
 	for id, target := range h.targets {
-		if rerouted && lists(before, id.addr) && !lists(t, id.addr) {
+		if rerouted && hasLeft(before, t, id.addr) {
 			target.abandon() // The node may be too dead to say so.
 		}
 		next = earlier(next, target.send(now))

@@ -1,0 +1,175 @@
+package chaos
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"maps"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/slowlog"
+	"github.com/seqsvr/seqsvr/internal/testkit/tcpproxy"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+	"github.com/seqsvr/seqsvr/node/cluster"
+)
+
+// slowLine is a line of a node's slow log.
+type slowLine struct {
+	Msg, Cause string
+	TotalMS    float64 `json:"total_ms"`
+}
+
+// evidence is what an operator has after a slow call: the node's log, and the hook's event.
+type evidence struct {
+	lines []slowLine
+	call  client.CallEvent
+}
+
+// causes applies the table of "A call was slow" in docs/operate/troubleshooting.md, and returns each row that fits.
+func (e *evidence) causes() (fits []string) {
+	var paused time.Duration
+	byCause, main := map[string]float64{}, ""
+	for _, line := range e.lines {
+		if strings.Contains(line.Msg, "was paused") {
+			paused = max(paused, time.Duration(line.TotalMS)*time.Millisecond)
+		} else if byCause[line.Cause] += line.TotalMS; byCause[line.Cause] > byCause[main] {
+			main = line.Cause
+		}
+	}
+	half := e.call.Duration / 2
+	rows := map[string]bool{
+		"slow disk":   main == "stores" && e.call.NodeTime > half,
+		"paused node": paused > half && e.call.Queued < half,
+		"election":    main == "election",
+		"surge":       main == "queue" || e.call.Queued > half,
+		"slow link":   paused < half && main == "" && e.call.Queued+e.call.NodeTime < half,
+	}
+	maps.DeleteFunc(rows, func(_ string, fits bool) bool { return !fits })
+	return slices.Sorted(maps.Keys(rows))
+}
+
+func TestTheLogAndTheHookTellFiveCausesOfSlowCallsApart(t *testing.T) {
+	testenv.Long(t)
+	dir, link := cluster.MemoryDir(t), tcpproxy.Listen(t, "127.0.0.1")
+	diskDelay := filepath.Join(dir, "delay")
+	f := startProcesses(t, cluster.ProcessOptions{
+		LeaseTTL: productionLease, Dir: dir, Stores: 3, Allocs: 1,
+		Settings: func(node string) map[string]string {
+			if strings.HasPrefix(node, "s") {
+				return map[string]string{"test_log_delay": diskDelay}
+			}
+			return map[string]string{"log_format": "json"}
+		},
+	})
+	node := f.p.Allocs[0]
+	var linkDelay atomic.Int64
+	link.Serve(func(c net.Conn) {
+		link.Pass(c, node.RPCAddr, nil, func(data []byte) ([]byte, bool) {
+			time.Sleep(time.Duration(linkDelay.Load()))
+			return data, true
+		})
+	})
+	var mu sync.Mutex
+	var slow []client.CallEvent
+	sdk, err := client.Dial(t.Context(), []string{link.Addr()}, client.WithRelay(client.RelayAlways), client.WithBudget(10*time.Second),
+		client.WithOnCall(func(_ context.Context, e client.CallEvent) {
+			mu.Lock()
+			defer mu.Unlock()
+			if e.Duration >= slowlog.DefaultThreshold {
+				slow = append(slow, e)
+			}
+		}))
+	must(t, err)
+	defer sdk.Close()
+
+	var uid atomic.Uint64
+	coldCall := func() {
+		_, err := sdk.Alloc(t.Context(), client.UID(uid.Add(uidStride)))
+		must(t, err)
+	}
+	// observe returns the lines and the median slow call that act causes.
+	read := 0
+	observe := func(act func()) (e evidence) {
+		act()
+		time.Sleep(11 * time.Second) // The node writes its slow log every 10 s.
+		log, err := os.ReadFile(node.LogPath)
+		must(t, err)
+		for text := range bytes.Lines(log[read:]) {
+			var line slowLine
+			if json.Unmarshal(text, &line) == nil && (line.TotalMS > 0 || strings.Contains(line.Msg, "slow requests")) {
+				e.lines = append(e.lines, line)
+			}
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		if slices.SortFunc(slow, func(a, b client.CallEvent) int { return cmp.Compare(a.Duration, b.Duration) }); len(slow) > 0 {
+			e.call = slow[len(slow)/2]
+		}
+		read, slow = len(log), nil
+		return e
+	}
+	observe(coldCall) // The start of the node may be slow.
+
+	for _, c := range []struct {
+		cause  string
+		inject func()
+	}{
+		{"slow link", func() {
+			linkDelay.Store(int64(500 * time.Millisecond))
+			coldCall()
+			linkDelay.Store(0)
+		}},
+		{"slow disk", func() {
+			must(t, os.WriteFile(diskDelay, []byte("200ms"), 0o600))
+			time.Sleep(time.Second) // The stores read the file now and then.
+			for range 3 {
+				coldCall()
+			}
+			must(t, os.Remove(diskDelay))
+		}},
+		{"paused node", func() {
+			must(t, node.Pause())
+			time.AfterFunc(600*time.Millisecond, func() { _ = node.Resume() })
+			coldCall()
+		}},
+		{"election", func() {
+			leader, err := f.p.Leader(t.Context())
+			must(t, err)
+			must(t, leader.Kill())
+			coldCall()
+		}},
+		{"surge", func() {
+			var callers sync.WaitGroup
+			for range 600 {
+				callers.Go(func() {
+					reqs := make([]client.Request, 500)
+					for i := range reqs {
+						reqs[i] = client.Request{Key: client.UID(uid.Add(uidStride)), N: 1}
+					}
+					_, _ = sdk.AllocMany(t.Context(), reqs) // A surge may be refused.
+				})
+			}
+			callers.Wait()
+		}},
+	} {
+		began := time.Now()
+		e := observe(c.inject)
+		t.Logf("%s: %+v", c.cause, e)
+		if got := e.causes(); !slices.Equal(got, []string{c.cause}) || (e.call.Node != node.RPCAddr && e.call.Attempts > 0) || e.call.Duration == 0 {
+			t.Errorf("%s: the evidence points to %q", c.cause, got)
+		}
+		if periods := int(time.Since(began) / (10 * time.Second)); len(e.lines) > 7*periods {
+			t.Errorf("%s: %d lines in %d periods", c.cause, len(e.lines), periods)
+		}
+	}
+}

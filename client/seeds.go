@@ -1,0 +1,117 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/seqsvr/seqsvr/internal/clock/monotonic"
+	"github.com/seqsvr/seqsvr/internal/frames"
+	"github.com/seqsvr/seqsvr/internal/tcp"
+	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
+	"github.com/seqsvr/seqsvr/router"
+)
+
+// The addresses given to Dial, the seeds, may be pointed at another cluster while the old one stays up.
+// Calls go to discovered nodes, so they would not show it, and this client would issue the same numbers as one
+// that starts later. A busy client therefore asks its seeds in turn for their cluster ID.
+
+const (
+	seedCheckEvery   = 5 * time.Second
+	seedCheckTimeout = 2 * time.Second
+)
+
+// seedCheck is the state of those checks.
+type seedCheck struct {
+	// identify returns the cluster ID at an address, or "". It is nil if the transport cannot ask.
+	identify func(ctx context.Context, addr string) string
+	// due is by monotonic.UnixNano.
+	due  atomic.Int64
+	turn atomic.Uint32
+}
+
+type identifyingTransport interface {
+	identify(ctx context.Context, addr string) string
+}
+
+// identify uses a new connection, because an established one outlives a change of a DNS record or of a
+// load balancer. It sends no token.
+func (t framesTransport) identify(ctx context.Context, addr string) (id string) {
+	raw, err := tcp.DialContext(ctx, "tcp", addr)
+	if err != nil {
+		return ""
+	}
+	defer raw.Close()
+	defer context.AfterFunc(ctx, func() { raw.Close() })()
+	conn := raw
+	if t.secure != nil {
+		conn, err = t.secure(raw, addr)
+	}
+	if err == nil {
+		id, _, _ = frames.Identify(conn) // A seed that does not answer has no vote.
+	}
+	return id
+}
+
+// noteBusy starts a check if one is due. Only the work of calls leads here, so an idle client sends nothing.
+func (r *routes) noteBusy(now time.Time) {
+	s, at := &r.seeds, monotonic.UnixNano(now)
+	due := s.due.Load()
+	if at < due || !s.due.CompareAndSwap(due, at+int64(seedCheckEvery)) {
+		return
+	}
+	if due != 0 && s.identify != nil && r.opts.pinnedID() == "" {
+		r.spawn(r.checkSeeds)
+	}
+}
+
+// checkSeeds switches to another cluster if most seeds name it. A minority is more likely another cluster
+// at a reused address.
+func (r *routes) checkSeeds() {
+	seeds, own := slices.Compact(slices.Sorted(slices.Values(r.servers))), r.expectedID()
+	ask := func(addr string) string {
+		ctx, cancel := context.WithTimeout(r.base, seedCheckTimeout)
+		defer cancel()
+		return r.seeds.identify(ctx, addr)
+	}
+	first := seeds[int(r.seeds.turn.Add(1))%len(seeds)]
+	other := ask(first)
+	if other == "" || other == own {
+		return
+	}
+	var votes atomic.Int64
+	var asked sync.WaitGroup
+	for _, seed := range seeds {
+		asked.Go(func() {
+			if seed == first || ask(seed) == other {
+				votes.Add(1)
+			}
+		})
+	}
+	asked.Wait()
+	if 2*int(votes.Load()) <= len(seeds) {
+		return
+	}
+	switch t, err := r.freshRoutes(first); {
+	case err != nil:
+		r.opts.logger.Warn("the dialled addresses now belong to another cluster, which returned no routes; staying with the old one",
+			"held", own, "got", other, "error", err)
+	case t.ClusterID == other && r.expectedID() == own:
+		r.switchTo(t)
+	}
+}
+
+// freshRoutes fetches the route table on a connection of its own.
+func (r *routes) freshRoutes(addr string) (*router.Table, error) {
+	conn, err := r.opts.transport.Dial(addr)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	ctx, cancel := context.WithTimeout(r.base, seedCheckTimeout)
+	defer cancel()
+	_, t, err := getRoutes(ctx, conn, &seqpb.RoutesRequest{Cluster: r.opts.cluster})
+	return t, err
+}

@@ -1,0 +1,110 @@
+package cluster
+
+import (
+	"log/slog"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/seqsvr/seqsvr/client"
+	"github.com/seqsvr/seqsvr/internal/testkit/tcpproxy"
+	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
+)
+
+// balancer passes new connections to its current target, and leaves the established ones alone.
+type balancer struct {
+	*tcpproxy.Proxy
+	target   atomic.Value
+	accepted atomic.Int64
+}
+
+func startBalancer(t *testing.T, to *Cluster) *balancer {
+	b := &balancer{Proxy: tcpproxy.Listen(t, "127.0.0.1")}
+	b.target.Store(to.Endpoints().RPC)
+	b.Serve(func(c net.Conn) {
+		b.accepted.Add(1)
+		b.Pass(c, b.target.Load().(string), nil, nil)
+	})
+	return b
+}
+
+type syncedLog struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (l *syncedLog) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(p)
+}
+
+func (l *syncedLog) count(text string) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return strings.Count(l.text.String(), text)
+}
+
+func TestBusyClientFollowsMostOfItsSeedsToAnotherCluster(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	old, next := start(t, Options{Stores: 1, Allocs: 1}), start(t, Options{Name: "next", Stores: 1, Allocs: 1})
+	moved, alsoMoved, stays, idleSeed := startBalancer(t, old), startBalancer(t, old), startBalancer(t, old), startBalancer(t, old)
+	dial := func(seeds []string, opts ...client.Option) *client.Client {
+		cl, err := client.Dial(within(t, waitTimeout), seeds, append(opts, client.WithBudget(waitTimeout))...)
+		must(t, err)
+		t.Cleanup(func() { _ = cl.Close() })
+		alloc(t, cl, 1)
+		return cl
+	}
+	var log syncedLog
+	follower := dial([]string{moved.Addr(), alsoMoved.Addr(), stays.Addr()}, client.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+	oldID := follower.Routes().ClusterID
+	staying := map[string]*client.Client{
+		"half of its seeds moved": dial([]string{moved.Addr(), stays.Addr()}),
+		"it has a cluster ID":     dial([]string{moved.Addr()}, client.WithClusterID(oldID)),
+	}
+	dial([]string{idleSeed.Addr()})
+	values := make(chan int64, 1000)
+	watch := follower.NewWatch()
+	must(t, watch.Add(client.UID(2)))
+	go func() {
+		for n, err := watch.Next(t.Context()); err == nil; n, err = watch.Next(t.Context()) {
+			for _, r := range n.Readings {
+				values <- r.Current
+			}
+		}
+	}()
+	<-values
+
+	moved.target.Store(next.Endpoints().RPC)
+	alsoMoved.target.Store(next.Endpoints().RPC)
+	began, idleConnections := time.Now(), idleSeed.accepted.Load()
+	testenv.Eventually(t, time.Minute, "the switch, and a check of each seed", func() bool {
+		_, _ = follower.Current(t.Context(), client.UID(1))
+		for _, cl := range staying {
+			alloc(t, cl, 1)
+		}
+		return follower.Routes().ClusterID != oldID && time.Since(began) > 11*time.Second
+	})
+	for name, cl := range staying {
+		if cl.Routes().ClusterID != oldID {
+			t.Errorf("a client moved although %s", name)
+		}
+	}
+	if n := idleSeed.accepted.Load() - idleConnections; n > 0 {
+		t.Errorf("an idle client made %d connections", n)
+	}
+	restarted := dial([]string{moved.Addr()})
+	if a, b := alloc(t, follower, 2).First, alloc(t, restarted, 2).First; a != 1 || b != 2 || log.count("has a new id") != 1 {
+		t.Errorf("the running client got %d, and the restarted one %d, after %d warnings", a, b, log.count("has a new id"))
+	}
+	select {
+	case <-values:
+	case <-time.After(waitTimeout):
+		t.Error("the watch stayed with the old cluster")
+	}
+}
