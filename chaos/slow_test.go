@@ -46,13 +46,14 @@ func (e *evidence) causes() (fits []string) {
 			main = line.Cause
 		}
 	}
-	half := e.call.Duration / 2
+	call := &e.call
+	wasPaused, election := paused > call.Duration/2, byCause["election"] > 0
 	rows := map[string]bool{
-		"slow disk":   main == "stores" && e.call.NodeTime > half,
-		"paused node": paused > half && e.call.Queued < half,
-		"election":    main == "election",
-		"surge":       main == "queue" || e.call.Queued > half,
-		"slow link":   paused < half && main == "" && e.call.Queued+e.call.NodeTime < half,
+		"paused node": wasPaused,
+		"election":    election,
+		"slow disk":   main == "stores" && !election && call.NodeTime > call.Duration/2,
+		"surge":       main == "queue" || !wasPaused && !election && call.Queued > call.Duration*3/4,
+		"slow link":   !wasPaused && main == "" && call.Duration-call.Queued-call.NodeTime > call.Duration/4,
 	}
 	maps.DeleteFunc(rows, func(_ string, fits bool) bool { return !fits })
 	return slices.Sorted(maps.Keys(rows))
@@ -93,9 +94,18 @@ func TestTheLogAndTheHookTellFiveCausesOfSlowCallsApart(t *testing.T) {
 	defer sdk.Close()
 
 	var uid atomic.Uint64
-	coldCall := func() {
-		_, err := sdk.Alloc(t.Context(), client.UID(uid.Add(uidStride)))
-		must(t, err)
+	// There are several callers, so that some wait in the client for the replies to others.
+	coldCalls := func() {
+		var callers sync.WaitGroup
+		for range 8 {
+			callers.Go(func() {
+				if _, err := sdk.Alloc(t.Context(), client.UID(uid.Add(uidStride))); err != nil {
+					t.Error(err)
+				}
+			})
+			time.Sleep(5 * time.Millisecond)
+		}
+		callers.Wait()
 	}
 	// observe returns the lines and the median slow call that act causes.
 	read := 0
@@ -118,7 +128,7 @@ func TestTheLogAndTheHookTellFiveCausesOfSlowCallsApart(t *testing.T) {
 		read, slow = len(log), nil
 		return e
 	}
-	observe(coldCall) // The start of the node may be slow.
+	observe(coldCalls) // The start of the node may be slow.
 
 	for _, c := range []struct {
 		cause  string
@@ -126,27 +136,27 @@ func TestTheLogAndTheHookTellFiveCausesOfSlowCallsApart(t *testing.T) {
 	}{
 		{"slow link", func() {
 			linkDelay.Store(int64(500 * time.Millisecond))
-			coldCall()
+			coldCalls()
 			linkDelay.Store(0)
 		}},
 		{"slow disk", func() {
 			must(t, os.WriteFile(diskDelay, []byte("200ms"), 0o600))
 			time.Sleep(time.Second) // The stores read the file now and then.
 			for range 3 {
-				coldCall()
+				coldCalls()
 			}
 			must(t, os.Remove(diskDelay))
 		}},
 		{"paused node", func() {
 			must(t, node.Pause())
 			time.AfterFunc(600*time.Millisecond, func() { _ = node.Resume() })
-			coldCall()
+			coldCalls()
 		}},
 		{"election", func() {
 			leader, err := f.p.Leader(t.Context())
 			must(t, err)
 			must(t, leader.Kill())
-			coldCall()
+			coldCalls()
 		}},
 		{"surge", func() {
 			var callers sync.WaitGroup

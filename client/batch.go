@@ -146,6 +146,8 @@ func receive[R batchReply](n *node, t *sentBatch, rep R, err error, fill func([]
 	if err != nil {
 		if status.IsOverloaded(err) {
 			t.refused()
+		} else {
+			n.pool.routes.noteBusy(time.Now())
 		}
 		n.end(t, err)
 		return

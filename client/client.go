@@ -74,7 +74,7 @@ func Dial(ctx context.Context, servers []string, opts ...Option) (*Client, error
 	c.pool = newPool(c.base, &o, c.routes)
 	c.routes.pool = c.pool
 	if t, ok := o.transport.(identifyingTransport); ok {
-		c.routes.seeds.identify = t.identify
+		c.routes.seeds.identify, c.routes.seeds.turn = t.identify, o.rand.intN(len(servers))
 	}
 	c.watches = newWatchHub(c)
 	c.routes.base, c.routes.background = c.base, &c.background
@@ -90,6 +90,9 @@ func Dial(ctx context.Context, servers []string, opts ...Option) (*Client, error
 	c.background.Go(func() { c.routes.runWatch(c.base) })
 	if o.cache != "" {
 		c.background.Go(func() { c.routes.runCache(c.base, cached) })
+	}
+	if cached != nil {
+		c.routes.checkCachedRoutes(ctx)
 	}
 	return c, nil
 }

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/seqsvr/seqsvr/internal/terms"
 )
 
 func TestWhenALaneMaySend(t *testing.T) {
@@ -50,5 +52,13 @@ func TestHealthOfANode(t *testing.T) {
 		if got := healthOf(c.silence, c.usual); got != c.want {
 			t.Errorf("%+v: got %v", c, got)
 		}
+	}
+}
+
+func TestSpacesOfTwoClustersWithOneIDShareNoLane(t *testing.T) {
+	var n node
+	before, after := &op{space: &terms.Space{ID: 3, Name: "chat"}}, &op{space: &terms.Space{ID: 3, Name: "inbox"}}
+	if first := n.lane(before); n.lane(after).space.Name != "inbox" || n.lane(before) != first {
+		t.Error("an operation would be sent to another space")
 	}
 }

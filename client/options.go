@@ -97,7 +97,10 @@ func WithInFlight(batches int) Option { return func(o *options) { o.inFlight = b
 func WithQueue(keys int) Option { return func(o *options) { o.queue = keys } }
 
 // WithRouteCache keeps the routes in a file, so that a client can start while
-// no server answers. A file that cannot be read is logged and replaced.
+// no server answers. A file that cannot be read is logged and replaced. Without WithClusterID, Dial still
+// waits up to 500 ms to learn whether its addresses now belong to another cluster.
+//
+// If the client has a token but no TLS, and dials only loopback, it also needs RelayNever to start that way.
 func WithRouteCache(path string) Option { return func(o *options) { o.cache = path } }
 
 // WithLogger logs the problems that the client cannot return as errors, such as lost subscriptions

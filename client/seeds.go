@@ -21,6 +21,9 @@ import (
 const (
 	seedCheckEvery   = 5 * time.Second
 	seedCheckTimeout = 2 * time.Second
+	// One address may lead to the nodes of two clusters. Its client must not move back and forth between them,
+	// so a switch needs this many votes in a row.
+	seedVotes = 10
 )
 
 // seedCheck is the state of those checks.
@@ -28,8 +31,10 @@ type seedCheck struct {
 	// identify returns the cluster ID at an address, or "". It is nil if the transport cannot ask.
 	identify func(ctx context.Context, addr string) string
 	// due is by monotonic.UnixNano.
-	due  atomic.Int64
-	turn atomic.Uint32
+	due atomic.Int64
+	// running is set during a check, and guards turn.
+	running atomic.Bool
+	turn    int
 }
 
 type identifyingTransport interface {
@@ -62,39 +67,68 @@ func (r *routes) noteBusy(now time.Time) {
 	if at < due || !s.due.CompareAndSwap(due, at+int64(seedCheckEvery)) {
 		return
 	}
-	if due != 0 && s.identify != nil && r.opts.pinnedID() == "" {
+	if due != 0 && r.followsSeeds() {
 		r.spawn(r.checkSeeds)
 	}
+}
+
+// checkCachedRoutes keeps a short-lived program from using the old cluster on every run. It waits only
+// briefly, because the cache lets a client start while no seed answers.
+func (r *routes) checkCachedRoutes(ctx context.Context) {
+	if !r.followsSeeds() {
+		return
+	}
+	ctx, checked := context.WithTimeout(ctx, fetchTimeout)
+	r.spawn(func() {
+		defer checked()
+		r.checkSeeds()
+	})
+	<-ctx.Done()
+}
+
+func (r *routes) followsSeeds() bool { return r.seeds.identify != nil && r.opts.pinnedID() == "" }
+
+func (r *routes) askSeed(addr string) (clusterID string) {
+	ctx, cancel := context.WithTimeout(r.base, seedCheckTimeout)
+	defer cancel()
+	return r.seeds.identify(ctx, addr)
+}
+
+// seedsNaming returns those of the seeds that answer with the cluster ID.
+func (r *routes) seedsNaming(id string, seeds []string) []string {
+	agreeing := make([]string, len(seeds))
+	var asked sync.WaitGroup
+	for i, seed := range seeds {
+		asked.Go(func() {
+			if r.askSeed(seed) == id {
+				agreeing[i] = seed
+			}
+		})
+	}
+	asked.Wait()
+	return slices.DeleteFunc(agreeing, func(seed string) bool { return seed == "" })
 }
 
 // checkSeeds switches to another cluster if most seeds name it. A minority is more likely another cluster
 // at a reused address.
 func (r *routes) checkSeeds() {
-	seeds, own := slices.Compact(slices.Sorted(slices.Values(r.servers))), r.expectedID()
-	ask := func(addr string) string {
-		ctx, cancel := context.WithTimeout(r.base, seedCheckTimeout)
-		defer cancel()
-		return r.seeds.identify(ctx, addr)
+	if !r.seeds.running.CompareAndSwap(false, true) {
+		return
 	}
-	first := seeds[int(r.seeds.turn.Add(1))%len(seeds)]
-	other := ask(first)
+	defer r.seeds.running.Store(false)
+	seeds, own := slices.Compact(slices.Sorted(slices.Values(r.servers))), r.expectedID()
+	r.seeds.turn++
+	other := r.askSeed(seeds[r.seeds.turn%len(seeds)])
 	if other == "" || other == own {
 		return
 	}
-	var votes atomic.Int64
-	var asked sync.WaitGroup
-	for _, seed := range seeds {
-		asked.Go(func() {
-			if seed == first || ask(seed) == other {
-				votes.Add(1)
-			}
-		})
+	agreeing := seeds
+	for range seedVotes {
+		if agreeing = r.seedsNaming(other, agreeing); 2*len(agreeing) <= len(seeds) {
+			return
+		}
 	}
-	asked.Wait()
-	if 2*int(votes.Load()) <= len(seeds) {
-		return
-	}
-	switch t, err := r.freshRoutes(first); {
+	switch t, err := r.freshRoutes(agreeing[0]); {
 	case err != nil:
 		r.opts.logger.Warn("the dialled addresses now belong to another cluster, which returned no routes; staying with the old one",
 			"held", own, "got", other, "error", err)

@@ -139,6 +139,9 @@ func TestTopSlowListsTheRequestsOfAllNodesWithoutTheirKeys(t *testing.T) {
 	if !regexp.MustCompile(`(?m)^[\d:]{8} +a1 +\d+ ms +\w+, \d+ ms +alloc +conv +1 +anonymous +ok$`).MatchString(table) || strings.Contains(table, "alice") {
 		t.Errorf("got:\n%s", table)
 	}
+	if line := expectRun(t, server, "", "top --slow -o json", 1); strings.Contains(line, "alice") {
+		t.Errorf("got %s", line)
+	}
 	var report top.Report
 	testenv.Must(t, json.Unmarshal([]byte(expectRun(t, server, "", "top -o json --limit 1", 0)), &report))
 	if len(report.Slow) != 1 || !slices.Equal(report.NoSlowLog, []string{"a2"}) {

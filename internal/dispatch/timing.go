@@ -3,6 +3,7 @@ package dispatch
 import (
 	"time"
 
+	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/slowlog"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -63,7 +64,9 @@ func (r *Request) timesUntil(now time.Duration) slowlog.Times {
 func (r *Request) Times() (_ slowlog.Times, ok bool) {
 	if r.p.cfg.Metrics != nil {
 		if now := r.elapsed(); now >= reportedFrom {
-			return r.timesUntil(now), true
+			times := r.timesUntil(now)
+			r.p.cfg.Metrics.Slow.BlamePause(&times)
+			return times, true
 		}
 	}
 	return slowlog.Times{}, false
@@ -91,12 +94,17 @@ func (r *Request) describe() {
 	}
 }
 
+// slowByDesign reports whether the request would only crowd the log. A stream may wait long for its first
+// message, and the batches of an import give way to other calls.
+func (t *timing) slowByDesign() bool {
+	return t.op.routine || t.op == Watch || t.op == Advance && t.keys >= bulk.AdvanceKeys
+}
+
 // flush passes the recorded outcomes to the metrics and, if they were slow, to the slow log.
 func (r *Request) flush() {
 	m, outcomes := r.p.cfg.Metrics, r.tally.outcomes
 	took := r.tally.flush(m, r.caller.Protocol)
-	// A stream may rightly wait long for its first message.
-	if op := r.timing.op; took > 0 && m.Slow.Wants(took) && !op.routine && op != Watch {
+	if op := r.timing.op; took > 0 && m.Slow.Wants(took) && !r.timing.slowByDesign() {
 		result := seqpb.Code_CODE_OK
 		for i := 0; i < len(outcomes) && result == seqpb.Code_CODE_OK; i++ {
 			result = outcomes[i].code

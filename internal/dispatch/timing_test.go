@@ -8,7 +8,9 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/seqsvr/seqsvr/internal/bulk"
 	"github.com/seqsvr/seqsvr/internal/slowlog"
+	"github.com/seqsvr/seqsvr/internal/terms"
 	"github.com/seqsvr/seqsvr/internal/testkit/testenv"
 	"github.com/seqsvr/seqsvr/proto/gen/seqpb"
 )
@@ -88,12 +90,15 @@ func TestSlowPipelineIsLoggedAsTheCommandThatWaited(t *testing.T) {
 	})
 }
 
-func TestQuietStreamIsNoSlowRequest(t *testing.T) {
+func TestQuietStreamsAndImportsAreNoSlowRequests(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		p := pipeline(nil, nil)
 		log := withSlowLog(t, p)
-		for _, op := range []*Operation{Watch, WatchRoutes} {
+		for _, op := range []*Operation{Watch, WatchRoutes, Advance} {
 			r := p.Begin(op, CallerOf(t.Context(), Frames))
+			for uid := range uint64(bulk.AdvanceKeys) {
+				r.Add(&terms.DefaultSpaces()[0], terms.Key{Lo: uid}, nil)
+			}
 			time.Sleep(time.Minute)
 			r.End(nil)
 		}

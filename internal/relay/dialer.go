@@ -83,13 +83,17 @@ func (d *Dialer) dial(addr string, timeout time.Duration, open openTunnel) (c ne
 	}
 	// If the cluster is behind a proxy or port mapping, always tunnel to loopback addresses. A
 	// direct dial could reach an unrelated cluster on this machine.
-	tunnelFirst := d.Mode == Always || isLoopback(addr) && d.behindProxy() || !isLoopback(addr) && d.mayBeSecureTunnel()
+	staysInside := d.Mode == Auto && !isLoopback(addr) && d.mayBeSecureTunnel()
+	tunnelFirst := d.Mode == Always || staysInside || isLoopback(addr) && d.behindProxy()
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	if tunnelFirst {
 		c, err = open(ctx)
 	} else {
 		c, err = race(ctx, addr, open)
+	}
+	if err != nil && staysInside {
+		return nil, fmt.Errorf("%w (a direct connection might bypass a tunnel: allow it with RelayNever or --relay never)", err)
 	}
 	if err != nil {
 		return nil, err

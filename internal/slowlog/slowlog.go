@@ -83,17 +83,31 @@ func (l *Log) Add(e *Entry) {
 	if l.closed {
 		return
 	}
-	// After a pause, the requests that it interrupted may end before the timer fires.
-	l.notePauseLocked()
-	total := e.Times.Total()
-	e.Times.blamePause(l.pauses.overlap(e.End.Add(-total), e.End))
-	b := l.batchLocked()
+	l.blamePauseLocked(&e.Times, e.End)
+	b, total := l.batchLocked(), e.Times.Total()
 	at, _ := slices.BinarySearchFunc(b.slowest, total, func(other Entry, total time.Duration) int { return cmp.Compare(total, other.Times.Total()) })
 	if b.slowest = slices.Insert(b.slowest, at, *e); len(b.slowest) > requestsPerPeriod {
 		b.slowest = b.slowest[:requestsPerPeriod]
 		b.omittedRequests++
 		l.omitted++
 	}
+}
+
+// BlamePause corrects the times of a request that is still running, if a pause has interrupted it.
+func (l *Log) BlamePause(times *Times) {
+	if l == nil || times.Total() < pauseMin {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.closed {
+		l.blamePauseLocked(times, time.Now())
+	}
+}
+
+func (l *Log) blamePauseLocked(times *Times, end time.Time) {
+	l.notePauseLocked() // The requests that a pause has interrupted may end before the timer fires.
+	times.blamePause(l.pauses.overlap(end.Add(-times.Total()), end))
 }
 
 func (l *Log) tick() {

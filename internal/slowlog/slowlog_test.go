@@ -80,6 +80,10 @@ func TestPauseIsBlamedForTheRequestsThatItInterrupted(t *testing.T) {
 	withLog(t, func(t *testing.T, l *Log, _ *observer.ObservedLogs) {
 		sleep(time.Second)
 		l.pause(300 * ms)
+		running := Times{Forward: 400 * ms}
+		if l.BlamePause(&running); running != (Times{Forward: 100 * ms, Pause: 300 * ms}) {
+			t.Errorf("a running request has %v", running)
+		}
 		l.Add(request(Times{Stores: 320 * ms}))
 		sleep(time.Second)
 		l.Add(request(Times{Stores: 200 * ms}))

@@ -3,6 +3,7 @@ package cluster
 import (
 	"log/slog"
 	"net"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -17,18 +18,27 @@ import (
 // balancer passes new connections to its current target, and leaves the established ones alone.
 type balancer struct {
 	*tcpproxy.Proxy
-	target   atomic.Value
+	// target holds the addresses that take turns.
+	target   atomic.Pointer[[]string]
 	accepted atomic.Int64
 }
 
 func startBalancer(t *testing.T, to *Cluster) *balancer {
 	b := &balancer{Proxy: tcpproxy.Listen(t, "127.0.0.1")}
-	b.target.Store(to.Endpoints().RPC)
+	b.pointAt(to)
 	b.Serve(func(c net.Conn) {
-		b.accepted.Add(1)
-		b.Pass(c, b.target.Load().(string), nil, nil)
+		targets := *b.target.Load()
+		b.Pass(c, targets[int(b.accepted.Add(1))%len(targets)], nil, nil)
 	})
 	return b
+}
+
+func (b *balancer) pointAt(clusters ...*Cluster) {
+	var addrs []string
+	for _, c := range clusters {
+		addrs = append(addrs, c.Endpoints().RPC)
+	}
+	b.target.Store(&addrs)
 }
 
 type syncedLog struct {
@@ -61,10 +71,13 @@ func TestBusyClientFollowsMostOfItsSeedsToAnotherCluster(t *testing.T) {
 		return cl
 	}
 	var log syncedLog
+	mixed, cache := startBalancer(t, old), client.WithRouteCache(filepath.Join(t.TempDir(), "routes"))
+	must(t, dial([]string{moved.Addr()}, cache).Close())
 	follower := dial([]string{moved.Addr(), alsoMoved.Addr(), stays.Addr()}, client.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
 	oldID := follower.Routes().ClusterID
 	staying := map[string]*client.Client{
 		"half of its seeds moved": dial([]string{moved.Addr(), stays.Addr()}),
+		"its seed leads to both":  dial([]string{mixed.Addr()}),
 		"it has a cluster ID":     dial([]string{moved.Addr()}, client.WithClusterID(oldID)),
 	}
 	dial([]string{idleSeed.Addr()})
@@ -80,13 +93,18 @@ func TestBusyClientFollowsMostOfItsSeedsToAnotherCluster(t *testing.T) {
 	}()
 	<-values
 
-	moved.target.Store(next.Endpoints().RPC)
-	alsoMoved.target.Store(next.Endpoints().RPC)
+	moved.pointAt(next)
+	alsoMoved.pointAt(next)
+	mixed.pointAt(next, next, next, next, next, old)
+	cached := dial([]string{moved.Addr()}, cache)
+	testenv.Eventually(t, waitTimeout, "a client with cached routes switches", func() bool { return cached.Routes().ClusterID != oldID })
 	began, idleConnections := time.Now(), idleSeed.accepted.Load()
 	testenv.Eventually(t, time.Minute, "the switch, and a check of each seed", func() bool {
 		_, _ = follower.Current(t.Context(), client.UID(1))
 		for _, cl := range staying {
-			alloc(t, cl, 1)
+			if alloc(t, cl, 1); cl.Routes().ClusterID != oldID {
+				return true
+			}
 		}
 		return follower.Routes().ClusterID != oldID && time.Since(began) > 11*time.Second
 	})
@@ -106,5 +124,26 @@ func TestBusyClientFollowsMostOfItsSeedsToAnotherCluster(t *testing.T) {
 	case <-values:
 	case <-time.After(waitTimeout):
 		t.Error("the watch stayed with the old cluster")
+	}
+}
+
+func TestClientWhoseCallsAllFailFollowsItsSeed(t *testing.T) {
+	testenv.Slow(t)
+	t.Parallel()
+	old, next := start(t, Options{Stores: 1, Allocs: 1}), start(t, Options{Stores: 1, Allocs: 1})
+	seed := startBalancer(t, old)
+	cl, err := client.Dial(within(t, waitTimeout), []string{seed.Addr()}, client.WithRelay(client.RelayAlways))
+	must(t, err)
+	defer cl.Close()
+	oldID := cl.Routes().ClusterID
+	// The new cluster relays to no node of the old one.
+	seed.pointAt(next)
+	old.allocs[0].kill()
+	testenv.EventuallySucceeds(t, time.Minute, func() error {
+		_, err := cl.Alloc(within(t, time.Second), client.UID(1))
+		return err
+	})
+	if cl.Routes().ClusterID == oldID {
+		t.Error("the client still has the old cluster's routes")
 	}
 }

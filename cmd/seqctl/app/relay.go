@@ -39,7 +39,9 @@ func (a *App) DialNode(addr string) (net.Conn, error) {
 }
 
 func (a *App) noteRelay(addr, via string) {
-	a.relayNoted.Do(func() { fmt.Fprintf(a.Err, "note: %s is unreachable, or lies outside the tunnel; relaying through %s\n", addr, via) })
+	a.relayNoted.Do(func() {
+		fmt.Fprintf(a.Err, "note: %s is unreachable, or lies outside the tunnel; relaying through %s\n", addr, via)
+	})
 }
 
 // relayNotes is a log handler that prints only the SDK's warning about relayed connections.

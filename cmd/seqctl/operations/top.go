@@ -73,6 +73,9 @@ func showTop(ctx context.Context, a *app.App, routes *client.Table, rows int, sl
 	if len(report.Missing) == len(nodes.Names)+len(nodes.UnknownSets) {
 		return fmt.Errorf("no node reported: %s", report.Missing[0].Cause)
 	}
+	if slow { // This view names no key, so that its output can be shared.
+		report.Keys = []top.Row{}
+	}
 	switch {
 	case a.AsJSON(report):
 	case slow:
