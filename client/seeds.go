@@ -22,8 +22,8 @@ const (
 	seedCheckEvery   = 5 * time.Second
 	seedCheckTimeout = 2 * time.Second
 	// One address may lead to the nodes of two clusters. Its client must not move back and forth between them,
-	// so a switch needs this many votes in a row.
-	seedVotes = 10
+	// so a seed's vote needs this many equal answers in a row.
+	seedAnswers = 10
 )
 
 // seedCheck is the state of those checks.
@@ -88,25 +88,18 @@ func (r *routes) checkCachedRoutes(ctx context.Context) {
 
 func (r *routes) followsSeeds() bool { return r.seeds.identify != nil && r.opts.pinnedID() == "" }
 
-func (r *routes) askSeed(addr string) (clusterID string) {
-	ctx, cancel := context.WithTimeout(r.base, seedCheckTimeout)
-	defer cancel()
-	return r.seeds.identify(ctx, addr)
-}
-
-// seedsNaming returns those of the seeds that answer with the cluster ID.
-func (r *routes) seedsNaming(id string, seeds []string) []string {
-	agreeing := make([]string, len(seeds))
-	var asked sync.WaitGroup
-	for i, seed := range seeds {
-		asked.Go(func() {
-			if r.askSeed(seed) == id {
-				agreeing[i] = seed
-			}
-		})
+// voteOf returns the ID of the other cluster that a seed steadily names, or "".
+func (r *routes) voteOf(seed, own string) (other string) {
+	for i := range seedAnswers {
+		ctx, cancel := context.WithTimeout(r.base, seedCheckTimeout)
+		id := r.seeds.identify(ctx, seed)
+		cancel()
+		if id == "" || id == own || i > 0 && id != other {
+			return ""
+		}
+		other = id
 	}
-	asked.Wait()
-	return slices.DeleteFunc(agreeing, func(seed string) bool { return seed == "" })
+	return other
 }
 
 // checkSeeds switches to another cluster if most seeds name it. A minority is more likely another cluster
@@ -118,17 +111,25 @@ func (r *routes) checkSeeds() {
 	defer r.seeds.running.Store(false)
 	seeds, own := slices.Compact(slices.Sorted(slices.Values(r.servers))), r.expectedID()
 	r.seeds.turn++
-	other := r.askSeed(seeds[r.seeds.turn%len(seeds)])
-	if other == "" || other == own {
+	first := seeds[r.seeds.turn%len(seeds)]
+	other := r.voteOf(first, own)
+	if other == "" {
 		return
 	}
-	agreeing := seeds
-	for range seedVotes {
-		if agreeing = r.seedsNaming(other, agreeing); 2*len(agreeing) <= len(seeds) {
-			return
-		}
+	var votes atomic.Int64
+	var asked sync.WaitGroup
+	for _, seed := range seeds {
+		asked.Go(func() {
+			if seed == first || r.voteOf(seed, own) == other {
+				votes.Add(1)
+			}
+		})
 	}
-	switch t, err := r.freshRoutes(agreeing[0]); {
+	asked.Wait()
+	if 2*int(votes.Load()) <= len(seeds) {
+		return
+	}
+	switch t, err := r.freshRoutes(first); {
 	case err != nil:
 		r.opts.logger.Warn("the dialled addresses now belong to another cluster, which returned no routes; staying with the old one",
 			"held", own, "got", other, "error", err)
