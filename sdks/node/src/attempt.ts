@@ -1,9 +1,9 @@
 import type { Entry } from "./backend.js";
 import { type Cluster, type Node, oldNode } from "./cluster.js";
 import { UnavailableError } from "./errors.js";
+import type { Request } from "./exchange.js";
 import { endRunOf, newRequestId } from "./requestid.js";
 import type { Route } from "./router.js";
-import type { Request } from "./transport.js";
 import type { Window } from "./window.js";
 import { decoders, encode, Failure, hasKeys, maxNodeTimeout, pathOf, type Result } from "./wire.js";
 
@@ -82,7 +82,10 @@ export class Attempt {
       for (const job of this.jobs) job.group += ` count ${job.entry.args.count}`;
       return Promise.resolve(0);
     }
-    for (const job of this.jobs) job.entry.attempts++;
+    for (const { entry } of this.jobs) {
+      entry.attempts++;
+      entry.node = this.#node.endpoint.name;
+    }
     const failures = Math.max(...this.jobs.map((job) => job.failures));
     // A failover may meet two bad nodes in a row, and the late replies of the first raise the estimate.
     // So only slow keys wait longer in a resend, or for a node that has not proved itself yet.
@@ -92,8 +95,11 @@ export class Attempt {
       this.jobs = this.jobs.filter((job) => job.entry.sendable);
       if (this.jobs.length === 0) return undefined;
       const entries = this.jobs.map((job) => job.entry);
-      for (const entry of entries) entry.inFlight = true;
       this.#sentAt = performance.now();
+      for (const entry of entries) {
+        entry.inFlight = true;
+        entry.firstSentAt ??= this.#sentAt;
+      }
       return encode(head, entries, old, Math.min(this.#nodeTimeout(wait), this.#timeLeft()));
     };
     return new Promise((resolve) => {
@@ -161,7 +167,8 @@ export class Attempt {
   }
 
   /** Tells the window and the budget what a reply shows. */
-  #observe(outcomes: unknown[], { congested = false, routes }: Request): void {
+  #observe(outcomes: unknown[], request: Request): void {
+    const { congested = false, routes } = request.exchange?.reply ?? {};
     const { state, choice } = this.route;
     const now = performance.now();
     const failures = outcomes.filter((outcome) => outcome instanceof Failure);
@@ -219,6 +226,7 @@ export class Attempt {
       const { entry } = job;
       const outcome = whole ? reply : reply[i];
       entry.inFlight = false;
+      entry.nodeTime = request.exchange?.reply?.nodeTime ?? entry.nodeTime;
       job.setDown = undefined;
       if (!(outcome instanceof Failure)) {
         served.push(entry);
@@ -248,10 +256,10 @@ export class Attempt {
     const blamed = causes.find((cause) => (cause.setDown && credible ? state.doubtsNode(now) : !cause.overloaded));
     if (blamed && choice) {
       choice.avoid(now, this.#node, blamed);
-      this.cluster.leaveAddress(this.#node, blamed, request.address);
+      this.cluster.leaveAddress(blamed, request);
       this.cluster.discovery?.heard(this.#node, request, blamed.silent);
     } else if (blamed) {
-      this.cluster.avoid(this.#node, blamed, request.address);
+      this.cluster.avoid(this.#node, blamed, request);
     }
     const prompt = !causes.some(({ status }) => status === 429 || status === 504) || state.budget.spendSpare(now);
     const earliestAnswer = now + longBackoffMax + (this.#window?.latency.bound ?? 0);
@@ -294,11 +302,13 @@ export class Attempt {
       const { entry } = job;
       const outcome = reply instanceof Failure ? reply : reply[i];
       if (!(outcome instanceof Failure) && !entry.done) {
+        entry.node = this.#node.endpoint.name;
+        entry.nodeTime = request.exchange?.reply?.nodeTime ?? 0;
         entry.finish(outcome);
         entry.reservation.served(entry);
         if (this.route.choice) this.route.choice.returnTo(this.#node);
         else this.cluster.current = this.#node;
-        job.request?.abort?.();
+        job.request?.exchange?.fail("an earlier attempt was answered first");
       }
       entry.overdueAttempts--;
       if (entry.refusal) refuse(entry, entry.refusal);

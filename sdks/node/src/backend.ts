@@ -2,14 +2,18 @@
 import { RefusedError, SeqsvrError, withoutStack } from "./errors.js";
 import type { Reservation } from "./reservation.js";
 import type { Route, Router } from "./router.js";
+import type { Timeline } from "./timeline.js";
 import type { Operation } from "./types.js";
 import type { Window } from "./window.js";
 import { type Arguments, type Failure, hasKeys } from "./wire.js";
 
 /** One key of a call, from its submission to its result. */
-export class Entry {
+export class Entry implements Timeline {
   done = false;
   attempts = 0;
+  firstSentAt: number | undefined;
+  node = "";
+  nodeTime = 0;
   /** Why the latest attempt failed. */
   lastFailure: string | undefined;
   /** Whether a node may be working on the entry right now. */
@@ -28,7 +32,7 @@ export class Entry {
     readonly reservation: Reservation,
     /** The route at the time of the call. */
     readonly route: Route,
-    private readonly settle: (result: unknown) => void,
+    private readonly settle: (result: unknown, entry: Entry) => void,
   ) {}
 
   /** The window in which the entry has room. ID calls pass no window. */
@@ -45,7 +49,7 @@ export class Entry {
     if (this.done) return;
     this.done = true;
     this.reservation.release(this.window);
-    this.settle(result);
+    this.settle(result, this);
   }
 
   fail(kind: string, message: string, type: typeof SeqsvrError = RefusedError, cause?: unknown): void {

@@ -3,10 +3,12 @@ import { checkDuration, checkOptions, invalid } from "./check.js";
 import { SeqsvrError, UnavailableError, withoutStack } from "./errors.js";
 import { Order } from "./order.js";
 import { defaultTimeout, Reservation } from "./reservation.js";
+import { describe, factsOf } from "./timeline.js";
 import type { AllocOptions, CallEvent, CallOptions, ClientOptions, Key, Operation } from "./types.js";
 import type { Arguments } from "./wire.js";
 
-type Stop = (kind: string, message: string, cause?: unknown) => void;
+/** Ends a call. `expiredAt` is the time at which it has timed out. */
+type Stop = (kind: string, message: string, cause?: unknown, expiredAt?: number) => void;
 
 const common = ["timeout", "signal"];
 const optionNames: Record<Operation, readonly string[]> = {
@@ -26,8 +28,8 @@ function expire(stop: Stop, reservation: Reservation, entries: Entry[]): void {
   for (const { done, inFlight, uncertain, window } of entries) {
     if (window && !done && (inFlight || uncertain)) window.limit.missed = now;
   }
-  if (reservation.refusedAtDeadline(now)) stop("busy", overloaded);
-  else stop("unavailable", `no node served the call within ${reservation.timeout} ms`);
+  if (reservation.refusedAtDeadline(now)) stop("busy", overloaded, undefined, now);
+  else stop("unavailable", `no node served the call within ${reservation.timeout} ms`, undefined, now);
 }
 
 /** Returns the text of a key, or of a cursor's key. It is checked only once the call has room. */
@@ -87,39 +89,41 @@ export class Calls {
     const timeout = checkDuration("timeout", options.timeout ?? this.#timeout);
     const { signal, requestId } = options as AllocOptions;
     if (signal && typeof signal.addEventListener !== "function") throw invalid("signal is not an AbortSignal");
-    const report = this.#onCall && this.#reporter(operation, space, inputs.length);
+    const now = performance.now();
+    const report = this.#onCall && this.#reporter(operation, space, inputs.length, now);
     const cancellable = signal && this.#callsOf(signal);
     const results = new Array<T | SeqsvrError>(inputs.length);
     const entries: Entry[] = [];
     let unfinished = inputs.length;
     let timer: NodeJS.Timeout | undefined;
 
-    const stop: Stop = (kind, message, cause) => {
+    const stop: Stop = (kind, message, cause, expiredAt) => {
+      const timeline = (entry?: Entry) => (expiredAt === undefined ? "" : describe(entry, now, expiredAt));
       if (entries.length === 0 && unfinished > 0) {
         // The call has not started, so its keys share one error.
-        const create = () => new UnavailableError(kind, message, { requestId, cause });
+        const create = () => new UnavailableError(kind, message + timeline(), { requestId, cause });
         results.fill(kind === "busy" ? withoutStack(create) : create());
         unfinished = 0;
         end();
       }
       for (const entry of entries) {
         const reason = entry.lastFailure ? `; the last failure was: ${entry.lastFailure}` : "";
-        entry.fail(kind, message + reason, UnavailableError, cause);
+        if (!entry.done) entry.fail(kind, message + reason + timeline(entry), UnavailableError, cause);
       }
     };
-    const end = () => {
+    const end = (last?: Entry) => {
       clearTimeout(timer);
       reservation.leave();
       this.open.delete(stop);
       cancellable?.delete(stop);
-      report?.(entries, results);
+      report?.(entries, results, last);
       deliver(results);
     };
     const addEntry = (input: I, i: number) => {
-      const settle = (result: unknown) => {
+      const settle = (result: unknown, entry?: Entry) => {
         results[i] = result as T | SeqsvrError;
         unfinished--;
-        if (unfinished === 0) end();
+        if (unfinished === 0) end(entry);
       };
       try {
         const route = reservation.routes[i] ?? this.backend.router.seeds;
@@ -137,7 +141,6 @@ export class Calls {
       else if (entries.length > 0) this.backend.submit(entries);
     };
 
-    const now = performance.now();
     const reservation = new Reservation(this.#order, timeout, now + timeout, decide);
     if (inputs.length === 0) end();
     else if (this.closed || signal?.aborted) decide(true);
@@ -169,14 +172,14 @@ export class Calls {
   }
 
   /** Returns the function that ends a call's report. The hook runs later, in the async context that is current now. */
-  #reporter(operation: Operation, space: string, keys: number): (entries: Entry[], results: unknown[]) => void {
-    const started = performance.now();
+  #reporter(operation: Operation, space: string, keys: number, started: number) {
     let publish: (event: CallEvent) => void;
     void new Promise<CallEvent>((resolve) => (publish = resolve)).then((event) => this.#report(event));
-    return (entries, results) => {
+    return (entries: Entry[], results: unknown[], last: Entry | undefined) => {
+      const now = performance.now();
       const attempts = entries.reduce((most, entry) => Math.max(most, entry.attempts), 0);
       const error = results.find((result) => result instanceof SeqsvrError);
-      publish({ operation, space, keys, duration: performance.now() - started, attempts, error });
+      publish({ operation, space, keys, duration: now - started, attempts, error, ...factsOf(last, started, now) });
     };
   }
 

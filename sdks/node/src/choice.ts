@@ -15,7 +15,13 @@ export class Choice {
   #failingSince = Infinity;
   readonly #avoidUntil = new WeakMap<Node, number>();
 
-  constructor(private readonly cluster: Cluster) {}
+  /** Starting at the `recommended` node spares the client a connection that it would use only once. */
+  constructor(
+    private readonly cluster: Cluster,
+    recommended: Node | undefined,
+  ) {
+    this.#current = recommended;
+  }
 
   /** Starts the list at a random node, which spreads the clients. */
   setNodes(nodes: Node[]): void {
@@ -60,7 +66,7 @@ export class Choice {
     if (node === this.#current) this.#current = undefined;
     if (!this.#own.includes(node)) return;
     if (failure.silent) node.reachable = false;
-    this.cluster.avoid(node, failure, undefined); // Watches and ID calls need not find out for themselves.
+    this.cluster.avoid(node, failure); // Watches and ID calls need not find out for themselves.
   }
 
   returnTo(node: Node): void {

@@ -1,11 +1,22 @@
-import type { OutgoingHttpHeaders } from "node:http";
+import { isIP } from "node:net";
+import { isLoopback } from "./addresses.js";
 import { checkDuration, invalid } from "./check.js";
+import { Endpoint } from "./endpoint.js";
+import type { Request } from "./exchange.js";
 import { Latency } from "./latency.js";
-import { type Reply, type Request, type TlsFiles, Transport } from "./transport.js";
+import type { Head } from "./parser.js";
+import type { TlsPaths } from "./tlsfiles.js";
+import { Transport } from "./transport.js";
 import type { ClientOptions } from "./types.js";
 import { Failure } from "./wire.js";
 
+/** The milliseconds that a background request may take. */
+const backgroundTimeout = 2000;
+/** A node that has accepted the connection gets that time so often, because asking again would add to its load. */
+const backgroundWaits = 3;
+
 export class Node {
+  readonly endpoint: Endpoint;
   avoidUntil = 0;
   oldUntil = 0;
   /** Whether the node has served a request since the client last moved to it from another node. */
@@ -19,12 +30,15 @@ export class Node {
   everReached: boolean;
   checkedAt = -Infinity;
   failedChecks = 0;
+  /** Why the latest check failed. */
+  checkFailure = "";
 
   constructor(
     readonly url: URL,
     /** Whether the application has configured the URL. */
     readonly seed: boolean,
   ) {
+    this.endpoint = new Endpoint(url);
     this.reachable = this.everReached = seed;
   }
 
@@ -42,24 +56,40 @@ export function avoidFor(failure: Failure): number {
   return failure.silent ? 10_000 : 1000;
 }
 
+/** Makes a request that no call waits for. */
+export function backgroundRequest(method: "GET" | "HEAD", path: string, ownConnection: boolean): Request {
+  let waits = 0;
+  const keepWaiting = () => ++waits < backgroundWaits;
+  return { method, path, body: () => "", timeout: backgroundTimeout, keepWaiting, background: true, ownConnection };
+}
+
+interface Observer {
+  /** Learns from the end of each request. */
+  heard(node: Node, request: Request, silent: boolean): void;
+  /** The client has moved to another cluster. */
+  forget(): void;
+}
+
 /** Knows the nodes, and sends them requests with the client's credentials and the cluster ID. */
 export class Cluster {
   /** The node that gets all requests without a route until it fails. Any node serves any key. */
   current: Node;
   readonly discovers: boolean;
-  /** Learns from the end of each request. */
-  discovery: { heard(node: Node, request: Request, silent: boolean): void } | undefined;
+  /** Whether the application has asked for discovery, and not merely left it on. */
+  readonly #insists: boolean;
+  discovery: Observer | undefined;
   #discovered: Node[] = [];
   /** How often the client has moved to another cluster. */
   switches = 0;
   /** The part of an attempt's time that is left for the network, in milliseconds. */
   readonly transitTime: number;
   readonly #latencies = new Map<string, Latency>();
-  readonly #seeds: Node[];
+  readonly seeds: Node[];
   readonly #transport: Transport;
-  readonly #token: () => string | Promise<string>;
+  readonly #token: string | (() => string | Promise<string>);
   readonly #attemptTimeout: number;
-  readonly #pinned: boolean;
+  /** Whether the application has configured the cluster ID. */
+  readonly pinned: boolean;
   #clusterId: string | undefined;
 
   constructor(options: ClientOptions) {
@@ -71,22 +101,41 @@ export class Cluster {
     };
     const urls = options.urls ?? env("SEQ_URLS") ?? defaultUrl(files);
     const list = (typeof urls === "string" ? urls.split(",") : urls).filter((url) => url.trim() !== "");
-    this.#seeds = list.map((url, i) => new Node(parseUrl(url, i), true));
-    const first = this.#seeds[Math.floor(Math.random() * this.#seeds.length)];
+    this.seeds = list.map((url, i) => new Node(parseUrl(url, i), true));
+    const first = this.seeds[Math.floor(Math.random() * this.seeds.length)];
     if (!first) throw invalid("urls is empty: give the HTTP address of at least one node");
     this.current = first;
     // Only a proxy has a path.
-    const direct = this.#seeds.every(({ url }) => url.pathname === "/");
-    this.discovers = checkDiscovery(options.discovery, env("SEQ_DISCOVERY")) && direct;
+    const direct = this.seeds.every(({ url }) => url.pathname === "/");
+    const discovery = checkDiscovery(options.discovery, env("SEQ_DISCOVERY"));
+    this.discovers = discovery !== false && direct;
+    this.#insists = discovery === true;
 
     const token = options.token ?? env("SEQ_TOKEN") ?? "";
-    if (typeof token === "string") headerText("the token", token);
-    this.#token = typeof token === "string" ? () => token : token;
+    this.#token = typeof token === "string" ? headerText("the token", token) : token;
     this.#clusterId = headerText("the cluster ID", options.clusterId ?? env("SEQ_CLUSTER_ID") ?? "") || undefined;
-    this.#pinned = this.#clusterId !== undefined;
+    this.pinned = this.#clusterId !== undefined;
     this.#attemptTimeout = checkDuration("attemptTimeout", options.attemptTimeout ?? 700);
     this.transitTime = (this.#attemptTimeout * 3) / 7;
     this.#transport = new Transport(files);
+  }
+
+  get clusterId(): string | undefined {
+    return this.#clusterId;
+  }
+
+  get closed(): boolean {
+    return this.#transport.closed;
+  }
+
+  /**
+   * Whether the seeds may be the ends of tunnels, which a discovered address would bypass in clear text.
+   * A name counts as loopback until a connection has shown otherwise.
+   */
+  get tunnelled(): boolean {
+    const local = ({ endpoint: { secure, hostname, connectedTo } }: Node) =>
+      !secure && (connectedTo === undefined ? !isIP(hostname) || isLoopback(hostname) : isLoopback(connectedTo));
+    return !this.#insists && this.seeds.every(local);
   }
 
   /**
@@ -94,7 +143,7 @@ export class Cluster {
    * round of failures after two, so that a cluster which has suddenly become slow still serves.
    */
   attemptTimeout(failures: number, topic = ""): number {
-    const rounds = Math.floor(failures / Math.max(3, this.#seeds.length));
+    const rounds = Math.floor(failures / Math.max(3, this.seeds.length));
     const doubled = this.#attemptTimeout * 2 ** Math.max(0, rounds - 1);
     const measured = (this.#latencies.get(topic)?.bound ?? 0) + this.transitTime;
     return Math.ceil(Math.min(Math.max(doubled, measured), 8 * this.#attemptTimeout, 2 ** 30));
@@ -110,33 +159,40 @@ export class Cluster {
     return Math.min(200, 5 * 2 ** failures) * (0.5 + Math.random() / 2);
   }
 
-  /** Replaces the discovered nodes, and returns the node at each valid address. They use TLS if any seed does. */
+  /** Replaces the discovered nodes, and returns the node at each usable address. They use TLS if any seed does. */
   discover(addresses: string[]): Map<string, Node> {
-    const scheme = this.#seeds.some(({ url }) => url.protocol === "https:") ? "https" : "http";
-    const known = new Map([...this.#discovered, ...this.#seeds].map((node) => [node.url.href, node]));
+    const { tunnelled } = this;
+    const scheme = this.seeds.some(({ url }) => url.protocol === "https:") ? "https" : "http";
+    const known = new Map([...this.#discovered, ...this.seeds].map((node) => [node.url.href, node]));
     const found = new Map<string, Node>();
     for (const address of addresses) {
       if (!/^[\w.:[\]-]+$/.test(address) || !URL.canParse(`${scheme}://${address}`)) continue;
       const url = new URL(`${scheme}://${address}`);
       const node = known.get(url.href) ?? new Node(url, false);
+      if (tunnelled && !node.seed && !isLoopback(url.hostname)) continue;
       node.address = address;
       found.set(address, node);
     }
     const listed = [...found.values()];
     this.#discovered = listed.filter((node) => !node.seed);
     // Only the nodes of the table are checked, so no other may wait for that.
-    for (const seed of this.#seeds) seed.reachable ||= !listed.includes(seed);
+    for (const seed of this.seeds) seed.reachable ||= !listed.includes(seed);
     return found;
+  }
+
+  /** Closes the connections to the seeds that routes have made unnecessary. */
+  releaseSeeds(routed: Node[]): void {
+    for (const seed of this.seeds) if (!routed.includes(seed)) this.#transport.retire(seed.endpoint);
   }
 
   /** Lists the nodes that can be asked to forward a key, the best first. */
   fallbacks(): Node[] {
-    return [this.current, ...this.#seeds, ...this.#discovered].filter((node) => node.seed || node.reachable);
+    return [this.current, ...this.seeds, ...this.#discovered].filter((node) => node.seed || node.reachable);
   }
 
   /** Leaves a node that has failed a request without a route. */
-  avoid(node: Node, failure: Failure, address: string | undefined): void {
-    this.leaveAddress(node, failure, address);
+  avoid(node: Node, failure: Failure, request?: Request): void {
+    this.leaveAddress(failure, request);
     node.avoidUntil = performance.now() + avoidFor(failure);
     if (node === this.current) {
       // Never the same node, or one that is cut off but answers could keep the client.
@@ -146,8 +202,8 @@ export class Cluster {
     }
   }
 
-  leaveAddress(node: Node, failure: Failure, address: string | undefined): void {
-    this.#transport.leave(node.url, address, failure.status === 0);
+  leaveAddress(failure: Failure, request: Request | undefined): void {
+    if (request?.exchange) this.#transport.leave(request.exchange, failure.status === 0);
   }
 
   /** Returns the body of a successful reply, or rejects with a Failure. */
@@ -165,30 +221,34 @@ export class Cluster {
   /** Like `send`, but starts no discovery. */
   async exchange(node: Node, request: Request): Promise<string> {
     const wasOld = node.old;
-    const headers = this.#headers(await this.#currentToken(request.timeout));
-    const accept = (reply: Reply) => {
-      node.mismatch = undefined;
-      this.#clusterId ??= reply.clusterId;
-    };
-    const onStream = (reply: Reply) => {
-      accept(reply);
+    const { switches } = this;
+    const token = typeof this.#token === "string" ? this.#token : await this.#askForToken(this.#token, request.timeout);
+    if (switches !== this.switches) throw switched(); // A watch's request holds a position in the old cluster.
+    const onStream = (reply: Head) => {
+      this.#accept(node, reply);
       this.discovery?.heard(node, request, false);
     };
     const identity = node.seed ? undefined : (this.#clusterId ?? "");
-    const reply = await this.#transport.send(node.url, headers, request, onStream, identity);
+    const { reply, text } = await this.#transport.send(
+      node.endpoint,
+      this.#headers(token),
+      request,
+      onStream,
+      identity,
+    );
     if (reply.status === 200) {
-      if (this.#pinned && !reply.clusterId) throw this.#unchecked(node);
-      accept(reply);
-      return reply.text;
+      if (this.pinned && !reply.clusterId) throw this.#unchecked(node);
+      this.#accept(node, reply);
+      return text;
     }
-    const failure = Failure.ofReply(reply.status, reply.text);
+    const failure = Failure.ofReply(reply.status, text);
     if (failure.kind === "wrong_cluster") throw this.#mismatch(node, failure, reply.clusterId);
     // A new token may not have reached this node's Set yet, so the seeds decide.
     if (reply.status === 401 && !node.seed) throw new Failure(failure.kind, failure.message, 421);
     const lacksRoute = request.stream !== undefined && failure.kind === "not_found";
     const lacksField = reply.status === 400 && failure.message.includes("unknown field");
     if (!wasOld && !reply.clusterId && (lacksRoute || lacksField)) {
-      if (this.#pinned) throw this.#unchecked(node);
+      if (this.pinned) throw this.#unchecked(node);
       node.oldUntil = performance.now() + 60_000;
       throw oldNode;
     }
@@ -196,15 +256,43 @@ export class Cluster {
     throw failure;
   }
 
+  /** Returns the cluster ID that a seed shows on a new connection, if any. The request has no token. */
+  async identify(seed: Node): Promise<string | undefined> {
+    try {
+      return (await this.#transport.send(seed.endpoint, "", backgroundRequest("HEAD", "/v1/", true))).reply.clusterId;
+    } catch {
+      return undefined;
+    }
+  }
+
+  /** A restore changes the ID on all nodes. A minority is more likely another cluster at a reused address. */
+  followMajority(clusterId: string, voters: Node[]): void {
+    if (clusterId === this.#clusterId || 2 * voters.length <= this.seeds.length) return;
+    const change = `the cluster ID has changed from ${this.#clusterId} to ${clusterId}`;
+    process.emitWarning(`${change}, so numbers may repeat: set clusterId to refuse other clusters`, "SeqsvrWarning");
+    this.#clusterId = clusterId;
+    this.switches++;
+    for (const seed of this.seeds) seed.mismatch = undefined;
+    if (!voters.includes(this.current)) this.current = voters[0] ?? this.current;
+    this.discovery?.forget();
+    // A load balancer may keep these connections at the old cluster. Watches reconnect, and so follow.
+    this.#transport.reset(switched());
+  }
+
   close(): void {
     this.#transport.close();
   }
 
+  #accept(node: Node, reply: Head): void {
+    node.mismatch = undefined;
+    this.#clusterId ??= reply.clusterId;
+  }
+
   /** A token function that hangs must not hold its request's keys for good. */
-  async #currentToken(timeout: number): Promise<string> {
+  async #askForToken(source: () => string | Promise<string>, timeout: number): Promise<string> {
     let timer: NodeJS.Timeout | undefined;
     try {
-      const token = this.#token();
+      const token = source();
       if (typeof token === "string") return headerText("the token", token);
       const late = new Failure("unavailable", `the token function gave no token within ${timeout} ms`, 408);
       const expiry = new Promise<never>((_, reject) => (timer = setTimeout(reject, timeout, late)));
@@ -218,11 +306,9 @@ export class Cluster {
     }
   }
 
-  #headers(token: string): OutgoingHttpHeaders {
-    const headers: OutgoingHttpHeaders = { "content-type": "application/json" };
-    if (this.#clusterId) headers["seqsvr-cluster-id"] = this.#clusterId;
-    if (token) headers.authorization = `Bearer ${token}`;
-    return headers;
+  #headers(token: string): string {
+    const clusterId = this.#clusterId ? `Seqsvr-Cluster-Id: ${this.#clusterId}\r\n` : "";
+    return `Content-Type: application/json\r\n${clusterId}${token ? `Authorization: Bearer ${token}\r\n` : ""}`;
   }
 
   #unchecked(node: Node): Failure {
@@ -232,32 +318,31 @@ export class Cluster {
 
   #mismatch(node: Node, failure: Failure, clusterId: string | undefined): Failure {
     node.mismatch = { clusterId };
-    if (this.#pinned) {
-      const final = this.#seeds.every((other) => other.mismatch);
+    if (this.pinned) {
+      const final = this.seeds.every((other) => other.mismatch);
       return final ? new Failure(failure.kind, failure.message, 409) : failure;
     }
-    // A restore changes the ID on all nodes. A minority is more likely another cluster at a reused address.
-    const votes = this.#seeds.filter((other) => other.mismatch && other.mismatch.clusterId === clusterId);
-    if (clusterId && clusterId !== this.#clusterId && 2 * votes.length > this.#seeds.length) {
-      const change = `the cluster ID has changed from ${this.#clusterId} to ${clusterId}`;
-      process.emitWarning(`${change}, so numbers may repeat: set clusterId to refuse other clusters`, "SeqsvrWarning");
-      this.#clusterId = clusterId;
-      this.switches++;
-      for (const other of this.#seeds) other.mismatch = undefined;
-    }
+    const voters = this.seeds.filter((seed) => seed.mismatch?.clusterId === clusterId);
+    if (clusterId) this.followMajority(clusterId, voters);
     return failure;
   }
 }
 
-function checkDiscovery(option: unknown, variable = "on"): boolean {
+function switched(): Failure {
+  return new Failure("unavailable", "the client has moved to another cluster", 503);
+}
+
+/** Returns undefined if the application has not chosen. */
+function checkDiscovery(option: unknown, variable: string | undefined): boolean | undefined {
   if (typeof option === "boolean") return option;
   if (option !== undefined) throw invalid(`discovery has the type ${typeof option}: want a boolean`);
+  if (variable === undefined) return undefined;
   if (variable !== "on" && variable !== "off") throw invalid(`SEQ_DISCOVERY is ${variable}: want on or off`);
   return variable === "on";
 }
 
 /** The default has no TLS, so it would expose the token of a cluster that has. */
-function defaultUrl({ ca, cert }: TlsFiles): string {
+function defaultUrl({ ca, cert }: TlsPaths): string {
   if (ca || cert) throw invalid("TLS is configured, but no address: set urls or SEQ_URLS to the nodes' https:// URLs");
   return "http://localhost:7180";
 }

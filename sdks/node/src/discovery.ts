@@ -1,13 +1,11 @@
-import type { Cluster, Node } from "./cluster.js";
+import { backgroundRequest, type Cluster, type Node } from "./cluster.js";
+import type { Request } from "./exchange.js";
 import type { Router } from "./router.js";
 import type { TableJson } from "./routetable.js";
-import type { Request } from "./transport.js";
+import { SeedCheck } from "./seedcheck.js";
 
 /** A program that ends after one call need not wait for discovery. Times are in milliseconds. */
 const startDelay = 20;
-const timeout = 2000;
-/** A node that has accepted the connection gets more time, because asking again would add to its load. */
-const maxWaits = 3;
 /** The least time between two fetches, or two checks of a node. The retry budget refills at this rate. */
 const pauseMin = 500;
 const pollPauseMax = 30_000;
@@ -22,30 +20,43 @@ const checkPath = "/v1/ids/segment/1";
 export class Discovery {
   #table: TableJson | undefined;
   #nodes = new Map<string, Node>();
+  /** The address that was recommended for one of the Sets when the table was fetched. */
+  #recommended: string | undefined;
   #installed = false;
-  #switches = 0;
   #fetchAt = 0;
   #pollAt = 0;
   /** The fetches since a table last brought what a reply had announced. */
   #polls = 0;
+  #explained = false;
+  readonly #seedCheck: SeedCheck;
 
   constructor(
     private readonly cluster: Cluster,
     private readonly router: Router,
-  ) {}
+  ) {
+    this.#seedCheck = new SeedCheck(cluster);
+  }
 
   /** Learns from a request. If it was `silent`, the client may soon need every address. */
   heard(node: Node, request: Request, silent: boolean): void {
-    if (this.#switches !== this.cluster.switches) this.#forget();
+    const { routes, congested = false } = request.exchange?.reply ?? {};
     const now = performance.now();
     this.#checkNodes(now, silent);
-    if (!request.routes || now < this.#fetchAt) return;
-    const lag = this.#lag(request.routes);
-    const wantsPoll = now >= this.#pollAt && !request.congested && (lag < 0 || this.#lacksSet());
-    if (lag > 0 || (wantsPoll && this.router.stateOf(request.routes[1] ?? "").budget.spendSpare(now))) {
+    if (this.#installed && !congested) this.#seedCheck.startIfDue(now);
+    if (!routes || now < this.#fetchAt) return;
+    const lag = this.#lag(routes);
+    const wantsPoll = now >= this.#pollAt && !congested && (lag < 0 || this.#lacksSet());
+    if (lag > 0 || (wantsPoll && this.router.stateOf(routes[1] ?? "").budget.spendSpare(now))) {
       this.#fetchAt = Infinity;
-      setTimeout(() => void this.#fetch(node, request.routes ?? [], lag > 0), startDelay).unref();
+      setTimeout(() => void this.#fetch(node, routes, lag > 0), startDelay).unref();
     }
+  }
+
+  forget(): void {
+    this.#table = undefined;
+    this.#installed = false;
+    this.#nodes = this.cluster.discover([]);
+    this.router.clear();
   }
 
   /** Positive if a node has newer routes. Negative if it has older ones, as after a restore. */
@@ -63,8 +74,10 @@ export class Discovery {
 
   async #fetch(node: Node, announced: string[], newer: boolean): Promise<void> {
     const switches = this.cluster.switches;
+    this.#recommended = announced[3];
     try {
-      const table = JSON.parse(await this.#get(node, "/v1/routes")) as TableJson;
+      const text = await this.cluster.exchange(node, backgroundRequest("GET", "/v1/routes", false));
+      const table = JSON.parse(text) as TableJson;
       if (switches === this.cluster.switches) this.#adopt(table);
     } catch {
       // Nodes forward the calls meanwhile.
@@ -82,7 +95,15 @@ export class Discovery {
     // The node may never have reached a Set that the client knows.
     const known = (name: string) => this.#table?.sets.find((set) => set.name === name);
     table.sets = table.sets.map((set) => (set.version === 0 ? (known(set.name) ?? set) : set));
-    this.#nodes = this.cluster.discover(table.sets.flatMap((set) => set.nodes));
+    const addresses = table.sets.flatMap((set) => set.nodes);
+    this.#nodes = this.cluster.discover(addresses);
+    const ignored = this.cluster.tunnelled ? addresses.find((address) => !this.#nodes.has(address)) : undefined;
+    if (ignored !== undefined && [...this.#nodes.values()].every((node) => node.seed)) {
+      this.#explain(
+        `they are on loopback without TLS, as a tunnel is, and the token would travel to ${ignored} in clear text`,
+        "Set SEQ_DISCOVERY=on if that network is safe",
+      );
+    }
     this.#table = table;
     if (this.#installed || [...this.#nodes.values()].some((node) => node.reachable)) this.#install();
   }
@@ -90,16 +111,10 @@ export class Discovery {
   /** Until some node is reachable, routes would only split the batches that go to a proxy. */
   #install(): void {
     if (!this.#table) return;
-    this.router.install(this.#table, this.cluster, this.#nodes);
+    this.router.install(this.#table, this.cluster, this.#nodes, this.#recommended);
+    this.cluster.releaseSeeds([...this.#nodes.values()]);
+    if (!this.#installed) this.#seedCheck.postpone(performance.now());
     this.#installed = true;
-  }
-
-  #forget(): void {
-    this.#switches = this.cluster.switches;
-    this.#table = undefined;
-    this.#installed = false;
-    this.#nodes = this.cluster.discover([]);
-    this.router.clear();
   }
 
   /** For an address that has never answered, the pause doubles without limit. */
@@ -114,19 +129,34 @@ export class Discovery {
   async #check(node: Node): Promise<void> {
     node.checkedAt = Infinity;
     try {
-      await this.#get(node, checkPath);
+      // A node has few connections to spare, and this client may never call it.
+      await this.cluster.exchange(node, backgroundRequest("GET", checkPath, true));
       node.reachable = node.everReached = true;
       node.failedChecks = 0;
       if (!this.#installed) this.#install();
-    } catch {
+    } catch (error) {
       node.failedChecks++;
+      node.checkFailure = (error as Error).message;
+      this.#explainFailedChecks();
     }
     node.checkedAt = performance.now();
   }
 
-  #get(node: Node, path: string): Promise<string> {
-    let waits = 0;
-    const keepWaiting = () => ++waits < maxWaits;
-    return this.cluster.exchange(node, { method: "GET", path, body: () => "", timeout, keepWaiting });
+  #explainFailedChecks(): void {
+    const discovered = [...this.#nodes.values()].filter((node) => !node.seed);
+    const first = discovered[0];
+    if (!first || discovered.some((node) => node.everReached || node.failedChecks === 0)) return;
+    this.#explain(
+      `no discovered address has passed its check (${first.address}: ${first.checkFailure})`,
+      "Make the nodes' advertised addresses reachable",
+    );
+  }
+
+  /** This is no warning, because all calls work. Standard output may be the program's data. */
+  #explain(cause: string, remedy: string): void {
+    if (this.#explained || this.cluster.closed) return;
+    this.#explained = true;
+    const line = `the client stays with its seeds, because ${cause}. ${remedy}, or set SEQ_DISCOVERY=off to omit this line.`;
+    console.error(`seqsvr: ${line.replace(/\s+/g, " ")}`);
   }
 }

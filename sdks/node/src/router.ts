@@ -32,13 +32,14 @@ export class Router {
     return (this.#sets.get(set) ?? this.seeds).state;
   }
 
-  install(table: TableJson, cluster: Cluster, nodes: Map<string, Node>): void {
+  install(table: TableJson, cluster: Cluster, nodes: Map<string, Node>, recommended = ""): void {
     const known = this.#sets;
     this.#sets = new Map();
     for (const { name, nodes: addresses } of table.sets) {
       // What the client has learned through the seeds holds for a cluster's only Set.
       const state = table.sets.length === 1 ? this.seeds.state : new SetState();
-      const set = known.get(name) ?? { state, choice: new Choice(cluster) };
+      const first = addresses.includes(recommended) ? nodes.get(recommended) : undefined;
+      const set = known.get(name) ?? { state, choice: new Choice(cluster, first) };
       set.choice.setNodes(addresses.flatMap((address) => nodes.get(address) ?? []));
       this.#sets.set(name, set);
     }

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Sink } from "./backend.js";
 import { type Cluster, type Node, oldNode } from "./cluster.js";
 import { RefusedError } from "./errors.js";
-import type { Request } from "./transport.js";
+import type { Request } from "./exchange.js";
 import type { Turns } from "./turns.js";
 import { Failure, type Result } from "./wire.js";
 
@@ -117,7 +117,7 @@ export class EventStream {
     if (!this.#connection) return;
     const { node, request } = this.#connection;
     this.#leaving = true;
-    this.cluster.avoid(node, new Failure("unavailable", "the node is stopping", 503), request.address);
+    this.cluster.avoid(node, new Failure("unavailable", "the node is stopping", 503), request);
     this.owner.leaving(this);
   }
 
@@ -144,7 +144,7 @@ export class EventStream {
         this.sink.fail(new RefusedError(failure.kind, failure.message));
         return;
       }
-      cluster.avoid(node, failure, request.address);
+      cluster.avoid(node, failure, request);
       this.unserved = new Set(this.keys);
       this.#failures++;
       if (this.#failures === failuresBeforeWarning) {
@@ -177,7 +177,8 @@ export class EventStream {
     }
     const heartbeat = Math.min(1000, Math.max(100, Math.round((timeout * 5) / 14)));
     const body = () => JSON.stringify({ space, keys, partial: true, heartbeat_ms: heartbeat });
-    return { ...common, method: "POST", path: `${path}&handover=true&resume=${this.#position}`, body, timeout };
+    const position = encodeURIComponent(this.#position);
+    return { ...common, method: "POST", path: `${path}&handover=true&resume=${position}`, body, timeout };
   }
 
   /** Reads a stream until it ends, and returns the reason. */

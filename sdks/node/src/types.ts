@@ -19,7 +19,10 @@ export interface ClientOptions {
   keyFile?: string | undefined;
   /** Use only the cluster with this ID. Default: `SEQ_CLUSTER_ID`, or else the first cluster that answers. */
   clusterId?: string | undefined;
-  /** Whether to learn the other nodes from `urls`, and call them directly. Default: true, unless `SEQ_DISCOVERY=off`. */
+  /**
+   * Whether to learn the other nodes from `urls`, and call them directly. Default: `SEQ_DISCOVERY`, which is `on` or
+   * `off`. With neither, discovery is on, but it stays on loopback if all URLs are there and have no TLS.
+   */
   discovery?: boolean | undefined;
   /** The milliseconds that a call may take, including retries. Default: 10,000. */
   timeout?: number | undefined;
@@ -148,4 +151,11 @@ export interface CallEvent {
   attempts: number;
   /** The error of the first key that failed. */
   error: SeqsvrError | undefined;
+  // The client always sets the following fields. They are optional for programs that make their own events.
+  /** HOST:PORT of the last attempt of the key that finished last. Empty if nothing was sent. */
+  node?: string;
+  /** The milliseconds until that key's first request was written, or the whole duration if none was. */
+  queued?: number;
+  /** The milliseconds that the node reported in that key's last reply. It reports nothing below 10, which gives 0. */
+  nodeTime?: number;
 }

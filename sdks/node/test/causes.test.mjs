@@ -4,6 +4,7 @@ import { once } from "node:events";
 import net from "node:net";
 import { test } from "node:test";
 import tls from "node:tls";
+import { Endpoint } from "../dist/src/endpoint.js";
 import { Transport } from "../dist/src/transport.js";
 import { connect, mockNode } from "./mock.mjs";
 
@@ -12,11 +13,12 @@ async function attempt(t, scheme, server) {
   const transport = new Transport({});
   t.after(() => server.close());
   t.after(() => transport.close());
-  return transport.send(
-    new URL(`${scheme}://127.0.0.1:${server.address().port}`),
-    {},
-    { method: "GET", path: "/", body: () => "", timeout: 30_000 },
-  );
+  return transport.send(new Endpoint(new URL(`${scheme}://127.0.0.1:${server.address().port}`)), "", {
+    method: "GET",
+    path: "/",
+    body: () => "",
+    timeout: 30_000,
+  });
 }
 
 test("status 400 without a seqsvr error suggests https", async (t) => {

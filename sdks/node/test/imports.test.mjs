@@ -5,10 +5,10 @@ import { test } from "node:test";
 /** A module may import only the modules after it, even for their types. */
 const layers = {
   client: "index fake fakeids client space watch",
-  call: "calls dispatcher attempt feed stream turns backend reservation order requestid",
-  set: "discovery router routetable choice setstate window gate budget limit",
+  call: "calls dispatcher attempt feed stream turns backend timeline reservation order requestid",
+  set: "discovery seedcheck router routetable choice setstate window gate budget limit",
   node: "cluster latency",
-  connection: "transport identify addresses wire",
+  connection: "transport exchange connection parser endpoint addresses resolver tlsfiles wire",
   common: "check types errors",
 };
 

@@ -18,7 +18,8 @@ export async function mockNode(t, intercept = () => false) {
   const counters = new Map();
   const requests = [];
   const server = http.createServer(async (incoming, response) => {
-    const request = { url: incoming.url, headers: incoming.headers, body: JSON.parse((await text(incoming)) || "{}") };
+    const { method, url, headers } = incoming;
+    const request = { method, url, headers, body: JSON.parse((await text(incoming)) || "{}") };
     requests.push(request);
     if (await intercept(request, response, requests.length)) return;
     const { keys, counts, n } = request.body;
@@ -31,10 +32,14 @@ export async function mockNode(t, intercept = () => false) {
     });
     reply(response, { results });
   });
+  const sockets = new Set();
+  server.on("connection", (socket) => sockets.add(socket.on("close", () => sockets.delete(socket))));
+  server.keepAliveTimeout = 0; // Only the client closes idle connections.
   await once(server.listen(0, "127.0.0.1"), "listening");
   const close = () => server.close().closeAllConnections();
   t.after(close);
-  return { url: `http://127.0.0.1:${server.address().port}`, requests, close };
+  const { port } = server.address();
+  return { url: `http://127.0.0.1:${port}`, address: `127.0.0.1:${port}`, port, requests, sockets, close };
 }
 
 /** The long default for attempts keeps a slow machine from causing retries. */
@@ -45,7 +50,7 @@ export function connect(t, nodes, options = {}) {
 }
 
 export async function until(condition) {
-  for (let i = 0; !condition(); i++) {
+  for (let i = 0; !(await condition()); i++) {
     if (i === 5000) throw new Error(`never true: ${condition}`);
     await sleep(2);
   }

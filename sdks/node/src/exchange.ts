@@ -1,0 +1,213 @@
+import { StringDecoder } from "node:string_decoder";
+import type { Connection, User } from "./connection.js";
+import { type Head, MalformedReply, Parser, type Receiver } from "./parser.js";
+import { Failure } from "./wire.js";
+
+/** No reply of a node comes near this size, and a string cannot be much longer. */
+const maxBodyBytes = 256 * 1024 * 1024;
+
+export interface Request {
+  method: "GET" | "HEAD" | "POST";
+  path: string;
+  /**
+   * Makes the body, or returns undefined if the request is no longer wanted. It runs only when the
+   * connection is ready, so that a call which ends earlier is certain to have allocated nothing.
+   */
+  body: () => string | undefined;
+  /** The milliseconds that the whole exchange may take, or the longest silence in a stream. */
+  timeout: number;
+  /** Runs whenever the timeout passes, also in a handshake, and can grant as much time again. */
+  keepWaiting?: () => boolean;
+  /** Whether another attempt has taken over. */
+  overdue?: boolean;
+  /** Whether no call or watch waits for the request. */
+  background?: boolean;
+  /** Whether the request needs a new connection, which is closed afterwards. */
+  ownConnection?: boolean;
+  /** Takes a successful reply piece by piece. */
+  stream?: (text: string) => void;
+  signal?: AbortSignal;
+  /** The request's progress, which the transport sets. */
+  exchange?: Exchange;
+}
+
+export interface Response {
+  reply: Head;
+  /** The body, unless it was streamed. */
+  text: string;
+}
+
+/** Sends one request on a connection, and reads the reply. */
+export class Exchange implements User, Receiver {
+  /** Rejects only with a Failure. */
+  readonly done: Promise<Response>;
+  /** The reply's head, once it has arrived. */
+  reply: Head | undefined;
+  /** When the exchange began, wrote its request, or last heard from its stream. */
+  activeAt = performance.now();
+  /** Whether a whole timeout has passed in silence. */
+  timedOut = false;
+  #resolve!: (response: Response) => void;
+  #reject!: (failure: Failure) => void;
+  #parser: Parser | undefined;
+  #sent = false;
+  #ended = false;
+  #text = "";
+  #bytes = 0;
+  readonly #decoder = new StringDecoder();
+  /** Set once a stream has begun. */
+  #stream: Request["stream"];
+  readonly #timer: NodeJS.Timeout;
+  readonly #onAbort: (() => void) | undefined;
+
+  constructor(
+    readonly connection: Connection,
+    private readonly request: Request,
+    /** The header lines, each with its line end. */
+    private readonly headers: string,
+    private readonly onStream: ((head: Head) => void) | undefined,
+    /** The cluster ID that the peer must show before it gets the request and its token. */
+    private identity: string | undefined,
+  ) {
+    this.done = new Promise((resolve, reject) => {
+      this.#resolve = resolve;
+      this.#reject = reject;
+    });
+    connection.user = request.exchange = this;
+    // The calls' own timers keep the process alive, but a watch has none.
+    this.#timer = setTimeout(() => this.#onTimeout(), request.timeout);
+    if (!request.stream) this.#timer.unref();
+    if (request.signal) {
+      this.#onAbort = () => this.fail("the request was cancelled");
+      request.signal.addEventListener("abort", this.#onAbort);
+    }
+  }
+
+  get movable(): boolean {
+    return !this.#sent || this.request.stream !== undefined;
+  }
+
+  connected(): void {
+    if (this.identity !== undefined) return this.#write("HEAD", "/v1/", "", "");
+    const { method, path, body } = this.request;
+    const content = body();
+    if (content === undefined) {
+      this.#end();
+      this.connection.release(Infinity);
+      return this.#reject(new Failure("unavailable", "the calls have ended", 408));
+    }
+    this.#sent = true;
+    this.activeAt = performance.now();
+    this.#write(method, path, this.headers, content);
+  }
+
+  received(bytes: Buffer): void {
+    const parser = this.#parser;
+    try {
+      if (!parser) throw new MalformedReply("the peer has sent bytes before the request");
+      if (parser.feed(bytes) && !this.#ended) this.#complete(!parser.surplus);
+    } catch (error) {
+      this.closed(error as Error);
+    }
+  }
+
+  head(head: Head): void {
+    if (this.identity !== undefined) {
+      if (head.clusterId !== this.identity) this.fail("the address does not belong to this cluster");
+      return;
+    }
+    this.reply = head;
+    if (!this.request.stream || head.status !== 200) return;
+    this.#stream = this.request.stream;
+    this.onStream?.(head);
+  }
+
+  body(bytes: Buffer): void {
+    if (this.#ended) return;
+    if (!this.#stream) {
+      this.#bytes += bytes.length;
+      if (this.#bytes > maxBodyBytes) throw new MalformedReply("the reply is too long");
+      this.#text += this.#decoder.write(bytes);
+      return;
+    }
+    this.activeAt = performance.now();
+    this.#timer.refresh();
+    try {
+      this.#stream(this.#decoder.write(bytes));
+    } catch {
+      this.fail("the stream is malformed");
+    }
+  }
+
+  closed(error?: Error): void {
+    if (!error && this.#parser?.endsAtClose) return this.#complete(false);
+    if (error instanceof Failure) return this.fail(error.message, error.status);
+    this.fail(explain(error, this.#sent && !this.reply));
+  }
+
+  /** Ends the exchange at once, and closes its connection. */
+  fail(message: string, status = 0): void {
+    if (this.#ended) return;
+    this.#end();
+    this.connection.close();
+    this.#reject(new Failure("unavailable", message, status, this.#sent));
+  }
+
+  #write(method: string, path: string, headers: string, content: string): void {
+    const { socket, endpoint } = this.connection;
+    const length = method === "POST" ? `Content-Length: ${Buffer.byteLength(content)}\r\n` : "";
+    this.#parser = new Parser(this, method === "HEAD");
+    socket.write(
+      `${method} ${endpoint.prefix}${path} HTTP/1.1\r\nHost: ${endpoint.host}\r\n${headers}${length}\r\n${content}`,
+    );
+  }
+
+  #complete(inStep: boolean): void {
+    const { connection, reply } = this;
+    if (!reply) {
+      // The peer has shown its identity.
+      if (!inStep) throw new MalformedReply("the reply to HEAD has a body");
+      this.identity = undefined;
+      return this.connected();
+    }
+    this.#end();
+    // The next request would take this connection, although the client has left its address.
+    const left = this.request.overdue && connection.endpoint.addresses.several;
+    // A peer that refuses a request early may not read the rest of it.
+    const reusable = inStep && !left && connection.socket.writableLength === 0;
+    connection.release(reusable ? reply.keptFor : 0);
+    this.#resolve({ reply, text: this.#text });
+  }
+
+  #end(): void {
+    this.#ended = true;
+    this.connection.user = undefined;
+    clearTimeout(this.#timer);
+    if (this.#onAbort) this.request.signal?.removeEventListener("abort", this.#onAbort);
+  }
+
+  /** If the event loop was blocked, the reply may be waiting unread. setImmediate lets it in first. */
+  #onTimeout(): void {
+    const before = this.#stream && this.activeAt;
+    setImmediate(() => {
+      if (this.#ended || (this.#stream && this.activeAt !== before)) return;
+      this.timedOut = true;
+      // A pending TCP connect has cost the node nothing, and would keep the process alive.
+      if (!this.connection.connecting && this.request.keepWaiting?.()) this.#timer.refresh();
+      else this.fail(`no reply within ${this.request.timeout} ms`);
+    });
+  }
+}
+
+/** Adds the likely cause to a connection's error. */
+function explain(error: NodeJS.ErrnoException | undefined, awaitingReply: boolean): string {
+  const code = error?.code ?? "";
+  const text = error ? error.message || code : "the connection was closed";
+  if (/SELF_SIGNED|UNABLE_TO_GET_ISSUER|UNABLE_TO_VERIFY_LEAF|CERT_SIGNATURE_FAILURE|CERT_UNTRUSTED/.test(code)) {
+    return `${text}: set caFile or SEQ_CA to the cluster's CA certificate`;
+  }
+  if (awaitingReply && (!error || error instanceof MalformedReply || code === "ECONNRESET" || code === "EPIPE")) {
+    return `no HTTP reply (${text}): check that the URL names the node's HTTP port`;
+  }
+  return text;
+}

@@ -1,0 +1,48 @@
+import type { Cluster, Node } from "./cluster.js";
+
+/** The least milliseconds between the starts of two checks. */
+const interval = 5000;
+
+/**
+ * Asks the seeds in turn which cluster they belong to. A client with routes may send them nothing else, and
+ * would otherwise stay with a cluster that its operator has replaced.
+ */
+export class SeedCheck {
+  #dueAt = 0;
+  #running = false;
+  #turn: number;
+
+  constructor(private readonly cluster: Cluster) {
+    this.#turn = cluster.seeds.indexOf(cluster.current); // It was chosen at random, which spreads the clients.
+  }
+
+  postpone(now: number): void {
+    this.#dueAt = now + interval;
+  }
+
+  startIfDue(now: number): void {
+    if (now < this.#dueAt || this.#running || this.cluster.pinned) return;
+    this.postpone(now);
+    this.#running = true;
+    void this.#run().finally(() => (this.#running = false));
+  }
+
+  /** The votes are kept here, where no reply on an old connection can erase them. */
+  async #run(): Promise<void> {
+    const { cluster } = this;
+    const { seeds, switches } = cluster;
+    const first = seeds[this.#turn++ % seeds.length];
+    const votes = new Map<Node, string>();
+    const ask = async (seed: Node) => {
+      const clusterId = await cluster.identify(seed);
+      if (clusterId === undefined || clusterId === cluster.clusterId || switches !== cluster.switches) return;
+      votes.set(seed, clusterId);
+      cluster.followMajority(
+        clusterId,
+        seeds.filter((voter) => votes.get(voter) === clusterId),
+      );
+    };
+    if (first) await ask(first);
+    if (votes.size > 0) await Promise.all(seeds.filter((seed) => seed !== first).map(ask));
+  }
+}

@@ -1,0 +1,105 @@
+import assert from "node:assert/strict";
+import process from "node:process";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { connect, mockNode, until } from "./mock.mjs";
+import { allocs, callUntil, mockCluster, relay, skewClock } from "./network.mjs";
+
+const checks = (node) => node.requests.filter(({ method }) => method === "HEAD");
+
+/** Returns a client that has routes. Its seeds are balancers before a node that is not in the routes. */
+async function routed(t, seedCount, options = {}) {
+  const skip = skewClock(t);
+  const warn = t.mock.method(process, "emitWarning", () => {}).mock;
+  const [old, next] = [await mockCluster(t, "old", 2), await mockCluster(t, "new", 1)];
+  const [direct, front] = old.nodes;
+  old.advertised.pop();
+  const seeds = await Promise.all(Array.from({ length: seedCount }, () => relay(t, front)));
+  const chat = connect(t, seeds, { token: "s3cret", ...options }).space("chat");
+  await callUntil(chat, () => allocs(direct) > 0);
+  return { skip, warn, old, next, direct, front, seeds, chat };
+}
+
+test("a busy client asks one seed after another, on a new connection and without its token", async (t) => {
+  const { skip, front, seeds, chat } = await routed(t, 2);
+  await chat.alloc("a");
+  skip(60_000);
+  await sleep(30);
+  assert.equal(checks(front).length, 0, "the first check is not due at once, and an idle client sends none");
+  const before = seeds.map((seed) => seed.accepted);
+  for (const n of [1, 2]) {
+    await callUntil(chat, () => checks(front).length === n && seeds.every((seed) => seed.sockets.size === 0));
+    for (let i = 0; i < 20; i++) await chat.alloc("a");
+    assert.equal(checks(front).length, n);
+    skip(5000);
+  }
+  assert.deepEqual(
+    seeds.map((seed, i) => seed.accepted - before[i]),
+    [1, 1],
+  );
+  assert.ok(checks(front).every(({ url, headers }) => url === "/v1/" && !headers.authorization));
+});
+
+test("no check starts with a configured ID, during congestion, or while another one runs", async (t) => {
+  for (const cause of ["pinned", "congested", "running"]) {
+    await t.test(cause, async (t) => {
+      const { skip, old, front, chat } = await routed(t, 1, cause === "pinned" ? { clusterId: "old" } : {});
+      old.intercept = ({ method }, response) => {
+        if (cause === "congested") response.setHeader("Seqsvr-Congested", "1");
+        return method === "HEAD";
+      };
+      skip(5000);
+      if (cause === "running") await callUntil(chat, () => checks(front).length === 1);
+      skip(5000);
+      for (let i = 0; i < 30; i++) await chat.alloc("a");
+      assert.equal(checks(front).length, cause === "running" ? 1 : 0);
+    });
+  }
+});
+
+test("calls and watches follow most seeds to another cluster, and leave the old connections", async (t) => {
+  const { skip, warn, old, next, direct, front, seeds, chat } = await routed(t, 3);
+  old.current = 7;
+  const watch = chat.watch(["a"]);
+  assert.equal((await watch.next()).value.current, 7n);
+  const silent = await mockNode(t, () => true);
+  [seeds[0].to, seeds[1].to, seeds[2].to] = [next.nodes[0], next.nodes[0], silent];
+  await callUntil(chat, () => (skip(1000), warn.callCount() > 0));
+  assert.match(warn.calls[0].arguments[0], /changed from old to new/);
+  const before = direct.requests.length + front.requests.length;
+  assert.ok((await chat.alloc("b")) && allocs(next.nodes[0]) > 0);
+  assert.equal((await watch.next()).value.current, 1n);
+  assert.equal(direct.requests.length + front.requests.length, before);
+  assert.equal(warn.callCount(), 1);
+});
+
+test("a seed in the routes is followed although its old connections still answer", async (t) => {
+  const skip = skewClock(t);
+  const warn = t.mock.method(process, "emitWarning", () => {}).mock;
+  const [old, next] = [await mockCluster(t, "old"), await mockCluster(t, "new")];
+  const seed = await relay(t, old.nodes[0]);
+  old.advertised = next.advertised = [seed.address];
+  const chat = connect(t, [seed]).space("chat");
+  await callUntil(chat, () => (skip(1000), checks(old.nodes[0]).length > 0));
+  let release;
+  old.intercept = (_, response) => (release = () => response.end('{"results":[{"current":"9"}]}'));
+  const inFlight = chat.current("a");
+  await until(() => release);
+  old.intercept = () => false;
+  await chat.alloc("a");
+  seed.to = next.nodes[0];
+  await callUntil(chat, () => (skip(1000), warn.callCount() > 0));
+  const before = old.nodes[0].requests.length;
+  release();
+  assert.equal(await inFlight, 9n);
+  for (let i = 0; i < 5; i++) await chat.alloc("a");
+  assert.deepEqual([old.nodes[0].requests.length, warn.callCount()], [before, 1]);
+});
+
+test("a minority of foreign seeds, or a reply without an ID, changes nothing", async (t) => {
+  const { skip, warn, next, seeds, chat } = await routed(t, 3);
+  const nameless = await mockNode(t, (_, response) => response.writeHead(502).end());
+  [seeds[0].to, seeds[1].to] = [next.nodes[0], nameless];
+  await callUntil(chat, () => (skip(1000), checks(next.nodes[0]).length >= 3));
+  assert.deepEqual([warn.callCount(), allocs(next.nodes[0])], [0, 0]);
+});
