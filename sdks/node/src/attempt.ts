@@ -18,7 +18,7 @@ export const longBackoffMax = 250;
 /** An entry, with what its earlier attempts have shown about how to send it. */
 export interface Job {
   readonly entry: Entry;
-  /** Jobs can share a request if their groups are equal. */
+  /** Jobs of one scope can share a request if their groups are equal. */
   group: string;
   /** The most keys in this job's next request. */
   limit: number;

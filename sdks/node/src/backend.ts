@@ -32,7 +32,9 @@ export class Entry implements Timeline {
     readonly reservation: Reservation,
     /** The route at the time of the call. */
     readonly route: Route,
-    private readonly settle: (result: unknown, entry: Entry) => void,
+    private readonly call: { settle(index: number, result: unknown, entry: Entry): void },
+    /** The key's position in its call. */
+    private readonly index: number,
   ) {}
 
   /** The window in which the entry has room. ID calls pass no window. */
@@ -49,7 +51,7 @@ export class Entry implements Timeline {
     if (this.done) return;
     this.done = true;
     this.reservation.release(this.window);
-    this.settle(result, this);
+    this.call.settle(this.index, result, this);
   }
 
   fail(kind: string, message: string, type: typeof SeqsvrError = RefusedError, cause?: unknown): void {

@@ -4,45 +4,59 @@
 // a request, or pausing before a retry. So a key keeps its order: only an overdue request can still
 // be under way, and each later one starts with the same entries.
 // A *lane* has the lines whose first entries can share a request. A line follows a new route only
-// between requests.
+// between requests. A *scope* has the lines and lanes of one space and operation.
 import { Attempt, type Job, longBackoffMax, longBackoffMin } from "./attempt.js";
 import type { Backend, Entry, Feed, Sink } from "./backend.js";
 import { Cluster } from "./cluster.js";
 import { Discovery } from "./discovery.js";
 import { StreamFeed } from "./feed.js";
+import { List, type Listed } from "./list.js";
 import { type Route, Router } from "./router.js";
-import type { ClientOptions } from "./types.js";
+import type { ClientOptions, Operation } from "./types.js";
 import { largeCall } from "./window.js";
 import { hasKeys, maxKeyListBytes, sizeOf } from "./wire.js";
 
 const maxKeys = 1000;
 const requestsPerSet = 32;
 const requestsPerLane = 2;
+/** Above so many spaces, the scopes of the idle ones are dropped. */
+const spacesKept = 100;
 
-interface Line {
-  readonly name: string;
-  readonly jobs: Job[];
+class Scope {
+  readonly lines = new Map<string, Line>();
+  readonly lanes = new Map<string, Lane>();
+}
+
+class Line implements Listed<Line> {
+  list: List<Line> | undefined;
+  before: Line | undefined;
+  after: Line | undefined;
+
+  constructor(
+    readonly scope: Scope,
+    readonly key: string,
+    readonly jobs: Job[],
+  ) {}
 }
 
 interface Lane {
+  readonly scope: Scope;
   readonly name: string;
   readonly group: string;
   readonly limit: number;
   route: Route;
   readonly detour: boolean;
-  readonly ready: Set<Line>;
+  readonly ready: List<Line>;
   requests: number;
 }
 
 export class Dispatcher implements Backend {
   readonly router = new Router();
   readonly #cluster: Cluster;
-  readonly #lines = new Map<string, Line>();
-  readonly #lanes = new Map<string, Lane>();
+  readonly #scopes = new Map<string, Map<Operation, Scope>>();
   /** The lanes that can send a request now, in the order in which they get their turn. */
   readonly #runnable = new Set<Lane>();
   #flushScheduled = false;
-  #idCalls = 0;
 
   constructor(options: ClientOptions) {
     this.#cluster = new Cluster(options);
@@ -52,20 +66,18 @@ export class Dispatcher implements Backend {
   submit(entries: Entry[]): void {
     for (const entry of entries) {
       const { operation, space, args } = entry;
-      // ID calls share nothing. A key's writes share a line, and reads do not wait for them.
-      const scope = hasKeys(operation) ? `${space.length} ${space}` : `#${this.#idCalls++}`;
-      const group = `${operation} ${scope} ${operation === "advance" ? JSON.stringify(args.shared) : ""}`;
-      const name = `${operation === "advance" ? "alloc" : operation} ${scope} ${args.key}`;
+      const scope = this.#scopeOf(operation, space);
+      const group = operation === "advance" ? JSON.stringify(args.shared) : "";
       const job = { entry, group, limit: maxKeys, failures: 0, slow: false, timedOut: false };
-      const line = this.#lines.get(name);
+      const line = scope.lines.get(args.key);
       if (line) {
         line.jobs.push(job);
         // The line is backing off, and the call's other keys must not wait for its next attempt.
         const setDown = line.jobs[0]?.setDown;
         if (setDown !== undefined) entry.reservation.setDown(entry, setDown);
       } else {
-        const created = { name, jobs: [job] };
-        this.#lines.set(name, created);
+        const created = new Line(scope, args.key, [job]);
+        scope.lines.set(args.key, created);
         this.#release(created);
       }
     }
@@ -79,11 +91,32 @@ export class Dispatcher implements Backend {
     this.#cluster.close();
   }
 
+  /** ID calls share nothing. A key's writes share a line, and reads do not wait for them. */
+  #scopeOf(operation: Operation, space: string): Scope {
+    if (!hasKeys(operation)) return new Scope();
+    let scopes = this.#scopes.get(space);
+    if (!scopes) {
+      if (this.#scopes.size >= spacesKept) this.#dropIdleScopes();
+      this.#scopes.set(space, (scopes = new Map<Operation, Scope>()));
+    }
+    const kind = operation === "advance" ? "alloc" : operation;
+    let scope = scopes.get(kind);
+    if (!scope) scopes.set(kind, (scope = new Scope()));
+    return scope;
+  }
+
+  #dropIdleScopes(): void {
+    for (const [space, scopes] of this.#scopes) {
+      if ([...scopes.values()].every((scope) => scope.lines.size === 0)) this.#scopes.delete(space);
+    }
+  }
+
   /** Puts a line into the lane of its first unfinished job, or forgets it. */
   #release(line: Line): void {
+    const { scope } = line;
     const head = line.jobs.find((job) => job.entry.sendable);
     if (!head) {
-      this.#lines.delete(line.name);
+      scope.lines.delete(line.key);
       return;
     }
     if (head !== line.jobs[0]) line.jobs.splice(0, line.jobs.indexOf(head));
@@ -93,10 +126,10 @@ export class Dispatcher implements Backend {
     // Retries and large calls have their own lanes, so that they do not hold up the other keys.
     const size = entry.reservation.routes.length > largeCall ? "large " : "";
     const name = route.name + (head.failures === 0 && limit === maxKeys ? size : `retry ${detour} ${limit} `) + group;
-    let lane = this.#lanes.get(name);
+    let lane = scope.lanes.get(name);
     if (!lane) {
-      lane = { name, group, limit, route, detour, ready: new Set(), requests: 0 };
-      this.#lanes.set(name, lane);
+      lane = { scope, name, group, limit, route, detour, ready: new List(), requests: 0 };
+      scope.lanes.set(name, lane);
     }
     lane.route = route;
     lane.ready.add(line);
@@ -104,8 +137,8 @@ export class Dispatcher implements Backend {
   }
 
   #schedule(lane: Lane): void {
-    if (lane.ready.size > 0 && lane.requests < requestsPerLane) this.#runnable.add(lane);
-    else if (lane.requests === 0) this.#lanes.delete(lane.name);
+    if (lane.ready.first && lane.requests < requestsPerLane) this.#runnable.add(lane);
+    else if (lane.requests === 0) lane.scope.lanes.delete(lane.name);
     if (this.#runnable.size > 0) this.#scheduleFlush();
   }
 
@@ -126,7 +159,7 @@ export class Dispatcher implements Backend {
   async #serve(lane: Lane): Promise<void> {
     const { lines, jobs } = take(lane);
     const { route, detour } = lane;
-    const full = jobs.length === maxKeys || lane.ready.size > 0;
+    const full = jobs.length === maxKeys || lane.ready.first !== undefined;
     lane.requests++;
     route.state.requests++;
     this.#schedule(lane);
@@ -161,9 +194,8 @@ function take(lane: Lane): { lines: Line[]; jobs: Job[] } {
   const jobs: Job[] = [];
   let bytes = 0;
   const full = () => jobs.length === lane.limit || bytes >= maxKeyListBytes;
-  for (const line of lane.ready) {
-    if (full()) break;
-    lane.ready.delete(line);
+  for (let line; (line = lane.ready.first) && !full();) {
+    lane.ready.remove(line);
     lines.push(line);
     for (const job of line.jobs) {
       if (!job.entry.sendable) continue;

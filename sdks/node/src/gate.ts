@@ -1,11 +1,18 @@
 import { congestedFor } from "./limit.js";
+import { List, type Listed } from "./list.js";
+
+/** A call that waits for a decision. */
+export interface Applicant {
+  /** Starts the call, or fails it as busy. */
+  decide(admitted: boolean): void;
+}
 
 /** A call's place at a Gate, which owns the mutable fields. */
-export class Ticket {
+export class Ticket implements Listed<Ticket> {
   /** The keys that the call occupies in the window, or 0. */
   room = 0;
   admitted = 0;
-  list: Tickets | undefined;
+  list: List<Ticket> | undefined;
   before: Ticket | undefined;
   after: Ticket | undefined;
 
@@ -13,38 +20,15 @@ export class Ticket {
     public keys: number,
     readonly timeout: number,
     readonly deadline: number,
-    /** Starts the call, or fails it as busy. */
-    readonly decide: (admitted: boolean) => void,
+    readonly holder: Applicant,
   ) {}
-}
-
-/** A linked list, because a Set is slow to find its first item after many deletions. */
-class Tickets {
-  first: Ticket | undefined;
-  #last: Ticket | undefined;
-
-  add(ticket: Ticket): void {
-    ticket.list = this;
-    ticket.before = this.#last;
-    if (this.#last) this.#last.after = ticket;
-    else this.first = ticket;
-    this.#last = ticket;
-  }
-
-  remove(ticket: Ticket): void {
-    if (ticket.before) ticket.before.after = ticket.after;
-    else this.first = ticket.after;
-    if (ticket.after) ticket.after.before = ticket.before;
-    else this.#last = ticket.before;
-    ticket.list = ticket.before = ticket.after = undefined;
-  }
 }
 
 /** Counts the keys in flight of either small or large calls, and queues those calls in order of arrival. */
 export class Gate {
   inFlight = 0;
-  readonly waiting = new Tickets();
-  readonly #holding = new Tickets();
+  readonly waiting = new List<Ticket>();
+  readonly #holding = new List<Ticket>();
   /** The most patient call that was recently refused, which proves that calls like it do not fit. */
   #refused = { at: -Infinity, timeout: 0 };
 

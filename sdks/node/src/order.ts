@@ -1,12 +1,24 @@
+import { List, type Listed } from "./list.js";
+
+interface Write {
+  start(): void;
+}
+
 /** A write that could not start at once. */
-export interface Place {
-  readonly space: string;
-  readonly keys: string[];
+export class Place implements Listed<Place> {
   /** How many earlier writes of the same keys have not started. */
-  ahead: number;
-  readonly behind: Place[];
+  ahead = 0;
+  behind: Place[] | undefined;
   /** Set once the call has room, or has ended. */
-  start: (() => void) | undefined;
+  write: Write | undefined;
+  list: List<Place> | undefined;
+  before: Place | undefined;
+  after: Place | undefined;
+
+  constructor(
+    readonly space: string,
+    readonly keys: string[],
+  ) {}
 }
 
 /**
@@ -20,7 +32,7 @@ export class Order {
   /** The latest indexed write of each key. */
   readonly #last = new Map<string, Place>();
   /** The writes that are not indexed. They are all of one kind, and no indexed write is ahead of them. */
-  readonly #recent = new Set<Place>();
+  readonly #recent = new List<Place>();
   #kind: number | undefined;
 
   /**
@@ -32,35 +44,38 @@ export class Order {
     this.#kind = kind;
     const blocked = this.#last.size > 0 && keys.some((key) => this.#last.has(`${space} ${key}`));
     if (!waits && !blocked) return undefined;
-    const place: Place = { space, keys, ahead: 0, behind: [], start: undefined };
+    const place = new Place(space, keys);
     this.#recent.add(place);
     if (blocked) this.#indexRecent();
     return place;
   }
 
-  /** Runs `start` after those of the places ahead. Only the first call for a place counts. */
-  ready(place: Place, start: () => void): void {
-    if (place.start) return;
-    place.start = start;
-    if (this.#recent.delete(place)) return start();
+  /** Starts a write after those of the places ahead. Only the first call for a place counts. */
+  ready(place: Place, write: Write): void {
+    if (place.write) return;
+    place.write = write;
+    if (place.list) {
+      place.list.remove(place);
+      return write.start();
+    }
     const due = place.ahead === 0 ? [place] : [];
     for (const next of due) {
-      next.start?.();
+      next.write?.start();
       for (const name of namesOf(next)) if (this.#last.get(name) === next) this.#last.delete(name);
-      for (const later of next.behind) {
+      for (const later of next.behind ?? []) {
         later.ahead--;
-        if (later.ahead === 0 && later.start) due.push(later);
+        if (later.ahead === 0 && later.write) due.push(later);
       }
     }
   }
 
   #indexRecent(): void {
-    for (const place of this.#recent) {
-      this.#recent.delete(place);
+    for (let place; (place = this.#recent.first);) {
+      this.#recent.remove(place);
       for (const name of namesOf(place)) {
         const earlier = this.#last.get(name);
-        if (earlier && earlier !== place && earlier.behind.at(-1) !== place) {
-          earlier.behind.push(place);
+        if (earlier && earlier !== place && earlier.behind?.at(-1) !== place) {
+          (earlier.behind ??= []).push(place);
           place.ahead++;
         }
         this.#last.set(name, place);

@@ -5,7 +5,8 @@ import { closeSync, openSync, readSync } from "node:fs";
 const runLength = 0x10000;
 const runPauseMs = 60_000;
 let run = "";
-let salt = "";
+/** All of an ID but its count. */
+let prefix = "";
 let next = runLength;
 let usedAt = 0;
 
@@ -21,9 +22,12 @@ export function newRequestId(): string {
     next = 0;
   }
   // No copy starts within a millisecond, so that is fresh enough.
-  if (now !== usedAt || next === 0) salt = kernelRandom(5).toString("hex");
+  if (now !== usedAt || next === 0) {
+    const salt = kernelRandom(5).toString("hex");
+    prefix = ["e55e951d-007a-9", salt.slice(0, 3), "-", run, salt.slice(4)].join(""); // This makes a flat string.
+  }
   usedAt = now;
-  return `e55e951d-007a-9${salt.slice(0, 3)}-${run}${salt.slice(4)}${(next++).toString(16).padStart(4, "0")}`;
+  return prefix + (next++).toString(16).padStart(4, "0");
 }
 
 /** Another process may be ahead in that run, so that the stores would refuse the next IDs too. */

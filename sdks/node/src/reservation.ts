@@ -1,5 +1,5 @@
 import { UnavailableError } from "./errors.js";
-import { Ticket } from "./gate.js";
+import { type Applicant, Ticket } from "./gate.js";
 import type { Order, Place } from "./order.js";
 import type { Route, Router } from "./router.js";
 import type { Operation } from "./types.js";
@@ -9,10 +9,16 @@ import { hasKeys, writes } from "./wire.js";
 export const defaultTimeout = 10_000;
 
 /** The part of a call that goes through one window. */
-interface Share {
-  readonly window: Window;
-  readonly ticket: Ticket;
+class Share extends Ticket {
+  constructor(
+    readonly window: Window,
+    reservation: Reservation,
+  ) {
+    super(1, reservation.timeout, reservation.deadline, reservation);
+  }
 }
+
+const none: readonly never[] = [];
 
 /** One key of a call. */
 interface Part {
@@ -22,9 +28,9 @@ interface Part {
 /** What the keys of a call share: their room in the windows, and their patience with a Set that is down. */
 export class Reservation {
   /** The route of each key, and the Router's generation at their lookup. */
-  routes: Route[] = [];
+  routes: readonly Route[] = none;
   generation = 0;
-  readonly #shares: Share[] = [];
+  #shares: readonly Share[] = none;
   #router: Router | undefined;
   #place: Place | undefined;
   #waitsAt: Window | undefined;
@@ -37,15 +43,14 @@ export class Reservation {
     private readonly order: Order,
     readonly timeout: number,
     readonly deadline: number,
-    /** Starts the call, or fails it as busy. */
-    private readonly decide: (admitted: boolean) => void,
+    private readonly call: Applicant,
   ) {}
 
   /** A call is admitted whole. It waits only at its fullest window, and takes room in the others as it starts. */
   enter(now: number, router: Router, operation: Operation, space: string, keys: string[]): void {
     this.#router = router;
     this.generation = router.generation;
-    if (!hasKeys(operation)) return this.decide(true);
+    if (!hasKeys(operation)) return this.call.decide(true);
     this.routes = keys.map((key) => router.lookup(space, key));
     const fullest = this.#divide(now, operation);
     if (writes(operation)) {
@@ -54,10 +59,24 @@ export class Reservation {
       this.#place = this.order.join(kind, space, keys, fullest !== undefined);
     }
     this.#waitsAt = fullest?.window;
-    if (fullest) return fullest.window.wait(fullest.ticket);
+    if (fullest) return fullest.window.wait(fullest);
     // The room of a call that follows an earlier write limits how many such calls can gather.
-    if (this.#shares.length === 1) this.#takeRoom(now);
-    this.#admit(true);
+    if (this.#shares.length === 1) this.#shares[0]?.window.take(now, this.#shares[0]);
+    this.decide(true);
+  }
+
+  /** Takes a window's decision. An admitted write may still have to follow earlier ones. */
+  decide(admitted: boolean): void {
+    this.#waitsAt = undefined;
+    if (!admitted) this.call.decide(false);
+    else if (this.#place) this.order.ready(this.#place, this);
+    else this.start();
+  }
+
+  start(): void {
+    if (this.#left) return;
+    for (const share of this.#shares) if (share.room === 0) share.window.take(performance.now(), share);
+    this.call.decide(true);
   }
 
   /** Reports whether a call that has run out of time was waiting at a congested window, and so is refused. */
@@ -69,14 +88,14 @@ export class Reservation {
 
   /** Frees the room of one key, so that a call which waits for its last key does not hold up other calls. */
   release(window: Window | undefined): void {
-    const ticket = this.#shares.find((share) => share.window === window)?.ticket;
-    if (ticket && ticket.room > 0) window?.keep(ticket, ticket.room - 1);
+    const share = this.#shareIn(window);
+    if (share && share.room > 0) share.window.keep(share, share.room - 1);
   }
 
   leave(): void {
     this.#left = true;
-    for (const { window, ticket } of this.#shares) window.keep(ticket, 0);
-    if (this.#place) this.order.ready(this.#place, () => {});
+    for (const share of this.#shares) share.window.keep(share, 0);
+    if (this.#place) this.order.ready(this.#place, this);
   }
 
   /** A down Set must not hold up the results of a healthy one, unless the caller has asked for extra patience. */
@@ -103,31 +122,24 @@ export class Reservation {
   #divide(now: number, operation: Operation): Share | undefined {
     for (const { state, exact } of this.routes) {
       const window = state.windowOf(operation, exact);
-      const share = this.#shares.find((known) => known.window === window);
-      if (share) share.ticket.keys++;
-      else this.#shares.push({ window, ticket: new Ticket(1, this.timeout, this.deadline, (ok) => this.#admit(ok)) });
+      const share = this.#shareIn(window);
+      if (share) share.keys++;
+      else
+        this.#shares = this.#shares === none ? [new Share(window, this)] : [...this.#shares, new Share(window, this)];
     }
-    const pressure = (share?: Share) => share?.window.pressure(share.ticket) ?? 0;
-    const awaited = (share: Share) => this.#shares.length === 1 || !share.window.limit.silent(now);
     let fullest: Share | undefined;
-    for (const share of this.#shares) if (pressure(share) > pressure(fullest) && awaited(share)) fullest = share;
+    let highest = 0;
+    for (const share of this.#shares) {
+      const pressure = share.window.pressure(share);
+      if (pressure <= highest || (this.#shares.length > 1 && share.window.limit.silent(now))) continue;
+      fullest = share;
+      highest = pressure;
+    }
     return fullest;
   }
 
-  #admit(admitted: boolean): void {
-    this.#waitsAt = undefined;
-    if (!admitted) this.decide(false);
-    else if (this.#place) this.order.ready(this.#place, () => this.#start());
-    else this.#start();
-  }
-
-  #start(): void {
-    if (this.#left) return;
-    this.#takeRoom(performance.now());
-    this.decide(true);
-  }
-
-  #takeRoom(now: number): void {
-    for (const { window, ticket } of this.#shares) if (ticket.room === 0) window.take(now, ticket);
+  #shareIn(window: Window | undefined): Share | undefined {
+    for (const share of this.#shares) if (share.window === window) return share;
+    return undefined;
   }
 }

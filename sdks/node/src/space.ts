@@ -23,8 +23,7 @@ export class Space {
 
   /** Allocates a key's next numbers. Concurrent calls for one key are sent in the order of the calls. */
   alloc(key: Key, options: AllocOptions = {}): Promise<Allocation> {
-    const prepare = allocArguments(options);
-    return this.#calls.one("alloc", this.name, key, options, () => prepare(key));
+    return this.#calls.one("alloc", this.name, key, options, allocArguments(options));
   }
 
   /** Allocates for each key. A request ID applies to all of them. */
@@ -34,11 +33,11 @@ export class Space {
 
   /** Returns the last number issued for a key, or 0. */
   current(key: Key, options: CallOptions = {}): Promise<bigint> {
-    return this.#calls.one("current", this.name, key, options, () => ({ key: checkKey(key) }));
+    return this.#calls.one("current", this.name, key, options, keyArguments);
   }
 
   async currentMany(keys: Iterable<Key>, options: CallOptions = {}): Promise<(bigint | SeqsvrError)[]> {
-    return this.#calls.many("current", this.name, checkList(keys), options, (key) => ({ key: checkKey(key) }));
+    return this.#calls.many("current", this.name, checkList(keys), options, keyArguments);
   }
 
   /** Compares the last number that a reader has, 0 for none, with the key's counter. */
@@ -57,7 +56,7 @@ export class Space {
 
   /** Lists a key's recorded gaps in ascending order. */
   gaps(key: Key, options: CallOptions = {}): Promise<RecordedGap[]> {
-    return this.#calls.one("gaps", this.name, key, options, () => ({ key: checkKey(key) }));
+    return this.#calls.one("gaps", this.name, key, options, keyArguments);
   }
 
   /** Increases a key's counter to at least `to`. */
@@ -85,6 +84,10 @@ function allocArguments(options: AllocOptions): (key: Key) => Arguments {
     requestId: requestId === undefined ? newRequestId() : checkText("the request ID (1 to 255 bytes)", requestId, 255),
     generatedId: requestId === undefined,
   });
+}
+
+function keyArguments(key: Key): Arguments {
+  return { key: checkKey(key) };
 }
 
 function diffArguments([key, last]: readonly [Key, Integer]): Arguments {

@@ -16,7 +16,6 @@ export class Watch implements AsyncIterableIterator<Update> {
   #oldest = this.#unread.values();
   readonly #feed: Feed;
   readonly #calls: Calls;
-  readonly #stop = () => this.close();
   #readers: (() => void)[] = [];
   #closed = false;
   #failure: SeqsvrError | undefined;
@@ -42,7 +41,7 @@ export class Watch implements AsyncIterableIterator<Update> {
       },
     });
     this.add(keys);
-    calls.open.add(this.#stop);
+    calls.watches.add(this);
   }
 
   /** Starts to watch more keys. An invalid key yields one update with an error. */
@@ -74,7 +73,7 @@ export class Watch implements AsyncIterableIterator<Update> {
     this.#latest.clear();
     this.#unread.clear();
     this.#feed.close();
-    this.#calls.open.delete(this.#stop);
+    this.#calls.watches.delete(this);
     this.#wake();
   }
 

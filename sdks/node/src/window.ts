@@ -71,7 +71,7 @@ export class Window {
         gate.waiting.remove(ticket);
         if (refused) this.limit.missed = now;
         else gate.take(now, ticket);
-        ticket.decide(!refused);
+        ticket.holder.decide(!refused);
       }
     }
   }

@@ -5,11 +5,11 @@ import { test } from "node:test";
 /** A module may import only the modules after it, even for their types. */
 const layers = {
   client: "index fake fakeids client space watch",
-  call: "calls dispatcher attempt feed stream turns backend timeline reservation order requestid",
+  call: "calls call dispatcher attempt feed stream turns backend timeline reservation order requestid",
   set: "discovery seedcheck router routetable choice setstate window gate budget limit",
   node: "cluster latency",
   connection: "transport exchange connection parser endpoint addresses resolver tlsfiles wire",
-  common: "check types errors",
+  common: "list check types errors",
 };
 
 test("imports go one way", () => {

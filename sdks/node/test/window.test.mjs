@@ -53,7 +53,9 @@ async function simulate(t, arrivals, { timeout, commit = 5, stall = [0, 0] }) {
       result[now <= ticket.deadline ? "served" : "late"]++;
     }
     for (let i = 0; now < 20_000 && i < arrivals(now); i++) {
-      const ticket = new Ticket(100, timeout, now + timeout, (ok) => (ok ? send(ticket) : result.refused++));
+      const ticket = new Ticket(100, timeout, now + timeout, {
+        decide: (ok) => (ok ? send(ticket) : result.refused++),
+      });
       window.wait(ticket);
     }
   }
@@ -86,7 +88,7 @@ test("an election refuses no call with the default timeout", async (t) => {
 /** Queues a call. The window's decision appears in the `admitted` field of the result. */
 function waiting(window, keys, timeout = 10_000, deadline = timeout) {
   const call = {};
-  window.wait(new Ticket(keys, timeout, deadline, (admitted) => (call.admitted = admitted)));
+  window.wait(new Ticket(keys, timeout, deadline, { decide: (admitted) => (call.admitted = admitted) }));
   return call;
 }
 
@@ -144,7 +146,7 @@ function twoSets(t) {
   const order = new Order();
   const started = [];
   const call = (name, keys, operation = "alloc") => {
-    const reservation = new Reservation(order, 10_000, Infinity, () => started.push(name));
+    const reservation = new Reservation(order, 10_000, Infinity, { decide: () => started.push(name) });
     reservation.enter(0, router, operation, "conv", keys);
     return reservation;
   };
