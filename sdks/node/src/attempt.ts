@@ -352,5 +352,6 @@ function decode({ operation }: Entry, count: number, text: string): unknown[] {
   const reply = JSON.parse(text) as Result & { results: Result[] };
   if (!hasKeys(operation)) return [decoders[operation](reply)];
   if (reply.results.length !== count) throw new RangeError("wrong number of results");
-  return reply.results.map((result) => (result.error ? Failure.of(result.error) : decoders[operation](result)));
+  const decoder = decoders[operation];
+  return reply.results.map((result) => (result.error ? Failure.of(result.error) : decoder(result)));
 }

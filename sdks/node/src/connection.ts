@@ -8,6 +8,8 @@ import type { TlsFiles } from "./tlsfiles.js";
 const maxIdleTime = 60_000;
 /** A request must not cross the peer's closing of the connection, so the client closes it so much earlier. */
 const closingMargin = 1000;
+/** All sockets read into this buffer, which spares each reply an allocation and the work of a stream. */
+const readBuffer = Buffer.allocUnsafeSlow(64 * 1024);
 
 /** The exchange that has a connection to itself. */
 export interface User {
@@ -53,10 +55,16 @@ export class Connection {
     const lookup = addresses.resolver(purpose, this.#closer.signal, (address) => (this.address = address));
     if (net.isIP(host)) this.address = host;
     const servername = net.isIP(host) ? undefined : host;
+    const options = {
+      host,
+      port,
+      lookup,
+      onread: { buffer: readBuffer, callback: (size: number) => this.#read(size) },
+    };
     // No TLS session is resumed, because that would skip the check against a changed CA file.
     const socket = secure
-      ? tls.connect({ host, port, lookup, servername, secureContext: files.context() })
-      : net.connect({ host, port, lookup });
+      ? tls.connect({ ...options, servername, secureContext: files.context() })
+      : net.connect(options);
     this.socket = socket;
     socket.once("connect", () => {
       this.connecting = false;
@@ -65,8 +73,6 @@ export class Connection {
       socket.setNoDelay(true).setKeepAlive(true, 1000).unref();
     });
     socket.once(secure ? "secureConnect" : "connect", () => this.user?.connected());
-    // Bytes on an idle connection answer no request. Some proxies send a 408 before they close it.
-    socket.on("data", (bytes: Buffer) => (this.user ? this.user.received(bytes) : this.close()));
     socket.on("error", (error: Error) => this.close(error));
     socket.on("end", () => this.close());
     socket.on("close", () => this.close());
@@ -92,6 +98,13 @@ export class Connection {
     if (this.connecting) this.#closer.abort();
     this.pool.forget(this);
     this.user?.closed(error);
+  }
+
+  #read(size: number): boolean {
+    // Bytes on an idle connection answer no request. Some proxies send a 408 before they close it.
+    if (this.user) this.user.received(readBuffer.subarray(0, size));
+    else this.close();
+    return true;
   }
 
   /** The timer is not moved for each request, so it may fire early. */

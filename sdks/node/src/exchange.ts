@@ -1,6 +1,7 @@
 import { StringDecoder } from "node:string_decoder";
 import type { Connection, User } from "./connection.js";
-import { type Head, MalformedReply, Parser, type Receiver } from "./parser.js";
+import { type Head, MalformedReply } from "./head.js";
+import { Parser, type Receiver } from "./parser.js";
 import { Failure } from "./wire.js";
 
 /** No reply of a node comes near this size, and a string cannot be much longer. */
@@ -54,7 +55,7 @@ export class Exchange implements User, Receiver {
   #ended = false;
   #text = "";
   #bytes = 0;
-  readonly #decoder = new StringDecoder();
+  #decoder: StringDecoder | undefined;
   /** Set once a stream has begun. */
   #stream: Request["stream"];
   readonly #timer: NodeJS.Timeout;
@@ -127,13 +128,13 @@ export class Exchange implements User, Receiver {
     if (!this.#stream) {
       this.#bytes += bytes.length;
       if (this.#bytes > maxBodyBytes) throw new MalformedReply("the reply is too long");
-      this.#text += this.#decoder.write(bytes);
+      this.#text += bytes.length === this.reply?.length ? bytes.toString() : this.#decode(bytes);
       return;
     }
     this.activeAt = performance.now();
     this.#timer.refresh();
     try {
-      this.#stream(this.#decoder.write(bytes));
+      this.#stream(this.#decode(bytes));
     } catch {
       this.fail("the stream is malformed");
     }
@@ -151,6 +152,11 @@ export class Exchange implements User, Receiver {
     this.#end();
     this.connection.close();
     this.#reject(new Failure("unavailable", message, status, this.#sent));
+  }
+
+  /** A piece may end within a character. */
+  #decode(piece: Buffer): string {
+    return (this.#decoder ??= new StringDecoder()).write(piece);
   }
 
   #write(method: string, path: string, headers: string, content: string): void {

@@ -1,33 +1,17 @@
 // Reads HTTP/1.1 replies (RFC 9112), from nodes and from the proxies before them.
+import { type Head, MalformedReply, notHttp, parseHead } from "./head.js";
 
 /** The most bytes in a head, in a chunk's size line, or in a trailer. */
 const maxHeadBytes = 64 * 1024;
-const statusLine = /^HTTP\/1\.[01] [1-9]\d\d[ \r]/;
-const knownField = /\r\n(content-length|transfer-encoding|connection|keep-alive|server-timing|seqsvr-[a-z-]+):(.*)/gi;
+const lineEnd = Buffer.from("\r\n");
+const headEnd = Buffer.from("\r\n\r\n");
 const nothing = Buffer.alloc(0);
-
-/** The parts of a reply's head that the client uses. */
-export class Head {
-  clusterId: string | undefined;
-  /** Whether work is queueing at the node. */
-  congested = false;
-  /** The fields of Seqsvr-Routes: the map's version, the Set, its version and its preferred node. */
-  routes: string[] | undefined;
-  /** The milliseconds that the node took, or 0 if it has not said so. */
-  nodeTime = 0;
-  /** The milliseconds for which the peer keeps the connection after this reply. */
-  keptFor = Infinity;
-
-  constructor(readonly status: number) {}
-}
 
 export interface Receiver {
   head(head: Head): void;
   /** The bytes are valid only until the method returns. */
   body(bytes: Buffer): void;
 }
-
-export class MalformedReply extends Error {}
 
 type State = "head" | "body" | "size" | "chunk" | "chunkEnd" | "trailer" | "untilClose" | "done";
 
@@ -75,7 +59,7 @@ export class Parser {
 
   #readText(bytes: Buffer, at: number): number {
     const isHead = this.#state === "head";
-    const end = bytes.indexOf(isHead ? "\r\n\r\n" : "\r\n", at, "latin1");
+    const end = bytes.indexOf(isHead ? headEnd : lineEnd, at);
     if ((end < 0 ? bytes.length : end) - at > maxHeadBytes) throw new MalformedReply("a header is too long");
     if (end < 0) {
       // A server of another protocol may never send an empty line.
@@ -102,68 +86,12 @@ export class Parser {
   }
 
   #readHead(text: string): void {
-    if (!statusLine.test(text)) throw notHttp();
-    const head = new Head(Number(text.slice(9, 12)));
-    if (head.status === 101) throw notHttp();
+    const head = parseHead(text);
     if (head.status < 200) return; // The final reply follows.
-    let length: number | undefined;
-    let coding = "";
-    let connection = "";
-    knownField.lastIndex = 0;
-    for (let field; (field = knownField.exec(text));) {
-      const value = field[2]?.trim() ?? "";
-      switch (field[1]?.toLowerCase()) {
-        case "content-length":
-          if (!/^\d{1,15}$/.test(value) || (length ?? +value) !== +value) {
-            throw new MalformedReply("the length is malformed");
-          }
-          length = Number(value);
-          break;
-        case "transfer-encoding":
-          coding += value.toLowerCase();
-          break;
-        case "connection":
-          connection += `,${value}`;
-          break;
-        case "keep-alive":
-          head.keptFor = 1000 * Number(/\btimeout=(\d+)/i.exec(value)?.[1] ?? Infinity);
-          break;
-        case "server-timing":
-          head.nodeTime ||= nodeTimeIn(value);
-          break;
-        case "seqsvr-cluster-id":
-          head.clusterId = value || undefined;
-          break;
-        case "seqsvr-congested":
-          head.congested = value === "1";
-          break;
-        case "seqsvr-routes":
-          head.routes = value.split(" ");
-      }
-    }
-    if (this.headOnly || head.status === 204 || head.status === 304) {
-      this.#state = "done";
-    } else if (coding !== "") {
-      if (coding !== "chunked") throw new MalformedReply("the transfer coding is unknown");
-      this.#state = "size";
-    } else {
-      this.#left = length ?? Infinity;
-      this.#state = length === undefined ? "untilClose" : length > 0 ? "body" : "done";
-    }
-    const closes = /\bclose\b/i.test(connection) || (text[7] === "0" && !/\bkeep-alive\b/i.test(connection));
-    if (closes || this.endsAtClose) head.keptFor = 0;
+    this.#left = head.length ?? Infinity;
+    if (this.headOnly || head.status === 204 || head.status === 304 || head.length === 0) this.#state = "done";
+    else if (head.chunked) this.#state = "size";
+    else this.#state = head.length === undefined ? "untilClose" : "body";
     this.receiver.head(head);
   }
-}
-
-function notHttp(): MalformedReply {
-  return new MalformedReply("the peer speaks another protocol");
-}
-
-/** Returns the duration of the metric `seqsvr` in a Server-Timing field, or 0. */
-function nodeTimeIn(field: string): number {
-  // The quoted description of a proxy's metric may contain anything.
-  const plain = field.replace(/"((?:[^"\\]|\\.)*)"/g, (_, text: string) => (/^[\d.]+$/.test(text) ? text : "_"));
-  const metric = plain.split(",").find((text) => /^\s*seqsvr\s*;/.test(text)) ?? "";
-  return Number(/;\s*dur\s*=\s*(\d{1,12}(?:\.\d+)?)\s*(?:;|$)/i.exec(metric)?.[1] ?? 0);
 }

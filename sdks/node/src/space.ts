@@ -78,6 +78,13 @@ export class Space {
 /** Reads the options now, because the caller may change them while the call waits for room. */
 function allocArguments(options: AllocOptions): (key: Key) => Arguments {
   const { count = 1, requestId } = options ?? {};
+  return count === 1 && requestId === undefined ? plainArguments : argumentsWith(count, requestId);
+}
+
+/** The calls without options share this function. */
+const plainArguments = argumentsWith(1, undefined);
+
+function argumentsWith(count: number, requestId: string | undefined): (key: Key) => Arguments {
   return (key) => ({
     key: checkKey(key),
     count: checkCount(count),

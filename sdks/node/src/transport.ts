@@ -1,7 +1,7 @@
 import { Connection, type Pool } from "./connection.js";
 import type { Endpoint } from "./endpoint.js";
 import { Exchange, type Request, type Response } from "./exchange.js";
-import type { Head } from "./parser.js";
+import type { Head } from "./head.js";
 import { TlsFiles, type TlsPaths } from "./tlsfiles.js";
 import { Failure } from "./wire.js";
 

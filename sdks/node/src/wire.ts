@@ -110,7 +110,7 @@ function gap({ from, to }: Range): Gap {
 export const decoders: Record<Operation, (result: Result) => unknown> = {
   alloc(r): Allocation {
     const first = BigInt(r.first);
-    const last = first + BigInt(r.count) - 1n;
+    const last = r.count === "1" ? first : first + BigInt(r.count) - 1n;
     const allocation = { key: r.key, first, last, count: Number(r.count), prev: BigInt(r.prev), replayed: r.replayed };
     return r.hole ? { ...allocation, gap: gap(r.hole) } : allocation;
   },

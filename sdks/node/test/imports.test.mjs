@@ -8,7 +8,7 @@ const layers = {
   call: "calls call dispatcher attempt feed stream turns backend timeline reservation order requestid",
   set: "discovery seedcheck router routetable choice setstate window gate budget limit",
   node: "cluster latency",
-  connection: "transport exchange connection parser endpoint addresses resolver tlsfiles wire",
+  connection: "transport exchange connection parser head endpoint addresses resolver tlsfiles wire",
   common: "list check types errors",
 };
 
