@@ -112,7 +112,8 @@ export class Discovery {
   #install(): void {
     if (!this.#table) return;
     this.router.install(this.#table, this.cluster, this.#nodes, this.#recommended);
-    this.cluster.releaseSeeds([...this.#nodes.values()]);
+    // The keys that are already queued for a seed leave first, or they would open a new connection to it.
+    setImmediate(() => this.cluster.releaseSeeds([...this.#nodes.values()]));
     if (!this.#installed) this.#seedCheck.postpone(performance.now());
     this.#installed = true;
   }
