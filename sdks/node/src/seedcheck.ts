@@ -2,6 +2,8 @@ import type { Cluster, Node } from "./cluster.js";
 
 /** The least milliseconds between the starts of two checks. */
 const interval = 5000;
+/** One address may lead to two clusters, so a seed's vote needs this many equal answers in a row. */
+const answersPerVote = 10;
 
 /**
  * Asks the seeds in turn which cluster they belong to. A client with routes may send them nothing else, and
@@ -34,8 +36,8 @@ export class SeedCheck {
     const first = seeds[this.#turn++ % seeds.length];
     const votes = new Map<Node, string>();
     const ask = async (seed: Node) => {
-      const clusterId = await cluster.identify(seed);
-      if (clusterId === undefined || clusterId === cluster.clusterId || switches !== cluster.switches) return;
+      const clusterId = await this.#voteOf(seed);
+      if (clusterId === undefined || switches !== cluster.switches) return;
       votes.set(seed, clusterId);
       cluster.followMajority(
         clusterId,
@@ -44,5 +46,15 @@ export class SeedCheck {
     };
     if (first) await ask(first);
     if (votes.size > 0) await Promise.all(seeds.filter((seed) => seed !== first).map(ask));
+  }
+
+  /** Returns the ID of the other cluster that a seed steadily names. */
+  async #voteOf(seed: Node): Promise<string | undefined> {
+    const other = await this.cluster.identify(seed);
+    if (other === undefined || other === this.cluster.clusterId) return undefined;
+    for (let answers = 1; answers < answersPerVote; answers++) {
+      if ((await this.cluster.identify(seed)) !== other) return undefined;
+    }
+    return other;
   }
 }

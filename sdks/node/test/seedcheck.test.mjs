@@ -100,6 +100,13 @@ test("a minority of foreign seeds, or a reply without an ID, changes nothing", a
   const { skip, warn, next, seeds, chat } = await routed(t, 3);
   const nameless = await mockNode(t, (_, response) => response.writeHead(502).end());
   [seeds[0].to, seeds[1].to] = [next.nodes[0], nameless];
-  await callUntil(chat, () => (skip(1000), checks(next.nodes[0]).length >= 3));
+  await callUntil(chat, () => (skip(1000), checks(next.nodes[0]).length >= 30));
+  assert.deepEqual([warn.callCount(), allocs(next.nodes[0])], [0, 0]);
+});
+
+test("a seed that leads to both clusters has no vote", async (t) => {
+  const { skip, warn, next, front, seeds, chat } = await routed(t, 1);
+  Object.defineProperty(seeds[0], "to", { get: () => (seeds[0].accepted % 10 ? next.nodes[0] : front) });
+  await callUntil(chat, () => (skip(1000), warn.callCount() > 0 || checks(next.nodes[0]).length >= 30));
   assert.deepEqual([warn.callCount(), allocs(next.nodes[0])], [0, 0]);
 });
