@@ -9,6 +9,16 @@ import time
 from ._threads import start_thread, unpatched
 
 
+def is_loopback(host: str) -> bool | None:
+    """Returns None for a name whose addresses only a lookup can tell."""
+    try:
+        address = ipaddress.ip_address(host)
+    except ValueError:
+        return True if host == "localhost" else None
+    address = getattr(address, "ipv4_mapped", None) or address
+    return address.is_loopback or address.is_unspecified
+
+
 class Addresses:
     def __init__(self, host: str) -> None:
         self.host = host

@@ -91,7 +91,7 @@ class Attempt:
         if not self._jobs:
             return
         for job in self._jobs:
-            job.entry.attempts += 1
+            job.entry.attempted_at(self._request.node.endpoint)
             job.request = self._request
         reply: list[Json] | Exception
         try:
@@ -104,6 +104,9 @@ class Attempt:
         elif isinstance(reply, RetryableError):
             self._observe(0, [reply.problem])
         if not self._overdue:
+            if self._request.node_time is not None:
+                for job in self._jobs:
+                    job.entry.node_time = self._request.node_time
             self._failed = self._settle(reply)
         elif isinstance(reply, list):
             self._deliver_late(reply)
@@ -228,7 +231,7 @@ class Attempt:
 
     def _become_overdue(self) -> None:
         self._overdue = True
-        self._transport.avoid(self._request, AVOID_SILENT)
+        self._transport.avoid(self._request, AVOID_SILENT, timed_out=True)
         failed = self._settle(RetryableError(f"{self._request.node.url}: no answer in {self._request.timeout:.1f} s"))
         if not self._request.in_doubt:
             self._jobs = []  # It is still connecting, and only leaves its connection to a later request.
@@ -318,6 +321,7 @@ class Attempt:
         """
         for job, result in zip(self._jobs, results, strict=True):
             if "error" not in result and not job.entry.done:
+                job.entry.node, job.entry.node_time = self._request.node.endpoint, self._request.node_time or 0.0
                 job.entry.finish(result)
                 job.entry.reservation.served(job.entry)
                 if self._choice:

@@ -1,10 +1,13 @@
 """What a client needs from a cluster, real or fake."""
 
+from __future__ import annotations
+
 import time
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from typing import NamedTuple, Protocol
 
+from . import _timing as timing
 from ._errors import RefusedError, SeqsvrError, UnavailableError
 from ._reservation import Reservation
 from ._router import Route
@@ -25,7 +28,7 @@ class Entry:
     reservation: Reservation
     route: Route
     """The route at the time of the call."""
-    _on_finish: Callable[[Route], None]
+    _on_finish: Callable[[Entry], None]
     key: str = ""
     number: int = 0
     """The count of an allocation, or the last number of a diff."""
@@ -34,6 +37,12 @@ class Entry:
     outcome: Outcome | None = None
     abandoned: bool = False
     attempts: int = 0
+    first_sent: float | None = None
+    """When the first request with the entry was written."""
+    node: str = ""
+    """HOST:PORT of the latest attempt."""
+    node_time: float = 0.0
+    """The seconds that this node has reported in its latest reply."""
     cause: str = "no node has answered yet"
     in_flight: bool = False
     """Whether a node may be working on the entry right now."""
@@ -52,10 +61,17 @@ class Entry:
     def sendable(self) -> bool:
         return not self.abandoned and self.outcome is None and self.refusal is None
 
+    def attempted_at(self, node: str) -> None:
+        self.attempts += 1
+        if node != self.node:
+            self.node, self.node_time = node, 0.0
+
     def mark_sent(self) -> bool:
         """Reports whether the entry may be part of a request that is written now."""
         if self.sendable:
             self.in_flight = True
+            if self.first_sent is None:
+                self.first_sent = time.monotonic()
         return self.sendable
 
     def attempt_failed(self, may_have_allocated: bool) -> None:
@@ -66,7 +82,7 @@ class Entry:
         """Only the first outcome counts."""
         if self.outcome is None:
             self.outcome = outcome
-            self._on_finish(self.route)
+            self._on_finish(self)
 
     def fail(self, error: SeqsvrError) -> None:
         self.finish(self._own(error))
@@ -80,9 +96,14 @@ class Entry:
         return self._timeout() if self.outcome is None else self.outcome
 
     def _timeout(self) -> SeqsvrError:
+        now, start = time.monotonic(), self.reservation.deadline - self.reservation.timeout
         if self.in_flight or self.in_doubt:
-            self.reservation.timed_out(time.monotonic(), self.route)
-        return self._own(UnavailableError("unavailable", f"the timeout has passed: {self.cause}"))
+            self.reservation.timed_out(now, self.route)
+        if self.first_sent is None:
+            spent = timing.unsent(now - start)
+        else:
+            spent = timing.sent(self.first_sent - start, now - self.first_sent, self.attempts, self.node, self.node_time)
+        return self._own(UnavailableError("unavailable", f"the timeout has passed: {self.cause}{spent}"))
 
     def _own(self, error: SeqsvrError) -> SeqsvrError:
         """Returns the entry's own copy of an error, because an exception holds a traceback."""

@@ -9,6 +9,7 @@ from datetime import datetime
 from typing import Any, Generic, TypeVar
 from urllib.parse import quote
 
+from . import _timing as timing
 from ._arguments import COUNT_MAX, KEY_BYTES_MAX, REQUEST_ID_BYTES_MAX, Key, Number, RequestId, integer, key_list, key_text, number, text
 from ._backend import Backend, Entry, Outcome
 from ._config import log
@@ -16,7 +17,7 @@ from ._errors import SeqsvrError, UnavailableError, closed, invalid
 from ._requestid import new_request_id
 from ._reservation import Reservation
 from ._results import Advanced, Allocation, CallEvent, Difference, Gap, ParsedId
-from ._router import Route, Router
+from ._router import Router
 from ._wire import Json, Lane
 
 T = TypeVar("T")
@@ -56,6 +57,8 @@ class Call(Generic[T]):
         self._submitted = False
         self._abandoned = False
         self._refusal: SeqsvrError | None = None
+        self._last: Entry | None = None
+        """The entry that has finished last."""
 
     @property
     def finished(self) -> bool:
@@ -91,7 +94,7 @@ class Call(Generic[T]):
         outcomes = [entry.abandon() for entry in self.entries] or self._unsent()
         if hook:
             self._report(hook, [SeqsvrError("cancelled", "the caller was cancelled")] if cancelled else outcomes)
-        self.entries = []  # They refer to the call, and a cycle would leave every key to the garbage collector.
+        self.entries, self._last = [], None  # They refer to the call, and a cycle would leave every key to the garbage collector.
         return [outcome if isinstance(outcome, SeqsvrError) else self._plan.convert(outcome) for outcome in outcomes]
 
     def _submit(self, reservation: Reservation, backend: Backend) -> None:
@@ -119,9 +122,11 @@ class Call(Generic[T]):
             self.refuse(self._waited_in_vain())
 
     def _waited_in_vain(self) -> SeqsvrError:
-        if self._reservation and self._reservation.refused_at_deadline(time.monotonic()):
-            return UnavailableError("busy", OVERLOADED)
-        return UnavailableError("unavailable", "the timeout has passed: no node has answered yet")
+        now = time.monotonic()
+        spent = timing.unsent(now - self._start)
+        if self._reservation and self._reservation.refused_at_deadline(now):
+            return UnavailableError("busy", OVERLOADED + spent)
+        return UnavailableError("unavailable", "the timeout has passed: no node has answered yet" + spent)
 
     def _unsent(self) -> list[Outcome]:
         error = self._refusal or self._waited_in_vain()
@@ -146,12 +151,14 @@ class Call(Generic[T]):
             entry.fail(invalid(str(error)))
         return entry
 
-    def _entry_finished(self, route: Route) -> None:
+    def _entry_finished(self, entry: Entry) -> None:
+        if not self._abandoned:
+            self._last = entry
         self._unfinished -= 1
         if self._unfinished == 0 and self._submitted:  # The caller must not wake before `entries` is set.
             self._finish()
         elif self._reservation:
-            self._reservation.release(route)
+            self._reservation.release(entry.route)
 
     def _finish(self) -> None:
         self.leave()
@@ -161,8 +168,13 @@ class Call(Generic[T]):
         error = next((outcome for outcome in outcomes if isinstance(outcome, SeqsvrError)), None)
         attempts = max((entry.attempts for entry in self.entries), default=0)
         keys = 0 if self.lane.path else len(self._plan.keys)
+        duration = time.monotonic() - self._start
+        last = next((entry for entry in reversed(self.entries) if entry.outcome is None), self._last)
+        node, queued, node_time = "", duration, 0.0
+        if last and last.first_sent is not None:
+            node, queued, node_time = last.node, last.first_sent - self._start, last.node_time
         try:
-            hook(CallEvent(self.lane.operation, self.lane.space, keys, time.monotonic() - self._start, attempts, error))
+            hook(CallEvent(self.lane.operation, self.lane.space, keys, duration, attempts, error, node, queued, node_time))
         except Exception:
             log.exception("the on_call hook failed")
 

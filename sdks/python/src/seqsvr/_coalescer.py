@@ -17,6 +17,7 @@ from ._backend import Entry
 from ._errors import closed
 from ._nodes import backoff
 from ._router import Route, Router
+from ._tasks import spawn
 from ._transport import Transport
 from ._window import LARGE_CALL
 from ._wire import Lane
@@ -183,7 +184,7 @@ class Coalescer:
             return
         full = len(batch) == KEYS_MAX or bool(queue.ready)
         attempt = Attempt(self._transport, queue.route, node, batch, full, lambda failed: self._release(queue, lines, failed))
-        sender = self._loop.create_task(attempt.run())
+        sender = spawn(self._loop, attempt.run)
         self._senders.add(sender)
         sender.add_done_callback(self._senders.discard)
         sender.add_done_callback(lambda _: attempt.end())

@@ -29,7 +29,10 @@ class Options(TypedDict, total=False):
     cluster_id: str | None
     """The only cluster to use. Default: SEQ_CLUSTER_ID, or the first cluster that answers."""
     discovery: bool | None
-    """Whether to learn the other nodes from `urls`, and call them directly. Default: True, unless SEQ_DISCOVERY=off."""
+    """Whether to learn the other nodes from `urls`, and call them directly. Default: SEQ_DISCOVERY, which is on or off.
+
+    Without either, discovery is on, but stays on this machine if all `urls` are http:// on loopback, as in a tunnel.
+    """
     timeout: float | None
     """Seconds for a call, including retries. Default: 10."""
     attempt_timeout: float | None

@@ -3,12 +3,14 @@
 import asyncio
 import os
 import ssl
+import time
 from collections.abc import Callable
 from typing import Any, cast
 
 import h11
 
 from ._addresses import Addresses
+from ._tasks import spawn
 
 # OpenSSL's codes for a missing issuer, a wrong signature, and a self-signed or untrusted certificate.
 _UNTRUSTED = (2, 7, 18, 19, 20, 21, 27)
@@ -33,6 +35,7 @@ class Connection(asyncio.Protocol):
         """Whether TCP has connected. Until then, giving up wastes none of the node's work."""
         self._heard = False
         self.address = ""
+        self.opened_at = time.monotonic()
         self.idle_since = 0.0
         self.error: OSError | None = None
 
@@ -108,7 +111,7 @@ class Connection(asyncio.Protocol):
                     message += ": set ca_file or SEQ_CA to the cluster's CA certificate"
                 self.close(ConnectionError(message))
 
-        self._connecting = asyncio.ensure_future(try_addresses())
+        self._connecting = spawn(self._loop, try_addresses)
         self._connecting.add_done_callback(finished)
         while self._transport is None:
             await self._wait()
@@ -140,7 +143,7 @@ class Connection(asyncio.Protocol):
 
     def reset(self) -> bool:
         """Prepares for another request, and reports whether that is possible."""
-        if self.error or self._transport is None:
+        if self.error or self._transport is None or self._loop.is_closed():
             return False
         if self._http.states == {h11.CLIENT: h11.DONE, h11.SERVER: h11.DONE}:
             self._http.start_next_cycle()

@@ -2,20 +2,20 @@
 
 import asyncio
 import contextlib
-import itertools
 import math
 import time
-from collections.abc import Coroutine
+from collections.abc import Awaitable, Callable
+from functools import partial
 
 from ._errors import SeqsvrError
 from ._nodes import Node
 from ._router import Router
-from ._transport import OldNodeError, Request, RetryableError, Transport
+from ._seedcheck import SeedCheck
+from ._tasks import spawn
+from ._transport import BACKGROUND_TIMEOUT, BACKGROUND_WAITS, OldNodeError, Request, RetryableError, Transport, background_request
 from ._wire import Json
 
 START_DELAY = 0.02  # a program that ends after one call need not wait for discovery
-TIMEOUT = 2.0
-WAITS_MAX = 3  # a node that has accepted the connection gets more time, because asking again would add to its load
 PAUSE_MIN = 0.5  # between two fetches, or two checks of a node; the retry budget refills at this rate
 POLL_PAUSE_MAX = 30.0
 CHECK_PAUSE_MAX = 2.0
@@ -41,33 +41,32 @@ class Discovery:
         self._polls = 0
         """The fetches since a table last brought what a reply had announced."""
         self._tasks: set[asyncio.Task[None]] = set()
+        self._seed_check = SeedCheck(transport, self._spawn)
 
     def heard(self, request: Request, silent: bool) -> None:
         """Learns from a request. If it was `silent`, the client may soon need every address."""
         if self._switches != self._transport.nodes.switches:
-            self._forget()
+            self.forget()
         now = time.monotonic()
         self._check_nodes(now, silent)
+        if self._installed and now >= self._seed_check.due and not request.congested and not request.streams:
+            self._seed_check.start(now)
         if len(request.routes) < 3 or now < self._fetch_at:
             return
         lag = self._lag(request.routes)
         wants_poll = now >= self._poll_at and not request.congested and (lag < 0 or self._lacks_set())
         if lag > 0 or (wants_poll and self._router.state_of(request.routes[1]).budget.spend_spare(now)):
             self._fetch_at = now + POLL_PAUSE_MAX  # in case the application cancels the task
-            self._spawn(self._fetch(request, lag > 0))
+            self._spawn(partial(self._fetch, request, lag > 0))
 
     def close(self) -> None:
         for task in self._tasks:
             task.cancel()
 
-    def _spawn(self, work: Coroutine[None, None, None]) -> None:
+    def _spawn(self, work: Callable[[], Awaitable[None]]) -> None:
         if self._router.closed:
-            work.close()
             return
-        task = self._router.loop.create_task(work)
-        # The application may close its loop without closing the client, and loses nothing with this task.
-        with contextlib.suppress(AttributeError):
-            task._log_destroy_pending = False  # type: ignore[attr-defined]
+        task = spawn(self._router.loop, work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
@@ -89,7 +88,7 @@ class Discovery:
         await asyncio.sleep(START_DELAY)  # A timer could start the task after asyncio.run has cancelled the others.
         switches = self._transport.nodes.switches
         with contextlib.suppress(*_FAILURES, LookupError, TypeError, ValueError):  # nodes forward the calls meanwhile
-            table = await self._get(cause.node, "/v1/routes")
+            table = await self._get(cause.node, "/v1/routes", pooled=True)
             if switches == self._transport.nodes.switches:
                 self._adopt(table)
         now = time.monotonic()
@@ -112,9 +111,13 @@ class Discovery:
         """Until some node is reachable, routes would only split the batches that go to a proxy."""
         if self._installed or any(node.reachable for node in self._nodes.values()):
             self._router.install(self._table, self._transport.nodes, self._nodes)
+            self._transport.pool.retire(seed for seed in self._transport.nodes.seeds if seed not in self._nodes.values())
+            if not self._installed:
+                self._seed_check.schedule(time.monotonic())
             self._installed = True
 
-    def _forget(self) -> None:
+    def forget(self) -> None:
+        """Drops the routes of the former cluster."""
         self._switches = self._transport.nodes.switches
         self._map_version, self._sets, self._installed = 0, {}, False
         self._nodes = self._transport.nodes.discover([])
@@ -128,26 +131,32 @@ class Discovery:
                 if not self._installed:  # Any event loop's check may have reached it.
                     self._install()
             elif now - node.checked_at >= _pause(node.failed_checks, longest):
-                node.checked_at = now + WAITS_MAX * TIMEOUT  # not a flag, which would stay set in a forked child
-                self._spawn(self._check(node))
+                node.checked_at = now + BACKGROUND_WAITS * BACKGROUND_TIMEOUT  # not a flag, which would stay set in a forked child
+                self._spawn(partial(self._check, node))
 
     async def _check(self, node: Node) -> None:
         try:
-            await self._get(node, CHECK_PATH)
-        except _FAILURES:
+            await self._get(node, CHECK_PATH, pooled=False)  # Most clients never call most nodes.
+        except _FAILURES as error:
             node.failed_checks += 1
+            node.check_error = str(error).removeprefix(node.url + ": ")
+            self._explain()
         else:
             node.reachable, node.ever_reached, node.failed_checks = True, True, 0
             if not self._installed:
                 self._install()
         node.checked_at = time.monotonic()
 
-    async def _get(self, node: Node, path: str) -> Json:
-        request = Request(node, path, dict, TIMEOUT)
-        request.background = True
-        waits = itertools.count(1)
-        request.keep_waiting = lambda: next(waits) < WAITS_MAX
-        return await self._transport.call(request, lambda reply: reply)
+    def _explain(self) -> None:
+        nodes = list(self._nodes.values())
+        if nodes and not self._installed and all(node.failed_checks for node in nodes):
+            self._transport.nodes.explain(
+                f"no discovered address has passed its check, such as {nodes[0].address} ({nodes[0].check_error}); "
+                "make the nodes' advertised addresses reachable, or set discovery=False or SEQ_DISCOVERY=off"
+            )
+
+    async def _get(self, node: Node, path: str, pooled: bool) -> Json:
+        return await self._transport.call(background_request(node, path, pooled), lambda reply: reply)
 
 
 def _pause(failures: int, longest: float) -> float:

@@ -10,7 +10,7 @@ from collections import defaultdict
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
-from ._addresses import Addresses
+from ._addresses import Addresses, is_loopback
 from ._config import Options, header_value, log, positive
 from ._errors import RefusedError
 
@@ -35,6 +35,9 @@ class Node:
         self.host = parts.hostname
         self.addresses = Addresses(self.host)
         self.port = parts.port or (443 if self.secure else 80)
+        self.endpoint = f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+        self.loopback = is_loopback(self.host)
+        """Whether the latest connection went to this machine. For a name, it is None before the first connection."""
         self.authority = header_value("a URL", parts.netloc)
         self.prefix = parts.path.rstrip("/")
         self.avoid_until = 0.0
@@ -50,7 +53,11 @@ class Node:
         self.ever_reached = seed
         self.checked_at = -math.inf
         self.failed_checks = 0
+        self.check_error = ""
         self.other_cluster = ""
+        """The seed's vote for another cluster."""
+        self.voted_at = -math.inf
+        """When the newest connection that has brought such a vote was opened."""
         self.refusal: RefusedError | None = None
 
     @property
@@ -87,19 +94,23 @@ class Nodes:
             urls = os.environ.get("SEQ_URLS") or _default_url(has_tls)
         if isinstance(urls, str):
             urls = urls.split(",")
-        self._seeds = [Node(url) for url in dict.fromkeys(url.strip() for url in urls) if url]
-        if not self._seeds:
+        self.seeds = [Node(url) for url in dict.fromkeys(url.strip() for url in urls) if url]
+        if not self.seeds:
             raise ValueError("urls is empty")
-        random.SystemRandom().shuffle(self._seeds)
-        self.current = self._seeds[0]
+        random.SystemRandom().shuffle(self.seeds)
+        self.current = self.seeds[0]
         self._discovered: list[Node] = []
-        proxied = any(node.prefix for node in self._seeds)  # only a proxy has a path
-        self.discovers = _check_discovery(options.get("discovery")) and not proxied
+        proxied = any(node.prefix for node in self.seeds)  # only a proxy has a path
+        self._discovery = _check_discovery(options.get("discovery"))
+        self.discovers = self._discovery is not False and not proxied
+        self._explained = False
         cluster_id = options.get("cluster_id")
         self.cluster_id = header_value("cluster_id", os.environ.get("SEQ_CLUSTER_ID", "") if cluster_id is None else cluster_id)
         self.pinned = bool(self.cluster_id)
         self.switches = 0
         """How often the client has moved to another cluster."""
+        self.switched_at = -math.inf
+        """When it last did so. The connections from before may still lead to the former cluster."""
         self._attempt_timeout = positive("attempt_timeout", options.get("attempt_timeout"), 0.7)
         self.transit_time = self._attempt_timeout * 3 / 7
         """The part of an attempt's time that is left for the network."""
@@ -110,7 +121,7 @@ class Nodes:
 
         It stays so for two rounds of the nodes, which outlast an election, and then doubles in case the cluster has become slow.
         """
-        rounds = failures // max(3, len(self._seeds))
+        rounds = failures // max(3, len(self.seeds))
         doubled = self._attempt_timeout * (1 << min(3, max(0, rounds - 1)))
         measured = self._latencies[topic].bound + self.transit_time if topic in self._latencies else 0
         return min(max(doubled, measured), 8 * self._attempt_timeout)
@@ -120,23 +131,42 @@ class Nodes:
 
     def discover(self, addresses: list[str]) -> dict[str, Node]:
         """Replaces the discovered nodes, and returns the node at each valid address. They use TLS if any seed does."""
-        scheme = "https" if any(node.secure for node in self._seeds) else "http"
-        known = {node.url: node for node in self._discovered + self._seeds}
-        found = {}
+        scheme = "https" if any(node.secure for node in self.seeds) else "http"
+        known = {node.url: node for node in self._discovered + self.seeds}
+        found, ignored, tunnel = {}, [], self._in_tunnel()
         for address in addresses:
             if re.fullmatch(r"[\w.:\[\]-]+", address):
                 url = f"{scheme}://{address}"
                 with contextlib.suppress(ValueError):
-                    node = found[address] = known.get(url) or Node(url, seed=False)
-                    node.address = address
+                    node = known.get(url) or Node(url, seed=False)
+                    if tunnel and not node.seed and not is_loopback(node.host):
+                        ignored.append(address)
+                    else:
+                        found[address], node.address = node, address
+        if ignored and not found:
+            self.explain(
+                f"they are on loopback without TLS, as in a tunnel, and the token would travel to {ignored[0]} in clear text; "
+                "if that network is safe, set discovery=True or SEQ_DISCOVERY=on"
+            )
         self._discovered = [node for node in found.values() if not node.seed]
-        for seed in self._seeds:  # Only the nodes of the table are checked, so no other may wait for that.
+        for seed in self.seeds:  # Only the nodes of the table are checked, so no other may wait for that.
             seed.reachable |= seed not in found.values()
         return found
 
+    def _in_tunnel(self) -> bool:
+        """A name that the client has not connected to yet may be a tunnel too, so it does not lift the rule."""
+        local = [node.loopback for node in self.seeds]
+        return self._discovery is None and True in local and False not in local and not any(node.secure for node in self.seeds)
+
+    def explain(self, reason: str) -> None:
+        """Logs why discovery has no effect, once in the client's life."""
+        if not self._explained:
+            self._explained = True
+            log.info("the client stays with its seeds: %s", reason)
+
     def fallbacks(self) -> list[Node]:
         """Lists the nodes that can be asked to forward a key, the best first."""
-        return [node for node in (self.current, *self._seeds, *self._discovered) if node.seed or node.reachable]
+        return [node for node in (self.current, *self.seeds, *self._discovered) if node.seed or node.reachable]
 
     def avoid(self, node: Node, seconds: float) -> None:
         node.avoid_until = time.monotonic() + seconds
@@ -147,33 +177,48 @@ class Nodes:
 
     def accepted(self, node: Node, cluster_id: str) -> None:
         """Records that a node served a request. The first such node decides the cluster."""
-        node.other_cluster, node.refusal = "", None
+        node.refusal = None
         self.cluster_id = self.cluster_id or cluster_id
 
-    def unusable(self, node: Node, refusal: RefusedError, other_cluster: str = "") -> None:
-        """Records that a node is not known to be in our cluster, and raises the refusal if no node is."""
-        node.other_cluster, node.refusal = other_cluster, refusal
-        if self.pinned:
-            if all(n.refusal for n in self._seeds):
-                raise refusal
-        elif other_cluster not in ("", self.cluster_id) and 2 * sum(n.other_cluster == other_cluster for n in self._seeds) > len(
-            self._seeds
-        ):
-            advice = "set cluster_id to refuse other clusters"
-            log.warning("the cluster ID has changed from %s to %s, so numbers may repeat: %s", self.cluster_id, other_cluster, advice)
-            self.cluster_id = other_cluster  # a restore has replaced the cluster
-            self.switches += 1
+    def unusable(self, node: Node, refusal: RefusedError) -> None:
+        """Records that a node is not known to be in the configured cluster, and raises the refusal if no seed is."""
+        node.refusal = refusal
+        if self.pinned and all(n.refusal for n in self.seeds):
+            raise refusal
+
+    def vote(self, node: Node, cluster_id: str, opened_at: float) -> bool:
+        """Records the cluster that a node has named on a connection, and reports whether the client has moved to it.
+
+        A load balancer may keep old connections after a change, so they cannot withdraw the vote of a newer one.
+        """
+        if self.pinned or opened_at <= self.switched_at:
+            return False
+        if cluster_id in ("", self.cluster_id):
+            if opened_at >= node.voted_at:
+                node.other_cluster = ""
+            return False
+        node.other_cluster, node.voted_at = cluster_id, max(node.voted_at, opened_at)
+        if 2 * sum(seed.other_cluster == cluster_id for seed in self.seeds) <= len(self.seeds):
+            return False
+        advice = "set cluster_id to refuse other clusters"
+        log.warning("the cluster ID has changed from %s to %s, so numbers may repeat: %s", self.cluster_id, cluster_id, advice)
+        self.cluster_id, self.current, self.switched_at = cluster_id, node, time.monotonic()
+        self.switches += 1
+        for seed in self.seeds:
+            seed.other_cluster = ""
+        return True
 
 
-def _check_discovery(option: object) -> bool:
+def _check_discovery(option: object) -> bool | None:
+    """Returns None if the application has made no choice."""
     if isinstance(option, bool):
         return option
     if option is not None:
         raise ValueError(f"discovery has type {type(option).__name__}: want bool")
-    variable = os.environ.get("SEQ_DISCOVERY", "").strip() or "on"
-    if variable not in ("on", "off"):
+    variable = os.environ.get("SEQ_DISCOVERY", "").strip()
+    if variable not in ("", "on", "off"):
         raise ValueError(f"SEQ_DISCOVERY is {variable}: want on or off")
-    return variable == "on"
+    return variable == "on" if variable else None
 
 
 def _default_url(has_tls: bool) -> str:

@@ -18,7 +18,7 @@ class Remote:
         self._coalescer = Coalescer(self._transport, router)
         self._discovery = Discovery(self._transport, router)
         if nodes.discovers:
-            self._transport.heard = self._discovery.heard
+            self._transport.heard, self._transport.switched = self._discovery.heard, self._discovery.forget
         self.submit = self._coalescer.submit
 
     def feed(self, space: str, sink: Sink) -> Feed:

@@ -102,3 +102,9 @@ class CallEvent:
     attempts: int
     error: SeqsvrError | None
     """The call's error, or that of its first key that failed."""
+    node: str = ""
+    """HOST:PORT of the last attempt of the key that finished last. It is empty if nothing was sent."""
+    queued: float = 0.0
+    """The seconds until that key's first request was written, including the time to connect. If none was, it equals `duration`."""
+    node_time: float = 0.0
+    """The seconds that the node reported in that key's last reply. A node reports nothing below 10 ms, and this is then 0."""

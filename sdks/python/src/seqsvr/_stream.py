@@ -67,6 +67,7 @@ class EventStream:
         self._first_heard_at = math.inf
         self._failures = 0
         self._old = False
+        self._switches = transport.nodes.switches
         self._task = asyncio.create_task(self._run())
         self._task.add_done_callback(self._ended)
 
@@ -85,10 +86,11 @@ class EventStream:
     def succeed(self, predecessor: EventStream) -> None:
         """Takes over from a stream that has all these keys. It must be called before this one has run."""
         self.predecessor = predecessor
-        self._position = predecessor._position
+        self._position, self._switches = predecessor._position, predecessor._switches
 
     def stop(self) -> None:
         self._task.cancel()
+        self._follow_switch()  # The stream that takes over the keys does not know of an earlier switch.
         self._stop_predecessor()
 
     def remove(self, key: str) -> None:
@@ -126,14 +128,15 @@ class EventStream:
         if not task.cancelled() and (error := task.exception()):
             self._sink.fail(error)
 
+    def _follow_switch(self) -> None:
+        if self._switches != self._transport.nodes.switches:
+            self._switches = self._transport.nodes.switches
+            self._position = NO_POSITION
+            self._sink.forget(self.keys)
+
     async def _run(self) -> None:
-        nodes = self._transport.nodes
-        switches = nodes.switches
         while not self._leaving and await self._take_turn():
-            if switches != nodes.switches:
-                switches = nodes.switches
-                self._position = NO_POSITION
-                self._sink.forget(self.keys)
+            self._follow_switch()
             try:
                 request = self._request()
                 await self._transport.stream(request, partial(self._receive, request))

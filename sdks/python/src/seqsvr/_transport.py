@@ -1,5 +1,6 @@
 """Sends a request to a node, and classifies the outcome."""
 
+import itertools
 import json
 import time
 from collections.abc import Callable
@@ -7,18 +8,20 @@ from typing import TypeVar
 
 import h11
 
+from ._addresses import is_loopback
 from ._config import Credentials
 from ._connection import Connection
 from ._errors import RefusedError, invalid
 from ._nodes import AVOID_ANSWERED, AVOID_SILENT, OLD_FOR, Node, Nodes
+from ._pool import Pool
+from ._timing import node_time
 from ._wire import Json
 
 T = TypeVar("T")
 
 CLUSTER_HEADER = "seqsvr-cluster-id"
-IDLE_SECONDS = 60.0  # nodes close a connection after two idle minutes
-# A connection that has answered so recently is not broken, even if its node is slow on another.
-RECENT_SECONDS = 0.6
+BACKGROUND_TIMEOUT = 2.0
+BACKGROUND_WAITS = 3  # a node that has accepted the connection gets more time, because asking again would add to its load
 
 _encode = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), check_circular=False).encode
 
@@ -53,6 +56,10 @@ class Request:
         self.connection: Connection | None = None
         self.in_doubt = False
         """True from the moment the request is written until the node says what it did."""
+        self.quiet_since = time.monotonic()
+        """When the request began or was written, or when its stream last brought data."""
+        self.node_time: float | None = None
+        """The seconds that the node has reported. It is None until there is a reply."""
         self.avoided = False
         self.congested = False
         """Whether the reply says that work is queueing at the node."""
@@ -63,6 +70,16 @@ class Request:
         """Tells the Set's choice of node about a failure, if the request has a route."""
         self.background = False
         """Whether the request is part of discovery. Its failure then moves no calls."""
+        self.pooled = True
+        """Whether the request may take an idle connection, and leave its own to later requests."""
+
+
+def background_request(node: Node, path: str, pooled: bool) -> Request:
+    request = Request(node, path, dict, BACKGROUND_TIMEOUT)
+    request.background, request.pooled = True, pooled
+    waits = itertools.count(1)
+    request.keep_waiting = lambda: next(waits) < BACKGROUND_WAITS
+    return request
 
 
 def retryable(status: int) -> bool:
@@ -106,16 +123,33 @@ class Transport:
     def __init__(self, nodes: Nodes, credentials: Credentials) -> None:
         self.nodes = nodes
         self.heard: Callable[[Request, bool], None] = lambda _request, _silent: None
+        self.switched: Callable[[], None] = lambda: None
+        self.pool = Pool(nodes)
         self._credentials = credentials
-        self._idle: dict[Node, list[Connection]] = {}
 
     def close(self) -> None:
-        for idle in self._idle.values():
-            for connection in idle:
-                connection.close()
-        self._idle.clear()
+        self.pool.close_if(lambda *_: True)
 
-    def avoid(self, request: Request, seconds: float) -> None:
+    def vote(self, node: Node, cluster_id: str, opened_at: float) -> None:
+        if self.nodes.vote(node, cluster_id, opened_at):
+            self.pool.close_if(lambda *_: True)
+            self.switched()
+
+    async def cluster_of(self, node: Node) -> str:
+        """Asks a node for its cluster ID on a new connection, without the token. It returns "" if there is no answer."""
+        request, connection = background_request(node, "/v1/", pooled=False), Connection()
+        try:
+            connection.expire_in(request.timeout, request.keep_waiting)
+            await self._connect(node, connection)
+            response = await connection.request("HEAD", request.path, [("Host", node.authority)], b"")
+            return dict(response.headers).get(CLUSTER_HEADER.encode(), b"").decode("ascii")
+        except (OSError, h11.ProtocolError, ValueError):
+            node.addresses.failed(connection.address)
+            return ""
+        finally:
+            connection.close()
+
+    def avoid(self, request: Request, seconds: float, timed_out: bool = False) -> None:
         """Leaves the node that has failed a request, and makes the next connections prefer its name's other addresses."""
         if request.avoided:
             return
@@ -131,12 +165,14 @@ class Transport:
             return
         address = request.connection.address
         node.addresses.failed(address)
-        # The idle connections to a silent address have probably broken too, and each would cost a timeout to find out.
-        if seconds == AVOID_SILENT or node.addresses.several:
-            for idle in self._idle.get(node, []):
-                stale = time.monotonic() - idle.idle_since >= RECENT_SECONDS
-                if idle.address == address and (stale or node.addresses.several):
-                    idle.close()
+        # A gateway that has dropped one connection has probably dropped all, and each would cost a timeout to find out.
+        everywhere = timed_out and not request.background
+
+        def suspect(other: Node, idle: Connection) -> bool:
+            here, unused = other is node and idle.address == address, idle.idle_since <= request.quiet_since
+            return (here and node.addresses.several) or (unused and (everywhere or (here and seconds == AVOID_SILENT)))
+
+        self.pool.close_if(suspect)
 
     async def call(self, request: Request, parse: Callable[[Json], T]) -> T:
         """Returns the parsed response."""
@@ -152,13 +188,14 @@ class Transport:
         return result
 
     async def stream(self, request: Request, receive: Callable[[list[Json]], None]) -> None:
-        """Passes on the data of server-sent events until the node ends the stream."""
+        """Passes on the data of server-sent events until the node ends the stream, or the client moves to another cluster."""
         request.streams = True
         connection = None
         try:
             connection = await self._open(request)
             rest = b""
-            while part := await connection.read():
+            while (part := await connection.read()) and connection.opened_at > self.nodes.switched_at:
+                request.quiet_since = time.monotonic()
                 connection.expire_in(request.timeout)
                 *lines, rest = (rest + part).split(b"\n")
                 receive([json.loads(line[5:]) for line in lines if line.startswith(b"data:")])
@@ -174,32 +211,38 @@ class Transport:
         if request.old and self.nodes.pinned:
             raise self._cannot_check(request)
         headers = self._headers(node)
-        idle = self._take_idle(node)
+        idle = self.pool.take(node) if request.pooled else None
         connection = request.connection = idle or Connection()
         identified, body = False, None
         try:
             connection.expire_in(request.timeout, request.keep_waiting)
             if idle is None:
-                await connection.connect(node.addresses, node.port, self._credentials.tls() if node.secure else None)
+                await self._connect(node, connection)
                 if not node.seed:
                     await self._identify(node, connection)
+            if connection.opened_at <= self.nodes.switched_at:
+                raise RetryableError("the client has moved to another cluster")
             identified = True
             body = request.body()
             if body is None:
                 raise RetryableError("the calls have ended")
             method, content = ("POST", _encode(body).encode()) if body else ("GET", b"")
-            request.in_doubt = True
+            request.in_doubt, request.quiet_since = True, time.monotonic()
             response = await connection.request(method, node.prefix + request.path, headers, content)
             fields = dict(response.headers)
             request.congested = fields.get(b"seqsvr-congested") == b"1"
-            request.routes = fields.get(b"seqsvr-routes", b"").decode("latin-1").split()
+            request.node_time = node_time(
+                b",".join(value for name, value in response.headers if name == b"server-timing").decode("latin-1")
+            )
+            if connection.opened_at > self.nodes.switched_at:
+                request.routes = fields.get(b"seqsvr-routes", b"").decode("latin-1").split()
             if not request.background:
                 self.heard(request, False)
             cluster_id = fields.get(CLUSTER_HEADER.encode(), b"").decode("ascii")
             if response.status_code != 200:
                 problem = _problem(response.status_code, await connection.read_all())
                 request.in_doubt = problem["may_have_allocated"]
-                raise self._rejected(request, response.status_code, problem, cluster_id)
+                raise self._rejected(request, connection, response.status_code, problem, cluster_id)
             if self.nodes.pinned and not cluster_id:
                 raise self._cannot_check(request)
         except BaseException:
@@ -210,7 +253,13 @@ class Transport:
             self._release(request, connection)
             raise
         self.nodes.accepted(node, cluster_id)
+        if node.other_cluster:
+            self.vote(node, "", connection.opened_at)
         return connection
+
+    async def _connect(self, node: Node, connection: Connection) -> None:
+        await connection.connect(node.addresses, node.port, self._credentials.tls() if node.secure else None)
+        node.loopback = is_loopback(connection.address)
 
     async def _identify(self, node: Node, connection: Connection) -> None:
         """Asks for the cluster ID on a new connection, before that carries a token."""
@@ -234,7 +283,7 @@ class Transport:
             headers.append((CLUSTER_HEADER, self.nodes.cluster_id))
         return headers
 
-    def _rejected(self, request: Request, status: int, problem: Json, cluster_id: str) -> Exception:
+    def _rejected(self, request: Request, connection: Connection, status: int, problem: Json, cluster_id: str) -> Exception:
         node = request.node
         unknown = "unknown field" in problem["detail"] or problem["detail"] == "there is no POST /v1/watch"
         if unknown and not cluster_id and not request.old:
@@ -247,7 +296,8 @@ class Transport:
         if request.streams or not blameless(problem):
             self.avoid(request, AVOID_SILENT if status == 421 else AVOID_ANSWERED)
         if problem["kind"] == "wrong_cluster":
-            self.nodes.unusable(node, refusal(problem), cluster_id)
+            self.nodes.unusable(node, refusal(problem))
+            self.vote(node, cluster_id, connection.opened_at)
         return RetryableError(f"{node.url}: {describe(problem)}", problem | {"status": status})
 
     def _cannot_check(self, request: Request) -> RetryableError:
@@ -258,25 +308,13 @@ class Transport:
         return RetryableError(message)
 
     def _broken(self, request: Request, error: Exception) -> RetryableError:
-        self.avoid(request, AVOID_SILENT)
+        self.avoid(request, AVOID_SILENT, timed_out=bool(request.connection and isinstance(request.connection.error, TimeoutError)))
         request.node.refusal = None
         cause = str(error) if isinstance(error, OSError) else f"broken response ({type(error).__name__})"
         return RetryableError(f"{request.node.url}: {cause}")
 
-    def _take_idle(self, node: Node) -> Connection | None:
-        idle = self._idle.get(node, [])
-        while idle:
-            connection = idle.pop()
-            if connection.error is None:
-                return connection
-        return None
-
     def _release(self, request: Request, connection: Connection) -> None:
-        if connection.reset():
-            connection.expire_in(IDLE_SECONDS)
-            connection.idle_since = time.monotonic()
-            idle = self._idle.setdefault(request.node, [])
-            # A late connection is used last, because the others may lead to a quicker node.
-            idle.insert(0 if request.avoided else len(idle), connection)
+        if request.pooled:
+            self.pool.put(request.node, connection, late=request.avoided)
         else:
             connection.close()

@@ -1,0 +1,50 @@
+"""Notices that the seeds name another cluster, although routed calls no longer go to them."""
+
+import itertools
+import math
+import time
+from collections.abc import Awaitable, Callable
+from functools import partial
+
+from ._nodes import Node
+from ._transport import Transport
+
+CHECK_EVERY = 5.0
+
+
+class SeedCheck:
+    """Asks one seed at a time, and all others only if that one names another cluster."""
+
+    def __init__(self, transport: Transport, spawn: Callable[[Callable[[], Awaitable[None]]], None]) -> None:
+        self._transport = transport
+        self._nodes = transport.nodes
+        self._spawn = spawn
+        self._turns = itertools.cycle(self._nodes.seeds)
+        self._asking = 0
+        self.due = math.inf
+
+    def schedule(self, now: float) -> None:
+        if not self._nodes.pinned:
+            self.due = now + CHECK_EVERY
+
+    def start(self, now: float) -> None:
+        if self._asking == 0:
+            self.schedule(now)
+            self._ask(next(self._turns), first=True)
+
+    def _ask(self, seed: Node, first: bool) -> None:
+        self._asking += 1
+        self._spawn(partial(self._take_vote, seed, first))
+
+    async def _take_vote(self, seed: Node, first: bool) -> None:
+        began = time.monotonic()
+        try:
+            cluster_id = await self._transport.cluster_of(seed)
+        finally:
+            self._asking -= 1
+        if first and cluster_id not in ("", self._nodes.cluster_id):
+            for other in self._nodes.seeds:
+                if other is not seed:
+                    other.other_cluster = ""  # Its earlier vote may be out of date.
+                    self._ask(other, first=False)
+        self._transport.vote(seed, cluster_id, began)

@@ -1,0 +1,24 @@
+"""Tasks that the application does not wait for."""
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable
+
+
+def spawn(loop: asyncio.AbstractEventLoop, work: Callable[[], Awaitable[None]]) -> asyncio.Task[None]:
+    """Starts a task that prints nothing if the application closes the loop without closing the client."""
+
+    async def run() -> None:
+        await asyncio.sleep(0)
+        try:
+            await work()
+        except RuntimeError:  # The cleanup of an unfinished handshake tries to use the loop.
+            if not loop.is_closed():
+                raise
+
+    coroutine = run()
+    coroutine.send(None)  # The loop may never run again, and Python warns of a coroutine that has not begun.
+    task = loop.create_task(coroutine)
+    with contextlib.suppress(AttributeError):
+        task._log_destroy_pending = False  # type: ignore[attr-defined]
+    return task

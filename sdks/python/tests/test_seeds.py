@@ -1,0 +1,130 @@
+"""A client with routes goes on asking its seeds which cluster they name."""
+
+import asyncio
+import time
+from functools import partial
+
+import pytest
+from stubs import repeat, routed, until
+
+from seqsvr._nodes import Nodes
+
+
+@pytest.fixture(autouse=True)
+def _frequent_checks(monkeypatch):
+    monkeypatch.setattr("seqsvr._seedcheck.CHECK_EVERY", 0.05)
+
+
+def calls(client):
+    return partial(client.space("uid").alloc, 1)
+
+
+async def test_a_busy_client_and_its_watch_follow_a_balancer_that_keeps_old_connections(caplog):
+    async with routed(1, 1) as (client, (seed,), _), client.space("chat").watch(["a"]) as watch:
+        assert (await anext(watch)).current == 100
+        assert await client.new_ids("uuid4") == ["100"]
+        seed.cluster, seed.table = "two", None
+        await until(lambda: caplog.messages, calls(client))
+        assert client._state(asyncio.get_running_loop()).router._table is None
+        assert ((await calls(client)()).first, await client.new_ids("uuid4")) == (1, ["1"])
+        assert (await asyncio.wait_for(anext(watch), 10)).current == 1
+    (warning,) = caplog.messages
+    assert "changed from one to two" in warning
+    assert not any("authorization" in seen.headers for seen in seed.seen if seen.method == "HEAD")
+
+
+async def test_a_connection_that_was_busy_during_a_switch_is_not_used_again(caplog):
+    async with routed(1, 1) as (client, (seed,), _):
+        released, answer = asyncio.Event(), seed.answer
+
+        async def answer_late(writer, seen, *rest):
+            if seen.path == "/v1/ids/uuid4":
+                await released.wait()
+            await answer(writer, seen, *rest)
+
+        seed.answer = answer_late
+        slow = asyncio.create_task(client.new_ids("uuid4"))
+        await until(lambda: seed.count("POST", "/v1/ids"))
+        (old,) = (seen.connection for seen in seed.seen if seen.path == "/v1/ids/uuid4")
+        seed.cluster, seed.table = "two", None
+        await until(lambda: caplog.messages, calls(client))
+        released.set()
+        await slow
+        await calls(client)()
+        assert sum(seen.connection == old for seen in seed.seen) == 1
+
+
+async def test_the_first_foreign_seed_makes_the_client_ask_the_others_at_once(caplog, monkeypatch):
+    async with routed(3, 1) as (client, seeds, _):
+        await until(lambda: all(seed.count("HEAD") for seed in seeds), calls(client))
+        monkeypatch.setattr("seqsvr._seedcheck.CHECK_EVERY", 3600)
+        for seed in seeds:
+            seed.cluster, seed.table = "two", None
+        await asyncio.sleep(0.3)
+        await until(lambda: caplog.messages, calls(client))
+
+
+@pytest.mark.parametrize("other", ["one", ""], ids=["ours", "nameless"])
+async def test_a_minority_of_foreign_seeds_changes_nothing(other, caplog):
+    async with routed(3, 1) as (client, (first, second, _), _):
+        first.cluster, second.cluster = "two", other
+        before = first.count("HEAD")
+        await until(lambda: first.count("HEAD") >= before + 3, calls(client))
+    assert caplog.messages == []
+
+
+async def test_an_outdated_vote_does_not_complete_a_majority(caplog):
+    async with routed(3, 1) as (client, (first, *_), _):
+        nodes = client._state(asyncio.get_running_loop()).backend._transport.nodes
+        check = client._state(asyncio.get_running_loop()).backend._discovery._seed_check
+        await until(lambda: check._asking == 0)
+        asked, stale = sorted(nodes.seeds, key=lambda seed: seed.port != first.port)[:2]
+        first.cluster, stale.other_cluster = "two", "two"
+        check._ask(asked, first=True)
+        await until(lambda: check._asking == 0)
+    assert caplog.messages == []
+
+
+def test_old_connections_neither_erase_a_vote_nor_vote_the_client_back():
+    nodes = Nodes({"urls": "http://127.0.0.1:1,http://127.0.0.1:2,http://127.0.0.1:3"}, has_tls=False)
+    nodes.cluster_id, (a, b, c), now = "one", nodes.seeds, time.monotonic()
+    votes = [(a, "two", now - 1), (a, "one", now - 2), (b, "two", now - 1), (a, "one", now - 2), (c, "one", now - 2)]
+    assert [nodes.vote(*vote) for vote in votes] == [False, False, True, False, False]
+    assert (nodes.cluster_id, nodes.current) == ("two", b)
+
+
+async def test_checks_keep_their_pace_and_no_connection(monkeypatch):
+    monkeypatch.setattr("seqsvr._seedcheck.CHECK_EVERY", 0.2)
+    began = time.monotonic()
+    async with routed(1, 1) as (client, (seed,), _):
+        await until(lambda: seed.count("HEAD") == 3, calls(client))
+        assert time.monotonic() - began >= 0.6
+        await until(lambda: not seed.open)
+
+
+async def test_an_idle_client_sends_no_check():
+    async with routed(1, 1) as (_, (seed,), _):
+        before = seed.accepted
+        await asyncio.sleep(0.3)
+        assert seed.accepted <= before + 1  # The last call may have started one.
+
+
+async def test_a_silent_seed_gets_one_check_at_a_time():
+    async with routed(1, 1) as (client, (seed,), _):
+        seed.ignores, before = lambda _: True, seed.count("HEAD")
+        await until(lambda: seed.count("HEAD") > before, calls(client))
+        await repeat(0.3, calls(client))
+        assert seed.count("HEAD") == before + 1
+
+
+async def test_congestion_starts_no_check():
+    async with routed(1, 1) as (client, (seed,), (node,)):
+        node.extra, before = "Seqsvr-Congested: 1\r\n", seed.accepted
+        await repeat(0.3, calls(client))
+        assert seed.accepted <= before + 1
+
+
+async def test_a_configured_cluster_needs_no_check():
+    async with routed(1, 1, cluster_id="one") as (client, (seed,), _):
+        await repeat(0.3, calls(client))
+        assert seed.count("HEAD") == 0
