@@ -16,7 +16,7 @@ async def test_a_call_waits_for_one_dead_connection_at_most():
 
 
 async def test_a_silent_check_closes_no_other_connection(monkeypatch):
-    monkeypatch.setattr("seqsvr._transport.BACKGROUND_TIMEOUT", 0.05)
+    monkeypatch.setattr("seqsvr._request.BACKGROUND_TIMEOUT", 0.05)
     async with stubs(2) as (seed, node), client_of(seed) as client:
         seed.table, node.ignores = table(seed.address, node.address), lambda _: True
         await until(lambda: node.accepted, partial(client.space("uid").alloc, 1))

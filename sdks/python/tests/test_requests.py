@@ -172,7 +172,7 @@ async def attempt(reply, server_tls=None):
         await connection.connect(
             Addresses("127.0.0.1"), server.sockets[0].getsockname()[1], ssl.create_default_context() if server_tls else None
         )
-        await connection.request("GET", "/", [("Host", "node")], b"")
+        await connection.head("/", "node")
 
 
 @pytest.mark.parametrize("reply", [b"", b"-ERR unknown command\r\n"])

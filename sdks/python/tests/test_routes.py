@@ -11,9 +11,10 @@ from seqsvr._choice import Choice
 from seqsvr._config import Credentials
 from seqsvr._discovery import Discovery
 from seqsvr._nodes import AVOID_SILENT, Nodes
+from seqsvr._request import Request
 from seqsvr._router import Router
 from seqsvr._routetable import RouteTable, position_of
-from seqsvr._transport import Request, Transport
+from seqsvr._transport import Transport
 
 VECTORS = json.loads((Path(__file__).parents[2] / "conformance/routes.json").read_bytes())
 

@@ -9,9 +9,10 @@ from ._backend import Entry
 from ._errors import RefusedError, UnavailableError
 from ._limit import Answer
 from ._nodes import AVOID_ANSWERED, AVOID_SILENT, Node
+from ._request import Request, RetryableError, blameless, describe, refusal, retryable
 from ._requestid import end_run_of, new_request_id
 from ._router import Route
-from ._transport import OldNodeError, Request, RetryableError, Transport, blameless, describe, refusal, retryable
+from ._transport import Transport
 from ._wire import Json, Lane
 
 WAITS_MAX = 8  # how many waits of silence an attempt outlasts before its connection is closed
@@ -82,37 +83,41 @@ class Attempt:
         self._request.keep_waiting = self._keep_waiting
         self._request.avoid_node = route.choice.avoid if route.choice else None
 
-    async def run(self) -> None:
+    def start(self) -> None:
         now = time.monotonic()
         if self._congested(now):
             for job in self._jobs:
                 self._refuse_if_late(job.entry, now, 0, "not sent: the Set is overloaded")
             self._jobs = [job for job in self._jobs if job.entry.sendable]
         if not self._jobs:
+            self._end()
             return
         for job in self._jobs:
             job.entry.attempted_at(self._request.node.endpoint)
             job.request = self._request
-        reply: list[Json] | Exception
+        self._transport.send(self._request, self._finish)
+
+    def _finish(self, outcome: Json | Exception) -> None:
         try:
-            reply = await self._transport.call(self._request, self._parse)
-        except (OldNodeError, RetryableError, RefusedError) as error:
-            reply = error
+            self._apply(outcome if isinstance(outcome, Exception) else self._results(outcome))
+        finally:  # Even a reply that breaks the client must not hold the keys' lines for ever.
+            self._end()
+
+    def _apply(self, reply: list[Json] | Exception) -> None:
         if isinstance(reply, list):
             problems = [result["error"] for result in reply if "error" in result]
             self._observe(len(reply) - len(problems), problems)
         elif isinstance(reply, RetryableError):
             self._observe(0, [reply.problem])
         if not self._overdue:
-            if self._request.node_time is not None:
+            if self._request.answered:
                 for job in self._jobs:
                     job.entry.node_time = self._request.node_time
             self._failed = self._settle(reply)
         elif isinstance(reply, list):
             self._deliver_late(reply)
 
-    def end(self) -> None:
-        """Must follow `run`, even if that was cancelled."""
+    def _end(self) -> None:
         for job in self._jobs:
             if self._overdue:
                 job.entry.overdue_attempts -= 1
@@ -185,11 +190,15 @@ class Attempt:
         waits = 2 if self._request.node.proven and self._congested(self._sent_at) else 1
         return min(NODE_TIMEOUT_MAX, waits * self._request.timeout - self._nodes.transit_time)
 
-    def _parse(self, response: Json) -> list[Json]:
-        results: list[Json] = [response] if self._lane.path else response["results"]
-        if len(results) != len(self._jobs):
-            raise ValueError("wrong number of results")
-        if self._awaited() and not any("error" in result for result in results):
+    def _results(self, response: Json) -> list[Json] | RetryableError:
+        try:
+            results: list[Json] = [response] if self._lane.path else response["results"]
+            if len(results) != len(self._jobs):
+                raise ValueError("wrong number of results")
+            served = not any("error" in result for result in results)
+        except (ValueError, KeyError, TypeError) as error:
+            return self._transport.broken(self._request, error)
+        if served and self._awaited():
             self._request.node.proven = True
             # A sample is at most the wait, so that one outage does not slow the next failover much.
             self._nodes.record_latency(self._topic, min(time.monotonic() - self._sent_at, self._request.timeout))
@@ -321,7 +330,7 @@ class Attempt:
         """
         for job, result in zip(self._jobs, results, strict=True):
             if "error" not in result and not job.entry.done:
-                job.entry.node, job.entry.node_time = self._request.node.endpoint, self._request.node_time or 0.0
+                job.entry.node, job.entry.node_time = self._request.node.endpoint, self._request.node_time
                 job.entry.finish(result)
                 job.entry.reservation.served(job.entry)
                 if self._choice:

@@ -11,13 +11,13 @@ import random
 import time
 from collections import deque
 from collections.abc import Hashable
+from functools import partial
 
 from ._attempt import LONG_BACKOFF_MAX, LONG_BACKOFF_MIN, Attempt, Job
 from ._backend import Entry
 from ._errors import closed
 from ._nodes import backoff
 from ._router import Route, Router
-from ._tasks import spawn
 from ._transport import Transport
 from ._window import LARGE_CALL
 from ._wire import Lane
@@ -86,7 +86,6 @@ class Coalescer:
         self._loop = asyncio.get_running_loop()
         self._lines: dict[Hashable, _Line] = {}
         self._queues: dict[_QueueName, _Queue] = {}
-        self._senders: set[asyncio.Task[None]] = set()
         self._refused: list[Entry] = []
         """The entries that have left their lines, and only wait for an overdue attempt."""
         self._sweeper: asyncio.TimerHandle | None = None
@@ -111,8 +110,6 @@ class Coalescer:
             entry.fail(closed())
         if self._sweeper:
             self._sweeper.cancel()
-        for sender in self._senders:
-            sender.cancel()
 
     def _pending(self) -> list[Entry]:
         self._refused = [entry for entry in self._refused if not entry.done]
@@ -183,11 +180,7 @@ class Coalescer:
             self._release(queue, lines, [])
             return
         full = len(batch) == KEYS_MAX or bool(queue.ready)
-        attempt = Attempt(self._transport, queue.route, node, batch, full, lambda failed: self._release(queue, lines, failed))
-        sender = spawn(self._loop, attempt.run)
-        self._senders.add(sender)
-        sender.add_done_callback(self._senders.discard)
-        sender.add_done_callback(lambda _: attempt.end())
+        Attempt(self._transport, queue.route, node, batch, full, partial(self._release, queue, lines)).start()
 
     def _release(self, queue: _Queue, lines: list[_Line], failed: list[Job]) -> None:
         retried = {job for job in failed if job.entry.sendable}

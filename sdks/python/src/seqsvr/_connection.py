@@ -1,15 +1,15 @@
 """One HTTP/1.1 connection on an event loop."""
 
 import asyncio
+import math
 import os
 import ssl
 import time
 from collections.abc import Callable
 from typing import Any, cast
 
-import h11
-
 from ._addresses import Addresses
+from ._reply import MalformedError, Reply
 from ._tasks import spawn
 
 # OpenSSL's codes for a missing issuer, a wrong signature, and a self-signed or untrusted certificate.
@@ -17,7 +17,7 @@ _UNTRUSTED = (2, 7, 18, 19, 20, 21, 27)
 
 
 class Connection(asyncio.Protocol):
-    """Carries one request at a time. Its methods raise OSError or h11.ProtocolError.
+    """Carries one request at a time. Its coroutines raise OSError.
 
     A timeout fails the connection instead of cancelling the task that uses it, because
     asyncio.wait_for can lose a concurrent cancellation before Python 3.12.
@@ -26,14 +26,18 @@ class Connection(asyncio.Protocol):
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
         self._pid = os.getpid()
-        self._http = h11.Connection(h11.CLIENT)
         self._transport: asyncio.Transport | None = None
         self._connecting: asyncio.Future[Any] | None = None
         self._timer: asyncio.TimerHandle | None = None
+        self._timer_at = self._deadline = math.inf
+        self._patience = 0.0
+        self._keep_waiting: Callable[[], bool] | None = None
         self._changed = asyncio.Event()
+        self._listener: Callable[[], None] | None = None
+        """Set while a reply is awaited."""
+        self.reply = Reply(head_only=False)
         self._accepted = False
         """Whether TCP has connected. Until then, giving up wastes none of the node's work."""
-        self._heard = False
         self.address = ""
         self.opened_at = time.monotonic()
         self.idle_since = 0.0
@@ -44,17 +48,25 @@ class Connection(asyncio.Protocol):
         self._changed.set()
 
     def data_received(self, data: bytes) -> None:
-        # h11 would wait for the end of a head that another protocol never sends.
-        if not self._heard and not b"HTTP/".startswith(data[:5]):
-            self.close(ConnectionError("the reply is not HTTP"))
+        listener = self._listener
+        if listener is None:  # A proxy may announce the close of an idle connection with a reply.
+            self.close()
             return
-        self._heard = True
-        self._http.receive_data(data)
-        self._changed.set()
+        try:
+            self.reply.feed(data)
+        except MalformedError as error:
+            self.close(error)
+            return
+        if self.reply.complete:
+            self._listener = None
+        listener()
+
+    def eof_received(self) -> None:
+        self.connection_lost(None)
 
     def connection_lost(self, exc: Exception | None) -> None:
         if exc is None and self.error is None:
-            self._http.receive_data(b"")  # completes a body that has no stated length
+            self.reply.end()
         self.close(ConnectionError(str(exc or "the connection was closed")))
 
     def close(self, why: OSError | None = None) -> None:
@@ -68,19 +80,34 @@ class Connection(asyncio.Protocol):
                 pending.cancel()
         if self._transport:
             self._transport.abort()
+        if self._listener:  # It runs later, because the caller may be in the middle of settling another request.
+            self._loop.call_soon(self._listener)
+        self._listener = self._keep_waiting = None
 
-    def expire_in(self, seconds: float, keep_waiting: Callable[[], bool] = lambda: False) -> None:
-        """Replaces the connection's deadline. When it passes, `keep_waiting` can grant as much time again."""
+    def expire_in(self, seconds: float, keep_waiting: Callable[[], bool] | None = None) -> None:
+        """Replaces the connection's deadline. When it passes, `keep_waiting` can grant as much time again.
 
-        def expired() -> None:
-            if self._accepted and keep_waiting():
-                self.expire_in(seconds, keep_waiting)
-            else:
-                self.close(TimeoutError(f"no answer in {seconds:.1f} s"))
+        A timer that is due earlier stays, and sets the next one. So a busy connection needs no timer for each request.
+        """
+        self._deadline, self._patience, self._keep_waiting = time.monotonic() + seconds, seconds, keep_waiting
+        if self._deadline < self._timer_at:
+            self._set_timer()
 
+    def _set_timer(self) -> None:
         if self._timer:
             self._timer.cancel()
-        self._timer = self._loop.call_later(seconds, expired)
+        if self.error is None:
+            self._timer_at = self._deadline
+            self._timer = self._loop.call_later(self._deadline - time.monotonic(), self._check_deadline)
+
+    def _check_deadline(self) -> None:
+        extended, self._timer_at = self._deadline > self._timer_at, math.inf
+        if extended:
+            self._set_timer()
+        elif self._accepted and self._keep_waiting and self._keep_waiting():
+            self.expire_in(self._patience, self._keep_waiting)
+        else:
+            self.close(TimeoutError(f"no answer in {self._patience:.1f} s"))
 
     async def connect(self, addresses: Addresses, port: int, tls: ssl.SSLContext | None) -> None:
         """Connects to the first address that accepts."""
@@ -116,45 +143,33 @@ class Connection(asyncio.Protocol):
         while self._transport is None:
             await self._wait()
 
-    async def request(self, method: str, target: str, headers: list[tuple[str, str]], body: bytes) -> h11.Response:
+    def send(self, request: bytes, listener: Callable[[], None], head_only: bool = False) -> None:
+        """Writes a request. `listener` runs whenever `reply` has grown, until it is complete or `error` is set."""
         if self.error or self._transport is None:
             raise ConnectionError(str(self.error))
-        head = h11.Request(method=method, target=target, headers=[*headers, ("Content-Length", str(len(body)))])
-        self._transport.write(b"".join(self._http.send(part) or b"" for part in (head, h11.Data(body), h11.EndOfMessage())))
-        while True:
-            try:
-                event = await self._next_event()
-            except (ConnectionError, h11.RemoteProtocolError) as error:
-                cause = self.error or "the reply is malformed"  # h11's message may quote the reply, and so the token
-                raise ConnectionError(f"no HTTP reply ({cause}): check that the URL names the node's HTTP port") from error
-            if isinstance(event, h11.Response):
-                return event
+        self.reply, self._listener = Reply(head_only), listener
+        self._transport.write(request)
 
-    async def read(self) -> bytes:
-        """Returns the next part of the response's body, or nothing at its end."""
-        event = await self._next_event()
-        return bytes(event.data) if isinstance(event, h11.Data) else b""
-
-    async def read_all(self) -> bytes:
-        parts = []
-        while part := await self.read():
-            parts.append(part)
-        return b"".join(parts)
-
-    def reset(self) -> bool:
-        """Prepares for another request, and reports whether that is possible."""
-        if self.error or self._transport is None or self._loop.is_closed():
-            return False
-        if self._http.states == {h11.CLIENT: h11.DONE, h11.SERVER: h11.DONE}:
-            self._http.start_next_cycle()
-        return self._http.our_state is h11.IDLE
-
-    async def _next_event(self) -> object:
-        while True:
-            event = self._http.next_event()
-            if event is not h11.NEED_DATA:
-                return event
+    async def head(self, target: str, host: str) -> dict[str, str]:
+        """Sends a HEAD request without credentials, and returns the headers of its reply."""
+        self.send(f"HEAD {target} HTTP/1.1\r\nHost: {host}\r\n\r\n".encode(), self._changed.set, head_only=True)
+        while not self.reply.complete:
+            if self.error:
+                raise self.failure()
             await self._wait()
+        return self.reply.fields
+
+    def failure(self) -> OSError:
+        """Explains why the reply is incomplete."""
+        if self.reply.status or isinstance(self.error, TimeoutError):
+            return OSError(str(self.error))
+        return ConnectionError(f"no HTTP reply ({self.error}): check that the URL names the node's HTTP port")
+
+    @property
+    def reusable(self) -> bool:
+        if self.error or self._transport is None or self._listener:
+            return False
+        return self.reply.reusable or not self.reply.status
 
     async def _wait(self) -> None:
         if self.error:

@@ -9,10 +9,11 @@ from functools import partial
 
 from ._errors import SeqsvrError
 from ._nodes import Node
+from ._request import BACKGROUND_TIMEOUT, BACKGROUND_WAITS, OldNodeError, Request, RetryableError, background_request
 from ._router import Router
 from ._seedcheck import SeedCheck
 from ._tasks import spawn
-from ._transport import BACKGROUND_TIMEOUT, BACKGROUND_WAITS, OldNodeError, Request, RetryableError, Transport, background_request
+from ._transport import Transport
 from ._wire import Json
 
 START_DELAY = 0.02  # a program that ends after one call need not wait for discovery
@@ -49,7 +50,7 @@ class Discovery:
             self.forget()
         now = time.monotonic()
         self._check_nodes(now, silent)
-        if self._installed and now >= self._seed_check.due and not request.congested and not request.streams:
+        if self._installed and now >= self._seed_check.due and not request.congested and not request.receive:
             self._seed_check.start(now)
         if len(request.routes) < 3 or now < self._fetch_at:
             return
@@ -88,7 +89,7 @@ class Discovery:
         await asyncio.sleep(START_DELAY)  # A timer could start the task after asyncio.run has cancelled the others.
         switches = self._transport.nodes.switches
         with contextlib.suppress(*_FAILURES, LookupError, TypeError, ValueError):  # nodes forward the calls meanwhile
-            table = await self._get(cause.node, "/v1/routes", pooled=True)
+            table = await self._transport.call(background_request(cause.node, "/v1/routes", pooled=True))
             if switches == self._transport.nodes.switches:
                 self._adopt(table)
         now = time.monotonic()
@@ -136,7 +137,7 @@ class Discovery:
 
     async def _check(self, node: Node) -> None:
         try:
-            await self._get(node, CHECK_PATH, pooled=False)  # Most clients never call most nodes.
+            await self._transport.call(background_request(node, CHECK_PATH, pooled=False))  # Most clients never call most nodes.
         except _FAILURES as error:
             node.failed_checks += 1
             node.check_error = str(error).removeprefix(node.url + ": ")
@@ -154,9 +155,6 @@ class Discovery:
                 f"no discovered address has passed its check, such as {nodes[0].address} ({nodes[0].check_error}); "
                 "make the nodes' advertised addresses reachable, or set discovery=False or SEQ_DISCOVERY=off"
             )
-
-    async def _get(self, node: Node, path: str, pooled: bool) -> Json:
-        return await self._transport.call(background_request(node, path, pooled), lambda reply: reply)
 
 
 def _pause(failures: int, longest: float) -> float:

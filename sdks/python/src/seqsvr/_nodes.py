@@ -39,7 +39,7 @@ class Node:
         self.loopback = is_loopback(self.host)
         """Whether the latest connection went to this machine. For a name, it is None before the first connection."""
         self.authority = header_value("a URL", parts.netloc)
-        self.prefix = parts.path.rstrip("/")
+        self.prefix = header_value("a URL", parts.path).rstrip("/").replace(" ", "%20")
         self.avoid_until = 0.0
         self.old_until = 0.0
         self.proven = False

@@ -30,7 +30,7 @@ class Pool:
 
     def put(self, node: Node, connection: Connection, late: bool) -> None:
         """Keeps or closes a connection. A `late` one is used last, because the others may lead to a quicker node."""
-        if not connection.reset() or connection.opened_at <= self._retired_at.get(node, self._nodes.switched_at):
+        if not connection.reusable or connection.opened_at <= self._retired_at.get(node, self._nodes.switched_at):
             connection.close()
             return
         connection.expire_in(IDLE_SECONDS)

@@ -9,13 +9,14 @@ import time
 from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
-from urllib.parse import urlencode
+from urllib.parse import quote, urlencode
 
 from ._backend import Sink
 from ._config import log
 from ._errors import RefusedError
 from ._nodes import AVOID_ANSWERED, backoff
-from ._transport import OldNodeError, Request, RetryableError, Transport, describe, retryable
+from ._request import OldNodeError, Request, RetryableError, describe, retryable
+from ._transport import Transport
 from ._turns import Turns
 from ._wire import Json
 
@@ -172,7 +173,7 @@ class EventStream:
         if not self._old:
             heartbeat_ms = min(1000, max(100, round(timeout * 1000 * 5 / 14)))
             body = {"partial": True, "space": self._space, "keys": keys, "heartbeat_ms": heartbeat_ms}
-            path = f"/v1/watch?handover=true&resume={self._position}"
+            path = f"/v1/watch?handover=true&resume={quote(self._position, safe=':,=')}"
             return Request(node, path, lambda: body, max(timeout, heartbeat_ms * 14 / 5 / 1000))
         path = "/v1/watch?" + urlencode({"space": self._space, "key": keys}, doseq=True)
         if len(path) > OLD_URL_MAX:

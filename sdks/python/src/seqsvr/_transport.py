@@ -1,123 +1,35 @@
 """Sends a request to a node, and classifies the outcome."""
 
-import itertools
+import asyncio
 import json
 import time
 from collections.abc import Callable
-from typing import TypeVar
-
-import h11
+from functools import partial
 
 from ._addresses import is_loopback
-from ._config import Credentials
+from ._config import Credentials, header_value
 from ._connection import Connection
 from ._errors import RefusedError, invalid
 from ._nodes import AVOID_ANSWERED, AVOID_SILENT, OLD_FOR, Node, Nodes
 from ._pool import Pool
+from ._request import OldNodeError, Request, RetryableError, background_request, blameless, describe, problem_of, refusal, retryable
+from ._tasks import spawn
 from ._timing import node_time
 from ._wire import Json
 
-T = TypeVar("T")
-
 CLUSTER_HEADER = "seqsvr-cluster-id"
-BACKGROUND_TIMEOUT = 2.0
-BACKGROUND_WAITS = 3  # a node that has accepted the connection gets more time, because asking again would add to its load
+
+Done = Callable[[Json | Exception], None]
 
 _encode = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), check_circular=False).encode
-
-
-class RetryableError(Exception):
-    """The attempt failed, and another node may do better."""
-
-    def __init__(self, message: str, problem: Json | None = None) -> None:
-        super().__init__(message)
-        self.problem = problem or {"status": 0}
-
-
-class OldNodeError(Exception):
-    """The node runs 0.4.0 or earlier, and has done nothing. Repeat the request in the older form."""
-
-
-class Request:
-    """One HTTP request to a node."""
-
-    def __init__(self, node: Node, path: str, body: Callable[[], Json | None], timeout: float) -> None:
-        self.node = node
-        self.old = node.old
-        self.path = path
-        self.body = body
-        """Returns the fields of a POST, none for a GET, or None if the request is no longer wanted.
-
-        It runs only when the connection is ready, so that a call which ends earlier is certain to have allocated nothing.
-        """
-        self.timeout = timeout
-        self.keep_waiting: Callable[[], bool] = lambda: False
-        """Runs whenever the timeout passes, also in a handshake, and can grant as much time again."""
-        self.connection: Connection | None = None
-        self.in_doubt = False
-        """True from the moment the request is written until the node says what it did."""
-        self.quiet_since = time.monotonic()
-        """When the request began or was written, or when its stream last brought data."""
-        self.node_time: float | None = None
-        """The seconds that the node has reported. It is None until there is a reply."""
-        self.avoided = False
-        self.congested = False
-        """Whether the reply says that work is queueing at the node."""
-        self.streams = False
-        self.routes: list[str] = []
-        """The fields of the header Seqsvr-Routes: map version, Set, its version, its preferred node."""
-        self.avoid_node: Callable[[float, Node, float], None] | None = None
-        """Tells the Set's choice of node about a failure, if the request has a route."""
-        self.background = False
-        """Whether the request is part of discovery. Its failure then moves no calls."""
-        self.pooled = True
-        """Whether the request may take an idle connection, and leave its own to later requests."""
-
-
-def background_request(node: Node, path: str, pooled: bool) -> Request:
-    request = Request(node, path, dict, BACKGROUND_TIMEOUT)
-    request.background, request.pooled = True, pooled
-    waits = itertools.count(1)
-    request.keep_waiting = lambda: next(waits) < BACKGROUND_WAITS
-    return request
-
-
-def retryable(status: int) -> bool:
-    return status >= 500 or status in (408, 421, 429)
-
-
-def blameless(problem: Json) -> bool:
-    """Reports whether any other node would have the same problem."""
-    return bool(problem.get("overloaded") or problem.get("set_down"))
-
-
-def describe(problem: Json) -> str:
-    return f"{problem['detail']}; {problem['remedy']}"
-
-
-def refusal(problem: Json) -> RefusedError:
-    return RefusedError(problem["kind"], describe(problem))
-
-
-def _problem(status: int, body: bytes) -> Json:
-    """Reads an error response, which may also come from a proxy."""
-    try:
-        fields = json.loads(body)
-        required = {name: fields[name] for name in ("kind", "detail", "remedy", "may_have_allocated")}
-        return required | {name: fields.get(name) for name in ("overloaded", "set_down")}
-    except (ValueError, KeyError, TypeError):
-        return {
-            "kind": "unauthorized" if status in (401, 403) else "unexpected_reply",
-            "detail": f"HTTP status {status} without a seqsvr error",
-            "remedy": "use https:// if the node has TLS" if status == 400 else "check the URL and any proxy",
-            "may_have_allocated": status >= 500,
-        }
+_decode = json.JSONDecoder().decode
 
 
 class Transport:
     """Holds the connections of one event loop.
 
-    A request raises RefusedError, RetryableError or OldNodeError, and updates the choice of node.
+    A request fails with RefusedError, RetryableError or OldNodeError, and updates the choice of node.
+    It needs a task only while it connects, because a task would add a turn of the loop on each side of the request.
     """
 
     def __init__(self, nodes: Nodes, credentials: Credentials) -> None:
@@ -126,8 +38,12 @@ class Transport:
         self.switched: Callable[[], None] = lambda: None
         self.pool = Pool(nodes)
         self._credentials = credentials
+        self._busy: set[Connection] = set()
+        self._openers: set[asyncio.Task[None]] = set()
 
     def close(self) -> None:
+        for connection in self._busy:
+            connection.close()
         self.pool.close_if(lambda *_: True)
 
     def vote(self, node: Node, cluster_id: str, opened_at: float) -> None:
@@ -141,9 +57,8 @@ class Transport:
         try:
             connection.expire_in(request.timeout, request.keep_waiting)
             await self._connect(node, connection)
-            response = await connection.request("HEAD", request.path, [("Host", node.authority)], b"")
-            return dict(response.headers).get(CLUSTER_HEADER.encode(), b"").decode("ascii")
-        except (OSError, h11.ProtocolError, ValueError):
+            return header_value("the cluster ID", (await connection.head(request.path, node.authority)).get(CLUSTER_HEADER, ""))
+        except (OSError, ValueError):
             node.addresses.failed(connection.address)
             return ""
         finally:
@@ -174,113 +89,177 @@ class Transport:
 
         self.pool.close_if(suspect)
 
-    async def call(self, request: Request, parse: Callable[[Json], T]) -> T:
-        """Returns the parsed response."""
-        connection = None
+    def send(self, request: Request, done: Done) -> None:
+        """Passes the reply's JSON or an error to `done`, once. That may happen before this method returns."""
+        node = request.node
         try:
-            connection = await self._open(request)
-            result = parse(json.loads(await connection.read_all()))
-        except (OSError, h11.ProtocolError, ValueError, KeyError, TypeError) as error:
-            raise self._broken(request, error) from None
+            if request.old and self.nodes.pinned:
+                raise self._cannot_check(request)
+            headers = self._headers(node)
+        except (RefusedError, RetryableError) as error:
+            done(error)
+            return
+        idle = self.pool.take(node) if request.pooled else None
+        connection = request.connection = idle or Connection()
+        self._busy.add(connection)
+        connection.expire_in(request.timeout, request.keep_waiting)
+        if idle:
+            self._write(request, connection, headers, done)
+            return
+
+        def opened(task: asyncio.Task[None]) -> None:
+            self._openers.discard(task)
+            if error := ConnectionError("the task was cancelled") if task.cancelled() else task.exception():
+                connection.close()
+                self._fail(request, connection, error, done)
+            else:
+                self._write(request, connection, headers, done)
+
+        opener = spawn(asyncio.get_running_loop(), partial(self._open, node, connection))
+        self._openers.add(opener)
+        opener.add_done_callback(opened)
+
+    async def call(self, request: Request) -> Json:
+        """Like `send`, for a task. Its cancellation closes the connection."""
+        outcomes: list[Json | Exception] = []
+        ended = asyncio.Event()
+
+        def done(outcome: Json | Exception) -> None:
+            outcomes.append(outcome)
+            ended.set()
+
+        self.send(request, done)
+        try:
+            await ended.wait()
         finally:
-            if connection:
-                self._release(request, connection)
-        return result
+            if not outcomes and request.connection:
+                request.avoided = True  # The node is not to blame.
+                request.connection.close()
+        if isinstance(outcomes[0], Exception):
+            raise outcomes[0]
+        return outcomes[0]
 
     async def stream(self, request: Request, receive: Callable[[list[Json]], None]) -> None:
         """Passes on the data of server-sent events until the node ends the stream, or the client moves to another cluster."""
-        request.streams = True
-        connection = None
-        try:
-            connection = await self._open(request)
-            rest = b""
-            while (part := await connection.read()) and connection.opened_at > self.nodes.switched_at:
-                request.quiet_since = time.monotonic()
-                connection.expire_in(request.timeout)
-                *lines, rest = (rest + part).split(b"\n")
-                receive([json.loads(line[5:]) for line in lines if line.startswith(b"data:")])
-        except (OSError, h11.ProtocolError, ValueError, KeyError, TypeError) as error:
-            raise self._broken(request, error) from None
-        finally:
-            if connection:
-                connection.close()
+        rest = b""
 
-    async def _open(self, request: Request) -> Connection:
-        """Returns a connection whose response has status 200 and an unread body."""
-        node = request.node
-        if request.old and self.nodes.pinned:
-            raise self._cannot_check(request)
-        headers = self._headers(node)
-        idle = self.pool.take(node) if request.pooled else None
-        connection = request.connection = idle or Connection()
-        identified, body = False, None
-        try:
-            connection.expire_in(request.timeout, request.keep_waiting)
-            if idle is None:
-                await self._connect(node, connection)
-                if not node.seed:
-                    await self._identify(node, connection)
-            if connection.opened_at <= self.nodes.switched_at:
-                raise RetryableError("the client has moved to another cluster")
-            identified = True
-            body = request.body()
-            if body is None:
-                raise RetryableError("the calls have ended")
-            method, content = ("POST", _encode(body).encode()) if body else ("GET", b"")
-            request.in_doubt, request.quiet_since = True, time.monotonic()
-            response = await connection.request(method, node.prefix + request.path, headers, content)
-            fields = dict(response.headers)
-            request.congested = fields.get(b"seqsvr-congested") == b"1"
-            request.node_time = node_time(
-                b",".join(value for name, value in response.headers if name == b"server-timing").decode("latin-1")
-            )
-            if connection.opened_at > self.nodes.switched_at:
-                request.routes = fields.get(b"seqsvr-routes", b"").decode("latin-1").split()
-            if not request.background:
-                self.heard(request, False)
-            cluster_id = fields.get(CLUSTER_HEADER.encode(), b"").decode("ascii")
-            if response.status_code != 200:
-                problem = _problem(response.status_code, await connection.read_all())
-                request.in_doubt = problem["may_have_allocated"]
-                raise self._rejected(request, connection, response.status_code, problem, cluster_id)
-            if self.nodes.pinned and not cluster_id:
-                raise self._cannot_check(request)
-        except BaseException:
-            if request.avoided and node.addresses.several and body is not None:
-                connection.close()  # the next attempt would reuse it, and never try another address
-            if not identified:
-                connection.close()
-            self._release(request, connection)
-            raise
-        self.nodes.accepted(node, cluster_id)
-        if node.other_cluster:
-            self.vote(node, "", connection.opened_at)
-        return connection
+        def split(part: bytes) -> None:
+            nonlocal rest
+            *lines, rest = (rest + part).split(b"\n")
+            receive([json.loads(line[5:]) for line in lines if line.startswith(b"data:")])
+
+        request.receive = split
+        await self.call(request)
+
+    def broken(self, request: Request, error: Exception) -> RetryableError:
+        """Leaves a node whose reply is missing or makes no sense."""
+        self.avoid(request, AVOID_SILENT, timed_out=bool(request.connection and isinstance(request.connection.error, TimeoutError)))
+        request.node.refusal = None
+        cause = str(error) if isinstance(error, OSError) else f"broken response ({type(error).__name__})"
+        return RetryableError(f"{request.node.url}: {cause}")
 
     async def _connect(self, node: Node, connection: Connection) -> None:
         await connection.connect(node.addresses, node.port, self._credentials.tls() if node.secure else None)
         node.loopback = is_loopback(connection.address)
 
-    async def _identify(self, node: Node, connection: Connection) -> None:
-        """Asks for the cluster ID on a new connection, before that carries a token."""
-        response = await connection.request("HEAD", "/v1/", [("Host", node.authority)], b"")
-        # Unless the response is read to its end, the connection is not kept.
-        if dict(response.headers).get(CLUSTER_HEADER.encode()) != self.nodes.cluster_id.encode():
-            raise ConnectionError("the address does not belong to this cluster")
-        await connection.read_all()
-        if not connection.reset():
-            raise ConnectionError("the connection was closed")
+    async def _open(self, node: Node, connection: Connection) -> None:
+        """A discovered address must name the client's cluster on a new connection, before that carries a token."""
+        await self._connect(node, connection)
+        if not node.seed:
+            if (await connection.head("/v1/", node.authority)).get(CLUSTER_HEADER) != self.nodes.cluster_id:
+                raise ConnectionError("the address does not belong to this cluster")
+            if not connection.reusable:
+                raise ConnectionError("the connection was closed")
 
-    def _headers(self, node: Node) -> list[tuple[str, str]]:
-        headers = [("Host", node.authority), ("Content-Type", "application/json")]
+    def _write(self, request: Request, connection: Connection, headers: str, done: Done) -> None:
+        try:
+            if connection.error:
+                raise connection.failure()
+            if connection.opened_at <= self.nodes.switched_at:
+                raise RetryableError("the client has moved to another cluster")
+            body = request.body()
+            if body is None:
+                raise RetryableError("the calls have ended")
+            method, content = ("POST", _encode(body).encode()) if body else ("GET", b"")
+            head = f"{method} {request.node.prefix}{request.path} HTTP/1.1\r\n{headers}Content-Length: {len(content)}\r\n\r\n"
+            request.in_doubt, request.written, request.quiet_since = True, True, time.monotonic()
+            connection.send(head.encode() + content, partial(self._read, request, connection, done))
+        except Exception as error:
+            self._fail(request, connection, error, done)
+
+    def _read(self, request: Request, connection: Connection, done: Done) -> None:
+        """Runs whenever the reply has grown or the connection has failed."""
+        if connection not in self._busy:  # A stream has been ended here, and this is the notice of its close.
+            return
+        reply = connection.reply
+        try:
+            if reply.status and not request.answered:
+                self._read_head(request, connection)
+            ended = reply.complete
+            if request.receive and reply.status == 200:
+                ended |= not self._read_stream(request, connection, request.receive)
+            if not ended:
+                if connection.error:
+                    raise connection.failure()
+                return
+            if reply.status != 200:
+                problem = problem_of(reply.status, b"".join(reply.parts))
+                request.in_doubt = problem["may_have_allocated"]
+                raise self._rejected(request, connection, reply.status, problem, _cluster_id(connection))
+            result: Json = {} if request.receive else _decode(b"".join(reply.parts).decode())
+        except Exception as error:
+            self._fail(request, connection, error, done)
+        else:
+            self._release(request, connection)
+            done(result)
+
+    def _read_head(self, request: Request, connection: Connection) -> None:
+        node, fields = request.node, connection.reply.fields
+        request.answered = True
+        request.congested = fields.get("seqsvr-congested") == "1"
+        if "server-timing" in fields:
+            request.node_time = node_time(fields["server-timing"])
+        if connection.opened_at > self.nodes.switched_at:
+            request.routes = fields.get("seqsvr-routes", "").split()
+        if not request.background:
+            self.heard(request, False)
+        if connection.reply.status != 200:
+            return
+        if self.nodes.pinned and not fields.get(CLUSTER_HEADER):
+            raise self._cannot_check(request)
+        self.nodes.accepted(node, self.nodes.cluster_id or _cluster_id(connection))
+        if node.other_cluster:
+            self.vote(node, "", connection.opened_at)
+
+    def _read_stream(self, request: Request, connection: Connection, receive: Callable[[bytes], None]) -> bool:
+        """Returns False if the stream is from the former cluster."""
+        if connection.opened_at <= self.nodes.switched_at:
+            return False
+        data, connection.reply.parts = b"".join(connection.reply.parts), []
+        if data:
+            request.quiet_since = time.monotonic()
+            connection.expire_in(request.timeout)
+            receive(data)
+        return True
+
+    def _fail(self, request: Request, connection: Connection, error: BaseException, done: Done) -> None:
+        if isinstance(error, OSError | ValueError | KeyError | TypeError):
+            error = self.broken(request, error)
+        if request.avoided and request.node.addresses.several and request.written:
+            connection.close()  # The next attempt would reuse it, and never try another address.
+        self._release(request, connection)
+        done(error if isinstance(error, Exception) else RetryableError(repr(error)))
+
+    def _headers(self, node: Node) -> str:
         try:
             token = self._credentials.token()
         except (Exception, SystemExit) as error:  # the user's function, whose message might contain the token
             raise invalid(f"the token function gave no usable token: {type(error).__name__}") from None
+        headers = f"Host: {node.authority}\r\nContent-Type: application/json\r\n"
         if token:
-            headers.append(("Authorization", "Bearer " + token))
+            headers += f"Authorization: Bearer {token}\r\n"
         if self.nodes.cluster_id:
-            headers.append((CLUSTER_HEADER, self.nodes.cluster_id))
+            headers += f"{CLUSTER_HEADER}: {self.nodes.cluster_id}\r\n"
         return headers
 
     def _rejected(self, request: Request, connection: Connection, status: int, problem: Json, cluster_id: str) -> Exception:
@@ -293,7 +272,7 @@ class Transport:
             status = 421  # A new token may not have reached this node's Set yet, so the seeds decide.
         if not retryable(status):
             return refusal(problem)
-        if request.streams or not blameless(problem):
+        if request.receive or not blameless(problem):
             self.avoid(request, AVOID_SILENT if status == 421 else AVOID_ANSWERED)
         if problem["kind"] == "wrong_cluster":
             self.nodes.unusable(node, refusal(problem))
@@ -307,14 +286,14 @@ class Transport:
         self.nodes.unusable(node, RefusedError("unsupported", message))
         return RetryableError(message)
 
-    def _broken(self, request: Request, error: Exception) -> RetryableError:
-        self.avoid(request, AVOID_SILENT, timed_out=bool(request.connection and isinstance(request.connection.error, TimeoutError)))
-        request.node.refusal = None
-        cause = str(error) if isinstance(error, OSError) else f"broken response ({type(error).__name__})"
-        return RetryableError(f"{request.node.url}: {cause}")
-
     def _release(self, request: Request, connection: Connection) -> None:
-        if request.pooled:
+        self._busy.discard(connection)
+        if request.pooled and not (request.receive and connection.reply.status == 200):
             self.pool.put(request.node, connection, late=request.avoided)
         else:
             connection.close()
+
+
+def _cluster_id(connection: Connection) -> str:
+    """The ID is checked, because later requests repeat it in a header."""
+    return header_value("the cluster ID", connection.reply.fields.get(CLUSTER_HEADER, ""))

@@ -9,8 +9,8 @@ from collections.abc import Callable, Collection, Iterable
 from ._arguments import Key, key_list, key_text
 from ._backend import Backend, Sink
 from ._errors import RefusedError
+from ._request import refusal
 from ._results import Update
-from ._transport import refusal
 from ._wire import Json
 
 
