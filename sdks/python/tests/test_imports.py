@@ -7,7 +7,7 @@ from pathlib import Path
 LAYERS = {
     "client": "__init__ testing _fakeids _blocking _background _async _watch",
     "call": "_calls _remote _coalescer _attempt _feed _stream _turns _backend _reservation _requestid",
-    "set": "_discovery _seedcheck _router _order _routetable _choice _setstate _window _gate _budget _limit",
+    "set": "_discovery _seedcheck _router _deadlines _order _routetable _choice _setstate _window _gate _budget _limit",
     "node": "_transport _pool _request _nodes",
     "connection": "_connection _reply _addresses",
     "common": "_wire _timing _tasks _threads _config _arguments _results _errors",

@@ -212,7 +212,7 @@ def test_a_call_whose_caller_has_left_makes_no_entries_and_keeps_no_room() -> No
         call.conclude(None, cancelled=True)
         async with seqsvr.AsyncClient(urls="http://127.0.0.1") as client:
             client._submit(call, loop)
-            assert call.entries == []
+            assert not call.entries
             assert window_of(client).in_flight == 0
 
     asyncio.run(main())

@@ -6,6 +6,7 @@ from collections import Counter, deque
 from collections.abc import Callable
 from functools import partial
 from typing import cast
+from unittest.mock import Mock
 
 import pytest
 
@@ -36,8 +37,9 @@ class Clock:
     def call_soon(self, callback: Callable[[], None]) -> None:
         self._soon.append(callback)
 
-    def call_later(self, delay: float, callback: Callable[..., None], *arguments: object) -> None:
+    def call_later(self, delay: float, callback: Callable[..., None], *arguments: object) -> Mock:
         self._timers.append((self.now + delay, partial(callback, *arguments)))
+        return Mock()
 
     def advance(self, to: float) -> None:
         """Runs the work that is ready, and then the timers that are due at the given time."""
@@ -55,7 +57,7 @@ class Clock:
 @pytest.fixture
 def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
     virtual = Clock()
-    for module in ("_window", "_reservation"):
+    for module in ("_window", "_reservation", "_deadlines"):
         monkeypatch.setattr(f"seqsvr.{module}.time", virtual)
     return virtual
 

@@ -17,9 +17,9 @@ REQUEST_ID_BYTES_MAX = 255
 
 
 def text(name: str, value: object, bytes_max: int) -> str:
-    if isinstance(value, UUID):
-        return str(value)
     if not isinstance(value, str):
+        if isinstance(value, UUID):
+            return str(value)
         raise invalid(f"{name} has type {type(value).__name__}: want str")
     try:
         size = len(value.encode())
@@ -41,10 +41,11 @@ def routing_text(key: Key) -> str:
     return str(key) if isinstance(key, UUID) or (type(key) is int and key.bit_length() < 512) else ""
 
 
-def key_list(keys: Iterable[Key]) -> list[Key]:
-    if isinstance(keys, str | bytes):
+def key_list(keys: Iterable[Key]) -> tuple[Key, ...]:
+    """Returns a tuple, which the garbage collector soon stops tracking."""
+    if isinstance(keys, (str, bytes)):
         raise invalid("keys is one string: want a list of keys")
-    return list(keys)
+    return tuple(keys)
 
 
 def integer(name: str, value: object, low: int, high: int) -> int:

@@ -6,6 +6,7 @@ import asyncio
 import os
 from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime
+from types import MethodType
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from . import _calls as calls
@@ -26,6 +27,11 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 K = TypeVar("K", bound=Key)
+
+
+def _wake(finished: asyncio.Future[None]) -> None:
+    if not finished.done():
+        finished.set_result(None)
 
 
 class _LoopState:
@@ -128,12 +134,8 @@ class AsyncClient:
     async def _run(self, plan: Plan[T], timeout: float | None) -> list[T | SeqsvrError]:
         loop = asyncio.get_running_loop()
         finished: asyncio.Future[None] = loop.create_future()
-
-        def finish() -> None:
-            if not finished.done():
-                finished.set_result(None)
-
-        call = Call(plan, positive("timeout", timeout, self._timeout), finish)
+        # A bound method is one object for the garbage collector to track, and a closure is three.
+        call = Call(plan, positive("timeout", timeout, self._timeout), MethodType(_wake, finished))
         self._submit(call, loop)
         try:
             await finished
@@ -157,7 +159,7 @@ class AsyncSpace:
         Pass the message's ID as `request_id`, so that a retry after a crash or a cancellation gets the
         same numbers. Without one, the client makes its own for its retries.
         """
-        return only(await self._client._run(calls.alloc(self.name, [key], count, request_id), timeout))
+        return only(await self._client._run(calls.alloc(self.name, (key,), count, request_id), timeout))
 
     async def alloc_many(
         self, keys: Iterable[Key], count: int = 1, *, request_id: RequestId | None = None, timeout: float | None = None
@@ -167,7 +169,7 @@ class AsyncSpace:
 
     async def current(self, key: Key, *, timeout: float | None = None) -> int:
         """Returns the last number issued, or 0."""
-        return only(await self._client._run(calls.current(self.name, [key]), timeout))
+        return only(await self._client._run(calls.current(self.name, (key,)), timeout))
 
     async def current_many(self, keys: Iterable[Key], *, timeout: float | None = None) -> list[int | SeqsvrError]:
         """Returns the last number of each key."""

@@ -55,6 +55,10 @@ class Attempt:
     handshake, and lose the reply that reports its congestion.
     """
 
+    _waits = 0
+    _overdue = False
+    _sent_at = 0.0
+
     def __init__(
         self, transport: Transport, route: Route, node: Node, jobs: list[Job], full: bool, release: Callable[[list[Job]], None]
     ) -> None:
@@ -70,18 +74,21 @@ class Attempt:
         self._state = route.state
         self._choice = route.choice
         self._window = None if self._lane.path else route.state.window_of(self._lane, route.exact)
-        self._waits = 0
-        self._overdue = False
         self._failed: list[Job] = []
-        self._sent_at = 0.0
-        failures = max(job.failures for job in jobs)
+        failures = 0
+        for job in jobs:
+            if job.failures > failures:
+                failures = job.failures
+        self._first = failures == 0
+        """Whether this is the first attempt of all its jobs."""
         # A failover may meet two bad nodes in a row, and the late replies of the first raise the estimate.
         # So only slow keys wait longer in a resend, or for a node that has not proved itself yet.
-        adaptive = (failures == 0 and node.proven) or all(job.slow for job in jobs)
+        adaptive = (self._first and node.proven) or all(job.slow for job in jobs)
         wait = self._nodes.attempt_timeout(failures, self._topic if adaptive else "")
         self._request = Request(node, self._lane.path or "/v1/" + self._lane.operation, self._body, wait)
         self._request.keep_waiting = self._keep_waiting
-        self._request.avoid_node = route.choice.avoid if route.choice else None
+        if route.choice:
+            self._request.avoid_node = route.choice.avoid
 
     def start(self) -> None:
         now = time.monotonic()
@@ -92,30 +99,27 @@ class Attempt:
         if not self._jobs:
             self._end()
             return
+        request = self._request
         for job in self._jobs:
-            job.entry.attempted_at(self._request.node.endpoint)
-            job.request = self._request
+            job.entry.attempted_at(request.node.endpoint)
+            job.request = request
         self._transport.send(self._request, self._finish)
 
     def _finish(self, outcome: Json | Exception) -> None:
         try:
-            self._apply(outcome if isinstance(outcome, Exception) else self._results(outcome))
+            self._apply(outcome)
         finally:  # Even a reply that breaks the client must not hold the keys' lines for ever.
             self._end()
 
-    def _apply(self, reply: list[Json] | Exception) -> None:
-        if isinstance(reply, list):
-            problems = [result["error"] for result in reply if "error" in result]
-            self._observe(len(reply) - len(problems), problems)
-        elif isinstance(reply, RetryableError):
+    def _apply(self, outcome: Json | Exception) -> None:
+        reply = outcome if isinstance(outcome, Exception) else self._results(outcome)
+        if isinstance(reply, RetryableError):
             self._observe(0, [reply.problem])
-        if not self._overdue:
-            if self._request.answered:
-                for job in self._jobs:
-                    job.entry.node_time = self._request.node_time
-            self._failed = self._settle(reply)
-        elif isinstance(reply, list):
-            self._deliver_late(reply)
+        if self._overdue:
+            if isinstance(reply, list):
+                self._deliver_late(reply)
+            return
+        self._failed = self._settle(reply)
 
     def _end(self) -> None:
         for job in self._jobs:
@@ -123,32 +127,42 @@ class Attempt:
                 job.entry.overdue_attempts -= 1
                 if job.entry.refusal:
                     _refuse(job.entry, job.entry.refusal)
-            elif job.entry.in_flight and not job.entry.done:
+            elif job.entry.outcome is None and job.entry.in_flight and not job.entry.abandoned:
                 job.entry.attempt_failed(may_have_allocated=True)
         if not self._overdue:
             self._release(self._failed)
         del self._request  # It refers to the attempt, and a cycle would leave the jobs to the garbage collector.
 
     def _body(self) -> Json | None:
-        self._jobs = [job for job in self._jobs if job.entry.mark_sent()]
-        if not self._jobs:
+        jobs, keys, numbers, request_ids = [], [], [], []
+        for job in self._jobs:
+            entry = job.entry
+            if entry.mark_sent():
+                jobs.append(job)
+                keys.append(entry.key)
+                numbers.append(entry.number)
+                request_ids.append(entry.request_id)
+        self._jobs, lane = jobs, self._lane
+        if not jobs:
             return None
         self._sent_at = time.monotonic()
-        lane, entries = self._lane, [job.entry for job in self._jobs]
         if lane.path:
             return dict(lane.fields)
-        body: Json = {"space": lane.space, "keys": [e.key for e in entries], **dict(lane.fields)}
+        body: Json = {"space": lane.space, "keys": keys}
+        if lane.fields:
+            body.update(lane.fields)
         if not self._request.old:
-            body.update(partial=True, timeout_ms=math.ceil(min(self._node_timeout(), self._time_left()) * 1000))
+            congested = self._congested(self._sent_at)
+            seconds = self._node_timeout(keys, congested)
+            body["partial"], body["timeout_ms"] = True, math.ceil((min(seconds, self._time_left()) if congested else seconds) * 1000)
         if lane.operation == "diff":
-            body["last"] = [e.number for e in entries]
+            body["last"] = numbers
         elif lane.operation == "alloc":
-            body["request_ids"] = [e.request_id for e in entries]
-            counts = [e.number for e in entries]
-            if len(set(counts)) == 1:
-                body["n"] = counts[0]
+            body["request_ids"] = request_ids
+            if numbers.count(numbers[0]) == len(numbers):
+                body["n"] = numbers[0]
             else:
-                body["counts"] = counts
+                body["counts"] = numbers
         return body
 
     def _congested(self, now: float) -> bool:
@@ -169,45 +183,47 @@ class Attempt:
 
         A caller with too little time, or with far less than the others, must not shorten theirs.
         """
-        if not self._window or not self._congested(self._sent_at):
-            return math.inf
         times = [job.entry.reservation.deadline - self._sent_at for job in self._jobs]
         longest = max(times)
-        enough = max(self._window.latency.bound, longest / 4)
+        enough = max(self._window.latency.bound if self._window else 0, longest / 4)
         return max(0.001, min((left for left in times if left >= enough), default=longest))
 
-    def _node_timeout(self) -> float:
+    def _node_timeout(self, keys: list[str], congested: bool) -> float:
         """A node gives up before the wait ends, so that one slow key does not hold back the others' results.
 
         If there are no such others, it may finish a slow commit instead. A resend to a node that is cut off
         should fail early, so it gets that time only once a node has found the key slow.
         """
-        key = self._jobs[0].entry.key
-        if all(job.failures == 0 and job.entry.key == key for job in self._jobs) or all(job.slow for job in self._jobs):
+        if (self._first and keys.count(keys[0]) == len(keys)) or all(job.slow for job in self._jobs):
             return NODE_TIMEOUT_MAX
         # A commit that the node abandons still takes its numbers, and there is no second attempt to make way for.
         # The congestion may have been reported by another node, and this one may be cut off.
-        waits = 2 if self._request.node.proven and self._congested(self._sent_at) else 1
+        waits = 2 if self._request.node.proven and congested else 1
         return min(NODE_TIMEOUT_MAX, waits * self._request.timeout - self._nodes.transit_time)
 
     def _results(self, response: Json) -> list[Json] | RetryableError:
+        """Checks the form of a reply, and learns from it."""
+        problems = []
         try:
             results: list[Json] = [response] if self._lane.path else response["results"]
-            if len(results) != len(self._jobs):
+            if not isinstance(results, list) or len(results) != len(self._jobs):
                 raise ValueError("wrong number of results")
-            served = not any("error" in result for result in results)
+            for result in results:
+                if "error" in result:
+                    problems.append(result["error"])
         except (ValueError, KeyError, TypeError) as error:
             return self._transport.broken(self._request, error)
-        if served and self._awaited():
+        if not problems and self._awaited():
             self._request.node.proven = True
             # A sample is at most the wait, so that one outage does not slow the next failover much.
             self._nodes.record_latency(self._topic, min(time.monotonic() - self._sent_at, self._request.timeout))
+        self._observe(len(results) - len(problems), problems)
         return results
 
     def _observe(self, served: int, problems: list[Json]) -> None:
         """Tells the window and the budget what a reply shows."""
         now, congested = time.monotonic(), self._request.congested
-        overloaded = any(problem.get("overloaded") for problem in problems)
+        overloaded = bool(problems) and any(problem.get("overloaded") for problem in problems)
         if congested or overloaded:
             self._state.budget.freeze(now)
         if self._window:
@@ -219,10 +235,14 @@ class Attempt:
             return
         self._state.served(now)
         if self._choice:
-            self._choice.served(now, "".join(self._request.routes[3:4]))
+            routes = self._request.routes
+            self._choice.served(now, routes[3] if len(routes) > 3 else "")
 
     def _awaited(self) -> bool:
-        return any(not job.entry.done for job in self._jobs)
+        for job in self._jobs:  # noqa: SIM110 (a generator costs more than the rest)
+            if not job.entry.done:
+                return True
+        return False
 
     def _keep_waiting(self) -> bool:
         self._waits += 1
@@ -249,7 +269,10 @@ class Attempt:
         self._release(failed)
 
     def _settle(self, reply: list[Json] | Exception) -> list[Job]:
+        request = self._request
         for job in self._jobs:
+            if request.answered:
+                job.entry.node_time = request.node_time
             job.request = None
             job.set_down = ""
         if isinstance(reply, list):
@@ -283,9 +306,11 @@ class Attempt:
             retries[job] = problem
         for entry in served:  # This may fail other entries of the request, which by now no longer count as in flight.
             entry.reservation.served(entry)
+        if not retries:
+            return []
         if not all(blameless(problem) for problem in retries.values()):
             self._transport.avoid(self._request, AVOID_ANSWERED)
-        return self._plan_retries(retries, itemized=True) if retries else []
+        return self._plan_retries(retries, itemized=True)
 
     def _plan_retries(self, retries: dict[Job, Json], itemized: bool) -> list[Job]:
         """Decides where and how soon failed jobs are sent again, and returns them."""

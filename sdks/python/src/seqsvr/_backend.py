@@ -68,11 +68,12 @@ class Entry:
 
     def mark_sent(self) -> bool:
         """Reports whether the entry may be part of a request that is written now."""
-        if self.sendable:
-            self.in_flight = True
-            if self.first_sent is None:
-                self.first_sent = time.monotonic()
-        return self.sendable
+        if not self.sendable:
+            return False
+        self.in_flight = True
+        if self.first_sent is None:
+            self.first_sent = time.monotonic()
+        return not self.abandoned
 
     def attempt_failed(self, may_have_allocated: bool) -> None:
         self.in_doubt |= may_have_allocated

@@ -109,7 +109,7 @@ class Space:
         Pass the message's ID as `request_id`, so that a retry after a crash gets the same numbers.
         Without one, the client makes its own for its retries.
         """
-        return only(self._client._run(calls.alloc(self.name, [key], count, request_id), timeout))
+        return only(self._client._run(calls.alloc(self.name, (key,), count, request_id), timeout))
 
     def alloc_many(
         self, keys: Iterable[Key], count: int = 1, *, request_id: RequestId | None = None, timeout: float | None = None
@@ -119,7 +119,7 @@ class Space:
 
     def current(self, key: Key, *, timeout: float | None = None) -> int:
         """Returns the last number issued, or 0."""
-        return only(self._client._run(calls.current(self.name, [key]), timeout))
+        return only(self._client._run(calls.current(self.name, (key,)), timeout))
 
     def current_many(self, keys: Iterable[Key], *, timeout: float | None = None) -> list[int | SeqsvrError]:
         """Returns the last number of each key."""

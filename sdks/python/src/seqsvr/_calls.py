@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, fields
 from datetime import datetime
+from functools import lru_cache
 from typing import Any, Generic, TypeVar
 from urllib.parse import quote
 
@@ -23,6 +24,8 @@ from ._wire import Json, Lane
 T = TypeVar("T")
 
 OVERLOADED = "not sent: more calls are waiting than the cluster can answer in time"
+
+_lane = lru_cache(256)(Lane)  # The calls on a space share their lanes.
 
 
 @dataclass(slots=True)
@@ -44,6 +47,15 @@ class Call(Generic[T]):
     a blocking caller does the opposite. So a call that is reported as not sent is never sent.
     """
 
+    entries: Sequence[Entry] = ()
+    _router: Router
+    _backend: Backend
+    _reservation: Reservation | None = None
+    _submitted = _abandoned = False
+    _refusal: SeqsvrError | None = None
+    _last: Entry | None = None
+    """The entry that has finished last."""
+
     def __init__(self, plan: Plan[T], timeout: float, on_finish: Callable[[], None]) -> None:
         self._plan = plan
         self._start = time.monotonic()
@@ -51,14 +63,7 @@ class Call(Generic[T]):
         self._unfinished = len(plan.keys)
         self.lane = plan.lane
         self.deadline = self._start + timeout
-        self.entries: list[Entry] = []
         self._timeout = timeout
-        self._reservation: Reservation | None = None
-        self._submitted = False
-        self._abandoned = False
-        self._refusal: SeqsvrError | None = None
-        self._last: Entry | None = None
-        """The entry that has finished last."""
 
     @property
     def finished(self) -> bool:
@@ -68,14 +73,8 @@ class Call(Generic[T]):
         if not self._plan.keys:
             self._on_finish()
             return
-
-        def decide(admitted: bool) -> None:
-            if admitted:
-                self._submit(reservation, backend)
-            else:
-                self.refuse(closed() if router.closed else UnavailableError("busy", OVERLOADED))
-
-        reservation = self._reservation = Reservation(router, self.lane, self._timeout, self.deadline, decide)
+        self._router, self._backend = router, backend
+        reservation = self._reservation = Reservation(router, self.lane, self._timeout, self.deadline, self._decide)
         reservation.enter(time.monotonic(), self._plan.keys, self._expire)
 
     def refuse(self, error: SeqsvrError) -> None:
@@ -91,28 +90,36 @@ class Call(Generic[T]):
     def conclude(self, hook: Callable[[CallEvent], None] | None, cancelled: bool) -> list[T | SeqsvrError]:
         """Ends the call on the caller's thread, and returns a result or an error for each key."""
         self._abandoned = True
-        outcomes = [entry.abandon() for entry in self.entries] or self._unsent()
+        outcomes = list(map(Entry.abandon, self.entries)) or self._unsent()
         if hook:
             self._report(hook, [SeqsvrError("cancelled", "the caller was cancelled")] if cancelled else outcomes)
-        self.entries, self._last = [], None  # They refer to the call, and a cycle would leave every key to the garbage collector.
+        self.entries, self._last = (), None  # They refer to the call, and a cycle would leave every key to the garbage collector.
         return [outcome if isinstance(outcome, SeqsvrError) else self._plan.convert(outcome) for outcome in outcomes]
+
+    def _decide(self, admitted: bool) -> None:
+        if admitted and self._reservation:
+            self._submit(self._reservation, self._backend)
+        else:
+            self.refuse(closed() if self._router.closed else UnavailableError("busy", OVERLOADED))
 
     def _submit(self, reservation: Reservation, backend: Backend) -> None:
         if self._abandoned:  # A lagging loop must not spend its time on callers that have left.
             self.leave()
             return
-        items = zip(reservation.routes, self._plan.keys, self._plan.amounts, strict=True)
+        keys, amounts, entries = self._plan.keys, self._plan.amounts, []
         finished = self._entry_finished  # Each access would make another object for the garbage collector to track.
-        self.entries = [self._filled(Entry(reservation, route, finished), key, amount) for route, key, amount in items]
+        for i, route in enumerate(reservation.routes):
+            entries.append(self._filled(Entry(reservation, route, finished), keys[i], amounts[i]))
+        self.entries = entries
         self._submitted = True
         if self._abandoned:
             self.leave()
             return
         if self._unfinished == 0:
             self._finish()
-        for entry in self.entries:
+        for entry in entries:
             try:
-                if not entry.done:
+                if entry.outcome is None:
                     backend.submit(self.lane, entry)
             except SeqsvrError as error:
                 entry.fail(error)
@@ -189,17 +196,17 @@ def only(results: list[T | SeqsvrError]) -> T:
 
 def alloc(space: str, keys: Iterable[Key], count: int, request_id: RequestId | None) -> Plan[Allocation]:
     listed = key_list(keys)
-    return Plan(Lane("alloc", space), listed, [count] * len(listed), _allocation, request_id)
+    return Plan(_lane("alloc", space), listed, (count,) * len(listed), _allocation, request_id)
 
 
 def current(space: str, keys: Iterable[Key]) -> Plan[int]:
     listed = key_list(keys)
-    return Plan(Lane("current", space), listed, [0] * len(listed), lambda result: int(result["current"]))
+    return Plan(_lane("current", space), listed, (0,) * len(listed), _current)
 
 
 def diff(space: str, cursors: Iterable[tuple[Key, Number]]) -> Plan[Difference]:
     pairs = list(cursors)
-    return Plan(Lane("diff", space), [key for key, _ in pairs], [last for _, last in pairs], _difference)
+    return Plan(_lane("diff", space), [key for key, _ in pairs], [last for _, last in pairs], _difference)
 
 
 def gaps(space: str, key: Key) -> Plan[list[Gap]]:
@@ -234,6 +241,10 @@ def parse_id(kind: str, value: Key) -> Plan[ParsedId]:
 
 def _segment(name: str, value: Key) -> str:
     return quote(key_text(value, name), safe="").replace(".", "%2E")
+
+
+def _current(result: Json) -> int:
+    return int(result["current"])
 
 
 def _gap(gap: Json) -> Gap:

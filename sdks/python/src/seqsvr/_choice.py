@@ -49,7 +49,7 @@ class Choice:
         """Records a reply that has served a key, and the address that it recommends."""
         self._failing_since, self._failed_last = math.inf, None
         for node in self._own:
-            if node.address == preferred and self._rank(now, node) == (False, False, now):
+            if node.address == preferred and node is not self._current and self._rank(now, node) == (False, False, now):
                 self._current = node
 
     def avoid(self, now: float, node: Node, seconds: float) -> None:

@@ -96,7 +96,7 @@ class Coalescer:
             self._sweep_at(entry.reservation.deadline)
         # A key's writes share a line, and reads do not wait for them. ID calls share nothing.
         name = entry if lane.path else ("alloc" if lane.operation == "advance" else lane.operation, lane.space, entry.key)
-        line, job = self._lines.get(name), Job(lane, entry, alone=bool(lane.path))
+        line, job = self._lines.get(name), Job(lane, entry, bool(lane.path))
         if line:
             line.jobs.append(job)
             if line.jobs[0].set_down:  # The line is backing off, and the call's other keys must not wait for it.
@@ -183,7 +183,7 @@ class Coalescer:
         Attempt(self._transport, queue.route, node, batch, full, partial(self._release, queue, lines)).start()
 
     def _release(self, queue: _Queue, lines: list[_Line], failed: list[Job]) -> None:
-        retried = {job for job in failed if job.entry.sendable}
+        retried = {job for job in failed if job.entry.sendable} if failed else set()
         pausing, pausing_long = [], []
         for line in lines:
             if not retried or retried.isdisjoint(line.jobs):

@@ -5,7 +5,7 @@ import math
 import os
 import ssl
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any, cast
 
 from ._addresses import Addresses
@@ -150,7 +150,7 @@ class Connection(asyncio.Protocol):
         self.reply, self._listener = Reply(head_only), listener
         self._transport.write(request)
 
-    async def head(self, target: str, host: str) -> dict[str, str]:
+    async def head(self, target: str, host: str) -> Mapping[str, str]:
         """Sends a HEAD request without credentials, and returns the headers of its reply."""
         self.send(f"HEAD {target} HTTP/1.1\r\nHost: {host}\r\n\r\n".encode(), self._changed.set, head_only=True)
         while not self.reply.complete:

@@ -35,8 +35,11 @@ class Discovery:
         self._table: Json = {}
         self._sets: dict[str, Json] = {}
         self._nodes: dict[str, Node] = {}
+        self._nodes_of_sets: list[list[Node]] = []
         self._installed = False
         self._switches = transport.nodes.switches
+        self._up_to_date: list[str] = []
+        """The latest announcement that agreed with the table. Nearly every reply repeats it."""
         self._fetch_at = 0.0
         self._poll_at = 0.0
         self._polls = 0
@@ -54,7 +57,9 @@ class Discovery:
             self._seed_check.start(now)
         if len(request.routes) < 3 or now < self._fetch_at:
             return
-        lag = self._lag(request.routes)
+        lag = 0 if request.routes == self._up_to_date else self._lag(request.routes)
+        if lag == 0:
+            self._up_to_date = request.routes
         wants_poll = now >= self._poll_at and not request.congested and (lag < 0 or self._lacks_set())
         if lag > 0 or (wants_poll and self._router.state_of(request.routes[1]).budget.spend_spare(now)):
             self._fetch_at = now + POLL_PAUSE_MAX  # in case the application cancels the task
@@ -82,8 +87,13 @@ class Discovery:
 
     def _lacks_set(self) -> bool:
         """A Set without a reachable node may have new addresses, which no reply would announce."""
-        reachable = {address for address, node in self._nodes.items() if node.reachable}
-        return self._installed and any(reachable.isdisjoint(set_["nodes"]) for set_ in self._sets.values())
+        for nodes in self._nodes_of_sets:
+            for node in nodes:
+                if node.reachable:
+                    break
+            else:
+                return self._installed
+        return False
 
     async def _fetch(self, cause: Request, newer: bool) -> None:
         await asyncio.sleep(START_DELAY)  # A timer could start the task after asyncio.run has cancelled the others.
@@ -104,7 +114,8 @@ class Discovery:
         # The node may never have reached a Set that the client knows.
         sets = {s["name"]: s if s["version"] else self._sets.get(s["name"], s) for s in table["sets"]}
         self._nodes = self._transport.nodes.discover([address for s in sets.values() for address in s["nodes"]])
-        self._map_version, self._sets = int(table["map_version"]), sets
+        self._map_version, self._sets, self._up_to_date = int(table["map_version"]), sets, []
+        self._nodes_of_sets = [[self._nodes[address] for address in s["nodes"] if address in self._nodes] for s in sets.values()]
         self._table = table | {"sets": list(sets.values())}
         self._install()
 
@@ -120,18 +131,18 @@ class Discovery:
     def forget(self) -> None:
         """Drops the routes of the former cluster."""
         self._switches = self._transport.nodes.switches
-        self._map_version, self._sets, self._installed = 0, {}, False
+        self._map_version, self._sets, self._nodes_of_sets, self._installed = 0, {}, [], False
         self._nodes = self._transport.nodes.discover([])
+        self._up_to_date = []
         self._router.clear()
 
     def _check_nodes(self, now: float, urgent: bool) -> None:
         """For an address that has never answered, the pause doubles without limit."""
         for node in self._nodes.values():
-            longest = CHECK_PAUSE_MAX if urgent or node.ever_reached else math.inf
             if node.reachable:
                 if not self._installed:  # Any event loop's check may have reached it.
                     self._install()
-            elif now - node.checked_at >= _pause(node.failed_checks, longest):
+            elif now - node.checked_at >= _pause(node.failed_checks, CHECK_PAUSE_MAX if urgent or node.ever_reached else math.inf):
                 node.checked_at = now + BACKGROUND_WAITS * BACKGROUND_TIMEOUT  # not a flag, which would stay set in a forked child
                 self._spawn(partial(self._check, node))
 

@@ -121,10 +121,12 @@ class Nodes:
 
         It stays so for two rounds of the nodes, which outlast an election, and then doubles in case the cluster has become slow.
         """
-        rounds = failures // max(3, len(self.seeds))
-        doubled = self._attempt_timeout * (1 << min(3, max(0, rounds - 1)))
-        measured = self._latencies[topic].bound + self.transit_time if topic in self._latencies else 0
-        return min(max(doubled, measured), 8 * self._attempt_timeout)
+        wait = self._attempt_timeout
+        if failures:
+            wait *= 1 << min(3, max(0, failures // max(3, len(self.seeds)) - 1))
+        if topic in self._latencies:
+            wait = min(max(wait, self._latencies[topic].bound + self.transit_time), 8 * self._attempt_timeout)
+        return wait
 
     def record_latency(self, topic: str, seconds: float) -> None:
         self._latencies[topic].record(seconds)

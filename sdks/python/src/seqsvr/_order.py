@@ -8,7 +8,7 @@ a write arrives that might pass them.
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from ._arguments import Key, routing_text
 
@@ -21,7 +21,7 @@ class Place:
     keys: Sequence[Key]
     ahead: int = 0
     """How many earlier writes of the same keys have not started."""
-    behind: list["Place"] = field(default_factory=list)
+    behind: list["Place"] | None = None
     start: Callable[[], None] | None = None
     """Set once the call has room, or has ended."""
 
@@ -66,7 +66,7 @@ class Order:
             for name in _names(current.space, current.keys):
                 if self._last.get(name) is current:
                     del self._last[name]
-            for later in current.behind:
+            for later in current.behind or ():
                 later.ahead -= 1
                 if later.ahead == 0 and later.start:
                     due.append((later, later.start))
@@ -75,6 +75,8 @@ class Order:
         for place in self._recent:
             names = _names(place.space, place.keys)
             for earlier in {self._last[name] for name in names if name in self._last}:
+                if earlier.behind is None:
+                    earlier.behind = []
                 earlier.behind.append(place)
                 place.ahead += 1
             self._last.update(dict.fromkeys(names, place))

@@ -1,6 +1,8 @@
 """Parses an HTTP/1.1 reply, as RFC 9112 describes it."""
 
 import re
+from collections.abc import Mapping
+from functools import lru_cache
 
 LINES_MAX = 64 << 10  # bytes of a head, or of a line between chunks
 _UNTIL_CLOSED = 1 << 62
@@ -21,7 +23,7 @@ class Reply:
 
     status = 0
     """It is 0 until the head has arrived."""
-    fields: dict[str, str]
+    fields: Mapping[str, str]
     """The headers, with names in lower case. The values of a repeated name are joined with commas."""
     complete = False
     reusable = False
@@ -52,7 +54,8 @@ class Reply:
                 self._read_chunk_line(data[at:end].removesuffix(b"\r"))
                 at = end + 1
             elif head := _END_OF_HEAD.search(data, at, at + LINES_MAX):
-                self._read_head(data[at : head.start()].decode("latin-1"))
+                self.status, self.fields, self.reusable, self._chunked, self._left = _parse_head(data[at : head.start()], self._head_only)
+                self.complete = bool(self.status) and not self._chunked and not self._left
                 at = head.end()
             elif b"HTTP/".startswith(data[at : at + 5]):
                 break
@@ -69,35 +72,6 @@ class Reply:
         """Records an orderly close of the connection, which completes a body that has no stated length."""
         self.complete |= self._left > _UNTIL_CLOSED // 2
 
-    def _read_head(self, head: str) -> None:
-        first, *lines = head.split("\n")
-        match = _STATUS_LINE.match(first)
-        if not match:
-            raise MalformedError
-        status = int(match[2])
-        if status < 200:
-            return
-        fields: dict[str, str] = {}
-        for line in lines:
-            name, colon, value = line.partition(":")
-            if not colon and not line.startswith((" ", "\t")):  # No header that matters here continues on a second line.
-                raise MalformedError
-            name, value = name.lower(), value.strip()
-            fields[name] = f"{fields[name]},{value}" if name in fields else value
-        self.reusable = match[1] == "1" and "close" not in fields.get("connection", "").lower()
-        if self._head_only or status in (204, 304):
-            self.complete = True
-        elif "transfer-encoding" in fields:
-            if fields["transfer-encoding"].lower() != "chunked":
-                raise MalformedError
-            self._chunked = True
-        elif "content-length" in fields:
-            self._left = _length(fields["content-length"])
-            self.complete = not self._left
-        else:
-            self._left, self.reusable = _UNTIL_CLOSED, False
-        self.status, self.fields = status, fields
-
     def _read_chunk_line(self, line: bytes) -> None:
         if self._in_trailer:
             self.complete = not line
@@ -108,6 +82,38 @@ class Reply:
             self._after_chunk, self._in_trailer = True, not self._left
         else:
             raise MalformedError
+
+
+@lru_cache(32)  # Within a second, a node's heads differ in little but the length.
+def _parse_head(head: bytes, head_only: bool) -> tuple[int, Mapping[str, str], bool, bool, int]:
+    """Returns the status, the headers, whether the connection stays open, whether the body is chunked, and its length.
+
+    The status is 0 for an informational reply.
+    """
+    first, *lines = head.decode("latin-1").split("\n")
+    match = _STATUS_LINE.match(first)
+    if not match:
+        raise MalformedError
+    status = int(match[2])
+    if status < 200:
+        return 0, {}, False, False, 0
+    fields: dict[str, str] = {}
+    for line in lines:
+        name, colon, value = line.partition(":")
+        if not colon and not line.startswith((" ", "\t")):  # No header that matters here continues on a second line.
+            raise MalformedError
+        name, value = name.lower(), value.strip()
+        fields[name] = f"{fields[name]},{value}" if name in fields else value
+    reusable = match[1] == "1" and "close" not in fields.get("connection", "").lower()
+    if head_only or status in (204, 304):
+        return status, fields, reusable, False, 0
+    if "transfer-encoding" in fields:
+        if fields["transfer-encoding"].lower() != "chunked":
+            raise MalformedError
+        return status, fields, reusable, True, 0
+    if "content-length" in fields:
+        return status, fields, reusable, False, _length(fields["content-length"])
+    return status, fields, False, False, _UNTIL_CLOSED
 
 
 def _length(value: str) -> int:

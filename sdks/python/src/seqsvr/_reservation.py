@@ -1,10 +1,8 @@
 """What the keys of a call share: their room in the windows, and their patience with a Set that is down."""
 
-import asyncio
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
 from typing import Protocol
 
 from ._arguments import Key
@@ -29,59 +27,70 @@ def _ignore(_admitted: bool) -> None:
     """Takes the decision about a call that has left."""
 
 
-@dataclass(slots=True, eq=False)
 class Reservation:
-    """Belongs to the event loop."""
+    """Belongs to the event loop. The defaults are attributes of the class, because most calls change few of them."""
 
-    _router: Router
-    _lane: Lane
-    timeout: float
-    deadline: float
-    _decide: Callable[[bool], None]
-    """Starts the call, or fails it as busy."""
     routes: Sequence[Route] = ()
     """The route of each key, as of the Router's `generation`."""
-    generation: int = 0
-    _tickets: dict[Window, Ticket] = field(default_factory=dict)
     _waits_at: Window | None = None
     _place: Place | None = None
-    _timer: asyncio.TimerHandle | None = None
-    _left: bool = False
-    _down: dict[Part, str] = field(default_factory=dict)
+    _expire: Callable[[], None] | None = None
+    """Set while the call is in the Router's `deadlines`."""
+    _left = False
+    _down: dict[Part, str] | None = None
     """The entries that have been in a down Set, with the node's message."""
-    _gives_up: bool = False
+    _gives_up = False
+
+    def __init__(self, router: Router, lane: Lane, timeout: float, deadline: float, decide: Callable[[bool], None]) -> None:
+        self._router = router
+        self._lane = lane
+        self.timeout = timeout
+        self.deadline = deadline
+        self._decide = decide
+        """Starts the call, or fails it as busy."""
+        self.generation = router.generation
+        self._tickets: dict[Window, Ticket] = {}
 
     def enter(self, now: float, keys: Sequence[Key], expire: Callable[[], None]) -> None:
         """A call is admitted whole. It waits only at its fullest window, and takes room in the others as it starts.
 
         If it has to wait, `expire` runs at its deadline.
         """
-        lane, self.generation = self._lane, self._router.generation
-        routes = self.routes = self._router.lookup(lane, keys)
+        lane, router, tickets = self._lane, self._router, self._tickets
+        routes = self.routes = router.lookup(lane, keys)
         if lane.path:  # ID calls pass no window.
             self._decide(True)
             return
         if routes.count(routes[0]) == len(routes):
-            counts = {self._window_of(routes[0]): len(routes)}
+            tickets[self._window_of(routes[0])] = Ticket(len(routes), self.timeout, self.deadline, self._admit)
         else:
-            counts = Counter(map(self._window_of, routes))
-        for window, count in counts.items():
-            self._tickets[window] = Ticket(count, self.timeout, self.deadline, self._admit)
-        awaited = [window for window in counts if len(counts) == 1 or not window.limit.silent(now)]
-        full = {window: pressure for window in awaited if (pressure := window.pressure(self._tickets[window]))}
-        fullest = self._waits_at = max(full, key=full.__getitem__) if full else None
+            for window, count in Counter(map(self._window_of, routes)).items():
+                tickets[window] = Ticket(count, self.timeout, self.deadline, self._admit)
+        single, fullest, highest = len(tickets) == 1, None, 0.0
+        for window, ticket in tickets.items():
+            pressure = window.pressure(ticket)
+            if pressure > highest and (single or not window.limit.silent(now)):
+                fullest, highest = window, pressure
         if lane.operation in WRITES:
             # Under the same routes, two calls with one window each meet at one gate, if both are small or both large.
-            kind = None if len(counts) > 1 else 2 * self.generation + (len(keys) > LARGE_CALL)
-            self._place = self._router.order.join(kind, lane.space, keys, fullest is not None)
-        if fullest or self._place:
-            self._timer = self._router.loop.call_later(self.deadline - now, expire)
-        if fullest:
-            fullest.wait(self._tickets[fullest])
+            kind = 2 * self.generation + (len(keys) > LARGE_CALL) if single else None
+            self._place = router.order.join(kind, lane.space, keys, fullest is not None)
+        if not fullest and not self._place:
+            self._take_room(now)
+            self._decide(not router.closed)
             return
-        if len(counts) == 1:  # The room of a call that follows an earlier write limits how many such calls can gather.
+        self._waits_at, self._expire = fullest, expire
+        router.deadlines.add(self)
+        if fullest:
+            fullest.wait(tickets[fullest])
+            return
+        if single:  # The room of a call that follows an earlier write limits how many such calls can gather.
             self._take_room(now)
         self._admit(True)
+
+    def expire(self) -> None:
+        if self._expire:
+            self._expire()
 
     def refused_at_deadline(self, now: float) -> bool:
         """Reports whether the call has run out of time at a congested window, and so is refused. Any thread may ask."""
@@ -104,19 +113,19 @@ class Reservation:
 
     def leave(self) -> None:
         self._left = True
-        if self._timer:
-            self._timer.cancel()
+        if self._expire:
+            self._router.deadlines.discard(self)
         for window, ticket in self._tickets.items():
             window.keep(ticket, 0)
             ticket.decide = _ignore
         if self._place:
             self._router.order.ready(self._place, self._start)
         # These and the tickets refer back to the call. In a surge, such cycles would keep the garbage collector busy.
-        self._decide, self._place = _ignore, None
+        self._decide, self._place, self._expire = _ignore, None, None
 
     def served(self, entry: Part) -> None:
         """A down Set must not hold up the results of a healthy one, unless the caller has asked for extra patience."""
-        if self._gives_up or self.timeout > DEFAULT_TIMEOUT or entry in self._down:
+        if self._gives_up or self.timeout > DEFAULT_TIMEOUT or (self._down and entry in self._down):
             return
         self._gives_up = True
         if self._down and not self._in_one_set():
@@ -124,6 +133,8 @@ class Reservation:
                 lost.fail(UnavailableError("unavailable", message))
 
     def set_down(self, entry: Part, message: str) -> None:
+        if self._down is None:
+            self._down = {}
         self._down[entry] = message
         if self._gives_up and not self._in_one_set():
             entry.fail(UnavailableError("unavailable", message))
@@ -137,6 +148,9 @@ class Reservation:
         return route.state.window_of(self._lane, route.exact)
 
     def _admit(self, admitted: bool) -> None:
+        if admitted and time.monotonic() >= self.deadline:  # The shared timer may be a tick late.
+            self.expire()
+            return
         self._waits_at = None
         if not admitted:
             self._decide(False)

@@ -7,6 +7,7 @@ from weakref import WeakSet
 
 from ._arguments import Key, routing_text
 from ._choice import Choice
+from ._deadlines import Deadlines
 from ._nodes import Node, Nodes
 from ._order import Order
 from ._routetable import RouteTable
@@ -32,6 +33,7 @@ class Router:
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.loop = loop
         self.order = Order()
+        self.deadlines = Deadlines(loop)
         self.closed = False
         self.seeds = Route("", SetState(loop), None, None, False)
         """The route of ID calls, and of keys that are not in the table."""

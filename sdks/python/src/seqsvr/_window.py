@@ -94,7 +94,7 @@ class Window:
 
     def _wake(self) -> None:
         """Admits soon and not now, so that no call starts while another one is being settled."""
-        if not self._woken and self._crowded() and not self._loop.is_closed():
+        if not self._woken and (self._small.waiting or self._large.waiting) and not self._loop.is_closed():
             self._woken = True
             self._loop.call_soon(lambda: self.admit(time.monotonic()))
 
