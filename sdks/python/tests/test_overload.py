@@ -145,7 +145,8 @@ def test_a_sent_call_counts_as_missed_only_at_its_deadline() -> None:
     async def main() -> None:
         async with seqsvr.AsyncClient(urls="http://127.0.0.1:1") as client:
             for timeout in (60, 0):
-                call = Call(alloc("conv", ["a"], 1, None), timeout, lambda: None)
+                call = alloc("conv", ["a"], 1, None)
+                call.begin(timeout, lambda: None)
                 client._submit(call, asyncio.get_running_loop())
                 call.entries[0].mark_sent()
                 call.conclude(None, cancelled=False)
@@ -208,7 +209,8 @@ def test_calls_and_their_keys_are_freed_without_the_garbage_collector() -> None:
 def test_a_call_whose_caller_has_left_makes_no_entries_and_keeps_no_room() -> None:
     async def main() -> None:
         loop = asyncio.get_running_loop()
-        call = Call(alloc("conv", range(20), 1, None), 60, lambda: None)
+        call = alloc("conv", range(20), 1, None)
+        call.begin(60, lambda: None)
         call.conclude(None, cancelled=True)
         async with seqsvr.AsyncClient(urls="http://127.0.0.1") as client:
             client._submit(call, loop)

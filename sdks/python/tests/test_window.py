@@ -5,8 +5,8 @@ import math
 from collections import Counter, deque
 from collections.abc import Callable
 from functools import partial
+from types import SimpleNamespace
 from typing import cast
-from unittest.mock import Mock
 
 import pytest
 
@@ -37,9 +37,10 @@ class Clock:
     def call_soon(self, callback: Callable[[], None]) -> None:
         self._soon.append(callback)
 
-    def call_later(self, delay: float, callback: Callable[..., None], *arguments: object) -> Mock:
-        self._timers.append((self.now + delay, partial(callback, *arguments)))
-        return Mock()
+    def call_later(self, delay: float, callback: Callable[..., None], *arguments: object) -> SimpleNamespace:
+        pending = [partial(callback, *arguments)]
+        self._timers.append((self.now + delay, lambda: pending and pending[0]()))
+        return SimpleNamespace(cancel=pending.clear)
 
     def advance(self, to: float) -> None:
         """Runs the work that is ready, and then the timers that are due at the given time."""
@@ -65,7 +66,7 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
 def waiting(window: Window, keys: int, timeout: float = 10, deadline: float = 10) -> list[bool]:
     """Queues a call. The window's decision appears in the result."""
     decisions: list[bool] = []
-    window.wait(Ticket(keys, timeout, deadline, decisions.append))
+    window.wait(Ticket(keys, timeout, deadline, SimpleNamespace(admit=decisions.append)))
     return decisions
 
 
@@ -87,7 +88,7 @@ def simulate(clock: Clock, arrivals: Callable[[int], int], timeout: float, commi
                 free = stall.stop
             sent.append((free + commit, Answer(clock.now, 100, free - tick > 75, False), ticket))
 
-        ticket = Ticket(100, timeout, clock.now + timeout, decide)
+        ticket = Ticket(100, timeout, clock.now + timeout, SimpleNamespace(admit=decide))
         window.wait(ticket)
 
     for tick in range(0, 25_000, 5):
@@ -179,8 +180,8 @@ class TwoSets:
         self.router.install({"sets": sets, "spaces": spaces}, Nodes({"urls": "http://127.0.0.1"}, has_tls=False), {})
 
     def call(self, name: str, *keys: int, operation: str = "alloc", space: str = "uid") -> Reservation:
-        reservation = Reservation(self.router, Lane(operation, space), 10, 10, lambda _: self.started.append(name))
-        reservation.enter(0, keys, lambda: None)
+        reservation = Reservation(self.router, Lane(operation, space), 10, 10, SimpleNamespace(decide=lambda _: self.started.append(name)))
+        reservation.enter(0, keys)
         return reservation
 
 
@@ -226,3 +227,29 @@ def test_a_call_that_times_out_while_it_waits_is_busy_only_at_a_congested_window
     assert not call.refused_at_deadline(10)
     sets.route.state.window_of(Lane("alloc", "uid"), exact=False).refused(9.5, 0)
     assert [call.refused_at_deadline(9.9), call.refused_at_deadline(10), sets.holders[0].refused_at_deadline(10)] == [False, True, False]
+
+
+def test_waiting_calls_share_a_timer_and_none_starts_after_its_deadline(clock: Clock) -> None:
+    sets = TwoSets(clock)
+    ends: list[str] = []
+
+    def call(name: str, deadline: float) -> Reservation:
+        def expire() -> None:
+            ends.append(name)
+            reservation.leave()
+
+        reservation = Reservation(sets.router, Lane("alloc", "uid"), deadline, deadline, SimpleNamespace(decide=ends.append, expire=expire))
+        reservation.enter(0, [1])
+        return reservation
+
+    sets.route.state.window_of(Lane("alloc", "uid"), exact=False).limit.review = lambda *_: False
+    call("cancelled", 0.101).leave()
+    call("first", 0.102), call("second", 0.103), call("late", 0.201)
+    clock.advance(0.101)
+    assert ends == []
+    clock.advance(0.111)
+    assert ends == ["first", "second"]
+    clock.advance(0.202)
+    sets.holders[0].leave()
+    clock.advance(0.203)
+    assert ends == ["first", "second", "late"]

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from . import _calls as calls
 from ._arguments import KEY_BYTES_MAX, Key, Number, RequestId, text
 from ._backend import Backend
-from ._calls import Call, Plan, only
+from ._calls import Call, only
 from ._config import Credentials, Options, positive
 from ._errors import SeqsvrError, closed
 from ._nodes import Nodes
@@ -131,11 +131,11 @@ class AsyncClient:
         else:
             call.start(state.router, state.backend)
 
-    async def _run(self, plan: Plan[T], timeout: float | None) -> list[T | SeqsvrError]:
+    async def _run(self, call: Call[T], timeout: float | None) -> list[T | SeqsvrError]:
         loop = asyncio.get_running_loop()
         finished: asyncio.Future[None] = loop.create_future()
         # A bound method is one object for the garbage collector to track, and a closure is three.
-        call = Call(plan, positive("timeout", timeout, self._timeout), MethodType(_wake, finished))
+        call.begin(positive("timeout", timeout, self._timeout), MethodType(_wake, finished))
         self._submit(call, loop)
         try:
             await finished

@@ -14,7 +14,7 @@ from . import _background as background
 from . import _calls as calls
 from ._arguments import Key, Number, RequestId, key_list
 from ._async import AsyncClient, AsyncSpace
-from ._calls import Call, Plan, only
+from ._calls import Call, only
 from ._config import Options, positive
 from ._errors import SeqsvrError, UnavailableError
 from ._results import Advanced, Allocation, Difference, Gap, ParsedId, Update
@@ -79,10 +79,10 @@ class Client:
     def __exit__(self, *exc_info: object) -> None:
         self.close()
 
-    def _run(self, plan: Plan[T], timeout: float | None) -> list[T | SeqsvrError]:
+    def _run(self, call: Call[T], timeout: float | None) -> list[T | SeqsvrError]:
         """The caller keeps the deadline itself, so the call ends in time whatever becomes of the background thread."""
         client, loop, finished = self._client, background.loop(), new_signal()
-        call = Call(plan, positive("timeout", timeout, client._timeout), finished.set)
+        call.begin(positive("timeout", timeout, client._timeout), finished.set)
         interrupted = True
         try:
             loop.call_soon_threadsafe(client._submit, call, loop)

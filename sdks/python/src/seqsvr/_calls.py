@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, fields
+from dataclasses import fields
 from datetime import datetime
 from functools import lru_cache
 from typing import Any, Generic, TypeVar
@@ -28,20 +28,8 @@ OVERLOADED = "not sent: more calls are waiting than the cluster can answer in ti
 _lane = lru_cache(256)(Lane)  # The calls on a space share their lanes.
 
 
-@dataclass(slots=True)
-class Plan(Generic[T]):
-    """What a call asks for, and how each key's result is read."""
-
-    lane: Lane
-    keys: Sequence[Key]
-    amounts: Sequence[Number]
-    """Each key's count or last number. A pair for each key would burden the garbage collector while calls wait."""
-    convert: Callable[[Json], T]
-    request_id: RequestId | None = None
-
-
 class Call(Generic[T]):
-    """A plan under way. Its timeout or cancellation ends its own entries, and never a shared request.
+    """What a caller asks for, and its progress. Its timeout or cancellation ends its own entries, and never a shared request.
 
     It has no entries while it waits for room. The loop sets `entries` and then reads `_abandoned`, and
     a blocking caller does the opposite. So a call that is reported as not sent is never sent.
@@ -56,26 +44,35 @@ class Call(Generic[T]):
     _last: Entry | None = None
     """The entry that has finished last."""
 
-    def __init__(self, plan: Plan[T], timeout: float, on_finish: Callable[[], None]) -> None:
-        self._plan = plan
+    def __init__(
+        self, lane: Lane, keys: Sequence[Key], amounts: Sequence[Number], convert: Callable[[Json], T], request_id: RequestId | None = None
+    ) -> None:
+        self.lane = lane
+        self._keys = keys
+        self._amounts = amounts
+        """Each key's count or last number. A pair for each key would burden the garbage collector while calls wait."""
+        self._convert = convert
+        self._request_id = request_id
+        self._unfinished = len(keys)
+
+    def begin(self, timeout: float, on_finish: Callable[[], None]) -> None:
+        """Starts the clock, on the caller's thread."""
         self._start = time.monotonic()
-        self._on_finish = on_finish
-        self._unfinished = len(plan.keys)
-        self.lane = plan.lane
-        self.deadline = self._start + timeout
         self._timeout = timeout
+        self.deadline = self._start + timeout
+        self._on_finish = on_finish
 
     @property
     def finished(self) -> bool:
         return self._unfinished == 0 or self._refusal is not None
 
     def start(self, router: Router, backend: Backend) -> None:
-        if not self._plan.keys:
+        if not self._keys:
             self._on_finish()
             return
         self._router, self._backend = router, backend
-        reservation = self._reservation = Reservation(router, self.lane, self._timeout, self.deadline, self._decide)
-        reservation.enter(time.monotonic(), self._plan.keys, self._expire)
+        reservation = self._reservation = Reservation(router, self.lane, self._timeout, self.deadline, self)
+        reservation.enter(time.monotonic(), self._keys)
 
     def refuse(self, error: SeqsvrError) -> None:
         """Ends a call that has no entries. Its keys share the error."""
@@ -94,19 +91,23 @@ class Call(Generic[T]):
         if hook:
             self._report(hook, [SeqsvrError("cancelled", "the caller was cancelled")] if cancelled else outcomes)
         self.entries, self._last = (), None  # They refer to the call, and a cycle would leave every key to the garbage collector.
-        return [outcome if isinstance(outcome, SeqsvrError) else self._plan.convert(outcome) for outcome in outcomes]
+        return [outcome if isinstance(outcome, SeqsvrError) else self._convert(outcome) for outcome in outcomes]
 
-    def _decide(self, admitted: bool) -> None:
+    def decide(self, admitted: bool) -> None:
         if admitted and self._reservation:
             self._submit(self._reservation, self._backend)
         else:
             self.refuse(closed() if self._router.closed else UnavailableError("busy", OVERLOADED))
 
+    def expire(self) -> None:
+        if not self._submitted:  # The backend keeps the deadlines of entries.
+            self.refuse(self._waited_in_vain())
+
     def _submit(self, reservation: Reservation, backend: Backend) -> None:
         if self._abandoned:  # A lagging loop must not spend its time on callers that have left.
             self.leave()
             return
-        keys, amounts, entries = self._plan.keys, self._plan.amounts, []
+        keys, amounts, entries = self._keys, self._amounts, []
         finished = self._entry_finished  # Each access would make another object for the garbage collector to track.
         for i, route in enumerate(reservation.routes):
             entries.append(self._filled(Entry(reservation, route, finished), keys[i], amounts[i]))
@@ -124,10 +125,6 @@ class Call(Generic[T]):
             except SeqsvrError as error:
                 entry.fail(error)
 
-    def _expire(self) -> None:
-        if not self._submitted:  # The backend keeps the deadlines of entries.
-            self.refuse(self._waited_in_vain())
-
     def _waited_in_vain(self) -> SeqsvrError:
         now = time.monotonic()
         spent = timing.unsent(now - self._start)
@@ -137,12 +134,12 @@ class Call(Generic[T]):
 
     def _unsent(self) -> list[Outcome]:
         error = self._refusal or self._waited_in_vain()
-        if self._plan.request_id is not None:
-            error.request_id = str(self._plan.request_id)
-        return [error] * len(self._plan.keys)
+        if self._request_id is not None:
+            error.request_id = str(self._request_id)
+        return [error] * len(self._keys)
 
     def _filled(self, entry: Entry, key: Key, amount: Number) -> Entry:
-        request_id = self._plan.request_id
+        request_id = self._request_id
         try:
             if not self.lane.path:
                 entry.key = key_text(key)
@@ -174,7 +171,7 @@ class Call(Generic[T]):
     def _report(self, hook: Callable[[CallEvent], None], outcomes: Sequence[Outcome]) -> None:
         error = next((outcome for outcome in outcomes if isinstance(outcome, SeqsvrError)), None)
         attempts = max((entry.attempts for entry in self.entries), default=0)
-        keys = 0 if self.lane.path else len(self._plan.keys)
+        keys = 0 if self.lane.path else len(self._keys)
         duration = time.monotonic() - self._start
         last = next((entry for entry in reversed(self.entries) if entry.outcome is None), self._last)
         node, queued, node_time = "", duration, 0.0
@@ -194,33 +191,33 @@ def only(results: list[T | SeqsvrError]) -> T:
     return result
 
 
-def alloc(space: str, keys: Iterable[Key], count: int, request_id: RequestId | None) -> Plan[Allocation]:
+def alloc(space: str, keys: Iterable[Key], count: int, request_id: RequestId | None) -> Call[Allocation]:
     listed = key_list(keys)
-    return Plan(_lane("alloc", space), listed, (count,) * len(listed), _allocation, request_id)
+    return Call(_lane("alloc", space), listed, (count,) * len(listed), _allocation, request_id)
 
 
-def current(space: str, keys: Iterable[Key]) -> Plan[int]:
+def current(space: str, keys: Iterable[Key]) -> Call[int]:
     listed = key_list(keys)
-    return Plan(_lane("current", space), listed, (0,) * len(listed), _current)
+    return Call(_lane("current", space), listed, (0,) * len(listed), _current)
 
 
-def diff(space: str, cursors: Iterable[tuple[Key, Number]]) -> Plan[Difference]:
+def diff(space: str, cursors: Iterable[tuple[Key, Number]]) -> Call[Difference]:
     pairs = list(cursors)
-    return Plan(_lane("diff", space), [key for key, _ in pairs], [last for _, last in pairs], _difference)
+    return Call(_lane("diff", space), [key for key, _ in pairs], [last for _, last in pairs], _difference)
 
 
-def gaps(space: str, key: Key) -> Plan[list[Gap]]:
-    return Plan(Lane("gaps", space), [key], [0], lambda result: [_gap(gap) for gap in result["gaps"]])
+def gaps(space: str, key: Key) -> Call[list[Gap]]:
+    return Call(Lane("gaps", space), [key], [0], lambda result: [_gap(gap) for gap in result["gaps"]])
 
 
-def advance(space: str, key: Key, to: Number, if_none: bool) -> Plan[Advanced]:
+def advance(space: str, key: Key, to: Number, if_none: bool) -> Call[Advanced]:
     lane = Lane("advance", space, (("to", number("to", to)), ("if_none", bool(if_none))))
-    return Plan(lane, [key], [0], lambda result: Advanced(result["key"], result["before"], result["current"], result["raised"]))
+    return Call(lane, [key], [0], lambda result: Advanced(result["key"], result["before"], result["current"], result["raised"]))
 
 
 def new_ids(
     kind: str, count: int, name: str | None, space: str | None, at: datetime | None, conversation: Key | None, above: Number | None
-) -> Plan[list[str]]:
+) -> Call[list[str]]:
     body: Json = {"count": integer("count", count, 1, COUNT_MAX)}
     for field, value in (("name", name), ("space", space)):
         if value is not None:
@@ -232,11 +229,11 @@ def new_ids(
     if above is not None:
         body["above"] = number("above", above)
     lane = Lane("new_ids", space or "", tuple(body.items()), "/v1/ids/" + _segment("the kind", kind))
-    return Plan(lane, [""], [0], lambda result: [item["id"] for item in result["ids"]])
+    return Call(lane, [""], [0], lambda result: [item["id"] for item in result["ids"]])
 
 
-def parse_id(kind: str, value: Key) -> Plan[ParsedId]:
-    return Plan(Lane("parse_id", "", (), f"/v1/ids/{_segment('the kind', kind)}/{_segment('the ID', value)}"), [""], [0], _parsed_id)
+def parse_id(kind: str, value: Key) -> Call[ParsedId]:
+    return Call(Lane("parse_id", "", (), f"/v1/ids/{_segment('the kind', kind)}/{_segment('the ID', value)}"), [""], [0], _parsed_id)
 
 
 def _segment(name: str, value: Key) -> str:

@@ -2,10 +2,17 @@
 
 import math
 from collections import OrderedDict
-from collections.abc import Callable
 from dataclasses import dataclass
+from typing import Protocol
 
 from ._limit import CONGESTED_FOR
+
+
+class Holder(Protocol):
+    """A ticket holds this and not a bound method, which would be one more object for the garbage collector to track."""
+
+    def admit(self, admitted: bool, /) -> None:
+        """Starts the call, or fails it as busy."""
 
 
 @dataclass(slots=True, eq=False)
@@ -15,8 +22,8 @@ class Ticket:
     keys: int
     timeout: float
     deadline: float
-    decide: Callable[[bool], None]
-    """Starts the call, or fails it as busy."""
+    holder: Holder | None
+    """None once the call has left."""
     room: int = 0
     """The keys that the call occupies in the window."""
 

@@ -2,7 +2,7 @@
 
 import time
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Protocol
 
 from ._arguments import Key
@@ -23,8 +23,14 @@ class Part(Protocol):
     def fail(self, error: SeqsvrError) -> None: ...
 
 
-def _ignore(_admitted: bool) -> None:
-    """Takes the decision about a call that has left."""
+class Caller(Protocol):
+    """The call that a reservation is for."""
+
+    def decide(self, admitted: bool, /) -> None:
+        """Starts the call, or fails it as busy."""
+
+    def expire(self) -> None:
+        """Runs at the deadline of a call that has had to wait."""
 
 
 class Reservation:
@@ -34,38 +40,34 @@ class Reservation:
     """The route of each key, as of the Router's `generation`."""
     _waits_at: Window | None = None
     _place: Place | None = None
-    _expire: Callable[[], None] | None = None
-    """Set while the call is in the Router's `deadlines`."""
-    _left = False
+    _timed = False
+    """Whether the call is in the Router's `deadlines`."""
     _down: dict[Part, str] | None = None
     """The entries that have been in a down Set, with the node's message."""
     _gives_up = False
 
-    def __init__(self, router: Router, lane: Lane, timeout: float, deadline: float, decide: Callable[[bool], None]) -> None:
+    def __init__(self, router: Router, lane: Lane, timeout: float, deadline: float, caller: Caller) -> None:
         self._router = router
         self._lane = lane
         self.timeout = timeout
         self.deadline = deadline
-        self._decide = decide
-        """Starts the call, or fails it as busy."""
+        self._caller: Caller | None = caller
+        """None once the call has left."""
         self.generation = router.generation
         self._tickets: dict[Window, Ticket] = {}
 
-    def enter(self, now: float, keys: Sequence[Key], expire: Callable[[], None]) -> None:
-        """A call is admitted whole. It waits only at its fullest window, and takes room in the others as it starts.
-
-        If it has to wait, `expire` runs at its deadline.
-        """
+    def enter(self, now: float, keys: Sequence[Key]) -> None:
+        """A call is admitted whole. It waits only at its fullest window, and takes room in the others as it starts."""
         lane, router, tickets = self._lane, self._router, self._tickets
         routes = self.routes = router.lookup(lane, keys)
         if lane.path:  # ID calls pass no window.
             self._decide(True)
             return
         if routes.count(routes[0]) == len(routes):
-            tickets[self._window_of(routes[0])] = Ticket(len(routes), self.timeout, self.deadline, self._admit)
+            tickets[self._window_of(routes[0])] = Ticket(len(routes), self.timeout, self.deadline, self)
         else:
             for window, count in Counter(map(self._window_of, routes)).items():
-                tickets[window] = Ticket(count, self.timeout, self.deadline, self._admit)
+                tickets[window] = Ticket(count, self.timeout, self.deadline, self)
         single, fullest, highest = len(tickets) == 1, None, 0.0
         for window, ticket in tickets.items():
             pressure = window.pressure(ticket)
@@ -79,18 +81,18 @@ class Reservation:
             self._take_room(now)
             self._decide(not router.closed)
             return
-        self._waits_at, self._expire = fullest, expire
+        self._waits_at, self._timed = fullest, True
         router.deadlines.add(self)
         if fullest:
             fullest.wait(tickets[fullest])
             return
         if single:  # The room of a call that follows an earlier write limits how many such calls can gather.
             self._take_room(now)
-        self._admit(True)
+        self.admit(True)
 
     def expire(self) -> None:
-        if self._expire:
-            self._expire()
+        if self._caller:
+            self._caller.expire()
 
     def refused_at_deadline(self, now: float) -> bool:
         """Reports whether the call has run out of time at a congested window, and so is refused. Any thread may ask."""
@@ -112,16 +114,16 @@ class Reservation:
             window.keep(ticket, ticket.room - 1)
 
     def leave(self) -> None:
-        self._left = True
-        if self._expire:
+        self._caller = None
+        if self._timed:
             self._router.deadlines.discard(self)
         for window, ticket in self._tickets.items():
             window.keep(ticket, 0)
-            ticket.decide = _ignore
+            ticket.holder = None
         if self._place:
             self._router.order.ready(self._place, self._start)
-        # These and the tickets refer back to the call. In a surge, such cycles would keep the garbage collector busy.
-        self._decide, self._place, self._expire = _ignore, None, None
+        # The place, the caller and the tickets refer back to this object. In a surge, such cycles would keep the garbage collector busy.
+        self._place = None
 
     def served(self, entry: Part) -> None:
         """A down Set must not hold up the results of a healthy one, unless the caller has asked for extra patience."""
@@ -147,7 +149,7 @@ class Reservation:
     def _window_of(self, route: Route) -> Window:
         return route.state.window_of(self._lane, route.exact)
 
-    def _admit(self, admitted: bool) -> None:
+    def admit(self, admitted: bool) -> None:
         if admitted and time.monotonic() >= self.deadline:  # The shared timer may be a tick late.
             self.expire()
             return
@@ -160,9 +162,13 @@ class Reservation:
             self._start()
 
     def _start(self) -> None:
-        if not self._left and not self._router.loop.is_closed():
+        if self._caller and not self._router.loop.is_closed():
             self._take_room(time.monotonic())
             self._decide(not self._router.closed)
+
+    def _decide(self, admitted: bool) -> None:
+        if self._caller:
+            self._caller.decide(admitted)
 
     def _take_room(self, now: float) -> None:
         for window, ticket in self._tickets.items():

@@ -39,17 +39,21 @@ class Router:
         """The route of ID calls, and of keys that are not in the table."""
         self.generation = 0
         """Grows whenever earlier lookups become stale."""
-        self._table: RouteTable[Route] | None = None
+        self._table: RouteTable[tuple[Route]] | None = None
+        """Each route is in a tuple of its own, which all calls with one key share."""
+        self._no_route = (self.seeds,)
         self._sets: dict[str, tuple[SetState, Choice]] = {}
         self._states = WeakSet([self.seeds.state])  # calls may still wait for a Set that has left the table
 
-    def lookup(self, lane: Lane, keys: Sequence[Key]) -> list[Route]:
+    def lookup(self, lane: Lane, keys: Sequence[Key]) -> Sequence[Route]:
         table = self._table
         if table is None or lane.path:
-            return [self.seeds] * len(keys)
+            return self._no_route * len(keys)
         if route := table.uniform.get(lane.space):
-            return [route] * len(keys)
-        return [table.lookup(lane.space, routing_text(key)) or self.seeds for key in keys]
+            return route * len(keys)
+        if len(keys) == 1:
+            return table.lookup(lane.space, routing_text(keys[0])) or self._no_route
+        return [(table.lookup(lane.space, routing_text(key)) or self._no_route)[0] for key in keys]
 
     def state_of(self, name: str) -> SetState:
         return self._sets[name][0] if name in self._sets else self.seeds.state
@@ -62,7 +66,7 @@ class Router:
             state, choice = sets[set_["name"]] = self._sets.get(set_["name"]) or (fresh, Choice(all_nodes))
             choice.set_nodes([nodes[address] for address in set_["nodes"] if address in nodes])
             self._states.add(state)
-        self._table = RouteTable(table, lambda name, owner, exact: Route(name, *sets[name], nodes.get(owner), exact))
+        self._table = RouteTable(table, lambda name, owner, exact: (Route(name, *sets[name], nodes.get(owner), exact),))
         self._sets = sets
         self.generation += 1
 

@@ -80,11 +80,13 @@ class Window:
                     self.limit.missed = now
                 else:
                     gate.take(now, ticket)
-                ticket.decide(not refused)
+                if ticket.holder:
+                    ticket.holder.admit(not refused)
 
     def close(self) -> None:
         for ticket in [*self._small.waiting, *self._large.waiting]:
-            ticket.decide(False)
+            if ticket.holder:
+                ticket.holder.admit(False)
 
     def _gate_of(self, ticket: Ticket) -> Gate:
         return self._large if ticket.keys > LARGE_CALL else self._small
