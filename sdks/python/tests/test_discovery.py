@@ -1,6 +1,7 @@
 """Discovery does not leave a tunnel, and costs nothing where it cannot work."""
 
 import asyncio
+import gc
 import logging
 import socket
 import subprocess
@@ -12,7 +13,10 @@ import pytest
 from stubs import client_of, repeat, routed, stubs, table, until
 
 import seqsvr
-from seqsvr._nodes import Nodes
+from seqsvr._config import Credentials
+from seqsvr._nodes import Node, Nodes
+from seqsvr._request import background_request
+from seqsvr._transport import Transport
 
 
 @pytest.fixture(autouse=True)
@@ -123,3 +127,34 @@ async def test_an_unanswered_lookup_or_handshake_neither_delays_the_exit_nor_pri
             env = {"PYTHONPATH": str(Path(seqsvr.__file__).parents[1])}
             ended = await asyncio.to_thread(subprocess.run, command, env=env, capture_output=True, text=True, timeout=30)
     assert (ended.returncode, ended.stderr) == (0, "")
+
+
+@pytest.mark.filterwarnings("ignore::ResourceWarning")  # Only the client can close its sockets.
+@pytest.mark.parametrize("failing", ["lookup", "connection"])
+def test_a_loop_can_be_closed_in_any_turn_of_a_failing_check(failing, monkeypatch, caplog):
+    def fail(*_, **__):
+        raise OSError("no luck")
+
+    async def refuse(*_, **__):
+        await asyncio.sleep(0)
+        fail()
+
+    async def check(turns):
+        transport = Transport(Nodes({"urls": "http://127.0.0.1:1"}, has_tls=False), Credentials({}))
+        node = Node("http://node.test:1" if failing == "lookup" else "http://127.0.0.1:1", seed=False)
+        transport.send(background_request(node, "/", pooled=False), ended.append)
+        for _ in range(turns):
+            await asyncio.sleep(0)
+
+    monkeypatch.undo()  # This restores the lookup of names.
+    monkeypatch.setattr(socket, "getaddrinfo", fail)
+    monkeypatch.setattr("seqsvr._addresses.start_thread", lambda _, work: work())
+    monkeypatch.setattr(asyncio.BaseEventLoop, "create_connection", refuse)
+    ended = []
+    for turns in range(12):
+        loop = asyncio.new_event_loop()
+        loop.run_until_complete(check(turns))
+        loop.close()
+    gc.collect()
+    assert "no luck" in str(ended[-1])
+    assert caplog.messages == []

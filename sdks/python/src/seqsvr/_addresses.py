@@ -42,17 +42,14 @@ class Addresses:
         return sorted(failed_at, key=failed_at.__getitem__)
 
 
-def _look_up(host: str) -> asyncio.Future[list[str]]:
+async def _look_up(host: str) -> list[str]:
     """Uses a thread of its own, because the loop's executor may be full, and ends with the main thread."""
     loop = asyncio.get_running_loop()
-    found: asyncio.Future[list[str]] = loop.create_future()
+    # An error travels as a result, because a future would log it if the loop were closed before it is read.
+    found: asyncio.Future[list[str] | Exception] = loop.create_future()
 
     def deliver(result: list[str] | Exception) -> None:
-        if found.done():
-            return
-        if isinstance(result, Exception):
-            found.set_exception(result)
-        else:
+        if not found.done():
             found.set_result(result)
 
     def work() -> None:
@@ -65,4 +62,6 @@ def _look_up(host: str) -> asyncio.Future[list[str]]:
             loop.call_soon_threadsafe(deliver, result)
 
     start_thread("seqsvr-resolver", work)
-    return found
+    if isinstance(result := await found, Exception):
+        raise result
+    return result

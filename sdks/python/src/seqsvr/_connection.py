@@ -130,16 +130,17 @@ class Connection(asyncio.Protocol):
             self._accepted = True
             return self
 
-        def finished(task: asyncio.Future[Any]) -> None:
-            if not task.cancelled() and task.exception():
+        async def run() -> None:
+            try:
+                await try_addresses()
+            except (OSError, ValueError) as error:
                 self.error = None  # this is more precise than what connection_lost has recorded
-                message = f"cannot connect: {task.exception()}"
-                if getattr(task.exception(), "verify_code", None) in _UNTRUSTED:
+                message = f"cannot connect: {error}"
+                if getattr(error, "verify_code", None) in _UNTRUSTED:
                     message += ": set ca_file or SEQ_CA to the cluster's CA certificate"
                 self.close(ConnectionError(message))
 
-        self._connecting = spawn(self._loop, try_addresses)
-        self._connecting.add_done_callback(finished)
+        self._connecting = spawn(self._loop, run)
         while self._transport is None:
             await self._wait()
 

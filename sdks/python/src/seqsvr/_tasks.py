@@ -6,7 +6,10 @@ from collections.abc import Awaitable, Callable
 
 
 def spawn(loop: asyncio.AbstractEventLoop, work: Callable[[], Awaitable[None]]) -> asyncio.Task[None]:
-    """Starts a task that prints nothing if the application closes the loop without closing the client."""
+    """Starts a task that prints nothing if the application closes the loop without closing the client.
+
+    The work must handle its expected errors itself, because the loop may be closed before a callback could.
+    """
 
     async def run() -> None:
         await asyncio.sleep(0)

@@ -107,15 +107,19 @@ class Transport:
             self._write(request, connection, headers, done)
             return
 
+        async def open_connection() -> None:
+            try:
+                await self._open(node, connection)
+            except OSError as error:
+                connection.close(error)
+
         def opened(task: asyncio.Task[None]) -> None:
             self._openers.discard(task)
-            if error := ConnectionError("the task was cancelled") if task.cancelled() else task.exception():
-                connection.close()
-                self._fail(request, connection, error, done)
-            else:
-                self._write(request, connection, headers, done)
+            if task.cancelled() or task.exception():
+                connection.close(ConnectionError("the task was cancelled" if task.cancelled() else repr(task.exception())))
+            self._write(request, connection, headers, done)
 
-        opener = spawn(asyncio.get_running_loop(), partial(self._open, node, connection))
+        opener = spawn(asyncio.get_running_loop(), open_connection)
         self._openers.add(opener)
         opener.add_done_callback(opened)
 
@@ -174,7 +178,7 @@ class Transport:
     def _write(self, request: Request, connection: Connection, headers: str, done: Done) -> None:
         try:
             if connection.error:
-                raise connection.failure()
+                raise connection.error
             if connection.opened_at <= self.nodes.switched_at:
                 raise RetryableError("the client has moved to another cluster")
             body = request.body()
@@ -242,13 +246,13 @@ class Transport:
             receive(data)
         return True
 
-    def _fail(self, request: Request, connection: Connection, error: BaseException, done: Done) -> None:
+    def _fail(self, request: Request, connection: Connection, error: Exception, done: Done) -> None:
         if isinstance(error, OSError | ValueError | KeyError | TypeError):
             error = self.broken(request, error)
         if request.avoided and request.node.addresses.several and request.written:
             connection.close()  # The next attempt would reuse it, and never try another address.
         self._release(request, connection)
-        done(error if isinstance(error, Exception) else RetryableError(repr(error)))
+        done(error)
 
     def _headers(self, node: Node) -> str:
         try:
