@@ -118,11 +118,12 @@ if ending == "closed later":
 """
 
 
+@pytest.mark.parametrize("host", ["node.test", "127.0.0.1"], ids=["lookup", "handshake"])
 @pytest.mark.parametrize("ending", ["blocking", "run", "at once", "never closed", "closed later"])
-async def test_an_unanswered_lookup_or_handshake_neither_delays_the_exit_nor_prints_anything(ending):
+async def test_an_unanswered_lookup_or_handshake_neither_delays_the_exit_nor_prints_anything(ending, host):
     async with stubs(1) as (seed,):
         with socket.create_server(("127.0.0.1", 0)) as mute:
-            seed.table = table("node.test:1", f"127.0.0.1:{mute.getsockname()[1]}")
+            seed.table = table(f"{host}:{mute.getsockname()[1]}")
             command = [sys.executable, "-c", PROGRAM, f"http://{seed.address}", ending]
             env = {"PYTHONPATH": str(Path(seqsvr.__file__).parents[1])}
             ended = await asyncio.to_thread(subprocess.run, command, env=env, capture_output=True, text=True, timeout=30)

@@ -16,10 +16,11 @@ async def test_a_call_waits_for_one_dead_connection_at_most():
 
 
 async def test_a_silent_check_closes_no_other_connection(monkeypatch):
-    monkeypatch.setattr("seqsvr._request.BACKGROUND_TIMEOUT", 0.05)
+    monkeypatch.setattr("seqsvr._request.BACKGROUND_TIMEOUT", 0.2)
     async with stubs(2) as (seed, node), client_of(seed) as client:
         seed.table, node.ignores = table(seed.address, node.address), lambda _: True
-        await until(lambda: node.accepted, partial(client.space("uid").alloc, 1))
+        await client.space("uid").alloc(1)
+        await until(lambda: node.accepted)
         await until(lambda: not node.open)
         before = seed.accepted
         await client.space("uid").alloc(1)

@@ -25,7 +25,6 @@ async def test_a_busy_client_and_its_watch_follow_a_balancer_that_keeps_old_conn
         assert await client.new_ids("uuid4") == ["100"]
         seed.cluster, seed.table = "two", None
         await until(lambda: caplog.messages, calls(client))
-        assert client._state(asyncio.get_running_loop()).router._table is None
         assert ((await calls(client)()).first, await client.new_ids("uuid4")) == (1, ["1"])
         assert (await asyncio.wait_for(anext(watch), 10)).current == 1
     (warning,) = caplog.messages
@@ -61,7 +60,9 @@ async def test_the_first_foreign_seed_makes_the_client_ask_the_others_at_once(ca
         for seed in seeds:
             seed.cluster, seed.table = "two", None
         await asyncio.sleep(0.3)
-        await until(lambda: caplog.messages, calls(client))
+        await calls(client)()
+        await until(lambda: caplog.messages)
+        assert client._state(asyncio.get_running_loop()).router._table is None
 
 
 @pytest.mark.parametrize("other", ["one", ""], ids=["ours", "nameless"])
