@@ -14,7 +14,7 @@ from . import _background as background
 from . import _calls as calls
 from ._arguments import Key, Number, RequestId, key_list
 from ._async import AsyncClient, AsyncSpace
-from ._calls import Call, Plan, only
+from ._calls import Call, only
 from ._config import Options, positive
 from ._errors import SeqsvrError, UnavailableError
 from ._results import Advanced, Allocation, Difference, Gap, ParsedId, Update
@@ -79,10 +79,10 @@ class Client:
     def __exit__(self, *exc_info: object) -> None:
         self.close()
 
-    def _run(self, plan: Plan[T], timeout: float | None) -> list[T | SeqsvrError]:
+    def _run(self, call: Call[T], timeout: float | None) -> list[T | SeqsvrError]:
         """The caller keeps the deadline itself, so the call ends in time whatever becomes of the background thread."""
         client, loop, finished = self._client, background.loop(), new_signal()
-        call = Call(plan, positive("timeout", timeout, client._timeout), finished.set)
+        call.begin(positive("timeout", timeout, client._timeout), finished.set)
         interrupted = True
         try:
             loop.call_soon_threadsafe(client._submit, call, loop)
@@ -109,7 +109,7 @@ class Space:
         Pass the message's ID as `request_id`, so that a retry after a crash gets the same numbers.
         Without one, the client makes its own for its retries.
         """
-        return only(self._client._run(calls.alloc(self.name, [key], count, request_id), timeout))
+        return only(self._client._run(calls.alloc(self.name, (key,), count, request_id), timeout))
 
     def alloc_many(
         self, keys: Iterable[Key], count: int = 1, *, request_id: RequestId | None = None, timeout: float | None = None
@@ -119,7 +119,7 @@ class Space:
 
     def current(self, key: Key, *, timeout: float | None = None) -> int:
         """Returns the last number issued, or 0."""
-        return only(self._client._run(calls.current(self.name, [key]), timeout))
+        return only(self._client._run(calls.current(self.name, (key,)), timeout))
 
     def current_many(self, keys: Iterable[Key], *, timeout: float | None = None) -> list[int | SeqsvrError]:
         """Returns the last number of each key."""

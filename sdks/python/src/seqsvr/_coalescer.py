@@ -11,6 +11,7 @@ import random
 import time
 from collections import deque
 from collections.abc import Hashable
+from functools import partial
 
 from ._attempt import LONG_BACKOFF_MAX, LONG_BACKOFF_MIN, Attempt, Job
 from ._backend import Entry
@@ -85,7 +86,6 @@ class Coalescer:
         self._loop = asyncio.get_running_loop()
         self._lines: dict[Hashable, _Line] = {}
         self._queues: dict[_QueueName, _Queue] = {}
-        self._senders: set[asyncio.Task[None]] = set()
         self._refused: list[Entry] = []
         """The entries that have left their lines, and only wait for an overdue attempt."""
         self._sweeper: asyncio.TimerHandle | None = None
@@ -96,7 +96,7 @@ class Coalescer:
             self._sweep_at(entry.reservation.deadline)
         # A key's writes share a line, and reads do not wait for them. ID calls share nothing.
         name = entry if lane.path else ("alloc" if lane.operation == "advance" else lane.operation, lane.space, entry.key)
-        line, job = self._lines.get(name), Job(lane, entry, alone=bool(lane.path))
+        line, job = self._lines.get(name), Job(lane, entry, bool(lane.path))
         if line:
             line.jobs.append(job)
             if line.jobs[0].set_down:  # The line is backing off, and the call's other keys must not wait for it.
@@ -110,8 +110,6 @@ class Coalescer:
             entry.fail(closed())
         if self._sweeper:
             self._sweeper.cancel()
-        for sender in self._senders:
-            sender.cancel()
 
     def _pending(self) -> list[Entry]:
         self._refused = [entry for entry in self._refused if not entry.done]
@@ -182,14 +180,10 @@ class Coalescer:
             self._release(queue, lines, [])
             return
         full = len(batch) == KEYS_MAX or bool(queue.ready)
-        attempt = Attempt(self._transport, queue.route, node, batch, full, lambda failed: self._release(queue, lines, failed))
-        sender = self._loop.create_task(attempt.run())
-        self._senders.add(sender)
-        sender.add_done_callback(self._senders.discard)
-        sender.add_done_callback(lambda _: attempt.end())
+        Attempt(self._transport, queue.route, node, batch, full, partial(self._release, queue, lines)).start()
 
     def _release(self, queue: _Queue, lines: list[_Line], failed: list[Job]) -> None:
-        retried = {job for job in failed if job.entry.sendable}
+        retried = {job for job in failed if job.entry.sendable} if failed else set()
         pausing, pausing_long = [], []
         for line in lines:
             if not retried or retried.isdisjoint(line.jobs):

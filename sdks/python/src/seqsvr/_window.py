@@ -80,11 +80,13 @@ class Window:
                     self.limit.missed = now
                 else:
                     gate.take(now, ticket)
-                ticket.decide(not refused)
+                if ticket.holder:
+                    ticket.holder.admit(not refused)
 
     def close(self) -> None:
         for ticket in [*self._small.waiting, *self._large.waiting]:
-            ticket.decide(False)
+            if ticket.holder:
+                ticket.holder.admit(False)
 
     def _gate_of(self, ticket: Ticket) -> Gate:
         return self._large if ticket.keys > LARGE_CALL else self._small
@@ -94,7 +96,7 @@ class Window:
 
     def _wake(self) -> None:
         """Admits soon and not now, so that no call starts while another one is being settled."""
-        if not self._woken and self._crowded() and not self._loop.is_closed():
+        if not self._woken and (self._small.waiting or self._large.waiting) and not self._loop.is_closed():
             self._woken = True
             self._loop.call_soon(lambda: self.admit(time.monotonic()))
 
