@@ -70,7 +70,17 @@ async def test_a_minority_of_foreign_seeds_changes_nothing(other, caplog):
     async with routed(3, 1) as (client, (first, second, _), _):
         first.cluster, second.cluster = "two", other
         before = first.count("HEAD")
-        await until(lambda: first.count("HEAD") >= before + 3, calls(client))
+        await until(lambda: first.count("HEAD") >= before + 30, calls(client))
+    assert caplog.messages == []
+
+
+async def test_a_seed_that_leads_to_both_clusters_has_no_vote(caplog):
+    async with routed(1, 1) as (client, (seed,), _):
+        answer, before = seed.answer, seed.count("HEAD")
+        seed.answer = lambda writer, seen, body, cluster: answer(
+            writer, seen, body, "two" if seen.method == "HEAD" and seen.connection % 10 else cluster
+        )
+        await until(lambda: caplog.messages or seed.count("HEAD") >= before + 30, calls(client))
     assert caplog.messages == []
 
 

@@ -10,6 +10,8 @@ from ._nodes import Node
 from ._transport import Transport
 
 CHECK_EVERY = 5.0
+# One address may lead to two clusters, so a seed's vote needs this many equal answers in a row.
+ANSWERS_PER_VOTE = 10
 
 
 class SeedCheck:
@@ -39,12 +41,22 @@ class SeedCheck:
     async def _take_vote(self, seed: Node, first: bool) -> None:
         began = time.monotonic()
         try:
-            cluster_id = await self._transport.cluster_of(seed)
+            cluster_id = await self._other_cluster_of(seed)
         finally:
             self._asking -= 1
-        if first and cluster_id not in ("", self._nodes.cluster_id):
+        if first and cluster_id:
             for other in self._nodes.seeds:
                 if other is not seed:
                     other.other_cluster = ""  # Its earlier vote may be out of date.
                     self._ask(other, first=False)
         self._transport.vote(seed, cluster_id, began)
+
+    async def _other_cluster_of(self, seed: Node) -> str:
+        """Returns the ID of the other cluster that a seed steadily names, or an empty string."""
+        other = await self._transport.cluster_of(seed)
+        if other in ("", self._nodes.cluster_id):
+            return ""
+        for _ in range(ANSWERS_PER_VOTE - 1):
+            if await self._transport.cluster_of(seed) != other:
+                return ""
+        return other
