@@ -47,7 +47,7 @@ final class Attempt {
     private int waits;
     private boolean sent;
     private boolean overdue;
-    private Discovery.Hints hints = Discovery.Hints.NONE;
+    private Hints hints = Hints.NONE;
     private long sentAt;
     /** Whether the node has answered for each key, and not for the request as a whole. */
     private boolean itemized;
@@ -86,7 +86,7 @@ final class Attempt {
         }
         int failures = 0;
         for (Job job : jobs) {
-            job.entry.beginAttempt();
+            job.entry.beginAttempt(node.name);
             failures = Math.max(failures, job.failures);
         }
         // A failover may meet two bad nodes in a row, and the late replies of the first raise the estimate.
@@ -96,7 +96,7 @@ final class Attempt {
         Cluster.Request request = new Cluster.Request(head.operation.method(), head.operation.path(head.args.key()),
                 this::encode, waitMillis, this::keepWaiting, null, this::use);
         try {
-            List<Object> outcomes = decode(cluster.send(node, request, heard -> hints = heard));
+            List<Object> outcomes = decode(cluster.send(node, request, this::hear));
             itemized = true;
             measure(outcomes);
             observe(outcomes);
@@ -243,6 +243,11 @@ final class Attempt {
         }
     }
 
+    private void hear(Hints heard) {
+        hints = heard;
+        jobs.forEach(job -> job.entry.replied(node.name, heard.nodeNanos()));
+    }
+
     private void use(Connection used) {
         connection = used;
         jobs.forEach(job -> job.connection = used);
@@ -300,7 +305,8 @@ final class Attempt {
 
     /** Returns null if all calls have ended. */
     private String encode() {
-        jobs.removeIf(job -> !job.entry.markSent());
+        long nanoTime = System.nanoTime();
+        jobs.removeIf(job -> !job.entry.markSent(nanoTime));
         if (jobs.isEmpty()) {
             return null;
         }

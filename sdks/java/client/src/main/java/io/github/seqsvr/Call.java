@@ -32,6 +32,8 @@ final class Call<T> {
     private final Object[] outcomes;
     /** The keys without an outcome, plus one until the call has been submitted. */
     private final AtomicInteger unfinished;
+    /** The entry that finished last, or null. The count of unfinished keys publishes it. */
+    private Entry last;
     private Runnable onFinished;
 
     Call(SeqsvrClient client, Operation operation, String space, List<String> keys, int timeoutMillis,
@@ -128,7 +130,7 @@ final class Call<T> {
             int index = i;
             try {
                 made.add(new Entry(operation, space, prepare.apply(i), reservation, reservation.routes[i],
-                        outcome -> settle(index, outcome)));
+                        (entry, outcome) -> settle(index, entry, outcome)));
             } catch (RefusedException e) {
                 outcomes[i] = e;
                 invalid++;
@@ -151,9 +153,9 @@ final class Call<T> {
             }
         };
         Runnable deliver = () -> {
-            boolean last = client.deliveries.remove();
+            boolean wakes = client.deliveries.remove();
             complete.run();
-            if (last) {
+            if (wakes) {
                 client.deliveries.wake();
             }
         };
@@ -176,7 +178,8 @@ final class Call<T> {
         return false;
     }
 
-    private void settle(int index, Object outcome) {
+    private void settle(int index, Entry entry, Object outcome) {
+        last = entry;
         outcomes[index] = outcome;
         countDown(1);
     }
@@ -194,10 +197,13 @@ final class Call<T> {
         if (entries != null) {
             entries.forEach(entry -> entry.noteTimeout(now));
         }
-        if (reservation.isRefusedAtDeadline(now)) {
-            abandon("busy", OVERLOADED);
+        boolean refused = reservation.isRefusedAtDeadline(now);
+        String kind = refused ? "busy" : "unavailable";
+        String message = refused ? OVERLOADED : "no node served the call within " + timeoutMillis + " ms";
+        if (entries == null) {
+            abandon(kind, message + Entry.nothingSent(System.nanoTime() - started));
         } else {
-            abandon("unavailable", "no node served the call within " + timeoutMillis + " ms");
+            entries.forEach(entry -> entry.timeOut(kind, message, started));
         }
     }
 
@@ -219,14 +225,18 @@ final class Call<T> {
     }
 
     private void report(List<Result<T>> results) {
-        Duration duration = Duration.ofNanos(System.nanoTime() - started);
+        long now = System.nanoTime();
+        Duration duration = Duration.ofNanos(now - started);
         int attempts = 0;
         for (Entry entry : entries) {
             attempts = Math.max(attempts, entry.attempts());
         }
         Optional<SeqsvrException> error = results.stream().map(Result::error).filter(Objects::nonNull).findFirst();
+        CallEvent event = last == null ? new CallEvent(operation.text, space, keys.size(), duration, attempts, error)
+                : new CallEvent(operation.text, space, keys.size(), duration, attempts, error, last.node(),
+                        Duration.ofNanos(last.queuedNanos(started, now)), Duration.ofNanos(last.nodeNanos()));
         try {
-            client.onCall.accept(new CallEvent(operation.text, space, keys.size(), duration, attempts, error));
+            client.onCall.accept(event);
         } catch (Throwable e) { // the caller must get its numbers, whatever the hook does
             SeqsvrClient.LOG.log(System.Logger.Level.WARNING, "the onCall hook failed", e);
         }

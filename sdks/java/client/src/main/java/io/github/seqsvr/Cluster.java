@@ -11,15 +11,17 @@ import java.net.URISyntaxException;
 import java.net.URL;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
+import java.util.Collection;
 import java.util.Comparator;
 import java.util.Deque;
 import java.util.HashMap;
+import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedDeque;
 import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.BooleanSupplier;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
@@ -31,20 +33,25 @@ final class Cluster {
 
     static final class Node {
         final URL url;
+        final int port;
+        /** HOST:PORT, even if the URL leaves out the port. */
+        final String name;
         /** Whether the node has served a request since the client last moved to it from another node. */
         volatile boolean proven;
         /** False from a node's discovery or silence until it passes a check. */
         volatile boolean reachable;
-        // These four fields belong to Discovery.
+        // These five fields belong to Discovery.
         boolean everReached;
         boolean checking;
         long checkedAt = Threads.NEVER;
         int failedChecks;
+        String checkError;
         /** Whether the application has configured the URL. */
         final boolean seed;
+        /** It belongs to the Pool. */
+        final Deque<Connection> idle = new ConcurrentLinkedDeque<>();
         private final String prefix;
         private final Addresses addresses;
-        private final Deque<Connection> idle = new ConcurrentLinkedDeque<>();
         private volatile long oldUntil = Long.MIN_VALUE;
         private long avoidUntil = Long.MIN_VALUE;
         /** The ID in the node's latest answer if it is not the expected one, "" if it cannot tell, or else null. */
@@ -55,18 +62,10 @@ final class Cluster {
             reachable = seed;
             everReached = seed;
             this.url = url;
+            port = url.getPort() < 0 ? url.getDefaultPort() : url.getPort();
+            name = url.getHost() + ":" + port;
             prefix = url.getPath().replaceAll("/+$", "");
             addresses = new Addresses(url.getHost());
-        }
-
-        /** A late connection is used last, because the others may lead to a quicker node. */
-        private void keep(Connection connection) {
-            if (connection.late) {
-                connection.late = false;
-                idle.addLast(connection);
-            } else {
-                idle.addFirst(connection);
-            }
         }
 
         /** Tells whether the node was recently found to run 0.4.0, which rejects the newer request fields. */
@@ -74,6 +73,9 @@ final class Cluster {
             return Threads.now() < oldUntil;
         }
     }
+
+    /** No caller awaits a fetch of routes or a check. A check also closes a connection that it has opened. */
+    enum Purpose { CALL, FETCH, CHECK }
 
     /**
      * One HTTP request.
@@ -86,19 +88,41 @@ final class Cluster {
      * @param onConnection gets the connection before it is used, so that another thread can close it
      */
     record Request(String method, String path, Supplier<String> body, int timeoutMillis, BooleanSupplier keepWaiting,
-            OutputStream stream, Consumer<Connection> onConnection) {}
+            OutputStream stream, Consumer<Connection> onConnection, Purpose purpose) {
+        private static final int BACKGROUND_TIMEOUT_MILLIS = 2000;
+        /** A node that has accepted the connection gets more time, because asking again would add to its load. */
+        private static final int BACKGROUND_WAITS = 3;
+
+        Request(String method, String path, Supplier<String> body, int timeoutMillis, BooleanSupplier keepWaiting,
+                OutputStream stream, Consumer<Connection> onConnection) {
+            this(method, path, body, timeoutMillis, keepWaiting, stream, onConnection, Purpose.CALL);
+        }
+
+        static Request background(Purpose purpose, String path) {
+            AtomicInteger waits = new AtomicInteger();
+            return new Request("GET", path, () -> "", BACKGROUND_TIMEOUT_MILLIS,
+                    () -> waits.incrementAndGet() < BACKGROUND_WAITS, null, used -> { }, purpose);
+        }
+
+        boolean isBackground() {
+            return purpose != Purpose.CALL;
+        }
+    }
 
     final Router router = new Router();
+    final List<Node> seeds = new ArrayList<>();
+    /** Whether the application has configured the cluster ID. */
+    final boolean pinned;
     /** Null if discovery is off. */
     private final Discovery discovery;
+    /** Whether the application has turned discovery on, and not just left it on. */
+    private final boolean discoveryIsExplicit;
     private volatile List<Node> discovered = List.of();
-    private final List<Node> seeds = new ArrayList<>();
-    private final Set<Connection> connections = ConcurrentHashMap.newKeySet();
+    private final Pool pool;
     private final Map<String, Latency> latencies = new ConcurrentHashMap<>();
     private final Tls tls;
     private final Supplier<String> token;
     private final int attemptTimeoutMillis;
-    private final boolean pinned;
     // The monitor guards changes of these three fields, and each node's avoidUntil and otherId.
     private volatile Node current;
     private volatile String clusterId;
@@ -125,7 +149,9 @@ final class Cluster {
             throw Check.invalid("SEQ_DISCOVERY is " + options.discovery + ": want on or off");
         }
         boolean proxied = seeds.stream().anyMatch(seed -> !seed.prefix.isEmpty()); // only a proxy has a path
-        discovery = proxied || "off".equals(options.discovery) ? null : new Discovery(this, router);
+        pool = new Pool(options.maxIdleMillis);
+        discoveryIsExplicit = "on".equals(options.discovery);
+        discovery = proxied || "off".equals(options.discovery) ? null : new Discovery(this, options.seedCheckMillis);
     }
 
     /** Returns the node that gets all requests without a route until it fails. Any node serves any key. */
@@ -168,8 +194,25 @@ final class Cluster {
         return ThreadLocalRandom.current().nextInt(most / 2, most + 1);
     }
 
-    /** Replaces the discovered nodes, and returns the node at each valid address. They use TLS if any seed does. */
-    Map<String, Node> discover(List<String> addresses) {
+    boolean isClosed() {
+        return closed;
+    }
+
+    /**
+     * Tells whether the seeds may be the near ends of tunnels, which a direct connection would bypass with the token
+     * in clear text. It may look up their names.
+     */
+    boolean mayBeTunnelled() {
+        return !discoveryIsExplicit && seeds.stream().allMatch(seed -> seed.url.getProtocol().equals("http"))
+                && seeds.stream().noneMatch(seed -> seed.addresses.isRemote());
+    }
+
+    /**
+     * Replaces the discovered nodes, and returns the node at each usable address. They use TLS if any seed does.
+     *
+     * @param loopbackOnly whether to leave out the addresses that may be beyond this machine
+     */
+    Map<String, Node> discover(List<String> addresses, boolean loopbackOnly) {
         String scheme = seeds.stream().anyMatch(seed -> seed.url.getProtocol().equals("https")) ? "https" : "http";
         Map<String, Node> known = new HashMap<>();
         discovered.forEach(node -> known.put(node.url.getAuthority(), node));
@@ -178,11 +221,14 @@ final class Cluster {
                 known.put(seed.url.getAuthority(), seed);
             }
         }
-        Map<String, Node> found = new HashMap<>();
+        Map<String, Node> found = new LinkedHashMap<>();
         for (String address : addresses) {
             try {
                 if (address.matches("[\\w.:\\[\\]-]+")) {
-                    found.put(address, known.getOrDefault(address, new Node(parseUrl(scheme + "://" + address, 0), false)));
+                    Node node = known.getOrDefault(address, new Node(parseUrl(scheme + "://" + address, 0), false));
+                    if (!loopbackOnly || node.seed || node.addresses.isLoopbackLiteral()) {
+                        found.put(address, node);
+                    }
                 }
             } catch (RefusedException e) {
                 // Other nodes forward its keys.
@@ -194,14 +240,15 @@ final class Cluster {
             }
             // Only the nodes of the table are checked, so no seed outside it may wait for that.
             node.reachable = node.seed;
-            if (!node.seed) {
-                for (Connection idle = node.idle.poll(); idle != null; idle = node.idle.poll()) {
-                    discard(idle);
-                }
-            }
         }
+        pool.retire(connection -> !connection.node.seed && !found.containsValue(connection.node));
         discovered = found.values().stream().filter(node -> !node.seed).toList();
         return found;
+    }
+
+    /** Gives up the connections to the seeds that routes lead no key to. */
+    void leaveSeedsExcept(Collection<Node> routed) {
+        pool.retire(connection -> connection.node.seed && !routed.contains(connection.node));
     }
 
     /** Lists the nodes that can be asked to forward a key, the best first. */
@@ -230,15 +277,18 @@ final class Cluster {
      */
     void avoid(Choice choice, Node node, Failure failure, Connection used) {
         if (used != null) {
-            leaveAddress(node, used.address, failure.status == 0);
+            closeSuspects(used, failure);
         }
         if (choice == null) {
+            if (!node.seed && failure.silent()) {
+                node.reachable = false; // Its check looks the name up again.
+            }
             moveFrom(node, failure);
         } else {
             choice.avoid(Threads.now(), node, failure);
         }
-        if (discovery != null && !closed) {
-            discovery.heard(node, Discovery.Hints.NONE, failure.silent());
+        if (discovery != null && failure.silent()) { // Discovery has heard any other reply already.
+            discovery.heard(node, Hints.NONE, true);
         }
     }
 
@@ -260,49 +310,52 @@ final class Cluster {
     }
 
     /** Returns the body of a successful reply. {@code onHints} runs for any reply. */
-    String send(Node node, Request request, Consumer<Discovery.Hints> onHints) throws Failure {
-        return exchange(node, request, hints -> {
-            onHints.accept(hints);
-            if (discovery != null) {
-                discovery.heard(node, hints, false);
-            }
-        });
-    }
-
-    /** Like {@code send}, but starts no discovery. */
-    String exchange(Node node, Request request, Consumer<Discovery.Hints> onHints) throws Failure {
+    String send(Node node, Request request, Consumer<Hints> onHints) throws Failure {
         boolean wasOld = node.isOld();
+        int switchesBefore = switches;
         String head = head(node, request);
         Connection connection = null;
         boolean sent = false;
         boolean answered = false;
         try {
-            connection = borrow(node, request);
-            connection.setTimeout(request.timeoutMillis, request.keepWaiting);
+            connection = pool.take(node);
+            boolean keeps = request.stream == null && (connection != null || request.purpose != Purpose.CHECK);
+            if (connection == null) {
+                connection = connect(node, request);
+            } else {
+                lend(connection, request);
+            }
+            connection.serve(request);
             String content = request.body.get();
             if (content == null) {
                 connection.leaveUnused(probeHead(node));
-                node.keep(connection);
+                pool.keep(connection);
                 connection = null;
                 throw new Failure("unavailable", "the calls have ended", 0, false);
             }
             sent = true;
             int status = connection.exchange(head, content);
             answered = true;
-            onHints.accept(Discovery.Hints.of(connection));
+            Hints hints = Hints.of(connection);
+            onHints.accept(hints);
+            // A reply from before a switch says nothing about the present cluster.
+            boolean recent = switchesBefore == switches;
+            if (discovery != null && recent && !request.isBackground()) {
+                discovery.heard(node, hints, false);
+            }
             String replyId = connection.header("seqsvr-cluster-id");
-            if (status == 200 && request.path.startsWith("/v1/")) { // only the API names its cluster
+            if (status == 200 && recent && request.path.startsWith("/v1/")) { // only the API names its cluster
                 accept(node, replyId);
             }
             ByteArrayOutputStream body = new ByteArrayOutputStream();
             connection.readBody(status == 200 && request.stream != null ? request.stream : body);
-            if (request.stream == null) {
-                node.keep(connection);
+            if (keeps) {
+                pool.keep(connection);
                 connection = null;
             }
             String text = body.toString(StandardCharsets.UTF_8);
             if (status != 200) {
-                throw classify(node, wasOld, request, Failure.ofReply(status, text), replyId);
+                throw classify(node, wasOld, request, Failure.ofReply(status, text), replyId, switchesBefore);
             }
             return text;
         } catch (SocketTimeoutException e) {
@@ -313,43 +366,98 @@ final class Cluster {
             throw sent ? Failure.malformed() : new Failure("unavailable", e.toString(), 0, false);
         } finally {
             if (connection != null) {
-                discard(connection);
+                pool.discard(connection);
             }
         }
+    }
+
+    /**
+     * Returns the ID of the cluster that a seed leads to now, or "" if it does not say. The connection is new,
+     * because a load balancer may leave the open ones with the former cluster.
+     */
+    String askId(Node seed) {
+        Connection connection = null;
+        try {
+            connection = connect(seed, Request.background(Purpose.CHECK, ""));
+            connection.exchange(probeHead(seed), "");
+            return connection.header("seqsvr-cluster-id");
+        } catch (IOException | RuntimeException e) {
+            if (connection != null) {
+                seed.addresses.failed(connection.address);
+            }
+            return "";
+        } finally {
+            if (connection != null) {
+                pool.discard(connection);
+            }
+        }
+    }
+
+    boolean isForeign(String id) {
+        return !id.isEmpty() && !id.equals(clusterId);
+    }
+
+    /**
+     * Switches to the cluster that a seed has named, if most seeds have voted for it. A restore changes the ID on
+     * all nodes. A minority is more likely another cluster at a reused address.
+     *
+     * @param switchesBefore the count of switches when the seeds were asked, because a later switch voids their votes
+     */
+    synchronized boolean follow(Node seed, String id, long votes, int switchesBefore) {
+        if (switchesBefore != switches || !isForeign(id) || 2 * votes <= seeds.size()) {
+            return false;
+        }
+        String change = "the cluster ID has changed from " + clusterId + " to " + id;
+        String advice = ", so numbers may repeat: set clusterId to refuse other clusters";
+        SeqsvrClient.LOG.log(System.Logger.Level.WARNING, change + advice);
+        clusterId = id;
+        switches++;
+        seeds.forEach(other -> other.otherId = null);
+        if (!current.seed) {
+            current = seed;
+        }
+        // An open connection may still lead to the former cluster, whose reply would be a vote to go back.
+        pool.retire(connection -> true);
+        pool.closeStreams();
+        return true;
     }
 
     void close() {
         closed = true;
-        connections.forEach(this::discard);
+        pool.close();
     }
 
     /**
-     * Makes the next connections prefer the name's other addresses. If the address was silent, its idle
-     * connections have probably broken too, and each would cost a timeout to find out.
+     * Makes the next connections prefer the name's other addresses, and closes the idle connections that may have
+     * broken too. After a silence those lead to any node, because a NAT gateway forgets all connections alike, and
+     * each would cost a whole wait to find out.
      */
-    private void leaveAddress(Node node, InetAddress address, boolean silent) {
-        node.addresses.failed(address);
-        if (silent || node.addresses.areSeveral()) {
-            for (Connection idle : node.idle) {
-                boolean suspect = idle.isStale() || node.addresses.areSeveral();
-                if (suspect && idle.address.equals(address) && node.idle.remove(idle)) {
-                    discard(idle);
-                }
-            }
+    private void closeSuspects(Connection failed, Failure failure) {
+        Addresses addresses = failed.node.addresses;
+        addresses.failed(failed.address);
+        long silentSince = failed.quietSince;
+        if (failure.timedOut) {
+            pool.closeIdle(idle -> idle.isQuietSince(silentSince));
+        }
+        if (failure.status == 0 && !failure.timedOut || addresses.areSeveral()) {
+            pool.closeIdle(idle -> idle.node == failed.node && idle.address.equals(failed.address)
+                    && (addresses.areSeveral() || idle.isQuietSince(silentSince)));
         }
     }
 
-    /** Returns an idle connection, or a new one to the first address that accepts it. */
-    private Connection borrow(Node node, Request request) throws IOException {
-        for (Connection idle = node.idle.poll(); idle != null; idle = node.idle.poll()) {
-            if (idle.isReusable()) {
-                request.onConnection.accept(idle);
-                return idle;
-            }
-            discard(idle);
-        }
+    private static void lend(Connection connection, Request request) {
+        connection.streaming = request.stream != null;
+        request.onConnection.accept(connection);
+    }
+
+    /**
+     * Returns a new connection to the first address that accepts it. Only a check looks up a discovered name,
+     * because a lookup has no timeout, and must not hold up a call that a seed could serve.
+     */
+    private Connection connect(Node node, Request request) throws IOException {
         SocketException refusal = null;
-        for (InetAddress address : node.addresses.resolve()) {
+        boolean looksUp = node.seed || request.purpose == Purpose.CHECK;
+        for (InetAddress address : looksUp ? node.addresses.resolve() : node.addresses.recall()) {
             try {
                 return connect(node, address, request);
             } catch (SocketException e) {
@@ -360,20 +468,20 @@ final class Cluster {
     }
 
     private Connection connect(Node node, InetAddress address, Request request) throws IOException {
-        Connection connection = new Connection(address);
-        connections.add(connection);
-        if (closed) {
-            discard(connection);
-        }
-        request.onConnection.accept(connection);
+        Connection connection = pool.add(node, address);
+        lend(connection, request);
         try {
-            connection.connect(node.url, tls, request.timeoutMillis, request.keepWaiting);
+            connection.connect(tls, request);
+            node.addresses.connected = address;
             if (!node.seed) {
                 identify(node, connection);
             }
             return connection;
         } catch (IOException | RuntimeException e) {
-            discard(connection);
+            if (request.isBackground()) { // Nothing else makes the next check try another address.
+                node.addresses.failed(address);
+            }
+            pool.discard(connection);
             throw e;
         }
     }
@@ -390,9 +498,9 @@ final class Cluster {
         return "HEAD " + node.prefix + "/v1/ HTTP/1.1\r\nHost: " + node.url.getAuthority() + "\r\n";
     }
 
-    private void discard(Connection connection) {
-        connections.remove(connection);
-        connection.close();
+    /** The monitor makes a request wait for a switch that is under way, so the new ID meets no old connection. */
+    private synchronized String expectedId() {
+        return clusterId;
     }
 
     private String head(Node node, Request request) throws Failure {
@@ -402,7 +510,7 @@ final class Cluster {
         } catch (Throwable e) { // the application's code must not end a thread that serves other calls
             throw new Failure("unauthorized", "the token supplier failed: " + e, 401, false);
         }
-        String id = clusterId;
+        String id = expectedId();
         return request.method + " " + node.prefix + request.path + " HTTP/1.1\r\n"
                 + "Host: " + node.url.getAuthority() + "\r\nContent-Type: application/json\r\n"
                 + (bearer.isEmpty() ? "" : "Authorization: Bearer " + bearer + "\r\n")
@@ -419,9 +527,10 @@ final class Cluster {
         }
     }
 
-    private synchronized Failure classify(Node node, boolean wasOld, Request request, Failure failure, String replyId) {
+    private synchronized Failure classify(Node node, boolean wasOld, Request request, Failure failure, String replyId,
+            int switchesBefore) {
         if (failure.kind.equals("wrong_cluster")) {
-            return mismatch(node, failure, replyId);
+            return switchesBefore == switches ? mismatch(node, failure, replyId) : failure;
         }
         if (failure.status == 401 && !node.seed) { // A new token may not have reached its Set yet, so the seeds decide.
             return new Failure(failure.kind, failure.getMessage(), 421, false);
@@ -450,16 +559,7 @@ final class Cluster {
             boolean isFinal = seeds.stream().allMatch(other -> other.otherId != null);
             return isFinal ? new Failure(failure.kind, failure.getMessage(), 409, false) : failure;
         }
-        // A restore changes the ID on all nodes. A minority is more likely another cluster at a reused address.
-        long votes = seeds.stream().filter(other -> otherId.equals(other.otherId)).count();
-        if (!otherId.isEmpty() && !otherId.equals(clusterId) && 2 * votes > seeds.size()) {
-            String change = "the cluster ID has changed from " + clusterId + " to " + otherId;
-            String advice = ", so numbers may repeat: set clusterId to refuse other clusters";
-            SeqsvrClient.LOG.log(System.Logger.Level.WARNING, change + advice);
-            clusterId = otherId;
-            switches++;
-            seeds.forEach(other -> other.otherId = null);
-        }
+        follow(node, otherId, seeds.stream().filter(other -> otherId.equals(other.otherId)).count(), switches);
         return failure;
     }
 

@@ -11,8 +11,9 @@ import java.net.InetSocketAddress;
 import java.net.ProtocolException;
 import java.net.Socket;
 import java.net.SocketTimeoutException;
-import java.net.URL;
 import java.nio.ByteBuffer;
+import java.nio.channels.SelectionKey;
+import java.nio.channels.Selector;
 import java.nio.channels.SocketChannel;
 import java.nio.charset.StandardCharsets;
 import java.util.Arrays;
@@ -20,7 +21,6 @@ import java.util.HashMap;
 import java.util.Locale;
 import java.util.Map;
 import java.util.concurrent.Future;
-import java.util.function.BooleanSupplier;
 import javax.net.ssl.SSLParameters;
 import javax.net.ssl.SSLSocket;
 
@@ -34,36 +34,52 @@ final class Connection {
     private static final int MAX_LINE_BYTES = 16 * 1024;
     /** A request of this size fits in the socket's buffer, so writing it cannot block. */
     private static final int SMALL_REQUEST_BYTES = 8 * 1024;
-    /** A connection that has answered so recently is not broken, even if its node is slow on another. */
-    private static final int RECENT_MILLIS = 600;
+    /**
+     * A JVM that exits waits up to 300 ms for threads that are in a system call, even for daemons. So a request
+     * that no caller awaits returns from its system calls this often.
+     */
+    private static final int SLICE_MILLIS = 20;
 
+    final Cluster.Node node;
     final InetAddress address;
     /** Whether the current request is overdue. */
     boolean late;
+    /** Whether the connection must carry no further request. */
+    volatile boolean retired;
+    /** Whether the connection carries a watch. */
+    volatile boolean streaming;
+    /** The {@link System#nanoTime} of the last data in either direction, or else of the connection's start. */
+    volatile long quietSince = System.nanoTime();
 
     private final SocketChannel channel = SocketChannel.open();
     private final byte[] buffer = new byte[8192];
     private Socket socket;
     private InputStream in;
-    private BooleanSupplier keepWaiting;
+    private Cluster.Request request;
+    /** The {@link Threads#now} at which the current wait began. Only background requests need it. */
+    private long waitingSince;
     private Map<String, String> headers;
     private boolean reusable;
-    private volatile long idleSince;
 
-    Connection(InetAddress address) throws IOException {
+    Connection(Cluster.Node node, InetAddress address) throws IOException {
+        this.node = node;
         this.address = address;
     }
 
-    /** {@code keepWaiting} applies once TCP has connected. Until then, giving up wastes none of the node's work. */
-    void connect(URL url, Tls tls, int timeoutMillis, BooleanSupplier keepWaiting) throws IOException {
-        String host = url.getHost().replace("[", "").replace("]", "");
-        int port = url.getPort() < 0 ? url.getDefaultPort() : url.getPort();
+    /** The request may renew its wait once TCP has connected. Until then, giving up wastes none of the node's work. */
+    void connect(Tls tls, Cluster.Request first) throws IOException {
         socket = channel.socket();
         socket.setTcpNoDelay(true);
-        setTimeout(timeoutMillis, keepWaiting);
-        socket.connect(new InetSocketAddress(address, port), timeoutMillis);
-        if (url.getProtocol().equals("https")) {
-            SSLSocket secure = (SSLSocket) tls.socketFactory().createSocket(socket, host, port, true);
+        InetSocketAddress target = new InetSocketAddress(address, node.port);
+        if (first.isBackground()) {
+            connectInSlices(target, first.timeoutMillis());
+        } else {
+            socket.connect(target, first.timeoutMillis());
+        }
+        serve(first);
+        if (node.url.getProtocol().equals("https")) {
+            String host = node.url.getHost().replace("[", "").replace("]", "");
+            SSLSocket secure = (SSLSocket) tls.socketFactory().createSocket(socket, host, node.port, true);
             SSLParameters parameters = secure.getSSLParameters();
             parameters.setEndpointIdentificationAlgorithm("HTTPS");
             secure.setSSLParameters(parameters);
@@ -73,31 +89,56 @@ final class Connection {
         in = new BufferedInputStream(new PatientInput(socket.getInputStream()));
     }
 
+    private void connectInSlices(InetSocketAddress target, int timeoutMillis) throws IOException {
+        long deadline = Threads.now() + timeoutMillis;
+        channel.configureBlocking(false);
+        try (Selector selector = Selector.open()) {
+            channel.register(selector, SelectionKey.OP_CONNECT);
+            for (boolean connected = channel.connect(target); !connected; connected = channel.finishConnect()) {
+                if (Threads.now() >= deadline) {
+                    throw new SocketTimeoutException("connect timed out");
+                }
+                selector.select(SLICE_MILLIS);
+            }
+        }
+        channel.configureBlocking(true);
+    }
+
     private void handshake(SSLSocket secure) throws IOException {
         while (true) {
             try {
                 secure.startHandshake(); // It resumes after a timeout.
                 return;
             } catch (SocketTimeoutException e) {
-                if (!keepWaiting.getAsBoolean()) {
+                if (!keepWaiting()) {
                     throw e;
                 }
             }
         }
     }
 
+    /** Decides whether to go on after the socket has timed out. */
+    private boolean keepWaiting() {
+        if (request.isBackground() && Threads.now() - waitingSince < request.timeoutMillis()) {
+            return true;
+        }
+        waitingSince = Threads.now();
+        return request.keepWaiting().getAsBoolean();
+    }
+
     /** Lets a later request use the connection, which was ready for one that is no longer wanted. */
     void leaveUnused(String probeHead) throws IOException {
         if (headers == null) {
-            exchange(probeHead, ""); // This reads a proxy's TLS session tickets, which isReusable would take for a close.
+            exchange(probeHead, ""); // This reads a proxy's TLS session tickets, which isOpen would take for a close.
         }
         becomeIdle();
     }
 
-    /** Sets the longest wait for each later step. When a read has waited so long, {@code keepWaiting} can renew it. */
-    void setTimeout(int timeoutMillis, BooleanSupplier keepWaiting) throws IOException {
-        socket.setSoTimeout(timeoutMillis);
-        this.keepWaiting = keepWaiting;
+    /** Applies a request's timeout to each later step. When a read has waited so long, the request can renew it. */
+    void serve(Cluster.Request next) throws IOException {
+        socket.setSoTimeout(next.isBackground() ? SLICE_MILLIS : next.timeoutMillis());
+        request = next;
+        waitingSince = Threads.now();
     }
 
     /** Sends a request, whose head lacks only the length. Returns the status after reading the reply's head. */
@@ -105,9 +146,9 @@ final class Connection {
         reusable = false;
         byte[] content = body.getBytes(StandardCharsets.UTF_8);
         byte[] start = (head + "Content-Length: " + content.length + "\r\n\r\n").getBytes(StandardCharsets.US_ASCII);
-        byte[] request = Arrays.copyOf(start, start.length + content.length);
-        System.arraycopy(content, 0, request, start.length, content.length);
-        write(request);
+        byte[] bytes = Arrays.copyOf(start, start.length + content.length);
+        System.arraycopy(content, 0, bytes, start.length, content.length);
+        write(bytes);
         int status;
         do {
             status = readHead();
@@ -139,18 +180,19 @@ final class Connection {
 
     private void becomeIdle() {
         reusable = !header("connection").equalsIgnoreCase("close");
-        idleSince = Threads.now();
+        request = null; // It would keep its calls in memory.
     }
 
-    boolean isStale() {
-        return Threads.now() - idleSince >= RECENT_MILLIS;
+    boolean isQuietSince(long nanoTime) {
+        return quietSince - nanoTime <= 0;
     }
 
-    /** Tells whether another request can be sent: the connection is fresh, and the peer has not closed it. */
     boolean isReusable() {
-        if (!reusable || Threads.now() - idleSince > 60_000) {
-            return false;
-        }
+        return reusable && !retired;
+    }
+
+    /** Tells whether the peer has left this idle connection open. */
+    boolean isOpen() {
         try {
             channel.configureBlocking(false);
             boolean quiet = channel.read(ByteBuffer.allocate(1)) == 0;
@@ -170,11 +212,15 @@ final class Connection {
         }
     }
 
-    private void write(byte[] request) throws IOException {
+    private void write(byte[] bytes) throws IOException {
+        quietSince = System.nanoTime();
         // Sockets have no timeout for writing.
-        Future<?> watchdog = request.length > SMALL_REQUEST_BYTES ? Threads.after(socket.getSoTimeout(), this::close) : null;
+        Future<?> watchdog = bytes.length > SMALL_REQUEST_BYTES ? Threads.after(request.timeoutMillis(), this::close) : null;
         try {
-            socket.getOutputStream().write(request);
+            socket.getOutputStream().write(bytes);
+        } catch (IOException e) {
+            boolean silent = isQuietSince(System.nanoTime() - request.timeoutMillis() * 1_000_000L);
+            throw silent ? new SocketTimeoutException("write timed out") : e;
         } finally {
             if (watchdog != null) {
                 watchdog.cancel(false);
@@ -195,7 +241,12 @@ final class Connection {
         Map<String, String> fields = new HashMap<>();
         for (String line = readLine(); !line.isEmpty(); line = readLine()) {
             int colon = line.indexOf(':');
-            fields.put(line.substring(0, colon).toLowerCase(Locale.ROOT), line.substring(colon + 1).strip());
+            String name = line.substring(0, colon).toLowerCase(Locale.ROOT);
+            String value = line.substring(colon + 1).strip();
+            String earlier = fields.put(name, value);
+            if (earlier != null && name.equals("server-timing")) { // A proxy may add a line to the node's.
+                fields.put(name, earlier + "," + value);
+            }
         }
         return fields;
     }
@@ -242,9 +293,13 @@ final class Connection {
         public int read(byte[] bytes, int offset, int length) throws IOException {
             while (true) {
                 try {
-                    return super.read(bytes, offset, length);
+                    int count = super.read(bytes, offset, length);
+                    if (count > 0) {
+                        quietSince = System.nanoTime();
+                    }
+                    return count;
                 } catch (SocketTimeoutException e) {
-                    if (!keepWaiting.getAsBoolean()) {
+                    if (!keepWaiting()) {
                         throw e;
                     }
                 }

@@ -4,7 +4,6 @@ import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.concurrent.atomic.AtomicInteger;
 
 /**
  * Fetches routes and checks their addresses in the background. Only the reply or failure of a call's
@@ -13,9 +12,6 @@ import java.util.concurrent.atomic.AtomicInteger;
 final class Discovery {
     /** A program that ends after one call need not pay for discovery. Times are in milliseconds. */
     private static final int START_DELAY = 20;
-    private static final int TIMEOUT = 2000;
-    /** A node that has accepted the connection gets more time, because asking again would add to its load. */
-    private static final int MAX_WAITS = 3;
     /** The least time between two fetches, or two checks of a node. The retry budget refills at this rate. */
     private static final long PAUSE_MIN = 500;
     private static final long POLL_PAUSE_MAX = 30_000;
@@ -23,57 +19,48 @@ final class Discovery {
     /** Every user may parse an ID, so this shows that the node accepts the client's credentials. */
     private static final String CHECK_PATH = "/v1/ids/segment/1";
 
-    /** The headers Seqsvr-Congested and Seqsvr-Routes of a reply. Without the latter, the Set is "". */
-    record Hints(boolean congested, long mapVersion, String set, long setVersion, String preferred) {
-        static final Hints NONE = new Hints(false, 0, "", 0, "");
-
-        static Hints of(Connection connection) {
-            boolean congested = connection.header("seqsvr-congested").equals("1");
-            String[] fields = connection.header("seqsvr-routes").split(" ");
-            try {
-                if (fields.length >= 3) {
-                    String preferred = fields.length > 3 ? fields[3] : "";
-                    return new Hints(congested, Long.parseLong(fields[0]), fields[1], Long.parseLong(fields[2]), preferred);
-                }
-            } catch (NumberFormatException e) {
-                // A hint must not fail the reply.
-            }
-            return new Hints(congested, 0, "", 0, "");
-        }
-    }
-
     private final Cluster cluster;
     private final Router router;
+    private final SeedCheck seedCheck;
     // The monitor guards these fields, and those of each node's checks.
     private long mapVersion;
     private List<Json> spaces = List.of();
     private Map<String, Json> sets = Map.of();
     private Map<String, Cluster.Node> nodes = Map.of();
+    /** The first address of the table if the seeds may be tunnels, and the client ignores all addresses. Else null. */
+    private String beyondTunnel;
     private boolean installed;
+    /** Whether the client has logged why it stays with its seeds. */
+    private boolean explained;
     private int switches;
     private long fetchAt = Threads.NEVER;
     private long pollAt = Threads.NEVER;
     /** The fetches since a table last brought what a reply had announced. */
     private int polls;
 
-    Discovery(Cluster cluster, Router router) {
+    Discovery(Cluster cluster, int seedCheckMillis) {
         this.cluster = cluster;
-        this.router = router;
+        router = cluster.router;
+        seedCheck = new SeedCheck(cluster, seedCheckMillis, this::followSwitch);
     }
 
     /** Learns from a request. If it was {@code silent}, the client may soon need every address. */
     synchronized void heard(Cluster.Node node, Hints hints, boolean silent) {
-        if (switches != cluster.switches()) {
-            forget();
+        if (cluster.isClosed()) {
+            return;
         }
+        followSwitch();
         long now = Threads.now();
         checkNodes(now, silent);
-        if (hints.set.isEmpty() || now < fetchAt) {
+        if (installed && !cluster.pinned && !hints.congested()) {
+            seedCheck.startIfDue(now);
+        }
+        if (hints.set().isEmpty() || now < fetchAt) {
             return;
         }
         long lag = lag(hints);
-        boolean wantsPoll = now >= pollAt && !hints.congested && (lag < 0 || lacksSet());
-        if (lag > 0 || wantsPoll && router.stateOf(hints.set).budget.spendSpare(now)) {
+        boolean wantsPoll = now >= pollAt && !hints.congested() && (lag < 0 || lacksSet());
+        if (lag > 0 || wantsPoll && router.stateOf(hints.set()).budget.spendSpare(now)) {
             fetchAt = now + POLL_PAUSE_MAX; // in case no thread starts
             Threads.after(START_DELAY, () -> Threads.tryStart(() -> fetch(node, hints, lag > 0)));
         }
@@ -81,8 +68,8 @@ final class Discovery {
 
     /** Positive if a node has newer routes. Negative if it has older ones, as after a restore. */
     private long lag(Hints hints) {
-        long ofMap = hints.mapVersion - mapVersion;
-        long ofSet = hints.setVersion - (sets.containsKey(hints.set) ? sets.get(hints.set).number("version") : 0);
+        long ofMap = hints.mapVersion() - mapVersion;
+        long ofSet = hints.setVersion() - (sets.containsKey(hints.set()) ? sets.get(hints.set()).number("version") : 0);
         return ofMap > 0 || ofSet > 0 ? 1 : Math.min(ofMap, ofSet);
     }
 
@@ -94,7 +81,9 @@ final class Discovery {
 
     private void fetch(Cluster.Node node, Hints announced, boolean newer) {
         try {
-            adopt(cluster.switches(), Json.parse(get(node, "/v1/routes")));
+            int switchesBefore = cluster.switches();
+            Json table = Json.parse(cluster.send(node, Cluster.Request.background(Cluster.Purpose.FETCH, "/v1/routes")));
+            adopt(switchesBefore, table, cluster.mayBeTunnelled());
         } catch (Failure | RuntimeException e) {
             // Nodes forward the calls meanwhile.
         }
@@ -107,12 +96,14 @@ final class Discovery {
             fetchAt = useful ? now + PAUSE_MIN : pollAt;
             checkNodes(now, false);
         }
+        explain();
     }
 
-    private synchronized void adopt(int switchesBefore, Json table) {
+    private synchronized void adopt(int switchesBefore, Json table, boolean tunnelled) {
         if (switchesBefore != cluster.switches()) {
             return;
         }
+        followSwitch();
         Map<String, Json> next = new HashMap<>();
         List<String> addresses = new ArrayList<>();
         for (Json fetched : table.list("sets", Json.class)) {
@@ -124,7 +115,8 @@ final class Discovery {
         spaces = table.list("spaces", Json.class);
         mapVersion = table.number("map_version");
         sets = next;
-        nodes = cluster.discover(addresses);
+        nodes = cluster.discover(addresses, tunnelled);
+        beyondTunnel = tunnelled && nodes.isEmpty() && !addresses.isEmpty() ? addresses.get(0) : null;
         install();
     }
 
@@ -132,16 +124,24 @@ final class Discovery {
     private void install() {
         if (installed || nodes.values().stream().anyMatch(node -> node.reachable)) {
             router.install(spaces, List.copyOf(sets.values()), cluster, nodes);
+            cluster.leaveSeedsExcept(nodes.values());
+            if (!installed) {
+                seedCheck.postpone(Threads.now());
+            }
             installed = true;
         }
     }
 
-    private void forget() {
+    /** Forgets the routes if the client has switched to another cluster. */
+    private synchronized void followSwitch() {
+        if (switches == cluster.switches()) {
+            return;
+        }
         switches = cluster.switches();
         mapVersion = 0;
         sets = Map.of();
         installed = false;
-        nodes = cluster.discover(List.of());
+        nodes = cluster.discover(List.of(), false);
         router.clear();
     }
 
@@ -157,14 +157,18 @@ final class Discovery {
 
     private void check(Cluster.Node node) {
         try {
-            get(node, CHECK_PATH);
-            checked(node, true);
+            cluster.send(node, Cluster.Request.background(Cluster.Purpose.CHECK, CHECK_PATH));
+            checked(node, null);
         } catch (Failure e) {
-            checked(node, false);
+            checked(node, e.getMessage());
+            explain();
         }
     }
 
-    private synchronized void checked(Cluster.Node node, boolean passed) {
+    /** {@code error} is null if the node has passed. */
+    private synchronized void checked(Cluster.Node node, String error) {
+        boolean passed = error == null;
+        node.checkError = error;
         node.checking = false;
         node.checkedAt = Threads.now();
         node.failedChecks = passed ? 0 : node.failedChecks + 1;
@@ -177,11 +181,28 @@ final class Discovery {
         }
     }
 
-    private String get(Cluster.Node node, String path) throws Failure {
-        AtomicInteger waits = new AtomicInteger();
-        Cluster.Request request = new Cluster.Request("GET", path, () -> "", TIMEOUT,
-                () -> waits.incrementAndGet() < MAX_WAITS, null, used -> { });
-        return cluster.exchange(node, request, hints -> { });
+    /** Logs outside the monitor, because every reply takes the monitor, and a logger may be slow. */
+    private void explain() {
+        String reason = takeReason();
+        if (reason != null) {
+            SeqsvrClient.LOG.log(System.Logger.Level.INFO, "the client keeps calling its seeds, because " + reason);
+        }
+    }
+
+    /** Returns why the client stays with its seeds, at most once, and otherwise null. */
+    private synchronized String takeReason() {
+        boolean allFailed = !nodes.isEmpty() && nodes.values().stream().allMatch(node -> node.checkError != null);
+        if (explained || installed || cluster.isClosed() || beyondTunnel == null && !allFailed) {
+            return null;
+        }
+        explained = true;
+        if (beyondTunnel != null) {
+            return "they are on loopback without TLS, and may be tunnels: set SEQ_DISCOVERY=on to call nodes such as "
+                    + beyondTunnel + " directly and in clear text, or SEQ_DISCOVERY=off to silence this message";
+        }
+        Cluster.Node first = nodes.values().iterator().next();
+        return "no discovered address has passed its check (" + first.name + ": " + first.checkError
+                + "): make the nodes' advertised addresses reachable, or set SEQ_DISCOVERY=off";
     }
 
     private static long pause(int failures, long longest) {

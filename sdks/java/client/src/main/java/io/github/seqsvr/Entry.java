@@ -1,7 +1,7 @@
 package io.github.seqsvr;
 
 import java.util.Map;
-import java.util.function.Consumer;
+import java.util.function.BiConsumer;
 
 /** One key of a call, from its submission to its result. */
 final class Entry {
@@ -24,7 +24,7 @@ final class Entry {
     final Reservation reservation;
     /** The route at the time of the call. */
     final Router.Route route;
-    private final Consumer<Object> settle;
+    private final BiConsumer<Entry, Object> settle;
 
     // The monitor orders sending and failing, so an entry that failed as "not allocated" is never sent.
     private volatile boolean done;
@@ -37,9 +37,17 @@ final class Entry {
     private volatile Failure refusal;
     private int attempts;
     private String lastFailure;
+    // These fields say where the time went. They do not change once the entry is done.
+    private boolean written;
+    private long firstWrittenAt;
+    /** The node of the latest attempt or reply. */
+    private String node = "";
+    /** The node of the latest reply, and the time that it reported. */
+    private String repliedBy;
+    private long nodeNanos;
 
     Entry(Operation operation, String space, Arguments args, Reservation reservation, Router.Route route,
-            Consumer<Object> settle) {
+            BiConsumer<Entry, Object> settle) {
         this.operation = operation;
         this.space = space;
         this.args = args;
@@ -65,14 +73,43 @@ final class Entry {
         return attempts;
     }
 
-    synchronized void beginAttempt() {
-        attempts++;
+    /** Returns the node of the last attempt, or "" if nothing was sent. */
+    synchronized String node() {
+        return written ? node : "";
+    }
+
+    synchronized long nodeNanos() {
+        return nodeNanos;
+    }
+
+    /** Returns the time from the start of the call to the first request, or to {@code now} if there was none. */
+    synchronized long queuedNanos(long started, long now) {
+        return (written ? firstWrittenAt : now) - started;
+    }
+
+    synchronized void beginAttempt(String at) {
+        if (!done) {
+            attempts++;
+            node = at;
+        }
     }
 
     /** Returns false if the entry must be left out of the request. */
-    synchronized boolean markSent() {
+    synchronized boolean markSent(long nanoTime) {
         inFlight = isSendable();
+        if (inFlight && !written) {
+            written = true;
+            firstWrittenAt = nanoTime;
+        }
         return inFlight;
+    }
+
+    synchronized void replied(String from, long reportedNanos) {
+        if (!done) {
+            node = from;
+            repliedBy = from;
+            nodeNanos = reportedNanos;
+        }
     }
 
     synchronized void attemptFailed(Failure failure, String node) {
@@ -113,7 +150,7 @@ final class Entry {
         if (!done) {
             done = true;
             reservation.release(route.windowOf(operation));
-            settle.accept(result);
+            settle.accept(this, result);
         }
     }
 
@@ -122,7 +159,27 @@ final class Entry {
     }
 
     synchronized void abandon(String kind, String message) {
-        giveUp(kind, lastFailure == null ? message : message + "; the last failure was: " + lastFailure);
+        giveUp(kind, withLastFailure(message));
+    }
+
+    /** Like {@code abandon}, but adds where the time since the start of the call went. */
+    synchronized void timeOut(String kind, String message, long started) {
+        if (done) {
+            return;
+        }
+        long now = System.nanoTime();
+        if (!written) {
+            giveUp(kind, withLastFailure(message) + nothingSent(now - started));
+            return;
+        }
+        String reported = nodeNanos > 0 && node.equals(repliedBy) ? ", which reported " + millis(nodeNanos) : "";
+        giveUp(kind, withLastFailure(message) + " (" + millis(firstWrittenAt - started) + " in the client's queue, then "
+                + millis(now - firstWrittenAt) + " in " + attempts + (attempts == 1 ? " attempt" : " attempts")
+                + ", the last at " + node + reported + ")");
+    }
+
+    static String nothingSent(long queuedNanos) {
+        return " (" + millis(queuedNanos) + " in the client's queue; nothing was sent)";
     }
 
     synchronized void giveUp(String kind, String message) {
@@ -140,6 +197,14 @@ final class Entry {
 
     synchronized boolean isUncertain() {
         return uncertain;
+    }
+
+    private String withLastFailure(String message) {
+        return lastFailure == null ? message : message + "; the last failure was: " + lastFailure;
+    }
+
+    private static String millis(long nanos) {
+        return Math.round(nanos / 1e6) + " ms";
     }
 
     private boolean mayHaveAllocated() {

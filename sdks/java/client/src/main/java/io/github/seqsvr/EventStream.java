@@ -117,6 +117,10 @@ final class EventStream extends OutputStream implements Runnable {
                 if (failure == Failure.OLD_NODE || stopped || keys.isEmpty()) {
                     continue;
                 }
+                if (clusterSwitches != cluster.switches()) { // The switch has ended the stream, and the node is not at fault.
+                    keys.forEach(unserved::add);
+                    continue;
+                }
                 if (!failure.retryable()) {
                     watch.fail(failure.refusal());
                     return;
@@ -192,7 +196,7 @@ final class EventStream extends OutputStream implements Runnable {
 
     private void use(Connection next) {
         connection = next;
-        if (stopped) {
+        if (stopped || clusterSwitches != cluster.switches()) {
             next.close();
         }
     }

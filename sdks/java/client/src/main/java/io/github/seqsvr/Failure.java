@@ -21,18 +21,22 @@ final class Failure extends Exception {
     final boolean overloaded;
     /** Whether the node reports that the key's Set is down. */
     final boolean setDown;
+    /** Whether a whole wait has passed without a sign of life. */
+    final boolean timedOut;
 
     Failure(String kind, String message, int status, boolean uncertain) {
-        this(kind, message, status, uncertain, false, false);
+        this(kind, message, status, uncertain, false, false, false);
     }
 
-    private Failure(String kind, String message, int status, boolean uncertain, boolean overloaded, boolean setDown) {
+    private Failure(String kind, String message, int status, boolean uncertain, boolean overloaded, boolean setDown,
+            boolean timedOut) {
         super(message, null, false, false);
         this.kind = kind;
         this.status = status;
         this.uncertain = uncertain;
         this.overloaded = overloaded;
         this.setDown = setDown;
+        this.timedOut = timedOut;
     }
 
     /** Tells whether no node of this cluster has answered. */
@@ -44,7 +48,7 @@ final class Failure extends Exception {
         String remedy = problem.has("remedy") && !problem.text("remedy").isEmpty() ? " (" + problem.text("remedy") + ")" : "";
         int status = (int) problem.number("status");
         return new Failure(problem.text("kind"), problem.text("detail") + remedy, status,
-                problem.flag("may_have_allocated"), problem.flag("overloaded"), problem.has("set_down"));
+                problem.flag("may_have_allocated"), problem.flag("overloaded"), problem.has("set_down"), false);
     }
 
     /** Reads an error reply. A body that is not seqsvr's stays out of the message, as it may echo the token. */
@@ -77,7 +81,7 @@ final class Failure extends Exception {
     }
 
     static Failure silence(int millis, boolean sent) {
-        return new Failure("unavailable", "no reply within " + millis + " ms", 0, sent);
+        return new Failure("unavailable", "no reply within " + millis + " ms", 0, sent, false, false, true);
     }
 
     static Failure malformed() {

@@ -45,7 +45,7 @@ final class Memory implements Backend {
             if (entry.isDone()) {
                 continue;
             }
-            entry.beginAttempt();
+            entry.beginAttempt("");
             try {
                 if (failure != null && failure.mayHaveAllocated()) {
                     loseReply(entry, failure);
@@ -77,7 +77,7 @@ final class Memory implements Backend {
 
     private void loseReply(Entry entry, SeqsvrException error) {
         serve(entry);
-        entry.markSent();
+        entry.markSent(System.nanoTime());
         if (error instanceof RefusedException) {
             entry.refuse(error.kind(), error.getMessage());
         } else {

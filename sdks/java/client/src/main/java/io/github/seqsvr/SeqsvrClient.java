@@ -130,6 +130,9 @@ public class SeqsvrClient implements AutoCloseable {
         int timeoutMillis = Reservation.DEFAULT_TIMEOUT_MILLIS;
         int attemptTimeoutMillis = 700;
         Consumer<CallEvent> onCall;
+        // Only tests change these two.
+        int seedCheckMillis = SeedCheck.EVERY_MILLIS;
+        int maxIdleMillis = Pool.MAX_IDLE_MILLIS;
 
         Builder() {}
 
@@ -185,7 +188,10 @@ public class SeqsvrClient implements AutoCloseable {
             return this;
         }
 
-        /** Sets whether to learn the other nodes, and call them directly. It is on unless SEQ_DISCOVERY is off. */
+        /**
+         * Sets whether to learn the other nodes, and call them directly. The default is SEQ_DISCOVERY. If neither is
+         * set, discovery is on, but it stays on this machine if all URLs are on loopback without TLS, as those of a tunnel are.
+         */
         public Builder discovery(boolean discovery) {
             this.discovery = discovery ? "on" : "off";
             return this;

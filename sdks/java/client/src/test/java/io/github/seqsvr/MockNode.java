@@ -58,6 +58,7 @@ final class MockNode implements AutoCloseable {
     }
 
     final List<Request> requests = new CopyOnWriteArrayList<>();
+    final int port;
     final String url;
     private final Map<String, Long> counters = new HashMap<>();
     private final List<SeqsvrClient> clients = new ArrayList<>();
@@ -73,7 +74,8 @@ final class MockNode implements AutoCloseable {
             }
         });
         server.start();
-        url = "http://127.0.0.1:" + server.getAddress().getPort();
+        port = server.getAddress().getPort();
+        url = "http://127.0.0.1:" + port;
     }
 
     static Map<String, Object> problem(int status, String kind) {

@@ -40,7 +40,7 @@ class RoutesTest {
     @Test
     void aSeedIsAskedBeforeAllStaleAddressesOfASetHaveFailed() {
         Cluster cluster = new Cluster(SeqsvrClient.builder().urls("http://127.0.0.1:1"));
-        Map<String, Cluster.Node> stale = cluster.discover(List.of("127.0.0.1:2", "127.0.0.1:3", "127.0.0.1:4"));
+        Map<String, Cluster.Node> stale = cluster.discover(List.of("127.0.0.1:2", "127.0.0.1:3", "127.0.0.1:4"), false);
         stale.values().forEach(node -> node.reachable = true);
         Choice choice = new Choice(cluster);
         choice.setNodes(List.copyOf(stale.values()));

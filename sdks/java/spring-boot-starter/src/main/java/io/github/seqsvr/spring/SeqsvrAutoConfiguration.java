@@ -31,6 +31,7 @@ public class SeqsvrAutoConfiguration {
         Optional.ofNullable(properties.urls()).ifPresent(builder::urls);
         Optional.ofNullable(properties.token()).ifPresent(builder::token);
         Optional.ofNullable(properties.clusterId()).ifPresent(builder::clusterId);
+        Optional.ofNullable(properties.discovery()).ifPresent(builder::discovery);
         Optional.ofNullable(properties.timeout()).ifPresent(builder::timeout);
         Optional.ofNullable(properties.attemptTimeout()).ifPresent(builder::attemptTimeout);
         Optional.ofNullable(path(properties.caFile())).ifPresent(builder::caFile);

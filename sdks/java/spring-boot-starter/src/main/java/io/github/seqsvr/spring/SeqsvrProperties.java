@@ -3,6 +3,7 @@ package io.github.seqsvr.spring;
 import java.time.Duration;
 import java.util.List;
 import org.springframework.boot.context.properties.ConfigurationProperties;
+import org.springframework.boot.context.properties.bind.ConstructorBinding;
 import org.springframework.boot.context.properties.bind.DefaultValue;
 
 /**
@@ -17,6 +18,8 @@ import org.springframework.boot.context.properties.bind.DefaultValue;
  * @param timeout How long a call may take, including retries. The default is 10 s.
  * @param attemptTimeout The least silence before another node is tried too. The default is 700 ms.
  * @param health The settings of the health indicator.
+ * @param discovery Whether to learn the other nodes, and call them directly. The default is SEQ_DISCOVERY, or else
+ *     on, but not beyond this machine if all URLs are on loopback without TLS.
  */
 @ConfigurationProperties("seqsvr")
 public record SeqsvrProperties(
@@ -28,10 +31,21 @@ public record SeqsvrProperties(
         String clusterId,
         Duration timeout,
         Duration attemptTimeout,
-        @DefaultValue Health health) {
+        @DefaultValue Health health,
+        Boolean discovery) {
 
     static final String DEFAULT_SPACE = "conv";
     static final String DEFAULT_KEY = "health";
+
+    /** Spring binds the properties with this constructor. */
+    @ConstructorBinding
+    public SeqsvrProperties {}
+
+    /** Leaves discovery at its default. */
+    public SeqsvrProperties(List<String> urls, String token, String caFile, String certFile, String keyFile, String clusterId,
+            Duration timeout, Duration attemptTimeout, Health health) {
+        this(urls, token, caFile, certFile, keyFile, clusterId, timeout, attemptTimeout, health, null);
+    }
 
     /**
      * The key that the health indicator reads. If the default is refused, the indicator pings the cluster instead.

@@ -10,6 +10,9 @@ import io.github.seqsvr.FakeSeqsvrClient;
 import io.github.seqsvr.RefusedException;
 import io.github.seqsvr.SeqsvrClient;
 import io.github.seqsvr.UnavailableException;
+import java.lang.reflect.Field;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.Map;
 import java.util.function.Consumer;
 import org.junit.jupiter.api.Test;
@@ -61,6 +64,22 @@ class SeqsvrAutoConfigurationTest {
             other.fail(refusal);
             assertEquals(Status.DOWN, context.getBean(HealthIndicator.class).health().getStatus());
         }
+    }
+
+    /** The builder has no getters, so the test reads its field. */
+    @Test
+    void discoveryIsExplicitOnlyIfThePropertyIsSet() throws ReflectiveOperationException {
+        Field discovery = SeqsvrClient.Builder.class.getDeclaredField("discovery");
+        discovery.setAccessible(true);
+        List<SeqsvrClient.Builder> builders = new ArrayList<>();
+        SeqsvrClientCustomizer spy = builders::add;
+        for (String value : List.of("true", "off", "")) {
+            Map<String, Object> properties = Map.of("seqsvr.discovery", value);
+            start(properties, beans -> beans.registerBean(SeqsvrClientCustomizer.class, () -> spy)).close();
+        }
+        assertEquals("on", discovery.get(builders.get(0)));
+        assertEquals("off", discovery.get(builders.get(1)));
+        assertEquals(discovery.get(SeqsvrClient.builder()), discovery.get(builders.get(2)));
     }
 
     @Test
