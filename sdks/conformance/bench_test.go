@@ -40,19 +40,26 @@ type measurement struct {
 
 func (m measurement) rate() float64 { return m.Numbers / m.Seconds }
 
+// microseconds returns the client's CPU time for each number.
+func (m measurement) microseconds() float64 { return 1e6 * m.CPUSeconds / m.Numbers }
+
 func median(all []measurement) measurement {
 	slices.SortFunc(all, func(a, b measurement) int { return cmp.Compare(a.rate(), b.rate()) })
 	return all[len(all)/2]
 }
 
+// benchmark measures a client with so many callers.
+type benchmark func(callers int, warmUp time.Duration) measurement
+
 type contestant struct {
-	name           string
-	seqsvr, redis  func(warmUp time.Duration) measurement
-	ours, withWait []measurement
+	name                  string
+	seqsvr, redis         benchmark
+	ours, alone, withWait []measurement
 }
 
 // TestThroughput prints a table of each SDK's rate on an exact space, beside that of the language's
-// Redis client. It asserts no rate. The clients take turns, so that they meet the same machine.
+// Redis client, and its figures with one caller. It asserts no rate. The clients take turns, so that
+// they meet the same machine.
 func TestThroughput(t *testing.T) {
 	if *benchRounds == 0 {
 		t.Skip("a benchmark: use scripts/bench-sdks")
@@ -64,10 +71,10 @@ func TestThroughput(t *testing.T) {
 		options := c.options()
 		options["no_hook"] = true // like the Go client
 		s := startDriver(t, language).open(t, options)
-		measure := func(op string) func(time.Duration) measurement {
-			return func(warmUp time.Duration) (m measurement) {
+		measure := func(op string) benchmark {
+			return func(callers int, warmUp time.Duration) (m measurement) {
 				s.ok(op, fields{
-					"callers": benchCallers, "warmup_ms": warmUp.Milliseconds(), "duration_ms": benchDuration.Milliseconds(),
+					"callers": callers, "warmup_ms": warmUp.Milliseconds(), "duration_ms": benchDuration.Milliseconds(),
 					"prefix": s.key(""), "addr": primary.Options().Addr, "ca": c.ca(),
 				}, &m)
 				return m
@@ -78,15 +85,18 @@ func TestThroughput(t *testing.T) {
 	warmUp := firstWarmUp
 	for range *benchRounds {
 		for _, e := range all {
-			e.ours, e.withWait = append(e.ours, e.seqsvr(warmUp)), append(e.withWait, e.redis(warmUp))
+			e.ours = append(e.ours, e.seqsvr(benchCallers, warmUp))
+			e.alone = append(e.alone, e.seqsvr(1, warmUp))
+			e.withWait = append(e.withWait, e.redis(benchCallers, warmUp))
 		}
 		warmUp = laterWarmUp
 	}
-	fmt.Println("| SDK | Numbers per second | Relative to Go | Client CPU per number | Redis with `WAIT`, per second |\n|---|--:|--:|--:|--:|")
+	fmt.Println("| SDK | Numbers per second | Relative to Go | Client CPU per number | Redis with `WAIT`, per second " +
+		"| One caller, per second | One caller, CPU per number |\n|---|--:|--:|--:|--:|--:|--:|")
 	for _, e := range all {
-		m := median(e.ours)
-		fmt.Printf("| %s | %.0f | %.2f | %.0f µs | %.0f |\n",
-			e.name, m.rate(), m.rate()/median(all[0].ours).rate(), 1e6*m.CPUSeconds/m.Numbers, median(e.withWait).rate())
+		m, alone := median(e.ours), median(e.alone)
+		fmt.Printf("| %s | %.0f | %.2f | %.0f µs | %.0f | %.0f | %.0f µs |\n", e.name, m.rate(), m.rate()/median(all[0].ours).rate(),
+			m.microseconds(), median(e.withWait).rate(), alone.rate(), alone.microseconds())
 	}
 }
 
@@ -112,7 +122,7 @@ func TestThroughputOfRouting(t *testing.T) {
 			}
 			on, off := median(results[true]), median(results[false])
 			t.Logf("%s in %s: %.2f times %.0f numbers per second; %.0f instead of %.0f µs of CPU each", language, space,
-				on.rate()/off.rate(), off.rate(), 1e6*on.CPUSeconds/on.Numbers, 1e6*off.CPUSeconds/off.Numbers)
+				on.rate()/off.rate(), off.rate(), on.microseconds(), off.microseconds())
 		}
 	}
 }
@@ -160,14 +170,14 @@ func goContestant(t *testing.T, c *testCluster, primary *redis.Client) *contesta
 	}
 }
 
-func measureGo(t *testing.T, allocate func(context.Context, string) error) func(time.Duration) measurement {
-	return func(warmUp time.Duration) measurement {
+func measureGo(t *testing.T, allocate func(context.Context, string) error) benchmark {
+	return func(count int, warmUp time.Duration) measurement {
 		var numbers atomic.Int64
 		var done atomic.Bool
 		var callers sync.WaitGroup
 		defer callers.Wait()
 		defer done.Store(true)
-		for i := range benchCallers {
+		for i := range count {
 			callers.Go(func() {
 				for key := fmt.Sprint("go:", i); !done.Load(); numbers.Add(1) {
 					if err := allocate(context.Background(), key); err != nil {

@@ -5,8 +5,6 @@ package conformance
 import (
 	"fmt"
 	"net/http"
-	"os"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -51,13 +49,12 @@ func testConnections(t *testing.T, c *testCluster, drivers []*driver) {
 func TestNodeFailuresBehindOneName(t *testing.T) {
 	bin := currentBinaries(t)
 	needOwnNetwork(t)
-	c, hosts := startFailoverCluster(t, bin), filepath.Join(t.TempDir(), "hosts")
+	c := startFailoverCluster(t, bin)
 	var lines strings.Builder
 	for _, n := range c.nodes {
 		fmt.Fprintln(&lines, n.host, sharedName)
 	}
-	must(t, os.WriteFile(hosts, []byte(lines.String()), 0o600))
-	withHosts := []string{"unshare", "--mount", "sh", "-c", `mount --bind "$0" /etc/hosts && exec "$@"`, hosts}
+	withHosts := withEtc(t, map[string]string{"hosts": lines.String()})
 	var drivers []*driver
 	for _, language := range languages() {
 		drivers = append(drivers, startDriverUnder(t, withHosts, language))

@@ -161,6 +161,8 @@ func TestDiscovery(t *testing.T) {
 		testenv.Eventually(t, patience, "the stuck requests", func() bool { return s.other.requests.Load() >= before+32 })
 		s.want("alloc", fields{"key": "1"}, first(1))
 	})
+	forEach(t, "AllIdleConnectionsDropped", drivers, testAllIdleConnectionsDropped)
+	forEach(t, "OneNodeHasConnections", drivers, testOneNodeHasConnections)
 	forEach(t, "IdleClientsSendNothing", drivers, func(t *testing.T, d *driver) {
 		off := openStubSets(t, d, "127.0.0.1", fields{"discovery": false})
 		hidden, on := openStubSets(t, d, "127.0.0.1", nil), openStubSets(t, d, "127.0.0.2", nil)

@@ -63,9 +63,11 @@ type driver struct {
 	name    string
 	process *os.Process
 	stderr  logBuffer
+	// exited is closed when the process has ended, and all its replies have been read.
+	exited chan struct{}
 
 	mu      sync.Mutex
-	stdin   io.Writer
+	stdin   io.WriteCloser
 	lastID  int
 	replies map[int]chan message
 	updates map[string][]message
@@ -95,11 +97,13 @@ var tokenPattern = regexp.MustCompile(`seq_[a-z2-7]{32}`)
 func languages() []string { return strings.Fields(os.Getenv("SEQ_SDKS")) }
 
 // startDrivers starts a driver for each kind of client.
-func startDrivers(t *testing.T) (all []*driver) {
+func startDrivers(t *testing.T) []*driver { return startDriversUnder(t, nil) }
+
+func startDriversUnder(t *testing.T, wrapper []string) (all []*driver) {
 	for _, language := range languages() {
-		all = append(all, startDriver(t, language))
+		all = append(all, startDriverUnder(t, wrapper, language))
 		if language != "node" {
-			all = append(all, startDriver(t, language, "blocking"))
+			all = append(all, startDriverUnder(t, wrapper, language, "blocking"))
 		}
 	}
 	return all
@@ -121,7 +125,7 @@ func startDriver(t *testing.T, language string, variant ...string) *driver {
 func startDriverUnder(t *testing.T, wrapper []string, language string, variant ...string) *driver {
 	d := &driver{
 		name:    strings.Join(append([]string{language}, variant...), "-"),
-		replies: map[int]chan message{}, updates: map[string][]message{},
+		replies: map[int]chan message{}, updates: map[string][]message{}, exited: make(chan struct{}),
 	}
 	command := slices.Concat(wrapper, []string{filepath.Join("..", language, "driver")}, variant)
 	cmd := exec.Command(command[0], command[1:]...)
@@ -133,12 +137,14 @@ func startDriverUnder(t *testing.T, wrapper []string, language string, variant .
 	must(t, err)
 	must(t, cmd.Start())
 	d.process = cmd.Process
-	var reader sync.WaitGroup
-	reader.Go(func() { d.read(t, stdout) })
+	go func() {
+		d.read(t, stdout)
+		cmd.Wait()
+		close(d.exited)
+	}()
 	t.Cleanup(func() {
 		cmd.Process.Kill()
-		reader.Wait()
-		cmd.Wait()
+		<-d.exited
 		if tokenPattern.MatchString(stderr.String()) {
 			t.Errorf("%s logged a token", d.name)
 		}
@@ -171,6 +177,17 @@ func (d *driver) read(t *testing.T, stdout io.Reader) {
 	}
 }
 
+// exit ends the driver's input, and returns how long the process then takes to end.
+func (d *driver) exit() time.Duration {
+	start := time.Now()
+	d.stdin.Close()
+	select {
+	case <-d.exited:
+	case <-time.After(patience):
+	}
+	return time.Since(start)
+}
+
 // send writes the requests at once, so that the SDK gets them concurrently, and awaits the replies.
 func (d *driver) send(requests ...fields) []message {
 	var text []byte
@@ -189,6 +206,8 @@ func (d *driver) send(requests ...fields) []message {
 	for i, reply := range pending {
 		select {
 		case replies[i] = <-reply:
+		case <-d.exited:
+			replies[i].Error = &sdkError{Kind: "the driver has exited"}
 		case <-timeout:
 			replies[i].Error, timeout = &sdkError{Kind: "no reply from the driver"}, time.After(0)
 		}

@@ -124,8 +124,8 @@ func testSlowCheck(t *testing.T, d *driver) {
 		return false
 	})
 	s.callUntil("a direct call", &s.other.allocs, 1)
-	if n := s.other.connections.Load(); n != 1 {
-		t.Errorf("the slow node got %d connections", n)
+	if n := s.other.connections.Load(); n != 2 {
+		t.Errorf("the slow node got %d connections, want one for the check and one for the calls", n)
 	}
 }
 
