@@ -250,6 +250,13 @@ final class Attempt {
 
     private void use(Connection used) {
         connection = used;
+        if (route.choice() == null) {
+            // If routes have come since the keys were queued, no later call would use this connection to a seed.
+            Choice routed = cluster.router.lookup(head.space, head.args.key()).choice();
+            if (routed != null && !routed.owns(node)) {
+                used.retired = true;
+            }
+        }
         jobs.forEach(job -> job.connection = used);
     }
 

@@ -48,13 +48,15 @@ final class Pool {
 
     /** Takes a connection back. A late one is used last, because the others may lead to a quicker node. */
     void keep(Connection connection) {
-        if (!connection.isReusable()) {
-            discard(connection);
-        } else if (connection.late) {
+        if (connection.late) {
             connection.late = false;
             connection.node.idle.addLast(connection);
         } else {
             connection.node.idle.addFirst(connection);
+        }
+        // This comes last, so that it notices a concurrent retirement which has not found the connection idle.
+        if (!connection.isReusable() && connection.node.idle.remove(connection)) {
+            discard(connection);
         }
         if (sweep == null) {
             scheduleSweep();

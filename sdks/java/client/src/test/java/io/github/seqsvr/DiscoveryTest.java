@@ -9,7 +9,9 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.CountDownLatch;
 import java.util.function.BooleanSupplier;
 import java.util.logging.Logger;
 import java.util.stream.IntStream;
@@ -263,6 +265,25 @@ class DiscoveryTest {
         routed(cluster, options(all.get(0)));
         MockNode.until(() -> all.stream().allMatch(relay -> relay.accepted.get() > 0)
                 && all.stream().filter(relay -> !relay.open.isEmpty()).count() == 1);
+    }
+
+    @Test
+    void aCallThatWasQueuedBeforeTheRoutesLeavesNoConnectionToTheSeed() throws Exception {
+        MockCluster cluster = new MockCluster("one", 0);
+        Relay seed = cluster.relay();
+        CompletableFuture<String> token = new CompletableFuture<>();
+        CountDownLatch held = new CountDownLatch(1);
+        Space conv = open(options(seed).tokenSupplier(() -> {
+            boolean isFirst = held.getCount() == 1;
+            held.countDown();
+            return isFirst ? token.join() : "t";
+        }));
+        CompletableFuture<Allocation> early = conv.async().alloc("early");
+        held.await();
+        callUntil(conv, () -> cluster.wasCalledAt(cluster.addresses.get(0)));
+        token.complete("t");
+        early.join();
+        MockNode.until(seed.open::isEmpty);
     }
 
     @Test
