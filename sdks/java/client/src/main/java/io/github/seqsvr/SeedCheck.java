@@ -11,6 +11,8 @@ import java.util.concurrent.atomic.AtomicInteger;
  */
 final class SeedCheck {
     static final int EVERY_MILLIS = 5000;
+    /** One address may lead to two clusters, so a seed's vote needs this many equal answers in a row. */
+    private static final int ANSWERS_PER_VOTE = 10;
 
     private final Cluster cluster;
     private final int everyMillis;
@@ -52,6 +54,11 @@ final class SeedCheck {
         String id = cluster.askId(seed);
         if (!cluster.isForeign(id)) {
             return false;
+        }
+        for (int answers = 1; answers < ANSWERS_PER_VOTE; answers++) {
+            if (!id.equals(cluster.askId(seed))) {
+                return false;
+            }
         }
         votes.add(id);
         if (cluster.follow(seed, id, votes.stream().filter(id::equals).count(), switches)) {

@@ -160,13 +160,25 @@ class DiscoveryTest {
     }
 
     @Test
+    void aSeedThatLeadsToBothClustersHasNoVote() throws Exception {
+        MockCluster before = new MockCluster("before", 0);
+        MockCluster after = new MockCluster("after", 0);
+        Relay seed = before.relay();
+        Space conv = routed(before, options(seed));
+        seed.straggler = before.node;
+        seed.target = after.node;
+        callUntil(conv, () -> !logged.isEmpty() || after.requests("/v1/", seed.address).size() >= 30);
+        assertEquals(List.of(), logged);
+    }
+
+    @Test
     void onlyAMajorityOfTheSeedsMovesTheClient() throws Exception {
         MockCluster before = new MockCluster("before", 0);
         MockCluster after = new MockCluster("after", 0);
         Relay[] seeds = {before.relay(), before.relay(), before.relay()};
         Space conv = routed(before, options(seeds));
         seeds[1].target = after.node;
-        callUntil(conv, () -> after.requests("/v1/", seeds[1].address).size() >= 3);
+        callUntil(conv, () -> after.requests("/v1/", seeds[1].address).size() >= 30);
         assertEquals(List.of(), logged);
         seeds[2].target = after.node;
         callUntil(conv, () -> after.wasCalledAt(after.addresses.get(0)));

@@ -18,6 +18,8 @@ final class Relay implements AutoCloseable {
     final Set<Socket> dropped = ConcurrentHashMap.newKeySet();
     /** Only new connections follow a change. */
     volatile MockNode target;
+    /** If it is not null, every tenth connection goes there instead. */
+    volatile MockNode straggler;
     private final Set<Socket> forgotten = ConcurrentHashMap.newKeySet();
     private final ServerSocket listener = new ServerSocket(0, 50, InetAddress.getByName("127.0.0.1"));
 
@@ -44,7 +46,8 @@ final class Relay implements AutoCloseable {
         try {
             while (true) {
                 Socket client = listener.accept();
-                Socket server = new Socket("127.0.0.1", target.port);
+                MockNode to = straggler != null && accepted.get() % 10 == 0 ? straggler : target;
+                Socket server = new Socket("127.0.0.1", to.port);
                 open.add(client);
                 accepted.incrementAndGet();
                 Threads.POOL.execute(() -> copy(client, client, server));
