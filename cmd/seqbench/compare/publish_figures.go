@@ -110,7 +110,7 @@ func (o *publishOptions) loadFigures() (*figures, error) {
 	}
 	fields := f.byPart()
 	for _, p := range parts {
-		want, err := o.originOf(p, f.SDKs.Origin)
+		want, err := o.originOf(p)
 		if err != nil {
 			return nil, err
 		}
@@ -127,10 +127,10 @@ func (o *publishOptions) loadFigures() (*figures, error) {
 	return f, nil
 }
 
-// originOf returns the origin that all results of a part must have.
-func (o *publishOptions) originOf(p part, common origin) (origin, error) {
+// originOf returns the origin that all results of a part must have. Most parts share that of the first.
+func (o *publishOptions) originOf(p part) (origin, error) {
 	if p.name != pushPart && p.name != surgePart && p.name != fleetPart {
-		return common, nil
+		p = parts[0]
 	}
 	var r results
 	own := p.systems[0] // Each part lists seqsvr first.

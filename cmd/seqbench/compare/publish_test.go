@@ -44,7 +44,7 @@ func measuredRepository(t *testing.T, spoil func(part string, r *results)) (root
 		"docs/README.zh-CN.md": {Data: []byte("# Top\n\n## 性能\n\nold\n\n## 限制\n")},
 	})
 	if err == nil {
-		err = saveSDKs(filepath.Join(root, "dist"), sdkOutput, "seqsvr 1", 3)
+		err = saveSDKs(filepath.Join(root, "dist"), sdkOutput, "seqsvr 0", 3) // The SDKs may be measured with another build.
 	}
 	rates := map[string]float64{"redis": 9000, "redis-wait": 8000, "postgres": 7000, "seqsvr": 6000, "seqsvr-exact": 5000}
 	outages := map[string]float64{"redis": 0.1, "seqsvr-exact": 0.5, "etcd": 1.5}
