@@ -23,7 +23,8 @@ type CallEvent struct {
 	Err error
 	// Attempts is the most requests that any key was sent in. It is 0 if nothing was sent.
 	Attempts int
-	// Node is the address of the last attempt, or "" if nothing was sent.
+	// Node is the address of the last attempt, or "" if nothing was sent. If an earlier attempt succeeds while
+	// the last is still unanswered, Node and NodeTime describe the earlier attempt.
 	Node string
 	// Queued is the time in the client before the first attempt, or all of Duration if there was none.
 	Queued time.Duration

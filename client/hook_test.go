@@ -104,6 +104,24 @@ func TestHookSeparatesTheQueueFromTheNodesTime(t *testing.T) {
 	})
 }
 
+func TestHookCountsTheAttemptsThatALateReplyOvertakes(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		f := newFake("a:1")
+		f.change(func() {
+			f.Spaces[0].Exact = true
+			f.Push()
+		})
+		c, h, ctx := dialHooked(t, f)
+		succeeds(c.Alloc(t.Context(), client.UID(99)))(t)
+		f.change(func() { f.nodes["a:1"].latency = 600 * time.Millisecond })
+		before := f.arrivals()
+		succeeds(c.Alloc(ctx, client.UID(1)))(t)
+		if e, sent := h.only(t), f.arrivals()-before; sent < 2 || e.Attempts != sent {
+			t.Errorf("the key was sent %d times: %+v", sent, e)
+		}
+	})
+}
+
 func TestTimeoutSaysWhereTheTimeWent(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		f := newFake("a:1")

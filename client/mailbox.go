@@ -77,18 +77,21 @@ func (k *call) collect() {
 	k.spare = ended[:0]
 }
 
-// withdraw ends the attempt that has replaced an earlier one, or the wait for that attempt. If it returns
-// false, the key is finished, or must get its result from the later attempt.
+// withdraw is called when an overdue attempt succeeds after all. It ends the later attempt of the same key,
+// or the wait for that attempt, and adds the later attempts to the count of the earlier operation. If it
+// returns false, the key is finished, or must get its result from the later attempt.
 func (k *call) withdraw(earlier *op) bool {
 	if s := earlier.series; s != nil && earlier.rank != s.first {
 		return false // Its numbers would rule out a retry of the operations before it.
 	}
 	if o := k.outstanding[earlier.index]; o != nil {
 		k.leave(o)
+		earlier.journey.attempts = o.journey.attempts
 		return true
 	}
 	for _, waiting := range []*[]*op{&k.ready, &k.delayed} {
 		if i := slices.IndexFunc(*waiting, func(o *op) bool { return o.index == earlier.index }); i >= 0 {
+			earlier.journey.attempts = (*waiting)[i].journey.attempts
 			*waiting = slices.Delete(*waiting, i, i+1)
 			return true
 		}
